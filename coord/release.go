@@ -28,6 +28,8 @@ type release struct {
 	Newest   strong.Level // the highest level that it can follow
 	Level    strong.Level // in a greeting: the cluster's, as far as the member knows
 	TLS      string       // Member.TLS
+	// Identifies is set by releases that support the identity handshake of peernet.
+	Identifies bool
 }
 
 // version is the program's in words.
@@ -49,7 +51,7 @@ func (r release) canFollow(l strong.Level) error {
 
 // thisRelease is the program that runs.
 func thisRelease() release {
-	r := release{Version: "devel", Newest: strong.NewestLevel}
+	r := release{Version: "devel", Newest: strong.NewestLevel, Identifies: true}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return r
