@@ -36,6 +36,8 @@ type belonging struct {
 	log      *slog.Logger
 	tier     atomic.Pointer[strong.Tier] // nil until it is open
 	moved    chan struct{}               // capacity 1; name has changed
+	// connected is set once a stream to or from another member has been verified.
+	connected atomic.Bool
 
 	mu sync.Mutex
 	// own is what cluster.json says, or will. Guarded by mu.
@@ -160,6 +162,42 @@ func (b *belonging) promise() {
 	b.promised, b.joining = true, ""
 	b.mu.Unlock()
 	b.tell()
+}
+
+// tryPromise is like promise, but returns an error if the member has found an existing cluster.
+func (b *belonging) tryPromise() error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.joining != "" {
+		return fmt.Errorf("member is joining existing cluster %s", b.joining)
+	}
+	b.promised = true
+	return nil
+}
+
+// undecided reports whether the member is empty and is neither joining nor bootstrapping a cluster.
+func (b *belonging) undecided() bool {
+	fresh := b.fresh()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return fresh && b.joining == "" && !b.promised
+}
+
+// hasMember reports whether this member's cluster has a member with the given name.
+func (b *belonging) hasMember(name string) bool {
+	t := b.tier.Load()
+	return slices.ContainsFunc(t.Servers(), func(s strong.Server) bool { return s.Name == name }) ||
+		slices.ContainsFunc(t.Registered(), func(r strong.Registered) bool {
+			return r.Name == name && r.Rank != strong.RankRemoved
+		})
+}
+
+// joinFirst makes an undecided member join the first cluster that responded at addrs. That cluster
+// then takes precedence over any other that dials this member.
+func (b *belonging) joinFirst(addrs []string, greetings map[string]greeting) {
+	for _, addr := range addrs {
+		b.join(greetings[addr].Cluster)
+	}
 }
 
 // join decides for a cluster, if this member may still join one; it returns that which it belongs

@@ -69,6 +69,9 @@ type dirMeta struct {
 	Identity string `json:"identity"`
 	// Promised is whom this member has promised to follow into a new cluster (see form).
 	Promised string `json:"promised,omitempty"`
+	// Joining is the ID of a cluster that the member found while it was empty. If it is set, the
+	// member never takes part in a bootstrap.
+	Joining string `json:"joining,omitempty"`
 	// Level is that of the cluster, as far as the member has noted it; 0 in format 1.
 	Level strong.Level `json:"level,omitempty"`
 	// Left is when this member left its cluster for good; zero: it has not.

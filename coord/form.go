@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -25,7 +26,9 @@ type formation struct {
 	greeter   *greeter
 	belonging *belonging
 	agreement *agreement
-	awaited   atomic.Int64 // voters that are missing for a new cluster
+	notBefore time.Time              // see bootstrapDelay
+	awaited   atomic.Int64           // voters that are missing for a new cluster
+	blocked   atomic.Pointer[string] // why the last bootstrap attempt failed; nil if none has
 }
 
 // begin says with what a new cluster begins. Its routes are decided a moment later: what is written
@@ -52,31 +55,21 @@ func (f *formation) run(ctx context.Context) {
 		f.form(f.cfg.fleet.founders)
 		return
 	}
-	others := f.joinsOthers(ctx)
+	attempt := f.try
 	switch {
-	case f.cfg.BootstrapExpect <= 1 && !others:
-		f.begin(f.greeter.program.Newest)
-		if err := f.strong.Bootstrap([]strong.Server{f.server()}); err != nil {
-			f.log.Error("could not form a cluster", "err", err)
-		} else {
-			f.log.Info("formed a cluster of one")
-		}
-		return
-	case f.cfg.BootstrapExpect <= 1:
+	case f.cfg.BootstrapExpect > 1:
+	case f.joinsOthers(ctx):
 		f.log.Info("waits to be taken into the cluster of the members to join; to form a new one "+
 			"with them, give all of them bootstrap-expect", "join", f.cfg.Join)
-		return
+		attempt = f.checkBootstrap // another voter may include this one in its bootstrap
+	default:
+		attempt = f.tryStandalone
 	}
 	tick := time.NewTicker(formEvery)
 	defer tick.Stop()
-	for {
-		if len(f.strong.Servers()) > 0 {
-			return
-		}
-		if done, err := f.try(ctx); err != nil {
-			f.log.Debug("the cluster is not formed yet", "err", err)
-		} else if done {
-			return
+	for len(f.strong.Servers()) == 0 {
+		if err := attempt(ctx); ctx.Err() == nil {
+			f.recordAttempt(err)
 		}
 		select {
 		case <-ctx.Done():
@@ -84,6 +77,35 @@ func (f *formation) run(ctx context.Context) {
 		case <-tick.C:
 		}
 	}
+	f.blocked.Store(nil)
+}
+
+// recordAttempt stores the result of a bootstrap attempt, and logs each new reason for a failure.
+func (f *formation) recordAttempt(err error) {
+	if err == nil {
+		f.blocked.Store(nil)
+		return
+	}
+	reason := err.Error()
+	if last := f.blocked.Swap(&reason); last == nil || *last != reason {
+		f.log.Info("not bootstrapping a cluster", "reason", reason)
+	}
+}
+
+// tryStandalone bootstraps a single-member cluster, unless there is evidence of an existing one.
+func (f *formation) tryStandalone(ctx context.Context) error {
+	if err := f.checkBootstrap(ctx); err != nil {
+		return err
+	}
+	if err := f.belonging.tryPromise(); err != nil {
+		return err
+	}
+	f.begin(f.greeter.program.Newest)
+	if err := f.strong.Bootstrap([]strong.Server{f.server()}); err != nil {
+		return err
+	}
+	f.log.Info("formed a cluster of one")
+	return nil
 }
 
 // joinsOthers tells whether any address of Join may be another member's: this one may have been
@@ -102,9 +124,11 @@ func (f *formation) server() strong.Server {
 }
 
 // try forms the cluster if this member is the one to do it, and all follow.
-func (f *formation) try(ctx context.Context) (done bool, err error) {
-	if c := f.belonging.name(); c != "" {
-		return false, fmt.Errorf("waiting to be taken into cluster %s", c)
+func (f *formation) try(ctx context.Context) error {
+	objection := f.checkBootstrap(ctx)
+	if err := f.checkKnownCluster(); err != nil {
+		f.awaited.Store(0)
+		return err
 	}
 	voters := []strong.Server{f.server()}
 	level := f.greeter.program.Newest // all know it
@@ -118,11 +142,19 @@ func (f *formation) try(ctx context.Context) (done bool, err error) {
 		}
 	}
 	if err := f.agreement.agree(ctx, addrs); err != nil {
-		return false, err
+		return err
 	}
-	for addr, x := range f.greeter.askAll(ctx, addrs, f.greeter.me()) {
+	greetings := f.greeter.askAll(ctx, addrs, f.greeter.me())
+	for _, addr := range addrs {
+		x, ok := greetings[addr]
+		if !ok || slices.ContainsFunc(voters, func(v strong.Server) bool { return v.Name == x.Name }) {
+			continue // gossip can list two members at a reused address
+		}
+		if objection == nil && x.objection != "" {
+			objection = fmt.Errorf("member %s refuses to bootstrap: %s", x.Name, x.objection)
+		}
 		if !x.Fresh || x.Cluster != "" {
-			return false, fmt.Errorf("member %s belongs to a cluster already: waiting to be "+
+			return fmt.Errorf("member %s belongs to a cluster already: waiting to be "+
 				"taken in", x.Name)
 		}
 		level = min(level, x.release.Newest)
@@ -130,31 +162,45 @@ func (f *formation) try(ctx context.Context) (done bool, err error) {
 	}
 	f.awaited.Store(int64(f.cfg.BootstrapExpect - len(voters)))
 	if len(voters) < f.cfg.BootstrapExpect {
-		return false, fmt.Errorf("%d of %d voters are there", len(voters), f.cfg.BootstrapExpect)
+		return fmt.Errorf("%d of %d voters are there", len(voters), f.cfg.BootstrapExpect)
+	}
+	if objection != nil {
+		return objection
 	}
 	slices.SortFunc(voters, func(a, b strong.Server) int { return strings.Compare(a.Name, b.Name) })
 	voters = voters[:f.cfg.BootstrapExpect]
 	if voters[0].Name != f.cfg.Name {
-		return false, fmt.Errorf("%s forms the cluster", voters[0].Name)
+		return fmt.Errorf("%s forms the cluster", voters[0].Name)
 	}
 	if err := f.promise(f.cfg.Name); err != nil {
-		return false, err
+		return err
+	}
+	me := f.greeter.me()
+	body, err := wire.Marshal(&me, &me.release)
+	if err != nil {
+		return err
 	}
 	for _, v := range voters[1:] {
-		if _, err := f.greeter.ask(ctx, methodPromise, v.Address, f.greeter.me()); err != nil {
-			return false, fmt.Errorf("%s does not follow: %w", v.Name, err)
+		if _, err := f.greeter.callMember(ctx, methodPromise, v.Name, v.Address, body); err != nil {
+			return fmt.Errorf("%s does not follow: %w", v.Name, err)
 		}
 	}
 	f.begin(level)
 	if err := f.strong.Bootstrap(voters); err != nil {
-		return false, err
+		return err
 	}
 	f.log.Info("formed a cluster", "voters", len(voters), "level", level)
-	return true, nil
+	return nil
 }
 
 // promise records whom this member follows into a new cluster; it never changes.
 func (f *formation) promise(to string) error {
+	if objection := f.greeter.me().objection; objection != "" {
+		return fmt.Errorf("member refuses to bootstrap: %s", objection)
+	}
+	if err := f.belonging.tryPromise(); err != nil {
+		return err
+	}
 	var refused error
 	err := f.belonging.dir.update(func(m *dirMeta) bool {
 		fresh, err := f.strong.Fresh()
@@ -174,7 +220,6 @@ func (f *formation) promise(to string) error {
 	if err := errors.Join(refused, err); err != nil {
 		return err
 	}
-	f.belonging.promise()
 	f.strong.Admit() // all of them are as fresh as this one
 	return nil
 }

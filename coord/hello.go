@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
@@ -47,6 +48,13 @@ type greeting struct {
 	Cluster  string // of the replicated tree that it belongs to, or joins; empty: none yet
 
 	release release // of the greeter; it follows as a value of its own
+	// objection is the reason why the member refuses to bootstrap a cluster, if any. It follows
+	// release in a response. Releases up to 0.2.0 neither send nor read it.
+	objection string
+}
+
+func (x *greeting) peerIdentity() peernet.Identity {
+	return peernet.Identity{Cluster: x.Cluster, Name: x.Name, Dir: x.Identity, Fresh: x.Fresh}
 }
 
 // acquaintance is a member that the greeter sees alive.
@@ -67,6 +75,8 @@ type greeter struct {
 	notices   *notices // of those that this member asks
 	refused   *notices // of those that ask it
 	server    *peernet.Server
+	serving   chan struct{}          // closed by serve
+	objection atomic.Pointer[string] // set by formation.checkBootstrap
 }
 
 // serve answers other members: greetings, and what more has.
@@ -74,6 +84,7 @@ func (g *greeter) serve(more map[byte]peernet.Method) {
 	methods := maps.Clone(more)
 	methods[methodHello] = peernet.Method{Handle: g.handle}
 	g.server = peernet.Serve(g.port.Listener(peernet.Hello), methods, g.log)
+	close(g.serving)
 }
 
 // handle answers a greeting.
@@ -84,7 +95,7 @@ func (g *greeter) handle(_ context.Context, from net.Addr, body []byte) ([]byte,
 	}
 	g.heed(&x, from)
 	me := g.me()
-	return wire.Marshal(&me, &me.release)
+	return wire.Marshal(&me, &me.release, me.objection)
 }
 
 func decodeGreeting(body []byte) (x greeting, err error) {
@@ -103,11 +114,11 @@ func (g *greeter) ask(
 		return greeting{}, err
 	}
 	b, err := g.call(ctx, method, addr, body)
-	if err != nil || method == methodPromise {
+	if err != nil {
 		return greeting{}, err
 	}
 	var x greeting
-	if err := wire.Unmarshal(b, &x, &x.release); err != nil {
+	if err := wire.Unmarshal(b, &x, &x.release, &x.objection); err != nil {
 		return greeting{}, fmt.Errorf("malformed greeting from %s: %w", addr, err)
 	}
 	return x, nil
@@ -121,11 +132,37 @@ func (g *greeter) call(ctx context.Context, method byte, addr string, body []byt
 func callOnce(
 	ctx context.Context, port *peernet.Port, method byte, addr string, body []byte,
 ) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
-	defer cancel()
-	c := peernet.NewClient(func(ctx context.Context) (net.Conn, error) {
+	return dialAndCall(ctx, method, body, func(ctx context.Context) (net.Conn, error) {
 		return port.Dial(ctx, peernet.Hello, addr)
 	})
+}
+
+// callMember is like call, but verifies that addr belongs to the named member of this cluster.
+func (g *greeter) callMember(
+	ctx context.Context, method byte, name, addr string, body []byte,
+) ([]byte, error) {
+	return dialAndCall(ctx, method, body, func(ctx context.Context) (net.Conn, error) {
+		return g.port.DialMember(ctx, peernet.Hello, name, addr)
+	})
+}
+
+// invite dials a member by name. If the member is empty, the handshake makes it join this cluster.
+func (g *greeter) invite(ctx context.Context, name, addr string) error {
+	ctx, cancel := context.WithTimeout(ctx, peernet.DialTimeout)
+	defer cancel()
+	c, err := g.port.DialMember(ctx, peernet.Hello, name, addr)
+	if err != nil {
+		return err
+	}
+	return c.Close()
+}
+
+func dialAndCall(
+	ctx context.Context, method byte, body []byte, dial func(context.Context) (net.Conn, error),
+) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
+	defer cancel()
+	c := peernet.NewClient(dial)
 	defer c.Close()
 	return c.Call(ctx, method, body)
 }
@@ -164,6 +201,10 @@ func (g *greeter) introduction() greeting {
 func (g *greeter) me() greeting {
 	x := g.introduction()
 	x.Promised = g.belonging.dir.metadata().Promised
+	x.objection = errStillChecking.Error()
+	if objection := g.objection.Load(); objection != nil {
+		x.objection = *objection
+	}
 	for _, m := range g.roster.gossip.Load().Members() {
 		if m.State == eventual.Alive {
 			x.Known = append(x.Known, acquaintance{Name: m.Name, Identity: m.Identity})
@@ -174,6 +215,11 @@ func (g *greeter) me() greeting {
 
 // heed notes the sender of a greeting.
 func (g *greeter) heed(x *greeting, from net.Addr) {
+	// A greeting is sent to an address, so it is no reason to join the sender's cluster. Older
+	// releases have no other way to announce their cluster to a wiped member.
+	if x.release.Identifies && g.belonging.undecided() {
+		return
+	}
 	err := g.belonging.stranger(x)
 	if x.Cluster == "" || !errors.Is(err, ErrOtherCluster) {
 		return // without a cluster, it may be new and not know that yet: it is starting
@@ -183,17 +229,21 @@ func (g *greeter) heed(x *greeting, from net.Addr) {
 	}
 }
 
-// vet finds out whether this member may speak with the one at addr. Errors: ErrOtherCluster; what
-// keeps it from asking.
+// vet returns an error unless this member may gossip with the member at addr. An empty member is
+// invited only if the cluster knows its name, because it may merely have inherited the address.
 func (g *greeter) vet(ctx context.Context, addr string) error {
 	x, err := g.ask(ctx, methodHello, addr, g.introduction())
-	if err == nil {
-		err = g.belonging.stranger(&x)
+	if err != nil {
+		return err
 	}
-	if errors.Is(err, ErrOtherCluster) {
-		g.notices.note(addr, err)
+	undecided := x.Fresh && x.Cluster == "" && x.Promised == ""
+	switch {
+	case !undecided || g.belonging.cluster() == "":
+		return g.belonging.stranger(&x)
+	case g.belonging.hasMember(x.Name):
+		return g.invite(ctx, x.Name, addr)
 	}
-	return err
+	return errUninvited
 }
 
 // mayJoin is vet for gossip, which looks for members at addresses. What keeps it is said.
@@ -209,8 +259,13 @@ func (g *greeter) mayJoin(ctx context.Context, addr string) error {
 // accept tells why a member that gossip tells of is kept out; nil: it is not. It does not block.
 func (g *greeter) accept(m eventual.Member) error {
 	var meta memberMeta
-	if err := wire.Unmarshal(m.Meta, &meta); err != nil {
+	var program release
+	if err := wire.Unmarshal(m.Meta, &meta, &program); err != nil {
 		return fmt.Errorf("malformed metadata: %w", err)
+	}
+	if b := g.belonging; program.Identifies && b.undecided() && !b.connected.Load() &&
+		meta.Cluster != "" {
+		return errUninvited // a packet for the previous owner of this address
 	}
 	return g.belonging.stranger(&greeting{
 		Name: m.Name, Identity: m.Identity, Fresh: meta.Cluster == "", Cluster: meta.Cluster,

@@ -89,7 +89,7 @@ func (l *leaderClient) ask(ctx context.Context, c *leaderCall) (a *leaderAnswer,
 		return nil, false
 	}
 	dialCtx, cancel := context.WithTimeout(ctx, helloTimeout)
-	conn, err := l.port.Dial(dialCtx, peernet.Hello, addr)
+	conn, err := l.port.DialMember(dialCtx, peernet.Hello, name, addr)
 	cancel()
 	if err != nil {
 		return nil, false

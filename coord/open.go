@@ -94,14 +94,14 @@ func openMember(ctx context.Context, cfg *Config) (*member, error) {
 	if err := m.openPort(keys, certificates); err != nil {
 		return m, err
 	}
-	offers, err := m.meet(ctx)
+	greetings, offers, err := m.meet(ctx)
 	if err != nil {
 		return m, err
 	}
 	if err := m.dir.claim(); err != nil {
 		return m, err
 	}
-	if err := m.openTiers(keys, offers); err != nil {
+	if err := m.openTiers(keys, greetings, offers); err != nil {
 		return m, err
 	}
 	m.begin()
@@ -125,6 +125,7 @@ func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err er
 		self: m.cfg.Name, log: m.log, program: thisRelease(), belonging: m.belonging,
 		roster: m.roster, notices: newNotices(m.log, len(keys) > 0), refused: newNotices(m.log,
 			false),
+		serving: make(chan struct{}),
 	}
 	m.greeter.program.TLS = m.cfg.TLS.use()
 	if m.cfg.pretended != nil {
@@ -133,8 +134,8 @@ func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err er
 	m.agreement.belonging, m.agreement.greeter = m.belonging, m.greeter
 	m.agreement.old = m.dir.cluster != nil
 	options := peernet.Options{
-		Keys: keys, Certificates: certificates, Mixed: m.cfg.TLS.Optional, Vet: m.greeter.vet,
-		AgentByToken: m.cfg.AgentByToken, Logger: m.log,
+		Keys: keys, Certificates: certificates, Mixed: m.cfg.TLS.Optional,
+		Verifier: peerVerifier{m.greeter}, AgentByToken: m.cfg.AgentByToken, Logger: m.log,
 	}
 	if m.port, err = peernet.Open(m.cfg.Network, m.cfg.Bind, options); err != nil {
 		return fmt.Errorf("coord: %w", err)
@@ -154,25 +155,25 @@ func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err er
 }
 
 // meet asks the members to join whether this one can start, before anything is changed in its
-// directory; it returns what they say of the settings.
-func (m *member) meet(ctx context.Context) ([]offer, error) {
+// directory; it returns their greetings by address, and their settings.
+func (m *member) meet(ctx context.Context) (map[string]greeting, []offer, error) {
 	if f := m.cfg.fleet; f != nil && len(f.founders) > 0 {
-		return nil, nil // they all begin now, and have nothing to tell
+		return nil, nil, nil // they all begin now, and have nothing to tell
 	}
 	me := m.greeter.introduction()
 	heard := m.greeter.askAll(ctx, m.cfg.Join, me)
 	if err := checkName(me, heard); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if err := m.greeter.checkLevel(heard); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	offers := m.agreement.consult(ctx, slices.Collect(maps.Keys(heard)))
-	return offers, m.agreement.start(offers)
+	return heard, offers, m.agreement.start(offers)
 }
 
-// openTiers starts what keeps the znodes; offers are what other members say of the settings.
-func (m *member) openTiers(keys peernet.Keys, offers []offer) error {
+// openTiers starts what keeps the znodes; greetings and offers are the results of meet.
+func (m *member) openTiers(keys peernet.Keys, greetings map[string]greeting, offers []offer) error {
 	// The strong tier's start changes its files; so whatever is wrong elsewhere is found before.
 	eventualDir := filepath.Join(m.cfg.Dir, "eventual")
 	err := eventual.Check(eventualDir, m.log)
@@ -193,6 +194,7 @@ func (m *member) openTiers(keys peernet.Keys, offers []offer) error {
 	if err := m.belonging.open(m.strong); err != nil {
 		return err
 	}
+	m.belonging.joinFirst(m.cfg.Join, greetings)
 	// Release 0.1.0 did not note it in the directory.
 	m.agreement.old = m.agreement.old || !m.strong.Untouched()
 	if err := m.agreement.start(offers); err != nil {
@@ -280,7 +282,7 @@ func (m *member) begin() {
 	m.leader = &leaderClient{self: name, port: m.port, strong: m.strong, roster: m.roster}
 	m.formation = &formation{
 		cfg: &m.cfg, log: m.log, strong: m.strong, roster: m.roster, greeter: m.greeter,
-		belonging: m.belonging, agreement: m.agreement,
+		belonging: m.belonging, agreement: m.agreement, notBefore: earliestBootstrap(m.cfg.Bind),
 	}
 	m.governor = &governor{
 		log: m.log, agreement: m.agreement, strong: m.strong, roster: m.roster,
@@ -324,7 +326,7 @@ func (m *member) begin() {
 	m.uncounted = limits.Count(m.cfg.Limits, m.agents.EachAgent)
 	for _, run := range []func(context.Context){
 		m.formation.run, m.membership.run, m.governor.run, m.upgrader.run, m.stayAlive,
-		m.tellCluster, m.collectPieces, m.steerRollouts,
+		m.tellCluster, m.collectPieces, m.steerRollouts, m.reverifyPeers, m.announceCluster,
 	} {
 		m.work.Go(func() { run(m.running) })
 	}

@@ -16,17 +16,12 @@ import (
 // helloTimeout bounds how long a new stream may take to name its protocol, and to prove who it is.
 const helloTimeout = 5 * time.Second
 
-// Dial opens a stream of one protocol. Errors: ErrKey; ErrCertificate; Vet's; the network's.
+// Dial opens a stream to whichever process listens at addr, for discovery and for agents. Use
+// DialMember to reach a particular member. It returns ErrKey, ErrCertificate or a network error.
 func (p *Port) Dial(ctx context.Context, proto Protocol, addr string) (net.Conn, error) {
 	c, err := p.dial(ctx, proto, addr)
 	if proto == Agents && errors.Is(err, ErrNoTLS) {
 		err = &Refusal{lacksCertificates}
-	}
-	if err == nil && p.opts.Vet != nil && proto != Hello {
-		// Whoever takes over the address from now on does not have this stream.
-		if err = p.opts.Vet(ctx, addr); err != nil {
-			err = errors.Join(err, c.Close())
-		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("dial member %s: %w", addr, err)
@@ -112,6 +107,7 @@ func (p *Port) announce(stream net.Conn, proto Protocol) (err error) {
 }
 
 // hello finds the protocol of an accepted stream, and whether it is for whoever has dialled.
+// The caller must close a non-nil stream even if there is an error.
 func (p *Port) hello(c net.Conn) (net.Conn, Protocol, error) {
 	if err := c.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return nil, 0, err
@@ -151,6 +147,11 @@ func (p *Port) hello(c net.Conn) (net.Conn, Protocol, error) {
 	if err == nil && proto != Agents && Relayed(c) {
 		err = errors.New("relays pass on the streams of agents alone")
 	}
+	if err == nil && proto == identified {
+		stream, proto, err = p.acceptIdentity(stream)
+	} else if err == nil {
+		err = p.acceptLegacy(proto)
+	}
 	if err == nil && len(p.opts.Only) > 0 && !slices.Contains(p.opts.Only, proto) {
 		err = fmt.Errorf("protocol %v is not taken here", proto)
 	}
@@ -158,7 +159,7 @@ func (p *Port) hello(c net.Conn) (net.Conn, Protocol, error) {
 		_, err = stream.Write(answer(""))
 	}
 	if err != nil {
-		return nil, 0, err
+		return stream, 0, err
 	}
 	return stream, proto, c.SetDeadline(time.Time{})
 }
@@ -197,8 +198,9 @@ func (p *Port) admit(stream net.Conn, proto Protocol) (_ Protocol, err error) {
 	if offer == wantsTLS {
 		return 0, fmt.Errorf("%w: the member shows none: give it one", ErrCertificate)
 	}
-	switch proto {
-	case Raft, Gossip, Strong, Records, Sessions, Hello, Agents:
+	switch {
+	case proto.betweenMembers(), proto == Agents:
+	case proto == identified && p.opts.Verifier != nil:
 	default:
 		return 0, fmt.Errorf("unknown protocol %v", proto)
 	}

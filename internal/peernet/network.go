@@ -35,12 +35,21 @@ const (
 	Agents   Protocol = 'A' // of programs that are not members: see DialAgent
 	Feeds    Protocol = 'F' // of agents that are fed by a Relay: see DialRelay
 
+	identified   Protocol = 'I'  // the identity handshake follows: see DialMember
 	agentToken   Protocol = 'T'  // [Agents] by token
 	passedOn     Protocol = 'V'  // a Relay passes on what follows
 	tlsHandshake Protocol = 0x16 // a TLS record, inside of which the stream begins anew
 )
 
 func (p Protocol) String() string { return fmt.Sprintf("%q", byte(p)) }
+
+// CountsTowardQuorum reports whether responses on p are counted as votes or acknowledgements.
+func (p Protocol) CountsTowardQuorum() bool { return p == Raft || p == Strong }
+
+// betweenMembers reports whether p is a protocol that only members use.
+func (p Protocol) betweenMembers() bool {
+	return slices.Contains([]Protocol{Raft, Gossip, Strong, Records, Sessions, Hello}, p)
+}
 
 // System is the operating system's network.
 func System() Network { return system{} }
@@ -83,4 +92,22 @@ func Reachable(n Network, addr string) bool {
 		}
 	}
 	return slices.ContainsFunc(ips, func(ip net.IP) bool { return !ip.IsLoopback() })
+}
+
+// Resolve expands the host name in addr if the Network has its own LookupHost method, as simulated
+// networks do. Otherwise it returns addr unchanged, for the system resolver.
+func (p *Port) Resolve(ctx context.Context, addr string) ([]string, error) {
+	resolver, ok := p.network.(interface {
+		LookupHost(ctx context.Context, host string) ([]string, error)
+	})
+	host, port, err := net.SplitHostPort(addr)
+	if !ok || err != nil || net.ParseIP(host) != nil {
+		return []string{addr}, nil
+	}
+	ips, err := resolver.LookupHost(ctx, host)
+	var addrs []string
+	for _, ip := range ips {
+		addrs = append(addrs, net.JoinHostPort(ip, port))
+	}
+	return addrs, err
 }

@@ -85,45 +85,6 @@ func TestPortSortsByProtocol(t *testing.T) {
 	}
 }
 
-// echo answers with what it got; "fail" fails. Another member takes over an address right after it
-// was asked who it is: it gets no stream that was meant for the one before.
-func TestVetOfWhoeverHasTheStream(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := simnet.New(1)
-		const addr = "10.0.0.2:7400"
-		before := open(t, n.Host("10.0.0.2"), addr)
-		taken := make(chan net.Conn, 1)
-		p, err := peernet.Open(n.Host("10.0.0.1"), "10.0.0.1:7400", peernet.Options{
-			Vet: func(context.Context, string) error {
-				if err := before.Close(); err != nil {
-					return err
-				}
-				l := open(t, n.Host("10.0.0.2"), addr).Listener(peernet.Raft)
-				go func() {
-					if c, err := l.Accept(); err == nil {
-						taken <- c
-					}
-				}()
-				return nil
-			},
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer p.Close()
-		if c, err := p.Dial(t.Context(), peernet.Raft, addr); err == nil {
-			defer c.Close()
-		}
-		synctest.Wait()
-		select {
-		case c := <-taken:
-			c.Close()
-			t.Error("it got the stream")
-		default:
-		}
-	})
-}
-
 func echo(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {
 	if string(body) == "fail" {
 		return nil, &peernet.RemoteError{Text: "as asked", Code: 7}

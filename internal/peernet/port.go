@@ -1,7 +1,6 @@
 package peernet
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -32,10 +31,10 @@ type Options struct {
 	AgentByToken func(token string) (name string, ok bool)
 	// Only are the protocols that are taken; empty: all.
 	Only []Protocol
-	// Vet, if set, is asked about each stream that this member has opened, before it is used, but
-	// for Hello's, by which it may find out who is at the address. Its error is Dial's.
-	Vet    func(ctx context.Context, addr string) error
-	Logger *slog.Logger
+	// Verifier checks the peers of streams between members. If nil, the Port does not support the
+	// identity handshake, and peers are not verified.
+	Verifier Verifier
+	Logger   *slog.Logger
 }
 
 // Port is one address, for streams and packets; or none, and only opens streams.
@@ -45,6 +44,11 @@ type Port struct {
 	log     *slog.Logger
 	tcp     net.Listener
 	udp     net.PacketConn
+	done    chan struct{} // closed by Close
+
+	verified verifiedConns
+	legacy   errorCache[string] // addresses that lack the identity handshake
+	rejected errorCache[target] // dials that recently failed verification
 
 	mu        sync.Mutex
 	listeners map[Protocol]*listener // guarded by mu
@@ -70,7 +74,7 @@ func Open(n Network, addr string, o Options) (*Port, error) {
 	}
 	p := &Port{network: n, opts: o, log: o.Logger, tcp: tcp, udp: udp,
 		listeners: make(map[Protocol]*listener), hellos: make(map[net.Conn]struct{}),
-		warned: make(map[error]time.Time)}
+		warned: make(map[error]time.Time), done: make(chan struct{})}
 	p.work.Go(p.accept)
 	return p, nil
 }
@@ -178,6 +182,9 @@ func (p *Port) greet(c net.Conn) {
 	if err != nil {
 		p.warn(c.RemoteAddr().String(), err)
 		p.log.Debug("refused a stream", "from", c.RemoteAddr(), "err", err)
+		if stream != nil {
+			stream.Close()
+		}
 		c.Close()
 	}
 }
@@ -191,6 +198,7 @@ func (p *Port) Close() error {
 		return nil
 	}
 	p.closed = true
+	close(p.done)
 	for _, l := range p.listeners {
 		l.Close()
 	}

@@ -11,6 +11,9 @@ import (
 // tryWriter returns what writes to c as much as goes at once, without waiting; nil if c is no
 // socket.
 func tryWriter(c net.Conn) func([]byte) (int, error) {
+	if v, ok := c.(*verifiedConn); ok {
+		c = v.Conn
+	}
 	s, ok := c.(syscall.Conn)
 	if !ok {
 		return nil

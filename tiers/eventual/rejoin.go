@@ -51,7 +51,10 @@ func (g *gossip) join(ctx context.Context, addr string) error {
 			return err
 		}
 	}
-	_, err := g.list.Join([]string{addr})
+	addrs, err := g.t.cfg.Port.Resolve(ctx, addr)
+	if err == nil {
+		_, err = g.list.Join(addrs)
+	}
 	return err
 }
 

@@ -166,13 +166,13 @@ func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packetCh }
 func (t *transport) StreamCh() <-chan net.Conn           { return t.streamCh }
 
 func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(t.ctx, timeout)
-	defer cancel()
-	return t.conns.Add(t.port.Dial(ctx, peernet.Gossip, addr))
+	return t.DialAddressTimeout(memberlist.Address{Addr: addr}, timeout)
 }
 
 func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	return t.DialTimeout(a.Addr, timeout)
+	ctx, cancel := context.WithTimeout(t.ctx, timeout)
+	defer cancel()
+	return t.conns.Add(t.port.DialMember(ctx, peernet.Gossip, a.Name, a.Addr))
 }
 
 // hangUp ends the streams, also those that are being dialled: for a tier that closes.

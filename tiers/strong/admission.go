@@ -1,9 +1,14 @@
 package strong
 
 import (
+	"context"
+	"net"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
 
 // admission keeps a member with an empty directory out of raft until it is sure to be no stand-in
@@ -20,6 +25,17 @@ func newAdmission(open bool) *admission {
 	a := &admission{knocked: make(chan string, 1)}
 	a.open.Store(open)
 	return a
+}
+
+// guard makes h fail until the member is admitted, so that the responses of a wiped voter do not
+// count toward the quorum of a ReadIndex round, a session heartbeat or a pre-vote.
+func (a *admission) guard(h peernet.Handler) peernet.Handler {
+	return func(ctx context.Context, from net.Addr, body []byte) ([]byte, error) {
+		if !a.open.Load() {
+			return nil, transport.ErrNotAdmitted
+		}
+		return h(ctx, from, body)
+	}
 }
 
 // admits reports whether raft may get a message.

@@ -208,7 +208,7 @@ func (e *engine) address(name string) (string, error) {
 	if f := e.raft.GetConfiguration(); f.Error() == nil {
 		for _, s := range f.Configuration().Servers {
 			if string(s.ID) == name {
-				return string(s.Address), nil
+				return transport.HostPort(s.Address), nil
 			}
 		}
 	}
@@ -220,7 +220,7 @@ func (e *engine) dialPeer(ctx context.Context, name string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return e.cfg.Port.Dial(ctx, peernet.Strong, addr)
+	return e.cfg.Port.DialMember(ctx, peernet.Strong, name, addr)
 }
 
 // unavailable returns an ErrUnavailable that says why requests get no answer.

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
 
 // members confirms raft's configuration before it is changed, and asks the other members for their
@@ -72,6 +73,21 @@ func (m *members) restateSoon(ctx context.Context) {
 	}
 }
 
+// releaseAddress frees s.Address for s if the configuration lists it for another member, because
+// Raft rejects duplicate addresses. That member keeps its suffrage under a qualified address.
+func (m *members) releaseAddress(s Server) error {
+	for _, old := range m.configuration().Servers {
+		if string(old.ID) == s.Name || string(old.Address) != s.Address {
+			continue
+		}
+		addr := transport.Qualify(string(old.ID), s.Address)
+		if err := m.await(m.raft.AddNonvoter(old.ID, addr, 0, m.cfg.Patience)); err != nil {
+			return fmt.Errorf("strong: reassign %s from %s to %s: %w", s.Address, old.ID, s.Name, err)
+		}
+	}
+	return nil
+}
+
 func (m *members) awaitCaughtUp(ctx context.Context, name string) error {
 	goal := m.raft.CommitIndex()
 	for {
@@ -108,10 +124,10 @@ type Server struct {
 
 func serversOf(c raft.Configuration) (ss []Server) {
 	for _, s := range c.Servers {
-		ss = append(
-			ss,
-			Server{Name: string(s.ID), Address: string(s.Address), Voter: s.Suffrage == raft.Voter},
-		)
+		ss = append(ss, Server{
+			Name: string(s.ID), Address: transport.HostPort(s.Address),
+			Voter: s.Suffrage == raft.Voter,
+		})
 	}
 	return ss
 }

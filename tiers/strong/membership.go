@@ -60,6 +60,9 @@ func (t *Tier) Add(ctx context.Context, s Server) error {
 	if err := t.members.restate(); err != nil {
 		return err
 	}
+	if err := t.members.releaseAddress(s); err != nil {
+		return err
+	}
 	id, addr := raft.ServerID(s.Name), raft.ServerAddress(s.Address)
 	if !s.Voter || !known {
 		if err := t.await(t.raft.AddNonvoter(id, addr, 0, t.cfg.Patience)); err != nil {

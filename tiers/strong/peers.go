@@ -7,14 +7,13 @@ import (
 
 // methods returns what this member answers to others.
 func (t *Tier) methods() map[byte]peernet.Method {
-	return map[byte]peernet.Method{
+	methods := map[byte]peernet.Method{
 		methodForward:    {Ordered: true, Idle: true, Handle: accepting(t.proposer.handle)},
 		methodReadIndex:  {Handle: serving(t.readIndex.serve)},
 		methodTerm:       {Ordered: true, Handle: answering(t.term)},
 		methodHeartbeats: {Ordered: true, Handle: answering(t.heartbeats.handle)},
 		methodHeard:      {Handle: answering(t.expiry.handleHeard)},
 		methodRegister:   {Handle: accepting(t.self.handle)},
-		methodStatus:     {Handle: answering(t.handleStatus)},
 		methodCommitted:  {Ordered: true, Handle: accepting(t.notifier.handle)},
 		methodLeads:      {Ordered: true, Handle: answering(t.elections.handleLeads)},
 		methodHold:       {Handle: serving(t.elections.handleHold)},
@@ -26,6 +25,13 @@ func (t *Tier) methods() map[byte]peernet.Method {
 		methodStage:      {Handle: accepting(t.restores.handle)},
 		methodTrace:      {Handle: accepting(t.traces.handle)},
 	}
+	for id, m := range methods {
+		m.Handle = t.self.admission.guard(m.Handle)
+		methods[id] = m
+	}
+	// The leader polls the status of a member that it is about to add.
+	methods[methodStatus] = peernet.Method{Handle: answering(t.handleStatus)}
+	return methods
 }
 
 func (t *Tier) handleStatus([]byte) ([]byte, error) { return wire.Marshal(t.peerStatus()) }

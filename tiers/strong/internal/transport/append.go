@@ -57,7 +57,7 @@ func (t *Transport) deliver(
 	// Raft sends heartbeats from another goroutine, with a bounded pause.
 	heartbeat := args.PrevLogEntry == 0 && len(args.Entries) == 0
 	for pause := t.c.Pause / 16; ; pause = min(2*pause, t.c.Pause) {
-		err := t.NetworkTransport.AppendEntries(id, target, args, resp)
+		err := t.NetworkTransport.AppendEntries(id, t.target(id, target), args, resp)
 		if err == nil || heartbeat || !t.c.Follows(id, args.Term) {
 			return err
 		}

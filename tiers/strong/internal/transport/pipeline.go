@@ -76,7 +76,7 @@ func (a *asked) Response() *raft.AppendEntriesResponse { return a.resp }
 func (t *Transport) AppendEntriesPipeline(
 	id raft.ServerID, target raft.ServerAddress,
 ) (raft.AppendPipeline, error) {
-	inner, err := t.NetworkTransport.AppendEntriesPipeline(id, target)
+	inner, err := t.NetworkTransport.AppendEntriesPipeline(id, t.target(id, target))
 	if err != nil {
 		return nil, err // raft tells them apart
 	}

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"time"
 
@@ -32,7 +33,11 @@ func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.C
 	// soon.
 	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, peernet.DialTimeout))
 	defer cancel()
-	c, err := s.port.Dial(ctx, peernet.Raft, string(address))
+	name, addr := splitAddress(address)
+	if name == "" {
+		return nil, fmt.Errorf("strong: dial %s: Raft address has no member name", addr)
+	}
+	c, err := s.port.DialMember(ctx, peernet.Raft, name, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -46,18 +51,3 @@ type advertised string
 
 func (a advertised) Network() string { return "tcp" }
 func (a advertised) String() string  { return string(a) }
-
-// resolver finds a member's address by its name at each dial: raft's ids are names.
-type resolver func(name string) (addr string, ok bool)
-
-func (r resolver) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
-	if addr, ok := r(string(id)); ok {
-		return raft.ServerAddress(addr), nil
-	}
-	return "", errNoAddress(id)
-}
-
-// errNoAddress makes raft fall back to the address of its configuration.
-type errNoAddress raft.ServerID
-
-func (e errNoAddress) Error() string { return "no other address is known for " + string(e) }

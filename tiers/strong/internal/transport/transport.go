@@ -89,9 +89,6 @@ func New(c Config) *Transport {
 	rc := &raft.NetworkTransportConfig{
 		Stream: s, MaxPool: pooled, Timeout: messageTimeout, Logger: c.Logger,
 	}
-	if c.Resolve != nil {
-		rc.ServerAddressProvider = resolver(c.Resolve)
-	}
 	t := &Transport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(rc), c: c, streams: s,
 		injected: make(chan raft.RPC), merged: make(chan raft.RPC), offered: make(chan struct{}, 1),
@@ -144,6 +141,7 @@ func (t *Transport) merge() {
 			rpc.Respond(nil, ErrNotAdmitted)
 			continue
 		}
+		qualifyCandidate(rpc)
 		if t.c.Settled(rpc) {
 			continue
 		}
@@ -208,6 +206,7 @@ func (t *Transport) RequestVote(
 	if err := t.c.Unfit(); err != nil {
 		return err
 	}
+	target = t.target(id, target)
 	return askAgain(func() error { return t.NetworkTransport.RequestVote(id, target, args, resp) })
 }
 
@@ -221,6 +220,7 @@ func (t *Transport) RequestPreVote(
 	if err := t.c.Unfit(); err != nil {
 		return err
 	}
+	target = t.target(id, target)
 	return askAgain(
 		func() error { return t.NetworkTransport.RequestPreVote(id, target, args, resp) },
 	)
@@ -233,6 +233,7 @@ func (t *Transport) TimeoutNow(
 	args *raft.TimeoutNowRequest,
 	resp *raft.TimeoutNowResponse,
 ) error {
+	target = t.target(id, target)
 	return askAgain(func() error { return t.NetworkTransport.TimeoutNow(id, target, args, resp) })
 }
 

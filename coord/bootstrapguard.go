@@ -1,0 +1,83 @@
+package coord
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+)
+
+// bootstrapDelay is how long an empty member waits to be dialed by an existing cluster before it
+// takes part in a bootstrap. This finds members that are not in Join. The delay exceeds TCP's
+// initial retransmission timeout of one second.
+const bootstrapDelay = 1400 * time.Millisecond
+
+// errStillChecking is a member's objection to a bootstrap right after its start.
+var errStillChecking = errors.New("checking for an existing cluster")
+
+// checkBootstrap returns an error unless an existing cluster is ruled out. It publishes the result
+// in this member's greeting, so the evidence of one voter blocks all of them.
+func (f *formation) checkBootstrap(ctx context.Context) error {
+	err := f.checkKnownCluster()
+	if err == nil {
+		err = f.checkJoinAddresses(ctx)
+	}
+	if err == nil && time.Now().Before(f.notBefore) {
+		err = errStillChecking
+	}
+	objection := ""
+	if err != nil {
+		objection = err.Error()
+	}
+	f.greeter.objection.Store(&objection)
+	return err
+}
+
+// checkKnownCluster returns an error if this data directory has ever been in contact with a
+// cluster. It persists that evidence, so a restart during an outage does not lose it.
+func (f *formation) checkKnownCluster() error {
+	dir := f.belonging.dir
+	if cluster := f.belonging.name(); cluster != "" {
+		err := dir.update(func(m *dirMeta) bool {
+			changed := m.Joining != cluster
+			m.Joining = cluster
+			return changed
+		})
+		if err != nil {
+			return fmt.Errorf("record that cluster %s exists: %w", cluster, err)
+		}
+	}
+	if cluster := dir.metadata().Joining; cluster != "" {
+		return fmt.Errorf("cluster %s already exists and its leader must add this member: "+
+			"check --join, or, if that cluster is permanently lost, stop its remaining members "+
+			"and empty %s", cluster, dir.path)
+	}
+	return nil
+}
+
+// checkJoinAddresses returns an error unless an empty member responds at every Join address. A
+// majority is not enough: after a scale-up, empty members can outnumber those that have data.
+func (f *formation) checkJoinAddresses(ctx context.Context) error {
+	greetings := f.greeter.askAll(ctx, f.cfg.Join, f.greeter.me())
+	f.belonging.joinFirst(f.cfg.Join, greetings)
+	for _, addr := range f.cfg.Join {
+		switch x, ok := greetings[addr]; {
+		case !ok:
+			return fmt.Errorf("join address %s is unreachable and may belong to an existing "+
+				"cluster: start that member, or remove it from --join", addr)
+		case !x.Fresh || x.Cluster != "":
+			return fmt.Errorf("member %s at %s already belongs to a cluster", x.Name, addr)
+		}
+	}
+	return nil
+}
+
+// earliestBootstrap returns when a member that starts listening at bind now may bootstrap. No
+// cluster knows a port that the kernel has just chosen, so there is no delay for port 0.
+func earliestBootstrap(bind string) time.Time {
+	if _, port, err := net.SplitHostPort(bind); err == nil && port == "0" {
+		return time.Now()
+	}
+	return time.Now().Add(bootstrapDelay)
+}

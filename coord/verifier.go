@@ -1,0 +1,162 @@
+package coord
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+// announceEvery is the interval at which a member without a leader dials the voters. It must be
+// well below bootstrapDelay.
+const announceEvery = 500 * time.Millisecond
+
+var (
+	errWrongDataDir = errors.New("member name is registered with a different data directory")
+	errUninvited    = errors.New("uninitialized member is not part of this cluster: " +
+		"to add it, start it with --join")
+)
+
+// peerVerifier is the policy for all streams between members, in both directions. See ADR 34.
+type peerVerifier struct{ greeter *greeter }
+
+var _ peernet.Verifier = peerVerifier{}
+
+func (v peerVerifier) Ready() <-chan struct{} { return v.greeter.serving }
+
+func (v peerVerifier) Identity() peernet.Identity {
+	me := v.greeter.introduction()
+	return me.peerIdentity()
+}
+
+func (v peerVerifier) Probe(ctx context.Context, addr string) (peernet.Identity, error) {
+	x, err := v.greeter.ask(ctx, methodHello, addr, v.greeter.introduction())
+	if err == nil && x.release.Identifies {
+		err = peernet.ErrNotLegacy
+	}
+	return x.peerIdentity(), err
+}
+
+// Verify checks the cluster ID and, for protocols that count toward a quorum, the data directory.
+// The other protocols stay open to a wiped member, because the leader needs them to replace it.
+func (v peerVerifier) Verify(p peernet.Peer) error {
+	b := v.greeter.belonging
+	if p.Unsolicited && p.Cluster != "" && b.undecided() {
+		return errUninvited // the dialer may be looking for a previous owner of this address
+	}
+	err := b.stranger(&greeting{Name: p.Name, Identity: p.Dir, Fresh: p.Fresh, Cluster: p.Cluster})
+	if err != nil {
+		return err
+	}
+	if p.Dir != b.identity {
+		b.connected.Store(true)
+	}
+	if t := b.tier.Load(); t != nil && p.Protocol.CountsTowardQuorum() {
+		return checkDataDir(t.Registered(), p.Identity)
+	}
+	return nil
+}
+
+// VerifyAnonymous rejects members of older releases while they could count this member twice,
+// because its address is also the last known address of another voter.
+func (v peerVerifier) VerifyAnonymous() error {
+	g := v.greeter
+	addr, _ := g.roster.address(g.self)
+	voters, isVoter, previous := 0, false, ""
+	for _, m := range g.roster.members() {
+		if m.Role != string(Voter) {
+			continue
+		}
+		voters++
+		if m.Name == g.self {
+			isVoter = true
+		} else if m.Address == addr {
+			previous = m.Name
+		}
+	}
+	if previous == "" || isVoter && voters <= 3 { // any two of three voters are a real quorum
+		return nil
+	}
+	err := fmt.Errorf("address %s previously belonged to voter %s: start or remove that voter, "+
+		"or upgrade all members", addr, previous)
+	if g.refused.news(addr, err.Error(), true) {
+		g.log.Warn("rejecting Raft connections from members of older releases", "err", err)
+	}
+	return err
+}
+
+// checkDataDir rejects a peer whose name is registered with another data directory, if the peer's
+// own directory is empty or was removed from the cluster.
+//
+// An unknown directory with Raft state is accepted. It can only have received that state after a
+// leader registered it, so the local registry is behind, and catching up may need the peer's vote.
+func checkDataDir(registered []strong.Registered, peer peernet.Identity) error {
+	var nameTaken, removed bool
+	for _, r := range registered {
+		switch {
+		case r.Name != peer.Name:
+		case r.Rank == strong.RankRemoved:
+			removed = removed || r.Identity == peer.Dir
+		case r.Identity == peer.Dir:
+			return nil
+		default:
+			nameTaken = true
+		}
+	}
+	if nameTaken && (peer.Fresh || removed) {
+		return fmt.Errorf("verify %q: %w", peer.Name, errWrongDataDir)
+	}
+	return nil
+}
+
+// reverifyPeers rechecks open connections whenever the cluster ID or the member registry changes,
+// until ctx is canceled.
+func (m *member) reverifyPeers(ctx context.Context) {
+	tick := time.NewTicker(formEvery)
+	defer tick.Stop()
+	var cluster string
+	var registered []strong.Registered
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		c, r := m.belonging.name(), m.strong.Registered()
+		if c != cluster || !slices.Equal(r, registered) {
+			cluster, registered = c, r
+			m.port.Reverify()
+		}
+	}
+}
+
+// announceCluster dials the voters while there is no leader, until ctx is canceled. A voter that
+// lost its disk learns from the handshake that its cluster exists, and does not bootstrap another.
+// While there is a leader, its heartbeats have the same effect.
+func (m *member) announceCluster(ctx context.Context) {
+	tick := time.NewTicker(announceEvery)
+	defer tick.Stop()
+	var dials sync.WaitGroup // a few per voter: each takes at most peernet.DialTimeout
+	defer dials.Wait()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if leader, _ := m.strong.Leader(); leader != "" || m.expulsion.err() != nil {
+			continue
+		}
+		for _, x := range m.roster.members() {
+			if x.Role == string(Voter) && x.Name != m.cfg.Name {
+				// Voters are expected to be unreachable here, and the next tick retries.
+				dials.Go(func() { _ = m.greeter.invite(ctx, x.Name, x.Address) })
+			}
+		}
+	}
+}

@@ -1,0 +1,171 @@
+package peernet_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/simnet"
+)
+
+const listenerAddr = "10.0.0.2:7400"
+
+var errDenied = errors.New("denied by the test")
+
+type fakeVerifier struct {
+	name  string
+	deny  atomic.Bool
+	calls atomic.Int32
+	probe func() (peernet.Identity, error)
+}
+
+func (v *fakeVerifier) Identity() peernet.Identity { return peernet.Identity{Name: v.name} }
+
+func (v *fakeVerifier) Ready() <-chan struct{} {
+	ready := make(chan struct{})
+	close(ready)
+	return ready
+}
+
+func (v *fakeVerifier) Verify(peernet.Peer) error {
+	if v.calls.Add(1); v.deny.Load() {
+		return errDenied
+	}
+	return nil
+}
+
+func (v *fakeVerifier) VerifyAnonymous() error { return nil }
+
+func (v *fakeVerifier) Probe(context.Context, string) (peernet.Identity, error) { return v.probe() }
+
+// openVerified opens a port. With a nil Verifier, it behaves like that of release 0.2.0.
+func openVerified(t *testing.T, n *simnet.Net, ip string, v peernet.Verifier) *peernet.Port {
+	t.Helper()
+	p, err := peernet.Open(n.Host(ip), ip+":7400", peernet.Options{Verifier: v})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { p.Close() })
+	return p
+}
+
+func assertDial(t *testing.T, p *peernet.Port, name string, want error) {
+	t.Helper()
+	c, err := p.DialMember(t.Context(), peernet.Raft, name, listenerAddr)
+	if err == nil {
+		c.Close()
+	}
+	if !errors.Is(err, want) {
+		t.Errorf("DialMember(%q) = %v, want %v", name, err, want)
+	}
+}
+
+func TestDialMemberVerifiesBothEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, a, b := simnet.New(1), &fakeVerifier{name: "a"}, &fakeVerifier{name: "b"}
+		p := openVerified(t, n, "10.0.0.1", a)
+		openVerified(t, n, "10.0.0.2", b)
+		assertDial(t, p, "c", peernet.ErrWrongMember)
+		if a.calls.Load()+b.calls.Load() > 0 {
+			t.Error("a misdirected stream reached a Verifier")
+		}
+		sent := n.Sent("10.0.0.1")
+		assertDial(t, p, "c", peernet.ErrWrongMember)
+		if n.Sent("10.0.0.1") != sent {
+			t.Error("a rejected dial was repeated without backoff")
+		}
+		assertDial(t, p, "b", nil)
+		assertDial(t, p, "", nil)
+		b.deny.Store(true)
+		assertDial(t, p, "b", peernet.ErrRejected)
+		time.Sleep(time.Second)
+		b.deny.Store(false)
+		a.deny.Store(true)
+		assertDial(t, p, "b", errDenied)
+	})
+}
+
+func TestDialMemberProbesLegacyPeerUntilItIsUpgraded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, a, b := simnet.New(1), &fakeVerifier{name: "a"}, &fakeVerifier{name: "b"}
+		p, legacy := openVerified(t, n, "10.0.0.1", a), openVerified(t, n, "10.0.0.2", nil)
+		a.probe = func() (peernet.Identity, error) { return b.Identity(), nil }
+		assertDial(t, p, "b", nil)
+		assertDial(t, p, "c", peernet.ErrWrongMember)
+		a.probe = func() (peernet.Identity, error) { return peernet.Identity{}, io.EOF }
+		assertDial(t, p, "b", io.EOF)
+
+		legacy.Close()
+		openVerified(t, n, "10.0.0.2", b)
+		a.probe = func() (peernet.Identity, error) { return b.Identity(), peernet.ErrNotLegacy }
+		assertDial(t, p, "b", nil)
+		if b.calls.Load() != 1 {
+			t.Error("the upgraded peer was dialed without the handshake")
+		}
+	})
+}
+
+func TestLegacyStreamDoesNotReachNextOwnerOfAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, a := simnet.New(1), &fakeVerifier{name: "a"}
+		p, previous := openVerified(t, n, "10.0.0.1", a), openVerified(t, n, "10.0.0.2", nil)
+		a.probe = func() (peernet.Identity, error) {
+			previous.Close()
+			l := openVerified(t, n, "10.0.0.2", nil).Listener(peernet.Raft)
+			go func() {
+				if c, err := l.Accept(); err == nil {
+					c.Close()
+					t.Error("the next owner received the stream")
+				}
+			}()
+			return peernet.Identity{Name: "b"}, nil
+		}
+		assertDial(t, p, "b", nil)
+		synctest.Wait()
+	})
+}
+
+func TestReverifyClosesRejectedStreams(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, b := simnet.New(1), &fakeVerifier{name: "b"}
+		p := openVerified(t, n, "10.0.0.1", &fakeVerifier{name: "a"})
+		q := openVerified(t, n, "10.0.0.2", b)
+		c, err := p.DialMember(t.Context(), peernet.Raft, "b", listenerAddr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		q.Reverify()
+		speaks(t, q, peernet.Raft, c)
+		b.deny.Store(true)
+		q.Reverify()
+		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+			t.Errorf("Read = %v, want EOF", err)
+		}
+	})
+}
+
+func TestMalformedIdentityRequestIsDropped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := simnet.New(1)
+		openVerified(t, n, "10.0.0.2", &fakeVerifier{name: "b"})
+		for name, request := range map[string]string{
+			"oversized": "I\xff\xff", "empty": "I\x00\x00", "truncated": "I\x00\x09\x93",
+			"agent protocol": "I\x00\x02\x91A", "nested handshake": "I\x00\x02\x91I",
+		} {
+			c, err := n.Host("10.0.0.1").Dial(t.Context(), listenerAddr)
+			if err != nil {
+				t.Fatal(err)
+			}
+			io.WriteString(c, request)
+			if response, _ := io.ReadAll(c); len(response) > 0 {
+				t.Errorf("%s: response %q", name, response)
+			}
+			c.Close()
+		}
+	})
+}

@@ -1,0 +1,67 @@
+package transport
+
+import (
+	"io"
+	"strings"
+
+	"github.com/hashicorp/raft"
+)
+
+// Qualify returns "name@host:port". hashicorp/raft treats an address as an identity: it keys its
+// connection pool by address, records its vote by the candidate's address, and requires the
+// addresses in a configuration to be unique. A qualified address makes that assumption hold even if
+// members reuse each other's addresses.
+func Qualify(name, addr string) raft.ServerAddress { return raft.ServerAddress(name + "@" + addr) }
+
+// HostPort returns the network address in a qualified or plain address.
+func HostPort(a raft.ServerAddress) string {
+	_, addr := splitAddress(a)
+	return addr
+}
+
+func splitAddress(a raft.ServerAddress) (name, addr string) {
+	i := strings.LastIndexByte(string(a), '@')
+	return string(a[:max(i, 0)]), string(a[i+1:])
+}
+
+// resolve returns the current network address of a member, or fallback if that is unknown.
+func (t *Transport) resolve(id raft.ServerID, fallback raft.ServerAddress) string {
+	if t.c.Resolve != nil {
+		if addr, ok := t.c.Resolve(string(id)); ok {
+			return addr
+		}
+	}
+	return HostPort(fallback)
+}
+
+// target returns the qualified current address of a member. Every outbound RPC must use it, so that
+// a pooled connection is reused only for the member that it was verified for.
+func (t *Transport) target(id raft.ServerID, fallback raft.ServerAddress) raft.ServerAddress {
+	return Qualify(string(id), t.resolve(id, fallback))
+}
+
+// EncodePeer implements raft.Transport. Addresses on the wire are not qualified.
+func (t *Transport) EncodePeer(id raft.ServerID, addr raft.ServerAddress) []byte {
+	return []byte(t.resolve(id, addr))
+}
+
+// DecodePeer implements raft.Transport. It undoes qualifyCandidate.
+func (t *Transport) DecodePeer(b []byte) raft.ServerAddress {
+	return raft.ServerAddress(HostPort(raft.ServerAddress(b)))
+}
+
+// InstallSnapshot implements raft.Transport.
+func (t *Transport) InstallSnapshot(
+	id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest,
+	resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
+	return t.NetworkTransport.InstallSnapshot(id, t.target(id, target), args, resp, data)
+}
+
+// qualifyCandidate makes Raft record a vote under the candidate's name. Otherwise a second
+// candidate that took over the address of the first would be granted the same vote.
+func qualifyCandidate(rpc raft.RPC) {
+	if req, ok := rpc.Command.(*raft.RequestVoteRequest); ok {
+		req.Addr = []byte(Qualify(string(req.ID), string(req.Addr)))
+	}
+}
