@@ -85,6 +85,10 @@ func (m *member) readyErr() error {
 		return m.unjoined(fmt.Sprintf("waiting for %d more of %d voters to form the cluster",
 			awaited, m.cfg.BootstrapExpect))
 	case len(m.strong.Servers()) == 0:
+		if reason := m.formation.blocked.Load(); reason != nil && (m.cfg.BootstrapExpect > 1 ||
+			len(m.cfg.Join) == 0) {
+			return m.unjoined("waiting to be taken into a cluster; " + *reason)
+		}
 		return m.unjoined("waiting to be taken into a cluster; " +
 			"a new one is formed by members that all have the same bootstrap-expect")
 	default:

@@ -72,7 +72,8 @@ func (r *rerouter) survey(ctx context.Context, call *surveyCall) ([]RouteEffect,
 			err := errors.New("it is away")
 			if known {
 				var b []byte
-				if b, err = r.greeter.call(ctx, methodSurvey, addr, body); err == nil {
+				b, err = r.greeter.callMember(ctx, methodSurvey, s.Name, addr, body)
+				if err == nil {
 					err = json.Unmarshal(b, &x)
 				}
 			}

@@ -98,7 +98,7 @@ func (n *Network) tellHome(x Member, ids []tiers.SessionID, done func()) {
 		done()
 		return
 	}
-	n.client(x.Addr).Go(methodKept, body, func(_ []byte, err error) {
+	n.client(x).Go(methodKept, body, func(_ []byte, err error) {
 		defer done()
 		if err != nil && !errors.Is(err, peernet.ErrClientClosed) {
 			n.log.Debug("a member was not told where its sessions are",

@@ -53,8 +53,8 @@ type Network struct {
 	work    sync.WaitGroup     // likewise
 
 	mu      sync.Mutex
-	clients map[string]*peernet.Client // guarded by mu; by address
-	closed  bool                       // guarded by mu
+	clients map[endpoint]*peernet.Client // guarded by mu
+	closed  bool                         // guarded by mu
 }
 
 // NewNetwork asks the members that members tells of, from the member called self. Serve makes this
@@ -72,7 +72,7 @@ func NewNetwork(
 		members: members,
 		nameOf:  nameOf,
 		log:     log,
-		clients: make(map[string]*peernet.Client),
+		clients: make(map[endpoint]*peernet.Client),
 	}
 }
 
@@ -174,7 +174,7 @@ func (n *Network) Take(
 		}
 	}
 	ask = func(x Member, again bool) {
-		n.client(x.Addr).Go(
+		n.client(x).Go(
 			methodTake,
 			body,
 			func(b []byte, err error) { answered(x, again, b, err) },
@@ -198,18 +198,22 @@ func (n *Network) Take(
 	return answers
 }
 
-func (n *Network) client(addr string) *peernet.Client {
+// endpoint identifies a connection. The address is not enough, because members reuse addresses.
+type endpoint struct{ name, addr string }
+
+func (n *Network) client(m Member) *peernet.Client {
+	key := endpoint{m.Name, m.Addr}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	c := n.clients[addr]
+	c := n.clients[key]
 	if c == nil {
-		c = peernet.NewClient(
-			func(ctx context.Context) (net.Conn, error) { return n.port.Dial(ctx, peernet.Sessions, addr) },
-		)
+		c = peernet.NewClient(func(ctx context.Context) (net.Conn, error) {
+			return n.port.DialMember(ctx, peernet.Sessions, m.Name, m.Addr)
+		})
 		if n.closed {
 			c.Close()
 		} else {
-			n.clients[addr] = c
+			n.clients[key] = c
 		}
 	}
 	return c
