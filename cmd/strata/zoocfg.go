@@ -344,8 +344,8 @@ func (z *zooFile) setMembers() error {
 	var join []string
 	voters := 0
 	for _, s := range z.servers {
-		join = append(join, s.Peers[0].Addr())
-		if !s.Observer {
+		if !s.Observer { // a bootstrap waits for every join address, and observers are optional
+			join = append(join, s.Peers[0].Addr())
 			voters++
 		}
 	}

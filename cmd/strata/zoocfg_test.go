@@ -51,8 +51,7 @@ func TestZooCfg(t *testing.T) {
 	}
 	if s.name != "server.2" || s.dataDir != filepath.Join(dir, "strata") ||
 		s.bind != "[fd00::2]:2888" || s.bootstrapExpect != 3 || s.role != roleVoter ||
-		!slices.Equal(s.join, []string{"10.0.0.1:2888", "[fd00::2]:2888", "zk3.example.com:2888",
-			"10.0.0.4:2888"}) {
+		!slices.Equal(s.join, []string{"10.0.0.1:2888", "[fd00::2]:2888", "zk3.example.com:2888"}) {
 		t.Errorf("the member: %+v", s)
 	}
 	if s.zkListen != ":2191" || s.adminListen != "127.0.0.1:8090" ||
