@@ -78,12 +78,13 @@ func (p Partition) Inject(c Cluster, r *rand.Rand) (func() error, string) {
 			story = fmt.Sprintf("%s does not hear %s", one, strings.Join(rest, " "))
 		}
 	}
-	for _, w := range ways {
-		c.Net().Cut(c.Host(w[0]), c.Host(w[1]))
+	for i, w := range ways {
+		ways[i] = [2]string{c.Host(w[0]), c.Host(w[1])} // the members may move before the heal
+		c.Net().Cut(ways[i][0], ways[i][1])
 	}
 	return func() error {
 		for _, w := range ways {
-			c.Net().Mend(c.Host(w[0]), c.Host(w[1]))
+			c.Net().Mend(w[0], w[1])
 		}
 		return nil
 	}, story

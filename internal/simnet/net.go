@@ -33,6 +33,9 @@ type Net struct {
 	sent      map[string]int64   // guarded by mu; bytes of streams, by host
 	nextPort  uint16             // guarded by mu
 	healed    chan struct{}      // guarded by mu; closed and replaced when the network changes
+
+	names   map[string][]string // guarded by mu; DNS records
+	failing map[string]int      // guarded by mu; active FailName calls by name
 }
 
 // span is a range of delays.
@@ -45,6 +48,7 @@ func New(seed uint64) *Net {
 		listeners: make(map[string]*listener), packets: make(map[string]*packetConn), streams: make(map[*pipe]struct{}),
 		cut: make(map[[2]string]bool), down: make(map[string]bool), frozen: make(map[string]bool), links: make(map[[2]string]span),
 		sent: make(map[string]int64), nextPort: 40000, healed: make(chan struct{}),
+		names: make(map[string][]string), failing: make(map[string]int),
 	}
 }
 
@@ -315,10 +319,14 @@ func (h host) ListenPacket(addr string) (net.PacketConn, error) {
 // Dial takes one round trip; across a cut it hangs until ctx ends or the way opens, and to a host
 // without listener it is refused.
 func (h host) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	ip, _, err := net.SplitHostPort(addr)
+	ip, port, err := net.SplitHostPort(addr)
+	if err == nil {
+		ip, err = h.resolve(ctx, ip)
+	}
 	if err != nil {
 		return nil, err
 	}
+	addr = net.JoinHostPort(ip, port)
 	for {
 		there, changed := h.n.open(h.ip, ip)
 		back, _ := h.n.open(ip, h.ip)

@@ -1,0 +1,145 @@
+package coord
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/coord/lock"
+)
+
+// assertNoBootstrap checks that the members stay empty and report the reason.
+func assertNoBootstrap(t *testing.T, reason string, nodes ...*Node) {
+	t.Helper()
+	time.Sleep(20 * time.Second)
+	for _, n := range nodes {
+		if voters := votersOf(n); len(voters) > 0 {
+			t.Fatalf("%s bootstrapped a cluster of %v", n.Name(), voters)
+		}
+		if err := n.ReadyErr(); !strings.Contains(fmt.Sprint(err), reason) {
+			t.Errorf("%s: ReadyErr = %v, want %q", n.Name(), err, reason)
+		}
+	}
+}
+
+func TestScaleUpDuringOutageDoesNotBootstrap(t *testing.T) {
+	t.Parallel()
+	for name, prepare := range map[string]func(*podCluster){
+		"unreachable":  func(*podCluster) {},
+		"unresolvable": func(c *podCluster) { c.Net().SetName("m1"); c.Net().SetName("m2") },
+		"empty majority in join": func(c *podCluster) {
+			c.base.Join = append(c.base.Join, "m3:7400", "m4:7400")
+		},
+		"evidence at one voter": func(c *podCluster) {
+			c.start("m4")
+			c.base.Join = []string{"m0:7400"}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, 1, func(t *testing.T, w *world) {
+				c := newPodCluster(w, 3, "plain")
+				c.awaitRecovery()
+				w.mark(c.node("m1"), "a")
+				time.Sleep(time.Second)
+				c.kill(c.names...)
+				c.Wipe("m0")
+				c.addPod()
+				c.addPod()
+				prepare(c)
+				c.start("m0", "m3", "m4")
+				assertNoBootstrap(t, "m1:7400 is unreachable", c.node("m0"), c.node("m3"), c.node("m4"))
+				c.Move("m1", c.Host("m1"))
+				c.Move("m2", c.Host("m2"))
+				c.awaitRecovery()
+				w.isOf(c.node("m4"), "a")
+			})
+		})
+	}
+}
+
+func TestWipedFirstMemberWithoutJoinRejoins(t *testing.T) {
+	t.Parallel()
+	for _, downtime := range []time.Duration{0, time.Minute} {
+		t.Run(downtime.String(), func(t *testing.T) {
+			inWorld(t, 1, func(t *testing.T, w *world) {
+				c := newPodCluster(w, 3, "plain")
+				c.base = Config{}
+				c.start("m0")
+				c.base.Join = []string{"m0:7400"}
+				c.awaitRecovery()
+				w.mark(c.node("m1"), "a")
+				c.kill("m0")
+				c.Wipe("m0")
+				time.Sleep(downtime)
+				c.base.Join = nil
+				c.awaitRecovery()
+				w.isOf(c.node("m0"), "a")
+			})
+		})
+	}
+}
+
+func TestEvidenceFromReplicaBlocksBootstrapAcrossRestarts(t *testing.T) {
+	t.Parallel()
+	inWorld(t, 1, func(t *testing.T, w *world) {
+		voter := w.start("voter", "10.0.0.1", t.TempDir(), 0)
+		replica := w.node(Config{
+			Name: "replica", Dir: t.TempDir(), Role: Replica, Join: []string{"10.0.0.1:7400"},
+		})
+		ready(t, voter, replica)
+		voter.Close()
+		time.Sleep(time.Minute)
+		dir := t.TempDir()
+		for range 2 {
+			voter = w.start("voter", "10.0.0.1", dir, 0)
+			assertNoBootstrap(t, "already exists", voter)
+			replica.Close()
+			voter.Close()
+		}
+	})
+}
+
+func TestNewClusterAtReusedAddressStaysSeparate(t *testing.T) {
+	t.Parallel()
+	inWorld(t, 1, func(t *testing.T, w *world) {
+		c := newPodCluster(w, 3, "plain")
+		c.awaitRecovery()
+		c.Stop("m2")
+		first := w.start("x", c.Host("m2"), t.TempDir(), 2, "10.0.0.9")
+		time.Sleep(20 * time.Second)
+		ready(t, first, w.start("y", "10.0.0.9", t.TempDir(), 2, c.Host("m2")))
+		w.knows(first, "x", "y")
+		w.knows(c.node("m0"), c.names...)
+	})
+}
+
+func TestRequestsWaitForBootstrap(t *testing.T) {
+	t.Parallel()
+	for _, size := range []int{1, 3} {
+		inWorld(t, 1, func(t *testing.T, w *world) {
+			c := newPodCluster(w, size, "plain")
+			c.base.Join = nil
+			for _, name := range c.names {
+				c.base.Join = append(c.base.Join, c.Host(name)+":7400")
+			}
+			c.start(c.names...)
+			began := time.Now()
+			var clients sync.WaitGroup
+			for _, name := range c.names {
+				clients.Go(func() {
+					held, err := lock.New(c.node(name), "/locks/"+name).Acquire(t.Context())
+					if err == nil {
+						err = held.Release(t.Context())
+					}
+					if err != nil {
+						t.Errorf("first request at %s of %d members: %v", name, size, err)
+					}
+				})
+			}
+			clients.Wait()
+			t.Logf("%d members served requests after %v", size, time.Since(began))
+		})
+	}
+}

@@ -1,0 +1,82 @@
+package coord
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	nemesis "github.com/strata-coord/strata/internal/faults"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/history"
+)
+
+var (
+	identitySeed  = flag.Uint64("identity.seed", 1, "first seed of TestIdentityFaults")
+	identitySeeds = flag.Uint64("identity.seeds", 3, "number of seeds that TestIdentityFaults runs")
+)
+
+// TestIdentityFaults checks linearizability and recovery under overlapping address reuse, address
+// swaps, wiped disks, neighbouring clusters, DNS failures, kills and partitions.
+func TestIdentityFaults(t *testing.T) {
+	t.Parallel()
+	for i := range *identitySeeds {
+		seed := *identitySeed + i
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			inWorld(t, seed, func(t *testing.T, w *world) { runIdentityFaults(t, w, seed) })
+		})
+	}
+}
+
+func runIdentityFaults(t *testing.T, w *world, seed uint64) {
+	c := newPodCluster(w, 3+2*int(seed%2), securityModes[seed%3])
+	c.awaitRecovery()
+	rec, n := history.New(), nemesis.New(c, seed)
+	n.Note = rec.Note
+	defer func() {
+		if t.Failed() {
+			t.Log(n.Report())
+		}
+	}()
+	ctx, cancel := context.WithCancel(t.Context())
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	defer cancel()
+	do(t, rec.Client("setup", "m0", c.node("m0").Tier()), 0, create("/log", tiers.Persistent))
+	for _, name := range c.names {
+		clients.Go(func() {
+			for i := 0; ctx.Err() == nil; i++ {
+				if node := c.node(name); node != nil {
+					id := fmt.Sprintf("%s-%d", name, i)
+					appendAndList(ctx, rec.Client(id, name, node.Tier()), id)
+				}
+				time.Sleep(time.Second)
+			}
+		})
+	}
+	for range 3 {
+		options := nemesis.Options{Longest: 30 * time.Second, Make: nemesis.AnyIdentity}
+		if err := n.Run(ctx, nemesis.Generate(n.Rand(), options)); err != nil {
+			t.Fatal(err)
+		}
+		c.awaitRecovery()
+	}
+	cancel()
+	clients.Wait()
+	for _, name := range c.names {
+		appendAndList(t.Context(), rec.Client("final-"+name, name, c.node(name).Tier()), name)
+	}
+	if err := rec.Check(history.Options{UniqueData: true}); err != nil {
+		t.Error(err)
+	}
+}
+
+// appendAndList creates a znode and lists its siblings. The client records both results.
+func appendAndList(ctx context.Context, client *history.Client, id string) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	tiers.Do(ctx, client, tiers.Txn{Ops: []tiers.Op{create("/log/"+id, tiers.Persistent)}})
+	client.Read(ctx, tiers.Query{Path: "/log", Want: tiers.WantChildren})
+}

@@ -1,0 +1,220 @@
+package coord
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/internal/certs"
+	nemesis "github.com/strata-coord/strata/internal/faults"
+	"github.com/strata-coord/strata/internal/simdisk"
+	"github.com/strata-coord/strata/internal/simnet"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// podCluster is a cluster whose members find each other through DNS and can change addresses. Only
+// node may be called concurrently.
+type podCluster struct {
+	w     *world
+	base  Config // the flags of every member
+	names []string
+	hosts map[string]string
+	dirs  map[string]string
+	wiped bool     // a disk was wiped since the last awaitRecovery
+	nodes sync.Map // name to running *Node
+}
+
+var _ nemesis.Orchestrator = (*podCluster)(nil)
+
+var securityModes = []string{"plain", "key", "tls"}
+
+// newPodCluster returns a cluster of members m0, m1 and so on, which are not started yet.
+func newPodCluster(w *world, size int, security string) *podCluster {
+	c := &podCluster{w: w, hosts: make(map[string]string), dirs: make(map[string]string)}
+	c.base.BootstrapExpect = size
+	for range size {
+		c.base.Join = append(c.base.Join, c.addPod()+":7400")
+	}
+	if security != "plain" {
+		c.base.KeyFile = filepath.Join(w.t.TempDir(), "key")
+		if err := os.WriteFile(c.base.KeyFile, []byte(NewKey()), 0o600); err != nil {
+			w.t.Fatal(err)
+		}
+	}
+	if security == "tls" {
+		c.base.TLS = tlsFiles(w.t, newCA(w.t), certs.Holder{Name: "strata", Member: true}, year/2)
+	}
+	return c
+}
+
+func (c *podCluster) addPod() string {
+	name := fmt.Sprintf("m%d", len(c.names))
+	c.names = append(c.names, name)
+	c.dirs[name] = c.w.t.TempDir()
+	c.Move(name, c.NewHost())
+	return name
+}
+
+// node returns a running member, or nil.
+func (c *podCluster) node(name string) *Node {
+	v, _ := c.nodes.Load(name)
+	n, _ := v.(*Node)
+	return n
+}
+
+func (c *podCluster) followers() []string {
+	leader := c.Leader()
+	return slices.DeleteFunc(c.Members(), func(name string) bool { return name == leader })
+}
+
+func (c *podCluster) start(names ...string) {
+	c.w.t.Helper()
+	for _, name := range names {
+		if err := c.Start(name); err != nil {
+			c.w.t.Fatal(err)
+		}
+	}
+}
+
+func (c *podCluster) kill(names ...string) {
+	for _, name := range names {
+		c.Kill(name, 0)
+	}
+}
+
+// awaitRecovery starts all members and waits until they are the voters of one working cluster.
+func (c *podCluster) awaitRecovery() {
+	c.w.t.Helper()
+	for began := time.Now(); ; time.Sleep(time.Second) {
+		c.start(c.names...)
+		err := c.checkHealth()
+		if err == nil {
+			c.w.t.Logf("healthy after %v", time.Since(began))
+			c.wiped = false
+			return
+		}
+		if time.Since(began) > time.Minute {
+			c.w.t.Fatalf("cluster did not recover: %v", err)
+		}
+	}
+}
+
+func (c *podCluster) checkHealth() error {
+	ctx, cancel := context.WithTimeout(c.w.t.Context(), time.Second)
+	defer cancel()
+	for _, name := range c.names {
+		n := c.node(name)
+		if n == nil {
+			return fmt.Errorf("%s is not running", name)
+		}
+		if err := errors.Join(n.ReadyErr(), tiers.Sync(ctx, n.Tier(), "/")); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+		if voters := votersOf(n); !slices.Equal(voters, c.names) {
+			return fmt.Errorf("%s has voters %v", name, voters)
+		}
+		for _, m := range n.member().roster.members() {
+			if m.State != stateAlive || m.Address != c.hosts[m.Name]+":7400" {
+				return fmt.Errorf("%s has stale member %+v", name, m.Member)
+			}
+		}
+	}
+	return nil
+}
+
+func (c *podCluster) Members() []string        { return slices.Clone(c.names) }
+func (c *podCluster) Running(name string) bool { return c.node(name) != nil }
+func (c *podCluster) Host(name string) string  { return c.hosts[name] }
+func (c *podCluster) Net() *simnet.Net         { return c.w.network }
+
+func (c *podCluster) Leader() string {
+	for _, name := range c.names {
+		if n := c.node(name); n != nil && n.member().strong.Leads() {
+			return name
+		}
+	}
+	return ""
+}
+
+// Start leaves a wiped member stopped while its name is still taken; awaitRecovery retries it.
+func (c *podCluster) Start(name string) error {
+	if c.Running(name) {
+		return nil
+	}
+	cfg, host := c.base, c.hosts[name]
+	cfg.Name, cfg.Dir, cfg.Logger = name, c.dirs[name], testLogger(name)
+	cfg.Bind, cfg.Network = host+":7400", c.Net().Host(host)
+	c.Net().Up(host)
+	n, err := Open(c.w.t.Context(), cfg)
+	switch {
+	case errors.Is(err, ErrNameTaken):
+		return nil
+	case err != nil:
+		return err
+	}
+	c.w.t.Cleanup(func() { n.Abort() })
+	c.nodes.Store(name, n)
+	return nil
+}
+
+func (c *podCluster) Kill(name string, _ simdisk.Tail) {
+	if n, ok := c.nodes.LoadAndDelete(name); ok {
+		c.Net().Down(c.hosts[name])
+		n.(*Node).Abort()
+	}
+}
+
+func (c *podCluster) Stop(name string) {
+	if n, ok := c.nodes.LoadAndDelete(name); ok {
+		n.(*Node).Close()
+	}
+}
+
+func (c *podCluster) NewHost() string {
+	c.w.hosts++
+	return fmt.Sprintf("10.2.0.%d", c.w.hosts)
+}
+
+func (c *podCluster) Move(name, host string) {
+	c.hosts[name] = host
+	c.Net().SetName(name, host)
+}
+
+func (c *podCluster) Wipe(name string) bool {
+	if c.wiped {
+		return false
+	}
+	c.wiped, c.dirs[name] = true, c.w.t.TempDir()
+	return true
+}
+
+// StartNeighbour uses this cluster's key and certificate, so only the cluster ID differs.
+func (c *podCluster) StartNeighbour(name, host string) func() error {
+	cfg := Config{Name: name, Dir: c.w.t.TempDir(), KeyFile: c.base.KeyFile, TLS: c.base.TLS}
+	n := c.w.open(cfg, c.NewHost())
+	c.w.mark(n, "neighbour")
+	n.Close()
+	c.Net().Up(host)
+	n = c.w.open(cfg, host)
+	return func() error {
+		ready(c.w.t, n)
+		c.w.isOf(n, "neighbour")
+		c.w.knows(n, name)
+		return n.Close()
+	}
+}
+
+// The faults of nemesis.AnyIdentity do not use these methods.
+func (c *podCluster) Disk(string) *simdisk.Disk        { return nil }
+func (c *podCluster) Clock(string) *nemesis.Clock      { return nil }
+func (c *podCluster) Handover(string)                  {}
+func (c *podCluster) SetVote(string, bool)             {}
+func (c *podCluster) Exchange(string, bool) string     { return "" }
+func (c *podCluster) Retune(string, *rand.Rand) string { return "" }
+func (c *podCluster) Raise() string                    { return "" }

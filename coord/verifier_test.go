@@ -1,0 +1,169 @@
+package coord
+
+import (
+	"context"
+	"errors"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+// assertNoQuorum calls disrupt, and checks that the remaining members confirm no session, write
+// or linearizable read at the given member.
+func assertNoQuorum(t *testing.T, c *podCluster, at string, disrupt func()) {
+	t.Helper()
+	n := c.node(at)
+	s, err := n.NewSession(t.Context(), 20*time.Second)
+	if err != nil {
+		t.Fatal(err)
+	}
+	do(t, n.Tier(), s.ID(), create("/held", tiers.Ephemeral))
+	disrupt()
+	time.Sleep(30 * time.Second)
+	if s.Context().Err() == nil {
+		t.Error("a minority renewed a session")
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	if _, err := n.Tier().Read(ctx, tiers.Query{Path: "/held"}); err == nil {
+		t.Error("a minority served a linearizable read")
+	}
+	txn := tiers.Txn{Ops: []tiers.Op{create("/lost", tiers.Persistent)}}
+	if _, err := tiers.Do(ctx, n.Tier(), txn); err == nil {
+		t.Error("a minority acknowledged a write")
+	}
+}
+
+// acceptsLegacyStream reports whether a Raft stream without the identity handshake stays open.
+func acceptsLegacyStream(t *testing.T, from, to *Node) bool {
+	t.Helper()
+	c, err := from.member().port.Dial(t.Context(), peernet.Raft, to.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	c.SetReadDeadline(time.Now().Add(time.Second))
+	_, err = c.Read(make([]byte, 1))
+	return errors.Is(err, os.ErrDeadlineExceeded)
+}
+
+func TestMemberAtReusedAddressCountsOnce(t *testing.T) {
+	t.Parallel()
+	for _, security := range securityModes {
+		t.Run(security, func(t *testing.T) {
+			inWorld(t, 1, func(t *testing.T, w *world) {
+				c := newPodCluster(w, 5, security)
+				c.awaitRecovery()
+				leader, f := c.Leader(), c.followers()
+				c.kill(f[0], f[1])
+				c.Move(f[1], c.Host(f[0]))
+				c.Move(f[0], c.NewHost())
+				c.start(f[1])
+				time.Sleep(15 * time.Second)
+				if acceptsLegacyStream(t, c.node(leader), c.node(f[1])) {
+					t.Error("a leader of an older release could count the member twice")
+				}
+				assertNoQuorum(t, c, leader, func() { c.kill(f[2], f[3]) })
+				c.awaitRecovery()
+				if !acceptsLegacyStream(t, c.node(leader), c.node(f[1])) {
+					t.Error("older releases are rejected although the address is unambiguous")
+				}
+			})
+		})
+	}
+}
+
+func TestWipedVoterDoesNotCountTowardQuorum(t *testing.T) {
+	t.Parallel()
+	inWorld(t, 1, func(t *testing.T, w *world) {
+		c := newPodCluster(w, 3, "plain")
+		c.awaitRecovery()
+		f := c.followers()
+		assertNoQuorum(t, c, c.Leader(), func() {
+			c.kill(f...)
+			c.Wipe(f[0])
+			until(t, "the wiped member starts", func() bool { c.start(f[0]); return c.Running(f[0]) })
+		})
+		c.awaitRecovery()
+	})
+}
+
+func TestReplacedDataDirDoesNotCountTowardQuorum(t *testing.T) {
+	t.Parallel()
+	inWorld(t, 1, func(t *testing.T, w *world) {
+		c := newPodCluster(w, 3, "plain")
+		c.awaitRecovery()
+		leader, f := c.Leader(), c.followers()
+		// The previous process is only paused, so its connections survive its replacement.
+		paused := c.Host(f[0])
+		w.network.Freeze(paused)
+		c.nodes.Delete(f[0])
+		c.Wipe(f[0])
+		c.Move(f[0], c.NewHost())
+		c.awaitRecovery()
+		assertNoQuorum(t, c, leader, func() {
+			c.kill(f...)
+			w.network.Thaw(paused)
+		})
+	})
+}
+
+func TestNewMemberJoinsAtAddressOfDeadMember(t *testing.T) {
+	t.Parallel()
+	inWorld(t, 1, func(t *testing.T, w *world) {
+		c := newPodCluster(w, 3, "plain")
+		c.awaitRecovery()
+		c.kill("m2")
+		c.Move(c.addPod(), c.Host("m2"))
+		c.Move("m2", c.NewHost())
+		c.start("m3")
+		until(t, "m3 is a voter", func() bool { return len(votersOf(c.node("m0"))) == 4 })
+		c.awaitRecovery()
+	})
+}
+
+func TestCheckDataDir(t *testing.T) {
+	registered := []strong.Registered{
+		{Name: "a", Identity: [16]byte{1}, Rank: strong.RankRemoved},
+		{Name: "a", Identity: [16]byte{2}},
+		{Name: "b", Identity: [16]byte{3}, Rank: strong.RankRemoved},
+	}
+	for _, tc := range []struct {
+		desc, name string
+		dir        byte
+		fresh      bool
+		want       error
+	}{
+		{"current", "a", 2, false, nil},
+		{"just registered", "a", 2, true, nil},
+		{"replaced", "a", 1, false, errWrongDataDir},
+		{"wiped", "a", 9, true, errWrongDataDir},
+		{"newer than the registry", "a", 9, false, nil},
+		{"being removed", "b", 3, false, nil},
+		{"unregistered founder", "c", 9, true, nil},
+	} {
+		peer := peernet.Identity{Name: tc.name, Dir: [16]byte{tc.dir}, Fresh: tc.fresh}
+		if err := checkDataDir(registered, peer); !errors.Is(err, tc.want) {
+			t.Errorf("%s: got %v, want %v", tc.desc, err, tc.want)
+		}
+	}
+}
+
+func TestMembersSwapAddresses(t *testing.T) {
+	t.Parallel()
+	inWorld(t, 1, func(t *testing.T, w *world) {
+		c := newPodCluster(w, 3, "plain")
+		c.awaitRecovery()
+		w.mark(c.node("m0"), "a")
+		c.kill("m1", "m2")
+		first, second := c.Host("m1"), c.Host("m2")
+		c.Move("m1", second)
+		c.Move("m2", first)
+		c.awaitRecovery()
+		w.isOf(c.node("m1"), "a")
+	})
+}
