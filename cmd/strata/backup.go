@@ -4,12 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"net/http"
 	"net/url"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"syscall"
 	"time"
 
@@ -20,7 +18,7 @@ import (
 
 func newBackup() *cobra.Command {
 	c := &adminClient{}
-	stale, overwrite := false, false
+	stale, file := false, &backupFile{}
 	cmd := &cobra.Command{
 		Use:        "backup FILE",
 		Short:      "Write a backup of the replicated tree",
@@ -29,8 +27,10 @@ func newBackup() *cobra.Command {
 cluster keeps running.
 
 The backup has every write that was acknowledged before the command began. That needs a majority,
-but any member can be asked. FILE gets its name only when the backup is complete, checked and on
-disk.
+but any member can be asked.
+
+FILE is written atomically, after the backup is verified. An earlier backup of the same cluster is
+replaced, unless --no-clobber is set. Any other file is kept, unless --overwrite is set.
 
 Eventual routes (/services) are not in it: clients register there again by themselves. A backup
 contains the cluster's secret and the digests of all passwords in ACLs. Keep it private.`,
@@ -40,7 +40,13 @@ contains the cluster's secret and the digests of all passwords in ACLs. Keep it 
   strata backup verify monday.strata`,
 		Args: arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := vacant(args[0], overwrite); err != nil {
+			file.path = args[0]
+			save := file.save
+			if file.path == "-" {
+				save = func(r io.Reader) (coord.BackupInfo, error) {
+					return streamBackup(cmd.OutOrStdout(), r)
+				}
+			} else if err := file.inspect(); err != nil {
 				return err
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
@@ -56,7 +62,7 @@ contains the cluster's secret and the digests of all passwords in ACLs. Keep it 
 			defer body.Close()
 			p := &progress{w: cmd.ErrOrStderr(), what: "backup",
 				next: time.Now().Add(progressEvery)}
-			info, err := saveBackup(io.TeeReader(body, p), args[0], overwrite, cmd.OutOrStdout())
+			info, err := save(io.TeeReader(body, p))
 			if err != nil {
 				return err
 			}
@@ -67,7 +73,10 @@ contains the cluster's secret and the digests of all passwords in ACLs. Keep it 
 	c.register(cmd.Flags())
 	cmd.Flags().BoolVar(&stale, "stale", false, "take what the member has, without asking a "+
 		"majority: for when there is none")
-	cmd.Flags().BoolVar(&overwrite, "overwrite", false, "replace FILE if it is there")
+	cmd.Flags().BoolVar(&file.overwrite, "overwrite", false,
+		"replace FILE even if it is not an earlier backup of this cluster")
+	cmd.Flags().BoolVar(&file.noClobber, "no-clobber", false, "fail if FILE exists")
+	cmd.MarkFlagsMutuallyExclusive("overwrite", "no-clobber")
 	cmd.AddCommand(newBackupVerify())
 	return cmd
 }
@@ -114,68 +123,13 @@ func backupError(path string, err error) error {
 	return fmt.Errorf("read the backup %s: %w", path, err)
 }
 
-// saveBackup checks a backup on its way to a file, or to stdout.
-func saveBackup(
-	r io.Reader, path string, overwrite bool, stdout io.Writer,
-) (coord.BackupInfo, error) {
-	if path == "-" {
-		info, err := coord.ReadBackup(io.TeeReader(r, stdout))
-		if err != nil {
-			return info, fmt.Errorf("the backup is not whole, do not use it: %w", err)
-		}
-		return info, nil
-	}
-	// readable for its owner only
-	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.partial")
+// streamBackup verifies a backup while copying it to w.
+func streamBackup(w io.Writer, r io.Reader) (coord.BackupInfo, error) {
+	info, err := coord.ReadBackup(io.TeeReader(r, w))
 	if err != nil {
-		return coord.BackupInfo{}, fmt.Errorf("write the backup: %w", err)
-	}
-	info, err := coord.ReadBackup(io.TeeReader(r, f))
-	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = place(f.Name(), path, overwrite)
-	}
-	if err != nil {
-		return info, errors.Join(fmt.Errorf("the backup was not written: %w", err),
-			os.Remove(f.Name()))
+		return info, fmt.Errorf("the backup is incomplete, do not use it: %w", err)
 	}
 	return info, nil
-}
-
-// vacant tells whether a backup may be written to path.
-func vacant(path string, overwrite bool) error {
-	info, err := os.Stat(path)
-	switch {
-	case path == "-" || errors.Is(err, fs.ErrNotExist):
-		return nil
-	case err != nil:
-		return fmt.Errorf("write the backup: %w", err)
-	case !info.Mode().IsRegular():
-		return fmt.Errorf("%s is no file: say which file to write, or - for stdout", path)
-	case !overwrite:
-		return fmt.Errorf("%s is there already: choose another name, or say --overwrite", path)
-	}
-	return nil
-}
-
-// place gives a file its name. Without overwrite, another one that has come meanwhile stays.
-func place(from, path string, overwrite bool) error {
-	if overwrite {
-		return os.Rename(from, path)
-	}
-	switch err := os.Link(from, path); {
-	case err == nil:
-		return os.Remove(from)
-	case errors.Is(err, fs.ErrExist):
-		return fmt.Errorf("%s has come meanwhile: choose another name, or say --overwrite", path)
-	}
-	// Some file systems have no links.
-	if err := vacant(path, false); err != nil {
-		return err
-	}
-	return os.Rename(from, path)
 }
 
 func summary(i *coord.BackupInfo) string {

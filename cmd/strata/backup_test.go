@@ -123,7 +123,7 @@ func TestBackupCommand(t *testing.T) {
 	strataFails(t, []string{"nosuch"}, "backup", "verify", filepath.Join(dir, "nosuch"))
 	strataFails(t, []string{"--admin", "URL"}, "backup", filepath.Join(dir, "c"),
 		"--admin", "http://")
-	strataFails(t, []string{file, "is there already", "--overwrite"}, "backup", file, "--admin",
+	strataFails(t, []string{file, "not a valid", "--overwrite"}, "backup", file, "--admin",
 		m.addrs["admin"])
 	if kept, err := os.ReadFile(file); err != nil || string(kept) != stdout[:len(stdout)-1] {
 		t.Errorf("what was there is gone: %v", err)

@@ -1,0 +1,115 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/strata-coord/strata/coord"
+)
+
+// errNotReplaced reports that the destination of a backup exists and must be kept.
+var errNotReplaced = errors.New("refusing to replace")
+
+// backupFile is the destination of a backup. By default, it replaces only an earlier backup of the
+// same cluster.
+type backupFile struct {
+	path      string
+	overwrite bool // replace any regular file
+	noClobber bool // replace nothing
+
+	// Set by inspect. Both are nil if the file does not exist or overwrite is set.
+	existing fs.FileInfo
+	previous *coord.BackupInfo
+}
+
+// inspect rejects a destination that no backup may replace. Call it before the download starts: a
+// member disconnects a reader that stalls, and verifying a large file takes time.
+func (b *backupFile) inspect() error {
+	stat, err := os.Stat(b.path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return fmt.Errorf("write backup: %w", err)
+	case !stat.Mode().IsRegular():
+		return fmt.Errorf("%w %s: not a regular file; specify a file name, or - for stdout",
+			errNotReplaced, b.path)
+	case b.noClobber:
+		return fmt.Errorf("%w %s: the file exists and --no-clobber is set; choose another name",
+			errNotReplaced, b.path)
+	case b.overwrite:
+		return nil
+	}
+	f, err := os.Open(b.path)
+	if err != nil {
+		return b.refuse(err.Error())
+	}
+	defer f.Close()
+	previous, err := coord.ReadBackup(f)
+	if err != nil {
+		return b.refuse("it is not a valid Strata backup")
+	}
+	b.existing, b.previous = stat, &previous
+	return nil
+}
+
+func (b *backupFile) refuse(reason string) error {
+	return fmt.Errorf("%w %s: %s; choose another name, or use --overwrite",
+		errNotReplaced, b.path, reason)
+}
+
+// save verifies the backup in r and stores it atomically, with mode 0600.
+func (b *backupFile) save(r io.Reader) (coord.BackupInfo, error) {
+	f, err := os.CreateTemp(filepath.Dir(b.path), filepath.Base(b.path)+".*.partial")
+	if err != nil {
+		return coord.BackupInfo{}, fmt.Errorf("write backup: %w", err)
+	}
+	info, err := coord.ReadBackup(io.TeeReader(r, f))
+	if err == nil {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err == nil {
+		err = b.commit(f.Name(), &info)
+	}
+	if err != nil {
+		return info, errors.Join(fmt.Errorf("the backup was not written: %w", err),
+			os.Remove(f.Name()))
+	}
+	// Best effort: the directory may be write-only, and some file systems cannot sync one.
+	if dir, err := os.Open(filepath.Dir(b.path)); err == nil {
+		_ = errors.Join(dir.Sync(), dir.Close())
+	}
+	return info, nil
+}
+
+// commit moves the verified backup in temp to the destination.
+func (b *backupFile) commit(temp string, info *coord.BackupInfo) error {
+	switch {
+	case b.overwrite:
+		return os.Rename(temp, b.path)
+	case b.previous == nil:
+		// Unlike a rename, a link never replaces a file. Not every file system supports links.
+		if os.Link(temp, b.path) == nil {
+			return os.Remove(temp)
+		}
+	case b.previous.Cluster != info.Cluster:
+		return b.refuse(fmt.Sprintf("it is a backup of cluster %q, not %q",
+			b.previous.Cluster, info.Cluster))
+	case b.previous.Zxid > info.Zxid:
+		return b.refuse(fmt.Sprintf("it holds newer data (zxid %v) than this backup (zxid %v)",
+			b.previous.Zxid, info.Zxid))
+	}
+	switch stat, err := os.Stat(b.path); {
+	case errors.Is(err, fs.ErrNotExist):
+	case err != nil:
+		return err
+	case !os.SameFile(stat, b.existing) || stat.Size() != b.existing.Size() ||
+		!stat.ModTime().Equal(b.existing.ModTime()):
+		return b.refuse("another process wrote it during the backup")
+	}
+	return os.Rename(temp, b.path)
+}

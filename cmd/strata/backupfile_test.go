@@ -1,0 +1,86 @@
+package main
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/strata-coord/strata/coord"
+)
+
+func TestBackupReplacesOnlyEarlierBackupOfSameCluster(t *testing.T) {
+	mustRun := func(args ...string) string {
+		t.Helper()
+		code, stdout, stderr := strata(args...)
+		if code != 0 {
+			t.Fatalf("%v: %s", args, stderr)
+		}
+		return stdout
+	}
+	m, other := startMember(t, "one", t.TempDir()), startMember(t, "one", t.TempDir())
+	earlier := mustRun("backup", "-", "--admin", m.addrs["admin"])
+	mustRun("set", "/a", "1", "--members", m.addrs["members"])
+	later := mustRun("backup", "-", "--admin", m.addrs["admin"])
+	foreign := mustRun("backup", "-", "--admin", other.addrs["admin"])
+
+	for name, tc := range map[string]struct {
+		file                     backupFile
+		before, during, download string
+		want                     error
+	}{
+		"earlier backup":     {before: earlier, download: later},
+		"unchanged cluster":  {before: later, download: later},
+		"later backup":       {before: later, download: earlier, want: errNotReplaced},
+		"other cluster":      {before: foreign, download: later, want: errNotReplaced},
+		"other file":         {before: "notes", download: later, want: errNotReplaced},
+		"truncated download": {before: earlier, download: later[:99], want: coord.ErrBackup},
+		"concurrent create":  {during: "notes", download: later, want: errNotReplaced},
+		"concurrent write": {
+			before: earlier, during: "notes", download: later, want: errNotReplaced,
+		},
+		"no-clobber": {
+			file:   backupFile{noClobber: true},
+			before: earlier, download: later, want: errNotReplaced,
+		},
+		"overwrite": {file: backupFile{overwrite: true}, before: foreign, download: later},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, want := t.TempDir(), ""
+			tc.file.path = filepath.Join(dir, "nightly")
+			write := func(content string) {
+				if content == "" {
+					return
+				}
+				want = content
+				if err := os.WriteFile(tc.file.path, []byte(content), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+			write(tc.before)
+			err := tc.file.inspect()
+			if err == nil {
+				write(tc.during)
+				_, err = tc.file.save(strings.NewReader(tc.download))
+			}
+			if !errors.Is(err, tc.want) {
+				t.Fatalf("got error %v, want %v", err, tc.want)
+			}
+			if err == nil {
+				want = tc.download
+			}
+			if got, err := os.ReadFile(tc.file.path); string(got) != want {
+				t.Errorf("the file has the wrong content (error %v)", err)
+			}
+			if files, _ := os.ReadDir(dir); len(files) != 1 {
+				t.Errorf("temporary files remain: %v", files)
+			}
+		})
+	}
+
+	nightly := []string{"backup", filepath.Join(t.TempDir(), "b"), "--admin", m.addrs["admin"]}
+	mustRun(nightly...)
+	mustRun(nightly...)
+	strataFails(t, []string{"--no-clobber"}, append(nightly, "--no-clobber")...)
+}
