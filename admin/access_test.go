@@ -107,7 +107,9 @@ func TestWithoutUsersOnlyThisMachineIsServed(t *testing.T) {
 	for host, want := range map[string]int{"": 200, "127.0.0.1:8080": 200, "[::1]:8080": 200,
 		"localhost:8080": 200, "a.localhost": 200, "DB1:8080": 200, "page.example:8080": 403,
 		"localhost.page.example": 403} {
-		for _, path := range []string{"/v1/status", "/metrics"} {
+		for path, want := range map[string]int{
+			"/v1/status": want, "/metrics": 200, "/healthz": 200, "/readyz": 200,
+		} {
 			if code, text := (asked{method: "GET", path: path, from: here,
 				to: here, host: host}).status(t, h); code != want {
 				t.Errorf("%s of host %q: %d %s", path, host, code, text)

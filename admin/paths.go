@@ -67,7 +67,7 @@ func (h handler) paths(metrics http.Handler) []path {
 		open("GET /page/{file}", h.ownHost(http.HandlerFunc(h.showPage))),
 		open("GET /healthz", h.healthz),
 		open("GET /readyz", h.readyz),
-		open("GET /metrics", h.ownHost(metrics)),
+		open("GET /metrics", metrics.ServeHTTP),
 
 		operators("GET /v1/access", always(Reads), h.access),
 		operators("GET /v1/disk", always(Reads), h.disk),
