@@ -251,6 +251,7 @@ var (
 			},
 		},
 		{folder: "cmd", own: []string{"cmd", "internal/certs", "internal/plaintext", "agent",
+			"internal/buildinfo",
 			"coord", "session", "tiers!", "zkcompat", "admin", "traffic"}},
 		{
 			folder: "examples", tests: true,

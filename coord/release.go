@@ -3,8 +3,8 @@ package coord
 import (
 	"errors"
 	"fmt"
-	"runtime/debug"
 
+	"github.com/strata-coord/strata/internal/buildinfo"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -13,7 +13,6 @@ import (
 var ErrOldProgram = errors.New("this program is too old for the cluster")
 
 const (
-	module = "github.com/strata-coord/strata"
 	// silentRelease is the one that tells nothing of itself.
 	silentRelease = "0.1.0"
 	// maxMeta is how much gossip carries of a member, in bytes.
@@ -49,21 +48,7 @@ func (r release) canFollow(l strong.Level) error {
 
 // thisRelease is the program that runs.
 func thisRelease() release {
-	r := release{Version: "devel", Newest: strong.NewestLevel}
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return r
-	}
-	in := &info.Main
-	for _, d := range info.Deps {
-		if d.Path == module {
-			in = d
-		}
-	}
-	if v := in.Version; v != "" && v != "(devel)" {
-		r.Version = v
-	}
-	return r
+	return release{Version: buildinfo.Read().Version, Newest: strong.NewestLevel}
 }
 
 // encodeMeta cuts the version where there is no room for it.
