@@ -166,9 +166,10 @@ func (a *agreement) set(s *ClusterSettings) error {
 	return nil
 }
 
-// warn says where the cluster's settings are not what this member was told. Callers hold mu, or
-// are alone.
+// warn logs cluster settings that are unadvisable or differ from this member's configuration. The
+// caller holds mu.
 func (a *agreement) warn() {
+	warnSmallStaleness(a.log, a.runs.Routes)
 	if a.runs.Revision == 0 {
 		return
 	}

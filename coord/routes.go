@@ -2,6 +2,7 @@ package coord
 
 import (
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -22,7 +23,7 @@ type Route struct {
 	Prefix string
 	Tier   string // TierStrong, TierReadonly, TierEventual, or a name in Config.Tiers
 	// MaxStaleness is the age beyond which a readonly route refuses reads; 0: it never refuses
-	// for age. It is at least LeastStaleness.
+	// for age. A bound below LeastStaleness is accepted with a warning.
 	MaxStaleness time.Duration
 	// History is how many former versions a znode keeps: see tiers.Revision. Strong and readonly
 	// routes can have one, in clusters above level 0. 0: none; at most MostHistory. In a
@@ -42,18 +43,24 @@ const (
 	day               = 24 * time.Hour
 )
 
-// LeastStaleness is the smallest bound that a readonly route can keep. Members learn some times a
-// second that their copies are up to date: a smaller one would refuse reads while all is well.
+// LeastStaleness is the smallest Route.MaxStaleness that a healthy cluster always meets. Members
+// confirm their replicas a few times per second, so a smaller bound can reject reads in between.
 const LeastStaleness = 500 * time.Millisecond
 
-// checkBounds refuses a MaxStaleness that can't be kept. It is for what somebody configures: a
-// cluster may have had such a route from an earlier release, and goes on with it.
-func checkBounds(routes []Route) error {
+// warnSmallStaleness logs each route whose bound is below LeastStaleness.
+func warnSmallStaleness(log *slog.Logger, routes []Route) {
 	for _, r := range routes {
 		if r.MaxStaleness > 0 && r.MaxStaleness < LeastStaleness {
-			return fmt.Errorf("coord: route %s: MaxStaleness %v would refuse reads while all is "+
-				"well: want at least %v, or 0 for no bound", r.Prefix, r.MaxStaleness, LeastStaleness)
+			log.Warn("max-staleness is below the recommended minimum: reads may fail on a "+
+				"healthy cluster", "route", r.Prefix, "max_staleness", r.MaxStaleness,
+				"recommended", LeastStaleness)
 		}
+	}
+}
+
+// checkBounds validates the limits of newly configured routes.
+func checkBounds(routes []Route) error {
+	for _, r := range routes {
 		if r.History > MostHistory {
 			return fmt.Errorf("coord: route %s: a history of %d versions: want at most %d",
 				r.Prefix, r.History, MostHistory)

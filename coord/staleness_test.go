@@ -27,16 +27,30 @@ func TestLeastStaleness(t *testing.T) {
 			}
 			<-time.After(3 * time.Millisecond)
 		}
-		set := RouteChange{Set: []Route{{Prefix: "/config", Tier: TierReadonly,
-			MaxStaleness: LeastStaleness - 1}}}
-		if _, err := c.members[0].now().ChangeRoutes(t.Context(), set); !errors.Is(err,
-			tiers.ErrBadArguments) {
-			t.Errorf("a bound that can't be kept was taken: %v", err)
+	})
+}
+
+func TestSmallStalenessIsAcceptedWithWarning(t *testing.T) {
+	t.Parallel()
+	disks := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		routes := func(bound time.Duration) []Route {
+			return []Route{{Prefix: "/config", Tier: TierReadonly, MaxStaleness: bound}}
+		}
+		var log logBuffer
+		c := newLifeCluster(t, 1, 3, disks, func(cfg *Config) {
+			cfg.Routes, cfg.Logger = routes(400*time.Millisecond), log.logger()
+		})
+		defer c.close()
+		time.Sleep(10 * time.Second) // Routes can change once the cluster has stored its settings.
+		change := RouteChange{Set: routes(50 * time.Millisecond)}
+		if _, err := c.members[0].now().ChangeRoutes(t.Context(), change); err != nil {
+			t.Fatal(err)
+		}
+		for _, want := range []string{"max_staleness=400ms", "max_staleness=50ms"} {
+			if log.lines("WARN", want) == 0 {
+				t.Errorf("no warning with %s", want)
+			}
 		}
 	})
-	told := Config{Name: "one", Dir: disks, Bind: "127.0.0.1:0", Routes: []Route{
-		{Prefix: "/config", Tier: TierReadonly, MaxStaleness: LeastStaleness - 1}}}
-	if n, err := Open(t.Context(), told); err == nil {
-		t.Errorf("a member with such a bound was started: %v", n.Close())
-	}
 }

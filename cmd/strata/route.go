@@ -119,10 +119,6 @@ func (r *route) setOption(option string) error {
 		if err != nil || d <= 0 {
 			return fmt.Errorf("max-staleness=%s: want a positive duration like 30s", value)
 		}
-		if d < coord.LeastStaleness {
-			return fmt.Errorf("max-staleness=%s would refuse reads while all is well: want at "+
-				"least %v", value, coord.LeastStaleness)
-		}
 		r.maxStaleness = d
 	case key == "history" && keeps:
 		n, err := strconv.Atoi(value)
@@ -187,6 +183,10 @@ func printRoutes(w io.Writer, routes []route) error {
 		promise := cmp.Or(promises[r.tier], "what the program's own tier promises")
 		if r.maxStaleness > 0 {
 			promise += fmt.Sprintf("; refuses beyond %v", r.maxStaleness)
+			if r.maxStaleness < coord.LeastStaleness {
+				promise += fmt.Sprintf(" (warning: below %v, reads may fail on a healthy cluster)",
+					coord.LeastStaleness)
+			}
 		}
 		if r.history > 0 {
 			_, options, _ := strings.Cut(r.coord().String(), ",history")

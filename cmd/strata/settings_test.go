@@ -166,8 +166,6 @@ func TestMistakesAreNamed(t *testing.T) {
 			[]string{"history=1000000", "10000"}},
 		{"an age that is none", "", []string{"--route", "/a=strong,history=5,history-age=soon"},
 			[]string{"history-age=soon", "90d"}},
-		{"staleness that can't be kept", "", []string{"--route", "/a=readonly,max-staleness=200ms"},
-			[]string{"max-staleness=200ms", "at least 500ms"}},
 		{"staleness without unit", "", []string{"--route", "/a=readonly,max-staleness=30"},
 			[]string{"max-staleness=30", "duration"}},
 		{"option of nothing", "", []string{"--route", "/a=readonly,fast"}, []string{`"fast"`}},
