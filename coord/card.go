@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -24,6 +25,11 @@ type card struct {
 	// Votes: it runs a member, or is about to. Leaves: it is stopping.
 	Votes  bool `json:"votes,omitempty"`
 	Leaves bool `json:"leaves,omitempty"`
+	// Remaining is the time for which a stopping instance still waits for its handover.
+	Remaining time.Duration `json:"remaining,omitempty"`
+	// Stays announces a halt: all voters stop and keep their votes. Missing is halt.missing.
+	Stays   bool     `json:"stays,omitempty"`
+	Missing []string `json:"missing,omitempty"`
 	// Members are the addresses where the cluster's members are, as far as it knows; Leader is that
 	// of the one that leads.
 	Members []string `json:"members,omitempty"`
@@ -32,9 +38,12 @@ type card struct {
 	// What follows is in the answer of a leader alone. Again is when it wants to hear from the
 	// caller next; 0: this is no leader.
 	Again time.Duration `json:"again,omitempty"`
-	// Out: the caller has no vote. Stays: it stops, and keeps its vote, as nobody could take it.
-	Out   bool `json:"out,omitempty"`
-	Stays bool `json:"stays,omitempty"`
+	// Out is set if the caller has no vote. Released additionally guarantees that its removal is
+	// committed; leaders of release 0.2.0 never set it.
+	Out      bool `json:"out,omitempty"`
+	Released bool `json:"released,omitempty"`
+	// Peers lists the addresses of the running instances. Only members receive it.
+	Peers []string `json:"peers,omitempty"`
 }
 
 const (
@@ -52,9 +61,8 @@ type neighbours struct {
 
 	founding founding
 
-	mu      sync.Mutex
-	leader  string // its address; guarded by mu; empty: not known
-	leaving bool   // guarded by mu; this instance stops
+	mu     sync.Mutex
+	leader string // its address; guarded by mu; empty: not known
 }
 
 // members returns where members of the cluster may be.
@@ -80,10 +88,16 @@ func (n *neighbours) card() card {
 		Members: n.members(),
 	}
 	n.mu.Lock()
-	c.Leader, c.Leaves = n.leader, n.leaving
+	c.Leader = n.leader
 	n.mu.Unlock()
+	c.Remaining, c.Leaves = n.instance.handover.remaining()
+	if h := n.instance.handover.halted(); h != nil {
+		c.Stays, c.Missing = true, h.missing
+	}
 	if m := n.instance.member(); m != nil {
-		c.Cluster = m.belonging.cluster()
+		if !m.strong.Untouched() { // the log takes precedence: Recover changes the cluster ID
+			c.Cluster = m.belonging.cluster()
+		}
 		if name, addr := m.strong.Leader(); name != "" {
 			if now, ok := m.roster.address(name); ok {
 				addr = now
@@ -110,13 +124,25 @@ func (n *neighbours) handleCard(_ context.Context, _ net.Addr, body []byte) ([]b
 
 // hear learns from a card of the same cluster, or of the first one that there is.
 func (n *neighbours) hear(x *card) {
-	if x.Cluster == "" || len(x.Members) == 0 || n.instance.member() != nil {
+	if x.Cluster == "" {
+		return
+	}
+	if v := n.instance.now(); v != nil {
+		if x.Cluster != cmp.Or(v.member.belonging.cluster(), n.instance.dir.get().Cluster) {
+			return
+		}
+		if x.Stays {
+			n.instance.handover.setHalt(x.Missing)
+		}
+		if len(x.Peers) > 0 {
+			v.steward.inherit(x.Peers)
+		}
 		return
 	}
 	members := x.Members[:min(len(x.Members), maxMembers)]
 	news := false
 	err := n.instance.dir.update(func(s *instanceState) bool {
-		same := s.Cluster == x.Cluster
+		same := s.Cluster == x.Cluster && len(members) > 0
 		// Only members know the members of now.
 		news = s.Cluster == "" || same && x.Votes && !slices.Equal(s.Members, members)
 		if news {
@@ -155,9 +181,8 @@ func (n *neighbours) ask(ctx context.Context, method byte, addr string, q, answe
 
 // run reports to the leader, and while there is no cluster helps to make one, until ctx ends.
 func (n *neighbours) run(ctx context.Context) {
-	n.founding.begin()
 	for ctx.Err() == nil {
-		again := n.report(ctx)
+		again := n.report(ctx).Again
 		if again == 0 {
 			again = callEvery
 			if n.instance.dir.get().Cluster == "" && n.instance.member() == nil {
@@ -171,111 +196,65 @@ func (n *neighbours) run(ctx context.Context) {
 	}
 }
 
-// report finds the leader and tells it of this instance. It returns when to do it again; 0: there
-// is no leader in reach.
-func (n *neighbours) report(ctx context.Context) time.Duration {
+// report sends this instance's card to the leader and returns the response. It returns the zero
+// card if no leader is reachable.
+func (n *neighbours) report(ctx context.Context) card {
+	me := n.card()
 	if v := n.instance.now(); v != nil && v.member.strong.Leads() {
-		return callEvery // it knows itself
+		reply := card{Cluster: me.Cluster}
+		v.steward.note(&me, &reply)
+		return reply
 	}
-	n.mu.Lock()
-	leader := n.leader
-	n.mu.Unlock()
-	tried := make(map[string]bool)
-	try := func(addr string) (next string, again time.Duration) {
-		if addr == "" || tried[addr] {
-			return "", 0
-		}
-		tried[addr] = true
-		x, err := n.call(ctx, addr)
-		if err != nil {
-			return "", 0
-		}
-		if x.Again > 0 {
-			n.mu.Lock()
-			n.leader = addr
-			n.mu.Unlock()
-		}
-		return x.Leader, x.Again
-	}
-	addrs := append([]string{leader}, n.shuffled()...)
-	for len(addrs) > 0 && len(tried) < 2*maxTries && ctx.Err() == nil {
-		next, again := try(addrs[0])
-		if again > 0 {
-			return again
-		}
-		addrs = addrs[1:]
-		if next != "" {
-			addrs = append([]string{next}, addrs...)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var (
+		tried  sync.Map
+		once   sync.Once
+		leader string
+		reply  card
+	)
+	follow := func(addr string) {
+		for range maxTries {
+			if _, seen := tried.LoadOrStore(addr, true); seen || addr == "" {
+				return
+			}
+			x, err := n.call(ctx, addr)
+			if err != nil {
+				return
+			}
+			if x.Again > 0 {
+				once.Do(func() { leader, reply = addr, x })
+				cancel()
+				return
+			}
+			addr = x.Leader
 		}
 	}
-	n.mu.Lock()
-	n.leader = ""
-	n.mu.Unlock()
-	return 0
-}
-
-// maxTries bounds the addresses that are tried at once.
-const maxTries = 8
-
-// shuffled returns the addresses where somebody may know the leader: first those of members.
-func (n *neighbours) shuffled() []string {
-	mix := func(addrs []string) []string {
-		addrs = slices.Clone(addrs)
-		rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
-		return addrs[:min(len(addrs), maxTries)]
+	// The last known leader gets a head start. The other addresses are tried concurrently, because
+	// after a scale-down most of them may time out.
+	headStart, failed := context.WithTimeout(ctx, callEvery)
+	var work sync.WaitGroup
+	work.Go(func() {
+		defer failed()
+		follow(me.Leader)
+	})
+	if <-headStart.Done(); ctx.Err() == nil {
+		work.Go(func() { forEachAddress(ctx, sampleAddresses(me.Members), follow) })
+		forEachAddress(ctx, sampleAddresses(n.instance.seeds.resolve(ctx).addrs), follow)
 	}
-	return append(mix(n.members()), mix(n.told.Join)...)
-}
-
-func (n *neighbours) leaves() bool {
+	work.Wait()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.leaving
+	n.leader = leader
+	return reply
 }
 
-// resignTimeout bounds how long a stop waits until another instance has the vote.
-const resignTimeout = 8 * time.Second
+// maxTries limits the members, the seeds and the consecutive redirects that one report tries.
+const maxTries = 8
 
-// resign tells the cluster that this instance stops, and waits until it has no vote, or keeps it as
-// nobody could take it over.
-func (n *neighbours) resign(ctx context.Context) {
-	n.mu.Lock()
-	n.leaving = true
-	leader := n.leader
-	n.mu.Unlock()
-	v := n.instance.now()
-	if v == nil {
-		if leader != "" { // it need not wait for the answer
-			ctx, cancel := context.WithTimeout(ctx, farewellTimeout)
-			defer cancel()
-			_, _ = n.call(ctx, leader)
-		}
-		return
-	}
-	for ctx.Err() == nil && !v.unwanted() {
-		me := n.card()
-		if v.member.strong.Leads() {
-			v.steward.note(&me, &me)
-		} else if me.Leader != "" {
-			if x, err := n.call(ctx, me.Leader); err == nil {
-				me = x
-			}
-		}
-		if me.Stays {
-			return
-		}
-		if me.Out {
-			if err := n.instance.dir.update(func(s *instanceState) bool {
-				s.Votes = false
-				return true
-			}); err != nil {
-				n.instance.log.Warn("the next start will look for the vote that is gone", "err", err)
-			}
-			return
-		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(100 * time.Millisecond):
-		}
-	}
+// sampleAddresses returns up to maxTries random elements of addrs.
+func sampleAddresses(addrs []string) []string {
+	addrs = slices.Clone(addrs)
+	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
+	return addrs[:min(len(addrs), maxTries)]
 }

@@ -10,36 +10,11 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/strata-coord/strata/coord/internal/fleet"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers/strong"
 )
-
-// listenFor is how long a new instance listens before it helps to make a cluster. Members of one
-// that exists visit the seeds more often than that.
-const listenFor = 3 * time.Second
-
-// founding is what an instance knows while there is no cluster.
-type founding struct {
-	begun time.Time // constant once it runs
-	// missing is how many more seeds are needed; 0: not known.
-	missing atomic.Int64
-}
-
-func (f *founding) begin() { f.begun = time.Now() }
-
-// awaited says what a new fleet waits for; empty: nothing is known.
-func (n *neighbours) awaited() string {
-	missing := n.founding.missing.Load()
-	if n.instance.dir.get().Cluster != "" || missing <= 0 {
-		return ""
-	}
-	return fmt.Sprintf("waiting for %d more of the instances at %v to make the first cluster: more "+
-		"than half of them must be there", missing, n.told.Join)
-}
 
 // vowCall asks a seed to promise, or to take founders; Decided tells founders that they are.
 type vowCall struct {
@@ -60,80 +35,6 @@ type vowAnswer struct {
 // one.
 var errHasCluster = errors.New("there is a cluster already")
 
-// found tries to have the seeds decide who the first voters are, if this instance is one of them
-// and its turn has come. See fleet.Vow for why only one cluster comes of it.
-func (n *neighbours) found(ctx context.Context) {
-	seeds := n.visit(ctx)
-	if len(seeds) == 0 || n.instance.dir.get().Cluster != "" {
-		return
-	}
-	all := max(len(n.told.Join), len(seeds), n.told.BootstrapExpect, 1)
-	missing := all/2 + 1 - len(seeds)
-	n.founding.missing.Store(int64(missing))
-	me := n.instance.cfg.Name
-	turn := slices.Index(slices.Sorted(maps.Keys(seeds)), me)
-	patience := time.Duration(turn) * time.Second // the first one is enough, if it does not die
-	if len(n.told.Join) > 0 {
-		patience += listenFor
-	}
-	if missing > 0 || turn < 0 || time.Since(n.founding.begun) < patience {
-		return
-	}
-	if err := n.propose(ctx, seeds, all/2+1); err != nil {
-		n.instance.log.Info("the first cluster is not made yet; trying again", "err", err)
-	}
-}
-
-// seed is an instance that answers at an address of Config.Join.
-type seed struct {
-	card
-	at string
-}
-
-// visit returns the seeds that answer, by name. With nobody to join, an instance is the only one.
-func (n *neighbours) visit(ctx context.Context) map[string]seed {
-	if len(n.told.Join) == 0 {
-		me := n.card()
-		return map[string]seed{me.Name: {me, me.Address}}
-	}
-	addrs, err := n.seeds(ctx)
-	if err != nil {
-		n.instance.log.Info("the instances to join are not found", "err", err)
-	}
-	var mu sync.Mutex
-	var work sync.WaitGroup
-	found := make(map[string]seed)
-	for _, addr := range addrs {
-		work.Go(func() {
-			if x, err := n.call(ctx, addr); err == nil {
-				mu.Lock()
-				found[x.Name] = seed{x, addr}
-				mu.Unlock()
-			}
-		})
-	}
-	work.Wait()
-	return found
-}
-
-// seeds returns the addresses of Config.Join; a name may stand for several.
-func (n *neighbours) seeds(ctx context.Context) (addrs []string, err error) {
-	for _, a := range n.told.Join {
-		host, port, _ := net.SplitHostPort(a)
-		if net.ParseIP(host) != nil {
-			addrs = append(addrs, a)
-			continue
-		}
-		ips, e := net.DefaultResolver.LookupHost(ctx, host)
-		err = errors.Join(err, e)
-		for _, ip := range ips {
-			addrs = append(addrs, net.JoinHostPort(ip, port))
-		}
-	}
-	slices.Sort(addrs)
-	return slices.Compact(addrs), err
-}
-
 // propose has a majority of the seeds decide for founders, and tells those.
 func (n *neighbours) propose(ctx context.Context, seeds map[string]seed, majority int) error {
 	// A ballot is this instance's own, and later than all that it has seen. Its vow is durable, so
@@ -151,6 +52,14 @@ func (n *neighbours) propose(ctx context.Context, seeds map[string]seed, majorit
 		return err
 	}
 	founders := fleet.Settled(slices.Collect(maps.Values(promised)))
+	for name, s := range seeds {
+		// A seed that runs a member proves an earlier decision, even if the other seeds have lost
+		// their record of it.
+		if s.Votes &&
+			!slices.ContainsFunc(founders, func(f fleet.Founder) bool { return f.Name == name }) {
+			return fmt.Errorf("instance %s is a member: %w", name, errHasCluster)
+		}
+	}
 	if founders == nil {
 		founders = n.chooseFounders(seeds, promised)
 	}
@@ -243,8 +152,12 @@ func (n *neighbours) handleVow(_ context.Context, _ net.Addr, body []byte) ([]by
 		return nil, n.instance.foundWith(q.Founders)
 	}
 	a := vowAnswer{Name: n.instance.cfg.Name}
+	if m := n.instance.member(); m != nil {
+		n.instance.recordCluster(m)
+	}
+	vetoed := n.founding.vetoed()
 	err := n.instance.dir.update(func(s *instanceState) bool {
-		if a.Cluster = s.Cluster; a.Cluster != "" {
+		if a.Cluster = s.Cluster; a.Cluster != "" || vetoed && !s.Votes {
 			return false
 		}
 		if len(q.Founders) == 0 {

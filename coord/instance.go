@@ -28,6 +28,9 @@ type instance struct {
 	dir    *instanceDir
 	dialer *peernet.Port
 	near   *neighbours
+	seeds  *seedResolver
+
+	handover handover
 
 	running context.Context // ends when the stop begins
 	stop    context.CancelFunc
@@ -76,7 +79,7 @@ func openInstance(ctx context.Context, cfg *Config) (*instance, error) {
 	if err != nil {
 		return i, err
 	}
-	i.dialer = dialer
+	i.dialer, i.seeds = dialer, newSeedResolver(cfg)
 	i.near = &neighbours{instance: i, told: cfg}
 	if state.Votes {
 		err = i.openMember(ctx, task{founders: state.Founders, join: state.Members})
@@ -93,7 +96,7 @@ func openInstance(ctx context.Context, cfg *Config) (*instance, error) {
 	if i.guest, err = connect(cfg, i.dialer, i.near.members, kept); err != nil {
 		return i, err
 	}
-	for _, run := range []func(context.Context){i.run, i.near.run} {
+	for _, run := range []func(context.Context){i.run, i.near.run, i.seeds.run} {
 		i.work.Go(func() { run(i.running) })
 	}
 	return i, nil
@@ -206,7 +209,9 @@ func (i *instance) openMember(ctx context.Context, t task) error {
 	v := &voting{member: m, steward: newSteward(i, m)}
 	running, stop := context.WithCancel(context.Background())
 	v.stop = stop
-	for _, run := range []func(context.Context){v.steward.run, v.steward.visit} {
+	for _, run := range []func(context.Context){
+		v.steward.run, v.steward.announce, v.steward.runCensus,
+	} {
 		v.work.Go(func() { run(running) })
 	}
 	i.mu.Lock()
@@ -217,12 +222,14 @@ func (i *instance) openMember(ctx context.Context, t task) error {
 
 // assign has this instance become a member, once note has made its reason durable.
 func (i *instance) assign(t task, note func(*instanceState) error) error {
-	if i.running.Err() != nil || i.near.leaves() {
-		return errors.New("this instance stops")
-	}
 	begins := false
 	var refused error
 	err := i.dir.update(func(s *instanceState) bool {
+		// Checked under the directory's lock, so that a shutdown sees every accepted vote.
+		if i.running.Err() != nil || i.handover.stopping() {
+			refused = fmt.Errorf("instance %s is stopping", s.Name)
+			return false
+		}
 		if s.Votes {
 			return false // it is one, or is about to be
 		}
@@ -277,10 +284,38 @@ func (i *instance) run(ctx context.Context) {
 		case t := <-i.tasks:
 			i.take(ctx, t)
 		case <-look:
+			i.recordCluster(v.member)
 			if v.unwanted() {
 				i.drop(ctx, v)
 			}
 		}
+	}
+}
+
+// recordCluster persists the member's cluster ID and peers, so that the instance rejoins that
+// cluster, and never bootstraps another, after it has lost its vote or its member directory.
+func (i *instance) recordCluster(m *member) {
+	cluster := m.belonging.cluster()
+	if cluster == "" {
+		return
+	}
+	var addrs []string
+	for _, x := range m.roster.members() {
+		if x.Role != "" && len(addrs) < maxMembers {
+			addrs = append(addrs, x.Address)
+		}
+	}
+	leader, _ := m.strong.Leader()
+	err := i.dir.update(func(s *instanceState) bool {
+		if len(addrs) == 0 || leader == "" && len(s.Members) > 0 {
+			addrs = s.Members // without a leader, the configuration may be outdated
+		}
+		changed := s.Cluster != cluster || s.Founders != nil || !slices.Equal(s.Members, addrs)
+		s.Cluster, s.Members, s.Founders = cluster, addrs, nil
+		return changed
+	})
+	if err != nil {
+		i.log.Debug("failed to record the cluster; retrying", "instance", i.cfg.Name, "err", err)
 	}
 }
 
@@ -331,10 +366,7 @@ func (i *instance) drop(ctx context.Context, v *voting) {
 // goBack makes this an instance without a vote.
 func (i *instance) goBack(ctx context.Context) {
 	for {
-		err := i.dir.update(func(s *instanceState) bool {
-			s.Votes, s.Founders = false, nil
-			return true
-		})
+		err := i.dir.clearVote()
 		if err == nil {
 			err = i.openLobby()
 		}
@@ -357,8 +389,9 @@ const unjoinedFor = 2 * time.Minute
 // unwanted tells whether the cluster has taken the member out, or has never taken it in.
 func (v *voting) unwanted() bool {
 	m := v.member
+	leader, _ := m.strong.Leader() // known while the first snapshot is still being received
 	return m.expulsion.err() != nil ||
-		len(m.strong.Servers()) == 0 && time.Since(m.opened) > unjoinedFor
+		leader == "" && len(m.strong.Servers()) == 0 && time.Since(m.opened) > unjoinedFor
 }
 
 func (v *voting) shut(ctx context.Context, s *steps, orderly bool) error {
@@ -404,12 +437,7 @@ func (i *instance) status() Status {
 func (i *instance) shut(ctx context.Context, s *steps, orderly bool) error {
 	i.guest.disconnect(s)
 	if i.near != nil && orderly {
-		s.runFor("another instance, to take over the vote", resignTimeout, func() error {
-			ctx, cancel := context.WithTimeout(ctx, resignTimeout)
-			defer cancel()
-			i.near.resign(ctx)
-			return nil
-		})
+		i.handOver(ctx, s)
 	}
 	i.stop()
 	s.run("the tasks of the instance", func() error { i.work.Wait(); return nil })

@@ -86,6 +86,31 @@ func (d *instanceDir) read(prefix string) error {
 		return fmt.Errorf("coord: %s: %w: it has format %d, and this version knows %d: start the "+
 			"version that the other instances run", file, ErrOldProgram, d.state.Format, instanceFormat)
 	}
+	if d.state.Cluster == "" && !d.state.Votes {
+		return d.readMemberCluster()
+	}
+	return nil
+}
+
+// readMemberCluster takes the cluster ID from the member directory, if it has one. A founder that
+// gave up its vote under release 0.2.0 has recorded the ID only there.
+func (d *instanceDir) readMemberCluster() error {
+	file := filepath.Join(d.path, memberFolder, identityFile)
+	b, err := os.ReadFile(file)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return fmt.Errorf("coord: read %s: %w", file, err)
+	}
+	var text struct {
+		Identity clusterIdentity `json:"identity"`
+	}
+	if err := json.Unmarshal(b, &text); err != nil {
+		return fmt.Errorf("coord: read %s: %w: %w; remove %s to start as a new instance", file,
+			ErrCorruptDir, err, d.path)
+	}
+	d.state.Cluster = text.Identity.Cluster
 	return nil
 }
 
@@ -139,6 +164,14 @@ func (d *instanceDir) update(f func(*instanceState) bool) error {
 	}
 	d.state = now
 	return nil
+}
+
+// clearVote records that the cluster no longer relies on the member directory.
+func (d *instanceDir) clearVote() error {
+	return d.update(func(s *instanceState) bool {
+		s.Votes, s.Founders = false, nil
+		return true
+	})
 }
 
 func (d *instanceDir) close() error {

@@ -2,362 +2,208 @@ package coord
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/fleet"
-	"github.com/strata-coord/strata/tiers/strong"
 )
 
+// The leader checks the voters every tendEvery, or every tendSoon while it is changing them.
 const (
-	// tendEvery is how often a leader looks whether the right instances vote; tendSoon while it
-	// changes that: then there are voters that it could not do without.
 	tendEvery = 500 * time.Millisecond
 	tendSoon  = 50 * time.Millisecond
-	// comingFor is how long an instance may take from being asked to being seen as a member.
-	comingFor = 15 * time.Second
-	// leavesAlone is for how long an instance must be leaving before it is known whether all are.
-	leavesAlone = 500 * time.Millisecond
-	// reportEach is what each instance adds to the time between two reports, so that their number a
-	// second is bounded.
-	reportEach = 20 * time.Millisecond
-	// maxReports bounds the instances that a leader remembers.
-	maxReports = 2000
-	// seedsAtOnce is how many seeds a member visits at a time, to tell new ones that there is a
-	// cluster.
-	seedsAtOnce = 8
 )
 
-// steward keeps as many voters among the instances of a fleet as are wanted, where this member
-// leads. It only goes by what is there: each change of who votes is committed by the majority.
+// steward maintains the configured number of voters in a fleet while its member is the leader. Its
+// state is rebuilt after each election, and a quorum commits each change.
 type steward struct {
-	instance *instance
-	member   *member
-	log      *slog.Logger
+	instance  *instance
+	member    *member
+	log       *slog.Logger
+	wake      chan struct{} // wakes run; capacity 1
+	censusDue chan struct{} // wakes runCensus; capacity 1
 
 	mu      sync.Mutex
-	reports map[string]*report   // by name; guarded by mu
-	coming  map[string]time.Time // who was asked to take a vote, until when; guarded by mu
-	view    fleet.View           // as it was last; guarded by mu
+	reports map[string]*report // by name; guarded by mu
+	census  census             // guarded by mu
 
-	// Owned by run:
-	since  map[string]time.Time // since when a member does not answer; by name
-	voters map[string]time.Time // since when it is a voter for this leader; by name
-}
-
-// report is what the leader knows of an instance.
-type report struct {
-	card
-	first, last time.Time // when it was heard
-	leaves      time.Time // since when it is stopping; zero: it is not
+	// When this leader first saw each member unreachable, and voting. Owned by run.
+	downSince, voterSince map[string]time.Time
 }
 
 func newSteward(i *instance, m *member) *steward {
-	s := &steward{instance: i, member: m, log: i.log}
-	s.forget()
+	s := &steward{
+		instance: i, member: m, log: i.log, reports: make(map[string]*report),
+		wake: make(chan struct{}, 1), censusDue: make(chan struct{}, 1),
+	}
+	s.reset()
 	return s
 }
 
-func (s *steward) forget() {
-	s.mu.Lock()
-	s.reports, s.coming = make(map[string]*report), make(map[string]time.Time)
-	s.view = fleet.View{}
-	s.mu.Unlock()
-	s.since, s.voters = make(map[string]time.Time), make(map[string]time.Time)
-}
-
-// every is how often instances are to report. Callers hold mu.
-func (s *steward) every() time.Duration {
-	return max(tendEvery, time.Duration(len(s.reports))*reportEach)
-}
-
-// note takes in the card of an instance, and completes the answer, if this member leads.
-func (s *steward) note(x, answer *card) {
-	if !s.member.strong.Leads() || x.Cluster != "" && x.Cluster != answer.Cluster {
-		return
-	}
-	isMember := slices.ContainsFunc(s.member.strong.Servers(),
-		func(m strong.Server) bool { return m.Name == x.Name })
-	now := time.Now()
+// reset discards the leader's state, except for the addresses that the next census needs.
+func (s *steward) reset() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r := s.reports[x.Name]
-	if r == nil && len(s.reports) < maxReports {
-		r = &report{first: now}
-		s.reports[x.Name] = r
-	}
-	if r != nil {
-		r.card, r.last = *x, now
-		switch {
-		case !x.Leaves:
-			r.leaves = time.Time{}
-		case r.leaves.IsZero():
-			r.leaves = now
-		}
-	}
-	answer.Again, answer.Out = s.every(), !isMember
-	answer.Stays = x.Leaves && isMember && fleet.Stays(&s.view)
+	s.census.inherited = s.peerAddresses()
+	s.census.request()
+	clear(s.reports)
+	s.downSince, s.voterSince = nil, nil
 }
 
-// run tends the fleet until ctx ends.
+// run adjusts the voters until ctx is done or the fleet halts.
 func (s *steward) run(ctx context.Context) {
-	pause := tendEvery
-	for {
+	for pause := tendEvery; ; {
 		select {
 		case <-ctx.Done():
 			return
+		case <-s.wake:
 		case <-time.After(pause):
 		}
-		if pause = tendEvery; s.changes() {
-			pause = tendSoon
+		pause = tendEvery
+		if s.instance.handover.halted() != nil {
+			return
 		}
 		if !s.member.strong.Leads() {
-			s.forget()
+			s.reset()
 			continue
 		}
 		me := s.instance.near.card()
 		s.note(&me, &card{Cluster: me.Cluster})
-		if err := s.tend(ctx); err != nil && ctx.Err() == nil {
-			s.log.Info("the voters stay as they are; trying again", "err", err)
+		o := s.observe(ctx)
+		step := fleet.Next(&o.View)
+		if o.draining || o.Coming > 0 || o.stray != "" || step != (fleet.Step{}) {
+			pause = tendSoon
+		}
+		if err := s.apply(ctx, o, step); err != nil && ctx.Err() == nil {
+			s.log.Info("failed to change the voters; retrying", "err", err)
+			pause = tendEvery // leaves the reconciler time for promotions
 		}
 	}
 }
 
-// changes tells whether a change of the voters is under way.
-func (s *steward) changes() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.coming) > 0 || len(s.view.Voters) > s.view.Want
-}
-
-// visit tells those at the addresses of Config.Join that there is a cluster, until ctx ends: new
-// instances would make another one otherwise, if most of the seeds are new. Members that have lost
-// sight of each other meet again by it.
-func (s *steward) visit(ctx context.Context) {
-	n := s.instance.near
-	for next := 0; ctx.Err() == nil; {
-		select {
-		case <-ctx.Done():
-		case <-time.After(tendEvery):
-		}
-		addrs, err := n.seeds(ctx)
-		if err != nil || s.member.belonging.cluster() == "" {
-			continue
-		}
-		known := s.member.roster.addresses()
-		var work sync.WaitGroup
-		for range min(seedsAtOnce, len(addrs)) {
-			addr := addrs[next%len(addrs)]
-			if next++; !slices.Contains(known, addr) {
-				work.Go(func() { s.visitOne(ctx, addr) })
-			}
-		}
-		work.Wait()
-	}
-}
-
-func (s *steward) visitOne(ctx context.Context, addr string) {
-	x, err := s.instance.near.call(ctx, addr)
-	if err != nil || x.Cluster != s.member.belonging.cluster() {
-		return
-	}
-	var others []string
-	if x.Votes {
-		others = append(others, addr)
-	}
-	if leader, _ := s.member.strong.Leader(); leader == "" { // perhaps all that it knew are gone
-		others = append(others, x.Members...)
-	}
-	for _, a := range others {
-		if err := s.member.eventual.Join(a); err != nil {
-			s.log.Debug("a member is not joined", "address", a, "err", err)
-		}
-	}
-}
-
-// tend takes the next step.
-func (s *steward) tend(ctx context.Context) error {
-	v, stray := s.look(ctx)
-	s.mu.Lock()
-	s.view = *v
-	s.mu.Unlock()
-	if stray != "" {
-		return s.remove(ctx, stray)
-	}
-	switch step := fleet.Next(v); {
+// apply makes at most one change.
+func (s *steward) apply(ctx context.Context, o *observation, step fleet.Step) error {
+	switch {
+	case o.stray != "":
+		return s.remove(ctx, o.stray)
 	case step.Ask != "":
-		return s.ask(ctx, step.Ask)
+		s.recruit(ctx, step.Ask)
+	case step.Remove == s.member.cfg.Name:
+		return s.transferLeadership(ctx, fleet.Successors(&o.View))
 	case step.Remove != "":
 		return s.remove(ctx, step.Remove)
+	case fleet.Stays(&o.View) && s.member.strong.Leads():
+		s.log.Info("no instance can take over; all voters keep their votes", "missing", o.missing)
+		s.instance.handover.setHalt(o.missing)
 	}
 	return nil
 }
 
-// look returns what the leader goes by. stray is a member without a vote that is gone.
-func (s *steward) look(ctx context.Context) (v *fleet.View, stray string) {
-	members := s.member.strong.Servers()
-	there := s.there(ctx, members)
-	now := time.Now()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for name, r := range s.reports {
-		if now.Sub(r.last) > 3*s.every()+2*helloTimeout {
-			delete(s.reports, name)
-		}
-	}
-	v = &fleet.View{Want: s.instance.near.told.Voters}
-	taken := make(map[string]bool) // names and addresses of members
-	for _, m := range members {
-		addr := m.Address
-		if a, ok := s.member.roster.address(m.Name); ok {
-			addr = a
-		}
-		taken[m.Name], taken[addr] = true, true
-		gone := s.isGone(m.Name, there[m.Name], now)
-		if m.Voter {
-			delete(s.coming, m.Name)
-			x := s.voter(m.Name, now)
-			// Raft would take another instance at its address for it.
-			x.Displaced = x.Displaced || !there[m.Name] && s.isTaken(addr, m.Name)
-			x.Gone = gone
-			v.Voters = append(v.Voters, x)
-			continue
-		}
-		delete(s.voters, m.Name)
-		if until, asked := s.coming[m.Name]; gone && (!asked || now.After(until)) {
-			stray = m.Name
-		}
-	}
-	for name, until := range s.coming {
-		if now.After(until) && !taken[name] {
-			delete(s.coming, name)
-		}
-	}
-	v.Coming = len(s.coming)
-	for name, r := range s.reports {
-		_, asked := s.coming[name]
-		if !taken[name] && !taken[r.Address] && !asked && !r.Votes && !r.Leaves {
-			v.Candidates = append(v.Candidates, fleet.Candidate{
-				Name: name, Zone: r.Zone,
-				Settled: now.Sub(r.first) >= s.instance.near.told.ReplaceAfter,
-			})
-		}
-	}
-	return v, stray
-}
-
-// there returns those members that answer now.
-func (s *steward) there(ctx context.Context, members []strong.Server) map[string]bool {
-	alive := make(map[string]bool) // so that nobody waits for those that are known to be dead
-	for _, m := range s.member.roster.members() {
-		alive[m.Name] = m.State == stateAlive
-	}
-	var ask []string
-	for _, m := range members {
-		if alive[m.Name] {
-			ask = append(ask, m.Name)
-		}
-	}
-	return s.member.strong.Reachable(ctx, ask)
-}
-
-// isGone tells whether a member has been away for so long that it counts as gone for good.
-func (s *steward) isGone(name string, there bool, now time.Time) bool {
-	if there {
-		delete(s.since, name)
-		return false
-	}
-	since, away := s.since[name]
-	if !away {
-		s.since[name] = now
-	}
-	return away && now.Sub(since) >= s.instance.near.told.ReplaceAfter
-}
-
-// voter is what is known of a voter by its own reports. Callers hold mu.
-func (s *steward) voter(name string, now time.Time) fleet.Voter {
-	since, ok := s.voters[name]
-	if !ok {
-		since = now
-		s.voters[name] = now
-	}
-	x := fleet.Voter{Name: name, Leads: name == s.member.cfg.Name}
-	if r := s.reports[name]; r != nil {
-		x.Zone, x.Leaves = r.Zone, r.Leaves
-		x.Late = r.Leaves && now.Sub(r.leaves) >= leavesAlone
-		// It has no vote, and says so later than it could mean the time before.
-		x.Displaced = !r.Votes && r.last.Sub(since) > 2*helloTimeout
-	}
-	return x
-}
-
-// isTaken tells whether another instance is at the address of a member. Callers hold mu.
-func (s *steward) isTaken(addr, member string) bool {
-	for name, r := range s.reports {
-		if r.Address == addr && name != member {
-			return true
-		}
-	}
-	return false
-}
-
-// ask has an instance take a vote: it starts a member, which is then taken in as any new one.
-func (s *steward) ask(ctx context.Context, name string) error {
+// recruit requests that an instance start a member, which is promoted once it has caught up.
+func (s *steward) recruit(ctx context.Context, name string) {
 	s.mu.Lock()
 	r := s.reports[name]
-	s.mu.Unlock()
 	if r == nil {
-		return nil
+		s.mu.Unlock()
+		return
 	}
-	err := s.instance.near.ask(ctx, methodVote, r.Address, &voteCall{
+	addr := r.Address
+	s.mu.Unlock()
+	err := s.instance.near.ask(ctx, methodVote, addr, &voteCall{
 		Cluster: s.member.belonging.cluster(), Members: s.member.roster.addresses(),
 	}, nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	r.tried = time.Now()
 	if err != nil {
-		delete(s.reports, name) // until it reports again
-		s.log.Info("an instance does not take a vote", "instance", name, "err", err)
-		return nil
+		r.silent = true
+		s.census.request() // other candidates may have exited too
+		s.log.Info("instance did not accept a vote", "instance", name, "err", err)
+		return
 	}
-	s.coming[name] = time.Now().Add(comingFor)
-	r.Votes = true
+	r.asked, r.Votes = time.Now(), true
 	s.log.Info("asked an instance to take a vote", "instance", name, "zone", r.Zone)
-	return nil
 }
 
-// remove takes a member out, as an operator would. Errors: tiers.ErrNewConfigNoQuorum; raft's.
-func (s *steward) remove(ctx context.Context, name string) error {
+// withTurn runs a membership change. It interrupts the reconciler, which may be waiting for a slow
+// or dead member to catch up. It does nothing while an operator's change is in flight.
+func (s *steward) withTurn(ctx context.Context, change func(*membership) error) error {
 	ms := s.member.membership
-	turn, done, ok := ms.turns.try(ctx)
-	if !ok {
-		return nil // somebody else changes the membership
+	if !ms.turns.enter() {
+		return nil
 	}
-	defer done()
+	err := ms.turns.begin(ctx)
+	ms.turns.leave() // an operator's request now waits for its turn instead of failing
+	if err != nil {
+		return err
+	}
+	defer ms.turns.end()
 	if !s.member.strong.Leads() {
 		return nil
 	}
-	var rest plan
-	var gone *seat
+	return change(ms)
+}
+
+// remove commits the removal of another member, even if it has not been added yet. No later leader
+// adds that member again. It returns tiers.ErrNewConfigNoQuorum if the quorum needs the member.
+func (s *steward) remove(ctx context.Context, name string) error {
+	return s.withTurn(ctx, func(ms *membership) error {
+		target := s.seatOf(name)
+		if err := ms.leave(ctx, &target); err != nil {
+			return err
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if r := s.reports[name]; r != nil {
+			r.released = r.Leaves
+			if target.votes && !r.Leaves && s.downFor(name, 0) {
+				r.Votes, r.silent = false, true
+				s.census.request() // determines whether it has exited
+			}
+		}
+		return nil
+	})
+}
+
+// seatOf returns a member's entry in the Raft configuration, or builds one from gossip.
+func (s *steward) seatOf(name string) seat {
 	for _, x := range s.member.roster.seats() {
 		if x.name == name {
-			gone = &x
-		} else {
-			rest.stay = append(rest.stay, x)
+			return x
 		}
 	}
-	switch {
-	case gone == nil:
-		return nil
-	case name == ms.self:
-		_, err := ms.stepAside(turn, &rest, false)
+	x, registered := seat{name: name}, s.member.strong.Registered()
+	for _, m := range s.member.roster.members() {
+		if m.Name == name {
+			x.identity, x.rank = m.identity, rankOf(registered, m)
+			x.number = numberOf(registered, name, m.identity)
+		}
+	}
+	return x
+}
+
+// transferLeadership sends the list of instances to the named voters and makes one of them the
+// leader, which then removes this member.
+func (s *steward) transferLeadership(ctx context.Context, successors []string) error {
+	var rest plan
+	var addrs []string
+	for _, x := range s.member.roster.seats() {
+		if slices.Contains(successors, x.name) {
+			rest.stay, addrs = append(rest.stay, x), append(addrs, x.addr)
+		}
+	}
+	me := s.instance.near.card()
+	s.mu.Lock()
+	me.Peers = s.peerAddresses()
+	s.mu.Unlock()
+	forEachAddress(ctx, addrs, func(addr string) {
+		// On failure, the voter still has the list from its last report.
+		_ = s.instance.near.ask(ctx, methodCard, addr, &me, nil)
+	})
+	return s.withTurn(ctx, func(ms *membership) error {
+		_, err := ms.stepAside(ctx, &rest, false)
 		return err
-	}
-	err := ms.leave(turn, gone)
-	if errors.Is(err, context.Canceled) {
-		return nil // an operator comes first
-	}
-	return err
+	})
 }

@@ -38,8 +38,18 @@ func (n *Node) Close() error {
 // over, keeps the sessions of clients (they move to other members), and leaves. When ctx ends
 // first, ErrStillStopping says what hangs: a disk, a peer, or what the program runs in a session;
 // the stop goes on. Later calls wait for the same stop.
+//
+// A voter with Role Auto first hands its vote to an instance that is not stopping, which may have
+// to copy all data. The handover may last until shortly before ctx's deadline. Without a deadline
+// it is limited to five minutes, or ten seconds without a leader. If it fails, the node still stops
+// and the error matches ErrHandoverFailed. If the whole fleet is stopping, the last voters keep
+// their votes and Shutdown returns nil.
 func (n *Node) Shutdown(ctx context.Context) error {
-	return n.stopping.end(ctx, n.name, func() error { return n.shut(ctx, true) })
+	err := n.stopping.end(ctx, n.name, func() error { return n.shut(ctx, true) })
+	if i, ok := n.part.(*instance); ok && errors.Is(err, ErrStillStopping) && i.handoverPending() {
+		return i.handoverError(err)
+	}
+	return err
 }
 
 // Abort stops the node at once, as a crash would: nothing is handed over and nobody is told. It

@@ -6,15 +6,22 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 // view reads voters like "a1 b2! c3-": in zone a, gone (!), displaced (?), leaving (-), leaving for
-// a moment (_), leading (*); and candidates, settled with a +.
+// a moment (_), leading (*); and candidates, settled with a +. A voter marked ~ is down but not
+// gone, and one marked ^ is close to its deadline.
 func view(want int, voters, candidates string, coming int) *View {
 	v := &View{Want: want, Coming: coming}
 	for _, s := range strings.Fields(voters) {
+		remaining := time.Minute
+		if strings.Contains(s, "^") {
+			remaining = time.Second
+		}
 		v.Voters = append(v.Voters, Voter{
-			Name: strings.Trim(s, "!?-_*"), Zone: strings.Trim(s[:1], "x"), Gone: strings.Contains(s, "!"),
+			Name: strings.Trim(s, "!?-_*~^"), Zone: strings.Trim(s[:1], "x"),
+			Down: strings.ContainsAny(s, "!~"), Remaining: remaining, Gone: strings.Contains(s, "!"),
 			Displaced: strings.Contains(s, "?"), Leaves: strings.ContainsAny(s, "-_"),
 			Late: strings.Contains(s, "-"), Leads: strings.Contains(s, "*"),
 		})
@@ -50,6 +57,15 @@ func TestNext(t *testing.T) {
 		{"the last two", 3, "a1* b2- c3!", "", 0, "remove c3"},
 		{"the leader leaves last", 3, "a1*- b2- c3", "", 0, "remove b2"},
 		{"the leader leaves", 3, "a1*- c3", "", 0, "remove a1"},
+		{"a crashed voter is not a successor", 3, "a1*- b2- c3~", "", 0, ""},
+		{"no removal just after a crash", 3, "a1* b2- c3~ d4", "", 0, ""},
+		{"wait for a slow successor", 3, "a1* b2- c3", "", 1, ""},
+		{"shrink before the deadline", 3, "a1* b2-^ c3", "", 1, "remove b2"},
+		{"shrink by the crashed voter first", 3, "a1* b2-^ c3!", "", 1, "remove c3"},
+		{"a deadline does not override the quorum", 3, "a1* b2-^ c3~", "", 1, ""},
+		{"shrink to the voter that can wait", 3, "a1*- b2-^", "", 1, "remove b2"},
+		{"no voter can wait", 3, "a1*-^ b2-^", "", 1, ""},
+		{"the surplus voter is the one that is down", 3, "a1* a2 b3~ c4", "", 0, "remove b3"},
 		{"too many", 3, "a1* a2 b3 c4", "", 0, "remove a2"},
 		{"a zone without any", 3, "a1* a2 b3", "c4+", 0, "ask c4"},
 		{"a zone has two more than another", 3, "a1* a2 a3", "b4+", 0, "ask b4"},
@@ -92,6 +108,7 @@ func TestNextComesToRest(t *testing.T) {
 			v.Voters = append(v.Voters, Voter{
 				Name: fmt.Sprint("v", i), Zone: string('a' + rune(r.IntN(3))), Leads: i == 0,
 				Gone: i > 0 && r.IntN(4) == 0, Leaves: r.IntN(5) == 0, Late: true,
+				Remaining: time.Duration(r.IntN(20)) * time.Second,
 			})
 		}
 		for i := range r.IntN(6) {

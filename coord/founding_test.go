@@ -1,0 +1,139 @@
+package coord
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// nameSeeds replaces the seeds' addresses in Join with the names api-0, api-1 and so on.
+func (s *fleetSim) nameSeeds(env *fleetEnv) {
+	for i := range s.join {
+		s.join[i] = fmt.Sprintf("api-%d:7400", i)
+		env.publish(fmt.Sprint("api-", i), i)
+	}
+}
+
+// requireNoBootstrap starts the instances and checks that none of them forms a cluster.
+func (s *fleetSim) requireNoBootstrap(instances ...int) {
+	s.t.Helper()
+	s.each(instances, s.start)
+	<-time.After(20 * time.Second)
+	for _, i := range instances {
+		if m := s.node(i).member(); m != nil && !m.strong.Untouched() {
+			s.t.Fatalf("instance %d has bootstrapped a cluster", i)
+		}
+	}
+}
+
+func TestFoundingWipedSeedsRejoinDespiteDNSFailure(t *testing.T) {
+	for _, hang := range []bool{false, true} {
+		inFleet(t, 1, 3, func(t *testing.T, s *fleetSim) {
+			env := s.withEnv(nil)
+			s.nameSeeds(env)
+			s.boot(6)
+			if env.records.Delete("api-2"); hang {
+				env.records.Store("api-2", []string(nil))
+			}
+			s.stopStaggered(upTo(3), 3*time.Second)
+			s.each(upTo(2), s.lose)
+			s.each(upTo(2), s.start)
+			s.requireValue(t, "yes")
+		})
+	}
+}
+
+func TestFoundingWaitsForAllNames(t *testing.T) {
+	inFleet(t, 2, 3, func(t *testing.T, s *fleetSim) {
+		env := s.withEnv(nil)
+		s.nameSeeds(env)
+		env.records.Delete("api-2")
+		s.requireNoBootstrap(0, 1)
+		if err := s.node(0).ReadyErr(); err == nil || !strings.Contains(err.Error(), "resolve api-2") {
+			t.Errorf("ReadyErr = %v, want the unresolved name", err)
+		}
+		env.publish("api-2", 2)
+		s.rests(2)
+	})
+}
+
+func TestFoundingScaleUpDuringOutage(t *testing.T) {
+	for name, c := range map[string]struct{ down, listed, added []int }{
+		"old instances listed": {upTo(3), upTo(5), []int{3, 4}},
+		"partial DNS response": {upTo(3), []int{3, 4}, []int{3, 4}},
+		"unlisted survivor":    {upTo(2), []int{3, 4, 5}, []int{3, 4, 5}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inFleet(t, 3, 0, func(t *testing.T, s *fleetSim) {
+				env := s.withEnv(func(c *Config) { c.Join, c.BootstrapExpect = []string{"api:7400"}, 3 })
+				env.publish("api", upTo(3)...)
+				s.boot(3)
+				s.each(c.down, s.kill)
+				env.publish("api", c.listed...)
+				s.requireNoBootstrap(c.added...)
+				s.each(c.down, s.start)
+				s.requireValue(t, "yes")
+			})
+		})
+	}
+}
+
+func TestFoundingFormerFoundersRememberCluster(t *testing.T) {
+	for _, legacy := range []bool{false, true} {
+		inFleet(t, 4, 3, func(t *testing.T, s *fleetSim) {
+			s.boot(3)
+			s.stopStaggered(upTo(3), 5*time.Second) // instance 2 keeps the only vote
+			for i := 0; legacy && i < 2; i++ {      // release 0.2.0 did not write these fields
+				d, err := openInstanceDir(filepath.Join(s.disks, fmt.Sprint(i, "-0")), "")
+				if err != nil {
+					t.Fatal(err)
+				}
+				d.update(func(s *instanceState) bool { s.Cluster, s.Members = "", nil; return true })
+				d.close()
+			}
+			s.requireNoBootstrap(0, 1)
+			s.start(2)
+			s.requireValue(t, "yes")
+		})
+	}
+}
+
+func TestFoundingWipedMemberDirectories(t *testing.T) {
+	inFleet(t, 5, 3, func(t *testing.T, s *fleetSim) {
+		s.each(s.boot(3), s.kill)
+		for i := range 2 {
+			os.RemoveAll(filepath.Join(s.disks, fmt.Sprint(i, "-0"), memberFolder))
+		}
+		s.requireNoBootstrap(0, 1)
+	})
+}
+
+func TestFoundingWipedInstanceWithoutJoin(t *testing.T) {
+	inFleet(t, 6, 1, func(t *testing.T, s *fleetSim) {
+		s.tune = func(i int, c *Config) {
+			if i == 0 {
+				c.Join = nil
+			}
+		}
+		s.boot(3)
+		s.kill(0)
+		s.lose(0)
+		s.start(0)
+		s.requireValue(t, "yes")
+	})
+}
+
+func TestFoundingBesidePlainMember(t *testing.T) {
+	inFleet(t, 7, 3, func(t *testing.T, s *fleetSim) {
+		s.tune = func(i int, c *Config) {
+			if i == 0 {
+				c.Role, c.Join = Voter, nil
+			}
+		}
+		s.start(0)
+		s.requireNoBootstrap(1, 2)
+	})
+}

@@ -1,0 +1,163 @@
+package coord
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/wire"
+)
+
+// listenFor is how long the conditions for a bootstrap must hold before an instance proposes one.
+// The instances of an existing cluster contact the seeds more often than that.
+const listenFor = 3 * time.Second
+
+// founding tracks whether an instance that knows no cluster may bootstrap one.
+type founding struct {
+	// eligibleSince is when the conditions began to hold, or zero. Owned by neighbours.run.
+	eligibleSince time.Time
+
+	mu sync.Mutex // guards the fields below
+	// cleared is set if the latest check found no reason to reject another seed's proposal.
+	cleared bool
+	// reason describes what the bootstrap is waiting for, if anything.
+	reason string
+	// evidence describes a cluster of plain members found at a seed address. It is never reset.
+	evidence error
+}
+
+// vetoed reports whether this instance rejects bootstrap proposals.
+func (f *founding) vetoed() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return !f.cleared
+}
+
+// awaited describes what the bootstrap is waiting for. It returns "" if that is unknown.
+func (n *neighbours) awaited() string {
+	if n.instance.dir.get().Cluster != "" {
+		return ""
+	}
+	n.founding.mu.Lock()
+	defer n.founding.mu.Unlock()
+	return n.founding.reason
+}
+
+// found proposes the first voters if this instance is a seed, a bootstrap is safe, and the seeds
+// before it have had their turn. See fleet.Vow for why concurrent proposals yield one cluster.
+func (n *neighbours) found(ctx context.Context) {
+	f := &n.founding
+	set := n.instance.seeds.resolve(ctx)
+	seeds, hosts := n.probeSeeds(ctx, set)
+	if n.instance.dir.get().Cluster != "" || n.instance.handover.stopping() {
+		return
+	}
+	total := max(len(n.told.Join), len(seeds), n.told.BootstrapExpect)
+	if n.told.BootstrapExpect > 0 { // otherwise each name is one host, which may be multihomed
+		total = max(total, hosts)
+	}
+	majority := total/2 + 1
+	if !n.checkBootstrap(set, majority-len(seeds)) {
+		f.eligibleSince = time.Time{}
+		return
+	}
+	if f.eligibleSince.IsZero() {
+		f.eligibleSince = time.Now()
+	}
+	turn := slices.Index(slices.Sorted(maps.Keys(seeds)), n.instance.cfg.Name)
+	delay := listenFor + time.Duration(turn)*time.Second
+	if _, port, _ := net.SplitHostPort(n.told.Bind); port == "0" && len(n.told.Join) == 0 {
+		delay = 0 // no existing cluster knows this address
+	}
+	if turn < 0 || time.Since(f.eligibleSince) < delay {
+		return
+	}
+	if err := n.propose(ctx, seeds, majority); err != nil {
+		n.instance.log.Info("cluster bootstrap failed; retrying", "err", err)
+	}
+}
+
+// checkBootstrap reports whether the conditions for a bootstrap hold, and records the reason if
+// they do not. missing is the number of additional seeds needed for a majority.
+func (n *neighbours) checkBootstrap(set seedSet, missing int) bool {
+	f := &n.founding
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	veto := errors.Join(f.evidence, set.err)
+	if veto == nil && len(n.instance.seeds.names) > 0 && len(set.hosts) < n.told.BootstrapExpect {
+		veto = fmt.Errorf("%v resolves to %d instances, but BootstrapExpect is %d", n.told.Join,
+			len(set.hosts), n.told.BootstrapExpect)
+	}
+	reason := ""
+	switch {
+	case veto != nil:
+		reason = fmt.Sprintf("not bootstrapping a cluster, because one may already exist: %v; "+
+			"check Config.Join and its DNS records", veto)
+		if f.cleared || f.reason == "" {
+			n.instance.log.Warn("cluster bootstrap is blocked", "err", veto)
+		}
+	case missing > 0:
+		reason = fmt.Sprintf("waiting for %d more of the instances at %v to make the first "+
+			"cluster: more than half of them must be there", missing, n.told.Join)
+	}
+	f.cleared, f.reason = veto == nil, reason
+	return reason == ""
+}
+
+// seed is an instance that responded at an address of Config.Join.
+type seed struct {
+	card
+	at string
+}
+
+// probeSeeds returns the seeds that respond and are not stopping, by name, and the number of
+// distinct hosts in set. If Config.Join is empty, this instance is the only seed.
+func (n *neighbours) probeSeeds(ctx context.Context, set seedSet) (map[string]seed, int) {
+	if len(n.told.Join) == 0 {
+		me := n.card()
+		return map[string]seed{me.Name: {me, me.Address}}, 1
+	}
+	var mu sync.Mutex
+	found, names := make(map[string]seed), make(map[string]string)
+	forEachAddress(ctx, set.addrs, func(addr string) {
+		x, err := n.call(ctx, addr)
+		var remote *peernet.RemoteError
+		if errors.As(err, &remote) && remote.Code == peernet.CodeUnknownMethod {
+			n.probePlainMember(ctx, addr)
+		}
+		if err == nil && (!x.Leaves || x.Votes) {
+			mu.Lock()
+			defer mu.Unlock()
+			found[x.Name], names[addr] = seed{x, addr}, x.Name
+		}
+	})
+	hosts := make(map[string]bool)
+	for _, addr := range set.hosts {
+		hosts[cmp.Or(names[addr], addr)] = true
+	}
+	return found, len(hosts)
+}
+
+// probePlainMember records evidence of a cluster if the member at addr belongs to one.
+func (n *neighbours) probePlainMember(ctx context.Context, addr string) {
+	me := greeting{Name: n.instance.cfg.Name, Fresh: true, release: thisRelease()}
+	body, err := wire.Marshal(&me, &me.release)
+	if err == nil {
+		body, err = callOnce(ctx, n.instance.dialer, methodHello, addr, body)
+	}
+	if err != nil {
+		return // the next round retries
+	}
+	if x, err := decodeGreeting(body); err == nil && (!x.Fresh || x.Cluster != "") {
+		n.founding.mu.Lock()
+		defer n.founding.mu.Unlock()
+		n.founding.evidence = fmt.Errorf("member %s at %s belongs to a cluster", x.Name, addr)
+	}
+}

@@ -1,0 +1,189 @@
+package coord
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+)
+
+// ErrHandoverFailed is returned by Shutdown and Close when an instance with Role Auto stopped
+// without confirmation that its vote was handed over. The remaining instances may have no quorum,
+// and the instance's directory may hold the only copy of the data. Keep the directory, and restart
+// the instance with it unless the cluster has a leader.
+var ErrHandoverFailed = errors.New("vote handover failed")
+
+const (
+	// handoverPoll is the interval at which a stopping voter polls the leader.
+	handoverPoll = 100 * time.Millisecond
+	// maxShutdownReserve caps the part of the caller's deadline that is reserved for the shutdown
+	// steps after the handover.
+	maxShutdownReserve = 2 * time.Second
+	// maxHandover limits a handover whose context has no deadline, and maxLeaderless limits how
+	// long such a handover continues without a leader.
+	maxHandover   = 5 * time.Minute
+	maxLeaderless = 10 * time.Second
+	// legacyHandover is the fixed time for which a stopping voter of release 0.2.0 waits.
+	legacyHandover = 8 * time.Second
+	// legacyConfirm is how long a leader of release 0.2.0 must keep reporting card.Out. It also
+	// sets that field while a removal is uncommitted and just before it adds a member.
+	legacyConfirm = 2 * time.Second
+)
+
+// handover is the shutdown state of an instance.
+type handover struct {
+	mu       sync.Mutex
+	deadline time.Time // zero until the instance starts stopping
+	halt     *halt     // nil until a leader has decided it
+	complete bool      // the handover succeeded or was unnecessary
+}
+
+// halt is a leader's final decision that all voters stop and keep their votes, because no instance
+// can take them.
+type halt struct {
+	// missing names the instances that became unreachable without announcing a shutdown. They may
+	// still be running, so the halt is a failed handover unless missing is empty.
+	missing []string
+}
+
+// remaining returns the time left for the handover, and whether the instance is stopping.
+func (h *handover) remaining() (left time.Duration, stopping bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.deadline.IsZero() {
+		return 0, false
+	}
+	return max(time.Until(h.deadline), 1), true
+}
+
+func (h *handover) stopping() bool {
+	_, stopping := h.remaining()
+	return stopping
+}
+
+// setHalt records a halt. It has no effect unless the instance is stopping.
+func (h *handover) setHalt(missing []string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.deadline.IsZero() && h.halt == nil {
+		h.halt = &halt{missing: missing}
+	}
+}
+
+func (h *handover) halted() *halt {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.halt
+}
+
+// handoverPending reports whether the cluster may still depend on this instance's vote.
+func (i *instance) handoverPending() bool {
+	i.handover.mu.Lock()
+	defer i.handover.mu.Unlock()
+	return !i.handover.complete && i.member() != nil
+}
+
+func (i *instance) handoverError(cause error) error {
+	return fmt.Errorf("coord: stop instance %s: %w: %w; keep %s, and restart the instance with it "+
+		"if the cluster has no leader", i.cfg.Name, ErrHandoverFailed, cause, i.dir.path)
+}
+
+// handOver runs the shutdown step that announces the shutdown and gives up the instance's vote.
+func (i *instance) handOver(ctx context.Context, s *steps) {
+	limit, leaderless := maxHandover, maxLeaderless
+	if deadline, ok := ctx.Deadline(); ok {
+		left := max(time.Until(deadline), 0)
+		limit, leaderless = left-min(left/5, maxShutdownReserve), left
+	}
+	h := &i.handover
+	h.mu.Lock()
+	h.deadline = time.Now().Add(limit)
+	h.mu.Unlock()
+	s.runFor("the vote handover", limit+farewellTimeout, func() error {
+		ctx, cancel := context.WithTimeout(ctx, limit)
+		defer cancel()
+		if err := i.awaitRelease(ctx, leaderless); err != nil {
+			err = i.handoverError(err)
+			i.log.Error("stopping without a vote handover", "err", err)
+			return err
+		}
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.complete = true
+		return nil
+	})
+}
+
+// awaitRelease polls the leader until this instance has no vote and cannot receive one, or the
+// fleet halts. It fails when ctx is done or no leader has responded for the leaderless duration.
+func (i *instance) awaitRelease(ctx context.Context, leaderless time.Duration) error {
+	lastLeader, lastMember := time.Now(), time.Now()
+	state := "no leader is reachable"
+	for i.dir.get().Votes {
+		reply := i.near.report(ctx)
+		if h := i.handover.halted(); h != nil {
+			return i.announceHalt(ctx, h)
+		}
+		if reply.Again > 0 {
+			lastLeader, state = time.Now(), "no running instance has taken over the vote"
+		} else if ctx.Err() == nil {
+			state = "no leader is reachable"
+		}
+		if !reply.Out {
+			lastMember = time.Now()
+		}
+		m := i.member()
+		switch {
+		case m == nil: // run is starting or stopping the member
+		case reply.Released, m.expulsion.err() != nil, time.Since(lastMember) >= legacyConfirm:
+			i.recordCluster(m)
+			if err := i.dir.clearVote(); err != nil {
+				i.log.Warn("failed to record the vote handover", "err", err)
+			}
+			return nil
+		case m.strong.Untouched() && time.Since(lastLeader) > helloTimeout:
+			return nil // the member never joined, and no leader can add it
+		}
+		if time.Since(lastLeader) > leaderless && ctx.Err() == nil {
+			return fmt.Errorf("no leader was reachable for %v", leaderless)
+		}
+		if !sleepFor(ctx, handoverPoll) {
+			return fmt.Errorf("%s: %w", state, context.Cause(ctx))
+		}
+	}
+	// Notify the leader, so that it neither selects this instance nor reports it as missing.
+	if i.dir.get().Cluster != "" {
+		ctx, cancel := context.WithTimeout(ctx, farewellTimeout)
+		defer cancel()
+		i.near.report(ctx)
+	}
+	return nil
+}
+
+// announceHalt forwards a halt to the other members, which cannot learn of it from a leader once
+// the quorum has exited. It returns an error if the halt may leave instances behind.
+func (i *instance) announceHalt(ctx context.Context, h *halt) error {
+	if members := i.near.members(); len(members) > 1 {
+		ctx, cancel := context.WithTimeout(ctx, farewellTimeout)
+		defer cancel()
+		forEachAddress(ctx, members, func(addr string) { _, _ = i.near.call(ctx, addr) })
+		sleepFor(ctx, 2*handoverPoll) // voters of release 0.2.0 only learn of it by polling
+	}
+	if len(h.missing) > 0 {
+		return fmt.Errorf("the instances that could take over the vote are unreachable (%s)",
+			strings.Join(h.missing, ", "))
+	}
+	return nil
+}
+
+// sleepFor waits for d. It returns false if ctx is done first.
+func sleepFor(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}
