@@ -2,7 +2,7 @@ version: "2"
 
 run:
   timeout: 20m
-  build-tags: [foreign]
+  build-tags: [foreign, long]
 
 linters:
   default: none

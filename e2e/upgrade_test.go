@@ -20,8 +20,11 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-// firstRelease is the commit that counts as release 0.1.0.
-const firstRelease = "6992969"
+// The commits of earlier releases.
+const (
+	firstRelease    = "6992969" // 0.1.0
+	previousRelease = "318f4e0" // 0.2.0
+)
 
 // buildRelease builds an earlier release out of the repository's history.
 func buildRelease(t *testing.T, commit string) string {
@@ -250,22 +253,29 @@ func TestRollingUpgradeToTheNextRelease(t *testing.T) {
 	})
 }
 
-// roll exchanges the members of a cluster of one program for another, back, and again, and raises
-// the level. waits is in what keeps it from that before; outside is called when it is done.
-func roll(t *testing.T, from, to, waits string, outside func(*testing.T, cluster)) {
+// startRelease starts three members of the given binary, on ports that survive a restart.
+func startRelease(t *testing.T, program string, args ...string) cluster {
 	t.Helper()
 	binds := []string{freePort(t), freePort(t), freePort(t)}
 	var c cluster
 	for i, name := range []string{"one", "two", "three"} {
 		m := newMember(t, name, "--bind", binds[i], "--join", strings.Join(binds, ","), "--bootstrap-expect", "3",
 			"--zk-listen", freePort(t), "--admin-listen", freePort(t))
-		m.program = from
+		m.program, m.args = program, append(m.args, args...)
 		m.start(t)
 		c = append(c, m)
 	}
 	for _, m := range c {
 		m.waitReady(t)
 	}
+	return c
+}
+
+// roll exchanges the members of a cluster of one program for another, back, and again, and raises
+// the level. waits is in what keeps it from that before; outside is called when it is done.
+func roll(t *testing.T, from, to, waits string, outside func(*testing.T, cluster)) {
+	t.Helper()
+	c := startRelease(t, from)
 	w := startWork(t, c, from == binary)
 	w.check(t, "before", c)
 	for _, step := range []struct{ what, program string }{{"up", to}, {"back", from}, {"up again", to}} {

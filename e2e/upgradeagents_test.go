@@ -1,0 +1,122 @@
+//go:build foreign
+
+package e2e
+
+import (
+	"fmt"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+)
+
+// Members, a relay and agents move between 0.2.0 and this build one process at a time, under load.
+// The upgrade and the downgrade use the same order, so each link is tested with either end newer.
+func TestRollingUpgradeWithAgents(t *testing.T) {
+	old, dir := buildRelease(t, previousRelease), t.TempDir()
+	mustRun := func(program string, args ...string) {
+		t.Helper()
+		if out, err := run(program, args...); err != nil {
+			t.Fatalf("%v: %v: %s", args, err, out)
+		}
+	}
+	mustRun(old, "ca", "--dir", dir, "--member", "all", "--agent", "direct", "--agent", "leaf",
+		"--agent", "relay=127.0.0.1")
+	members := startRelease(t, old, "--key-file", filepath.Join(dir, "all/strata.key"),
+		"--member-tls-cert", filepath.Join(dir, "all/cert.pem"))
+	startOldAgent := func(name, upstream string, args ...string) *member {
+		a := &member{name: name, command: "agent", program: old, args: append(args,
+			"--members", upstream, "--zk-listen", freePort(t), "--admin-listen", freePort(t),
+			"--dir", t.TempDir(), "--member-tls-cert", filepath.Join(dir, name, "cert.pem"))}
+		a.start(t)
+		a.waitReady(t)
+		return a
+	}
+	relay := startOldAgent("relay", members.binds(), "--listen", freePort(t))
+	agents := cluster{
+		relay, startOldAgent("direct", members.binds()), startOldAgent("leaf", relay.agents),
+	}
+	backup := []string{"backup", filepath.Join(dir, "nightly"), "--admin", members[0].admin}
+	mustRun(old, backup...)
+
+	load := startWork(t, members, true)
+	var probes []*agentProbe
+	for _, a := range agents {
+		probes = append(probes, newAgentProbe(t, a))
+	}
+	for _, program := range []string{binary, old, binary} {
+		for _, m := range slices.Concat(members, agents) {
+			for _, p := range probes {
+				p.watch(t)
+			}
+			exchange(t, m, program)
+			step := fmt.Sprintf("%s runs %s", m.name, filepath.Base(program))
+			load.check(t, step, members)
+			for _, p := range probes {
+				p.check(t, step)
+			}
+		}
+	}
+	mustRun(binary, backup...)
+}
+
+// agentProbe is a ZooKeeper client of one agent. It owns ephemeral znodes on both trees and
+// watches a configuration value.
+type agentProbe struct {
+	*client
+	agent      *member
+	value      string
+	ephemerals []string
+	event      <-chan zk.Event
+}
+
+func newAgentProbe(t *testing.T, agent *member) *agentProbe {
+	t.Helper()
+	p := &agentProbe{
+		client: connect(t, 10*time.Second, agent), agent: agent, value: "/config/" + agent.name,
+		ephemerals: []string{"/locks/" + agent.name, "/services/api/" + agent.name},
+	}
+	p.makePath(t, p.value)
+	p.makePath(t, "/services/api")
+	for _, path := range p.ephemerals {
+		if _, err := p.Create(path, nil, zk.FlagEphemeral, everyone); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return p
+}
+
+func (p *agentProbe) watch(t *testing.T) {
+	t.Helper()
+	until(t, "watch "+p.value, func() (err error) {
+		_, _, p.event, err = p.GetW(p.value)
+		return err
+	})
+}
+
+// check verifies that the session, its znodes and its watch survived the step.
+func (p *agentProbe) check(t *testing.T, step string) {
+	t.Helper()
+	until(t, step+": write "+p.value, func() error {
+		_, err := p.Set(p.value, []byte(step), -1)
+		return err
+	})
+	if p.agent.program == binary { // Agents of 0.2.0 can lose a watch when a client reconnects.
+		select {
+		case e := <-p.event:
+			if e.Type != zk.EventNodeDataChanged {
+				t.Fatalf("%s: the watch on %s fired with %v", step, p.value, e)
+			}
+		case <-time.After(patience):
+			t.Fatalf("%s: the watch on %s did not fire", step, p.value)
+		}
+	}
+	for _, path := range p.ephemerals {
+		until(t, step+": "+path+" exists", p.sees(path, true))
+	}
+	if p.sessionsLost() != 0 {
+		t.Fatalf("%s: the client of %s lost its session", step, p.agent.name)
+	}
+}
