@@ -31,6 +31,9 @@ func (n *Node) LookOutcome(ctx context.Context, id tiers.WriteID) (tiers.Outcome
 // zero if none is known. Without it, and without an earlier write of the session among those that
 // are remembered, a write that is not found counts as forgotten. settle: as Outcome does, else as
 // LookOutcome.
+//
+// The result is tiers.FateAmbiguous if the session may have used request for more than one write
+// since sent, as clients do that restart their xids on every connection.
 func (n *Node) OutcomeOf(ctx context.Context, session tiers.SessionID, request tiers.RequestID,
 	sent time.Time, settle bool) (tiers.Outcome, error) {
 	o, err := n.part.outcomeOf(ctx, session, request, sent, settle)

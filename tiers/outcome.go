@@ -53,6 +53,9 @@ const (
 	FateFailed    // decided, and nothing was changed: Outcome.Err says why
 	FateNever     // not applied, and never will be
 	FateForgotten // older than what members remember
+	// FateAmbiguous means that the session may have used the request ID for more than one write.
+	// Outcome.Write identifies the latest recorded candidate, if any. Nothing was sealed.
+	FateAmbiguous
 )
 
 func (f Fate) String() string {
@@ -67,6 +70,8 @@ func (f Fate) String() string {
 		return "never"
 	case FateForgotten:
 		return "forgotten"
+	case FateAmbiguous:
+		return "ambiguous"
 	}
 	return "unknown fate"
 }

@@ -23,7 +23,9 @@ type exitCode int
 func (e exitCode) Error() string { return "exit code " + strconv.Itoa(int(e)) }
 
 // The exit codes of strata outcome, but for applied.
-var outcomeCodes = map[string]exitCode{"failed": 3, "never": 4, "forgotten": 5, "open": 6}
+var outcomeCodes = map[string]exitCode{
+	"failed": 3, "never": 4, "forgotten": 5, "open": 6, "ambiguous": 7,
+}
 
 func newOutcome() *cobra.Command {
 	c := &adminClient{}
@@ -45,9 +47,11 @@ ZooKeeper client, give its session and its xid, the client's number of the reque
   never      it was not applied, and never will be                        4
   forgotten  it is older than what is remembered (65,536 writes)          5
   open       with --look only: it may still arrive                        6
+  ambiguous  the session may have used the xid for several writes         7
 
-The answer is final: a write that has not been applied yet is sealed, and refused if it arrives
-later.`,
+Every result except open and ambiguous is final: a write that has not been applied yet is sealed,
+and rejected if it arrives later. Some clients, such as kazoo, restart their xids on every
+connection. Pass --within so that a write of an earlier connection is not mistaken for yours.`,
 		Example: `  strata outcome 1-3-4711
   strata outcome --session 0x1000000a3ab0001 --xid 17 --within 10m`,
 		Args: arguments(0, 1),
@@ -81,7 +85,7 @@ later.`,
 	cmd.Flags().StringVar(&session, "session", "", "the session's id in hexadecimal, `0x...`")
 	cmd.Flags().Int32Var(&xid, "xid", 0, "the `NUMBER` that the client gave to the request")
 	cmd.Flags().DurationVar(&within, "within", 0, "the write was sent at most this `DURATION` "+
-		"ago: tells never from forgotten")
+		"ago: excludes older writes and distinguishes never from forgotten")
 	cmd.Flags().BoolVar(&look, "look", false, "seal nothing: the answer may be open")
 	cmd.Flags().StringVarP(&output, "output", "o", "text", "`FORMAT`: text or json")
 	return cmd
@@ -128,6 +132,13 @@ func outcomeText(o *admin.Outcome) string {
 			o.Path, o.Error)
 	case "never":
 		return "never: it was not applied, and never will be"
+	case "ambiguous":
+		text := "ambiguous: the session may have used this xid for several writes; " +
+			"adjust --within or read the znode"
+		if o.Write != "" {
+			text += " (the latest candidate is write " + o.Write + ")"
+		}
+		return text
 	case "forgotten":
 		return "forgotten: it is older than what is remembered, or --within would tell that " +
 			"it is not"

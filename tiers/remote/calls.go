@@ -116,6 +116,7 @@ func (c *Client) begin(l *link, w *welcome) {
 	from = from.Unmap().WithZone("")
 	c.from.Store(&from)
 	c.connections++
+	c.qualifyXids = w.WriteIDs
 	c.way.seeks = c.way.hasRelay(w)
 	for _, n := range slices.Sorted(maps.Keys(c.calls)) {
 		if x := c.calls[n]; x.link == nil {

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -80,18 +81,19 @@ type Client struct {
 	pieces  pieces
 
 	mu       sync.Mutex
-	last     uint64           // number of the last request; guarded by mu
-	requests tiers.RequestID  // the last that was chosen here; guarded by mu
-	calls    map[uint64]*call // those that are not answered; guarded by mu
-	link     *link            // that takes requests; nil: none. Guarded by mu
-	self     tiers.SessionID  // of writes that belong to none; 0: none. Guarded by mu
-	at       string           // the member's name; guarded by mu
-	refused  error            // why requests fail at once; guarded by mu
-	why      error            // why no member was reached last; guarded by mu
-	changed  chan struct{}    // closed when link or refused changes; guarded by mu
-	tried    bool             // the first attempt to reach a member is over; guarded by mu
+	last     uint64            // number of the last request; guarded by mu
+	requests requestid.Counter // IDs of writes without an xid; guarded by mu
+	calls    map[uint64]*call  // those that are not answered; guarded by mu
+	link     *link             // that takes requests; nil: none. Guarded by mu
+	self     tiers.SessionID   // of writes that belong to none; 0: none. Guarded by mu
+	at       string            // the member's name; guarded by mu
+	refused  error             // why requests fail at once; guarded by mu
+	why      error             // why no member was reached last; guarded by mu
+	changed  chan struct{}     // closed when link or refused changes; guarded by mu
+	tried    bool              // the first attempt to reach a member is over; guarded by mu
 
-	server time.Time // the member's clock when link began; guarded by mu
+	server      time.Time // the member's clock when link began; guarded by mu
+	qualifyXids bool      // welcome.WriteIDs of link; guarded by mu
 
 	connections int64 // to members, so far; guarded by mu
 	resent      int64 // see Stats; guarded by mu

@@ -26,12 +26,12 @@ type write struct {
 	after    time.Time
 	// again: it may have been applied before, in a tree that does not remember.
 	again bool
-	// sealed: the caller's number for it can't be used any more.
+	// sealed is set once an attempt that carried the caller's request ID has been sealed.
 	sealed bool
 }
 
-// number gives w a number in its session, by which any member can tell what became of it, and
-// returns what is sent. Callers hold mu.
+// number assigns w a session and a write ID, by which any member can look up its outcome, and
+// returns the record to send. Callers hold mu.
 func (c *Client) number(w *write) *txn {
 	r := w.record
 	ephemeral := slices.ContainsFunc(w.txn.Ops, func(o tiers.Op) bool {
@@ -40,13 +40,7 @@ func (c *Client) number(w *write) *txn {
 	if r.Session == 0 && !ephemeral {
 		r.Session = int64(c.self)
 	}
-	switch {
-	case w.sealed:
-		r.Request = 0
-	case r.Session != 0 && r.Request == 0:
-		c.requests++
-		r.Request = uint64(c.requests)
-	}
+	r.Request = uint64(c.nextWriteID(w, tiers.SessionID(r.Session)))
 	// Who sent it before may not hear that nothing was done.
 	if w.again || w.sealed {
 		r.Waits, r.Lines = false, false

@@ -15,14 +15,14 @@ import (
 //
 // Errors: ErrBadArguments (no such write was ever given out), ErrUnavailable, ErrClosed, ctx's.
 func (t *Tier) Outcome(ctx context.Context, id tiers.WriteID, settle bool) (tiers.Outcome, error) {
-	return t.seals.settle(
-		ctx, tree.Sealing{Write: id}, settle, func() tiers.Outcome { return t.tree.Outcome(id) },
-	)
+	return t.seals.settle(ctx, settle, func() (tiers.Outcome, []tree.Sealing) {
+		return t.tree.Outcome(id), []tree.Sealing{{Write: id}}
+	})
 }
 
 // OutcomeOf is Outcome for a caller that knows the session and the request. sent is a time before
 // which the write was not submitted, if the caller knows one: it helps to tell FateNever from
-// FateForgotten.
+// FateForgotten. The result is FateAmbiguous if the session may have reused the request ID.
 func (t *Tier) OutcomeOf(
 	ctx context.Context, session tiers.SessionID, request tiers.RequestID, sent time.Time,
 	settle bool,
@@ -33,8 +33,7 @@ func (t *Tier) OutcomeOf(
 			Err: fmt.Errorf("%w: a session and a request are needed", tiers.ErrBadArguments),
 		}
 	}
-	return t.seals.settle(
-		ctx, tree.Sealing{Session: session, Request: request}, settle,
-		func() tiers.Outcome { return t.tree.OutcomeOf(session, request, sent) },
-	)
+	return t.seals.settle(ctx, settle, func() (tiers.Outcome, []tree.Sealing) {
+		return t.tree.FindRequest(session, request, sent)
+	})
 }

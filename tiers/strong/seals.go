@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -26,35 +27,39 @@ type seals struct {
 
 var errNotSealed = errors.New("it could not be sealed: too many are sealed already")
 
-// settle implements Outcome and OutcomeOf; look returns what the tree remembers.
+// settle implements Outcome and OutcomeOf. lookup returns the recorded outcome and, if that is
+// FateOpen, the seals that would make it final.
 func (sl *seals) settle(
-	ctx context.Context, s tree.Sealing, settle bool, look func() tiers.Outcome,
+	ctx context.Context, settle bool, lookup func() (tiers.Outcome, []tree.Sealing),
 ) (tiers.Outcome, error) {
-	wrong := func(err error) (tiers.Outcome, error) {
+	fail := func(err error) (tiers.Outcome, error) {
 		return tiers.Outcome{}, &tiers.OpError{Op: "outcome", Err: err}
 	}
-	if err := sl.sync(ctx); err != nil {
-		return wrong(err)
-	}
-	o := look()
-	if o.Fate != tiers.FateOpen || !settle {
-		return o, nil
-	}
-	if s.Write != (tiers.WriteID{}) {
-		if err := sl.wasGiven(ctx, s.Write); err != nil {
-			return wrong(err)
+	// Another connection of the session may appear while seals commit, and needs another round.
+	var committed []tree.Sealing
+	for {
+		if err := sl.sync(ctx); err != nil {
+			return fail(err)
 		}
+		o, missing := lookup()
+		if o.Fate != tiers.FateOpen || !settle {
+			return o, nil
+		}
+		for _, s := range missing {
+			if slices.Contains(committed, s) {
+				return fail(errNotSealed)
+			}
+			if s.Write != (tiers.WriteID{}) {
+				if err := sl.wasGiven(ctx, s.Write); err != nil {
+					return fail(err)
+				}
+			}
+			if err := sl.commitSeal(ctx, s); err != nil {
+				return fail(err)
+			}
+		}
+		committed = missing
 	}
-	if err := sl.commitSeal(ctx, s); err != nil {
-		return wrong(err)
-	}
-	if err := sl.sync(ctx); err != nil {
-		return wrong(err)
-	}
-	if o = look(); o.Fate == tiers.FateOpen {
-		return wrong(errNotSealed)
-	}
-	return o, nil
 }
 
 // wasGiven refuses ids that no write ever had, as far as the member that gives them can be asked: a

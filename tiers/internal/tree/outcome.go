@@ -22,12 +22,20 @@ func (t *Tree) Outcome(id tiers.WriteID) tiers.Outcome {
 	return t.writes.outcome(id)
 }
 
-// OutcomeOf is Outcome by session and request. sent is a time before which the txn was not
-// submitted, by the leaders' clocks; it helps to tell never from forgotten. Requests grow within a
-// session: a txn whose predecessor is remembered would be, too.
+// OutcomeOf is Outcome by session and request. An xid matches writes of every connection of the
+// session and may yield FateAmbiguous; any other ID must match exactly. If not zero, sent is a
+// lower bound on the submission time, by the leaders' clocks.
 func (t *Tree) OutcomeOf(
 	session tiers.SessionID, request tiers.RequestID, sent time.Time,
 ) tiers.Outcome {
+	o, _ := t.FindRequest(session, request, sent)
+	return o
+}
+
+// FindRequest is OutcomeOf, and also returns the seals that would turn FateOpen into FateNever.
+func (t *Tree) FindRequest(
+	session tiers.SessionID, request tiers.RequestID, sent time.Time,
+) (tiers.Outcome, []Sealing) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.writes.outcomeOf(session, request, sent, t.sessions.ended.has(session))

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -104,9 +105,10 @@ func (w *outcomes) each(f func(o *outcome) bool) {
 
 // public is what it says to a caller.
 func (o *outcome) public() tiers.Outcome {
+	_, request, _ := requestid.Split(o.request)
 	x := tiers.Outcome{
 		Fate: tiers.FateApplied, Write: o.origin.write(o.number),
-		Session: o.session, Request: o.request,
+		Session: o.session, Request: request,
 		Zxid: o.zxid, Time: time.UnixMilli(o.at), Path: o.path, Op: int(o.op),
 	}
 	switch err := outcomeErrors[o.code]; {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/strata-coord/strata/tiers"
 )
@@ -200,37 +199,6 @@ func (w *writes) outcome(id tiers.WriteID) tiers.Outcome {
 		x.Fate = tiers.FateForgotten
 	case over == startOver || w.sealed(promise{Origin: from, Number: id.Number}):
 		x.Fate = tiers.FateNever
-	}
-	return x
-}
-
-// outcomeOf is outcome by session and request; see Tree.OutcomeOf. ended tells whether the session
-// has ended.
-func (w *writes) outcomeOf(
-	session tiers.SessionID, request tiers.RequestID, sent time.Time, ended bool,
-) tiers.Outcome {
-	x := tiers.Outcome{Session: session, Request: request, Fate: tiers.FateForgotten}
-	first := w.outcomes.oldest()
-	covered := w.outcomes.whole && w.outcomes.base == 0 ||
-		first != nil && !sent.IsZero() && first.at < sent.UnixMilli()
-	found := false
-	w.outcomes.each(func(o *outcome) bool {
-		switch {
-		case o.session != session || o.request == 0:
-		case o.request == request:
-			x, found = o.public(), true
-			return false
-		case o.request < request:
-			covered = true
-		}
-		return true
-	})
-	switch {
-	case found || !covered:
-	case ended || w.sealed(promise{Session: session, Request: request}):
-		x.Fate = tiers.FateNever
-	default:
-		x.Fate = tiers.FateOpen
 	}
 	return x
 }

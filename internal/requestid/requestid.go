@@ -1,0 +1,135 @@
+// Package requestid encodes unique write IDs in a [tiers.RequestID].
+//
+// An xid does not identify a write, because clients such as kazoo restart their xids on every
+// connection of a session. The two high bits of an ID select its form:
+//
+//	0x  plain      the caller's number, unchanged
+//	10  qualified  epoch (29 bits), xid (31 bits), attempt (2 bits)
+//	11  generated  a counter with a random start, for writes without an xid
+//
+// The state machine only compares IDs for equality, so members of every release apply and seal all
+// forms identically. IDs are stored in logs and snapshots: the layout must not change.
+package requestid
+
+import (
+	"math/rand/v2"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+const (
+	attemptBits = 2
+	xidBits     = 31
+	epochBits   = 29
+	formShift   = attemptBits + xidBits + epochBits
+
+	qualified = 0b10
+	generated = 0b11
+
+	maxAttempt = 1<<attemptBits - 1
+	maxXid     = 1<<xidBits - 1
+
+	// maxCounterGap is the distance within which two generated IDs come from the same counter.
+	maxCounterGap = 1 << 32
+)
+
+// Epoch identifies a run of increasing xids within a session, usually one connection. Epoch 0
+// belongs to the connection that opened the session. All others are random.
+type Epoch uint32
+
+const restartedFlag Epoch = 1 << (epochBits - 1)
+
+func randomEpoch() Epoch { return 1 + rand.N(restartedFlag-1) }
+
+// Restarted reports whether the client is known to have restarted its xids when e began.
+func (e Epoch) Restarted() bool { return e&restartedFlag != 0 }
+
+// Qualify returns the ID of the first attempt to write xid, which must satisfy IsXid, in e.
+func (e Epoch) Qualify(xid tiers.RequestID) tiers.RequestID {
+	return qualified<<formShift | tiers.RequestID(e)<<(xidBits+attemptBits) | xid<<attemptBits
+}
+
+// Attempts returns the IDs of all attempts to write xid in e.
+func (e Epoch) Attempts(xid tiers.RequestID) []tiers.RequestID {
+	ids := make([]tiers.RequestID, maxAttempt+1)
+	for i := range ids {
+		ids[i] = e.Qualify(xid) + tiers.RequestID(i)
+	}
+	return ids
+}
+
+// IsXid reports whether id is a plain ID in the range of ZooKeeper's xids.
+func IsXid(id tiers.RequestID) bool { return id > 0 && id <= maxXid }
+
+// Split returns the epoch and xid of a qualified ID. For other IDs it returns 0, id and false.
+func Split(id tiers.RequestID) (e Epoch, xid tiers.RequestID, ok bool) {
+	if id>>formShift != qualified {
+		return 0, id, false
+	}
+	return Epoch(id >> (xidBits + attemptBits) & (1<<epochBits - 1)), id >> attemptBits & maxXid, true
+}
+
+// Precedes reports whether one sender assigned a to an earlier write than b. IDs of different
+// forms, epochs or counters are unordered.
+func Precedes(a, b tiers.RequestID) bool {
+	switch b >> formShift {
+	case qualified:
+		epochA, xidA, ok := Split(a)
+		epochB, xidB, _ := Split(b)
+		return ok && epochA == epochB && xidA < xidB
+	case generated:
+		return a < b && b-a < maxCounterGap
+	}
+	return a < b
+}
+
+// Retry returns the ID under which to resend a write whose ID was sealed, or 0 if id has no xid.
+// The first retries stay within Epoch.Attempts, so that a seal by xid also covers them.
+func Retry(id tiers.RequestID) tiers.RequestID {
+	_, xid, ok := Split(id)
+	switch {
+	case !IsXid(xid):
+		return 0
+	case ok && id&maxAttempt < maxAttempt:
+		return id + 1
+	}
+	return randomEpoch().Qualify(xid)
+}
+
+// Counter generates IDs for writes without an xid. The zero value is ready to use. It is not safe
+// for concurrent use.
+type Counter struct{ last tiers.RequestID }
+
+// Next returns a new ID.
+func (c *Counter) Next() tiers.RequestID {
+	if c.last == 0 {
+		// Starting in the lower half of the range rules out overflow.
+		c.last = generated<<formShift | rand.N[tiers.RequestID](1<<(formShift-1))
+	}
+	c.last++
+	return c.last
+}
+
+// Sequence tracks the epoch of one connection. The zero value starts in epoch 0. It is not safe for
+// concurrent use.
+type Sequence struct {
+	epoch Epoch
+	last  uint32 // xid
+}
+
+// Resumed returns the Sequence of a connection that attached to an existing session.
+func Resumed() Sequence {
+	return Sequence{epoch: randomEpoch(), last: 1} // xid 1 reveals a restart
+}
+
+// Observe records an xid, which must satisfy IsXid. An xid that does not increase starts a new
+// epoch.
+func (s *Sequence) Observe(xid tiers.RequestID) {
+	if uint32(xid) <= s.last {
+		s.epoch = randomEpoch() | restartedFlag
+	}
+	s.last = uint32(xid)
+}
+
+// Epoch returns the epoch of the last observed xid.
+func (s *Sequence) Epoch() Epoch { return s.epoch }
