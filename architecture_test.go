@@ -59,7 +59,7 @@ var (
 	rules = []rule{
 		{folder: "tiers/internal/watch", own: []string{"tiers!", "tiers/internal/paths"}, foreign: []string{}},
 		{
-			folder: "tiers/internal", own: []string{"tiers!", "tiers/internal"},
+			folder: "tiers/internal", own: []string{"tiers!", "tiers/internal", "internal/requestid"},
 			foreign: []string{"github.com/RoaringBitmap/roaring/v2", "github.com/google/btree"},
 		},
 		{
@@ -100,7 +100,7 @@ var (
 				"internal/sleepclock", "internal/wire"},
 			foreign: []string{},
 		},
-		{folder: "tiers/remote", own: []string{"tiers!", "internal/wire", "internal/sleepclock"}, foreign: []string{}},
+		{folder: "tiers/remote", own: []string{"tiers!", "internal/requestid", "internal/wire", "internal/sleepclock"}, foreign: []string{}},
 		{folder: "tiers/simple", own: []string{"tiers!", "tiers/internal/watch"}, foreign: []string{}},
 		{
 			folder: "tiers/tiertest/history", own: []string{"tiers!"},
@@ -112,6 +112,7 @@ var (
 		{
 			folder: "zkcompat", own: []string{"tiers!", "zkcompat", "traffic!", "traffic/tally",
 				"internal/reload", "internal/certs", "internal/manifest", "internal/lifesigns",
+				"internal/requestid",
 				"traffic/gate"},
 			foreign: []string{},
 		},
@@ -154,6 +155,7 @@ var (
 			foreign: []string{},
 		},
 		{folder: "session", own: []string{"tiers!", "internal/sleepclock"}, foreign: []string{}},
+		{folder: "internal/requestid", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal", own: []string{"internal"}},
 		{
 			folder: "coord/lock/fence/fencegrpc", own: []string{"coord/lock/fence!"},

@@ -26,7 +26,7 @@ type OutcomeQuery struct {
 
 // Outcome is what became of a write.
 type Outcome struct {
-	Fate    string     `json:"fate"`              // applied, failed, never, forgotten, open
+	Fate    string     `json:"fate"`              // applied, failed, never, forgotten, open, ambiguous
 	Write   string     `json:"write,omitempty"`   // its id
 	Session string     `json:"session,omitempty"` // in hexadecimal
 	Xid     int64      `json:"xid,omitempty"`

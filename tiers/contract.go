@@ -30,6 +30,9 @@ type Contract struct {
 	MergedEvents bool
 	// Histories: former versions can be read, where the route keeps them.
 	Histories bool
+	// Generation increases when an agent adopts a rebuilt cluster. Zxids and versions of different
+	// generations are not comparable. It is local to the process, and always 0 on a member.
+	Generation uint32 `json:"-" msgpack:"-"`
 }
 
 // unread refuses a read that c does not offer; nil: it offers it.

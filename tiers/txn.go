@@ -60,8 +60,9 @@ type Op struct {
 }
 
 // RequestID identifies a txn within its session, so that the caller can ask for its outcome later.
-// The caller chooses it. It grows within a session; 0 means none, and the greatest value is
-// reserved.
+// The caller chooses it. It grows within a session; 0 means none. Values from 1<<63 are reserved
+// for IDs that Strata assigns. Agents make values below 1<<31 unique even if the caller reuses
+// them; larger values must never be reused.
 type RequestID uint64
 
 // Txn is a list of ops that apply together or not at all. The tier keeps it: the caller must not

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -38,6 +39,7 @@ type conn struct {
 	seen int64 // the greatest zxid in a reply. Owned by the sender
 
 	last    *tiers.Pending // the newest request to a tier; the next read follows it
+	xids    requestid.Sequence
 	login   login
 	heard   time.Time // when the current requests arrived
 	toll    *toll     // nil: no limit was set since it came. Written under out.mu
@@ -231,17 +233,21 @@ func (c *conn) submit(s *slot, ops ...tiers.Op) error {
 		return errGone
 	}
 	p := c.srv.cfg.Tier.Submit(context.Background(),
-		tiers.Txn{Session: c.session(), Request: requestOf(s.xid), Caller: c.out.caller, Ops: ops,
+		tiers.Txn{Session: c.session(), Request: c.requestID(s.xid), Caller: c.out.caller, Ops: ops,
 			Waited: true})
 	c.last = p
 	p.Then(s.answer)
 	return nil
 }
 
-// requestOf returns the id under which operators can ask for the outcome of a request.
-func requestOf(xid int32) tiers.RequestID {
+// requestID returns the ID under which the outcome of the current request is recorded. If the
+// client has restarted its xids, the ID is qualified so that earlier seals do not match it.
+func (c *conn) requestID(xid int32) tiers.RequestID {
 	if xid <= 0 {
 		return 0 // those that the protocol has taken
+	}
+	if epoch := c.xids.Epoch(); epoch.Restarted() {
+		return epoch.Qualify(tiers.RequestID(xid))
 	}
 	return tiers.RequestID(xid)
 }

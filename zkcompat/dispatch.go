@@ -14,6 +14,9 @@ func (c *conn) dispatch(body []byte) error {
 	if err := h.Decode(d); err != nil {
 		return err
 	}
+	if h.Xid > 0 {
+		c.xids.Observe(tiers.RequestID(h.Xid))
+	}
 	s := c.srv.slots.Get().(*slot)
 	s.conn, s.xid, s.op, s.cost = c, h.Xid, h.Op, len(body)
 	c.takeTicket(s)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -144,6 +145,7 @@ func (c *conn) admit(q *jute.ConnectRequest, wait bool) (*tiers.Lease, error) {
 	if q.SessionID == 0 {
 		lease, err = c.srv.cfg.Sessions.Open(ctx, timeout, c.cut)
 	} else {
+		c.xids = requestid.Resumed()
 		lease, err = c.attach(ctx, tiers.Zxid(q.LastZxidSeen), tiers.SessionID(q.SessionID),
 			q.Password, timeout)
 	}

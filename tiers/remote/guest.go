@@ -353,6 +353,9 @@ func (g *guest) outcome(f frame) error {
 		o, err := g.host.Outcome(
 			g.ctx, tiers.SessionID(q.Session), tiers.RequestID(q.Request), sent, q.Settle,
 		)
+		if g.mayBeEarlierWrite(&q, &o) {
+			o = tiers.Outcome{Fate: tiers.FateAmbiguous}
+		}
 		g.answer(f.call, 200, func() any {
 			return &outcome{
 				Err: failureOf(err), Fate: uint8(o.Fate), Write: writeOf(o.Write),

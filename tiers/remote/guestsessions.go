@@ -32,7 +32,8 @@ func (g *guest) safety(id tiers.SessionID, came time.Time) safety {
 type leased struct {
 	tiers.Lease
 
-	counts bool // see attach.Counts
+	counts bool       // see attach.Counts
+	seen   tiers.Zxid // see attach.Seen
 }
 
 // attach opens a session or attaches one. The number of the request names the attachment.
@@ -84,7 +85,7 @@ func (g *guest) attach(f frame, came time.Time) error {
 		switch {
 		case err != nil:
 			g.account.ended()
-		case !g.hold(f.call, leased{l, q.Counts}):
+		case !g.hold(f.call, leased{l, q.Counts, tiers.Zxid(q.Seen)}):
 			g.detach(l)
 			return
 		}

@@ -295,7 +295,7 @@ func (s *Server) serve(c net.Conn) error {
 func (s *Server) welcome() welcome {
 	w := welcome{
 		Err: failureOf(s.host.Ready()), Member: s.host.Member, Now: time.Now().UnixMilli(),
-		MaxTxn: s.host.MaxTxn,
+		MaxTxn: s.host.MaxTxn, WriteIDs: true,
 	}
 	at := s.whereabouts()
 	w.Members, w.Cluster, w.Cut, w.Alone = at.Members, at.Cluster, at.Cut, at.Cut

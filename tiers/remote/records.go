@@ -172,6 +172,7 @@ type welcome struct {
 	Cut      bool   // Alone, of a member that also tells when that changes: see whereabouts
 	Leads    bool   // this member does
 	From     string // the address that the agent comes from, as the member sees it
+	WriteIDs bool   // the member can look up qualified write IDs by xid
 }
 
 // contract is that of Prefix and all below it that no longer prefix has.

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -61,6 +62,7 @@ type holding struct {
 	lateEnds time.Time
 	// away: the member can't tell whether it lives, and is asked again and again.
 	away bool
+	xids requestid.Sequence
 }
 
 func (t *table) init(c *Client) {
@@ -144,6 +146,9 @@ func (t *table) attach(
 			counts: q.Counts}
 		if k == kindAttach && x.again {
 			h.doubt()
+		}
+		if k == kindAttach {
+			h.xids = requestid.Resumed()
 		}
 		t.enter(h)
 		t.learn(lease.ID, x.sent, a.Safe)
