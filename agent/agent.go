@@ -17,6 +17,10 @@
 // fraction of a second: with its sessions, what they own, its watches, and its unanswered writes.
 // Callers only notice a pause. While it reads large values, it has a second connection for these.
 //
+// An agent pins the cluster that it first connects to and rejects peers of any other. It adopts a
+// rebuilt cluster only after that has taken over most of the previous cluster's addresses. Its
+// sessions then expire and its caches are reset. With Config.Dir, the pin survives restarts.
+//
 // # Relays
 //
 // An agent with Config.Listen serves others. A change reaches any number of programs through these
@@ -166,7 +170,7 @@ func Open(ctx context.Context, cfg Config) (*Agent, error) {
 	contracts := kept.Contracts()
 	client, err := remote.Open(remote.Config{
 		Members: cfg.Members, Timeout: cfg.Patience, Contracts: contracts, Logger: cfg.Logger,
-		Dial: d.dial, DialRelay: d.dialRelay(&cfg.TLS), CutOff: peernet.ErrNoWayUp,
+		Dial: d.dial, DialRelay: d.dialRelay(&cfg.TLS), CutOff: peernet.ErrNoWayUp, Pins: kept,
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("agent: %w", err), kept.Close())

@@ -45,7 +45,7 @@ func openGuest(cfg *Config) (*guest, error) {
 	if err != nil {
 		return g, err
 	}
-	return connect(cfg, dialer, nil, kept)
+	return connect(cfg, dialer, nil, kept, kept)
 }
 
 // memory opens what Dir has of the last start; nil: there is no Dir. who tells as whom members know
@@ -69,7 +69,7 @@ const firstLook = time.Second
 // connect begins to connect to a member at cfg.Join, or where find, if any, says. kept has what the
 // last start knew, or is nil.
 func connect(
-	cfg *Config, dialer *peernet.Port, find func() []string, kept *disk.Disk,
+	cfg *Config, dialer *peernet.Port, find func() []string, kept *disk.Disk, pins remote.PinStore,
 ) (g *guest, err error) {
 	g = &guest{cfg: cfg}
 	contracts := kept.Contracts()
@@ -78,7 +78,7 @@ func connect(
 		Logger: cfg.Logger, Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 			return dialer.Dial(ctx, peernet.Agents, addr)
 		},
-		DialRelay: dialer.DialRelay, CutOff: peernet.ErrNoWayUp,
+		DialRelay: dialer.DialRelay, CutOff: peernet.ErrNoWayUp, Pins: pins,
 	})
 	if err != nil {
 		return g, errors.Join(fmt.Errorf("coord: %w", err), kept.Close())
@@ -88,6 +88,23 @@ func connect(
 	g.work.Go(func() { g.lookAround(look, len(contracts) > 0) })
 	g.look = stop
 	return g, nil
+}
+
+// instancePins pins the connection of a Role: Auto instance to the cluster that the instance has
+// founded or joined, unless the connection has saved a pin of its own.
+type instancePins struct {
+	*disk.Disk
+
+	dir *instanceDir
+}
+
+func (p instancePins) LoadPin() (cluster string, members []string) {
+	cluster, members = p.Disk.LoadPin()
+	// A voter must use the cluster of its own member.
+	if s := p.dir.get(); s.Cluster != "" && (cluster == "" || s.Votes && cluster != s.Cluster) {
+		return s.Cluster, s.Members
+	}
+	return cluster, members
 }
 
 // lookAround waits for a member until ctx ends. If none can be reached, but there is a relay or a

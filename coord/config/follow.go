@@ -154,6 +154,10 @@ func (v *Value[T]) read(ctx context.Context) error {
 	case errors.Is(err, tiers.ErrNoNode):
 		k.due = false
 		k.confirm(asOf)
+		if v.hasDefault && k.tree.generation != tree.generation {
+			v.restart() // the znode has never existed in the rebuilt cluster
+			k.tree = tree
+		}
 		if k.at != 0 { // else it has not been there yet
 			k.gone = err
 		}
@@ -166,7 +170,7 @@ func (v *Value[T]) read(ctx context.Context) error {
 
 // take makes data the value if it can be decoded, and if it is not older than what was taken
 // before. Callers hold mu.
-func (v *Value[T]) take(data []byte, stat *tiers.Stat, tree string, asOf time.Time) {
+func (v *Value[T]) take(data []byte, stat *tiers.Stat, tree treeID, asOf time.Time) {
 	k := &v.known
 	k.confirm(asOf)
 	defer v.renew()

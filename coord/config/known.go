@@ -50,7 +50,7 @@ func (e *StaleError) Unwrap() []error {
 
 // known is what a program knows of a znode, and of when.
 type known struct {
-	tree string     // the tree that the zxid belongs to
+	tree treeID     // the tree that the zxid belongs to
 	at   tiers.Zxid // the Mzxid of data; 0: the znode has not existed yet
 	data []byte     // what was decoded last, good or bad
 	// manifest is what the znode has in the place of data, if that is a large value
@@ -64,12 +64,17 @@ type known struct {
 	due    bool      // it has not been read since it changed, or at all
 }
 
-// treeOf names the tree of a path: only within one do zxids compare.
-func treeOf(c tiers.Contract) string {
+// treeID identifies a tree. Zxids are comparable only within one tree.
+type treeID struct {
+	tier       string // empty for the replicated tree
+	generation uint32
+}
+
+func treeOf(c tiers.Contract) treeID {
 	if c.ReplicatedZxids {
-		return ""
+		return treeID{generation: c.Generation}
 	}
-	return c.Tier
+	return treeID{c.Tier, c.Generation}
 }
 
 // confirm notes an answer that shows the znode as it was at that time.

@@ -27,6 +27,8 @@ type plans struct {
 	at     tiers.Zxid            // of data. Guarded by mu
 	err    error                 // of the last read. Guarded by mu
 	failed time.Time             // when that was. Guarded by mu
+
+	generation uint32 // tiers.Contract.Generation of data; guarded by mu
 }
 
 // planUser hears that the plan has changed. It must not block.
@@ -94,6 +96,9 @@ func (p *plans) read(ctx context.Context) ([]byte, tiers.Zxid, error) {
 	defer p.reading.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if g := p.tier.Contract(stage.PlanPath).Generation; g != p.generation {
+		p.generation, p.known, p.data, p.at = g, false, nil, 0
+	}
 	if p.known || time.Since(p.failed) < planPause {
 		return p.data, p.at, p.err
 	}

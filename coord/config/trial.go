@@ -32,6 +32,8 @@ type trial struct {
 	refused string         // a release whose value this program does not take
 	never   bool           // the znode is missing, and only a release that went back has had it
 	reports *reports       // nil: none yet
+
+	generation uint32 // tiers.Contract.Generation of the fields above
 }
 
 // shown is a new value.
@@ -81,6 +83,11 @@ func (s *trial) planChanged(ev tiers.Event) {
 func (s *trial) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if q.Path != s.path || q.Fresh || q.Want > tiers.WantData {
 		return s.Tier.Read(ctx, q)
+	}
+	if g := s.Contract(s.path).Generation; g != s.generation {
+		s.generation, s.at, s.since = g, 0, 0
+		s.release, s.shown, s.reports, s.refused, s.never = nil, nil, nil, "", false
+		s.news.Store(true)
 	}
 	if s.news.Swap(false) {
 		s.learn(ctx)

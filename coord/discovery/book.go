@@ -129,6 +129,14 @@ func (b *book) judge(c cut, now time.Time) bool {
 	return true
 }
 
+// dropLost removes the instances that the guard retains after they have vanished.
+func (b *book) dropLost() {
+	for name := range b.guard.left {
+		delete(b.guard.left, name)
+		b.show(name)
+	}
+}
+
 // show puts an instance where it belongs in the next set.
 func (b *book) show(name string) {
 	is, ready := b.known[name], b.takesCalls(name)

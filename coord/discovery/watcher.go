@@ -45,6 +45,8 @@ type Watcher struct {
 	stays  stays
 	memory *memory // nil: nothing is remembered. Owned by refresh's caller
 
+	generation uint32 // tiers.Contract.Generation of book; owned by refresh's caller
+
 	mu   sync.Mutex
 	err  error     // guarded by mu
 	asOf time.Time // see AsOf; guarded by mu
@@ -170,6 +172,9 @@ func lookAfter() time.Duration { return lookEvery*3/4 + rand.N(lookEvery/2) }
 
 // look makes sure that this watcher would hear of changes, and has the guard decide.
 func (w *Watcher) look(ctx context.Context) {
+	if w.tier.Contract(w.dir).Generation != w.generation {
+		w.events.wake.Set() // a service that was already empty gets no event
+	}
 	began := time.Now()
 	c := w.reach(ctx)
 	if ctx.Err() != nil {
@@ -256,6 +261,9 @@ func (w *Watcher) publish() {
 // the next call. changed is whether Instances returns something else.
 func (w *Watcher) refresh(ctx context.Context) (changed bool, err error) {
 	all, names := w.events.take(len(w.book.known))
+	generation := w.tier.Contract(w.dir).Generation
+	rebuilt := generation != w.generation
+	all = all || rebuilt
 	var age time.Duration
 	if all {
 		names, age, err = w.names(ctx)
@@ -286,7 +294,11 @@ func (w *Watcher) refresh(ctx context.Context) (changed bool, err error) {
 			changed = true
 		}
 	}
-	if w.book.judge(w.cut, now) || changed {
+	if rebuilt {
+		w.generation = generation
+		w.book.dropLost()
+	}
+	if w.book.judge(w.cut, now) || changed || rebuilt {
 		w.publish()
 	}
 	return changed, nil

@@ -27,16 +27,18 @@ var errMoved = errors.New("it is another cluster")
 // belong finds out whose state a new feed tells. The copy begins anew if that is another cluster:
 // sums compare in one cluster only. Error: errMoved.
 func (c *Copy) belong() (home, error) {
+	generation := c.m.generation.Load() // before Home, which changes first
 	is, replicated := c.m.cfg.Home(), c.m.cfg.Replicated(c.path)
 	c.turn.Lock()
 	defer c.turn.Unlock()
 	moved := is.Name != "" && c.home.cluster != "" && is.Name != c.home.cluster
-	if !moved && replicated == c.replicated {
+	moved = moved || c.state > 0 && generation != c.generation
+	if !moved && replicated == c.replicated && generation == c.generation {
 		return home{is.Name, is.Who}, nil
 	}
 	c.endFeeds()
 	c.mu.Lock()
-	c.replicated, c.zxid = replicated, 0
+	c.replicated, c.zxid, c.generation = replicated, 0, generation
 	if moved {
 		c.kind, c.home, c.from = foreign, home{}, nil
 	}
@@ -46,6 +48,13 @@ func (c *Copy) belong() (home, error) {
 		return home{}, errMoved
 	}
 	return home{is.Name, is.Who}, nil
+}
+
+// reset invalidates every copy after the source has adopted a rebuilt cluster. A copy serves
+// neither reads nor feeds until its next feed has replaced its contents.
+func (m *Mirror) reset() {
+	m.generation.Add(1)
+	m.move(m.cfg.Home().Name)
 }
 
 // move forgets what was seen of another cluster.
@@ -90,6 +99,7 @@ func (c *Copy) recall() {
 	if c.state > 0 || c.home.cluster == "" || !c.m.cfg.Cut() {
 		return
 	}
+	generation := c.m.generation.Load()
 	if now := c.m.cfg.Home().Name; now != c.home.cluster &&
 		(now != "" || !c.m.cfg.Disk.Vouches(c.home.cluster)) {
 		return
@@ -103,7 +113,7 @@ func (c *Copy) recall() {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.state, c.kind, c.changed = 1, recalled, time.Now()
+	c.state, c.kind, c.changed, c.generation = 1, recalled, time.Now(), generation
 	close(c.ready)
 }
 
@@ -121,7 +131,8 @@ func (c *Copy) remembers(ctx context.Context) bool {
 
 // counts tells whether the copy may answer reads. Callers hold mu.
 func (c *Copy) counts() bool {
-	return c.state > 0 && (c.kind == live || c.kind == recalled && c.m.cfg.Cut())
+	return c.state > 0 && c.generation == c.m.generation.Load() &&
+		(c.kind == live || c.kind == recalled && c.m.cfg.Cut())
 }
 
 // stored returns how far the copy has come, and all of it if the disk has another state. ok is

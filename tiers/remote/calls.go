@@ -193,7 +193,7 @@ func (c *Client) receive(l *link) error {
 				return err
 			}
 		case kindWhereabouts:
-			if err := c.where.hear(f.body); err != nil {
+			if err := c.where.hear(f.body, c.pin); err != nil {
 				return err
 			}
 		case kindRoutes:

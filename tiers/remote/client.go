@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,9 +39,12 @@ type Config struct {
 	Timeout time.Duration
 	// Contracts are what the client assumes by prefix until a member tells it. None: nothing.
 	Contracts map[string]tiers.Contract
-	Logger    *slog.Logger
+	// Pins persists the pinned cluster. If nil, the pin lasts until Close.
+	Pins   PinStore
+	Logger *slog.Logger
 
-	pieces bool // the client only reads pieces of large values: see pieces.go
+	pieces bool        // the client only reads pieces of large values: see pieces.go
+	pin    *clusterPin // shared with the primary client if pieces is set
 }
 
 const (
@@ -79,6 +83,9 @@ type Client struct {
 	where   where
 	way     way
 	pieces  pieces
+
+	pin      *clusterPin
+	adoption adoption
 
 	mu       sync.Mutex
 	last     uint64            // number of the last request; guarded by mu
@@ -120,7 +127,7 @@ func Open(cfg Config) (*Client, error) {
 	}
 	c := &Client{
 		cfg: cfg, log: cfg.Logger, calls: make(map[uint64]*call), changed: make(chan struct{}),
-		lostAt: time.Now(),
+		lostAt: time.Now(), pin: cmp.Or(cfg.pin, newClusterPin(cfg.Pins)),
 	}
 	c.routes.init(cfg.Contracts)
 	c.way.c = c
@@ -133,6 +140,9 @@ func Open(cfg Config) (*Client, error) {
 	c.work.Go(func() { c.inbox.run(c.ctx) })
 	c.work.Go(c.run)
 	c.work.Go(c.table.run)
+	if cfg.Pins != nil {
+		c.work.Go(func() { c.pin.persist(c.ctx, c.log) })
+	}
 	return c, nil
 }
 
@@ -174,7 +184,7 @@ func (c *Client) run() {
 	pause := firstPause
 	defer c.way.rejoin()
 	for c.ctx.Err() == nil {
-		l, w, err := c.way.dialAny()
+		l, w, err := c.way.connect()
 		found := err == nil
 		if found {
 			c.way.rejoin()

@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,7 +32,8 @@ type dialed struct {
 func (y *way) dialAny() (*link, *welcome, error) {
 	c := y.c
 	ctx, cancel := context.WithCancel(c.ctx)
-	addrs := y.candidates() // to try
+	_, pinned := c.pin.get()
+	addrs := union(y.candidates(), pinned) // to try
 	known := make(map[string]bool)
 	for _, a := range addrs {
 		known[a] = true
@@ -59,6 +61,7 @@ func (y *way) dialAny() (*link, *welcome, error) {
 		})
 	}
 	var errs []error
+	var failed []dialed
 	var second *dialed
 	next()
 	for under := 1; under > 0; {
@@ -72,10 +75,12 @@ func (y *way) dialAny() (*link, *welcome, error) {
 			switch {
 			case d.err != nil:
 				errs = append(errs, fmt.Errorf("%s: %w", d.addr, d.err))
+				failed = append(failed, d)
+				c.logMismatch(&d)
 				if c.cfg.CutOff != nil && errors.Is(d.err, c.cfg.CutOff) {
 					y.cutOff = append(y.cutOff, d.addr)
 				}
-				if d.welcome != nil { // it may know better
+				if d.welcome != nil && !errors.Is(d.err, errWrongCluster) { // follow redirects
 					for _, a := range d.welcome.Members {
 						if !known[a] {
 							known[a] = true
@@ -107,12 +112,16 @@ func (y *way) dialAny() (*link, *welcome, error) {
 	if second != nil {
 		return second.link, second.welcome, nil
 	}
+	if c.considerAdoption(failed) {
+		return y.dialAny()
+	}
 	return nil, nil, errors.Join(errs...)
 }
 
 var errUnused = errors.New("another member was faster")
 
-// dial connects to the member at addr by way of open, and waits for its welcome.
+// dial connects to the member at addr by way of open, and waits for its welcome. Every connection
+// of a client is made here, and fails unless the peer belongs to the pinned cluster.
 func (y *way) dial(
 	ctx context.Context, addr string, open func(context.Context, string) (net.Conn, error),
 ) dialed {
@@ -130,7 +139,10 @@ func (y *way) dial(
 		err = context.Cause(ctx)
 	}
 	if err == nil {
-		err = w.Err.error()
+		// A redirect carries an error and no cluster ID. Its targets are verified when dialed.
+		if err = w.Err.error(); err == nil || w.Cluster != "" {
+			err = cmp.Or(y.c.pin.verify(w.Cluster), err)
+		}
 	}
 	if err != nil {
 		l.fail(err)

@@ -15,10 +15,7 @@ type refuge struct {
 	over  chan struct{} // closed when it feeds nobody any more
 }
 
-var (
-	errKnowsNothing = fmt.Errorf("%w: it has not reached a member yet", tiers.ErrUnavailable)
-	errElse         = fmt.Errorf("%w: it is of another cluster", tiers.ErrUnavailable)
-)
+var errKnowsNothing = fmt.Errorf("%w: it has not reached a member yet", tiers.ErrUnavailable)
 
 // flee begins to be fed by one of the relays that were just found without a member, if that does
 // not happen already. To be called by Client.run, as rejoin.
@@ -81,11 +78,11 @@ func (y *way) believe(w *welcome) error {
 	if len(paths) == 0 {
 		return errKnowsNothing
 	}
-	if cluster, _ := c.Whereabouts(); cluster != "" && cluster != w.Cluster {
-		return errElse
-	}
 	if len(known) > 0 && !sameTrees(known, paths) {
 		return errRoutes
+	}
+	if err := c.pin.accept(w.Cluster, nil); err != nil {
+		return err
 	}
 	if c.where.meet(w.Cluster); len(known) == 0 {
 		c.routes.take(paths)

@@ -66,9 +66,7 @@ func (c *Client) resume(l *link, w *welcome) error {
 	if err := c.handled(ctx); err != nil {
 		return fmt.Errorf("handle what the last member has said: %w", err)
 	}
-	if c.where.meet(w.Cluster) { // what was seen of the last one says nothing of this one
-		c.seen.Store(0)
-	}
+	c.where.meet(w.Cluster)
 	c.floor.Store(c.seen.Load())
 	if err := c.table.resume(ctx, l, w.Alone); err != nil {
 		return fmt.Errorf("attach the sessions: %w", err)

@@ -15,7 +15,9 @@ const maxTxn = maxFrame - 1<<20
 
 // Contract is the member's.
 func (c *Client) Contract(at string) tiers.Contract {
-	return contractAt(*c.routes.paths.Load(), at)
+	contract := contractAt(*c.routes.paths.Load(), at)
+	contract.Generation = c.adoption.generation.Load()
+	return contract
 }
 
 // Read answers q from the member, when limits for clients allow it.

@@ -54,6 +54,7 @@ type Disk struct {
 
 	// trusted: without a member, this is the cluster's state. Constant.
 	trusted bool
+	pin     origin // as found by Open; constant
 
 	mu     sync.Mutex
 	origin origin              // of the index; guarded by mu
@@ -123,6 +124,7 @@ func Open(cfg Config) (*Disk, error) {
 			return slices.Contains(d.origin.Members, addr)
 		})
 	}
+	d.readPin()
 	return d, nil
 }
 
