@@ -90,7 +90,8 @@ func openInstance(ctx context.Context, cfg *Config) (*instance, error) {
 	if err != nil {
 		return i, err
 	}
-	if i.guest, err = connect(cfg, i.dialer, i.near.members, kept); err != nil {
+	pins := instancePins{kept, i.dir}
+	if i.guest, err = connect(cfg, i.dialer, i.near.members, kept, pins); err != nil {
 		return i, err
 	}
 	for _, run := range []func(context.Context){i.run, i.near.run} {

@@ -21,7 +21,8 @@ type Config struct {
 	Tier     tiers.Tier
 	Sessions tiers.Sessions
 	// SessionsWait says that Sessions.Open may take a while, as it does where sessions are opened
-	// by another process. Clients that connect then hold up no others.
+	// by another process. Clients that connect then hold up no others. The server then acts as an
+	// agent, and expires the session of a client whose last zxid the cluster has never issued.
 	SessionsWait bool
 
 	// Server returns facts about the member for four-letter words and commands. Nil: they report

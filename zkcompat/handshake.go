@@ -122,6 +122,13 @@ func (c *conn) admit(q *jute.ConnectRequest, wait bool) (*tiers.Lease, error) {
 		ctx, cancel = context.WithDeadline(ctx, c.since.Add(c.srv.cfg.HandshakeTimeout))
 		defer cancel()
 	}
+	if c.srv.isForeignZxid(ctx, tiers.Zxid(q.LastZxidSeen)) {
+		if q.SessionID != 0 {
+			return nil, fmt.Errorf("the client's last zxid is from another cluster: %w",
+				tiers.ErrSessionExpired)
+		}
+		q.LastZxidSeen = 0 // some clients keep it after their session has expired
+	}
 	applied, err := c.srv.reached(ctx, tiers.Zxid(q.LastZxidSeen), c.readOnly)
 	if err != nil {
 		return nil, fmt.Errorf("the client has seen more than this member: %w", err)
@@ -154,6 +161,19 @@ func (c *conn) admit(q *jute.ConnectRequest, wait bool) (*tiers.Lease, error) {
 	}
 	c.lease.Store(&attachment{Lease: lease})
 	return &lease, nil
+}
+
+// isForeignZxid reports whether a quorum confirms that the cluster has not issued z. The clients of
+// an agent that has adopted a rebuilt cluster present such zxids, and would otherwise be refused
+// indefinitely. A member refuses them as ZooKeeper does: their cluster may be running elsewhere.
+func (s *Server) isForeignZxid(ctx context.Context, z tiers.Zxid) bool {
+	if !s.cfg.SessionsWait || z <= s.cfg.Applied() || s.cfg.Alone() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, catchUp/2)
+	defer cancel()
+	v, err := s.cfg.Tier.Read(ctx, tiers.Query{Path: "/", Want: tiers.WantNothing, Fresh: true})
+	return err == nil && v.Zxid < z && s.cfg.Tier.Contract("/").ReplicatedZxids
 }
 
 // reached waits until this member has applied z, and returns from where on the client may

@@ -93,6 +93,8 @@ type watch struct {
 	known map[string]version // what the reader knows to exist
 	round uint32             // number of the last look at everything; from 1
 
+	generation uint32 // tiers.Contract.Generation of seen
+
 	mu sync.Mutex
 	// seen is the latest state of the replicated tree that a read has shown. No later read may show
 	// an earlier one, at whatever member. Guarded by mu.
@@ -107,6 +109,7 @@ type watch struct {
 type version struct {
 	czxid, mzxid tiers.Zxid
 	data         int32
+	generation   uint32
 	round        uint32 // the last look at everything that has found it; 0: it is gone
 }
 
@@ -116,6 +119,11 @@ func (w *watch) follow(ctx context.Context) error {
 	var pause steps.Backoff
 	for complete := false; ; {
 		all, paths := w.changes.take(len(w.known))
+		if g := w.tier.Contract(w.top).Generation; g != w.generation {
+			w.mu.Lock()
+			w.generation, w.seen, all = g, 0, true
+			w.mu.Unlock()
+		}
 		var err error
 		if all {
 			err = w.everything(ctx)
@@ -275,7 +283,7 @@ func (w *watch) tell(path string, found answer) (children int32, err error) {
 		return 0, found.err
 	}
 	stat := found.view.Stat
-	now := version{stat.Czxid, stat.Mzxid, stat.Version, w.round}
+	now := version{stat.Czxid, stat.Mzxid, stat.Version, w.generation, w.round}
 	w.known[path] = now
 	old.round = w.round
 	if known && now == old {
@@ -312,7 +320,7 @@ type answer struct {
 // read answers q from a state that is no older than what the reader has been told.
 func (w *watch) read(ctx context.Context, q tiers.Query) (found answer) {
 	c := w.tier.Contract(q.Path)
-	if c.ReplicatedZxids {
+	if c.ReplicatedZxids && c.Generation == w.generation {
 		w.mu.Lock()
 		q.AtLeast, q.Prefix = w.seen, w.recent
 		w.mu.Unlock()

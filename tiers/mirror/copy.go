@@ -62,6 +62,8 @@ type Copy struct {
 	readers atomic.Int64  // feeds from here
 	feeder  *feed.Feeder  // nil: there was no feed yet. Guarded by mu
 	history *feed.History // nil with feeder; guarded by mu
+
+	generation uint32 // Mirror.generation of the contents; written by run under mu
 }
 
 const (

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/internal/sleepclock"
@@ -73,6 +74,8 @@ type Mirror struct {
 
 	moving  sync.Mutex
 	cluster string // that the source has moved to last; guarded by moving
+
+	generation atomic.Uint32 // counts calls of reset
 }
 
 var _ tiers.Feeder = (*Mirror)(nil)

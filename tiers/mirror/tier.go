@@ -95,6 +95,9 @@ func Over(up Upstream, o Options) *Tier {
 		Disk: o.Disk, Home: func() disk.Cluster { return homeOf(up, o.Disk) }, Cut: up.Cut,
 		Moved: t.marks.forget,
 	})
+	if source, ok := up.(interface{ OnClusterChange(f func()) }); ok {
+		source.OnClusterChange(t.mirror.reset)
+	}
 	pieceRoom := min(o.Room, ownPieces)
 	if o.Serves {
 		pieceRoom = o.Room

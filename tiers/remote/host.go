@@ -28,6 +28,9 @@ type Host struct {
 	Feeder tiers.Feeder
 	// FeedsOnly: nothing else is answered, and only Tier's contracts count. For relays.
 	FeedsOnly bool
+	// Upstream is the client of a relay, and nil on a member. When it adopts a rebuilt cluster, the
+	// relay disconnects its agents so that they verify the cluster again.
+	Upstream *Client
 	// Piece reads what tiers.Query.IsPiece is true for. It is answered in spite of FeedsOnly; nil:
 	// it is not.
 	Piece func(ctx context.Context, path string) (tiers.View, error)
@@ -128,6 +131,9 @@ func Serve(l net.Listener, h Host) *Server {
 	if h.Members != nil || h.Cluster != nil || h.Alone != nil {
 		last := s.whereabouts()
 		s.work.Go(func() { s.tellWhereabouts(last) })
+	}
+	if h.Upstream != nil {
+		h.Upstream.OnClusterChange(s.sendAway)
 	}
 	s.work.Go(s.accept)
 	return s
@@ -300,6 +306,9 @@ func (s *Server) welcome() welcome {
 	at := s.whereabouts()
 	w.Members, w.Cluster, w.Cut, w.Alone = at.Members, at.Cluster, at.Cut, at.Cut
 	w.Paths, w.Leads = s.contracts(), s.host.Leads != nil && s.host.Leads()
+	if up := s.host.Upstream; up != nil {
+		w.Replaced = up.pin.predecessor()
+	}
 	return w
 }
 

@@ -52,7 +52,7 @@ func (p *pieces) source(c *Client) *Client {
 	}
 	from, err := Open(Config{
 		Members: c.cfg.Members, Dial: c.cfg.Dial, Release: c.cfg.Release, Timeout: pieceTimeout,
-		Logger: c.log.With("for", "pieces of large values"), pieces: true,
+		Logger: c.log.With("for", "pieces of large values"), pieces: true, pin: c.pin,
 		Find: func() []string {
 			_, members := c.Whereabouts()
 			return members

@@ -173,6 +173,7 @@ type welcome struct {
 	Leads    bool   // this member does
 	From     string // the address that the agent comes from, as the member sees it
 	WriteIDs bool   // the member can look up qualified write IDs by xid
+	Replaced string // sent by a relay: the cluster that it used before it adopted Cluster
 }
 
 // contract is that of Prefix and all below it that no longer prefix has.

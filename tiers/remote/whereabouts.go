@@ -64,9 +64,12 @@ type where struct {
 }
 
 // hear takes in what a member tells.
-func (w *where) hear(body []byte) error {
+func (w *where) hear(body []byte, pin *clusterPin) error {
 	var now whereabouts
 	if err := wire.Unmarshal(body, &now); err != nil {
+		return err
+	}
+	if err := pin.accept(now.Cluster, now.Members); err != nil {
 		return err
 	}
 	w.learn(now.Members, now.Cut)
@@ -80,16 +83,13 @@ func (w *where) learn(members []string, cut bool) {
 	w.members, w.cut = members, cut
 }
 
-// meet notes the cluster of a member. It tells whether the last one was of another cluster.
-func (w *where) meet(cluster string) (moved bool) {
+// meet records the cluster of a verified peer.
+func (w *where) meet(cluster string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if cluster == "" || cluster == w.cluster {
-		return false
+	if cluster != "" {
+		w.cluster = cluster
 	}
-	moved = w.cluster != ""
-	w.cluster = cluster
-	return moved
 }
 
 // Whereabouts returns the cluster whose member was reached last, and the addresses of its members,

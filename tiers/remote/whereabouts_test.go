@@ -31,7 +31,7 @@ func TestAlone(t *testing.T) {
 	} {
 		b, err := wire.Marshal(x.told)
 		if err == nil {
-			err = c.where.hear(b)
+			err = c.where.hear(b, newClusterPin(nil))
 		}
 		if err != nil || c.Alone() != x.alone {
 			t.Errorf("after %+v it is alone: %v, %v", x.told, c.Alone(), err)
