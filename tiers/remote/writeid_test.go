@@ -1,0 +1,44 @@
+package remote
+
+import (
+	"errors"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
+)
+
+// An agent that settles by plain xid must not receive the outcome of an acknowledged write.
+func TestPlainXidDoesNotMatchAcknowledgedWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHouse(t, 3, memtier.Options{})
+		c := h.client()
+		c.mu.Lock()
+		c.qualifyXids = false
+		c.mu.Unlock()
+		l, err := c.Sessions().Open(tiers.ForClient(t.Context()), time.Minute, func(error) {})
+		if err != nil {
+			t.Fatal(err)
+		}
+		write := func(path string) tiers.Txn {
+			return tiers.Txn{Session: l.ID, Request: 1, Ops: []tiers.Op{create(path, tiers.Persistent)}}
+		}
+		if _, err := tiers.Do(t.Context(), h.tree, write("/first")); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.Read(t.Context(), tiers.Query{Path: "/first"}); err != nil {
+			t.Fatal(err)
+		}
+		h.net.SetDelay(10*time.Millisecond, 10*time.Millisecond)
+		p := c.Submit(t.Context(), write("/second"))
+		<-time.After(5 * time.Millisecond)
+		host, _, _ := net.SplitHostPort(h.addrs[c.Member()[1]-'1'])
+		h.net.Down(host)
+		if _, err := p.Wait(t.Context()); !errors.Is(err, tiers.ErrUnknownOutcome) {
+			t.Errorf("lost write returned %v, want ErrUnknownOutcome", err)
+		}
+	})
+}
