@@ -63,6 +63,8 @@ type Conn struct {
 	xid     int32         // guarded by mu; the last one
 	waiting []func(Reply) // guarded by mu; in the order of the requests, which is that of the replies
 	lost    error         // guarded by mu; set when the connection has ended
+
+	onEvent func(jute.WatcherEvent) // guarded by mu; nil discards events
 }
 
 // Dial connects to a member, with a new session or that of s. Errors: ErrExpired, the network's.
@@ -139,7 +141,29 @@ func (c *Conn) read() {
 	}
 }
 
-// next is the next reply; events are passed over.
+// OnEvent sets the handler for watch events. The handler runs before any later reply is delivered,
+// and must not block.
+func (c *Conn) OnEvent(handler func(jute.WatcherEvent)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.onEvent = handler
+}
+
+func (c *Conn) dispatchEvent(d *jute.Decoder) error {
+	var event jute.WatcherEvent
+	if err := event.Decode(d); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	handler := c.onEvent
+	c.mu.Unlock()
+	if handler != nil {
+		handler(event)
+	}
+	return nil
+}
+
+// next returns the next reply, after dispatching the events that precede it.
 func (c *Conn) next(in io.Reader) (Reply, error) {
 	for {
 		b, err := frame(in)
@@ -151,7 +175,11 @@ func (c *Conn) next(in io.Reader) (Reply, error) {
 		if err := h.Decode(d); err != nil {
 			return Reply{}, err
 		}
-		if h.Xid != jute.XidEvent && h.Xid != jute.XidPing {
+		if h.Xid == jute.XidEvent {
+			if err := c.dispatchEvent(d); err != nil {
+				return Reply{}, err
+			}
+		} else if h.Xid != jute.XidPing {
 			return Reply{Zxid: h.Zxid, Code: h.Code, Body: b[len(b)-d.Len():]}, nil
 		}
 	}
