@@ -22,6 +22,8 @@ var (
 	runsFlag     = flag.Uint64("blackbox.runs", 5, "number of runs, with consecutive seeds")
 	parallelFlag = flag.Int("blackbox.parallel", 5, "maximum number of concurrent runs")
 	timeFlag     = flag.Duration("blackbox.time", 80*time.Second, "minimum duration of each run")
+	recoveryFlag = flag.Duration("blackbox.recovery", time.Minute,
+		"time allowed for recovery and cache convergence after faults are healed")
 	topologyFlag = flag.String("blackbox.topology", "",
 		"direct, agent, relay, auto or mixed (default: chosen by the seed)")
 	faultsFlag = flag.String("blackbox.faults", "", "comma-separated faults to use (default: all)")

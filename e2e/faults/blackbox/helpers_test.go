@@ -11,13 +11,9 @@ import (
 	"time"
 )
 
-// recoveryTimeout bounds every wait for a healthy deployment. It allows for TCP's retransmission
-// backoff after a partition, and for a busy machine.
-const recoveryTimeout = 75 * time.Second
-
-// eventually retries f until it succeeds, and returns its last error after recoveryTimeout.
+// eventually retries f until it succeeds, and returns its last error after -blackbox.recovery.
 func eventually(ctx context.Context, f func() error) error {
-	deadline := time.Now().Add(recoveryTimeout)
+	deadline := time.Now().Add(*recoveryFlag)
 	for {
 		final := time.Now().After(deadline)
 		if err := f(); err == nil || final || !sleep(ctx, 500*time.Millisecond) {

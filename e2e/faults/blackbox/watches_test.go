@@ -72,7 +72,7 @@ func (p *watchProbe) connect(ctx context.Context) error {
 		p.session = conn.Session()
 		p.armed.Clear()
 	}
-	p.record("connect", target.name, 0)
+	p.record(check.Connect, target.name, 0)
 	conn.OnEvent(func(event jute.WatcherEvent) {
 		p.armed.Delete(event.Path)
 		p.record(check.Notify, event.Path, 0)
@@ -125,6 +125,13 @@ func (p *watchProbe) get(ctx context.Context, path string, watch bool, then func
 	if err := p.connect(ctx); err != nil {
 		return err
 	}
+	return p.getConnected(ctx, path, watch, then)
+}
+
+// getConnected does not reconnect, so calls may run concurrently.
+func (p *watchProbe) getConnected(
+	ctx context.Context, path string, watch bool, then func(int32),
+) error {
 	request := jute.NodeOp{Op: jute.OpGetData, Path: path, Watch: watch}
 	return roundTrip(ctx, p.conn, request.Op, request.Append(nil), func(body []byte) error {
 		var stat jute.Stat
@@ -140,19 +147,28 @@ func (p *watchProbe) get(ctx context.Context, path string, watch bool, then func
 	})
 }
 
+func (p *watchProbe) ping(ctx context.Context) error {
+	return p.get(ctx, "/config/heartbeat", false, nil)
+}
+
 func (p *watchProbe) isArmed(path string) bool {
 	_, armed := p.armed.Load(path)
 	return armed
 }
 
-// arm sets a watch on path unless one is pending.
-func (p *watchProbe) arm(ctx context.Context, path string) error {
-	if p.isArmed(path) {
-		return nil
+// arm sets a watch on each path that has none pending.
+func (p *watchProbe) arm(ctx context.Context, paths ...string) error {
+	if err := p.connect(ctx); err != nil {
+		return err
 	}
-	return p.get(ctx, path, true, func(version int32) {
-		p.armed.Store(path, true)
-		p.record(check.Arm, path, version)
+	return concurrently(paths, func(path string) error {
+		if p.isArmed(path) {
+			return nil
+		}
+		return p.getConnected(ctx, path, true, func(version int32) {
+			p.armed.Store(path, true)
+			p.record(check.Arm, path, version)
+		})
 	})
 }
 
@@ -207,33 +223,32 @@ func (r *round) withManyWatches(ctx context.Context, rng *rand.Rand, inject func
 	}
 	p := r.newWatchProbe(rng)
 	defer p.disconnect()
-	for _, path := range paths {
-		if err := eventually(ctx, func() error { return p.arm(ctx, path) }); err != nil {
-			return fmt.Errorf("watch %s: %w", path, err)
+	for chunk := range slices.Chunk(paths, 50) {
+		if err := eventually(ctx, func() error { return p.arm(ctx, chunk...) }); err != nil {
+			return fmt.Errorf("set watches: %w", err)
 		}
 	}
-	ping := func() error { return p.get(ctx, "/config/heartbeat", false, nil) }
 	injecting, cancel := context.WithCancel(ctx)
 	var keepalive sync.WaitGroup
 	keepalive.Go(func() {
 		for sleep(injecting, time.Second) {
-			ping()
+			p.ping(ctx)
 		}
 	})
 	err := inject()
 	cancel()
 	keepalive.Wait()
-	if err != nil {
-		return err
-	}
-	sample := shuffled(rng, paths)[:200]
+	return errors.Join(err, r.triggerWatches(ctx, p, shuffled(rng, paths)[:200]))
+}
+
+func (r *round) triggerWatches(ctx context.Context, p *watchProbe, sample []string) error {
 	if err := eventually(ctx, func() error {
 		return r.observer.call(ctx, append([]string{"multiset", "1"}, sample...)...).err()
 	}); err != nil {
 		return fmt.Errorf("change watched values: %w", err)
 	}
 	return eventually(ctx, func() error {
-		err := ping()
+		err := p.ping(ctx)
 		if lost := filter(sample, p.isArmed); err == nil && len(lost) > 0 {
 			return fmt.Errorf("%s lost %d watch events, including %s", p.name, len(lost), lost[0])
 		}

@@ -30,6 +30,8 @@ const (
 	// Hold claims the lock at Path, with Version as its fencing token. Unlike other kinds, it covers
 	// its whole interval: from after the grant until before the client last confirmed ownership.
 	Hold Kind = "hold"
+	// Connect attached a session to the server named by Path. It is recorded for diagnosis only.
+	Connect Kind = "connect"
 	// Arm set a watch on Path by a read that returned Version.
 	Arm Kind = "arm"
 	// Notify is the arrival of a watch event for Path.
