@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"bytes"
 	"context"
 	"net"
 	"slices"
@@ -16,6 +17,8 @@ import (
 type fleetEnv struct {
 	records sync.Map     // host name to []string; a nil slice makes lookups hang
 	rate    atomic.Int64 // bytes per second and outgoing stream; 0 is unlimited
+	// legacyCards hides the card fields that release 0.2.0 lacks. Set it before the first start.
+	legacyCards bool
 }
 
 // withEnv installs a fleetEnv and the default ReplaceAfter, then applies tune if it is not nil.
@@ -71,19 +74,35 @@ func (n fleetNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return throttledConn{c, n.env}, nil
+	return fleetConn{c, n.env}, nil
 }
 
-type throttledConn struct {
+type fleetConn struct {
 	net.Conn
 	env *fleetEnv
 }
 
-func (c throttledConn) Write(b []byte) (int, error) {
+func (c fleetConn) Write(b []byte) (int, error) {
 	if rate := c.env.rate.Load(); rate > 0 && len(b) > 2048 {
 		<-time.After(time.Duration(len(b)) * time.Second / time.Duration(rate))
 	}
-	return c.Conn.Write(b)
+	return c.Conn.Write(c.env.filter(b))
+}
+
+func (c fleetConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	copy(b, c.env.filter(b[:n]))
+	return n, err
+}
+
+// filter implements legacyCards by renaming JSON keys, which preserves frame lengths.
+func (e *fleetEnv) filter(b []byte) []byte {
+	if e.legacyCards {
+		for _, key := range []string{"remaining", "released", "peers", "missing"} {
+			b = bytes.ReplaceAll(b, []byte(`"`+key+`":`), []byte(`"_`+key[1:]+`":`))
+		}
+	}
+	return b
 }
 
 // shutdown stops an instance gracefully and takes its host off the network.

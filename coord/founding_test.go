@@ -121,7 +121,13 @@ func TestFoundingWipedInstanceWithoutJoin(t *testing.T) {
 		s.boot(3)
 		s.kill(0)
 		s.lose(0)
+		<-time.After(10 * time.Second)
+		s.net.Freeze(fleetHost(1)) // delays the first contact
+		s.net.Freeze(fleetHost(2))
 		s.start(0)
+		<-time.After(time.Second)
+		s.net.Thaw(fleetHost(1))
+		s.net.Thaw(fleetHost(2))
 		s.requireValue(t, "yes")
 	})
 }

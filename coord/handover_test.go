@@ -68,17 +68,17 @@ func TestHandoverWholeFleetRestarts(t *testing.T) {
 	}
 }
 
-// slowDown writes data and limits the bandwidth so that a new member needs about 25 s to catch up.
+// slowDown writes data and limits the bandwidth so that a new member needs about 30 s to catch up.
 func (s *fleetSim) slowDown(env *fleetEnv) {
 	random := rand.NewChaCha8([32]byte{})
-	for k := range 50 {
-		value := make([]byte, 100_000)
+	for k := range 200 {
+		value := make([]byte, 30_000)
 		random.Read(value)
 		if _, err := s.node(0).Put(s.t.Context(), fmt.Sprint("/fill", k), value); err != nil {
 			s.t.Fatal(err)
 		}
 	}
-	<-time.After(time.Second)
+	<-time.After(time.Minute) // idle members take a snapshot and truncate their logs
 	env.rate.Store(200_000)
 }
 
@@ -109,6 +109,36 @@ func TestHandoverSlowTransfer(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestHandoverSnapshotOutlastsJoinTimeout(t *testing.T) {
+	inFleet(t, 4, 1, func(t *testing.T, s *fleetSim) {
+		env := s.withEnv(func(c *Config) { c.Voters = 1 })
+		s.boot(2)
+		s.slowDown(env)
+		env.rate.Store(40_000) // 150 s, which exceeds unjoinedFor
+		if err := s.shutdown(0, 4*time.Minute); err != nil {
+			t.Fatal(err)
+		}
+		s.requireValue(t, "yes")
+	})
+}
+
+// Without the card fields that release 0.2.0 lacks, the leader assumes that release's deadline, and
+// the stopping voters rely on card.Out and the removal notice.
+func TestHandoverWithLegacyCards(t *testing.T) {
+	inFleet(t, 5, 3, func(t *testing.T, s *fleetSim) {
+		env := s.withEnv(nil)
+		env.legacyCards = true
+		order := s.boot(4)
+		s.slowDown(env)
+		begun := time.Now()
+		s.stopStaggered(order[1:3], 0)
+		if took := time.Since(begun); took > legacyHandover {
+			t.Errorf("the handover took %v, want at most %v", took, legacyHandover)
+		}
+		s.requireValue(t, "yes")
+	})
 }
 
 func TestHandoverShrinksIfSuccessorIsTooSlow(t *testing.T) {

@@ -27,7 +27,8 @@ const (
 // is about to; its data directory stays locked until all has, or the process ends.
 var ErrStillStopping = errors.New("the member has not stopped yet")
 
-// Close is Shutdown for at most 15 seconds.
+// Close calls Shutdown with a deadline of 15 seconds. With Role Auto, use Shutdown if copying the
+// data to another instance can take more than about ten seconds.
 func (n *Node) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
