@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -37,9 +39,12 @@ type Config struct {
 	Timeout time.Duration
 	// Contracts are what the client assumes by prefix until a member tells it. None: nothing.
 	Contracts map[string]tiers.Contract
-	Logger    *slog.Logger
+	// Pins persists the pinned cluster. If nil, the pin lasts until Close.
+	Pins   PinStore
+	Logger *slog.Logger
 
-	pieces bool // the client only reads pieces of large values: see pieces.go
+	pieces bool        // the client only reads pieces of large values: see pieces.go
+	pin    *clusterPin // shared with the primary client if pieces is set
 }
 
 const (
@@ -79,19 +84,23 @@ type Client struct {
 	way     way
 	pieces  pieces
 
-	mu       sync.Mutex
-	last     uint64           // number of the last request; guarded by mu
-	requests tiers.RequestID  // the last that was chosen here; guarded by mu
-	calls    map[uint64]*call // those that are not answered; guarded by mu
-	link     *link            // that takes requests; nil: none. Guarded by mu
-	self     tiers.SessionID  // of writes that belong to none; 0: none. Guarded by mu
-	at       string           // the member's name; guarded by mu
-	refused  error            // why requests fail at once; guarded by mu
-	why      error            // why no member was reached last; guarded by mu
-	changed  chan struct{}    // closed when link or refused changes; guarded by mu
-	tried    bool             // the first attempt to reach a member is over; guarded by mu
+	pin      *clusterPin
+	adoption adoption
 
-	server time.Time // the member's clock when link began; guarded by mu
+	mu       sync.Mutex
+	last     uint64            // number of the last request; guarded by mu
+	requests requestid.Counter // IDs of writes without an xid; guarded by mu
+	calls    map[uint64]*call  // those that are not answered; guarded by mu
+	link     *link             // that takes requests; nil: none. Guarded by mu
+	self     tiers.SessionID   // of writes that belong to none; 0: none. Guarded by mu
+	at       string            // the member's name; guarded by mu
+	refused  error             // why requests fail at once; guarded by mu
+	why      error             // why no member was reached last; guarded by mu
+	changed  chan struct{}     // closed when link or refused changes; guarded by mu
+	tried    bool              // the first attempt to reach a member is over; guarded by mu
+
+	server      time.Time // the member's clock when link began; guarded by mu
+	qualifyXids bool      // welcome.WriteIDs of link; guarded by mu
 
 	connections int64 // to members, so far; guarded by mu
 	resent      int64 // see Stats; guarded by mu
@@ -118,7 +127,7 @@ func Open(cfg Config) (*Client, error) {
 	}
 	c := &Client{
 		cfg: cfg, log: cfg.Logger, calls: make(map[uint64]*call), changed: make(chan struct{}),
-		lostAt: time.Now(),
+		lostAt: time.Now(), pin: cmp.Or(cfg.pin, newClusterPin(cfg.Pins)),
 	}
 	c.routes.init(cfg.Contracts)
 	c.way.c = c
@@ -131,6 +140,9 @@ func Open(cfg Config) (*Client, error) {
 	c.work.Go(func() { c.inbox.run(c.ctx) })
 	c.work.Go(c.run)
 	c.work.Go(c.table.run)
+	if cfg.Pins != nil {
+		c.work.Go(func() { c.pin.persist(c.ctx, c.log) })
+	}
 	return c, nil
 }
 
@@ -172,7 +184,7 @@ func (c *Client) run() {
 	pause := firstPause
 	defer c.way.rejoin()
 	for c.ctx.Err() == nil {
-		l, w, err := c.way.dialAny()
+		l, w, err := c.way.connect()
 		found := err == nil
 		if found {
 			c.way.rejoin()
