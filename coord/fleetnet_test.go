@@ -145,7 +145,9 @@ func (s *fleetSim) boot(n int) []int {
 		}
 		return 1
 	}
-	return slices.SortedFunc(slices.Values(upTo(n)), func(a, b int) int { return rank(a) - rank(b) })
+	order := upTo(n)
+	slices.SortStableFunc(order, func(a, b int) int { return rank(a) - rank(b) })
+	return order
 }
 
 // requireValue waits until a linearizable read of /kept returns want on every running instance.

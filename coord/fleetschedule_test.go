@@ -23,12 +23,15 @@ func TestFleetRandomScaling(t *testing.T) {
 			inFleet(t, seed, 3, func(t *testing.T, s *fleetSim) {
 				x := &scalingSchedule{fleetSim: s, rand: rand.New(rand.NewPCG(seed, 38))}
 				voters := []int{1, 3, 3, 5}[x.rand.IntN(4)]
-				x.env = s.withEnv(func(c *Config) { c.Voters, c.ReplaceAfter = voters, 10*time.Second })
+				x.env = s.withEnv(func(c *Config) {
+					c.Voters, c.ReplaceAfter = voters, 10*time.Second
+				})
 				s.nameSeeds(x.env)
 				s.boot(3 + x.rand.IntN(scalingHosts-2))
 				for round := 0; round < 6 && !t.Failed(); round++ {
 					value := fmt.Sprint("round ", round)
-					if _, err := s.node(s.running()[0]).Put(t.Context(), "/kept", []byte(value)); err != nil {
+					n := s.node(s.running()[0])
+					if _, err := n.Put(t.Context(), "/kept", []byte(value)); err != nil {
 						t.Fatal(err)
 					}
 					x.runRound()

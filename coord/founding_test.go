@@ -52,7 +52,8 @@ func TestFoundingWaitsForAllNames(t *testing.T) {
 		s.nameSeeds(env)
 		env.records.Delete("api-2")
 		s.requireNoBootstrap(0, 1)
-		if err := s.node(0).ReadyErr(); err == nil || !strings.Contains(err.Error(), "resolve api-2") {
+		err := s.node(0).ReadyErr()
+		if err == nil || !strings.Contains(err.Error(), "resolve api-2") {
 			t.Errorf("ReadyErr = %v, want the unresolved name", err)
 		}
 		env.publish("api-2", 2)
@@ -68,7 +69,9 @@ func TestFoundingScaleUpDuringOutage(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inFleet(t, 3, 0, func(t *testing.T, s *fleetSim) {
-				env := s.withEnv(func(c *Config) { c.Join, c.BootstrapExpect = []string{"api:7400"}, 3 })
+				env := s.withEnv(func(c *Config) {
+					c.Join, c.BootstrapExpect = []string{"api:7400"}, 3
+				})
 				env.publish("api", upTo(3)...)
 				s.boot(3)
 				s.each(c.down, s.kill)
@@ -91,7 +94,10 @@ func TestFoundingFormerFoundersRememberCluster(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				d.update(func(s *instanceState) bool { s.Cluster, s.Members = "", nil; return true })
+				d.update(func(s *instanceState) bool {
+					s.Cluster, s.Members = "", nil
+					return true
+				})
 				d.close()
 			}
 			s.requireNoBootstrap(0, 1)

@@ -7,6 +7,10 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/internal/simdisk"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/strong"
 )
 
 func TestHandoverScaleDownToOne(t *testing.T) {
@@ -17,7 +21,8 @@ func TestHandoverScaleDownToOne(t *testing.T) {
 		t.Run(fmt.Sprint(c), func(t *testing.T) {
 			inFleet(t, 1, 3, func(t *testing.T, s *fleetSim) {
 				s.withEnv(func(cfg *Config) { cfg.Voters = c.voters })
-				s.stopStaggered(s.boot(c.size)[:c.size-1], time.Duration(c.gapMillis)*time.Millisecond)
+				gap := time.Duration(c.gapMillis) * time.Millisecond
+				s.stopStaggered(s.boot(c.size)[:c.size-1], gap)
 				s.requireValue(t, "yes")
 			})
 		})
@@ -72,13 +77,15 @@ func TestHandoverWholeFleetRestarts(t *testing.T) {
 func (s *fleetSim) slowDown(env *fleetEnv) {
 	random := rand.NewChaCha8([32]byte{})
 	for k := range 200 {
-		value := make([]byte, 30_000)
-		random.Read(value)
-		if _, err := s.node(0).Put(s.t.Context(), fmt.Sprint("/fill", k), value); err != nil {
+		op := create(fmt.Sprint("/fill", k), tiers.Persistent)
+		op.Data = make([]byte, 30_000)
+		random.Read(op.Data)
+		txn := tiers.Txn{Ops: []tiers.Op{op}}
+		if _, err := tiers.Do(s.t.Context(), s.node(0).Tier(), txn); err != nil {
 			s.t.Fatal(err)
 		}
 	}
-	<-time.After(time.Minute) // idle members take a snapshot and truncate their logs
+	<-time.After(6 * time.Second) // idle members take a snapshot
 	env.rate.Store(200_000)
 }
 
@@ -113,7 +120,14 @@ func TestHandoverSlowTransfer(t *testing.T) {
 
 func TestHandoverSnapshotOutlastsJoinTimeout(t *testing.T) {
 	inFleet(t, 4, 1, func(t *testing.T, s *fleetSim) {
-		env := s.withEnv(func(c *Config) { c.Voters = 1 })
+		env := s.withEnv(func(c *Config) {
+			c.Voters = 1
+			// A simulated disk truncates its log exactly, so the successor needs the snapshot.
+			c.strongParts = func(c *strong.Config) {
+				log, stable, snapshots := simdisk.New(4, 0).Open()
+				c.Stores = &strong.Stores{Log: log, Stable: stable, Snapshots: snapshots}
+			}
+		})
 		s.boot(2)
 		s.slowDown(env)
 		env.rate.Store(40_000) // 150 s, which exceeds unjoinedFor
