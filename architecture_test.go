@@ -100,7 +100,10 @@ var (
 				"internal/sleepclock", "internal/wire"},
 			foreign: []string{},
 		},
-		{folder: "tiers/remote", own: []string{"tiers!", "internal/wire", "internal/sleepclock"}, foreign: []string{}},
+		{
+			folder: "tiers/remote", foreign: []string{},
+			own: []string{"tiers!", "tiers/internal/watch", "internal/wire", "internal/sleepclock"},
+		},
 		{folder: "tiers/simple", own: []string{"tiers!", "tiers/internal/watch"}, foreign: []string{}},
 		{
 			folder: "tiers/tiertest/history", own: []string{"tiers!"},

@@ -280,6 +280,10 @@ func (a *Agent) WatchesOf(w tiers.Watcher) int {
 	return a.tier.WatchesOf(w) + remote.WatchesOf(a.client, w)
 }
 
+// EachDataWatch calls f for every watch of this agent that sees changes of a znode's data. f must
+// be quick and must not call the agent.
+func (a *Agent) EachDataWatch(f func(w tiers.Watcher, path string)) { a.tier.EachDataWatch(f) }
+
 // Zxid is the latest state of the replicated tree that the agent has seen.
 func (a *Agent) Zxid() tiers.Zxid { return a.client.Zxid() }
 

@@ -49,7 +49,7 @@ func (a *as) query(q Query) Query {
 	q.Caller = a.callers(q.Caller)
 	if q.Watch != nil && q.Watch.Watcher != nil {
 		w := *q.Watch
-		w.Watcher = identified{w.Watcher, a}
+		w.Watcher = a.watcher(w.Watcher)
 		q.Watch = &w
 	}
 	return q
@@ -61,16 +61,32 @@ func (a *as) Submit(ctx context.Context, txn Txn) *Pending {
 }
 
 func (a *as) AddWatch(path string, scope Scope, w Watcher) error {
-	return a.Tier.AddWatch(path, scope, identified{w, a})
+	return a.Tier.AddWatch(path, scope, a.watcher(w))
 }
 
 func (a *as) HasWatch(w Watcher, path string, scope Scope) bool {
-	return a.Tier.HasWatch(identified{w, a}, path, scope)
+	return a.Tier.HasWatch(a.watcher(w), path, scope)
 }
 
 func (a *as) Unwatch(w Watcher, path string, scope Scope) bool {
-	return a.Tier.Unwatch(identified{w, a}, path, scope)
+	return a.Tier.Unwatch(a.watcher(w), path, scope)
 }
+
+// watcher adds the identities to w. The result is a SessionWatcher if w is.
+func (a *as) watcher(w Watcher) Watcher {
+	if s, ok := w.(SessionWatcher); ok {
+		return identifiedSession{s, a}
+	}
+	return identified{w, a}
+}
+
+type identifiedSession struct {
+	SessionWatcher
+	as *as
+}
+
+// Identities implements [IdentifiedWatcher].
+func (i identifiedSession) Identities() []Identity { return i.as.ids }
 
 // identified is a watcher for whom an as watches. Two of the same are equal.
 type identified struct {

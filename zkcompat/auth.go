@@ -85,6 +85,7 @@ func (l *login) auth(s *slot, d *jute.Decoder) error {
 			if super := c.srv.cfg.SuperDigest; super != "" && id.ID == super {
 				ok = c.out.identify(tiers.Identity{Scheme: "super"}) && ok
 			}
+			announceIdentities(c)
 		}
 	case "tag": // what the client says of itself: it gives no rights
 		if tag := string(q.Auth); tag != "" && len(tag) <= maxTag && utf8.ValidString(tag) {

@@ -46,6 +46,9 @@ func (o *console) monitor() (fs Fields) {
 	fs.add("min_client_response_size", o.srv.totals.minSize.Load())
 	fs.add("max_client_response_size", o.srv.totals.maxSize.Load())
 	fs.add("connection_drop_probability", decimal(0)) // connections are never dropped by lot
+	if o.srv.cfg.SessionsWait && i.Watches == 0 {     // an agent has no tree that counts them
+		i.Watches = o.lists().countWatches()
+	}
 	fs.add("watch_count", i.Watches)
 	fs.add("connection_rejected", st.Refused)
 	fs.add("auth_failed_count", o.srv.totals.authFailures.Load())

@@ -85,7 +85,7 @@ func (v *server) status() admin.Status {
 	}
 	s.Upgrade = upgradeStatus(n.Upgrade)
 	s.Agents, s.Sessions, s.Watches = n.Agents, n.Sessions.Hosted,
-		n.Watches-v.own.count()
+		v.own.countClients(node)
 	s.Znodes, s.Ephemerals, s.DataBytes = n.Tree.Znodes, n.Tree.Ephemerals, n.Tree.DataBytes
 	s.VersionBytes, s.Writes = n.Tree.VersionBytes, admin.Writes(n.Writes)
 	d := n.Discovery
@@ -150,7 +150,7 @@ func (v *server) serverInfo() zkcompat.ServerInfo {
 	i.Ephemerals = n.Tree.Ephemerals + n.Discovery.Ephemerals
 	i.DataBytes = n.Tree.DataBytes + n.Discovery.DataBytes
 	i.Sessions, i.LocalSessions, i.Watches = n.Tree.Sessions, n.Sessions.Local,
-		n.Watches-v.own.count()
+		v.own.countClients(node)
 	i.LeaderID, i.LeaderAddress, i.Membership = node.Number(n.Leader), n.LeaderAddress,
 		node.Membership()
 	i.Fsync, i.Snapshot = f.Fsync, f.Snapshot

@@ -137,12 +137,20 @@ func awaits(c *Client, l *link) bool {
 	return false
 }
 
-// cancel says that nobody waits for the answer of a read.
+// cancel cancels a read. Without a connection the read fails immediately, so that it does not arm
+// its watch at the next member.
 func (c *Client) cancel(n uint64) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	if _, ok := c.calls[n]; ok && c.link != nil {
+	x := c.calls[n]
+	withdraw := x != nil && c.link == nil && x.link == nil
+	if withdraw {
+		delete(c.calls, n)
+	} else if x != nil && c.link != nil {
 		c.link.send(message{kind: kindCancel, call: n})
+	}
+	c.mu.Unlock()
+	if withdraw {
+		x.done(nil, errLost)
 	}
 }
 

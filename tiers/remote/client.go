@@ -96,8 +96,7 @@ type Client struct {
 	connections int64 // to members, so far; guarded by mu
 	resent      int64 // see Stats; guarded by mu
 
-	// Owned by run:
-	lostAt time.Time // when there was last a link
+	lostAt time.Time // when there was last a link; written by run under mu
 }
 
 var (
@@ -124,7 +123,7 @@ func Open(cfg Config) (*Client, error) {
 	c.way.c = c
 	c.most.Store(maxTxn)
 	c.inbox.init()
-	c.watches.init()
+	c.watches.init(c.Contract)
 	c.table.init(c)
 	c.feeds.init()
 	c.ctx, c.stop = context.WithCancel(context.Background())

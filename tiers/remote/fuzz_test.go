@@ -113,7 +113,8 @@ func FuzzAnswers(f *testing.F) {
 		var e event
 		if wire.Unmarshal(body, &e) == nil {
 			c := new(Client)
-			c.watches.init()
+			c.routes.init(nil)
+			c.watches.init(c.Contract)
 			c.notify(&e, false)
 		}
 		var w welcome
