@@ -60,3 +60,16 @@ type IdentifiedWatcher interface {
 	Watcher
 	Identities() []Identity
 }
+
+// SessionWatcher is a Watcher that requires ZooKeeper's ordering through agents and relays: its
+// events arrive in commit order, each before any response that shows the same or a later commit of
+// the tree. An agent arms its watches at a member instead of in its cache.
+type SessionWatcher interface {
+	Watcher
+	// Session returns the Query.Session of the watcher's reads, which may be zero. After an event,
+	// these reads show the change.
+	Session() SessionID
+	// WatchesLost reports that events may have been missed and that the watches were removed. The
+	// watcher must arm them again and then reread the znodes. The rules for Notify apply.
+	WatchesLost(cause error)
+}

@@ -2,6 +2,7 @@ package zkcompat
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -22,6 +23,36 @@ type SessionInfo struct {
 
 // lists lists the sessions, connections and watches of a server, for words and commands.
 type lists struct{ srv *Server }
+
+// ephemeralsTimeout bounds how long dump waits for the ephemerals of remote sessions.
+const ephemeralsTimeout = 2 * time.Second
+
+// sessions returns the sessions for dump. If another process keeps them, as for an agent, it lists
+// those of the connected clients, with the latest time at which each could expire.
+func (l lists) sessions() []SessionInfo {
+	cfg := &l.srv.cfg
+	list := cfg.SessionList()
+	if list != nil || !cfg.SessionsWait {
+		return list
+	}
+	ctx, cancel := context.WithTimeout(l.srv.ctx, ephemeralsTimeout)
+	defer cancel()
+	reads := make(map[tiers.SessionID]*tiers.Pending)
+	for _, c := range l.srv.clients.all() {
+		if a := c.lease.Load(); a != nil && reads[a.ID] == nil {
+			list = append(list, SessionInfo{ID: a.ID, Timeout: a.Timeout, Heard: time.Now()})
+			q := tiers.Query{Want: tiers.WantEphemerals, Session: a.ID, Local: c.readOnly}
+			reads[a.ID] = cfg.Tier.Follow(ctx, q, nil)
+		}
+	}
+	for i := range list {
+		if r, err := reads[list[i].ID].Wait(ctx); err == nil {
+			list[i].Ephemerals = slices.Sorted(slices.Values(r.View.Children))
+		}
+	}
+	slices.SortFunc(list, func(a, b SessionInfo) int { return cmp.Compare(a.ID, b.ID) })
+	return list
+}
 
 // buckets has ids by when they expire: the next tick after their timeouts, in milliseconds since
 // the Unix epoch.
@@ -58,7 +89,7 @@ func javaDate(millis int64) string {
 
 // dump lists sessions, their ephemerals, and connections.
 func (l lists) dump() string {
-	list := l.srv.cfg.SessionList()
+	list := l.sessions()
 	var b strings.Builder
 	sets := l.buckets(list)
 	fmt.Fprintf(&b, "SessionTracker dump:\nSession Sets (%d)/(%d):\n", len(sets), sets.count())
@@ -109,7 +140,7 @@ func (l lists) dumpConnections(b *strings.Builder, list []SessionInfo) {
 
 // dumpFields is dump for a command.
 func (l lists) dumpFields() Fields {
-	list := l.srv.cfg.SessionList()
+	list := l.sessions()
 	expiry, owners := Fields{}, Fields{}
 	sets := l.buckets(list)
 	for _, at := range slices.Sorted(maps.Keys(sets)) {
@@ -141,6 +172,14 @@ func (l lists) watches() (ws []watched) {
 		return cmp.Or(cmp.Compare(a.session, b.session), strings.Compare(a.path, b.path))
 	})
 	return ws
+}
+
+// countWatches counts the watches of this server's connections, of all scopes.
+func (l lists) countWatches() (n int) {
+	for _, c := range l.srv.clients.all() {
+		n += l.srv.cfg.WatchesOf(c)
+	}
+	return n
 }
 
 // watchSummary counts sessions, paths and watches.

@@ -7,6 +7,25 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
+var _ tiers.SessionWatcher = (*conn)(nil)
+
+// Session implements [tiers.SessionWatcher].
+func (c *conn) Session() tiers.SessionID { return c.session() }
+
+// WatchesLost closes the connection, which is how ZooKeeper clients learn that they must reread.
+// It implements [tiers.SessionWatcher].
+func (c *conn) WatchesLost(cause error) { c.abort(cause) }
+
+// announceIdentities extends existing watches on a remote tier to the client's new credentials: a
+// member only sends an agent the events for credentials that it has seen in a request. ACL reads
+// are never served from a cache, and the response is not needed.
+func announceIdentities(c *conn) {
+	if cfg := &c.srv.cfg; cfg.SessionsWait && (c.waits() || cfg.WatchesOf(c) > 0) {
+		q := tiers.Query{Path: "/", Want: tiers.WantACL, Caller: c.out.caller, Prefix: true}
+		cfg.Tier.Follow(c.srv.ctx, q, nil)
+	}
+}
+
 // arming describes the watch that a request arms: events that it sees must not overtake the reply.
 // A recursive watch may see events from any tier below its path.
 func (c *conn) arming(path string, scope tiers.Scope) arming {
@@ -181,7 +200,7 @@ func (c *conn) rearm(s *slot, q *jute.SetWatches) error {
 	if !c.open(s) {
 		return errGone
 	}
-	err := c.keepWatches(q)
+	err := keepWatches(c, q)
 	if err != nil && s.silent {
 		return err
 	}
@@ -192,7 +211,7 @@ func (c *conn) rearm(s *slot, q *jute.SetWatches) error {
 	}
 	for i := range all {
 		c.follow(all[i].query, func(r tiers.Receipt, err error) {
-			s.late[i] = lateEvent{c.missed(&all[i], &r.View, err), all[i].query.Path}
+			s.late[i] = lateEvent{missedEvent(c, &all[i], &r.View, err), all[i].query.Path}
 			if !c.out.fillPart(s, max(r.Zxid, r.View.Zxid)) {
 				c.srv.cfg.Tier.Unwatch(c, "", tiers.ScopeAny) // see answered
 			}
@@ -202,7 +221,7 @@ func (c *conn) rearm(s *slot, q *jute.SetWatches) error {
 }
 
 // keepWatches arms persistent watches. Their clients are not told what they have missed.
-func (c *conn) keepWatches(q *jute.SetWatches) error {
+func keepWatches(c *conn, q *jute.SetWatches) error {
 	for _, p := range q.Persistent {
 		if err := c.srv.cfg.Tier.AddWatch(rooted(p), tiers.ScopePersistent, c); err != nil {
 			return err
@@ -216,9 +235,9 @@ func (c *conn) keepWatches(q *jute.SetWatches) error {
 	return nil
 }
 
-// missed returns the event that the client gets instead of its watch; 0 if the watch is armed
+// missedEvent returns the event that the client gets instead of its watch; 0 if the watch is armed
 // again.
-func (c *conn) missed(w *rearm, v *tiers.View, err error) tiers.EventType {
+func missedEvent(c *conn, w *rearm, v *tiers.View, err error) tiers.EventType {
 	switch {
 	case err == nil && v.Armed:
 		return 0

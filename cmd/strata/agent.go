@@ -32,7 +32,7 @@ func newAgent() *cobra.Command {
 		SuggestFor: []string{"proxy", "relay", "observer"},
 		Long: `Serve the ZooKeeper clients of one host, until SIGTERM or SIGINT, over one connection to a member
 of the cluster. When that member is gone, the agent goes on at another one: its clients keep their
-connections, sessions and watches.
+sessions and watches. Clients with persistent watches are disconnected once, so that they reread.
 
 With --listen it is a relay: other agents, and commands such as "strata get", may name it in their
 --members. Members then tell it a change once, however many agents it serves.
@@ -137,6 +137,8 @@ type agentServer struct {
 	agent    atomic.Pointer[agent.Agent] // nil until connected, then constant
 	visitors *visitors                   // likewise; owned by run and close
 	members  string                      // constant once read
+
+	znodeCount atomic.Int64 // the last result of countZnodes
 }
 
 // serveAgent runs an agent until ctx ends.
@@ -197,8 +199,8 @@ func (v *agentServer) run(ctx context.Context, stdout io.Writer) error {
 	err = v.serveClients(zkcompat.Config{
 		Tier: visited{onlyDoor{tally.Below(a.Tier())}, v.visitors}, Sessions: v.visitors,
 		SessionsWait: true,
-		WatchesOf:    a.WatchesOf,
-		Server:       v.serverInfo, Applied: a.Zxid, Alone: func() bool { return a.Member() == "" },
+		WatchesOf:    a.WatchesOf, EachDataWatch: a.EachDataWatch,
+		Server: v.serverInfo, Applied: a.Zxid, Alone: func() bool { return a.Member() == "" },
 	})
 	if err != nil {
 		return err
@@ -297,8 +299,27 @@ func (v *agentServer) serverInfo() zkcompat.ServerInfo {
 		Started: v.began}
 	if v.ready() == nil {
 		i.Mode, i.Zxid = "observer", v.agent.Load().Zxid()
+		i.Znodes = v.countZnodes()
 	}
 	return i
+}
+
+// znodeCountTimeout bounds how long a four-letter word waits for the member.
+const znodeCountTimeout = 250 * time.Millisecond
+
+// countZnodes returns the number of znodes in the cluster, or the last known number if the member
+// does not provide it in time.
+func (v *agentServer) countZnodes() int {
+	ctx, cancel := context.WithTimeout(context.Background(), znodeCountTimeout)
+	defer cancel()
+	root, err := tally.Below(v.agent.Load().Tier()).Read(ctx, tiers.Query{
+		Path: "/", Want: tiers.WantDescendants, Prefix: true,
+		Caller: []tiers.Identity{{Scheme: "super"}},
+	})
+	if err == nil {
+		v.znodeCount.Store(int64(root.Count) + 1)
+	}
+	return int(v.znodeCount.Load())
 }
 
 // close stops what was started. First callers learn that the instances of this host go, and then

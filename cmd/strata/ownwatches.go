@@ -8,38 +8,24 @@ import (
 	"github.com/strata-coord/strata/traffic/tally"
 )
 
-// ownWatches counts the watches that this process has armed for itself, to answer DNS, HTTP and
-// /metrics: the status tells of those of clients. Its methods may be called concurrently.
+// ownWatches tracks the watchers that this process uses to serve DNS, HTTP and /metrics, so that the
+// status can exclude them. Its methods may be called concurrently.
 type ownWatches struct {
+	// mu is held while these watchers add or remove watches, so that countClients sees the same
+	// watches in the total and in their share of it.
 	mu  sync.Mutex
-	all map[tiers.Watcher]int // guarded by mu
+	all map[tiers.Watcher]struct{} // guarded by mu
 }
 
-func (o *ownWatches) count() (n int) {
+// countClients returns the number of watches at node that belong to clients.
+func (o *ownWatches) countClients(node *coord.Node) int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for _, armed := range o.all {
-		n += armed
+	n := node.Stats().Watches
+	for w := range o.all {
+		n -= node.WatchesOf(w)
 	}
-	return n
-}
-
-func (o *ownWatches) armed(w tiers.Watcher) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.all == nil {
-		o.all = make(map[tiers.Watcher]int)
-	}
-	o.all[w]++
-}
-
-// over notes that a watcher has let go of a watch, or of all that it watched.
-func (o *ownWatches) over(w tiers.Watcher, all bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.all[w]--; all || o.all[w] <= 0 {
-		delete(o.all, w)
-	}
+	return max(n, 0) // a route change moves watches between trees without mu
 }
 
 // ownNode is the member for this process itself.
@@ -57,15 +43,23 @@ type ownTier struct {
 }
 
 func (t ownTier) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
-	err := t.Tier.AddWatch(path, scope, w)
-	if err == nil {
-		t.own.armed(w)
+	t.own.mu.Lock()
+	defer t.own.mu.Unlock()
+	if err := t.Tier.AddWatch(path, scope, w); err != nil {
+		return err
 	}
-	return err
+	if t.own.all == nil {
+		t.own.all = make(map[tiers.Watcher]struct{})
+	}
+	t.own.all[w] = struct{}{}
+	return nil
 }
 
 func (t ownTier) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
-	had := t.Tier.Unwatch(w, path, scope)
-	t.own.over(w, path == "")
-	return had
+	t.own.mu.Lock()
+	defer t.own.mu.Unlock()
+	if path == "" && scope == tiers.ScopeAny {
+		delete(t.own.all, w)
+	}
+	return t.Tier.Unwatch(w, path, scope)
 }

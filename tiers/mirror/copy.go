@@ -25,6 +25,8 @@ type Copy struct {
 	begun chan struct{} // closed when the disk was asked for a state
 	kept  atomic.Bool   // it stays, used or not
 	used  atomic.Bool   // since tidy looked last
+	// coalesced: it replaces many small copies, and was not requested itself. Constant.
+	coalesced bool
 
 	// doubts is how often in a row the copy was damaged. Owned by run.
 	doubts int
@@ -58,6 +60,8 @@ type Copy struct {
 	facts   []*fact   // that the copy does not show yet; guarded by mu
 	// owners are the sessions of ephemerals, with their number. Guarded by mu.
 	owners map[tiers.SessionID]int
+	// wanted are the paths that were requested while a coalesced copy loaded. Guarded by mu.
+	wanted []string
 
 	readers atomic.Int64  // feeds from here
 	feeder  *feed.Feeder  // nil: there was no feed yet. Guarded by mu
@@ -138,6 +142,11 @@ func (c *Copy) run() {
 		switch {
 		case c.ctx.Err() != nil:
 			return
+		case errors.Is(err, errLarge) && c.coalesced:
+			c.m.log.Info("route cannot be cached whole; caching its names separately",
+				"route", c.path)
+			c.m.refuse(c)
+			return
 		case errors.Is(err, errLarge):
 			c.m.log.Warn("a prefix is too large for a copy: its reads go to a member",
 				"path", c.path)
@@ -153,6 +162,11 @@ func (c *Copy) run() {
 			c.m.log.Warn("the members are another cluster's than before: a copy is replaced",
 				"path",
 				c.path)
+		case c.isReady() && c.m.spansRoutes != nil && c.m.spansRoutes(c.path) &&
+			!tiers.AtOrBelow(tiers.OwnPath, c.path):
+			c.m.log.Info("evicting a cached subtree that now spans several routes", "path", c.path)
+			c.m.refuse(c)
+			return
 		default:
 			c.m.log.Debug("a feed has ended", "path", c.path, "err", err)
 		}
@@ -236,6 +250,9 @@ func (c *Copy) follow(tried func()) error {
 		if !b.Complete {
 			continue
 		}
+		if c.coalesced && c.state == 0 && !b.Whole {
+			return errLarge
+		}
 		switch took, err := c.take(d, b); {
 		case err != nil:
 			return err
@@ -251,6 +268,9 @@ func (c *Copy) follow(tried func()) error {
 func (c *Copy) room() int64 {
 	if c.m.cfg.Room == 0 || c.kept.Load() {
 		return math.MaxInt64
+	}
+	if c.coalesced && c.state == 0 {
+		return c.m.cfg.Room / coalescedShare
 	}
 	return c.m.cfg.Room
 }
@@ -371,6 +391,7 @@ func (c *Copy) become(steps []step, sum uint64, last tiers.Zxid, fresh time.Time
 	first := c.state == 0
 	if first {
 		close(c.ready)
+		c.wanted = nil
 	}
 	if first || len(steps) > 0 {
 		c.state++

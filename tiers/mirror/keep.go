@@ -44,11 +44,14 @@ func (m *Mirror) Use(path string) *Copy {
 }
 
 // Split is Use, but begins a copy of its own for path if the one that has it has no state yet.
-func (m *Mirror) Split(path string) *Copy {
+func (m *Mirror) Split(path string) *Copy { return m.split(path, false) }
+
+// split implements Split. With force, it starts the copy even inside one that has a state.
+func (m *Mirror) split(path string, force bool) *Copy {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c, ok := m.copies.Nearest(path)
-	if (!ok || !c.isReady() && c.path != path) && m.hasRoom(path) {
+	if (!ok || (force || !c.isReady()) && c.path != path) && m.hasRoom(path) {
 		c = m.begin(path)
 	}
 	return c
@@ -56,7 +59,7 @@ func (m *Mirror) Split(path string) *Copy {
 
 // hasRoom tells whether another copy may begin. Callers hold mu.
 func (m *Mirror) hasRoom(path string) bool {
-	if m.ctx.Err() != nil || time.Now().Before(m.refused[path]) {
+	if m.ctx.Err() != nil || len(m.all) >= maxCopies || time.Now().Before(m.refused[path]) {
 		return false
 	}
 	delete(m.refused, path)
@@ -73,8 +76,11 @@ func (m *Mirror) hasRoom(path string) bool {
 }
 
 // begin makes a copy, and follows its source. Callers hold mu.
-func (m *Mirror) begin(path string) *Copy {
-	c := newCopy(m, path)
+func (m *Mirror) begin(path string) *Copy { return m.start(newCopy(m, path)) }
+
+// start registers c and follows its source. Callers hold mu.
+func (m *Mirror) start(c *Copy) *Copy {
+	path := c.path
 	c.used.Store(true)
 	m.nested = m.nested || m.overlaps(path)
 	m.copies.Set(path, c)
@@ -92,12 +98,15 @@ func (m *Mirror) drop(c *Copy) {
 	c.stop()
 }
 
-// refuse drops a copy that is too large, and has none of that prefix for a while.
+// refuse evicts a copy that cannot be maintained, and does not cache its prefix for a while.
 func (m *Mirror) refuse(c *Copy) {
 	m.mu.Lock()
-	defer m.mu.Unlock()
 	m.refused[c.path] = time.Now().Add(refusal)
 	m.drop(c)
+	m.mu.Unlock()
+	if m.evicted != nil {
+		m.evicted(c)
+	}
 }
 
 // tidy drops the copies that nobody uses.
@@ -111,6 +120,13 @@ func (m *Mirror) tidy() {
 			return
 		}
 		m.mu.Lock()
+		if m.watchedUpstream != nil {
+			for _, path := range m.watchedUpstream() {
+				if c, ok := m.copies.Nearest(reading(path)); ok {
+					c.used.Store(true)
+				}
+			}
+		}
 		for _, c := range m.all {
 			if c.used.Swap(false) || c.kept.Load() || c.readers.Load() > 0 || m.hub.Below(c.path) {
 				continue

@@ -14,16 +14,62 @@ type marks struct {
 	// all is what anybody has seen here, and free what callers without a session have: these count
 	// for everybody.
 	all, free atomic.Int64
+	allFresh  atomic.Pointer[freshness] // applies to all sessions; written under mu
 
 	mu     sync.Mutex
 	recent map[tiers.SessionID]mark // guarded by mu
 	older  map[tiers.SessionID]mark // from the generation before; guarded by mu
 	turned time.Time                // when it began; guarded by mu
+	// anyFresh is the latest freshness of any session, for those without a mark. Guarded by mu.
+	anyFresh freshness
 }
 
 type mark struct {
-	zxid tiers.Zxid
-	open int
+	zxid  tiers.Zxid
+	open  int
+	fresh freshness
+}
+
+// freshness holds the times after which a copy must have been confirmed to serve a session.
+type freshness struct{ replicated, other time.Time }
+
+func (f *freshness) raise(now time.Time, replicated bool) {
+	if f.other = now; replicated {
+		f.replicated = now
+	}
+}
+
+// requireFresh keeps a session, or all sessions if id is zero, from reading copies that may lack a
+// change made before now. Copies of the replicated tree are only affected if replicated is set.
+func (m *marks) requireFresh(id tiers.SessionID, replicated bool) {
+	m.change(id, func(x *mark) {
+		now := time.Now()
+		x.fresh.raise(now, replicated)
+		if m.anyFresh.raise(now, replicated); id == 0 {
+			f := m.anyFresh
+			m.allFresh.Store(&f)
+		}
+	})
+}
+
+// freshAfter returns the time that requireFresh has set for a session and a kind of tree.
+func (m *marks) freshAfter(id tiers.SessionID, replicated bool) (at time.Time) {
+	include := func(f freshness) {
+		t := f.other
+		if replicated {
+			t = f.replicated
+		}
+		if t.After(at) {
+			at = t
+		}
+	}
+	if f := m.allFresh.Load(); f != nil {
+		include(*f)
+	}
+	if id != 0 {
+		include(m.change(id, func(*mark) {}).fresh)
+	}
+	return at
 }
 
 // generation is how long an unused mark is kept at least. Without one, a session counts as if it
@@ -88,7 +134,7 @@ func (m *marks) change(id tiers.SessionID, f func(*mark)) mark {
 			m.turn(now)
 		}
 		if x, ok = m.older[id]; !ok {
-			x.zxid = tiers.Zxid(m.all.Load())
+			x.zxid, x.fresh = tiers.Zxid(m.all.Load()), m.anyFresh
 		}
 	}
 	f(&x)

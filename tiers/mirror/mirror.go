@@ -59,6 +59,12 @@ type Mirror struct {
 	stop  context.CancelFunc
 	work  sync.WaitGroup
 
+	// A Tier sets these before it starts the first copy. They are nil without a Tier.
+	evicted     func(*Copy) // takes over the watches of a dropped copy
+	spansRoutes func(path string) bool
+	// watchedUpstream returns the paths of the watches at the member. It is guarded by mu.
+	watchedUpstream func() []string
+
 	// firing is held while events are told: a watcher hears of one at a time. It is taken before
 	// the mu of a Copy.
 	firing sync.Mutex

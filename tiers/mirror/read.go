@@ -16,6 +16,14 @@ type Need struct {
 // Read answers q from a copy, and arms its watch in the same step. If ok is false, only the tree
 // itself can answer, and nothing was done. Error: tiers.ErrNoNode.
 func (m *Mirror) Read(q *tiers.Query, need Need) (v tiers.View, ok bool, err error) {
+	return m.read(q, need, time.Time{}, true)
+}
+
+// read implements Read. Unless freshAfter is zero, the copy must have been confirmed after it. If
+// arm is false, View.Armed only reports that the watch is due to be armed.
+func (m *Mirror) read(
+	q *tiers.Query, need Need, freshAfter time.Time, arm bool,
+) (v tiers.View, ok bool, err error) {
 	path := reading(q.Path)
 	if q.Want > tiers.WantNothing || q.Want == tiers.WantACL || q.Fresh || path[0] != '/' {
 		return v, false, nil
@@ -40,7 +48,12 @@ func (m *Mirror) Read(q *tiers.Query, need Need) (v tiers.View, ok bool, err err
 	if need.Age > 0 && v.Staleness > need.Age {
 		return v, false, nil
 	}
-	ok, err = c.answer(q, path, &v)
+	if !freshAfter.IsZero() && !c.fresh.After(freshAfter.Add(m.clock.Slept())) {
+		return v, false, nil
+	}
+	if ok, err = c.answer(q, path, &v); v.Armed && arm {
+		m.hub.Add(path, q.Watch.Scope, q.Watch.Watcher)
+	}
 	return v, ok, err
 }
 
@@ -55,14 +68,14 @@ func (c *Copy) zxidNow() tiers.Zxid {
 // answer fills in v. Callers hold mu.
 func (c *Copy) answer(q *tiers.Query, path string, v *tiers.View) (ok bool, err error) {
 	if q.Want == tiers.WantNothing {
-		return c.arm(q.Watch, path, nil, v), nil
+		return c.checkWatch(q.Watch, path, nil, v), nil
 	}
 	n := c.nodes[path]
 	if n == nil {
 		if !c.lacks(path) || strings.IndexByte(path, 0) >= 0 {
 			return false, nil
 		}
-		if q.Want == tiers.WantStat && !c.arm(q.Watch, path, nil, v) {
+		if q.Want == tiers.WantStat && !c.checkWatch(q.Watch, path, nil, v) {
 			return false, nil
 		}
 		return true, &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoNode}
@@ -85,12 +98,12 @@ func (c *Copy) answer(q *tiers.Query, path string, v *tiers.View) (ok bool, err 
 			return false, nil
 		}
 	}
-	return c.arm(q.Watch, path, n, v), nil
+	return c.checkWatch(q.Watch, path, n, v), nil
 }
 
-// arm arms the watch of a read that found n, if it has one. It returns false if the copy can't tell
-// whether the watch would have fired. Callers hold mu.
-func (c *Copy) arm(w *tiers.WatchSpec, path string, n *node, v *tiers.View) bool {
+// checkWatch sets v.Armed if the read that found n has a watch to arm. It returns false if the copy
+// cannot determine whether the watch would have fired. Callers hold mu.
+func (c *Copy) checkWatch(w *tiers.WatchSpec, path string, n *node, v *tiers.View) bool {
 	if w == nil || w.Watcher == nil {
 		return true
 	}
@@ -105,7 +118,6 @@ func (c *Copy) arm(w *tiers.WatchSpec, path string, n *node, v *tiers.View) bool
 			return true
 		}
 	}
-	c.m.hub.Add(path, w.Scope, w.Watcher)
 	v.Armed = true
 	return true
 }

@@ -38,9 +38,15 @@ func (t *Tier) Staleness() (age time.Duration, known bool) {
 // and what a program has written last elsewhere must not keep it from all that it has in memory.
 func (t *Tier) adrift() bool { return t.up.Cut() || t.up.FeedsOnly() }
 
-// mayRecall tells whether somebody's memory may answer a read for which no member could be reached.
+// mayRecall reports whether a cache may serve a read that failed upstream with err. That includes
+// reads which only went to the member to arm a watch.
 func (t *Tier) mayRecall(q *tiers.Query, err error) bool {
-	return errors.Is(err, tiers.ErrUnavailable) && t.adrift() && !t.up.Contract(q.Path).Linearizable
+	if !errors.Is(err, tiers.ErrUnavailable) && !errors.Is(err, tiers.ErrStale) {
+		return false
+	}
+	var limited *tiers.LimitedError
+	return !errors.As(err, &limited) && !t.up.Contract(q.Path).Linearizable &&
+		(errors.Is(err, errOffline) || t.offline() || t.armsAtMember(q))
 }
 
 // recall answers a read from a copy that counts now, from the memory of who feeds this program, or
@@ -48,7 +54,7 @@ func (t *Tier) mayRecall(q *tiers.Query, err error) bool {
 func (t *Tier) recall(ctx context.Context, q *tiers.Query) (v tiers.View, ok bool, err error) {
 	c := t.up.Contract(q.Path) // it may not have been known before
 	seen, _ := t.marks.of(q.Session)
-	if v, ok, err = t.read(q, &c, seen); ok {
+	if v, ok, err = t.readCopy(q, &c, seen, true); ok || !t.adrift() {
 		return v, ok, err
 	}
 	if t.up.FeedsOnly() && t.prepare(ctx, q.Path) {
@@ -90,5 +96,13 @@ func (t *Tier) Memory(path string) *Copy {
 			path = top
 		}
 	}
-	return t.mirror.Use(path)
+	t.coalesce(path)
+	c := t.mirror.Use(path)
+	if c != nil && c.path != path && !t.offline() {
+		// A wider copy that is incomplete feeds nobody, but a copy of only path may be complete.
+		if c.coalesced && !c.isReady() || c.isReady() && !c.Whole() {
+			return t.mirror.split(path, true)
+		}
+	}
+	return c
 }

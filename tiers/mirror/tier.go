@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/watch"
 	"github.com/strata-coord/strata/tiers/mirror/disk"
 )
 
@@ -63,12 +64,16 @@ const (
 // its own writes. Its methods may be called concurrently.
 type Tier struct {
 	up     Upstream
+	stream watch.Stream // of up; nil if it has none
 	mirror *Mirror
 	room   int64
 	copies bool // there may be some
 	marks  marks
 	disk   *disk.Disk // may be nil
 	pieces pieces
+
+	// moving is held while a watch moves from a copy to the member, and shared by Unwatch.
+	moving sync.RWMutex
 
 	mu    sync.Mutex
 	asked map[string]time.Time // what was read once lately; guarded by mu
@@ -95,6 +100,14 @@ func Over(up Upstream, o Options) *Tier {
 		Disk: o.Disk, Home: func() disk.Cluster { return homeOf(up, o.Disk) }, Cut: up.Cut,
 		Moved: t.marks.forget,
 	})
+	t.mirror.evicted, t.mirror.spansRoutes = t.handleEviction, t.spansRoutes
+	if s, ok := up.(interface{ WatchStream() watch.Stream }); ok {
+		t.stream = s.WatchStream()
+		t.stream.Observe(t.observeEvent)
+		t.mirror.mu.Lock()
+		t.mirror.watchedUpstream = t.stream.Paths
+		t.mirror.mu.Unlock()
+	}
 	pieceRoom := min(o.Room, ownPieces)
 	if o.Serves {
 		pieceRoom = o.Room
@@ -138,7 +151,7 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	c := t.up.Contract(q.Path)
 	seen, _ := t.marks.of(q.Session)
 	v, ok, err := t.read(&q, &c, seen)
-	if !ok && !c.Linearizable && (q.Watch != nil || t.up.FeedsOnly()) {
+	if !ok && !c.Linearizable && (q.Watch != nil && !t.armsAtMember(&q) || t.up.FeedsOnly()) {
 		// With some watches here and some above, one change would be two events.
 		if t.prepare(ctx, q.Path) {
 			v, ok, err = t.read(&q, &c, seen)
@@ -150,7 +163,7 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if c.ReplicatedZxids && !c.Linearizable { // the copy may have come from another member
 		q.AtLeast = max(q.AtLeast, seen)
 	}
-	v, err = t.up.Read(ctx, q)
+	v, err = t.readUpstream(ctx, q)
 	heard := time.Now()
 	if t.mayRecall(&q, err) {
 		if v, ok, err := t.recall(ctx, &q); ok {
@@ -199,23 +212,38 @@ func (t *Tier) waited(
 	return err
 }
 
-// read is Read from a copy.
+// read serves q from a copy, unless it should go to the member.
 func (t *Tier) read(q *tiers.Query, c *tiers.Contract, seen tiers.Zxid) (tiers.View, bool, error) {
 	if c.Linearizable {
 		return tiers.View{}, false, nil
 	}
-	here, w := *q, q.Watch
-	above := w != nil && !w.Rearm && t.up.HasWatch(w.Watcher, q.Path, w.Scope)
-	if above { // it is armed already, and one is enough
-		here.Watch = nil
+	v, ok, err := t.readCopy(q, c, seen, false)
+	if !ok && t.offline() {
+		v, ok, err = t.readCopy(q, c, seen, true)
 	}
-	v, ok, err := t.mirror.Read(&here, Need{Zxid: seen, Age: c.MaxStaleness})
-	if !ok && seen > 0 && t.adrift() {
-		v, ok, err = t.mirror.Read(&here, Need{Age: c.MaxStaleness})
-	}
-	v.Armed = v.Armed || ok && above && (err == nil || q.Want == tiers.WantStat)
 	if !ok {
 		t.want(q.Path, q.Watch != nil)
+	}
+	return v, ok, err
+}
+
+// readCopy serves q from a copy. fallback indicates that no member can serve it.
+func (t *Tier) readCopy(
+	q *tiers.Query, c *tiers.Contract, seen tiers.Zxid, fallback bool,
+) (v tiers.View, ok bool, err error) {
+	need := Need{Zxid: seen, Age: c.MaxStaleness}
+	if fallback && t.adrift() {
+		need.Zxid = 0
+	}
+	switch atMember := t.armsAtMember(q); {
+	case atMember && fallback:
+		v, ok, err = t.readAndResume(q, need)
+	case fallback:
+		v, ok, err = t.mirror.Read(q, need)
+	case !atMember:
+		v, ok, err = t.mirror.read(q, need, t.marks.freshAfter(q.Session, c.ReplicatedZxids), true)
+	}
+	if !ok {
 		return v, false, nil
 	}
 	if c.ReplicatedZxids && err == nil {
@@ -236,7 +264,18 @@ func (t *Tier) told(
 ) {
 	t.mirror.Shown(t.up.Zxid())
 	if w := q.Watch; w != nil && v.Armed {
-		t.mirror.Unwatch(w.Watcher, q.Path, w.Scope)
+		if !watch.OneShot(w.Scope) {
+			t.observeArmed(w.Watcher, q.Path, w.Scope)
+		}
+		// The same watch in a copy still owes the events of the changes that this read shows.
+		if path, next := q.Path, done; t.mirror.HasWatch(w.Watcher, path, w.Scope) {
+			done = func(err error) {
+				if err == nil || errors.Is(err, tiers.ErrNoNode) {
+					t.mirror.Unwatch(w.Watcher, path, w.Scope)
+				}
+				next(err)
+			}
+		}
 	}
 	missing := errors.Is(err, tiers.ErrNoNode)
 	if err != nil && !missing {
@@ -256,7 +295,8 @@ func (t *Tier) told(
 		return
 	}
 	f := &fact{known: time.Now(), shown: read(reading(q.Path), v, err)}
-	if !t.mirror.hub.Any() {
+	// A session whose watches are at the member has already received its events.
+	if !t.mirror.hub.Any() || t.stream != nil && q.Watch != nil && sessionOf(q.Watch.Watcher) != 0 {
 		x.expect(f)
 		done(err)
 		return
@@ -277,11 +317,13 @@ func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) 
 		if v, ok, err := t.read(&q, &c, seen); ok {
 			return tiers.Completed(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
 		}
+	} else if q.Watch != nil && !c.Linearizable {
+		t.want(q.Path, true) // watched znodes stay readable offline
 	}
 	if c.ReplicatedZxids && !c.Linearizable {
 		q.AtLeast = max(q.AtLeast, seen)
 	}
-	in := t.up.Follow(ctx, q, after)
+	in := t.followUpstream(ctx, q, after)
 	p := tiers.Relay(in)
 	in.Then(func(r tiers.Receipt, err error) {
 		heard := time.Now()

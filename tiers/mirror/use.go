@@ -58,6 +58,7 @@ func (t *Tier) stored(path string) (top string, ok bool) {
 
 // use returns the copy that has path, and begins one if that is possible.
 func (t *Tier) use(path string) *Copy {
+	t.coalesce(path)
 	if c := t.mirror.Find(path); c != nil {
 		return c
 	}
@@ -76,7 +77,8 @@ func (t *Tier) use(path string) *Copy {
 // want notes a read that no copy has answered. Who reads again, or watches, gets a copy; with a
 // disk, everybody does: the next start may need what was read once.
 func (t *Tier) want(path string, watches bool) {
-	if t.mirror.Find(path) != nil {
+	if c := t.mirror.Find(path); c != nil {
+		c.noteWanted(path)
 		return
 	}
 	tops := t.tops(path)
@@ -96,7 +98,9 @@ func (t *Tier) want(path string, watches bool) {
 			return
 		}
 	}
-	t.use(path)
+	if c := t.use(path); c != nil {
+		c.noteWanted(path)
+	}
 }
 
 // prepare returns when there is a copy of path that shows all that this program was told. It
@@ -109,7 +113,7 @@ func (t *Tier) prepare(ctx context.Context, path string) bool {
 	ctx, cancel := context.WithTimeout(ctx, firstState)
 	defer cancel()
 	if !c.Wait(ctx) {
-		if !t.up.FeedsOnly() || c.path == path {
+		if !c.coalesced && !t.up.FeedsOnly() || c.path == path {
 			return false
 		}
 		if c = t.mirror.Split(path); c == nil || !c.Wait(ctx) {
@@ -119,14 +123,21 @@ func (t *Tier) prepare(ctx context.Context, path string) bool {
 	return c.catchUp(ctx)
 }
 
-// AddWatch arms the watch in a copy. Where none can have all that it is about, it is armed above.
+// AddWatch arms the watch in a copy if one covers it and provides the order and the access rights
+// that the watcher needs. Otherwise it arms the watch at the member.
 func (t *Tier) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
-	if t.holds(path, scope) && !t.up.HasWatch(w, path, scope) {
+	if t.holds(path, scope) && !t.needsMember(w, path, scope, identitiesOf(w)) {
 		if t.prepare(context.Background(), path) && t.mirror.AddWatch(path, scope, w) {
 			return nil
 		}
+	} else if t.holds(path, scope) {
+		t.want(path, true) // watched znodes stay readable offline
 	}
-	return t.up.AddWatch(path, scope, w)
+	err := t.up.AddWatch(path, scope, w)
+	if err == nil {
+		t.observeArmed(w, path, scope)
+	}
+	return err
 }
 
 // holds tells whether copies have all that a watch is about.
@@ -134,15 +145,7 @@ func (t *Tier) holds(path string, scope tiers.Scope) bool {
 	if t.up.Contract(path).Linearizable || !tiers.ValidPath(path) {
 		return false
 	}
-	if scope != tiers.ScopeRecursive {
-		return true
-	}
-	for _, prefix := range t.up.Prefixes() {
-		if prefix != path && tiers.AtOrBelow(prefix, path) {
-			return false
-		}
-	}
-	return true
+	return scope != tiers.ScopeRecursive || !t.spansRoutes(path)
 }
 
 // HasWatch reports whether w has that watch.
@@ -155,6 +158,8 @@ func (t *Tier) WatchesOf(w tiers.Watcher) int { return t.mirror.WatchesOf(w) }
 
 // Unwatch removes watches of w.
 func (t *Tier) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
+	t.moving.RLock()
+	defer t.moving.RUnlock()
 	here := t.mirror.Unwatch(w, path, scope)
 	return t.up.Unwatch(w, path, scope) || here
 }

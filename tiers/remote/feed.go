@@ -44,6 +44,9 @@ type feed struct {
 	queue  []frame // guarded by mu
 	err    error   // why it is over; guarded by mu
 	took   int     // bytes that the member was not told of. Owned by Next
+
+	barrier feedBarrier  // owned by Next
+	held    *tiers.Batch // waits at the barrier; owned by Next
 }
 
 var _ tiers.Feeder = (*Client)(nil)
@@ -53,6 +56,7 @@ var _ tiers.Feeder = (*Client)(nil)
 // with the next.
 func (c *Client) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	f := &feed{c: c, path: q.Path, more: make(chan struct{}, 1)}
+	f.barrier.update = len(q.From) > 0
 	f.ask(&feedQuery{
 		Path: q.Path, Caller: identitiesOf(q.Caller), From: q.From, Have: digestOf(q.Have),
 	}, !speaksForOthers(q.Caller))
@@ -110,6 +114,26 @@ func (s *feeds) leave(number uint64) *feed {
 
 // Next waits for the next batch.
 func (f *feed) Next(ctx context.Context) (*tiers.Batch, error) {
+	if f.held == nil {
+		b, err := f.receive(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if f.barrier.add(f.path, b); !b.Complete {
+			return b, nil
+		}
+		f.held = b
+	}
+	if err := f.barrier.wait(ctx, f); err != nil {
+		return nil, err
+	}
+	b := f.held
+	f.held = nil
+	return b, nil
+}
+
+// receive waits for the next batch from the connection.
+func (f *feed) receive(ctx context.Context) (*tiers.Batch, error) {
 	for {
 		f.mu.Lock()
 		err := f.err

@@ -1,34 +1,38 @@
 package remote
 
 import (
-	"context"
-	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
-	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
+	hub "github.com/strata-coord/strata/tiers/internal/watch"
 )
 
 // watches are those of this program, as far as they have not fired.
 type watches struct {
+	contract func(path string) tiers.Contract // constant
+	observer atomic.Pointer[func(tiers.Watcher, tiers.Event)]
+	ordered  atomic.Int64 // number of ordered owners; written under mu
+
 	mu       sync.Mutex
 	last     uint64                   // the last number; guarded by mu
 	armings  map[uint64]*arming       // by number; guarded by mu
 	watchers map[tiers.Watcher]*owner // guarded by mu
+	link     *link                    // on which watches were last rearmed; guarded by mu
 }
 
 // owner is a watcher with its watches. Its fields are guarded by watches.mu.
 type owner struct {
 	watcher tiers.Watcher
 	live    map[place]*arming
-	under   int // armings that are not answered yet
+	under   int  // armings that are not answered yet
+	ordered bool // feeds must not overtake its events; see feedBarrier
 	// told is what the watcher has been told of the txn zxid. It is told once of a change, by
 	// however many watches it sees it.
-	zxid tiers.Zxid
-	told []change
+	zxid   tiers.Zxid
+	told   []change
+	events uint64 // number of events received, including duplicates
 }
 
 type place struct {
@@ -39,28 +43,41 @@ type place struct {
 // change is an event of a txn, which may have several that are alike. A watch that sees it again
 // sees the next one.
 type change struct {
-	path string
-	what tiers.EventType
-	seen []uint64 // the watches that have seen it
+	path  string
+	what  tiers.EventType
+	seen  []uint64 // the watches that have seen it
+	first uint64   // owner.events when it was delivered
 }
 
-// isNew notes that a watch has seen an event of the txn zxid, and tells whether the watcher is to
-// be told of it. Callers hold watches.mu.
-func (o *owner) isNew(zxid tiers.Zxid, path string, what tiers.EventType, watch uint64) bool {
-	if o.zxid != zxid {
+// maxRecentChanges bounds owner.told. Duplicates of an event arrive close together, while the zxid
+// may stay the same for any number of changes outside the replicated tree.
+const maxRecentChanges = 64
+
+// isNew records that watch a has received ev, and reports whether ev is a new change instead of a
+// duplicate from another watch of the same watcher. Callers hold watches.mu.
+func (o *owner) isNew(ev *event, a *arming, replicated bool) bool {
+	if zxid := tiers.Zxid(ev.Zxid); o.zxid != zxid {
 		o.zxid, o.told = zxid, o.told[:0]
 	}
+	o.events++
+	what := tiers.EventType(ev.Type)
 	for i := range o.told {
-		if x := &o.told[i]; x.what == what && x.path == path {
-			again := slices.Contains(x.seen, watch)
+		if x := &o.told[i]; x.what == what && x.path == ev.Path {
+			// Outside the replicated tree, equal zxids do not imply the same change: only a watch
+			// that was armed before the first event can duplicate it.
+			armedBefore := o.live[a.place] == a && a.armedAt < x.first
+			again := slices.Contains(x.seen, a.number) || !replicated && !armedBefore
 			if again {
-				x.seen = x.seen[:0]
+				x.seen, x.first = x.seen[:0], o.events
 			}
-			x.seen = append(x.seen, watch)
+			x.seen = append(x.seen, a.number)
 			return again
 		}
 	}
-	o.told = append(o.told, change{path, what, []uint64{watch}})
+	if len(o.told) == maxRecentChanges {
+		o.told = slices.Delete(o.told, 0, 1)
+	}
+	o.told = append(o.told, change{ev.Path, what, []uint64{a.number}, o.events})
 	return true
 }
 
@@ -72,13 +89,22 @@ type arming struct {
 	owner   *owner
 	caller  []tiers.Identity // of the read that armed it
 	missing bool             // the znode did not exist then. Guarded by watches.mu
+	armedAt uint64           // owner.events when the member confirmed it; guarded by watches.mu
+	resumed *baseline        // non-nil if it started without a member; guarded by watches.mu
 }
 
-func (ws *watches) init() {
+// baseline is the state from which a resumed watch must report changes.
+type baseline struct {
+	cluster string
+	zxid    int64
+}
+
+func (ws *watches) init(contract func(path string) tiers.Contract) {
+	ws.contract = contract
 	ws.armings, ws.watchers = make(map[uint64]*arming), make(map[tiers.Watcher]*owner)
 }
 
-func (p place) once() bool { return p.scope == tiers.ScopeData || p.scope == tiers.ScopeChildren }
+func (p place) once() bool { return hub.OneShot(p.scope) }
 
 // enter makes an arming. Callers hold mu.
 func (ws *watches) enter(w tiers.Watcher, at place) *arming {
@@ -87,9 +113,14 @@ func (ws *watches) enter(w tiers.Watcher, at place) *arming {
 		o = &owner{watcher: w, live: make(map[place]*arming)}
 		ws.watchers[w] = o
 	}
+	_, isSession := w.(tiers.SessionWatcher)
+	if !o.ordered && (isSession || at.once() && !ws.contract(at.path).Linearizable) {
+		o.ordered = true
+		ws.ordered.Add(1)
+	}
 	ws.last++
 	o.under++
-	a := &arming{place: at, number: ws.last, owner: o}
+	a := &arming{place: at, number: ws.last, owner: o, armedAt: o.events}
 	ws.armings[a.number] = a
 	return a
 }
@@ -111,15 +142,16 @@ func (ws *watches) arm(q *tiers.Query, to *watchSpec) *arming {
 	return a
 }
 
-// armed says how an arming was answered. a may be nil.
-func (ws *watches) armed(a *arming, ok, missing bool) {
+// armed records the member's response to a, which may be nil. It returns the connection on which
+// the other watches were last rearmed.
+func (ws *watches) armed(a *arming, ok, missing bool) *link {
 	if a == nil {
-		return
+		return nil
 	}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	a.owner.under--
-	a.missing = missing
+	a.missing, a.armedAt = missing, a.owner.events
 	_, waits := ws.armings[a.number] // else it has fired already
 	if old := a.owner.live[a.place]; old != nil && ok {
 		delete(ws.armings, old.number)
@@ -132,12 +164,16 @@ func (ws *watches) armed(a *arming, ok, missing bool) {
 		delete(ws.armings, a.number)
 	}
 	ws.tidy(a.owner)
+	return ws.link
 }
 
 // tidy forgets a watcher without watches. Callers hold mu.
 func (ws *watches) tidy(o *owner) {
 	if len(o.live) == 0 && o.under == 0 && ws.watchers[o.watcher] == o {
 		delete(ws.watchers, o.watcher)
+		if o.ordered {
+			ws.ordered.Add(-1)
+		}
 	}
 }
 
@@ -153,14 +189,14 @@ func (ws *watches) hit(ev *event, madeUp bool) (to []tiers.Watcher, unknown []ui
 			continue
 		}
 		o := a.owner
+		if madeUp || o.isNew(ev, a, ws.contract(ev.Path).ReplicatedZxids) {
+			to = append(to, o.watcher)
+		}
 		if a.once() {
 			delete(ws.armings, n)
 			if o.live[a.place] == a {
 				delete(o.live, a.place)
 			}
-		}
-		if madeUp || o.isNew(tiers.Zxid(ev.Zxid), ev.Path, tiers.EventType(ev.Type), n) {
-			to = append(to, o.watcher)
 		}
 		ws.tidy(o)
 	}
@@ -181,6 +217,9 @@ func (c *Client) notify(ev *event, madeUp bool) {
 		ACL: toACL(ev.ACL), Data: ev.Data,
 	}
 	for _, w := range to {
+		if observe := c.watches.observer.Load(); observe != nil {
+			(*observe)(w, public)
+		}
 		w.Notify(public)
 	}
 }
@@ -192,24 +231,31 @@ func (c *Client) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error
 	if who, ok := w.(tiers.IdentifiedWatcher); ok {
 		q.Caller = who.Identities()
 	}
-	record := queryOf(&q)
-	a := c.watches.arm(&q, &record.Watch)
+	if !hub.OneShot(scope) && c.HasWatch(w, path, scope) {
+		return nil // replacing the watch would discard its events that are still in the inbox
+	}
+	since := c.Zxid()
 	c.mu.Lock()
 	l := c.link
 	c.mu.Unlock()
-	if l == nil {
-		c.watches.armed(a, true, false)
-		return nil
+	if l != nil {
+		record := queryOf(&q)
+		a := c.watches.arm(&q, &record.Watch)
+		var got answer
+		if _, err := c.ask(c.ctx, l, kindAddWatch, &record, &got); err != nil {
+			c.watches.armed(a, false, false)
+		} else {
+			err = got.Err.error()
+			if current := c.watches.armed(a, err == nil, false); current != l {
+				rearmLate(c, current, a) // a failover has overtaken this goroutine
+			}
+			return err
+		}
 	}
-	var got answer
-	_, err := c.ask(c.ctx, l, kindAddWatch, &record, &got)
-	if err != nil { // the next member will have it
-		c.watches.armed(a, true, false)
-		return nil
-	}
-	err = got.Err.error()
-	c.watches.armed(a, err == nil, false)
-	return err
+	watchStream{c}.Resume(hub.Resumption{
+		Watcher: w, Path: path, Scope: scope, Caller: q.Caller, Since: since,
+	})
+	return nil
 }
 
 // HasWatch tells what has been armed and has not fired.
@@ -263,155 +309,16 @@ func (c *Client) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 	return len(gone) > 0
 }
 
-// all returns the watches that are live.
-func (ws *watches) all() (as []*arming) {
+// attach returns the live watches, which the caller must arm on l. Watches that are resumed later
+// arm themselves.
+func (ws *watches) attach(l *link) (as []*arming) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
+	ws.link = l
 	for _, o := range ws.watchers {
 		for _, a := range o.live {
 			as = append(as, a)
 		}
 	}
 	return as
-}
-
-// rearm arms all watches at a new member. Watchers of what has changed, or may have, are told.
-func (c *Client) rearm(ctx context.Context, l *link) error {
-	since, all := c.floor.Load(), c.watches.all()
-	if len(all) == 0 {
-		return nil
-	}
-	var left atomic.Int64
-	left.Store(int64(len(all)))
-	over := make(chan struct{})
-	done := func() {
-		if l.goesOn(); left.Add(-1) == 0 {
-			close(over)
-		}
-	}
-	for _, a := range all {
-		c.watches.mu.Lock()
-		missing := a.missing
-		c.watches.mu.Unlock()
-		if a.once() {
-			c.rearmOnce(l, a, since, missing, done)
-		} else {
-			c.rearmKept(l, a, since, done)
-		}
-	}
-	select {
-	case <-over:
-		return l.reason()
-	case <-l.done:
-		return l.reason()
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
-// judgeWithin is how long a new member may take until it can tell what a watcher has missed. It
-// can't during an election, or while it catches up. After that the watcher is told to look itself.
-const judgeWithin = 2 * time.Second
-
-// again is a read on l for a watch: then gets its answer, unless the connection is lost.
-func (c *Client) again(l *link, record *query, then func(v *tiers.View, err error), done func()) {
-	begun := time.Now()
-	var ask func()
-	answered := func(body []byte, err error) {
-		var got answer
-		if err == nil {
-			err = wire.Unmarshal(body, &got)
-		}
-		if err != nil {
-			done()
-			return
-		}
-		r, err := got.receipt()
-		unknown := errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, tiers.ErrStale)
-		if unknown && time.Since(begun) < judgeWithin {
-			time.AfterFunc(attachPause, ask)
-			return
-		}
-		then(&r.View, err)
-		done()
-	}
-	ask = func() {
-		if l.reason() != nil {
-			done()
-			return
-		}
-		c.start(&call{kind: kindRead, record: record, link: l, done: answered})
-	}
-	ask()
-}
-
-func (c *Client) rearmOnce(l *link, a *arming, since int64, missing bool, done func()) {
-	record := &query{Path: a.path, Caller: identitiesOf(a.caller), Watch: watchSpec{
-		Number: a.number, Scope: uint8(a.scope), Rearm: true, Since: since, ExpectMissing: missing,
-	}}
-	found := tiers.NodeDataChanged
-	if a.scope == tiers.ScopeChildren {
-		record.Want, found = uint8(tiers.WantChildren), tiers.NodeChildrenChanged
-	}
-	if missing {
-		found = tiers.NodeCreated
-	}
-	c.again(l, record, func(v *tiers.View, err error) {
-		switch {
-		case v.Armed:
-		case errors.Is(err, tiers.ErrNoNode):
-			c.missed(a, tiers.NodeDeleted, v)
-		default:
-			c.missed(a, found, v)
-		}
-	}, done)
-}
-
-// rearmKept arms a watch that stays, and tells of what its znode has become. What happened below a
-// recursive one is not known: its watcher is told of the znode itself.
-func (c *Client) rearmKept(l *link, a *arming, since int64, done func()) {
-	c.start(&call{
-		kind: kindAddWatch, link: l, done: func([]byte, error) {},
-		record: &query{
-			Path: a.path, Caller: identitiesOf(a.caller),
-			Watch: watchSpec{Number: a.number, Scope: uint8(a.scope)},
-		},
-	})
-	replicated := c.Contract(a.path).ReplicatedZxids
-	record := &query{Path: a.path, Want: uint8(tiers.WantData), Caller: identitiesOf(a.caller)}
-	c.again(l, record, func(v *tiers.View, err error) {
-		if replicated && int64(v.Zxid) <= since && err == nil {
-			return // nothing has happened
-		}
-		if errors.Is(err, tiers.ErrNoNode) {
-			c.missed(a, tiers.NodeDeleted, v)
-			return
-		}
-		itself := a.scope == tiers.ScopePersistent
-		all := !replicated || !itself // that may have changed without a trace in the Stat
-		if all || int64(v.Stat.Mzxid) > since {
-			c.missed(a, tiers.NodeDataChanged, v)
-		}
-		if itself && (all || int64(v.Stat.Pzxid) > since) {
-			c.missed(a, tiers.NodeChildrenChanged, v)
-		}
-	}, done)
-}
-
-// missed tells a watcher of what it may have missed.
-func (c *Client) missed(a *arming, what tiers.EventType, v *tiers.View) {
-	ev := event{
-		Watches: []uint64{a.number}, Type: int32(what), Path: a.path, Zxid: int64(v.Stat.Mzxid),
-		ACL: aclOf(tiers.OpenACL),
-	}
-	if what == tiers.NodeChildrenChanged {
-		ev.Zxid = int64(v.Stat.Pzxid)
-	}
-	if ev.Zxid == 0 { // the znode is gone, or can't be read now
-		ev.Zxid = max(int64(v.Zxid), c.seen.Load())
-	}
-	if what == tiers.NodeDataChanged || what == tiers.NodeCreated {
-		ev.Data = v.Data
-	}
-	c.notify(&ev, true)
 }

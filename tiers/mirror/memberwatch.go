@@ -1,0 +1,212 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/watch"
+)
+
+// Copies advance independently, so a watch in a copy is only ordered with respect to that copy.
+// Watches that need more are armed at the member, whose connection orders all events and responses.
+// Two rules extend that order to cached reads:
+//
+//   - The cache is never ahead of the events. The feeds of a watch.Stream ensure that.
+//   - A session does not read from a copy that is behind its events. See observeEvent.
+
+// offlinePoll is how often a read that waits for a member checks whether the cache can take over.
+const offlinePoll = 100 * time.Millisecond
+
+var errOffline = fmt.Errorf("%w: the connection to the member is down", tiers.ErrUnavailable)
+
+// needsMember reports whether a watch must be armed at the member instead of in a copy.
+func (t *Tier) needsMember(
+	w tiers.Watcher, path string, scope tiers.Scope, caller []tiers.Identity,
+) bool {
+	if t.stream == nil {
+		return t.up.HasWatch(w, path, scope)
+	}
+	// A digest may grant access to znodes that are hidden from the agent, and so from its copies.
+	isDigest := func(id tiers.Identity) bool { return id.Scheme == "digest" }
+	// A watcher stays with one source where possible: two would report each change twice.
+	return t.stream.Ordered(w) || slices.ContainsFunc(caller, isDigest) ||
+		watch.OneShot(scope) && t.mirror.WatchesOf(w) == 0 || t.up.HasWatch(w, path, scope)
+}
+
+// armsAtMember reports whether q has a watch for which needsMember holds.
+func (t *Tier) armsAtMember(q *tiers.Query) bool {
+	w := q.Watch
+	return w != nil && w.Watcher != nil && t.needsMember(w.Watcher, q.Path, w.Scope, q.Caller)
+}
+
+// sessionOf returns the session whose reads must reflect w's events. Zero stands for all sessions.
+func sessionOf(w tiers.Watcher) tiers.SessionID {
+	if s, ok := w.(tiers.SessionWatcher); ok {
+		return s.Session()
+	}
+	return 0
+}
+
+func identitiesOf(w tiers.Watcher) []tiers.Identity {
+	if who, ok := w.(tiers.IdentifiedWatcher); ok {
+		return who.Identities()
+	}
+	return nil
+}
+
+// observeEvent makes the reads that follow an event from the member show its change.
+func (t *Tier) observeEvent(w tiers.Watcher, ev tiers.Event) {
+	if _, ok := w.(tiers.SessionWatcher); !ok && t.mirror.Find(ev.Path) == nil {
+		return
+	}
+	if t.up.Contract(ev.Path).ReplicatedZxids {
+		t.mirror.Shown(ev.Zxid)
+		t.marks.note(sessionOf(w), ev.Zxid)
+	} else {
+		t.marks.requireFresh(sessionOf(w), false)
+	}
+}
+
+// observeArmed makes the reads that follow a new persistent watch at the member show all earlier
+// changes, for which the watch gets no events.
+func (t *Tier) observeArmed(w tiers.Watcher, path string, scope tiers.Scope) {
+	if scope == tiers.ScopeRecursive || !t.up.Contract(path).Linearizable {
+		t.marks.requireFresh(sessionOf(w), true)
+	}
+}
+
+// offline reports whether reads that prefer a member should use the cache.
+func (t *Tier) offline() bool { return t.stream != nil && t.stream.Offline() || t.adrift() }
+
+// readAndResume serves q from a copy and leaves its watch to the next reachable member.
+func (t *Tier) readAndResume(q *tiers.Query, need Need) (tiers.View, bool, error) {
+	v, ok, err := t.mirror.read(q, need, time.Time{}, false)
+	if ok && v.Armed && t.stream != nil {
+		t.stream.Resume(watch.Resumption{
+			Watcher: q.Watch.Watcher, Path: q.Path, Scope: q.Watch.Scope, Caller: q.Caller,
+			Since: v.Zxid, Missing: errors.Is(err, tiers.ErrNoNode),
+		})
+	}
+	return v, ok, err
+}
+
+// cancelWhenOffline calls cancel if the connection is lost before done is closed and the cache can
+// serve q instead.
+func (t *Tier) cancelWhenOffline(q *tiers.Query, done <-chan struct{}, cancel func()) {
+	time.AfterFunc(offlinePoll, func() {
+		select {
+		case <-done:
+		case <-t.mirror.ctx.Done():
+		default:
+			if t.servesOffline(q) {
+				cancel()
+			} else {
+				t.cancelWhenOffline(q, done, cancel)
+			}
+		}
+	})
+}
+
+// servesOffline reports whether the connection is down and a copy can serve q.
+func (t *Tier) servesOffline(q *tiers.Query) bool {
+	if !t.offline() {
+		return false
+	}
+	seen, writing := t.marks.of(q.Session)
+	need := Need{Zxid: seen, Age: t.up.Contract(q.Path).MaxStaleness}
+	_, ok, _ := t.mirror.read(q, need, time.Time{}, false)
+	return ok && !writing
+}
+
+// readUpstream reads at the member. It fails early with ErrUnavailable if servesOffline holds.
+func (t *Tier) readUpstream(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	if t.stream == nil || t.up.Contract(q.Path).Linearizable {
+		return t.up.Read(ctx, q)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	t.cancelWhenOffline(&q, ctx.Done(), func() { cancel(errOffline) })
+	return t.up.Read(ctx, q)
+}
+
+// followUpstream is like readUpstream, for Follow.
+func (t *Tier) followUpstream(
+	ctx context.Context, q tiers.Query, after *tiers.Pending,
+) *tiers.Pending {
+	p := t.up.Follow(ctx, q, after)
+	if t.stream == nil || t.up.Contract(q.Path).Linearizable {
+		return p
+	}
+	monitor := func(tiers.Receipt, error) {
+		if t.servesOffline(&q) {
+			t.stream.Cancel(p)
+		} else if !p.Answered() {
+			t.cancelWhenOffline(&q, p.Done(), func() { t.stream.Cancel(p) })
+		}
+	}
+	if after == nil {
+		monitor(tiers.Receipt{}, nil)
+	} else {
+		after.Then(monitor)
+	}
+	return p
+}
+
+// moveWatches moves the watches that depended on an evicted copy to the member. It runs in the
+// copy's goroutine, after the copy was dropped.
+func (t *Tier) moveWatches(c *Copy) {
+	var candidates []watch.Resumption
+	t.mirror.hub.Each(func(w tiers.Watcher, path string) {
+		if tiers.AtOrBelow(path, c.path) || tiers.AtOrBelow(c.path, path) {
+			candidates = append(candidates, watch.Resumption{Watcher: w, Path: path})
+		}
+	})
+	for _, r := range candidates {
+		if x := t.mirror.Find(r.Path); x != nil && len(x.path) > len(c.path) && x.isReady() {
+			continue // a nested copy serves it
+		}
+		c.mu.RLock()
+		r.Since, r.Missing = c.zxid, c.nodes[r.Path] == nil
+		c.mu.RUnlock()
+		r.Caller = identitiesOf(r.Watcher)
+		for r.Scope = tiers.ScopeData; r.Scope < tiers.ScopeAny; r.Scope++ {
+			if r.Scope == tiers.ScopeRecursive || tiers.AtOrBelow(r.Path, c.path) {
+				t.moveWatch(r)
+			}
+		}
+	}
+}
+
+func (t *Tier) moveWatch(r watch.Resumption) {
+	t.moving.Lock()
+	defer t.moving.Unlock()
+	if !t.mirror.Unwatch(r.Watcher, r.Path, r.Scope) {
+		return
+	}
+	if t.stream != nil {
+		t.stream.Resume(r)
+		return
+	}
+	// Other upstreams cannot determine what was missed, so the watcher has to reread.
+	if !watch.OneShot(r.Scope) {
+		if err := t.up.AddWatch(r.Path, r.Scope, r.Watcher); err != nil {
+			t.mirror.log.Error("cannot move a watch out of the cache", "path", r.Path, "err", err)
+		}
+	}
+	r.Watcher.Notify(tiers.Event{
+		Type: tiers.NodeDataChanged, Path: r.Path, Zxid: t.up.Zxid(), ACL: tiers.OpenACL,
+	})
+}
+
+// EachDataWatch calls f for every watch that sees changes of a znode's data, in the cache or at the
+// member. f must be quick and must not call t.
+func (t *Tier) EachDataWatch(f func(w tiers.Watcher, path string)) {
+	t.mirror.hub.EachData(f)
+	if t.stream != nil {
+		t.stream.EachData(f)
+	}
+}

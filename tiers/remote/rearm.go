@@ -1,0 +1,229 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+)
+
+const (
+	// rearmTimeout is how long a member may take to determine whether a watch has missed a change.
+	// It cannot during an election or while it catches up. Afterwards a change is assumed.
+	rearmTimeout = 2 * time.Second
+	// rearmRetry is the interval between attempts to arm a persistent watch that a member refused.
+	rearmRetry = time.Second
+)
+
+var errEventsMissed = fmt.Errorf("%w: watch events may have been missed while the agent was "+
+	"disconnected from the cluster: arm the watches again and reread", tiers.ErrUnavailable)
+
+// rearm arms all watches on a new connection and reports the changes that they have missed. It
+// returns before the connection takes requests, so no response overtakes these events.
+func (c *Client) rearm(ctx context.Context, l *link) error {
+	all := c.watches.attach(l)
+	if len(all) == 0 {
+		return nil
+	}
+	var left atomic.Int64
+	left.Store(int64(len(all)))
+	over := make(chan struct{})
+	r := rearmer{c: c, link: l, kind: kindRead, done: func() {
+		if l.goesOn(); left.Add(-1) == 0 {
+			close(over)
+		}
+	}}
+	for _, a := range all {
+		r.arm(a)
+	}
+	select {
+	case <-over:
+		return l.reason()
+	case <-l.done:
+		return l.reason()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// rearmLate arms a watch that rearm did not include. It uses kindFollow, which the member handles
+// before later requests.
+func rearmLate(c *Client, l *link, a *arming) {
+	if l != nil && l.reason() == nil {
+		rearmer{c: c, link: l, kind: kindFollow, done: func() {}}.arm(a)
+	}
+}
+
+// rearmer arms existing watches on one connection. It notifies watchers from the inbox goroutine.
+type rearmer struct {
+	c    *Client
+	link *link
+	kind kind   // of the reads that detect missed changes
+	done func() // called once for each watch
+}
+
+func (r rearmer) arm(a *arming) {
+	c := r.c
+	cluster, _ := c.Whereabouts()
+	since := c.floor.Load()
+	c.watches.mu.Lock()
+	missing, from, live := a.missing, a.resumed, c.watches.armings[a.number] == a
+	c.watches.mu.Unlock()
+	if from != nil {
+		if since = from.zxid; from.cluster != cluster {
+			since = 0 // zxids of different clusters are not comparable
+		}
+	}
+	caller := a.caller
+	w, isSession := a.owner.watcher.(tiers.SessionWatcher)
+	if who, ok := w.(tiers.IdentifiedWatcher); ok {
+		caller = who.Identities() // the client may have authenticated since it armed the watch
+	}
+	q := query{
+		Path: a.path, Caller: identitiesOf(caller),
+		Watch: watchSpec{Number: a.number, Scope: uint8(a.scope)},
+	}
+	switch {
+	case !live:
+		r.done()
+	case a.once():
+		q.Watch.Rearm, q.Watch.Since, q.Watch.ExpectMissing = true, since, missing
+		r.armOneShot(a, &q)
+	case isSession: // members keep no event log to replay
+		c.inbox.put(func() {
+			abandonWatches(c, w)
+			r.done()
+		})
+	default:
+		r.armPersistent(a, &q, since)
+	}
+}
+
+// read sends q and passes the response to then, unless the connection is lost first.
+func (r rearmer) read(q *query, then func(v *tiers.View, err error)) {
+	begun := time.Now()
+	var send func()
+	receive := func(body []byte, err error) {
+		var got answer
+		if err == nil {
+			err = wire.Unmarshal(body, &got)
+		}
+		if err != nil {
+			r.link.fail(err)
+			r.done()
+			return
+		}
+		receipt, err := got.receipt()
+		unknown := errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, tiers.ErrStale)
+		if unknown && time.Since(begun) < rearmTimeout {
+			time.AfterFunc(attachPause, send)
+			return
+		}
+		then(&receipt.View, err)
+		r.done()
+	}
+	send = func() {
+		if r.link.reason() != nil {
+			r.done()
+			return
+		}
+		r.c.start(&call{kind: r.kind, record: q, link: r.link, done: receive})
+	}
+	send()
+}
+
+func (r rearmer) armOneShot(a *arming, q *query) {
+	if a.scope == tiers.ScopeChildren {
+		q.Want = uint8(tiers.WantChildren)
+	}
+	r.read(q, func(v *tiers.View, err error) {
+		switch {
+		case v.Armed:
+		case errors.Is(err, tiers.ErrNoNode):
+			notifyMissed(r.c, a, tiers.NodeDeleted, v)
+		default:
+			notifyMissed(r.c, a, changeEvent(a.scope, q.Watch.ExpectMissing), v)
+		}
+	})
+}
+
+// changeEvent returns the event that a watch receives when its znode exists after a change.
+func changeEvent(scope tiers.Scope, wasMissing bool) tiers.EventType {
+	switch {
+	case wasMissing:
+		return tiers.NodeCreated
+	case scope == tiers.ScopeChildren:
+		return tiers.NodeChildrenChanged
+	}
+	return tiers.NodeDataChanged
+}
+
+// armPersistent arms a persistent or recursive watch and reports the current state of its znode if
+// anything may have changed. For a recursive watch, that event stands for the whole subtree.
+func (r rearmer) armPersistent(a *arming, q *query, since int64) {
+	c := r.c
+	c.start(&call{kind: kindAddWatch, link: r.link, record: q, done: func(body []byte, err error) {
+		var got answer
+		if err == nil && wire.Unmarshal(body, &got) == nil && got.Err.error() != nil {
+			time.AfterFunc(rearmRetry, func() { rearmLate(c, r.link, a) })
+		}
+	}})
+	recursive := a.scope == tiers.ScopeRecursive
+	replicated := c.Contract(a.path).ReplicatedZxids
+	for _, p := range c.routes.known() {
+		if recursive && tiers.AtOrBelow(p.prefix, a.path) && !p.contract.ReplicatedZxids {
+			replicated = false
+		}
+	}
+	current := &query{Path: a.path, Want: uint8(tiers.WantData), Caller: q.Caller}
+	r.read(current, func(v *tiers.View, err error) {
+		c.watches.mu.Lock()
+		a.resumed = nil
+		c.watches.mu.Unlock()
+		if replicated && int64(v.Zxid) <= since && err == nil {
+			return
+		}
+		if errors.Is(err, tiers.ErrNoNode) {
+			notifyMissed(c, a, tiers.NodeDeleted, v)
+			return
+		}
+		unknown := !replicated || recursive || err != nil // the Stat cannot rule out a change
+		if unknown || int64(v.Stat.Mzxid) > since {
+			created := !unknown && since > 0 && int64(v.Stat.Czxid) > since
+			notifyMissed(c, a, changeEvent(a.scope, created), v)
+		}
+		if !recursive && (unknown || int64(v.Stat.Pzxid) > since) {
+			notifyMissed(c, a, tiers.NodeChildrenChanged, v)
+		}
+	})
+}
+
+// notifyMissed delivers a synthetic event for a change that the watch may have missed.
+func notifyMissed(c *Client, a *arming, what tiers.EventType, v *tiers.View) {
+	ev := event{
+		Watches: []uint64{a.number}, Type: int32(what), Path: a.path, Zxid: int64(v.Stat.Mzxid),
+		ACL: aclOf(tiers.OpenACL),
+	}
+	if what == tiers.NodeChildrenChanged {
+		ev.Zxid = int64(v.Stat.Pzxid)
+	}
+	// Events carry zxids of the replicated tree, which the Stats of other trees do not have.
+	if ev.Zxid == 0 || !c.Contract(a.path).ReplicatedZxids {
+		ev.Zxid = max(int64(v.Zxid), c.seen.Load())
+	}
+	if what == tiers.NodeDataChanged || what == tiers.NodeCreated {
+		ev.Data = v.Data
+	}
+	c.notify(&ev, true)
+}
+
+// abandonWatches removes all watches of w and notifies it, if it had any.
+func abandonWatches(c *Client, w tiers.SessionWatcher) {
+	if c.Unwatch(w, "", tiers.ScopeAny) {
+		w.WatchesLost(errEventsMissed)
+	}
+}

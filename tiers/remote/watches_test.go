@@ -1,0 +1,37 @@
+package remote
+
+import (
+	"testing"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Changes on eventual routes do not advance the zxid.
+func TestRearmedWatchFiresAtSameZxid(t *testing.T) {
+	var ws watches
+	ws.init(func(string) tiers.Contract { return tiers.Contract{Tier: "eventual"} })
+	w := make(heard)
+	arm := func(path string, scope tiers.Scope) *arming {
+		q := tiers.Query{Path: path, Watch: &tiers.WatchSpec{Watcher: w, Scope: scope}}
+		a := ws.arm(&q, new(watchSpec))
+		ws.armed(a, true, false)
+		return a
+	}
+	change := func(watches ...*arming) {
+		t.Helper()
+		ev := event{Type: int32(tiers.NodeDataChanged), Path: "/a", Zxid: 7}
+		for _, a := range watches {
+			ev.Watches = append(ev.Watches, a.number)
+		}
+		if to, _ := ws.hit(&ev, false); len(to) != 1 {
+			t.Errorf("got %d events for one change, want 1", len(to))
+		}
+	}
+	arm("/other", tiers.ScopeData)
+	change(arm("/a", tiers.ScopeData))
+	change(arm("/a", tiers.ScopeData))
+	persistent := arm("/a", tiers.ScopePersistent)
+	change(persistent, arm("/a", tiers.ScopeData))
+	change(arm("/a", tiers.ScopeData), persistent)
+	change(persistent)
+}
