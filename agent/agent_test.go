@@ -55,6 +55,11 @@ func (r *routed) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	return r.Tier.Read(ctx, q)
 }
 
+func (r *routed) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
+	r.c.reads.Add(1)
+	return r.Tier.Follow(ctx, q, after)
+}
+
 // counted counts the feeds that are begun.
 type counted struct {
 	tiers.Feeder

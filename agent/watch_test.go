@@ -21,9 +21,10 @@ func (w *eventCounter) Notify(tiers.Event) { w.events.Add(1) }
 type sessionWatcher struct {
 	eventCounter
 	lost atomic.Int64
+	id   tiers.SessionID
 }
 
-func (w *sessionWatcher) Session() tiers.SessionID { return 0 }
+func (w *sessionWatcher) Session() tiers.SessionID { return w.id }
 func (w *sessionWatcher) WatchesLost(error)        { w.lost.Add(1) }
 
 // getData reads path and, unless w is nil, arms a one-shot watch.

@@ -82,6 +82,15 @@ func (t *Tier) observeArmed(w tiers.Watcher, path string, scope tiers.Scope) {
 // offline reports whether reads that prefer a member should use the cache.
 func (t *Tier) offline() bool { return t.stream != nil && t.stream.Offline() || t.adrift() }
 
+// readAndJoin serves q from a copy if its watch can join one that the member has armed on the same
+// version of the znode.
+func (t *Tier) readAndJoin(q *tiers.Query, need Need) (tiers.View, bool, error) {
+	v, ok, err := t.mirror.read(q, need, time.Time{}, false)
+	ok = ok && v.Armed && t.stream != nil && watch.OneShot(q.Watch.Scope) &&
+		t.stream.Join(*q, v.Stat, errors.Is(err, tiers.ErrNoNode))
+	return v, ok, err
+}
+
 // readAndResume serves q from a copy and leaves its watch to the next reachable member.
 func (t *Tier) readAndResume(q *tiers.Query, need Need) (tiers.View, bool, error) {
 	v, ok, err := t.mirror.read(q, need, time.Time{}, false)

@@ -71,6 +71,7 @@ type Tier struct {
 	marks  marks
 	disk   *disk.Disk // may be nil
 	pieces pieces
+	herds  herds
 
 	// moving is held while a watch moves from a copy to the member, and shared by Unwatch.
 	moving sync.RWMutex
@@ -93,6 +94,8 @@ func Over(up Upstream, o Options) *Tier {
 		up: up, room: o.Room, copies: o.Room > 0 || len(o.Keep) > 0, disk: o.Disk,
 		asked: make(map[string]time.Time),
 	}
+	t.herds.active = make(map[herdKey]*herd)
+	t.herds.parked = make(map[tiers.SessionID]*parkedRead)
 	t.mirror = New(Config{
 		Source: up, Caller: []tiers.Identity{{Scheme: "super"}}, Zxid: up.Zxid,
 		Replicated: func(path string) bool { return up.Contract(path).ReplicatedZxids },
@@ -240,7 +243,9 @@ func (t *Tier) readCopy(
 		v, ok, err = t.readAndResume(q, need)
 	case fallback:
 		v, ok, err = t.mirror.Read(q, need)
-	case !atMember:
+	case atMember:
+		v, ok, err = t.readAndJoin(q, need)
+	default:
 		v, ok, err = t.mirror.read(q, need, t.marks.freshAfter(q.Session, c.ReplicatedZxids), true)
 	}
 	if !ok {
@@ -312,15 +317,28 @@ func (t *Tier) told(
 // Follow answers from a copy if nothing is to be waited for.
 func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
 	c := t.up.Contract(q.Path)
+	after = t.herds.resolve(after)
 	seen, open := t.marks.of(q.Session)
 	if !open && (after == nil || after.Answered()) {
 		if v, ok, err := t.read(&q, &c, seen); ok {
 			return tiers.Completed(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
 		}
+		if !c.Linearizable {
+			return t.followInHerd(ctx, q)
+		}
 	} else if q.Watch != nil && !c.Linearizable {
 		t.want(q.Path, true) // watched znodes stay readable offline
 	}
+	return t.followMember(ctx, q, after)
+}
+
+// followMember sends a Follow to the member, and falls back to the cache if that is unavailable.
+func (t *Tier) followMember(
+	ctx context.Context, q tiers.Query, after *tiers.Pending,
+) *tiers.Pending {
+	c := t.up.Contract(q.Path)
 	if c.ReplicatedZxids && !c.Linearizable {
+		seen, _ := t.marks.of(q.Session)
 		q.AtLeast = max(q.AtLeast, seen)
 	}
 	in := t.followUpstream(ctx, q, after)
@@ -350,6 +368,7 @@ func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) 
 
 // Submit sends txn up. Where programs watch copies, its answer comes behind its events.
 func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	t.herds.flush(txn.Session)
 	t.marks.count(txn.Session, 1)
 	in := t.up.Submit(ctx, txn)
 	p := tiers.Relay(in)

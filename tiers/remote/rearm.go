@@ -71,24 +71,28 @@ func (r rearmer) arm(a *arming) {
 	cluster, _ := c.Whereabouts()
 	since := c.floor.Load()
 	c.watches.mu.Lock()
-	missing, from, live := a.missing, a.resumed, c.watches.armings[a.number] == a
+	missing, from := a.missing, a.resumed
 	c.watches.mu.Unlock()
 	if from != nil {
 		if since = from.zxid; from.cluster != cluster {
 			since = 0 // zxids of different clusters are not comparable
 		}
 	}
-	caller := a.caller
 	w, isSession := a.owner.watcher.(tiers.SessionWatcher)
 	if who, ok := w.(tiers.IdentifiedWatcher); ok {
-		caller = who.Identities() // the client may have authenticated since it armed the watch
+		// The member must see credentials that the client has added since it armed the watch.
+		if now := who.Identities(); encodeDigests(now) != encodeDigests(a.caller) {
+			c.start(&call{kind: kindRead, link: r.link, done: func([]byte, error) {},
+				record: &query{Path: a.path, Caller: identitiesOf(now)}})
+		}
 	}
+	number, needed := c.watches.claimRearm(a, r.link)
 	q := query{
-		Path: a.path, Caller: identitiesOf(caller),
-		Watch: watchSpec{Number: a.number, Scope: uint8(a.scope)},
+		Path: a.path, Caller: identitiesOf(a.caller),
+		Watch: watchSpec{Number: number, Scope: uint8(a.scope)},
 	}
 	switch {
-	case !live:
+	case !needed:
 		r.done()
 	case a.once():
 		q.Watch.Rearm, q.Watch.Since, q.Watch.ExpectMissing = true, since, missing
@@ -204,8 +208,11 @@ func (r rearmer) armPersistent(a *arming, q *query, since int64) {
 
 // notifyMissed delivers a synthetic event for a change that the watch may have missed.
 func notifyMissed(c *Client, a *arming, what tiers.EventType, v *tiers.View) {
+	c.watches.mu.Lock()
+	number := a.memberNumber()
+	c.watches.mu.Unlock()
 	ev := event{
-		Watches: []uint64{a.number}, Type: int32(what), Path: a.path, Zxid: int64(v.Stat.Mzxid),
+		Watches: []uint64{number}, Type: int32(what), Path: a.path, Zxid: int64(v.Stat.Mzxid),
 		ACL: aclOf(tiers.OpenACL),
 	}
 	if what == tiers.NodeChildrenChanged {

@@ -111,6 +111,7 @@ func (c *Client) query(
 			r.View = tiers.View{}
 		}
 		c.watches.armed(a, r.View.Armed, errors.Is(err, tiers.ErrNoNode))
+		c.watches.share(a, &r.View.Stat)
 		p.Complete(r, err)
 	}
 	return c.start(x)

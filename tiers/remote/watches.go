@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,6 +21,8 @@ type watches struct {
 	armings  map[uint64]*arming       // by number; guarded by mu
 	watchers map[tiers.Watcher]*owner // guarded by mu
 	link     *link                    // on which watches were last rearmed; guarded by mu
+	groups   map[uint64]*watchGroup   // by number; guarded by mu
+	joinable map[groupKey]*watchGroup // guarded by mu
 }
 
 // owner is a watcher with its watches. Its fields are guarded by watches.mu.
@@ -91,6 +94,8 @@ type arming struct {
 	missing bool             // the znode did not exist then. Guarded by watches.mu
 	armedAt uint64           // owner.events when the member confirmed it; guarded by watches.mu
 	resumed *baseline        // non-nil if it started without a member; guarded by watches.mu
+	group   *watchGroup      // nil if it is not shared; guarded by watches.mu
+	link    *link            // watches.link when it was created
 }
 
 // baseline is the state from which a resumed watch must report changes.
@@ -101,6 +106,7 @@ type baseline struct {
 
 func (ws *watches) init(contract func(path string) tiers.Contract) {
 	ws.contract = contract
+	ws.groups, ws.joinable = make(map[uint64]*watchGroup), make(map[groupKey]*watchGroup)
 	ws.armings, ws.watchers = make(map[uint64]*arming), make(map[tiers.Watcher]*owner)
 }
 
@@ -120,7 +126,7 @@ func (ws *watches) enter(w tiers.Watcher, at place) *arming {
 	}
 	ws.last++
 	o.under++
-	a := &arming{place: at, number: ws.last, owner: o, armedAt: o.events}
+	a := &arming{place: at, number: ws.last, owner: o, armedAt: o.events, link: ws.link}
 	ws.armings[a.number] = a
 	return a
 }
@@ -136,7 +142,7 @@ func (ws *watches) arm(q *tiers.Query, to *watchSpec) *arming {
 		Number: a.number, Scope: uint8(s.Scope), Rearm: s.Rearm, Since: int64(s.Since),
 		ExpectMissing: s.ExpectMissing,
 	}
-	if old := a.owner.live[a.place]; old != nil {
+	if old := a.owner.live[a.place]; old != nil && old.group == nil {
 		to.Replaces = old.number
 	}
 	return a
@@ -153,9 +159,8 @@ func (ws *watches) armed(a *arming, ok, missing bool) *link {
 	a.owner.under--
 	a.missing, a.armedAt = missing, a.owner.events
 	_, waits := ws.armings[a.number] // else it has fired already
-	if old := a.owner.live[a.place]; old != nil && ok {
-		delete(ws.armings, old.number)
-		delete(a.owner.live, a.place)
+	if old := a.owner.live[a.place]; old != nil && ok && ws.remove(old) {
+		ws.unwatchAtMember(old.memberNumber())
 	}
 	switch {
 	case ok && waits:
@@ -182,21 +187,20 @@ func (ws *watches) tidy(o *owner) {
 func (ws *watches) hit(ev *event, madeUp bool) (to []tiers.Watcher, unknown []uint64) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
+	var hits []*arming
 	for _, n := range ev.Watches {
-		a := ws.armings[n]
-		if a == nil {
+		before := len(hits)
+		if hits = ws.served(hits, n); len(hits) == before {
 			unknown = append(unknown, n)
-			continue
 		}
+	}
+	for _, a := range hits {
 		o := a.owner
 		if madeUp || o.isNew(ev, a, ws.contract(ev.Path).ReplicatedZxids) {
 			to = append(to, o.watcher)
 		}
 		if a.once() {
-			delete(ws.armings, n)
-			if o.live[a.place] == a {
-				delete(o.live, a.place)
-			}
+			ws.remove(a)
 		}
 		ws.tidy(o)
 	}
@@ -234,6 +238,10 @@ func (c *Client) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error
 	if !hub.OneShot(scope) && c.HasWatch(w, path, scope) {
 		return nil // replacing the watch would discard its events that are still in the inbox
 	}
+	if !hub.OneShot(scope) &&
+		c.watches.join(w, q.Caller, newGroupKey(place{path, scope}, q.Caller, nil, false)) {
+		return nil
+	}
 	since := c.Zxid()
 	c.mu.Lock()
 	l := c.link
@@ -248,6 +256,8 @@ func (c *Client) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error
 			err = got.Err.error()
 			if current := c.watches.armed(a, err == nil, false); current != l {
 				rearmLate(c, current, a) // a failover has overtaken this goroutine
+			} else if !a.once() {
+				c.watches.share(a, nil)
 			}
 			return err
 		}
@@ -298,14 +308,12 @@ func (c *Client) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 		gone = o.on(path, scope)
 	}
 	for _, a := range gone {
-		delete(ws.armings, a.number)
-		delete(o.live, a.place)
+		if ws.remove(a) {
+			ws.unwatchAtMember(a.memberNumber())
+		}
 	}
 	ws.tidy(o)
 	ws.mu.Unlock()
-	for _, a := range gone {
-		c.post(kindUnwatch, a.number)
-	}
 	return len(gone) > 0
 }
 
@@ -315,6 +323,8 @@ func (ws *watches) attach(l *link) (as []*arming) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.link = l
+	// Persistent groups end with their connection.
+	maps.DeleteFunc(ws.joinable, func(key groupKey, _ *watchGroup) bool { return !key.once() })
 	for _, o := range ws.watchers {
 		for _, a := range o.live {
 			as = append(as, a)

@@ -29,6 +29,11 @@ func (s watchStream) Ordered(w tiers.Watcher) bool {
 	return o != nil && o.ordered
 }
 
+func (s watchStream) Join(q tiers.Query, stat tiers.Stat, missing bool) bool {
+	key := newGroupKey(place{q.Path, q.Watch.Scope}, q.Caller, &stat, missing)
+	return s.c.watches.join(q.Watch.Watcher, q.Caller, key)
+}
+
 func (s watchStream) Resume(r hub.Resumption) {
 	cluster, _ := s.c.Whereabouts()
 	ws, at := &s.c.watches, place{r.Path, r.Scope}

@@ -1,0 +1,141 @@
+package mirror
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+const (
+	// herdTimeout bounds how long parked reads wait for the first read of their herd.
+	herdTimeout = time.Second
+	// herdCatchUp bounds how long they then wait for the copy to show its result.
+	herdCatchUp = 100 * time.Millisecond
+)
+
+// herds keeps the clients that reread a znode after one event from all going to the member. The
+// first read goes there and arms the watch. The others are parked until the copy shows its result,
+// and then proceed like new reads: normally from the copy, joining that watch.
+type herds struct {
+	mu     sync.Mutex
+	active map[herdKey]*herd               // guarded by mu
+	parked map[tiers.SessionID]*parkedRead // guarded by mu
+}
+
+type herdKey struct {
+	path    string
+	want    tiers.Want
+	watches bool
+}
+
+type herd struct {
+	done  chan struct{} // closed when the first read has completed
+	reads []*parkedRead // guarded by herds.mu
+}
+
+// parkedRead is a Follow that has not started. It is the Order in the Place of its result.
+type parkedRead struct {
+	session tiers.SessionID
+	result  *tiers.Pending
+	start   func() *tiers.Pending // idempotent
+}
+
+// flush starts the parked read of a session, if any, so that its next request cannot overtake it.
+func (hs *herds) flush(id tiers.SessionID) {
+	hs.mu.Lock()
+	r := hs.parked[id]
+	hs.mu.Unlock()
+	if r != nil {
+		hs.release(r)
+	}
+}
+
+// release starts r and returns the read that takes its place. It may be called repeatedly.
+func (hs *herds) release(r *parkedRead) *tiers.Pending {
+	p := r.start()
+	hs.mu.Lock()
+	if hs.parked[r.session] == r {
+		delete(hs.parked, r.session)
+	}
+	hs.mu.Unlock()
+	p.Then(func(receipt tiers.Receipt, err error) { r.result.Complete(receipt, err) })
+	return p
+}
+
+// resolve returns the Pending that a Follow after p must wait for. p may be nil.
+func (hs *herds) resolve(p *tiers.Pending) *tiers.Pending {
+	if p != nil {
+		if r, ok := p.Place().Order.(*parkedRead); ok {
+			return hs.release(r)
+		}
+	}
+	return p
+}
+
+// followInHerd serves a Follow that missed the cache and has no earlier request to wait for.
+func (t *Tier) followInHerd(ctx context.Context, q tiers.Query) *tiers.Pending {
+	c, hs := t.mirror.Find(q.Path), &t.herds
+	if c == nil || t.stream == nil || q.Session == 0 || q.Fresh || ctx.Done() != nil {
+		return t.followMember(ctx, q, nil)
+	}
+	key := herdKey{q.Path, q.Want, q.Watch != nil}
+	hs.mu.Lock()
+	h := hs.active[key]
+	if h == nil {
+		h = &herd{done: make(chan struct{})}
+		hs.active[key] = h
+		hs.mu.Unlock()
+		p := t.followMember(ctx, q, nil)
+		p.Then(func(tiers.Receipt, error) {
+			hs.mu.Lock()
+			defer hs.mu.Unlock()
+			if close(h.done); len(h.reads) == 0 {
+				delete(hs.active, key)
+			}
+		})
+		return p
+	}
+	if hs.parked[q.Session] != nil { // concurrent reads of one session
+		hs.mu.Unlock()
+		return t.followMember(ctx, q, nil)
+	}
+	defer hs.mu.Unlock()
+	r := &parkedRead{session: q.Session, result: new(tiers.Pending)}
+	r.result.SetPlace(tiers.Place{Order: r})
+	r.start = sync.OnceValue(func() *tiers.Pending {
+		contract := t.up.Contract(q.Path)
+		seen, _ := t.marks.of(q.Session)
+		if v, ok, err := t.read(&q, &contract, seen); ok {
+			return tiers.Completed(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
+		}
+		return t.followMember(ctx, q, nil)
+	})
+	hs.parked[q.Session] = r
+	if h.reads = append(h.reads, r); len(h.reads) == 1 {
+		t.mirror.work.Go(func() { hs.releaseWhenCached(key, h, c) })
+	}
+	return r.result
+}
+
+// releaseWhenCached starts the parked reads of h when c shows the result of the first read.
+func (hs *herds) releaseWhenCached(key herdKey, h *herd, c *Copy) {
+	select {
+	case <-h.done:
+		ctx, cancel := context.WithTimeout(c.ctx, herdCatchUp)
+		if c.Wait(ctx) {
+			c.catchUp(ctx)
+		}
+		cancel()
+	case <-time.After(herdTimeout):
+	case <-c.ctx.Done():
+	}
+	hs.mu.Lock()
+	delete(hs.active, key)
+	reads := h.reads
+	hs.mu.Unlock()
+	for _, r := range reads {
+		hs.release(r)
+	}
+}
