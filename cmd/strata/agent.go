@@ -35,7 +35,7 @@ of the cluster. When that member is gone, the agent goes on at another one: its 
 sessions and watches. Clients with persistent watches are disconnected once, so that they reread.
 
 With --listen it is a relay: other agents, and commands such as "strata get", may name it in their
---members. Members then tell it a change once, however many agents it serves.
+--members. Members then send it each cache update once, however many agents it serves.
 
 Once clients are served, it prints one line that begins with "ready" and has the addresses. Logs go
 to stderr. At SIGTERM it marks instances that were registered here over HTTP as draining, closes its

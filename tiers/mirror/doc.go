@@ -13,7 +13,8 @@
 //
 // [Over] puts copies in front of a whole tree: readonly and eventual paths that programs use are
 // read and watched here, and all else goes to the tree. A session sees its own writes, and never an
-// earlier state than before, wherever the answers come from.
+// earlier state than before, wherever the answers come from. Watches that need an order across
+// copies, one-shot watches and those of a [tiers.SessionWatcher], are armed at the member.
 //
 // A Mirror is a [tiers.Feeder] itself, so mirrors form trees. Everybody who listens to the same
 // path with the same identity gets the same batches, and who is slow gets the latest state of each

@@ -86,8 +86,8 @@ func (t *Tier) offline() bool { return t.stream != nil && t.stream.Offline() || 
 // version of the znode.
 func (t *Tier) readAndJoin(q *tiers.Query, need Need) (tiers.View, bool, error) {
 	v, ok, err := t.mirror.read(q, need, time.Time{}, false)
-	ok = ok && v.Armed && t.stream != nil && watch.OneShot(q.Watch.Scope) &&
-		t.stream.Join(*q, v.Stat, errors.Is(err, tiers.ErrNoNode))
+	ok = ok && err == nil && v.Armed && t.stream != nil && watch.OneShot(q.Watch.Scope) &&
+		t.stream.Join(*q, v.Stat)
 	return v, ok, err
 }
 

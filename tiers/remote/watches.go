@@ -239,7 +239,7 @@ func (c *Client) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error
 		return nil // replacing the watch would discard its events that are still in the inbox
 	}
 	if !hub.OneShot(scope) &&
-		c.watches.join(w, q.Caller, newGroupKey(place{path, scope}, q.Caller, nil, false)) {
+		c.watches.join(w, q.Caller, newGroupKey(place{path, scope}, q.Caller, nil)) {
 		return nil
 	}
 	since := c.Zxid()

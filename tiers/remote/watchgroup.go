@@ -11,7 +11,8 @@ import (
 //
 // A one-shot group that has not fired proves that its znode was unchanged up to the current
 // position of the event stream. A watcher that has read the same version may therefore join it
-// without contacting the member.
+// without contacting the member. Watches on missing znodes are not shared: a protected znode that
+// was created and deleted again consumes the member's watch without an event or a new version.
 type watchGroup struct {
 	key     groupKey
 	number  uint64 // of the watch at the member
@@ -25,11 +26,10 @@ type groupKey struct {
 
 	digests string     // the credentials by which the member filters events
 	version tiers.Stat // the fields whose change fires a one-shot watch
-	missing bool
 }
 
-func newGroupKey(at place, caller []tiers.Identity, s *tiers.Stat, missing bool) groupKey {
-	key := groupKey{place: at, digests: encodeDigests(caller), missing: missing}
+func newGroupKey(at place, caller []tiers.Identity, s *tiers.Stat) groupKey {
+	key := groupKey{place: at, digests: encodeDigests(caller)}
 	switch at.scope {
 	case tiers.ScopeData:
 		key.version = tiers.Stat{Czxid: s.Czxid, Mzxid: s.Mzxid, Version: s.Version}
@@ -70,10 +70,10 @@ func (ws *watches) share(a *arming, s *tiers.Stat) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	_, isSession := a.owner.watcher.(tiers.SessionWatcher)
-	if !isSession || ws.armings[a.number] != a || a.link != ws.link {
+	if !isSession || a.missing || ws.armings[a.number] != a || a.link != ws.link {
 		return
 	}
-	key := newGroupKey(a.place, a.caller, s, a.missing)
+	key := newGroupKey(a.place, a.caller, s)
 	g := ws.joinable[key]
 	if g == nil {
 		g = &watchGroup{key: key, number: a.number, armings: make(map[*arming]struct{})}
@@ -96,7 +96,7 @@ func (ws *watches) join(w tiers.Watcher, caller []tiers.Identity, key groupKey) 
 		return o.live[key.place].group == g
 	}
 	a := ws.enter(w, key.place)
-	a.caller, a.missing = caller, key.missing
+	a.caller = caller
 	a.owner.under--
 	a.owner.live[a.place] = a
 	g.add(a)

@@ -29,8 +29,8 @@ func (s watchStream) Ordered(w tiers.Watcher) bool {
 	return o != nil && o.ordered
 }
 
-func (s watchStream) Join(q tiers.Query, stat tiers.Stat, missing bool) bool {
-	key := newGroupKey(place{q.Path, q.Watch.Scope}, q.Caller, &stat, missing)
+func (s watchStream) Join(q tiers.Query, stat tiers.Stat) bool {
+	key := newGroupKey(place{q.Path, q.Watch.Scope}, q.Caller, &stat)
 	return s.c.watches.join(q.Watch.Watcher, q.Caller, key)
 }
 

@@ -10,9 +10,9 @@ type Stream interface {
 	// Ordered reports whether w relies on the order of the stream. While any watcher does, feeds
 	// return a change only after the stream has delivered its events.
 	Ordered(w tiers.Watcher) bool
-	// Join arms the one-shot watch of q, whose result was s or a missing znode, by sharing an equal
-	// watch that has not fired. It reports whether there was one.
-	Join(q tiers.Query, s tiers.Stat, missing bool) bool
+	// Join arms the one-shot watch of q, whose result was s, by sharing an equal watch that has not
+	// fired. It reports whether there was one.
+	Join(q tiers.Query, s tiers.Stat) bool
 	// Resume adds a watch that started from cached state. As soon as a member is reachable, the
 	// watch is armed there and the watcher is notified if it has missed a change.
 	Resume(r Resumption)

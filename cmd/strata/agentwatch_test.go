@@ -1,0 +1,107 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+)
+
+func connectZK(t *testing.T, addr string) *zk.Conn {
+	t.Helper()
+	c, _, err := zk.Connect([]string{addr}, 30*time.Second, zk.WithLogInfo(false))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	return c
+}
+
+func fourLetterWord(t *testing.T, addr, word string) string {
+	t.Helper()
+	c, err := net.Dial("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	io.WriteString(c, word)
+	out, _ := io.ReadAll(c)
+	return string(out)
+}
+
+func TestAgentWatchesProtectedZnodes(t *testing.T) {
+	dir := t.TempDir()
+	if code, _, stderr := strata("ca", "--dir", dir, "--member", "one", "--agent", "web"); code != 0 {
+		t.Fatal(stderr)
+	}
+	m := startMember(t, "one", t.TempDir(), "--member-tls-cert", filepath.Join(dir, "one/cert.pem"),
+		"--key-file", filepath.Join(dir, "one/strata.key"))
+	addrs, stop := startAgent(t, "--members", m.addrs["members"], "--mirror", "/config",
+		"--member-tls-cert", filepath.Join(dir, "web/cert.pem"))
+	t.Cleanup(stop)
+	writer, client := connectZK(t, m.addrs["clients"]), connectZK(t, addrs["clients"])
+	if _, err := writer.Create("/config", nil, 0, zk.WorldACL(zk.PermAll)); err != nil {
+		t.Fatal(err)
+	}
+	if err := client.AddAuth("digest", []byte("shop:secret")); err != nil {
+		t.Fatal(err)
+	}
+	_, _, events, err := client.ExistsW("/config/password")
+	if err != nil {
+		t.Fatal(err)
+	}
+	acl := zk.DigestACL(zk.PermAll, "shop", "secret")
+	if _, err := writer.Create("/config/password", nil, 0, acl); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case ev := <-events:
+		if ev.Type != zk.EventNodeCreated {
+			t.Errorf("got %v, want NodeCreated", ev)
+		}
+	case <-time.After(20 * time.Second):
+		t.Error("no event for the protected znode")
+	}
+}
+
+func TestAgentFourLetterWords(t *testing.T) {
+	m := startMember(t, "one", t.TempDir())
+	addrs, stop := startAgent(t, "--members", m.addrs["members"], "--four-letter-words", "*")
+	t.Cleanup(stop)
+	client := connectZK(t, addrs["clients"])
+	if _, err := client.Create("/lock", nil, zk.FlagEphemeral, zk.WorldACL(zk.PermAll)); err != nil {
+		t.Fatal(err)
+	}
+	if _, _, _, err := client.GetW("/lock"); err != nil {
+		t.Fatal(err)
+	}
+	id := fmt.Sprintf("0x%x", client.SessionID())
+	count := regexp.MustCompile(`Node count: \d+\n`)
+	mismatch := func() string {
+		for word, want := range map[string]string{
+			"wchc": id + "\n\t/lock\n",
+			"wchp": "/lock\n\t" + id + "\n",
+			"dump": id + ":\n\t/lock\n",
+			"mntr": "zk_watch_count\t1\n",
+			"srvr": count.FindString(fourLetterWord(t, m.addrs["clients"], "srvr")),
+		} {
+			if got := fourLetterWord(t, addrs["clients"], word); !strings.Contains(got, want) {
+				return fmt.Sprintf("%s does not contain %q:\n%s", word, want, got)
+			}
+		}
+		return ""
+	}
+	for deadline := time.Now().Add(20 * time.Second); ; <-time.After(50 * time.Millisecond) {
+		if diff := mismatch(); diff == "" {
+			return
+		} else if time.Now().After(deadline) {
+			t.Fatal(diff)
+		}
+	}
+}
