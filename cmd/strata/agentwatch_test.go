@@ -41,7 +41,7 @@ func TestAgentWatchesProtectedZnodes(t *testing.T) {
 		t.Fatal(stderr)
 	}
 	m := startMember(t, "one", t.TempDir(), "--member-tls-cert", filepath.Join(dir, "one/cert.pem"),
-		"--key-file", filepath.Join(dir, "one/strata.key"))
+		"--key-file", filepath.Join(dir, "one/strata.key"), "--zk-listen", "127.0.0.1:0")
 	addrs, stop := startAgent(t, "--members", m.addrs["members"], "--mirror", "/config",
 		"--member-tls-cert", filepath.Join(dir, "web/cert.pem"))
 	t.Cleanup(stop)
@@ -71,7 +71,7 @@ func TestAgentWatchesProtectedZnodes(t *testing.T) {
 }
 
 func TestAgentFourLetterWords(t *testing.T) {
-	m := startMember(t, "one", t.TempDir())
+	m := startMember(t, "one", t.TempDir(), "--zk-listen", "127.0.0.1:0")
 	addrs, stop := startAgent(t, "--members", m.addrs["members"], "--four-letter-words", "*")
 	t.Cleanup(stop)
 	client := connectZK(t, addrs["clients"])
