@@ -125,7 +125,9 @@ func TestHandoverSnapshotOutlastsJoinTimeout(t *testing.T) {
 			// A simulated disk truncates its log exactly, so the successor needs the snapshot.
 			c.strongParts = func(c *strong.Config) {
 				log, stable, snapshots := simdisk.New(4, 0).Open()
-				c.Stores = &strong.Stores{Log: log, Stable: stable, Snapshots: snapshots}
+				c.Stores = func() (*strong.Stores, error) {
+					return &strong.Stores{Log: log, Stable: stable, Snapshots: snapshots}, nil
+				}
 			}
 		})
 		s.boot(2)
