@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest"
 )
@@ -42,6 +43,7 @@ func (c *cluster) closeAgent(a *Agent) {
 
 // A tree that is reached by way of two relays keeps its contract.
 func TestRelaysConform(t *testing.T) {
+	longtest.Require(t)
 	for _, base := range []string{"", "/config"} {
 		t.Run("at "+base, func(t *testing.T) {
 			tiertest.Run(t, tiertest.Harness{

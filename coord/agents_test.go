@@ -15,6 +15,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest"
 )
@@ -41,6 +42,7 @@ func openAgentAt(t *testing.T, c *lifeCluster, i int, files agent.TLS,
 
 // An agent's tree keeps each contract as a member's does.
 func TestAgentsConform(t *testing.T) {
+	longtest.Require(t)
 	for _, base := range []string{"", "/config", "/services"} {
 		t.Run("at "+base, func(t *testing.T) {
 			t.Parallel()

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/internal/simnet"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -252,6 +253,7 @@ func TestNewMemberBetweenClusters(t *testing.T) {
 // Two clusters of three whose members have the same names, and are all told of all addresses when
 // they start again.
 func TestClustersOfOneNaming(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	for seed := range uint64(2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

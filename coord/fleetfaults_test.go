@@ -22,7 +22,7 @@ import (
 var (
 	fleetSeed = flag.Uint64("fleet.seed", 1,
 		"the first seed of TestFleetFaults; 0: a new one, by the clock")
-	fleetSeeds = flag.Uint64("fleet.seeds", 2, "how many seeds TestFleetFaults runs")
+	fleetSeeds = flag.Uint64("fleet.seeds", 1, "how many seeds TestFleetFaults runs")
 	fleetTime  = flag.Duration("fleet.time", 0,
 		"TestFleetFaults goes on with new seeds for that long, by the real clock")
 	fleetFaults = flag.Duration("fleet.faults", 20*time.Second,

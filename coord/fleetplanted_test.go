@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/agent"
 	nemesis "github.com/strata-coord/strata/internal/faults"
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
@@ -168,6 +169,7 @@ func every(
 
 // TestPlantedFleets shows that the checks of TestFleetFaults bite.
 func TestPlantedFleets(t *testing.T) {
+	longtest.Require(t)
 	slow := nemesis.Delay{Low: 20 * time.Millisecond, High: 60 * time.Millisecond}
 	bugs := []struct {
 		name   string

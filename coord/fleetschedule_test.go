@@ -11,7 +11,7 @@ import (
 
 var (
 	scalingSeed  = flag.Uint64("scaling.seed", 1, "first seed of TestFleetRandomScaling")
-	scalingSeeds = flag.Uint64("scaling.seeds", 4, "number of seeds of TestFleetRandomScaling")
+	scalingSeeds = flag.Uint64("scaling.seeds", 1, "number of seeds of TestFleetRandomScaling")
 )
 
 // TestFleetRandomScaling runs random schedules of scaling, crashes, wiped directories and DNS

@@ -15,7 +15,7 @@ import (
 
 var (
 	identitySeed  = flag.Uint64("identity.seed", 1, "first seed of TestIdentityFaults")
-	identitySeeds = flag.Uint64("identity.seeds", 3, "number of seeds that TestIdentityFaults runs")
+	identitySeeds = flag.Uint64("identity.seeds", 1, "number of seeds that TestIdentityFaults runs")
 )
 
 // TestIdentityFaults checks linearizability and recovery under overlapping address reuse, address

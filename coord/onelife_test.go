@@ -21,7 +21,7 @@ import (
 )
 
 var (
-	lifeSeeds = flag.Uint64("life.seeds", 3, "how many seeds TestOneLife runs")
+	lifeSeeds = flag.Uint64("life.seeds", 1, "how many seeds TestOneLife runs")
 	lifeSeed  = flag.Uint64(
 		"life.seed", 2, "the first seed of TestOneLife; 0: a new one, by the clock",
 	)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/sessions"
 	nemesis "github.com/strata-coord/strata/internal/faults"
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
 )
@@ -23,7 +24,7 @@ type plantedLife struct {
 	found  []string // the checks, one of which must find it: the beginnings of what they say
 }
 
-var plantedBugs = flag.Int("planted.bugs", 2,
+var plantedBugs = flag.Int("planted.bugs", 0,
 	"how many bugs each of the tests TestPlanted... plants: the first of them; 0: all")
 
 // somePlanted are the bugs that are to be planted.
@@ -140,6 +141,7 @@ func flawedStats(flaw func(*tiers.Stat)) func(*Config) {
 
 // TestPlantedLives shows that the checks of TestOneLife bite.
 func TestPlantedLives(t *testing.T) {
+	longtest.Require(t)
 	bugs := []plantedLife{
 		{
 			name: "heartbeats stay at the member", tune: flawedLogs(flawedLog{deaf: true}),

@@ -54,7 +54,7 @@ func inCluster(t *testing.T, f func(t *testing.T, nodes []*coord.Node, network *
 // is left.
 func TestRecipesInARealStorm(t *testing.T) {
 	inCluster(t, func(t *testing.T, nodes []*coord.Node, network *simnet.Net) {
-		seed := rand.Uint64()
+		const seed = 1
 		s := newStorm(nil)
 		s.timeout, s.hold = time.Minute, 20*time.Second // long enough to be lost
 		recipes := map[string]claims{

@@ -19,7 +19,7 @@ import (
 
 var (
 	faultTime = flag.Duration("faults.time", 25*time.Second, "how long TestMixedFaults disturbs each of its clusters")
-	faultSeed = flag.Uint64("faults.seed", 0, "the seed of its first cluster; 0: a new one")
+	faultSeed = flag.Uint64("faults.seed", 1, "the seed of its first cluster; 0: a new one")
 )
 
 func TestMixedFaults(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -139,6 +140,7 @@ func TestTheGivenUpDoesNotInsist(t *testing.T) {
 // A session that the Register does not know is listed once its member has been away for its
 // timeout; without a majority it is kept.
 func TestOrphansAreListed(t *testing.T) {
+	longtest.Require(t)
 	inRegister(t, 3, func(t *testing.T, c *cluster, d *decisions) {
 		a, b := c.members[0], c.members[1]
 		a.do(t, id, open(5*time.Second))

@@ -6,11 +6,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // Fifty members find each other, and all know a registration after a moment.
 func TestManyMembers(t *testing.T) {
+	longtest.Require(t)
 	synctest.Test(t, func(t *testing.T) {
 		const n = 50
 		c := newCluster(t, n)

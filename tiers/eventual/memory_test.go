@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
@@ -32,6 +33,7 @@ func (c *cluster) holders(path string) (names []string) {
 // with it, also what a start has written that nothing else is left of; and what it wrote itself is
 // kept.
 func TestAwayForLong(t *testing.T) {
+	longtest.Require(t)
 	const age = 10 * time.Minute
 	for name, stop := range map[string]bool{"stopped": true, "cut off": false} {
 		t.Run(name, func(t *testing.T) {

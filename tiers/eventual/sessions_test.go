@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
@@ -201,6 +202,7 @@ func TestSetAfterTheEnd(t *testing.T) {
 
 // A session that moved back and forth leaves nothing in the tables of its former hosts.
 func TestNothingIsKeptOfSessions(t *testing.T) {
+	longtest.Require(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		a, b := c.members[0], c.members[1]

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -45,6 +46,7 @@ func TestLostFuture(t *testing.T) {
 const handovers = 1000
 
 func TestThousandHandovers(t *testing.T) {
+	longtest.Require(t)
 	onDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -132,6 +134,7 @@ func TestThousandHandovers(t *testing.T) {
 
 // What a bubble leaves behind at its end fails the test, so this one needs no count.
 func TestCloseAndOpenOften(t *testing.T) {
+	longtest.Require(t)
 	onDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
 		for i := range 200 {
 			m := c.members[i%3]

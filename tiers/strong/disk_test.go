@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong/internal/disk"
@@ -213,6 +214,7 @@ func TestDamagedSnapshot(t *testing.T) {
 }
 
 func TestDamagedStableStore(t *testing.T) {
+	longtest.Require(t)
 	dir := t.TempDir()
 	tier := newOnDisk(t, dir)
 	if err := tier.Close(); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -51,6 +52,7 @@ func (c *cluster) elections() (terms uint64) {
 }
 
 func TestSuccession(t *testing.T) {
+	longtest.Require(t)
 	for _, test := range []struct {
 		name    string
 		members int
@@ -108,6 +110,7 @@ func TestSuccession(t *testing.T) {
 
 // A member that alone does not hear the leader deposes nobody, whatever the reason.
 func TestALoneMemberDeposesNobody(t *testing.T) {
+	longtest.Require(t)
 	for _, test := range []struct {
 		name string
 		cut  func(c *cluster, leader, alone, other *member)
@@ -349,6 +352,7 @@ func TestAReturnedMemberCountsAtOnce(t *testing.T) {
 // Where an election takes longer than raft's timeout at first, as the disks are slow, the cluster
 // still finds a leader.
 func TestElectionsOnSlowDisks(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)

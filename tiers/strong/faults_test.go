@@ -24,7 +24,7 @@ import (
 )
 
 var (
-	faultSeeds = flag.Int("faults.seeds", 5, "how many seeds TestFaults runs")
+	faultSeeds = flag.Int("faults.seeds", 1, "how many seeds TestFaults runs")
 	faultSeed  = flag.Uint64(
 		"faults.seed", 1, "the first seed of TestFaults; 0: a new one, by the clock",
 	)

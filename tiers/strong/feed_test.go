@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/feed"
 	"github.com/strata-coord/strata/tiers/tiertest"
@@ -109,6 +110,7 @@ func feedStory(t *testing.T, seed uint64, plant func(*Tier)) (wrong []string) {
 
 // TestFeedsUnderFaults: copies show whole txns, never go back, and are as fresh as they say.
 func TestFeedsUnderFaults(t *testing.T) {
+	longtest.Require(t)
 	for seed := range uint64(3) {
 		synctest.Test(t, func(t *testing.T) {
 			for _, w := range feedStory(t, seed, nil) {
@@ -121,6 +123,7 @@ func TestFeedsUnderFaults(t *testing.T) {
 // TestPlantedInFeeds: the story finds a member that takes its state for the present one, and one
 // that forgets which state its reader has.
 func TestPlantedInFeeds(t *testing.T) {
+	longtest.Require(t)
 	now := func() (time.Time, bool) { return time.Now(), true }
 	for name, plant := range map[string]func(*Tier) feed.Options{
 		"Fresh": func(x *Tier) feed.Options {

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/strata-coord/strata/internal/faults"
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/internal/simdisk"
 )
 
@@ -24,7 +25,7 @@ type planted struct {
 }
 
 var plantedBugs = flag.Int(
-	"planted.bugs", 3, "how many of the bugs TestPlanted plants: the first of them; 0: all",
+	"planted.bugs", 0, "how many of the bugs TestPlanted plants: the first of them; 0: all",
 )
 
 // plantedSeeds is within how many seeds a planted bug must be found. The rarest shows in one of
@@ -331,6 +332,7 @@ var flawed = []planted{
 // TestPlanted shows that the kit bites: each planted bug is found by its checks, and without it the
 // same seeds are clean.
 func TestPlanted(t *testing.T) {
+	longtest.Require(t)
 	bugs := flawed
 	if *plantedBugs > 0 {
 		bugs = bugs[:min(*plantedBugs, len(bugs))]

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
@@ -157,6 +158,7 @@ func (s slowLog) StoreLogs(xs []*raft.Log) error {
 // Values of 15 MiB, which take longer than a sign of life may, on the way to the leader or on its
 // disk, depose nobody.
 func TestBigValuesDeposeNoLeader(t *testing.T) {
+	longtest.Require(t)
 	for _, slow := range []string{"network", "disk"} {
 		t.Run(slow, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -268,6 +269,7 @@ func (l *log) arm(t *Tree, m *model, events []string) {
 }
 
 func TestAgainstModel(t *testing.T) {
+	longtest.Require(t)
 	outcomes, reaped, exceeded, refusals, versions := map[error]int{}, 0, 0, 0, 0
 	for seed := range uint64(60) {
 		w := world{rand.New(rand.NewPCG(seed, 1))}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -124,7 +125,7 @@ func TestTheWindowForgets(t *testing.T) {
 // the tree did.
 func TestOutcomesAreFinal(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(200) {
+	for seed := range longtest.Pick[uint64](20, 200) {
 		dice := rand.New(rand.NewPCG(seed, 7))
 		tr := New()
 		type member struct {

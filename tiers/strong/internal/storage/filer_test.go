@@ -7,11 +7,14 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/strata-coord/strata/internal/longtest"
 )
 
 // Entries of all sizes come back as they were written, from full segments and from the one that is
 // written, in any order.
 func TestEntriesOfAllSizes(t *testing.T) {
+	longtest.Require(t)
 	d := newDiskLog(t)
 	dice := rand.New(rand.NewPCG(1, 2))
 	sizes := []int{

@@ -14,6 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 	rwfs "github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/strata-coord/strata/internal/longtest"
 )
 
 // machine has a log on a disk of which it knows what would be left if the power went now: the
@@ -222,6 +224,7 @@ func (m *machine) run(seed uint64) error {
 // What a log has once had is there after each end of the process or the machine. A start that does
 // not flush what it finds, or only not its name, is found out.
 func TestPowerLoss(t *testing.T) {
+	longtest.Require(t)
 	for _, flaw := range []string{"", "tail", "directory"} {
 		found := ""
 		for seed := range uint64(60) {
