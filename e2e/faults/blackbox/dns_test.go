@@ -21,6 +21,7 @@ const (
 type resolver struct {
 	nodes    []*node
 	failures sync.Map // *node to a response code or dropQuery
+	stale    sync.Map // *node to an outdated address
 }
 
 func startResolver(t *testing.T, host *netns.Host, nodes []*node) *resolver {
@@ -49,9 +50,13 @@ func (r *resolver) ServeDNS(w dns.ResponseWriter, query *dns.Msg) {
 		if code, failing := r.failures.Load(n); failing {
 			reply.Rcode = code.(int)
 		} else if question.Qtype == dns.TypeA {
+			addr, stale := r.stale.Load(n)
+			if !stale {
+				addr = n.host.Addr()
+			}
 			reply.Answer = []dns.RR{&dns.A{
 				Hdr: dns.RR_Header{Name: question.Name, Rrtype: dns.TypeA, Class: dns.ClassINET},
-				A:   net.ParseIP(n.host.Addr()),
+				A:   net.ParseIP(addr.(string)),
 			}}
 		}
 	}

@@ -15,7 +15,7 @@
 //	delete PATH
 //	list PATH               returns the names of the children
 //	cache ROOT              returns NAME=VALUE for each child, from a watch-driven cache
-//	acquire HANDLE PATH     returns the fencing token
+//	acquire HANDLE PATH S   returns the fencing token; S names a session, idle or busy
 //	holds HANDLE            succeeds if the client still considers itself the holder
 //	release HANDLE
 //	reconnect               breaks the connection of the data session
@@ -23,5 +23,6 @@
 // A descheduled ZooKeeper client has an outdated connection state. For these clients, holds
 // therefore also requires the server to respond to a read that needs no quorum.
 //
-// The Go driver additionally implements setup and operator requests.
+// The Go driver additionally implements config.Bind, setup and operator requests. It has only one
+// session, because its heartbeats do not queue behind requests.
 package blackbox

@@ -38,11 +38,13 @@ func swapAddresses(x *nemesis) {
 	x.wait(4, 8)
 }
 
-// startNeighbour gives a voter's address to a second cluster, and restarts the other voters so that
-// agents fail over.
+// startNeighbour gives a voter's address and DNS record to a second cluster, and restarts the other
+// voters so that agents fail over.
 func startNeighbour(x *nemesis) {
 	restart := x.kill(x.voters[0])
 	x.swapAddrs(x.voters[0], x.neighbour)
+	x.resolver.stale.Store(x.voters[0], x.neighbour.host.Addr())
+	defer x.resolver.stale.Delete(x.voters[0])
 	x.start(x.neighbour)
 	for _, n := range x.voters[1:] {
 		x.wait(2, 4)
@@ -190,7 +192,7 @@ func changeRelease(x *nemesis) {
 	}
 }
 
-// restoreBackup takes a backup and later restores it into the running cluster.
+// restoreBackup takes a backup and later restores it into the running cluster or a new one.
 func restoreBackup(x *nemesis) {
 	file := filepath.Join(x.dir, x.path("backup"))
 	operate := func(kind check.Kind, flags ...string) (err error) {
@@ -208,9 +210,30 @@ func restoreBackup(x *nemesis) {
 		x.step("%s on %s returned %v", kind, n, err)
 		return err
 	}
-	if operate(check.Backup) == nil {
-		x.wait(2, 7)
-		operate(check.Restore, "--yes")
-		x.wait(7, 10)
+	if operate(check.Backup) != nil {
+		return
 	}
+	x.wait(2, 7)
+	if slices.Contains(memberTopologies, x.topology) && x.coin() {
+		x.rebuildCluster(file)
+	} else {
+		operate(check.Restore, "--yes")
+	}
+	x.wait(7, 10)
+}
+
+// rebuildCluster replaces the cluster with a new one at the same addresses, which agents must adopt.
+func (x *nemesis) rebuildCluster(backup string) {
+	n := x.voters[0]
+	op := check.Op{Client: n.name, Kind: check.Restore, Status: check.OK, Call: x.now()}
+	restart := x.kill(x.servers...)
+	x.wipe(x.servers...)
+	if out, err := n.host.Command(x.ctx, x.release(n).strata, "restore", backup, "--data-dir", n.dir,
+		"--name", n.name, "--bind", n.host.Addr()+peerPort).CombinedOutput(); err != nil {
+		x.require(fmt.Errorf("restore into %s: %w: %s", n.dir, err, out))
+	}
+	op.Return = x.now()
+	x.history.add(op)
+	restart()
+	x.require(x.createRoots(x.ctx)) // Backups omit the eventual tier.
 }

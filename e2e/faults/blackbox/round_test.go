@@ -46,6 +46,9 @@ func (r *round) injectUnderLoad(ctx context.Context, plan []plannedFault, rng *r
 	if err != nil {
 		return fmt.Errorf("cluster is unhealthy before faults: %w", err)
 	}
+	if err := r.awaitConvergence(ctx); err != nil {
+		return fmt.Errorf("before faults: %w", err)
+	}
 	r.logf("voters, leader first: %v", voters)
 	stop := r.startWorkloads(ctx, rng)
 	err = concurrently(plan, func(p plannedFault) error { return p.execute(ctx, r, voters) })
@@ -58,12 +61,16 @@ func (r *round) injectUnderLoad(ctx context.Context, plan []plannedFault, rng *r
 	if err := r.awaitRecovery(ctx); err != nil {
 		return fmt.Errorf("no recovery after healing: %w", err)
 	}
+	return r.awaitConvergence(ctx)
+}
+
+func (r *round) awaitConvergence(ctx context.Context) error {
 	if err := concurrently(cacheRoots, func(root string) error {
 		return eventually(ctx, func() error { return r.compareCaches(ctx, root) })
 	}); err != nil {
 		return fmt.Errorf("caches did not converge: %w", err)
 	}
-	return nil
+	return eventually(ctx, func() error { return r.compareBoundValues(ctx) })
 }
 
 func (r *round) startWorkloads(ctx context.Context, rng *rand.Rand) (stop func()) {
@@ -83,6 +90,7 @@ func (r *round) startWorkloads(ctx context.Context, rng *rand.Rand) (stop func()
 	for _, root := range cacheRoots {
 		spawn(func(rng *rand.Rand) { r.runCacheWrites(ctx, rng, root) })
 	}
+	spawn(func(rng *rand.Rand) { r.changeBoundValue(ctx, rng) })
 	for _, parent := range []string{"", "/config"} {
 		spawn(func(rng *rand.Rand) { r.runWatchOrder(ctx, rng, parent) })
 	}

@@ -3,6 +3,7 @@
 package blackbox
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -23,11 +24,12 @@ import (
 // run is one deployment under a sequence of rounds.
 type run struct {
 	*deployment
-	t         *testing.T
-	began     time.Time
-	lastValue atomic.Int64
-	rounds    []*round
-	events    journal[string] // the executed schedule
+	t          *testing.T
+	began      time.Time
+	lastValue  atomic.Int64
+	rounds     []*round
+	events     journal[string] // the executed schedule
+	violations bytes.Buffer    // including those that are not printed
 }
 
 // journal is an append-only list that is safe for concurrent use.
@@ -103,10 +105,8 @@ func (r *run) boot(ctx context.Context) error {
 	for _, n := range slices.Concat(r.relays, r.agents, []*node{r.observer}) {
 		n.start()
 	}
-	for _, path := range append([]string{"/config", "/config/heartbeat", "/locks"}, cacheRoots...) {
-		if err := r.ensure(ctx, "open", path); err != nil {
-			return err
-		}
+	if err := r.createRoots(ctx); err != nil {
+		return err
 	}
 	for _, n := range without(r.clients, r.servers...) {
 		n.start()
@@ -114,6 +114,16 @@ func (r *run) boot(ctx context.Context) error {
 	return concurrently(r.clients, func(n *node) error {
 		return eventually(ctx, func() error { return n.call(ctx, "list", "/locks").err() })
 	})
+}
+
+func (r *run) createRoots(ctx context.Context) error {
+	paths := append([]string{"/config", "/config/heartbeat", boundPath, "/locks"}, cacheRoots...)
+	for _, path := range paths {
+		if err := r.ensure(ctx, "open", path); err != nil {
+			return fmt.Errorf("create %s: %w", path, err)
+		}
+	}
+	return nil
 }
 
 // ensure creates znodes of one tier atomically, unless they exist.
@@ -148,6 +158,7 @@ func (r *run) checkHistory() (all check.History) {
 				reported[v.Check] = true
 				r.t.Errorf("round %d: %v", round.number, v)
 			}
+			fmt.Fprintln(&r.violations, v)
 		}
 		all = append(all, history...)
 	}
@@ -178,6 +189,7 @@ func (r *run) report(history check.History) {
 	if err := errors.Join(
 		os.WriteFile(filepath.Join(r.dir, "schedule.txt"), []byte(schedule), 0o600),
 		os.WriteFile(filepath.Join(r.dir, "history.txt"), text, 0o600),
+		os.WriteFile(filepath.Join(r.dir, "violations.txt"), r.violations.Bytes(), 0o600),
 	); err != nil {
 		r.t.Error(err)
 	}

@@ -15,7 +15,10 @@ import (
 	"github.com/strata-coord/strata/e2e/faults/internal/check"
 )
 
-const cacheKeys = 24
+const (
+	cacheKeys = 24
+	boundPath = "/config/bound" // followed by config.Bind in every Go client
+)
 
 // cacheRoots has one directory in each tier. Every client caches all of them.
 var cacheRoots = []string{"/cached", "/config/cached", "/services/cached"}
@@ -112,7 +115,13 @@ func (r *round) hold(
 ) error {
 	p, handle := n.current(), r.uniqueValue()
 	defer p.call(ctx, requestTimeout, "release", handle)
-	grant := p.call(ctx, requestTimeout, "acquire", handle, path)
+	// A stalled request makes a ZooKeeper client disconnect on its own, which would hide a server
+	// that fails to disconnect it. Long-lived holders therefore use an otherwise idle session.
+	session := "busy"
+	if duration > check.SessionTimeout {
+		session = "idle"
+	}
+	grant := p.call(ctx, requestTimeout, "acquire", handle, path, session)
 	if !grant.ok() {
 		return grant.err()
 	}
@@ -147,14 +156,14 @@ func (r *round) runSharedLock(ctx context.Context, rng *rand.Rand, n *node) {
 	}
 }
 
-// runLongLock holds a lock for as long as possible while two rivals wait for it, so that every
+// runLongLock holds a lock for as long as possible while three rivals wait for it, so that every
 // client is a holder when a fault starts.
 func (r *round) runLongLock(ctx context.Context, rng *rand.Rand, owner *node) {
 	path := r.path("/locks/" + owner.name)
 	var rivals sync.WaitGroup
 	defer rivals.Wait()
 	startRivals := sync.OnceFunc(func() {
-		for _, n := range shuffled(rng, without(r.currentClients(), owner))[:2] {
+		for _, n := range shuffled(rng, without(r.currentClients(), owner))[:3] {
 			rivals.Go(func() {
 				for sleep(ctx, time.Second) {
 					r.hold(ctx, n, path, time.Second, nil)
@@ -197,6 +206,27 @@ func (r *round) compareCaches(ctx context.Context, root string) error {
 		cache := n.call(ctx, "cache", root)
 		if err := cmp.Or(cache.err(), check.CompareCache(cache.fields, tree.fields)); err != nil {
 			return fmt.Errorf("%s at %s: %w", root, n, err)
+		}
+		return nil
+	})
+}
+
+// changeBoundValue writes the bound value once, at a random time.
+func (r *round) changeBoundValue(ctx context.Context, rng *rand.Rand) {
+	if sleep(ctx, seconds(rng, 3, 14)) {
+		r.observer.call(ctx, "set", boundPath, r.uniqueValue(), "-1")
+	}
+}
+
+func (r *round) compareBoundValues(ctx context.Context) error {
+	want := r.observer.call(ctx, "get", boundPath)
+	if !want.ok() {
+		return fmt.Errorf("read %s: %w", boundPath, want.err())
+	}
+	goClients := filter(r.currentClients(), func(n *node) bool { return n.targets == nil })
+	return concurrently(goClients, func(n *node) error {
+		if got := n.call(ctx, "bound", boundPath); !got.ok() || got.fields[0] != want.fields[0] {
+			return fmt.Errorf("config.Bind at %s has %v, want %s", n, got.fields, want.fields[0])
 		}
 		return nil
 	})

@@ -34,17 +34,19 @@ public final class CuratorDriver {
   private static final int ALL_PERMISSIONS = 31;
 
   private final CuratorFramework data;
-  private final CuratorFramework locking;
+  private final Map<String, CuratorFramework> lockSessions;
   private final Map<String, CuratorCache> caches = new HashMap<>();
   private final Map<String, Mutex> locks = new ConcurrentHashMap<>();
 
   /** A mutex with its own thread, because Curator ties ownership to the acquiring thread. */
-  private final class Mutex extends InterProcessMutex {
+  private static final class Mutex extends InterProcessMutex {
     private final ExecutorService thread = Executors.newSingleThreadExecutor();
+    private final CuratorFramework client;
     private volatile long session;
 
-    Mutex(String path) {
-      super(locking, path);
+    Mutex(CuratorFramework client, String path) {
+      super(client, path);
+      this.client = client;
     }
 
     long acquireToken() throws Exception {
@@ -53,7 +55,7 @@ public final class CuratorDriver {
           throw new TimeoutException();
         }
         Stat stat = new Stat();
-        locking.getData().storingStatIn(stat).forPath(getLockPath());
+        client.getData().storingStatIn(stat).forPath(getLockPath());
         session = stat.getEphemeralOwner();
         return stat.getCzxid();
       }).get();
@@ -72,7 +74,7 @@ public final class CuratorDriver {
 
   private CuratorDriver(String[] args) {
     data = connect(args);
-    locking = connect(args);
+    lockSessions = Map.of("idle", connect(args), "busy", connect(args));
     CuratorFramework watching = connect(args);
     for (String root : List.of(args).subList(3, args.length)) {
       CuratorCache cache = CuratorCache.build(watching, root);
@@ -130,7 +132,7 @@ public final class CuratorDriver {
       case "cache":
         return "ok " + snapshot(args.get(0));
       case "acquire":
-        Mutex mutex = new Mutex(args.get(1));
+        Mutex mutex = new Mutex(lockSessions.get(args.get(2)), args.get(1));
         locks.put(args.get(0), mutex);
         return "ok " + mutex.acquireToken();
       case "holds":
@@ -170,10 +172,10 @@ public final class CuratorDriver {
         .collect(Collectors.joining(" "));
   }
 
-  private boolean holds(Mutex mutex) throws Exception {
-    ZooKeeper zk = locking.getZookeeperClient().getZooKeeper();
-    zk.exists("/config/heartbeat", false);
-    return mutex != null && zk.getSessionId() == mutex.session;
+  private static boolean holds(Mutex mutex) throws Exception {
+    ZooKeeper zk = mutex.client.getZookeeperClient().getZooKeeper();
+    zk.getData("/config/heartbeat", false, null);
+    return zk.getSessionId() == mutex.session;
   }
 
   public static void main(String[] args) throws Exception {

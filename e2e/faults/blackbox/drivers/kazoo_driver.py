@@ -85,7 +85,7 @@ class Driver:
 
     def __init__(self, connect: Callable[[], KazooClient], roots: list[str]) -> None:
         self.data = connect()
-        self.locking = connect()
+        self.lock_sessions = {"idle": connect(), "busy": connect()}
         watching = connect()
         self.caches = {root: Cache(watching, root) for root in roots}
         self.locks: dict[str, CuratorLock] = {}
@@ -122,13 +122,14 @@ class Driver:
                 return list(self.data.get_children(path))
             case ["cache", root]:
                 return [f"{k}={v}" for k, v in self.caches[root].values.copy().items()]
-            case ["acquire", handle, path]:
-                return [str(self.acquire(handle, path))]
+            case ["acquire", handle, path, session]:
+                return [str(self.acquire(handle, path, self.lock_sessions[session]))]
             case ["holds", handle]:
                 self.confirm_lock(handle)
             case ["release", handle]:
                 self.owners.pop(handle, None)
-                self.locking.retry(self.locks.pop(handle).release)
+                lock = self.locks.pop(handle)
+                lock.client.retry(lock.release)
             case ["reconnect"]:
                 # Bypass SSLSocket.shutdown, which would continue in plain text.
                 socket.socket.shutdown(self.data._connection._socket, socket.SHUT_RDWR)
@@ -136,19 +137,20 @@ class Driver:
                 raise ValueError(f"invalid request {request}")
         return []
 
-    def acquire(self, handle: str, path: str) -> int:
-        lock = CuratorLock(self.locking, path, extra_lock_patterns=["-lock-"])
+    def acquire(self, handle: str, path: str, client: KazooClient) -> int:
+        lock = CuratorLock(client, path, extra_lock_patterns=["-lock-"])
         self.locks[handle] = lock
         if not lock.acquire(timeout=ACQUIRE_TIMEOUT):
             raise TimeoutError(path)
-        _, stat = self.locking.get(f"{path}/{lock.node}")
+        _, stat = client.get(f"{path}/{lock.node}")
         self.owners[handle] = stat.ephemeralOwner
         return int(stat.czxid)
 
     def confirm_lock(self, handle: str) -> None:
-        self.locking.exists("/config/heartbeat")
-        session = self.locking.client_id
-        if session is None or self.locking.client_state != KeeperState.CONNECTED:
+        client = self.locks[handle].client
+        client.get("/config/heartbeat")
+        session = client.client_id
+        if session is None or client.client_state != KeeperState.CONNECTED:
             raise ConnectionError("session is suspended")
         if session[0] != self.owners.get(handle):
             raise LockLostError

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/data"
 )
 
@@ -40,4 +41,19 @@ func (c *cache) snapshot() []string {
 		entries = append(entries, fmt.Sprintf("%s=%s", name, value))
 	}
 	return entries
+}
+
+// loadBound returns the value of a config.Bind that is created on first use and then kept.
+func (d *driver) loadBound(ctx context.Context, path string) ([]string, error) {
+	entry, ok := d.bound.Load(path)
+	if !ok {
+		value, err := config.Bind[int](ctx, d.node, path, config.JSON)
+		if err != nil {
+			return nil, err
+		}
+		if entry, ok = d.bound.LoadOrStore(path, value); ok {
+			value.Close()
+		}
+	}
+	return []string{fmt.Sprint(entry.(*config.Value[int]).Load())}, nil
 }

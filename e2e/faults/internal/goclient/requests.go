@@ -41,6 +41,8 @@ func (d *driver) execute(ctx context.Context, op string, args []string) ([]strin
 		return data.Children(ctx, d, args[0])
 	case "cache":
 		return d.caches[args[0]].snapshot(), nil
+	case "bound":
+		return d.loadBound(ctx, args[0])
 	case "acquire":
 		return d.acquire(ctx, args[0], args[1])
 	case "holds":
@@ -143,12 +145,24 @@ func (d *driver) dump(ctx context.Context, root string) ([]string, error) {
 }
 
 func (d *driver) acquire(ctx context.Context, handle, path string) ([]string, error) {
-	held, err := lock.New(d.node, path, lock.CuratorNames()).Acquire(ctx)
+	held, err := d.contend(ctx, path)
 	if err != nil {
 		return nil, err
 	}
 	d.locks.Store(handle, held)
 	return []string{fmt.Sprint(held.Token())}, nil
+}
+
+// contend alternates between the mutex and election recipes, which share their znode layout.
+func (d *driver) contend(ctx context.Context, path string) (*lock.Held, error) {
+	if d.attempts.Add(1)%2 == 0 {
+		return lock.New(d.node, path, lock.CuratorNames()).Acquire(ctx)
+	}
+	leadership, err := lock.NewElection(d.node, path, lock.CuratorNames()).Campaign(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	return leadership.Held, nil
 }
 
 func (d *driver) confirmLock(handle string) error {
