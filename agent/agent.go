@@ -17,6 +17,10 @@
 // fraction of a second: with its sessions, what they own, its watches, and its unanswered writes.
 // Callers only notice a pause. While it reads large values, it has a second connection for these.
 //
+// An agent pins the cluster that it first connects to and rejects peers of any other. It adopts a
+// rebuilt cluster only after that has taken over most of the previous cluster's addresses. Its
+// sessions then expire and its caches are reset. With Config.Dir, the pin survives restarts.
+//
 // # Relays
 //
 // An agent with Config.Listen serves others. A change reaches any number of programs through these
@@ -166,7 +170,7 @@ func Open(ctx context.Context, cfg Config) (*Agent, error) {
 	contracts := kept.Contracts()
 	client, err := remote.Open(remote.Config{
 		Members: cfg.Members, Timeout: cfg.Patience, Contracts: contracts, Logger: cfg.Logger,
-		Dial: d.dial, DialRelay: d.dialRelay(&cfg.TLS), CutOff: peernet.ErrNoWayUp,
+		Dial: d.dial, DialRelay: d.dialRelay(&cfg.TLS), CutOff: peernet.ErrNoWayUp, Pins: kept,
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("agent: %w", err), kept.Close())
@@ -279,6 +283,10 @@ func (a *Agent) Stats() tally.Stats {
 func (a *Agent) WatchesOf(w tiers.Watcher) int {
 	return a.tier.WatchesOf(w) + remote.WatchesOf(a.client, w)
 }
+
+// EachDataWatch calls f for every watch of this agent that sees changes of a znode's data. f must
+// be quick and must not call the agent.
+func (a *Agent) EachDataWatch(f func(w tiers.Watcher, path string)) { a.tier.EachDataWatch(f) }
 
 // Zxid is the latest state of the replicated tree that the agent has seen.
 func (a *Agent) Zxid() tiers.Zxid { return a.client.Zxid() }
