@@ -45,7 +45,16 @@ func startNeighbour(x *nemesis) {
 	x.swapAddrs(x.voters[0], x.neighbour)
 	x.resolver.stale.Store(x.voters[0], x.neighbour.host.Addr())
 	defer x.resolver.stale.Delete(x.voters[0])
-	x.start(x.neighbour)
+	if second := []*node{x.neighbour}; x.rng.IntN(4) > 0 {
+		// An empty member refuses to bootstrap once another cluster has contacted it.
+		heal := x.partition(second, x.servers)
+		x.start(x.neighbour)
+		_, err := awaitVoters(x.ctx, second)
+		x.require(err)
+		heal()
+	} else {
+		x.start(x.neighbour)
+	}
 	for _, n := range x.voters[1:] {
 		x.wait(2, 4)
 		restart()
@@ -224,7 +233,10 @@ func restoreBackup(x *nemesis) {
 
 // rebuildCluster replaces the cluster with a new one at the same addresses, which agents must adopt.
 func (x *nemesis) rebuildCluster(backup string) {
-	n := x.voters[0]
+	// The other members can find the restored one only if it has a --join address.
+	n := filter(x.voters, func(n *node) bool {
+		return x.dns || slices.Contains(x.join, n.host.Addr()+peerPort)
+	})[0]
 	op := check.Op{Client: n.name, Kind: check.Restore, Status: check.OK, Call: x.now()}
 	restart := x.kill(x.servers...)
 	x.wipe(x.servers...)
