@@ -57,8 +57,8 @@ type Config struct {
 	// it has none. Clients learn it from the znode /zookeeper/config, so they must reach it. A host
 	// that stands for all addresses is replaced by one of this machine's.
 	ClientAddress string
-	// Join are addresses of other members; this one may be among them. Some suffice: the rest is
-	// learnt.
+	// Join lists addresses of members, and may include this one. One reachable address suffices to
+	// join an existing cluster. A new cluster is bootstrapped only when every address responds.
 	Join []string
 	// BootstrapExpect counts at the first start only: the cluster is formed when so many voters are
 	// there. With 0 or 1, a member that has nobody to join forms a cluster of its own, and one that
@@ -74,7 +74,7 @@ type Config struct {
 	// Join is the same for all, and has the addresses of some instances, or of all. More than half
 	// of them must be there, with their directories, to make the first cluster, so there is never
 	// a second one. Where a name in it stands for many instances, BootstrapExpect says how many
-	// there are at least at first.
+	// there are at least at first. Every name must resolve before a cluster is bootstrapped.
 	Voters int
 	// Zone is where an instance with Role Auto runs: votes are spread over the zones. Empty: all
 	// are in one.
