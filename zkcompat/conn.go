@@ -233,8 +233,8 @@ func (c *conn) submit(s *slot, ops ...tiers.Op) error {
 		return errGone
 	}
 	p := c.srv.cfg.Tier.Submit(context.Background(),
-		tiers.Txn{Session: c.session(), Request: c.requestID(s.xid), Caller: c.out.caller, Ops: ops,
-			Waited: true})
+		tiers.Txn{Session: c.session(), Request: requestID(c.xids.Epoch(), s.xid),
+			Caller: c.out.caller, Ops: ops, Waited: true})
 	c.last = p
 	p.Then(s.answer)
 	return nil
@@ -242,11 +242,11 @@ func (c *conn) submit(s *slot, ops ...tiers.Op) error {
 
 // requestID returns the ID under which the outcome of the current request is recorded. If the
 // client has restarted its xids, the ID is qualified so that earlier seals do not match it.
-func (c *conn) requestID(xid int32) tiers.RequestID {
+func requestID(epoch requestid.Epoch, xid int32) tiers.RequestID {
 	if xid <= 0 {
 		return 0 // those that the protocol has taken
 	}
-	if epoch := c.xids.Epoch(); epoch.Restarted() {
+	if epoch.Restarted() {
 		return epoch.Qualify(tiers.RequestID(xid))
 	}
 	return tiers.RequestID(xid)

@@ -24,6 +24,7 @@ var errClusterReplaced = fmt.Errorf("%w: the cluster was replaced by a rebuilt o
 
 // adoption is the state of replacing the pinned cluster with a rebuilt one. See ADR 36.
 type adoption struct {
+	c          *Client       // constant
 	generation atomic.Uint32 // see tiers.Contract.Generation
 
 	mu    sync.Mutex
@@ -89,15 +90,15 @@ func hasTakenOver(peers []dialed, pinned string, members, seeds []string) bool {
 	return coversMajority(addrs, seeds) || len(members) > 1 && coversMajority(addrs, members)
 }
 
-// considerAdoption processes a dial round that reached no usable member, and reports whether a
+// consider processes a dial round that reached no usable member, and reports whether a
 // rebuilt cluster was adopted.
-func (c *Client) considerAdoption(round []dialed) bool {
+func (a *adoption) consider(round []dialed) bool {
+	c := a.c
 	pinned, members := c.pin.get()
 	if pinned == "" || c.cfg.pieces {
 		return false
 	}
-	c.queryRelays(round)
-	a := &c.adoption
+	a.queryRelays(round)
 	switch w := findSuccessor(round, pinned, members, c.cfg.Members); {
 	case w == nil:
 		a.candidate = ""
@@ -107,7 +108,7 @@ func (c *Client) considerAdoption(round []dialed) bool {
 		c.log.Warn("adopting a rebuilt cluster: expiring sessions and resetting caches",
 			"previous", pinned, "cluster", w.Cluster)
 		a.candidate = ""
-		c.adopt(w)
+		a.adopt(w)
 		return true
 	}
 	return false
@@ -115,7 +116,8 @@ func (c *Client) considerAdoption(round []dialed) bool {
 
 // queryRelays fills in Replaced for welcomes that came through a relay. These were written by a
 // member, and only the relay knows which cluster it used before.
-func (c *Client) queryRelays(round []dialed) {
+func (a *adoption) queryRelays(round []dialed) {
+	c := a.c
 	var work sync.WaitGroup
 	defer work.Wait()
 	for _, d := range round {
@@ -133,7 +135,8 @@ func (c *Client) queryRelays(round []dialed) {
 
 // adopt discards all state of the pinned cluster and pins the cluster of w. It is called by run
 // while no member is connected.
-func (c *Client) adopt(w *welcome) {
+func (a *adoption) adopt(w *welcome) {
+	c := a.c
 	c.way.rejoin()
 	// Queued responses may still add sessions or raise the zxid.
 	if c.handled(c.ctx) != nil {
@@ -156,22 +159,22 @@ func (c *Client) adopt(w *welcome) {
 	c.pin.replace(w.Cluster, w.Members)
 	c.where.learn(w.Members, false)
 	c.where.meet(w.Cluster)
-	c.adoption.mu.Lock()
-	hooks := c.adoption.hooks
-	c.adoption.mu.Unlock()
+	a.mu.Lock()
+	hooks := a.hooks
+	a.mu.Unlock()
 	for _, f := range hooks {
 		f()
 	}
 	// Last, so that a caller that sees the new generation cannot read from an old cache.
-	c.adoption.generation.Add(1)
+	a.generation.Add(1)
 }
 
 // logMismatch warns if d reached another cluster. It is called by run.
-func (c *Client) logMismatch(d *dialed) {
+func (a *adoption) logMismatch(d *dialed) {
 	if errors.Is(d.err, errWrongCluster) && d.welcome.Cluster != "" &&
-		time.Since(c.adoption.logged) >= mismatchLogInterval {
-		c.adoption.logged = time.Now()
-		c.log.Warn("ignoring a peer of another cluster; to switch clusters, restart this agent "+
+		time.Since(a.logged) >= mismatchLogInterval {
+		a.logged = time.Now()
+		a.c.log.Warn("ignoring a peer of another cluster; to switch clusters, restart this agent "+
 			"with an empty cache directory", "addr", d.addr, "err", d.err)
 	}
 }

@@ -63,7 +63,7 @@ func (c *Client) transmit(l *link, n uint64, x *call) {
 	m := message{kind: x.kind, call: n, bytes: x.size()}
 	record := x.record
 	if x.write != nil {
-		record = c.number(x.write)
+		record = x.write.prepare(c)
 	}
 	if record != nil {
 		m.body = func() []any { return []any{record} }

@@ -130,7 +130,7 @@ func Open(cfg Config) (*Client, error) {
 		lostAt: time.Now(), pin: cmp.Or(cfg.pin, newClusterPin(cfg.Pins)),
 	}
 	c.routes.init(cfg.Contracts)
-	c.way.c = c
+	c.way.c, c.adoption.c = c, c
 	c.most.Store(maxTxn)
 	c.inbox.init()
 	c.watches.init()

@@ -76,7 +76,7 @@ func (y *way) dialAny() (*link, *welcome, error) {
 			case d.err != nil:
 				errs = append(errs, fmt.Errorf("%s: %w", d.addr, d.err))
 				failed = append(failed, d)
-				c.logMismatch(&d)
+				c.adoption.logMismatch(&d)
 				if c.cfg.CutOff != nil && errors.Is(d.err, c.cfg.CutOff) {
 					y.cutOff = append(y.cutOff, d.addr)
 				}
@@ -112,7 +112,7 @@ func (y *way) dialAny() (*link, *welcome, error) {
 	if second != nil {
 		return second.link, second.welcome, nil
 	}
-	if c.considerAdoption(failed) {
+	if c.adoption.consider(failed) {
 		return y.dialAny()
 	}
 	return nil, nil, errors.Join(errs...)

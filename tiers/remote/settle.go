@@ -30,9 +30,9 @@ type write struct {
 	sealed bool
 }
 
-// number assigns w a session and a write ID, by which any member can look up its outcome, and
-// returns the record to send. Callers hold mu.
-func (c *Client) number(w *write) *txn {
+// prepare assigns w a session and a write ID, by which any member can look up its outcome, and
+// returns the record to send. Callers hold c.mu.
+func (w *write) prepare(c *Client) *txn {
 	r := w.record
 	ephemeral := slices.ContainsFunc(w.txn.Ops, func(o tiers.Op) bool {
 		return o.Kind == tiers.OpCreate && o.Mode.IsEphemeral()
@@ -40,7 +40,7 @@ func (c *Client) number(w *write) *txn {
 	if r.Session == 0 && !ephemeral {
 		r.Session = int64(c.self)
 	}
-	r.Request = uint64(c.nextWriteID(w, tiers.SessionID(r.Session)))
+	r.Request = uint64(w.nextID(c, tiers.SessionID(r.Session)))
 	// Who sent it before may not hear that nothing was done.
 	if w.again || w.sealed {
 		r.Waits, r.Lines = false, false

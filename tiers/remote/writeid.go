@@ -5,9 +5,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// nextWriteID returns the ID for the next transmission of w in session. No two transmissions share
-// an ID, so an outcome query or seal for one cannot match another. Callers hold mu.
-func (c *Client) nextWriteID(w *write, session tiers.SessionID) tiers.RequestID {
+// nextID returns the ID for the next transmission of w in session. No two transmissions share
+// an ID, so an outcome query or seal for one cannot match another. Callers hold c.mu.
+func (w *write) nextID(c *Client, session tiers.SessionID) tiers.RequestID {
 	id := w.txn.Request
 	switch {
 	case session == 0:
