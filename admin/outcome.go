@@ -26,7 +26,7 @@ type OutcomeQuery struct {
 
 // Outcome is what became of a write.
 type Outcome struct {
-	Fate    string     `json:"fate"`              // applied, failed, never, forgotten, open, ambiguous
+	Fate    string     `json:"fate"`              // see tiers.Fate.String
 	Write   string     `json:"write,omitempty"`   // its id
 	Session string     `json:"session,omitempty"` // in hexadecimal
 	Xid     int64      `json:"xid,omitempty"`

@@ -81,7 +81,8 @@ func (a *Agent) serve(own *certs.Source, kept *disk.Disk) error {
 		return fmt.Errorf("agent: Config.Listen: %w", err)
 	}
 	a.relay = &relay{port, remote.Serve(port.Feeds(), remote.Host{
-		Member: "relay", FeedsOnly: true, Feeder: copies{a.tier}, Tier: a.client, Upstream: a.client,
+		Member: "relay", FeedsOnly: true, Feeder: copies{a.tier}, Tier: a.client,
+		Upstream: a.client,
 		Cluster: func() string {
 			cluster, _ := a.client.Whereabouts()
 			return cmp.Or(cluster, kept.Cluster())

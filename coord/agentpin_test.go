@@ -72,7 +72,8 @@ func TestAgentIgnoresStrayCluster(t *testing.T) {
 		defer startStrayCluster(t, c.net, "10.0.0.1").Close()
 		agents["restarted"] = c.openAgent("10.0.1.3", dir, reused)
 		for i := range 8 {
-			agents[fmt.Sprint("new ", i)] = c.openAgent(fmt.Sprint("10.0.2.", i+1), "", c.addresses()...)
+			host := fmt.Sprint("10.0.2.", i+1)
+			agents["new at "+host] = c.openAgent(host, "", c.addresses()...)
 		}
 		expect := func(want string) {
 			t.Helper()

@@ -90,6 +90,9 @@ type Outcome struct {
 	Path string
 	Op   int   // the index of the op that failed
 	Err  error // of FateFailed: an error of this package
+	// Version is the data version that the first setData op produced. It is 0 if there was none, or
+	// if the member learned of the txn from a snapshot.
+	Version int32
 }
 
 // ErrSealed says that a caller had asked for the txn's outcome before it arrived, and it was then

@@ -66,7 +66,8 @@ func Split(id tiers.RequestID) (e Epoch, xid tiers.RequestID, ok bool) {
 	if id>>formShift != qualified {
 		return 0, id, false
 	}
-	return Epoch(id >> (xidBits + attemptBits) & (1<<epochBits - 1)), id >> attemptBits & maxXid, true
+	e = Epoch(id >> (xidBits + attemptBits) & (1<<epochBits - 1))
+	return e, id >> attemptBits & maxXid, true
 }
 
 // Precedes reports whether one sender assigned a to an earlier write than b. IDs of different

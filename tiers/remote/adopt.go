@@ -142,7 +142,7 @@ func (a *adoption) adopt(w *welcome) {
 	if c.handled(c.ctx) != nil {
 		return
 	}
-	// Requests may depend on sessions, versions or zxids of the previous cluster: never resend them.
+	// Requests may depend on sessions, versions or zxids of the old cluster: never resend them.
 	c.giveUp(errClusterReplaced)
 	c.table.mu.Lock()
 	sessions := slices.Collect(maps.Values(c.table.grips))

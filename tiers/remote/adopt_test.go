@@ -39,7 +39,8 @@ func TestAdoptionRule(t *testing.T) {
 		"relay has adopted":       {"abc", "r", round{relay("old", "x")}, true},
 		"relay of 0.2.0":          {"abc", "r", round{relay("", "a", "b")}, true},
 	} {
-		w := findSuccessor(tc.round, "old", strings.Split(tc.members, ""), strings.Split(tc.seeds, ""))
+		members, seeds := strings.Split(tc.members, ""), strings.Split(tc.seeds, "")
+		w := findSuccessor(tc.round, "old", members, seeds)
 		if got := w != nil; got != tc.want {
 			t.Errorf("%s: adopted = %v, want %v", name, got, tc.want)
 		}

@@ -360,6 +360,7 @@ func (g *guest) outcome(f frame) error {
 			return &outcome{
 				Err: failureOf(err), Fate: uint8(o.Fate), Write: writeOf(o.Write),
 				Zxid: int64(o.Zxid), Path: o.Path, Op: int32(o.Op), Why: failureOf(o.Err),
+				Version: o.Version,
 			}
 		})
 	})

@@ -43,6 +43,7 @@ func (c *Client) OutcomeOf(
 		return tiers.Outcome{
 			Fate: tiers.Fate(r.Fate), Write: r.Write.write(), Session: session, Request: request,
 			Zxid: tiers.Zxid(r.Zxid), Path: r.Path, Op: int(r.Op), Err: r.Why.error(),
+			Version: r.Version,
 		}, nil
 	case <-ctx.Done():
 		return tiers.Outcome{}, context.Cause(ctx)

@@ -247,6 +247,7 @@ type outcome struct {
 	Path     string
 	Op       int32
 	Why      failure // of tiers.FateFailed
+	Version  int32   // see tiers.Outcome.Version; not sent by 0.2.0
 }
 
 func identitiesOf(ids []tiers.Identity) (to []identity) {

@@ -285,12 +285,13 @@ var errAskAgain = errors.New("the connection is lost")
 
 // recall returns the results of a txn that was applied, whose answer is lost: see made for the
 // Stats. Error: tiers.ErrUnknownOutcome if several names with numbers were made, of which the
-// cluster remembers the first.
+// cluster remembers the first, or if the version that a setData produced cannot be determined.
 func (c *Client) recall(
 	ctx context.Context, l *link, w *write, o *outcome,
 ) ([]tiers.Result, error) {
 	rs := make([]tiers.Result, len(w.txn.Ops))
 	first := true // of the creates
+	recorded := o.Version
 	for i := range w.txn.Ops {
 		op := &w.txn.Ops[i]
 		path := op.Path
@@ -315,13 +316,24 @@ func (c *Client) recall(
 			return nil, fmt.Errorf("%w: %w", errAskAgain, err)
 		}
 		rs[i].Stat = w.made(i, tiers.Zxid(o.Zxid), got.View.Stat.stat())
+		if op.Kind != tiers.OpSetData {
+			continue
+		}
+		if recorded != 0 {
+			rs[i].Stat.Version, recorded = recorded, 0
+		} else if op.Version == tiers.AnyVersion && got.View.Stat.Mzxid != o.Zxid {
+			return nil, &tiers.UnknownOutcomeError{
+				Cause: fmt.Errorf("applied, but the resulting version of %s is unknown", path),
+				Write: o.Write.write(),
+			}
+		}
 	}
 	return rs, nil
 }
 
-// made is the Stat that op i had made when the txn was commit z, as far as it can be told from what
-// the znode is now; it is zero if there is none. A version in it is never one that a later write
-// has made: whoever relied on that would undo a change that it has not seen.
+// made reconstructs the Stat that op i produced in commit z from the znode's current Stat, which is
+// zero if the znode was deleted. The version of an unconditional setData is valid only if the znode
+// has not been modified since z.
 func (w *write) made(i int, z tiers.Zxid, now tiers.Stat) tiers.Stat {
 	op := &w.txn.Ops[i]
 	s := now
@@ -343,8 +355,6 @@ func (w *write) made(i int, z tiers.Zxid, now tiers.Stat) tiers.Stat {
 		s.Version = 0
 	case op.Version != tiers.AnyVersion:
 		s.Version = op.Version + 1
-	case now.Mzxid != z:
-		s.Version = max(s.Version-1, 0)
 	default:
 		for _, later := range w.txn.Ops[i+1:] {
 			if later.Kind == tiers.OpSetData && later.Path == op.Path {

@@ -50,6 +50,9 @@ func TestOthersChangeWhatIsSettled(t *testing.T) {
 					t.Errorf("it was commit %v, and the znode is told to be of %v", r.Zxid,
 						got.Mzxid)
 				}
+				if op.Kind == tiers.OpSetData && got.Version != 1 {
+					t.Errorf("version = %d, want 1", got.Version)
+				}
 				theirs.Version = got.Version
 				_, err = tiers.Do(t.Context(), c, tiers.Txn{Ops: []tiers.Op{theirs}})
 				if !errors.Is(err, tiers.ErrBadVersion) {

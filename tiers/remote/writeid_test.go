@@ -24,7 +24,8 @@ func TestPlainXidDoesNotMatchAcknowledgedWrite(t *testing.T) {
 			t.Fatal(err)
 		}
 		write := func(path string) tiers.Txn {
-			return tiers.Txn{Session: l.ID, Request: 1, Ops: []tiers.Op{create(path, tiers.Persistent)}}
+			ops := []tiers.Op{create(path, tiers.Persistent)}
+			return tiers.Txn{Session: l.ID, Request: 1, Ops: ops}
 		}
 		if _, err := tiers.Do(t.Context(), h.tree, write("/first")); err != nil {
 			t.Fatal(err)

@@ -114,6 +114,7 @@ func TestTheWindowForgets(t *testing.T) {
 			}
 		}
 	}
+	tr.writes.outcomes.oldest().version = 0 // the only field that snapshots omit
 	if a, b := tr.writes.outcomes.oldest(), again.writes.outcomes.oldest(); *a != *b || tr.writes.outcomes.base != again.writes.outcomes.base {
 		t.Errorf("%+v and %+v are the oldest", a, b)
 	}

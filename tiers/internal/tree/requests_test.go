@@ -34,18 +34,18 @@ func TestLookupByXid(t *testing.T) {
 		sentMs int64
 		want   tiers.Fate
 	}{
-		"through an agent":          {ids{first(1)}, 1, 0, tiers.FateApplied},
-		"xids continue":             {ids{1, resumed(2), 3}, 2, 0, tiers.FateApplied},
-		"plain xid reused":          {ids{1, 1}, 1, 0, tiers.FateAmbiguous},
-		"xid reused":                {ids{first(1), resumed(1)}, 1, 0, tiers.FateAmbiguous},
-		"second use may be lost":    {ids{1, 2, restarted(1)}, 2, 0, tiers.FateAmbiguous},
-		"first use may be lost":     {ids{1, restarted(2)}, 2, 0, tiers.FateAmbiguous},
-		"match is too old":          {ids{1}, 1, 1500, tiers.FateAmbiguous},
-		"restart precedes sent":     {ids{2, restarted(1), restarted(2)}, 2, 2500, tiers.FateApplied},
-		"only an older connection":  {ids{2, restarted(1)}, 2, 2500, tiers.FateOpen},
-		"xid is still to be reused": {ids{1, restarted(1)}, 2, 0, tiers.FateAmbiguous},
-		"exact ID":                  {ids{1, resumed(1)}, resumed(1), 0, tiers.FateApplied},
-		"exact ID is absent":        {ids{1, first(1)}, resumed(1), 0, tiers.FateOpen},
+		"through an agent":         {ids{first(1)}, 1, 0, tiers.FateApplied},
+		"xids continue":            {ids{1, resumed(2), 3}, 2, 0, tiers.FateApplied},
+		"plain xid reused":         {ids{1, 1}, 1, 0, tiers.FateAmbiguous},
+		"xid reused":               {ids{first(1), resumed(1)}, 1, 0, tiers.FateAmbiguous},
+		"second use may be lost":   {ids{1, 2, restarted(1)}, 2, 0, tiers.FateAmbiguous},
+		"first use may be lost":    {ids{1, restarted(2)}, 2, 0, tiers.FateAmbiguous},
+		"match is too old":         {ids{1}, 1, 1500, tiers.FateAmbiguous},
+		"restart precedes sent":    {ids{2, restarted(1), restarted(2)}, 2, 2500, tiers.FateApplied},
+		"only an older connection": {ids{2, restarted(1)}, 2, 2500, tiers.FateOpen},
+		"xid not yet reused":       {ids{1, restarted(1)}, 2, 0, tiers.FateAmbiguous},
+		"exact ID":                 {ids{1, resumed(1)}, resumed(1), 0, tiers.FateApplied},
+		"exact ID is absent":       {ids{1, first(1)}, resumed(1), 0, tiers.FateOpen},
 	} {
 		t.Run(name, func(t *testing.T) {
 			tr := New()

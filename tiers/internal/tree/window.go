@@ -29,6 +29,7 @@ type outcome struct {
 	path    string
 	code    outcomeCode
 	op      uint16 // that failed
+	version int32  // see tiers.Outcome.Version; not part of snapshots
 }
 
 // outcomes is the window. Entries never change.
@@ -109,7 +110,7 @@ func (o *outcome) public() tiers.Outcome {
 	x := tiers.Outcome{
 		Fate: tiers.FateApplied, Write: o.origin.write(o.number),
 		Session: o.session, Request: request,
-		Zxid: o.zxid, Time: time.UnixMilli(o.at), Path: o.path, Op: int(o.op),
+		Zxid: o.zxid, Time: time.UnixMilli(o.at), Path: o.path, Op: int(o.op), Version: o.version,
 	}
 	switch err := outcomeErrors[o.code]; {
 	case errors.Is(err, tiers.ErrSealed):

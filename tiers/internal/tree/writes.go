@@ -171,9 +171,11 @@ func (w *writes) remember(
 		o.op, o.path = uint16(min(failed, 1<<16-1)), txn.Ops[failed].Path
 	case err == nil:
 		for i := range r.Results {
-			if txn.Ops[i].Kind == tiers.OpCreate {
+			switch kind := txn.Ops[i].Kind; {
+			case kind == tiers.OpCreate && o.path == "":
 				o.path = r.Results[i].Path
-				break
+			case kind == tiers.OpSetData && o.version == 0:
+				o.version = r.Results[i].Stat.Version
 			}
 		}
 	}
