@@ -27,6 +27,8 @@ type release struct {
 	Newest   strong.Level // the highest level that it can follow
 	Level    strong.Level // in a greeting: the cluster's, as far as the member knows
 	TLS      string       // Member.TLS
+	// Identifies is set by releases that support the identity handshake of peernet.
+	Identifies bool
 }
 
 // version is the program's in words.
@@ -48,7 +50,7 @@ func (r release) canFollow(l strong.Level) error {
 
 // thisRelease is the program that runs.
 func thisRelease() release {
-	return release{Version: buildinfo.Read().Version, Newest: strong.NewestLevel}
+	return release{Version: buildinfo.Read().Version, Newest: strong.NewestLevel, Identifies: true}
 }
 
 // encodeMeta cuts the version where there is no room for it.
