@@ -98,8 +98,19 @@ func TestAgentWriteOutcomeByXid(t *testing.T) {
 
 		_, err = a.Sessions().Attach(ctx, l.ID, l.Password[:], l.Timeout, func(error) {})
 		failOnError(t, err)
-		_, err = tiers.Do(ctx, a.Tier(), appendTxn(l.ID, 2))
+		// The cluster has not seen a write of this connection yet.
+		expect(3, "never")
+		if _, err := tiers.Do(ctx, a.Tier(), appendTxn(l.ID, 3)); !errors.Is(err, tiers.ErrSealed) {
+			t.Errorf("the sealed write of a resumed connection returned %v, want ErrSealed", err)
+		}
+		expect(3, "never")
+
+		_, err = a.Sessions().Attach(ctx, l.ID, l.Password[:], l.Timeout, func(error) {})
 		failOnError(t, err)
+		for xid := range tiers.RequestID(3) { // the client restarts its xids
+			_, err = tiers.Do(ctx, a.Tier(), appendTxn(l.ID, xid+1))
+			failOnError(t, err)
+		}
 		expect(2, "ambiguous")
 	})
 }

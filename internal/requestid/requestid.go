@@ -87,12 +87,14 @@ func Precedes(a, b tiers.RequestID) bool {
 // Retry returns the ID under which to resend a write whose ID was sealed, or 0 if id has no xid.
 // The first retries stay within Epoch.Attempts, so that a seal by xid also covers them.
 func Retry(id tiers.RequestID) tiers.RequestID {
-	_, xid, ok := Split(id)
+	epoch, xid, ok := Split(id)
 	switch {
 	case !IsXid(xid):
 		return 0
 	case ok && id&maxAttempt < maxAttempt:
 		return id + 1
+	case !ok || epoch.Restarted(): // a seal of the plain xid must not cover the retry
+		return (randomEpoch() | restartedFlag).Qualify(xid)
 	}
 	return randomEpoch().Qualify(xid)
 }

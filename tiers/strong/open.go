@@ -116,16 +116,17 @@ func makeWrites(t *Tier) {
 		placed: t.placed, rounds: t.rounds, mode: t.mode,
 	}
 	t.sender = &sender{engine: t.engine, self: t.self, outbox: t.outbox, queue: t.queue}
+	gate := &sealGate{engine: t.engine, tree: t.tree, turn: make(chan struct{}, 1)}
 	t.proposer = &proposer{
 		engine: t.engine, queue: t.queue, metrics: t.metrics, space: t.space, traces: t.traces,
-		failed: t.sender.resendSoon,
+		failed: t.sender.resendSoon, seals: gate,
 	}
 	t.timeouts = &timeouts{
 		engine: t.engine, tree: t.tree, outbox: t.outbox, placed: t.placed, rounds: t.rounds,
 	}
 	t.restores = &restores{engine: t.engine, tree: t.tree}
 	t.seals = &seals{
-		engine: t.engine, tree: t.tree, self: t.self, outbox: t.outbox,
+		engine: t.engine, tree: t.tree, self: t.self, outbox: t.outbox, gate: gate,
 		sync: func(ctx context.Context) error { return tiers.Sync(ctx, t, "/") },
 	}
 }

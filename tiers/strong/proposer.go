@@ -23,6 +23,7 @@ type proposer struct {
 	metrics *metrics
 	space   *space
 	traces  *traces
+	seals   *sealGate
 	failed  func() // is told of entries that were not committed
 }
 
@@ -56,9 +57,18 @@ func (p *proposer) run(ctx context.Context) {
 				<-slots
 				break
 			}
+			release, err := p.seals.check(e)
+			if err != nil {
+				p.log.Debug("entry not proposed; its members will resend it", "err", err)
+				<-slots
+				p.queue.Landed()
+				p.failed()
+				continue
+			}
 			e.At, e.EnforceQuota = p.cfg.Clock().UnixMilli(), p.cfg.EnforceQuota
 			b, err := encode(e, size)
 			if err != nil { // a member of 0.1.0 has sent it
+				release()
 				p.log.Error("an entry is not written: the log could not be read behind it",
 					"err", err)
 				<-slots
@@ -69,6 +79,7 @@ func (p *proposer) run(ctx context.Context) {
 			p.space.wrote(len(b))
 			begun := time.Now()
 			f := p.raft.Apply(b, p.cfg.Patience)
+			release()
 			flights.Go(func() {
 				err := p.awaitFor(f, order.Longer(len(b)))
 				p.traces.committed(e, f, begun, err)

@@ -20,6 +20,7 @@ import (
 type seals struct {
 	*engine
 	tree   *tree.Tree
+	gate   *sealGate
 	self   *registration
 	outbox *order.Outbox
 	sync   func(context.Context) error // returns when all that was acknowledged is applied here
@@ -112,7 +113,7 @@ func (sl *seals) commitSeal(ctx context.Context, s tree.Sealing) error {
 		moved := sl.lead.changed()
 		switch leader := sl.epoch().leader; {
 		case sl.leads() != 0:
-			err = sl.commit(&tree.Entry{Seal: []tree.Sealing{s}})
+			err = sl.gate.commit(s)
 		case leader == "" || leader == sl.cfg.Name:
 			err = errNoLeader
 		default:
@@ -139,10 +140,10 @@ func (sl *seals) handle(body []byte) error {
 	if sl.raft.State() != raft.Leader {
 		return errNoLeader
 	}
-	return sl.commit(&tree.Entry{Seal: []tree.Sealing{{
+	return sl.gate.commit(tree.Sealing{
 		Write:   tiers.WriteID{Member: s.Member, Incarnation: s.Incarnation, Number: s.Number},
 		Session: tiers.SessionID(s.Session), Request: tiers.RequestID(s.Request),
-	}}})
+	})
 }
 
 // handleGiven answers wasGiven: the number of this start in 4 bytes, of its last write in 8.

@@ -80,7 +80,7 @@ func TestSealByXidCoversRetriesButNotLaterConnections(t *testing.T) {
 			t.Errorf("fate after %#x = %v, want never", id, o.Fate)
 		}
 	}
-	if err := applyRequest(tr, requestid.Epoch(6).Qualify(2)); err != nil {
+	if err := applyRequest(tr, restartedEpoch().Qualify(2)); err != nil {
 		t.Errorf("write on a later connection: %v", err)
 	}
 	if o := tr.OutcomeOf(9, 2, time.Time{}); o.Fate != tiers.FateAmbiguous {
