@@ -19,6 +19,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/internal/sleepclock"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -35,7 +36,7 @@ type Session struct {
 
 	watching  sync.Mutex             // held while observers are called
 	standing  Standing               // guarded by watching
-	awake     awake                  // guarded by watching
+	tracker   lease.Tracker          // guarded by watching
 	observers map[int]func(Standing) // guarded by watching
 	observed  int                    // number of the last observer. Guarded by watching
 
@@ -58,14 +59,14 @@ func openOn(
 	ctx context.Context, t tiers.Tier, sessions tiers.SafeSessions, timeout time.Duration,
 	clock *sleepclock.Clock,
 ) (*Session, error) {
-	s := &Session{tier: t, sessions: sessions, awake: newAwake(clock)}
+	s := &Session{tier: t, sessions: sessions, tracker: lease.NewTracker(clock, time.Time{})}
 	s.ctx, s.end = context.WithCancelCause(context.Background())
-	lease, err := sessions.Open(ctx, timeout, s.over)
+	granted, err := sessions.Open(ctx, timeout, s.over)
 	if err != nil {
 		s.over(err)
 		return nil, fmt.Errorf("open a session: %w", err)
 	}
-	s.lease = lease
+	s.lease = granted
 	s.work.Go(s.keepAlive)
 	return s, nil
 }

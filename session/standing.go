@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/strata-coord/strata/internal/sleepclock"
+	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -28,7 +28,7 @@ type Standing struct {
 
 // margin is the time between the end of the session's context and the moment when the cluster could
 // end the session: for the way to all who react.
-func (s *Session) margin() time.Duration { return max(s.lease.Timeout/10, 100*time.Millisecond) }
+func (s *Session) margin() time.Duration { return lease.Margin(s.lease.Timeout) }
 
 // Standing tells how the session stands now. When its time has run out unnoticed, as while this
 // process was stopped or the machine slept, it ends here.
@@ -69,8 +69,13 @@ func (s *Session) review() {
 		return
 	}
 	was := s.standing
-	safe := s.awake.less(s.sessions.SafeUntil(s.lease.ID), s.lease.Timeout)
-	if safe.IsZero() { // or not any more: it could not be opened
+	reported := s.sessions.SafeUntil(s.lease.ID)
+	if reported.IsZero() && s.locks.Load() > 0 {
+		// A lock's znode was deleted and its holder has not noticed yet: keep the deadline.
+		reported = lease.Unknown()
+	}
+	safe := s.tracker.Update(reported, s.lease.Timeout)
+	if safe.IsZero() {
 		s.standing = Standing{}
 	} else {
 		s.standing.Renewed = safe.Add(-s.lease.Timeout)
@@ -108,34 +113,4 @@ func (s *Session) over(why error) {
 	s.watching.Lock()
 	defer s.watching.Unlock()
 	s.finish(why)
-}
-
-// awake counts the time that the machine has slept: Go's clock stands still meanwhile, and the
-// cluster's members need not.
-type awake struct {
-	clock *sleepclock.Clock
-	slept time.Duration // at the last look
-	since time.Time     // of the look that found that it had slept
-	owed  time.Duration // by which renewals from before that are older than they seem
-}
-
-func newAwake(c *sleepclock.Clock) awake { return awake{clock: c, slept: c.Slept()} }
-
-// less is the end of what was promised for a time, less what was slept of that time.
-func (a *awake) less(until time.Time, promised time.Duration) time.Time {
-	if until.IsZero() {
-		return until
-	}
-	renewed := until.Add(-promised)
-	if slept := a.clock.Slept(); slept > a.slept {
-		if renewed.After(a.since) {
-			a.owed = 0
-		}
-		a.owed += slept - a.slept
-		a.slept, a.since = slept, time.Now()
-	}
-	if renewed.After(a.since) {
-		return until
-	}
-	return until.Add(-a.owed)
 }

@@ -57,7 +57,8 @@ type SafeSessions interface {
 
 	// SafeUntil returns the time before which the session will not end unless its holder ends it,
 	// on this process's monotonic clock: its timeout after the sending of the last renewal that has
-	// counted. Zero while the session owns nothing that others could be granted.
+	// counted. Zero while the session owns nothing that others could be granted. If the table
+	// cannot determine what the session owns, or does not hold it, the time is in the distant past.
 	SafeUntil(id SessionID) time.Time
 }
 

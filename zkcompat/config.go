@@ -23,6 +23,10 @@ type Config struct {
 	// SessionsWait says that Sessions.Open may take a while, as it does where sessions are opened
 	// by another process. Clients that connect then hold up no others.
 	SessionsWait bool
+	// OwnershipFile is where a server in front of an agent records which sessions own ephemeral
+	// znodes in the replicated tree, so that the others can be resumed after a restart without a
+	// quorum. If empty, the record is not persisted. Members do not need it.
+	OwnershipFile string
 
 	// Server returns facts about the member for four-letter words and commands. Nil: they report
 	// nothing.
@@ -48,7 +52,8 @@ type Config struct {
 	MajorityOnly bool
 
 	// SendOnAfter is how long a client stays at a member in read-only mode. Then its connection is
-	// closed, once, so that it looks for a member with a majority. If it comes back, it is served.
+	// closed, once, so that it looks for a member with a majority. If it comes back, it is served,
+	// unless it owns ephemeral znodes in the replicated tree.
 	// Clients that asked for read-only service stay. Zero: 3 s.
 	SendOnAfter time.Duration
 

@@ -126,10 +126,14 @@ func (c *conn) over() error {
 // remove theirs: see answered.
 func (c *conn) retire() {
 	c.dropTicket()
+	guardOf(c).stop()
 	c.srv.cfg.Tier.Unwatch(c, "", tiers.ScopeAny)
 	if l := c.lease.Load(); l != nil && !c.ended {
+		c.srv.leases.ledger.record(c)
 		c.srv.cfg.Sessions.Detach(l.Lease)
 		c.tellLeft()
+	} else if l != nil {
+		c.srv.leases.ledger.forget(l.ID)
 	}
 	c.out.mu.Lock()
 	c.srv.totals.outstanding.Add(-int64(len(c.out.slots)))
@@ -227,6 +231,7 @@ func (c *conn) wind(err error) (polite bool) {
 
 // submit passes a txn to the tier. The answer fills s.
 func (c *conn) submit(s *slot, ops ...tiers.Op) error {
+	c.srv.leases.guardCreates(c, ops)
 	if !c.open(s) {
 		return errGone
 	}

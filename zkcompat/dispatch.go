@@ -80,6 +80,7 @@ func (c *conn) closeSession(s *slot) error {
 	if !c.open(s) {
 		return errGone
 	}
+	guardOf(c).stop()
 	c.out.waitTurn(s)
 	p := c.srv.cfg.Sessions.Close(c.srv.ctx, c.lease.Load().Lease)
 	if !p.Answered() && c.stream == nil {

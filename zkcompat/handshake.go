@@ -90,7 +90,7 @@ func (c *conn) enter(q *jute.ConnectRequest, b []byte, wait bool) (answer []byte
 	if err == nil {
 		r.Timeout, r.SessionID = int32(lease.Timeout/time.Millisecond), int64(lease.ID)
 		r.Password = lease.Password
-		r.ReadOnly = c.readOnly && c.srv.cfg.ReadOnly()
+		r.ReadOnly = c.restricted()
 	}
 	c.srv.totals.received.Add(1)
 	c.srv.totals.sent.Add(1)
@@ -150,7 +150,14 @@ func (c *conn) admit(q *jute.ConnectRequest, wait bool) (*tiers.Lease, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.lease.Store(&attachment{Lease: lease})
+	a := &attachment{Lease: lease}
+	a.shown.Store(c.seen)
+	if int64(lease.ID) == q.SessionID {
+		if err := c.srv.leases.resume(ctx, c, a, tiers.Zxid(q.LastZxidSeen)); err != nil {
+			return nil, err
+		}
+	}
+	c.lease.Store(a)
 	return &lease, nil
 }
 

@@ -33,11 +33,14 @@ func (c *conn) attach(
 	return l, err
 }
 
-// restricted reports whether the member is in read-only mode and the client accepts that mode.
+// restricted reports whether the client accepts read-only mode, and either the member is in that
+// mode or no quorum has confirmed the session since the handshake.
 //
 // Only writes need to check this: tiers know the mode, and reads have Query.Local. Txns that were
 // under way when the mode began are not affected.
-func (c *conn) restricted() bool { return c.readOnly && c.srv.cfg.ReadOnly() }
+func (c *conn) restricted() bool {
+	return c.readOnly && (c.srv.cfg.ReadOnly() || guardOf(c).isReadOnly())
+}
 
 // refuses reports whether read-only mode refuses writes to path. Tiers that a minority may write to
 // go on.

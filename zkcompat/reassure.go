@@ -21,6 +21,10 @@ type attachment struct {
 	// since.
 	waited atomic.Bool
 	heard  atomic.Uint32 // what signsOf said last
+	shown  atomic.Int64  // the latest zxid that was sent to the client
+	// guard is nil if the session was opened on this connection and has not tried to create an
+	// ephemeral znode in the replicated tree.
+	guard atomic.Pointer[leaseGuard]
 }
 
 // touch renews the session for a request that is read. arrived: it is the first one of those that
@@ -90,7 +94,9 @@ func reassured(c *conn) (stop func()) {
 		if l.lives(c) {
 			c.srv.cfg.Sessions.Touch(l.ID)
 		}
-		if n++; n%looksPerPing == 0 {
+		// A guarded client must acknowledge something before its output is held, or it may have no
+		// way left to renew its lease.
+		if n++; n%looksPerPing == 0 || !l.guard.Load().deadline().IsZero() {
 			c.out.reassure()
 		}
 		t.Reset(l.Timeout / looks)

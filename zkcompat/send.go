@@ -179,6 +179,9 @@ const writeChunk = 256 << 10
 func (q *sender) encode() bool {
 	clear(q.batch)
 	c := q.conn
+	if guardOf(c).hold() {
+		return false
+	}
 	var over bool
 	if q.batch, over = c.out.next(q.batch[:0]); over {
 		q.end(errSent)
@@ -203,6 +206,9 @@ func (q *sender) encode() bool {
 	}
 	c.srv.totals.sends(len(q.batch), &t)
 	c.out.wrote(len(q.batch), c.seen)
+	if a := c.lease.Load(); a != nil {
+		a.shown.Store(c.seen)
+	}
 	return true
 }
 

@@ -8,7 +8,8 @@ import (
 
 // sendOn disconnects clients of a member that has lost the majority, so that those who know other
 // members find it. Each session is sent on once per outage: a client that comes back knows no other
-// member, or found none, and is served by the routes that need no majority.
+// member, or found none, and is served by the routes that need no majority, provided that its
+// lease permits it (see leases.resume).
 //
 // Clients that asked for read-only service stay, as they accept old state.
 func (s *Server) sendOn() {

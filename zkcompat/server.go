@@ -35,6 +35,7 @@ type Server struct {
 	shares  shares // of the requests under way
 	clients clients
 	console console
+	leases  leases
 
 	majorityOnly atomic.Bool // see SetMajorityOnly
 	uncounted    func()      // ends that Config.Gate counts what clients have; constant
@@ -54,6 +55,7 @@ func Listen(cfg Config) (*Server, error) {
 	s.memory.stall.Store(int64(stallTime))
 	s.shares.init()
 	s.console.init(s)
+	s.leases.init(s)
 	s.SetMajorityOnly(cfg.MajorityOnly)
 	ctx := context.Background()
 	if cfg.Gate != nil {
@@ -84,6 +86,7 @@ func Listen(cfg Config) (*Server, error) {
 		s.work.Go(s.sendAway)
 	}
 	s.work.Go(s.sendOn)
+	s.work.Go(s.leases.run)
 	s.uncounted = func() {}
 	if cfg.Gate != nil {
 		s.uncounted = cfg.Gate.Count(s.census)
@@ -134,6 +137,7 @@ func (s *Server) Close(ctx context.Context) error {
 	})
 	defer late()
 	s.work.Wait()
+	s.leases.ledger.update()
 	s.uncounted()
 	s.writers.stop()
 	if s.loops != nil {

@@ -142,10 +142,18 @@ func (o *output) waiting() bool {
 // call hands the connection to the writers if something is due and nobody is on it. Callers hold
 // mu.
 func (o *output) call() {
-	if !o.claimed && !o.attended && o.dead == nil && o.waiting() && o.conn != nil {
+	if !o.claimed && !o.attended && o.dead == nil && o.waiting() && o.conn != nil &&
+		!guardOf(o.conn).isHolding() {
 		o.claimed = true
 		o.conn.srv.writers.push(o.conn)
 	}
+}
+
+// restart resumes sending after a leaseGuard has held the output.
+func (o *output) restart() {
+	o.mu.Lock()
+	o.call()
+	o.mu.Unlock()
 }
 
 // attend says that the reader will call settle.

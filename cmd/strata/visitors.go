@@ -7,10 +7,12 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
+	"path/filepath"
 	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -95,22 +97,46 @@ func (v *visitors) Attach(
 	ctx context.Context, id tiers.SessionID, password []byte, timeout time.Duration,
 	cut func(error),
 ) (tiers.Lease, error) {
+	return v.AttachSeen(ctx, 0, id, password, timeout, cut)
+}
+
+// AttachSeen implements tiers.SeenSessions. A member needs the client's zxid to determine whether
+// its replica shows everything that the session owns.
+func (v *visitors) AttachSeen(
+	ctx context.Context, seen tiers.Zxid, id tiers.SessionID, password []byte,
+	timeout time.Duration, cut func(error),
+) (l tiers.Lease, err error) {
 	own := v.password(id)
-	made := hmac.Equal(own[:], password)
-	if made {
-		l, err := v.SafeSessions.Open(ctx, timeout, cut) // clients take over another id
-		if !v.cutOff(err) {
-			return l, err
-		}
-	} else {
-		l, err := v.SafeSessions.Attach(ctx, id, password, timeout, cut)
-		if !v.cutOff(err) {
-			return l, err
-		}
+	switch table, takesZxid := v.SafeSessions.(tiers.SeenSessions); {
+	case hmac.Equal(own[:], password):
+		l, err = v.SafeSessions.Open(ctx, timeout, cut) // clients take over another id
+	case takesZxid:
+		l, err = table.AttachSeen(ctx, seen, id, password, timeout, cut)
+	default:
+		l, err = v.SafeSessions.Attach(ctx, id, password, timeout, cut)
 	}
-	l := tiers.Lease{ID: id}
+	if !v.cutOff(err) {
+		return l, err
+	}
+	l = tiers.Lease{ID: id}
 	copy(l.Password[:], password)
 	return v.enter(l, timeout, cut), nil
+}
+
+// SafeUntil implements tiers.SafeSessions. No member has reported what a visitor's session owns.
+func (v *visitors) SafeUntil(id tiers.SessionID) time.Time {
+	if v.visits(id) {
+		return lease.Unknown()
+	}
+	return v.SafeSessions.SafeUntil(id)
+}
+
+// ownershipFile returns zkcompat.Config.OwnershipFile for an agent's directory, which may be empty.
+func ownershipFile(dir string) string {
+	if dir == "" {
+		return ""
+	}
+	return filepath.Join(dir, "ownership")
 }
 
 // enter lets a visitor in.

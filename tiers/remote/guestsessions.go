@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -12,20 +13,29 @@ import (
 const (
 	// renewalTimeout is how long the answer to a heartbeat waits until a majority has heard it.
 	renewalTimeout = time.Second
-	// renewalCheck is how often it looks.
-	renewalCheck = 50 * time.Millisecond
+	// The interval at which it checks doubles from minRenewalCheck to maxRenewalCheck.
+	minRenewalCheck, maxRenewalCheck = 5 * time.Millisecond, 50 * time.Millisecond
 )
 
 // safety says how long the session is safe, counted from came.
 func (g *guest) safety(id tiers.SessionID, came time.Time) safety {
-	if id == 0 || g.mayUse(id) != nil {
+	if id == 0 {
 		return safety{}
 	}
-	until := g.host.Sessions.SafeUntil(id)
-	if until.IsZero() {
-		return safety{}
+	until := lease.Unknown()
+	if g.mayUse(id) == nil {
+		until = g.host.Sessions.SafeUntil(id)
 	}
-	return safety{Owns: true, For: int64(until.Sub(came))}
+	switch {
+	case until.IsZero():
+		return safety{Certainty: certaintyKnown}
+	case lease.IsUnknown(until):
+		// A 0.2.0 agent ignores Certainty and drops its deadline unless Owns is set. With a quorum,
+		// the uncertainty is too brief to justify ending the sessions of such an agent.
+		alone := g.host.Alone != nil && g.host.Alone()
+		return safety{Owns: alone, For: int64(until.Sub(came)), Certainty: certaintyUnknown}
+	}
+	return safety{Owns: true, For: int64(until.Sub(came)), Certainty: certaintyKnown}
 }
 
 // leased is a session that the agent has here.
@@ -209,16 +219,14 @@ func (g *guest) touch(f frame, came time.Time) error {
 		defer g.leave(&f)
 		ctx, cancel := context.WithTimeout(g.ctx, renewalTimeout)
 		defer cancel()
-		check := time.NewTicker(renewalCheck)
-		defer check.Stop()
-		for {
+		for delay := minRenewalCheck; ; delay = min(2*delay, maxRenewalCheck) {
 			t, renewed := g.safeties(ids, came)
 			if renewed || ctx.Err() != nil {
 				g.answer(f.call, 20*len(ids), func() any { return t })
 				return
 			}
 			select {
-			case <-check.C:
+			case <-time.After(delay):
 			case <-ctx.Done():
 			}
 		}
@@ -235,7 +243,7 @@ func (g *guest) safeties(ids []int64, came time.Time) (t *touched, renewed bool)
 		g.mu.Lock()
 		timeout := g.leases[g.held[tiers.SessionID(id)]].Timeout
 		g.mu.Unlock()
-		if s.Owns && time.Duration(s.For) < timeout {
+		if s.Owns && s.Certainty == certaintyKnown && time.Duration(s.For) < timeout {
 			renewed = false
 		}
 	}

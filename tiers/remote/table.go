@@ -34,7 +34,8 @@ type table struct {
 	grips    map[uint64]*holding          // by tiers.Lease.Grip; guarded by mu
 	present  map[uint64]*holding          // by the attachment at the member; guarded by mu
 	sessions map[tiers.SessionID]*holding // the latest of each; guarded by mu
-	touched  map[tiers.SessionID]struct{} // since the last heartbeats were sent; guarded by mu
+	// touched has the heartbeats to send: true for a new one, false for a retry. Guarded by mu.
+	touched map[tiers.SessionID]bool
 	// taken are sessions that others have taken over, perhaps at the same member, which would then
 	// take this program's writes for theirs. Guarded by mu.
 	taken map[tiers.SessionID]struct{}
@@ -52,8 +53,7 @@ type holding struct {
 	cut        func(error) // constant
 	holder     bool        // constant; false: it is the client's own
 	counts     bool        // constant; limits count it
-	safe       time.Time   // see SafeUntil
-	learnt     time.Time   // when the request was sent that told safe
+	leaseState
 	// tried: a member was asked to take it over, and has not done so yet. late counts earlier ones
 	// of these, which may still do it until lateEnds, and so take the session from this holder.
 	tried    bool
@@ -67,7 +67,7 @@ func (t *table) init(c *Client) {
 	t.c, t.wake = c, make(chan struct{}, 1)
 	t.grips, t.present = make(map[uint64]*holding), make(map[uint64]*holding)
 	t.sessions = make(map[tiers.SessionID]*holding)
-	t.touched = make(map[tiers.SessionID]struct{})
+	t.touched = make(map[tiers.SessionID]bool)
 	t.taken = make(map[tiers.SessionID]struct{})
 	t.coming = make(map[tiers.SessionID]int)
 	t.timeouts = make(map[time.Duration]int)
@@ -145,6 +145,7 @@ func (t *table) attach(
 		if k == kindAttach && x.again {
 			h.doubt()
 		}
+		h.leaseState = newLeaseState(k)
 		t.enter(h)
 		t.learn(lease.ID, x.sent, a.Safe)
 		ch <- result{lease: lease}
@@ -307,16 +308,6 @@ func (t *table) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 	return p
 }
 
-// SafeUntil returns until when the session will not end by itself.
-func (t *table) SafeUntil(id tiers.SessionID) time.Time {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if h := t.sessions[id]; h != nil {
-		return h.safe
-	}
-	return time.Time{}
-}
-
 // password is that of a session which is held here; nil: none is.
 func (t *table) password(id tiers.SessionID) []byte {
 	t.mu.Lock()
@@ -325,22 +316,6 @@ func (t *table) password(id tiers.SessionID) []byte {
 		return h.lease.Password[:]
 	}
 	return nil
-}
-
-// learn notes what a member has answered to a request that was sent then.
-func (t *table) learn(id tiers.SessionID, sent time.Time, s safety) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	h := t.sessions[id]
-	if h == nil || sent.Before(h.learnt) {
-		return
-	}
-	h.learnt = sent
-	if !s.Owns {
-		h.safe = time.Time{}
-	} else if until := sent.Add(time.Duration(s.For)); until.After(h.safe) {
-		h.safe = until
-	}
 }
 
 // never is longer than all timeouts.
@@ -360,8 +335,13 @@ func (t *table) shortest() time.Duration {
 // Touch notes a heartbeat.
 func (t *table) Touch(id tiers.SessionID) {
 	t.mu.Lock()
-	t.touched[id] = struct{}{}
+	t.touched[id] = true
 	t.mu.Unlock()
+	t.wakeSender()
+}
+
+// wakeSender notifies run of queued heartbeats.
+func (t *table) wakeSender() {
 	select {
 	case t.wake <- struct{}{}:
 	default:
@@ -411,31 +391,37 @@ func (t *table) touchOwn() {
 	t.c.mu.Unlock()
 	if self != 0 {
 		t.mu.Lock()
-		t.touched[self] = struct{}{}
+		t.touched[self] = true
 		t.mu.Unlock()
 	}
 }
 
-// flush sends the heartbeats that have gathered. Without a connection they are dropped: the next
-// member hears of all sessions.
+// flush sends the heartbeats that have gathered. Without a connection only those of owners are
+// retried, because attaching at the next member counts as a heartbeat.
 func (t *table) flush() {
 	t.c.mu.Lock()
 	l := t.c.link
 	t.c.mu.Unlock()
 	t.mu.Lock()
 	var ids []int64
-	for id := range t.touched {
-		if t.sessions[id] != nil {
+	now := time.Now()
+	for id, isNew := range t.touched {
+		if h := t.sessions[id]; h != nil {
+			if isNew {
+				h.heartbeat = now
+			}
 			ids = append(ids, int64(id))
 		}
 	}
 	clear(t.touched)
 	t.mu.Unlock()
 	if l == nil || len(ids) == 0 {
+		t.retryUnconfirmed(ids)
 		return
 	}
 	x := &call{kind: kindTouch, record: ids, link: l}
 	x.done = func(body []byte, err error) {
+		defer t.retryUnconfirmed(ids)
 		var got touched
 		if err != nil || wire.Unmarshal(body, &got) != nil || len(got.Safe) != len(ids) {
 			return

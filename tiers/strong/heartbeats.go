@@ -36,15 +36,24 @@ type heartbeats struct {
 	tree  *tree.Tree
 	times *sessionTimes
 	now   chan struct{} // asks for a batch before its time; capacity 1
+	// idle has the sessions that sent a heartbeat after a pause; see urgent.
+	idle chan tiers.SessionID
 	// remember notes a batch; see sessionTimes.hearAll.
 	remember func(batch []heartbeat, now time.Time, term uint64) (refused []tiers.SessionID)
 }
+
+const (
+	// maxIdleQueue limits heartbeats.idle. Further heartbeats wait for the next batch.
+	maxIdleQueue = 4096
+	// urgentInterval is the minimum time between two checks for urgent heartbeats.
+	urgentInterval = 10 * time.Millisecond
+)
 
 func newHeartbeats(e *engine, r *registration, t *tree.Tree) *heartbeats {
 	times := newSessionTimes()
 	return &heartbeats{
 		engine: e, self: r, tree: t, times: times, now: make(chan struct{}, 1),
-		remember: times.hearAll,
+		idle: make(chan tiers.SessionID, maxIdleQueue), remember: times.hearAll,
 	}
 }
 
@@ -56,16 +65,49 @@ func (h *heartbeats) sendNow() {
 	}
 }
 
+// touch queues a heartbeat for the next batch.
+func (h *heartbeats) touch(id tiers.SessionID) {
+	if h.times.note(id, time.Now()) > h.cfg.TouchInterval {
+		select {
+		case h.idle <- id:
+		default:
+		}
+	}
+}
+
+// urgent reports whether a session's heartbeat should not wait for the regular batch. Output to a
+// ZooKeeper client that owns ephemeral znodes is held once its renewal is a third of the timeout
+// old, which is also when an idle client pings.
+func (h *heartbeats) urgent(id tiers.SessionID) bool {
+	info, status := h.tree.Session(id)
+	return status == tree.SessionLive && info.Ephemerals > 0 &&
+		time.Since(h.times.lastRenewed(id)) > info.Timeout/6
+}
+
 // run sends the batches until ctx ends.
 func (h *heartbeats) run(ctx context.Context) {
 	tick := time.NewTicker(h.cfg.TouchInterval)
 	defer tick.Stop()
+	idle := h.idle // nil until resume fires
+	var resume <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		case <-h.now:
+		case <-resume:
+			idle = h.idle
+			continue
+		case id := <-idle:
+			urgent := h.urgent(id)
+			for range len(idle) {
+				id = <-idle
+				urgent = urgent || h.urgent(id)
+			}
+			if idle, resume = nil, time.After(urgentInterval); !urgent {
+				continue
+			}
 		}
 		h.send(ctx)
 	}

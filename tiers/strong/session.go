@@ -48,7 +48,7 @@ func (t *Tier) OnSessionMove(f func(Session)) {
 }
 
 // Touch notes that the session was heard of; it travels with the next batch of heartbeats.
-func (t *Tier) Touch(id tiers.SessionID) { t.heartbeats.times.note(id, time.Now()) }
+func (t *Tier) Touch(id tiers.SessionID) { t.heartbeats.touch(id) }
 
 // Renewed returns the latest heartbeat of a session hosted here that the leader and a majority of
 // the voters have acknowledged: the cluster will not expire the session before Renewed plus its

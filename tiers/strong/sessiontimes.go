@@ -52,11 +52,16 @@ type heartbeat struct {
 
 const undecided = math.MaxUint64
 
-// note notes a heartbeat that came here, for the next batch.
-func (s *sessionTimes) note(id tiers.SessionID, at time.Time) {
+// note notes a heartbeat that came here, for the next batch. For the session's first heartbeat in
+// that batch it returns the age of the latest renewal, and otherwise zero.
+func (s *sessionTimes) note(id tiers.SessionID, at time.Time) (unrenewed time.Duration) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, queued := s.fresh[id]; !queued {
+		unrenewed = at.Sub(s.renewed[id])
+	}
 	s.fresh[id] = at
-	s.mu.Unlock()
+	return unrenewed
 }
 
 // hear notes that a session was heard of somewhere at that time.

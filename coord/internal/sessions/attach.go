@@ -24,6 +24,7 @@ type claim struct {
 	timeout  time.Duration
 	cut      func(error)
 	came     time.Time
+	seen     tiers.Zxid // the latest zxid that the client has seen
 	// asOf is the state of the replicated tree then, or a later one that it has seen; 0: this
 	// member had not caught up.
 	asOf tiers.Zxid
@@ -69,7 +70,7 @@ func (m *Manager) attachBy(
 	id tiers.SessionID, password []byte, timeout time.Duration, cut func(error),
 ) (tiers.Lease, error) {
 	c, err := m.claim(id, password, timeout, cut)
-	if c.asOf != 0 {
+	if c.seen = seen; c.asOf != 0 {
 		c.asOf = max(c.asOf, seen)
 	}
 	var l tiers.Lease
@@ -183,7 +184,11 @@ func (m *Manager) attachHere(c *claim) (l tiers.Lease, busy <-chan struct{}, err
 		return l, busy, nil
 	}
 	changed := s.timeout != timeout
+	if changed && s.opened.has(replicated) {
+		s.loggedTimeout = s.leaseTimeout()
+	}
 	m.admit(id, timeout, c.cut)
+	s.attached, s.seen = c.came, max(s.seen, c.seen)
 	s.asOf = max(s.asOf, c.asOf)
 	// It may have been elsewhere, across a cut: then what others are late to say of it must find
 	// that it came back, and others may have taken over what it owns.
@@ -251,6 +256,7 @@ func (m *Manager) enter(ctx context.Context, c *claim, how arrival) (tiers.Lease
 		delete(m.sessions, c.id)
 	}
 	s := m.admit(c.id, c.timeout, c.cut)
+	s.attached, s.seen = c.came, max(s.seen, c.seen)
 	s.asOf = max(s.asOf, c.asOf)
 	// All is said of it before anybody else can see it: the client may come again, by another
 	// connection, before this returns.
@@ -258,6 +264,7 @@ func (m *Manager) enter(ctx context.Context, c *claim, how arrival) (tiers.Lease
 	case moved:
 		s.opened |= replicated
 		s.loggedAt, s.owns = how.logged, m.cfg.Replicated.Owns(c.id)
+		s.attached, s.inherited = time.Time{}, false
 		s.since, s.asOf = how.since, how.since
 	case how.unlisted:
 		s.opened |= replicated // its end there is the log's business

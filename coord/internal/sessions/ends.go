@@ -106,6 +106,7 @@ func (m *Manager) expire(now time.Time) {
 		m.away = now.Add(m.cfg.Tick + backlog)
 	}
 	for id, s := range m.sessions {
+		s.releaseOwnership(m.cfg.Replicated)
 		writes := s.writes()
 		if s.ending || now.Sub(s.touched) < s.timeout {
 			continue

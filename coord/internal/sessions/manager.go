@@ -101,6 +101,9 @@ type Config struct {
 	// Guests are the local sessions that the previous start kept though it had not opened them:
 	// what its Guests returned last.
 	Guests []tiers.SessionID
+	// Checkpoint identifies owners until the member has caught up. If nil, ownership is unknown
+	// until then.
+	Checkpoint *Checkpoint
 	// Tick is the grain of expiry. Timeouts are clamped to Min..Max, until SetTimeouts.
 	Tick, Min, Max time.Duration
 }
@@ -167,8 +170,7 @@ type session struct {
 	// doubted is when it came here, if this member could not know then whether the replicated tree
 	// has it, and it owned nothing; else zero.
 	doubted time.Time
-	// owns: it has created ephemerals in the replicated tree, which others could be granted.
-	owns bool
+	ownership
 	// asOf is the state of the replicated tree as of which its client is here, 0: not known; since
 	// is the last commit that has said so, 0: none. See moves.go.
 	asOf, since tiers.Zxid
@@ -445,24 +447,4 @@ func (m *Manager) Guests() (ids []tiers.SessionID) {
 	m.mu.Unlock()
 	slices.Sort(ids)
 	return ids
-}
-
-// SafeUntil is until when the cluster will not end the session: zero while it owns nothing that
-// others could be granted.
-func (m *Manager) SafeUntil(id tiers.SessionID) time.Time {
-	m.mu.Lock()
-	s := m.sessions[id]
-	if s == nil || !s.owns {
-		m.mu.Unlock()
-		return time.Time{}
-	}
-	timeout, at := s.timeout, s.loggedAt
-	m.mu.Unlock()
-	if r := m.cfg.Replicated.Renewed(id); r.After(at) {
-		at = r
-	}
-	if at.IsZero() { // it could not be opened there
-		return at
-	}
-	return at.Add(timeout)
 }

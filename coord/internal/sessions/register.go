@@ -138,7 +138,10 @@ func (m *Manager) submitListing(s *session) {
 			case m.sessions[s.id] != s:
 			case err == nil:
 				s.doubted, s.loggedAt = time.Time{}, sent
-				s.owns = s.owns || owns
+				s.owns, s.inherited = s.owns || owns, false
+				if s.loggedTimeout = timeout; s.generation == attachment {
+					s.attached, s.loggedTimeout = time.Time{}, 0
+				}
 				if s.unlisted = s.generation != attachment; s.unlisted { // it was away meanwhile
 					m.later(func() { m.listNow(s) })
 				}

@@ -30,15 +30,20 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 		return t.m.refused(&txn, err)
 	}
 	t.m.listNow(s)
+	var creates int32 // of ephemeral znodes in the replicated tree
 	for i := range txn.Ops {
 		if op := &txn.Ops[i]; op.Kind == tiers.OpCreate && op.Mode.IsEphemeral() {
-			if err := t.m.openIn(ctx, s, op.Path); err != nil {
+			if err := t.m.openIn(ctx, s, op.Path, &creates); err != nil {
+				t.finishCreates(s, creates, nil)
 				return t.m.refused(&txn, err)
 			}
 		}
 	}
 	p := t.Tier.Submit(ctx, txn)
 	s.latest.Store(p)
+	if n := creates; n > 0 {
+		p.Then(func(_ tiers.Receipt, err error) { t.finishCreates(s, n, err) })
+	}
 	return p
 }
 
@@ -77,8 +82,8 @@ func (m *Manager) refused(txn *tiers.Txn, err error) *tiers.Pending {
 func (t *Tier) Touch(id tiers.SessionID) { t.m.Touch(id) }
 
 // openIn submits the session's opening to the tree of path, once. Callers for the same session wait
-// until it is submitted.
-func (m *Manager) openIn(ctx context.Context, s *session, path string) error {
+// until it is submitted. It increments creates if the caller must call finishCreates.
+func (m *Manager) openIn(ctx context.Context, s *session, path string, creates *int32) error {
 	_, at := m.cfg.Router.Route(path)
 	bit := m.bitOf(at)
 	if bit == 0 || !at.Contract(path).Ephemeral {
@@ -93,7 +98,12 @@ func (m *Manager) openIn(ctx context.Context, s *session, path string) error {
 	}
 	m.mu.Lock()
 	listed, before := bit == replicated, s.loggedAt
-	s.owns = s.owns || listed
+	if listed {
+		s.verifyOwnership(m.cfg.Replicated) // before owns hides that znodes are inherited
+		s.owns = true
+		s.creating++
+		*creates++
+	}
 	if s.opened.has(bit) && !s.unsure.has(bit) && (!listed || !before.IsZero()) {
 		m.mu.Unlock()
 		m.list(s) // it may have come here without owning anything
@@ -122,7 +132,7 @@ func (m *Manager) openIn(ctx context.Context, s *session, path string) error {
 			return
 		}
 		s.loggedAt = before
-		if s.unlisted = s.opened != replicated; !s.unlisted && before.IsZero() {
+		if s.unlisted = s.opened != replicated || s.inherited; !s.unlisted && before.IsZero() {
 			s.opened = 0
 		}
 	})

@@ -1,0 +1,112 @@
+package sessions
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// maxCheckpointEnded limits how many ended sessions a checkpoint lists.
+const maxCheckpointEnded = 4096
+
+// Checkpoint persists which sessions own ephemeral znodes in the replicated tree. A member that
+// restarts without a quorum has only its latest snapshot, and needs the checkpoint to distinguish
+// discovery clients from lock holders.
+type Checkpoint struct {
+	path string
+	log  Replicated
+	// previous was saved by the previous run. It is constant.
+	previous checkpointRecord
+	// saved, floor and ended are owned by the caller of Save.
+	saved, floor tiers.Zxid
+	ended        []endedSession // oldest first
+
+	mu        sync.Mutex
+	justEnded []tiers.SessionID // since the last Save; guarded by mu
+}
+
+type endedSession struct {
+	id tiers.SessionID
+	by tiers.Zxid // the session ended at or before this zxid
+}
+
+// checkpointRecord covers the clients whose last seen zxid is between Floor and Zxid.
+type checkpointRecord struct {
+	_msgpack    struct{} `msgpack:",as_array"`
+	Floor, Zxid tiers.Zxid
+	Owners      []tiers.SessionID // sorted
+	Ended       []tiers.SessionID // since Floor; sorted. Their clients may have held locks
+}
+
+// OpenCheckpoint loads the checkpoint at path. If that fails, it returns an empty, usable
+// Checkpoint along with the error.
+func OpenCheckpoint(path string, log Replicated) (*Checkpoint, error) {
+	previous, err := lease.Load[checkpointRecord](path)
+	c := &Checkpoint{path: path, log: log, previous: previous, floor: previous.Floor}
+	// The log may have replayed these ends before the callback below is registered.
+	for _, id := range previous.Ended {
+		c.ended = append(c.ended, endedSession{id, previous.Zxid})
+	}
+	log.OnSessionEnd(func(id tiers.SessionID) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.justEnded = append(c.justEnded, id)
+	})
+	if zxid := log.Zxid(); zxid > previous.Zxid { // Later ends may have been missed too.
+		c.floor = zxid
+	}
+	return c, err
+}
+
+// Save writes the checkpoint if the tree has changed. The owners function lists the sessions that
+// currently own ephemeral znodes. Calls must not overlap.
+func (c *Checkpoint) Save(owners func() []tiers.SessionID) error {
+	zxid := stateOf(c.log)
+	if zxid == 0 || zxid == c.saved {
+		return nil
+	}
+	// Owners are read before ends, so an owner that expires in between is in one of the lists.
+	r := checkpointRecord{Zxid: zxid, Owners: owners()}
+	c.mu.Lock()
+	ids := c.justEnded
+	c.justEnded = nil
+	c.mu.Unlock()
+	now := c.log.Zxid()
+	for _, id := range ids {
+		c.ended = append(c.ended, endedSession{id, now})
+	}
+	if excess := len(c.ended) - maxCheckpointEnded; excess > 0 {
+		c.floor, c.ended = c.ended[excess-1].by, slices.Clone(c.ended[excess:])
+	}
+	r.Floor = c.floor
+	for _, e := range c.ended {
+		r.Ended = append(r.Ended, e.id)
+	}
+	slices.Sort(r.Owners)
+	slices.Sort(r.Ended)
+	r.Ended = slices.Compact(r.Ended)
+	if err := lease.Save(c.path, &r); err != nil {
+		return err
+	}
+	c.saved = zxid
+	return nil
+}
+
+// deadline returns the lease deadline that the previous run's checkpoint implies for a client that
+// has seen the given zxid. The checkpoint is obsolete once the member has caught up. c may be nil.
+func (c *Checkpoint) deadline(id tiers.SessionID, seen tiers.Zxid) time.Time {
+	if c == nil || stateOf(c.log) != 0 {
+		return lease.Unknown()
+	}
+	r := &c.previous
+	if _, owner := slices.BinarySearch(r.Owners, id); owner {
+		return lease.Unconfirmed()
+	}
+	if _, ended := slices.BinarySearch(r.Ended, id); ended || seen < r.Floor || seen > r.Zxid {
+		return lease.Unknown()
+	}
+	return time.Time{}
+}

@@ -1,0 +1,109 @@
+package sessions
+
+import (
+	"errors"
+	"time"
+
+	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// ownership tracks whether a session owns ephemeral znodes in the replicated tree. Manager.mu
+// guards it.
+type ownership struct {
+	// owns is set if the session has such a znode, or a create may still give it one.
+	owns bool
+	// inherited is set if the znodes were created through another member and the log has not moved
+	// the session here yet. This member then knows of no confirmed renewal.
+	inherited bool
+	// creating counts the creates that are in flight or whose outcome is unknown.
+	creating int32
+	// attached is when the client attached, having seen the tree up to zxid seen. It is reset once
+	// the local tree contains every create that the client can know of.
+	attached time.Time
+	seen     tiers.Zxid
+	// loggedTimeout is the shortest timeout that the log may have for the session while a change
+	// of the timeout is uncommitted, and zero otherwise.
+	loggedTimeout time.Duration
+}
+
+// SafeUntil implements tiers.SafeSessions.
+func (m *Manager) SafeUntil(id tiers.SessionID) time.Time {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s, log := m.sessions[id], m.cfg.Replicated
+	if s == nil {
+		return lease.Unknown()
+	}
+	switch verified := s.verifyOwnership(log); {
+	case s.inherited:
+		return lease.Unconfirmed()
+	case !verified:
+		if deadline := m.cfg.Checkpoint.deadline(id, s.seen); !deadline.IsZero() || !s.owns {
+			return deadline
+		}
+	case !s.owns:
+		return time.Time{}
+	}
+	renewed := s.loggedAt
+	if at := log.Renewed(id); at.After(renewed) {
+		renewed = at
+	}
+	if renewed.IsZero() { // The log refused to open the session, so the create failed too.
+		return time.Time{}
+	}
+	return renewed.Add(s.leaseTimeout())
+}
+
+// leaseTimeout returns how long a confirmed renewal lasts.
+func (s *session) leaseTimeout() time.Duration {
+	if s.loggedTimeout > 0 {
+		return min(s.loggedTimeout, s.timeout)
+	}
+	return s.timeout
+}
+
+// verifyOwnership checks the local tree for znodes that the client created through other members
+// before it attached, and reports whether the result is conclusive. Callers hold Manager.mu.
+func (s *session) verifyOwnership(log Replicated) bool {
+	if s.attached.IsZero() {
+		return true
+	}
+	age, caughtUp := log.Freshness()
+	if !caughtUp {
+		return false
+	}
+	current := log.Zxid() >= s.seen || age < time.Since(s.attached)
+	if !s.owns && log.Owns(s.id) {
+		s.owns, s.inherited = true, true
+		s.opened |= replicated
+		s.unlisted = true
+	}
+	// An expired session owns nothing, but its client has not been notified yet.
+	if state, _ := log.SessionState(s.id); !current || state == Ended {
+		return false
+	}
+	s.attached = time.Time{}
+	return true
+}
+
+// releaseOwnership lifts the lease of a session whose last ephemeral znode in the replicated tree
+// was deleted. Callers hold Manager.mu.
+func (s *session) releaseOwnership(log Replicated) {
+	if !s.owns || s.inherited || s.creating > 0 || log.Owns(s.id) {
+		return
+	}
+	if state, _ := log.SessionState(s.id); state != Ended {
+		s.owns = false
+	}
+}
+
+// finishCreates records the outcome of n ephemeral creates in the replicated tree.
+func (t *Tier) finishCreates(s *session, n int32, err error) {
+	if errors.Is(err, tiers.ErrUnknownOutcome) {
+		return
+	}
+	t.m.mu.Lock()
+	defer t.m.mu.Unlock()
+	s.creating -= n
+}

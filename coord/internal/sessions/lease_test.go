@@ -1,0 +1,93 @@
+package sessions_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func TestOwnerAttachedWithoutQuorumHasNoLease(t *testing.T) {
+	inBubble(t, 2, func(t *testing.T, c *cluster) {
+		a, b := c.members[0], c.members[1]
+		l, _ := a.open(10 * time.Second)
+		a.mustCreate(l.ID, "/locks/1")
+		if got := b.SafeUntil(l.ID); !lease.IsUnknown(got) {
+			t.Errorf("deadline before attaching: %v", got)
+		}
+		b.strong.setReadOnly(true)
+		_, _, err := b.attachGuest(l)
+		wantErr(t, err, nil)
+		b.create(l.ID, "/locks/2") // An attempt to create must not start a new lease.
+		if got := b.SafeUntil(l.ID); !got.Equal(lease.Unconfirmed()) {
+			t.Errorf("deadline without a quorum: %v", got)
+		}
+		b.strong.setReadOnly(false)
+		pass(2 * tick)
+		if got := b.SafeUntil(l.ID); !got.After(time.Now()) {
+			t.Errorf("deadline with a quorum: %v", got)
+		}
+	})
+}
+
+func TestStaleMemberCannotDetermineOwnership(t *testing.T) {
+	inBubble(t, 2, func(t *testing.T, c *cluster) {
+		a, b := c.members[0], c.members[1]
+		l, _ := a.open(10 * time.Second)
+		a.mustCreate(l.ID, "/services/1")
+		b.strong.setReadOnly(true)
+		for ahead, want := range []time.Time{{}, lease.Unknown()} {
+			seen := b.strong.Zxid() + tiers.Zxid(ahead)
+			_, err := b.AttachSeen(t.Context(), seen, l.ID, l.Password[:], l.Timeout, func(error) {})
+			if got := b.SafeUntil(l.ID); err != nil || !got.Equal(want) {
+				t.Errorf("client ahead by %d: deadline %v, %v; want %v", ahead, got, err, want)
+			}
+		}
+		b.strong.setReadOnly(false)
+		pass(2 * tick)
+		if got := b.SafeUntil(l.ID); !got.IsZero() {
+			t.Errorf("deadline with a quorum: %v", got)
+		}
+	})
+}
+
+func TestUncommittedTimeoutDoesNotExtendLease(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, c *cluster) {
+		m := c.members[0]
+		l, _ := m.open(5 * time.Second)
+		m.mustCreate(l.ID, "/locks/1")
+		m.strong.setReadOnly(true)
+		want := m.SafeUntil(l.ID)
+		l.Timeout = 20 * time.Second
+		m.mustAttach(l)
+		if got := m.SafeUntil(l.ID); !got.Equal(want) {
+			t.Errorf("lease extended by %v", got.Sub(want))
+		}
+	})
+}
+
+func TestLeaseLastsFromCreateUntilLastDelete(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, c *cluster) {
+		m := c.members[0]
+		l, _ := m.open(20 * time.Second)
+		release := m.strong.hold()
+		m.create(l.ID, "/locks/1")
+		pass(2 * tick)
+		if m.SafeUntil(l.ID).IsZero() {
+			t.Error("no lease while the create is in flight")
+		}
+		release()
+		pass(2 * tick)
+		if m.SafeUntil(l.ID).IsZero() {
+			t.Error("no lease after the create")
+		}
+		c.mu.Lock()
+		delete(c.owners, l.ID)
+		c.mu.Unlock()
+		pass(2 * tick)
+		if got := m.SafeUntil(l.ID); !got.IsZero() {
+			t.Errorf("deadline after the delete: %v", got)
+		}
+	})
+}

@@ -1,0 +1,150 @@
+package zkcompat
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/sleepclock"
+	"github.com/strata-coord/strata/tiers"
+)
+
+const (
+	// confirmTimeout limits how long a handshake waits for a quorum to confirm a session.
+	confirmTimeout = 2 * time.Second
+	// ownershipInterval is how often the ledger is updated and old refusals are dropped.
+	ownershipInterval = time.Second
+	// ownershipRetention is how long records of a disconnected session are kept.
+	ownershipRetention = 10 * time.Minute
+	// maxOwnershipRecords limits the ledger and the refusals. Further sessions fail closed.
+	maxOwnershipRecords = 1 << 18
+)
+
+// leases decides which connections need a leaseGuard, and which sessions may be resumed.
+type leases struct {
+	srv    *Server
+	table  tiers.SafeSessions // nil if the session table reports no deadlines
+	clock  *sleepclock.Clock
+	ledger *ledger // nil on members, which consult their tree
+
+	mu       sync.Mutex
+	refusals map[resumeAttempt]refusal // guarded by mu
+}
+
+// resumeAttempt identifies a client's repeated handshakes. A client that another server has served
+// in between normally presents a later zxid.
+type resumeAttempt struct {
+	id       tiers.SessionID
+	password [16]byte
+	seen     tiers.Zxid
+}
+
+type refusal struct{ first, last time.Time }
+
+func (l *leases) init(s *Server) {
+	l.srv, l.clock, l.refusals = s, sleepclock.System(), make(map[resumeAttempt]refusal)
+	l.table, _ = s.cfg.Sessions.(tiers.SafeSessions)
+	if s.cfg.SessionsWait || s.cfg.OwnershipFile != "" {
+		l.ledger = openLedger(s)
+	}
+}
+
+// run maintains the ledger and the refusals until the server closes.
+func (l *leases) run() {
+	tick := time.NewTicker(ownershipInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-l.srv.ctx.Done():
+			return
+		case <-tick.C:
+		}
+		l.ledger.update()
+		l.mu.Lock()
+		maps.DeleteFunc(l.refusals, func(_ resumeAttempt, r refusal) bool {
+			return time.Since(r.last) > ownershipRetention
+		})
+		l.mu.Unlock()
+	}
+}
+
+func (l *leases) newGuard(c *conn, a *attachment, deadline time.Time) *leaseGuard {
+	g := &leaseGuard{conn: c, session: a, tracker: lease.NewTracker(l.clock, deadline)}
+	a.guard.Store(g)
+	return g
+}
+
+// guardCreates installs a guard before a connection's first ephemeral create in the replicated
+// tree. Only the connection's reader calls it.
+func (l *leases) guardCreates(c *conn, ops []tiers.Op) {
+	for i := range ops {
+		if op := &ops[i]; op.Kind == tiers.OpCreate && op.Mode.IsEphemeral() && l.table != nil &&
+			guardOf(c) == nil && l.srv.cfg.Tier.Contract(op.Path).ReplicatedZxids {
+			l.newGuard(c, c.lease.Load(), time.Time{})
+		}
+	}
+}
+
+// resume decides whether a client that has seen that zxid may resume the session that it has just
+// attached. On error the session is no longer attached.
+func (l *leases) resume(ctx context.Context, c *conn, a *attachment, seen tiers.Zxid) error {
+	if l.table == nil {
+		return nil
+	}
+	g := l.newGuard(c, a, l.ledger.deadline(a.ID, seen))
+	deadline, confirmed := l.awaitConfirmation(ctx, g)
+	undecidable := !confirmed && !c.readOnly && lease.IsUnknown(deadline)
+	switch refusedFor := l.trackRefusal(resumeAttempt{a.ID, a.Password, seen}, undecidable); {
+	case confirmed:
+		return nil
+	case c.readOnly:
+		g.readOnly = true // g is not shared yet
+		return nil
+	case refusedFor > a.Timeout:
+		// The client may need only discovery, which it can use again with a new session. If a
+		// quorum exists elsewhere, it has expired this session by now.
+		l.table.Close(l.srv.ctx, a.Lease)
+		return tiers.ErrSessionExpired
+	}
+	l.table.Detach(a.Lease)
+	return errLeaseUnconfirmed
+}
+
+// awaitConfirmation waits briefly until the lease permits a handshake response.
+func (l *leases) awaitConfirmation(ctx context.Context, g *leaseGuard) (time.Time, bool) {
+	a := g.session
+	for start := time.Now(); ; {
+		deadline, waited := g.deadline(), time.Since(start)
+		if coversReadTimeout(deadline, a.Timeout) {
+			return deadline, true
+		}
+		if l.srv.cfg.Alone() || waited >= min(confirmTimeout, a.Timeout/3) || g.conn.over() != nil {
+			return deadline, false
+		}
+		l.table.Touch(a.ID)
+		select {
+		case <-ctx.Done():
+			return deadline, false
+		case <-time.After(pollDelay(waited, a.Timeout)):
+		}
+	}
+}
+
+// trackRefusal records whether an attempt was refused because ownership is unknown, and returns for
+// how long that has been happening.
+func (l *leases) trackRefusal(attempt resumeAttempt, refused bool) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	r, known := l.refusals[attempt]
+	if !refused || !known && len(l.refusals) >= maxOwnershipRecords {
+		delete(l.refusals, attempt)
+		return 0
+	}
+	if r.last = time.Now(); !known {
+		r.first = r.last
+	}
+	l.refusals[attempt] = r
+	return r.last.Sub(r.first)
+}
