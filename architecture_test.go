@@ -100,7 +100,7 @@ var (
 				"internal/sleepclock", "internal/wire"},
 			foreign: []string{},
 		},
-		{folder: "tiers/remote", own: []string{"tiers!", "internal/wire", "internal/sleepclock"}, foreign: []string{}},
+		{folder: "tiers/remote", own: []string{"tiers!", "internal/lease", "internal/wire", "internal/sleepclock"}, foreign: []string{}},
 		{folder: "tiers/simple", own: []string{"tiers!", "tiers/internal/watch"}, foreign: []string{}},
 		{
 			folder: "tiers/tiertest/history", own: []string{"tiers!"},
@@ -112,7 +112,7 @@ var (
 		{
 			folder: "zkcompat", own: []string{"tiers!", "zkcompat", "traffic!", "traffic/tally",
 				"internal/reload", "internal/certs", "internal/manifest", "internal/lifesigns",
-				"traffic/gate"},
+				"internal/lease", "internal/sleepclock", "traffic/gate"},
 			foreign: []string{},
 		},
 		{
@@ -153,7 +153,7 @@ var (
 				"internal/peernet", "internal/certs", "traffic!", "traffic/tally"},
 			foreign: []string{},
 		},
-		{folder: "session", own: []string{"tiers!", "internal/sleepclock"}, foreign: []string{}},
+		{folder: "session", own: []string{"tiers!", "internal/lease", "internal/sleepclock"}, foreign: []string{}},
 		{folder: "internal", own: []string{"internal"}},
 		{
 			folder: "coord/lock/fence/fencegrpc", own: []string{"coord/lock/fence!"},
@@ -240,7 +240,7 @@ var (
 		{folder: "coord/internal/steps", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "coord/internal/stage", own: []string{"tiers!"}, foreign: []string{}},
 		{
-			folder: "coord/internal/sessions", own: []string{"tiers!", "internal/peernet", "internal/wire"},
+			folder: "coord/internal/sessions", own: []string{"tiers!", "internal/lease", "internal/peernet", "internal/wire"},
 			foreign: []string{},
 		},
 		{
@@ -250,7 +250,7 @@ var (
 				"traffic!", "traffic/tally",
 			},
 		},
-		{folder: "cmd", own: []string{"cmd", "internal/certs", "internal/plaintext", "agent",
+		{folder: "cmd", own: []string{"cmd", "internal/certs", "internal/lease", "internal/plaintext", "agent",
 			"coord", "session", "tiers!", "zkcompat", "admin", "traffic"}},
 		{
 			folder: "examples", tests: true,

@@ -34,6 +34,7 @@ type member struct {
 	eventual *eventual.Tier
 	peers    *sessions.Network
 	sessions *sessions.Manager
+	owners   *sessions.Checkpoint
 	tier     tiers.Tier // the whole tree, with sessions
 
 	// What the member knows of its cluster.
@@ -224,11 +225,12 @@ func (m *member) openTiers(keys peernet.Keys, offers []offer) error {
 	}
 	m.peers = sessions.NewNetwork(m.cfg.Name, m.port, m.roster.forSessions,
 		m.strong.MemberName, m.log)
+	m.owners = openCheckpoint(m)
 	table := sessions.Config{
 		Replicated: m.replicated(), Trees: m.routing.sessionTrees(),
 		Router: m.routing.router, Peers: m.peers, Logger: m.log, LastAlive: m.dir.lastAlive,
 		Guests: m.dir.guests, Tick: settings.Tick, Min: settings.MinSessionTimeout,
-		Max: settings.MaxSessionTimeout,
+		Max: settings.MaxSessionTimeout, Checkpoint: m.owners,
 	}
 	if m.cfg.sessionParts != nil {
 		m.cfg.sessionParts(&table)

@@ -36,6 +36,7 @@ func (m *member) stayAlive(ctx context.Context) {
 		if err := m.dir.alive(m.sessions.Guests()); err != nil {
 			m.log.Warn("sessions may not survive a restart of this member", "err", err)
 		}
+		saveCheckpoint(m)
 		if stopping {
 			return
 		}

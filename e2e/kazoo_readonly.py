@@ -129,7 +129,9 @@ def a_session_that_the_majority_has_ended():
         until("its ephemeral ends by expiry", lambda: not c.majority("exists", "/mine"))
         took = time.monotonic() - c.begun
         assert took > TIMEOUT * 0.6, "expired %.1f s after the cut" % took
-        assert p("exists", "/mine") and p("states") == ["CONNECTED"], "the minority cannot know"
+        assert p("connection") != "CONNECTED", "the owner appears healthy after its session expired"
+        until("the owner is readmitted as read-only", lambda: p("connection") == "CONNECTED_RO")
+        assert p("exists", "/mine") and p("states") == SENT_ON, p("states")
         c.heal()
         until("the client is told", lambda: "LOST" in p("states"))
         until("it has a new session", lambda: p("connection") == "CONNECTED" and p("session") != session)

@@ -112,7 +112,7 @@ func (o *console) isro(*conn) string {
 	if o.srv.cfg.Ready() != nil {
 		return "null"
 	}
-	if o.srv.cfg.ReadOnly() {
+	if o.srv.cfg.ReadOnly() || o.srv.cfg.Alone() {
 		return "ro"
 	}
 	return "rw"

@@ -196,9 +196,9 @@ func (v *agentServer) run(ctx context.Context, stdout io.Writer) error {
 	v.visitors = newVisitors(a)
 	err = v.serveClients(zkcompat.Config{
 		Tier: visited{onlyDoor{tally.Below(a.Tier())}, v.visitors}, Sessions: v.visitors,
-		SessionsWait: true,
-		WatchesOf:    a.WatchesOf,
-		Server:       v.serverInfo, Applied: a.Zxid, Alone: func() bool { return a.Member() == "" },
+		SessionsWait: true, OwnershipFile: ownershipFile(v.settings.dir),
+		WatchesOf: a.WatchesOf,
+		Server:    v.serverInfo, Applied: a.Zxid, Alone: func() bool { return a.Member() == "" },
 	})
 	if err != nil {
 		return err

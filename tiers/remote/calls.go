@@ -63,6 +63,7 @@ func (c *Client) transmit(l *link, n uint64, x *call) {
 	m := message{kind: x.kind, call: n, bytes: x.size()}
 	record := x.record
 	if x.write != nil {
+		c.table.claim(&x.write.txn)
 		record = c.number(x.write)
 	}
 	if record != nil {

@@ -135,9 +135,10 @@ type answer struct {
 // safety says for how long a session will not end by itself, counted from when the request that is
 // answered reached the member. An agent counts from when it was sent, which is earlier.
 type safety struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Owns     bool     // else nothing is at stake
-	For      int64    // nanoseconds; may be negative
+	_msgpack  struct{} `msgpack:",as_array"`
+	Owns      bool     // else nothing is at stake
+	For       int64    // nanoseconds; may be negative
+	Certainty certainty
 }
 
 type event struct {

@@ -1,0 +1,38 @@
+package coord
+
+import (
+	"path/filepath"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/sessions"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+// ownershipFile holds the sessions.Checkpoint in a member's data directory.
+const ownershipFile = "ownership"
+
+// openCheckpoint loads the ownership checkpoint. A member can run without it.
+func openCheckpoint(m *member) *sessions.Checkpoint {
+	c, err := sessions.OpenCheckpoint(filepath.Join(m.dir.path, ownershipFile), m.replicated())
+	if err != nil {
+		m.log.Warn("ZooKeeper clients need a quorum to resume their sessions", "err", err)
+	}
+	return c
+}
+
+// saveCheckpoint records which sessions own ephemeral znodes in the replicated tree.
+func saveCheckpoint(m *member) {
+	err := m.owners.Save(func() (owners []tiers.SessionID) {
+		m.strong.EachSession(func(s strong.Session, _ time.Time) {
+			if s.Ephemerals > 0 {
+				owners = append(owners, s.ID)
+			}
+		})
+		return owners
+	})
+	if err != nil {
+		m.log.Warn("after a restart, ZooKeeper clients will need a quorum to resume their sessions",
+			"err", err)
+	}
+}
