@@ -21,7 +21,8 @@ type Config struct {
 	Tier     tiers.Tier
 	Sessions tiers.Sessions
 	// SessionsWait says that Sessions.Open may take a while, as it does where sessions are opened
-	// by another process. Clients that connect then hold up no others.
+	// by another process. Clients that connect then hold up no others. The server then acts as an
+	// agent, and expires the session of a client whose last zxid the cluster has never issued.
 	SessionsWait bool
 	// OwnershipFile is where a server in front of an agent records which sessions own ephemeral
 	// znodes in the replicated tree, so that the others can be resumed after a restart without a

@@ -117,6 +117,7 @@ func (c *Client) begin(l *link, w *welcome) {
 	from = from.Unmap().WithZone("")
 	c.from.Store(&from)
 	c.connections++
+	c.qualifyXids = w.WriteIDs
 	c.way.seeks = c.way.hasRelay(w)
 	for _, n := range slices.Sorted(maps.Keys(c.calls)) {
 		if x := c.calls[n]; x.link == nil {
@@ -193,7 +194,7 @@ func (c *Client) receive(l *link) error {
 				return err
 			}
 		case kindWhereabouts:
-			if err := c.where.hear(f.body); err != nil {
+			if err := c.where.hear(f.body, c.pin); err != nil {
 				return err
 			}
 		case kindRoutes:
