@@ -198,8 +198,9 @@ func (v *agentServer) run(ctx context.Context, stdout io.Writer) error {
 	v.visitors = newVisitors(a)
 	err = v.serveClients(zkcompat.Config{
 		Tier: visited{onlyDoor{tally.Below(a.Tier())}, v.visitors}, Sessions: v.visitors,
-		SessionsWait: true,
-		WatchesOf:    a.WatchesOf, EachDataWatch: a.EachDataWatch,
+		SessionsWait:  true,
+		OwnershipFile: ownershipFile(v.settings.dir),
+		WatchesOf:     a.WatchesOf, EachDataWatch: a.EachDataWatch,
 		Server: v.serverInfo, Applied: a.Zxid, Alone: func() bool { return a.Member() == "" },
 	})
 	if err != nil {
