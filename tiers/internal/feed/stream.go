@@ -13,8 +13,6 @@ const (
 	// behind.
 	keptSteps = 64
 	keptBytes = 1 << 20
-	// keptIdleSteps replaces keptSteps while no kept step has changes.
-	keptIdleSteps = 4
 )
 
 // stream is what happens at and below one path, for all who read that. Feeder.mu guards it, but for
@@ -180,8 +178,7 @@ func (s *stream) tell(at uint64, end point) {
 	defer s.mu.Unlock()
 	s.steps = append(s.steps, st)
 	s.bytes += st.size
-	for len(s.steps) > keptSteps || s.bytes > keptBytes && len(s.steps) > 1 ||
-		s.bytes == 0 && len(s.steps) > keptIdleSteps {
+	for len(s.steps) > keptSteps || s.bytes > keptBytes && len(s.steps) > 1 {
 		s.bytes -= s.steps[0].size
 		s.steps[0] = nil
 		s.steps = s.steps[1:]
