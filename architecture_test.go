@@ -59,7 +59,7 @@ var (
 	rules = []rule{
 		{folder: "tiers/internal/watch", own: []string{"tiers!", "tiers/internal/paths"}, foreign: []string{}},
 		{
-			folder: "tiers/internal", own: []string{"tiers!", "tiers/internal"},
+			folder: "tiers/internal", own: []string{"tiers!", "tiers/internal", "internal/requestid"},
 			foreign: []string{"github.com/RoaringBitmap/roaring/v2", "github.com/google/btree"},
 		},
 		{
@@ -102,7 +102,8 @@ var (
 		},
 		{
 			folder: "tiers/remote", foreign: []string{},
-			own: []string{"tiers!", "tiers/internal/watch", "internal/wire", "internal/sleepclock"},
+			own: []string{"tiers!", "tiers/internal/watch", "internal/requestid", "internal/wire",
+				"internal/sleepclock"},
 		},
 		{folder: "tiers/simple", own: []string{"tiers!", "tiers/internal/watch"}, foreign: []string{}},
 		{
@@ -115,6 +116,7 @@ var (
 		{
 			folder: "zkcompat", own: []string{"tiers!", "zkcompat", "traffic!", "traffic/tally",
 				"internal/reload", "internal/certs", "internal/manifest", "internal/lifesigns",
+				"internal/requestid",
 				"traffic/gate"},
 			foreign: []string{},
 		},
@@ -157,6 +159,7 @@ var (
 			foreign: []string{},
 		},
 		{folder: "session", own: []string{"tiers!", "internal/sleepclock"}, foreign: []string{}},
+		{folder: "internal/requestid", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal", own: []string{"internal"}},
 		{
 			folder: "coord/lock/fence/fencegrpc", own: []string{"coord/lock/fence!"},

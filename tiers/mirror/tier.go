@@ -103,6 +103,9 @@ func Over(up Upstream, o Options) *Tier {
 		Disk: o.Disk, Home: func() disk.Cluster { return homeOf(up, o.Disk) }, Cut: up.Cut,
 		Moved: t.marks.forget,
 	})
+	if source, ok := up.(interface{ OnClusterChange(f func()) }); ok {
+		source.OnClusterChange(t.mirror.reset)
+	}
 	t.mirror.evicted, t.mirror.spansRoutes = t.handleEviction, t.spansRoutes
 	if s, ok := up.(interface{ WatchStream() watch.Stream }); ok {
 		t.stream = s.WatchStream()
