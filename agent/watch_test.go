@@ -216,3 +216,28 @@ func TestLargeRouteIsCachedByName(t *testing.T) {
 		}
 	})
 }
+
+// After a failover, one event on the root stands for all changes below it.
+func TestRereadAfterFailoverShowsMissedChanges(t *testing.T) {
+	cfg := Config{Mirror: []string{"/config/a"}}
+	inEachTopology(t, cfg, func(t *testing.T, c *cluster, a *Agent) {
+		c.net.SetDelay(time.Millisecond, time.Millisecond)
+		events := make(chan tiers.Event, 100)
+		addWatch(t, a, "/config", tiers.ScopeRecursive, watcher(func(e tiers.Event) { events <- e }))
+		for _, outage := range []time.Duration{0, time.Second, 20 * time.Second} {
+			<-time.After(time.Second)
+			c.kill(0)
+			c.do(set("/config/a", outage.String()))
+			<-time.After(outage)
+			c.start(0)
+			for got := ""; got != outage.String() || len(events) > 0; {
+				select {
+				case <-events:
+					got = getData(t, a, "/config/a", nil)
+				case <-time.After(10 * time.Second):
+					t.Fatalf("outage of %v: the last reread returned %q", outage, got)
+				}
+			}
+		}
+	})
+}
