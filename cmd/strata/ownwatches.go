@@ -8,8 +8,8 @@ import (
 	"github.com/strata-coord/strata/traffic/tally"
 )
 
-// ownWatches tracks the watchers that this process uses to serve DNS, HTTP and /metrics, so that the
-// status can exclude them. Its methods may be called concurrently.
+// ownWatches tracks the watchers that this process uses to serve DNS, HTTP and /metrics, so that
+// the status can exclude them. Its methods may be called concurrently.
 type ownWatches struct {
 	// mu is held while these watchers add or remove watches, so that countClients sees the same
 	// watches in the total and in their share of it.

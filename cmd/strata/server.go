@@ -88,7 +88,7 @@ func (v *server) run(ctx context.Context, stdout io.Writer) error {
 	v.configuration.begin(node)
 	v.znodes.begin(node)
 	v.locks.begin(contendersAt(node))
-	v.limits.begin(node)
+	v.limits.begin(ownNode{node, &v.own})
 	if err := v.services.begin(ownNode{node, &v.own}, v.confirm()); err != nil {
 		return err
 	}

@@ -59,9 +59,14 @@ func identitiesOf(w tiers.Watcher) []tiers.Identity {
 }
 
 // observeEvent makes the reads that follow an event from the member show its change.
-func (t *Tier) observeEvent(w tiers.Watcher, ev tiers.Event) {
-	if _, ok := w.(tiers.SessionWatcher); !ok && t.mirror.Find(ev.Path) == nil {
-		return
+func (t *Tier) observeEvent(w tiers.Watcher, ev tiers.Event, resync bool) {
+	if _, ok := w.(tiers.SessionWatcher); !ok {
+		if resync {
+			t.marks.requireFresh(0, true)
+		}
+		if t.mirror.Find(ev.Path) == nil {
+			return
+		}
 	}
 	if t.up.Contract(ev.Path).ReplicatedZxids {
 		t.mirror.Shown(ev.Zxid)

@@ -46,7 +46,8 @@ func (t *Tier) mayRecall(q *tiers.Query, err error) bool {
 	}
 	var limited *tiers.LimitedError
 	return !errors.As(err, &limited) && !t.up.Contract(q.Path).Linearizable &&
-		(errors.Is(err, errOffline) || t.offline() || t.armsAtMember(q))
+		(errors.Is(err, errOffline) || errors.Is(err, tiers.ErrStale) || t.offline() ||
+			t.armsAtMember(q))
 }
 
 // recall answers a read from a copy that counts now, from the memory of who feeds this program, or

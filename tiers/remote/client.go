@@ -290,7 +290,11 @@ func (c *Client) serve(l *link, w *welcome) error {
 	if err := c.resume(l, w); err != nil {
 		return fmt.Errorf("member %s does not take over: %w", w.Member, err)
 	}
+	wasCut := c.Cut()
 	c.begin(l, w)
+	if wasCut || time.Since(c.lostAt) >= failoverGrace {
+		repeatReports(c, l)
+	}
 	c.table.fetchAway()
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"sync/atomic"
 	"time"
 
@@ -55,6 +56,17 @@ func (c *Client) rearm(ctx context.Context, l *link) error {
 func rearmLate(c *Client, l *link, a *arming) {
 	if l != nil && l.reason() == nil {
 		rearmer{c: c, link: l, kind: kindFollow, done: func() {}}.arm(a)
+	}
+}
+
+// repeatReports repeats rearm's events for persistent watches once l takes requests. It is needed
+// if the client was offline: the rereads that those events caused may have hit a stale cache.
+func repeatReports(c *Client, l *link) {
+	c.watches.mu.Lock()
+	repeat := maps.Clone(c.watches.repeat)
+	c.watches.mu.Unlock()
+	for a, since := range repeat {
+		rearmer{c: c, link: l, kind: kindFollow, done: func() {}}.reportChanges(a, since)
 	}
 }
 
@@ -176,6 +188,12 @@ func (r rearmer) armPersistent(a *arming, q *query, since int64) {
 			time.AfterFunc(rearmRetry, func() { rearmLate(c, r.link, a) })
 		}
 	}})
+	r.reportChanges(a, since)
+}
+
+// reportChanges notifies a persistent or recursive watch of possible changes after zxid since.
+func (r rearmer) reportChanges(a *arming, since int64) {
+	c := r.c
 	recursive := a.scope == tiers.ScopeRecursive
 	replicated := c.Contract(a.path).ReplicatedZxids
 	for _, p := range c.routes.known() {
@@ -183,7 +201,7 @@ func (r rearmer) armPersistent(a *arming, q *query, since int64) {
 			replicated = false
 		}
 	}
-	current := &query{Path: a.path, Want: uint8(tiers.WantData), Caller: q.Caller}
+	current := &query{Path: a.path, Want: uint8(tiers.WantData), Caller: identitiesOf(a.caller)}
 	r.read(current, func(v *tiers.View, err error) {
 		c.watches.mu.Lock()
 		a.resumed = nil
@@ -191,17 +209,25 @@ func (r rearmer) armPersistent(a *arming, q *query, since int64) {
 		if replicated && int64(v.Zxid) <= since && err == nil {
 			return
 		}
+		notify := func(what tiers.EventType) {
+			notifyMissed(c, a, what, v)
+			if r.kind == kindRead && (recursive || !c.Contract(a.path).Linearizable) {
+				c.watches.mu.Lock()
+				c.watches.repeat[a] = since
+				c.watches.mu.Unlock()
+			}
+		}
 		if errors.Is(err, tiers.ErrNoNode) {
-			notifyMissed(c, a, tiers.NodeDeleted, v)
+			notify(tiers.NodeDeleted)
 			return
 		}
 		unknown := !replicated || recursive || err != nil // the Stat cannot rule out a change
 		if unknown || int64(v.Stat.Mzxid) > since {
 			created := !unknown && since > 0 && int64(v.Stat.Czxid) > since
-			notifyMissed(c, a, changeEvent(a.scope, created), v)
+			notify(changeEvent(a.scope, created))
 		}
 		if !recursive && (unknown || int64(v.Stat.Pzxid) > since) {
-			notifyMissed(c, a, tiers.NodeChildrenChanged, v)
+			notify(tiers.NodeChildrenChanged)
 		}
 	})
 }

@@ -13,7 +13,7 @@ import (
 // watches are those of this program, as far as they have not fired.
 type watches struct {
 	contract func(path string) tiers.Contract // constant
-	observer atomic.Pointer[func(tiers.Watcher, tiers.Event)]
+	observer atomic.Pointer[func(tiers.Watcher, tiers.Event, bool)]
 	ordered  atomic.Int64 // number of ordered owners; written under mu
 
 	mu       sync.Mutex
@@ -22,6 +22,7 @@ type watches struct {
 	watchers map[tiers.Watcher]*owner // guarded by mu
 	link     *link                    // on which watches were last rearmed; guarded by mu
 	groups   map[uint64]*watchGroup   // by number; guarded by mu
+	repeat   map[*arming]int64        // see repeatReports; guarded by mu
 	joinable map[groupKey]*watchGroup // guarded by mu
 }
 
@@ -222,7 +223,7 @@ func (c *Client) notify(ev *event, madeUp bool) {
 	}
 	for _, w := range to {
 		if observe := c.watches.observer.Load(); observe != nil {
-			(*observe)(w, public)
+			(*observe)(w, public, madeUp)
 		}
 		w.Notify(public)
 	}
@@ -322,7 +323,7 @@ func (c *Client) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 func (ws *watches) attach(l *link) (as []*arming) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	ws.link = l
+	ws.link, ws.repeat = l, make(map[*arming]int64)
 	// Persistent groups end with their connection.
 	maps.DeleteFunc(ws.joinable, func(key groupKey, _ *watchGroup) bool { return !key.once() })
 	for _, o := range ws.watchers {

@@ -16,7 +16,9 @@ func (c *Client) WatchStream() hub.Stream { return watchStream{c} }
 // watchStream implements [hub.Stream].
 type watchStream struct{ c *Client }
 
-func (s watchStream) Observe(f func(tiers.Watcher, tiers.Event)) { s.c.watches.observer.Store(&f) }
+func (s watchStream) Observe(f func(tiers.Watcher, tiers.Event, bool)) {
+	s.c.watches.observer.Store(&f)
+}
 
 func (s watchStream) Ordered(w tiers.Watcher) bool {
 	if _, ok := w.(tiers.SessionWatcher); ok {

@@ -5,8 +5,9 @@ import "github.com/strata-coord/strata/tiers"
 // Stream is the ordered stream of events and responses from a member to an agent, as the agent's
 // cache uses it. Its methods may be called concurrently and do not block.
 type Stream interface {
-	// Observe registers f, which is called before each event is delivered to a watcher.
-	Observe(f func(w tiers.Watcher, ev tiers.Event))
+	// Observe registers f, which is called before each event is delivered to a watcher. If resync
+	// is set, the event stands for unknown changes at or below its path.
+	Observe(f func(w tiers.Watcher, ev tiers.Event, resync bool))
 	// Ordered reports whether w relies on the order of the stream. While any watcher does, feeds
 	// return a change only after the stream has delivered its events.
 	Ordered(w tiers.Watcher) bool
