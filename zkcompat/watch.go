@@ -142,7 +142,7 @@ func (c *conn) setWatches(s *slot, d *jute.Decoder) error {
 	}
 	if p.Paths <= rearmedAtOnce {
 		q, _ := p.Next(p.Paths)
-		return c.rearm(s, &q)
+		return rearmWatches(c, s, &q)
 	}
 	size := d.Len()
 	arm := func() error {
@@ -156,7 +156,7 @@ func (c *conn) setWatches(s *slot, d *jute.Decoder) error {
 				part = &slot{conn: c, op: s.op, silent: true}
 			}
 			part.cost, part.weight = 0, rearmedAtOnce*readWeight
-			if err := c.rearm(part, &q); err != nil {
+			if err := rearmWatches(c, part, &q); err != nil {
 				return err
 			}
 		}
@@ -171,9 +171,9 @@ func (c *conn) setWatches(s *slot, d *jute.Decoder) error {
 	return arm()
 }
 
-// rearm arms some watches. If a read fails now, the watch counts as missed: the client then reads
+// rearmWatches arms some watches. If a read fails, its watch counts as missed: the client reads
 // again, and is told why that fails.
-func (c *conn) rearm(s *slot, q *jute.SetWatches) error {
+func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 	var all []rearm
 	add := func(paths []string, want tiers.Want, missing bool, found, lost tiers.EventType) {
 		for _, p := range paths {

@@ -156,7 +156,7 @@ func (c *Client) cancel(n uint64) {
 }
 
 // post sends what has no answer, if there is a connection.
-func (c *Client) post(k kind, n uint64) {
+func post(c *Client, k kind, n uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.link != nil && n != 0 {
@@ -189,7 +189,7 @@ func (c *Client) receive(l *link) error {
 			if err := wire.Unmarshal(f.body, &ev); err != nil {
 				return err
 			}
-			c.inbox.put(func() { c.notify(&ev, false) })
+			c.inbox.put(func() { deliverEvent(c, &ev, false) })
 		case kindCut:
 			var why failure
 			if err := wire.Unmarshal(f.body, &why); err != nil {

@@ -115,7 +115,7 @@ func FuzzAnswers(f *testing.F) {
 			c := new(Client)
 			c.routes.init(nil)
 			c.watches.init(c.Contract)
-			c.notify(&e, false)
+			deliverEvent(c, &e, false)
 		}
 		var w welcome
 		if wire.Unmarshal(body, &w) == nil {

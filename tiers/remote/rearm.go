@@ -25,7 +25,7 @@ var errEventsMissed = fmt.Errorf("%w: watch events may have been missed while th
 
 // rearm arms all watches on a new connection and reports the changes that they have missed. It
 // returns before the connection takes requests, so no response overtakes these events.
-func (c *Client) rearm(ctx context.Context, l *link) error {
+func rearm(ctx context.Context, c *Client, l *link) error {
 	all := c.watches.attach(l)
 	if len(all) == 0 {
 		return nil
@@ -251,7 +251,7 @@ func notifyMissed(c *Client, a *arming, what tiers.EventType, v *tiers.View) {
 	if what == tiers.NodeDataChanged || what == tiers.NodeCreated {
 		ev.Data = v.Data
 	}
-	c.notify(&ev, true)
+	deliverEvent(c, &ev, true)
 }
 
 // abandonWatches removes all watches of w and notifies it, if it had any.

@@ -75,7 +75,7 @@ func (c *Client) resume(l *link, w *welcome) error {
 	if err := l.reason(); err != nil { // without that session, writes could not be settled
 		return err
 	}
-	if err := c.rearm(ctx, l); err != nil {
+	if err := rearm(ctx, c, l); err != nil {
 		return fmt.Errorf("arm the watches: %w", err)
 	}
 	if err := c.settle(ctx, l); err != nil {

@@ -279,7 +279,7 @@ func (t *table) cut(attachment uint64, why error) {
 // Detach lets the session live on without a holder.
 func (t *table) Detach(l tiers.Lease) {
 	if h := t.release(l); h != nil {
-		t.c.post(kindDetach, h.attachment)
+		post(t.c, kindDetach, h.attachment)
 	}
 }
 

@@ -208,11 +208,11 @@ func (ws *watches) hit(ev *event, madeUp bool) (to []tiers.Watcher, unknown []ui
 	return to, unknown
 }
 
-// notify tells the watchers of ev.
-func (c *Client) notify(ev *event, madeUp bool) {
+// deliverEvent notifies the watchers of ev.
+func deliverEvent(c *Client, ev *event, madeUp bool) {
 	to, unknown := c.watches.hit(ev, madeUp)
 	for _, n := range unknown { // removed while there was no connection
-		c.post(kindUnwatch, n)
+		post(c, kindUnwatch, n)
 	}
 	if len(to) == 0 {
 		return
