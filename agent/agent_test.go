@@ -29,6 +29,8 @@ type cluster struct {
 	addrs    []string
 	reads    atomic.Int64 // that members have answered
 	feeds    atomic.Int64 // that members have begun
+
+	configure func(*remote.Host) // if set, start applies it
 }
 
 type member struct {
@@ -98,7 +100,7 @@ func (c *cluster) start(i int) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	c.members[i] = member{port, remote.Serve(port.Listener(peernet.Agents), remote.Host{
+	h := remote.Host{
 		Member: fmt.Sprintf("m%d", i+1), Tier: &routed{c.sessions.Tier(), c}, Sessions: c.sessions,
 		Feeder: &counted{c.tree, &c.feeds}, Ready: func() error { return nil },
 		Routes: func() []string { return []string{"/", "/config"} },
@@ -115,7 +117,11 @@ func (c *cluster) start(i int) {
 			}
 			return o, nil
 		},
-	})}
+	}
+	if c.configure != nil {
+		c.configure(&h)
+	}
+	c.members[i] = member{port, remote.Serve(port.Listener(peernet.Agents), h)}
 }
 
 func (c *cluster) kill(i int) {

@@ -62,6 +62,8 @@ type Copy struct {
 	owners map[tiers.SessionID]int
 	// wanted are the paths that were requested while a coalesced copy loaded. Guarded by mu.
 	wanted []string
+	// staleRead is nil unless a fallback read awaits confirmation. Guarded by mu.
+	staleRead *staleRead
 
 	readers atomic.Int64  // feeds from here
 	feeder  *feed.Feeder  // nil: there was no feed yet. Guarded by mu
@@ -362,6 +364,7 @@ func (c *Copy) take(d *draft, b *tiers.Batch) (bool, error) {
 	for _, e := range c.events(own, anew) {
 		c.m.hub.Fire(e.Event)
 	}
+	c.resolveStaleRead(len(steps) > 0)
 	tell := c.settle(false)
 	c.mu.Unlock()
 	c.m.firing.Unlock()

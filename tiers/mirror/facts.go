@@ -127,6 +127,7 @@ func (c *Copy) release() {
 	c.mu.Lock()
 	tell, feeder := c.settle(true), c.feeder
 	c.feeder = nil
+	c.resolveStaleRead(c.m.ctx.Err() == nil)
 	c.mu.Unlock()
 	if feeder != nil {
 		feeder.Close()

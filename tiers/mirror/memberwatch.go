@@ -43,6 +43,13 @@ func (t *Tier) armsAtMember(q *tiers.Query) bool {
 	return w != nil && w.Watcher != nil && t.needsMember(w.Watcher, q.Path, w.Scope, q.Caller)
 }
 
+// keepsWatch reports whether q's watch must stay armed even if q fails, because an earlier read may
+// have armed the same watch. For a session, that read may still be in flight.
+func (t *Tier) keepsWatch(q *tiers.Query) bool {
+	w := q.Watch
+	return w != nil && (sessionOf(w.Watcher) != 0 || t.up.HasWatch(w.Watcher, q.Path, w.Scope))
+}
+
 // sessionOf returns the session whose reads must reflect w's events. Zero stands for all sessions.
 func sessionOf(w tiers.Watcher) tiers.SessionID {
 	if s, ok := w.(tiers.SessionWatcher); ok {

@@ -72,6 +72,7 @@ type Tier struct {
 	disk   *disk.Disk // may be nil
 	pieces pieces
 	herds  herds
+	stale  staleRange
 
 	// moving is held while a watch moves from a copy to the member, and shared by Unwatch.
 	moving sync.RWMutex
@@ -155,6 +156,7 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	}
 	t.pieces.doubt(&q)
 	c := t.up.Contract(q.Path)
+	t.stale.rewind(&q, &c)
 	seen, _ := t.marks.of(q.Session)
 	v, ok, err := t.read(&q, &c, seen)
 	if !ok && !c.Linearizable && (q.Watch != nil && !t.armsAtMember(&q) || t.up.FeedsOnly()) {
@@ -169,6 +171,7 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if c.ReplicatedZxids && !c.Linearizable { // the copy may have come from another member
 		q.AtLeast = max(q.AtLeast, seen)
 	}
+	keep := t.keepsWatch(&q)
 	v, err = t.readUpstream(ctx, q)
 	heard := time.Now()
 	if t.mayRecall(&q, err) {
@@ -179,24 +182,24 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	shown := make(chan error, 1)
 	t.told(&q, &c, &v, err, func(err error) { shown <- err })
 	if len(shown) > 0 { // ctx may be why there is no answer, which err says
-		return v, t.waited(&q, &c, &v, <-shown, heard)
+		return v, t.waited(&q, &c, &v, <-shown, heard, keep)
 	}
 	select {
 	case err = <-shown:
 	case <-ctx.Done():
 		err = &tiers.OpError{Op: "read", Path: q.Path, Err: context.Cause(ctx)}
 	}
-	return v, t.waited(&q, &c, &v, err, heard)
+	return v, t.waited(&q, &c, &v, err, heard, keep)
 }
 
 // waited adds to the age of an answer the time that it has waited since it was heard. Errors: err;
 // ErrStale if it is now older than its route allows.
 func (t *Tier) waited(
-	q *tiers.Query, c *tiers.Contract, v *tiers.View, err error, heard time.Time,
+	q *tiers.Query, c *tiers.Contract, v *tiers.View, err error, heard time.Time, keepWatch bool,
 ) error {
 	answered := err == nil || errors.Is(err, tiers.ErrNoNode)
 	if !answered {
-		if v.Armed {
+		if v.Armed && !keepWatch {
 			t.up.Unwatch(q.Watch.Watcher, q.Path, q.Watch.Scope)
 		}
 		*v = tiers.View{}
@@ -208,7 +211,7 @@ func (t *Tier) waited(
 	if v.Staleness += time.Since(heard); c.MaxStaleness == 0 || v.Staleness <= c.MaxStaleness {
 		return err
 	}
-	if w := q.Watch; w != nil && v.Armed {
+	if w := q.Watch; w != nil && v.Armed && !keepWatch {
 		t.up.Unwatch(w.Watcher, q.Path, w.Scope)
 	}
 	err = &tiers.StaleError{
@@ -241,12 +244,10 @@ func (t *Tier) readCopy(
 	if fallback && t.adrift() {
 		need.Zxid = 0
 	}
-	switch atMember := t.armsAtMember(q); {
-	case atMember && fallback:
-		v, ok, err = t.readAndResume(q, need)
+	switch {
 	case fallback:
-		v, ok, err = t.mirror.Read(q, need)
-	case atMember:
+		v, ok, err = t.readFallback(q, need)
+	case t.armsAtMember(q):
 		v, ok, err = t.readAndJoin(q, need)
 	default:
 		v, ok, err = t.mirror.read(q, need, t.marks.freshAfter(q.Session, c.ReplicatedZxids), true)
@@ -254,6 +255,7 @@ func (t *Tier) readCopy(
 	if !ok {
 		return v, false, nil
 	}
+	raise(&t.stale.served, v.Zxid)
 	if c.ReplicatedZxids && err == nil {
 		if z := newest(&v.Stat); z > seen {
 			t.marks.note(q.Session, z)
@@ -291,6 +293,9 @@ func (t *Tier) told(
 		return
 	}
 	if c.ReplicatedZxids {
+		if t.stale.open.Load() {
+			t.stale.seal(t.up.Zxid())
+		}
 		z := newest(&v.Stat)
 		if missing || q.Fresh || q.Want >= tiers.WantNothing {
 			z = v.Zxid
@@ -320,6 +325,7 @@ func (t *Tier) told(
 // Follow answers from a copy if nothing is to be waited for.
 func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
 	c := t.up.Contract(q.Path)
+	t.stale.rewind(&q, &c)
 	after = t.herds.resolve(after)
 	seen, open := t.marks.of(q.Session)
 	if !open && (after == nil || after.Answered()) {
@@ -344,13 +350,14 @@ func (t *Tier) followMember(
 		seen, _ := t.marks.of(q.Session)
 		q.AtLeast = max(q.AtLeast, seen)
 	}
+	keep := t.keepsWatch(&q)
 	in := t.followUpstream(ctx, q, after)
 	p := tiers.Relay(in)
 	in.Then(func(r tiers.Receipt, err error) {
 		heard := time.Now()
 		tell := func() {
 			t.told(&q, &c, &r.View, err, func(err error) {
-				err = t.waited(&q, &c, &r.View, err, heard)
+				err = t.waited(&q, &c, &r.View, err, heard, keep)
 				p.Complete(r, err)
 			})
 		}

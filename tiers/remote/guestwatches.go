@@ -20,6 +20,10 @@ func (w *watch) Notify(ev tiers.Event) {
 	if w.once {
 		w.guest.forget(w.number)
 	}
+	if w.guest.rights.mayOmit(ev.ACL) {
+		w.guest.link.fail(errTooManyDigests)
+		return
+	}
 	list, ok := w.guest.rights.shown(ev.ACL)
 	if !ok {
 		return

@@ -204,7 +204,9 @@ func (r rearmer) reportChanges(a *arming, since int64) {
 	current := &query{Path: a.path, Want: uint8(tiers.WantData), Caller: identitiesOf(a.caller)}
 	r.read(current, func(v *tiers.View, err error) {
 		c.watches.mu.Lock()
-		a.resumed = nil
+		if a.resumed != nil && since <= a.resumed.zxid {
+			a.resumed = nil
+		}
 		c.watches.mu.Unlock()
 		if replicated && int64(v.Zxid) <= since && err == nil {
 			return

@@ -12,8 +12,7 @@ import (
 const (
 	// maxCallers bounds the identities of one request.
 	maxCallers = 1 << 10
-	// maxClaimed bounds the digests that are remembered of an agent. Then the list begins anew: the
-	// next requests fill it.
+	// maxClaimed bounds the digests that are recorded for a connection. See rights.mayOmit.
 	maxClaimed = 1 << 16
 )
 
@@ -24,7 +23,12 @@ type rights struct {
 	mu sync.Mutex
 	// claimed are the digests for which an untrusted agent has spoken; guarded by mu.
 	claimed map[tiers.Identity]struct{}
+	// overflowed is set once a digest did not fit in claimed. Guarded by mu.
+	overflowed bool
 }
+
+var errTooManyDigests = fmt.Errorf("cannot filter watch events: the agent has presented more "+
+	"than %d digest credentials on this connection and must reconnect", maxClaimed)
 
 var errCallers = fmt.Errorf("%w: a request has at most %d identities", tiers.ErrBadArguments,
 	maxCallers)
@@ -50,11 +54,15 @@ func (r *rights) callers(claims []identity) (all, clients []tiers.Identity, err 
 	}
 	if !r.agent.Trusted && len(clients) > 0 {
 		r.mu.Lock()
-		if r.claimed == nil || len(r.claimed) > maxClaimed {
+		if r.claimed == nil {
 			r.claimed = make(map[tiers.Identity]struct{})
 		}
 		for _, id := range clients {
-			r.claimed[id] = struct{}{}
+			if len(r.claimed) < maxClaimed {
+				r.claimed[id] = struct{}{}
+			} else if _, ok := r.claimed[id]; !ok {
+				r.overflowed = true
+			}
 		}
 		r.mu.Unlock()
 	}
@@ -113,6 +121,28 @@ func (r *rights) shown(list []tiers.ACL) ([]tiers.ACL, bool) {
 		}
 	}
 	return part, len(part) > 0
+}
+
+// mayOmit reports whether shown may omit an entry of list whose digest the agent has presented. The
+// connection must then be closed: on the next one, the agent recovers its watches and presents only
+// the digests that are still in use.
+func (r *rights) mayOmit(list []tiers.ACL) (omits bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.overflowed {
+		return false
+	}
+	for _, e := range list {
+		if e.Perms&tiers.PermRead == 0 {
+			continue
+		}
+		if e.Who.Admits(r.agent.Identities) {
+			return false
+		}
+		_, known := r.claimed[e.Who]
+		omits = omits || !known && e.Who.Scheme == "digest"
+	}
+	return omits
 }
 
 // mayUse refuses sessions that are another agent's. Everybody may use none.

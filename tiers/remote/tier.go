@@ -86,7 +86,7 @@ func (c *Client) query(
 	}
 	var a *arming
 	if q.Watch != nil {
-		a = c.watches.arm(q, &record.Watch)
+		a = armForRead(c, q, &record.Watch)
 	}
 	x := &call{kind: k, record: &record, pending: p, shared: k == kindRead && q.IsPiece()}
 	x.done = func(body []byte, err error) {
@@ -109,11 +109,18 @@ func (c *Client) query(
 		}
 		c.note(got.View.Zxid)
 		r, err := got.receipt()
-		if err = c.age(q, x.sent, &r.View, err); errors.Is(err, tiers.ErrStale) {
+		if q.Watch != nil && a == nil { // it was already armed
+			r.View.Armed = err == nil
+		}
+		missing := errors.Is(err, tiers.ErrNoNode)
+		err = c.age(q, x.sent, &r.View, err)
+		stale := errors.Is(err, tiers.ErrStale)
+		// A failed read adds no watch, but the member has already dropped the one that it replaces.
+		c.watches.armed(a, r.View.Armed && (!stale || record.Watch.Replaces != 0), missing)
+		c.watches.share(a, &r.View.Stat)
+		if stale {
 			r.View = tiers.View{}
 		}
-		c.watches.armed(a, r.View.Armed, errors.Is(err, tiers.ErrNoNode))
-		c.watches.share(a, &r.View.Stat)
 		p.Complete(r, err)
 	}
 	return c.start(x)

@@ -94,9 +94,15 @@ type arming struct {
 	caller  []tiers.Identity // of the read that armed it
 	missing bool             // the znode did not exist then. Guarded by watches.mu
 	armedAt uint64           // owner.events when the member confirmed it; guarded by watches.mu
-	resumed *baseline        // non-nil if it started without a member; guarded by watches.mu
+	resumed *baseline        // non-nil if it relies on cached state; guarded by watches.mu
 	group   *watchGroup      // nil if it is not shared; guarded by watches.mu
 	link    *link            // watches.link when it was created
+
+	// replaced is set once a request asks the member to replace it. Guarded by watches.mu.
+	replaced bool
+	// partial marks a recursive watch that a read has armed, and which therefore lacks the trees
+	// mounted below its path. Guarded by watches.mu.
+	partial bool
 }
 
 // baseline is the state from which a resumed watch must report changes.
@@ -144,7 +150,7 @@ func (ws *watches) arm(q *tiers.Query, to *watchSpec) *arming {
 		ExpectMissing: s.ExpectMissing,
 	}
 	if old := a.owner.live[a.place]; old != nil && old.group == nil {
-		to.Replaces = old.number
+		to.Replaces, old.replaced = old.number, true
 	}
 	return a
 }
@@ -236,7 +242,7 @@ func (c *Client) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error
 	if who, ok := w.(tiers.IdentifiedWatcher); ok {
 		q.Caller = who.Identities()
 	}
-	if !hub.OneShot(scope) && c.HasWatch(w, path, scope) {
+	if !hub.OneShot(scope) && c.watches.covers(w, place{path, scope}) {
 		return nil // replacing the watch would discard its events that are still in the inbox
 	}
 	if !hub.OneShot(scope) &&
@@ -250,6 +256,7 @@ func (c *Client) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error
 	if l != nil {
 		record := queryOf(&q)
 		a := c.watches.arm(&q, &record.Watch)
+		defer retirePartial(c, a)()
 		var got answer
 		if _, err := c.ask(c.ctx, l, kindAddWatch, &record, &got); err != nil {
 			c.watches.armed(a, false, false)

@@ -35,3 +35,22 @@ func TestRearmedWatchFiresAtSameZxid(t *testing.T) {
 	change(arm("/a", tiers.ScopeData), persistent)
 	change(persistent)
 }
+
+type sessionWatcher struct{ heard }
+
+func (sessionWatcher) Session() tiers.SessionID { return 1 }
+func (sessionWatcher) WatchesLost(error)        {}
+
+// The member drops a replaced watch, which would silence every client that had joined it.
+func TestReplacedWatchIsNotShared(t *testing.T) {
+	var ws watches
+	ws.init(func(string) tiers.Contract { return tiers.Contract{Tier: "readonly"} })
+	spec := &tiers.WatchSpec{Watcher: sessionWatcher{}, Scope: tiers.ScopeData}
+	q := &tiers.Query{Path: "/a", Watch: spec}
+	first := ws.arm(q, new(watchSpec))
+	ws.armed(first, true, false)
+	ws.arm(q, new(watchSpec))
+	if ws.share(first, new(tiers.Stat)); len(ws.joinable) != 0 {
+		t.Error("other clients can join a watch that is being replaced")
+	}
+}

@@ -70,7 +70,8 @@ func (ws *watches) share(a *arming, s *tiers.Stat) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	_, isSession := a.owner.watcher.(tiers.SessionWatcher)
-	if !isSession || a.missing || ws.armings[a.number] != a || a.link != ws.link {
+	if !isSession || a.missing || a.partial || a.replaced || ws.armings[a.number] != a ||
+		a.link != ws.link {
 		return
 	}
 	key := newGroupKey(a.place, a.caller, s)

@@ -53,6 +53,43 @@ func (s watchStream) Resume(r hub.Resumption) {
 	rearmLate(s.c, l, a)
 }
 
+func (s watchStream) Invalidator(root string, since tiers.Zxid) func() {
+	c := s.c
+	cluster, _ := c.Whereabouts()
+	c.watches.mu.Lock()
+	last := c.watches.last
+	c.watches.mu.Unlock()
+	return func() {
+		c.inbox.put(func() { invalidateWatches(c, root, last, &baseline{cluster, int64(since)}) })
+	}
+}
+
+// invalidateWatches reports the changes after from to the persistent watches that overlap the
+// subtree at root and are numbered up to last. It runs in the inbox goroutine.
+func invalidateWatches(c *Client, root string, last uint64, from *baseline) {
+	var affected []*arming
+	ws := &c.watches
+	ws.mu.Lock()
+	for _, a := range ws.armings {
+		if !a.once() && a.number <= last && (tiers.AtOrBelow(a.path, root) ||
+			a.scope == tiers.ScopeRecursive && tiers.AtOrBelow(root, a.path)) {
+			if a.resumed == nil || from.zxid < a.resumed.zxid {
+				a.resumed = from // for the next connection, if this one fails
+			}
+			affected = append(affected, a)
+		}
+	}
+	l := ws.link
+	ws.mu.Unlock()
+	for _, a := range affected {
+		if w, ok := a.owner.watcher.(tiers.SessionWatcher); ok {
+			abandonWatches(c, w)
+		} else if l != nil {
+			rearmer{c: c, link: l, kind: kindFollow, done: func() {}}.reportChanges(a, from.zxid)
+		}
+	}
+}
+
 func (s watchStream) Offline() bool {
 	c := s.c
 	c.mu.Lock()

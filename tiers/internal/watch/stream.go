@@ -17,6 +17,10 @@ type Stream interface {
 	// Resume adds a watch that started from cached state. As soon as a member is reachable, the
 	// watch is armed there and the watcher is notified if it has missed a change.
 	Resume(r Resumption)
+	// Invalidator returns a function to call if the cached subtree at root, which was read at zxid
+	// since, proves outdated. It makes the persistent watchers that exist now reread. The function
+	// neither blocks nor calls watchers itself.
+	Invalidator(root string, since tiers.Zxid) func()
 	// Offline reports whether the connection has been down for longer than a normal failover.
 	Offline() bool
 	// Cancel cancels a Follow. Without a connection, p fails with tiers.ErrUnavailable.
