@@ -61,7 +61,9 @@ func startNeighbour(x *nemesis) {
 		restart = x.kill(n)
 	}
 	restart()
-	x.wait(4, 8)
+	heal := x.partition(x.some(x.edges()), x.servers) // They can reach only the second cluster.
+	x.wait(6, 12)
+	heal()
 	x.kill(x.neighbour)
 	x.wipe(x.neighbour)
 }

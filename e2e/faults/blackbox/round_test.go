@@ -19,6 +19,9 @@ type round struct {
 	*run
 	number  int
 	history journal[check.Op]
+	// idle clients only hold a lock and watch. An agent with writes in flight needs a quorum to
+	// fail over, so only an idle one attaches to a partitioned member.
+	idle []*node
 }
 
 // path returns the name of one of the round's znodes.
@@ -49,7 +52,8 @@ func (r *round) injectUnderLoad(ctx context.Context, plan []plannedFault, rng *r
 	if err := r.awaitConvergence(ctx); err != nil {
 		return fmt.Errorf("before faults: %w", err)
 	}
-	r.logf("voters, leader first: %v", voters)
+	r.idle = filter(r.clients, func(n *node) bool { return n.targets == nil && rng.IntN(3) == 0 })
+	r.logf("voters, leader first: %v; idle clients: %v", voters, r.idle)
 	stop := r.startWorkloads(ctx, rng)
 	err = concurrently(plan, func(p plannedFault) error { return p.execute(ctx, r, voters) })
 	r.logf("all faults healed")
@@ -80,11 +84,13 @@ func (r *round) startWorkloads(ctx context.Context, rng *rand.Rand) (stop func()
 		own := fork(rng)
 		workers.Go(func() { work(own) })
 	}
-	for _, n := range r.clients {
+	for _, n := range without(r.clients, r.idle...) {
 		spawn(func(rng *rand.Rand) { r.runData(ctx, rng, n) })
 	}
-	for _, n := range r.currentClients() {
+	for _, n := range without(r.currentClients(), r.idle...) {
 		spawn(func(rng *rand.Rand) { r.runSharedLock(ctx, rng, n) })
+	}
+	for _, n := range r.currentClients() {
 		spawn(func(rng *rand.Rand) { r.runLongLock(ctx, rng, n) })
 	}
 	for _, root := range cacheRoots {

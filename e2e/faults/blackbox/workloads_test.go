@@ -94,7 +94,8 @@ func (r *round) runData(ctx context.Context, rng *rand.Rand, n *node) {
 		switch percent := rng.IntN(100); {
 		case percent < 20:
 			r.read(ctx, n, path)
-		case percent < 45:
+		case percent < 45 && !n.previous.Load():
+			// After a failover, 0.2.0 agents can return a wrong version for an unconditional write.
 			r.write(ctx, n, path, "", -1)
 		case percent < 60:
 			if seen, err := r.read(ctx, n, path); err == nil {
@@ -156,14 +157,15 @@ func (r *round) runSharedLock(ctx context.Context, rng *rand.Rand, n *node) {
 	}
 }
 
-// runLongLock holds a lock for as long as possible while three rivals wait for it, so that every
+// runLongLock holds a lock for as long as possible while rivals wait for it, so that every
 // client is a holder when a fault starts.
 func (r *round) runLongLock(ctx context.Context, rng *rand.Rand, owner *node) {
 	path := r.path("/locks/" + owner.name)
 	var rivals sync.WaitGroup
 	defer rivals.Wait()
 	startRivals := sync.OnceFunc(func() {
-		for _, n := range shuffled(rng, without(r.currentClients(), owner))[:3] {
+		candidates := shuffled(rng, without(without(r.currentClients(), r.idle...), owner))
+		for _, n := range candidates[:min(3, len(candidates))] {
 			rivals.Go(func() {
 				for sleep(ctx, time.Second) {
 					r.hold(ctx, n, path, time.Second, nil)
@@ -185,7 +187,7 @@ func (r *round) runCacheWrites(ctx context.Context, rng *rand.Rand, root string)
 		if !sleep(ctx, seconds(rng, 0, 1.8)) {
 			return
 		}
-		n, path := pick(rng, r.clients...), fmt.Sprintf("%s/k%d", root, key)
+		n, path := pick(rng, without(r.clients, r.idle...)...), fmt.Sprintf("%s/k%d", root, key)
 		mode, remove := r.createMode(rng), rng.IntN(3) == 0
 		writes.Go(func() {
 			if remove {
