@@ -117,7 +117,7 @@ var (
 			folder: "zkcompat", own: []string{"tiers!", "zkcompat", "traffic!", "traffic/tally",
 				"internal/reload", "internal/certs", "internal/manifest", "internal/lifesigns",
 				"internal/requestid",
-				"traffic/gate"},
+				"internal/lease", "internal/sleepclock", "traffic/gate"},
 			foreign: []string{},
 		},
 		{
@@ -158,7 +158,7 @@ var (
 				"internal/peernet", "internal/certs", "traffic!", "traffic/tally"},
 			foreign: []string{},
 		},
-		{folder: "session", own: []string{"tiers!", "internal/sleepclock"}, foreign: []string{}},
+		{folder: "session", own: []string{"tiers!", "internal/lease", "internal/sleepclock"}, foreign: []string{}},
 		{folder: "internal/requestid", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal", own: []string{"internal"}},
 		{
@@ -246,7 +246,7 @@ var (
 		{folder: "coord/internal/steps", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "coord/internal/stage", own: []string{"tiers!"}, foreign: []string{}},
 		{
-			folder: "coord/internal/sessions", own: []string{"tiers!", "internal/peernet", "internal/wire"},
+			folder: "coord/internal/sessions", own: []string{"tiers!", "internal/lease", "internal/peernet", "internal/wire"},
 			foreign: []string{},
 		},
 		{
@@ -256,7 +256,7 @@ var (
 				"traffic!", "traffic/tally",
 			},
 		},
-		{folder: "cmd", own: []string{"cmd", "internal/certs", "internal/plaintext", "agent",
+		{folder: "cmd", own: []string{"cmd", "internal/certs", "internal/lease", "internal/plaintext", "agent",
 			"internal/buildinfo",
 			"coord", "session", "tiers!", "zkcompat", "admin", "traffic"}},
 		{

@@ -24,6 +24,10 @@ type Config struct {
 	// by another process. Clients that connect then hold up no others. The server then acts as an
 	// agent, and expires the session of a client whose last zxid the cluster has never issued.
 	SessionsWait bool
+	// OwnershipFile is where a server in front of an agent records which sessions own ephemeral
+	// znodes in the replicated tree, so that the others can be resumed after a restart without a
+	// quorum. If empty, the record is not persisted. Members do not need it.
+	OwnershipFile string
 
 	// Server returns facts about the member for four-letter words and commands. Nil: they report
 	// nothing.
@@ -49,7 +53,8 @@ type Config struct {
 	MajorityOnly bool
 
 	// SendOnAfter is how long a client stays at a member in read-only mode. Then its connection is
-	// closed, once, so that it looks for a member with a majority. If it comes back, it is served.
+	// closed, once, so that it looks for a member with a majority. If it comes back, it is served,
+	// unless it owns ephemeral znodes in the replicated tree.
 	// Clients that asked for read-only service stay. Zero: 3 s.
 	SendOnAfter time.Duration
 

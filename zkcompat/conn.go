@@ -128,10 +128,14 @@ func (c *conn) over() error {
 // remove theirs: see answered.
 func (c *conn) retire() {
 	c.dropTicket()
+	guardOf(c).stop()
 	c.srv.cfg.Tier.Unwatch(c, "", tiers.ScopeAny)
 	if l := c.lease.Load(); l != nil && !c.ended {
+		c.srv.leases.ledger.record(c)
 		c.srv.cfg.Sessions.Detach(l.Lease)
 		c.tellLeft()
+	} else if l != nil {
+		c.srv.leases.ledger.forget(l.ID)
 	}
 	c.out.mu.Lock()
 	c.srv.totals.outstanding.Add(-int64(len(c.out.slots)))
@@ -229,12 +233,13 @@ func (c *conn) wind(err error) (polite bool) {
 
 // submit passes a txn to the tier. The answer fills s.
 func (c *conn) submit(s *slot, ops ...tiers.Op) error {
+	c.srv.leases.guardCreates(c, ops)
 	if !c.open(s) {
 		return errGone
 	}
 	p := c.srv.cfg.Tier.Submit(context.Background(),
-		tiers.Txn{Session: c.session(), Request: c.requestID(s.xid), Caller: c.out.caller, Ops: ops,
-			Waited: true})
+		tiers.Txn{Session: c.session(), Request: requestID(c.xids.Epoch(), s.xid),
+			Caller: c.out.caller, Ops: ops, Waited: true})
 	c.last = p
 	p.Then(s.answer)
 	return nil
@@ -242,11 +247,11 @@ func (c *conn) submit(s *slot, ops ...tiers.Op) error {
 
 // requestID returns the ID under which the outcome of the current request is recorded. If the
 // client has restarted its xids, the ID is qualified so that earlier seals do not match it.
-func (c *conn) requestID(xid int32) tiers.RequestID {
+func requestID(epoch requestid.Epoch, xid int32) tiers.RequestID {
 	if xid <= 0 {
 		return 0 // those that the protocol has taken
 	}
-	if epoch := c.xids.Epoch(); epoch.Restarted() {
+	if epoch.Restarted() {
 		return epoch.Qualify(tiers.RequestID(xid))
 	}
 	return tiers.RequestID(xid)

@@ -66,7 +66,8 @@ func Split(id tiers.RequestID) (e Epoch, xid tiers.RequestID, ok bool) {
 	if id>>formShift != qualified {
 		return 0, id, false
 	}
-	return Epoch(id >> (xidBits + attemptBits) & (1<<epochBits - 1)), id >> attemptBits & maxXid, true
+	e = Epoch(id >> (xidBits + attemptBits) & (1<<epochBits - 1))
+	return e, id >> attemptBits & maxXid, true
 }
 
 // Precedes reports whether one sender assigned a to an earlier write than b. IDs of different
@@ -86,12 +87,14 @@ func Precedes(a, b tiers.RequestID) bool {
 // Retry returns the ID under which to resend a write whose ID was sealed, or 0 if id has no xid.
 // The first retries stay within Epoch.Attempts, so that a seal by xid also covers them.
 func Retry(id tiers.RequestID) tiers.RequestID {
-	_, xid, ok := Split(id)
+	epoch, xid, ok := Split(id)
 	switch {
 	case !IsXid(xid):
 		return 0
 	case ok && id&maxAttempt < maxAttempt:
 		return id + 1
+	case !ok || epoch.Restarted(): // a seal of the plain xid must not cover the retry
+		return (randomEpoch() | restartedFlag).Qualify(xid)
 	}
 	return randomEpoch().Qualify(xid)
 }
