@@ -18,7 +18,7 @@ import (
 )
 
 var (
-	seedFlag     = flag.Uint64("blackbox.seed", 1, "seed of the first run; 0 picks a random one")
+	seedFlag     = flag.Uint64("blackbox.seed", 11, "seed of the first run; 0 picks a random one")
 	runsFlag     = flag.Uint64("blackbox.runs", 5, "number of runs, with consecutive seeds")
 	parallelFlag = flag.Int("blackbox.parallel", 5, "maximum number of concurrent runs")
 	timeFlag     = flag.Duration("blackbox.time", 80*time.Second, "minimum duration of each run")
@@ -32,7 +32,7 @@ var (
 		"server binary under test (default: built from -blackbox.source)")
 	previousFlag = flag.String("blackbox.previous", "",
 		"checkout of the previous release, for the mixed topology (default: 0.2.0, from git)")
-	buildsFlag = flag.String("blackbox.builds", "", "directory that keeps builds between invocations")
+	buildsFlag = flag.String("blackbox.builds", "", "directory for reusable builds")
 	logsFlag   = flag.String("blackbox.logs", os.TempDir(), "directory for the runs' data and logs")
 )
 

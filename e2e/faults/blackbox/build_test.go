@@ -71,12 +71,13 @@ func buildRelease(t *testing.T, source, binary, out string) release {
 func buildCurator(t *testing.T, dir string) []string {
 	lib, classes := filepath.Join(dir, "lib"), filepath.Join(dir, "classes")
 	if _, err := os.Stat(lib); err != nil {
-		mustRun(t, "../../jvm", "mvn", "-q", "-B", "-Dlib="+lib, "dependency:copy-dependencies@newest")
+		mustRun(t, "../../jvm", "mvn", "-q", "-B", "-Dlib="+lib,
+			"dependency:copy-dependencies@newest")
 	}
 	jars, _ := filepath.Glob(filepath.Join(lib, "*", "*.jar"))
 	classpath := strings.Join(jars, ":")
-	mustRun(t, "drivers", "javac", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-Xlint:all", "-Werror",
-		"-cp", classpath, "-d", classes, "CuratorDriver.java")
+	mustRun(t, "drivers", "javac", "-J-XX:TieredStopAtLevel=1", "-proc:none",
+		"-Xlint:all", "-Werror", "-cp", classpath, "-d", classes, "CuratorDriver.java")
 	return []string{
 		"java", "-Xmx96m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData",
 		"-Djdk.net.hosts.file=/etc/hosts", "-Dzookeeper.sasl.client=false",

@@ -9,14 +9,16 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/strata-coord/strata/e2e/faults/internal/check"
 )
 
 const (
 	peerPort   = ":7400"
 	clientPort = ":2181"
 	adminAddr  = "127.0.0.1:8080" // in each node's own namespace
+
+	// sessionTimeout applies to ZooKeeper clients. Go clients keep their default of 10 seconds,
+	// which lets a lease outlast a failover.
+	sessionTimeout = 6 * time.Second
 
 	heartbeat   = 500 * time.Millisecond // tolerates a busy machine
 	autoVoters  = 3
@@ -104,7 +106,7 @@ func (d *deployment) agentCommand(n *node) []string {
 }
 
 func (d *deployment) goCommand(n *node) []string {
-	config := map[string]any{"Members": d.upstream(n), "SessionTimeout": check.SessionTimeout}
+	config := map[string]any{"Members": d.upstream(n)}
 	switch n {
 	case d.observer:
 		config["MirrorBytes"] = -1
@@ -119,7 +121,7 @@ func (d *deployment) instanceCommand(n *node) []string {
 	config := map[string]any{
 		"Name": n.name, "Dir": n.dir, "Bind": n.host.Addr() + peerPort, "Join": d.join[:autoSeeds],
 		"Voters": autoVoters, "Heartbeat": heartbeat, "ReplaceAfter": 8 * time.Second,
-		"MaxSessionTimeout": check.SessionTimeout, "InsecureMembers": !d.tls,
+		"InsecureMembers": !d.tls,
 	}
 	if d.tls {
 		config["KeyFile"] = d.credential(n, "strata.key")
@@ -154,6 +156,6 @@ func (d *deployment) curatorCommand(n *node) []string {
 func (d *deployment) zooKeeperArgs(n *node) []string {
 	return append([]string{
 		strings.Join(addresses(n.targets, clientPort), ","),
-		fmt.Sprint(check.SessionTimeout.Milliseconds()), d.digest(),
+		fmt.Sprint(sessionTimeout.Milliseconds()), d.digest(),
 	}, cacheRoots...)
 }

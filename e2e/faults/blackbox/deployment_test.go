@@ -120,7 +120,9 @@ func (d *deployment) add(t *testing.T, role string, count int, argv func(*node) 
 			t.Fatal(err)
 		}
 		name := fmt.Sprint(role, i+1)
-		nodes[i] = &node{name: name, host: host, dir: filepath.Join(d.dir, name), argv: argv, stops: 1}
+		nodes[i] = &node{
+			name: name, host: host, dir: filepath.Join(d.dir, name), argv: argv, stops: 1,
+		}
 	}
 	d.nodes = append(d.nodes, nodes...)
 	return nodes

@@ -6,8 +6,8 @@
 //
 // Each client library runs in a driver process that executes requests concurrently. Workloads and
 // timestamps stay in the test process, so they are the same for all libraries. A request is a line
-// "ID OPERATION ARGUMENT..." on stdin. Its response is a line "ID STATUS RESULT..." on stdout, where
-// STATUS is ok, failed (no effect) or unknown. Drivers never retry a data write.
+// "ID OPERATION ARGUMENT..." on stdin. Its response is a line "ID STATUS RESULT..." on stdout,
+// where STATUS is ok, failed (no effect) or unknown. Drivers never retry a data write.
 //
 //	get PATH                returns the value and version, or "missing -1"
 //	set PATH VALUE VERSION  returns the new version

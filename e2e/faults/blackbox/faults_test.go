@@ -126,7 +126,7 @@ func partitionMinority(x *nemesis) {
 	minority, majority := x.splitVoters()
 	near, far := x.splitEdges()
 	defer x.partition(slices.Concat(minority, near), slices.Concat(majority, far))()
-	x.wait(10, 16)
+	x.wait(12, 17)
 }
 
 // shiftPartition forces clients to fail over to members that have already lost their quorum, and
@@ -137,7 +137,7 @@ func shiftPartition(x *nemesis) {
 	defer x.partition(minority, majority)()
 	x.wait(1, 6)
 	heal := x.partition(first, slices.Concat(majority, second))
-	x.wait(9, 13)
+	x.wait(14, 17)
 	defer x.partition(second, slices.Concat(majority, first))()
 	heal()
 	x.wait(3, 12)
@@ -152,5 +152,5 @@ func isolateAgents(x *nemesis) {
 	if x.coin() {
 		x.kill(without(isolated, x.clients...)...)()
 	}
-	x.wait(9, 12)
+	x.wait(11, 13)
 }

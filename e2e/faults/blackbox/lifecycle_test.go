@@ -233,7 +233,7 @@ func restoreBackup(x *nemesis) {
 	x.wait(7, 10)
 }
 
-// rebuildCluster replaces the cluster with a new one at the same addresses, which agents must adopt.
+// rebuildCluster restores into a new cluster at the same addresses, which agents must adopt.
 func (x *nemesis) rebuildCluster(backup string) {
 	// The other members can find the restored one only if it has a --join address.
 	n := filter(x.voters, func(n *node) bool {
@@ -242,8 +242,9 @@ func (x *nemesis) rebuildCluster(backup string) {
 	op := check.Op{Client: n.name, Kind: check.Restore, Status: check.OK, Call: x.now()}
 	restart := x.kill(x.servers...)
 	x.wipe(x.servers...)
-	if out, err := n.host.Command(x.ctx, x.release(n).strata, "restore", backup, "--data-dir", n.dir,
-		"--name", n.name, "--bind", n.host.Addr()+peerPort).CombinedOutput(); err != nil {
+	if out, err := n.host.Command(x.ctx, x.release(n).strata, "restore", backup,
+		"--data-dir", n.dir, "--name", n.name, "--bind", n.host.Addr()+peerPort,
+	).CombinedOutput(); err != nil {
 		x.require(fmt.Errorf("restore into %s: %w: %s", n.dir, err, out))
 	}
 	op.Return = x.now()

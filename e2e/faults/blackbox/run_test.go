@@ -51,7 +51,8 @@ func (j *journal[T]) snapshot() []T {
 }
 
 func runSeed(ctx context.Context, t *testing.T, l layout, p *programs) {
-	dir, err := os.MkdirTemp(absolute(t, *logsFlag), fmt.Sprintf("blackbox-%s-%d-", l.topology, l.seed))
+	prefix := fmt.Sprintf("blackbox-%s-%d-", l.topology, l.seed)
+	dir, err := os.MkdirTemp(absolute(t, *logsFlag), prefix)
 	if err != nil {
 		t.Fatal(err)
 	}

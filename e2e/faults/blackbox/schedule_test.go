@@ -73,7 +73,8 @@ func TestScheduleDependsOnlyOnSeed(t *testing.T) {
 		s := newScheduler(l, nil)
 		return fmt.Sprint(s.next(), s.next(), s.next())
 	}
-	if first, again, other := describe(1), describe(1), describe(2); first != again || first == other {
+	first, again, other := describe(1), describe(1), describe(2)
+	if first != again || first == other {
 		t.Errorf("seed 1 gave %s and %s, seed 2 gave %s", first, again, other)
 	}
 }

@@ -174,7 +174,9 @@ func (p *watchProbe) arm(ctx context.Context, paths ...string) error {
 
 // observe reads path, which always has the same version as watched.
 func (p *watchProbe) observe(ctx context.Context, path, watched string) error {
-	return p.get(ctx, path, false, func(version int32) { p.record(check.Observe, watched, version) })
+	return p.get(ctx, path, false, func(version int32) {
+		p.record(check.Observe, watched, version)
+	})
 }
 
 // runWatchOrder watches one znode and polls another while a transaction changes both.

@@ -119,7 +119,7 @@ func (r *round) hold(
 	// A stalled request makes a ZooKeeper client disconnect on its own, which would hide a server
 	// that fails to disconnect it. Long-lived holders therefore use an otherwise idle session.
 	session := "busy"
-	if duration > check.SessionTimeout {
+	if duration > sessionTimeout {
 		session = "idle"
 	}
 	grant := p.call(ctx, requestTimeout, "acquire", handle, path, session)

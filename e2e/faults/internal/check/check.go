@@ -27,7 +27,7 @@ const (
 	Add Kind = "add"
 	// List returned the Elements below Path.
 	List Kind = "list"
-	// Hold claims the lock at Path, with Version as its fencing token. Unlike other kinds, it covers
+	// Hold claims the lock at Path, with the fencing token Version. Unlike other kinds, it covers
 	// its whole interval: from after the grant until before the client last confirmed ownership.
 	Hold Kind = "hold"
 	// Connect attached a session to the server named by Path. It is recorded for diagnosis only.
@@ -166,7 +166,9 @@ type rollback struct{ backup, restore Op }
 // findRollback returns nil if the tree was not restored.
 func (h History) findRollback() *rollback {
 	backup := slices.IndexFunc(h, func(o Op) bool { return o.Kind == Backup && o.Status == OK })
-	restore := slices.IndexFunc(h, func(o Op) bool { return o.Kind == Restore && o.Status != Failed })
+	restore := slices.IndexFunc(h, func(o Op) bool {
+		return o.Kind == Restore && o.Status != Failed
+	})
 	if backup < 0 || restore < 0 {
 		return nil
 	}

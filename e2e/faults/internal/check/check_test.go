@@ -65,7 +65,8 @@ func TestCheck(t *testing.T) {
 		{"unknown restore", "",
 			History{backup, at(3, Add, "a", 0), restore.with(Unknown), listing("a")}},
 		{"incomplete backup", "lost write", History{add, backup, restore, listing()}},
-		{"lost after restore", "lost write", History{backup, restore, at(5, Add, "a", 0), listing()}},
+		{"lost after restore", "lost write",
+			History{backup, restore, at(5, Add, "a", 0), listing()}},
 
 		{"consecutive holders", "", History{at(2, Hold, "", 6), hold}},
 		{"overlapping holders", "two lock holders", History{hold.until(3), at(2, Hold, "", 6)}},

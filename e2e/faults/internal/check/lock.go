@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// SessionTimeout is the session timeout of all lock holders.
-const SessionTimeout = 6 * time.Second
+// MaxSessionTimeout bounds the session timeouts of lock holders.
+const MaxSessionTimeout = 10 * time.Second
 
 // checkLock verifies that holds do not overlap and that fencing tokens increase.
 func checkLock(holds History, r *rollback) *Violation {
@@ -30,5 +30,5 @@ func checkLock(holds History, r *rollback) *Violation {
 // waiting for their leases, so a holder can remain unaware for one session timeout.
 func (r *rollback) mayRevoke(earlier, later Op) bool {
 	return r != nil && earlier.Return > later.Call && later.Call > r.restore.Call &&
-		min(earlier.Return, later.Return)-SessionTimeout < r.restore.latest()
+		min(earlier.Return, later.Return)-MaxSessionTimeout < r.restore.latest()
 }

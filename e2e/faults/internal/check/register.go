@@ -81,7 +81,10 @@ func linearize(ops History) *Violation {
 	for i, op := range ops {
 		calls[i] = porcupine.Operation{Input: op, Call: int64(op.Call), Return: int64(op.latest())}
 	}
-	model := porcupine.Model{Init: func() any { return register{value: Initial} }, Step: stepRegister}
+	model := porcupine.Model{
+		Init: func() any { return register{value: Initial} },
+		Step: stepRegister,
+	}
 	result, info := porcupine.CheckOperationsVerbose(model, calls, searchTimeout)
 	switch result {
 	case porcupine.Ok:

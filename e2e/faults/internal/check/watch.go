@@ -27,7 +27,9 @@ func checkWatch(ops History) *Violation {
 // CompareCache returns an error unless a cache and the tree have the same entries, in any order.
 func CompareCache(cache, tree []string) error {
 	subtract := func(a, b []string) []string {
-		return slices.DeleteFunc(slices.Clone(a), func(s string) bool { return slices.Contains(b, s) })
+		return slices.DeleteFunc(slices.Clone(a), func(s string) bool {
+			return slices.Contains(b, s)
+		})
 	}
 	stale, missing := subtract(cache, tree), subtract(tree, cache)
 	if len(stale)+len(missing) > 0 {

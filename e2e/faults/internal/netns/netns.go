@@ -173,7 +173,8 @@ func (h *Host) SetResolver(server *Host) error {
 // Command returns a command that runs on the host. It inherits only PATH, so the caller's proxy and
 // Strata settings do not apply, and it is killed if the calling process dies.
 func (h *Host) Command(ctx context.Context, argv ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, "ip", append([]string{"netns", "exec", h.namespace}, argv...)...)
+	args := append([]string{"netns", "exec", h.namespace}, argv...)
+	cmd := exec.CommandContext(ctx, "ip", args...)
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH")}
 	// Linux can schedule a session as one group, in which a busy host would starve the others.
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true, Pdeathsig: unix.SIGKILL}
