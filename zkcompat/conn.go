@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -39,7 +38,6 @@ type conn struct {
 	seen int64 // the greatest zxid in a reply. Owned by the sender
 
 	last    *tiers.Pending // the newest request to a tier; the next read follows it
-	xids    requestid.Sequence
 	login   login
 	heard   time.Time // when the current requests arrived
 	toll    *toll     // nil: no limit was set since it came. Written under out.mu
@@ -251,7 +249,7 @@ func (c *conn) requestID(xid int32) tiers.RequestID {
 	if xid <= 0 {
 		return 0 // those that the protocol has taken
 	}
-	if epoch := c.xids.Epoch(); epoch.Restarted() {
+	if epoch := c.lease.Load().xids.Epoch(); epoch.Restarted() {
 		return epoch.Qualify(tiers.RequestID(xid))
 	}
 	return tiers.RequestID(xid)

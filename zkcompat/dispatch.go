@@ -15,7 +15,7 @@ func (c *conn) dispatch(body []byte) error {
 		return err
 	}
 	if h.Xid > 0 {
-		c.xids.Observe(tiers.RequestID(h.Xid))
+		c.lease.Load().xids.Observe(tiers.RequestID(h.Xid))
 	}
 	s := c.srv.slots.Get().(*slot)
 	s.conn, s.xid, s.op, s.cost = c, h.Xid, h.Op, len(body)

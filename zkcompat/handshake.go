@@ -152,7 +152,6 @@ func (c *conn) admit(q *jute.ConnectRequest, wait bool) (*tiers.Lease, error) {
 	if q.SessionID == 0 {
 		lease, err = c.srv.cfg.Sessions.Open(ctx, timeout, c.cut)
 	} else {
-		c.xids = requestid.Resumed()
 		lease, err = c.attach(ctx, tiers.Zxid(q.LastZxidSeen), tiers.SessionID(q.SessionID),
 			q.Password, timeout)
 	}
@@ -161,6 +160,9 @@ func (c *conn) admit(q *jute.ConnectRequest, wait bool) (*tiers.Lease, error) {
 	}
 	a := &attachment{Lease: lease}
 	a.shown.Store(c.seen)
+	if q.SessionID != 0 {
+		a.xids = requestid.Resumed()
+	}
 	if int64(lease.ID) == q.SessionID {
 		if err := c.srv.leases.resume(ctx, c, a, tiers.Zxid(q.LastZxidSeen)); err != nil {
 			return nil, err

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/lifesigns"
+	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -17,6 +18,7 @@ import (
 // attachment is the session of a connection, c below.
 type attachment struct {
 	tiers.Lease
+	xids requestid.Sequence // owned by the reader
 	// waited: the reader has waited for something else than the client, of which there was no sign
 	// since.
 	waited atomic.Bool
