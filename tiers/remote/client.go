@@ -129,7 +129,7 @@ func Open(cfg Config) (*Client, error) {
 		lostAt: time.Now(), pin: cmp.Or(cfg.pin, newClusterPin(cfg.Pins)),
 	}
 	c.routes.init(cfg.Contracts)
-	c.way.c = c
+	c.way.c, c.adoption.c = c, c
 	c.most.Store(maxTxn)
 	c.inbox.init()
 	c.watches.init(c.Contract)
@@ -290,7 +290,11 @@ func (c *Client) serve(l *link, w *welcome) error {
 	if err := c.resume(l, w); err != nil {
 		return fmt.Errorf("member %s does not take over: %w", w.Member, err)
 	}
+	wasCut := c.Cut()
 	c.begin(l, w)
+	if wasCut || time.Since(c.lostAt) >= failoverGrace {
+		repeatReports(c, l)
+	}
 	c.table.fetchAway()
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
