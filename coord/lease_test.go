@@ -17,7 +17,12 @@ func TestAgentKeepsDeadlineAfterFailoverToPartitionedMember(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newLifeCluster(t, 1, 3, disks, nil)
 			defer c.close()
-			holder := openAgentAt(t, c, 0, agent.TLS{}, c.addresses()[:1])
+			// The timeout leaves enough time for the failover.
+			holder, err := agent.Open(t.Context(), agent.Config{Members: c.addresses(),
+				Network: c.net.Host("10.0.1.1"), SessionTimeout: 20 * time.Second})
+			if err != nil {
+				t.Fatal(err)
+			}
 			defer holder.Close()
 			var minority, majority []string
 			var rival *Node
