@@ -103,7 +103,7 @@ var (
 		{
 			folder: "tiers/remote", foreign: []string{},
 			own: []string{"tiers!", "tiers/internal/watch", "internal/requestid", "internal/wire",
-				"internal/sleepclock"},
+				"internal/lease", "internal/sleepclock"},
 		},
 		{folder: "tiers/simple", own: []string{"tiers!", "tiers/internal/watch"}, foreign: []string{}},
 		{
