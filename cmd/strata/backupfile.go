@@ -29,7 +29,10 @@ type backupFile struct {
 // inspect rejects a destination that no backup may replace. Call it before the download starts: a
 // member disconnects a reader that stalls, and verifying a large file takes time.
 func (b *backupFile) inspect() error {
-	stat, err := os.Stat(b.path)
+	if target, err := filepath.EvalSymlinks(b.path); err == nil {
+		b.path = target // Replace the file that is inspected, not a link to it.
+	}
+	stat, err := os.Lstat(b.path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil

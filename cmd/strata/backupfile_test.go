@@ -83,4 +83,13 @@ func TestBackupReplacesOnlyEarlierBackupOfSameCluster(t *testing.T) {
 	mustRun(nightly...)
 	mustRun(nightly...)
 	strataFails(t, []string{"--no-clobber"}, append(nightly, "--no-clobber")...)
+
+	link := filepath.Join(t.TempDir(), "latest")
+	if err := os.Symlink(nightly[1], link); err != nil {
+		t.Fatal(err)
+	}
+	mustRun("backup", link, "--admin", m.addrs["admin"])
+	if _, err := os.Readlink(link); err != nil {
+		t.Errorf("the symbolic link was replaced: %v", err)
+	}
 }
