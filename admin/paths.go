@@ -18,7 +18,7 @@ type Path struct {
 
 // Paths are all of them.
 func Paths() (all []Path) {
-	for _, p := range (handler{}).paths(nil) {
+	for _, p := range (handler{}).paths(http.NotFoundHandler()) {
 		all = append(all, p.Path)
 	}
 	return all
