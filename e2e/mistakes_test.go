@@ -130,8 +130,8 @@ func TestCorruptDataDirectory(t *testing.T) {
 			t.Fatal(err)
 		}
 		// Every file in turn is overwritten with noise of its length.
-		// A power loss may damage the mark of what is flushed: that does no harm.
-		if len(b) == 0 || filepath.Base(path) == "flushed" {
+		// The flush mark and the ownership checkpoint are not synced, so their corruption is tolerated.
+		if name := filepath.Base(path); len(b) == 0 || name == "flushed" || name == "ownership" {
 			continue
 		}
 		damaged := make([]byte, len(b))
