@@ -39,7 +39,6 @@ type conn struct {
 	seen int64 // the greatest zxid in a reply. Owned by the sender
 
 	last    *tiers.Pending // the newest request to a tier; the next read follows it
-	xids    requestid.Sequence
 	login   login
 	heard   time.Time // when the current requests arrived
 	toll    *toll     // nil: no limit was set since it came. Written under out.mu
@@ -238,7 +237,7 @@ func (c *conn) submit(s *slot, ops ...tiers.Op) error {
 		return errGone
 	}
 	p := c.srv.cfg.Tier.Submit(context.Background(),
-		tiers.Txn{Session: c.session(), Request: requestID(c.xids.Epoch(), s.xid),
+		tiers.Txn{Session: c.session(), Request: requestID(c.lease.Load().xids.Epoch(), s.xid),
 			Caller: c.out.caller, Ops: ops, Waited: true})
 	c.last = p
 	p.Then(s.answer)
