@@ -85,7 +85,6 @@ func (l *login) auth(s *slot, d *jute.Decoder) error {
 			if super := c.srv.cfg.SuperDigest; super != "" && id.ID == super {
 				ok = c.out.identify(tiers.Identity{Scheme: "super"}) && ok
 			}
-			announceIdentities(c)
 		}
 	case "tag": // what the client says of itself: it gives no rights
 		if tag := string(q.Auth); tag != "" && len(tag) <= maxTag && utf8.ValidString(tag) {
@@ -102,6 +101,9 @@ func (l *login) auth(s *slot, d *jute.Decoder) error {
 			"in it: digest, ip and tag are served, and x509 for clients with a certificate")
 	}
 	s.zxid = zxidNone
+	if q.Scheme == "digest" {
+		return confirmDigest(c, s)
+	}
 	return c.reply(s, jute.CodeOK)
 }
 

@@ -16,14 +16,26 @@ func (c *conn) Session() tiers.SessionID { return c.session() }
 // It implements [tiers.SessionWatcher].
 func (c *conn) WatchesLost(cause error) { c.abort(cause) }
 
-// announceIdentities extends existing watches on a remote tier to the client's new credentials: a
-// member only sends an agent the events for credentials that it has seen in a request. ACL reads
-// are never served from a cache, and the response is not needed.
-func announceIdentities(c *conn) {
-	if cfg := &c.srv.cfg; cfg.SessionsWait && (c.waits() || cfg.WatchesOf(c) > 0) {
-		q := tiers.Query{Path: "/", Want: tiers.WantACL, Caller: c.out.caller, Prefix: true}
-		cfg.Tier.Follow(c.srv.ctx, q, nil)
+// confirmDigest replies to an addauth once the client's watches on a remote tier cover the new
+// credential: a member only sends an agent the events for digests that it has seen in a request.
+// ACL reads are never served from a cache, and their result is not needed.
+func confirmDigest(c *conn, s *slot) error {
+	cfg := &c.srv.cfg
+	if !cfg.SessionsWait || !c.waits() && cfg.WatchesOf(c) == 0 {
+		return c.reply(s, jute.CodeOK)
 	}
+	q := tiers.Query{Path: "/", Want: tiers.WantACL, Caller: c.out.caller, Prefix: true}
+	p := cfg.Tier.Follow(c.srv.ctx, q, nil)
+	if cfg.Alone() { // the agent presents the digest when it rearms the watches
+		return c.reply(s, jute.CodeOK)
+	}
+	if !c.open(s) {
+		return errGone
+	}
+	p.Then(func(tiers.Receipt, error) {
+		c.out.fill(s, func() { s.code, s.receipt.Zxid = jute.CodeOK, s.floor })
+	})
+	return nil
 }
 
 // arming describes the watch that a request arms: events that it sees must not overtake the reply.

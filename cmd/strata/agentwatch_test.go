@@ -68,6 +68,29 @@ func TestAgentWatchesProtectedZnodes(t *testing.T) {
 	case <-time.After(20 * time.Second):
 		t.Error("no event for the protected znode")
 	}
+
+	// A credential also applies to the watches that were armed before it was added.
+	for i := range 5 {
+		user := fmt.Sprint("user", i)
+		if _, _, events, err = client.ExistsW("/config/" + user); err != nil {
+			t.Fatal(err)
+		}
+		if err := client.AddAuth("digest", []byte(user+":secret")); err != nil {
+			t.Fatal(err)
+		}
+		acl := zk.DigestACL(zk.PermAll, user, "secret")
+		if _, err := writer.Create("/config/"+user, nil, 0, acl); err != nil {
+			t.Fatal(err)
+		}
+		select {
+		case ev := <-events:
+			if ev.Type != zk.EventNodeCreated {
+				t.Fatalf("got %v, want NodeCreated", ev)
+			}
+		case <-time.After(20 * time.Second):
+			t.Fatalf("no event for %s, who authenticated after arming the watch", user)
+		}
+	}
 }
 
 func TestAgentFourLetterWords(t *testing.T) {
