@@ -21,6 +21,16 @@ func (c *cluster) reconfigure(f func(*remote.Host)) {
 	<-time.After(5 * time.Second)
 }
 
+// enforceACLs makes a member treat agents as it does with TLS.
+func enforceACLs(h *remote.Host) {
+	who := h.Who
+	h.Who = func(conn net.Conn) (remote.Agent, error) {
+		a, err := who(conn)
+		a.Trusted, a.Identities = false, []tiers.Identity{{Scheme: "x509", ID: "web"}}
+		return a, err
+	}
+}
+
 // faultyMember wraps the tier and the feeder of a member.
 type faultyMember struct {
 	tiers.Tier
@@ -248,15 +258,7 @@ func TestStaleReadKeepsEarlierWatch(t *testing.T) {
 
 func TestDigestOverflowLosesNoEvent(t *testing.T) {
 	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {
-		c.reconfigure(func(h *remote.Host) {
-			who := h.Who
-			h.Who = func(conn net.Conn) (remote.Agent, error) {
-				agent, err := who(conn)
-				agent.Trusted = false
-				agent.Identities = []tiers.Identity{{Scheme: "x509", ID: "web"}}
-				return agent, err
-			}
-		})
+		c.reconfigure(enforceACLs)
 		read := func(q tiers.Query) {
 			if _, err := a.Tier().Read(t.Context(), q); !errors.Is(err, tiers.ErrNoNode) {
 				t.Fatalf("got %v, want ErrNoNode", err)

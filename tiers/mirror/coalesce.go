@@ -11,10 +11,12 @@ const (
 	coalesceAt = 64
 	// coalescedShare limits such a copy to this fraction (1/n) of Config.Room when it is loaded.
 	coalescedShare = 4
+	// maxPrefetched is the number of copies from which pipelined reads start no more of them.
+	maxPrefetched = 256
 )
 
 // coalesce starts a copy of path's whole route if many names below it are cached. The copy is
-// rejected when it loads if the route is too large or has znodes that the agent may not read.
+// rejected when it loads if the route is too large.
 func (t *Tier) coalesce(path string) {
 	if t.offline() || t.mirror.Find(path) != nil || len(t.tops(path)) == 0 {
 		return
@@ -43,6 +45,24 @@ func (m *Mirror) coalesce(route, path string) {
 		c.coalesced = true
 		m.start(c)
 	}
+}
+
+// prefetch caches a path that a pipelined read watches, so that it stays readable offline. A burst
+// of such reads on a route that cannot be coalesced must not start thousands of feeds.
+func (t *Tier) prefetch(path string) {
+	t.mirror.mu.RLock()
+	n := len(t.mirror.all)
+	t.mirror.mu.RUnlock()
+	if n < maxPrefetched {
+		t.use(path)
+	}
+}
+
+// mayHide reports whether c lacks path and cannot determine if it is missing or unreadable.
+func (c *Copy) mayHide(path string) bool {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.nodes[path] == nil && !c.lacks(path)
 }
 
 // noteWanted records that path needs a copy of its own if c is coalesced and gets rejected.

@@ -254,9 +254,6 @@ func (c *Copy) follow(tried func()) error {
 		if !b.Complete {
 			continue
 		}
-		if c.coalesced && c.state == 0 && !b.Whole {
-			return errLarge
-		}
 		switch took, err := c.take(d, b); {
 		case err != nil:
 			return err

@@ -41,7 +41,7 @@ func (m *Mirror) read(
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	at := c.zxidNow()
-	if !c.counts() || len(c.facts) > 0 || at < q.AtLeast || c.replicated && at < need.Zxid {
+	if !c.counts() || len(c.facts) > 0 || c.replicated && at < max(q.AtLeast, need.Zxid) {
 		return v, false, nil
 	}
 	v.Zxid, v.Staleness = at, max(m.clock.Now().Sub(c.fresh), 1)

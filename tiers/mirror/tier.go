@@ -243,6 +243,12 @@ func (t *Tier) readCopy(
 	need := Need{Zxid: seen, Age: c.MaxStaleness}
 	if fallback && t.adrift() {
 		need.Zxid = 0
+		if q.Session != 0 { // a resumed session passes the last zxid that it has seen
+			raise(&t.stale.served, q.AtLeast)
+			relaxed := *q
+			relaxed.AtLeast = 0
+			q = &relaxed
+		}
 	}
 	switch {
 	case fallback:
@@ -336,7 +342,7 @@ func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) 
 			return t.followInHerd(ctx, q)
 		}
 	} else if q.Watch != nil && !c.Linearizable {
-		t.want(q.Path, true) // watched znodes stay readable offline
+		t.prefetch(q.Path)
 	}
 	return t.followMember(ctx, q, after)
 }

@@ -119,6 +119,11 @@ func (t *Tier) prepare(ctx context.Context, path string) bool {
 		if c = t.mirror.Split(path); c == nil || !c.Wait(ctx) {
 			return false
 		}
+	} else if c.coalesced && c.mayHide(path) && !t.offline() {
+		// A copy of only path can prove that it is missing.
+		if c = t.mirror.split(path, true); c == nil || !c.Wait(ctx) {
+			return false
+		}
 	}
 	return c.catchUp(ctx)
 }

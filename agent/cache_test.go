@@ -1,0 +1,94 @@
+package agent
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// watchPipelined creates n values and watches them without waiting for each response.
+func watchPipelined(c *cluster, a *Agent, n int, w tiers.Watcher) {
+	c.net.SetDelay(time.Millisecond, time.Millisecond)
+	var last *tiers.Pending
+	for i := range n {
+		path := fmt.Sprint("/config/", i)
+		c.do(create(path, ""))
+		last = a.Tier().Follow(c.t.Context(), tiers.Query{
+			Path: path, Watch: &tiers.WatchSpec{Watcher: w, Scope: tiers.ScopeData},
+		}, last)
+		if i == n/4 {
+			<-time.After(time.Second) // the route's copy is loaded or rejected
+		}
+	}
+	<-time.After(time.Second)
+}
+
+func TestRouteWithUnreadableZnodeSharesOneFeed(t *testing.T) {
+	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {
+		c.reconfigure(enforceACLs)
+		secret := create("/config/secret", "")
+		owner := tiers.Identity{Scheme: "digest", ID: "owner:hash"}
+		secret.ACL = []tiers.ACL{{Perms: tiers.PermRead, Who: owner}}
+		c.do(secret)
+		var once, persistent eventCounter
+		watchPipelined(c, a, 400, &once)
+		addWatch(t, a, "/config/399", tiers.ScopePersistent, &persistent)
+		addWatch(t, a, "/config/missing", tiers.ScopePersistent, &persistent)
+		if n := c.feeds.Load(); n > 140 {
+			t.Errorf("the member has started %d feeds", n)
+		}
+		wantError := func(path string, want error) {
+			_, err := a.Tier().Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantData})
+			if !errors.Is(err, want) {
+				t.Errorf("read %s: got %v, want %v", path, err, want)
+			}
+		}
+		wantError("/config/secret", tiers.ErrNoAuth)
+		c.do(set("/config/399", "1"))
+		<-time.After(2 * time.Second)
+		c.kill(0)
+		wantError("/config/missing", tiers.ErrNoNode)
+		n, m := once.events.Load(), persistent.events.Load()
+		if got := getData(t, a, "/config/399", nil); got != "1" || n != 1 || m != 1 {
+			t.Errorf("read %q after %d one-shot and %d persistent events", got, n, m)
+		}
+	})
+}
+
+func TestPipelinedWatchesOnLargeRouteStartFewFeeds(t *testing.T) {
+	inEachTopology(t, Config{MirrorBytes: 2 << 20}, func(t *testing.T, c *cluster, a *Agent) {
+		c.do(set("/config/a", strings.Repeat("x", 600_000)))
+		watchPipelined(c, a, 600, new(eventCounter))
+		if n := c.feeds.Load(); n > 270 {
+			t.Errorf("the member has started %d feeds", n)
+		}
+	})
+}
+
+func TestResumedSessionReadsDiskCache(t *testing.T) {
+	cfg := Config{Dir: t.TempDir()}
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.do(create("/config", ""), create("/config/a", "0"))
+		a := c.open(cfg)
+		getData(t, a, "/config/a", nil)
+		<-time.After(time.Second)
+		q := tiers.Query{Path: "/config/a", Want: tiers.WantData, Session: 7, AtLeast: a.Zxid() + 9}
+		c.closeAgent(a)
+		c.kill(0)
+		a = c.open(cfg)
+		r, err := a.Tier().Follow(t.Context(), q, nil).Wait(t.Context())
+		if err != nil || string(r.View.Data) != "0" {
+			t.Errorf("read %q, %v; want the cached value", r.View.Data, err)
+		}
+		q.Session = 0
+		if _, err := a.Tier().Read(t.Context(), q); err == nil {
+			t.Error("a read without a session ignored AtLeast")
+		}
+	})
+}
