@@ -40,7 +40,8 @@ func newOutcome() *cobra.Command {
 also after elections and restarts.
 
 The error of the Go API contains the ID: "outcome unknown: write 1-3-4711: ...". For a write of a
-ZooKeeper client, give its session and its xid, the client's number of the request.
+ZooKeeper client, give its session and its xid, the client's number of the request. Writes on
+eventual routes, such as /services, are not recorded: the result does not apply to them.
 
   applied    it changed the tree                                exit code 0
   failed     it was decided and changed nothing: see the error            3
@@ -78,7 +79,11 @@ connection. Pass --within so that a write of an earlier connection is not mistak
 				return err
 			}
 			defer body.Close()
-			return printOutcome(cmd.OutOrStdout(), body, output)
+			err = printOutcome(cmd.OutOrStdout(), body, output)
+			if len(args) == 0 && output == "text" && errors.Is(err, outcomeCodes["never"]) {
+				cmd.PrintErrln("note: this result does not cover eventual routes, such as /services")
+			}
+			return err
 		},
 	}
 	c.register(cmd.Flags())
