@@ -101,6 +101,9 @@ func (l *login) auth(s *slot, d *jute.Decoder) error {
 			"in it: digest, ip and tag are served, and x509 for clients with a certificate")
 	}
 	s.zxid = zxidNone
+	if q.Scheme == "digest" {
+		return confirmDigest(c, s)
+	}
 	return c.reply(s, jute.CodeOK)
 }
 

@@ -15,7 +15,7 @@ func (c *conn) dispatch(body []byte) error {
 		return err
 	}
 	if h.Xid > 0 {
-		c.xids.Observe(tiers.RequestID(h.Xid))
+		c.lease.Load().xids.Observe(tiers.RequestID(h.Xid))
 	}
 	s := c.srv.slots.Get().(*slot)
 	s.conn, s.xid, s.op, s.cost = c, h.Xid, h.Op, len(body)
@@ -83,6 +83,7 @@ func (c *conn) closeSession(s *slot) error {
 	if !c.open(s) {
 		return errGone
 	}
+	guardOf(c).stop()
 	c.out.waitTurn(s)
 	p := c.srv.cfg.Sessions.Close(c.srv.ctx, c.lease.Load().Lease)
 	if !p.Answered() && c.stream == nil {

@@ -7,6 +7,37 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
+var _ tiers.SessionWatcher = (*conn)(nil)
+
+// Session implements [tiers.SessionWatcher].
+func (c *conn) Session() tiers.SessionID { return c.session() }
+
+// WatchesLost closes the connection, which is how ZooKeeper clients learn that they must reread.
+// It implements [tiers.SessionWatcher].
+func (c *conn) WatchesLost(cause error) { c.abort(cause) }
+
+// confirmDigest replies to an addauth once the client's watches on a remote tier cover the new
+// credential: a member only sends an agent the events for digests that it has seen in a request.
+// ACL reads are never served from a cache, and their result is not needed.
+func confirmDigest(c *conn, s *slot) error {
+	cfg := &c.srv.cfg
+	if !cfg.SessionsWait || !c.waits() && cfg.WatchesOf(c) == 0 {
+		return c.reply(s, jute.CodeOK)
+	}
+	q := tiers.Query{Path: "/", Want: tiers.WantACL, Caller: c.out.caller, Prefix: true}
+	p := cfg.Tier.Follow(c.srv.ctx, q, nil)
+	if cfg.Alone() { // the agent presents the digest when it rearms the watches
+		return c.reply(s, jute.CodeOK)
+	}
+	if !c.open(s) {
+		return errGone
+	}
+	p.Then(func(tiers.Receipt, error) {
+		c.out.fill(s, func() { s.code, s.receipt.Zxid = jute.CodeOK, s.floor })
+	})
+	return nil
+}
+
 // arming describes the watch that a request arms: events that it sees must not overtake the reply.
 // A recursive watch may see events from any tier below its path.
 func (c *conn) arming(path string, scope tiers.Scope) arming {
@@ -123,7 +154,7 @@ func (c *conn) setWatches(s *slot, d *jute.Decoder) error {
 	}
 	if p.Paths <= rearmedAtOnce {
 		q, _ := p.Next(p.Paths)
-		return c.rearm(s, &q)
+		return rearmWatches(c, s, &q)
 	}
 	size := d.Len()
 	arm := func() error {
@@ -137,7 +168,7 @@ func (c *conn) setWatches(s *slot, d *jute.Decoder) error {
 				part = &slot{conn: c, op: s.op, silent: true}
 			}
 			part.cost, part.weight = 0, rearmedAtOnce*readWeight
-			if err := c.rearm(part, &q); err != nil {
+			if err := rearmWatches(c, part, &q); err != nil {
 				return err
 			}
 		}
@@ -152,9 +183,9 @@ func (c *conn) setWatches(s *slot, d *jute.Decoder) error {
 	return arm()
 }
 
-// rearm arms some watches. If a read fails now, the watch counts as missed: the client then reads
+// rearmWatches arms some watches. If a read fails, its watch counts as missed: the client reads
 // again, and is told why that fails.
-func (c *conn) rearm(s *slot, q *jute.SetWatches) error {
+func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 	var all []rearm
 	add := func(paths []string, want tiers.Want, missing bool, found, lost tiers.EventType) {
 		for _, p := range paths {
@@ -181,7 +212,7 @@ func (c *conn) rearm(s *slot, q *jute.SetWatches) error {
 	if !c.open(s) {
 		return errGone
 	}
-	err := c.keepWatches(q)
+	err := keepWatches(c, q)
 	if err != nil && s.silent {
 		return err
 	}
@@ -192,7 +223,7 @@ func (c *conn) rearm(s *slot, q *jute.SetWatches) error {
 	}
 	for i := range all {
 		c.follow(all[i].query, func(r tiers.Receipt, err error) {
-			s.late[i] = lateEvent{c.missed(&all[i], &r.View, err), all[i].query.Path}
+			s.late[i] = lateEvent{missedEvent(c, &all[i], &r.View, err), all[i].query.Path}
 			if !c.out.fillPart(s, max(r.Zxid, r.View.Zxid)) {
 				c.srv.cfg.Tier.Unwatch(c, "", tiers.ScopeAny) // see answered
 			}
@@ -202,7 +233,7 @@ func (c *conn) rearm(s *slot, q *jute.SetWatches) error {
 }
 
 // keepWatches arms persistent watches. Their clients are not told what they have missed.
-func (c *conn) keepWatches(q *jute.SetWatches) error {
+func keepWatches(c *conn, q *jute.SetWatches) error {
 	for _, p := range q.Persistent {
 		if err := c.srv.cfg.Tier.AddWatch(rooted(p), tiers.ScopePersistent, c); err != nil {
 			return err
@@ -216,9 +247,9 @@ func (c *conn) keepWatches(q *jute.SetWatches) error {
 	return nil
 }
 
-// missed returns the event that the client gets instead of its watch; 0 if the watch is armed
+// missedEvent returns the event that the client gets instead of its watch; 0 if the watch is armed
 // again.
-func (c *conn) missed(w *rearm, v *tiers.View, err error) tiers.EventType {
+func missedEvent(c *conn, w *rearm, v *tiers.View, err error) tiers.EventType {
 	switch {
 	case err == nil && v.Armed:
 		return 0

@@ -63,7 +63,8 @@ func (c *Client) transmit(l *link, n uint64, x *call) {
 	m := message{kind: x.kind, call: n, bytes: x.size()}
 	record := x.record
 	if x.write != nil {
-		record = c.number(x.write)
+		c.table.claim(&x.write.txn)
+		record = x.write.prepare(c)
 	}
 	if record != nil {
 		m.body = func() []any { return []any{record} }
@@ -138,17 +139,25 @@ func awaits(c *Client, l *link) bool {
 	return false
 }
 
-// cancel says that nobody waits for the answer of a read.
+// cancel cancels a read. Without a connection the read fails immediately, so that it does not arm
+// its watch at the next member.
 func (c *Client) cancel(n uint64) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	if _, ok := c.calls[n]; ok && c.link != nil {
+	x := c.calls[n]
+	withdraw := x != nil && c.link == nil && x.link == nil
+	if withdraw {
+		delete(c.calls, n)
+	} else if x != nil && c.link != nil {
 		c.link.send(message{kind: kindCancel, call: n})
+	}
+	c.mu.Unlock()
+	if withdraw {
+		x.done(nil, errLost)
 	}
 }
 
 // post sends what has no answer, if there is a connection.
-func (c *Client) post(k kind, n uint64) {
+func post(c *Client, k kind, n uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.link != nil && n != 0 {
@@ -181,7 +190,7 @@ func (c *Client) receive(l *link) error {
 			if err := wire.Unmarshal(f.body, &ev); err != nil {
 				return err
 			}
-			c.inbox.put(func() { c.notify(&ev, false) })
+			c.inbox.put(func() { deliverEvent(c, &ev, false) })
 		case kindCut:
 			var why failure
 			if err := wire.Unmarshal(f.body, &why); err != nil {

@@ -105,8 +105,7 @@ type Client struct {
 	connections int64 // to members, so far; guarded by mu
 	resent      int64 // see Stats; guarded by mu
 
-	// Owned by run:
-	lostAt time.Time // when there was last a link
+	lostAt time.Time // when there was last a link; written by run under mu
 }
 
 var (
@@ -130,10 +129,10 @@ func Open(cfg Config) (*Client, error) {
 		lostAt: time.Now(), pin: cmp.Or(cfg.pin, newClusterPin(cfg.Pins)),
 	}
 	c.routes.init(cfg.Contracts)
-	c.way.c = c
+	c.way.c, c.adoption.c = c, c
 	c.most.Store(maxTxn)
 	c.inbox.init()
-	c.watches.init()
+	c.watches.init(c.Contract)
 	c.table.init(c)
 	c.feeds.init()
 	c.ctx, c.stop = context.WithCancel(context.Background())
@@ -291,7 +290,11 @@ func (c *Client) serve(l *link, w *welcome) error {
 	if err := c.resume(l, w); err != nil {
 		return fmt.Errorf("member %s does not take over: %w", w.Member, err)
 	}
+	wasCut := c.Cut()
 	c.begin(l, w)
+	if wasCut || time.Since(c.lostAt) >= failoverGrace {
+		repeatReports(c, l)
+	}
 	c.table.fetchAway()
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()

@@ -113,8 +113,9 @@ func FuzzAnswers(f *testing.F) {
 		var e event
 		if wire.Unmarshal(body, &e) == nil {
 			c := new(Client)
-			c.watches.init()
-			c.notify(&e, false)
+			c.routes.init(nil)
+			c.watches.init(c.Contract)
+			deliverEvent(c, &e, false)
 		}
 		var w welcome
 		if wire.Unmarshal(body, &w) == nil {

@@ -19,6 +19,9 @@ type round struct {
 	*run
 	number  int
 	history journal[check.Op]
+	// idle clients only hold a lock and watch. An agent with writes in flight needs a quorum to
+	// fail over, so only an idle one attaches to a partitioned member.
+	idle []*node
 }
 
 // path returns the name of one of the round's znodes.
@@ -46,7 +49,11 @@ func (r *round) injectUnderLoad(ctx context.Context, plan []plannedFault, rng *r
 	if err != nil {
 		return fmt.Errorf("cluster is unhealthy before faults: %w", err)
 	}
-	r.logf("voters, leader first: %v", voters)
+	if err := r.awaitConvergence(ctx); err != nil {
+		return fmt.Errorf("before faults: %w", err)
+	}
+	r.idle = filter(r.clients, func(n *node) bool { return n.targets == nil && rng.IntN(3) == 0 })
+	r.logf("voters, leader first: %v; idle clients: %v", voters, r.idle)
 	stop := r.startWorkloads(ctx, rng)
 	err = concurrently(plan, func(p plannedFault) error { return p.execute(ctx, r, voters) })
 	r.logf("all faults healed")
@@ -58,12 +65,16 @@ func (r *round) injectUnderLoad(ctx context.Context, plan []plannedFault, rng *r
 	if err := r.awaitRecovery(ctx); err != nil {
 		return fmt.Errorf("no recovery after healing: %w", err)
 	}
+	return r.awaitConvergence(ctx)
+}
+
+func (r *round) awaitConvergence(ctx context.Context) error {
 	if err := concurrently(cacheRoots, func(root string) error {
 		return eventually(ctx, func() error { return r.compareCaches(ctx, root) })
 	}); err != nil {
 		return fmt.Errorf("caches did not converge: %w", err)
 	}
-	return nil
+	return eventually(ctx, func() error { return r.compareBoundValues(ctx) })
 }
 
 func (r *round) startWorkloads(ctx context.Context, rng *rand.Rand) (stop func()) {
@@ -73,16 +84,19 @@ func (r *round) startWorkloads(ctx context.Context, rng *rand.Rand) (stop func()
 		own := fork(rng)
 		workers.Go(func() { work(own) })
 	}
-	for _, n := range r.clients {
+	for _, n := range without(r.clients, r.idle...) {
 		spawn(func(rng *rand.Rand) { r.runData(ctx, rng, n) })
 	}
-	for _, n := range r.currentClients() {
+	for _, n := range without(r.currentClients(), r.idle...) {
 		spawn(func(rng *rand.Rand) { r.runSharedLock(ctx, rng, n) })
+	}
+	for _, n := range r.currentClients() {
 		spawn(func(rng *rand.Rand) { r.runLongLock(ctx, rng, n) })
 	}
 	for _, root := range cacheRoots {
 		spawn(func(rng *rand.Rand) { r.runCacheWrites(ctx, rng, root) })
 	}
+	spawn(func(rng *rand.Rand) { r.changeBoundValue(ctx, rng) })
 	for _, parent := range []string{"", "/config"} {
 		spawn(func(rng *rand.Rand) { r.runWatchOrder(ctx, rng, parent) })
 	}

@@ -15,7 +15,10 @@ import (
 	"github.com/strata-coord/strata/e2e/faults/internal/check"
 )
 
-const cacheKeys = 24
+const (
+	cacheKeys = 24
+	boundPath = "/config/bound" // followed by config.Bind in every Go client
+)
 
 // cacheRoots has one directory in each tier. Every client caches all of them.
 var cacheRoots = []string{"/cached", "/config/cached", "/services/cached"}
@@ -91,7 +94,8 @@ func (r *round) runData(ctx context.Context, rng *rand.Rand, n *node) {
 		switch percent := rng.IntN(100); {
 		case percent < 20:
 			r.read(ctx, n, path)
-		case percent < 45:
+		case percent < 45 && !n.previous.Load():
+			// After a failover, 0.2.0 agents can return a wrong version for an unconditional write.
 			r.write(ctx, n, path, "", -1)
 		case percent < 60:
 			if seen, err := r.read(ctx, n, path); err == nil {
@@ -112,7 +116,13 @@ func (r *round) hold(
 ) error {
 	p, handle := n.current(), r.uniqueValue()
 	defer p.call(ctx, requestTimeout, "release", handle)
-	grant := p.call(ctx, requestTimeout, "acquire", handle, path)
+	// A stalled request makes a ZooKeeper client disconnect on its own, which would hide a server
+	// that fails to disconnect it. Long-lived holders therefore use an otherwise idle session.
+	session := "busy"
+	if duration > sessionTimeout {
+		session = "idle"
+	}
+	grant := p.call(ctx, requestTimeout, "acquire", handle, path, session)
 	if !grant.ok() {
 		return grant.err()
 	}
@@ -147,14 +157,15 @@ func (r *round) runSharedLock(ctx context.Context, rng *rand.Rand, n *node) {
 	}
 }
 
-// runLongLock holds a lock for as long as possible while two rivals wait for it, so that every
+// runLongLock holds a lock for as long as possible while rivals wait for it, so that every
 // client is a holder when a fault starts.
 func (r *round) runLongLock(ctx context.Context, rng *rand.Rand, owner *node) {
 	path := r.path("/locks/" + owner.name)
 	var rivals sync.WaitGroup
 	defer rivals.Wait()
 	startRivals := sync.OnceFunc(func() {
-		for _, n := range shuffled(rng, without(r.currentClients(), owner))[:2] {
+		candidates := shuffled(rng, without(without(r.currentClients(), r.idle...), owner))
+		for _, n := range candidates[:min(3, len(candidates))] {
 			rivals.Go(func() {
 				for sleep(ctx, time.Second) {
 					r.hold(ctx, n, path, time.Second, nil)
@@ -176,7 +187,7 @@ func (r *round) runCacheWrites(ctx context.Context, rng *rand.Rand, root string)
 		if !sleep(ctx, seconds(rng, 0, 1.8)) {
 			return
 		}
-		n, path := pick(rng, r.clients...), fmt.Sprintf("%s/k%d", root, key)
+		n, path := pick(rng, without(r.clients, r.idle...)...), fmt.Sprintf("%s/k%d", root, key)
 		mode, remove := r.createMode(rng), rng.IntN(3) == 0
 		writes.Go(func() {
 			if remove {
@@ -197,6 +208,27 @@ func (r *round) compareCaches(ctx context.Context, root string) error {
 		cache := n.call(ctx, "cache", root)
 		if err := cmp.Or(cache.err(), check.CompareCache(cache.fields, tree.fields)); err != nil {
 			return fmt.Errorf("%s at %s: %w", root, n, err)
+		}
+		return nil
+	})
+}
+
+// changeBoundValue writes the bound value once, at a random time.
+func (r *round) changeBoundValue(ctx context.Context, rng *rand.Rand) {
+	if sleep(ctx, seconds(rng, 3, 14)) {
+		r.observer.call(ctx, "set", boundPath, r.uniqueValue(), "-1")
+	}
+}
+
+func (r *round) compareBoundValues(ctx context.Context) error {
+	want := r.observer.call(ctx, "get", boundPath)
+	if !want.ok() {
+		return fmt.Errorf("read %s: %w", boundPath, want.err())
+	}
+	goClients := filter(r.currentClients(), func(n *node) bool { return n.targets == nil })
+	return concurrently(goClients, func(n *node) error {
+		if got := n.call(ctx, "bound", boundPath); !got.ok() || got.fields[0] != want.fields[0] {
+			return fmt.Errorf("config.Bind at %s has %v, want %s", n, got.fields, want.fields[0])
 		}
 		return nil
 	})

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -114,6 +115,7 @@ func TestTheWindowForgets(t *testing.T) {
 			}
 		}
 	}
+	tr.writes.outcomes.oldest().version = 0 // the only field that snapshots omit
 	if a, b := tr.writes.outcomes.oldest(), again.writes.outcomes.oldest(); *a != *b || tr.writes.outcomes.base != again.writes.outcomes.base {
 		t.Errorf("%+v and %+v are the oldest", a, b)
 	}
@@ -124,7 +126,7 @@ func TestTheWindowForgets(t *testing.T) {
 // the tree did.
 func TestOutcomesAreFinal(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(200) {
+	for seed := range longtest.Pick[uint64](20, 200) {
 		dice := rand.New(rand.NewPCG(seed, 7))
 		tr := New()
 		type member struct {

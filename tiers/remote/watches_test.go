@@ -1,0 +1,56 @@
+package remote
+
+import (
+	"testing"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Changes on eventual routes do not advance the zxid.
+func TestRearmedWatchFiresAtSameZxid(t *testing.T) {
+	var ws watches
+	ws.init(func(string) tiers.Contract { return tiers.Contract{Tier: "eventual"} })
+	w := make(heard)
+	arm := func(path string, scope tiers.Scope) *arming {
+		q := tiers.Query{Path: path, Watch: &tiers.WatchSpec{Watcher: w, Scope: scope}}
+		a := ws.arm(&q, new(watchSpec))
+		ws.armed(a, true, false)
+		return a
+	}
+	change := func(watches ...*arming) {
+		t.Helper()
+		ev := event{Type: int32(tiers.NodeDataChanged), Path: "/a", Zxid: 7}
+		for _, a := range watches {
+			ev.Watches = append(ev.Watches, a.number)
+		}
+		if to, _ := ws.hit(&ev, false); len(to) != 1 {
+			t.Errorf("got %d events for one change, want 1", len(to))
+		}
+	}
+	arm("/other", tiers.ScopeData)
+	change(arm("/a", tiers.ScopeData))
+	change(arm("/a", tiers.ScopeData))
+	persistent := arm("/a", tiers.ScopePersistent)
+	change(persistent, arm("/a", tiers.ScopeData))
+	change(arm("/a", tiers.ScopeData), persistent)
+	change(persistent)
+}
+
+type sessionWatcher struct{ heard }
+
+func (sessionWatcher) Session() tiers.SessionID { return 1 }
+func (sessionWatcher) WatchesLost(error)        {}
+
+// The member drops a replaced watch, which would silence every client that had joined it.
+func TestReplacedWatchIsNotShared(t *testing.T) {
+	var ws watches
+	ws.init(func(string) tiers.Contract { return tiers.Contract{Tier: "readonly"} })
+	spec := &tiers.WatchSpec{Watcher: sessionWatcher{}, Scope: tiers.ScopeData}
+	q := &tiers.Query{Path: "/a", Watch: spec}
+	first := ws.arm(q, new(watchSpec))
+	ws.armed(first, true, false)
+	ws.arm(q, new(watchSpec))
+	if ws.share(first, new(tiers.Stat)); len(ws.joinable) != 0 {
+		t.Error("other clients can join a watch that is being replaced")
+	}
+}
