@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/tiers/eventual"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -21,6 +22,11 @@ var (
 	errUninvited    = errors.New("uninitialized member is not part of this cluster: " +
 		"to add it, start it with --join")
 )
+
+// foreignPeerError makes an error match eventual.ErrStranger without changing its message.
+type foreignPeerError struct{ error }
+
+func (e foreignPeerError) Unwrap() []error { return []error{e.error, eventual.ErrStranger} }
 
 // peerVerifier is the policy for all streams between members, in both directions. See ADR 34.
 type peerVerifier struct{ greeter *greeter }
@@ -50,6 +56,9 @@ func (v peerVerifier) Verify(p peernet.Peer) error {
 		return errUninvited // the dialer may be looking for a previous owner of this address
 	}
 	err := b.stranger(&greeting{Name: p.Name, Identity: p.Dir, Fresh: p.Fresh, Cluster: p.Cluster})
+	if errors.Is(err, ErrOtherCluster) {
+		return foreignPeerError{err}
+	}
 	if err != nil {
 		return err
 	}

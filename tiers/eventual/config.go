@@ -115,7 +115,8 @@ type Config struct {
 	TombstoneAge time.Duration
 }
 
-// ErrStranger is what Config.Vet says of a member that this one has nothing to do with.
+// ErrStranger is returned by Config.Vet, or by the verifier of Config.Port, for a member of another
+// cluster. Gossip packets to and from its address are then dropped.
 var ErrStranger = errors.New("eventual: not a member of this cluster")
 
 func (c *Config) setDefaults() error {

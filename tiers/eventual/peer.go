@@ -69,7 +69,7 @@ func (p *peer) dial() {
 		if dialed.Swap(true) {
 			return nil, errors.New("the connection was lost")
 		}
-		return p.s.t.cfg.Port.DialMember(ctx, peernet.Records, p.name, p.addr)
+		return p.s.t.gossip.transport.dialMember(ctx, peernet.Records, p.name, p.addr)
 	})
 	c.Lost = func() {
 		p.broken.Store(true)

@@ -172,7 +172,20 @@ func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()
-	return t.conns.Add(t.port.DialMember(ctx, peernet.Gossip, a.Name, a.Addr))
+	return t.conns.Add(t.dialMember(ctx, peernet.Gossip, a.Name, a.Addr))
+}
+
+// dialMember opens a verified stream, and blocks packets to and from addr if another cluster
+// responds there. Probes carry no cluster ID, so a foreign member of the same name would otherwise
+// keep the previous owner of addr alive, and memberlist would never accept its new address.
+func (t *transport) dialMember(
+	ctx context.Context, proto peernet.Protocol, name, addr string,
+) (net.Conn, error) {
+	c, err := t.port.DialMember(ctx, proto, name, addr)
+	if foreign := errors.Is(err, ErrStranger); foreign || err == nil {
+		t.shun(addr, foreign)
+	}
+	return c, err
 }
 
 // hangUp ends the streams, also those that are being dialled: for a tier that closes.
