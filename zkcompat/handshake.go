@@ -185,15 +185,16 @@ func (s *Server) isForeignZxid(ctx context.Context, z tiers.Zxid) bool {
 	return err == nil && v.Zxid < z && s.cfg.Tier.Contract("/").ReplicatedZxids
 }
 
-// reached waits until this member has applied z, and returns from where on the client may
-// read. Clients that are readOnly would be shown old state, so they wait.
+// reached waits until this server has applied z, and returns the lowest zxid the client may read.
+// A server without a quorum cannot catch up, so it accepts the client and leaves the check to each
+// read. The exception is a read-only client of a member, which is refused as in ZooKeeper. An agent
+// cannot decide that here: each of its caches has its own zxid, and Applied is reset by a restart.
 func (s *Server) reached(ctx context.Context, z tiers.Zxid, readOnly bool) (tiers.Zxid, error) {
 	applied := s.cfg.Applied()
 	if applied >= z {
 		return applied, nil
 	}
-	if !readOnly && s.cfg.Alone() {
-		// It is served what needs no majority, and nothing else before this member has caught up.
+	if s.cfg.Alone() && (!readOnly || s.cfg.SessionsWait) {
 		return z, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, catchUp)

@@ -230,3 +230,30 @@ func TestLedgerAdmitsOnlyNonOwnersAfterRestart(t *testing.T) {
 		}
 	})
 }
+
+func TestOfflineAgentResumesReadOnlyOwnerThatIsAhead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newLeaseWorld(t, filepath.Join(t.TempDir(), "ownership"))
+		owner := w.pipes.connect(t)
+		owner.own("/lock")
+		reads := &asked{Tier: w.cfg.Tier}
+		w.restart(func() {
+			w.unknown.Store(true)
+			w.cfg.SessionsWait, w.cfg.Tier = true, reads
+		})
+		const seen = 1 << 40
+		if c := w.tryResume(owner, seen, false); c != nil {
+			t.Fatalf("read-write handshake without a quorum: %+v", c.ConnectResponse)
+		}
+		c := w.tryResume(owner, seen, true)
+		if c == nil || !c.ReadOnly || c.SessionID != owner.SessionID {
+			t.Fatalf("read-only handshake: %+v", c)
+		}
+		c.do(set("/lock", "x"), jute.CodeNotReadOnly)
+		c.node(get("/lock", false))
+		synctest.Wait()
+		if got := reads.atLeast.Load(); got != seen {
+			t.Errorf("read has AtLeast %#x, want the client's last zxid", got)
+		}
+	})
+}
