@@ -262,6 +262,10 @@ func (a *Agent) From() netip.Addr { return remote.HostOf(a.client) }
 // Ready returns when a member serves the agent. Error: ctx's, with why none does.
 func (a *Agent) Ready(ctx context.Context) error { return a.client.Ready(ctx) }
 
+// ReadyErr returns nil if a member serves the agent. Otherwise it returns an error that matches
+// tiers.ErrUnavailable and gives the cause, such as a cluster ID mismatch. It does not block.
+func (a *Agent) ReadyErr() error { return a.client.ReadyErr() }
+
 // Alone tells that the member that serves the agent has no majority in reach: it may not know how
 // the others are, nor what is registered there. Without any member, it is as that one has said
 // last.

@@ -3,6 +3,7 @@ package coord
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -90,9 +91,14 @@ func TestAgentIgnoresStrayCluster(t *testing.T) {
 		c.Kill("m2", 0)
 		c.Kill("m3", 0)
 		expect("")
+		restarted := agents["restarted"].(*agent.Agent)
+		if err := restarted.ReadyErr(); !strings.Contains(fmt.Sprint(err), "cluster ID mismatch") {
+			t.Errorf("ReadyErr = %v, want a cluster ID mismatch", err)
+		}
 		failOnError(t, c.Start("m2"))
 		failOnError(t, c.Start("m3"))
 		expect("ours")
+		failOnError(t, restarted.ReadyErr())
 	})
 }
 

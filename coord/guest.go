@@ -154,12 +154,7 @@ func (g *guest) ready(ctx context.Context) error {
 	return nil
 }
 
-func (g *guest) readyErr() error {
-	if g.client.Member() == "" {
-		return fmt.Errorf("no member can be reached at %v", g.cfg.Join)
-	}
-	return nil
-}
+func (g *guest) readyErr() error { return g.client.ReadyErr() }
 
 // settings has what the program was told of timeouts: the member that opens a session decides. Its
 // routes say nothing of histories, as members don't tell agents.

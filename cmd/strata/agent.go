@@ -137,6 +137,7 @@ type agentServer struct {
 	agent    atomic.Pointer[agent.Agent] // nil until connected, then constant
 	visitors *visitors                   // likewise; owned by run and close
 	members  string                      // constant once read
+	openErr  atomic.Pointer[error]       // the last error of agent.Open
 
 	znodeCount atomic.Int64 // the last result of countZnodes
 }
@@ -241,6 +242,7 @@ func (v *agentServer) connect(ctx context.Context, c agent.Config) (*agent.Agent
 		case !late:
 			return nil, explainAgent(err, &c)
 		case ctx.Err() == nil:
+			v.openErr.Store(&err)
 			v.log.Warn("no member serves this agent yet", "members", c.Members, "err", err)
 		}
 	}
@@ -249,14 +251,16 @@ func (v *agentServer) connect(ctx context.Context, c agent.Config) (*agent.Agent
 
 // ready is nil while a member serves the agent.
 func (v *agentServer) ready() error {
-	a := v.agent.Load()
+	a, openErr := v.agent.Load(), v.openErr.Load()
 	switch {
 	case v.leaving.Load():
 		return errStopping
-	case a == nil || a.Member() == "":
-		return fmt.Errorf("no member can be reached at %s", v.members)
+	case a != nil:
+		return a.ReadyErr()
+	case openErr != nil:
+		return *openErr
 	}
-	return nil
+	return fmt.Errorf("connecting to %s", v.members)
 }
 
 // status is the agent as admin tells it.
@@ -264,7 +268,7 @@ func (v *agentServer) status() admin.Status {
 	s := admin.Status{Version: version(), Role: admin.RoleAgent, Ready: true,
 		UptimeMS: time.Since(v.began).Milliseconds(), Files: v.files.status()}
 	if err := v.ready(); err != nil {
-		s.Ready, s.Reason = false, err.Error()
+		s.Ready, s.Reason = false, strings.ReplaceAll(err.Error(), "\n", "; ")
 	}
 	if a := v.agent.Load(); a != nil {
 		s.Member, s.Zxid, s.Agents = a.Member(), a.Zxid().String(), a.Agents()

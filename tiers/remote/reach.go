@@ -2,12 +2,31 @@ package remote
 
 import (
 	"context"
+	"errors"
 	"fmt"
+
+	"github.com/strata-coord/strata/tiers"
 )
 
 // Ready returns when a member serves this client. Error: ctx's, with why none does.
 func (c *Client) Ready(ctx context.Context) error {
 	return await(ctx, c, func() bool { return c.link != nil })
+}
+
+// ReadyErr returns nil if a member serves this client. Otherwise it returns an error that matches
+// tiers.ErrUnavailable and describes the last connection attempt. It does not block.
+func (c *Client) ReadyErr() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case c.link != nil:
+		return nil
+	case c.why == nil:
+		return errNobody
+	case errors.Is(c.why, errWrongCluster):
+		return fmt.Errorf("no member of the pinned cluster is available: %w", c.why)
+	}
+	return fmt.Errorf("%w: no member can be reached: %w", tiers.ErrUnavailable, c.why)
 }
 
 // Served returns when a member serves this client, or a relay feeds it as none can be reached. What
