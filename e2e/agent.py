@@ -1,8 +1,8 @@
 #!/usr/bin/python3
 """The suites of kazoo, the Java client and Curator behind `strata agent`.   agent.py [CASE...]
 
-Meanwhile the member that serves the agent is killed, again and again. No client notices. It needs
-what jvm.py needs.
+Meanwhile the member that serves the agent is killed, again and again. Only clients with persistent
+watches notice. It needs what jvm.py needs.
 """
 import concurrent.futures
 import contextlib

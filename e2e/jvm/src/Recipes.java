@@ -109,6 +109,12 @@ final class Recipes extends Sharers {
         } else { // one server, or an agent, whose clients are not to leave it for the members
             recipes.put("EnsembleTracker", at -> Cases.same(args[1],
                 steady.get(0).getZookeeperClient().getCurrentConnectionString(), "where it connects to"));
+            // An agent's failover disconnects clients with persistent watches, which outlive a closed cache.
+            recipes.put("CuratorCache", at -> {
+                try (Framework watcher = new Framework(members)) {
+                    new Caches(List.of(watcher.curator), steady).curatorCache(at);
+                }
+            });
         }
         if (root.startsWith("/services/")) {
             recipes.keySet().removeAll(DECIDED);
