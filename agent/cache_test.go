@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -66,29 +65,6 @@ func TestPipelinedWatchesOnLargeRouteStartFewFeeds(t *testing.T) {
 		watchPipelined(c, a, 600, new(eventCounter))
 		if n := c.feeds.Load(); n > 270 {
 			t.Errorf("the member has started %d feeds", n)
-		}
-	})
-}
-
-func TestResumedSessionReadsDiskCache(t *testing.T) {
-	cfg := Config{Dir: t.TempDir()}
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
-		c.do(create("/config", ""), create("/config/a", "0"))
-		a := c.open(cfg)
-		getData(t, a, "/config/a", nil)
-		<-time.After(time.Second)
-		q := tiers.Query{Path: "/config/a", Want: tiers.WantData, Session: 7, AtLeast: a.Zxid() + 9}
-		c.closeAgent(a)
-		c.kill(0)
-		a = c.open(cfg)
-		r, err := a.Tier().Follow(t.Context(), q, nil).Wait(t.Context())
-		if err != nil || string(r.View.Data) != "0" {
-			t.Errorf("read %q, %v; want the cached value", r.View.Data, err)
-		}
-		q.Session = 0
-		if _, err := a.Tier().Read(t.Context(), q); err == nil {
-			t.Error("a read without a session ignored AtLeast")
 		}
 	})
 }

@@ -14,7 +14,7 @@ import (
 // staleRange holds the zxids that clients may have seen while one of their one-shot watches was
 // based on an older fallback read. It only grows, which at worst causes a spurious event.
 type staleRange struct {
-	served atomic.Int64 // the highest zxid of any cached read or its client
+	served atomic.Int64 // the highest zxid of any cached read
 	open   atomic.Bool  // no member has served a read since the last fallback; written under mu
 
 	mu        sync.Mutex

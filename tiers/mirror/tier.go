@@ -243,12 +243,6 @@ func (t *Tier) readCopy(
 	need := Need{Zxid: seen, Age: c.MaxStaleness}
 	if fallback && t.adrift() {
 		need.Zxid = 0
-		if q.Session != 0 { // a resumed session passes the last zxid that it has seen
-			raise(&t.stale.served, q.AtLeast)
-			relaxed := *q
-			relaxed.AtLeast = 0
-			q = &relaxed
-		}
 	}
 	switch {
 	case fallback:
