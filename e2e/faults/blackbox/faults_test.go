@@ -134,8 +134,11 @@ func partitionMinority(x *nemesis) {
 func shiftPartition(x *nemesis) {
 	minority, majority := x.splitVoters()
 	first, second := x.splitEdges()
+	// Idle clients can complete the failover, so they join the group whose leases will expire.
+	idle := without(x.idle, x.voters...)
+	first, second = slices.Concat(without(first, idle...), idle), without(second, idle...)
 	defer x.partition(minority, majority)()
-	x.wait(1, 6)
+	x.wait(3, 7)
 	heal := x.partition(first, slices.Concat(majority, second))
 	x.wait(14, 17)
 	defer x.partition(second, slices.Concat(majority, first))()

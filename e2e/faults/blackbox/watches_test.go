@@ -172,6 +172,16 @@ func (p *watchProbe) arm(ctx context.Context, paths ...string) error {
 	})
 }
 
+// warmCache reads each path twice, because an agent only caches values that are read repeatedly.
+func (p *watchProbe) warmCache(ctx context.Context, paths []string) error {
+	if err := p.connect(ctx); err != nil {
+		return err
+	}
+	return concurrently(slices.Repeat(paths, 2), func(path string) error {
+		return p.getConnected(ctx, path, false, nil)
+	})
+}
+
 // observe reads path, which always has the same version as watched.
 func (p *watchProbe) observe(ctx context.Context, path, watched string) error {
 	return p.get(ctx, path, false, func(version int32) {
@@ -226,7 +236,9 @@ func (r *round) withManyWatches(ctx context.Context, rng *rand.Rand, inject func
 	p := r.newWatchProbe(rng)
 	defer p.disconnect()
 	for chunk := range slices.Chunk(paths, 50) {
-		if err := eventually(ctx, func() error { return p.arm(ctx, chunk...) }); err != nil {
+		if err := eventually(ctx, func() error {
+			return errors.Join(p.warmCache(ctx, chunk), p.arm(ctx, chunk...))
+		}); err != nil {
 			return fmt.Errorf("set watches: %w", err)
 		}
 	}
