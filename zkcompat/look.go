@@ -19,14 +19,18 @@ func (c *conn) look(s *slot, d *jute.Decoder) error {
 		query.Watch = &tiers.WatchSpec{Watcher: c, Scope: scopeOf(query.Want)}
 		s.arm = c.arming(query.Path, query.Watch.Scope)
 	}
+	respond := s.answer
 	if q.Op == jute.OpGetData {
 		s.reads = query.Path
+		if replay := c.out.replay; replay != nil {
+			respond = replay.afterRead(query.Path, respond)
+		}
 	}
 	if !c.open(s) {
 		return errGone
 	}
 	s.spare = true
-	c.follow(query, s.answer)
+	c.follow(query, respond)
 	return nil
 }
 

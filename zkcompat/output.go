@@ -49,7 +49,6 @@ type output struct {
 	changed *sync.Cond
 
 	slots  []*slot  // not sent yet, oldest first
-	made   uint64   // seq of the newest slot
 	sent   uint64   // seq of the newest sent slot
 	cost   int      // of slots
 	pings  []uint64 // unanswered pings, each with the seq of the slot before it
@@ -74,6 +73,8 @@ type output struct {
 	known   tiers.Zxid // the greatest zxid that the connection has seen
 	dead    error      // why nothing is sent any more; nil: alive
 	metrics metrics
+	// replay is nil until the client adds a recursive watch. Only the reader sets it.
+	replay *childReplay
 }
 
 // event is one that is not sent yet.
@@ -93,6 +94,9 @@ func (o *output) init(c *conn, caller []tiers.Identity) {
 	o.conn, o.caller = c, caller
 }
 
+// lastSeq returns the seq of the newest slot. Callers hold mu.
+func (o *output) lastSeq() uint64 { return o.sent + uint64(len(o.slots)) }
+
 // open gives s the next place in the order. It waits until there is space. It returns false if the
 // connection has ended, or is about to.
 func (o *output) open(s *slot) bool {
@@ -106,8 +110,7 @@ func (o *output) open(s *slot) bool {
 	if o.dead != nil || o.leaving {
 		return false
 	}
-	o.made++
-	s.seq, s.floor = o.made, o.known
+	s.seq, s.floor = o.lastSeq()+1, o.known
 	o.metrics.received++
 	o.slots = append(o.slots, s)
 	o.pending++
@@ -210,7 +213,7 @@ func (o *output) ping() {
 		o.wait()
 	}
 	o.attended = true
-	o.pings = append(o.pings, o.made)
+	o.pings = append(o.pings, o.lastSeq())
 	o.metrics.received++
 }
 
@@ -219,6 +222,9 @@ func (o *output) ping() {
 func (o *output) notify(ev tiers.Event) (overflow bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if o.replay != nil && ev.Type == tiers.NodeDeleted {
+		o.replay.forget(ev.Path)
+	}
 	if o.dead != nil || !o.mayRead(ev.ACL) {
 		return false
 	}

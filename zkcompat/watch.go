@@ -44,6 +44,7 @@ func (c *conn) addWatch(s *slot, d *jute.Decoder) error {
 	path, scope := rooted(q.Path), tiers.ScopePersistent
 	if q.Value == jute.AddRecursive {
 		scope = tiers.ScopeRecursive
+		c.out.resetReplay(path)
 	}
 	s.arm = c.arming(path, scope)
 	if !c.open(s) {

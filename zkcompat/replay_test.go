@@ -1,0 +1,107 @@
+package zkcompat_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
+	"github.com/strata-coord/strata/zkcompat"
+	"github.com/strata-coord/strata/zkcompat/jute"
+)
+
+// replayTier presents /services as an eventual route, and can fail the next Read.
+type replayTier struct {
+	tiers.Tier
+	failNext atomic.Bool
+}
+
+func (r *replayTier) Contract(path string) tiers.Contract {
+	contract := memtier.Full
+	contract.ReplicatedZxids = !tiers.AtOrBelow(path, "/services")
+	return contract
+}
+
+func (r *replayTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	if r.failNext.Swap(false) {
+		return tiers.View{}, tiers.ErrUnavailable
+	}
+	return r.Tier.Read(ctx, q)
+}
+
+func newReplayClient(t *testing.T, paths ...string) (*raw, *replayTier) {
+	tier := new(replayTier)
+	c := newWorld(t, func(cfg *zkcompat.Config) { tier.Tier, cfg.Tier = cfg.Tier, tier }).connect()
+	for _, path := range paths {
+		c.do(create(path, ""), 0)
+	}
+	return c, tier
+}
+
+// expectReplay receives one event for each path, and the response to xid at any point among them.
+func (c *raw) expectReplay(xid int32, paths ...string) {
+	c.t.Helper()
+	for range len(paths) + 1 {
+		r := c.recv()
+		if r.Xid == xid && r.Code == jute.CodeOK {
+			continue
+		}
+		var e jute.WatcherEvent
+		err := e.Decode(r.Decoder)
+		if err != nil || len(paths) == 0 || e.Type != int32(changed) || e.Path != paths[0] {
+			c.t.Fatalf("unexpected event %+v (%v) with %d events remaining", e, err, len(paths))
+		}
+		paths = paths[1:]
+	}
+}
+
+func TestReplayRevealsChildrenWithoutListing(t *testing.T) {
+	c, _ := newReplayClient(t, "/services", "/services/api", "/services/api/a")
+	for range 2 { // Each addWatch can belong to another cache.
+		c.addWatch("/", jute.AddRecursive)
+		c.expectReplay(c.node(get("/services", false)), "/services/api")
+		c.do(get("/services", false), 0) // A second read must not repeat the event.
+		c.expectReplay(c.node(get("/services/api", false)), "/services/api/a")
+		c.quiet()
+	}
+}
+
+func TestReplaySkipsStrongUnwatchedAndUnreadableZnodes(t *testing.T) {
+	c, _ := newReplayClient(t, "/strong", "/strong/a", "/services", "/services/api",
+		"/services/api/b")
+	unreadable := create("/services/api/a", "")
+	unreadable.ACL = []jute.ACL{{
+		Perms: int32(tiers.PermWrite), Scheme: jute.NullString{S: "world", Valid: true}, ID: "anyone",
+	}}
+	c.do(unreadable, 0)
+	c.addWatch("/strong", jute.AddRecursive)
+	c.addWatch("/services/api", jute.AddRecursive)
+	c.expectReplay(c.node(get("/strong", false)))
+	c.expectReplay(c.node(get("/services", false)))
+	c.expectReplay(c.node(get("/services/api", false)), "/services/api/b")
+	c.quiet()
+}
+
+func TestReplayRetriesFailedReads(t *testing.T) {
+	c, tier := newReplayClient(t, "/services", "/services/a")
+	c.addWatch("/services", jute.AddRecursive)
+	tier.failNext.Store(true)
+	c.expectReplay(c.node(get("/services", false)), "/services/a")
+}
+
+func TestReplayOfLargeDirectoryKeepsSlowClientConnected(t *testing.T) {
+	paths := []string{"/services"}
+	for i := range 8000 { // 16 MB of events, four times the connection's limit
+		paths = append(paths, fmt.Sprintf("/services/%04d%s", i, strings.Repeat("x", 2000)))
+	}
+	c, _ := newReplayClient(t, paths...)
+	c.addWatch("/services", jute.AddRecursive)
+	xid := c.node(get("/services", false))
+	time.Sleep(time.Second) // Simulate a stalled client.
+	c.expectReplay(xid, paths[1:]...)
+	c.quiet()
+}
