@@ -16,7 +16,7 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-const manyWatchCount = 4500
+const manyWatchCount = 5000
 
 // watchProbe is a ZooKeeper session that records events and responses in wire order, which client
 // libraries hide. Like the Java client, it restores its watches after a reconnect. Its methods must
@@ -172,7 +172,7 @@ func (p *watchProbe) arm(ctx context.Context, paths ...string) error {
 	})
 }
 
-// warmCache reads each path twice, because an agent only caches values that are read repeatedly.
+// warmCache reads each path twice, so that an agent serves later watches from its cache.
 func (p *watchProbe) warmCache(ctx context.Context, paths []string) error {
 	if err := p.connect(ctx); err != nil {
 		return err
@@ -236,9 +236,15 @@ func (r *round) withManyWatches(ctx context.Context, rng *rand.Rand, inject func
 	p := r.newWatchProbe(rng)
 	defer p.disconnect()
 	for chunk := range slices.Chunk(paths, 50) {
-		if err := eventually(ctx, func() error {
-			return errors.Join(p.warmCache(ctx, chunk), p.arm(ctx, chunk...))
-		}); err != nil {
+		if err := eventually(ctx, func() error { return p.warmCache(ctx, chunk) }); err != nil {
+			return fmt.Errorf("read watched values: %w", err)
+		}
+	}
+	sleep(ctx, 2*time.Second) // Agents fill their caches in the background.
+
+	// Pipelined reads can bypass the cache, so the watches are set one at a time.
+	for _, path := range paths {
+		if err := eventually(ctx, func() error { return p.arm(ctx, path) }); err != nil {
 			return fmt.Errorf("set watches: %w", err)
 		}
 	}

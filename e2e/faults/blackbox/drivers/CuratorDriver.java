@@ -6,19 +6,15 @@ import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.Optional;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.stream.Collectors;
-import java.util.stream.Stream;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
-import org.apache.curator.framework.recipes.cache.ChildData;
 import org.apache.curator.framework.recipes.cache.CuratorCache;
-import org.apache.curator.framework.recipes.cache.CuratorCacheStorage;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
 import org.apache.curator.retry.RetryForever;
 import org.apache.zookeeper.CreateMode;
@@ -76,58 +72,12 @@ public final class CuratorDriver {
     }
   }
 
-  /**
-   * Makes CuratorCache list a directory after every reconnect. By default it skips the listing if
-   * cversion is unchanged, but on eventual routes the sides of a partition can have the same
-   * cversion for different children.
-   */
-  private static final class RelistingStorage implements CuratorCacheStorage {
-    private final CuratorCacheStorage nodes = CuratorCacheStorage.standard();
-
-    @Override
-    public Optional<ChildData> put(ChildData node) {
-      Stat now = node.getStat();
-      Optional<ChildData> previous = nodes.put(node);
-      previous.map(ChildData::getStat)
-          .filter(old -> old.getCversion() == now.getCversion() && old.getPzxid() != now.getPzxid())
-          .ifPresent(old -> System.err.print("cversion collision:\n" + old + now));
-      return now.getNumChildren() > 0 ? Optional.empty() : previous;
-    }
-
-    @Override
-    public Optional<ChildData> remove(String path) {
-      return nodes.remove(path);
-    }
-
-    @Override
-    public Optional<ChildData> get(String path) {
-      return nodes.get(path);
-    }
-
-    @Override
-    public Stream<ChildData> stream() {
-      return nodes.stream();
-    }
-
-    @Override
-    public int size() {
-      return nodes.size();
-    }
-
-    @Override
-    public void clear() {
-      nodes.clear();
-    }
-  }
-
   private CuratorDriver(String[] args) {
     data = connect(args);
     lockSessions = Map.of("idle", connect(args), "busy", connect(args));
     CuratorFramework watching = connect(args);
     for (String root : List.of(args).subList(3, args.length)) {
-      CuratorCacheStorage storage =
-          root.startsWith("/services/") ? new RelistingStorage() : CuratorCacheStorage.standard();
-      CuratorCache cache = CuratorCache.builder(watching, root).withStorage(storage).build();
+      CuratorCache cache = CuratorCache.build(watching, root);
       cache.start();
       caches.put(root, cache);
     }
