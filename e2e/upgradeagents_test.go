@@ -60,6 +60,8 @@ func TestRollingUpgradeWithAgents(t *testing.T) {
 		}
 	}
 	mustRun(binary, backup...)
+	load.stop()
+	load.done.Wait()
 }
 
 // agentProbe is a ZooKeeper client of one agent. It owns ephemeral znodes on both trees and
