@@ -16,7 +16,7 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-const manyWatchCount = 4500
+const manyWatchCount = 5000
 
 // watchProbe is a ZooKeeper session that records events and responses in wire order, which client
 // libraries hide. Like the Java client, it restores its watches after a reconnect. Its methods must
@@ -172,6 +172,16 @@ func (p *watchProbe) arm(ctx context.Context, paths ...string) error {
 	})
 }
 
+// warmCache reads each path twice, so that an agent serves later watches from its cache.
+func (p *watchProbe) warmCache(ctx context.Context, paths []string) error {
+	if err := p.connect(ctx); err != nil {
+		return err
+	}
+	return concurrently(slices.Repeat(paths, 2), func(path string) error {
+		return p.getConnected(ctx, path, false, nil)
+	})
+}
+
 // observe reads path, which always has the same version as watched.
 func (p *watchProbe) observe(ctx context.Context, path, watched string) error {
 	return p.get(ctx, path, false, func(version int32) {
@@ -226,7 +236,15 @@ func (r *round) withManyWatches(ctx context.Context, rng *rand.Rand, inject func
 	p := r.newWatchProbe(rng)
 	defer p.disconnect()
 	for chunk := range slices.Chunk(paths, 50) {
-		if err := eventually(ctx, func() error { return p.arm(ctx, chunk...) }); err != nil {
+		if err := eventually(ctx, func() error { return p.warmCache(ctx, chunk) }); err != nil {
+			return fmt.Errorf("read watched values: %w", err)
+		}
+	}
+	sleep(ctx, 2*time.Second) // Agents fill their caches in the background.
+
+	// Pipelined reads can bypass the cache, so the watches are set one at a time.
+	for _, path := range paths {
+		if err := eventually(ctx, func() error { return p.arm(ctx, path) }); err != nil {
 			return fmt.Errorf("set watches: %w", err)
 		}
 	}
