@@ -18,6 +18,7 @@ import (
 type replayTier struct {
 	tiers.Tier
 	failNext atomic.Bool
+	reads    atomic.Int64
 }
 
 func (r *replayTier) Contract(path string) tiers.Contract {
@@ -27,6 +28,7 @@ func (r *replayTier) Contract(path string) tiers.Contract {
 }
 
 func (r *replayTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	r.reads.Add(1)
 	if r.failNext.Swap(false) {
 		return tiers.View{}, tiers.ErrUnavailable
 	}
@@ -95,13 +97,16 @@ func TestReplayRetriesFailedReads(t *testing.T) {
 
 func TestReplayOfLargeDirectoryKeepsSlowClientConnected(t *testing.T) {
 	paths := []string{"/services"}
-	for i := range 8000 { // 16 MB of events, four times the connection's limit
-		paths = append(paths, fmt.Sprintf("/services/%04d%s", i, strings.Repeat("x", 2000)))
+	for i := range 400 { // 16 MB of events, four times the connection's limit
+		paths = append(paths, fmt.Sprintf("/services/%04d%s", i, strings.Repeat("x", 40000)))
 	}
-	c, _ := newReplayClient(t, paths...)
+	c, tier := newReplayClient(t, paths...)
 	c.addWatch("/services", jute.AddRecursive)
 	xid := c.node(get("/services", false))
-	time.Sleep(time.Second) // Simulate a stalled client.
+	// Stall the client until the replay stops making progress.
+	for last := int64(-1); tier.reads.Load() != last; time.Sleep(time.Second) {
+		last = tier.reads.Load()
+	}
 	c.expectReplay(xid, paths[1:]...)
 	c.quiet()
 }
