@@ -65,16 +65,14 @@ func (f *formation) run(ctx context.Context) {
 	default:
 		attempt = f.tryStandalone
 	}
-	tick := time.NewTicker(formEvery)
-	defer tick.Stop()
 	for len(f.strong.Servers()) == 0 {
+		start := time.Now()
 		if err := attempt(ctx); ctx.Err() == nil {
 			f.recordAttempt(err)
 		}
-		select {
-		case <-ctx.Done():
+		// An attempt costs several handshakes per member, so back off when they are slow.
+		if !sleepFor(ctx, formEvery+min(2*time.Since(start), time.Second)) {
 			return
-		case <-tick.C:
 		}
 	}
 	f.blocked.Store(nil)

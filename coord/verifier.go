@@ -5,17 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers/eventual"
 	"github.com/strata-coord/strata/tiers/strong"
 )
-
-// announceEvery is the interval at which a member without a leader dials the voters. It must be
-// well below bootstrapDelay.
-const announceEvery = 500 * time.Millisecond
 
 var (
 	errWrongDataDir = errors.New("member name is registered with a different data directory")
@@ -140,32 +135,6 @@ func (m *member) reverifyPeers(ctx context.Context) {
 		if c != cluster || !slices.Equal(r, registered) {
 			cluster, registered = c, r
 			m.port.Reverify()
-		}
-	}
-}
-
-// announceCluster dials the voters while there is no leader, until ctx is canceled. A voter that
-// lost its disk learns from the handshake that its cluster exists, and does not bootstrap another.
-// While there is a leader, its heartbeats have the same effect.
-func (m *member) announceCluster(ctx context.Context) {
-	tick := time.NewTicker(announceEvery)
-	defer tick.Stop()
-	var dials sync.WaitGroup // a few per voter: each takes at most peernet.DialTimeout
-	defer dials.Wait()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-		if leader, _ := m.strong.Leader(); leader != "" || m.expulsion.err() != nil {
-			continue
-		}
-		for _, x := range m.roster.members() {
-			if x.Role == string(Voter) && x.Name != m.cfg.Name {
-				// Voters are expected to be unreachable here, and the next tick retries.
-				dials.Go(func() { _ = m.greeter.invite(ctx, x.Name, x.Address) })
-			}
 		}
 	}
 }
