@@ -265,7 +265,7 @@ var (
 		},
 		{folder: "e2e", tests: true, own: []string{"e2e", "agent", "coord", "session", "tiers!",
 			"zkcompat", "admin", "tiers/tiertest/history", "internal/peernet!",
-			"internal/ramdisk"}},
+			"internal/ramdisk", "internal/longtest"}},
 		{folder: "bench/gossip", own: []string{"bench", "coord/discovery", "tiers!", "tiers/eventual!", "internal/peernet!"}},
 		{folder: "bench", own: []string{"bench", "agent", "coord", "session", "tiers!", "zkcompat", "admin"}},
 	}

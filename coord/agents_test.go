@@ -176,6 +176,7 @@ func TestAgentsAreKnown(t *testing.T) {
 // Locks that agents hold are exclusive, and registrations stay, while members die one after
 // another. So they do where agents come by way of relays, which also end.
 func TestAgentsOutliveMembers(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	for name, c := range map[string]struct{ secured, relayed bool }{
 		"plain": {}, "TLS": {secured: true}, "relays": {secured: true, relayed: true},

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/longtest"
 )
 
 // assertNoBootstrap checks that the members stay empty and report the reason.
@@ -25,6 +26,7 @@ func assertNoBootstrap(t *testing.T, reason string, nodes ...*Node) {
 }
 
 func TestScaleUpDuringOutageDoesNotBootstrap(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	for name, prepare := range map[string]func(*podCluster){
 		"unreachable":  func(*podCluster) {},

@@ -123,6 +123,7 @@ func (w *world) knows(n *Node, names ...string) {
 // Two members, each a cluster with data of its own; the second starts again, and is told to join
 // the first. Whatever it remembers, both keep what they have.
 func TestClustersNeverMerge(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	for seed := range uint64(24) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -176,6 +177,7 @@ func TestClustersNeverMerge(t *testing.T) {
 // A member of another cluster starts where a member was, under its name: nobody takes it for that
 // one.
 func TestAddressIsUsedAgain(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -215,6 +217,7 @@ func TestAddressIsUsedAgain(t *testing.T) {
 // A new member that is told of two clusters belongs to one of them, and carries nothing from one to
 // the other.
 func TestNewMemberBetweenClusters(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

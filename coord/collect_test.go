@@ -13,12 +13,14 @@ import (
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/config/rules"
 	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // Pieces of a large value stay for as long as its znode or a kept version needs them, and checks
 // see the value, not its manifest.
 func TestLargeValuesAreKept(t *testing.T) {
+	longtest.Require(t)
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		c := newLifeCluster(t, 1, 1, dir, func(c *Config) {

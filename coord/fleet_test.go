@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/internal/longtest"
 )
 
 func upTo(n int) (is []int) {
@@ -17,6 +19,7 @@ func upTo(n int) (is []int) {
 
 // A fleet makes one cluster, and survives the loss of its voters, one after another.
 func TestFleetOutlivesItsVoters(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	inFleet(t, 1, 3, func(t *testing.T, s *fleetSim) {
 		begun := time.Now()
@@ -36,6 +39,7 @@ func TestFleetOutlivesItsVoters(t *testing.T) {
 // Each instance is stopped and started again, with its directory or a new one, while programs hold
 // locks and write.
 func TestFleetRolls(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	for _, size := range []int{3, 7} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
@@ -90,6 +94,7 @@ func TestFleetScales(t *testing.T) {
 
 // Votes are spread over the zones: also after one was lost and has come back.
 func TestFleetLosesAZone(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	inFleet(t, 5, 5, func(t *testing.T, s *fleetSim) {
 		s.tune = func(i int, c *Config) { c.Zone = string('a' + rune(i%3)) }
@@ -120,6 +125,7 @@ func TestFleetLosesAZone(t *testing.T) {
 // The votes have moved away from the seeds. When those start anew, all at once, they do not make
 // another cluster.
 func TestFleetKeepsToItsCluster(t *testing.T) {
+	longtest.Require(t)
 	inFleet(t, 8, 3, func(t *testing.T, s *fleetSim) {
 		s.each(upTo(8), s.start)
 		s.rests(3)
@@ -144,6 +150,7 @@ func TestFleetKeepsToItsCluster(t *testing.T) {
 
 // In a cut, the majority replaces the voters on the other side. They come back as agents.
 func TestFleetIsCut(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	inFleet(t, 6, 3, func(t *testing.T, s *fleetSim) {
 		s.each(upTo(8), s.start)
@@ -180,6 +187,7 @@ func TestFleetIsCut(t *testing.T) {
 
 // However instances start, die and lose sight of each other, they make one cluster.
 func TestFleetFormsOneCluster(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/internal/longtest"
 )
 
 // nameSeeds replaces the seeds' addresses in Join with the names api-0, api-1 and so on.
@@ -62,6 +64,7 @@ func TestFoundingWaitsForAllNames(t *testing.T) {
 }
 
 func TestFoundingScaleUpDuringOutage(t *testing.T) {
+	longtest.Require(t)
 	for name, c := range map[string]struct{ down, listed, added []int }{
 		"old instances listed": {upTo(3), upTo(5), []int{3, 4}},
 		"partial DNS response": {upTo(3), []int{3, 4}, []int{3, 4}},

@@ -8,12 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/internal/simdisk"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
 func TestHandoverScaleDownToOne(t *testing.T) {
+	longtest.Require(t)
 	for _, c := range []struct{ size, voters, gapMillis int }{
 		{7, 3, 0}, {7, 3, 40}, {7, 3, 150}, {7, 3, 600}, {3, 3, 0}, {4, 1, 100}, {9, 5, 100},
 		{70, 3, 30},
@@ -30,6 +32,7 @@ func TestHandoverScaleDownToOne(t *testing.T) {
 }
 
 func TestHandoverAfterCrash(t *testing.T) {
+	longtest.Require(t)
 	// Indexes are into the result of boot: 0 is the leader.
 	for name, c := range map[string]struct {
 		size        int
@@ -59,6 +62,7 @@ func TestHandoverAfterCrash(t *testing.T) {
 }
 
 func TestHandoverWholeFleetRestarts(t *testing.T) {
+	longtest.Require(t)
 	for _, c := range []struct{ size, voters, gapMillis int }{
 		{1, 3, 0}, {3, 3, 0}, {5, 5, 0}, {6, 3, 0}, {6, 3, 100}, {6, 3, 700},
 	} {
@@ -90,6 +94,7 @@ func (s *fleetSim) slowDown(env *fleetEnv) {
 }
 
 func TestHandoverSlowTransfer(t *testing.T) {
+	longtest.Require(t)
 	for name, c := range map[string]struct {
 		stop func(*fleetSim) error
 		want error
@@ -119,6 +124,7 @@ func TestHandoverSlowTransfer(t *testing.T) {
 }
 
 func TestHandoverSnapshotOutlastsJoinTimeout(t *testing.T) {
+	longtest.Require(t)
 	inFleet(t, 4, 1, func(t *testing.T, s *fleetSim) {
 		env := s.withEnv(func(c *Config) {
 			c.Voters = 1
@@ -168,6 +174,7 @@ func TestHandoverShrinksIfSuccessorIsTooSlow(t *testing.T) {
 }
 
 func TestHandoverSuccessorExits(t *testing.T) {
+	longtest.Require(t)
 	for _, crash := range []bool{false, true} {
 		for _, delay := range []time.Duration{0, 30 * time.Millisecond, 3 * time.Second} {
 			t.Run(fmt.Sprint("crash=", crash, " ", delay), func(t *testing.T) {

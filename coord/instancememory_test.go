@@ -48,6 +48,7 @@ func TestInstanceStartsAlone(t *testing.T) {
 		}
 		s.each(upTo(4), s.start)
 		s.rests(3)
+		<-time.After(5 * time.Second) // A restarted voter rejects reads until it has caught up.
 		if _, err := s.node(agent).Put(t.Context(), "/config/a", []byte("3")); err != nil {
 			t.Error(err)
 		}

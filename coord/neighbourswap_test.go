@@ -3,11 +3,14 @@ package coord
 import (
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/internal/longtest"
 )
 
 // Gossip probes carry only a member name, so a member of another cluster that has the same name and
 // key acknowledges them.
 func TestMembersOfTwoClustersSwapAddresses(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	inWorld(t, 1, func(t *testing.T, w *world) {
 		start := func(keyFile string) *podCluster {

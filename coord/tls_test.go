@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -117,6 +118,7 @@ func (r *rollers) use(
 // A cluster with a key moves to TLS by two rounds of restarts, under load: no session is lost, and
 // in the end nobody without a certificate is heard.
 func TestMoveToTLS(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	inWorld(t, 5, func(t *testing.T, w *world) {
 		join := []string{"10.0.0.1:7400", "10.0.0.2:7400", "10.0.0.3:7400"}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
@@ -52,6 +53,7 @@ func acceptsLegacyStream(t *testing.T, from, to *Node) bool {
 }
 
 func TestMemberAtReusedAddressCountsOnce(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	for _, security := range securityModes {
 		t.Run(security, func(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
@@ -111,6 +112,7 @@ func (m *member) resident(t *testing.T) int64 {
 // One client asks a million times before it reads anything: the member's memory stays as it was,
 // others are served, and once it reads, every answer is there, in order.
 func TestAMillionRequestsAtOnce(t *testing.T) {
+	longtest.Require(t)
 	const requests = 1_000_000
 	m := newMember(t, "one", "--bind", "127.0.0.1:0")
 	// Otherwise up to 96 MiB of garbage may lie in its memory, more or less by chance.
@@ -166,6 +168,7 @@ func TestAMillionRequestsAtOnce(t *testing.T) {
 
 // A client comes back with 100,000 watches in one request, and none is lost.
 func TestAHundredThousandWatchesOfOneClient(t *testing.T) {
+	longtest.Require(t)
 	const watches, batch = 100_000, 1000
 	m := newMember(t, "one", "--bind", "127.0.0.1:0")
 	m.start(t)

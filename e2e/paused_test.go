@@ -12,6 +12,7 @@ import (
 	"time"
 
 	bare "github.com/strata-coord/strata/e2e/wire"
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
@@ -66,6 +67,7 @@ func (o *observer) read(path, when string, least uint64) {
 // arrived before, reads that waited in its socket, and reads that come now. None that was sent
 // after the write was acknowledged shows the time before. With -paused.trials 1000, some minutes.
 func TestAPausedLeaderNeverShowsThePast(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	const path = "/clock"
 	c := startCluster(t)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat"
 	"github.com/strata-coord/strata/zkcompat/jute"
@@ -27,6 +28,7 @@ func eachWay(t *testing.T, test func(t *testing.T, way option)) {
 // Clients that begin requests and don't end them take no more memory together than they may, and
 // others are served.
 func TestUnfinishedRequestsAreBounded(t *testing.T) {
+	longtest.Require(t)
 	eachWay(t, func(t *testing.T, way option) {
 		w := newWorld(t, way, func(c *zkcompat.Config) { c.MaxMemory = 4 << 20 })
 		part := jute.AppendInt(nil, 1_000_000)
