@@ -100,7 +100,7 @@ final class Recipes extends Sharers {
         recipes.put("SimpleDistributedQueue", this::simpleQueue);
         recipes.put("PersistentNode", this::persistentNode);
         recipes.put("PersistentTtlNode", this::persistentTtlNode);
-        recipes.put("GroupMember", this::groupMember);
+        recipes.put("GroupMember", at -> groupMember(at, clients));
         recipes.put("transactions", this::transactions);
         recipes.put("protected ephemeral sequential", this::protectedNodes);
         recipes.put("containers as parents", this::containers);
@@ -113,6 +113,11 @@ final class Recipes extends Sharers {
             recipes.put("CuratorCache", at -> {
                 try (Framework watcher = new Framework(members)) {
                     new Caches(List.of(watcher.curator), steady).curatorCache(at);
+                }
+            });
+            recipes.put("GroupMember", at -> { // built on CuratorCache
+                try (Framework a = new Framework(members); Framework b = new Framework(members); Framework c = new Framework(members)) {
+                    groupMember(at, List.of(a.curator, b.curator, c.curator));
                 }
             });
         }
@@ -306,7 +311,7 @@ final class Recipes extends Sharers {
         Cases.until("it goes", () -> steady.get(0).checkExists().forPath(at) == null);
     }
 
-    private void groupMember(String at) throws Exception {
+    private void groupMember(String at, List<CuratorFramework> clients) throws Exception {
         List<GroupMember> members = new ArrayList<>();
         Set<String> want = new HashSet<>();
         for (int i = 0; i < clients.size(); i++) {
