@@ -104,12 +104,25 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 		}
 	}
 	at, err := t.caughtUp(q.Path) // before the read, so that it holds for what the read sees
+	if w := q.Watch; w != nil && w.Rearm && q.Prefix {
+		// The watch reports later changes, so the replica's position matters instead of its age.
+		err = t.reached(q.Path, w.Since)
+	}
 	if err != nil {
 		return tiers.View{}, err
 	}
 	v, err := t.replica.ReadLocal(q)
 	v.Staleness = time.Since(at)
 	return v, err
+}
+
+// reached returns ErrStale unless the replica has applied zxid.
+func (t *Tier) reached(path string, zxid tiers.Zxid) error {
+	v, err := t.replica.ReadLocal(tiers.Query{Path: path, Want: tiers.WantNothing})
+	if err == nil && v.Zxid < zxid {
+		return &tiers.StaleError{Path: path, Bound: t.opts.MaxStaleness}
+	}
+	return err
 }
 
 // Submit passes txn to the tier that keeps the tree. It never refuses a txn by the copy, which may

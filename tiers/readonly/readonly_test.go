@@ -427,3 +427,25 @@ func TestACopyThatIsBehindRefusesNoWrite(t *testing.T) {
 		}
 	})
 }
+
+func TestRearmDependsOnPositionInsteadOfAge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCopy(t)
+		tier := readonly.New(c, c.leader, readonly.Options{MaxStaleness: time.Second})
+		applied := c.write(t, create("/x", "1"))
+		c.catchUp(t)
+		pending := c.write(t, create("/y", "1"))
+		rearm := func(path string, since tiers.Zxid) (tiers.View, error) {
+			return tier.Read(t.Context(), tiers.Query{Path: path, Prefix: true, Watch: &tiers.WatchSpec{
+				Watcher: new(recorder), Scope: tiers.ScopeData, Rearm: true, Since: since,
+			}})
+		}
+		if _, err := rearm("/y", pending); !errors.Is(err, tiers.ErrStale) {
+			t.Errorf("lagging replica: got %v, want ErrStale", err)
+		}
+		<-time.After(time.Minute)
+		if v, err := rearm("/x", applied); err != nil || !v.Armed {
+			t.Errorf("stale replica: armed %v, error %v", v.Armed, err)
+		}
+	})
+}

@@ -166,8 +166,9 @@ func (c *Client) Touch(id tiers.SessionID) { c.table.Touch(id) }
 // Zxid is the latest state of the replicated tree that a member has shown.
 func (c *Client) Zxid() tiers.Zxid { return tiers.Zxid(c.seen.Load()) }
 
-// note raises Zxid.
+// note raises Zxid. It runs in the inbox goroutine, before a response with zxid z is delivered.
 func (c *Client) note(z int64) {
+	c.watches.deferred.resolve(c, z)
 	for {
 		old := c.seen.Load()
 		if z <= old || c.seen.CompareAndSwap(old, z) {

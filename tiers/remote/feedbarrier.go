@@ -3,6 +3,7 @@ package remote
 import (
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -50,6 +51,12 @@ func (x *feedBarrier) wait(ctx context.Context, f *feed) error {
 				return err
 			}
 			c.inbox.put(func() { interruptOrdered(c) })
+		}
+		if zxid := int64(x.zxid); c.Contract(f.path).ReplicatedZxids {
+			if x.rootDeleted {
+				zxid = math.MaxInt64
+			}
+			c.inbox.put(func() { c.watches.deferred.resolve(c, zxid) })
 		}
 		// A member sends events before the batch or response that shows their changes, so they are
 		// in the inbox by now.

@@ -14,7 +14,7 @@ import (
 
 const (
 	// rearmTimeout is how long a member may take to determine whether a watch has missed a change.
-	// It cannot during an election or while it catches up. Afterwards a change is assumed.
+	// Afterwards a one-shot watch is deferred, and a persistent one assumes a change.
 	rearmTimeout = 2 * time.Second
 	// rearmRetry is the interval between attempts to arm a persistent watch that a member refused.
 	rearmRetry = time.Second
@@ -26,6 +26,7 @@ var errEventsMissed = fmt.Errorf("%w: watch events may have been missed while th
 // rearm arms all watches on a new connection and reports the changes that they have missed. It
 // returns before the connection takes requests, so no response overtakes these events.
 func rearm(ctx context.Context, c *Client, l *link) error {
+	c.inbox.put(func() { c.watches.deferred = deferredWatches{link: l} })
 	all := c.watches.attach(l)
 	if len(all) == 0 {
 		return nil
@@ -134,8 +135,7 @@ func (r rearmer) read(q *query, then func(v *tiers.View, err error)) {
 			return
 		}
 		receipt, err := got.receipt()
-		unknown := errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, tiers.ErrStale)
-		if unknown && time.Since(begun) < rearmTimeout {
+		if undetermined(err) && time.Since(begun) < rearmTimeout {
 			time.AfterFunc(attachPause, send)
 			return
 		}
@@ -153,18 +153,34 @@ func (r rearmer) read(q *query, then func(v *tiers.View, err error)) {
 }
 
 func (r rearmer) armOneShot(a *arming, q *query) {
+	q.Prefix = !r.c.Contract(a.path).Linearizable // a stale replica can rearm the watch
 	if a.scope == tiers.ScopeChildren {
 		q.Want = uint8(tiers.WantChildren)
 	}
 	r.read(q, func(v *tiers.View, err error) {
+		deferred := &r.c.watches.deferred
 		switch {
-		case v.Armed:
-		case errors.Is(err, tiers.ErrNoNode):
-			notifyMissed(r.c, a, tiers.NodeDeleted, v)
-		default:
-			notifyMissed(r.c, a, changeEvent(a.scope, q.Watch.ExpectMissing), v)
+		case !undetermined(err) || !r.c.Contract(a.path).ReplicatedZxids ||
+			r.c.seen.Load() > max(q.Watch.Since, r.c.floor.Load()):
+			finishOneShot(r.c, a, q, v, err)
+		case deferred.link == r.link:
+			deferred.add(r.c, a, q)
 		}
 	})
+}
+
+// finishOneShot fires a one-shot watch unless the response to q shows that it is armed again.
+func finishOneShot(c *Client, a *arming, q *query, v *tiers.View, err error) {
+	w, isSession := a.owner.watcher.(tiers.SessionWatcher)
+	switch {
+	case v.Armed:
+	case errors.Is(err, tiers.ErrNoNode):
+		notifyMissed(c, a, tiers.NodeDeleted, v)
+	case isSession && q.Watch.ExpectMissing && undetermined(err):
+		abandonWatches(c, w) // barrier recipes trust NodeCreated without rereading
+	default:
+		notifyMissed(c, a, changeEvent(a.scope, q.Watch.ExpectMissing), v)
+	}
 }
 
 // changeEvent returns the event that a watch receives when its znode exists after a change.

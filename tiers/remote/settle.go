@@ -244,7 +244,10 @@ func (c *Client) settleOne(
 	c.mu.Lock()
 	delete(c.calls, n)
 	c.mu.Unlock()
-	c.inbox.put(func() { w.answer.Complete(r, err) })
+	c.inbox.put(func() {
+		c.watches.deferred.resolve(c, o.Zxid)
+		w.answer.Complete(r, err)
+	})
 	return true, nil
 }
 

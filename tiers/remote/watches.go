@@ -15,6 +15,7 @@ type watches struct {
 	contract func(path string) tiers.Contract // constant
 	observer atomic.Pointer[func(tiers.Watcher, tiers.Event, bool)]
 	ordered  atomic.Int64 // number of ordered owners; written under mu
+	deferred deferredWatches
 
 	mu       sync.Mutex
 	last     uint64                   // the last number; guarded by mu
@@ -216,6 +217,9 @@ func (ws *watches) hit(ev *event, madeUp bool) (to []tiers.Watcher, unknown []ui
 
 // deliverEvent notifies the watchers of ev.
 func deliverEvent(c *Client, ev *event, madeUp bool) {
+	if !madeUp {
+		c.watches.deferred.resolve(c, ev.Zxid)
+	}
 	to, unknown := c.watches.hit(ev, madeUp)
 	for _, n := range unknown { // removed while there was no connection
 		post(c, kindUnwatch, n)

@@ -16,6 +16,9 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 			return tiers.View{}, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
 		}
 	}
+	if w := q.Watch; w != nil && w.Rearm && q.Want != tiers.WantData && t.tree.Zxid() >= w.Since {
+		q.Prefix = true // the watch reports later changes, so rearming it needs no quorum
+	}
 	follow := t.Follow
 	switch {
 	case q.Prefix && !q.Fresh && !t.removed.Load():
