@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/internal/simnet"
 )
 
@@ -59,6 +60,7 @@ func startStrayCluster(t *testing.T, network *simnet.Net, host string) *Node {
 }
 
 func TestAgentIgnoresStrayCluster(t *testing.T) {
+	longtest.Require(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newLifeCluster(t, 1, 3, t.TempDir(), nil)
 		defer c.close()

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/internal/longtest"
 )
 
 var (
@@ -18,6 +20,7 @@ var (
 // failures. Crashes are limited to a minority of the voters, so every shutdown must succeed, and
 // after each round all instances must read the last acknowledged write.
 func TestFleetRandomScaling(t *testing.T) {
+	longtest.Require(t)
 	for seed := *scalingSeed; seed < *scalingSeed+*scalingSeeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inFleet(t, seed, 3, func(t *testing.T, s *fleetSim) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	nemesis "github.com/strata-coord/strata/internal/faults"
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
@@ -21,6 +22,7 @@ var (
 // TestIdentityFaults checks linearizability and recovery under overlapping address reuse, address
 // swaps, wiped disks, neighbouring clusters, DNS failures, kills and partitions.
 func TestIdentityFaults(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	for i := range *identitySeeds {
 		seed := *identitySeed + i

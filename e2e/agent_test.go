@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/strata-coord/strata/internal/longtest"
 )
 
 // secured returns the flags of members, and of an agent, that know each other by certificates.
@@ -72,12 +74,14 @@ func (c cluster) of(t *testing.T, agent *member) *member {
 // Clients of an agent do not notice that its member is killed: they keep their connections,
 // sessions, ephemerals and watches, and each write is applied once.
 func TestAgentOutlivesItsMember(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	c := startCluster(t)
 	outliveMember(t, c, startAgent(t, c))
 }
 
 func TestSecuredAgentOutlivesItsMember(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	members, agent := secured(t)
 	c := startCluster(t, members...)
@@ -148,6 +152,7 @@ func outliveMember(t *testing.T, c cluster, agent *member) {
 }
 
 func TestLocksThroughAnAgentWhoseMemberIsKilled(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	c := startCluster(t)
 	agent := startAgent(t, c)
@@ -157,6 +162,7 @@ func TestLocksThroughAnAgentWhoseMemberIsKilled(t *testing.T) {
 // A watch of the command line goes on while one member after the other is killed, and tells each
 // change once.
 func TestWatchCommandOutlivesItsMembers(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	c := startCluster(t)
 	says, end := startWatch(t, "/a", "--members", c.binds())

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/internal/longtest"
 )
 
 func TestThreeMembersDoTheThreeJobs(t *testing.T) {
@@ -19,6 +21,7 @@ func TestThreeMembersDoTheThreeJobs(t *testing.T) {
 }
 
 func TestLockGoesOnWhenTheLeaderIsKilled(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	c := startCluster(t)
 	leader := c.leader(t)
@@ -27,6 +30,7 @@ func TestLockGoesOnWhenTheLeaderIsKilled(t *testing.T) {
 }
 
 func TestAnElectionIsAPause(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	c := startCluster(t)
 	leader := c.leader(t)
@@ -56,6 +60,7 @@ func TestAnElectionIsAPause(t *testing.T) {
 }
 
 func TestMinorityKeepsReadingAndRegistering(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	c := startCluster(t)
 	client := connect(t, 20*time.Second, c[0])
@@ -98,6 +103,7 @@ func TestMinorityKeepsReadingAndRegistering(t *testing.T) {
 // What one client has done at its member, another one can build on at any other, on readonly routes
 // too.
 func TestWritesBehindThoseOfOthers(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	c := startCluster(t)
 	var at []*client

@@ -7,11 +7,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/internal/longtest"
 )
 
 // A member with data of its own is told to join another cluster. It says that it does not, both go
 // on with what they have, and neither counts the other. Package coord tries many schedules of this.
 func TestMemberOfAnotherCluster(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	for round := range 2 {
 		first := startOne(t)

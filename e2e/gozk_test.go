@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/strata-coord/strata/internal/longtest"
 )
 
 // What go-zookeeper offers, on one member, on three, and on three whose leader is killed in the
@@ -50,6 +52,7 @@ func TestGoClientOnThreeMembers(t *testing.T) {
 // survivors lose no connection, that of the leader loses one, and none a count. In the end the dead
 // member is removed from the cluster.
 func TestGoClientWhileTheLeaderIsKilled(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	c := startCluster(t, operated...)
 	leader := c.leader(t)

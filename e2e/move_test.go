@@ -9,11 +9,14 @@ import (
 	"time"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/strata-coord/strata/internal/longtest"
 )
 
 // A client whose member dies hears of every change that it watches for, whatever the tier: of those
 // that happen while it is on its way, too.
 func TestNoWatchIsLostWhenAClientMoves(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	for _, first := range []string{"the leader", "a follower"} {
 		c := startCluster(t)

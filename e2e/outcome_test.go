@@ -10,11 +10,14 @@ import (
 	"time"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/strata-coord/strata/internal/longtest"
 )
 
 // A client's write has no answer, as its member dies while there is no majority. Any member tells
 // what became of it, by session and xid.
 func TestWhatBecameOfAWrite(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	c := startCluster(t)
 	home := c.without(c.leader(t))[0]

@@ -8,12 +8,15 @@ import (
 	"time"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/strata-coord/strata/internal/longtest"
 )
 
 // One relay after the other is killed, with the agents behind them at work: a client of strata
 // agent keeps its connection, its session and what that owns, and a watch of the command line goes
 // on.
 func TestRelaysAreKilled(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	dir := t.TempDir()
 	if out, err := exec.Command(binary, "ca", "--dir", dir, "--member", "all", "--agent", "web",

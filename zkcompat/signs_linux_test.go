@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -33,6 +34,7 @@ func silence(t *testing.T, nc net.Conn) {
 // The system tells whether a client's machine lives: one that is silent, or has closed the
 // connection, does not renew the session by what it has sent before.
 func TestSignsOfLife(t *testing.T) {
+	longtest.Require(t)
 	eachWay(t, func(t *testing.T, way option) {
 		w := newWorld(t, way)
 		client := func(name string, timeout time.Duration) *raw {

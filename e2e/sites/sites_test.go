@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/e2e/ports"
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/internal/ramdisk"
 )
 
@@ -155,6 +156,7 @@ func percentile(ls []line, p float64) float64 {
 // not when the leader's site is killed either. The figures are for people; what must hold on any
 // machine is that the locks are held again, that writes go on, and that no two hold a lock.
 func TestLocksBetweenSites(t *testing.T) {
+	longtest.Require(t)
 	for _, timeout := range []time.Duration{900 * time.Millisecond, 600 * time.Millisecond} {
 		t.Run(timeout.String(), func(t *testing.T) {
 			t.Parallel()

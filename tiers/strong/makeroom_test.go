@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -29,6 +30,7 @@ func used(dir string) (n uint64) {
 // A disk that is full of znodes takes writes again when nine of ten are deleted, and the next start
 // finds what is left.
 func TestDeletesMakeRoom(t *testing.T) {
+	longtest.Require(t)
 	const size, value = 240 << 20, 1 << 20
 	dir := t.TempDir()
 	open := func() *Tier {
