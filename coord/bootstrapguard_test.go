@@ -9,6 +9,8 @@ import (
 
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/longtest"
+
+	"github.com/strata-coord/strata/tiers"
 )
 
 // assertNoBootstrap checks that the members stay empty and report the reason.
@@ -144,4 +146,47 @@ func TestRequestsWaitForBootstrap(t *testing.T) {
 			t.Logf("%d members served requests after %v", size, time.Since(began))
 		})
 	}
+}
+
+// The log of a cluster that grew from one member starts with that member as the only voter.
+func TestWipedFounderDoesNotElectItselfWhileReplaying(t *testing.T) {
+	t.Parallel()
+	inWorld(t, 1, func(t *testing.T, w *world) {
+		c := newPodCluster(w, 3, "plain")
+		join := c.base.Join
+		c.base = Config{}
+		c.start("m0")
+		ready(t, c.node("m0"))
+		for range 600 { // more than one batch of entries precedes the second configuration
+			op := tiers.Op{Kind: tiers.OpSetData, Path: "/", Version: tiers.AnyVersion}
+			_, err := tiers.Do(t.Context(), c.node("m0").Tier(), tiers.Txn{Ops: []tiers.Op{op}})
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.base.Join = join
+		c.awaitRecovery()
+		c.kill("m0")
+		c.Wipe("m0")
+		time.Sleep(30 * time.Second)
+		c.Net().SetDelay(5*time.Millisecond, 5*time.Millisecond)
+		c.start("m0")
+		deadline := time.Now().Add(time.Minute)
+		for len(c.node("m0").member().strong.Servers()) != 1 {
+			if time.Sleep(time.Millisecond); time.Now().After(deadline) {
+				t.Fatal("m0 did not replay the first configuration")
+			}
+		}
+		c.Net().Partition([]string{c.Host("m0")}, []string{c.Host("m1"), c.Host("m2")})
+		for _, when := range []string{"before", "after"} {
+			time.Sleep(10 * time.Second)
+			if leader, _ := c.node("m0").member().strong.Leader(); leader == "m0" {
+				t.Fatalf("m0 elected itself %s a restart", when)
+			}
+			c.kill("m0")
+			c.start("m0")
+		}
+		c.Net().Heal()
+		c.awaitRecovery()
+	})
 }

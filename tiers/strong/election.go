@@ -105,7 +105,7 @@ func (el *elections) run(ctx context.Context) {
 			failed = 0
 			continue
 		}
-		if !self {
+		if !self || el.guard.replaying() {
 			continue
 		}
 		busy.Store(true)

@@ -39,6 +39,7 @@ type engine struct {
 	disk  *disk.Disk
 	lead  *leadership
 	peers *transport.Peers
+	guard *campaignGuard // set before raft starts
 
 	removed   atomic.Bool // this member is no part of the cluster any more; see SetRemoved
 	reloading sync.Mutex  // held while raft's configuration is changed

@@ -103,8 +103,8 @@ func (m *members) awaitCaughtUp(ctx context.Context, name string) error {
 	}
 }
 
-func (m *members) statusOf(ctx context.Context, name string) (*PeerStatus, error) {
-	b, err := m.peers.Get(name).Call(ctx, methodStatus, nil)
+func (e *engine) statusOf(ctx context.Context, name string) (*PeerStatus, error) {
+	b, err := e.peers.Get(name).Call(ctx, methodStatus, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -158,6 +158,9 @@ func startRaft(t *Tier) (err error) {
 		}
 	}()
 	stable := disk.Stable{StableStore: t.stores.Stable, Disk: t.disk}
+	if t.guard, err = newCampaignGuard(t.engine, stable); err != nil {
+		return err
+	}
 	snapshots, err := disk.NewSnapshots(disk.SnapshotsConfig{
 		Disk: t.disk, Store: t.stores.Snapshots, Log: t.raftLog, Logger: t.log, Running: t.runs,
 		Check: t.checkSnapshot,
@@ -176,7 +179,7 @@ func startRaft(t *Tier) (err error) {
 		restores: t.restores, endings: t.endings, snapshotter: t.snapshotter, metrics: t.metrics,
 		sequenceOf: t.sequenceOf, progress: progress{begun: time.Now()},
 	}
-	t.raft, err = raft.NewRaft(rc, t.fsm, t.raftLog, stable, snapshots, t.transport)
+	t.raft, err = raft.NewRaft(rc, t.fsm, t.raftLog, t.guard, snapshots, t.transport)
 	if err != nil {
 		return fmt.Errorf("strong: start raft from %s: %w", t.cfg.Dir, t.fsm.whyNoStart(err))
 	}

@@ -108,7 +108,7 @@ func (r *registration) seekAdmission(ctx context.Context) {
 		case who = <-r.admission.knocked:
 		}
 		callCtx, cancel := context.WithTimeout(ctx, r.cfg.Patience)
-		_, err := r.peers.Get(who).Call(callCtx, methodVouch, body)
+		err := r.requestAdmission(callCtx, who, body)
 		cancel()
 		if err == nil {
 			r.admission.open.Store(true)
@@ -121,6 +121,18 @@ func (r *registration) seekAdmission(ctx context.Context) {
 		case <-time.After(r.cfg.Heartbeat / 2):
 		}
 	}
+}
+
+// requestAdmission has the leader verify this member's identity, and records the join index.
+func (r *registration) requestAdmission(ctx context.Context, leader string, identity []byte) error {
+	if _, err := r.peers.Get(leader).Call(ctx, methodVouch, identity); err != nil {
+		return err
+	}
+	status, err := r.statusOf(ctx, leader)
+	if err != nil {
+		return err
+	}
+	return r.guard.setJoinIndex(status.Applied)
 }
 
 // handle registers another member. Leaders only. It returns when that is in this member's tree.

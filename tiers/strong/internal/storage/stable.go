@@ -20,12 +20,16 @@ import (
 var (
 	IncarnationKey = []byte("strata/incarnation") // how often the member has started, 4 bytes
 	ReachKey       = []byte("strata/reach")       // up to which entry the log has reached, 8 bytes
+	JoinIndexKey   = []byte("strata/joinindex")   // log index at which the member joined, 8 bytes
 )
+
+// LastVoteTermKey is the first key that Raft writes when it votes.
+const LastVoteTermKey = "LastVoteTerm"
 
 // raftKeys are raft's own.
 var (
 	currentTermKey = []byte("CurrentTerm")
-	raftKeys       = [][]byte{currentTermKey, []byte("LastVoteTerm"), []byte("LastVoteCand")}
+	raftKeys       = [][]byte{currentTermKey, []byte(LastVoteTermKey), []byte("LastVoteCand")}
 )
 
 // stableFacts is what the checks of a start need of the stable store.
@@ -45,7 +49,7 @@ func readStable(path string) (x stableFacts, err error) {
 			return err
 		}
 		values := make(map[string][]byte)
-		for _, key := range append([][]byte{IncarnationKey, ReachKey}, raftKeys...) {
+		for _, key := range append([][]byte{IncarnationKey, ReachKey, JoinIndexKey}, raftKeys...) {
 			b, err := s.Get(key)
 			if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
 				return errors.Join(err, s.Close())
