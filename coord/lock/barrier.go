@@ -31,10 +31,7 @@ func (b *Barrier) Create(ctx context.Context) error {
 		}
 		_, err := tiers.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: []tiers.Op{{
 			Kind: tiers.OpCreate, Path: b.queue.path, Data: []byte{}, Mode: tiers.Persistent, ACL: tiers.OpenACL}}})
-		if errors.Is(err, tiers.ErrNodeExists) {
-			return nil
-		}
-		return err
+		return steps.IgnoreExisting(ctx, s.Tier(), b.queue.path, err)
 	})
 	if err != nil {
 		return fmt.Errorf("create barrier %s: %w", b.queue.path, err)

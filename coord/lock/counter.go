@@ -168,16 +168,8 @@ func discard(ctx context.Context, s *session.Session, marker string) {
 
 // make creates the counter's znode, as kazoo does: without a number.
 func (c *Counter) make(ctx context.Context, t tiers.Tier) error {
-	err := steps.MakeAll(ctx, t, steps.Parent(c.queue.path))
-	if err == nil {
-		_, err = tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{
-			{Kind: tiers.OpCreate, Path: c.queue.path, Data: []byte{}, Mode: tiers.Persistent,
-				ACL: tiers.OpenACL}}})
-	}
-	switch {
-	case errors.Is(err, tiers.ErrNodeExists):
-		return nil
-	case errors.Is(err, tiers.ErrUnknownOutcome):
+	err := steps.Ensure(ctx, t, c.queue.path, []byte{}, tiers.OpenACL)
+	if errors.Is(err, tiers.ErrUnknownOutcome) {
 		return fmt.Errorf("%w: make the counter", tiers.ErrUnavailable) // nothing was added
 	}
 	return err

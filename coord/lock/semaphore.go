@@ -195,15 +195,7 @@ func (s *Semaphore) agree(ctx context.Context, t tiers.Tier) error {
 
 // declare makes the znode that says the capacity, if it is missing.
 func (s *Semaphore) declare(ctx context.Context, t tiers.Tier) error {
-	if err := steps.MakeAll(ctx, t, steps.Parent(s.path)); err != nil {
-		return err
-	}
-	_, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{{
-		Kind: tiers.OpCreate, Path: s.path, Data: []byte(strconv.Itoa(s.capacity)), Mode: tiers.Persistent, ACL: tiers.OpenACL}}})
-	if errors.Is(err, tiers.ErrNodeExists) {
-		return nil
-	}
-	return err
+	return steps.Ensure(ctx, t, s.path, []byte(strconv.Itoa(s.capacity)), tiers.OpenACL)
 }
 
 // room returns when weight permits are free. Only the contender that has the turn watches: a

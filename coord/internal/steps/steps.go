@@ -81,24 +81,47 @@ func CheckPath(path string) error {
 // Parent is the path one level up; "/" for a path at the top.
 func Parent(path string) string { return tiers.ParentPath(path) }
 
-// MakeAll creates path and what is missing above it as persistent znodes without data.
+// MakeAll creates path and its missing ancestors as empty persistent znodes with an open ACL.
+// Existing znodes require no permission.
 func MakeAll(ctx context.Context, t tiers.Tier, path string) error {
+	return Ensure(ctx, t, path, nil, tiers.OpenACL)
+}
+
+// Ensure creates a persistent znode unless it exists, and missing ancestors as [MakeAll] does.
+// An existing znode is left unchanged and requires no permission.
+func Ensure(ctx context.Context, t tiers.Tier, path string, data []byte, acl []tiers.ACL) error {
 	if path == "/" {
 		return nil
 	}
 	for {
 		_, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpCreate, Path: path,
-			Mode: tiers.Persistent, ACL: tiers.OpenACL}}})
-		switch {
-		case err == nil, errors.Is(err, tiers.ErrNodeExists):
-			return nil
-		case !errors.Is(err, tiers.ErrNoNode):
-			return err
+			Data: data, Mode: tiers.Persistent, ACL: acl}}})
+		if !errors.Is(err, tiers.ErrNoNode) {
+			return IgnoreExisting(ctx, t, path, err)
 		}
 		if err := MakeAll(ctx, t, Parent(path)); err != nil {
 			return err
 		}
 	}
+}
+
+// IgnoreExisting filters the error of creating path: it returns nil if the znode already exists.
+// As in ZooKeeper, a create checks the parent's ACL first, so ErrNoAuth can mask ErrNodeExists.
+func IgnoreExisting(ctx context.Context, t tiers.Tier, path string, createErr error) error {
+	if errors.Is(createErr, tiers.ErrNodeExists) {
+		return nil
+	}
+	if !errors.Is(createErr, tiers.ErrNoAuth) {
+		return createErr
+	}
+	_, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantStat, Fresh: true})
+	switch {
+	case errors.Is(err, tiers.ErrNoNode):
+		return createErr
+	case errors.Is(err, tiers.ErrNoAuth): // only an existing znode can deny a read
+		return nil
+	}
+	return err
 }
 
 // IsOpen tells whether everybody may read and write the znode at path, or create it if it is
@@ -145,8 +168,8 @@ func Settle(ctx context.Context, t tiers.Tier, session tiers.SessionID, path str
 	for {
 		_, err := tiers.Do(ctx, t, tiers.Txn{Session: session, Ops: []tiers.Op{never}})
 		switch {
-		case err == nil, errors.Is(err, tiers.ErrNoNode):
-			return nil
+		case err == nil, errors.Is(err, tiers.ErrNoNode), errors.Is(err, tiers.ErrNoAuth):
+			return nil // ACLs are checked when a txn is applied, so a denial is ordered too
 		case !Retryable(err):
 			return err
 		}
