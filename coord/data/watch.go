@@ -40,10 +40,12 @@ type Event struct {
 	Kind Kind
 	Path string // of Complete: that of the Watch
 	// Value and Stat are those of a Present. The caller may change Value. It is nil, with a
-	// Stat.DataLength, if the ACL does not let this program read it, or if it is a large value: Get
-	// reads that.
+	// Stat.DataLength, for a large value: use Get to read that.
 	Value []byte
 	Stat  tiers.Stat
+	// Hidden is set in the Complete event. It is the number of znodes that were skipped because
+	// their ACLs deny reading, not counting their descendants.
+	Hidden int
 }
 
 // Watch yields the znode and its children as they are, and then the changes, until ctx ends or the
@@ -53,6 +55,10 @@ type Event struct {
 // A reader that is slower than the changes gets the latest state of each znode, and misses none:
 // steps in between are skipped, and a znode that came and went meanwhile is not told. Parents come
 // before their children, and go after them. There is no order otherwise.
+//
+// Descendants that the caller may not read are skipped with their subtrees: see Event.Hidden. A
+// znode that becomes unreadable is not reported as deleted. If path itself is unreadable, Watch
+// fails with tiers.ErrNoAuth.
 //
 // It waits through elections, reconnections and the loss of the majority. Any other error is
 // yielded last. It remembers the paths that it has told, without their values.
@@ -65,7 +71,7 @@ func Watch(ctx context.Context, t Tree, path string, opts ...Option) iter.Seq2[E
 		deep := optionsOf(opts).recursive
 		w := &watch{
 			tier: t.Tier(), top: path, deep: deep, yield: yield, known: make(map[string]version),
-			changes: newChanges(path, deep),
+			changes: newChanges(path, deep), hidden: make(map[string]bool),
 		}
 		defer w.tier.Unwatch(w.changes, "", tiers.ScopeAny)
 		// The watch comes before the first read, so that a change in between is read again.
@@ -92,6 +98,8 @@ type watch struct {
 
 	known map[string]version // what the reader knows to exist
 	round uint32             // number of the last look at everything; from 1
+
+	hidden map[string]bool // paths whose last read was denied
 
 	generation uint32 // tiers.Contract.Generation of seen
 
@@ -145,7 +153,7 @@ func (w *watch) follow(ctx context.Context) error {
 		pause.Reset()
 		if !complete {
 			complete = true
-			if !w.yield(Event{Kind: Complete, Path: w.top}, nil) {
+			if !w.yield(Event{Kind: Complete, Path: w.top, Hidden: len(w.hidden)}, nil) {
 				return errLeft
 			}
 		}
@@ -160,6 +168,7 @@ func (w *watch) follow(ctx context.Context) error {
 // everything tells what has changed anywhere.
 func (w *watch) everything(ctx context.Context) error {
 	w.round++
+	clear(w.hidden)
 	w.mu.Lock()
 	w.recent = false
 	w.mu.Unlock()
@@ -167,10 +176,18 @@ func (w *watch) everything(ctx context.Context) error {
 		return err
 	}
 	var gone []string
+	unlisted := make(map[string]struct{}) // the scan could not reach them, but they may exist
 	for path, v := range w.known {
-		if v.round != w.round {
+		switch {
+		case v.round == w.round:
+		case w.belowHidden(path):
+			unlisted[path] = struct{}{}
+		default:
 			gone = append(gone, path)
 		}
+	}
+	if err := w.these(ctx, unlisted); err != nil {
+		return err
 	}
 	return w.deleted(gone)
 }
@@ -186,9 +203,13 @@ func (w *watch) descend(ctx context.Context, path string) error {
 
 func (w *watch) descendBelow(ctx context.Context, path string) error {
 	found := w.read(ctx, tiers.Query{Path: path, Want: tiers.WantChildren})
-	if errors.Is(found.err, tiers.ErrNoNode) || errors.Is(found.err, tiers.ErrNoAuth) {
+	switch {
+	case errors.Is(found.err, tiers.ErrNoNode):
 		return nil
-	} else if found.err != nil {
+	case errors.Is(found.err, tiers.ErrNoAuth):
+		w.hidden[path] = true
+		return nil
+	case found.err != nil:
 		return found.err
 	}
 	paths := make([]string, len(found.view.Children))
@@ -259,20 +280,36 @@ func (w *watch) each(
 	return nil
 }
 
-// look reads the znode at path, without its value if that is not for this program.
+// look reads the znode at path.
 func (w *watch) look(ctx context.Context, path string) answer {
-	found := w.read(ctx, tiers.Query{Path: path, Want: tiers.WantData})
-	if errors.Is(found.err, tiers.ErrNoAuth) {
-		found = w.read(ctx, tiers.Query{Path: path, Want: tiers.WantStat})
+	return w.read(ctx, tiers.Query{Path: path, Want: tiers.WantData})
+}
+
+// belowHidden reports whether an ancestor of path is unreadable.
+func (w *watch) belowHidden(path string) bool {
+	for len(w.hidden) > 0 && path != w.top {
+		if path = tiers.ParentPath(path); w.hidden[path] {
+			return true
+		}
 	}
-	return found
+	return false
 }
 
 // tell yields the znode at path if it is new or has changed, and returns the number of its
 // children. If it is gone, that is only marked in known, as children go before their parent.
 func (w *watch) tell(path string, found answer) (children int32, err error) {
 	old, known := w.known[path]
+	delete(w.hidden, path)
 	switch {
+	case !known && w.belowHidden(path):
+		return 0, nil
+	case errors.Is(found.err, tiers.ErrNoAuth) && path != w.top:
+		w.hidden[path] = true
+		if known {
+			old.round = w.round
+			w.known[path] = old
+		}
+		return 0, nil
 	case errors.Is(found.err, tiers.ErrNoNode):
 		if known {
 			old.round = 0
