@@ -20,8 +20,6 @@ func advise(err error, cmd *cobra.Command) error {
 		return err
 	case login != nil:
 		return fmt.Errorf("%w: say with --login who has it", err)
-	case cmd.Name() == "get" || cmd.Name() == "set":
-		return fmt.Errorf("%w: \"strata config %s\" has --login for who has it", err, cmd.Name())
 	}
 	return err
 }

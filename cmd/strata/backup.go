@@ -44,7 +44,7 @@ contains the cluster's secret and the digests of all passwords in ACLs. Keep it 
 			save := file.save
 			if file.path == "-" {
 				save = func(r io.Reader) (coord.BackupInfo, error) {
-					return streamBackup(cmd.OutOrStdout(), r)
+					return streamBackup(unescaped(cmd.OutOrStdout()), r)
 				}
 			} else if err := file.inspect(); err != nil {
 				return err

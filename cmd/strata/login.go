@@ -1,17 +1,22 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/coord/config"
+	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/plaintext"
+	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/reload"
 )
@@ -75,4 +80,55 @@ func (l loggedIn) Tier() tiers.Tier { return l.tier.Get() }
 func (l loggedIn) Alone() bool {
 	n, ok := l.Reader.(interface{ Alone() bool })
 	return ok && n.Alone()
+}
+
+// loggedInNode combines the tree of a logged-in user with the session of the connection.
+type loggedInNode struct {
+	discovery.Reader
+	node discovery.Node
+}
+
+func (n loggedInNode) Session(ctx context.Context) (*session.Session, error) {
+	return n.node.Session(ctx)
+}
+
+// ownedBy returns a view of t that creates the znode at path with an ACL for only the owners.
+// Without owners, it returns t.
+func ownedBy(t data.Tree, path string, owners []tiers.Identity) data.Tree {
+	if len(owners) == 0 {
+		return t
+	}
+	tier := &ownerTier{Tier: t.Tier(), path: path}
+	for _, owner := range owners {
+		tier.acl = append(tier.acl, tiers.ACL{Perms: tiers.PermAll, Who: owner})
+	}
+	return ownerTree{tier}
+}
+
+type ownerTree struct{ tier *ownerTier }
+
+func (t ownerTree) Tier() tiers.Tier { return t.tier }
+
+type ownerTier struct {
+	tiers.Tier
+	path string
+	acl  []tiers.ACL
+}
+
+func (t *ownerTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	txn.Ops = slices.Clone(txn.Ops)
+	for i := range txn.Ops {
+		if op := &txn.Ops[i]; op.Kind == tiers.OpCreate && op.Path == t.path {
+			op.ACL = t.acl
+		}
+	}
+	return t.Tier.Submit(ctx, txn)
+}
+
+// reportHidden prints to stderr how many znodes a listing skipped, if any.
+func reportHidden(cmd *cobra.Command, n int) {
+	if n > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "strata: %d hidden by ACLs: use --login with a user who "+
+			"has read permission\n", n)
+	}
 }

@@ -28,6 +28,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 func execute(
 	ctx context.Context, root *cobra.Command, args []string, stdout, stderr io.Writer,
 ) int {
+	stdout, stderr = escapeIfTerminal(stdout), escapeIfTerminal(stderr)
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os/signal"
 	"strings"
 	"sync"
@@ -12,7 +13,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
@@ -30,6 +30,7 @@ const (
 // servicesCommand is strata services. The commands below it have its connection.
 type servicesCommand struct {
 	cluster clusterClient
+	login   string // the file of --login
 	output  string
 	watch   bool
 }
@@ -69,7 +70,7 @@ the service has no instances, 1 for any other failure.`,
 				if c.watch {
 					return errors.New("-w wants the NAME of a service")
 				}
-				return c.run(cmd, func(ctx context.Context, a *agent.Agent) error {
+				return c.run(cmd, func(ctx context.Context, a discovery.Reader) error {
 					return c.list(ctx, cmd, a)
 				})
 			}
@@ -77,12 +78,13 @@ the service has no instances, 1 for any other failure.`,
 			if err != nil {
 				return err
 			}
-			return c.run(cmd, func(ctx context.Context, a *agent.Agent) error {
+			return c.run(cmd, func(ctx context.Context, a discovery.Reader) error {
 				return c.show(ctx, cmd, a, args[0], dir)
 			})
 		},
 	}
 	c.cluster.register(cmd.PersistentFlags())
+	loginFlag(cmd.PersistentFlags(), &c.login)
 	cmd.Flags().StringVarP(&c.output, "output", "o", "text", "`FORMAT`: text or json")
 	cmd.Flags().BoolVarP(&c.watch, "watch", "w", false, "go on with each change")
 	cmd.AddCommand(newServicesRegister(c), newServicesDrain(c))
@@ -91,7 +93,7 @@ the service has no instances, 1 for any other failure.`,
 
 // run connects to the cluster, for what do does, until SIGTERM or SIGINT.
 func (c *servicesCommand) run(
-	cmd *cobra.Command, do func(context.Context, *agent.Agent) error,
+	cmd *cobra.Command, do func(context.Context, discovery.Reader) error,
 ) error {
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
@@ -100,7 +102,11 @@ func (c *servicesCommand) run(
 		return err
 	}
 	defer a.Close()
-	return do(ctx, a)
+	tree, _, err := logIn(a, c.login, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return err
+	}
+	return do(ctx, tree)
 }
 
 // serviceDir returns the path of a service.
@@ -118,7 +124,7 @@ func serviceDir(name string) (string, error) {
 }
 
 // list prints the services that there are.
-func (c *servicesCommand) list(ctx context.Context, cmd *cobra.Command, a *agent.Agent) error {
+func (c *servicesCommand) list(ctx context.Context, cmd *cobra.Command, a discovery.Reader) error {
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
 	names, err := data.Children(ctx, a, servicesDir)
@@ -162,7 +168,7 @@ func (c *servicesCommand) list(ctx context.Context, cmd *cobra.Command, a *agent
 
 // show prints the instances of a service, and with -w what changes.
 func (c *servicesCommand) show(
-	ctx context.Context, cmd *cobra.Command, a *agent.Agent, name, dir string,
+	ctx context.Context, cmd *cobra.Command, a discovery.Reader, name, dir string,
 ) error {
 	first, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()

@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -35,7 +34,7 @@ program registers it again. One whose data is in no known form can't be marked.`
 			if err != nil {
 				return err
 			}
-			return c.run(cmd, func(ctx context.Context, a *agent.Agent) error {
+			return c.run(cmd, func(ctx context.Context, a discovery.Reader) error {
 				ctx, cancel := context.WithTimeout(ctx, answerTime)
 				defer cancel()
 				state, done := discovery.Draining, "drains: callers begin no new calls"

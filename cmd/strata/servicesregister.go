@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"os/signal"
 	"strings"
@@ -28,6 +29,7 @@ import (
 // registration is strata services register.
 type registration struct {
 	cluster  *clusterClient
+	login    *string // the file of --login
 	instance discovery.Instance
 	check    checkFlags
 }
@@ -43,7 +45,7 @@ type checkFlags struct {
 }
 
 func newServicesRegister(c *servicesCommand) *cobra.Command {
-	r := &registration{cluster: &c.cluster}
+	r := &registration{cluster: &c.cluster, login: &c.login}
 	cmd := &cobra.Command{
 		Use:        "register NAME HOST:PORT",
 		Short:      "Keep an instance registered until SIGTERM, and then drain it",
@@ -202,7 +204,11 @@ func (r *registration) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	defer a.Close()
-	reg, err := discovery.Register(ctx, a, dir, r.instance)
+	tree, _, err := logIn(a, *r.login, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return err
+	}
+	reg, err := discovery.Register(ctx, loggedInNode{tree, a}, dir, r.instance)
 	switch {
 	case ctx.Err() != nil && err != nil:
 		return nil

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"os/signal"
 	"strconv"
 	"syscall"
@@ -81,7 +80,7 @@ func (c *topCommand) run(cmd *cobra.Command, _ []string) error {
 	}
 }
 
-// show prints one report, behind some text.
+// show prints one report, preceded by the control sequence before.
 func (c *topCommand) show(ctx context.Context, out io.Writer, before string) error {
 	query := url.Values{"last": {c.last.String()}, "rows": {strconv.Itoa(c.rows)}}
 	body, err := c.admin.do(ctx, http.MethodGet, "/v1/traffic", query, nil, nil)
@@ -102,19 +101,12 @@ func (c *topCommand) show(ctx context.Context, out io.Writer, before string) err
 			_ = decodeAnswer(body, "/v1/limits", &all)
 		}
 	}
-	return printText(out, before+trafficText(report.Report, ofServer)+
+	if err := printText(unescaped(out), before); err != nil {
+		return err
+	}
+	return printText(out, trafficText(report.Report, ofServer)+
 		adviceText(report.Advice, report.At, c.cure(all)))
 }
 
 // ofServer says what the latencies of a member are.
 const ofServer = "Latencies are the server's part: a request may have waited before it was read.\n"
-
-// isTerminal tells whether w is one.
-func isTerminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := f.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
-}

@@ -35,7 +35,7 @@ does not exist, 1 for any other failure.`
 type znodeCommand struct {
 	cluster clusterClient
 	output  string
-	login   string           // the file of --login, where a command has that
+	login   string           // the file of --login
 	who     []tiers.Identity // whom it names; set by run
 }
 
@@ -43,6 +43,7 @@ type znodeCommand struct {
 func (c *znodeCommand) register(cmd *cobra.Command) *cobra.Command {
 	cmd.Long += znodeHelp
 	c.cluster.register(cmd.Flags())
+	loginFlag(cmd.Flags(), &c.login)
 	cmd.Flags().StringVarP(&c.output, "output", "o", "text", "`FORMAT`: text or json")
 	return cmd
 }
@@ -83,6 +84,7 @@ type record struct {
 	// Value is there for those who asked for it, as one of these.
 	Value       *string `json:"value,omitempty"`
 	ValueBase64 []byte  `json:"value_base64,omitempty"` // of a value that is not in UTF-8
+	Hidden      int     `json:"hidden,omitempty"`       // see data.Event
 	*statRecord
 }
 

@@ -19,7 +19,7 @@ func newGet() *cobra.Command {
 	return c.register(&cobra.Command{
 		Use:     "get PATH",
 		Short:   "Print the value of a znode",
-		Long:    "Print the value of a znode, byte by byte, without a line end of its own.",
+		Long:    "Print the exact value of a znode. On a terminal, control characters are escaped.",
 		Example: "  strata get /config/limits\n  strata get /config/limits -o json",
 		Args:    arguments(1, 1),
 		RunE: c.run(func(
@@ -44,7 +44,8 @@ func newSet() *cobra.Command {
 	cmd := c.register(&cobra.Command{
 		Use:   "set PATH VALUE",
 		Short: "Set the value of a znode",
-		Long: `Set the value of a znode. The znode and its parents are created if they are missing.
+		Long: `Set the value of a znode. The znode and its parents are created if they are missing. With --login,
+only that user can access a new znode. New parents are open to everyone.
 
 VALUE is the value itself, not the name of a file. - reads it from stdin, byte by byte: also a line
 end, which echo adds and printf does not. It may have 256 MiB. A value that begins with a dash goes behind two of them:
@@ -69,7 +70,7 @@ strata set /a -- -1`,
 			case version != tiers.AnyVersion:
 				only = append(only, data.IfVersion(version))
 			}
-			stat, err := data.Put(ctx, t, args[0], value, only...)
+			stat, err := data.Put(ctx, ownedBy(t, args[0], c.who), args[0], value, only...)
 			if version != tiers.AnyVersion && errors.Is(err, tiers.ErrContract) {
 				return fmt.Errorf("put %s: members don't compare versions there, as its route is "+
 					"eventual: leave out --if-version", args[0])
@@ -201,6 +202,8 @@ that is below it. The znode need not exist yet. Each event is a line:
   deleted PATH
   complete PATH        once: what follows are changes
 
+Znodes that you may not read are skipped, and their number is reported on stderr.
+
 If changes come faster than they are read, steps in between are left out, never the last state. It
 goes on through elections, and finds another member when its own is gone.`,
 		Example: `  strata watch /services/api
@@ -220,6 +223,7 @@ goes on through elections, and finds another member when its own is gone.`,
 			for event, err := range data.Watch(ctx, t, args[0], opts...) {
 				if err == nil {
 					err = c.printEvent(cmd.OutOrStdout(), &event)
+					reportHidden(cmd, event.Hidden)
 				}
 				if err != nil {
 					return err
@@ -240,6 +244,6 @@ func (c *znodeCommand) printEvent(w io.Writer, e *data.Event) error {
 	if e.Kind == data.Present {
 		r = recordOf(e.Path, &e.Stat).with(e.Value)
 	}
-	r.Event = e.Kind.String()
+	r.Event, r.Hidden = e.Kind.String(), e.Hidden
 	return printLine(w, r)
 }
