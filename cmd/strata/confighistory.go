@@ -33,7 +33,6 @@ func (c *znodeCommand) writer() []tiers.Identity { return append([]tiers.Identit
 
 // registerVersions is register for the commands on values and their versions.
 func (c *znodeCommand) registerVersions(cmd *cobra.Command) *cobra.Command {
-	loginFlag(cmd.Flags(), &c.login)
 	return c.register(cmd)
 }
 

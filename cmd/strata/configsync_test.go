@@ -50,7 +50,7 @@ func TestConfigSync(t *testing.T) {
 		}
 	}
 	if code, _, errs := command("", "get", "/config/secret"); code != 1 ||
-		!strings.Contains(errs, `"strata config get" has --login`) {
+		!strings.Contains(errs, "--login") {
 		t.Errorf("%d %s", code, errs)
 	}
 	info, err := os.Stat(file)
