@@ -288,6 +288,10 @@ func (g *guest) submit(f frame, came time.Time) error {
 	if len(who) == 0 && g.rights.agent.Name != "" {
 		asked.Caller = []tiers.Identity{tiers.Tag(g.rights.agent.Name)}
 	}
+	if len(who) == 0 && len(t.Caller) > 0 {
+		// The agent dropped its identities. An empty caller would pass for an in-process one.
+		asked.Caller = append(asked.Caller, tiers.Anyone)
+	}
 	if err == nil {
 		g.rights.restrict(asked.Ops, who, clients)
 		err = g.mayUse(asked.Session)
