@@ -24,7 +24,8 @@ type TLS struct {
 	Cert, Key string
 	// Token is a file with a token that the members know, in place of Cert and Key.
 	Token string
-	// CA signs the certificates of all members, in PEM form.
+	// CA signs the certificates of all members, in PEM form. A relay also enforces the revocations
+	// in this file ("strata ca --revoke").
 	CA string
 }
 

@@ -160,6 +160,9 @@ type Config struct {
 	// AgentByToken, if set, tells the name of the agent that has a token, or false. So agents
 	// without certificates can prove who they are: in ACLs, that is the identity x509:CN=NAME, as
 	// for one with a certificate. It needs TLS, and may be called concurrently.
+	//
+	// It is called again every second for each open connection, so it must not block. The
+	// connection is closed if the token is no longer valid or maps to another name.
 	AgentByToken func(token string) (name string, ok bool)
 	// TLS encrypts the streams between members, and lets agents in where there are keys. Packets of
 	// gossip are encrypted by the key. Empty: streams are plain.

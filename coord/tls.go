@@ -20,7 +20,8 @@ type TLS struct {
 	Cert string
 	// Key is the private key of Cert.
 	Key string
-	// CA signs the certificates of all members and agents, and of nobody else.
+	// CA signs the certificates of all members and agents, and of nobody else. The file also
+	// lists revoked certificates ("strata ca --revoke"), whose open connections are closed.
 	CA string
 	// Optional also lets members without certificates take part, while a cluster gets its first
 	// ones. With a key, nobody between two members can keep them from TLS.

@@ -167,8 +167,8 @@ func (l *login) refuse(s *slot, code jute.Code, scheme, why string) error {
 	if len(scheme) > 32 {
 		scheme = scheme[:32]
 	}
-	if c.srv.notes.due("auth", scheme) {
-		c.srv.cfg.Logger.Warn("closing the connection after an authentication that failed",
+	if c.srv.notes.due("auth", scheme+" "+c.remote.String()) {
+		c.srv.cfg.Logger.Warn("audit: authentication failed",
 			"scheme", scheme, "why", why, "client", c.who(), "session", c.session().String())
 	}
 	s.zxid = zxidNone

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 
+	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/reload"
 )
 
@@ -31,7 +32,7 @@ const (
 )
 
 // Certificates loads a server's TLS files, and again when they have changed. Open connections keep
-// what they began with.
+// what they began with, but see TLS.Reverify.
 type Certificates struct {
 	value *reload.Value[*tls.Config]
 }
@@ -54,11 +55,18 @@ func LoadCertificates(f CertificateFiles, log *slog.Logger) (*Certificates, erro
 	return &Certificates{value: v}, nil
 }
 
-// Config returns a configuration for [TLS] whose handshakes use the current files.
+// Config returns a configuration for [TLS] whose handshakes use the current files. Its
+// VerifyConnection rejects the certificates that the CA file currently lists as revoked.
 func (c *Certificates) Config() *tls.Config {
 	config := c.value.Get().Clone() // what is asked of clients can be seen in it
 	config.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		return c.value.Get(), nil
+	}
+	config.VerifyConnection = func(state tls.ConnectionState) error {
+		if verify := c.value.Get().VerifyConnection; verify != nil {
+			return verify(state)
+		}
+		return nil
 	}
 	return config
 }
@@ -83,6 +91,11 @@ func (f *CertificateFiles) load() (*tls.Config, error) {
 	if !config.ClientCAs.AppendCertsFromPEM(pem) {
 		return nil, fmt.Errorf("the CA of clients: %s: %w", f.CA, errNoPEM)
 	}
+	revoked, err := certs.ParseRevocations(pem)
+	if err != nil {
+		return nil, fmt.Errorf("the CA of clients: %s: %w", f.CA, err)
+	}
+	config.VerifyConnection = revoked.Verify
 	config.ClientAuth = tls.RequireAndVerifyClientCert
 	if f.ClientAuth == WantCertificate {
 		config.ClientAuth = tls.VerifyClientCertIfGiven

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -36,6 +37,8 @@ type Server struct {
 	clients clients
 	console console
 	leases  leases
+
+	credentials certs.Monitor // see TLS.Reverify
 
 	majorityOnly atomic.Bool // see SetMajorityOnly
 	uncounted    func()      // ends that Config.Gate counts what clients have; constant
@@ -81,6 +84,9 @@ func Listen(cfg Config) (*Server, error) {
 	}
 	if cfg.TLS != nil && cfg.TLS.Listen != nil {
 		s.work.Go(func() { s.accept(cfg.TLS.Listen, secure) })
+	}
+	if cfg.TLS.reverifies() {
+		s.work.Go(func() { s.credentials.Run(s.ctx.Done(), cfg.Logger) })
 	}
 	if cfg.Gone != nil {
 		s.work.Go(s.sendAway)

@@ -73,6 +73,8 @@ func (s *stream) serve() error {
 	defer func() {
 		if s.tls == nil { // its readers are its own
 			s.putReader()
+		} else if c.srv.cfg.TLS.reverifies() {
+			c.srv.credentials.Remove(s.nc)
 		}
 	}()
 	reader, err := s.greet()

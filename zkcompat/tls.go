@@ -26,6 +26,14 @@ type TLS struct {
 	// SuperUser is the subject, in RFC 2253 form, that passes every ACL check. Empty: no such
 	// client.
 	SuperUser string
+	// Reverify calls Config.VerifyConnection every second for each open connection with a client
+	// certificate, and closes the connection on error. With [Certificates.Config], this disconnects
+	// clients whose certificates are revoked.
+	Reverify bool
+}
+
+func (t *TLS) reverifies() bool {
+	return t.verifies() && t.Reverify && t.Config.VerifyConnection != nil
 }
 
 // verifies reports whether clients can authenticate by a certificate.
@@ -99,6 +107,9 @@ func (s *stream) knowCertificate(state tls.ConnectionState) error {
 	name, err := certs.Subject(state.PeerCertificates[0].RawSubject)
 	if err != nil {
 		return fmt.Errorf("the subject of the client's certificate: %w", err)
+	}
+	if srv := s.conn.srv; srv.cfg.TLS.reverifies() {
+		srv.credentials.Add(s.nc, func() error { return srv.cfg.TLS.Config.VerifyConnection(state) })
 	}
 	out := &s.conn.out
 	out.identify(tiers.Identity{Scheme: "x509", ID: name}) // there is room: the connection is new

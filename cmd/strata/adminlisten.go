@@ -4,9 +4,12 @@ import (
 	"bufio"
 	"context"
 	"crypto/tls"
+	"log/slog"
 	"net"
 	"sync"
 	"time"
+
+	"github.com/strata-coord/strata/internal/certs"
 )
 
 const (
@@ -24,6 +27,7 @@ type adminListener struct {
 	net.Listener
 	config *tls.Config // nil: no TLS
 
+	monitor  certs.Monitor
 	accepted chan net.Conn
 	slots    chan struct{} // one for each open connection
 	ctx      context.Context
@@ -31,13 +35,18 @@ type adminListener struct {
 	work     sync.WaitGroup
 }
 
-func newAdminListener(l net.Listener, config *tls.Config, most int) *adminListener {
+func newAdminListener(
+	l net.Listener, config *tls.Config, most int, log *slog.Logger,
+) *adminListener {
 	a := &adminListener{
 		Listener: l, config: config, accepted: make(chan net.Conn),
 		slots: make(chan struct{}, most),
 	}
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	a.work.Go(a.run)
+	if config != nil {
+		a.work.Go(func() { a.monitor.Run(a.ctx.Done(), log) })
+	}
 	return a
 }
 
@@ -53,7 +62,11 @@ func (a *adminListener) run() {
 		}
 		select {
 		case a.slots <- struct{}{}:
-			c := &slotted{TCPConn: c.(*net.TCPConn), free: sync.OnceFunc(func() { <-a.slots })}
+			c := &slotted{TCPConn: c.(*net.TCPConn)}
+			c.free = sync.OnceFunc(func() {
+				a.monitor.Remove(c)
+				<-a.slots
+			})
 			a.work.Go(func() { a.begin(c) })
 		default:
 			c.Close()
@@ -78,13 +91,26 @@ func (a *adminListener) begin(tcp *slotted) {
 		}
 		c = &peeked{tcp, r}
 		if first[0] == handshakeByte {
-			c = tls.Server(c, a.config)
+			c = a.handshake(c, tcp)
 		}
 	}
 	select {
 	case a.accepted <- c:
 	case <-a.ctx.Done():
 	}
+}
+
+// handshake starts TLS on c and monitors the client certificate for revocation. After a failed
+// handshake, the result returns the error to the HTTP server, which logs it and closes tcp.
+func (a *adminListener) handshake(c net.Conn, tcp *slotted) *tls.Conn {
+	ctx, cancel := context.WithTimeout(a.ctx, firstByte)
+	defer cancel()
+	t := tls.Server(c, a.config)
+	if t.HandshakeContext(ctx) == nil && a.config.VerifyConnection != nil {
+		state := t.ConnectionState()
+		a.monitor.Add(tcp, func() error { return a.config.VerifyConnection(state) })
+	}
+	return t
 }
 
 // Accept returns the next connection, a *tls.Conn if it is one of TLS. Errors: net.ErrClosed.

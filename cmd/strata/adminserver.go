@@ -32,8 +32,9 @@ func newAdminFiles(a *adminSettings, log *slog.Logger) (*adminFiles, error) {
 		}
 	}
 	if a.users != "" {
-		f.users, err = reload.New([]string{a.users},
-			func() ([]admin.User, error) { return readAdminUsers(a.users) }, log)
+		// An empty list would open the listener to local clients. A user without credentials
+		// keeps it closed.
+		f.users, err = followUsers(a.users, readAdminUsers, []admin.User{{}}, log)
 		if err != nil {
 			return nil, fmt.Errorf("--admin-users: %w", err)
 		}

@@ -89,7 +89,7 @@ func parseAdminUsers(src []byte) ([]admin.User, error) {
 		}
 	}
 	if len(users) == 0 {
-		return nil, errors.New("it has no users: " + wantAdminUsers)
+		return nil, fmt.Errorf("it has %w: %s", errNoUsers, wantAdminUsers)
 	}
 	return users, nil
 }

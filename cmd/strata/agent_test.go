@@ -192,7 +192,7 @@ func TestAgentCredentials(t *testing.T) {
 	}
 	for text, want := range map[string]string{
 		"web: short": "16 printable", "a b: token-of-16-letters": "is no name",
-		"web: token-of-16-letters\ndb: token-of-16-letters": "the same token", "": "no users",
+		"web: token-of-16-letters\ndb: token-of-16-letters": "the same token",
 	} {
 		write(t, file("bad"), text)
 		if _, err := readAgentTokens(file("bad")); err == nil || !strings.Contains(err.Error(), want) ||

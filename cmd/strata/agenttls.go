@@ -77,13 +77,13 @@ func explainAgent(err error, c *agent.Config) error {
 // nothing of a token.
 type agentTokens map[[sha256.Size]byte]string
 
-// readAgentTokens reads a YAML file of lines NAME: TOKEN. Errors show no token.
+// readAgentTokens reads a YAML file of lines NAME: TOKEN, which may be empty. Errors show no token.
 func readAgentTokens(path string) (agentTokens, error) {
 	if err := private(path); err != nil {
 		return nil, err
 	}
 	users, err := readUsers(path)
-	if err != nil {
+	if err != nil && !errors.Is(err, errNoUsers) {
 		return nil, err
 	}
 	tokens := make(agentTokens, len(users))

@@ -23,6 +23,7 @@ type caRequest struct {
 	dir     string
 	members []string
 	agents  []string
+	revoke  []string
 	keyFile string
 	years   int
 	renew   bool
@@ -42,17 +43,21 @@ key can make members. Keys of members and agents can be removed here once they a
 
 Certificates end after --years. Members and agents warn in their logs 30 days before. --renew gives
 all of them a new end, with the same keys: copy cert.pem and ca.pem again, in any order. Who runs
-takes them over without a restart.`,
+takes them over without a restart.
+
+--revoke revokes one certificate, including its renewals, by listing its key in every ca.pem. Copy
+ca.pem to all members and relays: they close its connections within seconds.`,
 		Example: `  strata ca --member one=10.0.0.1 --member two=10.0.0.2 --member three=10.0.0.3 --agent web
   strata ca --member four=10.0.0.4,four.example.org
-  strata ca --renew`,
+  strata ca --renew
+  strata ca --revoke web`,
 		Args: arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			holders, err := r.holders()
 			if err != nil {
 				return err
 			}
-			if len(holders) == 0 && !r.renew {
+			if len(holders) == 0 && !r.renew && len(r.revoke) == 0 {
 				return fmt.Errorf("nobody to make a certificate for: name members and agents, like "+
 					"--member one=10.0.0.1: see %q", cmd.CommandPath()+" --help")
 			}
@@ -75,6 +80,7 @@ takes them over without a restart.`,
 		"(default: a new one)")
 	f.IntVar(&r.years, "years", r.years, "how long new certificates are valid, `N`")
 	f.BoolVar(&r.renew, "renew", false, "give all certificates in --dir a new end")
+	f.StringArrayVar(&r.revoke, "revoke", nil, "revoke the certificate of `NAME`, repeatable")
 	return cmd
 }
 
@@ -127,6 +133,17 @@ func (r *caRequest) do(w *strings.Builder, holders []certs.Holder) error {
 	folder, err := r.open(w)
 	if err != nil {
 		return err
+	}
+	for _, name := range r.revoke {
+		c, err := folder.Revoke(name)
+		if err != nil {
+			return fmt.Errorf("--revoke %s: %w", name, err)
+		}
+		fmt.Fprintf(w, "revoked %s: %v\n", filepath.Join(r.dir, name), certs.HolderOf(c))
+	}
+	if len(r.revoke) > 0 {
+		fmt.Fprintln(w, "\nCopy ca.pem to every member and relay: each accepts the certificate "+
+			"until then. No restart is needed.")
 	}
 	lifetime := time.Duration(r.years) * certs.Year
 	if r.renew {
@@ -185,6 +202,8 @@ func (r *caRequest) open(w *strings.Builder) (*certs.Folder, error) {
 		return folder, nil
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, fmt.Errorf("--dir: %w", err)
+	case len(r.revoke) > 0:
+		return nil, fmt.Errorf("--revoke: there is no CA in %s: specify it with --dir", r.dir)
 	case r.renew:
 		return nil, fmt.Errorf("--renew: there is no CA in %s: say with --dir where it is", r.dir)
 	}

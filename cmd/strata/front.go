@@ -279,7 +279,7 @@ func (f *front) serveAdmin(c admin.Config, trusting bool) error {
 	if f.adminFiles.certs != nil {
 		secure = f.adminFiles.certs.Config()
 	}
-	l := newAdminListener(f.adminListener, secure, adminConnections())
+	l := newAdminListener(f.adminListener, secure, adminConnections(), f.log)
 	f.work.Go(func() {
 		if err := f.web.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 			f.fail <- fmt.Errorf("the admin listener at %s failed: %w", f.adminListener.Addr(), err)

@@ -119,8 +119,7 @@ func newGuard(g *guardSettings, log *slog.Logger) (*guard, error) {
 	}
 	if g.saslUsers != "" {
 		var err error
-		v.users, err = reload.New([]string{g.saslUsers},
-			func() (map[string]string, error) { return readUsers(g.saslUsers) }, log)
+		v.users, err = followUsers(g.saslUsers, readUsers, nil, log)
 		if err != nil {
 			return nil, fmt.Errorf("--sasl-users: %w", err)
 		}
@@ -152,6 +151,6 @@ func (v *guard) apply(c *zkcompat.Config, l net.Listener) {
 	}
 	if v.certs != nil {
 		c.TLS = &zkcompat.TLS{Listen: l, Unify: v.settings.unify, Config: v.certs.Config(),
-			SuperUser: v.settings.x509Super}
+			SuperUser: v.settings.x509Super, Reverify: true}
 	}
 }

@@ -3,12 +3,33 @@ package main
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"strings"
 
 	"github.com/goccy/go-yaml"
 	"github.com/goccy/go-yaml/parser"
+
+	"github.com/strata-coord/strata/zkcompat/reload"
 )
+
+var errNoUsers = errors.New("no users")
+
+// followUsers loads a credentials file and follows its changes. An empty file is an error at
+// startup. Later it yields none, so that removing the last user revokes that user.
+func followUsers[T any](
+	path string, read func(string) (T, error), none T, log *slog.Logger,
+) (*reload.Value[T], error) {
+	started := false
+	return reload.New([]string{path}, func() (T, error) {
+		users, err := read(path)
+		if started && errors.Is(err, errNoUsers) {
+			return none, nil
+		}
+		started = true
+		return users, err
+	}, log)
+}
 
 // readUsers reads a YAML file of lines USER: PASSWORD. Errors show no password.
 func readUsers(path string) (map[string]string, error) {
@@ -51,7 +72,7 @@ func readUsers(path string) (map[string]string, error) {
 		}
 	}
 	if len(users) == 0 {
-		return nil, fmt.Errorf("%s has no users: want lines of USER: PASSWORD", path)
+		return nil, fmt.Errorf("%s has %w: want lines of USER: PASSWORD", path, errNoUsers)
 	}
 	return users, nil
 }

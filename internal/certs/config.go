@@ -21,7 +21,7 @@ func (s *Source) Server() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{p.Own},
 		// An agent may show a token instead, inside.
-		ClientCAs: p.CA, ClientAuth: tls.VerifyClientCertIfGiven,
+		ClientCAs: p.CA, ClientAuth: tls.VerifyClientCertIfGiven, VerifyConnection: s.Verify,
 		// A ticket would outlive a change of the CA. And a dialer that only writes would close the
 		// connection with the ticket unread, which breaks what was written.
 		SessionTicketsDisabled: true,
@@ -32,7 +32,8 @@ func (s *Source) Server() *tls.Config {
 // none.
 func (s *Source) Client() (c *tls.Config, token string) {
 	p := s.now()
-	c = &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: p.CA, ServerName: MemberName}
+	c = &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: p.CA, ServerName: MemberName,
+		VerifyConnection: s.Verify}
 	if p.Own.Leaf != nil {
 		c.Certificates = []tls.Certificate{p.Own}
 	}

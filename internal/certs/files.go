@@ -37,9 +37,10 @@ func (f Files) names() []string {
 // Pair is a certificate with its key, and the CA whose certificates are believed. It is not changed
 // once made.
 type Pair struct {
-	Own   tls.Certificate // none: there is a token
-	CA    *x509.CertPool
-	Token string
+	Own     tls.Certificate // none: there is a token
+	CA      *x509.CertPool
+	Revoked Revocations // from the CA file
+	Token   string
 }
 
 const howToMake = `"strata ca" makes them`
@@ -57,6 +58,9 @@ func (f Files) Read(member bool) (*Pair, error) {
 	p := &Pair{CA: x509.NewCertPool()}
 	if !p.CA.AppendCertsFromPEM(ca) {
 		return wrong("%s has no certificate in PEM form: want those of the cluster's CA", f.CA)
+	}
+	if p.Revoked, err = ParseRevocations(ca); err != nil {
+		return wrong("%s: %w", f.CA, err)
 	}
 	if f.Token != "" {
 		p.Token, err = readToken(f.Token)

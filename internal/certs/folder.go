@@ -18,7 +18,7 @@ import (
 
 // Folder keeps a CA, and a folder with all that one machine needs for each certificate:
 //
-//	ca/cert.pem    ca/key.pem                  ca/strata.key
+//	ca/cert.pem    ca/key.pem                  ca/strata.key  ca/revoked.pem
 //	NAME/cert.pem  NAME/key.pem  NAME/ca.pem   NAME/strata.key, of members
 //
 // Each is written whole under another name first. The keys of machines are not read again: they may
@@ -28,6 +28,8 @@ type Folder struct {
 	CA  *Authority
 	// ClusterKey is the file of the key that members share; empty: they get none.
 	ClusterKey []byte
+
+	revoked Revocations
 }
 
 const (
@@ -53,7 +55,7 @@ func NewFolder(dir string, lifetime time.Duration, clusterKey []byte) (*Folder, 
 	if err != nil {
 		return nil, err
 	}
-	f := &Folder{Dir: dir, CA: ca, ClusterKey: clusterKey}
+	f := &Folder{Dir: dir, CA: ca, ClusterKey: clusterKey, revoked: make(Revocations)}
 	return f, f.write(caFolder, ca.Cert, ca.Key)
 }
 
@@ -83,7 +85,7 @@ func OpenFolder(dir string) (*Folder, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	return f, nil
+	return f, f.loadRevocations()
 }
 
 // CertFile is where the certificate of that name is.
@@ -108,6 +110,9 @@ func (f *Folder) Add(h Holder, lifetime time.Duration) (c *x509.Certificate, mad
 		return nil, false, err
 	}
 	switch c, err := f.read(h.Name); {
+	case err == nil && f.revoked.contains(c):
+		return nil, false, fmt.Errorf("%s is %w, but revoked: remove it to issue a new certificate",
+			filepath.Join(f.Dir, h.Name), ErrExists)
 	case err == nil:
 		was := HolderOf(c)
 		slices.Sort(was.Hosts)
@@ -132,7 +137,7 @@ func (f *Folder) Add(h Holder, lifetime time.Duration) (c *x509.Certificate, mad
 }
 
 // Renew gives all certificates a new end, with their old keys, and the CA if it ends before. It
-// returns them.
+// returns them. Revoked certificates are skipped.
 func (f *Folder) Renew(lifetime time.Duration) (renewed []*x509.Certificate, err error) {
 	if time.Now().Add(lifetime).After(f.CA.Cert.NotAfter) {
 		if f.CA, err = f.CA.Renew(max(caLifetime, lifetime)); err != nil {
@@ -158,9 +163,12 @@ func (f *Folder) Renew(lifetime time.Duration) (renewed []*x509.Certificate, err
 		if err != nil {
 			return renewed, err
 		}
+		if f.revoked.contains(old) {
+			continue
+		}
 		c, err := f.CA.Certify(HolderOf(old), old.PublicKey, lifetime)
 		if err == nil {
-			err = errors.Join(replace(filepath.Join(f.Dir, name, CAName), f.CA.Cert),
+			err = errors.Join(replaceFile(filepath.Join(f.Dir, name, CAName), f.caFile()),
 				replace(f.CertFile(name), c))
 		}
 		if err != nil {
@@ -206,7 +214,7 @@ func (f *Folder) write(name string, c *x509.Certificate, key crypto.PrivateKey) 
 		CertName: encode("CERTIFICATE", c.Raw), KeyName: encode("PRIVATE KEY", der),
 	}
 	if name != caFolder {
-		files[CAName] = encode("CERTIFICATE", f.CA.Cert.Raw)
+		files[CAName] = f.caFile()
 	}
 	if len(f.ClusterKey) > 0 && (name == caFolder || IsMember(c)) {
 		files[ClusterKeyName] = f.ClusterKey
@@ -225,7 +233,12 @@ func (f *Folder) write(name string, c *x509.Certificate, key crypto.PrivateKey) 
 
 // replace writes a certificate over an old one.
 func replace(path string, c *x509.Certificate) error {
-	if err := os.WriteFile(path+".new", encode("CERTIFICATE", c.Raw), 0o644); err != nil {
+	return replaceFile(path, encode("CERTIFICATE", c.Raw))
+}
+
+// replaceFile atomically replaces a world-readable file.
+func replaceFile(path string, content []byte) error {
+	if err := os.WriteFile(path+".new", content, 0o644); err != nil {
 		return err
 	}
 	return os.Rename(path+".new", path)

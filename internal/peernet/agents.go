@@ -117,7 +117,7 @@ func (p *Port) admitAgent(stream net.Conn, first Protocol) (net.Conn, error) {
 		}
 		if p.opts.AgentByToken != nil {
 			if name, ok := p.opts.AgentByToken(token); ok {
-				return tokened{stream.(secured), name}, nil
+				return p.monitorToken(stream.(secured), token, name), nil
 			}
 		}
 		why = unknownToken
@@ -128,6 +128,17 @@ func (p *Port) admitAgent(stream net.Conn, first Protocol) (net.Conn, error) {
 	}
 	refuse(stream, answer(why))
 	return nil, fmt.Errorf("%w: %s", errAgent, why)
+}
+
+// monitorToken closes s once token no longer authenticates the agent name.
+func (p *Port) monitorToken(s secured, token, name string) tokened {
+	p.monitor.Add(s.NetConn(), func() error {
+		if current, ok := p.opts.AgentByToken(token); !ok || current != name {
+			return fmt.Errorf("the token of agent %q is revoked", name)
+		}
+		return nil
+	})
+	return tokened{s, name}
 }
 
 func readToken(r io.Reader) (string, error) {
@@ -193,7 +204,7 @@ func secure(c net.Conn, own *certs.Source, host string) (net.Conn, error) {
 	if host != "" {
 		config.ServerName = host
 	}
-	t := secured{tls.Client(c, config)}
+	t := secured{Conn: tls.Client(c, config)}
 	err := t.Handshake()
 	var alert *net.OpError
 	switch {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"slices"
 	"time"
@@ -70,6 +71,9 @@ func (p *Port) open(ctx context.Context, proto Protocol, addr string, inside boo
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
+	if s, ok := stream.(secured); ok && p.tcp != nil { // only a listening Port runs its monitor
+		stream = s.monitored(&p.monitor, p.opts.Certificates)
+	}
 	return stream, nil
 }
 
@@ -108,7 +112,7 @@ func (p *Port) announce(stream net.Conn, proto Protocol) (err error) {
 
 // hello finds the protocol of an accepted stream, and whether it is for whoever has dialled.
 // The caller must close a non-nil stream even if there is an error.
-func (p *Port) hello(c net.Conn) (net.Conn, Protocol, error) {
+func (p *Port) hello(c net.Conn) (_ net.Conn, _ Protocol, err error) {
 	if err := c.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return nil, 0, err
 	}
@@ -132,7 +136,12 @@ func (p *Port) hello(c net.Conn) (net.Conn, Protocol, error) {
 		if err := t.Handshake(); err != nil {
 			return nil, 0, certs.Explain(err)
 		}
-		stream = secured{t}
+		stream = secured{Conn: t}.monitored(&p.monitor, p.opts.Certificates)
+		defer func() {
+			if err != nil {
+				p.monitor.Remove(t.NetConn())
+			}
+		}()
 		if first, err = firstByte(stream); err != nil {
 			return nil, 0, certs.Explain(err)
 		}
@@ -204,7 +213,7 @@ func (p *Port) admit(stream net.Conn, proto Protocol) (_ Protocol, err error) {
 	default:
 		return 0, fmt.Errorf("unknown protocol %v", proto)
 	}
-	if offer == takesTLS && p.due(errPlain) {
+	if offer == takesTLS && p.due(errPlain, "") {
 		p.log.Warn("a member has no certificates yet: give it some, and make TLS required when all "+
 			"have theirs", "address", stream.RemoteAddr())
 	}
@@ -214,34 +223,45 @@ func (p *Port) admit(stream net.Conn, proto Protocol) (_ Protocol, err error) {
 // errPlain is the kind of warning for plain streams that are taken, as TLS is optional.
 var errPlain = errors.New("a plain stream")
 
-// warnEvery bounds the warnings of one kind: strangers may try as often as they like.
+// warnEvery bounds the warnings of one kind for one host.
 const warnEvery = time.Minute
 
 // warnings are told to whoever runs the member. All else may be noise from a port scan.
 var warnings = []error{ErrKey, ErrCertificate, errAgent}
 
-// warn tells why somebody gets no stream.
+// warn logs a failed authentication.
 func (p *Port) warn(with string, err error) {
 	for _, kind := range warnings {
 		if !errors.Is(err, kind) {
 			continue
 		}
-		if p.due(kind) {
-			p.log.Warn("a member, an agent or a stranger gets no stream", "address", with, "err", err)
+		if host, _, _ := net.SplitHostPort(with); p.due(kind, host) {
+			p.log.Warn("audit: authentication failed", "address", with, "err", err)
 		}
 		return
 	}
 }
 
-// due tells whether a kind of warning was not told for warnEvery; it is now.
-func (p *Port) due(kind error) bool {
-	now := time.Now()
+// maxWarnings limits the warnings for all hosts within warnEvery.
+const maxWarnings = 256
+
+// warningKey identifies warnings that are rate-limited together.
+type warningKey struct {
+	kind error
+	host string
+}
+
+// due reports whether a warning may be logged now, and if so records it.
+func (p *Port) due(kind error, host string) bool {
+	now, key := time.Now(), warningKey{kind, host}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	last, told := p.warned[kind]
-	if told && now.Sub(last) < warnEvery {
+	maps.DeleteFunc(p.warned, func(_ warningKey, at time.Time) bool {
+		return now.Sub(at) >= warnEvery
+	})
+	if _, recent := p.warned[key]; recent || len(p.warned) >= maxWarnings {
 		return false
 	}
-	p.warned[kind] = now
+	p.warned[key] = now
 	return true
 }

@@ -29,11 +29,27 @@ func (b *begun) Read(p []byte) (int, error) {
 }
 
 // secured is a stream inside TLS.
-type secured struct{ *tls.Conn }
+type secured struct {
+	*tls.Conn
+	monitor *certs.Monitor // nil if the peer's credentials are not rechecked
+}
+
+// monitored returns s registered with m, which closes it if the peer's certificate is revoked.
+// The caller must close the result.
+func (s secured) monitored(m *certs.Monitor, own *certs.Source) secured {
+	state := s.ConnectionState()
+	m.Add(s.NetConn(), func() error { return own.Verify(state) })
+	return secured{s.Conn, m}
+}
 
 // Close ends the connection at once: a tls.Conn would wait until the other side takes its goodbye.
 // What is said on streams tells its length, so an early end is noticed without one.
-func (s secured) Close() error { return s.NetConn().Close() }
+func (s secured) Close() error {
+	if s.monitor != nil {
+		s.monitor.Remove(s.NetConn())
+	}
+	return s.NetConn().Close()
+}
 
 // PeerCertificate is what the other side of a stream has shown, verified; nil for a plain stream.
 func PeerCertificate(c net.Conn) *x509.Certificate {

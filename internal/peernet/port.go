@@ -27,7 +27,7 @@ type Options struct {
 	// stream. Packets are not their matter. Empty: none.
 	Keys Keys
 	// AgentByToken, if set, tells the name of the agent that has a token. Tokens are taken inside
-	// TLS.
+	// TLS, and checked again every second while the stream is open.
 	AgentByToken func(token string) (name string, ok bool)
 	// Only are the protocols that are taken; empty: all.
 	Only []Protocol
@@ -46,15 +46,16 @@ type Port struct {
 	udp     net.PacketConn
 	done    chan struct{} // closed by Close
 
+	monitor  certs.Monitor
 	verified verifiedConns
 	legacy   errorCache[string] // addresses that lack the identity handshake
 	rejected errorCache[target] // dials that recently failed verification
 
 	mu        sync.Mutex
-	listeners map[Protocol]*listener // guarded by mu
-	hellos    map[net.Conn]struct{}  // guarded by mu; accepted, protocol not yet known
-	closed    bool                   // guarded by mu
-	warned    map[error]time.Time    // guarded by mu; when a kind of warning was last told
+	listeners map[Protocol]*listener   // guarded by mu
+	hellos    map[net.Conn]struct{}    // guarded by mu; accepted, protocol not yet known
+	closed    bool                     // guarded by mu
+	warned    map[warningKey]time.Time // guarded by mu; when a kind of warning was last told
 
 	work sync.WaitGroup
 }
@@ -74,8 +75,11 @@ func Open(n Network, addr string, o Options) (*Port, error) {
 	}
 	p := &Port{network: n, opts: o, log: o.Logger, tcp: tcp, udp: udp,
 		listeners: make(map[Protocol]*listener), hellos: make(map[net.Conn]struct{}),
-		warned: make(map[error]time.Time), done: make(chan struct{})}
+		warned: make(map[warningKey]time.Time), done: make(chan struct{})}
 	p.work.Go(p.accept)
+	if o.Certificates != nil {
+		p.work.Go(func() { p.monitor.Run(p.done, p.log) })
+	}
 	return p, nil
 }
 

@@ -79,6 +79,8 @@ type Relay struct {
 	ctx   context.Context
 	stop  context.CancelFunc
 	work  sync.WaitGroup
+
+	monitor certs.Monitor // of feed streams; members monitor forwarded streams
 }
 
 // OpenRelay listens on addr; port 0 takes a free one.
@@ -104,6 +106,9 @@ func OpenRelay(n Network, addr string, o RelayOptions) (*Relay, error) {
 	}
 	r.ctx, r.stop = context.WithCancel(context.Background())
 	r.work.Go(r.accept)
+	if o.Certificates != nil {
+		r.work.Go(func() { r.monitor.Run(r.ctx.Done(), o.Logger) })
+	}
 	return r, nil
 }
 
@@ -249,14 +254,15 @@ func readWay(r io.Reader) ([]byte, error) {
 func (r *Relay) admit(c net.Conn) error {
 	stream := c
 	if r.opts.Certificates != nil {
-		t := secured{tls.Server(c, r.opts.Certificates.Server())}
+		t := secured{Conn: tls.Server(c, r.opts.Certificates.Server())}
 		if err := t.Handshake(); err != nil {
 			return certs.Explain(err)
 		}
-		if stream = t; PeerCertificate(t) == nil {
+		if PeerCertificate(t) == nil {
 			refuse(t, answer(wantsProof))
 			return fmt.Errorf("%w: it shows none", ErrCertificate)
 		}
+		stream = t.monitored(&r.monitor, r.opts.Certificates)
 	}
 	_, err := stream.Write(answer(""))
 	if err == nil {
@@ -264,6 +270,9 @@ func (r *Relay) admit(c net.Conn) error {
 	}
 	if err == nil && !r.feeds.offer(stream) {
 		err = errors.New("nobody feeds agents here")
+	}
+	if err != nil {
+		r.monitor.Remove(c)
 	}
 	return err
 }

@@ -1,0 +1,61 @@
+package certs
+
+import (
+	"log/slog"
+	"maps"
+	"net"
+	"sync"
+	"time"
+)
+
+// recheckInterval is how often a Monitor checks each connection.
+const recheckInterval = time.Second
+
+// Monitor closes connections whose credentials are revoked after the handshake. The zero value is
+// ready to use, and its methods may be called concurrently.
+type Monitor struct {
+	mu     sync.Mutex
+	checks map[net.Conn]func() error
+}
+
+// Add monitors c until Remove, replacing any earlier check. c.Close must not block, so pass the
+// connection underneath a tls.Conn.
+func (m *Monitor) Add(c net.Conn, check func() error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.checks == nil {
+		m.checks = make(map[net.Conn]func() error)
+	}
+	m.checks[c] = check
+}
+
+// Remove stops monitoring c.
+func (m *Monitor) Remove(c net.Conn) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.checks, c)
+}
+
+// Run periodically closes the connections whose check fails, until done is closed.
+func (m *Monitor) Run(done <-chan struct{}, log *slog.Logger) {
+	tick := time.NewTicker(recheckInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-done:
+			return
+		case <-tick.C:
+		}
+		m.mu.Lock()
+		checks := maps.Clone(m.checks)
+		m.mu.Unlock()
+		for c, check := range checks {
+			if err := check(); err != nil {
+				log.Warn("audit: closing connection with revoked credentials",
+					"address", c.RemoteAddr(), "err", err)
+				m.Remove(c)
+				c.Close()
+			}
+		}
+	}
+}
