@@ -25,7 +25,11 @@ func (h handler) backup(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	out := &backupStream{w: w, control: http.NewResponseController(w)}
+	// Log before sending, so that a crash cannot hide the download.
+	log := h.cfg.Logger.With("who", UserOf(r), "from", r.RemoteAddr)
+	log.Info("audit: backup download started")
 	err := h.cfg.Backup(r.Context(), out, r.URL.Query().Get("stale") == "true")
+	log.Info("audit: backup download finished", "bytes", out.sent, "complete", err == nil)
 	switch {
 	case err == nil:
 	case !out.begun:
@@ -44,11 +48,13 @@ type backupStream struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
 	begun   bool
+	sent    int64
 }
 
 func (s *backupStream) Write(b []byte) (n int, err error) {
 	for piece := range slices.Chunk(b, backupPiece) {
 		m, err := s.writePiece(piece)
+		s.sent += int64(m)
 		if n += m; err != nil {
 			return n, err
 		}

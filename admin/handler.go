@@ -81,8 +81,8 @@ type Config struct {
 	// Access decides who may ask. Nil: everybody who reaches the handler may, so the program keeps
 	// others away from it. Requests of foreign web pages change nothing in either case.
 	Access *Access
-	// Logger hears of each change that somebody asked for, at the level info, and of answers that
-	// could not be written. Nil: nobody.
+	// Logger receives audit records: changes and backup downloads at level info, rejected
+	// credentials at level warn. If nil, nothing is logged.
 	Logger *slog.Logger
 }
 
@@ -103,7 +103,7 @@ func Handler(cfg Config) (http.Handler, error) {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	cfg.complete()
-	h := handler{cfg: cfg, door: newDoor(&cfg)}
+	h := handler{cfg: cfg, door: newDoor(&cfg), denials: new(denialLimiter)}
 	registry, err := newRegistry(h.door)
 	if err != nil {
 		return nil, err
@@ -130,8 +130,9 @@ func (c *Config) complete() {
 }
 
 type handler struct {
-	cfg  Config
-	door *door
+	cfg     Config
+	door    *door
+	denials *denialLimiter
 }
 
 // sparing leaves connections free for the door: other requests may hang with the member.

@@ -1,0 +1,61 @@
+package admin
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+)
+
+// Any client can cause denials, so their logging is limited per window.
+const (
+	denialWindow      = time.Minute
+	maxDenialsPerHost = 10
+	maxDenialHosts    = 256
+)
+
+// denialLimiter rate-limits audit records per host, so that one client can neither flood the log
+// nor mask the attempts of another.
+type denialLimiter struct {
+	mu         sync.Mutex
+	since      time.Time      // start of the window
+	logged     map[string]int // by host, in this window
+	suppressed int            // since the last record
+}
+
+// allow reports whether to log a denial, and how many were suppressed since the last record.
+func (l *denialLimiter) allow(host string) (suppressed int, ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if time.Since(l.since) >= denialWindow {
+		l.since, l.logged = time.Now(), make(map[string]int)
+	}
+	if n := l.logged[host]; n >= maxDenialsPerHost || n == 0 && len(l.logged) >= maxDenialHosts {
+		l.suppressed++
+		return 0, false
+	}
+	l.logged[host]++
+	suppressed, l.suppressed = l.suppressed, 0
+	return suppressed, true
+}
+
+// auditDenial logs a rejected request that presented credentials. who is empty if they are invalid.
+// It omits the query, where a client may have put a token by mistake.
+func (h handler) auditDenial(r *http.Request, who string, denial *refusal) {
+	if r.Header.Get("Authorization") == "" && certificate(r) == nil {
+		return
+	}
+	host, _, _ := net.SplitHostPort(r.RemoteAddr) // empty for Unix sockets
+	suppressed, ok := h.denials.allow(host)
+	if !ok {
+		return
+	}
+	message := "audit: permission denied"
+	if who == "" {
+		message = "audit: authentication failed"
+	}
+	h.cfg.Logger.Warn(message, "who", who, "from", r.RemoteAddr,
+		"what", fmt.Sprintf("%.16s %.256s", r.Method, r.URL.Path), "status", denial.code,
+		"reason", fmt.Sprintf("%.256s", denial.text), "suppressed", suppressed)
+}
