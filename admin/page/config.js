@@ -1,7 +1,7 @@
 // Configuration: which values have changed last, and releases.
 import {ask, query} from "./ask.js";
 import {isAgent, link, now, page, seldom, typing} from "./page.js";
-import {finder, h, more, nothing, panel, soft, when} from "./parts.js";
+import {finder, h, hidden, more, nothing, panel, soft, when} from "./parts.js";
 import * as releases from "./releases.js";
 import * as value from "./value.js";
 
@@ -77,6 +77,7 @@ export function view(place) {
           ),
         ),
         values && more(values.count - values.znodes.length, "search for them"),
+        hidden(values?.hidden, "znode"),
         values &&
           !values.count &&
           nothing(

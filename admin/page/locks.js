@@ -1,7 +1,7 @@
 // Who holds which lock, and who waits since when.
 import {ask, query} from "./ask.js";
 import {link, page, seldom, typing} from "./page.js";
-import {finder, h, more, nothing, panel, soft, when} from "./parts.js";
+import {finder, h, hidden, more, nothing, panel, soft, when} from "./parts.js";
 import {count, span, age} from "./text.js";
 
 export const title = "Locks";
@@ -85,7 +85,9 @@ export function view() {
     answer && more(answer.count - answer.locks.length, "search for them"),
     answer &&
       !answer.count &&
+      !answer.hidden &&
       nothing(wanted ? "No lock has this name." : "Nobody holds a lock, or waits for one."),
+    hidden(answer?.hidden, "znode"),
     answer?.note && nothing(answer.note),
   );
 }

@@ -1,7 +1,7 @@
 // Parts that several views show. All that comes from the cluster is text here, never markup.
 import {page} from "./page.js";
 import {h} from "./preact.js";
-import {age, span} from "./text.js";
+import {age, count, span} from "./text.js";
 
 export {h};
 
@@ -59,6 +59,9 @@ export const finder = (id, label, value, onInput) =>
 // more says how many of a list are not shown, and how to see them.
 export const more = (n, how = "") =>
   n > 0 && h("p", {class: "soft"}, `and ${n.toLocaleString("en")} more${how && ": " + how}`);
+
+// hidden reports how many items a listing skipped because of their ACLs.
+export const hidden = (n, what) => n > 0 && nothing(`${count(n, what)} hidden by ACLs.`);
 
 // diff shows a unified diff, without the names of its sides.
 export function diff(text) {

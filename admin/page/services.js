@@ -2,7 +2,7 @@
 import {ask, query, serviceAt} from "./ask.js";
 import {confirm} from "./dialog.js";
 import {link, mayChange, now, page, seldom, typing} from "./page.js";
-import {button, finder, h, more, nothing, panel, soft, state, when} from "./parts.js";
+import {button, finder, h, hidden, more, nothing, panel, soft, state, when} from "./parts.js";
 import {count, number} from "./text.js";
 
 export const title = "Services";
@@ -158,9 +158,11 @@ export function view(place) {
       }),
       h("ul", {class: "rows"}, list.slice(0, shownRows).map(row)),
       answer && more(answer.services.length - Math.min(list.length, shownRows), "search for them"),
+      hidden(answer?.hidden, "service"),
       unasked(),
       answer &&
         !answer.services.length &&
+        !answer.hidden &&
         nothing(wanted ? "No service has this name." : "No service is registered."),
     ),
     place.rest &&

@@ -153,6 +153,21 @@ function content({binary, cut, size, value}) {
   ];
 }
 
+const permissions = {c: "create", d: "delete", r: "read", w: "write", a: "admin"};
+
+const aclEntry = ({scheme, id, perms}) =>
+  h(
+    "li",
+    {class: "row"},
+    h("span", {class: "wide"}, scheme + ":" + (scheme === "digest" ? id.split(":")[0] : id)),
+    soft([...perms].map((letter) => permissions[letter]).join(", ") || "none"),
+  );
+
+const acl = (entries) => [
+  h("h3", {}, "ACL"),
+  h("ul", {id: "acl", class: "rows"}, entries.map(aclEntry)),
+];
+
 // view shows what load has read.
 export function view() {
   const {path, znode, log, why} = shown;
@@ -177,6 +192,7 @@ export function view() {
       znode.size > 0 && button("Download", () => download(path)),
       changes && button("Delete", remove, "danger"),
     ),
+    znode.acl && acl(znode.acl),
     log && history(),
   ];
 }

@@ -2,7 +2,7 @@
 import {ask, query} from "./ask.js";
 import {create} from "./edit.js";
 import {link, mayChange, now, page, typing} from "./page.js";
-import {button, finder, h, more, nothing, panel, when} from "./parts.js";
+import {button, finder, h, hidden, more, nothing, panel, when} from "./parts.js";
 import * as value from "./value.js";
 
 export const title = "Znodes";
@@ -71,6 +71,7 @@ function results() {
       ),
     ),
     more(found.count - found.znodes.length, "search for more of the name"),
+    hidden(found.hidden, "znode"),
     !found.whole && nothing("There was no time to search all."),
     found.whole && !found.count && nothing("There is none."),
   ];

@@ -143,8 +143,9 @@ func TestParseBytes(t *testing.T) {
 
 func TestWordsThatAreNoCommands(t *testing.T) {
 	for want, args := range map[string][]string{
-		"zkCli.sh": {"getAcl", "/x"}, "strata rm -r PATH": {"deleteall", "/x"},
-		`strata set PATH`: {"put", "/x", "1"}, `"strata serve"`: {"start"}, "SIGTERM": {"stop"},
+		"zkCli.sh": {"listquota", "/x"}, "strata acl get": {"getAcl", "/x"},
+		"strata rm -r PATH": {"deleteall", "/x"},
+		`strata set PATH`:   {"put", "/x", "1"}, `"strata serve"`: {"start"}, "SIGTERM": {"stop"},
 		"--help": {"frobnicate"}, `"strata status"`: {"staus"},
 		"strata backup FILE": {"backup"}, `"b" is too much`: {"backup", "a", "b"},
 		"--join has no value":     {"serve", "--join", "--bootstrap-expect", "3"},

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/strata-coord/strata/tiers"
@@ -27,13 +29,16 @@ func contendersBelow(tree tiers.Tier) findContenders {
 	) (*contenders, error) {
 		p := &picture{Tier: tree, znodes: make(map[string]tiers.Change)}
 		whole, err := p.draw(ctx, below)
+		if err == nil && !whole {
+			err = p.findHidden(ctx)
+		}
 		if errors.Is(err, context.DeadlineExceeded) {
 			err = errors.New("no member has told them in time")
 		}
 		if err != nil {
 			return nil, fmt.Errorf("the locks below %s: %w: see them at a member", below, err)
 		}
-		c := &contenders{tier: p}
+		c := &contenders{tier: p, paths: slices.Collect(maps.Keys(p.hidden)), hidden: len(p.hidden)}
 		for at, z := range p.znodes {
 			if z.Stat.EphemeralOwner != 0 {
 				c.paths = append(c.paths, at)
@@ -64,6 +69,7 @@ type picture struct {
 	tiers.Tier // for the contracts
 
 	znodes map[string]tiers.Change
+	hidden map[string]bool // unreadable children of znodes
 }
 
 // draw takes all that is below a path. whole tells that nothing was hidden.
@@ -95,8 +101,36 @@ func (p *picture) draw(ctx context.Context, path string) (whole bool, err error)
 	}
 }
 
+// findHidden records the children that the feed omitted. Without them, the first readable waiter
+// of a lock would appear to hold it.
+func (p *picture) findHidden(ctx context.Context) error {
+	p.hidden = make(map[string]bool)
+	visible := make(map[string]int32)
+	for child := range p.znodes {
+		visible[tiers.ParentPath(child)]++
+	}
+	for dir, z := range p.znodes {
+		if z.Stat.NumChildren <= visible[dir] {
+			continue
+		}
+		v, err := p.Tier.Read(ctx, tiers.Query{Path: dir, Want: tiers.WantChildren, Prefix: true})
+		if err != nil && !errors.Is(err, tiers.ErrNoNode) && !errors.Is(err, tiers.ErrNoAuth) {
+			return err
+		}
+		for _, name := range v.Children {
+			if _, ok := p.znodes[dir+"/"+name]; !ok {
+				p.hidden[dir+"/"+name] = true
+			}
+		}
+	}
+	return nil
+}
+
 // Read implements tiers.Tier, for values and Stats.
 func (p *picture) Read(_ context.Context, q tiers.Query) (tiers.View, error) {
+	if p.hidden[q.Path] {
+		return tiers.View{}, &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoAuth}
+	}
 	z, ok := p.znodes[q.Path]
 	if !ok {
 		return tiers.View{}, &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoNode}

@@ -61,6 +61,8 @@ type contenders struct {
 	paths []string
 	at    map[tiers.SessionID]string // the members of their sessions, as far as that is known
 	note  string                     // which ones are missing; empty: none
+	// hidden counts the unreadable znodes, contenders or not, if that is known before the survey.
+	hidden int
 }
 
 // contendersAt returns how a member finds contenders.
@@ -81,6 +83,9 @@ type lockList struct {
 	Locks []lockState `json:"locks"`
 	Count int         `json:"count"`          // of all that were found
 	Note  string      `json:"note,omitempty"` // which locks this process can't tell of
+	// Hidden is the number of unreadable znodes. The search text does not filter it, because that
+	// would reveal their paths.
+	Hidden int `json:"hidden,omitempty"`
 }
 
 // lockState is a lock as /v1/locks tells it.
@@ -127,7 +132,7 @@ func (l *locks) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	// An error means that the caller has gone.
 	_ = json.NewEncoder(w).Encode(lockList{found[:min(len(found), shownLocks)], len(found),
-		all.Note})
+		all.Note, all.Hidden})
 }
 
 // look returns the locks as they were a moment ago. All who ask meanwhile get the same answer.
@@ -196,7 +201,12 @@ func (l *locks) survey(
 		return some
 	}
 	all := make([]lockState, 0, len(found))
+	hidden := 0
 	for _, x := range found {
+		hidden += x.Hidden
+		if len(x.Holders)+len(x.Waiting) == 0 {
+			continue
+		}
 		all = append(all, lockState{Path: x.Path, Holders: tell(x.Holders),
 			HolderCount: len(x.Holders), Waiting: tell(x.Waiting), WaitingCount: len(x.Waiting)})
 	}
@@ -206,5 +216,5 @@ func (l *locks) survey(
 		}
 		return a.Waiting[0].Since.Compare(b.Waiting[0].Since)
 	})
-	return lockList{all, len(all), there.note}, nil
+	return lockList{all, len(all), there.note, max(hidden, there.hidden)}, nil
 }

@@ -73,6 +73,6 @@ Start one member with "strata serve" and connect any ZooKeeper client to 127.0.0
 		newRestore(), newRecover(), newUpgrade(), newOutcome(), newKey(), newCA(),
 		newVersion(), newManual(),
 		newAgent(), newGet(), newSet(), newList(), newStat(), newRemove(), newWatch(), newConfig(),
-		newServices(), newTraffic(), newTop(), newLimit())
+		newACL(), newServices(), newTraffic(), newTop(), newLimit())
 	return root
 }

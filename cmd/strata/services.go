@@ -131,37 +131,39 @@ func (c *servicesCommand) list(ctx context.Context, cmd *cobra.Command, a discov
 	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
 		return err
 	}
-	if c.output == "json" {
-		return printLine(cmd.OutOrStdout(), struct {
-			Services []string `json:"services"`
-		}{append([]string{}, names...)})
-	}
-	if len(names) == 0 {
-		complain(cmd.ErrOrStderr(), errors.New("no service is registered yet: see \"strata "+
-			"services register --help\""))
-		return nil
-	}
-	counts := make([]int32, len(names))
+	stats, errs := make([]tiers.Stat, len(names)), make([]error, len(names))
 	slots := make(chan struct{}, countsAtOnce)
 	var work sync.WaitGroup
 	for n, name := range names {
 		slots <- struct{}{}
 		work.Go(func() {
 			defer func() { <-slots }()
-			stat, err := data.Stat(ctx, a, servicesDir+"/"+name)
-			if counts[n] = stat.NumChildren; err != nil {
-				counts[n] = -1
-			}
+			stats[n], errs[n] = data.Stat(ctx, a, servicesDir+"/"+name)
 		})
 	}
 	work.Wait()
-	rows := [][]string{{"SERVICE", "INSTANCES"}}
+	readable, rows := []string{}, [][]string{{"SERVICE", "INSTANCES"}}
 	for n, name := range names {
-		count := fmt.Sprint(counts[n])
-		if counts[n] < 0 {
+		count := fmt.Sprint(stats[n].NumChildren)
+		if errors.Is(errs[n], tiers.ErrNoAuth) {
+			continue
+		} else if errs[n] != nil {
 			count = "?"
 		}
-		rows = append(rows, []string{name, count})
+		readable, rows = append(readable, name), append(rows, []string{name, count})
+	}
+	hidden := len(names) - len(readable)
+	defer reportHidden(cmd, hidden)
+	if c.output == "json" {
+		return printLine(cmd.OutOrStdout(), struct {
+			Services []string `json:"services"`
+			Hidden   int      `json:"hidden,omitempty"`
+		}{readable, hidden})
+	}
+	if len(names) == 0 {
+		complain(cmd.ErrOrStderr(), errors.New("no service is registered yet: see \"strata "+
+			"services register --help\""))
+		return nil
 	}
 	return printTable(cmd.OutOrStdout(), rows)
 }

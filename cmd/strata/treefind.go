@@ -35,6 +35,8 @@ type findings struct {
 	Count  int          `json:"count"` // of all that were found
 	// Whole says that everything was searched: there was time enough.
 	Whole bool `json:"whole"`
+	// Hidden is the number of unreadable znodes, whose subtrees were not searched.
+	Hidden int `json:"hidden,omitempty"`
 }
 
 // find answers /v1/tree/find?below=/config&like=TEXT with the znodes whose path has the text, those
@@ -85,9 +87,13 @@ func (s *search) walk(ctx context.Context, path string) error {
 	}
 	// A picture of what is here will do, without a round to the leader.
 	v, err := s.tier.Read(ctx, tiers.Query{Path: path, Want: tiers.WantChildren, Prefix: true})
-	if errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrNoAuth) {
+	switch {
+	case errors.Is(err, tiers.ErrNoAuth):
+		s.Hidden++
 		return nil
-	} else if err != nil {
+	case errors.Is(err, tiers.ErrNoNode):
+		return nil
+	case err != nil:
 		return err
 	}
 	if strings.Contains(strings.ToLower(path), s.like) && (!s.values || v.Stat.DataLength > 0) {

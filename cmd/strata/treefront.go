@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -22,6 +23,8 @@ const (
 	shownBytes = 64 << 10
 	// shownChildren is how many names of children are.
 	shownChildren = 10_000
+	// aclTimeout limits the wait for the ACL of a znode.
+	aclTimeout = time.Second
 )
 
 // znodes shows znodes over HTTP, at the admin listener. That is there before the cluster is.
@@ -34,11 +37,12 @@ func (z *znodes) begin(t data.Tree) { z.tree.Store(&t) }
 
 // shownZnode is a znode as /v1/tree tells it.
 type shownZnode struct {
-	Path    string    `json:"path"`
-	Version int32     `json:"version"`
-	Size    int32     `json:"size"`
-	Changed time.Time `json:"changed"`
-	Owner   string    `json:"owner,omitempty"` // of an ephemeral: its session
+	Path    string     `json:"path"`
+	ACL     []aclEntry `json:"acl,omitempty"` // without password hashes
+	Version int32      `json:"version"`
+	Size    int32      `json:"size"`
+	Changed time.Time  `json:"changed"`
+	Owner   string     `json:"owner,omitempty"` // of an ephemeral: its session
 	// Value is the beginning of the data, if that is text. Cut: there is more of it, which
 	// /v1/tree/value has.
 	Value  string `json:"value,omitempty"`
@@ -123,6 +127,7 @@ func showZnode(r *http.Request, t data.Tree) (any, error) {
 		Children:   append([]string{}, names[:min(len(names), shownChildren)]...),
 		ChildCount: len(names),
 	}
+	z.ACL = readShownACL(r.Context(), t, path)
 	if v.Stat.EphemeralOwner != 0 {
 		z.Owner = v.Stat.EphemeralOwner.String()
 	}
@@ -139,4 +144,16 @@ func showZnode(r *http.Request, t data.Tree) (any, error) {
 		z.Value = string(begin)
 	}
 	return z, nil
+}
+
+// readShownACL returns the redacted ACL of a znode, or nil if it is unavailable. A partitioned
+// agent can still show cached values, but needs a member for ACLs.
+func readShownACL(ctx context.Context, t data.Tree, path string) []aclEntry {
+	ctx, cancel := context.WithTimeout(ctx, aclTimeout)
+	defer cancel()
+	v, err := t.Tier().Read(ctx, tiers.Query{Path: path, Want: tiers.WantACL})
+	if err != nil {
+		return nil
+	}
+	return redactDigests(formatACL(v.ACL))
 }

@@ -74,11 +74,13 @@ var elsewhere = map[string]string{
 	"rmr":       "say \"strata rm -r PATH\"",
 	"register":  "say \"strata services register NAME HOST:PORT\"",
 	"drain":     "say \"strata services drain NAME ID\"",
+	"getacl":    "use \"strata acl get PATH\"",
+	"setacl":    "use \"strata acl set PATH ENTRY...\"",
 	"ls2":       "say \"strata ls PATH\" or \"strata stat PATH\"",
 }
 
 // zooKeeperWords are commands of ZooKeeper's client that have no counterpart here.
-var zooKeeperWords = []string{"sync", "getacl", "setacl", "addauth", "setquota", "listquota",
+var zooKeeperWords = []string{"sync", "addauth", "setquota", "listquota",
 	"delquota", "connect", "config", "reconfig"}
 
 // knownCommand explains words that are no commands.

@@ -74,7 +74,8 @@ func (d *Directory) Names(ctx context.Context) ([]string, error) {
 // have slashes, as in "team/api".
 //
 // Errors: tiers.ErrBadArguments for what can't be a name; ErrTooMany; tiers.ErrClosed;
-// tiers.ErrUnavailable with ctx's, when that ends before the cluster has answered.
+// tiers.ErrUnavailable with ctx's, when that ends before the cluster has answered; tiers.ErrNoAuth if
+// the service is unreadable, which takes a few seconds to apply to one that is already followed.
 func (d *Directory) Use(
 	ctx context.Context, name string,
 ) (w *Watcher, release func(), err error) {
@@ -95,7 +96,9 @@ func (d *Directory) Use(
 	})
 	select {
 	case <-f.opened:
-		err = f.err
+		if err = f.err; err == nil && f.watcher.denied.Load() {
+			err = &tiers.OpError{Op: "follow", Path: path, Err: tiers.ErrNoAuth}
+		}
 	case <-ctx.Done():
 		err = fmt.Errorf("follow %s: %w: the cluster has not answered yet: %w", path,
 			tiers.ErrUnavailable, context.Cause(ctx))

@@ -37,6 +37,7 @@ type Watcher struct {
 	changed steps.Signal        // set and closed by run
 	sets    atomic.Uint64       // see Count. Written like set
 	derived sync.Map            // see Derive
+	denied  atomic.Bool         // the ACL of dir denied the last periodic read
 
 	events *events // the watch
 	book   *book   // owned by refresh's caller
@@ -207,6 +208,7 @@ func (w *Watcher) reach(ctx context.Context) cut {
 	v, err := w.tier.Read(ctx, tiers.Query{Path: w.dir, Want: tiers.WantStat})
 	switch {
 	case err == nil, errors.Is(err, tiers.ErrNoNode), errors.Is(err, tiers.ErrNoAuth):
+		w.denied.Store(errors.Is(err, tiers.ErrNoAuth))
 		return w.aged(v.Staleness)
 	case errors.Is(err, context.DeadlineExceeded):
 		err = fmt.Errorf("%w: the cluster has not answered for %v: %w", tiers.ErrUnavailable,

@@ -21,6 +21,8 @@ type Standing struct {
 	// Holders have it: one; several readers; or all who have permits of a semaphore.
 	Holders []Claimant
 	Waiting []Claimant // the next one first
+	// Hidden is the number of holders and waiters that are omitted because their ACLs deny reading.
+	Hidden int
 }
 
 // Claimant is somebody who holds a lock, or waits for it.
@@ -56,7 +58,7 @@ func Survey(
 		if err != nil {
 			return nil, fmt.Errorf("survey the locks: %w", err)
 		}
-		if len(x.Holders)+len(x.Waiting) > 0 {
+		if len(x.Holders)+len(x.Waiting)+x.Hidden > 0 {
 			all = append(all, x)
 		}
 	}
@@ -148,7 +150,7 @@ func (s *survey) standing(ctx context.Context, dir string, c *crowd) (x Standing
 		k, _ := parse(path)
 		if !semaphore && (i == 0 || k == reader && writers == 0) {
 			holders = append(holders, path)
-		} else if err := s.read(ctx, path, &x.Waiting); err != nil {
+		} else if err := s.read(ctx, path, &x.Waiting, &x.Hidden); err != nil {
 			return x, err
 		}
 		if k != reader {
@@ -156,7 +158,7 @@ func (s *survey) standing(ctx context.Context, dir string, c *crowd) (x Standing
 		}
 	}
 	for _, path := range holders {
-		if err := s.read(ctx, path, &x.Holders); err != nil {
+		if err := s.read(ctx, path, &x.Holders, &x.Hidden); err != nil {
 			return x, err
 		}
 	}
@@ -168,16 +170,19 @@ func (s *survey) exists(ctx context.Context, path string) (bool, error) {
 	if errors.Is(err, tiers.ErrNoNode) {
 		return false, nil
 	}
+	if errors.Is(err, tiers.ErrNoAuth) {
+		return true, nil
+	}
 	return err == nil, err
 }
 
-// read adds a claimant, unless it has gone meanwhile.
-func (s *survey) read(ctx context.Context, path string, to *[]Claimant) error {
+// read appends a claimant, or counts it as hidden. It ignores a deleted znode.
+func (s *survey) read(ctx context.Context, path string, to *[]Claimant, hidden *int) error {
 	q := tiers.Query{Path: path, Want: tiers.WantData, Prefix: true}
 	v, err := s.tier.Read(ctx, q)
 	if errors.Is(err, tiers.ErrNoAuth) {
-		q.Want = tiers.WantStat
-		v, err = s.tier.Read(ctx, q)
+		*hidden++
+		return nil
 	}
 	if errors.Is(err, tiers.ErrNoNode) {
 		return nil

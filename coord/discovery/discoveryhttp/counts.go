@@ -2,11 +2,14 @@ package discoveryhttp
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"strings"
 	"sync"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // mostCounts bounds the services that are counted for one request: each is followed from then on.
@@ -35,6 +38,7 @@ func (h *Handler) names(w http.ResponseWriter, r *http.Request) {
 	answer := struct {
 		Services []string `json:"services"`
 		Counts   []Count  `json:"counts,omitempty"`
+		Hidden   int      `json:"hidden,omitempty"` // unreadable services
 	}{Services: []string{}}
 	like := strings.ToLower(r.URL.Query().Get("like"))
 	for _, name := range names {
@@ -42,10 +46,29 @@ func (h *Handler) names(w http.ResponseWriter, r *http.Request) {
 			answer.Services = append(answer.Services, name)
 		}
 	}
+	answer.Services, answer.Hidden = h.filterReadable(ctx, answer.Services)
 	if r.URL.Query().Get("counts") == "true" {
 		answer.Counts = h.count(ctx, answer.Services[:min(len(answer.Services), mostCounts)])
 	}
 	sendJSON(w, answer)
+}
+
+// filterReadable removes the services whose ACLs deny reading, and counts them.
+func (h *Handler) filterReadable(ctx context.Context, names []string) (_ []string, hidden int) {
+	denied := make([]bool, len(names))
+	_ = steps.Each(len(names), func(i int) error {
+		_, err := h.node.Tier().Read(ctx,
+			tiers.Query{Path: h.dir + "/" + names[i], Want: tiers.WantStat, Prefix: true})
+		denied[i] = errors.Is(err, tiers.ErrNoAuth)
+		return nil // after other errors the name stays: the parent's ACL allows listing it
+	})
+	readable := make([]string, 0, len(names))
+	for i, name := range names {
+		if !denied[i] {
+			readable = append(readable, name)
+		}
+	}
+	return readable, len(names) - len(readable)
 }
 
 func (h *Handler) count(ctx context.Context, names []string) []Count {

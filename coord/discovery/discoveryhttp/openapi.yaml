@@ -32,6 +32,7 @@ paths:
                   services:
                     type: array
                     items: {type: string}
+                  hidden: {type: integer, description: The number of services hidden by ACLs.}
                   counts:
                     type: array
                     items:
@@ -171,6 +172,10 @@ paths:
       responses:
         "200":
           description: A target group for each instance.
+          headers:
+            Strata-Hidden:
+              description: The number of services hidden by ACLs.
+              schema: {type: integer}
           content:
             application/json:
               schema:

@@ -2,6 +2,7 @@ package discoveryhttp
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"regexp"
@@ -11,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // target is a target group as Prometheus' http_sd wants it.
@@ -23,7 +25,8 @@ type target struct {
 const servicesAtOnce = 32
 
 // targets answers Prometheus: all instances, of the services that are asked for or of all, also
-// those that get no calls. With port=NAME, those that have such a port, at that.
+// those that get no calls. With port=NAME, those that have such a port, at that. Unreadable
+// services are skipped and counted in a header, because Prometheus defines the body.
 func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	names, port := q["service"], q.Get("port")
@@ -59,8 +62,11 @@ func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 		})
 	}
 	work.Wait()
+	hidden := 0
 	for _, err := range errs {
-		if err != nil { // Prometheus keeps what it has
+		if errors.Is(err, tiers.ErrNoAuth) {
+			hidden++
+		} else if err != nil { // Prometheus keeps what it has
 			fail(w, err)
 			return
 		}
@@ -69,6 +75,7 @@ func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 	if all == nil {
 		all = []target{}
 	}
+	w.Header().Set("Strata-Hidden", strconv.Itoa(hidden))
 	sendJSON(w, all)
 }
 
