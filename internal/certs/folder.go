@@ -153,7 +153,7 @@ func (f *Folder) Renew(lifetime time.Duration) (renewed []*x509.Certificate, err
 	}
 	for _, e := range entries {
 		name := e.Name()
-		if CheckName(name) != nil {
+		if CheckName(name) != nil || e.Type().IsRegular() {
 			continue
 		}
 		old, err := f.read(name)
