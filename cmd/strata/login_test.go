@@ -20,7 +20,11 @@ func loginArgs(t *testing.T, user string) string {
 // returns the output.
 func expectCommand(t *testing.T, line string, wantCode int, want string) string {
 	t.Helper()
-	code, out, errs := command("", strings.Fields(line)...)
+	args := strings.Fields(line)
+	for i := range args {
+		args[i] = strings.Trim(args[i], "'") // for empty arguments
+	}
+	code, out, errs := command("", args...)
 	if code != wantCode || !strings.Contains(out+errs, want) {
 		t.Fatalf("strata %s: exit %d\n%s%s\nwant %d, %q", line, code, out, errs, wantCode, want)
 	}

@@ -53,7 +53,7 @@ func TestRevocationClosesOpenConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	config := &tls.Config{Certificates: []tls.Certificate{pair.Own}, RootCAs: pair.CA}
-	client, _, err := zk.Connect([]string{m.addrs["zk"]}, time.Minute,
+	client, _, err := zk.Connect([]string{m.addrs["clients"]}, time.Minute,
 		zk.WithLogger(slog.NewLogLogger(slog.DiscardHandler, slog.LevelInfo)),
 		zk.WithDialer(func(network, addr string, _ time.Duration) (net.Conn, error) {
 			return tls.Dial(network, addr, config)
