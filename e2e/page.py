@@ -133,6 +133,7 @@ def the_cluster_at_a_glance():
         page.shows("release", "-limit: 20", "+limit: 30")
         page.click("config", "/config/app")
         page.shows("znode", "limit: 30", "the first", EVIL)
+        page.shows("acl", "world:anyone", "create, delete, read, write, admin")
         page.click("versions", "version 1")
         page.shows("versions", "-limit: 10", "+limit: 20")
         page.click("tabs", "Znodes")
