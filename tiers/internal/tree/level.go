@@ -16,8 +16,11 @@ type Level uint32
 const (
 	// FirstLevel is what release 0.1.0 does. Its clusters have no level in their log.
 	FirstLevel Level = 0
+	// Level2 adds the replicated behavior introduced after release 0.2.0, which runs at level 1.
+	// docs/upgrades.md lists it.
+	Level2 Level = 2
 	// NewestLevel is the highest one that this program can follow.
-	NewestLevel Level = 1
+	NewestLevel Level = 2
 )
 
 // Level is the cluster's.

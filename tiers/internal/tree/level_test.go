@@ -3,6 +3,7 @@ package tree
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -60,7 +61,8 @@ func TestLaterLevels(t *testing.T) {
 		t.Errorf("a snapshot of a later level: %v", err)
 	}
 	_, err = DecodeEntry(AppendEntry(nil, &Entry{Level: NewestLevel + 1}))
-	if !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "level 2") {
+	if !errors.Is(err, ErrVersion) ||
+		!strings.Contains(err.Error(), fmt.Sprint("level ", NewestLevel+1)) {
 		t.Errorf("an entry that raises the level further: %v", err)
 	}
 	full := AppendEntry(nil, &Entry{History: &History{}})
