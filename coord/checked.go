@@ -90,8 +90,8 @@ func (c *checked) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 // check tells what is wrong with the value of op. known is the state of the rules that it went by;
 // 0: there is none for the path.
 func (c *checked) check(op *tiers.Op) (known tiers.Zxid, err error) {
-	if prefix, ok := tiers.RulePrefix(op.Path); ok {
-		return 0, c.checkRule(prefix, op.Data)
+	if tiers.AtOrBelow(op.Path, tiers.OwnPath) {
+		return 0, c.checkControlData(op)
 	}
 	found, at := strong.RulesOf(c.strong, op.Path)
 	if len(found) == 0 && len(c.own) == 0 {

@@ -56,6 +56,9 @@ func newRuleSet() *cobra.Command {
 first: if one breaks the rule, all such values are listed, and nothing changes (exit code 4). When
 the command ends with 0, every member goes by the rule.
 
+Setting a rule requires admin permission on PATH and on every znode below it that has children.
+Existing values that you may not read are skipped and counted. The rule applies to their next write.
+
 A check is a condition in CEL. It may use value, the document; text, the value as it is written; and
 path, that of the znode.`,
 		Example: `  strata config rule set /config/limits --schema limits.schema.json
@@ -152,32 +155,32 @@ func (c *znodeCommand) setRule(
 	if err != nil {
 		return err
 	}
-	var bad []rules.BadValue
+	var hidden int
+	opts := []rules.Option{rules.CountHidden(&hidden)}
 	switch {
 	case f.dry:
-		if bad, err = rules.Try(ctx, t, path, r); err == nil && len(bad) > 0 {
-			err = rules.ErrValues
-		}
+		opts = append(opts, rules.DryRun())
 	case f.keep:
-		bad, err = rules.Set(ctx, t, path, r, rules.KeepValues())
-	default:
-		bad, err = rules.Set(ctx, t, path, r)
+		opts = append(opts, rules.KeepValues())
 	}
+	bad, err := rules.Set(ctx, t, path, r, opts...)
 	refused := errors.Is(err, rules.ErrValues)
 	if err != nil && !refused {
 		return err
 	}
 	if c.output == "json" {
 		err = errors.Join(err, printLine(cmd.OutOrStdout(), struct {
-			Path string      `json:"path"`
-			Set  bool        `json:"set"`
-			Bad  []badRecord `json:"bad"`
-		}{path, !refused && !f.dry, badRecords(bad)}))
+			Path   string      `json:"path"`
+			Set    bool        `json:"set"`
+			Bad    []badRecord `json:"bad"`
+			Hidden int         `json:"hidden,omitempty"`
+		}{path, !refused && !f.dry, badRecords(bad), hidden}))
 	} else {
 		for _, b := range bad {
 			fmt.Fprintf(cmd.OutOrStdout(), "%s: %v\n", b.Path, b.Err)
 		}
 	}
+	reportHidden(cmd, hidden)
 	if refused {
 		complain(cmd.ErrOrStderr(), err)
 		return codeRefused
@@ -191,11 +194,12 @@ type ruleRecord struct {
 	rules.Rule
 	Changed time.Time `json:"changed"`
 	// Enforced is false while a member that is far behind may still take bad values.
-	Enforced bool `json:"enforced"`
+	Enforced  bool `json:"enforced"`
+	Malformed bool `json:"malformed,omitempty"`
 }
 
 func ruleRecordOf(s *rules.Stored) ruleRecord {
-	return ruleRecord{s.Prefix, s.Rule, s.Changed.UTC(), s.Enforced}
+	return ruleRecord{s.Prefix, s.Rule, s.Changed.UTC(), s.Enforced, s.Malformed}
 }
 
 func newRuleGet() *cobra.Command {
@@ -253,6 +257,9 @@ func newRuleList() *cobra.Command {
 }
 
 func ruleLine(s *rules.Stored) string {
+	if s.Malformed {
+		return s.Prefix + "  malformed: replace or remove it\n"
+	}
 	var has []string
 	if s.Format != "" {
 		has = append(has, string(s.Format))

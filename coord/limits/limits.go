@@ -107,14 +107,7 @@ func write(ctx context.Context, t tiers.Tier, znode tiers.Op) error {
 }
 
 func makeParent(ctx context.Context, t tiers.Tier) error {
-	if err := steps.MakeAll(ctx, t, tiers.OwnPath); err != nil {
-		return err
-	}
-	err := submit(ctx, t, tiers.Op{Kind: tiers.OpCreate, Path: keptAt, ACL: readable})
-	if errors.Is(err, tiers.ErrNodeExists) {
-		return nil
-	}
-	return err
+	return steps.Ensure(ctx, tiers.As(t, administrator...), keptAt, nil, readable)
 }
 
 func submit(ctx context.Context, t tiers.Tier, ops ...tiers.Op) error {
@@ -152,25 +145,27 @@ func List(ctx context.Context, t Tree) (all []Limit, err error) {
 	}
 	for _, name := range names {
 		text, _, err := data.Get(ctx, t, keptAt+"/"+name)
-		if errors.Is(err, tiers.ErrNoNode) {
-			continue // removed since
+		if errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrNoAuth) {
+			continue // removed concurrently, or not written by Set
 		} else if err != nil {
 			return nil, err
 		}
-		if l, ok := decode(text); ok {
+		if l, ok := decode(keptAt+"/"+name, text); ok {
 			all = append(all, l)
 		}
 	}
 	return sorted(all), err
 }
 
-// decode returns false for what is no limit, or none any more. One of a later release may have
-// fields that are unknown here: without them it would be for others, too.
-func decode(text []byte) (l Limit, ok bool) {
+// decode parses the limit stored at path. It rejects a limit that is malformed or expired, has
+// unknown fields (ignoring them could widen its scope), or is stored under another name (Remove
+// could not delete it).
+func decode(path string, text []byte) (l Limit, ok bool) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
-	return l, d.Decode(&l) == nil && l.Complete() == nil &&
+	ok = d.Decode(&l) == nil && l.Complete() == nil && path == pathOf(l.Name()) &&
 		(l.Until.IsZero() || time.Now().Before(l.Until))
+	return l, ok
 }
 
 func sorted(all []Limit) []Limit {
@@ -188,7 +183,7 @@ func Follow(ctx context.Context, t Tree, g *gate.Gate, changed func([]Limit)) er
 		if err != nil {
 			return fmt.Errorf("follow the limits for clients: %w", err)
 		}
-		l, ok := decode(e.Value)
+		l, ok := decode(e.Path, e.Value)
 		switch {
 		case e.Kind == data.Complete:
 			complete = true

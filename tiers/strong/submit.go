@@ -25,6 +25,9 @@ func (t *Tier) submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	if t.Level() == tree.FirstLevel { // members of release 0.1.0 can't read it
 		txn.Note, txn.Ops = "", withoutAsOf(txn.Ops)
 	}
+	if r, err := t.tree.Preauthorize(&txn); err != nil {
+		return tiers.Completed(r, err)
+	}
 	size := order.Size(&txn)
 	if err := tooLarge(&txn, size, t.cfg.MaxTxn); err != nil {
 		return t.refused(largestPath(&txn), err)

@@ -36,7 +36,8 @@ const (
 // Config says whose configuration is offered. Node is required.
 type Config struct {
 	Node config.Node
-	// Caller returns who makes a change, for the log. Nil: nobody is named.
+	// Caller returns the identities that a change is authorized and logged with, in addition to
+	// those of Node. If nil, there are none.
 	Caller func(*http.Request) []tiers.Identity
 }
 

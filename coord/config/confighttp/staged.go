@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // Staged is a release that some hosts have first, and that not everybody has yet, in JSON. Fields
@@ -49,6 +51,11 @@ func (h *Handler) staged(ctx context.Context) ([]Staged, error) {
 	return list, err
 }
 
+// callerTree is the tree with the identities of an HTTP caller.
+type callerTree struct{ tier tiers.Tier }
+
+func (t callerTree) Tier() tiers.Tier { return t.tier }
+
 // withdraw takes a staged release back that not everybody has. done is false if it is none.
 func (h *Handler) withdraw(
 	ctx context.Context, r *http.Request,
@@ -61,11 +68,15 @@ func (h *Handler) withdraw(
 	case err != nil:
 		return x, true, err
 	}
-	who := ""
-	if all := h.cfg.Caller(r); len(all) > 0 {
-		who = all[0].ID
+	caller, who := h.cfg.Caller(r), ""
+	if len(caller) > 0 {
+		who = caller[0].ID
+		if caller[0].Scheme == "digest" { // the record is public, so omit the password hash
+			who, _, _ = strings.Cut(who, ":")
+		}
 	}
-	staged, err = rollout.Withdraw(ctx, h.cfg.Node, name, who, "")
+	tree := callerTree{tiers.As(h.cfg.Node.Tier(), caller...)}
+	staged, err = rollout.Withdraw(ctx, tree, name, who, "")
 	return Release{Name: name, Message: staged.Why, Undid: name, Time: time.Now().UTC(),
 		Changes: []release.Changed{}}, true, err
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/internal/stage"
@@ -13,31 +14,40 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Everybody may write the plan and the records, so they give nobody rights. A value that an access
-// control list protects is staged by a commit that also writes the present value again: only who
-// may write the path can make that. As long as that commit is the path's last one, the leader and
-// the programs know that the new value may take its place. The new value can be read by those who
-// may read the path: until the leader has said who that is, by nobody.
+// Members authorize changes to the plan and the records, but those written before feature level 2
+// may be forged, and ACLs can change during a rollout. The controller and the hosts therefore
+// require separate proof for a protected value: the commit that stages it also rewrites the current
+// value, which needs write permission. The proof holds while that commit is the path's latest.
+// A staged value is unreadable until the controller copies the readers from the path's ACL.
 
 // super passes every check.
 var super = []tiers.Identity{{Scheme: "super"}}
 
+// nobodyPrefix starts the ID of a digest identity that has no password.
+const nobodyPrefix = "nobody:"
+
 // closed is a list that admits nobody else.
 func closed() []tiers.ACL {
 	return []tiers.ACL{{Perms: tiers.PermRead,
-		Who: tiers.Identity{Scheme: "digest", ID: "nobody:" + rand.Text()}}}
+		Who: tiers.Identity{Scheme: "digest", ID: nobodyPrefix + rand.Text()}}}
 }
 
 // protected tells which steps change a value that an access control list protects. Error:
 // ErrProtected if they can't be staged.
 func protected(ctx context.Context, t Tree, p *release.Plan) ([]bool, error) {
 	all := make([]bool, len(p.Steps))
+	hasLogin := slices.ContainsFunc(p.As, func(id tiers.Identity) bool {
+		return id.Scheme == "digest"
+	})
 	err := steps.Each(len(all), func(i int) error {
 		s := &p.Steps[i]
 		if s.Same() {
 			return nil
 		}
-		open, err := steps.IsOpen(ctx, t.Tier(), s.Path, 0)
+		open, err := isOpenChange(ctx, t.Tier(), s.Path, s.Delete)
+		if !s.Exists && hasLogin {
+			open = false // the new znode would belong to the user
+		}
 		if all[i] = !open; err == nil && !open && (s.Delete || !s.Exists) {
 			err = fmt.Errorf("%w, and so only a release without stages can make or delete it",
 				ErrProtected)
@@ -57,13 +67,26 @@ func protected(ctx context.Context, t Tree, p *release.Plan) ([]bool, error) {
 			txn.Ops = append(txn.Ops, p.Steps[i].Again())
 		}
 	}
-	txn.Ops = append(txn.Ops, tiers.Op{Kind: tiers.OpCheck, Path: tiers.OwnPath + "/never",
-		Version: tiers.AnyVersion})
+	txn.Ops = append(txn.Ops, tiers.Op{Kind: tiers.OpCheck,
+		Path: tiers.OwnPath + "/" + rand.Text(), Version: tiers.AnyVersion})
 	_, err = tiers.Do(ctx, t.Tier(), txn)
 	if errors.Is(err, tiers.ErrNoAuth) {
 		return all, fmt.Errorf("%w: log in as somebody who may write it: %w", ErrProtected, err)
 	}
 	return all, nil // Begin finds out what else there is
+}
+
+// isOpenChange reports whether every client may write or delete the value at path. It returns
+// tiers.ErrNoAuth below /zookeeper, where an open ACL does not imply permission.
+func isOpenChange(ctx context.Context, t tiers.Tier, path string, deleted bool) (bool, error) {
+	if tiers.AtOrBelow(path, "/zookeeper") {
+		return false, fmt.Errorf("%w: znodes below /zookeeper cannot be staged", tiers.ErrNoAuth)
+	}
+	open, err := steps.IsOpen(ctx, t, path, 0)
+	if err != nil || !open || !deleted {
+		return open, err
+	}
+	return steps.AnyoneMay(ctx, t, steps.Parent(path), tiers.PermDelete, 0)
 }
 
 // guard lets those read the new values of protected paths who may read the paths, and nobody else.
@@ -87,7 +110,11 @@ func (s *Steerer) guard(ctx context.Context, r *Record) error {
 			}
 		}
 		if len(readers) == 0 {
-			readers = is.ACL
+			if len(is.ACL) == 1 && strings.HasPrefix(is.ACL[0].Who.ID, nobodyPrefix) {
+				readers = is.ACL
+			} else {
+				readers = closed()
+			}
 		}
 		if err == nil && !slices.Equal(readers, is.ACL) {
 			_, err = tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpSetACL, Path: to,
@@ -106,13 +133,8 @@ func (s *Steerer) vouch(ctx context.Context, r *Record) error {
 	t := s.tree.Tier()
 	return steps.Each(len(r.Changes), func(i int) error {
 		c := &r.Changes[i]
-		may, err := steps.IsOpen(ctx, t, c.Path, 0)
-		switch {
-		case err != nil:
-			return err
-		case may && c.Deleted:
-			may, err = steps.AnyoneMay(ctx, t, steps.Parent(c.Path), tiers.PermDelete, 0)
-		case !may && !c.Deleted:
+		may, err := isOpenChange(ctx, t, c.Path, c.Deleted)
+		if err == nil && !may && !c.Deleted {
 			may, err = stage.Vouched(ctx, tiers.As(t, super...), r.Name, c.Path, 0)
 		}
 		if err == nil && !may {

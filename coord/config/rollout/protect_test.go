@@ -13,6 +13,27 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
+// identityTree adds an identity to every request.
+type identityTree struct {
+	tree rollout.Tree
+	id   tiers.Identity
+}
+
+func (t identityTree) Tier() tiers.Tier { return tiers.As(t.tree.Tier(), t.id) }
+
+// Promotion would create the value with an open ACL, although it should belong to the user.
+func TestStagedCreateWithLoginIsRejected(t *testing.T) {
+	onFleet(t, 1, func(f *fleet) {
+		_, err := rollout.Prepare(f.Context(), f, release.Release{
+			Name: "new", As: []tiers.Identity{config.Digest("ann", "1")},
+			Changes: []release.Change{{Path: "/config/secret", Value: []byte("max: 1")}},
+		})
+		if !errors.Is(err, rollout.ErrProtected) {
+			f.Errorf("got %v, want ErrProtected", err)
+		}
+	})
+}
+
 // A protected value is staged by somebody who may write it, for those who may read it.
 func TestProtectedValues(t *testing.T) {
 	onFleet(t, 2, func(f *fleet) {
@@ -105,11 +126,17 @@ func TestProtectedValues(t *testing.T) {
 
 		has("with the former list again", 3, 2)
 
-		// Somebody who may not write the value puts another one into the place of the new one.
-		path := stage.ValuePath("next", secret)
-		if err := do(tiers.Anyone, tiers.Op{Kind: tiers.OpDelete, Path: path,
-			Version: tiers.AnyVersion}, tiers.Op{Kind: tiers.OpCreate, Path: path,
-			Data: []byte("max: 666"), ACL: tiers.OpenACL}); err != nil {
+		// Members deny replacing a staged value. One that was replaced before they enforced this,
+		// simulated here by a super user, is not promoted.
+		path, operator := stage.ValuePath("next", secret), tiers.Identity{Scheme: "super"}
+		replace := []tiers.Op{
+			{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion},
+			{Kind: tiers.OpCreate, Path: path, Data: []byte("max: 666"), ACL: tiers.OpenACL},
+		}
+		if err := do(tiers.Anyone, replace...); !errors.Is(err, tiers.ErrNoAuth) {
+			f.Fatalf("anonymous replacement: got %v, want ErrNoAuth", err)
+		}
+		if err := do(operator, replace...); err != nil {
 			f.Fatal(err)
 		}
 		f.wants(f.until("next", ended), rollout.Back, "was not staged by somebody who has that")
@@ -122,11 +149,12 @@ func TestProtectedValues(t *testing.T) {
 		if err := begin("lost", "max: 4", ann); err != nil {
 			f.Fatal(err)
 		}
-		if err := data.Delete(f.Context(), f, stage.ValuesPath+"/lost",
+		if err := data.Delete(f.Context(), identityTree{f, operator}, stage.ValuesPath+"/lost",
 			data.Recursive()); err != nil {
 			f.Error(err)
 		}
-		if _, err := rollout.Withdraw(f.Context(), f, "lost", "ann", ""); err != nil {
+		owner := identityTree{f, ann}
+		if _, err := rollout.Withdraw(f.Context(), owner, "lost", "ann", ""); err != nil {
 			f.Error(err)
 		}
 	})

@@ -23,6 +23,9 @@ type Stored struct {
 	// Enforced: no member takes a value without this rule any more. Else a member that is far
 	// behind may: set the rule again.
 	Enforced bool
+	// Malformed is set by List if the stored rule cannot be decoded. Members reject all values at
+	// and below Prefix until the rule is replaced or removed.
+	Malformed bool
 }
 
 // BadValue is a value that a rule refuses.
@@ -37,7 +40,17 @@ var ErrValues = errors.New("values that are there break the rule: correct them f
 // Option is for Set.
 type Option func(*options)
 
-type options struct{ keep bool }
+type options struct {
+	keep, dryRun bool
+	hidden       *int
+}
+
+// DryRun makes Set check the existing values without storing the rule.
+func DryRun() Option { return func(o *options) { o.dryRun = true } }
+
+// CountHidden makes Set store in n the number of znodes that it could not check because the caller
+// may not read them. Their descendants are neither checked nor counted.
+func CountHidden(n *int) Option { return func(o *options) { o.hidden = n } }
 
 // KeepValues sets the rule even if it refuses values that are there. They stay until they are
 // written again.
@@ -53,24 +66,26 @@ const spreads = 500 * time.Millisecond
 // were kept, or written while the rule was set.
 //
 // Other errors: what is wrong with the rule; tiers.ErrContract on eventual routes, and in clusters
-// at level 0; tiers.ErrNoAuth without the permission to administer prefix; those of data.Put. After
-// tiers.ErrUnknownOutcome, set it again.
+// at level 0; tiers.ErrNoAuth without admin permission on prefix and on every descendant that has
+// children; those of data.Put. After tiers.ErrUnknownOutcome, set it again.
 func Set(
 	ctx context.Context, t Tree, prefix string, r Rule, opts ...Option,
 ) (bad []BadValue, err error) {
-	var o options
+	o := options{hidden: new(int)}
 	for _, f := range opts {
 		f(&o)
 	}
 	record, err := r.encode()
 	if err == nil {
-		bad, err = Try(ctx, t, prefix, r)
+		bad, *o.hidden, err = checkExisting(ctx, t, prefix, r)
 	}
 	switch {
 	case err != nil:
 		return nil, err
 	case len(bad) > 0 && !o.keep:
 		return bad, fmt.Errorf("rule of %s: %w", prefix, ErrValues)
+	case o.dryRun:
+		return bad, nil
 	}
 	stat, err := data.Put(ctx, t, tiers.RulePath(prefix), record)
 	if err == nil {
@@ -79,7 +94,8 @@ func Set(
 	if err != nil {
 		return nil, fmt.Errorf("rule of %s: %w", prefix, err)
 	}
-	return Try(ctx, t, prefix, r)
+	bad, *o.hidden, err = checkExisting(ctx, t, prefix, r)
+	return bad, err
 }
 
 // enforce has the tree refuse values of members that don't know that version of a rule: it does so
@@ -104,27 +120,38 @@ func enforce(ctx context.Context, t tiers.Tier, path string, version int32) erro
 	return err
 }
 
-// Try returns the values at prefix and below that a rule would refuse. It changes nothing. Errors:
-// what is wrong with the rule, tiers.ErrContract on eventual routes, those of data.Watch.
+// Try returns the values at and below prefix that a rule would reject, skipping znodes that the
+// caller may not read. It changes nothing. It fails if the rule is invalid, with tiers.ErrContract
+// on eventual routes, and with the errors of data.Watch.
 func Try(ctx context.Context, t Tree, prefix string, r Rule) (bad []BadValue, err error) {
+	bad, _, err = checkExisting(ctx, t, prefix, r)
+	return bad, err
+}
+
+// checkExisting implements Try, and also returns the number of unreadable znodes.
+func checkExisting(
+	ctx context.Context, t Tree, prefix string, r Rule,
+) (bad []BadValue, hidden int, err error) {
 	c, err := Compile(prefix, r)
 	if err != nil {
-		return nil, fmt.Errorf("rule of %s: %w", prefix, err)
+		return nil, 0, fmt.Errorf("rule of %s: %w", prefix, err)
 	}
 	tier := t.Tier()
 	if !tier.Contract(prefix).ReplicatedZxids {
-		return nil, &tiers.ContractError{Tier: tier.Contract(prefix).Tier, Path: prefix,
+		return nil, 0, &tiers.ContractError{Tier: tier.Contract(prefix).Tier, Path: prefix,
 			What: "a rule for values", Hint: "route the path to the readonly or the strong tier"}
 	}
 	if err := tiers.Sync(ctx, tier, prefix); err != nil {
-		return nil, fmt.Errorf("read %s: %w", prefix, err)
+		return nil, 0, fmt.Errorf("read %s: %w", prefix, err)
 	}
 	for event, err := range data.Watch(ctx, t, prefix, data.Recursive()) {
 		switch {
+		case errors.Is(err, tiers.ErrNoAuth): // prefix itself is unreadable
+			return nil, 1, nil
 		case err != nil:
-			return nil, fmt.Errorf("read the values below %s: %w", prefix, err)
+			return nil, 0, fmt.Errorf("read the values below %s: %w", prefix, err)
 		case event.Kind == data.Complete:
-			return bad, nil
+			return bad, event.Hidden, nil
 		case event.Kind != data.Present, event.Stat.DataLength == 0,
 			tiers.AtOrBelow(event.Path, "/zookeeper"),
 			!tier.Contract(event.Path).ReplicatedZxids:
@@ -134,7 +161,7 @@ func Try(ctx context.Context, t Tree, prefix string, r Rule) (bad []BadValue, er
 		case n > MaxValue:
 			err = TooLarge(prefix, int64(n))
 		case event.Value == nil:
-			err = &tiers.ValueError{Reason: "this program may not read it"}
+			err = &tiers.ValueError{Reason: "a chunked value cannot be checked"}
 		default:
 			err = c.Check(event.Path, event.Value)
 		}
@@ -142,7 +169,7 @@ func Try(ctx context.Context, t Tree, prefix string, r Rule) (bad []BadValue, er
 			bad = append(bad, BadValue{event.Path, err})
 		}
 	}
-	return nil, context.Cause(ctx)
+	return nil, 0, context.Cause(ctx)
 }
 
 // Get returns the rule of a prefix. Errors: tiers.ErrNoNode if it has none; those of data.Get.
@@ -181,7 +208,7 @@ func List(ctx context.Context, t Tree) (all []Stored, err error) {
 		}
 		s, err := stored(prefix, event.Value, &event.Stat)
 		if err != nil {
-			return nil, err
+			s.Rule, s.Malformed = Rule{}, true
 		}
 		all = append(all, s)
 	}
@@ -191,7 +218,7 @@ func List(ctx context.Context, t Tree) (all []Stored, err error) {
 // Remove removes the rule of a prefix. Errors: tiers.ErrNoNode if it has none; those of
 // data.Delete.
 func Remove(ctx context.Context, t Tree, prefix string) error {
-	if err := data.Delete(ctx, t, tiers.RulePath(prefix)); err != nil {
+	if err := data.Delete(ctx, t, tiers.RulePath(prefix), data.Recursive()); err != nil {
 		return fmt.Errorf("rule of %s: %w", prefix, err)
 	}
 	return nil
@@ -220,6 +247,10 @@ func (k *Known) Check(path string, value []byte) error {
 		s := &k.all[i]
 		if !tiers.AtOrBelow(path, s.Prefix) {
 			continue
+		}
+		if s.Malformed {
+			return &tiers.ValueError{Rule: s.Prefix,
+				Reason: "the stored rule is malformed: replace or remove it"}
 		}
 		c := k.ready[s.Prefix]
 		if c == nil {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/control"
 )
 
 // Apply applies txn number n of an origin, at the leader's time in milliseconds since the Unix
@@ -66,6 +67,11 @@ func (a *applying) all(n uint64) (failed int, err error) {
 	}
 	if len(a.txn.Ops) == 0 {
 		return 0, a.admit()
+	}
+	if a.level >= Level2 {
+		if i, err := control.Authorize(controlState{a.content}, a.txn); err != nil {
+			return i, err
+		}
 	}
 	for i := range a.txn.Ops {
 		if err := a.do(&a.txn.Ops[i], &a.results[i]); err != nil {

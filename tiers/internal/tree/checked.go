@@ -82,10 +82,10 @@ func (a *applying) checked(path string) error {
 	return nil
 }
 
-// mayRule refuses a change of a rule by callers who may not administer what it is for: the znode at
-// its prefix, or the nearest one above it.
+// mayRule requires admin permission on a rule's prefix or its nearest existing ancestor. It applies
+// only at level 1, to match release 0.2.0. Package control supersedes it.
 func (a *applying) mayRule(path string) error {
-	if a.level == FirstLevel || !strings.HasPrefix(path, tiers.RulesPath) {
+	if a.level != 1 || !strings.HasPrefix(path, tiers.RulesPath) {
 		return nil
 	}
 	of, ok := tiers.RulePrefix(path)

@@ -35,7 +35,7 @@ func (a *applying) creatable(op *tiers.Op) (c creation, err error) {
 	switch {
 	case !there:
 		return c, tiers.ErrNoNode
-	case !c.parent.acl.Allows(tiers.PermCreate, a.txn.Caller):
+	case !c.parent.acl.Allows(tiers.PermCreate, a.txn.Caller) && !a.isControlRoot(op.Path):
 		return c, tiers.ErrNoAuth
 	}
 	if op.Mode.IsSequential() {

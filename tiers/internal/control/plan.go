@@ -1,0 +1,82 @@
+package control
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// planDocument is the data of planPath: one entry per staged release.
+type planDocument struct {
+	Releases []json.RawMessage `json:"releases,omitempty"`
+}
+
+type planEntry struct {
+	raw     []byte
+	index   int
+	changes []change
+}
+
+var errMalformedPlan = errors.New("the rollout plan is malformed or not in canonical form")
+
+// storedPlan returns the entries of the current plan. Malformed data from earlier releases has no
+// effect on hosts, so it is omitted and any caller may drop it.
+func (r *request) storedPlan() map[string]planEntry {
+	if r.plan != nil {
+		return r.plan
+	}
+	r.plan = make(map[string]planEntry)
+	var doc planDocument
+	if json.Unmarshal(r.data(planPath), &doc) != nil {
+		return r.plan
+	}
+	for i, raw := range doc.Releases {
+		var rec record
+		if json.Unmarshal(raw, &rec) == nil {
+			r.plan[rec.Name] = planEntry{raw, i, rec.Changes}
+		}
+	}
+	return r.plan
+}
+
+// authorizePlan covers the plan, which all staged releases share. The caller needs permission for
+// each entry that it adds, modifies, reorders or removes.
+func (r *request) authorizePlan(op *tiers.Op) error {
+	// The comparison is meaningful only against the version that op replaces.
+	z, ok := r.state.Lookup(planPath)
+	if op.Kind != tiers.OpSetData || !ok || !versionMatches(op, &z) || r.repeated("plan", "") {
+		return errOperatorOnly
+	}
+	// Requiring the canonical encoding rules out a duplicate "releases" key, whose entries hosts
+	// would merge into the ones checked here.
+	var doc planDocument
+	if json.Unmarshal(op.Data, &doc) != nil {
+		return errMalformedPlan
+	}
+	if canonical, err := json.Marshal(doc); err != nil || !bytes.Equal(canonical, op.Data) {
+		return errMalformedPlan
+	}
+	replaced, lastKept := maps.Clone(r.storedPlan()), -1
+	for _, raw := range doc.Releases {
+		var rec record
+		if json.Unmarshal(raw, &rec) != nil || r.repeated("plan entry", rec.Name) {
+			return errMalformedPlan
+		}
+		if old := replaced[rec.Name]; bytes.Equal(old.raw, raw) && old.index > lastKept {
+			lastKept = old.index
+			delete(replaced, rec.Name)
+		} else if err := r.requireRolloutUpdate(&rec); err != nil {
+			return err
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(replaced)) {
+		if err := r.requireChanges(replaced[name].changes...); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,186 @@
+package control
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Clients prune old records. Any caller may delete a record that has this many newer ones.
+const (
+	retainedReleases = 1000
+	retainedRollouts = 200
+)
+
+// record holds the fields that authorization needs from a release record, a rollout record or a
+// plan entry. It must be decoded with encoding/json, like the full types in coord, so that both
+// resolve duplicate and differently cased keys identically.
+type record struct {
+	Name    string   `json:"name"`
+	Undid   string   `json:"undid"`
+	Changes []change `json:"changes"`
+
+	valueNames map[string]bool // cache for hasValue
+}
+
+type change struct {
+	Path    string `json:"path"`
+	Deleted bool   `json:"deleted"`
+}
+
+var errMalformed = errors.New("the release record is missing or malformed")
+
+// parseRecord returns nil unless data is a record of the named release. A record without changes
+// is invalid because no ACL would protect it.
+func parseRecord(name string, data []byte) *record {
+	var rec record
+	if json.Unmarshal(data, &rec) != nil || rec.Name != name || len(rec.Changes) == 0 {
+		return nil
+	}
+	return &rec
+}
+
+// hasValue reports whether name is the znode name of one of the record's staged values.
+func (rec *record) hasValue(name string) bool {
+	if rec.valueNames == nil {
+		rec.valueNames = make(map[string]bool, len(rec.Changes))
+		for _, c := range rec.Changes {
+			rec.valueNames[url.PathEscape(c.Path)] = !c.Deleted
+		}
+	}
+	return rec.valueNames[name]
+}
+
+// loadRecord returns a stored or newly created record, or nil if it is missing or malformed.
+func (r *request) loadRecord(dir, name string) *record {
+	path := dir + "/" + name
+	rec, cached := r.records[path]
+	if !cached {
+		rec = parseRecord(name, r.data(path))
+		r.records[path] = rec
+	}
+	return rec
+}
+
+// authorizeRelease covers releases/NAME. A record is immutable and is created only by the
+// transaction that makes its changes, which the ACLs of the changed paths authorize.
+func (r *request) authorizeRelease(op *tiers.Op, name string) error {
+	switch {
+	case op.Kind == tiers.OpDelete && r.isExpired(op.Path, retainedReleases):
+		return nil
+	case !createsOpen(op), r.repeated("release", ""):
+		return errOperatorOnly
+	}
+	rec := parseRecord(name, op.Data)
+	if rec == nil {
+		return errMalformed
+	}
+	for _, c := range rec.Changes {
+		kind, written := r.written[c.Path]
+		if !written || c.Deleted != (kind == tiers.OpDelete) ||
+			tiers.AtOrBelow(c.Path, tiers.OwnPath) {
+			return fmt.Errorf("the record lists a change of %.100q, which is not a value that "+
+				"the transaction changes", c.Path)
+		}
+	}
+	if undone := r.loadRecord(releasesPath, rec.Undid); undone != nil {
+		for _, c := range undone.Changes {
+			if _, written := r.written[c.Path]; written {
+				continue
+			}
+			if err := r.requireChanges(change{Path: c.Path}); err != nil {
+				return err
+			}
+		}
+	}
+	if r.loadRecord(rolloutsPath, name) != nil {
+		return r.requireRollout(name) // taking the name would make its promotion fail
+	}
+	return nil
+}
+
+// authorizeRollout covers rollouts/NAME, the record of a staged release.
+func (r *request) authorizeRollout(op *tiers.Op, name string) error {
+	switch {
+	case op.Kind == tiers.OpDelete:
+		if _, active := r.storedPlan()[name]; active || !r.isExpired(op.Path, retainedRollouts) {
+			return errOperatorOnly
+		}
+		return nil
+	case op.Kind == tiers.OpCreate && !createsOpen(op):
+		return errOperatorOnly
+	case op.Kind == tiers.OpCreate && r.exists(releasesPath+"/"+name):
+		// The new record would intercept the rollback of the applied release.
+		return errors.New("the name belongs to an applied release")
+	}
+	return r.requireRolloutUpdate(parseRecord(name, op.Data))
+}
+
+// requireRolloutUpdate checks a new version of a rollout record or plan entry.
+func (r *request) requireRolloutUpdate(next *record) error {
+	if next == nil {
+		return errMalformed
+	}
+	if err := r.requireRollout(next.Name); err != nil {
+		return err
+	}
+	if !slices.Equal(next.Changes, r.loadRecord(rolloutsPath, next.Name).Changes) {
+		return errors.New("the paths of a staged release cannot change")
+	}
+	return nil
+}
+
+// requireRollout checks that the caller may make every change of a staged release.
+func (r *request) requireRollout(name string) error {
+	rec := r.loadRecord(rolloutsPath, name)
+	if rec == nil {
+		return errMalformed
+	}
+	if r.repeated("rollout", name) {
+		return nil
+	}
+	if err := r.requireChanges(rec.Changes...); err != nil {
+		return fmt.Errorf("staged release %s: %w", name, err)
+	}
+	return nil
+}
+
+// authorizeStaged covers staged/NAME, its values, and reports/NAME. They are created together with
+// the rollout record and never modified, so the promoted values are the ones that hosts tested.
+func (r *request) authorizeStaged(op *tiers.Op, name, value string) error {
+	if err := r.requireRollout(name); err != nil {
+		return err
+	}
+	begins := op.Kind == tiers.OpCreate && r.isNew(rolloutsPath+"/"+name)
+	switch {
+	case op.Kind == tiers.OpDelete && tiers.AtOrBelow(op.Path, stagedPath),
+		begins && value == "" && createsOpen(op),
+		begins && r.loadRecord(rolloutsPath, name).hasValue(value):
+		return nil
+	}
+	return errOperatorOnly
+}
+
+// isExpired reports whether the znode at path has at least the retained number of newer siblings.
+func (r *request) isExpired(path string, retained int) bool {
+	dir := tiers.ParentPath(path)
+	cutoff, cached := r.cutoffs[dir]
+	if !cached {
+		var created []tiers.Zxid
+		for name := range r.state.Children(dir) {
+			z, _ := r.state.Lookup(dir + "/" + name)
+			created = append(created, z.Stat.Czxid)
+		}
+		if len(created) > retained {
+			slices.Sort(created)
+			cutoff = created[len(created)-retained]
+		}
+		r.cutoffs[dir] = cutoff
+	}
+	z, ok := r.state.Lookup(path)
+	return ok && z.Stat.Czxid < cutoff
+}

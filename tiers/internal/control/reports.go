@@ -1,0 +1,182 @@
+package control
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+const maxReportBytes = 64 << 10
+
+// sender identifies the connection that a health report came from. The zero value is a process
+// that members trust: a member itself, or an agent on a port without authentication.
+//
+// Digest identities are excluded. Any client can invent one, and the ACL of a report is public.
+type sender struct {
+	subject string // of its certificate or token
+	address string // empty behind a relay
+}
+
+func (s *sender) add(id tiers.Identity) {
+	switch {
+	case id.Scheme == "x509" && s.subject == "":
+		s.subject = id.ID
+	case id.Scheme == "ip" && s.address == "":
+		s.address, _, _ = strings.Cut(id.ID, "%") // ACLs cannot name an IPv6 zone
+	}
+}
+
+func senderOf(caller []tiers.Identity) (s sender) {
+	for _, id := range caller {
+		s.add(id)
+	}
+	return s
+}
+
+// ownerOf returns the sender that is recorded in a report's ACL.
+func ownerOf(report *Znode) (s sender) {
+	for _, entry := range report.ACL.Entries {
+		s.add(entry.Who)
+	}
+	return s
+}
+
+// reportACL returns the open ACL, followed by entries that record s.
+func (s sender) reportACL() []tiers.ACL {
+	acl := slices.Clone(tiers.OpenACL)
+	for _, id := range []tiers.Identity{
+		{Scheme: "x509", ID: s.subject}, {Scheme: "ip", ID: s.address},
+	} {
+		if id.ID != "" {
+			acl = append(acl, tiers.ACL{Perms: tiers.PermWrite, Who: id})
+		}
+	}
+	return acl
+}
+
+// is reports whether both are the same sender. An authenticated sender may change its address.
+func (s sender) is(other sender) bool {
+	return s == other || s.subject != "" && s.subject == other.subject
+}
+
+// sharesHost reports whether s may report under a host name that owner has claimed. Applications
+// on one machine share a host name but can have different certificates.
+func (s sender) sharesHost(owner sender) bool {
+	return s.is(owner) || s.subject != "" && s.address != "" && s.address == owner.address
+}
+
+// RecordSender returns the ops of txn with the sender added to the ACL of each new health report,
+// as Authorize requires. It does not modify txn.
+func RecordSender(txn *tiers.Txn) []tiers.Op {
+	ops := slices.Clone(txn.Ops)
+	for i := range ops {
+		rest, ok := strings.CutPrefix(ops[i].Path, reportsPath+"/")
+		if ok && strings.Contains(rest, "/") && createsOpen(&ops[i]) {
+			ops[i].ACL = senderOf(txn.Caller).reportACL()
+		}
+	}
+	return ops
+}
+
+// authorizeReport covers reports/RELEASE/HOST[,MARK]. Only the sender may update a report. Only
+// the rollout controller deletes reports, because a deletion could conceal a failed canary.
+func (r *request) authorizeReport(op *tiers.Op, release, name string) error {
+	from := senderOf(r.caller)
+	previous, exists := r.state.Lookup(op.Path)
+	switch {
+	case op.Kind == tiers.OpDelete, tiers.IsAnyone(r.caller), r.repeated("report", op.Path):
+		return errOperatorOnly
+	case len(op.Data) > maxReportBytes:
+		return fmt.Errorf("the health report exceeds %d bytes", maxReportBytes)
+	case op.Kind == tiers.OpSetData:
+		if !exists || !from.is(ownerOf(&previous)) {
+			return errors.New("the health report belongs to another sender")
+		}
+	case !slices.Equal(op.ACL, from.reportACL()):
+		return errors.New("a health report must be created with the open ACL")
+	case from != sender{}:
+		if err := r.requireReporter(from, release); err != nil {
+			return err
+		}
+		if err := r.requireHost(from, release, name); err != nil {
+			return err
+		}
+	}
+	return r.requireUsedValues(release, previous.Data, op.Data)
+}
+
+// requireReporter checks that an untrusted sender may take part in a staged release.
+func (r *request) requireReporter(from sender, release string) error {
+	if from.subject == "" {
+		// A report can promote or withdraw the release, and this sender is not a known host.
+		return r.requireRollout(release)
+	}
+	// Applications of release 0.2.0 report without their login, so read permission is not required
+	// until the cluster has been upgraded.
+	if !r.state.Ordered() || r.repeated("reporter", release) {
+		return nil
+	}
+	rec := r.loadRecord(rolloutsPath, release)
+	if rec == nil {
+		return errMalformed
+	}
+	if !slices.ContainsFunc(rec.Changes, r.mayRead) {
+		return fmt.Errorf("read permission on a value of staged release %s is required", release)
+	}
+	return nil
+}
+
+// mayRead reports whether the caller can read a value. Any caller can observe a missing znode.
+func (r *request) mayRead(c change) bool {
+	z, exists := r.state.Lookup(c.Path)
+	return !exists || z.ACL.Allows(tiers.PermRead, r.caller)
+}
+
+// requireHost checks the host name of a new report. The report without a mark claims the name.
+func (r *request) requireHost(from sender, release, name string) error {
+	host, _, _ := strings.Cut(name, ",")
+	path := reportsPath + "/" + release + "/" + host
+	switch claim, claimed := r.state.Lookup(path); {
+	case claimed && !from.sharesHost(ownerOf(&claim)):
+		return fmt.Errorf("another sender reports as host %s: set a distinct STRATA_HOST", host)
+	case !claimed && !r.isNew(path) && r.state.Ordered():
+		return fmt.Errorf("host %s has not registered for staged release %s", host, release)
+	}
+	return nil
+}
+
+// requireUsedValues checks read permission on the values that a heartbeat provides evidence for.
+// Heartbeats are frequent, so the record is decoded only when that list changes.
+func (r *request) requireUsedValues(release string, previous, next []byte) error {
+	used := parseUsedValues(next)
+	if len(used) == 0 || slices.Equal(used, parseUsedValues(previous)) {
+		return nil
+	}
+	rec := r.loadRecord(rolloutsPath, release)
+	if rec == nil {
+		return errMalformed
+	}
+	slices.Sort(used)
+	for _, i := range slices.Compact(used) {
+		if i >= 0 && i < int64(len(rec.Changes)) && !r.mayRead(rec.Changes[i]) {
+			return fmt.Errorf("read permission on %s is required", rec.Changes[i].Path)
+		}
+	}
+	return nil
+}
+
+// parseUsedValues returns the indexes of the changes that a heartbeat lists. Other reports, and
+// malformed heartbeats, which the controller ignores, list none.
+func parseUsedValues(data []byte) []int64 {
+	var heartbeat struct {
+		Uses []int64 `json:"uses"`
+	}
+	if json.Unmarshal(data, &heartbeat) != nil {
+		return nil
+	}
+	return heartbeat.Uses
+}

@@ -1,0 +1,49 @@
+package control
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// authorizeRule covers rules/NAME and the transient child that activates a rule.
+func (r *request) authorizeRule(op *tiers.Op, name, child string) error {
+	prefix, ok := tiers.RulePrefix(tiers.RulesPath + "/" + name)
+	switch {
+	case !ok, op.Kind == tiers.OpCreate && !createsOpen(op):
+		return errOperatorOnly
+	case child != "" && r.written[op.Path] != tiers.OpDelete:
+		return errOperatorOnly // a lasting child would block the removal of the rule
+	case child == "" && op.Kind != tiers.OpDelete && op.Path != tiers.RulePath(prefix):
+		return errOperatorOnly // a second spelling of the prefix would shadow its rule
+	}
+	if err := r.require(tiers.PermAdmin, "admin", prefix); err != nil || child != "" {
+		return err
+	}
+	if !r.administersSubtree(prefix) {
+		return fmt.Errorf("admin permission is required on every znode below %s that has children",
+			prefix)
+	}
+	return nil
+}
+
+// administersSubtree reports whether the caller administers every descendant of path that has
+// children. Leaves need no check: the administrator of their parent can replace them anyway.
+func (r *request) administersSubtree(path string) bool {
+	if r.repeated("subtree", path) {
+		return true
+	}
+	dir := strings.TrimSuffix(path, "/") + "/"
+	for name := range r.state.Children(path) {
+		child := dir + name
+		z, _ := r.state.Lookup(child)
+		if z.Stat.NumChildren == 0 || child == systemPath {
+			continue
+		}
+		if !z.ACL.Allows(tiers.PermAdmin, r.caller) || !r.administersSubtree(child) {
+			return false
+		}
+	}
+	return true
+}
