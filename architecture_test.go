@@ -206,7 +206,7 @@ var (
 		},
 		{
 			folder:  "coord/config/release",
-			own:     []string{"tiers!", "coord/data", "coord/internal/steps"},
+			own:     []string{"tiers!", "coord/data", "coord/internal/revert", "coord/internal/steps"},
 			foreign: []string{"go.yaml.in/yaml/v3"},
 		},
 		{
@@ -217,7 +217,7 @@ var (
 		},
 		{
 			folder: "coord/config",
-			own: append([]string{"internal/plaintext", "coord/data/large", "coord/internal/stage"},
+			own: append([]string{"internal/plaintext", "coord/data/large", "coord/internal/revert", "coord/internal/stage"},
 				recipes...),
 			foreign: []string{
 				"github.com/goccy/go-yaml", "github.com/pelletier/go-toml/v2", "github.com/joho/godotenv", "github.com/go-json-experiment/json",
@@ -242,6 +242,7 @@ var (
 				"zkcompat/jute"},
 			foreign: []string{},
 		},
+		{folder: "coord/internal/revert", own: []string{"tiers!", "internal/manifest"}, foreign: []string{}},
 		{folder: "coord/ensemble", own: []string{}, foreign: []string{}},
 		{folder: "coord/internal/steps", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "coord/internal/stage", own: []string{"tiers!"}, foreign: []string{}},
