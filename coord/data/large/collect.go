@@ -1,13 +1,16 @@
 package large
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/manifest"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -33,8 +36,16 @@ const (
 type Collector struct {
 	tree Tree
 	idle map[string]idle // by the path of a list to which nothing refers
-	// versions has the lists that kept versions of a path need, by the zxid of the version.
-	versions map[string]map[tiers.Zxid]string
+	// versions caches the chunk list of each retained version, by path.
+	versions map[string]map[versionID]string
+	budget   int // see mostKept
+}
+
+// versionID identifies a version of a path. One commit can write several versions, and numbers
+// restart when a history expires.
+type versionID struct {
+	zxid   tiers.Zxid
+	number int64
 }
 
 // idle is a list that waits for its end.
@@ -47,7 +58,7 @@ type idle struct {
 func NewCollector(tree Tree) *Collector {
 	return &Collector{
 		tree: tree, idle: make(map[string]idle),
-		versions: make(map[string]map[tiers.Zxid]string),
+		versions: make(map[string]map[versionID]string), budget: mostKept,
 	}
 }
 
@@ -64,13 +75,60 @@ func (c *Collector) Collect(ctx context.Context) (deleted int, err error) {
 	if err != nil {
 		return 0, missing(err)
 	}
+	// A path gets a new store whenever it is recreated, changes its ACL or holds a small value in
+	// between. All of its stores share one budget.
+	byPath := make(map[string][]string)
 	for _, name := range stores.Children {
-		n, err := c.store(ctx, tiers.PiecesPath+"/"+name)
-		if deleted += n; err != nil && !errors.Is(err, tiers.ErrBadVersion) {
-			return deleted, err
+		store := tiers.PiecesPath + "/" + name
+		if v, err := c.read(store, tiers.WantData); err == nil {
+			byPath[string(v.Data)] = append(byPath[string(v.Data)], store)
+		} else if missing(err) != nil {
+			return 0, err
 		}
 	}
-	return deleted, nil
+	maps.DeleteFunc(c.versions, func(path string, _ map[versionID]string) bool {
+		return byPath[path] == nil
+	})
+	for _, path := range slices.Sorted(maps.Keys(byPath)) {
+		n, failed := c.collectPath(ctx, path, byPath[path])
+		deleted, err = deleted+n, cmp.Or(err, failed) // One bad store must not block the others.
+		if ctx.Err() != nil || steps.Retryable(failed) {
+			break
+		}
+	}
+	return deleted, err
+}
+
+// collectPath collects garbage in the stores of one path. It reads the stores before the
+// references, so a reference that it misses has raised a turn and fails the deletion.
+func (c *Collector) collectPath(
+	ctx context.Context, path string, stores []string,
+) (deleted int, err error) {
+	contents := make([]*content, len(stores))
+	lists := make(map[string][]piece)
+	for i, store := range stores {
+		if contents[i], err = c.readStore(store); err != nil {
+			return 0, err
+		} else if contents[i] != nil {
+			for name, pieces := range contents[i].lists {
+				lists[store+"/"+name] = pieces
+			}
+		}
+	}
+	retained, err := c.retainedLists(path, lists)
+	if err != nil {
+		return 0, err
+	}
+	for i, x := range contents {
+		if x == nil || x.later { // References in a newer format are unknown.
+			continue
+		}
+		n, failed := c.sweep(ctx, stores[i], x, retained)
+		if deleted += n; !errors.Is(failed, tiers.ErrBadVersion) {
+			err = cmp.Or(err, failed)
+		}
+	}
+	return deleted, err
 }
 
 func missing(err error) error {
@@ -88,26 +146,21 @@ func (c *Collector) read(path string, want tiers.Want) (tiers.View, error) {
 
 // content is what a store has.
 type content struct {
-	turn int32 // the version of its turn
-	// needed are the names of the lists that the znode needs: first that of its value, then those
-	// of former versions, the newest first.
-	needed []string
-	staged []string           // those that staged releases need
-	known  map[string]bool    // all names
-	lists  map[string][]piece // by name
-	later  bool               // there are lists of a later release
+	turn  int32              // the version of its turn
+	known map[string]bool    // all names
+	lists map[string][]piece // by name
+	later bool               // there are lists of a later release
 }
 
-// look reads a store; nil: it is none. First comes the turn: what that does not count yet is seen
-// by what is read later.
-func (c *Collector) look(store string) (*content, error) {
+// readStore returns the content of a store, or nil if the znode is not a store. It reads the turn
+// first, so that any later change invalidates the result.
+func (c *Collector) readStore(store string) (*content, error) {
 	turn, err := c.read(store+"/"+turnName, tiers.WantStat)
 	if err != nil {
 		return nil, missing(err) // somebody else's znode
 	}
-	of, err1 := c.read(store, tiers.WantData)
-	children, err2 := c.read(store, tiers.WantChildren)
-	if err := errors.Join(err1, err2); err != nil {
+	children, err := c.read(store, tiers.WantChildren)
+	if err != nil {
 		return nil, missing(err)
 	}
 	x := &content{
@@ -126,42 +179,47 @@ func (c *Collector) look(store string) (*content, error) {
 		x.later = x.later || manifest.LaterList(v.Data)
 		x.lists[name], _ = manifest.ReadList(v.Data) // what can't be read needs nothing
 	}
-	if x.staged, err = c.staged(string(of.Data)); err == nil {
-		x.needed, err = c.references(string(of.Data))
-	}
-	return x, err
+	return x, nil
 }
 
-// stay are the lists that the znode needs, without former versions for which there is no room.
-func (x *content) stay() map[string]bool {
-	stay, counted, size := make(map[string]bool), make(map[name]bool), 0
-	for i, list := range x.needed {
-		for _, p := range x.lists[list] {
+// retainedLists returns the paths of the chunk lists to keep for path: those of the current value,
+// of staged values, and of the newest previous versions that fit the budget.
+func (c *Collector) retainedLists(path string, lists map[string][]piece) (map[string]bool, error) {
+	staged, err := c.staged(path)
+	if err != nil {
+		return nil, err
+	}
+	referenced, err := c.references(path)
+	if err != nil {
+		return nil, err
+	}
+	retained, counted, size := make(map[string]bool), make(map[name]bool), 0
+	for i, list := range referenced {
+		for _, p := range lists[list] {
 			if !counted[p.Name] {
 				counted[p.Name] = true
 				size += p.Size
 			}
 		}
-		if i > 0 && size > mostKept {
+		if i > 0 && size > c.budget {
 			break
 		}
-		stay[list] = true
+		retained[list] = true
 	}
-	for _, list := range x.staged {
-		stay[list] = true
+	for _, list := range staged {
+		retained[list] = true
 	}
-	return stay
+	return retained, nil
 }
 
-// store collects in one store. Error: tiers.ErrBadVersion if somebody has begun to need pieces.
-func (c *Collector) store(ctx context.Context, store string) (deleted int, err error) {
-	x, err := c.look(store)
-	if x == nil || err != nil || x.later { // nobody here knows what a later release needs
-		return 0, err
-	}
-	stay, keep, over := x.stay(), make(map[string]bool), []string(nil)
+// sweep deletes the expired lists and unreferenced chunks of one store. It returns
+// tiers.ErrBadVersion if the store has gained a reference since x was read.
+func (c *Collector) sweep(
+	ctx context.Context, store string, x *content, retained map[string]bool,
+) (deleted int, err error) {
+	keep, over := make(map[string]bool), []string(nil)
 	for name, pieces := range x.lists {
-		if stay[name] {
+		if retained[store+"/"+name] {
 			delete(c.idle, store+"/"+name)
 		} else if c.expired(store+"/"+name, pieces, x.known) {
 			over = append(over, name)
@@ -187,7 +245,7 @@ func (c *Collector) store(ctx context.Context, store string) (deleted int, err e
 	return deleted, err
 }
 
-// references are the lists that the znode at path needs: see content.needed.
+// references returns the chunk lists of the current value and its previous versions, newest first.
 func (c *Collector) references(path string) (needed []string, err error) {
 	v, err := c.read(path, tiers.WantData)
 	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
@@ -202,10 +260,11 @@ func (c *Collector) references(path string) (needed []string, err error) {
 	} else if err != nil {
 		return nil, err
 	}
-	was, is := c.versions[path], make(map[tiers.Zxid]string, len(h.History))
+	was, is := c.versions[path], make(map[versionID]string, len(h.History))
 	for i := range h.History {
 		r := &h.History[i]
-		list, known := was[r.Zxid]
+		id := versionID{r.Zxid, r.Number}
+		list, known := was[id]
 		if !known && !r.Deleted {
 			v, err := c.tree.ReadLocal(tiers.Query{
 				Path: path, Want: tiers.WantRevision, Revision: r.Number, Caller: super,
@@ -215,19 +274,19 @@ func (c *Collector) references(path string) (needed []string, err error) {
 			}
 			list = listOf(path, v.Data)
 		}
-		is[r.Zxid], needed = list, append(needed, list)
+		is[id], needed = list, append(needed, list)
 	}
 	c.versions[path] = is
 	return needed, nil
 }
 
-// listOf is the name of the list that a manifest refers to; empty: data is none.
+// listOf returns the path of a manifest's chunk list, or "" if data is not a manifest.
 func listOf(path string, data []byte) string {
 	m, ok := manifest.Read(path, data)
 	if !ok {
 		return ""
 	}
-	return manifest.ListPrefix + hex.EncodeToString(m.List[:])
+	return listPath(&m)
 }
 
 // expired tells whether a list has waited for long enough to which nothing refers. A writer that

@@ -104,6 +104,20 @@ func Same(
 	return same && i == len(r.pieces), err
 }
 
+// Check returns ErrGone if data, a version of the znode at path, is a large value that has been
+// garbage-collected. It fetches no chunks: the collector deletes a value's chunk list first.
+func Check(ctx context.Context, t tiers.Tier, path string, data []byte) error {
+	m, ok := manifest.Read(path, data)
+	if !ok {
+		return nil
+	}
+	_, err := t.Read(ctx, tiers.Query{Path: listPath(&m), Want: tiers.WantStat, Fresh: true})
+	if errors.Is(err, tiers.ErrNoNode) {
+		err = ErrGone
+	}
+	return failure(path, err)
+}
+
 // reader reads one value.
 type reader struct {
 	tier   tiers.Tier

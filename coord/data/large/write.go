@@ -67,14 +67,15 @@ func Put(ctx context.Context, t tiers.Tier, w Write) (tiers.Stat, error) {
 type put struct {
 	Write
 
-	tier   tiers.Tier
-	codec  *codec
-	m      manifest.Manifest
-	pieces []piece
-	had    *manifest.ID  // the list of the value before, in the same store; nil: there is none
-	there  map[name]bool // pieces that the store has
-	exists bool          // the znode
-	anew   bool          // the store before is damaged
+	tier    tiers.Tier
+	codec   *codec
+	m       manifest.Manifest
+	pieces  []piece
+	had     *manifest.ID  // the list of the value before, in the same store; nil: there is none
+	there   map[name]bool // pieces that the store has
+	exists  bool          // the znode
+	anew    bool          // the store before is damaged
+	staging bool          // the caller's transaction writes the znode and creates its parents
 }
 
 // errLost: what was written has gone, as nothing had come for too long.
@@ -179,7 +180,8 @@ func (p *put) revise(ctx context.Context, err error) (bool, error) {
 // mayWrite finds out whether the znode can be written, by a txn that would do it, and fails behind
 // that.
 func (p *put) mayWrite(ctx context.Context) error {
-	never := tiers.Op{Kind: tiers.OpCheck, Path: tiers.OwnPath + "/never", Version: tiers.AnyVersion}
+	// The name is random because the probe would commit if another client created the znode.
+	never := check(tiers.OwnPath + "/never-" + rand.Text())
 	for {
 		var r tiers.Receipt
 		err := retry(ctx, func() (err error) {
@@ -189,6 +191,9 @@ func (p *put) mayWrite(ctx context.Context) error {
 		var bad *tiers.ValueError
 		if len(r.Results) == 2 && errors.Is(r.Results[0].Err, tiers.ErrRolledBack) ||
 			errors.As(err, &bad) && bad.Rule == "" { // others look at the value when it is there
+			return nil
+		}
+		if p.staging && p.op().Kind == tiers.OpCreate && errors.Is(err, tiers.ErrNoNode) {
 			return nil
 		}
 		if again, failed := p.revise(ctx, err); !again || failed != nil {
@@ -251,13 +256,7 @@ func (p *put) makeRoot(ctx context.Context) error {
 	if err := steps.MakeAll(ctx, p.tier, tiers.OwnPath); err != nil {
 		return err
 	}
-	_, err := tiers.Do(ctx, p.tier, tiers.Txn{Ops: []tiers.Op{
-		create(tiers.PiecesPath, nil, growing),
-	}})
-	if errors.Is(err, tiers.ErrNodeExists) {
-		return nil
-	}
-	return err
+	return steps.Ensure(ctx, p.tier, tiers.PiecesPath, nil, growing)
 }
 
 // commit makes the value current, if its pieces are still protected.
