@@ -253,55 +253,16 @@ func diffText(path string, was, now []byte, existed, exists bool) string {
 	return fmt.Sprintf("--- %s\n+++ %s\n", from, to) // an empty value that comes or goes
 }
 
-func newReleaseDraft() *cobra.Command {
-	c := &znodeCommand{}
-	name := ""
-	cmd := c.registerVersions(&cobra.Command{
-		Use:   "draft PATH...",
-		Short: "Print a release with the present values, to be edited",
-		Long: `Print a release with the present values of some paths, to be edited. It has the
-versions of these values: if somebody else changes one before the release is applied, it is
-refused.`,
-		Example: `  strata config release draft /config/limits /config/features --name sale > sale.yaml
-  vi sale.yaml
-  strata config release apply sale.yaml`,
-		Args: arguments(1, 1000),
-		RunE: c.run(func(
-			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
-		) error {
-			r := release.Release{Name: name}
-			for _, path := range args {
-				r.Changes = append(r.Changes, release.Change{Path: path})
-			}
-			p, err := release.Prepare(ctx, t, r)
-			if err != nil {
-				return err
-			}
-			for i := range p.Steps {
-				s := &p.Steps[i]
-				r.Changes[i].Value, r.Changes[i].Base = s.Was, &s.Before.Number
-			}
-			text, err := release.Format(&r)
-			if err != nil {
-				return err
-			}
-			return printText(cmd.OutOrStdout(), string(text))
-		}),
-	})
-	cmd.Flags().StringVar(&name, "name", time.Now().Format("2006-01-02-1504"), "`NAME` of the release")
-	return cmd
-}
-
 func newReleaseRollback() *cobra.Command {
 	c := &znodeCommand{}
 	dry := false
 	cmd := c.registerVersions(&cobra.Command{
 		Use:        "rollback NAME",
-		Short:      "Take a release back: exactly the versions before it",
+		Short:      "Roll back a release to the previous values",
 		SuggestFor: []string{"undo", "revert"},
-		Long: `Say what changes, and give the paths of a release exactly the versions back that were
-there before it: all of them, or nothing. That is a release itself. A staged release that not
-everybody has is withdrawn from the hosts that have it.
+		Long: `Print the changes, and atomically restore the values that a release replaced. Deleted
+znodes are recreated with their ACLs. The rollback is itself a release. Roll back several releases
+of the same value in reverse order. An unfinished staged release is withdrawn from its hosts.
 
 Exit code 4: values have changed since it was made, or a rule refuses one.`,
 		Example: "  strata config release rollback sale",

@@ -8,13 +8,14 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/coord/internal/revert"
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // Log returns the versions of path that are kept, the newest first. The first one is the present
 // one, or the deletion of the znode. `as` is who asks: each version is for those who could read it
-// then.
+// then. Large versions whose chunks were garbage-collected are omitted.
 //
 // Errors: tiers.ErrNoHistory where the route keeps none, with how to change that;
 // tiers.ErrContract on eventual routes; tiers.ErrNoNode.
@@ -22,18 +23,31 @@ func Log(
 	ctx context.Context, node Node, path string, as ...tiers.Identity,
 ) ([]tiers.Revision, error) {
 	v, err := look(ctx, node, tiers.Query{Path: path, Want: tiers.WantHistory, Caller: as})
-	for i := range v.History {
+	if err != nil {
+		return nil, err
+	}
+	collected := make([]bool, len(v.History))
+	// A version stays listed if it cannot be checked, for example without a quorum.
+	_ = steps.Each(len(v.History), func(i int) error {
 		r := &v.History[i]
 		if r.Size != large.ManifestSize || r.Deleted {
-			continue
+			return nil
 		}
-		if w, err := at(ctx, node, path, r.Number, as); err == nil {
-			if size, is := large.Size(path, w.Data); is {
-				r.Size = int(size)
-			}
+		w, _ := at(ctx, node, path, r.Number, as)
+		if size, is := large.Size(path, w.Data); is {
+			r.Size = int(size)
+			collected[i] = i > 0 &&
+				errors.Is(large.Check(ctx, node.Tier(), path, w.Data), large.ErrGone)
+		}
+		return nil
+	})
+	var retained []tiers.Revision
+	for i, r := range v.History {
+		if !collected[i] {
+			retained = append(retained, r)
 		}
 	}
-	return v.History, err
+	return retained, nil
 }
 
 // At returns the data of one version, which the caller must not change. Errors: those of Log;
@@ -131,11 +145,13 @@ func Put(
 	}
 }
 
-// Rollback gives a znode the data of an earlier version again, in a new version with a message of
-// its own, and returns the number of that. If the znode was deleted, it is created again, with the
-// access control list that it had. If somebody else changes it at the same time, Rollback comes
-// behind that; [RollbackIf] does not. Errors: those of At; tiers.ErrBadArguments for the present
-// version, or a deletion.
+// Rollback writes the data of an earlier version as a new version, and returns the new number. An
+// existing znode keeps its ACL. A deleted znode and its parents are recreated with the ACLs that
+// they had. Rollback overwrites concurrent changes; [RollbackIf] does not.
+//
+// Errors: those of At; tiers.ErrBadArguments for the current version or a deletion;
+// tiers.ErrNoAuth if the caller may not restore an ACL, or if the current ACL would disclose a
+// protected version.
 func Rollback(
 	ctx context.Context, node Node, path string, number int64, message string,
 	as ...tiers.Identity,
@@ -172,13 +188,14 @@ func rollback(
 		if seen != nil && *seen != last.Number {
 			return 0, &ChangedError{Path: path, Seen: *seen, Is: last}
 		}
-		if last.Number == number {
+		deleted := now.Stat == tiers.Stat{} // last.Deleted is false if the deletion is hidden.
+		if last.Number == number && !deleted {
 			return 0, fmt.Errorf("%w: version %d of %s is the present one", tiers.ErrBadArguments,
 				number, path)
 		}
-		if last.Deleted {
+		if deleted {
 			err = t.recreate(ctx, path, &old)
-		} else {
+		} else if err = revert.CheckOverwrite(ctx, t.asCaller(), path, &old); err == nil {
 			_, err = t.do(ctx, tiers.Op{Kind: tiers.OpSetData, Path: path, Data: old.Data,
 				Version: now.Stat.Version})
 		}
@@ -211,7 +228,7 @@ func (w *writer) do(ctx context.Context, op tiers.Op) (tiers.Receipt, error) {
 	list := op.ACL
 	if own := w.own(); list == nil && !slices.Equal(own, tiers.OpenACL) {
 		// A znode with a list of its own gets no parents.
-		if err := steps.MakeAll(ctx, w.tier, steps.Parent(op.Path)); err != nil {
+		if err := steps.MakeAll(ctx, w.asCaller(), steps.Parent(op.Path)); err != nil {
 			return tiers.Receipt{}, err
 		}
 		list = own
@@ -223,32 +240,42 @@ func (w *writer) do(ctx context.Context, op tiers.Op) (tiers.Receipt, error) {
 	return tiers.Receipt{Results: []tiers.Result{{Stat: stat}}}, err
 }
 
-// own is the list of a new znode: open, or for the writer alone if he has credentials.
-func (w *writer) own() []tiers.ACL {
-	if slices.ContainsFunc(w.as, func(id tiers.Identity) bool { return id.Scheme == "digest" }) {
-		return []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "auth"}}}
-	}
-	return tiers.OpenACL
-}
+// own returns the ACL of a new znode.
+func (w *writer) own() []tiers.ACL { return revert.CreatorACL(w.as) }
+
+// asCaller returns the tier with the writer's identities.
+func (w *writer) asCaller() tiers.Tier { return tiers.As(w.tier, w.as...) }
 
 func (w *writer) create(
 	ctx context.Context, path string, data []byte, list []tiers.ACL,
 ) (tiers.Receipt, error) {
-	if err := steps.MakeAll(ctx, w.tier, steps.Parent(path)); err != nil {
+	if err := steps.MakeAll(ctx, w.asCaller(), steps.Parent(path)); err != nil {
 		return tiers.Receipt{}, err
 	}
 	return w.do(ctx, tiers.Op{Kind: tiers.OpCreate, Path: path, Data: data,
 		Mode: tiers.Persistent, ACL: list})
 }
 
-// recreate creates a znode as an old version was.
+// recreate restores a deleted znode from old, along with its missing parents.
 func (w *writer) recreate(ctx context.Context, path string, old *tiers.View) error {
-	for _, a := range old.ACL {
-		if _, secret, _ := strings.Cut(a.Who.ID, ":"); a.Who.Scheme == "digest" && secret == "x" {
-			return fmt.Errorf("%s had an access control list, which only its administrators may "+
-				"bring back: %w", path, tiers.ErrNoAuth)
+	t := w.asCaller()
+	acl, err := revert.RecreateACL(ctx, t, path, old)
+	if err != nil {
+		return err
+	}
+	parents, err := revert.MissingParents(ctx, t, path, make(map[string]bool))
+	if err != nil {
+		return err
+	}
+	for _, parent := range parents {
+		op := tiers.Op{Kind: tiers.OpCreate, Path: parent}
+		if op.ACL, err = revert.ParentACL(ctx, t, parent); err != nil {
+			return err
+		}
+		if _, err := w.do(ctx, op); err != nil {
+			return err
 		}
 	}
-	_, err := w.create(ctx, path, old.Data, old.ACL)
+	_, err = w.do(ctx, tiers.Op{Kind: tiers.OpCreate, Path: path, Data: old.Data, ACL: acl})
 	return err
 }

@@ -12,12 +12,16 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/coord/internal/revert"
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // settleFor is how long a release is sent again whose answer was lost.
 const settleFor = 30 * time.Second
+
+// notePrefix precedes the release name in the note of every version that a release writes.
+const notePrefix = "release "
 
 // Apply makes all changes in one commit, with the record of the release. If an answer is lost, it
 // finds out what became of the release, for 30 seconds at most, and never applies it twice.
@@ -72,7 +76,7 @@ func (p *Plan) apply(ctx context.Context) (Record, error) {
 func (p *Plan) applied(ctx context.Context, mine *Record) (Record, error) {
 	there, err := read(ctx, p.tier, p.Name)
 	switch {
-	case err != nil:
+	case err != nil && !errors.Is(err, errMalformed):
 		return Record{}, err
 	case there.ID != mine.ID:
 		return Record{}, fmt.Errorf("release %s: %w", p.Name, ErrNameTaken)
@@ -103,12 +107,12 @@ func (p *Plan) Changed() []Changed {
 func (p *Plan) txn(ctx context.Context, r *Record) (txn tiers.Txn, err error) {
 	text, err := json.Marshal(r)
 	if err == nil {
-		err = steps.MakeAll(ctx, p.tier, recordsPath)
+		err = steps.MakeAll(ctx, p.asCaller(), recordsPath)
 	}
 	if err != nil {
 		return txn, err
 	}
-	txn.Caller, txn.Note = p.As, "release "+p.Name
+	txn.Caller, txn.Note = p.As, notePrefix+p.Name
 	if p.Message != "" {
 		txn.Note += ": " + p.Message
 	}
@@ -137,7 +141,10 @@ func (p *Plan) txn(ctx context.Context, r *Record) (txn tiers.Txn, err error) {
 			}
 			txn.Ops = append(txn.Ops, parents...)
 			op = tiers.Op{Kind: tiers.OpCreate, Path: s.Path, Data: s.Value, Mode: tiers.Persistent,
-				ACL: tiers.OpenACL}
+				ACL: s.ACL}
+			if op.ACL == nil {
+				op.ACL = revert.CreatorACL(p.As)
+			}
 		}
 		made[s.Path] = true
 		if op.Kind != tiers.OpCheck {
@@ -159,18 +166,19 @@ func (p *Plan) txn(ctx context.Context, r *Record) (txn tiers.Txn, err error) {
 func (p *Plan) parents(
 	ctx context.Context, path string, made map[string]bool,
 ) (ops []tiers.Op, err error) {
-	for up := steps.Parent(path); up != "/" && !made[up]; up = steps.Parent(up) {
-		made[up] = true
-		_, err := p.tier.Read(ctx, tiers.Query{Path: up, Want: tiers.WantStat, Fresh: true})
-		if err == nil {
-			break
-		} else if !errors.Is(err, tiers.ErrNoNode) {
-			return nil, err
-		}
-		ops = append(ops, tiers.Op{Kind: tiers.OpCreate, Path: up, Mode: tiers.Persistent,
-			ACL: tiers.OpenACL})
+	missing, err := revert.MissingParents(ctx, p.asCaller(), path, made)
+	if err != nil {
+		return nil, err
 	}
-	slices.Reverse(ops)
+	for _, parent := range missing {
+		op := tiers.Op{Kind: tiers.OpCreate, Path: parent, ACL: tiers.OpenACL}
+		if p.undid != "" {
+			if op.ACL, err = revert.ParentACL(ctx, p.asCaller(), parent); err != nil {
+				return nil, err
+			}
+		}
+		ops = append(ops, op)
+	}
 	return ops, nil
 }
 
@@ -189,7 +197,7 @@ func (p *Plan) failure(ctx context.Context, err error) error {
 		changed, now := &ChangedError{Name: p.Name}, make([]tiers.Revision, len(p.Steps))
 		_ = steps.Each(len(now), func(i int) error {
 			now[i] = p.Steps[i].Before
-			if s, err := look(ctx, p.tier, p.Steps[i].Path, p.As); err == nil {
+			if s, err := readCurrent(ctx, p.asCaller(), p.Steps[i].Path); err == nil {
 				now[i] = s.Before
 			}
 			return nil

@@ -3,9 +3,11 @@ package release
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/coord/internal/revert"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -24,7 +26,7 @@ func (p *Plan) Pack(ctx context.Context, refused error) error {
 			continue
 		}
 		data, err := large.Stage(ctx, p.tier, large.Write{Path: s.Path, Value: s.Value,
-			Version: tiers.AnyVersion, Caller: p.As, Refused: refused})
+			Version: tiers.AnyVersion, ACL: s.ACL, Caller: p.As, Refused: refused})
 		if err != nil {
 			return err
 		}
@@ -46,4 +48,28 @@ func (s *Step) unpacked(ctx context.Context, t tiers.Tier) {
 	if err == nil && same {
 		s.Value = s.Was
 	}
+}
+
+// sameContent reports whether two versions of path have the same content. Either may be a
+// large-value manifest. A garbage-collected version differs from every other version.
+func sameContent(ctx context.Context, t tiers.Tier, path string, a, b []byte) (bool, error) {
+	if bytes.Equal(revert.RetireKey(path, a), revert.RetireKey(path, b)) {
+		return true, nil
+	}
+	if _, chunked := large.Size(path, a); !chunked {
+		a, b = b, a
+	}
+	size, chunked := large.Size(path, a)
+	if other, both := large.Size(path, b); !chunked || both && other != size {
+		return false, nil
+	}
+	same := false
+	value, err := large.Read(ctx, t, path, b, nil)
+	if err == nil {
+		same, err = large.Same(ctx, t, path, a, bytes.NewReader(value), int64(len(value)))
+	}
+	if errors.Is(err, large.ErrGone) {
+		return false, nil
+	}
+	return same, err
 }

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
+	"github.com/strata-coord/strata/coord/internal/revert"
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -29,6 +31,9 @@ type Step struct {
 	Before tiers.Revision // the present version. Its Number is None if the path has never existed
 	// Forgets: the route of the path keeps no former versions, so this can't be taken back.
 	Forgets bool
+	// ACL applies if the step creates the znode. Prepare makes it private to the caller if
+	// Release.As has digest credentials, and open otherwise. Undo uses the previous ACL.
+	ACL     []tiers.ACL
 	version int32 // the znode's, for the txn
 }
 
@@ -76,7 +81,7 @@ func Prepare(ctx context.Context, t Tree, r Release) (*Plan, error) {
 	}
 	p := &Plan{Release: r, Steps: make([]Step, len(r.Changes)), tier: t.Tier()}
 	err := steps.Each(len(p.Steps), func(i int) (err error) {
-		p.Steps[i], err = look(ctx, p.tier, r.Changes[i].Path, r.As)
+		p.Steps[i], err = readCurrent(ctx, p.asCaller(), r.Changes[i].Path)
 		return err
 	})
 	if err != nil {
@@ -85,7 +90,7 @@ func Prepare(ctx context.Context, t Tree, r Release) (*Plan, error) {
 	changed := &ChangedError{Name: r.Name}
 	for i, c := range r.Changes {
 		s := &p.Steps[i]
-		s.Change = c
+		s.Change, s.ACL = c, revert.CreatorACL(r.As)
 		s.unpacked(ctx, p.tier)
 		if c.Base != nil && *c.Base != s.Before.Number {
 			changed.Changes = append(changed.Changes, Difference{c.Path, *c.Base, s.Before})
@@ -97,48 +102,65 @@ func Prepare(ctx context.Context, t Tree, r Release) (*Plan, error) {
 	return p, nil
 }
 
-// look reads what a path has now.
-func look(
-	ctx context.Context, t tiers.Tier, path string, as []tiers.Identity,
-) (s Step, err error) {
+// asCaller returns the plan's tier with the identities in Release.As.
+func (p *Plan) asCaller() tiers.Tier { return tiers.As(p.tier, p.As...) }
+
+// maxReadAttempts limits how often readCurrent retries after a concurrent write.
+const maxReadAttempts = 100
+
+// readCurrent returns a Step that holds the current value and version of path.
+func readCurrent(ctx context.Context, t tiers.Tier, path string) (s Step, err error) {
 	if c := t.Contract(path); !c.ReplicatedZxids || !c.Multi {
 		return s, &tiers.ContractError{Tier: c.Tier, Path: path, What: "a release",
 			Hint: "route the path to the readonly or the strong tier"}
 	}
-	s.Before.Number = None
-	v, err := t.Read(ctx, tiers.Query{
-		Path: path, Want: tiers.WantHistory, Caller: as, Fresh: true,
-	})
-	switch {
-	case errors.Is(err, tiers.ErrNoNode):
-		return s, nil
-	case errors.Is(err, tiers.ErrNoHistory), errors.Is(err, tiers.ErrContract):
-		s.Forgets = true
-		if v, err = t.Read(ctx, tiers.Query{
-			Path: path, Want: tiers.WantData, Caller: as, Fresh: true,
-		}); err != nil {
-			if errors.Is(err, tiers.ErrNoNode) {
-				err = nil
-			}
-			return s, err
-		}
-		s.Before = tiers.Revision{Number: int64(v.Stat.Version), Size: len(v.Data)}
-	case err != nil:
-		return s, err
-	default:
-		s.Before, s.version = v.History[0], v.Stat.Version
-		if s.Before.Deleted {
+	for range maxReadAttempts {
+		log, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantHistory, Fresh: true})
+		s.Before = tiers.Revision{Number: None}
+		s.Forgets = errors.Is(err, tiers.ErrNoHistory) || errors.Is(err, tiers.ErrContract)
+		switch {
+		case errors.Is(err, tiers.ErrNoNode):
 			return s, nil
-		}
-		stat := v.Stat
-		if v, err = t.Read(ctx, tiers.Query{
-			Path: path, Want: tiers.WantRevision, Revision: s.Before.Number, Caller: as,
-			Fresh: true,
-		}); err != nil {
+		case s.Forgets:
+		case err != nil:
 			return s, err
+		case log.Stat == tiers.Stat{}:
+			s.Before = log.History[0]
+			return s, checkDeletionVisible(ctx, t, path, &s.Before)
 		}
-		v.Stat = stat
+		// The history omits versions that the caller may not read, so its first entry is the
+		// current version only if the znode itself is readable.
+		v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData, Fresh: true})
+		switch missing := errors.Is(err, tiers.ErrNoNode); {
+		case missing && s.Forgets:
+			return s, nil
+		case err != nil && !missing:
+			return s, err
+		case s.Forgets:
+			s.Before = tiers.Revision{Number: int64(v.Stat.Version), Zxid: v.Stat.Mzxid,
+				Time: time.UnixMilli(v.Stat.Mtime), Size: len(v.Data)}
+		case missing || v.Stat.Mzxid != log.Stat.Mzxid || v.Stat.Aversion != log.Stat.Aversion:
+			continue // The znode changed between the reads.
+		default:
+			s.Before = log.History[0]
+		}
+		s.Exists, s.Was, s.version = true, v.Data, v.Stat.Version
+		return s, nil
 	}
-	s.Exists, s.Was, s.version = true, v.Data, v.Stat.Version
-	return s, nil
+	return s, fmt.Errorf("read %s: %w: the value changes continuously", path, tiers.ErrBadVersion)
+}
+
+// checkDeletionVisible returns tiers.ErrNoAuth if the deleted path has versions after latest that
+// are hidden from the caller. A release could not record the correct version numbers.
+func checkDeletionVisible(
+	ctx context.Context, t tiers.Tier, path string, latest *tiers.Revision,
+) error {
+	if !latest.Deleted {
+		return &tiers.OpError{Op: "read", Path: path, Err: tiers.ErrNoAuth}
+	}
+	_, err := revert.ReadVersion(ctx, t, path, latest.Number+1)
+	if errors.Is(err, tiers.ErrNoRevision) {
+		return nil
+	}
+	return err
 }

@@ -1,6 +1,7 @@
 package release
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -45,10 +46,23 @@ type Changed struct {
 
 func timeOf(s *tiers.Stat) time.Time { return time.UnixMilli(s.Ctime).UTC() }
 
-func decode(text []byte, stat *tiers.Stat) (r Record, err error) {
-	err = json.Unmarshal(text, &r)
+// errMalformed marks a znode below recordsPath that Apply did not write.
+var errMalformed = errors.New("malformed release record")
+
+// decode parses and validates the record stored under name.
+func decode(name string, text []byte, stat *tiers.Stat) (r Record, err error) {
+	if err := json.Unmarshal(text, &r); err != nil {
+		return Record{}, fmt.Errorf("%w: %w", errMalformed, err)
+	}
+	described := Release{Name: r.Name}
+	for _, c := range r.Changes {
+		described.Changes = append(described.Changes, Change{Path: c.Path})
+	}
+	if r.Name != name || described.check() != nil {
+		return Record{}, fmt.Errorf("%w: invalid name or paths", errMalformed)
+	}
 	r.Time, r.zxid = timeOf(stat), stat.Czxid
-	return r, err
+	return r, nil
 }
 
 func read(ctx context.Context, t tiers.Tier, name string) (r Record, err error) {
@@ -60,7 +74,9 @@ func read(ctx context.Context, t tiers.Tier, name string) (r Record, err error) 
 		return r, fmt.Errorf("release %s: %w", name, ErrNoRelease)
 	}
 	if err == nil {
-		r, err = decode(v.Data, &v.Stat)
+		r, err = decode(name, v.Data, &v.Stat)
+	} else if errors.Is(err, tiers.ErrNoAuth) { // Apply writes world-readable records.
+		err = fmt.Errorf("%w: %w", errMalformed, err)
 	}
 	if err != nil {
 		return r, fmt.Errorf("release %s: %w", name, err)
@@ -76,28 +92,36 @@ func Get(ctx context.Context, t Tree, name string) (Record, error) {
 	return read(ctx, t.Tier(), name)
 }
 
-// Log returns the records of all releases that the cluster remembers, the latest first.
+// Log returns the retained release records, newest first. It skips malformed records; [Get]
+// reports what is wrong with one.
 func Log(ctx context.Context, t Tree) (all []Record, err error) {
-	if err := tiers.Sync(ctx, t.Tier(), recordsPath); err != nil {
-		return nil, fmt.Errorf("read the releases: %w", err)
+	v, err := t.Tier().Read(ctx,
+		tiers.Query{Path: recordsPath, Want: tiers.WantChildren, Fresh: true})
+	if errors.Is(err, tiers.ErrNoNode) {
+		return nil, nil
+	} else if err != nil {
+		return nil, fmt.Errorf("list releases: %w", err)
 	}
-	for event, err := range data.Watch(ctx, t, recordsPath) {
-		switch {
-		case err != nil:
-			return nil, fmt.Errorf("read the releases: %w", err)
-		case event.Kind == data.Complete:
-			slices.SortFunc(all, func(a, b Record) int { return int(b.zxid - a.zxid) })
-			return all, nil
-		case event.Kind != data.Present || event.Path == recordsPath:
-			continue
+	all = make([]Record, len(v.Children))
+	err = steps.Each(len(all), func(i int) (err error) {
+		if checkName(v.Children[i]) != nil {
+			return nil
 		}
-		r, err := decode(event.Value, &event.Stat)
-		if err != nil {
-			return nil, fmt.Errorf("read the release at %s: %w", event.Path, err)
+		all[i], err = Get(ctx, t, v.Children[i])
+		if errors.Is(err, errMalformed) || errors.Is(err, ErrNoRelease) {
+			return nil
 		}
-		all = append(all, r)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list releases: %w", err)
 	}
-	return nil, context.Cause(ctx)
+	all = slices.DeleteFunc(all, func(r Record) bool { return r.Name == "" })
+	// A restore gives all the records that it recreates the same zxid.
+	slices.SortFunc(all, func(a, b Record) int {
+		return cmp.Or(b.Time.Compare(a.Time), cmp.Compare(b.zxid, a.zxid))
+	})
+	return all, nil
 }
 
 // prune forgets the oldest records when there are more than keptRecords, some at a time. What fails
@@ -123,26 +147,6 @@ func (p *Plan) prune(ctx context.Context) {
 
 // Tier makes a Plan a Tree.
 func (p *Plan) Tier() tiers.Tier { return p.tier }
-
-// Compare returns the values that are no longer as a release has left them.
-func Compare(
-	ctx context.Context, t Tree, r *Record, as ...tiers.Identity,
-) (changed []Difference, err error) {
-	now := make([]Step, len(r.Changes))
-	err = steps.Each(len(now), func(i int) (err error) {
-		now[i], err = look(ctx, t.Tier(), r.Changes[i].Path, as)
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("release %s: %w", r.Name, err)
-	}
-	for i, c := range r.Changes {
-		if is := now[i].Before; is.Number != c.After {
-			changed = append(changed, Difference{c.Path, c.After, is})
-		}
-	}
-	return changed, nil
-}
 
 // Values are what a path had before and after a release.
 type Values struct {
@@ -178,53 +182,4 @@ func Value(
 		return nil, false, fmt.Errorf("version %d of %s: %w", number, path, err)
 	}
 	return v.Data, !v.History[0].Deleted, nil
-}
-
-// Undo prepares a release that gives the values back which a release has changed: exactly those
-// versions that were there before it. Its name is that of the release with -undone. Parents that
-// the release has made stay.
-//
-// Errors: ErrNoRelease; a *ChangedError if somebody has changed one of the values since;
-// tiers.ErrNoHistory and tiers.ErrNoRevision if they are not kept.
-func Undo(ctx context.Context, t Tree, name string, as ...tiers.Identity) (*Plan, error) {
-	r, err := Get(ctx, t, name)
-	if err != nil {
-		return nil, err
-	}
-	back := Release{Name: name + "-undone", Message: "takes back " + name, As: as,
-		Changes: make([]Change, len(r.Changes))}
-	err = steps.Each(len(r.Changes), func(i int) error {
-		c := &r.Changes[i]
-		value, exists, err := Value(ctx, t, c.Path, c.Before, as...)
-		back.Changes[i] = Change{Path: c.Path, Value: value, Delete: !exists, Base: &c.After}
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("release %s can't be taken back: %w", name, err)
-	}
-	if back.Name, err = free(ctx, t, back.Name); err != nil {
-		return nil, err
-	}
-	p, err := Prepare(ctx, t, back)
-	if err != nil {
-		return nil, err
-	}
-	p.undid = name
-	return p, nil
-}
-
-// free returns a name that no release has, like the one that is wanted.
-func free(ctx context.Context, t Tree, name string) (string, error) {
-	for i := 1; ; i++ {
-		try := name
-		if i > 1 {
-			try = fmt.Sprintf("%s-%d", name, i)
-		}
-		_, err := Get(ctx, t, try)
-		if errors.Is(err, ErrNoRelease) {
-			return try, nil
-		} else if err != nil {
-			return "", err
-		}
-	}
 }

@@ -1,0 +1,186 @@
+// Package revert selects the ACLs under which previous versions are written back. Single-value
+// rollbacks and release rollbacks share one policy:
+//
+//   - An existing znode keeps its ACL.
+//   - A deleted znode or parent is recreated with the ACL that it had when it was deleted.
+//   - A protected version is never made world-readable, and is never written to a recreated znode
+//     that has additional readers.
+//
+// All functions read through a tier that carries the caller's identities; see [tiers.As].
+package revert
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/strata-coord/strata/internal/manifest"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// CreatorACL returns the ACL of a value without a previous ACL: private if the caller has digest
+// credentials, and open otherwise.
+func CreatorACL(caller []tiers.Identity) []tiers.ACL {
+	if slices.ContainsFunc(caller, func(id tiers.Identity) bool { return id.Scheme == "digest" }) {
+		return []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "auth"}}}
+	}
+	return tiers.OpenACL
+}
+
+// ReadVersion returns one version of path with its ACL. The view has exactly one History entry.
+func ReadVersion(ctx context.Context, t tiers.Tier, path string, number int64) (tiers.View, error) {
+	v, err := t.Read(ctx, tiers.Query{
+		Path: path, Want: tiers.WantRevision, Revision: number, Fresh: true,
+	})
+	if err == nil && len(v.History) != 1 {
+		err = tiers.ErrNoHistory
+	}
+	if err != nil {
+		return v, fmt.Errorf("version %d of %s: %w", number, path, err)
+	}
+	return v, nil
+}
+
+// CheckOverwrite returns [tiers.ErrNoAuth] if writing version to the existing znode at path would
+// disclose it.
+func CheckOverwrite(ctx context.Context, t tiers.Tier, path string, version *tiers.View) error {
+	if worldReadable(version.ACL) {
+		return nil
+	}
+	current, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantACL, Fresh: true})
+	if err != nil {
+		return err
+	}
+	// Only a znode's administrators can add readers to it, but any client with access to the
+	// parent may have recreated it.
+	recreated := version.History[0].Zxid < current.Stat.Czxid
+	if worldReadable(current.ACL) || recreated && addsReaders(version.ACL, current.ACL) {
+		return fmt.Errorf("%w: version %d of %s is protected, and the current ACL would disclose "+
+			"it: restrict the ACL, or set the value explicitly", tiers.ErrNoAuth,
+			version.History[0].Number, path)
+	}
+	return nil
+}
+
+// RecreateACL returns the ACL with which to recreate the deleted znode at path from version. It
+// returns [tiers.ErrNoAuth] if the caller may not see that ACL's digests.
+func RecreateACL(
+	ctx context.Context, t tiers.Tier, path string, version *tiers.View,
+) ([]tiers.ACL, error) {
+	log, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantHistory, Fresh: true})
+	if err != nil {
+		return nil, err
+	}
+	// Later deletions belong to other znodes at the same path, possibly with other owners.
+	for _, r := range slices.Backward(log.History) {
+		if !r.Deleted || r.Number < version.History[0].Number {
+			continue
+		}
+		deletion, err := ReadVersion(ctx, t, path, r.Number)
+		if err != nil {
+			return nil, err
+		}
+		if worldReadable(deletion.ACL) && !worldReadable(version.ACL) {
+			return requireUnredacted(path, version.ACL)
+		}
+		return requireUnredacted(path, deletion.ACL)
+	}
+	return nil, recreateDenied(path) // The deletion is hidden from the caller.
+}
+
+// ParentACL returns the ACL with which to recreate the missing parent at path. It is the open ACL
+// if the parent has no history.
+func ParentACL(ctx context.Context, t tiers.Tier, path string) ([]tiers.ACL, error) {
+	log, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantHistory, Fresh: true})
+	switch {
+	case errors.Is(err, tiers.ErrNoNode), errors.Is(err, tiers.ErrNoHistory),
+		errors.Is(err, tiers.ErrContract):
+		return tiers.OpenACL, nil
+	case err != nil:
+		return nil, err
+	case len(log.History) == 0 || !log.History[0].Deleted:
+		return nil, recreateDenied(path)
+	}
+	deletion, err := ReadVersion(ctx, t, path, log.History[0].Number)
+	if err != nil {
+		return nil, err
+	}
+	return requireUnredacted(path, deletion.ACL)
+}
+
+// MissingParents returns the ancestors of path that do not exist, outermost first. It stops at
+// the first ancestor in known, and adds the ancestors that it visits to known.
+func MissingParents(
+	ctx context.Context, t tiers.Tier, path string, known map[string]bool,
+) (missing []string, err error) {
+	for up := tiers.ParentPath(path); up != "/" && !known[up]; up = tiers.ParentPath(up) {
+		known[up] = true
+		_, err := t.Read(ctx, tiers.Query{Path: up, Want: tiers.WantStat, Fresh: true})
+		if err == nil || errors.Is(err, tiers.ErrNoAuth) {
+			break
+		} else if !errors.Is(err, tiers.ErrNoNode) {
+			return nil, err
+		}
+		missing = append(missing, up)
+	}
+	slices.Reverse(missing)
+	return missing, nil
+}
+
+// RetireKey returns data such that, if it is a large-value manifest, the next write generates a
+// new encryption key. Writers detect ACL changes by the ACL version, which restarts at zero when
+// a znode is recreated, so a manifest from before a deletion must not pass its key on.
+func RetireKey(path string, data []byte) []byte {
+	m, ok := manifest.Read(path, data)
+	if !ok {
+		return data
+	}
+	m.ACL = -1
+	return m.Encode(path)
+}
+
+func worldReadable(acl []tiers.ACL) bool {
+	return len(acl) == 0 || slices.ContainsFunc(acl, func(e tiers.ACL) bool {
+		return e.Who == tiers.Anyone && e.Perms&tiers.PermRead != 0
+	})
+}
+
+// addsReaders reports whether next grants read access to an identity that previous does not.
+// Redacted digests are compared by user name.
+func addsReaders(previous, next []tiers.ACL) bool {
+	readers, users := make(map[tiers.Identity]bool), make(map[tiers.Identity]bool)
+	for _, e := range previous {
+		if e.Perms&tiers.PermRead != 0 {
+			readers[e.Who], users[redact(e.Who)] = true, true
+		}
+	}
+	return slices.ContainsFunc(next, func(e tiers.ACL) bool {
+		return e.Perms&tiers.PermRead != 0 && !readers[e.Who] && !readers[redact(e.Who)] &&
+			!users[e.Who]
+	})
+}
+
+// redact returns id as members show it to callers without the admin permission.
+func redact(id tiers.Identity) tiers.Identity {
+	if id.Scheme == "digest" {
+		user, _, _ := strings.Cut(id.ID, ":")
+		id.ID = user + ":x"
+	}
+	return id
+}
+
+func requireUnredacted(path string, acl []tiers.ACL) ([]tiers.ACL, error) {
+	for _, e := range acl {
+		if e.Who.Scheme == "digest" && e.Who == redact(e.Who) {
+			return nil, recreateDenied(path)
+		}
+	}
+	return acl, nil
+}
+
+func recreateDenied(path string) error {
+	return fmt.Errorf("%w: recreating %s with its ACL requires the read and admin permissions "+
+		"on the deleted znode", tiers.ErrNoAuth, path)
+}
