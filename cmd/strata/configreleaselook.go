@@ -150,9 +150,13 @@ not everybody has, tell why.`,
 		RunE: c.run(func(
 			ctx context.Context, t data.Tree, cmd *cobra.Command, _ []string,
 		) error {
-			all, err := release.Log(ctx, t)
+			all, skipped, err := release.List(ctx, t)
 			if err != nil {
 				return err
+			}
+			if skipped > 0 {
+				fmt.Fprintf(cmd.ErrOrStderr(),
+					"strata: skipped %d malformed or unreadable release records\n", skipped)
 			}
 			records, err := unreleased(ctx, t)
 			if err != nil {

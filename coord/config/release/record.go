@@ -92,15 +92,21 @@ func Get(ctx context.Context, t Tree, name string) (Record, error) {
 	return read(ctx, t.Tier(), name)
 }
 
-// Log returns the retained release records, newest first. It skips malformed records; [Get]
-// reports what is wrong with one.
+// Log is [List] without the number of skipped records.
 func Log(ctx context.Context, t Tree) (all []Record, err error) {
+	all, _, err = List(ctx, t)
+	return all, err
+}
+
+// List returns the retained release records, newest first, and the number of records that it
+// skipped because they are malformed or unreadable.
+func List(ctx context.Context, t Tree) (all []Record, skipped int, err error) {
 	v, err := t.Tier().Read(ctx,
 		tiers.Query{Path: recordsPath, Want: tiers.WantChildren, Fresh: true})
 	if errors.Is(err, tiers.ErrNoNode) {
-		return nil, nil
+		return nil, 0, nil
 	} else if err != nil {
-		return nil, fmt.Errorf("list releases: %w", err)
+		return nil, 0, fmt.Errorf("list releases: %w", err)
 	}
 	all = make([]Record, len(v.Children))
 	err = steps.Each(len(all), func(i int) (err error) {
@@ -114,14 +120,14 @@ func Log(ctx context.Context, t Tree) (all []Record, err error) {
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("list releases: %w", err)
+		return nil, 0, fmt.Errorf("list releases: %w", err)
 	}
 	all = slices.DeleteFunc(all, func(r Record) bool { return r.Name == "" })
 	// A restore gives all the records that it recreates the same zxid.
 	slices.SortFunc(all, func(a, b Record) int {
 		return cmp.Or(b.Time.Compare(a.Time), cmp.Compare(b.zxid, a.zxid))
 	})
-	return all, nil
+	return all, len(v.Children) - len(all), nil
 }
 
 // prune forgets the oldest records when there are more than keptRecords, some at a time. What fails

@@ -230,8 +230,9 @@ func TestLogSkipsMalformedRecords(t *testing.T) {
 		f.do(tiers.OpCreate, recordsDir+name, text, tiers.OpenACL)
 	}
 	f.do(tiers.OpCreate, recordsDir+"hidden", "", privateACL)
-	if all, err := release.Log(t.Context(), f); err != nil || len(all) != 1 || all[0].Name != "r" {
-		t.Errorf("Log = %+v, %v; want only r", all, err)
+	all, skipped, err := release.List(t.Context(), f)
+	if err != nil || len(all) != 1 || all[0].Name != "r" || skipped != 7 {
+		t.Errorf("List = %+v, %d, %v; want only r, and 7 skipped", all, skipped, err)
 	}
 	f.expect(f.undo("r"), nil)
 }
