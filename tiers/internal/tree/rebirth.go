@@ -112,6 +112,10 @@ func (c *changes) follow(old *content, at int64, restore [16]byte) {
 	})
 	c.level, c.settings = old.level, old.settings
 	c.key, c.members, c.writes = old.key, maps.Clone(old.members), old.writes.now()
+	if c.level >= Level2 {
+		c.discardStagedValues()
+		c.inheritChunks(old)
+	}
 	c.alter(func(path string, z *state) { z.after(old.znode(path), c.zxid, l, same) })
 	c.inherit(old)
 	config := old.znode(ConfigPath)
@@ -151,7 +155,7 @@ func (c *changes) inherit(old *content) {
 	})
 	c.keep(Origin{}, &tiers.Txn{Note: "restored from a backup"})
 	c.forget()
-	c.pasts.tend(c.at)
+	c.pasts.tend(c.at, c.level)
 }
 
 // alter has f change all znodes, but for their data, ACLs and kinds.
@@ -221,6 +225,7 @@ func (t *Tree) Rebirth(at int64, key []byte, identity [16]byte) error {
 	t.zxid = dawn(t.zxid, 0, t.at, at, key)
 	t.at = max(t.at, at)
 	t.changes.endAll(t.zxid)
+	t.discardStagedValues() // at every level: no other member replays a rebirth
 	t.key = bytes.Clone(key)
 	var last uint32
 	for n, m := range t.members {
