@@ -8,7 +8,7 @@ import (
 )
 
 // historyRoom bounds what all former versions of a cluster take, in bytes of a member's memory.
-// Beyond it, the znodes whose versions take the most lose their oldest ones.
+// ADR 44 describes the eviction order.
 const historyRoom = 128 << 20
 
 // historyOf returns the rules of routes.

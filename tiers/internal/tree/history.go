@@ -33,7 +33,7 @@ func (t *Tree) SetHistory(h *History) {
 	defer t.mu.Unlock()
 	if t.level > FirstLevel {
 		t.pasts.setRules(h)
-		t.pasts.tend(t.at)
+		t.pasts.tend(t.at, t.level)
 	}
 }
 

@@ -11,7 +11,7 @@ type past struct {
 	now    revision
 	old    []former // the oldest first
 	bytes  int64    // that it takes, about
-	weight *weight  // of now, not of this moment
+	weight *weights // shared by all snapshots of the path's history
 }
 
 const (
@@ -45,12 +45,16 @@ type pasts struct {
 
 	// What follows from the above.
 	heaviest heaviest
+	live     usageTree // histories of existing znodes
+	deleted  usageTree // histories of deleted znodes
 	bytes    int64
 	versions int // former ones
 	differ   differ
 }
 
-func newPasts() pasts { return pasts{all: newTable[string, *past](hashString)} }
+func newPasts() pasts {
+	return pasts{all: newTable[string, *past](hashString), live: usageTree{}, deleted: usageTree{}}
+}
 
 // put makes p the past of a path. p has its bytes.
 func (s *pasts) put(path string, p *past) {
@@ -58,19 +62,26 @@ func (s *pasts) put(path string, p *past) {
 		p.weight = old.weight
 		s.bytes -= old.bytes
 		s.versions -= len(old.old)
-		p.weight.bytes = p.bytes
-		heap.Fix(&s.heaviest, p.weight.at)
+		p.weight.global.bytes = p.bytes
+		heap.Fix(&s.heaviest, p.weight.global.at)
+		if old.now.gone != p.now.gone {
+			s.usageOf(old).resize(&p.weight.local, 0)
+			s.usageOf(p).insert(&p.weight.local)
+		}
 	} else {
-		p.weight = &weight{path: path, bytes: p.bytes}
-		heap.Push(&s.heaviest, p.weight)
+		p.weight = &weights{global: weight{path: path, bytes: p.bytes}, local: weight{path: path}}
+		heap.Push(&s.heaviest, &p.weight.global)
+		s.usageOf(p).insert(&p.weight.local)
 	}
+	s.usageOf(p).resize(&p.weight.local, p.bytes)
 	s.bytes += p.bytes
 	s.versions += len(p.old)
 }
 
 func (s *pasts) remove(path string) {
 	if old, had := s.all.remove(path); had {
-		heap.Remove(&s.heaviest, old.weight.at)
+		heap.Remove(&s.heaviest, old.weight.global.at)
+		s.usageOf(old).resize(&old.weight.local, 0)
 		s.bytes -= old.bytes
 		s.versions -= len(old.old)
 	}
@@ -90,11 +101,10 @@ func (s *pasts) shorten(path string, p *past, n int) {
 	s.put(path, q)
 }
 
-// fit forgets versions until all fit into the room: the oldest ones of the path whose versions take
-// the most.
-func (s *pasts) fit() {
+// fit evicts versions until the histories fit their budget.
+func (s *pasts) fit(level Level) {
 	for len(s.heaviest) > 0 && s.bytes > s.history.Room {
-		path := s.heaviest[0].path
+		path := s.victim(level)
 		if p, _ := s.all.get(path); len(p.old) == 0 {
 			s.remove(path)
 		} else {
@@ -104,11 +114,11 @@ func (s *pasts) fit() {
 }
 
 // tend forgets what the rules don't keep at a time.
-func (s *pasts) tend(at int64) {
+func (s *pasts) tend(at int64, level Level) {
 	for i := range shards {
 		s.tendShard(i, at)
 	}
-	s.fit()
+	s.fit(level)
 }
 
 func (s *pasts) tendShard(i int, at int64) {
@@ -145,6 +155,12 @@ func (s *pasts) pass(was, now int64) {
 	for i := max(first, last-shards+1); i <= last; i++ {
 		s.tendShard(int(i%shards), now)
 	}
+}
+
+// weights holds the heap entries of one path.
+type weights struct {
+	global weight // in pasts.heaviest
+	local  weight // in its directory of a usageTree
 }
 
 // weight is the place of a past in heaviest.

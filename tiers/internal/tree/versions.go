@@ -43,7 +43,7 @@ func (c *changes) keep(from Origin, by *tiers.Txn) {
 	for i := range c.steps {
 		c.version(&c.steps[i], author, note)
 	}
-	c.pasts.fit()
+	c.pasts.fit(c.level)
 }
 
 // first is the present version of a znode that has not changed since there is a history.

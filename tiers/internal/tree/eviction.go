@@ -1,0 +1,107 @@
+package tree
+
+import (
+	"container/heap"
+	"strings"
+)
+
+// These constants determine replicated state. Changing one requires a new feature level.
+const (
+	// deletedShare: deleted paths are evicted first while they use more than 1/deletedShare of
+	// the history budget. The reserve keeps deletions reversible when live paths fill the rest.
+	deletedShare = 8
+	// pathShare: a path that uses more than 1/pathShare of the budget is evicted before any
+	// subtree, so one frequently written znode cannot displace a directory of documents.
+	pathShare = 16
+	// maxUsageDepth is the number of directory levels that a usageTree distinguishes.
+	maxUsageDepth = 8
+)
+
+// victim returns the path that loses its oldest versions when histories exceed their budget. The
+// choice depends only on the state, so a member that loaded a snapshot makes the same one.
+func (s *pasts) victim(level Level) string {
+	switch largest := s.heaviest[0]; {
+	case level < Level2:
+		return largest.path
+	case s.deleted.bytes() > s.history.Room/deletedShare && s.deleted.bytes() > 0:
+		return s.deleted.largest()
+	case largest.bytes > s.history.Room/pathShare:
+		return largest.path
+	}
+	return s.live.largest()
+}
+
+// usageOf returns the usageTree that accounts for p.
+func (s *pasts) usageOf(p *past) usageTree {
+	if p.now.gone {
+		return s.deleted
+	}
+	return s.live
+}
+
+// usageTree sums history sizes by directory, so that eviction can charge many small histories to
+// the subtree that contains them. Keys end in a slash, except for the root, whose key is empty;
+// they therefore never equal a znode path. Empty directories are removed.
+type usageTree map[string]*usageDir
+
+type usageDir struct {
+	weight
+	entries heaviest // paths and subdirectories
+}
+
+// usageParent returns the key of the directory that contains a path or another directory.
+func usageParent(key string) string {
+	name, end := strings.TrimSuffix(key, "/"), 0
+	for i, depth := 1, 0; i < len(name) && depth < maxUsageDepth; i++ {
+		if name[i] == '/' {
+			end, depth = i+1, depth+1
+		}
+	}
+	return key[:end]
+}
+
+// insert adds w, whose size must be zero.
+func (u usageTree) insert(w *weight) {
+	key := usageParent(w.path)
+	dir := u[key]
+	if dir == nil {
+		dir = &usageDir{weight: weight{path: strings.Clone(key)}}
+		u[dir.path] = dir
+		if key != "" {
+			u.insert(&dir.weight)
+		}
+	}
+	heap.Push(&dir.entries, w)
+}
+
+// resize sets the size of w and updates its directories. A size of zero removes w.
+func (u usageTree) resize(w *weight, bytes int64) {
+	delta := bytes - w.bytes
+	for w.bytes = bytes; w.path != ""; {
+		dir := u[usageParent(w.path)]
+		if w.bytes == 0 {
+			heap.Remove(&dir.entries, w.at)
+		} else {
+			heap.Fix(&dir.entries, w.at)
+		}
+		if dir.bytes += delta; dir.bytes == 0 {
+			delete(u, dir.path)
+		}
+		w = &dir.weight
+	}
+}
+
+func (u usageTree) bytes() int64 {
+	if root := u[""]; root != nil {
+		return root.bytes
+	}
+	return 0
+}
+
+// largest follows the largest entry of each directory down to a path. u must not be empty.
+func (u usageTree) largest() (path string) {
+	for dir := u[""]; dir != nil; dir = u[path] {
+		path = dir.entries[0].path
+	}
+	return path
+}
