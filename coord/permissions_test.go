@@ -39,7 +39,7 @@ const (
 )
 
 func (u aclUser) String() string {
-	return [...]string{"anonymous", "reader", "writer", "admin", "operator"}[u]
+	return [...]string{"anonymous", "reader", "writer", "admin", "super"}[u]
 }
 
 func (u aclUser) digest() tiers.Identity { return config.Digest(u.String(), "pw") }
@@ -346,7 +346,7 @@ func TestHealthReportsAreBoundToSender(t *testing.T) {
 		c.must(other(createOp(stage.ReportPath("sale", "db-1", stage.Uses), "{}")))
 		for name, submit := range map[string]submitFunc{
 			"another agent":            other,
-			"an agent that is unnamed": c.goClient(db, []tiers.Identity{tiers.Anyone}),
+			"an agent as Anyone": c.goClient(db, []tiers.Identity{tiers.Anyone}),
 			"a ZooKeeper client":       c.zkClient(c.node.Tier(), c.node.Sessions(), asReader),
 		} {
 			for _, op := range []tiers.Op{

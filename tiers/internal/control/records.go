@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -165,22 +166,35 @@ func (r *request) authorizeStaged(op *tiers.Op, name, value string) error {
 	return errOperatorOnly
 }
 
+// creation orders records by age. The time comes first because a restore gives all znodes that it
+// recreates the same zxid.
+type creation struct {
+	time int64
+	zxid tiers.Zxid
+}
+
+func creationOf(z *Znode) creation { return creation{z.Stat.Ctime, z.Stat.Czxid} }
+
+func (c creation) compare(other creation) int {
+	return cmp.Or(cmp.Compare(c.time, other.time), cmp.Compare(c.zxid, other.zxid))
+}
+
 // isExpired reports whether the znode at path has at least the retained number of newer siblings.
 func (r *request) isExpired(path string, retained int) bool {
 	dir := tiers.ParentPath(path)
 	cutoff, cached := r.cutoffs[dir]
 	if !cached {
-		var created []tiers.Zxid
+		var created []creation
 		for name := range r.state.Children(dir) {
 			z, _ := r.state.Lookup(dir + "/" + name)
-			created = append(created, z.Stat.Czxid)
+			created = append(created, creationOf(&z))
 		}
 		if len(created) > retained {
-			slices.Sort(created)
+			slices.SortFunc(created, creation.compare)
 			cutoff = created[len(created)-retained]
 		}
 		r.cutoffs[dir] = cutoff
 	}
 	z, ok := r.state.Lookup(path)
-	return ok && z.Stat.Czxid < cutoff
+	return ok && creationOf(&z).compare(cutoff) < 0
 }

@@ -15,9 +15,9 @@ type request struct {
 	created map[string][]byte       // data of the znodes that the transaction creates
 	written map[string]tiers.OpKind // last create, setData or delete of each path
 
-	records map[string]*record    // by znode path; nil if missing or malformed
-	cutoffs map[string]tiers.Zxid // by directory: the czxid of the oldest retained record
-	plan    map[string]planEntry  // the stored plan by release name; nil until needed
+	records map[string]*record   // by znode path; nil if missing or malformed
+	cutoffs map[string]creation  // by directory: the oldest retained record
+	plan    map[string]planEntry // the stored plan by release name; nil until needed
 	checked map[check]bool
 }
 
@@ -28,7 +28,7 @@ func newRequest(state State, txn *tiers.Txn) *request {
 	r := &request{
 		state: state, caller: txn.Caller,
 		created: make(map[string][]byte), written: make(map[string]tiers.OpKind),
-		records: make(map[string]*record), cutoffs: make(map[string]tiers.Zxid),
+		records: make(map[string]*record), cutoffs: make(map[string]creation),
 		checked: make(map[check]bool),
 	}
 	for i := range txn.Ops {
