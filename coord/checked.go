@@ -206,6 +206,11 @@ func (c *checked) checkRule(prefix string, text []byte) error {
 		return &tiers.ContractError{Tier: contract.Tier, Path: prefix, What: "a rule for values",
 			Hint: "route the path to the readonly or the strong tier"}
 	}
+	if r, err := rules.Decode(text); err == nil && r.Format == "dotenv" && c.strong.Level() < 2 {
+		return &tiers.ContractError{Tier: "cluster at level 1", Path: prefix,
+			What: "a rule with the format dotenv",
+			Hint: `members of release 0.2.0 cannot check it: run "strata upgrade"`}
+	}
 	if _, err := compile(prefix, text); err != nil {
 		return valueError(fmt.Errorf("no rule: %w", err))
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/strata-coord/strata/coord/config/rollout"
 	"github.com/strata-coord/strata/coord/config/rules"
 	"github.com/strata-coord/strata/coord/internal/stage"
-	"github.com/strata-coord/strata/coord/internal/steps"
+	recipesteps "github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
@@ -387,9 +387,9 @@ func TestListingsTolerateMalformedRecords(t *testing.T) {
 		private := []tiers.ACL{{Perms: tiers.PermAll, Who: asAdmin.digest()}}
 		for _, dir := range []string{"rules", "limits", "releases", "rollouts"} {
 			dir = tiers.OwnPath + "/" + dir
-			c.must(steps.Ensure(ctx, unchecked, dir+"/%2Fconfig", []byte("{"), tiers.OpenACL))
-			c.must(steps.Ensure(ctx, unchecked, dir+"/%2Fconfig/child", nil, tiers.OpenACL))
-			c.must(steps.Ensure(ctx, unchecked, dir+"/private", []byte("{}"), private))
+			c.must(recipesteps.Ensure(ctx, unchecked, dir+"/%2Fconfig", []byte("{"), tiers.OpenACL))
+			c.must(recipesteps.Ensure(ctx, unchecked, dir+"/%2Fconfig/child", nil, tiers.OpenACL))
+			c.must(recipesteps.Ensure(ctx, unchecked, dir+"/private", []byte("{}"), private))
 		}
 		c.seed(createOp(tiers.OwnPath+"/limits/misnamed", `{"tag":"shop","rate":1}`))
 		if all, err := limits.List(ctx, c.node); err != nil || len(all) != 1 {
