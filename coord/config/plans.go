@@ -15,7 +15,8 @@ import (
 // plans knows the plan of the staged releases, for a value or all of a group.
 type plans struct {
 	// tier makes no copies: an agent would follow the plan, which hardly ever changes
-	tier tiers.Tier
+	tier  tiers.Tier
+	beats heartbeats
 
 	entering sync.Mutex // held while a user comes or goes. Before mu
 	reading  sync.Mutex // held while the plan is read. Before mu
@@ -121,6 +122,14 @@ func (p *plans) read(ctx context.Context) ([]byte, tiers.Zxid, error) {
 	return p.data, p.at, p.err
 }
 
+// checkStaged returns tiers.ErrNoNode if the staged values of r no longer exist, because r has
+// finished or a restore has discarded them.
+func (p *plans) checkStaged(ctx context.Context, r *stage.Release, at tiers.Zxid) error {
+	_, err := p.tier.Read(ctx, tiers.Query{Path: stage.ValuesPath + "/" + r.Name,
+		Want: tiers.WantStat, AtLeast: at, Prefix: true})
+	return err
+}
+
 var errProtected = errors.New("not everybody may write the value: the new one is not by somebody " +
 	"who may, or others have changed the value since")
 
@@ -145,7 +154,7 @@ func (p *plans) value(
 	case !may:
 		return nil, errProtected
 	case c.Deleted:
-		return nil, nil
+		return nil, p.checkStaged(ctx, r, at)
 	}
 	v, err := t.Read(ctx, tiers.Query{Path: stage.ValuePath(r.Name, c.Path),
 		Want: tiers.WantData, AtLeast: at, Prefix: true})

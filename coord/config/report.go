@@ -1,10 +1,13 @@
 package config
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"strings"
+	"fmt"
+	"path"
+	"slices"
 	"sync"
 	"time"
 
@@ -12,9 +15,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// WithHealth says how the program does with a value of a staged release that only some hosts have
-// yet: an error sends the release back, on all of them. It is asked about once a second while this
-// host has such a value, and must return at once. Here a metric of the program decides:
+// WithHealth sets a health check for staged values. An error rolls the release back on all hosts.
+// The check is called about once a second while this host has a staged value, and must not block.
 //
 //	config.WithHealth(func(Features) error {
 //		if share := failed.Rate() / calls.Rate(); share > 0.05 {
@@ -22,119 +24,223 @@ import (
 //		}
 //		return nil
 //	})
+//
+// The text of the error appears in the release log only if all values of the release are
+// world-readable.
 func WithHealth[T any](f func(now T) error) Option[T] {
 	return func(b *Value[T]) { b.health = f }
 }
 
-// reports are what this program has told of a release.
+// healthTTL is how long the result of a Value's checks is valid. A check that hangs therefore
+// stops producing evidence.
+const healthTTL = 3 * time.Second
+
+// reports sends the reports of one Value or Reader about one release. Fields that mu does not
+// guard belong to the goroutine that reads the values.
 type reports struct {
-	tier    tiers.Tier
-	host    stage.Host
-	release string
-	had     bool        // the new value was in use. Owned by who calls tell
-	beyond  []time.Time // since when its metrics are beyond their limits. Owned by who calls tell
+	tier  tiers.Tier // carries the identities that read the values
+	beats *heartbeats
+	host  stage.Host
+	key   heartbeatKey
+
+	usage    usage                         // as last published
+	applied  bool                          // a staged value has been in use
+	failure  string                        // the first failure, safe to publish
+	breaches map[stage.Condition]time.Time // the start of each ongoing violation
 
 	mu   sync.Mutex
-	told map[stage.Mark]bool // or on its way. Guarded by mu
+	sent map[stage.Mark]bool // includes reports in flight; guarded by mu
 }
 
-func newReports(t tiers.Tier, h stage.Host, release string) *reports {
-	return &reports{tier: t, host: h, release: release, told: make(map[stage.Mark]bool)}
-}
-
-// maxReason bounds a complaint, in bytes.
-const maxReason = 500
-
-// tell lets those who steer a staged release know which value the program has, and what is wrong
-// with that.
-func (s *trial) tell(ctx context.Context, wrong error) {
-	if r := s.release; r != nil {
-		s.told(r).tell(ctx, r, s.shown != nil && s.shown.release == r.Name, wrong)
+func (p *plans) newReports(h stage.Host, release string, ids ...tiers.Identity) *reports {
+	return &reports{
+		tier: tiers.As(p.tier, ids...), beats: &p.beats, host: h,
+		key:      heartbeatKey{release, fmt.Sprintf("%q", ids)},
+		breaches: make(map[stage.Condition]time.Time), sent: make(map[stage.Mark]bool),
 	}
 }
 
-// told is what was told of a release.
-func (s *trial) told(r *stage.Release) *reports {
-	if s.reports == nil || s.reports.release != r.Name {
-		s.reports = newReports(s.plans.tier, s.host, r.Name)
-	}
-	return s.reports
-}
+// close stops the heartbeat.
+func (to *reports) close() { to.beats.remove(to) }
 
-// asked tells whether this host is among those that report.
-func (to *reports) asked(r *stage.Release) bool {
-	return to.host.Name != "" && r.Tells.Has(r.Name, to.host)
-}
-
-// uses tells that this host uses a value of the release.
-func (to *reports) uses(ctx context.Context, r *stage.Release) {
-	if r.State == stage.Staged && to.asked(r) {
-		to.send(ctx, stage.Uses, func() []byte {
-			// addresses and labels are plain text
-			text, _ := json.Marshal(stage.Report{Labels: to.host.Labels, Addrs: addresses()})
-			return text
-		})
-	}
-}
-
-// tell tells whether the program has the new value, and what is wrong with that. What does not
-// arrive is sent again by a later call.
-func (to *reports) tell(ctx context.Context, r *stage.Release, has bool, wrong error) {
-	to.had = to.had || has
-	to.uses(ctx, r)
-	nothing := func() []byte { return nil }
+// publish reports u, and resends earlier reports that were lost. The first call on a canary waits
+// for the heartbeat to be stored, so that the controller notices even an immediate crash.
+func (to *reports) publish(ctx context.Context, r *stage.Release, u usage) {
+	canary := r.Has.Has(r.Name, to.host)
 	switch {
-	case !to.asked(r):
-	case wrong != nil:
-		reason := wrong.Error()
-		to.send(ctx, stage.DoesBad, func() []byte {
-			return []byte(strings.ToValidUTF8(reason[:min(len(reason), maxReason)], ""))
-		})
-	case has:
-		to.send(ctx, stage.HasNew, nothing)
-	case r.State == stage.Back && to.had:
-		to.send(ctx, stage.WentBack, nothing)
-	}
-}
-
-// send makes a report, unless it was made.
-func (to *reports) send(ctx context.Context, m stage.Mark, data func() []byte) {
-	to.mu.Lock()
-	was := to.told[m]
-	to.told[m] = true
-	to.mu.Unlock()
-	if was {
+	case r.State != stage.Staged:
+		to.close()
+		return
+	case to.host.Name == "" || !canary && !r.Tells.Has(r.Name, to.host):
 		return
 	}
-	op := tiers.Op{Kind: tiers.OpCreate, Path: stage.ReportPath(to.release, to.host.Name, m),
-		Data: data(), Mode: tiers.Persistent, ACL: tiers.OpenACL}
-	// It is sent, also if Bind fails meanwhile.
+	to.send(ctx, stage.Uses, func() []byte {
+		data, _ := json.Marshal( // strings always encode
+			stage.Report{Labels: to.host.Labels, Addrs: addresses(), Heartbeats: true})
+		return data
+	})
+	if to.failure != "" {
+		u.healthy = false
+		to.send(ctx, stage.DoesBad, func() []byte { return []byte(to.failure) })
+	} else if to.applied {
+		to.send(ctx, stage.HasNew, nil)
+	}
+	for _, name := range u.metrics {
+		to.send(ctx, stage.Measures(name), nil) // for a controller that runs 0.2.0
+	}
+	to.usage = u
+	if h := to.beats.update(to, u, r.Heartbeat); canary {
+		select {
+		case <-h.registered:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// setApplied records whether a staged value is in use, and confirms a completed rollback.
+func (to *reports) setApplied(ctx context.Context, r *stage.Release, applied bool) {
+	to.applied = to.applied || applied
+	if to.applied && !applied && r.State == stage.Back && to.host.Name != "" {
+		to.send(ctx, stage.WentBack, nil)
+	}
+}
+
+// fail records err as the reason to roll r back. Parsers, health checks and commands quote their
+// input, so err is redacted unless the values of r and the znodes in inputs are world-readable.
+func (to *reports) fail(ctx context.Context, r *stage.Release, err error, inputs ...string) {
+	if to.failure != "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
+	defer cancel()
+	reason := redactFailure(err)
+	if r.IsPublic(ctx, to.tier, inputs...) {
+		reason = err.Error()
+	}
+	to.failure = cmp.Or(stage.TrimReason(reason), "no reason given")
+}
+
+// redactFailure describes err without any text that could derive from a value, including keys.
+func redactFailure(err error) string {
+	var (
+		decode *DecodeError
+		field  *FieldError
+		breach *breachError
+	)
+	switch {
+	case errors.Is(err, errProtected):
+		return errProtected.Error() + stage.Redacted
+	case errors.As(err, &breach):
+		return fmt.Sprintf("condition %v is violated%s", breach.condition, stage.Redacted)
+	case !errors.As(err, &decode):
+		return stage.Rejected
+	case errors.As(err, &field) && field.Line > 0:
+		return fmt.Sprintf("decode %s: error at line %d%s", decode.Path, field.Line, stage.Redacted)
+	}
+	return fmt.Sprintf("decode %s: invalid document%s", decode.Path, stage.Redacted)
+}
+
+// send creates a one-time report unless it has been sent. If data is nil, the report is empty.
+func (to *reports) send(ctx context.Context, m stage.Mark, data func() []byte) {
+	to.mu.Lock()
+	sent := to.sent[m]
+	to.sent[m] = true
+	to.mu.Unlock()
+	if sent {
+		return
+	}
+	op := tiers.Op{Kind: tiers.OpCreate, Path: stage.ReportPath(to.key.release, to.host.Name, m),
+		Mode: tiers.Persistent, ACL: tiers.OpenACL}
+	if data != nil {
+		op.Data = data()
+	}
+	// The report must arrive even if Bind fails in the meantime.
 	to.tier.Submit(context.WithoutCancel(ctx),
 		tiers.Txn{Ops: []tiers.Op{op}}).Then(func(_ tiers.Receipt, err error) {
-		// Another value of the host was faster, or the release is forgotten.
-		known := errors.Is(err, tiers.ErrNodeExists) || errors.Is(err, tiers.ErrNoNode)
-		if err != nil && !known {
+		// Another reporter on this host was first, or the release has been removed.
+		settled := errors.Is(err, tiers.ErrNodeExists) || errors.Is(err, tiers.ErrNoNode)
+		if err != nil && !settled {
 			to.mu.Lock()
-			delete(to.told, m)
+			delete(to.sent, m)
 			to.mu.Unlock()
 		}
 	})
 }
 
-// complaint is what is wrong with a value of a staged release; nil: nothing, or it has none. It is
-// for run.
-func (v *Value[T]) complaint(ctx context.Context) error {
-	if v.trial.shown == nil {
-		return nil
+// reportHealth checks the staged value, if there is one, and publishes the result. Only run calls
+// it.
+func (v *Value[T]) reportHealth(ctx context.Context) {
+	s := v.trial
+	r, to := s.release, s.reports
+	if r == nil {
+		return
 	}
 	v.mu.Lock()
-	bad, good := v.known.bad, v.good
+	// While a read is due, such as during a download, good and bad describe the previous value.
+	err, good, loaded := v.known.bad, v.good, !v.known.due
 	v.mu.Unlock()
-	if bad == nil {
-		bad = v.trial.measure(ctx)
+	staged := s.shown != nil && s.shown.release == r.Name
+	u := usage{changes: []int{s.change}, expires: time.Now().Add(healthTTL)}
+	if staged && loaded && r.State == stage.Staged {
+		if err == nil {
+			u.metrics, err = s.measure()
+		}
+		if err == nil && v.health != nil {
+			err = v.health(*good)
+		}
+		if err != nil {
+			to.fail(ctx, r, err)
+		}
+		u.healthy = len(to.breaches) == 0
 	}
-	if bad != nil || v.health == nil {
-		return bad
+	if loaded {
+		to.setApplied(ctx, r, staged)
 	}
-	return v.health(*good)
+	to.publish(ctx, r, u)
+}
+
+// announce registers the Reader with the releases that the last round has touched, before the
+// application acts on their values. It returns tiers.ErrUnavailable if the round has shown a
+// release whose staged values no longer exist.
+func (r *Reader) announce(ctx context.Context) error {
+	for _, u := range r.uses {
+		if u.shown {
+			if err := r.plans.checkStaged(ctx, u.release, r.last.at); err != nil {
+				return fmt.Errorf("%w: cannot read the values of staged release %s",
+					tiers.ErrUnavailable, u.release.Name)
+			}
+		}
+		changes := r.last.consumed(u.release)
+		healthy := u.usage.healthy && slices.Equal(changes, u.usage.changes)
+		u.publish(ctx, u.release, usage{changes: changes, healthy: healthy})
+	}
+	return nil
+}
+
+// reportResult publishes whether the application has applied the last round.
+func (r *Reader) reportResult(ctx context.Context, u *use, ok bool) {
+	if ok {
+		u.setApplied(ctx, u.release, u.shown)
+		if u.failed != nil {
+			u.fail(ctx, u.release, u.failed, u.inputs...)
+		}
+	}
+	changes := r.last.consumed(u.release)
+	u.publish(ctx, u.release, usage{changes: changes, healthy: ok && (u.shown || changes == nil)})
+}
+
+// consumed returns the indexes of the changes of r that the round has exercised. A listing or an
+// existence check exercises a creation or a deletion, but not an update.
+func (n *round) consumed(r *stage.Release) (changes []int) {
+	saw := func(path string, want tiers.Want) bool {
+		_, ok := n.seen[sight{path, want}]
+		return ok
+	}
+	for i, c := range r.Changes {
+		listed := saw(c.Path, tiers.WantStat) || saw(path.Dir(c.Path), tiers.WantChildren)
+		if saw(c.Path, tiers.WantData) || listed && (c.Created || c.Deleted) {
+			changes = append(changes, i)
+		}
+	}
+	return changes
 }

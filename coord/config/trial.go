@@ -17,12 +17,13 @@ import (
 type trial struct {
 	tiers.Tier
 
-	plans   *plans
-	path    string
-	host    stage.Host
-	metrics []metric    // of the program
-	ear     *ear        // the value's
-	news    atomic.Bool // the plan may have changed since learn
+	plans      *plans
+	path       string
+	host       stage.Host
+	metrics    []metric         // of the program
+	identities []tiers.Identity // that read the value
+	ear        *ear             // the value's
+	news       atomic.Bool      // the plan may have changed since learn
 
 	at      tiers.Zxid     // of the plan that was read
 	release *stage.Release // what the plan says of the path; nil: nothing
@@ -31,7 +32,7 @@ type trial struct {
 	since   tiers.Zxid     // the plan that has changed shown last
 	refused string         // a release whose value this program does not take
 	never   bool           // the znode is missing, and only a release that went back has had it
-	reports *reports       // nil: none yet
+	reports *reports       // about release; nil if release is nil
 
 	generation uint32 // tiers.Contract.Generation of the fields above
 }
@@ -70,6 +71,7 @@ func (s *trial) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error 
 
 // Unwatch also ends the watch of the plan.
 func (s *trial) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
+	s.setRelease(nil, 0)
 	s.plans.leave(s)
 	return s.Tier.Unwatch(w, path, scope)
 }
@@ -86,7 +88,8 @@ func (s *trial) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	}
 	if g := s.Contract(s.path).Generation; g != s.generation {
 		s.generation, s.at, s.since = g, 0, 0
-		s.release, s.shown, s.reports, s.refused, s.never = nil, nil, nil, "", false
+		s.setRelease(nil, 0)
+		s.shown, s.refused, s.never = nil, "", false
 		s.news.Store(true)
 	}
 	if s.news.Swap(false) {
@@ -129,7 +132,24 @@ func (s *trial) learn(ctx context.Context) {
 		return
 	}
 	s.at = at
-	s.release, s.change = stage.Find(data, s.path)
+	s.setRelease(stage.Find(data, s.path))
+}
+
+// setRelease records the plan entry for the path, and stops reporting about the previous release.
+func (s *trial) setRelease(r *stage.Release, change int) {
+	if s.release != nil && (r == nil || r.Name != s.release.Name) {
+		s.reports.close()
+		s.reports = nil
+	}
+	if r != nil && s.reports == nil {
+		s.reports = s.plans.newReports(s.host, r.Name, s.identities...)
+	}
+	s.release, s.change = r, change
+}
+
+// announce registers the value as a consumer that is not yet healthy.
+func (s *trial) announce(ctx context.Context) {
+	s.reports.publish(ctx, s.release, usage{changes: []int{s.change}})
 }
 
 // choose decides what is shown. is tells of the znode; zero: it is missing.
@@ -149,6 +169,7 @@ func (s *trial) choose(ctx context.Context, is *tiers.Stat) error {
 			case err != nil:
 				return err
 			}
+			s.announce(ctx)
 			s.shown = &shown{release: r.Name, data: data, gone: r.Changes[s.change].Deleted}
 			s.since = s.at
 		}
@@ -171,7 +192,8 @@ func (s *trial) drop() {
 
 // refuse leaves this program with the znode's own value until the release has ended, and tells why.
 func (s *trial) refuse(ctx context.Context, why error) {
-	s.tell(ctx, why)
+	s.reports.fail(ctx, s.release, why)
+	s.announce(ctx)
 	s.refused = s.release.Name
 	s.drop()
 	s.ear.Notify(tiers.Event{}) // it is to be read again

@@ -55,7 +55,7 @@ func (h *How) check() error {
 			minFor)
 	}
 	for i, s := range h.Stages {
-		if s.String() == "" || s.Percent < 0 || s.Percent > 100 {
+		if _, err := ParseStage(s.String()); err != nil || s.Percent < 0 || s.Percent > 100 {
 			return fmt.Errorf("%w: stage %d: want a share like 10%%, names of hosts, or labels",
 				tiers.ErrBadArguments, i+1)
 		}
@@ -137,6 +137,9 @@ func prepare(ctx context.Context, t Tree, r release.Release) (*release.Plan, []b
 	}
 	if p.Changes() == 0 {
 		return fail(release.ErrNothing)
+	}
+	if err := checkDeletions(ctx, t.Tier(), p); err != nil {
+		return fail(err)
 	}
 	known, err := rules.Load(ctx, t)
 	if err != nil {
@@ -241,9 +244,13 @@ func (r *Record) begin(ctx context.Context, t Tree, p *release.Plan) error {
 			create(to, s.Value, tiers.OpenACL)
 		}
 	}
+	entry, err := r.newEntry(ctx, tier, p)
+	if err != nil {
+		return err
+	}
 	var pause steps.Backoff
 	for {
-		set, err := r.enter(ctx, tier)
+		set, err := r.enter(ctx, tier, entry)
 		if err != nil {
 			return err
 		}
@@ -281,20 +288,37 @@ func unchanged(ctx context.Context, t Tree, p *release.Plan) error {
 	return err
 }
 
-// enter is the op that enters the release into the present plan.
-func (r *Record) enter(ctx context.Context, t tiers.Tier) (op tiers.Op, err error) {
+// newEntry returns the initial plan entry of the release.
+func (r *Record) newEntry(
+	ctx context.Context, t tiers.Tier, p *release.Plan,
+) (in stage.Release, err error) {
+	in = stage.Release{Name: r.Name, Tells: stage.Audience{Below: firstShare}}
+	for _, s := range r.Stages {
+		in.Tells = in.Tells.With(stage.Audience{Hosts: s.Hosts, Labels: s.Labels})
+	}
+	byPath := make(map[string]*release.Step)
+	for i := range p.Steps {
+		byPath[p.Steps[i].Path] = &p.Steps[i]
+	}
+	for _, c := range r.Changes {
+		s := byPath[c.Path]
+		in.Changes = append(in.Changes,
+			stage.Change{Path: c.Path, Deleted: c.Deleted, Created: !s.Exists})
+	}
+	in.Private = !in.IsPublic(ctx, t)
+	in.While, err = r.conditions()
+	return in, err
+}
+
+// enter returns the op that adds in to the current plan.
+func (r *Record) enter(
+	ctx context.Context, t tiers.Tier, in stage.Release,
+) (op tiers.Op, err error) {
 	p, err := readPlan(ctx, t, true)
 	if err != nil {
 		return op, err
 	}
-	in := stage.Release{Name: r.Name}
-	if in.While, err = r.conditions(); err != nil {
-		return op, err
-	}
 	active := 0
-	for _, c := range r.Changes {
-		in.Changes = append(in.Changes, stage.Change{Path: c.Path, Deleted: c.Deleted})
-	}
 	for _, other := range p.Releases {
 		if other.State != stage.Staged || other.Name == r.Name {
 			continue
@@ -307,10 +331,6 @@ func (r *Record) enter(ctx context.Context, t tiers.Tier) (op tiers.Op, err erro
 				return op, fmt.Errorf("%s: %w: %s", c.Path, ErrBusy, other.Name)
 			}
 		}
-	}
-	in.Tells.Below = firstShare
-	for _, s := range r.Stages {
-		in.Tells.Hosts = append(in.Tells.Hosts, s.Hosts...)
 	}
 	p.Releases = slices.DeleteFunc(p.Releases, func(x stage.Release) bool {
 		return x.Name == r.Name
@@ -340,7 +360,7 @@ func prune(ctx context.Context, t Tree) {
 // Pause stops a release where it is: who has it keeps it, and nobody else gets it.
 func Pause(ctx context.Context, t Tree, name, who string) (Record, error) {
 	return change(ctx, t, name, func(r *Record, _ *stage.Release) error {
-		if r.State != Gathering && r.State != Running {
+		if !r.State.progresses() {
 			return r.wrong("paused")
 		}
 		r.is(Paused, said("paused", who, ""))

@@ -3,9 +3,7 @@ package rollout
 import (
 	"fmt"
 	"math"
-	"slices"
 	"strings"
-	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/internal/stage"
@@ -166,71 +164,4 @@ func (s *service) String() string {
 		text += ": " + strings.Join(s.ill[:min(3, len(s.ill))], "; ")
 	}
 	return text
-}
-
-// evidence is what is known of a stage.
-type evidence struct {
-	hosts    []*Host // that are to have the release, as far as they tell
-	metrics  []stage.Condition
-	services []service
-}
-
-type verdict uint8
-
-const (
-	wait verdict = iota
-	goOn
-	goBack
-	stop // too little is known
-)
-
-// judge decides about a stage that is to last so long, and has lasted for age. It has no clock.
-func (e *evidence) judge(age, long time.Duration) (verdict, string) {
-	have, missing := 0, ""
-	for _, h := range e.hosts {
-		switch {
-		case h.Wrong != "":
-			return goBack, h.Name + ": " + h.Wrong
-		case h.New:
-			have++
-		}
-	}
-	if 2*have < len(e.hosts) || have == 0 {
-		missing = fmt.Sprintf("%d of %d hosts tell that they have it", have, len(e.hosts))
-	}
-	for _, c := range e.metrics {
-		tell := 0
-		for _, h := range e.hosts {
-			if slices.Contains(h.metrics, c.Metric) {
-				tell++
-			}
-		}
-		if 2*tell < len(e.hosts) || tell == 0 {
-			missing = fmt.Sprintf("%d of %d hosts with the release tell %s: programs name their "+
-				"metrics with config.WithMetric", tell, len(e.hosts), c.Metric)
-		}
-	}
-	for i := range e.services {
-		switch s := &e.services[i]; {
-		case s.unknown != nil:
-			missing = fmt.Sprintf("how %s does is not known: %v", s.path, s.unknown)
-		case s.tooMany():
-			return goBack, s.String()
-		case s.new == 0:
-			missing = "no instance of " + s.path + " was well on a host that has it"
-		case len(s.ill) == s.new:
-			missing = s.String()
-		case s.unsure:
-			missing = "instances of " + s.path + " come and go on hosts that have it"
-		}
-	}
-	switch {
-	case age < long:
-		return wait, ""
-	case missing == "":
-		return goOn, ""
-	case age < 2*long:
-		return wait, ""
-	}
-	return stop, fmt.Sprintf("too little is known after %v: %s", age.Round(time.Second), missing)
 }

@@ -25,41 +25,52 @@ func TestJudge(t *testing.T) {
 		why      string
 	}{
 		{"it is too early", []*Host{has}, nil, 9, wait, ""},
-		{"all is well", []*Host{has, silent}, []service{ill(0, 3, 0, 97)}, 10, goOn, ""},
+		{"all is well", []*Host{has, silent}, []service{ill(0, 3, 0, 97)}, 10, promote, ""},
 		{"nobody has told", nil, nil, 10, wait, ""},
-		{"nobody tells", nil, nil, 20, stop, "0 of 0 hosts"},
-		{"few tell", []*Host{has, silent, silent}, nil, 20, stop, "1 of 3 hosts"},
-		{"one can't read it", []*Host{has, {Name: "c", Wrong: "line 1"}}, nil, 1, goBack,
+		{"nobody tells", nil, nil, 20, pauseStage, "0 of 0 hosts"},
+		{"few tell", []*Host{has, silent, silent}, nil, 20, pauseStage, "1 of 3 hosts"},
+		{"one can't read it", []*Host{has, {Name: "c", Wrong: "line 1"}}, nil, 1, rollBack,
 			"c: line 1"},
-		{"the only one is ill", []*Host{has}, []service{ill(1, 1, 0, 99)}, 1, goBack,
+		{"the only one is ill", []*Host{has}, []service{ill(1, 1, 0, 99)}, 1, rollBack,
 			"1 of 1 instances of /s"},
-		{"one of many is ill", []*Host{has}, []service{ill(1, 10, 1, 900)}, 1, goBack,
+		{"one of many is ill", []*Host{has}, []service{ill(1, 10, 1, 900)}, 1, rollBack,
 			"1 of 900 others"},
-		{"as many as elsewhere", []*Host{has}, []service{ill(2, 10, 20, 90)}, 10, goOn, ""},
-		{"many more than elsewhere", []*Host{has}, []service{ill(8, 10, 20, 90)}, 1, goBack,
+		{"as many as elsewhere", []*Host{has}, []service{ill(2, 10, 20, 90)}, 10, promote, ""},
+		{"many more than elsewhere", []*Host{has}, []service{ill(8, 10, 20, 90)}, 1, rollBack,
 			"8 of 10"},
-		{"all are ill, here and there", []*Host{has}, []service{ill(2, 2, 90, 90)}, 20, stop,
+		{"all are ill, here and there", []*Host{has}, []service{ill(2, 2, 90, 90)}, 20, pauseStage,
 			"2 of 2"},
-		{"some go where there are no others", []*Host{has}, []service{ill(2, 100, 0, 0)}, 10, goOn,
+		{"some go where there are no others", []*Host{has}, []service{ill(2, 100, 0, 0)}, 10, promote,
 			""},
 		{"too many go where there are no others", []*Host{has}, []service{ill(4, 100, 0, 0)}, 1,
-			goBack, "4 of 100"},
-		{"no instance", []*Host{has}, []service{ill(0, 0, 0, 9)}, 20, stop, "no instance of /s"},
+			rollBack, "4 of 100"},
+		{"no instance", []*Host{has}, []service{ill(0, 0, 0, 9)}, 20, pauseStage, "no instance of /s"},
 		{"one has just become ill", []*Host{has}, []service{{path: "/s", new: 3, unsure: true}}, 10,
 			wait, ""},
 		{"a metric that most tell", []*Host{has,
 			{Name: "c", New: true, metrics: []string{"errors"}}},
-			nil, 10, goOn, ""},
-		{"a metric that nobody tells", []*Host{has}, nil, 20, stop,
-			"0 of 1 hosts with the release tell errors"},
-		{"not known", []*Host{has}, []service{{path: "/s", unknown: errors.New("cut")}}, 20, stop,
+			nil, 10, promote, ""},
+		{"a metric that nobody tells", []*Host{has}, nil, 20, pauseStage,
+			"0 of 1 hosts with the release report errors"},
+		{"not known", []*Host{has}, []service{{path: "/s", unknown: errors.New("cut")}}, 20, pauseStage,
 			"cut"},
 	} {
-		e := evidence{hosts: x.hosts, services: x.services}
+		e := evidence{hosts: x.hosts, services: x.services, interval: time.Second}
 		if strings.Contains(x.name, "metric") {
 			e.metrics = []stage.Condition{{Metric: "errors", Limit: 1}}
 		}
-		got, why := e.judge(x.age*time.Second, 10*time.Second)
+		// An age of 10 is the bake time. One more step confirms it.
+		b, got, why := bake{}, wait, ""
+		for ; e.now <= x.age*3*time.Second+time.Second && got == wait; e.now += time.Second {
+			e.canaries = nil
+			for _, h := range x.hosts {
+				if h.New {
+					e.canaries = append(e.canaries, &reporter{host: h.Name, seen: e.now,
+						Heartbeat: stage.Heartbeat{Healthy: true, Metrics: h.metrics}})
+				}
+			}
+			got, why = b.judge(&e, 30*time.Second)
+		}
 		if got != x.want || !strings.Contains(why, x.why) {
 			t.Errorf("%s: %d, %q", x.name, got, why)
 		}

@@ -10,16 +10,17 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
+	"unicode/utf8"
 
-	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/internal/stage"
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Host is a host that uses values of a staged release, as it tells itself. Of a large fleet, some
-// hundred hosts tell.
+// Host is the reported state of a host that uses values of a staged release. All canaries report,
+// and so does a sample of the other hosts.
 type Host struct {
 	Name string `json:"name"`
 	// New: it has the new values. Otherwise it has the former ones, or has not told yet.
@@ -29,8 +30,10 @@ type Host struct {
 	// Wrong is what is wrong there with the new values; empty: nothing.
 	Wrong string `json:"wrong,omitempty"`
 
-	report  stage.Report
-	metrics []string // that a program there has, of those on which the release depends
+	report    stage.Report
+	metrics   []string    // that a program there has, of those on which the release depends
+	legacy    bool        // the host runs an application that sends no heartbeats
+	reporters []*reporter // set by the controller
 }
 
 // hosts are those that have told, by name.
@@ -42,7 +45,11 @@ func Hosts(ctx context.Context, t Tree, name string) (all []Host, err error) {
 	if err := tiers.Sync(ctx, t.Tier(), stage.ReportsPath); err != nil {
 		return nil, fmt.Errorf("read the reports of release %s: %w", name, err)
 	}
-	found, err := hostsOf(ctx, t, name)
+	p, err := readPlan(ctx, t.Tier(), true)
+	if err != nil || p.Get(name) == nil {
+		return nil, err
+	}
+	found, _, err := readReports(ctx, t.Tier(), p.Get(name))
 	for _, h := range found {
 		all = append(all, *h)
 	}
@@ -50,58 +57,93 @@ func Hosts(ctx context.Context, t Tree, name string) (all []Host, err error) {
 	return all, err
 }
 
-func hostsOf(ctx context.Context, t Tree, name string) (hosts, error) {
-	top := stage.ReportsPath + "/" + name
-	names, err := data.Children(ctx, t, top)
+// listChildren returns the children of path, or none if it does not exist.
+func listChildren(ctx context.Context, t tiers.Tier, path string) ([]string, error) {
+	v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantChildren})
 	if errors.Is(err, tiers.ErrNoNode) {
 		return nil, nil
-	} else if err != nil {
-		return nil, fmt.Errorf("read the reports of release %s: %w", name, err)
 	}
-	texts := make([][]byte, len(names))
-	err = steps.Each(len(names), func(i int) (err error) {
+	return v.Children, err
+}
+
+// readReports returns the one-time reports of a release by host, and its heartbeats. It skips
+// malformed and unreadable reports, except that any failure report counts as a failure.
+func readReports(ctx context.Context, t tiers.Tier, in *stage.Release) (hosts, []*reporter, error) {
+	dir := stage.ReportsPath + "/" + in.Name
+	names, err := listChildren(ctx, t, dir)
+	if err != nil {
+		return nil, nil, fmt.Errorf("read the reports of release %s: %w", in.Name, err)
+	}
+	texts, zxids := make([][]byte, len(names)), make([]tiers.Zxid, len(names))
+	err = steps.Each(len(names), func(i int) error {
 		_, mark, _ := stage.ParseReport(names[i])
-		if mark != stage.Uses && mark != stage.DoesBad { // the others say nothing more
+		if mark != stage.Uses && mark != stage.DoesBad && !mark.IsLive() {
+			return nil // the report has no data
+		}
+		v, err := t.Read(ctx, tiers.Query{Path: dir + "/" + names[i], Want: tiers.WantData})
+		if errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrNoAuth) ||
+			len(v.Data) > stage.MaxReport || mark.IsLive() && v.Stat.NumChildren > 0 {
 			return nil
 		}
-		if texts[i], _, err = data.Get(ctx, t, top+"/"+names[i]); errors.Is(err, tiers.ErrNoNode) {
-			err = nil
-		}
+		texts[i], zxids[i] = v.Data, v.Stat.Mzxid
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read the reports of release %s: %w", name, err)
+		return nil, nil, fmt.Errorf("read the reports of release %s: %w", in.Name, err)
 	}
-	all := make(hosts)
-	for i, child := range names {
-		host, mark, ok := stage.ParseReport(child)
-		if !ok {
-			continue
-		}
-		h := all[host]
-		if h == nil {
-			h = &Host{Name: host}
-			all[host] = h
-		}
-		if name, ok := mark.Metric(); ok {
-			h.metrics = append(h.metrics, name)
-		}
-		switch mark {
-		case stage.HasNew:
-			h.New = true
-		case stage.WentBack:
-			h.Back = true
-		case stage.DoesBad:
-			h.Wrong = cmp.Or(strings.Join(strings.Fields(string(texts[i])), " "),
-				"it does not say what")
-		case stage.Uses:
-			_ = json.Unmarshal(texts[i], &h.report) // a stranger's says nothing
+	all, beats := make(hosts), []*reporter(nil)
+	public := sync.OnceValue(func() bool { return in.IsPublic(ctx, t) })
+	outOfRange := func(i int) bool { return i < 0 || i >= len(in.Changes) }
+	for i, name := range names {
+		switch host, mark, ok := stage.ParseReport(name); {
+		case !ok || len(host) > maxHostName || !utf8.ValidString(host):
+		case mark.IsLive():
+			p := &reporter{host: host, path: dir + "/" + name, zxid: zxids[i]}
+			err := json.Unmarshal(texts[i], &p.Heartbeat)
+			if err == nil && !slices.ContainsFunc(p.Uses, outOfRange) {
+				beats = append(beats, p)
+			}
+		case mark == stage.DoesBad:
+			reason := cmp.Or(stage.TrimReason(string(texts[i])), "no reason given")
+			if !strings.HasSuffix(reason, stage.Redacted) && !public() {
+				reason = stage.Rejected
+			}
+			all.ensure(host).Wrong = reason
+		default:
+			all.addReport(host, mark, texts[i])
 		}
 	}
 	for _, h := range all {
 		h.New = h.New && !h.Back
 	}
-	return all, nil
+	return all, beats, nil
+}
+
+// maxHostName bounds the host names in reports, which the controller copies into the plan.
+const maxHostName = 1024
+
+func (hs hosts) addReport(host string, mark stage.Mark, data []byte) {
+	var report stage.Report
+	switch metric, isMetric := mark.Metric(); {
+	case isMetric:
+		h := hs.ensure(host)
+		h.metrics = append(h.metrics, metric)
+	case mark == stage.HasNew:
+		hs.ensure(host).New = true
+	case mark == stage.WentBack:
+		hs.ensure(host).Back = true
+	case mark == stage.Uses && json.Unmarshal(data, &report) == nil:
+		h := hs.ensure(host)
+		h.report, h.legacy = report, !report.Heartbeats
+	}
+}
+
+// ensure returns the named host, adding it if necessary.
+func (hs hosts) ensure(name string) *Host {
+	if hs[name] == nil {
+		hs[name] = &Host{Name: name}
+	}
+	return hs[name]
 }
 
 // points are those of the hosts that tell by their share, sorted.
@@ -118,7 +160,9 @@ func (hs hosts) points(release string, tells float64) (all []float64) {
 // meantOnes are the hosts that are to have the release, sorted by name.
 func (hs hosts) meantOnes(release string, has *stage.Audience) (all []*Host) {
 	for _, name := range slices.Sorted(maps.Keys(hs)) {
-		if h := hs[name]; has.Has(release, stage.Host{Name: name, Labels: h.report.Labels}) {
+		h := hs[name] // its processes may have different labels
+		if has.Has(release, stage.Host{Name: name, Labels: h.report.Labels}) ||
+			slices.ContainsFunc(h.reporters, func(p *reporter) bool { return p.isIn(release, has) }) {
 			all = append(all, h)
 		}
 	}

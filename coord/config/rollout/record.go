@@ -29,13 +29,16 @@ type State string
 const (
 	Gathering State = "gathering" // hosts tell whether they use the values
 	Running   State = "running"   // some hosts have it
-	Paused    State = "paused"    // it goes neither on nor back until somebody says so
+	Paused    State = "paused"    // waits for Resume, Withdraw or a conflicting write
 	Released  State = "released"  // everybody has it
 	Back      State = "back"      // nobody has it
 )
 
 // Ended tells that nothing will change any more.
 func (s State) Ended() bool { return s == Released || s == Back }
+
+// progresses reports whether the controller advances a release in this state.
+func (s State) progresses() bool { return s == Gathering || s == Running }
 
 // Record is a staged release, as the cluster remembers it.
 type Record struct {
@@ -115,7 +118,7 @@ func read(ctx context.Context, t tiers.Tier, name string, fresh bool) (r Record,
 		err = ErrNoRollout
 	}
 	if err == nil {
-		r, err = decode(v.Data, &v.Stat)
+		r, err = decode(name, v.Data, &v.Stat)
 	}
 	if err != nil {
 		return r, fmt.Errorf("staged release %s: %w", name, err)
@@ -123,34 +126,59 @@ func read(ctx context.Context, t tiers.Tier, name string, fresh bool) (r Record,
 	return r, nil
 }
 
-func decode(text []byte, stat *tiers.Stat) (r Record, err error) {
-	err = json.Unmarshal(text, &r)
+var errMalformed = errors.New("malformed record")
+
+// decode parses the record of the named release and checks the invariants that its users rely on.
+func decode(name string, text []byte, stat *tiers.Stat) (r Record, err error) {
+	if err := json.Unmarshal(text, &r); err != nil {
+		return Record{}, fmt.Errorf("%w: %w", errMalformed, err)
+	}
+	switch {
+	case r.Name != name:
+		err = errors.New("the name does not match the znode")
+	case !r.State.progresses() && !r.State.Ended() && r.State != Paused:
+		err = errors.New("unknown state")
+	case r.Stage < -1 || r.Stage >= len(r.Stages), r.State == Running && r.Stage < 0,
+		r.State == Gathering && r.Stage >= 0:
+		err = fmt.Errorf("invalid stage %d", r.Stage)
+	default:
+		err = r.check()
+	}
+	if err != nil {
+		return Record{}, fmt.Errorf("%w: %w", errMalformed, err)
+	}
 	r.version = stat.Version
-	return r, err
+	return r, nil
 }
 
-// List returns the records of the staged releases that the cluster remembers, the latest first.
+// List returns the records of the staged releases, newest first. It skips records that are
+// malformed or that the caller may not read; Get returns the error for such a record.
 func List(ctx context.Context, t Tree) (all []Record, err error) {
-	if err := tiers.Sync(ctx, t.Tier(), recordsPath); err != nil {
+	if err = tiers.Sync(ctx, t.Tier(), recordsPath); err == nil {
+		all, err = readRecords(ctx, t.Tier(), true)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("read the staged releases: %w", err)
 	}
-	names, err := data.Children(ctx, t, recordsPath)
-	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
-		return nil, fmt.Errorf("read the staged releases: %w", err)
-	}
-	all = make([]Record, len(names))
-	err = steps.Each(len(names), func(i int) (err error) {
-		if all[i], err = Get(ctx, t, names[i]); errors.Is(err, ErrNoRollout) {
-			all[i], err = Record{}, nil
-		}
-		return err
-	})
+	slices.SortFunc(all, func(a, b Record) int { return b.Begun().Compare(a.Begun()) })
+	return all, nil
+}
+
+func readRecords(ctx context.Context, t tiers.Tier, fresh bool) ([]Record, error) {
+	names, err := listChildren(ctx, t, recordsPath)
 	if err != nil {
 		return nil, err
 	}
-	all = slices.DeleteFunc(all, func(r Record) bool { return r.Name == "" })
-	slices.SortFunc(all, func(a, b Record) int { return b.Begun().Compare(a.Begun()) })
-	return all, nil
+	all := make([]Record, len(names))
+	err = steps.Each(len(names), func(i int) (err error) {
+		all[i], err = read(ctx, t, names[i], fresh)
+		if errors.Is(err, ErrNoRollout) || errors.Is(err, errMalformed) ||
+			errors.Is(err, tiers.ErrNoAuth) {
+			return nil
+		}
+		return err
+	})
+	return slices.DeleteFunc(all, func(r Record) bool { return r.Name == "" }), err
 }
 
 // Begun is when Begin made the release.
@@ -178,7 +206,7 @@ func Follow(ctx context.Context, t Tree, name string) iter.Seq2[Record, error] {
 			}
 			r := Record{}
 			if err == nil {
-				r, err = decode(event.Value, &event.Stat)
+				r, err = decode(name, event.Value, &event.Stat)
 			}
 			if !yield(r, err) || err != nil || r.State.Ended() {
 				return
@@ -190,7 +218,9 @@ func Follow(ctx context.Context, t Tree, name string) iter.Seq2[Record, error] {
 // plan is the plan with the version of its znode.
 type plan struct {
 	stage.Plan
-	version int32
+	version   int32
+	zxid      tiers.Zxid
+	malformed error // non-nil if parts of the znode were skipped
 }
 
 func readPlan(ctx context.Context, t tiers.Tier, fresh bool) (p plan, err error) {
@@ -198,13 +228,11 @@ func readPlan(ctx context.Context, t tiers.Tier, fresh bool) (p plan, err error)
 	if errors.Is(err, tiers.ErrNoNode) {
 		return p, nil
 	}
-	if err == nil {
-		p.Plan, err = stage.ParsePlan(v.Data)
-	}
 	if err != nil {
 		return p, fmt.Errorf("read the plan of the staged releases: %w", err)
 	}
-	p.version = v.Stat.Version
+	p.Plan, p.malformed = stage.ParsePlan(v.Data)
+	p.version, p.zxid = v.Stat.Version, v.Stat.Mzxid
 	return p, nil
 }
 

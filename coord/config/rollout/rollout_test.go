@@ -337,7 +337,7 @@ func TestMetrics(t *testing.T) {
 		if err := f.begin("none", "max: 5", while("latency<1"), "50%"); err != nil {
 			f.Fatal(err)
 		}
-		f.wants(f.until("none", ended), rollout.Paused, "hosts with the release tell latency: ")
+		f.wants(f.until("none", ended), rollout.Paused, "hosts with the release report latency: ")
 		if err := f.begin("bad", "max: 5", while("errors"), "50%"); err == nil {
 			f.Error("it has begun with a bad condition")
 		}
@@ -429,7 +429,7 @@ func TestByHand(t *testing.T) {
 		if n := len(f.have(1)); n != 4 {
 			f.Errorf("%d hosts are as before", n)
 		}
-		f.wants(f.until("open", ended), rollout.Back, "not everybody may write")
+		f.wants(f.until("open", ended), rollout.Back, "/config/a: caller lacks the permission")
 		if err := f.begin("own", "max: 2", rollout.How{}, "1%"); !errors.Is(err,
 			rollout.ErrProtected) {
 			f.Errorf("%v", err)

@@ -1,5 +1,4 @@
-// Package stage has what programs and those who steer a staged release agree on: which hosts have
-// its values already, and where hosts tell how they do. It has no clock and does no I/O.
+// Package stage defines the protocol between hosts and the controller of staged releases.
 //
 // # Znodes
 //
@@ -13,8 +12,10 @@
 //	        HOST,bad      it does badly with them; why
 //	        HOST,back     it has had them, and has the stable ones again
 //	        HOST,has.NAME it has a metric on which the release depends
+//	        HOST,live.ID  the Heartbeat of one reporter on the host
 //
-// Each report is created once, whoever on the host is first, and never changes.
+// Heartbeats are rewritten periodically. The other reports are created once, by the first reporter
+// on the host, and are the only ones that release 0.2.0 uses.
 package stage
 
 import (
@@ -22,9 +23,11 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
+	"fmt"
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/strata-coord/strata/tiers"
 )
@@ -57,12 +60,22 @@ type Release struct {
 	// While are conditions on the metrics of who has the release.
 	While   []Condition `json:"while,omitempty"`
 	Changes []Change    `json:"changes"`
+
+	// Release 0.2.0 drops the following fields when it rewrites the plan.
+
+	// Heartbeat is the interval between heartbeats. If it is 0, reporters write only changes.
+	Heartbeat time.Duration `json:"heartbeat_ns,omitempty"`
+	// AcceptLegacy allows the current stage to finish with canaries that send no heartbeats.
+	AcceptLegacy bool `json:"accept_legacy,omitempty"`
+	// Private is true if a value was not world-readable when the release began.
+	Private bool `json:"private,omitempty"`
 }
 
 // Change is a path with a new value.
 type Change struct {
 	Path    string `json:"path"`
 	Deleted bool   `json:"deleted,omitempty"` // it has none any more
+	Created bool   `json:"created,omitempty"` // the znode does not exist yet
 }
 
 // State says what became of a release.
@@ -74,12 +87,36 @@ const (
 	Back   State = "back" // nobody is to have it
 )
 
-// ParsePlan reads the data of PlanPath, which may be empty.
+// ParsePlan decodes the data of PlanPath, which may be empty. If the plan is malformed, it returns
+// the valid entries together with an error.
 func ParsePlan(data []byte) (p Plan, err error) {
-	if len(data) > 0 {
-		err = json.Unmarshal(data, &p)
+	if len(data) == 0 {
+		return p, nil
+	}
+	var raw struct {
+		Releases []json.RawMessage `json:"releases"`
+	}
+	if err := json.Unmarshal(data, &raw); err != nil {
+		return p, fmt.Errorf("malformed plan in %s: %w", PlanPath, err)
+	}
+	seen := make(map[string]bool)
+	for i, entry := range raw.Releases {
+		var r Release
+		if json.Unmarshal(entry, &r) != nil || !r.isValid() || seen[r.Name] {
+			err = fmt.Errorf("malformed plan in %s: entry %d is invalid", PlanPath, i+1)
+			continue
+		}
+		seen[r.Name] = true
+		p.Releases = append(p.Releases, r)
 	}
 	return p, err
+}
+
+func (r *Release) isValid() bool {
+	return !strings.Contains(r.Name, "/") && tiers.ValidPath(ValuesPath+"/"+r.Name) &&
+		r.Heartbeat >= 0 && r.Heartbeat <= time.Hour &&
+		!slices.ContainsFunc(r.While, func(c Condition) bool { return c.Metric == "" }) &&
+		!slices.ContainsFunc(r.Changes, func(c Change) bool { return !tiers.ValidPath(c.Path) })
 }
 
 // Data is the plan as PlanPath has it.
@@ -92,10 +129,7 @@ func Find(data []byte, path string) (r *Release, change int) {
 	if name, err := json.Marshal(path); err != nil || !bytes.Contains(data, name) {
 		return nil, 0
 	}
-	p, err := ParsePlan(data)
-	if err != nil { // of a later release, or a stranger's: then there is nothing to be had
-		return nil, 0
-	}
+	p, _ := ParsePlan(data) // the valid entries still apply
 	return p.Find(path)
 }
 
@@ -167,6 +201,8 @@ func Point(release, host string) float64 {
 type Report struct {
 	Labels map[string]string `json:"labels,omitempty"`
 	Addrs  []string          `json:"addrs,omitempty"` // without those that other hosts have too
+	// Heartbeats is false for applications built with 0.2.0, which send none.
+	Heartbeats bool `json:"heartbeats,omitempty"`
 }
 
 // Mark says what a report is about.

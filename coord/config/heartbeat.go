@@ -1,0 +1,163 @@
+package config
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/stage"
+	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/tiers"
+)
+
+const (
+	heartbeatTimeout = 5 * time.Second // bounds one write
+	minHeartbeat     = time.Second     // also the delay before a retry
+	registerTimeout  = 2 * time.Second // bounds the wait for the first write
+)
+
+// usage is the contribution of one Value or Reader to a heartbeat.
+type usage struct {
+	changes []int // indexes into stage.Release.Changes
+	healthy bool
+	metrics []string
+	expires time.Time // when healthy becomes outdated; if zero, it holds until the next update
+}
+
+// heartbeatKey identifies a heartbeat. The values of a Group share one if their identities match.
+type heartbeatKey struct{ release, identities string }
+
+// heartbeats holds the running heartbeats of a Value, Group or Reader. The zero value is ready.
+type heartbeats struct {
+	mu      sync.Mutex
+	running map[heartbeatKey]*heartbeat // guarded by mu
+}
+
+// heartbeat periodically writes a stage.Heartbeat. It has its own goroutine, so that a long
+// download or reload command is not mistaken for a crash.
+type heartbeat struct {
+	tier    tiers.Tier
+	path    string
+	labels  map[string]string
+	changed steps.Signal
+	stop    context.CancelFunc
+	done    chan struct{} // closed when run has returned
+	// registered is closed after the first successful write, or after registerTimeout.
+	registered <-chan struct{}
+
+	mu       sync.Mutex         // acquired after heartbeats.mu
+	users    map[*reports]usage // guarded by mu
+	interval time.Duration      // if 0, only changes are written; guarded by mu
+}
+
+// update sets the usage of user, and starts its heartbeat if necessary.
+func (hs *heartbeats) update(user *reports, u usage, interval time.Duration) *heartbeat {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	h := hs.running[user.key]
+	if h == nil {
+		ctx, stop := context.WithCancel(context.Background())
+		registering, registered := context.WithTimeout(ctx, registerTimeout)
+		h = &heartbeat{
+			tier: user.tier, labels: user.host.Labels,
+			path:    stage.ReportPath(user.key.release, user.host.Name, stage.Live(rand.Text())),
+			changed: steps.NewSignal(), stop: stop, done: make(chan struct{}),
+			registered: registering.Done(), users: map[*reports]usage{user: u}, interval: interval,
+		}
+		if hs.running == nil {
+			hs.running = make(map[heartbeatKey]*heartbeat)
+		}
+		hs.running[user.key] = h
+		go h.run(ctx, registered)
+		return h
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	old := h.users[user]
+	if old.healthy != u.healthy || !slices.Equal(old.changes, u.changes) || h.interval != interval {
+		h.changed.Set()
+	}
+	h.users[user], h.interval = u, interval
+	return h
+}
+
+// remove withdraws user, and stops its heartbeat if it was the last one. The znode is left in
+// place: a deferred Close also runs during a panic, so it does not indicate a clean exit.
+func (hs *heartbeats) remove(user *reports) {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	h := hs.running[user.key]
+	if h == nil {
+		return
+	}
+	h.mu.Lock()
+	delete(h.users, user)
+	last := len(h.users) == 0
+	h.mu.Unlock()
+	if last {
+		delete(hs.running, user.key)
+		h.stop()
+		<-h.done
+	}
+}
+
+func (h *heartbeat) run(ctx context.Context, registered func()) {
+	defer close(h.done)
+	for exists := false; ctx.Err() == nil; {
+		data, interval := h.encode()
+		var next <-chan time.Time
+		if interval > 0 {
+			next = time.After(max(interval, minHeartbeat))
+		}
+		if err := h.write(ctx, data, exists); err == nil {
+			exists = true
+			registered()
+		} else if interval <= 0 || steps.Retryable(err) {
+			next = time.After(minHeartbeat)
+		}
+		select {
+		case <-next:
+		case <-h.changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// encode merges the usage of all users, and returns it with the current interval.
+func (h *heartbeat) encode() ([]byte, time.Duration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	beat, now := stage.Heartbeat{Labels: h.labels, Healthy: len(h.users) > 0}, time.Now()
+	for _, u := range h.users {
+		beat.Uses = append(beat.Uses, u.changes...)
+		beat.Metrics = append(beat.Metrics, u.metrics...)
+		beat.Healthy = beat.Healthy && u.healthy && (u.expires.IsZero() || now.Before(u.expires))
+	}
+	slices.Sort(beat.Uses)
+	slices.Sort(beat.Metrics)
+	beat.Uses, beat.Metrics = slices.Compact(beat.Uses), slices.Compact(beat.Metrics)
+	data, _ := json.Marshal(beat) // strings and integers always encode
+	return data, h.interval
+}
+
+// write creates or updates the znode. exists is only a hint: a response may have been lost, and
+// the controller deletes stale heartbeats.
+func (h *heartbeat) write(ctx context.Context, data []byte, exists bool) error {
+	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
+	defer cancel()
+	first := tiers.Op{Kind: tiers.OpCreate, Path: h.path, Data: data, Mode: tiers.Persistent,
+		ACL: tiers.OpenACL}
+	second := tiers.Op{Kind: tiers.OpSetData, Path: h.path, Data: data, Version: tiers.AnyVersion}
+	if exists {
+		first, second = second, first
+	}
+	_, err := tiers.Do(ctx, h.tier, tiers.Txn{Ops: []tiers.Op{first}})
+	if errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrNodeExists) {
+		_, err = tiers.Do(ctx, h.tier, tiers.Txn{Ops: []tiers.Op{second}})
+	}
+	return err
+}

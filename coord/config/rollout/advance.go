@@ -1,0 +1,201 @@
+package rollout
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/coord/internal/stage"
+)
+
+const (
+	// The sample of reporting hosts starts at firstShare of the fleet. It grows by sampleGrowth
+	// until it has minSample hosts and a consumer of every value.
+	firstShare   = 1.0 / 64
+	sampleGrowth = 8
+	minSample    = 128
+	// sampleFor is how long the hosts of a sample have to report. Later reports count too.
+	sampleFor = 700 * time.Millisecond
+	// stragglersFor replaces sampleFor if a percentage would select every known host.
+	stragglersFor = 2500 * time.Millisecond
+	// firstHostTimeout is how long a stage waits for its first host.
+	firstHostTimeout = time.Minute
+
+	waitingPrefix = "waiting: "
+)
+
+// observe reads the reports of a release and starts the watches of its services.
+func (s *Steerer) observe(ctx context.Context, t *turn) error {
+	for _, path := range t.record.Services {
+		if t.watch[path] != nil {
+			continue
+		}
+		w, err := discovery.Follow(ctx, s.tree, path)
+		if err != nil {
+			return err
+		}
+		t.watch[path] = &watch{Watcher: w, ill: make(map[string]*illness)}
+	}
+	hosts, scan, err := readReports(ctx, s.root.Tier(), t.entry)
+	if err != nil {
+		return err
+	}
+	t.trackReporters(scan)
+	if t.entry.Heartbeat > 0 {
+		if err := s.pruneReporters(ctx, t.course, t.entry); err != nil {
+			return err
+		}
+	}
+	for _, p := range t.reporters {
+		h := hosts.ensure(p.host)
+		h.reporters = append(h.reporters, p)
+	}
+	maps.DeleteFunc(hosts, func(_ string, h *Host) bool { // hosts that have left the fleet
+		return h.reporters == nil && !h.legacy && !h.New && h.Wrong == ""
+	})
+	t.hosts = hosts
+	return nil
+}
+
+// gather grows the sample until it is sufficient, and then starts the first stage.
+func (s *Steerer) gather(ctx context.Context, t *turn) error {
+	if time.Since(t.since) < sampleFor {
+		return nil
+	}
+	in := t.entry
+	if in.Tells.Below < 1 && (len(t.hosts.points(in.Name, in.Tells.Below)) < minSample ||
+		len(t.consumed()) < len(in.Changes)) {
+		in.Tells.Below = min(1, max(firstShare, in.Tells.Below*sampleGrowth))
+		return s.commit(ctx, t)
+	}
+	return s.startStage(ctx, t)
+}
+
+// startStage starts the next stage, or applies the release after the last one.
+func (s *Steerer) startStage(ctx context.Context, t *turn) error {
+	r, in := &t.record, t.entry
+	if r.Stage+1 == len(r.Stages) {
+		return s.release(ctx, t)
+	}
+	for _, p := range t.reporters {
+		if p.unverified && !p.isIn(r.Name, &in.Has) {
+			return nil // it will send a heartbeat or be pruned
+		}
+	}
+	next, sample := r.Stages[r.Stage+1], in.Tells.Below
+	points := t.hosts.points(r.Name, sample)
+	has := in.Has.With(next.audience(points, sample))
+	if has.Below == 1 && next.Percent < 100 && time.Since(t.since) < stragglersFor {
+		return nil
+	}
+	if next.Percent > 0 {
+		has = has.With(stage.Audience{Hosts: t.missingCanaries(in, &has)})
+	}
+	r.Fleet = int(fleet(points, sample) + 0.5)
+	names := t.hosts.meant(r.Name, &has)
+	switch {
+	case len(names) > 0:
+	case time.Since(t.since) < firstHostTimeout:
+		return nil
+	case len(points) == 0:
+		return s.pause(ctx, t, "no host reports that it uses one of the values: applications "+
+			"take part with config.Bind, and files with strata config sync")
+	default:
+		return s.pause(ctx, t,
+			fmt.Sprintf("no host of stage %v reports that it uses one of the values", next))
+	}
+	r.Before = nil
+	if err := t.setAudience(has); err != nil {
+		return err
+	}
+	r.Stage++
+	in.AcceptLegacy = false
+	r.is(Running, fmt.Sprintf("stage %v: %s", next, listed(names, has.Below, sample, r.Fleet)))
+	return s.commit(ctx, t)
+}
+
+// setAudience gives the release to has, requests reports from all of these hosts, and records the
+// healthy service instances as the baseline. Canary instances in the baseline remain there.
+func (t *turn) setAudience(has stage.Audience) error {
+	r, in := &t.record, t.entry
+	baseline := make(map[string]Instances)
+	for path, w := range t.watch {
+		b, err := w.before(t.hosts, r.Name, &has, in.Tells.Below)
+		if err != nil {
+			return fmt.Errorf("staged release %s: %s: %w", r.Name, path, err)
+		}
+		b.New = append(b.New, r.Before[path].New...)
+		slices.Sort(b.New)
+		b.New = slices.Compact(b.New)
+		baseline[path] = b
+	}
+	r.Before, in.Has, in.Tells = baseline, has, in.Tells.With(has)
+	return nil
+}
+
+// judge promotes, pauses or rolls back the running stage if the evidence calls for it.
+func (s *Steerer) judge(ctx context.Context, t *turn) error {
+	r, in := &t.record, t.entry
+	e := t.collectEvidence()
+	verdict, reason := t.bake.judge(e, r.For)
+	if verdict == rollBack {
+		return s.rollBack(ctx, t, reason)
+	}
+	var added []string // consumers that reported after the stage started
+	if r.Stages[r.Stage].Percent > 0 {
+		added = t.missingCanaries(in, &in.Has)
+	}
+	if resumed := r.Before == nil && len(r.Services) > 0; resumed || added != nil {
+		if err := t.setAudience(in.Has.With(stage.Audience{Hosts: added})); err != nil {
+			return err
+		}
+		if added != nil {
+			r.is(Running, "added canaries for untested values: "+listed(added, 0, 1, r.Fleet))
+		}
+		return s.commit(ctx, t)
+	}
+	legacy := slices.IndexFunc(e.hosts, func(h *Host) bool { return h.legacy })
+	waiting := strings.HasPrefix(r.Why, waitingPrefix)
+	switch {
+	case verdict == pauseStage:
+		return s.pause(ctx, t, reason)
+	case verdict == promote && legacy >= 0 && !in.AcceptLegacy:
+		in.AcceptLegacy = true // takes effect only if the operator resumes
+		return s.pause(ctx, t, e.hosts[legacy].Name+" runs an application built with Strata "+
+			"0.2.0, which sends no heartbeats: check that the canaries are healthy and use "+
+			"every value, then resume")
+	case verdict == promote:
+		return s.startStage(ctx, t)
+	case reason != "" && !waiting && t.now-t.bake.credited > lostAfter(e.interval):
+		r.is(Running, waitingPrefix+reason)
+	case reason == "" && waiting:
+		r.is(Running, fmt.Sprintf("stage %v continues", r.Stages[r.Stage]))
+	default:
+		return nil
+	}
+	return s.commit(ctx, t)
+}
+
+func (t *turn) collectEvidence() *evidence {
+	r, in := &t.record, t.entry
+	e := &evidence{
+		now: t.now, interval: in.Heartbeat, changes: in.Changes, metrics: in.While,
+		hosts: t.hosts.meantOnes(r.Name, &in.Has), canaries: t.canaries(r.Name, &in.Has),
+	}
+	// An early stage may test only some of the values. All of them need evidence before the whole
+	// fleet receives them, except for the deletion of a value that no host uses.
+	if next := r.Stage + 1; next == len(r.Stages) || r.Stages[next].Percent == 100 {
+		e.required = t.consumed()
+		for i, c := range in.Changes {
+			e.required[i] = e.required[i] || !c.Deleted
+		}
+	}
+	for _, path := range slices.Sorted(maps.Keys(t.watch)) {
+		e.services = append(e.services, t.watch[path].look(path, r.Before[path]))
+	}
+	return e
+}

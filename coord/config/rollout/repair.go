@@ -1,0 +1,73 @@
+package rollout
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/coord/internal/stage"
+	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/tiers"
+)
+
+const stageAgain = "stage the release again under a new name"
+
+// repair removes malformed entries from the plan, and rolls back unfinished releases that have no
+// entry. It makes at most one repair per call.
+func (s *Steerer) repair(ctx context.Context, p plan) error {
+	if s.checked != nil && *s.checked == p.zxid {
+		return nil
+	}
+	if p.malformed != nil {
+		return errors.Join(p.malformed, s.writePlan(ctx, &p))
+	}
+	tier := s.root.Tier()
+	records, err := readRecords(ctx, tier, false)
+	if err != nil {
+		return err
+	}
+	for i := range records {
+		r := &records[i]
+		if r.State.Ended() || p.Get(r.Name) != nil {
+			continue
+		}
+		if err := steps.MakeAll(ctx, tier, stage.PlanPath); err != nil {
+			return err
+		}
+		// If the release began after p was read, the compare-and-set of the plan fails.
+		entry := stage.Release{Name: r.Name, Private: true}
+		r.back(&entry, "went back: the plan entry was missing or malformed: "+stageAgain)
+		p.Releases = append(p.Releases, entry)
+		return commit(ctx, tier, r, &p)
+	}
+	s.checked = &p.zxid
+	return nil
+}
+
+// remove deletes the plan entry, reports and staged values of a release that has finished or has
+// no valid record.
+func (s *Steerer) remove(ctx context.Context, name string, p *plan) error {
+	if entry := p.Get(name); entry.State == stage.Staged {
+		// Withdraw the entry first. The compare-and-set also proves that p is current.
+		entry.State, entry.Has = stage.Back, stage.Audience{}
+		return s.writePlan(ctx, p)
+	}
+	for _, parent := range []string{stage.ReportsPath, stage.ValuesPath} {
+		err := data.Delete(ctx, s.root, parent+"/"+name, data.Recursive())
+		if err != nil && !errors.Is(err, tiers.ErrNoNode) {
+			return err
+		}
+	}
+	p.Releases = slices.DeleteFunc(slices.Clone(p.Releases),
+		func(x stage.Release) bool { return x.Name == name })
+	return s.writePlan(ctx, p)
+}
+
+func (s *Steerer) writePlan(ctx context.Context, p *plan) error {
+	op, err := p.set()
+	if err == nil {
+		_, err = tiers.Do(ctx, s.root.Tier(), tiers.Txn{Ops: []tiers.Op{op}})
+	}
+	return err
+}
