@@ -60,7 +60,7 @@ func (v *Value[T]) run(ctx context.Context, was told) {
 		cancel()
 		v.expire()
 		was = v.tell(was)
-		v.trial.tell(ctx, v.complaint(ctx))
+		v.reportHealth(ctx)
 		if err == nil {
 			pause.Reset()
 			wait = v.pace()

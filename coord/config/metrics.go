@@ -1,7 +1,6 @@
 package config
 
 import (
-	"context"
 	"fmt"
 	"math"
 	"time"
@@ -45,18 +44,21 @@ func (p *plans) metric(name string) func() float64 {
 	return nil
 }
 
-// measure looks at the metrics on which the release depends that has the value. Error: which one is
-// beyond its limit.
-func (s *trial) measure(ctx context.Context) error {
-	r := s.release
-	if r == nil || r.State != stage.Staged || r.Name != s.shown.release {
-		return nil
-	}
-	to := s.told(r)
-	if to.beyond == nil {
-		to.beyond = make([]time.Time, len(r.While))
-	}
-	for i, c := range r.While {
+// breachError reports a metric that has violated its condition for wrongFor.
+type breachError struct {
+	condition stage.Condition
+	value     float64
+}
+
+func (e *breachError) Error() string {
+	return fmt.Sprintf("%s is %.4g: want %v", e.condition.Metric, e.value, e.condition)
+}
+
+// measure evaluates the conditions of the staged release. It returns the metrics that have a
+// value, or a *breachError.
+func (s *trial) measure() (measured []string, err error) {
+	breaches := s.reports.breaches
+	for _, c := range s.release.While {
 		value := math.NaN()
 		if now := s.plans.metric(c.Metric); now != nil {
 			value = now()
@@ -64,19 +66,17 @@ func (s *trial) measure(ctx context.Context) error {
 		if math.IsNaN(value) {
 			continue
 		}
-		if to.asked(r) {
-			to.send(ctx, stage.Measures(c.Metric), func() []byte { return nil })
-		}
-		switch since := to.beyond[i]; {
+		measured = append(measured, c.Metric)
+		switch since := breaches[c]; {
 		case c.Holds(value):
-			to.beyond[i] = time.Time{}
+			delete(breaches, c)
 		case since.IsZero():
-			to.beyond[i] = time.Now()
+			breaches[c] = time.Now()
 		case time.Since(since) >= wrongFor:
-			return fmt.Errorf("%s is %.4g: want %v", c.Metric, value, c)
+			return nil, &breachError{c, value}
 		}
 	}
-	return nil
+	return measured, nil
 }
 
 // checkMetrics returns an error if a name can't be one.

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,6 +35,8 @@ type use struct {
 	shown   bool  // the last Read has shown its new values
 	failed  error // the program has failed with them, and gets the former ones; nil: it has not
 	guilty  bool  // with these it did not fail
+
+	inputs []string // the paths that the failed round read
 }
 
 // NewReader returns a Reader. wake hears when staged releases have changed: see Concerned. If it is
@@ -47,8 +50,12 @@ func NewReader(node Node, wake tiers.Watcher) *Reader {
 	return r
 }
 
-// Close ends the calls of wake.
+// Close stops the calls of wake and the Reader's heartbeats. Closing a Reader on a canary rolls
+// the staged release back.
 func (r *Reader) Close() {
+	for _, u := range r.uses {
+		u.close()
+	}
 	if r.joins {
 		r.plans.leave(r)
 		r.joins = false
@@ -76,10 +83,7 @@ func (r *Reader) Read(ctx context.Context, f func(now tiers.Tier) error) error {
 		r.last = r.begin(ctx)
 		err := f(r.last)
 		if ctx.Err() != nil || r.last.whole(before) {
-			for _, u := range r.uses {
-				u.uses(ctx, u.release)
-			}
-			return err
+			return cmp.Or(r.announce(ctx), err)
 		}
 		if r.last.number++; r.last.number > mostRounds {
 			return fmt.Errorf("%w: the values change while they are read, all the time",
@@ -98,10 +102,7 @@ func (r *Reader) look(ctx context.Context) (p stage.Plan, at tiers.Zxid) {
 		return p, 0
 	}
 	data, at, _ := r.plans.read(ctx)
-	p, err := stage.ParsePlan(data)
-	if err != nil { // of a later release, or a stranger's
-		p = stage.Plan{}
-	}
+	p, _ = stage.ParsePlan(data) // the valid entries still apply
 	return p, at
 }
 
@@ -111,6 +112,7 @@ func (r *Reader) begin(ctx context.Context) *round {
 	now.plan, now.at = r.look(ctx)
 	for name, u := range r.uses {
 		if u.release = now.plan.Get(name); u.release == nil {
+			u.close()
 			delete(r.uses, name)
 		}
 		u.shown = false
@@ -143,7 +145,7 @@ func (r *Reader) Tell(ctx context.Context, wrong error) (again bool) {
 	for _, u := range r.uses {
 		switch {
 		case wrong != nil && u.shown:
-			u.failed, again = wrong, true
+			u.failed, u.inputs, again = wrong, r.last.inputs, true
 		case wrong != nil && !u.guilty:
 			u.failed = nil
 		case wrong == nil:
@@ -151,8 +153,8 @@ func (r *Reader) Tell(ctx context.Context, wrong error) (again bool) {
 			if u.release.State != stage.Staged {
 				u.failed = nil
 			}
-			u.tell(ctx, u.release, u.shown, u.failed)
 		}
+		r.reportResult(ctx, u, wrong == nil)
 	}
 	return again
 }

@@ -29,6 +29,8 @@ type round struct {
 	seen  map[sight]tiers.Zxid
 	first tiers.Zxid // the earliest state that was read; 0: none. Guarded by mu
 	ended bool       // a release has ended while it was read. Guarded by mu
+
+	inputs []string // the paths that were read, on any route; guarded by mu
 }
 
 // sight is something that was read.
@@ -54,12 +56,15 @@ func (n *round) whole(before *round) bool {
 func (n *round) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	v, err := n.Tier.Read(ctx, q)
 	missing := errors.Is(err, tiers.ErrNoNode)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if err == nil && !tiers.AtOrBelow(q.Path, tiers.OwnPath) {
+		n.inputs = append(n.inputs, q.Path)
+	}
 	if err != nil && !missing || q.Want > tiers.WantChildren ||
 		tiers.AtOrBelow(q.Path, tiers.OwnPath) || !n.Contract(q.Path).ReplicatedZxids {
 		return v, err
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
 	s := sight{q.Path, q.Want}
 	switch {
 	case missing:
@@ -104,7 +109,7 @@ func (n *round) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 func (n *round) has(x *stage.Release) bool {
 	u := n.r.uses[x.Name]
 	if u == nil {
-		u = &use{reports: newReports(n.r.plans.tier, n.r.host, x.Name), release: x}
+		u = &use{reports: n.r.plans.newReports(n.r.host, x.Name), release: x}
 		n.r.uses[x.Name] = u
 	}
 	has := x.State == stage.Staged && u.failed == nil && x.Has.Has(x.Name, n.r.host)

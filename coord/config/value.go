@@ -68,7 +68,7 @@ func Bind[T any](
 	}
 	v.tier = tiers.As(v.tier, v.identities...)
 	v.trial = newTrial(node, v.tier, path, v.ear)
-	v.trial.metrics = v.metrics
+	v.trial.metrics, v.trial.identities = v.metrics, v.identities
 	v.tier = v.trial
 	v.known.begun, v.known.due = time.Now(), true
 	v.group, _ = node.(*Group)
