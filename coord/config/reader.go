@@ -72,6 +72,7 @@ func (r *Reader) Read(ctx context.Context, f func(now tiers.Tier) error) error {
 		r.joins = true
 	}
 	var pause steps.Backoff
+	r.last.number = 0 // the retry limit applies to each Read
 	for before := (*round)(nil); ; before = r.last {
 		r.last = r.begin(ctx)
 		err := f(r.last)
