@@ -20,6 +20,10 @@ type Host struct {
 // environment. For a Group: NewGroup(On(node, h)).
 func On(node Node, h Host) Node { return hosted{node, h} }
 
+// HostOf returns the host name and labels that staged releases use for node: those passed to [On],
+// or else the defaults described at [Host]. The caller must not modify the labels.
+func HostOf(node Node) Host { return Host(hostOf(node)) }
+
 type hosted struct {
 	Node
 	host Host
