@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -95,14 +96,14 @@ func (c *znodeCommand) applyInStages(
 func (c *znodeCommand) followRollout(
 	ctx context.Context, cmd *cobra.Command, t data.Tree, name string, detach bool,
 ) error {
-	told := 0
+	var last rollout.Step // the log is bounded, so positions in it are not stable
 	for r, err := range rollout.Follow(ctx, t, name) {
 		if err != nil {
 			return err
 		}
 		if c.output == "text" {
-			for ; told < len(r.Log); told++ {
-				if err := printText(cmd.OutOrStdout(), stepLine(&r.Log[told])); err != nil {
+			for _, last = range r.Log[slices.Index(r.Log, last)+1:] {
+				if err := printText(cmd.OutOrStdout(), stepLine(&last)); err != nil {
 					return err
 				}
 			}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/stage"
@@ -48,6 +49,7 @@ type heartbeat struct {
 	done    chan struct{} // closed when run has returned
 	// registered is closed after the first successful write, or after registerTimeout.
 	registered <-chan struct{}
+	denied     atomic.Bool // members have refused to create the znode
 
 	mu       sync.Mutex         // acquired after heartbeats.mu
 	users    map[*reports]usage // guarded by mu
@@ -107,16 +109,24 @@ func (hs *heartbeats) remove(user *reports) {
 
 func (h *heartbeat) run(ctx context.Context, registered func()) {
 	defer close(h.done)
+	var backoff steps.Backoff
+	start := time.Now()
 	for exists := false; ctx.Err() == nil; {
 		data, interval := h.encode()
 		var next <-chan time.Time
 		if interval > 0 {
 			next = time.After(max(interval, minHeartbeat))
 		}
-		if err := h.write(ctx, data, exists); err == nil {
+		err := h.write(ctx, data, exists)
+		h.denied.Store(!exists && errors.Is(err, tiers.ErrNoAuth))
+		switch {
+		case err == nil:
 			exists = true
 			registered()
-		} else if interval <= 0 || steps.Retryable(err) {
+		case time.Since(start) < registerTimeout:
+			// Members refuse a heartbeat that overtakes the report that claims the host name.
+			next = time.After(backoff.Next())
+		case interval <= 0 || steps.Retryable(err):
 			next = time.After(minHeartbeat)
 		}
 		select {

@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"path"
-	"slices"
 	"sync"
 	"time"
 
@@ -45,6 +43,7 @@ type reports struct {
 
 	usage    usage                         // as last published
 	applied  bool                          // a staged value has been in use
+	denied   bool                          // members refuse the heartbeat
 	failure  string                        // the first failure, safe to publish
 	breaches map[stage.Condition]time.Time // the start of each ongoing violation
 
@@ -92,6 +91,7 @@ func (to *reports) publish(ctx context.Context, r *stage.Release, u usage) {
 	if h := to.beats.update(to, u, r.Heartbeat); canary {
 		select {
 		case <-h.registered:
+			to.denied = h.denied.Load()
 		case <-ctx.Done():
 		}
 	}
@@ -197,50 +197,4 @@ func (v *Value[T]) reportHealth(ctx context.Context) {
 		to.setApplied(ctx, r, staged)
 	}
 	to.publish(ctx, r, u)
-}
-
-// announce registers the Reader with the releases that the last round has touched, before the
-// application acts on their values. It returns tiers.ErrUnavailable if the round has shown a
-// release whose staged values no longer exist.
-func (r *Reader) announce(ctx context.Context) error {
-	for _, u := range r.uses {
-		if u.shown {
-			if err := r.plans.checkStaged(ctx, u.release, r.last.at); err != nil {
-				return fmt.Errorf("%w: cannot read the values of staged release %s",
-					tiers.ErrUnavailable, u.release.Name)
-			}
-		}
-		changes := r.last.consumed(u.release)
-		healthy := u.usage.healthy && slices.Equal(changes, u.usage.changes)
-		u.publish(ctx, u.release, usage{changes: changes, healthy: healthy})
-	}
-	return nil
-}
-
-// reportResult publishes whether the application has applied the last round.
-func (r *Reader) reportResult(ctx context.Context, u *use, ok bool) {
-	if ok {
-		u.setApplied(ctx, u.release, u.shown)
-		if u.failed != nil {
-			u.fail(ctx, u.release, u.failed, u.inputs...)
-		}
-	}
-	changes := r.last.consumed(u.release)
-	u.publish(ctx, u.release, usage{changes: changes, healthy: ok && (u.shown || changes == nil)})
-}
-
-// consumed returns the indexes of the changes of r that the round has exercised. A listing or an
-// existence check exercises a creation or a deletion, but not an update.
-func (n *round) consumed(r *stage.Release) (changes []int) {
-	saw := func(path string, want tiers.Want) bool {
-		_, ok := n.seen[sight{path, want}]
-		return ok
-	}
-	for i, c := range r.Changes {
-		listed := saw(c.Path, tiers.WantStat) || saw(path.Dir(c.Path), tiers.WantChildren)
-		if saw(c.Path, tiers.WantData) || listed && (c.Created || c.Deleted) {
-			changes = append(changes, i)
-		}
-	}
-	return changes
 }

@@ -169,7 +169,10 @@ func (s *trial) choose(ctx context.Context, is *tiers.Stat) error {
 			case err != nil:
 				return err
 			}
-			s.announce(ctx)
+			if s.announce(ctx); s.reports.denied {
+				s.drop() // the controller could not see this canary fail
+				return nil
+			}
 			s.shown = &shown{release: r.Name, data: data, gone: r.Changes[s.change].Deleted}
 			s.since = s.at
 		}

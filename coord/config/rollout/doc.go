@@ -8,16 +8,17 @@
 //	})
 //	for record, err := range rollout.Follow(ctx, node, "sale") { ... } // until it has ended
 //
-// The member that leads the cluster does the rest: it compares the hosts that have the release with
-// the others, goes on or back, and notes why. Nobody needs to stay connected.
+// The cluster's leader runs the rollout, so the caller need not stay connected. It promotes a stage
+// only after canaries have sent healthy heartbeats for the whole bake time. It rolls the release
+// back if a canary fails or disappears, or if another client writes one of the values.
 //
 // Programs take part that bind their values with config.Bind, and those that read them with a
 // config.Reader to write files: they choose by their host, see config.Host. All others, such as
 // ZooKeeper clients, have the former values until the end, when everybody gets the new ones in one
 // commit. Until then, going back costs one write.
 //
-// Who stages a protected value must be able to write it, and who may read it can read the new one.
-// Who may write in the cluster at all can pause, resume and withdraw a staged release.
+// Staging, pausing, resuming and withdrawing a release require permission to change all of its
+// paths. A staged value has the same readers as the current one.
 //
 // It needs a cluster at level 1.
 package rollout

@@ -34,14 +34,13 @@ func (r *Release) IsPublic(ctx context.Context, t tiers.Tier, others ...string) 
 		if err != nil {
 			return !errors.Is(err, tiers.ErrNoNode)
 		}
-		return !WorldReadable(v.ACL)
+		return !isWorldReadable(v.ACL)
 	}
 	return !r.Private && !slices.ContainsFunc(others, private) &&
 		!slices.ContainsFunc(r.Changes, func(c Change) bool { return private(c.Path) })
 }
 
-// WorldReadable reports whether acl grants read permission to anonymous clients.
-func WorldReadable(acl []tiers.ACL) bool {
+func isWorldReadable(acl []tiers.ACL) bool {
 	return len(acl) == 0 || slices.ContainsFunc(acl, func(a tiers.ACL) bool {
 		return a.Who == tiers.Anyone && a.Perms&tiers.PermRead != 0
 	})

@@ -116,7 +116,9 @@ func (r *Release) isValid() bool {
 	return !strings.Contains(r.Name, "/") && tiers.ValidPath(ValuesPath+"/"+r.Name) &&
 		r.Heartbeat >= 0 && r.Heartbeat <= time.Hour &&
 		!slices.ContainsFunc(r.While, func(c Condition) bool { return c.Metric == "" }) &&
-		!slices.ContainsFunc(r.Changes, func(c Change) bool { return !tiers.ValidPath(c.Path) })
+		!slices.ContainsFunc(r.Changes, func(c Change) bool {
+			return !tiers.ValidPath(c.Path) || c.Path == "/"
+		})
 }
 
 // Data is the plan as PlanPath has it.

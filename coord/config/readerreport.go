@@ -1,0 +1,101 @@
+package config
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/stage"
+	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// announce registers the Reader with the releases that the last round has touched, before the
+// application acts on their values. It invalidates the round if it has shown a release that has
+// lost its staged values, or on which this host may not report.
+func (r *Reader) announce(ctx context.Context) error {
+	for _, u := range r.uses {
+		next := u.usage
+		next.changes = r.last.consumed(u.release)
+		next.healthy = next.healthy && slices.Equal(next.changes, u.usage.changes)
+		if next.expires.IsZero() { // the previous result lapses unless Tell confirms it
+			next.expires = time.Now().Add(healthTTL)
+		}
+		u.publish(ctx, u.release, next)
+		if !u.shown {
+			continue
+		}
+		err := r.last.verifyRelease(ctx, u.release)
+		if errors.Is(err, tiers.ErrNoNode) || u.denied {
+			r.last.ended, err = true, tiers.ErrUnavailable
+		}
+		if err != nil {
+			return fmt.Errorf("read staged release %s: %w", u.release.Name, err)
+		}
+	}
+	return nil
+}
+
+// verifyRelease checks the creations and deletions that the round may have shown without reading a
+// staged value. It returns errProtected or the errors of checkStaged.
+func (n *round) verifyRelease(ctx context.Context, r *stage.Release) error {
+	t := n.r.plans.tier
+	seen := make(map[string]bool)
+	for s := range n.seen {
+		seen[s.path] = true
+	}
+	err := steps.Each(len(r.Changes), func(i int) error {
+		c := r.Changes[i]
+		for up := c.Path; !seen[up]; up = steps.Parent(up) {
+			if up == "/" {
+				return nil
+			}
+		}
+		open, err := steps.IsOpen(ctx, t, c.Path, n.at)
+		if err != nil || open {
+			return err
+		}
+		_, err = t.Read(ctx, tiers.Query{Path: c.Path, Want: tiers.WantStat, AtLeast: n.at})
+		switch {
+		case c.Deleted || errors.Is(err, tiers.ErrNoNode):
+			return errProtected
+		case errors.Is(err, tiers.ErrNoAuth): // the znode exists, so this is an update
+			return nil
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return n.r.plans.checkStaged(ctx, r, n.at)
+}
+
+// reportResult publishes whether the application has applied the last round.
+func (r *Reader) reportResult(ctx context.Context, u *use, ok bool) {
+	if ok {
+		u.setApplied(ctx, u.release, u.shown)
+		if u.failed != nil {
+			u.fail(ctx, u.release, u.failed, u.inputs...)
+		}
+	}
+	changes := r.last.consumed(u.release)
+	u.publish(ctx, u.release, usage{changes: changes, healthy: ok && (u.shown || changes == nil)})
+}
+
+// consumed returns the indexes of the changes of r that the round has exercised. A listing or an
+// existence check exercises a creation or a deletion, but not an update.
+func (n *round) consumed(r *stage.Release) (changes []int) {
+	saw := func(path string, want tiers.Want) bool {
+		_, ok := n.seen[sight{path, want}]
+		return ok
+	}
+	for i, c := range r.Changes {
+		listed := saw(c.Path, tiers.WantStat) || saw(steps.Parent(c.Path), tiers.WantChildren)
+		if saw(c.Path, tiers.WantData) || listed && (c.Created || c.Deleted) {
+			changes = append(changes, i)
+		}
+	}
+	return changes
+}
