@@ -83,8 +83,9 @@ func (r *Reader) Read(ctx context.Context, f func(now tiers.Tier) error) error {
 	for before := (*round)(nil); ; before = r.last {
 		r.last = r.begin(ctx)
 		err := f(r.last)
+		err = cmp.Or(r.announce(ctx), err)
 		if ctx.Err() != nil || r.last.whole(before) {
-			return cmp.Or(r.announce(ctx), err)
+			return err
 		}
 		if r.last.number++; r.last.number > mostRounds {
 			return fmt.Errorf("%w: the values change while they are read, all the time",

@@ -112,7 +112,7 @@ func (n *round) has(x *stage.Release) bool {
 		u = &use{reports: n.r.plans.newReports(n.r.host, x.Name), release: x}
 		n.r.uses[x.Name] = u
 	}
-	has := x.State == stage.Staged && u.failed == nil && x.Has.Has(x.Name, n.r.host)
+	has := x.State == stage.Staged && u.failed == nil && !u.denied && x.Has.Has(x.Name, n.r.host)
 	u.shown = u.shown || has
 	return has
 }
