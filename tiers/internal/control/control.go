@@ -66,7 +66,8 @@ func changesControlPlane(op *tiers.Op) bool {
 
 // Authorize returns a nil error if the caller may make all control-plane changes of txn. Otherwise
 // it returns the index of the failing op and an error that wraps tiers.ErrNoAuth or, if txn
-// conflicts with the state anyway, ErrNoNode, ErrNodeExists or ErrBadVersion.
+// conflicts with the state anyway, ErrNoNode, ErrNodeExists or ErrBadVersion. A health report that
+// arrives before its host has registered fails with ErrUnavailable.
 func Authorize(state State, txn *tiers.Txn) (failed int, err error) {
 	if !Applies(txn) {
 		return 0, nil
@@ -80,6 +81,9 @@ func Authorize(state State, txn *tiers.Txn) (failed int, err error) {
 		if reason := r.authorize(op); reason != nil {
 			if j, conflict := findConflict(state, txn.Ops[:i+1]); conflict != nil {
 				return j, conflict
+			}
+			if errors.Is(reason, tiers.ErrUnavailable) {
+				return i, reason
 			}
 			return i, fmt.Errorf("%w: %w", tiers.ErrNoAuth, reason)
 		}

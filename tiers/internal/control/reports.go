@@ -144,7 +144,9 @@ func (r *request) requireHost(from sender, release, name string) error {
 	case claimed && !from.sharesHost(ownerOf(&claim)):
 		return fmt.Errorf("another sender reports as host %s: set a distinct STRATA_HOST", host)
 	case !claimed && !r.isNew(path) && r.state.Ordered():
-		return fmt.Errorf("host %s has not registered for staged release %s", host, release)
+		// The claim may have been lost in a failover, so the sender should retry both reports.
+		return fmt.Errorf("%w: host %s has not registered for staged release %s yet",
+			tiers.ErrUnavailable, host, release)
 	}
 	return nil
 }

@@ -140,7 +140,7 @@ func TestAuthorizeReports(t *testing.T) {
 	}
 	check("ZooKeeper client", denied, put(host, ""), remote)
 	check("no read permission", denied, put(host, ""), web, local)
-	check("unclaimed host", denied, put(host+",new", ""), web, local, alice)
+	check("unclaimed host", tiers.ErrUnavailable, put(host+",new", ""), web, local, alice)
 	check("custom ACL", denied, putPrivate(host, ""), web, local, alice)
 	check("claim", nil, put(host, ""), web, local, alice)
 	check("other machine", denied, put(host+",live.1", ""), db, remote, alice)
