@@ -22,6 +22,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/stage"
 	recipesteps "github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 	"github.com/strata-coord/strata/zkcompat"
@@ -126,12 +127,18 @@ func (c *lockedCluster) protect(name string) string {
 	return op.Path
 }
 
-func (c *lockedCluster) connect(host string, files agent.TLS, upstream ...string) *agent.Agent {
-	cfg := agent.Config{Members: upstream, Network: c.net.Host(host), TLS: files,
-		Logger: testLogger(host)}
-	if len(upstream) == 0 {
-		cfg.Members, cfg.Listen = c.addresses(), host+":7400"
-	}
+// connect opens a relay with a certificate, and an agent with a token behind it.
+func (c *lockedCluster) connect() (direct, relayed *agent.Agent) {
+	const host, addr = "10.0.1.1", "10.0.1.1:7400"
+	f := tlsFiles(c.t, c.creds.ca, certs.Holder{Name: "web", Hosts: []string{host}}, year)
+	direct = c.openAgent(host, agent.Config{Members: c.addresses(), Listen: addr,
+		TLS: agent.TLS{Cert: f.Cert, Key: f.Key, CA: f.CA}})
+	return direct, c.openAgent("10.0.1.2",
+		agent.Config{Members: []string{addr}, TLS: c.creds.token("db")})
+}
+
+func (c *lockedCluster) openAgent(host string, cfg agent.Config) *agent.Agent {
+	cfg.Network, cfg.Logger = c.net.Host(host), testLogger(host)
 	a, err := agent.Open(c.t.Context(), cfg)
 	c.must(err)
 	c.t.Cleanup(func() { a.Close() })
@@ -256,8 +263,7 @@ func TestPermissionMatrix(t *testing.T) {
 			"rules limits releases rollouts stages staged reports pieces") {
 			c.seed(createOp(tiers.OwnPath+"/"+dir, ""))
 		}
-		direct := c.connect("10.0.1.1", c.creds.certificate("web", year))
-		relayed := c.connect("10.0.1.2", c.creds.token("db"), "10.0.1.1:7400")
+		direct, relayed := c.connect()
 		for user := range asOperator + 1 {
 			for _, via := range []struct {
 				name    string
@@ -336,8 +342,8 @@ func TestPermissionMatrixOverHTTP(t *testing.T) {
 func TestHealthReportsAreBoundToSender(t *testing.T) {
 	onLockedCluster(t, func(t *testing.T, c *lockedCluster) {
 		c.beginRollout("sale")
-		web := c.connect("10.0.1.1", c.creds.certificate("web", year)).Tier()
-		db := c.connect("10.0.1.2", c.creds.token("db"), "10.0.1.1:7400").Tier()
+		direct, relayed := c.connect()
+		web, db := direct.Tier(), relayed.Tier()
 		owner, other := c.goClient(web, asReader.caller()), c.goClient(db, asReader.caller())
 		host := stage.ReportPath("sale", "web-1", stage.Uses)
 		c.must(owner(createOp(host, "{}")))
@@ -355,6 +361,25 @@ func TestHealthReportsAreBoundToSender(t *testing.T) {
 				if err := submit(op); !errors.Is(err, tiers.ErrNoAuth) {
 					t.Errorf("%s: %v %s: got %v, want ErrNoAuth", name, op.Kind, op.Path, err)
 				}
+			}
+		}
+	})
+}
+
+func TestProtectedRolloutThroughAgents(t *testing.T) {
+	onLockedCluster(t, func(t *testing.T, c *lockedCluster) {
+		direct, relayed := c.connect()
+		r := c.newRelease("sale")
+		canary, err := config.Bind(t.Context(), config.On(relayed, config.Host{Name: "db-1"}),
+			"/config/sale", config.YAML, config.WithIdentity[map[string]int](asReader.digest()))
+		c.must(err)
+		defer canary.Close()
+		_, err = rollout.Begin(t.Context(), direct, r,
+			rollout.How{For: 5 * time.Second, Stages: []rollout.Stage{{Percent: 50}}})
+		c.must(err)
+		for record, err := range rollout.Follow(t.Context(), direct, "sale") {
+			if err != nil || record.State == rollout.Paused || record.State == rollout.Back {
+				t.Fatalf("not promoted: %s, %v", record.Why, err)
 			}
 		}
 	})
