@@ -24,7 +24,8 @@ func TestTreeOverHTTP(t *testing.T) {
 		if strings.HasSuffix(path, "limits") {
 			op.Data = []byte("max: 1")
 		}
-		if _, err := tiers.Do(t.Context(), tier, tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
+		txn := tiers.Txn{Caller: []tiers.Identity{{Scheme: "super"}}, Ops: []tiers.Op{op}}
+		if _, err := tiers.Do(t.Context(), tier, txn); err != nil {
 			t.Fatal(err)
 		}
 	}
