@@ -77,8 +77,8 @@ path, that of the znode.`,
 	fs.StringArrayVar(&f.checks, "check", nil, "`CONDITION` in CEL; may be repeated")
 	fs.StringArrayVar(&f.messages, "message", nil, "`TEXT` for who breaks the check: the first one "+
 		"is for the first check")
-	fs.StringVar(&f.format, "format", "", "`FORMAT` of the documents: json, yaml, toml, or text for "+
-		"none; default: what each looks like")
+	fs.StringVar(&f.format, "format", "", "`FORMAT` of the documents: json, yaml, toml, dotenv, "+
+		"or text for none; default: what each looks like")
 	fs.BoolVar(&f.keep, "keep", false, "keep values that break the rule, until they are written again")
 	fs.BoolVar(&f.dry, "dry-run", false, "only tell which values break the rule")
 	return cmd
