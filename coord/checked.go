@@ -90,8 +90,8 @@ func (c *checked) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 // check tells what is wrong with the value of op. known is the state of the rules that it went by;
 // 0: there is none for the path.
 func (c *checked) check(op *tiers.Op) (known tiers.Zxid, err error) {
-	if prefix, ok := tiers.RulePrefix(op.Path); ok {
-		return 0, c.checkRule(prefix, op.Data)
+	if tiers.AtOrBelow(op.Path, tiers.OwnPath) {
+		return 0, c.checkControlData(op)
 	}
 	found, at := strong.RulesOf(c.strong, op.Path)
 	if len(found) == 0 && len(c.own) == 0 {
@@ -205,6 +205,11 @@ func (c *checked) checkRule(prefix string, text []byte) error {
 	case !contract.ReplicatedZxids:
 		return &tiers.ContractError{Tier: contract.Tier, Path: prefix, What: "a rule for values",
 			Hint: "route the path to the readonly or the strong tier"}
+	}
+	if r, err := rules.Decode(text); err == nil && r.Format == "dotenv" && c.strong.Level() < 2 {
+		return &tiers.ContractError{Tier: "cluster at level 1", Path: prefix,
+			What: "a rule with the format dotenv",
+			Hint: `members of release 0.2.0 cannot check it: run "strata upgrade"`}
 	}
 	if _, err := compile(prefix, text); err != nil {
 		return valueError(fmt.Errorf("no rule: %w", err))
