@@ -3,12 +3,15 @@ package config
 import (
 	"errors"
 	"fmt"
+
+	"github.com/strata-coord/strata/internal/document"
 )
 
 // Codec turns values into a znode's data and back. Implementations may be called concurrently.
 type Codec interface {
 	Encode(v any) ([]byte, error)
-	// into is a pointer to a fresh value; data must not be changed or kept
+	// Decode must not modify or retain data. into points to a zero value, or to a copy of the
+	// value given to WithFieldDefaults.
 	Decode(data []byte, into any) error
 }
 
@@ -21,7 +24,7 @@ type Codec interface {
 type Format string
 
 const (
-	// JSON is data as encoding/json has it.
+	// JSON uses the tags and marshalers of encoding/json. Durations may also be strings like "30s".
 	JSON Format = "json"
 	// YAML is data as one YAML document, with the tags of github.com/goccy/go-yaml.
 	YAML Format = "yaml"
@@ -32,36 +35,13 @@ const (
 	DotEnv Format = "dotenv"
 )
 
-// format is what there is to do for a Format. Documents are in UTF-8, with plain ends of lines.
-type format struct {
-	encode func(v any) ([]byte, error)
-	// decode refuses unknown fields if strict
-	decode func(text []byte, into any, strict bool) error
-}
-
-func (f Format) parts() (format, error) {
-	switch f {
-	case JSON:
-		return format{encodeJSON, decodeJSON}, nil
-	case YAML:
-		return format{encodeYAML, decodeYAML}, nil
-	case TOML:
-		return format{encodeTOML, decodeTOML}, nil
-	case DotEnv:
-		return format{encodeDotEnv, decodeDotEnv}, nil
-	}
-	return format{}, fmt.Errorf("unknown format %q: use JSON, YAML, TOML, DotEnv or a Codec of your "+
-		"own", string(f))
-}
-
 // Encode implements Codec.
-func (f Format) Encode(v any) ([]byte, error) {
-	p, err := f.parts()
-	if err != nil {
-		return nil, err
-	}
-	return p.encode(v)
-}
+func (f Format) Encode(v any) ([]byte, error) { return document.Encode(v, f.syntax()) }
+
+// editable is implemented by the built-in codecs, whose documents Update can edit in place.
+type editable interface{ syntax() document.Format }
+
+func (f Format) syntax() document.Format { return document.Format(f) }
 
 // Decode implements Codec.
 func (f Format) Decode(data []byte, into any) error { return f.read(data, into, false) }
@@ -73,15 +53,22 @@ func (f Format) read(data []byte, into any, strict bool) (err error) {
 			err = fmt.Errorf("%s can't be read: %v", f, p)
 		}
 	}()
-	p, err := f.parts()
-	if err != nil {
-		return err
+	if f == "" { // would enable format detection
+		return errors.New(`unknown format "": want json, yaml, toml or dotenv`)
 	}
-	text, err := readText(data)
-	if err != nil {
-		return err
+	d, err := document.Parse(data, f.syntax())
+	switch {
+	case err != nil:
+	case f == DotEnv:
+		err = decodeDotEnv(d, into, strict)
+	default:
+		err = d.Decode(into, strict)
 	}
-	return p.decode(text, into, strict)
+	if e, ok := errors.AsType[*document.Error](err); ok && e.Line > 0 {
+		// e stays in the chain for document.Redact.
+		return &FieldError{Line: e.Line, Key: e.Key, Err: &reworded{e.Err.Error(), err}}
+	}
+	return err
 }
 
 // Strict is the same format, but a field that the program's type lacks is an error: it finds
@@ -91,11 +78,6 @@ func (f Format) Strict() Codec { return strict{f} }
 type strict struct{ Format }
 
 func (s strict) Decode(data []byte, into any) error { return s.read(data, into, true) }
-
-var (
-	errEmpty   = errors.New("the document is empty")
-	errUnknown = errors.New("unknown field")
-)
 
 // DecodeError says that a znode's data can't be decoded.
 type DecodeError struct {
@@ -117,14 +99,7 @@ type FieldError struct {
 }
 
 func (e *FieldError) Error() string {
-	text := e.Err.Error()
-	if e.Key != "" {
-		text = fmt.Sprintf("%.200s: %s", e.Key, text)
-	}
-	if e.Line > 0 {
-		text = fmt.Sprintf("line %d: %s", e.Line, text)
-	}
-	return text
+	return (&document.Error{Line: e.Line, Key: e.Key, Err: e.Err}).Error()
 }
 func (e *FieldError) Unwrap() error { return e.Err }
 

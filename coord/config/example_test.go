@@ -23,7 +23,7 @@ func ExampleBind() {
 		Limit       int  `json:"limit"`
 	}
 	features, err := config.Bind(ctx, node, "/config/features", config.JSON,
-		config.WithDefault(Features{Limit: 100}))
+		config.WithFieldDefaults(Features{Limit: 100}))
 	if err != nil {
 		slog.Error("failed", "err", err)
 		return

@@ -138,6 +138,7 @@ func (v *Value[T]) read(ctx context.Context) error {
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	k.stage = v.trial.stageState()
 	switch {
 	case err == nil:
 		k.due = false
@@ -182,7 +183,7 @@ func (v *Value[T]) take(data []byte, stat *tiers.Stat, tree treeID, asOf time.Ti
 	if same {
 		return
 	}
-	next := new(T)
+	next := v.newTarget()
 	err := v.codec.Decode(data, next)
 	if err == nil {
 		err = v.override(next)

@@ -105,10 +105,10 @@ func TestMistakesInDocuments(t *testing.T) {
 			{`5432`, `-1`, `line 7: db.port: want uint16, found "-1"`},
 			{`5432`, `70000`, `line 7: db.port: want uint16, found "70000"`},
 			{`limit`, `name`, `line 3: `},
-			{`[eu, us]`, `[eu`, `line 6: `},
+			{`[eu, us]`, `[eu`, `line 5: `},
 			{`extra: 1`, "---\nextra: 1", `line 9: a second YAML document`},
 			{`[eu, us]`, strings.Repeat("[", 1e5), `line 5: more than 1000 levels`},
-			{`[eu, us]`, "\n" + strings.Repeat("- ", 1e5), `line 6: more than 1000 levels`},
+			{`[eu, us]`, "\n" + strings.Repeat("- ", 1e5), `line 5: more than 1000 levels`},
 			{documents[config.YAML], "# limit: 5\n", "empty"},
 			{documents[config.YAML], "---\n", "empty"},
 			{documents[config.YAML], "---\n# a\n---\n", "empty"},
@@ -196,7 +196,7 @@ func TestFormatsWriteWhatTheyRead(t *testing.T) {
 func TestUpdateKeepsUnknownFields(t *testing.T) {
 	t.Parallel()
 	for format, want := range map[config.Format][]string{
-		config.JSON: {`"extra":1`, `"limit":6`, `"port":5432`},
+		config.JSON: {`"extra": 1`, `"limit": 6`, `"port": 5432`},
 		config.YAML: {"extra: 1", "limit: 6 # a day", "port: 5432", "# our shop"},
 		config.TOML: {"extra = 1", "limit = 6", "port = 5432"},
 	} {

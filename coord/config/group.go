@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -25,19 +26,26 @@ type Group struct {
 	node  Node
 	plans *plans
 
-	mu     sync.Mutex
-	values map[reporter]struct{} // those that are open. Guarded by mu
+	snapshotting chan struct{} // semaphore: concurrent calls of Snapshot share one verification
+
+	mu       sync.Mutex
+	values   map[reporter]struct{} // those that are open. Guarded by mu
+	snapshot *Snapshot             // the latest, or nil. Guarded by mu
 }
 
 // reporter is a Value, of whatever type.
 type reporter interface {
 	Status() Status
 	confirm(c *tiers.Contract, asOf time.Time)
+	loadPointer() any
+	capture() capture
+	verify(ctx context.Context, c *capture) error
 }
 
 // NewGroup returns an empty group of values that are bound to node.
 func NewGroup(node Node) *Group {
-	return &Group{node: node, plans: newPlans(node), values: make(map[reporter]struct{})}
+	return &Group{node: node, plans: newPlans(node), values: make(map[reporter]struct{}),
+		snapshotting: make(chan struct{}, 1)}
 }
 
 // Tier makes the group a Node.

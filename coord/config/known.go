@@ -57,6 +57,7 @@ type known struct {
 	manifest []byte
 	bad      error // a *DecodeError when data is not good
 	gone     error // the znode has existed, and is deleted
+	stage    stageState
 
 	asOf   time.Time // see Status.AsOf
 	begun  time.Time // when it was first asked for

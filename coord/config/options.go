@@ -21,10 +21,13 @@ type options[T any] struct {
 	then       func(last T) T
 	health     func(now T) error // nil: see WithHealth
 	metrics    []metric
+
+	fieldDefaults *T // nil without WithFieldDefaults
 }
 
 // WithDefault is what Load returns until the znode holds a good value. With it, Bind succeeds also
-// when what the znode holds now can't be decoded.
+// when what the znode holds now can't be decoded. It does not apply to fields that a document
+// omits: see [WithFieldDefaults].
 func WithDefault[T any](v T) Option[T] {
 	return func(b *Value[T]) { b.initial, b.hasDefault = &v, true }
 }
@@ -82,7 +85,7 @@ func (o *options[T]) beginning() *T {
 	if len(o.overrides) == 0 {
 		return o.initial
 	}
-	v := *o.initial
-	_ = o.override(&v) // complete has tried it
-	return &v
+	v := deepCopy(o.initial)
+	_ = o.override(v) // complete has tried it
+	return v
 }

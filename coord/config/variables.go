@@ -99,6 +99,9 @@ func setVariables(
 	}
 	// The library tells the field, and not the variable: one by one they show which it is.
 	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if !used[name] {
+			continue
+		}
 		opts.Environment = map[string]string{name: values[name]}
 		one := env.ParseWithOptions(reflect.New(reflect.TypeOf(into).Elem()).Interface(), opts)
 		var wrong env.ParseError

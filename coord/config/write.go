@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/document"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -61,7 +62,9 @@ func (c Change[T]) Set(ctx context.Context, t T) error {
 // znode holds now, or the default when it does not exist, and changes it in place. If somebody
 // else was faster, f is called again with the new value, until ctx ends.
 //
-// Fields of the document that T lacks stay as they are, and so do comments in YAML.
+// With a built-in Format, Update writes only the fields that f changes. All other keys keep their
+// value, spelling and order, and YAML keeps its comments. Update fails if f changes a list whose
+// elements have fields that T lacks.
 //
 // When Update returns nil, Load returns the new value or a newer one. Nothing is written when f
 // fails, which is returned as it is, or changes nothing. Other errors: a *DecodeError when the
@@ -107,7 +110,7 @@ func (c Change[T]) attempt(ctx context.Context, f func(*T) error) (done bool, er
 	} else if err != nil {
 		return false, fmt.Errorf("update: %w", err)
 	}
-	next := new(T)
+	next := v.newTarget()
 	if missing {
 		err = v.copyDefault(next)
 	} else if err = v.codec.Decode(doc, next); err != nil {
@@ -141,31 +144,41 @@ func (c Change[T]) attempt(ctx context.Context, f func(*T) error) (done bool, er
 	return true, nil
 }
 
-// edit has next changed by f, and returns the document with the changes. doc is what next was
-// decoded from, unless that is missing.
+// edit applies f to next and returns the updated document. Unless the znode is missing, next was
+// decoded from doc.
 func (v *Value[T]) edit(doc []byte, missing bool, next *T, f func(*T) error) ([]byte, error) {
-	c, ok := v.codec.(carrier)
-	var was []byte
-	if ok = ok && !missing; ok {
-		var err error
-		if was, err = v.codec.Encode(*next); err != nil {
-			return nil, fmt.Errorf("encode %s: %w", v.path, err)
-		}
-	}
 	if err := f(next); err != nil {
 		return nil, err
 	}
-	data, err := v.encode(*next)
-	if err != nil || !ok {
-		return data, err
+	editor, ok := v.editor()
+	if !ok || missing {
+		return v.encode(*next)
 	}
-	if bytes.Equal(data, was) {
-		return doc, nil
+	before := v.newTarget()
+	err := v.codec.Decode(doc, before)
+	if err == nil {
+		doc, err = editor.Update(doc, *before, *next)
 	}
-	if data, err = c.carry(doc, was, data); err != nil {
+	if err == nil {
+		err = v.codec.Decode(doc, v.newTarget()) // a codec that embeds a Format may add validation
+	}
+	if err != nil {
 		return nil, fmt.Errorf("update %s: %w", v.path, err)
 	}
-	return data, nil
+	return doc, nil
+}
+
+// editor returns the editor for a built-in codec.
+func (v *Value[T]) editor() (e document.Editor[T], ok bool) {
+	codec, ok := v.codec.(editable)
+	if !ok {
+		return e, false
+	}
+	e.Format = codec.syntax()
+	if v.fieldDefaults != nil {
+		e.Defaults = v.newTarget
+	}
+	return e, true
 }
 
 // copyDefault makes into the default, with maps and slices of its own: f of Update changes them.
@@ -182,12 +195,18 @@ func (v *Value[T]) copyDefault(into *T) error {
 
 // encode returns what every program can decode.
 func (v *Value[T]) encode(t T) ([]byte, error) {
-	data, err := v.codec.Encode(t)
+	var data []byte
+	var err error
+	if editor, ok := v.editor(); ok && editor.Defaults != nil {
+		data, err = editor.Encode(t)
+	} else {
+		data, err = v.codec.Encode(t)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("encode %s: %w", v.path, err)
 	}
 	// A value that its own codec can't read would be refused by every program.
-	if err := v.codec.Decode(data, new(T)); err != nil {
+	if err := v.codec.Decode(data, v.newTarget()); err != nil {
 		return nil, fmt.Errorf("encode %s: what was encoded can't be decoded: %w", v.path, err)
 	}
 	return data, nil

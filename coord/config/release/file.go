@@ -1,27 +1,23 @@
 package release
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
-	"strings"
 
-	"go.yaml.in/yaml/v3"
+	"github.com/strata-coord/strata/internal/document"
 )
 
-// document is a release as people write it.
-type document struct {
-	Name    string               `yaml:"name,omitempty"`
-	Message string               `yaml:"message,omitempty"`
-	Format  string               `yaml:"format,omitempty"`
-	Base    map[string]int64     `yaml:"base,omitempty"`
-	Values  map[string]yaml.Node `yaml:"values,omitempty"`
-	Files   map[string]string    `yaml:"files,omitempty"`
-	Delete  []string             `yaml:"delete,omitempty"`
+// releaseFile is the schema of a release file. V represents an inline value.
+type releaseFile[V any] struct {
+	Name    string            `yaml:"name,omitempty"`
+	Message string            `yaml:"message,omitempty"`
+	Format  string            `yaml:"format,omitempty"`
+	Base    map[string]int64  `yaml:"base,omitempty"`
+	Values  map[string]V      `yaml:"values,omitempty"`
+	Files   map[string]string `yaml:"files,omitempty"`
+	Delete  []string          `yaml:"delete,omitempty"`
 
 	// How it is staged is read by package rollout.
 	Stage    any `yaml:"stage,omitempty"`
@@ -46,31 +42,26 @@ type document struct {
 //
 // Documents are stored in YAML, or in JSON if the release is JSON or says "format: json".
 func Parse(text []byte, open func(file string) ([]byte, error)) (r Release, err error) {
-	var d document
-	isJSON := json.Valid(text)
-	if isJSON { // YAML has no tabs
-		var short bytes.Buffer
-		if err := json.Compact(&short, text); err != nil {
-			return r, err
-		}
-		text = short.Bytes()
+	var d releaseFile[*document.Node]
+	doc, err := document.Parse(text, document.YAML)
+	if err == nil {
+		err = errors.Join(doc.Ambiguity, doc.Decode(&d, true))
 	}
-	decoder := yaml.NewDecoder(bytes.NewReader(text))
-	decoder.KnownFields(true)
-	switch err := decoder.Decode(&d); {
-	case errors.Is(err, io.EOF):
+	switch {
+	case errors.Is(err, document.ErrEmpty):
 		return r, errors.New("the release is empty")
+	case errors.Is(err, document.ErrUnknownField):
+		return r, fmt.Errorf("%w: a release has name, message, values, files, delete, base, "+
+			"format, stage, for, while and watch-service", err)
 	case err != nil:
-		return r, fmt.Errorf("%s: a release has name, message, values, files, delete, base, "+
-			"format, stage, for, while and watch-service",
-			strings.Join(strings.Fields(strings.TrimPrefix(err.Error(), "yaml: ")), " "))
+		return r, err
 	case d.Format != "" && d.Format != "yaml" && d.Format != "json":
 		return r, fmt.Errorf("format %q: want yaml or json", d.Format)
 	}
 	r = Release{Name: d.Name, Message: d.Message}
 	for _, path := range slices.Sorted(maps.Keys(d.Values)) {
 		node := d.Values[path]
-		value, err := valueOf(&node, d.Format == "json" || d.Format == "" && isJSON)
+		value, err := valueOf(node, d.Format == "json" || d.Format == "" && doc.Syntax == document.JSON)
 		if err != nil {
 			return r, fmt.Errorf("line %d: %s: %w", node.Line, path, err)
 		}
@@ -86,9 +77,13 @@ func Parse(text []byte, open func(file string) ([]byte, error)) (r Release, err 
 	for _, path := range d.Delete {
 		r.Changes = append(r.Changes, Change{Path: path, Delete: true})
 	}
+	positions := make(map[string]int, len(r.Changes))
+	for i, c := range r.Changes {
+		positions[c.Path] = i
+	}
 	for path, number := range d.Base {
-		i := slices.IndexFunc(r.Changes, func(c Change) bool { return c.Path == path })
-		if i < 0 {
+		i, ok := positions[path]
+		if !ok {
 			return r, fmt.Errorf("base: %s is not among the changes", path)
 		}
 		r.Changes[i].Base = &number
@@ -96,44 +91,24 @@ func Parse(text []byte, open func(file string) ([]byte, error)) (r Release, err 
 	return r, nil
 }
 
-// valueOf is what a znode gets: text as it stands there, or a document.
-func valueOf(n *yaml.Node, asJSON bool) ([]byte, error) {
-	if n.Kind == yaml.ScalarNode {
-		if n.Tag == "!!null" {
-			return nil, errors.New(`it says nothing: want a value, '' for an empty one, or the path ` +
-				`below "delete"`)
-		}
-		return []byte(n.Value), nil
+// valueOf returns the znode data for an inline value: a scalar as written, or a document.
+func valueOf(n *document.Node, asJSON bool) ([]byte, error) {
+	switch {
+	case n.Kind == document.Null:
+		return nil, errors.New(`missing value: write '' for an empty value, or list the path ` +
+			`under "delete"`)
+	case n.Kind != document.Map && n.Kind != document.List:
+		return []byte(n.Text), nil
+	case asJSON:
+		return n.JSON()
 	}
-	var v any
-	if err := n.Decode(&v); err != nil {
-		return nil, err
-	}
-	if asJSON {
-		text, err := json.MarshalIndent(v, "", "  ")
-		return append(text, '\n'), err
-	}
-	if !refers(n) {
-		own := *n            // with the comments inside, in its order
-		own.LineComment = "" // this one is the release's
-		v = &own
-	}
-	var text bytes.Buffer
-	e := yaml.NewEncoder(&text)
-	e.SetIndent(2)
-	err := errors.Join(e.Encode(v), e.Close())
-	return text.Bytes(), err
+	return n.YAML()
 }
 
-// refers tells whether a document has an alias, which may stand for what is outside of it.
-func refers(n *yaml.Node) bool {
-	return n.Kind == yaml.AliasNode || slices.ContainsFunc(n.Content, refers)
-}
-
-// Format writes a release so that Parse reads it. Values that are documents in YAML or JSON stay
-// text.
+// Format returns a release file from which Parse recovers every value byte for byte. Values that
+// are not UTF-8 are written as !!binary.
 func Format(r *Release) ([]byte, error) {
-	d := document{Name: r.Name, Message: r.Message, Values: make(map[string]yaml.Node),
+	d := releaseFile[string]{Name: r.Name, Message: r.Message, Values: make(map[string]string),
 		Base: make(map[string]int64)}
 	for _, c := range r.Changes {
 		if c.Base != nil {
@@ -143,13 +118,7 @@ func Format(r *Release) ([]byte, error) {
 			d.Delete = append(d.Delete, c.Path)
 			continue
 		}
-		n := yaml.Node{}
-		n.SetString(string(c.Value))
-		d.Values[c.Path] = n
+		d.Values[c.Path] = string(c.Value)
 	}
-	var text bytes.Buffer
-	e := yaml.NewEncoder(&text)
-	e.SetIndent(2)
-	err := errors.Join(e.Encode(&d), e.Close())
-	return text.Bytes(), err
+	return document.Encode(d, document.YAML)
 }

@@ -1,13 +1,11 @@
 package rollout
 
 import (
-	"bytes"
-	"encoding/json"
+	"errors"
 	"fmt"
-	"strings"
 	"time"
 
-	"go.yaml.in/yaml/v3"
+	"github.com/strata-coord/strata/internal/document"
 )
 
 // ParseHow reads how a release is staged, from the same YAML or JSON as release.Parse:
@@ -25,11 +23,14 @@ func ParseHow(text []byte) (h How, err error) {
 		While    words  `yaml:"while"`
 		Services words  `yaml:"watch-service"`
 	}
-	if short := new(bytes.Buffer); json.Compact(short, text) == nil { // YAML has no tabs
-		text = short.Bytes()
+	doc, err := document.Parse(text, document.YAML)
+	if errors.Is(err, document.ErrEmpty) {
+		return h, nil
+	} else if err != nil {
+		return h, err
 	}
-	if err := yaml.Unmarshal(text, &d); err != nil {
-		return h, fmt.Errorf("%s", strings.TrimPrefix(err.Error(), "yaml: "))
+	if err := errors.Join(doc.Ambiguity, doc.Decode(&d, false)); err != nil {
+		return h, err
 	}
 	h.While, h.Services = d.While, d.Services
 	for _, text := range d.Stage {
@@ -47,14 +48,15 @@ func ParseHow(text []byte) (h How, err error) {
 	return h, nil
 }
 
-// words are a list, or one alone.
+// words is a list of strings that may also be written as a single string.
 type words []string
 
-// UnmarshalYAML implements yaml.Unmarshaler.
-func (w *words) UnmarshalYAML(n *yaml.Node) error {
-	if n.Kind == yaml.ScalarNode {
-		*w = words{n.Value}
+// UnmarshalYAML accepts a scalar or a sequence.
+func (w *words) UnmarshalYAML(decode func(any) error) error {
+	var one string
+	if decode(&one) == nil {
+		*w = words{one}
 		return nil
 	}
-	return n.Decode((*[]string)(w))
+	return decode((*[]string)(w))
 }

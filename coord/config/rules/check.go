@@ -15,7 +15,8 @@ import (
 type condition struct {
 	Check
 	program  cel.Program
-	document bool // it uses value
+	document bool            // it uses value
+	words    map[string]bool // see celGuard
 }
 
 const (
@@ -49,7 +50,7 @@ func compileCheck(x Check) (*condition, error) {
 	if t := ast.OutputType(); !t.IsExactType(cel.BoolType) && !t.IsExactType(cel.DynType) {
 		return nil, fmt.Errorf("it is a %s: want a condition, which is true or false", t)
 	}
-	c := &condition{Check: x}
+	c := &condition{Check: x, words: wordsOf(x.CEL)}
 	for _, ref := range ast.NativeRep().ReferenceMap() {
 		c.document = c.document || ref.Name == "value"
 	}
@@ -59,14 +60,22 @@ func compileCheck(x Check) (*condition, error) {
 }
 
 // checkAll tells which check is not true; nil: all are.
-func checkAll(all []*condition, path string, d document) *tiers.ValueError {
+func checkAll(all []*condition, path string, d input) *tiers.ValueError {
 	if len(all) == 0 {
 		return nil
 	}
 	vars := map[string]any{"value": d.value, "text": string(d.text), "path": path}
+	guard := &celGuard{keys: make(map[uintptr]map[string][]string)}
+	if d.foldsCase() {
+		vars["value"] = guard.NativeToValue(d.value)
+	}
 	cost := uint64(0)
 	for _, c := range all {
+		guard.words = c.words
 		out, details, err := c.program.Eval(vars)
+		if guard.err != nil {
+			return valueError(guard.err)
+		}
 		if used := details.ActualCost(); used != nil {
 			cost += *used
 		}

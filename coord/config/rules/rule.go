@@ -77,7 +77,7 @@ func Compile(prefix string, r Rule) (*Checker, error) {
 	c := &Checker{prefix: prefix, format: r.Format, document: r.Format != "" && r.Format != Text}
 	switch {
 	case !r.Format.known():
-		return nil, fmt.Errorf("format %q: want %s, %s, %s or %s", r.Format, JSON, YAML, TOML, Text)
+		return nil, fmt.Errorf("format %q: want json, yaml, toml, dotenv or text", r.Format)
 	case len(r.Checks) > MaxChecks:
 		return nil, fmt.Errorf("%d checks: a rule has at most %d", len(r.Checks), MaxChecks)
 	case r.Format == "" && len(r.Schema) == 0 && len(r.Checks) == 0:

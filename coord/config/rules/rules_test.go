@@ -54,11 +54,11 @@ func TestFormats(t *testing.T) {
 		{"store: {kind: tape}", "line 1: store: it fits none of the forms that are allowed: " +
 			"kind: value must be 'disk', or kind: value must be 'memory'"},
 
-		{"max: [", "line *no YAML: *"},
-		{"{\"max\": 5,\n}", "line 2: no JSON: *"},
-		{"host = \"db\"\nmax = ", "line 2: *no TOML: *"},
-		{"max: 1\n---\nmax: 2", "no YAML: a second YAML document: keep one"},
-		{"{\"max\": 5} 6", "no JSON: more behind the end of the document"},
+		{"max: [", "line *invalid YAML: *"},
+		{"{\"max\": 5,\n}", "line 1: invalid JSON: invalid character ','*"},
+		{"host = \"db\"\nmax = ", "line 2: *invalid TOML: *"},
+		{"max: 1\n---\nmax: 2", "line 3: invalid YAML: a second YAML document: keep one"},
+		{"{\"max\": 5} 6", "line 1: invalid JSON: unexpected data after the end of the document"},
 		{"", "the document is empty"},
 		{"null", "the document is empty"},
 		{"# max: 5", "the document is empty"},
@@ -132,7 +132,7 @@ func TestChecks(t *testing.T) {
 	wants(t, text, "a: b", "")
 	yaml := compile(t, rules.Rule{Format: rules.YAML})
 	wants(t, yaml, "a: b", "")
-	wants(t, yaml, "a: b: c", "line 1: no YAML: *")
+	wants(t, yaml, "a: b: c", "line 1: invalid YAML: *")
 }
 
 func TestBadRules(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/text/language"
 	"golang.org/x/text/message"
 
+	"github.com/strata-coord/strata/internal/document"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -29,6 +30,10 @@ type schema struct {
 
 	mu   sync.Mutex // held for each check
 	left int        // steps. Owned by the check that runs
+	// input is the value being checked, and ambiguity the first error of a schemaGuard. The error
+	// bypasses the validator, where "not" or "if" could turn it into success.
+	input     input
+	ambiguity error
 }
 
 // mostSteps is what a check may take: about a quarter of a second. A step is a value that is
@@ -56,7 +61,7 @@ func compileSchema(text json.RawMessage) (*schema, error) {
 		var where *jsonschema.ValidationError
 		if errors.As(err, &invalid) && errors.As(invalid.Err, &where) {
 			first := findings(where)[0]
-			return nil, fmt.Errorf("%s: %s", cmp.Or(keyText(first.key), "it"), first.text)
+			return nil, fmt.Errorf("%s: %s", cmp.Or(document.KeyPath(first.key), "it"), first.text)
 		}
 		return nil, err
 	}
@@ -72,16 +77,19 @@ func (nowhere) Load(url string) (any, error) {
 }
 
 // check tells where a document breaks the schema; nil: nowhere.
-func (s *schema) check(d document) *tiers.ValueError {
+func (s *schema) check(d input) *tiers.ValueError {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.left = mostSteps
+	s.left, s.input = mostSteps, d
+	defer func() { s.input, s.ambiguity = input{}, nil }()
 	err := errSteps
 	var work sync.WaitGroup
 	work.Go(func() { err = s.root.Validate(d.value) }) // it may end before it returns
 	work.Wait()
 	var where *jsonschema.ValidationError
 	switch {
+	case err == nil && s.ambiguity != nil:
+		return valueError(s.ambiguity)
 	case err == nil:
 		return nil
 	case !errors.As(err, &where):
@@ -101,7 +109,7 @@ func (s *schema) check(d document) *tiers.ValueError {
 	if len(all) > 1 {
 		first.text += fmt.Sprintf("; and %d more", len(all)-1)
 	}
-	return &tiers.ValueError{Line: first.line, Key: keyText(first.key), Reason: first.text}
+	return &tiers.ValueError{Line: first.line, Key: document.KeyPath(first.key), Reason: first.text}
 }
 
 var errSteps = errors.New("it takes too long to check: make the value or the schema smaller")
@@ -157,9 +165,16 @@ func (s *schema) count(x *jsonschema.Schema, seen map[*jsonschema.Schema]bool) e
 	if x.Format != nil {
 		f = *x.Format
 	}
+	guard, err := newSchemaGuard(x)
+	if err != nil {
+		return err
+	}
 	valid := f.Validate
 	f.Validate = func(v any) error {
 		s.spend(weight + sizeOf(v))
+		if s.ambiguity == nil {
+			s.ambiguity = guard.check(v, s.input, s.spend)
+		}
 		if valid == nil {
 			return nil
 		}
@@ -245,7 +260,7 @@ func findings(e *jsonschema.ValidationError) (all []finding) {
 		for _, c := range e.Causes {
 			f := findings(c)[0]
 			forms = append(forms, strings.TrimPrefix(
-				keyText(f.key[min(len(e.InstanceLocation), len(f.key)):])+": "+f.text, ": "))
+				document.KeyPath(f.key[min(len(e.InstanceLocation), len(f.key)):])+": "+f.text, ": "))
 		}
 		slices.Sort(forms)
 		text = "it fits none of the forms that are allowed: " +

@@ -1,0 +1,78 @@
+package config_test
+
+import (
+	"errors"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/coord/config"
+	"github.com/strata-coord/strata/internal/document"
+)
+
+func TestFieldDefaults(t *testing.T) {
+	type pool struct{ Min, Max int }
+	type settings struct {
+		Limit   int `json:"limit,omitempty" toml:"limit,omitempty"`
+		Pool    *pool
+		Weights map[string]int
+	}
+	inBubble(t, func(t *testing.T, n node) {
+		for f, text := range map[config.Format]string{
+			config.JSON: `{"pool": {"min": 0}}`, config.YAML: "pool: {min: 0}", config.TOML: "pool.min = 0",
+		} {
+			n.write(t, text)
+			v, err := config.Bind(t.Context(), n.node(), path, f,
+				config.WithFieldDefaults(settings{100, &pool{1, 9}, map[string]int{"a": 1, "b": 2}}))
+			if err != nil {
+				t.Fatal(err)
+			}
+			expect := func(err error, want settings) {
+				t.Helper()
+				if got := v.Load(); err != nil || !reflect.DeepEqual(got, want) {
+					t.Errorf("%s: got %+v, %v; want %+v", f, got, err, want)
+				}
+			}
+			initial := settings{100, &pool{0, 9}, map[string]int{"a": 1, "b": 2}}
+			changed := settings{0, &pool{0, 5}, map[string]int{"b": 2}}
+			expect(nil, initial)
+			expect(v.Update(t.Context(), func(s *settings) error {
+				s.Limit, s.Pool.Max = 0, 5
+				delete(s.Weights, "a")
+				return nil
+			}), changed)
+			n.write(t, text)
+			expect(nil, initial)
+			expect(v.Set(t.Context(), changed), changed)
+			v.Close()
+		}
+	})
+}
+
+func TestStringsAndDurations(t *testing.T) {
+	t.Parallel()
+	for _, s := range []string{"000415", "1.10", "+4930123456", "pa$5W0RD", "True", "2026-01-02"} {
+		for f, text := range map[config.Format]string{
+			config.JSON: `{"wait": "30s", "text": "` + s + `"}`, config.YAML: "wait: 30s\ntext: " + s,
+			config.TOML: "wait = '30s'\ntext = '" + s + "'", config.DotEnv: "WAIT=30s\nTEXT=" + s,
+		} {
+			var got struct {
+				Text string        `env:"TEXT"`
+				Wait time.Duration `env:"WAIT"`
+			}
+			if err := f.Decode([]byte(text), &got); err != nil || got.Text != s || got.Wait != 30*time.Second {
+				t.Errorf("%q: got %+v, %v", text, got, err)
+			}
+		}
+	}
+}
+
+func TestDecodeErrorsCanBeRedacted(t *testing.T) {
+	t.Parallel()
+	for f, text := range map[config.Format]string{config.YAML: "limit: x", config.DotEnv: "LIMIT=x"} {
+		err := f.Decode([]byte(text), new(shop))
+		if _, ok := document.Redact(err); !ok || !errors.As(err, new(*config.FieldError)) {
+			t.Errorf("%s: %#v", f, err)
+		}
+	}
+}

@@ -1,0 +1,183 @@
+package config
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/strata-coord/strata/coord/internal/stage"
+	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Snapshot holds the values of a [Group] as of one state of the cluster. It is immutable. Read it
+// with [Value.In].
+type Snapshot struct {
+	values map[reporter]any // *T for each *Value[T]
+}
+
+// In returns the value as of s. If v was not open in the group when s was taken, In is the same
+// as Load. As with Load, the caller must not modify the maps and slices of the result.
+func (v *Value[T]) In(s *Snapshot) T {
+	if t, ok := s.values[v].(*T); ok {
+		return *t
+	}
+	return v.Load()
+}
+
+// Snapshot returns the group's values such that every release, staged or not, is visible either
+// completely or not at all. Separate calls to Load have no such guarantee, and neither do values
+// on eventual routes. Missing, deleted and expired values are the same as for Load.
+//
+// While no value has changed, Snapshot returns the previous result from memory. After a change it
+// waits for the other values to catch up and confirms each with a read that requires a quorum.
+// It fails if ctx expires first, if a read is denied, if a document is invalid (*DecodeError), or
+// if the application has rejected part of a staged release. Earlier snapshots remain usable.
+func (g *Group) Snapshot(ctx context.Context) (*Snapshot, error) {
+	var pause steps.Backoff
+	for {
+		s, err := g.trySnapshot(ctx)
+		if err == nil {
+			return s, nil
+		}
+		if !steps.Retryable(err) {
+			return nil, fmt.Errorf("snapshot: %w", err)
+		}
+		if expired := pause.Wait(ctx); expired != nil {
+			return nil, fmt.Errorf("snapshot: %w: %w", err, expired)
+		}
+	}
+}
+
+var (
+	errCatchingUp    = fmt.Errorf("%w: a change has not reached all values", tiers.ErrUnavailable)
+	errStageRejected = fmt.Errorf("%w: the application rejected the staged value", tiers.ErrBadValue)
+)
+
+// cachedSnapshot returns the previous snapshot, or nil if any value has changed since.
+func (g *Group) cachedSnapshot() *Snapshot {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.snapshot == nil {
+		return nil
+	}
+	for v := range g.values {
+		if g.snapshot.values[v] != v.loadPointer() {
+			return nil
+		}
+	}
+	return g.snapshot
+}
+
+// trySnapshot captures all values and then verifies that each is still current. If so, all of
+// them were current at the instant between the two passes. Watch events are not sufficient,
+// because an agent's cache does not order the events of different paths.
+func (g *Group) trySnapshot(ctx context.Context) (*Snapshot, error) {
+	if s := g.cachedSnapshot(); s != nil {
+		return s, nil
+	}
+	select {
+	case g.snapshotting <- struct{}{}:
+		defer func() { <-g.snapshotting }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if s := g.cachedSnapshot(); s != nil {
+		return s, nil
+	}
+	g.mu.Lock()
+	values := slices.Collect(maps.Keys(g.values))
+	g.mu.Unlock()
+	captures := make([]capture, len(values))
+	for i, v := range values {
+		captures[i] = v.capture()
+	}
+	// A change of the rollout plan marks all values as pending before any of them can apply it.
+	for i, v := range values {
+		c := &captures[i]
+		if now := v.capture(); c.ordered && (c.pending || now.pending || now.value != c.value) {
+			return nil, errors.Join(errCatchingUp, c.known.failed)
+		}
+	}
+	s := &Snapshot{values: make(map[reporter]any, len(values))}
+	for i, v := range values {
+		if err := v.verify(ctx, &captures[i]); err != nil {
+			return nil, err
+		}
+		s.values[v] = captures[i].value
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.snapshot = s
+	return s, nil
+}
+
+// stageState describes how a staged release affected the last read of a value.
+type stageState struct {
+	active   bool       // the value comes from the release
+	base     tiers.Zxid // if active, the znode's Mzxid, or 0 if it did not exist
+	rejected bool       // this host is in the stage, but uses the previous value
+}
+
+func (s *trial) stageState() stageState {
+	if s.shown != nil {
+		return stageState{active: true, base: s.shown.under}
+	}
+	r := s.release
+	return stageState{rejected: r != nil && r.State == stage.Staged && r.Name == s.refused}
+}
+
+// capture is the state of a Value at one instant.
+type capture struct {
+	value   any // *T
+	known   known
+	ordered bool // the path is in the replicated tree
+	pending bool // a notification has not been processed yet
+}
+
+func (v *Value[T]) loadPointer() any { return v.current.Load() }
+
+func (v *Value[T]) capture() capture {
+	ordered := v.tier.Contract(v.path).ReplicatedZxids
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return capture{v.current.Load(), v.known, ordered, v.known.due || v.ear.heard.Load()}
+}
+
+// verify checks that the znode has not changed since c was read, and that c reflects its content.
+func (v *Value[T]) verify(ctx context.Context, c *capture) error {
+	if !c.ordered {
+		return nil
+	}
+	view, err := v.tier.Read(ctx, tiers.Query{Path: v.path, Want: tiers.WantStat, Fresh: true})
+	missing := errors.Is(err, tiers.ErrNoNode)
+	if err != nil && !missing {
+		return err
+	}
+	k := &c.known
+	current := view.Stat.Mzxid == k.at
+	switch {
+	case k.stage.active:
+		current = view.Stat.Mzxid == k.stage.base
+	case k.at == 0 || k.gone != nil:
+		current = missing
+	case !missing && view.Stat.Mzxid < k.at:
+		// After a staged release, k.at is the zxid of the plan. Compare the content instead.
+		view, err = v.tier.Read(ctx, tiers.Query{Path: v.path, Want: tiers.WantData, Fresh: true})
+		current = err == nil && view.Stat.Mzxid < k.at &&
+			(bytes.Equal(view.Data, k.data) || k.manifest != nil && bytes.Equal(view.Data, k.manifest))
+	}
+	switch {
+	case !current:
+		v.ear.Notify(tiers.Event{}) // agents may receive no events for protected znodes
+		return fmt.Errorf("%s: %w", v.path, errCatchingUp)
+	case k.stage.rejected:
+		return fmt.Errorf("%s: %w", v.path, errStageRejected)
+	case k.gone != nil:
+		return nil
+	}
+	return k.bad
+}
