@@ -148,11 +148,11 @@ func (d *Document) FoldsCase() bool { return d.Syntax.foldsCase() }
 // string, []any and map[string]any values. Dates and dotenv values are strings.
 func (d *Document) Value() any { return d.Root.convert(func(n *Node) any { return n.value }) }
 
-// TemplateValue is like Value, but an integer with a leading zero or plus sign, such as 000415, is
-// a json.Number and prints as written. Other numbers stay numeric, so templates can compare them.
+// TemplateValue is like Value, but a number that would not print as written, such as 1.10 or
+// 000415, is a json.Number with the original spelling.
 func (d *Document) TemplateValue() any {
 	return d.Root.convert(func(n *Node) any {
-		if n.Kind == Number && digitString.MatchString(n.Text) {
+		if n.Kind == Number && fmt.Sprint(n.value) != n.Text {
 			return json.Number(n.Text)
 		}
 		return n.value
