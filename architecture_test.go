@@ -197,30 +197,28 @@ var (
 			foreign: []string{},
 		},
 		{
-			folder: "coord/config/rules", own: []string{"tiers!", "coord/data", "internal/plaintext"},
+			folder: "coord/config/rules", own: []string{"internal/document", "tiers!", "coord/data"},
 			foreign: []string{
-				"cel.dev/cel-go", "github.com/santhosh-tekuri/jsonschema/v6", "go.yaml.in/yaml/v3",
-				"github.com/pelletier/go-toml/v2", "github.com/go-json-experiment/json",
+				"cel.dev/cel-go", "github.com/santhosh-tekuri/jsonschema/v6",
 				"golang.org/x/text",
 			},
 		},
 		{
 			folder:  "coord/config/release",
-			own:     []string{"tiers!", "coord/data", "coord/internal/steps"},
-			foreign: []string{"go.yaml.in/yaml/v3"},
+			own:     []string{"internal/document", "tiers!", "coord/data", "coord/internal/steps"},
+			foreign: []string{},
 		},
 		{
 			folder: "coord/config/rollout",
-			own: []string{"tiers!", "coord/config/release", "coord/config/rules", "coord/data",
+			own: []string{"internal/document", "tiers!", "coord/config/release", "coord/config/rules", "coord/data",
 				"coord/discovery!", "coord/internal/stage", "coord/internal/steps"},
-			foreign: []string{"go.yaml.in/yaml/v3"},
+			foreign: []string{},
 		},
 		{
 			folder: "coord/config",
-			own: append([]string{"internal/plaintext", "coord/data/large", "coord/internal/stage"},
+			own: append([]string{"internal/document", "coord/data/large", "coord/internal/stage"},
 				recipes...),
 			foreign: []string{
-				"github.com/goccy/go-yaml", "github.com/pelletier/go-toml/v2", "github.com/joho/godotenv", "github.com/go-json-experiment/json",
 				"github.com/caarlos0/env/v11", "github.com/spf13/pflag", "golang.org/x/text", "github.com/aymanbagabas/go-udiff",
 			},
 		},
