@@ -1,6 +1,9 @@
 package config
 
-import "reflect"
+import (
+	"reflect"
+	"time"
+)
 
 // WithFieldDefaults is like [WithDefault], and also supplies the value of every struct field that
 // a document omits. Nested structs are merged field by field; a map or slice in the document
@@ -50,6 +53,9 @@ func unshare(v reflect.Value, ancestors map[any]reflect.Value) {
 		}
 	case reflect.Pointer:
 		original := v.Interface()
+		if original == time.Local {
+			return // package time identifies it by its address
+		}
 		c, cyclic := ancestors[original]
 		if !cyclic {
 			c = reflect.New(v.Type().Elem())

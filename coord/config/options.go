@@ -85,7 +85,7 @@ func (o *options[T]) beginning() *T {
 	if len(o.overrides) == 0 {
 		return o.initial
 	}
-	v := deepCopy(o.initial)
-	_ = o.override(v) // complete has tried it
-	return v
+	v := *o.initial
+	_ = o.override(&v) // complete has tried it
+	return &v
 }

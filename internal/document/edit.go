@@ -128,8 +128,8 @@ func (m merger) merge(stored, before, after *Node) (merged *Node, err error) {
 	switch {
 	case after.Kind == Map && sameKind(stored):
 		merged, err = m.mergeMap(stored, before, after)
-	case after.isStruct && sameKind(before) && stored == nil && m.keepEmpty:
-		// Write only the changed fields, so that the others continue to follow the defaults.
+	case after.isStruct && sameKind(before) && stored == nil:
+		// Write only the changed fields, so that the others continue to follow readers' defaults.
 		merged, err = m.mergeMap(&Node{Kind: Map}, before, after)
 	case stored != nil && stored.Kind == List && m.hasUnknown(stored, before):
 		// Elements have no identity, so their unknown fields cannot be carried over safely.
