@@ -44,21 +44,24 @@ func newConfigSync() *cobra.Command {
 		Long: `Keep files equal to values of the cluster, until SIGTERM or SIGINT. PATH is a znode. @TEMPLATE is
 a Go template on this machine; with --template, the values of the znodes are templates too.
 
-A file is replaced atomically, and keeps its mode and owner. All files of one call belong together:
-if one of them can't be read or made, if --check refuses it, or if --exec or --signal fails, the old
-files stay or come back, and it is tried again. When members die or the majority is lost, the files
-stay and the command goes on.
+Files are replaced atomically. Deleted or edited files are repaired within 30 seconds. The files of
+one command are updated together: if one cannot be rendered or fails --check, none is changed. If
+--exec or --signal fails, the previous files are restored and the service is reloaded again.
+Failures are retried at least once a minute. Without quorum, the files are kept.
 
-Templates have the functions of sprig, and these:
+Templates have the deterministic functions of sprig, and these:
 
-  value "/config/limits"     the value of a znode; fromJson and fromYaml take it apart
-  exists "/config/limits"
-  children "/config"         names, sorted
-  services "/services/api"   instances that take calls: .ID .Addr .Meta .Weight .Zone .Version
-  fail "no instances"        the old file stays
+  value "/config/limits"     a znode's value; parse it with fromJson, fromYaml, fromToml, fromDotenv
+  exists "/config/limits"    whether the znode exists
+  children "/config"         sorted child names
+  services "/services/api"   available instances: .ID .Addr .Meta .Weight .Zone .Version
+  hostname, label "zone"     this host's name and labels ($STRATA_HOST, $STRATA_LABELS)
+  env "PORT"                 an environment variable; only in @TEMPLATE
+  fail "no instances"        abort and keep the current files
 
---exec and --check are for sh. --check finds the new file in $STRATA_FILE, --exec the changed files
-in $STRATA_FILES. Each has a minute.
+--check and --exec run in sh with a timeout of one minute. --check finds the candidate in
+$STRATA_FILE, and --exec the changed files in $STRATA_FILES. If one file includes the others, list
+it first and use relative include paths.
 
 "strata agent" and "strata serve" do the same with --sync, and the key sync of their files.` +
 			znodeHelp,
@@ -98,8 +101,9 @@ func (c *configSync) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	defer a.Close()
-	tree, _, err := logIn(a, c.login, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(),
-		&slog.HandlerOptions{Level: slog.LevelWarn})))
+	c.Logger = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(),
+		&slog.HandlerOptions{Level: slog.LevelWarn}))
+	tree, _, err := logIn(a, c.login, c.Logger)
 	if err != nil {
 		return err
 	}

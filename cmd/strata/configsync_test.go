@@ -33,7 +33,7 @@ func TestConfigSync(t *testing.T) {
 		{"sync /config/app", 1, "want PATH=FILE"},
 		{"sync /config/app=" + file + "/x --once", 1, "app.conf/x: not a directory"},
 		{from + " --once --mode rw", 1, "octal"},
-		{from + " --once --signal HUP", 1, "number of its process"},
+		{from + " --once --signal HUP", 1, "must be used together"},
 		{"set /config/secret 7 --login " + login, 0, ""},
 		{"get /config/secret", 1, "lacks the permission: say with --login"},
 		{"log /config/secret", 1, "lacks the permission: say with --login"},

@@ -149,7 +149,7 @@ type follower struct {
 	problem string    // why they may be old; empty: they are not. Guarded by mu
 	since   time.Time // of problem. Guarded by mu
 	told    time.Time // when the log was last told of it. Guarded by mu
-	said    string    // the last line of a command. Guarded by mu
+	output  string    // the last line of command output. Guarded by mu
 }
 
 func (x *follower) start(ctx context.Context, node discovery.Reader) {
@@ -183,12 +183,19 @@ func (x *follower) follow(ctx context.Context, node discovery.Reader) error {
 		return err
 	}
 	c := x.set.Config
-	c.Tree, c.Output = tree, x
+	c.Tree, c.Output, c.Logger = tree, x, x.log
 	s, err := filesync.New(c)
 	if err != nil {
 		return err
 	}
-	s.Follow(ctx, x.report)
+	s.Follow(ctx, func(changed []string, err error) {
+		if s.Protected() { // command output may quote a secret: keep it out of the status
+			x.mu.Lock()
+			x.output = ""
+			x.mu.Unlock()
+		}
+		x.report(changed, err)
+	})
 	return nil
 }
 
@@ -205,12 +212,12 @@ func (x *follower) report(changed []string, err error) {
 			x.changed = now
 			x.log.Info("files have changed with the cluster", "files", changed)
 		}
-		x.looked, x.problem, x.said = true, "", ""
+		x.looked, x.problem, x.output = true, "", ""
 		return
 	}
 	text := strings.ReplaceAll(err.Error(), "\n", "; ")
-	if x.said != "" {
-		text, x.said = text+": "+x.said, ""
+	if x.output != "" {
+		text, x.output = text+": "+x.output, ""
 	}
 	if x.problem == "" {
 		x.since = now
@@ -228,14 +235,14 @@ func (s *fileSet) names() (files []string) {
 	return files
 }
 
-// Write takes what commands say.
+// Write logs command output.
 func (x *follower) Write(b []byte) (int, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for line := range bytes.Lines(b) {
 		if line = bytes.TrimSpace(line); len(line) > 0 {
-			x.said = string(line[:min(len(line), 300)])
-			x.log.Info("a command for files says", "files", x.set.names(), "line", x.said)
+			x.output = string(line[:min(len(line), 300)])
+			x.log.Info("file sync command output", "files", x.set.names(), "line", x.output)
 		}
 	}
 	return len(b), nil
@@ -269,7 +276,7 @@ func filesText(files []admin.File) string {
 		case f.Problem != "":
 			text += fmt.Sprintf("file      %s may be old since %s: %s\n", f.File,
 				f.Since.Local().Format(time.DateTime),
-				strings.TrimPrefix(f.Problem, f.File+" stays as it is: "))
+				strings.TrimPrefix(f.Problem, "sync "+f.File+": "))
 		case f.Current:
 			current++
 		}

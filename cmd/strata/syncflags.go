@@ -28,14 +28,14 @@ type syncFlags struct {
 func (s *syncFlags) register(f *pflag.FlagSet) {
 	f.BoolVar(&s.Render, "template", false, "the values of the znodes are Go templates")
 	f.StringVar(&s.mode, "mode", "", "`MODE` of the files, like 0640; default: that of the old "+
-		"file, or 0644")
+		"file, or 0644 (0600 for protected values)")
 	f.StringVar(&s.Owner, "owner", "",
 		"`USER[:GROUP]` of the files; default: that of the old file")
 	f.BoolVar(&s.AllowEmpty, "allow-empty", false, "let a file become empty")
-	f.StringVar(&s.Check, "check", "", "`COMMAND` that may refuse a new file")
-	f.StringVar(&s.Exec, "exec", "", "`COMMAND` after a change")
+	f.StringVar(&s.Check, "check", "", "`COMMAND` that validates a file before it is installed")
+	f.StringVar(&s.Exec, "exec", "", "`COMMAND` to run after a change or a rollback")
 	f.StringVar(&s.Signal, "signal", "", "`SIGNAL` after a change, like HUP")
-	f.StringVar(&s.PIDFile, "pid-file", "", "`FILE` with the number of the process that gets it")
+	f.StringVar(&s.PIDFile, "pid-file", "", "`FILE` with the ID of the process to signal")
 	loginFlag(f, &s.login)
 }
 

@@ -5,245 +5,92 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strconv"
-	"strings"
-	"time"
+	"slices"
 )
 
-// change is a file that gets another content, mode or owner.
-type change struct {
-	file   string
-	was    *placing // nil: there was no file
-	will   placing
-	old    []byte // what it has; nil if that is long
-	next   content
-	staged *pending
-}
+var errMountPoint = errors.New("the file is a mount point and cannot be replaced atomically: " +
+	"bind-mount its directory instead")
 
-// placing is how a file stands in its folder. -1 as an owner: that of the process.
-type placing struct {
-	mode     fs.FileMode
-	uid, gid int
-}
-
-// resolve follows a symbolic link, so that the file behind it is replaced, and not the link.
-func resolve(file string) (string, error) {
-	file, err := filepath.Abs(file)
-	if err != nil {
-		return "", err
-	}
-	behind, err := filepath.EvalSymlinks(file)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return file, nil
-	case err != nil:
-		return "", fmt.Errorf("%s: %w", file, err)
-	}
-	return behind, nil
-}
-
-// changes are those that the files need to have contents.
-func (s *Syncer) changes(ctx context.Context, contents []content) (all []*change, err error) {
-	for i, t := range s.cfg.Targets {
-		c, same := &change{file: t.File, will: s.place, next: contents[i]}, false
-		if _, err := os.Stat(filepath.Dir(t.File)); err != nil {
-			return nil, fmt.Errorf("%s stays as it is: its folder: %w", t.File, err)
-		}
-		switch info, err := os.Stat(t.File); {
-		case errors.Is(err, fs.ErrNotExist):
-		case err != nil:
-			return nil, err
-		case !info.Mode().IsRegular():
-			return nil, fmt.Errorf("%s is no plain file", t.File)
-		default:
-			was := placingOf(info)
-			c.was = &was
-			if c.old, same, err = c.next.is(ctx, s.cfg.Tree.Tier(), t.File); err != nil {
-				return nil, err
-			}
-			c.will.inherit(was)
-		}
-		if c.will.mode == 0 {
-			c.will.mode = 0o644
-		}
-		if !same || *c.was != c.will {
-			all = append(all, c)
-		}
-	}
-	return all, nil
-}
-
-// inherit fills in what is not said.
-func (p *placing) inherit(was placing) {
-	if p.mode == 0 {
-		p.mode = was.mode
-	}
-	if p.uid < 0 {
-		p.uid = was.uid
-	}
-	if p.gid < 0 {
-		p.gid = was.gid
-	}
-}
-
-// apply replaces the files, and tells the program. After an error the old ones are in place.
-func (s *Syncer) apply(ctx context.Context, changes []*change) (err error) {
-	for _, c := range changes {
-		c.staged, err = stage(c.file, c.will, func(w io.Writer) error {
-			return c.next.write(ctx, s.cfg.Tree.Tier(), w, c.file)
-		})
-		if err != nil {
-			err = fmt.Errorf("%s stays as it is: %w", c.file, err)
-			break
-		}
-		defer c.staged.discard()
-		if err = s.check(ctx, c); err != nil {
-			break
-		}
-	}
-	if err != nil || len(changes) == 0 {
-		return err
-	}
-	for _, c := range changes {
-		if err = errors.Join(keep(c), c.staged.place()); err != nil {
-			err = fmt.Errorf("replace %s: %w", c.file, err)
-			break
-		}
-	}
-	if err == nil {
-		err = s.tell(ctx, changes)
-	}
-	if err != nil {
-		return errors.Join(err, s.recover())
-	}
-	for _, c := range changes {
-		err = errors.Join(err, forget(c.file))
-	}
-	return err
-}
-
-// Beside a file that is being replaced is what was there before, until the program has been told.
-// If this process ends in between, the next one finds it, puts it back, and begins again.
-func oldOf(file string) string  { return beside(file, ".strata-old") }
-func noneOf(file string) string { return beside(file, ".strata-none") } // there was no file
-
-func beside(file, ending string) string {
-	return filepath.Join(filepath.Dir(file), "."+filepath.Base(file)+ending)
-}
-
-func keep(c *change) error {
-	if c.was == nil {
-		return os.WriteFile(noneOf(c.file), nil, 0o600)
-	}
-	old, err := stage(oldOf(c.file), *c.was, func(w io.Writer) error { return copyFile(w, c.file) })
-	if err != nil {
-		return err
-	}
-	defer old.discard()
-	return old.place()
-}
-
-func forget(file string) (err error) {
-	for _, f := range []string{oldOf(file), noneOf(file)} {
-		if e := os.Remove(f); !errors.Is(e, fs.ErrNotExist) {
-			err = errors.Join(err, e)
-		}
-	}
-	return err
-}
-
-// recover puts back what was there before a change that did not come to its end.
-func (s *Syncer) recover() (err error) {
-	for _, t := range s.cfg.Targets {
-		if e := os.Rename(oldOf(t.File), t.File); !errors.Is(e, fs.ErrNotExist) {
-			err = errors.Join(err, e)
-		}
-		if _, e := os.Stat(noneOf(t.File)); e != nil {
-			continue
-		}
-		if e := os.Remove(t.File); !errors.Is(e, fs.ErrNotExist) {
-			err = errors.Join(err, e)
-		}
-		err = errors.Join(err, os.Remove(noneOf(t.File)))
-	}
-	if err != nil {
-		return fmt.Errorf("the old files can't be put back: %w", err)
-	}
-	return nil
-}
-
-// commandTimeout bounds a command.
-const commandTimeout = time.Minute
-
-func (s *Syncer) check(ctx context.Context, c *change) error {
-	if s.cfg.Check == "" {
+// apply validates and installs changes and reloads the service. If the reload fails, it restores
+// the previous files and reloads again. hasFallback means that the caller can recreate missing
+// files from other content.
+func (s *Syncer) apply(ctx context.Context, changes []*change, hasFallback bool) error {
+	if len(changes) == 0 {
 		return nil
 	}
-	err := s.run(ctx, s.cfg.Check, "STRATA_FILE="+c.staged.name(), "STRATA_TARGET="+c.file)
-	if err != nil {
-		return fmt.Errorf("%s stays as it is: the check refuses the new one: %w", c.file, err)
+	if err := s.install(ctx, changes); err != nil {
+		return err
 	}
-	return nil
+	files := fileNames(changes)
+	cause := s.reload(ctx, files)
+	if cause == nil {
+		return removeBackups(files)
+	}
+	// Roll back even if the marker cannot be written, as on a full disk.
+	cause = errors.Join(cause, markReloadPending(files))
+	if err := restoreBackups(files); err != nil {
+		return errors.Join(cause, err)
+	}
+	err := s.reload(ctx, files)
+	if err == nil {
+		return fmt.Errorf("previous files restored: %w", cause)
+	}
+	if hasFallback || slices.ContainsFunc(changes, func(c *change) bool { return c.from != nil }) {
+		return fmt.Errorf("previous files restored: %w; they also failed: %w", cause, err)
+	}
+	// There were no previous files, and the service fails without the new ones too. It may be
+	// unable to start until they exist, so install them and leave the reload pending.
+	if err := s.install(ctx, changes); err != nil {
+		return errors.Join(cause, err)
+	}
+	return errors.Join(fmt.Errorf("new files kept: %w", cause), removeBackups(files))
 }
 
-// tell has the program read its files again.
-func (s *Syncer) tell(ctx context.Context, changes []*change) error {
-	var files []string
+// install validates and replaces the files, leaving backups. On error it undoes its replacements.
+func (s *Syncer) install(ctx context.Context, changes []*change) (err error) {
 	for _, c := range changes {
-		files = append(files, c.file)
+		if err := c.ensureDir(); err != nil {
+			return updateError(c.File, err)
+		}
+		c.candidate, err = newPendingFile(c.File, c.to, func(w io.Writer) error {
+			return c.desired.write(ctx, s.cfg.Tree.Tier(), w, c.File)
+		})
+		if err != nil {
+			return updateError(c.File, err)
+		}
+		defer c.candidate.discard()
 	}
-	if s.cfg.Exec != "" {
-		if err := s.run(ctx, s.cfg.Exec, "STRATA_FILES="+strings.Join(files, "\n")); err != nil {
-			return fmt.Errorf("the old files are back: %w", err)
+	if err := s.validate(ctx, changes); err != nil {
+		return err
+	}
+	files := fileNames(changes)
+	for _, c := range changes {
+		if err := createBackup(c); err != nil {
+			return errors.Join(updateError(c.File, err), removeBackups(files))
 		}
 	}
-	if s.cfg.Signal != "" {
-		if err := s.signal(); err != nil {
-			return fmt.Errorf("the old files are back: signal %s: %w", s.cfg.Signal, err)
+	for i, c := range changes {
+		if err := c.candidate.install(); err != nil {
+			if isMountPointError(err) {
+				err = errMountPoint
+			}
+			return errors.Join(updateError(c.File, err), restoreBackups(files[:i]),
+				removeBackups(files[i:]))
 		}
 	}
 	return nil
 }
 
-// run runs a shell command to its end, also when ctx ends: half of a reload would be worse.
-func (s *Syncer) run(ctx context.Context, command string, env ...string) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), commandTimeout)
-	defer cancel()
-	c := exec.CommandContext(ctx, "sh", "-c", command)
-	c.Env = append(os.Environ(), env...)
-	c.Stdout, c.Stderr = s.cfg.Output, s.cfg.Output
-	c.WaitDelay = time.Second // for what it has left in the background with its output
-	endWithChildren(c)
-	err := c.Run()
-	if ctx.Err() != nil {
-		err = fmt.Errorf("it took more than %v", commandTimeout)
+// ensureDir creates the file's directory if it is missing, with its last known attributes.
+func (f *managedFile) ensureDir() error {
+	dir := filepath.Dir(f.File)
+	if fileExists(dir) {
+		return nil
 	}
-	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
-		return fmt.Errorf("%s: %w", command, err)
-	}
-	return nil
-}
-
-func (s *Syncer) signal() error {
-	text, err := os.ReadFile(s.cfg.PIDFile)
-	if err != nil {
+	if err := os.MkdirAll(dir, 0o755); err != nil || f.dirAttrs == nil {
 		return err
 	}
-	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
-	if err != nil || pid <= 0 {
-		return fmt.Errorf("%s has no number of a process", s.cfg.PIDFile)
-	}
-	sig, err := signalNamed(s.cfg.Signal)
-	if err != nil {
-		return err
-	}
-	p, err := os.FindProcess(pid)
-	if err != nil {
-		return err
-	}
-	return p.Signal(sig)
+	return errors.Join(os.Chmod(dir, f.dirAttrs.mode), os.Chown(dir, f.dirAttrs.uid, f.dirAttrs.gid))
 }

@@ -7,59 +7,72 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"time"
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// content is what a file shall have: data, or the large value of a znode, which is never in memory
-// as a whole.
+// content is the desired content of a file. Large values are streamed, not held in memory.
 type content struct {
-	data []byte
-	path string // of the znode that has data in the place of a large value; else empty
+	data      []byte // the content itself, or the manifest of a large value
+	largePath string // the znode of a large value; otherwise empty
+	protected bool   // derived from a value that is not world-readable
 }
 
 func (c *content) size() int64 {
-	if size, is := large.Size(c.path, c.data); is {
+	if size, ok := large.Size(c.largePath, c.data); ok {
 		return size
 	}
 	return int64(len(c.data))
 }
 
-func (c *content) equal(d *content) bool { return c.path == d.path && bytes.Equal(c.data, d.data) }
+// rehashInterval is how long a large file is trusted while its inode, size and mtime are unchanged.
+const rehashInterval = time.Hour
 
-// is tells whether a file has the content, and returns what it has, unless one of the two is long.
-func (c *content) is(
-	ctx context.Context, t tiers.Tier, file string,
-) (old []byte, same bool, err error) {
-	f, err := os.Open(file)
-	if err != nil {
-		return nil, false, err
-	}
-	defer f.Close()
-	info, err := f.Stat()
-	switch {
-	case err != nil:
-		return nil, false, err
-	case c.path != "":
-		same, err = large.Same(ctx, t, c.path, c.data, f, info.Size())
-		return nil, same, err
-	case info.Size() > mostOutput:
-		return nil, false, nil
-	}
-	old, err = io.ReadAll(f)
-	return old, bytes.Equal(old, c.data), err
+// verification records that a file matched a large value.
+type verification struct {
+	manifest []byte
+	info     fs.FileInfo
+	at       time.Time
 }
 
-// write writes the content to w. Parts that the file of before has are not fetched.
+// matches reports whether the file, described by info, has content c.
+func (f *managedFile) matches(
+	ctx context.Context, t tiers.Tier, info fs.FileInfo, c content,
+) (bool, error) {
+	if info.Size() != c.size() {
+		return false, nil
+	}
+	if c.largePath == "" {
+		actual, err := os.ReadFile(f.File)
+		return bytes.Equal(actual, c.data), err
+	}
+	if v := f.verified; bytes.Equal(v.manifest, c.data) && os.SameFile(v.info, info) &&
+		v.info.ModTime().Equal(info.ModTime()) && time.Since(v.at) < rehashInterval {
+		return true, nil
+	}
+	file, err := os.Open(f.File)
+	if err != nil {
+		return false, err
+	}
+	defer file.Close()
+	same, err := large.Same(ctx, t, c.largePath, c.data, file, info.Size())
+	if same && err == nil {
+		f.verified = verification{c.data, info, time.Now()}
+	}
+	return same, err
+}
+
+// write writes the content to w. Chunks that file already contains are not downloaded.
 func (c *content) write(ctx context.Context, t tiers.Tier, w io.Writer, file string) error {
-	if c.path == "" {
+	if c.largePath == "" {
 		_, err := w.Write(c.data)
 		return err
 	}
 	f, err := os.Open(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return large.Copy(ctx, t, c.path, c.data, w, nil, 0)
+		return large.Copy(ctx, t, c.largePath, c.data, w, nil, 0)
 	} else if err != nil {
 		return err
 	}
@@ -68,16 +81,27 @@ func (c *content) write(ctx context.Context, t tiers.Tier, w io.Writer, file str
 	if err != nil {
 		return err
 	}
-	return large.Copy(ctx, t, c.path, c.data, w, f, info.Size())
+	return large.Copy(ctx, t, c.largePath, c.data, w, f, info.Size())
 }
 
-// copyFile writes what a file has to w.
-func copyFile(w io.Writer, file string) error {
-	f, err := os.Open(file)
+// copyFile atomically replaces dst with a copy of src that has the same attributes.
+func copyFile(dst, src string) error {
+	f, err := os.Open(src)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	_, err = io.Copy(w, f)
-	return err
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	p, err := newPendingFile(dst, attributesOf(info), func(w io.Writer) error {
+		_, err := io.Copy(w, f)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	defer p.discard()
+	return p.install()
 }

@@ -161,8 +161,8 @@ func TestRefusedFileSendsReleaseBack(t *testing.T) {
 		h.begin("bad", "3", "web-1")
 		h.have()
 		r, err := rollout.Get(h.Context(), h, "bad")
-		if err != nil || r.State != rollout.Back || !strings.Contains(r.Why, "web-1: "+
-			filepath.Join(h.dirs[1], "a")+" stays as it is: the check refuses the new one") {
+		if err != nil || r.State != rollout.Back || !strings.Contains(r.Why, "web-1: sync "+
+			filepath.Join(h.dirs[1], "a")+": check failed") {
 			h.Errorf("%s: %s, %v", r.State, r.Why, err)
 		}
 	})

@@ -1,236 +1,251 @@
-// Package filesync keeps files equal to what a cluster says, for programs that read files: the
-// value of a znode, or a template over configuration and services.
+// Package filesync reconciles local files with znode values and templates.
 //
-// The files of one [Syncer] belong together. All of them are replaced, each atomically, and then a
-// command or a signal tells the program. If anything fails, the old files stay, or are back.
+// Every pass renders the desired content, compares it with the disk, validates and installs the
+// differences, and reloads the service. Watches only make a pass start sooner, so a missed event,
+// a local edit or a failed step is corrected by a later pass. The files of one [Syncer] are updated
+// and rolled back together.
 package filesync
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
-	"slices"
+	"log/slog"
+	"strings"
 	"time"
-
-	udiff "github.com/aymanbagabas/go-udiff"
 
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Target is a file, and where its content is from.
+// Target is a file and the source of its content. Exactly one of Path and Template is set.
 type Target struct {
-	Path     string // the znode that has it; or
-	Template string // a file of this machine with a template
+	Path     string // znode that holds the content
+	Template string // local template file
 	File     string
 }
 
-// Config says what a Syncer does. Tree and Targets are required.
+// Config configures a Syncer. Tree and Targets are required.
 type Config struct {
 	Tree    interface{ Tier() tiers.Tier }
 	Targets []Target
-	Render  bool        // the values of the znodes are templates too
-	Mode    fs.FileMode // 0: that of the old file, or 0644
-	Owner   string      // USER or USER:GROUP; empty: that of the old file, or the process's
-	// AllowEmpty: a file may become empty. Else that is an error, as most often it is a mistake.
-	AllowEmpty bool
+	Render  bool // treat znode values as templates
+	// Mode is the mode of all files. If zero, existing files keep their mode and new files get
+	// 0644, except that protected values are never written to a world-readable file.
+	Mode fs.FileMode
+	// Owner is USER or USER:GROUP. If empty, existing files keep their owner.
+	Owner      string
+	AllowEmpty bool // accept empty content, which is otherwise an error
 
-	// Check is a shell command that is run for each new file before it takes its place. The
-	// variable STRATA_FILE names the new file, STRATA_TARGET its place.
+	// Check is a shell command that validates a file before it is installed. STRATA_FILE names the
+	// candidate and STRATA_TARGET its destination.
 	Check string
-	// Exec is a shell command that is run after a change. STRATA_FILES names the changed files, one
-	// a line.
+	// Exec is a shell command that reloads the service after a change or a rollback. STRATA_FILES
+	// lists the affected files, one per line.
 	Exec string
-	// Signal, such as HUP, is sent to the process whose number is in PIDFile, after a change.
+	// Signal, such as HUP, is sent after Exec to the process whose ID is in PIDFile.
 	Signal, PIDFile string
-	Output          io.Writer // of the commands
+
+	Output io.Writer    // receives command output; if nil, it is discarded
+	Logger *slog.Logger // receives warnings; if nil, they are discarded
 }
 
 const (
-	// rest is the least time between two changes of the files.
-	rest = time.Second
-	// lookEvery is how often templates are read again, as nobody tells that those have changed.
-	lookEvery = 30 * time.Second
-	// longestPause is between two tries after a failure.
-	longestPause = time.Minute
+	minInterval    = time.Second      // between passes, to batch changes
+	resyncInterval = 30 * time.Second // between idle passes, which detect local changes
+	maxRetryDelay  = time.Minute
 )
 
-// Syncer keeps some files up to date. One goroutine uses it.
+// Syncer reconciles one set of files. It is not safe for concurrent use.
 type Syncer struct {
 	cfg     Config
-	place   placing
+	attrs   attributes // from Config.Mode and Config.Owner
+	files   []*managedFile
 	values  *config.Reader
-	watches *watches  // nil: nobody waits for changes
-	applied []content // what the files were given last; nil: not known
+	watches *watchSet // nil outside Follow
+
+	acls      map[string]aclState // of the values in the latest rendering
+	protected bool                // see Protected
+	lastGood  []content           // of the latest successful pass; nil before the first
+	reloaded  bool                // the current pass has attempted a reload
+	// unsignaled is the state of the PID file when a signal last found no process. It is nil if no
+	// signal is outstanding.
+	unsignaled *pidState
 }
 
-// New checks c. Errors say what can't be.
+// New validates c and returns a Syncer. It does not modify any file.
 func New(c Config) (*Syncer, error) {
-	s := &Syncer{cfg: c, place: placing{mode: c.Mode, uid: -1, gid: -1},
+	if c.Output == nil {
+		c.Output = io.Discard
+	}
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	s := &Syncer{cfg: c, attrs: attributes{mode: c.Mode, uid: -1, gid: -1},
 		values: config.NewReader(c.Tree, nil)}
-	s.cfg.Targets = slices.Clone(c.Targets)
 	seen := make(map[string]bool)
-	for i, t := range c.Targets {
-		file, err := resolve(t.File)
+	for _, t := range c.Targets {
+		file, err := resolveLinks(t.File)
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("%s: %w", t.File, err)
 		}
 		if seen[file] {
 			return nil, fmt.Errorf("%s is given twice: keep one", t.File)
 		}
 		seen[file] = true
-		s.cfg.Targets[i].File = file
+		t.File = file
+		s.files = append(s.files, &managedFile{Target: t})
 	}
 	if len(seen) == 0 {
-		return nil, errors.New("no file to keep up to date")
+		return nil, errors.New("no files to sync")
 	}
 	if (c.Signal == "") != (c.PIDFile == "") {
-		return nil, errors.New("a signal needs the file that has the number of its process, and the " +
-			"other way round")
+		return nil, errors.New("--signal and --pid-file must be used together")
 	}
 	if c.Signal != "" {
-		if _, err := signalNamed(c.Signal); err != nil {
+		if _, err := parseSignal(c.Signal); err != nil {
 			return nil, err
 		}
 	}
-	return s, s.place.setOwner(c.Owner)
+	return s, s.attrs.setOwner(c.Owner)
 }
 
-// Diff tells what Sync would change: a unified diff for each file; empty: nothing.
+// Protected reports whether the Syncer has ever read a value that is not world-readable. If so,
+// command output may quote a secret and must not be published.
+func (s *Syncer) Protected() bool { return s.protected }
+
+// Diff returns the changes that Sync would make, as unified diffs.
 func (s *Syncer) Diff(ctx context.Context) (string, error) {
-	contents, err := s.read(ctx)
+	desired, err := s.render(ctx)
 	if err != nil {
 		return "", err
 	}
-	changes, err := s.changes(ctx, contents)
-	text := ""
+	changes, err := s.plan(ctx, desired)
+	var text strings.Builder
 	for _, c := range changes {
-		was := "/dev/null"
-		if c.was != nil {
-			was = c.file
-		}
-		text += c.diff(was)
+		text.WriteString(c.diff())
 	}
-	return text, err
+	return text.String(), err
 }
 
-// diff tells the change for people; was is what the old file is called.
-func (c *change) diff(was string) string {
-	binary := func(b []byte) bool { return bytes.IndexByte(b, 0) >= 0 }
-	if c.next.path == "" && !binary(c.old) && !binary(c.next.data) {
-		if d := udiff.Unified(was, c.file, string(c.old), string(c.next.data)); d != "" {
-			return d
-		}
-	}
-	old := int64(0)
-	if info, err := os.Stat(c.file); err == nil {
-		old = info.Size()
-	}
-	return fmt.Sprintf("%s: %d bytes, mode %v, instead of %d bytes\n", c.file, c.next.size(),
-		c.will.mode, old)
-}
-
-// Sync brings the files up to date, and returns those that it has changed.
+// Sync reconciles the files once and returns those that it updated.
 func (s *Syncer) Sync(ctx context.Context) (changed []string, err error) {
-	changed, err = s.sync(ctx)
+	changed, err = s.reconcile(ctx)
+	if err == nil && s.unsignaled != nil {
+		return changed, nil // a stopped service is no evidence for a staged release
+	}
 	if s.values.Tell(ctx, err) {
-		// With the former values, it turns out whether the staged ones are to blame.
-		changed, err = s.sync(ctx)
+		s.cfg.Logger.Warn("staged values failed; retrying with the previous values", "err", err)
+		changed, err = s.reconcile(ctx)
 		s.values.Tell(ctx, err)
 	}
 	return changed, err
 }
 
-func (s *Syncer) sync(ctx context.Context) (changed []string, err error) {
-	contents, err := s.read(ctx)
+// reconcile runs one pass.
+func (s *Syncer) reconcile(ctx context.Context) (changed []string, err error) {
+	s.reloaded = false
+	desired, err := s.render(ctx)
+	if err == nil {
+		changed, err = s.converge(ctx, desired)
+	}
+	if ctx.Err() != nil {
+		return changed, err
+	}
+	// Even if the desired state is unreachable, the service needs its files and pending reloads.
 	if err != nil {
-		return nil, err
-	}
-	if s.applied != nil && same(contents, s.applied) {
-		return nil, nil
-	}
-	s.applied = nil
-	if err := s.recover(); err != nil {
-		return nil, err
-	}
-	changes, err := s.changes(ctx, contents)
-	if err != nil {
-		return nil, err
-	}
-	if err := s.apply(ctx, changes); err != nil {
-		return nil, err
-	}
-	for _, c := range changes {
-		changed = append(changed, c.file)
-	}
-	s.applied = contents
-	return changed, nil
-}
-
-func same(a, b []content) bool {
-	for i := range a {
-		if !a[i].equal(&b[i]) {
-			return false
+		if err := s.restoreDeleted(ctx); err != nil {
+			s.cfg.Logger.Warn("failed to restore deleted files", "err", err)
 		}
 	}
-	return len(a) == len(b)
+	if !s.reloaded {
+		err = errors.Join(err, s.reload(ctx, nil))
+	}
+	return changed, err
 }
 
-// Follow keeps the files up to date until ctx ends. It tells report of the first attempt, and then
-// of each that has changed something, has failed, or comes after one that has: what failed is tried
-// again.
+// converge makes the files equal to desired.
+func (s *Syncer) converge(ctx context.Context, desired []content) (changed []string, err error) {
+	if err := s.recoverInterrupted(); err != nil {
+		return nil, err
+	}
+	changes, err := s.plan(ctx, desired)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.apply(ctx, changes, s.lastGood != nil); err != nil {
+		return nil, err
+	}
+	s.lastGood = desired
+	return fileNames(changes), nil
+}
+
+// restoreDeleted recreates missing files from the last good content. It leaves edited files alone,
+// so that an operator can intervene during an outage.
+func (s *Syncer) restoreDeleted(ctx context.Context) error {
+	var changes []*change
+	for i, good := range s.lastGood {
+		if fileExists(s.files[i].File) {
+			continue
+		}
+		c, err := s.planFile(ctx, s.files[i], good)
+		if err != nil {
+			return err
+		}
+		if c != nil {
+			changes = append(changes, c)
+		}
+	}
+	return s.apply(ctx, changes, false)
+}
+
+// Follow reconciles the files until ctx is done, retrying failures with backoff. It calls report
+// after the first pass and after each pass that changes a file, fails, or follows a failure.
 func (s *Syncer) Follow(ctx context.Context, report func(changed []string, err error)) {
-	s.watches = newWatches(s.cfg.Tree.Tier())
+	s.watches = newWatchSet(s.cfg.Tree.Tier())
 	defer s.watches.close()
-	stages := make(signal, 1)
+	// One Reader serves all passes: to a staged release, a closed Reader is a lost canary.
+	stages := make(notifier, 1)
 	s.values = config.NewReader(s.cfg.Tree, stages)
 	defer s.values.Close()
-	pause := rest
-	for news := true; ; {
+	backoff, healthy := minInterval, false
+	for ctx.Err() == nil {
 		changed, err := s.Sync(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		wait := lookEvery
-		if err != nil {
-			pause = min(2*pause, longestPause)
-			wait = pause
-		} else {
-			pause = rest
-		}
-		if news || err != nil || len(changed) > 0 {
+		if !healthy || err != nil || len(changed) > 0 {
 			report(changed, err)
 		}
-		news = err != nil
-		if s.sleep(ctx, wait, stages); ctx.Err() != nil {
-			return
+		if healthy = err == nil; healthy {
+			backoff = minInterval
+			s.waitForChange(ctx, resyncInterval, stages)
+		} else {
+			backoff = min(2*backoff, maxRetryDelay)
+			s.waitForChange(ctx, backoff, stages)
 		}
 	}
 }
 
-// sleep waits for changes, and not longer than d.
-func (s *Syncer) sleep(ctx context.Context, d time.Duration, stages signal) {
-	late, soon := time.NewTimer(d), time.NewTimer(rest)
-	defer late.Stop()
-	defer soon.Stop()
-	for concerned := false; !concerned; {
+// waitForChange blocks until a dependency changes, for at least minInterval and at most timeout.
+func (s *Syncer) waitForChange(ctx context.Context, timeout time.Duration, stages notifier) {
+	latest, earliest := time.After(timeout), time.After(minInterval)
+	for changed := false; !changed; {
 		select {
 		case <-stages:
-			concerned = s.values.Concerned(ctx)
+			changed = s.values.Concerned(ctx)
 		case <-s.watches.wake:
-			concerned = true
-		case <-late.C:
+			changed = true
+		case <-latest:
 			return
 		case <-ctx.Done():
 			return
 		}
 	}
-	select { // changes that come together are one
-	case <-soon.C:
+	select {
+	case <-earliest:
 	case <-ctx.Done():
 	}
 }

@@ -142,20 +142,25 @@ func TestWhatFailsLeavesTheOldFiles(t *testing.T) {
 		return []filesync.Target{{Path: "/config/a", File: "a"}, {Path: second, File: "b"}}
 	}
 	for want, c := range map[string]filesync.Config{
-		"does not exist":    {Targets: both("/config/none")},
-		"empty":             {Targets: both("/config/empty")},
-		"the check refuses": {Targets: both("/config/b"), Check: `grep -q "new a" "$STRATA_FILE"`},
-		"old files are back: grep": {Targets: both("/config/b"),
+		"does not exist": {Targets: both("/config/none")},
+		"empty":          {Targets: both("/config/empty")},
+		"check failed":   {Targets: both("/config/b"), Check: `grep -q "new a" "$STRATA_FILE"`},
+		"previous files restored: reload failed: grep": {Targets: both("/config/b"),
 			Exec: `grep -q "new b" "` + l.file("b") + `" && grep -q old "` + l.file("a") + `"`},
-		"no number of a process": {Targets: both("/config/b"), Signal: "HUP", PIDFile: "/dev/null"},
-		"no signal is called":    {Targets: both("/config/b"), Signal: "HUB", PIDFile: "/dev/null"},
-		"is given twice":         {Targets: append(both("/config/b"), both("/config/b")...)},
-		"unexpected":             {Targets: both("/config/b"), Render: true},
+		"invalid PID":    {Targets: both("/config/b"), Signal: "HUP", PIDFile: "/dev/null"},
+		"unknown signal": {Targets: both("/config/b"), Signal: "HUB", PIDFile: "/dev/null"},
+		"is given twice": {Targets: append(both("/config/b"), both("/config/b")...)},
+		"unexpected":     {Targets: both("/config/b"), Render: true},
 	} {
 		if want == "unexpected" {
 			l.put("/config/b", "{{ if }")
 		}
 		l.fails(l.sync(c), want)
+		if c.Exec != "" || want == "invalid PID" { // the reload fails with the old files too
+			l.has(".a.strata-reload=", ".b.strata-reload=", "a=old a")
+			l.remove(".a.strata-reload")
+			l.remove(".b.strata-reload")
+		}
 		l.has("a=old a")
 	}
 }
@@ -340,7 +345,7 @@ func TestLargeValues(t *testing.T) {
 	value[len(value)/2]++
 	l.putLarge(value)
 	sync.Exec = "false"
-	l.fails(l.sync(sync), "the old files are back")
+	l.fails(l.sync(sync), "previous files restored")
 	value[len(value)/2]--
 	same("a")
 	value[len(value)/2]++

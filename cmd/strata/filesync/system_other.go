@@ -10,15 +10,26 @@ import (
 	"os/exec"
 )
 
-var errSystem = errors.New("files can be kept up to date on Unix only")
+var errSystem = errors.New("file sync is only supported on Unix")
 
-type pending struct{}
+type pendingFile struct{}
 
-func stage(string, placing, func(io.Writer) error) (*pending, error) { return nil, errSystem }
-func (*pending) name() string                                        { return "" }
-func (*pending) place() error                                        { return errSystem }
-func (*pending) discard()                                            {}
-func placingOf(i fs.FileInfo) placing                                { return placing{mode: i.Mode().Perm()} }
-func (*placing) setOwner(string) error                               { return errSystem }
-func signalNamed(string) (os.Signal, error)                          { return nil, errSystem }
-func endWithChildren(*exec.Cmd)                                      {}
+func newPendingFile(string, attributes, func(io.Writer) error) (*pendingFile, error) {
+	return nil, errSystem
+}
+
+func (*pendingFile) name() string { return "" }
+
+func (*pendingFile) install() error { return errSystem }
+
+func (*pendingFile) discard() {}
+
+func attributesOf(i fs.FileInfo) attributes { return attributes{mode: i.Mode().Perm()} }
+
+func (*attributes) setOwner(string) error { return errSystem }
+
+func parseSignal(string) (os.Signal, error) { return nil, errSystem }
+
+func killGroupOnCancel(*exec.Cmd) {}
+
+func isMountPointError(error) bool { return false }

@@ -3,6 +3,7 @@
 package filesync
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -18,20 +19,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pending is a new file beside the place that it is for.
-type pending struct{ file *renameio.PendingFile }
+// pendingFile is a temporary file in the directory of its destination.
+type pendingFile struct{ file *renameio.PendingFile }
 
-// stage writes a new file beside its place, with what write writes.
-func stage(file string, p placing, write func(io.Writer) error) (*pending, error) {
+// newPendingFile prepares a replacement for file. It is private until write returns.
+func newPendingFile(file string, p attributes, write func(io.Writer) error) (*pendingFile, error) {
 	f, err := renameio.NewPendingFile(file, renameio.WithTempDir(filepath.Dir(file)),
 		renameio.WithStaticPermissions(0o600))
 	if err != nil {
 		return nil, err
 	}
-	staged := &pending{f}
+	staged := &pendingFile{f}
 	if err = write(f); err == nil && (p.uid >= 0 || p.gid >= 0) {
 		if err = f.Chown(p.uid, p.gid); err != nil {
-			err = fmt.Errorf("keep its owner, which takes the right to: %w", err)
+			err = fmt.Errorf("set owner %d:%d: %w", p.uid, p.gid, err)
 		}
 	}
 	if err == nil {
@@ -44,24 +45,24 @@ func stage(file string, p placing, write func(io.Writer) error) (*pending, error
 	return staged, nil
 }
 
-func (p *pending) name() string { return p.file.Name() }
+func (p *pendingFile) name() string { return p.file.Name() }
 
-// place puts the file into its place.
-func (p *pending) place() error { return p.file.CloseAtomicallyReplace() }
+// install flushes the file and renames it to its destination.
+func (p *pendingFile) install() error { return p.file.CloseAtomicallyReplace() }
 
-// discard removes the file, unless it is in its place.
-func (p *pending) discard() { _ = p.file.Cleanup() } // it is nobody's file
+// discard removes the file unless it was installed.
+func (p *pendingFile) discard() { _ = p.file.Cleanup() } // best effort
 
-func placingOf(info fs.FileInfo) placing {
-	p := placing{mode: info.Mode().Perm(), uid: -1, gid: -1}
+func attributesOf(info fs.FileInfo) attributes {
+	p := attributes{mode: info.Mode().Perm(), uid: -1, gid: -1}
 	if s, ok := info.Sys().(*syscall.Stat_t); ok {
 		p.uid, p.gid = int(s.Uid), int(s.Gid)
 	}
 	return p
 }
 
-// setOwner takes USER or USER:GROUP, by name or number.
-func (p *placing) setOwner(owner string) error {
+// setOwner parses USER or USER:GROUP, by name or number.
+func (p *attributes) setOwner(owner string) error {
 	if owner == "" {
 		return nil
 	}
@@ -101,17 +102,20 @@ func (p *placing) setOwner(owner string) error {
 	return nil
 }
 
-// signalNamed returns HUP or SIGHUP.
-func signalNamed(name string) (os.Signal, error) {
+// parseSignal accepts names such as HUP and SIGHUP.
+func parseSignal(name string) (os.Signal, error) {
 	full := "SIG" + strings.TrimPrefix(strings.ToUpper(name), "SIG")
 	if s := unix.SignalNum(full); s != 0 {
 		return s, nil
 	}
-	return nil, fmt.Errorf("no signal is called %q: want one like HUP or USR1", name)
+	return nil, fmt.Errorf("unknown signal %q: want one like HUP or USR1", name)
 }
 
-// endWithChildren has the end of the command's time end its children as well.
-func endWithChildren(c *exec.Cmd) {
+// killGroupOnCancel makes a timeout kill the command's children too.
+func killGroupOnCancel(c *exec.Cmd) {
 	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	c.Cancel = func() error { return syscall.Kill(-c.Process.Pid, syscall.SIGKILL) }
 }
+
+// isMountPointError reports whether a rename failed because its destination is a mount point.
+func isMountPointError(err error) bool { return errors.Is(err, syscall.EBUSY) }

@@ -1,0 +1,109 @@
+package filesync
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// Hidden sidecar files next to a target record unfinished work, so that it survives a restart.
+// A backup or an absent marker exists from before the target is replaced until the service has
+// reloaded it or it is rolled back.
+const (
+	sidecarInfix  = ".strata-"
+	backupSidecar = "old"    // the previous file
+	absentSidecar = "none"   // there was no previous file
+	reloadSidecar = "reload" // the service may not have loaded the current file
+	checkSidecar  = "check"  // the root of a shadowTree
+)
+
+func sidecarPath(file, kind string) string {
+	return filepath.Join(filepath.Dir(file), "."+filepath.Base(file)+sidecarInfix+kind)
+}
+
+func fileExists(file string) bool {
+	_, err := os.Lstat(file)
+	return err == nil
+}
+
+func removeIfExists(file string) error {
+	if err := os.Remove(file); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// createMarker creates an empty file unless it exists. It does not follow a symbolic link.
+func createMarker(file string) error {
+	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if errors.Is(err, fs.ErrExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return f.Close()
+}
+
+func markReloadPending(files []string) (err error) {
+	for _, f := range files {
+		err = errors.Join(err, createMarker(sidecarPath(f, reloadSidecar)))
+	}
+	return err
+}
+
+func createBackup(c *change) error {
+	if c.from == nil {
+		return createMarker(sidecarPath(c.File, absentSidecar))
+	}
+	return copyFile(sidecarPath(c.File, backupSidecar), c.File)
+}
+
+func removeBackups(files []string) (err error) {
+	for _, f := range files {
+		err = errors.Join(err, removeIfExists(sidecarPath(f, backupSidecar)),
+			removeIfExists(sidecarPath(f, absentSidecar)))
+	}
+	return err
+}
+
+func restoreBackups(files []string) (err error) {
+	for _, f := range files {
+		if e := restoreBackup(f); e != nil {
+			err = errors.Join(err, fmt.Errorf("restore previous version of %s: %w", f, e))
+		}
+	}
+	return err
+}
+
+func restoreBackup(file string) error {
+	if absent := sidecarPath(file, absentSidecar); fileExists(absent) {
+		if err := removeIfExists(file); err != nil {
+			return err
+		}
+		return os.Remove(absent)
+	}
+	backup := sidecarPath(file, backupSidecar)
+	err := os.Rename(backup, file)
+	if isMountPointError(err) { // it cannot have been replaced either
+		return os.Remove(backup)
+	}
+	return err
+}
+
+// recoverInterrupted rolls back an unfinished update. The service may have loaded either version,
+// so a reload becomes pending.
+func (s *Syncer) recoverInterrupted() error {
+	var files []string
+	for _, f := range s.files {
+		if fileExists(sidecarPath(f.File, backupSidecar)) ||
+			fileExists(sidecarPath(f.File, absentSidecar)) {
+			files = append(files, f.File)
+		}
+	}
+	if err := markReloadPending(files); err != nil {
+		return err
+	}
+	return restoreBackups(files)
+}

@@ -1,0 +1,123 @@
+package filesync
+
+import (
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"strings"
+	"text/template"
+)
+
+// spelledNumber is a number, such as 1.10 or 000415, that prints as it was written but computes and
+// compares by value.
+type spelledNumber struct {
+	text  string
+	value any
+}
+
+func (n spelledNumber) String() string { return n.text }
+
+func (n spelledNumber) Format(f fmt.State, verb rune) {
+	arg := n.value
+	if strings.ContainsRune("vsq", verb) {
+		arg = n.text
+	}
+	fmt.Fprintf(f, fmt.FormatString(f, verb), arg)
+}
+
+func (n spelledNumber) MarshalJSON() ([]byte, error) { return json.Marshal(n.value) }
+
+func (n spelledNumber) MarshalYAML() (any, error) { return n.value, nil }
+
+// addSpellings merges a document's TemplateValue into its Value, in place. Zero stays a plain
+// number, because a struct is always true in a condition.
+func addSpellings(value, spelled any) any {
+	switch spelled := spelled.(type) {
+	case json.Number:
+		if nonzero, _ := template.IsTrue(value); nonzero {
+			return spelledNumber{string(spelled), value}
+		}
+	case []any:
+		list, _ := value.([]any)
+		for i := range list {
+			list[i] = addSpellings(list[i], spelled[i])
+		}
+	case map[string]any:
+		dict, _ := value.(map[string]any)
+		for key := range dict {
+			dict[key] = addSpellings(dict[key], spelled[key])
+		}
+	}
+	return value
+}
+
+func stripSpelling(v any) any {
+	if n, ok := v.(spelledNumber); ok {
+		return n.value
+	}
+	return v
+}
+
+// adaptNumberFunctions makes arithmetic and comparisons accept every number of a document.
+func adaptNumberFunctions(f template.FuncMap) {
+	for name := range strings.FieldsSeq("int int64 float64 add add1 sub mul div mod addf add1f " +
+		"subf mulf divf biggest max min maxf minf ceil floor round kindOf kindIs typeOf typeIs") {
+		f[name] = withPlainArguments(reflect.ValueOf(f[name]))
+	}
+	for _, name := range []string{"ne", "lt", "le", "gt", "ge"} {
+		f[name] = newComparison(name)
+	}
+	equal := newComparison("eq")
+	f["eq"] = func(a, b any, more ...any) (bool, error) {
+		for _, other := range append([]any{b}, more...) {
+			if ok, err := equal(a, other); ok || err != nil {
+				return ok, err
+			}
+		}
+		return false, nil
+	}
+}
+
+// withPlainArguments returns a function that calls fn with the spellings stripped.
+func withPlainArguments(fn reflect.Value) any {
+	return reflect.MakeFunc(fn.Type(), func(args []reflect.Value) []reflect.Value {
+		if last := len(args) - 1; fn.Type().IsVariadic() {
+			rest := args[last]
+			args = args[:last]
+			for i := range rest.Len() {
+				args = append(args, rest.Index(i))
+			}
+		}
+		for i, arg := range args {
+			if n, ok := arg.Interface().(spelledNumber); ok {
+				args[i] = reflect.ValueOf(n.value)
+			}
+		}
+		return fn.Call(args)
+	}).Interface()
+}
+
+// newComparison extends a comparison of text/template to mixed integers and floats, since a
+// document may change a number from 1 to 1.5. The built-in is only reachable through a template.
+func newComparison(name string) func(a, b any) (bool, error) {
+	var builtin *template.Template
+	return func(a, b any) (_ bool, err error) {
+		if builtin == nil {
+			if builtin, err = template.New(name).Parse("{{" + name + " .A .B}}"); err != nil {
+				return false, err
+			}
+		}
+		a, b = stripSpelling(a), stripSpelling(b)
+		var out strings.Builder
+		err = builtin.Execute(&out, struct{ A, B any }{promoteInteger(a, b), promoteInteger(b, a)})
+		return out.String() == "true", err
+	}
+}
+
+// promoteInteger converts v to a float if it is an integer and other is a float.
+func promoteInteger(v, other any) any {
+	if n := reflect.ValueOf(v); reflect.ValueOf(other).CanFloat() && (n.CanInt() || n.CanUint()) {
+		return n.Convert(reflect.TypeFor[float64]()).Float()
+	}
+	return v
+}

@@ -1,0 +1,132 @@
+package filesync
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"time"
+)
+
+const commandTimeout = time.Minute
+
+// reload makes the service load the changed files and any files whose reload is pending.
+func (s *Syncer) reload(ctx context.Context, changed []string) (err error) {
+	include := make(map[string]bool)
+	for _, file := range changed {
+		include[file] = true
+	}
+	var files []string
+	for _, f := range s.files {
+		if include[f.File] || fileExists(sidecarPath(f.File, reloadSidecar)) {
+			files = append(files, f.File)
+		}
+	}
+	s.reloaded = true
+	if s.cfg.Exec != "" && len(files) > 0 {
+		err := runCommand(ctx, s.cfg.Exec, s.cfg.Output, "STRATA_FILES="+strings.Join(files, "\n"))
+		if err != nil {
+			return fmt.Errorf("reload failed: %w", err)
+		}
+	}
+	if s.cfg.Signal != "" && (len(files) > 0 || s.unsignaled != nil) {
+		if err := s.sendSignal(); err != nil {
+			return fmt.Errorf("send signal %s: %w", s.cfg.Signal, err)
+		}
+	}
+	for _, file := range files {
+		err = errors.Join(err, removeIfExists(sidecarPath(file, reloadSidecar)))
+	}
+	return err
+}
+
+// runCommand runs a shell command. Canceling ctx does not stop it, because an interrupted restart
+// could leave the service down.
+func runCommand(ctx context.Context, command string, output io.Writer, env ...string) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), commandTimeout)
+	defer cancel()
+	c := exec.CommandContext(ctx, "sh", "-c", command)
+	c.Env = append(os.Environ(), env...)
+	c.Stdout, c.Stderr = output, output
+	c.WaitDelay = time.Second // a background child may keep the output pipe open
+	killGroupOnCancel(c)
+	err := c.Run()
+	if ctx.Err() != nil {
+		err = fmt.Errorf("timed out after %v", commandTimeout)
+	}
+	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
+		return fmt.Errorf("%s: %w", command, err)
+	}
+	return nil
+}
+
+// pidState identifies a version of a PID file. It is zero if the file is missing or empty.
+type pidState struct {
+	pid   int
+	mtime int64
+}
+
+func readPIDFile(file string) (pidState, error) {
+	var text []byte
+	info, err := os.Stat(file)
+	if err == nil {
+		text, err = os.ReadFile(file)
+	}
+	text = bytes.TrimSpace(text)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return pidState{}, nil
+	case err != nil:
+		return pidState{}, err
+	case len(text) == 0 && info.Mode().IsRegular(): // "nginx -t" creates an empty PID file
+		return pidState{}, nil
+	}
+	pid, err := strconv.ParseInt(string(text), 10, 32)
+	if err != nil || pid <= 0 {
+		return pidState{}, fmt.Errorf("invalid PID in %s", file)
+	}
+	return pidState{int(pid), info.ModTime().UnixNano()}, nil
+}
+
+// sendSignal signals the service. A stopped service is not an error, but the signal remains
+// outstanding, because a service that is starting may already have read the previous files.
+func (s *Syncer) sendSignal() error {
+	state, err := readPIDFile(s.cfg.PIDFile)
+	if err != nil {
+		return err
+	}
+	if s.unsignaled != nil && *s.unsignaled == state {
+		return nil // an unrelated process may have reused a stale PID by now
+	}
+	if state.pid != 0 {
+		err := signalProcess(state.pid, s.cfg.Signal)
+		if err == nil {
+			s.unsignaled = nil
+		}
+		if !errors.Is(err, os.ErrProcessDone) {
+			return err
+		}
+	}
+	s.unsignaled = &state
+	s.cfg.Logger.Warn("files installed, but there is no process to signal",
+		"pid_file", s.cfg.PIDFile)
+	return nil
+}
+
+func signalProcess(pid int, name string) error {
+	sig, err := parseSignal(name)
+	if err != nil {
+		return err
+	}
+	p, err := os.FindProcess(pid)
+	if err != nil {
+		return err
+	}
+	return errors.Join(p.Signal(sig), p.Release())
+}

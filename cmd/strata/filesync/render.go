@@ -1,0 +1,161 @@
+package filesync
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+
+	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// render returns the desired content of every file, from one consistent state of the cluster.
+// During Follow it watches everything that it reads, even if rendering fails.
+func (s *Syncer) render(ctx context.Context) (desired []content, err error) {
+	err = s.values.Read(ctx, func(view tiers.Tier) error {
+		for {
+			r := &renderer{ctx: ctx, tree: s.cfg.Tree, view: view, previousACLs: s.acls,
+				used: make(map[dependency]struct{}), acls: make(map[string]aclState)}
+			desired, err = s.renderFiles(r)
+			s.acls = r.acls
+			if s.watches == nil || ctx.Err() != nil {
+				return err
+			}
+			if added, watchErr := s.watches.update(r.used); watchErr != nil || !added {
+				return errors.Join(err, watchErr)
+			}
+		}
+	})
+	return desired, err
+}
+
+func (s *Syncer) renderFiles(r *renderer) (desired []content, err error) {
+	for _, f := range s.files {
+		r.protected = false
+		c, err := r.renderTarget(f.Target, s.cfg.Render)
+		c.protected = r.protected
+		s.protected = s.protected || r.protected
+		if err == nil && c.size() == 0 && !s.cfg.AllowEmpty {
+			err = errors.New("the content is empty: use --allow-empty to accept it")
+		}
+		if err != nil {
+			return nil, updateError(f.File, err)
+		}
+		desired = append(desired, c)
+	}
+	return desired, nil
+}
+
+// renderer reads from the cluster for one rendering and records the dependencies.
+type renderer struct {
+	ctx  context.Context
+	tree discovery.Reader
+	view tiers.Tier // includes the values that are staged for this host
+	used map[dependency]struct{}
+
+	acls, previousACLs map[string]aclState
+	protected          bool // the current target has read a protected value
+}
+
+// aclState caches whether a znode is protected. It is valid while the znode's Stat is unchanged.
+type aclState struct {
+	stat      tiers.Stat
+	protected bool
+}
+
+func (r *renderer) renderTarget(t Target, valueIsTemplate bool) (c content, err error) {
+	if t.Template != "" {
+		text, err := os.ReadFile(t.Template)
+		if err != nil {
+			return c, err
+		}
+		c.data, err = r.execute(t.Template, string(text), true)
+		return c, err
+	}
+	data, err := r.readData(t.Path)
+	if err != nil {
+		return c, err
+	}
+	if _, ok := large.Size(t.Path, data); ok && !valueIsTemplate {
+		return content{data: data, largePath: t.Path}, nil
+	}
+	c.data, err = large.Read(r.ctx, r.tree.Tier(), t.Path, data, nil)
+	if err == nil && valueIsTemplate {
+		c.data, err = r.execute(t.Path, string(c.data), false)
+	}
+	return c, err
+}
+
+// read is linearizable, so that a lagging member cannot revert a file to an earlier value.
+func (r *renderer) read(path string, want tiers.Want) (tiers.View, error) {
+	if !tiers.ValidPath(path) {
+		return tiers.View{}, fmt.Errorf("%q: want the path of a znode, like /config/limits", path)
+	}
+	r.used[dependency{path, tiers.ScopePersistent}] = struct{}{}
+	return r.view.Read(r.ctx, tiers.Query{Path: path, Want: want, Fresh: true})
+}
+
+// readData returns a znode's data and records whether it is protected.
+func (r *renderer) readData(path string) ([]byte, error) {
+	v, err := r.read(path, tiers.WantData)
+	if err != nil {
+		return nil, err
+	}
+	stagedOnly := v.Stat == tiers.Stat{} // a staged release creates the znode
+	state, ok := r.previousACLs[path]
+	if !ok || state.stat != v.Stat || stagedOnly {
+		state = aclState{stat: v.Stat}
+		switch acl, err := r.read(path, tiers.WantACL); {
+		case err == nil:
+			state.protected = !slices.ContainsFunc(acl.ACL, func(a tiers.ACL) bool {
+				return a.Who == tiers.Anyone && a.Perms&tiers.PermRead != 0
+			})
+		case !stagedOnly || !errors.Is(err, tiers.ErrNoNode):
+			return nil, err
+		}
+	}
+	r.acls[path] = state
+	r.protected = r.protected || state.protected
+	return v.Data, nil
+}
+
+func (r *renderer) value(path string) (string, error) {
+	data, err := r.readData(path)
+	if err != nil {
+		return "", err
+	}
+	value, err := large.Read(r.ctx, r.tree.Tier(), path, data, nil)
+	return string(value), err
+}
+
+func (r *renderer) exists(path string) (bool, error) {
+	_, err := r.read(path, tiers.WantStat)
+	if errors.Is(err, tiers.ErrNoNode) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func (r *renderer) children(path string) ([]string, error) {
+	v, err := r.read(path, tiers.WantChildren)
+	return slices.Clone(v.Children), err
+}
+
+// services returns the instances that accept requests, sorted by ID.
+func (r *renderer) services(path string) (in []*discovery.Instance, err error) {
+	r.used[dependency{path, tiers.ScopeRecursive}] = struct{}{}
+	w, err := discovery.Watch(r.ctx, r.tree, path)
+	if err != nil {
+		return nil, err
+	}
+	defer w.Close()
+	for _, i := range w.Instances() {
+		if i.State.TakesCalls() {
+			in = append(in, &i)
+		}
+	}
+	return in, w.Err()
+}

@@ -1,0 +1,114 @@
+package filesync_test
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/strata-coord/strata/cmd/strata/filesync"
+	"github.com/strata-coord/strata/coord/config"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// render syncs a local template to the file "out". node may be nil.
+func (l *lab) render(node config.Node, text string) error {
+	l.write("template", text)
+	return l.newSyncer(filesync.Config{Tree: node,
+		Targets: []filesync.Target{{Template: l.file("template"), File: l.file("out")}}})()
+}
+
+// protect restricts a znode to one user and returns the tree as that user.
+func (l *lab) protect(path string) tree {
+	user := config.Digest("shop", "password")
+	_, err := tiers.Do(l.t.Context(), l.Tier, tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpSetACL,
+		Path: path, Version: tiers.AnyVersion, ACL: []tiers.ACL{{Perms: tiers.PermAll, Who: user}}}}})
+	l.must(err)
+	return tree{tiers.As(l.Tier, user)}
+}
+
+func TestTemplateParsesDocuments(t *testing.T) {
+	l := newLab(t)
+	for _, c := range []struct{ value, expression, want string }{
+		{`{"n": 2592000}`, `(fromJson $v).n`, "2592000"},
+		{`{"n": 9007199254740993}`, `(mustFromJson $v).n`, "9007199254740993"},
+		{"\ufeff[1, 2]", `fromJson $v | join ","`, "1,2"},
+		{"\ufeffk: 5\r\n", `add (fromYaml $v).k 1`, "6"},
+		{"{a: 000415, b: 1.10}", `fromYaml $v | values | join " "`, "000415 1.10"},
+		{`{"a": 1.50}`, `mulf (fromJson $v).a 2`, "3"},
+		{`{"a": 1.50}`, `gt (fromJson $v).a 1.0`, "true"},
+		{`2.50`, `list (fromJson $v | int) (fromJson $v | addf 1) (fromJson $v | printf "%.1f")`,
+			"[2 3.5 2.5]"},
+		{`6`, `list (gt (fromJson $v) 5.0) (eq (fromJson $v) 5 6) (eq $v "x") (eq nil nil)`,
+			"[true true false true]"},
+		{`{"a": 0.0}`, `not (fromJson $v).a`, "true"},
+		{`{"a": 1.50}`, `fromJson $v | toYaml | fromYaml | toJson | contains ":1.5"`, "true"},
+		{"{d: 1, b: 1, e: 1, a: 1, c: 1}", `fromYaml $v | keys | join ""`, "abcde"},
+		{"[db]\nport = 5432", `(fromToml $v).db.port`, "5432"},
+		{"KEY=pa$5W0RD", `(fromDotenv $v).KEY`, "pa$5W0RD"},
+	} {
+		l.put("/config/a", c.value)
+		err := l.render(nil, `{{ $v := value "/config/a" }}{{ `+c.expression+` }}`)
+		if got, _ := os.ReadFile(l.file("out")); err != nil || string(got) != c.want {
+			t.Errorf("%s of %q = %q, %v; want %q", c.expression, c.value, got, err, c.want)
+		}
+	}
+	l.put("/config/a", `["a", "b`)
+	for _, parser := range []string{"fromJson", "fromYaml", "fromToml", "fromDotenv"} {
+		l.fails(l.render(nil, `{{ value "/config/a" | `+parser+` }}`), "error calling "+parser)
+	}
+}
+
+func TestTemplateReadsHost(t *testing.T) {
+	l := newLab(t)
+	host := config.Host{Name: "web-1", Labels: map[string]string{"zone": "b"}}
+	l.must(l.render(config.On(tree{l.Tier}, host),
+		`{{ hostname }} {{ label "zone" }}{{ label "unset" }} {{ keys labels }} {{ env "PATH" }}`))
+	l.expectFile("out", "web-1 b [zone] "+os.Getenv("PATH"))
+	l.put("/config/a", `{{ env "PATH" }}`)
+	l.fails(l.sync(filesync.Config{Targets: one("/config/a", "a"), Render: true}), "local templates")
+}
+
+func TestProtectedValueIsNotWorldReadable(t *testing.T) {
+	l := newLab(t)
+	l.put("/config/key", "secret")
+	l.put("/config/a", "public")
+	user := l.protect("/config/key")
+	c := filesync.Config{Tree: user,
+		Targets: append(one("/config/key", l.file("key")), one("/config/a", l.file("a"))...)}
+	pass := l.newSyncer(c)
+	l.must(pass())
+	l.expectMode("key", 0o600)
+	l.expectMode("a", 0o644)
+
+	l.protect("/config/a")
+	l.must(pass())
+	l.expectMode("a", 0o644) // until the next write
+	l.write("a", "outdated")
+	l.must(pass())
+	l.expectMode("a", 0o640)
+
+	c.Mode = 0o644
+	l.must(l.newSyncer(c)())
+	l.expectMode("key", 0o644)
+	l.must(l.render(user, `key={{ value "/config/key" }}`))
+	l.expectMode("out", 0o600)
+}
+
+func TestTemplateErrorsOmitProtectedValues(t *testing.T) {
+	l := newLab(t)
+	l.put("/config/key", "key: [hunter2")
+	user := l.protect("/config/key")
+	for expression, want := range map[string]string{
+		`fromYaml $v`:          "invalid YAML",
+		`fail $v`:              "details omitted",
+		`range $v }}{{ end`:    "template:1:",
+		`value (print "/" $v)`: "does not exist",
+		`fail "no instances"`:  "no instances",
+	} {
+		err := l.render(user, `{{ $v := value "/config/key" }}{{ `+expression+` }}`)
+		l.fails(err, want)
+		if err != nil && strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%s leaks the value: %v", expression, err)
+		}
+	}
+}
