@@ -85,7 +85,7 @@ func (c *configSync) run(cmd *cobra.Command, args []string) error {
 	if err := c.read(args); err != nil {
 		return err
 	}
-	c.Output = cmd.ErrOrStderr()
+	c.Output = unescaped(cmd.ErrOrStderr()) // a daemon started by --exec outlives a pipe
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	tell := &complaints{to: cmd.ErrOrStderr()}

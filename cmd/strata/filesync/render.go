@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"text/template"
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/discovery"
@@ -17,8 +18,10 @@ import (
 func (s *Syncer) render(ctx context.Context) (desired []content, err error) {
 	err = s.values.Read(ctx, func(view tiers.Tier) error {
 		for {
-			r := &renderer{ctx: ctx, tree: s.cfg.Tree, view: view, previousACLs: s.acls,
-				used: make(map[dependency]struct{}), acls: make(map[string]aclState)}
+			r := &renderer{ctx: ctx, tree: s.cfg.Tree, view: view, library: s.library,
+				previousACLs: s.acls,
+				used:         make(map[dependency]struct{}),
+				acls:         make(map[string]aclState)}
 			desired, err = s.renderFiles(r)
 			s.acls = r.acls
 			if s.watches == nil || ctx.Err() != nil {
@@ -51,10 +54,11 @@ func (s *Syncer) renderFiles(r *renderer) (desired []content, err error) {
 
 // renderer reads from the cluster for one rendering and records the dependencies.
 type renderer struct {
-	ctx  context.Context
-	tree discovery.Reader
-	view tiers.Tier // includes the values that are staged for this host
-	used map[dependency]struct{}
+	ctx     context.Context
+	tree    discovery.Reader
+	view    tiers.Tier // includes the values that are staged for this host
+	used    map[dependency]struct{}
+	library template.FuncMap
 
 	acls, previousACLs map[string]aclState
 	protected          bool // the current target has read a protected value

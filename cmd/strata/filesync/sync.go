@@ -14,6 +14,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"strings"
+	"text/template"
 	"time"
 
 	"github.com/strata-coord/strata/coord/config"
@@ -64,6 +65,7 @@ type Syncer struct {
 	attrs   attributes // from Config.Mode and Config.Owner
 	files   []*managedFile
 	values  *config.Reader
+	library template.FuncMap
 	watches *watchSet // nil outside Follow
 
 	acls      map[string]aclState // of the values in the latest rendering
@@ -84,7 +86,7 @@ func New(c Config) (*Syncer, error) {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	s := &Syncer{cfg: c, attrs: attributes{mode: c.Mode, uid: -1, gid: -1},
-		values: config.NewReader(c.Tree, nil)}
+		values: config.NewReader(c.Tree, nil), library: newLibrary()}
 	seen := make(map[string]bool)
 	for _, t := range c.Targets {
 		file, err := resolveLinks(t.File)

@@ -28,7 +28,8 @@ func (r *renderer) execute(name, text string, local bool) ([]byte, error) {
 		publicText = ""
 	}
 	var out limitedBuffer
-	t, err := template.New(name).Option("missingkey=error").Funcs(r.functions(local)).Parse(text)
+	t, err := template.New(name).Option("missingkey=error").
+		Funcs(r.functions(text, local)).Parse(text)
 	if err == nil {
 		err = t.Execute(&out, nil)
 	}
@@ -38,9 +39,9 @@ func (r *renderer) execute(name, text string, local bool) ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// functions returns the template functions. They must be deterministic, or every pass would
-// rewrite the file and reload the service.
-func (r *renderer) functions(local bool) template.FuncMap {
+// newLibrary returns the template functions that depend only on their arguments. A random result
+// would make every pass rewrite the file and reload the service.
+func newLibrary() template.FuncMap {
 	f := sprig.HermeticTxtFuncMap()
 	for name := range f {
 		if strings.HasPrefix(name, "gen") || strings.HasPrefix(name, "encrypt") {
@@ -51,12 +52,7 @@ func (r *renderer) functions(local bool) template.FuncMap {
 		delete(f, name)
 	}
 	adaptNumberFunctions(f)
-	host := config.HostOf(r.tree)
 	maps.Copy(f, template.FuncMap{
-		"value":        r.value,
-		"exists":       r.exists,
-		"children":     r.children,
-		"services":     r.services,
 		"fromJson":     parserFor(document.JSON),
 		"mustFromJson": parserFor(document.JSON),
 		"fromYaml":     parserFor(document.YAML),
@@ -65,8 +61,26 @@ func (r *renderer) functions(local bool) template.FuncMap {
 		"toYaml":       encodeYAML,
 		"keys":         sortedKeys,
 		"values":       sortedValues,
-		"hostname":     func() string { return host.Name },
-		"label":        func(key string) string { return host.Labels[key] },
+	})
+	return f
+}
+
+// functions returns the functions for one template.
+func (r *renderer) functions(text string, local bool) template.FuncMap {
+	f := make(template.FuncMap)
+	for name, fn := range r.library {
+		if strings.Contains(text, name) { // registering all of them would dominate an idle pass
+			f[name] = fn
+		}
+	}
+	host := config.HostOf(r.tree)
+	maps.Copy(f, template.FuncMap{
+		"value":    r.value,
+		"exists":   r.exists,
+		"children": r.children,
+		"services": r.services,
+		"hostname": func() string { return host.Name },
+		"label":    func(key string) string { return host.Labels[key] },
 		"labels": func() map[string]any { // the type that sprig's dict functions accept
 			labels := make(map[string]any)
 			for key, value := range host.Labels {
