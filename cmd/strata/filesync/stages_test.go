@@ -30,7 +30,7 @@ type hosts struct {
 
 // onHosts runs test on fake time, with two files on each host: the value of /config/a, and a
 // template over all that is below /config.
-func onHosts(t *testing.T, n int, check string, test func(h *hosts)) {
+func onHosts(t *testing.T, n int, c filesync.Config, test func(h *hosts)) {
 	t.Helper()
 	t.Parallel()
 	template := filepath.Join(t.TempDir(), "all.tmpl")
@@ -59,7 +59,7 @@ func onHosts(t *testing.T, n int, check string, test func(h *hosts)) {
 				Tree: config.On(h, config.Host{Name: fmt.Sprint("web-", i)}),
 				Targets: []filesync.Target{{Path: "/config/a", File: filepath.Join(dir, "a")},
 					{Template: template, File: filepath.Join(dir, "all")}},
-				Check: check, Output: t.Output(),
+				Check: c.Check, Signal: c.Signal, PIDFile: c.PIDFile, Output: t.Output(),
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -132,7 +132,7 @@ func (h *hosts) have(new ...int) {
 
 // Files follow the stages of a release, as one, and go back with it.
 func TestFilesFollowStages(t *testing.T) {
-	onHosts(t, 3, "", func(h *hosts) {
+	onHosts(t, 3, filesync.Config{}, func(h *hosts) {
 		h.have()
 		h.begin("sale", "2", "web-1")
 		h.have(1)
@@ -156,14 +156,27 @@ func TestFilesFollowStages(t *testing.T) {
 
 // A release whose file a check refuses goes back. The host has the former file all the time.
 func TestRefusedFileSendsReleaseBack(t *testing.T) {
-	onHosts(t, 2, `! grep -q 3 "$STRATA_FILE"`, func(h *hosts) {
+	onHosts(t, 2, filesync.Config{Check: `! grep -q 3 "$STRATA_FILE"`}, func(h *hosts) {
 		h.have()
 		h.begin("bad", "3", "web-1")
 		h.have()
+		h.have() // the stage starts only after the controller has observed heartbeats
 		r, err := rollout.Get(h.Context(), h, "bad")
 		if err != nil || r.State != rollout.Back || !strings.Contains(r.Why, "web-1: sync "+
 			filepath.Join(h.dirs[1], "a")+": check failed") {
 			h.Errorf("%s: %s, %v", r.State, r.Why, err)
+		}
+	})
+}
+
+func TestStoppedServiceDoesNotPromoteRelease(t *testing.T) {
+	c := filesync.Config{Signal: "HUP", PIDFile: filepath.Join(t.TempDir(), "missing")}
+	onHosts(t, 2, c, func(h *hosts) {
+		h.have()
+		h.begin("sale", "2", "web-1")
+		time.Sleep(2 * time.Minute)
+		if v, _, err := data.Get(h.Context(), h, "/config/a"); string(v) != "1" {
+			h.Errorf("stable value = %q, %v; want 1", v, err)
 		}
 	})
 }
