@@ -258,7 +258,7 @@ var (
 			},
 		},
 		{folder: "cmd", own: []string{"cmd", "internal/certs", "internal/lease", "internal/plaintext", "agent",
-			"internal/buildinfo",
+			"internal/buildinfo", "internal/document",
 			"coord", "session", "tiers!", "zkcompat", "admin", "traffic"}},
 		{
 			folder: "examples", tests: true,
