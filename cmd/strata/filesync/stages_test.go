@@ -30,7 +30,7 @@ type hosts struct {
 
 // onHosts runs test on fake time, with two files on each host: the value of /config/a, and a
 // template over all that is below /config.
-func onHosts(t *testing.T, n int, c filesync.Config, test func(h *hosts)) {
+func onHosts(t *testing.T, n int, hooks filesync.Config, test func(h *hosts)) {
 	t.Helper()
 	t.Parallel()
 	template := filepath.Join(t.TempDir(), "all.tmpl")
@@ -59,7 +59,7 @@ func onHosts(t *testing.T, n int, c filesync.Config, test func(h *hosts)) {
 				Tree: config.On(h, config.Host{Name: fmt.Sprint("web-", i)}),
 				Targets: []filesync.Target{{Path: "/config/a", File: filepath.Join(dir, "a")},
 					{Template: template, File: filepath.Join(dir, "all")}},
-				Check: c.Check, Signal: c.Signal, PIDFile: c.PIDFile, Output: t.Output(),
+				Check: hooks.Check, Signal: hooks.Signal, PIDFile: hooks.PIDFile, Output: t.Output(),
 			})
 			if err != nil {
 				t.Fatal(err)
