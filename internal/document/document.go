@@ -91,6 +91,7 @@ func parseText(text []byte, f Format) (d *Document, err error) {
 		err = unknownFormat(f)
 	}
 	if err != nil {
+		hintNoBreakSpace(err, text)
 		return nil, err
 	}
 	return d, nil

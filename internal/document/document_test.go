@@ -34,6 +34,8 @@ func TestParse(t *testing.T) {
 		{YAML, `{"\/": "\ud83c\udf89"}`, "map[/:🎉]"},
 		{YAML, "a: 18446744073709551615", "map[a:18446744073709551615]"},
 		{YAML, "1: a\n'1': b", "line 2: 1: duplicate key"},
+		{YAML, "a:\u00a01\nb: 2", "(line 1 contains a no-break space, U+00A0)"},
+		{TOML, "a =\u00a01", "(line 1 contains a no-break space, U+00A0)"},
 		{YAML, "a: &a [*a]", "line 1: " + errDepth.Error()},
 		{TOML, strings.Repeat("a.", 2000) + "a = 1", errDepth.Error()},
 		{JSON, `{"a": {"x": 1}, "a": {}}`, "map[a:map[]]"},

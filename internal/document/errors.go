@@ -1,6 +1,7 @@
 package document
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"strings"
@@ -66,6 +67,22 @@ func finish(f *Format, err *error) {
 	}
 	if e, ok := errors.AsType[*Error](*err); ok {
 		e.Format = *f
+	}
+}
+
+// hintNoBreakSpace extends a syntax error if its line or the previous one contains U+00A0, which
+// is common in pasted text and looks like a space.
+func hintNoBreakSpace(err error, text []byte) {
+	e, ok := errors.AsType[*Error](err)
+	number := 0
+	for line := range bytes.Lines(text) {
+		if number++; !ok || number > e.Line {
+			return
+		}
+		if number >= e.Line-1 && bytes.ContainsRune(line, '\u00a0') {
+			e.Err = fmt.Errorf("%w (line %d contains a no-break space, U+00A0)", e.Err, number)
+			return
+		}
 	}
 }
 
