@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	goccy "github.com/goccy/go-yaml"
 	"github.com/pelletier/go-toml/v2"
 	"go.yaml.in/yaml/v3"
 )
@@ -100,12 +101,10 @@ func (d *decoder) callYAMLUnmarshaler(n *Node, v reflect.Value) (handled bool, e
 		UnmarshalYAML(context.Context, []byte) error
 	}:
 		unmarshal = func(text []byte) error { return u.UnmarshalYAML(ctx, text) }
+	case goccy.NodeUnmarshaler, goccy.NodeUnmarshalerContext:
+		// These methods need that library's syntax tree, which it builds from the resolved subtree.
+		unmarshal = func(text []byte) error { return goccy.Unmarshal(text, u) }
 	default:
-		m, ok := v.Addr().Type().MethodByName("UnmarshalYAML")
-		if ok && m.Type.In(m.Type.NumIn()-1).PkgPath() == goccyYAML+"/ast" {
-			return true, fmt.Errorf("%v: UnmarshalYAML(ast.Node) is not supported: "+
-				"implement UnmarshalYAML([]byte) or use a custom codec", v.Type())
-		}
 		return false, nil
 	}
 	text, err := n.YAML()
