@@ -97,7 +97,9 @@ type identityResponse struct {
 // DialMember opens a stream to the named member at addr and verifies both ends. An empty name
 // accepts any member that the Verifier accepts. Without a Verifier, DialMember is equivalent to
 // Dial. It returns ErrWrongMember, ErrRejected, an error of the Verifier, or an error of Dial.
-func (p *Port) DialMember(ctx context.Context, proto Protocol, name, addr string) (net.Conn, error) {
+func (p *Port) DialMember(
+	ctx context.Context, proto Protocol, name, addr string,
+) (net.Conn, error) {
 	if p.opts.Verifier == nil {
 		return p.Dial(ctx, proto, addr)
 	}
