@@ -37,7 +37,7 @@ func TestSyncKey(t *testing.T) {
 		"sync: [{check: x}]":                       "no files",
 		"sync: [/a=/tmp/a, {files: /b=/tmp/a}]":    "given twice",
 		"sync:\n  - /a=/tmp/a\n  - {files: b}":     "line 3",
-		"sync: [{files: /a=/tmp/a, signal: HUP}]":  "number of its process",
+		"sync: [{files: /a=/tmp/a, signal: HUP}]":  "must be used together",
 		"sync: [{files: /a=/tmp/a, template: 17}]": "template",
 	} {
 		if _, _, err := parse(t, text); err == nil || !strings.Contains(err.Error(), want) {

@@ -3,6 +3,7 @@ package filesync
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"reflect"
 	"strings"
 	"text/template"
@@ -67,6 +68,7 @@ func adaptNumberFunctions(f template.FuncMap) {
 	for _, name := range []string{"ne", "lt", "le", "gt", "ge"} {
 		f[name] = newComparison(name)
 	}
+	f["printf"] = formatNumbers
 	equal := newComparison("eq")
 	f["eq"] = func(a, b any, more ...any) (bool, error) {
 		for _, other := range append([]any{b}, more...) {
@@ -77,6 +79,27 @@ func adaptNumberFunctions(f template.FuncMap) {
 		return false, nil
 	}
 }
+
+// formatNumbers is fmt.Sprintf, except that float verbs accept integers. Templates written for
+// 0.2.0, where every JSON number was a float, print integers with "%.0f".
+func formatNumbers(format string, args ...any) string {
+	verbs, probes := make([]verbRecorder, len(args)), make([]any, len(args))
+	for i := range probes {
+		probes[i] = &verbs[i]
+	}
+	fmt.Fprintf(io.Discard, format, probes...)
+	for i, verb := range verbs {
+		if strings.ContainsRune("eEfFgG", rune(verb)) {
+			args[i] = promoteInteger(stripSpelling(args[i]), 0.0)
+		}
+	}
+	return fmt.Sprintf(format, args...)
+}
+
+// verbRecorder records the verb that a format string applies to it.
+type verbRecorder rune
+
+func (r *verbRecorder) Format(_ fmt.State, verb rune) { *r = verbRecorder(verb) }
 
 // withPlainArguments returns a function that calls fn with the spellings stripped.
 func withPlainArguments(fn reflect.Value) any {

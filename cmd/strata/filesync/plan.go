@@ -114,15 +114,11 @@ func (s *Syncer) planFile(ctx context.Context, f *managedFile, desired content) 
 		c.to.mode = 0o600
 	case c.to.mode == 0:
 		c.to.mode = 0o644
-	case desired.protected && s.cfg.Mode == 0 && c.to.mode&0o004 != 0:
-		if !same {
-			c.to.mode &^= 0o007
-		}
-		if !f.warned {
-			f.warned = true
-			s.cfg.Logger.Warn("file for a protected value is world-readable; "+
-				"updates remove that permission unless --mode is set", "file", f.File)
-		}
+	case desired.protected && s.cfg.Mode == 0 && c.to.mode&0o004 != 0 && !f.warned:
+		// Tightening the mode could lock out a service that runs as another user.
+		f.warned = true
+		s.cfg.Logger.Warn("file for a protected value is world-readable: chmod it or set --mode",
+			"file", f.File)
 	}
 	if same && *c.from == c.to {
 		return nil, nil

@@ -34,7 +34,7 @@ type Config struct {
 	Targets []Target
 	Render  bool // treat znode values as templates
 	// Mode is the mode of all files. If zero, existing files keep their mode and new files get
-	// 0644, except that protected values are never written to a world-readable file.
+	// 0644, or 0600 if they are rendered from a protected value.
 	Mode fs.FileMode
 	// Owner is USER or USER:GROUP. If empty, existing files keep their owner.
 	Owner      string

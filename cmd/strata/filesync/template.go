@@ -40,7 +40,8 @@ func (r *renderer) execute(name, text string, local bool) ([]byte, error) {
 }
 
 // newLibrary returns the template functions that depend only on their arguments. A random result
-// would make every pass rewrite the file and reload the service.
+// would make every pass rewrite the file and reload the service. The deprecated randInt remains
+// because released templates may use it.
 func newLibrary() template.FuncMap {
 	f := sprig.HermeticTxtFuncMap()
 	for name := range f {
@@ -48,7 +49,7 @@ func newLibrary() template.FuncMap {
 			delete(f, name)
 		}
 	}
-	for _, name := range []string{"ago", "bcrypt", "htpasswd", "randInt", "shuffle"} {
+	for _, name := range []string{"ago", "bcrypt", "htpasswd", "shuffle"} {
 		delete(f, name)
 	}
 	adaptNumberFunctions(f)

@@ -1,6 +1,7 @@
 package filesync_test
 
 import (
+	"log/slog"
 	"os"
 	"strings"
 	"testing"
@@ -40,6 +41,8 @@ func TestTemplateParsesDocuments(t *testing.T) {
 			"[2 3.5 2.5]"},
 		{`6`, `list (gt (fromJson $v) 5.0) (eq (fromJson $v) 5 6) (eq $v "x") (eq nil nil)`,
 			"[true true false true]"},
+		{`2592000`, `printf "%*d %.0f %d" 2 1 (fromJson $v) (fromJson $v)`, " 1 2592000 2592000"},
+		{`1`, `randInt 3 4`, "3"},
 		{`{"a": 0.0}`, `not (fromJson $v).a`, "true"},
 		{`{"a": 1.50}`, `fromJson $v | toYaml | fromYaml | toJson | contains ":1.5"`, "true"},
 		{"{d: 1, b: 1, e: 1, a: 1, c: 1}", `fromYaml $v | keys | join ""`, "abcde"},
@@ -68,12 +71,13 @@ func TestTemplateReadsHost(t *testing.T) {
 	l.fails(l.sync(filesync.Config{Targets: one("/config/a", "a"), Render: true}), "local templates")
 }
 
-func TestProtectedValueIsNotWorldReadable(t *testing.T) {
+func TestModeOfProtectedValues(t *testing.T) {
 	l := newLab(t)
 	l.put("/config/key", "secret")
 	l.put("/config/a", "public")
 	user := l.protect("/config/key")
-	c := filesync.Config{Tree: user,
+	var log strings.Builder
+	c := filesync.Config{Tree: user, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 		Targets: append(one("/config/key", l.file("key")), one("/config/a", l.file("a"))...)}
 	pass := l.newSyncer(c)
 	l.must(pass())
@@ -81,11 +85,12 @@ func TestProtectedValueIsNotWorldReadable(t *testing.T) {
 	l.expectMode("a", 0o644)
 
 	l.protect("/config/a")
-	l.must(pass())
-	l.expectMode("a", 0o644) // until the next write
 	l.write("a", "outdated")
 	l.must(pass())
-	l.expectMode("a", 0o640)
+	l.expectMode("a", 0o644)
+	if !strings.Contains(log.String(), "world-readable") {
+		t.Errorf("no warning about the existing file: %q", log.String())
+	}
 
 	c.Mode = 0o644
 	l.must(l.newSyncer(c)())
