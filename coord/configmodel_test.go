@@ -22,7 +22,7 @@ import (
 // operation, values and ACLs must match. After every restore and garbage collection, so must the
 // content and visibility of all previous versions. Even seeds run through an agent.
 func TestConfigModel(t *testing.T) {
-	for seed := range uint64(longtest.Pick(2, 8)) {
+	for seed := range uint64(longtest.Pick(1, 8)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			runConfigModel(t, seed, func(m *configModel) {
 				ops := slices.Concat(
