@@ -26,7 +26,8 @@ func (p *Plan) Pack(ctx context.Context, refused error) error {
 			continue
 		}
 		data, err := large.Stage(ctx, p.tier, large.Write{Path: s.Path, Value: s.Value,
-			Version: tiers.AnyVersion, ACL: s.ACL, Caller: p.As, Refused: refused})
+			Version: tiers.AnyVersion, ACL: s.ACL, Caller: p.As, Refused: refused,
+			SkipParents: true})
 		if err != nil {
 			return err
 		}

@@ -11,7 +11,8 @@ import (
 
 // Stage writes the pieces of a value, and returns what makes it that of the znode at w.Path, in a
 // txn that also has the ops of Needs. Until then, the znode stays as it is. If no txn comes, the
-// pieces go after ten minutes. The txn must create missing parents. Errors: those of Put.
+// pieces go after ten minutes. Missing parents are created unless w.SkipParents is set.
+// Errors: those of Put.
 func Stage(ctx context.Context, t tiers.Tier, w Write) (data []byte, err error) {
 	if err := w.refusal(ctx, t); err != nil {
 		return nil, failure(w.Path, err)
@@ -19,7 +20,7 @@ func Stage(ctx context.Context, t tiers.Tier, w Write) (data []byte, err error) 
 	if w.ACL == nil {
 		w.ACL = tiers.OpenACL
 	}
-	p := &put{Write: w, tier: tiers.As(t, w.Caller...), staging: true}
+	p := &put{Write: w, tier: tiers.As(t, w.Caller...), skipParents: w.SkipParents}
 	_, err = p.whole(ctx, func(context.Context) (tiers.Stat, error) {
 		data = p.m.Encode(p.Path)
 		return tiers.Stat{}, nil

@@ -61,3 +61,18 @@ func TestStage(t *testing.T) {
 		}
 	})
 }
+
+func TestStageCreatesParentsUnlessSkipped(t *testing.T) {
+	inTree(t, func(t *testing.T, x *tree) {
+		for _, skip := range []bool{true, false} {
+			w := Write{Path: "/team/a", Value: []byte("value"), Version: -1, SkipParents: skip}
+			if _, err := Stage(t.Context(), x, w); err != nil {
+				t.Fatal(err)
+			}
+			_, err := x.ReadLocal(tiers.Query{Path: "/team", Want: tiers.WantStat})
+			if (err != nil) != skip {
+				t.Errorf("SkipParents = %v: reading the parent returned %v", skip, err)
+			}
+		}
+	})
+}

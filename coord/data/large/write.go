@@ -29,6 +29,9 @@ type Write struct {
 	Note   string
 	// Refused is the tiers.ErrTooLarge of the txn that did not take the value; nil: none was tried.
 	Refused error
+	// SkipParents makes Stage leave missing parents to the caller's transaction, which can then
+	// choose their ACLs. Put ignores it.
+	SkipParents bool
 }
 
 // Put writes a value in pieces, and makes it current in one step. Others write beside it: it never
@@ -67,15 +70,16 @@ func Put(ctx context.Context, t tiers.Tier, w Write) (tiers.Stat, error) {
 type put struct {
 	Write
 
-	tier    tiers.Tier
-	codec   *codec
-	m       manifest.Manifest
-	pieces  []piece
-	had     *manifest.ID  // the list of the value before, in the same store; nil: there is none
-	there   map[name]bool // pieces that the store has
-	exists  bool          // the znode
-	anew    bool          // the store before is damaged
-	staging bool          // the caller's transaction writes the znode and creates its parents
+	tier   tiers.Tier
+	codec  *codec
+	m      manifest.Manifest
+	pieces []piece
+	had    *manifest.ID  // the list of the value before, in the same store; nil: there is none
+	there  map[name]bool // pieces that the store has
+	exists bool          // the znode
+	anew   bool          // the store before is damaged
+
+	skipParents bool // Write.SkipParents, set only by Stage
 }
 
 // errLost: what was written has gone, as nothing had come for too long.
@@ -193,7 +197,7 @@ func (p *put) mayWrite(ctx context.Context) error {
 			errors.As(err, &bad) && bad.Rule == "" { // others look at the value when it is there
 			return nil
 		}
-		if p.staging && p.op().Kind == tiers.OpCreate && errors.Is(err, tiers.ErrNoNode) {
+		if p.skipParents && p.op().Kind == tiers.OpCreate && errors.Is(err, tiers.ErrNoNode) {
 			return nil
 		}
 		if again, failed := p.revise(ctx, err); !again || failed != nil {
