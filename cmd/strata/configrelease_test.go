@@ -65,7 +65,7 @@ func TestReleaseCommands(t *testing.T) {
 		{"set|/config/limits|500", 0, "", ""},
 		{"config|release|apply|" + sale + "|-m|x|-o|json", 0, `{"name":"sale","message":"x","applied":false,"changes":[]}`, ""},
 		{"config|release|rollback|none", 3, "", "no such release"},
-		{"config|release|apply|" + write("bad.yaml", "name: b\nvalue: {}"), 1, "", "field value not found"},
+		{"config|release|apply|" + write("bad.yaml", "name: b\nvalue: {}"), 1, "", "line 2: value: unknown field"},
 	} {
 		code, out, errs := command("", strings.Split(c.args, "|")...)
 		if code != c.code || !strings.Contains(out, c.out) || c.out == "" && out != "" ||
