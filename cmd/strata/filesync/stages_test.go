@@ -160,7 +160,6 @@ func TestRefusedFileSendsReleaseBack(t *testing.T) {
 		h.have()
 		h.begin("bad", "3", "web-1")
 		h.have()
-		synctest.Wait() // the controller steps at this same instant
 		r, err := rollout.Get(h.Context(), h, "bad")
 		if err != nil || r.State != rollout.Back || !strings.Contains(r.Why, "web-1: "+
 			filepath.Join(h.dirs[1], "a")+" stays as it is: the check refuses the new one") {
