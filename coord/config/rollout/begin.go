@@ -240,6 +240,8 @@ func (r *Record) begin(ctx context.Context, t Tree, p *release.Plan) error {
 		case c.Protected:
 			create(to, s.Value, closed())
 			all = append(all, s.Again())
+		case !s.Exists:
+			create(to, s.Value, s.ACL) // promotion copies this ACL to the new znode
 		case !c.Deleted:
 			create(to, s.Value, tiers.OpenACL)
 		}
@@ -304,6 +306,7 @@ func (r *Record) newEntry(
 		s := byPath[c.Path]
 		in.Changes = append(in.Changes,
 			stage.Change{Path: c.Path, Deleted: c.Deleted, Created: !s.Exists})
+		in.Private = in.Private || !s.Exists && !slices.Equal(s.ACL, tiers.OpenACL)
 	}
 	in.Private = !in.IsPublic(ctx, t)
 	in.While, err = r.conditions()

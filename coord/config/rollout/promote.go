@@ -122,6 +122,16 @@ func (s *Steerer) prepare(ctx context.Context, r *Record) (*release.Plan, error)
 	if err := s.vouch(ctx, r); err != nil {
 		return nil, err
 	}
+	for i := range p.Steps {
+		if step := &p.Steps[i]; !step.Exists && !step.Delete {
+			v, err := s.root.Tier().Read(ctx,
+				tiers.Query{Path: stage.ValuePath(r.Name, step.Path), Want: tiers.WantACL})
+			if err != nil {
+				return nil, err
+			}
+			step.ACL = v.ACL
+		}
+	}
 	return p, checkDeletions(ctx, s.root.Tier(), p)
 }
 

@@ -96,3 +96,40 @@ func TestReasonsOmitProtectedContent(t *testing.T) {
 		})
 	}
 }
+
+func TestStagedCreationWithLoginIsPrivate(t *testing.T) {
+	onFleet(t, 0, func(f *fleet) {
+		const path, secret = "/config/new", "918273645"
+		owner := config.Digest("owner", "password")
+		v := f.bindOn(f, "web", path, config.WithIdentity[limits](owner))
+		begin := func(name, value string) {
+			f.must(rollout.Begin(f.Context(), f,
+				release.Release{Name: name, As: []tiers.Identity{owner},
+					Changes: []release.Change{{Path: path, Value: []byte(value)}}},
+				rollout.How{For: 5 * time.Second, Stages: []rollout.Stage{{Percent: 100}}}))
+		}
+		begin("typo", "max: x"+secret)
+		f.wants(f.until("typo", ended), rollout.Back, "withheld")
+		begin("r", "max: "+secret)
+		f.awaitCanaries()
+		f.checkNoLeak(tiers.OwnPath, secret)
+
+		r := config.NewReader(config.On(tree{tiers.As(f.tier, owner)}, config.Host{Name: "web"}),
+			steps.NewSignal())
+		defer r.Close()
+		f.must(nil, r.Read(f.Context(), func(now tiers.Tier) error {
+			got, err := now.Read(f.Context(), tiers.Query{Path: path, Want: tiers.WantACL})
+			if len(got.ACL) != 1 || got.ACL[0].Who != owner {
+				f.Errorf("a Reader sees the ACL %v, want only the owner", got.ACL)
+			}
+			return err
+		}))
+		r.Tell(f.Context(), nil)
+
+		f.expect(rollout.Released, "")
+		f.checkNoLeak("/config", secret)
+		if got := fmt.Sprint(v.Load().Max); got != secret || v.Err() != nil {
+			f.Errorf("the owner reads %s, %v", got, v.Err())
+		}
+	})
+}
