@@ -61,6 +61,13 @@ func (n *round) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if err == nil && !tiers.AtOrBelow(q.Path, tiers.OwnPath) {
 		n.inputs = append(n.inputs, q.Path)
 	}
+	if missing && q.Want == tiers.WantACL {
+		if x, i := n.plan.Find(q.Path); x != nil && !x.Changes[i].Deleted && n.has(x) {
+			// A staged creation carries the ACL that the znode will have.
+			q.Path, q.AtLeast = stage.ValuePath(x.Name, q.Path), n.at
+			return uncopied(n.Tier).Read(ctx, q)
+		}
+	}
 	if err != nil && !missing || q.Want > tiers.WantChildren ||
 		tiers.AtOrBelow(q.Path, tiers.OwnPath) || !n.Contract(q.Path).ReplicatedZxids {
 		return v, err

@@ -36,18 +36,12 @@ func closed() []tiers.ACL {
 // ErrProtected if they can't be staged.
 func protected(ctx context.Context, t Tree, p *release.Plan) ([]bool, error) {
 	all := make([]bool, len(p.Steps))
-	hasLogin := slices.ContainsFunc(p.As, func(id tiers.Identity) bool {
-		return id.Scheme == "digest"
-	})
 	err := steps.Each(len(all), func(i int) error {
 		s := &p.Steps[i]
 		if s.Same() {
 			return nil
 		}
 		open, err := isOpenChange(ctx, t.Tier(), s.Path, s.Delete)
-		if !s.Exists && hasLogin {
-			open = false // the new znode would belong to the user
-		}
 		if all[i] = !open; err == nil && !open && (s.Delete || !s.Exists) {
 			err = fmt.Errorf("%w, and so only a release without stages can make or delete it",
 				ErrProtected)
