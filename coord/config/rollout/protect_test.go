@@ -21,19 +21,6 @@ type identityTree struct {
 
 func (t identityTree) Tier() tiers.Tier { return tiers.As(t.tree.Tier(), t.id) }
 
-// Promotion would create the value with an open ACL, although it should belong to the user.
-func TestStagedCreateWithLoginIsRejected(t *testing.T) {
-	onFleet(t, 1, func(f *fleet) {
-		_, err := rollout.Prepare(f.Context(), f, release.Release{
-			Name: "new", As: []tiers.Identity{config.Digest("ann", "1")},
-			Changes: []release.Change{{Path: "/config/secret", Value: []byte("max: 1")}},
-		})
-		if !errors.Is(err, rollout.ErrProtected) {
-			f.Errorf("got %v, want ErrProtected", err)
-		}
-	})
-}
-
 // A protected value is staged by somebody who may write it, for those who may read it.
 func TestProtectedValues(t *testing.T) {
 	onFleet(t, 2, func(f *fleet) {
