@@ -30,3 +30,15 @@ func TestAuditOfBackupsAndFailedLogins(t *testing.T) {
 	expect(other, "secret-3", "")
 	expect(here, "secret-3", "suppressed=1")
 }
+
+func TestDeniedChangeIsAuditedAsWarning(t *testing.T) {
+	h, log := guardedHandler(t, &Access{Users: func() []User {
+		return []User{{Name: "viewer", Role: Reads, Token: "secret"}}
+	}})
+	asked{method: "DELETE", path: "/v1/services/api/a", from: here, to: here,
+		header: map[string]string{"Authorization": "Bearer secret"}}.status(t, h)
+	const want = `level=WARN msg="audit: permission denied" who=viewer`
+	if !strings.Contains(log.String(), want) {
+		t.Errorf("log = %q, want %q", log, want)
+	}
+}

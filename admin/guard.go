@@ -31,10 +31,9 @@ func (h handler) guarded(role Role, next http.HandlerFunc, w http.ResponseWriter
 				"what", r.Method+" "+r.URL.RequestURI(), "status", audited.code, "took",
 				time.Since(began).Round(time.Millisecond))
 		}()
-	} else if no != nil {
-		h.auditDenial(r, who, no)
 	}
 	if no != nil {
+		h.auditDenial(r, who, no)
 		if no.code == http.StatusUnauthorized {
 			w.Header().Set("WWW-Authenticate", `Bearer realm="strata"`)
 		}
