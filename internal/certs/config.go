@@ -95,6 +95,8 @@ func Explain(err error) error {
 		remote  *net.OpError
 	)
 	switch {
+	case errors.Is(err, ErrRefused): // already explained
+		return err
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return expired(invalid.Cert)
 	case errors.As(err, &unknown) && unknown.Cert != nil:
@@ -108,7 +110,8 @@ func Explain(err error) error {
 	case errors.As(err, &verify):
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	case errors.As(err, &remote) && remote.Op == "remote error":
-		return fmt.Errorf("%w: the other side refuses that of this side: %w", ErrRefused, err)
+		return fmt.Errorf("%w: the peer rejected this certificate, which may be revoked, "+
+			"expired or signed by another CA: %w", ErrRefused, err)
 	}
 	return err
 }

@@ -143,7 +143,7 @@ func TestAgents(t *testing.T) {
 		"a certificate of another CA": {
 			port:  peernet.Options{Certificates: member},
 			agent: certs.Fixed(&certs.Pair{Own: other.issue("web", false), CA: a.pool()}),
-			why:   "refuses that of this side",
+			why:   "the peer rejected this certificate",
 		},
 		"no certificate": {port: peernet.Options{Certificates: member}, agent: a.token(""), why: "show a certificate, or a token"},
 		"an expired certificate": {
