@@ -232,7 +232,8 @@ func permissionRows(name, path string) []permissionRow {
 		row("stage", asWriter, createOp(own("rollouts"), record("paused")),
 			createOp(own("reports"), ""), createOp(own("staged"), ""), createOp(value, "max: 2"),
 			plan("")),
-		row("pause or resume", asWriter, setOp(own("rollouts"), record("paused"))),
+		row("pause or resume", asWriter, setOp(own("rollouts"), record("paused")), plan("")),
+		row("rewrite the plan unchanged", asOperator, plan("")),
 		row("edit a staged value", asOperator, setOp(value, "max: 3")),
 		row("withdraw", asWriter, plan("back")),
 		row("discard a staged value", asWriter, deleteOp(value)),
@@ -351,9 +352,9 @@ func TestHealthReportsAreBoundToSender(t *testing.T) {
 		c.must(owner(setOp(host+",live.1", `{"uses":[0]}`)))
 		c.must(other(createOp(stage.ReportPath("sale", "db-1", stage.Uses), "{}")))
 		for name, submit := range map[string]submitFunc{
-			"another agent":            other,
+			"another agent":      other,
 			"an agent as Anyone": c.goClient(db, []tiers.Identity{tiers.Anyone}),
-			"a ZooKeeper client":       c.zkClient(c.node.Tier(), c.node.Sessions(), asReader),
+			"a ZooKeeper client": c.zkClient(c.node.Tier(), c.node.Sessions(), asReader),
 		} {
 			for _, op := range []tiers.Op{
 				createOp(host+",bad", "x"), setOp(host+",live.1", "{}"), deleteOp(host + ",live.1"),

@@ -51,6 +51,11 @@ func (r *request) authorizePlan(op *tiers.Op) error {
 	if op.Kind != tiers.OpSetData || !ok || !versionMatches(op, &z) || r.repeated("plan", "") {
 		return errOperatorOnly
 	}
+	// An identical plan has no entry to authorize, but its new version would fail concurrent
+	// compare-and-sets. Clients write one only with a rollout record, as when pausing.
+	if bytes.Equal(op.Data, z.Data) && !r.updatesRollout() {
+		return errOperatorOnly
+	}
 	// Requiring the canonical encoding rules out a duplicate "releases" key, whose entries hosts
 	// would merge into the ones checked here.
 	var doc planDocument
@@ -79,4 +84,15 @@ func (r *request) authorizePlan(op *tiers.Op) error {
 		}
 	}
 	return nil
+}
+
+// updatesRollout reports whether the transaction updates a rollout record. That op is authorized
+// separately.
+func (r *request) updatesRollout() bool {
+	for path, kind := range r.written {
+		if kind == tiers.OpSetData && tiers.AtOrBelow(path, rolloutsPath) {
+			return true
+		}
+	}
+	return false
 }

@@ -78,6 +78,11 @@ func TestAuthorizeAnonymousTransactions(t *testing.T) {
 
 	check("remove own entry", nil, setPlan(theirs))
 	check("remove foreign entry", denied, setPlan(mine))
+	check("identical plan", denied, setPlan(theirs, mine))
+	check("identical plan with own record", nil, setPlan(theirs, mine),
+		overwrite(controlDir+"rollouts/mine", mine))
+	check("identical plan with foreign record", denied, setPlan(theirs, mine),
+		overwrite(controlDir+"rollouts/theirs", theirs))
 	check("reorder entries", denied, setPlan(mine, theirs))
 	check("duplicate entry", denied, setPlan(theirs, mine, mine))
 	check("retarget own entry", denied, setPlan(theirs, controlRecord("mine", "/team")))
