@@ -76,7 +76,9 @@ func TestLockdownGuide(t *testing.T) {
 			}
 		}
 	}
+	expectCommand(t, "set /services/api/a 1", 0, "")
 	for _, args := range []string{"get /config/db/password", "set /new 1", "set /locks/x 1",
+		"set /services/api/b 1", "rm /services/api/a",
 		"set /services/x 1", "set /zookeeper/x 1", "acl set / world:anyone:a"} {
 		expectCommand(t, args+" --member-tls-cert other/cert.pem", 1, "lacks the permission")
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"log/slog"
 	"net"
 	"os"
 	"strings"
@@ -26,6 +28,8 @@ const (
 type clusterClient struct {
 	members []string
 	tls     agent.TLS
+	// warnings, if not nil, receives the agent's warnings once it has connected.
+	warnings io.Writer
 
 	flags *pflag.FlagSet
 }
@@ -75,6 +79,13 @@ func (c *clusterClient) connect(ctx context.Context) (*agent.Agent, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
+	if c.warnings != nil {
+		var level slog.LevelVar
+		level.Set(slog.LevelError) // a failure to connect is returned instead
+		defer level.Set(slog.LevelWarn)
+		config.Logger = slog.New(slog.NewTextHandler(c.warnings,
+			&slog.HandlerOptions{Level: &level}))
+	}
 	a, err := agent.Open(ctx, config)
 	switch late := errors.Is(err, context.DeadlineExceeded); {
 	case late && errors.Is(err, agent.ErrCutOff):

@@ -18,6 +18,7 @@ func TestListingsSkipProtectedZnodes(t *testing.T) {
 	for _, args := range []string{
 		`set /services/api/a {"addr":"192.0.2.1:80"}`, "set /services/vault 1" + alice,
 		"set /locks/shared 1", "set /locks/vault 1",
+		"set /locks/vault2/nested 1", "acl set /locks/vault2 auth::ra world:anyone:c" + alice,
 		"acl set /locks auth::a world:anyone:cdrwa" + alice,
 	} {
 		expectCommand(t, args, 0, "")
@@ -36,6 +37,11 @@ func TestListingsSkipProtectedZnodes(t *testing.T) {
 		"/locks/shared/vault__lock__0000000001": private,
 		"/locks/shared/x__lock__0000000002":     tiers.OpenACL,
 		"/locks/vault/x__lock__0000000001":      private,
+		// These count once, as their unreadable ancestor.
+		"/locks/vault2/x__lock__0000000001":        tiers.OpenACL,
+		"/locks/vault2/x__lock__0000000002":        private,
+		"/locks/vault2/nested/x__lock__0000000001": tiers.OpenACL,
+		"/locks/vault2/nested/x__lock__0000000002": private,
 	} {
 		_, err := tiers.Do(t.Context(), session.Tier(), tiers.Txn{Session: session.ID(),
 			Ops: []tiers.Op{{Kind: tiers.OpCreate, Path: path, Mode: tiers.Ephemeral, ACL: acl}}})
@@ -52,7 +58,7 @@ func TestListingsSkipProtectedZnodes(t *testing.T) {
 		for path, wants := range map[string][]string{
 			"http_sd":                      {"192.0.2.1:80", "Strata-Hidden: 1"},
 			"services?counts=true":         {`["api"]`, `"hidden":1`},
-			"locks":                        {`"holders":[]`, `"waiting_count":1`, `"hidden":2`},
+			"locks":                        {`"holders":[]`, `"waiting_count":1`, `"hidden":3`},
 			"tree/find?below=/services":    {"/services/api/a", `"hidden":1`},
 			"tree?path=/locks&like=shared": {`{"scheme":"digest","id":"alice:x","perms":"a"}`},
 		} {

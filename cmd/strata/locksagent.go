@@ -30,7 +30,7 @@ func contendersBelow(tree tiers.Tier) findContenders {
 		p := &picture{Tier: tree, znodes: make(map[string]tiers.Change)}
 		whole, err := p.draw(ctx, below)
 		if err == nil && !whole {
-			err = p.findHidden(ctx)
+			err = p.findHidden(ctx, below)
 		}
 		if errors.Is(err, context.DeadlineExceeded) {
 			err = errors.New("no member has told them in time")
@@ -103,8 +103,17 @@ func (p *picture) draw(ctx context.Context, path string) (whole bool, err error)
 
 // findHidden records the children that the feed omitted. Without them, the first readable waiter
 // of a lock would appear to hold it.
-func (p *picture) findHidden(ctx context.Context) error {
+func (p *picture) findHidden(ctx context.Context, root string) error {
 	p.hidden = make(map[string]bool)
+	if _, ok := p.znodes[root]; !ok && len(p.znodes) > 0 {
+		p.hidden[root] = true
+	}
+	// The feed includes readable descendants of unreadable znodes. Drop them, parents first.
+	for _, child := range slices.Sorted(maps.Keys(p.znodes)) {
+		if _, ok := p.znodes[tiers.ParentPath(child)]; !ok && child != root {
+			delete(p.znodes, child)
+		}
+	}
 	visible := make(map[string]int32)
 	for child := range p.znodes {
 		visible[tiers.ParentPath(child)]++

@@ -184,6 +184,10 @@ func (l *locks) survey(
 	if err != nil {
 		return lockList{}, err
 	}
+	found, hidden, err := filterReadableLocks(ctx, there.tier, found)
+	if err != nil {
+		return lockList{}, err
+	}
 	var clients map[tiers.SessionID]zkcompat.Client
 	if s := l.clients.Load(); s != nil {
 		clients = s.Clients()
@@ -201,7 +205,6 @@ func (l *locks) survey(
 		return some
 	}
 	all := make([]lockState, 0, len(found))
-	hidden := 0
 	for _, x := range found {
 		hidden += x.Hidden
 		if len(x.Holders)+len(x.Waiting) == 0 {

@@ -2,12 +2,14 @@ package main
 
 import (
 	"bufio"
+	"context"
 	"crypto/tls"
 	"io"
 	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -76,6 +78,12 @@ func TestRevocationClosesOpenConnections(t *testing.T) {
 		t.Fatal(status, err)
 	}
 
+	direct := " --members " + m.addrs["members"] + " --member-tls-ca " + roots
+	tokenWatch := startWatchCommand(t, "watch /v"+direct+" --member-token-file "+file("token"))
+	certWatch := startWatchCommand(t, "watch /v"+direct+" --member-tls-cert "+web.Cert)
+	tokenWatch("complete")
+	certWatch("complete")
+
 	// The open connections use the certificate from before the first renewal.
 	expectCommand(t, ca+" --renew", 0, "")
 	expectCommand(t, ca+" --revoke web", 0, "revoked")
@@ -99,6 +107,12 @@ func TestRevocationClosesOpenConnections(t *testing.T) {
 	if _, err := io.Copy(io.Discard, stream); os.IsTimeout(err) {
 		t.Error("the admin client is still connected")
 	}
+	tokenWatch("refuses this agent")
+	certWatch("may be revoked")
+	_, _, stderr := command("", strings.Fields("ls /"+direct+" --member-tls-cert "+web.Cert)...)
+	if strings.Count(stderr, "may be revoked") != 1 {
+		t.Errorf("stderr = %q, want revocation named once", stderr)
+	}
 	ls := "ls / --members " + relay["agents"] + " --member-tls-ca " + roots
 	expectCommand(t, ls+" --member-token-file "+file("token"), 1, "refuse")
 	expectCommand(t, ls+" --member-tls-cert "+web.Cert, 1, "")
@@ -107,6 +121,31 @@ func TestRevocationClosesOpenConnections(t *testing.T) {
 	os.RemoveAll(file("web"))
 	expectCommand(t, ca+" --agent web", 0, "made")
 	expectCommand(t, ls+" --member-tls-cert "+web.Cert, 0, "zookeeper")
+}
+
+// startWatchCommand runs a command until the test ends. The returned function waits for a line of
+// stdout or stderr that contains want.
+func startWatchCommand(t *testing.T, args string) func(want string) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	r, w := io.Pipe()
+	go func() {
+		defer w.Close()
+		execute(ctx, newRoot(), strings.Fields(args), w, w)
+	}()
+	t.Cleanup(func() {
+		cancel()
+		io.Copy(io.Discard, r)
+	})
+	lines := bufio.NewScanner(r)
+	return func(want string) {
+		t.Helper()
+		for lines.Scan() {
+			if strings.Contains(lines.Text(), want) {
+				return
+			}
+		}
+		t.Fatalf("%s: no output contains %q", args, want)
+	}
 }
 
 func TestRemovingLastAdminUserKeepsListenerClosed(t *testing.T) {

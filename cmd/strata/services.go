@@ -97,6 +97,9 @@ func (c *servicesCommand) run(
 ) error {
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
+	if c.watch {
+		c.cluster.warnings = cmd.ErrOrStderr()
+	}
 	a, err := c.cluster.connect(ctx)
 	if err != nil {
 		return err

@@ -205,10 +205,12 @@ that is below it. The znode need not exist yet. Each event is a line:
 Znodes that you may not read are skipped, and their number is reported on stderr.
 
 If changes come faster than they are read, steps in between are left out, never the last state. It
-goes on through elections, and finds another member when its own is gone.`,
+goes on through elections, and finds another member when its own is gone. If members reject its
+credentials, for example after a revocation, it warns on stderr and keeps retrying.`,
 		Example: `  strata watch /services/api
   strata watch -r /config -o json | while read -r event; do ...; done`,
-		Args: arguments(1, 1),
+		PreRun: func(cmd *cobra.Command, _ []string) { c.cluster.warnings = cmd.ErrOrStderr() },
+		Args:   arguments(1, 1),
 		RunE: c.run(func(
 			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
 		) error {
