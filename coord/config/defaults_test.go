@@ -76,3 +76,20 @@ func TestDecodeErrorsCanBeRedacted(t *testing.T) {
 		}
 	}
 }
+
+func TestEmptyDotEnvValueClearsDefault(t *testing.T) {
+	type database struct {
+		Host string `env:"HOST"`
+		User string `env:"USER"`
+	}
+	type settings struct {
+		Limit int       `env:"LIMIT"`
+		Tags  []string  `env:"TAGS"`
+		DB    *database `envPrefix:"DB_"`
+	}
+	got, want := settings{1, []string{"x"}, &database{"h", "u"}}, settings{1, nil, &database{"", "u"}}
+	err := config.DotEnv.Decode([]byte("LIMIT=\nTAGS=\nDB_HOST=\nUSER="), &got)
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, %v; want %+v", got, err, want)
+	}
+}

@@ -2,6 +2,8 @@ package config
 
 import (
 	"errors"
+	"reflect"
+	"strings"
 
 	"github.com/strata-coord/strata/internal/document"
 )
@@ -25,10 +27,31 @@ func decodeDotEnv(d *document.Document, into any, strict bool) error {
 	} else if err != nil {
 		return err
 	}
+	clearEmptyFields(reflect.ValueOf(into).Elem(), values, "")
 	for _, name := range d.Root.Keys {
 		if strict && !used[name] {
 			return locate(name, document.ErrUnknownField)
 		}
 	}
 	return nil
+}
+
+// clearEmptyFields clears the strings, slices and maps of struct v whose variable is present but
+// empty. The env library skips such variables, which would leave field defaults in place.
+func clearEmptyFields(v reflect.Value, values map[string]string, prefix string) {
+	for i := range v.NumField() {
+		field, tag := reflect.Indirect(v.Field(i)), v.Type().Field(i).Tag
+		name, _, _ := strings.Cut(tag.Get("env"), ",")
+		if !field.CanSet() || name == "-" {
+			continue
+		}
+		switch field.Kind() {
+		case reflect.Struct:
+			clearEmptyFields(field, values, prefix+tag.Get("envPrefix"))
+		case reflect.String, reflect.Slice, reflect.Map:
+			if value, ok := values[prefix+name]; ok && name != "" && value == "" {
+				field.SetZero()
+			}
+		}
+	}
 }

@@ -128,3 +128,16 @@ func renderDotEnv(n *Node) (out []byte) {
 	}
 	return out
 }
+
+// detachStaleReferences returns a copy of root in which each variable whose source text no longer
+// expands to its value is a new node, so that splice rewrites it as a literal.
+func detachStaleReferences(root *Node) *Node {
+	out := root.emptyCopy()
+	for i, n := range root.Items {
+		if n.raw != nil && expandDotEnvValue(string(n.raw), out, len(n.Text)) != n.Text {
+			n = stringNode(n.Text)
+		}
+		out.set(root.Keys[i], n)
+	}
+	return out
+}

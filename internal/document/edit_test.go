@@ -65,3 +65,13 @@ func TestUpdateDotEnv(t *testing.T) {
 		t.Errorf("got %q, %v; want %q", got, err, want)
 	}
 }
+
+func TestUpdateReferencedDotEnvVariable(t *testing.T) {
+	type variables = map[string]string
+	got, err := Editor[variables]{Format: DotEnv}.Update(
+		[]byte("# c\nA=1\nexport B=${A}x\nC=$B\n"),
+		variables{"A": "1", "B": "1x", "C": "1x"}, variables{"A": "2", "B": "1x", "C": "1x"})
+	if want := "# c\nA=2\nexport B=\"1x\"\nC=$B\n"; err != nil || string(got) != want {
+		t.Errorf("got %q, %v; want %q", got, err, want)
+	}
+}

@@ -14,6 +14,7 @@ var (
 	ErrUnknownField = errors.New("unknown field")
 
 	errDepth     = fmt.Errorf("more than %d levels of nesting", maxDepth)
+	errBareTag   = errors.New("a YAML tag has no value: quote strings that start with !")
 	errDuplicate = errors.New("duplicate key")
 	errExpansion = errors.New("aliases or references expand to too much data")
 )

@@ -45,7 +45,9 @@ func (d *Document) render(root *Node) ([]byte, error) {
 			return bytes.TrimLeft(appendTOMLTable(nil, nil, root), "\n"), nil
 		})
 	case DotEnv:
-		candidates = append(candidates, func() ([]byte, error) { return renderDotEnv(root), nil })
+		candidates = append(candidates,
+			func() ([]byte, error) { return d.splice(detachStaleReferences(root)) },
+			func() ([]byte, error) { return renderDotEnv(root), nil })
 	case YAML:
 	default:
 		return nil, unknownFormat(d.Syntax)

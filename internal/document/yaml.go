@@ -146,6 +146,11 @@ func (b *yamlBuilder) buildMap(n *Node, y *yaml.Node, depth int) error {
 }
 
 func resolveYAMLScalar(n *Node, y *yaml.Node) error {
+	// An unquoted string such as !Passw0rd parses as a tag on an empty value.
+	if y.Style == yaml.TaggedStyle && y.Value == "" &&
+		y.Tag != "!!str" && y.Tag != "!!null" && y.Tag != "!!binary" {
+		return &Error{Line: n.Line, Err: errBareTag}
+	}
 	n.Text = y.Value
 	if y.Tag == "!!str" || y.Tag == "!!timestamp" {
 		n.value = y.Value
