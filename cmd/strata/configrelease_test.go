@@ -120,6 +120,8 @@ func TestStagedReleaseCommands(t *testing.T) {
 			"another staged release changes it: end that first: sale"},
 		{"status", 0, "sale  gathering  more\n  10%, zone=b, then everybody; each stage for " +
 			"5m0s\n  /config/limits\n", ""},
+		{"diff|sale", 0, "+500", ""},
+		{"diff|staged", 3, "", "was rolled back"},
 		{"pause|sale", 0, "sale is paused\n", ""},
 		{"pause|sale", 4, "", "it is paused: paused by "},
 		{"resume|sale", 0, "sale is gathering\n", ""},

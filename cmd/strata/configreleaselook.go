@@ -200,6 +200,13 @@ func newReleaseDiff() *cobra.Command {
 				return fmt.Errorf("%s is a file: say \"strata config release apply --dry-run %s\"",
 					args[0], args[0])
 			}
+			if _, err := release.Get(ctx, t, args[0]); errors.Is(err, release.ErrNoRelease) {
+				if staged, ok, err := rolloutOf(ctx, t, args); err != nil {
+					return err
+				} else if ok {
+					return printStagedDiff(ctx, cmd, t, &staged)
+				}
+			}
 			r, err := releaseOf(ctx, t, cmd, args)
 			if err != nil {
 				return err
@@ -215,4 +222,24 @@ func newReleaseDiff() *cobra.Command {
 			return printText(cmd.OutOrStdout(), text.String())
 		}),
 	})
+}
+
+// printStagedDiff prints the changes of a staged release that has not been promoted.
+func printStagedDiff(
+	ctx context.Context, cmd *cobra.Command, t data.Tree, r *rollout.Record,
+) error {
+	if r.State == rollout.Back {
+		complain(cmd.ErrOrStderr(),
+			fmt.Errorf("staged release %s was rolled back, and its values were discarded", r.Name))
+		return codeNoZnode
+	}
+	values, err := rollout.ValuesOf(ctx, t, r)
+	if err != nil {
+		return err
+	}
+	var text strings.Builder
+	for i, v := range values {
+		text.WriteString(diffText(r.Changes[i].Path, v.Was, v.Is, v.Existed, v.Exists))
+	}
+	return printText(cmd.OutOrStdout(), text.String())
 }

@@ -15,6 +15,7 @@ import (
 
 // WithHealth sets a health check for staged values. An error rolls the release back on all hosts.
 // The check is called about once a second while this host has a staged value, and must not block.
+// It must not call [Group.Snapshot], which waits for its result.
 //
 //	config.WithHealth(func(Features) error {
 //		if share := failed.Rate() / calls.Rate(); share > 0.05 {
@@ -172,6 +173,9 @@ func (to *reports) send(ctx context.Context, m stage.Mark, data func() []byte) {
 func (v *Value[T]) reportHealth(ctx context.Context) {
 	s := v.trial
 	r, to := s.release, s.reports
+	if s.shown == nil {
+		v.checked.Store(nil)
+	}
 	if r == nil {
 		return
 	}
@@ -191,7 +195,11 @@ func (v *Value[T]) reportHealth(ctx context.Context) {
 		if err != nil {
 			to.fail(ctx, r, err)
 		}
-		u.healthy = len(to.breaches) == 0
+		// After a deletion Load keeps the previous value, so passing checks prove nothing.
+		u.healthy = len(to.breaches) == 0 && !s.shown.gone
+	}
+	if staged && loaded {
+		v.checked.Store(&checkResult{s.shown, to.failure != "" && r.State == stage.Staged})
 	}
 	if loaded {
 		to.setApplied(ctx, r, staged)

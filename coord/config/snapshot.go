@@ -36,6 +36,7 @@ func (v *Value[T]) In(s *Snapshot) T {
 // waits for the other values to catch up and confirms each with a read that requires a quorum.
 // It fails if ctx expires first, if a read is denied, if a document is invalid (*DecodeError), or
 // if the application has rejected part of a staged release. Earlier snapshots remain usable.
+// A staged value is returned only after it has passed its [WithHealth] check.
 func (g *Group) Snapshot(ctx context.Context) (*Snapshot, error) {
 	var pause steps.Backoff
 	for {
@@ -117,17 +118,23 @@ func (g *Group) trySnapshot(ctx context.Context) (*Snapshot, error) {
 
 // stageState describes how a staged release affected the last read of a value.
 type stageState struct {
-	active   bool       // the value comes from the release
-	base     tiers.Zxid // if active, the znode's Mzxid, or 0 if it did not exist
+	value    *shown     // identifies the staged value; nil if the value is not staged
+	base     tiers.Zxid // if staged, the znode's Mzxid, or 0 if it did not exist
 	rejected bool       // this host is in the stage, but uses the previous value
 }
 
 func (s *trial) stageState() stageState {
 	if s.shown != nil {
-		return stageState{active: true, base: s.shown.under}
+		return stageState{value: s.shown, base: s.shown.under}
 	}
 	r := s.release
 	return stageState{rejected: r != nil && r.State == stage.Staged && r.Name == s.refused}
+}
+
+// checkResult is the outcome of the health and metric checks of a staged value.
+type checkResult struct {
+	value    *shown
+	rejected bool
 }
 
 // capture is the state of a Value at one instant.
@@ -138,7 +145,13 @@ type capture struct {
 	pending bool // a notification has not been processed yet
 }
 
-func (v *Value[T]) loadPointer() any { return v.current.Load() }
+// loadPointer returns the current *T. It is nil for a rejected value, which matches no snapshot.
+func (v *Value[T]) loadPointer() any {
+	if c := v.checked.Load(); c != nil && c.rejected {
+		return (*T)(nil)
+	}
+	return v.current.Load()
+}
 
 func (v *Value[T]) capture() capture {
 	ordered := v.tier.Contract(v.path).ReplicatedZxids
@@ -160,7 +173,7 @@ func (v *Value[T]) verify(ctx context.Context, c *capture) error {
 	k := &c.known
 	current := view.Stat.Mzxid == k.at
 	switch {
-	case k.stage.active:
+	case k.stage.value != nil:
 		current = view.Stat.Mzxid == k.stage.base
 	case k.at == 0 || k.gone != nil:
 		current = missing
@@ -176,8 +189,23 @@ func (v *Value[T]) verify(ctx context.Context, c *capture) error {
 		return fmt.Errorf("%s: %w", v.path, errCatchingUp)
 	case k.stage.rejected:
 		return fmt.Errorf("%s: %w", v.path, errStageRejected)
-	case k.gone != nil:
-		return nil
+	case k.gone == nil && k.bad != nil:
+		return k.bad
+	case k.stage.value != nil:
+		return v.verifyHealth(k.stage.value)
 	}
-	return k.bad
+	return nil
+}
+
+// verifyHealth fails if the staged value was rejected or awaits its first health check.
+func (v *Value[T]) verifyHealth(staged *shown) error {
+	c := v.checked.Load()
+	switch checked := c != nil && c.value == staged; {
+	case checked && c.rejected:
+		return fmt.Errorf("%s: %w", v.path, errStageRejected)
+	case !checked && v.health != nil:
+		v.ear.wake.Set()
+		return fmt.Errorf("%s: %w: the health check is pending", v.path, tiers.ErrUnavailable)
+	}
+	return nil
 }

@@ -37,6 +37,9 @@ type Value[T any] struct {
 	generation uint64    // counts stores to current. Guarded by mu
 	looked     time.Time // when the znode itself was looked at last. Guarded by mu
 
+	// checked is the latest check of a staged value, or nil. Only run writes it.
+	checked atomic.Pointer[checkResult]
+
 	// coming is a large value that is being fetched; nil: none. Owned by Bind, and then by run
 	coming *download
 

@@ -100,7 +100,13 @@ func (s *Steerer) startStage(ctx context.Context, t *turn) error {
 	switch {
 	case len(names) > 0:
 	case time.Since(t.since) < firstHostTimeout:
-		return nil
+		reason := fmt.Sprintf("%sno host of stage %v has reported yet; the release pauses "+
+			"within %v", waitingPrefix, next, firstHostTimeout)
+		if r.Why == reason || time.Since(t.since) < stragglersFor {
+			return nil
+		}
+		r.is(r.State, reason)
+		return s.commit(ctx, t)
 	case len(points) == 0:
 		return s.pause(ctx, t, "no host reports that it uses one of the values: applications "+
 			"take part with config.Bind, and files with strata config sync")
@@ -185,6 +191,13 @@ func (t *turn) collectEvidence() *evidence {
 	e := &evidence{
 		now: t.now, interval: in.Heartbeat, changes: in.Changes, metrics: in.While,
 		hosts: t.hosts.meantOnes(r.Name, &in.Has), canaries: t.canaries(r.Name, &in.Has),
+	}
+	for _, s := range r.Stages[:r.Stage+1] {
+		for _, name := range s.Hosts {
+			if t.hosts[name] == nil {
+				e.absent = append(e.absent, name)
+			}
+		}
 	}
 	// An early stage may test only some of the values. All of them need evidence before the whole
 	// fleet receives them, except for the deletion of a value that no host uses.

@@ -297,3 +297,37 @@ func TestLegacyCanaryNeedsConfirmation(t *testing.T) {
 		f.expect(rollout.Released, "")
 	})
 }
+
+func TestAbsentNamedCanaryPauses(t *testing.T) {
+	onFleet(t, 1, func(f *fleet) {
+		f.stageRelease(5*time.Second, "web-0,web-1")
+		f.expect(rollout.Paused, "canary web-1 does not report")
+		f.start(1)
+		f.must(rollout.Resume(f.Context(), f, "r", ""))
+		f.expect(rollout.Released, "")
+	})
+}
+
+func TestDeletionOfBoundValuePauses(t *testing.T) {
+	onFleet(t, 1, func(f *fleet) {
+		r := release.Release{Name: "r", Changes: []release.Change{{Path: "/config/a", Delete: true}}}
+		how := rollout.How{For: 5 * time.Second, Stages: []rollout.Stage{{Percent: 100}}}
+		f.must(rollout.Begin(f.Context(), f, r, how))
+		f.expect(rollout.Paused, "web-0 still uses /config/a")
+	})
+}
+
+func TestStageWithoutHostsLogsProgress(t *testing.T) {
+	onFleet(t, 1, func(f *fleet) {
+		f.stageRelease(5*time.Second, "web-1")
+		<-time.After(12 * time.Second)
+		r, err := rollout.Get(f.Context(), f, "r")
+		f.must(nil, err)
+		f.wants(r, rollout.Gathering, "waiting: no host of stage web-1")
+		if len(r.Log) != 2 {
+			f.Errorf("log = %v, want the start and one progress entry", r.Log)
+		}
+		f.start(1)
+		f.expect(rollout.Released, "")
+	})
+}

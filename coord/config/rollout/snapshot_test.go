@@ -3,12 +3,14 @@ package rollout_test
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/config/rollout"
+	"github.com/strata-coord/strata/tiers"
 )
 
 func TestGroupSnapshotFollowsStages(t *testing.T) {
@@ -51,5 +53,40 @@ func TestGroupSnapshotFollowsStages(t *testing.T) {
 		}
 		f.until("bad", ended)
 		expect(2)
+	})
+}
+
+func TestSnapshotRequiresHealthyStagedValue(t *testing.T) {
+	onFleet(t, 1, func(f *fleet) {
+		f.stageRelease(time.Minute, "web-0")
+		f.awaitCanaries()
+		f.must(rollout.Pause(f.Context(), f, "r", "")) // prevents the rollback
+		var failing atomic.Bool
+		bind := func() *config.Group {
+			g := config.NewGroup(config.On(f, config.Host{Name: "web-0"}))
+			v, err := config.Bind(f.Context(), g, "/config/a", config.YAML,
+				config.WithHealth(func(limits) error {
+					if failing.Load() {
+						return errors.New("unhealthy")
+					}
+					return nil
+				}))
+			f.must(nil, err)
+			f.Cleanup(v.Close)
+			return g
+		}
+		cached := bind()
+		f.must(cached.Snapshot(f.Context()))
+		failing.Store(true)
+		if _, err := bind().Snapshot(f.Context()); !errors.Is(err, tiers.ErrBadValue) {
+			f.Errorf("before the first check: %v, want ErrBadValue", err)
+		}
+		<-time.After(2 * time.Second)
+		if _, err := cached.Snapshot(f.Context()); !errors.Is(err, tiers.ErrBadValue) {
+			f.Errorf("after a later check: %v, want ErrBadValue", err)
+		}
+		f.must(rollout.Withdraw(f.Context(), f, "r", "", ""))
+		synctest.Wait()
+		f.must(cached.Snapshot(f.Context()))
 	})
 }

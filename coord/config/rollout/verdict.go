@@ -15,6 +15,7 @@ type evidence struct {
 	interval time.Duration // between heartbeats
 	hosts    []*Host       // that have the release
 	canaries []*reporter   // on these hosts
+	absent   []string      // hosts that a stage names but that have not reported
 	changes  []stage.Change
 	// required holds the changes that need evidence even if no canary uses them, by index.
 	required map[int]bool
@@ -46,7 +47,7 @@ func (b *bake) judge(e *evidence, want time.Duration) (v verdict, reason string)
 	if reason = e.failure(); reason != "" {
 		return rollBack, reason
 	}
-	reason = cmp.Or(e.serviceGap(), e.valueGap(), e.hostGap())
+	reason = cmp.Or(e.absenceGap(), e.serviceGap(), e.valueGap(), e.hostGap())
 	if reason == "" && b.complete && b.total < want {
 		b.total += e.now - b.last
 		b.credited = e.now
@@ -97,12 +98,28 @@ func (e *evidence) failure() string {
 	return ""
 }
 
+// absenceGap describes a named canary that has not reported, or returns "".
+func (e *evidence) absenceGap() string {
+	if len(e.absent) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("canary %s does not report that it uses one of the values: start its "+
+		"application, or roll back and correct the stage", e.absent[0])
+}
+
 // valueGap describes a value without a healthy canary, or returns "".
 func (e *evidence) valueGap() string {
 	consumer, healthy := make(map[int]string), make(map[int]bool)
 	for _, p := range e.canaries {
 		for _, i := range p.Uses {
 			consumer[i], healthy[i] = p.host, healthy[i] || e.isHealthy(p)
+		}
+	}
+	// Deletions come first, because one makes the whole Group of its consumer unhealthy.
+	for i, c := range e.changes {
+		if c.Deleted && consumer[i] != "" && !healthy[i] {
+			return fmt.Sprintf("%s still uses %s and has not tested its deletion: roll back, then "+
+				"remove the consumers or delete it without stages", consumer[i], c.Path)
 		}
 	}
 	// A legacy canary may use any value. The operator confirms such a stage: see Steerer.judge.
