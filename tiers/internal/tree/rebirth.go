@@ -225,7 +225,9 @@ func (t *Tree) Rebirth(at int64, key []byte, identity [16]byte) error {
 	t.zxid = dawn(t.zxid, 0, t.at, at, key)
 	t.at = max(t.at, at)
 	t.changes.endAll(t.zxid)
-	t.discardStagedValues() // at every level: no other member replays a rebirth
+	if t.level >= Level2 { // state that release 0.2.0 saved must open unchanged
+		t.discardStagedValues()
+	}
 	t.key = bytes.Clone(key)
 	var last uint32
 	for n, m := range t.members {

@@ -23,8 +23,8 @@ func TestRestoreAdjustsOwnZnodes(t *testing.T) {
 		if err := reborn.Rebirth(9000, []byte("key"), [16]byte{9}); err != nil {
 			t.Fatal(err)
 		}
-		if reborn.reread().exists(staged) {
-			t.Errorf("level %d: a new cluster has the staged values", level)
+		if got := !reborn.reread().exists(staged); got != want {
+			t.Errorf("level %d: new cluster discarded staged values = %v, want %v", level, got, want)
 		}
 
 		restage(t, d.Tree, 5000, backup)
