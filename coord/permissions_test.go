@@ -351,9 +351,9 @@ func TestHealthReportsAreBoundToSender(t *testing.T) {
 		c.must(owner(setOp(host+",live.1", `{"uses":[0]}`)))
 		c.must(other(createOp(stage.ReportPath("sale", "db-1", stage.Uses), "{}")))
 		for name, submit := range map[string]submitFunc{
-			"another agent":            other,
+			"another agent":      other,
 			"an agent as Anyone": c.goClient(db, []tiers.Identity{tiers.Anyone}),
-			"a ZooKeeper client":       c.zkClient(c.node.Tier(), c.node.Sessions(), asReader),
+			"a ZooKeeper client": c.zkClient(c.node.Tier(), c.node.Sessions(), asReader),
 		} {
 			for _, op := range []tiers.Op{
 				createOp(host+",bad", "x"), setOp(host+",live.1", "{}"), deleteOp(host + ",live.1"),

@@ -176,7 +176,8 @@ func (s *Steerer) judge(ctx context.Context, t *turn) error {
 			"every value, then resume")
 	case verdict == promote:
 		return s.startStage(ctx, t)
-	case reason != "" && !waiting && t.now-t.bake.credited > lostAfter(e.interval):
+	case reason != "" && !waiting && t.now-t.bake.credited > max(lostAfter(e.interval), r.For/100):
+		// The log is bounded, so a long stage does not record every short gap.
 		r.is(Running, waitingPrefix+reason)
 	case reason == "" && waiting:
 		r.is(Running, fmt.Sprintf("stage %v continues", r.Stages[r.Stage]))

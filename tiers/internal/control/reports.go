@@ -141,7 +141,7 @@ func (r *request) requireHost(from sender, release, name string) error {
 	host, _, _ := strings.Cut(name, ",")
 	path := reportsPath + "/" + release + "/" + host
 	switch claim, claimed := r.state.Lookup(path); {
-	case claimed && !from.sharesHost(ownerOf(&claim)):
+	case claimed && !from.sharesHost(ownerOf(&claim)) && !isUnowned(&claim):
 		return fmt.Errorf("another sender reports as host %s: set a distinct STRATA_HOST", host)
 	case !claimed && !r.isNew(path) && r.state.Ordered():
 		// The claim may have been lost in a failover, so the sender should retry both reports.
@@ -149,6 +149,16 @@ func (r *request) requireHost(from sender, release, name string) error {
 			tiers.ErrUnavailable, host, release)
 	}
 	return nil
+}
+
+// isUnowned reports whether a host's claim dates from release 0.2.0, which recorded no sender. The
+// host must be able to continue its staged release after an upgrade.
+func isUnowned(claim *Znode) bool {
+	var report struct {
+		Heartbeats bool `json:"heartbeats"`
+	}
+	return ownerOf(claim) == sender{} && json.Unmarshal(claim.Data, &report) == nil &&
+		!report.Heartbeats
 }
 
 // requireUsedValues checks read permission on the values that a heartbeat provides evidence for.

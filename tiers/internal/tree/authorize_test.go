@@ -150,6 +150,10 @@ func TestAuthorizeReports(t *testing.T) {
 	check("new address", nil, overwrite(host+",live.1", `{"uses":[0,7,-1]}`), db, remote, alice)
 	check("oversized", denied, overwrite(host, strings.Repeat("x", 64<<10+1)), web)
 	check("delete", denied, deleteAny(host), web, local, alice)
+
+	d.must(0, put(host+"-old", "{}"), put(host+"-member", `{"heartbeats":true}`))
+	check("claim from 0.2.0", nil, put(host+"-old,live.1", ""), web, local, alice)
+	check("claim of a member", denied, put(host+"-member,live.1", ""), web, local, alice)
 }
 
 func TestOnlyExpiredRecordsCanBePruned(t *testing.T) {
