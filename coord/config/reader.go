@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 
 	"github.com/strata-coord/strata/coord/data/large"
@@ -25,6 +26,8 @@ type Reader struct {
 
 	last *round          // the last one
 	uses map[string]*use // the staged releases of what was read, by name
+
+	suspect *use // the release that Tell withheld last; nil once the failure is attributed
 }
 
 // use is what a Reader knows of a staged release that changes values which it reads.
@@ -122,41 +125,80 @@ func (r *Reader) begin(ctx context.Context) *round {
 	return now
 }
 
-// Concerned tells whether a staged release changes what was read last, or has done so.
+// Concerned reports whether a staged release that affects the values of the last Read has begun,
+// changed or finished since that Read.
 func (r *Reader) Concerned(ctx context.Context) bool {
 	p, _ := r.look(ctx)
-	return len(r.uses) > 0 || slices.ContainsFunc(p.Releases, func(x stage.Release) bool {
-		return slices.ContainsFunc(x.Changes, func(c stage.Change) bool {
-			for s := range r.last.seen {
-				if tiers.AtOrBelow(c.Path, s.path) {
-					return true
-				}
-			}
-			return false
-		})
-	})
+	return !reflect.DeepEqual(r.filterReleases(p), r.filterReleases(r.last.plan))
 }
 
-// Tell says how the program does with what the last Read has shown; nil: well. If that may be the
-// fault of a staged release, Tell returns true: then the program has to Read again, gets the former
-// values, and tells how it does with these. If that is well, the release goes back, on all hosts.
+// filterReleases returns the releases in p that affect the Reader.
+func (r *Reader) filterReleases(p stage.Plan) (relevant []stage.Release) {
+	wasRead := func(c stage.Change) bool {
+		for s := range r.last.seen {
+			if tiers.AtOrBelow(c.Path, s.path) {
+				return true
+			}
+		}
+		return false
+	}
+	for _, x := range p.Releases {
+		if r.uses[x.Name] != nil || slices.ContainsFunc(x.Changes, wasRead) {
+			relevant = append(relevant, x)
+		}
+	}
+	return relevant
+}
+
+// ErrServiceDown, passed to [Reader.Tell], reports that the values were accepted but the service
+// that uses them is not running. Staged releases that the service has run with are rolled back.
+// Other releases get no evidence of health.
+var ErrServiceDown = errors.New("the service is not running")
+
+// Tell reports the result of applying the last Read; wrong is nil on success. While Tell returns
+// true, the caller must Read, apply and Tell again. Each failure withholds one more staged release
+// from Read. The release whose removal fixes the failure is rolled back on all hosts, and the
+// others are shown again.
 func (r *Reader) Tell(ctx context.Context, wrong error) (again bool) {
 	if ctx.Err() != nil || steps.Retryable(wrong) || errors.Is(wrong, large.ErrGone) {
-		return false // it says nothing of the values
+		return false // the failure is unrelated to the values
+	}
+	down := errors.Is(wrong, ErrServiceDown)
+	accepted := wrong == nil || down
+	if accepted {
+		if r.suspect != nil {
+			r.suspect.guilty, r.suspect = true, nil
+		}
+	} else if r.suspect = r.chooseSuspect(); r.suspect != nil {
+		r.suspect.failed, r.suspect.inputs, again = wrong, r.last.inputs, true
 	}
 	for _, u := range r.uses {
 		switch {
-		case wrong != nil && u.shown:
-			u.failed, u.inputs, again = wrong, r.last.inputs, true
-		case wrong != nil && !u.guilty:
+		case u.release.State != stage.Staged:
 			u.failed = nil
-		case wrong == nil:
-			u.guilty = u.failed != nil
-			if u.release.State != stage.Staged {
-				u.failed = nil
+			if down {
+				u.setApplied(ctx, u.release, false)
 			}
+		case u.guilty && u.failed != nil:
+			u.fail(ctx, u.release, u.failed, u.inputs...)
+		case down && u.applied:
+			u.failed, u.guilty, again = wrong, true, true
+			u.fail(ctx, u.release, wrong, r.last.inputs...)
+		case u.failed != nil && r.suspect == nil:
+			u.failed, again = nil, again || accepted
 		}
 		r.reportResult(ctx, u, wrong == nil)
 	}
 	return again
+}
+
+// chooseSuspect returns a release that the last Read has shown, or nil if there is none. It prefers
+// one that has never been applied, so that a working release stays installed.
+func (r *Reader) chooseSuspect() (suspect *use) {
+	for _, x := range r.last.plan.Releases {
+		if u := r.uses[x.Name]; u != nil && u.shown && (suspect == nil || !u.applied) {
+			suspect = u
+		}
+	}
+	return suspect
 }
