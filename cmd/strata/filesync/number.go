@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"slices"
 	"strings"
 	"text/template"
 )
@@ -68,6 +69,8 @@ func adaptNumberFunctions(f template.FuncMap) {
 	for _, name := range []string{"ne", "lt", "le", "gt", "ge"} {
 		f[name] = newComparison(name)
 	}
+	f["has"], f["mustHas"] = hasItem, hasItem
+	f["without"], f["mustWithout"] = omitItems, omitItems
 	f["printf"] = formatNumbers
 	equal := newComparison("eq")
 	f["eq"] = func(a, b any, more ...any) (bool, error) {
@@ -78,6 +81,38 @@ func adaptNumberFunctions(f template.FuncMap) {
 		}
 		return false, nil
 	}
+}
+
+// equalItems is reflect.DeepEqual, except that two numbers compare by value.
+func equalItems(a, b any) bool {
+	a, b = stripSpelling(a), stripSpelling(b)
+	if x, y := reflect.ValueOf(a), reflect.ValueOf(b); x.CanInt() && y.CanInt() {
+		return x.Int() == y.Int()
+	}
+	return reflect.DeepEqual(promoteInteger(a, b), promoteInteger(b, a))
+}
+
+func hasItem(item, list any) (bool, error) {
+	if list == nil {
+		return false, nil
+	}
+	rest, err := omitItems(list, item)
+	return err == nil && len(rest) < reflect.ValueOf(list).Len(), err
+}
+
+func omitItems(list any, omit ...any) ([]any, error) {
+	items := reflect.ValueOf(list)
+	if items.Kind() != reflect.Slice && items.Kind() != reflect.Array {
+		return nil, fmt.Errorf("want a list, got %T", stripSpelling(list))
+	}
+	rest := []any{}
+	for i := range items.Len() {
+		item := items.Index(i).Interface()
+		if !slices.ContainsFunc(omit, func(other any) bool { return equalItems(item, other) }) {
+			rest = append(rest, item)
+		}
+	}
+	return rest, nil
 }
 
 // formatNumbers is fmt.Sprintf, except that float verbs accept integers. Templates written for

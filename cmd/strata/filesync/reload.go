@@ -104,20 +104,34 @@ func (s *Syncer) sendSignal() error {
 	if s.unsignaled != nil && *s.unsignaled == state {
 		return nil // an unrelated process may have reused a stale PID by now
 	}
-	if state.pid != 0 {
+	if state.pid != 0 && processAlive(state.pid) {
 		err := signalProcess(state.pid, s.cfg.Signal)
 		if err == nil {
-			s.unsignaled = nil
+			s.unsignaled, s.servicePID = nil, state.pid
 		}
 		if !errors.Is(err, os.ErrProcessDone) {
 			return err
 		}
 	}
-	s.unsignaled = &state
+	s.unsignaled, s.servicePID = &state, 0
 	s.cfg.Logger.Warn("files installed, but there is no process to signal",
 		"pid_file", s.cfg.PIDFile)
 	return nil
 }
+
+// findService reports whether there is a process to monitor. It consults the PID file if no signal
+// has identified one, as when the files were already up to date.
+func (s *Syncer) findService() bool {
+	if s.servicePID == 0 && s.unsignaled == nil {
+		state, err := readPIDFile(s.cfg.PIDFile)
+		if err == nil && state.pid != 0 && processAlive(state.pid) {
+			s.servicePID = state.pid
+		}
+	}
+	return s.servicePID != 0
+}
+
+func (s *Syncer) serviceExited() bool { return s.servicePID != 0 && !processAlive(s.servicePID) }
 
 func signalProcess(pid int, name string) error {
 	sig, err := parseSignal(name)

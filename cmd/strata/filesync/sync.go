@@ -13,6 +13,7 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"slices"
 	"strings"
 	"text/template"
 	"time"
@@ -57,6 +58,7 @@ const (
 	minInterval    = time.Second      // between passes, to batch changes
 	resyncInterval = 30 * time.Second // between idle passes, which detect local changes
 	maxRetryDelay  = time.Minute
+	probeInterval  = 250 * time.Millisecond // between liveness checks of the service
 )
 
 // Syncer reconciles one set of files. It is not safe for concurrent use.
@@ -75,6 +77,7 @@ type Syncer struct {
 	// unsignaled is the state of the PID file when a signal last found no process. It is nil if no
 	// signal is outstanding.
 	unsignaled *pidState
+	servicePID int // the monitored process; 0 if none is known to be running
 }
 
 // New validates c and returns a Syncer. It does not modify any file.
@@ -134,16 +137,30 @@ func (s *Syncer) Diff(ctx context.Context) (string, error) {
 
 // Sync reconciles the files once and returns those that it updated.
 func (s *Syncer) Sync(ctx context.Context) (changed []string, err error) {
-	changed, err = s.reconcile(ctx)
-	if err == nil && s.unsignaled != nil {
-		return changed, nil // a stopped service is no evidence for a staged release
+	// Check before reloading: a supervisor may already have replaced the process.
+	if s.serviceExited() {
+		s.cfg.Logger.Warn("service exited", "pid", s.servicePID, "pid_file", s.cfg.PIDFile)
+		s.values.Tell(ctx, fmt.Errorf("%w: process %d exited", config.ErrServiceDown, s.servicePID))
+		s.servicePID = 0
 	}
-	if s.values.Tell(ctx, err) {
-		s.cfg.Logger.Warn("staged values failed; retrying with the previous values", "err", err)
-		changed, err = s.reconcile(ctx)
-		s.values.Tell(ctx, err)
+	for {
+		updated, err := s.reconcile(ctx)
+		for _, file := range updated {
+			if !slices.Contains(changed, file) {
+				changed = append(changed, file)
+			}
+		}
+		result := err
+		if err == nil && s.cfg.Signal != "" && !s.findService() {
+			result = config.ErrServiceDown
+		}
+		if !s.values.Tell(ctx, result) {
+			return changed, err
+		}
+		if err != nil {
+			s.cfg.Logger.Warn("staged values failed; retrying with the previous values", "err", err)
+		}
 	}
-	return changed, err
 }
 
 // reconcile runs one pass.
@@ -232,10 +249,19 @@ func (s *Syncer) Follow(ctx context.Context, report func(changed []string, err e
 }
 
 // waitForChange blocks until a dependency changes, for at least minInterval and at most timeout.
+// It also returns when the service exits.
 func (s *Syncer) waitForChange(ctx context.Context, timeout time.Duration, stages notifier) {
 	latest, earliest := time.After(timeout), time.After(minInterval)
+	var probe <-chan time.Time
+	if s.servicePID != 0 {
+		probe = time.Tick(probeInterval)
+	}
 	for changed := false; !changed; {
 		select {
+		case <-probe:
+			if s.serviceExited() {
+				return
+			}
 		case <-stages:
 			changed = s.values.Concerned(ctx)
 		case <-s.watches.wake:

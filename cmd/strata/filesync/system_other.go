@@ -30,6 +30,8 @@ func (*attributes) setOwner(string) error { return errSystem }
 
 func parseSignal(string) (os.Signal, error) { return nil, errSystem }
 
+func processAlive(int) bool { return false }
+
 func killGroupOnCancel(*exec.Cmd) {}
 
 func isMountPointError(error) bool { return false }

@@ -111,6 +111,16 @@ func parseSignal(name string) (os.Signal, error) {
 	return nil, fmt.Errorf("unknown signal %q: want one like HUP or USR1", name)
 }
 
+// processAlive reports whether a process is running. A zombie accepts signals, so it is only
+// recognized on systems with a Linux-style /proc.
+func processAlive(pid int) bool {
+	if data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)); err == nil &&
+		strings.Contains(string(data), "\nState:\tZ") {
+		return false
+	}
+	return !errors.Is(syscall.Kill(pid, 0), syscall.ESRCH)
+}
+
 // killGroupOnCancel makes a timeout kill the command's children too.
 func killGroupOnCancel(c *exec.Cmd) {
 	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

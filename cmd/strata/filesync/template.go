@@ -31,6 +31,7 @@ func (r *renderer) execute(name, text string, local bool) ([]byte, error) {
 	t, err := template.New(name).Option("missingkey=error").
 		Funcs(r.functions(text, local)).Parse(text)
 	if err == nil {
+		rejectNullOutput(t)
 		err = t.Execute(&out, nil)
 	}
 	if err != nil && r.protected {
@@ -166,7 +167,7 @@ func redact(err error, name, publicText string) error {
 		strings.Contains(publicText, "fail "+strconv.Quote(message)) {
 		reason = message
 	}
-	for _, known := range []error{tiers.ErrNoNode, tiers.ErrNoAuth, tiers.ErrUnavailable} {
+	for _, known := range []error{tiers.ErrNoNode, tiers.ErrNoAuth, tiers.ErrUnavailable, errNull} {
 		if errors.Is(err, known) {
 			reason = known.Error()
 		}

@@ -42,6 +42,11 @@ func TestTemplateParsesDocuments(t *testing.T) {
 		{`6`, `list (gt (fromJson $v) 5.0) (eq (fromJson $v) 5 6) (eq $v "x") (eq nil nil)`,
 			"[true true false true]"},
 		{`2592000`, `printf "%*d %.0f %d" 2 1 (fromJson $v) (fromJson $v)`, " 1 2592000 2592000"},
+		{`[80, 1.50]`, `list (has 80 (fromYaml $v)) (mustHas 1.5 (fromJson $v))`, "[true true]"},
+		{`[80]`, `list (has "80" (fromYaml $v)) (has 81 (fromYaml $v))`, "[false false]"},
+		{`[80, 1.10, 2.0, x]`, `without (fromYaml $v) 80 2 "x"`, "[1.10]"},
+		{`a:`, `$a := (fromYaml $v).a }}{{ $a | default "x" }}{{ toJson $a`, "xnull"},
+		{`<no value>`, `$v`, "<no value>"},
 		{`1`, `randInt 3 4`, "3"},
 		{`{"a": 0.0}`, `not (fromJson $v).a`, "true"},
 		{`{"a": 1.50}`, `fromJson $v | toYaml | fromYaml | toJson | contains ":1.5"`, "true"},
@@ -58,6 +63,18 @@ func TestTemplateParsesDocuments(t *testing.T) {
 	l.put("/config/a", `["a", "b`)
 	for _, parser := range []string{"fromJson", "fromYaml", "fromToml", "fromDotenv"} {
 		l.fails(l.render(nil, `{{ value "/config/a" | `+parser+` }}`), "error calling "+parser)
+	}
+}
+
+func TestTemplateRejectsNullOutput(t *testing.T) {
+	l := newLab(t)
+	for _, text := range []string{
+		`{{ $v.a }}`,
+		`{{ index $v "missing" }}`,
+		`{{ range $v }}{{ if . }}{{ else }}{{ . }}{{ end }}{{ end }}`,
+		`{{ define "t" }}{{ with . }}{{ .a }}{{ end }}{{ end }}{{ template "t" $v }}`,
+	} {
+		l.fails(l.render(nil, `{{ $v := fromYaml "a:" }}`+text), "null or missing")
 	}
 }
 

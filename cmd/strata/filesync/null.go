@@ -1,0 +1,49 @@
+package filesync
+
+import (
+	"errors"
+	"text/template"
+	"text/template/parse"
+)
+
+const nullGuard = "output" // the name of the check in error messages
+
+var errNull = errors.New(`the value is null or missing: use "default" or "with" if it is optional`)
+
+// rejectNullOutput makes t fail where text/template would print "<no value>".
+func rejectNullOutput(t *template.Template) {
+	t.Funcs(template.FuncMap{nullGuard: func(v any) (any, error) {
+		if v == nil {
+			return nil, errNull
+		}
+		return v, nil
+	}})
+	for _, defined := range t.Templates() {
+		guardActions(defined.Root)
+	}
+}
+
+// guardActions appends nullGuard to every pipeline whose result is printed.
+func guardActions(lists ...*parse.ListNode) {
+	for _, list := range lists {
+		if list == nil {
+			continue
+		}
+		for _, node := range list.Nodes {
+			switch n := node.(type) {
+			case *parse.ActionNode:
+				if len(n.Pipe.Decl) == 0 {
+					n.Pipe.Cmds = append(n.Pipe.Cmds, &parse.CommandNode{
+						NodeType: parse.NodeCommand, Pos: n.Pos,
+						Args: []parse.Node{parse.NewIdentifier(nullGuard).SetPos(n.Pos)}})
+				}
+			case *parse.IfNode:
+				guardActions(n.List, n.ElseList)
+			case *parse.RangeNode:
+				guardActions(n.List, n.ElseList)
+			case *parse.WithNode:
+				guardActions(n.List, n.ElseList)
+			}
+		}
+	}
+}
