@@ -19,6 +19,7 @@ import (
 func TestShardsInACluster(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
+		defer func() { <-time.After(time.Minute) }() // memberlist does not join its last probe
 		const count = 9
 		ctx := t.Context()
 		network := simnet.New(3)

@@ -147,7 +147,7 @@ func TestStringsRoundTrip(t *testing.T) {
 			s += parts[r.IntN(len(parts))]
 		}
 		for _, f := range []Format{YAML, DotEnv} {
-			if f == DotEnv && strings.ContainsAny(s, "\x00\xff") {
+			if f == DotEnv && (strings.Contains(s, "\x00") || strings.Contains(s, "\xff")) {
 				continue
 			}
 			var got map[string]string
