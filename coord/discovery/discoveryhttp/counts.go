@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/internal/steps"
@@ -46,29 +47,26 @@ func (h *Handler) names(w http.ResponseWriter, r *http.Request) {
 			answer.Services = append(answer.Services, name)
 		}
 	}
-	answer.Services, answer.Hidden = h.filterReadable(ctx, answer.Services)
+	answer.Hidden = h.countUnreadable(ctx, answer.Services)
 	if r.URL.Query().Get("counts") == "true" {
 		answer.Counts = h.count(ctx, answer.Services[:min(len(answer.Services), mostCounts)])
 	}
 	sendJSON(w, answer)
 }
 
-// filterReadable removes the services whose ACLs deny reading, and counts them.
-func (h *Handler) filterReadable(ctx context.Context, names []string) (_ []string, hidden int) {
-	denied := make([]bool, len(names))
+// countUnreadable counts the services whose ACLs hide their instances. Their names stay in the
+// listing, because the parent's ACL governs those.
+func (h *Handler) countUnreadable(ctx context.Context, names []string) int {
+	var denied atomic.Int64
 	_ = steps.Each(len(names), func(i int) error {
 		_, err := h.node.Tier().Read(ctx,
 			tiers.Query{Path: h.dir + "/" + names[i], Want: tiers.WantStat, Prefix: true})
-		denied[i] = errors.Is(err, tiers.ErrNoAuth)
-		return nil // after other errors the name stays: the parent's ACL allows listing it
-	})
-	readable := make([]string, 0, len(names))
-	for i, name := range names {
-		if !denied[i] {
-			readable = append(readable, name)
+		if errors.Is(err, tiers.ErrNoAuth) {
+			denied.Add(1)
 		}
-	}
-	return readable, len(names) - len(readable)
+		return nil // no single service fails the listing
+	})
+	return int(denied.Load())
 }
 
 func (h *Handler) count(ctx context.Context, names []string) []Count {

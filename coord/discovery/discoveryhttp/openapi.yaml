@@ -32,7 +32,7 @@ paths:
                   services:
                     type: array
                     items: {type: string}
-                  hidden: {type: integer, description: The number of services hidden by ACLs.}
+                  hidden: {type: integer, description: The number of services whose instances are hidden by ACLs.}
                   counts:
                     type: array
                     items:
