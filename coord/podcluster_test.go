@@ -28,6 +28,8 @@ type podCluster struct {
 	dirs  map[string]string
 	wiped bool     // a disk was wiped since the last awaitRecovery
 	nodes sync.Map // name to running *Node
+
+	neighbours int // running
 }
 
 var _ nemesis.Orchestrator = (*podCluster)(nil)
@@ -187,22 +189,31 @@ func (c *podCluster) Move(name, host string) {
 }
 
 func (c *podCluster) Wipe(name string) bool {
-	if c.wiped {
+	if c.wiped || c.neighbours > 0 {
 		return false
 	}
 	c.wiped, c.dirs[name] = true, c.w.t.TempDir()
 	return true
 }
 
-// StartNeighbour uses this cluster's key and certificate, so only the cluster ID differs.
+// StartNeighbour uses this cluster's key and certificate, so only the cluster ID differs. After a
+// wipe it uses its own key: an empty member joins any cluster that accepts it at a Join address.
 func (c *podCluster) StartNeighbour(name, host string) func() error {
 	cfg := Config{Name: name, Dir: c.w.t.TempDir(), KeyFile: c.base.KeyFile, TLS: c.base.TLS}
+	if c.wiped {
+		cfg.KeyFile, cfg.TLS = filepath.Join(c.w.t.TempDir(), "key"), Config{}.TLS
+		if err := os.WriteFile(cfg.KeyFile, []byte(NewKey()), 0o600); err != nil {
+			c.w.t.Fatal(err)
+		}
+	}
+	c.neighbours++
 	n := c.w.open(cfg, c.NewHost())
 	c.w.mark(n, "neighbour")
 	n.Close()
 	c.Net().Up(host)
 	n = c.w.open(cfg, host)
 	return func() error {
+		c.neighbours--
 		ready(c.w.t, n)
 		c.w.isOf(n, "neighbour")
 		c.w.knows(n, name)
