@@ -111,8 +111,16 @@ func (s *steward) recruit(ctx context.Context, name string) {
 	}
 	addr := r.Address
 	s.mu.Unlock()
+	// During a scale-down, gossip lists many members that have exited. The instance would spend
+	// the handover's deadline on connection timeouts, so it only receives reachable voters.
+	var voters []string
+	for _, m := range s.member.roster.seats() {
+		if m.votes && !s.downFor(m.name, 0) {
+			voters = append(voters, m.addr)
+		}
+	}
 	err := s.instance.near.ask(ctx, methodVote, addr, &voteCall{
-		Cluster: s.member.belonging.cluster(), Members: s.member.roster.addresses(),
+		Cluster: s.member.belonging.cluster(), Members: voters,
 	}, nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -39,17 +39,15 @@ func (t *Tier) Complete() bool {
 	return done
 }
 
-// progress counts the members with which this one has been compared, and those with which it has
-// not.
+// progress counts the members whose records this one has fetched, including members that have
+// since left, and the given members whose records it has not fetched.
 func (s *spread) progress(of []Member) (had, missing int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, m := range of {
-		if _, ok := s.synced[m.Name]; ok {
-			had++
-		} else {
+		if _, ok := s.synced[m.Name]; !ok {
 			missing++
 		}
 	}
-	return had, missing
+	return len(s.synced), missing
 }

@@ -42,3 +42,28 @@ func TestComplete(t *testing.T) {
 		}
 	})
 }
+
+// After a scale-down, gossip can list exited members as alive long after the source has left.
+func TestCompleteAfterSourceLeaves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, func(cfg *Config) { cfg.ProbeInterval = time.Hour })
+		c.stop(c.members[1])
+		source, joiner := c.members[0], &member{name: "m3", ip: "10.0.0.3"}
+		source.do(t, 0, create("/services/api", tiers.Persistent))
+		c.members = append(c.members, joiner)
+		c.start(joiner)
+		c.until("m3 has the record", func() bool { return joiner.has(t, "/services/api") })
+		<-time.After(time.Second)
+		if err := source.tier.Leave(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		c.stop(source)
+		<-time.After(completeAfter)
+		if alive := joiner.tier.gossip.reachable(); len(alive) != 1 || alive[0].Name != "m2" {
+			t.Fatalf("gossip lists %v as alive, want only m2", alive)
+		}
+		if !joiner.tier.Complete() {
+			t.Error("m3 is incomplete although it has fetched the records of m1")
+		}
+	})
+}

@@ -85,7 +85,7 @@ type Config struct {
 	Zxid func() tiers.Zxid
 	// Vet, if set, is asked before this member joins the one at addr: a seed, or where a member
 	// was. With an error it is not joined, and asked again later; ErrStranger: it is not sent
-	// anything either.
+	// anything either. It is called concurrently.
 	Vet func(ctx context.Context, addr string) error
 	// Accept, if set, is asked about each member that gossip tells of, whenever it tells something
 	// new. With an error the member is kept out: it is not shown, and nothing is sent to it. Accept

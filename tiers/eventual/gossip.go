@@ -226,14 +226,15 @@ func (g *gossip) note(n *memberlist.Node, s State) {
 	switch left, said := g.goodbyes[n.Name]; {
 	case said && left != m.Incarnation:
 		delete(g.goodbyes, n.Name)
-	case said && s == Dead:
+	case said:
 		m.State = Left
 	}
 	g.known[n.Name] = m
 	g.tell()
 }
 
-// goodbye notes that a start of a member ends on purpose.
+// goodbye marks an incarnation as Left. It does not wait for memberlist, whose broadcast may reach
+// no live member when many leave together.
 func (g *gossip) goodbye(o crdt.Origin) {
 	if g == nil || o.Name == g.t.cfg.Name {
 		return
@@ -241,7 +242,10 @@ func (g *gossip) goodbye(o crdt.Origin) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.goodbyes[o.Name] = o.Incarnation
-	if m, ok := g.known[o.Name]; ok && m.State == Dead && m.Incarnation == o.Incarnation {
+	if m, ok := g.known[o.Name]; ok && m.Incarnation == o.Incarnation {
+		if m.State == Alive {
+			m.LastAlive = time.Now()
+		}
 		m.State = Left
 		g.known[o.Name] = m
 		g.tell()

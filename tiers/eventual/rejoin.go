@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 )
 
@@ -24,15 +25,19 @@ func (t *Tier) rejoinForever(ctx context.Context) {
 			case <-time.After(t.cfg.JoinInterval/2 + rand.N(t.cfg.JoinInterval)):
 			}
 		}
+		var joins sync.WaitGroup // concurrent, so that timeouts do not delay a reachable member
 		for _, addr := range t.gossip.away() {
-			if ctx.Err() != nil {
-				return
-			}
-			if err := t.gossip.join(ctx, addr); err != nil {
-				t.log.Debug("a member is not joined", "address", addr, "err", err)
-				continue
-			}
-			t.gossip.answered(addr)
+			joins.Go(func() {
+				if err := t.gossip.join(ctx, addr); err != nil {
+					t.log.Debug("failed to join a member", "address", addr, "err", err)
+					return
+				}
+				t.gossip.answered(addr)
+			})
+		}
+		joins.Wait()
+		if ctx.Err() != nil {
+			return
 		}
 		t.complete.looked.Store(true)
 		if err := t.gossip.save(); err != nil {

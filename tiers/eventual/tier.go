@@ -118,7 +118,11 @@ func start(cfg Config) (_ *Tier, err error) {
 func (t *Tier) Leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	t.spread.farewell(ctx)
+	// An unresponsive peer must not use up the time for the gossip broadcast.
+	deadline, _ := ctx.Deadline()
+	direct, cancelDirect := context.WithTimeout(ctx, time.Until(deadline)/3)
+	defer cancelDirect()
+	t.spread.farewell(direct)
 	return t.gossip.leave(ctx)
 }
 
