@@ -107,7 +107,9 @@ func (c *Client) query(
 			p.Complete(tiers.Receipt{}, readError(q, err))
 			return
 		}
-		c.note(got.View.Zxid)
+		if x.link == nil { // a relay's response has no zxid and is handled outside the inbox
+			c.note(got.View.Zxid)
+		}
 		r, err := got.receipt()
 		if q.Watch != nil && a == nil { // it was already armed
 			r.View.Armed = err == nil
