@@ -188,7 +188,14 @@ var (
 			own:     []string{"coord/discovery!", "coord/discovery/catalog"},
 			foreign: []string{"github.com/prometheus/client_golang"},
 		},
-		{folder: "coord/discovery", own: recipes, foreign: []string{}},
+		{
+			folder: "coord/discovery", own: append([]string{"coord/internal/servicedir"}, recipes...),
+			foreign: []string{},
+		},
+		{
+			folder: "coord/internal/servicedir", own: []string{"tiers!", "coord/internal/steps"},
+			foreign: []string{},
+		},
 		{folder: "coord/config/configprom", own: []string{"coord/config!"}, foreign: []string{"github.com/prometheus/client_golang"}},
 		{
 			folder: "coord/config/confighttp",

@@ -1,11 +1,14 @@
 package coord
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"github.com/strata-coord/strata/coord/config/rollout"
 	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/coord/internal/servicedir"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -48,6 +51,27 @@ func (m *member) collectPieces(ctx context.Context) {
 			m.log.Debug("deleted pieces of old values", "znodes", n)
 		}
 	}, c.Forget)
+}
+
+// cleanServices deletes the empty services that registrations have created.
+func (m *member) cleanServices(ctx context.Context) {
+	c := servicedir.Cleaner{
+		Tier: tiers.As(m.tier, tiers.Identity{Scheme: "super"}),
+		InUse: func(ctx context.Context, dir string) (bool, error) {
+			w, err := discovery.Follow(ctx, ownTree{m}, dir)
+			if err != nil {
+				return false, err
+			}
+			defer w.Close()
+			return w.Set().Len() > 0 || w.Set().Rule() != discovery.Live, nil
+		},
+	}
+	interval := cmp.Or(m.cfg.ContainerCheckInterval, collectEvery)
+	m.whileLeading(ctx, interval, func(ctx context.Context) {
+		if err := c.Clean(ctx); err != nil && ctx.Err() == nil {
+			m.log.Debug("failed to delete empty services; will retry", "err", err)
+		}
+	}, c.Reset)
 }
 
 // steerRollouts has staged releases go on or back.

@@ -329,6 +329,7 @@ func (m *member) begin() {
 	for _, run := range []func(context.Context){
 		m.formation.run, m.membership.run, m.governor.run, m.upgrader.run, m.stayAlive,
 		m.tellCluster, m.collectPieces, m.steerRollouts, m.reverifyPeers, m.announceCluster,
+		m.cleanServices,
 	} {
 		m.work.Go(func() { run(m.running) })
 	}

@@ -108,7 +108,8 @@ func (r *table) route(path string) (prefix string, t Tier) {
 // merge adds the mounts below q.Path to the tier's answer.
 func (r *table) merge(q *Query, v *View) {
 	names := r.mounts(q.Path)
-	if len(names) == 0 || q.Want == WantNothing || q.Want == WantEphemerals {
+	if len(names) == 0 || q.Want == WantNothing || q.Want == WantEphemerals ||
+		q.Want == WantLosses {
 		return
 	}
 	if q.Want != WantChildren {

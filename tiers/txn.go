@@ -57,6 +57,9 @@ type Op struct {
 	// fails with ErrSessionMoved: it comes late. 0: the session moves in any case. Only the
 	// replicated tree looks at it, in clusters above level 0.
 	AsOf Zxid
+	// Expired is for closeSession: the session timed out, as opposed to being closed by its client.
+	// The session table sets it for trees other than the replicated one. See [WantLosses].
+	Expired bool
 }
 
 // RequestID identifies a txn within its session, so that the caller can ask for its outcome later.
@@ -147,6 +150,11 @@ const (
 	// View.ACL the list that it had, as of a WantACL, and View.History this version alone. Errors:
 	// those of WantHistory, and [ErrNoRevision].
 	WantRevision
+	// WantLosses lists the ephemeral children of the znode that were recently lost to session expiry,
+	// as opposed to deleted or closed by a client: View.Losses. The znode need not exist. Deleting it
+	// clears the list. Each member keeps its own list in bounded memory. A tier that keeps none leaves
+	// View.Losses nil, or returns an error.
+	WantLosses
 )
 
 // Query is a read.
@@ -206,4 +214,5 @@ type View struct {
 	Stat     Stat
 	Armed    bool       // the watch was armed
 	History  []Revision // WantHistory and WantRevision
+	Losses   []Loss     // WantLosses: oldest first, and not nil
 }

@@ -6,14 +6,14 @@ import (
 	"fmt"
 	"log/slog"
 	"os/signal"
+	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
-	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
 	"github.com/strata-coord/strata/tiers"
@@ -126,34 +126,40 @@ func serviceDir(name string) (string, error) {
 	return path, nil
 }
 
-// list prints the services that there are.
+// list prints the services with the number of their instances.
 func (c *servicesCommand) list(ctx context.Context, cmd *cobra.Command, a discovery.Reader) error {
 	ctx, cancel := context.WithTimeout(ctx, answerTime)
 	defer cancel()
-	names, err := data.Children(ctx, a, servicesDir)
-	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
+	directory := discovery.NewDirectory(a, servicesDir, countsAtOnce)
+	defer directory.Close()
+	names, err := directory.Names(ctx)
+	if err != nil {
 		return err
 	}
-	stats, errs := make([]tiers.Stat, len(names)), make([]error, len(names))
-	slots := make(chan struct{}, countsAtOnce)
-	var work sync.WaitGroup
+	sets, errs := make([]*discovery.Set, len(names)), make([]error, len(names))
+	var work errgroup.Group
+	work.SetLimit(countsAtOnce)
 	for n, name := range names {
-		slots <- struct{}{}
-		work.Go(func() {
-			defer func() { <-slots }()
-			stats[n], errs[n] = data.Stat(ctx, a, servicesDir+"/"+name)
+		work.Go(func() error {
+			var w *discovery.Watcher
+			if w, errs[n] = discovery.Follow(ctx, a, servicesDir+"/"+name); errs[n] == nil {
+				sets[n] = w.Set()
+				w.Close()
+			}
+			return nil
 		})
 	}
-	work.Wait()
-	readable, rows := []string{}, [][]string{{"SERVICE", "INSTANCES"}}
+	_ = work.Wait()
+	readable, rows := []string{}, [][]string{{"SERVICE", "INSTANCES", "READY"}}
 	for n, name := range names {
-		count := fmt.Sprint(stats[n].NumChildren)
 		if errors.Is(errs[n], tiers.ErrNoAuth) {
 			continue
-		} else if errs[n] != nil {
-			count = "?"
 		}
-		readable, rows = append(readable, name), append(rows, []string{name, count})
+		row := []string{name, "?", "?"}
+		if s := sets[n]; s != nil {
+			row[1], row[2] = fmt.Sprint(s.Len()), fmt.Sprint(len(slices.Collect(s.Ready())))
+		}
+		readable, rows = append(readable, name), append(rows, row)
 	}
 	hidden := len(names) - len(readable)
 	defer reportHidden(cmd, hidden)
@@ -164,7 +170,7 @@ func (c *servicesCommand) list(ctx context.Context, cmd *cobra.Command, a discov
 		}{readable, hidden})
 	}
 	if len(names) == 0 {
-		complain(cmd.ErrOrStderr(), errors.New("no service is registered yet: see \"strata "+
+		complain(cmd.ErrOrStderr(), errors.New("no services are registered: see \"strata "+
 			"services register --help\""))
 		return nil
 	}
@@ -188,6 +194,9 @@ func (c *servicesCommand) show(
 	}
 	s := discoveryhttp.Tell(name, w.Set())
 	switch {
+	case w.Set().FailClosed() && w.Set().Err() != nil:
+		return fmt.Errorf("service %s fails closed, and its instances cannot be confirmed: %w", name,
+			w.Set().Err())
 	case len(s.Instances) == 0:
 		complain(cmd.ErrOrStderr(), fmt.Errorf("%s has no instances: \"strata services\" lists "+
 			"what there is", name))

@@ -2,25 +2,41 @@ package discovery
 
 import (
 	"bytes"
+	"errors"
+	"fmt"
+	"slices"
 	"time"
 )
 
-// book is what a watcher knows of its service. It has no clock and no I/O, and belongs to the
-// watcher's goroutine.
+// book derives the sets of a watcher from its observations. It has no clock and no I/O, and belongs
+// to the watcher's goroutine. Changes are made between begin and next.
 type book struct {
-	options options
-	known   map[string]*Instance // what is registered, by znode name
-	marks   map[string]mark      // what this caller does not reach, by znode name
-	takes   int                  // how many of known take calls, and are not marked
-	guard   guard
-	zones   map[string]int // how many instances get calls in each zone
+	options  options
+	settings *settings
+	known    map[string]*Instance // registered instances by ID, before settings are applied
+	ready    int                  // how many of known are ready, regardless of marks
+	marks    map[string]mark      // instances that fail this caller's check, by ID
+	guard    guard
+	retained map[string]*Instance // lost instances that the guard retains, by ID
 
-	// The edits under way, and what they begin with: the present set.
-	set              *Set
-	all, ready, near *edit
+	rule  Rule
+	since time.Time // when rule began; zero for Live
+	why   error     // the reason for rule
+	// closed empties the set: the service fails closed, and the watcher may be missing changes.
+	closed bool
+	// lastResort ignores the marks, because every usable instance has one.
+	lastResort     bool
+	usable, marked int            // instances in the set that are ready but for marks; those marked
+	zones          map[string]int // number of ready instances in each zone
+
+	set  *Set // the published set, on which the edits are based
+	edit struct {
+		all, ready, near *edit
+		drained          []string // instances that were removed after they announced it
+	}
 }
 
-// mark says why a caller does not reach an instance.
+// mark records why a caller cannot reach an instance.
 type mark struct {
 	why string
 	at  time.Time
@@ -29,23 +45,23 @@ type mark struct {
 func newBook(o options, dir string) *book {
 	empty := new(pool)
 	return &book{
-		options: o, known: make(map[string]*Instance), zones: make(map[string]int),
-		marks: make(map[string]mark),
-		guard: guard{part: o.part, left: make(map[string]loss)},
+		options: o, settings: new(settings), known: make(map[string]*Instance),
+		zones: make(map[string]int), marks: make(map[string]mark), guard: newGuard(o.part),
 		set: &Set{all: empty, ready: empty, near: empty, choice: newChoice(&o, dir),
 			over: make(chan struct{})},
 	}
 }
 
 func (b *book) begin() {
-	b.all, b.ready, b.near = b.set.all.edit(), b.set.ready.edit(), b.set.near.edit()
+	b.edit.all, b.edit.ready, b.edit.near = b.set.all.edit(), b.set.ready.edit(), b.set.near.edit()
+	b.edit.drained = nil
 }
 
-// learn notes what a znode holds now; nil: it is gone. last is what it held before it went, if
-// that is newer than what is known. An instance whose Since is now has not said since when it is as
-// it is. It reports whether anything is new.
-func (b *book) learn(name string, is, last *Instance, now time.Time) bool {
-	was := b.known[name]
+// learn records the current state of a znode, or its removal if is is nil. last is its state before
+// the removal, if that is newer than the known one. An instance whose Since is now has not specified
+// one. learn reports whether anything has changed.
+func (b *book) learn(id string, is, last *Instance, now time.Time) bool {
+	was := b.known[id]
 	switch {
 	case was == nil && is == nil:
 		return false
@@ -57,152 +73,241 @@ func (b *book) learn(name string, is, last *Instance, now time.Time) bool {
 			is.Since = was.Since
 		}
 	}
-	took := b.takesCalls(name)
+	if was != nil && b.isReady(was) {
+		b.ready--
+	}
 	if is == nil {
-		delete(b.known, name)
+		if last == nil {
+			last = was
+		}
+		if last.State == Draining || last.State == Starting {
+			b.edit.drained = append(b.edit.drained, id)
+		}
+		delete(b.known, id)
+		b.guard.removed(last, len(b.known), now)
 	} else {
-		b.known[name] = is
+		if b.known[id] = is; b.isReady(is) {
+			b.ready++
+		}
+		if was == nil {
+			b.guard.added(id, len(b.known))
+		}
 	}
-	if last == nil {
-		last = is
-	}
-	b.turn(name, took, was, last, now)
+	b.show(id)
 	return true
 }
 
-// reach notes whether this caller reaches an instance; why is empty if it does. It reports whether
-// that is new.
-func (b *book) reach(name, why string, now time.Time) bool {
-	if _, marked := b.marks[name]; marked == (why != "") {
+func (b *book) isReady(i *Instance) bool { return b.settings.apply(i).Ready() }
+
+// configure replaces the settings of the service.
+func (b *book) configure(s *settings) {
+	b.settings, b.ready = s, 0
+	for _, i := range b.known {
+		if b.isReady(i) {
+			b.ready++
+		}
+	}
+	b.showAll()
+}
+
+// reach records whether this caller reaches an instance; why is empty if it does. It reports
+// whether that has changed.
+func (b *book) reach(id, why string, now time.Time) bool {
+	if _, marked := b.marks[id]; marked == (why != "") || b.edit.all.get(id) == nil {
 		return false
 	}
-	took := b.takesCalls(name)
 	if why == "" {
-		delete(b.marks, name)
+		delete(b.marks, id)
 	} else {
-		b.marks[name] = mark{why, now}
+		b.marks[id] = mark{why, now}
 	}
-	b.turn(name, took, b.known[name], nil, now)
+	b.show(id)
 	return true
 }
 
-// takesCalls tells whether an instance is registered, and to be called.
-func (b *book) takesCalls(name string) bool {
-	is := b.known[name]
-	if is == nil || !is.State.TakesCalls() {
-		return false
+// protected returns the losses that mass-loss protection retains.
+func (b *book) protected(now time.Time) []*loss {
+	if b.settings.failClosed || !b.guard.mayProtect(b.ready) {
+		return nil
 	}
-	_, marked := b.marks[name]
-	return !marked
-}
-
-// turn has the guard hear how an instance has changed. took is whether it took calls before, as
-// was; last is the last that it has said.
-func (b *book) turn(name string, took bool, was, last *Instance, now time.Time) {
-	takes := b.takesCalls(name)
-	if took {
-		b.takes--
-	}
-	if takes {
-		b.takes++
-	}
-	switch {
-	case takes, last != nil && (last.State == Draining || last.State == Starting):
-		delete(b.guard.left, name) // it is back, or goes on purpose
-	case took:
-		b.guard.lose(was, now)
-	}
-	b.show(name)
-}
-
-// judge has the guard decide, and shows what follows. It reports whether anything has changed.
-func (b *book) judge(c cut, now time.Time) bool {
-	kept := b.guard.keep
-	if !b.guard.judge(b.takes, c, now) {
-		return false
-	}
-	if kept != b.guard.keep {
-		for name := range b.guard.left {
-			b.show(name)
+	var unreadySince []time.Time
+	registered := make(map[string]bool, len(b.known))
+	for _, i := range b.known {
+		registered[i.Addr] = true
+		if i = b.settings.apply(i); i.State == Starting {
+			unreadySince = append(unreadySince, time.Time{})
+		} else if !i.Ready() {
+			unreadySince = append(unreadySince, i.Since)
 		}
 	}
+	slices.SortFunc(unreadySince, time.Time.Compare)
+	// A registration at the same address has the current state of that endpoint.
+	return b.guard.protect(func(i *Instance) bool {
+		return b.known[i.ID] == nil && !registered[i.Addr] && b.isReady(i)
+	}, b.ready, unreadySince, now)
+}
+
+// needsConfirmation reports whether the set depends on losses that the member has not confirmed.
+func (b *book) needsConfirmation(now time.Time) bool {
+	return b.guard.unconfirmed && (len(b.retained) > 0 || len(b.protected(now)) > 0)
+}
+
+var errNoneReached = errors.New("no instance passes this caller's check")
+
+// judge applies mass-loss protection and the service's policy. partitioned is the reason why the
+// watcher may be missing changes, or nil. It reports whether the set has changed.
+func (b *book) judge(partitioned error, now time.Time) (changed bool) {
+	changed = b.retain(b.protected(now))
+	if closed := b.settings.failClosed && partitioned != nil; closed != b.closed {
+		b.closed, changed = closed, true
+		b.showAll()
+	}
+	lastResort := !b.settings.failClosed && b.marked > 0 && b.marked == b.usable
+	if lastResort != b.lastResort {
+		b.lastResort, changed = lastResort, true
+		for id := range b.marks {
+			b.show(id)
+		}
+	}
+	for id := range b.marks {
+		if b.known[id] == nil && b.retained[id] == nil {
+			delete(b.marks, id)
+		}
+	}
+	rule, why := Live, error(nil)
+	switch lost := len(b.retained); {
+	case partitioned != nil:
+		rule, why = KeptCut, partitioned
+	case lost > 0:
+		rule, why = KeptLost, fmt.Errorf("%d of %d instances were lost without deregistering",
+			lost, lost+b.ready)
+	case lastResort:
+		rule, why = KeptLost, errNoneReached
+	}
+	if rule == b.rule {
+		if changed && rule == KeptLost {
+			b.why = why
+		}
+		return changed
+	}
+	if b.rule, b.since, b.why = rule, now, why; rule == Live {
+		b.since = time.Time{}
+	}
 	return true
 }
 
-// dropLost removes the instances that the guard retains after they have vanished.
-func (b *book) dropLost() {
-	for name := range b.guard.left {
-		delete(b.guard.left, name)
-		b.show(name)
+// retain replaces the retained instances, and reports whether they have changed.
+func (b *book) retain(losses []*loss) (changed bool) {
+	if len(losses) == 0 && len(b.retained) == 0 {
+		return false
+	}
+	previous := b.retained
+	b.retained = make(map[string]*Instance, len(losses))
+	for _, l := range losses {
+		if i := previous[l.id]; i != nil {
+			b.retained[l.id] = i
+			continue
+		}
+		i := unreachable(l.instance, l.seen, "its registration was lost")
+		i.lost, i.kept = true, true
+		b.retained[l.id], changed = i, true
+		b.show(l.id)
+	}
+	for id := range previous {
+		if b.retained[id] == nil {
+			changed = true
+			b.show(id)
+		}
+	}
+	return changed
+}
+
+func (b *book) showAll() {
+	for id := range b.known {
+		b.show(id)
 	}
 }
 
-// show puts an instance where it belongs in the next set.
-func (b *book) show(name string) {
-	is, ready := b.known[name], b.takesCalls(name)
-	m, marked := b.marks[name]
-	l, lost := b.guard.left[name]
+// visible returns an instance as callers see it, or nil if it is not in the set.
+func (b *book) visible(id string) *Instance {
+	is := b.known[id]
 	switch {
-	case is != nil && marked:
-		is, ready = unreachable(is, m.at, m.why), lost && b.guard.keep
+	case b.closed:
+		return nil
 	case is != nil:
-		ready = ready || lost && b.guard.keep
-	case lost && b.guard.keep:
-		is, ready = unreachable(l.was, l.at, "its registration has vanished"), !marked
-		is.lost = true
+		is = b.settings.apply(is)
 	default:
-		delete(b.marks, name)
+		is = b.retained[id]
 	}
-	if is != nil && marked {
-		is.marked = true
+	if m, marked := b.marks[id]; marked && is != nil && is.Ready() {
+		is = unreachable(is, m.at, m.why)
+		is.marked, is.kept = true, b.lastResort
 	}
-	b.place(b.all, name, is)
-	if was := b.ready.get(name); was != nil {
-		if b.zones[was.Zone]--; b.zones[was.Zone] == 0 {
-			delete(b.zones, was.Zone)
-		}
-	}
-	if !ready {
-		b.place(b.ready, name, nil)
-		b.place(b.near, name, nil)
-		return
-	}
-	b.zones[is.Zone]++
-	b.place(b.ready, name, is)
-	if b.options.zone == "" || is.Zone != b.options.zone {
+	return is
+}
+
+// show updates an instance in the next set.
+func (b *book) show(id string) {
+	is := b.visible(id)
+	b.count(b.edit.all.get(id), -1)
+	b.count(is, 1)
+	place(b.edit.all, id, is)
+	if is != nil && !is.Ready() {
 		is = nil
 	}
-	b.place(b.near, name, is)
+	place(b.edit.ready, id, is)
+	if is != nil && (b.options.zone == "" || is.Zone != b.options.zone) {
+		is = nil
+	}
+	place(b.edit.near, id, is)
 }
 
-// unreachable returns an instance as this caller sees it.
+// count adds an instance of the set to the totals (1) or removes it (-1). i may be nil.
+func (b *book) count(i *Instance, delta int) {
+	if i == nil {
+		return
+	}
+	if i.marked {
+		b.marked += delta
+	}
+	if i.marked || i.Ready() {
+		b.usable += delta
+	}
+	if i.Ready() {
+		if b.zones[i.Zone] += delta; b.zones[i.Zone] == 0 {
+			delete(b.zones, i.Zone)
+		}
+	}
+}
+
+// unreachable returns a copy of i in the state Unreachable.
 func unreachable(i *Instance, since time.Time, why string) *Instance {
 	marked := *i
 	marked.State, marked.Since, marked.By, marked.Why = Unreachable, since, "this caller", why
 	return &marked
 }
 
-func (b *book) place(e *edit, name string, is *Instance) {
+func place(e *edit, id string, is *Instance) {
 	if is == nil {
-		e.remove(name)
+		e.remove(id)
 	} else {
 		e.put(is)
 	}
 }
 
-// next ends the edits, and returns the set that they make.
+// next completes the edits and returns the resulting set.
 func (b *book) next() *Set {
 	s := &Set{
-		all: b.all.done(), ready: b.ready.done(), near: b.near.done(), choice: b.set.choice,
-		rule: b.guard.rule, since: b.guard.from, err: b.guard.why, registered: len(b.known),
-		number: b.set.number + 1, over: make(chan struct{}),
+		all: b.edit.all.done(), ready: b.edit.ready.done(), near: b.edit.near.done(),
+		choice: b.set.choice, rule: b.rule, since: b.since, err: b.why,
+		failClosed: b.settings.failClosed, number: b.set.number + 1, over: make(chan struct{}),
 	}
 	s.local = localShare(s.near.sum, s.ready.sum, len(b.zones))
 	b.set = s
 	return s
 }
 
-// get returns the instance of that id as it is now; nil if there is none.
+// get returns the instance with that ID, or nil.
 func (e *edit) get(id string) *Instance {
 	if k, n, ok := find(e.leaves, id); ok {
 		return e.leaves[k].all[n]

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/servicedir"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -14,7 +15,7 @@ import (
 var ErrTooMany = errors.New("too many services are followed")
 
 const (
-	// unusedFor is how long a service is followed after its last use: longer than keepFor, so that
+	// unusedFor is how long a service is followed after its last use: longer than retainFor, so that
 	// those who ask once a minute are kept from an empty service like those who follow it.
 	unusedFor = 15 * time.Minute
 	// emptyFor is that of a service without instances. It may be a name that somebody mistyped.
@@ -60,13 +61,14 @@ func NewDirectory(node Reader, dir string, most int, opts ...Option) *Directory 
 	return d
 }
 
-// Names lists the services that there are, sorted. Some may have no instances now.
+// Names lists the services, sorted. Some may have no instances. A nested service is listed by its
+// relative path, as in "team/api", while it has instances.
 func (d *Directory) Names(ctx context.Context) ([]string, error) {
-	v, err := d.node.Tier().Read(ctx, tiers.Query{Path: d.dir, Want: tiers.WantChildren})
-	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
+	names, err := servicedir.List(ctx, d.node.Tier(), d.dir)
+	if err != nil {
 		return nil, fmt.Errorf("list the services: %w", err)
 	}
-	return v.Children, nil
+	return names, nil
 }
 
 // Use returns the watcher of a service, which the caller must not close, for until release is

@@ -1,10 +1,12 @@
 package discovery
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 	"sync"
 
+	"github.com/strata-coord/strata/coord/internal/servicedir"
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -25,6 +27,9 @@ type events struct {
 	dir  string
 	wake steps.Signal
 
+	settingsPath    string
+	settingsChanged steps.Signal
+
 	mu    sync.Mutex
 	all   bool            // read everything. Guarded by mu
 	names map[string]news // by znode name; empty if all. Guarded by mu
@@ -32,12 +37,21 @@ type events struct {
 }
 
 func newEvents(dir string) *events {
-	return &events{dir: dir, wake: steps.NewSignal(), all: true, most: fewEvents}
+	return &events{
+		dir: dir, wake: steps.NewSignal(), all: true, most: fewEvents,
+		settingsPath: settingsPath(dir), settingsChanged: steps.NewSignal(),
+	}
 }
 
 // Notify implements tiers.Watcher. An event at the service itself may stand for any change: that is
 // how a tier tells its watchers that they may have missed some.
 func (e *events) Notify(ev tiers.Event) {
+	if tiers.AtOrBelow(ev.Path, settingsRoot) {
+		if ev.Path == e.settingsPath || ev.Path == settingsRoot {
+			e.settingsChanged.Set()
+		}
+		return
+	}
 	name, child := strings.CutPrefix(ev.Path, e.dir+"/")
 	if child && strings.Contains(name, "/") {
 		return // below an instance
@@ -52,20 +66,22 @@ func (e *events) Notify(ev tiers.Event) {
 		if e.names == nil {
 			e.names = make(map[string]news)
 		}
-		e.names[name] = newsOf(was, &ev)
+		e.names[name] = newsOf(name, was, &ev)
 	}
 	e.mu.Unlock()
 	e.wake.Set()
 }
 
 // newsOf adds an event to what is known of its znode.
-func newsOf(n news, ev *tiers.Event) news {
+func newsOf(name string, n news, ev *tiers.Event) news {
 	switch ev.Type {
 	case tiers.NodeDeleted:
 		n.gone, n.read = true, false
 	case tiers.NodeCreated, tiers.NodeDataChanged:
-		// An empty value and none are told apart by a read only.
-		n = news{data: ev.Data, read: ev.Data == nil || !forAll(ev.ACL)}
+		// Only a read distinguishes empty from null data, and an instance from a nested service.
+		ambiguous := ev.Data == nil ||
+			!bytes.HasPrefix(ev.Data, []byte("{")) && servicedir.MayBeNested(name)
+		n = news{data: ev.Data, read: ambiguous || !forAll(ev.ACL)}
 	}
 	return n
 }

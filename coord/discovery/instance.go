@@ -52,7 +52,15 @@ type Instance struct {
 
 	lost   bool // it is not registered any more, and kept all the same: see Rule
 	marked bool // this caller does not reach it: see Confirm
+	kept   bool // it is ready although it is Unreachable: see KeptLost
 }
+
+// Ready reports whether callers send requests to the instance: its state takes calls, or it is kept
+// by the rule [KeptLost].
+func (i *Instance) Ready() bool { return i.kept || i.State.TakesCalls() }
+
+// Retained reports whether the instance is in a [Set] although its registration was lost.
+func (i *Instance) Retained() bool { return i.lost }
 
 // AddrOf returns the address of a port in Ports, host:port; empty if there is none of that name.
 // The port without a name is that of Addr.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/servicedir"
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
@@ -212,7 +213,7 @@ func (r *Registration) create(
 	case errors.Is(err, tiers.ErrNodeExists):
 		return false, nil
 	case errors.Is(err, tiers.ErrNoNode):
-		return false, steps.MakeAll(ctx, r.tier, steps.Parent(r.path))
+		return false, servicedir.Create(ctx, r.tier, steps.Parent(r.path))
 	}
 	return done, err
 }

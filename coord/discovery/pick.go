@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 )
 
-// ErrNoInstance: there is nobody to call.
-var ErrNoInstance = errors.New("no instance is registered")
+// ErrNoInstance is returned by Pick if the service has no ready instance.
+var ErrNoInstance = errors.New("no instance is ready")
 
 // Balance says which instance a call goes to.
 type Balance uint8
@@ -37,7 +37,7 @@ type options struct {
 }
 
 func optionsOf(opts []Option) options {
-	o := options{part: keepShare}
+	o := options{part: defaultLossFraction}
 	for _, set := range opts {
 		set(&o)
 	}
@@ -82,9 +82,8 @@ func strideOf(n int) uint64 {
 
 // Pick returns the instance for the next call. It takes some tens of nanoseconds, and no memory.
 //
-// It chooses among those that are Passing or in Warning, and those that were kept: see [Rule]. If
-// there are none it chooses among all, as a check can be wrong everywhere at once. Error:
-// ErrNoInstance.
+// It chooses among the instances that are [Instance.Ready], and returns [ErrNoInstance] if there
+// are none.
 func (s *Set) Pick() (*Instance, error) {
 	from, next := s.ready, &s.choice.next
 	if s.local > 0 && (s.local == everywhere ||
@@ -92,9 +91,7 @@ func (s *Set) Pick() (*Instance, error) {
 		from, next = s.near, &s.choice.near
 	}
 	if from.count == 0 {
-		if from = s.all; from.count == 0 {
-			return nil, s.choice.none
-		}
+		return nil, s.choice.none
 	}
 	n := next.Add(1)
 	switch {

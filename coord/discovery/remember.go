@@ -62,15 +62,19 @@ func (m *memory) load(dir string) (known map[string][]byte, damage, err error) {
 	return r.Instances, nil, nil
 }
 
-// save writes what is registered, if that is good to know and has changed.
+// save writes the ready instances if they have changed. A fail-closed service is saved without any.
 func (m *memory) save(dir string, s *Set, now time.Time, last bool) error {
-	if m == nil || s == m.set || s.rule != Live || s.registered == 0 ||
-		!last && now.Sub(m.at) < rememberEvery {
+	if m == nil || s == m.set || s.rule != Live && !s.failClosed {
 		return nil
 	}
-	r := remembered{Service: dir, Instances: make(map[string][]byte, s.registered)}
+	if !last && m.set != nil && s.failClosed == m.set.failClosed && now.Sub(m.at) < rememberEvery {
+		return nil
+	}
+	r := remembered{Service: dir, Instances: make(map[string][]byte)}
 	for i := range s.All() {
-		r.Instances[i.ID] = i.Data
+		if !s.failClosed && (i.Ready() || i.marked) {
+			r.Instances[i.ID] = i.Data
+		}
 	}
 	text, err := json.Marshal(&r)
 	if err == nil {
@@ -140,11 +144,10 @@ func (w *Watcher) begin(ctx context.Context) error {
 // recall begins with what the file had, as the cluster can't be reached.
 func (w *Watcher) recall(known map[string][]byte, why error) {
 	now := time.Now()
-	w.cut = cut{why: why}
+	w.partitioned = why
 	w.book.begin()
 	for name, data := range known {
 		w.book.learn(name, instanceOf(name, data, now), nil, now)
 	}
-	w.book.judge(w.cut, now)
-	w.publish()
+	w.commit(true)
 }

@@ -10,13 +10,18 @@ import (
 type Rule uint8
 
 const (
-	// Live: the set is what is registered.
+	// Live means that the set consists of the registered instances.
 	Live Rule = iota
-	// KeptLost: most of the service has vanished at once, or all that took calls. That looks like
-	// a mistake, so what vanished stays in the set, marked as Unreachable, and gets calls.
+	// KeptLost means that mass-loss protection is active. Most instances, or all ready ones, were
+	// lost to session expiry or an unreachable member, which suggests a fault of the infrastructure.
+	// They stay in the set as Unreachable and are still ready. The same holds for registered
+	// instances if all of them fail the check of [Confirm].
+	//
+	// A failed health check, a delete, a closed session and a drain never trigger the protection.
 	KeptLost
-	// KeptCut: the cluster can't be reached, or this member is cut off from it. The set is what was
-	// last known.
+	// KeptCut means that the watcher may be missing changes: it cannot reach the cluster or read the
+	// service, or its member has no quorum. The set is the last known one, or is empty if the service
+	// fails closed.
 	KeptCut
 )
 
@@ -45,22 +50,21 @@ type Set struct {
 	since time.Time
 	err   error
 
-	number     uint64                     // see Number
-	registered int                        // how many of all are registered
-	list       atomic.Pointer[[]Instance] // those, for Watcher.Instances; nil: not made yet
+	number     uint64 // see Number
+	failClosed bool
+	list       atomic.Pointer[[]Instance] // for Watcher.Instances; nil until needed
 	over       chan struct{}              // closed when another set follows, or none will
 }
 
 // Len is the number of instances.
 func (s *Set) Len() int { return s.all.count }
 
-// Ready yields those that get calls, sorted by id: see [Set.Pick].
-func (s *Set) Ready() iter.Seq[*Instance] {
-	if s.ready.count == 0 {
-		return s.all.each
-	}
-	return s.ready.each
-}
+// Ready yields the instances from which [Set.Pick] chooses, sorted by ID.
+func (s *Set) Ready() iter.Seq[*Instance] { return s.ready.each }
+
+// FailClosed reports whether the service's policy is fail-closed. Such a service never retains lost
+// instances, and its set is empty under the rule [KeptCut].
+func (s *Set) FailClosed() bool { return s.failClosed }
 
 // Get returns the instance of that id; nil if there is none.
 func (s *Set) Get(id string) *Instance { return s.all.get(id) }
@@ -97,7 +101,7 @@ func (s *Set) instances() []Instance {
 	if list := s.list.Load(); list != nil {
 		return *list
 	}
-	list := make([]Instance, 0, s.registered)
+	list := make([]Instance, 0, s.all.count)
 	for i := range s.all.each {
 		if !i.lost {
 			list = append(list, *i)

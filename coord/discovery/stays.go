@@ -31,7 +31,7 @@ func (w *Watcher) stay(i *Instance) context.Context {
 	}
 	w.stays.mu.Unlock()
 	// Who leaves is taken out of the set first, and then told to those who wait.
-	if s := w.Set(); s.ready.count > 0 && s.ready.get(i.ID) == nil {
+	if s := w.Set(); s.ready.get(i.ID) == nil {
 		if now := s.all.get(i.ID); now == nil || now.State != Draining {
 			over, end := context.WithCancel(context.Background())
 			end()
@@ -41,22 +41,25 @@ func (w *Watcher) stay(i *Instance) context.Context {
 	return x
 }
 
-// tell ends the stays of those that was had and is lacks. purpose tells who went on purpose.
-func (s *stays) tell(was, is *Set, purpose func(id string) bool) {
+// tell ends the stays of instances that are ready in was and not in is, unless they are draining.
+// drained lists instances that were removed after they announced a drain.
+func (s *stays) tell(was, is *Set, drained []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.all) == 0 || was.ready == is.ready {
 		return
 	}
-	compare(was.ready, is.ready, func(was, is *Instance) {
-		if is != nil {
+	for _, id := range drained {
+		delete(s.all, id)
+	}
+	compare(was.ready, is.ready, func(before, after *Instance) {
+		if after != nil || s.all[before.ID] == nil {
 			return
 		}
-		if x := s.all[was.ID]; x != nil {
-			delete(s.all, was.ID)
-			if !purpose(was.ID) {
-				x.end()
-			}
+		x := s.all[before.ID]
+		delete(s.all, before.ID)
+		if now := is.Get(before.ID); now == nil || now.State != Draining && now.State != Starting {
+			x.end()
 		}
 	})
 }

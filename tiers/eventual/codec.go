@@ -56,6 +56,7 @@ type wireExtra struct {
 	TTL        int64 // -1: a container
 	ACL        []wireACL
 	Aversion   int32
+	Cause      uint8
 }
 
 type wireACL struct {
@@ -120,7 +121,8 @@ func toWire(r *crdt.Record) (wireRecord, wireExtra) {
 		return w, wireExtra{}
 	}
 	x := wireExtra{Whole: true, Ended: r.Ended, Created: r.Clock - r.Created,
-		Changed: r.Clock - r.Changed, ListChange: r.ListChange, TTL: r.TTL, Aversion: r.Aversion}
+		Changed: r.Clock - r.Changed, ListChange: r.ListChange, TTL: r.TTL, Aversion: r.Aversion,
+		Cause: uint8(r.Cause)}
 	if r.Container {
 		x.TTL = -1
 	}
@@ -152,7 +154,7 @@ func fromWire(w *wireRecord, x *wireExtra) (*crdt.Record, error) {
 		Mtime: w.Mtime, Session: w.Session, Timeout: w.Timeout, Host: w.Host.origin(),
 		Attached: w.Attached}
 	if x.Whole {
-		r.Whole, r.Ended, r.ListChange = true, x.Ended, x.ListChange
+		r.Whole, r.Ended, r.ListChange, r.Cause = true, x.Ended, x.ListChange, crdt.Cause(x.Cause)
 		r.Created, r.Changed = w.Clock-x.Created, w.Clock-x.Changed
 		r.Container, r.TTL, r.Aversion = x.TTL < 0, max(x.TTL, 0), x.Aversion
 		for _, a := range x.ACL {

@@ -13,7 +13,11 @@ import (
 func (w *writer) do(txn *tiers.Txn, acl []tiers.ACL, res *tiers.Result) ([]*crdt.Record, error) {
 	session, op, now := txn.Session, &txn.Ops[0], time.Now()
 	if op.Kind == tiers.OpCloseSession {
-		return w.end(session, now), nil
+		rs := w.end(session, now)
+		if !op.Expired {
+			setCause(rs, crdt.Closed)
+		}
+		return rs, nil
 	}
 	if w.refuses(session) {
 		return nil, tiers.ErrSessionExpired

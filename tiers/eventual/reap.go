@@ -46,6 +46,7 @@ func (t *Tier) reap(now time.Time) {
 			break
 		}
 	}
+	setCause(wrote, crdt.Reaped)
 	for _, r := range wrote {
 		t.writer.commit(r)
 	}

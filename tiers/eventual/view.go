@@ -9,6 +9,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 	"github.com/strata-coord/strata/tiers/internal/feed"
+	"github.com/strata-coord/strata/tiers/internal/loss"
 	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
@@ -40,6 +41,7 @@ type view struct {
 	totals  totals        // guarded by mu
 	events  []tiers.Event // of the change being made. Guarded by mu.
 	history *feed.History // nil: nobody has read a feed yet. Guarded by mu
+	losses  loss.Table    // guarded by mu
 	// told counts, by parent, the changes of lists that records have told of since mu was taken,
 	// and that are still to be seen. Guarded by mu.
 	told map[string]uint32
@@ -85,6 +87,7 @@ func newView(records *crdt.Map, mounts []string, zxid func() tiers.Zxid) *view {
 			parent.grow().uncounted++
 		}
 	}
+	v.restoreLosses()
 	v.events = nil
 	clear(v.told)
 	clear(v.untold)
@@ -132,6 +135,9 @@ func (v *view) put(r *crdt.Record, relayed bool) (old *crdt.Record, is bool) {
 		v.hide(r.Host, r.Session, true)
 	}
 	v.show(r.Path)
+	if deliberate(r) && v.znodes[r.Path] == nil {
+		v.losses.Deleted(r.Path)
+	}
 	v.fire()
 	return old, true
 }
@@ -253,6 +259,9 @@ func (v *view) show(path string) {
 			v.age(path)
 		}
 		if now.Record == nil {
+			if was != nil && was.Session != 0 && len(z.rest().kids) == 0 {
+				v.recordLoss(was)
+			}
 			v.prune(path)
 		}
 		if v.znodes[path] != nil && differ(was, z.record, changed) {
@@ -300,6 +309,11 @@ func (v *view) appear(path string, data []byte) *znode {
 		kids[name] = struct{}{}
 	}
 	v.listChanged(up, parent, now.Record)
+	siblings := 0
+	if now.Record != nil && now.Record.Session != 0 {
+		siblings = len(parent.more.kids)
+	}
+	v.losses.Created(path, siblings)
 	v.event(tiers.NodeCreated, path, z, data)
 	v.event(tiers.NodeChildrenChanged, up, parent, nil)
 	return z
@@ -373,6 +387,10 @@ func (v *view) answer(q *tiers.Query, a *tiers.View) error {
 	case tiers.WantNothing:
 		v.arm(path, w, a)
 		return nil
+	case tiers.WantLosses:
+		var err error
+		a.Losses, err = v.readLosses(path, q.Caller)
+		return err
 	}
 	z := v.znodes[path]
 	if z == nil {

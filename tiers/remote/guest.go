@@ -275,7 +275,7 @@ func (g *guest) remember(call uint64, p *tiers.Pending) {
 
 // sizeOf is about what v takes, in bytes.
 func sizeOf(v *tiers.View) int {
-	return 200 + len(v.Data) + 24*len(v.Children) + 200*len(v.History)
+	return 200 + len(v.Data) + 24*len(v.Children) + 200*len(v.History) + lossesSize(v.Losses)
 }
 
 func (g *guest) submit(f frame, came time.Time) error {

@@ -93,6 +93,7 @@ type view struct {
 	Stat      stat
 	Armed     bool
 	History   []revision
+	Losses    lossList
 }
 
 // revision is a tiers.Revision.
@@ -296,7 +297,7 @@ func viewOf(v *tiers.View) view {
 	return view{
 		Zxid: int64(v.Zxid), Staleness: int64(v.Staleness), Data: v.Data, Children: v.Children,
 		Count: v.Count, ACL: aclOf(v.ACL), Stat: statOf(&v.Stat), Armed: v.Armed,
-		History: historyOf(v.History),
+		History: historyOf(v.History), Losses: encodeLosses(v.Losses),
 	}
 }
 
@@ -331,7 +332,7 @@ func (v *view) view() tiers.View {
 	return tiers.View{
 		Zxid: tiers.Zxid(v.Zxid), Staleness: time.Duration(v.Staleness), Data: v.Data,
 		Children: v.Children, Count: v.Count, ACL: toACL(v.ACL), Stat: v.Stat.stat(),
-		Armed: v.Armed, History: toHistory(v.History),
+		Armed: v.Armed, History: toHistory(v.History), Losses: v.Losses.decode(),
 	}
 }
 

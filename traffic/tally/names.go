@@ -25,6 +25,8 @@ func readOp(q *tiers.Query) string {
 		return "getHistory"
 	case tiers.WantRevision:
 		return "getVersion"
+	case tiers.WantLosses:
+		return "getLosses"
 	}
 	if q.Watch != nil {
 		return "addWatch"

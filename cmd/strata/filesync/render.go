@@ -151,6 +151,7 @@ func (r *renderer) children(path string) ([]string, error) {
 // services returns the instances that accept requests, sorted by ID.
 func (r *renderer) services(path string) (in []*discovery.Instance, err error) {
 	r.used[dependency{path, tiers.ScopeRecursive}] = struct{}{}
+	r.used[dependency{tiers.OwnPath + "/services", tiers.ScopeRecursive}] = struct{}{} // drains
 	w, err := discovery.Watch(r.ctx, r.tree, path)
 	if err != nil {
 		return nil, err

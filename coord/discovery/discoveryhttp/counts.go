@@ -90,9 +90,7 @@ func (h *Handler) count(ctx context.Context, names []string) []Count {
 
 func (c *Count) read(s *discovery.Set) {
 	c.Instances, c.Rule, c.Index = s.Len(), ruleNames[s.Rule()], s.Number()
-	for i := range s.All() {
-		if ready(i, s.Rule()) {
-			c.Ready++
-		}
+	for range s.Ready() {
+		c.Ready++
 	}
 }

@@ -31,7 +31,7 @@ type Instance struct {
 	ID      string          `json:"id"`
 	Address string          `json:"address"` // host:port
 	State   discovery.State `json:"state"`
-	// Ready says that it gets calls. If nobody is ready, callers may try any.
+	// Ready reports whether callers should send requests to the instance.
 	Ready    bool              `json:"ready"`
 	Since    time.Time         `json:"since,omitzero"` // when State began
 	By       string            `json:"by,omitempty"`   // who says so; empty: the instance's program
@@ -53,7 +53,7 @@ func Tell(name string, s *discovery.Set) *Service {
 	t := headOf(name, s)
 	t.Instances = make([]Instance, 0, s.Len())
 	for i := range s.All() {
-		t.Instances = append(t.Instances, instanceOf(i, s.Rule()))
+		t.Instances = append(t.Instances, instanceOf(i))
 	}
 	return t
 }
@@ -95,7 +95,7 @@ func headOf(name string, s *discovery.Set) *Service {
 func (t *Service) tell(c *discovery.Change) {
 	for _, some := range [][]*discovery.Instance{c.Added, c.Updated} {
 		for _, i := range some {
-			t.Changed = append(t.Changed, instanceOf(i, c.Set.Rule()))
+			t.Changed = append(t.Changed, instanceOf(i))
 		}
 	}
 	for _, i := range c.Removed {
@@ -103,22 +103,17 @@ func (t *Service) tell(c *discovery.Change) {
 	}
 }
 
-func instanceOf(i *discovery.Instance, rule discovery.Rule) Instance {
+func instanceOf(i *discovery.Instance) Instance {
 	t := Instance{
 		ID: i.ID, Address: i.Addr, State: i.State,
 		Since: i.Since.UTC().Truncate(time.Millisecond), By: i.By, Why: i.Why,
 		Ports: i.Ports, Metadata: metadataOf(i), Weight: i.Weight, Zone: i.Zone,
-		Version: i.Version, Load: i.Load, Ready: ready(i, rule),
+		Version: i.Version, Load: i.Load, Ready: i.Ready(),
 	}
 	if i.TTL > 0 {
 		t.TTL = i.TTL.String()
 	}
 	return t
-}
-
-// ready tells whether an instance gets calls.
-func ready(i *discovery.Instance, rule discovery.Rule) bool {
-	return i.State.TakesCalls() || i.State == discovery.Unreachable && rule != discovery.Live
 }
 
 // Names in discovery.Instance.Meta of what has a field of its own here.

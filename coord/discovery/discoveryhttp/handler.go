@@ -200,13 +200,12 @@ func (h *Handler) instance(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer release()
-	set := watcher.Set()
-	i := set.Get(at.id)
+	i := watcher.Set().Get(at.id)
 	if i == nil {
 		say(w, http.StatusNotFound, fmt.Sprintf("%s has no instance %s", at.service, at.id))
 		return
 	}
-	sendJSON(w, instanceOf(i, set.Rule()))
+	sendJSON(w, instanceOf(i))
 }
 
 // fail answers with what an error says.

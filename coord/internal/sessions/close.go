@@ -38,7 +38,7 @@ func (m *Manager) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 	opened, owns := s.opened, s.owns
 	m.over.note(l.ID, !m.opened(l.ID))
 	m.mu.Unlock()
-	m.closeIn(l.ID, opened)
+	m.endIn(closeTxn(l.ID), opened)
 	if !opened.has(replicated) {
 		m.forget(s)
 		return tiers.Completed(tiers.Receipt{Zxid: m.cfg.Replicated.Zxid()}, nil)
@@ -113,14 +113,21 @@ func (m *Manager) settleOne(s *session) {
 	)
 }
 
-// closeIn ends the session in those of the trees that are not the replicated one.
-func (m *Manager) closeIn(id tiers.SessionID, in trees) {
+// expireIn ends a session that its client has not closed, in the trees besides the replicated one.
+func (m *Manager) expireIn(id tiers.SessionID, in trees) {
+	txn := closeTxn(id)
+	txn.Ops[0].Expired = true
+	m.endIn(txn, in)
+}
+
+// endIn submits a closeSession txn to the trees besides the replicated one.
+func (m *Manager) endIn(txn tiers.Txn, in trees) {
 	for t := range m.others(in) {
-		t.Tier.Submit(context.Background(), closeTxn(id)).Then(
+		t.Tier.Submit(context.Background(), txn).Then(
 			func(_ tiers.Receipt, err error) {
 				if err != nil && !errors.Is(err, tiers.ErrSessionExpired) {
 					m.log.Warn("could not end a session in a tier",
-						"tier", t.Name, "session", id, "err", err)
+						"tier", t.Name, "session", txn.Session, "err", err)
 				}
 			})
 	}

@@ -18,6 +18,16 @@ func (o Origin) Compare(p Origin) int {
 	return cmp.Or(strings.Compare(o.Name, p.Name), cmp.Compare(o.Incarnation, p.Incarnation))
 }
 
+// Cause refines why a tombstone was written. It does not affect merging, and members of release
+// 0.2.0 drop it. Without a cause, a tombstone with a Session stands for an expiry, and one without
+// for a client's delete.
+type Cause uint8
+
+const (
+	Closed Cause = iota + 1 // the client closed the session
+	Reaped                  // a member removed an empty container or an expired TTL znode
+)
+
 // Record is the last word of one owner on one path: what it has there, or that it no longer has
 // anything. Owners are sessions, and nobody, who owns all that is not ephemeral.
 type Record struct {
@@ -35,6 +45,7 @@ type Record struct {
 	Deleted, Whole bool
 	// Container and TTL tell that it ends by itself when it has no children.
 	Container bool
+	Cause     Cause // of a tombstone
 	Version   int32 // changes of the data since the creation, also in the tombstone
 	Aversion  int32 // changes of ACL
 	// ListChange counts how often Origin.Name has changed the parent's list of children, with this

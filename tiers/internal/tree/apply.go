@@ -85,6 +85,9 @@ func (a *applying) all(n uint64) (failed int, err error) {
 func (t *Tree) succeed(z tiers.Zxid, from Origin, by *tiers.Txn) {
 	t.zxid = z
 	t.note(z)
+	if by != nil && !t.losses.Empty() {
+		t.updateLosses()
+	}
 	t.changes.keep(from, by)
 	for _, ev := range t.changes.events {
 		t.hub.Fire(ev)

@@ -19,6 +19,8 @@ func (t *Tree) Read(q tiers.Query) (tiers.View, error) {
 		return t.ephemeralsOf(q.Session, q.Path), nil
 	case tiers.WantHistory, tiers.WantRevision:
 		return t.readHistory(&q)
+	case tiers.WantLosses:
+		return t.readLosses(&q)
 	default:
 	}
 	t.mu.RLock()

@@ -19,6 +19,7 @@ import (
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/feed"
+	"github.com/strata-coord/strata/tiers/internal/loss"
 	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
@@ -47,6 +48,7 @@ type Tree struct {
 
 	staging staging      // the state that is to take the place of this one
 	history feed.History // guarded by mu
+	losses  loss.Table   // guarded by mu
 
 	snapshotting atomic.Bool // a Snapshot is not released yet
 }

@@ -1,0 +1,222 @@
+package discovery
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/servicedir"
+	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/tiers"
+)
+
+const (
+	// optionalReadTimeout limits the reads without which a watcher can continue: settings and losses.
+	optionalReadTimeout = time.Second
+	// The losses are queried again after firstRecheck, and at growing intervals up to lastRecheck,
+	// because the member may learn of a removal, or of its cause, later than the watcher.
+	firstRecheck = 100 * time.Millisecond
+	lastRecheck  = 2 * time.Second
+	// queryPausePerLoss spaces out the queries of a service with more than fewLosses.
+	queryPausePerLoss = time.Millisecond
+	fewLosses         = 256
+)
+
+// refresh applies the collected events and publishes the result. On error it changes nothing and
+// keeps the events for the next call. It reports whether Instances has changed.
+func (w *Watcher) refresh(ctx context.Context) (changed bool, err error) {
+	all, names := w.events.take(len(w.book.known))
+	generation := w.tier.Contract(w.dir).Generation
+	rebuilt := generation != w.generation
+	all = all || rebuilt
+	var age time.Duration
+	if all {
+		names, age, err = w.list(ctx)
+	}
+	var found map[string]*Instance
+	if err == nil {
+		found, err = w.read(ctx, names)
+	}
+	w.note(err)
+	if err != nil {
+		w.events.giveBack(all, names)
+		return false, err
+	}
+	w.book.begin()
+	if all {
+		changed = w.loadSettings(ctx)
+		w.partitioned = w.staleness(age)
+	}
+	now := time.Now()
+	for name, n := range names {
+		is, last := found[name], (*Instance)(nil)
+		switch {
+		case n.gone && n.data != nil:
+			last = instanceOf(name, n.data, now)
+		case !n.gone && !n.read:
+			is = instanceOf(name, n.data, now)
+		}
+		if w.book.learn(name, is, last, now) {
+			changed = true
+		}
+	}
+	if rebuilt {
+		w.generation = generation
+		w.book.guard.confirm(nil, now)
+	}
+	if w.book.needsConfirmation(now) {
+		w.losses.interval = firstRecheck
+		w.queryLosses(ctx)
+	} else if all {
+		w.queryLosses(ctx)
+	}
+	return w.commit(changed), nil
+}
+
+// list returns the instances to read and the known ones that are gone, and the age of the listing.
+func (w *Watcher) list(ctx context.Context) (map[string]news, time.Duration, error) {
+	view, err := w.tier.Read(ctx, tiers.Query{Path: w.dir, Want: tiers.WantChildren})
+	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
+		return nil, 0, err
+	}
+	names := make(map[string]news, len(view.Children))
+	for name := range w.book.known {
+		names[name] = news{gone: true}
+	}
+	for _, name := range view.Children {
+		names[name] = news{read: true}
+	}
+	return names, view.Staleness, nil
+}
+
+// read reads the znodes that their events do not fully describe. The result is nil for those that
+// are gone or are not instances.
+func (w *Watcher) read(ctx context.Context, names map[string]news) (map[string]*Instance, error) {
+	var pending []string
+	for name, n := range names {
+		if n.read {
+			pending = append(pending, name)
+		}
+	}
+	if len(pending) == 0 {
+		return nil, nil
+	}
+	instances := make([]*Instance, len(pending))
+	if err := steps.Each(len(pending), func(n int) (err error) {
+		instances[n], err = readInstance(ctx, w.tier, w.dir, pending[n])
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	found := make(map[string]*Instance, len(pending))
+	for n, name := range pending {
+		found[name] = instances[n]
+	}
+	return found, nil
+}
+
+// readInstance reads a child of a service. It returns nil if that is gone or is not an instance.
+func readInstance(ctx context.Context, t tiers.Tier, dir, name string) (*Instance, error) {
+	v, err := t.Read(ctx, tiers.Query{Path: dir + "/" + name, Want: tiers.WantData})
+	switch {
+	case errors.Is(err, tiers.ErrNoNode):
+		return nil, nil
+	case errors.Is(err, tiers.ErrNoAuth): // it exists, but only its name is visible
+		return instanceOf(name, nil, time.Time{}), nil
+	case err != nil:
+		return nil, err
+	}
+	created := time.UnixMilli(v.Stat.Ctime)
+	i := instanceOf(name, v.Data, created)
+	switch {
+	case i == nil, i.Form == FormOther && servicedir.IsNested(name, v.Data, &v.Stat):
+		return nil, nil
+	case !i.Ready() && i.Since.Equal(created):
+		i.Since = time.UnixMilli(v.Stat.Mtime)
+	}
+	return i, nil
+}
+
+// instanceOf decodes an instance. It returns nil if the data describes something else. Since
+// defaults to at.
+func instanceOf(name string, data []byte, at time.Time) *Instance {
+	i, ok := decode(name, data)
+	if !ok {
+		return nil
+	}
+	if i.Since.IsZero() {
+		i.Since = at
+	}
+	return &i
+}
+
+// settingsState is a watcher's latest read of the service's settings.
+type settingsState struct {
+	data []byte
+	asOf time.Time // the settings were current at this time; zero if they were never read
+}
+
+// loadSettings reads the settings into the book, and reports whether they have changed. If they
+// cannot be read, the previous ones remain in effect.
+func (w *Watcher) loadSettings(ctx context.Context) (changed bool) {
+	ctx, cancel := context.WithTimeout(ctx, optionalReadTimeout)
+	defer cancel()
+	began := time.Now()
+	v, err := w.tier.Read(ctx, tiers.Query{
+		Path: settingsPath(w.dir), Want: tiers.WantData, Prefix: true,
+	})
+	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
+		return false
+	}
+	w.settings.asOf = began.Add(-v.Staleness)
+	if bytes.Equal(v.Data, w.settings.data) {
+		return false
+	}
+	w.settings.data = v.Data
+	if len(v.Data) == 0 {
+		w.book.configure(new(settings))
+	} else {
+		w.book.configure(parseSettings(v.Data))
+	}
+	return true
+}
+
+// lossQueries schedules a watcher's queries for the losses of its service.
+type lossQueries struct {
+	timer     *time.Timer
+	interval  time.Duration // until the next recheck; 0 if none is due
+	notBefore time.Time
+}
+
+// queryLosses replaces the guard's losses with the member's, and schedules the next query. If the
+// member is unreachable or does not track losses, the watcher's own observations remain in effect.
+func (w *Watcher) queryLosses(ctx context.Context) {
+	q := &w.losses
+	if wait := time.Until(q.notBefore); wait > 0 {
+		q.timer.Reset(wait)
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, optionalReadTimeout)
+	defer cancel()
+	v, err := w.tier.Read(ctx, tiers.Query{Path: w.dir, Want: tiers.WantLosses, Prefix: true})
+	now := time.Now()
+	if w.book.guard.unconfirmed = false; err == nil && v.Losses != nil {
+		w.book.guard.confirm(v.Losses, now)
+	}
+	var pause time.Duration
+	if len(v.Losses) > fewLosses {
+		pause = time.Duration(len(v.Losses)) * queryPausePerLoss
+	}
+	q.notBefore = now.Add(pause)
+	failed := steps.Retryable(err) || errors.Is(err, context.DeadlineExceeded)
+	switch {
+	case q.interval > 0 && q.interval <= lastRecheck:
+		q.timer.Reset(q.interval)
+		q.interval *= 4
+	case failed || len(w.book.protected(now)) > 0:
+		q.timer.Reset(max(jitter(pollInterval), 10*pause)) // an operator may remove dead instances
+	default:
+		q.timer.Stop()
+	}
+}

@@ -1,0 +1,111 @@
+package discovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/servicedir"
+	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Remove makes all callers drop a dead instance that mass-loss protection retains: see [KeptLost].
+// If id is empty, it removes all dead instances and the service's znode.
+//
+// It returns [tiers.ErrNotEmpty] if the instance, or with an empty id any instance or nested
+// service, is still registered, and [tiers.ErrNoNode] if there is nothing to remove.
+func Remove(ctx context.Context, node Reader, dir, id string) error {
+	path := dir
+	if id != "" {
+		path += "/" + id
+	}
+	if steps.CheckPath(path) != nil || strings.Contains(id, "/") {
+		return &tiers.OpError{Op: "remove", Path: path, Err: tiers.ErrBadArguments}
+	}
+	t := uncopied(node.Tier())
+	v, err := t.Read(ctx, tiers.Query{Path: dir, Want: tiers.WantLosses, Fresh: true})
+	if errors.Is(err, tiers.ErrNoAuth) || steps.Retryable(err) {
+		return fmt.Errorf("remove %s: %w", path, err)
+	}
+	// If the member does not track losses, any instance may be retained by some caller.
+	dead := v.Losses == nil && id != "" || slices.ContainsFunc(v.Losses, func(l tiers.Loss) bool {
+		return l.Name != "" && (id == "" || l.Name == id)
+	})
+	if id == "" {
+		err = removeService(ctx, t, dir, dead)
+	} else {
+		err = removeInstance(ctx, t, dir, id, dead)
+	}
+	if err != nil {
+		return fmt.Errorf("remove %s: %w", path, err)
+	}
+	return nil
+}
+
+// removeService deletes the service's znode, which clears its losses on every member.
+func removeService(ctx context.Context, t tiers.Tier, dir string, dead bool) error {
+	err := deleteZnode(ctx, t, dir)
+	if !errors.Is(err, tiers.ErrNoNode) || !dead {
+		return err
+	}
+	// The znode was a container, and has been reaped.
+	if err := servicedir.Create(ctx, t, dir); err != nil {
+		return err
+	}
+	return deleteZnode(ctx, t, dir)
+}
+
+// removeInstance registers the instance as draining and deletes it. This clears its loss on every
+// member, and in watchers of release 0.2.0.
+func removeInstance(ctx context.Context, t tiers.Tier, dir, id string, dead bool) error {
+	path := dir + "/" + id
+	v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData, Fresh: true})
+	switch {
+	case err == nil && v.Stat.EphemeralOwner == 0 && isRemovalMarker(id, v.Data):
+		return deleteZnode(ctx, t, path) // left by an interrupted call
+	case err == nil:
+		return errRegistered
+	case !errors.Is(err, tiers.ErrNoNode) || !dead:
+		return err
+	}
+	if err := servicedir.Create(ctx, t, dir); err != nil {
+		return err
+	}
+	data, err := encode(&Instance{ID: id, State: Draining, Why: removalReason}, "", time.Time{})
+	if err != nil {
+		return err
+	}
+	_, err = tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{{
+		Kind: tiers.OpCreate, Path: path, Data: data, ACL: tiers.OpenACL,
+	}}})
+	if errors.Is(err, tiers.ErrNodeExists) {
+		return errRegistered
+	} else if err != nil {
+		return err
+	}
+	wait(ctx, lastWordTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closePatience)
+	defer cancel()
+	return deleteZnode(ctx, t, path)
+}
+
+const removalReason = "removed by an operator"
+
+var errRegistered = fmt.Errorf("%w: the instance is still registered; stop or drain it",
+	tiers.ErrNotEmpty)
+
+func isRemovalMarker(id string, data []byte) bool {
+	i, ok := decode(id, data)
+	return ok && i.State == Draining && i.Why == removalReason
+}
+
+func deleteZnode(ctx context.Context, t tiers.Tier, path string) error {
+	_, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{{
+		Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion,
+	}}})
+	return err
+}
