@@ -117,8 +117,8 @@ func TestPickByWeight(t *testing.T) {
 		got["b"] != 100 {
 		t.Errorf("equal weights: %v", got)
 	}
-	if got = calls(t, NewSet(all[3:5]), 100); got["d"] != 50 || got["e"] != 50 {
-		t.Errorf("nobody is well: %v", got)
+	if i, err := NewSet(all[3:5]).Pick(); err == nil {
+		t.Errorf("Pick returned %v, although no instance is ready", i)
 	}
 	if i, err := NewSet(nil).Pick(); err == nil {
 		t.Errorf("nobody is there, and %v gets a call", i)

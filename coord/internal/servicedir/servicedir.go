@@ -40,7 +40,7 @@ func Create(ctx context.Context, t tiers.Tier, dir string) error {
 // instances that are named after their address.
 func MayBeNested(name string) bool {
 	_, _, err := net.SplitHostPort(name)
-	return err != nil
+	return err != nil && net.ParseIP(name) == nil
 }
 
 // IsNested reports whether a child of a service is itself a service, and not an instance.

@@ -1,0 +1,318 @@
+package coord
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/coord/internal/servicedir"
+	"github.com/strata-coord/strata/session"
+	"github.com/strata-coord/strata/tiers"
+)
+
+const (
+	lossSessionTimeout = 4 * time.Second
+	// propagationTime is how long a change may take to reach every caller.
+	propagationTime = time.Second
+)
+
+// lossFixture registers instances as ZooKeeper clients do, with one session each and no
+// announcement before they leave, and observes the service from a member, an agent and a relay.
+type lossFixture struct {
+	*lifeCluster
+	dir      string
+	agent    *agent.Agent
+	readers  map[string]discovery.Reader
+	watchers map[string]*discovery.Watcher
+	sessions map[string]*session.Session
+}
+
+func withLossFixture(t *testing.T, dir string, test func(*testing.T, *lossFixture)) {
+	t.Helper()
+	disks := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		c := newLifeCluster(t, 1, 3, disks, nil)
+		defer c.close()
+		relay := c.openAgent("10.0.1.1", "", "10.0.0.2:7400")
+		defer relay.Close()
+		behind := c.openAgent("10.0.1.2", "", "10.0.1.1:7400")
+		defer behind.Close()
+		f := &lossFixture{
+			lifeCluster: c, dir: dir, agent: relay, sessions: make(map[string]*session.Session),
+			watchers: make(map[string]*discovery.Watcher),
+			readers: map[string]discovery.Reader{
+				"member": c.members[2].now(), "agent": relay, "agent behind a relay": behind,
+			},
+		}
+		for name, r := range f.readers {
+			w, err := discovery.Follow(t.Context(), r, dir)
+			failOnError(t, err)
+			defer w.Close()
+			f.watchers[name] = w
+		}
+		defer func() {
+			for id := range f.sessions {
+				f.close(id)
+			}
+		}()
+		test(t, f)
+	})
+}
+
+func onBothTiers(t *testing.T, test func(*testing.T, *lossFixture)) {
+	t.Parallel()
+	for tier, dir := range map[string]string{"eventual": "/services/api", "strong": "/strong/api"} {
+		t.Run(tier, func(t *testing.T) { withLossFixture(t, dir, test) })
+	}
+}
+
+func (f *lossFixture) write(id string, op tiers.Op) {
+	f.t.Helper()
+	op.Path, op.Version = f.dir+"/"+id, tiers.AnyVersion
+	_, err := tiers.Do(f.t.Context(), f.members[0].now().Tier(),
+		tiers.Txn{Session: f.sessions[id].ID(), Ops: []tiers.Op{op}})
+	failOnError(f.t, err)
+}
+
+func instanceData(id, state string) []byte {
+	return fmt.Appendf(nil, `{"addr":"%s.example:80","state":%q}`, id, state)
+}
+
+// each applies an action to space-separated IDs.
+func (f *lossFixture) each(action func(string), ids string) {
+	for id := range strings.FieldsSeq(ids) {
+		action(id)
+	}
+}
+
+func (f *lossFixture) register(id string) {
+	n := f.members[0].now()
+	failOnError(f.t, servicedir.Create(f.t.Context(), n.Tier(), f.dir))
+	s, err := n.NewSession(f.t.Context(), lossSessionTimeout)
+	failOnError(f.t, err)
+	f.sessions[id] = s
+	f.write(id, tiers.Op{
+		Kind: tiers.OpCreate, Mode: tiers.Ephemeral, ACL: tiers.OpenACL, Data: instanceData(id, ""),
+	})
+}
+
+func (f *lossFixture) fail(id string) {
+	f.write(id, tiers.Op{Kind: tiers.OpSetData, Data: instanceData(id, "critical")})
+}
+
+func (f *lossFixture) delete(id string) {
+	f.write(id, tiers.Op{Kind: tiers.OpDelete})
+	f.close(id)
+}
+
+func (f *lossFixture) close(id string) {
+	failOnError(f.t, f.sessions[id].Close(f.t.Context()))
+	delete(f.sessions, id)
+}
+
+// crash lets the sessions of instances expire.
+func (f *lossFixture) crash(ids string) {
+	f.each(func(id string) {
+		failOnError(f.t, f.sessions[id].Abandon(f.t.Context(), tiers.ErrClosed))
+		delete(f.sessions, id)
+	}, ids)
+	<-time.After(2 * lossSessionTimeout)
+}
+
+// describeReady lists the ready instances, with "!" after retained ones.
+func describeReady(s *discovery.Set) string {
+	var ids []string
+	for i := range s.Ready() {
+		if ids = append(ids, i.ID); i.Retained() {
+			ids[len(ids)-1] += "!"
+		}
+	}
+	return strings.Join(ids, " ")
+}
+
+// observe returns the ready instances, and fails unless old and new watchers agree on them.
+func (f *lossFixture) observe() string {
+	f.t.Helper()
+	<-time.After(propagationTime)
+	want := f.watchers["member"].Set()
+	for name, r := range f.readers {
+		fresh, err := discovery.Follow(f.t.Context(), r, f.dir)
+		failOnError(f.t, err)
+		fresh.Close()
+		for age, s := range map[string]*discovery.Set{"old": f.watchers[name].Set(), "new": fresh.Set()} {
+			if describeReady(s) != describeReady(want) || s.Rule() != want.Rule() {
+				f.t.Fatalf("%s watcher on the %s has %q (%v), but the member's has %q (%v)", age, name,
+					describeReady(s), s.Rule(), describeReady(want), want.Rule())
+			}
+		}
+	}
+	return describeReady(want)
+}
+
+func (f *lossFixture) expect(want string) {
+	f.t.Helper()
+	if got := f.observe(); got != want {
+		f.t.Fatalf("ready instances are %q, want %q", got, want)
+	}
+}
+
+func TestExplainedRemovalsTakeEffectImmediately(t *testing.T) {
+	onBothTiers(t, func(t *testing.T, f *lossFixture) {
+		for _, remove := range []func(string){f.delete, f.close, f.fail} {
+			f.each(f.register, "a b c d e")
+			f.expect("a b c d e")
+			f.each(remove, "a b c")
+			f.expect("d e")
+			f.each(remove, "d e")
+			f.expect("")
+			for id := range f.sessions {
+				f.close(id)
+			}
+		}
+	})
+}
+
+func TestRemovalsDuringPartitionAreExplainedAfterHealing(t *testing.T) {
+	onBothTiers(t, func(t *testing.T, f *lossFixture) {
+		f.each(f.register, "a b c d e")
+		f.expect("a b c d e")
+		f.net.Partition([]string{"10.0.1.1", "10.0.1.2"}, []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"})
+		f.each(f.close, "a b c d")
+		<-time.After(time.Minute)
+		f.net.Heal()
+		<-time.After(20 * time.Second)
+		f.expect("e")
+	})
+}
+
+func TestSessionExpiryTriggersProtection(t *testing.T) {
+	onBothTiers(t, func(t *testing.T, f *lossFixture) {
+		f.each(f.register, "a b c d e f")
+		f.expect("a b c d e f")
+		f.crash("a b c d")
+		f.expect("a! b! c! d! e f")
+		f.delete("e")
+		f.expect("a! b! c! d! f")
+		f.register("a")
+		f.expect("a b! c! d! f")
+		failOnError(t, discovery.Remove(t.Context(), f.agent, f.dir, "b"))
+		<-time.After(10 * time.Second)
+		f.expect("a f") // two of four is not a majority
+		if err := discovery.Remove(t.Context(), f.agent, f.dir, "a"); !errors.Is(err, tiers.ErrNotEmpty) {
+			t.Errorf("Remove of a live instance returned %v", err)
+		}
+		f.each(f.close, "a f")
+		f.expect("") // a clean shutdown does not revive c and d
+	})
+}
+
+func TestRemoveDeadService(t *testing.T) {
+	onBothTiers(t, func(t *testing.T, f *lossFixture) {
+		f.each(f.register, "a b")
+		f.expect("a b")
+		f.crash("a b")
+		<-time.After(3 * time.Minute) // the cleaner must leave it alone
+		f.expect("a! b!")
+		failOnError(t, discovery.Remove(t.Context(), f.agent, f.dir, "b"))
+		<-time.After(10 * time.Second)
+		f.expect("a!")
+		failOnError(t, discovery.Remove(t.Context(), f.agent, f.dir, ""))
+		f.expect("")
+		if err := discovery.Remove(t.Context(), f.agent, f.dir, ""); !errors.Is(err, tiers.ErrNoNode) {
+			t.Errorf("second Remove returned %v", err)
+		}
+	})
+}
+
+func TestProtectionSurvivesMemberRestart(t *testing.T) {
+	t.Parallel()
+	withLossFixture(t, "/services/api", func(t *testing.T, f *lossFixture) {
+		f.register("a")
+		f.crash("a")
+		f.expect("a!")
+		for _, name := range f.Members() {
+			f.Stop(name)
+			failOnError(t, f.Start(name))
+			f.starts.Wait()
+			ready(t, f.member(name).now())
+		}
+		<-time.After(30 * time.Second)
+		if got := describeReady(f.watchers["agent"].Set()); got != "a!" {
+			t.Errorf("ready instances are %q after a rolling restart", got)
+		}
+	})
+}
+
+func TestCallersAgreeUnderRandomEvents(t *testing.T) {
+	onBothTiers(t, func(t *testing.T, f *lossFixture) {
+		random := rand.New(rand.NewPCG(1, 2))
+		states := make(map[string]string)
+		for step := range 40 {
+			action := []string{"register", "register", "crash", "delete", "close", "fail"}[random.IntN(6)]
+			var crashing []string
+			for _, n := range random.Perm(6)[:1+random.IntN(6)] {
+				id := string(rune('a' + n))
+				if (f.sessions[id] == nil) != (action == "register") {
+					continue
+				}
+				if action == "crash" {
+					if crashing = append(crashing, id); states[id] == "fail" {
+						continue
+					}
+				} else {
+					map[string]func(string){
+						"register": f.register, "delete": f.delete, "close": f.close, "fail": f.fail,
+					}[action](id)
+				}
+				states[id] = action
+			}
+			f.crash(strings.Join(crashing, " "))
+			got := strings.Fields(f.observe())
+			for id, state := range states {
+				if slices.Contains(got, id) != (state == "register") ||
+					slices.Contains(got, id+"!") && state != "crash" {
+					t.Fatalf("step %d: ready instances are %v, after %v", step, got, states)
+				}
+			}
+		}
+	})
+}
+
+func TestEmptyServicesAreDeleted(t *testing.T) {
+	t.Parallel()
+	withLossFixture(t, "/services/team/api", func(t *testing.T, f *lossFixture) {
+		ctx, n := t.Context(), f.members[0].now()
+		f.register("a")
+		putValue(t, n, "/services/foreign", "")
+		failOnError(t, servicedir.Create(ctx, n.Tier(), "/services/locked"))
+		_, err := tiers.Do(ctx, n.Tier(), tiers.Txn{Ops: []tiers.Op{{
+			Kind: tiers.OpSetACL, Path: "/services/locked", Version: tiers.AnyVersion,
+			ACL: []tiers.ACL{{Perms: tiers.PermRead, Who: tiers.Anyone}},
+		}}})
+		failOnError(t, err)
+		directory := discovery.NewDirectory(f.agent, "/services", 10)
+		defer directory.Close()
+		expectNames := func(want ...string) {
+			t.Helper()
+			<-time.After(5 * time.Minute)
+			if names, err := directory.Names(ctx); !slices.Equal(names, want) {
+				t.Errorf("services are %v, %v; want %v", names, err, want)
+			}
+		}
+		expectNames("foreign", "locked", "team", "team/api")
+		team, release, err := directory.Use(ctx, "team")
+		failOnError(t, err)
+		if release(); team.Set().Len() != 0 {
+			t.Errorf("the nested service appears as an instance: %v", team.Instances())
+		}
+		f.close("a")
+		expectNames("foreign", "locked")
+	})
+}
