@@ -13,12 +13,14 @@ import (
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/internal/servicedir"
+	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
 
 const (
 	lossSessionTimeout = 4 * time.Second
+	cleanInterval      = 3 * time.Second
 	// propagationTime is how long a change may take to reach every caller.
 	propagationTime = time.Second
 )
@@ -38,7 +40,7 @@ func withLossFixture(t *testing.T, dir string, test func(*testing.T, *lossFixtur
 	t.Helper()
 	disks := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		c := newLifeCluster(t, 1, 3, disks, nil)
+		c := newLifeCluster(t, 1, 3, disks, func(c *Config) { c.ContainerCheckInterval = cleanInterval })
 		defer c.close()
 		relay := c.openAgent("10.0.1.1", "", "10.0.0.2:7400")
 		defer relay.Close()
@@ -218,7 +220,7 @@ func TestRemoveDeadService(t *testing.T) {
 		f.each(f.register, "a b")
 		f.expect("a b")
 		f.crash("a b")
-		<-time.After(3 * time.Minute) // the cleaner must leave it alone
+		<-time.After(3 * cleanInterval) // the cleaner must leave it alone
 		f.expect("a! b!")
 		failOnError(t, discovery.Remove(t.Context(), f.agent, f.dir, "b"))
 		<-time.After(10 * time.Second)
@@ -251,6 +253,7 @@ func TestProtectionSurvivesMemberRestart(t *testing.T) {
 }
 
 func TestCallersAgreeUnderRandomEvents(t *testing.T) {
+	longtest.Require(t)
 	onBothTiers(t, func(t *testing.T, f *lossFixture) {
 		random := rand.New(rand.NewPCG(1, 2))
 		states := make(map[string]string)
@@ -301,7 +304,7 @@ func TestEmptyServicesAreDeleted(t *testing.T) {
 		defer directory.Close()
 		expectNames := func(want ...string) {
 			t.Helper()
-			<-time.After(5 * time.Minute)
+			<-time.After(5 * cleanInterval)
 			if names, err := directory.Names(ctx); !slices.Equal(names, want) {
 				t.Errorf("services are %v, %v; want %v", names, err, want)
 			}

@@ -140,6 +140,13 @@ func (r *register) heard(id tiers.SessionID) (at time.Time, closed bool) {
 	return at, false
 }
 
+// Closed lets the eventual tier distinguish a closed session from an expired one before gossip
+// delivers its tombstones.
+func (r *register) Closed(id tiers.SessionID) bool {
+	s, _ := r.tier.Lookup(id)
+	return s.Closed
+}
+
 func (r *register) Decides() bool { return !r.tier.ReadOnly() }
 
 // List opens the session at this member, which never hears of its client: so it ends after its

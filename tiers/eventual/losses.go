@@ -10,6 +10,12 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/access"
 )
 
+// closeReporter is an optional interface of a [Register].
+type closeReporter interface {
+	// Closed reports whether a session is known to have been closed by its client.
+	Closed(id tiers.SessionID) bool
+}
+
 // deliberate reports whether r is a tombstone that a client requested, by a delete or by closing
 // its session.
 func deliberate(r *crdt.Record) bool {
@@ -24,10 +30,14 @@ func setCause(tombstones []*crdt.Record, cause crdt.Cause) {
 }
 
 // recordLoss is called when the ephemeral record r stops being shown and nothing replaces it,
-// before its znode is pruned. If the session was closed but its tombstone has not arrived yet, the
-// loss stands until put receives the tombstone. Callers hold mu.
+// before its znode is pruned. Either the tombstone or the Register may be first to report that the
+// session was closed. If neither has yet, put clears the loss when the tombstone arrives. Callers
+// hold mu.
 func (v *view) recordLoss(r *crdt.Record) {
 	if now := v.records.Of(r.Path, r.Session); now == nil || deliberate(now) {
+		return
+	}
+	if v.closer != nil && v.closer.Closed(tiers.SessionID(r.Session)) {
 		return
 	}
 	dir, name := tiers.SplitPath(r.Path)

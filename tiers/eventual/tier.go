@@ -89,6 +89,7 @@ func start(cfg Config) (_ *Tier, err error) {
 	}
 	t.view = newView(records, cfg.Mounts, cfg.Zxid)
 	t.view.clocks = t.clocks
+	t.view.closer, _ = cfg.Register.(closeReporter)
 	if t.writer, err = newWriter(t); err != nil {
 		return nil, errors.Join(err, t.disk.close())
 	}

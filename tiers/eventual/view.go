@@ -21,6 +21,7 @@ type view struct {
 	hub    *watch.Hub
 	zxid   func() tiers.Zxid // what this member has applied of the replicated tree
 	clocks *clocks           // nil: records have all the time there is
+	closer closeReporter     // may be nil
 
 	// mu is held for each change with the firing of its events, and shared by readers: so a watch
 	// armed by a read sees every change after it.

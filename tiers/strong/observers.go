@@ -17,6 +17,8 @@ type Session struct {
 	Ephemerals  int
 	Since       tiers.Zxid // of the commit that opened or moved it last
 	AsOf        tiers.Zxid // that commit's tiers.Op.AsOf. Only OnSessionMove tells it
+	// Closed is set by Lookup if the session's client has closed it recently.
+	Closed bool
 }
 
 // sessionOf converts what the tree tells of a session.

@@ -26,6 +26,7 @@ func (t *Tier) Lookup(id tiers.SessionID) (Session, SessionState) {
 	case tree.SessionLive:
 		return s, SessionLive
 	case tree.SessionEnded:
+		s.Closed = t.tree.RecentlyClosed(id)
 		return s, SessionEnded
 	}
 	return s, SessionUnknown

@@ -85,8 +85,8 @@ func (a *applying) all(n uint64) (failed int, err error) {
 func (t *Tree) succeed(z tiers.Zxid, from Origin, by *tiers.Txn) {
 	t.zxid = z
 	t.note(z)
-	if by != nil && !t.losses.Empty() {
-		t.updateLosses()
+	if by != nil {
+		t.updateLosses(by)
 	}
 	t.changes.keep(from, by)
 	for _, ev := range t.changes.events {

@@ -68,8 +68,35 @@ func (t *Tree) recordLoss(path string, z *state) {
 	t.losses.Add(dir, l, z.acl.List, parent.acl.List)
 }
 
-// updateLosses applies the creates and deletes of a client's txn to the recorded losses.
-func (t *Tree) updateLosses() {
+// closedSessions holds the sessions that clients have closed most recently, in two generations of
+// up to maxClosedSessions each.
+type closedSessions struct{ current, previous map[tiers.SessionID]bool }
+
+const maxClosedSessions = 1 << 13
+
+func (c *closedSessions) add(id tiers.SessionID) {
+	if c.current == nil || len(c.current) == maxClosedSessions {
+		c.current, c.previous = make(map[tiers.SessionID]bool), c.current
+	}
+	c.current[id] = true
+}
+
+// RecentlyClosed reports whether a client has recently closed the session. It returns false for a
+// session that expired, and for one whose end this member learned from a snapshot.
+func (t *Tree) RecentlyClosed(id tiers.SessionID) bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.closed.current[id] || t.closed.previous[id]
+}
+
+// updateLosses records the removals that a client's txn explains, and its creates.
+func (t *Tree) updateLosses(txn *tiers.Txn) {
+	if len(txn.Ops) == 1 && txn.Ops[0].Kind == tiers.OpCloseSession {
+		t.closed.add(txn.Session)
+	}
+	if t.losses.Empty() {
+		return
+	}
 	for i := range t.changes.events {
 		switch ev := &t.changes.events[i]; ev.Type {
 		case tiers.NodeDeleted:

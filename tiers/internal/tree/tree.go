@@ -46,9 +46,10 @@ type Tree struct {
 	fetched [64]*entry[string, packed] // see Fetch
 	touched int                        // likewise
 
-	staging staging      // the state that is to take the place of this one
-	history feed.History // guarded by mu
-	losses  loss.Table   // guarded by mu
+	staging staging        // the state that is to take the place of this one
+	history feed.History   // guarded by mu
+	losses  loss.Table     // guarded by mu
+	closed  closedSessions // guarded by mu
 
 	snapshotting atomic.Bool // a Snapshot is not released yet
 }
