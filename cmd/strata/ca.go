@@ -34,16 +34,19 @@ func newCA() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ca --member NAME=HOST,... --agent NAME",
 		Short: "Make certificates for members and agents",
-		Long: `Make a CA, and certificates for members and agents: with these they prove who they are, and encrypt
-what they say to each other. Run it again to add more; it changes nothing that is there.
+		Long: `Create a CA and certificates, with which members and agents authenticate each other and encrypt
+their traffic. Run it again to add certificates; existing ones are kept.
 
-Each certificate is in a directory of its own, with its key, the CA's certificate and, for members,
-the cluster's key: copy that to its machine. Keep the directory "ca" to yourself: whoever has its
-key can make members. Keys of members and agents can be removed here once they are copied.
+Each certificate gets its own directory, with its private key, the CA certificate and, for members,
+the cluster key. Copy that directory to its host; the private key may then be deleted here. Keep the
+directory "ca" secret: its key can issue member certificates.
 
-Certificates end after --years. Members and agents warn in their logs 30 days before. --renew gives
-all of them a new end, with the same keys: copy cert.pem and ca.pem again, in any order. Who runs
-takes them over without a restart.
+A new CA comes with a new cluster key. To replace the CA of a running cluster, or to move it to TLS,
+use another --dir and pass the cluster's current key with --key-file.
+
+Certificates expire after --years, and the CA is extended if it would expire first. Members and
+agents log a warning 30 days before expiry. --renew extends all certificates and keeps their keys:
+copy cert.pem and ca.pem again, in any order. Running processes reload them.
 
 --revoke revokes one certificate, including its renewals, by listing its key in every ca.pem. Copy
 ca.pem to all members and relays: they close its connections within seconds.`,
@@ -76,8 +79,8 @@ ca.pem to all members and relays: they close its connections within seconds.`,
 		"a program that is not a member, `NAME`, repeatable; in ACLs it is "+
 			"x509:CN=NAME.\nNAME=HOST,... if clients reach it by TLS")
 	f.StringVar(&r.dir, "dir", r.dir, "the `DIR` for the CA and the certificates; made if missing")
-	f.StringVar(&r.keyFile, "key-file", "", "the key that the cluster has already, a `FILE` "+
-		"(default: a new one)")
+	f.StringVar(&r.keyFile, "key-file", "", "a `FILE` with the key of an existing cluster "+
+		"(default: generate a key)")
 	f.IntVar(&r.years, "years", r.years, "how long new certificates are valid, `N`")
 	f.BoolVar(&r.renew, "renew", false, "give all certificates in --dir a new end")
 	f.StringArrayVar(&r.revoke, "revoke", nil, "revoke the certificate of `NAME`, repeatable")
@@ -145,7 +148,7 @@ func (r *caRequest) do(w *strings.Builder, holders []certs.Holder) error {
 		fmt.Fprintln(w, "\nCopy ca.pem to every member and relay: each accepts the certificate "+
 			"until then. No restart is needed.")
 	}
-	lifetime := time.Duration(r.years) * certs.Year
+	lifetime, caExpiry := time.Duration(r.years)*certs.Year, folder.CA.Cert.NotAfter
 	if r.renew {
 		renewed, err := folder.Renew(lifetime)
 		for _, c := range renewed {
@@ -167,6 +170,9 @@ func (r *caRequest) do(w *strings.Builder, holders []certs.Holder) error {
 			verb = "made"
 		}
 		fmt.Fprintf(w, "%s %s: %v%s", verb, filepath.Join(r.dir, h.Name), h, until(c.NotAfter))
+	}
+	if expiry := folder.CA.Cert.NotAfter; expiry.After(caExpiry) {
+		fmt.Fprintf(w, "extended %s: the CA%s", filepath.Join(r.dir, "ca"), until(expiry))
 	}
 	if len(holders) > 0 {
 		fmt.Fprintf(w, "\nCopy each directory to its machine, but never %s: whoever has its key can "+
@@ -215,5 +221,10 @@ func (r *caRequest) open(w *strings.Builder) (*certs.Folder, error) {
 		return nil, fmt.Errorf("--dir: %w", err)
 	}
 	fmt.Fprintf(w, "made %s: the CA%s", filepath.Join(r.dir, "ca"), until(folder.CA.Cert.NotAfter))
+	if r.keyFile == "" {
+		fmt.Fprintf(w, "made %s: a new cluster key. An existing cluster rejects it: for one, "+
+			"start over with an empty --dir and --key-file\n",
+			filepath.Join(r.dir, "ca", certs.ClusterKeyName))
+	}
 	return folder, nil
 }

@@ -12,12 +12,12 @@ func newKey() *cobra.Command {
 	return &cobra.Command{
 		Use:   "key",
 		Short: "Print a new key for --key-file",
-		Long: `Print a new random key. Members of a cluster use it to recognize each other, so all of them need
-the same file.
+		Long: `Print a new random cluster key. Members authenticate each other with it, so all of them need the
+same file.
 
-To change the key of a running cluster, restart its members one after the other, three times: with
-the new key as a line below the old one, then with the two lines swapped, then without the old
-key.`,
+Changing the key of a running cluster takes three rolling restarts: with the new key on a line below
+the old one, then with the two lines swapped, then without the old key. If you use "strata ca", also
+replace ca/strata.key in its directory, which new members receive.`,
 		Example: `  (umask 077; strata key > strata.key)
   strata serve --key-file strata.key --bind 10.0.0.1:7400`,
 		Args: arguments(0, 0),

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,8 +22,8 @@ import (
 //	ca/cert.pem    ca/key.pem                  ca/strata.key  ca/revoked.pem
 //	NAME/cert.pem  NAME/key.pem  NAME/ca.pem   NAME/strata.key, of members
 //
-// Each is written whole under another name first. The keys of machines are not read again: they may
-// be removed here once they are copied.
+// All writes are atomic and synced. The private keys of holders are never read again, so they may
+// be deleted once they have been copied to their hosts.
 type Folder struct {
 	Dir string
 	CA  *Authority
@@ -30,6 +31,7 @@ type Folder struct {
 	ClusterKey []byte
 
 	revoked Revocations
+	disk    durable
 }
 
 const (
@@ -39,9 +41,13 @@ const (
 
 	// caFolder is no holder's name.
 	caFolder = "ca"
-	// caLifetime is the least that a new CA lives.
-	caLifetime = 20 * Year
+	// minCALifetime is the shortest validity of a CA certificate.
+	minCALifetime = 20 * Year
 )
+
+// caLifetime returns the validity of a CA that signs certificates of the given lifetime. The margin
+// is needed because they are issued after the CA.
+func caLifetime(lifetime time.Duration) time.Duration { return max(minCALifetime, lifetime+Year) }
 
 // Year is one without a leap day.
 const Year = 365 * 24 * time.Hour
@@ -51,7 +57,7 @@ var ErrExists = errors.New("there already")
 
 // NewFolder makes a CA that outlives certificates of that lifetime.
 func NewFolder(dir string, lifetime time.Duration, clusterKey []byte) (*Folder, error) {
-	ca, err := NewAuthority("Strata CA", max(caLifetime, lifetime))
+	ca, err := NewAuthority("Strata CA", caLifetime(lifetime))
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +110,8 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Add issues a certificate, unless it is there. Errors: ErrExists; the system's.
+// Add issues a certificate unless it exists, and first extends a self-signed CA that would expire
+// before it. It returns ErrExists if the existing certificate does not match h or is unusable.
 func (f *Folder) Add(h Holder, lifetime time.Duration) (c *x509.Certificate, made bool, err error) {
 	if err := CheckName(h.Name); err != nil {
 		return nil, false, err
@@ -113,6 +120,9 @@ func (f *Folder) Add(h Holder, lifetime time.Duration) (c *x509.Certificate, mad
 	case err == nil && f.revoked.contains(c):
 		return nil, false, fmt.Errorf("%s is %w, but revoked: remove it to issue a new certificate",
 			filepath.Join(f.Dir, h.Name), ErrExists)
+	case err == nil && c.CheckSignatureFrom(f.CA.Cert) != nil:
+		return nil, false, fmt.Errorf("%s is %w, but signed by another CA: remove it to issue a "+
+			"new certificate", filepath.Join(f.Dir, h.Name), ErrExists)
 	case err == nil:
 		was := HolderOf(c)
 		slices.Sort(was.Hosts)
@@ -126,8 +136,14 @@ func (f *Folder) Add(h Holder, lifetime time.Duration) (c *x509.Certificate, mad
 		return nil, false, err
 	}
 	if time.Now().Add(lifetime).After(f.CA.Cert.NotAfter) {
-		return nil, false, fmt.Errorf("the CA ends on %s, before the certificate of %s would: give "+
-			"it fewer years, or renew the CA first", f.CA.Cert.NotAfter.Format(time.DateOnly), h.Name)
+		if f.CA.Cert.CheckSignatureFrom(f.CA.Cert) != nil {
+			return nil, false, fmt.Errorf("the intermediate CA expires on %s, before the "+
+				"certificate of %s would: use fewer years, or renew the CA with its issuer",
+				f.CA.Cert.NotAfter.Format(time.DateOnly), h.Name)
+		}
+		if err := f.extendCA(lifetime); err != nil {
+			return nil, false, err
+		}
 	}
 	pair, err := f.CA.Issue(h, lifetime)
 	if err != nil {
@@ -140,10 +156,7 @@ func (f *Folder) Add(h Holder, lifetime time.Duration) (c *x509.Certificate, mad
 // returns them. Revoked certificates are skipped.
 func (f *Folder) Renew(lifetime time.Duration) (renewed []*x509.Certificate, err error) {
 	if time.Now().Add(lifetime).After(f.CA.Cert.NotAfter) {
-		if f.CA, err = f.CA.Renew(max(caLifetime, lifetime)); err != nil {
-			return nil, err
-		}
-		if err := replace(f.CertFile(caFolder), f.CA.Cert); err != nil {
+		if err := f.extendCA(lifetime); err != nil {
 			return nil, err
 		}
 	}
@@ -168,8 +181,8 @@ func (f *Folder) Renew(lifetime time.Duration) (renewed []*x509.Certificate, err
 		}
 		c, err := f.CA.Certify(HolderOf(old), old.PublicKey, lifetime)
 		if err == nil {
-			err = errors.Join(replaceFile(filepath.Join(f.Dir, name, CAName), f.caFile()),
-				replace(f.CertFile(name), c))
+			err = errors.Join(f.disk.replaceFile(filepath.Join(f.Dir, name, CAName), f.caFile()),
+				f.replaceCert(name, c))
 		}
 		if err != nil {
 			return renewed, err
@@ -177,6 +190,17 @@ func (f *Folder) Renew(lifetime time.Duration) (renewed []*x509.Certificate, err
 		renewed = append(renewed, c)
 	}
 	return renewed, nil
+}
+
+// extendCA renews the CA so that it outlives a certificate of the given lifetime. Its key and
+// subject do not change, so peers with the previous CA file trust new certificates.
+func (f *Folder) extendCA(lifetime time.Duration) error {
+	ca, err := f.CA.Renew(caLifetime(lifetime))
+	if err != nil {
+		return err
+	}
+	f.CA = ca
+	return f.replaceCert(caFolder, ca.Cert)
 }
 
 // read returns the certificate of that name.
@@ -202,7 +226,7 @@ func (f *Folder) write(name string, c *x509.Certificate, key crypto.PrivateKey) 
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(f.Dir, 0o700); err != nil {
+	if err := f.disk.makeDir(f.Dir); err != nil {
 		return err
 	}
 	scratch, err := os.MkdirTemp(f.Dir, ".new-") // which nobody else may enter
@@ -219,29 +243,24 @@ func (f *Folder) write(name string, c *x509.Certificate, key crypto.PrivateKey) 
 	if len(f.ClusterKey) > 0 && (name == caFolder || IsMember(c)) {
 		files[ClusterKeyName] = f.ClusterKey
 	}
-	for file, content := range files {
+	for _, file := range slices.Sorted(maps.Keys(files)) {
 		mode := os.FileMode(0o644)
 		if file == KeyName || file == ClusterKeyName {
 			mode = 0o600
 		}
-		if err := os.WriteFile(filepath.Join(scratch, file), content, mode); err != nil {
+		if err := f.disk.writeFile(filepath.Join(scratch, file), files[file], mode); err != nil {
 			return err
 		}
 	}
-	return os.Rename(scratch, filepath.Join(f.Dir, name)) // fails if something is there
-}
-
-// replace writes a certificate over an old one.
-func replace(path string, c *x509.Certificate) error {
-	return replaceFile(path, encode("CERTIFICATE", c.Raw))
-}
-
-// replaceFile atomically replaces a world-readable file.
-func replaceFile(path string, content []byte) error {
-	if err := os.WriteFile(path+".new", content, 0o644); err != nil {
+	if err := f.disk.syncDir(scratch); err != nil {
 		return err
 	}
-	return os.Rename(path+".new", path)
+	return f.disk.rename(scratch, filepath.Join(f.Dir, name)) // fails if something is there
+}
+
+// replaceCert atomically replaces the named certificate.
+func (f *Folder) replaceCert(name string, c *x509.Certificate) error {
+	return f.disk.replaceFile(f.CertFile(name), encode("CERTIFICATE", c.Raw))
 }
 
 func encode(kind string, der []byte) []byte {

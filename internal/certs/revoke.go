@@ -81,7 +81,7 @@ func (f *Folder) Revoke(name string) (*x509.Certificate, error) {
 		return nil, err
 	}
 	f.revoked[string(c.RawSubjectPublicKeyInfo)] = true
-	if err := replaceFile(f.revokedFile(), f.revoked.encode()); err != nil {
+	if err := f.disk.replaceFile(f.revokedFile(), f.revoked.encode()); err != nil {
 		return nil, err
 	}
 	entries, err := os.ReadDir(f.Dir)
@@ -114,7 +114,8 @@ func (f *Folder) appendRevocations(path string) error {
 	}
 	missing := maps.Clone(f.revoked)
 	maps.DeleteFunc(missing, func(key string, _ bool) bool { return present[key] })
-	return replaceFile(path, slices.Concat(bytes.TrimSpace(file), []byte("\n"), missing.encode()))
+	file = slices.Concat(bytes.TrimSpace(file), []byte("\n"), missing.encode())
+	return f.disk.replaceFile(path, file)
 }
 
 func (f *Folder) revokedFile() string { return filepath.Join(f.Dir, caFolder, revokedName) }

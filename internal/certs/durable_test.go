@@ -1,0 +1,120 @@
+package certs
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func newTestFolder(t *testing.T, lifetime time.Duration) *Folder {
+	t.Helper()
+	f, err := NewFolder(filepath.Join(t.TempDir(), "a", "b"), lifetime, []byte("secret\n"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return f
+}
+
+// A sync under a temporary name precedes the rename, and a sync of the directory follows it.
+func TestFolderSyncsAroundRename(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("directories cannot be synced")
+	}
+	f := newTestFolder(t, Year)
+	var synced []string
+	scratch := regexp.MustCompile(`\.new-\d+`)
+	f.disk.fsync = func(file *os.File) error {
+		name, err := filepath.Rel(f.Dir, file.Name())
+		if pending, _ := filepath.Glob(filepath.Join(file.Name(), "*.new*")); len(pending) > 0 {
+			t.Errorf("%s was synced before the rename of %v", name, pending)
+		}
+		synced = append(synced, scratch.ReplaceAllString(name, "tmp"))
+		return err
+	}
+	expect := func(err error, want ...string) {
+		t.Helper()
+		if err != nil || !slices.Equal(synced, want) {
+			t.Errorf("synced %q, error %v, want %q", synced, err, want)
+		}
+		synced = nil
+	}
+	_, _, err := f.Add(Holder{Name: "one", Member: true}, Year)
+	expect(err, "tmp/ca.pem", "tmp/cert.pem", "tmp/key.pem", "tmp/strata.key", "tmp", ".")
+	_, err = f.Renew(30 * Year)
+	expect(err, "ca/cert.pem.new", "ca", "one/ca.pem.new", "one", "one/cert.pem.new", "one")
+	_, err = f.Revoke("one")
+	expect(err, "ca/revoked.pem.new", "ca", "one/ca.pem.new", "one")
+}
+
+func TestFailedSyncKeepsCertificate(t *testing.T) {
+	f := newTestFolder(t, Year)
+	old, _, err := f.Add(Holder{Name: "web"}, Year)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.disk.fsync = func(*os.File) error { return syscall.EIO }
+	if _, err := f.Renew(2 * Year); !errors.Is(err, syscall.EIO) {
+		t.Errorf("Renew: %v, want EIO", err)
+	}
+	if c, err := f.read("web"); err != nil || !bytes.Equal(c.Raw, old.Raw) {
+		t.Errorf("the certificate was replaced: %v", err)
+	}
+}
+
+func TestCAOutlivesCertificates(t *testing.T) {
+	for _, years := range []time.Duration{1, 19, 20, 21, 100} {
+		f := newTestFolder(t, years*Year)
+		for _, name := range []string{"one", "two"} {
+			if _, _, err := f.Add(Holder{Name: name}, years*Year); err != nil {
+				t.Errorf("%d years: %v", years, err)
+			}
+		}
+	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newTestFolder(t, Year)
+		if _, _, err := f.Add(Holder{Name: "old"}, 5*Year); err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(2 * Year)
+		c, _, err := f.Add(Holder{Name: "new"}, 20*Year)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if f, err = OpenFolder(f.Dir); err != nil || f.CA.Cert.NotAfter.Before(c.NotAfter) {
+			t.Fatalf("the stored CA expires before the certificate: %v", err)
+		}
+		for name, peer := range map[string]string{"old": "new", "new": "old"} {
+			mixed := files(f, name)
+			mixed.CA = files(f, peer).CA
+			if _, err := mixed.Read(false); err != nil {
+				t.Errorf("%s does not trust %s: %v", peer, name, err)
+			}
+		}
+	})
+}
+
+func TestAddRejectsCertificateOfAnotherCA(t *testing.T) {
+	f := newTestFolder(t, Year)
+	web := Holder{Name: "web"}
+	if _, _, err := f.Add(web, Year); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.RemoveAll(filepath.Join(f.Dir, caFolder)); err != nil {
+		t.Fatal(err)
+	}
+	f, err := NewFolder(f.Dir, Year, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := f.Add(web, Year); !errors.Is(err, ErrExists) {
+		t.Errorf("Add: %v, want ErrExists", err)
+	}
+}
