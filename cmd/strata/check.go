@@ -33,6 +33,7 @@ func (s *settings) read(flags *pflag.FlagSet) ([]route, error) {
 		}
 	}
 	s.noteTold(flags)
+	wrong.add(s.adoptExistingData(flags))
 	wrong.add(s.complete())
 	routes, err := parseRoutes(s.routes)
 	wrong.add(err)
@@ -58,7 +59,7 @@ func (s *settings) readFiles() error {
 }
 
 // check is serve --check: it prints the settings in force as a configuration file, or all mistakes,
-// a line for each. It opens no port, and does not look at the data directory.
+// a line for each. It opens no port, and does not open the data directory.
 func (s *settings) check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
 	var wrong mistakes
 	if _, err := s.read(flags); err != nil {

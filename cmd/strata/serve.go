@@ -19,7 +19,10 @@ func newServe() *cobra.Command {
 It prints the table of routes on stdout and, once clients are served, one line that begins with
 "ready" and has the addresses. Logs go to stderr. At SIGTERM it hands over the leadership, closes
 its clients' connections (their sessions continue at the other members) and exits with 0. After a
-failure it prints one line on stderr and exits with 1.
+failure it prints one line on stderr and exits with 1. SIGHUP reloads the files for client and admin
+authentication, and the sync settings. Under systemd, use Type=notify.
+
+Without --data-dir, a working directory that is itself a data directory is used as such.
 
 --config reads the flags from a YAML file, or from the zoo.cfg of a ZooKeeper server; keys that
 mean nothing here are named in a warning. In YAML:

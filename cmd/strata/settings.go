@@ -58,7 +58,7 @@ var defaultRoutes = []string{"/=strong", "/locks=strong", "/services=eventual",
 func (s *settings) register(f *pflag.FlagSet) {
 	f.SortFlags = false
 	f.StringVar(&s.name, "name", "", "this member's `NAME`: unique in the cluster, the same at "+
-		"every start (default: host name)")
+		"every start\n(default: host name; without --join, the name in an existing --data-dir)")
 	f.StringVar(&s.dataDir, "data-dir", "strata-data", "the `DIR` for the log, snapshots and "+
 		"identity of this member; made if missing")
 	f.StringVar(&s.bind, "bind", "127.0.0.1:7400", "where the other members reach this one, TCP "+
