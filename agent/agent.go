@@ -102,6 +102,10 @@ const (
 	closeTimeout = 2 * time.Second
 )
 
+// ErrNotServing matches an error of [Open] if a member responded but declined to serve the agent
+// for now, for example because its cluster is still forming. The error text has the reason.
+var ErrNotServing = remote.ErrNotServing
+
 // Agent is a program's connection to a cluster. Its methods may be called concurrently.
 type Agent struct {
 	cfg    Config

@@ -74,8 +74,11 @@ func (c *clusterClient) connect(ctx context.Context) (*agent.Agent, error) {
 	config.Tag = me().ID
 	at := strings.Join(config.Members, ", ")
 	if !anyListens(ctx, config.Members) {
-		return nil, fmt.Errorf("no member listens at %s: start it, or say with --members where "+
-			"others are", at)
+		if !given(c.flags.Lookup("members")) && os.Getenv("STRATA_MEMBERS") == "" {
+			return nil, explainDefaultRefused(ctx)
+		}
+		return nil, fmt.Errorf("no member listens at %s: check that --members or STRATA_MEMBERS "+
+			"has the --bind address of a running member", at)
 	}
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
@@ -91,9 +94,12 @@ func (c *clusterClient) connect(ctx context.Context) (*agent.Agent, error) {
 	case late && errors.Is(err, agent.ErrCutOff):
 		return nil, fmt.Errorf("the agent at %s reaches no member now, and has nothing in memory: "+
 			"start a member, or say with --members where others are (%w)", at, err)
+	case late && errors.Is(err, agent.ErrNotServing):
+		return nil, fmt.Errorf("a member is running but not ready; its cluster may still be "+
+			"forming: retry, or run \"strata status\" (%w)", err)
 	case late:
-		return nil, fmt.Errorf("nobody answers at %s as a member does: --members wants the addresses "+
-			"that members have by --bind, not those for ZooKeeper clients or operators (%w)", at, err)
+		return nil, fmt.Errorf("nothing at %s responds as a member does: --members takes --bind "+
+			"addresses, not client or admin addresses (%w)", at, err)
 	case err != nil:
 		return nil, fmt.Errorf("connect to %s: %w", at, explainAgent(err, &config))
 	}

@@ -118,6 +118,10 @@ func (y *way) dialAny() (*link, *welcome, error) {
 	return nil, nil, errors.Join(errs...)
 }
 
+// ErrNotServing matches the error of a connection attempt that a member answered but declined, for
+// example because its cluster is still forming.
+var ErrNotServing = errors.New("the member is not serving agents")
+
 var errUnused = errors.New("another member was faster")
 
 // dial connects to the member at addr by way of open, and waits for its welcome. Every connection
@@ -140,7 +144,10 @@ func (y *way) dial(
 	}
 	if err == nil {
 		// A redirect carries an error and no cluster ID. Its targets are verified when dialed.
-		if err = w.Err.error(); err == nil || w.Cluster != "" {
+		if err = w.Err.error(); err != nil {
+			err = &told{text: err.Error(), is: []error{err, ErrNotServing}}
+		}
+		if err == nil || w.Cluster != "" {
 			err = cmp.Or(y.c.pin.verify(w.Cluster), err)
 		}
 	}
