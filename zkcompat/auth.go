@@ -31,7 +31,12 @@ const (
 	maxTag = 256
 )
 
-// offers reports whether ACLs may name the scheme. Tiers check everything else about it.
+// allowsInACL reports whether ACLs may name the scheme. Tiers check everything else about it.
+func (c *Config) allowsInACL(scheme string) bool {
+	return c.offers(scheme) || scheme == "x509" && c.AllowX509ACLs
+}
+
+// offers returns false for the optional authentication schemes that are not configured.
 func (c *Config) offers(scheme string) bool {
 	switch scheme {
 	case "sasl":

@@ -113,6 +113,9 @@ type Config struct {
 	// gets the error -124 for its first request that does not authenticate, and is disconnected.
 	// Empty: anyone is served.
 	EnforceAuth []string
+	// AllowX509ACLs lets ACLs name x509 identities even if TLS does not verify client certificates.
+	// Set it if other users of the tree, such as agents, have those identities.
+	AllowX509ACLs bool
 
 	// Traffic is told what clients ask, besides pings, and of their events. Nil: nobody is. What
 	// these ask of Tier is then not counted there once more.

@@ -225,7 +225,7 @@ func (c *Config) storedACL(list []jute.ACL, caller []tiers.Identity) []tiers.ACL
 			Perms: tiers.Perm(e.Perms),
 			Who:   tiers.Identity{Scheme: e.Scheme.S, ID: e.ID},
 		}
-		if !c.offers(e.Scheme.S) {
+		if !c.allowsInACL(e.Scheme.S) {
 			out[i].Who.Scheme = ""
 		}
 	}

@@ -62,6 +62,7 @@ func TestLockdownGuide(t *testing.T) {
 		"--member-tls-cert", "one/cert.pem")
 	t.Setenv("STRATA_MEMBERS", m.addrs["members"])
 	t.Setenv("STRATA_MEMBER_TLS_CERT", "web/cert.pem")
+	expectCommand(t, "set /services/api policy", 0, "")
 	for line := range strings.Lines(guide) {
 		line, comment, _ := strings.Cut(line, "#")
 		args, isStrata := strings.CutPrefix(line, "    strata ")
@@ -76,6 +77,7 @@ func TestLockdownGuide(t *testing.T) {
 			}
 		}
 	}
+	expectCommand(t, "get /services/api", 0, "policy")
 	expectCommand(t, "set /services/api/a 1", 0, "")
 	for _, args := range []string{"get /config/db/password", "set /new 1", "set /locks/x 1",
 		"set /services/api/b 1", "rm /services/api/a",

@@ -200,6 +200,7 @@ func (v *agentServer) run(ctx context.Context, stdout io.Writer) error {
 	err = v.serveClients(zkcompat.Config{
 		Tier: visited{onlyDoor{tally.Below(a.Tier())}, v.visitors}, Sessions: v.visitors,
 		SessionsWait:  true,
+		AllowX509ACLs: config.TLS != agent.TLS{},
 		OwnershipFile: ownershipFile(v.settings.dir),
 		WatchesOf:     a.WatchesOf, EachDataWatch: a.EachDataWatch,
 		Server: v.serverInfo, Applied: a.Zxid, Alone: func() bool { return a.Member() == "" },
@@ -207,6 +208,7 @@ func (v *agentServer) run(ctx context.Context, stdout io.Writer) error {
 	if err != nil {
 		return err
 	}
+	v.systemd.serving()
 	agents := ""
 	if a.Addr() != nil {
 		agents = fmt.Sprintf(" agents=%s", a.Addr())
@@ -244,6 +246,7 @@ func (v *agentServer) connect(ctx context.Context, c agent.Config) (*agent.Agent
 		case ctx.Err() == nil:
 			v.openErr.Store(&err)
 			v.log.Warn("no member serves this agent yet", "members", c.Members, "err", err)
+			v.systemd.waiting(err)
 		}
 	}
 	return nil, nil
@@ -331,6 +334,7 @@ func (v *agentServer) countZnodes() int {
 // the clients' connections end, so that they reconnect elsewhere.
 func (v *agentServer) close() error {
 	v.leaving.Store(true)
+	v.systemd.stopping()
 	ctx, cancel := context.WithTimeout(context.Background(), farewell)
 	defer cancel()
 	v.files.leave()

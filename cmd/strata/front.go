@@ -154,6 +154,8 @@ type front struct {
 	recent *admin.Log // what log was told last
 	began  time.Time
 
+	systemd systemdNotifier
+
 	// The listeners are opened before anything is written, so that a taken port leaves no trace.
 	// Nil: not wanted.
 	zkListener    net.Listener
@@ -184,6 +186,7 @@ type front struct {
 func (f *front) init(s *frontSettings, log *slog.Logger) {
 	f.shown, f.recent, f.began, f.fail = s, new(admin.Log), time.Now(), make(chan error, 2)
 	f.log = f.recent.Over(log)
+	f.systemd = newSystemdNotifier(f.log)
 	f.names.metrics = discoveryprom.New()
 	f.requests = newRequests(s.logSlower, f.log)
 	f.locks.clients = &f.clients

@@ -109,6 +109,7 @@ func (v *server) run(ctx context.Context, stdout io.Writer) error {
 		return err
 	}
 	v.collector.started()
+	v.systemd.serving()
 	if _, err := fmt.Fprintln(stdout, v.readyLine(node)); err != nil {
 		return fmt.Errorf("write to stdout: %w", err)
 	}
@@ -177,7 +178,8 @@ func (v *server) startClients(node *coord.Node) error {
 		Gone: node.Expelled, MajorityOnly: majorityOnly(routesOf(cluster.Routes)),
 		SessionList: v.sessionList, EachDataWatch: node.EachDataWatch, WatchesOf: node.WatchesOf,
 		Tick: cluster.Tick, MinTimeout: cluster.MinSessionTimeout,
-		MaxTimeout: cluster.MaxSessionTimeout,
+		MaxTimeout:    cluster.MaxSessionTimeout,
+		AllowX509ACLs: v.settings.memberTLS.Cert != "",
 	}
 	if v.settings.reconfigEnabled {
 		config.Reconfig = node.Reconfig
@@ -205,6 +207,7 @@ func (v *server) waitReady(ctx context.Context, node *coord.Node) error {
 		case <-remind.C:
 			if err := node.ReadyErr(); err != nil {
 				v.log.Info("not ready yet", "reason", err)
+				v.systemd.waiting(err)
 			}
 		}
 	}
@@ -219,6 +222,7 @@ func (v *server) readyLine(node *coord.Node) string {
 // the admin listener last, so that probes see the stop.
 func (v *server) close() error {
 	v.leaving.Store(true)
+	v.systemd.stopping()
 	v.files.leave()
 	ctx, cancel := context.WithTimeout(context.Background(), farewell)
 	defer cancel()
