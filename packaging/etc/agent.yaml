@@ -8,6 +8,8 @@ members: [127.0.0.1:7400]
 # What clients read is kept here, and served when no member can be reached at the start.
 dir: /var/lib/strata-agent
 
-# Where ZooKeeper clients of this host connect. A member on the same host has 2181 and 8080.
+# Other hosts can read /metrics, /healthz and /readyz. Administration is restricted to this host.
+admin-listen: 0.0.0.0:8080
+
+# If a member on this host uses ports 2181 and 8080, change admin-listen to port 8081 and set:
 #zk-listen: 127.0.0.1:2182
-#admin-listen: 127.0.0.1:8081
