@@ -77,7 +77,8 @@ func (h *guideHost) systemctl(args []string) {
 			h.t.Fatal(err)
 		}
 		h.t.Cleanup(func() { conn.Close() })
-		h.shell(fmt.Sprintf("chown %[1]s %[2]s; install -d -o %[1]s -g %[3]s -m %[4]s /var/lib/%[5]s",
+		h.shell(fmt.Sprintf(
+			"chown %[1]s %[2]s; install -d -o %[1]s -g %[3]s -m %[4]s /var/lib/%[5]s",
 			user, socket, group, setting("StateDirectoryMode"), setting("StateDirectory")))
 		h.units[name] = &guideUnit{notifications: conn, guideProcess: h.start(fmt.Sprintf(
 			"cd %s; exec env -i NOTIFY_SOCKET=%s %s%s", setting("WorkingDirectory"), socket, asUser,
