@@ -246,9 +246,12 @@ func TestProtectionSurvivesMemberRestart(t *testing.T) {
 			ready(t, f.member(name).now())
 		}
 		<-time.After(30 * time.Second)
-		if got := describeReady(f.watchers["agent"].Set()); got != "a!" {
-			t.Errorf("ready instances are %q after a rolling restart", got)
-		}
+		f.readers["member"] = f.members[2].now()
+		w, err := discovery.Follow(t.Context(), f.readers["member"], f.dir)
+		failOnError(t, err)
+		defer w.Close()
+		f.watchers["member"] = w
+		f.expect("a!")
 	})
 }
 

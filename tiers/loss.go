@@ -9,8 +9,8 @@ type Loss struct {
 	// has since been created again.
 	Name string
 	Time time.Time // when the member observed the loss
-	// Data is the znode's last data, or nil if the member has restarted since. It is shared and
-	// must not be modified.
+	// Data is the znode's last data. It may be nil if the member has restarted since. It is shared
+	// and must not be modified.
 	Data []byte
 	// Siblings is the largest number of children that the parent had between this loss and the next.
 	Siblings int

@@ -10,6 +10,9 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/access"
 )
 
+// maxTombstoneData limits the data that the tombstone of a lost ephemeral keeps.
+const maxTombstoneData = 2 << 10
+
 // closeReporter is an optional interface of a [Register].
 type closeReporter interface {
 	// Closed reports whether a session is known to have been closed by its client.
@@ -25,7 +28,9 @@ func deliberate(r *crdt.Record) bool {
 // setCause sets the cause of tombstones that have not been committed yet.
 func setCause(tombstones []*crdt.Record, cause crdt.Cause) {
 	for _, r := range tombstones {
-		r.Cause = cause
+		if r.Cause = cause; !suspended(r) {
+			r.Data = nil
+		}
 	}
 }
 
@@ -51,24 +56,41 @@ func (v *view) recordLoss(r *crdt.Record) {
 	v.losses.Add(dir, l, aclOf(r), parent.list())
 }
 
-// restoreLosses rebuilds the losses from the tombstones in the journal, which have no data, so that
-// a restart does not make them look like deletions. Callers hold mu.
+// restoreLosses rebuilds the losses from the tombstones in the journal, so that a restart does not
+// make them look like deletions. Callers hold mu.
 func (v *view) restoreLosses() {
-	var lost []*crdt.Record
+	var tombstones []*crdt.Record
 	v.records.All(func(r *crdt.Record) bool {
-		if r.Deleted && r.Session != 0 && !deliberate(r) && v.znodes[r.Path] == nil {
-			lost = append(lost, r)
+		if r.Deleted && v.znodes[r.Path] == nil && v.records.Get(r.Path) == r {
+			tombstones = append(tombstones, r)
 		}
 		return true
 	})
-	slices.SortFunc(lost, func(a, b *crdt.Record) int { return cmp.Compare(a.Clock, b.Clock) })
-	for _, r := range lost {
-		dir, name := tiers.SplitPath(r.Path)
-		if parent := v.znodes[dir]; parent != nil {
-			v.losses.Add(dir, tiers.Loss{
-				Name: name, Time: time.UnixMilli(int64(r.Clock >> 16)), Siblings: len(parent.rest().kids),
-			}, aclOf(r), parent.list())
+	slices.SortFunc(tombstones, func(a, b *crdt.Record) int { return cmp.Compare(a.Clock, b.Clock) })
+	// Every ephemeral that was removed later counts as a sibling. That may overstate their number,
+	// which errs toward not retaining an instance.
+	later := make(map[string]int)
+	for _, r := range tombstones {
+		if r.Owner() != 0 {
+			later[tiers.ParentPath(r.Path)]++
 		}
+	}
+	for _, r := range tombstones {
+		dir, name := tiers.SplitPath(r.Path)
+		if r.Owner() != 0 {
+			later[dir]--
+		}
+		parent := v.znodes[dir]
+		if parent == nil || r.Session == 0 || deliberate(r) {
+			continue
+		}
+		if created, _ := parent.clocks(); created > r.Clock {
+			continue // the parent has been deleted since
+		}
+		v.losses.Add(dir, tiers.Loss{
+			Name: name, Time: time.UnixMilli(int64(r.Clock >> 16)), Data: r.Data,
+			Siblings: len(parent.rest().kids) + later[dir],
+		}, aclOf(r), parent.list())
 	}
 }
 

@@ -176,10 +176,13 @@ func (w *writer) replace(old *crdt.Record, now time.Time) *crdt.Record {
 	return r
 }
 
-// tombstone ends a session's record. Callers hold mu.
+// tombstone ends a session's record. It keeps small data for restoreLosses. Callers hold mu.
 func (w *writer) tombstone(old *crdt.Record, now time.Time) *crdt.Record {
 	r := w.replace(old, now)
 	r.Deleted = true
+	if len(old.Data) <= maxTombstoneData {
+		r.Data = old.Data
+	}
 	return r
 }
 
@@ -214,7 +217,7 @@ func (w *writer) endForgotten(known crdt.Vector, there map[stamp]bool) (n int) {
 			continue
 		}
 		x := w.tombstone(r, now)
-		x.Session, x.Ended = 0, r.Session
+		x.Session, x.Ended, x.Data = 0, r.Session, nil
 		wrote = append(wrote, x)
 		n++
 	}
