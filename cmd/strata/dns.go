@@ -14,7 +14,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery/discoveryprom"
 )
 
-// dnsSettings are those of the listener for DNS.
+// dnsSettings configures the DNS listener.
 type dnsSettings struct {
 	listen  string // empty: none
 	domain  string
@@ -25,21 +25,21 @@ type dnsSettings struct {
 }
 
 func (s *dnsSettings) register(f *pflag.FlagSet) {
-	f.StringVar(&s.listen, "dns-listen", "", "answer DNS for what is registered below /services, "+
-		"UDP and TCP, `HOST:PORT`; empty for none")
-	f.StringVar(&s.domain, "dns-domain", "services.strata", "the `DOMAIN` of the services in DNS: "+
+	f.StringVar(&s.listen, "dns-listen", "", "serve DNS for the services below /services at "+
+		"`HOST:PORT`, over UDP and TCP; empty disables DNS")
+	f.StringVar(&s.domain, "dns-domain", "services.strata", "the DNS `DOMAIN` of services: "+
 		"/services/api is api.DOMAIN")
-	f.DurationVar(&s.ttl, "dns-ttl", 5*time.Second, "for how long clients may keep an answer of "+
-		"DNS, a `DURATION` in whole seconds")
-	f.StringVar(&s.zone, "dns-zone", "", "the `ZONE` of those who ask: they get instances of this "+
-		"zone first")
-	f.StringSliceVar(&s.servers, "dns-nameservers", nil, "the `NAMES` under which the parent of "+
-		"--dns-domain leads to this server and others like it\n(default: ns.DOMAIN)")
-	f.IntVar(&s.rate, "dns-rate", 1000, "how many answers a second one address of another machine "+
-		"gets over UDP, `N`; for more it has to ask over TCP. 0: no limit")
+	f.DurationVar(&s.ttl, "dns-ttl", 5*time.Second, "the TTL of DNS records, a `DURATION` in "+
+		"whole seconds")
+	f.StringVar(&s.zone, "dns-zone", "", "the `ZONE` of DNS clients; responses prefer instances "+
+		"in this zone")
+	f.StringSliceVar(&s.servers, "dns-nameservers", nil, "the `NAMES` of the servers to which "+
+		"--dns-domain is delegated\n(default: ns.DOMAIN)")
+	f.IntVar(&s.rate, "dns-rate", 1000, "limit each remote address to `N` UDP responses per "+
+		"second; further queries must use TCP. 0 disables the limit")
 }
 
-// complete refuses what can't work.
+// complete validates the settings.
 func (s *dnsSettings) complete() error {
 	var wrong mistakes
 	wrong.when(s.ttl < 0 || s.ttl%time.Second != 0, "--dns-ttl %v: want whole seconds", s.ttl)

@@ -12,14 +12,12 @@ import (
 	"github.com/strata-coord/strata/coord/discovery/catalog"
 )
 
-// most is how many instances an answer has at most. Their addresses fit into the 512 bytes that
-// every client takes.
-const most = 16
+var (
+	errBusy      = errors.New("too many queries are waiting for services to load")
+	errAmbiguous = errors.New("name matches several names that differ only in case")
+)
 
-// errBusy is why a question does not wait for a service.
-var errBusy = errors.New("too many questions wait for services that are not known yet")
-
-// reply answers one question.
+// reply builds the response to a query.
 func (s *Server) reply(q *dns.Msg, client dns.ResponseWriter) *reply {
 	m := &reply{Msg: new(dns.Msg).SetReply(q), client: client, ttl: s.ttl}
 	m.Compress = true
@@ -39,7 +37,7 @@ func (s *Server) reply(q *dns.Msg, client dns.ResponseWriter) *reply {
 		return m
 	}
 	name, qtype := lower(q.Question[0].Name), q.Question[0].Qtype
-	before, ours := s.before(name)
+	labels, ours := s.splitName(name)
 	if !ours || q.Question[0].Qclass != dns.ClassINET || qtype == dns.TypeAXFR ||
 		qtype == dns.TypeIXFR {
 		m.Rcode = dns.RcodeRefused
@@ -51,16 +49,20 @@ func (s *Server) reply(q *dns.Msg, client dns.ResponseWriter) *reply {
 		err = errBusy
 	}
 	if err == nil {
-		err = s.fill(m, before, qtype)
+		err = s.fill(m, labels, qtype)
 	}
 	s.open.Add(-1)
 	switch {
 	case errors.Is(err, catalog.ErrNoService):
 		m.Rcode = dns.RcodeNameError
-	case err != nil:
-		s.cfg.Logger.Debug("a question of DNS can't be answered now", "name", name, "err", err)
+	case errors.Is(err, errAmbiguous):
 		m.Rcode, m.Authoritative = dns.RcodeServerFailure, false
-		explain(m, dns.ExtendedErrorCodeNotReady, "") // the reasons are not for strangers
+		explain(m, dns.ExtendedErrorCodeOther, errAmbiguous.Error())
+		return m
+	case err != nil:
+		s.cfg.Logger.Debug("cannot answer DNS query", "name", name, "err", err)
+		m.Rcode, m.Authoritative = dns.RcodeServerFailure, false
+		explain(m, dns.ExtendedErrorCodeNotReady, "") // the cause may reveal internal details
 		return m
 	}
 	if m.empty() {
@@ -69,8 +71,8 @@ func (s *Server) reply(q *dns.Msg, client dns.ResponseWriter) *reply {
 	return m
 }
 
-// before returns the labels before the domain; ours is false for a name of another domain.
-func (s *Server) before(name string) (labels []string, ours bool) {
+// splitName returns the labels that precede the domain. ours is false for other domains.
+func (s *Server) splitName(name string) (labels []string, ours bool) {
 	if name == s.domain {
 		return nil, true
 	}
@@ -81,156 +83,133 @@ func (s *Server) before(name string) (labels []string, ours bool) {
 	return labelsOf(rest), true
 }
 
-// find returns what the labels stand for. Error: catalog.ErrNoService; that of catalog.List.
+// find looks up the labels that precede the domain. It returns catalog.ErrNoService for an unknown
+// name.
 func (s *Server) find(ctx context.Context, labels []string) (target, error) {
-	x := s.index.Load()
-	if l := s.cfg.Services.Known(); l != nil && (x == nil || x.listing != l) {
-		x = newIndex(l)
-		s.index.Store(x)
-	}
-	if x != nil {
-		if t, ok := x.find(labels); ok {
+	if l := s.cfg.Services.Known(); l != nil {
+		if t, ok := s.indexFor(l).find(labels); ok {
 			return t, nil
 		}
 	}
-	l, err := s.cfg.Services.List(ctx) // it may have come just now
+	l, err := s.cfg.Services.List(ctx) // the service may have just been created
 	if err != nil {
 		return target{}, err
 	}
-	if x == nil || x.listing != l {
-		x = newIndex(l)
-		s.index.Store(x)
-	}
-	if t, ok := x.find(labels); ok {
+	if t, ok := s.indexFor(l).find(labels); ok {
 		return t, nil
 	}
 	return target{}, catalog.ErrNoService
 }
 
-// fill puts the records that are asked for into m: none, if the name has no such ones. Errors:
-// catalog.ErrNoService if there is no such name; all others say why that is not known.
+// indexFor returns the index of a listing, and logs new name conflicts.
+func (s *Server) indexFor(l *catalog.Listing) *index {
+	old := s.index.Load()
+	if old != nil && old.listing == l {
+		return old
+	}
+	x := newIndex(l)
+	if !s.index.CompareAndSwap(old, x) {
+		return x
+	}
+	for key, names := range x.services {
+		if len(names) > 1 && (old == nil || len(old.services[key]) < len(names)) {
+			s.cfg.Logger.Warn("service names differ only in case; DNS serves only a lower-case one",
+				"services", names)
+		}
+	}
+	return x
+}
+
+// findView looks up a name and loads its service. The view is nil for an empty non-terminal. In the
+// returned target, the zone and port are spelled as the instances spell them, and the zone defaults
+// to Config.Zone.
+func (s *Server) findView(ctx context.Context, labels []string) (target, *view, error) {
+	t, err := s.find(ctx, labels)
+	if err != nil || len(t.services) == 0 {
+		return t, nil, err
+	}
+	name, err := t.services.choose()
+	if err != nil {
+		return t, nil, err
+	}
+	watcher, err := s.cfg.Services.Service(ctx, name)
+	if err != nil {
+		return t, nil, err
+	}
+	v := discovery.Derive(watcher, viewKey{s}, func(set *discovery.Set) *view {
+		return newView(set, "."+escapeName(lower(name))+"."+s.domain)
+	})
+	if t.host.IsValid() && !v.addrs[t.host] {
+		return t, nil, catalog.ErrNoService
+	}
+	if t.zone == "" {
+		t.zone = s.cfg.Zone
+	} else if t.zone, err = v.zones[t.zone].choose(); err != nil {
+		return t, nil, err
+	}
+	// An empty service may have any port, so its port names exist and have no records.
+	if t.port != "" && len(v.ports[t.port]) == 0 && v.set.Len() > 0 {
+		return t, nil, catalog.ErrNoService
+	}
+	if t.port != "" {
+		t.port, err = v.ports[t.port].choose()
+	}
+	return t, v, err
+}
+
+// fill adds the requested records, if any, to m. It returns catalog.ErrNoService if the name does
+// not exist. Any other error means that the answer is unknown.
 func (s *Server) fill(m *reply, labels []string, qtype uint16) error {
 	if len(labels) == 0 {
 		s.fillDomain(m, qtype)
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, patience)
+	ctx, cancel := context.WithTimeout(s.ctx, queryTimeout)
 	defer cancel()
-	t, err := s.find(ctx, labels)
+	t, v, err := s.findView(ctx, labels)
 	if errors.Is(err, catalog.ErrNoService) && len(labels) == 1 && s.isOwn(labels[0]) {
 		s.fillOwn(m, qtype)
 		return nil
 	}
-	if err != nil || t.service == "" {
+	if err != nil || v == nil {
 		return err
 	}
-	service, err := s.cfg.Services.Service(ctx, t.service)
-	if err != nil {
-		return err
-	}
-	all := discovery.Derive(service, inZone{}, func(set *discovery.Set) *addresses {
-		return addressesOf(set, "")
-	})
-	if all.rule != discovery.Live {
-		explain(m, dns.ExtendedErrorCodeStaleAnswer, all.rule.String())
-	}
-	zone := s.cfg.Zone
-	if t.zone != "" {
-		zone = all.zones[t.zone]
-	}
-	switch {
-	case t.srv:
-		err = s.fillPorts(m, service, &t, zone, qtype)
-	case t.host.IsValid():
-		if _, known := all.known[t.host]; !known {
-			return catalog.ErrNoService
-		}
-		if t.host.Is4() && qtype == dns.TypeA || t.host.Is6() && qtype == dns.TypeAAAA {
-			m.Answer = []dns.RR{s.address(m.Question[0].Name, t.host.AsSlice())}
-		}
-	default:
-		s.fillAddresses(m, service, all, zone, qtype)
-	}
-	if qtype == dns.TypeANY && err == nil && len(m.Answer) == 0 {
-		m.Answer = []dns.RR{&dns.HINFO{ // as of RFC 8482
-			Hdr: s.header(m.Question[0].Name, dns.TypeHINFO), Cpu: "RFC8482",
-		}}
-	}
-	return err
-}
-
-// inZone is the key of the addresses of a zone, and portsInZone that of the endpoints, which have
-// names of the domain.
-type (
-	inZone      struct{ zone string }
-	portsInZone struct{ zone, domain string }
-)
-
-func (s *Server) fillAddresses(
-	m *reply, service *discovery.Watcher, all *addresses, zone string, qtype uint16,
-) {
-	from := all
-	if zone != "" {
-		near := discovery.Derive(service, inZone{zone}, func(set *discovery.Set) *addresses {
-			return addressesOf(set, zone)
-		})
-		if s.stays(near.share) {
-			from = near
-		}
+	if rule := v.set.Rule(); rule != discovery.Live {
+		explain(m, dns.ExtendedErrorCodeStaleAnswer, rule.String())
 	}
 	name := m.Question[0].Name
-	if len(all.v4.all)+len(all.v6.all) == 0 {
-		if len(from.hosts.all) == 0 {
-			from = all
-		}
-		// A name has one CNAME, and then nothing else.
-		for _, host := range from.hosts.some(1, true) {
-			if host = dns.Fqdn(host); !strings.EqualFold(host, name) {
-				m.Answer = []dns.RR{&dns.CNAME{Hdr: s.header(name, dns.TypeCNAME), Target: host}}
-			}
-		}
-		return
-	}
-	some := from.of(qtype)
-	if some == nil {
-		return
-	}
-	if len(some.all) == 0 {
-		some = all.of(qtype)
-	}
-	m.addresses = some.some(most, true)
-}
-
-func (s *Server) fillPorts(
-	m *reply, service *discovery.Watcher, t *target, zone string, qtype uint16,
-) error {
-	of := func(zone string) *endpoints {
-		key := portsInZone{zone, s.domain}
-		return discovery.Derive(service, key, func(set *discovery.Set) *endpoints {
-			return endpointsOf(set, zone, "."+written(t.service)+"."+s.domain)
-		})
-	}
-	some := of("").ports[t.port]
 	switch {
-	case some == nil && t.port != "":
-		return catalog.ErrNoService
-	case some == nil || qtype != dns.TypeSRV:
-		return nil
-	}
-	if zone != "" {
-		near := of(zone)
-		if in := near.ports[t.port]; in != nil && s.stays(near.share) {
-			some = in
+	case qtype == dns.TypeANY: // RFC 8482
+		m.Answer = []dns.RR{&dns.HINFO{Hdr: s.header(name, dns.TypeHINFO), Cpu: "RFC8482"}}
+	case t.host.IsValid():
+		if qtype == addressType(t.host) {
+			m.Answer = []dns.RR{s.address(name, t.host.AsSlice())}
 		}
+	case qtype == dns.TypeSRV, !t.srv && (qtype == dns.TypeA || qtype == dns.TypeAAAA):
+		return s.fillInstances(ctx, m, v, rrsetKey{qtype, t.zone, t.port})
 	}
-	m.endpoints = some.some(most, false) // their weights are in the records
 	return nil
 }
 
-// stays tells whether an answer has the instances of the callers' own zone alone, as that part of
-// them does.
-func (s *Server) stays(share float64) bool {
-	return share >= 1 || share > 0 && float64(s.turn.Add(1)*golden>>11)/(1<<53) < share
+// fillInstances answers with the ready instances of a service. If there are none, the response is
+// NODATA rather than SERVFAIL, which would make resolvers serve stale records.
+func (s *Server) fillInstances(ctx context.Context, m *reply, v *view, key rrsetKey) error {
+	set, err := s.rrsetFor(ctx, v, key)
+	if err != nil || len(set.records) == 0 {
+		return err
+	}
+	if set.rrtype == dns.TypeCNAME { // a name can have only one
+		m.Answer = []dns.RR{&dns.CNAME{
+			Hdr:    s.header(m.Question[0].Name, dns.TypeCNAME),
+			Target: set.records[set.pick(len(set.records))].target,
+		}}
+		return nil
+	}
+	if set.countFitting(maxRRSetSize) < len(set.records) {
+		explain(m, dns.ExtendedErrorCodeOther, "subset: service exceeds 64 KiB")
+	}
+	m.set = set
+	return nil
 }
 
 func (s *Server) header(name string, rrtype uint16) dns.RR_Header {
@@ -244,7 +223,7 @@ func (s *Server) address(name string, ip net.IP) dns.RR {
 	return &dns.AAAA{Hdr: s.header(name, dns.TypeAAAA), AAAA: ip}
 }
 
-// explain adds a reason for people, if the client understands such (RFC 8914).
+// explain adds an extended DNS error (RFC 8914) if the client supports EDNS.
 func explain(m *reply, code uint16, why string) {
 	if opt := m.IsEdns0(); opt != nil {
 		opt.Option = append(opt.Option, &dns.EDNS0_EDE{InfoCode: code, ExtraText: why})

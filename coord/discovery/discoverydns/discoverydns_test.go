@@ -44,16 +44,28 @@ func TestNames(t *testing.T) {
 			{"none.services.strata.", dns.TypeA, noName},
 			{"a.none.services.strata.", dns.TypeA, noName},
 			{"_api._tcp.services.strata.", dns.TypeSRV, "A 10.0.0.1; A 10.0.0.2; " +
-				"AAAA 2001:db8::; SRV 0 100 80 10-0-0-1.api.services.strata.; " +
-				"SRV 0 100 80 10-0-0-2.api.services.strata.; " +
-				"SRV 0 300 80 2001-db8--0.api.services.strata."},
+				"AAAA 2001:db8::; SRV 0 21760 80 10-0-0-1.api.services.strata.; " +
+				"SRV 0 21760 80 10-0-0-2.api.services.strata.; " +
+				"SRV 0 65280 80 2001-db8--0.api.services.strata."},
 			{"_api._tcp.services.strata.", dns.TypeA, noData},
 			{"_admin._tcp.api.services.strata.", dns.TypeSRV,
-				"A 10.0.0.1; SRV 0 100 81 10-0-0-1.api.services.strata."},
+				"A 10.0.0.1; SRV 0 65280 81 10-0-0-1.api.services.strata."},
 			{"_none._tcp.api.services.strata.", dns.TypeSRV, noName},
 			{"_none._tcp.services.strata.", dns.TypeSRV, noName},
 			{"api._tcp.services.strata.", dns.TypeSRV, noName},
-			{"_api._udp.services.strata.", dns.TypeSRV, noName},
+			{"_api._sctp.services.strata.", dns.TypeSRV, noName},
+			{"_admin._udp.api.services.strata.", dns.TypeSRV,
+				"A 10.0.0.1; SRV 0 65280 81 10-0-0-1.api.services.strata."},
+			{"_udp.services.strata.", dns.TypeA, noData},
+			{"_udp.api.services.strata.", dns.TypeA, noData},
+			{"_hosts._udp.services.strata.", dns.TypeSRV, "SRV 0 65280 5432 db.example.com."},
+			{"hosts.services.strata.", dns.TypeSRV, "SRV 0 65280 5432 db.example.com."},
+			{"near.b.zone.services.strata.", dns.TypeSRV,
+				"A 10.0.1.3; SRV 0 65280 80 10-0-1-3.near.services.strata."},
+			{"10-0-0-1.api.services.strata.", dns.TypeSRV, noData},
+			{"empty.services.strata.", dns.TypeSRV, noData},
+			{"_empty._tcp.b.zone.services.strata.", dns.TypeSRV, noData},
+			{"_admin._tcp.empty.services.strata.", dns.TypeSRV, noData},
 
 			// Resolvers ask for names on the way, and believe that nothing is below one that is
 			// not.
@@ -77,19 +89,19 @@ func TestNames(t *testing.T) {
 			{"api.c.zone.services.strata.", dns.TypeA, "A 10.0.0.1; A 10.0.0.2"},
 			{"none.b.zone.services.strata.", dns.TypeA, noName},
 			{"_near._tcp.b.zone.services.strata.", dns.TypeSRV,
-				"A 10.0.1.3; SRV 0 100 80 10-0-1-3.near.services.strata."},
+				"A 10.0.1.3; SRV 0 65280 80 10-0-1-3.near.services.strata."},
 
 			{"web.example.services.strata.", dns.TypeA, "A 10.0.0.9"},
 			{`web\.example.services.strata.`, dns.TypeA, "A 10.0.0.9"},
 			{"_web.example._tcp.services.strata.", dns.TypeSRV,
-				"A 10.0.0.9; SRV 0 100 443 10-0-0-9.Web.example.services.strata."},
+				"A 10.0.0.9; SRV 0 65280 443 10-0-0-9.web.example.services.strata."},
 			{`two\ words.services.strata.`, dns.TypeA, "A 10.0.0.8"},
 			{`_two\032words._tcp.services.strata.`, dns.TypeSRV,
-				`A 10.0.0.8; SRV 0 100 1 10-0-0-8.two\ words.services.strata.`},
+				`A 10.0.0.8; SRV 0 65280 1 10-0-0-8.two\ words.services.strata.`},
 
 			{"hosts.services.strata.", dns.TypeA, "CNAME db.example.com."},
-			{"hosts.services.strata.", dns.TypeTXT, "CNAME db.example.com."},
-			{"_hosts._tcp.services.strata.", dns.TypeSRV, "SRV 0 100 5432 db.example.com."},
+			{"hosts.services.strata.", dns.TypeTXT, noData},
+			{"_hosts._tcp.services.strata.", dns.TypeSRV, "SRV 0 65280 5432 db.example.com."},
 			{"mixed.services.strata.", dns.TypeA, "A 10.0.0.7"},
 			{"mixed.services.strata.", dns.TypeAAAA, noData},
 
@@ -224,104 +236,6 @@ func TestRate(t *testing.T) {
 	})
 }
 
-// TestWhoGetsCalls: answers are by the rules of discovery.
-func TestWhoGetsCalls(t *testing.T) {
-	inBubble(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
-		x.put("api", "", "api/1", `{"addr":"10.0.0.1:80"}`, "api/2", `{"addr":"10.0.0.2:80"}`)
-		q := question("api.services.strata.", dns.TypeA)
-		q.SetEdns0(1232, false)
-		want := func(want string, kept bool) {
-			t.Helper()
-			<-time.After(time.Second) // by the clock alone, what is made rests
-			m := ask(t, s, q)
-			if got := told(m); got != want || (len(m.IsEdns0().Option) > 0) != kept {
-				t.Errorf("got %q, want %q, kept: %v\n%v", got, want, kept, m)
-			}
-		}
-		want("A 10.0.0.1; A 10.0.0.2", false)
-		x.set("api/1", `{"addr":"10.0.0.1:80","state":"draining"}`)
-		want("A 10.0.0.2", false)
-		x.set("api/2", `{"addr":"10.0.0.2:80","state":"critical"}`)
-		want("A 10.0.0.2", true) // everybody at once: that is no news, but a mistake
-		x.set("api/1", `{"addr":"10.0.0.1:80"}`)
-		want("A 10.0.0.1", false)
-		x.remove("api/1")
-		x.remove("api/2")
-		x.remove("api")
-		want("A 10.0.0.1; A 10.0.0.2", true)
-	})
-}
-
-func TestLargeServices(t *testing.T) {
-	inBubble(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
-		const many = 10_000
-		x.put("api", "")
-		for n := range many {
-			x.put(fmt.Sprintf("api/10.0.%d.%d:80", n>>8, n&255), "")
-		}
-		seen := make(map[string]int)
-		const answers = 1250 // twice as many as it takes, if each has 16
-		for range answers {
-			m := ask(t, s, question("api.services.strata.", dns.TypeA))
-			if len(m.Answer) != 16 || m.Truncated || len(m.Ns)+len(m.Extra) > 0 {
-				t.Fatalf("%v", m)
-			}
-			for _, a := range m.Answer {
-				seen[a.(*dns.A).A.String()]++
-			}
-		}
-		most := 0
-		for _, n := range seen {
-			most = max(most, n)
-		}
-		if len(seen) < many*9/10 || most > 6 {
-			t.Errorf("%d answers have %d instances, one of them %d times", answers, len(seen), most)
-		}
-	})
-}
-
-func TestWeights(t *testing.T) {
-	inBubble(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
-		x.put("api", "", "api/10.0.0.1:1", "", "api/10.0.0.2:1", "",
-			"api/3", `{"addr":"10.0.0.3:1","meta":{"weight":"0.1"}}`)
-		in, first := make(map[string]int), make(map[string]int)
-		for range 1000 {
-			m := ask(t, s, question("api.services.strata.", dns.TypeA))
-			first[m.Answer[0].(*dns.A).A.String()]++
-			for _, a := range m.Answer {
-				in[a.(*dns.A).A.String()]++
-			}
-		}
-		if in["10.0.0.1"] != 1000 || in["10.0.0.2"] != 1000 || in["10.0.0.3"] < 90 ||
-			in["10.0.0.3"] > 110 || first["10.0.0.1"] < 400 || first["10.0.0.2"] < 400 {
-			t.Errorf("of 1000 answers they are in %v, and come first in %v", in, first)
-		}
-	})
-}
-
-// TestSpillOver: a small zone does not get all calls of its callers.
-func TestSpillOver(t *testing.T) {
-	cfg := discoverydns.Config{Zone: "a"}
-	inBubble(t, cfg, func(t *testing.T, x tree, s *discoverydns.Server) {
-		x.put("api", "", "api/1", `{"addr":"10.0.0.1:1","meta":{"zone":"a"}}`)
-		for n := 2; n <= 6; n++ {
-			x.put(fmt.Sprintf("api/%d", n),
-				fmt.Sprintf(`{"addr":"10.0.0.%d:1","meta":{"zone":"b"}}`, n))
-		}
-		near := 0
-		for range 1000 {
-			if len(ask(t, s, question("api.services.strata.", dns.TypeA)).Answer) == 1 {
-				near++
-			}
-		}
-		// Half of the calls may stay: 1.5 times the third that the zone would have of two equal
-		// ones.
-		if near < 350 || near > 450 {
-			t.Errorf("%d of 1000 answers have the own zone alone", near)
-		}
-	})
-}
-
 func TestExtensions(t *testing.T) {
 	ready := fmt.Errorf("it starts")
 	cfg := discoverydns.Config{Ready: func() error { return ready }}
@@ -363,44 +277,6 @@ func listen(t testing.TB, services *catalog.Catalog) *discoverydns.Server {
 	}
 	t.Cleanup(func() { s.Close() })
 	return s
-}
-
-// TestLongAnswers: what is too long for a datagram comes over TCP.
-func TestLongAnswers(t *testing.T) {
-	t.Parallel()
-	x, services := open(t)
-	x.put("api", "")
-	for n := range 20 {
-		x.put(fmt.Sprintf("api/10.0.0.%d:80", n), "")
-	}
-	s := listen(t, services)
-	for _, c := range []struct {
-		network            string
-		size               uint16 // of the client; 0: it has no EDNS0
-		answers, addresses int    // at least; of addresses, none if 0
-	}{{"udp", 0, 5, 0}, {"udp", 4096, 16, 16}, {"tcp", 0, 16, 16}} {
-		q := question("_api._tcp.services.strata.", dns.TypeSRV)
-		limit := 512
-		if c.size > 0 {
-			q.SetEdns0(c.size, false)
-			limit = 1232
-		}
-		m, _, err := (&dns.Client{Net: c.network, Timeout: time.Minute}).Exchange(q,
-			s.Addr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
-		m.Compress = true
-		extra := len(m.Extra)
-		if c.size > 0 {
-			extra--
-		}
-		if m.Truncated != (len(m.Answer) < 16) || len(m.Answer) < c.answers ||
-			extra != c.addresses ||
-			c.network == "udp" && m.Len() > limit {
-			t.Errorf("%s, %d: %d bytes\n%v", c.network, c.size, m.Len(), m)
-		}
-	}
 }
 
 // TestConnectionsOfOneClient: they are bounded, and others take the place of those that have ended.
@@ -462,6 +338,7 @@ func FuzzQuestions(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Cleanup(func() { s.Close() })
+	s.SetResolver(new(fakeResolver).lookup)
 	for _, name := range []string{"api", "_api._tcp", "_admin._tcp.api", "_tcp.a.b", "api.b.zone",
 		"zone", "10-0-0-1.api", `\..\\.-`, "--.a"} {
 		b, err := question(name+".services.strata.", dns.TypeSRV).Pack()

@@ -1,17 +1,20 @@
-// Package discoverydns answers questions of DNS for the services of a cluster:
+// Package discoverydns is an authoritative DNS server for the services of a cluster:
 //
 //	services, err := catalog.Open(catalog.Config{Node: node})
 //	server, err := discoverydns.Listen("127.0.0.1:8600", discoverydns.Config{Services: services})
 //	defer server.Close()
 //
-// What is registered below /services/api is then found at these names:
+// The instances registered below /services/api are served at these names:
 //
-//	api.services.strata.               A, AAAA
-//	_api._tcp.services.strata.         SRV, with the addresses
-//	_admin._tcp.api.services.strata.   SRV: the port that the instances call "admin"
-//	api.b.zone.services.strata.        as the first, for callers in zone b; likewise the others
+//	api.services.strata.               A, AAAA, SRV
+//	_api._tcp.services.strata.         SRV; _udp is equivalent to _tcp
+//	_admin._tcp.api.services.strata.   SRV for the port named "admin"
+//	api.b.zone.services.strata.        for clients in zone b; works with all of the above
 //
-// Answers have the instances that callers of [discovery.Set] would choose, by the same rules. There
-// are at most 16 of them, which change from answer to answer. All other domains are refused: the
-// server asks nobody else. It tells what everybody may read, and nothing else.
+// A response contains every instance that [discovery.Set.Pick] could return. If the records exceed
+// the client's UDP payload size, the response is marked as truncated. If they exceed the 64 KiB of
+// a TCP message, it contains a subset that is the same for all queries and servers.
+//
+// Instances registered by host name are resolved with [net.DefaultResolver]. Queries for other
+// domains are refused. Only world-readable services and instances are served.
 package discoverydns

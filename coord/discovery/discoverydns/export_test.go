@@ -1,4 +1,14 @@
 package discoverydns
 
+import (
+	"context"
+	"net/netip"
+)
+
+// SetResolver replaces the system resolver. Call it before the first query.
+func (s *Server) SetResolver(f func(context.Context, string, string) ([]netip.Addr, error)) {
+	s.hosts.resolve = f
+}
+
 // NewLimited is for the tests of this package.
 var NewLimited = newLimited

@@ -8,50 +8,71 @@ import (
 	"github.com/strata-coord/strata/coord/discovery/catalog"
 )
 
-const (
-	zoneLabel = "zone"
-	// protoLabel stands between a port and its service, as of RFC 2782.
-	protoLabel = "_tcp"
-)
+const zoneLabel = "zone"
 
-// index has the services as questions name them. It does not change.
+// isProtocol reports whether label is an RFC 2782 protocol label. Instances do not register a
+// protocol, so both labels serve the same records.
+func isProtocol(label string) bool { return label == "_tcp" || label == "_udp" }
+
+// spellings are distinct service, zone or port names that are equal in DNS, which ignores case.
+type spellings []string
+
+// choose returns the spelling that owns the DNS name: the only one, or else the lower-case one. It
+// returns "" if there is none. The case of the query must not matter, because resolvers randomize
+// it and caches ignore it.
+func (s spellings) choose() (string, error) {
+	if len(s) == 0 {
+		return "", nil
+	}
+	if len(s) == 1 {
+		return s[0], nil
+	}
+	if name := lower(s[0]); slices.Contains(s, name) {
+		return name, nil
+	}
+	return "", errAmbiguous
+}
+
+// nameTable maps lower-case names to their spellings.
+type nameTable map[string]spellings
+
+func (t nameTable) add(name string) {
+	if key := lower(name); !slices.Contains(t[key], name) {
+		t[key] = append(t[key], name)
+	}
+}
+
+// index maps DNS names to services. It is immutable.
 type index struct {
 	listing  *catalog.Listing
-	services map[string]string   // znode names, by the same in lower case
-	above    map[string]struct{} // what is above them alone: of "com.example.api", "example.api"
+	services nameTable
+	parents  map[string]bool // for service "com.example.api": "example.api" and "api"
 }
 
 func newIndex(l *catalog.Listing) *index {
-	x := &index{
-		listing: l, services: make(map[string]string, len(l.Names)),
-		above: make(map[string]struct{}),
-	}
+	x := &index{listing: l, services: make(nameTable, len(l.Names)), parents: make(map[string]bool)}
 	for _, name := range l.Names {
-		key := lower(name)
-		if _, taken := x.services[key]; taken && name != key {
-			continue // names that differ by case alone: the one in lower case counts
-		}
-		x.services[key] = name
-		for _, rest, dot := strings.Cut(key, "."); dot; _, rest, dot = strings.Cut(rest, ".") {
-			x.above[rest] = struct{}{}
+		x.services.add(name)
+		_, rest, dot := strings.Cut(lower(name), ".")
+		for ; dot; _, rest, dot = strings.Cut(rest, ".") {
+			x.parents[rest] = true
 		}
 	}
 	return x
 }
 
-// target is what a name stands for. The zero target is a name that only has others below it.
+// target is a parsed query name. A target without services is an empty non-terminal.
 type target struct {
-	service string     // the znode's name; empty: none
-	zone    string     // of the callers, in lower case; empty: not told
-	srv     bool       // it is one of SRV records
-	port    string     // whose port they have, in lower case; empty: the instances' own
-	host    netip.Addr // the one instance that it is; else invalid
+	services spellings
+	zone     string     // the client's zone, if specified
+	srv      bool       // the name has a protocol label, and therefore only SRV records
+	port     string     // a port name; empty for the instance's main port
+	host     netip.Addr // valid if the name is that of a single instance
 }
 
-// find returns what the labels before the domain, in lower case, stand for. ok is false if there is
-// no such name.
+// find parses the lower-case labels that precede the domain. ok is false if the name does not exist.
 func (x *index) find(labels []string) (t target, ok bool) {
-	t, ok = x.plain(labels)
+	t, ok = x.findWithoutZone(labels)
 	last := len(labels) - 1
 	if ok || labels[last] != zoneLabel {
 		return t, ok
@@ -59,57 +80,54 @@ func (x *index) find(labels []string) (t target, ok bool) {
 	if last == 0 {
 		return target{}, true
 	}
-	t, ok = x.plain(labels[:last-1])
+	t, ok = x.findWithoutZone(labels[:last-1])
 	t.zone = labels[last-1]
 	return t, ok
 }
 
-// plain is find for names without a zone.
-func (x *index) plain(labels []string) (target, bool) {
+func (x *index) findWithoutZone(labels []string) (target, bool) {
 	if len(labels) == 0 {
 		return target{}, true
 	}
 	name := strings.Join(labels, ".")
-	if service, ok := x.services[name]; ok {
-		return target{service: service}, true
+	if services, ok := x.services[name]; ok {
+		return target{services: services}, true
 	}
-	if k := slices.Index(labels, protoLabel); k >= 0 {
-		return x.ports(strings.Join(labels[:k], "."), strings.Join(labels[k+1:], "."))
+	if k := slices.IndexFunc(labels, isProtocol); k >= 0 {
+		return x.findSRV(strings.Join(labels[:k], "."), strings.Join(labels[k+1:], "."))
 	}
 	if host := addressOf(labels[0]); host.IsValid() {
-		service, ok := x.services[strings.Join(labels[1:], ".")]
-		return target{service: service, host: host}, ok
+		services, ok := x.services[strings.Join(labels[1:], ".")]
+		return target{services: services, host: host}, ok
 	}
-	_, ok := x.above[name]
-	return target{}, ok
+	return target{}, x.parents[name]
 }
 
-// ports finds a name of SRV records, by what is before and after its protocol.
-func (x *index) ports(before, after string) (target, bool) {
+// findSRV parses the parts of a name before and after its protocol label.
+func (x *index) findSRV(before, after string) (target, bool) {
 	if before == "" {
 		_, ok := x.services[after]
 		return target{}, ok || after == ""
 	}
 	port, ok := strings.CutPrefix(before, "_")
 	if !ok {
-		_, ok = x.above[before]
-		return target{}, ok && after == ""
+		return target{}, x.parents[before] && after == ""
 	}
 	if after == "" {
-		service, ok := x.services[port]
-		return target{service: service, srv: true}, ok
+		services, ok := x.services[port]
+		return target{services: services, srv: true}, ok
 	}
-	service, ok := x.services[after]
-	return target{service: service, srv: true, port: port}, ok
+	services, ok := x.services[after]
+	return target{services: services, srv: true, port: port}, ok
 }
 
-// hostLabel is the name of an instance by its address: 10-0-0-5.
+// hostLabel encodes an address as a label, such as 10-0-0-5.
 func hostLabel(a netip.Addr) string {
 	if a.Is4() {
 		return strings.ReplaceAll(a.String(), ".", "-")
 	}
 	text := strings.ReplaceAll(a.String(), ":", "-")
-	if text[0] == '-' { // host names neither begin nor end with one
+	if text[0] == '-' { // a label must not begin or end with a hyphen
 		text = "0" + text
 	}
 	if text[len(text)-1] == '-' {
@@ -118,7 +136,7 @@ func hostLabel(a netip.Addr) string {
 	return text
 }
 
-// addressOf undoes hostLabel; invalid if label is none.
+// addressOf is the inverse of hostLabel. It returns the zero Addr for other labels.
 func addressOf(label string) netip.Addr {
 	if len(label) == 0 || label[0] == '_' || strings.IndexByte(label, '-') < 0 {
 		return netip.Addr{}
@@ -130,7 +148,7 @@ func addressOf(label string) netip.Addr {
 	return a
 }
 
-// lower is strings.ToLower for ASCII alone, as DNS compares names.
+// lower is strings.ToLower for ASCII only, which is how DNS compares names.
 func lower(s string) string {
 	if !strings.ContainsFunc(s, isUpper) {
 		return s
@@ -146,7 +164,7 @@ func lower(s string) string {
 
 func isUpper(c rune) bool { return 'A' <= c && c <= 'Z' }
 
-// labelsOf takes a name apart, of which special bytes are written as \. or \032.
+// labelsOf splits a name into labels and decodes escapes such as \. and \032.
 func labelsOf(name string) (labels []string) {
 	if strings.IndexByte(name, '\\') < 0 {
 		return strings.Split(name, ".")
@@ -173,8 +191,8 @@ func labelsOf(name string) (labels []string) {
 
 func isDigit(c byte) bool { return '0' <= c && c <= '9' }
 
-// written is a service's name as labelsOf reads it. Its dots separate labels.
-func written(service string) string {
+// escapeName converts a service name to presentation format. Its dots separate labels.
+func escapeName(service string) string {
 	var b strings.Builder
 	for i := range len(service) {
 		switch c := service[i]; {

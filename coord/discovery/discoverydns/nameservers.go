@@ -59,7 +59,7 @@ func (s *Server) isOwn(label string) bool {
 		return false
 	}
 	x := s.index.Load()
-	return x == nil || x.services[label] == ""
+	return x == nil || len(x.services[label]) == 0
 }
 
 // fillOwn answers with the address at which the client has asked.

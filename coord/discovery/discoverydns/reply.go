@@ -2,38 +2,58 @@ package discoverydns
 
 import (
 	"encoding/binary"
-	"net"
+	"sync"
 
 	"github.com/miekg/dns"
 )
 
-// reply is an answer. The many records of a service are not in Msg: they are written one behind the
-// other, as all of them have the name that was asked for.
+// reply is a response under construction. The records of a service are not in Msg: pack copies
+// their RDATA directly to the wire, which is much cheaper for large services.
 type reply struct {
 	*dns.Msg
 
-	client    dns.ResponseWriter // who has asked
-	ttl       uint32
-	addresses []net.IP
-	endpoints []endpoint
+	client dns.ResponseWriter
+	ttl    uint32
+	set    *rrset // the answer section; nil or not empty
 }
 
 const (
-	// pointer marks a place in the message that has the rest of a name.
-	pointer = 0xC000
-	// nameAt is where the name is that was asked for: behind the header.
-	nameAt = 12
-	// targetAt is where the target is in a SRV record whose owner is a pointer.
-	targetAt = 18
+	// pointerFlag marks a compression pointer, which can address offsets up to maxPointer.
+	pointerFlag, maxPointer = 0xC000, 0x3FFF
+	// These are offsets in a message.
+	answerCountOffset, extraCountOffset, questionOffset = 6, 10, 12
+	// maxNameSize is the wire size of the longest domain name.
+	maxNameSize = 255
+	// maxRRSetSize limits the answer section. The remainder of a message holds any header, question
+	// and OPT record, so the subset of an oversized service does not depend on them.
+	maxRRSetSize = dns.MaxMsgSize - 512
 )
 
-// empty tells that there are no records.
-func (r *reply) empty() bool { return len(r.Answer)+len(r.addresses)+len(r.endpoints) == 0 }
+// empty reports whether the answer section has no records.
+func (r *reply) empty() bool { return len(r.Answer) == 0 && r.set == nil }
 
-// pack writes an answer of that many bytes at most, if possible into buffer. What does not fit is
-// left out, which tells the client to ask over TCP, unless it is an address that goes with SRV.
+// buffers holds buffers for responses.
+var buffers = sync.Pool{New: func() any { return new([dns.MaxMsgSize]byte) }}
+
+// send writes the response to the client in at most size bytes.
+func (r *reply) send(size int) error {
+	buffer := buffers.Get().(*[dns.MaxMsgSize]byte)
+	defer buffers.Put(buffer)
+	data, err := r.pack(size, buffer[:])
+	if err == nil {
+		_, err = r.client.Write(data)
+	}
+	return err
+}
+
+// pack encodes the response in at most size bytes, using buffer if it is large enough.
+//
+// TC is set if TCP would deliver more of the answer section (RFC 2181, section 9). It is not set
+// for omitted additional records, nor on TCP, where many resolvers treat it as a failure. A
+// truncated response still carries the records that fit, because HAProxy uses them and does not
+// retry over TCP.
 func (r *reply) pack(size int, buffer []byte) ([]byte, error) {
-	if len(r.addresses)+len(r.endpoints) == 0 {
+	if r.set == nil {
 		data, err := r.PackBuffer(buffer)
 		if err == nil && len(data) > size {
 			r.Truncate(size)
@@ -41,94 +61,81 @@ func (r *reply) pack(size int, buffer []byte) ([]byte, error) {
 		}
 		return data, err
 	}
-	var last []byte
-	if opt := r.IsEdns0(); opt != nil {
-		last = make([]byte, dns.Len(opt))
-		if _, err := dns.PackRR(opt, last, 0, nil, false); err != nil {
+	var opt []byte
+	if rr := r.IsEdns0(); rr != nil {
+		opt = make([]byte, dns.Len(rr))
+		if _, err := dns.PackRR(rr, opt, 0, nil, false); err != nil {
 			return nil, err
 		}
-		r.Extra = nil
 	}
-	r.Compress = false
-	b, err := r.PackBuffer(buffer) // the header and the question
+	head := dns.Msg{MsgHdr: r.MsgHdr, Question: r.Question}
+	limit := size - len(opt)
+	n := r.set.countFitting(min(limit-head.Len(), maxRRSetSize))
+	head.Truncated = n < r.set.countFitting(maxRRSetSize)
+	b, err := head.PackBuffer(buffer)
 	if err != nil {
 		return nil, err
 	}
-	answers, extra, room := 0, 0, size-len(last)
-	fits := func(next []byte) bool {
-		if len(next) <= room {
-			b = next
-		}
-		return len(next) <= room
+	b, extras := r.appendRecords(b, n, limit)
+	if opt != nil {
+		b, extras = append(b, opt...), extras+1
 	}
-	for _, ip := range r.addresses {
-		if fits(r.appendAddress(b, nameAt, ip)) {
-			answers++
-		}
-	}
-	targets := make([]int, len(r.endpoints))
-	for k := range r.endpoints {
-		targets[k] = len(b) + targetAt
-		if fits(r.appendRecord(b, nameAt, dns.TypeSRV, r.endpoints[k].data)) {
-			answers++
-		}
-	}
-	if answers < len(r.addresses)+len(r.endpoints) {
-		b[2] |= 1 << 1 // TC
-	} else {
-		for k := range r.endpoints {
-			if r.isNew(k) && fits(r.appendAddress(b, targets[k], r.endpoints[k].addr)) {
-				extra++
-			}
-		}
-	}
-	if last != nil {
-		b, extra = append(b, last...), extra+1
-	}
-	binary.BigEndian.PutUint16(b[6:], uint16(answers))
-	binary.BigEndian.PutUint16(b[10:], uint16(extra))
+	binary.BigEndian.PutUint16(b[answerCountOffset:], uint16(n))
+	binary.BigEndian.PutUint16(b[extraCountOffset:], uint16(extras))
 	return b, nil
 }
 
-// isNew tells whether an endpoint has an address that no earlier one has.
-func (r *reply) isNew(k int) bool {
-	if r.endpoints[k].addr == nil {
-		return false
+// appendRecords appends the first n records of the RRset, and as many additional records as fit in
+// a message of limit bytes. It returns the number of additional records.
+func (r *reply) appendRecords(b []byte, n, limit int) (_ []byte, extras int) {
+	if n == 0 {
+		return b, 0
 	}
-	for _, x := range r.endpoints[:k] {
-		if x.addr.Equal(r.endpoints[k].addr) {
-			return false
+	records, start := r.set.records[:n], len(b)
+	// Rotate the records for clients that use only the first. Once SRV targets are out of the reach
+	// of compression pointers, rotation would change the set of additional records that fit.
+	first := 0
+	if r.set.rrtype != dns.TypeSRV || start+r.set.sizes[n-1] <= maxPointer {
+		first = r.set.pick(n)
+	}
+	question := compressionPointer(questionOffset)
+	for k := range records {
+		b = r.appendRecord(b, question[:], r.set.rrtype, records[(first+k)%n].data)
+	}
+	if r.set.rrtype != dns.TypeSRV {
+		return b, 0
+	}
+	total := r.set.sizes[n-1]
+	offset := func(k int) int { return r.set.sizes[k] - recordHeaderSize - len(records[k].data) }
+	for k := range records {
+		owner := records[k].data[srvTargetOffset:]
+		at := start + (offset(k)-offset(first)+total)%total + recordHeaderSize + srvTargetOffset
+		if at <= maxPointer {
+			pointer := compressionPointer(at)
+			owner = pointer[:]
 		}
+		end := len(b)
+		for _, addr := range records[k].glue {
+			b = r.appendRecord(b, owner, addressType(addr), addr.AsSlice())
+		}
+		if len(b) > limit { // a target has all of its addresses or none
+			return b[:end], extras
+		}
+		extras += len(records[k].glue)
 	}
-	return true
+	return b, extras
 }
 
-func (r *reply) appendAddress(b []byte, owner int, ip net.IP) []byte {
-	if len(ip) == net.IPv4len {
-		return r.appendRecord(b, owner, dns.TypeA, ip)
-	}
-	return r.appendRecord(b, owner, dns.TypeAAAA, ip)
+func compressionPointer(offset int) [2]byte {
+	return [2]byte{byte((pointerFlag | offset) >> 8), byte(offset)}
 }
 
-// appendRecord writes a record whose owner is the name at that place.
-func (r *reply) appendRecord(b []byte, owner int, rrtype uint16, data []byte) []byte {
-	b = binary.BigEndian.AppendUint16(b, pointer|uint16(owner))
+// appendRecord appends a record. The owner name is in wire format.
+func (r *reply) appendRecord(b, owner []byte, rrtype uint16, data []byte) []byte {
+	b = append(b, owner...)
 	b = binary.BigEndian.AppendUint16(b, rrtype)
 	b = binary.BigEndian.AppendUint16(b, dns.ClassINET)
 	b = binary.BigEndian.AppendUint32(b, r.ttl)
 	b = binary.BigEndian.AppendUint16(b, uint16(len(data)))
 	return append(b, data...)
-}
-
-// srvData is what is in a SRV record; nil if target is no name.
-func srvData(weight, port uint16, target string) []byte {
-	b := make([]byte, 6, 6+len(target)+1)
-	binary.BigEndian.PutUint16(b[2:], weight)
-	binary.BigEndian.PutUint16(b[4:], port)
-	b = b[:cap(b)]
-	end, err := dns.PackDomainName(target, b, 6, nil, false)
-	if err != nil {
-		return nil
-	}
-	return b[:end]
 }

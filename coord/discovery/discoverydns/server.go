@@ -41,18 +41,20 @@ type Config struct {
 	Ready func() error
 	// Failed is told when the server ends by itself. May be nil.
 	Failed func(error)
-	Logger *slog.Logger // nil: nobody hears of answers that could not be sent
+	Logger *slog.Logger // if nil, nothing is logged
 }
 
 const (
 	defaultDomain = "services.strata"
 	defaultTTL    = 5 * time.Second
-	// maxUDP is the longest answer in one datagram, in bytes: what fits through all usual networks
-	// whole.
+	// maxUDP limits UDP responses to other machines, in bytes. It avoids IP fragmentation and
+	// bounds the amplification of queries with a forged source address.
 	maxUDP = 1232
-	// patience is how long a question waits for a service that is asked for the first time: less
-	// than clients wait.
-	patience = 2 * time.Second
+	// maxLoopbackUDP is the limit for loopback clients, where neither concern applies. It is the
+	// largest UDP payload of IPv4.
+	maxLoopbackUDP = 65507
+	// queryTimeout is how long a query waits for a service to load. Clients usually wait longer.
+	queryTimeout = 2 * time.Second
 	// maxOpen bounds the questions without an answer. Only those that wait for a service add up.
 	maxOpen = 4096
 	// farewell bounds how long Close waits for answers under way.
@@ -66,12 +68,12 @@ type Server struct {
 	ttl     uint32   // seconds
 	servers []string // the names of the domain's servers, with a dot at their ends
 	rates   *rates
+	hosts   *hostCache
 	ctx     context.Context // ends with Close
 	stop    context.CancelFunc
 
 	began   atomic.Bool // Ready has returned nil
 	index   atomic.Pointer[index]
-	turn    atomic.Uint64     // numbers the answers to callers in a zone
 	open    atomic.Int64      // questions without an answer
 	codes   [24]atomic.Uint64 // answers by their code
 	limited atomic.Uint64     // answers beyond Config.Rate
@@ -108,7 +110,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	s := &Server{
 		cfg: cfg, domain: domain, ttl: uint32(max(cfg.TTL, 0) / time.Second),
-		servers: servers, rates: newRates(cfg.Rate),
+		servers: servers, rates: newRates(cfg.Rate), hosts: newHostCache(cfg.Logger),
 	}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s, nil
@@ -163,6 +165,8 @@ func Serve(tcp net.Listener, udp net.PacketConn, cfg Config) (*Server, error) {
 	s.tcp = &dns.Server{
 		Listener: newLimited(tcp), ReadTimeout: idleTime,
 		IdleTimeout: func() time.Duration { return idleTime },
+		// Closing a connection after a number of queries would drop the pipelined ones.
+		MaxTCPQueries: -1,
 	}
 	s.udp = &dns.Server{PacketConn: udp, UDPSize: maxUDP}
 	for _, d := range []*dns.Server{s.tcp, s.udp} {
@@ -210,6 +214,7 @@ func (s *Server) Addr() net.Addr {
 // Close ends the server. What is being answered has a second.
 func (s *Server) Close() error {
 	s.stop()
+	s.hosts.close()
 	if s.tcp == nil {
 		return nil
 	}
@@ -257,39 +262,44 @@ func codeName(code int) string {
 	return dns.RcodeToString[code]
 }
 
-// buffers are for answers that are being sent.
-var buffers = sync.Pool{New: func() any { return new([4096]byte) }}
-
 // ServeDNS implements dns.Handler.
 func (s *Server) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
-	size := dns.MaxMsgSize
-	if w.LocalAddr().Network() == "udp" {
+	size, udp := dns.MaxMsgSize, w.LocalAddr().Network() == "udp"
+	if udp {
 		if !s.rates.allow(w.RemoteAddr()) {
 			s.limited.Add(1)
-			m := new(dns.Msg).SetReply(q) // no longer than the question
+			m := new(dns.Msg).SetReply(q) // no longer than the query
 			m.Truncated = true
-			s.sent(w, w.WriteMsg(m))
+			s.logSendError(w, w.WriteMsg(m))
 			return
 		}
-		size = dns.MinMsgSize
-		if opt := q.IsEdns0(); opt != nil {
-			size = min(max(size, int(opt.UDPSize())), maxUDP)
-		}
+		size = udpSize(q, w.RemoteAddr())
 	}
 	m := s.reply(q, w)
 	s.codes[m.Rcode].Add(1)
-	buffer := buffers.Get().(*[4096]byte)
-	defer buffers.Put(buffer)
-	data, err := m.pack(size, buffer[:])
-	if err == nil {
-		_, err = w.Write(data)
+	err := m.send(size)
+	if err != nil && udp && size > maxUDP { // some systems limit datagrams, macOS to 9 KiB
+		err = m.send(maxUDP)
 	}
-	s.sent(w, err)
+	s.logSendError(w, err)
 }
 
-// sent notes that an answer could not be sent.
-func (s *Server) sent(w dns.ResponseWriter, err error) {
+// udpSize returns the size limit of the UDP response to a query.
+func udpSize(q *dns.Msg, client net.Addr) int {
+	opt := q.IsEdns0()
+	if opt == nil {
+		return dns.MinMsgSize
+	}
+	limit := maxUDP
+	if ipOf(client).IsLoopback() {
+		limit = maxLoopbackUDP
+	}
+	return min(max(dns.MinMsgSize, int(opt.UDPSize())), limit)
+}
+
+// logSendError logs a failure to send a response.
+func (s *Server) logSendError(w dns.ResponseWriter, err error) {
 	if err != nil && s.ctx.Err() == nil {
-		s.cfg.Logger.Debug("an answer of DNS was not sent", "to", w.RemoteAddr(), "err", err)
+		s.cfg.Logger.Debug("cannot send DNS response", "to", w.RemoteAddr(), "err", err)
 	}
 }

@@ -76,6 +76,7 @@ func inBubble(
 			t.Fatal(err)
 		}
 		defer s.Close()
+		s.SetResolver(new(fakeResolver).lookup)
 		f(t, x, s)
 	})
 }
