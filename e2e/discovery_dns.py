@@ -60,22 +60,22 @@ def foreign_resolvers():
                  ("api", "two", '{"addr":"[fd00::5]:9090"}'),
                  ("api", "three", '{"addr":"10.0.0.6:9090","state":"draining"}'),
                  *[("many", "10.1.0.%d:80" % n, "") for n in range(30)])
-    srv = ["A 10.0.0.5", "AAAA fd00::5", "SRV 0 100 9090 10-0-0-5.api.services.strata.",
-           "SRV 0 100 9090 fd00--5.api.services.strata."]
+    srv = ["A 10.0.0.5", "AAAA fd00::5", "SRV 0 65280 9090 10-0-0-5.api.services.strata.",
+           "SRV 0 65280 9090 fd00--5.api.services.strata."]
     for name, kind, want in [
             ("api", "A", ("NOERROR", ["A 10.0.0.5"])),
             ("API", "AAAA", ("NOERROR", ["AAAA fd00::5"])),
             ("_api._tcp", "SRV", ("NOERROR", srv)),
-            ("_admin._tcp.api", "SRV", ("NOERROR", ["A 10.0.0.5", "SRV 0 100 81 10-0-0-5.api.services.strata."])),
+            ("_admin._tcp.api", "SRV", ("NOERROR", ["A 10.0.0.5", "SRV 0 65280 81 10-0-0-5.api.services.strata."])),
             ("api", "TXT", ("NOERROR", [])),
             ("none", "A", ("NXDOMAIN", []))]:
         for options in [], ["+tcp"], ["+noedns"]:
             got = dig(53, "%s.%s" % (name, DOMAIN), kind, *options)
             assert got == want, "%s %s %s: %r" % (name, kind, options, got)
     assert dig(53, "example.com", "A") == ("REFUSED", [])
-    # 16 SRV records don't fit into 512 bytes: dig asks again over TCP.
+    # 30 SRV records don't fit into 512 bytes: dig asks again over TCP.
     status, records = dig(53, "_many._tcp." + DOMAIN, "SRV", "+noedns")
-    assert status == "NOERROR" and len(records) == 32, records
+    assert status == "NOERROR" and len(records) == 60, records
     assert dig(53, "_many._tcp." + DOMAIN, "SRV", "+noedns", "+ignore")[1] != records
 
     conf = os.path.join(harness.scratch("resolv"), "resolv.conf")

@@ -15,7 +15,14 @@ var binary string
 
 func TestMain(m *testing.M) { os.Exit(withBinary(m)) }
 
+// inheritedBinary is the environment variable through which a test that re-executes itself passes
+// on the binary.
+const inheritedBinary = "E2E_INHERITED_BINARY"
+
 func withBinary(m *testing.M) int {
+	if binary = os.Getenv(inheritedBinary); binary != "" {
+		return m.Run()
+	}
 	dir, err := os.MkdirTemp("", "strata-e2e")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
