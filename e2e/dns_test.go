@@ -88,7 +88,7 @@ func startDNSSite(t *testing.T) *dnsSite {
 	go backend.Serve(listener)
 	t.Cleanup(func() { backend.Close() })
 
-	agent := startAgent(t, cluster{startOne(t)}, "--dns-listen", "127.0.0.1:8600", "--dns-ttl", "1s")
+	agent := startAgent(t, cluster{startOne(t)}, "--dns-listen=127.0.0.1:8600", "--dns-ttl=1s")
 	return &dnsSite{agent: agent}
 }
 
@@ -196,7 +196,7 @@ func awaitBackends(t *testing.T, proxy string, want ...string) {
 	until(t, fmt.Sprintf("%s uses %d backends", proxy, len(want)), func() error {
 		counts, err := countBackends(proxy, len(want)+20)
 		if got := slices.Sorted(maps.Keys(counts)); err != nil || !slices.Equal(got, want) {
-			return fmt.Errorf("%d backends, including %v: %v", len(got), got[:min(len(got), 5)], err)
+			return fmt.Errorf("%d backends, first %v: %v", len(got), got[:min(len(got), 5)], err)
 		}
 		return nil
 	})
@@ -229,8 +229,9 @@ include: %q
 		resolver := &net.Resolver{PreferGo: true, Dial: dial}
 		for service, want := range sizes {
 			until(t, server+" resolves "+service, func() error {
-				addrs, err := resolver.LookupHost(t.Context(), service+".services.strata.")
-				_, srv, srvErr := resolver.LookupSRV(t.Context(), service, "udp", "services.strata.")
+				const domain = "services.strata."
+				addrs, err := resolver.LookupHost(t.Context(), service+"."+domain)
+				_, srv, srvErr := resolver.LookupSRV(t.Context(), service, "udp", domain)
 				if len(addrs) != want || len(srv) != want {
 					return fmt.Errorf("%d addresses (%v) and %d SRV records (%v), want %d",
 						len(addrs), err, len(srv), srvErr, want)

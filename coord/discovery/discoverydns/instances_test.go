@@ -14,6 +14,7 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoverydns"
 )
 
@@ -71,9 +72,14 @@ func TestResponsesMatchPick(t *testing.T) {
 			}
 			expect(t, s, "api", dns.TypeA, strings.Join(slices.Sorted(maps.Keys(picked)), "; "))
 			for _, name := range []string{"api", "_admin._tcp.api", "_api._udp.b.zone"} {
-				m, _ := overTCP.exchange(t, s, name, dns.TypeSRV)
-				if m.Rcode != dns.RcodeSuccess || len(m.Answer) != len(picked) || negative(m) != "" {
+				m, _ := transport{"udp", "", 1232, 1232}.exchange(t, s, name, dns.TypeSRV)
+				if m.Rcode != dns.RcodeSuccess || len(m.Answer) != len(picked) ||
+					negative(m) != "" {
 					t.Errorf("step %d: Pick returns %v, but the response is\n%v", step, picked, m)
+				}
+				stale := strings.Contains(m.IsEdns0().String(), "Stale Answer")
+				if rule := watcher.Set().Rule(); stale != (rule != discovery.Live) {
+					t.Errorf("step %d: the rule is %v, but the response is\n%v", step, rule, m)
 				}
 			}
 		}
@@ -106,7 +112,8 @@ func TestSRVWeightsKeepRatios(t *testing.T) {
 		}
 		x.put("same", "", "same/1", `{"addr":"10.0.0.1:1"}`, "same/2", `{"addr":"10.0.0.1:1"}`,
 			"same/3", `{"addr":"10.0.0.1:2"}`)
-		expect(t, s, "same", dns.TypeSRV, "A 10.0.0.1; SRV 0 32512 2 10-0-0-1.same.services.strata.; "+
+		expect(t, s, "same", dns.TypeSRV, "A 10.0.0.1; "+
+			"SRV 0 32512 2 10-0-0-1.same.services.strata.; "+
 			"SRV 0 65024 1 10-0-0-1.same.services.strata.")
 	})
 }

@@ -70,7 +70,7 @@ type target struct {
 	host     netip.Addr // valid if the name is that of a single instance
 }
 
-// find parses the lower-case labels that precede the domain. ok is false if the name does not exist.
+// find parses the lower-case labels that precede the domain. ok is false for an unknown name.
 func (x *index) find(labels []string) (t target, ok bool) {
 	t, ok = x.findWithoutZone(labels)
 	last := len(labels) - 1

@@ -91,7 +91,8 @@ func (s *Server) buildRRSet(v *view, key rrsetKey, hosts hostAddrs) *rrset {
 	for _, i := range preferred {
 		target := dns.Fqdn(i.host)
 		if _, internal := s.splitName(target); i.host != "" && !internal {
-			records = append(records, record{data: []byte(target), target: target, weight: i.weight})
+			r := record{data: []byte(target), target: target, weight: i.weight}
+			records = append(records, r)
 		}
 	}
 	return newRRSet(dns.TypeCNAME, records)
