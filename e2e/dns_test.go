@@ -300,6 +300,14 @@ func (s *dnsSite) testHAProxy(t *testing.T) {
 		}
 		return nil
 	})
+
+	s.setAPI(t)
+	until(t, "HAProxy removes the last instances", func() error {
+		if _, err := countBackends(proxy, 1); !strings.Contains(fmt.Sprint(err), "503") {
+			return fmt.Errorf("want status 503, got %v", err)
+		}
+		return nil
+	})
 }
 
 // Loopback clients get large UDP responses, so HAProxy's common configuration works too.
