@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"time"
 
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/reload"
@@ -34,7 +35,14 @@ const (
 // Certificates loads a server's TLS files, and again when they have changed. Open connections keep
 // what they began with, but see TLS.Reverify.
 type Certificates struct {
-	value *reload.Value[*tls.Config]
+	value *reload.Value[*loadedTLS]
+}
+
+// loadedTLS is one version of the files.
+type loadedTLS struct {
+	*tls.Config
+
+	certExpiry, caExpiry time.Time
 }
 
 // LoadCertificates reads the files. Later handshakes check for changes, at most once a second. If
@@ -60,7 +68,7 @@ func LoadCertificates(f CertificateFiles, log *slog.Logger) (*Certificates, erro
 func (c *Certificates) Config() *tls.Config {
 	config := c.value.Get().Clone() // what is asked of clients can be seen in it
 	config.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		return c.value.Get(), nil
+		return c.value.Get().Config, nil
 	}
 	config.VerifyConnection = func(state tls.ConnectionState) error {
 		if verify := c.value.Get().VerifyConnection; verify != nil {
@@ -74,12 +82,22 @@ func (c *Certificates) Config() *tls.Config {
 // Reload reads the files now. After an error, the old certificates stay in use.
 func (c *Certificates) Reload() error { return c.value.Reload() }
 
-func (f *CertificateFiles) load() (*tls.Config, error) {
+// Expiry returns when the server's certificate and the earliest of the client CAs expire. It refers
+// to the certificates in use. ca is zero if clients are not verified.
+func (c *Certificates) Expiry() (cert, ca time.Time) {
+	v := c.value.Get()
+	return v.certExpiry, v.caExpiry
+}
+
+func (f *CertificateFiles) load() (*loadedTLS, error) {
 	pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)
 	if err != nil {
 		return nil, fmt.Errorf("the certificate %s with the key %s: %w", f.Cert, f.Key, err)
 	}
-	config := &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}
+	config := &loadedTLS{
+		Config: &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12},
+	}
+	config.certExpiry, _ = certs.Expiry(pair.Certificate, nil)
 	if f.CA == "" || f.ClientAuth == NoCertificate {
 		return config, nil
 	}
@@ -95,6 +113,7 @@ func (f *CertificateFiles) load() (*tls.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the CA of clients: %s: %w", f.CA, err)
 	}
+	_, config.caExpiry = certs.Expiry(nil, pem)
 	config.VerifyConnection = revoked.Verify
 	config.ClientAuth = tls.RequireAndVerifyClientCert
 	if f.ClientAuth == WantCertificate {

@@ -41,6 +41,8 @@ type Pair struct {
 	CA      *x509.CertPool
 	Revoked Revocations // from the CA file
 	Token   string
+
+	certExpiry, caExpiry time.Time // see Expiry
 }
 
 const howToMake = `"strata ca" makes them`
@@ -63,6 +65,7 @@ func (f Files) Read(member bool) (*Pair, error) {
 		return wrong("%s: %w", f.CA, err)
 	}
 	if f.Token != "" {
+		_, p.caExpiry = Expiry(nil, ca)
 		p.Token, err = readToken(f.Token)
 		return p, err
 	}
@@ -78,6 +81,7 @@ func (f Files) Read(member bool) (*Pair, error) {
 		return wrong("%s and %s are no certificate with its key: give two files that were made "+
 			"together: %w", f.Cert, f.Key, err)
 	}
+	p.certExpiry, p.caExpiry = Expiry(p.Own.Certificate, ca)
 	return p, p.check(f, member)
 }
 

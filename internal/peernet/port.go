@@ -91,6 +91,9 @@ func NewDialer(n Network, o Options) *Port {
 	return &Port{network: n, opts: o, log: o.Logger}
 }
 
+// Certificates returns Options.Certificates.
+func (p *Port) Certificates() *certs.Source { return p.opts.Certificates }
+
 // listen finds one port that is free for both; a chosen one is tried once.
 func listen(n Network, addr string) (net.Listener, net.PacketConn, error) {
 	_, port, err := net.SplitHostPort(addr)
