@@ -41,6 +41,10 @@ func ApplyingAt(t *Tier) (entry uint64, since time.Duration) { return t.fsm.prog
 // known.
 func DiskRoom(t *Tier) uint64 { return t.space.free.Now().Free }
 
+// DiskReserve returns the free space in bytes below which the member is short of space, or 0 if the
+// disk has not been measured.
+func DiskReserve(t *Tier) uint64 { return t.space.free.Now().Reserve }
+
 // progress is how far the state machine is with what it applies.
 type progress struct {
 	begun time.Time // constant; when the member started

@@ -30,8 +30,9 @@ type Metrics struct {
 
 // metrics has what this member measures. Its methods may be called concurrently.
 type metrics struct {
-	mu  sync.Mutex
-	now Metrics // guarded by mu
+	mu     sync.Mutex
+	now    Metrics      // guarded by mu
+	fsyncs fsyncLatency // guarded by mu
 }
 
 func newMetrics() *metrics {
@@ -48,6 +49,7 @@ func (m *metrics) read() Metrics {
 func (m *metrics) fsynced(took time.Duration) {
 	m.mu.Lock()
 	m.now.Fsync.Add(took)
+	m.fsyncs.observe(took)
 	m.mu.Unlock()
 }
 

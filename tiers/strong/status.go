@@ -1,6 +1,7 @@
 package strong
 
 import (
+	"context"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -58,6 +59,14 @@ func (t *Tier) Status() Status {
 	s.Tree = treeStatus(ts)
 	s.Watches.Watchers, s.Watches.Paths, s.Watches.Watches = t.tree.Hub().Stats()
 	return s
+}
+
+// StatusOf requests the status of the named member, which may be t itself.
+func StatusOf(ctx context.Context, t *Tier, name string) (*PeerStatus, error) {
+	if name == t.cfg.Name {
+		return t.peerStatus(), nil
+	}
+	return t.members.statusOf(ctx, name)
 }
 
 // Metrics returns the current metrics. It may be called at any time.
