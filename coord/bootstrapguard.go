@@ -50,8 +50,8 @@ func (f *formation) checkKnownCluster() error {
 	}
 	if cluster := dir.metadata().Joining; cluster != "" {
 		return fmt.Errorf("cluster %s already exists and its leader must add this member: "+
-			"check --join, or, if that cluster is permanently lost, stop its remaining members "+
-			"and empty %s", cluster, dir.path)
+			"check --join. If most voters have lost their data, run \"strata recover\" on a member "+
+			"that still has it; if none does, stop the remaining members and empty %s", cluster, dir.path)
 	}
 	return nil
 }

@@ -19,6 +19,7 @@ import (
 // guest is a node that is no member: it uses the cluster over a connection to one.
 type guest struct {
 	cfg    *Config
+	dialer *peernet.Port
 	client *remote.Client
 	tier   *mirror.Tier // in front of client
 
@@ -71,7 +72,7 @@ const firstLook = time.Second
 func connect(
 	cfg *Config, dialer *peernet.Port, find func() []string, kept *disk.Disk, pins remote.PinStore,
 ) (g *guest, err error) {
-	g = &guest{cfg: cfg}
+	g = &guest{cfg: cfg, dialer: dialer}
 	contracts := kept.Contracts()
 	g.client, err = remote.Open(remote.Config{
 		Members: cfg.Join, Find: find, Release: thisRelease().version(), Contracts: contracts,
@@ -201,6 +202,7 @@ func (g *guest) status() Status {
 		Member: g.cfg.Name, Role: Agent, Ready: true, Zxid: int64(g.zxid()),
 		Routes: g.settings().Routes,
 	}
+	s.CertificateExpiry, s.CAExpiry = g.dialer.Certificates().Expiry()
 	if err := g.readyErr(); err != nil {
 		s.Ready, s.Reason = false, err.Error()
 	}

@@ -1,6 +1,10 @@
 package coord
 
-import "github.com/strata-coord/strata/tiers/strong"
+import (
+	"time"
+
+	"github.com/strata-coord/strata/tiers/strong"
+)
 
 // Hang is a part of a member that does not get on.
 type Hang = strong.Hang
@@ -16,7 +20,19 @@ type DiskStatus struct {
 	Dir     string
 	Trouble string // what is wrong with it; empty: nothing
 	Free    uint64 // bytes, a moment ago; 0: not known
+	// Reserve is the free space in bytes that the member keeps for itself. If it is not 0, Free has
+	// been measured.
+	Reserve uint64
 	Fsync   Measure
+}
+
+// FsyncLatency returns a moving average of the latest Raft log fsyncs, and a histogram of all since
+// the start: cumulative counts by upper bound in seconds. The histogram is nil on an agent.
+func (n *Node) FsyncLatency() (recent time.Duration, histogram map[float64]uint64) {
+	if m := n.member(); m != nil {
+		return strong.FsyncLatency(m.strong)
+	}
+	return 0, nil
 }
 
 // Disk tells of the member's disk. It waits for no write. A node that is no member has none.
@@ -24,6 +40,7 @@ func (n *Node) Disk() DiskStatus {
 	return of(n, func(m *member) DiskStatus {
 		d := DiskStatus{
 			Dir: m.cfg.Dir, Free: strong.DiskRoom(m.strong), Fsync: m.strong.Metrics().Fsync,
+			Reserve: strong.DiskReserve(m.strong),
 		}
 		if err := m.strong.DiskErr(); err != nil {
 			d.Trouble = err.Error()

@@ -21,6 +21,10 @@ type Status struct {
 	// Notices are what does not pass by itself and keeps this member from others: an address to
 	// join that is another cluster's, say.
 	Notices []string `json:"notices,omitempty"`
+	// CertificateExpiry and CAExpiry are when the loaded certificates of Config.TLS expire. They
+	// are zero without TLS.
+	CertificateExpiry time.Time `json:"certificate_expiry,omitzero"`
+	CAExpiry          time.Time `json:"ca_expiry,omitzero"`
 
 	RaftState     string `json:"raft_state"`     // leader, follower, candidate, shutdown
 	Leader        string `json:"leader"`         // name; empty: none is known
@@ -136,6 +140,7 @@ func (m *member) status() Status {
 		Discovery: TreeStatus{Znodes: gossip.Znodes - 1, Ephemerals: gossip.Ephemerals,
 			DataBytes: gossip.DataBytes},
 	}
+	s.CertificateExpiry, s.CAExpiry = m.port.Certificates().Expiry()
 	for _, k := range m.eventual.Kept() {
 		s.Kept = append(s.Kept, Kept(k))
 	}

@@ -1,0 +1,124 @@
+package coord
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+// voterProbeTimeout is how long a voter may take to respond before it counts as unavailable.
+const voterProbeTimeout = 2 * time.Second
+
+// VoterStatus is the availability of a voter, as seen from one member.
+type VoterStatus struct {
+	Name string
+	// Problem is the reason why the voter does not count toward a quorum, or empty if it does.
+	Problem string
+	// Wiped is set if the member runs with an empty data directory. It cannot vote until a quorum
+	// of the other voters has admitted it.
+	Wiped bool
+}
+
+// Voters probes the voters of the Raft configuration and returns them sorted by name. A voter that
+// does not respond within two seconds, or before ctx is done, is reported as unreachable.
+//
+// It returns nil on a node that is not part of a cluster's configuration: an agent, a Role: Auto
+// instance without a vote, or a member that has not joined yet or was removed.
+func (n *Node) Voters(ctx context.Context) []VoterStatus {
+	return of(n, func(m *member) []VoterStatus { return m.probeVoters(ctx) })
+}
+
+func (m *member) probeVoters(ctx context.Context) []VoterStatus {
+	// Until the first election, the log has only the bootstrap configuration and the other voters
+	// are legitimately empty.
+	self, err := strong.StatusOf(ctx, m.strong, m.cfg.Name)
+	if err != nil || self.LastIndex <= 1 || m.expulsion.err() != nil {
+		return nil
+	}
+	voters := slices.DeleteFunc(m.roster.members(),
+		func(x acquainted) bool { return x.Role != string(Voter) })
+	if len(voters) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, voterProbeTimeout)
+	defer cancel()
+	statuses := make([]VoterStatus, len(voters))
+	var probes sync.WaitGroup
+	for i := range voters {
+		probes.Go(func() { statuses[i] = m.probeVoter(ctx, &voters[i]) })
+	}
+	probes.Wait()
+	return statuses
+}
+
+func (m *member) probeVoter(ctx context.Context, x *acquainted) VoterStatus {
+	v := VoterStatus{Name: x.Name}
+	// A wiped voter fails verification if the registry lists its predecessor. After a restart
+	// without a quorum the registry may be empty, and the voter responds with an empty log.
+	switch s, err := strong.StatusOf(ctx, m.strong, x.Name); {
+	case err == nil && s.Term == 0 && s.LastIndex == 0, err != nil && m.hasOtherDataDir(x):
+		v.Problem, v.Wiped = "empty data directory", true
+	case err != nil && x.State == "left":
+		v.Problem = "stopped"
+	case err != nil:
+		v.Problem = "unreachable"
+	case s.Disk != "":
+		v.Problem = "disk: " + s.Disk
+	}
+	return v
+}
+
+// hasOtherDataDir reports whether x is running with a data directory other than the registered one.
+func (m *member) hasOtherDataDir(x *acquainted) bool {
+	peer := peernet.Identity{Name: x.Name, Dir: x.identity, Fresh: true}
+	return x.State == stateAlive && x.identity != [16]byte{} &&
+		checkDataDir(m.strong.Registered(), peer) != nil
+}
+
+var (
+	errNoQuorum = errors.New("not connected to a leader with a quorum: " +
+		"start the other voters or repair the network")
+	errNoVoteYet = errors.New("waiting to be promoted to a voter")
+)
+
+// QuorumErr is like ReadyErr, but also fails while the node is not connected to a quorum, while its
+// disk fails, and while a member that is to become a voter has no vote yet. Use it for readiness
+// probes that gate evictions and rolling restarts. It does not block.
+func (n *Node) QuorumErr() error {
+	if err := n.ReadyErr(); err != nil {
+		return err
+	}
+	if m := n.member(); m != nil {
+		return m.quorumErr()
+	}
+	if n.Alone() {
+		return errNoQuorum
+	}
+	return nil
+}
+
+func (m *member) quorumErr() error {
+	// The program of a Role: Auto instance may be ready through another member.
+	if err := m.readyErr(); err != nil {
+		return err
+	}
+	if err := m.strong.DiskErr(); err != nil {
+		return err
+	}
+	if leader, _ := m.strong.Leader(); leader == "" || m.readOnly() {
+		return errNoQuorum
+	}
+	votes := slices.ContainsFunc(m.strong.Servers(),
+		func(s strong.Server) bool { return s.Name == m.cfg.Name && s.Voter })
+	self := acquainted{Member: Member{Name: m.cfg.Name}, identity: m.belonging.identity}
+	demoted := rankOf(m.strong.Registered(), self) == strong.RankReplica
+	if m.cfg.Role == Voter && !votes && !demoted {
+		return errNoVoteYet
+	}
+	return nil
+}
