@@ -42,6 +42,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
@@ -105,6 +106,7 @@ const (
 // Agent is a program's connection to a cluster. Its methods may be called concurrently.
 type Agent struct {
 	cfg    Config
+	certs  *certs.Source // nil without TLS
 	client *remote.Client
 	tier   *mirror.Tier // in front of client
 	meter  *tally.Meter
@@ -179,6 +181,7 @@ func Open(ctx context.Context, cfg Config) (*Agent, error) {
 		Keep: cfg.Mirror, Room: cfg.MirrorBytes, Own: own != nil, Disk: kept, Logger: cfg.Logger,
 		Serves: cfg.Listen != "",
 	})}
+	a.certs = own
 	a.meter = tally.New(tally.Config{Tag: cfg.Tag, Sink: cfg.Traffic, Sums: true,
 		Tracer: cfg.Tracer, Kind: traffic.Asks})
 	a.front = a.meter.Over(a.tier)

@@ -1,0 +1,23 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"time"
+)
+
+// ReadErr returns nil if the agent can serve any reads: from a member, from a relay, or from cached
+// application data. Otherwise it returns an error that wraps the result of ReadyErr. Use it for
+// readiness probes that should keep passing while the cluster is unreachable. ctx bounds the time
+// spent loading the cache from Config.Dir.
+func (a *Agent) ReadErr(ctx context.Context) error {
+	err := a.ReadyErr()
+	if err == nil || a.tier.ServesOffline(ctx) {
+		return nil
+	}
+	return fmt.Errorf("no cached data to serve: %w", err)
+}
+
+// CertificateExpiry returns when the agent's certificate and the cluster's CA expire. A result is
+// zero if Config.TLS has no such certificate.
+func (a *Agent) CertificateExpiry() (cert, ca time.Time) { return a.certs.Expiry() }
