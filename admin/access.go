@@ -71,6 +71,10 @@ type Access struct {
 	Users func() []User
 	// Strangers is what other machines may do while there are no users; 0: nothing.
 	Strangers Role
+	// Discovery is the role of callers without credentials on the service discovery paths, whether
+	// or not there are users: Reads to look up services, or Registers to also register and
+	// deregister instances. It grants nothing on other paths, and no drains. 0 disables it.
+	Discovery Role
 	// Hosts are the names that a request over loopback may have in its header Host, besides
 	// localhost and addresses. A web page whose name was made to point to this machine has its own.
 	Hosts []string
@@ -125,6 +129,26 @@ func (a *Access) admit(r *http.Request, need Role) (name string, signedIn bool, 
 			subject(certificate(r)))
 	}
 	return "", false, refuse(http.StatusUnauthorized, "this needs a token or a client certificate")
+}
+
+// admitsAnonymous reports whether Access.Discovery allows a request without credentials.
+func (a *Access) admitsAnonymous(r *http.Request) bool {
+	if a == nil || r.Header.Get("Authorization") != "" || a.checkHost(r) != nil {
+		return false
+	}
+	// The mux has cleaned the path, and keeps escaped slashes within their segment.
+	path := r.URL.EscapedPath()
+	rest, isService := strings.CutPrefix(path, "/v1/services/")
+	switch r.Method {
+	case http.MethodGet, http.MethodHead:
+		return a.Discovery.may(Reads) && (isService || path == "/v1/services" ||
+			path == "/v1/http_sd" || path == "/v1/openapi.yaml")
+	case http.MethodPut, http.MethodDelete:
+		service, id, _ := strings.Cut(rest, "/")
+		return a.Discovery.may(Registers) && isService && service != "" && id != "" &&
+			!strings.Contains(id, "/")
+	}
+	return false
 }
 
 // checkHost refuses requests over loopback that name a foreign host.

@@ -35,6 +35,12 @@ type Disk struct {
 	Fsyncs  int64  `json:"fsyncs"`            // since the start
 	MeanMS  Millis `json:"fsync_mean_ms"`
 	MaxMS   Millis `json:"fsync_max_ms"`
+	// RecentMS is a moving average of the latest fsyncs.
+	RecentMS Millis `json:"fsync_recent_ms"`
+	// Reserve is the free space that the member keeps for itself. If it is not 0, Free is known.
+	Reserve uint64 `json:"reserve_bytes"`
+	// Histogram is the distribution of the fsyncs, for /metrics. It may be nil.
+	Histogram *Histogram `json:"-"`
 }
 
 // Memory is what Go says of the memory of this process, in bytes.

@@ -18,6 +18,9 @@ func (h handler) guarded(role Role, next http.HandlerFunc, w http.ResponseWriter
 	}
 	began := time.Now()
 	who, signedIn, no := h.cfg.Access.admit(r, role)
+	if no != nil && role != Changes && h.cfg.Access.admitsAnonymous(r) {
+		who, signedIn, no = "anonymous", false, nil
+	}
 	audited := &audited{ResponseWriter: w, code: http.StatusOK}
 	if (role == Changes || role == Registers) && who != "" {
 		w = audited

@@ -41,6 +41,13 @@ type Config struct {
 	// Discovery is nil when clients of eventual routes are served, else the reason why not: a
 	// member without a majority serves them though it is not ready. Nil func: it is as Ready.
 	Discovery func() error
+	// Quorum is the additional condition of /readyz?for=quorum. It returns nil if the member is
+	// connected to a quorum and has its vote. If nil, Status must not be ReadOnly and, except on an
+	// agent, must name a leader.
+	Quorum func() error
+	// Reads returns nil if cached data is served even though Ready fails, for /readyz?for=reads. If
+	// nil, only Ready and Discovery count.
+	Reads func() error
 	// Backup answers /v1/backup. Nil: it is not offered.
 	Backup Backup
 	// Outcome answers /v1/outcome. Nil: it is not offered.
@@ -116,8 +123,16 @@ const (
 	scrapeTime  = 10 * time.Second
 )
 
-// complete replaces functions that are missing by ones that know nothing.
+// complete sets defaults for missing functions.
 func (c *Config) complete() {
+	if c.Quorum == nil {
+		c.Quorum = func() error {
+			if s := c.Status(); s.ReadOnly || s.Leader == "" && s.Role != RoleAgent {
+				return errors.New("not connected to a leader with a quorum")
+			}
+			return nil
+		}
+	}
 	if c.Hangs == nil {
 		c.Hangs = func() []Hang { return nil }
 	}
@@ -195,7 +210,7 @@ func (h handler) offered(next http.Handler, lacking string) http.HandlerFunc {
 
 func (h handler) index(w http.ResponseWriter, _ *http.Request) {
 	h.text(w, http.StatusOK, "strata\n\n/healthz    the process runs\n"+
-		"/readyz     clients are served, or why not\n"+
+		"/readyz     clients are served, or why not; see also ?for=quorum, discovery or reads\n"+
 		"/metrics    Prometheus\n"+
 		"/v1/status  the member's state as JSON\n"+
 		"/v1/debug   what goes on in this process, also while it hangs\n"+
@@ -219,32 +234,8 @@ func (h handler) index(w http.ResponseWriter, _ *http.Request) {
 
 func (h handler) healthz(w http.ResponseWriter, _ *http.Request) { h.text(w, http.StatusOK, "ok") }
 
-// readyz answers 200 when everything is served. With ?for=discovery, that is enough that eventual
-// routes are.
-func (h handler) readyz(w http.ResponseWriter, r *http.Request) {
-	switch what := r.URL.Query().Get("for"); what {
-	case "", "discovery":
-		if err := h.door.why(&h.door.ready); err != nil {
-			code, answer := http.StatusServiceUnavailable, "not ready: "+err.Error()
-			if h.cfg.Discovery != nil && h.door.why(&h.door.discovery) == nil {
-				answer += "\ndiscovery is served"
-				if what != "" {
-					code = http.StatusOK
-				}
-			}
-			h.text(w, code, answer)
-			return
-		}
-	default:
-		h.text(w, http.StatusBadRequest, "for="+what+": ask for nothing, or for=discovery")
-		return
-	}
-	lines := append([]string{"ready"}, h.door.look().Notices...)
-	h.text(w, http.StatusOK, strings.Join(lines, "\n"))
-}
-
 func (h handler) status(w http.ResponseWriter, _ *http.Request) {
-	s := h.door.look()
+	s := h.door.report()
 	if s.Members == nil {
 		s.Members = []Member{}
 	}

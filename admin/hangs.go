@@ -26,6 +26,8 @@ type door struct {
 	status    timely[Status]
 	ready     timely[error]
 	discovery timely[error]
+	quorum    timely[error]
+	reads     timely[error]
 	hangs     timely[[]Hang]
 	traffic   timely[Traffic]
 	disk      timely[*Disk]
@@ -41,6 +43,7 @@ func newDoor(cfg *Config) *door {
 	d := &door{cfg: cfg, begun: time.Now()}
 	d.status.ask, d.ready.ask, d.discovery.ask = cfg.Status, cfg.Ready, cfg.Discovery
 	d.hangs.ask, d.traffic.ask, d.disk.ask = cfg.Hangs, cfg.Traffic, cfg.Disk
+	d.quorum.ask, d.reads.ask = cfg.Quorum, cfg.Reads
 	return d
 }
 
@@ -64,6 +67,16 @@ func (d *door) look() Status {
 			text += ": see " + who.String()
 		}
 		s.Hangs = append(s.Hangs, text)
+	}
+	s.Warnings = s.warnings(time.Now())
+	return s
+}
+
+// report is look with the state of the disk.
+func (d *door) report() Status {
+	s := d.look()
+	if disk, _ := d.disk.get(); disk != nil {
+		s.Storage = disk
 	}
 	return s
 }

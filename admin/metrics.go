@@ -30,6 +30,7 @@ type collector struct {
 	info    *prometheus.Desc // labels: member, role, version
 	members *prometheus.Desc // labels: state
 	stale   *prometheus.Desc
+	health  *healthMetrics
 }
 
 // raftStates are the values of the label of strata_raft_state: exactly one of them is 1.
@@ -41,7 +42,7 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 
 func newCollector(d *door) *collector {
 	c := &collector{
-		door: d,
+		door: d, health: newHealthMetrics(),
 		state: desc("raft_state", "1 for the raft state that this member is in, 0 for "+
 			"the others.", "state"),
 		info: desc("info", "Always 1; the labels say who this is.", "member", "role", "version"),
@@ -135,10 +136,11 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- c.info
 	ch <- c.members
 	ch <- c.stale
+	c.health.describe(ch)
 }
 
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
-	s := sample{Status: c.door.look()}
+	s := sample{Status: c.door.report()}
 	s.Ready = s.AsOf == nil && c.door.why(&c.door.ready) == nil
 	s.Traffic, _ = c.door.traffic.get()
 	tell := func(metrics []metric) {
@@ -147,6 +149,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 	tell(c.front)
+	c.health.collect(ch, &s.Status)
 	ch <- prometheus.MustNewConstMetric(c.info, prometheus.GaugeValue, 1, s.Member,
 		s.Role, s.Version)
 	if s.StalenessMS != nil {

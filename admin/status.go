@@ -25,6 +25,14 @@ type Status struct {
 	// Notices are what keeps this member from others and does not pass by itself: an address to
 	// join that is another cluster's, say.
 	Notices []string `json:"notices,omitempty"`
+	// Warnings describe unavailable voters and certificates that expire within 30 days. The handler
+	// derives them from the other fields.
+	Warnings []string `json:"warnings,omitempty"`
+	// Quorum is nil on agents and on members that are not part of a cluster.
+	Quorum       *Quorum       `json:"quorum,omitempty"`
+	Certificates []Certificate `json:"certificates,omitempty"`
+	// Storage is nil on agents. The handler sets it from Config.Disk.
+	Storage *Disk `json:"storage,omitempty"`
 
 	RaftState     string `json:"raft_state"`     // leader, follower, candidate, shutdown
 	Leader        string `json:"leader"`         // name; empty when there is none

@@ -153,8 +153,12 @@ def the_cluster_at_a_glance():
         for c in client, other:
             c.stop()
             c.close()
-        for m in cluster[1:]:
-            m.process.kill()
+        page.shows("tolerance", "1 voter", "3 of 3 voters available")
+        page.shows("disk", "fsync takes")
+        cluster[2].process.terminate()
+        page.shows("health", "voter three is unavailable")
+        page.shows("tolerance", "0 voters", "2 of 3 voters available")
+        cluster[1].process.kill()
         page.shows("health", "no majority")
 
 

@@ -2,7 +2,7 @@
 import {ask} from "./ask.js";
 import {isAgent, link, now, seldom} from "./page.js";
 import {h, nothing, panel, soft, state} from "./parts.js";
-import {bytes, count, few, number} from "./text.js";
+import {age, bytes, count, few, number, span} from "./text.js";
 import * as locks from "./locks.js";
 import * as services from "./services.js";
 import * as traffic from "./traffic.js";
@@ -10,12 +10,10 @@ import * as traffic from "./traffic.js";
 export const title = "Overview";
 
 let members = [];
-let disk; // that of this member; undefined: it is not known
 
 const others = seldom(5000, async () => {
   // Who may not see one of them sees the rest.
-  const all = [ask("/v1/disk"), services.load(), locks.load()];
-  disk = (await Promise.allSettled(all))[0].value;
+  await Promise.allSettled([services.load(), locks.load()]);
 });
 
 export async function load(place) {
@@ -38,17 +36,20 @@ const lag = (m) =>
 
 const kinds = {alive: "good", suspect: "warn"};
 
+// unavailable returns the reason why a voter does not count toward the quorum, if any.
+const unavailable = (m) => now.status.quorum?.unavailable?.find((v) => v.name === m.name)?.problem;
+
 const member = (m) =>
   h(
     "li",
     {key: m.name, class: "row"},
     h(
       "span",
-      {class: "wide state " + (kinds[m.state] || "bad")},
+      {class: "wide state " + ((!unavailable(m) && kinds[m.state]) || "bad")},
       h("strong", {}, m.name),
       soft(` ${m.leader ? "leader" : m.role || "no vote yet"}, ${m.state || "not heard of"}`),
     ),
-    lag(m),
+    unavailable(m) ? state("bad", unavailable(m)) : lag(m),
     soft(m.address),
   );
 
@@ -61,9 +62,11 @@ function needs() {
       h("li", {key: text}, h("span", {class: "state " + kind}, href ? h("a", {href}, text) : text)),
     );
   for (const text of [s.disk, ...(s.hangs || []), ...(s.notices || [])]) if (text) add("bad", text);
+  for (const text of s.warnings || []) add("bad", text);
   for (const f of s.files || []) if (f.problem) add("warn", `${f.file} may be old: ${f.problem}`);
   for (const m of members)
-    if (m.state !== "alive") add("bad", `${m.name} is ${m.state || "not heard of"}`);
+    if (m.state !== "alive" && !unavailable(m))
+      add("bad", `${m.name} is ${m.state || "not heard of"}`);
   for (const c of services.counts()) {
     if (c.instances && !c.ready)
       add("bad", `no instance of ${c.service} takes calls`, link("services", c.service));
@@ -92,8 +95,29 @@ const tile = (id, name, text, note) =>
     h("p", {class: "soft"}, note),
   );
 
+const tolerance = (q) =>
+  tile(
+    "tolerance",
+    "Failure tolerance",
+    2 * q.available > q.voters ? count(q.failure_tolerance, "voter") : "no quorum",
+    `${q.available} of ${count(q.voters, "voter")} available`,
+  );
+
+// expiry shows the certificate that expires first.
+function expiry(certificates) {
+  const first = certificates.reduce((a, b) => (new Date(b.expires) < new Date(a.expires) ? b : a)),
+    left = -age(first.expires);
+  return tile(
+    "expiry",
+    "Certificate expiry",
+    left > 0 ? span(left) : "expired",
+    `${first.use.replace("_ca", " CA")}, ${new Date(first.expires).toLocaleDateString()}`,
+  );
+}
+
 export function view() {
   const s = now.status,
+    disk = s.storage,
     found = needs(),
     list = services.counts();
   return [
@@ -115,13 +139,15 @@ export function view() {
           number(s.znodes + s.eventual_znodes),
           bytes(s.data_bytes + s.eventual_data_bytes) + " of data",
         ),
-      disk?.free_bytes > 0 &&
+      s.quorum && tolerance(s.quorum),
+      disk?.reserve_bytes > 0 &&
         tile(
           "disk",
           "Free on disk",
           bytes(disk.free_bytes),
-          `a write takes ${few(disk.fsync_mean_ms)} ms, the slowest ${few(disk.fsync_max_ms)} ms`,
+          `fsync takes ${few(disk.fsync_recent_ms)} ms, at most ${few(disk.fsync_max_ms)} ms`,
         ),
+      s.certificates && expiry(s.certificates),
     ),
     panel(
       "needs",

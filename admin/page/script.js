@@ -55,8 +55,10 @@ function health() {
   if (!s) return ["", "asking …"];
   if (!s.ready) return ["bad", s.reason];
   if (s.disk) return ["bad", s.disk];
-  if (!isAgent() && (s.read_only || !s.leader))
+  if (s.read_only || (!isAgent() && !s.leader))
     return ["bad", "no majority: strong paths refuse writes"];
+  const problem = s.hangs?.[0] || s.warnings?.[0];
+  if (problem) return ["warn", problem];
   return ["good", "healthy"];
 }
 

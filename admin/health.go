@@ -1,0 +1,101 @@
+package admin
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// Quorum is the availability of the voters, as seen from one member. Fields may be added.
+type Quorum struct {
+	Voters    int `json:"voters"`    // in the Raft configuration
+	Available int `json:"available"` // voters that count toward a quorum
+	// FailureTolerance is the number of additional voters that can fail without losing the quorum.
+	// It is also 0 if the quorum is already lost.
+	FailureTolerance int                `json:"failure_tolerance"`
+	Unavailable      []UnavailableVoter `json:"unavailable,omitempty"`
+}
+
+// UnavailableVoter is a voter that does not count toward a quorum.
+type UnavailableVoter struct {
+	Name    string `json:"name"`
+	Problem string `json:"problem"`
+	// Wiped is set if the member runs with an empty data directory and cannot vote.
+	Wiped bool `json:"wiped,omitempty"`
+}
+
+// NewQuorum returns the Quorum of a cluster that has the given total number of voters.
+func NewQuorum(voters int, unavailable []UnavailableVoter) *Quorum {
+	q := &Quorum{Voters: voters, Available: voters - len(unavailable), Unavailable: unavailable}
+	q.FailureTolerance = max(0, q.Available-q.Required())
+	return q
+}
+
+// Required returns the number of voters that form a quorum.
+func (q *Quorum) Required() int { return q.Voters/2 + 1 }
+
+func (q *Quorum) wiped() (n int) {
+	for _, v := range q.Unavailable {
+		if v.Wiped {
+			n++
+		}
+	}
+	return n
+}
+
+func (q *Quorum) warnings() (lines []string) {
+	switch {
+	case q.Voters-q.wiped() < q.Required():
+		lines = append(lines, fmt.Sprintf("no quorum: %d of %d voters have lost their data and "+
+			`cannot vote; restore their data directories, or run "strata recover" on a member `+
+			"that still has its data", q.wiped(), q.Voters))
+	case q.Available < q.Required() && q.wiped() > 0:
+		lines = append(lines, "no quorum: empty members cannot vote; bring back the other voters, "+
+			`or run "strata recover" if their data is lost too`)
+	}
+	for _, v := range q.Unavailable {
+		lines = append(lines, fmt.Sprintf("voter %s is unavailable: %s", v.Name, v.Problem))
+	}
+	return lines
+}
+
+// Certificate is a TLS certificate that the process has loaded. Fields may be added.
+type Certificate struct {
+	// Use is member, agent, client or admin for the process's own certificates, and member_ca,
+	// client_ca or admin_ca for the CAs that it trusts. It is unique within a Status.
+	Use     string    `json:"use"`
+	Expires time.Time `json:"expires"`
+}
+
+// expiryNotice is how long before its expiry a certificate causes a warning.
+const expiryNotice = 30 * 24 * time.Hour
+
+// warning returns the empty string unless c has expired or expires soon.
+func (c Certificate) warning(now time.Time) string {
+	verb := "expires"
+	switch left := c.Expires.Sub(now); {
+	case left >= expiryNotice:
+		return ""
+	case left < 0:
+		verb = "expired"
+	}
+	return fmt.Sprintf("the %s certificate %s at %s: renew it",
+		strings.Replace(c.Use, "_ca", " CA", 1), verb, c.Expires.UTC().Format(time.RFC3339))
+}
+
+// warnings derives Status.Warnings from the other fields.
+func (s *Status) warnings(now time.Time) (lines []string) {
+	if s.Quorum != nil {
+		lines = s.Quorum.warnings()
+	}
+	if s.Role == RoleAgent && s.Ready && s.ReadOnly {
+		lines = append(lines,
+			fmt.Sprintf("member %s has no quorum: strong paths refuse requests", s.Member))
+	}
+	for _, c := range s.Certificates {
+		if text := c.warning(now); text != "" {
+			lines = append(lines, text)
+		}
+	}
+	return lines
+}

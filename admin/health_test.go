@@ -1,0 +1,123 @@
+package admin_test
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/admin"
+)
+
+func TestReadinessConditions(t *testing.T) {
+	pass, fail := func() error { return nil }, func() error { return errors.New("failed") }
+	for name, c := range map[string]struct {
+		cfg  admin.Config
+		want [4]int // plain, discovery, reads, quorum
+	}{
+		"healthy":     {admin.Config{}, [4]int{200, 200, 200, 200}},
+		"partitioned": {admin.Config{Quorum: fail}, [4]int{200, 200, 200, 503}},
+		"restarted without quorum": {
+			admin.Config{Ready: fail, Discovery: pass}, [4]int{503, 200, 200, 503},
+		},
+		"agent with cache": {admin.Config{Ready: fail, Reads: pass}, [4]int{503, 503, 200, 503}},
+		"empty agent":      {admin.Config{Ready: fail, Reads: fail}, [4]int{503, 503, 503, 503}},
+	} {
+		c.cfg.Status = leader
+		s := serve(t, c.cfg)
+		for i, what := range []string{"", "discovery", "reads", "quorum"} {
+			if code, body := get(t, s, "/readyz?for="+what); code != c.want[i] {
+				t.Errorf("%s: for=%s: %d %q, want %d", name, what, code, body, c.want[i])
+			}
+		}
+	}
+}
+
+// statusOf returns s as the handler reports it.
+func statusOf(t *testing.T, s admin.Status) (reported admin.Status) {
+	t.Helper()
+	_, body := get(t, serve(t, admin.Config{Status: func() admin.Status { return s }}), "/v1/status")
+	if err := json.Unmarshal([]byte(body), &reported); err != nil {
+		t.Fatal(err)
+	}
+	return reported
+}
+
+func TestQuorumStatus(t *testing.T) {
+	for _, c := range []struct {
+		voters, down, wiped, tolerance int
+		recover                        bool
+	}{
+		{voters: 1}, {voters: 2}, {voters: 3, tolerance: 1}, {voters: 4, tolerance: 1},
+		{voters: 5, down: 1, tolerance: 1}, {voters: 3, down: 2}, {voters: 3, wiped: 1},
+		{voters: 2, wiped: 1, recover: true}, {voters: 3, wiped: 2, recover: true},
+		{voters: 3, down: 1, wiped: 1, recover: true},
+	} {
+		var unavailable []admin.UnavailableVoter
+		for i := range c.down + c.wiped {
+			unavailable = append(unavailable, admin.UnavailableVoter{Wiped: i < c.wiped})
+		}
+		s := statusOf(t, admin.Status{Quorum: admin.NewQuorum(c.voters, unavailable)})
+		text := strings.Join(s.Warnings, "\n")
+		if s.Quorum.FailureTolerance != c.tolerance ||
+			strings.Count(text, "is unavailable") != len(unavailable) ||
+			strings.Contains(text, "strata recover") != c.recover {
+			t.Errorf("%+v: got %+v with warnings %q", c, s.Quorum, text)
+		}
+	}
+}
+
+func TestCertificateAndAgentWarnings(t *testing.T) {
+	const day = 24 * time.Hour
+	s := statusOf(t, admin.Status{
+		Member: "one", Role: admin.RoleAgent, Ready: true, ReadOnly: true,
+		Certificates: []admin.Certificate{
+			{Use: "agent", Expires: time.Now().Add(-day)},
+			{Use: "member_ca", Expires: time.Now().Add(29 * day)},
+			{Use: "admin", Expires: time.Now().Add(31 * day)},
+		},
+	})
+	want := []string{
+		"one has no quorum", "agent certificate expired", "member CA certificate expires",
+	}
+	if len(s.Warnings) != len(want) {
+		t.Fatalf("warnings = %q, want %q", s.Warnings, want)
+	}
+	for i := range want {
+		if !strings.Contains(s.Warnings[i], want[i]) {
+			t.Errorf("warning %q lacks %q", s.Warnings[i], want[i])
+		}
+	}
+}
+
+func TestHealthMetrics(t *testing.T) {
+	status := leader()
+	status.Quorum = admin.NewQuorum(5, []admin.UnavailableVoter{{Name: "two", Wiped: true}})
+	status.Certificates = []admin.Certificate{{Use: "member", Expires: time.Unix(1000, 0)}}
+	_, known := get(t, serve(t, admin.Config{
+		Status: func() admin.Status { return status },
+		Disk: func() *admin.Disk { // a full disk
+			return &admin.Disk{Reserve: 64, Fsyncs: 3, Histogram: &admin.Histogram{
+				Sum: time.Second, Buckets: map[float64]uint64{0.001: 2},
+			}}
+		},
+	}), "/metrics")
+	_, unknown := get(t, serve(t, admin.Config{
+		Status: leader, Disk: func() *admin.Disk { return new(admin.Disk) },
+	}), "/metrics")
+	for series, value := range map[string]int{
+		"voters": 5, "voters_available": 4, "voters_wiped": 1, "failure_tolerance": 1,
+		`certificate_expiry_timestamp_seconds{use="member"}`: 1000,
+		"disk_free_bytes": 0, "disk_reserve_bytes": 64, "fsync_duration_seconds_count": 3,
+		`fsync_duration_seconds_bucket{le="0.001"}`: 2, "fsync_duration_seconds_sum": 1,
+	} {
+		if !strings.Contains(known, fmt.Sprintf("\nstrata_%s %d\n", series, value)) {
+			t.Errorf("strata_%s is not %d", series, value)
+		}
+		if strings.Contains(unknown, "strata_"+series) {
+			t.Errorf("strata_%s is exported while it is unknown", series)
+		}
+	}
+}

@@ -1,0 +1,70 @@
+package admin
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// healthMetrics exports the quorum, the certificates and the disk. A series is absent while its
+// value is unknown, so that it does not trigger alerts.
+type healthMetrics struct {
+	voters, available, wiped, tolerance *prometheus.Desc
+	expiry                              *prometheus.Desc
+	free, reserve, fsync                *prometheus.Desc
+}
+
+func newHealthMetrics() *healthMetrics {
+	return &healthMetrics{
+		voters:    desc("voters", "Voters in the Raft configuration."),
+		available: desc("voters_available", "Voters that this member reaches and that can vote."),
+		wiped: desc("voters_wiped",
+			"Voters that run with an empty data directory and cannot vote."),
+		tolerance: desc("failure_tolerance",
+			"Additional voters that can fail without losing the quorum."),
+		expiry: desc("certificate_expiry_timestamp_seconds",
+			"Unix time at which a loaded certificate expires.", "use"),
+		free: desc("disk_free_bytes", "Free space in the file system of the data directory."),
+		reserve: desc("disk_reserve_bytes",
+			"Free space below which this member stops accepting writes."),
+		fsync: desc("fsync_duration_seconds", "Latency of durable writes to the Raft log."),
+	}
+}
+
+func (m *healthMetrics) describe(ch chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{
+		m.voters, m.available, m.wiped, m.tolerance, m.expiry, m.free, m.reserve, m.fsync,
+	} {
+		ch <- d
+	}
+}
+
+func (m *healthMetrics) collect(ch chan<- prometheus.Metric, s *Status) {
+	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
+		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
+	}
+	if q := s.Quorum; q != nil {
+		gauge(m.voters, float64(q.Voters))
+		gauge(m.available, float64(q.Available))
+		gauge(m.wiped, float64(q.wiped()))
+		gauge(m.tolerance, float64(q.FailureTolerance))
+	}
+	for _, c := range s.Certificates {
+		gauge(m.expiry, float64(c.Expires.Unix()), c.Use)
+	}
+	d := s.Storage
+	if d != nil && d.Reserve > 0 {
+		gauge(m.free, float64(d.Free))
+		gauge(m.reserve, float64(d.Reserve))
+	}
+	if d != nil && d.Histogram != nil {
+		ch <- prometheus.MustNewConstHistogram(m.fsync, uint64(d.Fsyncs), d.Histogram.Sum.Seconds(),
+			d.Histogram.Buckets)
+	}
+}
+
+// Histogram is a latency distribution.
+type Histogram struct {
+	Sum     time.Duration
+	Buckets map[float64]uint64 // cumulative counts by upper bound in seconds
+}

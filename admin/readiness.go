@@ -1,0 +1,43 @@
+package admin
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+)
+
+// readyz responds with 200 if clients are served. The parameter "for" selects another condition:
+// discovery and reads are weaker, and quorum is stronger.
+func (h handler) readyz(w http.ResponseWriter, r *http.Request) {
+	what := r.URL.Query().Get("for")
+	switch what {
+	case "", "discovery", "reads", "quorum":
+	default:
+		h.text(w, http.StatusBadRequest,
+			fmt.Sprintf("invalid for=%q: want discovery, reads or quorum, or omit it", what))
+		return
+	}
+	d := h.door
+	if err := d.why(&d.ready); err != nil {
+		code, body := http.StatusServiceUnavailable, "not ready: "+err.Error()
+		switch {
+		case h.cfg.Discovery != nil && d.why(&d.discovery) == nil:
+			body += "\ndiscovery is served"
+			if what == "discovery" || what == "reads" {
+				code = http.StatusOK
+			}
+		case what == "reads" && h.cfg.Reads != nil && d.why(&d.reads) == nil:
+			code, body = http.StatusOK, body+"\ncached reads are served"
+		}
+		h.text(w, code, body)
+		return
+	}
+	if what == "quorum" {
+		if err := d.why(&d.quorum); err != nil {
+			h.text(w, http.StatusServiceUnavailable, "not ready: "+err.Error())
+			return
+		}
+	}
+	lines := append([]string{"ready"}, d.look().Notices...)
+	h.text(w, http.StatusOK, strings.Join(lines, "\n"))
+}
