@@ -30,7 +30,7 @@ scrape_configs:
           - __meta_kubernetes_pod_label_app_kubernetes_io_name
           - __meta_kubernetes_pod_label_app_kubernetes_io_component
           - __meta_kubernetes_pod_container_port_name
-        regex: strata;member;admin
+        regex: strata;(member|agent);admin
         action: keep
       - {source_labels: [__meta_kubernetes_pod_name], target_label: instance}
 """
@@ -148,7 +148,7 @@ def prometheus_finds_the_members():
     prometheus = Prometheus(SCRAPE % CONFIG)
 
     def ready():
-        found = prometheus.ask("query", query="strata_ready == 1")["result"]
+        found = prometheus.ask("query", query="strata_failure_tolerance == 1")["result"]
         return sorted(r["metric"]["instance"] for r in found) == ["strata-0", "strata-1", "strata-2"]
 
     until("the members are scraped", ready)

@@ -62,7 +62,7 @@ func (f *adminFiles) reload() error {
 
 // access says who may ask.
 func (f *adminFiles) access(s *adminSettings, trusting bool) *admin.Access {
-	access := &admin.Access{Hosts: s.hosts}
+	access := &admin.Access{Hosts: s.hosts, Discovery: discoveryRoles[s.discovery]}
 	if trusting { // nobody else is in that network
 		access.Strangers = admin.Reads
 	}
@@ -81,7 +81,7 @@ func (v *server) startAdmin() error {
 		Traffic: v.traffic, Command: v.command, Ready: v.ready, Discovery: v.discovery,
 		Members: v.members, ChangeMember: v.changeMember,
 		Leave: v.leave, Upgrade: v.upgrade, ChangeRoutes: v.changeRoutes, Outcome: v.outcome,
-		Locks: &v.locks,
+		Locks: &v.locks, Quorum: v.quorumErr,
 	}
 	if v.settings.admin.backup {
 		config.Backup = v.backup
@@ -89,7 +89,11 @@ func (v *server) startAdmin() error {
 	if v.settings.admin.restore {
 		config.Restore = v.restore
 	}
-	return v.serveAdmin(config, v.settings.insecureMembers)
+	if err := v.serveAdmin(config, v.settings.insecureMembers); err != nil || v.web == nil {
+		return err
+	}
+	v.startVoterPolling()
+	return nil
 }
 
 // missing are the flags without which other machines get the three open paths alone.

@@ -1,16 +1,26 @@
 package main
 
-import "github.com/spf13/pflag"
+import (
+	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/admin"
+)
+
+// discoveryRoles maps the values of --admin-open-discovery to roles.
+var discoveryRoles = map[string]admin.Role{
+	"": 0, "none": 0, "read": admin.Reads, "register": admin.Registers,
+}
 
 // adminSettings say who may ask the admin listener for what.
 type adminSettings struct {
-	tlsCert string
-	tlsKey  string
-	tlsCA   string
-	users   string
-	hosts   []string
-	backup  bool
-	restore bool
+	tlsCert   string
+	tlsKey    string
+	tlsCA     string
+	users     string
+	hosts     []string
+	discovery string // a key of discoveryRoles
+	backup    bool
+	restore   bool
 }
 
 func (a *adminSettings) register(f *pflag.FlagSet) {
@@ -25,6 +35,9 @@ func (a *adminSettings) register(f *pflag.FlagSet) {
 		"PEM `FILE`")
 	f.StringSliceVar(&a.hosts, "admin-hosts", nil, "names under which the admin listener is asked "+
 		"on this machine, a `LIST`, besides localhost, the host's name and addresses")
+	f.StringVar(&a.discovery, "admin-open-discovery", "none", "`ACCESS` to HTTP service discovery "+
+		"without credentials: none, read, or register (also register\n"+
+		"and deregister instances); the rest of the admin listener stays protected")
 }
 
 // registerBackups is for members, which have the tree.
@@ -38,6 +51,8 @@ func (a *adminSettings) registerBackups(f *pflag.FlagSet) {
 // complete refuses what can't work.
 func (a *adminSettings) complete(listen string) error {
 	var wrong mistakes
+	_, known := discoveryRoles[a.discovery]
+	wrong.when(!known, "--admin-open-discovery %q: want none, read or register", a.discovery)
 	wrong.when((a.tlsCert == "") != (a.tlsKey == ""), "--admin-tls-cert and --admin-tls-key "+
 		"belong together: set both")
 	wrong.when(a.tlsCA != "" && a.tlsCert == "", "--admin-tls-ca needs --admin-tls-cert and "+

@@ -168,7 +168,7 @@ func (v *agentServer) run(ctx context.Context, stdout io.Writer) error {
 	}
 	err = v.serveAdmin(admin.Config{
 		Status: v.status, Self: admin.Status{Version: version(), Role: admin.RoleAgent},
-		Traffic: v.traffic, Command: v.command, Ready: v.ready, Locks: &v.locks,
+		Traffic: v.traffic, Command: v.command, Ready: v.ready, Reads: v.readErr, Locks: &v.locks,
 	}, false)
 	if err != nil {
 		return err
@@ -263,6 +263,20 @@ func (v *agentServer) ready() error {
 	return fmt.Errorf("connecting to %s", v.members)
 }
 
+// cacheLoadTimeout bounds how long a readiness probe waits for the disk cache.
+const cacheLoadTimeout = 250 * time.Millisecond
+
+// readErr implements /readyz?for=reads.
+func (v *agentServer) readErr() error {
+	a := v.agent.Load()
+	if a == nil || v.leaving.Load() {
+		return v.ready()
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), cacheLoadTimeout)
+	defer cancel()
+	return a.ReadErr(ctx)
+}
+
 // status is the agent as admin tells it.
 func (v *agentServer) status() admin.Status {
 	s := admin.Status{Version: version(), Role: admin.RoleAgent, Ready: true,
@@ -272,6 +286,8 @@ func (v *agentServer) status() admin.Status {
 	}
 	if a := v.agent.Load(); a != nil {
 		s.Member, s.Zxid, s.Agents = a.Member(), a.Zxid().String(), a.Agents()
+		cert, ca := a.CertificateExpiry()
+		s.ReadOnly, s.Certificates = a.Alone(), v.certificates("agent", cert, ca)
 		if age, known := a.Staleness(); known {
 			ms := age.Milliseconds()
 			s.StalenessMS = &ms
@@ -293,7 +309,7 @@ func printAgentStatus(w io.Writer, s *admin.Status) error {
 	_, err := fmt.Fprintf(w, "agent     of member %s\nversion   %s\nservice   %s\n%szxid      %s\n"+
 		"memory    %s\nhere      %d connections, %d agents\n%s", cmp.Or(s.Member, "none"),
 		s.Version,
-		ready, hangLines(s), s.Zxid, memory, s.Connections, s.Agents,
+		ready, hangLines(s)+healthLines(s), s.Zxid, memory, s.Connections, s.Agents,
 		filesText(s.Files))
 	return err
 }

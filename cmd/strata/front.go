@@ -267,6 +267,9 @@ func (f *front) serveAdmin(c admin.Config, trusting bool) error {
 		if trusting {
 			served = "no backups, and may change nothing,"
 		}
+		if c.Access.Discovery != 0 {
+			served = "service discovery, and otherwise " + served
+		}
 		f.log.Warn("other machines get "+served+" from the admin listener: for the "+
 			"rest, set "+missing, "address", f.adminListener.Addr())
 	}

@@ -5,10 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
 
-	"github.com/goccy/go-yaml"
 	"github.com/spf13/pflag"
 )
 
@@ -53,50 +51,6 @@ func TestPackagedConfiguration(t *testing.T) {
 			t.Fatal(err)
 		}
 		accept(t, command, "--config", whole)
-	}
-}
-
-// TestKubernetesArguments: strata takes the arguments that the manifests start it with.
-func TestKubernetesArguments(t *testing.T) {
-	variable := regexp.MustCompile(`\$\(\w+\)`)
-	for _, name := range []string{"members.yaml", "agents.yaml"} {
-		src, err := os.ReadFile(filepath.Join(packaging, "kubernetes", name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		docs := strings.Split(string(src), "\n---\n")
-		var workload struct {
-			Spec struct {
-				Template struct {
-					Spec struct {
-						Containers []struct {
-							Args []string
-							Env  []struct{ Name, Value string }
-						}
-					}
-				}
-			}
-		}
-		if err := yaml.Unmarshal([]byte(docs[len(docs)-1]), &workload); err != nil {
-			t.Fatal(err)
-		}
-		container := workload.Spec.Template.Spec.Containers[0]
-		env := map[string]string{}
-		for _, e := range container.Env {
-			env[e.Name] = e.Value
-		}
-		env["NAME"], env["ADDRESS"] = "strata-0", "10.1.2.3" // of the pod
-		args := container.Args
-		for i, a := range args {
-			args[i] = variable.ReplaceAllStringFunc(a, func(v string) string {
-				value := env[v[2:len(v)-1]]
-				if value == "" {
-					t.Errorf("%s: %s is not set", name, v)
-				}
-				return value
-			})
-		}
-		accept(t, args...)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/zkcompat"
 )
@@ -31,6 +32,8 @@ type server struct {
 
 	node atomic.Pointer[coord.Node] // nil until opened, then constant
 	own  ownWatches
+
+	polledQuorum atomic.Pointer[admin.Quorum] // see startVoterPolling
 
 	collector *collector
 

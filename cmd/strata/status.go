@@ -76,6 +76,8 @@ func (v *server) status() admin.Status {
 	s.ReadOnly, s.Disk, s.Notices = n.ReadOnly, n.Disk, n.Notices
 	s.Term, s.CommitIndex, s.AppliedIndex, s.Zxid = n.Term, n.CommitIndex, n.AppliedIndex,
 		tiers.Zxid(n.Zxid).String()
+	s.Quorum = v.quorum()
+	s.Certificates = v.certificates("member", n.CertificateExpiry, n.CAExpiry)
 	if n.StalenessKnown {
 		ms := n.Staleness.Milliseconds()
 		s.StalenessMS = &ms
@@ -113,9 +115,12 @@ func (v *server) disk() *admin.Disk {
 	if node == nil {
 		return nil
 	}
+	recent, buckets := node.FsyncLatency() // first, so that no bucket exceeds the total count
 	d := node.Disk()
 	return &admin.Disk{Dir: d.Dir, Trouble: d.Trouble, Free: d.Free, Fsyncs: d.Fsync.Count,
-		MeanMS: admin.Millis(d.Fsync.Mean()), MaxMS: admin.Millis(d.Fsync.Max)}
+		MeanMS: admin.Millis(d.Fsync.Mean()), MaxMS: admin.Millis(d.Fsync.Max),
+		RecentMS: admin.Millis(recent), Reserve: d.Reserve,
+		Histogram: &admin.Histogram{Sum: d.Fsync.Sum, Buckets: buckets}}
 }
 
 func memberOf(m coord.Member) admin.Member {

@@ -29,11 +29,11 @@ func newStatus() *cobra.Command {
 	c := &statusCommand{}
 	cmd := &cobra.Command{
 		Use:        "status",
-		Short:      "Tell how a member and its cluster are",
+		Short:      "Show member and cluster status",
 		SuggestFor: []string{"health", "ready", "info", "debug"},
 		Long: `Show the state of a member and its cluster: whether clients are served, the leader,
-members that are behind, the disk, sessions and znodes. A member that hangs says within a second
-what it waits for.
+how many more voters may fail, members that are behind, free disk space, fsync latency, certificate
+expiry, sessions and znodes. A member that hangs reports within a second what it waits for.
 
 With --debug, it also shows what goes on in the process: goroutines, locks that they wait for and
 who may hold them, the disk, memory, and the last messages of the log.
@@ -194,8 +194,8 @@ func printStatus(w io.Writer, s *admin.Status) error {
 		"leader    %s, term %d\nzxid      %s\ndisk      %s\n"+
 		"here      %d connections, %d sessions, %d watches, %d agents\n%s"+
 		"tree      %d znodes, of them %d ephemeral; %s of data\nroutes    %s\n          %s\n%s",
-		s.Member, s.Role, s.Version, levelLine(s), ready, hangLines(s), leader, s.Term, s.Zxid,
-		disk,
+		s.Member, s.Role, s.Version, levelLine(s), ready, hangLines(s)+healthLines(s),
+		leader, s.Term, s.Zxid, disk,
 		s.Connections, s.Sessions, s.Watches, s.Agents, waitingLine(s.Writes),
 		s.Znodes, s.Ephemerals, size(s.DataBytes),
 		strings.Join(routes, " "), since, tlsLine(s.Members))

@@ -1,5 +1,5 @@
-# An agent on each machine. Programs connect their ZooKeeper clients to strata:2181, and reach the
-# agent beside them. It needs a certificate:
+# An agent on each node. Pods reach the agent on their own node at strata:2181 (ZooKeeper) and
+# http://strata:8080/v1/services (HTTP discovery). It needs a certificate:
 #
 #   kubectl create secret generic strata-agent --from-file=strata-ca/node
 apiVersion: v1
@@ -12,6 +12,7 @@ spec:
   internalTrafficPolicy: Local
   ports:
     - {name: zookeeper, port: 2181}
+    - {name: http, port: 8080, targetPort: admin}
     - {name: dns, port: 53, targetPort: dns, protocol: UDP}
     - {name: dns-tcp, port: 53, targetPort: dns-tcp}
 ---
@@ -33,6 +34,9 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
+      # The service routes only to the local agent, so tainted nodes need one too.
+      tolerations:
+        - operator: Exists
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -49,6 +53,8 @@ spec:
             - --dir=/data
             - --zk-listen=0.0.0.0:2181
             - --admin-listen=0.0.0.0:8080
+            # Pods may look up and register services. Administrative routes stay closed to them.
+            - --admin-open-discovery=register
             - --dns-listen=0.0.0.0:5353
           # Commands that are run beside the agent read these.
           env:
@@ -65,10 +71,11 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # Not /readyz: without members an agent still answers from its memory.
+          # Without members, an agent stays ready as long as it has cached data to serve.
           readinessProbe:
-            tcpSocket: {port: zookeeper}
+            httpGet: {path: "/readyz?for=reads", port: admin}
             periodSeconds: 2
+            timeoutSeconds: 2
           # Meanwhile the service stops sending clients here. Those that are left go on at the new agent.
           lifecycle:
             preStop: {sleep: {seconds: 5}}

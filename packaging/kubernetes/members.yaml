@@ -11,7 +11,8 @@ metadata:
   labels: {app.kubernetes.io/name: strata, app.kubernetes.io/component: member}
 spec:
   clusterIP: None
-  # Members find each other before they are ready: they get ready by finding each other.
+  # Members must find each other to become ready, and agents must reach them for discovery while
+  # there is no quorum and no member is ready.
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: strata, app.kubernetes.io/component: member}
   ports:
@@ -75,7 +76,8 @@ spec:
             - serve
             - --name=$(NAME)
             - --data-dir=/data
-            - --bind=$(ADDRESS):7400
+            # The brackets are required for IPv6 and harmless for IPv4.
+            - --bind=[$(ADDRESS)]:7400
             - --join=strata-0.strata-members:7400,strata-1.strata-members:7400,strata-2.strata-members:7400
             - --bootstrap-expect=3
             - --key-file=/etc/strata/strata.key
@@ -88,7 +90,7 @@ spec:
             - name: ADDRESS
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             # Commands that are run beside the member read these.
-            - {name: STRATA_MEMBERS, value: "$(ADDRESS):7400"}
+            - {name: STRATA_MEMBERS, value: "[$(ADDRESS)]:7400"}
             - {name: STRATA_MEMBER_TLS_CERT, value: /etc/strata/cert.pem}
           ports:
             - {name: members, containerPort: 7400}
@@ -101,10 +103,13 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          # The disruption budget and rolling updates count ready pods, so a member is ready only
+          # while it is connected to a quorum and has its vote.
           readinessProbe:
-            httpGet: {path: /readyz, port: admin}
+            httpGet: {path: "/readyz?for=quorum", port: admin}
             periodSeconds: 2
             timeoutSeconds: 2
+            failureThreshold: 2
           resources:
             requests: {cpu: 500m, memory: 512Mi}
             limits: {memory: 2Gi}
