@@ -18,7 +18,7 @@ scrape_configs:
     static_configs: [{targets: [%s]}]
 """
 # Panels that are empty while all is well.
-EMPTY = {"Errors", "Services without a passing instance"}
+EMPTY = {"Errors", "Services without a passing instance", "Certificate expiry"}
 
 
 def each_alert_fires():
@@ -46,9 +46,11 @@ def the_dashboard_shows_a_cluster():
 
     until("each panel has data", filled)
     # On a busy machine one scrape may come too late, and an alert be pending until the next.
-    until("nothing is wrong", lambda: prometheus.ask("alerts")["alerts"] == [])
+    # Its disk may really be slow.
+    until("nothing is wrong", lambda: all(a["labels"]["alertname"] == "StrataSlowFsync"
+                                          for a in prometheus.ask("alerts")["alerts"]))
     cluster[0].process.kill()
-    until("alerts begin", lambda: {"StrataMemberDown", "StrataMemberDead"} <= {
+    until("alerts begin", lambda: {"StrataMemberDown", "StrataMemberDead", "StrataVoterUnavailable"} <= {
         a["labels"]["alertname"] for a in prometheus.ask("alerts")["alerts"]})
 
 

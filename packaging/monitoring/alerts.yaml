@@ -1,8 +1,15 @@
-# Prometheus alert rules for members and agents. They expect a job for each cluster that scrapes the
-# admin listeners of all its members. docs/operations.md says what to do about each alert.
+# Prometheus alert rules for members and agents. They expect one job per cluster that scrapes the
+# admin listeners of its members. Agents may be in the same job or in another one. Job names must
+# contain "strata". docs/operations.md explains each alert.
 groups:
   - name: strata
     rules:
+      # Identifies the targets that are agents, and remembers them for as long as they are down.
+      - record: instance:strata_agent:info
+        expr: >-
+          group by (job, instance) (strata_info{role="agent"} or up{job=~".*strata.*", role="agent"}
+          or up{job=~".*strata.*", job=~".*agent.*"} == 0 unless on (job) last_over_time(strata_raft_term[1d]))
+          or (last_over_time(instance:strata_agent:info[1h]) and on (job, instance) up == 0)
       - alert: StrataNoMajority
         expr: strata_raft_has_leader == 0 or strata_read_only == 1
         for: 10s
@@ -10,13 +17,58 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no leader: strong paths refuse writes"
           description: Start the other members, or repair the network between them.
+      # The remaining members report this, so it also fires for a voter that is no longer a target.
+      # min ignores a partitioned member, which reaches none of the others.
+      - alert: StrataVoterUnavailable
+        expr: min by (job) (strata_voters - strata_voters_available) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has {{ $value }} unavailable voters"
+          description: '"strata status" names them and shows the remaining failure tolerance. Start, replace or remove them.'
+      # A voter leaves the configuration while it is replaced, so it no longer counts as unavailable.
+      - alert: StrataTwoVoters
+        expr: max by (job) (strata_voters) == 2
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has two voters and tolerates no failure"
+          description: Add a third voter, or check why its replacement has not been promoted.
+      - alert: StrataVotersWiped
+        expr: max by (job) (strata_voters_wiped and 2 * strata_voters_wiped >= strata_voters)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has no quorum because {{ $value }} voters have lost their data"
+          description: Restore their data directories, or run "strata recover" on a member that still has its data.
+      - alert: StrataNoMembers
+        expr: group by (job) (last_over_time(strata_raft_term[1d])) unless on (job) strata_raft_term
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "no member of {{ $labels.job }} reports metrics"
+          description: Start the members, or repair the scrape configuration.
       - alert: StrataMemberDown
-        expr: up{job=~".*strata.*"} == 0
+        expr: up{job=~".*strata.*"} == 0 unless on (job, instance) instance:strata_agent:info
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           description: One more loss may cost the majority. Start it again, or replace it.
+      - alert: StrataAgentDown
+        expr: up == 0 and on (job, instance) instance:strata_agent:info
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "agent {{ $labels.instance }} is down"
+          description: Its clients are not served. The quorum is not affected.
+      - alert: StrataAgentDisconnected
+        expr: strata_ready == 0 and on (job, instance) instance:strata_agent:info
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "agent {{ $labels.instance }} has no member"
+          description: It serves only cached reads. Its /readyz reports the cause.
       - alert: StrataMemberDead
         expr: max by (job) (strata_members{state="dead"}) > 0
         for: 1m
@@ -25,7 +77,7 @@ groups:
           summary: "{{ $value }} members of {{ $labels.job }} are gone"
           description: '"strata members" names them. Start them, or remove those that never come back.'
       - alert: StrataNotReady
-        expr: strata_ready == 0
+        expr: strata_ready == 0 unless on (job, instance) instance:strata_agent:info
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -38,6 +90,40 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} hangs"
           description: '"strata status" says what it waits for. Its clients get no answers, or late ones.'
+      - alert: StrataCertificateExpiring
+        expr: strata_certificate_expiry_timestamp_seconds - time() > 0 < 30 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: Renew it. The process reloads the files without a restart.
+      - alert: StrataCertificateExpired
+        expr: strata_certificate_expiry_timestamp_seconds <= time()
+        labels: {severity: critical}
+        annotations:
+          summary: "the {{ $labels.use }} certificate of {{ $labels.instance }} has expired"
+          description: Open connections keep working, but new ones fail. Renew it before the next restart or election.
+      - alert: StrataDiskLow
+        expr: strata_disk_free_bytes < 8 * strata_disk_reserve_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space"
+          description: Free some space or enlarge the volume before only the reserve is left.
+      - alert: StrataDiskFull
+        expr: strata_disk_free_bytes < strata_disk_reserve_bytes
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has less free disk space than its reserve"
+          description: Writes are refused once this affects a majority of the voters. Deletes still work.
+      - alert: StrataSlowFsync
+        expr: histogram_quantile(0.99, rate(strata_fsync_duration_seconds_bucket[5m])) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "the 99th percentile of fsync latency at {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          description: Slow fsyncs delay writes and cause elections. Use a faster or dedicated disk.
       - alert: StrataBehind
         expr: strata_raft_commit_index - strata_raft_applied_index > 10000
         for: 2m

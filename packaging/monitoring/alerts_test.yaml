@@ -187,6 +187,208 @@ tests:
             exp_annotations:
               summary: '2 files at one:8080 may be old'
               description: '"strata status" names them, and says why.'
+  - name: a stopped voter that is no longer a target
+    interval: 1m
+    input_series:
+      - {series: 'strata_voters{job="strata", instance="one:8080"}', values: '3x20'}
+      - {series: 'strata_voters_available{job="strata", instance="one:8080"}', values: '3 2x20'}
+      - {series: 'strata_voters{job="strata", instance="two:8080"}', values: '3x20'}
+      - {series: 'strata_voters_available{job="strata", instance="two:8080"}', values: '3 2x20'}
+      - {series: 'strata_voters{job="strata", instance="three:8080"}', values: '3 stale'}
+      - {series: 'strata_voters_available{job="strata", instance="three:8080"}', values: '3 stale'}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: StrataVoterUnavailable
+        exp_alerts:
+          - exp_labels: {job: 'strata', severity: 'warning'}
+            exp_annotations:
+              summary: 'strata has 1 unavailable voters'
+              description: '"strata status" names them and shows the remaining failure tolerance. Start, replace or remove them.'
+  - name: a partitioned voter counts once
+    interval: 1m
+    input_series:
+      - {series: 'strata_voters{job="strata", instance="one:8080"}', values: '5x20'}
+      - {series: 'strata_voters_available{job="strata", instance="one:8080"}', values: '4x20'}
+      - {series: 'strata_voters{job="strata", instance="three:8080"}', values: '5x20'}
+      - {series: 'strata_voters_available{job="strata", instance="three:8080"}', values: '1x20'}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: StrataVoterUnavailable
+        exp_alerts:
+          - exp_labels: {job: 'strata', severity: 'warning'}
+            exp_annotations:
+              summary: 'strata has 1 unavailable voters'
+              description: '"strata status" names them and shows the remaining failure tolerance. Start, replace or remove them.'
+  - name: a restart or a single voter is no outage
+    interval: 1m
+    input_series:
+      - {series: 'strata_voters{job="strata", instance="one:8080"}', values: '3x20'}
+      - {series: 'strata_voters_available{job="strata", instance="one:8080"}', values: '3 2 3x20'}
+      - {series: 'strata_voters{job="strata-dev", instance="one:8080"}', values: '1x20'}
+      - {series: 'strata_voters_available{job="strata-dev", instance="one:8080"}', values: '1x20'}
+    alert_rule_test:
+      - {eval_time: 110s, alertname: StrataVoterUnavailable}
+      - {eval_time: 8m, alertname: StrataVoterUnavailable}
+  - name: a replacement that is never promoted
+    interval: 1m
+    input_series:
+      - {series: 'strata_voters{job="strata", instance="one:8080"}', values: '3 2x20'}
+      - {series: 'strata_voters{job="strata-dev", instance="one:8080"}', values: '1x20'}
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: StrataTwoVoters
+        exp_alerts:
+          - exp_labels: {job: 'strata', severity: 'warning'}
+            exp_annotations:
+              summary: 'strata has two voters and tolerates no failure'
+              description: 'Add a third voter, or check why its replacement has not been promoted.'
+  - name: StrataVotersWiped
+    interval: 1m
+    input_series:
+      - {series: 'strata_voters{job="strata", instance="one:8080"}', values: '3x20'}
+      - {series: 'strata_voters_wiped{job="strata", instance="one:8080"}', values: '1x5 2x15'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: StrataVotersWiped}
+      - eval_time: 8m
+        alertname: StrataVotersWiped
+        exp_alerts:
+          - exp_labels: {job: 'strata', severity: 'critical'}
+            exp_annotations:
+              summary: 'strata has no quorum because 2 voters have lost their data'
+              description: 'Restore their data directories, or run "strata recover" on a member that still has its data.'
+  - name: only agents are left in the job
+    interval: 1m
+    input_series:
+      - {series: 'strata_raft_term{job="strata", instance="one:8080"}', values: '2x3 stale'}
+      - {series: 'strata_info{job="strata", instance="web:8080", role="agent"}', values: '1x20'}
+      - {series: 'strata_info{job="strata-agents", instance="web:8080", role="agent"}', values: '1x20'}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: StrataNoMembers}
+      - eval_time: 8m
+        alertname: StrataNoMembers
+        exp_alerts:
+          - exp_labels: {job: 'strata', severity: 'critical'}
+            exp_annotations:
+              summary: 'no member of strata reports metrics'
+              description: 'Start the members, or repair the scrape configuration.'
+  - name: an agent and a member of one job are down for hours
+    interval: 1m
+    input_series:
+      - {series: 'up{job="strata", instance="one:8080"}', values: '1 1 0x130'}
+      - {series: 'strata_info{job="strata", instance="one:8080", role="voter"}', values: '1 1 stale'}
+      - {series: 'up{job="strata", instance="web:8080"}', values: '1 1 0x130'}
+      - {series: 'strata_info{job="strata", instance="web:8080", role="agent"}', values: '1 1 stale'}
+    alert_rule_test:
+      - eval_time: 2h
+        alertname: StrataMemberDown
+        exp_alerts:
+          - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'warning'}
+            exp_annotations:
+              summary: 'one:8080 does not answer'
+              description: 'One more loss may cost the majority. Start it again, or replace it.'
+      - eval_time: 2h
+        alertname: StrataAgentDown
+        exp_alerts:
+          - exp_labels: {job: 'strata', instance: 'web:8080', severity: 'warning'}
+            exp_annotations:
+              summary: 'agent web:8080 is down'
+              description: 'Its clients are not served. The quorum is not affected.'
+  - name: agents that were never up are recognized by job name or target label
+    interval: 1m
+    input_series:
+      - {series: 'up{job="strata-agents", instance="web:8080"}', values: '0x20'}
+      - {series: 'up{job="strata", instance="db:8080", role="agent"}', values: '0x20'}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: StrataMemberDown}
+      - eval_time: 8m
+        alertname: StrataAgentDown
+        exp_alerts:
+          - exp_labels: {job: 'strata-agents', instance: 'web:8080', severity: 'warning'}
+            exp_annotations:
+              summary: 'agent web:8080 is down'
+              description: 'Its clients are not served. The quorum is not affected.'
+          - exp_labels: {job: 'strata', instance: 'db:8080', role: 'agent', severity: 'warning'}
+            exp_annotations:
+              summary: 'agent db:8080 is down'
+              description: 'Its clients are not served. The quorum is not affected.'
+  - name: StrataAgentDisconnected
+    interval: 1m
+    input_series:
+      - {series: 'strata_ready{job="strata", instance="web:8080"}', values: '0x20'}
+      - {series: 'strata_info{job="strata", instance="web:8080", role="agent"}', values: '1x20'}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: StrataNotReady}
+      - eval_time: 8m
+        alertname: StrataAgentDisconnected
+        exp_alerts:
+          - exp_labels: {job: 'strata', instance: 'web:8080', severity: 'warning'}
+            exp_annotations:
+              summary: 'agent web:8080 has no member'
+              description: 'It serves only cached reads. Its /readyz reports the cause.'
+  - name: certificates
+    interval: 1m
+    input_series:
+      - {series: 'strata_certificate_expiry_timestamp_seconds{job="strata", instance="one:8080", use="member"}', values: '300x20'}
+      - {series: 'strata_certificate_expiry_timestamp_seconds{job="strata", instance="one:8080", use="member_ca"}', values: '31536000x20'}
+      - {series: 'strata_certificate_expiry_timestamp_seconds{job="strata", instance="web:8080", use="agent"}', values: '864480x20'}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: StrataCertificateExpired
+        exp_alerts:
+          - exp_labels: {job: 'strata', instance: 'one:8080', use: 'member', severity: 'critical'}
+            exp_annotations:
+              summary: 'the member certificate of one:8080 has expired'
+              description: 'Open connections keep working, but new ones fail. Renew it before the next restart or election.'
+      - eval_time: 8m
+        alertname: StrataCertificateExpiring
+        exp_alerts:
+          - exp_labels: {job: 'strata', instance: 'web:8080', use: 'agent', severity: 'warning'}
+            exp_annotations:
+              summary: 'the agent certificate of web:8080 expires in 10d 0h 0m 0s'
+              description: 'Renew it. The process reloads the files without a restart.'
+  - name: disk space
+    interval: 1m
+    input_series:
+      - {series: 'strata_disk_free_bytes{job="strata", instance="one:8080"}', values: '268435456x8 0x10'}
+      - {series: 'strata_disk_reserve_bytes{job="strata", instance="one:8080"}', values: '67108864x20'}
+      - {series: 'strata_disk_free_bytes{job="strata", instance="two:8080"}', values: '10737418240x20'}
+      - {series: 'strata_disk_reserve_bytes{job="strata", instance="two:8080"}', values: '67108864x20'}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: StrataDiskLow
+        exp_alerts:
+          - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'warning'}
+            exp_annotations:
+              summary: 'one:8080 has 256MiB of free disk space'
+              description: 'Free some space or enlarge the volume before only the reserve is left.'
+      - {eval_time: 8m, alertname: StrataDiskFull}
+      - eval_time: 12m
+        alertname: StrataDiskFull
+        exp_alerts:
+          - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'critical'}
+            exp_annotations:
+              summary: 'one:8080 has less free disk space than its reserve'
+              description: 'Writes are refused once this affects a majority of the voters. Deletes still work.'
+  - name: StrataSlowFsync
+    interval: 1m
+    input_series:
+      - {series: 'strata_fsync_duration_seconds_bucket{job="strata", instance="one:8080", le="0.128"}', values: '0x20'}
+      - {series: 'strata_fsync_duration_seconds_bucket{job="strata", instance="one:8080", le="0.512"}', values: '0+60x20'}
+      - {series: 'strata_fsync_duration_seconds_bucket{job="strata", instance="one:8080", le="+Inf"}', values: '0+60x20'}
+      - {series: 'strata_fsync_duration_seconds_bucket{job="strata", instance="two:8080", le="0.128"}', values: '0+60x20'}
+      - {series: 'strata_fsync_duration_seconds_bucket{job="strata", instance="two:8080", le="0.512"}', values: '0+60x20'}
+      - {series: 'strata_fsync_duration_seconds_bucket{job="strata", instance="two:8080", le="+Inf"}', values: '0+60x20'}
+      - {series: 'strata_fsync_duration_seconds_bucket{job="strata", instance="three:8080", le="0.128"}', values: '7x20'}
+      - {series: 'strata_fsync_duration_seconds_bucket{job="strata", instance="three:8080", le="0.512"}', values: '7x20'}
+      - {series: 'strata_fsync_duration_seconds_bucket{job="strata", instance="three:8080", le="+Inf"}', values: '7x20'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: StrataSlowFsync
+        exp_alerts:
+          - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'warning'}
+            exp_annotations:
+              summary: 'the 99th percentile of fsync latency at one:8080 is 508.2ms'
+              description: 'Slow fsyncs delay writes and cause elections. Use a faster or dedicated disk.'
   - name: all is well
     interval: 1m
     input_series:
@@ -212,6 +414,7 @@ tests:
       - {series: 'strata_synced_files_old{job="strata", instance="one:8080"}', values: '0x20'}
     alert_rule_test:
       - {eval_time: 8m, alertname: StrataNoMajority}
+      - {eval_time: 8m, alertname: StrataNoMembers}
       - {eval_time: 8m, alertname: StrataMemberDown}
       - {eval_time: 8m, alertname: StrataMemberDead}
       - {eval_time: 8m, alertname: StrataNotReady}
