@@ -23,12 +23,14 @@ func TestOpenDiscoveryGrantsNothingElse(t *testing.T) {
 	}
 	for _, users := range [][]User{nil, {{Name: "alice", Role: Changes, Token: "secret"}}} {
 		for _, role := range []Role{0, Reads, Registers} {
-			h, _ := guardedHandler(t, &Access{Discovery: role, Users: func() []User { return users }})
+			access := &Access{Discovery: role, Users: func() []User { return users }}
+			h, _ := guardedHandler(t, access)
 			for request, need := range required {
 				method, path, _ := strings.Cut(request, " ")
 				r := asked{method: method, path: path, from: other, to: "10.0.0.1", host: "strata"}
 				code, text := r.status(t, h)
-				if role.may(need) && code/100 != 2 || !role.may(need) && code != http.StatusForbidden {
+				allowed := role.may(need)
+				if allowed && code/100 != 2 || !allowed && code != http.StatusForbidden {
 					t.Errorf("role %v, %d users: %s: %d %s", role, len(users), request, code, text)
 				}
 				r.header = map[string]string{"Authorization": "Bearer wrong"}

@@ -32,7 +32,8 @@ func TestReadErrNeedsMemberOrCachedData(t *testing.T) {
 				check := func(when string) {
 					time.Sleep(time.Minute)
 					err := a.ReadErr(t.Context())
-					if tc.serves && err != nil || !tc.serves && !errors.Is(err, tiers.ErrUnavailable) {
+					if tc.serves != (err == nil) ||
+						err != nil && !errors.Is(err, tiers.ErrUnavailable) {
 						t.Errorf("%s: ReadErr = %v, want serving = %v", when, err, tc.serves)
 					}
 				}

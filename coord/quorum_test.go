@@ -131,7 +131,7 @@ func TestQuorumInFleet(t *testing.T) {
 		s.rests(3)
 		voters := s.voters()
 		for i := range 4 {
-			until(t, "the instance has a quorum", func() bool { return s.node(i).QuorumErr() == nil })
+			until(t, "it has a quorum", func() bool { return s.node(i).QuorumErr() == nil })
 			if slices.Contains(voters, i) {
 				awaitProblems(t, s.node(i), nil)
 			} else if got := s.node(i).Voters(t.Context()); got != nil {
@@ -140,7 +140,7 @@ func TestQuorumInFleet(t *testing.T) {
 		}
 		s.each(voters[1:], s.kill)
 		for _, i := range s.running() {
-			until(t, "the instance has no quorum", func() bool { return s.node(i).QuorumErr() != nil })
+			until(t, "it has no quorum", func() bool { return s.node(i).QuorumErr() != nil })
 		}
 	})
 }

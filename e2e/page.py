@@ -155,7 +155,7 @@ def the_cluster_at_a_glance():
             c.close()
         page.shows("tolerance", "1 voter", "3 of 3 voters available")
         page.shows("disk", "fsync takes")
-        cluster[2].process.terminate()
+        cluster[2].process.kill()
         page.shows("health", "voter three is unavailable")
         page.shows("tolerance", "0 voters", "2 of 3 voters available")
         cluster[1].process.kill()

@@ -12,7 +12,8 @@ import (
 
 func TestStatusReportsCertificatesAndDisk(t *testing.T) {
 	dir := t.TempDir()
-	if code, _, stderr := strata("ca", "--dir", dir, "--member", "one", "--agent", "web"); code != 0 {
+	code, _, stderr := strata("ca", "--dir", dir, "--member", "one", "--agent", "web")
+	if code != 0 {
 		t.Fatal(stderr)
 	}
 	ca := newAuthority(t) // its certificates expire in an hour
