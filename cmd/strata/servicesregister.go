@@ -101,10 +101,9 @@ func (r *registration) register(f *pflag.FlagSet) {
 
 // read completes the instance.
 func (r *registration) read(address string) error {
-	host, err := hostOf(address)
-	if err != nil || host == "" {
-		return fmt.Errorf("%q: want HOST:PORT under which callers reach it, like 10.0.0.5:9090",
-			address)
+	err := discovery.CheckAddr(address)
+	if err != nil {
+		return fmt.Errorf("%w: want HOST:PORT under which callers reach it, like 10.0.0.5:9090", err)
 	}
 	r.instance.Addr = address
 	if r.check.check.Port != "" && r.instance.Ports[r.check.check.Port] == 0 {

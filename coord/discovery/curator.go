@@ -114,12 +114,11 @@ func (c *curator) tell(i *Instance) {
 	if port == nil {
 		port = c.SSLPort
 	}
-	addr := join(c.Address, *port)
-	if addr == "" {
+	if !i.setEndpoint(c.Address, *port) {
 		return
 	}
-	i.Form, i.Addr = FormCurator, addr
-	if c.SSLPort != nil && join(c.Address, *c.SSLPort) != "" {
+	i.Form = FormCurator
+	if c.SSLPort != nil && validPort(*c.SSLPort) {
 		i.setPort(sslPort, *c.SSLPort)
 	}
 	if c.RegisteredAt > 0 {

@@ -9,6 +9,7 @@ import (
 	"math"
 	"net"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -61,6 +62,8 @@ type anyForm struct {
 	record
 	serverSet
 	curator
+
+	Addr *string `json:"addr"` // shadows record.Addr; nil if absent
 }
 
 // defaultID is the znode's name for an instance without an ID.
@@ -116,30 +119,53 @@ func recordOf(i *Instance) *record {
 	return r
 }
 
-// decode returns the instance that the znode called name stands for. ok is false if it stands for
-// none.
+// decode returns the instance that the znode called name represents. ok is false if it represents
+// none. An instance with an unusable address is Critical, whatever its data specifies.
 func decode(name string, data []byte) (i Instance, ok bool) {
 	i = Instance{ID: name, Addr: name, Data: data, Form: FormOther, Weight: 1}
-	if text := bytes.TrimLeft(data, " \t\r\n"); len(text) == 0 || text[0] != '{' {
-		return i, true
-	}
-	var x anyForm
-	err := json.Unmarshal(data, &x)
-	var odd *json.UnmarshalTypeError // a field that says something else than here: all others count
-	if err != nil && !errors.As(err, &odd) {
-		return i, true
+	x := parseForms(data)
+	if x.Addr != nil {
+		x.record.Addr = *x.Addr
 	}
 	switch {
-	case x.Addr != "", x.ID == name && x.Address == "":
+	case x.record.Addr != "":
 		x.record.tell(&i)
-	case x.ServiceEndpoint.Host != "":
+	case x.ID == name && x.Address == "" && x.ServiceType == "":
+		x.record.tell(&i)
+		if x.Addr != nil && !strings.Contains(name, ":") {
+			return i, true // registered without an address: callers use its ID and metadata
+		}
+	case x.ServiceEndpoint != endpoint{}:
 		x.serverSet.tell(&i)
-	case x.Address != "" && (x.Port != nil || x.SSLPort != nil):
+	case (x.Port != nil || x.SSLPort != nil) && (x.Address != "" || x.ServiceType != ""):
 		x.curator.tell(&i)
 	case len(x.Vector) > 0:
 		return i, false
 	}
+	i.flagUnusable()
 	return i, true
+}
+
+// parseForms returns the known fields of data, or none if data is not a JSON object.
+func parseForms(data []byte) (x anyForm) {
+	if text := bytes.TrimLeft(data, " \t\r\n"); len(text) == 0 || text[0] != '{' {
+		return x
+	}
+	var mismatch *json.UnmarshalTypeError // affects one field; the others are still valid
+	if err := json.Unmarshal(data, &x); err != nil && !errors.As(err, &mismatch) {
+		return anyForm{}
+	}
+	return x
+}
+
+// setEndpoint sets the address from a form with separate host and port fields. If these are
+// incomplete and the znode name is a usable address, it keeps the name and returns false.
+func (i *Instance) setEndpoint(host string, port int) bool {
+	if (host == "" || !validPort(port)) && checkAddr(i.ID) == nil {
+		return false
+	}
+	i.Addr = net.JoinHostPort(host, strconv.Itoa(port))
+	return true
 }
 
 // tell sets what r says of i.
@@ -149,7 +175,7 @@ func (r *record) tell(i *Instance) {
 		i.Addr = r.Addr
 	}
 	for port, n := range r.Ports {
-		if n > 0 && n <= math.MaxUint16 {
+		if validPort(n) {
 			i.setPort(port, n)
 		}
 	}
@@ -183,10 +209,4 @@ func split(addr string) (host string, port int, err error) {
 	return host, int(n), err
 }
 
-// join puts an address together; empty if port is none.
-func join(host string, port int) string {
-	if port < 1 || port > math.MaxUint16 {
-		return ""
-	}
-	return net.JoinHostPort(host, strconv.Itoa(port))
-}
+func validPort(port int) bool { return port >= 1 && port <= math.MaxUint16 }

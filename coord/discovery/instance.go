@@ -15,8 +15,12 @@ import (
 
 // Instance is one place where a service is offered.
 type Instance struct {
-	ID   string            // unique in the service; default Addr. It names the znode: no "/"
-	Addr string            // where to connect to, host:port
+	ID string // unique in the service; default Addr. It names the znode: no "/"
+	// Addr is the HOST:PORT that callers connect to. Register and Update replace a wildcard host,
+	// as in ":80" or "[::]:80", with an address of this host, and reject other addresses that fail
+	// [CheckAddr]. Watchers report such an address as Critical and never pick it. For DNS clients,
+	// an IP address or a qualified host name without a port is also accepted.
+	Addr string
 	Meta map[string]string // what else clients should know. Shared: not to be changed
 	// the znode's data. Register writes it as it is when it is set, else in the Form. Shared
 	Data []byte

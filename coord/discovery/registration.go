@@ -81,6 +81,9 @@ func Register(
 	if err := steps.CheckPath(dir); err != nil {
 		return nil, fmt.Errorf("register: %w", err)
 	}
+	if err := instance.resolveAddr(node); err != nil {
+		return nil, fmt.Errorf("register at %s: %w", dir, err)
+	}
 	_, service := tiers.SplitPath(dir)
 	r := &Registration{
 		node: node, tier: uncopied(node.Tier()), service: service, born: time.Now(), check: instance.Check,
@@ -202,6 +205,9 @@ func (r *Registration) alter(change func(*Instance)) (uint64, error) {
 	r.mu.Unlock()
 	next := was.clone()
 	change(&next)
+	if err := next.resolveAddr(r.node); err != nil {
+		return 0, err
+	}
 	return r.become(&was, &next)
 }
 

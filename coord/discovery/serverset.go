@@ -2,7 +2,6 @@ package discovery
 
 import (
 	"encoding/json"
-	"math"
 	"strconv"
 )
 
@@ -71,13 +70,12 @@ func serverSetOf(i *Instance, host string, port int) *serverSet {
 
 // tell sets what s says of i. Ports of another host are left out.
 func (s *serverSet) tell(i *Instance) {
-	addr := join(s.ServiceEndpoint.Host, s.ServiceEndpoint.Port)
-	if addr == "" {
+	if !i.setEndpoint(s.ServiceEndpoint.Host, s.ServiceEndpoint.Port) {
 		return
 	}
-	i.Form, i.Addr, i.Meta = FormServerSet, addr, s.Metadata
+	i.Form, i.Meta = FormServerSet, s.Metadata
 	for name, e := range s.AdditionalEndpoints {
-		if e.Host == s.ServiceEndpoint.Host && e.Port > 0 && e.Port <= math.MaxUint16 {
+		if e.Host == s.ServiceEndpoint.Host && validPort(e.Port) {
 			i.setPort(name, e.Port)
 		}
 	}

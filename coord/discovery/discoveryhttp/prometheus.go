@@ -85,7 +85,7 @@ var odd = regexp.MustCompile(`[^a-zA-Z0-9_]`)
 func targetsOf(service, port string, s *discovery.Set) (all []target) {
 	for i := range s.All() {
 		addr := i.AddrOf(port)
-		if checkAddress(addr) != nil {
+		if discovery.CheckAddr(addr) != nil {
 			continue
 		}
 		t := target{[]string{addr}, make(map[string]string)}

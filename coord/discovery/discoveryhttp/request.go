@@ -8,7 +8,6 @@ import (
 	"io"
 	"maps"
 	"math"
-	"net"
 	"net/http"
 	"reflect"
 	"strconv"
@@ -132,8 +131,9 @@ func (q *request) complete(id string) error {
 	if q.ID = id; q.Address == "" {
 		q.Address = id
 	}
-	if err := checkAddress(q.Address); err != nil {
-		return bad("the address %q: %v: %s", q.Address, err, example)
+	// A wildcard is not resolved: the source of the request may be a proxy or a NAT gateway.
+	if err := discovery.CheckAddr(q.Address); err != nil {
+		return bad("%v: %s", err, example)
 	}
 	for name, port := range q.Ports {
 		if port < 1 || port > math.MaxUint16 {
@@ -158,26 +158,6 @@ func (q *request) complete(id string) error {
 		if q.ttl, err = time.ParseDuration(q.TTL); err != nil || q.ttl < minTTL || q.ttl > maxTTL {
 			return bad("the ttl %q: want a duration with its unit, from 1s to 24h, like 30s", q.TTL)
 		}
-	}
-	return nil
-}
-
-// checkAddress says what keeps callers from using an address.
-func checkAddress(addr string) error {
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		return errors.New("want HOST:PORT")
-	}
-	n, err := strconv.ParseUint(port, 10, 16)
-	odd := strings.ContainsFunc(host, func(r rune) bool {
-		return r <= ' ' || r == 0x7f ||
-			r == '/'
-	})
-	switch {
-	case err != nil || n == 0:
-		return errors.New("want a port from 1 to 65535")
-	case host == "" || odd || len(host) > maxName:
-		return errors.New("want a host that callers reach")
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func FuzzRequest(f *testing.F) {
 		i := discovery.Instance{ID: id, Addr: q.Address}
 		q.tell(&i)
 		q.tellState(&i)
-		if checkAddress(i.Addr) != nil || i.TTL < minTTL || i.TTL > maxTTL || i.Load < 0 ||
+		if discovery.CheckAddr(i.Addr) != nil || i.TTL < minTTL || i.TTL > maxTTL || i.Load < 0 ||
 			len(i.Why) > maxBody {
 			t.Errorf("%q makes %+v", body, i)
 		}

@@ -1,0 +1,176 @@
+package discovery
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+const (
+	// maxHostName and maxLabel are the limits of RFC 1035, in bytes.
+	maxHostName = 253
+	maxLabel    = 63
+
+	// byAddressCheck is Instance.By of an instance whose address is unusable.
+	byAddressCheck = "address check"
+)
+
+var errWildcard = errors.New("want a host that callers can reach, not a wildcard")
+
+// CheckAddr returns an error that wraps tiers.ErrBadArguments unless callers can connect to addr.
+// A usable address is HOST:PORT, where HOST is a host name or a unicast IP address and PORT is a
+// number from 1 to 65535. CheckAddr does not use the network.
+func CheckAddr(addr string) error {
+	if err := checkAddr(addr); err != nil {
+		return fmt.Errorf("unusable address %q: %w: %w", addr, err, tiers.ErrBadArguments)
+	}
+	return nil
+}
+
+// checkAddr returns errWildcard only if the rest of addr is valid.
+func checkAddr(addr string) error {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil {
+		return errors.New("want HOST:PORT")
+	}
+	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
+		return errors.New("want a port from 1 to 65535")
+	}
+	ip, err := netip.ParseAddr(host)
+	ip = ip.WithZone("").Unmap()
+	switch {
+	case host == "" || ip.IsUnspecified():
+		return errWildcard
+	case ip.IsMulticast() || ip == netip.AddrFrom4([4]byte{255, 255, 255, 255}):
+		return errors.New("want a host, not a multicast or broadcast address")
+	case err != nil && !isHostName(host):
+		return errors.New("want a host name or an IP address")
+	}
+	return nil
+}
+
+// isHostName reports whether host is a syntactically valid name. Dotted numbers are malformed IP
+// addresses, not names: C resolvers read "0.0" and "00.0.0.0x0" as 0.0.0.0.
+func isHostName(host string) bool {
+	host = strings.TrimSuffix(host, ".")
+	numeric := strings.Contains(host, ".")
+	for label := range strings.SplitSeq(host, ".") {
+		if label == "" || len(label) > maxLabel || strings.ContainsFunc(label, invalidInLabel) {
+			return false
+		}
+		_, decimal := strconv.ParseUint(label, 10, 32)
+		_, prefixed := strconv.ParseUint(label, 0, 32)
+		numeric = numeric && (decimal == nil || prefixed == nil)
+	}
+	return !numeric && len(host) <= maxHostName
+}
+
+func invalidInLabel(r rune) bool {
+	return r != '-' && r != '_' && !unicode.In(r, unicode.Letter, unicode.Digit, unicode.Mark)
+}
+
+// isHostOnly reports whether the address is a unicast IP address or a qualified host name without a
+// port. DNS clients can use such an instance at a well-known port. A znode name counts only if it
+// is an IP address.
+func (i *Instance) isHostOnly() bool {
+	_, err := netip.ParseAddr(i.Addr)
+	return (err == nil || i.Form != FormOther && strings.Contains(i.Addr, ".")) &&
+		checkAddr(net.JoinHostPort(i.Addr, "1")) == nil
+}
+
+// flagUnusable marks a decoded instance as Critical if callers cannot connect to its address.
+func (i *Instance) flagUnusable() {
+	if err := checkAddr(i.Addr); err != nil && !i.isHostOnly() {
+		i.State, i.By, i.Why = Critical, byAddressCheck, "unusable address: "+err.Error()
+	}
+}
+
+// resolveAddr validates the address of an instance that is about to be registered through node. It
+// replaces a wildcard host with an address of this host. An instance may have no address.
+func (i *Instance) resolveAddr(node Node) error {
+	if i.Addr == "" || i.isHostOnly() {
+		return nil
+	}
+	if err := CheckAddr(i.Addr); !errors.Is(err, errWildcard) {
+		return err
+	}
+	local, err := localAddrs()
+	if err != nil {
+		return fmt.Errorf("resolve wildcard address %q: %w", i.Addr, err)
+	}
+	i.Addr, err = resolveWildcard(i.Addr, clusterFacingAddr(node), local)
+	return err
+}
+
+// resolveWildcard replaces the host of addr with one of the local addresses. It prefers facing, the
+// address that the cluster sees, unless that belongs to a relay or a NAT gateway. Otherwise it
+// follows the rule of a member that binds to a wildcard: the first global address, IPv4 first.
+// Loopback is a last resort, and only if the cluster itself is reached over loopback.
+func resolveWildcard(addr string, facing netip.Addr, local []netip.Addr) (string, error) {
+	host, port, _ := net.SplitHostPort(addr) // validated by the caller
+	// Go's dual-stack listeners report [::], so only 0.0.0.0 restricts the family.
+	wildcard, _ := netip.ParseAddr(host)
+	ipv4Only := wildcard.Unmap().Is4()
+	for _, suitable := range []func(netip.Addr) bool{
+		func(ip netip.Addr) bool { return ip.IsGlobalUnicast() && ip == facing },
+		func(ip netip.Addr) bool { return ip.IsGlobalUnicast() && ip.Is4() },
+		netip.Addr.IsGlobalUnicast,
+		func(ip netip.Addr) bool { return ip.IsLoopback() && facing.IsLoopback() },
+	} {
+		n := slices.IndexFunc(local, func(ip netip.Addr) bool {
+			return suitable(ip) && (ip.Is4() || !ipv4Only)
+		})
+		if n >= 0 {
+			return net.JoinHostPort(local[n].String(), port), nil
+		}
+	}
+	return "", fmt.Errorf("resolve wildcard address %q: this host has no address that callers "+
+		"can reach: set Instance.Addr to one: %w", addr, tiers.ErrBadArguments)
+}
+
+// clusterFacingAddr returns the source address of an agent or the bind address of a member. The
+// result is invalid if node provides neither.
+func clusterFacingAddr(node Node) netip.Addr {
+	switch n := node.(type) {
+	case interface{ From() netip.Addr }:
+		return n.From()
+	case interface{ Addr() net.Addr }:
+		if bound, ok := n.Addr().(*net.TCPAddr); ok {
+			return bound.AddrPort().Addr().Unmap()
+		}
+	}
+	return netip.Addr{}
+}
+
+// localAddrs returns the addresses of the running network interfaces, in interface order.
+func localAddrs() ([]netip.Addr, error) {
+	interfaces, err := net.Interfaces()
+	if err != nil {
+		return nil, err
+	}
+	var local []netip.Addr
+	for _, iface := range interfaces {
+		if iface.Flags&net.FlagUp == 0 || iface.Flags&(net.FlagRunning|net.FlagLoopback) == 0 {
+			continue
+		}
+		addrs, err := iface.Addrs()
+		if err != nil {
+			return nil, err
+		}
+		for _, a := range addrs {
+			prefix, err := netip.ParsePrefix(a.String())
+			// Global addresses on the loopback interface are virtual IPs that hosts share.
+			if err == nil && prefix.Addr().IsLoopback() == (iface.Flags&net.FlagLoopback != 0) {
+				local = append(local, prefix.Addr())
+			}
+		}
+	}
+	return local, nil
+}

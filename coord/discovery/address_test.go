@@ -1,0 +1,104 @@
+package discovery
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+func TestCheckAddr(t *testing.T) {
+	for _, addr := range []string{
+		"10.0.0.5:1", "127.0.0.1:65535", "[::1]:80", "[2001:db8::1]:80", "[fe80::1%eth0]:80", "a:1",
+		"db_1.example.com.:80", "bücher.example:80", "123456789012:80", "1.example:80",
+	} {
+		if err := CheckAddr(addr); err != nil {
+			t.Error(err)
+		}
+	}
+	for reason, addrs := range map[string][]string{
+		"wildcard": {":80", "0.0.0.0:80", "[::]:80", "[0:0::0]:80", "[::%eth0]:80",
+			"[::ffff:0.0.0.0]:80"},
+		"multicast": {"224.0.0.1:80", "[ff02::1]:80", "[::ffff:239.1.1.1]:80",
+			"255.255.255.255:80"},
+		"port from": {"a:0", "a:65536", "a:-1", "a:", "a:http", "0.0.0.0:0"},
+		"HOST:PORT": {"", "a", "10.0.0.5", "::1:80", "http://a:80", "[::1:80"},
+		"host name": {"0.0:80", "0x0.0:80", "000.0.0.0:80", "10.0.0.256:80", "a b:80", "a..b:80",
+			".:80", "*:80", "u@a:80", "${HOST}:80", "\xff:80", strings.Repeat("a", 64) + ":80",
+			strings.Repeat("a.", 128) + ":80"},
+	} {
+		for _, addr := range addrs {
+			err := CheckAddr(addr)
+			if !errors.Is(err, tiers.ErrBadArguments) || !strings.Contains(err.Error(), reason) {
+				t.Errorf("CheckAddr(%q) = %v, want %q", addr, err, reason)
+			}
+		}
+	}
+}
+
+func TestResolveWildcard(t *testing.T) {
+	const multihomed = "127.0.0.1 ::1 fe80::1 2001:db8::1 10.0.0.5 10.1.0.5"
+	for _, x := range []struct{ name, addr, facing, local, want string }{
+		{"cluster-facing", "[::]:80", "10.1.0.5", multihomed, "10.1.0.5:80"},
+		{"cluster-facing IPv6", ":80", "2001:db8::1", multihomed, "[2001:db8::1]:80"},
+		{"IPv4 listener", "0.0.0.0:80", "2001:db8::1", multihomed, "10.0.0.5:80"},
+		{"behind a relay", "[::]:80", "10.9.9.9", multihomed, "10.0.0.5:80"},
+		{"local member", "[::]:80", "127.0.0.1", multihomed, "10.0.0.5:80"},
+		{"IPv6 host", "[::]:80", "", "::1 2001:db8::1", "[2001:db8::1]:80"},
+		{"loopback only", "[::]:80", "127.0.0.1", "127.0.0.1 ::1", "127.0.0.1:80"},
+		{"network not up", "[::]:80", "", "127.0.0.1 fe80::1", ""},
+		{"wrong family", "0.0.0.0:80", "2001:db8::1", "127.0.0.1 2001:db8::1", ""},
+	} {
+		var local []netip.Addr
+		for ip := range strings.FieldsSeq(x.local) {
+			local = append(local, netip.MustParseAddr(ip))
+		}
+		facing, _ := netip.ParseAddr(x.facing)
+		got, err := resolveWildcard(x.addr, facing, local)
+		if got != x.want || errors.Is(err, tiers.ErrBadArguments) != (x.want == "") {
+			t.Errorf("%s: got %q, %v; want %q", x.name, got, err, x.want)
+		}
+	}
+}
+
+func TestDecodeFlagsUnusableAddresses(t *testing.T) {
+	forms := []string{
+		`{"addr":"[%s]:%d","state":"passing"}`,
+		`{"serviceEndpoint":{"host":%q,"port":%d},"status":"ALIVE"}`,
+		`{"id":"x","address":%q,"port":%d,"serviceType":"DYNAMIC"}`,
+		`{"id":"x","address":%q,"sslPort":%d}`,
+		`{"id":"x","address":%q,"port":%d,"payload":{"@class":"` + springClass + `"}}`,
+	}
+	check := func(name, data string) {
+		t.Helper()
+		i, ok := decode(name, []byte(data))
+		if !ok || i.State != Critical || !strings.Contains(i.Why, "unusable") {
+			t.Errorf("%s with data %s is decoded as %+v", name, data, i)
+		}
+	}
+	for _, e := range []endpoint{
+		{"0.0.0.0", 80}, {"::", 80}, {"", 80}, {"a", 0}, {"a", 65536}, {"a", -1}, {"ff02::1", 80},
+		{"a b", 80},
+	} {
+		for _, form := range forms {
+			check("x", fmt.Sprintf(form, e.Host, e.Port))
+		}
+		check(fmt.Sprintf("[%s]:%d", e.Host, e.Port), "")
+	}
+	for _, data := range []string{"", "text", `{"addr":""}`, `{"addr":"a:1"`, `{"id":"x"}`} {
+		check("x", data)
+	}
+	check("0.0.0.0:80", `{"addr":"","id":"0.0.0.0:80"}`)
+	check("0.0.0.0", "")
+	check("notes.txt", "")
+	for name, data := range map[string]string{
+		"x": `{"addr":"","id":"x"}`, "y": `{"addr":"db.example"}`, "10.0.0.5": "",
+	} {
+		if i, _ := decode(name, []byte(data)); i.State != Passing {
+			t.Errorf("%s with data %s is decoded as %+v", name, data, i)
+		}
+	}
+}
