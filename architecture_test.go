@@ -172,7 +172,8 @@ var (
 			foreign: []string{"google.golang.org/grpc"},
 		},
 		{folder: "coord/discovery/discoveryhttp",
-			own: append([]string{"coord/discovery!"}, recipes...), foreign: []string{}},
+			own:     append([]string{"coord/discovery!", "internal/sleepclock"}, recipes...),
+			foreign: []string{"github.com/gofrs/flock", "github.com/google/renameio/v2"}},
 		{
 			folder:  "coord/discovery/catalog",
 			own:     []string{"tiers!", "coord/discovery!", "coord/internal/steps"},

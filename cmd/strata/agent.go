@@ -40,7 +40,8 @@ With --listen it is a relay: other agents, and commands such as "strata get", ma
 Once clients are served, it prints one line that begins with "ready" and has the addresses. Logs go
 to stderr. At SIGTERM it marks instances that were registered here over HTTP as draining, closes its
 clients' connections (their sessions continue elsewhere) and exits with 0. After a failure it prints
-one line on stderr and exits with 1.
+one line on stderr and exits with 1. With --dir, it restores HTTP registrations at its next start,
+and does not drain the last ready instances of a service.
 
 --config reads the flags from a YAML file whose keys are their names:
 
@@ -80,7 +81,8 @@ func (s *agentSettings) register(f *pflag.FlagSet) {
 	f.StringVar(&s.listen, "listen", "", "where other agents connect, `HOST:PORT`; empty for "+
 		"nowhere")
 	f.StringVar(&s.dir, "dir", "", "keep in this `DIR` what clients read on readonly and eventual "+
-		"routes, and serve it when no member can be reached at the start")
+		"routes, and serve it when no member can be reached at the start;\n"+
+		"also keeps HTTP registrations across restarts")
 	f.StringSliceVar(&s.mirror, "mirror", nil,
 		"`PATHS` that are kept in memory, with all below them, before anybody reads them")
 	s.registerListeners(f)
@@ -189,7 +191,7 @@ func (v *agentServer) run(ctx context.Context, stdout io.Writer) error {
 	v.locks.begin(contendersBelow(tally.Below(a.Tier())))
 	v.limits.gate.Behind(a.From)
 	v.limits.begin(a)
-	if err := v.services.begin(a, v.confirm()); err != nil {
+	if err := v.services.begin(a, v.confirm(), v.registrationStorage(config.Dir)); err != nil {
 		return err
 	}
 	if err := v.names.open(&v.front, a, nil); err != nil {

@@ -89,7 +89,8 @@ func (v *server) run(ctx context.Context, stdout io.Writer) error {
 	v.znodes.begin(node)
 	v.locks.begin(contendersAt(node))
 	v.limits.begin(ownNode{node, &v.own})
-	if err := v.services.begin(ownNode{node, &v.own}, v.confirm()); err != nil {
+	storage := v.registrationStorage(config.Dir)
+	if err := v.services.begin(ownNode{node, &v.own}, v.confirm(), storage); err != nil {
 		return err
 	}
 	v.files.begin(ownNode{node, &v.own})

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"net/http"
+	"path/filepath"
 	"sync/atomic"
 	"time"
 
@@ -18,11 +19,22 @@ type services struct {
 	handler atomic.Pointer[discoveryhttp.Handler] // nil until begin, then constant
 }
 
+// registrationStorage returns the storage for HTTP registrations in the directory of a member or an
+// agent. Without a directory, nothing is stored.
+func (f *front) registrationStorage(dir string) discoveryhttp.Storage {
+	if dir == "" {
+		return discoveryhttp.Storage{}
+	}
+	return discoveryhttp.Storage{Dir: filepath.Join(dir, "registrations"), Logger: f.log}
+}
+
 // begin offers the services of a cluster.
-func (s *services) begin(node discoveryhttp.Node, options []discovery.Option) error {
+func (s *services) begin(
+	node discoveryhttp.Node, options []discovery.Option, storage discoveryhttp.Storage,
+) error {
 	// Half of the connections are left for those who don't wait.
 	h, err := discoveryhttp.New(discoveryhttp.Config{Node: node,
-		MaxWaiting: adminConnections() / 2, Options: options,
+		MaxWaiting: adminConnections() / 2, Options: options, Storage: storage,
 		Caller: func(r *http.Request) string { return callerOf(r).ID }})
 	if err != nil {
 		return err

@@ -8,29 +8,97 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 )
 
-// Drain marks what was registered here as draining, so that callers go to others, if there are any.
-// It is for a process that ends with the programs of its host, and comes before Close. Requests to
-// register are refused from now on. A program that goes on renews its instance at another process,
-// or at the next start of this one, and gets calls again.
+const (
+	// stopReason is Instance.Why of the instances that Drain has marked.
+	stopReason = "the agent of its host stops"
+	// drainRecheck is how long Drain waits for the marks of processes that stop at the same time.
+	drainRecheck = 250 * time.Millisecond
+)
+
+// Drain marks the instances that were registered here as draining, so that callers use others. Call
+// it before Close in a process that may stop together with the applications on its host. Later
+// registration requests are refused. An instance returns to its registered state when its client
+// renews it at another process, or when a Handler with the same [Storage] restores it.
 //
-// It returns when all is written, or ctx ends.
+// With Storage, the process may only be restarting, so Drain skips services that have no ready
+// instance elsewhere.
+//
+// Drain returns when the marks are written or ctx is done.
 func (h *Handler) Drain(ctx context.Context) {
 	g := h.registrar
 	g.finish()
-	var work sync.WaitGroup
-	defer work.Wait()
-	for _, x := range g.all { // nobody changes it any more
-		if x.reg == nil {
+	services := make(map[string]map[string]*held)
+	for at, x := range g.all { // constant after finish
+		if x.reg == nil || x.replaced() {
 			continue
 		}
+		if services[at.service] == nil {
+			services[at.service] = make(map[string]*held)
+		}
+		services[at.service][at.id] = x
+	}
+	var work sync.WaitGroup
+	defer work.Wait()
+	for name, local := range services {
+		work.Go(func() { h.drainService(ctx, name, local) })
+	}
+}
+
+// drainService drains the local instances of one service, given by ID.
+func (h *Handler) drainService(ctx context.Context, name string, local map[string]*held) {
+	if h.registrar.store == nil {
+		updateAll(ctx, local, markStopping)
+		return
+	}
+	watcher, release, err := h.directory.Use(ctx, name)
+	if err != nil { // the other instances are unknown
+		updateAll(ctx, local, markStopping)
+		return
+	}
+	defer release()
+	if !readyElsewhere(watcher.Set(), local) {
+		return
+	}
+	updateAll(ctx, local, markStopping)
+	select {
+	case <-ctx.Done():
+	case <-time.After(drainRecheck):
+		if !readyElsewhere(watcher.Set(), local) {
+			updateAll(ctx, local, unmarkStopping)
+		}
+	}
+}
+
+func readyElsewhere(s *discovery.Set, local map[string]*held) bool {
+	for i := range s.All() {
+		if local[i.ID] == nil && i.State.TakesCalls() {
+			return true
+		}
+	}
+	return false
+}
+
+func markStopping(_ *request, i *discovery.Instance) {
+	if i.State.TakesCalls() {
+		i.State, i.Since, i.By, i.Why = discovery.Draining, time.Now(), "", stopReason
+	}
+}
+
+func unmarkStopping(q *request, i *discovery.Instance) {
+	if i.By == "" && i.Why == stopReason {
+		q.tellState(i)
+	}
+}
+
+func updateAll(
+	ctx context.Context, all map[string]*held, change func(*request, *discovery.Instance),
+) {
+	var work sync.WaitGroup
+	defer work.Wait()
+	for _, x := range all {
 		work.Go(func() {
-			// Who could not be told learns of it when the session ends.
-			_ = x.reg.Update(ctx, func(i *discovery.Instance) {
-				if i.State.TakesCalls() {
-					i.State, i.Since = discovery.Draining, time.Now()
-					i.By, i.Why = "", "the agent of its host stops"
-				}
-			})
+			// If this fails, callers lose the instance when its session expires.
+			_ = x.reg.Update(ctx, func(i *discovery.Instance) { change(x.said, i) })
 		})
 	}
 }

@@ -1,4 +1,16 @@
 package discoveryhttp
 
+import "time"
+
 // Routes is the number of operations that are answered.
 func Routes() int { return len(new(Handler).routes()) }
+
+// WithClock returns s on a machine with the given boot ID, whose wall clock is off by skew. Both of
+// its clocks follow fake time.
+func (s Storage) WithClock(boot string, skew time.Duration) Storage {
+	s.now = func() timestamp {
+		now := time.Now()
+		return timestamp{now.Add(skew).UnixNano(), boot, time.Duration(now.UnixNano())}
+	}
+	return s
+}

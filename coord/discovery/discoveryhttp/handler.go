@@ -32,6 +32,8 @@ type Config struct {
 	MaxWaiting int
 	// Caller names who takes an instance out of use, for its callers. Nil: an operator.
 	Caller func(*http.Request) string
+	// Storage keeps registrations across restarts. By default they are kept only in memory.
+	Storage Storage
 }
 
 const (
@@ -83,7 +85,7 @@ func New(cfg Config) (*Handler, error) {
 		node: cfg.Node, caller: cfg.Caller,
 		dir: cfg.Dir, mux: http.NewServeMux(), waiting: make(chan struct{}, cfg.MaxWaiting),
 		directory: discovery.NewDirectory(cfg.Node, cfg.Dir, maxServices, cfg.Options...),
-		registrar: newRegistrar(cfg.Node, cfg.Dir),
+		registrar: newRegistrar(cfg.Node, cfg.Dir, cfg.Storage),
 	}
 	h.running, h.stop = context.WithCancel(context.Background())
 	for pattern, answer := range h.routes() {
@@ -210,23 +212,28 @@ func (h *Handler) instance(w http.ResponseWriter, r *http.Request) {
 
 // fail answers with what an error says.
 func fail(w http.ResponseWriter, err error) {
+	if errors.Is(err, tiers.ErrClosed) {
+		err = errStopping
+	}
+	say(w, statusOf(err), err.Error())
+}
+
+// statusOf returns the HTTP status for err. It is 503 if a retry may succeed.
+func statusOf(err error) int {
 	var no *refusal
-	code := http.StatusServiceUnavailable
 	switch {
 	case errors.As(err, &no):
-		code = no.code
-	case errors.Is(err, tiers.ErrClosed):
-		err = errStopping
+		return no.code
 	case errors.Is(err, tiers.ErrBadArguments):
-		code = http.StatusBadRequest
+		return http.StatusBadRequest
 	case errors.Is(err, tiers.ErrNoAuth), errors.Is(err, tiers.ErrQuotaExceeded):
-		code = http.StatusForbidden
+		return http.StatusForbidden
 	case errors.Is(err, tiers.ErrNodeExists), errors.Is(err, tiers.ErrContract):
-		code = http.StatusConflict
+		return http.StatusConflict
 	case errors.Is(err, tiers.ErrTooLarge):
-		code = http.StatusRequestEntityTooLarge
+		return http.StatusRequestEntityTooLarge
 	}
-	say(w, code, err.Error())
+	return http.StatusServiceUnavailable
 }
 
 var errStopping = errors.New("this process is stopping: ask another one")

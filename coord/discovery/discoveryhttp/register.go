@@ -26,6 +26,7 @@ type registrar struct {
 	Node
 
 	dir     string
+	store   *store // nil if registrations are kept only in memory
 	running context.Context
 	stop    context.CancelFunc
 	work    sync.WaitGroup // of what begin has let begin
@@ -40,19 +41,36 @@ type registrar struct {
 
 // held is an instance that is kept registered. All fields but turn belong to who has taken it.
 type held struct {
-	turn  chan struct{} // capacity 1: full while somebody has it
-	gone  bool          // it is not in registrar.all any more
+	turn chan struct{} // capacity 1: full while somebody has it
+	gone bool          // it is not in registrar.all any more
+	// reg is nil while a stored instance waits to be restored.
 	reg   *discovery.Registration
-	said  *request // what was said last
+	said  *request // the latest request; nil if the instance is not held
+	saved *request // the request in the store; nil if there is none
 	until time.Time
 	timer *time.Timer // calls lapse at until
 }
 
-func newRegistrar(node Node, dir string) *registrar {
-	g := &registrar{Node: node, dir: dir, all: make(map[place]*held)}
+func newRegistrar(node Node, dir string, storage Storage) *registrar {
+	g := &registrar{Node: node, dir: dir, store: newStore(storage), all: make(map[place]*held)}
 	g.running, g.stop = context.WithCancel(context.Background())
+	if g.store != nil {
+		g.startStore()
+	}
 	return g
 }
+
+// Tier implements discovery.Node. It bypasses an agent's cache, which may show a previous owner of
+// an instance.
+func (g *registrar) Tier() tiers.Tier {
+	t := g.Node.Tier()
+	if cached, ok := t.(interface{ Uncopied() tiers.Tier }); ok {
+		return cached.Uncopied()
+	}
+	return t
+}
+
+func (g *registrar) pathOf(at place) string { return g.dir + "/" + at.service + "/" + at.id }
 
 // Session implements discovery.Node. It is a session of its own: it stays when the node closes.
 func (g *registrar) Session(ctx context.Context) (*session.Session, error) {
@@ -63,10 +81,13 @@ func (g *registrar) Session(ctx context.Context) (*session.Session, error) {
 	}
 	// Instances never wait for limits: healthy ones would be missing.
 	s, err := g.NewSession(tiers.ForClient(ctx), sessionTimeout)
-	if err == nil {
-		g.session = s
+	if err != nil {
+		return nil, err
 	}
-	return s, err
+	if g.session = s; g.store != nil {
+		g.store.addSession(s.ID())
+	}
+	return s, nil
 }
 
 // begin notes something that close waits for. It is false after close.
@@ -109,7 +130,10 @@ func (g *registrar) take(ctx context.Context, at place) (*held, error) {
 }
 
 func (g *registrar) give(at place, x *held) {
-	if x.reg == nil && !x.gone {
+	if x.said == nil && !x.gone {
+		if x.saved != nil {
+			g.forget(at, x)
+		}
 		x.gone = true
 		g.mu.Lock()
 		delete(g.all, at)
@@ -161,16 +185,26 @@ func (g *registrar) put(ctx context.Context, at place, q *request) (code int, er
 		return 0, err
 	}
 	defer g.give(at, x)
-	if x.reg != nil && errors.Is(x.reg.Err(), discovery.ErrReplaced) {
+	if x.replaced() {
 		x.end() // its program has gone to another process, and come back
 	}
-	if x.reg == nil {
-		return http.StatusCreated, g.register(ctx, at, x, q)
-	}
-	if x.said.Address != q.Address {
+	if x.said != nil && x.said.Address != q.Address {
 		return 0, taken(at, x.said.Address, x.said.ttl)
 	}
-	x.renew(q.ttl)
+	defer g.persist(at, x)
+	if x.said == nil {
+		if err := g.register(ctx, at, x, q); err != nil {
+			return 0, err
+		}
+		x.said = q
+		g.extend(at, x, q.ttl)
+		return http.StatusCreated, nil
+	}
+	g.extend(at, x, q.ttl)
+	if x.reg == nil { // not restored yet; the renewal counts even if the cluster is unreachable
+		x.said = q
+		return http.StatusCreated, g.register(ctx, at, x, q)
+	}
 	code = http.StatusNoContent
 	if !q.same(x.said) {
 		code = http.StatusOK
@@ -222,25 +256,27 @@ func (g *registrar) register(ctx context.Context, at place, x *held, q *request)
 	case q.State != "" || q.Why != "":
 		q.tellState(&i)
 	}
-	if x.reg, err = discovery.Register(ctx, g, dir, i); err != nil {
-		x.reg = nil
-		return err
-	}
-	x.said, x.until = q, time.Now().Add(q.ttl)
-	x.timer = time.AfterFunc(q.ttl, func() { g.lapse(at, x) })
-	return nil
+	x.reg, err = discovery.Register(ctx, g, dir, i)
+	return err
 }
 
-func (x *held) renew(ttl time.Duration) {
+// extend makes an instance expire after ttl.
+func (g *registrar) extend(at place, x *held, ttl time.Duration) {
 	x.until = time.Now().Add(ttl)
-	x.timer.Reset(ttl)
+	if x.timer == nil {
+		x.timer = time.AfterFunc(ttl, func() { g.lapse(at, x) })
+	} else {
+		x.timer.Reset(ttl)
+	}
 }
 
-// end leaves the instance as it is.
+// end stops holding the instance and leaves its znode as it is.
 func (x *held) end() {
 	x.timer.Stop()
-	x.reg.Abandon()
-	x.reg = nil
+	if x.reg != nil {
+		x.reg.Abandon()
+	}
+	x.reg, x.said = nil, nil
 }
 
 // lapse removes an instance that was not renewed in time. To its callers it has vanished without a
@@ -255,7 +291,7 @@ func (g *registrar) lapse(at place, x *held) {
 	case <-g.running.Done():
 		return
 	}
-	if x.reg != nil && !time.Now().Before(x.until) {
+	if x.said != nil && !time.Now().Before(x.until) {
 		x.end()
 		g.remove(at)
 	}
@@ -265,7 +301,7 @@ func (g *registrar) lapse(at place, x *held) {
 // remove deletes the znode of an instance that nobody keeps registered, as soon as the cluster can
 // be reached.
 func (g *registrar) remove(at place) {
-	path := g.dir + "/" + at.service + "/" + at.id
+	path := g.pathOf(at)
 	for pause := new(steps.Backoff); ; {
 		if err := g.removeOnce(path); !steps.Retryable(err) || pause.Wait(g.running) != nil {
 			return
@@ -280,15 +316,26 @@ func (g *registrar) removeOnce(path string) error {
 	if err != nil {
 		return err
 	}
-	g.opening.Lock()
-	s := g.session
-	g.opening.Unlock()
-	if s == nil || s.ID() != v.Stat.EphemeralOwner {
+	if !g.ownsSession(v.Stat.EphemeralOwner) {
 		return nil // it ends with its session, or is somebody else's
+	}
+	s, err := g.Session(ctx)
+	if err != nil {
+		return err
 	}
 	_, err = tiers.Do(ctx, g.Tier(), tiers.Txn{Session: s.ID(), Ops: []tiers.Op{
 		{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion}}})
 	return err
+}
+
+// ownsSession reports whether id is the current session or, with a store, a previous one.
+func (g *registrar) ownsSession(id tiers.SessionID) bool {
+	if g.store != nil {
+		return g.store.hasSession(id)
+	}
+	g.opening.Lock()
+	defer g.opening.Unlock()
+	return g.session != nil && g.session.ID() == id
 }
 
 // delete answers DELETE: it takes an instance out of its service.
@@ -336,11 +383,16 @@ func (g *registrar) delete(ctx context.Context, at place) error {
 	if err != nil {
 		return err
 	}
-	held := x.reg != nil
-	if held {
-		x.timer.Stop()
+	held := x.said != nil
+	if g.store != nil { // first, so that a crash cannot resurrect the instance
+		g.forget(at, x)
+		g.store.sync()
+	}
+	if x.reg != nil {
 		err = x.reg.Close()
-		x.reg = nil
+	}
+	if held {
+		x.end()
 	}
 	if err == nil {
 		err = g.deleteElsewhere(ctx, at, held)
@@ -376,6 +428,9 @@ func (g *registrar) deleteElsewhere(ctx context.Context, at place, held bool) er
 			at.id, at.service, at.id)}
 	}
 	other.Data = nil
+	if discovery.CheckAddr(other.Addr) != nil {
+		other.Addr = "" // accepted by an earlier release; Register would reject it
+	}
 	r, err := discovery.Register(ctx, g, dir, *other)
 	if err != nil {
 		return err
@@ -397,8 +452,12 @@ func (g *registrar) finish() {
 // close leaves all instances as they are, for as long as their session lives without this process.
 func (g *registrar) close() {
 	g.finish()
+	if g.store != nil {
+		g.reconcile()
+		g.store.close()
+	}
 	for _, x := range g.all { // nobody changes it any more
-		if x.reg != nil {
+		if x.said != nil {
 			x.end()
 		}
 	}

@@ -197,3 +197,10 @@ func (q *request) tellState(i *discovery.Instance) {
 
 // same tells whether two requests say the same.
 func (q *request) same(other *request) bool { return reflect.DeepEqual(q, other) }
+
+// sameExceptLoad reports whether two requests differ at most in Load.
+func (q *request) sameExceptLoad(other *request) bool {
+	c := *q
+	c.Load = other.Load
+	return c.same(other)
+}

@@ -1,0 +1,197 @@
+package discoveryhttp
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/tiers"
+)
+
+const (
+	// reconcileInterval is shorter than the two seconds that a DELETE at another process takes, so
+	// the record is removed here before that request returns.
+	reconcileInterval = time.Second
+	// maxConcurrentRestores bounds the load that a restart puts on the cluster.
+	maxConcurrentRestores = 32
+)
+
+var errMoved = errors.New("another process has registered the instance")
+
+// startStore loads the stored registrations and keeps the store up to date until finish.
+func (g *registrar) startStore() {
+	g.load()
+	g.work.Go(func() {
+		tick := time.NewTicker(reconcileInterval)
+		defer tick.Stop()
+		for {
+			select {
+			case <-g.running.Done():
+				return
+			case <-tick.C:
+			}
+			if !g.store.isOpen.Load() {
+				g.load()
+			}
+			g.reconcile()
+		}
+	})
+}
+
+// load opens the store and begins to restore its records. Clients can renew and delete them
+// immediately, and they expire as usual, even if the cluster is unreachable. The timer of an
+// expired record fires immediately and deletes the znode that the previous process left.
+func (g *registrar) load() {
+	g.mu.Lock() // excludes requests and timers until the records are in g.all
+	defer g.mu.Unlock()
+	pending := make(map[place]*held)
+	for _, r := range g.store.open() {
+		at := r.place()
+		if g.all[at] != nil { // a request arrived before the store was open
+			continue
+		}
+		x := &held{turn: make(chan struct{}, 1), said: r.Request, saved: r.Request}
+		g.extend(at, x, r.remaining)
+		g.all[at], pending[at] = x, x
+	}
+	if len(pending) > 0 {
+		g.work.Go(func() { g.restoreAll(pending) })
+	}
+}
+
+// restoreAll returns when each pending instance is registered, rejected, deleted or expired.
+func (g *registrar) restoreAll(pending map[place]*held) {
+	for pause := new(steps.Backoff); ; {
+		if g.connected() {
+			pending = g.restoreRound(pending)
+		}
+		if len(pending) == 0 || pause.Wait(g.running) != nil {
+			return
+		}
+	}
+}
+
+// connected reports whether reads can show that an instance has moved. Those of a member that has
+// just started cannot.
+func (g *registrar) connected() bool {
+	if n, ok := g.Node.(interface{ DiscoveryErr() error }); ok && n.DiscoveryErr() != nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(g.running, patience)
+	defer cancel()
+	_, err := g.Session(ctx)
+	return err == nil
+}
+
+// restoreRound tries each instance once and returns those that need another attempt.
+func (g *registrar) restoreRound(pending map[place]*held) map[place]*held {
+	var (
+		work  sync.WaitGroup
+		mu    sync.Mutex
+		retry = make(map[place]*held) // guarded by mu
+		slots = make(chan struct{}, maxConcurrentRestores)
+	)
+	for at, x := range pending {
+		slots <- struct{}{}
+		work.Go(func() {
+			defer func() { <-slots }()
+			if !g.restore(at, x) {
+				mu.Lock()
+				defer mu.Unlock()
+				retry[at] = x
+			}
+		})
+	}
+	work.Wait()
+	return retry
+}
+
+// restore registers a loaded instance. It returns false if it must be called again.
+func (g *registrar) restore(at place, x *held) (done bool) {
+	if g.running.Err() != nil || !x.tryTake() {
+		return false
+	}
+	defer g.give(at, x)
+	if x.said == nil || x.reg != nil || !time.Now().Before(x.until) {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(g.running, patience)
+	defer cancel()
+	v, err := g.Tier().Read(ctx, tiers.Query{Path: g.pathOf(at), Want: tiers.WantStat})
+	switch {
+	case err == nil && !g.store.hasSession(v.Stat.EphemeralOwner):
+		err = errMoved
+	case err == nil, errors.Is(err, tiers.ErrNoNode):
+		err = g.register(ctx, at, x, x.said)
+	}
+	if errors.Is(err, errMoved) || err != nil && statusOf(err) != http.StatusServiceUnavailable {
+		g.store.Logger.Info("not restoring HTTP registration", "service", at.service, "id", at.id,
+			"err", err)
+		x.end()
+		return true
+	}
+	return err == nil
+}
+
+// reconcile drops the instances that another process has taken over, because that process may
+// delete them later, and retries failed writes.
+func (g *registrar) reconcile() {
+	g.mu.Lock()
+	all := maps.Clone(g.all)
+	g.mu.Unlock()
+	writable := true
+	for at, x := range all {
+		if !x.tryTake() {
+			continue
+		}
+		switch {
+		case x.replaced():
+			x.end()
+		case x.saved == nil && writable:
+			writable = g.persist(at, x)
+		}
+		g.give(at, x)
+	}
+	g.store.flush()
+}
+
+// persist stores the request and deadline of an instance that the caller has taken. It returns
+// false if the write failed.
+func (g *registrar) persist(at place, x *held) bool {
+	if g.store == nil || x.said == nil {
+		return true
+	}
+	renewed := x.saved != nil && x.saved.sameExceptLoad(x.said) &&
+		g.store.renew(at, x.said, x.until) == nil
+	if !renewed && g.store.save(at, x.said, x.until) != nil {
+		x.saved = nil
+		return false
+	}
+	x.saved = x.said
+	return true
+}
+
+// forget removes the record of an instance that the caller has taken.
+func (g *registrar) forget(at place, x *held) {
+	g.store.remove(at)
+	x.saved = nil
+}
+
+// tryTake is like registrar.take, but returns false instead of waiting.
+func (x *held) tryTake() bool {
+	select {
+	case x.turn <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+func (x *held) replaced() bool {
+	return x.reg != nil && errors.Is(x.reg.Err(), discovery.ErrReplaced)
+}

@@ -1,0 +1,303 @@
+package discoveryhttp
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/gofrs/flock"
+	"github.com/google/renameio/v2/maybe"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Storage makes registrations survive a restart of the process for the rest of their TTL. A Handler
+// restores them in the background, except those that another process has taken over. Storage errors
+// are logged and retried; they never fail a request.
+type Storage struct {
+	// Dir is a directory for the exclusive use of the Handler, which creates it if necessary. If
+	// empty, registrations are kept only in memory.
+	Dir string
+	// Logger receives storage errors. If nil, they are discarded.
+	Logger *slog.Logger
+
+	now func() timestamp // if nil, systemTime
+}
+
+const (
+	lockName     = "lock"
+	sessionsName = "sessions"
+	recordSuffix = ".instance"
+
+	// maxFileSize bounds reads. JSON escapes can make a request six times as long.
+	maxFileSize = 8 * maxBody
+	// maxSessions is the number of stored session IDs. It covers a process that restarts twice a
+	// second for as long as its first session lives.
+	maxSessions = 64
+	// warnInterval rate-limits warnings about write errors.
+	warnInterval = time.Minute
+)
+
+var errStoreClosed = errors.New("registration directory is not open")
+
+// store keeps one file per registration, and the IDs of the sessions that may own their znodes. It
+// writes only while it holds the directory's lock. Its methods may be called concurrently, but not
+// for the same registration.
+type store struct {
+	Storage
+
+	lock   *flock.Flock
+	isOpen atomic.Bool
+
+	mu            sync.Mutex
+	sessions      []tiers.SessionID   // oldest first; guarded by mu
+	sessionsDirty bool                // sessions differs from its file; guarded by mu
+	obsolete      map[string]struct{} // files that are yet to be removed; guarded by mu
+	warned        time.Time           // guarded by mu
+}
+
+// newStore returns nil if cfg has no directory.
+func newStore(cfg Storage) *store {
+	if cfg.Dir == "" {
+		return nil
+	}
+	if cfg.Logger == nil {
+		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	if cfg.now == nil {
+		cfg.now = systemTime
+	}
+	return &store{
+		Storage: cfg, obsolete: make(map[string]struct{}),
+		lock: flock.New(filepath.Join(cfg.Dir, lockName), flock.SetPermissions(0o600)),
+	}
+}
+
+// open locks the directory and returns its records, including expired ones. If it fails, it logs
+// the error and can be called again.
+func (s *store) open() []*record {
+	entries, err := s.acquire()
+	if err != nil {
+		s.warn(err)
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var records []*record
+	for _, e := range entries {
+		path := filepath.Join(s.Dir, e.Name())
+		var err error
+		switch _, obsolete := s.obsolete[path]; {
+		case obsolete:
+		case e.Name() == sessionsName:
+			err = s.loadSessions(path)
+		case strings.HasSuffix(e.Name(), recordSuffix):
+			var r *record
+			if r, err = s.loadRecord(path); err == nil {
+				records = append(records, r)
+			}
+		case strings.HasPrefix(e.Name(), ".") && strings.Contains(e.Name(), recordSuffix):
+			s.obsolete[path] = struct{}{} // a temporary file of an interrupted write
+		}
+		if err != nil {
+			s.Logger.Warn("discarding unreadable HTTP registration file", "file", path, "err", err)
+			s.obsolete[path] = struct{}{}
+		}
+	}
+	delete(s.obsolete, filepath.Join(s.Dir, sessionsName)) // the next session overwrites it
+	s.isOpen.Store(true)
+	return records
+}
+
+// acquire locks and lists the directory. It rejects a read-only one, whose records may have been
+// deleted by their clients without being removed.
+func (s *store) acquire() ([]fs.DirEntry, error) {
+	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
+		return nil, err
+	}
+	switch locked, err := s.lock.TryLock(); {
+	case err != nil:
+		return nil, err
+	case !locked:
+		return nil, errors.New("directory is in use by another process")
+	}
+	probe, err := os.CreateTemp(s.Dir, ".probe"+recordSuffix+"-*")
+	if err != nil {
+		return nil, err
+	}
+	if err := errors.Join(probe.Close(), os.Remove(probe.Name())); err != nil {
+		return nil, err
+	}
+	return os.ReadDir(s.Dir)
+}
+
+// loadSessions requires mu.
+func (s *store) loadSessions(path string) error {
+	data, err := readFile(path)
+	if err != nil {
+		return err
+	}
+	var previous []tiers.SessionID
+	if err := decodeLine(data, &previous); err != nil {
+		return err
+	}
+	s.sessions = append(previous, s.sessions...)
+	return nil
+}
+
+func (s *store) loadRecord(path string) (*record, error) {
+	data, err := readFile(path)
+	if err != nil {
+		return nil, err
+	}
+	r, err := decodeRecord(data, s.now())
+	if err == nil && s.path(r.place()) != path {
+		err = errors.New("file name does not match the instance")
+	}
+	return r, err
+}
+
+func readFile(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, maxFileSize))
+}
+
+// path hashes the names, which may be too long for a file name or differ only in case.
+func (s *store) path(at place) string {
+	sum := sha256.Sum256([]byte(at.service + "/" + at.id))
+	return filepath.Join(s.Dir, fmt.Sprintf("%x%s", sum[:16], recordSuffix))
+}
+
+func (s *store) leaseLine(q *request, until time.Time) []byte {
+	return encodeLine(&lease{s.now(), time.Until(until), q.Load}, leaseSize)
+}
+
+// save atomically replaces a record. If that fails, it removes the outdated one.
+func (s *store) save(at place, q *request, until time.Time) error {
+	if !s.isOpen.Load() {
+		return errStoreClosed
+	}
+	path := s.path(at)
+	s.mu.Lock()
+	delete(s.obsolete, path)
+	s.mu.Unlock()
+	data := append(s.leaseLine(q, until), encodeLine(&record{Service: at.service, Request: q}, 0)...)
+	err := maybe.WriteFile(path, data, 0o600)
+	if err != nil {
+		s.warn(err)
+		s.remove(at)
+	}
+	return err
+}
+
+// renew overwrites the lease of a saved record. It does not sync: losing the write in a power
+// failure only makes the registration expire earlier.
+func (s *store) renew(at place, q *request, until time.Time) error {
+	f, err := os.OpenFile(s.path(at), os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(s.leaseLine(q, until))
+	return errors.Join(err, f.Close())
+}
+
+// remove deletes a record. If that fails, flush retries it.
+func (s *store) remove(at place) {
+	path := s.path(at)
+	if s.isOpen.Load() {
+		err := os.Remove(path)
+		if err == nil || errors.Is(err, fs.ErrNotExist) {
+			return
+		}
+		s.warn(err)
+	}
+	if _, err := os.Lstat(path); err == nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.obsolete[path] = struct{}{}
+	}
+}
+
+// sync makes earlier removals survive a power failure.
+func (s *store) sync() {
+	dir, err := os.Open(s.Dir)
+	if err == nil {
+		err = errors.Join(dir.Sync(), dir.Close())
+	}
+	if err != nil {
+		s.warn(err)
+	}
+}
+
+// addSession records a session before it owns any znode.
+func (s *store) addSession(id tiers.SessionID) {
+	s.mu.Lock()
+	s.sessions = append(s.sessions[max(len(s.sessions)+1-maxSessions, 0):], id)
+	s.sessionsDirty = true
+	s.mu.Unlock()
+	s.flush()
+}
+
+// hasSession reports whether this process or a previous one with this directory opened a session.
+func (s *store) hasSession(id tiers.SessionID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Contains(s.sessions, id)
+}
+
+// flush removes obsolete files and saves the session IDs if they have changed.
+func (s *store) flush() {
+	if !s.isOpen.Load() {
+		return
+	}
+	var failed error
+	s.mu.Lock()
+	for path := range s.obsolete {
+		if err := os.Remove(path); err == nil || errors.Is(err, fs.ErrNotExist) {
+			delete(s.obsolete, path)
+		} else {
+			failed = err
+		}
+	}
+	if s.sessionsDirty {
+		err := maybe.WriteFile(filepath.Join(s.Dir, sessionsName), encodeLine(s.sessions, 0), 0o600)
+		s.sessionsDirty, failed = err != nil, errors.Join(failed, err)
+	}
+	s.mu.Unlock()
+	if failed != nil {
+		s.warn(failed)
+	}
+}
+
+func (s *store) warn(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if time.Since(s.warned) >= warnInterval {
+		s.warned = time.Now()
+		s.Logger.Warn("cannot store HTTP registrations; a restart may lose recent changes",
+			"dir", s.Dir, "err", err)
+	}
+}
+
+// close releases the directory to the next process.
+func (s *store) close() {
+	s.flush()
+	s.isOpen.Store(false)
+	if err := s.lock.Close(); err != nil {
+		s.warn(err)
+	}
+}
