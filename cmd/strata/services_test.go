@@ -134,12 +134,13 @@ func TestServicesCommands(t *testing.T) {
 func TestServicesMistakes(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]string{
-		"services a b":              "there are register and drain",
-		"services -w":               "wants the NAME",
-		"services a//b":             "no name of a service",
-		"services -o xml":           "want text or json",
-		"services register api":     "something is missing",
-		"services register api :80": "want HOST:PORT",
+		"services a b":                  "there are register and drain",
+		"services -w":                   "wants the NAME",
+		"services a//b":                 "no name of a service",
+		"services -o xml":               "want text or json",
+		"services register api":         "something is missing",
+		"services register api :80":     "want HOST:PORT",
+		"services register api [::]:80": "not a wildcard",
 		"services register api a:1 --check-tcp --check-tls":             "say one of them",
 		"services register api a:1 --check-http http://b/":              "want a path like /healthz",
 		"services register api a:1 --check-tcp --check-every 0s":        "more than 0",
