@@ -17,6 +17,20 @@ type loopbackAgent struct{ *member }
 
 func (loopbackAgent) From() netip.Addr { return netip.MustParseAddr("127.0.0.1") }
 
+func TestUnusableAddressIsListedButNeverPicked(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *cluster) {
+		c.create(0, "x", `{"addr":"0.0.0.0:80"}`, tiers.Persistent)
+		w := c.watch(t)
+		defer w.Close()
+		if i := w.Set().Get("x"); i == nil || i.Ready() || !strings.Contains(i.Why, "wildcard") {
+			t.Errorf("listed as %+v", i)
+		}
+		if i, err := w.Pick(); !errors.Is(err, discovery.ErrNoInstance) {
+			t.Errorf("Pick = %+v, %v", i, err)
+		}
+	})
+}
+
 func TestRegisterResolvesOrRejectsAddress(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := loopbackAgent{c.member()}

@@ -50,7 +50,8 @@ func (f *front) wantRegistered(want string) {
 		f.t.Fatal(err)
 	}
 	defer w.Close()
-	if got := told(discoveryhttp.Tell("api", w.Set())); got != want {
+	znodes := discovery.NewSet(w.Instances()) // without retained instances
+	if got := told(discoveryhttp.Tell("api", znodes)); got != want {
 		f.t.Errorf("registered: %q, want %q", got, want)
 	}
 }
