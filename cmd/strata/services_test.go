@@ -79,7 +79,7 @@ func TestServicesCommands(t *testing.T) {
 			t.Errorf("%q: exit %d\n%s\nwant %d with %q", args, got, said, code, want)
 		}
 	}
-	is(0, "no service is registered yet")
+	is(0, "no services are registered")
 	is(0, `{"services":[]}`, "-o", "json")
 	is(3, "api has no instances", "api")
 	watch := begin(t, "services", "api", "-w")
@@ -87,7 +87,7 @@ func TestServicesCommands(t *testing.T) {
 		"--check-http", "/healthz", "--check-every", "100ms", "--check-timeout", "1m")
 	register.says("registered a at /services/api")
 	watch.says("passing a address=" + addr + " zone=b")
-	is(0, "SERVICE  INSTANCES\napi      1\n")
+	is(0, "SERVICE  INSTANCES  READY\napi      1          1\n")
 	is(0, "ID  ADDRESS ", "api")
 	is(0, `"instances":[{"id":"a","address":"`+addr+`","state":"passing","ready":true,`, "api", "-o", "json")
 	is(0, "a drains", "drain", "api", "a", "--why", "a new disk")
@@ -107,11 +107,9 @@ func TestServicesCommands(t *testing.T) {
 	ill.Store(true)
 	register.says("strata: not registered a at /services/api: check http://" + addr +
 		"/healthz: answered 500")
-	watch.says("kept-lost ") // nobody else is there
-	watch.says("unreachable a ")
+	watch.says("gone a")
 	ill.Store(false)
 	register.says("registered a at /services/api")
-	watch.says("live")
 	watch.says("passing a ")
 	if code := register.stop(); code != 0 {
 		t.Errorf("register: exit %d", code)

@@ -88,14 +88,15 @@ func TestDecodeFlagsUnusableAddresses(t *testing.T) {
 		}
 		check(fmt.Sprintf("[%s]:%d", e.Host, e.Port), "")
 	}
-	for _, data := range []string{"", "text", `{"addr":""}`, `{"addr":"a:1"`, `{"id":"x"}`} {
+	for _, data := range []string{"", `{"id":"x"}`} {
 		check("x", data)
 	}
 	check("0.0.0.0:80", `{"addr":"","id":"0.0.0.0:80"}`)
 	check("0.0.0.0", "")
 	check("notes.txt", "")
 	for name, data := range map[string]string{
-		"x": `{"addr":"","id":"x"}`, "y": `{"addr":"db.example"}`, "10.0.0.5": "",
+		"x": `{"addr":"","id":"x"}`, "opaque": "text",
+		"y": `{"addr":"db.example"}`, "10.0.0.5": "",
 	} {
 		if i, _ := decode(name, []byte(data)); i.State != Passing {
 			t.Errorf("%s with data %s is decoded as %+v", name, data, i)

@@ -141,6 +141,8 @@ func decode(name string, data []byte) (i Instance, ok bool) {
 		x.curator.tell(&i)
 	case len(x.Vector) > 0:
 		return i, false
+	case len(data) > 0 && !strings.Contains(name, ":") && net.ParseIP(name) == nil:
+		return i, true // application-defined data: callers in Go decode it themselves
 	}
 	i.flagUnusable()
 	return i, true

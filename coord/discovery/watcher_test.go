@@ -143,7 +143,7 @@ func TestManyChanges(t *testing.T) {
 		defer w.Close()
 		c.create(0, "seed:1", "", tiers.Persistent)
 		for i := range 300 {
-			c.create(0, fmt.Sprintf("i-%03d", i), "", tiers.Persistent)
+			c.create(0, fmt.Sprintf("i-%03d", i), "data", tiers.Persistent)
 			if i%3 == 0 {
 				c.remove(fmt.Sprintf("i-%03d", i))
 			}

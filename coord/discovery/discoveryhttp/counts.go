@@ -90,7 +90,9 @@ func (h *Handler) count(ctx context.Context, names []string) []Count {
 
 func (c *Count) read(s *discovery.Set) {
 	c.Instances, c.Rule, c.Index = s.Len(), ruleNames[s.Rule()], s.Number()
-	for range s.Ready() {
-		c.Ready++
+	for i := range s.Ready() {
+		if callable(i) {
+			c.Ready++
+		}
 	}
 }

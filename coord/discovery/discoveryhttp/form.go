@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"maps"
+	"strings"
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
@@ -108,12 +109,18 @@ func instanceOf(i *discovery.Instance) Instance {
 		ID: i.ID, Address: i.Addr, State: i.State,
 		Since: i.Since.UTC().Truncate(time.Millisecond), By: i.By, Why: i.Why,
 		Ports: i.Ports, Metadata: metadataOf(i), Weight: i.Weight, Zone: i.Zone,
-		Version: i.Version, Load: i.Load, Ready: i.Ready(),
+		Version: i.Version, Load: i.Load, Ready: callable(i),
 	}
 	if i.TTL > 0 {
 		t.TTL = i.TTL.String()
 	}
 	return t
+}
+
+// callable reports whether an instance is ready and has an address. One that has only an ID, or
+// application-defined data, is of no use to an HTTP client.
+func callable(i *discovery.Instance) bool {
+	return i.Ready() && strings.ContainsAny(i.Addr, ":.")
 }
 
 // Names in discovery.Instance.Meta of what has a field of its own here.

@@ -102,11 +102,9 @@ func TestRenewals(t *testing.T) {
 		if told(&s) != "a:1 b:1" {
 			t.Errorf("%+v", s)
 		}
-		// All are gone without a word: callers keep what they knew.
+		// A missed renewal is a failed check, and is not subject to mass-loss protection.
 		pass(35 * time.Second)
-		s = f.get(api)
-		if told(&s) != "a:1=unreachable b:1=unreachable" || s.Rule != "kept-lost" ||
-			!s.Instances[0].Ready {
+		if s = f.get(api); told(&s) != "" || s.Rule != "live" {
 			t.Errorf("%+v", s)
 		}
 		f.wants(201, "", "PUT", api+"/a:1", "")
