@@ -45,7 +45,7 @@ func seen(t *testing.T, w *discovery.Watcher, rule discovery.Rule, all string) {
 // put registers instances for good, as other programs do.
 func (c *cluster) put(names ...string) {
 	for _, name := range names {
-		c.create(0, name, "", tiers.Persistent)
+		c.create(0, name, "data", tiers.Persistent)
 	}
 }
 
