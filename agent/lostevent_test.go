@@ -132,34 +132,6 @@ func TestFallbackReadAfterPersistentWatch(t *testing.T) {
 	})
 }
 
-func TestSetWatchesAfterFallbackRead(t *testing.T) {
-	withOutdatedCache(t, func(t *testing.T, a *Agent) func() {
-		w := new(sessionWatcher)
-		if got := getData(t, a, "/config/a", w); got != "0" {
-			t.Fatalf("read %q, want the cached value", got)
-		}
-		last := a.Zxid()
-		a.Tier().Unwatch(w, "", tiers.ScopeAny) // the client disconnects
-		rearm := func(path string, since tiers.Zxid, want bool) {
-			r, err := a.Tier().Follow(t.Context(), tiers.Query{Path: path, Watch: &tiers.WatchSpec{
-				Watcher: w, Scope: tiers.ScopeData, Rearm: true, Since: since,
-			}}, nil).Wait(t.Context())
-			if err != nil || r.View.Armed != want {
-				t.Errorf("rearm %s at %v: armed %v, %v", path, since, r.View.Armed, err)
-			}
-		}
-		return func() {
-			rearm("/config/b", last, true)
-			rearm("/config/a", last, false)
-			txn := tiers.Txn{Ops: []tiers.Op{set("/strong", "1")}}
-			if _, err := tiers.Do(t.Context(), a.Tier(), txn); err != nil {
-				t.Fatal(err)
-			}
-			rearm("/config/a", a.Zxid(), true)
-		}
-	})
-}
-
 func TestAddWatchDuringFailover(t *testing.T) {
 	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {
 		c.net.SetDelay(time.Millisecond, 3*time.Millisecond)

@@ -32,3 +32,40 @@ func TestXidRestartOnReadIsRecorded(t *testing.T) {
 		t.Errorf("fate = %v, want ambiguous", o.Fate)
 	}
 }
+
+// readonlyConfig gives /config the contract of a readonly route.
+type readonlyConfig struct{ tiers.Tier }
+
+func (r readonlyConfig) Contract(path string) tiers.Contract {
+	c := r.Tier.Contract(path)
+	c.Linearizable = !tiers.AtOrBelow(path, "/config")
+	return c
+}
+
+// An agent's offline cache can show a client a state older than its last zxid. The next server must
+// not conclude from that zxid that the client has seen the later changes.
+func TestSetWatchesDistrustsLastZxidOnReadonlyRoutes(t *testing.T) {
+	w := newWorld(t, func(c *zkcompat.Config) { c.Tier = readonlyConfig{c.Tier} })
+	c := w.connect()
+	for _, path := range []string{"/strong", "/config", "/config/a"} {
+		c.do(create(path, "old"), 0)
+	}
+	last := c.do(set("/config/a", "new"), 0).Zxid
+	c = w.resume(c, last)
+	q := jute.SetWatches{
+		Since: last, Data: []string{"/strong", "/config/a"}, Exist: []string{"/config/b"},
+		Children: []string{"/config"},
+	}
+	c.sendAs(-8, jute.OpSetWatches, q.Append(nil, false))
+	c.event(changed, "/config/a")
+	c.event(children, "/config")
+	c.want(-8, 0)
+
+	// The watches on the strong route and on the missing znode are armed again.
+	xid := c.node(set("/strong", "new"))
+	c.event(changed, "/strong")
+	c.want(xid, 0)
+	xid = c.node(create("/config/b", ""))
+	c.event(created, "/config/b")
+	c.want(xid, 0)
+}

@@ -199,7 +199,7 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 						Watcher:       c,
 						Scope:         scopeOf(want),
 						Rearm:         true,
-						Since:         tiers.Zxid(q.Since),
+						Since:         c.rearmSince(rooted(p), tiers.Zxid(q.Since)),
 						ExpectMissing: missing,
 					}},
 				},
@@ -231,6 +231,19 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 		})
 	}
 	return nil
+}
+
+// rearmSince returns the zxid up to which a client that last saw lastZxid is known to have seen the
+// changes of path.
+//
+// Where reads are not linearizable, an agent without a member may have armed the watch on a cached
+// state older than lastZxid. That agent cannot report this to the cluster, so no server can rule it
+// out. The result is then zero, which fires the watch and makes the client reread.
+func (c *conn) rearmSince(path string, lastZxid tiers.Zxid) tiers.Zxid {
+	if k := c.srv.cfg.Tier.Contract(path); k.ReplicatedZxids && !k.Linearizable {
+		return 0
+	}
+	return lastZxid
 }
 
 // keepWatches arms persistent watches. Their clients are not told what they have missed.

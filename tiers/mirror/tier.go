@@ -72,7 +72,6 @@ type Tier struct {
 	disk   *disk.Disk // may be nil
 	pieces pieces
 	herds  herds
-	stale  staleRange
 
 	// moving is held while a watch moves from a copy to the member, and shared by Unwatch.
 	moving sync.RWMutex
@@ -156,7 +155,6 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	}
 	t.pieces.doubt(&q)
 	c := t.up.Contract(q.Path)
-	t.stale.rewind(&q, &c)
 	seen, _ := t.marks.of(q.Session)
 	v, ok, err := t.read(&q, &c, seen)
 	if !ok && !c.Linearizable && (q.Watch != nil && !t.armsAtMember(&q) || t.up.FeedsOnly()) {
@@ -255,7 +253,6 @@ func (t *Tier) readCopy(
 	if !ok {
 		return v, false, nil
 	}
-	raise(&t.stale.served, v.Zxid)
 	if c.ReplicatedZxids && err == nil {
 		if z := newest(&v.Stat); z > seen {
 			t.marks.note(q.Session, z)
@@ -293,9 +290,6 @@ func (t *Tier) told(
 		return
 	}
 	if c.ReplicatedZxids {
-		if t.stale.open.Load() {
-			t.stale.seal(t.up.Zxid())
-		}
 		z := newest(&v.Stat)
 		if missing || q.Fresh || q.Want >= tiers.WantNothing {
 			z = v.Zxid
@@ -325,7 +319,6 @@ func (t *Tier) told(
 // Follow answers from a copy if nothing is to be waited for.
 func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
 	c := t.up.Contract(q.Path)
-	t.stale.rewind(&q, &c)
 	after = t.herds.resolve(after)
 	seen, open := t.marks.of(q.Session)
 	if !open && (after == nil || after.Answered()) {
