@@ -61,14 +61,14 @@ const spoolPattern = "restore-*.spool"
 // the commit order; it may be asked of any member. All of r is read first and checked as it comes,
 // into a file in the data directory; a damaged one changes nothing. What that does:
 //
-//   - All sessions that the replicated tree knew, then or now, end: holders of locks lose them, and
-//     contends again.
+//   - All sessions that the replicated tree knew, then or now, end. Lock holders learn of that
+//     first: Restore waits for up to their longest session timeout, and writes may stall meanwhile.
 //   - Zxids, and so fencing tokens, versions and sequence numbers go on above what either tree had;
 //     watches fire for what differs.
 //   - The members, their numbers and the cluster's secret stay.
 //
 // Errors: ErrBackup, ErrRestoring, ErrNotRestored with the reason; tiers.ErrUnknownOutcome when the
-// leader was lost at the last step.
+// leader was lost or ctx was canceled at the last step.
 func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error) {
 	m, err := n.asMember("restore a backup")
 	if err != nil {

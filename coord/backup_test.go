@@ -39,7 +39,12 @@ func newSession(t *testing.T, n *Node) *Session {
 }
 
 func TestRestoreEndsLocksAndTokensGrow(t *testing.T) {
-	n := openNode(t, Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0"})
+	t.Parallel()
+	inWorld(t, 1, testRestoreEndsLocksAndTokensGrow)
+}
+
+func testRestoreEndsLocksAndTokensGrow(t *testing.T, w *world) {
+	n := w.node(Config{Name: "one", Dir: t.TempDir()})
 	ready(t, n)
 	s := newSession(t, n)
 	do(t, n.Tier(), s.ID(), create("/locks", tiers.Persistent))

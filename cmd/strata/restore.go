@@ -40,6 +40,9 @@ all. Writes since the backup are lost, holders lose their locks, and sessions th
 in the strong tier end. Clients stay connected and continue with new sessions; watches fire for
 everything that differs. Confirm with --yes.
 
+If locks are held, the restore first waits until their leases have run out, for up to the longest
+session timeout of a holder. Writes may time out during that wait.
+
 With --data-dir, the backup fills an empty directory for the first member of a new cluster. Start
 it with "strata serve" under the same --name. Other members join it with empty directories, never
 with those of the old cluster.

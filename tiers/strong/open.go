@@ -117,14 +117,17 @@ func makeWrites(t *Tier) {
 	}
 	t.sender = &sender{engine: t.engine, self: t.self, outbox: t.outbox, queue: t.queue}
 	gate := &sealGate{engine: t.engine, tree: t.tree, turn: make(chan struct{}, 1)}
+	leases := &leaseGate{
+		engine: t.engine, tree: t.tree, times: t.heartbeats.times, turn: make(chan struct{}, 1),
+	}
 	t.proposer = &proposer{
 		engine: t.engine, queue: t.queue, metrics: t.metrics, space: t.space, traces: t.traces,
-		failed: t.sender.resendSoon, seals: gate,
+		failed: t.sender.resendSoon, seals: gate, leases: leases,
 	}
 	t.timeouts = &timeouts{
 		engine: t.engine, tree: t.tree, outbox: t.outbox, placed: t.placed, rounds: t.rounds,
 	}
-	t.restores = &restores{engine: t.engine, tree: t.tree}
+	t.restores = &restores{engine: t.engine, tree: t.tree, leases: leases}
 	t.seals = &seals{
 		engine: t.engine, tree: t.tree, self: t.self, outbox: t.outbox, gate: gate,
 		sync: func(ctx context.Context) error { return tiers.Sync(ctx, t, "/") },

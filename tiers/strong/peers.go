@@ -22,7 +22,7 @@ func (t *Tier) methods() map[byte]peernet.Method {
 		methodGiven:      {Ordered: true, Handle: answering(t.seals.handleGiven)},
 		methodCampaign:   {Handle: serving(t.elections.handleCampaign)},
 		methodVouch:      {Handle: accepting(t.self.handleVouch)},
-		methodStage:      {Handle: accepting(t.restores.handle)},
+		methodStage:      {Handle: serving(t.restores.handle)},
 		methodTrace:      {Handle: accepting(t.traces.handle)},
 	}
 	for id, m := range methods {

@@ -24,6 +24,7 @@ type proposer struct {
 	space   *space
 	traces  *traces
 	seals   *sealGate
+	leases  *leaseGate
 	failed  func() // is told of entries that were not committed
 }
 
@@ -57,7 +58,7 @@ func (p *proposer) run(ctx context.Context) {
 				<-slots
 				break
 			}
-			release, err := p.seals.check(e)
+			release, err := p.passGates(ctx, e)
 			if err != nil {
 				p.log.Debug("entry not proposed; its members will resend it", "err", err)
 				<-slots
@@ -96,6 +97,24 @@ func (p *proposer) run(ctx context.Context) {
 			})
 		}
 	}
+}
+
+// passGates waits until e may be proposed. Unless it fails, the caller must call release after
+// proposing e.
+func (p *proposer) passGates(ctx context.Context, e *tree.Entry) (release func(), err error) {
+	releaseLeases, err := p.leases.admit(ctx, e)
+	if err != nil {
+		return nil, err
+	}
+	releaseSeals, err := p.seals.check(e)
+	if err != nil {
+		releaseLeases()
+		return nil, err
+	}
+	return func() {
+		releaseSeals()
+		releaseLeases()
+	}, nil
 }
 
 // handle queues what another member has sent. Leaders only.

@@ -10,8 +10,9 @@ import (
 // order of all members: see tree.Stage. It may be asked of any member; without a majority nothing
 // is changed. r is read twice: first all of it is checked. All sessions that the tree knows end,
 // and all that is counted (zxids, versions, sequence numbers) goes on above what either tree had.
+// The last step waits until the leases of sessions that own ephemeral znodes have run out.
 // Errors: ErrBackup, ErrRestoring, ErrNotRestored, r's; an UnknownOutcomeError when the leader was
-// lost at the last step.
+// lost or ctx was canceled at the last step.
 func (t *Tier) RestoreBackup(ctx context.Context, r io.ReadSeeker) (Restored, error) {
 	steps, err := t.restores.begin()
 	if err != nil {

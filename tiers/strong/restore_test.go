@@ -38,7 +38,7 @@ func openSession(t *testing.T, tier *Tier, id tiers.SessionID) {
 	t.Helper()
 	if _, err := tiers.Do(
 		t.Context(), tier,
-		tiers.Txn{Session: id, Ops: []tiers.Op{{Kind: tiers.OpOpenSession, Timeout: time.Hour}}},
+		tiers.Txn{Session: id, Ops: []tiers.Op{{Kind: tiers.OpOpenSession, Timeout: time.Minute}}},
 	); err != nil {
 		t.Fatal(err)
 	}

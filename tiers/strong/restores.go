@@ -32,7 +32,8 @@ type Restored struct {
 // restores puts the tree of a backup in the place of the cluster's. A member brings one at a time.
 type restores struct {
 	*engine
-	tree *tree.Tree
+	tree   *tree.Tree
+	leases *leaseGate
 
 	mu  sync.Mutex
 	now *restoreSteps // guarded by mu; the one under way here; nil: none
@@ -88,11 +89,15 @@ func (rs *restores) restore(
 		s.Step++
 	}
 	s.Data, s.Last = nil, true
+	live := rs.tree.Stats().Sessions // Holders may close their sessions when their leases run out.
 	done, err := rs.step(ctx, steps, &s)
+	if errors.Is(err, tiers.ErrUnknownOutcome) {
+		err = errors.Join(err, rs.giveUp(steps)) // The leader may still be waiting for leases.
+	}
 	if err != nil {
 		return Restored{}, fmt.Errorf("strong: restore a backup: %w", err)
 	}
-	return Restored{Backup: info, Zxid: done.zxid, Ended: done.ended}, nil
+	return Restored{Backup: info, Zxid: done.zxid, Ended: max(live, done.ended)}, nil
 }
 
 // step commits a step and waits until this member has applied it: what it says then holds at all.
@@ -100,7 +105,11 @@ func (rs *restores) restore(
 func (rs *restores) step(
 	ctx context.Context, steps *restoreSteps, s *tree.Stage,
 ) (stepDone, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*rs.cfg.Patience)
+	timeout := 2 * rs.cfg.Patience
+	if s.Last {
+		timeout += rs.leases.longestLease()
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	failed := make(chan error, 1)
 	x := *s
@@ -144,7 +153,7 @@ func (rs *restores) sendStep(ctx context.Context, s *tree.Stage) error {
 	leader := rs.epoch().leader
 	switch {
 	case rs.leads() != 0:
-		return rs.commit(e)
+		return rs.commitStep(ctx, s)
 	case leader == "" || leader == rs.cfg.Name:
 		return errNoLeader
 	}
@@ -153,17 +162,25 @@ func (rs *restores) sendStep(ctx context.Context, s *tree.Stage) error {
 }
 
 // handle commits a step for another member. Leaders only.
-func (rs *restores) handle(body []byte) error {
+func (rs *restores) handle(ctx context.Context, body []byte) ([]byte, error) {
 	e, err := tree.DecodeEntry(body)
 	switch {
 	case err != nil:
-		return err
+		return nil, err
 	case e.Stage == nil:
-		return errors.New("malformed step of a restore")
+		return nil, errors.New("malformed step of a restore")
 	case rs.raft.State() != raft.Leader:
-		return errNoLeader
+		return nil, errNoLeader
 	}
-	return rs.commit(&tree.Entry{Stage: e.Stage})
+	return nil, rs.commitStep(ctx, e.Stage)
+}
+
+// commitStep commits a step on the leader. The last step waits for the leases that it would end.
+func (rs *restores) commitStep(ctx context.Context, s *tree.Stage) error {
+	if s.Last {
+		return rs.leases.commitRestore(ctx, s)
+	}
+	return rs.commit(&tree.Entry{Stage: s})
 }
 
 // giveUp has the members let go of what was staged, if there is a leader.

@@ -31,6 +31,8 @@ type sessionTimes struct {
 	// electorate stands for the voters that this member has learnt of last; 0: of none yet. Guarded
 	// by mu.
 	electorate uint64
+	// suspended makes the leader refuse all renewals; see leaseGate. Guarded by mu.
+	suspended bool
 }
 
 func newSessionTimes() *sessionTimes {
@@ -74,7 +76,8 @@ func (s *sessionTimes) hear(id tiers.SessionID, at time.Time) {
 }
 
 // hearAll notes a batch, at the leader of a term or, with term 0, elsewhere. It returns the
-// sessions that are not renewed by it, as this leader has decided to expire them.
+// sessions that are not renewed by it, because this leader has decided to expire them or has
+// suspended renewals.
 func (s *sessionTimes) hearAll(
 	batch []heartbeat, now time.Time, term uint64,
 ) (refused []tiers.SessionID) {
@@ -85,11 +88,21 @@ func (s *sessionTimes) hearAll(
 			refused = append(refused, x.Session)
 			continue
 		}
+		if s.suspended && term > 0 {
+			refused = append(refused, x.Session) // It still counts as heard, so it does not expire.
+		}
 		if at := now.Add(-time.Duration(x.Age) * time.Millisecond); at.After(s.heard[x.Session]) {
 			s.heard[x.Session] = at
 		}
 	}
 	return refused
+}
+
+// suspendRenewals sets whether this member refuses all renewals while it leads.
+func (s *sessionTimes) suspendRenewals(suspended bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.suspended = suspended
 }
 
 // condemn decides to expire a session, unless it was heard within its timeout.

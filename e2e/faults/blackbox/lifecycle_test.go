@@ -210,7 +210,8 @@ func restoreBackup(x *nemesis) {
 		n := pick(x.rng, x.voters...)
 		op := check.Op{Client: n.name, Kind: kind, Status: check.OK, Call: x.now()}
 		if n.embedded {
-			err = n.call(x.ctx, string(kind), file).err()
+			err = n.current().call(x.ctx, requestTimeout+check.MaxSessionTimeout,
+				string(kind), file).err()
 		} else {
 			err = x.administer(x.ctx, n, append([]string{string(kind), file}, flags...)...)
 		}
@@ -242,6 +243,8 @@ func (x *nemesis) rebuildCluster(backup string) {
 	op := check.Op{Client: n.name, Kind: check.Restore, Status: check.OK, Call: x.now()}
 	restart := x.kill(x.servers...)
 	x.wipe(x.servers...)
+	// The new cluster cannot know the leases of the previous one, so the operator waits for them.
+	sleep(x.ctx, check.MaxSessionTimeout)
 	if out, err := n.host.Command(x.ctx, x.release(n).strata, "restore", backup,
 		"--data-dir", n.dir, "--name", n.name, "--bind", n.host.Addr()+peerPort,
 	).CombinedOutput(); err != nil {

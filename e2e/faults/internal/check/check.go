@@ -128,7 +128,7 @@ func (h History) Check() []Violation {
 		for _, v := range []*Violation{
 			checkRegister(ops.ofKind(Read, Write), restore),
 			checkSet(ops.ofKind(Add), ops.ofKind(List), restore),
-			checkLock(ops.ofKind(Hold), restore),
+			checkLock(ops.ofKind(Hold)),
 			checkWatch(ops),
 		} {
 			if v != nil {

@@ -71,9 +71,9 @@ func TestCheck(t *testing.T) {
 		{"consecutive holders", "", History{at(2, Hold, "", 6), hold}},
 		{"overlapping holders", "two lock holders", History{hold.until(3), at(2, Hold, "", 6)}},
 		{"token reused", "fencing token order", History{hold, at(2, Hold, "", 5)}},
-		{"restore revokes lock", "", History{hold.until(6), backup, restore, at(5, Hold, "", 6)}},
+		{"restore ends lock", "", History{hold.until(4), backup, restore, at(5, Hold, "", 6)}},
 		{"holder outlives restore", "two lock holders",
-			History{hold.until(30), backup, restore, at(20, Hold, "", 6)}},
+			History{hold.until(6), backup, restore, at(5, Hold, "", 6)}},
 		{"restore lowers token", "fencing token order",
 			History{hold, backup, restore, at(5, Hold, "", 4)}},
 

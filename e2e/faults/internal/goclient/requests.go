@@ -18,8 +18,11 @@ import (
 
 func (d *driver) execute(ctx context.Context, op string, args []string) ([]string, error) {
 	timeout := requestTimeout
-	if op == "shutdown" {
+	switch op {
+	case "shutdown":
 		timeout = shutdownTimeout
+	case "restore":
+		timeout = restoreTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
