@@ -33,7 +33,9 @@ func (n *Node) LookOutcome(ctx context.Context, id tiers.WriteID) (tiers.Outcome
 // LookOutcome.
 //
 // The result is tiers.FateAmbiguous if the session may have used request for more than one write
-// since sent, as clients do that restart their xids on every connection.
+// since sent, as clients do that restart their xids on every connection. A restart is known only
+// once a write of the new connection is decided. Until then the result describes the previous
+// connections, unless sent excludes them.
 func (n *Node) OutcomeOf(ctx context.Context, session tiers.SessionID, request tiers.RequestID,
 	sent time.Time, settle bool) (tiers.Outcome, error) {
 	o, err := n.part.outcomeOf(ctx, session, request, sent, settle)

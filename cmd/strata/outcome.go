@@ -51,8 +51,11 @@ eventual routes, such as /services, are not recorded: the result does not apply 
   ambiguous  the session may have used the xid for several writes         7
 
 Every result except open and ambiguous is final: a write that has not been applied yet is sealed,
-and rejected if it arrives later. Some clients, such as kazoo, restart their xids on every
-connection. Pass --within so that a write of an earlier connection is not mistaken for yours.`,
+and rejected if it arrives later.
+
+Some clients, such as kazoo, restart their xids on every connection. Until a write of the new
+connection is decided, the result and the seal apply only to the previous connections. Pass a
+--within that starts after the reconnect, so that an earlier write is not mistaken for yours.`,
 		Example: `  strata outcome 1-3-4711
   strata outcome --session 0x1000000a3ab0001 --xid 17 --within 10m`,
 		Args: arguments(0, 1),
