@@ -27,9 +27,9 @@ const (
 // belonging is which cluster this member belongs to. It decides whom the member speaks with: two
 // clusters never mix, even if an operator tries to join them.
 //
-// A member without state joins the cluster that it hears of first, and speaks with no other from
-// then on. One with state knows its cluster by cluster.json, or by its log; where neither says it
-// (the cluster was formed a moment ago), it speaks with those that its log names.
+// A member without state joins the first cluster that it finds, unless its Join addresses report
+// different clusters, and rejects all others from then on. A member with state knows its cluster
+// from cluster.json or its log. If neither has the ID yet, it accepts the members in its log.
 type belonging struct {
 	dir      *dataDir
 	identity [16]byte
@@ -47,6 +47,9 @@ type belonging struct {
 	joining string
 	// promised: it forms a cluster with others, so it joins none. Guarded by mu.
 	promised bool
+	// joinClusters has the cluster that each Join address last reported while this member was
+	// undecided. Guarded by mu.
+	joinClusters map[string]string
 }
 
 func newBelonging(d *dataDir, log *slog.Logger) *belonging {
@@ -56,6 +59,8 @@ func newBelonging(d *dataDir, log *slog.Logger) *belonging {
 		log:      log,
 		moved:    make(chan struct{}, 1),
 		promised: d.meta.Promised != "",
+
+		joinClusters: make(map[string]string),
 	}
 	if d.cluster != nil {
 		b.own = *d.cluster
@@ -192,14 +197,6 @@ func (b *belonging) hasMember(name string) bool {
 		})
 }
 
-// joinFirst makes an undecided member join the first cluster that responded at addrs. That cluster
-// then takes precedence over any other that dials this member.
-func (b *belonging) joinFirst(addrs []string, greetings map[string]greeting) {
-	for _, addr := range addrs {
-		b.join(greetings[addr].Cluster)
-	}
-}
-
 // join decides for a cluster, if this member may still join one; it returns that which it belongs
 // to or joins, if any.
 func (b *belonging) join(cluster string) string {
@@ -209,7 +206,7 @@ func (b *belonging) join(cluster string) string {
 	switch {
 	case b.own.Cluster != "":
 		return b.own.Cluster
-	case b.joining == "" && cluster != "" && fresh && !b.promised:
+	case b.joining == "" && cluster != "" && fresh && !b.promised && b.joinConflictLocked() == nil:
 		b.joining = cluster
 		b.log.Info("joins a cluster", "cluster", cluster)
 		b.tell()
@@ -224,6 +221,11 @@ func (b *belonging) stranger(x *greeting) error {
 		return nil
 	}
 	mine := b.join(x.Cluster)
+	if mine == "" && x.Cluster != "" {
+		if err := b.joinConflict(); err != nil {
+			return err
+		}
+	}
 	switch {
 	case mine != "" && x.Cluster != "":
 		switch {

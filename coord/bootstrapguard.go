@@ -60,7 +60,10 @@ func (f *formation) checkKnownCluster() error {
 // majority is not enough: after a scale-up, empty members can outnumber those that have data.
 func (f *formation) checkJoinAddresses(ctx context.Context) error {
 	greetings := f.greeter.askAll(ctx, f.cfg.Join, f.greeter.me())
-	f.belonging.joinFirst(f.cfg.Join, greetings)
+	f.belonging.joinReported(greetings)
+	if err := f.belonging.joinConflict(); err != nil {
+		return err
+	}
 	for _, addr := range f.cfg.Join {
 		switch x, ok := greetings[addr]; {
 		case !ok:

@@ -214,8 +214,7 @@ func TestAddressIsUsedAgain(t *testing.T) {
 	}
 }
 
-// A new member that is told of two clusters belongs to one of them, and carries nothing from one to
-// the other.
+// A new member whose Join addresses belong to two clusters joins neither.
 func TestNewMemberBetweenClusters(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
@@ -236,18 +235,12 @@ func TestNewMemberBetweenClusters(t *testing.T) {
 				w.mark(a, "a")
 				w.mark(b, "b")
 				between := w.start("new", "10.0.0.3", t.TempDir(), 0, "10.0.0.1", "10.0.0.2")
-				ready(t, between)
-				time.Sleep(20 * time.Second)
+				assertNoBootstrap(t, errJoinConflict.Error(), between)
 				w.isOf(a, "a")
 				w.isOf(b, "b")
-				mine, other, name := a, b, "a"
-				if between.member().belonging.cluster() == b.member().belonging.cluster() {
-					mine, other, name = b, a, "b"
-				}
-				w.isOf(between, name)
-				w.knows(mine, name, "new")
-				w.knows(other, other.Name())
-				w.knows(between, name, "new")
+				w.knows(a, "a")
+				w.knows(b, "b")
+				w.knows(between, "new")
 			})
 		})
 	}

@@ -72,6 +72,7 @@ type greeter struct {
 	program   release
 	belonging *belonging
 	roster    *roster
+	joinAddrs []string // Config.Join without this member's own addresses
 	notices   *notices // of those that this member asks
 	refused   *notices // of those that ask it
 	server    *peernet.Server
@@ -235,6 +236,10 @@ func (g *greeter) vet(ctx context.Context, addr string) error {
 	x, err := g.ask(ctx, methodHello, addr, g.introduction())
 	if err != nil {
 		return err
+	}
+	if x.Cluster != "" && g.belonging.undecided() {
+		// One address must not decide: the others may belong to a different cluster.
+		g.belonging.joinReported(g.askAll(ctx, g.joinAddrs, g.introduction()))
 	}
 	undecided := x.Fresh && x.Cluster == "" && x.Promised == ""
 	switch {

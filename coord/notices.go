@@ -98,7 +98,7 @@ func (n *notices) cause(err error) (why string, serious bool) {
 	switch {
 	case err == nil:
 		return "", false
-	case errors.Is(err, ErrOtherCluster):
+	case errors.Is(err, ErrOtherCluster), errors.Is(err, errJoinConflict):
 		return err.Error(), true
 	case errors.Is(err, peernet.ErrKey):
 		return peernet.ErrKey.Error(), true

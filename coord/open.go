@@ -152,6 +152,7 @@ func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err er
 	m.cfg.Join = slices.DeleteFunc(slices.Clone(m.cfg.Join), func(addr string) bool {
 		return slices.Contains(own, addr)
 	})
+	m.greeter.joinAddrs = m.cfg.Join
 	return nil
 }
 
@@ -195,7 +196,7 @@ func (m *member) openTiers(keys peernet.Keys, greetings map[string]greeting, off
 	if err := m.belonging.open(m.strong); err != nil {
 		return err
 	}
-	m.belonging.joinFirst(m.cfg.Join, greetings)
+	m.belonging.joinReported(greetings)
 	// Release 0.1.0 did not note it in the directory.
 	m.agreement.old = m.agreement.old || !m.strong.Untouched()
 	if err := m.agreement.start(offers); err != nil {

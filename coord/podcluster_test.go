@@ -13,6 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/certs"
 	nemesis "github.com/strata-coord/strata/internal/faults"
+	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/simdisk"
 	"github.com/strata-coord/strata/internal/simnet"
 	"github.com/strata-coord/strata/tiers"
@@ -144,7 +145,8 @@ func (c *podCluster) Leader() string {
 	return ""
 }
 
-// Start leaves a wiped member stopped while its name is still taken; awaitRecovery retries it.
+// Start leaves a wiped member stopped while its name is still taken, or while a neighbour could be
+// the only cluster that responds to it. awaitRecovery retries it.
 func (c *podCluster) Start(name string) error {
 	if c.Running(name) {
 		return nil
@@ -153,6 +155,9 @@ func (c *podCluster) Start(name string) error {
 	cfg.Name, cfg.Dir, cfg.Logger = name, c.dirs[name], testLogger(name)
 	cfg.Bind, cfg.Network = host+":7400", c.Net().Host(host)
 	c.Net().Up(host)
+	if c.wiped && c.neighbours > 0 && !c.reachesPeer(cfg.Network) {
+		return nil
+	}
 	n, err := Open(c.w.t.Context(), cfg)
 	switch {
 	case errors.Is(err, ErrNameTaken):
@@ -163,6 +168,19 @@ func (c *podCluster) Start(name string) error {
 	c.w.t.Cleanup(func() { n.Abort() })
 	c.nodes.Store(name, n)
 	return nil
+}
+
+// reachesPeer reports whether a running member of the cluster can be dialed by name from network.
+func (c *podCluster) reachesPeer(network peernet.Network) bool {
+	return slices.ContainsFunc(c.names, func(name string) bool {
+		if !c.Running(name) {
+			return false
+		}
+		ctx, cancel := context.WithTimeout(c.w.t.Context(), 100*time.Millisecond)
+		defer cancel()
+		conn, err := network.Dial(ctx, name+":7400")
+		return err == nil && conn.Close() == nil
+	})
 }
 
 func (c *podCluster) Kill(name string, _ simdisk.Tail) {
@@ -189,18 +207,20 @@ func (c *podCluster) Move(name, host string) {
 }
 
 func (c *podCluster) Wipe(name string) bool {
-	if c.wiped || c.neighbours > 0 {
+	if c.wiped {
 		return false
 	}
 	c.wiped, c.dirs[name] = true, c.w.t.TempDir()
 	return true
 }
 
-// StartNeighbour uses this cluster's key and certificate, so only the cluster ID differs. After a
-// wipe it uses its own key: an empty member joins any cluster that accepts it at a Join address.
+// StartNeighbour uses this cluster's key and certificate, so only the cluster ID differs. It uses
+// its own key while an empty member has found no cluster: that member joins the only one to respond.
 func (c *podCluster) StartNeighbour(name, host string) func() error {
 	cfg := Config{Name: name, Dir: c.w.t.TempDir(), KeyFile: c.base.KeyFile, TLS: c.base.TLS}
-	if c.wiped {
+	if slices.ContainsFunc(c.names, func(name string) bool {
+		return c.Running(name) && c.node(name).member().belonging.undecided()
+	}) {
 		cfg.KeyFile, cfg.TLS = filepath.Join(c.w.t.TempDir(), "key"), Config{}.TLS
 		if err := os.WriteFile(cfg.KeyFile, []byte(NewKey()), 0o600); err != nil {
 			c.w.t.Fatal(err)

@@ -75,12 +75,15 @@ func (m *member) ready(ctx context.Context) error {
 
 func (m *member) readyErr() error {
 	_, _, registered := m.strong.Number()
+	conflict := m.belonging.joinConflict()
 	switch awaited := m.formation.awaited.Load(); {
 	case m.expulsion.err() != nil:
 		return m.expulsion.err()
 	case m.agreement.trouble() != nil:
 		return m.agreement.trouble()
 	case registered:
+	case conflict != nil:
+		return conflict
 	case len(m.strong.Servers()) == 0 && awaited > 0:
 		return m.unjoined(fmt.Sprintf("waiting for %d more of %d voters to form the cluster",
 			awaited, m.cfg.BootstrapExpect))

@@ -52,6 +52,7 @@ func (v peerVerifier) Verify(p peernet.Peer) error {
 	}
 	err := b.stranger(&greeting{Name: p.Name, Identity: p.Dir, Fresh: p.Fresh, Cluster: p.Cluster})
 	if errors.Is(err, ErrOtherCluster) {
+		v.greeter.reportSplit(p)
 		return foreignPeerError{err}
 	}
 	if err != nil {

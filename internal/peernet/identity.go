@@ -55,6 +55,8 @@ type Identity struct {
 type Peer struct {
 	Identity
 	Protocol Protocol
+	// Inbound is set if the peer dialed this member.
+	Inbound bool
 	// Unsolicited is set for an inbound stream whose dialer did not ask for this member by name.
 	Unsolicited bool
 }
@@ -181,7 +183,7 @@ func (p *Port) acceptIdentity(c net.Conn) (net.Conn, Protocol, error) {
 	if err := p.awaitVerifier(); err != nil {
 		return nil, 0, err
 	}
-	peer := Peer{Identity: req.From, Protocol: req.Protocol, Unsolicited: req.To == ""}
+	peer := Peer{Identity: req.From, Protocol: req.Protocol, Inbound: true, Unsolicited: req.To == ""}
 	resp := identityResponse{From: p.opts.Verifier.Identity()}
 	rejection := p.verifyPeer(peer, req.To, resp.From.Name)
 	if rejection != nil {

@@ -1,0 +1,118 @@
+package coord
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// A neighbour with the same key has taken over the first Join address of a wiped member.
+func TestEmptyMemberRejectsConflictingJoinAddresses(t *testing.T) {
+	t.Parallel()
+	for _, reachable := range []string{"at start", "later"} {
+		t.Run(reachable, func(t *testing.T) {
+			inWorld(t, 1, func(t *testing.T, w *world) {
+				c := newPodCluster(w, 3, "key")
+				c.awaitRecovery()
+				w.mark(c.node("m0"), "a")
+				neighbour := w.open(
+					Config{Name: "x", Dir: t.TempDir(), KeyFile: c.base.KeyFile}, c.NewHost())
+				w.mark(neighbour, "b")
+				stray, _, _ := strings.Cut(neighbour.Addr().String(), ":")
+				c.kill("m2")
+				c.Wipe("m2")
+				c.Move("m2", c.NewHost())
+				time.Sleep(30 * time.Second)
+
+				c.Net().SetName("m0", stray)
+				if reachable == "later" {
+					c.Net().SetName("m0")
+					c.Net().SetName("m1")
+				}
+				c.start("m2")
+				c.Net().SetName("m0", stray)
+				c.Net().SetName("m1", c.Host("m1"))
+				assertNoBootstrap(t, "m0:7400 is in cluster", c.node("m2"))
+
+				// An outage of the member's own cluster does not resolve the conflict.
+				own := []string{c.Host("m0"), c.Host("m1")}
+				c.Net().Partition([]string{c.Host("m2"), stray}, own)
+				assertNoBootstrap(t, "m1:7400 is in cluster", c.node("m2"))
+				w.knows(neighbour, "x")
+
+				c.Net().Heal()
+				c.Net().SetName("m0", c.Host("m0"))
+				c.awaitRecovery()
+				w.isOf(c.node("m2"), "a")
+			})
+		})
+	}
+}
+
+// A replica never attempts a bootstrap, so only gossip queries its Join addresses after the start.
+func TestEmptyReplicaRejectsConflictingJoinAddresses(t *testing.T) {
+	t.Parallel()
+	inWorld(t, 1, func(t *testing.T, w *world) {
+		a, b := w.start("a", "10.0.0.1", t.TempDir(), 0), w.start("b", "10.0.0.2", t.TempDir(), 0)
+		w.mark(a, "a")
+		w.mark(b, "b")
+		replica := w.node(Config{
+			Name: "new", Dir: t.TempDir(), Role: Replica, Join: []string{"one:7400", "two:7400"},
+		})
+		w.network.SetName("one", "10.0.0.1")
+		w.network.SetName("two", "10.0.0.2")
+		time.Sleep(20 * time.Second)
+		if err := replica.ReadyErr(); !errors.Is(err, errJoinConflict) {
+			t.Fatalf("ReadyErr = %v, want errJoinConflict", err)
+		}
+		w.network.SetName("one", "10.0.0.2")
+		ready(t, replica)
+		w.isOf(replica, "b")
+		w.knows(a, "a")
+	})
+}
+
+func TestSecondClusterOfWipedFounderIsReportedOnBothSides(t *testing.T) {
+	t.Parallel()
+	inWorld(t, 1, func(t *testing.T, w *world) {
+		c := newPodCluster(w, 3, "plain")
+		c.base = Config{}
+		c.start("m0")
+		c.base.Join = []string{"m0:7400"}
+		c.awaitRecovery()
+		w.mark(c.node("m1"), "a")
+		c.kill("m0")
+		c.Wipe("m0")
+		time.Sleep(10 * time.Second)
+		c.Net().Partition([]string{c.Host("m0")}, []string{c.Host("m1"), c.Host("m2")})
+		c.base.Join = nil
+		c.start("m0")
+		w.mark(c.node("m0"), "b")
+		c.Net().Heal()
+
+		reports := func(name string) bool {
+			return slices.ContainsFunc(c.node(name).Status().Notices, func(notice string) bool {
+				return strings.Contains(notice, `"m0" lost its disk`)
+			})
+		}
+		time.Sleep(noticeAge + 15*time.Second)
+		leader := "m1"
+		if c.node("m2").member().strong.Leads() {
+			leader = "m2"
+		}
+		for _, name := range []string{"m0", leader} {
+			if !reports(name) {
+				t.Errorf("%s has notices %q", name, c.node(name).Status().Notices)
+			}
+		}
+		w.isOf(c.node("m0"), "b")
+		w.isOf(c.node("m1"), "a")
+
+		c.kill("m0")
+		c.dirs["m0"], c.base.Join = t.TempDir(), []string{"m1:7400"}
+		c.awaitRecovery()
+		w.isOf(c.node("m0"), "a")
+	})
+}
