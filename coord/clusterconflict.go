@@ -58,8 +58,8 @@ func (b *belonging) joinConflictLocked() error {
 // reportSplit adds a notice if p, a member of another cluster, shows that two clusters claim one
 // member name and address. That happens when a wiped member has bootstrapped its own cluster.
 //
-// Neither cluster changes its behaviour. Both may have acknowledged writes, and an unrelated cluster
-// that reuses the name and the address looks the same, so only an operator can discard one.
+// Neither cluster changes its behaviour. Both may have acknowledged writes, and an unrelated
+// cluster that reuses the name and the address looks the same, so only an operator can discard one.
 func (g *greeter) reportSplit(p peernet.Peer) {
 	b := g.belonging
 	var why string

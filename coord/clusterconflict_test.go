@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -24,6 +25,7 @@ func TestEmptyMemberRejectsConflictingJoinAddresses(t *testing.T) {
 				c.kill("m2")
 				c.Wipe("m2")
 				c.Move("m2", c.NewHost())
+				c.Net().SetName("m2") // Otherwise its cluster may dial it first.
 				time.Sleep(30 * time.Second)
 
 				c.Net().SetName("m0", stray)
@@ -32,11 +34,14 @@ func TestEmptyMemberRejectsConflictingJoinAddresses(t *testing.T) {
 					c.Net().SetName("m1")
 				}
 				c.start("m2")
+				synctest.Wait() // No round of queries may see only one of the next two changes.
 				c.Net().SetName("m0", stray)
 				c.Net().SetName("m1", c.Host("m1"))
 				assertNoBootstrap(t, "m0:7400 is in cluster", c.node("m2"))
 
-				// An outage of the member's own cluster does not resolve the conflict.
+				// Neither a dial by name nor an outage of one cluster resolves the conflict.
+				c.Net().SetName("m2", c.Host("m2"))
+				time.Sleep(5 * time.Second)
 				own := []string{c.Host("m0"), c.Host("m1")}
 				c.Net().Partition([]string{c.Host("m2"), stray}, own)
 				assertNoBootstrap(t, "m1:7400 is in cluster", c.node("m2"))
@@ -61,6 +66,7 @@ func TestEmptyReplicaRejectsConflictingJoinAddresses(t *testing.T) {
 		replica := w.node(Config{
 			Name: "new", Dir: t.TempDir(), Role: Replica, Join: []string{"one:7400", "two:7400"},
 		})
+		synctest.Wait() // No round of queries may see only one of the next two changes.
 		w.network.SetName("one", "10.0.0.1")
 		w.network.SetName("two", "10.0.0.2")
 		time.Sleep(20 * time.Second)

@@ -215,7 +215,8 @@ func (c *podCluster) Wipe(name string) bool {
 }
 
 // StartNeighbour uses this cluster's key and certificate, so only the cluster ID differs. It uses
-// its own key while an empty member has found no cluster: that member joins the only one to respond.
+// its own key while an empty member is undecided, because that member joins the only cluster that
+// responds.
 func (c *podCluster) StartNeighbour(name, host string) func() error {
 	cfg := Config{Name: name, Dir: c.w.t.TempDir(), KeyFile: c.base.KeyFile, TLS: c.base.TLS}
 	if slices.ContainsFunc(c.names, func(name string) bool {

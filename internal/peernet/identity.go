@@ -183,7 +183,9 @@ func (p *Port) acceptIdentity(c net.Conn) (net.Conn, Protocol, error) {
 	if err := p.awaitVerifier(); err != nil {
 		return nil, 0, err
 	}
-	peer := Peer{Identity: req.From, Protocol: req.Protocol, Inbound: true, Unsolicited: req.To == ""}
+	peer := Peer{
+		Identity: req.From, Protocol: req.Protocol, Inbound: true, Unsolicited: req.To == "",
+	}
 	resp := identityResponse{From: p.opts.Verifier.Identity()}
 	rejection := p.verifyPeer(peer, req.To, resp.From.Name)
 	if rejection != nil {
