@@ -1,25 +1,33 @@
 package discovery
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"os"
 	"os/exec"
 	"time"
 )
 
-// Command checks that a program ends with exit code 0; 1 is a warning, and any other a failure, as
-// for Nagios and Consul. No shell reads the arguments. What the program prints is told with the
-// failure. It is killed at the end of Check.Timeout.
+// outputGrace is how long output is still read after a command has exited. It only matters if a
+// process outside the command's process group holds the output open.
+const outputGrace = 100 * time.Millisecond
+
+// Command returns a check that runs a program, without a shell. As in Nagios and Consul, exit
+// status 0 passes, 1 is a warning and any other status fails. An instance with a warning still
+// receives calls, so wrap programs that report failure with status 1:
+//
+//	Command(every, "sh", "-c", "pg_isready -h 10.0.0.6 || exit 2")
+//
+// The error includes the start of the program's output.
+//
+// On Unix, the program runs in its own process group, which is killed when the program exits, when
+// Check.Timeout expires and when the registration is closed. On other systems, only the program
+// itself is killed.
 func Command(every time.Duration, name string, args ...string) Check {
 	return Check{Every: every, Probe: func(ctx context.Context) error {
-		said := &beginning{room: maxWhy}
-		command := exec.CommandContext(ctx, name, args...)
-		command.Stdout, command.Stderr = said, said
-		// What the program has started may hold its output open.
-		command.WaitDelay = 100 * time.Millisecond
-		err := command.Run()
+		output, err := runCommand(ctx, name, args)
 		var exit *exec.ExitError
 		switch {
 		case err == nil:
@@ -29,19 +37,44 @@ func Command(every time.Duration, name string, args ...string) Check {
 		case errors.As(err, &exit) && exit.ExitCode() == 1:
 			err = ErrWarning
 		}
-		return fmt.Errorf("check %s: %w: %s", name, err, short(said.text.String(), maxSaid))
+		return fmt.Errorf("check %s: %w: %s", name, err, short(string(output), maxSaid))
 	}}
 }
 
-// beginning keeps the beginning of what is written to it.
-type beginning struct {
-	text bytes.Buffer
-	room int
-}
+// runCommand runs a program until it exits or ctx is done, and then kills its remaining children.
+// It returns the first maxWhy bytes of the combined output.
+func runCommand(ctx context.Context, name string, args []string) ([]byte, error) {
+	// With a pipe created by os/exec, Wait would also wait for children that inherit it.
+	reader, writer, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	defer reader.Close()
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Stdout, cmd.Stderr = writer, writer
+	setProcessGroup(cmd)
+	err = cmd.Start()
+	writer.Close()
+	if err != nil {
+		return nil, err
+	}
+	output := make(chan []byte, 1)
+	go func() {
+		// A read error only truncates the output. The exit status decides the result.
+		head, _ := io.ReadAll(io.LimitReader(reader, maxWhy))
+		_, _ = io.Copy(io.Discard, reader)
+		output <- head
+	}()
+	err = cmd.Wait()
+	killProcessGroup(cmd.Process.Pid)
 
-func (b *beginning) Write(p []byte) (int, error) {
-	n := min(len(p), b.room)
-	b.text.Write(p[:n])
-	b.room -= n
-	return len(p), nil
+	grace, cancel := context.WithTimeout(ctx, outputGrace)
+	defer cancel()
+	select {
+	case head := <-output:
+		return head, err
+	case <-grace.Done():
+		reader.Close()
+		return <-output, err
+	}
 }

@@ -1,0 +1,11 @@
+//go:build !unix
+
+package discovery
+
+import "os/exec"
+
+// Process groups exist only on Unix.
+
+func setProcessGroup(*exec.Cmd) {}
+
+func killProcessGroup(int) {}
