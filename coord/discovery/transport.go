@@ -5,11 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
+	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/strata-coord/strata/tiers"
 )
@@ -19,11 +18,19 @@ import (
 //	client := http.Client{Transport: &discovery.Transport{Service: api}}
 //	response, err := client.Get("http://api/v1/users") // for /services/api
 //
-// A request goes on to another instance if the first one takes no connection. One that may be made
-// twice also does so when the connection breaks before the answer, and when its instance fails its
-// check or vanishes meanwhile: a GET, HEAD, OPTIONS or TRACE, or any with the header
-// Idempotency-Key. A body needs http.Request.GetBody for all this, which http.NewRequest sets.
-// Requests to an instance that drains are left to end.
+// Requests go only to instances that [Watcher.Pick] can return. If there are none, RoundTrip fails
+// immediately with [ErrNoInstance].
+//
+// A request fails over to another instance if the connection cannot be established. An idempotent
+// request (GET, HEAD, OPTIONS, TRACE, or any with an Idempotency-Key header) also fails over if the
+// connection breaks before the response, or if its instance fails its check or disappears. Failover
+// of a request with a body requires http.Request.GetBody, which http.NewRequest sets. Requests to a
+// draining instance run to completion.
+//
+// An instance is ejected for 5 seconds if it refuses a connection, and for 10 to 30 seconds if a
+// request times out while the instance responds to no other request. It then receives one trial
+// request. Timeouts come from the request's deadline, http.Client.Timeout or Base: Transport sets
+// none. A canceled request never ejects an instance. If all instances are ejected, all are used.
 //
 // Its methods may be called concurrently.
 type Transport struct {
@@ -32,24 +39,23 @@ type Transport struct {
 	// Host is the host in the URLs of the service. Default: the name of its znode. Requests to
 	// other hosts go to Base as they are.
 	Host string
-	// Port is the name in Instance.Ports of the one that speaks HTTP. Every instance must have it.
-	// Empty: Addr does.
+	// Port names the HTTP port in Instance.Ports. Instances without it are skipped. If empty,
+	// Instance.Addr is used.
 	Port string
 	// Base makes the connections, to the instances' addresses. For https, set ServerName in its
 	// TLSClientConfig, unless the certificates are for those addresses. Default
 	// http.DefaultTransport.
 	Base http.RoundTripper
 
-	mu    sync.Mutex
-	aside map[string]time.Time // until when not to try instances again, by address; guarded by mu
+	outliers outliers
 }
 
 const (
-	// maxTries bounds to how many instances one request goes, and maxSeen how many of them may have
-	// seen it: it might be what breaks them.
+	// maxTries limits the attempts for one request. maxSeen limits those that may have reached an
+	// instance, because the request itself might be what crashes it.
 	maxTries, maxSeen = 5, 2
-	// asideFor is for how long an instance that takes no connection gets no requests.
-	asideFor = 5 * time.Second
+	// maxPicks is how often Set.Pick is called before the whole set is scanned for a match.
+	maxPicks = 16
 )
 
 // errLeft is why a request goes on to another instance.
@@ -69,25 +75,30 @@ func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 		return base.RoundTrip(request)
 	}
 	body, seen := request.Body, 0
-	for tries := 1; ; tries++ {
-		i, err := t.pick()
+	var tried []string
+	for {
+		a, err := t.beginAttempt(tried)
 		if err != nil {
 			if body != nil {
 				body.Close()
 			}
 			return nil, err
 		}
+		i := a.instance
 		response, err := t.try(base, request, body, i)
+		t.outliers.finish(a, classify(request.Context(), a.start, err))
 		if err == nil {
 			return response, nil
 		}
 		err = fmt.Errorf("call %s at %s: %w", t.Service.dir, i.Addr, err)
-		if !t.refused(err, i) {
+		if !isDialError(err) {
 			if seen++; seen == maxSeen || !replayable(request) {
 				return nil, err
 			}
 		}
-		if tries == maxTries || request.Context().Err() != nil {
+		tried = append(tried, i.Addr)
+		if len(tried) == maxTries || request.Context().Err() != nil ||
+			deadlinePassed(request.Context()) {
 			return nil, err
 		}
 		if body == nil || body == http.NoBody {
@@ -149,46 +160,55 @@ func replayable(r *http.Request) bool {
 	return r.Header.Get("Idempotency-Key") != "" || r.Header.Get("X-Idempotency-Key") != ""
 }
 
-// refused tells whether an instance took no connection, so that it has seen nothing of the request.
-// It is left alone for a while.
-func (t *Transport) refused(err error, i *Instance) bool {
-	var failed *net.OpError
-	if !errors.As(err, &failed) || failed.Op != "dial" {
-		return false
+// beginAttempt chooses the instance for the next attempt. It prefers instances whose address is not
+// in tried and, among those, instances that are not ejected.
+func (t *Transport) beginAttempt(tried []string) (*attempt, error) {
+	set := t.Service.Set()
+	first, err := set.Pick()
+	if err != nil {
+		return nil, err
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.aside == nil {
-		t.aside = make(map[string]time.Time)
-	}
-	now := time.Now()
-	for addr, until := range t.aside {
-		if now.After(until) {
-			delete(t.aside, addr)
+	hasPort := func(i *Instance) bool { return i.AddrOf(t.Port) != "" }
+	untried := func(i *Instance) bool { return hasPort(i) && !slices.Contains(tried, i.Addr) }
+	a := t.outliers.begin(func(ejected func(*Instance) bool) *Instance {
+		healthy := func(i *Instance) bool { return !ejected(i) && untried(i) }
+		for _, accept := range []func(*Instance) bool{healthy, untried, hasPort} {
+			if accept(first) {
+				return first
+			}
+			if i := pickMatching(set, accept); i != nil {
+				return i
+			}
 		}
+		return nil
+	})
+	if a == nil {
+		return nil, fmt.Errorf("call %s: no ready instance has an address for port %q: %w",
+			t.Service.dir, t.Port, ErrNoInstance)
 	}
-	t.aside[i.Addr] = now.Add(asideFor)
-	return true
+	return a, nil
 }
 
-// pick chooses an instance that takes connections, as far as known.
-func (t *Transport) pick() (*Instance, error) {
-	i, err := t.Service.Pick()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if err != nil || len(t.aside) == 0 {
-		return i, err
-	}
-	now := time.Now()
-	for range 2*len(t.aside) + 2 {
-		if now.After(t.aside[i.Addr]) {
-			return i, nil
-		}
-		if i, err = t.Service.Pick(); err != nil {
-			return nil, err
+// pickMatching returns a ready instance that accept allows, or nil if there is none.
+func pickMatching(set *Set, accept func(*Instance) bool) *Instance {
+	for range maxPicks {
+		if i, err := set.Pick(); err == nil && accept(i) {
+			return i
 		}
 	}
-	return i, nil // all of them, or nearly: one may be back
+	// Pick may never reach a match, for example if it prefers a zone that is down. Choose one at
+	// random, by weight.
+	var chosen *Instance
+	var total uint64
+	for i := range set.Ready() {
+		if !accept(i) {
+			continue
+		}
+		if total += i.share(); rand.Uint64N(total) < i.share() {
+			chosen = i
+		}
+	}
+	return chosen
 }
 
 // CloseIdleConnections closes those of Base.

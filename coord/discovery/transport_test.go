@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -57,6 +58,12 @@ func (f *fakeNet) RoundTrip(r *http.Request) (*http.Response, error) {
 	case "hangs":
 		<-r.Context().Done()
 		return nil, r.Context().Err()
+	case "drops":
+		<-r.Context().Done()
+		return nil, &net.OpError{Op: "dial", Err: r.Context().Err()}
+	case "times out": // like http.Transport.ResponseHeaderTimeout
+		<-time.After(time.Second)
+		return nil, os.ErrDeadlineExceeded
 	case "slow":
 		select {
 		case <-time.After(10 * time.Second):
