@@ -53,6 +53,7 @@ type Handler struct {
 	registrar *registrar
 	waiting   chan struct{} // one for each request that waits for changes
 	bodies    bodies
+	indexes   indexCache
 
 	running context.Context // ends what waits
 	stop    context.CancelFunc

@@ -17,6 +17,10 @@ const (
 	// maxWait the longest.
 	defaultWait = 30 * time.Second
 	maxWait     = 10 * time.Minute
+	// catchUpTime is how long a long poll with an unknown index waits for this process to reach
+	// that index. It also limits the request rate of a client that alternates between members with
+	// different views of the service, for example during a partition.
+	catchUpTime = 500 * time.Millisecond
 	// beatEvery is how often a stream without changes says that it lives.
 	beatEvery = 15 * time.Second
 )
@@ -96,23 +100,38 @@ func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	set := watcher.Set()
-	if x.wait > 0 && set.Number() == x.index {
-		set = next(ctx, watcher, x)
+	if x.wait > 0 {
+		set = h.poll(ctx, at.service, watcher, x)
 	}
-	body, done := h.bodies.of(at.service, set)
+	body, done := h.bodies.of(at.service, set, h.indexes.lookup(at.service, set).index)
 	defer done()
 	send(w, "application/json", body)
 }
 
-// next returns the service when it has another index, or as it is at the end of the wait.
-func next(ctx context.Context, watcher *discovery.Watcher, x wish) *discovery.Set {
+// poll waits until the service's index differs from the client's, or the wait expires, and returns
+// the current set.
+func (h *Handler) poll(
+	ctx context.Context, service string, watcher *discovery.Watcher, x wish,
+) *discovery.Set {
 	ctx, cancel := context.WithTimeout(ctx, x.wait)
 	defer cancel()
-	for change := range watcher.Changes(ctx) {
-		if change.Set.Number() != x.index {
-			return change.Set
+	await := func(ctx context.Context, same bool) {
+		for change := range watcher.Changes(ctx) {
+			if (h.indexes.lookup(service, change.Set).index == x.index) == same {
+				return
+			}
 		}
 	}
+	switch current := h.indexes.lookup(service, watcher.Set()); {
+	case x.index == 0, current.justReplaced(x.index):
+		return watcher.Set()
+	case x.index != current.index:
+		// The index may come from a member that is ahead of this one or disagrees with it.
+		catchUp, cancel := context.WithTimeout(ctx, catchUpTime)
+		defer cancel()
+		await(catchUp, true)
+	}
+	await(ctx, false)
 	return watcher.Set()
 }
 
@@ -171,11 +190,15 @@ type body struct {
 }
 
 // of returns the answer that tells a set, for until done is called.
-func (b *bodies) of(service string, s *discovery.Set) (text []byte, done func()) {
+func (b *bodies) of(service string, s *discovery.Set, index uint64) (text []byte, done func()) {
 	b.mu.Lock()
 	x := b.all[s]
 	if x == nil {
-		x = &body{text: sync.OnceValue(func() []byte { return encodeWhole(Tell(service, s)) })}
+		x = &body{text: sync.OnceValue(func() []byte {
+			whole := Tell(service, s)
+			whole.Index = index
+			return encodeWhole(whole)
+		})}
 		if b.all == nil {
 			b.all = make(map[*discovery.Set]*body)
 		}

@@ -42,17 +42,85 @@ func TestPoll(t *testing.T) {
 		began = time.Now()
 		f.wants(201, "", "PUT", api+"/b:1", "")
 		for range 2 {
-			if other := <-answers; other.Index <= s.Index || told(&other) != "a:1 b:1" ||
+			if other := <-answers; other.Index == s.Index || told(&other) != "a:1 b:1" ||
 				time.Since(began) > 0 {
 				t.Errorf("after %v: %+v", time.Since(began), other)
 			}
 		}
-		s = f.get(api + "?index=1&wait=10m") // at once
+		s = f.get(api + "?index=1&wait=10m") // an unknown index
 		poll("10m")
 		pass(time.Second)
 		f.Close()
 		if last := <-answers; last.Index != s.Index {
 			t.Errorf("at the end of the process: %+v", last)
+		}
+	})
+}
+
+// longPoll runs the documented loop for d, alternating between fronts, and returns the responses.
+func longPoll(d time.Duration, fronts ...*front) (responses []discoveryhttp.Service) {
+	var index uint64
+	// The limit on the count stops a loop that spins without advancing fake time.
+	for start := time.Now(); time.Since(start) < d && len(responses) < 1000; {
+		s := fronts[len(responses)%len(fronts)].get(
+			api + "?wait=30s&index=" + strconv.FormatUint(index, 10))
+		index, responses = s.Index, append(responses, s)
+	}
+	return responses
+}
+
+func TestPollAlternatesBetweenMembers(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *cluster) {
+		one, stopOne := c.front(t, discoveryhttp.Config{})
+		defer stopOne()
+		two, stopTwo := c.front(t, discoveryhttp.Config{})
+		defer stopTwo()
+		one.get(api) // this member learns of the instance from an event, the other from a read
+		pass(time.Second)
+		one.wants(201, "", "PUT", api+"/a:1", `{"ttl": "1h"}`)
+		pass(time.Second)
+		if n := len(longPoll(time.Minute, one, two)); n != 3 {
+			t.Errorf("%d responses in a minute without changes, want 3", n)
+		}
+
+		// A change between two polls is reported immediately by either member.
+		for _, body := range []string{`"weight": 2`, `"load": 0.5`, `"metadata": {"a": "b"}`,
+			`"ports": {"admin": 2}`, `"state": "warning"`} {
+			old := one.get(api).Index
+			one.wants(200, "", "PUT", api+"/a:1", `{"ttl": "1h", `+body+`}`)
+			pass(5 * time.Second)
+			start, path := time.Now(), api+"?index="+strconv.FormatUint(old, 10)
+			a, b := one.get(path).Index, two.get(path).Index
+			if a == old || a != b || a >= 1<<53 || time.Since(start) > 0 {
+				t.Errorf("%s: index %d became %d and %d after %v", body, old, a, b,
+					time.Since(start))
+			}
+		}
+	})
+}
+
+func TestPollIsThrottledWhileMembersDisagree(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *cluster) {
+		// Separate directories stand in for the two sides of a partition.
+		ahead, stopAhead := c.front(t, discoveryhttp.Config{})
+		defer stopAhead()
+		behind, stopBehind := c.front(t, discoveryhttp.Config{Dir: "/services/other"})
+		defer stopBehind()
+		ahead.wants(201, "", "PUT", api+"/a:1", `{"ttl": "1h"}`)
+		pass(time.Second)
+		if n := len(longPoll(10*time.Second, ahead, behind)); n > 21 {
+			t.Errorf("%d responses in 10s, want at most two per second", n)
+		}
+
+		// A member that catches up in time does not return its older view.
+		path := api + "?wait=10s&index=" + strconv.FormatUint(ahead.get(api).Index, 10)
+		response := make(chan discoveryhttp.Service)
+		start := time.Now()
+		go func() { response <- behind.get(path) }()
+		pass(100 * time.Millisecond)
+		behind.wants(201, "", "PUT", api+"/a:1", `{"ttl": "1h"}`)
+		if s := <-response; told(&s) != "a:1" || time.Since(start) != 10*time.Second {
+			t.Errorf("after %v: %+v", time.Since(start), s)
 		}
 	})
 }

@@ -1,0 +1,101 @@
+package discoveryhttp
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/coord/discovery"
+)
+
+const (
+	// indexMask limits an index to the 53 bits that a JavaScript number represents exactly.
+	indexMask = 1<<53 - 1
+	// replacedWindow is how long a replaced index is known to be out of date. After that, a client
+	// that presents it may have received it from a member with a different view.
+	replacedWindow = 2 * time.Second
+)
+
+// indexOf returns a hash of the set's content. Members and agents with the same view of a service
+// compute the same index, so a long poll can continue at any of them. Changing the hash makes
+// different releases disagree during a rolling upgrade.
+//
+// The index is a sum over the instances, so that it can be updated incrementally.
+func indexOf(s *discovery.Set) uint64 {
+	index := hashFields(ruleNames[s.Rule()])
+	for i := range s.All() {
+		index += hashInstance(i)
+	}
+	return index & indexMask
+}
+
+// hashInstance hashes the fields on which all observers agree. It omits Since, which is the local
+// time unless Data specifies it, and the local reason why an instance is unreachable.
+func hashInstance(i *discovery.Instance) uint64 {
+	by, why := i.By, i.Why
+	if i.State == discovery.Unreachable {
+		by, why = "", ""
+	}
+	return hashFields(i.ID, string(i.Data), i.State.String(), by, why)
+}
+
+func hashFields(fields ...string) uint64 {
+	text := make([]byte, 0, 512)
+	for _, field := range fields {
+		text = append(binary.AppendUvarint(text, uint64(len(field))), field...)
+	}
+	sum := sha256.Sum256(text)
+	return binary.BigEndian.Uint64(sum[:])
+}
+
+// indexCache holds the latest index of each service, so that concurrent requests hash a set once.
+// The zero value is ready to use.
+type indexCache struct {
+	mu       sync.Mutex
+	services map[string]*indexEntry // at most maxServices
+}
+
+type indexEntry struct {
+	mu     sync.Mutex
+	number uint64 // Set.Number of the set that state describes
+	state  indexState
+}
+
+// indexState is the index of a set and the index that it replaced.
+type indexState struct {
+	index, previous uint64
+	replacedAt      time.Time
+}
+
+// justReplaced reports whether index was this process's own index until a moment ago.
+func (s indexState) justReplaced(index uint64) bool {
+	return index == s.previous && time.Since(s.replacedAt) < replacedWindow
+}
+
+// lookup returns the index of a set of the service.
+func (c *indexCache) lookup(service string, set *discovery.Set) indexState {
+	c.mu.Lock()
+	e := c.services[service]
+	if e == nil {
+		if c.services == nil || len(c.services) >= maxServices {
+			c.services = make(map[string]*indexEntry)
+		}
+		e = new(indexEntry)
+		c.services[service] = e
+	}
+	c.mu.Unlock()
+
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	switch {
+	case set.Number() < e.number: // a slow request must not replace a newer entry
+		return indexState{index: indexOf(set)}
+	case set.Number() > e.number:
+		e.number = set.Number()
+		if index := indexOf(set); index != e.state.index {
+			e.state = indexState{index: index, previous: e.state.index, replacedAt: time.Now()}
+		}
+	}
+	return e.state
+}
