@@ -9,8 +9,11 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
+	"net/http"
 	"os"
 	"os/signal"
+	"regexp"
 	"strings"
 	"syscall"
 	"time"
@@ -42,6 +45,9 @@ type checkFlags struct {
 	service string // of grpc; empty: the whole server
 	ca      string
 	check   discovery.Check // what is the same for all
+
+	serverName string
+	headers    []string // each "Name: value"
 }
 
 func newServicesRegister(c *servicesCommand) *cobra.Command {
@@ -57,8 +63,9 @@ At SIGTERM or SIGINT it takes the instance out of use, and ends two seconds late
 then stop the program, which has only its last calls to finish. It waits for the cluster if that
 can't be reached.`,
 		Example: `  strata services register api 10.0.0.5:9090 --check-http /healthz --zone b
+  strata services register web 10.0.0.8:443 --check-https /healthz --check-server-name web.example.com
   strata services register users 10.0.0.7:50051 --check-grpc
-  strata services register db 10.0.0.6:5432 --check-command 'pg_isready -h 10.0.0.6' --check-every 2s`,
+  strata services register db 10.0.0.6:5432 --check-command 'pg_isready -h 10.0.0.6 || exit 2'`,
 		Args: arguments(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd, args) },
 	}
@@ -85,10 +92,15 @@ func (r *registration) register(f *pflag.FlagSet) {
 	f.StringVar(&x.service, "check-service", "", "ask for the health of this gRPC `SERVICE` "+
 		"(default: of the whole server)")
 	f.StringVar(&x.command, "check-command", "",
-		"`COMMAND` for sh that has to end with 0; 1 is a warning")
+		"shell `COMMAND` to run: exit status 0 passes, 1 is a warning that keeps the instance in "+
+			"rotation, and others fail")
 	f.StringVar(&x.check.Port, "check-port", "", "check this `NAME` of --port")
 	f.StringVar(&x.ca, "check-ca", "", "who signs the certificate, a PEM `FILE` (default: whom "+
 		"the system trusts)")
+	f.StringVar(&x.serverName, "check-server-name", "", "TLS server `NAME` to send and verify "+
+		"(default: the Host header, or else HOST)")
+	f.StringArrayVar(&x.headers, "check-header", nil,
+		"`HEADER` for --check-http or --check-https, as 'Name: value'; repeatable")
 	f.DurationVar(&x.check.Every, "check-every", 5*time.Second,
 		"from one check to the next, `DURATION`")
 	f.DurationVar(&x.check.Timeout, "check-timeout", 0, "for one check, `DURATION` (default: "+
@@ -121,7 +133,11 @@ func (x *checkFlags) read() (discovery.Check, error) {
 		return all, errors.New("--check-every, --check-timeout, --check-failures and " +
 			"--check-passes have to be more than 0")
 	}
-	config, err := x.trust()
+	config, err := x.tlsConfig()
+	if err != nil {
+		return all, err
+	}
+	header, err := x.parseHeaders()
 	if err != nil {
 		return all, err
 	}
@@ -133,10 +149,10 @@ func (x *checkFlags) read() (discovery.Check, error) {
 		}
 	}
 	if x.http != "" {
-		found = append(found, discovery.HTTP(x.http, all.Every))
+		found = append(found, discovery.HTTPWithHeader(x.http, header, all.Every))
 	}
 	if x.https != "" {
-		found = append(found, discovery.HTTPS(x.https, config, all.Every))
+		found = append(found, discovery.HTTPSWithHeader(x.https, config, header, all.Every))
 	}
 	if x.tcp {
 		found = append(found, discovery.TCP("", all.Every))
@@ -172,16 +188,47 @@ func (x *checkFlags) secrecy(config *tls.Config) credentials.TransportCredential
 	return insecure.NewCredentials()
 }
 
-// trust is how certificates are verified; nil: as the system does.
-func (x *checkFlags) trust() (*tls.Config, error) {
+// headerPattern matches an HTTP header line: a token, a colon and a value without control
+// characters other than tab.
+var headerPattern = regexp.MustCompile(
+	"^([0-9A-Za-z!#$%&'*+.^_`|~-]+):([^\\x00-\\x08\\x0a-\\x1f\\x7f]*)$")
+
+// parseHeaders returns the headers given by --check-header. Its errors omit their text, which may
+// contain credentials.
+func (x *checkFlags) parseHeaders() (http.Header, error) {
+	if len(x.headers) > 0 && x.http == "" && x.https == "" {
+		return nil, errors.New("--check-header requires --check-http or --check-https")
+	}
+	header := make(http.Header)
+	for n, line := range x.headers {
+		match := headerPattern.FindStringSubmatch(line)
+		if match == nil {
+			return nil, fmt.Errorf("--check-header number %d is invalid: want 'Name: value' on "+
+				"one line", n+1)
+		}
+		header.Add(match[1], strings.TrimSpace(match[2]))
+	}
+	return header, nil
+}
+
+// tlsConfig returns the TLS configuration of the check.
+func (x *checkFlags) tlsConfig() (*tls.Config, error) {
+	switch {
+	case x.serverName != "" && x.https == "" && !x.tls:
+		return nil, errors.New("--check-server-name requires --check-https or --check-tls")
+	case strings.ContainsAny(x.serverName, ":/ ") && net.ParseIP(x.serverName) == nil:
+		return nil, fmt.Errorf("--check-server-name %q: want a host name without a scheme or "+
+			"port, like api.example.com", x.serverName)
+	}
+	config := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: x.serverName}
 	if x.ca == "" {
-		return nil, nil
+		return config, nil
 	}
 	pem, err := os.ReadFile(x.ca)
 	if err != nil {
 		return nil, fmt.Errorf("--check-ca: %w", err)
 	}
-	config := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: x509.NewCertPool()}
+	config.RootCAs = x509.NewCertPool()
 	if !config.RootCAs.AppendCertsFromPEM(pem) {
 		return nil, fmt.Errorf("--check-ca %s: it has no certificate in PEM form", x.ca)
 	}

@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -88,24 +90,65 @@ func (c *Check) of(i *Instance) func(context.Context) error {
 // A whole URL works as in release 0.1.0, and is asked as it is.
 func HTTP(url string, every time.Duration) Check {
 	if strings.HasPrefix(url, "/") {
-		return Check{Every: every, Ask: func(ctx context.Context, addr string) error {
-			return get(ctx, "http://"+addr+url, nil)
-		}}
+		return HTTPWithHeader(url, nil, every)
 	}
 	return Check{Every: every, Probe: func(ctx context.Context) error {
-		return get(ctx, url, nil)
+		return get(ctx, url, nil, nil)
 	}}
 }
 
-// HTTPS is HTTP over TLS, for a path. config may be nil: then the certificate must be for the host
-// in the instance's address, by a CA that this system trusts.
+// HTTPWithHeader is like [HTTP] for a path, and sends header with each request. A Host header
+// selects the virtual host; the connection still goes to the instance's address.
+func HTTPWithHeader(path string, header http.Header, every time.Duration) Check {
+	return pathCheck("http", path, nil, canonicalHeader(header), every)
+}
+
+// HTTPS is like [HTTP] for a path, over TLS. config.ServerName is the name to verify, and is sent
+// as SNI and as the Host header. If it is empty, the host of the instance's address is used. A nil
+// config trusts the system's CAs.
 func HTTPS(path string, config *tls.Config, every time.Duration) Check {
+	return HTTPSWithHeader(path, config, nil, every)
+}
+
+// HTTPSWithHeader is like [HTTPS], and sends header with each request. If only one of the Host
+// header and config.ServerName is set, it is the default for the other.
+func HTTPSWithHeader(
+	path string, config *tls.Config, header http.Header, every time.Duration,
+) Check {
+	header = canonicalHeader(header)
+	if config = config.Clone(); config == nil {
+		config = new(tls.Config)
+	}
+	switch host := header.Get("Host"); {
+	case config.ServerName == "":
+		config.ServerName = (&url.URL{Host: host}).Hostname()
+	case host == "" && net.ParseIP(config.ServerName) == nil:
+		header.Set("Host", config.ServerName)
+	}
+	return pathCheck("https", path, config, header, every)
+}
+
+// canonicalHeader returns a non-nil copy of header with canonical keys.
+func canonicalHeader(header http.Header) http.Header {
+	canonical := make(http.Header, len(header))
+	for name, values := range header {
+		for _, value := range values {
+			canonical.Add(name, value)
+		}
+	}
+	return canonical
+}
+
+// pathCheck returns a check that requests path from the instance's address.
+func pathCheck(
+	scheme, path string, config *tls.Config, header http.Header, every time.Duration,
+) Check {
 	return Check{Every: every, Ask: func(ctx context.Context, addr string) error {
 		if !strings.HasPrefix(path, "/") {
 			return fmt.Errorf("check: the path %q does not begin with a slash: %w", path,
 				tiers.ErrBadArguments)
 		}
-		return get(ctx, "https://"+addr+path, config.Clone())
+		return get(ctx, scheme+"://"+addr+path, config.Clone(), header)
 	}}
 }
 
@@ -115,10 +158,14 @@ const (
 	maxSaid   = 120
 )
 
-func get(ctx context.Context, url string, config *tls.Config) error {
+func get(ctx context.Context, url string, config *tls.Config, header http.Header) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return fmt.Errorf("check: %w", err)
+	}
+	maps.Copy(request.Header, header)
+	if host := header.Get("Host"); host != "" {
+		request.Host = host // net/http ignores Host in Request.Header
 	}
 	// A connection per probe: what is checked includes that the instance takes new ones, and
 	// nothing stays open between probes. No proxy: it might answer in the instance's place.

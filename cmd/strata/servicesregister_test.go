@@ -1,0 +1,97 @@
+package main
+
+import (
+	"encoding/pem"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/coord/discovery"
+)
+
+// parseCheckFlags returns the check that the flags of strata services register describe.
+func parseCheckFlags(args ...string) (discovery.Check, error) {
+	r := new(registration)
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	r.register(flags)
+	if err := flags.Parse(args); err != nil {
+		return discovery.Check{}, err
+	}
+	return r.check.read()
+}
+
+func TestCheckFlagsSetServerNameAndHeaders(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.TLS.ServerName != "example.com" || r.Host != "example.com" ||
+			r.Header.Get("Accept") != "a, b" || r.Header.Get("Authorization") != "Basic x:y" {
+			t.Errorf("server name %q, host %q, header %v", r.TLS.ServerName, r.Host, r.Header)
+		}
+	}))
+	defer server.Close()
+	ca := filepath.Join(t.TempDir(), "ca.pem")
+	write(t, ca, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE",
+		Bytes: server.Certificate().Raw})))
+	check, err := parseCheckFlags("--check-https", "/", "--check-ca", ca,
+		"--check-server-name", "example.com",
+		"--check-header", "Accept: a, b", "--check-header", "authorization:Basic x:y")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := check.Ask(t.Context(), server.Listener.Addr().String()); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestCheckFlagsRejectInvalidServerNameAndHeaders(t *testing.T) {
+	t.Parallel()
+	for args, want := range map[string]string{
+		"--check-tcp|--check-header=A: b":                "requires --check-http",
+		"--check-http=/|--check-header=secret":           "want 'Name: value'",
+		"--check-http=/|--check-header=A b: secret":      "want 'Name: value'",
+		"--check-http=/|--check-header=A: secret\nB: c":  "want 'Name: value'",
+		"--check-http=/|--check-server-name=web":         "requires --check-https",
+		"--check-tls|--check-server-name=https://web:80": "want a host name",
+	} {
+		_, err := parseCheckFlags(strings.Split(args, "|")...)
+		if err == nil || !strings.Contains(err.Error(), want) ||
+			strings.Contains(err.Error(), "secret") {
+			t.Errorf("%q: got %v, want %q", args, err, want)
+		}
+	}
+}
+
+// pg_isready exits with status 1 while the server rejects connections, which must not be a warning.
+func TestCheckExampleFailsWhilePostgresRejectsConnections(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("requires sh")
+	}
+	example := newServicesRegister(new(servicesCommand)).Example
+	script := regexp.MustCompile(`--check-command '(pg_isready.*?)'`).FindStringSubmatch(example)[1]
+	dir := t.TempDir()
+	stub := []byte("#!/bin/sh\nexit $STUB_STATUS\n")
+	if err := os.WriteFile(filepath.Join(dir, "pg_isready"), stub, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	check, err := parseCheckFlags("--check-command", script)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for status := range 3 {
+		t.Setenv("STUB_STATUS", strconv.Itoa(status))
+		err := check.Probe(t.Context())
+		if (err == nil) != (status == 0) || errors.Is(err, discovery.ErrWarning) {
+			t.Errorf("exit status %d: got %v", status, err)
+		}
+	}
+}
