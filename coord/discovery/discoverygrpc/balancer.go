@@ -1,54 +1,211 @@
 package discoverygrpc
 
 import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"math/rand/v2"
+	"sync"
+	"time"
+
 	"google.golang.org/grpc/balancer"
 	"google.golang.org/grpc/balancer/base"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/resolver"
 
 	"github.com/strata-coord/strata/coord/discovery"
 )
 
-// balancerName is that of the balancer in service configs.
+// balancerName identifies the balancer in service configs.
 const balancerName = "strata_discovery"
 
-// gRPC finds balancers by name, and takes them only before the first connection.
+// redialInterval is the longest time between connection attempts to a disconnected instance.
+const redialInterval = time.Second
+
+// gRPC looks up balancers by name, and requires them to be registered during initialization.
 func init() { //nolint:gochecknoinits // see above
-	balancer.Register(base.NewBalancerBuilder(balancerName, pickers{},
-		base.Config{HealthCheck: true}))
+	balancer.Register(balancerBuilder{})
 }
 
-// pickers makes a picker of the connections that are ready, after each change.
-type pickers struct{}
+type balancerBuilder struct{}
 
-// Build implements base.PickerBuilder.
-func (pickers) Build(info base.PickerBuildInfo) balancer.Picker {
-	p := &picker{conns: make(map[string]balancer.SubConn, len(info.ReadySCs))}
-	var all []discovery.Instance
-	var options []discovery.Option
-	for conn, c := range info.ReadySCs {
-		addr := c.Address.Addr
-		var i discovery.Instance
-		if s, ok := c.Address.Attributes.Value(serviceKey{}).(*service); ok {
-			options = s.options
-			if now, ok := (*s.now.Load())[addr]; ok {
-				i = now
+// Name implements balancer.Builder.
+func (balancerBuilder) Name() string { return balancerName }
+
+// Build implements balancer.Builder.
+func (balancerBuilder) Build(cc balancer.ClientConn, opts balancer.BuildOptions) balancer.Balancer {
+	ctx, stop := context.WithCancel(context.Background())
+	b := &serviceBalancer{cc: cc, opts: opts, stop: stop, wake: make(chan struct{}, 1),
+		resolution: new(resolution)}
+	b.work.Go(func() { b.run(ctx) })
+	return b
+}
+
+// serviceBalancer keeps a connection to each ready instance and spreads calls over them.
+//
+// gRPC's callbacks only record their input and wake run. That goroutine alone opens and closes
+// connections and publishes pickers, so a burst of state changes costs one picker.
+type serviceBalancer struct {
+	cc   balancer.ClientConn
+	opts balancer.BuildOptions
+	wake chan struct{}
+	stop context.CancelFunc
+	work sync.WaitGroup
+
+	mu          sync.Mutex
+	resolution  *resolution        // guarded by mu
+	addresses   []resolver.Address // guarded by mu; parallel to resolution.instances
+	resolverErr error              // guarded by mu
+}
+
+// UpdateClientConnState implements balancer.Balancer.
+func (b *serviceBalancer) UpdateClientConnState(s balancer.ClientConnState) error {
+	b.mu.Lock()
+	b.resolution, b.addresses = resolutionOf(s.ResolverState), s.ResolverState.Addresses
+	b.resolverErr = nil
+	b.mu.Unlock()
+	b.notify()
+	if len(s.ResolverState.Addresses) == 0 {
+		return balancer.ErrBadResolverState
+	}
+	return nil
+}
+
+// ResolverError implements balancer.Balancer.
+func (b *serviceBalancer) ResolverError(err error) {
+	b.mu.Lock()
+	b.resolverErr = err
+	b.mu.Unlock()
+	b.notify()
+}
+
+// UpdateSubConnState implements balancer.Balancer. It is never called: SubConns have listeners.
+func (*serviceBalancer) UpdateSubConnState(balancer.SubConn, balancer.SubConnState) {}
+
+// ExitIdle implements balancer.Balancer. The balancer is never idle.
+func (*serviceBalancer) ExitIdle() {}
+
+// Close implements balancer.Balancer.
+func (b *serviceBalancer) Close() {
+	b.stop()
+	b.work.Wait()
+}
+
+func (b *serviceBalancer) notify() {
+	select {
+	case b.wake <- struct{}{}:
+	default:
+	}
+}
+
+// run maintains the connections until ctx is done, and then closes them.
+func (b *serviceBalancer) run(ctx context.Context) {
+	var backends map[string]*backend
+	var current *picker
+	var redial <-chan time.Time // nil while all backends are connected
+	for {
+		due := false
+		select {
+		case <-b.wake:
+		case <-redial:
+			due, redial = true, nil
+		case <-ctx.Done():
+			for _, be := range backends {
+				be.closeExcept(nil)
+			}
+			return
+		}
+		b.mu.Lock()
+		res, addresses, resolverErr := b.resolution, b.addresses, b.resolverErr
+		b.mu.Unlock()
+		backends = b.reconcile(backends, res.instances, addresses)
+		for _, be := range backends {
+			if connected := be.maintain(due); !connected && redial == nil {
+				redial = time.After(redialInterval - rand.N(redialInterval/4))
 			}
 		}
-		// All of them get calls: also those that were kept.
-		i.ID, i.State = addr, discovery.Passing
-		p.conns[i.ID] = conn
-		all = append(all, i)
+		conns := readyConns(backends)
+		switch {
+		case len(conns) == 0:
+			current = nil
+			b.cc.UpdateState(unavailableState(backends, cmp.Or(res.err, resolverErr)))
+		case current == nil || current.source != res || !maps.Equal(current.conns, conns):
+			// A new picker restarts the rotation, so redials alone must not replace it.
+			current = newPicker(res, conns)
+			b.cc.UpdateState(balancer.State{ConnectivityState: connectivity.Ready, Picker: current})
+		}
 	}
-	if len(all) == 0 {
-		return base.NewErrPicker(balancer.ErrNoSubConnAvailable)
+}
+
+// reconcile returns a backend for each instance, by ID, and closes the other backends in old.
+func (b *serviceBalancer) reconcile(
+	old map[string]*backend, instances []discovery.Instance, addresses []resolver.Address,
+) map[string]*backend {
+	backends := make(map[string]*backend, len(instances))
+	for n := range instances {
+		id, address := instances[n].ID, addresses[n]
+		if backends[id] != nil {
+			continue
+		}
+		be := old[id]
+		if be != nil && be.address.Equal(address) {
+			delete(old, id)
+		} else {
+			be = &backend{parent: b, address: address}
+			be.dial()
+		}
+		backends[id] = be
 	}
-	p.set = discovery.NewSet(all, options...)
-	return p
+	for _, be := range old {
+		be.closeExcept(nil)
+	}
+	return backends
+}
+
+// readyConns returns the connections that can take calls, by instance ID.
+func readyConns(backends map[string]*backend) map[string]balancer.SubConn {
+	conns := make(map[string]balancer.SubConn, len(backends))
+	for id, be := range backends {
+		if be.ready != nil {
+			conns[id] = be.ready
+		}
+	}
+	return conns
+}
+
+// unavailableState returns the state of a channel without a ready connection. Calls wait while a
+// backend has not failed yet, and otherwise fail with Unavailable. emptyErr may explain why there
+// are no backends.
+func unavailableState(backends map[string]*backend, emptyErr error) balancer.State {
+	reason := cmp.Or(emptyErr, discovery.ErrNoInstance).Error()
+	for id, be := range backends {
+		if be.err == nil {
+			return balancer.State{ConnectivityState: connectivity.Connecting,
+				Picker: base.NewErrPicker(balancer.ErrNoSubConnAvailable)}
+		}
+		reason = "no instance is available: " + id + ": " + be.err.Error()
+	}
+	// The cause is not wrapped: a gRPC status in the chain would also fail WaitForReady calls.
+	return balancer.State{ConnectivityState: connectivity.TransientFailure,
+		Picker: base.NewErrPicker(errors.New(reason))}
 }
 
 // picker chooses among connections as a discovery.Set chooses among instances.
 type picker struct {
-	set   *discovery.Set
-	conns map[string]balancer.SubConn // by address
+	source *resolution
+	set    *discovery.Set
+	conns  map[string]balancer.SubConn // by instance ID
+}
+
+func newPicker(res *resolution, conns map[string]balancer.SubConn) *picker {
+	connected := make([]discovery.Instance, 0, len(conns))
+	for n := range res.instances {
+		if conns[res.instances[n].ID] != nil {
+			connected = append(connected, res.instances[n])
+		}
+	}
+	return &picker{source: res, set: discovery.NewSet(connected, res.options...), conns: conns}
 }
 
 // Pick implements balancer.Picker.

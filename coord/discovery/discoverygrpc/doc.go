@@ -4,6 +4,7 @@
 //	conn, err := grpc.NewClient("strata:///services/api",
 //		grpc.WithResolvers(&discoverygrpc.Builder{Node: node}), credentials)
 //
-// The client has a connection to each instance that gets calls. Calls are spread by weight, zone or
-// load, as [discovery.Watcher.Pick] does it.
+// The client connects to each ready instance and redials a disconnected one every second. Calls are
+// spread by weight, zone or load, as by [discovery.Watcher.Pick]. If no instance is ready, calls
+// fail with codes.Unavailable.
 package discoverygrpc

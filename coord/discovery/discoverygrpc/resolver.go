@@ -1,12 +1,14 @@
 package discoverygrpc
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"path"
 	"sync"
-	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc/attributes"
 	"google.golang.org/grpc/resolver"
@@ -16,10 +18,21 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
+const (
+	// retryInterval is the longest pause before a refused read of the service is retried.
+	retryInterval = time.Second
+	// resumeTimeout is how long a channel that leaves idle mode waits for the cluster before it
+	// uses the last known set.
+	resumeTimeout = time.Second
+)
+
 // Scheme is that of the targets: strata:///services/api.
 const Scheme = "strata"
 
-// Builder is a resolver.Builder for services. Its fields must not change once it is in use.
+// Builder is a resolver.Builder for services. It must not be changed or copied once it is in use.
+//
+// gRPC closes the resolver of an idle channel. The Builder therefore keeps the last known set of
+// each service, for channels that leave idle mode while the service cannot be read.
 //
 // For TLS, servers need a certificate for the last part of the target, such as "api", unless the
 // client has another name by grpc.WithAuthority.
@@ -34,6 +47,8 @@ type Builder struct {
 	// ServiceConfig is that of the connections, as JSON: for retries, for example. It counts in the
 	// place of grpc.WithDefaultServiceConfig. Empty: none.
 	ServiceConfig string
+
+	lastKnown sync.Map // *discovery.Set by service path
 }
 
 var _ resolver.AuthorityOverrider = (*Builder)(nil)
@@ -53,91 +68,208 @@ func (b *Builder) Build(
 		return nil, fmt.Errorf("resolve %s: want a target like %s:///services/api: %w", &t.URL,
 			Scheme, tiers.ErrBadArguments)
 	}
-	config, err := b.config(conn)
-	if err != nil {
+	r := &serviceResolver{builder: b, dir: t.URL.Path, conn: conn}
+	var err error
+	if r.config, r.emptyConfig, err = b.parseConfigs(conn); err != nil {
 		return nil, fmt.Errorf("resolve %s: %w", &t.URL, err)
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	s := &service{options: b.Options, port: b.Port, stop: stop}
-	s.work.Go(func() { s.follow(ctx, b.Node, t.URL.Path, conn, config) })
-	return s, nil
+	r.stop = stop
+	r.work.Go(func() { r.run(ctx) })
+	return r, nil
 }
 
-// config adds the balancer to the service config.
-func (b *Builder) config(conn resolver.ClientConn) (*serviceconfig.ParseResult, error) {
-	config := make(map[string]any)
+// parseConfigs returns the service configs for a service with and without ready instances. The
+// second always selects this package's balancer, because other policies hide the resolver's error.
+func (b *Builder) parseConfigs(
+	conn resolver.ClientConn,
+) (config, emptyConfig *serviceconfig.ParseResult, err error) {
+	const policyKey = "loadBalancingConfig"
+	var fields map[string]any
 	if b.ServiceConfig != "" {
-		if err := json.Unmarshal([]byte(b.ServiceConfig), &config); err != nil {
-			return nil, fmt.Errorf("Builder.ServiceConfig is no JSON object: %w", err)
+		if err := json.Unmarshal([]byte(b.ServiceConfig), &fields); err != nil {
+			return nil, nil, fmt.Errorf("Builder.ServiceConfig is not a JSON object: %w", err)
 		}
 	}
-	if _, own := config["loadBalancingConfig"]; !own {
-		config["loadBalancingConfig"] = []any{map[string]any{balancerName: struct{}{}}}
+	if fields == nil {
+		fields = make(map[string]any)
 	}
-	text, err := json.Marshal(config)
+	_, customPolicy := fields[policyKey]
+	fields[policyKey] = []any{map[string]any{balancerName: struct{}{}}}
+	text, err := json.Marshal(fields)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	result := conn.ParseServiceConfig(string(text))
-	return result, result.Err
+	emptyConfig = conn.ParseServiceConfig(string(text))
+	if config = emptyConfig; customPolicy {
+		config = conn.ParseServiceConfig(b.ServiceConfig)
+	}
+	return config, emptyConfig, cmp.Or(config.Err, emptyConfig.Err)
 }
 
-// service is the resolver of one connection. Its addresses lead the balancer back to it.
-type service struct {
-	options []discovery.Option
-	port    string // see Builder
-	stop    context.CancelFunc
-	work    sync.WaitGroup
+// serviceResolver sends the ready instances of a service to one channel.
+type serviceResolver struct {
+	builder             *Builder
+	dir                 string
+	conn                resolver.ClientConn
+	config, emptyConfig *serviceconfig.ParseResult // see Builder.parseConfigs
 
-	now atomic.Pointer[map[string]discovery.Instance] // who gets calls, by address
+	stop context.CancelFunc
+	work sync.WaitGroup
 }
 
-// follow tells conn of the instances until ctx ends.
-func (s *service) follow(
-	ctx context.Context, node discovery.Reader, dir string, conn resolver.ClientConn,
-	config *serviceconfig.ParseResult,
-) {
-	w, err := discovery.Follow(ctx, node, dir, s.options...)
-	if err != nil {
-		if ctx.Err() == nil {
-			conn.ReportError(err)
-		}
+// run follows the service until ctx is done.
+func (r *serviceResolver) run(ctx context.Context) {
+	w := r.follow(ctx)
+	if w == nil {
 		return
 	}
 	defer w.Close()
-	told := false // conn has had addresses
 	for change := range w.Changes(ctx) {
-		now := make(map[string]discovery.Instance)
-		state := resolver.State{ServiceConfig: config}
-		for i := range change.Set.Ready() {
-			addr := i.AddrOf(s.port)
-			if _, twice := now[addr]; addr == "" || twice {
-				continue
-			}
-			now[addr] = *i
-			state.Addresses = append(state.Addresses, resolver.Address{
-				Addr: addr, Attributes: attributes.New(serviceKey{}, s),
-			})
+		r.builder.lastKnown.Store(r.dir, change.Set)
+		r.publish(r.resolve(change.Set))
+	}
+}
+
+// follow opens a watcher, or returns nil when ctx is done. It retries failures itself, because gRPC
+// never rebuilds the resolver of an active channel.
+func (r *serviceResolver) follow(ctx context.Context) *discovery.Watcher {
+	for {
+		w, err := r.tryFollow(ctx)
+		if err == nil || ctx.Err() != nil {
+			return w
 		}
-		s.now.Store(&now)
-		if len(now) > 0 || told {
-			told = true
-			_ = conn.UpdateState(state) // an error asks for another look: changes come by themselves
-		}
-		if len(now) == 0 && ctx.Err() == nil {
-			conn.ReportError(fmt.Errorf("%s: %w", dir, discovery.ErrNoInstance))
+		r.publishFallback(err)
+		select {
+		case <-time.After(retryInterval - rand.N(retryInterval/4)):
+		case <-ctx.Done():
+			return nil
 		}
 	}
 }
 
-// ResolveNow implements resolver.Resolver. Changes come by themselves.
-func (*service) ResolveNow(resolver.ResolveNowOptions) {}
-
-// Close implements resolver.Resolver.
-func (s *service) Close() {
-	s.stop()
-	s.work.Wait()
+// tryFollow calls discovery.Follow, which blocks while the cluster is unreachable. If the service
+// has been read before, calls are held up for no longer than resumeTimeout.
+func (r *serviceResolver) tryFollow(ctx context.Context) (*discovery.Watcher, error) {
+	if r.lastKnown() != nil {
+		returned := make(chan struct{})
+		var fallback sync.WaitGroup
+		defer fallback.Wait() // the fallback must not overwrite a newer set
+		defer close(returned)
+		fallback.Go(func() {
+			select {
+			case <-returned:
+			case <-time.After(resumeTimeout):
+				r.publishFallback(fmt.Errorf("no response from the cluster within %v: %w",
+					resumeTimeout, tiers.ErrUnavailable))
+			}
+		})
+	}
+	return discovery.Follow(ctx, r.builder.Node, r.dir, r.builder.Options...)
 }
 
-// serviceKey is that of the service in an address's attributes.
-type serviceKey struct{}
+// lastKnown returns the latest set that any resolver of the Builder has seen, or nil.
+func (r *serviceResolver) lastKnown() *discovery.Set {
+	value, _ := r.builder.lastKnown.Load(r.dir)
+	set, _ := value.(*discovery.Set)
+	return set
+}
+
+// publishFallback publishes the last known set, or else the reason why the service cannot be read.
+func (r *serviceResolver) publishFallback(cause error) {
+	res := &resolution{}
+	if set := r.lastKnown(); set != nil && !failsClosed(set) {
+		res = r.resolve(set)
+	}
+	if len(res.instances) == 0 {
+		res.err = fmt.Errorf("resolve %s: %w", r.dir, cause)
+	}
+	r.publish(res)
+}
+
+// resolve returns the ready instances of set that have the Builder's port.
+func (r *serviceResolver) resolve(set *discovery.Set) *resolution {
+	res := &resolution{options: r.builder.Options}
+	seen := make(map[string]bool)
+	for i := range set.Ready() {
+		addr := i.AddrOf(r.builder.Port)
+		if addr == "" || seen[addr] {
+			continue
+		}
+		seen[addr] = true
+		res.instances = append(res.instances, pickable(addr, i))
+	}
+	if len(res.instances) > 0 {
+		return res
+	}
+	_, err := set.Pick()
+	if err == nil {
+		err = fmt.Errorf("no ready instance has an address for port %q: %w", r.builder.Port,
+			discovery.ErrNoInstance)
+	}
+	res.err = fmt.Errorf("resolve %s: %w", r.dir, err)
+	return res
+}
+
+// publish sends res to the channel. An empty address list closes the channel's connections, whereas
+// an error alone would leave them in use.
+func (r *serviceResolver) publish(res *resolution) {
+	state := resolver.State{
+		ServiceConfig: r.config, Attributes: attributes.New(resolutionKey{}, res),
+	}
+	for n := range res.instances {
+		state.Addresses = append(state.Addresses, resolver.Address{Addr: res.instances[n].ID})
+	}
+	if res.err != nil {
+		state.ServiceConfig = r.emptyConfig
+	}
+	_ = r.conn.UpdateState(state) // an error requests polling, which the watch makes unnecessary
+	if res.err != nil {
+		r.conn.ReportError(res.err) // for channels that ignore the resolver's service config
+	}
+}
+
+// ResolveNow implements resolver.Resolver. It does nothing, because changes are pushed.
+func (*serviceResolver) ResolveNow(resolver.ResolveNowOptions) {}
+
+// Close implements resolver.Resolver.
+func (r *serviceResolver) Close() {
+	r.stop()
+	r.work.Wait()
+}
+
+// resolution is the resolver's input to the balancer. It is immutable once published.
+type resolution struct {
+	// instances is parallel to resolver.State.Addresses. It is not stored in the addresses, which
+	// gRPC replaces when it connects through a proxy.
+	instances []discovery.Instance
+	options   []discovery.Option
+	err       error // why instances is empty
+}
+
+// resolutionKey is the key of a *resolution in resolver.State.Attributes.
+type resolutionKey struct{}
+
+// resolutionOf returns the resolution in state. Addresses from another resolver get equal weights.
+func resolutionOf(state resolver.State) *resolution {
+	res, ok := state.Attributes.Value(resolutionKey{}).(*resolution)
+	if ok && len(res.instances) == len(state.Addresses) {
+		return res
+	}
+	res = new(resolution)
+	for _, address := range state.Addresses {
+		res.instances = append(res.instances, pickable(address.Addr, new(discovery.Instance)))
+	}
+	return res
+}
+
+// pickable returns a passing instance with the ID addr and the fields of i that affect balancing.
+func pickable(addr string, i *discovery.Instance) discovery.Instance {
+	return discovery.Instance{ID: addr, Addr: addr, Weight: i.Weight, Zone: i.Zone, Load: i.Load}
+}
+
+// failsClosed reports whether the service forbids the use of a stale set.
+func failsClosed(set *discovery.Set) bool {
+	policy, ok := any(set).(interface{ FailClosed() bool })
+	return ok && policy.FailClosed()
+}
