@@ -166,6 +166,9 @@ func (t *Transport) beginAttempt(tried []string) (*attempt, error) {
 	set := t.Service.Set()
 	first, err := set.Pick()
 	if err != nil {
+		if set.Err() != nil {
+			err = fmt.Errorf("%w: %w", err, set.Err())
+		}
 		return nil, err
 	}
 	hasPort := func(i *Instance) bool { return i.AddrOf(t.Port) != "" }

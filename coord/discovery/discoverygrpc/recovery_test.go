@@ -21,7 +21,9 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/strata-coord/strata/coord/discovery/discoverygrpc"
+	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
 // The tests in this file run on fake time. synctest fails them if a goroutine outlives the channel.
@@ -120,14 +122,7 @@ func (x *fixture) unregister() {
 		Path: dir + "/" + x.instance.addr, Version: tiers.AnyVersion}}}); err != nil {
 		x.t.Fatal(err)
 	}
-}
-
-// drainAndUnregister removes the instance in an orderly way, and leaves its server running.
-func (x *fixture) drainAndUnregister() {
-	x.put(x.t, x.instance, `,"state":"draining"`)
-	advance(time.Second)
-	x.unregister()
-	advance(time.Second)
+	synctest.Wait()
 }
 
 func (x *fixture) call(timeout time.Duration) error {
@@ -248,8 +243,33 @@ func TestLastKnownSetSurvivesIdleMode(t *testing.T) {
 		}
 		x.tier.SetUnavailable(nil)
 		advance(2 * time.Second)
-		x.drainAndUnregister()
+		x.unregister()
 		x.wantUnavailable(dir)
+	})
+}
+
+func TestRetainedInstanceSurvivesIdleMode(t *testing.T) {
+	t.Parallel()
+	withFixture(t, "", func(t *testing.T, x *fixture) {
+		x.unregister()
+		sessions := memtier.NewSessions(x.tier, time.Second, time.Minute)
+		defer sessions.Stop()
+		s, err := session.Open(t.Context(), sessions.Tier(), sessions, 10*time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close(t.Context())
+		if _, err := tiers.Do(t.Context(), sessions.Tier(), tiers.Txn{Session: s.ID(),
+			Ops: []tiers.Op{{Kind: tiers.OpCreate, Path: dir + "/a:1", Mode: tiers.Ephemeral,
+				Data: []byte(`{"addr":"a:1"}`), ACL: tiers.OpenACL}}}); err != nil {
+			t.Fatal(err)
+		}
+		x.wantSuccess(time.Second)
+		sessions.End(s.ID())
+		advance(time.Second)
+		x.wantSuccess(time.Second)
+		x.enterIdle()
+		x.wantSuccess(time.Second)
 	})
 }
 
@@ -258,8 +278,10 @@ func TestEmptySetStopsCalls(t *testing.T) {
 	for _, config := range []string{"", `{"loadBalancingConfig":[{"round_robin":{}}]}`} {
 		withFixture(t, config, func(t *testing.T, x *fixture) {
 			x.wantSuccess(time.Second)
-			x.drainAndUnregister()
+			x.put(t, x.instance, `,"state":"draining"`)
+			advance(time.Second)
 			x.wantUnavailable(dir)
+			x.unregister()
 
 			// The empty set is the last known one.
 			x.enterIdle()
@@ -272,7 +294,7 @@ func TestEmptySetStopsCalls(t *testing.T) {
 
 			// A removal during idle mode applies to the first call.
 			x.enterIdle()
-			x.drainAndUnregister()
+			x.unregister()
 			x.wantUnavailable(dir)
 		})
 	}

@@ -178,7 +178,7 @@ func (r *serviceResolver) lastKnown() *discovery.Set {
 // publishFallback publishes the last known set, or else the reason why the service cannot be read.
 func (r *serviceResolver) publishFallback(cause error) {
 	res := &resolution{}
-	if set := r.lastKnown(); set != nil && !failsClosed(set) {
+	if set := r.lastKnown(); set != nil && !set.FailClosed() {
 		res = r.resolve(set)
 	}
 	if len(res.instances) == 0 {
@@ -206,6 +206,9 @@ func (r *serviceResolver) resolve(set *discovery.Set) *resolution {
 	if err == nil {
 		err = fmt.Errorf("no ready instance has an address for port %q: %w", r.builder.Port,
 			discovery.ErrNoInstance)
+	}
+	if set.Err() != nil {
+		err = fmt.Errorf("%w: %w", err, set.Err())
 	}
 	res.err = fmt.Errorf("resolve %s: %w", r.dir, err)
 	return res
@@ -266,10 +269,4 @@ func resolutionOf(state resolver.State) *resolution {
 // pickable returns a passing instance with the ID addr and the fields of i that affect balancing.
 func pickable(addr string, i *discovery.Instance) discovery.Instance {
 	return discovery.Instance{ID: addr, Addr: addr, Weight: i.Weight, Zone: i.Zone, Load: i.Load}
-}
-
-// failsClosed reports whether the service forbids the use of a stale set.
-func failsClosed(set *discovery.Set) bool {
-	policy, ok := any(set).(interface{ FailClosed() bool })
-	return ok && policy.FailClosed()
 }

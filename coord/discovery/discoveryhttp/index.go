@@ -3,6 +3,7 @@ package discoveryhttp
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"strconv"
 	"sync"
 	"time"
 
@@ -37,7 +38,8 @@ func hashInstance(i *discovery.Instance) uint64 {
 	if i.State == discovery.Unreachable {
 		by, why = "", ""
 	}
-	return hashFields(i.ID, string(i.Data), i.State.String(), by, why)
+	return hashFields(i.ID, string(i.Data), i.State.String(), strconv.FormatBool(i.Ready()), by,
+		why)
 }
 
 func hashFields(fields ...string) uint64 {
