@@ -48,7 +48,7 @@ func TestMarked(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.leave()
-		c.put("other")
+		c.put("other:1")
 		w := c.watch(t)
 		defer w.Close()
 		var p patient
@@ -258,7 +258,7 @@ func TestDrain(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.leave()
-		c.put("other")
+		c.put("other:1")
 		w := c.watch(t)
 		defer w.Close()
 		var p patient
@@ -278,12 +278,12 @@ func TestDrain(t *testing.T) {
 		if got := state(w, "a:1"); got != `draining by "": it ends` {
 			t.Errorf("while it drains: %s", got)
 		}
-		want(t, w, "a:1 other")
+		want(t, w, "a:1 other:1")
 		if got := calls(t, w.Set()); len(got) != 1 {
 			t.Errorf("calls go to %v", got)
 		}
 		pass(200 * time.Millisecond)
-		want(t, w, "other")
+		want(t, w, "other:1")
 		if err := <-done; !errors.Is(err, errSick) {
 			t.Errorf("Drain = %v", err)
 		}

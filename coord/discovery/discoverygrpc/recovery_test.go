@@ -21,9 +21,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/strata-coord/strata/coord/discovery/discoverygrpc"
-	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
 // The tests in this file run on fake time. synctest fails them if a goroutine outlives the channel.
@@ -252,21 +250,21 @@ func TestRetainedInstanceSurvivesIdleMode(t *testing.T) {
 	t.Parallel()
 	withFixture(t, "", func(t *testing.T, x *fixture) {
 		x.unregister()
-		sessions := memtier.NewSessions(x.tier, time.Second, time.Minute)
-		defer sessions.Stop()
-		s, err := session.Open(t.Context(), sessions.Tier(), sessions, 10*time.Second)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer s.Close(t.Context())
-		if _, err := tiers.Do(t.Context(), sessions.Tier(), tiers.Txn{Session: s.ID(),
-			Ops: []tiers.Op{{Kind: tiers.OpCreate, Path: dir + "/a:1", Mode: tiers.Ephemeral,
-				Data: []byte(`{"addr":"a:1"}`), ACL: tiers.OpenACL}}}); err != nil {
-			t.Fatal(err)
+		for _, op := range []tiers.Op{
+			{Kind: tiers.OpOpenSession, Path: dir, Timeout: 10 * time.Second},
+			{Kind: tiers.OpCreate, Path: dir + "/a:1", Mode: tiers.Ephemeral, ACL: tiers.OpenACL},
+		} {
+			txn := tiers.Txn{Session: 1, Ops: []tiers.Op{op}}
+			if _, err := tiers.Do(t.Context(), x.tier, txn); err != nil {
+				t.Fatal(err)
+			}
 		}
 		x.wantSuccess(time.Second)
-		sessions.End(s.ID())
-		advance(time.Second)
+		advance(time.Minute)
+		_, err := x.tier.Read(t.Context(), tiers.Query{Path: dir + "/a:1", Want: tiers.WantStat})
+		if !errors.Is(err, tiers.ErrNoNode) {
+			t.Fatalf("the session has not expired: %v", err)
+		}
 		x.wantSuccess(time.Second)
 		x.enterIdle()
 		x.wantSuccess(time.Second)
