@@ -1,7 +1,11 @@
 package discovery
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
 	"net/url"
+	"time"
 
 	"github.com/strata-coord/strata/tiers"
 )
@@ -16,10 +20,66 @@ func settingsPath(dir string) string { return settingsRoot + "/" + url.PathEscap
 // is the default, and a value is never modified once it is shared.
 type settings struct {
 	failClosed bool
+	drains     map[string]drainRecord // by drainKey
 }
 
-// parseSettings decodes the data of a settings znode.
-func parseSettings([]byte) *settings { return new(settings) }
+// settingsDocument is the data of a settings znode.
+type settingsDocument struct {
+	FailClosed bool                   `json:"fail_closed,omitempty"`
+	Drains     map[string]drainRecord `json:"drains,omitempty"`
+}
+
+// drainRecord is a durable drain.
+type drainRecord struct {
+	// ID is set only if the service is world-readable, because settings are public.
+	ID    string    `json:"id,omitempty"`
+	Since time.Time `json:"since"`
+	By    string    `json:"by,omitempty"`
+	Why   string    `json:"why,omitempty"`
+}
+
+// drainKey identifies an instance in the settings without disclosing its ID.
+func drainKey(id string) string {
+	sum := sha256.Sum256([]byte(id))
+	return "sha256:" + hex.EncodeToString(sum[:16])
+}
+
+// parseSettings decodes the data of a settings znode. Empty data yields the defaults. Malformed
+// data yields the fail-closed policy and the drains that could be decoded: callers get no stale
+// instances, and registered instances stay available.
+func parseSettings(data []byte) *settings {
+	var doc settingsDocument
+	if len(data) > 0 && json.Unmarshal(data, &doc) != nil {
+		doc.FailClosed = true
+	}
+	return &settings{failClosed: doc.FailClosed, drains: doc.Drains}
+}
+
+func (s *settings) isDefault() bool { return !s.failClosed && len(s.drains) == 0 }
 
 // apply returns i as callers see it: i itself, or a draining copy if an operator has drained it.
-func (s *settings) apply(i *Instance) *Instance { return i }
+func (s *settings) apply(i *Instance) *Instance {
+	if i == nil || len(s.drains) == 0 {
+		return i
+	}
+	d, ok := s.drains[drainKey(i.ID)]
+	if !ok || d.overriddenBy(i) {
+		return i
+	}
+	drained := *i
+	drained.State, drained.Since = Draining, d.Since
+	drained.By, drained.Why = short(d.By, maxBy), short(d.Why, maxWhy)
+	return &drained
+}
+
+// overriddenBy reports whether the data of i holds a later operator mark that returns the instance
+// to service. That is how a drain is lifted without a quorum, or by release 0.2.0.
+func (d *drainRecord) overriddenBy(i *Instance) bool {
+	// The fields of i may be a watcher's own, such as a default for Since.
+	stored, _ := decode(i.ID, i.Data)
+	return stored.markedByOperator() && stored.State.TakesCalls() && stored.Since.After(d.Since)
+}
+
+// markedByOperator reports whether the state was set by [Mark] rather than by the instance's
+// process or its check. Only FormStrata stores this.
+func (i *Instance) markedByOperator() bool { return i.By != "" && i.By != byCheck }
