@@ -87,6 +87,8 @@ func TestChangesOfThePage(t *testing.T) {
 		{"ann", "DELETE", "/v1/tree?path=/x", "https://evil.example", 403, "another site"},
 		{"app", "PUT", "/v1/services/api/a", "", 200, "by app"},
 		{"app", "PUT", "/v1/services/api/a/drain", "", 403, "change"},
+		{"app", "PUT", "/v1/services/api/-/policy", "", 403, "change"},
+		{"app", "DELETE", "/v1/services/api", "", 403, "change"},
 		{"ann", "PUT", "/v1/services/api/a/drain", "", 200, "by ann"},
 	} {
 		r, err := http.NewRequestWithContext(t.Context(), x.method, s.URL+x.path, nil)

@@ -107,6 +107,8 @@ func (h handler) paths(metrics http.Handler) []path {
 		// Who only registers takes no others out of use.
 		public("PUT /v1/services/{service}/{id}/drain", always(Changes), services),
 		public("DELETE /v1/services/{service}/{id}/drain", always(Changes), services),
+		public("PUT /v1/services/{service}/-/policy", always(Changes), services),
+		public("DELETE /v1/services/{service}", always(Changes), services),
 	}
 }
 

@@ -70,10 +70,11 @@ func (c *checked) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	txn.Checked = 0
 	for i := range txn.Ops {
 		op := &txn.Ops[i]
-		if op.Kind != tiers.OpSetData && op.Kind != tiers.OpCreate {
-			continue
+		var known tiers.Zxid
+		err := c.authorizeServiceSettings(ctx, op, txn.Caller)
+		if err == nil && (op.Kind == tiers.OpSetData || op.Kind == tiers.OpCreate) {
+			known, err = c.check(op)
 		}
-		known, err := c.check(op)
 		if err != nil {
 			err = &tiers.OpError{Op: op.Kind.String(), Path: op.Path, Err: err}
 			return tiers.Completed(tiers.Receipt{

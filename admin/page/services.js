@@ -12,16 +12,37 @@ let wanted = "",
   among = ""; // what is looked for: a service, an instance
 let answer; // that of /v1/services
 let service; // the one that is looked at
+let settings; // its policy and drains; undefined if they could not be read
 
 const read = seldom(1500, async (like) => {
   answer = await ask(query("/v1/services", {counts: true, like}));
 });
+
+// Settings can change without a new index, as when a drain of an unregistered instance is lifted.
+// The instances are shown without waiting for them, because they are slow without a quorum.
+let readingSettings = false;
+const readSettings = seldom(1500, async (name) => {
+  if (readingSettings) return;
+  readingSettings = true;
+  settings = await ask(serviceAt(name) + "/-/settings").catch(() => undefined);
+  readingSettings = false;
+  page.draw();
+});
+
+// change sends a request that modifies a service, and returns the text of the response.
+async function change(path, method) {
+  const text = await ask(path, {method});
+  read.soon();
+  readSettings.soon();
+  return text;
+}
 
 export async function load(place = {rest: ""}) {
   await read(wanted);
   const name = place.rest;
   if (!name) return;
   if (service?.service !== name) among = "";
+  readSettings(name);
   const known = answer.counts?.find((c) => c.service === name);
   if (service?.service === name && known?.index === service.index) return; // nothing has changed
   const found = await ask(serviceAt(name));
@@ -40,6 +61,18 @@ export function unasked() {
 const search = typing(() => page.look());
 
 const kinds = {passing: "good", warning: "warn", starting: "warn", draining: "warn"};
+
+// ruleTexts explain why a service's instances may differ from the registered ones.
+const ruleTexts = {
+  "kept-lost": {
+    short: "retained after a mass loss",
+    long: "Most instances vanished at once, so callers keep using them.",
+  },
+  "kept-cut": {
+    short: "partitioned from the cluster",
+    long: "This server is partitioned from the cluster, so its list of instances may be stale.",
+  },
+};
 
 const health = (c) => (c.error || !c.ready ? "bad" : c.ready < c.instances ? "warn" : "good");
 const rank = {bad: 0, warn: 1, good: 2};
@@ -67,7 +100,7 @@ export const row = (c) =>
           (c.instances
             ? `${number(c.ready)} of ${number(c.instances)} take calls`
             : "no instances"),
-        c.rule && c.rule !== "live" && ", kept from before",
+        ruleTexts[c.rule] && ", " + ruleTexts[c.rule].short,
       ),
     ),
   );
@@ -80,12 +113,12 @@ function drain(i, undo) {
     word: undo ? "Give it back" : "Drain",
     body: () =>
       undo
-        ? h("p", {}, `Callers of ${name} use it again, if its check says that it is well.`)
+        ? h("p", {}, `Callers of ${name} use it again if it is registered and healthy.`)
         : [
             h(
               "p",
               {},
-              `Callers of ${name} begin no new calls there. It finishes those that it has.`,
+              `Callers of ${name} send it no new calls until you give it back, even if it restarts.`,
             ),
             h(
               "label",
@@ -99,9 +132,83 @@ function drain(i, undo) {
               }),
             ),
           ],
-    act: () =>
-      ask(query(serviceAt(name, i.id) + "/drain", {why}), {method: undo ? "DELETE" : "PUT"}),
+    act: () => change(query(serviceAt(name, i.id) + "/drain", {why}), undo ? "DELETE" : "PUT"),
   });
+}
+
+const policyTexts = {
+  "fail-open": "Callers keep the last known instances after a mass loss or during a partition.",
+  "fail-closed": "Callers get no instance rather than a stale one.",
+};
+
+function setPolicy(policy) {
+  const name = service.service;
+  confirm({
+    title: `Make ${name} ${policy}?`,
+    word: "Set policy",
+    body: () => h("p", {}, policyTexts[policy]),
+    act: () => change(query(serviceAt(name) + "/-/policy", {policy}), "PUT"),
+  });
+}
+
+function removeService() {
+  const name = service.service;
+  confirm({
+    title: `Remove ${name}?`,
+    word: "Remove",
+    danger: true,
+    body: () => h("p", {}, "Callers drop its dead instances. Its policy and drains are deleted."),
+    act: () => change(serviceAt(name), "DELETE").then(() => `${name} was removed`),
+  });
+}
+
+function removeInstance(i) {
+  const name = service.service;
+  confirm({
+    title: `Remove ${i.id}?`,
+    word: "Remove",
+    danger: true,
+    body: () => h("p", {}, `Callers of ${name} drop it until it registers again.`),
+    act: () => change(serviceAt(name, i.id), "DELETE").then(() => `${i.id} was removed`),
+  });
+}
+
+// controls shows the policy and the actions on the whole service.
+function controls() {
+  const policy = settings?.service === service.service && settings.policy;
+  const other = policy === "fail-open" ? "fail-closed" : "fail-open";
+  return [
+    policy && h("p", {id: "policy"}, `Policy: ${policy}. `, soft(policyTexts[policy])),
+    mayChange() &&
+      h(
+        "p",
+        {class: "actions"},
+        policy && button(`Make ${other}`, () => setPolicy(other)),
+        service.instances.every((i) => i.retained) && button("Remove service", removeService),
+      ),
+  ];
+}
+
+// unlistedDrains shows the drains that no row of a draining instance represents.
+function unlistedDrains() {
+  if (settings?.service !== service.service) return undefined;
+  const listed = new Set(service.instances.filter((i) => i.state === "draining").map((i) => i.id));
+  const drains = settings.drains.filter((d) => !listed.has(d.id));
+  const drainRow = (d) =>
+    h(
+      "li",
+      {key: d.id, class: "row"},
+      h("span", {class: "wide"}, d.id, h("div", {class: "soft"}, d.why, d.by && ` (${d.by})`)),
+      soft(when(d.since)),
+      mayChange() && button("Give back", () => drain(d, true)),
+    );
+  return (
+    drains.length > 0 && [
+      h("h3", {}, "Other recorded drains"),
+      h("ul", {id: "drains", class: "rows"}, drains.slice(0, shownRows).map(drainRow)),
+      more(drains.length - shownRows, "see strata services drains"),
+    ]
+  );
 }
 
 const instance = (i) =>
@@ -125,6 +232,7 @@ const instance = (i) =>
       (i.state === "draining"
         ? button("Give back", () => drain(i, true))
         : button("Drain", () => drain(i))),
+    mayChange() && i.retained && button("Remove", () => removeInstance(i)),
   );
 
 function instances() {
@@ -132,7 +240,7 @@ function instances() {
   const worst = found.toSorted((a, b) => a.ready - b.ready); // those of one kind stay sorted by id
   return [
     service.rule !== "live" &&
-      h("p", {class: "problem"}, service.rule_why || "This is what was last known."),
+      h("p", {class: "problem"}, ruleTexts[service.rule]?.long, " ", soft(service.rule_why)),
     service.instances.length > 10 &&
       finder("among", "Find an instance", among, (text) => {
         among = text;
@@ -171,7 +279,9 @@ export function view(place) {
         "service",
         service.service,
         h("p", {class: "soft"}, count(service.instances.length, "instance")),
+        controls(),
         instances(),
+        unlistedDrains(),
       ),
   );
 }

@@ -56,9 +56,8 @@ the service has no instances, 1 for any other failure.`,
   strata services drain api 10.0.0.5:9090 --why "a new disk"`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 {
-				return fmt.Errorf("%q is no command of \"strata services\": there are register "+
-					"and drain",
-					args[0])
+				return fmt.Errorf("%q is no command of \"strata services\": there are register, "+
+					"drain, drains, policy and remove", args[0])
 			}
 			return nil
 		},
@@ -87,7 +86,8 @@ the service has no instances, 1 for any other failure.`,
 	loginFlag(cmd.PersistentFlags(), &c.login)
 	cmd.Flags().StringVarP(&c.output, "output", "o", "text", "`FORMAT`: text or json")
 	cmd.Flags().BoolVarP(&c.watch, "watch", "w", false, "go on with each change")
-	cmd.AddCommand(newServicesRegister(c), newServicesDrain(c))
+	cmd.AddCommand(newServicesRegister(c), newServicesDrain(c), newServicesDrains(c),
+		newServicesPolicy(c))
 	return cmd
 }
 

@@ -101,9 +101,9 @@ func TestServicesCommands(t *testing.T) {
 			t.Fatal(errs)
 		}
 	}
-	is(0, `c is registered in the form "curator"`, "drain", "web", "c")
+	is(0, "c drains", "drain", "web", "c")
 	is(0, "c   c:1      draining", "web")
-	is(1, "its data is in no form that has states", "drain", "web", "d")
+	is(0, "d drains", "drain", "web", "d")
 	ill.Store(true)
 	register.says("strata: not registered a at /services/api: check http://" + addr +
 		"/healthz: answered 500")
@@ -134,7 +134,7 @@ func TestServicesCommands(t *testing.T) {
 func TestServicesMistakes(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]string{
-		"services a b":              "there are register and drain",
+		"services a b":              "there are register, drain",
 		"services -w":               "wants the NAME",
 		"services a//b":             "no name of a service",
 		"services -o xml":           "want text or json",
@@ -148,8 +148,9 @@ func TestServicesMistakes(t *testing.T) {
 		"services register api a:1 --port admin=x":                      `"admin=x": want NAME=NUMBER`,
 		"services register api a:1 --check-every 5":                     "want a duration with its unit",
 		"services register api a:1 --check-tcp --check-service x":       "is for --check-grpc",
-		"services drain api": "something is missing",
-		"register api a:1":   "strata services register",
+		"services policy api closed":                                    "want fail-open or fail-closed",
+		"services drain api":                                            "something is missing",
+		"register api a:1":                                              "strata services register",
 	} {
 		code, _, errs := command("", strings.Fields(args)...)
 		if code != 1 || !strings.Contains(errs, want) || strings.Count(errs, "\n") != 1 {

@@ -6,8 +6,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // drainTime bounds how long the end of an agent waits for the cluster.
@@ -22,13 +24,27 @@ type services struct {
 func (s *services) begin(node discoveryhttp.Node, options []discovery.Option) error {
 	// Half of the connections are left for those who don't wait.
 	h, err := discoveryhttp.New(discoveryhttp.Config{Node: node,
-		MaxWaiting: adminConnections() / 2, Options: options,
+		MaxWaiting: adminConnections() / 2, Options: options, Operator: operatorAt(node),
 		Caller: func(r *http.Request) string { return callerOf(r).ID }})
 	if err != nil {
 		return err
 	}
 	s.handler.Store(h)
 	return nil
+}
+
+// operatorAt returns the ACL identities of requests that drain instances, set policies or remove
+// services. The admin listener admits those only with the role change. Users have no ACL
+// identities, so at a member a signed-in user acts as a super user, as for rate limits. Other
+// requests, and all requests at an agent, remain subject to ACLs.
+func operatorAt(node discoveryhttp.Node) func(*http.Request) []tiers.Identity {
+	_, isMember := node.(ownNode)
+	return func(r *http.Request) []tiers.Identity {
+		if isMember && admin.SignedIn(r) {
+			return []tiers.Identity{{Scheme: "super"}}
+		}
+		return nil
+	}
 }
 
 // confirm is how this process follows services. What it finds out is in its metrics.

@@ -1,12 +1,10 @@
 package discovery
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
@@ -35,101 +33,198 @@ func look(ctx context.Context, t tiers.Tier, path, id string) (*Instance, tiers.
 	return i, v, nil
 }
 
-// markStays is how long a mark is looked after where writes don't depend on what was read: the
-// instance's program may have written at the same moment.
-const markStays = 500 * time.Millisecond
-
-// Mark says from outside how an instance is. An operator takes it out of use as Draining, and gives
-// it back as Passing. The program that has registered it keeps the mark, until it says something
-// else itself; its check does not end a Draining. by and why are for people.
+// Mark sets the state of an instance as an operator. by and why are shown to users.
 //
-// An instance in the form of server sets, Curator or Spring Cloud is marked in the way of its form,
-// which has no place for by and why. A program that has registered it by another library may not
-// know of the mark, and write over it: Curator does so when it connects again.
+// Draining takes the instance out of service until a mark of Passing or Warning lifts the drain.
+// The drain is recorded in the service's [Settings], so it survives health changes, updates and
+// re-registration, and works for data in any form. Lifting it restores the instance's own state,
+// and does not require the instance to be registered. by and why are public.
 //
-// It tries until ctx ends. Errors: tiers.ErrNoNode if the instance is not registered;
-// tiers.ErrBadArguments if its data is in no form that has states: see [FormOther].
+// The mark is also written to the instance's data, for readers that do not know settings. That
+// copy lasts until the instance's process sets another state or registers anew. It is the only
+// effect of other states, and the fallback if the settings cannot be written: use [MarkWith] to
+// detect that case.
+//
+// Mark retries until ctx ends. It fails with tiers.ErrNoNode if the instance is unknown, and with
+// tiers.ErrBadArguments if the mark can be neither recorded nor expressed in the instance's data:
+// see [FormOther].
 func Mark(
 	ctx context.Context, node Reader, dir, id string, state State, by, why string,
 ) error {
-	t, path := node.Tier(), dir+"/"+id
-	m := marking{state: state, by: short(cmp.Or(by, somebody), maxBy), why: short(why, maxWhy)}
+	_, err := MarkWith(ctx, node, dir, id, state, MarkOptions{By: by, Why: why})
+	return err
+}
+
+// MarkOptions are the optional arguments of [MarkWith].
+type MarkOptions struct {
+	By  string // the operator, truncated to 64 bytes
+	Why string // the reason, truncated to 256 bytes
+	// Force records a drain even if the instance is not registered.
+	Force bool
+}
+
+// MarkResult describes a successful [MarkWith].
+type MarkResult struct {
+	// NotDurable is the reason why a drain, or its removal, was written only to the instance's
+	// data: for example, the cluster has no quorum or is below feature level 2. The operator should
+	// repeat the call later. It is nil if the settings are up to date.
+	NotDurable error
+}
+
+// MarkWith is like [Mark], but takes options and reports whether the change is durable.
+func MarkWith(
+	ctx context.Context, node Reader, dir, id string, state State, opts MarkOptions,
+) (result MarkResult, err error) {
+	path := dir + "/" + id
+	if err := steps.CheckPath(path); err != nil {
+		return result, err
+	}
+	dir, id = tiers.SplitPath(path)
+	m := &marking{
+		node: node, tier: node.Tier(), dir: dir, id: id, path: path,
+		state: state, by: short(cmp.Or(opts.By, somebody), maxBy), why: short(opts.Why, maxWhy),
+	}
+	switch {
+	case state == Draining:
+		return m.drain(ctx, opts.Force)
+	case state.TakesCalls():
+		return m.lift(ctx)
+	}
+	return result, m.store(ctx, nil)
+}
+
+// drain records the drain and copies it to the instance's data.
+func (m *marking) drain(ctx context.Context, force bool) (MarkResult, error) {
+	i, err := m.readInstance(ctx)
+	switch {
+	case errors.Is(err, tiers.ErrNoNode) && (force || m.isRetained(ctx)):
+	case errors.Is(err, tiers.ErrNoAuth): // it exists, and the service's ACL decides
+	case err != nil:
+		return MarkResult{}, err
+	}
+	record := drainRecord{Since: stamp(time.Now()), By: m.by, Why: m.why}
+	if i != nil && i.markedByOperator() {
+		record.Since = stampAfter(i.Since) // or that mark would override the record
+	}
+	if public, err := steps.AnyoneMay(ctx, m.tier, m.dir, tiers.PermRead, 0); err == nil && public {
+		record.ID = m.id
+	}
+	recordErr := m.updateSettings(ctx, func(s *settings) bool {
+		if s.drains == nil {
+			s.drains = make(map[string]drainRecord)
+		}
+		s.drains[drainKey(m.id)] = record
+		return true
+	})
+	switch {
+	case recordErr == nil:
+		// The drain is in force, so the copy is best effort. It must not replace a state that
+		// already keeps calls away: lifting the drain could not restore that state.
+		_ = m.store(ctx, func(i *Instance) bool {
+			return !i.State.TakesCalls() && i.By == ""
+		})
+		return MarkResult{}, nil
+	case i == nil, i.Form == FormOther && !errors.Is(recordErr, tiers.ErrContract):
+		return MarkResult{}, fmt.Errorf("drain instance %s: %w", m.path, recordErr)
+	}
+	if err := m.store(ctx, nil); err != nil {
+		return MarkResult{}, err
+	}
+	return MarkResult{NotDurable: recordErr}, nil
+}
+
+// lift deletes the recorded drain, if there is one, and removes its copy from the instance's data.
+func (m *marking) lift(ctx context.Context) (MarkResult, error) {
+	recorded := false
+	err := m.updateSettings(ctx, func(s *settings) bool {
+		before := len(s.drains)
+		delete(s.drains, drainKey(m.id))
+		delete(s.drains, m.id) // the hash that GetSettings lists
+		recorded = recorded || len(s.drains) < before
+		return len(s.drains) < before
+	})
+	switch {
+	case errors.Is(err, tiers.ErrNoAuth):
+		return MarkResult{}, fmt.Errorf("lift drain of instance %s: %w", m.path, err)
+	case err != nil:
+		return m.override(ctx, err)
+	case !recorded || m.state != Passing:
+		return MarkResult{}, m.store(ctx, nil)
+	}
+	err = m.store(ctx, func(i *Instance) bool { return !i.hasDrainMark() })
+	// In these cases the drain was not copied to the data either.
+	if errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrBadArguments) ||
+		errors.Is(err, tiers.ErrNoAuth) && !m.sawDrainMark {
+		err = nil
+	}
+	return MarkResult{}, err
+}
+
+// override lifts a drain through the instance's data alone, because the settings could not be
+// updated.
+func (m *marking) override(ctx context.Context, cause error) (MarkResult, error) {
+	var skip func(*Instance) bool
+	// If even the replica is unreadable, the mark's timestamp usually overrides a record anyway.
+	if s, err := m.settings().readReplica(ctx); err == nil {
+		record, recorded := s.drains[drainKey(m.id)]
+		if _, listed := s.drains[m.id]; recorded || listed {
+			// Only this form can store the time of a mark.
+			if i, err := m.readInstance(ctx); err != nil || i.Form != FormStrata {
+				return MarkResult{}, fmt.Errorf("lift recorded drain of instance %s: %w", m.path,
+					cause)
+			}
+			m.after = record.Since
+			skip = func(i *Instance) bool { return !i.State.TakesCalls() && !i.hasDrainMark() }
+		}
+	}
+	if err := m.store(ctx, skip); err != nil {
+		return MarkResult{}, err
+	}
+	return MarkResult{NotDurable: cause}, nil
+}
+
+func (m *marking) settings() settingsStore { return settingsStore{uncopied(m.tier), m.dir} }
+
+// updateSettings gives up early if the instance's data can be written without a quorum.
+func (m *marking) updateSettings(ctx context.Context, change func(*settings) bool) error {
+	update := func(ctx context.Context) error { return m.settings().update(ctx, change) }
+	if !m.tier.Contract(m.path).MinorityWritable {
+		return update(ctx)
+	}
+	return tryWithQuorum(ctx, m.node, update)
+}
+
+// readInstance reads the instance, and retries until ctx ends.
+func (m *marking) readInstance(ctx context.Context) (*Instance, error) {
 	var pause steps.Backoff
 	for {
-		i, v, err := look(ctx, t, path, id)
-		if err == nil {
-			if m.heard(i) {
-				return nil
-			}
-			err = m.write(ctx, t, path, i, &v)
-		}
-		switch {
-		case err == nil && t.Contract(path).Conditional:
-			return nil
-		case err == nil:
-			if !wait(ctx, markStays) {
-				return nil
-			}
-		case !steps.Retryable(err) && !errors.Is(err, tiers.ErrBadVersion):
-			return err
-		case pause.Wait(ctx) != nil:
-			return err
+		i, _, err := look(ctx, m.tier, m.path, m.id)
+		if !steps.Retryable(err) || pause.Wait(ctx) != nil {
+			return i, err
 		}
 	}
 }
 
-// listenToOthers takes over what somebody has said of the instance by [Mark]. The znode has been
-// written with want, and is now as in at.
-func (r *Registration) listenToOthers(ctx context.Context, want *wanted, at *tiers.Stat) error {
-	if at.Mzxid == r.seen.Mzxid {
-		return nil
+// isRetained reports whether watchers list the instance although its znode is gone.
+func (m *marking) isRetained(ctx context.Context) bool {
+	w, err := Follow(ctx, m.node, m.dir)
+	if err != nil {
+		return false
 	}
-	v, err := r.tier.Read(ctx, tiers.Query{Path: r.path, Want: tiers.WantData})
-	switch {
-	case errors.Is(err, tiers.ErrNoNode), errors.Is(err, tiers.ErrNoAuth):
-		r.seen = *at
-		return nil
-	case err != nil:
-		return err
-	}
-	r.seen = v.Stat
-	if !bytes.Equal(v.Data, want.data) {
-		r.obey(v.Data)
-	}
-	return nil
+	defer w.Close()
+	return w.Set().Get(m.id) != nil
 }
 
-// obey takes over a mark, if found has one.
-func (r *Registration) obey(found []byte) {
-	r.updating.Lock()
-	defer r.updating.Unlock()
-	r.mu.Lock()
-	was, checked := r.is, r.found
-	r.mu.Unlock()
-	said, ok := decode(was.ID, found)
-	if !ok || said.Form != was.Form || !isMark(&was, &said) {
-		return
-	}
-	next := was.clone()
-	next.State, next.Since, next.By, next.Why = said.State, said.Since, said.By, said.Why
-	if said.State.TakesCalls() && !checked.TakesCalls() {
-		next.State, next.By, next.Why = checked, byCheck, "" // it knows better
-	}
-	n, err := r.become(&was, &next)
-	if err != nil || !sameInstance(was.ID, found, next.Data) {
-		return
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.change == n { // it need not be written again
-		r.written = n
-	}
+// hasDrainMark reports whether the state may stem from an operator's drain. Other forms than
+// FormStrata do not store who set the state.
+func (i *Instance) hasDrainMark() bool {
+	return i.State == Draining && (i.Form != FormStrata || i.markedByOperator())
 }
 
-// sameInstance tells whether two znodes' data say the same.
-func sameInstance(id string, a, b []byte) bool {
-	x, _ := decode(id, a)
-	y, _ := decode(id, b)
-	x.Data, y.Data = nil, nil
-	return reflect.DeepEqual(x, y)
+// stampAfter returns the current time, or the first timestamp after t if another clock is ahead.
+func stampAfter(t time.Time) time.Time {
+	if now := stamp(time.Now()); now.After(t) {
+		return now
+	}
+	return stamp(t.Add(time.Millisecond))
 }

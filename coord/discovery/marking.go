@@ -3,9 +3,11 @@ package discovery
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -14,12 +16,51 @@ const somebody = "an operator"
 
 // marking is a mark on its way into an instance's data. It belongs to one call of Mark.
 type marking struct {
+	node          Reader
+	tier          tiers.Tier
+	dir, id, path string
+
 	state   State
 	by, why string
+	after   time.Time // the mark must be later than this
+
+	sawDrainMark bool // the data that was read last held a drain
 
 	writes int
 	since  time.Time // as it was written last, where the form has that
 	shown  State     // what the data says then: not every form has all states
+}
+
+// markStays is how long a mark is verified on tiers without conditional writes, where the
+// instance's process may have overwritten it concurrently.
+const markStays = 500 * time.Millisecond
+
+// store writes the mark to the instance's data, and retries until ctx ends. It leaves the data
+// unchanged if skip is not nil and returns true.
+func (m *marking) store(ctx context.Context, skip func(*Instance) bool) error {
+	var pause steps.Backoff
+	for {
+		i, v, err := look(ctx, m.tier, m.path, m.id)
+		if err == nil {
+			if m.heard(i) || skip != nil && skip(i) {
+				return nil
+			}
+			m.sawDrainMark = i.hasDrainMark()
+			err = m.write(ctx, m.tier, m.path, i, &v)
+		}
+		switch {
+		case err == nil && m.tier.Contract(m.path).Conditional:
+			return nil
+		case err == nil:
+			if !wait(ctx, markStays) {
+				return nil
+			}
+		case !steps.Retryable(err) && !errors.Is(err, tiers.ErrBadVersion):
+			return err
+		case pause.Wait(ctx) != nil:
+			return err
+		}
+	}
 }
 
 // heard tells whether the mark is in what was read, though a check may know better since. Where the
@@ -39,8 +80,8 @@ func (m *marking) write(
 	ctx context.Context, t tiers.Tier, path string, i *Instance, v *tiers.View,
 ) error {
 	if i.Form == FormOther {
-		return fmt.Errorf("mark instance %s: its data is in no form that has states, so only its "+
-			"program can say how it is: end that, or delete the znode: %w", path,
+		return fmt.Errorf("mark instance %s: its data is in an unknown form that cannot hold a "+
+			"state, so it supports only drains recorded at feature level 2: %w", path,
 			tiers.ErrBadArguments)
 	}
 	data, err := m.in(i, v.Data)
@@ -87,9 +128,8 @@ func (m *marking) in(i *Instance, data []byte) ([]byte, error) {
 		payload.set("metadata", meta)
 		all.set("payload", payload)
 	default:
-		m.since = stamp(time.Now())
-		if !m.since.After(i.Since) { // its program has another clock
-			m.since = stamp(i.Since.Add(time.Millisecond))
+		if m.since = stampAfter(i.Since); !m.since.After(m.after) {
+			m.since = stampAfter(m.after)
 		}
 		all.set("state", m.state.String())
 		all.set("since", m.since.Format(time.RFC3339Nano))

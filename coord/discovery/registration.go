@@ -48,6 +48,7 @@ type Registration struct {
 	beats   chan error // capacity 1: what Heartbeat was told last
 
 	updating sync.Mutex // held from the look at is to its change; before mu
+	drain    drainMark  // guarded by updating
 
 	mu         sync.Mutex
 	is         Instance      // as it is to be registered. Guarded by mu
@@ -103,6 +104,9 @@ func Register(
 		p.end()
 		r.unwatch()
 		return nil, fmt.Errorf("register: %w", err)
+	}
+	if instance.markedByOperator() {
+		r.wake.Set() // for followRecordedDrain
 	}
 	running, stop := context.WithCancel(context.Background())
 	r.stop = stop
@@ -161,6 +165,9 @@ func (r *Registration) run(ctx context.Context) {
 			return
 		}
 		err := r.keep(ctx)
+		if err == nil {
+			err = r.followRecordedDrain(ctx)
+		}
 		switch {
 		case err == nil:
 			pause.Reset()
@@ -202,7 +209,15 @@ func (r *Registration) alter(change func(*Instance)) (uint64, error) {
 	r.mu.Unlock()
 	next := was.clone()
 	change(&next)
-	return r.become(&was, &next)
+	changesState := next.State != was.State || !next.Since.Equal(was.Since)
+	if changesState && next.By == was.By && was.markedByOperator() {
+		next.By = "" // the application's own state must not pass for an operator's mark
+	}
+	n, err := r.become(&was, &next)
+	if err == nil && changesState {
+		r.drain = drainMark{}
+	}
+	return n, err
 }
 
 // become makes next what is to be registered instead of was, and returns the number of the change.

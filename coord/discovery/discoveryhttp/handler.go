@@ -32,6 +32,9 @@ type Config struct {
 	MaxWaiting int
 	// Caller names who takes an instance out of use, for its callers. Nil: an operator.
 	Caller func(*http.Request) string
+	// Operator returns additional ACL identities for a request that drains an instance, lifts a
+	// drain, sets a policy or removes a service. If nil, those have only the identities of Node.
+	Operator func(*http.Request) []tiers.Identity
 }
 
 const (
@@ -48,6 +51,7 @@ type Handler struct {
 	node      Node
 	dir       string
 	caller    func(*http.Request) string // nil: nobody is named
+	operator  func(*http.Request) []tiers.Identity
 	mux       *http.ServeMux
 	directory *discovery.Directory
 	registrar *registrar
@@ -80,7 +84,7 @@ func New(cfg Config) (*Handler, error) {
 			tiers.ErrBadArguments)
 	}
 	h := &Handler{
-		node: cfg.Node, caller: cfg.Caller,
+		node: cfg.Node, caller: cfg.Caller, operator: cfg.Operator,
 		dir: cfg.Dir, mux: http.NewServeMux(), waiting: make(chan struct{}, cfg.MaxWaiting),
 		directory: discovery.NewDirectory(cfg.Node, cfg.Dir, maxServices, cfg.Options...),
 		registrar: newRegistrar(cfg.Node, cfg.Dir),
@@ -104,6 +108,8 @@ func (h *Handler) routes() map[string]http.HandlerFunc {
 
 		"PUT /v1/services/{service}/{id}/drain":    h.mark,
 		"DELETE /v1/services/{service}/{id}/drain": h.mark,
+		"GET /v1/services/{service}/-/settings":    h.getSettings,
+		"PUT /v1/services/{service}/-/policy":      h.setPolicy,
 
 		"GET /v1/http_sd":      h.targets,
 		"GET /v1/openapi.yaml": h.describe,

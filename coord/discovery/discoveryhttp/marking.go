@@ -1,7 +1,6 @@
 package discoveryhttp
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,8 +10,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// mark takes an instance out of use at PUT, without its program, and gives it back at DELETE. See
-// discovery.Mark.
+// durableHeader reports whether a drain, or its removal, is stored in the service's settings.
+const durableHeader = "Strata-Durable"
+
+// mark drains an instance on PUT and lifts the drain on DELETE. See [discovery.Mark].
 func (h *Handler) mark(w http.ResponseWriter, r *http.Request) {
 	at, ok := placeOf(w, r)
 	if !ok {
@@ -20,22 +21,64 @@ func (h *Handler) mark(w http.ResponseWriter, r *http.Request) {
 	}
 	state, done := discovery.Draining, "drains: callers begin no new calls"
 	if r.Method == http.MethodDelete {
-		state, done = discovery.Passing, "takes calls again, if its check says that it is well"
+		state, done = discovery.Passing, "takes calls again if it is registered and healthy"
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), patience)
 	defer cancel()
-	by := "an operator"
+	query := r.URL.Query()
+	opts := discovery.MarkOptions{Why: query.Get("why"), Force: query.Get("force") == "true"}
 	if h.caller != nil {
-		by = cmp.Or(h.caller(r), by)
+		opts.By = h.caller(r)
 	}
-	err := discovery.Mark(ctx, h.node, h.dir+"/"+at.service, at.id, state, by,
-		r.URL.Query().Get("why"))
+	node, dir := h.asOperator(r), h.dir+"/"+at.service
+	result, err := discovery.MarkWith(ctx, node, dir, at.id, state, opts)
+	if errors.Is(err, tiers.ErrNoNode) && state == discovery.Draining && h.lists(ctx, at) {
+		opts.Force = true
+		result, err = discovery.MarkWith(ctx, node, dir, at.id, state, opts)
+	}
 	switch {
 	case errors.Is(err, tiers.ErrNoNode):
 		say(w, http.StatusNotFound, fmt.Sprintf("%s has no instance %s", at.service, at.id))
 	case err != nil:
 		fail(w, err)
+	case result.NotDurable != nil:
+		w.Header().Set(durableHeader, "false")
+		say(w, http.StatusOK, fmt.Sprintf("%s %s. The change is not durable: %v", at.id, done,
+			result.NotDurable))
 	default:
+		w.Header().Set(durableHeader, "true")
 		say(w, http.StatusOK, at.id+" "+done)
 	}
+}
+
+// lists reports whether this handler serves the instance. During a partition it can retain
+// instances that a new watcher would not find.
+func (h *Handler) lists(ctx context.Context, at place) bool {
+	watcher, release, err := h.directory.Use(ctx, at.service)
+	if err != nil {
+		return false
+	}
+	defer release()
+	return watcher.Set().Get(at.id) != nil
+}
+
+// asOperator returns the node with the identities of the operator who sent r.
+func (h *Handler) asOperator(r *http.Request) discovery.Reader {
+	if h.operator == nil {
+		return h.node
+	}
+	return operatorNode{h.node, tiers.As(h.node.Tier(), h.operator(r)...)}
+}
+
+type operatorNode struct {
+	node Node
+	tier tiers.Tier
+}
+
+func (n operatorNode) Tier() tiers.Tier { return n.tier }
+
+// Alone reports whether the node is known to have no quorum.
+func (n operatorNode) Alone() bool {
+	node, ok := n.node.(interface{ Alone() bool })
+	return ok && node.Alone()
 }

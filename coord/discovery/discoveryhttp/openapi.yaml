@@ -133,25 +133,63 @@ paths:
         required: true
         schema: {type: string, maxLength: 255}
     put:
-      summary: Take an instance out of use, without its program
+      summary: Drain an instance
       description: >-
-        It finishes the calls that it has, and gets no new ones, until somebody gives it back or its
-        program ends.
+        The instance finishes its current calls and receives no new ones until the drain is lifted,
+        even if it registers again. Requires the role change.
       operationId: drainInstance
       parameters:
-        - {name: why, in: query, description: "The reason, which others see.", schema: {type: string}}
+        - {name: why, in: query, description: "The reason, which any client can read.", schema: {type: string}}
+        - {name: force, in: query, description: Drain the ID even if it is not registered., schema: {type: boolean}}
       responses:
-        "200": {$ref: "#/components/responses/Done"}
+        "200": {$ref: "#/components/responses/Marked"}
         "400": {$ref: "#/components/responses/Bad"}
+        "403": {$ref: "#/components/responses/Forbidden"}
         "404": {$ref: "#/components/responses/None"}
+        "409": {$ref: "#/components/responses/Unsupported"}
+        "413": {$ref: "#/components/responses/SettingsFull"}
         "503": {$ref: "#/components/responses/Later"}
     delete:
-      summary: Give an instance back that was taken out of use
+      summary: Lift a drain
+      description: >-
+        The instance returns to its own state. It need not be registered. Requires the role change.
       operationId: undrainInstance
+      responses:
+        "200": {$ref: "#/components/responses/Marked"}
+        "400": {$ref: "#/components/responses/Bad"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404": {$ref: "#/components/responses/None"}
+        "503": {$ref: "#/components/responses/Later"}
+  /v1/services/{service}/-/settings:
+    parameters:
+      - {$ref: "#/components/parameters/service"}
+    get:
+      summary: The policy and the drains of a service
+      operationId: getSettings
+      responses:
+        "200":
+          description: The settings. An unknown service has the defaults.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Settings"}
+        "400": {$ref: "#/components/responses/Bad"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "503": {$ref: "#/components/responses/Later"}
+  /v1/services/{service}/-/policy:
+    parameters:
+      - {$ref: "#/components/parameters/service"}
+    put:
+      summary: Set the policy of a service
+      description: The service need not exist. Requires a quorum and the role change.
+      operationId: setPolicy
+      parameters:
+        - {name: policy, in: query, required: true, schema: {$ref: "#/components/schemas/Policy"}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
         "400": {$ref: "#/components/responses/Bad"}
-        "404": {$ref: "#/components/responses/None"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "409": {$ref: "#/components/responses/Unsupported"}
+        "413": {$ref: "#/components/responses/SettingsFull"}
         "503": {$ref: "#/components/responses/Later"}
   /v1/http_sd:
     get:
@@ -214,6 +252,24 @@ components:
   responses:
     Done:
       description: It is registered, or has changed.
+      content: {text/plain: {schema: {type: string}}}
+    Marked:
+      description: The drain was set or lifted.
+      headers:
+        Strata-Durable:
+          description: >-
+            False if only the instance's data was changed, for example without a quorum. A restart
+            or health change of the instance can then revert the change. The text gives the cause.
+          schema: {type: boolean}
+      content: {text/plain: {schema: {type: string}}}
+    Unsupported:
+      description: The cluster is below feature level 2 and cannot store service settings.
+      content: {text/plain: {schema: {type: string}}}
+    SettingsFull:
+      description: The settings of the service would exceed 256 KiB. Lift unused drains.
+      content: {text/plain: {schema: {type: string}}}
+    Forbidden:
+      description: The user's role or the service's ACL denies the request.
       content: {text/plain: {schema: {type: string}}}
     Bad:
       description: The request can't be served, whoever is asked. The text says what to change.
@@ -297,6 +353,34 @@ components:
         zone: {type: string}
         version: {type: string}
         load: {type: number, minimum: 0, description: "0 is idle, 1 as much as it can take."}
+    Policy:
+      type: string
+      enum: [fail-open, fail-closed]
+      description: >-
+        fail-open: callers keep the last known instances after a mass loss or during a partition.
+        fail-closed: callers get no instance rather than a stale one.
+    Settings:
+      type: object
+      required: [service, policy, drains]
+      additionalProperties: false
+      properties:
+        service: {type: string}
+        policy: {$ref: "#/components/schemas/Policy"}
+        drains:
+          type: array
+          items:
+            type: object
+            required: [id, since]
+            additionalProperties: false
+            properties:
+              id:
+                type: string
+                description: >-
+                  The instance's ID, or a hash if the instance is not registered and the service is
+                  not world-readable. Either lifts the drain.
+              since: {type: string, format: date-time}
+              by: {type: string}
+              why: {type: string}
     Ports:
       type: object
       description: Further ports of the same host, by name.

@@ -27,6 +27,7 @@ const (
 	rolloutsPath = tiers.OwnPath + "/rollouts"
 	stagedPath   = tiers.OwnPath + "/staged"
 	reportsPath  = tiers.OwnPath + "/reports"
+	servicesPath = tiers.OwnPath + "/services"
 
 	// systemPath holds no values: rules, staged releases and chunks never apply below it.
 	systemPath = "/zookeeper"
@@ -123,6 +124,8 @@ func (r *request) authorize(op *tiers.Op) error {
 		return r.authorizeStaged(op, name, child)
 	case dir == reportsPath:
 		return r.authorizeReport(op, name, child)
+	case dir == servicesPath && child == "":
+		return r.authorizeServiceSettings(op, name)
 	}
 	return errOperatorOnly // including rate limits
 }
@@ -135,7 +138,7 @@ func createsDirectory(op *tiers.Op) bool {
 	}
 	switch op.Path {
 	case tiers.OwnPath, tiers.RulesPath, planPath, releasesPath, rolloutsPath, stagedPath,
-		reportsPath:
+		reportsPath, servicesPath:
 		return createsOpen(op)
 	case tiers.PiecesPath:
 		return slices.Equal(op.ACL, []tiers.ACL{{Perms: tiers.PermCreate, Who: tiers.Anyone}})

@@ -1,0 +1,69 @@
+package coord
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+const (
+	// serviceSettingsPath has one child per service with settings; see coord/discovery.
+	serviceSettingsPath = tiers.OwnPath + "/services"
+	maxServicePath      = 1024
+	// aclReadTimeout bounds the lookup of a service's ACL in an application's own tier.
+	aclReadTimeout = 5 * time.Second
+)
+
+// authorizeServiceSettings checks that the caller has write permission on the service whose
+// settings op changes. The replicated tree cannot do that, because it does not know the ACLs of
+// other tiers (ADR 48).
+func (c *checked) authorizeServiceSettings(
+	ctx context.Context, op *tiers.Op, caller []tiers.Identity,
+) error {
+	name, ok := strings.CutPrefix(op.Path, serviceSettingsPath+"/")
+	if !ok || op.Kind == tiers.OpCheck || op.Kind == tiers.OpDelete && tiers.IsSuper(caller) {
+		return nil
+	}
+	if level := c.strong.Level(); level < 2 && op.Kind != tiers.OpDelete {
+		return &tiers.ContractError{Tier: fmt.Sprint("cluster at level ", level), Path: op.Path,
+			What: "storing service settings", Hint: `upgrade all members, then run "strata upgrade"`}
+	}
+	service, err := url.PathUnescape(name)
+	if err != nil || !tiers.ValidPath(service) {
+		return fmt.Errorf("%w: the name is not the escaped path of a service", tiers.ErrNoAuth)
+	}
+	if len(service) > maxServicePath { // bounds the search for an ancestor
+		return fmt.Errorf("%w: the service path exceeds %d bytes", tiers.ErrBadArguments,
+			maxServicePath)
+	}
+	path, acl, err := c.nearestACL(ctx, service)
+	if err != nil {
+		return fmt.Errorf("read the ACL of service %s: %w", service, err)
+	}
+	grantsWrite := func(e tiers.ACL) bool {
+		return e.Perms&tiers.PermWrite != 0 && e.Who.Admits(caller)
+	}
+	if len(acl) > 0 && !tiers.IsSuper(caller) && !slices.ContainsFunc(acl, grantsWrite) {
+		return fmt.Errorf("%w: write permission on %s is required", tiers.ErrNoAuth, path)
+	}
+	return nil
+}
+
+// nearestACL returns the ACL of target or its nearest existing ancestor, from this member's state.
+func (c *checked) nearestACL(ctx context.Context, target string) (string, []tiers.ACL, error) {
+	ctx, cancel := context.WithTimeout(ctx, aclReadTimeout)
+	defer cancel()
+	for path := target; ; path = tiers.ParentPath(path) {
+		v, err := c.Read(ctx, tiers.Query{Path: path, Want: tiers.WantACL, Prefix: true,
+			Caller: []tiers.Identity{{Scheme: "super"}}})
+		if !errors.Is(err, tiers.ErrNoNode) || path == "/" {
+			return path, v.ACL, err
+		}
+	}
+}

@@ -1,0 +1,80 @@
+package discoveryhttp
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/strata-coord/strata/coord/discovery"
+)
+
+const (
+	policyFailOpen   = "fail-open"
+	policyFailClosed = "fail-closed"
+)
+
+// Settings is the JSON form of [discovery.Settings].
+type Settings struct {
+	Service string  `json:"service"`
+	Policy  string  `json:"policy"` // "fail-open" or "fail-closed"
+	Drains  []Drain `json:"drains"`
+}
+
+// Drain is the JSON form of [discovery.Drain].
+type Drain struct {
+	ID    string    `json:"id"`
+	Since time.Time `json:"since"`
+	By    string    `json:"by,omitempty"`
+	Why   string    `json:"why,omitempty"`
+}
+
+// NewSettings converts the settings of the named service to their JSON form.
+func NewSettings(service string, s discovery.Settings) Settings {
+	out := Settings{Service: service, Policy: policyFailOpen, Drains: make([]Drain, len(s.Drains))}
+	if s.FailClosed {
+		out.Policy = policyFailClosed
+	}
+	for i, d := range s.Drains {
+		out.Drains[i] = Drain(d)
+	}
+	return out
+}
+
+// getSettings returns the policy and the drains of a service.
+func (h *Handler) getSettings(w http.ResponseWriter, r *http.Request) {
+	at, ok := placeOf(w, r)
+	if !ok {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), patience)
+	defer cancel()
+	s, err := discovery.GetSettings(ctx, h.node, h.dir+"/"+at.service)
+	if err != nil {
+		fail(w, err)
+		return
+	}
+	sendJSON(w, NewSettings(at.service, s))
+}
+
+// setPolicy sets the policy of a service.
+func (h *Handler) setPolicy(w http.ResponseWriter, r *http.Request) {
+	at, ok := placeOf(w, r)
+	if !ok {
+		return
+	}
+	policy := r.URL.Query().Get("policy")
+	if policy != policyFailOpen && policy != policyFailClosed {
+		say(w, http.StatusBadRequest, fmt.Sprintf("invalid policy %.40q: want ?policy=%s or "+
+			"?policy=%s", policy, policyFailOpen, policyFailClosed))
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), patience)
+	defer cancel()
+	if err := discovery.SetFailClosed(ctx, h.asOperator(r), h.dir+"/"+at.service,
+		policy == policyFailClosed); err != nil {
+		fail(w, err)
+		return
+	}
+	say(w, http.StatusOK, fmt.Sprintf("the policy of %s is %s", at.service, policy))
+}

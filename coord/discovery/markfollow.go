@@ -1,0 +1,152 @@
+package discovery
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"reflect"
+
+	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// drainMark is the state that a registration keeps while its data holds an operator's drain.
+type drainMark struct {
+	// ownState and ownWhy are what the application had set before the drain.
+	ownState State
+	ownWhy   string
+	// recorded is set once the drain has been seen in the service's settings.
+	recorded bool
+}
+
+// begin notes a new drain mark that replaces the state of previous.
+func (d *drainMark) begin(previous *Instance) {
+	d.recorded = false
+	switch {
+	case previous.By == byCheck:
+		d.ownState, d.ownWhy = Passing, ""
+	case !previous.markedByOperator():
+		d.ownState, d.ownWhy = previous.State, previous.Why
+	}
+}
+
+// end corrects next, which an operator has returned to service, to the instance's own state.
+// checked is the latest result of its check.
+func (d *drainMark) end(next *Instance, checked State) {
+	switch {
+	case !checked.TakesCalls():
+		next.State, next.By, next.Why = checked, byCheck, ""
+	case !d.ownState.TakesCalls():
+		next.State, next.By, next.Why = d.ownState, "", d.ownWhy
+	case next.State == Passing && (d.ownState == Warning || checked == Warning):
+		// By stays, because the mark may have to override a recorded drain. The next begin then
+		// cannot recognize the state as the application's, so d keeps it.
+		next.State, next.Why = Warning, d.ownWhy
+		d.recorded = false
+		return
+	}
+	*d = drainMark{}
+}
+
+// followRecordedDrain removes a drain mark whose record has been deleted. [Mark] cannot remove it
+// from an instance that is not registered, and the registration would restore it. It runs after
+// the znode is written, so either Mark sees the znode or this read sees the deletion.
+func (r *Registration) followRecordedDrain(ctx context.Context) error {
+	r.mu.Lock()
+	is, registered := r.is, r.registered
+	r.mu.Unlock()
+	if !registered || is.State != Draining || !is.markedByOperator() {
+		return nil
+	}
+	var s *settings
+	err := tryWithQuorum(ctx, r.node, func(ctx context.Context) (err error) {
+		ctx, cancel := context.WithTimeout(ctx, replicaTimeout) // pending updates wait for this
+		defer cancel()
+		s, _, err = settingsStore{r.tier, steps.Parent(r.path)}.read(ctx)
+		return err
+	})
+	r.updating.Lock()
+	defer r.updating.Unlock()
+	if err != nil {
+		if r.drain.recorded {
+			return err
+		}
+		return nil
+	}
+	r.mu.Lock()
+	was, checked := r.is, r.found
+	r.mu.Unlock()
+	if _, ok := s.drains[drainKey(was.ID)]; ok {
+		r.drain.recorded = true
+		return nil
+	}
+	if !r.drain.recorded || was.State != Draining || !was.markedByOperator() {
+		return nil
+	}
+	next := was.clone()
+	next.State, next.Since, next.By, next.Why = Passing, stampAfter(was.Since), "", ""
+	r.drain.end(&next, checked)
+	_, err = r.become(&was, &next)
+	return err
+}
+
+// listenToOthers takes over what somebody has said of the instance by [Mark]. The znode has been
+// written with want, and is now as in at.
+func (r *Registration) listenToOthers(ctx context.Context, want *wanted, at *tiers.Stat) error {
+	if at.Mzxid == r.seen.Mzxid {
+		return nil
+	}
+	v, err := r.tier.Read(ctx, tiers.Query{Path: r.path, Want: tiers.WantData})
+	switch {
+	case errors.Is(err, tiers.ErrNoNode), errors.Is(err, tiers.ErrNoAuth):
+		r.seen = *at
+		return nil
+	case err != nil:
+		return err
+	}
+	r.seen = v.Stat
+	if !bytes.Equal(v.Data, want.data) {
+		r.obey(v.Data)
+	}
+	return nil
+}
+
+// obey takes over a mark, if found has one.
+func (r *Registration) obey(found []byte) {
+	r.updating.Lock()
+	defer r.updating.Unlock()
+	r.mu.Lock()
+	was, checked := r.is, r.found
+	r.mu.Unlock()
+	said, ok := decode(was.ID, found)
+	if !ok || said.Form != was.Form || !isMark(&was, &said) {
+		return
+	}
+	next := was.clone()
+	next.State, next.Since, next.By, next.Why = said.State, said.Since, said.By, said.Why
+	switch {
+	case said.State == Draining:
+		r.drain.begin(&was)
+	case said.State.TakesCalls():
+		r.drain.end(&next, checked)
+	default:
+		r.drain = drainMark{}
+	}
+	n, err := r.become(&was, &next)
+	if err != nil || !sameInstance(was.ID, found, next.Data) {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.change == n { // it need not be written again
+		r.written = n
+	}
+}
+
+// sameInstance tells whether two znodes' data say the same.
+func sameInstance(id string, a, b []byte) bool {
+	x, _ := decode(id, a)
+	y, _ := decode(id, b)
+	x.Data, y.Data = nil, nil
+	return reflect.DeepEqual(x, y)
+}

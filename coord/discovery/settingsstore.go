@@ -1,0 +1,177 @@
+package discovery
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/tiers"
+)
+
+const (
+	// maxSettingsBytes limits the encoded settings of one service. Members enforce the same limit.
+	maxSettingsBytes = 256 << 10
+	// quorumTimeout bounds an access to the settings that has a fallback. It outlasts an election.
+	quorumTimeout = 3 * time.Second
+	// replicaTimeout bounds a read of the settings from a member's replica.
+	replicaTimeout = time.Second
+)
+
+var errSettingsUnsupported = fmt.Errorf("service settings are %w: they require a cluster at "+
+	`feature level 2 (see "strata upgrade")`, tiers.ErrContract)
+
+// settingsStore accesses the settings znode of one service.
+type settingsStore struct {
+	tier tiers.Tier
+	dir  string
+}
+
+// read returns the latest settings and the znode's stat, which is nil if there is no znode. It
+// requires a quorum. The caller owns the result.
+func (st settingsStore) read(ctx context.Context) (*settings, *tiers.Stat, error) {
+	return st.query(ctx, tiers.Query{Fresh: true})
+}
+
+// readReplica returns the settings as the connected member last saw them. It needs no quorum.
+func (st settingsStore) readReplica(ctx context.Context) (*settings, error) {
+	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
+	defer cancel()
+	s, _, err := st.query(ctx, tiers.Query{Local: true})
+	return s, err
+}
+
+func (st settingsStore) query(ctx context.Context, q tiers.Query) (*settings, *tiers.Stat, error) {
+	if !st.hasControlPlane() {
+		return new(settings), nil, nil
+	}
+	q.Path, q.Want = settingsPath(st.dir), tiers.WantData
+	v, err := st.tier.Read(ctx, q)
+	switch {
+	case errors.Is(err, tiers.ErrNoNode):
+		return new(settings), nil, nil
+	case err != nil:
+		return nil, nil, err
+	}
+	return parseSettings(v.Data), &v.Stat, nil
+}
+
+func (st settingsStore) hasControlPlane() bool {
+	c := st.tier.Contract(settingsRoot)
+	return c.Conditional && c.Multi
+}
+
+// update applies change by compare-and-set, and retries until ctx ends. change may be called
+// several times, and reports whether it modified the settings.
+func (st settingsStore) update(ctx context.Context, change func(*settings) bool) error {
+	var pause steps.Backoff
+	for {
+		s, stat, err := st.read(ctx)
+		if err == nil && change(s) {
+			err = st.write(ctx, s, stat)
+		}
+		lostRace := errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNodeExists) ||
+			errors.Is(err, tiers.ErrNoNode)
+		switch {
+		case !lostRace && !steps.Retryable(err):
+			return err
+		case pause.Wait(ctx) == nil:
+		case lostRace:
+			return fmt.Errorf("%w: the settings changed concurrently", tiers.ErrUnavailable)
+		default:
+			return err
+		}
+	}
+}
+
+// write replaces the version of the settings that previous describes.
+func (st settingsStore) write(ctx context.Context, s *settings, previous *tiers.Stat) error {
+	data, err := json.Marshal(settingsDocument{FailClosed: s.failClosed, Drains: s.drains})
+	if err != nil {
+		return err
+	}
+	if len(data) > maxSettingsBytes {
+		return fmt.Errorf("lift unused drains: %w",
+			&tiers.TooLargeError{Size: len(data), Limit: maxSettingsBytes})
+	}
+	op := tiers.Op{Path: settingsPath(st.dir)}
+	switch {
+	case previous == nil && s.isDefault():
+		return nil
+	case previous == nil:
+		if err := st.ensureRoot(ctx); err != nil {
+			return err
+		}
+		op.Kind, op.Data, op.ACL = tiers.OpCreate, data, tiers.OpenACL
+	case s.isDefault():
+		op.Kind, op.Version = tiers.OpDelete, previous.Version
+	default:
+		op.Kind, op.Data, op.Version = tiers.OpSetData, data, previous.Version
+	}
+	_, err = tiers.Do(ctx, st.tier, tiers.Txn{Ops: []tiers.Op{op}})
+	return err
+}
+
+// ensureRoot creates settingsRoot if the cluster supports settings.
+func (st settingsStore) ensureRoot(ctx context.Context) error {
+	if !st.hasControlPlane() {
+		return errSettingsUnsupported
+	}
+	_, err := st.tier.Read(ctx, tiers.Query{Path: settingsRoot, Want: tiers.WantStat})
+	if !errors.Is(err, tiers.ErrNoNode) {
+		return err
+	}
+	if err := steps.MakeAll(ctx, st.tier, tiers.OwnPath); err != nil {
+		return err
+	}
+	// Members of release 0.2.0 and earlier would store settings without authorizing or applying
+	// them. This transaction never commits: later releases reject the invalid name, and earlier
+	// ones get as far as the failing check.
+	_, err = tiers.Do(ctx, st.tier, tiers.Txn{Ops: []tiers.Op{
+		{Kind: tiers.OpCreate, Path: settingsRoot, ACL: tiers.OpenACL},
+		{Kind: tiers.OpCreate, Path: settingsRoot + "/probe", ACL: tiers.OpenACL},
+		{Kind: tiers.OpCheck, Path: tiers.OwnPath + "/" + rand.Text(), Version: tiers.AnyVersion},
+	}})
+	switch {
+	case errors.Is(err, tiers.ErrNoNode), errors.Is(err, tiers.ErrContract):
+		return errSettingsUnsupported
+	case errors.Is(err, tiers.ErrNoAuth):
+		return steps.MakeAll(ctx, st.tier, settingsRoot)
+	}
+	return err
+}
+
+// deleteSettings deletes the policy and the drains of the service at dir, if it has any.
+func deleteSettings(ctx context.Context, t tiers.Tier, dir string) error {
+	err := settingsStore{t, dir}.update(ctx, func(s *settings) bool {
+		*s = settings{}
+		return true
+	})
+	if err != nil {
+		return fmt.Errorf("delete settings of service %s: %w", dir, err)
+	}
+	return nil
+}
+
+// tryWithQuorum calls f with a deadline that leaves time for a fallback. It fails immediately if
+// node is known to have no quorum.
+func tryWithQuorum(ctx context.Context, node Reader, f func(context.Context) error) error {
+	if n, ok := node.(interface{ Alone() bool }); ok && n.Alone() {
+		return fmt.Errorf("%w: the cluster has no reachable quorum", tiers.ErrUnavailable)
+	}
+	timeout := quorumTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(deadline)/2)
+	}
+	bounded, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	err := f(bounded)
+	if err != nil && bounded.Err() != nil && ctx.Err() == nil {
+		return fmt.Errorf("%w: no response from a quorum within %v", tiers.ErrUnavailable,
+			timeout.Round(time.Millisecond))
+	}
+	return err
+}

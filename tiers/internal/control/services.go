@@ -1,0 +1,30 @@
+package control
+
+import (
+	"fmt"
+	"net/url"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+const maxServiceSettingsBytes = 256 << 10
+
+// authorizeServiceSettings covers services/NAME, the policy and drains of the service whose escaped
+// path is NAME.
+//
+// Most services are on an eventual route, whose ACLs are not part of the replicated state. The
+// receiving member therefore checks the ACL of the service or its nearest ancestor, on any route.
+// If the service's znode is replicated, the check is repeated here, atomically with the write.
+func (r *request) authorizeServiceSettings(op *tiers.Op, name string) error {
+	service, err := url.PathUnescape(name)
+	switch {
+	case err != nil, url.PathEscape(service) != name, !tiers.ValidPath(service),
+		tiers.AtOrBelow(service, systemPath), op.Kind == tiers.OpCreate && !createsOpen(op):
+		return errOperatorOnly
+	case len(op.Data) > maxServiceSettingsBytes:
+		return fmt.Errorf("the service settings exceed %d bytes", maxServiceSettingsBytes)
+	case r.exists(service):
+		return r.require(tiers.PermWrite, "write", service)
+	}
+	return nil
+}
