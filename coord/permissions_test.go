@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -222,6 +223,7 @@ func permissionRows(name, path string) []permissionRow {
 		return permissionRow{operation, minUser, ops}
 	}
 	rule, value, store := tiers.RulePath(path), stage.ValuePath(name, path), own("pieces")
+	settings := serviceSettingsPath + "/" + url.PathEscape(path)
 	return []permissionRow{
 		row("set a rule", asAdmin, createOp(rule, `{"format":"yaml"}`)),
 		row("replace a rule", asAdmin, setOp(rule, `{"format":"json"}`)),
@@ -249,6 +251,9 @@ func permissionRows(name, path string) []permissionRow {
 		row("pin chunks", asWriter, setOp(store+"/turn", "")),
 		row("edit a chunk", asOperator, setOp(store+"/00", "y")),
 		row("delete a chunk", asOperator, deleteOp(store+"/00")),
+		row("create service settings", asWriter, createOp(settings, `{"fail_closed":true}`)),
+		row("change service settings", asWriter, setOp(settings, "{}")),
+		row("delete service settings", asWriter, deleteOp(settings)),
 		row("create an unknown znode", asOperator, createOp(tiers.OwnPath+"/"+name, "")),
 		row("set an ACL", asOperator, tiers.Op{Kind: tiers.OpSetACL, Path: tiers.OwnPath,
 			ACL: tiers.OpenACL, Version: -1}),
@@ -261,7 +266,7 @@ func TestPermissionMatrix(t *testing.T) {
 	onLockedCluster(t, func(t *testing.T, c *lockedCluster) {
 		c.seed(createOp(tiers.OwnPath, ""))
 		for dir := range strings.FieldsSeq(
-			"rules limits releases rollouts stages staged reports pieces") {
+			"rules limits releases rollouts stages staged reports pieces services") {
 			c.seed(createOp(tiers.OwnPath+"/"+dir, ""))
 		}
 		direct, relayed := c.connect()
@@ -285,6 +290,10 @@ func TestPermissionMatrix(t *testing.T) {
 					var want error
 					if effective < row.minUser {
 						want = tiers.ErrNoAuth
+					}
+					if strings.HasSuffix(row.operation, "service settings") &&
+						c.node.member().strong.Level() < 2 {
+						continue // see TestServiceSettingsRequireLevel2
 					}
 					err := via.submit(row.ops...)
 					if !errors.Is(err, want) {

@@ -70,7 +70,7 @@ function needs() {
     else if (c.rule && c.rule !== "live") {
       add(
         "warn",
-        `most of ${c.service} has vanished: callers go on with those from before`,
+        `${c.service}: ${services.ruleTexts[c.rule]?.short}`,
         link("services", c.service),
       );
     }

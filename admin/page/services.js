@@ -63,14 +63,14 @@ const search = typing(() => page.look());
 const kinds = {passing: "good", warning: "warn", starting: "warn", draining: "warn"};
 
 // ruleTexts explain why a service's instances may differ from the registered ones.
-const ruleTexts = {
+export const ruleTexts = {
   "kept-lost": {
-    short: "retained after a mass loss",
-    long: "Most instances vanished at once, so callers keep using them.",
+    short: "unreachable instances are retained",
+    long: "Most instances became unreachable at once, so callers keep using them.",
   },
   "kept-cut": {
-    short: "partitioned from the cluster",
-    long: "This server is partitioned from the cluster, so its list of instances may be stale.",
+    short: "this server is partitioned from the cluster",
+    long: "This server is partitioned from the cluster and may be missing changes.",
   },
 };
 

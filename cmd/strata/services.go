@@ -87,7 +87,7 @@ the service has no instances, 1 for any other failure.`,
 	cmd.Flags().StringVarP(&c.output, "output", "o", "text", "`FORMAT`: text or json")
 	cmd.Flags().BoolVarP(&c.watch, "watch", "w", false, "go on with each change")
 	cmd.AddCommand(newServicesRegister(c), newServicesDrain(c), newServicesDrains(c),
-		newServicesPolicy(c))
+		newServicesPolicy(c), newServicesRemove(c))
 	return cmd
 }
 

@@ -87,8 +87,11 @@ func TestMarksAndChecks(t *testing.T) {
 func TestMarksThatCannotBe(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		c.create(0, "foreign", `http/json`, tiers.Persistent)
-		for id, want := range map[string]error{"none": tiers.ErrNoNode,
-			"foreign": tiers.ErrBadArguments, "a//b": tiers.ErrBadArguments} {
+		wants := map[string]error{"none": tiers.ErrNoNode, "a//b": tiers.ErrBadArguments}
+		if !c.Contract(service).Conditional { // the drain cannot be recorded
+			wants["foreign"] = tiers.ErrBadArguments
+		}
+		for id, want := range wants {
 			err := discovery.Mark(t.Context(), c.member(), service, id, discovery.Draining, "", "")
 			if !errors.Is(err, want) {
 				t.Errorf("%s: %v, want %v", id, err, want)
@@ -172,7 +175,11 @@ func TestMarksAndClocks(t *testing.T) {
 				pass(time.Second)
 				m.leave()
 				pass(time.Minute)
-				if got, want := state(w, "a"), s.String()+` by "an operator": `; got != want {
+				want := `draining by "an operator": `
+				if s == discovery.Passing {
+					want = `warning by "an operator": hot` // the instance's own state
+				}
+				if got := state(w, "a"); got != want {
 					t.Errorf("%v ahead: %s, want %s", ahead, got, want)
 				}
 			}

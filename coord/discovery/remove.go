@@ -14,7 +14,7 @@ import (
 )
 
 // Remove makes all callers drop a dead instance that mass-loss protection retains: see [KeptLost].
-// If id is empty, it removes all dead instances and the service's znode.
+// If id is empty, it removes all dead instances, the service's znode and its [Settings].
 //
 // It returns [tiers.ErrNotEmpty] if the instance, or with an empty id any instance or nested
 // service, is still registered, and [tiers.ErrNoNode] if there is nothing to remove.
@@ -37,6 +37,12 @@ func Remove(ctx context.Context, node Reader, dir, id string) error {
 	})
 	if id == "" {
 		err = removeService(ctx, t, dir, dead)
+		if err == nil || errors.Is(err, tiers.ErrNoNode) {
+			deleted, settingsErr := deleteSettings(ctx, node, dir)
+			if deleted || settingsErr != nil {
+				err = settingsErr
+			}
+		}
 	} else {
 		err = removeInstance(ctx, t, dir, id, dead)
 	}

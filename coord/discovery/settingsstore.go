@@ -144,16 +144,26 @@ func (st settingsStore) ensureRoot(ctx context.Context) error {
 	return err
 }
 
-// deleteSettings deletes the policy and the drains of the service at dir, if it has any.
-func deleteSettings(ctx context.Context, t tiers.Tier, dir string) error {
-	err := settingsStore{t, dir}.update(ctx, func(s *settings) bool {
-		*s = settings{}
-		return true
+// deleteSettings deletes the policy and the drains of the service at dir, and reports whether it had
+// any. Without a quorum it succeeds only if the connected member knows of none.
+func deleteSettings(ctx context.Context, node Reader, dir string) (deleted bool, err error) {
+	store := settingsStore{uncopied(node.Tier()), dir}
+	err = tryWithQuorum(ctx, node, func(ctx context.Context) error {
+		return store.update(ctx, func(s *settings) bool {
+			deleted = deleted || !s.isDefault()
+			*s = settings{}
+			return true
+		})
 	})
-	if err != nil {
-		return fmt.Errorf("delete settings of service %s: %w", dir, err)
+	if steps.Retryable(err) {
+		if s, readErr := store.readReplica(ctx); readErr == nil && s.isDefault() {
+			return deleted, nil
+		}
 	}
-	return nil
+	if err != nil {
+		return false, fmt.Errorf("the service is gone, but its policy and drains remain: %w", err)
+	}
+	return deleted, nil
 }
 
 // tryWithQuorum calls f with a deadline that leaves time for a fallback. It fails immediately if

@@ -43,6 +43,8 @@ type Instance struct {
 	Version  string            `json:"version,omitempty"`
 	Load     float64           `json:"load,omitempty"`
 	TTL      string            `json:"ttl,omitempty"` // to renew it within, like 30s
+	// Retained reports whether only mass-loss protection keeps the instance in the service.
+	Retained bool `json:"retained,omitempty"`
 }
 
 var ruleNames = map[discovery.Rule]string{discovery.Live: "live", discovery.KeptLost: "kept-lost",
@@ -108,7 +110,7 @@ func instanceOf(i *discovery.Instance) Instance {
 		ID: i.ID, Address: i.Addr, State: i.State,
 		Since: i.Since.UTC().Truncate(time.Millisecond), By: i.By, Why: i.Why,
 		Ports: i.Ports, Metadata: metadataOf(i), Weight: i.Weight, Zone: i.Zone,
-		Version: i.Version, Load: i.Load, Ready: i.Ready(),
+		Version: i.Version, Load: i.Load, Ready: i.Ready(), Retained: i.Retained(),
 	}
 	if i.TTL > 0 {
 		t.TTL = i.TTL.String()

@@ -110,6 +110,7 @@ func (h *Handler) routes() map[string]http.HandlerFunc {
 		"DELETE /v1/services/{service}/{id}/drain": h.mark,
 		"GET /v1/services/{service}/-/settings":    h.getSettings,
 		"PUT /v1/services/{service}/-/policy":      h.setPolicy,
+		"DELETE /v1/services/{service}":            h.removeService,
 
 		"GET /v1/http_sd":      h.targets,
 		"GET /v1/openapi.yaml": h.describe,

@@ -300,7 +300,7 @@ func TestRefusals(t *testing.T) {
 			{400, `at most 10m`, "GET", api + "?index=1&wait=1h", ""},
 			{404, `see /v1/openapi.yaml`, "GET", "/v1/services/a/b/c", ""},
 			{405, `takes GET, PUT, DELETE, and not POST`, "POST", api + "/a", ""},
-			{405, `takes GET, and not PUT`, "PUT", api, ""},
+			{405, `takes GET, DELETE, and not PUT`, "PUT", api, ""},
 		} {
 			f.wants(x.code, x.words, x.method, x.path, x.body)
 		}

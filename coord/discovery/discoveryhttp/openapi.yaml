@@ -76,6 +76,23 @@ paths:
               schema: {type: string}
         "400": {$ref: "#/components/responses/Bad"}
         "503": {$ref: "#/components/responses/Later"}
+    delete:
+      summary: Remove a dead service
+      description: >-
+        Callers drop its retained instances, and its znode, policy and drains are deleted. Requires
+        the role change.
+      operationId: removeService
+      responses:
+        "204": {description: The service was removed.}
+        "400": {$ref: "#/components/responses/Bad"}
+        "403": {$ref: "#/components/responses/Forbidden"}
+        "404":
+          description: The service does not exist.
+          content: {text/plain: {schema: {type: string}}}
+        "409":
+          description: The service has registered instances or nested services.
+          content: {text/plain: {schema: {type: string}}}
+        "503": {$ref: "#/components/responses/Later"}
   /v1/services/{service}/{id}:
     parameters:
       - {$ref: "#/components/parameters/service"}
@@ -117,7 +134,7 @@ paths:
         "413": {$ref: "#/components/responses/Large"}
         "503": {$ref: "#/components/responses/Later"}
     delete:
-      summary: Remove an instance that was registered by PUT
+      summary: Remove an instance that was registered by PUT, or a dead one that is retained
       operationId: deleteInstance
       responses:
         "204": {description: It is removed.}
@@ -336,6 +353,7 @@ components:
         zone: {type: string}
         version: {type: string}
         load: {type: number}
+        retained: {type: boolean, description: "The registration is lost, and mass-loss protection keeps the instance."}
         ttl: {type: string, description: Within which its program renews it.}
     Registration:
       type: object

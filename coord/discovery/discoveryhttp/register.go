@@ -297,7 +297,7 @@ func (h *Handler) delete(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
-	if err := h.registrar.delete(r.Context(), at); err != nil {
+	if err := h.removeInstance(r.Context(), at); err != nil {
 		fail(w, err)
 		return
 	}

@@ -1,0 +1,53 @@
+package discoveryhttp
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// removeService removes a service that has no registered instances. See [discovery.Remove].
+func (h *Handler) removeService(w http.ResponseWriter, r *http.Request) {
+	at, ok := placeOf(w, r)
+	if !ok {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), patience)
+	defer cancel()
+	switch err := discovery.Remove(ctx, h.asOperator(r), h.dir+"/"+at.service, ""); {
+	case errors.Is(err, tiers.ErrNoNode):
+		say(w, http.StatusNotFound, fmt.Sprintf("service %s does not exist", at.service))
+	case errors.Is(err, tiers.ErrNotEmpty):
+		say(w, http.StatusConflict, fmt.Sprintf("service %s still has registered instances or "+
+			"nested services: stop them first", at.service))
+	case err != nil:
+		fail(w, err)
+	default:
+		w.WriteHeader(http.StatusNoContent)
+	}
+}
+
+// removeInstance deregisters an instance or, if it is dead and retained, makes callers drop it.
+func (h *Handler) removeInstance(ctx context.Context, at place) error {
+	err := h.registrar.delete(ctx, at)
+	if no := (*refusal)(nil); !errors.As(err, &no) || no.code != http.StatusNotFound {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if !h.lists(ctx, at) {
+		return err
+	}
+	switch removeErr := discovery.Remove(ctx, h.node, h.dir+"/"+at.service, at.id); {
+	case errors.Is(removeErr, tiers.ErrNoNode):
+		return err
+	case errors.Is(removeErr, tiers.ErrNotEmpty):
+		return &refusal{http.StatusConflict, removeErr.Error()}
+	default:
+		return removeErr
+	}
+}
