@@ -159,6 +159,7 @@ var (
 			foreign: []string{},
 		},
 		{folder: "session", own: []string{"tiers!", "internal/lease", "internal/sleepclock"}, foreign: []string{}},
+		{folder: "internal/wrappertest", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/requestid", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal", own: []string{"internal"}},
 		{

@@ -156,7 +156,7 @@ func (t *programTier) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) b
 
 // WatchesOf counts the watches of w, if the tier can.
 func (t *programTier) WatchesOf(w tiers.Watcher) int {
-	if x, ok := t.Tier.(interface{ WatchesOf(w tiers.Watcher) int }); ok {
+	if x, ok := t.Tier.(tiers.WatchCounter); ok {
 		return x.WatchesOf(watcher{w, t})
 	}
 	return 0
@@ -164,18 +164,14 @@ func (t *programTier) WatchesOf(w tiers.Watcher) int {
 
 // EachWatch calls f with all watches, if the tier can tell them.
 func (t *programTier) EachWatch(f func(w tiers.Watcher, path string)) {
-	if x, ok := t.Tier.(interface {
-		EachWatch(func(tiers.Watcher, string))
-	}); ok {
+	if x, ok := t.Tier.(tiers.WatchLister); ok {
 		x.EachWatch(t.unwrapped(f))
 	}
 }
 
 // EachDataWatch calls f with the watches of data, if the tier can tell them.
 func (t *programTier) EachDataWatch(f func(w tiers.Watcher, path string)) {
-	if x, ok := t.Tier.(interface {
-		EachDataWatch(func(tiers.Watcher, string))
-	}); ok {
+	if x, ok := t.Tier.(tiers.DataWatchLister); ok {
 		x.EachDataWatch(t.unwrapped(f))
 	}
 }

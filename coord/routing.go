@@ -42,9 +42,8 @@ type tree struct {
 // watchKeeper is a tier that can tell its watches.
 type watchKeeper interface {
 	tiers.Tier
-	// EachWatch and EachDataWatch call f under the lock of the watches.
-	EachWatch(f func(w tiers.Watcher, path string))
-	EachDataWatch(f func(w tiers.Watcher, path string))
+	tiers.WatchLister
+	tiers.DataWatchLister
 }
 
 // newRouting makes the router for settings. Errors: ErrNoTier; a prefix that is no clean path.

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// As returns t as some identities see it: its reads and txns have them besides their own callers,
-// and its watchers hear of what they may read.
+// As returns a view of t that adds ids to the callers of every read, transaction and feed. Its
+// watchers receive events for the znodes that ids may read.
 func As(t Tier, ids ...Identity) Tier {
 	if len(ids) == 0 {
 		return t
@@ -19,12 +19,51 @@ type as struct {
 	ids []Identity // constant
 }
 
-// Uncopied is the tree without copies, if it has some, as the same identities see it.
+// Uncopied implements [CacheBypasser].
 func (a *as) Uncopied() Tier {
-	if c, ok := a.Tier.(interface{ Uncopied() Tier }); ok {
+	if c, ok := a.Tier.(CacheBypasser); ok {
 		return &as{c.Uncopied(), a.ids}
 	}
 	return a
+}
+
+// Feed implements [Feeder].
+func (a *as) Feed(q FeedQuery) (Feed, error) {
+	q.Caller = a.callers(q.Caller)
+	return FeedOf(a.Tier, q)
+}
+
+// WatchesOf implements [WatchCounter].
+func (a *as) WatchesOf(w Watcher) int {
+	if c, ok := a.Tier.(WatchCounter); ok {
+		return c.WatchesOf(a.watcher(w))
+	}
+	return 0
+}
+
+// EachWatch implements [WatchLister].
+func (a *as) EachWatch(f func(Watcher, string)) {
+	if l, ok := a.Tier.(WatchLister); ok {
+		l.EachWatch(func(w Watcher, path string) { f(a.original(w), path) })
+	}
+}
+
+// EachDataWatch implements [DataWatchLister].
+func (a *as) EachDataWatch(f func(Watcher, string)) {
+	if l, ok := a.Tier.(DataWatchLister); ok {
+		l.EachDataWatch(func(w Watcher, path string) { f(a.original(w), path) })
+	}
+}
+
+// original is the inverse of watcher. It returns other views' watchers unchanged.
+func (a *as) original(w Watcher) Watcher {
+	if i, ok := w.(identified); ok && i.as == a {
+		return i.Watcher
+	}
+	if i, ok := w.(identifiedSession); ok && i.as == a {
+		return i.SessionWatcher
+	}
+	return w
 }
 
 func (a *as) callers(more []Identity) []Identity {

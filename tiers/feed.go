@@ -6,15 +6,16 @@ import (
 	"time"
 )
 
-// A Feeder is a tree that tells every change below a path, for copies of a part of it. Its methods
-// may be called concurrently.
+// Feeder is an optional capability of a tier: it streams every change below a path, so that a cache
+// can follow a subtree. A wrapper's Feed returns ErrContract if the wrapped tier has no feeds. Its
+// methods may be called concurrently.
 type Feeder interface {
 	// Feed returns at once. Reading the feed gives first what q's reader lacks, then the changes as
 	// they come.
 	Feed(q FeedQuery) (Feed, error)
 }
 
-// FeedOf begins a feed of t. Error: ErrContract if t is no [Feeder].
+// FeedOf opens a feed of t. It returns ErrContract if t does not support feeds.
 func FeedOf(t Tier, q FeedQuery) (Feed, error) {
 	if f, ok := t.(Feeder); ok {
 		return f.Feed(q)

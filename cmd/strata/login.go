@@ -77,10 +77,7 @@ type loggedIn struct {
 func (l loggedIn) Tier() tiers.Tier { return l.tier.Get() }
 
 // Alone tells discovery what the tree's own node would tell.
-func (l loggedIn) Alone() bool {
-	n, ok := l.Reader.(interface{ Alone() bool })
-	return ok && n.Alone()
-}
+func (l loggedIn) Alone() bool { return tiers.Alone(l.Reader) }
 
 // loggedInNode combines the tree of a logged-in user with the session of the connection.
 type loggedInNode struct {
@@ -124,6 +121,14 @@ func (t *ownerTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	}
 	return t.Tier.Submit(ctx, txn)
 }
+
+// Uncopied implements tiers.CacheBypasser.
+func (t *ownerTier) Uncopied() tiers.Tier {
+	return &ownerTier{tiers.Uncopied(t.Tier), t.path, t.acl}
+}
+
+// Feed implements tiers.Feeder.
+func (t *ownerTier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(t.Tier, q) }
 
 // reportHidden prints to stderr how many znodes a listing skipped, if any.
 func reportHidden(cmd *cobra.Command, n int) {

@@ -49,3 +49,8 @@ func withoutClients(v tiers.View) tiers.View {
 	v.Stat.DataLength = int32(len(v.Data))
 	return v
 }
+
+// Uncopied implements tiers.CacheBypasser.
+func (d onlyDoor) Uncopied() tiers.Tier {
+	return onlyDoor{tiers.Uncopied(d.Tier)}
+}

@@ -63,3 +63,11 @@ func (t ownTier) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 	}
 	return t.Tier.Unwatch(w, path, scope)
 }
+
+// Uncopied implements tiers.CacheBypasser.
+func (t ownTier) Uncopied() tiers.Tier {
+	return ownTier{tiers.Uncopied(t.Tier), t.own}
+}
+
+// Feed implements tiers.Feeder.
+func (t ownTier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(t.Tier, q) }

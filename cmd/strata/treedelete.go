@@ -87,3 +87,11 @@ func (s signed) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 type signedTree struct{ signed }
 
 func (s signedTree) Tier() tiers.Tier { return s.signed }
+
+// Uncopied implements tiers.CacheBypasser.
+func (s signed) Uncopied() tiers.Tier {
+	return signed{tiers.Uncopied(s.Tier), s.who}
+}
+
+// Feed implements tiers.Feeder.
+func (s signed) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(s.Tier, q) }

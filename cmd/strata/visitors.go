@@ -223,3 +223,11 @@ func (t visited) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	}
 	return t.Tier.Submit(ctx, txn)
 }
+
+// Uncopied implements tiers.CacheBypasser.
+func (t visited) Uncopied() tiers.Tier {
+	return visited{tiers.Uncopied(t.Tier), t.v}
+}
+
+// Feed implements tiers.Feeder.
+func (t visited) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(t.Tier, q) }

@@ -36,14 +36,7 @@ type plans struct {
 type planUser interface{ planChanged(ev tiers.Event) }
 
 func newPlans(node Node) *plans {
-	return &plans{tier: uncopied(node.Tier()), users: make(map[planUser]struct{})}
-}
-
-func uncopied(t tiers.Tier) tiers.Tier {
-	if c, ok := t.(interface{ Uncopied() tiers.Tier }); ok {
-		return c.Uncopied()
-	}
-	return t
+	return &plans{tier: tiers.Uncopied(node.Tier()), users: make(map[planUser]struct{})}
 }
 
 // enter has u told of changes until leave.
@@ -141,7 +134,7 @@ func (p *plans) value(
 	ctx context.Context, t tiers.Tier, r *stage.Release, change int, at tiers.Zxid,
 ) ([]byte, error) {
 	c := &r.Changes[change]
-	t = uncopied(t)
+	t = tiers.Uncopied(t)
 	may, err := steps.IsOpen(ctx, p.tier, c.Path, at)
 	if err == nil && !may && !c.Deleted {
 		may, err = stage.Vouched(ctx, t, r.Name, c.Path, at)

@@ -65,7 +65,7 @@ func (n *round) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 		if x, i := n.plan.Find(q.Path); x != nil && !x.Changes[i].Deleted && n.has(x) {
 			// A staged creation carries the ACL that the znode will have.
 			q.Path, q.AtLeast = stage.ValuePath(x.Name, q.Path), n.at
-			return uncopied(n.Tier).Read(ctx, q)
+			return tiers.Uncopied(n.Tier).Read(ctx, q)
 		}
 	}
 	if err != nil && !missing || q.Want > tiers.WantChildren ||

@@ -13,7 +13,7 @@ import (
 )
 
 // Node is what a binding needs of a *coord.Node or an *agent.Agent. A [Group] is one too.
-type Node interface{ Tier() tiers.Tier }
+type Node tiers.Provider
 
 // Value is a znode's data as a T. Its methods may be called concurrently.
 type Value[T any] struct {

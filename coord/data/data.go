@@ -13,7 +13,7 @@ import (
 )
 
 // Tree is what this package needs of a *coord.Node.
-type Tree interface{ Tier() tiers.Tier }
+type Tree tiers.Provider
 
 // Get returns the znode's value, which the caller may change, and its Stat.
 func Get(ctx context.Context, t Tree, path string) ([]byte, tiers.Stat, error) {

@@ -89,7 +89,7 @@ func (w *Watcher) probe(ctx context.Context) error {
 
 // staleness returns a staleError if a read of that age may lack changes, and otherwise nil.
 func (w *Watcher) staleness(age time.Duration) error {
-	if n, ok := w.node.(interface{ Alone() bool }); ok && n.Alone() {
+	if tiers.Alone(w.node) {
 		return staleError{errNoQuorum}
 	}
 	// The settings are replicated by Raft, so their age is the time since contact with a quorum.

@@ -183,7 +183,9 @@ func (m *marking) override(ctx context.Context, cause error) (MarkResult, error)
 	return MarkResult{NotDurable: cause}, nil
 }
 
-func (m *marking) settings() settingsStore { return settingsStore{uncopied(m.tier), m.dir} }
+func (m *marking) settings() settingsStore {
+	return settingsStore{tiers.Uncopied(m.tier), m.dir}
+}
 
 // updateSettings gives up early if the instance's data can be written without a quorum.
 func (m *marking) updateSettings(ctx context.Context, change func(*settings) bool) error {

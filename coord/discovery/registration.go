@@ -87,7 +87,9 @@ func Register(
 	}
 	_, service := tiers.SplitPath(dir)
 	r := &Registration{
-		node: node, tier: uncopied(node.Tier()), service: service, born: time.Now(), check: instance.Check,
+		// Bypass the cache, or an agent would follow the whole service for one instance.
+		node: node, tier: tiers.Uncopied(node.Tier()),
+		service: service, born: time.Now(), check: instance.Check,
 		wake: steps.NewSignal(), past: make(map[tiers.SessionID]struct{}),
 		is: instance, change: 1, step: make(chan struct{}), beats: make(chan error, 1),
 	}
@@ -121,15 +123,6 @@ func Register(
 		r.work.Go(func() { r.probe(running, p) })
 	}
 	return r, nil
-}
-
-// uncopied returns the tier as it is for a program that looks after one znode among many: an agent
-// then makes no copy of the whole service, which would have to follow all its changes.
-func uncopied(t tiers.Tier) tiers.Tier {
-	if c, ok := t.(interface{ Uncopied() tiers.Tier }); ok {
-		return c.Uncopied()
-	}
-	return t
 }
 
 // first is the registration that Register waits for.

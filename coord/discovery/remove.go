@@ -26,7 +26,7 @@ func Remove(ctx context.Context, node Reader, dir, id string) error {
 	if steps.CheckPath(path) != nil || strings.Contains(id, "/") {
 		return &tiers.OpError{Op: "remove", Path: path, Err: tiers.ErrBadArguments}
 	}
-	t := uncopied(node.Tier())
+	t := tiers.Uncopied(node.Tier())
 	v, err := t.Read(ctx, tiers.Query{Path: dir, Want: tiers.WantLosses, Fresh: true})
 	if errors.Is(err, tiers.ErrNoAuth) || steps.Retryable(err) {
 		return fmt.Errorf("remove %s: %w", path, err)

@@ -147,7 +147,7 @@ func (st settingsStore) ensureRoot(ctx context.Context) error {
 // deleteSettings deletes the policy and the drains of the service at dir, and reports whether it had
 // any. Without a quorum it succeeds only if the connected member knows of none.
 func deleteSettings(ctx context.Context, node Reader, dir string) (deleted bool, err error) {
-	store := settingsStore{uncopied(node.Tier()), dir}
+	store := settingsStore{tiers.Uncopied(node.Tier()), dir}
 	err = tryWithQuorum(ctx, node, func(ctx context.Context) error {
 		return store.update(ctx, func(s *settings) bool {
 			deleted = deleted || !s.isDefault()
@@ -169,7 +169,7 @@ func deleteSettings(ctx context.Context, node Reader, dir string) (deleted bool,
 // tryWithQuorum calls f with a deadline that leaves time for a fallback. It fails immediately if
 // node is known to have no quorum.
 func tryWithQuorum(ctx context.Context, node Reader, f func(context.Context) error) error {
-	if n, ok := node.(interface{ Alone() bool }); ok && n.Alone() {
+	if tiers.Alone(node) {
 		return fmt.Errorf("%w: the cluster has no reachable quorum", tiers.ErrUnavailable)
 	}
 	timeout := quorumTimeout

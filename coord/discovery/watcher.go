@@ -13,7 +13,7 @@ import (
 )
 
 // Reader is what watching needs of a *coord.Node or an *agent.Agent.
-type Reader interface{ Tier() tiers.Tier }
+type Reader tiers.Provider
 
 // Watcher knows the instances of one service. Its methods may be called concurrently.
 type Watcher struct {

@@ -28,7 +28,7 @@ import (
 type Limit = gate.Limit
 
 // Tree is what this package needs of a *coord.Node or an *agent.Agent.
-type Tree interface{ Tier() tiers.Tier }
+type Tree tiers.Provider
 
 // keptAt has a znode for each limit. One that ends has a TTL, so that the cluster deletes it.
 const keptAt = tiers.OwnPath + "/limits"

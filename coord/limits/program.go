@@ -64,6 +64,19 @@ func (p *program) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	return v, err
 }
 
+// Feed implements tiers.Feeder. Opening a feed counts as one read of its path.
+func (p *program) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+	ticket, no := p.admit(q.Caller, 0, &gate.Request{Op: jute.OpGetData, Path: q.Path,
+		Bytes: aboutHeader + len(q.Path)})
+	if no != nil {
+		return nil, &tiers.OpError{Op: "feed", Path: q.Path, Err: no}
+	}
+	if ticket != nil {
+		ticket.Done(time.Now(), aboutHeader)
+	}
+	return tiers.FeedOf(p.Tier, q)
+}
+
 // Follow implements tiers.Tier. It is for servers that hold back whom they serve, and does not
 // wait: what its session has sent before goes now.
 func (p *program) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {

@@ -19,7 +19,18 @@ func (e *env) feeder(member int) tiers.Feeder {
 	if m := e.Members[member]; m.Feeder != nil {
 		return m.Feeder
 	}
-	f, _ := e.Members[member].Tier.(tiers.Feeder)
+	f, ok := e.Members[member].Tier.(tiers.Feeder)
+	if !ok {
+		return nil
+	}
+	// A wrapper has a Feed method even if the wrapped tier does not.
+	feed, err := f.Feed(tiers.FeedQuery{Path: "/tiertest-feed-probe"})
+	if errors.Is(err, tiers.ErrContract) {
+		return nil
+	}
+	if err == nil {
+		feed.Close()
+	}
 	return f
 }
 

@@ -58,19 +58,10 @@ func New(cfg Config) *Meter {
 	return m
 }
 
-// Over returns t with m in front of it. It offers what t does, as far as packages of Strata ask.
+// Over returns a view of t whose requests m counts. It forwards feeds, which are not counted, and
+// cache bypass.
 func (m *Meter) Over(t tiers.Tier) tiers.Tier {
-	c, copies := t.(copying)
-	f, feeds := t.(tiers.Feeder)
-	if copies && feeds {
-		return &copier{m.over(t), c, f}
-	}
-	x := m.over(t)
-	return &x
-}
-
-func (m *Meter) over(t tiers.Tier) tier {
-	x := tier{t, m, t}
+	x := &tier{t, m, t}
 	if m.cfg.Tracer != nil {
 		x.Tier = &traced{t, m.cfg.Tracer, m.cfg.Kind}
 	}
@@ -93,21 +84,11 @@ type tier struct {
 	below tiers.Tier // what Below returns
 }
 
-// copying is what a tree with copies in memory has.
-type copying interface{ Uncopied() tiers.Tier }
+// Uncopied implements tiers.CacheBypasser.
+func (t *tier) Uncopied() tiers.Tier { return t.m.Over(tiers.Uncopied(t.below)) }
 
-// copier is a tier that has copies, and tells others of changes.
-type copier struct {
-	tier
-	copying
-	tiers.Feeder
-}
-
-// Uncopied returns the tree without its copies.
-func (t *copier) Uncopied() tiers.Tier {
-	x := t.m.over(t.copying.Uncopied())
-	return &x
-}
+// Feed implements tiers.Feeder.
+func (t *tier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(t.Tier, q) }
 
 func (t *tier) uncounted() tiers.Tier { return t.below }
 

@@ -60,3 +60,11 @@ func ending(p *tiers.Pending, end func(time.Time, error)) *tiers.Pending {
 	p.Then(func(_ tiers.Receipt, err error) { end(time.Now(), err) })
 	return p
 }
+
+// Uncopied implements tiers.CacheBypasser.
+func (t *traced) Uncopied() tiers.Tier {
+	return &traced{tiers.Uncopied(t.Tier), t.tracer, t.kind}
+}
+
+// Feed implements tiers.Feeder.
+func (t *traced) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(t.Tier, q) }

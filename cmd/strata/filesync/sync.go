@@ -31,7 +31,7 @@ type Target struct {
 
 // Config configures a Syncer. Tree and Targets are required.
 type Config struct {
-	Tree    interface{ Tier() tiers.Tier }
+	Tree    tiers.Provider
 	Targets []Target
 	Render  bool // treat znode values as templates
 	// Mode is the mode of all files. If zero, existing files keep their mode and new files get

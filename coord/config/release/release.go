@@ -11,7 +11,7 @@ import (
 )
 
 // Tree is what this package needs of a *coord.Node or an *agent.Agent.
-type Tree interface{ Tier() tiers.Tier }
+type Tree tiers.Provider
 
 // Release is a set of changes with a name, which no other release of the cluster has.
 type Release struct {

@@ -17,7 +17,7 @@ import (
 )
 
 // Tree is what this package needs of a *coord.Node or an *agent.Agent.
-type Tree interface{ Tier() tiers.Tier }
+type Tree tiers.Provider
 
 const recordsPath = tiers.OwnPath + "/rollouts"
 

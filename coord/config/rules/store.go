@@ -13,7 +13,7 @@ import (
 )
 
 // Tree is what this package needs of a *coord.Node or an *agent.Agent.
-type Tree interface{ Tier() tiers.Tier }
+type Tree tiers.Provider
 
 // Stored is a rule as the cluster has it.
 type Stored struct {

@@ -15,10 +15,7 @@ type stranger struct{ discovery.Reader }
 func (s stranger) Tier() tiers.Tier { return public{s.Reader.Tier()} }
 
 // Alone is that of a member: see discovery.Watcher.
-func (s stranger) Alone() bool {
-	n, ok := s.Reader.(interface{ Alone() bool })
-	return ok && n.Alone()
-}
+func (s stranger) Alone() bool { return tiers.Alone(s.Reader) }
 
 // public is a tree without what some may not read. Events of it can have more: a watcher reads what
 // it is told of, unless everybody may.
@@ -35,4 +32,15 @@ func (p public) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 			&tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoNode}
 	}
 	return v, err
+}
+
+// Uncopied implements tiers.CacheBypasser.
+func (p public) Uncopied() tiers.Tier {
+	return public{tiers.Uncopied(p.Tier)}
+}
+
+// Feed implements tiers.Feeder. Like Read, it discards the caller's identities.
+func (p public) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+	q.Caller = anyone
+	return tiers.FeedOf(p.Tier, q)
 }

@@ -78,7 +78,4 @@ type operatorNode struct {
 func (n operatorNode) Tier() tiers.Tier { return n.tier }
 
 // Alone reports whether the node is known to have no quorum.
-func (n operatorNode) Alone() bool {
-	node, ok := n.node.(interface{ Alone() bool })
-	return ok && node.Alone()
-}
+func (n operatorNode) Alone() bool { return tiers.Alone(n.node) }

@@ -62,13 +62,7 @@ func newRegistrar(node Node, dir string, storage Storage) *registrar {
 
 // Tier implements discovery.Node. It bypasses an agent's cache, which may show a previous owner of
 // an instance.
-func (g *registrar) Tier() tiers.Tier {
-	t := g.Node.Tier()
-	if cached, ok := t.(interface{ Uncopied() tiers.Tier }); ok {
-		return cached.Uncopied()
-	}
-	return t
-}
+func (g *registrar) Tier() tiers.Tier { return tiers.Uncopied(g.Node.Tier()) }
 
 func (g *registrar) pathOf(at place) string { return g.dir + "/" + at.service + "/" + at.id }
 

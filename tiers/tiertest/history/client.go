@@ -137,3 +137,11 @@ func (c *Client) Touch(id tiers.SessionID) {
 	c.rec.touched(id)
 	c.Tier.Touch(id)
 }
+
+// Uncopied implements tiers.CacheBypasser.
+func (c *Client) Uncopied() tiers.Tier {
+	return c.rec.Client(c.name, c.member, tiers.Uncopied(c.Tier))
+}
+
+// Feed implements tiers.Feeder.
+func (c *Client) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(c.Tier, q) }

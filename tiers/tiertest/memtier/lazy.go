@@ -78,3 +78,11 @@ func (s *Sessions) tierOf(path string) tiers.Tier {
 	}
 	return s.tier
 }
+
+// Uncopied implements tiers.CacheBypasser.
+func (l *lazy) Uncopied() tiers.Tier {
+	return &lazy{tiers.Uncopied(l.Tier), l.sessions}
+}
+
+// Feed implements tiers.Feeder.
+func (l *lazy) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(l.Tier, q) }

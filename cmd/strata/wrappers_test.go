@@ -1,0 +1,35 @@
+package main
+
+import (
+	"testing"
+
+	"github.com/strata-coord/strata/internal/wrappertest"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func TestWrappersForwardCapabilities(t *testing.T) {
+	wrappertest.Check(t, wrappertest.Wrapper{
+		Type:      "onlyDoor",
+		Wrap:      func(inner tiers.Tier) tiers.Tier { return onlyDoor{inner} },
+		HidesFeed: "a feed would reveal the member addresses that reads redact",
+	}, wrappertest.Wrapper{
+		Type: "signed",
+		Wrap: func(inner tiers.Tier) tiers.Tier { return signed{inner, tiers.Tag("operator")} },
+	}, wrappertest.Wrapper{
+		Type: "ownTier",
+		Wrap: func(inner tiers.Tier) tiers.Tier { return ownTier{inner, new(ownWatches)} },
+	}, wrappertest.Wrapper{
+		Type: "visited",
+		Wrap: func(inner tiers.Tier) tiers.Tier { return visited{inner, new(visitors)} },
+	}, wrappertest.Wrapper{
+		Type: "ownerTier",
+		Wrap: func(inner tiers.Tier) tiers.Tier {
+			return &ownerTier{inner, "/probe", []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Anyone}}}
+		},
+	}, wrappertest.Wrapper{
+		Type:          "picture",
+		Wrap:          func(inner tiers.Tier) tiers.Tier { return &picture{Tier: inner} },
+		HidesFeed:     "it is an immutable snapshot",
+		HidesUncopied: "it is an immutable snapshot",
+	})
+}

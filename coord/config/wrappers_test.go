@@ -1,0 +1,22 @@
+package config
+
+import (
+	"testing"
+
+	"github.com/strata-coord/strata/internal/wrappertest"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func TestWrappersForwardCapabilities(t *testing.T) {
+	wrappertest.Check(t, wrappertest.Wrapper{
+		Type:          "round",
+		Wrap:          func(inner tiers.Tier) tiers.Tier { return &round{Tier: inner} },
+		HidesFeed:     "a feed would escape the snapshot validation of the round",
+		HidesUncopied: "uncached reads would escape the snapshot validation of the round",
+	}, wrappertest.Wrapper{
+		Type:          "trial",
+		Wrap:          func(inner tiers.Tier) tiers.Tier { return &trial{Tier: inner} },
+		HidesFeed:     "a feed would not show the staged value",
+		HidesUncopied: "the staged value belongs to a single view",
+	})
+}

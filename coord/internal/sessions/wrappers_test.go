@@ -1,0 +1,17 @@
+package sessions
+
+import (
+	"testing"
+
+	"github.com/strata-coord/strata/internal/wrappertest"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func TestWrappersForwardCapabilities(t *testing.T) {
+	wrappertest.Check(t, wrappertest.Wrapper{
+		Type:          "Tier",
+		Wrap:          func(inner tiers.Tier) tiers.Tier { return &Tier{Tier: inner} },
+		HidesFeed:     "it wraps only a member's router, which has no feeds",
+		HidesUncopied: "it wraps only a member's router, which has no cache",
+	})
+}

@@ -1,0 +1,17 @@
+package limits
+
+import (
+	"net/netip"
+	"testing"
+
+	"github.com/strata-coord/strata/internal/wrappertest"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func TestWrappersForwardCapabilities(t *testing.T) {
+	wrappertest.Check(t, wrappertest.Wrapper{
+		Type:          "program",
+		Wrap:          func(inner tiers.Tier) tiers.Tier { return Over(inner, new(Gate), netip.Addr{}, "") },
+		HidesUncopied: "a second view would overtake the throttled transactions of the first",
+	})
+}

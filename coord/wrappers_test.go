@@ -1,0 +1,23 @@
+package coord
+
+import (
+	"testing"
+
+	"github.com/strata-coord/strata/internal/wrappertest"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func TestWrappersForwardCapabilities(t *testing.T) {
+	wrappertest.Check(t, wrappertest.Wrapper{
+		Type:          "checked",
+		Wrap:          func(inner tiers.Tier) tiers.Tier { return &checked{Tier: inner} },
+		HidesFeed:     "it wraps only a member's router, which has no feeds",
+		HidesUncopied: "it wraps only a member's router, which has no cache",
+	}, wrappertest.Wrapper{
+		Type:          "programTier",
+		Wrap:          func(inner tiers.Tier) tiers.Tier { return &programTier{Tier: inner} },
+		Routable:      true,
+		HidesFeed:     "agents would cache a tree whose zxids differ between members",
+		HidesUncopied: "the router identifies a tree by one Tier value",
+	})
+}

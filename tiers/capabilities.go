@@ -1,0 +1,59 @@
+package tiers
+
+// This file declares the optional capabilities of tiers and nodes. The others are [Feeder] and
+// [SharedTree].
+//
+// A wrapper that embeds Tier hides every capability that it does not forward. It must forward
+// Feeder and CacheBypasser, applying its own identity or limits, unless that would break its
+// guarantees. It must not forward SharedTree, because TreeOf returns a tier without the wrapper.
+// Since a wrapper has these methods even if the wrapped tier does not, callers use [FeedOf] and
+// [Uncopied] rather than a type assertion.
+
+// Provider gives access to a tree. *coord.Node and *agent.Agent implement it.
+type Provider interface{ Tier() Tier }
+
+// QuorumReporter is an optional capability of a [Provider].
+type QuorumReporter interface {
+	// Alone reports whether the node is known to have no contact with a quorum.
+	Alone() bool
+}
+
+// Alone reports whether p is known to have no contact with a quorum. It returns false if p is not
+// a [QuorumReporter].
+func Alone(p Provider) bool {
+	r, ok := p.(QuorumReporter)
+	return ok && r.Alone()
+}
+
+// CacheBypasser is an optional capability of a tier that may serve reads from a local cache.
+type CacheBypasser interface {
+	// Uncopied returns a view of the same tree whose reads and watches neither use nor populate
+	// the cache.
+	Uncopied() Tier
+}
+
+// Uncopied returns a view of t that bypasses its cache, or t if it is not a [CacheBypasser].
+func Uncopied(t Tier) Tier {
+	if c, ok := t.(CacheBypasser); ok {
+		return c.Uncopied()
+	}
+	return t
+}
+
+// WatchCounter is an optional capability of a tier that a member routes to. Watch limits use it.
+type WatchCounter interface {
+	// WatchesOf returns the number of watches that w has.
+	WatchesOf(w Watcher) int
+}
+
+// WatchLister is an optional capability of a tier that a member routes to.
+type WatchLister interface {
+	// EachWatch calls f for every watch. It may hold a lock, so f must not call the tier.
+	EachWatch(f func(w Watcher, path string))
+}
+
+// DataWatchLister is an optional capability of a tier that a member routes to.
+type DataWatchLister interface {
+	// EachDataWatch calls f for every data watch. It may hold a lock, so f must not call the tier.
+	EachDataWatch(f func(w Watcher, path string))
+}

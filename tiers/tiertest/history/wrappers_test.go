@@ -1,0 +1,15 @@
+package history
+
+import (
+	"testing"
+
+	"github.com/strata-coord/strata/internal/wrappertest"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func TestWrappersForwardCapabilities(t *testing.T) {
+	wrappertest.Check(t, wrappertest.Wrapper{
+		Type: "Client",
+		Wrap: func(inner tiers.Tier) tiers.Tier { return New().Client("client", "member", inner) },
+	})
+}

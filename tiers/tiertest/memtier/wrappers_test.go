@@ -1,0 +1,18 @@
+package memtier
+
+import (
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/internal/wrappertest"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func TestWrappersForwardCapabilities(t *testing.T) {
+	wrappertest.Check(t, wrappertest.Wrapper{
+		Type: "lazy",
+		Wrap: func(inner tiers.Tier) tiers.Tier {
+			return NewSessions(inner, time.Second, time.Minute).Tier()
+		},
+	})
+}
