@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,6 +26,8 @@ type cluster struct {
 	*memtier.Tier
 	t        *testing.T
 	sessions *memtier.Sessions
+
+	foreignSessions atomic.Int64 // see put
 }
 
 // inBubble runs f on fake time, over a tier that offers everything and over a small one. At its end

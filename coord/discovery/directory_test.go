@@ -57,13 +57,13 @@ func TestDirectory(t *testing.T) {
 		releaseNested()
 		releaseNested()
 		_, releaseThird := use("third")
-		if watches() != alone+2 {
+		if watches() != alone+4 { // each service has one for its settings
 			t.Errorf("%d watches, and %d without any service", watches(), alone)
 		}
 		releaseThird()
 		release()
 		pass(5 * time.Minute)
-		if watches() != alone+1 { // api has instances
+		if watches() != alone+2 { // api has instances
 			t.Errorf("%d watches after five minutes, and %d without any service", watches(), alone)
 		}
 		pass(15 * time.Minute)

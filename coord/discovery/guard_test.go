@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -12,6 +14,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/coord/internal/servicedir"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -42,11 +45,104 @@ func seen(t *testing.T, w *discovery.Watcher, rule discovery.Rule, all string) {
 	}
 }
 
-// put registers instances for good, as other programs do.
+// put registers instances as other clients do, each in a session of its own.
 func (c *cluster) put(names ...string) {
 	for _, name := range names {
-		c.create(0, name, "data", tiers.Persistent)
+		id := tiers.SessionID(1<<40 + c.foreignSessions.Add(1))
+		c.submit(id, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Hour})
+		if err := servicedir.Create(c.t.Context(), c, service); err != nil {
+			c.t.Fatal(err)
+		}
+		c.submit(id, tiers.Op{Kind: tiers.OpCreate, Path: service + "/" + name,
+			Data: []byte("data"), Mode: tiers.Ephemeral, ACL: tiers.OpenACL})
 	}
+}
+
+// expire expires the session of an instance that put has registered.
+func (c *cluster) expire(name string) {
+	v, err := c.Read(c.t.Context(), tiers.Query{Path: service + "/" + name})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	c.submit(v.Stat.EphemeralOwner, tiers.Op{Kind: tiers.OpCloseSession, Expired: true})
+}
+
+// submit bypasses the session table.
+func (c *cluster) submit(id tiers.SessionID, op tiers.Op) {
+	if _, err := tiers.Do(c.t.Context(), c, tiers.Txn{Session: id, Ops: []tiers.Op{op}}); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// legacyTier does not track losses, like a member of release 0.2.0.
+type legacyTier struct{ tiers.Tier }
+
+func (l legacyTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	if q.Want == tiers.WantLosses {
+		return tiers.View{}, tiers.ErrBadArguments
+	}
+	return l.Tier.Read(ctx, q)
+}
+
+func TestRemovalsAreUnexplainedOnLegacyMembers(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *cluster) {
+		c.put("a")
+		node := tierReader{legacyTier{c}}
+		w, err := discovery.Follow(t.Context(), node, service)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer w.Close()
+		c.remove("a")
+		pass(time.Minute)
+		seen(t, w, discovery.KeptLost, "a!")
+		if err := discovery.Remove(t.Context(), node, service, "a"); err != nil {
+			t.Error(err)
+		}
+		seen(t, w, discovery.Live, "")
+	})
+}
+
+func TestRegistrationSupersedesLossAtSameAddress(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *cluster) {
+		c.put("a:1")
+		w := c.watch(t)
+		defer w.Close()
+		c.expire("a:1")
+		seen(t, w, discovery.KeptLost, "a:1!")
+		c.create(0, "restarted", `{"addr":"a:1","state":"starting"}`, tiers.Persistent)
+		seen(t, w, discovery.Live, "")
+	})
+}
+
+func TestFailClosed(t *testing.T) {
+	withSettings(t, func(t *testing.T, f *settingsFixture) {
+		f.put("a")
+		var partitioned atomic.Bool
+		file := filepath.Join(t.TempDir(), "api.json")
+		w, err := discovery.Follow(t.Context(), alone{f.member(), &partitioned}, service,
+			discovery.RememberIn(file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer w.Close()
+		if err := discovery.SetFailClosed(t.Context(), f.operator, service, true); err != nil {
+			t.Fatal(err)
+		}
+		seen(t, w, discovery.Live, "a")
+		if saved, err := os.ReadFile(file); err != nil || strings.Contains(string(saved), `"a"`) {
+			t.Errorf("saved instances: %s, %v", saved, err)
+		}
+		partitioned.Store(true)
+		pass(2 * time.Second)
+		seen(t, w, discovery.KeptCut, "")
+		want(t, w, "")
+		partitioned.Store(false)
+		pass(2 * time.Second)
+		seen(t, w, discovery.Live, "a")
+		f.expire("a")
+		seen(t, w, discovery.Live, "")
+	})
 }
 
 func TestMostVanishAtOnce(t *testing.T) {
@@ -54,13 +150,13 @@ func TestMostVanishAtOnce(t *testing.T) {
 		c.put("a", "b", "c", "d", "e")
 		w := c.watch(t)
 		defer w.Close()
-		c.remove("a")
+		c.expire("a")
 		seen(t, w, discovery.Live, "b c d e")
 		pass(time.Minute)
-		c.remove("b")
-		c.remove("c")
+		c.expire("b")
+		c.expire("c")
 		seen(t, w, discovery.Live, "d e") // half of them
-		c.remove("d")
+		c.expire("d")
 		seen(t, w, discovery.KeptLost, "b! c! d! e")
 		want(t, w, "e") // what is registered is told as it is
 		if got := calls(t, w.Set()); !slices.Equal(got, []string{"b", "c", "d", "e"}) {
@@ -72,9 +168,9 @@ func TestMostVanishAtOnce(t *testing.T) {
 		seen(t, w, discovery.Live, "b e")
 
 		// With nobody left, the last ones stay for as long as it takes.
-		c.remove("b")
+		c.expire("b")
 		pass(time.Minute)
-		c.remove("e")
+		c.expire("e")
 		seen(t, w, discovery.KeptLost, "e!")
 		pass(24 * time.Hour)
 		seen(t, w, discovery.KeptLost, "e!")
@@ -103,7 +199,7 @@ func TestKeptForAWhile(t *testing.T) {
 		w := c.watch(t)
 		defer w.Close()
 		for _, name := range []string{"a", "b", "c"} {
-			c.remove(name)
+			c.expire(name)
 		}
 		seen(t, w, discovery.KeptLost, "a! b! c! d")
 		pass(9 * time.Minute)
@@ -125,8 +221,8 @@ func TestKeepLostOfAnotherPart(t *testing.T) {
 			defer w.Close()
 			ws = append(ws, w)
 		}
-		c.remove("a")
-		c.remove("b")
+		c.expire("a")
+		c.expire("b")
 		seen(t, ws[0], discovery.KeptLost, "a! b! c d e")
 		seen(t, ws[1], discovery.Live, "c d e")
 	})
@@ -184,10 +280,10 @@ func TestCutOff(t *testing.T) {
 		// A tier that works without a majority keeps what is far by itself.
 		cut.Store(true)
 		pass(10 * time.Second)
-		c.remove("a")
+		c.expire("a")
 		seen(t, w, discovery.KeptCut, "b c d e f")
 		for _, name := range []string{"b", "c", "d", "e"} {
-			c.remove(name)
+			c.expire(name)
 		}
 		seen(t, w, discovery.KeptCut, "a! b! c! d! e! f")
 		cut.Store(false)

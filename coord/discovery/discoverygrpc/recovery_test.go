@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/url"
+	"path"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -268,6 +270,34 @@ func TestRetainedInstanceSurvivesIdleMode(t *testing.T) {
 		x.wantSuccess(time.Second)
 		x.enterIdle()
 		x.wantSuccess(time.Second)
+	})
+}
+
+func TestFailClosedServiceHasNoFallback(t *testing.T) {
+	t.Parallel()
+	withFixture(t, "", func(t *testing.T, x *fixture) {
+		settings := tiers.OwnPath + "/services/" + url.PathEscape(dir)
+		for _, p := range []string{"/zookeeper", tiers.OwnPath, path.Dir(settings), settings} {
+			op := tiers.Op{Kind: tiers.OpCreate, Path: p, ACL: tiers.OpenACL}
+			if p == settings {
+				op.Data = []byte(`{"fail_closed":true}`)
+			}
+			_, err := tiers.Do(t.Context(), x.tier, tiers.Txn{Ops: []tiers.Op{op}})
+			if err != nil && !errors.Is(err, tiers.ErrNodeExists) {
+				t.Fatal(err)
+			}
+		}
+		x.wantSuccess(time.Second)
+		x.tier.SetUnavailable(tiers.ErrUnavailable)
+		advance(10 * time.Second)
+		x.wantUnavailable(dir)
+		x.tier.SetUnavailable(nil)
+		advance(10 * time.Second)
+		x.wantSuccess(time.Second)
+
+		x.enterIdle()
+		x.tier.SetUnavailable(tiers.ErrUnavailable)
+		x.wantUnavailable(dir)
 	})
 }
 

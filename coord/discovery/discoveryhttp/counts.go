@@ -89,7 +89,7 @@ func (h *Handler) count(ctx context.Context, names []string) []Count {
 }
 
 func (c *Count) read(s *discovery.Set) {
-	c.Instances, c.Rule, c.Index = s.Len(), ruleNames[s.Rule()], s.Number()
+	c.Instances, c.Rule, c.Index = s.Len(), ruleNames[s.Rule()], indexOf(s)
 	for i := range s.Ready() {
 		if callable(i) {
 			c.Ready++

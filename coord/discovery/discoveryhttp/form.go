@@ -13,7 +13,8 @@ import (
 // Service is what is told of a service: all of it, or what has changed.
 type Service struct {
 	Name string `json:"service"`
-	// Index is another one after each change. It is comparable to those of the same process only.
+	// Index is a hash of the content, below 2⁵³. Members and agents with the same view agree on it.
+	// Compare it only for equality.
 	Index uint64 `json:"index"`
 	// Rule says what the service consists of: live, kept-lost or kept-cut. See discovery.Rule.
 	Rule      string    `json:"rule"`
@@ -54,6 +55,7 @@ var ruleNames = map[discovery.Rule]string{discovery.Live: "live", discovery.Kept
 // Tell returns a service as a whole.
 func Tell(name string, s *discovery.Set) *Service {
 	t := headOf(name, s)
+	t.Index = indexOf(s)
 	t.Instances = make([]Instance, 0, s.Len())
 	for i := range s.All() {
 		t.Instances = append(t.Instances, instanceOf(i))
@@ -67,6 +69,7 @@ func Tell(name string, s *discovery.Set) *Service {
 func Follow(ctx context.Context, name string, w *discovery.Watcher) iter.Seq[*Service] {
 	return func(yield func(*Service) bool) {
 		var last *Service
+		var lastSet *discovery.Set
 		for c := range w.Changes(ctx) {
 			t := headOf(name, c.Set)
 			switch {
@@ -76,8 +79,9 @@ func Follow(ctx context.Context, name string, w *discovery.Watcher) iter.Seq[*Se
 				continue
 			default:
 				t.tell(&c)
+				t.Index = updateIndex(last.Index, lastSet, &c)
 			}
-			if last = t; !yield(t) {
+			if last, lastSet = t, c.Set; !yield(t) {
 				return
 			}
 		}
@@ -86,7 +90,7 @@ func Follow(ctx context.Context, name string, w *discovery.Watcher) iter.Seq[*Se
 
 // headOf returns what is told of a service in any case.
 func headOf(name string, s *discovery.Set) *Service {
-	t := &Service{Name: name, Index: s.Number(), Rule: ruleNames[s.Rule()],
+	t := &Service{Name: name, Rule: ruleNames[s.Rule()],
 		RuleSince: s.Since().UTC()}
 	if err := s.Err(); err != nil {
 		t.RuleWhy = err.Error()

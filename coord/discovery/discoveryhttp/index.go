@@ -31,6 +31,20 @@ func indexOf(s *discovery.Set) uint64 {
 	return index & indexMask
 }
 
+// updateIndex returns the index of c.Set, given the index of the previous set with the same rule.
+func updateIndex(index uint64, previous *discovery.Set, c *discovery.Change) uint64 {
+	for _, i := range c.Added {
+		index += hashInstance(i)
+	}
+	for _, i := range c.Updated {
+		index += hashInstance(i) - hashInstance(previous.Get(i.ID))
+	}
+	for _, i := range c.Removed {
+		index -= hashInstance(i)
+	}
+	return index & indexMask
+}
+
 // hashInstance hashes the fields on which all observers agree. It omits Since, which is the local
 // time unless Data specifies it, and the local reason why an instance is unreachable.
 func hashInstance(i *discovery.Instance) uint64 {

@@ -313,7 +313,7 @@ components:
         index:
           type: integer
           format: int64
-          description: Another one after each change.
+          description: A hash of the content, the same at every member and agent. Compare it only for equality.
         rule:
           type: string
           enum: [live, kept-lost, kept-cut]

@@ -103,7 +103,7 @@ func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
 	if x.wait > 0 {
 		set = h.poll(ctx, at.service, watcher, x)
 	}
-	body, done := h.bodies.of(at.service, set, h.indexes.lookup(at.service, set).index)
+	body, done := h.bodies.of(at.service, set)
 	defer done()
 	send(w, "application/json", body)
 }
@@ -190,15 +190,11 @@ type body struct {
 }
 
 // of returns the answer that tells a set, for until done is called.
-func (b *bodies) of(service string, s *discovery.Set, index uint64) (text []byte, done func()) {
+func (b *bodies) of(service string, s *discovery.Set) (text []byte, done func()) {
 	b.mu.Lock()
 	x := b.all[s]
 	if x == nil {
-		x = &body{text: sync.OnceValue(func() []byte {
-			whole := Tell(service, s)
-			whole.Index = index
-			return encodeWhole(whole)
-		})}
+		x = &body{text: sync.OnceValue(func() []byte { return encodeWhole(Tell(service, s)) })}
 		if b.all == nil {
 			b.all = make(map[*discovery.Set]*body)
 		}

@@ -156,6 +156,9 @@ func TestStream(t *testing.T) {
 					if err := json.Unmarshal([]byte(data), &s); err != nil || told(&s) != want {
 						t.Errorf("%s, %v; want %s", data, err, want)
 					}
+					if polled := f.get(api).Index; s.Index != polled {
+						t.Errorf("the event has index %d, a poll %d", s.Index, polled)
+					}
 					return s
 				}
 			}

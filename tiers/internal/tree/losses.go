@@ -92,6 +92,10 @@ func (t *Tree) RecentlyClosed(id tiers.SessionID) bool {
 // updateLosses records the removals that a client's txn explains, and its creates.
 func (t *Tree) updateLosses(txn *tiers.Txn) {
 	if len(txn.Ops) == 1 && txn.Ops[0].Kind == tiers.OpCloseSession {
+		if txn.Ops[0].Expired { // never set in the log, which expires sessions with Expire
+			t.recordLosses()
+			return
+		}
 		t.closed.add(txn.Session)
 	}
 	if t.losses.Empty() {

@@ -214,7 +214,7 @@ func (s *Sessions) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 	s.forget(x)
 	s.mu.Unlock()
 	s.timers.stop(l.ID)
-	return s.closeIn(ctx, x)
+	return s.closeIn(ctx, x, false)
 }
 
 // forget takes x (which may be nil) out of the table. Callers hold mu.
@@ -227,7 +227,7 @@ func (s *Sessions) forget(x *session) (cut func(error)) {
 }
 
 // closeIn ends a session that is no longer in the table, in the trees that know it.
-func (s *Sessions) closeIn(ctx context.Context, x *session) *tiers.Pending {
+func (s *Sessions) closeIn(ctx context.Context, x *session, expired bool) *tiers.Pending {
 	var last *tiers.Pending
 	switch {
 	case len(x.opened) == 0:
@@ -235,7 +235,7 @@ func (s *Sessions) closeIn(ctx context.Context, x *session) *tiers.Pending {
 		return s.tier.Follow(ctx, tiers.Query{Path: "/", Want: tiers.WantNothing, Local: true}, nil)
 	case len(x.opened) == 1:
 		for t, path := range x.opened {
-			last = t.Submit(ctx, closeSession(x.id, path))
+			last = t.Submit(ctx, closeSession(x.id, path, expired))
 		}
 		return last
 	}
@@ -245,7 +245,7 @@ func (s *Sessions) closeIn(ctx context.Context, x *session) *tiers.Pending {
 	var receipt tiers.Receipt
 	var failure error
 	for t, path := range x.opened {
-		t.Submit(ctx, closeSession(x.id, path)).Then(func(r tiers.Receipt, err error) {
+		t.Submit(ctx, closeSession(x.id, path, expired)).Then(func(r tiers.Receipt, err error) {
 			mu.Lock()
 			left--
 			if receipt.Zxid < r.Zxid {
@@ -265,8 +265,9 @@ func (s *Sessions) closeIn(ctx context.Context, x *session) *tiers.Pending {
 	return all
 }
 
-func closeSession(id tiers.SessionID, path string) tiers.Txn {
-	return tiers.Txn{Session: id, Ops: []tiers.Op{{Kind: tiers.OpCloseSession, Path: path}}}
+func closeSession(id tiers.SessionID, path string, expired bool) tiers.Txn {
+	op := tiers.Op{Kind: tiers.OpCloseSession, Path: path, Expired: expired}
+	return tiers.Txn{Session: id, Ops: []tiers.Op{op}}
 }
 
 // expire ends a session that was silent for its timeout.
@@ -286,7 +287,7 @@ func (s *Sessions) end(id tiers.SessionID) {
 	if x == nil {
 		return
 	}
-	s.closeIn(context.Background(), x)
+	s.closeIn(context.Background(), x, true)
 	if cut != nil {
 		cut(tiers.ErrSessionExpired)
 	}
