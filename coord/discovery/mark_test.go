@@ -184,7 +184,7 @@ func TestMarksAndClocks(t *testing.T) {
 				}
 			}
 			if err := r.Update(t.Context(), func(i *discovery.Instance) {
-				i.State, i.Since, i.By = discovery.Warning, time.Now().Add(ahead), ""
+				i.State, i.Since, i.By, i.Why = discovery.Warning, time.Now().Add(ahead), "", ""
 			}); err != nil {
 				t.Fatal(err)
 			}
