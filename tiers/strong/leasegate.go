@@ -2,6 +2,7 @@ package strong
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -74,6 +75,11 @@ func (g *leaseGate) commitRestore(ctx context.Context, last *tree.Stage) error {
 	g.times.suspendRenewals(true)
 	defer g.times.suspendRenewals(false)
 	if err := g.awaitLeases(ctx, term); err != nil {
+		if e.leads() == term {
+			// The requesting member may be down, and a staged restore prevents snapshots.
+			drop := &tree.Stage{ID: last.ID, Drop: true}
+			err = errors.Join(err, e.commit(&tree.Entry{Stage: drop}))
+		}
 		return err
 	}
 	err = e.commit(&tree.Entry{Stage: last})

@@ -245,6 +245,36 @@ func TestRestoreWithoutItsLeader(t *testing.T) {
 	})
 }
 
+func TestRestoreIsDroppedIfRequesterStopsDuringLeaseWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		c.form()
+		leader := c.leader("")
+		requester := c.others(leader)[0]
+		tier, raw := requester.tier, backupOf(t, leader.tier)
+		const holder = tiers.SessionID(5<<48 + 1)
+		openSession(t, leader.tier, holder)
+		mustCreate(t, leader.tier, holder, "/lock", tiers.Ephemeral)
+		ctx, cancel := context.WithCancel(t.Context())
+		result := make(chan error, 1)
+		go func() {
+			_, err := tier.RestoreBackup(ctx, bytes.NewReader(raw))
+			result <- err
+		}()
+		if time.Sleep(time.Second); !leader.tier.tree.Staging() {
+			t.Error("the restore is not waiting for the lease")
+		}
+		c.stop(requester)
+		if time.Sleep(time.Second); leader.tier.tree.Staging() {
+			t.Error("the abandoned restore is still staged")
+		}
+		mustCreate(t, leader.tier, holder, "/another-lock", tiers.Ephemeral)
+		if cancel(); <-result == nil {
+			t.Error("the abandoned restore succeeded")
+		}
+	})
+}
+
 // heldReader stops, when it is read for the second time, at half of it, until open is closed.
 type heldReader struct {
 	*bytes.Reader

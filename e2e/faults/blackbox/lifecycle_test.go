@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/miekg/dns"
@@ -218,6 +219,9 @@ func restoreBackup(x *nemesis) {
 		if op.Return = x.now(); err != nil {
 			op.Status = check.Unknown
 		}
+		if notRestored(err) {
+			op.Status = check.Failed
+		}
 		x.history.add(op)
 		x.step("%s on %s returned %v", kind, n, err)
 		return err
@@ -228,10 +232,15 @@ func restoreBackup(x *nemesis) {
 	x.wait(2, 7)
 	if slices.Contains(memberTopologies, x.topology) && x.coin() {
 		x.rebuildCluster(file)
-	} else {
-		operate(check.Restore, "--yes")
+	} else if notRestored(operate(check.Restore, "--yes")) {
+		operate(check.Restore, "--yes") // An election during the wait for leases aborts a restore.
 	}
 	x.wait(7, 10)
+}
+
+// notRestored reports whether err states that a restore has left the tree unchanged.
+func notRestored(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "nothing was changed")
 }
 
 // rebuildCluster restores into a new cluster at the same addresses, which agents must adopt.
