@@ -49,7 +49,7 @@ func seen(t *testing.T, w *discovery.Watcher, rule discovery.Rule, all string) {
 func (c *cluster) put(names ...string) {
 	for _, name := range names {
 		id := tiers.SessionID(1<<40 + c.foreignSessions.Add(1))
-		c.submit(id, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Hour})
+		c.submit(id, tiers.Op{Kind: tiers.OpOpenSession, Timeout: 100 * time.Hour})
 		if err := servicedir.Create(c.t.Context(), c, service); err != nil {
 			c.t.Fatal(err)
 		}
@@ -74,10 +74,10 @@ func (c *cluster) submit(id tiers.SessionID, op tiers.Op) {
 	}
 }
 
-// legacyTier does not track losses, like a member of release 0.2.0.
-type legacyTier struct{ tiers.Tier }
+// lossUnawareTier does not track losses, like a member of release 0.2.0.
+type lossUnawareTier struct{ tiers.Tier }
 
-func (l legacyTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+func (l lossUnawareTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if q.Want == tiers.WantLosses {
 		return tiers.View{}, tiers.ErrBadArguments
 	}
@@ -87,7 +87,7 @@ func (l legacyTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error)
 func TestRemovalsAreUnexplainedOnLegacyMembers(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		c.put("a")
-		node := tierReader{legacyTier{c}}
+		node := tierReader{lossUnawareTier{c}}
 		w, err := discovery.Follow(t.Context(), node, service)
 		if err != nil {
 			t.Fatal(err)

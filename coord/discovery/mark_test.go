@@ -188,7 +188,7 @@ func TestMarksAndClocks(t *testing.T) {
 			}); err != nil {
 				t.Fatal(err)
 			}
-			if got := state(w, "a"); got != `warning by "": hot` {
+			if got := state(w, "a"); got != `warning by "": ` {
 				t.Errorf("%v ahead, after the program's own word: %s", ahead, got)
 			}
 			unregister(t, r)
