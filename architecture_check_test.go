@@ -151,7 +151,7 @@ func (r *rule) refuses(f *source, p string) string {
 		return ""
 	}
 	if dir, own := strings.CutPrefix(p, module+"/"); own {
-		if r.allows(dir) {
+		if r.allows(dir) || allowsMechanism(f.dir, dir) {
 			return ""
 		}
 		return fmt.Sprintf("%s may import %s of this module", r.folder, orNothing(r.own))

@@ -159,6 +159,10 @@ var (
 			foreign: []string{},
 		},
 		{folder: "session", own: []string{"tiers!", "internal/lease", "internal/sleepclock"}, foreign: []string{}},
+		{folder: "internal/atomicfile", own: []string{}, foreign: []string{}},
+		{folder: "internal/httpjson", own: []string{"tiers!"}, foreign: []string{}},
+		{folder: "internal/notify", own: []string{"tiers!"}, foreign: []string{}},
+		{folder: "internal/retry", own: []string{}, foreign: []string{}},
 		{folder: "internal/requestid", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal", own: []string{"internal"}},
 		{

@@ -1,0 +1,70 @@
+// Package httpjson writes the responses of Strata's HTTP APIs: JSON for results, and one line of
+// plain text for errors. It holds the only mapping from errors to HTTP statuses.
+//
+// Responses are not cacheable. Write errors are ignored: they mean that the client disconnected.
+package httpjson
+
+import (
+	"encoding/json"
+	"errors"
+	"math"
+	"net/http"
+	"strconv"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Write sends v as one line of JSON with status 200, or status 500 if v cannot be encoded.
+func Write(w http.ResponseWriter, v any) {
+	body, err := json.Marshal(v)
+	sendJSON(w, body, err)
+}
+
+// WriteIndented is like [Write], but indents the JSON.
+func WriteIndented(w http.ResponseWriter, v any) {
+	body, err := json.MarshalIndent(v, "", "  ")
+	sendJSON(w, body, err)
+}
+
+func sendJSON(w http.ResponseWriter, body []byte, encodeErr error) {
+	if encodeErr != nil {
+		Text(w, http.StatusInternalServerError, "encode response: "+encodeErr.Error())
+		return
+	}
+	Send(w, http.StatusOK, "application/json", append(body, '\n'))
+}
+
+// Error sends err's message with the status that [Status] returns. A 503 response has a
+// Retry-After header: the delay of a [tiers.LimitedError], and at least one second.
+func Error(w http.ResponseWriter, err error, extra ...Mapping) {
+	status := Status(err, extra...)
+	if status == http.StatusServiceUnavailable {
+		seconds := 1
+		if limited, ok := errors.AsType[*tiers.LimitedError](err); ok {
+			seconds = max(seconds, int(math.Ceil(limited.After.Seconds())))
+		}
+		w.Header().Set("Retry-After", strconv.Itoa(seconds))
+	}
+	Text(w, status, err.Error())
+}
+
+// Text sends text and a newline as plain text.
+func Text(w http.ResponseWriter, status int, text string) {
+	Send(w, status, "text/plain; charset=utf-8", []byte(text+"\n"))
+}
+
+// Send sends an encoded body.
+func Send(w http.ResponseWriter, status int, contentType string, body []byte) {
+	w.Header().Del("Content-Length") // may describe a body that the handler has abandoned
+	SetHeaders(w, contentType)
+	w.WriteHeader(status)
+	_, _ = w.Write(body)
+}
+
+// SetHeaders sets the standard response headers, for handlers that stream the body themselves.
+func SetHeaders(w http.ResponseWriter, contentType string) {
+	header := w.Header()
+	header.Set("Content-Type", contentType)
+	header.Set("Cache-Control", "no-store")
+	header.Set("X-Content-Type-Options", "nosniff")
+}

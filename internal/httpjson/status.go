@@ -1,0 +1,63 @@
+package httpjson
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Mapping assigns an HTTP status to the errors that match Err.
+type Mapping struct {
+	Err    error
+	Status int
+}
+
+// statuses maps the errors of package tiers. The first match applies.
+var statuses = []Mapping{
+	{tiers.ErrBadArguments, http.StatusBadRequest},
+	{tiers.ErrInvalidACL, http.StatusBadRequest},
+	{tiers.ErrNoNode, http.StatusNotFound},
+	{tiers.ErrNoRevision, http.StatusNotFound},
+	{tiers.ErrNoAuth, http.StatusForbidden},
+	{tiers.ErrQuotaExceeded, http.StatusForbidden},
+	{tiers.ErrNodeExists, http.StatusConflict},
+	{tiers.ErrNotEmpty, http.StatusConflict},
+	{tiers.ErrBadVersion, http.StatusConflict},
+	{tiers.ErrEphemeral, http.StatusConflict},
+	{tiers.ErrNoHistory, http.StatusConflict},
+	{tiers.ErrContract, http.StatusConflict},
+	{tiers.ErrBadValue, http.StatusUnprocessableEntity},
+	{tiers.ErrTooLarge, http.StatusRequestEntityTooLarge},
+}
+
+// Status returns the HTTP status for err. A status set by [WithStatus] takes precedence, followed
+// by extra, which maps the caller's own sentinel errors, and then by the shared table. All other
+// errors, and writes with an unknown outcome, are 503.
+func Status(err error, extra ...Mapping) int {
+	if explicit, ok := errors.AsType[*statusError](err); ok {
+		return explicit.status
+	}
+	// Whatever its cause, a 4xx status would wrongly imply that the write was not applied.
+	if errors.Is(err, tiers.ErrUnknownOutcome) {
+		return http.StatusServiceUnavailable
+	}
+	for _, m := range slices.Concat(extra, statuses) {
+		if errors.Is(err, m.Err) {
+			return m.Status
+		}
+	}
+	return http.StatusServiceUnavailable
+}
+
+// WithStatus wraps a non-nil error so that [Status] returns status. The message is unchanged.
+func WithStatus(status int, err error) error { return &statusError{status, err} }
+
+type statusError struct {
+	status int
+	err    error
+}
+
+func (e *statusError) Error() string { return e.err.Error() }
+func (e *statusError) Unwrap() error { return e.err }

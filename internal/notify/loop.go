@@ -1,0 +1,59 @@
+package notify
+
+import (
+	"context"
+	"time"
+
+	"github.com/strata-coord/strata/internal/retry"
+)
+
+// Loop reloads state whenever it changes, and retries failed reloads with backoff. To avoid missing
+// a change, the caller must register its watch before or together with each read.
+type Loop struct {
+	// Wake triggers the reload that follows a successful one. It does not shorten the backoff.
+	Wake Signal
+	// Retryable selects the errors to retry. If nil, all errors are retried.
+	Retryable func(error) bool
+	// Backoff paces the retries. It is reset by every successful reload.
+	Backoff retry.Backoff
+	// Wait, if not nil, replaces both waiting for Wake and sleeping between retries. retryAfter is
+	// the positive backoff delay after a failure, and zero after a success. Wait must return when
+	// ctx is done.
+	Wait func(ctx context.Context, retryAfter time.Duration)
+}
+
+// Run calls reload immediately and then repeatedly, on the caller's goroutine. In order of
+// precedence, it returns reload's error if reload reports done, the context's cause if ctx is done,
+// or the first error that is not retryable.
+func (l Loop) Run(ctx context.Context, reload func() (done bool, err error)) error {
+	for {
+		done, err := reload()
+		var retryAfter time.Duration
+		switch {
+		case done:
+			return err
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case err == nil:
+			l.Backoff.Reset()
+		case l.Retryable == nil || l.Retryable(err):
+			retryAfter = max(l.Backoff.Next(), 1)
+		default:
+			return err
+		}
+		if err := l.wait(ctx, retryAfter); err != nil {
+			return err
+		}
+	}
+}
+
+func (l Loop) wait(ctx context.Context, retryAfter time.Duration) error {
+	switch {
+	case l.Wait != nil:
+		l.Wait(ctx, retryAfter)
+		return context.Cause(ctx)
+	case retryAfter > 0:
+		return retry.Sleep(ctx, retryAfter)
+	}
+	return l.Wake.Wait(ctx)
+}

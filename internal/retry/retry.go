@@ -1,0 +1,83 @@
+// Package retry provides exponential backoff, a retry loop and a cancelable sleep.
+package retry
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"time"
+)
+
+// Sleep waits for d. If ctx is done first, it returns the context's cause. If d is not positive,
+// Sleep only checks ctx.
+func Sleep(ctx context.Context, d time.Duration) error {
+	if d <= 0 {
+		return context.Cause(ctx)
+	}
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+const (
+	defaultMin = 20 * time.Millisecond
+	defaultMax = time.Second
+)
+
+// Backoff produces delays that double from Min to Max. The zero value is ready to use. A Backoff
+// is not safe for concurrent use.
+type Backoff struct {
+	Min time.Duration // first delay, before jitter; if zero, 20 ms
+	Max time.Duration // longest delay, before jitter; if zero, 1 s
+	// Jitter randomizes each delay, so that callers that failed together do not retry together.
+	// If nil, the result lies between half of the delay and all of it.
+	Jitter func(time.Duration) time.Duration
+
+	delay time.Duration // the previous delay, before jitter
+}
+
+// NoJitter is a [Backoff.Jitter] that leaves the delay unchanged.
+func NoJitter(d time.Duration) time.Duration { return d }
+
+// FullJitter is a [Backoff.Jitter] that returns a random duration in [0, d).
+func FullJitter(d time.Duration) time.Duration { return rand.N(max(d, 1)) }
+
+// Next returns the next delay.
+func (b *Backoff) Next() time.Duration {
+	b.delay = min(max(2*b.delay, cmp.Or(b.Min, defaultMin)), cmp.Or(b.Max, defaultMax))
+	if b.Jitter != nil {
+		return b.Jitter(b.delay)
+	}
+	return b.delay/2 + FullJitter(b.delay/2)
+}
+
+// Reset restarts the sequence at Min.
+func (b *Backoff) Reset() { b.delay = 0 }
+
+// Wait sleeps for the next delay. If ctx is done first, it returns the context's cause.
+func (b *Backoff) Wait(ctx context.Context) error { return Sleep(ctx, b.Next()) }
+
+// Do calls op, with the default backoff, until it succeeds or returns an error that retryable
+// rejects. It calls op at least once. If ctx is done before a retry, the error wraps both op's
+// last error and the context's cause.
+//
+// op must be idempotent. A write that must resolve an unknown outcome before it is repeated needs
+// an explicit loop.
+func Do(ctx context.Context, retryable func(error) bool, op func() error) error {
+	var backoff Backoff
+	for {
+		err := op()
+		if err == nil || !retryable(err) {
+			return err
+		}
+		if cause := backoff.Wait(ctx); cause != nil {
+			return fmt.Errorf("%w: %w", err, cause)
+		}
+	}
+}
