@@ -20,6 +20,15 @@ import (
 // a power failure may undo it.
 var ErrDirSync = errors.New("sync directory")
 
+// IgnoreDirSync returns nil if err is an [ErrDirSync], and err otherwise. It is for files that can
+// be rebuilt, and that may be on a file system that cannot sync directories.
+func IgnoreDirSync(err error) error {
+	if errors.Is(err, ErrDirSync) {
+		return nil
+	}
+	return err
+}
+
 // FS performs the operations of this package with a replaceable fsync, so that tests can observe
 // it or make it fail. The package-level functions use the zero value.
 type FS struct {
@@ -45,9 +54,7 @@ func SyncDir(dir string) error { return FS{}.SyncDir(dir) }
 
 // WriteFile implements the package-level [WriteFile].
 func (s FS) WriteFile(path string, data []byte, perm fs.FileMode) error {
-	// Unlike os.CreateTemp followed by Chmod, this respects the umask.
-	name := path + "." + strconv.FormatUint(rand.Uint64(), 10)
-	temp, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, perm)
+	temp, err := createSibling(path, perm)
 	if err != nil {
 		return err
 	}
@@ -56,6 +63,19 @@ func (s FS) WriteFile(path string, data []byte, perm fs.FileMode) error {
 		return errors.Join(err, f.Discard())
 	}
 	return f.Commit()
+}
+
+// createSibling creates a file named path plus a random suffix. Unlike os.CreateTemp followed by
+// Chmod, it respects the umask.
+func createSibling(path string, perm fs.FileMode) (f *os.File, err error) {
+	for range 100 {
+		name := path + "." + strconv.FormatUint(uint64(rand.Uint32()), 10)
+		f, err = os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, perm)
+		if !errors.Is(err, fs.ErrExist) {
+			break
+		}
+	}
+	return f, err
 }
 
 // Create implements the package-level [Create].

@@ -80,6 +80,9 @@ func TestSyncFailure(t *testing.T) {
 		if !errors.Is(err, errDisk) || errors.Is(err, atomicfile.ErrDirSync) != (want == "new") {
 			t.Errorf("sync %d fails: WriteFile = %v", failing, err)
 		}
+		if ignored := atomicfile.IgnoreDirSync(err) == nil; ignored != (want == "new") {
+			t.Errorf("IgnoreDirSync(%v) ignored the error: %t", err, ignored)
+		}
 		checkFile(t, path, want)
 	}
 }

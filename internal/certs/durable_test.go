@@ -30,12 +30,15 @@ func TestFolderSyncsAroundRename(t *testing.T) {
 	}
 	f := newTestFolder(t, Year)
 	var synced []string
-	scratch := regexp.MustCompile(`\.new-\d+`)
-	f.disk.fsync = func(file *os.File) error {
+	scratch, suffix := regexp.MustCompile(`\.new-\d+`), regexp.MustCompile(`\.\d+$`)
+	f.disk.Fsync = func(file *os.File) error {
 		name, err := filepath.Rel(f.Dir, file.Name())
-		if pending, _ := filepath.Glob(filepath.Join(file.Name(), "*.new*")); len(pending) > 0 {
-			t.Errorf("%s was synced before the rename of %v", name, pending)
+		for _, pattern := range []string{".new-*", "*.pem.*"} {
+			if pending, _ := filepath.Glob(filepath.Join(file.Name(), pattern)); len(pending) > 0 {
+				t.Errorf("%s was synced before the rename of %v", name, pending)
+			}
 		}
+		name = suffix.ReplaceAllString(name, ".new")
 		synced = append(synced, scratch.ReplaceAllString(name, "tmp"))
 		return err
 	}
@@ -60,7 +63,7 @@ func TestFailedSyncKeepsCertificate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.disk.fsync = func(*os.File) error { return syscall.EIO }
+	f.disk.Fsync = func(*os.File) error { return syscall.EIO }
 	if _, err := f.Renew(2 * Year); !errors.Is(err, syscall.EIO) {
 		t.Errorf("Renew: %v, want EIO", err)
 	}

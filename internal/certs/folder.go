@@ -248,14 +248,14 @@ func (f *Folder) write(name string, c *x509.Certificate, key crypto.PrivateKey) 
 		if file == KeyName || file == ClusterKeyName {
 			mode = 0o600
 		}
-		if err := f.disk.writeFile(filepath.Join(scratch, file), files[file], mode); err != nil {
+		if err := f.disk.stageFile(filepath.Join(scratch, file), files[file], mode); err != nil {
 			return err
 		}
 	}
-	if err := f.disk.syncDir(scratch); err != nil {
+	if err := f.disk.SyncDir(scratch); err != nil {
 		return err
 	}
-	return f.disk.rename(scratch, filepath.Join(f.Dir, name)) // fails if something is there
+	return f.disk.Rename(scratch, filepath.Join(f.Dir, name)) // fails if something is there
 }
 
 // replaceCert atomically replaces the named certificate.

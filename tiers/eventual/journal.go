@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/atomicfile"
 	"github.com/strata-coord/strata/internal/freespace"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
@@ -168,24 +169,9 @@ func nextIncarnation(path string, now time.Time) (uint64, error) {
 	return n, replaceFile(path, []byte(strconv.FormatUint(n, 10)+"\n"))
 }
 
-// replaceFile makes b the content of path, durably, whole or not at all.
+// replaceFile atomically and durably replaces a private file.
 func replaceFile(path string, b []byte) error {
-	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*")
-	if err != nil {
-		return fmt.Errorf("eventual: write %s: %w", path, err)
-	}
-	_, err = f.Write(b)
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	if err != nil {
-		return errors.Join(fmt.Errorf("eventual: write %s: %w", path, err), os.Remove(f.Name()))
-	}
-	d, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return fmt.Errorf("eventual: write %s: %w", path, err)
-	}
-	if err := errors.Join(d.Sync(), d.Close()); err != nil {
+	if err := atomicfile.WriteFile(path, b, 0o600); err != nil {
 		return fmt.Errorf("eventual: write %s: %w", path, err)
 	}
 	return nil

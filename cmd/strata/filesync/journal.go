@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/strata-coord/strata/internal/atomicfile"
 )
 
 // Hidden sidecar files next to a target record unfinished work, so that it survives a restart.
@@ -85,7 +87,7 @@ func restoreBackup(file string) error {
 		return os.Remove(absent)
 	}
 	backup := sidecarPath(file, backupSidecar)
-	err := os.Rename(backup, file)
+	err := atomicfile.IgnoreDirSync(atomicfile.Rename(backup, file))
 	if isMountPointError(err) { // it cannot have been replaced either
 		return os.Remove(backup)
 	}

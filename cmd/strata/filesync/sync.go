@@ -7,6 +7,7 @@
 package filesync
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/config"
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -57,6 +60,7 @@ type Config struct {
 const (
 	minInterval    = time.Second      // between passes, to batch changes
 	resyncInterval = 30 * time.Second // between idle passes, which detect local changes
+	minRetryDelay  = 2 * time.Second
 	maxRetryDelay  = time.Minute
 	probeInterval  = 250 * time.Millisecond // between liveness checks of the service
 )
@@ -223,34 +227,35 @@ func (s *Syncer) restoreDeleted(ctx context.Context) error {
 // Follow reconciles the files until ctx is done, retrying failures with backoff. It calls report
 // after the first pass and after each pass that changes a file, fails, or follows a failure.
 func (s *Syncer) Follow(ctx context.Context, report func(changed []string, err error)) {
+	if ctx.Err() != nil {
+		return
+	}
 	s.watches = newWatchSet(s.cfg.Tree.Tier())
 	defer s.watches.close()
 	// One Reader serves all passes: to a staged release, a closed Reader is a lost canary.
-	stages := make(notifier, 1)
+	stages := notify.NewSignal()
 	s.values = config.NewReader(s.cfg.Tree, stages)
 	defer s.values.Close()
-	backoff, healthy := minInterval, false
-	for ctx.Err() == nil {
+	loop := notify.Loop{
+		Backoff: retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay, Jitter: retry.NoJitter},
+		Wait: func(ctx context.Context, retryAfter time.Duration) {
+			s.waitForChange(ctx, cmp.Or(retryAfter, resyncInterval), stages)
+		},
+	}
+	healthy := false
+	_ = loop.Run(ctx, func() (bool, error) { // ends only with ctx
 		changed, err := s.Sync(ctx)
-		if ctx.Err() != nil {
-			return
-		}
-		if !healthy || err != nil || len(changed) > 0 {
+		if ctx.Err() == nil && (!healthy || err != nil || len(changed) > 0) {
 			report(changed, err)
 		}
-		if healthy = err == nil; healthy {
-			backoff = minInterval
-			s.waitForChange(ctx, resyncInterval, stages)
-		} else {
-			backoff = min(2*backoff, maxRetryDelay)
-			s.waitForChange(ctx, backoff, stages)
-		}
-	}
+		healthy = err == nil
+		return false, err
+	})
 }
 
 // waitForChange blocks until a dependency changes, for at least minInterval and at most timeout.
 // It also returns when the service exits.
-func (s *Syncer) waitForChange(ctx context.Context, timeout time.Duration, stages notifier) {
+func (s *Syncer) waitForChange(ctx context.Context, timeout time.Duration, stages notify.Signal) {
 	latest, earliest := time.After(timeout), time.After(minInterval)
 	var probe <-chan time.Time
 	if s.servicePID != 0 {

@@ -4,25 +4,12 @@ package filesync
 
 import (
 	"errors"
-	"io"
 	"io/fs"
 	"os"
 	"os/exec"
 )
 
 var errSystem = errors.New("file sync is only supported on Unix")
-
-type pendingFile struct{}
-
-func newPendingFile(string, attributes, func(io.Writer) error) (*pendingFile, error) {
-	return nil, errSystem
-}
-
-func (*pendingFile) name() string { return "" }
-
-func (*pendingFile) install() error { return errSystem }
-
-func (*pendingFile) discard() {}
 
 func attributesOf(i fs.FileInfo) attributes { return attributes{mode: i.Mode().Perm()} }
 

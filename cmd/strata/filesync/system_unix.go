@@ -5,53 +5,16 @@ package filesync
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"os/exec"
 	"os/user"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
 
-	"github.com/google/renameio/v2"
 	"golang.org/x/sys/unix"
 )
-
-// pendingFile is a temporary file in the directory of its destination.
-type pendingFile struct{ file *renameio.PendingFile }
-
-// newPendingFile prepares a replacement for file. It is private until write returns.
-func newPendingFile(file string, p attributes, write func(io.Writer) error) (*pendingFile, error) {
-	f, err := renameio.NewPendingFile(file, renameio.WithTempDir(filepath.Dir(file)),
-		renameio.WithStaticPermissions(0o600))
-	if err != nil {
-		return nil, err
-	}
-	staged := &pendingFile{f}
-	if err = write(f); err == nil && (p.uid >= 0 || p.gid >= 0) {
-		if err = f.Chown(p.uid, p.gid); err != nil {
-			err = fmt.Errorf("set owner %d:%d: %w", p.uid, p.gid, err)
-		}
-	}
-	if err == nil {
-		err = f.Chmod(p.mode)
-	}
-	if err != nil {
-		staged.discard()
-		return nil, err
-	}
-	return staged, nil
-}
-
-func (p *pendingFile) name() string { return p.file.Name() }
-
-// install flushes the file and renames it to its destination.
-func (p *pendingFile) install() error { return p.file.CloseAtomicallyReplace() }
-
-// discard removes the file unless it was installed.
-func (p *pendingFile) discard() { _ = p.file.Cleanup() } // best effort
 
 func attributesOf(info fs.FileInfo) attributes {
 	p := attributes{mode: info.Mode().Perm(), uid: -1, gid: -1}

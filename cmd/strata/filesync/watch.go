@@ -1,6 +1,7 @@
 package filesync
 
 import (
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -13,22 +14,12 @@ type dependency struct {
 // watchSet wakes a Syncer when a dependency changes.
 type watchSet struct {
 	tier   tiers.Tier
-	wake   notifier
+	wake   notify.Signal
 	active map[dependency]struct{}
 }
 
-// notifier is a tiers.Watcher that coalesces events.
-type notifier chan struct{}
-
-func (s notifier) Notify(tiers.Event) {
-	select {
-	case s <- struct{}{}:
-	default:
-	}
-}
-
 func newWatchSet(t tiers.Tier) *watchSet {
-	return &watchSet{tier: t, wake: make(notifier, 1), active: make(map[dependency]struct{})}
+	return &watchSet{tier: t, wake: notify.NewSignal(), active: make(map[dependency]struct{})}
 }
 
 // update sets the watched dependencies. It reports whether any are new, in which case they may

@@ -10,8 +10,9 @@ import (
 	"io/fs"
 	"maps"
 	"os"
-	"path/filepath"
 	"sync"
+
+	"github.com/strata-coord/strata/internal/atomicfile"
 )
 
 // File is a [Store] in one file, for one process at a time. A token that is larger than all before
@@ -89,43 +90,11 @@ func (f *File) Raise(_ context.Context, resource string, token int64) (int64, er
 	return token, nil
 }
 
-// write replaces the file.
-func (f *File) write(tokens map[string]int64) (err error) {
+// write durably replaces the file.
+func (f *File) write(tokens map[string]int64) error {
 	data, err := json.Marshal(contents{Version: fileVersion, Tokens: tokens})
 	if err != nil {
 		return err
 	}
-	dir := filepath.Dir(f.path)
-	tmp, err := os.CreateTemp(dir, filepath.Base(f.path)+".*")
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if err != nil {
-			_ = os.Remove(tmp.Name()) // it may be renamed already
-		}
-	}()
-	_, err = tmp.Write(data)
-	if err == nil {
-		err = tmp.Sync()
-	}
-	if closing := tmp.Close(); err == nil {
-		err = closing
-	}
-	if err != nil {
-		return err
-	}
-	if err := os.Rename(tmp.Name(), f.path); err != nil {
-		return err
-	}
-	return syncDir(dir)
-}
-
-// syncDir makes the renaming durable.
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return atomicfile.WriteFile(f.path, data, 0o600)
 }

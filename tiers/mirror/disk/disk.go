@@ -29,7 +29,7 @@ const (
 	copyFile   = "copy-"
 	lockFile   = "lock"
 	asideDir   = "aside" // has what was damaged, or another's, until the next such case
-	unfinished = ".next"
+	unfinished = ".next" // suffix of temporary files
 )
 
 // Config is what a Disk needs. Dir and Who are required.
@@ -107,8 +107,11 @@ func Open(cfg Config) (*Disk, error) {
 		return nil, errors.Join(fmt.Errorf("look at what is kept on disk: %w", err), d.Close())
 	}
 	for _, e := range entries {
-		if info, err := e.Info(); err == nil && strings.HasPrefix(e.Name(), copyFile) &&
-			!strings.HasSuffix(e.Name(), unfinished) {
+		if strings.HasSuffix(e.Name(), unfinished) {
+			if d.lock.Locked() { // otherwise another process may be writing it
+				_ = os.Remove(filepath.Join(dir, e.Name())) // left by a crash; best effort
+			}
+		} else if info, err := e.Info(); err == nil && strings.HasPrefix(e.Name(), copyFile) {
 			d.files[e.Name()] = fileInfo{info.Size(), info.ModTime().UnixNano()}
 		}
 	}

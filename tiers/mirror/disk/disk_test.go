@@ -2,7 +2,9 @@ package disk
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -229,5 +231,24 @@ func TestClockThatJumped(t *testing.T) {
 	now := present()
 	if now.Wall == 0 || now.since(now.before(time.Hour)) != time.Hour {
 		t.Errorf("%+v", now)
+	}
+}
+
+// Only the process that holds the lock may remove temporary files.
+func TestOpenRemovesAbandonedTemporaryFiles(t *testing.T) {
+	dir := t.TempDir()
+	owner, _ := start(t, dir, "web", "a:1")
+	temp := filepath.Join(dir, Folder, nameOf("/config")+".123"+unfinished)
+	if err := os.WriteFile(temp, []byte("partial"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	start(t, dir, "web", "a:1")
+	if _, err := os.Stat(temp); err != nil {
+		t.Errorf("a second process removed the owner's temporary file: %v", err)
+	}
+	owner.Close()
+	start(t, dir, "web", "a:1")
+	if _, err := os.Stat(temp); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("the abandoned temporary file was not removed: %v", err)
 	}
 }

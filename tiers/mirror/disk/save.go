@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/strata-coord/strata/internal/atomicfile"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -136,13 +137,12 @@ func (d *Disk) Index(points []Point) (int64, error) {
 	return n, nil
 }
 
-// write replaces a file.
+// write atomically replaces a file and returns the number of bytes written.
 func (d *Disk) write(name string, o *origin, fill func(*writer)) (int64, error) {
 	if !d.writes() {
 		return 0, ErrBusy
 	}
-	path := filepath.Join(d.dir, name)
-	f, err := os.OpenFile(path+unfinished, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	f, err := atomicfile.Create(filepath.Join(d.dir, name), name+".*"+unfinished)
 	if err != nil {
 		return 0, err
 	}
@@ -152,16 +152,10 @@ func (d *Disk) write(name string, o *origin, fill func(*writer)) (int64, error) 
 	if err = w.err; err == nil {
 		err = w.to.Flush()
 	}
-	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = os.Rename(f.Name(), path)
-	}
 	if err != nil {
-		err = errors.Join(err, os.Remove(f.Name()))
+		return w.n, errors.Join(err, f.Discard())
 	}
-	return w.n, err
+	return w.n, atomicfile.IgnoreDirSync(f.Commit())
 }
 
 // Prune removes the oldest files of copies that nobody uses, as far as these take more than most
