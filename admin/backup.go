@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"slices"
 	"time"
+
+	"github.com/strata-coord/strata/internal/httpjson"
 )
 
 // A client that fetches a backup has to take each piece of it in time: one that nobody takes may
@@ -33,7 +35,7 @@ func (h handler) backup(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case err == nil:
 	case !out.begun:
-		h.text(w, http.StatusServiceUnavailable, err.Error())
+		httpjson.Error(w, err)
 	default:
 		h.cfg.Logger.Warn("a backup was not sent whole", "to", r.RemoteAddr, "err", err)
 		// The end of the answer can't be written any more, so the client sees that it is cut.
@@ -93,31 +95,22 @@ type Restored struct {
 // Restore replaces the cluster's tree by a backup. ErrBadQuestion: it is none.
 type Restore func(ctx context.Context, backup io.Reader) (Restored, error)
 
-// restore answers POST /v1/restore with the header Strata-Confirm: restore; the body is the backup,
-// of any size. What goes wrong is told in words, with 400 if nobody was asked to do anything, else
-// with 503.
+// restore serves POST /v1/restore, which requires the header Strata-Confirm: restore. The body is a
+// backup of any size. An invalid backup yields status 400.
 func (h handler) restore(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case h.cfg.Restore == nil:
 		h.lacks(w, "this member offers no restore")
 		return
 	case r.Header.Get(confirmHeader) != "restore":
-		h.text(w, http.StatusBadRequest, "a restore replaces the tree of the whole cluster: "+
+		httpjson.Text(w, http.StatusBadRequest, "a restore replaces the tree of the whole cluster: "+
 			"confirm it with the header "+confirmHeader+": restore")
 		return
 	}
 	done, err := h.cfg.Restore(r.Context(), r.Body)
 	if err != nil {
-		h.text(w, restoreCode(err), err.Error())
+		httpjson.Error(w, err, badQuestion)
 		return
 	}
-	h.json(w, done)
-}
-
-// restoreCode is 400 for what is no backup, and else 503.
-func restoreCode(err error) int {
-	if errors.Is(err, ErrBadQuestion) {
-		return http.StatusBadRequest
-	}
-	return http.StatusServiceUnavailable
+	httpjson.WriteIndented(w, done)
 }

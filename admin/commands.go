@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+
+	"github.com/strata-coord/strata/internal/httpjson"
 )
 
 // aliases are the names of the commands of ZooKeeper's AdminServer: each stands for a canonical
@@ -54,7 +56,7 @@ func (h handler) commandList(w http.ResponseWriter, _ *http.Request) {
 		name = html.EscapeString(name)
 		fmt.Fprintf(&b, "<a href=\"/commands/%s\">%s</a>\n<br/>\n", name, name)
 	}
-	h.write(w, "text/html; charset=utf-8", b.Bytes())
+	httpjson.Send(w, http.StatusOK, "text/html; charset=utf-8", b.Bytes())
 }
 
 // roleFor returns the role that a command needs. Some change something though they are asked by
@@ -106,7 +108,7 @@ func (h handler) answerCommand(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, encodeErr.Error(), http.StatusInternalServerError)
 		return
 	}
-	h.write(w, "application/json", body)
+	httpjson.Send(w, http.StatusOK, "application/json", body)
 }
 
 // failCommand answers a command that did nothing, with another status than 200.
@@ -116,9 +118,7 @@ func (h handler) failCommand(w http.ResponseWriter, name string, code int, err e
 		http.Error(w, encodeErr.Error(), http.StatusInternalServerError)
 		return
 	}
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(code)
-	h.write(w, "application/json", body)
+	httpjson.Send(w, code, "application/json", body)
 }
 
 // restoreCommand is the command restore, whose body is a backup. Its content type is what ZooKeeper
@@ -130,7 +130,7 @@ func (h handler) restoreCommand(w http.ResponseWriter, r *http.Request) {
 	}
 	done, err := h.cfg.Restore(r.Context(), r.Body)
 	if err != nil {
-		h.failCommand(w, "restore", restoreCode(err), err)
+		h.failCommand(w, "restore", httpjson.Status(err, badQuestion), err)
 		return
 	}
 	zxid, err := strconv.ParseUint(done.Zxid, 0, 64)
@@ -140,7 +140,7 @@ func (h handler) restoreCommand(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	h.write(w, "application/json", body)
+	httpjson.Send(w, http.StatusOK, "application/json", body)
 }
 
 var errNoStream = errors.New("the backup is the body of a request with the header Content-Type: " +
@@ -187,12 +187,4 @@ func prettify(b []byte) ([]byte, error) {
 		return nil, fmt.Errorf("admin: lay out an answer: %w", err)
 	}
 	return member.ReplaceAll(out.Bytes(), []byte("$1 :")), nil
-}
-
-func (h handler) write(w http.ResponseWriter, kind string, body []byte) {
-	w.Header().Set("Content-Type", kind)
-	w.Header().Set("Cache-Control", "no-store")
-	if _, err := w.Write(body); err != nil {
-		h.cfg.Logger.Debug("an admin answer was not written", "error", err)
-	}
 }

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/admin/stacks"
+	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/internal/retry"
 )
 
 // Debug is the body of /v1/debug: what goes on in this process. Fields may be added.
@@ -75,7 +77,7 @@ func (h handler) debug(w http.ResponseWriter, _ *http.Request) {
 	if disk, hangs := h.door.disk.get(); hangs == 0 {
 		d.Disk = disk
 	}
-	h.json(w, &d)
+	httpjson.WriteIndented(w, &d)
 }
 
 func memory() Memory {
@@ -100,9 +102,9 @@ func (h handler) profileList(w http.ResponseWriter, _ *http.Request) {
 	for _, p := range pprof.Profiles() {
 		text += fmt.Sprintf("%s  %d\n", p.Name(), p.Count())
 	}
-	h.text(w, http.StatusOK, text+"\ngo tool pprof takes the address of each, go tool trace what "+
-		"trace answers. With ?debug=1 they are text.\nblock and mutex need ?seconds=, and tell of "+
-		"these.")
+	httpjson.Text(w, http.StatusOK, text+"\ngo tool pprof takes the address of each, "+
+		"go tool trace what trace answers. With ?debug=1 they are text.\n"+
+		"block and mutex need ?seconds=, and tell of these.")
 }
 
 // profile answers /debug/pprof/NAME, as net/http/pprof does: that one would offer them to all
@@ -111,7 +113,7 @@ func (h handler) profile(w http.ResponseWriter, r *http.Request) {
 	name, q := r.PathValue("name"), r.URL.Query()
 	seconds, err := strconv.Atoi(cmp.Or(q.Get("seconds"), "0"))
 	if err != nil || seconds < 0 || seconds > mostSeconds {
-		h.text(w, http.StatusBadRequest, fmt.Sprintf("seconds: want a number up to %d",
+		httpjson.Text(w, http.StatusBadRequest, fmt.Sprintf("seconds: want a number up to %d",
 			mostSeconds))
 		return
 	}
@@ -119,13 +121,13 @@ func (h handler) profile(w http.ResponseWriter, r *http.Request) {
 	p := pprof.Lookup(name)
 	switch {
 	case err != nil:
-		h.text(w, http.StatusBadRequest, "debug: want 0, 1 or 2")
+		httpjson.Text(w, http.StatusBadRequest, "debug: want 0, 1 or 2")
 		return
 	case name == "profile" || name == "trace":
 		h.record(w, r, name, seconds)
 		return
 	case p == nil:
-		h.text(w, http.StatusNotFound, "there is no such profile: see /debug/pprof/")
+		httpjson.Text(w, http.StatusNotFound, "there is no such profile: see /debug/pprof/")
 		return
 	}
 	if name == "heap" && q.Get("gc") != "" {
@@ -133,7 +135,7 @@ func (h handler) profile(w http.ResponseWriter, r *http.Request) {
 	}
 	if (name == "mutex" || name == "block") && seconds > 0 &&
 		!h.measure(r.Context(), name, seconds) {
-		h.text(w, http.StatusConflict, "somebody else takes one")
+		httpjson.Text(w, http.StatusConflict, "somebody else takes one")
 		return
 	}
 	h.profileHeader(w, name, level > 0)
@@ -156,7 +158,7 @@ func (h handler) measure(ctx context.Context, name string, seconds int) bool {
 		runtime.SetBlockProfileRate(int(time.Millisecond / contention))
 		defer runtime.SetBlockProfileRate(0)
 	}
-	pause(ctx, seconds)
+	_ = retry.Sleep(ctx, time.Duration(seconds)*time.Second) // a disconnect ends it early
 	return true
 }
 
@@ -172,10 +174,10 @@ func (h handler) record(w http.ResponseWriter, r *http.Request, name string, sec
 	h.profileHeader(w, name, false)
 	if err := start(w); err != nil {
 		w.Header().Del("Content-Disposition")
-		h.text(w, http.StatusConflict, "somebody else takes one: "+err.Error())
+		httpjson.Text(w, http.StatusConflict, "somebody else takes one: "+err.Error())
 		return
 	}
-	pause(r.Context(), seconds)
+	_ = retry.Sleep(r.Context(), time.Duration(seconds)*time.Second) // a disconnect ends it early
 	stop()
 }
 
@@ -188,12 +190,4 @@ func (h handler) profileHeader(w http.ResponseWriter, name string, text bool) {
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Content-Disposition", `attachment; filename="`+strings.ToLower(name)+`"`)
-}
-
-// pause waits for as long as the caller does.
-func pause(ctx context.Context, seconds int) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(time.Duration(seconds) * time.Second):
-	}
 }

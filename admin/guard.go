@@ -4,6 +4,8 @@ import (
 	"log/slog"
 	"net/http"
 	"time"
+
+	"github.com/strata-coord/strata/internal/httpjson"
 )
 
 // guard lets next answer who may ask for it, and writes the audit line of what changes anything.
@@ -13,7 +15,7 @@ func (h handler) guard(need func(*http.Request) Role, next http.HandlerFunc) htt
 
 func (h handler) guarded(role Role, next http.HandlerFunc, w http.ResponseWriter, r *http.Request) {
 	if crossSite(r, role) {
-		h.text(w, http.StatusForbidden, "a web page of another site may not ask this")
+		httpjson.Text(w, http.StatusForbidden, "a web page of another site may not ask this")
 		return
 	}
 	began := time.Now()
@@ -40,7 +42,7 @@ func (h handler) guarded(role Role, next http.HandlerFunc, w http.ResponseWriter
 		if no.code == http.StatusUnauthorized {
 			w.Header().Set("WWW-Authenticate", `Bearer realm="strata"`)
 		}
-		h.text(w, no.code, no.text)
+		httpjson.Text(w, no.code, no.text)
 		return
 	}
 	next(w, withUser(r, user{who, signedIn}))
@@ -75,7 +77,7 @@ func (a *audited) Unwrap() http.ResponseWriter { return a.ResponseWriter }
 func (h handler) ownHost(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if no := h.cfg.Access.checkHost(r); no != nil {
-			h.text(w, no.code, no.text)
+			httpjson.Text(w, no.code, no.text)
 			return
 		}
 		next.ServeHTTP(w, r)

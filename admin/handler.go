@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/strata-coord/strata/internal/httpjson"
 )
 
 // Config feeds the handler. Its functions are called at each request, concurrently; they must not
@@ -163,7 +165,7 @@ func (h handler) sparing(next http.Handler) http.Handler {
 				defer func() { <-busy }()
 			default:
 				w.Header().Set("Retry-After", "10")
-				h.text(w, http.StatusServiceUnavailable,
+				httpjson.Text(w, http.StatusServiceUnavailable,
 					fmt.Sprintf("%d requests have no answer yet: "+
 						"\"strata status\" tells whether this member hangs", cap(busy)))
 				return
@@ -183,21 +185,12 @@ func isDoor(path string) bool {
 	return strings.HasPrefix(path, "/debug/pprof/") || strings.HasPrefix(path, "/page/")
 }
 
-func (h handler) text(w http.ResponseWriter, code int, body string) {
-	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	w.Header().Set("Cache-Control", "no-store")
-	w.WriteHeader(code)
-	if _, err := fmt.Fprintln(w, body); err != nil {
-		h.cfg.Logger.Debug("an admin answer was not written", "error", err)
-	}
-}
-
 // lacks answers a request for what this process does not offer.
 func (h handler) lacks(w http.ResponseWriter, what string) {
 	if h.door.look().Role == RoleAgent {
 		what = "this is an agent: ask a member"
 	}
-	h.text(w, http.StatusNotImplemented, what)
+	httpjson.Text(w, http.StatusNotImplemented, what)
 }
 
 // offered hands a request on to who answers for something; nil: nobody does.
@@ -209,7 +202,7 @@ func (h handler) offered(next http.Handler, lacking string) http.HandlerFunc {
 }
 
 func (h handler) index(w http.ResponseWriter, _ *http.Request) {
-	h.text(w, http.StatusOK, "strata\n\n/healthz    the process runs\n"+
+	httpjson.Text(w, http.StatusOK, "strata\n\n/healthz    the process runs\n"+
 		"/readyz     clients are served, or why not; see also ?for=quorum, discovery or reads\n"+
 		"/metrics    Prometheus\n"+
 		"/v1/status  the member's state as JSON\n"+
@@ -232,7 +225,9 @@ func (h handler) index(w http.ResponseWriter, _ *http.Request) {
 		"/v1/outcome what became of a write\n/commands   what ZooKeeper's AdminServer tells")
 }
 
-func (h handler) healthz(w http.ResponseWriter, _ *http.Request) { h.text(w, http.StatusOK, "ok") }
+func (h handler) healthz(w http.ResponseWriter, _ *http.Request) {
+	httpjson.Text(w, http.StatusOK, "ok")
+}
 
 func (h handler) status(w http.ResponseWriter, _ *http.Request) {
 	s := h.door.report()
@@ -242,15 +237,5 @@ func (h handler) status(w http.ResponseWriter, _ *http.Request) {
 	if s.Routes == nil {
 		s.Routes = []Route{}
 	}
-	h.json(w, s)
-}
-
-func (h handler) json(w http.ResponseWriter, v any) {
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Cache-Control", "no-store")
-	e := json.NewEncoder(w)
-	e.SetIndent("", "  ")
-	if err := e.Encode(v); err != nil {
-		h.cfg.Logger.Debug("an admin answer was not written", "error", err)
-	}
+	httpjson.WriteIndented(w, s)
 }

@@ -3,6 +3,8 @@ package admin
 import (
 	"context"
 	"net/http"
+
+	"github.com/strata-coord/strata/internal/httpjson"
 )
 
 // Leave takes the member that is asked out of its cluster for good; its process then stops by
@@ -18,13 +20,13 @@ func (h handler) leave(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if want := "leave " + h.door.look().Member; r.Header.Get(confirmHeader) != want {
-		h.text(w, http.StatusBadRequest, "this takes the member out of its cluster for good, and "+
-			"stops it: confirm it with the header "+confirmHeader+": "+want)
+		httpjson.Text(w, http.StatusBadRequest, "this takes the member out of its cluster "+
+			"for good, and stops it: confirm it with the header "+confirmHeader+": "+want)
 		return
 	}
 	if err := h.cfg.Leave(r.Context(), r.URL.Query().Get("force") == "true"); err != nil {
-		h.text(w, http.StatusConflict, err.Error())
+		httpjson.Text(w, http.StatusConflict, err.Error())
 		return
 	}
-	h.text(w, http.StatusOK, "left")
+	httpjson.Text(w, http.StatusOK, "left")
 }

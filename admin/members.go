@@ -3,6 +3,8 @@ package admin
 import (
 	"context"
 	"net/http"
+
+	"github.com/strata-coord/strata/internal/httpjson"
 )
 
 // MemberStatus is a member in the answer to GET /v1/members. Fields may be added.
@@ -25,10 +27,10 @@ func (h handler) members(w http.ResponseWriter, r *http.Request) {
 	}
 	list, err := h.cfg.Members(r.Context())
 	if err != nil {
-		h.text(w, http.StatusServiceUnavailable, err.Error())
+		httpjson.Error(w, err)
 		return
 	}
-	h.json(w, list)
+	httpjson.WriteIndented(w, list)
 }
 
 // changeMember answers POST /v1/members/NAME?change=remove|promote|demote&force=true with the
@@ -39,15 +41,15 @@ func (h handler) changeMember(w http.ResponseWriter, r *http.Request) {
 		h.lacks(w, "this member changes no others")
 		return
 	case r.Header.Get(confirmHeader) != "members":
-		h.text(w, http.StatusBadRequest, "this changes the cluster: confirm it with "+
+		httpjson.Text(w, http.StatusBadRequest, "this changes the cluster: confirm it with "+
 			"the header "+confirmHeader+": members")
 		return
 	}
 	q := r.URL.Query()
 	if err := h.cfg.ChangeMember(r.Context(), r.PathValue("name"), q.Get("change"),
 		q.Get("force") == "true"); err != nil {
-		h.text(w, http.StatusConflict, err.Error())
+		httpjson.Text(w, http.StatusConflict, err.Error())
 		return
 	}
-	h.text(w, http.StatusOK, "done")
+	httpjson.Text(w, http.StatusOK, "done")
 }

@@ -2,16 +2,19 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"net/http"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/strata-coord/strata/internal/httpjson"
 )
 
 // ErrBadQuestion: what was asked makes no sense, as errors.Is tells of what OutcomeFunc returns.
 var ErrBadQuestion = errors.New("bad question")
+
+var badQuestion = httpjson.Mapping{Err: ErrBadQuestion, Status: http.StatusBadRequest}
 
 // OutcomeQuery names a write: by Write, or by Session and Xid.
 type OutcomeQuery struct {
@@ -53,27 +56,17 @@ func (h handler) outcome(w http.ResponseWriter, r *http.Request) {
 	}
 	q, err := outcomeQuery(r)
 	if err != nil {
-		h.text(w, http.StatusBadRequest, err.Error())
+		httpjson.Text(w, http.StatusBadRequest, err.Error())
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), outcomeTime)
 	defer cancel()
 	o, err := h.cfg.Outcome(ctx, q)
-	switch {
-	case errors.Is(err, ErrBadQuestion):
-		h.text(w, http.StatusBadRequest, err.Error())
-		return
-	case err != nil:
-		h.text(w, http.StatusServiceUnavailable, err.Error())
+	if err != nil {
+		httpjson.Error(w, err, badQuestion)
 		return
 	}
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Cache-Control", "no-store")
-	e := json.NewEncoder(w)
-	e.SetIndent("", "  ")
-	if err := e.Encode(o); err != nil {
-		h.cfg.Logger.Debug("an admin answer was not written", "error", err)
-	}
+	httpjson.WriteIndented(w, o)
 }
 
 func outcomeQuery(r *http.Request) (q OutcomeQuery, err error) {

@@ -4,6 +4,8 @@ import (
 	"embed"
 	"net/http"
 	"strings"
+
+	"github.com/strata-coord/strata/internal/httpjson"
 )
 
 //go:embed page
@@ -42,7 +44,7 @@ func (h handler) disk(w http.ResponseWriter, _ *http.Request) {
 	if hangs > 0 {
 		d = nil
 	}
-	h.json(w, d)
+	httpjson.WriteIndented(w, d)
 }
 
 // root answers browsers with the page, and all others with the list of paths.

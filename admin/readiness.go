@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+
+	"github.com/strata-coord/strata/internal/httpjson"
 )
 
 // readyz responds with 200 if clients are served. The parameter "for" selects another condition:
@@ -13,7 +15,7 @@ func (h handler) readyz(w http.ResponseWriter, r *http.Request) {
 	switch what {
 	case "", "discovery", "reads", "quorum":
 	default:
-		h.text(w, http.StatusBadRequest,
+		httpjson.Text(w, http.StatusBadRequest,
 			fmt.Sprintf("invalid for=%q: want discovery, reads or quorum, or omit it", what))
 		return
 	}
@@ -29,15 +31,15 @@ func (h handler) readyz(w http.ResponseWriter, r *http.Request) {
 		case what == "reads" && h.cfg.Reads != nil && d.why(&d.reads) == nil:
 			code, body = http.StatusOK, body+"\ncached reads are served"
 		}
-		h.text(w, code, body)
+		httpjson.Text(w, code, body)
 		return
 	}
 	if what == "quorum" {
 		if err := d.why(&d.quorum); err != nil {
-			h.text(w, http.StatusServiceUnavailable, "not ready: "+err.Error())
+			httpjson.Text(w, http.StatusServiceUnavailable, "not ready: "+err.Error())
 			return
 		}
 	}
 	lines := append([]string{"ready"}, d.look().Notices...)
-	h.text(w, http.StatusOK, strings.Join(lines, "\n"))
+	httpjson.Text(w, http.StatusOK, strings.Join(lines, "\n"))
 }

@@ -3,6 +3,8 @@ package admin
 import (
 	"net/http"
 	"time"
+
+	"github.com/strata-coord/strata/internal/httpjson"
 )
 
 // RoutesAnswer is the body of /v1/routes. Fields may be added.
@@ -42,7 +44,8 @@ func (h handler) routes(w http.ResponseWriter, _ *http.Request) {
 		h.lacks(w, "")
 		return
 	}
-	h.json(w, RoutesAnswer{Routes: append([]Route{}, s.Routes...), Since: s.RoutesSince})
+	httpjson.WriteIndented(w,
+		RoutesAnswer{Routes: append([]Route{}, s.Routes...), Since: s.RoutesSince})
 }
 
 // changeRoutes answers POST /v1/routes?set=PREFIX=TIER&remove=PREFIX&hide=true with the header
@@ -57,18 +60,18 @@ func (h handler) changeRoutes(w http.ResponseWriter, r *http.Request) {
 		h.lacks(w, "this member changes no routes")
 		return
 	case len(c.Set)+len(c.Remove) == 0:
-		h.text(w, http.StatusBadRequest, "say what shall change: ?set=PREFIX=TIER, or "+
+		httpjson.Text(w, http.StatusBadRequest, "say what shall change: ?set=PREFIX=TIER, or "+
 			"?remove=PREFIX")
 		return
 	case !c.Dry && r.Header.Get(confirmHeader) != "routes":
-		h.text(w, http.StatusBadRequest, "this changes what clients find: confirm it with the "+
-			"header "+confirmHeader+": routes")
+		httpjson.Text(w, http.StatusBadRequest, "this changes what clients find: confirm it "+
+			"with the header "+confirmHeader+": routes")
 		return
 	}
 	a, err := h.cfg.ChangeRoutes(r.Context(), c)
 	if err != nil {
-		h.text(w, http.StatusConflict, err.Error())
+		httpjson.Text(w, http.StatusConflict, err.Error())
 		return
 	}
-	h.json(w, a)
+	httpjson.WriteIndented(w, a)
 }

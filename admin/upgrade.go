@@ -1,6 +1,10 @@
 package admin
 
-import "net/http"
+import (
+	"net/http"
+
+	"github.com/strata-coord/strata/internal/httpjson"
+)
 
 // Upgrade is where the cluster stands between two releases. What a release brings begins when the
 // cluster's level is raised.
@@ -19,13 +23,13 @@ func (h handler) upgrade(w http.ResponseWriter, r *http.Request) {
 		h.lacks(w, "this member does not upgrade its cluster")
 		return
 	case r.Header.Get(confirmHeader) != "upgrade":
-		h.text(w, http.StatusBadRequest, "members of earlier releases can't take part any more "+
-			"after this: confirm it with the header "+confirmHeader+": upgrade")
+		httpjson.Text(w, http.StatusBadRequest, "members of earlier releases can't take part "+
+			"any more after this: confirm it with the header "+confirmHeader+": upgrade")
 		return
 	}
 	if err := h.cfg.Upgrade(r.Context()); err != nil {
-		h.text(w, http.StatusConflict, err.Error())
+		httpjson.Text(w, http.StatusConflict, err.Error())
 		return
 	}
-	h.text(w, http.StatusOK, "done")
+	httpjson.Text(w, http.StatusOK, "done")
 }

@@ -1,6 +1,10 @@
 package admin
 
-import "net/http"
+import (
+	"net/http"
+
+	"github.com/strata-coord/strata/internal/httpjson"
+)
 
 // AccessAnswer is the body of /v1/access: what the caller may do. Fields may be added.
 type AccessAnswer struct {
@@ -13,7 +17,7 @@ type AccessAnswer struct {
 
 func (h handler) access(w http.ResponseWriter, r *http.Request) {
 	role, signedIn := h.cfg.Access.standing(r)
-	h.json(w, AccessAnswer{User: UserOf(r), Role: role.String(), SignedIn: signedIn})
+	httpjson.WriteIndented(w, AccessAnswer{User: UserOf(r), Role: role.String(), SignedIn: signedIn})
 }
 
 // standing returns the role of a caller who was admitted, and whether that is a user's.

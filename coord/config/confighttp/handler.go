@@ -6,11 +6,9 @@ package confighttp
 import (
 	"context"
 	_ "embed"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"net/http"
 	"strconv"
 	"time"
@@ -19,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
+	"github.com/strata-coord/strata/internal/httpjson"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -72,7 +71,7 @@ func (h *Handler) routes() map[string]http.HandlerFunc {
 		"GET /v1/config/releases/{name}":          answering(h.release),
 		"PUT /v1/config/releases/{name}/rollback": answering(h.rollbackRelease),
 		"GET /v1/config/openapi.yaml": func(w http.ResponseWriter, _ *http.Request) {
-			send(w, http.StatusOK, "application/yaml", description)
+			httpjson.Send(w, http.StatusOK, "application/yaml", description)
 		},
 	}
 }
@@ -295,65 +294,20 @@ func answering(f func(context.Context, *http.Request) (any, error)) http.Handler
 		ctx, cancel := context.WithTimeout(r.Context(), patience)
 		defer cancel()
 		v, err := f(ctx, r)
+		if changed := (*release.ChangedError)(nil); errors.As(err, &changed) {
+			err = httpjson.WithStatus(http.StatusConflict, err)
+		}
 		if err != nil {
-			fail(w, err)
+			httpjson.Error(w, err, releaseStatuses...)
 			return
 		}
-		b, err := json.Marshal(v)
-		if err != nil { // a time beyond what JSON has
-			fail(w, err)
-			return
-		}
-		send(w, http.StatusOK, "application/json", append(b, '\n'))
+		httpjson.Write(w, v)
 	}
 }
 
-// codes are the statuses of errors; others are 503.
-var codes = []struct {
-	is   error
-	code int
-}{
-	{tiers.ErrBadArguments, http.StatusBadRequest},
-	{tiers.ErrNoNode, http.StatusNotFound},
-	{tiers.ErrNoRevision, http.StatusNotFound},
-	{tiers.ErrNoAuth, http.StatusForbidden},
-	{tiers.ErrQuotaExceeded, http.StatusForbidden},
-	{release.ErrNoRelease, http.StatusNotFound},
-	{tiers.ErrNoHistory, http.StatusConflict},
-	{tiers.ErrBadVersion, http.StatusConflict},
-	{release.ErrNothing, http.StatusConflict},
-	{rollout.ErrState, http.StatusConflict},
-	{tiers.ErrContract, http.StatusConflict},
-	{tiers.ErrBadValue, http.StatusUnprocessableEntity},
-	{tiers.ErrTooLarge, http.StatusRequestEntityTooLarge},
-}
-
-func fail(w http.ResponseWriter, err error) {
-	code := http.StatusServiceUnavailable
-	if changed := (*release.ChangedError)(nil); errors.As(err, &changed) {
-		code = http.StatusConflict
-	}
-	for _, c := range codes {
-		if errors.Is(err, c.is) {
-			code = c.code
-			break
-		}
-	}
-	if code == http.StatusServiceUnavailable {
-		after := 1.0 // seconds
-		if limited := (*tiers.LimitedError)(nil); errors.As(err, &limited) {
-			after = math.Ceil(limited.After.Seconds())
-		}
-		w.Header().Set("Retry-After", strconv.Itoa(int(after)))
-	}
-	send(w, code, "text/plain; charset=utf-8", []byte(err.Error()+"\n"))
-}
-
-func send(w http.ResponseWriter, code int, kind string, body []byte) {
-	head := w.Header()
-	head.Set("Content-Type", kind)
-	head.Set("Cache-Control", "no-store")
-	head.Set("X-Content-Type-Options", "nosniff")
-	w.WriteHeader(code)
-	_, _ = w.Write(body) // the client has gone, and nobody wants to know
+// releaseStatuses maps the errors of releases and rollouts to HTTP statuses.
+var releaseStatuses = []httpjson.Mapping{
+	{Err: release.ErrNoRelease, Status: http.StatusNotFound},
+	{Err: release.ErrNothing, Status: http.StatusConflict},
+	{Err: rollout.ErrState, Status: http.StatusConflict},
 }
