@@ -9,6 +9,8 @@ import (
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -17,7 +19,7 @@ const readTimeout = 10 * time.Second
 
 // first is the read that Bind waits for.
 func (v *Value[T]) first(ctx context.Context) error {
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		err := v.read(ctx)
 		if err == nil {
@@ -36,7 +38,7 @@ func (v *Value[T]) first(ctx context.Context) error {
 		if ctx.Err() == nil && !steps.Retryable(err) {
 			return err
 		}
-		if ctx.Err() == nil && pause.Wait(ctx) == nil {
+		if ctx.Err() == nil && backoff.Wait(ctx) == nil {
 			continue
 		}
 		if v.hasDefault && errors.Is(ctx.Err(), context.DeadlineExceeded) {
@@ -46,28 +48,26 @@ func (v *Value[T]) first(ctx context.Context) error {
 	}
 }
 
-// run follows the watch, and looks now and then: that is how it learns that nothing has changed.
-// Once Bind has returned it alone reads and notifies; Close waits for it.
+// run reloads the value on each watch event, and polls to confirm that it is current. After Bind
+// has returned, only run reads the znode and notifies subscribers. Close waits for it.
 func (v *Value[T]) run(ctx context.Context, was told) {
 	defer close(v.done)
 	defer close(v.changed)
 	defer v.tier.Unwatch(v.ear, "", tiers.ScopeAny)
 	defer v.abandon()
-	var pause steps.Backoff
-	for wait := v.pace(); v.sleep(ctx, wait); {
+	if v.waitForChange(ctx, 0); ctx.Err() != nil { // Bind has just read the value
+		return
+	}
+	loop := notify.Loop{Wait: v.waitForChange}
+	_ = loop.Run(ctx, func() (bool, error) { // ends only with ctx
 		reading, cancel := context.WithTimeout(ctx, v.left(readTimeout))
 		err := v.look(reading)
 		cancel()
 		v.expire()
 		was = v.tell(was)
 		v.reportHealth(ctx)
-		if err == nil {
-			pause.Reset()
-			wait = v.pace()
-		} else {
-			wait = pause.Next()
-		}
-	}
+		return false, err
+	})
 }
 
 // every is the time between two looks.
@@ -95,16 +95,14 @@ func (v *Value[T]) left(otherwise time.Duration) time.Duration {
 	return otherwise
 }
 
-// sleep waits for a change, and not longer than d. It returns false when ctx has ended.
-func (v *Value[T]) sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(v.left(d))
-	defer timer.Stop()
-	select {
-	case <-v.ear.wake:
-	case <-timer.C:
-	case <-ctx.Done():
+// waitForChange blocks until the watch fires, the value is about to become stale, or the next read
+// is due: after retryAfter if it is not zero, and otherwise at the next poll.
+func (v *Value[T]) waitForChange(ctx context.Context, retryAfter time.Duration) {
+	timeout := retryAfter
+	if timeout == 0 {
+		timeout = v.pace()
 	}
-	return ctx.Err() == nil
+	_ = v.ear.wake.WaitFor(ctx, v.left(timeout)) // callers check ctx
 }
 
 // read takes what the znode holds. Its error is that of the read; that the znode does not exist is

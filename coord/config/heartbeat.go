@@ -12,6 +12,8 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/stage"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -44,7 +46,7 @@ type heartbeat struct {
 	tier    tiers.Tier
 	path    string
 	labels  map[string]string
-	changed steps.Signal
+	changed notify.Signal
 	stop    context.CancelFunc
 	done    chan struct{} // closed when run has returned
 	// registered is closed after the first successful write, or after registerTimeout.
@@ -67,7 +69,7 @@ func (hs *heartbeats) update(user *reports, u usage, interval time.Duration) *he
 		h = &heartbeat{
 			tier: user.tier, labels: user.host.Labels,
 			path:    stage.ReportPath(user.key.release, user.host.Name, stage.Live(rand.Text())),
-			changed: steps.NewSignal(), stop: stop, done: make(chan struct{}),
+			changed: notify.NewSignal(), stop: stop, done: make(chan struct{}),
 			registered: registering.Done(), users: map[*reports]usage{user: u}, interval: interval,
 		}
 		if hs.running == nil {
@@ -109,7 +111,7 @@ func (hs *heartbeats) remove(user *reports) {
 
 func (h *heartbeat) run(ctx context.Context, registered func()) {
 	defer close(h.done)
-	var backoff steps.Backoff
+	var backoff retry.Backoff
 	start := time.Now()
 	for exists := false; ctx.Err() == nil; {
 		data, interval := h.encode()

@@ -10,6 +10,7 @@ import (
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/revert"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -178,7 +179,7 @@ func rollback(
 		message = fmt.Sprintf("back to version %d", number)
 	}
 	t := &writer{node.Tier(), message, as}
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		now, err := look(ctx, node, tiers.Query{Path: path, Want: tiers.WantHistory, Caller: as})
 		if err != nil {
@@ -207,7 +208,7 @@ func rollback(
 		default:
 			return 0, err
 		}
-		if err := pause.Wait(ctx); err != nil {
+		if err := backoff.Wait(ctx); err != nil {
 			return 0, fmt.Errorf("%s: others change it all the time: %w", path, err)
 		}
 	}

@@ -5,14 +5,14 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // ear is the tiers.Watcher of a value.
 type ear struct {
 	heard atomic.Bool // something has changed since the znode was last read
-	wake  steps.Signal
+	wake  notify.Signal
 }
 
 func (e *ear) Notify(tiers.Event) {

@@ -11,6 +11,7 @@ import (
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/stage"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -81,7 +82,7 @@ func (r *Reader) Read(ctx context.Context, f func(now tiers.Tier) error) error {
 		}
 		r.joins = true
 	}
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	r.last.number = 0 // the retry limit applies to each Read
 	for before := (*round)(nil); ; before = r.last {
 		r.last = r.begin(ctx)
@@ -94,7 +95,7 @@ func (r *Reader) Read(ctx context.Context, f func(now tiers.Tier) error) error {
 			return fmt.Errorf("%w: the values change while they are read, all the time",
 				tiers.ErrUnavailable)
 		}
-		if err := pause.Wait(ctx); err != nil {
+		if err := backoff.Wait(ctx); err != nil {
 			return err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/stage"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -38,19 +39,15 @@ func (v *Value[T]) In(s *Snapshot) T {
 // if the application has rejected part of a staged release. Earlier snapshots remain usable.
 // A staged value is returned only after it has passed its [WithHealth] check.
 func (g *Group) Snapshot(ctx context.Context) (*Snapshot, error) {
-	var pause steps.Backoff
-	for {
-		s, err := g.trySnapshot(ctx)
-		if err == nil {
-			return s, nil
-		}
-		if !steps.Retryable(err) {
-			return nil, fmt.Errorf("snapshot: %w", err)
-		}
-		if expired := pause.Wait(ctx); expired != nil {
-			return nil, fmt.Errorf("snapshot: %w: %w", err, expired)
-		}
+	var s *Snapshot
+	err := retry.Do(ctx, steps.Retryable, func() (err error) {
+		s, err = g.trySnapshot(ctx)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("snapshot: %w", err)
 	}
+	return s, nil
 }
 
 var (

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -24,7 +25,7 @@ type Value[T any] struct {
 
 	// what Load returns: never nil, and what it points to never changes. Written under mu
 	current     atomic.Pointer[T]
-	changed     steps.Signal // set and closed by run
+	changed     notify.Signal // set and closed by run
 	subscribers subscribers[T]
 	ear         *ear   // the watch
 	trial       *trial // the value's tier
@@ -59,7 +60,7 @@ func Bind[T any](
 ) (*Value[T], error) {
 	v := &Value[T]{
 		tier: node.Tier(), path: path, codec: codec, leave: func() {},
-		changed: steps.NewSignal(), ear: &ear{wake: steps.NewSignal()}, done: make(chan struct{}),
+		changed: notify.NewSignal(), ear: &ear{wake: notify.NewSignal()}, done: make(chan struct{}),
 	}
 	v.subscribers.idle = make(chan struct{})
 	for _, o := range opts {

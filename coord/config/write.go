@@ -10,6 +10,7 @@ import (
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/document"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -82,7 +83,7 @@ func (c Change[T]) Update(ctx context.Context, f func(*T) error) error {
 	if _, err := contract.Refusal(&conditional); err != nil {
 		return fmt.Errorf("update: %w", err)
 	}
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		switch done, err := c.attempt(ctx, f); {
 		case err != nil:
@@ -90,7 +91,7 @@ func (c Change[T]) Update(ctx context.Context, f func(*T) error) error {
 		case done:
 			return nil
 		}
-		if err := pause.Wait(ctx); err != nil {
+		if err := backoff.Wait(ctx); err != nil {
 			return fmt.Errorf("update %s: others change it all the time: %w", v.path, err)
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -17,7 +17,7 @@ type changes struct {
 	top   string
 	below string // what the paths below top begin with
 	deep  bool   // also those that are no children of top
-	wake  steps.Signal
+	wake  notify.Signal
 
 	mu    sync.Mutex
 	all   bool                // everything, and paths is empty. Guarded by mu
@@ -26,7 +26,7 @@ type changes struct {
 }
 
 func newChanges(top string, deep bool) *changes {
-	return &changes{top: top, below: join(top, ""), deep: deep, wake: steps.NewSignal(), all: true,
+	return &changes{top: top, below: join(top, ""), deep: deep, wake: notify.NewSignal(), all: true,
 		most: fewChanges}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -121,48 +122,40 @@ type version struct {
 	round        uint32 // the last look at everything that has found it; 0: it is gone
 }
 
-// follow tells all that is there, and then the changes, until ctx ends or an error that time does
-// not cure.
+// follow yields the current state and then each change, until ctx is done, the reader stops or a
+// read fails permanently.
 func (w *watch) follow(ctx context.Context) error {
-	var pause steps.Backoff
-	for complete := false; ; {
-		all, paths := w.changes.take(len(w.known))
-		if g := w.tier.Contract(w.top).Generation; g != w.generation {
-			w.mu.Lock()
-			w.generation, w.seen, all = g, 0, true
-			w.mu.Unlock()
+	complete := false
+	loop := notify.Loop{Wake: w.changes.wake, Retryable: steps.Retryable}
+	return loop.Run(ctx, func() (bool, error) {
+		if err := w.reload(ctx); err != nil || complete || ctx.Err() != nil {
+			return false, err
 		}
-		var err error
-		if all {
-			err = w.everything(ctx)
-		} else {
-			err = w.these(ctx, paths)
+		complete = true
+		if !w.yield(Event{Kind: Complete, Path: w.top, Hidden: len(w.hidden)}, nil) {
+			return true, errLeft
 		}
-		switch {
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case steps.Retryable(err):
-			w.changes.giveBack(all, paths)
-			if err := pause.Wait(ctx); err != nil {
-				return err
-			}
-			continue
-		case err != nil:
-			return err
-		}
-		pause.Reset()
-		if !complete {
-			complete = true
-			if !w.yield(Event{Kind: Complete, Path: w.top, Hidden: len(w.hidden)}, nil) {
-				return errLeft
-			}
-		}
-		select {
-		case <-w.changes.wake:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+		return false, nil
+	})
+}
+
+// reload yields the pending changes. After a transient error they remain pending.
+func (w *watch) reload(ctx context.Context) (err error) {
+	all, paths := w.changes.take(len(w.known))
+	if g := w.tier.Contract(w.top).Generation; g != w.generation {
+		w.mu.Lock()
+		w.generation, w.seen, all = g, 0, true
+		w.mu.Unlock()
 	}
+	if all {
+		err = w.everything(ctx)
+	} else {
+		err = w.these(ctx, paths)
+	}
+	if steps.Retryable(err) {
+		w.changes.giveBack(all, paths)
+	}
+	return err
 }
 
 // everything tells what has changed anywhere.

@@ -20,6 +20,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/gate"
 )
@@ -83,7 +84,7 @@ func Set(ctx context.Context, t Tree, l Limit) error {
 // write creates a znode in the place of one that is there.
 func write(ctx context.Context, t tiers.Tier, znode tiers.Op) error {
 	old := tiers.Op{Kind: tiers.OpDelete, Path: znode.Path, Version: tiers.AnyVersion}
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for ops := []tiers.Op{znode}; ; {
 		err := submit(ctx, t, ops...)
 		switch {
@@ -100,7 +101,7 @@ func write(ctx context.Context, t tiers.Tier, znode tiers.Op) error {
 		case !steps.Retryable(err):
 			return err
 		}
-		if pause.Wait(ctx) != nil {
+		if backoff.Wait(ctx) != nil {
 			return err
 		}
 	}
@@ -123,18 +124,18 @@ func Remove(ctx context.Context, t Tree, l Limit) error {
 		return fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
 	}
 	old := tiers.Op{Kind: tiers.OpDelete, Path: pathOf(l.Name()), Version: tiers.AnyVersion}
-	var pause steps.Backoff
-	for tries := 0; ; tries++ {
-		err := submit(ctx, t.Tier(), old)
-		switch {
-		case err == nil, errors.Is(err, tiers.ErrNoNode) && tries > 0:
-			return nil // an earlier try may have done it
-		case errors.Is(err, tiers.ErrNoNode):
-			return fmt.Errorf("there is no limit for %s: %w", l.Name(), tiers.ErrNoNode)
-		case !steps.Retryable(err) || pause.Wait(ctx) != nil:
-			return fmt.Errorf("limit for %s: %w", l.Name(), err)
-		}
+	attempts := 0
+	err := retry.Do(ctx, steps.Retryable, func() error {
+		attempts++
+		return submit(ctx, t.Tier(), old)
+	})
+	switch {
+	case err == nil, errors.Is(err, tiers.ErrNoNode) && attempts > 1:
+		return nil // an earlier attempt may have deleted it
+	case errors.Is(err, tiers.ErrNoNode):
+		return fmt.Errorf("there is no limit for %s: %w", l.Name(), tiers.ErrNoNode)
 	}
+	return fmt.Errorf("limit for %s: %w", l.Name(), err)
 }
 
 // List returns the limits that hold, by name. Errors: those of data.Children.

@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -74,7 +76,7 @@ func (b *Barrier) Remove(ctx context.Context) error {
 // Wait returns nil when the barrier is not there, or ctx's cause. It waits through elections and
 // loss of the majority.
 func (b *Barrier) Wait(ctx context.Context) error {
-	wake := steps.NewSignal()
+	wake := notify.NewSignal()
 	err := b.queue.insist(ctx, func(s *session.Session) error {
 		defer s.Tier().Unwatch(wake, "", tiers.ScopeAny)
 		for {
@@ -101,23 +103,21 @@ func (b *Barrier) Wait(ctx context.Context) error {
 	return nil
 }
 
-// insist takes a step until it succeeds, fails for a reason that neither time nor another session
-// cures, or ctx ends.
+// insist runs an idempotent step until it succeeds, fails permanently, or ctx is done. If the
+// session expires, it continues with a new one.
 func (q *queue) insist(ctx context.Context, step func(*session.Session) error) error {
-	var pause steps.Backoff
-	for {
+	retryable := func(err error) bool {
+		return steps.Retryable(err) || errors.Is(err, tiers.ErrSessionExpired)
+	}
+	err := retry.Do(ctx, retryable, func() error {
 		s, err := q.session(ctx)
-		if err == nil {
-			err = step(s)
-		}
-		switch {
-		case err == nil:
-			return nil
-		case ctx.Err() != nil:
-			return givenUp(ctx, err)
-		case !steps.Retryable(err) && !errors.Is(err, tiers.ErrSessionExpired):
+		if err != nil {
 			return err
 		}
-		_ = pause.Wait(ctx) // its end is seen by the next step
+		return step(s)
+	})
+	if err != nil {
+		return givenUp(ctx, err)
 	}
+	return nil
 }

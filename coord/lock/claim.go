@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -92,7 +93,7 @@ func (c *claim) path() string {
 
 // enter makes the znodes. It returns nil when they were made, and are watched.
 func (c *claim) enter(ctx context.Context) error {
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for left := tiers.MostHeld; ; {
 		// Submitted for as long as the session lives, so that remove can learn what became of it
 		// when ctx has ended.
@@ -127,7 +128,7 @@ func (c *claim) enter(ctx context.Context) error {
 		case err != nil && !steps.Retryable(err):
 			return err
 		case err != nil:
-			if err := c.rest(ctx, &pause); err != nil {
+			if err := c.rest(ctx, &backoff); err != nil {
 				return err
 			}
 		}
@@ -157,13 +158,13 @@ func (c *claim) made(r tiers.Receipt) {
 // find learns what became of an uncertain create, for as long as ctx lives. Without an error, names
 // is set if the znodes were made, and they never will be if not.
 func (c *claim) find(ctx context.Context) error {
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		err := c.findNow(ctx)
 		if err == nil || !steps.Retryable(err) {
 			return err
 		}
-		if err := pause.Wait(ctx); err != nil {
+		if err := backoff.Wait(ctx); err != nil {
 			return err
 		}
 	}
@@ -196,8 +197,8 @@ func (c *claim) findNow(ctx context.Context) error {
 }
 
 // rest is the pause before the next try. Its error says why there should be none.
-func (c *claim) rest(ctx context.Context, pause *steps.Backoff) error {
-	if pause.Wait(ctx) != nil {
+func (c *claim) rest(ctx context.Context, backoff *retry.Backoff) error {
+	if backoff.Wait(ctx) != nil {
 		return c.gaveUp(ctx)
 	}
 	return context.Cause(c.ctx)

@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -14,14 +16,14 @@ import (
 type contender struct {
 	*claim
 	queue *queue
-	wake  steps.Signal // the watch on the one ahead
+	wake  notify.Signal // the watch on the one ahead
 }
 
 func newContender(q *queue, s *session.Session) *contender {
 	prefix := q.name(newID())
 	op := ephemeral(q.path, prefix, q.identifier, tiers.EphemeralSequential)
 	return &contender{claim: newClaim(s, q.path, prefix, q.policy, op), queue: q,
-		wake: steps.NewSignal()}
+		wake: notify.NewSignal()}
 }
 
 // look returns the contender that this one waits for; "" when the lock is held.
@@ -48,7 +50,7 @@ func (c *contender) look(ctx context.Context) (predecessor string, err error) {
 
 // first returns nil when the lock is held, ErrHeld when it is another's.
 func (c *contender) first(ctx context.Context) error {
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		predecessor, err := c.look(ctx)
 		switch {
@@ -57,7 +59,7 @@ func (c *contender) first(ctx context.Context) error {
 		case err == nil || !steps.Retryable(err):
 			return err
 		}
-		if err := c.rest(ctx, &pause); err != nil {
+		if err := c.rest(ctx, &backoff); err != nil {
 			return err
 		}
 	}
@@ -66,7 +68,7 @@ func (c *contender) first(ctx context.Context) error {
 // wait returns nil when the lock is held.
 func (c *contender) wait(ctx context.Context) error {
 	defer c.tier.Unwatch(c.wake, "", tiers.ScopeAny)
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		predecessor, err := c.look(ctx)
 		if err == nil && predecessor == "" {
@@ -77,13 +79,13 @@ func (c *contender) wait(ctx context.Context) error {
 		}
 		switch {
 		case err == nil:
-			pause.Reset()
+			backoff.Reset()
 		case ctx.Err() != nil:
 			return c.gaveUp(ctx)
 		case !steps.Retryable(err):
 			return err
 		default:
-			if err := c.rest(ctx, &pause); err != nil {
+			if err := c.rest(ctx, &backoff); err != nil {
 				return err
 			}
 		}

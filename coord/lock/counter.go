@@ -10,6 +10,8 @@ import (
 	"strconv"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -126,7 +128,7 @@ func (c *Counter) write(ctx context.Context, s *session.Session, data []byte, ve
 func (c *Counter) decide(
 	ctx context.Context, s *session.Session, marker string, unknown error,
 ) error {
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		_, err := tiers.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: []tiers.Op{
 			{Kind: tiers.OpCheck, Path: marker, Version: tiers.AnyVersion}}})
@@ -138,7 +140,7 @@ func (c *Counter) decide(
 		case !steps.Retryable(err):
 			return unanswered(unknown, err)
 		}
-		if err := pause.Wait(ctx); err != nil {
+		if err := backoff.Wait(ctx); err != nil {
 			return unanswered(unknown, err)
 		}
 	}
@@ -156,14 +158,11 @@ func unanswered(unknown, why error) error {
 
 // discard removes a marker, or leaves that to the session's end.
 func discard(ctx context.Context, s *session.Session, marker string) {
-	var pause steps.Backoff
-	for {
+	_ = retry.Do(ctx, steps.Retryable, func() error { // best effort
 		_, err := tiers.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: []tiers.Op{
 			{Kind: tiers.OpDelete, Path: marker, Version: tiers.AnyVersion}}})
-		if !steps.Retryable(err) || pause.Wait(ctx) != nil {
-			return
-		}
-	}
+		return err
+	})
 }
 
 // make creates the counter's znode, as kazoo does: without a number.
@@ -192,7 +191,7 @@ func (c *Counter) read(
 // yielded last.
 func (c *Counter) Watch(ctx context.Context) iter.Seq2[int64, error] {
 	return observe(ctx, &c.queue, func(a, b int64) bool { return a == b },
-		func(t tiers.Tier, wake steps.Signal) (int64, error) {
+		func(t tiers.Tier, wake notify.Signal) (int64, error) {
 			spec := &tiers.WatchSpec{Watcher: wake, Scope: tiers.ScopeData}
 			for {
 				t.Unwatch(wake, "", tiers.ScopeAny)

@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -61,7 +63,7 @@ func (b *DoubleBarrier) enter(ctx context.Context, s *session.Session) (*Inside,
 	id := newID()
 	c := newClaim(s, b.queue.path, id, b.queue.policy, ephemeral(b.queue.path, id,
 		b.queue.identifier, tiers.Ephemeral))
-	gate := &gate{wake: steps.NewSignal()}
+	gate := &gate{wake: notify.NewSignal()}
 	p := &entrance{claim: c, count: b.count, gate: gate}
 	defer c.tier.Unwatch(gate, "", tiers.ScopeAny)
 	// Before there is a participant: whatever lets it in is seen, also if it is gone again before
@@ -91,7 +93,7 @@ func (b *DoubleBarrier) enter(ctx context.Context, s *session.Session) (*Inside,
 
 // gate is told of each creation of "ready".
 type gate struct {
-	wake  steps.Signal
+	wake  notify.Signal
 	mu    sync.Mutex
 	opens []tiers.Zxid // when, in order. Guarded by mu
 }
@@ -132,7 +134,7 @@ func (p *entrance) ready() string { return p.dir + "/" + readyName }
 // "ready" that was made after the participant. All participants that are older than that are in the
 // same round.
 func (p *entrance) pass(ctx context.Context) (tiers.Zxid, error) {
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		round, err := p.look(ctx)
 		switch {
@@ -141,14 +143,14 @@ func (p *entrance) pass(ctx context.Context) (tiers.Zxid, error) {
 		case err != nil && !steps.Retryable(err):
 			return 0, err
 		case err != nil:
-			if err := p.rest(ctx, &pause); err != nil {
+			if err := p.rest(ctx, &backoff); err != nil {
 				return 0, err
 			}
 			continue
 		case round != 0:
 			return round, nil
 		}
-		pause.Reset()
+		backoff.Reset()
 		// Whoever comes looks whether all are there. So nobody has to watch the others.
 		select {
 		case <-p.gate.wake:
@@ -223,23 +225,17 @@ func (p *entrance) open(ctx context.Context) (tiers.Zxid, error) {
 // ctx lives.
 func dropReady(ctx context.Context, t tiers.Tier, dir string, round tiers.Zxid) error {
 	path := dir + "/" + readyName
-	var pause steps.Backoff
-	for {
+	return retry.Do(ctx, steps.Retryable, func() error {
 		view, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantStat})
 		if err == nil && view.Stat.Czxid <= round {
 			_, err = tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpDelete, Path: path,
 				Version: tiers.AnyVersion}}})
 		}
-		if err == nil || errors.Is(err, tiers.ErrNoNode) {
+		if errors.Is(err, tiers.ErrNoNode) {
 			return nil
 		}
-		if !steps.Retryable(err) {
-			return err
-		}
-		if err := pause.Wait(ctx); err != nil {
-			return err
-		}
-	}
+		return err
+	})
 }
 
 // participants are the children without "ready", sorted.

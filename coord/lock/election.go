@@ -9,6 +9,8 @@ import (
 	"sync"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -64,7 +66,7 @@ func (l *Leadership) SetData(ctx context.Context, data []byte) error {
 		Version: tiers.AnyVersion}
 	both, stop := joined(ctx, c.ctx)
 	defer stop()
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		_, err := tiers.Do(both, c.tier, tiers.Txn{Session: c.session.ID(), Ops: []tiers.Op{op}})
 		if errors.Is(err, tiers.ErrNoNode) {
@@ -80,7 +82,7 @@ func (l *Leadership) SetData(ctx context.Context, data []byte) error {
 		case !steps.Retryable(err):
 			return fmt.Errorf("set the leader's data at %s: %w", c.path(), err)
 		}
-		_ = pause.Wait(both) // its end is looked at above
+		_ = backoff.Wait(both) // its end is looked at above
 	}
 }
 
@@ -127,7 +129,7 @@ func (e *Election) leader(ctx context.Context) (Leader, error) {
 // An observer is woken by changes of the leader, not by candidates that come and go.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 	return observe(ctx, &e.queue, Leader.same,
-		func(t tiers.Tier, wake steps.Signal) (Leader, error) {
+		func(t tiers.Tier, wake notify.Signal) (Leader, error) {
 			return foremost(ctx, t, e.queue.path, wake)
 		})
 }
@@ -146,7 +148,7 @@ func (q *queue) session(ctx context.Context) (*session.Session, error) {
 
 // foremost is the contender whose turn it is in the queue at dir; none when there is none. If wake
 // is not nil, a watch is armed that sets it when that may have changed.
-func foremost(ctx context.Context, t tiers.Tier, dir string, wake steps.Signal) (Leader, error) {
+func foremost(ctx context.Context, t tiers.Tier, dir string, wake notify.Signal) (Leader, error) {
 	watch := func(scope tiers.Scope) *tiers.WatchSpec {
 		if wake == nil {
 			return nil

@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -54,9 +56,9 @@ func (in *Inside) leave(ctx context.Context) error {
 			return err
 		}
 	}
-	wake := steps.NewSignal()
+	wake := notify.NewSignal()
 	later := make(map[string]bool) // participants of later rounds
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		over, err := in.step(ctx, wake, later)
 		switch {
@@ -65,11 +67,11 @@ func (in *Inside) leave(ctx context.Context) error {
 		case err != nil && !steps.Retryable(err):
 			return err
 		case err != nil:
-			if err := pause.Wait(ctx); err != nil {
+			if err := backoff.Wait(ctx); err != nil {
 				return err
 			}
 		default:
-			pause.Reset()
+			backoff.Reset()
 		}
 	}
 }
@@ -78,7 +80,7 @@ func (in *Inside) leave(ctx context.Context) error {
 // with the lowest name stays until all others are gone; they leave, and wait for it. So each
 // watches one other.
 func (in *Inside) step(
-	ctx context.Context, wake steps.Signal, later map[string]bool,
+	ctx context.Context, wake notify.Signal, later map[string]bool,
 ) (over bool, err error) {
 	c := in.held.claim
 	if !in.left && c.ctx.Err() != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -56,12 +57,12 @@ func (l *Lease) acquire(
 	data = append([]byte{}, data...) // the tier keeps it
 	q := l.queue
 	q.identifier = data
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		leased, err := l.begin(ctx, &q, take)
 		var lost *LostError
 		if err == nil || !errors.As(err, &lost) || lost.Reason == TermOver ||
-			pause.Wait(ctx) != nil {
+			backoff.Wait(ctx) != nil {
 			return leased, err
 		}
 		// It was lost before the first term had begun: stand again.
@@ -176,7 +177,7 @@ func (l *Leased) write(ctx context.Context, data []byte) error {
 	op := tiers.Op{Kind: tiers.OpSetData, Path: c.path(), Data: data, Version: tiers.AnyVersion}
 	both, stop := joined(ctx, c.ctx)
 	defer stop()
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		_, err := tiers.Do(both, c.tier, tiers.Txn{Session: c.session.ID(), Ops: []tiers.Op{op}})
 		if errors.Is(err, tiers.ErrNoNode) {
@@ -193,6 +194,6 @@ func (l *Leased) write(ctx context.Context, data []byte) error {
 		case err != nil && !steps.Retryable(err):
 			return fmt.Errorf("renew %s: %w", c.path(), err)
 		}
-		_ = pause.Wait(both) // its end is looked at above
+		_ = backoff.Wait(both) // its end is looked at above
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"iter"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -13,15 +15,15 @@ import (
 // that set wake. An error that time does not cure is yielded last. The consumer's pace is its own:
 // watches only set wake.
 func observe[T any](ctx context.Context, q *queue, same func(T, T) bool,
-	look func(tiers.Tier, steps.Signal) (T, error)) iter.Seq2[T, error] {
+	look func(tiers.Tier, notify.Signal) (T, error)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var (
-			wake  = steps.NewSignal()
-			pause steps.Backoff
-			last  T
-			begun bool
-			none  T
-			tier  tiers.Tier // the last one that was asked
+			wake    = notify.NewSignal()
+			backoff retry.Backoff
+			last    T
+			begun   bool
+			none    T
+			tier    tiers.Tier // the last one that was asked
 		)
 		defer func() {
 			if tier != nil {
@@ -39,13 +41,13 @@ func observe[T any](ctx context.Context, q *queue, same func(T, T) bool,
 			case ctx.Err() != nil:
 				return
 			case steps.Retryable(err):
-				_ = pause.Wait(ctx)
+				_ = backoff.Wait(ctx)
 				continue
 			case err != nil:
 				yield(none, fmt.Errorf("observe %s: %w", q.path, err))
 				return
 			}
-			pause.Reset()
+			backoff.Reset()
 			if !begun || !same(now, last) {
 				begun, last = true, now
 				if !yield(now, nil) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -52,10 +53,10 @@ func (q *queue) acquire(
 	if err := steps.CheckPath(q.path); err != nil {
 		return nil, err
 	}
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		s, err := q.node.Session(ctx)
-		if steps.Retryable(err) && pause.Wait(ctx) == nil {
+		if steps.Retryable(err) && backoff.Wait(ctx) == nil {
 			continue
 		} else if err != nil {
 			return nil, givenUp(ctx, err)
@@ -79,7 +80,7 @@ func (q *queue) acquire(
 			return nil, givenUp(ctx, err)
 		}
 		// The session or the znode was lost before the lock was held: stand again.
-		if pause.Wait(ctx) != nil {
+		if backoff.Wait(ctx) != nil {
 			return nil, givenUp(ctx, err)
 		}
 	}

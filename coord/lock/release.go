@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -78,7 +79,7 @@ func (c *claim) remove(ctx context.Context) (existed bool, err error) {
 }
 
 func (c *claim) removeOne(ctx context.Context, path string) (existed bool, err error) {
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		_, err := tiers.Do(ctx, c.tier, tiers.Txn{Session: c.session.ID(), Ops: []tiers.Op{
 			{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion}}})
@@ -92,7 +93,7 @@ func (c *claim) removeOne(ctx context.Context, path string) (existed bool, err e
 		case !steps.Retryable(err):
 			return false, err
 		}
-		if err := pause.Wait(ctx); err != nil {
+		if err := backoff.Wait(ctx); err != nil {
 			return false, err
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"strconv"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -99,14 +101,14 @@ func (s *Semaphore) acquire(
 	if err := steps.CheckPath(s.path); err != nil {
 		return nil, err
 	}
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		held, err := s.inTurn(ctx, weight, turn, wait)
 		lost := errors.Is(err, ErrLost) || errors.Is(err, tiers.ErrSessionExpired)
 		// The turn or the session was lost before the permits were held: stand again.
 		if err == nil {
 			return held, nil
-		} else if !lost || ctx.Err() != nil || pause.Wait(ctx) != nil {
+		} else if !lost || ctx.Err() != nil || backoff.Wait(ctx) != nil {
 			return nil, givenUp(ctx, err)
 		}
 	}
@@ -169,7 +171,7 @@ func (s *Semaphore) permits(session *session.Session, turn *Held, weight int) *c
 // agree makes the znode that says the capacity, or compares. As for kazoo, data that is no number
 // says nothing.
 func (s *Semaphore) agree(ctx context.Context, t tiers.Tier) error {
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		view, err := t.Read(ctx, tiers.Query{Path: s.path, Want: tiers.WantData})
 		if err == nil {
@@ -187,7 +189,7 @@ func (s *Semaphore) agree(ctx context.Context, t tiers.Tier) error {
 			return context.Cause(ctx)
 		} else if !steps.Retryable(err) {
 			return err
-		} else if err := pause.Wait(ctx); err != nil {
+		} else if err := backoff.Wait(ctx); err != nil {
 			return err
 		}
 	}
@@ -201,35 +203,21 @@ func (s *Semaphore) declare(ctx context.Context, t tiers.Tier) error {
 // room returns when weight permits are free. Only the contender that has the turn watches: a
 // release wakes one contender.
 func (s *Semaphore) room(ctx context.Context, t tiers.Tier, weight int, wait bool) error {
-	wake := steps.NewSignal()
+	wake := notify.NewSignal()
 	defer t.Unwatch(wake, "", tiers.ScopeAny)
-	var pause steps.Backoff
-	for {
+	loop := notify.Loop{Wake: wake, Retryable: steps.Retryable}
+	return loop.Run(ctx, func() (bool, error) {
 		view, err := t.Read(ctx, tiers.Query{
 			Path: s.pool, Want: tiers.WantChildren, Watch: &tiers.WatchSpec{Watcher: wake,
 				Scope: tiers.ScopeChildren}})
 		switch {
 		case errors.Is(err, tiers.ErrNoNode):
-			return nil // enter makes it
+			return true, nil // enter creates it
 		case err == nil && len(view.Children)+weight <= s.capacity:
-			return nil
+			return true, nil
 		case err == nil && !wait:
-			return fmt.Errorf("%s: %w", s.path, ErrHeld)
-		case err == nil:
-			pause.Reset()
-			select {
-			case <-wake:
-			case <-ctx.Done():
-				return context.Cause(ctx)
-			}
-		case ctx.Err() != nil:
-			return context.Cause(ctx)
-		case !steps.Retryable(err):
-			return err
-		default:
-			if err := pause.Wait(ctx); err != nil {
-				return err
-			}
+			return true, fmt.Errorf("%s: %w", s.path, ErrHeld)
 		}
-	}
+		return false, err
+	})
 }

@@ -9,7 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -53,14 +54,14 @@ func (t target) check() error {
 // lead assigns the shards whenever this member leads, until ctx ends.
 func (s *Shards) lead(ctx context.Context) {
 	e := NewElection(s.queue.node, s.queue.path+"/leader")
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for ctx.Err() == nil {
 		if leading, err := e.Campaign(ctx, s.queue.identifier); err == nil {
 			s.assignAll(ctx, leading.Held)
 			// not longer than the session lasts; else it is lost
 			_ = leading.Resign(context.WithoutCancel(ctx))
 		}
-		_ = pause.Wait(ctx)
+		_ = backoff.Wait(ctx)
 	}
 }
 
@@ -68,7 +69,7 @@ func (s *Shards) lead(ctx context.Context) {
 type assigner struct {
 	*Shards
 	claim *claim // of the leadership
-	wake  steps.Signal
+	wake  notify.Signal
 	gone  map[string]time.Time // since when this leader has missed those who may come back, by name
 }
 
@@ -77,34 +78,28 @@ type assigner struct {
 func (s *Shards) assignAll(ctx context.Context, leading *Held) {
 	ctx, stop := joined(ctx, leading.Context())
 	defer stop()
-	a := &assigner{Shards: s, claim: leading.claim, wake: steps.NewSignal(),
+	a := &assigner{Shards: s, claim: leading.claim, wake: notify.NewSignal(),
 		gone: make(map[string]time.Time)}
 	defer a.claim.tier.Unwatch(a.wake, "", tiers.ScopeAny)
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for ctx.Err() == nil {
 		next, err := a.assignOnce(ctx)
 		if err != nil {
 			// Members that come and go meanwhile, too, are looked at again.
-			_ = pause.Wait(ctx)
+			_ = backoff.Wait(ctx)
 			continue
 		}
-		pause.Reset()
+		backoff.Reset()
 		a.rest(ctx, next)
 	}
 }
 
-// rest waits for a change of the members, or until next, if that is not zero.
+// rest waits for a membership change, or until next if it is not zero. The caller checks ctx.
 func (a *assigner) rest(ctx context.Context, next time.Time) {
-	var due <-chan time.Time
-	if !next.IsZero() {
-		timer := time.NewTimer(time.Until(next))
-		defer timer.Stop()
-		due = timer.C
-	}
-	select {
-	case <-a.wake:
-	case <-due:
-	case <-ctx.Done():
+	if next.IsZero() {
+		_ = a.wake.Wait(ctx)
+	} else {
+		_ = a.wake.WaitFor(ctx, time.Until(next))
 	}
 }
 

@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -148,37 +150,25 @@ type worker struct {
 
 // follow does what the member's znode says, until ctx ends.
 func (w *worker) follow(ctx context.Context, c *claim) error {
-	wake := steps.NewSignal()
+	wake := notify.NewSignal()
 	defer c.tier.Unwatch(wake, "", tiers.ScopeAny)
-	var pause steps.Backoff
-	for {
+	loop := notify.Loop{Wake: wake, Retryable: steps.Retryable}
+	return loop.Run(ctx, func() (bool, error) {
 		view, err := c.tier.Read(ctx, tiers.Query{
 			Path: c.path(), Want: tiers.WantData, Watch: &tiers.WatchSpec{Watcher: wake,
 				Scope: tiers.ScopeData}})
 		if errors.Is(err, tiers.ErrNoNode) {
 			c.lose(Deleted, nil)
 		}
-		var to target
+		if err != nil || ctx.Err() != nil {
+			return false, err
+		}
+		to, err := decodeTarget(view.Data)
 		if err == nil {
-			to, err = decodeTarget(view.Data)
+			w.move(to.Shards)
 		}
-		switch {
-		case ctx.Err() != nil:
-			return context.Cause(ctx)
-		case steps.Retryable(err):
-			_ = pause.Wait(ctx)
-			continue
-		case err != nil:
-			return err
-		}
-		pause.Reset()
-		w.move(to.Shards)
-		select {
-		case <-wake:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
+		return false, err
+	})
 }
 
 // move begins with the shards that are new and ends the others.
@@ -205,12 +195,12 @@ func (w *worker) keep(ctx context.Context, shard int) {
 	q := w.shards.queue
 	q.path, q.name, q.ahead = w.shards.lockPath(shard), q.options.mutexName, before
 	m := &Mutex{q}
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for ctx.Err() == nil {
 		if held, err := m.Acquire(ctx); err == nil {
 			w.work(ctx, shard, held)
 		}
-		_ = pause.Wait(ctx) // what has failed, or what own had enough of, is tried again
+		_ = backoff.Wait(ctx) // what has failed, or what own had enough of, is tried again
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/feed"
 )
@@ -72,10 +73,8 @@ type Copy struct {
 	generation uint32 // Mirror.generation of the contents; written by run under mu
 }
 
-const (
-	firstPause = 20 * time.Millisecond
-	longPause  = time.Second
-)
+// stableFeed is how long a feed must have lasted for the reconnect backoff to be reset.
+const stableFeed = time.Second
 
 func newCopy(m *Mirror, path string) *Copy {
 	c := &Copy{
@@ -137,7 +136,7 @@ func (c *Copy) run() {
 	defer c.release()
 	c.remember()
 	trying := sync.OnceFunc(func() { close(c.tried) })
-	pause := firstPause
+	backoff := retry.Backoff{Jitter: c.m.cfg.Pause}
 	for c.ctx.Err() == nil {
 		begun := time.Now()
 		err := c.follow(trying)
@@ -174,14 +173,10 @@ func (c *Copy) run() {
 		default:
 			c.m.log.Debug("a feed has ended", "path", c.path, "err", err)
 		}
-		if time.Since(begun) > longPause {
-			pause = firstPause
+		if time.Since(begun) > stableFeed {
+			backoff.Reset()
 		}
-		select {
-		case <-time.After(c.m.cfg.Pause(pause)):
-		case <-c.ctx.Done():
-		}
-		pause = min(2*pause, longPause)
+		_ = backoff.Wait(c.ctx) // the loop condition handles cancellation
 	}
 }
 

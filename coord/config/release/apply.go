@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/revert"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -48,7 +49,7 @@ func (p *Plan) apply(ctx context.Context) (Record, error) {
 	if err != nil {
 		return Record{}, fmt.Errorf("release %s: %w", p.Name, err)
 	}
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	var lost error // an answer
 	for begun := time.Now(); ; {
 		receipt, err := tiers.Do(ctx, p.tier, txn)
@@ -65,7 +66,7 @@ func (p *Plan) apply(ctx context.Context) (Record, error) {
 			return Record{}, p.failure(ctx, err)
 		}
 		// The record makes it one release, however often it is sent.
-		if time.Since(begun) > settleFor || pause.Wait(ctx) != nil {
+		if time.Since(begun) > settleFor || backoff.Wait(ctx) != nil {
 			return Record{}, fmt.Errorf("release %s: %w: its record tells whether it was applied",
 				p.Name, lost)
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/stage"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -172,12 +173,12 @@ const youngFor = 3 * time.Second
 // waitForLevel returns ErrLevel if the cluster knows no staged releases, and does not learn it
 // soon.
 func waitForLevel(ctx context.Context, t Tree) error {
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for begun := time.Now(); t.Tier().Contract(stage.PlanPath).Linearizable; {
 		if time.Since(begun) > youngFor {
 			return ErrLevel
 		}
-		if err := pause.Wait(ctx); err != nil {
+		if err := backoff.Wait(ctx); err != nil {
 			return err
 		}
 	}
@@ -250,7 +251,7 @@ func (r *Record) begin(ctx context.Context, t Tree, p *release.Plan) error {
 	if err != nil {
 		return err
 	}
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		set, err := r.enter(ctx, tier, entry)
 		if err != nil {
@@ -273,7 +274,7 @@ func (r *Record) begin(ctx context.Context, t Tree, p *release.Plan) error {
 		default:
 			return err
 		}
-		if waiting := pause.Wait(ctx); waiting != nil {
+		if waiting := backoff.Wait(ctx); waiting != nil {
 			return err
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/internal/stage"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -270,7 +271,7 @@ func ops(r *Record, p *plan) ([]tiers.Op, error) {
 func change(
 	ctx context.Context, t Tree, name string, f func(*Record, *stage.Release) error,
 ) (Record, error) {
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		r, err := Get(ctx, t, name)
 		if err != nil {
@@ -291,7 +292,7 @@ func change(
 		if !errors.Is(err, tiers.ErrBadVersion) {
 			return r, err
 		}
-		if err := pause.Wait(ctx); err != nil {
+		if err := backoff.Wait(ctx); err != nil {
 			return r, fmt.Errorf("staged release %s: others change it all the time: %w", name, err)
 		}
 	}

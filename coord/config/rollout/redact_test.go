@@ -10,7 +10,7 @@ import (
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
 	"github.com/strata-coord/strata/coord/internal/stage"
-	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -30,7 +30,7 @@ func (f *fleet) checkNoLeak(path, secret string) {
 // error that quotes all values.
 func (f *fleet) render(as tiers.Identity, paths ...string) {
 	r := config.NewReader(config.On(tree{tiers.As(f.tier, as)}, config.Host{Name: "web"}),
-		steps.NewSignal())
+		notify.NewSignal())
 	defer r.Close()
 	for range 10 {
 		r.Tell(f.Context(), r.Read(f.Context(), func(now tiers.Tier) error {
@@ -115,7 +115,7 @@ func TestStagedCreationWithLoginIsPrivate(t *testing.T) {
 		f.checkNoLeak(tiers.OwnPath, secret)
 
 		r := config.NewReader(config.On(tree{tiers.As(f.tier, owner)}, config.Host{Name: "web"}),
-			steps.NewSignal())
+			notify.NewSignal())
 		defer r.Close()
 		f.must(nil, r.Read(f.Context(), func(now tiers.Tier) error {
 			got, err := now.Read(f.Context(), tiers.Query{Path: path, Want: tiers.WantACL})

@@ -3,6 +3,8 @@ package large
 import (
 	"context"
 	"time"
+
+	"github.com/strata-coord/strata/internal/retry"
 )
 
 const (
@@ -18,27 +20,12 @@ const (
 // nap tells how long others wait for a processor now: then it rests for longer.
 func rest(ctx context.Context) {
 	begun := time.Now()
-	if sleep(ctx, nap) {
-		sleep(ctx, restFor(time.Since(begun)-nap))
+	if retry.Sleep(ctx, nap) == nil {
+		_ = retry.Sleep(ctx, restFor(time.Since(begun)-nap)) // the next read reports cancellation
 	}
 }
 
 // restFor is how long a reader rests that was woken so late.
 func restFor(late time.Duration) time.Duration {
 	return min(max(late-punctual, 0)*16, longestRest)
-}
-
-// sleep returns false if ctx has ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	if d <= 0 {
-		return ctx.Err() == nil
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -131,7 +131,7 @@ type reader struct {
 // believed if take refuses it: then the cluster is asked. Errors: ErrGone; take's.
 func (r *reader) fetch(ctx context.Context, path string, take func([]byte) error) error {
 	q := tiers.Query{Path: path, Want: tiers.WantData}
-	return retry(ctx, func() error {
+	return retryStep(ctx, func() error {
 		v, err := r.tier.Read(ctx, q)
 		if err == nil {
 			err = take(v.Data)

@@ -7,26 +7,19 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// patience is how long a step is tried again that fails while there is no majority, or no way to a
-// member.
-const patience = 30 * time.Second
+// stepTimeout bounds the retries of one step while there is no quorum or no reachable member.
+const stepTimeout = 30 * time.Second
 
-// retry calls f until it succeeds, fails in a way that time does not cure, or patience is over.
-func retry(ctx context.Context, f func() error) error {
-	var pause steps.Backoff
-	begun := time.Now()
-	for {
-		err := f()
-		if err == nil || !steps.Retryable(err) || ctx.Err() != nil || time.Since(begun) > patience {
-			return err
-		}
-		if pause.Wait(ctx) != nil {
-			return err
-		}
-	}
+// retryStep calls step until it succeeds, fails permanently, or stepTimeout has passed.
+func retryStep(ctx context.Context, step func() error) error {
+	start := time.Now()
+	return retry.Do(ctx, func(err error) bool {
+		return steps.Retryable(err) && ctx.Err() == nil && time.Since(start) <= stepTimeout
+	}, step)
 }
 
 type progressKey struct{}
@@ -70,9 +63,9 @@ func (w *Write) refusal(ctx context.Context, t tiers.Tier) error {
 	if c := t.Contract(w.Path); !c.ReplicatedZxids || !c.Multi || !c.Conditional {
 		return fmt.Errorf("%w: its route takes no larger ones: a strong or readonly one does", why)
 	}
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for begun := time.Now(); t.Contract(tiers.PiecesPath).Linearizable; {
-		if time.Since(begun) > newborn || pause.Wait(ctx) != nil {
+		if time.Since(begun) > newborn || backoff.Wait(ctx) != nil {
 			return fmt.Errorf("%w: the cluster takes larger ones from level 1 on: see \"strata "+
 				"upgrade\"", why)
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -51,19 +52,14 @@ func (p *put) send(ctx context.Context, some []sending) error {
 		return nil
 	}
 	var begun time.Time
-	err := retry(ctx, func() error {
+	err := retryStep(ctx, func() error {
 		begun = time.Now()
 		return p.try(ctx, some)
 	})
 	if err != nil {
 		return err
 	}
-	rest := time.NewTimer(time.Since(begun))
-	defer rest.Stop()
-	select {
-	case <-rest.C:
-	case <-ctx.Done(): // the next step says so
-	}
+	_ = retry.Sleep(ctx, time.Since(begun)) // the next step reports cancellation
 	return nil
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/manifest"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -89,7 +90,7 @@ var errLost = errors.New("its pieces were collected before it was complete")
 func (p *put) whole(
 	ctx context.Context, last func(context.Context) (tiers.Stat, error),
 ) (stat tiers.Stat, err error) {
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		for _, step := range []func(context.Context) error{p.begin, p.announce, p.upload} {
 			if err = step(ctx); err != nil {
@@ -103,7 +104,7 @@ func (p *put) whole(
 		if !errors.Is(err, errLost) {
 			return stat, err
 		}
-		if pause.Wait(ctx) != nil {
+		if backoff.Wait(ctx) != nil {
 			return stat, fmt.Errorf("%w: %w", tiers.ErrUnavailable, err)
 		}
 	}
@@ -113,7 +114,7 @@ func (p *put) whole(
 func (p *put) begin(ctx context.Context) error {
 	p.codec = new(codec)
 	var v tiers.View
-	err := retry(ctx, func() (err error) {
+	err := retryStep(ctx, func() (err error) {
 		q := tiers.Query{Path: p.Path, Want: tiers.WantData, Fresh: true}
 		if v, err = p.tier.Read(ctx, q); errors.Is(err, tiers.ErrNoAuth) { // it may still be written
 			q.Want = tiers.WantStat
@@ -188,7 +189,7 @@ func (p *put) mayWrite(ctx context.Context) error {
 	never := check(tiers.OwnPath + "/never-" + rand.Text())
 	for {
 		var r tiers.Receipt
-		err := retry(ctx, func() (err error) {
+		err := retryStep(ctx, func() (err error) {
 			r, err = tiers.Do(ctx, p.tier, tiers.Txn{Ops: []tiers.Op{p.op(), never}})
 			return err
 		})
@@ -238,7 +239,7 @@ func (p *put) announce(ctx context.Context) error {
 		had.List = *p.had
 		ops = []tiers.Op{check(listPath(&had)), p.turn(), list}
 	}
-	return retry(ctx, func() error {
+	return retryStep(ctx, func() error {
 		_, err := tiers.Do(ctx, p.tier, tiers.Txn{Ops: ops})
 		if errors.Is(err, tiers.ErrNoNode) && p.had == nil { // this is the first large value
 			if err = p.makeRoot(ctx); err == nil {
@@ -269,7 +270,7 @@ func (p *put) commit(ctx context.Context) (tiers.Stat, error) {
 		var r tiers.Receipt
 		var err error
 		ops := []tiers.Op{check(listPath(&p.m)), p.turn(), p.op()}
-		_ = retry(ctx, func() error { // err has what it returns, too
+		_ = retryStep(ctx, func() error { // err has what it returns, too
 			r, err = tiers.Do(ctx, p.tier, tiers.Txn{Ops: ops, Note: p.Note})
 			if !errors.Is(err, tiers.ErrUnknownOutcome) {
 				return err

@@ -1,71 +1,32 @@
-// Package steps holds the steps that the recipes share: waiting for a change, trying again, making
-// a path's parents, and finding out what became of a txn.
+// Package steps provides the operations that the recipes share: classifying errors, creating a
+// path's ancestors, and resolving the outcome of a transaction.
 package steps
 
 import (
 	"context"
 	"crypto/rand"
 	"errors"
-	mathrand "math/rand/v2"
 	"strings"
-	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Signal is a tiers.Watcher that says only that something changed: any number of events since the
-// last receive are one value.
-type Signal chan struct{}
+// Signal is [notify.Signal].
+type Signal = notify.Signal
 
-// NewSignal returns a Signal that is not set.
-func NewSignal() Signal { return make(Signal, 1) }
+// NewSignal calls [notify.NewSignal].
+func NewSignal() Signal { return notify.NewSignal() }
 
-// Notify sets s.
-func (s Signal) Notify(tiers.Event) { s.Set() }
+// Backoff is [retry.Backoff].
+type Backoff = retry.Backoff
 
-// Set makes the next receive succeed. It does not block.
-func (s Signal) Set() {
-	select {
-	case s <- struct{}{}:
-	default:
-	}
-}
-
-// Retryable tells whether trying again later may work, without anybody changing anything. A txn
-// that ended so needs [Settle] first.
+// Retryable reports whether err is transient. A transaction that failed with such an error may
+// still be applied: call [Settle] before repeating one that is not idempotent.
 func Retryable(err error) bool {
 	return errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, tiers.ErrStale) ||
 		errors.Is(err, tiers.ErrUnknownOutcome)
-}
-
-const (
-	firstPause = 20 * time.Millisecond
-	lastPause  = time.Second
-)
-
-// Backoff is the pause between tries: it doubles up to a second, and is jittered so that callers
-// who failed together do not come back together. The zero value is ready.
-type Backoff struct{ pause time.Duration }
-
-// Reset makes the next pause short again.
-func (b *Backoff) Reset() { b.pause = 0 }
-
-// Next is the length of the next pause.
-func (b *Backoff) Next() time.Duration {
-	b.pause = min(max(2*b.pause, firstPause), lastPause)
-	return b.pause/2 + mathrand.N(b.pause/2)
-}
-
-// Wait pauses. It returns ctx's cause when ctx ends first.
-func (b *Backoff) Wait(ctx context.Context) error {
-	t := time.NewTimer(b.Next())
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }
 
 // CheckPath returns an error unless path is a znode's full name other than "/".
@@ -164,7 +125,7 @@ func AnyoneMay(
 func Settle(ctx context.Context, t tiers.Tier, session tiers.SessionID, path string) error {
 	never := tiers.Op{Kind: tiers.OpDelete, Path: path + "/" + rand.Text(),
 		Version: tiers.AnyVersion}
-	var pause Backoff
+	var backoff retry.Backoff
 	for {
 		_, err := tiers.Do(ctx, t, tiers.Txn{Session: session, Ops: []tiers.Op{never}})
 		switch {
@@ -173,7 +134,7 @@ func Settle(ctx context.Context, t tiers.Tier, session tiers.SessionID, path str
 		case !Retryable(err):
 			return err
 		}
-		if err := pause.Wait(ctx); err != nil {
+		if err := backoff.Wait(ctx); err != nil {
 			return err
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/strata-coord/strata/internal/retry"
 )
 
 // AppendEntries sends a message in chunks. In the end args has the entries that were answered: raft
@@ -56,12 +58,13 @@ func (t *Transport) deliver(
 ) error {
 	// Raft sends heartbeats from another goroutine, with a bounded pause.
 	heartbeat := args.PrevLogEntry == 0 && len(args.Entries) == 0
-	for pause := t.c.Pause / 16; ; pause = min(2*pause, t.c.Pause) {
+	backoff := retry.Backoff{Min: t.c.Pause / 16, Max: t.c.Pause, Jitter: retry.NoJitter}
+	for {
 		err := t.NetworkTransport.AppendEntries(id, t.target(id, target), args, resp)
 		if err == nil || heartbeat || !t.c.Follows(id, args.Term) {
 			return err
 		}
-		timer := time.NewTimer(pause)
+		timer := time.NewTimer(backoff.Next())
 		select {
 		case <-timer.C:
 		case <-t.closed:
