@@ -137,7 +137,7 @@ func check(f *source) (violations []string) {
 			}
 		})
 	}
-	return violations
+	return append(violations, checkMechanisms(f)...)
 }
 
 // tierOf is the tier that the folder belongs to.

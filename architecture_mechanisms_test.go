@@ -1,5 +1,13 @@
 package strata_test
 
+import (
+	"fmt"
+	"go/ast"
+	"go/token"
+	"slices"
+	"testing"
+)
+
 // allowsMechanism reports whether dir is a shared mechanism that the package in importer may use
 // without listing it in its import rule.
 func allowsMechanism(importer, dir string) bool {
@@ -15,4 +23,113 @@ func allowsMechanism(importer, dir string) bool {
 			"coord/discovery/discoveryhttp")
 	}
 	return false
+}
+
+// A mechanism has one implementation. Outside the listed files and directories, production code
+// must not contain the construct that marks a handwritten copy.
+type mechanism struct {
+	remedy     string
+	find       func(f *source, found func(token.Position))
+	exceptions []string
+}
+
+var mechanisms = []mechanism{
+	{
+		remedy: "calls os.Rename: use internal/atomicfile",
+		find:   findRenames,
+		exceptions: []string{
+			"internal/atomicfile",
+			"internal/lease/file.go",        // must not wait for an fsync; losing the file is safe
+			"tiers/mirror/disk",             // quarantines cache files
+			"tiers/strong/internal/storage", // moves directories and databases in its own order
+			// Not converted yet.
+			"coord/datadir.go", "coord/internal/datadir",
+			"cmd/strata/backupfile.go", "cmd/strata/internal/cli",
+		},
+	},
+	{
+		remedy: "has a non-blocking wake-up send: use notify.Signal",
+		find:   findWakeUps,
+		exceptions: []string{
+			"internal/notify",
+			// Not converted yet.
+			"cmd", "server", "coord!", "coord/internal", "tiers/eventual", "tiers/internal",
+			"tiers/mirror/saver.go", "tiers/remote", "tiers/strong", "tiers/tiertest",
+		},
+	},
+}
+
+// checkMechanisms returns the handwritten copies of shared mechanisms in f. An exception that ends
+// in "!" does not cover subdirectories.
+func checkMechanisms(f *source) (violations []string) {
+	if f.test || in(f.dir, "examples", "e2e", "bench") {
+		return nil
+	}
+	for _, m := range mechanisms {
+		if !in(f.name, m.exceptions...) && !slices.Contains(m.exceptions, f.dir+"!") {
+			m.find(f, func(at token.Position) {
+				violations = append(violations, fmt.Sprintf("%s: %s", at, m.remedy))
+			})
+		}
+	}
+	return violations
+}
+
+func findRenames(f *source, found func(token.Position)) {
+	f.calls(func(at token.Position, call string) {
+		if call == "os.Rename" {
+			found(at)
+		}
+	})
+}
+
+// findWakeUps finds "select { case c <- struct{}{}: default: }". A select whose cases have bodies
+// acquires a semaphore instead.
+func findWakeUps(f *source, found func(token.Position)) {
+	ast.Inspect(f.syntax, func(n ast.Node) bool {
+		s, ok := n.(*ast.SelectStmt)
+		if !ok || len(s.Body.List) != 2 {
+			return true
+		}
+		first, second := s.Body.List[0].(*ast.CommClause), s.Body.List[1].(*ast.CommClause)
+		send, ok := first.Comm.(*ast.SendStmt)
+		if !ok || second.Comm != nil || len(first.Body)+len(second.Body) > 0 {
+			return true
+		}
+		if value, ok := send.Value.(*ast.CompositeLit); ok {
+			if _, ok := value.Type.(*ast.StructType); ok && len(value.Elts) == 0 {
+				found(f.fset.Position(s.Pos()))
+			}
+		}
+		return true
+	})
+}
+
+func TestMechanismRules(t *testing.T) {
+	const (
+		rename  = `os.Rename("a", "b")`
+		wakeUp  = "select { case c <- struct{}{}: default: }"
+		tryLock = "select { case c <- struct{}{}: return; default: }"
+	)
+	for _, tc := range []struct {
+		file, body string
+		violations int
+	}{
+		{"coord/lock/x.go", rename, 1},
+		{"coord/lock/x_test.go", rename, 0},
+		{"internal/atomicfile/x.go", rename, 0},
+		{"internal/lease/file.go", rename, 0},
+		{"internal/lease/x.go", rename, 1},
+		{"coord/lock/x.go", wakeUp, 1},
+		{"coord/lock/x.go", tryLock, 0},
+		{"internal/notify/x.go", wakeUp, 0},
+	} {
+		f, err := parse(tc.file, []byte(`package p; import "os"; func f() {`+tc.body+"}"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := check(f); len(got) != tc.violations {
+			t.Errorf("%+v: violations = %q", tc, got)
+		}
+	}
 }

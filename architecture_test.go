@@ -177,7 +177,7 @@ var (
 		},
 		{folder: "coord/discovery/discoveryhttp",
 			own:     append([]string{"coord/discovery!", "internal/sleepclock"}, recipes...),
-			foreign: []string{"github.com/gofrs/flock", "github.com/google/renameio/v2"}},
+			foreign: []string{"github.com/gofrs/flock"}},
 		{
 			folder:  "coord/discovery/catalog",
 			own:     []string{"tiers!", "coord/discovery!", "coord/internal/steps"},

@@ -4,14 +4,14 @@ import (
 	"bytes"
 	"sync"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // bell is the watch on the znode of a registration, which it wakes. The event of what the
 // registration itself writes has nothing new, and does not count.
 type bell struct {
-	wake steps.Signal
+	wake notify.Signal
 
 	mu   sync.Mutex
 	own  []byte // is being written; nil: nothing is, or its event has come. Guarded by mu

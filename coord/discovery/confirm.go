@@ -9,7 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 )
 
 // Confirm has this caller check from its own place that it reaches the instances: one may be well
@@ -32,7 +33,7 @@ const (
 type asker struct {
 	check Check
 	set   func() *Set
-	wake  steps.Signal // set when there are findings
+	wake  notify.Signal // set when there are findings
 	work  sync.WaitGroup
 
 	mu    sync.Mutex
@@ -68,7 +69,7 @@ func (a *asker) run(ctx context.Context) {
 		all := a.list()
 		pause := max(a.check.Every/time.Duration(max(len(all), 1)), time.Second/asksPerSecond)
 		if len(all) == 0 {
-			wait(ctx, pause)
+			_ = retry.Sleep(ctx, pause)
 			continue
 		}
 		now := make(map[string]*asked, len(all))
@@ -88,7 +89,7 @@ func (a *asker) run(ctx context.Context) {
 			if next = next.Add(spread(pause)); time.Since(next) > pause {
 				next = time.Now()
 			}
-			if !wait(ctx, time.Until(next)) {
+			if retry.Sleep(ctx, time.Until(next)) != nil {
 				return
 			}
 			if x.open.Swap(true) {
@@ -106,18 +107,6 @@ func (a *asker) run(ctx context.Context) {
 			})
 		}
 		known = now
-	}
-}
-
-// wait pauses; false if ctx has ended.
-func wait(ctx context.Context, pause time.Duration) bool {
-	t := time.NewTimer(pause)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

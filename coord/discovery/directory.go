@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/servicedir"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -191,7 +192,7 @@ func (d *Directory) drop(name string) {
 
 // tidy drops what is not used any more. Close waits for it.
 func (d *Directory) tidy() {
-	for wait(d.running, tidyEvery) {
+	for retry.Sleep(d.running, tidyEvery) == nil {
 		now := time.Now()
 		d.mu.Lock()
 		for name, f := range d.all {

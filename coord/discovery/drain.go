@@ -8,6 +8,8 @@ import (
 	"os/signal"
 	"syscall"
 	"time"
+
+	"github.com/strata-coord/strata/internal/retry"
 )
 
 const (
@@ -47,11 +49,11 @@ func (r *Registration) Drain(ctx context.Context, finish func(context.Context) e
 	}
 	called := r.Registered()
 	if called {
-		wait(ctx, noticeTime)
+		_ = retry.Sleep(ctx, noticeTime)
 	}
 	err := r.Close()
 	if called {
-		wait(ctx, noticeTime)
+		_ = retry.Sleep(ctx, noticeTime)
 	}
 	return errors.Join(err, end())
 }

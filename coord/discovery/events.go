@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/strata-coord/strata/coord/internal/servicedir"
-	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -25,10 +25,10 @@ type news struct {
 // must not block.
 type events struct {
 	dir  string
-	wake steps.Signal
+	wake notify.Signal
 
 	settingsPath    string
-	settingsChanged steps.Signal
+	settingsChanged notify.Signal
 
 	mu    sync.Mutex
 	all   bool            // read everything. Guarded by mu
@@ -38,8 +38,8 @@ type events struct {
 
 func newEvents(dir string) *events {
 	return &events{
-		dir: dir, wake: steps.NewSignal(), all: true, most: fewEvents,
-		settingsPath: settingsPath(dir), settingsChanged: steps.NewSignal(),
+		dir: dir, wake: notify.NewSignal(), all: true, most: fewEvents,
+		settingsPath: settingsPath(dir), settingsChanged: notify.NewSignal(),
 	}
 }
 

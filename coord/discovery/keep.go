@@ -8,6 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/servicedir"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -139,7 +140,7 @@ func (r *Registration) own(ctx context.Context, s *session.Session, want *wanted
 		case errors.Is(err, tiers.ErrNoNode) && r.there && !r.tier.Contract(r.path).Multi:
 			// Who takes it over deletes it first. To create it now would be to fight.
 			r.there, err = false, nil
-			if !wait(ctx, handOverTime) {
+			if retry.Sleep(ctx, handOverTime) != nil {
 				return context.Cause(ctx)
 			}
 		case errors.Is(err, tiers.ErrNoNode):
@@ -287,7 +288,7 @@ func (r *Registration) delete(ctx context.Context, last []byte) error {
 	case !r.tier.Contract(r.path).Multi:
 		// Without its last word, it only looks as if it had been lost.
 		_, _ = tiers.Do(ctx, r.tier, tiers.Txn{Session: txn.Session, Ops: txn.Ops[:1]})
-		wait(ctx, lastWordTime)
+		_ = retry.Sleep(ctx, lastWordTime)
 		txn.Ops = txn.Ops[1:]
 	}
 	_, err := tiers.Do(ctx, r.tier, txn)
@@ -299,13 +300,7 @@ func (r *Registration) leave() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closePatience)
 	defer cancel()
 	word := r.lastWord()
-	var pause steps.Backoff
-	for {
-		err := r.remove(ctx, word)
-		if !steps.Retryable(err) || pause.Wait(ctx) != nil {
-			return err
-		}
-	}
+	return retry.Do(ctx, steps.Retryable, func() error { return r.remove(ctx, word) })
 }
 
 // lastWord is what the znode says before it goes; nil if callers have heard it already, or if the

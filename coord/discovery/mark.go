@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -196,13 +197,12 @@ func (m *marking) updateSettings(ctx context.Context, change func(*settings) boo
 
 // readInstance reads the instance, and retries until ctx ends.
 func (m *marking) readInstance(ctx context.Context) (*Instance, error) {
-	var pause steps.Backoff
-	for {
-		i, _, err := look(ctx, m.tier, m.path, m.id)
-		if !steps.Retryable(err) || pause.Wait(ctx) != nil {
-			return i, err
-		}
-	}
+	var i *Instance
+	err := retry.Do(ctx, steps.Retryable, func() (err error) {
+		i, _, err = look(ctx, m.tier, m.path, m.id)
+		return err
+	})
+	return i, err
 }
 
 // isRetained reports whether watchers list the instance although its znode is gone.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -38,7 +39,7 @@ const markStays = 500 * time.Millisecond
 // store writes the mark to the instance's data, and retries until ctx ends. It leaves the data
 // unchanged if skip is not nil and returns true.
 func (m *marking) store(ctx context.Context, skip func(*Instance) bool) error {
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		i, v, err := look(ctx, m.tier, m.path, m.id)
 		if err == nil {
@@ -52,12 +53,12 @@ func (m *marking) store(ctx context.Context, skip func(*Instance) bool) error {
 		case err == nil && m.tier.Contract(m.path).Conditional:
 			return nil
 		case err == nil:
-			if !wait(ctx, markStays) {
+			if retry.Sleep(ctx, markStays) != nil {
 				return nil
 			}
 		case !steps.Retryable(err) && !errors.Is(err, tiers.ErrBadVersion):
 			return err
-		case pause.Wait(ctx) != nil:
+		case backoff.Wait(ctx) != nil:
 			return err
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -33,8 +35,8 @@ type Registration struct {
 	born    time.Time // when it was first registered
 	check   Check
 
-	wake steps.Signal // the watch on path, and changes of what is wanted
-	bell bell         // the watch
+	wake notify.Signal // the watch on path, and changes of what is wanted
+	bell bell          // the watch
 
 	// owns the znode; nil: none yet, or lost. Owned by keep's caller: Register, then run
 	session *session.Session
@@ -88,7 +90,7 @@ func Register(
 	_, service := tiers.SplitPath(dir)
 	r := &Registration{
 		node: node, tier: uncopied(node.Tier()), service: service, born: time.Now(), check: instance.Check,
-		wake: steps.NewSignal(), past: make(map[tiers.SessionID]struct{}),
+		wake: notify.NewSignal(), past: make(map[tiers.SessionID]struct{}),
 		is: instance, change: 1, step: make(chan struct{}), beats: make(chan error, 1),
 	}
 	if err := r.is.complete(&Instance{}, service, r.born); err != nil {
@@ -134,23 +136,16 @@ func uncopied(t tiers.Tier) tiers.Tier {
 
 // first is the registration that Register waits for.
 func (r *Registration) first(ctx context.Context) error {
-	var pause steps.Backoff
-	for {
-		err := r.keep(ctx)
-		if err == nil {
-			return nil
-		}
-		if !steps.Retryable(err) && !errors.Is(err, tiers.ErrSessionExpired) ||
-			pause.Wait(ctx) != nil {
-			return err
-		}
+	retryable := func(err error) bool {
+		return steps.Retryable(err) || errors.Is(err, tiers.ErrSessionExpired)
 	}
+	return retry.Do(ctx, retryable, func() error { return r.keep(ctx) })
 }
 
 // run keeps the znode as it is wanted. Close waits for it.
 func (r *Registration) run(ctx context.Context) {
 	defer r.unwatch()
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		var lost <-chan struct{}
 		if r.session != nil {
@@ -173,12 +168,12 @@ func (r *Registration) run(ctx context.Context) {
 		}
 		switch {
 		case err == nil:
-			pause.Reset()
+			backoff.Reset()
 		case errors.Is(err, ErrReplaced):
 			<-ctx.Done()
 			return
 		default:
-			if pause.Wait(ctx) == nil {
+			if backoff.Wait(ctx) == nil {
 				r.wake.Set()
 			}
 		}

@@ -6,10 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/atomicfile"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -78,30 +79,12 @@ func (m *memory) save(dir string, s *Set, now time.Time, last bool) error {
 	}
 	text, err := json.Marshal(&r)
 	if err == nil {
-		err = replace(m.file, text)
+		err = atomicfile.IgnoreDirSync(atomicfile.WriteFile(m.file, text, 0o600))
 	}
 	if err != nil {
 		return fmt.Errorf("remember the instances of %s: %w", dir, err)
 	}
 	m.set, m.at = s, now
-	return nil
-}
-
-// replace writes a file in the place of another, so that there is always a whole one.
-func replace(file string, text []byte) error {
-	f, err := os.CreateTemp(filepath.Dir(file), filepath.Base(file)+".*")
-	if err != nil {
-		return err
-	}
-	if _, err = f.Write(text); err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = os.Rename(f.Name(), file)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
 	return nil
 }
 
@@ -121,7 +104,7 @@ func (w *Watcher) begin(ctx context.Context) error {
 		patient, cancel = context.WithTimeout(ctx, firstPatience)
 		defer cancel()
 	}
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		began := time.Now()
 		_, err := w.refresh(patient)
@@ -135,7 +118,7 @@ func (w *Watcher) begin(ctx context.Context) error {
 		case !steps.Retryable(err):
 			return errors.Join(err, damage)
 		}
-		if pause.Wait(patient) != nil && (len(known) == 0 || ctx.Err() != nil) {
+		if backoff.Wait(patient) != nil && (len(known) == 0 || ctx.Err() != nil) {
 			return errors.Join(err, damage)
 		}
 	}

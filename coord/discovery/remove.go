@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/servicedir"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -93,7 +94,7 @@ func removeInstance(ctx context.Context, t tiers.Tier, dir, id string, dead bool
 	} else if err != nil {
 		return err
 	}
-	wait(ctx, lastWordTime)
+	_ = retry.Sleep(ctx, lastWordTime)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closePatience)
 	defer cancel()
 	return deleteZnode(ctx, t, path)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -67,7 +68,7 @@ func (st settingsStore) hasControlPlane() bool {
 // update applies change by compare-and-set, and retries until ctx ends. change may be called
 // several times, and reports whether it modified the settings.
 func (st settingsStore) update(ctx context.Context, change func(*settings) bool) error {
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		s, stat, err := st.read(ctx)
 		if err == nil && change(s) {
@@ -78,7 +79,7 @@ func (st settingsStore) update(ctx context.Context, change func(*settings) bool)
 		switch {
 		case !lostRace && !steps.Retryable(err):
 			return err
-		case pause.Wait(ctx) == nil:
+		case backoff.Wait(ctx) == nil:
 		case lostRace:
 			return fmt.Errorf("%w: the settings changed concurrently", tiers.ErrUnavailable)
 		default:

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -22,7 +24,7 @@ type Watcher struct {
 	dir  string
 
 	set     atomic.Pointer[Set] // never nil. Written by refresh's caller: Follow, then run
-	changed steps.Signal        // set and closed by run
+	changed notify.Signal       // set and closed by run
 	sets    atomic.Uint64       // see Count. Written like set
 	derived sync.Map            // see Derive
 	denied  atomic.Bool         // the ACL of dir denied the last periodic read
@@ -61,7 +63,7 @@ func Follow(ctx context.Context, node Reader, dir string, opts ...Option) (*Watc
 	}
 	o := optionsOf(opts)
 	w := &Watcher{
-		node: node, tier: node.Tier(), dir: dir, changed: steps.NewSignal(),
+		node: node, tier: node.Tier(), dir: dir, changed: notify.NewSignal(),
 		events: newEvents(dir), book: newBook(o, dir), done: make(chan struct{}),
 	}
 	w.book.set.number = uint64(time.Now().UnixMicro())
@@ -76,7 +78,7 @@ func Follow(ctx context.Context, node Reader, dir string, opts ...Option) (*Watc
 				"instance's own address: %w", dir, tiers.ErrBadArguments)
 		}
 		o.confirm.setDefaults()
-		w.asker = &asker{check: o.confirm, set: w.Set, wake: steps.NewSignal()}
+		w.asker = &asker{check: o.confirm, set: w.Set, wake: notify.NewSignal()}
 	}
 	// The watch comes before the first read, so that a change in between is a wake-up.
 	if err := w.tier.AddWatch(dir, tiers.ScopeRecursive, w.events); err != nil {
@@ -119,14 +121,14 @@ func (w *Watcher) run(ctx context.Context) {
 		asking.Go(func() { w.asker.run(ctx) })
 		findings = w.asker.wake
 	}
-	var pause steps.Backoff
+	var backoff retry.Backoff
 	for {
 		var changed bool
 		var err error
 		select {
 		case <-w.events.wake:
 			if changed, err = w.refresh(ctx); err == nil {
-				pause.Reset()
+				backoff.Reset()
 			}
 		case <-w.events.settingsChanged:
 			changed = w.poll(ctx)
@@ -146,7 +148,7 @@ func (w *Watcher) run(ctx context.Context) {
 		if changed {
 			w.changed.Set()
 		}
-		if err != nil && pause.Wait(ctx) != nil {
+		if err != nil && backoff.Wait(ctx) != nil {
 			return
 		}
 	}

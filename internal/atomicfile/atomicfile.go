@@ -36,7 +36,8 @@ type FS struct {
 }
 
 // WriteFile is like [os.WriteFile], but atomic and durable. The file always gets the mode perm
-// (before umask), and a symbolic link at path is replaced rather than followed.
+// (before umask), and a symbolic link at path is replaced rather than followed. The
+// temporary file is named path plus a dot and a random number.
 func WriteFile(path string, data []byte, perm fs.FileMode) error {
 	return FS{}.WriteFile(path, data, perm)
 }

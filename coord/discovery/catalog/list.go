@@ -8,7 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -18,7 +18,7 @@ type Listing struct{ Names []string } // sorted
 // list is what a catalog knows of the names. It is the tiers.Watcher of the path that has them.
 type list struct {
 	c     *Catalog
-	wake  steps.Signal
+	wake  notify.Signal
 	heard atomic.Uint64           // counts events
 	known atomic.Pointer[Listing] // nil: never read. Written under mu
 
@@ -29,8 +29,8 @@ type list struct {
 }
 
 func (l *list) init(c *Catalog) {
-	l.c, l.wake, l.taken = c, steps.NewSignal(), make(chan struct{})
-	l.Notify(tiers.Event{}) // the first reading is waited for, like those after changes
+	l.c, l.wake, l.taken = c, notify.NewSignal(), make(chan struct{})
+	l.heard.Store(1) // List waits for the first read, as it does after a change
 }
 
 // Notify implements tiers.Watcher.
@@ -39,17 +39,12 @@ func (l *list) Notify(tiers.Event) {
 	l.wake.Set()
 }
 
-// run reads the names after each change.
+// run reads the names at startup and after each change, until ctx is done.
 func (l *list) run(ctx context.Context) {
 	tier, watching := l.c.node.Tier(), false
 	defer tier.Unwatch(l, "", tiers.ScopeAny)
-	var pause steps.Backoff
-	for {
-		select {
-		case <-l.wake:
-		case <-ctx.Done():
-			return
-		}
+	loop := notify.Loop{Wake: l.wake}
+	_ = loop.Run(ctx, func() (bool, error) {
 		upTo := l.heard.Load()
 		var err error
 		if !watching {
@@ -61,12 +56,8 @@ func (l *list) run(ctx context.Context) {
 			names, err = l.read(ctx, tier)
 		}
 		l.take(names, upTo, err)
-		if err == nil {
-			pause.Reset()
-		} else if pause.Wait(ctx) == nil {
-			l.wake.Set()
-		}
-	}
+		return false, err
+	})
 }
 
 func (l *list) read(ctx context.Context, tier tiers.Tier) ([]string, error) {

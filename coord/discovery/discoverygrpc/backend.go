@@ -60,7 +60,7 @@ func (be *backend) maintain(redial bool) (connected bool) {
 
 // dial starts a connection attempt.
 func (be *backend) dial() {
-	c := &connection{ClientConn: be.parent.cc, notify: be.parent.notify}
+	c := &connection{ClientConn: be.parent.cc, notify: be.parent.wake.Set}
 	c.child = balancer.Get(pickfirst.Name).Build(c, be.parent.opts)
 	be.conns = append(be.conns, c)
 	err := c.child.UpdateClientConnState(balancer.ClientConnState{ResolverState: resolver.State{

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/resolver"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/notify"
 )
 
 // balancerName identifies the balancer in service configs.
@@ -36,7 +37,7 @@ func (balancerBuilder) Name() string { return balancerName }
 // Build implements balancer.Builder.
 func (balancerBuilder) Build(cc balancer.ClientConn, opts balancer.BuildOptions) balancer.Balancer {
 	ctx, stop := context.WithCancel(context.Background())
-	b := &serviceBalancer{cc: cc, opts: opts, stop: stop, wake: make(chan struct{}, 1),
+	b := &serviceBalancer{cc: cc, opts: opts, stop: stop, wake: notify.NewSignal(),
 		resolution: new(resolution)}
 	b.work.Go(func() { b.run(ctx) })
 	return b
@@ -49,7 +50,7 @@ func (balancerBuilder) Build(cc balancer.ClientConn, opts balancer.BuildOptions)
 type serviceBalancer struct {
 	cc   balancer.ClientConn
 	opts balancer.BuildOptions
-	wake chan struct{}
+	wake notify.Signal
 	stop context.CancelFunc
 	work sync.WaitGroup
 
@@ -65,7 +66,7 @@ func (b *serviceBalancer) UpdateClientConnState(s balancer.ClientConnState) erro
 	b.resolution, b.addresses = resolutionOf(s.ResolverState), s.ResolverState.Addresses
 	b.resolverErr = nil
 	b.mu.Unlock()
-	b.notify()
+	b.wake.Set()
 	if len(s.ResolverState.Addresses) == 0 {
 		return balancer.ErrBadResolverState
 	}
@@ -77,7 +78,7 @@ func (b *serviceBalancer) ResolverError(err error) {
 	b.mu.Lock()
 	b.resolverErr = err
 	b.mu.Unlock()
-	b.notify()
+	b.wake.Set()
 }
 
 // UpdateSubConnState implements balancer.Balancer. It is never called: SubConns have listeners.
@@ -90,13 +91,6 @@ func (*serviceBalancer) ExitIdle() {}
 func (b *serviceBalancer) Close() {
 	b.stop()
 	b.work.Wait()
-}
-
-func (b *serviceBalancer) notify() {
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
 }
 
 // run maintains the connections until ctx is done, and then closes them.

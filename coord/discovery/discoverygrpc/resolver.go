@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/serviceconfig"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -140,9 +141,7 @@ func (r *serviceResolver) follow(ctx context.Context) *discovery.Watcher {
 			return w
 		}
 		r.publishFallback(err)
-		select {
-		case <-time.After(retryInterval - rand.N(retryInterval/4)):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, retryInterval-rand.N(retryInterval/4)) != nil {
 			return nil
 		}
 	}

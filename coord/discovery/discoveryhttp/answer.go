@@ -6,28 +6,15 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"github.com/strata-coord/strata/internal/httpjson"
 )
 
-// say answers with a line for people.
-func say(w http.ResponseWriter, code int, text string) {
-	head := w.Header()
-	head.Set("Content-Type", "text/plain; charset=utf-8")
-	head.Set("Cache-Control", "no-store")
-	head.Set("X-Content-Type-Options", "nosniff")
-	if code == http.StatusServiceUnavailable {
-		head.Set("Retry-After", "1")
-	}
-	w.WriteHeader(code)
-	_, _ = w.Write([]byte(text + "\n")) // the client has gone, and nobody wants to know
-}
-
-// send answers with a body, to a client that takes it.
+// send writes a body of any size, and gives up on a client that stops reading.
 func send(w http.ResponseWriter, kind string, body []byte) {
-	head := w.Header()
-	head.Set("Content-Type", kind)
-	head.Set("Cache-Control", "no-store")
-	head.Set("Content-Length", strconv.Itoa(len(body)))
-	_ = write(w, body) // as above
+	httpjson.SetHeaders(w, kind)
+	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+	_ = write(w, body) // an error means that the client disconnected
 }
 
 // chunk is how much of an answer a client has to take within maxPause.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/httpjson"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -131,12 +132,13 @@ func (h *Handler) unknown(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	if len(methods) == 0 {
-		say(w, http.StatusNotFound, "nothing is at "+r.URL.Path+": see /v1/openapi.yaml. A slash "+
-			"in the name of a service is written as %2F")
+		httpjson.Text(w, http.StatusNotFound,
+			"nothing is at "+r.URL.Path+": see /v1/openapi.yaml. A slash "+
+				"in the name of a service is written as %2F")
 		return
 	}
 	w.Header().Set("Allow", strings.Join(methods, ", "))
-	say(w, http.StatusMethodNotAllowed, r.URL.Path+" takes "+strings.Join(methods,
+	httpjson.Text(w, http.StatusMethodNotAllowed, r.URL.Path+" takes "+strings.Join(methods,
 		", ")+", and not "+
 		r.Method+": see /v1/openapi.yaml")
 }
@@ -172,13 +174,16 @@ func placeOf(w http.ResponseWriter, r *http.Request) (p place, ok bool) {
 	}
 	switch {
 	case len(p.service) > maxName || len(p.id) > maxName:
-		say(w, http.StatusBadRequest, fmt.Sprintf("a name is longer than %d bytes", maxName))
+		httpjson.Text(w, http.StatusBadRequest,
+			fmt.Sprintf("a name is longer than %d bytes", maxName))
 	case strings.Contains(p.id, "/"):
-		say(w, http.StatusBadRequest, fmt.Sprintf("%q can't be the id of an instance: it has a "+
-			"slash", p.id))
+		httpjson.Text(w, http.StatusBadRequest,
+			fmt.Sprintf("%q can't be the id of an instance: it has a "+
+				"slash", p.id))
 	case !tiers.ValidPath(path):
-		say(w, http.StatusBadRequest, fmt.Sprintf("%q can't be in the tree: names have no "+
-			"control characters, and are neither . nor ..", path))
+		httpjson.Text(w, http.StatusBadRequest,
+			fmt.Sprintf("%q can't be in the tree: names have no "+
+				"control characters, and are neither . nor ..", path))
 	default:
 		return p, true
 	}
@@ -212,44 +217,32 @@ func (h *Handler) instance(w http.ResponseWriter, r *http.Request) {
 	defer release()
 	i := watcher.Set().Get(at.id)
 	if i == nil {
-		say(w, http.StatusNotFound, fmt.Sprintf("%s has no instance %s", at.service, at.id))
+		httpjson.Text(w, http.StatusNotFound,
+			fmt.Sprintf("%s has no instance %s", at.service, at.id))
 		return
 	}
 	sendJSON(w, instanceOf(i))
 }
 
-// fail answers with what an error says.
+// fail sends err as the response.
 func fail(w http.ResponseWriter, err error) {
 	if errors.Is(err, tiers.ErrClosed) {
 		err = errStopping
 	}
-	say(w, statusOf(err), err.Error())
+	httpjson.Error(w, err, lostRaces...)
 }
 
 // statusOf returns the HTTP status for err. It is 503 if a retry may succeed.
-func statusOf(err error) int {
-	var no *refusal
-	switch {
-	case errors.As(err, &no):
-		return no.code
-	case errors.Is(err, tiers.ErrBadArguments):
-		return http.StatusBadRequest
-	case errors.Is(err, tiers.ErrNoAuth), errors.Is(err, tiers.ErrQuotaExceeded):
-		return http.StatusForbidden
-	case errors.Is(err, tiers.ErrNodeExists), errors.Is(err, tiers.ErrContract):
-		return http.StatusConflict
-	case errors.Is(err, tiers.ErrTooLarge):
-		return http.StatusRequestEntityTooLarge
-	}
-	return http.StatusServiceUnavailable
+func statusOf(err error) int { return httpjson.Status(err, lostRaces...) }
+
+// lostRaces are errors that a retry resolves. Requests carry no znode versions, and handlers report
+// a missing service or instance explicitly, so these errors indicate a concurrent change.
+var lostRaces = []httpjson.Mapping{
+	{Err: tiers.ErrNoNode, Status: http.StatusServiceUnavailable},
+	{Err: tiers.ErrBadVersion, Status: http.StatusServiceUnavailable},
 }
 
 var errStopping = errors.New("this process is stopping: ask another one")
 
-// refusal is an error with the status of its answer.
-type refusal struct {
-	code int
-	text string
-}
-
-func (r *refusal) Error() string { return r.text }
+// refuse returns an error that is sent with the given status.
+func refuse(status int, text string) error { return httpjson.WithStatus(status, errors.New(text)) }

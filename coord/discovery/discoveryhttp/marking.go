@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/httpjson"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -38,16 +39,18 @@ func (h *Handler) mark(w http.ResponseWriter, r *http.Request) {
 	}
 	switch {
 	case errors.Is(err, tiers.ErrNoNode):
-		say(w, http.StatusNotFound, fmt.Sprintf("%s has no instance %s", at.service, at.id))
+		httpjson.Text(w, http.StatusNotFound,
+			fmt.Sprintf("%s has no instance %s", at.service, at.id))
 	case err != nil:
 		fail(w, err)
 	case result.NotDurable != nil:
 		w.Header().Set(durableHeader, "false")
-		say(w, http.StatusOK, fmt.Sprintf("%s %s. The change is not durable: %v", at.id, done,
-			result.NotDurable))
+		httpjson.Text(w, http.StatusOK,
+			fmt.Sprintf("%s %s. The change is not durable: %v", at.id, done,
+				result.NotDurable))
 	default:
 		w.Header().Set(durableHeader, "true")
-		say(w, http.StatusOK, at.id+" "+done)
+		httpjson.Text(w, http.StatusOK, at.id+" "+done)
 	}
 }
 

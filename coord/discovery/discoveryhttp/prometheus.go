@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/httpjson"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -40,9 +41,10 @@ func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	if len(names) > maxServices {
-		say(w, http.StatusBadRequest, fmt.Sprintf("there are %d services, and at most %d can be "+
-			"asked for at a time: name them, as in ?service=api&service=web", len(names),
-			maxServices))
+		httpjson.Text(w, http.StatusBadRequest,
+			fmt.Sprintf("there are %d services, and at most %d can be "+
+				"asked for at a time: name them, as in ?service=api&service=web", len(names),
+				maxServices))
 		return
 	}
 	names = slices.Compact(slices.Sorted(slices.Values(names)))

@@ -10,6 +10,8 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -107,9 +109,9 @@ func (g *registrar) take(ctx context.Context, at place) (*held, error) {
 		x := g.all[at]
 		if x == nil && len(g.all) >= maxHeld {
 			g.mu.Unlock()
-			return nil, &refusal{http.StatusServiceUnavailable,
+			return nil, refuse(http.StatusServiceUnavailable,
 				fmt.Sprintf("%d instances are renewed here, and there is no room for more: ask "+
-					"another member, or run an agent on each host", maxHeld)}
+					"another member, or run an agent on each host", maxHeld))
 		}
 		if x == nil {
 			x = &held{turn: make(chan struct{}, 1)}
@@ -167,8 +169,9 @@ func (h *Handler) put(w http.ResponseWriter, r *http.Request) {
 	case code == http.StatusNoContent:
 		w.WriteHeader(code)
 	default:
-		say(w, code, fmt.Sprintf("%s is registered for %v: PUT it again before that ends", at.id,
-			q.ttl))
+		httpjson.Text(w, code,
+			fmt.Sprintf("%s is registered for %v: PUT it again before that ends", at.id,
+				q.ttl))
 	}
 }
 
@@ -233,7 +236,7 @@ func taken(at place, address string, ttl time.Duration) error {
 	} else {
 		text += ", of a program with a session: choose another id, or end that program"
 	}
-	return &refusal{http.StatusConflict, text}
+	return refuse(http.StatusConflict, text)
 }
 
 // register registers an instance that is not known here. One that another process holds for the
@@ -302,11 +305,8 @@ func (g *registrar) lapse(at place, x *held) {
 // be reached.
 func (g *registrar) remove(at place) {
 	path := g.pathOf(at)
-	for pause := new(steps.Backoff); ; {
-		if err := g.removeOnce(path); !steps.Retryable(err) || pause.Wait(g.running) != nil {
-			return
-		}
-	}
+	// An error means that the process is stopping, or that a retry cannot help.
+	_ = retry.Do(g.running, steps.Retryable, func() error { return g.removeOnce(path) })
 }
 
 func (g *registrar) removeOnce(path string) error {
@@ -418,14 +418,14 @@ func (g *registrar) deleteElsewhere(ctx context.Context, at place, held bool) er
 	case errors.Is(err, tiers.ErrNoNode) && held:
 		return nil
 	case errors.Is(err, tiers.ErrNoNode):
-		return &refusal{http.StatusNotFound, fmt.Sprintf("%s has no instance %s", at.service,
-			at.id)}
+		return refuse(http.StatusNotFound, fmt.Sprintf("%s has no instance %s", at.service,
+			at.id))
 	case err != nil:
 		return err
 	case other.TTL == 0:
-		return &refusal{http.StatusConflict, fmt.Sprintf("%s was registered by a program with a "+
+		return refuse(http.StatusConflict, fmt.Sprintf("%s was registered by a program with a "+
 			"session: end it there, or take it out of use with \"strata services drain %s %s\"",
-			at.id, at.service, at.id)}
+			at.id, at.service, at.id))
 	}
 	other.Data = nil
 	if discovery.CheckAddr(other.Addr) != nil {

@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/httpjson"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -20,10 +21,11 @@ func (h *Handler) removeService(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	switch err := discovery.Remove(ctx, h.asOperator(r), h.dir+"/"+at.service, ""); {
 	case errors.Is(err, tiers.ErrNoNode):
-		say(w, http.StatusNotFound, fmt.Sprintf("service %s does not exist", at.service))
+		httpjson.Text(w, http.StatusNotFound, fmt.Sprintf("service %s does not exist", at.service))
 	case errors.Is(err, tiers.ErrNotEmpty):
-		say(w, http.StatusConflict, fmt.Sprintf("service %s still has registered instances or "+
-			"nested services: stop them first", at.service))
+		httpjson.Text(w, http.StatusConflict,
+			fmt.Sprintf("service %s still has registered instances or "+
+				"nested services: stop them first", at.service))
 	case err != nil:
 		fail(w, err)
 	default:
@@ -34,7 +36,7 @@ func (h *Handler) removeService(w http.ResponseWriter, r *http.Request) {
 // removeInstance deregisters an instance or, if it is dead and retained, makes callers drop it.
 func (h *Handler) removeInstance(ctx context.Context, at place) error {
 	err := h.registrar.delete(ctx, at)
-	if no := (*refusal)(nil); !errors.As(err, &no) || no.code != http.StatusNotFound {
+	if statusOf(err) != http.StatusNotFound {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
@@ -46,7 +48,7 @@ func (h *Handler) removeInstance(ctx context.Context, at place) error {
 	case errors.Is(removeErr, tiers.ErrNoNode):
 		return err
 	case errors.Is(removeErr, tiers.ErrNotEmpty):
-		return &refusal{http.StatusConflict, removeErr.Error()}
+		return refuse(http.StatusConflict, removeErr.Error())
 	default:
 		return removeErr
 	}

@@ -66,9 +66,9 @@ func readRequest(w http.ResponseWriter, r *http.Request) (*request, error) {
 	var large *http.MaxBytesError
 	switch {
 	case errors.As(err, &large):
-		return nil, &refusal{http.StatusRequestEntityTooLarge,
+		return nil, refuse(http.StatusRequestEntityTooLarge,
 			fmt.Sprintf("the body has more than %d bytes: callers need an address, and a few "+
-				"words about the instance", maxBody)}
+				"words about the instance", maxBody))
 	case err != nil:
 		return nil, bad("the body did not arrive: %v", err)
 	}
@@ -89,7 +89,7 @@ func readRequest(w http.ResponseWriter, r *http.Request) (*request, error) {
 }
 
 func bad(format string, args ...any) error {
-	return &refusal{http.StatusBadRequest, fmt.Sprintf(format, args...)}
+	return refuse(http.StatusBadRequest, fmt.Sprintf(format, args...))
 }
 
 // explain says what is wrong with JSON without Go's words for it.

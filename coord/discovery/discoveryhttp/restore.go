@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -66,11 +66,12 @@ func (g *registrar) load() {
 
 // restoreAll returns when each pending instance is registered, rejected, deleted or expired.
 func (g *registrar) restoreAll(pending map[place]*held) {
-	for pause := new(steps.Backoff); ; {
+	var backoff retry.Backoff
+	for {
 		if g.connected() {
 			pending = g.restoreRound(pending)
 		}
-		if len(pending) == 0 || pause.Wait(g.running) != nil {
+		if len(pending) == 0 || backoff.Wait(g.running) != nil {
 			return
 		}
 	}
@@ -91,10 +92,10 @@ func (g *registrar) connected() bool {
 // restoreRound tries each instance once and returns those that need another attempt.
 func (g *registrar) restoreRound(pending map[place]*held) map[place]*held {
 	var (
-		work  sync.WaitGroup
-		mu    sync.Mutex
-		retry = make(map[place]*held) // guarded by mu
-		slots = make(chan struct{}, maxConcurrentRestores)
+		work   sync.WaitGroup
+		mu     sync.Mutex
+		failed = make(map[place]*held) // guarded by mu
+		slots  = make(chan struct{}, maxConcurrentRestores)
 	)
 	for at, x := range pending {
 		slots <- struct{}{}
@@ -103,12 +104,12 @@ func (g *registrar) restoreRound(pending map[place]*held) map[place]*held {
 			if !g.restore(at, x) {
 				mu.Lock()
 				defer mu.Unlock()
-				retry[at] = x
+				failed[at] = x
 			}
 		})
 	}
 	work.Wait()
-	return retry
+	return failed
 }
 
 // restore registers a loaded instance. It returns false if it must be called again.

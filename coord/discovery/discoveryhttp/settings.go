@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/httpjson"
 )
 
 const (
@@ -65,8 +66,9 @@ func (h *Handler) setPolicy(w http.ResponseWriter, r *http.Request) {
 	}
 	policy := r.URL.Query().Get("policy")
 	if policy != policyFailOpen && policy != policyFailClosed {
-		say(w, http.StatusBadRequest, fmt.Sprintf("invalid policy %.40q: want ?policy=%s or "+
-			"?policy=%s", policy, policyFailOpen, policyFailClosed))
+		httpjson.Text(w, http.StatusBadRequest,
+			fmt.Sprintf("invalid policy %.40q: want ?policy=%s or "+
+				"?policy=%s", policy, policyFailOpen, policyFailClosed))
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), patience)
@@ -76,5 +78,5 @@ func (h *Handler) setPolicy(w http.ResponseWriter, r *http.Request) {
 		fail(w, err)
 		return
 	}
-	say(w, http.StatusOK, fmt.Sprintf("the policy of %s is %s", at.service, policy))
+	httpjson.Text(w, http.StatusOK, fmt.Sprintf("the policy of %s is %s", at.service, policy))
 }

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/gofrs/flock"
-	"github.com/google/renameio/v2/maybe"
 
+	"github.com/strata-coord/strata/internal/atomicfile"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -106,7 +106,7 @@ func (s *store) open() []*record {
 			if r, err = s.loadRecord(path); err == nil {
 				records = append(records, r)
 			}
-		case strings.HasPrefix(e.Name(), ".") && strings.Contains(e.Name(), recordSuffix):
+		case strings.Contains(e.Name(), recordSuffix), strings.HasPrefix(e.Name(), sessionsName+"."):
 			s.obsolete[path] = struct{}{} // a temporary file of an interrupted write
 		}
 		if err != nil {
@@ -176,6 +176,10 @@ func readFile(path string) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, maxFileSize))
 }
 
+func replaceFile(path string, data []byte) error {
+	return atomicfile.IgnoreDirSync(atomicfile.WriteFile(path, data, 0o600))
+}
+
 // path hashes the names, which may be too long for a file name or differ only in case.
 func (s *store) path(at place) string {
 	sum := sha256.Sum256([]byte(at.service + "/" + at.id))
@@ -196,7 +200,7 @@ func (s *store) save(at place, q *request, until time.Time) error {
 	delete(s.obsolete, path)
 	s.mu.Unlock()
 	data := append(s.leaseLine(q, until), encodeLine(&record{Service: at.service, Request: q}, 0)...)
-	err := maybe.WriteFile(path, data, 0o600)
+	err := replaceFile(path, data)
 	if err != nil {
 		s.warn(err)
 		s.remove(at)
@@ -274,7 +278,7 @@ func (s *store) flush() {
 		}
 	}
 	if s.sessionsDirty {
-		err := maybe.WriteFile(filepath.Join(s.Dir, sessionsName), encodeLine(s.sessions, 0), 0o600)
+		err := replaceFile(filepath.Join(s.Dir, sessionsName), encodeLine(s.sessions, 0))
 		s.sessionsDirty, failed = err != nil, errors.Join(failed, err)
 	}
 	s.mu.Unlock()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/httpjson"
 )
 
 const (
@@ -43,24 +44,24 @@ func wishOf(r *http.Request) (wish, error) {
 	}
 	if index == "" {
 		if wait != "" {
-			return wish{}, &refusal{http.StatusBadRequest,
-				"wait needs index=N as well, the index of the last answer: the next one comes " +
-					"when there is another"}
+			return wish{}, refuse(http.StatusBadRequest,
+				"wait needs index=N as well, the index of the last answer: the next one comes "+
+					"when there is another")
 		}
 		return wish{}, nil
 	}
 	x := wish{wait: defaultWait}
 	var err error
 	if x.index, err = strconv.ParseUint(index, 10, 64); err != nil {
-		return x, &refusal{http.StatusBadRequest, fmt.Sprintf("index=%q: want the number that the "+
-			"last answer has as its index", index)}
+		return x, refuse(http.StatusBadRequest, fmt.Sprintf("index=%q: want the number that the "+
+			"last answer has as its index", index))
 	}
 	if wait == "" {
 		return x, nil
 	}
 	if x.wait, err = time.ParseDuration(wait); err != nil || x.wait <= 0 || x.wait > maxWait {
-		return x, &refusal{http.StatusBadRequest, fmt.Sprintf("wait=%q: want a duration with its "+
-			"unit, like 30s, and at most 10m", wait)}
+		return x, refuse(http.StatusBadRequest, fmt.Sprintf("wait=%q: want a duration with its "+
+			"unit, like 30s, and at most 10m", wait))
 	}
 	return x, nil
 }
@@ -81,7 +82,7 @@ func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
 		case h.waiting <- struct{}{}:
 			defer func() { <-h.waiting }()
 		default:
-			say(w, http.StatusServiceUnavailable, fmt.Sprintf("%d requests wait here for changes, "+
+			fail(w, fmt.Errorf("%d requests wait here for changes, "+
 				"and there is no room for more: ask another member, or run an agent on each host",
 				cap(h.waiting)))
 			return
@@ -140,10 +141,8 @@ func (h *Handler) poll(
 func stream(
 	ctx context.Context, w http.ResponseWriter, service string, watcher *discovery.Watcher,
 ) {
-	head := w.Header()
-	head.Set("Content-Type", "text/event-stream")
-	head.Set("Cache-Control", "no-store")
-	head.Set("X-Accel-Buffering", "no") // nginx would hold events back
+	httpjson.SetHeaders(w, "text/event-stream")
+	w.Header().Set("X-Accel-Buffering", "no") // nginx would hold events back
 	ctx, cancel := context.WithCancel(ctx)
 	var work sync.WaitGroup
 	defer work.Wait()

@@ -8,19 +8,9 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
-
-// Signal is [notify.Signal].
-type Signal = notify.Signal
-
-// NewSignal calls [notify.NewSignal].
-func NewSignal() Signal { return notify.NewSignal() }
-
-// Backoff is [retry.Backoff].
-type Backoff = retry.Backoff
 
 // Retryable reports whether err is transient. A transaction that failed with such an error may
 // still be applied: call [Settle] before repeating one that is not idempotent.
