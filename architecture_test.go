@@ -160,6 +160,10 @@ var (
 		},
 		{folder: "session", own: []string{"tiers!", "internal/lease", "internal/sleepclock"}, foreign: []string{}},
 		{folder: "internal/wrappertest", own: []string{"tiers!"}, foreign: []string{}},
+		{folder: "internal/atomicfile", own: []string{}, foreign: []string{}},
+		{folder: "internal/httpjson", own: []string{"tiers!"}, foreign: []string{}},
+		{folder: "internal/notify", own: []string{"tiers!"}, foreign: []string{}},
+		{folder: "internal/retry", own: []string{}, foreign: []string{}},
 		{folder: "internal/requestid", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal", own: []string{"internal"}},
 		{
@@ -174,7 +178,7 @@ var (
 		},
 		{folder: "coord/discovery/discoveryhttp",
 			own:     append([]string{"coord/discovery!", "internal/sleepclock"}, recipes...),
-			foreign: []string{"github.com/gofrs/flock", "github.com/google/renameio/v2"}},
+			foreign: []string{"github.com/gofrs/flock"}},
 		{
 			folder:  "coord/discovery/catalog",
 			own:     []string{"tiers!", "coord/discovery!", "coord/internal/steps"},
