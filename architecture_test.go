@@ -100,10 +100,22 @@ var (
 				"internal/sleepclock", "internal/wire"},
 			foreign: []string{},
 		},
+		{folder: "tiers/remote/internal/protocol", own: []string{"tiers!", "internal/wire"}, foreign: []string{}},
+		{
+			folder: "tiers/remote/internal/server", foreign: []string{},
+			own: []string{"tiers!", "tiers/remote/internal/protocol", "internal/requestid",
+				"internal/wire", "internal/lease"},
+		},
+		{
+			folder: "tiers/remote/internal/client", foreign: []string{},
+			own: []string{"tiers!", "tiers/remote/internal/protocol", "tiers/internal/watch",
+				"internal/requestid", "internal/wire", "internal/lease", "internal/retry",
+				"internal/sleepclock"},
+		},
 		{
 			folder: "tiers/remote", foreign: []string{},
-			own: []string{"tiers!", "tiers/internal/watch", "internal/requestid", "internal/wire",
-				"internal/lease", "internal/sleepclock"},
+			own: []string{"tiers!", "tiers/internal/watch", "tiers/remote/internal/client",
+				"tiers/remote/internal/server"},
 		},
 		{folder: "tiers/simple", own: []string{"tiers!", "tiers/internal/watch"}, foreign: []string{}},
 		{

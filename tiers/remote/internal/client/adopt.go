@@ -1,0 +1,184 @@
+package client
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+const (
+	// adoptionDelay is how long a cluster must satisfy findSuccessor before it is adopted.
+	adoptionDelay = 5 * time.Second
+	// mismatchLogInterval rate-limits warnings about peers of another cluster.
+	mismatchLogInterval = time.Minute
+)
+
+var errClusterReplaced = fmt.Errorf("%w: the cluster was replaced by a rebuilt one",
+	tiers.ErrUnavailable)
+
+// adoption is the state of replacing the pinned cluster with a rebuilt one. See ADR 36.
+type adoption struct {
+	c          *Client       // constant
+	generation atomic.Uint32 // see tiers.Contract.Generation
+
+	mu    sync.Mutex
+	hooks []func() // guarded by mu
+
+	// Owned by Client.run:
+	candidate string    // the successor found by the last dial round
+	since     time.Time // when the unbroken series of such rounds began
+	logged    time.Time // of the last mismatch warning
+}
+
+// OnClusterChange registers f to be called when the client adopts a rebuilt cluster, after its
+// sessions have expired and before it reconnects. f must not block.
+func (c *Client) OnClusterChange(f func()) {
+	c.adoption.mu.Lock()
+	defer c.adoption.mu.Unlock()
+	c.adoption.hooks = append(c.adoption.hooks, f)
+}
+
+// PreviousCluster returns the cluster that was pinned before the last adoption, if any.
+func (c *Client) PreviousCluster() string { return c.pin.predecessor() }
+
+// findSuccessor applies the adoption rule to a round in which every known address was dialed. It
+// returns a welcome of the cluster that has replaced pinned, or nil. members are the addresses of
+// the pinned cluster, and seeds the configured ones.
+func findSuccessor(round []dialResult, pinned string, members, seeds []string) *protocol.Welcome {
+	byCluster := make(map[string][]dialResult)
+	for _, d := range round {
+		switch w := d.welcome; {
+		case w == nil || w.Cluster == "":
+		case w.Cluster == pinned: // it still exists, even if it cannot serve
+			return nil
+		case !w.Alone && w.Err.Decode() == nil:
+			byCluster[w.Cluster] = append(byCluster[w.Cluster], d)
+		}
+	}
+	var successor *protocol.Welcome
+	for _, peers := range byCluster {
+		if !hasTakenOver(peers, pinned, members, seeds) {
+			continue
+		}
+		if successor != nil {
+			return nil
+		}
+		successor = peers[0].welcome
+	}
+	return successor
+}
+
+// hasTakenOver reports whether peers, which belong to one cluster, occupy enough addresses of the
+// pinned cluster.
+func hasTakenOver(peers []dialResult, pinned string, members, seeds []string) bool {
+	var addrs, names []string
+	for _, d := range peers {
+		w := d.welcome
+		// Members may be reachable only through the relay, so its evidence has to suffice.
+		if w.Relayed && slices.Contains(seeds, d.addr) &&
+			(w.Replaced == pinned || coversMajority(w.Members, members)) {
+			return true
+		}
+		addrs, names = append(addrs, d.addr), append(names, w.Member)
+	}
+	if len(union(names)) < 2 { // several addresses may lead to one member
+		return len(members) == 1 && coversMajority(addrs, seeds) && !peers[0].welcome.Relayed
+	}
+	return coversMajority(addrs, seeds) || len(members) > 1 && coversMajority(addrs, members)
+}
+
+// consider processes a dial round that reached no usable member, and reports whether a
+// rebuilt cluster was adopted.
+func (a *adoption) consider(round []dialResult) bool {
+	c := a.c
+	pinned, members := c.pin.get()
+	if pinned == "" || c.chunksOnly {
+		return false
+	}
+	a.queryRelays(round)
+	switch w := findSuccessor(round, pinned, members, c.cfg.Members); {
+	case w == nil:
+		a.candidate = ""
+	case w.Cluster != a.candidate:
+		a.candidate, a.since = w.Cluster, time.Now()
+	case time.Since(a.since) >= adoptionDelay:
+		c.log.Warn("adopting a rebuilt cluster: expiring sessions and resetting caches",
+			"previous", pinned, "cluster", w.Cluster)
+		a.candidate = ""
+		a.adopt(w)
+		return true
+	}
+	return false
+}
+
+// queryRelays fills in Replaced for welcomes that came through a relay. These were written by a
+// member, and only the relay knows which cluster it used before.
+func (a *adoption) queryRelays(round []dialResult) {
+	c := a.c
+	var work sync.WaitGroup
+	defer work.Wait()
+	for _, d := range round {
+		if !errors.Is(d.err, errWrongCluster) || !c.connector.hasRelay(d.welcome) {
+			continue
+		}
+		work.Go(func() {
+			relay := c.connector.probe(c.ctx, d.addr, c.cfg.DialRelay).welcome
+			if relay != nil && relay.Cluster == d.welcome.Cluster {
+				d.welcome.Replaced = relay.Replaced
+			}
+		})
+	}
+}
+
+// adopt discards all state of the pinned cluster and pins the cluster of w. It is called by run
+// while no member is connected.
+func (a *adoption) adopt(w *protocol.Welcome) {
+	c := a.c
+	c.connector.stopFallback()
+	// Queued responses may still add sessions or raise the zxid.
+	if c.inbox.flush(c.ctx) != nil {
+		return
+	}
+	// Requests may depend on sessions, versions or zxids of the old cluster: never resend them.
+	c.rpc.failAll(errClusterReplaced)
+	c.sessions.mu.Lock()
+	sessions := slices.Collect(maps.Values(c.sessions.byGrip))
+	clear(c.sessions.taken)
+	c.sessions.mu.Unlock()
+	for _, h := range sessions {
+		c.sessions.notifyLost(h, tiers.ErrSessionExpired)
+	}
+	if c.inbox.flush(c.ctx) != nil {
+		return
+	}
+	c.seen.Store(0)
+	c.floor.Store(0)
+	c.pin.replace(w.Cluster, w.Members)
+	c.topology.setMembers(w.Members, false)
+	c.topology.setCluster(w.Cluster)
+	a.mu.Lock()
+	hooks := a.hooks
+	a.mu.Unlock()
+	for _, f := range hooks {
+		f()
+	}
+	// Last, so that a caller that sees the new generation cannot read from an old cache.
+	a.generation.Add(1)
+}
+
+// logMismatch warns if d reached another cluster. It is called by run.
+func (a *adoption) logMismatch(d *dialResult) {
+	if errors.Is(d.err, errWrongCluster) && d.welcome.Cluster != "" &&
+		time.Since(a.logged) >= mismatchLogInterval {
+		a.logged = time.Now()
+		a.c.log.Warn("ignoring a peer of another cluster; to switch clusters, restart this agent "+
+			"with an empty cache directory", "addr", d.addr, "err", d.err)
+	}
+}

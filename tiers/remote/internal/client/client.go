@@ -1,0 +1,318 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+// Config configures a Client. Package remote documents the fields, as remote.Config.
+type Config struct {
+	Members   []string
+	Find      func() []string
+	Dial      func(ctx context.Context, addr string) (net.Conn, error)
+	DialRelay func(ctx context.Context, addr string) (net.Conn, error)
+	CutOff    error
+	Release   string
+	Timeout   time.Duration
+	Contracts map[string]tiers.Contract
+	Pins      PinStore
+	Logger    *slog.Logger
+}
+
+const (
+	defaultTimeout = 10 * time.Second
+	// stallTimeout is how long recovery on a new member may go without progress. Its total duration
+	// is not limited.
+	stallTimeout = 10 * time.Second
+	// maxBackoff limits the delay between rounds of connection attempts.
+	maxBackoff = time.Second
+	// minBackoff bounds the random delay before the first attempt, which spreads out the clients of
+	// a failed member.
+	minBackoff = 50 * time.Millisecond
+	// closeTimeout limits how long Close waits for the member's response.
+	closeTimeout = 250 * time.Millisecond
+)
+
+// Client is a tiers.Tier backed by a member. It connects in the background and fails over by
+// itself. It is safe for concurrent use.
+type Client struct {
+	cfg  Config
+	log  *slog.Logger
+	ctx  context.Context
+	stop context.CancelFunc
+	work sync.WaitGroup
+
+	routes       routeTable
+	seen         atomic.Int64 // highest zxid received from a member
+	floor        atomic.Int64 // value of seen when the connection started
+	txnLimit     atomic.Int64 // maximum data size of a replicated transaction
+	observedAddr atomic.Pointer[netip.Addr]
+
+	rpc       dispatcher
+	inbox     inbox
+	watches   watchTable
+	sessions  sessionTable
+	feeds     feedTable
+	topology  topology
+	connector connector
+	chunks    chunkReader
+
+	// chunksOnly marks the secondary client of a chunkReader.
+	chunksOnly bool
+
+	pin      *clusterPin
+	adoption adoption
+}
+
+var (
+	_ tiers.Tier         = (*Client)(nil)
+	_ tiers.SafeSessions = (*sessionTable)(nil)
+)
+
+// Open returns a client that connects in the background. It returns tiers.ErrBadArguments if cfg
+// lacks member addresses or a dial function.
+func Open(cfg Config) (*Client, error) { return open(cfg, nil) }
+
+// open starts a client. If primary is not nil, the new client only reads chunks for it, and shares
+// its cluster pin.
+func open(cfg Config, primary *Client) (*Client, error) {
+	if len(cfg.Members) == 0 && cfg.Find == nil || cfg.Dial == nil {
+		return nil, fmt.Errorf("remote: %w: no members to connect to", tiers.ErrBadArguments)
+	}
+	if cfg.Logger == nil {
+		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	if cfg.Timeout == 0 {
+		cfg.Timeout = defaultTimeout
+	}
+	c := &Client{cfg: cfg, log: cfg.Logger, pin: newClusterPin(cfg.Pins)}
+	if primary != nil {
+		c.chunksOnly, c.pin = true, primary.pin
+	}
+	c.rpc.init(c)
+	c.routes.init(cfg.Contracts)
+	c.connector.c, c.adoption.c, c.watches.c = c, c, c
+	c.txnLimit.Store(maxTxn)
+	c.inbox.init()
+	c.watches.init(c.Contract)
+	c.sessions.init(c)
+	c.feeds.init()
+	c.ctx, c.stop = context.WithCancel(context.Background())
+	c.work.Go(func() { c.inbox.run(c.ctx) })
+	c.work.Go(c.run)
+	c.work.Go(c.sessions.run)
+	if cfg.Pins != nil {
+		c.work.Go(func() { c.pin.persist(c.ctx, c.log) })
+	}
+	return c, nil
+}
+
+// Close disconnects and fails outstanding requests. Open sessions stay alive until their timeouts.
+func (c *Client) Close() error {
+	c.sessions.closeOwn()
+	c.stop()
+	c.chunks.close()
+	c.work.Wait()
+	c.rpc.disconnect()
+	c.rpc.failAll(&tiers.OpError{Op: "agent", Err: tiers.ErrClosed})
+	c.inbox.drain()
+	return nil
+}
+
+// Sessions returns the session table.
+func (c *Client) Sessions() tiers.SafeSessions { return &c.sessions }
+
+// Touch records a session heartbeat.
+func (c *Client) Touch(id tiers.SessionID) { c.sessions.Touch(id) }
+
+// Zxid returns the highest zxid of the replicated tree received from a member.
+func (c *Client) Zxid() tiers.Zxid { return tiers.Zxid(c.seen.Load()) }
+
+// advanceZxid raises Zxid. It runs in the inbox goroutine, before a response with zxid z is
+// delivered.
+func (c *Client) advanceZxid(z int64) {
+	c.watches.deferred.resolve(c, z)
+	for {
+		old := c.seen.Load()
+		if z <= old || c.seen.CompareAndSwap(old, z) {
+			return
+		}
+	}
+}
+
+var errNotConnected = fmt.Errorf("%w: no member could be reached yet", tiers.ErrUnavailable)
+
+// run maintains a member connection until Close.
+func (c *Client) run() {
+	backoff := retry.Backoff{Min: minBackoff, Max: maxBackoff, Jitter: retry.FullJitter}
+	defer c.connector.stopFallback()
+	for c.ctx.Err() == nil {
+		l, w, err := c.connector.connect()
+		found := err == nil
+		if found {
+			c.connector.stopFallback()
+			if err = c.serve(l, w); c.ctx.Err() != nil {
+				return
+			}
+			c.log.Info("the connection to the member has ended", "member", w.Member, "err", err)
+		}
+		c.rpc.mu.Lock()
+		c.rpc.lastErr = err
+		if !c.rpc.tried {
+			c.rpc.tried = true
+			c.rpc.notifyChanged()
+		}
+		c.rpc.mu.Unlock()
+		if c.Member() != "" { // the connection had completed recovery
+			backoff.Reset()
+		} else if time.Since(c.rpc.lostAt) > c.cfg.Timeout {
+			c.rpc.failAll(fmt.Errorf("%w: no member can be reached: %w", tiers.ErrUnavailable, err))
+		}
+		if found {
+			c.rpc.disconnect()
+		} else {
+			c.connector.startFallback()
+		}
+		if backoff.Wait(c.ctx) != nil {
+			return
+		}
+	}
+}
+
+// serve recovers the client's state on a new connection, uses it until it closes, and returns the
+// cause.
+func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
+	var reading sync.WaitGroup
+	defer l.Wait()
+	defer reading.Wait()
+	defer l.Fail(errUnused)
+	stop := context.AfterFunc(c.ctx, func() { l.Fail(tiers.ErrClosed) })
+	defer stop()
+	c.topology.setMembers(w.Members, w.Cut) // before receive can apply an update
+	if c.txnLimit.Store(maxTxn); w.MaxTxn > 0 {
+		c.txnLimit.Store(int64(min(w.MaxTxn, maxTxn)))
+	}
+	c.routes.replace(decodeRoutes(w.Paths))
+	reading.Go(func() { l.Fail(c.receive(l)) })
+	reading.Go(func() { c.monitor(l) })
+	reading.Go(func() { c.feeds.syncClock(c, l) })
+	rc := recovery{c: c, link: l}
+	if err := rc.run(w); err != nil {
+		return fmt.Errorf("member %s does not take over: %w", w.Member, err)
+	}
+	wasCut := c.Cut()
+	c.rpc.activate(l, w)
+	if wasCut || time.Since(c.rpc.lostAt) >= failoverGrace {
+		c.watches.repeatReports(l)
+	}
+	c.sessions.retryUnresolved()
+	ctx, cancel := context.WithCancel(c.ctx)
+	defer cancel()
+	if c.connector.hasRelay(w) {
+		reading.Go(func() { c.connector.useRelay(ctx, l, w) })
+	}
+	if c.connector.recordPath(l, w) {
+		reading.Go(func() { c.connector.probeRelays(ctx, l) })
+	}
+	<-l.Done()
+	return l.Err()
+}
+
+// errSilent closes a connection on which nothing arrives. The peer's host may be down.
+var errSilent = errors.New("the member is silent")
+
+// pingInterval is how long a client with outstanding requests tolerates silence before it pings the
+// member, and how long it then waits.
+const pingInterval = time.Second
+
+// monitor closes l if the member stops responding. Without outstanding requests it pings less
+// often, because session heartbeats produce responses.
+func (c *Client) monitor(l *protocol.Link) {
+	heard, since := uint64(0), time.Now() // frame count, and when it last changed
+	asked := false
+	for {
+		least := c.sessions.minTimeout()
+		select {
+		case <-time.After(min(pingInterval, max(least/6, 50*time.Millisecond))):
+		case <-l.Done():
+			return
+		}
+		if now := l.FramesRead(); now != heard {
+			heard, since, asked = now, time.Now(), false
+			continue
+		}
+		c.rpc.mu.Lock()
+		waits := len(c.rpc.calls) > 0
+		c.rpc.mu.Unlock()
+		switch {
+		case asked:
+			l.Fail(errSilent)
+			return
+		case waits || time.Since(since) > least/4:
+			asked = true
+			c.rpc.start(&call{kind: protocol.KindPing, link: l, urgent: true,
+				done: func([]byte, error) {}})
+		}
+	}
+}
+
+// receive handles frames from the member until the connection closes, and returns the cause.
+func (c *Client) receive(l *protocol.Link) error {
+	for {
+		f, err := l.Read()
+		if err != nil {
+			return err
+		}
+		switch f.Kind {
+		case protocol.KindResponse:
+			c.rpc.mu.Lock()
+			x := c.rpc.calls[f.Number]
+			delete(c.rpc.calls, f.Number)
+			c.rpc.mu.Unlock()
+			switch {
+			case x == nil: // the request was abandoned
+			case x.urgent:
+				x.done(f.Body, nil)
+			default:
+				c.inbox.put(func() { x.done(f.Body, nil) })
+			}
+		case protocol.KindEvent:
+			var ev protocol.Event
+			if err := wire.Unmarshal(f.Body, &ev); err != nil {
+				return err
+			}
+			c.inbox.put(func() { c.watches.deliverEvent(&ev, false) })
+		case protocol.KindSessionLost:
+			var why protocol.Failure
+			if err := wire.Unmarshal(f.Body, &why); err != nil {
+				return err
+			}
+			c.inbox.put(func() { c.sessions.handleLoss(f.Number, why.Decode()) })
+		case protocol.KindBatch, protocol.KindFeedEnded:
+			if err := c.feeds.handleFrame(f); err != nil {
+				return err
+			}
+		case protocol.KindTopology:
+			if err := c.topology.applyUpdate(f.Body, c.pin); err != nil {
+				return err
+			}
+		case protocol.KindRoutes:
+			if err := c.routes.applyUpdate(f.Body); err != nil {
+				return err
+			}
+		default: // sent by a later release
+		}
+	}
+}

@@ -1,0 +1,425 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/internal/simnet"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/server"
+	"github.com/strata-coord/strata/tiers/tiertest"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
+)
+
+// testCluster is one in-memory tree served by several members.
+type testCluster struct {
+	t        testing.TB
+	net      *simnet.Net
+	tree     *memtier.Tier
+	sessions *memtier.Sessions
+	servers  []*server.Server
+	addrs    []string
+	cluster  string       // cluster ID
+	who      server.Agent // identity of the clients that connect next
+	// outcomeDelay is the duration of an outcome query. Set it before any write.
+	outcomeDelay time.Duration
+	password     []byte // of all sessions that have ended
+	// refused makes undecided writes fail with ErrSessionMoved. Set it before any write.
+	refused    bool
+	maxTxn     int       // applies to members that start later
+	staleUntil time.Time // members fail reads until then
+	// prefixes are the routes besides "/". Set rerouted, which signals a change, before members
+	// start.
+	prefixes atomic.Pointer[[]string]
+	rerouted func() <-chan struct{}
+	leader   int            // 1-based index of the leader, or 0
+	reads    []atomic.Int64 // by member
+	// slow serializes reads and holds the duration of each. If nil, reads take no time.
+	slow chan time.Duration
+}
+
+// faultyTier counts reads, and delays or fails them as the testCluster specifies.
+type faultyTier struct {
+	tiers.Tier
+	h     *testCluster
+	reads *atomic.Int64
+}
+
+func (s faultyTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	s.reads.Add(1)
+	if s.h.slow != nil {
+		long := <-s.h.slow
+		<-time.After(long)
+		s.h.slow <- long
+	}
+	if time.Now().Before(s.h.staleUntil) {
+		return tiers.View{}, &tiers.StaleError{Path: q.Path}
+	}
+	return s.Tier.Read(ctx, q)
+}
+
+func newTestCluster(t testing.TB, members int, o memtier.Options) *testCluster {
+	h := &testCluster{t: t, net: simnet.New(1), tree: memtier.New(o), cluster: "house",
+		who: server.Agent{Trusted: true}, reads: make([]atomic.Int64, members)}
+	h.sessions = memtier.NewSessions(h.tree, time.Second, time.Minute)
+	for i := range members {
+		h.addrs = append(h.addrs, fmt.Sprintf("10.0.0.%d:7400", i+1))
+		h.servers = append(h.servers, nil)
+	}
+	for i := range members {
+		h.start(i)
+	}
+	t.Cleanup(func() {
+		for i := range h.servers {
+			h.kill(i)
+		}
+		h.sessions.Stop()
+		h.tree.Close()
+	})
+	return h
+}
+
+func (h *testCluster) start(i int) {
+	host, _, _ := net.SplitHostPort(h.addrs[i])
+	l, err := h.net.Host(host).Listen(h.addrs[i])
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	h.servers[i] = server.Serve(l, server.Config{
+		Member: fmt.Sprintf("m%d", i+1), Sessions: h.sessions, Feeder: h.tree, MaxTxn: h.maxTxn,
+		Tier:  faultyTier{h.sessions.Tier(), h, &h.reads[i]},
+		Leads: func() bool { return h.leader == i+1 },
+		Routes: func() []string {
+			if more := h.prefixes.Load(); more != nil {
+				return append([]string{"/"}, *more...)
+			}
+			return []string{"/"}
+		},
+		Changed: h.rerouted, Ready: func() error { return nil },
+		Who:     func(net.Conn) (server.Agent, error) { return h.who, nil },
+		Members: func() []string { return h.addrs },
+		Cluster: func() string { return h.cluster },
+		Proves: func(_ tiers.SessionID, password []byte) error {
+			if !bytes.Equal(password, h.password) {
+				return tiers.ErrBadPassword
+			}
+			return nil
+		},
+		Outcome: func(_ context.Context, s tiers.SessionID, r tiers.RequestID, sent time.Time,
+			_ bool) (tiers.Outcome, error) {
+			<-time.After(h.outcomeDelay)
+			o := h.tree.OutcomeOf(s, r, sent)
+			switch {
+			case o.Fate != tiers.FateOpen:
+			case h.refused:
+				o.Fate, o.Err = tiers.FateFailed, tiers.ErrSessionMoved
+			default: // nothing is under way in this tree
+				o.Fate = tiers.FateNever
+			}
+			return o, nil
+		},
+	})
+}
+
+func (h *testCluster) kill(i int) {
+	if s := h.servers[i]; s != nil {
+		h.servers[i] = nil
+		if err := s.Close(); err != nil {
+			h.t.Error(err)
+		}
+	}
+}
+
+// client connects to the members.
+func (h *testCluster) client() *Client { return h.clientOf(h.addrs) }
+
+// clientOf connects a client that is configured with only addrs.
+func (h *testCluster) clientOf(addrs []string) *Client {
+	h.t.Helper()
+	dial := func(ctx context.Context, addr string) (net.Conn, error) {
+		return h.net.Host("10.0.1.1").Dial(ctx, addr)
+	}
+	c, err := Open(Config{Members: addrs, Dial: dial})
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	h.t.Cleanup(func() {
+		if err := c.Close(); err != nil {
+			h.t.Error(err)
+		}
+	})
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	if err := c.Ready(ctx); err != nil {
+		h.t.Fatal(err)
+	}
+	return c
+}
+
+func TestConformance(t *testing.T) {
+	tiertest.Run(t, tiertest.Harness{
+		Bubble: synctest.Test, Histories: true,
+		New: func(t *testing.T, _ int) *tiertest.Cluster {
+			c := newTestCluster(t, 1, memtier.Options{Histories: 10}).client()
+			return &tiertest.Cluster{Members: []tiertest.Member{{Tier: c, Sessions: c.Sessions()}}}
+		},
+	})
+}
+
+// Transit time counts toward staleness and its bound.
+func TestAgesOnTheWay(t *testing.T) {
+	for _, bound := range []time.Duration{0, 90 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			local := memtier.Full
+			local.Linearizable, local.MaxStaleness = false, bound
+			h := newTestCluster(t, 1, memtier.Options{Contract: local})
+			c := h.client()
+			h.net.SetDelay(50*time.Millisecond, 50*time.Millisecond)
+			v, err := c.Read(t.Context(), tiers.Query{Path: "/"})
+			if bound == 0 && (err != nil || v.Staleness < 100*time.Millisecond) {
+				t.Errorf("%v old, %v", v.Staleness, err)
+			}
+			if bound > 0 && !errors.Is(err, tiers.ErrStale) {
+				t.Errorf("beyond the bound of %v: %v old, %v", bound, v.Staleness, err)
+			}
+			if _, err = c.Read(t.Context(), tiers.Query{Path: "/", Fresh: true}); err != nil {
+				t.Errorf("a fresh one: %v", err)
+			}
+		})
+	}
+}
+
+func create(path string, mode tiers.CreateMode) tiers.Op {
+	return tiers.Op{Kind: tiers.OpCreate, Path: path, Mode: mode, ACL: tiers.OpenACL}
+}
+
+// changes counts the events of a watch.
+type changes struct{ atomic.Int64 }
+
+func (c *changes) Notify(tiers.Event) { c.Add(1) }
+
+func TestFailoverPreservesWritesSessionsAndWatches(t *testing.T) {
+	for seed := range uint64(8) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { membersDie(t, rand.New(rand.NewPCG(seed, 1))) })
+		})
+	}
+}
+
+func membersDie(t *testing.T, r *rand.Rand) {
+	h := newTestCluster(t, 3, memtier.Options{})
+	h.net.SetDelay(time.Millisecond, 5*time.Millisecond)
+	c := h.client()
+	do := func(s tiers.SessionID, op tiers.Op) tiers.Result {
+		t.Helper()
+		got, err := tiers.Do(t.Context(), c, tiers.Txn{Session: s, Ops: []tiers.Op{op}})
+		if err != nil {
+			t.Errorf("%v %s: %v", op.Kind, op.Path, err)
+			return tiers.Result{}
+		}
+		return got.Results[0]
+	}
+	do(0, create("/q", tiers.Persistent))
+	do(0, create("/n", tiers.Persistent))
+	lease, err := c.Sessions().Open(t.Context(), 10*time.Second, func(err error) {
+		t.Errorf("the session is lost: %v", err)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	do(lease.ID, create("/mine", tiers.Ephemeral))
+	var heard changes
+	if err := c.AddWatch("/q", tiers.ScopeRecursive, &heard); err != nil {
+		t.Fatal(err)
+	}
+	var work sync.WaitGroup
+	const writers, each = 8, 100
+	for i := range writers {
+		work.Go(func() {
+			for j := range each {
+				made := do(0, create("/q/x-", tiers.PersistentSequential))
+				if made.Path == "/q/x-" || made.Stat.Czxid == 0 {
+					t.Errorf("made %+v", made)
+				}
+				do(lease.ID, tiers.Op{
+					Kind: tiers.OpSetData, Path: "/n", Data: fmt.Append(nil, i, j), Version: -1,
+				})
+			}
+		})
+	}
+	over := make(chan struct{})
+	go func() {
+		work.Wait()
+		close(over)
+	}()
+	for killed := 0; ; killed++ {
+		select {
+		case <-over:
+			t.Logf("%d members were killed", killed)
+			check(t, c, &heard, lease, writers*each)
+			return
+		case <-time.After(time.Duration(r.IntN(200)) * time.Millisecond):
+		}
+		i := r.IntN(len(h.servers))
+		c.Sessions().Touch(lease.ID)
+		h.kill(i)
+		h.start(i)
+	}
+}
+
+func check(t *testing.T, c *Client, heard *changes, lease tiers.Lease, writes int) {
+	v, err := c.Read(t.Context(), tiers.Query{Path: "/q", Want: tiers.WantChildren})
+	if err != nil || len(v.Children) != writes {
+		t.Errorf("%d znodes of %d, %v", len(v.Children), writes, err)
+	}
+	v, err = c.Read(t.Context(), tiers.Query{Path: "/n"})
+	if err != nil || int(v.Stat.Version) != writes {
+		t.Errorf("%d changes of %d, %v", v.Stat.Version, writes, err)
+	}
+	if v, err := c.Read(t.Context(), tiers.Query{Path: "/mine"}); err != nil ||
+		v.Stat.EphemeralOwner != lease.ID {
+		t.Errorf("the session's znode: %+v, %v", v.Stat, err)
+	}
+	before := heard.Load()
+	_, err = tiers.Do(t.Context(), c, tiers.Txn{Ops: []tiers.Op{create("/q/last",
+		tiers.Persistent)}})
+	if err != nil || heard.Load() != before+1 {
+		t.Errorf("%d events of a change, %v", heard.Load()-before, err)
+	}
+	if _, err := c.Sessions().Close(t.Context(), lease).Wait(t.Context()); err != nil {
+		t.Error(err)
+	}
+	if _, err := c.Read(t.Context(), tiers.Query{Path: "/mine"}); !errors.Is(err, tiers.ErrNoNode) {
+		t.Errorf("a znode of a session that was closed: %v", err)
+	}
+}
+
+type slow struct{}
+
+func (slow) Notify(tiers.Event) { <-time.After(500 * time.Millisecond) }
+
+func TestSessionGrantedJustBeforeFailover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newTestCluster(t, 3, memtier.Options{})
+		h.who = server.Agent{} // it may only use what is attached for it
+		c := h.client()
+		if err := c.AddWatch("/slow", tiers.ScopePersistent, slow{}); err != nil {
+			t.Fatal(err)
+		}
+		txn := tiers.Txn{Ops: []tiers.Op{create("/slow", tiers.Persistent)}}
+		if _, err := tiers.Do(t.Context(), h.tree, txn); err != nil {
+			t.Fatal(err)
+		}
+		time.AfterFunc(50*time.Millisecond, func() {
+			host, _, _ := net.SplitHostPort(h.addrs[c.Member()[1]-'1'])
+			h.net.Down(host)
+		})
+		l, err := c.Sessions().Open(t.Context(), 10*time.Second, func(err error) {
+			t.Errorf("the session is lost: %v", err)
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		txn = tiers.Txn{Session: l.ID, Ops: []tiers.Op{create("/mine", tiers.Ephemeral)}}
+		if _, err := tiers.Do(t.Context(), c, txn); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestFollowsRedirect(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newTestCluster(t, 2, memtier.Options{})
+		const addr = "10.0.0.9:7400"
+		l, err := h.net.Host("10.0.0.9").Listen(addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := server.ServeRedirect(l, func() []string { return h.addrs })
+		defer r.Close()
+		c, err := Open(Config{Members: []string{addr}, Dial: h.net.Host("10.0.1.1").Dial})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if err := c.Ready(t.Context()); err != nil || c.Member() == "" {
+			t.Errorf("at %q: %v", c.Member(), err)
+		}
+	})
+}
+
+func TestSessionSurvivesSilentMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newTestCluster(t, 2, memtier.Options{})
+		c := h.client()
+		lease, err := c.Sessions().Open(t.Context(), 4*time.Second, func(err error) {
+			t.Errorf("the session is lost: %v", err)
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		txn := tiers.Txn{Session: lease.ID, Ops: []tiers.Op{create("/mine", tiers.Ephemeral)}}
+		if _, err := tiers.Do(t.Context(), c, txn); err != nil {
+			t.Fatal(err)
+		}
+		var work sync.WaitGroup
+		defer work.Wait()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		work.Go(func() {
+			for ctx.Err() == nil {
+				c.Sessions().Touch(lease.ID)
+				<-time.After(500 * time.Millisecond)
+			}
+		})
+		was := c.Member()
+		host, _, _ := net.SplitHostPort(h.addrs[was[1]-'1'])
+		h.net.Freeze(host)
+		begun := time.Now()
+		v, err := c.Read(t.Context(), tiers.Query{Path: "/mine"})
+		if err != nil || v.Stat.EphemeralOwner != lease.ID || c.Member() == was {
+			t.Errorf("read at %s, before at %s: %+v, %v", c.Member(), was, v.Stat, err)
+		}
+		if took := time.Since(begun); took > 3*time.Second {
+			t.Errorf("it took %v", took)
+		}
+		<-time.After(10 * time.Second)
+		if _, err := c.Read(t.Context(), tiers.Query{Path: "/mine"}); err != nil {
+			t.Error(err)
+		}
+		h.net.Thaw(host)
+	})
+}
+
+// An oversize transaction is rejected by the client, or else discarded by the server.
+func TestOversizeTxnKeepsConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newTestCluster(t, 1, memtier.Options{})
+		h.kill(0)
+		h.maxTxn = 1 << 20
+		h.start(0)
+		c := h.client()
+		op := create("/a", tiers.Persistent)
+		op.Data = make([]byte, 8<<20)
+		for range 2 {
+			r, err := tiers.Do(t.Context(), c, tiers.Txn{Ops: []tiers.Op{op}})
+			if !errors.Is(err, tiers.ErrTooLarge) || len(r.Results) != 1 {
+				t.Errorf("%+v, %v", r, err)
+			}
+			c.txnLimit.Store(maxTxn) // the next one is sent
+		}
+		op.Data = op.Data[:1<<20]
+		if _, err := tiers.Do(t.Context(), c, tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
+			t.Error(err)
+		}
+	})
+}

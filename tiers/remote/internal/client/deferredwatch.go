@@ -1,0 +1,121 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+// deferredPoll is the interval between checks of whether a member has caught up.
+const deferredPoll = 250 * time.Millisecond
+
+// deferredWatches holds the one-shot watches on the replicated tree that the member could not rearm
+// because it is behind the state that their watchers have seen. Such a member may lack a quorum
+// indefinitely, and the agent still needs it for eventual routes.
+//
+// A deferred watch owes no event until the agent shows a later state, so everything that shows one
+// calls resolve first. The inbox goroutine owns all fields.
+type deferredWatches struct {
+	link    *protocol.Link
+	pending []*deferredWatch
+	oldest  int64 // the lowest Since in pending
+	polling bool  // a poll of link is scheduled or in flight
+}
+
+type deferredWatch struct {
+	arming *watchEntry
+	query  *protocol.Query
+	view   tiers.View
+	err    error
+}
+
+// undetermined reports whether err means that the member could not compare a watch with its znode.
+func undetermined(err error) bool {
+	return errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, tiers.ErrStale)
+}
+
+// add defers a watch whose rearm query q has failed on the current connection.
+func (d *deferredWatches) add(c *Client, a *watchEntry, q *protocol.Query) {
+	if len(d.pending) == 0 || q.Watch.Since < d.oldest {
+		d.oldest = q.Watch.Since
+	}
+	d.pending = append(d.pending, &deferredWatch{arming: a, query: q})
+	d.poll(c)
+}
+
+// poll resolves the pending watches once the member serves reads, even if the agent is idle.
+func (d *deferredWatches) poll(c *Client) {
+	if d.polling || len(d.pending) == 0 {
+		return
+	}
+	d.polling = true
+	l, first := d.link, d.pending[0].query
+	probe := &protocol.Query{
+		Path: first.Path, Want: uint8(tiers.WantNothing), Caller: first.Caller, AtLeast: d.oldest,
+	}
+	receive := func(body []byte, err error) {
+		if err != nil || d.link != l {
+			return // the next connection rearms all watches
+		}
+		var got protocol.Response
+		if wire.Unmarshal(body, &got) == nil && got.Err.Decode() == nil {
+			d.resolve(c, got.View.Zxid+1)
+		}
+		d.polling = false
+		d.poll(c)
+	}
+	time.AfterFunc(deferredPoll, func() {
+		if l.Err() == nil {
+			c.rpc.start(&call{kind: protocol.KindRead, record: probe, link: l, done: receive})
+		}
+	})
+}
+
+// resolve rearms or fires the watches whose watchers have not seen zxid. It blocks the inbox for a
+// round trip, so that nothing overtakes their events.
+func (d *deferredWatches) resolve(c *Client, zxid int64) {
+	if len(d.pending) == 0 || zxid <= d.oldest {
+		return
+	}
+	var due []*deferredWatch
+	pending := d.pending
+	d.pending = nil
+	for _, w := range pending {
+		if w.query.Watch.Since >= zxid {
+			d.add(c, w.arming, w.query)
+		} else if c.watches.inUse(w.query.Watch.Number) {
+			due = append(due, w)
+		}
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, rearmTimeout)
+	defer cancel()
+	_ = runAll(due, func(w *deferredWatch) error { // each watch keeps its own error
+		var got protocol.Response
+		if _, err := c.rpc.roundTrip(ctx, d.link, protocol.KindRead, w.query, &got); err != nil {
+			w.err = tiers.ErrUnavailable
+		} else {
+			receipt, err := got.Decode()
+			w.view, w.err = receipt.View, err
+		}
+		return w.err
+	})
+	slices.SortStableFunc(due, func(a, b *deferredWatch) int {
+		return cmp.Compare(a.view.Stat.Mzxid, b.view.Stat.Mzxid)
+	})
+	for _, w := range due {
+		c.watches.finishOneShot(w.arming, w.query, &w.view, w.err)
+	}
+}
+
+// inUse reports whether the member's watch of that number still serves a watcher.
+func (ws *watchTable) inUse(number uint64) bool {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	return len(ws.served(nil, number)) > 0
+}

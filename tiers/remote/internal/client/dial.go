@@ -1,0 +1,209 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+const (
+	// dialStagger is the delay before the next address is dialed in parallel.
+	dialStagger = 150 * time.Millisecond
+	// dialTimeout limits one attempt, including the handshake.
+	dialTimeout = 3 * time.Second
+)
+
+// dialResult is the result of one connection attempt.
+type dialResult struct {
+	addr    string
+	link    *protocol.Link
+	welcome *protocol.Welcome // also set if the member declined; nil if none arrived
+	err     error
+}
+
+// dialAny connects to a member. It accepts a member without a quorum, or the leader for a chunk
+// client, only if no other responds.
+func (cn *connector) dialAny() (*protocol.Link, *protocol.Welcome, error) {
+	c := cn.c
+	ctx, cancel := context.WithCancel(c.ctx)
+	_, pinned := c.pin.get()
+	addrs := union(cn.candidates(), pinned) // not yet dialed
+	known := make(map[string]bool)
+	for _, a := range addrs {
+		known[a] = true
+	}
+	if len(addrs) == 0 {
+		cancel()
+		return nil, nil, errNotConnected
+	}
+	results := make(chan dialResult)
+	var work sync.WaitGroup
+	defer work.Wait()
+	defer cancel()
+	next := func() {
+		addr := addrs[0]
+		addrs = addrs[1:]
+		work.Go(func() {
+			d := cn.dial(ctx, addr, c.cfg.Dial)
+			select {
+			case results <- d:
+			case <-ctx.Done():
+				if d.link != nil {
+					d.link.Fail(errUnused)
+				}
+			}
+		})
+	}
+	var errs []error
+	var failed []dialResult
+	var second *dialResult
+	next()
+	for under := 1; under > 0; {
+		var more <-chan time.Time
+		if len(addrs) > 0 {
+			more = time.After(dialStagger)
+		}
+		select {
+		case d := <-results:
+			under--
+			switch {
+			case d.err != nil:
+				errs = append(errs, fmt.Errorf("%s: %w", d.addr, d.err))
+				failed = append(failed, d)
+				c.adoption.logMismatch(&d)
+				if c.cfg.CutOff != nil && errors.Is(d.err, c.cfg.CutOff) {
+					cn.partitioned = append(cn.partitioned, d.addr)
+				}
+				if d.welcome != nil && !errors.Is(d.err, errWrongCluster) { // follow redirects
+					for _, a := range d.welcome.Members {
+						if !known[a] {
+							known[a] = true
+							addrs = append(addrs, a)
+						}
+					}
+				}
+			case !d.welcome.Alone && !(d.welcome.Leads && c.chunksOnly):
+				if second != nil {
+					second.link.Fail(errUnused)
+				}
+				return d.link, d.welcome, nil
+			case second == nil:
+				second = &d
+			default:
+				d.link.Fail(errUnused)
+			}
+			if len(addrs) > 0 {
+				next()
+				under++
+			}
+		case <-more:
+			next()
+			under++
+		case <-c.ctx.Done():
+			return nil, nil, c.ctx.Err()
+		}
+	}
+	if second != nil {
+		return second.link, second.welcome, nil
+	}
+	if c.adoption.consider(failed) {
+		return cn.dialAny()
+	}
+	return nil, nil, errors.Join(errs...)
+}
+
+// ErrNotServing matches the error of a connection attempt that a member answered but declined, for
+// example because its cluster is still forming.
+var ErrNotServing = errors.New("the member is not serving agents")
+
+var errUnused = errors.New("another member was faster")
+
+// dial connects to addr using open and performs the handshake. Every connection of a client is made
+// here, and fails unless the peer belongs to the pinned cluster.
+func (cn *connector) dial(
+	ctx context.Context, addr string, open func(context.Context, string) (net.Conn, error),
+) dialResult {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	conn, err := open(ctx, addr)
+	if err != nil {
+		return dialResult{addr: addr, err: err}
+	}
+	stop := context.AfterFunc(ctx, func() { conn.Close() })
+	l := protocol.NewLink(conn, protocol.ClientBuffer)
+	l.Addr = addr
+	w, err := handshake(l, protocol.Hello{Release: cn.c.cfg.Release, Pieces: cn.c.chunksOnly})
+	if err == nil && !stop() {
+		err = context.Cause(ctx)
+	}
+	if err == nil {
+		// A redirect carries an error and no cluster ID. Its targets are verified when dialed.
+		if err = w.Err.Decode(); err != nil {
+			err = protocol.WithCause(err, ErrNotServing)
+		}
+		if err == nil || w.Cluster != "" {
+			err = cmp.Or(cn.c.pin.verify(w.Cluster), err)
+		}
+	}
+	if err != nil {
+		l.Fail(err)
+		return dialResult{addr: addr, welcome: w, err: err}
+	}
+	return dialResult{addr: addr, link: l, welcome: w}
+}
+
+// handshake sends h on a new connection and returns the response.
+func handshake(l *protocol.Link, h protocol.Hello) (*protocol.Welcome, error) {
+	b, err := protocol.AppendMessage(nil,
+		&protocol.Message{Kind: protocol.KindHello, Body: func() []any { return []any{&h} }})
+	if err == nil {
+		err = l.Flush(b)
+	}
+	if err != nil {
+		return nil, err
+	}
+	f, err := l.Read()
+	if err != nil {
+		return nil, fmt.Errorf("the member says nothing: %w", err)
+	}
+	w := new(protocol.Welcome)
+	return w, wire.Unmarshal(f.Body, w)
+}
+
+// candidates returns the addresses to dial in random order, except that configured relays come
+// first.
+func (cn *connector) candidates() (addrs []string) {
+	c := cn.c
+	cn.partitioned = nil
+	_, learnt := c.Whereabouts()
+	c.rpc.mu.Lock()
+	relays := cn.hasRelays
+	c.rpc.mu.Unlock()
+	add := func(more []string) {
+		for _, a := range more {
+			if !slices.Contains(addrs, a) {
+				addrs = append(addrs, a)
+			}
+		}
+	}
+	shuffle := func(s []string) { rand.Shuffle(len(s), func(i, j int) { s[i], s[j] = s[j], s[i] }) }
+	first := 0
+	if add(c.cfg.Members); relays {
+		shuffle(addrs)
+		first = len(addrs)
+	}
+	if add(learnt); c.cfg.Find != nil {
+		add(c.cfg.Find())
+	}
+	shuffle(addrs[first:])
+	return addrs
+}

@@ -1,0 +1,365 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/internal/requestid"
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+// dispatcher numbers requests, sends them to the member or relay, and retains them until their
+// responses arrive, so that they can be resent after a failover.
+//
+// Lock order: mu precedes sessionTable.mu and the mutex of a link.
+type dispatcher struct {
+	c *Client // constant
+
+	mu sync.Mutex // guards the remaining fields
+
+	last       uint64            // number of the latest request
+	requests   requestid.Counter // IDs of writes without an xid
+	calls      map[uint64]*call  // unanswered requests, by number
+	ownSession tiers.SessionID   // session for writes that have none; 0 if it is not open
+
+	link         *protocol.Link // accepts requests; nil while disconnected or recovering
+	member       string         // name of the member on link
+	memberTime   time.Time      // the member's clock in its welcome
+	qualifyXids  bool           // the member can look up qualified write IDs
+	relay        *feedTable     // feeds of the connected relay, or nil
+	dialingRelay bool           // the relay is being dialed, and requests that it may answer wait
+
+	refused error         // if set, requests fail immediately with it
+	lastErr error         // why the last connection or attempt failed
+	tried   bool          // the first connection attempt has finished
+	changed chan struct{} // closed and replaced when the connection state changes
+	// lostAt is when link was last lost. Only Client.run writes it, and may read it without mu.
+	lostAt time.Time
+
+	connections int64 // number of member connections so far
+	resent      int64 // see Stats
+}
+
+func (d *dispatcher) init(c *Client) {
+	d.c, d.calls, d.changed, d.lostAt = c, make(map[uint64]*call), make(chan struct{}), time.Now()
+}
+
+// call is an outstanding request.
+type call struct {
+	kind   protocol.Kind
+	record any // the request body
+	// done is called once with the response or an error. Responses are delivered in the inbox
+	// goroutine, or in the connection's reading goroutine if urgent is set.
+	done      func(body []byte, err error)
+	urgent    bool
+	link      *protocol.Link // if set, the request is valid only on this connection
+	relayable bool           // a relay may answer instead of the member
+	write     *write
+	pending   *tiers.Pending // if set, receives the request number as its place
+	number    uint64         // set by start
+	sent      time.Time      // time of the latest transmission; zero if none
+	resent    bool           // it was also sent on an earlier connection
+}
+
+// abandon fails a call that will get no response. A write that was sent has an unknown outcome.
+func (x *call) abandon(err error) {
+	if x.write != nil && !x.sent.IsZero() {
+		err = &tiers.UnknownOutcomeError{Cause: err}
+	}
+	x.done(nil, err)
+}
+
+// start sends x now, or once there is a connection. It returns the request number, or 0 if x has
+// failed.
+func (d *dispatcher) start(x *call) uint64 {
+	d.mu.Lock()
+	if d.link == nil && d.refused != nil && x.link == nil && !d.relayCanServe(x) {
+		err := d.refused
+		d.mu.Unlock()
+		x.done(nil, err)
+		return 0
+	}
+	d.last++
+	n := d.last
+	d.calls[n], x.number = x, n
+	if x.pending != nil {
+		x.pending.SetPlace(tiers.Place{Order: d, Number: n})
+	}
+	d.dispatch(n, x)
+	d.mu.Unlock()
+	return n
+}
+
+// transmit sends x on l. Callers hold mu, so requests are sent in numerical order.
+func (d *dispatcher) transmit(l *protocol.Link, n uint64, x *call) {
+	m := protocol.Message{Kind: x.kind, Number: n, Size: x.size()}
+	record := x.record
+	if x.write != nil {
+		d.c.sessions.claim(&x.write.txn)
+		record = x.write.prepare(d)
+	}
+	if record != nil {
+		m.Body = func() []any { return []any{record} }
+	}
+	if !x.sent.IsZero() {
+		x.resent = true
+		d.resent++
+	}
+	x.sent = time.Now()
+	l.Send(m)
+}
+
+func (x *call) size() int {
+	if x.write == nil {
+		return 200
+	}
+	size := 200
+	for i := range x.write.txn.Ops {
+		size += 100 + len(x.write.txn.Ops[i].Data)
+	}
+	return size
+}
+
+// roundTrip sends a request that is bound to l and decodes the response into to.
+func (d *dispatcher) roundTrip(
+	ctx context.Context, l *protocol.Link, k protocol.Kind, record, to any,
+) (uint64, error) {
+	ch := make(chan error, 1)
+	n := d.start(&call{kind: k, record: record, link: l, urgent: true,
+		done: func(body []byte, err error) {
+			if err == nil {
+				err = wire.Unmarshal(body, to)
+			}
+			ch <- err
+		}})
+	select {
+	case err := <-ch:
+		return n, err
+	case <-l.Done():
+		return n, l.Err()
+	case <-ctx.Done():
+		return n, context.Cause(ctx)
+	}
+}
+
+// activate makes l the member connection, after sending the outstanding requests in order.
+func (d *dispatcher) activate(l *protocol.Link, w *protocol.Welcome) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.link, d.member, d.refused, d.memberTime = l, w.Member, nil, time.UnixMilli(w.Now)
+	from, _ := netip.ParseAddr(w.From) // invalid if the member sent none
+	from = from.Unmap().WithZone("")
+	d.c.observedAddr.Store(&from)
+	d.connections++
+	d.qualifyXids = w.WriteIDs
+	d.dialingRelay = d.c.connector.hasRelay(w)
+	for _, n := range slices.Sorted(maps.Keys(d.calls)) {
+		if x := d.calls[n]; x.link == nil {
+			d.dispatch(n, x)
+		}
+	}
+	d.notifyChanged()
+}
+
+// hasCallsOn reports whether an outstanding request is bound to l.
+func (d *dispatcher) hasCallsOn(l *protocol.Link) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, x := range d.calls {
+		if x.link == l {
+			return true
+		}
+	}
+	return false
+}
+
+// cancel cancels a read. Without a connection the read fails immediately, so that it does not arm
+// its watch at the next member.
+func (d *dispatcher) cancel(n uint64) {
+	d.mu.Lock()
+	x := d.calls[n]
+	withdraw := x != nil && d.link == nil && x.link == nil
+	if withdraw {
+		delete(d.calls, n)
+	} else if x != nil && d.link != nil {
+		d.link.Send(protocol.Message{Kind: protocol.KindCancel, Number: n})
+	}
+	d.mu.Unlock()
+	if withdraw {
+		x.done(nil, errConnLost)
+	}
+}
+
+// post sends a message that has no response. It does nothing while disconnected.
+func (d *dispatcher) post(k protocol.Kind, n uint64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.link != nil && n != 0 {
+		d.link.Send(protocol.Message{Kind: k, Number: n})
+	}
+}
+
+// disconnect clears the connection and fails the requests and feeds that were bound to it.
+func (d *dispatcher) disconnect() {
+	d.mu.Lock()
+	if d.link != nil {
+		d.lostAt = time.Now()
+		d.link, d.member = nil, ""
+		d.notifyChanged()
+	}
+	d.dialingRelay = false
+	var own []*call
+	for n, x := range d.calls {
+		if x.link != nil {
+			delete(d.calls, n)
+			own = append(own, x)
+		}
+	}
+	d.mu.Unlock()
+	d.c.feeds.failAll()
+	for _, x := range own {
+		x.done(nil, errConnLost)
+	}
+}
+
+var errConnLost = fmt.Errorf("%w: the connection to the member is lost", tiers.ErrUnavailable)
+
+// notifyChanged wakes the goroutines waiting on changed. Callers hold mu.
+func (d *dispatcher) notifyChanged() {
+	close(d.changed)
+	d.changed = make(chan struct{})
+}
+
+// failAll fails outstanding requests, and new ones until a member is connected. Requests to a relay
+// are not affected.
+func (d *dispatcher) failAll(err error) {
+	d.mu.Lock()
+	if d.link != nil { // connected in the meantime
+		d.mu.Unlock()
+		return
+	}
+	calls := make(map[uint64]*call, len(d.calls))
+	for n, x := range d.calls {
+		if x.link == nil {
+			delete(d.calls, n)
+			calls[n] = x
+		}
+	}
+	d.refused = err
+	d.notifyChanged()
+	d.mu.Unlock()
+	for _, n := range slices.Sorted(maps.Keys(calls)) {
+		calls[n].abandon(err)
+	}
+}
+
+// await waits until is, which is called with mu held, returns true. If ctx is done first, the error
+// includes the last connection failure.
+func (d *dispatcher) await(ctx context.Context, is func() bool) error {
+	for {
+		d.mu.Lock()
+		done, changed := is(), d.changed
+		d.mu.Unlock()
+		if done {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return fmt.Errorf("%w: %w", d.connError(), context.Cause(ctx))
+		}
+	}
+}
+
+// connError returns the reason why no member is connected.
+func (d *dispatcher) connError() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	switch {
+	case d.refused != nil:
+		return d.refused
+	case d.lastErr != nil:
+		return fmt.Errorf("%w: %w", errNotConnected, d.lastErr)
+	}
+	return errNotConnected
+}
+
+// detachRelay fails the feeds and requests of a relay.
+func (d *dispatcher) detachRelay(s *feedTable) {
+	d.mu.Lock()
+	d.relay, d.dialingRelay = nil, d.link != nil // the member connection is about to close too
+	var lost []*call
+	for n, x := range d.calls {
+		if x.link == s.relayLink {
+			delete(d.calls, n)
+			lost = append(lost, x)
+		}
+	}
+	d.mu.Unlock()
+	s.failAll()
+	for _, x := range lost {
+		x.done(nil, errConnLost)
+	}
+}
+
+// setRelay records the connected relay, or nil if the member serves feeds, and sends the requests
+// that waited for this decision.
+func (d *dispatcher) setRelay(s *feedTable) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.relay, d.dialingRelay = s, false
+	for _, n := range slices.Sorted(maps.Keys(d.calls)) {
+		if x := d.calls[n]; x.relayable && x.link == nil {
+			d.dispatch(n, x)
+		}
+	}
+	d.notifyChanged()
+}
+
+// relayCanServe reports whether x can be answered without a member. Callers hold mu.
+func (d *dispatcher) relayCanServe(x *call) bool { return x.relayable && d.relay != nil }
+
+// dispatch sends x to the relay if that may answer it, and otherwise to the member, if connected.
+// Callers hold mu.
+func (d *dispatcher) dispatch(n uint64, x *call) {
+	if x.relayable && d.dialingRelay {
+		return
+	}
+	if d.relayCanServe(x) {
+		x.link = d.relay.relayLink
+	}
+	if l := cmp.Or(x.link, d.link); l != nil {
+		d.transmit(l, n, x)
+	}
+}
+
+// feedTableFor returns the feed table of the peer that answered x.
+func (d *dispatcher) feedTableFor(x *call) *feedTable {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.relay != nil && x.link == d.relay.relayLink {
+		return d.relay
+	}
+	return &d.c.feeds
+}
+
+// sendTo sends m to the peer that serves the feeds in s.
+func (d *dispatcher) sendTo(s *feedTable, m protocol.Message) {
+	l := s.relayLink
+	if l == nil {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		l = d.link
+	}
+	if l != nil {
+		l.Send(m)
+	}
+}

@@ -1,0 +1,309 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/internal/sleepclock"
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+// clockInterval is how often a client with feeds samples the peer's clock. This also detects a dead
+// peer.
+const clockInterval = 5 * time.Second
+
+// feedTable holds the feeds from one peer: the current member, or a relay.
+type feedTable struct {
+	clock     *sleepclock.Clock
+	relayLink *protocol.Link // constant; nil for the member's feeds
+	// noQuorum is set if the member that feeds the relay has no quorum.
+	noQuorum atomic.Bool
+
+	mu   sync.Mutex
+	open map[uint64]*feed // by request number; guarded by mu
+	// sent and now are a clock sample: the peer's clock showed now at sent or later. sent includes
+	// the time that the host was suspended. Guarded by mu.
+	sent time.Time
+	now  int64
+}
+
+func (s *feedTable) init() { s.clock, s.open = sleepclock.System(), make(map[uint64]*feed) }
+
+// feed implements [tiers.Feed] over a connection.
+type feed struct {
+	c    *Client
+	path string
+	more chan struct{} // signals a new frame or the end; capacity 1
+
+	mu      sync.Mutex
+	source  *feedTable       // constant once the request is answered
+	number  uint64           // request number; 0 until it is answered. Guarded by mu
+	queue   []protocol.Frame // guarded by mu
+	err     error            // why the feed ended; guarded by mu
+	unacked int              // bytes consumed and not acknowledged; owned by Next
+
+	barrier feedBarrier  // owned by Next
+	held    *tiers.Batch // waits at the barrier; owned by Next
+}
+
+var _ tiers.Feeder = (*Client)(nil)
+
+// Feed implements [tiers.Feeder]. The feed comes from the relay if that has the whole subtree, and
+// otherwise from the member. It ends with its connection. While disconnected, it starts with the
+// next connection.
+func (c *Client) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+	f := &feed{c: c, path: q.Path, more: make(chan struct{}, 1)}
+	f.barrier.update = len(q.From) > 0
+	f.request(&protocol.FeedQuery{
+		Path: q.Path, Caller: protocol.EncodeIdentities(q.Caller), From: q.From,
+		Have: protocol.EncodeDigest(q.Have),
+	}, !hasDigests(q.Caller))
+	return f, nil
+}
+
+// register adds the feed to the table of the peer that accepted it.
+func (f *feed) register(s *feedTable, number uint64) {
+	f.mu.Lock()
+	over := f.err != nil
+	f.source, f.number = s, number
+	f.mu.Unlock()
+	if over {
+		f.c.rpc.sendTo(s, protocol.Message{Kind: protocol.KindFeedClose, Number: number})
+		return
+	}
+	s.mu.Lock()
+	s.open[number] = f
+	s.mu.Unlock()
+}
+
+// end ends the feed once. It returns the request number if the peer may still be sending, and
+// otherwise 0.
+func (f *feed) end(why error) (number uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.err != nil {
+		return 0
+	}
+	f.err = why
+	select {
+	case f.more <- struct{}{}:
+	default:
+	}
+	return f.number
+}
+
+// Close ends the feed.
+func (f *feed) Close() {
+	number := f.end(&tiers.OpError{Op: "feed", Path: f.path, Err: tiers.ErrClosed})
+	if number == 0 {
+		return
+	}
+	f.source.remove(number)
+	f.c.rpc.sendTo(f.source, protocol.Message{Kind: protocol.KindFeedClose, Number: number})
+}
+
+func (s *feedTable) remove(number uint64) *feed {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f := s.open[number]
+	delete(s.open, number)
+	return f
+}
+
+// Next waits for the next batch.
+func (f *feed) Next(ctx context.Context) (*tiers.Batch, error) {
+	if f.held == nil {
+		b, err := f.receive(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if f.barrier.add(f.path, b); !b.Complete {
+			return b, nil
+		}
+		f.held = b
+	}
+	if err := f.barrier.wait(ctx, f); err != nil {
+		return nil, err
+	}
+	b := f.held
+	f.held = nil
+	return b, nil
+}
+
+// receive waits for the next batch from the connection.
+func (f *feed) receive(ctx context.Context) (*tiers.Batch, error) {
+	for {
+		f.mu.Lock()
+		err := f.err
+		var next *protocol.Frame
+		if len(f.queue) > 0 && err == nil {
+			next = &f.queue[0]
+			f.queue = f.queue[1:]
+		}
+		f.mu.Unlock()
+		switch {
+		case err != nil:
+			return nil, err
+		case next != nil:
+			return f.decode(next)
+		}
+		select {
+		case <-f.more:
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+}
+
+// decode decodes a batch, and acknowledges consumed bytes before the sender's window fills.
+func (f *feed) decode(x *protocol.Frame) (*tiers.Batch, error) {
+	var got protocol.Batch
+	var fresh int64
+	if err := wire.UnmarshalKept(x.Body, &got, &fresh); err != nil {
+		f.Close()
+		return nil, &tiers.OpError{Op: "feed", Path: f.path, Err: err}
+	}
+	if f.unacked += len(x.Body); f.unacked > protocol.FeedWindow/4 {
+		n := f.unacked
+		f.c.rpc.sendTo(f.source, protocol.Message{
+			Kind: protocol.KindFeedAck, Number: x.Number, Body: func() []any { return []any{n} },
+		})
+		f.unacked = 0
+	}
+	b := got.Decode()
+	if b.Complete {
+		b.Fresh = f.source.toLocalTime(fresh)
+	}
+	return b, nil
+}
+
+// recordClock records that the peer's clock showed now after a request was sent.
+func (s *feedTable) recordClock(sent time.Time, now int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.sent, s.now = sent.Add(s.clock.Slept()), now
+}
+
+// toLocalTime converts a peer timestamp to local time. It errs early, allowing for 0.1% clock
+// drift.
+func (s *feedTable) toLocalTime(theirs int64) time.Time {
+	s.mu.Lock()
+	since := time.Duration(theirs - s.now)
+	at := s.sent.Add(since - since.Abs()/1000)
+	s.mu.Unlock()
+	now := time.Now()
+	if at = at.Add(-s.clock.Slept()); at.After(now) {
+		return now
+	}
+	return at
+}
+
+// handleFrame delivers a batch, or the end of a feed.
+func (s *feedTable) handleFrame(x protocol.Frame) error {
+	if x.Kind == protocol.KindFeedEnded {
+		var why protocol.Failure
+		if err := wire.Unmarshal(x.Body, &why); err != nil {
+			return err
+		}
+		if f := s.remove(x.Number); f != nil {
+			f.end(why.Decode())
+		}
+		return nil
+	}
+	s.mu.Lock()
+	f := s.open[x.Number]
+	s.mu.Unlock()
+	if f == nil {
+		return nil // the feed was closed
+	}
+	f.mu.Lock()
+	f.queue = append(f.queue, x)
+	f.mu.Unlock()
+	select {
+	case f.more <- struct{}{}:
+	default:
+	}
+	return nil
+}
+
+// failAll ends all feeds after their connection is lost.
+func (s *feedTable) failAll() {
+	s.mu.Lock()
+	open := s.open
+	s.open = make(map[uint64]*feed)
+	s.mu.Unlock()
+	for _, f := range open {
+		f.end(&tiers.OpError{Op: "feed", Path: f.path, Err: errConnLost})
+	}
+}
+
+// syncClock samples the peer's clock until l closes, while l has feeds or outstanding requests. It
+// closes l if the peer does not respond.
+func (s *feedTable) syncClock(c *Client, l *protocol.Link) {
+	every := time.NewTicker(clockInterval)
+	defer every.Stop()
+	for {
+		select {
+		case <-every.C:
+		case <-l.Done():
+			return
+		}
+		s.mu.Lock()
+		feeds := len(s.open)
+		s.mu.Unlock()
+		if feeds == 0 && !c.rpc.hasCallsOn(l) {
+			continue
+		}
+		sent := time.Now()
+		var b protocol.ClockResponse
+		ctx, cancel := context.WithTimeout(c.ctx, clockInterval)
+		_, err := c.rpc.roundTrip(ctx, l, protocol.KindClock, nil, &b)
+		cancel()
+		switch {
+		case errors.Is(err, context.DeadlineExceeded):
+			l.Fail(errSilent)
+		case err == nil && b.Err.Decode() == nil:
+			s.recordClock(sent, b.Now)
+		}
+	}
+}
+
+// hasDigests reports whether caller contains client digests, which are never sent to a relay.
+func hasDigests(caller []tiers.Identity) bool {
+	return slices.ContainsFunc(caller, func(who tiers.Identity) bool {
+		return who.Scheme == "digest"
+	})
+}
+
+// request opens the feed at the relay if shared is set and there is one, and otherwise at the
+// member.
+func (f *feed) request(q *protocol.FeedQuery, shared bool) {
+	x := &call{kind: protocol.KindFeed, urgent: true, relayable: shared, record: q}
+	x.done = func(body []byte, err error) {
+		var b protocol.ClockResponse
+		if err == nil {
+			err = wire.Unmarshal(body, &b)
+		}
+		s := f.c.rpc.feedTableFor(x)
+		if refused := b.Err.Decode(); err == nil && refused != nil {
+			if s.relayLink != nil { // the relay lacks part of the subtree
+				f.request(q, false)
+				return
+			}
+			err = refused
+		}
+		if err != nil {
+			f.end(err)
+			return
+		}
+		s.recordClock(x.sent, b.Now)
+		f.register(s, x.number)
+	}
+	f.c.rpc.start(x)
+}

@@ -1,0 +1,120 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+// barrierTimeout bounds how long a change from a relay waits for the member's events.
+const barrierTimeout = 5 * time.Second
+
+// feedBarrier keeps a feed behind the event stream, so that a cache never shows a change before
+// ordered watchers have received its events. It is owned by feed.Next.
+type feedBarrier struct {
+	update bool // the reader already has a state, which further changes modify
+	// covered counts the queued batches that arrived before the last round trip to the member.
+	covered int
+
+	// These describe the batches since the last complete one:
+	changed     bool
+	zxid        tiers.Zxid // of the latest change
+	rootDeleted bool       // no Stat carries the zxid of this change
+}
+
+// add records the changes in a batch of the feed of root.
+func (x *feedBarrier) add(root string, b *tiers.Batch) {
+	x.covered = max(0, x.covered-1)
+	x.changed = x.changed || !protocol.IsQuiet(b)
+	for i := range b.Changes {
+		c := &b.Changes[i]
+		x.zxid = max(x.zxid, c.Stat.Mzxid, c.Stat.Pzxid)
+		x.rootDeleted = x.rootDeleted || c.Deleted && c.Path == root
+	}
+}
+
+// wait blocks until the recorded changes may be shown. It fails if ctx is done or f has ended.
+func (x *feedBarrier) wait(ctx context.Context, f *feed) error {
+	c := f.c
+	if x.changed && c.watches.ordered.Load() > 0 {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(c.ctx, cancel)()
+		if f.source.relayLink != nil && !x.syncMember(ctx, f) {
+			f.mu.Lock()
+			err := errors.Join(f.err, context.Cause(ctx))
+			f.mu.Unlock()
+			if err != nil {
+				return err
+			}
+			c.inbox.put(func() { c.watches.interruptOrdered() })
+		}
+		if zxid := int64(x.zxid); c.Contract(f.path).ReplicatedZxids {
+			if x.rootDeleted {
+				zxid = math.MaxInt64
+			}
+			c.inbox.put(func() { c.watches.deferred.resolve(c, zxid) })
+		}
+		// A member sends events before the batch or response that shows their changes, so they are
+		// in the inbox by now.
+		if err := c.inbox.flush(ctx); err != nil {
+			return err
+		}
+	}
+	*x = feedBarrier{update: true, covered: x.covered}
+	return nil
+}
+
+// syncMember waits until the member has sent the events of changes that came from a relay, on
+// another connection. It returns false if events may be outstanding.
+func (x *feedBarrier) syncMember(ctx context.Context, f *feed) bool {
+	c := f.c
+	q := tiers.Query{Path: f.path, Want: tiers.WantNothing}
+	if c.Contract(f.path).ReplicatedZxids {
+		q.AtLeast, q.Fresh = x.zxid, x.rootDeleted
+		if !q.Fresh && c.Zxid() >= x.zxid {
+			return true
+		}
+	} else if x.covered > 0 {
+		return true
+	}
+	if c.FeedsOnly() {
+		return !x.update // an offline agent may load more of the relay's cache
+	}
+	f.mu.Lock()
+	queued := len(f.queue)
+	f.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, barrierTimeout)
+	defer cancel()
+	if _, err := c.Read(ctx, q); err != nil && !errors.Is(err, tiers.ErrStale) {
+		return false
+	}
+	x.covered = queued + 1
+	return true
+}
+
+// interruptOrdered makes all ordered watchers reread, because the cache is about to show changes
+// whose events cannot be delivered. It runs in the inbox goroutine.
+func (ws *watchTable) interruptOrdered() {
+	events := make(map[*watchEntry]tiers.EventType)
+	ws.mu.Lock()
+	for _, o := range ws.watchers {
+		if o.ordered {
+			for _, a := range o.live {
+				events[a] = changeEvent(a.scope, a.missing)
+			}
+		}
+	}
+	ws.mu.Unlock()
+	for a, what := range events {
+		if w, ok := a.owner.watcher.(tiers.SessionWatcher); ok {
+			ws.abandonWatches(w)
+		} else {
+			ws.notifyMissed(a, what, &tiers.View{})
+		}
+	}
+}

@@ -1,0 +1,99 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+// surveyTimeout limits how long a client without a pin waits for its other configured addresses.
+const surveyTimeout = 500 * time.Millisecond
+
+// connect returns a connection to a member of the pinned cluster, and pins one if necessary.
+func (cn *connector) connect() (*protocol.Link, *protocol.Welcome, error) {
+	c := cn.c
+	l, w, err := cn.dialAny()
+	if err != nil {
+		return nil, nil, err
+	}
+	c.adoption.candidate = ""
+	if pinned, _ := c.pin.get(); pinned == "" && w.Cluster != "" {
+		var chosen *protocol.Welcome
+		if chosen, err = cn.chooseCluster(l.Addr, w); err == nil {
+			err = c.pin.accept(chosen.Cluster, chosen.Members)
+		}
+		if err == nil && chosen.Cluster != w.Cluster {
+			l.Fail(errWrongCluster)
+			return cn.connect() // now pinned
+		}
+	}
+	if err == nil {
+		err = c.pin.accept(w.Cluster, w.Members)
+	}
+	if err != nil {
+		l.Fail(err)
+		return nil, nil, err
+	}
+	return l, w, nil
+}
+
+// chooseCluster returns a welcome of the cluster that accounts for the most configured addresses,
+// by responding there or advertising them. first is the welcome already received from addr. A tie
+// is an error.
+func (cn *connector) chooseCluster(
+	addr string, first *protocol.Welcome,
+) (*protocol.Welcome, error) {
+	c := cn.c
+	seeds := union(c.cfg.Members)
+	claims := map[string][]string{first.Cluster: append([]string{addr}, first.Members...)}
+	if coversMajority(claims[first.Cluster], seeds) {
+		return first, nil
+	}
+	var work sync.WaitGroup
+	defer work.Wait()
+	ctx, cancel := context.WithTimeout(c.ctx, surveyTimeout)
+	defer cancel()
+	others := slices.DeleteFunc(slices.Clone(seeds), func(a string) bool { return a == addr })
+	results := make(chan dialResult, len(others))
+	for _, a := range others {
+		work.Go(func() { results <- cn.probe(ctx, a, c.cfg.Dial) })
+	}
+	clusters := []*protocol.Welcome{first}
+	for range others {
+		d := <-results
+		w := d.welcome
+		if w == nil || w.Cluster == "" {
+			continue
+		}
+		if claims[w.Cluster] == nil {
+			clusters = append(clusters, w)
+		}
+		claims[w.Cluster] = union(claims[w.Cluster], w.Members, []string{d.addr})
+		if coversMajority(claims[w.Cluster], seeds) {
+			return w, nil
+		}
+	}
+	score := func(w *protocol.Welcome) int { return countCommon(seeds, claims[w.Cluster]) }
+	slices.SortFunc(clusters, func(a, b *protocol.Welcome) int { return score(b) - score(a) })
+	if len(clusters) > 1 && score(clusters[0]) == score(clusters[1]) {
+		return nil, fmt.Errorf("%w: addresses %v lead to clusters %s and %s: list only one cluster",
+			errWrongCluster, seeds, clusters[0].Cluster, clusters[1].Cluster)
+	}
+	return clusters[0], nil
+}
+
+// probe fetches the welcome of the peer at addr and closes the connection.
+func (cn *connector) probe(
+	ctx context.Context, addr string, open func(context.Context, string) (net.Conn, error),
+) dialResult {
+	d := cn.dial(ctx, addr, open)
+	if d.link != nil {
+		d.link.Fail(errUnused)
+	}
+	return d
+}

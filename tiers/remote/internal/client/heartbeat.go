@@ -1,0 +1,109 @@
+package client
+
+import (
+	"time"
+
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+// Touch queues a heartbeat.
+func (t *sessionTable) Touch(id tiers.SessionID) {
+	t.mu.Lock()
+	t.touched[id] = true
+	t.mu.Unlock()
+	t.wakeSender()
+}
+
+// wakeSender notifies run of queued heartbeats.
+func (t *sessionTable) wakeSender() {
+	select {
+	case t.wake <- struct{}{}:
+	default:
+	}
+}
+
+// run sends the heartbeats of holders and of the client's own session until the client is closed.
+func (t *sessionTable) run() {
+	const every = ownSessionTimeout / 4
+	own, last := time.NewTimer(every), time.Now() // for the client's own session
+	defer own.Stop()
+	for {
+		select {
+		case <-t.wake:
+		case <-own.C:
+		case <-t.c.ctx.Done():
+			return
+		}
+		select {
+		case <-time.After(t.delay()):
+		case <-t.c.ctx.Done():
+			return
+		}
+		// Renew early along with other heartbeats, to save a request.
+		if time.Since(last) >= every/2 {
+			t.touchOwn()
+			last = time.Now()
+			own.Reset(every)
+		}
+		t.flush()
+	}
+}
+
+// delay returns how long to batch heartbeats. Batches are aligned to the wall clock, so that a
+// member wakes up once for the heartbeats of many agents.
+func (t *sessionTable) delay() time.Duration {
+	grid := min(max(t.minTimeout()/heartbeatDivisor, minHeartbeatDelay), maxHeartbeatDelay)
+	now := time.Now()
+	return now.Truncate(grid).Add(grid).Sub(now)
+}
+
+// touchOwn queues a heartbeat for the client's own session, if it is open.
+func (t *sessionTable) touchOwn() {
+	t.c.rpc.mu.Lock()
+	self := t.c.rpc.ownSession
+	t.c.rpc.mu.Unlock()
+	if self != 0 {
+		t.mu.Lock()
+		t.touched[self] = true
+		t.mu.Unlock()
+	}
+}
+
+// flush sends the queued heartbeats. Without a connection only those of owners are retried, because
+// attaching at the next member counts as a heartbeat.
+func (t *sessionTable) flush() {
+	t.c.rpc.mu.Lock()
+	l := t.c.rpc.link
+	t.c.rpc.mu.Unlock()
+	t.mu.Lock()
+	var ids []int64
+	now := time.Now()
+	for id, isNew := range t.touched {
+		if h := t.byID[id]; h != nil {
+			if isNew {
+				h.heartbeat = now
+			}
+			ids = append(ids, int64(id))
+		}
+	}
+	clear(t.touched)
+	t.mu.Unlock()
+	if l == nil || len(ids) == 0 {
+		t.retryUnconfirmed(ids)
+		return
+	}
+	x := &call{kind: protocol.KindTouch, record: ids, link: l}
+	x.done = func(body []byte, err error) {
+		defer t.retryUnconfirmed(ids)
+		var got protocol.TouchResponse
+		if err != nil || wire.Unmarshal(body, &got) != nil || len(got.Safe) != len(ids) {
+			return
+		}
+		for i, id := range ids {
+			t.applyReport(tiers.SessionID(id), x.sent, got.Safe[i])
+		}
+	}
+	t.c.rpc.start(x)
+}

@@ -1,0 +1,132 @@
+package client
+
+import (
+	"slices"
+	"time"
+
+	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+// leaseState is an agent's knowledge of one session's lease. It outlives connections to members.
+// sessionTable.mu guards it.
+type leaseState struct {
+	deadline time.Time // see package lease
+	// provisional is set if deadline was assumed for a create that no member has reported on yet.
+	provisional bool
+	// claimed is when the latest evidence of ownership arose. Only the response to a later request
+	// can lift the lease.
+	claimed   time.Time
+	answered  time.Time // when the latest answered request was sent
+	heartbeat time.Time // when the holder's latest heartbeat was first due to be sent
+	verifying bool      // verifyReleased is in flight
+}
+
+// newLeaseState returns the initial state after a request of kind k. A session that was attached
+// rather than opened may already own znodes.
+func newLeaseState(k protocol.Kind) leaseState {
+	if k == protocol.KindAttach {
+		return leaseState{deadline: lease.Unknown()}
+	}
+	return leaseState{}
+}
+
+// SafeUntil implements tiers.SafeSessions.
+func (t *sessionTable) SafeUntil(id tiers.SessionID) time.Time {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if h := t.byID[id]; h != nil {
+		return h.deadline
+	}
+	return lease.Unknown()
+}
+
+// applyReport applies a member's report on a session, from the response to a request sent at that
+// time.
+func (t *sessionTable) applyReport(id tiers.SessionID, sent time.Time, s protocol.LeaseReport) {
+	t.mu.Lock()
+	h := t.byID[id]
+	verify := h != nil && h.apply(sent, s)
+	t.mu.Unlock()
+	if verify {
+		t.verifyReleased(h)
+	}
+}
+
+// apply merges a member's report. It returns true if the caller must call verifyReleased.
+func (l *leaseState) apply(sent time.Time, s protocol.LeaseReport) (verify bool) {
+	if sent.After(l.answered) {
+		l.answered = sent
+	}
+	switch {
+	case s.Certainty >= protocol.CertaintyUnknown:
+	case s.Owns:
+		if until := sent.Add(time.Duration(s.For)); l.provisional || until.After(l.deadline) {
+			l.deadline = until
+		}
+		l.provisional, l.claimed = false, time.Now()
+	case l.deadline.IsZero() || !sent.After(l.claimed):
+	case s.Certainty == protocol.CertaintyKnown:
+		l.deadline, l.provisional = time.Time{}, false
+	case !l.verifying:
+		l.verifying = true
+		return true
+	}
+	return false
+}
+
+// verifyReleased checks a 0.2.0 member's report that a session owns nothing, using a read that
+// needs a quorum.
+func (t *sessionTable) verifyReleased(h *heldSession) {
+	sent, p := time.Now(), new(tiers.Pending)
+	p.Then(func(r tiers.Receipt, err error) {
+		released := err == nil && !slices.ContainsFunc(r.View.Children, t.isReplicated)
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		h.verifying = false
+		// Past the deadline, the list may be empty because the session has expired.
+		if released && (lease.IsUnknown(h.deadline) || time.Now().Before(h.deadline)) {
+			h.apply(sent, protocol.LeaseReport{Certainty: protocol.CertaintyKnown})
+		}
+	})
+	q := &tiers.Query{Want: tiers.WantEphemerals, Session: h.lease.ID, Fresh: true}
+	t.c.sendQuery(protocol.KindRead, q, 0, "", p)
+}
+
+func (t *sessionTable) isReplicated(path string) bool { return t.c.Contract(path).ReplicatedZxids }
+
+// claim starts the lease when a transaction that may create an ephemeral znode in the replicated
+// tree is sent, because the response may never arrive.
+func (t *sessionTable) claim(txn *tiers.Txn) {
+	if !slices.ContainsFunc(txn.Ops, func(op tiers.Op) bool {
+		return op.Kind == tiers.OpCreate && op.Mode.IsEphemeral() && t.isReplicated(op.Path)
+	}) {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if h := t.byID[txn.Session]; h != nil {
+		if h.claimed = time.Now(); h.deadline.IsZero() {
+			h.deadline, h.provisional = h.answered.Add(h.lease.Timeout), true
+		}
+	}
+}
+
+// retryUnconfirmed queues the heartbeats of owners again if no quorum has confirmed them and the
+// lease is still running. A ZooKeeper client sends no further ping while it awaits a response.
+func (t *sessionTable) retryUnconfirmed(ids []int64) {
+	now := time.Now()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, id := range ids {
+		h := t.byID[tiers.SessionID(id)]
+		if h == nil || !h.deadline.After(now) || h.deadline.Sub(h.heartbeat) >= h.lease.Timeout {
+			continue
+		}
+		if _, queued := t.touched[h.lease.ID]; !queued {
+			t.touched[h.lease.ID] = false
+			t.wakeSender()
+		}
+	}
+}

@@ -1,0 +1,86 @@
+package client
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
+)
+
+// withLockTxn runs f on fake time with a new session and a transaction that makes it an owner.
+func withLockTxn(t *testing.T, f func(*testing.T, *testCluster, *Client, tiers.Txn)) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newTestCluster(t, 1, memtier.Options{})
+		c := h.client()
+		l, err := c.Sessions().Open(t.Context(), 10*time.Second, func(error) {})
+		if err != nil {
+			t.Fatal(err)
+		}
+		f(t, h, c, tiers.Txn{Session: l.ID, Ops: []tiers.Op{
+			{Kind: tiers.OpCreate, Path: "/lock", Mode: tiers.Ephemeral, ACL: tiers.OpenACL},
+		}})
+	})
+}
+
+func TestOnlyConclusiveReportsLiftLease(t *testing.T) {
+	withLockTxn(t, func(t *testing.T, h *testCluster, c *Client, lock tiers.Txn) {
+		id, beforeCreate := lock.Session, time.Now()
+		if _, err := tiers.Do(t.Context(), c, lock); err != nil {
+			t.Fatal(err)
+		}
+		want := c.sessions.SafeUntil(id)
+		report := func(name string, sent time.Time, s protocol.LeaseReport) {
+			c.sessions.applyReport(id, sent, s)
+			<-time.After(time.Second)
+			if got := c.sessions.SafeUntil(id); !got.Equal(want) {
+				t.Errorf("%s: deadline %v, want %v", name, got, want)
+			}
+		}
+		report("overtaken report", beforeCreate,
+			protocol.LeaseReport{Certainty: protocol.CertaintyKnown})
+		report("stale member", time.Now(),
+			protocol.LeaseReport{Certainty: protocol.CertaintyUnknown})
+		report("stale 0.2.0 member", time.Now(), protocol.LeaseReport{})
+		unlock := tiers.Op{Kind: tiers.OpDelete, Path: "/lock", Version: tiers.AnyVersion}
+		if _, err := tiers.Do(t.Context(), h.tree, tiers.Txn{Ops: []tiers.Op{unlock}}); err != nil {
+			t.Fatal(err)
+		}
+		h.staleUntil = time.Now().Add(time.Second / 2)
+		report("0.2.0 member without a quorum", time.Now(), protocol.LeaseReport{})
+		want = time.Time{}
+		report("0.2.0 member with a quorum", time.Now(), protocol.LeaseReport{})
+	})
+}
+
+func TestUnansweredCreateStartsLease(t *testing.T) {
+	withLockTxn(t, func(t *testing.T, h *testCluster, c *Client, lock tiers.Txn) {
+		defer h.tree.Hold()()
+		c.Submit(t.Context(), lock)
+		if got := c.sessions.SafeUntil(lock.Session); got.IsZero() ||
+			time.Until(got) > 10*time.Second {
+			t.Errorf("deadline %v", got)
+		}
+	})
+}
+
+func TestUnconfirmedHeartbeatIsRetriedUntilConfirmed(t *testing.T) {
+	withLockTxn(t, func(t *testing.T, h *testCluster, c *Client, lock tiers.Txn) {
+		if _, err := tiers.Do(t.Context(), c, lock); err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(3 * time.Second)
+		lost := time.Now()
+		c.sessions.mu.Lock()
+		c.sessions.byID[lock.Session].heartbeat = lost
+		c.sessions.mu.Unlock()
+		c.sessions.retryUnconfirmed([]int64{int64(lock.Session)})
+		<-time.After(5 * time.Second)
+		got := c.sessions.SafeUntil(lock.Session).Sub(lost)
+		if got < 10*time.Second || got > 11*time.Second {
+			t.Errorf("deadline is %v after the heartbeat, want one timeout", got)
+		}
+	})
+}

@@ -1,0 +1,157 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// PinStore persists the cluster to which a Client is pinned.
+type PinStore interface {
+	// LoadPin returns the cluster ID and member addresses, or an empty ID if none is stored. It is
+	// called for every connection until the client is pinned.
+	LoadPin() (cluster string, members []string)
+	// SavePin stores them. Calls do not overlap.
+	SavePin(cluster string, members []string) error
+}
+
+const pinRetryInterval = 5 * time.Second
+
+var errWrongCluster = fmt.Errorf("%w: cluster ID mismatch", tiers.ErrUnavailable)
+
+// clusterPin is the only cluster that a client may use. It is safe for concurrent use.
+type clusterPin struct {
+	store PinStore      // may be nil
+	dirty chan struct{} // signals unsaved changes; capacity 1
+
+	mu       sync.Mutex
+	cluster  string   // empty until pinned
+	members  []string // addresses, most recently advertised first; never modified in place
+	replaced string   // the cluster that was pinned before the last adoption
+}
+
+func newClusterPin(store PinStore) *clusterPin {
+	return &clusterPin{store: store, dirty: make(chan struct{}, 1)}
+}
+
+// get returns the pinned cluster, if any, and its member addresses.
+func (p *clusterPin) get() (cluster string, members []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.cluster == "" && p.store != nil {
+		p.cluster, p.members = p.store.LoadPin()
+	}
+	return p.cluster, p.members
+}
+
+// verify returns errWrongCluster if a cluster is pinned and a peer reports another ID or none.
+func (p *clusterPin) verify(cluster string) error {
+	switch pinned, _ := p.get(); {
+	case pinned == "" || pinned == cluster:
+		return nil
+	case cluster == "":
+		return fmt.Errorf("%w: the peer has not joined a cluster, but this agent is pinned to %s",
+			errWrongCluster, pinned)
+	default:
+		return fmt.Errorf("%w: the peer belongs to cluster %s, but this agent is pinned to %s",
+			errWrongCluster, cluster, pinned)
+	}
+}
+
+// accept verifies the cluster of a peer in use, pins it if none is pinned, and records the member
+// addresses that the peer advertises.
+func (p *clusterPin) accept(cluster string, members []string) error {
+	if err := p.verify(cluster); err != nil || cluster == "" {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.cluster != "" && p.cluster != cluster { // pinned since verify
+		return errWrongCluster
+	}
+	members = union(members)
+	if p.cluster == "" || countCommon(members, p.members) < len(members) {
+		p.markDirty()
+	}
+	// Peers advertise only live members. The list must not shrink during an outage, or a single
+	// address could become a majority of it.
+	all := union(members, p.members)
+	p.cluster, p.members = cluster, all[:min(len(all), max(len(members), len(p.members)))]
+	return nil
+}
+
+// replace pins another cluster.
+func (p *clusterPin) replace(cluster string, members []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.replaced, p.cluster, p.members = p.cluster, cluster, union(members)
+	p.markDirty()
+}
+
+// predecessor returns the cluster that was pinned before the last adoption, if any.
+func (p *clusterPin) predecessor() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.replaced
+}
+
+func (p *clusterPin) markDirty() {
+	select {
+	case p.dirty <- struct{}{}:
+	default:
+	}
+}
+
+// persist saves changes until ctx is done, so that a slow disk never delays a connection. It
+// retries failed saves and logs the first failure of a series.
+func (p *clusterPin) persist(ctx context.Context, log *slog.Logger) {
+	var retry <-chan time.Time
+	for done := false; !done; {
+		select {
+		case <-p.dirty:
+		case <-retry:
+		case <-ctx.Done():
+			if done = true; len(p.dirty) == 0 && retry == nil {
+				return
+			}
+		}
+		err := p.store.SavePin(p.get())
+		if err != nil && retry == nil {
+			log.Warn("failed to save the cluster pin; retrying", "err", err)
+		}
+		if retry = nil; err != nil {
+			retry = time.After(pinRetryInterval)
+		}
+	}
+}
+
+// union concatenates lists and drops duplicates.
+func union(lists ...[]string) (all []string) {
+	for _, s := range slices.Concat(lists...) {
+		if !slices.Contains(all, s) {
+			all = append(all, s)
+		}
+	}
+	return all
+}
+
+// countCommon returns how many elements of a occur in b.
+func countCommon(a, b []string) (n int) {
+	for _, s := range a {
+		if slices.Contains(b, s) {
+			n++
+		}
+	}
+	return n
+}
+
+// coversMajority reports whether addrs contains more than half of the distinct elements of all.
+func coversMajority(addrs, all []string) bool {
+	all = union(all)
+	return 2*countCommon(all, addrs) > len(all)
+}

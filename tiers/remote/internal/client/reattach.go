@@ -1,0 +1,210 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+const (
+	// noQuorumTimeout is how long a member without a quorum may take to reattach sessions. The
+	// remaining sessions are then marked as unresolved.
+	noQuorumTimeout = time.Second
+	// unresolvedRetry is the interval between attempts to attach an unresolved session.
+	unresolvedRetry = 500 * time.Millisecond
+)
+
+// reattachAll attaches all sessions at a new member and notifies the holders of those that have
+// ended. If the member has no quorum (alone), sessions that it does not know remain unresolved.
+func (t *sessionTable) reattachAll(ctx context.Context, rc *recovery, alone bool) error {
+	begun := time.Now()
+	t.mu.Lock()
+	all := make([]*heldSession, 0, len(t.byGrip))
+	var replaced []*heldSession // superseded by a newer local holder
+	for _, h := range t.byGrip {
+		if t.byID[h.lease.ID] != h {
+			replaced = append(replaced, h)
+			continue
+		}
+		if h.tried {
+			h.recordLostAttempt()
+		}
+		h.tried, h.unresolved = true, false
+		all = append(all, h)
+	}
+	clear(t.byAttachment)
+	t.mu.Unlock()
+	for _, h := range replaced {
+		t.notifyLost(h, tiers.ErrSessionMoved)
+	}
+	for len(all) > 0 {
+		left, err := t.reattachRound(ctx, rc, all)
+		if err != nil {
+			return err
+		}
+		if all = left; len(all) == 0 {
+			break
+		}
+		if alone && time.Since(begun) > noQuorumTimeout {
+			t.mu.Lock()
+			for _, h := range all {
+				h.unresolved = true
+			}
+			t.mu.Unlock()
+			break
+		}
+		select {
+		case <-time.After(retryDelay):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+// reattach attaches one session on l and passes the result to then.
+func (t *sessionTable) reattach(l *protocol.Link, h *heldSession, then func(error)) {
+	x := &call{kind: protocol.KindAttach, link: l, record: &protocol.Attach{
+		Session: int64(h.lease.ID), Password: h.lease.Password[:], Timeout: int64(h.lease.Timeout),
+		Seen: int64(t.c.Zxid()), Counts: h.counts,
+	}}
+	x.done = func(body []byte, err error) {
+		var a protocol.AttachResponse
+		if err == nil {
+			err = wire.Unmarshal(body, &a)
+		}
+		if err == nil {
+			err = a.Err.Decode()
+		}
+		if err == nil {
+			t.recordAttachment(l, h, x.number)
+			t.applyReport(h.lease.ID, x.sent, a.Safe)
+		}
+		then(err)
+	}
+	t.c.rpc.start(x)
+}
+
+// recordLostAttempt records an attach request that got no response. It matters for one session
+// timeout: by then, a member that executed it has released the session for lack of heartbeats.
+func (h *heldSession) recordLostAttempt() {
+	if time.Now().After(h.lateEnds) {
+		h.late = 0
+	}
+	h.late++
+	h.lateEnds = time.Now().Add(h.lease.Timeout)
+}
+
+// movedByOwnAttempt reports whether such a lost attempt may be what took the session from h, rather
+// than a new local holder or a much later attach. Callers hold mu.
+func (t *sessionTable) movedByOwnAttempt(h *heldSession) bool {
+	return h.late > 0 && time.Now().Before(h.lateEnds) && t.byID[h.lease.ID] == h &&
+		t.attaching[h.lease.ID] == 0
+}
+
+// reclaim attaches a session again that is unresolved, or that a lost attempt has moved. For
+// example, a member executes old requests after a partition heals.
+func (t *sessionTable) reclaim(h *heldSession) {
+	t.c.rpc.mu.Lock()
+	l := t.c.rpc.link
+	t.c.rpc.mu.Unlock()
+	t.mu.Lock()
+	there, delay := t.byAttachment[h.attachment] == h, retryDelay
+	if h.unresolved {
+		delay = unresolvedRetry
+	}
+	t.mu.Unlock()
+	if l == nil || l.Err() != nil || there {
+		return // recovery will reattach it, or already has
+	}
+	t.reattach(l, h, func(err error) {
+		switch {
+		case err == nil:
+		case errors.Is(err, tiers.ErrUnavailable):
+			time.AfterFunc(delay, func() { t.reclaim(h) })
+		default:
+			t.notifyLost(h, err)
+		}
+	})
+}
+
+// retryUnresolved retries the unresolved sessions until the member regains a quorum or they expire.
+func (t *sessionTable) retryUnresolved() {
+	t.mu.Lock()
+	var away []*heldSession
+	for _, h := range t.byGrip {
+		if h.unresolved {
+			away = append(away, h)
+		}
+	}
+	t.mu.Unlock()
+	for _, h := range away {
+		t.reclaim(h)
+	}
+}
+
+// reattachRound tries each session once, and returns those that the member cannot decide yet.
+func (t *sessionTable) reattachRound(
+	ctx context.Context, rc *recovery, all []*heldSession,
+) ([]*heldSession, error) {
+	type result struct {
+		h   *heldSession
+		err error
+	}
+	l := rc.link
+	ch := make(chan result, len(all))
+	for _, h := range all {
+		t.reattach(l, h, func(err error) { ch <- result{h, err} })
+	}
+	var left []*heldSession
+	for range all {
+		select {
+		case r := <-ch:
+			if errors.Is(r.err, tiers.ErrUnavailable) {
+				left = append(left, r.h)
+				continue
+			}
+			if rc.progress(); r.err != nil {
+				t.notifyLost(r.h, r.err)
+			}
+		case <-l.Done():
+			return nil, l.Err()
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+	return left, nil
+}
+
+// recordAttachment records h's attachment at a new member, or detaches it there if the holder has
+// released the session in the meantime.
+func (t *sessionTable) recordAttachment(l *protocol.Link, h *heldSession, attachment uint64) {
+	t.mu.Lock()
+	held := t.byGrip[h.lease.Grip] == h
+	if held {
+		h.attachment, h.tried, h.unresolved = attachment, false, false
+		t.byAttachment[attachment] = h
+	}
+	t.mu.Unlock()
+	if !held {
+		// Bypass the dispatcher, because l is not active yet.
+		l.Send(protocol.Message{Kind: protocol.KindDetach, Number: attachment})
+	}
+}
+
+// notifyLost removes h and notifies its holder that the session has ended or moved.
+func (t *sessionTable) notifyLost(h *heldSession, why error) {
+	t.mu.Lock()
+	held := t.byGrip[h.lease.Grip] == h
+	if held {
+		t.remove(h)
+	}
+	t.mu.Unlock()
+	if held {
+		t.c.inbox.put(func() { h.cut(why) })
+	}
+}

@@ -1,0 +1,407 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+// write is a transaction with the state needed to determine its outcome after a failover.
+type write struct {
+	txn    tiers.Txn
+	record protocol.Txn
+	answer *tiers.Pending
+	// session and request identify the latest transmission, and after is a lower bound of its time
+	// on the members' clocks. Guarded by dispatcher.mu.
+	session  tiers.SessionID
+	password []byte // of session
+	request  tiers.RequestID
+	after    time.Time
+	// maybeApplied is set if an earlier attempt may have been applied in a tree that records no
+	// outcomes.
+	maybeApplied bool
+	// sealed is set once an attempt that carried the caller's request ID has been sealed.
+	sealed bool
+}
+
+// prepare assigns w a session and a write ID, by which any member can look up its outcome, and
+// returns the record to send. Callers hold dispatcher.mu.
+func (w *write) prepare(d *dispatcher) *protocol.Txn {
+	r := w.record
+	ephemeral := slices.ContainsFunc(w.txn.Ops, func(o tiers.Op) bool {
+		return o.Kind == tiers.OpCreate && o.Mode.IsEphemeral()
+	})
+	if r.Session == 0 && !ephemeral {
+		r.Session = int64(d.ownSession)
+	}
+	r.Request = uint64(w.nextID(d, tiers.SessionID(r.Session)))
+	// A resent write must not be throttled: that error would claim that nothing was done.
+	if w.maybeApplied || w.sealed {
+		r.Waits, r.Lines = false, false
+	}
+	w.session, w.request = tiers.SessionID(r.Session), tiers.RequestID(r.Request)
+	w.after = d.memberTime
+	if p := d.c.sessions.password(w.session); p != nil {
+		w.password = p
+	}
+	return &r
+}
+
+// recovery transfers the client's state to a new connection before that accepts requests.
+type recovery struct {
+	c     *Client
+	link  *protocol.Link
+	stall *time.Timer // aborts a recovery that makes no progress
+}
+
+// progress restarts the stall timer.
+func (rc *recovery) progress() { rc.stall.Reset(stallTimeout) }
+
+// errStalled aborts a recovery, so that the client tries another member.
+var errStalled = fmt.Errorf("nothing has happened for %v", stallTimeout)
+
+// run transfers sessions, then watches, and then settles unanswered writes. It first drains the
+// inbox, so that sessions granted by the previous member are included.
+func (rc *recovery) run(w *protocol.Welcome) error {
+	c, l := rc.c, rc.link
+	ctx, cancel := context.WithCancelCause(c.ctx)
+	defer cancel(nil)
+	rc.stall = time.AfterFunc(stallTimeout, func() { cancel(errStalled) })
+	defer rc.stall.Stop()
+	if err := c.inbox.flush(ctx); err != nil {
+		return fmt.Errorf("handle what the last member has said: %w", err)
+	}
+	c.topology.setCluster(w.Cluster)
+	c.floor.Store(c.seen.Load())
+	if err := c.sessions.reattachAll(ctx, rc, w.Alone); err != nil {
+		return fmt.Errorf("attach the sessions: %w", err)
+	}
+	c.sessions.openOwn(ctx, l)
+	if err := l.Err(); err != nil { // without that session, writes could not be settled
+		return err
+	}
+	if err := rc.rearm(ctx); err != nil {
+		return fmt.Errorf("arm the watches: %w", err)
+	}
+	if err := rc.settle(ctx); err != nil {
+		return fmt.Errorf("ask what became of writes: %w", err)
+	}
+	return nil
+}
+
+// settle determines the outcome of the writes that the previous member did not answer. Writes that
+// were not applied remain outstanding and are resent.
+func (rc *recovery) settle(ctx context.Context) error {
+	c := rc.c
+	sent, reads := make(map[tiers.SessionID][]uint64), make(map[sessionRead][]uint64)
+	var doubtful []*call
+	c.rpc.mu.Lock()
+	for _, n := range slices.Sorted(maps.Keys(c.rpc.calls)) {
+		x := c.rpc.calls[n]
+		if q, ok := x.record.(*protocol.Query); ok && q.Session != 0 && !x.sent.IsZero() {
+			at := sessionRead{tiers.SessionID(q.Session), q.Path}
+			reads[at] = append(reads[at], n)
+		}
+		switch w := x.write; {
+		case w == nil || x.sent.IsZero():
+		case !c.recordsOutcome(w):
+			if w.maybeApplied = true; w.sequential() {
+				doubtful = append(doubtful, x)
+				delete(c.rpc.calls, n)
+			}
+		case w.request == 0:
+			doubtful = append(doubtful, x)
+			delete(c.rpc.calls, n)
+		default:
+			sent[w.session] = append(sent[w.session], n)
+		}
+	}
+	c.rpc.mu.Unlock()
+	for _, x := range doubtful {
+		c.inbox.put(func() { x.abandon(errConnLost) })
+	}
+	return runAll(slices.Collect(maps.Values(sent)), func(numbers []uint64) error {
+		return rc.settleSession(ctx, numbers, reads)
+	})
+}
+
+// settleSession settles one session's writes from last to first. They apply in order, so a write in
+// flight cannot overtake one that has been sealed. Once a write is found decided, all earlier ones
+// are too, and they are queried concurrently.
+func (rc *recovery) settleSession(
+	ctx context.Context, numbers []uint64, reads map[sessionRead][]uint64,
+) error {
+	for i, n := range slices.Backward(numbers) {
+		decided, err := rc.settleOne(ctx, n, reads)
+		if err != nil {
+			return err
+		}
+		if decided {
+			return runAll(numbers[:i], func(n uint64) error {
+				_, err := rc.settleOne(ctx, n, reads)
+				return err
+			})
+		}
+	}
+	return nil
+}
+
+// runAll calls do concurrently for each element, waits for all calls, and returns the first error.
+func runAll[T any](all []T, do func(T) error) error {
+	var work sync.WaitGroup
+	errs := make(chan error, len(all))
+	for _, x := range all {
+		work.Go(func() {
+			if err := do(x); err != nil {
+				errs <- err
+			}
+		})
+	}
+	work.Wait()
+	close(errs)
+	return <-errs
+}
+
+// recordsOutcome reports whether the tree that w writes to records transaction outcomes.
+func (c *Client) recordsOutcome(w *write) bool {
+	return len(w.txn.Ops) == 0 || c.Contract(w.txn.Ops[0].Path).ReplicatedZxids
+}
+
+// sequential reports whether w creates a sequential znode, which makes it unsafe to send twice.
+func (w *write) sequential() bool {
+	return slices.ContainsFunc(w.txn.Ops, func(o tiers.Op) bool {
+		return o.Kind == tiers.OpCreate && o.Mode.IsSequential()
+	})
+}
+
+// settleOne settles write n. It returns true if the tree had decided it, and false if it is now
+// sealed and must be resent.
+func (rc *recovery) settleOne(
+	ctx context.Context, n uint64, reads map[sessionRead][]uint64,
+) (bool, error) {
+	c, l := rc.c, rc.link
+	c.rpc.mu.Lock()
+	x := c.rpc.calls[n]
+	w := x.write
+	q := &protocol.OutcomeQuery{
+		Session: int64(w.session), Request: uint64(w.request), Sent: w.after.UnixMilli(),
+		Settle: true, Password: w.password,
+	}
+	c.rpc.mu.Unlock()
+	var o protocol.Outcome
+	for {
+		_, err := c.rpc.roundTrip(ctx, l, protocol.KindOutcome, q, &o)
+		if err != nil {
+			return false, err
+		}
+		err = o.Err.Decode()
+		if err == nil {
+			rc.progress()
+			break
+		}
+		if !errors.Is(err, tiers.ErrUnavailable) {
+			return false, err
+		}
+		select {
+		case <-time.After(retryDelay):
+		case <-ctx.Done():
+			return false, err
+		}
+	}
+	fate := tiers.Fate(o.Fate)
+	if fate == tiers.FateNever || errors.Is(o.Why.Decode(), tiers.ErrSessionMoved) {
+		// ErrSessionMoved means that the old member submitted it after the session had moved here.
+		c.rpc.mu.Lock()
+		x.sent = time.Time{}
+		w.sealed = w.txn.Request != 0
+		c.rpc.mu.Unlock()
+		return false, nil
+	}
+	r, err := tiers.Receipt{Zxid: tiers.Zxid(o.Zxid), Write: o.Write.Decode()}, error(nil)
+	switch fate {
+	case tiers.FateApplied:
+		if r.Results, err = rc.rebuildResults(ctx, w, &o); errors.Is(err, errSettleInterrupted) {
+			return false, err
+		}
+		rc.failOvertakenReads(w, n, reads)
+	case tiers.FateFailed:
+		i := min(int(o.Op), max(len(w.txn.Ops)-1, 0))
+		if err = o.Why.Decode(); len(w.txn.Ops) > 0 {
+			op := &w.txn.Ops[i]
+			err = &tiers.OpError{Op: op.Kind.String(), Path: op.Path, Err: err}
+		}
+		r.Results = tiers.FailedResults(len(w.txn.Ops), i, err)
+	default:
+		err = &tiers.UnknownOutcomeError{
+			Cause: fmt.Errorf("%w; what became of the write: %v", errConnLost, fate),
+			Write: r.Write,
+		}
+	}
+	c.rpc.mu.Lock()
+	delete(c.rpc.calls, n)
+	c.rpc.mu.Unlock()
+	c.inbox.put(func() {
+		c.watches.deferred.resolve(c, o.Zxid)
+		w.answer.Complete(r, err)
+	})
+	return true, nil
+}
+
+// sessionRead identifies the reads of one path by one session.
+type sessionRead struct {
+	session tiers.SessionID
+	path    string
+}
+
+// failOvertakenReads fails the session's reads that preceded write n, and would show its effects if
+// they were resent.
+func (rc *recovery) failOvertakenReads(w *write, n uint64, reads map[sessionRead][]uint64) {
+	c := rc.c
+	var over []*call
+	c.rpc.mu.Lock()
+	for i := range w.txn.Ops {
+		op := &w.txn.Ops[i]
+		paths := []string{op.Path}
+		if op.Kind == tiers.OpCreate || op.Kind == tiers.OpDelete {
+			paths = append(paths, tiers.ParentPath(op.Path))
+		}
+		for _, at := range paths {
+			for _, r := range reads[sessionRead{w.txn.Session, at}] {
+				if x := c.rpc.calls[r]; x != nil && r < n {
+					over = append(over, x)
+					delete(c.rpc.calls, r)
+				}
+			}
+		}
+	}
+	c.rpc.mu.Unlock()
+	for _, x := range over {
+		c.inbox.put(func() { x.abandon(errConnLost) })
+	}
+}
+
+// errSettleInterrupted means that the connection was lost while settling. The next recovery starts
+// over.
+var errSettleInterrupted = errors.New("the connection is lost")
+
+// rebuildResults reconstructs the results of an applied transaction whose response was lost. It
+// returns tiers.ErrUnknownOutcome if a sequential create is not the first create, because the
+// cluster records only the first name, or if the version that a setData produced cannot be
+// determined.
+func (rc *recovery) rebuildResults(
+	ctx context.Context, w *write, o *protocol.Outcome,
+) ([]tiers.Result, error) {
+	c, l := rc.c, rc.link
+	rs := make([]tiers.Result, len(w.txn.Ops))
+	first := true // of the creates
+	recorded := o.Version
+	for i := range w.txn.Ops {
+		op := &w.txn.Ops[i]
+		path := op.Path
+		if op.Kind == tiers.OpCreate {
+			if first {
+				path = o.Path
+			} else if op.Mode.IsSequential() {
+				return nil, &tiers.UnknownOutcomeError{
+					Cause: errors.New("applied, but the names are not remembered"),
+					Write: o.Write.Decode(),
+				}
+			}
+			first = false
+			rs[i].Path = path
+		}
+		if op.Kind == tiers.OpDelete || op.Kind == tiers.OpCheck {
+			continue
+		}
+		var got protocol.Response
+		q := &protocol.Query{Path: path, AtLeast: o.Zxid, Caller: w.record.Caller}
+		if _, err := c.rpc.roundTrip(ctx, l, protocol.KindRead, q, &got); err != nil {
+			return nil, fmt.Errorf("%w: %w", errSettleInterrupted, err)
+		}
+		rs[i].Stat = w.rebuildStat(i, tiers.Zxid(o.Zxid), got.View.Stat.Decode())
+		if op.Kind != tiers.OpSetData {
+			continue
+		}
+		if recorded != 0 {
+			rs[i].Stat.Version, recorded = recorded, 0
+		} else if op.Version == tiers.AnyVersion && got.View.Stat.Mzxid != o.Zxid {
+			return nil, &tiers.UnknownOutcomeError{
+				Cause: fmt.Errorf("applied, but the resulting version of %s is unknown", path),
+				Write: o.Write.Decode(),
+			}
+		}
+	}
+	return rs, nil
+}
+
+// rebuildStat reconstructs the Stat that op i produced in commit z from the znode's current Stat,
+// which is zero if the znode was deleted. The version of an unconditional setData is valid only if
+// the znode has not been modified since z.
+func (w *write) rebuildStat(i int, z tiers.Zxid, now tiers.Stat) tiers.Stat {
+	op := &w.txn.Ops[i]
+	s := now
+	if op.Kind == tiers.OpCreate && now.Czxid != z || now.Czxid > z || now.Czxid == 0 {
+		s = tiers.Stat{Czxid: z, Pzxid: z} // deleted, or deleted and recreated
+		if op.Kind == tiers.OpCreate && op.Mode.IsEphemeral() {
+			s.EphemeralOwner = w.txn.Session
+		}
+	}
+	if op.Kind == tiers.OpSetACL {
+		if op.Version != tiers.AnyVersion {
+			s.Aversion = op.Version + 1
+		}
+		return s
+	}
+	s.Mzxid, s.DataLength = z, int32(len(op.Data))
+	switch {
+	case op.Kind == tiers.OpCreate:
+		s.Version = 0
+	case op.Version != tiers.AnyVersion:
+		s.Version = op.Version + 1
+	default:
+		for _, later := range w.txn.Ops[i+1:] {
+			if later.Kind == tiers.OpSetData && later.Path == op.Path {
+				s.Version--
+			}
+		}
+	}
+	return s
+}
+
+// confirmResent completes a transaction that failed after being resent to a tree that records no
+// outcomes. It reports success if the failure is the effect of the first attempt.
+func (c *Client) confirmResent(w *write, r tiers.Receipt, err error) {
+	op := &w.txn.Ops[0]
+	switch {
+	case len(w.txn.Ops) == 1 && op.Kind == tiers.OpDelete && errors.Is(err, tiers.ErrNoNode):
+		w.answer.Complete(tiers.Receipt{Zxid: r.Zxid, Results: make([]tiers.Result, 1)}, nil)
+		return
+	case len(w.txn.Ops) != 1 || op.Kind != tiers.OpCreate || !errors.Is(err, tiers.ErrNodeExists):
+		w.answer.Complete(r, err)
+		return
+	}
+	read := new(tiers.Pending)
+	c.sendQuery(protocol.KindRead, &tiers.Query{Path: op.Path, Want: tiers.WantData,
+		Caller: w.txn.Caller}, 0,
+		"", read)
+	read.Then(func(now tiers.Receipt, failed error) {
+		owner := tiers.SessionID(0)
+		if op.Mode.IsEphemeral() {
+			owner = w.txn.Session
+		}
+		if failed == nil && now.View.Stat.EphemeralOwner == owner &&
+			bytes.Equal(now.View.Data, op.Data) {
+			r.Results = []tiers.Result{{Path: op.Path, Stat: now.View.Stat}}
+			err = nil
+		}
+		w.answer.Complete(r, err)
+	})
+}

@@ -1,0 +1,174 @@
+package client
+
+import (
+	"errors"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
+)
+
+// The result of a settled write must not let the writer overwrite later changes.
+func TestSettledWriteReportsItsOwnVersion(t *testing.T) {
+	for name, op := range map[string]tiers.Op{
+		"create": create("/new", tiers.Persistent),
+		"set":    {Kind: tiers.OpSetData, Path: "/old", Version: tiers.AnyVersion},
+		"set if": {Kind: tiers.OpSetData, Path: "/old", Version: 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newTestCluster(t, 3, memtier.Options{})
+				c := h.client()
+				do := func(t *testing.T, to tiers.Tier, op tiers.Op) tiers.Receipt {
+					t.Helper()
+					r, err := tiers.Do(t.Context(), to, tiers.Txn{Ops: []tiers.Op{op}})
+					if err != nil {
+						t.Fatal(err)
+					}
+					return r
+				}
+				do(t, c, create("/old", tiers.Persistent))
+				h.net.SetDelay(10*time.Millisecond, 10*time.Millisecond)
+				p := c.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{op}})
+				<-time.After(15 * time.Millisecond) // the answer is on its way
+				host, _, _ := net.SplitHostPort(h.addrs[c.Member()[1]-'1'])
+				h.net.Down(host)
+				theirs := tiers.Op{Kind: tiers.OpSetData, Path: op.Path, Version: tiers.AnyVersion}
+				for range 2 {
+					do(t, h.tree, theirs)
+				}
+				r, err := p.Wait(t.Context())
+				if err != nil {
+					t.Fatal(err)
+				}
+				got := r.Results[0].Stat
+				if got.Mzxid != r.Zxid {
+					t.Errorf("it was commit %v, and the znode is told to be of %v", r.Zxid,
+						got.Mzxid)
+				}
+				if op.Kind == tiers.OpSetData && got.Version != 1 {
+					t.Errorf("version = %d, want 1", got.Version)
+				}
+				theirs.Version = got.Version
+				_, err = tiers.Do(t.Context(), c, tiers.Txn{Ops: []tiers.Op{theirs}})
+				if !errors.Is(err, tiers.ErrBadVersion) {
+					t.Errorf("a write that relies on version %d: %v", got.Version, err)
+				}
+			})
+		})
+	}
+}
+
+func TestWriteOvertakenByReattachIsResent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newTestCluster(t, 3, memtier.Options{})
+		h.refused = true
+		c := h.client()
+		l, err := c.Sessions().Open(t.Context(), 10*time.Second, func(error) {})
+		if err != nil {
+			t.Fatal(err)
+		}
+		h.net.SetDelay(10*time.Millisecond, 10*time.Millisecond)
+		p := c.Submit(t.Context(), tiers.Txn{
+			Session: l.ID, Request: 1, Ops: []tiers.Op{create("/x", tiers.Ephemeral)},
+		})
+		<-time.After(5 * time.Millisecond) // it is on its way
+		host, _, _ := net.SplitHostPort(h.addrs[c.Member()[1]-'1'])
+		h.net.Down(host)
+		if r, err := p.Wait(t.Context()); err != nil || r.Results[0].Path != "/x" {
+			t.Errorf("%+v, %v", r, err)
+		}
+	})
+}
+
+// A resent read must not show the effect of a write that followed it.
+func TestReadsAheadOfSettledWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newTestCluster(t, 3, memtier.Options{})
+		c := h.client()
+		l, err := c.Sessions().Open(t.Context(), 10*time.Second, func(error) {})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, path := range []string{"/x", "/y"} {
+			txn := tiers.Txn{Session: l.ID, Ops: []tiers.Op{create(path, tiers.Persistent)}}
+			if _, err := tiers.Do(t.Context(), c, txn); err != nil {
+				t.Fatal(err)
+			}
+		}
+		h.net.SetDelay(10*time.Millisecond, 10*time.Millisecond)
+		read := func(path string) *tiers.Pending {
+			q := tiers.Query{Path: path, Want: tiers.WantData, Session: l.ID}
+			return c.Follow(t.Context(), q, nil)
+		}
+		x, y := read("/x"), read("/y")
+		written := c.Submit(t.Context(), tiers.Txn{Session: l.ID, Ops: []tiers.Op{{
+			Kind: tiers.OpSetData, Path: "/x", Data: []byte("new"), Version: 0,
+		}}})
+		behind := read("/x")
+		<-time.After(15 * time.Millisecond) // the answers are on their way
+		host, _, _ := net.SplitHostPort(h.addrs[c.Member()[1]-'1'])
+		h.net.Down(host)
+		if r, err := x.Wait(t.Context()); !errors.Is(err, tiers.ErrUnavailable) {
+			t.Errorf("ahead of the write: %q, %v", r.View.Data, err)
+		}
+		if _, err := y.Wait(t.Context()); err != nil {
+			t.Errorf("of another znode: %v", err)
+		}
+		if _, err := written.Wait(t.Context()); err != nil {
+			t.Errorf("the write: %v", err)
+		}
+		if r, err := behind.Wait(t.Context()); err != nil || string(r.View.Data) != "new" {
+			t.Errorf("behind the write: %q, %v", r.View.Data, err)
+		}
+	})
+}
+
+func TestWritesAreSettledConcurrently(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newTestCluster(t, 3, memtier.Options{})
+		h.outcomeDelay = 3 * time.Millisecond
+		c := h.client()
+		var answers []*tiers.Pending
+		const sessions, writes = 300, 300
+		var leases []tiers.Lease
+		for range sessions {
+			l, err := c.Sessions().Open(t.Context(), 10*time.Second, func(error) {})
+			if err != nil {
+				t.Fatal(err)
+			}
+			leases = append(leases, l)
+		}
+		h.net.SetDelay(10*time.Millisecond, 10*time.Millisecond)
+		submit := func(l *tiers.Lease) {
+			answers = append(answers, c.Submit(t.Context(), tiers.Txn{
+				Session: l.ID, Ops: []tiers.Op{create("/x-", tiers.PersistentSequential)},
+			}))
+		}
+		for i := range leases {
+			submit(&leases[i])
+		}
+		for range writes {
+			submit(&leases[0])
+		}
+		<-time.After(15 * time.Millisecond) // the answers are on their way
+		host, _, _ := net.SplitHostPort(h.addrs[c.Member()[1]-'1'])
+		h.net.Down(host)
+		begun := time.Now()
+		for _, p := range answers {
+			if _, err := p.Wait(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if took := time.Since(begun); took > 500*time.Millisecond {
+			t.Errorf("it took %v", took)
+		}
+		v, err := c.Read(t.Context(), tiers.Query{Path: "/", Want: tiers.WantChildren})
+		if err != nil || len(v.Children) != sessions+writes+1 { // and /zookeeper
+			t.Errorf("%d znodes, %v", len(v.Children), err)
+		}
+	})
+}

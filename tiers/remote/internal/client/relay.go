@@ -1,0 +1,164 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+// A relay forwards a client's member connection without reading it. The relay also has feeds and a
+// cache of its own, so the client opens a second connection to the relay itself and requests feeds
+// there first. The client trusts a relay only for feeds and chunks, and for routes if it knows none
+// and no member is reachable; see relayfallback.go.
+
+// relayProbeInterval is the mean interval at which a client that bypasses its relays probes them.
+const relayProbeInterval = time.Minute
+
+var (
+	errRoutes    = fmt.Errorf("%w: it knows other routes than the members", tiers.ErrUnavailable)
+	errRelayBack = errors.New("a relay can be reached again")
+)
+
+// connector selects and dials members, and maintains the connection to a relay.
+type connector struct {
+	c         *Client // constant
+	hasRelays bool    // Config.Members are relays; guarded by dispatcher.mu
+
+	// Owned by Client.run:
+	partitioned []string       // relays that reached no member in the last round
+	fallback    *relayFallback // nil until first used
+}
+
+// hasRelay reports whether w arrived through a relay that the client can dial for feeds.
+func (cn *connector) hasRelay(w *protocol.Welcome) bool {
+	return w.Relayed && cn.c.cfg.DialRelay != nil
+}
+
+// relayed reports whether the client uses a relay, or is configured to.
+func (cn *connector) relayed() bool {
+	cn.c.rpc.mu.Lock()
+	defer cn.c.rpc.mu.Unlock()
+	return cn.hasRelays || cn.c.rpc.relay != nil || cn.c.rpc.dialingRelay
+}
+
+// useRelay reads feeds from the relay that l passes through. When either connection closes, it
+// closes the other. Requests that a relay may answer wait until it is connected. ctx must end with
+// l.
+func (cn *connector) useRelay(ctx context.Context, l *protocol.Link, w *protocol.Welcome) {
+	c := cn.c
+	d := cn.dial(ctx, l.Addr, c.cfg.DialRelay)
+	if d.err != nil {
+		if ctx.Err() == nil {
+			c.log.Warn("the relay does not feed this agent from its memory: members do", "relay",
+				l.Addr, "err", d.err)
+		}
+		c.rpc.setRelay(nil)
+		return
+	}
+	err := errRoutes
+	if sameTrees(decodeRoutes(d.welcome.Paths), decodeRoutes(w.Paths)) {
+		err = cn.serveRelay(ctx, &d)
+	}
+	d.link.Fail(err)
+	d.link.Wait()
+	l.Fail(fmt.Errorf("the relay: %w", err))
+}
+
+// serveRelay uses a relay connection until it closes or ctx is done, and returns the cause.
+func (cn *connector) serveRelay(ctx context.Context, d *dialResult) error {
+	s := &feedTable{relayLink: d.link}
+	s.init()
+	s.noQuorum.Store(d.welcome.Cut)
+	stop := context.AfterFunc(ctx, func() { d.link.Fail(errUnused) })
+	defer stop()
+	cn.c.rpc.setRelay(s)
+	defer cn.c.rpc.detachRelay(s)
+	var work sync.WaitGroup
+	defer work.Wait()
+	work.Go(func() { s.syncClock(cn.c, d.link) })
+	err := cn.receiveFromRelay(s)
+	d.link.Fail(err)
+	return err
+}
+
+// receiveFromRelay handles frames from a relay until the connection closes, and returns the cause.
+// It accepts responses only to requests that were sent to the relay.
+func (cn *connector) receiveFromRelay(s *feedTable) error {
+	c := cn.c
+	for {
+		f, err := s.relayLink.Read()
+		if err != nil {
+			return err
+		}
+		switch f.Kind {
+		case protocol.KindResponse:
+			c.rpc.mu.Lock()
+			x := c.rpc.calls[f.Number]
+			if x != nil && x.link != s.relayLink {
+				c.rpc.mu.Unlock()
+				return fmt.Errorf("%w: the relay answers for a member", protocol.ErrFrame)
+			}
+			delete(c.rpc.calls, f.Number)
+			c.rpc.mu.Unlock()
+			if x != nil {
+				x.done(f.Body, nil)
+			}
+		case protocol.KindBatch, protocol.KindFeedEnded:
+			if err := s.handleFrame(f); err != nil {
+				return err
+			}
+		case protocol.KindTopology: // only members are trusted for addresses
+			var w protocol.Topology
+			if err := wire.Unmarshal(f.Body, &w); err != nil {
+				return err
+			}
+			s.noQuorum.Store(w.Cut)
+		case protocol.KindRoutes: // not applied, but they must match the member's
+			if _, err := c.routes.decodeUpdate(f.Body); err != nil {
+				return err
+			}
+		default: // sent by a later release
+		}
+	}
+}
+
+// recordPath records whether the configured addresses are relays, and reports whether l bypasses
+// them.
+func (cn *connector) recordPath(l *protocol.Link, w *protocol.Welcome) (fled bool) {
+	c := cn.c
+	c.rpc.mu.Lock()
+	defer c.rpc.mu.Unlock()
+	if slices.Contains(c.cfg.Members, l.Addr) {
+		cn.hasRelays = w.Relayed
+		return false
+	}
+	return cn.hasRelays
+}
+
+// probeRelays closes the direct member connection l once a relay is reachable again. ctx must end
+// with l.
+func (cn *connector) probeRelays(ctx context.Context, l *protocol.Link) {
+	c := cn.c
+	for {
+		select {
+		case <-time.After(relayProbeInterval/2 + rand.N(relayProbeInterval)):
+		case <-ctx.Done():
+			return
+		}
+		d := cn.dial(ctx, c.cfg.Members[rand.IntN(len(c.cfg.Members))], c.cfg.Dial)
+		if d.err != nil {
+			continue
+		}
+		if d.link.Fail(errUnused); d.welcome.Relayed {
+			l.Fail(errRelayBack)
+		}
+	}
+}

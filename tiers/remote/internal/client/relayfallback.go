@@ -1,0 +1,93 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+// relayFallback is a goroutine that reads feeds from a relay's cache while no member is reachable.
+type relayFallback struct {
+	cancel context.CancelFunc
+	done   chan struct{} // closed when the goroutine exits
+}
+
+var errRelayUninitialized = fmt.Errorf("%w: it has not reached a member yet", tiers.ErrUnavailable)
+
+// startFallback connects to one of the relays that reached no member in the last round, unless a
+// fallback is running. Only Client.run calls it and stopFallback.
+func (cn *connector) startFallback() {
+	if len(cn.partitioned) == 0 || cn.c.cfg.DialRelay == nil {
+		return
+	}
+	if cn.fallback != nil {
+		select {
+		case <-cn.fallback.done:
+		default:
+			return
+		}
+	}
+	ctx, leave := context.WithCancel(cn.c.ctx)
+	r := &relayFallback{cancel: leave, done: make(chan struct{})}
+	relays := slices.Clone(cn.partitioned)
+	rand.Shuffle(len(relays), func(i, j int) { relays[i], relays[j] = relays[j], relays[i] })
+	cn.fallback = r
+	go func() { // joined by stopFallback
+		defer close(r.done)
+		defer leave()
+		for _, addr := range relays {
+			cn.runFallback(ctx, addr)
+		}
+	}()
+}
+
+// stopFallback stops the fallback, if any, and waits for it.
+func (cn *connector) stopFallback() {
+	if cn.fallback != nil {
+		cn.fallback.cancel()
+		<-cn.fallback.done
+	}
+}
+
+// runFallback reads feeds from the relay at addr until the connection closes or ctx is done.
+func (cn *connector) runFallback(ctx context.Context, addr string) {
+	c := cn.c
+	d := cn.dial(ctx, addr, c.cfg.DialRelay)
+	if d.err != nil {
+		c.log.Debug("a relay without a member does not feed this agent", "relay", addr, "err",
+			d.err)
+		return
+	}
+	err := cn.acceptRelay(d.welcome)
+	if err == nil {
+		c.log.Warn("no member can be reached: a relay answers from its memory", "relay", addr)
+		err = cn.serveRelay(ctx, &d)
+	}
+	c.log.Debug("a relay without a member feeds this agent no more", "relay", addr, "err", err)
+	d.link.Fail(err)
+	d.link.Wait()
+}
+
+// acceptRelay adopts the relay's routes and cluster if the client knows none. It fails if they
+// contradict what members reported.
+func (cn *connector) acceptRelay(w *protocol.Welcome) error {
+	c := cn.c
+	paths, known := decodeRoutes(w.Paths), c.routes.known()
+	if len(paths) == 0 {
+		return errRelayUninitialized
+	}
+	if len(known) > 0 && !sameTrees(known, paths) {
+		return errRoutes
+	}
+	if err := c.pin.accept(w.Cluster, nil); err != nil {
+		return err
+	}
+	if c.topology.setCluster(w.Cluster); len(known) == 0 {
+		c.routes.replace(paths)
+	}
+	return nil
+}

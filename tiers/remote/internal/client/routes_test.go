@@ -1,0 +1,53 @@
+package client
+
+import (
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
+)
+
+// Adding the route of tiers.OwnPath keeps the connection. Other route changes close it.
+func TestRouteUpdates(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newTestCluster(t, 1, memtier.Options{})
+		h.kill(0)
+		var bell atomic.Pointer[chan struct{}]
+		change := func(prefixes ...string) {
+			h.prefixes.Store(&prefixes)
+			next := make(chan struct{})
+			if old := bell.Swap(&next); old != nil {
+				close(*old)
+			}
+		}
+		change()
+		h.rerouted = func() <-chan struct{} { return *bell.Load() }
+		h.start(0)
+		c := h.client()
+		for _, step := range []struct {
+			prefixes   []string
+			reconnects int64
+		}{
+			{[]string{tiers.OwnPath}, 0},
+			{nil, 0},
+			{[]string{tiers.OwnPath, "/a"}, 1},
+			{[]string{"/a"}, 1},
+			{[]string{"/a", "/b"}, 2},
+		} {
+			change(step.prefixes...)
+			<-time.After(time.Second)
+			got, want := c.Prefixes(), append([]string{"/"}, step.prefixes...)
+			slices.Sort(got)
+			slices.Sort(want)
+			if n := c.Stats().Reconnects; !slices.Equal(got, want) || n != step.reconnects ||
+				c.Member() == "" {
+				t.Errorf("it knows %v, want %v; it has come again %d times, want %d", got, want, n,
+					step.reconnects)
+			}
+		}
+	})
+}

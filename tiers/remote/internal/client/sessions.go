@@ -1,0 +1,388 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/internal/requestid"
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+const (
+	// Heartbeats are batched for the shortest session timeout divided by heartbeatDivisor, within
+	// these bounds.
+	heartbeatDivisor                     = 100
+	minHeartbeatDelay, maxHeartbeatDelay = 20 * time.Millisecond, 100 * time.Millisecond
+	// ownSessionTimeout is the timeout of the session for writes that have none.
+	ownSessionTimeout = 30 * time.Second
+	// retryDelay is the delay before repeating a request that the member cannot decide yet.
+	retryDelay = 50 * time.Millisecond
+)
+
+// maxMoved limits the size of sessionTable.taken. The holders of these sessions have been notified.
+const maxMoved = 4096
+
+// sessionTable implements tiers.SafeSessions. It tracks the sessions that local holders have at the
+// member.
+type sessionTable struct {
+	c    *Client
+	wake chan struct{} // signals queued heartbeats to run; capacity 1
+
+	mu           sync.Mutex
+	byGrip       map[uint64]*heldSession          // by tiers.Lease.Grip; guarded by mu
+	byAttachment map[uint64]*heldSession          // at the current member; guarded by mu
+	byID         map[tiers.SessionID]*heldSession // latest holder of each; guarded by mu
+	// touched has the heartbeats to send: true for a new one, false for a retry. Guarded by mu.
+	touched map[tiers.SessionID]bool
+	// taken holds sessions that moved to another agent. If that agent uses the same member, the
+	// member would accept this client's writes as the new holder's. Guarded by mu.
+	taken map[tiers.SessionID]struct{}
+	// attaching counts the attach requests in flight for each session. Guarded by mu.
+	attaching map[tiers.SessionID]int
+	// timeouts counts holders by session timeout, of which there are few. Guarded by mu.
+	timeouts map[time.Duration]int
+}
+
+// heldSession is a session and its local holder. sessionTable.mu guards its fields.
+type heldSession struct {
+	lease      tiers.Lease // constant
+	attachment uint64      // at the current member
+	cut        func(error) // constant
+	holder     bool        // constant; false for the client's own session
+	counts     bool        // constant; it counts toward limits
+	leaseState
+	// tried is set while a reattach request is unanswered. late counts earlier such requests, which
+	// may still execute until lateEnds and take the session from this holder.
+	tried    bool
+	late     int
+	lateEnds time.Time
+	// unresolved is set while the member cannot determine whether the session is alive.
+	unresolved bool
+	xids       requestid.Sequence
+}
+
+func (t *sessionTable) init(c *Client) {
+	t.c, t.wake = c, make(chan struct{}, 1)
+	t.byGrip, t.byAttachment = make(map[uint64]*heldSession), make(map[uint64]*heldSession)
+	t.byID = make(map[tiers.SessionID]*heldSession)
+	t.touched = make(map[tiers.SessionID]bool)
+	t.taken = make(map[tiers.SessionID]struct{})
+	t.attaching = make(map[tiers.SessionID]int)
+	t.timeouts = make(map[time.Duration]int)
+}
+
+// Open opens a session at the member, waiting if rate limits require it.
+func (t *sessionTable) Open(
+	ctx context.Context, timeout time.Duration, cut func(error),
+) (tiers.Lease, error) {
+	q := protocol.Attach{Timeout: int64(timeout), Counts: !tiers.IsForClient(ctx)}
+	for p := (throttleBudget{left: tiers.MostHeld}); ; {
+		l, err := t.attach(ctx, protocol.KindOpen, nil, q, cut)
+		if err == nil {
+			return l, nil
+		}
+		if err = p.wait(ctx, err); err != nil {
+			return l, err
+		}
+	}
+}
+
+// Attach transfers a session to a new holder.
+func (t *sessionTable) Attach(
+	ctx context.Context, id tiers.SessionID, password []byte, timeout time.Duration,
+	cut func(error),
+) (tiers.Lease, error) {
+	return t.AttachSeen(ctx, 0, id, password, timeout, cut)
+}
+
+var _ tiers.SeenSessions = (*sessionTable)(nil)
+
+// AttachSeen implements tiers.SeenSessions. Every holder is assumed to have seen the client's zxid.
+func (t *sessionTable) AttachSeen(
+	ctx context.Context, seen tiers.Zxid, id tiers.SessionID, password []byte,
+	timeout time.Duration, cut func(error),
+) (tiers.Lease, error) {
+	q := protocol.Attach{
+		Session: int64(id), Password: password, Timeout: int64(timeout),
+		Seen: int64(max(seen, t.c.Zxid())), Counts: !tiers.IsForClient(ctx),
+	}
+	return t.attach(ctx, protocol.KindAttach, nil, q, cut)
+}
+
+// attach opens or attaches a session. If l is not nil, the request is bound to it.
+func (t *sessionTable) attach(
+	ctx context.Context, k protocol.Kind, l *protocol.Link, q protocol.Attach, cut func(error),
+) (tiers.Lease, error) {
+	type result struct {
+		lease tiers.Lease
+		err   error
+	}
+	ch := make(chan result, 1)
+	x := &call{kind: k, record: &q, link: l}
+	id := tiers.SessionID(q.Session) // 0 for a new session
+	t.countAttaching(id, 1)
+	x.done = func(body []byte, err error) {
+		defer t.countAttaching(id, -1)
+		var a protocol.AttachResponse
+		if err == nil {
+			err = wire.Unmarshal(body, &a)
+		}
+		if err == nil {
+			err = a.Err.Decode()
+		}
+		if err != nil {
+			ch <- result{err: sessionError(err)}
+			return
+		}
+		lease := tiers.Lease{
+			ID: tiers.SessionID(a.Session), Timeout: time.Duration(a.Timeout), Grip: x.number,
+		}
+		copy(lease.Password[:], a.Password)
+		h := &heldSession{lease: lease, attachment: x.number, cut: cut, holder: l == nil,
+			counts: q.Counts}
+		if k == protocol.KindAttach && x.resent {
+			h.recordLostAttempt()
+		}
+		h.leaseState = newLeaseState(k)
+		if k == protocol.KindAttach {
+			h.xids = requestid.Resumed()
+		}
+		t.add(h)
+		t.applyReport(lease.ID, x.sent, a.Safe)
+		ch <- result{lease: lease}
+	}
+	t.c.rpc.start(x)
+	var lost <-chan struct{} // nil if the request survives a failover
+	if l != nil {
+		lost = l.Done()
+	}
+	var why error
+	select {
+	case r := <-ch:
+		return r.lease, r.err
+	case <-ctx.Done():
+		why = context.Cause(ctx)
+	case <-lost:
+		why = l.Err()
+	}
+	t.c.inbox.put(func() { // runs after the response, if that has arrived
+		select {
+		case r := <-ch:
+			if r.err == nil {
+				t.Detach(r.lease)
+			}
+		default: // the session will expire
+		}
+	})
+	return tiers.Lease{}, sessionError(why)
+}
+
+func sessionError(err error) error {
+	if op := (*tiers.OpError)(nil); errors.As(err, &op) {
+		return err
+	}
+	return &tiers.OpError{Op: "session", Err: err}
+}
+
+// countAttaching adjusts the number of attach requests in flight for a session.
+func (t *sessionTable) countAttaching(id tiers.SessionID, n int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.attaching[id] += n; t.attaching[id] == 0 {
+		delete(t.attaching, id)
+	}
+}
+
+func (t *sessionTable) add(h *heldSession) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.byGrip[h.lease.Grip], t.byAttachment[h.attachment], t.byID[h.lease.ID] = h, h, h
+	delete(t.taken, h.lease.ID)
+	if h.holder {
+		t.timeouts[h.lease.Timeout]++
+	}
+}
+
+// hasMoved reports whether another agent has taken the session.
+func (t *sessionTable) hasMoved(id tiers.SessionID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	_, moved := t.taken[id]
+	return moved
+}
+
+// isUnresolved reports whether a locally held session could not be attached at the member yet.
+func (t *sessionTable) isUnresolved(id tiers.SessionID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	h := t.byID[id]
+	return h != nil && h.unresolved
+}
+
+// remove deletes h from the table. Callers hold mu.
+func (t *sessionTable) remove(h *heldSession) {
+	if h.holder && t.byGrip[h.lease.Grip] == h {
+		if t.timeouts[h.lease.Timeout]--; t.timeouts[h.lease.Timeout] == 0 {
+			delete(t.timeouts, h.lease.Timeout)
+		}
+	}
+	delete(t.byGrip, h.lease.Grip)
+	if t.byAttachment[h.attachment] == h {
+		delete(t.byAttachment, h.attachment)
+	}
+	if t.byID[h.lease.ID] == h {
+		delete(t.byID, h.lease.ID)
+	}
+}
+
+// release removes and returns the holder of l, or returns nil if it has lost the session.
+func (t *sessionTable) release(l tiers.Lease) *heldSession {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	h := t.byGrip[l.Grip]
+	if h == nil || h.lease.ID != l.ID {
+		return nil
+	}
+	t.remove(h)
+	return h
+}
+
+// handleLoss processes the member's notice that an attachment has ended.
+func (t *sessionTable) handleLoss(attachment uint64, why error) {
+	t.mu.Lock()
+	h := t.byAttachment[attachment]
+	if h != nil && errors.Is(why, tiers.ErrSessionMoved) && t.movedByOwnAttempt(h) {
+		h.late--
+		delete(t.byAttachment, attachment)
+		t.mu.Unlock()
+		t.reclaim(h)
+		return
+	}
+	if h != nil {
+		t.remove(h)
+		if errors.Is(why, tiers.ErrSessionMoved) && t.byID[h.lease.ID] == nil {
+			if len(t.taken) == maxMoved {
+				clear(t.taken)
+			}
+			t.taken[h.lease.ID] = struct{}{}
+		}
+	}
+	t.mu.Unlock()
+	if h != nil {
+		h.cut(why)
+	}
+}
+
+// Detach releases the session, which stays alive until its timeout.
+func (t *sessionTable) Detach(l tiers.Lease) {
+	if h := t.release(l); h != nil {
+		t.c.rpc.post(protocol.KindDetach, h.attachment)
+	}
+}
+
+// Close closes a session.
+func (t *sessionTable) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
+	h := t.release(l)
+	if h == nil {
+		return tiers.Completed(tiers.Receipt{}, sessionError(tiers.ErrSessionMoved))
+	}
+	p := new(tiers.Pending)
+	q := &protocol.CloseSession{Attachment: h.attachment, Lease: protocol.Attach{
+		Session: int64(l.ID), Password: l.Password[:], Timeout: int64(l.Timeout),
+	}}
+	t.c.rpc.start(&call{kind: protocol.KindClose, record: q, done: func(body []byte, err error) {
+		var a protocol.Response
+		if err == nil {
+			err = wire.Unmarshal(body, &a)
+		}
+		if err != nil {
+			p.Complete(tiers.Receipt{}, sessionError(err))
+			return
+		}
+		r, err := a.Decode()
+		if errors.Is(err, tiers.ErrSessionExpired) { // closed by an earlier attempt, or expired
+			err = nil
+		}
+		p.Complete(r, err)
+	}})
+	p.EndWith(ctx)
+	return p
+}
+
+// password returns the password of a locally held session, or nil.
+func (t *sessionTable) password(id tiers.SessionID) []byte {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if h := t.byID[id]; h != nil {
+		return h.lease.Password[:]
+	}
+	return nil
+}
+
+// noTimeout is longer than any session timeout.
+const noTimeout = time.Duration(1 << 62)
+
+// minTimeout returns the shortest timeout of the holders' sessions, or noTimeout if there are none.
+func (t *sessionTable) minTimeout() time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	least := noTimeout
+	for d := range t.timeouts {
+		least = min(least, d)
+	}
+	return least
+}
+
+// openOwn opens the session for writes that have none, which lets the next member determine their
+// outcome. Nothing else needs it, so a failure is only logged.
+func (t *sessionTable) openOwn(ctx context.Context, l *protocol.Link) {
+	t.c.rpc.mu.Lock()
+	has := t.c.rpc.ownSession != 0 || t.c.chunksOnly
+	t.c.rpc.mu.Unlock()
+	if has {
+		return
+	}
+	var id tiers.SessionID
+	lease, err := t.attach(ctx, protocol.KindOpen, l,
+		protocol.Attach{Timeout: int64(ownSessionTimeout)},
+		func(error) { t.forgetOwn(id) })
+	if err != nil {
+		t.c.log.Debug("no session for the client's own writes", "err", err)
+		return
+	}
+	t.c.rpc.mu.Lock()
+	id, t.c.rpc.ownSession = lease.ID, lease.ID
+	t.c.rpc.mu.Unlock()
+}
+
+// forgetOwn stops using the client's own session id after it has ended.
+func (t *sessionTable) forgetOwn(id tiers.SessionID) {
+	t.c.rpc.mu.Lock()
+	defer t.c.rpc.mu.Unlock()
+	if t.c.rpc.ownSession == id {
+		t.c.rpc.ownSession = 0
+	}
+}
+
+// closeOwn closes the client's own session, so that the member need not keep it until its timeout.
+// It does not wait for a connection.
+func (t *sessionTable) closeOwn() {
+	t.c.rpc.mu.Lock()
+	id, linked := t.c.rpc.ownSession, t.c.rpc.link != nil
+	t.c.rpc.ownSession = 0
+	t.c.rpc.mu.Unlock()
+	t.mu.Lock()
+	h := t.byID[id]
+	t.mu.Unlock()
+	if h == nil || !linked {
+		return
+	}
+	ctx, cancel := context.WithTimeout(t.c.ctx, closeTimeout)
+	defer cancel()
+	// If this fails, the session expires.
+	_, _ = t.Close(ctx, h.lease).Wait(ctx)
+}

@@ -1,0 +1,33 @@
+package client
+
+import (
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Stats holds a client's counters. See remote.Stats.
+type Stats struct {
+	Reconnects int64
+	Resent     int64
+	Watches    int
+}
+
+// Stats returns the current counters.
+func (c *Client) Stats() Stats {
+	c.rpc.mu.Lock()
+	s := Stats{Reconnects: max(0, c.rpc.connections-1), Resent: c.rpc.resent}
+	c.rpc.mu.Unlock()
+	c.watches.mu.Lock()
+	defer c.watches.mu.Unlock()
+	s.Watches = len(c.watches.byNumber)
+	return s
+}
+
+// WatchesOf returns the number of watches that w has at the member.
+func (c *Client) WatchesOf(w tiers.Watcher) int {
+	c.watches.mu.Lock()
+	defer c.watches.mu.Unlock()
+	if o := c.watches.watchers[w]; o != nil {
+		return len(o.live)
+	}
+	return 0
+}

@@ -1,0 +1,267 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+// maxTxn limits the size of a transaction in bytes, so that it fits in a frame.
+const maxTxn = protocol.MaxFrame - 1<<20
+
+// Contract returns the contract that the member reported for a path.
+func (c *Client) Contract(at string) tiers.Contract {
+	contract := contractAt(*c.routes.paths.Load(), at)
+	contract.Generation = c.adoption.generation.Load()
+	return contract
+}
+
+// Read sends q to the member, waiting if rate limits require it.
+func (c *Client) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	if q.IsPiece() {
+		if v, ok := c.chunks.get(ctx, c, q); ok {
+			return v, nil
+		}
+	}
+	for p := (throttleBudget{left: tiers.MostHeld}); ; {
+		q.Waits = p.left > 0
+		v, err := c.readOnce(ctx, q)
+		if err == nil {
+			return v, nil
+		}
+		if err = p.wait(ctx, err); err != nil {
+			return v, err
+		}
+	}
+}
+
+// throttleBudget is the time that a request may still wait for rate limits.
+type throttleBudget struct {
+	left    time.Duration
+	lastErr error // the previous throttling error, if any
+}
+
+// wait is like tiers.AskAgain, but attributes a timeout during a retry to the rate limit.
+func (p *throttleBudget) wait(ctx context.Context, err error) error {
+	if p.lastErr != nil && p.left > 0 && ctx.Err() != nil {
+		err = p.lastErr
+	}
+	p.lastErr = err
+	return tiers.AskAgain(ctx, err, &p.left)
+}
+
+func (c *Client) readOnce(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	if ctx.Err() != nil {
+		return tiers.View{}, readError(&q, context.Cause(ctx))
+	}
+	p := new(tiers.Pending)
+	n := c.sendQuery(protocol.KindRead, &q, 0, tiers.TraceOf(ctx), p)
+	select {
+	case <-p.Done():
+		r, err, _ := p.Result()
+		return r.View, err
+	case <-ctx.Done():
+		c.rpc.cancel(n)
+		return tiers.View{}, readError(&q, context.Cause(ctx))
+	}
+}
+
+func readError(q *tiers.Query, err error) error {
+	return &tiers.OpError{Op: "read", Path: q.Path, Err: err}
+}
+
+// sendQuery sends q, ordered after request number after if that is not 0, and completes p with the
+// response. It returns the request number.
+func (c *Client) sendQuery(
+	k protocol.Kind, q *tiers.Query, after uint64, trace string, p *tiers.Pending,
+) uint64 {
+	record := protocol.EncodeQuery(q)
+	record.After, record.Trace = after, trace
+	if at := c.Contract(q.Path); at.ReplicatedZxids && !at.Linearizable {
+		// This member may lag behind the previous one.
+		record.AtLeast = max(record.AtLeast, c.floor.Load())
+	}
+	var a *watchEntry
+	if q.Watch != nil {
+		a = c.watches.armForRead(q, &record.Watch)
+	}
+	x := &call{
+		kind: k, record: &record, pending: p, relayable: k == protocol.KindRead && q.IsPiece(),
+	}
+	x.done = func(body []byte, err error) {
+		var got protocol.Response
+		if err == nil {
+			err = wire.UnmarshalKept(body, &got)
+		}
+		if x.link != nil { // the request went to a relay
+			if err != nil || got.Err.Decode() != nil {
+				x = &call{kind: k, record: &record, done: x.done} // retry at the member
+				c.rpc.start(x)
+				return
+			}
+			got.View.Zxid, got.Zxid = 0, 0
+		}
+		if err != nil {
+			c.watches.confirm(a, false, false)
+			p.Complete(tiers.Receipt{}, readError(q, err))
+			return
+		}
+		if x.link == nil { // a relay's response has no zxid and is handled outside the inbox
+			c.advanceZxid(got.View.Zxid)
+		}
+		r, err := got.Decode()
+		if q.Watch != nil && a == nil { // it was already armed
+			r.View.Armed = err == nil
+		}
+		missing := errors.Is(err, tiers.ErrNoNode)
+		err = c.addTransitTime(q, x.sent, &r.View, err)
+		stale := errors.Is(err, tiers.ErrStale)
+		// A failed read adds no watch, but the member has already dropped the one that it replaces.
+		c.watches.confirm(a, r.View.Armed && (!stale || record.Watch.Replaces != 0), missing)
+		c.watches.share(a, &r.View.Stat)
+		if stale {
+			r.View = tiers.View{}
+		}
+		p.Complete(r, err)
+	}
+	return c.rpc.start(x)
+}
+
+// addTransitTime adds the round-trip time to the staleness that the member reported. It returns a
+// *tiers.StaleError if v then exceeds the bound of its route, and otherwise err.
+func (c *Client) addTransitTime(q *tiers.Query, asked time.Time, v *tiers.View, err error) error {
+	at := c.Contract(q.Path)
+	if v.Staleness == 0 && (at.Linearizable || q.Fresh) {
+		return err
+	}
+	v.Staleness += time.Since(asked)
+	known := err == nil || errors.Is(err, tiers.ErrNoNode)
+	if known && at.MaxStaleness > 0 && v.Staleness > at.MaxStaleness {
+		return &tiers.StaleError{
+			Path: q.Path, Staleness: v.Staleness, Bound: at.MaxStaleness, Known: true,
+		}
+	}
+	return err
+}
+
+// Follow implements tiers.Tier.
+func (c *Client) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
+	p := new(tiers.Pending)
+	behind := uint64(0)
+	if after != nil {
+		at := after.Place()
+		switch {
+		case at.Order == &c.rpc:
+			behind = at.Number
+		case !after.Answered():
+			return tiers.FollowAnswered(ctx, c, q, after)
+		}
+	}
+	n := c.sendQuery(protocol.KindFollow, &q, behind, tiers.TraceOf(ctx), p)
+	if ctx.Done() != nil {
+		p.EndWith(ctx)
+		if ctx.Err() != nil {
+			c.rpc.cancel(n)
+		}
+	}
+	return p
+}
+
+// Submit implements tiers.Tier.
+func (c *Client) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	refuse := func(err error) *tiers.Pending {
+		e := &tiers.OpError{Op: "txn", Err: err}
+		if len(txn.Ops) > 0 {
+			e.Op, e.Path = txn.Ops[0].Kind.String(), txn.Ops[0].Path
+		}
+		return tiers.Completed(
+			tiers.Receipt{Results: tiers.FailedResults(len(txn.Ops), 0, e)}, e,
+		)
+	}
+	size, data := 0, 0
+	for i := range txn.Ops {
+		data += len(txn.Ops[i].Data)
+		size += len(txn.Ops[i].Path) + 64 + 64*len(txn.Ops[i].ACL)
+	}
+	size += data
+	most := int(c.txnLimit.Load())
+	switch {
+	case ctx.Err() != nil:
+		return refuse(fmt.Errorf("%w: nothing was sent: %w", tiers.ErrUnavailable,
+			context.Cause(ctx)))
+	case size > maxTxn:
+		return refuse(&tiers.TooLargeError{Size: size, Limit: maxTxn})
+	case data > most && c.Contract(txn.Ops[0].Path).ReplicatedZxids:
+		return refuse(&tiers.TooLargeError{Size: data, Limit: most})
+	case txn.Session != 0 && c.sessions.hasMoved(txn.Session):
+		return refuse(tiers.ErrSessionMoved)
+	}
+	p := new(tiers.Pending)
+	w := &write{txn: txn, record: protocol.EncodeTxn(&txn), answer: p}
+	w.record.Trace = tiers.TraceOf(ctx)
+	c.rpc.start(c.newWriteCall(w, p))
+	p.EndWith(ctx)
+	return p
+}
+
+// newWriteCall returns the call that sends w. If placed is not nil, it receives the call's place.
+func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
+	x := &call{kind: protocol.KindSubmit, write: w, pending: placed}
+	x.done = func(body []byte, err error) {
+		var got protocol.Response
+		if err == nil {
+			err = wire.Unmarshal(body, &got)
+		}
+		if err != nil {
+			w.answer.Complete(tiers.Receipt{}, err)
+			return
+		}
+		c.advanceZxid(got.Zxid)
+		r, err := got.Decode()
+		if err != nil && len(r.Results) == 0 { // rejected before it was decoded
+			r.Results = tiers.FailedResults(len(w.txn.Ops), 0, err)
+		}
+		if w.session != w.txn.Session && isSessionLost(err) {
+			// The client's own session has ended and nothing was applied, so retry transparently.
+			c.sessions.forgetOwn(w.session)
+			c.rpc.start(c.newWriteCall(w, nil))
+			return
+		}
+		if isSessionLost(err) && c.sessions.isUnresolved(w.txn.Session) {
+			err = fmt.Errorf("%w: nothing was done: this member does not know the session, "+
+				"and has no majority to ask", tiers.ErrUnavailable)
+			r.Results = tiers.FailedResults(len(w.txn.Ops), 0, err)
+		}
+		c.sessions.applyReport(w.txn.Session, x.sent, got.Safe)
+		if w.maybeApplied && err != nil {
+			c.confirmResent(w, r, err)
+			return
+		}
+		w.answer.Complete(r, err)
+	}
+	return x
+}
+
+func isSessionLost(err error) bool {
+	return errors.Is(err, tiers.ErrSessionExpired) || errors.Is(err, tiers.ErrSessionMoved)
+}
+
+// AddWatch implements tiers.Tier.
+func (c *Client) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
+	return c.watches.AddWatch(path, scope, w)
+}
+
+// HasWatch implements tiers.Tier.
+func (c *Client) HasWatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
+	return c.watches.HasWatch(w, path, scope)
+}
+
+// Unwatch implements tiers.Tier.
+func (c *Client) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
+	return c.watches.Unwatch(w, path, scope)
+}

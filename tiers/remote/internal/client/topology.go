@@ -1,0 +1,74 @@
+package client
+
+import (
+	"net/netip"
+	"sync"
+
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+// topology is the client's knowledge of the cluster's members.
+type topology struct {
+	mu       sync.Mutex
+	members  []string // addresses; guarded by mu
+	noQuorum bool     // as last reported by the member; guarded by mu
+	cluster  string   // ID of the last verified peer, or empty; guarded by mu
+}
+
+// applyUpdate processes a protocol.Topology from the member.
+func (w *topology) applyUpdate(body []byte, pin *clusterPin) error {
+	var now protocol.Topology
+	if err := wire.Unmarshal(body, &now); err != nil {
+		return err
+	}
+	if err := pin.accept(now.Cluster, now.Members); err != nil {
+		return err
+	}
+	w.setMembers(now.Members, now.Cut)
+	w.setCluster(now.Cluster)
+	return nil
+}
+
+func (w *topology) setMembers(members []string, cut bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.members, w.noQuorum = members, cut
+}
+
+// setCluster records the cluster of a verified peer.
+func (w *topology) setCluster(cluster string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if cluster != "" {
+		w.cluster = cluster
+	}
+}
+
+// Whereabouts returns the last known cluster ID and member addresses. The caller must not modify
+// the slice.
+func (c *Client) Whereabouts() (cluster string, members []string) {
+	c.topology.mu.Lock()
+	defer c.topology.mu.Unlock()
+	return c.topology.cluster, c.topology.members
+}
+
+// Alone reports whether the current or last member, or the member that feeds the relay, last
+// reported that it has no quorum.
+func (c *Client) Alone() bool {
+	c.rpc.mu.Lock()
+	near := c.rpc.relay
+	c.rpc.mu.Unlock()
+	c.topology.mu.Lock()
+	defer c.topology.mu.Unlock()
+	return c.topology.noQuorum || near != nil && near.noQuorum.Load()
+}
+
+// ObservedAddr returns the address from which the last member saw the client connect: that of its
+// host or its relay. It is invalid if unknown.
+func (c *Client) ObservedAddr() netip.Addr {
+	if at := c.observedAddr.Load(); at != nil {
+		return *at
+	}
+	return netip.Addr{}
+}

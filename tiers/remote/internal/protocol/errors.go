@@ -1,0 +1,152 @@
+package protocol
+
+import (
+	"errors"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Failure is the wire form of an error. The zero value represents nil.
+type Failure struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Is       []int32  // indexes of the matching sentinels
+	Text     string   // the message, without Op and Path
+	Op, Path string   // from a *tiers.OpError
+	Detail   uint8    // the error type that the remaining fields describe
+	Texts    []string
+	Numbers  []int64
+	Write    WriteID
+}
+
+// Values of Failure.Detail. The comments list the contents of Texts, then Numbers.
+const (
+	detailContract uint8 = 1 // tier, path, what, hint
+	detailStale    uint8 = 2 // path; staleness, bound, known
+	detailSize     uint8 = 3 // size, limit
+	detailOutcome  uint8 = 4 // write
+	detailValue    uint8 = 5 // rule, key, reason; line
+	detailLimited  uint8 = 6 // limit; after
+)
+
+// sentinels maps wire numbers to the errors that keep their identity. The numbers never change.
+var sentinels = []error{
+	0: nil, 1: tiers.ErrNoNode, 2: tiers.ErrNodeExists, 3: tiers.ErrNotEmpty,
+	4: tiers.ErrBadVersion, 5: tiers.ErrNoAuth, 6: tiers.ErrInvalidACL, 7: tiers.ErrEphemeral,
+	8: tiers.ErrBadArguments, 9: tiers.ErrQuotaExceeded, 10: tiers.ErrTooLarge,
+	11: tiers.ErrNoWatcher, 12: tiers.ErrSessionExpired, 13: tiers.ErrSessionMoved,
+	14: tiers.ErrBadPassword, 15: tiers.ErrRolledBack, 16: tiers.ErrNotTried,
+	17: tiers.ErrUnavailable, 18: tiers.ErrNoSpace, 19: tiers.ErrUnknownOutcome,
+	20: tiers.ErrStale, 21: tiers.ErrContract, 22: tiers.ErrClosed, 23: tiers.ErrSealed,
+	24: tiers.ErrNoHistory, 25: tiers.ErrNoRevision, 26: tiers.ErrBadValue,
+}
+
+// peerError is an error that matches the same sentinels as the peer's original.
+type peerError struct {
+	text string
+	is   []error
+}
+
+func (e *peerError) Error() string { return e.text }
+
+func (e *peerError) Unwrap() []error { return e.is }
+
+// WithCause returns an error with the text of err that matches both err and cause.
+func WithCause(err, cause error) error {
+	return &peerError{text: err.Error(), is: []error{err, cause}}
+}
+
+// EncodeError returns the wire form of err, which may be nil.
+func EncodeError(err error) Failure {
+	if err == nil {
+		return Failure{}
+	}
+	f := Failure{Text: err.Error()}
+	if op := (*tiers.OpError)(nil); errors.As(err, &op) {
+		f.Op, f.Path, f.Text = op.Op, op.Path, op.Err.Error()
+	}
+	for i, e := range sentinels {
+		if e != nil && errors.Is(err, e) {
+			f.Is = append(f.Is, int32(i))
+		}
+	}
+	var (
+		contract *tiers.ContractError
+		stale    *tiers.StaleError
+		size     *tiers.TooLargeError
+		unknown  *tiers.UnknownOutcomeError
+		value    *tiers.ValueError
+		limited  *tiers.LimitedError
+	)
+	switch {
+	case errors.As(err, &contract):
+		f.Detail = detailContract
+		f.Texts = []string{contract.Tier, contract.Path, contract.What, contract.Hint}
+	case errors.As(err, &stale):
+		f.Detail, f.Texts = detailStale, []string{stale.Path}
+		f.Numbers = []int64{int64(stale.Staleness), int64(stale.Bound), 0}
+		if stale.Known {
+			f.Numbers[2] = 1
+		}
+	case errors.As(err, &size):
+		f.Detail, f.Numbers = detailSize, []int64{int64(size.Size), int64(size.Limit)}
+	case errors.As(err, &value):
+		f.Detail, f.Numbers = detailValue, []int64{int64(value.Line)}
+		f.Texts = []string{value.Rule, value.Key, value.Reason}
+	case errors.As(err, &limited):
+		f.Detail, f.Texts = detailLimited, []string{limited.Limit}
+		f.Numbers = []int64{int64(limited.After)}
+	case errors.As(err, &unknown):
+		f.Detail, f.Write, f.Text = detailOutcome, EncodeWriteID(unknown.Write),
+			unknown.Cause.Error()
+	}
+	return f
+}
+
+// Decode returns an error that is equivalent, for errors.Is and errors.As, to the encoded one.
+func (f *Failure) Decode() error {
+	if len(f.Is) == 0 && f.Text == "" && f.Op == "" {
+		return nil
+	}
+	err := f.decodeCause()
+	if f.Op != "" || f.Path != "" {
+		err = &tiers.OpError{Op: f.Op, Path: f.Path, Err: err}
+	}
+	return err
+}
+
+func (f *Failure) decodeCause() error {
+	// Fields that the peer omitted are zero.
+	texts, numbers := append(f.Texts, "", "", "", ""), append(f.Numbers, 0, 0, 0)
+	switch f.Detail {
+	case detailContract:
+		return &tiers.ContractError{Tier: texts[0], Path: texts[1], What: texts[2], Hint: texts[3]}
+	case detailStale:
+		return &tiers.StaleError{
+			Path: texts[0], Staleness: time.Duration(numbers[0]), Bound: time.Duration(numbers[1]),
+			Known: numbers[2] != 0,
+		}
+	case detailSize:
+		return &tiers.TooLargeError{Size: int(numbers[0]), Limit: int(numbers[1])}
+	case detailValue:
+		return &tiers.ValueError{Rule: texts[0], Key: texts[1], Reason: texts[2],
+			Line: int(numbers[0])}
+	case detailLimited:
+		return &tiers.LimitedError{Limit: texts[0], After: time.Duration(numbers[0])}
+	case detailOutcome:
+		return &tiers.UnknownOutcomeError{Cause: errors.New(f.Text), Write: f.Write.Decode()}
+	}
+	e := &peerError{text: f.Text}
+	for _, n := range f.Is {
+		if n > 0 && int(n) < len(sentinels) {
+			e.is = append(e.is, sentinels[n])
+		}
+	}
+	if len(e.is) == 1 && e.text == e.is[0].Error() {
+		return e.is[0]
+	}
+	return e
+}
+
+// ErrReconnect closes a connection so that the agent selects a member again.
+var ErrReconnect = errors.New("the member's routes or its majority have changed: connect again")

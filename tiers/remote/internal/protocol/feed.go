@@ -1,0 +1,116 @@
+package protocol
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// FeedQuery opens a feed. The request number identifies the feed.
+type FeedQuery struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Path     string
+	Caller   []Identity
+	From     []byte
+	Have     []byte // the sums of a tiers.Digest, 8 bytes each
+}
+
+// ClockResponse is the response to KindFeed and KindClock.
+type ClockResponse struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Err      Failure
+	Now      int64 // the server's clock: nanoseconds since an arbitrary origin
+}
+
+// Batch is the wire form of tiers.Batch. In a frame, Fresh follows it as a separate value on the
+// clock of ClockResponse.Now.
+type Batch struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Renewed  []uint32
+	RenewAll bool
+	Changes  []Change
+	Complete bool
+	At       []byte
+	Sum      uint64
+	Whole    bool
+}
+
+// Change is the wire form of tiers.Change.
+type Change struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Path     string
+	Deleted  bool
+	Stat     Stat
+	Data     []byte
+	ACL      []ACL // empty for tiers.OpenACL
+}
+
+// EncodeDigest returns the wire form of d.
+func EncodeDigest(d tiers.Digest) (b []byte) {
+	for _, sum := range d {
+		b = binary.BigEndian.AppendUint64(b, sum)
+	}
+	return b
+}
+
+// DecodeDigest is the inverse of EncodeDigest.
+func DecodeDigest(b []byte) tiers.Digest {
+	d := make(tiers.Digest, len(b)/8)
+	for i := range d {
+		d[i] = binary.BigEndian.Uint64(b[8*i:])
+	}
+	return d
+}
+
+// EncodeBatch encodes b except for Fresh. It returns nil if encoding fails.
+func EncodeBatch(b *tiers.Batch) []byte {
+	x := Batch{
+		Renewed: b.Renewed, RenewAll: b.RenewAll, Complete: b.Complete, At: b.At, Sum: b.Sum,
+		Whole: b.Whole, Changes: make([]Change, len(b.Changes)),
+	}
+	for i := range b.Changes {
+		c := &b.Changes[i]
+		x.Changes[i] = Change{
+			Path: c.Path, Deleted: c.Deleted, Stat: encodeStat(&c.Stat), Data: c.Data,
+		}
+		if !slices.Equal(c.ACL, tiers.OpenACL) {
+			x.Changes[i].ACL = EncodeACL(c.ACL)
+		}
+	}
+	body, err := wire.Append(nil, &x)
+	if err != nil {
+		return nil
+	}
+	return body
+}
+
+// Decode returns the tiers.Batch that x represents, without Fresh.
+func (x *Batch) Decode() *tiers.Batch {
+	b := &tiers.Batch{
+		Renewed: x.Renewed, RenewAll: x.RenewAll, Complete: x.Complete, At: x.At, Sum: x.Sum,
+		Whole: x.Whole, Changes: make([]tiers.Change, len(x.Changes)),
+	}
+	for i := range x.Changes {
+		c := &x.Changes[i]
+		b.Changes[i] = tiers.Change{Path: c.Path, Deleted: c.Deleted}
+		if c.Deleted {
+			continue
+		}
+		b.Changes[i].Stat, b.Changes[i].Data = c.Stat.Decode(), c.Data
+		if b.Changes[i].ACL = tiers.OpenACL; len(c.ACL) > 0 {
+			b.Changes[i].ACL = DecodeACL(c.ACL)
+		}
+	}
+	return b
+}
+
+// FeedWindow is how many unacknowledged bytes a feed may send. A feed that reaches it pauses, and
+// later sends only the latest state of each path.
+const FeedWindow = 1 << 20
+
+// IsQuiet reports whether b only confirms that nothing has changed.
+func IsQuiet(b *tiers.Batch) bool {
+	return b.Complete && !b.RenewAll && len(b.Renewed)+len(b.Changes) == 0
+}

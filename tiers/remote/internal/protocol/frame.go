@@ -1,0 +1,89 @@
+package protocol
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Kind is the type of a frame. The numbers never change.
+type Kind byte
+
+const (
+	KindHello     Kind = 1
+	KindRead      Kind = 2
+	KindFollow    Kind = 3
+	KindSubmit    Kind = 4
+	KindCancel    Kind = 5 // cancels the read with this number; no response
+	KindAddWatch  Kind = 6
+	KindUnwatch   Kind = 7 // no response
+	KindOpen      Kind = 8
+	KindAttach    Kind = 9
+	KindTouch     Kind = 10
+	KindDetach    Kind = 11 // no response
+	KindClose     Kind = 12
+	KindOutcome   Kind = 13
+	KindPing      Kind = 14 // answered immediately
+	KindFeed      Kind = 15
+	KindFeedClose Kind = 16 // no response
+	KindFeedAck   Kind = 17 // acknowledges a number of bytes of a feed; no response
+	KindClock     Kind = 18
+
+	KindResponse    Kind = 64
+	KindEvent       Kind = 65
+	KindSessionLost Kind = 66
+	// KindBatch and KindFeedEnded follow the response to KindFeed, and carry its number.
+	KindBatch     Kind = 67
+	KindFeedEnded Kind = 68
+	// KindTopology carries a Topology.
+	KindTopology Kind = 69
+	// KindRoutes carries the contracts of all routes, like Welcome.Paths.
+	KindRoutes Kind = 70
+)
+
+// Frame is a received message whose body has not been decoded.
+type Frame struct {
+	Kind     Kind
+	Number   uint64
+	Body     []byte
+	Oversize int // length of a body that exceeded Link.MaxBody and was discarded, or 0
+}
+
+// Message is an outgoing frame. It is encoded when it is written, so its values must not change
+// after it is queued.
+type Message struct {
+	Kind   Kind
+	Number uint64
+	Body   func() []any // called by the writer; nil if there are no records
+	Size   int          // estimated size in bytes, for the queue limit
+	// Encoded holds encoded records that precede those of Body.
+	Encoded []byte
+}
+
+// AppendMessage appends the frame of m to b. A response that exceeds MaxFrame is replaced by a
+// *tiers.TooLargeError; any other such message returns ErrFrame.
+func AppendMessage(b []byte, m *Message) ([]byte, error) {
+	begin := len(b)
+	b = append(binary.BigEndian.AppendUint32(b, 0), byte(m.Kind))
+	b = append(binary.BigEndian.AppendUint64(b, m.Number), m.Encoded...)
+	var err error
+	if m.Body != nil {
+		if b, err = wire.Append(b, m.Body()...); err != nil {
+			return b[:begin], err
+		}
+	}
+	if size := len(b) - begin - 4; size > MaxFrame {
+		b = b[:begin+4+HeaderSize]
+		if m.Kind != KindResponse {
+			return b[:begin], fmt.Errorf("%w: %d bytes", ErrFrame, size)
+		}
+		tooLarge := &tiers.TooLargeError{Size: size - HeaderSize, Limit: MaxFrame - HeaderSize}
+		if b, err = wire.Append(b, &Response{Err: EncodeError(tooLarge)}); err != nil {
+			return b[:begin], err
+		}
+	}
+	binary.BigEndian.PutUint32(b[begin:], uint32(len(b)-begin-4))
+	return b, nil
+}

@@ -1,0 +1,249 @@
+package protocol
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// HeaderSize is the size of a frame's kind and request number.
+	HeaderSize = 9
+	// MaxFrame limits the size of a frame. A transaction has at most 63 MiB.
+	MaxFrame = 64 << 20
+	// maxQueued limits the bytes queued on one link. A peer that reads more slowly is disconnected.
+	maxQueued = 128 << 20
+	// writeTimeout is the deadline for one write. At least half of it remains when a write starts.
+	writeTimeout = 20 * time.Second
+	// writeSize is the approximate number of bytes in one write.
+	writeSize = 256 << 10
+	// coalesceDelay is how long SendSoon waits for further messages.
+	coalesceDelay = 5 * time.Millisecond
+	// maxPooledOutput is the capacity above which a write buffer is not reused.
+	maxPooledOutput = 64 << 10
+)
+
+var (
+	// ErrFrame reports a protocol violation. It closes the connection.
+	ErrFrame = errors.New("malformed frame")
+	errSlow  = errors.New("the other side reads too slowly")
+)
+
+// Link is a framed connection with a send queue. Its methods are safe for concurrent use, except
+// for Read and Flush.
+type Link struct {
+	conn       net.Conn
+	Addr       string  // the dialed address; empty for an accepted connection
+	in         *reader // owned by the reading goroutine
+	MaxBody    int     // longest body that Read returns; owned by the reading goroutine
+	framesRead atomic.Uint64
+
+	writing       sync.WaitGroup // counts running calls of write
+	writeDeadline time.Time      // owned by write
+
+	mu           sync.Mutex
+	queue        []Message     // guarded by mu
+	size         int           // bytes in queue; guarded by mu
+	writerActive bool          // guarded by mu
+	flushPending bool          // writeDelayed is scheduled; guarded by mu
+	err          error         // guarded by mu
+	done         chan struct{} // closed by Fail
+}
+
+// NewLink returns a link over c whose idle read buffer has the given size.
+func NewLink(c net.Conn, buffer int) *Link {
+	return &Link{conn: c, in: newReader(c, buffer), MaxBody: MaxFrame, done: make(chan struct{})}
+}
+
+// Done returns a channel that is closed when the link fails.
+func (l *Link) Done() <-chan struct{} { return l.done }
+
+// FramesRead returns the number of frames received so far.
+func (l *Link) FramesRead() uint64 { return l.framesRead.Load() }
+
+// Send queues m without blocking. It does nothing once the link has failed.
+func (l *Link) Send(m Message) {
+	if l.enqueue(m, false) {
+		go l.write()
+	}
+}
+
+// SendSoon is like Send, but delays m briefly so that it shares a write with other messages.
+func (l *Link) SendSoon(m Message) { l.enqueue(m, true) }
+
+// SendInline is like Send, but writes on the calling goroutine if no writer is active. This saves a
+// goroutine wakeup, and may block until the peer reads.
+func (l *Link) SendInline(m Message) {
+	if l.enqueue(m, false) {
+		l.write()
+	}
+}
+
+// enqueue queues m and reports whether the caller must call write. If mayWait is set, it schedules
+// a delayed write instead.
+func (l *Link) enqueue(m Message, mayWait bool) (writes bool) {
+	l.mu.Lock()
+	if l.err != nil {
+		l.mu.Unlock()
+		return false
+	}
+	l.queue = append(l.queue, m)
+	l.size += m.Size + HeaderSize
+	slow := l.size > maxQueued
+	if !mayWait {
+		writes = l.claimWriter()
+	} else if !l.writerActive && !l.flushPending {
+		l.flushPending = true
+		time.AfterFunc(coalesceDelay, l.writeDelayed)
+	}
+	l.mu.Unlock()
+	if slow {
+		l.Fail(errSlow)
+	}
+	return writes
+}
+
+// claimWriter reports whether the caller has become the writer and must call write. Callers hold
+// mu.
+func (l *Link) claimWriter() bool {
+	if l.writerActive {
+		return false
+	}
+	l.writerActive = true
+	l.writing.Add(1)
+	return true
+}
+
+// writeDelayed writes the messages that SendSoon queued, unless they have been written.
+func (l *Link) writeDelayed() {
+	l.mu.Lock()
+	l.flushPending = false
+	writes := len(l.queue) > 0 && l.claimWriter()
+	l.mu.Unlock()
+	if writes {
+		l.write()
+	}
+}
+
+// Fail closes the connection and records err as the cause. Later calls do nothing.
+func (l *Link) Fail(err error) {
+	l.mu.Lock()
+	first := l.err == nil
+	if first {
+		l.err, l.queue = err, nil
+		close(l.done)
+	}
+	l.mu.Unlock()
+	if first {
+		l.conn.Close()
+	}
+}
+
+// Err returns the error passed to Fail, or nil while the link is open.
+func (l *Link) Err() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.err
+}
+
+var writeBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// write drains the queue and returns, so that an idle link has no writer goroutine.
+func (l *Link) write() {
+	defer l.writing.Done()
+	out := writeBuffers.Get().(*[]byte)
+	b := (*out)[:0]
+	defer func() {
+		if cap(b) <= maxPooledOutput {
+			*out = b[:0]
+			writeBuffers.Put(out)
+		}
+	}()
+	for {
+		l.mu.Lock()
+		queue := l.queue
+		l.queue, l.size = nil, 0
+		l.writerActive = len(queue) > 0
+		l.mu.Unlock()
+		if len(queue) == 0 {
+			return
+		}
+		for i := range queue {
+			var err error
+			if b, err = AppendMessage(b, &queue[i]); err == nil &&
+				(i == len(queue)-1 || len(b) >= writeSize) {
+				if err, b = l.Flush(b), b[:0]; cap(b) > 4*writeSize {
+					b = nil
+				}
+			}
+			if err != nil {
+				l.Fail(err)
+				break
+			}
+		}
+	}
+}
+
+// Wait blocks until the writer has exited.
+func (l *Link) Wait() { l.writing.Wait() }
+
+// Flush writes b directly. Outside this package, use it only while no message is queued.
+func (l *Link) Flush(b []byte) error {
+	if len(b) == 0 {
+		return nil
+	}
+	// Setting a deadline costs about as much as encoding an answer.
+	if now := time.Now(); l.writeDeadline.Sub(now) < writeTimeout/2 {
+		l.writeDeadline = now.Add(writeTimeout)
+		if err := l.conn.SetWriteDeadline(l.writeDeadline); err != nil {
+			return err
+		}
+	}
+	_, err := l.conn.Write(b)
+	return err
+}
+
+// Read returns the next frame. It returns ErrFrame for an invalid length.
+func (l *Link) Read() (Frame, error) {
+	head, err := l.in.next(4 + HeaderSize)
+	if err != nil {
+		return Frame{}, err
+	}
+	n := binary.BigEndian.Uint32(head)
+	if n < HeaderSize || n > MaxFrame {
+		return Frame{}, fmt.Errorf("%w: a length of %d", ErrFrame, n)
+	}
+	f := Frame{Kind: Kind(head[4]), Number: binary.BigEndian.Uint64(head[5:])}
+	if size := int(n) - HeaderSize; size <= l.MaxBody {
+		f.Body, err = readBody(l.in, size)
+	} else {
+		f.Oversize = size
+		_, err = io.CopyN(io.Discard, l.in, int64(size))
+	}
+	l.framesRead.Add(1)
+	return f, err
+}
+
+// readBody reads n bytes. It allocates in proportion to the data received, not to the claimed
+// length.
+func readBody(r io.Reader, n int) ([]byte, error) {
+	const step = 1 << 20
+	b := make([]byte, min(n, step))
+	for read := 0; ; {
+		m, err := io.ReadFull(r, b[read:])
+		if read += m; err != nil {
+			return nil, err
+		}
+		if read == n {
+			return b, nil
+		}
+		more := min(n-read, len(b))
+		b = slices.Grow(b, more)[:len(b)+more]
+	}
+}

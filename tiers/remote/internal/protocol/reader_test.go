@@ -1,0 +1,87 @@
+package protocol
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"testing"
+)
+
+// randomReader returns its data in reads of random sizes.
+type randomReader struct {
+	left []byte
+	r    *rand.Rand
+}
+
+func (c *randomReader) Read(b []byte) (int, error) {
+	if len(c.left) == 0 {
+		return 0, io.EOF
+	}
+	n := copy(b, c.left[:1+c.r.IntN(min(len(c.left), 1+c.r.IntN(4*busyBuffer)))])
+	c.left = c.left[n:]
+	return n, nil
+}
+
+func TestReaderPreservesStream(t *testing.T) {
+	for seed := range uint64(50) {
+		r := rand.New(rand.NewPCG(seed, 1))
+		sent := make([]byte, 300_000)
+		for i := range sent {
+			sent[i] = byte(r.Uint32())
+		}
+		in, got := newReader(&randomReader{sent, r}, ServerBuffer), []byte(nil)
+		for len(got) < len(sent) {
+			left := len(sent) - len(got)
+			head, err := in.next(min(13, left))
+			if err != nil {
+				t.Fatalf("seed %d, after %d bytes: %v", seed, len(got), err)
+			}
+			got = append(got, head...)
+			body := make([]byte, min(r.IntN(1+r.IntN(3*busyBuffer)), len(sent)-len(got)))
+			if _, err := io.ReadFull(in, body); err != nil {
+				t.Fatalf("seed %d, after %d bytes: %v", seed, len(got), err)
+			}
+			got = append(got, body...)
+		}
+		if !bytes.Equal(got, sent) {
+			t.Fatalf("seed %d: it is not what was sent", seed)
+		}
+		if _, err := in.next(1); !errors.Is(err, io.EOF) {
+			t.Errorf("seed %d, at the end: %v", seed, err)
+		}
+	}
+	in := newReader(bytes.NewReader([]byte("half")), ServerBuffer)
+	if _, err := in.next(13); !errors.Is(err, io.ErrUnexpectedEOF) {
+		t.Errorf("half a frame: %v", err)
+	}
+}
+
+// sizeRecorder records the buffer size of the latest Read.
+type sizeRecorder struct {
+	left []byte
+	room int
+}
+
+func (a *sizeRecorder) Read(b []byte) (int, error) {
+	a.room = len(b)
+	if len(a.left) == 0 {
+		return 0, io.EOF
+	}
+	n := copy(b, a.left)
+	a.left = a.left[n:]
+	return n, nil
+}
+
+func TestReaderReturnsToIdleBuffer(t *testing.T) {
+	from := &sizeRecorder{left: make([]byte, busyBuffer+1000)}
+	in := newReader(from, ServerBuffer)
+	for range (busyBuffer + 1000) / 8 {
+		if _, err := in.next(8); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := in.next(8); !errors.Is(err, io.EOF) || from.room != ServerBuffer {
+		t.Errorf("it waits with %d bytes: %v", from.room, err)
+	}
+}

@@ -1,0 +1,393 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/internal/requestid"
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+// agentConn is the server side of one agent connection.
+type agentConn struct {
+	cfg    *Config
+	tier   tiers.Tier // from Config.TierFor, or Config.Tier
+	link   *protocol.Link
+	auth   authorizer
+	quota  *quota
+	ctx    context.Context // canceled when the connection closes
+	cancel context.CancelFunc
+	work   sync.WaitGroup
+	feeds  feedTable
+
+	mu sync.Mutex
+	// pending holds unanswered transactions and Follows, and cancels the cancel functions of reads,
+	// by request number. Both are allocated on first use. Guarded by mu.
+	pending map[uint64]*tiers.Pending
+	cancels map[uint64]context.CancelFunc
+	watches map[uint64]*agentWatch     // by number; guarded by mu
+	live    int                        // confirmed watches; guarded by mu
+	leases  map[uint64]attachment      // by attachment; guarded by mu
+	counted int                        // leases that count toward limits; guarded by mu
+	held    map[tiers.SessionID]uint64 // the latest attachment of a session; guarded by mu
+}
+
+func newAgentConn(s *Server, l *protocol.Link, who Agent, a *quota) *agentConn {
+	ac := &agentConn{
+		cfg: &s.cfg, tier: s.cfg.Tier, link: l, auth: authorizer{agent: who}, quota: a,
+		watches: make(map[uint64]*agentWatch), leases: make(map[uint64]attachment),
+		held: make(map[tiers.SessionID]uint64),
+	}
+	ac.ctx, ac.cancel = context.WithCancel(s.ctx)
+	return ac
+}
+
+// run handles requests until the connection closes, releases the agent's watches and sessions, and
+// returns the cause.
+func (ac *agentConn) run() error {
+	var err error
+	for err == nil {
+		var f protocol.Frame
+		if f, err = ac.link.Read(); err == nil {
+			err = ac.handle(f, time.Now())
+		}
+	}
+	ac.link.Fail(err)
+	ac.cancel()
+	ac.mu.Lock()
+	watches, leases := ac.watches, ac.leases
+	ac.watches, ac.leases = nil, nil
+	ac.mu.Unlock()
+	if h, ok := ac.tier.(Throttler); ok {
+		h.Drop(0)
+	}
+	for _, w := range watches {
+		ac.tier.Unwatch(w, "", tiers.ScopeAny)
+	}
+	_ = ac.quota.addWatches(-len(watches)) // a decrease cannot fail
+	for _, l := range leases {
+		ac.detach(l.Lease)
+	}
+	ac.work.Wait()
+	ac.link.Wait()
+	return ac.link.Err()
+}
+
+// handle dispatches a request that arrived at the given time. It does not wait for the tier. An
+// error closes the connection.
+func (ac *agentConn) handle(f protocol.Frame, arrival time.Time) error {
+	if f.Oversize > 0 {
+		return ac.rejectOversize(f)
+	}
+	if ac.cfg.FeedsOnly {
+		switch f.Kind {
+		case protocol.KindFeed, protocol.KindFeedClose, protocol.KindFeedAck, protocol.KindClock,
+			protocol.KindPing:
+		case protocol.KindRead:
+			return ac.readChunk(f)
+		default:
+			ac.respondError(f.Number, errFeedsOnly)
+			return nil
+		}
+	}
+	switch f.Kind {
+	case protocol.KindRead, protocol.KindFollow:
+		return ac.read(f)
+	case protocol.KindSubmit:
+		return ac.submit(f, arrival)
+	case protocol.KindCancel:
+		ac.mu.Lock()
+		cancel := ac.cancels[f.Number]
+		ac.mu.Unlock()
+		if cancel != nil {
+			cancel()
+		}
+	case protocol.KindAddWatch:
+		return ac.addWatch(f)
+	case protocol.KindUnwatch:
+		ac.removeWatch(f.Number)
+	case protocol.KindOpen, protocol.KindAttach:
+		return ac.attach(f, arrival)
+	case protocol.KindTouch:
+		return ac.touch(f, arrival)
+	case protocol.KindDetach:
+		if l, ok := ac.removeAttachment(f.Number); ok {
+			ac.detach(l)
+		}
+	case protocol.KindClose:
+		return ac.closeSession(f)
+	case protocol.KindOutcome:
+		return ac.outcome(f)
+	case protocol.KindFeed, protocol.KindFeedClose, protocol.KindFeedAck, protocol.KindClock:
+		return ac.handleFeed(f)
+	case protocol.KindPing:
+		ac.link.Send(protocol.Message{Kind: protocol.KindResponse, Number: f.Number})
+	default:
+		// The agent runs a later release, and learns from the response.
+		ac.respondError(f.Number, fmt.Errorf("%w: this member does not know the request",
+			errors.ErrUnsupported))
+	}
+	return nil
+}
+
+var errFeedsOnly = fmt.Errorf("%w: a relay has feeds alone: ask a member", errors.ErrUnsupported)
+
+// respond queues the response to a request. record is called when the response is written.
+func (ac *agentConn) respond(call uint64, bytes int, record func() any) {
+	ac.link.Send(protocol.Message{
+		Kind: protocol.KindResponse, Number: call, Size: bytes,
+		Body: func() []any { return []any{record()} },
+	})
+}
+
+func (ac *agentConn) respondError(call uint64, err error) {
+	ac.respond(call, 100, func() any { return &protocol.Response{Err: protocol.EncodeError(err)} })
+}
+
+// reject responds with err, or returns err if it is a protocol violation.
+func (ac *agentConn) reject(call uint64, err error) error {
+	if errors.Is(err, protocol.ErrFrame) {
+		return err
+	}
+	ac.respondError(call, err)
+	return nil
+}
+
+// rejectOversize handles a frame whose body was discarded. Only a transaction may be that large.
+func (ac *agentConn) rejectOversize(f protocol.Frame) error {
+	if f.Kind != protocol.KindSubmit {
+		return fmt.Errorf("%w: a length of %d", protocol.ErrFrame, f.Oversize)
+	}
+	ac.respondError(f.Number, &tiers.TooLargeError{Size: f.Oversize, Limit: ac.link.MaxBody})
+	return nil
+}
+
+// admit waits until the agent's quota has capacity for the request. It fails if the connection
+// closes first.
+func (ac *agentConn) admit(f *protocol.Frame) error {
+	if !ac.quota.acquire(len(f.Body), ac.link.Done()) {
+		return ac.link.Err()
+	}
+	return nil
+}
+
+// finish returns the quota that admit took.
+func (ac *agentConn) finish(f *protocol.Frame) { ac.quota.release(len(f.Body)) }
+
+func (ac *agentConn) read(f protocol.Frame) error {
+	var q protocol.Query
+	if err := wire.Unmarshal(f.Body, &q); err != nil {
+		return err
+	}
+	who, _, err := ac.auth.callers(q.Caller)
+	asked := q.Decode(who)
+	if err == nil {
+		err = ac.checkSession(asked.Session)
+	}
+	if err != nil {
+		ac.respondError(f.Number, err)
+		return nil
+	}
+	if err := ac.admit(&f); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(withTrace(ac.ctx, q.Trace))
+	w, err := ac.registerWatch(&q.Watch)
+	if err != nil {
+		cancel()
+		ac.finish(&f)
+		return ac.reject(f.Number, err)
+	}
+	if w != nil {
+		asked.Watch = w.spec(&q.Watch)
+	}
+	done := func(r tiers.Receipt, err error) {
+		cancel()
+		ac.confirmWatch(w, &q.Watch, r.View.Armed)
+		ac.respond(f.Number, protocol.ViewSize(&r.View), func() any {
+			a := protocol.EncodeResponse(&r, err)
+			return &a
+		})
+		ac.finish(&f)
+	}
+	ac.mu.Lock()
+	after := ac.pending[q.After]
+	if ac.cancels == nil {
+		ac.cancels = make(map[uint64]context.CancelFunc)
+	}
+	ac.cancels[f.Number] = cancel
+	ac.mu.Unlock()
+	forget := func() {
+		ac.mu.Lock()
+		delete(ac.cancels, f.Number)
+		delete(ac.pending, f.Number)
+		ac.mu.Unlock()
+	}
+	if f.Kind == protocol.KindRead {
+		ac.work.Go(func() {
+			v, err := ac.tier.Read(ctx, asked)
+			forget()
+			done(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
+		})
+		return nil
+	}
+	p := ac.tier.Follow(ctx, asked, after)
+	ac.trackPending(f.Number, p)
+	p.Then(func(r tiers.Receipt, err error) {
+		forget()
+		done(r, err)
+	})
+	return nil
+}
+
+// readChunk handles a read at a relay, which serves only chunks of large values.
+func (ac *agentConn) readChunk(f protocol.Frame) error {
+	var q protocol.Query
+	if err := wire.Unmarshal(f.Body, &q); err != nil {
+		return err
+	}
+	if asked := q.Decode(nil); ac.cfg.Piece == nil || !asked.IsPiece() {
+		ac.respondError(f.Number, errFeedsOnly)
+		return nil
+	}
+	if err := ac.admit(&f); err != nil {
+		return err
+	}
+	ac.work.Go(func() {
+		defer ac.finish(&f)
+		v, err := ac.cfg.Piece(ac.ctx, q.Path)
+		ac.respond(f.Number, protocol.ViewSize(&v), func() any {
+			a := protocol.EncodeResponse(&tiers.Receipt{View: v}, err)
+			return &a
+		})
+	})
+	return nil
+}
+
+// trackPending records p until it completes, so that a Follow can be ordered after it.
+func (ac *agentConn) trackPending(call uint64, p *tiers.Pending) {
+	if !p.Answered() {
+		ac.mu.Lock()
+		if ac.pending == nil {
+			ac.pending = make(map[uint64]*tiers.Pending)
+		}
+		ac.pending[call] = p
+		ac.mu.Unlock()
+	}
+}
+
+func (ac *agentConn) submit(f protocol.Frame, arrival time.Time) error {
+	var t protocol.Txn
+	if err := wire.Unmarshal(f.Body, &t); err != nil {
+		return err
+	}
+	who, clients, err := ac.auth.callers(t.Caller)
+	asked := t.Decode(who)
+	if len(who) == 0 && ac.auth.agent.Name != "" {
+		asked.Caller = []tiers.Identity{tiers.Tag(ac.auth.agent.Name)}
+	}
+	if len(who) == 0 && len(t.Caller) > 0 {
+		// The agent dropped its identities. An empty caller would pass for an in-process one.
+		asked.Caller = append(asked.Caller, tiers.Anyone)
+	}
+	if err == nil {
+		ac.auth.expandAuthACLs(asked.Ops, who, clients)
+		err = ac.checkSession(asked.Session)
+	}
+	for i := range asked.Ops {
+		if k := asked.Ops[i].Kind; k == tiers.OpOpenSession || k == tiers.OpCloseSession {
+			err = &tiers.OpError{Op: k.String(), Err: tiers.ErrBadArguments}
+		}
+	}
+	if err != nil {
+		r := tiers.Receipt{Results: tiers.FailedResults(len(asked.Ops), 0, err)}
+		ac.respond(f.Number, 100, func() any {
+			a := protocol.EncodeResponse(&r, err)
+			return &a
+		})
+		return nil
+	}
+	if err := ac.admit(&f); err != nil {
+		return err
+	}
+	p := ac.tier.Submit(withTrace(context.WithoutCancel(ac.ctx), t.Trace), asked)
+	ac.trackPending(f.Number, p)
+	p.Then(func(r tiers.Receipt, err error) {
+		ac.mu.Lock()
+		delete(ac.pending, f.Number)
+		ac.mu.Unlock()
+		ac.respond(f.Number, 200*(1+len(r.Results)), func() any {
+			a := protocol.EncodeResponse(&r, err)
+			a.Safe = ac.leaseReport(asked.Session, arrival)
+			return &a
+		})
+		ac.finish(&f)
+	})
+	return nil
+}
+
+// withTrace adds the request's parent span, if any, to ctx.
+func withTrace(ctx context.Context, parent string) context.Context {
+	if parent == "" {
+		return ctx
+	}
+	return tiers.WithTrace(ctx, parent)
+}
+
+func (ac *agentConn) outcome(f protocol.Frame) error {
+	var q protocol.OutcomeQuery
+	if err := wire.Unmarshal(f.Body, &q); err != nil {
+		return err
+	}
+	if err := ac.checkOutcomeQuery(&q); err != nil {
+		ac.respond(f.Number, 100, func() any {
+			return &protocol.Outcome{Err: protocol.EncodeError(err)}
+		})
+		return nil
+	}
+	if err := ac.admit(&f); err != nil {
+		return err
+	}
+	ac.work.Go(func() {
+		defer ac.finish(&f)
+		var sent time.Time
+		if q.Sent != 0 {
+			sent = time.UnixMilli(q.Sent)
+		}
+		o, err := ac.cfg.Outcome(
+			ac.ctx, tiers.SessionID(q.Session), tiers.RequestID(q.Request), sent, q.Settle,
+		)
+		if ac.mayBeEarlierWrite(&q, &o) {
+			o = tiers.Outcome{Fate: tiers.FateAmbiguous}
+		}
+		ac.respond(f.Number, 200, func() any {
+			return &protocol.Outcome{
+				Err: protocol.EncodeError(err), Fate: uint8(o.Fate),
+				Write: protocol.EncodeWriteID(o.Write),
+				Zxid:  int64(o.Zxid), Path: o.Path, Op: int32(o.Op),
+				Why:     protocol.EncodeError(o.Err),
+				Version: o.Version,
+			}
+		})
+	})
+	return nil
+}
+
+// mayBeEarlierWrite protects agents of 0.2.0, which settle a ZooKeeper client's write by its plain
+// xid. If the agent had seen the zxid of o before it failed over, o may be the outcome of a write
+// that was acknowledged on the client's previous connection.
+func (ac *agentConn) mayBeEarlierWrite(q *protocol.OutcomeQuery, o *tiers.Outcome) bool {
+	decided := o.Fate == tiers.FateApplied || o.Fate == tiers.FateFailed
+	if !decided || !requestid.IsXid(tiers.RequestID(q.Request)) {
+		return false
+	}
+	ac.mu.Lock()
+	defer ac.mu.Unlock()
+	l, held := ac.leases[ac.held[tiers.SessionID(q.Session)]]
+	return held && !l.counts && o.Zxid <= l.seen
+}

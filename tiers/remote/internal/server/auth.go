@@ -1,0 +1,176 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+const (
+	// maxCallers limits the identities of one request.
+	maxCallers = 1 << 10
+	// maxClaimed bounds the digests that are recorded for a connection. See authorizer.mayOmit.
+	maxClaimed = 1 << 16
+)
+
+// authorizer decides what one agent may see and do. It is safe for concurrent use.
+type authorizer struct {
+	agent Agent // constant
+
+	mu sync.Mutex
+	// claimed holds the digests that an untrusted agent has presented. Guarded by mu.
+	claimed map[tiers.Identity]struct{}
+	// overflowed is set once a digest did not fit in claimed. Guarded by mu.
+	overflowed bool
+}
+
+var errTooManyDigests = fmt.Errorf("cannot filter watch events: the agent has presented more "+
+	"than %d digest credentials on this connection and must reconnect", maxClaimed)
+
+var errCallers = fmt.Errorf("%w: a request has at most %d identities", tiers.ErrBadArguments,
+	maxCallers)
+
+// callers returns the identities of a request. all holds those of the agent, the client identities
+// that it may assert, and tags; clients holds only the client identities. Both are empty for a
+// request that claims only tiers.Anyone. Too many claims return tiers.ErrBadArguments.
+func (r *authorizer) callers(
+	claims []protocol.Identity,
+) (all, clients []tiers.Identity, err error) {
+	if len(claims) == 1 && claims[0].Scheme == tiers.Anyone.Scheme &&
+		claims[0].ID == tiers.Anyone.ID {
+		return nil, nil, nil
+	}
+	if len(claims) > maxCallers {
+		return nil, nil, errCallers
+	}
+	var tags []tiers.Identity // tags grant no permissions
+	for _, id := range claims {
+		if id.Scheme == tiers.Tag("").Scheme {
+			tags = append(tags, tiers.Tag(id.ID))
+		} else if r.agent.Trusted || id.Scheme == "digest" {
+			clients = append(clients, tiers.Identity{Scheme: id.Scheme, ID: id.ID})
+		}
+	}
+	if !r.agent.Trusted && len(clients) > 0 {
+		r.mu.Lock()
+		if r.claimed == nil {
+			r.claimed = make(map[tiers.Identity]struct{})
+		}
+		for _, id := range clients {
+			if len(r.claimed) < maxClaimed {
+				r.claimed[id] = struct{}{}
+			} else if _, ok := r.claimed[id]; !ok {
+				r.overflowed = true
+			}
+		}
+		r.mu.Unlock()
+	}
+	return slices.Concat(r.agent.Identities, clients, tags), clients, nil
+}
+
+// expandAuthACLs replaces the "auth" scheme in the ACLs of ops. It stands for the client's
+// credentials if there are any, rather than the agent's, which all its clients share.
+func (r *authorizer) expandAuthACLs(ops []tiers.Op, all, clients []tiers.Identity) {
+	if len(clients) == 0 {
+		clients = all
+	}
+	for i := range ops {
+		list := ops[i].ACL
+		auth := func(e tiers.ACL) bool { return e.Who.Scheme == "auth" }
+		if !slices.ContainsFunc(list, auth) {
+			continue
+		}
+		var whole []tiers.ACL
+		for _, e := range list {
+			switch {
+			case len(whole) > tiers.MaxACL:
+			case !auth(e) || r.agent.Trusted:
+				whole = append(whole, e)
+			default:
+				for _, who := range clients {
+					if who.Scheme != "ip" {
+						whole = append(whole, tiers.ACL{Perms: e.Perms, Who: who})
+					}
+				}
+			}
+		}
+		ops[i].ACL = whole
+	}
+}
+
+// visibleACL returns the entries of list that let the agent's clients read a znode, or nil if all
+// of them may. It returns false if none may. Other digests must stay secret, because knowing a
+// digest suffices to assert it.
+func (r *authorizer) visibleACL(list []tiers.ACL) ([]tiers.ACL, bool) {
+	if r.agent.Trusted || len(list) == 0 {
+		return list, true
+	}
+	var part []tiers.ACL
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, e := range list {
+		if e.Perms&tiers.PermRead == 0 {
+			continue
+		}
+		if e.Who.Admits(r.agent.Identities) {
+			return nil, true
+		}
+		if _, ok := r.claimed[e.Who]; ok {
+			part = append(part, e)
+		}
+	}
+	return part, len(part) > 0
+}
+
+// mayOmit reports whether visibleACL may omit an entry of list whose digest the agent has
+// presented. The connection must then be closed: on the next one, the agent recovers its watches
+// and presents only the digests that are still in use.
+func (r *authorizer) mayOmit(list []tiers.ACL) (omits bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.overflowed {
+		return false
+	}
+	for _, e := range list {
+		if e.Perms&tiers.PermRead == 0 {
+			continue
+		}
+		if e.Who.Admits(r.agent.Identities) {
+			return false
+		}
+		_, known := r.claimed[e.Who]
+		omits = omits || !known && e.Who.Scheme == "digest"
+	}
+	return omits
+}
+
+// checkSession rejects a session that an untrusted agent has not attached. Session 0 is always
+// allowed.
+func (ac *agentConn) checkSession(id tiers.SessionID) error {
+	if id == 0 || ac.auth.agent.Trusted {
+		return nil
+	}
+	ac.mu.Lock()
+	defer ac.mu.Unlock()
+	if _, ok := ac.held[id]; !ok {
+		return &tiers.OpError{Op: "session", Err: tiers.ErrSessionMoved}
+	}
+	return nil
+}
+
+// checkOutcomeQuery rejects outcome queries for another agent's session, which could seal its
+// transactions. For a session that is not attached here, the password proves ownership.
+func (ac *agentConn) checkOutcomeQuery(q *protocol.OutcomeQuery) error {
+	id := tiers.SessionID(q.Session)
+	err := ac.checkSession(id)
+	if err != nil && ac.cfg.Proves != nil {
+		if err = ac.cfg.Proves(id, q.Password); errors.Is(err, tiers.ErrBadPassword) {
+			err = &tiers.OpError{Op: "outcome", Err: err}
+		}
+	}
+	return err
+}

@@ -1,0 +1,215 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+// maxFeeds limits the feeds of one connection.
+const maxFeeds = 4096
+
+// feedTable holds the feeds of one connection.
+type feedTable struct {
+	mu     sync.Mutex
+	origin time.Time              // origin of the clock reported to the agent; guarded by mu
+	open   map[uint64]*feedSender // by request number; guarded by mu
+}
+
+// feedSender is the flow control state of one feed.
+type feedSender struct {
+	cancel context.CancelFunc
+	acked  chan struct{} // signaled when unacked decreases; capacity 1
+
+	mu      sync.Mutex
+	unacked int // bytes sent and not acknowledged; guarded by mu
+}
+
+// now returns the current time on the clock reported to the agent.
+func (s *feedTable) now() int64 { return s.toFeedClock(time.Now()) }
+
+func (s *feedTable) toFeedClock(t time.Time) int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.origin.IsZero() {
+		s.origin = time.Now()
+	}
+	return int64(t.Sub(s.origin))
+}
+
+// add registers a feed. It returns false if the limit is reached or the number is in use.
+func (s *feedTable) add(number uint64, f *feedSender) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.open) >= maxFeeds || s.open[number] != nil {
+		return false
+	}
+	if s.open == nil {
+		s.open = make(map[uint64]*feedSender)
+	}
+	s.open[number] = f
+	return true
+}
+
+func (s *feedTable) remove(number uint64) *feedSender {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f := s.open[number]
+	delete(s.open, number)
+	return f
+}
+
+func (s *feedTable) find(number uint64) *feedSender {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.open[number]
+}
+
+// handleFeed handles the requests that concern feeds.
+func (ac *agentConn) handleFeed(f protocol.Frame) error {
+	switch f.Kind {
+	case protocol.KindClock:
+		ac.respond(f.Number, 20, func() any { return &protocol.ClockResponse{Now: ac.feeds.now()} })
+	case protocol.KindFeedClose:
+		if x := ac.feeds.remove(f.Number); x != nil {
+			x.cancel()
+		}
+	case protocol.KindFeedAck:
+		var n int
+		if err := wire.Unmarshal(f.Body, &n); err != nil {
+			return err
+		}
+		if x := ac.feeds.find(f.Number); x != nil {
+			x.ack(n)
+		}
+	default:
+		return ac.startFeed(f)
+	}
+	return nil
+}
+
+func (ac *agentConn) startFeed(f protocol.Frame) error {
+	var q protocol.FeedQuery
+	if err := wire.Unmarshal(f.Body, &q); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ac.ctx)
+	x := &feedSender{cancel: cancel, acked: make(chan struct{}, 1)}
+	answer := func(err error) {
+		ac.respond(f.Number, 100, func() any {
+			return &protocol.ClockResponse{Err: protocol.EncodeError(err), Now: ac.feeds.now()}
+		})
+	}
+	if !ac.feeds.add(f.Number, x) {
+		cancel()
+		answer(fmt.Errorf("%w: %d feeds are open: an agent may have no more", tiers.ErrUnavailable,
+			maxFeeds))
+		return nil
+	}
+	ac.work.Go(func() {
+		defer cancel()
+		feed, err := ac.openFeed(&q)
+		if err != nil {
+			ac.feeds.remove(f.Number)
+			answer(err)
+			return
+		}
+		defer feed.Close()
+		answer(nil)
+		err = ac.streamFeed(ctx, f.Number, x, feed)
+		if ac.feeds.remove(f.Number) != nil && ctx.Err() == nil { // unless the agent closed it
+			ac.link.Send(protocol.Message{Kind: protocol.KindFeedEnded, Number: f.Number, Size: 100,
+				Body: func() []any {
+					why := protocol.EncodeError(err)
+					return []any{&why}
+				}})
+		}
+	})
+	return nil
+}
+
+func (ac *agentConn) openFeed(q *protocol.FeedQuery) (tiers.Feed, error) {
+	if ac.cfg.Feeder == nil {
+		return nil, &tiers.OpError{Op: "feed", Path: q.Path, Err: fmt.Errorf(
+			"%w: this member has no feed of changes", tiers.ErrUnavailable)}
+	}
+	who, _, err := ac.auth.callers(q.Caller)
+	if err != nil {
+		return nil, err
+	}
+	return ac.cfg.Feeder.Feed(tiers.FeedQuery{
+		Path: q.Path, Caller: who, From: q.From, Have: protocol.DecodeDigest(q.Have),
+	})
+}
+
+// streamFeed sends the batches of feed until it ends, and returns the cause.
+func (ac *agentConn) streamFeed(
+	ctx context.Context, number uint64, x *feedSender, feed tiers.Feed,
+) error {
+	for begun := false; ; begun = true {
+		if err := x.wait(ctx); err != nil {
+			return err
+		}
+		b, err := feed.Next(ctx)
+		if err != nil {
+			return err
+		}
+		body := b.Encoded(protocol.EncodeBatch)
+		if body == nil {
+			return protocol.ErrFrame
+		}
+		x.sent(len(body))
+		m := protocol.Message{
+			Kind: protocol.KindBatch, Number: number, Size: len(body), Encoded: body,
+			Body: func() []any {
+				if !b.Complete {
+					return nil
+				}
+				return []any{ac.feeds.toFeedClock(b.Fresh)}
+			},
+		}
+		if begun && protocol.IsQuiet(b) { // idle feeds tick together, so coalesce them
+			ac.link.SendSoon(m)
+		} else {
+			ac.link.SendInline(m)
+		}
+	}
+}
+
+func (x *feedSender) sent(n int) {
+	x.mu.Lock()
+	x.unacked += n
+	x.mu.Unlock()
+}
+
+func (x *feedSender) ack(n int) {
+	x.mu.Lock()
+	x.unacked -= n
+	x.mu.Unlock()
+	select {
+	case x.acked <- struct{}{}:
+	default:
+	}
+}
+
+// wait blocks until the window has capacity or ctx is done.
+func (x *feedSender) wait(ctx context.Context) error {
+	for {
+		x.mu.Lock()
+		full := x.unacked >= protocol.FeedWindow
+		x.mu.Unlock()
+		if !full {
+			return nil
+		}
+		select {
+		case <-x.acked:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}

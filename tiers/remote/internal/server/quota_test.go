@@ -1,0 +1,161 @@
+package server
+
+import (
+	"errors"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/internal/simnet"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/client"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
+)
+
+// startServer starts a server, and returns a function that connects an untrusted agent to it.
+func startServer(t *testing.T) (*Server, func(subject string) *client.Client) {
+	const addr = "10.0.0.1:7400"
+	network, tree := simnet.New(1), memtier.New(memtier.Options{})
+	sessions := memtier.NewSessions(tree, time.Second, time.Minute)
+	l, err := network.Host("10.0.0.1").Listen(addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var next Agent
+	s := Serve(l, Config{
+		Member: "m1", Tier: sessions.Tier(), Sessions: sessions,
+		Routes: func() []string { return []string{"/"} },
+		Ready:  func() error { return nil },
+		Who:    func(net.Conn) (Agent, error) { return next, nil },
+	})
+	t.Cleanup(func() {
+		s.Close()
+		sessions.Stop()
+		tree.Close()
+	})
+	return s, func(subject string) *client.Client {
+		next = Agent{Identities: []tiers.Identity{{Scheme: "x509", ID: subject}}}
+		c, err := client.Open(client.Config{
+			Members: []string{addr}, Dial: network.Host("10.0.1.1").Dial,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { c.Close() })
+		if err := c.Ready(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		return c
+	}
+}
+
+type idleWatcher struct{}
+
+func (idleWatcher) Notify(tiers.Event) {}
+
+func TestQuotaLimitsOnlyItsAgent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, connect := startServer(t)
+		greedy := connect("CN=web")
+		s.quotas.mu.Lock()
+		var a *quota
+		for _, a = range s.quotas.byAgent {
+		}
+		s.quotas.mu.Unlock()
+		set := func(what *int, n int) {
+			a.mu.Lock()
+			*what += n
+			a.mu.Unlock()
+		}
+		other := connect("CN=db")
+		watch := func(c *client.Client, path string) error {
+			_, err := c.Read(t.Context(), tiers.Query{Path: path, Watch: &tiers.WatchSpec{
+				Watcher: idleWatcher{}, Scope: tiers.ScopeData,
+			}})
+			if errors.Is(err, tiers.ErrNoNode) {
+				return nil
+			}
+			return err
+		}
+		open := func(c *client.Client) (tiers.Lease, error) {
+			return c.Sessions().Open(t.Context(), time.Minute, func(error) {})
+		}
+
+		set(&a.watches, maxWatches-1)
+		if err := errors.Join(watch(greedy, "/a"), watch(other, "/a")); err != nil {
+			t.Error(err)
+		}
+		if err := watch(greedy, "/b"); !errors.Is(err, tiers.ErrUnavailable) {
+			t.Errorf("one watch too many: %v", err)
+		}
+		if err := greedy.AddWatch("/", tiers.ScopeRecursive, idleWatcher{}); !errors.Is(err,
+			tiers.ErrUnavailable) {
+			t.Errorf("one kept watch too many: %v", err)
+		}
+		set(&a.watches, -1)
+		if err := errors.Join(watch(greedy, "/b"), watch(other, "/b")); err != nil {
+			t.Error(err)
+		}
+
+		set(&a.sessions, maxSessions-2) // its own is there
+		l, err := open(greedy)
+		if err != nil {
+			t.Fatal(err)
+		}
+		greedy.Sessions().Detach(l)
+		if _, err := open(greedy); !errors.Is(err, tiers.ErrUnavailable) {
+			t.Errorf("one session too many, as the last one lives on: %v", err)
+		}
+		if _, err := open(other); err != nil {
+			t.Error(err)
+		}
+		l, err = greedy.Sessions().Attach(t.Context(), l.ID, l.Password[:], time.Minute,
+			func(error) {})
+		if err != nil {
+			t.Fatalf("back in its session: %v", err)
+		}
+		greedy.Sessions().Detach(l)
+		<-time.After(2 * time.Minute)
+		if _, err := open(greedy); err != nil {
+			t.Errorf("the last one has ended: %v", err)
+		}
+
+		set(&a.conns, maxConns-1)
+		for who, want := range map[string]error{"CN=web": tiers.ErrUnavailable, "CN=db": nil} {
+			if _, err := s.quotas.addConn(&Agent{Identities: []tiers.Identity{{Scheme: "x509",
+				ID: who}}}); !errors.Is(err, want) {
+				t.Errorf("one more connection of %s: %v", who, err)
+			}
+		}
+	})
+}
+
+// Requests wait while the quota is exhausted, but a sole request is always admitted.
+func TestRequestsWaitForQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, done := new(quota), make(chan struct{})
+		if !a.acquire(2*maxRequestBytes, done) {
+			t.Fatal("a long request is not let in")
+		}
+		let := make(chan bool, 2)
+		go func() { let <- a.acquire(1, done) }()
+		synctest.Wait()
+		if len(let) != 0 {
+			t.Error("a second one does not wait")
+		}
+		a.release(2 * maxRequestBytes)
+		if !<-let {
+			t.Error("the second one is not let in")
+		}
+		for range maxRequests - 1 {
+			a.acquire(0, done)
+		}
+		go func() { let <- a.acquire(0, done) }()
+		synctest.Wait()
+		close(done)
+		if <-let {
+			t.Error("one is let in beyond the limit")
+		}
+	})
+}

@@ -1,0 +1,77 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+// Redirect sends agents the member addresses from an address that has no member.
+type Redirect struct {
+	l       net.Listener
+	members func() []string
+	ctx     context.Context
+	stop    context.CancelFunc
+	work    sync.WaitGroup
+}
+
+// errRedirect is the error in a redirecting Welcome.
+var errRedirect = fmt.Errorf("%w: there is no member here", tiers.ErrUnavailable)
+
+// ServeRedirect responds to the agents that connect to l with the member addresses, until Close.
+func ServeRedirect(l net.Listener, members func() []string) *Redirect {
+	r := &Redirect{l: l, members: members}
+	r.ctx, r.stop = context.WithCancel(context.Background())
+	r.work.Go(func() {
+		for {
+			c, err := l.Accept()
+			if err != nil {
+				return
+			}
+			r.work.Go(func() { r.serve(c) })
+		}
+	})
+	return r
+}
+
+func (r *Redirect) serve(c net.Conn) {
+	defer c.Close()
+	stop := context.AfterFunc(r.ctx, func() { c.Close() })
+	defer stop()
+	if c.SetReadDeadline(time.Now().Add(helloTimeout)) != nil {
+		return
+	}
+	l := protocol.NewLink(c, protocol.ServerBuffer)
+	f, err := l.Read()
+	var h protocol.Hello
+	if err != nil || f.Kind != protocol.KindHello || wire.Unmarshal(f.Body, &h) != nil {
+		return
+	}
+	w := &protocol.Welcome{
+		Err: protocol.EncodeError(errRedirect), Members: r.members(), Now: time.Now().UnixMilli(),
+	}
+	b, err := protocol.AppendMessage(nil, &protocol.Message{
+		Kind: protocol.KindResponse, Number: f.Number, Body: func() []any { return []any{w} },
+	})
+	if err == nil && l.Flush(b) == nil {
+		_, _ = l.Read() // wait for the agent to read it and disconnect
+	}
+}
+
+// Close closes the listener and waits for open connections to end.
+func (r *Redirect) Close() error {
+	r.stop()
+	err := r.l.Close()
+	r.work.Wait()
+	if errors.Is(err, net.ErrClosed) {
+		return nil
+	}
+	return err
+}

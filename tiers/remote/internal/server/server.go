@@ -1,0 +1,256 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+const (
+	// helloTimeout is how long a new connection may take to send its Hello.
+	helloTimeout = 10 * time.Second
+	// maxHello limits the size of a Hello in bytes.
+	maxHello = 64 << 10
+)
+
+// Server serves agents until it is closed.
+type Server struct {
+	cfg    Config
+	l      net.Listener
+	log    *slog.Logger
+	ctx    context.Context
+	stop   context.CancelFunc
+	work   sync.WaitGroup
+	quotas quotaTable
+
+	mu        sync.Mutex
+	conns     map[*agentConn]struct{} // guarded by mu
+	secondary int                     // connections in conns that only read chunks; guarded by mu
+}
+
+// Serve starts serving the agents that connect to l.
+func Serve(l net.Listener, h Config) *Server {
+	if h.Logger == nil {
+		h.Logger = slog.New(slog.DiscardHandler)
+	}
+	s := &Server{cfg: h, l: l, log: h.Logger, conns: make(map[*agentConn]struct{})}
+	s.ctx, s.stop = context.WithCancel(context.Background())
+	// Capture the initial state before accepting connections, so that no change is missed.
+	if h.Changed != nil || h.AloneChanged != nil {
+		changed, alone := changeSignal(h.Changed), changeSignal(h.AloneChanged)
+		s.work.Go(func() { s.watchHost(changed, alone) })
+	}
+	if h.Members != nil || h.Cluster != nil || h.Alone != nil {
+		last := s.topology()
+		s.work.Go(func() { s.broadcastTopology(last) })
+	}
+	if h.Upstream != nil {
+		h.Upstream.OnClusterChange(s.disconnectAll)
+	}
+	s.work.Go(s.accept)
+	return s
+}
+
+// Agents returns the number of connected agents.
+func (s *Server) Agents() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.conns) - s.secondary
+}
+
+// Close closes the listener and all connections. The agents' sessions stay alive.
+func (s *Server) Close() error {
+	s.stop()
+	err := s.l.Close()
+	s.disconnectAll()
+	s.work.Wait()
+	if errors.Is(err, net.ErrClosed) {
+		return nil
+	}
+	return err
+}
+
+func (s *Server) accept() {
+	for {
+		c, err := s.l.Accept()
+		if err != nil {
+			return
+		}
+		s.work.Go(func() {
+			if err := s.serve(c); err != nil {
+				s.log.Debug("an agent's connection has ended", "from", c.RemoteAddr(), "err", err)
+			}
+		})
+	}
+}
+
+// watchHost broadcasts route changes. When the member loses its quorum, it disconnects all agents
+// once, because another member may have one.
+func (s *Server) watchHost(changed, alone <-chan struct{}) {
+	for {
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-changed:
+			changed = changeSignal(s.cfg.Changed)
+			s.broadcast(protocol.Message{Kind: protocol.KindRoutes, Size: 100, Body: func() []any {
+				return []any{s.contracts()} // evaluated at write time, as in a Welcome
+			}})
+		case <-alone:
+			alone = changeSignal(s.cfg.AloneChanged)
+			if s.cfg.Alone() {
+				s.disconnectAll()
+			}
+		}
+	}
+}
+
+// changeSignal returns the channel for the next change, or nil if change is nil.
+func changeSignal(change func() <-chan struct{}) <-chan struct{} {
+	if change == nil {
+		return nil
+	}
+	return change()
+}
+
+// broadcast sends m to all agents.
+func (s *Server) broadcast(m protocol.Message) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for ac := range s.conns {
+		ac.link.Send(m)
+	}
+}
+
+func (s *Server) disconnectAll() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for ac := range s.conns {
+		ac.link.Fail(protocol.ErrReconnect)
+	}
+}
+
+// serve performs the handshake and serves one connection. It returns the reason for its end.
+func (s *Server) serve(c net.Conn) error {
+	defer c.Close()
+	stop := context.AfterFunc(s.ctx, func() { c.Close() })
+	defer stop()
+	who, err := s.cfg.Who(c)
+	if err == nil {
+		err = c.SetReadDeadline(time.Now().Add(helloTimeout))
+	}
+	if err != nil {
+		return err
+	}
+	account, full := s.quotas.addConn(&who)
+	if full == nil {
+		defer account.removeConn()
+	}
+	l := protocol.NewLink(c, protocol.ServerBuffer)
+	l.MaxBody = maxHello
+	f, err := l.Read()
+	if err == nil && f.Kind != protocol.KindHello {
+		err = protocol.ErrFrame
+	}
+	var h protocol.Hello
+	if err == nil {
+		err = wire.Unmarshal(f.Body, &h)
+	}
+	if err == nil {
+		err = c.SetReadDeadline(time.Time{})
+	}
+	if err != nil {
+		return err
+	}
+	if most := s.cfg.Most; full == nil && most > 0 && s.Agents() >= most {
+		full = fmt.Errorf("%w: this member serves as many agents as it may: %d",
+			tiers.ErrUnavailable,
+			most)
+	}
+	answer := protocol.Message{Kind: protocol.KindResponse, Number: f.Number, Body: func() []any {
+		w := s.welcome()
+		w.From, _, _ = net.SplitHostPort(c.RemoteAddr().String()) // empty on error
+		if w.Relayed = who.Relayed; full != nil {
+			w.Err = protocol.EncodeError(full)
+		}
+		return []any{&w}
+	}}
+	if full != nil {
+		l.Send(answer)
+		l.Wait()
+		return full
+	}
+	l.MaxBody = protocol.MaxFrame
+	if s.cfg.MaxTxn > 0 {
+		l.MaxBody = min(l.MaxBody, 2*s.cfg.MaxTxn+maxHello) // allow for encoding overhead
+	}
+	ac := newAgentConn(s, l, who, account)
+	if s.cfg.TierFor != nil {
+		ac.tier = s.cfg.TierFor(c.RemoteAddr(), &who)
+	}
+	// Register the connection and queue the Welcome under one lock. The Welcome is then the first
+	// frame, and every later change is broadcast to the agent.
+	second := 0
+	if h.Pieces {
+		second = 1
+	}
+	s.mu.Lock()
+	s.conns[ac] = struct{}{}
+	s.secondary += second
+	l.Send(answer)
+	s.mu.Unlock()
+	stop() // disconnectAll closes the connection from here on
+	err = ac.run()
+	s.mu.Lock()
+	delete(s.conns, ac)
+	s.secondary -= second
+	s.mu.Unlock()
+	return err
+}
+
+func (s *Server) welcome() protocol.Welcome {
+	w := protocol.Welcome{
+		Err: protocol.EncodeError(s.cfg.Ready()), Member: s.cfg.Member, Now: time.Now().UnixMilli(),
+		MaxTxn: s.cfg.MaxTxn, WriteIDs: true,
+	}
+	at := s.topology()
+	w.Members, w.Cluster, w.Cut, w.Alone = at.Members, at.Cluster, at.Cut, at.Cut
+	w.Paths, w.Leads = s.contracts(), s.cfg.Leads != nil && s.cfg.Leads()
+	if up := s.cfg.Upstream; up != nil {
+		w.Replaced = up.PreviousCluster()
+	}
+	return w
+}
+
+// contracts returns the contracts of all routes.
+func (s *Server) contracts() (all []protocol.Contract) {
+	for _, prefix := range s.cfg.Routes() {
+		c := s.cfg.Tier.Contract(prefix)
+		all = append(all, protocol.EncodeContract(prefix, &c))
+	}
+	return all
+}
+
+// EachAgent calls f for each connection with its tier and its numbers of sessions and watches.
+// Sessions that are exempt from limits are not counted.
+func (s *Server) EachAgent(f func(t tiers.Tier, sessions, watches int)) {
+	s.mu.Lock()
+	all := slices.Collect(maps.Keys(s.conns))
+	s.mu.Unlock()
+	for _, ac := range all {
+		ac.mu.Lock()
+		sessions, watches := ac.counted, ac.live
+		ac.mu.Unlock()
+		f(ac.tier, sessions, watches)
+	}
+}

@@ -1,0 +1,298 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+const (
+	// renewalTimeout limits how long a heartbeat response waits for confirmation by a quorum.
+	renewalTimeout = time.Second
+	// The polling interval doubles from minRenewalCheck to maxRenewalCheck.
+	minRenewalCheck, maxRenewalCheck = 5 * time.Millisecond, 50 * time.Millisecond
+)
+
+// leaseReport returns how long the session is safe, counted from arrival.
+func (ac *agentConn) leaseReport(id tiers.SessionID, arrival time.Time) protocol.LeaseReport {
+	if id == 0 {
+		return protocol.LeaseReport{}
+	}
+	until := lease.Unknown()
+	if ac.checkSession(id) == nil {
+		until = ac.cfg.Sessions.SafeUntil(id)
+	}
+	switch {
+	case until.IsZero():
+		return protocol.LeaseReport{Certainty: protocol.CertaintyKnown}
+	case lease.IsUnknown(until):
+		// A 0.2.0 agent ignores Certainty and drops its deadline unless Owns is set. With a quorum,
+		// the uncertainty is too brief to justify ending the sessions of such an agent.
+		alone := ac.cfg.Alone != nil && ac.cfg.Alone()
+		return protocol.LeaseReport{
+			Owns: alone, For: int64(until.Sub(arrival)), Certainty: protocol.CertaintyUnknown,
+		}
+	}
+	return protocol.LeaseReport{
+		Owns: true, For: int64(until.Sub(arrival)), Certainty: protocol.CertaintyKnown,
+	}
+}
+
+// attachment is a session that the agent has attached on this connection.
+type attachment struct {
+	tiers.Lease
+
+	counts bool       // see protocol.Attach.Counts
+	seen   tiers.Zxid // see protocol.Attach.Seen
+}
+
+// attach opens or attaches a session. The request number identifies the attachment.
+func (ac *agentConn) attach(f protocol.Frame, arrival time.Time) error {
+	var q protocol.Attach
+	if err := wire.Unmarshal(f.Body, &q); err != nil {
+		return err
+	}
+	if err := ac.admit(&f); err != nil {
+		return err
+	}
+	if err := ac.quota.addSession(tiers.SessionID(q.Session)); err != nil {
+		ac.respond(f.Number, 200, func() any {
+			return &protocol.AttachResponse{Err: protocol.EncodeError(err)}
+		})
+		ac.finish(&f)
+		return nil
+	}
+	ac.work.Go(func() {
+		defer ac.finish(&f)
+		number := f.Number // the callbacks must not retain f
+		// The loss of an attachment must be sent after the response that creates it.
+		var begun bool  // guarded by mu
+		var early error // guarded by mu
+		notifyLost := func(why error) {
+			if l, ok := ac.removeAttachment(number); ok {
+				ac.quota.removeSession()
+				ac.dropThrottled(l.ID)
+				ac.link.Send(protocol.Message{Kind: protocol.KindSessionLost, Number: number,
+					Size: 100, Body: func() []any {
+						x := protocol.EncodeError(why)
+						return []any{&x}
+					}})
+			}
+		}
+		cut := func(why error) {
+			ac.mu.Lock()
+			if !begun {
+				early = why
+				ac.mu.Unlock()
+				return
+			}
+			ac.mu.Unlock()
+			notifyLost(why)
+		}
+		settled, err := ac.admitSession(f.Kind, &q)
+		defer settled()
+		var l tiers.Lease
+		if err == nil {
+			l, err = ac.acquireLease(f.Kind, &q, cut)
+		}
+		switch {
+		case err != nil:
+			ac.quota.removeSession()
+		case !ac.addAttachment(f.Number, attachment{l, q.Counts, tiers.Zxid(q.Seen)}):
+			ac.detach(l)
+			return
+		}
+		ac.respond(f.Number, 200, func() any {
+			return &protocol.AttachResponse{
+				Err: protocol.EncodeError(err), Session: int64(l.ID), Password: l.Password[:],
+				Timeout: int64(l.Timeout), Safe: ac.leaseReport(l.ID, arrival),
+			}
+		})
+		ac.mu.Lock()
+		begun = true
+		why := early
+		ac.mu.Unlock()
+		if why != nil {
+			notifyLost(why)
+		}
+	})
+	return nil
+}
+
+// admitSession applies rate limits to a new session. Existing sessions are never throttled.
+func (ac *agentConn) admitSession(k protocol.Kind, q *protocol.Attach) (settled func(), err error) {
+	if h, ok := ac.tier.(Throttler); ok && k == protocol.KindOpen && q.Counts {
+		return h.Enter()
+	}
+	return func() {}, nil
+}
+
+func (ac *agentConn) acquireLease(
+	k protocol.Kind, q *protocol.Attach, cut func(error),
+) (tiers.Lease, error) {
+	timeout := time.Duration(q.Timeout)
+	if k == protocol.KindOpen {
+		return ac.cfg.Sessions.Open(ac.ctx, timeout, cut)
+	}
+	id := tiers.SessionID(q.Session)
+	if table, ok := ac.cfg.Sessions.(tiers.SeenSessions); ok && q.Seen > 0 {
+		return table.AttachSeen(ac.ctx, tiers.Zxid(q.Seen), id, q.Password, timeout, cut)
+	}
+	return ac.cfg.Sessions.Attach(ac.ctx, id, q.Password, timeout, cut)
+}
+
+// flushThrottled submits the delayed transactions of a session that is leaving this connection.
+func (ac *agentConn) flushThrottled(id tiers.SessionID) {
+	if h, ok := ac.tier.(Throttler); ok {
+		h.LetGo(id)
+	}
+}
+
+// dropThrottled rejects the delayed transactions of a lost session, unless the agent has reattached
+// it.
+func (ac *agentConn) dropThrottled(id tiers.SessionID) {
+	ac.mu.Lock()
+	_, here := ac.held[id]
+	ac.mu.Unlock()
+	if h, ok := ac.tier.(Throttler); ok && !here {
+		h.Drop(id)
+	}
+}
+
+// detach releases a session, which stays alive until its timeout.
+func (ac *agentConn) detach(l tiers.Lease) {
+	ac.flushThrottled(l.ID)
+	ac.quota.detachSession(l)
+	ac.cfg.Sessions.Detach(l)
+}
+
+// addAttachment records an attachment. It returns false if the connection has closed, or closes it
+// because the number is in use.
+func (ac *agentConn) addAttachment(attachment uint64, l attachment) bool {
+	ac.mu.Lock()
+	defer ac.mu.Unlock()
+	if _, taken := ac.leases[attachment]; taken {
+		ac.link.Fail(fmt.Errorf("%w: attachment %d is there already", protocol.ErrFrame,
+			attachment))
+		return false
+	}
+	if ac.leases == nil {
+		return false
+	}
+	ac.leases[attachment], ac.held[l.ID] = l, attachment
+	if l.counts {
+		ac.counted++
+	}
+	return true
+}
+
+// removeAttachment deletes an attachment and returns its lease, if it existed.
+func (ac *agentConn) removeAttachment(attachment uint64) (tiers.Lease, bool) {
+	ac.mu.Lock()
+	defer ac.mu.Unlock()
+	l, ok := ac.leases[attachment]
+	delete(ac.leases, attachment)
+	if l.counts {
+		ac.counted--
+	}
+	if ok && ac.held[l.ID] == attachment {
+		delete(ac.held, l.ID)
+	}
+	return l.Lease, ok
+}
+
+// touch forwards heartbeats. It responds once a quorum has confirmed them, so that the agent can
+// extend its leases, or after renewalTimeout with the current state.
+func (ac *agentConn) touch(f protocol.Frame, arrival time.Time) error {
+	var ids []int64
+	if err := wire.Unmarshal(f.Body, &ids); err != nil {
+		return err
+	}
+	if len(ids) > maxSessions {
+		return fmt.Errorf("%w: heartbeats of %d sessions", protocol.ErrFrame, len(ids))
+	}
+	for _, id := range ids {
+		if ac.checkSession(tiers.SessionID(id)) == nil {
+			ac.cfg.Sessions.Touch(tiers.SessionID(id))
+		}
+	}
+	if t, renewed := ac.leaseReports(ids, arrival); renewed { // no confirmation is outstanding
+		ac.respond(f.Number, 20*len(ids), func() any { return t })
+		return nil
+	}
+	if err := ac.admit(&f); err != nil {
+		return err
+	}
+	ac.work.Go(func() {
+		defer ac.finish(&f)
+		ctx, cancel := context.WithTimeout(ac.ctx, renewalTimeout)
+		defer cancel()
+		for delay := minRenewalCheck; ; delay = min(2*delay, maxRenewalCheck) {
+			t, renewed := ac.leaseReports(ids, arrival)
+			if renewed || ctx.Err() != nil {
+				ac.respond(f.Number, 20*len(ids), func() any { return t })
+				return
+			}
+			select {
+			case <-time.After(delay):
+			case <-ctx.Done():
+			}
+		}
+	})
+	return nil
+}
+
+// leaseReports returns a report for each session, and whether all were renewed since arrival.
+func (ac *agentConn) leaseReports(
+	ids []int64, arrival time.Time,
+) (t *protocol.TouchResponse, renewed bool) {
+	t, renewed = &protocol.TouchResponse{Safe: make([]protocol.LeaseReport, len(ids))}, true
+	for i, id := range ids {
+		s := ac.leaseReport(tiers.SessionID(id), arrival)
+		t.Safe[i] = s
+		ac.mu.Lock()
+		timeout := ac.leases[ac.held[tiers.SessionID(id)]].Timeout
+		ac.mu.Unlock()
+		if s.Owns && s.Certainty == protocol.CertaintyKnown && time.Duration(s.For) < timeout {
+			renewed = false
+		}
+	}
+	return t, renewed
+}
+
+func (ac *agentConn) closeSession(f protocol.Frame) error {
+	var q protocol.CloseSession
+	if err := wire.Unmarshal(f.Body, &q); err != nil {
+		return err
+	}
+	if err := ac.admit(&f); err != nil {
+		return err
+	}
+	ac.work.Go(func() {
+		l, ok := ac.removeAttachment(q.Attachment)
+		var err error
+		if ok {
+			ac.quota.removeSession()
+		} else {
+			l, err = ac.acquireLease(protocol.KindAttach, &q.Lease, func(error) {})
+		}
+		p := tiers.Completed(tiers.Receipt{}, err)
+		if err == nil {
+			ac.flushThrottled(l.ID)
+			p = ac.cfg.Sessions.Close(context.WithoutCancel(ac.ctx), l)
+		}
+		p.Then(func(r tiers.Receipt, err error) {
+			ac.respond(f.Number, 100, func() any {
+				a := protocol.EncodeResponse(&r, err)
+				return &a
+			})
+			ac.finish(&f)
+		})
+	})
+	return nil
+}

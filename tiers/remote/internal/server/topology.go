@@ -1,0 +1,45 @@
+package server
+
+import (
+	"slices"
+	"time"
+
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
+)
+
+func (s *Server) topology() (w protocol.Topology) {
+	if s.cfg.Members != nil {
+		w.Members = s.cfg.Members()
+	}
+	if s.cfg.Cluster != nil {
+		w.Cluster = s.cfg.Cluster()
+	}
+	w.Cut = s.cfg.Alone != nil && s.cfg.Alone()
+	return w
+}
+
+// topologyInterval is how often the server polls for topology changes.
+const topologyInterval = 2 * time.Second
+
+// broadcastTopology sends every topology that differs from the last one, until Close.
+func (s *Server) broadcastTopology(last protocol.Topology) {
+	tick := time.NewTicker(topologyInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-tick.C:
+		}
+		now := s.topology()
+		if now.Cluster == last.Cluster && now.Cut == last.Cut &&
+			slices.Equal(now.Members, last.Members) {
+			continue
+		}
+		last = now
+		s.broadcast(protocol.Message{Kind: protocol.KindTopology, Size: 32 * len(now.Members),
+			Body: func() []any {
+				return []any{&now}
+			}})
+	}
+}

@@ -1,0 +1,140 @@
+package remote
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/server"
+)
+
+// Host describes what a member or relay offers to agents. Member, Tier, Routes, Ready and Who are
+// required. Unless FeedsOnly is set, so are Sessions and Outcome.
+type Host struct {
+	// Member is the member's name.
+	Member string
+	// Cluster returns the cluster ID, or "" while it is unknown.
+	Cluster  func() string
+	Tier     tiers.Tier
+	Sessions tiers.SafeSessions
+	// TierFor returns the view of Tier for the agent at an address. The result may implement
+	// [Holder]. If TierFor is nil, all agents use Tier.
+	TierFor func(net.Addr, *Agent) tiers.Tier
+	// Feeder serves feeds, and may block briefly to open one. If nil, feeds are refused.
+	Feeder tiers.Feeder
+	// FeedsOnly is for relays. Only feeds and chunks are served, and Tier only supplies contracts.
+	FeedsOnly bool
+	// Upstream is the client of a relay, and nil on a member. When it adopts a rebuilt cluster, the
+	// relay disconnects its agents so that they verify the cluster again.
+	Upstream *Client
+	// Piece reads a chunk of a large value (see tiers.Query.IsPiece) if FeedsOnly is set. If nil,
+	// such reads are refused.
+	Piece func(ctx context.Context, path string) (tiers.View, error)
+	// Routes returns the route prefixes, including "/".
+	Routes func() []string
+	// Changed returns a channel that is closed at the next change of routes or their tiers.
+	Changed func() <-chan struct{}
+	// Outcome determines the outcome of a transaction. See coord.Node.OutcomeOf.
+	Outcome func(
+		ctx context.Context, session tiers.SessionID, request tiers.RequestID, sent time.Time,
+		settle bool,
+	) (tiers.Outcome, error)
+	// Proves verifies the password of a session, which may have ended. It returns
+	// tiers.ErrBadPassword, or tiers.ErrUnavailable if it cannot decide now.
+	Proves func(session tiers.SessionID, password []byte) error
+	// Ready returns nil if agents can be served, and otherwise the reason.
+	Ready func() error
+	// Who authenticates the peer of a connection. An error refuses the connection.
+	Who func(net.Conn) (Agent, error)
+	// Members returns the addresses at which members serve agents.
+	Members func() []string
+	// Alone reports whether the member has no quorum. AloneChanged returns a channel that is closed
+	// when that changes.
+	Alone        func() bool
+	AloneChanged func() <-chan struct{}
+	// Leads reports whether the member is the leader. Agents prefer followers for chunks.
+	Leads func() bool
+	// Most limits the number of connected agents. If 0, there is no limit.
+	Most int
+	// MaxTxn is the size limit of the tier's transactions in bytes, or 0 if it is unknown.
+	MaxTxn int
+	// Logger receives connection events. If nil, logging is disabled.
+	Logger *slog.Logger
+}
+
+// Holder is an optional capability of the tier that Host.TierFor returns for one agent: it delays
+// transactions and new sessions according to rate limits. Enter admits a new session, LetGo submits
+// the delayed transactions of a session, and Drop rejects them.
+type Holder server.Throttler
+
+// Agent identifies the peer of a connection.
+type Agent struct {
+	// Identities are added to the callers of each request.
+	Identities []tiers.Identity
+	// Trusted agents may assert any identity and use any session, like a member. Other agents may
+	// assert only digests, which are password hashes that are shown to no other agent. They receive
+	// events only for znodes that they or those digests may read, and use only the sessions that
+	// they have attached.
+	Trusted bool
+	// Relayed is set if the connection passes through a relay.
+	Relayed bool
+	// From is the source address. Quotas apply to each combination of From and Identities.
+	From string
+	// Name is recorded in histories for callers without an identity. It may be empty.
+	Name string
+}
+
+// config converts h to the server's configuration.
+func (h *Host) config() server.Config {
+	cfg := server.Config{
+		Member: h.Member, Cluster: h.Cluster, Tier: h.Tier, Sessions: h.Sessions, Feeder: h.Feeder,
+		FeedsOnly: h.FeedsOnly, Piece: h.Piece, Routes: h.Routes, Changed: h.Changed,
+		Outcome: h.Outcome, Proves: h.Proves, Ready: h.Ready, Members: h.Members, Alone: h.Alone,
+		AloneChanged: h.AloneChanged, Leads: h.Leads, Most: h.Most, MaxTxn: h.MaxTxn,
+		Logger: h.Logger,
+		Who: func(c net.Conn) (server.Agent, error) {
+			a, err := h.Who(c)
+			return server.Agent(a), err
+		},
+	}
+	if h.TierFor != nil {
+		cfg.TierFor = func(from net.Addr, a *server.Agent) tiers.Tier {
+			return h.TierFor(from, (*Agent)(a))
+		}
+	}
+	if h.Upstream != nil {
+		cfg.Upstream = h.Upstream.impl()
+	}
+	return cfg
+}
+
+// Server serves agents until it is closed.
+type Server server.Server
+
+// Serve starts serving the agents that connect to l.
+func Serve(l net.Listener, h Host) *Server { return (*Server)(server.Serve(l, h.config())) }
+
+// Agents returns the number of connected agents.
+func (s *Server) Agents() int { return (*server.Server)(s).Agents() }
+
+// EachAgent calls f for each connection with the tier that Host.TierFor returned for it, and its
+// numbers of sessions and watches. Sessions that are exempt from limits are not counted.
+func (s *Server) EachAgent(f func(t tiers.Tier, sessions, watches int)) {
+	(*server.Server)(s).EachAgent(f)
+}
+
+// Close closes the listener and all connections. The agents' sessions stay alive.
+func (s *Server) Close() error { return (*server.Server)(s).Close() }
+
+// Redirect sends agents the member addresses from an address that has no member.
+type Redirect server.Redirect
+
+// SendOn responds to the agents that connect to l with the member addresses, until Close.
+func SendOn(l net.Listener, members func() []string) *Redirect {
+	return (*Redirect)(server.ServeRedirect(l, members))
+}
+
+// Close closes the listener and all connections.
+func (r *Redirect) Close() error { return (*server.Redirect)(r).Close() }
