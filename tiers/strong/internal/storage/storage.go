@@ -21,6 +21,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/metadb"
+
+	_ "github.com/strata-coord/strata/internal/logguard" // raft-wal takes over the standard logger
 )
 
 // ErrCorrupt: the files do not hold what they held at the last stop.
