@@ -40,7 +40,8 @@ With --listen it is a relay: other agents, and commands such as "strata get", ma
 Once clients are served, it prints one line that begins with "ready" and has the addresses. Logs go
 to stderr. At SIGTERM it marks instances that were registered here over HTTP as draining, closes its
 clients' connections (their sessions continue elsewhere) and exits with 0. After a failure it prints
-one line on stderr and exits with 1.
+one line on stderr and exits with 1. With --dir, it restores HTTP registrations at its next start,
+and does not drain the last ready instances of a service.
 
 --config reads the flags from a YAML file whose keys are their names:
 
@@ -80,7 +81,8 @@ func (s *agentSettings) register(f *pflag.FlagSet) {
 	f.StringVar(&s.listen, "listen", "", "where other agents connect, `HOST:PORT`; empty for "+
 		"nowhere")
 	f.StringVar(&s.dir, "dir", "", "keep in this `DIR` what clients read on readonly and eventual "+
-		"routes, and serve it when no member can be reached at the start")
+		"routes, and serve it when no member can be reached at the start;\n"+
+		"also keeps HTTP registrations across restarts")
 	f.StringSliceVar(&s.mirror, "mirror", nil,
 		"`PATHS` that are kept in memory, with all below them, before anybody reads them")
 	s.registerListeners(f)
@@ -168,7 +170,7 @@ func (v *agentServer) run(ctx context.Context, stdout io.Writer) error {
 	}
 	err = v.serveAdmin(admin.Config{
 		Status: v.status, Self: admin.Status{Version: version(), Role: admin.RoleAgent},
-		Traffic: v.traffic, Command: v.command, Ready: v.ready, Locks: &v.locks,
+		Traffic: v.traffic, Command: v.command, Ready: v.ready, Reads: v.readErr, Locks: &v.locks,
 	}, false)
 	if err != nil {
 		return err
@@ -189,7 +191,7 @@ func (v *agentServer) run(ctx context.Context, stdout io.Writer) error {
 	v.locks.begin(contendersBelow(tally.Below(a.Tier())))
 	v.limits.gate.Behind(a.From)
 	v.limits.begin(a)
-	if err := v.services.begin(a, v.confirm()); err != nil {
+	if err := v.services.begin(a, v.confirm(), v.registrationStorage(config.Dir)); err != nil {
 		return err
 	}
 	if err := v.names.open(&v.front, a, nil); err != nil {
@@ -266,6 +268,20 @@ func (v *agentServer) ready() error {
 	return fmt.Errorf("connecting to %s", v.members)
 }
 
+// cacheLoadTimeout bounds how long a readiness probe waits for the disk cache.
+const cacheLoadTimeout = 250 * time.Millisecond
+
+// readErr implements /readyz?for=reads.
+func (v *agentServer) readErr() error {
+	a := v.agent.Load()
+	if a == nil || v.leaving.Load() {
+		return v.ready()
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), cacheLoadTimeout)
+	defer cancel()
+	return a.ReadErr(ctx)
+}
+
 // status is the agent as admin tells it.
 func (v *agentServer) status() admin.Status {
 	s := admin.Status{Version: version(), Role: admin.RoleAgent, Ready: true,
@@ -275,6 +291,8 @@ func (v *agentServer) status() admin.Status {
 	}
 	if a := v.agent.Load(); a != nil {
 		s.Member, s.Zxid, s.Agents = a.Member(), a.Zxid().String(), a.Agents()
+		cert, ca := a.CertificateExpiry()
+		s.ReadOnly, s.Certificates = a.Alone(), v.certificates("agent", cert, ca)
 		if age, known := a.Staleness(); known {
 			ms := age.Milliseconds()
 			s.StalenessMS = &ms
@@ -296,7 +314,7 @@ func printAgentStatus(w io.Writer, s *admin.Status) error {
 	_, err := fmt.Fprintf(w, "agent     of member %s\nversion   %s\nservice   %s\n%szxid      %s\n"+
 		"memory    %s\nhere      %d connections, %d agents\n%s", cmp.Or(s.Member, "none"),
 		s.Version,
-		ready, hangLines(s), s.Zxid, memory, s.Connections, s.Agents,
+		ready, hangLines(s)+healthLines(s), s.Zxid, memory, s.Connections, s.Agents,
 		filesText(s.Files))
 	return err
 }

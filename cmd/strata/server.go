@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/zkcompat"
 )
@@ -31,6 +32,8 @@ type server struct {
 
 	node atomic.Pointer[coord.Node] // nil until opened, then constant
 	own  ownWatches
+
+	polledQuorum atomic.Pointer[admin.Quorum] // see startVoterPolling
 
 	collector *collector
 
@@ -89,7 +92,8 @@ func (v *server) run(ctx context.Context, stdout io.Writer) error {
 	v.znodes.begin(node)
 	v.locks.begin(contendersAt(node))
 	v.limits.begin(ownNode{node, &v.own})
-	if err := v.services.begin(ownNode{node, &v.own}, v.confirm()); err != nil {
+	storage := v.registrationStorage(config.Dir)
+	if err := v.services.begin(ownNode{node, &v.own}, v.confirm(), storage); err != nil {
 		return err
 	}
 	v.files.begin(ownNode{node, &v.own})

@@ -102,11 +102,9 @@ func TestRenewals(t *testing.T) {
 		if told(&s) != "a:1 b:1" {
 			t.Errorf("%+v", s)
 		}
-		// All are gone without a word: callers keep what they knew.
+		// A missed renewal is a failed check, and is not subject to mass-loss protection.
 		pass(35 * time.Second)
-		s = f.get(api)
-		if told(&s) != "a:1=unreachable b:1=unreachable" || s.Rule != "kept-lost" ||
-			!s.Instances[0].Ready {
+		if s = f.get(api); told(&s) != "" || s.Rule != "live" {
 			t.Errorf("%+v", s)
 		}
 		f.wants(201, "", "PUT", api+"/a:1", "")
@@ -273,6 +271,9 @@ func TestRefusals(t *testing.T) {
 			{400, "want a port", "PUT", api + "/a", `{"address": "a:0"}`},
 			{400, "want a host", "PUT", api + "/a", `{"address": ":80"}`},
 			{400, "want a host", "PUT", api + "/a", `{"address": "a b:80"}`},
+			{400, "not a wildcard", "PUT", api + "/0.0.0.0:80", ""},
+			{400, "not a wildcard", "PUT", api + "/a", `{"address": "[::]:80"}`},
+			{400, "not a multicast", "PUT", api + "/224.0.0.1:80", ""},
 			{400, `unknown field "addr"`, "PUT", api + "/a", `{"addr": "a:1"}`},
 			{400, `"weight" is a string, and has to be a number`, "PUT", api + "/a", `{"weight": "1"}`},
 			{400, `"address" is a number, and has to be a string`, "PUT", api + "/a", `{"address": 1}`},
