@@ -99,9 +99,10 @@ type Config struct {
 	// old makes the member what release 0.1.0 is in a raised cluster: it reads nothing of a later
 	// level. For tests of this package.
 	old bool
-	// plant, if set, changes parts of the member before raft starts: tests of this package plant
-	// bugs so.
-	plant func(*Tier)
+	// bugs is empty unless the package is built for the long test campaigns.
+	bugs bugInjector
+	// narrowBacklog queues writes as under heavy overload. For tests of this package.
+	narrowBacklog bool
 }
 
 // Stores are raft's three stores, and what closes them.

@@ -53,4 +53,4 @@ func TestConformanceInTurn(t *testing.T) {
 }
 
 // inTurn has writes wait for each other as if the log had enough to do.
-func inTurn(c *Config) { c.plant = func(t *Tier) { t.backlog.Narrow() } }
+func inTurn(c *Config) { c.narrowBacklog = true }

@@ -1,3 +1,5 @@
+//go:build long
+
 package strong
 
 import (
@@ -59,7 +61,7 @@ func (f flaw) plant(c *Config) {
 			return &forgetful{s, raft.NewInmemStore()}
 		})
 	default:
-		c.plant = f.change
+		c.bugs.plant = f.change
 	}
 }
 

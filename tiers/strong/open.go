@@ -54,9 +54,10 @@ func Open(cfg Config) (*Tier, error) {
 		configured: t.heartbeats.times.configured,
 		checkEntry: tree.CheckEntry, checkSnapshot: tree.Check,
 	}
-	if cfg.plant != nil {
-		cfg.plant(t)
+	if cfg.narrowBacklog {
+		t.backlog.Narrow()
 	}
+	cfg.bugs.inject(t)
 	if err := startRaft(t); err != nil {
 		return nil, errors.Join(err, stores.close())
 	}

@@ -1,3 +1,5 @@
+//go:build long
+
 package strong
 
 import (
@@ -7,8 +9,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/strata-coord/strata/internal/faults"
 	"github.com/strata-coord/strata/internal/longtest"
@@ -60,17 +60,6 @@ func resets(n int) []faults.Step {
 	}
 	return steps
 }
-
-// snapshotOften makes members that were away for seconds catch up by a snapshot.
-func snapshotOften(c *Config) {
-	tune := c.tune
-	c.tune = func(rc *raft.Config) {
-		tune(rc)
-		rc.SnapshotInterval, rc.SnapshotThreshold, rc.TrailingLogs = 500*ms, 30, 5
-	}
-}
-
-const ms = time.Millisecond
 
 // brisk clients keep going, whatever happens.
 var brisk = pace{60 * ms, 60 * ms}
@@ -401,4 +390,36 @@ func (p *planted) run(t *testing.T, seed uint64, f flaw) string {
 		return ""
 	}
 	return fmt.Sprintf("%s\n%v", strings.Join(o.wrong, "\n"), o.report)
+}
+
+// A leader that does not verify its snapshots sends a corrupt one. The follower keeps its own
+// snapshot and can restart.
+func TestADamagedSnapshotIsNotTaken(t *testing.T) {
+	longtest.Require(t)
+	var careless string
+	onDisks(t, 3, func(c *Config) {
+		onlySnapshots(c)
+		if c.Name == careless || careless == "" {
+			flawSendDamaged.plant(c)
+		}
+	}, func(t *testing.T, c *faultCluster) {
+		leader, late := c.ends()
+		careless = leader.name
+		behind(t, c, late, leader)
+		<-time.After(10 * time.Second)
+		if good, all := late.whole(t); good != all || good == 0 {
+			t.Errorf("it has %d snapshots, of which %d are whole", all, good)
+		}
+		if n := late.now().tree.Stats().Znodes; n >= 64 {
+			t.Errorf("%d znodes: the damaged snapshot was restored", n)
+		}
+		c.Kill(late.name, simdisk.TailKept)
+		if err := c.Start(late.name); err != nil {
+			t.Fatal(err)
+		}
+		c.starts.Wait()
+		if late.now() == nil {
+			t.Error("it does not start again")
+		}
+	})
 }

@@ -96,32 +96,13 @@ func TestADamagedSnapshotIsNotSent(t *testing.T) {
 	})
 }
 
-// A leader of an earlier version sends what it has. Its follower keeps its own, and starts again.
-func TestADamagedSnapshotIsNotTaken(t *testing.T) {
-	var careless string
-	onDisks(t, 3, func(c *Config) {
-		onlySnapshots(c)
-		if c.Name == careless || careless == "" {
-			flawSendDamaged.plant(c)
-		}
-	}, func(t *testing.T, c *faultCluster) {
-		leader, late := c.ends()
-		careless = leader.name
-		behind(t, c, late, leader)
-		<-time.After(10 * time.Second)
-		if good, all := late.whole(t); good != all || good == 0 {
-			t.Errorf("it has %d snapshots, of which %d are whole", all, good)
-		}
-		if n := late.now().tree.Stats().Znodes; n >= 64 {
-			t.Errorf("%d znodes: the damaged snapshot was restored", n)
-		}
-		c.Kill(late.name, simdisk.TailKept)
-		if err := c.Start(late.name); err != nil {
-			t.Fatal(err)
-		}
-		c.starts.Wait()
-		if late.now() == nil {
-			t.Error("it does not start again")
-		}
-	})
+// snapshotOften makes a member that was down for a few seconds catch up from a snapshot.
+func snapshotOften(c *Config) {
+	tune := c.tune
+	c.tune = func(rc *raft.Config) {
+		tune(rc)
+		rc.SnapshotInterval, rc.SnapshotThreshold, rc.TrailingLogs = 500*ms, 30, 5
+	}
 }
+
+const ms = time.Millisecond

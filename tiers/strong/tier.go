@@ -79,7 +79,7 @@ type Tier struct {
 	done sync.Once
 }
 
-// steps are functions of the parts that tests replace: see Config.plant.
+// steps are functions of the parts that tests replace: see bugInjector.
 type steps struct {
 	enqueue       func(txn tiers.Txn, size int, now time.Time, from tree.Origin) *tiers.Pending
 	placeOf       func(p *tiers.Pending, session tiers.SessionID) (number uint64, read bool)

@@ -40,7 +40,7 @@ func (t *Tree) ApplyFor(at int64, from Origin, n uint64, txn *tiers.Txn) error {
 func (t *Tree) apply(
 	at int64, from Origin, n uint64, txn *tiers.Txn, results []tiers.Result,
 ) (tiers.Receipt, error) {
-	if err := t.writes.count(from, n, t.changes.flaw); err != nil {
+	if err := t.writes.count(from, n, t.changes.bugs); err != nil {
 		return tiers.Receipt{Zxid: t.zxid}, err
 	}
 	a := applying{

@@ -14,8 +14,8 @@ type changes struct {
 	events   []tiers.Event
 	steps    []step // those that make versions
 	reports  reports
+	bugs     bugInjector
 	enforce  bool // hard limits of quotas count
-	flaw     Flaw // planted by a test; none otherwise
 }
 
 // change is one step, to be taken back when a later one fails.

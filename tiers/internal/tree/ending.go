@@ -55,7 +55,7 @@ func (c *changes) endSession(id tiers.SessionID, z tiers.Zxid, all bool) {
 	c.reports.ended = append(c.reports.ended, id)
 	told := len(c.events)
 	switch {
-	case c.flaw == FlawOrphan:
+	case c.bugs.keepEphemerals():
 	case len(s.owned) <= endAtOnce:
 		c.takeAll(slices.Sorted(maps.Keys(s.owned)), z)
 	case all || c.level == FirstLevel:
@@ -64,7 +64,7 @@ func (c *changes) endSession(id tiers.SessionID, z tiers.Zxid, all bool) {
 	default:
 		c.sessions.left[id] = s.owned
 	}
-	if c.flaw == FlawSessionEvent {
+	if c.bugs.dropSessionEvents() {
 		c.events = c.events[:told]
 	}
 }

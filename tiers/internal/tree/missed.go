@@ -30,7 +30,7 @@ func (t *Tree) become(now *content) {
 	t.history.Reset(uint64(now.zxid))
 	t.recordMissedLosses(&old)
 	d.look(t.hub.Surveyed(true))
-	if t.changes.flaw != FlawRestoreEvent {
+	if !t.changes.bugs.dropRestoreEvents() {
 		d.each(t.hub.Fire)
 	}
 	t.mu.Unlock()

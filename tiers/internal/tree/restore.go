@@ -31,13 +31,7 @@ func (t *Tree) Restore(r io.Reader) error {
 	}
 	t.staging.drop()
 	now := &fresh.l.content
-	if now.leak(t.changes.flaw); t.changes.flaw == FlawForgetZxid {
-		now.zxid = t.zxid
-	}
-	if h := now.pasts.history; h != nil && t.changes.flaw == FlawForgetPast {
-		now.pasts = newPasts()
-		now.pasts.setRules(h)
-	}
+	t.changes.bugs.corruptRestore(&t.content, now)
 	t.become(now)
 	return nil
 }

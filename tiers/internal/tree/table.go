@@ -26,9 +26,9 @@ type table[K cmp.Ordered, V any] struct {
 	live    [shards]shard[K, V]
 	undo    [shards]map[K]was[V] // only while walking: how changed entries were
 	walking bool
+	bugs    bugInjector
 	next    int // the first shard that the walk has yet to reach
 	size    int
-	leaky   bool // planted: see FlawLeakySnapshot
 }
 
 // was is an entry's value before a change.
@@ -143,7 +143,7 @@ func (t *table[K, V]) remove(k K) (old V, was bool) {
 
 // keep keeps what an entry of shard i was before a change, if a walk will want it.
 func (t *table[K, V]) keep(i int, k K, old V, there bool) {
-	if !t.walking || i < t.next || t.leaky {
+	if !t.walking || i < t.next || t.bugs.leakIntoSnapshots() {
 		return
 	}
 	if t.undo[i] == nil {

@@ -86,7 +86,7 @@ func (w *writes) now() writes {
 
 // count accepts number n of an origin if it is the next one. Errors: ErrRepeat, ErrGap,
 // ErrOldIncarnation.
-func (w *writes) count(from Origin, n uint64, planted Flaw) error {
+func (w *writes) count(from Origin, n uint64, bugs bugInjector) error {
 	old := w.origins[from.Member]
 	p := old
 	switch {
@@ -96,9 +96,9 @@ func (w *writes) count(from Origin, n uint64, planted Flaw) error {
 		p = position{incarnation: from.Incarnation}
 	}
 	switch {
-	case n <= p.number && planted != FlawRepeat:
+	case n <= p.number && !bugs.acceptRepeats():
 		return ErrRepeat
-	case n > p.number+1 && planted != FlawGap:
+	case n > p.number+1 && !bugs.acceptGaps():
 		return ErrGap
 	}
 	p.number = max(p.number, n)

@@ -86,6 +86,13 @@ func NewBacklog(o *Outbox, patience time.Duration, distance func() time.Duration
 	return b
 }
 
+// Narrow fixes the window at its minimum, as under heavy overload: non-urgent transactions wait
+// while another one is in flight. It must be called before any transaction is submitted.
+func (b *Backlog) Narrow() {
+	b.narrow = true
+	b.room.Store(1)
+}
+
 // Pass tells whether a txn of that size may go now, whatever it is. If so, it is counted.
 func (b *Backlog) Pass(size int) bool {
 	if b.busy.Load() {

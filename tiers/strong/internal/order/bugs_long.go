@@ -1,18 +1,11 @@
+//go:build long
+
 package order
 
 import "github.com/strata-coord/strata/tiers"
 
-// What follows is for tests of the strong tier, which plant bugs with it, or make it wait.
-
-// Narrow has all txns wait that are not urgent, while another one is under way. To be called before
-// anything is submitted.
-func (b *Backlog) Narrow() {
-	b.narrow = true
-	b.room.Store(1)
-}
-
-// SwapLast lets the last txn overtake the one before it, if they are of the same session and
-// neither was sent.
+// SwapLast injects a reordering bug: it swaps the last two transactions if they belong to the same
+// session and neither has been sent.
 func (o *Outbox) SwapLast() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -26,7 +19,8 @@ func (o *Outbox) SwapLast() {
 	a.number, b.number = b.number, a.number
 }
 
-// Before returns the Pendings of the own txns before n.
+// Before returns this member's unanswered transactions numbered below n, so that an injected bug
+// can acknowledge them.
 func (o *Outbox) Before(n uint64) (ps []*tiers.Pending) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
