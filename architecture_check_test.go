@@ -110,7 +110,8 @@ func check(f *source) (violations []string) {
 		case !own:
 		case in(f.dir, allTiers...) && in(dir, allTiers...) && !in(dir, tierOf(f.dir)):
 			bad("imports %s: tiers never import each other", p)
-		case in(f.dir, "internal", "tiers", "session") && in(dir, "coord", "zkcompat", "admin"):
+		case in(f.dir, "internal", "tiers", "session") && in(dir, "coord", "zkcompat", "admin"),
+			in(f.dir, "traffic") && in(dir, "zkcompat"):
 			bad("imports %s: it is the other way round", p)
 		case in(dir, programs...) && !in(f.dir, programs...):
 			bad("imports %s: nothing imports programs", p)

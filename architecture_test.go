@@ -112,7 +112,8 @@ var (
 		},
 		{folder: "tiers/tiertest", own: []string{"tiers!", "tiers/internal", "tiers/tiertest"}, foreign: []string{}},
 		{folder: "tiers", own: []string{}, foreign: []string{}},
-		{folder: "zkcompat/jute", tests: true, own: []string{"zkcompat/jute"}, foreign: []string{}},
+		{folder: "zkcompat/jute", tests: true, own: []string{"zkcompat/jute", "internal/jute"}, foreign: []string{}},
+		{folder: "internal/jute", own: []string{}, foreign: []string{}},
 		{
 			folder: "zkcompat", own: []string{"tiers!", "zkcompat", "traffic!", "traffic/tally",
 				"internal/reload", "internal/certs", "internal/manifest", "internal/lifesigns",
@@ -121,11 +122,11 @@ var (
 			foreign: []string{},
 		},
 		{
-			folder: "traffic/gate", own: []string{"traffic!", "zkcompat/jute"},
+			folder: "traffic/gate", own: []string{"traffic!", "internal/jute"},
 			foreign: []string{"golang.org/x/time", "golang.org/x/sync"},
 		},
 		{
-			folder: "traffic/capture", own: []string{"traffic!", "zkcompat/jute"},
+			folder: "traffic/capture", own: []string{"traffic!", "internal/jute"},
 			foreign: []string{"github.com/gopacket/gopacket"},
 		},
 		{
@@ -359,6 +360,7 @@ func TestArchitectureIsHeld(t *testing.T) {
 		importing("of this module", "zkcompat/x.go", "strata/tiers/strong"),
 		importing("of this module", "zkcompat/x.go", "strata/coord"),
 		importing("of this module", "zkcompat/jute/x.go", "strata/zkcompat"),
+		importing("the other way round", "traffic/gate/x_test.go", "strata/zkcompat/jute"),
 		importing("", "zkcompat/x_test.go", "strata/tiers/tiertest/memtier", "github.com/go-zookeeper/zk"),
 
 		importing("", "coord/x.go", "strata/tiers/strong", "strata/tiers/eventual", "strata/coord/internal/sessions"),

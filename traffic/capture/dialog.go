@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/traffic"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // mostWaiting bounds the requests of a connection whose answers are awaited: a capture may have one

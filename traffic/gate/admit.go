@@ -5,7 +5,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 const (

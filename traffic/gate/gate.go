@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // MostLimits bounds how many limits there are: each costs something for each request that may be

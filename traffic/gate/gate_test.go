@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/traffic"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 var (

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strata-coord/strata/zkcompat/jute"
+	"github.com/strata-coord/strata/internal/jute"
 )
 
 // Limit bounds what some clients may ask. Its first fields say which requests it is for: those that

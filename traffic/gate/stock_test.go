@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/traffic"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // TestStock: requests that arm a watch wait for room, or for as long as they have patience. Those

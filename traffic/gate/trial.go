@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/traffic"
-	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 // Trial finds out whom a limit would hold back, from requests that were answered without it. It has

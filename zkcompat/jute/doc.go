@@ -13,4 +13,7 @@
 //	vector  int count | elements                    (count -1: null)
 //
 // A [Decoder] never panics, and never allocates more than a small multiple of its input.
+//
+// The types are aliases. Their fields and methods are documented in
+// [github.com/strata-coord/strata/internal/jute].
 package jute
