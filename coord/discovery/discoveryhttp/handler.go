@@ -34,6 +34,9 @@ type Config struct {
 	Caller func(*http.Request) string
 	// Storage keeps registrations across restarts. By default they are kept only in memory.
 	Storage Storage
+	// Operator returns additional ACL identities for a request that drains an instance, lifts a
+	// drain, sets a policy or removes a service. If nil, those have only the identities of Node.
+	Operator func(*http.Request) []tiers.Identity
 }
 
 const (
@@ -50,11 +53,13 @@ type Handler struct {
 	node      Node
 	dir       string
 	caller    func(*http.Request) string // nil: nobody is named
+	operator  func(*http.Request) []tiers.Identity
 	mux       *http.ServeMux
 	directory *discovery.Directory
 	registrar *registrar
 	waiting   chan struct{} // one for each request that waits for changes
 	bodies    bodies
+	indexes   indexCache
 
 	running context.Context // ends what waits
 	stop    context.CancelFunc
@@ -82,7 +87,7 @@ func New(cfg Config) (*Handler, error) {
 			tiers.ErrBadArguments)
 	}
 	h := &Handler{
-		node: cfg.Node, caller: cfg.Caller,
+		node: cfg.Node, caller: cfg.Caller, operator: cfg.Operator,
 		dir: cfg.Dir, mux: http.NewServeMux(), waiting: make(chan struct{}, cfg.MaxWaiting),
 		directory: discovery.NewDirectory(cfg.Node, cfg.Dir, maxServices, cfg.Options...),
 		registrar: newRegistrar(cfg.Node, cfg.Dir, cfg.Storage),
@@ -106,6 +111,9 @@ func (h *Handler) routes() map[string]http.HandlerFunc {
 
 		"PUT /v1/services/{service}/{id}/drain":    h.mark,
 		"DELETE /v1/services/{service}/{id}/drain": h.mark,
+		"GET /v1/services/{service}/-/settings":    h.getSettings,
+		"PUT /v1/services/{service}/-/policy":      h.setPolicy,
+		"DELETE /v1/services/{service}":            h.removeService,
 
 		"GET /v1/http_sd":      h.targets,
 		"GET /v1/openapi.yaml": h.describe,
