@@ -112,7 +112,10 @@ var (
 		},
 		{folder: "tiers/tiertest", own: []string{"tiers!", "tiers/internal", "tiers/tiertest"}, foreign: []string{}},
 		{folder: "tiers", own: []string{}, foreign: []string{}},
-		{folder: "zkcompat/jute", tests: true, own: []string{"zkcompat/jute", "internal/jute"}, foreign: []string{}},
+		{
+			folder: "zkcompat/jute", tests: true, own: []string{"zkcompat/jute", "internal/jute"},
+			foreign: []string{},
+		},
 		{folder: "internal/jute", own: []string{}, foreign: []string{}},
 		{
 			folder: "zkcompat", own: []string{"tiers!", "zkcompat", "traffic!", "traffic/tally",

@@ -15,7 +15,8 @@ import (
 // only contain a bugInjector that has no state and does nothing.
 func TestProductionBuildsCannotInjectBugs(t *testing.T) {
 	switchName := regexp.MustCompile(`^([fF]law|plant$|planted)`)
-	format := `{{if and .Module .Module.Main}}{{range .GoFiles}}{{$.ImportPath}}/{{.}} {{end}}{{end}}`
+	format := `{{if and .Module .Module.Main}}` +
+		`{{range .GoFiles}}{{$.ImportPath}}/{{.}} {{end}}{{end}}`
 	injectors := 0
 	for _, name := range strings.Fields(
 		runGo(t, ".", "list", "-tags=", "-deps", "-f", format, "./cmd/strata"),
