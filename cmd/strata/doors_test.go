@@ -37,8 +37,8 @@ var doors = map[string]string{
 
 	"PUT /v1/services/{service}/{id}/drain":    heartbeat,
 	"DELETE /v1/services/{service}/{id}/drain": heartbeat,
-	"PUT /v1/services/{service}/-/policy":      limited,
-	"DELETE /v1/services/{service}":            limited,
+	"PUT /v1/services/{service}/-/policy":      heartbeat,
+	"DELETE /v1/services/{service}":            heartbeat,
 
 	"GET /{$}": operates, "GET /page/{file}": operates, "GET /healthz": operates,
 	"GET /readyz": operates, "GET /metrics": operates, "GET /v1/access": operates,
