@@ -111,7 +111,7 @@ func ruleText(s *discoveryhttp.Service) string {
 func follow(
 	ctx context.Context, out io.Writer, w *discovery.Watcher, name, format string,
 ) error {
-	known := make(map[string]bool)
+	known := make(map[string]string)
 	rule := ""
 	for s := range discoveryhttp.Follow(ctx, name, w) {
 		var err error
@@ -127,9 +127,9 @@ func follow(
 	return nil
 }
 
-// changeText is a line for each instance that is new, has changed, or is gone. known has the ids of
-// those that were printed, and rule the last one.
-func changeText(s *discoveryhttp.Service, known map[string]bool, rule *string) string {
+// changeText returns a line for each instance that is new, has changed, or is gone. known holds the
+// last line printed for each ID, and rule the last rule.
+func changeText(s *discoveryhttp.Service, known map[string]string, rule *string) string {
 	var lines strings.Builder
 	if text := ruleText(s); text != *rule {
 		if *rule = text; text == "" {
@@ -151,8 +151,12 @@ func changeText(s *discoveryhttp.Service, known map[string]bool, rule *string) s
 		slices.Sort(gone)
 	}
 	for _, i := range slices.Concat(s.Instances, s.Changed) {
-		known[i.ID] = true
-		lines.WriteString(instanceText(&i) + "\n")
+		text := instanceText(&i)
+		// A drain arrives twice: in the service's settings, and in the instance's data.
+		if i.State != discovery.Draining || known[i.ID] != text {
+			lines.WriteString(text + "\n")
+		}
+		known[i.ID] = text
 	}
 	for _, id := range gone {
 		delete(known, id)
