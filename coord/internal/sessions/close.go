@@ -113,11 +113,9 @@ func (m *Manager) settleOne(s *session) {
 	)
 }
 
-// expireIn ends a session that its client has not closed, in the trees besides the replicated one.
-func (m *Manager) expireIn(id tiers.SessionID, in trees) {
-	txn := closeTxn(id)
-	txn.Ops[0].Expired = true
-	m.endIn(txn, in)
+// expireTxn ends a session that its client has not closed.
+func expireTxn(id tiers.SessionID) tiers.Txn {
+	return tiers.Txn{Session: id, Ops: []tiers.Op{{Kind: tiers.OpCloseSession, Expired: true}}}
 }
 
 // endIn submits a closeSession txn to the trees besides the replicated one.

@@ -47,7 +47,7 @@ func (s *session) writes() bool {
 // Callers hold mu.
 func (m *Manager) end(s *session) {
 	if others := s.opened &^ replicated; others != 0 {
-		m.later(func() { m.expireIn(s.id, others) })
+		m.later(func() { m.endIn(expireTxn(s.id), others) })
 	}
 	m.over.note(s.id, !m.opened(s.id))
 	m.drop(s, tiers.ErrSessionExpired)
@@ -57,7 +57,7 @@ func (m *Manager) end(s *session) {
 // Callers hold mu.
 func (m *Manager) suspend(s *session) {
 	if others := s.opened &^ replicated; others != 0 {
-		m.later(func() { m.expireIn(s.id, others) })
+		m.later(func() { m.endIn(expireTxn(s.id), others) })
 	}
 	m.moved[s.id] = note{at: time.Now()}
 	m.drop(s, tiers.ErrSessionMoved)
@@ -90,7 +90,7 @@ func (m *Manager) endedInLog(id tiers.SessionID) {
 	switch s := m.sessions[id]; {
 	case m.closed:
 	case s == nil:
-		m.later(func() { m.expireIn(id, m.required) })
+		m.later(func() { m.endIn(expireTxn(id), m.required) })
 	case !s.ending:
 		m.end(s)
 	}

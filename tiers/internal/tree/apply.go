@@ -86,7 +86,7 @@ func (t *Tree) succeed(z tiers.Zxid, from Origin, by *tiers.Txn) {
 	t.zxid = z
 	t.note(z)
 	if by != nil {
-		t.updateLosses(by)
+		t.losses.update(&t.changes, by)
 	}
 	t.changes.keep(from, by)
 	for _, ev := range t.changes.events {

@@ -8,6 +8,13 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/loss"
 )
 
+// lossTracker distinguishes the ephemerals that a tree has lost from those that clients removed. It
+// is not replicated. Tree.mu guards it.
+type lossTracker struct {
+	table  loss.Table
+	closed closedSessions
+}
+
 // readLosses serves a WantLosses query.
 func (t *Tree) readLosses(q *tiers.Query) (tiers.View, error) {
 	t.mu.RLock()
@@ -17,35 +24,35 @@ func (t *Tree) readLosses(q *tiers.Query) (tiers.View, error) {
 	if z := t.znode(path); z != nil {
 		acl = z.acl.List
 	}
-	losses, ok := t.losses.List(path, acl, q.Caller)
+	losses, ok := t.losses.table.List(path, acl, q.Caller)
 	if !ok {
 		return tiers.View{Zxid: t.zxid}, &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoAuth}
 	}
 	return tiers.View{Zxid: t.zxid, Losses: losses}, nil
 }
 
-// recordLosses records the ephemerals that the current commit has removed as lost.
-func (t *Tree) recordLosses() {
-	for i := range t.changes.undo {
-		if x := &t.changes.undo[i]; !x.session && x.old != nil && !t.exists(x.path) {
+// recordRemoved records the ephemerals that the commit has removed as lost.
+func (l *lossTracker) recordRemoved(c *changes) {
+	for i := range c.undo {
+		if x := &c.undo[i]; !x.session && x.old != nil && !c.exists(x.path) {
 			var z state
-			t.open(x.path, x.old, &z)
-			t.recordLoss(x.path, &z)
+			c.open(x.path, x.old, &z)
+			l.record(c.content, x.path, &z)
 		}
 	}
 }
 
-// recordMissedLosses records the ephemerals of sessions that ended between old and the current
-// state. A snapshot does not distinguish closed sessions from expired ones.
-func (t *Tree) recordMissedLosses(old *content) {
+// recordMissed records the ephemerals of sessions that ended between old and now. A snapshot does
+// not distinguish closed sessions from expired ones.
+func (l *lossTracker) recordMissed(old, now *content) {
 	budget := loss.MaxEntries
 	old.sessions.live.each(func(id tiers.SessionID, s *session) bool {
-		if t.sessions.get(id) != nil {
+		if now.sessions.get(id) != nil {
 			return true
 		}
 		for path := range s.owned {
-			if z := old.znode(path); z != nil && !t.exists(path) {
-				t.recordLoss(path, z)
+			if z := old.znode(path); z != nil && !now.exists(path) {
+				l.record(now, path, z)
 			}
 			if budget--; budget == 0 {
 				return false
@@ -55,17 +62,19 @@ func (t *Tree) recordMissedLosses(old *content) {
 	})
 }
 
-func (t *Tree) recordLoss(path string, z *state) {
+func (l *lossTracker) record(now *content, path string, z *state) {
 	dir, name := tiers.SplitPath(path)
-	parent := t.znode(dir)
+	parent := now.znode(dir)
 	if parent == nil {
 		return
 	}
-	l := tiers.Loss{Name: name, Time: time.UnixMilli(t.at), Data: z.data, Siblings: parent.kids.len()}
-	if l.Data == nil {
-		l.Data = []byte{}
+	lost := tiers.Loss{
+		Name: name, Time: time.UnixMilli(now.at), Data: z.data, Siblings: parent.kids.len(),
 	}
-	t.losses.Add(dir, l, z.acl.List, parent.acl.List)
+	if lost.Data == nil {
+		lost.Data = []byte{}
+	}
+	l.table.Add(dir, lost, z.acl.List, parent.acl.List)
 }
 
 // closedSessions holds the sessions that clients have closed most recently, in two generations of
@@ -86,31 +95,31 @@ func (c *closedSessions) add(id tiers.SessionID) {
 func (t *Tree) RecentlyClosed(id tiers.SessionID) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return t.closed.current[id] || t.closed.previous[id]
+	return t.losses.closed.current[id] || t.losses.closed.previous[id]
 }
 
-// updateLosses records the removals that a client's txn explains, and its creates.
-func (t *Tree) updateLosses(txn *tiers.Txn) {
+// update records the removals that a client's txn explains, and its creates.
+func (l *lossTracker) update(c *changes, txn *tiers.Txn) {
 	if len(txn.Ops) == 1 && txn.Ops[0].Kind == tiers.OpCloseSession {
 		if txn.Ops[0].Expired { // never set in the log, which expires sessions with Expire
-			t.recordLosses()
+			l.recordRemoved(c)
 			return
 		}
-		t.closed.add(txn.Session)
+		l.closed.add(txn.Session)
 	}
-	if t.losses.Empty() {
+	if l.table.Empty() {
 		return
 	}
-	for i := range t.changes.events {
-		switch ev := &t.changes.events[i]; ev.Type {
+	for i := range c.events {
+		switch ev := &c.events[i]; ev.Type {
 		case tiers.NodeDeleted:
-			t.losses.Deleted(ev.Path)
+			l.table.Deleted(ev.Path)
 		case tiers.NodeCreated:
 			siblings := 0
-			if p, ok := t.znodes.get(ev.Path); ok && p.owner() != 0 {
-				siblings = t.lists[tiers.ParentPath(ev.Path)].len()
+			if p, ok := c.znodes.get(ev.Path); ok && p.owner() != 0 {
+				siblings = c.lists[tiers.ParentPath(ev.Path)].len()
 			}
-			t.losses.Created(ev.Path, siblings)
+			l.table.Created(ev.Path, siblings)
 		default:
 		}
 	}

@@ -28,7 +28,7 @@ func (t *Tree) become(now *content) {
 	t.mu.Lock()
 	t.content = *now
 	t.history.Reset(uint64(now.zxid))
-	t.recordMissedLosses(&old)
+	t.losses.recordMissed(&old, &t.content)
 	d.look(t.hub.Surveyed(true))
 	if t.changes.flaw != FlawRestoreEvent {
 		d.each(t.hub.Fire)

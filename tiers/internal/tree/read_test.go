@@ -34,7 +34,7 @@ func TestReads(t *testing.T) {
 		{tiers.Query{Path: "/secret"}, tiers.ErrNoAuth},
 		{tiers.Query{Path: "/secret", Want: tiers.WantChildren}, tiers.ErrNoAuth},
 		{tiers.Query{Path: "/secret", Want: tiers.WantData, Caller: []tiers.Identity{alice}}, nil},
-		{tiers.Query{Path: "/a", Want: tiers.WantRevision + 1}, tiers.ErrBadArguments},
+		{tiers.Query{Path: "/a", Want: tiers.WantLosses + 1}, tiers.ErrBadArguments},
 	} {
 		v, err := d.Read(row.q)
 		var oe *tiers.OpError

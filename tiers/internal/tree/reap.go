@@ -102,7 +102,7 @@ func (t *Tree) Reap(at int64, rs []Reaping) {
 	slices.Sort(left)
 	if left = slices.Compact(left); len(left) > 0 {
 		t.changes.takeAll(left, t.zxid+1)
-		t.recordLosses()
+		t.losses.recordRemoved(&t.changes)
 		t.succeed(t.zxid+1, Origin{}, nil)
 	}
 }

@@ -88,7 +88,7 @@ func (t *Tree) Expire(at int64, xs []Expiry) {
 		if s := t.sessions.get(x.Session); s != nil && s.since == x.Since {
 			z := t.zxid + 1
 			t.changes.endSession(x.Session, z, false)
-			t.recordLosses()
+			t.losses.recordRemoved(&t.changes)
 			t.succeed(z, Origin{}, nil)
 		}
 	}

@@ -19,7 +19,6 @@ import (
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/feed"
-	"github.com/strata-coord/strata/tiers/internal/loss"
 	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
@@ -46,10 +45,9 @@ type Tree struct {
 	fetched [64]*entry[string, packed] // see Fetch
 	touched int                        // likewise
 
-	staging staging        // the state that is to take the place of this one
-	history feed.History   // guarded by mu
-	losses  loss.Table     // guarded by mu
-	closed  closedSessions // guarded by mu
+	staging staging      // the state that is to take the place of this one
+	history feed.History // guarded by mu
+	losses  lossTracker  // guarded by mu
 
 	snapshotting atomic.Bool // a Snapshot is not released yet
 }
