@@ -40,7 +40,7 @@ func (t *Tree) ApplyFor(at int64, from Origin, n uint64, txn *tiers.Txn) error {
 func (t *Tree) apply(
 	at int64, from Origin, n uint64, txn *tiers.Txn, results []tiers.Result,
 ) (tiers.Receipt, error) {
-	if err := t.writes.count(from, n, t.changes.flaw); err != nil {
+	if err := t.writes.count(from, n, t.changes.bugs); err != nil {
 		return tiers.Receipt{Zxid: t.zxid}, err
 	}
 	a := applying{
@@ -86,7 +86,7 @@ func (t *Tree) succeed(z tiers.Zxid, from Origin, by *tiers.Txn) {
 	t.zxid = z
 	t.note(z)
 	if by != nil {
-		t.updateLosses(by)
+		t.losses.update(&t.changes, by)
 	}
 	t.changes.keep(from, by)
 	for _, ev := range t.changes.events {
