@@ -63,9 +63,9 @@ var (
 			foreign: []string{"github.com/RoaringBitmap/roaring/v2", "github.com/google/btree"},
 		},
 		{
-			folder: "tiers/strong/internal/storage", own: []string{"internal/logguard!"},
+			folder: "tiers/strong/internal/storage", own: []string{},
 			foreign: []string{
-				"github.com/hashicorp/raft", "github.com/hashicorp/raft-wal", "go.etcd.io/bbolt",
+				"github.com/hashicorp/raft", "github.com/hashicorp/raft-wal", "github.com/hashicorp/raft-boltdb/v2", "go.etcd.io/bbolt",
 				"github.com/hashicorp/go-hclog",
 			},
 		},

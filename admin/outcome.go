@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
@@ -90,6 +91,12 @@ func outcomeQuery(r *http.Request) (q OutcomeQuery, err error) {
 	}
 	if q.Write != "" {
 		return q, nil
+	}
+	// Some clients print session IDs in decimal. Read as hexadecimal, such an ID would name another
+	// session, whose writes were "never" applied.
+	if decimal, err := strconv.ParseUint(session, 10, 64); err == nil && decimal > 9 {
+		return q, fmt.Errorf("session %s is ambiguous: write 0x%x if it is decimal, or 0x%s",
+			session, decimal, session)
 	}
 	n, err := strconv.ParseUint(strings.TrimPrefix(session, "0x"), 16, 64)
 	if err != nil || n == 0 {

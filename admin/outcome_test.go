@@ -37,7 +37,8 @@ func TestOutcome(t *testing.T) {
 		asked != (OutcomeQuery{Session: 0x1000000a3ab0001, Xid: 9, Settle: true}) {
 		t.Errorf("%d %+v", code, asked)
 	}
-	for _, bad := range []string{"", "session=1", "xid=1", "session=x&xid=1", "session=1&xid=-1",
+	for _, bad := range []string{"", "session=1", "xid=1", "session=x&xid=1",
+		"session=574539671481136&xid=1", "session=1&xid=-1",
 		"write=1-2-3&session=1", "write=1-2-3&within=-1s"} {
 		if code, body := ask(http.MethodGet, bad); code != 400 {
 			t.Errorf("%q: %d %s", bad, code, body)

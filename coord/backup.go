@@ -33,12 +33,26 @@ func (n *Node) Backup(ctx context.Context, w io.Writer, stale bool) (BackupInfo,
 		if err := tiers.Sync(ctx, m.strong, "/"); err != nil {
 			return BackupInfo{}, fmt.Errorf("coord: before a backup, learn what is newest: %w", err)
 		}
+	} else if err := checkLogReplayed(m.strong); err != nil {
+		return BackupInfo{}, fmt.Errorf("coord: take a stale backup: %w", err)
 	}
 	info, err := m.strong.Backup(ctx, w, m.belonging.cluster())
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("coord: %w", err)
 	}
 	return info, nil
+}
+
+// checkLogReplayed fails if the member has restarted without a quorum. Raft applies no entry until
+// it has one, so the tree lacks everything that was written after the last snapshot.
+func checkLogReplayed(t *strong.Tier) error {
+	s := t.Status()
+	if _, _, registered := t.Number(); registered || s.Applied >= s.LastIndex {
+		return nil
+	}
+	return fmt.Errorf("%w: this member has not applied %d log entries since its restart: restore "+
+		"the quorum, or stop the member and copy its data directory", tiers.ErrUnavailable,
+		s.LastIndex-s.Applied)
 }
 
 // ReadBackup reads a whole backup and checks all of it; it takes as much memory as the tree in it.

@@ -67,10 +67,21 @@ func (m *member) probeVoter(ctx context.Context, x *acquainted) VoterStatus {
 		v.Problem = "stopped"
 	case err != nil:
 		v.Problem = "unreachable"
-	case s.Disk != "":
-		v.Problem = "disk: " + s.Disk
+	default:
+		v.Problem = voterProblem(s)
 	}
 	return v
+}
+
+// voterProblem returns the reason why a responsive member does not count toward a quorum, if any.
+func voterProblem(s *strong.PeerStatus) string {
+	switch {
+	case s.CertificateExpired:
+		return "expired certificate"
+	case s.Disk != "":
+		return "disk: " + s.Disk
+	}
+	return ""
 }
 
 // hasOtherDataDir reports whether x is running with a data directory other than the registered one.
@@ -87,8 +98,9 @@ var (
 )
 
 // QuorumErr is like ReadyErr, but also fails while the node is not connected to a quorum, while its
-// disk fails, and while a member that is to become a voter has no vote yet. Use it for readiness
-// probes that gate evictions and rolling restarts. It does not block.
+// disk fails or is full, once its certificate has expired, and while a member that is to become a
+// voter has no vote yet. Use it for readiness probes that gate evictions and rolling restarts. It
+// does not block.
 func (n *Node) QuorumErr() error {
 	if err := n.ReadyErr(); err != nil {
 		return err
@@ -109,6 +121,11 @@ func (m *member) quorumErr() error {
 	}
 	if err := m.strong.DiskErr(); err != nil {
 		return err
+	}
+	if self, err := strong.StatusOf(context.Background(), m.strong, m.cfg.Name); err == nil {
+		if problem := voterProblem(self); problem != "" {
+			return errors.New(problem)
+		}
 	}
 	if leader, _ := m.strong.Leader(); leader == "" || m.readOnly() {
 		return errNoQuorum

@@ -15,6 +15,7 @@ import (
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // restoreSettings are the flags of restore.
@@ -103,7 +104,10 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *adminClient, file string
 	p := &progress{w: cmd.ErrOrStderr(), what: "restore", next: time.Now().Add(progressEvery)}
 	body, err := c.do(ctx, http.MethodPost, "/v1/restore", nil,
 		http.Header{"Strata-Confirm": {"restore"}}, io.TeeReader(in, p))
-	if err != nil {
+	if err != nil && ctx.Err() != nil {
+		return fmt.Errorf("restore interrupted: %w: check the data, or restore again",
+			tiers.ErrUnknownOutcome)
+	} else if err != nil {
 		return err
 	}
 	defer body.Close()

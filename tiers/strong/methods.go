@@ -35,6 +35,9 @@ type PeerStatus struct {
 	LastIndex uint64
 	Applied   uint64
 	Disk      string // why it should not lead: what is wrong with its disk; empty: nothing
+	// CertificateExpired is set if the member's certificate or CA has expired. Its open connections
+	// still work, but it cannot take part in an election that needs new ones.
+	CertificateExpired bool
 }
 
 // accepting makes a handler of a function that answers with nothing, or an error.

@@ -1,6 +1,8 @@
 package strong
 
 import (
+	"time"
+
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/wire"
 )
@@ -37,8 +39,10 @@ func (t *Tier) methods() map[byte]peernet.Method {
 func (t *Tier) handleStatus([]byte) ([]byte, error) { return wire.Marshal(t.peerStatus()) }
 
 func (t *Tier) peerStatus() *PeerStatus {
+	cert, ca := t.cfg.Port.Certificates().Expiry()
+	expired := func(at time.Time) bool { return !at.IsZero() && time.Now().After(at) }
 	return &PeerStatus{
 		Term: t.raft.CurrentTerm(), LastIndex: t.raft.LastIndex(), Applied: t.applied.now(),
-		Disk: t.space.trouble(),
+		Disk: t.space.trouble(), CertificateExpired: expired(cert) || expired(ca),
 	}
 }

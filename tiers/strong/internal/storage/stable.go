@@ -10,6 +10,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	wal "github.com/hashicorp/raft-wal"
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
@@ -41,16 +42,16 @@ type stableFacts struct {
 // readStable reads all that is kept in the file at path, and changes nothing.
 func readStable(path string) (x stableFacts, err error) {
 	err = intact(func() error {
-		s, err := openBoltStore(path, &bbolt.Options{
+		s, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{
 			Timeout: time.Second, ReadOnly: true, PreLoadFreelist: true,
-		})
+		}})
 		if err != nil {
 			return err
 		}
 		values := make(map[string][]byte)
 		for _, key := range append([][]byte{IncarnationKey, ReachKey, JoinIndexKey}, raftKeys...) {
 			b, err := s.Get(key)
-			if err != nil && !errors.Is(err, errKeyNotFound) {
+			if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
 				return errors.Join(err, s.Close())
 			}
 			values[string(key)] = b
@@ -78,12 +79,14 @@ func uintOf(b []byte) uint64 {
 }
 
 // openStable opens the store for writing. A new one is there whole or not at all.
-func openStable(path string) (*boltStore, error) {
-	open := func(path string) (s *boltStore, err error) {
+func openStable(path string) (*raftboltdb.BoltStore, error) {
+	open := func(path string) (s *raftboltdb.BoltStore, err error) {
 		err = intact(func() error {
 			// The list of free pages is kept: without one, bbolt looks for them in a goroutine of
 			// its own, where a damaged file would end the process.
-			s, err = openBoltStore(path, &bbolt.Options{Timeout: time.Second})
+			s, err = raftboltdb.New(raftboltdb.Options{
+				Path: path, BoltOptions: &bbolt.Options{Timeout: time.Second},
+			})
 			return err
 		})
 		if err != nil {

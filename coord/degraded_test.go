@@ -1,0 +1,60 @@
+package coord
+
+import (
+	"errors"
+	"io"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func TestStaleBackupRequiresReplayedLog(t *testing.T) {
+	t.Parallel()
+	disks := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		c := newLifeCluster(t, 1, 3, disks, nil)
+		defer c.close()
+		putValue(t, c.members[0].now(), "/a", "1")
+		c.Stop("m2")
+		c.Stop("m3")
+		c.starts.Wait()
+		if _, err := c.members[0].now().Backup(t.Context(), io.Discard, true); err != nil {
+			t.Errorf("stale backup of a running member: %v", err)
+		}
+		c.Kill("m1", 0)
+		failOnError(t, c.Start("m1"))
+		c.starts.Wait()
+		info, err := c.members[0].now().Backup(t.Context(), io.Discard, true)
+		if !errors.Is(err, tiers.ErrUnavailable) {
+			t.Errorf("stale backup after a restart without a quorum: %+v, %v", info, err)
+		}
+	})
+}
+
+func TestVoterWithExpiredCertificateIsUnavailable(t *testing.T) {
+	t.Parallel()
+	disks := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		x := &credentials{t, newCA(t)}
+		secure := x.members()
+		shortLived := tlsFiles(t, x.ca, certs.Holder{Name: "m3", Member: true}, 30*time.Second)
+		c := newLifeCluster(t, 1, 3, disks, func(cfg *Config) {
+			if secure(cfg); cfg.Name == "m3" {
+				cfg.TLS = shortLived
+			}
+		})
+		defer c.close()
+		<-time.After(31 * time.Second)
+		expired := c.members[2].now()
+		if voters := expired.Voters(t.Context()); len(voters) != 3 || expired.QuorumErr() == nil ||
+			voters[2].Problem != "expired certificate" {
+			t.Errorf("voters are %+v, and QuorumErr is %v", voters, expired.QuorumErr())
+		}
+		if voters := c.members[0].now().Voters(t.Context()); len(voters) != 3 || voters[2].Problem == "" {
+			t.Errorf("another member reports the voters %+v", voters)
+		}
+	})
+}
