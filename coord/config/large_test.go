@@ -163,6 +163,8 @@ func TestLargeValueReachesManyAgents(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
+		// Put returns at a quorum. The slower follower's catch-up must not count as relay traffic.
+		<-time.After(time.Second)
 		leader := slices.Index(c.addrs, c.nodes[0].Status().LeaderAddress)
 		open := func(cfg agent.Config) *agent.Agent {
 			t.Helper()
