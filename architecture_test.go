@@ -163,6 +163,7 @@ var (
 		{folder: "internal/httpjson", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/notify", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/retry", own: []string{}, foreign: []string{}},
+		{folder: "internal/wrappertest", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/requestid", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal", own: []string{"internal"}},
 		{
