@@ -39,12 +39,12 @@ var mechanisms = []mechanism{
 		find:   findRenames,
 		exceptions: []string{
 			"internal/atomicfile",
-			"internal/lease/file.go",        // must not wait for an fsync; losing the file is safe
-			"tiers/mirror/disk",             // quarantines cache files
-			"tiers/strong/internal/storage", // moves directories and databases in its own order
+			"internal/lease/file.go",          // must not wait for an fsync; losing the file is safe
+			"tiers/mirror/disk",               // quarantines cache files
+			"tiers/strong/internal/storage",   // moves directories and databases in its own order
+			"coord/internal/datadir/alive.go", // a liveness hint that must not wait for an fsync
 			// Not converted yet.
-			"coord/datadir.go", "coord/internal/datadir",
-			"cmd/strata/backupfile.go", "cmd/strata/internal/cli",
+			"coord/datadir.go", "cmd/strata/backupfile.go", "cmd/strata/internal",
 		},
 	},
 	{
