@@ -138,7 +138,7 @@ func check(f *source) (violations []string) {
 			}
 		})
 	}
-	return violations
+	return append(violations, checkMechanisms(f)...)
 }
 
 // tierOf is the tier that the folder belongs to.
@@ -152,7 +152,7 @@ func (r *rule) refuses(f *source, p string) string {
 		return ""
 	}
 	if dir, own := strings.CutPrefix(p, module+"/"); own {
-		if r.allows(dir) {
+		if r.allows(dir) || allowsMechanism(f.dir, dir) {
 			return ""
 		}
 		return fmt.Sprintf("%s may import %s of this module", r.folder, orNothing(r.own))
