@@ -63,9 +63,9 @@ var (
 			foreign: []string{"github.com/RoaringBitmap/roaring/v2", "github.com/google/btree"},
 		},
 		{
-			folder: "tiers/strong/internal/storage", own: []string{"internal/logguard!"},
+			folder: "tiers/strong/internal/storage", own: []string{},
 			foreign: []string{
-				"github.com/hashicorp/raft", "github.com/hashicorp/raft-wal", "go.etcd.io/bbolt",
+				"github.com/hashicorp/raft", "github.com/hashicorp/raft-wal", "github.com/hashicorp/raft-boltdb/v2", "go.etcd.io/bbolt",
 				"github.com/hashicorp/go-hclog",
 			},
 		},
@@ -175,11 +175,11 @@ var (
 			foreign: []string{},
 		},
 		{folder: "session", own: []string{"tiers!", "internal/lease", "internal/sleepclock"}, foreign: []string{}},
-		{folder: "internal/wrappertest", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/atomicfile", own: []string{}, foreign: []string{}},
 		{folder: "internal/httpjson", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/notify", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/retry", own: []string{}, foreign: []string{}},
+		{folder: "internal/wrappertest", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/requestid", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal", own: []string{"internal"}},
 		{
