@@ -63,7 +63,7 @@ var (
 			foreign: []string{"github.com/RoaringBitmap/roaring/v2", "github.com/google/btree"},
 		},
 		{
-			folder: "tiers/strong/internal/storage", own: []string{},
+			folder: "tiers/strong/internal/storage", own: []string{"internal/logguard"},
 			foreign: []string{
 				"github.com/hashicorp/raft", "github.com/hashicorp/raft-wal", "github.com/hashicorp/raft-boltdb/v2", "go.etcd.io/bbolt",
 				"github.com/hashicorp/go-hclog",

@@ -50,6 +50,8 @@ func checkAddr(addr string) error {
 		return errWildcard
 	case ip.IsMulticast() || ip == netip.AddrFrom4([4]byte{255, 255, 255, 255}):
 		return errors.New("want a host, not a multicast or broadcast address")
+	case ip.Is6() && ip.IsLinkLocalUnicast() && !strings.Contains(host, "%"):
+		return errors.New("want a zone for a link-local address")
 	case err != nil && !isHostName(host):
 		return errors.New("want a host name or an IP address")
 	}
@@ -57,9 +59,12 @@ func checkAddr(addr string) error {
 }
 
 // isHostName reports whether host is a syntactically valid name. Dotted numbers are malformed IP
-// addresses, not names: C resolvers read "0.0" and "00.0.0.0x0" as 0.0.0.0.
+// addresses, not names: C resolvers read "0", "0.0" and "00.0.0.0x0" as 0.0.0.0.
 func isHostName(host string) bool {
 	host = strings.TrimSuffix(host, ".")
+	if n, err := strconv.ParseUint(host, 0, 32); err == nil && n == 0 {
+		return false
+	}
 	numeric := strings.Contains(host, ".")
 	for label := range strings.SplitSeq(host, ".") {
 		if label == "" || len(label) > maxLabel || strings.ContainsFunc(label, invalidInLabel) {

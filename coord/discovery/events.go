@@ -79,7 +79,7 @@ func newsOf(name string, n news, ev *tiers.Event) news {
 		n.gone, n.read = true, false
 	case tiers.NodeCreated, tiers.NodeDataChanged:
 		// Only a read distinguishes empty from null data, and an instance from a nested service.
-		ambiguous := ev.Data == nil ||
+		ambiguous := ev.Data == nil || servicedir.HasMarker(ev.Data) ||
 			!bytes.HasPrefix(ev.Data, []byte("{")) && servicedir.MayBeNested(name)
 		n = news{data: ev.Data, read: ambiguous || !forAll(ev.ACL)}
 	}

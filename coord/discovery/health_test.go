@@ -322,7 +322,7 @@ func TestCrash(t *testing.T) {
 		var crashed atomic.Value
 		crashed.Store("")
 		for n := range 50 {
-			c.put(fmt.Sprintf("%d:1", n))
+			c.put(fmt.Sprintf("h%d:1", n))
 		}
 		w, err := discovery.Follow(t.Context(), c.member(), service, discovery.Confirm(discovery.Check{
 			Every: time.Second, Ask: func(_ context.Context, addr string) error {
@@ -337,7 +337,7 @@ func TestCrash(t *testing.T) {
 		defer w.Close()
 		for n := range 20 {
 			pass(time.Duration(n) * 170 * time.Millisecond)
-			id := fmt.Sprintf("%d:1", 2*n)
+			id := fmt.Sprintf("h%d:1", 2*n)
 			began := time.Now()
 			crashed.Store(id)
 			for w.Set().Get(id).State != discovery.Unreachable {

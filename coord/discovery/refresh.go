@@ -122,8 +122,11 @@ func readInstance(ctx context.Context, t tiers.Tier, dir, name string) (*Instanc
 	switch {
 	case errors.Is(err, tiers.ErrNoNode):
 		return nil, nil
-	case errors.Is(err, tiers.ErrNoAuth): // it exists, but only its name is visible
-		return instanceOf(name, nil, time.Time{}), nil
+	case errors.Is(err, tiers.ErrNoAuth): // it exists, but its state is unknown
+		return &Instance{
+			ID: name, Addr: name, Form: FormOther, Weight: 1,
+			State: Critical, Why: "no permission to read its state",
+		}, nil
 	case err != nil:
 		return nil, err
 	}

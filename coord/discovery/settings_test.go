@@ -234,7 +234,8 @@ func TestDrainWithoutQuorum(t *testing.T) {
 		if !errors.Is(err, tiers.ErrUnavailable) {
 			t.Errorf("lifting a recorded Curator drain: got %v, want ErrUnavailable", err)
 		}
-		if drains := f.settings().Drains; len(drains) != 2 {
+		if drains := f.settings().Drains; len(drains) != 2 || drains[0].Why != "" ||
+			!strings.Contains(drains[1].Why, "NOT IN EFFECT") {
 			t.Errorf("drains of the replica: %v", drains)
 		}
 	})

@@ -30,7 +30,8 @@ type Drain struct {
 	ID    string
 	Since time.Time
 	By    string
-	Why   string
+	// Why is the operator's reason, or a warning if the drain is currently overridden.
+	Why string
 }
 
 // GetSettings returns the settings of the service at dir, which need not exist. Without a quorum
@@ -57,8 +58,20 @@ func GetSettings(ctx context.Context, node Reader, dir string) (Settings, error)
 	if err != nil {
 		return Settings{}, fmt.Errorf("read settings of service %s: %w", dir, err)
 	}
-	return Settings{FailClosed: s.failClosed, Drains: s.listDrains(service.Children)}, nil
+	drains := s.listDrains(service.Children)
+	_ = steps.Each(len(drains), func(n int) error {
+		// An instance that cannot be read is listed as recorded.
+		d := &drains[n]
+		if i, _ := readInstance(ctx, t, dir, d.ID); i != nil && s.apply(i).Ready() {
+			d.Why = overriddenDrain
+		}
+		return nil
+	})
+	return Settings{FailClosed: s.failClosed, Drains: drains}, nil
 }
+
+// overriddenDrain replaces the reason of a drain that was lifted only in the instance's data.
+const overriddenDrain = "NOT IN EFFECT: lifted without a quorum; lift it again, or drain again"
 
 // listDrains returns the drains, and resolves hashed IDs against the registered ones.
 func (s *settings) listDrains(registered []string) []Drain {

@@ -109,7 +109,7 @@ func (e *engine) statusOf(ctx context.Context, name string) (*PeerStatus, error)
 		return nil, err
 	}
 	s := new(PeerStatus)
-	if err := wire.Unmarshal(b, s); err != nil {
+	if err := wire.Unmarshal(b, s, &s.CertificateExpired); err != nil {
 		return nil, fmt.Errorf("malformed status of %s: %w", name, err)
 	}
 	return s, nil

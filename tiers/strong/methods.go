@@ -37,7 +37,8 @@ type PeerStatus struct {
 	Disk      string // why it should not lead: what is wrong with its disk; empty: nothing
 	// CertificateExpired is set if the member's certificate or CA has expired. Its open connections
 	// still work, but it cannot take part in an election that needs new ones.
-	CertificateExpired bool
+	// It travels as a second value, because release 0.1.0 rejects a longer record.
+	CertificateExpired bool `msgpack:"-"`
 }
 
 // accepting makes a handler of a function that answers with nothing, or an error.

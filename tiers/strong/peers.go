@@ -36,7 +36,10 @@ func (t *Tier) methods() map[byte]peernet.Method {
 	return methods
 }
 
-func (t *Tier) handleStatus([]byte) ([]byte, error) { return wire.Marshal(t.peerStatus()) }
+func (t *Tier) handleStatus([]byte) ([]byte, error) {
+	s := t.peerStatus()
+	return wire.Marshal(s, s.CertificateExpired)
+}
 
 func (t *Tier) peerStatus() *PeerStatus {
 	cert, ca := t.cfg.Port.Certificates().Expiry()

@@ -50,7 +50,7 @@ func (c *Cleaner) clean(ctx context.Context, dir string, previous map[string]tie
 		return err
 	case v.Stat.NumChildren > 0:
 		return c.cleanChildren(ctx, dir, previous)
-	case string(v.Data) != marker || v.Stat.Version != 0 || v.Stat.Aversion != 0:
+	case !HasMarker(v.Data) || v.Stat.Version != 0 || v.Stat.Aversion != 0:
 		return nil
 	}
 	c.empty[dir] = v.Stat

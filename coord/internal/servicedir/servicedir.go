@@ -45,6 +45,9 @@ func MayBeNested(name string) bool {
 
 // IsNested reports whether a child of a service is itself a service, and not an instance.
 func IsNested(name string, data []byte, stat *tiers.Stat) bool {
-	return stat.EphemeralOwner == 0 && MayBeNested(name) &&
-		(len(data) == 0 || string(data) == marker || stat.NumChildren > 0)
+	return stat.EphemeralOwner == 0 &&
+		(HasMarker(data) || MayBeNested(name) && (len(data) == 0 || stat.NumChildren > 0))
 }
+
+// HasMarker reports whether data is that of a znode made by Create.
+func HasMarker(data []byte) bool { return string(data) == marker }
