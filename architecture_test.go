@@ -255,6 +255,11 @@ var (
 			foreign: []string{},
 		},
 		{folder: "coord/internal/revert", own: []string{"tiers!", "internal/manifest"}, foreign: []string{}},
+		{
+			folder:  "coord/internal/datadir",
+			own:     []string{"tiers!", "tiers/strong!", "tiers/mirror/disk"},
+			foreign: []string{"github.com/gofrs/flock"},
+		},
 		{folder: "coord/ensemble", own: []string{}, foreign: []string{}},
 		{folder: "coord/internal/steps", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "coord/internal/stage", own: []string{"tiers!"}, foreign: []string{}},

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
@@ -49,7 +50,7 @@ func (m *member) forAgent(from net.Addr, who *remote.Agent) tiers.Tier {
 
 // clusterName is that of the member's cluster; a new one has it in its log before it is noted.
 func (m *member) clusterName() string {
-	return cmp.Or(m.belonging.cluster(), clusterName(m.strong.Key()))
+	return cmp.Or(m.belonging.cluster(), datadir.ClusterID(m.strong.Key()))
 }
 
 // feeds tell agents of the changes of a member's trees.

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -54,9 +54,6 @@ var (
 	ErrNotRestored = strong.ErrNotRestored
 )
 
-// spoolPattern names the file in which a backup waits until all of it is checked.
-const spoolPattern = "restore-*.spool"
-
 // Restore puts the tree of a backup in the place of the cluster's, on all members at one place of
 // the commit order; it may be asked of any member. All of r is read first and checked as it comes,
 // into a file in the data directory; a damaged one changes nothing. What that does:
@@ -74,7 +71,7 @@ func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error)
 	if err != nil {
 		return Restored{}, err
 	}
-	f, err := os.CreateTemp(m.cfg.Dir, spoolPattern)
+	f, err := os.CreateTemp(m.cfg.Dir, datadir.SpoolPattern)
 	if err != nil {
 		return Restored{}, fmt.Errorf("coord: make room for the backup: %w", err)
 	}
@@ -84,16 +81,4 @@ func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error)
 		return Restored{}, fmt.Errorf("coord: %w", err)
 	}
 	return done, nil
-}
-
-// dropSpools removes what restores have left behind that did not end.
-func (d *dataDir) dropSpools() error {
-	names, err := filepath.Glob(filepath.Join(d.path, spoolPattern))
-	for _, name := range names {
-		err = errors.Join(err, os.Remove(name))
-	}
-	if err != nil {
-		return fmt.Errorf("coord: remove the rest of an earlier restore: %w", err)
-	}
-	return nil
 }

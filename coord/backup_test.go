@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -83,7 +84,7 @@ func testRestoreEndsLocksAndTokensGrow(t *testing.T, w *world) {
 		t.Errorf("%s with token %v, after %s with %v", got.Path, got.Stat.Czxid, last.Path,
 			last.Stat.Czxid)
 	}
-	if left, err := filepath.Glob(filepath.Join(n.member().cfg.Dir, spoolPattern)); err != nil ||
+	if left, err := filepath.Glob(filepath.Join(n.member().cfg.Dir, datadir.SpoolPattern)); err != nil ||
 		len(left) != 0 {
 		t.Errorf("files were left behind: %v, %v", left, err)
 	}
@@ -245,7 +246,7 @@ func TestRecoverDamaged(t *testing.T) {
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
-	segments, err := filepath.Glob(filepath.Join(dir, strongDir, "log", "*.wal"))
+	segments, err := filepath.Glob(filepath.Join(dir, datadir.StrongDir, "log", "*.wal"))
 	if err != nil || len(segments) == 0 {
 		t.Fatalf("%v, %v", segments, err)
 	}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -31,7 +32,7 @@ const (
 // different clusters, and rejects all others from then on. A member with state knows its cluster
 // from cluster.json or its log. If neither has the ID yet, it accepts the members in its log.
 type belonging struct {
-	dir      *dataDir
+	dir      *datadir.Dir
 	identity [16]byte
 	log      *slog.Logger
 	tier     atomic.Pointer[strong.Tier] // nil until it is open
@@ -41,7 +42,7 @@ type belonging struct {
 
 	mu sync.Mutex
 	// own is what cluster.json says, or will. Guarded by mu.
-	own clusterIdentity
+	own datadir.ClusterIdentity
 	// joining is the cluster that a member without state has heard of first; empty: none yet.
 	// Guarded by mu.
 	joining string
@@ -52,18 +53,18 @@ type belonging struct {
 	joinClusters map[string]string
 }
 
-func newBelonging(d *dataDir, log *slog.Logger) *belonging {
+func newBelonging(d *datadir.Dir, log *slog.Logger) *belonging {
 	b := &belonging{
 		dir:      d,
-		identity: d.identity(),
+		identity: d.ID(),
 		log:      log,
 		moved:    make(chan struct{}, 1),
-		promised: d.meta.Promised != "",
+		promised: d.Meta().Promised != "",
 
 		joinClusters: make(map[string]string),
 	}
-	if d.cluster != nil {
-		b.own = *d.cluster
+	if d.Cluster() != nil {
+		b.own = *d.Cluster()
 	}
 	return b
 }
@@ -106,8 +107,8 @@ func (b *belonging) fresh() bool {
 func (b *belonging) open(t *strong.Tier) error {
 	b.tier.Store(t)
 	if t.Untouched() {
-		if b.dir.cluster != nil {
-			return b.dir.lostState(strongDir + " is empty")
+		if b.dir.Cluster() != nil {
+			return b.dir.LostStateError(datadir.StrongDir + " is empty")
 		}
 		return nil
 	}
@@ -119,7 +120,7 @@ func (b *belonging) open(t *strong.Tier) error {
 		return nil
 	}
 	number, _, _ := t.Number()
-	return b.settle(key, number, b.dir.settings())
+	return b.settle(key, number, b.dir.Settings())
 }
 
 // settle notes, durably, what the replicated tree says of this member, if that is news. A number of
@@ -128,7 +129,7 @@ func (b *belonging) settle(key []byte, number uint32, settings []byte) error {
 	b.mu.Lock()
 	was := b.own
 	now := was
-	now.Cluster, now.Key, now.Number = clusterName(key), key, cmp.Or(number, was.Number)
+	now.Cluster, now.Key, now.Number = datadir.ClusterID(key), key, cmp.Or(number, was.Number)
 	now.Settings = settings
 	if was.Cluster != "" && was.Cluster != now.Cluster {
 		b.log.Warn(
@@ -146,11 +147,11 @@ func (b *belonging) settle(key []byte, number uint32, settings []byte) error {
 	if news {
 		b.tell()
 	}
-	if d := b.dir.cluster; d != nil && d.Cluster == now.Cluster && d.Number == now.Number &&
+	if d := b.dir.Cluster(); d != nil && d.Cluster == now.Cluster && d.Number == now.Number &&
 		bytes.Equal(d.Settings, settings) {
 		return nil
 	}
-	return b.dir.saveIdentity(&now)
+	return b.dir.SaveIdentity(&now)
 }
 
 // tell says that name has changed.

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net"
 	"time"
+
+	"github.com/strata-coord/strata/coord/internal/datadir"
 )
 
 // bootstrapDelay is how long an empty member waits to be dialed by an existing cluster before it
@@ -39,7 +41,7 @@ func (f *formation) checkBootstrap(ctx context.Context) error {
 func (f *formation) checkKnownCluster() error {
 	dir := f.belonging.dir
 	if cluster := f.belonging.name(); cluster != "" {
-		err := dir.update(func(m *dirMeta) bool {
+		err := dir.Update(func(m *datadir.Meta) bool {
 			changed := m.Joining != cluster
 			m.Joining = cluster
 			return changed
@@ -48,10 +50,10 @@ func (f *formation) checkKnownCluster() error {
 			return fmt.Errorf("record that cluster %s exists: %w", cluster, err)
 		}
 	}
-	if cluster := dir.metadata().Joining; cluster != "" {
+	if cluster := dir.Meta().Joining; cluster != "" {
 		return fmt.Errorf("cluster %s already exists and its leader must add this member: "+
 			"check --join. If most voters have lost their data, run \"strata recover\" on a member "+
-			"that still has it; if none does, stop the remaining members and empty %s", cluster, dir.path)
+			"that still has it; if none does, stop the remaining members and empty %s", cluster, dir.Path())
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/internal/simnet"
 	"github.com/strata-coord/strata/tiers"
@@ -150,7 +151,7 @@ func TestClustersNeverMerge(t *testing.T) {
 					t.Fatal(err)
 				}
 				if seed%3 == 0 { // as a release leaves it that had no such file
-					if err := os.Remove(filepath.Join(dir, identityFile)); err != nil {
+					if err := os.Remove(filepath.Join(dir, datadir.ClusterFile)); err != nil {
 						t.Fatal(err)
 					}
 				}

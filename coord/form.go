@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -200,7 +201,7 @@ func (f *formation) promise(to string) error {
 		return err
 	}
 	var refused error
-	err := f.belonging.dir.update(func(m *dirMeta) bool {
+	err := f.belonging.dir.Update(func(m *datadir.Meta) bool {
 		fresh, err := f.strong.Fresh()
 		switch {
 		case err != nil:

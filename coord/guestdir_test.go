@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -64,7 +65,7 @@ func TestAgentWithDir(t *testing.T) {
 		if err := n.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := openDir(dir, "m2"); err != nil {
+		if _, err := datadir.Open(dir, "m2"); err != nil {
 			t.Errorf("its program can't become a member: %v", err)
 		}
 	})

@@ -201,7 +201,7 @@ func (g *greeter) introduction() greeting {
 // me is this member's greeting when it is asked.
 func (g *greeter) me() greeting {
 	x := g.introduction()
-	x.Promised = g.belonging.dir.metadata().Promised
+	x.Promised = g.belonging.dir.Meta().Promised
 	x.objection = errStillChecking.Error()
 	if objection := g.objection.Load(); objection != nil {
 		x.objection = *objection

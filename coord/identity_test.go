@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -18,7 +19,7 @@ func openOnce(t *testing.T, cfg Config, f func(n *Node)) {
 	ready(t, n)
 	until(t, "it has noted its cluster", func() bool {
 		_, numbered := n.member().belonging.number()
-		_, err := os.Stat(filepath.Join(cfg.Dir, identityFile))
+		_, err := os.Stat(filepath.Join(cfg.Dir, datadir.ClusterFile))
 		return numbered && err == nil
 	})
 	if f != nil {
@@ -37,60 +38,11 @@ func write(t *testing.T, path, text string) {
 	}
 }
 
-func TestIdentityFile(t *testing.T) {
-	key := []byte("0123456789abcdef0123456789abcdef")
-	c := clusterIdentity{
-		Member:   "00ff",
-		Cluster:  clusterName(key),
-		Key:      key,
-		Number:   3,
-		Settings: []byte(`{"routes":["/a=strong","<&>"]}`),
-	}
-	b, err := encodeIdentity(&c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	back, err := decodeIdentity(b, "00ff")
-	if err != nil || back.Cluster != c.Cluster || string(back.Key) != string(key) ||
-		back.Number != 3 ||
-		!strings.Contains(string(back.Settings), "/a=strong") {
-		t.Fatalf("%+v, %v", back, err)
-	}
-	for what, text := range map[string]string{
-		"another member's": strings.Replace(string(b), "00ff", "00fe", 1),
-		"a changed number": strings.Replace(string(b), `"number": 3`, `"number": 4`, 1),
-		"a later format":   strings.Replace(string(b), `"format": 1`, `"format": 2`, 1),
-		"half of it":       string(b[:len(b)/2]),
-		"nothing":          "",
-	} {
-		if _, err := decodeIdentity([]byte(text), "00ff"); err == nil {
-			t.Errorf("%s was read:\n%s", what, text)
-		}
-	}
-	if _, err := decodeIdentity(b, "00fe"); err == nil {
-		t.Error("it was read beside the strata.json of another directory")
-	}
-}
-
-func FuzzDecodeIdentity(f *testing.F) {
-	b, err := encodeIdentity(&clusterIdentity{Member: "00"})
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Add(b)
-	f.Add([]byte(`{"format":1,"crc32c":"","identity":null}`))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		if c, err := decodeIdentity(b, "00"); err == nil && (c == nil || c.Member != "00") {
-			t.Errorf("%q was read as %+v", b, c)
-		}
-	})
-}
-
 // A member knows its cluster, and its number in it, before the others are there; also from a
 // directory that had no such file.
 func TestIdentityIsKnownAtTheStart(t *testing.T) {
 	dir := t.TempDir()
-	path := filepath.Join(dir, identityFile)
+	path := filepath.Join(dir, datadir.ClusterFile)
 	cfg := Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"}
 	var cluster string
 	openOnce(t, cfg, func(n *Node) {
@@ -135,7 +87,7 @@ func TestIdentityIsKnownAtTheStart(t *testing.T) {
 			if err != nil {
 				return false
 			}
-			c, err := decodeIdentity(b, n.member().dir.meta.Identity)
+			c, err := datadir.DecodeIdentity(b, n.member().dir.Meta().Identity)
 			return err == nil && c.Cluster == cluster && c.Number == 1
 		})
 		if err := n.Close(); err != nil {
@@ -158,11 +110,11 @@ func TestLostLogIsRefused(t *testing.T) {
 			dir := t.TempDir()
 			cfg := Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"}
 			openOnce(t, cfg, nil)
-			if err := lose(filepath.Join(dir, strongDir)); err != nil {
+			if err := lose(filepath.Join(dir, datadir.StrongDir)); err != nil {
 				t.Fatal(err)
 			}
 			if damaged && what != "what it held" {
-				if err := os.WriteFile(filepath.Join(dir, identityFile), nil, 0o600); err != nil {
+				if err := os.WriteFile(filepath.Join(dir, datadir.ClusterFile), nil, 0o600); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -187,7 +139,7 @@ func emptyStores(t *testing.T, strongPath string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(n.Close(), os.Rename(filepath.Join(dir, strongDir), strongPath))
+	return errors.Join(n.Close(), os.Rename(filepath.Join(dir, datadir.StrongDir), strongPath))
 }
 
 // A recovered member's cluster is a new one, and its settings stay.
@@ -201,7 +153,7 @@ func TestIdentityAfterRecovery(t *testing.T) {
 	}
 	openOnce(t, cfg, func(n *Node) {
 		if now := n.member().belonging.cluster(); now == before || now == "" ||
-			now != clusterName(n.member().strong.Key()) {
+			now != datadir.ClusterID(n.member().strong.Key()) {
 			t.Errorf("it was of cluster %q and is of %q", before, now)
 		}
 	})

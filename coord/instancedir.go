@@ -14,6 +14,7 @@ import (
 
 	"github.com/gofrs/flock"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/fleet"
 )
 
@@ -60,7 +61,7 @@ func openInstanceDir(path, prefix string) (_ *instanceDir, err error) {
 	if err := d.check(); err != nil {
 		return nil, err
 	}
-	if d.lock, err = lockDir(path); err != nil {
+	if d.lock, err = datadir.Lock(path); err != nil {
 		return nil, err
 	}
 	if err = d.read(prefix); err != nil {
@@ -95,7 +96,7 @@ func (d *instanceDir) read(prefix string) error {
 // readMemberCluster takes the cluster ID from the member directory, if it has one. A founder that
 // gave up its vote under release 0.2.0 has recorded the ID only there.
 func (d *instanceDir) readMemberCluster() error {
-	file := filepath.Join(d.path, memberFolder, identityFile)
+	file := filepath.Join(d.path, memberFolder, datadir.ClusterFile)
 	b, err := os.ReadFile(file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -104,7 +105,7 @@ func (d *instanceDir) readMemberCluster() error {
 		return fmt.Errorf("coord: read %s: %w", file, err)
 	}
 	var text struct {
-		Identity clusterIdentity `json:"identity"`
+		Identity datadir.ClusterIdentity `json:"identity"`
 	}
 	if err := json.Unmarshal(b, &text); err != nil {
 		return fmt.Errorf("coord: read %s: %w: %w; remove %s to start as a new instance", file,
@@ -121,7 +122,7 @@ func (d *instanceDir) check() error {
 		return fmt.Errorf("coord: look into data directory %s: %w", d.path, err)
 	}
 	own := func(e fs.DirEntry) bool { return e.Name() == instanceFile }
-	if !isEmpty(entries) && !slices.ContainsFunc(entries, own) {
+	if !datadir.IsEmpty(entries) && !slices.ContainsFunc(entries, own) {
 		return fmt.Errorf("coord: %s: %w: it holds other files and no %s; choose an empty directory",
 			d.path, ErrForeignDir, instanceFile)
 	}
@@ -159,7 +160,7 @@ func (d *instanceDir) update(f func(*instanceState) bool) error {
 	if err != nil {
 		return fmt.Errorf("coord: encode %s: %w", instanceFile, err)
 	}
-	if err := replaceFile(d.path, instanceFile, append(b, '\n')); err != nil {
+	if err := datadir.WriteFile(d.path, instanceFile, append(b, '\n')); err != nil {
 		return err
 	}
 	d.state = now

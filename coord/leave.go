@@ -2,17 +2,15 @@ package coord
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
+
+	"github.com/strata-coord/strata/coord/internal/datadir"
 )
 
 // leaveCluster is the MemberChange that only the member itself asks for: it is removed although it
 // is alive.
 const leaveCluster MemberChange = "leave"
-
-// ErrLeft: the member of this data directory has left its cluster for good.
-var ErrLeft = errors.New("the member of this data directory has left its cluster for good")
 
 // Leave takes this member out of its cluster for good, and marks its directory, so that Open
 // refuses it from now on. If it leads, it hands over first. Then close it: until then it still
@@ -33,7 +31,7 @@ func (n *Node) Leave(ctx context.Context, force bool) error {
 		return err
 	}
 	m.log.Info("this member has left the cluster for good")
-	err = m.dir.update(func(d *dirMeta) bool {
+	err = m.dir.Update(func(d *datadir.Meta) bool {
 		d.Left = time.Now().UTC().Truncate(time.Second)
 		return true
 	})

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
 	nemesis "github.com/strata-coord/strata/internal/faults"
 	"github.com/strata-coord/strata/internal/simdisk"
 	"github.com/strata-coord/strata/internal/simnet"
@@ -86,7 +87,7 @@ func (c *lifeCluster) begin() {
 // stores are those of the member's simulated disk. A member that finds no files would not start.
 func (m *lifeMember) stores() (*strong.Stores, error) {
 	for _, name := range []string{"log", "stable.db"} {
-		if err := os.MkdirAll(filepath.Join(m.dir, strongDir, name), 0o700); err != nil {
+		if err := os.MkdirAll(filepath.Join(m.dir, datadir.StrongDir, name), 0o700); err != nil {
 			return nil, err
 		}
 	}

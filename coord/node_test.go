@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -213,7 +214,7 @@ func TestWhatOpenRefuses(t *testing.T) {
 		}
 	}
 	write(filepath.Join(foreign, "letter.txt"), "dear")
-	write(filepath.Join(corrupt, metaFile), "{")
+	write(filepath.Join(corrupt, datadir.MetaFile), "{")
 	dir := t.TempDir()
 	one := openNode(t, Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"})
 	addr := one.Addr().String()

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/certs"
@@ -26,7 +27,7 @@ import (
 type member struct {
 	cfg  Config
 	log  *slog.Logger
-	dir  *dataDir
+	dir  *datadir.Dir
 	port *peernet.Port
 
 	opened   time.Time // when it was begun
@@ -73,15 +74,15 @@ func openMember(ctx context.Context, cfg *Config) (*member, error) {
 		return m, err
 	}
 	m.cfg, m.log = *cfg, cfg.Logger
-	if m.dir, err = openDir(cfg.Dir, cfg.Name); err != nil {
+	if m.dir, err = datadir.Open(cfg.Dir, cfg.Name); err != nil {
 		return m, err
 	}
-	if m.dir.cluster != nil {
-		if err := m.dir.checkState(); err != nil {
+	if m.dir.Cluster() != nil {
+		if err := m.dir.CheckState(); err != nil {
 			return m, err
 		}
 	}
-	if m.agreement, err = newAgreement(&m.cfg, told, m.dir.settings()); err != nil {
+	if m.agreement, err = newAgreement(&m.cfg, told, m.dir.Settings()); err != nil {
 		return m, err
 	}
 	keys, err := cfg.keys()
@@ -99,7 +100,7 @@ func openMember(ctx context.Context, cfg *Config) (*member, error) {
 	if err != nil {
 		return m, err
 	}
-	if err := m.dir.claim(); err != nil {
+	if err := m.dir.Claim(); err != nil {
 		return m, err
 	}
 	if err := m.openTiers(keys, greetings, offers); err != nil {
@@ -133,7 +134,7 @@ func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err er
 		m.greeter.program = *m.cfg.pretended
 	}
 	m.agreement.belonging, m.agreement.greeter = m.belonging, m.greeter
-	m.agreement.old = m.dir.cluster != nil
+	m.agreement.old = m.dir.Cluster() != nil
 	options := peernet.Options{
 		Keys: keys, Certificates: certificates, Mixed: m.cfg.TLS.Optional,
 		Verifier: peerVerifier{m.greeter}, AgentByToken: m.cfg.AgentByToken, Logger: m.log,
@@ -190,7 +191,7 @@ func (m *member) openTiers(keys peernet.Keys, greetings map[string]greeting, off
 		return err
 	}
 	m.roster.strong = m.strong
-	if m.dir.meta.Promised != "" {
+	if m.dir.Meta().Promised != "" {
 		m.strong.Admit()
 	}
 	if err := m.belonging.open(m.strong); err != nil {
@@ -231,8 +232,8 @@ func (m *member) openTiers(keys peernet.Keys, greetings map[string]greeting, off
 	m.owners = openCheckpoint(m)
 	table := sessions.Config{
 		Replicated: m.replicated(), Trees: m.routing.sessionTrees(),
-		Router: m.routing.router, Peers: m.peers, Logger: m.log, LastAlive: m.dir.lastAlive,
-		Guests: m.dir.guests, Tick: settings.Tick, Min: settings.MinSessionTimeout,
+		Router: m.routing.router, Peers: m.peers, Logger: m.log, LastAlive: m.dir.LastAlive(),
+		Guests: m.dir.Guests(), Tick: settings.Tick, Min: settings.MinSessionTimeout,
 		Max: settings.MaxSessionTimeout, Checkpoint: m.owners,
 	}
 	if m.cfg.sessionParts != nil {
@@ -251,8 +252,8 @@ func (m *member) strongConfig() strong.Config {
 	heartbeat := min(c.MinSessionTimeout, m.settings().MinSessionTimeout) / 8
 	return strong.Config{
 		Trace: tracerOf(c.Tracer),
-		Name:  c.Name, Identity: m.belonging.identity, Dir: filepath.Join(c.Dir, strongDir),
-		Port: m.port, Advertise: c.Advertise, Established: m.dir.cluster != nil,
+		Name:  c.Name, Identity: m.belonging.identity, Dir: filepath.Join(c.Dir, datadir.StrongDir),
+		Port: m.port, Advertise: c.Advertise, Established: m.dir.Cluster() != nil,
 		Resolve: m.roster.address, Logger: m.log.With("tier", "strong"), Guard: true,
 		OnSettings:    m.agreement.decidedInLog,
 		TouchInterval: min(250*time.Millisecond, heartbeat),

@@ -14,7 +14,7 @@ const ownershipFile = "ownership"
 
 // openCheckpoint loads the ownership checkpoint. A member can run without it.
 func openCheckpoint(m *member) *sessions.Checkpoint {
-	c, err := sessions.OpenCheckpoint(filepath.Join(m.dir.path, ownershipFile), m.replicated())
+	c, err := sessions.OpenCheckpoint(filepath.Join(m.dir.Path(), ownershipFile), m.replicated())
 	if err != nil {
 		m.log.Warn("ZooKeeper clients need a quorum to resume their sessions", "err", err)
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"time"
+
+	"github.com/strata-coord/strata/coord/internal/datadir"
 )
 
 // memberMeta is what gossip carries of a member besides name and address. Its release follows it.
@@ -30,10 +32,10 @@ func (m *member) number() (uint32, bool) {
 
 // stayAlive notes for the next start that the member ran.
 func (m *member) stayAlive(ctx context.Context) {
-	tick := time.NewTicker(aliveEvery)
+	tick := time.NewTicker(datadir.AliveInterval)
 	defer tick.Stop()
 	for stopping := false; ; {
-		if err := m.dir.alive(m.sessions.Guests()); err != nil {
+		if err := m.dir.RecordAlive(m.sessions.Guests()); err != nil {
 			m.log.Warn("sessions may not survive a restart of this member", "err", err)
 		}
 		saveCheckpoint(m)

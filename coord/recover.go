@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -31,13 +32,13 @@ func RestoreDir(_ context.Context, r io.Reader, cfg Config) (_ Restored, err err
 	if err := cfg.complete(); err != nil {
 		return Restored{}, err
 	}
-	d, err := openDir(cfg.Dir, cfg.Name)
-	if errors.Is(err, ErrForeignDir) || errors.Is(err, ErrOtherName) || err == nil && !d.new {
+	d, err := datadir.Open(cfg.Dir, cfg.Name)
+	if errors.Is(err, ErrForeignDir) || errors.Is(err, ErrOtherName) || err == nil && !d.IsNew() {
 		err = fmt.Errorf("coord: %s: %w: choose an empty one, so that nothing is lost", cfg.Dir,
 			errors.Join(ErrNotEmpty, err))
 	}
 	if d != nil {
-		defer func() { err = errors.Join(err, d.close()) }()
+		defer func() { err = errors.Join(err, d.Close()) }()
 	}
 	if err != nil {
 		return Restored{}, err
@@ -46,18 +47,18 @@ func RestoreDir(_ context.Context, r io.Reader, cfg Config) (_ Restored, err err
 	if err != nil {
 		return Restored{}, fmt.Errorf("coord: %w", err)
 	}
-	if err := d.reserve(); err != nil {
+	if err := d.Reserve(); err != nil {
 		return Restored{}, err
 	}
-	done, err := seed.Plant(filepath.Join(cfg.Dir, strongDir), strong.Alone{
-		Name: cfg.Name, Identity: d.identity(), Address: cfg.Bind, Time: time.Now(),
+	done, err := seed.Plant(filepath.Join(cfg.Dir, datadir.StrongDir), strong.Alone{
+		Name: cfg.Name, Identity: d.ID(), Address: cfg.Bind, Time: time.Now(),
 		Logger: cfg.Logger,
 	})
 	if err != nil {
 		return Restored{}, fmt.Errorf("coord: %w", err)
 	}
 	// Only now it is a member's: one that was begun and not ended could start as an empty cluster.
-	return done, d.save()
+	return done, d.Save()
 }
 
 // Remains is what a member's directory has of its cluster.
@@ -91,16 +92,16 @@ func Recover(dir string, dry bool, log *slog.Logger) (_ Remains, zxid tiers.Zxid
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	d, err := openDir(dir, "")
+	d, err := datadir.Open(dir, "")
 	if err != nil {
 		return Remains{}, 0, err
 	}
-	defer func() { err = errors.Join(err, d.close()) }()
-	if d.new {
+	defer func() { err = errors.Join(err, d.Close()) }()
+	if d.IsNew() {
 		return Remains{}, 0, fmt.Errorf("coord: %s: %w", dir, ErrNoState)
 	}
-	a := strong.Alone{Name: d.meta.Name, Identity: d.identity(), Time: time.Now(), Logger: log}
-	r, _, err := strong.Recover(filepath.Join(dir, strongDir), a, true)
+	a := strong.Alone{Name: d.Meta().Name, Identity: d.ID(), Time: time.Now(), Logger: log}
+	r, _, err := strong.Recover(filepath.Join(dir, datadir.StrongDir), a, true)
 	if err == nil && !dry {
 		for _, s := range r.Servers {
 			if s.Name == a.Name {
@@ -110,14 +111,14 @@ func Recover(dir string, dry bool, log *slog.Logger) (_ Remains, zxid tiers.Zxid
 		if a.Address == "" {
 			a.Address = a.Name // it was a member no more; its address is found by its name
 		}
-		r, zxid, err = strong.Recover(filepath.Join(dir, strongDir), a, false)
-		if err == nil && d.cluster != nil {
+		r, zxid, err = strong.Recover(filepath.Join(dir, datadir.StrongDir), a, false)
+		if err == nil && d.Cluster() != nil {
 			// It is a cluster of its own now; its next start learns which.
-			err = d.saveIdentity(&clusterIdentity{Settings: d.cluster.Settings})
+			err = d.SaveIdentity(&datadir.ClusterIdentity{Settings: d.Cluster().Settings})
 		}
 	}
-	if errors.Is(err, ErrNoState) && d.cluster != nil {
-		if lost := d.checkState(); lost != nil {
+	if errors.Is(err, ErrNoState) && d.Cluster() != nil {
+		if lost := d.CheckState(); lost != nil {
 			return Remains{}, 0, lost
 		}
 	}

@@ -1,16 +1,12 @@
 package coord
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/strata-coord/strata/internal/buildinfo"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/strong"
 )
-
-// ErrOldProgram: this program can't take part in the cluster, which is at a later level.
-var ErrOldProgram = errors.New("this program is too old for the cluster")
 
 const (
 	// silentRelease is the one that tells nothing of itself.
@@ -78,7 +74,7 @@ func (g *greeter) checkLevel(heard map[string]greeting) error {
 				"this one knows levels up to %d: start the version that the others run; nothing "+
 				"was changed in %s",
 				ErrOldProgram, x.Name, addr, x.release.version(), x.release.Level, g.program.Newest,
-				g.belonging.dir.path)
+				g.belonging.dir.Path())
 		}
 	}
 	return nil

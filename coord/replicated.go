@@ -36,7 +36,7 @@ func (r replicated) alone() bool {
 // ReadOnly is the strong tier's, or alone: nothing can be decided.
 func (r replicated) ReadOnly() bool { return r.Tier.ReadOnly() || r.alone() }
 
-var _ sessions.Replicated = replicated{}
+var _ eventual.Register = (*register)(nil)
 
 // Number is this member's, and that of its start, which only grows: so sessions can be opened
 // before the leader has heard of the start.

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -86,7 +87,7 @@ func testRestartWithOtherRoutes(t *testing.T, w *world) {
 	decidedBy(t, leader)
 	n := ns[0]
 	until(t, "the settings are noted", func() bool {
-		b, err := os.ReadFile(filepath.Join(n.member().cfg.Dir, identityFile))
+		b, err := os.ReadFile(filepath.Join(n.member().cfg.Dir, datadir.ClusterFile))
 		return err == nil && strings.Contains(string(b), `"revision": 1`)
 	})
 	for _, n := range ns {
@@ -111,7 +112,7 @@ func TestRestartWithOtherRoutesAtTheFirstLevel(t *testing.T) {
 	n := openNode(t, cfg)
 	ready(t, n)
 	until(t, "the routes are noted", func() bool {
-		b, err := os.ReadFile(filepath.Join(cfg.Dir, identityFile))
+		b, err := os.ReadFile(filepath.Join(cfg.Dir, datadir.ClusterFile))
 		return err == nil && strings.Contains(string(b), `"/locks"`)
 	})
 	if err := n.Close(); err != nil {

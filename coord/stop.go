@@ -217,7 +217,7 @@ func (m *member) shut(ctx context.Context, s *steps, orderly bool) error {
 	}
 	err := s.wait()
 	if m.dir != nil { // not before: what hangs may still write there
-		err = errors.Join(err, m.dir.close())
+		err = errors.Join(err, m.dir.Close())
 	}
 	return err
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -36,7 +37,7 @@ type Upgrade struct {
 type upgrader struct {
 	auto     bool // raise it as soon as all can follow
 	log      *slog.Logger
-	dir      *dataDir
+	dir      *datadir.Dir
 	strong   *strong.Tier
 	roster   *roster
 	greeter  *greeter
@@ -190,18 +191,18 @@ func (u *upgrader) run(ctx context.Context) {
 // noteLevel notes the cluster's level in the directory, for programs that are too old for it.
 func (u *upgrader) noteLevel() {
 	level := u.strong.Level()
-	err := u.dir.update(func(m *dirMeta) bool {
+	err := u.dir.Update(func(m *datadir.Meta) bool {
 		if level <= m.Level {
 			return false
 		}
-		m.Format, m.Level = levelFormat, level
+		m.Format, m.Level = datadir.LevelFormat, level
 		return true
 	})
 	why := ""
 	if err != nil {
 		why = err.Error()
 	}
-	if u.greeter.refused.news(metaFile, why, true) && err != nil {
+	if u.greeter.refused.news(datadir.MetaFile, why, true) && err != nil {
 		u.log.Warn("could not note the cluster's level; trying again", "level", level, "err", err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -71,7 +72,7 @@ func TestUpgrade(t *testing.T) {
 		if c := one.Tier().Contract(tiers.OwnPath); c.Tier != TierStrong {
 			t.Errorf("%s is %s at level 0", tiers.OwnPath, c.Tier)
 		}
-		if b, err := os.ReadFile(filepath.Join(dirs[0], metaFile)); err != nil ||
+		if b, err := os.ReadFile(filepath.Join(dirs[0], datadir.MetaFile)); err != nil ||
 			!strings.Contains(string(b), `"format": 1`) {
 			t.Errorf("before: %s, %v", b, err)
 		}
@@ -88,7 +89,7 @@ func TestUpgrade(t *testing.T) {
 		}
 		for i, n := range []*Node{one, two, three} {
 			until(t, "the directory says so", func() bool {
-				b, err := os.ReadFile(filepath.Join(dirs[i], metaFile))
+				b, err := os.ReadFile(filepath.Join(dirs[i], datadir.MetaFile))
 				return err == nil && strings.Contains(string(b), `"format": 2`)
 			})
 			if n.Status().Upgrade.Level != int(strong.NewestLevel) {

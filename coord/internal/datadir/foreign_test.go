@@ -1,4 +1,4 @@
-package coord
+package datadir
 
 import (
 	"errors"
@@ -14,14 +14,20 @@ func mkdir(t *testing.T, path string) {
 	}
 }
 
-// A volume that was just made is empty, whatever its file system keeps there; what people put there
-// is theirs.
+func write(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestFreshVolume checks that file system entries do not make a volume foreign, but user files do.
 func TestFreshVolume(t *testing.T) {
 	for _, name := range volumeFiles {
 		dir := t.TempDir()
 		mkdir(t, filepath.Join(dir, name))
-		for range 2 { // it can be opened again, too
-			if err := mustClaim(t, dir, "one").close(); err != nil {
+		for range 2 { // the second round reopens it
+			if err := mustClaim(t, dir, "one").Close(); err != nil {
 				t.Error(err)
 			}
 		}
@@ -29,48 +35,47 @@ func TestFreshVolume(t *testing.T) {
 	dir := t.TempDir()
 	mkdir(t, filepath.Join(dir, "lost+found"))
 	write(t, filepath.Join(dir, "letter.txt"), "")
-	if _, err := openDir(dir, "one"); !errors.Is(err, ErrForeignDir) {
+	if _, err := Open(dir, "one"); !errors.Is(err, ErrForeignDir) {
 		t.Errorf("a volume with a letter: %v", err)
 	}
 }
 
-// Nobody who has a ZooKeeper server's data gets an empty tree without a word; a myid alone is no
-// data.
+// TestZooKeeperData checks that a new member refuses to start beside ZooKeeper's snapshots or logs.
 func TestZooKeeperData(t *testing.T) {
 	for _, file := range []string{"snapshot.0", "log.100000001", ""} {
 		data := t.TempDir()
-		mkdir(t, filepath.Join(data, zookeeperData))
+		mkdir(t, filepath.Join(data, zookeeperDataDir))
 		write(t, filepath.Join(data, "myid"), "1\n")
 		var want error
 		if file != "" {
 			want = ErrZooKeeperData
-			write(t, filepath.Join(data, zookeeperData, file), "")
+			write(t, filepath.Join(data, zookeeperDataDir, file), "")
 		}
-		if _, err := openDir(filepath.Join(data, "strata"), "one"); !errors.Is(err, want) ||
+		if _, err := Open(filepath.Join(data, "strata"), "one"); !errors.Is(err, want) ||
 			err != nil && want == nil {
 			t.Errorf("beside %q: %v", file, err)
 		}
-		if _, err := openDir(data, "one"); err == nil || want != nil && !errors.Is(err, want) {
+		if _, err := Open(data, "one"); err == nil || want != nil && !errors.Is(err, want) {
 			t.Errorf("with %q: %v", file, err)
 		}
 		if file == "" {
 			continue
 		}
-		// A member that is there already starts: it was begun when nobody asked.
-		there, away := filepath.Join(data, zookeeperData), filepath.Join(data, "away")
+		// An existing member is not affected.
+		there, away := filepath.Join(data, zookeeperDataDir), filepath.Join(data, "away")
 		if err := os.Rename(there, away); err != nil {
 			t.Fatal(err)
 		}
-		err := mustClaim(t, filepath.Join(data, "strata"), "one").close()
+		err := mustClaim(t, filepath.Join(data, "strata"), "one").Close()
 		if err := errors.Join(err, os.Rename(away, there)); err != nil {
 			t.Fatal(err)
 		}
-		d, err := openDir(filepath.Join(data, "strata"), "one")
+		d, err := Open(filepath.Join(data, "strata"), "one")
 		if err != nil {
 			t.Errorf("an existing member beside %q: %v", file, err)
 			continue
 		}
-		if err := d.close(); err != nil {
+		if err := d.Close(); err != nil {
 			t.Error(err)
 		}
 	}

@@ -1,0 +1,81 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// aliveFile lists the guest sessions. Its modification time is when the member last ran.
+const aliveFile = "alive"
+
+// AliveInterval is how often a running member calls RecordAlive.
+const AliveInterval = time.Second
+
+// LastAlive returns when the previous run last called RecordAlive, or zero if that is unknown.
+func (d *Dir) LastAlive() time.Time { return d.lastAlive }
+
+// Guests returns the sessions that the previous run last passed to RecordAlive.
+func (d *Dir) Guests() []tiers.SessionID { return d.guests }
+
+// RecordAlive records, for the next start, that the member is running and which sessions of other
+// members it hosts. The record is replaced atomically but deliberately not synced: it is written up
+// to once per AliveInterval, and losing it only costs sessions that own nothing.
+func (d *Dir) RecordAlive(guests []tiers.SessionID) error {
+	path := filepath.Join(d.path, aliveFile)
+	now := time.Now()
+	err := fs.ErrNotExist
+	if slices.Equal(guests, d.recorded) {
+		err = os.Chtimes(path, now, now)
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		var b strings.Builder
+		for _, id := range guests {
+			fmt.Fprintln(&b, id)
+		}
+		next := path + ".next"
+		if err = os.WriteFile(next, []byte(b.String()), 0o600); err == nil {
+			err = os.Rename(next, path)
+		}
+		d.recorded = guests
+	}
+	if err != nil {
+		return fmt.Errorf("coord: note that the member runs: %w", err)
+	}
+	return nil
+}
+
+// readAlive loads the record of the previous run.
+func (d *Dir) readAlive() error {
+	path := filepath.Join(d.path, aliveFile)
+	info, err := os.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	var b []byte
+	if err == nil {
+		b, err = os.ReadFile(path)
+	}
+	if err != nil {
+		return fmt.Errorf("coord: read %s: %w", path, err)
+	}
+	d.guests = nil
+	for line := range strings.Lines(string(b)) {
+		id, err := strconv.ParseInt(strings.TrimSuffix(line, "\n"), 0, 64)
+		if err != nil {
+			return fmt.Errorf("coord: %s: %w: %q is no session: it can be deleted, then clients "+
+				"that own nothing get new sessions", path, ErrCorruptDir, line)
+		}
+		d.guests = append(d.guests, tiers.SessionID(id))
+	}
+	d.lastAlive = info.ModTime()
+	return nil
+}

@@ -1,0 +1,310 @@
+// Package datadir manages a member's data directory: its lock, its metadata (strata.json), the
+// cluster identity (cluster.json) and the liveness record. The tiers own the subdirectories.
+//
+// Opening is separate from claiming, so that a start that fails leaves the directory unchanged.
+package datadir
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/gofrs/flock"
+
+	"github.com/strata-coord/strata/internal/atomicfile"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+const (
+	// baseFormat is the format of release 0.1.0. A directory keeps it at feature level 0.
+	baseFormat = 1
+	// LevelFormat is the format above level 0. It makes release 0.1.0 reject the directory as too
+	// new before it reads data that it cannot decode.
+	LevelFormat = 2
+)
+
+// Names of the entries in a data directory.
+const (
+	StrongDir = "strong" // the strong tier's log and snapshots
+	MetaFile  = "strata.json"
+	// SpoolPattern matches the temporary files that hold a backup while it is verified.
+	SpoolPattern = "restore-*.spool"
+	lockFile     = "strata.lock"
+)
+
+// Reasons for rejecting a directory. Package coord exports and documents them.
+var (
+	ErrForeignDir = errors.New("not a data directory of Strata")
+	ErrCorruptDir = errors.New("data directory is corrupt")
+	ErrDirInUse   = errors.New("data directory is in use by another process")
+	ErrOtherName  = errors.New("data directory belongs to another member")
+	ErrLostState  = errors.New("the log of this member is gone")
+	ErrLeft       = errors.New("the member of this data directory has left its cluster for good")
+	ErrOldProgram = errors.New("this program is too old for the cluster")
+
+	ErrZooKeeperData = fmt.Errorf(
+		"%w: a ZooKeeper server has its data here, which Strata does not read", ErrForeignDir)
+)
+
+// Dir is an open data directory. Once the member runs, Meta and Update are safe for concurrent use.
+// The caller must serialize access to the cluster identity, and calls of RecordAlive.
+type Dir struct {
+	path string
+	lock *flock.Flock
+
+	mu    sync.Mutex // guards meta once the member runs
+	meta  Meta
+	isNew bool // MetaFile has not been written yet
+
+	cluster *ClusterIdentity // nil if there is no ClusterFile
+
+	lastAlive time.Time         // from the previous run
+	guests    []tiers.SessionID // from the previous run
+	recorded  []tiers.SessionID // the guests that this run last wrote
+}
+
+// Meta is the content of MetaFile.
+type Meta struct {
+	Format int    `json:"format"`
+	Name   string `json:"name"`
+	// Identity is 16 random bytes in hexadecimal. It identifies the directory, even if its member
+	// is renamed.
+	Identity string `json:"identity"`
+	// Promised is the only member whose bootstrap this member may take part in.
+	Promised string `json:"promised,omitempty"`
+	// Joining is the ID of a cluster that the member found while it was empty. If it is set, the
+	// member never takes part in a bootstrap.
+	Joining string `json:"joining,omitempty"`
+	// Level is the last recorded feature level of the cluster. It is 0 in the base format.
+	Level strong.Level `json:"level,omitempty"`
+	// Left is when the member permanently left its cluster, or zero.
+	Left time.Time `json:"left,omitzero"`
+}
+
+// Open validates and locks the directory of the named member. An empty name matches any member.
+// Open does not modify a directory that it rejects, and neither creates nor locks a new one: Claim
+// does that.
+func Open(path, name string) (*Dir, error) {
+	d := &Dir{path: path}
+	if err := d.load(name); err != nil {
+		return nil, err
+	}
+	if d.isNew {
+		id := make([]byte, 16)
+		rand.Read(id)
+		d.meta = Meta{Format: baseFormat, Name: name, Identity: hex.EncodeToString(id)}
+		return d, nil
+	}
+	if err := d.takeLock(); err != nil {
+		return nil, err
+	}
+	// Another process may have changed the directory before the lock was taken.
+	if err := d.load(name); err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	return d, nil
+}
+
+// StoredName returns the member name in the directory at path, or "" if it cannot be read. It
+// neither locks nor modifies the directory.
+func StoredName(path string) string {
+	var meta Meta
+	b, err := os.ReadFile(filepath.Join(path, MetaFile))
+	if err != nil || json.Unmarshal(b, &meta) != nil {
+		return ""
+	}
+	return meta.Name
+}
+
+// Path returns the path that was passed to Open.
+func (d *Dir) Path() string { return d.path }
+
+// IsNew reports whether the directory does not belong to a member yet.
+func (d *Dir) IsNew() bool { return d.isNew }
+
+// Claim durably initializes a new directory. In an existing one, it removes temporary files.
+func (d *Dir) Claim() error {
+	if !d.isNew {
+		return d.removeSpools()
+	}
+	if err := d.Reserve(); err != nil {
+		return err
+	}
+	return d.Save()
+}
+
+// Reserve creates and locks a new directory. It returns ErrDirInUse if another process has
+// initialized it since Open.
+func (d *Dir) Reserve() error {
+	if err := os.MkdirAll(d.path, 0o700); err != nil {
+		return fmt.Errorf("coord: make data directory %s: %w", d.path, err)
+	}
+	if err := d.takeLock(); err != nil {
+		return err
+	}
+	if _, err := os.Stat(filepath.Join(d.path, MetaFile)); !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("coord: %s: %w: another process has just begun to use it",
+			d.path, ErrDirInUse)
+	}
+	return nil
+}
+
+func (d *Dir) takeLock() (err error) {
+	d.lock, err = Lock(d.path)
+	return err
+}
+
+// Lock takes the exclusive lock of a directory. It returns ErrDirInUse if the lock is held.
+func Lock(path string) (*flock.Flock, error) {
+	lock := flock.New(filepath.Join(path, lockFile), flock.SetPermissions(0o600))
+	switch locked, err := lock.TryLock(); {
+	case err != nil:
+		return nil, fmt.Errorf("coord: lock data directory %s: %w", path, err)
+	case !locked:
+		return nil, fmt.Errorf("coord: %s: %w: stop it, or give this member a directory of its own",
+			path, ErrDirInUse)
+	}
+	return lock, nil
+}
+
+// load reads and validates the directory, if it exists.
+func (d *Dir) load(name string) error {
+	entries, err := os.ReadDir(d.path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		d.isNew = true
+		return checkZooKeeper(d.path)
+	case err != nil:
+		return fmt.Errorf("coord: look into data directory %s: %w", d.path, err)
+	}
+	return d.inspect(entries, name)
+}
+
+// inspect checks that the directory is empty or belongs to the named member, and reads its files.
+func (d *Dir) inspect(entries []fs.DirEntry, name string) error {
+	if IsEmpty(entries) {
+		d.isNew = true
+		return checkZooKeeper(d.path)
+	}
+	path := filepath.Join(d.path, MetaFile)
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		if err := checkZooKeeper(d.path); err != nil {
+			return err
+		}
+		return fmt.Errorf("coord: %s: %w: it holds other files and no %s; choose an empty "+
+			"directory", d.path, ErrForeignDir, MetaFile)
+	}
+	if err != nil {
+		return fmt.Errorf("coord: read %s: %w", path, err)
+	}
+	if err := json.Unmarshal(b, &d.meta); err != nil {
+		return fmt.Errorf("coord: %s: %w: %w: put the file back from a backup, or start with an "+
+			"empty directory and let the cluster fill it", path, ErrCorruptDir, err)
+	}
+	identity, err := hex.DecodeString(d.meta.Identity)
+	switch {
+	case d.meta.Format > LevelFormat, d.meta.Level > strong.NewestLevel:
+		return fmt.Errorf("coord: %s: %w: it was written by a newer version (format %d, level "+
+			"%d), and this one knows format %d and level %d: start the version that the other "+
+			"members run; the directory is left as it is",
+			d.path, ErrOldProgram, d.meta.Format, d.meta.Level, LevelFormat, strong.NewestLevel)
+	case d.meta.Format < baseFormat:
+		return fmt.Errorf("coord: %s: %w: format %d: put the file back from a backup", path,
+			ErrCorruptDir, d.meta.Format)
+	case err != nil || len(identity) != 16 || d.meta.Name == "":
+		return fmt.Errorf("coord: %s: %w: name or identity is missing: put the file back from a "+
+			"backup, or start with an empty directory and let the cluster fill it",
+			path, ErrCorruptDir)
+	case name != "" && d.meta.Name != name:
+		return fmt.Errorf("coord: %s: %w: it was made by member %q, and this one is called %q: "+
+			"use that name, or another directory", d.path, ErrOtherName, d.meta.Name, name)
+	case !d.meta.Left.IsZero():
+		return fmt.Errorf("coord: %s: %w, at %s: remove it, or start the member with an empty one "+
+			"to join again", d.path, ErrLeft, d.meta.Left.Format(time.RFC3339))
+	}
+	return errors.Join(d.readIdentity(), d.readAlive())
+}
+
+// ID returns the decoded Meta.Identity.
+func (d *Dir) ID() (id [16]byte) {
+	b, err := hex.DecodeString(d.meta.Identity)
+	if err == nil {
+		copy(id[:], b)
+	}
+	return id
+}
+
+// Save writes MetaFile atomically and durably.
+func (d *Dir) Save() error {
+	b, err := json.MarshalIndent(&d.meta, "", "  ")
+	if err != nil {
+		return fmt.Errorf("coord: encode %s: %w", MetaFile, err)
+	}
+	if err := WriteFile(d.path, MetaFile, append(b, '\n')); err != nil {
+		return err
+	}
+	d.isNew = false
+	return nil
+}
+
+// Update calls f under the directory's mutex and persists its changes. If f returns false or the
+// write fails, the changes are discarded.
+func (d *Dir) Update(f func(m *Meta) bool) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	was := d.meta
+	if !f(&d.meta) {
+		d.meta = was
+		return nil
+	}
+	err := d.Save()
+	if err != nil {
+		d.meta = was
+	}
+	return err
+}
+
+// Meta returns a copy of the current metadata.
+func (d *Dir) Meta() Meta {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.meta
+}
+
+// removeSpools removes the files of interrupted restores.
+func (d *Dir) removeSpools() error {
+	names, err := filepath.Glob(filepath.Join(d.path, SpoolPattern))
+	for _, name := range names {
+		err = errors.Join(err, os.Remove(name))
+	}
+	if err != nil {
+		return fmt.Errorf("coord: remove the rest of an earlier restore: %w", err)
+	}
+	return nil
+}
+
+// Close releases the lock.
+func (d *Dir) Close() error {
+	if d.lock == nil {
+		return nil
+	}
+	return d.lock.Unlock()
+}
+
+// WriteFile atomically and durably replaces a file in dir. Only the owner can read it.
+func WriteFile(dir, name string, data []byte) error {
+	path := filepath.Join(dir, name)
+	if err := atomicfile.WriteFile(path, data, 0o600); err != nil {
+		return fmt.Errorf("coord: write %s: %w", path, err)
+	}
+	return nil
+}

@@ -1,0 +1,131 @@
+package datadir
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// mustClaim opens and claims path for the named member.
+func mustClaim(t *testing.T, path, name string) *Dir {
+	t.Helper()
+	d, err := Open(path, name)
+	if err == nil {
+		err = d.Claim()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return d
+}
+
+func TestDataDirIsKept(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "a", "b")
+	d, err := Open(path, "one")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("made before it was claimed: %v", err)
+	}
+	if err := d.Claim(); err != nil {
+		t.Fatal(err)
+	}
+	if err := d.RecordAlive([]tiers.SessionID{3, 1 << 62}); err != nil {
+		t.Error(err)
+	}
+	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o700 {
+		t.Errorf("%v, %v", info.Mode(), err)
+	}
+	if _, err := Open(path, "one"); !errors.Is(err, ErrDirInUse) {
+		t.Errorf("opened twice: %v", err)
+	}
+	if err := d.Close(); err != nil {
+		t.Error(err)
+	}
+	again, err := Open(path, "one")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer again.Close()
+	if again.ID() != d.ID() || again.ID() == [16]byte{} || again.isNew {
+		t.Errorf("identity %x became %x", d.ID(), again.ID())
+	}
+	if age := time.Since(again.lastAlive); age < 0 || age > time.Minute {
+		t.Errorf("last alive %v ago", age)
+	}
+	if !slices.Equal(again.guests, []tiers.SessionID{3, 1 << 62}) {
+		t.Errorf("guests %v", again.guests)
+	}
+}
+
+func TestDataDirsDiffer(t *testing.T) {
+	a, b := mustClaim(t, t.TempDir(), "one"), mustClaim(t, t.TempDir(), "one")
+	defer a.Close()
+	defer b.Close()
+	if a.ID() == b.ID() {
+		t.Error("two directories have one identity")
+	}
+}
+
+func TestTwoClaimOneDirectory(t *testing.T) {
+	path := t.TempDir()
+	var ds []*Dir
+	for range 2 {
+		d, err := Open(path, "one")
+		if err != nil {
+			t.Fatal(err)
+		}
+		ds = append(ds, d)
+	}
+	if err := ds[0].Claim(); err != nil {
+		t.Fatal(err)
+	}
+	if err := ds[1].Claim(); !errors.Is(err, ErrDirInUse) {
+		t.Errorf("%v", err)
+	}
+	if err := ds[0].Close(); err != nil {
+		t.Error(err)
+	}
+	if err := ds[1].Claim(); !errors.Is(err, ErrDirInUse) { // it is free, but another's
+		t.Errorf("%v", err)
+	}
+	if err := ds[1].Close(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestCorruptDataDirs(t *testing.T) {
+	good := `{"format": 1, "name": "one", "identity": "000102030405060708090a0b0c0d0e0f"}`
+	for text, want := range map[string]error{
+		good:            nil,
+		"":              ErrCorruptDir,
+		"\x07\x14noise": ErrCorruptDir,
+		`{"format": 0, "name": "one", "identity": "000102030405060708090a0b0c0d0e0f"}`:              ErrCorruptDir,
+		`{"format": 3, "name": "one", "identity": "000102030405060708090a0b0c0d0e0f"}`:              ErrOldProgram,
+		`{"format": 2, "level": 99, "name": "one", "identity": "000102030405060708090a0b0c0d0e0f"}`: ErrOldProgram,
+		`{"format": 1, "name": "", "identity": "000102030405060708090a0b0c0d0e0f"}`:                 ErrCorruptDir,
+		`{"format": 1, "name": "one", "identity": "0001"}`:                                          ErrCorruptDir,
+		`{"format": 1, "name": "one", "identity": "zz0102030405060708090a0b0c0d0e0f"}`:              ErrCorruptDir,
+		`{"format": 1, "name": "two", "identity": "000102030405060708090a0b0c0d0e0f"}`:              ErrOtherName,
+	} {
+		path := t.TempDir()
+		if err := os.WriteFile(filepath.Join(path, MetaFile), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		d, err := Open(path, "one")
+		if !errors.Is(err, want) || (err == nil) != (want == nil) {
+			t.Errorf("%q: %v, want %v", text, err, want)
+		}
+		if err == nil {
+			d.Close()
+		} else if files, err := os.ReadDir(path); err != nil || len(files) != 1 {
+			t.Errorf("%q: the directory was touched: %v, %v", text, files, err)
+		}
+	}
+}
