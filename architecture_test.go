@@ -260,6 +260,17 @@ var (
 			own:     []string{"tiers!", "tiers/strong!", "tiers/mirror/disk"},
 			foreign: []string{"github.com/gofrs/flock"},
 		},
+		{
+			folder: "coord/internal/peerrpc", own: []string{"tiers!", "internal/peernet", "internal/wire"},
+			foreign: []string{},
+		},
+		{
+			folder: "coord/internal/membership",
+			own: []string{"tiers!", "tiers/strong!", "tiers/eventual!", "coord/ensemble",
+				"coord/internal/datadir", "coord/internal/peerrpc", "coord/internal/sessions",
+				"internal/buildinfo", "internal/peernet", "internal/wire"},
+			foreign: []string{},
+		},
 		{folder: "coord/ensemble", own: []string{}, foreign: []string{}},
 		{folder: "coord/internal/steps", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "coord/internal/stage", own: []string{"tiers!"}, foreign: []string{}},

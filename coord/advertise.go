@@ -6,12 +6,7 @@ import (
 	"net"
 	"strconv"
 	"strings"
-
-	"github.com/strata-coord/strata/coord/ensemble"
 )
-
-// maxClientAddress bounds Config.ClientAddress, so that it fits what gossip carries of a member.
-const maxClientAddress = 200
 
 // ParseAddresses reads addresses of members, "HOST:PORT". An item may hold several, with commas;
 // spaces and empty ones are passed over. Error: what is wrong with which.
@@ -38,13 +33,6 @@ func ParseAddresses(items []string) (addrs []string, err error) {
 		}
 	}
 	return addrs, nil
-}
-
-// announceable tells whether an address can be told to clients in the configuration.
-func announceable(addr string) bool {
-	host, port, err := net.SplitHostPort(addr)
-	return err == nil && len(addr) <= maxClientAddress && ensemble.IsPort(port) &&
-		(host == "" || ensemble.IsHost(host))
 }
 
 // clientAddress returns the address that clients are given for a listener at addr, of a member that

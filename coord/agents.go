@@ -27,7 +27,7 @@ func serveAgents(m *member) *remote.Server {
 			return s.prefixes()
 		},
 		Changed: m.rerouted, Ready: m.discoveryErr, Who: whoIsAgent,
-		Members: m.roster.addresses, Alone: m.alone, AloneChanged: m.readOnlyChanged,
+		Members: m.roster.LiveAddresses, Alone: m.alone, AloneChanged: m.readOnlyChanged,
 		Leads: m.strong.Leads,
 		Most:  cmp.Or(m.cfg.MaxAgents, defaultMaxAgents), MaxTxn: m.cfg.MaxTxn,
 		Logger: m.log.With("for", "agents"),
@@ -50,7 +50,7 @@ func (m *member) forAgent(from net.Addr, who *remote.Agent) tiers.Tier {
 
 // clusterName is that of the member's cluster; a new one has it in its log before it is noted.
 func (m *member) clusterName() string {
-	return cmp.Or(m.belonging.cluster(), datadir.ClusterID(m.strong.Key()))
+	return cmp.Or(m.belonging.ClusterID(), datadir.ClusterID(m.strong.Key()))
 }
 
 // feeds tell agents of the changes of a member's trees.
@@ -104,14 +104,4 @@ func (s *ClusterSettings) prefixes() []string {
 		all = append(all, tiers.OwnPath)
 	}
 	return all
-}
-
-// addresses are those of the members that are alive.
-func (r *roster) addresses() (addrs []string) {
-	for _, m := range r.members() {
-		if m.Address != "" && (m.State == stateAlive || m.State == "") {
-			addrs = append(addrs, m.Address)
-		}
-	}
-	return addrs
 }

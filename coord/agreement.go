@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+
+	"github.com/strata-coord/strata/coord/internal/membership"
 )
 
 // agreement holds the settings that all members of the cluster share, as this member uses them, and
@@ -17,8 +19,8 @@ import (
 type agreement struct {
 	self      string
 	log       *slog.Logger
-	belonging *belonging
-	greeter   *greeter
+	belonging *membership.Affiliation
+	greeter   *membership.Greeter
 	// canRoute returns why this program can't follow routes.
 	canRoute func([]Route) error
 	// the member belonged to a cluster when it started; constant once the tiers are open

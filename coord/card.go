@@ -10,6 +10,9 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
 )
 
 // card is what instances of a fleet tell each other: the one that calls, and the one that answers.
@@ -72,7 +75,7 @@ func (n *neighbours) members() []string {
 	if m == nil {
 		return last
 	}
-	now := m.roster.addresses()
+	now := m.roster.LiveAddresses()
 	if len(now) > 1 || len(last) == 0 {
 		return now
 	}
@@ -84,7 +87,7 @@ func (n *neighbours) card() card {
 	state := n.instance.dir.get()
 	c := card{
 		Name: state.Name, Address: n.instance.cfg.Advertise, Zone: n.told.Zone,
-		Newest: int(thisRelease().Newest), Cluster: state.Cluster, Votes: state.Votes,
+		Newest: int(membership.CurrentRelease().Newest), Cluster: state.Cluster, Votes: state.Votes,
 		Members: n.members(),
 	}
 	n.mu.Lock()
@@ -96,10 +99,10 @@ func (n *neighbours) card() card {
 	}
 	if m := n.instance.member(); m != nil {
 		if !m.strong.Untouched() { // the log takes precedence: Recover changes the cluster ID
-			c.Cluster = m.belonging.cluster()
+			c.Cluster = m.belonging.ClusterID()
 		}
 		if name, addr := m.strong.Leader(); name != "" {
-			if now, ok := m.roster.address(name); ok {
+			if now, ok := m.roster.Address(name); ok {
 				addr = now
 			}
 			c.Leader = addr
@@ -128,7 +131,7 @@ func (n *neighbours) hear(x *card) {
 		return
 	}
 	if v := n.instance.now(); v != nil {
-		if x.Cluster != cmp.Or(v.member.belonging.cluster(), n.instance.dir.get().Cluster) {
+		if x.Cluster != cmp.Or(v.member.belonging.ClusterID(), n.instance.dir.get().Cluster) {
 			return
 		}
 		if x.Stays {
@@ -159,7 +162,7 @@ func (n *neighbours) hear(x *card) {
 func (n *neighbours) call(ctx context.Context, addr string) (card, error) {
 	me := n.card()
 	var x card
-	err := n.ask(ctx, methodCard, addr, &me, &x)
+	err := n.ask(ctx, peerrpc.MethodStatus, addr, &me, &x)
 	if err == nil {
 		n.hear(&x)
 	}
@@ -172,7 +175,7 @@ func (n *neighbours) ask(ctx context.Context, method byte, addr string, q, answe
 	if err != nil {
 		return err
 	}
-	b, err := callOnce(ctx, n.instance.dialer, method, addr, body)
+	b, err := peerrpc.Call(ctx, n.instance.dialer, method, addr, body)
 	if err != nil || answer == nil {
 		return err
 	}

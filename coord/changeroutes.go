@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -112,9 +113,9 @@ func (n *Node) ChangeRoutes(ctx context.Context, c RouteChange) (RoutePlan, erro
 		return RoutePlan{}, err
 	}
 	call := &routesCall{Change: b}
-	a, err := m.leader.do(ctx, &leaderCall{
-		method: methodRoutes, call: call,
-		here: func(ctx context.Context) *leaderAnswer { return m.rerouter.change(ctx, call) },
+	a, err := m.leader.Do(ctx, &peerrpc.LeaderCall{
+		Method: peerrpc.MethodRoutes, Request: call,
+		Local: func(ctx context.Context) *peerrpc.Reply { return m.rerouter.change(ctx, call) },
 	})
 	if err != nil {
 		return fail(err)
@@ -130,7 +131,7 @@ func (n *Node) ChangeRoutes(ctx context.Context, c RouteChange) (RoutePlan, erro
 // catchUp waits until this member has applied what the leader has just done, unless that takes
 // long.
 func (m *member) catchUp(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, noLeaderTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peerrpc.NoLeaderTimeout)
 	defer cancel()
 	if err := tiers.Sync(ctx, m.strong, "/"); err != nil {
 		m.log.Debug("this member does not show yet what the leader has done", "err", err)

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/strata-coord/strata/coord/internal/membership"
 )
 
 // A neighbour with the same key has taken over the first Join address of a wiped member.
@@ -70,7 +72,7 @@ func TestEmptyReplicaRejectsConflictingJoinAddresses(t *testing.T) {
 		w.network.SetName("one", "10.0.0.1")
 		w.network.SetName("two", "10.0.0.2")
 		time.Sleep(20 * time.Second)
-		if err := replica.ReadyErr(); !errors.Is(err, errJoinConflict) {
+		if err := replica.ReadyErr(); !errors.Is(err, membership.ErrJoinConflict) {
 			t.Fatalf("ReadyErr = %v, want errJoinConflict", err)
 		}
 		w.network.SetName("one", "10.0.0.2")
@@ -103,7 +105,7 @@ func TestSecondClusterOfWipedFounderIsReportedOnBothSides(t *testing.T) {
 				return strings.Contains(notice, `"m0" lost its disk`)
 			})
 		}
-		time.Sleep(noticeAge + 15*time.Second)
+		time.Sleep(membership.NoticeTTL + 15*time.Second)
 		leader := "m1"
 		if c.node("m2").member().strong.Leads() {
 			leader = "m2"

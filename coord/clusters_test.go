@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/internal/simnet"
 	"github.com/strata-coord/strata/tiers"
@@ -113,7 +114,7 @@ func (w *world) isOf(n *Node, cluster string) {
 func (w *world) knows(n *Node, names ...string) {
 	w.t.Helper()
 	var known []string
-	for _, m := range n.member().roster.members() {
+	for _, m := range n.member().roster.Members() {
 		known = append(known, m.Name)
 	}
 	if !slices.Equal(known, names) {
@@ -166,7 +167,7 @@ func TestClustersNeverMerge(t *testing.T) {
 				w.isOf(second, "b")
 				w.knows(first, "first")
 				w.knows(second, "second")
-				if said := second.member().greeter.notices.all(true); len(said) != 1 ||
+				if said := second.member().greeter.Notices.List(true); len(said) != 1 ||
 					!strings.Contains(said[0], "another cluster") {
 					t.Errorf("the second says %q", said)
 				}
@@ -236,7 +237,7 @@ func TestNewMemberBetweenClusters(t *testing.T) {
 				w.mark(a, "a")
 				w.mark(b, "b")
 				between := w.start("new", "10.0.0.3", t.TempDir(), 0, "10.0.0.1", "10.0.0.2")
-				assertNoBootstrap(t, errJoinConflict.Error(), between)
+				assertNoBootstrap(t, membership.ErrJoinConflict.Error(), between)
 				w.isOf(a, "a")
 				w.isOf(b, "b")
 				w.knows(a, "a")
@@ -284,9 +285,9 @@ func TestClustersOfOneNaming(t *testing.T) {
 				for i, n := range ns {
 					w.isOf(n, string("ab"[i/3]))
 					w.knows(n, names...)
-					for _, m := range n.member().roster.members() {
+					for _, m := range n.member().roster.Members() {
 						if slices.Index(all, strings.TrimSuffix(m.Address, ":7400"))/3 != i/3 ||
-							m.State != stateAlive {
+							m.State != membership.StateAlive {
 							t.Errorf("%s at %s sees %+v", n.Name(), all[i], m.Member)
 						}
 					}

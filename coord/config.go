@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/peernet"
@@ -191,7 +192,7 @@ type Config struct {
 	// fleet is how the member of an instance with Role Auto begins; nil: it is no such one.
 	fleet *fleetPart
 	// pretended is told to the others in the place of this program's release: for tests.
-	pretended *release
+	pretended *membership.Release
 }
 
 // minHeartbeat leaves room for Go's scheduler.
@@ -278,9 +279,9 @@ func (c *Config) checkMember() error {
 	case c.Bind == "":
 		return errors.New("coord: Config.Bind is empty: say where the other members reach this one, " +
 			`like "127.0.0.1:7400"`)
-	case c.ClientAddress != "" && !announceable(c.ClientAddress):
+	case c.ClientAddress != "" && !membership.ValidClientAddress(c.ClientAddress):
 		return fmt.Errorf("coord: Config.ClientAddress %q: want HOST:PORT, of at most %d bytes",
-			c.ClientAddress, maxClientAddress)
+			c.ClientAddress, membership.MaxClientAddress)
 	case c.BootstrapExpect < 0:
 		return fmt.Errorf("coord: Config.BootstrapExpect is %d: a cluster has at least one voter",
 			c.BootstrapExpect)

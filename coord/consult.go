@@ -8,7 +8,9 @@ import (
 	"net"
 	"sync"
 
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/tiers/strong"
 )
 
 func (m *member) settings() ClusterSettings { return m.agreement.now() }
@@ -27,10 +29,9 @@ func (a *agreement) decidedInLog(b []byte) {
 
 // offer returns what this member says of the settings.
 func (a *agreement) offer() offer {
-	t := a.belonging.tier.Load()
 	return offer{
-		Member: a.self, Cluster: a.belonging.name(), Old: a.old,
-		Joined: a.old || t != nil && !t.Untouched(),
+		Member: a.self, Cluster: a.belonging.AnnouncedID(), Old: a.old,
+		Joined: a.old || a.belonging.HasState(),
 		Runs:   a.now(), Alone: a.own, Told: a.told,
 	}
 }
@@ -47,7 +48,7 @@ func (a *agreement) consult(ctx context.Context, addrs []string) (offers []offer
 	var work sync.WaitGroup
 	for _, addr := range addrs {
 		work.Go(func() {
-			b, err := a.greeter.call(ctx, methodSettings, addr, body)
+			b, err := a.greeter.Call(ctx, peerrpc.MethodSettings, addr, body)
 			var x offer
 			if err == nil {
 				x, err = decodeOffer(b)
@@ -58,12 +59,12 @@ func (a *agreement) consult(ctx context.Context, addrs []string) (offers []offer
 				old = "it runs release 0.1.0, which can't say its routes: see that they are the " +
 					"same"
 			}
-			if (err == nil || old != "") && a.greeter.notices.news(addr+" (routes)", old, false) &&
+			if (err == nil || old != "") && a.greeter.Notices.Record(addr+" (routes)", old, false) &&
 				old != "" {
 				a.log.Info("a member's routes are not known", "address", addr, "why", old)
 			}
-			if err == nil && (x.Cluster == "" || a.belonging.name() == "" ||
-				x.Cluster == a.belonging.name()) {
+			if err == nil && (x.Cluster == "" || a.belonging.AnnouncedID() == "" ||
+				x.Cluster == a.belonging.AnnouncedID()) {
 				mu.Lock()
 				offers = append(offers, x)
 				mu.Unlock()
@@ -134,15 +135,15 @@ func (a *agreement) hear(x offer) {
 	}
 }
 
-// agree compares what this member was told with what the others say, before it forms a cluster
-// with them. Error: *DisputeError.
-func (a *agreement) agree(ctx context.Context, addrs []string) error {
+// Agree compares what this member was told with what the others say, before it forms a cluster with
+// them. Error: *DisputeError.
+func (a *agreement) Agree(ctx context.Context, addrs []string) error {
 	return a.heed(a.offer(), a.consult(ctx, addrs))
 }
 
-// mayFollow tells why a member that wants to be taken in can't be: its routes would show other
+// CheckCandidate tells why a member that wants to be taken in can't be: its routes would show other
 // znodes. It learns of the cluster's.
-func (a *agreement) mayFollow(ctx context.Context, addr string) error {
+func (a *agreement) CheckCandidate(ctx context.Context, addr string) error {
 	routes := a.now().Routes
 	for _, x := range a.consult(ctx, []string{addr}) {
 		if len(x.Told.Routes) > 0 && len(differences(x.Told.Routes, routes, sameTree)) > 0 {
@@ -151,3 +152,6 @@ func (a *agreement) mayFollow(ctx context.Context, addr string) error {
 	}
 	return nil
 }
+
+// History returns the version retention rules of the current routes.
+func (a *agreement) History() *strong.History { return historyOf(a.now().Routes) }

@@ -12,8 +12,8 @@ import (
 	"sync"
 
 	"github.com/strata-coord/strata/coord/internal/fleet"
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
 	"github.com/strata-coord/strata/internal/peernet"
-	"github.com/strata-coord/strata/tiers/strong"
 )
 
 // vowCall asks a seed to promise, or to take founders; Decided tells founders that they are.
@@ -71,7 +71,7 @@ func (n *neighbours) propose(ctx context.Context, seeds map[string]seed, majorit
 	var work sync.WaitGroup
 	for _, f := range founders {
 		work.Go(func() {
-			err := n.ask(ctx, methodVow, f.Address,
+			err := n.ask(ctx, peerrpc.MethodPaxos, f.Address,
 				&vowCall{Ballot: ballot, Founders: founders, Decided: true}, nil)
 			if err != nil {
 				n.instance.log.Info("a first voter does not know it yet", "instance", f.Name, "err", err)
@@ -94,7 +94,7 @@ func (n *neighbours) poll(
 	for _, s := range seeds {
 		work.Go(func() {
 			var x vowAnswer
-			err := n.ask(ctx, methodVow, s.at, q, &x)
+			err := n.ask(ctx, peerrpc.MethodPaxos, s.at, q, &x)
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
@@ -193,25 +193,4 @@ func (i *instance) foundWith(founders []fleet.Founder) error {
 type fleetPart struct {
 	founders []fleet.Founder
 	methods  map[byte]peernet.Method // by which instances reach each other
-}
-
-// form makes the cluster of the founders. Each of them does the same, so it does not matter who is
-// there at first: a majority of them is enough.
-func (f *formation) form(founders []fleet.Founder) {
-	if len(founders) == 0 {
-		return
-	}
-	level := f.greeter.program.Newest
-	var voters []strong.Server
-	for _, x := range founders {
-		level = min(level, strong.Level(x.Newest))
-		voters = append(voters, strong.Server{Name: x.Name, Address: x.Address, Voter: true})
-	}
-	f.belonging.promise()
-	f.begin(level)
-	if err := f.strong.Bootstrap(voters); err != nil {
-		f.log.Error("could not form a cluster", "err", err)
-		return
-	}
-	f.log.Info("formed a cluster", "voters", len(voters), "level", level)
 }

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/internal/peernet"
-	"github.com/strata-coord/strata/internal/wire"
 )
 
 // listenFor is how long the conditions for a bootstrap must hold before an instance proposes one.
@@ -147,17 +147,11 @@ func (n *neighbours) probeSeeds(ctx context.Context, set seedSet) (map[string]se
 
 // probePlainMember records evidence of a cluster if the member at addr belongs to one.
 func (n *neighbours) probePlainMember(ctx context.Context, addr string) {
-	me := greeting{Name: n.instance.cfg.Name, Fresh: true, release: thisRelease()}
-	body, err := wire.Marshal(&me, &me.release)
-	if err == nil {
-		body, err = callOnce(ctx, n.instance.dialer, methodHello, addr, body)
-	}
-	if err != nil {
-		return // the next round retries
-	}
-	if x, err := decodeGreeting(body); err == nil && (!x.Fresh || x.Cluster != "") {
+	// After an error, the next round retries.
+	name, inCluster, err := membership.Probe(ctx, n.instance.dialer, n.instance.cfg.Name, addr)
+	if err == nil && inCluster {
 		n.founding.mu.Lock()
 		defer n.founding.mu.Unlock()
-		n.founding.evidence = fmt.Errorf("member %s at %s belongs to a cluster", x.Name, addr)
+		n.founding.evidence = fmt.Errorf("member %s at %s belongs to a cluster", name, addr)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -19,7 +20,7 @@ type governor struct {
 	log       *slog.Logger
 	agreement *agreement
 	strong    *strong.Tier
-	roster    *roster
+	roster    *membership.Roster
 	changing  chan struct{} // capacity 1: full while the settings are being changed
 }
 
@@ -27,7 +28,7 @@ type governor struct {
 // members run with; and then other timeouts of sessions, when all members are told the same new
 // ones.
 func (g *governor) run(ctx context.Context) {
-	tick := time.NewTicker(formEvery)
+	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
 	var looked time.Time
 	failed := ""
@@ -85,7 +86,7 @@ func (g *governor) proposal(ctx context.Context) (ClusterSettings, error) {
 	var addrs []string
 	servers := g.strong.Servers()
 	for _, s := range servers {
-		if addr, ok := g.roster.address(s.Name); ok && s.Name != g.agreement.self {
+		if addr, ok := g.roster.Address(s.Name); ok && s.Name != g.agreement.self {
 			addrs = append(addrs, addr)
 		}
 	}

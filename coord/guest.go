@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/mirror"
@@ -75,7 +76,7 @@ func connect(
 	g = &guest{cfg: cfg, dialer: dialer}
 	contracts := kept.Contracts()
 	g.client, err = remote.Open(remote.Config{
-		Members: cfg.Join, Find: find, Release: thisRelease().version(), Contracts: contracts,
+		Members: cfg.Join, Find: find, Release: membership.CurrentRelease().VersionString(), Contracts: contracts,
 		Logger: cfg.Logger, Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 			return dialer.Dial(ctx, peernet.Agents, addr)
 		},

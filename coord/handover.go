@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
 )
 
 // ErrHandoverFailed is returned by Shutdown and Close when an instance with Role Auto stopped
@@ -137,13 +139,13 @@ func (i *instance) awaitRelease(ctx context.Context, leaderless time.Duration) e
 		m := i.member()
 		switch {
 		case m == nil: // run is starting or stopping the member
-		case reply.Released, m.expulsion.err() != nil, time.Since(lastMember) >= legacyConfirm:
+		case reply.Released, m.expulsion.Err() != nil, time.Since(lastMember) >= legacyConfirm:
 			i.recordCluster(m)
 			if err := i.dir.clearVote(); err != nil {
 				i.log.Warn("failed to record the vote handover", "err", err)
 			}
 			return nil
-		case m.strong.Untouched() && time.Since(lastLeader) > helloTimeout:
+		case m.strong.Untouched() && time.Since(lastLeader) > peerrpc.Timeout:
 			return nil // the member never joined, and no leader can add it
 		}
 		if time.Since(lastLeader) > leaderless && ctx.Err() == nil {

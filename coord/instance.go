@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/fleet"
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers/remote"
 )
@@ -187,9 +188,9 @@ func (i *instance) closeLobby() error {
 // methods are those that instances call, wherever they are reached.
 func (i *instance) methods() map[byte]peernet.Method {
 	return map[byte]peernet.Method{
-		methodCard: {Handle: i.near.handleCard},
-		methodVow:  {Handle: i.near.handleVow},
-		methodVote: {Handle: i.handleVote},
+		peerrpc.MethodStatus:  {Handle: i.near.handleCard},
+		peerrpc.MethodPaxos:   {Handle: i.near.handleVow},
+		peerrpc.MethodRecruit: {Handle: i.handleVote},
 	}
 }
 
@@ -296,12 +297,12 @@ func (i *instance) run(ctx context.Context) {
 // recordCluster persists the member's cluster ID and peers, so that the instance rejoins that
 // cluster, and never bootstraps another, after it has lost its vote or its member directory.
 func (i *instance) recordCluster(m *member) {
-	cluster := m.belonging.cluster()
+	cluster := m.belonging.ClusterID()
 	if cluster == "" {
 		return
 	}
 	var addrs []string
-	for _, x := range m.roster.members() {
+	for _, x := range m.roster.Members() {
 		if x.Role != "" && len(addrs) < maxMembers {
 			addrs = append(addrs, x.Address)
 		}
@@ -391,7 +392,7 @@ const unjoinedFor = 2 * time.Minute
 func (v *voting) unwanted() bool {
 	m := v.member
 	leader, _ := m.strong.Leader() // known while the first snapshot is still being received
-	return m.expulsion.err() != nil ||
+	return m.expulsion.Err() != nil ||
 		leader == "" && len(m.strong.Servers()) == 0 && time.Since(m.opened) > unjoinedFor
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/internal/simnet"
 )
 
@@ -66,8 +67,8 @@ func testMembersOfOneKey(t *testing.T, w *world) {
 		KeyFile: keyFile(t, next, old)})
 	ready(t, two)
 	until(t, "they see each other", func() bool {
-		return len(one.member().roster.members()) == 2 &&
-			len(two.member().roster.members()) == 2
+		return len(one.member().roster.Members()) == 2 &&
+			len(two.member().roster.Members()) == 2
 	})
 
 	other := w.node(Config{Name: "other", Dir: t.TempDir(), Join: join,
@@ -81,13 +82,15 @@ func testMembersOfOneKey(t *testing.T, w *world) {
 		if err := n.ReadyErr(); err == nil {
 			t.Errorf("%s was taken in", n.Name())
 		}
-		if x, err := n.member().greeter.ask(t.Context(), methodHello, join[0], n.member().greeter.me()); err == nil {
+		g := n.member().greeter
+		if x, err := g.Greet(t.Context(), join[0], g.Greeting()); err == nil {
 			t.Errorf("%s was answered: %+v", n.Name(), x)
 		}
-		if slices.ContainsFunc(one.member().roster.members(),
-			func(m acquainted) bool { return m.Name == n.Name() }) || len(n.member().roster.members()) != 1 {
+		if slices.ContainsFunc(one.member().roster.Members(),
+			func(m membership.Peer) bool { return m.Name == n.Name() }) ||
+			len(n.member().roster.Members()) != 1 {
 			t.Errorf("%s is known to the cluster, or knows it: %+v, %+v", n.Name(),
-				one.member().roster.members(), n.member().roster.members())
+				one.member().roster.Members(), n.member().roster.Members())
 		}
 	}
 }

@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/coord/internal/membership"
 )
 
-// leaveCluster is the MemberChange that only the member itself asks for: it is removed although it
-// is alive.
-const leaveCluster MemberChange = "leave"
+// leaveCluster removes a member although it is alive. Only that member requests it.
+const leaveCluster = MemberChange(membership.LeaveCluster)
 
 // Leave takes this member out of its cluster for good, and marks its directory, so that Open
 // refuses it from now on. If it leads, it hands over first. Then close it: until then it still

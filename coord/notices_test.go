@@ -2,13 +2,9 @@ package coord
 
 import (
 	"bytes"
-	"fmt"
-	"io"
 	"log/slog"
-	"net"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 )
@@ -41,46 +37,6 @@ lines:
 		n++
 	}
 	return n
-}
-
-// Each cause is said once for an address, and again when it has changed.
-func TestNoticesAreSaidOnce(t *testing.T) {
-	read := func(port int, err error) error {
-		return fmt.Errorf(
-			"greet: %w",
-			&net.OpError{Op: "read", Net: "tcp", Source: &net.TCPAddr{Port: port}, Err: err},
-		)
-	}
-	log := new(logBuffer)
-	n := newNotices(log.logger(), false)
-	for i := range 5 {
-		n.note("a:1", read(1000+i, syscall.ECONNREFUSED))
-		n.note("b:1", &net.DNSError{Err: "no such host", Name: "b", IsNotFound: true})
-		n.note(
-			"c:1",
-			&net.DNSError{Err: fmt.Sprintf("read udp :%d: i/o timeout", 2000+i), Name: "c"},
-		)
-		n.note("d:1", read(3000+i, syscall.EHOSTUNREACH))
-		n.note("e:1", io.EOF)
-	}
-	for addr, why := range map[string]string{
-		"a": "nobody listens", "b": "no such host", "c": "looked up", "d": "no route",
-		"e": "key file",
-	} {
-		if log.lines("address="+addr+":1", why) != 1 || log.lines("address="+addr+":1") != 1 {
-			t.Errorf("%s is not said once with %q:\n%s", addr, why, log.b.String())
-		}
-	}
-	if all, serious := n.all(false), n.all(true); len(all) != 5 || len(serious) != 2 {
-		t.Errorf("%q, of them serious %q", all, serious)
-	}
-	n.note("a:1", ErrOtherCluster)
-	n.note("a:1", nil)
-	n.note("a:1", nil)
-	n.note("a:1", read(1, syscall.ECONNREFUSED))
-	if log.lines("address=a:1") != 4 || log.lines("address=a:1", "can be joined now") != 1 {
-		t.Errorf("changes of a cause:\n%s", log.b.String())
-	}
 }
 
 // A member says why it can't join, at the normal log level, and in what it tells of itself.

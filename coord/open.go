@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
 	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/certs"
@@ -39,20 +41,21 @@ type member struct {
 	tier     tiers.Tier // the whole tree, with sessions
 
 	// What the member knows of its cluster.
-	belonging *belonging
-	greeter   *greeter
-	roster    *roster
+	belonging *membership.Affiliation
+	greeter   *membership.Greeter
+	roster    *membership.Roster
 	agreement *agreement
-	expulsion *expulsion
+	expulsion *membership.Removal
 
 	// What it does.
 	routing    *routing
-	formation  *formation
-	membership *membership
+	formation  *membership.Bootstrapper
+	membership *membership.Manager
+	turns      *membership.ChangeLock
 	governor   *governor
 	rerouter   *rerouter
-	upgrader   *upgrader
-	leader     *leaderClient
+	upgrader   *membership.Upgrader
+	leader     *peerrpc.LeaderClient
 	agents     *remote.Server
 	uncounted  func() // Config.Limits no longer count the watches of agents
 
@@ -121,28 +124,26 @@ func (m *member) replicated() replicated {
 
 // openPort takes the address for the other members, and makes what speaks with them.
 func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err error) {
-	m.belonging = newBelonging(m.dir, m.log)
-	m.roster = &roster{self: m.cfg.Name, log: m.log}
-	m.greeter = &greeter{
-		self: m.cfg.Name, log: m.log, program: thisRelease(), belonging: m.belonging,
-		roster: m.roster, notices: newNotices(m.log, len(keys) > 0), refused: newNotices(m.log,
-			false),
-		serving: make(chan struct{}),
-	}
-	m.greeter.program.TLS = m.cfg.TLS.use()
+	m.belonging = membership.NewAffiliation(m.dir, m.log)
+	m.roster = membership.NewRoster(m.cfg.Name, m.log)
+	release := membership.CurrentRelease()
+	release.TLS = m.cfg.TLS.use()
 	if m.cfg.pretended != nil {
-		m.greeter.program = *m.cfg.pretended
+		release = *m.cfg.pretended
 	}
+	m.greeter = membership.NewGreeter(membership.GreeterConfig{
+		Name: m.cfg.Name, Release: release, HasKeys: len(keys) > 0, Affiliation: m.belonging,
+		Roster: m.roster, Logger: m.log,
+	})
 	m.agreement.belonging, m.agreement.greeter = m.belonging, m.greeter
 	m.agreement.old = m.dir.Cluster() != nil
 	options := peernet.Options{
 		Keys: keys, Certificates: certificates, Mixed: m.cfg.TLS.Optional,
-		Verifier: peerVerifier{m.greeter}, AgentByToken: m.cfg.AgentByToken, Logger: m.log,
+		Verifier: m.greeter.Verifier(), AgentByToken: m.cfg.AgentByToken, Logger: m.log,
 	}
 	if m.port, err = peernet.Open(m.cfg.Network, m.cfg.Bind, options); err != nil {
 		return fmt.Errorf("coord: %w", err)
 	}
-	m.greeter.port = m.port
 	if m.cfg.Advertise == "" {
 		if m.cfg.Advertise, err = advertised(m.port.Addr().String()); err != nil {
 			return err
@@ -153,22 +154,18 @@ func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err er
 	m.cfg.Join = slices.DeleteFunc(slices.Clone(m.cfg.Join), func(addr string) bool {
 		return slices.Contains(own, addr)
 	})
-	m.greeter.joinAddrs = m.cfg.Join
+	m.greeter.Attach(m.port, m.cfg.Join)
 	return nil
 }
 
 // meet asks the members to join whether this one can start, before anything is changed in its
 // directory; it returns their greetings by address, and their settings.
-func (m *member) meet(ctx context.Context) (map[string]greeting, []offer, error) {
+func (m *member) meet(ctx context.Context) (map[string]membership.Greeting, []offer, error) {
 	if f := m.cfg.fleet; f != nil && len(f.founders) > 0 {
 		return nil, nil, nil // they all begin now, and have nothing to tell
 	}
-	me := m.greeter.introduction()
-	heard := m.greeter.askAll(ctx, m.cfg.Join, me)
-	if err := checkName(me, heard); err != nil {
-		return nil, nil, err
-	}
-	if err := m.greeter.checkLevel(heard); err != nil {
+	heard, err := m.greeter.Preflight(ctx)
+	if err != nil {
 		return nil, nil, err
 	}
 	offers := m.agreement.consult(ctx, slices.Collect(maps.Keys(heard)))
@@ -176,7 +173,7 @@ func (m *member) meet(ctx context.Context) (map[string]greeting, []offer, error)
 }
 
 // openTiers starts what keeps the znodes; greetings and offers are the results of meet.
-func (m *member) openTiers(keys peernet.Keys, greetings map[string]greeting, offers []offer) error {
+func (m *member) openTiers(keys peernet.Keys, greetings map[string]membership.Greeting, offers []offer) error {
 	// The strong tier's start changes its files; so whatever is wrong elsewhere is found before.
 	eventualDir := filepath.Join(m.cfg.Dir, "eventual")
 	err := eventual.Check(eventualDir, m.log)
@@ -190,14 +187,14 @@ func (m *member) openTiers(keys peernet.Keys, greetings map[string]greeting, off
 	if m.strong, err = strong.Open(log); err != nil {
 		return err
 	}
-	m.roster.strong = m.strong
+	m.roster.SetRaft(m.strong)
 	if m.dir.Meta().Promised != "" {
 		m.strong.Admit()
 	}
-	if err := m.belonging.open(m.strong); err != nil {
+	if err := m.belonging.Load(m.strong); err != nil {
 		return err
 	}
-	m.belonging.joinReported(greetings)
+	m.belonging.RecordJoinGreetings(greetings)
 	// Release 0.1.0 did not note it in the directory.
 	m.agreement.old = m.agreement.old || !m.strong.Untouched()
 	if err := m.agreement.start(offers); err != nil {
@@ -210,10 +207,10 @@ func (m *member) openTiers(keys peernet.Keys, greetings map[string]greeting, off
 	}
 	register := &register{tier: m.replicated()}
 	gossip := eventual.Config{
-		Name: m.cfg.Name, Identity: m.belonging.identity, Port: m.port, Advertise: m.cfg.Advertise,
+		Name: m.cfg.Name, Identity: m.belonging.Identity(), Port: m.port, Advertise: m.cfg.Advertise,
 		Seeds: m.cfg.Join, Dir: eventualDir, Mounts: mountsOf(settings.Routes), Meta: meta,
-		Zxid: m.zxid, Label: "strata", Number: m.number, Keys: keys, Vet: m.greeter.mayJoin,
-		Accept: m.greeter.accept, Register: register,
+		Zxid: m.zxid, Label: "strata", Number: m.number, Keys: keys, Vet: m.greeter.VetAddress,
+		Accept: m.greeter.AcceptMember, Register: register,
 		Logger: m.log.With("tier", "eventual"), DiskReserve: m.cfg.DiskReserve,
 		ReapInterval: m.cfg.ContainerCheckInterval,
 	}
@@ -223,11 +220,11 @@ func (m *member) openTiers(keys peernet.Keys, greetings map[string]greeting, off
 	if m.eventual, err = eventual.Open(gossip); err != nil {
 		return err
 	}
-	m.roster.gossip.Store(m.eventual)
+	m.roster.SetGossip(m.eventual)
 	if m.routing, err = newRouting(m.strong, m.eventual, m.cfg.Tiers, &settings); err != nil {
 		return err
 	}
-	m.peers = sessions.NewNetwork(m.cfg.Name, m.port, m.roster.forSessions,
+	m.peers = sessions.NewNetwork(m.cfg.Name, m.port, m.roster.SessionMembers,
 		m.strong.MemberName, m.log)
 	m.owners = openCheckpoint(m)
 	table := sessions.Config{
@@ -252,9 +249,9 @@ func (m *member) strongConfig() strong.Config {
 	heartbeat := min(c.MinSessionTimeout, m.settings().MinSessionTimeout) / 8
 	return strong.Config{
 		Trace: tracerOf(c.Tracer),
-		Name:  c.Name, Identity: m.belonging.identity, Dir: filepath.Join(c.Dir, datadir.StrongDir),
+		Name:  c.Name, Identity: m.belonging.Identity(), Dir: filepath.Join(c.Dir, datadir.StrongDir),
 		Port: m.port, Advertise: c.Advertise, Established: m.dir.Cluster() != nil,
-		Resolve: m.roster.address, Logger: m.log.With("tier", "strong"), Guard: true,
+		Resolve: m.roster.Address, Logger: m.log.With("tier", "strong"), Guard: true,
 		OnSettings:    m.agreement.decidedInLog,
 		TouchInterval: min(250*time.Millisecond, heartbeat),
 		ReapInterval:  c.ContainerCheckInterval, EnforceQuota: c.EnforceQuota,
@@ -281,12 +278,10 @@ func tracerOf(t traffic.Tracer) func(strong.TracedStep) string {
 
 // begin makes what changes the cluster, and starts it.
 func (m *member) begin() {
-	name, turns := m.cfg.Name, newTurns()
-	m.expulsion = &expulsion{self: name, log: m.log, strong: m.strong, belonging: m.belonging}
-	m.leader = &leaderClient{self: name, port: m.port, strong: m.strong, roster: m.roster}
-	m.formation = &formation{
-		cfg: &m.cfg, log: m.log, strong: m.strong, roster: m.roster, greeter: m.greeter,
-		belonging: m.belonging, agreement: m.agreement, notBefore: earliestBootstrap(m.cfg.Bind),
+	name, turns := m.cfg.Name, membership.NewChangeLock()
+	m.turns = turns
+	m.leader = &peerrpc.LeaderClient{
+		Self: name, Port: m.port, Raft: m.strong, Resolve: m.roster.Address,
 	}
 	m.governor = &governor{
 		log: m.log, agreement: m.agreement, strong: m.strong, roster: m.roster,
@@ -296,43 +291,58 @@ func (m *member) begin() {
 		self: name, log: m.log, strong: m.strong, routing: m.routing, roster: m.roster,
 		greeter: m.greeter, agreement: m.agreement, governor: m.governor, turns: turns,
 	}
-	m.upgrader = &upgrader{
-		auto: m.cfg.AutoUpgrade, log: m.log, dir: m.dir, strong: m.strong, roster: m.roster,
-		greeter: m.greeter, governor: m.governor, turns: turns,
-	}
-	m.membership = &membership{
-		self: name, log: m.log, strong: m.strong, roster: m.roster, greeter: m.greeter,
-		belonging: m.belonging, agreement: m.agreement, turns: turns,
-		everyTick: func(now time.Time) {
-			m.upgrader.noteLevel()
-			m.roster.forgetRemoved(now, m.settings().MaxSessionTimeout)
-			if !m.strong.Leads() {
-				m.expulsion.lookForLeader(now)
-			}
-		},
-	}
+	cfg := m.membershipConfig()
+	m.expulsion, m.formation = membership.NewRemoval(cfg), membership.NewBootstrapper(cfg)
+	m.upgrader, m.membership = membership.NewUpgrader(cfg), membership.NewManager(cfg)
 	m.running, m.stop = context.WithCancel(context.Background())
 	methods := map[byte]peernet.Method{
-		methodPromise:  {Handle: m.formation.handlePromise},
-		methodNotice:   {Handle: m.expulsion.handle},
-		methodSettings: {Handle: m.agreement.handle},
-		methodSurvey:   {Handle: m.rerouter.handleSurvey},
-		methodReconfig: leaderMethod(m.running, m.membership.reconfigure),
-		methodMember:   leaderMethod(m.running, m.membership.changeMember),
-		methodRoutes:   leaderMethod(m.running, m.rerouter.change),
-		methodUpgrade:  leaderMethod(m.running, m.upgrader.raise),
+		peerrpc.MethodPromise:  {Handle: m.formation.HandlePromise},
+		peerrpc.MethodNotice:   {Handle: m.expulsion.HandleNotice},
+		peerrpc.MethodSettings: {Handle: m.agreement.handle},
+		peerrpc.MethodSurvey:   {Handle: m.rerouter.handleSurvey},
+		peerrpc.MethodReconfig: peerrpc.LeaderMethod(m.running, m.membership.Reconfigure),
+		peerrpc.MethodMember:   peerrpc.LeaderMethod(m.running, m.membership.ChangeMember),
+		peerrpc.MethodRoutes:   peerrpc.LeaderMethod(m.running, m.rerouter.change),
+		peerrpc.MethodUpgrade:  peerrpc.LeaderMethod(m.running, m.upgrader.Raise),
 	}
 	if m.cfg.fleet != nil {
 		maps.Copy(methods, m.cfg.fleet.methods)
 	}
-	m.greeter.serve(methods)
+	m.greeter.Serve(methods)
 	m.agents = serveAgents(m)
 	m.uncounted = limits.Count(m.cfg.Limits, m.agents.EachAgent)
 	for _, run := range []func(context.Context){
-		m.formation.run, m.membership.run, m.governor.run, m.upgrader.run, m.stayAlive,
-		m.tellCluster, m.collectPieces, m.steerRollouts, m.reverifyPeers, m.announceCluster,
+		m.formation.Run, m.membership.Run, m.governor.run, m.upgrader.Run, m.stayAlive,
+		m.tellCluster, m.collectPieces, m.steerRollouts, m.greeter.ReverifyPeers,
+		func(ctx context.Context) { m.greeter.AnnounceCluster(ctx, m.expulsion) },
 		m.cleanServices,
 	} {
 		m.work.Go(func() { run(m.running) })
 	}
+}
+
+func (m *member) membershipConfig() *membership.Config {
+	c := &membership.Config{
+		Name: m.cfg.Name, Role: membership.Role(m.cfg.Role), Bind: m.cfg.Bind,
+		Advertise: m.cfg.Advertise, Join: m.cfg.Join, BootstrapExpect: m.cfg.BootstrapExpect,
+		Fleet: m.cfg.fleet != nil, AutoUpgrade: m.cfg.AutoUpgrade,
+		Raft: m.strong, Greeter: m.greeter, Lock: m.turns, Settings: m.agreement, Logger: m.log,
+		CheckUpgrade: func(ctx context.Context) error {
+			_, err := m.governor.proposal(ctx)
+			return err
+		},
+		OnTick: func(now time.Time) {
+			m.upgrader.RecordLevel()
+			m.roster.ForgetRemoved(now, m.settings().MaxSessionTimeout)
+			if !m.strong.Leads() {
+				m.expulsion.CheckReadmission(now)
+			}
+		},
+	}
+	if c.Fleet {
+		for _, f := range m.cfg.fleet.founders {
+			c.Founders = append(c.Founders, membership.Founder(f))
+		}
+	}
+	return c
 }

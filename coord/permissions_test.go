@@ -20,6 +20,7 @@ import (
 	configrelease "github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
 	"github.com/strata-coord/strata/coord/config/rules"
+	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/coord/internal/stage"
 	recipesteps "github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/coord/limits"
@@ -82,7 +83,7 @@ func onLockedCluster(t *testing.T, f func(*testing.T, *lockedCluster)) {
 			disks := t.TempDir()
 			synctest.Test(t, func(t *testing.T) {
 				c := &lockedCluster{creds: &credentials{t, newCA(t)}}
-				secure, binary := c.creds.members(), thisRelease()
+				secure, binary := c.creds.members(), membership.CurrentRelease()
 				binary.Newest = level
 				c.lifeCluster = newLifeCluster(t, 1, 1, disks, func(cfg *Config) {
 					secure(cfg)

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/internal/certs"
 	nemesis "github.com/strata-coord/strata/internal/faults"
 	"github.com/strata-coord/strata/internal/peernet"
@@ -122,8 +123,8 @@ func (c *podCluster) checkHealth() error {
 		if voters := votersOf(n); !slices.Equal(voters, c.names) {
 			return fmt.Errorf("%s has voters %v", name, voters)
 		}
-		for _, m := range n.member().roster.members() {
-			if m.State != stateAlive || m.Address != c.hosts[m.Name]+":7400" {
+		for _, m := range n.member().roster.Members() {
+			if m.State != membership.StateAlive || m.Address != c.hosts[m.Name]+":7400" {
 				return fmt.Errorf("%s has stale member %+v", name, m.Member)
 			}
 		}
@@ -220,7 +221,7 @@ func (c *podCluster) Wipe(name string) bool {
 func (c *podCluster) StartNeighbour(name, host string) func() error {
 	cfg := Config{Name: name, Dir: c.w.t.TempDir(), KeyFile: c.base.KeyFile, TLS: c.base.TLS}
 	if slices.ContainsFunc(c.names, func(name string) bool {
-		return c.Running(name) && c.node(name).member().belonging.undecided()
+		return c.Running(name) && c.node(name).member().belonging.Undecided()
 	}) {
 		cfg.KeyFile, cfg.TLS = filepath.Join(c.w.t.TempDir(), "key"), Config{}.TLS
 		if err := os.WriteFile(cfg.KeyFile, []byte(NewKey()), 0o600); err != nil {

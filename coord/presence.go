@@ -6,20 +6,15 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/coord/internal/membership"
 )
 
-// memberMeta is what gossip carries of a member besides name and address. Its release follows it.
-type memberMeta struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Role     Role
-	Cluster  string // as in greeting
-	Client   string // Config.ClientAddress
-}
+// persistRetryInterval is the delay before a failed write of the cluster identity is retried.
+const persistRetryInterval = 10 * time.Second
 
 // meta returns this member's metadata for gossip.
 func (m *member) meta() ([]byte, error) {
-	x := memberMeta{Role: m.cfg.Role, Cluster: m.belonging.name(), Client: m.cfg.ClientAddress}
-	return encodeMeta(&x, m.greeter.program)
+	return m.greeter.GossipMeta(membership.Role(m.cfg.Role), m.cfg.ClientAddress)
 }
 
 // number is this member's number in the cluster.
@@ -27,7 +22,7 @@ func (m *member) number() (uint32, bool) {
 	if number, _, ok := m.strong.Number(); ok {
 		return number, true
 	}
-	return m.belonging.number()
+	return m.belonging.Number()
 }
 
 // stayAlive notes for the next start that the member ran.
@@ -66,7 +61,7 @@ func (m *member) tellCluster(ctx context.Context) {
 			again = m.settle()
 		case <-m.agreement.changed:
 			again = m.settle()
-		case <-m.belonging.moved:
+		case <-m.belonging.Changed():
 			meta, err := m.meta()
 			if err == nil {
 				err = m.eventual.SetMeta(meta)
@@ -88,13 +83,13 @@ func (m *member) settle() (again <-chan time.Time) {
 	now := m.settings()
 	settings, err := json.Marshal(now)
 	if err == nil {
-		err = m.belonging.settle(m.strong.Key(), number, settings)
+		err = m.belonging.Persist(m.strong.Key(), number, settings)
 	}
 	if err == nil {
 		m.agreement.kept.Store(now.Revision)
 	} else {
 		m.log.Warn("could not note which cluster this member belongs to; trying again", "err", err)
-		return time.After(remindEvery)
+		return time.After(persistRetryInterval)
 	}
 	return nil
 }

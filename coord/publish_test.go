@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/ensemble"
+	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/strong"
 )
 
 const configNode = "/zookeeper/config"
@@ -114,7 +114,7 @@ func testTheConfigurationIsPublished(t *testing.T, w *world) {
 	until(t, "it is found to be gone", func() bool {
 		for _, m := range ns[0].Status().Members {
 			if m.Name == "m1" {
-				return m.State != stateAlive
+				return m.State != membership.StateAlive
 			}
 		}
 		return false
@@ -132,7 +132,7 @@ func TestAMemberThatIsAlonePublishesNothing(t *testing.T) {
 func testAMemberThatIsAlonePublishesNothing(t *testing.T, w *world) {
 	n := w.node(Config{Name: "one", Dir: t.TempDir(), ClientAddress: "127.0.0.1:2181"})
 	ready(t, n)
-	n.member().membership.publish(new(publisher))
+	time.Sleep(5 * time.Second) // the leader publishes five times per second
 	if v := published(t, n); len(v.Data) != 0 || v.Stat.Version != 0 || v.Stat.Mzxid != 0 {
 		t.Errorf("%q, %+v", v.Data, v.Stat)
 	}
@@ -143,24 +143,4 @@ func testAMemberThatIsAlonePublishesNothing(t *testing.T, w *world) {
 		v := published(t, n)
 		return string(v.Data) == configOf(v, n, two)
 	})
-}
-
-func TestNumberOf(t *testing.T) {
-	a, b := [16]byte{1}, [16]byte{2}
-	rs := []strong.Registered{
-		{Number: 1, Name: "x", Identity: a}, {Number: 2, Name: "y", Identity: a,
-			Rank: strong.RankRemoved},
-		{Number: 3, Name: "x", Identity: b, Rank: strong.RankRemoved},
-		{Number: 4, Name: "y", Identity: b, Rank: strong.RankRemoved},
-	}
-	for _, c := range []struct {
-		name     string
-		identity [16]byte
-		want     uint32
-	}{{"x", a, 1}, {"x", b, 3}, {"x", [16]byte{}, 1}, {"y", [16]byte{}, 4}, {"x", [16]byte{9},
-		0}, {"z", a, 0}} {
-		if got := numberOf(rs, c.name, c.identity); got != c.want {
-			t.Errorf("%s %x: %d, want %d", c.name, c.identity[:1], got, c.want)
-		}
-	}
 }

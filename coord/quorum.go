@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -37,11 +37,11 @@ func (m *member) probeVoters(ctx context.Context) []VoterStatus {
 	// Until the first election, the log has only the bootstrap configuration and the other voters
 	// are legitimately empty.
 	self, err := strong.StatusOf(ctx, m.strong, m.cfg.Name)
-	if err != nil || self.LastIndex <= 1 || m.expulsion.err() != nil {
+	if err != nil || self.LastIndex <= 1 || m.expulsion.Err() != nil {
 		return nil
 	}
-	voters := slices.DeleteFunc(m.roster.members(),
-		func(x acquainted) bool { return x.Role != string(Voter) })
+	voters := slices.DeleteFunc(m.roster.Members(),
+		func(x membership.Peer) bool { return x.Role != string(Voter) })
 	if len(voters) == 0 {
 		return nil
 	}
@@ -56,12 +56,12 @@ func (m *member) probeVoters(ctx context.Context) []VoterStatus {
 	return statuses
 }
 
-func (m *member) probeVoter(ctx context.Context, x *acquainted) VoterStatus {
+func (m *member) probeVoter(ctx context.Context, x *membership.Peer) VoterStatus {
 	v := VoterStatus{Name: x.Name}
 	// A wiped voter fails verification if the registry lists its predecessor. After a restart
 	// without a quorum the registry may be empty, and the voter responds with an empty log.
 	switch s, err := strong.StatusOf(ctx, m.strong, x.Name); {
-	case err == nil && s.Term == 0 && s.LastIndex == 0, err != nil && m.hasOtherDataDir(x):
+	case err == nil && s.Term == 0 && s.LastIndex == 0, err != nil && m.roster.HasOtherDataDir(x):
 		v.Problem, v.Wiped = "empty data directory", true
 	case err != nil && x.State == "left":
 		v.Problem = "stopped"
@@ -71,13 +71,6 @@ func (m *member) probeVoter(ctx context.Context, x *acquainted) VoterStatus {
 		v.Problem = "disk: " + s.Disk
 	}
 	return v
-}
-
-// hasOtherDataDir reports whether x is running with a data directory other than the registered one.
-func (m *member) hasOtherDataDir(x *acquainted) bool {
-	peer := peernet.Identity{Name: x.Name, Dir: x.identity, Fresh: true}
-	return x.State == stateAlive && x.identity != [16]byte{} &&
-		checkDataDir(m.strong.Registered(), peer) != nil
 }
 
 var (
@@ -115,8 +108,10 @@ func (m *member) quorumErr() error {
 	}
 	votes := slices.ContainsFunc(m.strong.Servers(),
 		func(s strong.Server) bool { return s.Name == m.cfg.Name && s.Voter })
-	self := acquainted{Member: Member{Name: m.cfg.Name}, identity: m.belonging.identity}
-	demoted := rankOf(m.strong.Registered(), self) == strong.RankReplica
+	self := membership.Peer{
+		Member: membership.Member{Name: m.cfg.Name}, Identity: m.belonging.Identity(),
+	}
+	demoted := membership.RankOf(m.strong.Registered(), self) == strong.RankReplica
 	if m.cfg.Role == Voter && !votes && !demoted {
 		return errNoVoteYet
 	}

@@ -99,11 +99,12 @@ func TestQuorumErrWaitsForPromotion(t *testing.T) {
 		until(t, "a replica needs no vote", func() bool { return replica.QuorumErr() == nil })
 
 		// Holding the turn keeps the leader from promoting the new member.
-		if err := m.membership.turns.begin(t.Context()); err != nil {
+		release, err := m.turns.Acquire(t.Context())
+		if err != nil {
 			t.Fatal(err)
 		}
 		n := w.node(Config{Name: "new", Dir: t.TempDir(), Join: join})
-		if err := errors.Join(m.strong.Enroll("new", n.member().belonging.identity),
+		if err := errors.Join(m.strong.Enroll("new", n.member().belonging.Identity()),
 			m.strong.Add(t.Context(), strong.Server{Name: "new", Address: n.Addr().String()}),
 		); err != nil {
 			t.Fatal(err)
@@ -112,7 +113,7 @@ func TestQuorumErrWaitsForPromotion(t *testing.T) {
 		if err := n.QuorumErr(); !errors.Is(err, errNoVoteYet) {
 			t.Errorf("QuorumErr before the promotion = %v, want %v", err, errNoVoteYet)
 		}
-		m.membership.turns.end()
+		release()
 		until(t, "the member votes", func() bool { return n.QuorumErr() == nil })
 
 		if err := leader.ChangeMember(t.Context(), "new", DemoteMember, false); err != nil {

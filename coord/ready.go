@@ -75,10 +75,10 @@ func (m *member) ready(ctx context.Context) error {
 
 func (m *member) readyErr() error {
 	_, _, registered := m.strong.Number()
-	conflict := m.belonging.joinConflict()
-	switch awaited := m.formation.awaited.Load(); {
-	case m.expulsion.err() != nil:
-		return m.expulsion.err()
+	conflict := m.belonging.JoinConflict()
+	switch awaited := m.formation.MissingVoters(); {
+	case m.expulsion.Err() != nil:
+		return m.expulsion.Err()
 	case m.agreement.trouble() != nil:
 		return m.agreement.trouble()
 	case registered:
@@ -88,9 +88,9 @@ func (m *member) readyErr() error {
 		return m.unjoined(fmt.Sprintf("waiting for %d more of %d voters to form the cluster",
 			awaited, m.cfg.BootstrapExpect))
 	case len(m.strong.Servers()) == 0:
-		if reason := m.formation.blocked.Load(); reason != nil && (m.cfg.BootstrapExpect > 1 ||
+		if reason := m.formation.BlockedBy(); reason != "" && (m.cfg.BootstrapExpect > 1 ||
 			len(m.cfg.Join) == 0) {
-			return m.unjoined("waiting to be taken into a cluster; " + *reason)
+			return m.unjoined("waiting to be taken into a cluster; " + reason)
 		}
 		return m.unjoined("waiting to be taken into a cluster; " +
 			"a new one is formed by members that all have the same bootstrap-expect")
@@ -121,7 +121,7 @@ func (m *member) readyErr() error {
 func (m *member) discoveryErr() error {
 	err := m.readyErr()
 	var disk *strong.DiskError
-	if err == nil || m.expulsion.err() != nil || m.agreement.trouble() != nil ||
+	if err == nil || m.expulsion.Err() != nil || m.agreement.trouble() != nil ||
 		errors.As(err, &disk) {
 		return err
 	}
@@ -137,7 +137,7 @@ func (m *member) discoveryErr() error {
 
 // unjoined returns what is awaited, with the reasons why members can't be joined.
 func (m *member) unjoined(awaited string) error {
-	return errors.New(strings.Join(append([]string{awaited}, m.greeter.notices.all(false)...),
+	return errors.New(strings.Join(append([]string{awaited}, m.greeter.Notices.List(false)...),
 		"; "))
 }
 

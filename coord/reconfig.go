@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -31,13 +33,13 @@ func (n *Node) Reconfig(ctx context.Context, r tiers.Reconfig) (tiers.View, erro
 			return fail(tiers.ErrSessionExpired)
 		}
 	}
-	call := &reconfigCall{Reconfig: r}
-	a, err := m.leader.do(ctx, &leaderCall{
-		method: methodReconfig, call: call,
-		here: func(ctx context.Context) *leaderAnswer {
-			return m.membership.reconfigure(ctx, call)
+	call := &membership.ReconfigRequest{Reconfig: r}
+	a, err := m.leader.Do(ctx, &peerrpc.LeaderCall{
+		Method: peerrpc.MethodReconfig, Request: call,
+		Local: func(ctx context.Context) *peerrpc.Reply {
+			return m.membership.Reconfigure(ctx, call)
 		},
-		again: func(a *leaderAnswer) { call.Going = call.Going || a.Going },
+		OnRedirect: func(a *peerrpc.Reply) { call.Going = call.Going || a.Going },
 	})
 	if err != nil {
 		return fail(err)
@@ -49,13 +51,4 @@ func (n *Node) Reconfig(ctx context.Context, r tiers.Reconfig) (tiers.View, erro
 		m.log.Debug("this member does not show the new configuration yet", "err", err)
 	}
 	return tiers.View{Data: a.Data, Stat: a.Stat, Zxid: a.Zxid}, nil
-}
-
-// reconfigCall is a Reconfig on its way to the leader.
-type reconfigCall struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Reconfig tiers.Reconfig
-	// Going: an earlier leader has looked at it, has begun, and handed over because it is one of
-	// those that go.
-	Going bool
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -131,17 +132,20 @@ func testReconfigRefusesInOrder(t *testing.T, w *world) {
 			}
 		}
 	}
+	var releases []func()
 	for _, n := range ns { // whoever leads by now
-		if !n.member().membership.turns.enter() {
-			t.Fatal("a reconfiguration is still under way")
+		release, err := n.member().turns.Acquire(t.Context())
+		if err != nil {
+			t.Fatal(err)
 		}
+		releases = append(releases, release)
 	}
 	if _, err := others[0].Reconfig(t.Context(), tiers.Reconfig{Version: now + 1}); !errors.Is(err,
 		tiers.ErrReconfigInProgress) {
 		t.Errorf("a second one: %v", err)
 	}
-	for _, n := range ns {
-		n.member().membership.turns.leave()
+	for _, release := range releases {
+		release()
 	}
 	if got := int64(published(t, leader).Stat.Mzxid); got != now {
 		t.Errorf("what was refused changed the configuration: %x became %x", now, got)
@@ -203,19 +207,7 @@ func testAMemberIsRemovedAndTakenInAgain(t *testing.T, w *world) {
 	// It is alive in gossip, and nobody takes it in, however often the leader looks.
 	leader, _ := leaderOf(t, rest)
 	for range 3 {
-		turn, done, ok := context.Context(nil), func() {}, false
-		until(t, "reconcile's turn is free", func() bool {
-			turn, done,
-				ok = leader.member().membership.turns.try(t.Context())
-			return ok
-		})
-		r := reconciler{running: t.Context(), told: make(map[string]time.Time)}
-		for _, m := range leader.member().roster.members() {
-			if m.Name == gone.Name() && m.State == stateAlive {
-				leader.member().membership.take(turn, &r, leader.member().strong.Registered(), m)
-			}
-		}
-		done()
+		time.Sleep(time.Second) // five rounds of reconciliation
 		if votes := votersOf(leader); len(votes) != 3 || slices.Contains(votes, gone.Name()) {
 			t.Fatalf("voters %v", votes)
 		}
@@ -338,10 +330,10 @@ func testRolesChange(t *testing.T, w *world) {
 	}
 	// It wants a vote by its configuration, and does not get it back by itself.
 	now, rest := leaderOf(t, []*Node{others[0], others[1], more})
-	m := now.member().roster.members()[slices.IndexFunc(now.member().roster.members(),
-		func(m acquainted) bool { return m.Name == leader.Name() })]
-	if rankOf(now.member().strong.Registered(), m) != strong.RankReplica || m.wants != Voter {
-		t.Errorf("%+v is ranked %d", m, rankOf(now.member().strong.Registered(), m))
+	m := now.member().roster.Members()[slices.IndexFunc(now.member().roster.Members(),
+		func(m membership.Peer) bool { return m.Name == leader.Name() })]
+	if membership.RankOf(now.member().strong.Registered(), m) != strong.RankReplica || m.WantedRole != membership.Voter {
+		t.Errorf("%+v is ranked %d", m, membership.RankOf(now.member().strong.Registered(), m))
 	}
 	do(t, leader.Tier(), 0, create("/a", tiers.Persistent)) // it goes on to serve
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -28,8 +29,8 @@ func testDiskIsGone(t *testing.T, w *world) {
 	}
 	for _, n := range []*Node{leader, stays} {
 		until(t, "it is seen to be gone", func() bool {
-			return !slices.ContainsFunc(n.member().roster.members(),
-				func(m acquainted) bool { return m.Name == lost.Name() && m.State == stateAlive })
+			return !slices.ContainsFunc(n.member().roster.Members(),
+				func(m membership.Peer) bool { return m.Name == lost.Name() && m.State == membership.StateAlive })
 		})
 	}
 	again := w.node(Config{Name: lost.Name(), Dir: t.TempDir(),

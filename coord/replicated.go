@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
@@ -17,7 +18,7 @@ type replicated struct {
 	*strong.Tier
 	// belonging knows this member's number and the cluster's key from its last start, before a
 	// majority has confirmed them. Nil: they are not needed.
-	belonging *belonging
+	belonging *membership.Affiliation
 	opened    time.Time // when this member started; zero: alone is not needed
 }
 
@@ -43,7 +44,7 @@ var _ eventual.Register = (*register)(nil)
 func (r replicated) Number() (member, incarnation uint32, ok bool) {
 	member, incarnation, ok = r.Tier.Number()
 	if !ok && r.belonging != nil {
-		member, ok = r.belonging.number()
+		member, ok = r.belonging.Number()
 	}
 	return member, incarnation, ok
 }
@@ -51,7 +52,7 @@ func (r replicated) Number() (member, incarnation uint32, ok bool) {
 func (r replicated) Key() []byte {
 	key := r.Tier.Key()
 	if len(key) == 0 && r.belonging != nil {
-		key = r.belonging.key()
+		key = r.belonging.Key()
 	}
 	return key
 }

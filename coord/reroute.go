@@ -8,6 +8,8 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -22,11 +24,11 @@ type rerouter struct {
 	log       *slog.Logger
 	strong    *strong.Tier
 	routing   *routing
-	roster    *roster
-	greeter   *greeter
+	roster    *membership.Roster
+	greeter   *membership.Greeter
 	agreement *agreement
 	governor  *governor
-	turns     *turns
+	turns     *membership.ChangeLock
 }
 
 // routesCall is a RouteChange on its way to the leader, in JSON.
@@ -42,38 +44,35 @@ type planText struct {
 }
 
 // change is ChangeRoutes at the leader. Nobody is taken in meanwhile.
-func (r *rerouter) change(ctx context.Context, call *routesCall) *leaderAnswer {
+func (r *rerouter) change(ctx context.Context, call *routesCall) *peerrpc.Reply {
 	var c RouteChange
 	if err := json.Unmarshal(call.Change, &c); err != nil {
-		return refusal(fmt.Errorf("%w: %w", tiers.ErrBadArguments, err))
+		return peerrpc.Reject(fmt.Errorf("%w: %w", tiers.ErrBadArguments, err))
 	}
-	switch {
-	case !r.strong.Leads():
-		return &leaderAnswer{Again: true}
-	case !r.turns.enter():
-		return refusal(tiers.ErrReconfigInProgress)
+	if !r.strong.Leads() {
+		return &peerrpc.Reply{Again: true}
 	}
-	defer r.turns.leave()
-	if err := r.turns.begin(ctx); err != nil {
-		return refusal(err)
+	release, err := r.turns.Acquire(ctx)
+	if err != nil {
+		return peerrpc.Reject(err)
 	}
-	defer r.turns.end()
+	defer release()
 	select {
 	case r.governor.changing <- struct{}{}:
 		defer func() { <-r.governor.changing }()
 	case <-ctx.Done():
-		return refusal(fmt.Errorf("%w: the settings of the cluster are being decided",
+		return peerrpc.Reject(fmt.Errorf("%w: the settings of the cluster are being decided",
 			tiers.ErrUnavailable))
 	}
 	t, err := r.reroute(ctx, &c)
 	if err != nil {
-		return refusal(err)
+		return peerrpc.Reject(err)
 	}
 	b, err := json.Marshal(t)
 	if err != nil {
-		return refusal(err)
+		return peerrpc.Reject(err)
 	}
-	return &leaderAnswer{Data: b}
+	return &peerrpc.Reply{Data: b}
 }
 
 // reroute carries a change out. Callers have filled changing.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -108,7 +109,7 @@ func testRestartWithOtherRoutes(t *testing.T, w *world) {
 // had.
 func TestRestartWithOtherRoutesAtTheFirstLevel(t *testing.T) {
 	cfg := Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0", Routes: lockless,
-		pretended: &release{Version: "0.1.1"}}
+		pretended: &membership.Release{Version: "0.1.1"}}
 	n := openNode(t, cfg)
 	ready(t, n)
 	until(t, "the routes are noted", func() bool {

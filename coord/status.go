@@ -123,7 +123,7 @@ func (m *member) status() Status {
 	s := Status{
 		Member: m.cfg.Name, Role: m.cfg.Role, Address: m.cfg.Advertise, Ready: true,
 		ReadOnly: m.readOnly(), Disk: r.Disk,
-		Notices:   m.greeter.notices.all(true),
+		Notices:   m.greeter.Notices.List(true),
 		RaftState: strings.ToLower(r.State), Leader: r.Leader, LeaderAddress: leaderAddr,
 		Term:        r.Term,
 		CommitIndex: r.CommitIndex, AppliedIndex: r.Applied, Zxid: int64(r.Zxid), Staleness: age,
@@ -147,11 +147,8 @@ func (m *member) status() Status {
 	if err := m.readyErr(); err != nil {
 		s.Ready, s.Reason = false, err.Error()
 	}
-	registered := m.strong.Registered()
-	for _, x := range m.roster.members() {
-		if !m.roster.isGone(registered, x) {
-			s.Members = append(s.Members, x.Member)
-		}
+	for _, x := range m.roster.Listed() {
+		s.Members = append(s.Members, Member(x.Member))
 	}
 	return s
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/fleet"
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
 )
 
 // The leader checks the voters every tendEvery, or every tendSoon while it is changing them.
@@ -114,13 +115,13 @@ func (s *steward) recruit(ctx context.Context, name string) {
 	// During a scale-down, gossip lists many members that have exited. The instance would spend
 	// the handover's deadline on connection timeouts, so it only receives reachable voters.
 	var voters []string
-	for _, m := range s.member.roster.seats() {
-		if m.votes && !s.downFor(m.name, 0) {
-			voters = append(voters, m.addr)
+	for _, m := range s.member.roster.Seats() {
+		if m.Votes && !s.downFor(m.Name, 0) {
+			voters = append(voters, m.Addr)
 		}
 	}
-	err := s.instance.near.ask(ctx, methodVote, addr, &voteCall{
-		Cluster: s.member.belonging.cluster(), Members: voters,
+	err := s.instance.near.ask(ctx, peerrpc.MethodRecruit, addr, &voteCall{
+		Cluster: s.member.belonging.ClusterID(), Members: voters,
 	}, nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -135,71 +136,32 @@ func (s *steward) recruit(ctx context.Context, name string) {
 	s.log.Info("asked an instance to take a vote", "instance", name, "zone", r.Zone)
 }
 
-// withTurn runs a membership change. It interrupts the reconciler, which may be waiting for a slow
-// or dead member to catch up. It does nothing while an operator's change is in flight.
-func (s *steward) withTurn(ctx context.Context, change func(*membership) error) error {
-	ms := s.member.membership
-	if !ms.turns.enter() {
-		return nil
-	}
-	err := ms.turns.begin(ctx)
-	ms.turns.leave() // an operator's request now waits for its turn instead of failing
-	if err != nil {
-		return err
-	}
-	defer ms.turns.end()
-	if !s.member.strong.Leads() {
-		return nil
-	}
-	return change(ms)
-}
-
 // remove commits the removal of another member, even if it has not been added yet. No later leader
 // adds that member again. It returns tiers.ErrNewConfigNoQuorum if the quorum needs the member.
 func (s *steward) remove(ctx context.Context, name string) error {
-	return s.withTurn(ctx, func(ms *membership) error {
-		target := s.seatOf(name)
-		if err := ms.leave(ctx, &target); err != nil {
-			return err
-		}
+	return s.member.membership.Evict(ctx, name, func(hadVote bool) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if r := s.reports[name]; r != nil {
 			r.released = r.Leaves
-			if target.votes && !r.Leaves && s.downFor(name, 0) {
+			if hadVote && !r.Leaves && s.downFor(name, 0) {
 				r.Votes, r.silent = false, true
 				s.census.request() // determines whether it has exited
 			}
 		}
-		return nil
 	})
-}
-
-// seatOf returns a member's entry in the Raft configuration, or builds one from gossip.
-func (s *steward) seatOf(name string) seat {
-	for _, x := range s.member.roster.seats() {
-		if x.name == name {
-			return x
-		}
-	}
-	x, registered := seat{name: name}, s.member.strong.Registered()
-	for _, m := range s.member.roster.members() {
-		if m.Name == name {
-			x.identity, x.rank = m.identity, rankOf(registered, m)
-			x.number = numberOf(registered, name, m.identity)
-		}
-	}
-	return x
 }
 
 // transferLeadership sends the list of instances to the named voters and makes one of them the
 // leader, which then removes this member.
 func (s *steward) transferLeadership(ctx context.Context, successors []string) error {
-	var rest plan
-	var addrs []string
-	for _, x := range s.member.roster.seats() {
-		if slices.Contains(successors, x.name) {
-			rest.stay, addrs = append(rest.stay, x), append(addrs, x.addr)
+	var voters, addrs []string
+	for _, x := range s.member.roster.Seats() {
+		if slices.Contains(successors, x.Name) {
+			addrs = append(addrs, x.Addr)
+			if x.Votes {
+				voters = append(voters, x.Name)
+			}
 		}
 	}
 	me := s.instance.near.card()
@@ -208,10 +170,7 @@ func (s *steward) transferLeadership(ctx context.Context, successors []string) e
 	s.mu.Unlock()
 	forEachAddress(ctx, addrs, func(addr string) {
 		// On failure, the voter still has the list from its last report.
-		_ = s.instance.near.ask(ctx, methodCard, addr, &me, nil)
+		_ = s.instance.near.ask(ctx, peerrpc.MethodStatus, addr, &me, nil)
 	})
-	return s.withTurn(ctx, func(ms *membership) error {
-		_, err := ms.stepAside(ctx, &rest, false)
-		return err
-	})
+	return s.member.membership.StepDown(ctx, voters)
 }

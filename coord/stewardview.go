@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/fleet"
+	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -102,18 +104,18 @@ type observation struct {
 func (s *steward) observe(ctx context.Context) *observation {
 	gossip := make(map[string]string) // state by name
 	var alive []string                // probing only these avoids waiting for dead members
-	for _, m := range s.member.roster.members() {
-		if gossip[m.Name] = m.State; m.State == stateAlive && m.Role != "" {
+	for _, m := range s.member.roster.Members() {
+		if gossip[m.Name] = m.State; m.State == membership.StateAlive && m.Role != "" {
 			alive = append(alive, m.Name)
 		}
 	}
-	seats := s.member.roster.seats()
+	seats := s.member.roster.Seats()
 	reachable := s.member.strong.Reachable(ctx, alive)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	o := &observation{View: fleet.View{Want: s.instance.near.told.Voters}}
-	o.draining = slices.ContainsFunc(seats, func(m seat) bool {
-		return m.votes && s.reports[m.name] != nil && s.reports[m.name].Leaves
+	o.draining = slices.ContainsFunc(seats, func(m membership.Seat) bool {
+		return m.Votes && s.reports[m.Name] != nil && s.reports[m.Name].Leaves
 	})
 	s.expireReports(o.draining)
 	s.trackMembers(seats, reachable, gossip)
@@ -129,7 +131,7 @@ func (s *steward) observe(ctx context.Context) *observation {
 // expireReports marks overdue reports as silent and deletes them after Config.ReplaceAfter. Silent
 // reports are kept during a handover, whose result depends on them. The caller holds mu.
 func (s *steward) expireReports(draining bool) {
-	overdue := 3*s.every() + 2*helloTimeout
+	overdue := 3*s.every() + 2*peerrpc.Timeout
 	for name, r := range s.reports {
 		age := time.Since(r.last)
 		r.silent = r.silent || age > overdue
@@ -140,23 +142,23 @@ func (s *steward) expireReports(draining bool) {
 }
 
 // trackMembers updates downSince and voterSince. The caller holds mu.
-func (s *steward) trackMembers(seats []seat, reachable map[string]bool, gossip map[string]string) {
+func (s *steward) trackMembers(seats []membership.Seat, reachable map[string]bool, gossip map[string]string) {
 	now := time.Now()
 	down, voters := make(map[string]time.Time), make(map[string]time.Time)
 	for _, m := range seats {
-		if m.votes {
-			voters[m.name] = cmp.Or(s.voterSince[m.name], now)
+		if m.Votes {
+			voters[m.Name] = cmp.Or(s.voterSince[m.Name], now)
 		}
-		if reachable[m.name] {
+		if reachable[m.Name] {
 			continue
 		}
-		down[m.name] = cmp.Or(s.downSince[m.name], now)
-		switch r := s.reports[m.name]; {
-		case r != nil && r.silent && gossip[m.name] == "left":
-			delete(s.reports, m.name) // it shut down under the previous leader
-		case r == nil && m.votes && s.downSince[m.name].IsZero():
-			s.reports[m.name] = &report{
-				card:  card{Name: m.name, Address: m.addr, Votes: true},
+		down[m.Name] = cmp.Or(s.downSince[m.Name], now)
+		switch r := s.reports[m.Name]; {
+		case r != nil && r.silent && gossip[m.Name] == "left":
+			delete(s.reports, m.Name) // it shut down under the previous leader
+		case r == nil && m.Votes && s.downSince[m.Name].IsZero():
+			s.reports[m.Name] = &report{
+				card:  card{Name: m.Name, Address: m.Addr, Votes: true},
 				first: now, last: now, silent: true,
 			}
 		}
@@ -165,10 +167,10 @@ func (s *steward) trackMembers(seats []seat, reachable map[string]bool, gossip m
 }
 
 // observeNonMembers classifies the instances outside the Raft configuration. The caller holds mu.
-func (s *steward) observeNonMembers(o *observation, seats []seat, gossip map[string]string) {
+func (s *steward) observeNonMembers(o *observation, seats []membership.Seat, gossip map[string]string) {
 	taken := make(map[string]bool) // names and addresses of members
 	for _, m := range seats {
-		taken[m.name], taken[m.addr] = true, true
+		taken[m.Name], taken[m.Addr] = true, true
 	}
 	for name, r := range s.reports {
 		switch {
@@ -177,7 +179,7 @@ func (s *steward) observeNonMembers(o *observation, seats []seat, gossip map[str
 			// Its member would be added as soon as gossip finds it. Removing it first prevents
 			// that, but needs the identity that gossip provides.
 			if r.Votes && !r.released &&
-				(gossip[name] == stateAlive || time.Since(r.leaves) > 2*helloTimeout) {
+				(gossip[name] == membership.StateAlive || time.Since(r.leaves) > 2*peerrpc.Timeout) {
 				o.stray = name
 			}
 		case time.Since(r.asked) < successorGrace:
@@ -197,21 +199,21 @@ func (s *steward) observeNonMembers(o *observation, seats []seat, gossip map[str
 }
 
 // observeMembers classifies the members of the Raft configuration. The caller holds mu.
-func (s *steward) observeMembers(o *observation, seats []seat) {
+func (s *steward) observeMembers(o *observation, seats []membership.Seat) {
 	stalled := ""
 	for _, m := range seats {
-		switch r := s.reports[m.name]; {
-		case m.votes:
+		switch r := s.reports[m.Name]; {
+		case m.Votes:
 			o.Voters = append(o.Voters, s.observeVoter(&m, o.draining))
 		case r != nil && r.Leaves,
-			s.downFor(m.name, s.instance.near.told.ReplaceAfter) &&
+			s.downFor(m.Name, s.instance.near.told.ReplaceAfter) &&
 				(r == nil || time.Since(r.asked) > comingFor):
-			o.stray = m.name
-		case r == nil || m.rank != strong.RankOwn: // a replica, which is never promoted
-		case !r.Votes && s.downFor(m.name, successorGrace):
-			o.stray = m.name
-		case o.draining && s.downFor(m.name, successorGrace) && time.Since(r.last) > successorGrace:
-			stalled = m.name
+			o.stray = m.Name
+		case r == nil || m.Rank != strong.RankOwn: // a replica, which is never promoted
+		case !r.Votes && s.downFor(m.Name, successorGrace):
+			o.stray = m.Name
+		case o.draining && s.downFor(m.Name, successorGrace) && time.Since(r.last) > successorGrace:
+			stalled = m.Name
 		default:
 			o.Coming++
 		}
@@ -224,27 +226,27 @@ func (s *steward) observeMembers(o *observation, seats []seat) {
 }
 
 // observeVoter returns the state of a voter. The caller holds mu.
-func (s *steward) observeVoter(m *seat, draining bool) fleet.Voter {
+func (s *steward) observeVoter(m *membership.Seat, draining bool) fleet.Voter {
 	grace := s.instance.near.told.ReplaceAfter
 	if draining {
 		grace = voterGrace
 	}
 	x := fleet.Voter{
-		Name: m.name, Leads: m.name == s.member.cfg.Name,
-		Down: s.downFor(m.name, 0), Gone: s.downFor(m.name, grace),
+		Name: m.Name, Leads: m.Name == s.member.cfg.Name,
+		Down: s.downFor(m.Name, 0), Gone: s.downFor(m.Name, grace),
 	}
-	if r := s.reports[m.name]; r != nil {
+	if r := s.reports[m.Name]; r != nil {
 		r.asked, r.tried = time.Time{}, time.Time{}
 		x.Zone, x.Leaves = r.Zone, r.Leaves
 		if r.Leaves {
 			x.Late, x.Remaining = time.Since(r.leaves) >= leavesAlone, time.Until(r.deadline)
 		}
 		// It runs no member, and the report is too recent to predate its promotion.
-		x.Displaced = !r.Votes && r.last.Sub(s.voterSince[m.name]) > 2*helloTimeout
+		x.Displaced = !r.Votes && r.last.Sub(s.voterSince[m.Name]) > 2*peerrpc.Timeout
 	}
 	if x.Down {
 		for name, r := range s.reports {
-			x.Displaced = x.Displaced || r.Address == m.addr && name != m.name && !r.silent
+			x.Displaced = x.Displaced || r.Address == m.Addr && name != m.Name && !r.silent
 		}
 	}
 	return x

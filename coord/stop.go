@@ -179,7 +179,7 @@ func (m *member) shut(ctx context.Context, s *steps, orderly bool) error {
 	step("the disk, to note the state of the member", quiet(m.work.Wait))
 	if orderly {
 		// the next start may be of another program
-		step("the disk, to note the level", quiet(m.upgrader.noteLevel))
+		step("the disk, to note the level", quiet(m.upgrader.RecordLevel))
 		step("members who opened sessions that are here", quiet(func() {
 			ctx, cancel := context.WithTimeout(ctx, farewellTimeout)
 			defer cancel()
@@ -194,8 +194,8 @@ func (m *member) shut(ctx context.Context, s *steps, orderly bool) error {
 	}
 	// A member that gets no greeting back asks for nothing else, so greetings end after the
 	// sessions.
-	if m.greeter != nil && m.greeter.server != nil {
-		step("calls of other members", m.greeter.server.Close)
+	if m.greeter != nil {
+		step("calls of other members", m.greeter.Close)
 	}
 	if m.eventual != nil {
 		if orderly {

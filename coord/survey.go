@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -68,11 +69,11 @@ func (r *rerouter) survey(ctx context.Context, call *surveyCall) ([]RouteEffect,
 		}
 		work.Go(func() {
 			var x []RouteEffect
-			addr, known := r.roster.address(s.Name)
+			addr, known := r.roster.Address(s.Name)
 			err := errors.New("it is away")
 			if known {
 				var b []byte
-				b, err = r.greeter.callMember(ctx, methodSurvey, s.Name, addr, body)
+				b, err = r.greeter.CallMember(ctx, peerrpc.MethodSurvey, s.Name, addr, body)
 				if err == nil {
 					err = json.Unmarshal(b, &x)
 				}

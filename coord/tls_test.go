@@ -200,7 +200,7 @@ func TestMoveToTLS(t *testing.T) {
 		if late.ReadyErr() == nil {
 			t.Error("a member without a certificate was taken in")
 		}
-		if why := strings.Join(late.member().greeter.notices.all(true), "\n"); !strings.Contains(why,
+		if why := strings.Join(late.member().greeter.Notices.List(true), "\n"); !strings.Contains(why,
 			"certificate") {
 			t.Errorf("it is told: %s", why)
 		}

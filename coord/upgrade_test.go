@@ -11,12 +11,13 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
 // as starts a member that pretends to be of another release; nil: it does not.
-func (w *world) as(r *release, name, ip, dir string, expect int, join ...string) (*Node, error) {
+func (w *world) as(r *membership.Release, name, ip, dir string, expect int, join ...string) (*Node, error) {
 	w.t.Helper()
 	n, err := Open(w.t.Context(), Config{
 		Name: name, Dir: dir, Bind: ip + ":7400", Join: join, BootstrapExpect: expect,
@@ -30,7 +31,7 @@ func (w *world) as(r *release, name, ip, dir string, expect int, join ...string)
 }
 
 // mustAs is as for a member that has to start.
-func (w *world) mustAs(r *release, name, ip, dir string, expect int, join ...string) *Node {
+func (w *world) mustAs(r *membership.Release, name, ip, dir string, expect int, join ...string) *Node {
 	w.t.Helper()
 	n, err := w.as(r, name, ip, dir, expect, join...)
 	if err != nil {
@@ -47,7 +48,7 @@ func TestUpgrade(t *testing.T) {
 		dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
 		one := w.mustAs(nil, "one", "10.0.0.1", dirs[0], 3, join...)
 		two := w.mustAs(nil, "two", "10.0.0.2", dirs[1], 3, join...)
-		three := w.mustAs(&release{}, "three", "10.0.0.3", dirs[2], 3, join...)
+		three := w.mustAs(&membership.Release{}, "three", "10.0.0.3", dirs[2], 3, join...)
 		ready(t, one, two, three)
 		refused := func(want string) {
 			t.Helper()
@@ -65,8 +66,8 @@ func TestUpgrade(t *testing.T) {
 			t.Fatal(err)
 		}
 		until(t, "three is away", func() bool {
-			return one.member().roster.members()[1].State != stateAlive &&
-				two.member().roster.members()[1].State != stateAlive
+			return one.member().roster.Members()[1].State != membership.StateAlive &&
+				two.member().roster.Members()[1].State != membership.StateAlive
 		})
 		refused("three is away, and ran version 0.1.0")
 		if c := one.Tier().Contract(tiers.OwnPath); c.Tier != TierStrong {
@@ -124,7 +125,7 @@ func TestUpgradeWaitsForWhoIsAway(t *testing.T) {
 		dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
 		var ns []*Node
 		for i, name := range []string{"one", "two", "three"} {
-			ns = append(ns, w.mustAs(&release{}, name, join[i][:8], dirs[i], 3, join...))
+			ns = append(ns, w.mustAs(&membership.Release{}, name, join[i][:8], dirs[i], 3, join...))
 		}
 		ready(t, ns...)
 		for _, n := range ns {
@@ -156,14 +157,14 @@ func TestOldProgramsStayOutside(t *testing.T) {
 	inWorld(t, 3, func(t *testing.T, w *world) {
 		dir := t.TempDir()
 		// before it could be told at its start
-		old := w.mustAs(&release{}, "old", "10.0.0.2", dir, 1, "10.0.0.1:7400")
+		old := w.mustAs(&membership.Release{}, "old", "10.0.0.2", dir, 1, "10.0.0.1:7400")
 		first := w.mustAs(nil, "one", "10.0.0.1", t.TempDir(), 1)
 		ready(t, first)
 		if u := first.Outlook(); u.Level != int(strong.NewestLevel) || len(u.Waits) > 0 {
 			t.Fatalf("a new cluster: %+v", u)
 		}
 		until(t, "the leader says why it is not taken in", func() bool {
-			return strings.Contains(strings.Join(first.member().greeter.refused.all(true), ";"),
+			return strings.Contains(strings.Join(first.member().greeter.Rejections.List(true), ";"),
 				"version 0.1.0, knows levels up to 0")
 		})
 		if ss := first.member().strong.Servers(); len(ss) != 1 {
@@ -174,7 +175,7 @@ func TestOldProgramsStayOutside(t *testing.T) {
 		}
 		ready(t, w.mustAs(nil, "old", "10.0.0.2", dir, 1, "10.0.0.1:7400"))
 
-		later := w.mustAs(&release{Version: "9.0.0", Newest: strong.NewestLevel, Level: 9}, "later",
+		later := w.mustAs(&membership.Release{Version: "9.0.0", Newest: strong.NewestLevel, Level: 9}, "later",
 			"10.0.0.3", t.TempDir(), 1)
 		ready(t, later)
 		dir = filepath.Join(t.TempDir(), "data")
@@ -189,7 +190,7 @@ func TestOldProgramsStayOutside(t *testing.T) {
 func TestAutoUpgrade(t *testing.T) {
 	inWorld(t, 4, func(t *testing.T, w *world) {
 		dir := t.TempDir()
-		n := w.mustAs(&release{}, "one", "10.0.0.1", dir, 1)
+		n := w.mustAs(&membership.Release{}, "one", "10.0.0.1", dir, 1)
 		ready(t, n)
 		do(t, n.Tier(), 0, create("/before", tiers.Persistent))
 		if err := n.Close(); err != nil {
@@ -205,21 +206,9 @@ func TestAutoUpgrade(t *testing.T) {
 		if u := n.Outlook(); u.Level != 0 {
 			t.Errorf("at the start: %+v", u)
 		}
-		<-time.After(2 * upgradeEvery)
+		<-time.After(2 * membership.UpgradeInterval)
 		if u := n.Outlook(); u.Level != int(strong.NewestLevel) {
 			t.Errorf("%+v", u)
 		}
 	})
-}
-
-// The version is for people: it gives way where gossip has no room. 0.1.0 refuses more.
-func TestMetaFits(t *testing.T) {
-	long := &memberMeta{Role: Replica, Cluster: "0123456789abcdef", Client: strings.Repeat("x",
-		maxClientAddress)}
-	for _, m := range []*memberMeta{{Role: Voter}, long} {
-		b, err := encodeMeta(m, release{Version: strings.Repeat("v", 300), Newest: 1 << 20})
-		if err != nil || len(b) > maxMeta || len(b) < maxMeta-2 {
-			t.Errorf("%d bytes, %v", len(b), err)
-		}
-	}
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/strong"
 )
 
 // assertNoQuorum calls disrupt, and checks that the remaining members confirm no session, write
@@ -126,33 +125,6 @@ func TestNewMemberJoinsAtAddressOfDeadMember(t *testing.T) {
 		until(t, "m3 is a voter", func() bool { return len(votersOf(c.node("m0"))) == 4 })
 		c.awaitRecovery()
 	})
-}
-
-func TestCheckDataDir(t *testing.T) {
-	registered := []strong.Registered{
-		{Name: "a", Identity: [16]byte{1}, Rank: strong.RankRemoved},
-		{Name: "a", Identity: [16]byte{2}},
-		{Name: "b", Identity: [16]byte{3}, Rank: strong.RankRemoved},
-	}
-	for _, tc := range []struct {
-		desc, name string
-		dir        byte
-		fresh      bool
-		want       error
-	}{
-		{"current", "a", 2, false, nil},
-		{"just registered", "a", 2, true, nil},
-		{"replaced", "a", 1, false, errWrongDataDir},
-		{"wiped", "a", 9, true, errWrongDataDir},
-		{"newer than the registry", "a", 9, false, nil},
-		{"being removed", "b", 3, false, nil},
-		{"unregistered founder", "c", 9, true, nil},
-	} {
-		peer := peernet.Identity{Name: tc.name, Dir: [16]byte{tc.dir}, Fresh: tc.fresh}
-		if err := checkDataDir(registered, peer); !errors.Is(err, tc.want) {
-			t.Errorf("%s: got %v, want %v", tc.desc, err, tc.want)
-		}
-	}
 }
 
 func TestMembersSwapAddresses(t *testing.T) {

@@ -1,4 +1,4 @@
-package coord
+package membership
 
 import (
 	"context"
@@ -6,27 +6,29 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/wire"
 )
 
-// announceEvery is the interval at which a member without a leader contacts the voters. It must be
-// well below bootstrapDelay.
-const announceEvery = 500 * time.Millisecond
+// announceInterval is the interval at which a member without a leader contacts the voters. It must
+// be well below bootstrapDelay.
+const announceInterval = 500 * time.Millisecond
 
-// announceCluster contacts the voters while there is no leader, until ctx is canceled. A voter that
+// AnnounceCluster contacts the voters while there is no leader, until ctx is canceled. A voter that
 // lost its disk learns from the handshake that its cluster exists, and does not bootstrap another.
-// While there is a leader, its heartbeats have the same effect.
-func (m *member) announceCluster(ctx context.Context) {
+// While there is a leader, its heartbeats have the same effect. A removed member stays silent.
+func (g *Greeter) AnnounceCluster(ctx context.Context, removal *Removal) {
 	type voter struct{ name, addr string }
 	var work sync.WaitGroup
 	defer work.Wait()
 	running := make(map[voter]context.CancelFunc)
-	for sleepFor(ctx, announceEvery) {
+	for retry.Sleep(ctx, announceInterval) == nil {
 		wanted := make(map[voter]bool)
-		if leader, _ := m.strong.Leader(); leader == "" && m.expulsion.err() == nil {
-			for _, x := range m.roster.members() {
-				if x.Role == string(Voter) && x.Name != m.cfg.Name {
+		if leader, _ := g.roster.raft.Leader(); leader == "" && removal.Err() == nil {
+			for _, x := range g.roster.Members() {
+				if x.Role == string(Voter) && x.Name != g.self {
 					wanted[voter{x.Name, x.Address}] = true
 				}
 			}
@@ -41,7 +43,7 @@ func (m *member) announceCluster(ctx context.Context) {
 			if running[v] == nil {
 				ctx, stop := context.WithCancel(ctx)
 				running[v] = stop
-				work.Go(func() { m.greeter.keepConnected(ctx, v.name, v.addr) })
+				work.Go(func() { g.keepConnected(ctx, v.name, v.addr) })
 			}
 		}
 	}
@@ -49,7 +51,7 @@ func (m *member) announceCluster(ctx context.Context) {
 
 // keepConnected maintains one verified connection to a member until ctx is canceled. It dials again
 // only after a failure: repeated TLS handshakes can keep overloaded members from electing a leader.
-func (g *greeter) keepConnected(ctx context.Context, name, addr string) {
+func (g *Greeter) keepConnected(ctx context.Context, name, addr string) {
 	connect := func() *peernet.Client {
 		return peernet.NewClient(func(ctx context.Context) (net.Conn, error) {
 			return g.port.DialMember(ctx, peernet.Hello, name, addr)
@@ -58,17 +60,17 @@ func (g *greeter) keepConnected(ctx context.Context, name, addr string) {
 	client := connect()
 	defer func() { client.Close() }()
 	for ctx.Err() == nil {
-		next, me := time.Now().Add(announceEvery), g.me()
+		next, me := time.Now().Add(announceInterval), g.Greeting()
 		body, err := wire.Marshal(&me, &me.release)
 		if err == nil {
-			call, cancel := context.WithTimeout(ctx, helloTimeout)
-			_, err = client.Call(call, methodHello, body)
+			call, cancel := context.WithTimeout(ctx, peerrpc.Timeout)
+			_, err = client.Call(call, peerrpc.MethodHello, body)
 			cancel()
 		}
 		if err != nil {
 			client.Close()
 			client = connect()
 		}
-		sleepFor(ctx, time.Until(next))
+		_ = retry.Sleep(ctx, time.Until(next)) // the loop checks ctx
 	}
 }

@@ -3,9 +3,20 @@ package coord
 import (
 	"context"
 	"fmt"
-	"slices"
 
+	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
 	"github.com/strata-coord/strata/tiers"
+)
+
+// Errors about a member's place in its cluster.
+var (
+	// ErrOtherCluster indicates that a peer belongs to a different cluster. Clusters never merge.
+	ErrOtherCluster = membership.ErrOtherCluster
+	// ErrNameTaken indicates that another member of the cluster has this member's name.
+	ErrNameTaken = membership.ErrNameTaken
+	// ErrExpelled indicates that a reconfiguration has removed this member from its cluster.
+	ErrExpelled = membership.ErrExpelled
 )
 
 // MemberChange is what shall become of a member.
@@ -34,9 +45,7 @@ func (n *Node) MemberList(ctx context.Context) (list []MemberProgress) {
 
 func (m *member) progress(ctx context.Context) (list []MemberProgress) {
 	var names []string
-	registered := m.strong.Registered()
-	all := slices.DeleteFunc(m.roster.members(),
-		func(x acquainted) bool { return m.roster.isGone(registered, x) })
+	all := m.roster.Listed()
 	for _, x := range all {
 		names = append(names, x.Name)
 	}
@@ -44,7 +53,7 @@ func (m *member) progress(ctx context.Context) (list []MemberProgress) {
 	leader, _ := m.strong.Leader()
 	for _, x := range all {
 		index, known := applied[x.Name]
-		list = append(list, MemberProgress{Member: x.Member, Leads: x.Name == leader,
+		list = append(list, MemberProgress{Member: Member(x.Member), Leads: x.Name == leader,
 			Applied: index, Known: known})
 	}
 	return list
@@ -74,15 +83,23 @@ func (n *Node) ChangeMember(
 func (m *member) changeMember(
 	ctx context.Context, name string, change MemberChange, force bool,
 ) error {
-	call := &memberCall{Name: name, Change: change, Force: force}
-	_, err := m.leader.do(ctx, &leaderCall{
-		method: methodMember, call: call,
-		here: func(ctx context.Context) *leaderAnswer {
-			return m.membership.changeMember(ctx, call)
+	call := &membership.ChangeRequest{
+		Name: name, Change: membership.MemberChange(change), Force: force,
+	}
+	_, err := m.leader.Do(ctx, &peerrpc.LeaderCall{
+		Method: peerrpc.MethodMember, Request: call,
+		Local: func(ctx context.Context) *peerrpc.Reply {
+			return m.membership.ChangeMember(ctx, call)
 		},
 	})
 	if err != nil {
 		return fmt.Errorf("coord: %s member %s: %w", change, name, err)
 	}
 	return nil
+}
+
+// Expelled returns ErrExpelled while this member is removed from its cluster and serves no clients.
+// It returns nil again if the member is added back.
+func (n *Node) Expelled() error {
+	return of(n, func(m *member) error { return m.expulsion.Err() })
 }

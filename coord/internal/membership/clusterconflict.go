@@ -1,4 +1,4 @@
-package coord
+package membership
 
 import (
 	"errors"
@@ -10,49 +10,50 @@ import (
 	"github.com/strata-coord/strata/internal/peernet"
 )
 
-var errJoinConflict = errors.New("the join addresses belong to different clusters")
+// ErrJoinConflict indicates that an empty member cannot choose a cluster.
+var ErrJoinConflict = errors.New("the join addresses belong to different clusters")
 
-// joinReported records the greetings from the Join addresses, and makes an undecided member join
-// the cluster that they agree on. That cluster then takes precedence over any that dials it.
+// RecordJoinGreetings records the greetings from the Join addresses, and makes an undecided member
+// join the cluster that they agree on. That cluster then takes precedence over any that dials it.
 //
 // An address that stops responding keeps its last report. Otherwise an outage of this member's own
 // cluster would resolve a conflict in favour of the other one.
-func (b *belonging) joinReported(greetings map[string]greeting) {
-	if !b.undecided() {
+func (a *Affiliation) RecordJoinGreetings(greetings map[string]Greeting) {
+	if !a.Undecided() {
 		return
 	}
 	cluster := ""
-	b.mu.Lock()
+	a.mu.Lock()
 	for addr, x := range greetings {
 		if x.Cluster == "" {
-			delete(b.joinClusters, addr)
+			delete(a.joinClusters, addr)
 		} else {
-			b.joinClusters[addr], cluster = x.Cluster, x.Cluster
+			a.joinClusters[addr], cluster = x.Cluster, x.Cluster
 		}
 	}
-	b.mu.Unlock()
-	b.join(cluster)
+	a.mu.Unlock()
+	a.join(cluster)
 }
 
-// joinConflict returns an error while this member cannot choose a cluster because its Join
+// JoinConflict returns an error while this member cannot choose a cluster because its Join
 // addresses report different ones.
-func (b *belonging) joinConflict() error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.joinConflictLocked()
+func (a *Affiliation) JoinConflict() error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.joinConflictLocked()
 }
 
-func (b *belonging) joinConflictLocked() error {
-	if b.own.Cluster != "" || b.joining != "" || b.promised ||
-		len(slices.Compact(slices.Sorted(maps.Values(b.joinClusters)))) < 2 {
+func (a *Affiliation) joinConflictLocked() error {
+	if a.own.Cluster != "" || a.joining != "" || a.promised ||
+		len(slices.Compact(slices.Sorted(maps.Values(a.joinClusters)))) < 2 {
 		return nil
 	}
 	var reports []string
-	for _, addr := range slices.Sorted(maps.Keys(b.joinClusters)) {
-		reports = append(reports, addr+" is in cluster "+b.joinClusters[addr])
+	for _, addr := range slices.Sorted(maps.Keys(a.joinClusters)) {
+		reports = append(reports, addr+" is in cluster "+a.joinClusters[addr])
 	}
 	return fmt.Errorf("%w (%s), so this empty member joins none of them: correct those addresses "+
-		"or --join, and restart this member", errJoinConflict, strings.Join(reports, ", "))
+		"or --join, and restart this member", ErrJoinConflict, strings.Join(reports, ", "))
 }
 
 // reportSplit adds a notice if p, a member of another cluster, shows that two clusters claim one
@@ -60,16 +61,16 @@ func (b *belonging) joinConflictLocked() error {
 //
 // Neither cluster changes its behaviour. Both may have acknowledged writes, and an unrelated
 // cluster that reuses the name and the address looks the same, so only an operator can discard one.
-func (g *greeter) reportSplit(p peernet.Peer) {
-	b := g.belonging
+func (g *Greeter) reportSplit(p peernet.Peer) {
+	a := g.affiliation
 	var why string
-	switch own := b.cluster(); {
+	switch own := a.ClusterID(); {
 	case own == "" || p.Cluster == "" || p.Unsolicited:
 		return
 	case p.Inbound:
 		why = fmt.Sprintf("that cluster lists a member %q at this address, but this member is in "+
 			"cluster %s; %s", g.self, own, splitRemedy(g.self))
-	case b.tier.Load() != nil && b.hasMember(p.Name):
+	case a.raft.Load() != nil && a.hasMember(p.Name):
 		why = fmt.Sprintf("this member's cluster %s also lists a member %q; %s", own, p.Name,
 			splitRemedy(p.Name))
 	default:
@@ -80,7 +81,7 @@ func (g *greeter) reportSplit(p peernet.Peer) {
 	if p.Inbound {
 		key = "cluster " + p.Cluster
 	}
-	if g.notices.news(key, why, true) {
+	if g.Notices.Record(key, why, true) {
 		g.log.Warn("two clusters claim the same member", "peer", key, "why", why)
 	}
 }

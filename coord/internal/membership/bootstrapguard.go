@@ -1,4 +1,4 @@
-package coord
+package membership
 
 import (
 	"context"
@@ -20,27 +20,27 @@ var errStillChecking = errors.New("checking for an existing cluster")
 
 // checkBootstrap returns an error unless an existing cluster is ruled out. It publishes the result
 // in this member's greeting, so the evidence of one voter blocks all of them.
-func (f *formation) checkBootstrap(ctx context.Context) error {
-	err := f.checkKnownCluster()
+func (b *Bootstrapper) checkBootstrap(ctx context.Context) error {
+	err := b.checkKnownCluster()
 	if err == nil {
-		err = f.checkJoinAddresses(ctx)
+		err = b.checkJoinAddresses(ctx)
 	}
-	if err == nil && time.Now().Before(f.notBefore) {
+	if err == nil && time.Now().Before(b.notBefore) {
 		err = errStillChecking
 	}
 	objection := ""
 	if err != nil {
 		objection = err.Error()
 	}
-	f.greeter.objection.Store(&objection)
+	b.greeter.objection.Store(&objection)
 	return err
 }
 
 // checkKnownCluster returns an error if this data directory has ever been in contact with a
 // cluster. It persists that evidence, so a restart during an outage does not lose it.
-func (f *formation) checkKnownCluster() error {
-	dir := f.belonging.dir
-	if cluster := f.belonging.name(); cluster != "" {
+func (b *Bootstrapper) checkKnownCluster() error {
+	dir := b.affiliation.dir
+	if cluster := b.affiliation.AnnouncedID(); cluster != "" {
 		err := dir.Update(func(m *datadir.Meta) bool {
 			changed := m.Joining != cluster
 			m.Joining = cluster
@@ -53,20 +53,21 @@ func (f *formation) checkKnownCluster() error {
 	if cluster := dir.Meta().Joining; cluster != "" {
 		return fmt.Errorf("cluster %s already exists and its leader must add this member: "+
 			"check --join. If most voters have lost their data, run \"strata recover\" on a member "+
-			"that still has it; if none does, stop the remaining members and empty %s", cluster, dir.Path())
+			"that still has it; if none does, stop the remaining members and empty %s",
+			cluster, dir.Path())
 	}
 	return nil
 }
 
 // checkJoinAddresses returns an error unless an empty member responds at every Join address. A
 // majority is not enough: after a scale-up, empty members can outnumber those that have data.
-func (f *formation) checkJoinAddresses(ctx context.Context) error {
-	greetings := f.greeter.askAll(ctx, f.cfg.Join, f.greeter.me())
-	f.belonging.joinReported(greetings)
-	if err := f.belonging.joinConflict(); err != nil {
+func (b *Bootstrapper) checkJoinAddresses(ctx context.Context) error {
+	greetings := b.greeter.greetAll(ctx, b.cfg.Join, b.greeter.Greeting())
+	b.affiliation.RecordJoinGreetings(greetings)
+	if err := b.affiliation.JoinConflict(); err != nil {
 		return err
 	}
-	for _, addr := range f.cfg.Join {
+	for _, addr := range b.cfg.Join {
 		switch x, ok := greetings[addr]; {
 		case !ok:
 			return fmt.Errorf("join address %s is unreachable and may belong to an existing "+

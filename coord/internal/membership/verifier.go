@@ -1,4 +1,4 @@
-package coord
+package membership
 
 import (
 	"context"
@@ -24,9 +24,10 @@ type foreignPeerError struct{ error }
 func (e foreignPeerError) Unwrap() []error { return []error{e.error, eventual.ErrStranger} }
 
 // peerVerifier is the policy for all streams between members, in both directions. See ADR 34.
-type peerVerifier struct{ greeter *greeter }
+type peerVerifier struct{ greeter *Greeter }
 
-var _ peernet.Verifier = peerVerifier{}
+// Verifier returns the connection policy for the member's port.
+func (g *Greeter) Verifier() peernet.Verifier { return peerVerifier{g} }
 
 func (v peerVerifier) Ready() <-chan struct{} { return v.greeter.serving }
 
@@ -36,7 +37,7 @@ func (v peerVerifier) Identity() peernet.Identity {
 }
 
 func (v peerVerifier) Probe(ctx context.Context, addr string) (peernet.Identity, error) {
-	x, err := v.greeter.ask(ctx, methodHello, addr, v.greeter.introduction())
+	x, err := v.greeter.Greet(ctx, addr, v.greeter.introduction())
 	if err == nil && x.release.Identifies {
 		err = peernet.ErrNotLegacy
 	}
@@ -46,11 +47,11 @@ func (v peerVerifier) Probe(ctx context.Context, addr string) (peernet.Identity,
 // Verify checks the cluster ID and, for protocols that count toward a quorum, the data directory.
 // The other protocols stay open to a wiped member, because the leader needs them to replace it.
 func (v peerVerifier) Verify(p peernet.Peer) error {
-	b := v.greeter.belonging
-	if p.Unsolicited && p.Cluster != "" && b.undecided() {
+	a := v.greeter.affiliation
+	if p.Unsolicited && p.Cluster != "" && a.Undecided() {
 		return errUninvited // the dialer may be looking for a previous owner of this address
 	}
-	err := b.stranger(&greeting{Name: p.Name, Identity: p.Dir, Fresh: p.Fresh, Cluster: p.Cluster})
+	err := a.checkPeer(&Greeting{Name: p.Name, Identity: p.Dir, Fresh: p.Fresh, Cluster: p.Cluster})
 	if errors.Is(err, ErrOtherCluster) {
 		v.greeter.reportSplit(p)
 		return foreignPeerError{err}
@@ -58,10 +59,10 @@ func (v peerVerifier) Verify(p peernet.Peer) error {
 	if err != nil {
 		return err
 	}
-	if p.Dir != b.identity {
-		b.connected.Store(true)
+	if p.Dir != a.identity {
+		a.connected.Store(true)
 	}
-	if t := b.tier.Load(); t != nil && p.Protocol.CountsTowardQuorum() {
+	if t := a.raft.Load(); t != nil && p.Protocol.CountsTowardQuorum() {
 		return checkDataDir(t.Registered(), p.Identity)
 	}
 	return nil
@@ -71,9 +72,9 @@ func (v peerVerifier) Verify(p peernet.Peer) error {
 // because its address is also the last known address of another voter.
 func (v peerVerifier) VerifyAnonymous() error {
 	g := v.greeter
-	addr, _ := g.roster.address(g.self)
+	addr, _ := g.roster.Address(g.self)
 	voters, isVoter, previous := 0, false, ""
-	for _, m := range g.roster.members() {
+	for _, m := range g.roster.Members() {
 		if m.Role != string(Voter) {
 			continue
 		}
@@ -89,7 +90,7 @@ func (v peerVerifier) VerifyAnonymous() error {
 	}
 	err := fmt.Errorf("address %s previously belonged to voter %s: start or remove that voter, "+
 		"or upgrade all members", addr, previous)
-	if g.refused.news(addr, err.Error(), true) {
+	if g.Rejections.Record(addr, err.Error(), true) {
 		g.log.Warn("rejecting Raft connections from members of older releases", "err", err)
 	}
 	return err
@@ -119,10 +120,10 @@ func checkDataDir(registered []strong.Registered, peer peernet.Identity) error {
 	return nil
 }
 
-// reverifyPeers rechecks open connections whenever the cluster ID or the member registry changes,
+// ReverifyPeers rechecks open connections whenever the cluster ID or the member registry changes,
 // until ctx is canceled.
-func (m *member) reverifyPeers(ctx context.Context) {
-	tick := time.NewTicker(formEvery)
+func (g *Greeter) ReverifyPeers(ctx context.Context) {
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	var cluster string
 	var registered []strong.Registered
@@ -132,10 +133,10 @@ func (m *member) reverifyPeers(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		c, r := m.belonging.name(), m.strong.Registered()
+		c, r := g.affiliation.AnnouncedID(), g.roster.raft.Registered()
 		if c != cluster || !slices.Equal(r, registered) {
 			cluster, registered = c, r
-			m.port.Reverify()
+			g.port.Reverify()
 		}
 	}
 }

@@ -1,0 +1,279 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+// Bootstrapper forms a new cluster, unless the member has state or an existing cluster adds it.
+type Bootstrapper struct {
+	cfg         *Config
+	log         *slog.Logger
+	raft        *strong.Tier
+	roster      *Roster
+	greeter     *Greeter
+	affiliation *Affiliation
+	settings    Settings
+	notBefore   time.Time              // see bootstrapDelay
+	awaited     atomic.Int64           // voters that are missing for a new cluster
+	blocked     atomic.Pointer[string] // why the last bootstrap attempt failed; nil if none has
+}
+
+// NewBootstrapper returns a Bootstrapper. Call it when the member starts serving peers, because
+// bootstrapDelay counts from this call.
+func NewBootstrapper(c *Config) *Bootstrapper {
+	return &Bootstrapper{
+		cfg: c, log: c.Logger, raft: c.Raft, roster: c.Greeter.roster, greeter: c.Greeter,
+		affiliation: c.Greeter.affiliation, settings: c.Settings,
+		notBefore: earliestBootstrap(c.Bind),
+	}
+}
+
+// MissingVoters returns how many more voters the last bootstrap attempt needed.
+func (b *Bootstrapper) MissingVoters() int64 { return b.awaited.Load() }
+
+// BlockedBy returns why the last bootstrap attempt failed, or "" if it did not.
+func (b *Bootstrapper) BlockedBy() string {
+	if reason := b.blocked.Load(); reason != nil {
+		return *reason
+	}
+	return ""
+}
+
+// setInitialState sets the feature level and history rules of a new cluster. The routes are
+// committed slightly later, and writes in between must keep their history too.
+func (b *Bootstrapper) setInitialState(level strong.Level) {
+	b.raft.BeginAt(level, b.settings.History())
+}
+
+// Run returns when the member is part of a Raft configuration, has nothing to bootstrap, or ctx is
+// canceled. An empty voter bootstraps a cluster by itself or with the expected voters, or waits to
+// be added.
+//
+// Exactly one member must perform the bootstrap. The empty voter whose name sorts first collects a
+// promise from each of the others. Promises are durable, so no member takes part in two bootstraps.
+func (b *Bootstrapper) Run(ctx context.Context) {
+	fresh, err := b.raft.Fresh()
+	if err != nil {
+		b.log.Error("could not tell whether this member belongs to a cluster", "err", err)
+		return
+	}
+	switch {
+	case !fresh || b.cfg.Role != Voter:
+		return
+	case b.cfg.Fleet:
+		b.bootstrapFounders(b.cfg.Founders)
+		return
+	}
+	attempt := b.tryBootstrap
+	switch {
+	case b.cfg.BootstrapExpect > 1:
+	case b.joinsOthers(ctx):
+		b.log.Info("waits to be taken into the cluster of the members to join; to form a new one "+
+			"with them, give all of them bootstrap-expect", "join", b.cfg.Join)
+		attempt = b.checkBootstrap // another voter may include this one in its bootstrap
+	default:
+		attempt = b.tryStandalone
+	}
+	for len(b.raft.Servers()) == 0 {
+		start := time.Now()
+		if err := attempt(ctx); ctx.Err() == nil {
+			b.recordAttempt(err)
+		}
+		// An attempt costs several handshakes per member, so back off when they are slow.
+		if retry.Sleep(ctx, pollInterval+min(2*time.Since(start), time.Second)) != nil {
+			return
+		}
+	}
+	b.blocked.Store(nil)
+}
+
+// recordAttempt stores the result of a bootstrap attempt, and logs each new reason for a failure.
+func (b *Bootstrapper) recordAttempt(err error) {
+	if err == nil {
+		b.blocked.Store(nil)
+		return
+	}
+	reason := err.Error()
+	if last := b.blocked.Swap(&reason); last == nil || *last != reason {
+		b.log.Info("not bootstrapping a cluster", "reason", reason)
+	}
+}
+
+// tryStandalone bootstraps a single-member cluster, unless there is evidence of an existing one.
+func (b *Bootstrapper) tryStandalone(ctx context.Context) error {
+	if err := b.checkBootstrap(ctx); err != nil {
+		return err
+	}
+	if err := b.affiliation.tryPromise(); err != nil {
+		return err
+	}
+	b.setInitialState(b.greeter.release.Newest)
+	if err := b.raft.Bootstrap([]strong.Server{b.server()}); err != nil {
+		return err
+	}
+	b.log.Info("formed a cluster of one")
+	return nil
+}
+
+// joinsOthers reports whether any Join address may belong to another member. An address can also be
+// an alias of this member.
+func (b *Bootstrapper) joinsOthers(ctx context.Context) bool {
+	addrs := b.cfg.Join
+	greetings := b.greeter.greetAll(ctx, addrs, b.greeter.Greeting())
+	return slices.ContainsFunc(addrs, func(a string) bool {
+		x, answered := greetings[a]
+		return !answered || x.Identity != b.affiliation.identity
+	})
+}
+
+func (b *Bootstrapper) server() strong.Server {
+	return strong.Server{Name: b.cfg.Name, Address: b.cfg.Advertise, Voter: b.cfg.Role == Voter}
+}
+
+// tryBootstrap bootstraps the cluster if all expected voters are present, this member sorts first,
+// and the others promise to take part.
+func (b *Bootstrapper) tryBootstrap(ctx context.Context) error {
+	objection := b.checkBootstrap(ctx)
+	if err := b.checkKnownCluster(); err != nil {
+		b.awaited.Store(0)
+		return err
+	}
+	voters := []strong.Server{b.server()}
+	level := b.greeter.release.Newest // lowered to what all members support
+	var addrs []string
+	for _, m := range b.roster.Members() {
+		if m.State == StateAlive && m.WantedRole != "" {
+			level = min(level, m.release.Newest)
+		}
+		if m.Name != b.cfg.Name && m.State == StateAlive && m.WantedRole == Voter {
+			addrs = append(addrs, m.Address)
+		}
+	}
+	if err := b.settings.Agree(ctx, addrs); err != nil {
+		return err
+	}
+	greetings := b.greeter.greetAll(ctx, addrs, b.greeter.Greeting())
+	for _, addr := range addrs {
+		x, ok := greetings[addr]
+		if !ok || slices.ContainsFunc(voters, func(v strong.Server) bool { return v.Name == x.Name }) {
+			continue // gossip can list two members at a reused address
+		}
+		if objection == nil && x.objection != "" {
+			objection = fmt.Errorf("member %s refuses to bootstrap: %s", x.Name, x.objection)
+		}
+		if !x.Fresh || x.Cluster != "" {
+			return fmt.Errorf("member %s belongs to a cluster already: waiting to be "+
+				"taken in", x.Name)
+		}
+		level = min(level, x.release.Newest)
+		voters = append(voters, strong.Server{Name: x.Name, Address: addr, Voter: true})
+	}
+	b.awaited.Store(int64(b.cfg.BootstrapExpect - len(voters)))
+	if len(voters) < b.cfg.BootstrapExpect {
+		return fmt.Errorf("%d of %d voters are there", len(voters), b.cfg.BootstrapExpect)
+	}
+	if objection != nil {
+		return objection
+	}
+	slices.SortFunc(voters, func(a, b strong.Server) int { return strings.Compare(a.Name, b.Name) })
+	voters = voters[:b.cfg.BootstrapExpect]
+	if voters[0].Name != b.cfg.Name {
+		return fmt.Errorf("%s forms the cluster", voters[0].Name)
+	}
+	if err := b.promise(b.cfg.Name); err != nil {
+		return err
+	}
+	me := b.greeter.Greeting()
+	body, err := wire.Marshal(&me, &me.release)
+	if err != nil {
+		return err
+	}
+	for _, v := range voters[1:] {
+		_, err := b.greeter.CallMember(ctx, peerrpc.MethodPromise, v.Name, v.Address, body)
+		if err != nil {
+			return fmt.Errorf("%s does not follow: %w", v.Name, err)
+		}
+	}
+	b.setInitialState(level)
+	if err := b.raft.Bootstrap(voters); err != nil {
+		return err
+	}
+	b.log.Info("formed a cluster", "voters", len(voters), "level", level)
+	return nil
+}
+
+// promise durably commits this member to the bootstrap of the member named to. A promise is never
+// revoked.
+func (b *Bootstrapper) promise(to string) error {
+	if objection := b.greeter.Greeting().objection; objection != "" {
+		return fmt.Errorf("member refuses to bootstrap: %s", objection)
+	}
+	if err := b.affiliation.tryPromise(); err != nil {
+		return err
+	}
+	var refused error
+	err := b.affiliation.dir.Update(func(m *datadir.Meta) bool {
+		fresh, err := b.raft.Fresh()
+		switch {
+		case err != nil:
+			refused = err
+		case !fresh:
+			refused = errors.New("this member belongs to a cluster")
+		case m.Promised == to:
+			return false
+		case m.Promised != "":
+			refused = fmt.Errorf("this member has promised to follow %s", m.Promised)
+		}
+		m.Promised = to
+		return refused == nil
+	})
+	if err := errors.Join(refused, err); err != nil {
+		return err
+	}
+	b.raft.Admit() // the other voters are empty too
+	return nil
+}
+
+// HandlePromise serves peerrpc.MethodPromise.
+func (b *Bootstrapper) HandlePromise(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {
+	x, err := decodeGreeting(body)
+	if err != nil {
+		return nil, err
+	}
+	return nil, b.promise(x.Name)
+}
+
+// bootstrapFounders bootstraps the first cluster of a fleet. Every founder writes the same
+// configuration, so any majority of them can elect a leader.
+func (b *Bootstrapper) bootstrapFounders(founders []Founder) {
+	if len(founders) == 0 {
+		return
+	}
+	level := b.greeter.release.Newest
+	var voters []strong.Server
+	for _, x := range founders {
+		level = min(level, strong.Level(x.Newest))
+		voters = append(voters, strong.Server{Name: x.Name, Address: x.Address, Voter: true})
+	}
+	b.affiliation.promise()
+	b.setInitialState(level)
+	if err := b.raft.Bootstrap(voters); err != nil {
+		b.log.Error("could not form a cluster", "err", err)
+		return
+	}
+	b.log.Info("formed a cluster", "voters", len(voters), "level", level)
+}

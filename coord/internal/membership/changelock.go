@@ -1,0 +1,88 @@
+package membership
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// ChangeLock serializes the leader's changes to members, routes and the feature level. A requested
+// change takes priority over background reconciliation, which it interrupts.
+type ChangeLock struct {
+	requested atomic.Bool   // a requested change is waiting or in flight
+	held      chan struct{} // capacity 1; full while any change is in flight
+
+	mu    sync.Mutex
+	yield context.CancelFunc // interrupts the reconciler, if it holds the lock; guarded by mu
+}
+
+// NewChangeLock returns an unlocked ChangeLock.
+func NewChangeLock() *ChangeLock { return &ChangeLock{held: make(chan struct{}, 1)} }
+
+// Acquire locks for a requested change. It returns tiers.ErrReconfigInProgress if another one is
+// waiting or in flight, and tiers.ErrUnavailable if ctx is done first.
+func (t *ChangeLock) Acquire(ctx context.Context) (release func(), err error) {
+	if !t.enter() {
+		return nil, tiers.ErrReconfigInProgress
+	}
+	if err := t.begin(ctx); err != nil {
+		t.leave()
+		return nil, err
+	}
+	return func() {
+		t.end()
+		t.leave()
+	}, nil
+}
+
+// enter registers a requested change, unless there is one already. The caller must call leave if it
+// returns true.
+func (t *ChangeLock) enter() bool { return t.requested.CompareAndSwap(false, true) }
+
+func (t *ChangeLock) leave() { t.requested.Store(false) }
+
+// begin interrupts the reconciler and takes the lock for the change that has entered. The caller
+// must call end on success. It returns tiers.ErrUnavailable if ctx is done first.
+func (t *ChangeLock) begin(ctx context.Context) error {
+	t.mu.Lock()
+	if t.yield != nil {
+		t.yield()
+	}
+	t.mu.Unlock()
+	select {
+	case t.held <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("%w: another change of the membership does not end: %w",
+			tiers.ErrUnavailable, context.Cause(ctx))
+	}
+}
+
+func (t *ChangeLock) end() { <-t.held }
+
+// try takes the lock for the reconciler if it is free. turn is canceled when a requested change
+// wants the lock. done releases it.
+func (t *ChangeLock) try(ctx context.Context) (turn context.Context, done func(), ok bool) {
+	select {
+	case t.held <- struct{}{}:
+	default:
+		return nil, nil, false
+	}
+	turn, cancel := context.WithCancel(ctx)
+	t.mu.Lock()
+	t.yield = cancel
+	t.mu.Unlock()
+	if t.requested.Load() {
+		cancel()
+	}
+	return turn, func() {
+		t.mu.Lock()
+		t.yield = nil
+		t.mu.Unlock()
+		cancel()
+		<-t.held
+	}, true
+}

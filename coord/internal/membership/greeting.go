@@ -1,0 +1,87 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/wire"
+)
+
+// ErrNameTaken indicates that another member of the cluster has this member's name.
+var ErrNameTaken = errors.New("member name is taken")
+
+// Greeting is the self-description that members exchange before they communicate otherwise. The
+// order of the exported fields is part of the wire format.
+type Greeting struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Name     string
+	Identity [16]byte
+	Fresh    bool   // the sender has never belonged to a cluster
+	Promised string // the member whose bootstrap the sender takes part in, if any
+	Known    []knownMember
+	Cluster  string // the sender's Affiliation.AnnouncedID
+
+	release Release // encoded as a separate value after the greeting
+	// objection is the reason why the member refuses to bootstrap a cluster, if any. It follows
+	// release in a response. Releases up to 0.2.0 neither send nor read it.
+	objection string
+}
+
+func (x *Greeting) peerIdentity() peernet.Identity {
+	return peernet.Identity{Cluster: x.Cluster, Name: x.Name, Dir: x.Identity, Fresh: x.Fresh}
+}
+
+// knownMember is a member that the sender of a greeting considers alive.
+type knownMember struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Name     string
+	Identity [16]byte
+}
+
+func decodeGreeting(body []byte) (x Greeting, err error) {
+	if err = wire.Unmarshal(body, &x, &x.release); err != nil {
+		err = fmt.Errorf("malformed greeting: %w", err)
+	}
+	return x, err
+}
+
+// checkName returns ErrNameTaken if the greetings show another data directory with this member's
+// name.
+func checkName(me Greeting, heard map[string]Greeting) error {
+	for addr, x := range heard {
+		if me.Cluster != "" && x.Cluster != "" && me.Cluster != x.Cluster {
+			continue // names are unique only within a cluster
+		}
+		for _, a := range append(x.Known, knownMember{Name: x.Name, Identity: x.Identity}) {
+			if a.Name == me.Name && a.Identity != me.Identity {
+				return fmt.Errorf("coord: %w: the cluster of %s has a member called %q already: "+
+					"choose another name for this one, or, if that one has just died, "+
+					"start this one again in some seconds", ErrNameTaken, addr, me.Name)
+			}
+		}
+	}
+	return nil
+}
+
+// Probe greets the member at addr on behalf of a process that runs no member. It returns that
+// member's name and whether it belongs to a cluster or is joining one.
+func Probe(
+	ctx context.Context, dialer *peernet.Port, self, addr string,
+) (name string, inCluster bool, err error) {
+	me := Greeting{Name: self, Fresh: true, release: CurrentRelease()}
+	body, err := wire.Marshal(&me, &me.release)
+	if err == nil {
+		body, err = peerrpc.Call(ctx, dialer, peerrpc.MethodHello, addr, body)
+	}
+	if err != nil {
+		return "", false, err
+	}
+	x, err := decodeGreeting(body)
+	if err != nil {
+		return "", false, err
+	}
+	return x.Name, !x.Fresh || x.Cluster != "", nil
+}

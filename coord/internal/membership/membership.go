@@ -1,0 +1,74 @@
+// Package membership forms a cluster and maintains its set of members.
+//
+// [Affiliation], [Roster] and [Greeter] exist before the tiers open. They track which cluster the
+// member belongs to, who the other members are, and which peers it may communicate with. The
+// remaining components need the open tiers and share a [Config]: [Bootstrapper] forms a new
+// cluster, [Manager] and [Upgrader] change it while the member is the leader, and [Removal] tracks
+// whether the member has been removed.
+//
+// The caller owns the goroutines: it starts each Run method and waits for it to return.
+package membership
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+// pollInterval is the period of the package's background loops.
+const pollInterval = 200 * time.Millisecond
+
+// Role is a member's role in Raft. The values are part of the wire format.
+type Role string
+
+// The roles of a member.
+const (
+	Voter   Role = "voter"
+	Replica Role = "replica"
+)
+
+// Settings gives access to the cluster-wide settings.
+type Settings interface {
+	// Agree reconciles the local settings with those of the members at addrs before a bootstrap.
+	// It returns an error if they conflict.
+	Agree(ctx context.Context, addrs []string) error
+	// CheckCandidate returns an error if the settings of the member at addr prevent it from
+	// joining.
+	CheckCandidate(ctx context.Context, addr string) error
+	// History returns the version retention rules that a new cluster starts with.
+	History() *strong.History
+}
+
+// Founder is one of the initial voters of a fleet.
+type Founder struct {
+	Name    string
+	Address string
+	Newest  int // highest feature level that it supports
+}
+
+// Config configures the components that need the open tiers. It must not be modified after use.
+type Config struct {
+	Name            string
+	Role            Role
+	Bind, Advertise string
+	Join            []string // without the member's own addresses
+	BootstrapExpect int
+	// Fleet is set for the member of a fleet instance. It bootstraps a cluster with Founders, if
+	// there are any, and otherwise waits to be added.
+	Fleet    bool
+	Founders []Founder
+	// AutoUpgrade raises the feature level as soon as all members support it.
+	AutoUpgrade bool
+
+	Raft     *strong.Tier
+	Greeter  *Greeter
+	Lock     *ChangeLock
+	Settings Settings
+	// CheckUpgrade returns an error if the members' settings prevent raising the feature level.
+	CheckUpgrade func(ctx context.Context) error
+	// OnTick is called by Manager.Run on every tick, whether or not the member is the leader.
+	OnTick func(now time.Time)
+	Logger *slog.Logger
+}

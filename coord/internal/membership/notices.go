@@ -1,0 +1,131 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/strata-coord/strata/internal/peernet"
+)
+
+const (
+	// maxNotices limits the recorded notices. At the limit they are discarded, and logged again.
+	maxNotices = 256
+	// NoticeTTL is how long a notice is listed after its cause last occurred. Peers are retried
+	// every few seconds.
+	NoticeTTL = time.Minute
+)
+
+// notice is a reason for not communicating with a peer.
+type notice struct {
+	why        string
+	persistent bool // it needs an operator's intervention
+	seen       time.Time
+}
+
+// Notices records the latest problem with each peer, so that it is logged once per cause.
+type Notices struct {
+	log     *slog.Logger
+	hasKeys bool // this member has cluster keys
+
+	mu     sync.Mutex
+	latest map[string]notice // by address or other key; guarded by mu
+}
+
+func newNotices(log *slog.Logger, keyed bool) *Notices {
+	return &Notices{log: log, hasKeys: keyed, latest: make(map[string]notice)}
+}
+
+// recordJoin records the result of an attempt to join addr, and logs it if it has changed.
+func (n *Notices) recordJoin(addr string, err error) {
+	if errors.Is(err, context.Canceled) {
+		return // the member is shutting down
+	}
+	why, persistent := n.classify(err)
+	if !n.Record(addr, why, persistent) {
+		return
+	}
+	switch {
+	case err == nil:
+		n.log.Info("a member can be joined now", "address", addr)
+	case persistent:
+		n.log.Warn("can't join a member", "address", addr, "why", why)
+	default:
+		n.log.Info("can't join a member yet; trying again", "address", addr, "why", why)
+	}
+}
+
+// Record stores the problem with addr and reports whether it differs from the previous one. An
+// empty why clears it.
+func (n *Notices) Record(addr, why string, persistent bool) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	was := n.latest[addr].why
+	if len(n.latest) >= maxNotices && was == "" {
+		clear(n.latest)
+	}
+	if n.latest[addr] = (notice{why, persistent, time.Now()}); why == "" {
+		delete(n.latest, addr)
+	}
+	return was != why
+}
+
+// List returns the current notices, sorted. If persistentOnly is set, it omits transient ones.
+func (n *Notices) List(persistentOnly bool) (list []string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for addr, x := range n.latest {
+		if time.Since(x.seen) < NoticeTTL && (x.persistent || !persistentOnly) {
+			list = append(list, "can't join "+addr+": "+x.why)
+		}
+	}
+	slices.Sort(list)
+	return list
+}
+
+// classify returns a description of err that is stable across retries, and whether the problem
+// needs an operator's intervention.
+func (n *Notices) classify(err error) (why string, persistent bool) {
+	var dns *net.DNSError
+	var op *net.OpError
+	switch {
+	case err == nil:
+		return "", false
+	case errors.Is(err, ErrOtherCluster), errors.Is(err, ErrJoinConflict):
+		return err.Error(), true
+	case errors.Is(err, peernet.ErrKey):
+		return peernet.ErrKey.Error(), true
+	case errors.Is(err, peernet.ErrNoTLS):
+		return peernet.ErrNoTLS.Error(), true
+	case errors.Is(err, peernet.ErrNoHandshake):
+		return peernet.ErrNoHandshake.Error(), true
+	case errors.Is(err, peernet.ErrCertificate):
+		return err.Error(), true
+	case errors.As(err, &dns) && dns.IsNotFound:
+		return "no such host", true
+	case errors.As(err, &dns):
+		return "its name can't be looked up", false // the details vary between attempts
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return "nobody listens there", false
+	case errors.Is(err, io.EOF),
+		errors.Is(err, io.ErrUnexpectedEOF),
+		errors.Is(err, syscall.ECONNRESET),
+		errors.Is(err, syscall.EPIPE):
+		if n.hasKeys {
+			return "it hangs up: has it the same key file?", true
+		}
+		return "it hangs up: has it a key file, which this member has not?", true
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
+		return "no answer in time", false
+	case errors.As(err, &op):
+		return op.Err.Error(), false
+	}
+	return err.Error(), false
+}

@@ -1,0 +1,59 @@
+package membership
+
+import (
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+func TestNoticesAreLoggedOncePerCause(t *testing.T) {
+	read := func(port int, err error) error {
+		return fmt.Errorf(
+			"greet: %w",
+			&net.OpError{Op: "read", Net: "tcp", Source: &net.TCPAddr{Port: port}, Err: err},
+		)
+	}
+	var log strings.Builder
+	count := func(words ...string) (n int) {
+		for line := range strings.Lines(log.String()) {
+			if !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(line, w) }) {
+				n++
+			}
+		}
+		return n
+	}
+	n := newNotices(slog.New(slog.NewTextHandler(&log, nil)), false)
+	for i := range 5 {
+		n.recordJoin("a:1", read(1000+i, syscall.ECONNREFUSED))
+		n.recordJoin("b:1", &net.DNSError{Err: "no such host", Name: "b", IsNotFound: true})
+		n.recordJoin(
+			"c:1",
+			&net.DNSError{Err: fmt.Sprintf("read udp :%d: i/o timeout", 2000+i), Name: "c"},
+		)
+		n.recordJoin("d:1", read(3000+i, syscall.EHOSTUNREACH))
+		n.recordJoin("e:1", io.EOF)
+	}
+	for addr, why := range map[string]string{
+		"a": "nobody listens", "b": "no such host", "c": "looked up", "d": "no route",
+		"e": "key file",
+	} {
+		if count("address="+addr+":1", why) != 1 || count("address="+addr+":1") != 1 {
+			t.Errorf("%s is not said once with %q:\n%s", addr, why, log.String())
+		}
+	}
+	if all, serious := n.List(false), n.List(true); len(all) != 5 || len(serious) != 2 {
+		t.Errorf("%q, of them serious %q", all, serious)
+	}
+	n.recordJoin("a:1", ErrOtherCluster)
+	n.recordJoin("a:1", nil)
+	n.recordJoin("a:1", nil)
+	n.recordJoin("a:1", read(1, syscall.ECONNREFUSED))
+	if count("address=a:1") != 4 || count("address=a:1", "can be joined now") != 1 {
+		t.Errorf("changes of a cause:\n%s", log.String())
+	}
+}

@@ -1,0 +1,160 @@
+package membership
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/strata-coord/strata/coord/ensemble"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+// Seat is a member's current and planned place in the Raft configuration.
+type Seat struct {
+	Name  string
+	Addr  string
+	Rank  strong.Rank
+	Votes bool // it is a voter now
+
+	number   uint32 // 0 if it is not registered yet
+	identity [16]byte
+	inConfig bool // the Raft configuration lists it
+	wantVote bool // it is to be a voter
+	explicit bool // the request specifies its role
+}
+
+// plan is the target state of a reconfiguration.
+type plan struct {
+	stay  []Seat // the resulting members, including new ones
+	leave []Seat
+}
+
+// voters returns the names of the resulting voters.
+func (p *plan) voters() (names []string) {
+	for _, s := range p.stay {
+		if s.wantVote {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}
+
+// planner turns a reconfiguration request into a plan.
+type planner struct {
+	seats      []Seat // the Raft configuration, with wantVote equal to Votes
+	registered []strong.Registered
+	// find locates a running member outside the Raft configuration. before is the registry entry
+	// with the requested number, or nil if the member must be found by the addresses in s.
+	find func(s ensemble.Server, before *strong.Registered) (Seat, error)
+}
+
+// draft returns the plan for r. It returns tiers.ErrBadArguments or an error of find.
+func (g *planner) draft(r *tiers.Reconfig) (*plan, error) {
+	want := make(map[string]Seat) // by name
+	text := r.Members
+	if !r.Whole {
+		text = r.Joining
+		for _, s := range g.seats {
+			want[s.Name] = s
+		}
+		for id := range strings.SplitSeq(r.Leaving, ",") {
+			if strings.TrimSpace(id) == "" {
+				continue
+			}
+			number, err := ensemble.ParseID(id)
+			if err != nil {
+				return nil, fmt.Errorf("%w: leaving: %w", tiers.ErrBadArguments, err)
+			}
+			for _, s := range g.seats {
+				if int64(s.number) == number {
+					delete(want, s.Name)
+				}
+			}
+		}
+	}
+	specs, err := ensemble.ParseList(text)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
+	}
+	for _, spec := range specs {
+		if !r.Whole && spec.Client == "" {
+			return nil, fmt.Errorf("%w: server.%d: three ports are needed, like "+
+				"HOST:PORT:PORT:ROLE;HOST:PORT", tiers.ErrBadArguments, spec.ID)
+		}
+		s, err := g.resolve(spec, want)
+		if err != nil {
+			return nil, err
+		}
+		s.wantVote, s.explicit = !spec.Observer, true
+		want[s.Name] = s
+	}
+	p := new(plan)
+	for _, s := range want {
+		p.stay = append(p.stay, s)
+	}
+	for _, s := range g.seats {
+		if _, stays := want[s.Name]; !stays {
+			p.leave = append(p.leave, s)
+		}
+	}
+	slices.SortFunc(p.stay, func(a, b Seat) int { return strings.Compare(a.Name, b.Name) })
+	if n := len(p.voters()); n < 2 {
+		return nil, fmt.Errorf("%w: the new configuration has %d participants: at least two "+
+			"are needed", tiers.ErrBadArguments, n)
+	}
+	return p, nil
+}
+
+// resolve returns the member that spec refers to: by number if that is registered, otherwise by
+// address.
+func (g *planner) resolve(spec ensemble.Server, want map[string]Seat) (Seat, error) {
+	at := func(s Seat) bool {
+		return slices.ContainsFunc(spec.Peers,
+			func(p ensemble.Peer) bool { return p.Addr() == s.Addr })
+	}
+	for _, s := range want {
+		if at(s) && int64(s.number) != spec.ID && slices.ContainsFunc(g.registered,
+			func(r strong.Registered) bool { return int64(r.Number) == spec.ID }) {
+			return Seat{}, fmt.Errorf("%w: server.%d: the member at %s is server.%d",
+				tiers.ErrBadArguments, spec.ID, s.Addr, s.number)
+		}
+	}
+	for _, s := range g.seats {
+		if s.number != 0 && int64(s.number) == spec.ID {
+			return s, nil
+		}
+	}
+	var before *strong.Registered
+	for i := range g.registered {
+		if int64(g.registered[i].Number) == spec.ID {
+			before = &g.registered[i]
+		}
+	}
+	if before == nil { // ignore an unknown number: the cluster assigns numbers
+		for _, s := range g.seats {
+			if at(s) {
+				return s, nil
+			}
+		}
+	}
+	s, err := g.find(spec, before)
+	if err != nil {
+		return Seat{}, err
+	}
+	for _, r := range g.registered {
+		if r.Name == s.Name && r.Identity == s.identity {
+			s.number, s.Rank = r.Number, r.Rank
+		}
+	}
+	for _, o := range g.seats {
+		switch {
+		case o.Name == s.Name && o.identity == s.identity:
+			return o, nil // its address has changed
+		case o.Name == s.Name:
+			return Seat{}, fmt.Errorf("%w: server.%d: the cluster has a member called %q already",
+				tiers.ErrBadArguments, spec.ID, s.Name)
+		}
+	}
+	return s, nil
+}

@@ -1,0 +1,209 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+// reconciler is the state of Manager.Run, and is owned by its goroutine.
+type reconciler struct {
+	running   context.Context // Run's context
+	publisher publisher
+	reminded  map[string]time.Time // when each removed member was last notified, by name
+}
+
+// Run reconciles the membership until ctx is canceled. On the leader, it adds the members that
+// gossip finds, completes changes that a previous leader left unfinished, and publishes the
+// configuration. It never removes a member merely for being down.
+func (ms *Manager) Run(ctx context.Context) {
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
+	defer ms.work.Wait()
+	r := reconciler{running: ctx, reminded: make(map[string]time.Time)}
+	for {
+		var now time.Time
+		select {
+		case <-ctx.Done():
+			return
+		case now = <-tick.C:
+		}
+		ms.onTick(now)
+		if !ms.raft.Leads() {
+			r.publisher = publisher{}
+			clear(r.reminded)
+			continue
+		}
+		turn, done, ok := ms.lock.try(ctx)
+		if !ok {
+			continue
+		}
+		registered := ms.raft.Registered()
+		ms.resumeChanges(turn)
+		for _, m := range ms.roster.Members() {
+			if turn.Err() == nil && m.Name != ms.self && m.State == StateAlive && m.WantedRole != "" {
+				ms.admit(turn, &r, registered, m)
+			}
+		}
+		if turn.Err() == nil {
+			ms.publish(&r.publisher)
+		}
+		done()
+	}
+}
+
+// admit adds a live member, or promotes it if it wants a vote, unless the registry marks it as
+// removed or demoted.
+func (ms *Manager) admit(
+	ctx context.Context, r *reconciler, registered []strong.Registered, m Peer,
+) {
+	rank, voter := RankOf(registered, m), m.WantedRole == Voter
+	switch {
+	case rank == strong.RankRemoved:
+		if m.Role == "" && time.Since(r.reminded[m.Name]) > removalReminderInterval {
+			r.reminded[m.Name] = time.Now()
+			ms.log.Info("a member that was removed still runs", "member", m.Name,
+				"address", m.Address)
+			ms.work.Go(func() {
+				ms.sendNotice(r.running, m.Address, &removalNotice{Name: m.Name, Identity: m.Identity,
+					Cluster: ms.affiliation.ClusterID(), Removed: true})
+			})
+		}
+		return
+	case rank == strong.RankReplica:
+		voter = false
+	}
+	if err := ms.checkEnrollment(ctx, registered, m); err != nil {
+		if ms.greeter.Rejections.Record(m.Name+" "+m.Address, err.Error(), true) {
+			ms.log.Warn("a member is not taken in",
+				"member", m.Name, "address", m.Address, "why", err)
+		}
+		return
+	}
+	if err := ms.replaceDataDir(ctx, registered, m); err != nil {
+		if ctx.Err() == nil {
+			ms.log.Warn("a member came back with another data directory, and can't be taken in "+
+				"before its old place is free; trying again", "member", m.Name, "err", err)
+		}
+		return
+	}
+	if m.Role == string(Voter) || m.Role == string(Replica) && !voter {
+		return
+	}
+	// Its data directory must be registered before it takes part in Raft.
+	if NumberOf(registered, m.Name, m.Identity) == 0 {
+		if err := ms.raft.Enroll(m.Name, m.Identity); err != nil {
+			ms.log.Warn("could not take a member in; trying again", "member", m.Name, "err", err)
+			return
+		}
+	}
+	addCtx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	err := ms.raft.Add(addCtx, strong.Server{Name: m.Name, Address: m.Address, Voter: voter})
+	cancel()
+	switch {
+	case err == nil:
+		ms.log.Info("took a member in", "member", m.Name, "voter", voter, "address", m.Address)
+	case ctx.Err() == nil:
+		ms.log.Warn("could not take a member in; trying again", "member", m.Name, "err", err)
+	}
+}
+
+// errHasState rejects a member that has belonged to another cluster.
+var errHasState = errors.New("it is no member of this cluster, and has data of its own: " +
+	"start it without --join, or with an empty data directory")
+
+// checkEnrollment returns an error if m cannot be added: its binary is too old, its routes conflict
+// with the cluster's, or its data directory is unregistered but not empty.
+func (ms *Manager) checkEnrollment(
+	ctx context.Context, registered []strong.Registered, m Peer,
+) error {
+	level := ms.raft.Level()
+	if NumberOf(registered, m.Name, m.Identity) != 0 {
+		return m.release.checkLevel(level)
+	}
+	former := func(r strong.Registered) bool {
+		return r.Name == m.Name && r.Rank != strong.RankRemoved
+	}
+	if m.Role != "" && !slices.ContainsFunc(registered, former) {
+		return m.release.checkLevel(level) // a founding member that is about to register
+	}
+	x, err := ms.greeter.Greet(ctx, m.Address, ms.greeter.introduction())
+	switch {
+	case err != nil:
+		return fmt.Errorf("it does not answer: %w", err)
+	case x.Identity != m.Identity:
+		return fmt.Errorf("member %s answers there", x.Name)
+	case !x.Fresh || x.Cluster != "" && x.Cluster != ms.affiliation.ClusterID():
+		return errHasState
+	}
+	if err := x.release.checkLevel(level); err != nil {
+		return err
+	}
+	return ms.settings.CheckCandidate(ctx, m.Address)
+}
+
+// replaceDataDir removes the earlier members that had m's name but another data directory. Such a
+// member may have lost its disk, and with it its acknowledged entries and its vote record. It
+// therefore loses its vote and rejoins as a new member, which must catch up first. It returns
+// tiers.ErrNewConfigNoQuorum if the other voters have no quorum.
+func (ms *Manager) replaceDataDir(
+	ctx context.Context, registered []strong.Registered, m Peer,
+) error {
+	seated := false // m's current data directory is registered
+	var old []strong.Registered
+	for _, r := range registered {
+		switch {
+		case r.Name != m.Name || r.Rank == strong.RankRemoved:
+		case r.Identity == m.Identity:
+			seated = true
+		default:
+			old = append(old, r)
+		}
+	}
+	for i, r := range old {
+		if i == len(old)-1 && m.Role != "" && !seated {
+			ms.log.Warn("a member came back with another data directory: it is taken out, and in "+
+				"again as a new one", "member", m.Name, "number", r.Number, "address", m.Address)
+			s := Seat{Name: r.Name, number: r.Number, identity: r.Identity, Rank: r.Rank,
+				inConfig: true, Votes: m.Role == string(Voter)}
+			if err := ms.removeOrDemote(ctx, &s); err != nil {
+				return err
+			}
+		} else if err := ms.raft.SetRank(r.Number, strong.RankRemoved); err != nil {
+			return err
+		}
+	}
+	if len(old) > 0 && !seated {
+		return ms.raft.Enroll(m.Name, m.Identity)
+	}
+	return nil
+}
+
+// resumeChanges finishes the removals and demotions that the registry records but the Raft
+// configuration does not reflect, because a previous leader failed in between.
+func (ms *Manager) resumeChanges(ctx context.Context) {
+	p := new(plan)
+	todo := false
+	for _, s := range ms.roster.Seats() {
+		switch {
+		case s.Rank == strong.RankRemoved:
+			p.leave = append(p.leave, s)
+			todo = true
+			continue
+		case s.Rank == strong.RankReplica && s.Votes:
+			s.wantVote = false
+			todo = true
+		}
+		p.stay = append(p.stay, s)
+	}
+	if !todo || len(p.voters()) == 0 {
+		return
+	}
+	if _, err := ms.execute(ctx, p); err != nil && ctx.Err() == nil {
+		ms.log.Warn("could not end what another leader has begun; trying again", "err", err)
+	}
+}

@@ -1,0 +1,341 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/strata-coord/strata/coord/ensemble"
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+// catchUpTimeout limits how long a new voter may take to catch up.
+const catchUpTimeout = 30 * time.Second
+
+// ReconfigRequest is the request of peerrpc.MethodReconfig. The field order is part of the wire
+// format.
+type ReconfigRequest struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Reconfig tiers.Reconfig
+	// Going is set if a previous leader has checked the version, started the change, and then
+	// transferred leadership because the change removes or demotes it.
+	Going bool
+}
+
+// Reconfigure executes a ZooKeeper reconfig request on the leader.
+func (ms *Manager) Reconfigure(ctx context.Context, call *ReconfigRequest) *peerrpc.Reply {
+	if !ms.raft.Leads() {
+		return &peerrpc.Reply{Again: true}
+	}
+	old, v, err := ms.raft.Configuration()
+	switch {
+	case err != nil:
+		return peerrpc.Reject(err)
+	case len(old) == 0 && len(ms.raft.Servers()) <= 1:
+		return peerrpc.Reject(tiers.ErrStandalone)
+	case len(old) == 0:
+		return &peerrpc.Reply{Again: true} // the configuration is about to be published
+	case !ms.lock.enter():
+		return peerrpc.Reject(tiers.ErrReconfigInProgress)
+	}
+	defer ms.lock.leave()
+	r := &call.Reconfig
+	if !call.Going && r.Version != tiers.AnyConfig && r.Version != int64(v.Stat.Mzxid) {
+		return peerrpc.Reject(fmt.Errorf("%w: the configuration is that of %x", tiers.ErrBadVersion,
+			int64(v.Stat.Mzxid)))
+	}
+	p, err := ms.planFor(ctx, call)
+	if err != nil {
+		return peerrpc.Reject(err)
+	}
+	if err := ms.lock.begin(ctx); err != nil {
+		return peerrpc.Reject(err)
+	}
+	defer ms.lock.end()
+	ms.log.Info("reconfigures the cluster", "joining", r.Joining, "leaving", r.Leaving,
+		"members", r.Members, "session", r.Session.String())
+	switch again, err := ms.execute(ctx, p); {
+	case err != nil:
+		ms.log.Warn("a reconfiguration has failed; what was done until then stays", "err", err)
+		return peerrpc.Reject(err)
+	case again:
+		return &peerrpc.Reply{Again: true, Going: true}
+	}
+	v, err = ms.publishResult(ctx)
+	if err != nil {
+		return peerrpc.Reject(&tiers.UnknownOutcomeError{Cause: err})
+	}
+	return &peerrpc.Reply{Data: v.Data, Stat: v.Stat, Zxid: v.Zxid}
+}
+
+// planFor builds and validates the plan for a request. It returns tiers.ErrBadArguments,
+// tiers.ErrNewConfigNoQuorum or tiers.ErrNoAuth, in ZooKeeper's order of precedence.
+func (ms *Manager) planFor(ctx context.Context, call *ReconfigRequest) (*plan, error) {
+	authorized := ms.raft.MayConfigure(call.Reconfig.Caller)
+	g := &planner{seats: ms.roster.Seats(), registered: ms.raft.Registered()}
+	g.find = func(s ensemble.Server, before *strong.Registered) (Seat, error) {
+		if m, ok := ms.findInGossip(s, before); ok {
+			return m, nil
+		}
+		if !authorized { // never dial an address for an unauthorized caller
+			return Seat{}, tiers.ErrNoAuth
+		}
+		return ms.findByAddress(ctx, s, before)
+	}
+	p, err := g.draft(&call.Reconfig)
+	if err != nil {
+		return nil, err
+	}
+	voters := p.voters()
+	var known []string
+	for _, s := range p.stay {
+		if s.wantVote && s.inConfig {
+			known = append(known, s.Name)
+		}
+	}
+	// Voters outside the configuration have just been found alive.
+	if there := len(ms.raft.Reachable(ctx, known)) +
+		len(voters) - len(known); 2*there <= len(voters) {
+		return nil, fmt.Errorf("%w: %d of %d answer", tiers.ErrNewConfigNoQuorum, there,
+			len(voters))
+	}
+	if !authorized {
+		return nil, tiers.ErrNoAuth
+	}
+	return p, nil
+}
+
+// findInGossip returns a live, compatible member that gossip knows: the one that matches before or,
+// if that is nil, an address of s.
+func (ms *Manager) findInGossip(s ensemble.Server, before *strong.Registered) (Seat, bool) {
+	for _, m := range ms.roster.Members() {
+		at := slices.ContainsFunc(s.Peers,
+			func(p ensemble.Peer) bool { return p.Addr() == m.Address })
+		if before != nil {
+			at = m.Name == before.Name && m.Identity == before.Identity
+		}
+		if at && m.State == StateAlive && m.WantedRole != "" &&
+			m.release.checkLevel(ms.raft.Level()) == nil &&
+			(m.cluster == "" || m.cluster == ms.affiliation.ClusterID()) {
+			return Seat{Name: m.Name, identity: m.Identity, Addr: m.Address}, true
+		}
+	}
+	return Seat{}, false
+}
+
+// findByAddress greets the addresses of s to identify the member there. It returns
+// tiers.ErrBadArguments for the wrong member or cluster, and tiers.ErrNewConfigNoQuorum if no
+// member responds.
+func (ms *Manager) findByAddress(
+	ctx context.Context, s ensemble.Server, before *strong.Registered,
+) (Seat, error) {
+	for _, p := range s.Peers {
+		x, err := ms.greeter.Greet(ctx, p.Addr(), ms.greeter.Greeting())
+		switch {
+		case err != nil:
+			continue
+		case before != nil && (before.Name != x.Name || before.Identity != x.Identity):
+			return Seat{}, fmt.Errorf("%w: server.%d was member %q; at %s is another one, %q, "+
+				"with data of its own: leave its number to the cluster", tiers.ErrBadArguments,
+				s.ID, before.Name, p.Addr(), x.Name)
+		case x.Cluster != "" && x.Cluster != ms.affiliation.ClusterID():
+			return Seat{}, fmt.Errorf("%w: server.%d: member %q at %s belongs to another cluster: "+
+				"start it with an empty data directory and --join", tiers.ErrBadArguments, s.ID,
+				x.Name, p.Addr())
+		}
+		if err := x.release.checkLevel(ms.raft.Level()); err != nil {
+			return Seat{}, fmt.Errorf("%w: server.%d: member %q at %s: %w", tiers.ErrBadArguments,
+				s.ID, x.Name, p.Addr(), err)
+		}
+		return Seat{Name: x.Name, identity: x.Identity, Addr: p.Addr()}, nil
+	}
+	return Seat{}, fmt.Errorf("%w: server.%d: no member answers at %s: start it first",
+		tiers.ErrNewConfigNoQuorum, s.ID, s.Peers[0].Addr())
+}
+
+// execute applies a plan. Additions come first. Demotions and removals follow: unreachable members,
+// then reachable ones, then this member. If again is true, this member has transferred leadership
+// and the next leader must continue. Any error other than tiers.ErrNewConfigNoQuorum may leave the
+// outcome unknown.
+func (ms *Manager) execute(ctx context.Context, p *plan) (again bool, err error) {
+	for _, s := range p.stay {
+		if !s.inConfig || s.explicit && (s.wantVote || !s.Votes) {
+			if err := ms.add(ctx, &s); err != nil {
+				return false, err
+			}
+		}
+	}
+	var going []Seat
+	for _, s := range append(slices.Clone(p.stay), p.leave...) {
+		stays := slices.ContainsFunc(p.stay, func(o Seat) bool { return o.Name == s.Name })
+		if s.inConfig && (!stays || s.Votes && !s.wantVote) {
+			s.wantVote = false
+			s.explicit = stays
+			going = append(going, s)
+		}
+	}
+	names := make([]string, len(going))
+	for i, s := range going {
+		names[i] = s.Name
+	}
+	reachable := ms.raft.Reachable(ctx, names)
+	order := func(s Seat) int {
+		switch {
+		case s.Name == ms.self:
+			return 2
+		case reachable[s.Name]:
+			return 1
+		}
+		return 0
+	}
+	slices.SortStableFunc(going, func(a, b Seat) int { return order(a) - order(b) })
+	for _, s := range going {
+		if s.Name == ms.self {
+			return ms.transferLeadership(ctx, p.voters(), false)
+		}
+		if err := ms.removeOrDemote(ctx, &s); err != nil {
+			return false, err
+		}
+	}
+	return false, nil
+}
+
+// add gives a member its planned role. A voter receives its vote only after it has caught up.
+func (ms *Manager) add(ctx context.Context, s *Seat) error {
+	if s.number == 0 {
+		if !s.inConfig {
+			m := Peer{Member: Member{Name: s.Name, Address: s.Addr}, Identity: s.identity}
+			if err := ms.checkEnrollment(ctx, ms.raft.Registered(), m); err != nil {
+				return fmt.Errorf("%w: member %s at %s can't be taken in: %w",
+					tiers.ErrBadArguments, s.Name, s.Addr, err)
+			}
+		}
+		if err := ms.raft.Enroll(s.Name, s.identity); err != nil {
+			return err
+		}
+		s.number = NumberOf(ms.raft.Registered(), s.Name, s.identity)
+	}
+	rank := strong.RankOwn
+	if !s.wantVote {
+		rank = strong.RankReplica
+	}
+	if s.Rank != rank {
+		if err := ms.raft.SetRank(s.number, rank); err != nil {
+			return err
+		}
+	}
+	if s.inConfig && s.Votes == s.wantVote {
+		return nil
+	}
+	if _, known := ms.roster.Address(s.Name); !known {
+		if err := ms.roster.gossip.Load().Join(s.Addr); err != nil {
+			ms.log.Warn("a new member is not in gossip yet", "member", s.Name, "address", s.Addr,
+				"err", err)
+		}
+	}
+	if !s.inConfig {
+		ms.sendNotice(ctx, s.Addr, &removalNotice{Name: s.Name, Identity: s.identity,
+			Cluster: ms.affiliation.ClusterID()})
+	}
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	err := ms.raft.Add(ctx, strong.Server{Name: s.Name, Address: s.Addr, Voter: s.wantVote})
+	switch {
+	case err == nil:
+		ms.log.Info("took a member in", "member", s.Name, "number", s.number, "voter", s.wantVote,
+			"address", s.Addr)
+		return nil
+	case ctx.Err() != nil:
+		return fmt.Errorf("%w: %w", tiers.ErrNewConfigNoQuorum, err)
+	}
+	return err
+}
+
+// removeOrDemote demotes s if the request names it explicitly, and removes it otherwise. The new
+// rank is committed first, so that any later leader completes the change instead of reverting it.
+func (ms *Manager) removeOrDemote(ctx context.Context, s *Seat) error {
+	if s.Votes {
+		if err := ms.checkQuorumWithout(ctx, s.Name); err != nil {
+			return err
+		}
+	}
+	rank, step, message := strong.RankRemoved, ms.raft.Remove, "took a member out"
+	if s.explicit {
+		rank, step, message = strong.RankReplica, ms.raft.Demote, "took a member's vote"
+	}
+	if s.number == 0 && s.identity != [16]byte{} {
+		if err := ms.raft.Enroll(s.Name, s.identity); err != nil {
+			return err
+		}
+		s.number = NumberOf(ms.raft.Registered(), s.Name, s.identity)
+	}
+	if s.number != 0 && s.Rank != rank {
+		if err := ms.raft.SetRank(s.number, rank); err != nil {
+			return err
+		}
+	}
+	if err := step(s.Name); err != nil {
+		if s.number != 0 && s.Rank != rank {
+			err = errors.Join(err, ms.raft.SetRank(s.number, s.Rank))
+		}
+		return err
+	}
+	ms.log.Info(message, "member", s.Name, "number", s.number)
+	return nil
+}
+
+// checkQuorumWithout returns tiers.ErrNewConfigNoQuorum unless a quorum is reachable without the
+// named voter.
+func (ms *Manager) checkQuorumWithout(ctx context.Context, name string) error {
+	if there, of := ms.raft.Without(ctx, name); 2*there <= of {
+		return fmt.Errorf("%w: without %s, %d of %d voters answer", tiers.ErrNewConfigNoQuorum,
+			name, there, of)
+	}
+	return nil
+}
+
+// transferLeadership makes another of the given voters the leader. Unless forced, it first checks
+// that the cluster has a quorum without this member.
+func (ms *Manager) transferLeadership(
+	ctx context.Context, voters []string, forced bool,
+) (again bool, err error) {
+	if !forced {
+		if err := ms.checkQuorumWithout(ctx, ms.self); err != nil {
+			return false, err
+		}
+	}
+	heirs := slices.DeleteFunc(slices.Clone(voters),
+		func(name string) bool { return name == ms.self })
+	if err := ms.raft.HandoverTo(ctx, heirs); err != nil {
+		return false, fmt.Errorf("%w: %w", tiers.ErrNewConfigNoQuorum, err)
+	}
+	return true, nil
+}
+
+// publishResult publishes the current configuration, even if it is unchanged, and returns the
+// znode.
+func (ms *Manager) publishResult(ctx context.Context) (tiers.View, error) {
+	begun := time.Now()
+	for {
+		old, _, err := ms.raft.Configuration()
+		if err != nil {
+			return tiers.View{}, err
+		}
+		specs, complete := ms.roster.ensembleServers(string(old))
+		if complete || time.Since(begun) > publishDelay {
+			if err := ms.raft.Configure([]byte(ensemble.Format(specs))); err != nil {
+				return tiers.View{}, err
+			}
+			_, v, err := ms.raft.Configuration()
+			return v, err
+		}
+		if err := retry.Sleep(ctx, 50*time.Millisecond); err != nil {
+			return tiers.View{}, err
+		}
+	}
+}

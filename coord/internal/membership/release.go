@@ -1,0 +1,90 @@
+package membership
+
+import (
+	"fmt"
+	"net"
+
+	"github.com/strata-coord/strata/coord/ensemble"
+	"github.com/strata-coord/strata/internal/buildinfo"
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+const (
+	// legacyVersion is the release that does not send a Release.
+	legacyVersion = "0.1.0"
+	// maxMeta is the size limit of a member's gossip metadata, in bytes.
+	maxMeta = 256
+	// MaxClientAddress limits the length of a client address, so that the metadata fits maxMeta.
+	MaxClientAddress = 200
+)
+
+// Release describes a member's binary. It is encoded after the values that release 0.1.0 reads, and
+// is zero for a member of that release. The field order is part of the wire format.
+type Release struct {
+	_msgpack struct{}     `msgpack:",as_array"`
+	Version  string       // for display only
+	Newest   strong.Level // highest supported feature level
+	Level    strong.Level // in a greeting, the cluster's level as far as the sender knows
+	TLS      string       // see Member.TLS
+	// Identifies is set by releases that support the identity handshake of peernet.
+	Identifies bool
+}
+
+// CurrentRelease describes the running binary.
+func CurrentRelease() Release {
+	return Release{Version: buildinfo.Read().Version, Newest: strong.NewestLevel, Identifies: true}
+}
+
+// VersionString returns the version for display.
+func (r Release) VersionString() string {
+	if r == (Release{}) {
+		return legacyVersion
+	}
+	return r.Version
+}
+
+// checkLevel returns an error unless the release supports feature level l.
+func (r Release) checkLevel(l strong.Level) error {
+	if r.Newest >= l {
+		return nil
+	}
+	return fmt.Errorf("its program, version %s, knows levels up to %d, and the cluster is at %d: "+
+		"start it with a newer one", r.VersionString(), r.Newest, l)
+}
+
+// gossipMeta is the metadata that gossip carries for a member. It is followed by its Release. The
+// field order is part of the wire format.
+type gossipMeta struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Role     Role
+	Cluster  string // Affiliation.AnnouncedID
+	Client   string // address for ZooKeeper clients
+}
+
+// GossipMeta returns this member's current gossip metadata.
+func (g *Greeter) GossipMeta(role Role, clientAddress string) ([]byte, error) {
+	x := gossipMeta{Role: role, Cluster: g.affiliation.AnnouncedID(), Client: clientAddress}
+	return encodeMeta(&x, g.release)
+}
+
+// encodeMeta encodes m and r, truncating the version to fit maxMeta.
+func encodeMeta(m *gossipMeta, r Release) ([]byte, error) {
+	for {
+		b, err := wire.Marshal(m, &r)
+		if err != nil {
+			return nil, fmt.Errorf("coord: encode the member's metadata: %w", err)
+		}
+		if len(b) <= maxMeta || r.Version == "" {
+			return b, nil
+		}
+		r.Version = r.Version[:len(r.Version)-min(len(r.Version), len(b)-maxMeta)]
+	}
+}
+
+// ValidClientAddress reports whether addr can be published in /zookeeper/config.
+func ValidClientAddress(addr string) bool {
+	host, port, err := net.SplitHostPort(addr)
+	return err == nil && len(addr) <= MaxClientAddress && ensemble.IsPort(port) &&
+		(host == "" || ensemble.IsHost(host))
+}

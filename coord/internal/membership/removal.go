@@ -1,0 +1,109 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+// ErrExpelled indicates that a reconfiguration has removed this member.
+var ErrExpelled = errors.New("removed from the cluster by a reconfiguration: stop this member, " +
+	"or take it in again with a reconfiguration; with an empty data directory it joins by itself")
+
+const (
+	// removalReminderInterval is how often the leader notifies a removed member that still runs.
+	removalReminderInterval = 10 * time.Second
+	// readmissionDelay is how long a removed member must have a leader before it considers itself
+	// part of the cluster again.
+	readmissionDelay = time.Second
+)
+
+// removalNotice is the request of peerrpc.MethodNotice. The field order is part of the wire format.
+type removalNotice struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Name     string   // of the recipient
+	Identity [16]byte // of the recipient
+	Cluster  string   // of the leader
+	Removed  bool     // if false, the recipient is about to be added
+}
+
+// Removal tracks whether this member has been removed from its cluster. A member that was down
+// during its removal is notified when it returns.
+type Removal struct {
+	self        string
+	log         *slog.Logger
+	raft        *strong.Tier
+	affiliation *Affiliation
+
+	mu          sync.Mutex // guards the fields below
+	removed     bool
+	leaderSince time.Time // since when the removed member has had a leader, or zero
+}
+
+// NewRemoval returns the Removal of a member that is not known to be removed.
+func NewRemoval(c *Config) *Removal {
+	return &Removal{self: c.Name, log: c.Logger, raft: c.Raft, affiliation: c.Greeter.affiliation}
+}
+
+// Err returns ErrExpelled while the member is removed, and otherwise nil.
+func (x *Removal) Err() error {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.removed {
+		return ErrExpelled
+	}
+	return nil
+}
+
+// HandleNotice serves peerrpc.MethodNotice.
+func (x *Removal) HandleNotice(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {
+	var r removalNotice
+	if err := wire.Unmarshal(body, &r); err != nil {
+		return nil, fmt.Errorf("malformed removal notice: %w", err)
+	}
+	mine := x.affiliation.ClusterID()
+	if r.Name != x.self || r.Identity != x.affiliation.identity || mine != "" && r.Cluster != mine {
+		return nil, errors.New("this is about another member")
+	}
+	x.set(r.Removed)
+	return nil, nil
+}
+
+func (x *Removal) set(removed bool) {
+	x.mu.Lock()
+	was := x.removed
+	x.removed, x.leaderSince = removed, time.Time{}
+	x.mu.Unlock()
+	x.raft.SetRemoved(removed)
+	switch {
+	case removed && !was:
+		x.log.Error("this member serves no clients any more", "err", ErrExpelled)
+	case !removed && was:
+		x.log.Info("this member is part of the cluster again")
+	}
+}
+
+// CheckReadmission clears the removal once a leader has replicated to this member for
+// readmissionDelay. Call it periodically on followers.
+func (x *Removal) CheckReadmission(now time.Time) {
+	leader, _ := x.raft.Leader()
+	x.mu.Lock()
+	switch {
+	case leader == "":
+		x.leaderSince = time.Time{}
+	case x.removed && x.leaderSince.IsZero():
+		x.leaderSince = now
+	}
+	back := x.removed && !x.leaderSince.IsZero() && now.Sub(x.leaderSince) > readmissionDelay
+	x.mu.Unlock()
+	if back {
+		x.set(false)
+	}
+}

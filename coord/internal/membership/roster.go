@@ -1,0 +1,263 @@
+package membership
+
+import (
+	"log/slog"
+	"net"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/coord/ensemble"
+	"github.com/strata-coord/strata/coord/internal/sessions"
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers/eventual"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+// StateAlive is the Member.State of a member that gossip considers alive.
+const StateAlive = "alive"
+
+// Member has the fields of coord.Member, which documents them.
+type Member struct {
+	Name    string
+	Address string
+	Client  string
+	Role    string // in the Raft configuration; empty if it is not listed there
+	State   string // in gossip; empty if gossip does not know the member
+	Version string
+	Newest  int
+	TLS     string
+}
+
+// Peer is a Member with the gossip data that is not part of the public API.
+type Peer struct {
+	Member
+	WantedRole Role      // its configured role; empty if gossip has no metadata
+	Identity   [16]byte  // of its data directory; zero if unknown
+	cluster    string    // its announced cluster ID, if any
+	release    Release   // valid if WantedRole is set
+	lastAlive  time.Time // when gossip last saw it alive, or zero
+}
+
+// Roster merges the member lists of gossip and of the Raft configuration. Address may be called at
+// any time; the other queries need both SetRaft and SetGossip.
+type Roster struct {
+	self   string
+	log    *slog.Logger
+	raft   *strong.Tier                  // constant after SetRaft
+	gossip atomic.Pointer[eventual.Tier] // nil until SetGossip
+}
+
+// NewRoster returns the roster of the named member.
+func NewRoster(self string, log *slog.Logger) *Roster { return &Roster{self: self, log: log} }
+
+// SetRaft supplies the strong tier once it is open.
+func (r *Roster) SetRaft(t *strong.Tier) { r.raft = t }
+
+// SetGossip supplies the eventual tier once it is open.
+func (r *Roster) SetGossip(t *eventual.Tier) { r.gossip.Store(t) }
+
+// Members returns all known members, sorted by name.
+func (r *Roster) Members() []Peer {
+	known := make(map[string]Peer)
+	for _, s := range r.raft.Servers() {
+		m := Peer{Member: Member{Name: s.Name, Address: s.Address, Role: string(Replica)}}
+		if s.Voter {
+			m.Role = string(Voter)
+		}
+		known[s.Name] = m
+	}
+	for _, g := range r.gossip.Load().Members() {
+		m := known[g.Name]
+		m.Name, m.State = g.Name, strings.ToLower(g.State.String())
+		if g.Addr != "" {
+			m.Address = g.Addr
+		}
+		var meta gossipMeta
+		if len(g.Meta) > 0 && wire.Unmarshal(g.Meta, &meta, &m.release) == nil {
+			m.WantedRole, m.cluster, m.Client = meta.Role, meta.Cluster, meta.Client
+			m.Version, m.Newest = m.release.VersionString(), int(m.release.Newest)
+			m.TLS = m.release.TLS
+		}
+		m.Identity, m.lastAlive = g.Identity, g.LastAlive
+		known[g.Name] = m
+	}
+	ms := make([]Peer, 0, len(known))
+	for _, m := range known {
+		ms = append(ms, m)
+	}
+	slices.SortFunc(ms, func(a, b Peer) int { return strings.Compare(a.Name, b.Name) })
+	return ms
+}
+
+// Listed is like Members, but omits removed members that are no longer running.
+func (r *Roster) Listed() []Peer {
+	registered := r.raft.Registered()
+	return slices.DeleteFunc(r.Members(),
+		func(m Peer) bool { return r.isRemovedAndDown(registered, m) })
+}
+
+// isRemovedAndDown reports whether m has been removed and is no longer running.
+func (r *Roster) isRemovedAndDown(registered []strong.Registered, m Peer) bool {
+	return m.State != "" && m.State != StateAlive && m.Role == "" && m.Name != r.self &&
+		RankOf(registered, m) == strong.RankRemoved
+}
+
+// ForgetRemoved deletes removed members from gossip once they have been down for longer than the
+// maximum session timeout, after which none of their sessions can move. Every member calls it.
+func (r *Roster) ForgetRemoved(now time.Time, maxSessionTimeout time.Duration) {
+	registered := r.raft.Registered()
+	for _, m := range r.Members() {
+		if r.isRemovedAndDown(registered, m) && now.Sub(m.lastAlive) > maxSessionTimeout {
+			r.gossip.Load().Forget(m.Name)
+		}
+	}
+}
+
+// Address returns a member's address according to gossip. The strong tier calls it before gossip
+// has started.
+func (r *Roster) Address(name string) (string, bool) {
+	ev := r.gossip.Load()
+	if ev == nil {
+		return "", false
+	}
+	return ev.Address(name)
+}
+
+// LiveAddresses returns the addresses of the members that are alive or unknown to gossip.
+func (r *Roster) LiveAddresses() (addrs []string) {
+	for _, m := range r.Members() {
+		if m.Address != "" && (m.State == StateAlive || m.State == "") {
+			addrs = append(addrs, m.Address)
+		}
+	}
+	return addrs
+}
+
+// SessionMembers returns the gossip members in the form that the session table uses.
+func (r *Roster) SessionMembers() (ms []sessions.Member) {
+	for _, m := range r.gossip.Load().Members() {
+		ms = append(ms, sessions.Member{
+			Name: m.Name, Addr: m.Addr, Alive: m.State == eventual.Alive, LastAlive: m.LastAlive,
+		})
+	}
+	return ms
+}
+
+// HasOtherDataDir reports whether x is running with a data directory other than the registered one.
+func (r *Roster) HasOtherDataDir(x *Peer) bool {
+	peer := peernet.Identity{Name: x.Name, Dir: x.Identity, Fresh: true}
+	return x.State == StateAlive && x.Identity != [16]byte{} &&
+		checkDataDir(r.raft.Registered(), peer) != nil
+}
+
+// Seats returns the members of the Raft configuration.
+func (r *Roster) Seats() (ss []Seat) {
+	known := make(map[string]Peer)
+	for _, m := range r.Members() {
+		known[m.Name] = m
+	}
+	registered := r.raft.Registered()
+	for _, server := range r.raft.Servers() {
+		m := known[server.Name]
+		s := Seat{Name: server.Name, identity: m.Identity, Addr: m.Address, inConfig: true,
+			Votes: server.Voter, wantVote: server.Voter}
+		s.number = NumberOf(registered, s.Name, s.identity)
+		for _, x := range registered {
+			if x.Number == s.number {
+				s.identity, s.Rank = x.Identity, x.Rank
+			}
+		}
+		ss = append(ss, s)
+	}
+	return ss
+}
+
+// seatOf returns a member's entry in the Raft configuration, or builds one from gossip.
+func (r *Roster) seatOf(name string) Seat {
+	for _, x := range r.Seats() {
+		if x.Name == name {
+			return x
+		}
+	}
+	x, registered := Seat{Name: name}, r.raft.Registered()
+	for _, m := range r.Members() {
+		if m.Name == name {
+			x.identity, x.Rank = m.Identity, RankOf(registered, m)
+			x.number = NumberOf(registered, name, m.Identity)
+		}
+	}
+	return x
+}
+
+// ensembleServers returns the Raft configuration in ZooKeeper's notation. Client addresses that
+// gossip lacks are taken from before, the previously published text. complete is false if data is
+// still missing.
+func (r *Roster) ensembleServers(before string) (specs []ensemble.Server, complete bool) {
+	known := make(map[string]Peer)
+	for _, m := range r.Members() {
+		known[m.Name] = m
+	}
+	old, err := ensemble.ParseList(before)
+	if err != nil {
+		r.log.Error("the configuration that was published is not understood", "err", err)
+	}
+	published := make(map[int64]ensemble.Server, len(old))
+	for _, s := range old {
+		published[s.ID] = s
+	}
+	registered := r.raft.Registered()
+	complete = true
+	for _, server := range r.raft.Servers() {
+		m := known[server.Name]
+		number := NumberOf(registered, server.Name, m.Identity)
+		host, port, err := net.SplitHostPort(m.Address)
+		if number == 0 || err != nil || !ensemble.IsHost(host) || !ensemble.IsPort(port) {
+			complete = false
+			continue
+		}
+		s := ensemble.Server{ID: int64(number), Peers: []ensemble.Peer{{Host: host, Quorum: port,
+			Election: ensemble.ElectionPort(port)}}, Observer: !server.Voter}
+		switch {
+		case m.WantedRole == "" && published[s.ID].ID != 0:
+			s.Client = published[s.ID].Client
+		case m.WantedRole == "":
+			complete = false
+		case ValidClientAddress(m.Client):
+			s.Client = m.Client
+		}
+		specs = append(specs, s)
+	}
+	return specs, complete
+}
+
+// RankOf returns the rank that the registry records for m.
+func RankOf(registered []strong.Registered, m Peer) strong.Rank {
+	number := NumberOf(registered, m.Name, m.Identity)
+	for _, r := range registered {
+		if r.Number == number {
+			return r.Rank
+		}
+	}
+	return strong.RankOwn
+}
+
+// NumberOf returns the number of the member with the given name and identity, or 0. If identity is
+// zero, it selects the latest member of that name, preferring those that have not been removed.
+func NumberOf(registered []strong.Registered, name string, identity [16]byte) (number uint32) {
+	removed := false
+	for _, r := range registered {
+		switch {
+		case r.Name != name:
+		case identity != [16]byte{}:
+			if r.Identity == identity {
+				return r.Number
+			}
+		case number == 0 || removed || r.Rank != strong.RankRemoved:
+			number, removed = r.Number, r.Rank == strong.RankRemoved
+		}
+	}
+	return number
+}

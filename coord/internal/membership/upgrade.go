@@ -1,0 +1,179 @@
+package membership
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+// UpgradeInterval is how often a leader with Config.AutoUpgrade checks whether it can raise the
+// feature level.
+const UpgradeInterval = 5 * time.Second
+
+// Upgrade has the fields of coord.Upgrade, which documents them.
+type Upgrade struct {
+	Level  int
+	Newest int
+	Waits  []string
+}
+
+// UpgradeRequest is the request of peerrpc.MethodUpgrade.
+type UpgradeRequest struct {
+	_msgpack struct{} `msgpack:",as_array"`
+}
+
+// Upgrader tracks the feature levels that the members support, and raises the cluster's level.
+type Upgrader struct {
+	auto    bool
+	log     *slog.Logger
+	dir     *datadir.Dir
+	raft    *strong.Tier
+	roster  *Roster
+	greeter *Greeter
+	check   func(context.Context) error
+	lock    *ChangeLock
+}
+
+// NewUpgrader returns an Upgrader. The caller must start Run.
+func NewUpgrader(c *Config) *Upgrader {
+	return &Upgrader{
+		auto: c.AutoUpgrade, log: c.Logger, dir: c.Greeter.affiliation.dir, raft: c.Raft,
+		roster: c.Greeter.roster, greeter: c.Greeter, check: c.CheckUpgrade, lock: c.Lock,
+	}
+}
+
+// Outlook returns the level that the cluster could be raised to and the members that prevent it,
+// according to gossip.
+func (u *Upgrader) Outlook() Upgrade { return u.outlook(nil) }
+
+// outlook is like Outlook, but prefers the given greetings, by address, to gossip.
+func (u *Upgrader) outlook(greetings map[string]Greeting) Upgrade {
+	type known struct {
+		name string
+		Release
+		heard, alive bool
+	}
+	registered := u.raft.Registered()
+	newest := max(u.greeter.release.Newest, u.raft.Level())
+	var others []known
+	for _, m := range u.roster.Members() {
+		if m.Name == u.roster.self || m.Role == "" && (m.State != StateAlive ||
+			RankOf(registered, m) == strong.RankRemoved) {
+			continue
+		}
+		k := known{name: m.Name, Release: m.release, heard: m.WantedRole != "",
+			alive: m.State == StateAlive}
+		if x, answered := greetings[m.Address]; answered && x.Name == m.Name {
+			k.Release, k.heard = x.release, true
+		}
+		newest = max(newest, k.Newest)
+		others = append(others, k)
+	}
+	up := Upgrade{Level: int(u.raft.Level()), Newest: int(newest)}
+	for _, k := range append(others, known{name: u.roster.self, Release: u.greeter.release,
+		heard: true, alive: true}) {
+		switch {
+		case newest == u.raft.Level(), k.heard && k.Newest >= newest:
+		case !k.heard:
+			up.Waits = append(up.Waits, fmt.Sprintf("%s is away, and its version is not known: "+
+				"start it, or remove it from the cluster", k.name))
+		case k.alive:
+			up.Waits = append(up.Waits, fmt.Sprintf("%s runs version %s: start it with a newer one",
+				k.name, k.VersionString()))
+		default:
+			up.Waits = append(up.Waits, fmt.Sprintf("%s is away, and ran version %s: start it "+
+				"with a newer one, or remove it from the cluster", k.name, k.VersionString()))
+		}
+	}
+	return up
+}
+
+// BlockedError returns peerrpc.ErrCantFollow with the members that prevent the upgrade u.
+func BlockedError(u Upgrade) error {
+	return fmt.Errorf("%w, so the level stays %d: %s", peerrpc.ErrCantFollow, u.Level,
+		strings.Join(u.Waits, "; "))
+}
+
+// Raise executes an upgrade on the leader. It holds the ChangeLock, so no member is added in the
+// meantime.
+func (u *Upgrader) Raise(ctx context.Context, _ *UpgradeRequest) *peerrpc.Reply {
+	if !u.raft.Leads() {
+		return &peerrpc.Reply{Again: true}
+	}
+	release, err := u.lock.Acquire(ctx)
+	if err != nil {
+		return peerrpc.Reject(err)
+	}
+	defer release()
+	var addrs []string
+	for _, m := range u.roster.Members() {
+		if m.State == StateAlive && m.Name != u.roster.self {
+			addrs = append(addrs, m.Address)
+		}
+	}
+	up := u.outlook(u.greeter.greetAll(ctx, addrs, u.greeter.introduction()))
+	switch {
+	case len(up.Waits) > 0:
+		return peerrpc.Reject(BlockedError(up))
+	case up.Newest > up.Level:
+		if err := u.check(ctx); err != nil {
+			return peerrpc.Reject(fmt.Errorf("%w: %w", tiers.ErrBadArguments, err))
+		}
+		if err := u.raft.RaiseLevel(strong.Level(up.Newest)); err != nil {
+			return peerrpc.Reject(err)
+		}
+		u.log.Info("raised the cluster's level: members of earlier releases can't take part "+
+			"any more", "from", up.Level, "to", up.Newest)
+	}
+	return &peerrpc.Reply{Zxid: u.raft.Status().Zxid}
+}
+
+// Run raises the level on the leader whenever all members support a higher one, until ctx is
+// canceled. It returns immediately without Config.AutoUpgrade.
+func (u *Upgrader) Run(ctx context.Context) {
+	if !u.auto {
+		return
+	}
+	tick := time.NewTicker(UpgradeInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if up := u.outlook(nil); !u.raft.Leads() || up.Newest == up.Level || len(up.Waits) > 0 {
+			continue
+		}
+		if err := u.Raise(ctx, nil).Err(); err != nil {
+			u.log.Debug("the cluster's level was not raised; trying again", "err", err)
+		}
+	}
+}
+
+// RecordLevel persists the cluster's feature level, so that older binaries reject the data
+// directory.
+func (u *Upgrader) RecordLevel() {
+	level := u.raft.Level()
+	err := u.dir.Update(func(m *datadir.Meta) bool {
+		if level <= m.Level {
+			return false
+		}
+		m.Format, m.Level = datadir.LevelFormat, level
+		return true
+	})
+	why := ""
+	if err != nil {
+		why = err.Error()
+	}
+	if u.greeter.Rejections.Record(datadir.MetaFile, why, true) && err != nil {
+		u.log.Warn("could not note the cluster's level; trying again", "level", level, "err", err)
+	}
+}
