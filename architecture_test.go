@@ -271,6 +271,12 @@ var (
 				"internal/buildinfo", "internal/peernet", "internal/wire"},
 			foreign: []string{},
 		},
+		{
+			folder: "coord/internal/routing",
+			own: []string{"tiers!", "tiers/strong!", "tiers/eventual!", "tiers/readonly!",
+				"coord/internal/peerrpc", "coord/internal/sessions", "internal/peernet"},
+			foreign: []string{},
+		},
 		{folder: "coord/ensemble", own: []string{}, foreign: []string{}},
 		{folder: "coord/internal/steps", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "coord/internal/stage", own: []string{"tiers!"}, foreign: []string{}},

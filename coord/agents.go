@@ -23,8 +23,8 @@ func serveAgents(m *member) *remote.Server {
 		Member: m.cfg.Name, Cluster: m.clusterName, Tier: m.tier, Sessions: m.sessions,
 		Outcome: m.outcomeOf, Proves: m.sessions.Proves, Feeder: &feeds{m},
 		Routes: func() []string {
-			s := m.settings()
-			return s.prefixes()
+			s := m.agreement.Current()
+			return s.Prefixes()
 		},
 		Changed: m.rerouted, Ready: m.discoveryErr, Who: whoIsAgent,
 		Members: m.roster.LiveAddresses, Alone: m.alone, AloneChanged: m.readOnlyChanged,
@@ -59,7 +59,7 @@ type feeds struct{ m *member }
 // Feed begins a feed of the tree that has q.Path. Where other trees are mounted below it there is
 // none: agents then read at the member.
 func (f *feeds) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
-	_, t := f.m.routing.router.Route(q.Path)
+	_, t := f.m.routing.Router.Route(q.Path)
 	feeder, ok := tiers.TreeOf(t).(tiers.Feeder)
 	for _, r := range f.m.settings().Routes {
 		ok = ok && (r.Prefix == q.Path || !tiers.AtOrBelow(r.Prefix, q.Path))
@@ -90,18 +90,4 @@ func whoIsAgent(c net.Conn) (remote.Agent, error) {
 		a.Identities = append(a.Identities, tiers.Identity{Scheme: "ip", ID: a.From})
 	}
 	return a, err
-}
-
-// prefixes returns those whose contracts may differ.
-func (s *ClusterSettings) prefixes() []string {
-	all := []string{"/"}
-	for _, r := range s.Routes {
-		if r.Prefix != "/" {
-			all = append(all, r.Prefix)
-		}
-	}
-	if s.hasOwnRoute() {
-		all = append(all, tiers.OwnPath)
-	}
-	return all
 }

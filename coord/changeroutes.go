@@ -4,10 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -30,62 +29,6 @@ type RoutePlan struct {
 	Effects []RouteEffect `json:"effects"`
 }
 
-// apply makes the new routes.
-func (c *RouteChange) apply(old []Route) ([]Route, error) {
-	routes := slices.Clone(old)
-	for _, p := range c.Remove {
-		i := slices.IndexFunc(routes, func(r Route) bool { return r.Prefix == p })
-		switch {
-		case p == "/":
-			return nil, fmt.Errorf("%w: / always has a route: give it another tier",
-				tiers.ErrBadArguments)
-		case i < 0:
-			return nil, fmt.Errorf("%w: %s has no route of its own", tiers.ErrBadArguments, p)
-		}
-		routes = slices.Delete(routes, i, i+1)
-	}
-	for _, r := range c.Set {
-		if isAtOrBelow(r.Prefix, "/zookeeper") {
-			return nil, fmt.Errorf("%w: %s is the server's own", tiers.ErrBadArguments, r.Prefix)
-		}
-		r.keepHistory(routeOf(old, r.Prefix))
-		routes = append(slices.DeleteFunc(routes,
-			func(o Route) bool { return o.Prefix == r.Prefix }), r)
-	}
-	routes, err := completeRoutes(routes)
-	if err == nil {
-		err = checkBounds(c.Set)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
-	}
-	return routes, nil
-}
-
-// refusal tells why a plan is not carried out.
-func (r *routing) refusal(p *RoutePlan, hide bool) error {
-	for _, e := range p.Effects {
-		// Where all see the same, an ephemeral may keep others out.
-		exclusive := r.tree(Route{Tier: e.From}).tier.Contract(e.Prefix).Linearizable
-		switch {
-		case e.Ephemerals > 0 && exclusive:
-			var ids []string
-			for _, id := range e.Sessions {
-				ids = append(ids, id.String())
-			}
-			return fmt.Errorf("%w: %s has %d ephemerals of the sessions %s, which may be locks: "+
-				"stop their clients first, as others could get the same locks in the other tree",
-				tiers.ErrBadArguments, e.Prefix, e.Ephemerals, strings.Join(ids, ", "))
-		case e.Hidden > 0 && !hide:
-			return fmt.Errorf("%w: %s has %d znodes, %d of them ephemeral, that stay in the %s "+
-				"tier and would be out of sight: copy what is needed and delete them, or have "+
-				"them hidden",
-				tiers.ErrBadArguments, e.Prefix, e.Hidden, e.Ephemerals, e.From)
-		}
-	}
-	return nil
-}
-
 // ChangeRoutes changes the routes of the cluster; any member may be asked. All members change at
 // one place of the commit order.
 //
@@ -104,7 +47,9 @@ func (n *Node) ChangeRoutes(ctx context.Context, c RouteChange) (RoutePlan, erro
 	fail := func(err error) (RoutePlan, error) {
 		return RoutePlan{}, fmt.Errorf("coord: change the routes: %w", err)
 	}
-	b, err := json.Marshal(c)
+	b, err := json.Marshal(routing.Change{
+		Set: internalRoutes(c.Set), Remove: c.Remove, Hide: c.Hide, Dry: c.Dry,
+	})
 	if err != nil {
 		return fail(err)
 	}
@@ -112,20 +57,23 @@ func (n *Node) ChangeRoutes(ctx context.Context, c RouteChange) (RoutePlan, erro
 	if err != nil {
 		return RoutePlan{}, err
 	}
-	call := &routesCall{Change: b}
+	call := &routing.ChangeRequest{Change: b}
 	a, err := m.leader.Do(ctx, &peerrpc.LeaderCall{
 		Method: peerrpc.MethodRoutes, Request: call,
-		Local: func(ctx context.Context) *peerrpc.Reply { return m.rerouter.change(ctx, call) },
+		Local: func(ctx context.Context) *peerrpc.Reply { return m.rerouter.Change(ctx, call) },
 	})
 	if err != nil {
 		return fail(err)
 	}
-	var t planText
+	var t routing.ChangeResult
 	if err := json.Unmarshal(a.Data, &t); err != nil {
 		return fail(fmt.Errorf("the leader's answer is not understood: %w", err))
 	}
 	m.catchUp(ctx)
-	return RoutePlan{Routes: t.Settings.Routes, Effects: t.Effects}, nil
+	return RoutePlan{
+		Routes:  publicRoutes(t.Settings.Routes),
+		Effects: convertAll(t.Effects, func(e routing.Effect) RouteEffect { return RouteEffect(e) }),
+	}, nil
 }
 
 // catchUp waits until this member has applied what the leader has just done, unless that takes
@@ -136,4 +84,19 @@ func (m *member) catchUp(ctx context.Context) {
 	if err := tiers.Sync(ctx, m.strong, "/"); err != nil {
 		m.log.Debug("this member does not show yet what the leader has done", "err", err)
 	}
+}
+
+// RouteEffect is what a change of routes does to the paths at and below a prefix, but for those
+// that have a longer one.
+type RouteEffect struct {
+	Prefix string `json:"prefix"`
+	From   string `json:"from"` // tier
+	To     string `json:"to"`
+	// Hidden znodes stay in the tree that the paths leave, and are not shown any more; Ephemerals
+	// of them belong to Sessions.
+	Hidden     int               `json:"hidden"`
+	Ephemerals int               `json:"ephemerals"`
+	Sessions   []tiers.SessionID `json:"sessions,omitempty"`
+	// Appear are znodes that are there already in the tree that the paths go to.
+	Appear int `json:"appear"`
 }

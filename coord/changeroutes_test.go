@@ -147,18 +147,21 @@ func TestClosedPathsOpenAgain(t *testing.T) {
 	n := openNode(t, Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0"})
 	ready(t, n)
 	decidedBy(t, n)
-	n.member().governor.changing <- struct{}{} // as if an operator had begun here
-	s := n.Settings()
+	unlock, err := n.member().governor.Lock(t.Context()) // as if an operator had begun here
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := n.member().agreement.Current()
 	s.Closed = []string{"/x"}
 	s.Revision++
-	if err := n.member().governor.commit(&s); err != nil {
+	if err := n.member().governor.Commit(&s); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := n.Tier().Read(t.Context(), tiers.Query{Path: "/x/a",
 		Want: tiers.WantStat}); !errors.Is(err, tiers.ErrUnavailable) {
 		t.Errorf("a closed path: %v", err)
 	}
-	<-n.member().governor.changing
+	unlock()
 	until(t, "the path is open", func() bool {
 		_, err := n.Tier().Read(t.Context(), tiers.Query{Path: "/x/a", Want: tiers.WantStat})
 		return errors.Is(err, tiers.ErrNoNode)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/peernet"
@@ -333,16 +334,16 @@ func (c *Config) completeRoutes() error {
 	if len(c.Routes) == 0 {
 		c.Routes = c.InitialRoutes
 	}
-	routes, err := completeRoutes(c.Routes)
+	routes, err := routing.Complete(internalRoutes(c.Routes))
 	if err != nil {
 		return err
 	}
-	if err := checkBounds(routes); err != nil {
+	if err := routing.CheckBounds(routes); err != nil {
 		return err
 	}
-	c.Routes = routes
+	c.Routes = publicRoutes(routes)
 	for _, r := range c.Routes {
-		if !isBuiltIn(r.Tier) && c.Tiers[r.Tier] == nil {
+		if !routing.IsBuiltIn(r.Tier) && c.Tiers[r.Tier] == nil {
 			return fmt.Errorf("coord: route %s: no tier is called %q: there are %s, %s, %s and "+
 				"those of Config.Tiers", r.Prefix, r.Tier, TierStrong, TierReadonly, TierEventual)
 		}

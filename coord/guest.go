@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -176,7 +177,7 @@ func (g *guest) settings() ClusterSettings {
 		}
 		s.Routes = append(s.Routes, r)
 	}
-	slices.SortFunc(s.Routes, byPrefix)
+	slices.SortFunc(s.Routes, func(a, b Route) int { return strings.Compare(a.Prefix, b.Prefix) })
 	return s
 }
 

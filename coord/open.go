@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/certs"
@@ -44,16 +45,16 @@ type member struct {
 	belonging *membership.Affiliation
 	greeter   *membership.Greeter
 	roster    *membership.Roster
-	agreement *agreement
+	agreement *routing.Agreement
 	expulsion *membership.Removal
 
 	// What it does.
-	routing    *routing
+	routing    *routing.Table
 	formation  *membership.Bootstrapper
 	membership *membership.Manager
 	turns      *membership.ChangeLock
-	governor   *governor
-	rerouter   *rerouter
+	governor   *routing.Committer
+	rerouter   *routing.Rerouter
 	upgrader   *membership.Upgrader
 	leader     *peerrpc.LeaderClient
 	agents     *remote.Server
@@ -69,7 +70,7 @@ var _ part = (*member)(nil)
 // openMember completes cfg, and starts a member. With an error, what it returns is to be shut.
 func openMember(ctx context.Context, cfg *Config) (*member, error) {
 	m := &member{opened: time.Now()}
-	told, err := toldOf(cfg)
+	explicit, err := cfg.explicitSettings()
 	if err != nil {
 		return m, err
 	}
@@ -85,7 +86,7 @@ func openMember(ctx context.Context, cfg *Config) (*member, error) {
 			return m, err
 		}
 	}
-	if m.agreement, err = newAgreement(&m.cfg, told, m.dir.Settings()); err != nil {
+	if m.agreement, err = m.newAgreement(explicit); err != nil {
 		return m, err
 	}
 	keys, err := cfg.keys()
@@ -135,8 +136,7 @@ func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err er
 		Name: m.cfg.Name, Release: release, HasKeys: len(keys) > 0, Affiliation: m.belonging,
 		Roster: m.roster, Logger: m.log,
 	})
-	m.agreement.belonging, m.agreement.greeter = m.belonging, m.greeter
-	m.agreement.old = m.dir.Cluster() != nil
+	m.agreement.Attach(m.belonging, m.greeter, m.greeter.Notices)
 	options := peernet.Options{
 		Keys: keys, Certificates: certificates, Mixed: m.cfg.TLS.Optional,
 		Verifier: m.greeter.Verifier(), AgentByToken: m.cfg.AgentByToken, Logger: m.log,
@@ -160,20 +160,22 @@ func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err er
 
 // meet asks the members to join whether this one can start, before anything is changed in its
 // directory; it returns their greetings by address, and their settings.
-func (m *member) meet(ctx context.Context) (map[string]membership.Greeting, []offer, error) {
+func (m *member) meet(ctx context.Context) (map[string]membership.Greeting, routing.Offers, error) {
 	if f := m.cfg.fleet; f != nil && len(f.founders) > 0 {
-		return nil, nil, nil // they all begin now, and have nothing to tell
+		return nil, routing.Offers{}, nil // they all begin now, and have nothing to tell
 	}
 	heard, err := m.greeter.Preflight(ctx)
 	if err != nil {
-		return nil, nil, err
+		return nil, routing.Offers{}, err
 	}
-	offers := m.agreement.consult(ctx, slices.Collect(maps.Keys(heard)))
-	return heard, offers, m.agreement.start(offers)
+	offers := m.agreement.Collect(ctx, slices.Collect(maps.Keys(heard)))
+	return heard, offers, m.agreement.Start(offers)
 }
 
 // openTiers starts what keeps the znodes; greetings and offers are the results of meet.
-func (m *member) openTiers(keys peernet.Keys, greetings map[string]membership.Greeting, offers []offer) error {
+func (m *member) openTiers(
+	keys peernet.Keys, greetings map[string]membership.Greeting, offers routing.Offers,
+) error {
 	// The strong tier's start changes its files; so whatever is wrong elsewhere is found before.
 	eventualDir := filepath.Join(m.cfg.Dir, "eventual")
 	err := eventual.Check(eventualDir, m.log)
@@ -195,12 +197,13 @@ func (m *member) openTiers(keys peernet.Keys, greetings map[string]membership.Gr
 		return err
 	}
 	m.belonging.RecordJoinGreetings(greetings)
-	// Release 0.1.0 did not note it in the directory.
-	m.agreement.old = m.agreement.old || !m.strong.Untouched()
-	if err := m.agreement.start(offers); err != nil {
+	if !m.strong.Untouched() { // release 0.1.0 did not record that in the directory
+		m.agreement.MarkEstablished()
+	}
+	if err := m.agreement.Start(offers); err != nil {
 		return err
 	}
-	settings := m.settings()
+	settings := m.agreement.Current()
 	meta, err := m.meta()
 	if err != nil {
 		return err
@@ -208,7 +211,7 @@ func (m *member) openTiers(keys peernet.Keys, greetings map[string]membership.Gr
 	register := &register{tier: m.replicated()}
 	gossip := eventual.Config{
 		Name: m.cfg.Name, Identity: m.belonging.Identity(), Port: m.port, Advertise: m.cfg.Advertise,
-		Seeds: m.cfg.Join, Dir: eventualDir, Mounts: mountsOf(settings.Routes), Meta: meta,
+		Seeds: m.cfg.Join, Dir: eventualDir, Mounts: routing.EventualMounts(settings.Routes), Meta: meta,
 		Zxid: m.zxid, Label: "strata", Number: m.number, Keys: keys, Vet: m.greeter.VetAddress,
 		Accept: m.greeter.AcceptMember, Register: register,
 		Logger: m.log.With("tier", "eventual"), DiskReserve: m.cfg.DiskReserve,
@@ -221,15 +224,15 @@ func (m *member) openTiers(keys peernet.Keys, greetings map[string]membership.Gr
 		return err
 	}
 	m.roster.SetGossip(m.eventual)
-	if m.routing, err = newRouting(m.strong, m.eventual, m.cfg.Tiers, &settings); err != nil {
+	if m.routing, err = routing.NewTable(m.tableConfig(), &settings); err != nil {
 		return err
 	}
 	m.peers = sessions.NewNetwork(m.cfg.Name, m.port, m.roster.SessionMembers,
 		m.strong.MemberName, m.log)
 	m.owners = openCheckpoint(m)
 	table := sessions.Config{
-		Replicated: m.replicated(), Trees: m.routing.sessionTrees(),
-		Router: m.routing.router, Peers: m.peers, Logger: m.log, LastAlive: m.dir.LastAlive(),
+		Replicated: m.replicated(), Trees: m.routing.SessionTrees(),
+		Router: m.routing.Router, Peers: m.peers, Logger: m.log, LastAlive: m.dir.LastAlive(),
 		Guests: m.dir.Guests(), Tick: settings.Tick, Min: settings.MinSessionTimeout,
 		Max: settings.MaxSessionTimeout, Checkpoint: m.owners,
 	}
@@ -238,10 +241,21 @@ func (m *member) openTiers(keys peernet.Keys, greetings map[string]membership.Gr
 	}
 	m.sessions = sessions.New(table)
 	register.table.Store(m.sessions)
-	m.routing.sessions = m.sessions
+	m.routing.SetSessions(m.sessions)
 	m.peers.Serve(m.sessions)
 	m.tier = newChecked(m.sessions.Tier(), m.strong, m.cfg.CheckValues)
-	return m.agreement.open(m.routing.takeOver, m.routing.showNothing)
+	return m.agreement.Activate(m.routing.Apply, m.routing.RejectAll)
+}
+
+func (m *member) tableConfig() routing.TableConfig {
+	c := routing.TableConfig{
+		Strong: m.strong, Eventual: m.eventual, Zxid: replicated{Tier: m.strong}.Zxid,
+		Custom: make(map[string]routing.CustomTier),
+	}
+	for name, t := range m.cfg.Tiers {
+		c.Custom[name] = &programTier{Tier: t, name: name, zxid: c.Zxid}
+	}
+	return c
 }
 
 func (m *member) strongConfig() strong.Config {
@@ -252,7 +266,7 @@ func (m *member) strongConfig() strong.Config {
 		Name:  c.Name, Identity: m.belonging.Identity(), Dir: filepath.Join(c.Dir, datadir.StrongDir),
 		Port: m.port, Advertise: c.Advertise, Established: m.dir.Cluster() != nil,
 		Resolve: m.roster.Address, Logger: m.log.With("tier", "strong"), Guard: true,
-		OnSettings:    m.agreement.decidedInLog,
+		OnSettings:    m.agreement.OnCommit,
 		TouchInterval: min(250*time.Millisecond, heartbeat),
 		ReapInterval:  c.ContainerCheckInterval, EnforceQuota: c.EnforceQuota,
 		MaxTxn: c.MaxTxn, Heartbeat: c.Heartbeat, MaxHeartbeat: c.MaxHeartbeat,
@@ -278,19 +292,16 @@ func tracerOf(t traffic.Tracer) func(strong.TracedStep) string {
 
 // begin makes what changes the cluster, and starts it.
 func (m *member) begin() {
-	name, turns := m.cfg.Name, membership.NewChangeLock()
-	m.turns = turns
+	m.turns = membership.NewChangeLock()
 	m.leader = &peerrpc.LeaderClient{
-		Self: name, Port: m.port, Raft: m.strong, Resolve: m.roster.Address,
+		Self: m.cfg.Name, Port: m.port, Raft: m.strong, Resolve: m.roster.Address,
 	}
-	m.governor = &governor{
-		log: m.log, agreement: m.agreement, strong: m.strong, roster: m.roster,
-		changing: make(chan struct{}, 1),
+	routes := routing.LeaderConfig{
+		Agreement: m.agreement, Table: m.routing, Raft: m.strong, Resolve: m.roster.Address,
+		Lock: m.turns, Logger: m.log,
 	}
-	m.rerouter = &rerouter{
-		self: name, log: m.log, strong: m.strong, routing: m.routing, roster: m.roster,
-		greeter: m.greeter, agreement: m.agreement, governor: m.governor, turns: turns,
-	}
+	m.governor = routing.NewCommitter(routes)
+	m.rerouter = routing.NewRerouter(routes, m.governor)
 	cfg := m.membershipConfig()
 	m.expulsion, m.formation = membership.NewRemoval(cfg), membership.NewBootstrapper(cfg)
 	m.upgrader, m.membership = membership.NewUpgrader(cfg), membership.NewManager(cfg)
@@ -298,11 +309,11 @@ func (m *member) begin() {
 	methods := map[byte]peernet.Method{
 		peerrpc.MethodPromise:  {Handle: m.formation.HandlePromise},
 		peerrpc.MethodNotice:   {Handle: m.expulsion.HandleNotice},
-		peerrpc.MethodSettings: {Handle: m.agreement.handle},
-		peerrpc.MethodSurvey:   {Handle: m.rerouter.handleSurvey},
+		peerrpc.MethodSettings: {Handle: m.agreement.HandleOffer},
+		peerrpc.MethodSurvey:   {Handle: m.rerouter.HandleSurvey},
 		peerrpc.MethodReconfig: peerrpc.LeaderMethod(m.running, m.membership.Reconfigure),
 		peerrpc.MethodMember:   peerrpc.LeaderMethod(m.running, m.membership.ChangeMember),
-		peerrpc.MethodRoutes:   peerrpc.LeaderMethod(m.running, m.rerouter.change),
+		peerrpc.MethodRoutes:   peerrpc.LeaderMethod(m.running, m.rerouter.Change),
 		peerrpc.MethodUpgrade:  peerrpc.LeaderMethod(m.running, m.upgrader.Raise),
 	}
 	if m.cfg.fleet != nil {
@@ -312,7 +323,7 @@ func (m *member) begin() {
 	m.agents = serveAgents(m)
 	m.uncounted = limits.Count(m.cfg.Limits, m.agents.EachAgent)
 	for _, run := range []func(context.Context){
-		m.formation.Run, m.membership.Run, m.governor.run, m.upgrader.Run, m.stayAlive,
+		m.formation.Run, m.membership.Run, m.governor.Run, m.upgrader.Run, m.stayAlive,
 		m.tellCluster, m.collectPieces, m.steerRollouts, m.greeter.ReverifyPeers,
 		func(ctx context.Context) { m.greeter.AnnounceCluster(ctx, m.expulsion) },
 		m.cleanServices,
@@ -328,7 +339,7 @@ func (m *member) membershipConfig() *membership.Config {
 		Fleet: m.cfg.fleet != nil, AutoUpgrade: m.cfg.AutoUpgrade,
 		Raft: m.strong, Greeter: m.greeter, Lock: m.turns, Settings: m.agreement, Logger: m.log,
 		CheckUpgrade: func(ctx context.Context) error {
-			_, err := m.governor.proposal(ctx)
+			_, err := m.governor.Propose(ctx)
 			return err
 		},
 		OnTick: func(now time.Time) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -53,16 +54,16 @@ func (m *member) sessionList() []SessionInfo {
 			x.Heard = heard
 		}
 	})
-	for _, t := range m.routing.trees {
-		for _, id := range t.owners() {
+	for _, t := range m.routing.Trees() {
+		for _, id := range t.Owners() {
 			at(id)
 		}
 	}
 	list := make([]SessionInfo, 0, len(known))
 	for id, x := range known {
 		q := tiers.Query{Want: tiers.WantEphemerals, Session: id}
-		for _, t := range m.routing.trees {
-			if v, err := t.read(q); err == nil { // a program's tier that can't tell is left out
+		for _, t := range m.routing.Trees() {
+			if v, err := t.Read(q); err == nil { // a program's tier that can't tell is left out
 				x.Ephemerals = append(x.Ephemerals, v.Children...)
 			}
 		}
@@ -77,15 +78,15 @@ func (m *member) sessionList() []SessionInfo {
 // for each watcher and path of a tree. f must be quick and not call the node: nobody can arm a
 // watch meanwhile.
 func (n *Node) EachDataWatch(f func(w tiers.Watcher, path string)) {
-	for _, t := range of(n, func(m *member) []*tree { return m.routing.trees }) {
-		t.tier.EachDataWatch(f)
+	for _, t := range of(n, func(m *member) []*routing.Tree { return m.routing.Trees() }) {
+		t.Tier.EachDataWatch(f)
 	}
 }
 
 // WatchesOf counts the watches that w has at this member.
 func (n *Node) WatchesOf(w tiers.Watcher) (count int) {
-	for _, t := range of(n, func(m *member) []*tree { return m.routing.trees }) {
-		count += t.watchesOf(w)
+	for _, t := range of(n, func(m *member) []*routing.Tree { return m.routing.Trees() }) {
+		count += t.WatchesOf(w)
 	}
 	return count
 }

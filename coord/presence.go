@@ -59,7 +59,7 @@ func (m *member) tellCluster(ctx context.Context) {
 			again = m.settle()
 		case <-again:
 			again = m.settle()
-		case <-m.agreement.changed:
+		case <-m.agreement.Changed():
 			again = m.settle()
 		case <-m.belonging.Changed():
 			meta, err := m.meta()
@@ -80,13 +80,13 @@ func (m *member) settle() (again <-chan time.Time) {
 	if !ok {
 		return nil // all is noted once it is registered
 	}
-	now := m.settings()
+	now := m.agreement.Current()
 	settings, err := json.Marshal(now)
 	if err == nil {
 		err = m.belonging.Persist(m.strong.Key(), number, settings)
 	}
 	if err == nil {
-		m.agreement.kept.Store(now.Revision)
+		m.agreement.SetPersisted(now.Revision)
 	} else {
 		m.log.Warn("could not note which cluster this member belongs to; trying again", "err", err)
 		return time.After(persistRetryInterval)

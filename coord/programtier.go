@@ -6,33 +6,14 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
+	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// ErrNoTier: a route of the cluster leads to a tier that this program does not have.
-var ErrNoTier = errors.New("this program lacks a tier of the cluster's routes")
-
-const (
-	maxTierName = 40
-	// maxProgramTiers leaves room for the eventual tier in the session table.
-	maxProgramTiers = sessions.MaxTrees - 1
-)
-
-// checkTierName returns why no tier can have that name.
-func checkTierName(name string) error {
-	other := func(r rune) bool {
-		return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') &&
-			!strings.ContainsRune("-_.", r)
-	}
-	if name == "" || len(name) > maxTierName || strings.ContainsFunc(name, other) {
-		return fmt.Errorf("no tier can be called %q: want up to %d letters, digits, dashes, dots "+
-			"and underscores", name, maxTierName)
-	}
-	return nil
-}
+// maxProgramTiers leaves room for the eventual tier in the session table.
+const maxProgramTiers = sessions.MaxTrees - 1
 
 // checkTiers returns what is wrong with Config.Tiers.
 func checkTiers(own map[string]tiers.Tier) error {
@@ -41,10 +22,10 @@ func checkTiers(own map[string]tiers.Tier) error {
 			maxProgramTiers)
 	}
 	for _, name := range slices.Sorted(maps.Keys(own)) {
-		err := checkTierName(name)
+		err := routing.CheckTierName(name)
 		switch {
 		case err != nil:
-		case isBuiltIn(name):
+		case routing.IsBuiltIn(name):
 			err = fmt.Errorf("%s is a tier of every member: choose another name", name)
 		case own[name] == nil:
 			err = errors.New("it is nil")
@@ -54,26 +35,6 @@ func checkTiers(own map[string]tiers.Tier) error {
 		}
 	}
 	return nil
-}
-
-func isBuiltIn(tier string) bool {
-	return tier == TierStrong || tier == TierReadonly || tier == TierEventual
-}
-
-// canRoute returns why this program can't follow routes. Error: ErrNoTier.
-func (c *Config) canRoute(routes []Route) error {
-	for _, r := range routes {
-		if !isBuiltIn(r.Tier) && c.Tiers[r.Tier] == nil {
-			return noTier(r)
-		}
-	}
-	return nil
-}
-
-func noTier(r Route) error {
-	return fmt.Errorf("%w: %s leads to the tier %q: give it to this member by Config.Tiers, as "+
-		"the others have it, or give the prefix another tier, with \"strata routes\"",
-		ErrNoTier, r.Prefix, r.Tier)
 }
 
 // programTier is a tier of Config.Tiers as a member shows it. Clients compare the positions that

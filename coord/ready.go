@@ -51,10 +51,10 @@ const standstill = 5 * time.Second
 func (m *member) ready(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(m.agreement.valid,
-		func() { cancel(context.Cause(m.agreement.valid)) })()
+	defer context.AfterFunc(m.agreement.Valid(),
+		func() { cancel(context.Cause(m.agreement.Valid())) })()
 	err := m.strong.Wait(ctx)
-	if why := context.Cause(m.agreement.valid); why != nil {
+	if why := context.Cause(m.agreement.Valid()); why != nil {
 		return why
 	}
 	for err == nil && !m.eventual.Complete() {
@@ -79,8 +79,8 @@ func (m *member) readyErr() error {
 	switch awaited := m.formation.MissingVoters(); {
 	case m.expulsion.Err() != nil:
 		return m.expulsion.Err()
-	case m.agreement.trouble() != nil:
-		return m.agreement.trouble()
+	case m.agreement.Err() != nil:
+		return m.agreement.Err()
 	case registered:
 	case conflict != nil:
 		return conflict
@@ -121,7 +121,7 @@ func (m *member) readyErr() error {
 func (m *member) discoveryErr() error {
 	err := m.readyErr()
 	var disk *strong.DiskError
-	if err == nil || m.expulsion.Err() != nil || m.agreement.trouble() != nil ||
+	if err == nil || m.expulsion.Err() != nil || m.agreement.Err() != nil ||
 		errors.As(err, &disk) {
 		return err
 	}

@@ -1,21 +1,29 @@
 package coord
 
 import (
-	"fmt"
-	"log/slog"
-	"slices"
-	"strings"
+	"errors"
 	"time"
 
-	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/coord/internal/routing"
 )
 
-// The tiers of every member, which a Route can name. Those of Config.Tiers have other names.
+// The built-in tiers, which a Route can name. The tiers in Config.Tiers have other names.
 const (
-	TierStrong   = "strong"
-	TierReadonly = "readonly"
-	TierEventual = "eventual"
+	TierStrong   = routing.TierStrong   // "strong"
+	TierReadonly = routing.TierReadonly // "readonly"
+	TierEventual = routing.TierEventual // "eventual"
 )
+
+// MostHistory is the greatest Route.History: 10,000.
+const MostHistory = routing.MaxHistory
+
+// LeastStaleness, 500 ms, is the smallest Route.MaxStaleness that a healthy cluster always meets.
+// Members confirm their replicas a few times per second, so a smaller bound can reject reads in
+// between.
+const LeastStaleness = routing.MinStaleness
+
+// ErrNoTier indicates that a route of the cluster names a tier that is missing from Config.Tiers.
+var ErrNoTier = routing.ErrNoTier
 
 // Route gives the paths at and below Prefix to a tier; the longest prefix wins. All members of a
 // cluster have the same: see ClusterSettings.
@@ -33,166 +41,15 @@ type Route struct {
 	HistoryAge time.Duration
 }
 
-// MostHistory is the greatest Route.History.
-const MostHistory = 10_000
+// String formats the route in the syntax of the --route flag.
+func (r Route) String() string { return routing.Route(r).String() }
 
-// The history that the default routes of configuration have.
-const (
-	defaultHistory    = 100
-	defaultHistoryAge = 90 * day
-	day               = 24 * time.Hour
-)
+// DefaultRoutes returns the routes of a cluster for which none are configured.
+func DefaultRoutes() []Route { return publicRoutes(routing.Defaults()) }
 
-// LeastStaleness is the smallest Route.MaxStaleness that a healthy cluster always meets. Members
-// confirm their replicas a few times per second, so a smaller bound can reject reads in between.
-const LeastStaleness = 500 * time.Millisecond
-
-// warnSmallStaleness logs each route whose bound is below LeastStaleness.
-func warnSmallStaleness(log *slog.Logger, routes []Route) {
-	for _, r := range routes {
-		if r.MaxStaleness > 0 && r.MaxStaleness < LeastStaleness {
-			log.Warn("max-staleness is below the recommended minimum: reads may fail on a "+
-				"healthy cluster", "route", r.Prefix, "max_staleness", r.MaxStaleness,
-				"recommended", LeastStaleness)
-		}
-	}
-}
-
-// checkBounds validates the limits of newly configured routes.
-func checkBounds(routes []Route) error {
-	for _, r := range routes {
-		if r.History > MostHistory {
-			return fmt.Errorf("coord: route %s: a history of %d versions: want at most %d",
-				r.Prefix, r.History, MostHistory)
-		}
-	}
-	return nil
-}
-
-// DefaultRoutes are those of a Config without any.
-func DefaultRoutes() []Route {
-	return []Route{
-		{Prefix: "/", Tier: TierStrong},
-		{Prefix: "/locks", Tier: TierStrong},
-		{Prefix: "/services", Tier: TierEventual},
-		configRoute("/config"),
-		configRoute("/configs"),
-	}
-}
-
-func configRoute(prefix string) Route {
-	return Route{Prefix: prefix, Tier: TierReadonly,
-		History: defaultHistory, HistoryAge: defaultHistoryAge}
-}
-
-// completeRoutes checks routes, adds those that are missing, and sorts them by prefix.
-func completeRoutes(routes []Route) ([]Route, error) {
-	if len(routes) == 0 {
-		routes = DefaultRoutes()
-	}
-	routes = slices.Clone(routes)
-	if !slices.ContainsFunc(routes, func(r Route) bool { return r.Prefix == "/" }) {
-		routes = append(routes, Route{Prefix: "/", Tier: TierStrong})
-	}
-	slices.SortFunc(routes, byPrefix)
-	for i, r := range routes {
-		if err := tiers.CheckPrefix(r.Prefix); err != nil {
-			return nil, fmt.Errorf("coord: route %q: %w", r.Prefix, err)
-		}
-		if i > 0 && routes[i-1].Prefix == r.Prefix {
-			return nil, fmt.Errorf("coord: route %s is given twice: keep one", r.Prefix)
-		}
-		if err := checkTierName(r.Tier); err != nil {
-			return nil, fmt.Errorf("coord: route %s: %w", r.Prefix, err)
-		}
-		if r.MaxStaleness < 0 || r.MaxStaleness > 0 && r.Tier != TierReadonly {
-			return nil, fmt.Errorf("coord: route %s: MaxStaleness %v: only a %s route has one, "+
-				"and it is positive",
-				r.Prefix, r.MaxStaleness, TierReadonly)
-		}
-		if err := r.checkHistory(); err != nil {
-			return nil, err
-		}
-	}
-	return routes, nil
-}
-
-func byPrefix(a, b Route) int { return strings.Compare(a.Prefix, b.Prefix) }
-
-func (r Route) String() string {
-	text := r.Prefix + "=" + r.Tier
-	if r.MaxStaleness > 0 {
-		text += fmt.Sprintf(",max-staleness=%v", r.MaxStaleness)
-	}
-	if r.History > 0 {
-		text += fmt.Sprintf(",history=%d", r.History)
-	}
-	switch {
-	case r.HistoryAge > 0 && r.HistoryAge%day == 0:
-		text += fmt.Sprintf(",history-age=%dd", r.HistoryAge/day)
-	case r.HistoryAge > 0:
-		text += fmt.Sprintf(",history-age=%v", r.HistoryAge)
-	}
-	return text
-}
-
-// routeOf is the route that decides about a path. Routes are complete.
-func routeOf(routes []Route, path string) (best Route) {
-	for _, r := range routes {
-		if len(r.Prefix) > len(best.Prefix) && isAtOrBelow(path, r.Prefix) {
-			best = r
-		}
-	}
-	return best
-}
-
-func isAtOrBelow(path, prefix string) bool {
-	return prefix == "/" || path == prefix || strings.HasPrefix(path, prefix+"/")
-}
-
-// difference is a prefix from which on two sets of routes differ.
-type difference struct {
-	prefix string
-	a, b   Route // that decide about it
-}
-
-// differences are the prefixes where routes a and b are not alike, sorted. Each stands for the
-// paths at and below it that have no longer prefix in either.
-func differences(a, b []Route, alike func(x, y Route) bool) (ds []difference) {
-	var prefixes []string
-	for _, r := range slices.Concat(a, b) {
-		prefixes = append(prefixes, r.Prefix)
-	}
-	slices.Sort(prefixes)
-	for _, p := range slices.Compact(prefixes) {
-		if d := (difference{p, routeOf(a, p), routeOf(b, p)}); !alike(d.a, d.b) {
-			ds = append(ds, d)
-		}
-	}
-	return ds
-}
-
-// tree is the tier that keeps the znodes which the route shows.
-func (r Route) tree() string {
-	if r.Tier == TierReadonly {
-		return TierStrong
-	}
-	return r.Tier
-}
-
-// sameTree tells that two routes show the same znodes: strong and readonly ones do.
-func sameTree(a, b Route) bool { return a.tree() == b.tree() }
-
-// SameTrees tells that each path shows the same znodes by either routes, if under other promises.
-// Routes are those of Settings.
-func SameTrees(a, b []Route) bool { return len(differences(a, b, sameTree)) == 0 }
-
-// sameReads tells that two routes show the same znodes, and as many versions of them, under the
-// same promises.
-func sameReads(a, b Route) bool {
-	b.Prefix = a.Prefix
-	return a == b
-}
+// SameTrees reports whether every path exposes the same znodes under both sets of routes, possibly
+// with different guarantees. The routes must be complete, like those of [Node.Settings].
+func SameTrees(a, b []Route) bool { return routing.SameTrees(internalRoutes(a), internalRoutes(b)) }
 
 // RoutesError refuses a member whose routes would show other znodes than those of its cluster.
 type RoutesError struct {
@@ -203,17 +60,69 @@ type RoutesError struct {
 }
 
 func (e *RoutesError) Error() string {
-	var what []string
-	for _, d := range differences(e.Told, e.Cluster, sameTree) {
-		what = append(what, fmt.Sprintf("%s is %s for this member and %s in its cluster",
-			d.prefix, d.a.Tier, d.b.Tier))
+	mismatch := routing.MismatchError{
+		Told: internalRoutes(e.Told), Cluster: internalRoutes(e.Cluster), By: e.By,
 	}
-	by := "as its data directory says"
-	if e.By != "" {
-		by = "as member " + e.By + " says"
-	}
-	return fmt.Sprintf("other routes than the cluster's: %s, %s: clients would find other znodes "+
-		"there. Start it with the cluster's "+
-		"routes, or with none, and it takes the cluster's; \"strata routes\" shows and changes "+
-		"them", strings.Join(what, ", "), by)
+	return mismatch.Error()
 }
+
+// ConflictError prevents members from forming a cluster: their configured routes expose different
+// znodes.
+type DisputeError struct {
+	Members [2]string
+	Routes  [2][]Route // configured on each of the Members
+}
+
+func (e *DisputeError) Error() string {
+	conflict := routing.ConflictError{
+		Members: e.Members,
+		Routes:  [2][]routing.Route{internalRoutes(e.Routes[0]), internalRoutes(e.Routes[1])},
+	}
+	return conflict.Error()
+}
+
+// publicRoutingError converts the error types of package routing to those that coord documents.
+func publicRoutingError(err error) error {
+	var mismatch *routing.MismatchError
+	var conflict *routing.ConflictError
+	switch {
+	case errors.As(err, &mismatch):
+		return &RoutesError{
+			Told: publicRoutes(mismatch.Told), Cluster: publicRoutes(mismatch.Cluster),
+			By: mismatch.By,
+		}
+	case errors.As(err, &conflict):
+		return &DisputeError{
+			Members: conflict.Members,
+			Routes:  [2][]Route{publicRoutes(conflict.Routes[0]), publicRoutes(conflict.Routes[1])},
+		}
+	}
+	return err
+}
+
+func internalRoutes(routes []Route) []routing.Route {
+	return convertAll(routes, func(r Route) routing.Route { return routing.Route(r) })
+}
+
+func publicRoutes(routes []routing.Route) []Route {
+	return convertAll(routes, func(r routing.Route) Route { return Route(r) })
+}
+
+// convertAll applies convert to each element. It returns nil for a nil slice.
+func convertAll[From, To any](in []From, convert func(From) To) []To {
+	if in == nil {
+		return nil
+	}
+	out := make([]To, len(in))
+	for i, x := range in {
+		out[i] = convert(x)
+	}
+	return out
+}
+
+// Rerouted is closed the next time that the routes of this member change. Listeners that serve
+// clients over connections, and find no SameTrees, let them connect again, so that they read anew,
+// and arm their watches there.
+func (n *Node) Rerouted() <-chan struct{} { return of(n, (*member).rerouted) }
+
+func (m *member) rerouted() <-chan struct{} { return m.routing.Changed() }

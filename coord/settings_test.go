@@ -4,12 +4,14 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -67,8 +69,7 @@ func testJoinWithOtherRoutes(t *testing.T, w *world) {
 	second := openNode(t, odd)
 	ready(t, second)
 	s := second.Settings()
-	if s.Tick != time.Second || len(differences(s.Routes, first.Settings().Routes,
-		sameReads)) > 0 || s.Since.IsZero() {
+	if s.Tick != time.Second || !slices.Equal(s.Routes, first.Settings().Routes) || s.Since.IsZero() {
 		t.Errorf("it runs with %+v", s)
 	}
 	if c := second.Tier().Contract("/locks/x"); !c.Linearizable {
@@ -128,7 +129,8 @@ func TestRestartWithOtherRoutesAtTheFirstLevel(t *testing.T) {
 	}
 	ready(t, n)
 	decidedBy(t, n)
-	if r := routeOf(n.Settings().Routes, "/locks"); r.Tier != TierEventual {
+	routes := n.member().agreement.Current().Routes
+	if r := routing.Lookup(routes, "/locks"); r.Tier != TierEventual {
 		t.Errorf("decided: %v", r)
 	}
 }
@@ -167,7 +169,8 @@ func testFormWithOtherRoutes(t *testing.T, w *world) {
 	decidedBy(t, leader)
 	for _, n := range ns {
 		until(t, "it has what was decided", func() bool { return n.Settings().Revision == 1 })
-		if r := routeOf(n.Settings().Routes, "/locks"); r.Tier != TierEventual {
+		routes := n.member().agreement.Current().Routes
+		if r := routing.Lookup(routes, "/locks"); r.Tier != TierEventual {
 			t.Errorf("%s has %v", n.Name(), r)
 		}
 	}

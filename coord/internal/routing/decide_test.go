@@ -1,4 +1,4 @@
-package coord
+package routing
 
 import (
 	"errors"
@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// says makes an offer. Of the words, "joined" is a member of a cluster, "2" a revision, and the
-// others are routes; those behind "told" it was told.
-func says(member string, words ...string) offer {
+// offerOf builds an offer from words: "joined" marks a cluster member, a digit is the revision, and
+// the others are routes. Routes after "told" are explicit.
+func offerOf(member string, words ...string) offer {
 	o := offer{Member: member}
 	var runs, told []Route
 	heard := false
@@ -29,12 +29,12 @@ func says(member string, words ...string) offer {
 		}
 	}
 	if len(told) > 0 {
-		o.Told.Routes, _ = completeRoutes(told)
+		o.Told.Routes, _ = Complete(told)
 		if runs == nil {
 			runs = told
 		}
 	}
-	o.Runs.Routes, _ = completeRoutes(runs)
+	o.Runs.Routes, _ = Complete(runs)
 	o.Runs.setTimeouts(timeouts{2 * time.Second, 4 * time.Second, 40 * time.Second})
 	o.Alone = o.Runs
 	return o
@@ -47,35 +47,35 @@ func TestDecide(t *testing.T) {
 		locks  string // the tier of /locks/x in what is decided
 		fails  string
 	}{
-		"alone, told nothing": {me: says("a"), locks: TierStrong},
-		"alone, told": {me: says("a", "told", "/locks=eventual"),
+		"alone, told nothing": {me: offerOf("a"), locks: TierStrong},
+		"alone, told": {me: offerOf("a", "told", "/locks=eventual"),
 			locks: TierEventual},
-		"takes what another was told": {me: says("b"),
-			others: []offer{says("a", "told", "/locks=eventual")}, locks: TierEventual},
-		"takes the cluster's": {me: says("b"),
-			others: []offer{says("a", "joined", "2", "/locks=readonly")}, locks: TierReadonly},
-		"only the reading differs": {me: says("b", "told", "/locks=strong"),
-			others: []offer{says("a", "joined", "2", "/locks=readonly")}, locks: TierReadonly},
-		"the latest counts": {me: says("b", "joined", "1", "/locks=strong"),
-			others: []offer{says("a", "joined", "3", "/locks=readonly"), says("c", "joined", "2")},
+		"takes what another was told": {me: offerOf("b"),
+			others: []offer{offerOf("a", "told", "/locks=eventual")}, locks: TierEventual},
+		"takes the cluster's": {me: offerOf("b"),
+			others: []offer{offerOf("a", "joined", "2", "/locks=readonly")}, locks: TierReadonly},
+		"only the reading differs": {me: offerOf("b", "told", "/locks=strong"),
+			others: []offer{offerOf("a", "joined", "2", "/locks=readonly")}, locks: TierReadonly},
+		"the latest counts": {me: offerOf("b", "joined", "1", "/locks=strong"),
+			others: []offer{offerOf("a", "joined", "3", "/locks=readonly"), offerOf("c", "joined", "2")},
 			locks:  TierReadonly},
-		"a new one tells others nothing": {me: says("a", "joined"),
-			others: []offer{says("b", "told", "/locks=eventual")}, locks: TierStrong},
-		"a decision counts more than use": {me: says("b", "joined"),
-			others: []offer{says("a", "joined", "1", "/locks=eventual")}, locks: TierEventual},
-		"other znodes than the cluster's": {me: says("b", "told", "/locks=eventual",
-			"/services=eventual"), others: []offer{says("a", "joined", "1")},
+		"a new one tells others nothing": {me: offerOf("a", "joined"),
+			others: []offer{offerOf("b", "told", "/locks=eventual")}, locks: TierStrong},
+		"a decision counts more than use": {me: offerOf("b", "joined"),
+			others: []offer{offerOf("a", "joined", "1", "/locks=eventual")}, locks: TierEventual},
+		"other znodes than the cluster's": {me: offerOf("b", "told", "/locks=eventual",
+			"/services=eventual"), others: []offer{offerOf("a", "joined", "1")},
 			fails: "/locks is eventual for this member and strong in its cluster, as " +
 				"member a says"},
-		"other znodes than an old cluster": {me: says("b", "told", "/locks=eventual"),
-			others: []offer{says("a", "joined")}, fails: "/locks is eventual for this member"},
-		"other znodes than before": {me: says("b", "joined", "1", "/=strong", "told",
+		"other znodes than an old cluster": {me: offerOf("b", "told", "/locks=eventual"),
+			others: []offer{offerOf("a", "joined")}, fails: "/locks is eventual for this member"},
+		"other znodes than before": {me: offerOf("b", "joined", "1", "/=strong", "told",
 			"/locks=eventual"), fails: "as its data directory says"},
-		"members of an old cluster": {me: says("b", "joined", "/x=eventual"),
-			others: []offer{says("a", "joined")}, fails: "/x is eventual for this member and " +
+		"members of an old cluster": {me: offerOf("b", "joined", "/x=eventual"),
+			others: []offer{offerOf("a", "joined")}, fails: "/x is eventual for this member and " +
 				"strong in its cluster, as member a says"},
-		"new members that differ": {me: says("c"),
-			others: []offer{says("a", "told", "/locks=eventual"), says("b", "told", "/=strong")},
+		"new members that differ": {me: offerOf("c"),
+			others: []offer{offerOf("a", "told", "/locks=eventual"), offerOf("b", "told", "/=strong")},
 			fails:  "/locks is eventual for member a and strong for member b"},
 	} {
 		s, err := decide(&c.me, c.others)
@@ -86,34 +86,34 @@ func TestDecide(t *testing.T) {
 			}
 		case err != nil:
 			t.Errorf("%s: %v", name, err)
-		case routeOf(s.Routes, "/locks/x").Tier != c.locks:
+		case Lookup(s.Routes, "/locks/x").Tier != c.locks:
 			t.Errorf("%s: %v", name, s.Routes)
 		}
 	}
-	me := says("c")
-	_, err := decide(&me, []offer{says("a", "told", "/x=eventual"), says("b", "told", "/=strong")})
-	if dispute := (*DisputeError)(nil); !errors.As(err, &dispute) ||
+	me := offerOf("c")
+	_, err := decide(&me, []offer{offerOf("a", "told", "/x=eventual"), offerOf("b", "told", "/=strong")})
+	if dispute := (*ConflictError)(nil); !errors.As(err, &dispute) ||
 		dispute.Members != [2]string{"a", "b"} {
 		t.Errorf("%v", err)
 	}
 }
 
-// New members find the same, whoever of them decides.
+// All members of a bootstrap reach the same decision.
 func TestDecideIsTheSameForAll(t *testing.T) {
-	all := []offer{says("a"), says("b", "told", "/x=readonly"), says("c", "told", "/x=strong")}
+	all := []offer{offerOf("a"), offerOf("b", "told", "/x=readonly"), offerOf("c", "told", "/x=strong")}
 	all[2].Told.setTimeouts(timeouts{time.Second, time.Second, time.Minute})
 	for i := range all {
 		s, err := decide(&all[i], append(append([]offer{}, all[:i]...), all[i+1:]...))
-		if err != nil || routeOf(s.Routes, "/x").Tier != TierReadonly || s.Tick != time.Second {
+		if err != nil || Lookup(s.Routes, "/x").Tier != TierReadonly || s.Tick != time.Second {
 			t.Errorf("%s: %+v, %v", all[i].Member, s, err)
 		}
 	}
 }
 
 func TestDifferences(t *testing.T) {
-	a, _ := completeRoutes([]Route{{Prefix: "/a", Tier: TierEventual},
+	a, _ := Complete([]Route{{Prefix: "/a", Tier: TierEventual},
 		{Prefix: "/a/b", Tier: TierStrong}, {Prefix: "/r", Tier: TierReadonly}})
-	b, _ := completeRoutes([]Route{{Prefix: "/a/b/c", Tier: TierEventual},
+	b, _ := Complete([]Route{{Prefix: "/a/b/c", Tier: TierEventual},
 		{Prefix: "/ab", Tier: TierStrong}})
 	var got []string
 	for _, d := range differences(a, b, sameTree) {
@@ -131,7 +131,7 @@ func TestDifferences(t *testing.T) {
 }
 
 func FuzzDecodeSettings(f *testing.F) {
-	s := says("a", "2").Runs
+	s := offerOf("a", "2").Runs
 	b, err := s.MarshalJSON()
 	if err != nil {
 		f.Fatal(err)

@@ -1,13 +1,13 @@
-package coord
+package routing
 
 import (
 	"strings"
 	"testing"
 )
 
-// A change of a route keeps its history, unless it says otherwise.
+// TestHistoryOfAChangedRoute checks that a changed route inherits its history by default.
 func TestHistoryOfAChangedRoute(t *testing.T) {
-	was, err := completeRoutes(nil)
+	was, err := Complete(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,9 +25,9 @@ func TestHistoryOfAChangedRoute(t *testing.T) {
 		{Route{Prefix: "/x", Tier: TierStrong}, "/x=strong"},
 		{Route{Prefix: "/x", Tier: TierStrong, HistoryAge: day}, "want positive numbers"},
 		{Route{Prefix: "/x", Tier: TierEventual, History: 1}, "the tier eventual keeps no former"},
-		{Route{Prefix: "/x", Tier: TierStrong, History: MostHistory + 1}, "want at most 10000"},
+		{Route{Prefix: "/x", Tier: TierStrong, History: MaxHistory + 1}, "want at most 10000"},
 	} {
-		change := RouteChange{Set: []Route{c.set}}
+		change := Change{Set: []Route{c.set}}
 		routes, err := change.apply(was)
 		if err != nil {
 			if !strings.Contains(err.Error(), c.want) {
@@ -35,7 +35,7 @@ func TestHistoryOfAChangedRoute(t *testing.T) {
 			}
 			continue
 		}
-		if got := routeOf(routes, c.set.Prefix).String(); got != c.want {
+		if got := Lookup(routes, c.set.Prefix).String(); got != c.want {
 			t.Errorf("%v became %s; want %s", c.set, got, c.want)
 		}
 	}

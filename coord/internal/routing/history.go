@@ -1,4 +1,4 @@
-package coord
+package routing
 
 import (
 	"fmt"
@@ -7,13 +7,13 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// historyRoom bounds what all former versions of a cluster take, in bytes of a member's memory.
-// ADR 44 describes the eviction order.
-const historyRoom = 128 << 20
+// maxHistoryBytes limits the memory that all previous versions take on a member. ADR 44 describes
+// the eviction order.
+const maxHistoryBytes = 128 << 20
 
-// historyOf returns the rules of routes.
-func historyOf(routes []Route) *strong.History {
-	h := &strong.History{Room: historyRoom}
+// HistoryRules returns the version retention rules of routes.
+func HistoryRules(routes []Route) *strong.History {
+	h := &strong.History{Room: maxHistoryBytes}
 	for _, r := range routes {
 		h.Rules = append(h.Rules, strong.HistoryRule{
 			Prefix: r.Prefix, Versions: r.History, Age: r.HistoryAge,
@@ -36,7 +36,8 @@ func (r *Route) checkHistory() error {
 	return nil
 }
 
-// keepHistory completes a route of a RouteChange, where another one was for its paths before.
+// keepHistory fills in the history of a changed route from the route that covered its prefix
+// before. A negative History disables it.
 func (r *Route) keepHistory(was Route) {
 	switch {
 	case r.History < 0:

@@ -1,4 +1,4 @@
-package coord
+package routing
 
 import (
 	"context"
@@ -16,45 +16,32 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// RouteEffect is what a change of routes does to the paths at and below a prefix, but for those
-// that have a longer one.
-type RouteEffect struct {
-	Prefix string `json:"prefix"`
-	From   string `json:"from"` // tier
-	To     string `json:"to"`
-	// Hidden znodes stay in the tree that the paths leave, and are not shown any more; Ephemerals
-	// of them belong to Sessions.
-	Hidden     int               `json:"hidden"`
-	Ephemerals int               `json:"ephemerals"`
-	Sessions   []tiers.SessionID `json:"sessions,omitempty"`
-	// Appear are znodes that are there already in the tree that the paths go to.
-	Appear int `json:"appear"`
-}
-
-// surveyCall asks a member what is at paths whose tree is to change.
-type surveyCall struct {
+// surveyRequest is the JSON request of peerrpc.MethodSurvey. It queries a member for the znodes at
+// the paths that are to move to another tree.
+type surveyRequest struct {
 	From []Route `json:"from"`
 	To   []Route `json:"to"`
-	// Closed is the revision that has closed the paths: the member answers when it shows them to
-	// nobody, and nothing that it was asked before can change them. 0: they are open.
+	// Closed is the revision that closed the paths, or 0 if they are open. If it is set, the member
+	// responds only when it exposes them to no client and no earlier request can modify them.
 	Closed uint64 `json:"closed,omitempty"`
 }
 
-// handleSurvey answers survey of the leader.
-func (r *rerouter) handleSurvey(ctx context.Context, _ net.Addr, body []byte) ([]byte, error) {
-	var call surveyCall
+// HandleSurvey serves peerrpc.MethodSurvey.
+func (r *Rerouter) HandleSurvey(ctx context.Context, _ net.Addr, body []byte) ([]byte, error) {
+	var call surveyRequest
 	if err := json.Unmarshal(body, &call); err != nil {
 		return nil, fmt.Errorf("malformed survey: %w", err)
 	}
-	effects, err := r.look(ctx, &call)
+	effects, err := r.surveyLocal(ctx, &call)
 	if err != nil {
 		return nil, err
 	}
 	return json.Marshal(effects)
 }
 
-// survey has all members of the cluster look. Error: a member does not answer.
-func (r *rerouter) survey(ctx context.Context, call *surveyCall) ([]RouteEffect, error) {
+// survey merges the surveys of all members. It returns tiers.ErrUnavailable unless every member
+// responds.
+func (r *Rerouter) survey(ctx context.Context, call *surveyRequest) ([]Effect, error) {
 	body, err := json.Marshal(call)
 	if err != nil {
 		return nil, fmt.Errorf("encode a survey: %w", err)
@@ -62,18 +49,18 @@ func (r *rerouter) survey(ctx context.Context, call *surveyCall) ([]RouteEffect,
 	var mu sync.Mutex
 	var work sync.WaitGroup
 	var errs []error
-	var others [][]RouteEffect
-	for _, s := range r.strong.Servers() {
+	var others [][]Effect
+	for _, s := range r.raft.Servers() {
 		if s.Name == r.self {
 			continue
 		}
 		work.Go(func() {
-			var x []RouteEffect
-			addr, known := r.roster.Address(s.Name)
+			var x []Effect
+			addr, known := r.resolve(s.Name)
 			err := errors.New("it is away")
 			if known {
 				var b []byte
-				b, err = r.greeter.CallMember(ctx, peerrpc.MethodSurvey, s.Name, addr, body)
+				b, err = r.peers.CallMember(ctx, peerrpc.MethodSurvey, s.Name, addr, body)
 				if err == nil {
 					err = json.Unmarshal(b, &x)
 				}
@@ -90,14 +77,14 @@ func (r *rerouter) survey(ctx context.Context, call *surveyCall) ([]RouteEffect,
 			others = append(others, x)
 		})
 	}
-	effects, err := r.look(ctx, call)
+	effects, err := r.surveyLocal(ctx, call)
 	work.Wait()
 	if err := errors.Join(append(errs, err)...); err != nil {
 		return nil, fmt.Errorf("%w: every member must take part: %w", tiers.ErrUnavailable, err)
 	}
 	for _, other := range others {
-		for i := range min(len(effects),
-			len(other)) { // a member may not have heard of every eventual znode
+		// Take the maximum, because a member may not have received every eventual znode.
+		for i := range min(len(effects), len(other)) {
 			e, x := &effects[i], &other[i]
 			e.Hidden, e.Ephemerals, e.Appear = max(e.Hidden, x.Hidden), max(e.Ephemerals,
 				x.Ephemerals), max(e.Appear, x.Appear)
@@ -109,25 +96,25 @@ func (r *rerouter) survey(ctx context.Context, call *surveyCall) ([]RouteEffect,
 	return effects, nil
 }
 
-// look tells what this member has at paths whose tree is to change.
-func (r *rerouter) look(ctx context.Context, call *surveyCall) (effects []RouteEffect, err error) {
+// surveyLocal counts this member's znodes at the paths that are to move.
+func (r *Rerouter) surveyLocal(ctx context.Context, call *surveyRequest) (effects []Effect, err error) {
 	if call.Closed > 0 {
-		if err := r.isClosed(ctx, call.Closed); err != nil {
+		if err := r.awaitClosed(ctx, call.Closed); err != nil {
 			return nil, err
 		}
 	}
-	if err := tiers.Sync(ctx, r.strong, "/"); err != nil {
+	if err := tiers.Sync(ctx, r.raft, "/"); err != nil {
 		return nil, err
 	}
-	found := regions{routing: r.routing}
+	found := regionCounter{table: r.table}
 	for _, x := range slices.Concat(call.From, call.To) {
 		found.prefixes = append(found.prefixes, x.Prefix)
 	}
-	if err := r.agreement.canRoute(call.To); err != nil {
+	if err := r.agreement.checkTiers(call.To); err != nil {
 		return nil, err
 	}
 	for _, d := range differences(call.From, call.To, sameTree) {
-		e := RouteEffect{Prefix: d.prefix, From: d.a.Tier, To: d.b.Tier, Hidden: found.count(d.a,
+		e := Effect{Prefix: d.prefix, From: d.a.Tier, To: d.b.Tier, Hidden: found.count(d.a,
 			d.prefix), Appear: found.count(d.b, d.prefix)}
 		e.Ephemerals, e.Sessions = found.ephemerals(d.a, d.prefix)
 		effects = append(effects, e)
@@ -135,43 +122,45 @@ func (r *rerouter) look(ctx context.Context, call *surveyCall) (effects []RouteE
 	return effects, found.err
 }
 
-// isClosed returns when this member shows nobody what the revision has closed, now or after a
-// restart, and no txn can reach it any more.
-func (r *rerouter) isClosed(ctx context.Context, revision uint64) error {
+// awaitClosed waits until this member has applied and persisted the revision, and no transaction
+// can reach the closed paths any more.
+func (r *Rerouter) awaitClosed(ctx context.Context, revision uint64) error {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for r.agreement.now().Revision < revision || r.agreement.kept.Load() < revision {
+	for r.agreement.Current().Revision < revision || r.agreement.persisted.Load() < revision {
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-tick.C:
 		}
 	}
-	if err := r.routing.router.Settle(ctx); err != nil {
+	if err := r.table.Router.Settle(ctx); err != nil {
 		return err
 	}
-	return r.strong.Drain(ctx)
+	return r.raft.Drain(ctx)
 }
 
-// regions counts znodes by prefix, without what has a longer one.
-type regions struct {
-	routing  *routing
-	prefixes []string // of all routes, before and after
-	err      error    // why a tier can't tell; nil: all can
+// regionCounter counts znodes by region: the paths at and below a prefix that no longer prefix
+// covers.
+type regionCounter struct {
+	table    *Table
+	prefixes []string // of all routes, before and after the change
+	err      error    // the last failed read, if any
 }
 
-// read asks the tree of a route, as it is here.
-func (r *regions) read(of Route, q tiers.Query) (tiers.View, error) {
+// read queries the local tree of a route.
+func (r *regionCounter) read(of Route, q tiers.Query) (tiers.View, error) {
 	q.Caller = []tiers.Identity{{Scheme: "super"}}
-	v, err := r.routing.tree(of).read(q)
+	v, err := r.table.treeOf(of).Read(q)
 	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
 		r.err = fmt.Errorf("the tier %s can't tell what is there: %w", of.Tier, err)
 	}
 	return v, err
 }
 
-// below counts the znodes below path, and path itself if it has data.
-func (r *regions) below(of Route, path string) (count int, there bool) {
+// below counts the znodes below path, plus path itself if it has data. It also reports whether path
+// exists.
+func (r *regionCounter) below(of Route, path string) (count int, exists bool) {
 	v, err := r.read(of, tiers.Query{Path: path, Want: tiers.WantDescendants})
 	if err != nil {
 		return 0, false
@@ -183,10 +172,10 @@ func (r *regions) below(of Route, path string) (count int, there bool) {
 	return int(v.Count), true
 }
 
-func (r *regions) count(of Route, prefix string) int {
+func (r *regionCounter) count(of Route, prefix string) int {
 	n, _ := r.below(of, prefix)
 	for _, p := range r.inside(prefix) {
-		if _, there := r.below(of, p); there {
+		if _, exists := r.below(of, p); exists {
 			v, err := r.read(of, tiers.Query{Path: p, Want: tiers.WantDescendants})
 			if err == nil {
 				n -= int(v.Count) + 1
@@ -196,12 +185,12 @@ func (r *regions) count(of Route, prefix string) int {
 	return max(n, 0)
 }
 
-// inside are the nearest prefixes below one.
-func (r *regions) inside(prefix string) (in []string) {
+// inside returns the outermost prefixes below prefix.
+func (r *regionCounter) inside(prefix string) (in []string) {
 	below := strings.TrimSuffix(prefix, "/") + "/"
 	all := slices.Clone(r.prefixes)
 	if prefix == "/" {
-		all = append(all, "/zookeeper") // the server's own
+		all = append(all, "/zookeeper") // reserved for the server
 	}
 	slices.Sort(all)
 	for _, p := range slices.Compact(all) {
@@ -213,10 +202,10 @@ func (r *regions) inside(prefix string) (in []string) {
 	return in
 }
 
-// ephemerals counts those of a region, and tells whose they are.
-func (r *regions) ephemerals(of Route, prefix string) (count int, owners []tiers.SessionID) {
+// ephemerals counts the ephemeral znodes of a region and returns their owners.
+func (r *regionCounter) ephemerals(of Route, prefix string) (count int, owners []tiers.SessionID) {
 	inside := r.inside(prefix)
-	for _, id := range r.routing.tree(of).owners() {
+	for _, id := range r.table.treeOf(of).Owners() {
 		v, err := r.read(of, tiers.Query{Want: tiers.WantEphemerals, Session: id})
 		if err != nil {
 			continue

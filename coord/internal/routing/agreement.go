@@ -1,0 +1,286 @@
+package routing
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+// AgreementConfig configures an Agreement.
+type AgreementConfig struct {
+	Name string
+	// Explicit has the routes and timeouts that the operator configured. Either is zero if it is
+	// left to the cluster.
+	Explicit Settings
+	// Initial is Explicit, completed with defaults.
+	Initial Settings
+	// Stored is the encoding of the settings in the data directory, if any.
+	Stored []byte
+	// Established is set if the data directory shows that the member belongs to a cluster.
+	Established bool
+	// HasTier reports whether the application provides the named tier.
+	HasTier func(name string) bool
+	// PublicError converts a *MismatchError or *ConflictError before it can reach the application.
+	// It must return any other error, and nil, unchanged.
+	PublicError func(error) error
+	Logger      *slog.Logger
+}
+
+// Cluster reports the local member's relation to its cluster.
+type Cluster interface {
+	// AnnouncedID returns the cluster that the member belongs to or is joining, or "".
+	AnnouncedID() string
+	// HasState reports whether the member has Raft state.
+	HasState() bool
+}
+
+// Caller makes peerrpc calls from the local member.
+type Caller interface {
+	Call(ctx context.Context, method byte, addr string, body []byte) ([]byte, error)
+	CallMember(ctx context.Context, method byte, name, addr string, body []byte) ([]byte, error)
+}
+
+// Notices records problems with peers. Record reports whether the problem with key has changed.
+type Notices interface {
+	Record(key, why string, persistent bool) bool
+}
+
+// Agreement holds the cluster-wide settings that this member uses.
+//
+// Until the cluster has committed settings, decide derives them from the members' offers. After
+// that, the log determines them, and a copy in the data directory serves a start without a quorum.
+type Agreement struct {
+	self        string
+	log         *slog.Logger
+	hasTier     func(name string) bool
+	publicError func(error) error
+	explicit    Settings // constant
+	initial     Settings // constant
+
+	// These fields are set by Attach.
+	cluster Cluster
+	peers   Caller
+	notices Notices
+
+	// established is set if the member belonged to a cluster when it started. It is constant once
+	// the tiers are open.
+	established bool
+
+	changed    notify.Signal // set when current has changed
+	persisted  atomic.Uint64 // the revision in the data directory
+	valid      context.Context
+	invalidate context.CancelCauseFunc
+
+	mu      sync.Mutex // guards the fields below; held while apply and onFailure run
+	current Settings
+	// apply and onFailure are nil until Activate.
+	apply     func(was, now *Settings) error
+	onFailure func(why error)
+	// conflict prevents this member from bootstrapping a cluster, unless it is nil.
+	conflict error
+}
+
+// NewAgreement starts from the stored settings, or else from the initial ones. Call Attach before
+// any method that involves peers.
+func NewAgreement(c AgreementConfig) (*Agreement, error) {
+	a := &Agreement{
+		self: c.Name, log: c.Logger, hasTier: c.HasTier, publicError: c.PublicError,
+		explicit: c.Explicit, initial: c.Initial, established: c.Established,
+		changed: notify.NewSignal(), current: c.Initial.clone(),
+	}
+	a.valid, a.invalidate = context.WithCancelCause(context.Background())
+	if len(c.Stored) == 0 {
+		return a, nil
+	}
+	stored, err := decodeSettings(c.Stored)
+	switch {
+	case err != nil:
+		return nil, err
+	case stored.Revision > 0:
+		a.current = stored
+		return a, nil
+	}
+	// Nothing is committed, so explicit routes apply if they expose the same znodes. Otherwise
+	// decide rejects them.
+	if len(c.Explicit.Routes) == 0 || !SameTrees(c.Explicit.Routes, stored.Routes) {
+		a.current.Routes = stored.Routes
+	}
+	if c.Explicit.timeouts() == (timeouts{}) {
+		a.current.setTimeouts(stored.timeouts())
+	}
+	return a, nil
+}
+
+// Attach connects the agreement to the member's peers.
+func (a *Agreement) Attach(cluster Cluster, peers Caller, notices Notices) {
+	a.cluster, a.peers, a.notices = cluster, peers, notices
+}
+
+// MarkEstablished records that the member belonged to a cluster when it started. Call it before the
+// member serves peers.
+func (a *Agreement) MarkEstablished() { a.established = true }
+
+// Changed receives a value when the settings have changed and must be persisted. It supports one
+// receiver, which must then call SetPersisted.
+func (a *Agreement) Changed() <-chan struct{} { return a.changed }
+
+// SetPersisted records that the data directory has the settings of the given revision.
+func (a *Agreement) SetPersisted(revision uint64) { a.persisted.Store(revision) }
+
+// Valid returns a context that is canceled, with the cause, when the member turns out to be
+// permanently incompatible with its cluster.
+func (a *Agreement) Valid() context.Context { return a.valid }
+
+// Current returns a copy of the settings in use.
+func (a *Agreement) Current() Settings {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.current.clone()
+}
+
+// History returns the version retention rules of the current routes.
+func (a *Agreement) History() *strong.History { return HistoryRules(a.Current().Routes) }
+
+// checkTiers returns ErrNoTier if a route names a tier that this member lacks.
+func (a *Agreement) checkTiers(routes []Route) error {
+	for _, r := range routes {
+		if !IsBuiltIn(r.Tier) && !a.hasTier(r.Tier) {
+			return noTier(r)
+		}
+	}
+	return nil
+}
+
+// reconcile adopts the result of decide for the given offers, or returns its error.
+func (a *Agreement) reconcile(me offer, others []offer) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	me.Runs = a.current
+	s, err := decide(&me, others)
+	if conflict := (*ConflictError)(nil); errors.As(err, &conflict) && (a.conflict == nil ||
+		a.conflict.Error() != err.Error()) {
+		a.log.Warn("no cluster can be formed", "err", err)
+		a.conflict = err
+	}
+	if err != nil {
+		return err
+	}
+	a.conflict = nil
+	return a.adopt(&s)
+}
+
+// OnCommit adopts encoded settings from the log. The strong tier calls it on the goroutine that
+// applies entries.
+func (a *Agreement) OnCommit(b []byte) {
+	s, err := decodeSettings(b)
+	if err == nil {
+		err = a.adoptCommitted(&s)
+	}
+	if err != nil {
+		a.fail(fmt.Errorf("coord: member %s can't follow its cluster: %w", a.self,
+			a.publicError(err)))
+	}
+}
+
+// adoptCommitted adopts committed settings, unless they are outdated. The first ones that a member
+// receives must expose the same znodes as its explicit routes.
+func (a *Agreement) adoptCommitted(s *Settings) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	switch {
+	case s.Revision <= a.current.Revision:
+		return nil
+	case a.current.Revision == 0 && len(a.explicit.Routes) > 0 && len(differences(a.explicit.Routes,
+		s.Routes, sameTree)) > 0:
+		return &MismatchError{Told: a.explicit.Routes, Cluster: s.Routes}
+	}
+	return a.adopt(s)
+}
+
+// adopt makes s the current settings if they differ, and applies them. The caller holds mu.
+func (a *Agreement) adopt(s *Settings) error {
+	newRevision := s.Revision != a.current.Revision
+	if a.valid.Err() != nil {
+		return nil
+	}
+	if !newRevision && len(differences(s.Routes, a.current.Routes, sameReads)) == 0 &&
+		s.timeouts() == a.current.timeouts() {
+		return nil
+	}
+	if a.apply != nil {
+		if err := a.apply(&a.current, s); err != nil {
+			return err
+		}
+	}
+	a.current = s.clone()
+	if newRevision {
+		a.warn()
+	}
+	a.changed.Set()
+	return nil
+}
+
+// warn logs cluster settings that are unadvisable or differ from this member's configuration. The
+// caller holds mu.
+func (a *Agreement) warn() {
+	warnSmallStaleness(a.log, a.current.Routes)
+	if a.current.Revision == 0 {
+		return
+	}
+	if len(a.explicit.Routes) > 0 {
+		for _, d := range differences(a.explicit.Routes, a.current.Routes, sameReads) {
+			a.log.Warn("this member was told another route than its cluster has, which counts: "+
+				"tell it the cluster's, or none",
+				"prefix", d.prefix, "told", d.a, "cluster", d.b)
+		}
+	}
+	if t := a.explicit.timeouts(); t != (timeouts{}) && t != a.current.timeouts() {
+		a.log.Warn("this member was told other timeouts of sessions than its cluster has, which "+
+			"count until all members are told the same new ones",
+			"told", t, "cluster", a.current.timeouts())
+	}
+}
+
+// Activate applies the current settings and registers the callbacks: apply for each later change,
+// and onFailure for when the member becomes incompatible with its cluster. Both run under the
+// agreement's mutex.
+func (a *Agreement) Activate(apply func(was, now *Settings) error, onFailure func(error)) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if err := context.Cause(a.valid); err != nil {
+		return err
+	}
+	a.apply, a.onFailure = apply, onFailure
+	a.warn()
+	return apply(&a.current, &a.current)
+}
+
+// fail marks the member as incompatible with its cluster. It then rejects all requests.
+func (a *Agreement) fail(why error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.valid.Err() != nil {
+		return
+	}
+	a.invalidate(why)
+	if a.onFailure != nil {
+		a.log.Error("this member serves nobody", "err", why)
+		a.onFailure(why)
+	}
+}
+
+// Err returns the reason why the settings prevent this member from serving, or nil.
+func (a *Agreement) Err() error {
+	if err := context.Cause(a.valid); err != nil {
+		return err
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.publicError(a.conflict)
+}

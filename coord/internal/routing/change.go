@@ -1,0 +1,98 @@
+package routing
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Change has the fields of coord.RouteChange, which documents them. It is sent to the leader as
+// JSON.
+type Change struct {
+	Set    []Route  `json:"set,omitempty"`
+	Remove []string `json:"remove,omitempty"`
+	Hide   bool     `json:"hide,omitempty"`
+	Dry    bool     `json:"dry,omitempty"`
+}
+
+// Effect has the fields of coord.RouteEffect, which documents them. Members exchange it as JSON.
+type Effect struct {
+	Prefix     string            `json:"prefix"`
+	From       string            `json:"from"`
+	To         string            `json:"to"`
+	Hidden     int               `json:"hidden"`
+	Ephemerals int               `json:"ephemerals"`
+	Sessions   []tiers.SessionID `json:"sessions,omitempty"`
+	Appear     int               `json:"appear"`
+}
+
+// ChangeRequest is the request of peerrpc.MethodRoutes.
+type ChangeRequest struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Change   []byte   // a Change in JSON
+}
+
+// ChangeResult is the JSON payload of the reply to a ChangeRequest.
+type ChangeResult struct {
+	Settings Settings `json:"settings"`
+	Effects  []Effect `json:"effects"`
+}
+
+// apply returns the routes that result from the change, or tiers.ErrBadArguments.
+func (c *Change) apply(old []Route) ([]Route, error) {
+	routes := slices.Clone(old)
+	for _, p := range c.Remove {
+		i := slices.IndexFunc(routes, func(r Route) bool { return r.Prefix == p })
+		switch {
+		case p == "/":
+			return nil, fmt.Errorf("%w: / always has a route: give it another tier",
+				tiers.ErrBadArguments)
+		case i < 0:
+			return nil, fmt.Errorf("%w: %s has no route of its own", tiers.ErrBadArguments, p)
+		}
+		routes = slices.Delete(routes, i, i+1)
+	}
+	for _, r := range c.Set {
+		if isAtOrBelow(r.Prefix, "/zookeeper") {
+			return nil, fmt.Errorf("%w: %s is the server's own", tiers.ErrBadArguments, r.Prefix)
+		}
+		r.keepHistory(Lookup(old, r.Prefix))
+		routes = append(slices.DeleteFunc(routes,
+			func(o Route) bool { return o.Prefix == r.Prefix }), r)
+	}
+	routes, err := Complete(routes)
+	if err == nil {
+		err = CheckBounds(c.Set)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
+	}
+	return routes, nil
+}
+
+// checkEffects returns tiers.ErrBadArguments if a change would abandon locks or, unless hide is
+// set, hide znodes.
+func (r *Table) checkEffects(effects []Effect, hide bool) error {
+	for _, e := range effects {
+		// In a linearizable tree, an ephemeral znode may be a lock.
+		exclusive := r.treeOf(Route{Tier: e.From}).Tier.Contract(e.Prefix).Linearizable
+		switch {
+		case e.Ephemerals > 0 && exclusive:
+			var ids []string
+			for _, id := range e.Sessions {
+				ids = append(ids, id.String())
+			}
+			return fmt.Errorf("%w: %s has %d ephemerals of the sessions %s, which may be locks: "+
+				"stop their clients first, as others could get the same locks in the other tree",
+				tiers.ErrBadArguments, e.Prefix, e.Ephemerals, strings.Join(ids, ", "))
+		case e.Hidden > 0 && !hide:
+			return fmt.Errorf("%w: %s has %d znodes, %d of them ephemeral, that stay in the %s "+
+				"tier and would be out of sight: copy what is needed and delete them, or have "+
+				"them hidden",
+				tiers.ErrBadArguments, e.Prefix, e.Hidden, e.Ephemerals, e.From)
+		}
+	}
+	return nil
+}

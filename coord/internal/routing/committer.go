@@ -1,0 +1,181 @@
+package routing
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+const (
+	// pollInterval is how often a Committer checks for leadership and unfinished changes.
+	pollInterval = 200 * time.Millisecond
+	// compareInterval is how often the leader compares the members' explicit settings.
+	compareInterval = 10 * time.Second
+)
+
+// ChangeLock excludes concurrent changes to the cluster's members, routes and feature level.
+type ChangeLock interface {
+	Acquire(ctx context.Context) (release func(), err error)
+}
+
+// LeaderConfig configures the components that act while the member is the leader.
+type LeaderConfig struct {
+	Agreement *Agreement
+	Table     *Table
+	Raft      *strong.Tier
+	// Resolve returns a member's current address.
+	Resolve func(name string) (addr string, ok bool)
+	// Lock is acquired before the Committer's own lock.
+	Lock   ChangeLock
+	Logger *slog.Logger
+}
+
+// Committer writes the cluster-wide settings to the log while this member is the leader.
+type Committer struct {
+	log       *slog.Logger
+	agreement *Agreement
+	raft      *strong.Tier
+	resolve   func(name string) (addr string, ok bool)
+	changing  chan struct{} // capacity 1; full while the settings are being changed
+}
+
+// NewCommitter returns a Committer. The caller must start Run.
+func NewCommitter(c LeaderConfig) *Committer {
+	return &Committer{
+		log: c.Logger, agreement: c.Agreement, raft: c.Raft, resolve: c.Resolve,
+		changing: make(chan struct{}, 1),
+	}
+}
+
+// Lock keeps Run from changing the settings until unlock is called. It returns
+// tiers.ErrUnavailable if ctx is done first.
+func (c *Committer) Lock(ctx context.Context) (unlock func(), err error) {
+	select {
+	case c.changing <- struct{}{}:
+		return func() { <-c.changing }, nil
+	case <-ctx.Done():
+		return nil, fmt.Errorf("%w: the settings of the cluster are being decided",
+			tiers.ErrUnavailable)
+	}
+}
+
+// Run maintains the committed settings until ctx is canceled. Once the feature level allows it, the
+// leader commits the settings that the members use. Later, it commits new session timeouts when all
+// members are configured with the same ones.
+func (c *Committer) Run(ctx context.Context) {
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
+	var checked time.Time
+	failed := ""
+	for {
+		var now time.Time
+		select {
+		case <-ctx.Done():
+			return
+		case now = <-tick.C:
+		}
+		if !c.raft.Leads() || c.raft.Level() == 0 {
+			checked = time.Time{}
+			continue
+		}
+		if s := c.agreement.Current(); s.Revision > 0 && len(s.Closed) == 0 &&
+			now.Sub(checked) < compareInterval {
+			continue
+		}
+		checked = now
+		err := c.reconcile(ctx)
+		if err != nil && ctx.Err() == nil && err.Error() != failed {
+			failed = err.Error()
+			c.log.Warn("the cluster's settings are not decided; trying again", "err", err)
+		}
+	}
+}
+
+// reconcile commits a new revision if one is needed.
+func (c *Committer) reconcile(ctx context.Context) error {
+	select {
+	case c.changing <- struct{}{}:
+		defer func() { <-c.changing }()
+	default:
+		return nil // a route change is in flight
+	}
+	// A previous leader may have left closed paths, or a late revision that no member has adopted.
+	now := c.agreement.Current()
+	last, err := decodeSettings(c.raft.Settings())
+	if len(now.Closed) > 0 || err == nil && (last.Revision < now.Revision ||
+		len(differences(last.Routes, now.Routes, sameReads)) > 0) {
+		return c.reopen()
+	}
+	s, err := c.Propose(ctx)
+	if err != nil || s.Revision == now.Revision {
+		return err
+	}
+	return c.Commit(&s)
+}
+
+// Propose queries all members and returns the settings that the cluster should have: the current
+// ones, or new ones with the next revision. A *ConflictError names a member whose routes differ.
+func (c *Committer) Propose(ctx context.Context) (Settings, error) {
+	var addrs []string
+	servers := c.raft.Servers()
+	for _, s := range servers {
+		if addr, ok := c.resolve(s.Name); ok && s.Name != c.agreement.self {
+			addrs = append(addrs, addr)
+		}
+	}
+	offers := c.agreement.exchange(ctx, addrs)
+	me := c.agreement.offer()
+	me.Joined = me.Old // a member that has just bootstrapped has not served any routes yet
+	for i := range offers {
+		offers[i].Joined = offers[i].Old
+	}
+	s, err := decide(&me, offers)
+	if differs := (*MismatchError)(nil); errors.As(err, &differs) && differs.By != "" {
+		err = &ConflictError{Members: [2]string{me.Member, differs.By},
+			Routes: [2][]Route{differs.Told, differs.Cluster}}
+	}
+	if err != nil {
+		return s, err
+	}
+	want := me.Told.timeouts()
+	for _, x := range offers {
+		if x.Told.timeouts() != want {
+			want = timeouts{}
+		}
+	}
+	if s.Revision > 0 && (want == (timeouts{}) || want == s.timeouts() ||
+		len(offers)+1 < len(servers)) {
+		return s, nil
+	}
+	if want != (timeouts{}) {
+		s.setTimeouts(want)
+	}
+	s.Revision++
+	if s.Revision == 1 {
+		s.Since = time.Now().Round(time.Millisecond).UTC()
+	}
+	return s, nil
+}
+
+// reopen commits the current settings without closed paths. The caller holds the lock.
+func (c *Committer) reopen() error {
+	s := c.agreement.Current()
+	s.Closed = nil
+	s.Revision++
+	return c.Commit(&s)
+}
+
+// Commit writes s to the log. The caller holds the lock.
+func (c *Committer) Commit(s *Settings) error {
+	b, err := json.Marshal(s)
+	if err != nil {
+		return fmt.Errorf("encode the cluster's settings: %w", err)
+	}
+	return c.raft.SetSettings(b, HistoryRules(s.Routes))
+}

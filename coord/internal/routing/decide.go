@@ -1,0 +1,94 @@
+package routing
+
+import (
+	"slices"
+	"strings"
+)
+
+// offer is a member's view of the settings: the request and response of peerrpc.MethodSettings.
+// Fields may be added.
+type offer struct {
+	Member string `json:"member"`
+	// Cluster is the cluster that the member belongs to or is joining, if any.
+	Cluster string `json:"cluster,omitempty"`
+	// Joined is set if the member belongs to a cluster, and Old if it already did at its start.
+	Joined bool `json:"joined,omitempty"`
+	Old    bool `json:"old,omitempty"`
+	// Runs has the settings in use. They are committed if they have a revision.
+	Runs Settings `json:"runs"`
+	// Alone is AgreementConfig.Initial.
+	Alone Settings `json:"alone"`
+	// Told is AgreementConfig.Explicit.
+	Told Settings `json:"told"`
+}
+
+// decide returns the settings that the member described by me must use. In order of precedence,
+// they are:
+//
+//   - the committed settings with the highest revision;
+//   - those that the cluster's members use, if none are committed, as under release 0.1.0;
+//   - during a bootstrap, the explicit or else the default settings of the first member by name.
+//
+// It returns a *MismatchError if this member's routes expose different znodes, and a *ConflictError
+// if the members of a bootstrap disagree.
+func decide(me *offer, others []offer) (Settings, error) {
+	all := append(slices.Clone(others), *me)
+	slices.SortStableFunc(all, func(a, b offer) int { return strings.Compare(a.Member, b.Member) })
+	from := me
+	for i := range all {
+		if x := &all[i]; x.Runs.Revision > from.Runs.Revision {
+			from = x
+		}
+	}
+	if from.Runs.Revision == 0 && !me.Joined {
+		if i := slices.IndexFunc(all, func(x offer) bool { return x.Joined }); i >= 0 {
+			from = &all[i]
+		}
+	}
+	s := from.Runs.clone()
+	forming := s.Revision == 0 && !from.Joined
+	if forming {
+		s = all[0].Alone.clone()
+		if err := s.mergeExplicit(all); err != nil {
+			return s, err
+		}
+	}
+	by := from.Member
+	if from == me {
+		by = ""
+	}
+	if len(me.Told.Routes) > 0 && len(differences(me.Told.Routes, s.Routes, sameTree)) > 0 {
+		return s, &MismatchError{Told: me.Told.Routes, Cluster: s.Routes, By: by}
+	}
+	if s.Revision > 0 || !me.Joined {
+		return s, nil
+	}
+	for i := range others {
+		if x := &others[i]; x.Joined && len(differences(s.Routes, x.Runs.Routes, sameTree)) > 0 {
+			return s, &MismatchError{Told: s.Routes, Cluster: x.Runs.Routes, By: x.Member}
+		}
+	}
+	return s, nil
+}
+
+// mergeExplicit adopts the explicit settings of the members of a bootstrap.
+func (s *Settings) mergeExplicit(all []offer) error {
+	first := "" // the first member with explicit routes
+	for i := range all {
+		switch x := &all[i]; {
+		case len(x.Told.Routes) == 0:
+		case first == "":
+			first, s.Routes = x.Member, slices.Clone(x.Told.Routes)
+		default:
+			if ds := differences(s.Routes, x.Told.Routes, sameTree); len(ds) > 0 {
+				return &ConflictError{Members: [2]string{first, x.Member},
+					Routes: [2][]Route{s.Routes, x.Told.Routes}}
+			}
+		}
+	}
+	if i := slices.IndexFunc(all,
+		func(x offer) bool { return x.Told.timeouts() != timeouts{} }); i >= 0 {
+		s.setTimeouts(all[i].Told.timeouts())
+	}
+	return nil
+}

@@ -1,0 +1,48 @@
+package routing
+
+import (
+	"fmt"
+	"strings"
+)
+
+// MismatchError reports that a member's configured routes expose different znodes than those of its
+// cluster.
+type MismatchError struct {
+	Told, Cluster []Route // the configured routes and the cluster's
+	// By is the member that reported the cluster's routes. It is empty if they come from the local
+	// data directory or log.
+	By string
+}
+
+func (e *MismatchError) Error() string {
+	var what []string
+	for _, d := range differences(e.Told, e.Cluster, sameTree) {
+		what = append(what, fmt.Sprintf("%s is %s for this member and %s in its cluster",
+			d.prefix, d.a.Tier, d.b.Tier))
+	}
+	by := "as its data directory says"
+	if e.By != "" {
+		by = "as member " + e.By + " says"
+	}
+	return fmt.Sprintf("other routes than the cluster's: %s, %s: clients would find other znodes "+
+		"there. Start it with the cluster's "+
+		"routes, or with none, and it takes the cluster's; \"strata routes\" shows and changes "+
+		"them", strings.Join(what, ", "), by)
+}
+
+// ConflictError reports that two members cannot form a cluster, because their configured routes
+// expose different znodes.
+type ConflictError struct {
+	Members [2]string
+	Routes  [2][]Route
+}
+
+func (e *ConflictError) Error() string {
+	var what []string
+	for _, d := range differences(e.Routes[0], e.Routes[1], sameTree) {
+		what = append(what, fmt.Sprintf("%s is %s for member %s and %s for member %s", d.prefix,
+			d.a.Tier, e.Members[0], d.b.Tier, e.Members[1]))
+	}
+	return fmt.Sprintf("the members don't have the same routes: %s: start one of them with the "+
+		"routes of the other", strings.Join(what, ", "))
+}

@@ -1,0 +1,148 @@
+package routing
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/peernet"
+)
+
+// offer returns this member's view of the settings.
+func (a *Agreement) offer() offer {
+	return offer{
+		Member: a.self, Cluster: a.cluster.AnnouncedID(), Old: a.established,
+		Joined: a.established || a.cluster.HasState(),
+		Runs:   a.Current(), Alone: a.initial, Told: a.explicit,
+	}
+}
+
+// exchange sends this member's offer to addrs and returns theirs. It omits members that do not
+// respond, belong to another cluster, or run release 0.1.0, which has no offers.
+func (a *Agreement) exchange(ctx context.Context, addrs []string) (offers []offer) {
+	body, err := json.Marshal(a.offer())
+	if err != nil {
+		a.log.Error("could not tell others of the settings of this member", "err", err)
+		return nil
+	}
+	var mu sync.Mutex
+	var work sync.WaitGroup
+	for _, addr := range addrs {
+		work.Go(func() {
+			b, err := a.peers.Call(ctx, peerrpc.MethodSettings, addr, body)
+			var x offer
+			if err == nil {
+				x, err = decodeOffer(b)
+			}
+			legacy := ""
+			if remote := (*peernet.RemoteError)(nil); errors.As(err, &remote) &&
+				remote.Code == peernet.CodeUnknownMethod {
+				legacy = "it runs release 0.1.0, which can't say its routes: see that they are the " +
+					"same"
+			}
+			if (err == nil || legacy != "") && a.notices.Record(addr+" (routes)", legacy, false) &&
+				legacy != "" {
+				a.log.Info("a member's routes are not known", "address", addr, "why", legacy)
+			}
+			if err == nil && (x.Cluster == "" || a.cluster.AnnouncedID() == "" ||
+				x.Cluster == a.cluster.AnnouncedID()) {
+				mu.Lock()
+				offers = append(offers, x)
+				mu.Unlock()
+			}
+		})
+	}
+	work.Wait()
+	return offers
+}
+
+func decodeOffer(b []byte) (x offer, err error) {
+	if err = json.Unmarshal(b, &x); err == nil {
+		err = errors.Join(x.Runs.validate(), x.Alone.validate())
+	}
+	if err == nil && len(x.Told.Routes) > 0 {
+		x.Told.Routes, err = Complete(x.Told.Routes)
+	}
+	if err != nil {
+		return x, fmt.Errorf("malformed settings: %w", err)
+	}
+	return x, nil
+}
+
+// HandleOffer serves peerrpc.MethodSettings.
+func (a *Agreement) HandleOffer(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {
+	x, err := decodeOffer(body)
+	if err != nil {
+		return nil, err
+	}
+	me := a.offer()
+	if x.Member != me.Member && (x.Cluster == "" || me.Cluster == "" || x.Cluster == me.Cluster) {
+		a.observeOffer(x)
+		me = a.offer()
+	}
+	return json.Marshal(me)
+}
+
+// Offers are the settings that other members have reported.
+type Offers struct{ list []offer }
+
+// Collect queries the members at addrs for their settings.
+func (a *Agreement) Collect(ctx context.Context, addrs []string) Offers {
+	return Offers{a.exchange(ctx, addrs)}
+}
+
+// Start determines the settings that a starting member uses. It returns an error if its routes are
+// incompatible with the offers or with its own log, or name a missing tier.
+func (a *Agreement) Start(offers Offers) error {
+	err := a.reconcile(a.offer(), offers.list)
+	if conflict := (*ConflictError)(nil); errors.As(err, &conflict) {
+		err = nil // the member waits until the operator resolves the conflict
+	}
+	if err == nil {
+		err = context.Cause(a.valid)
+	}
+	if err == nil {
+		err = a.checkTiers(a.Current().Routes)
+	}
+	if err != nil {
+		return fmt.Errorf("coord: member %s: %w", a.self, a.publicError(err))
+	}
+	return nil
+}
+
+// observeOffer adopts the settings of a cluster's member while this member belongs to no cluster.
+// Once it does, it receives them through the log.
+func (a *Agreement) observeOffer(x offer) {
+	me := a.offer()
+	if me.Joined || !x.Joined {
+		return
+	}
+	var routes *MismatchError
+	err := a.reconcile(me, []offer{x})
+	if errors.As(err, &routes) || errors.Is(err, ErrNoTier) {
+		a.fail(fmt.Errorf("coord: member %s can't join the cluster: %w", a.self,
+			a.publicError(err)))
+	}
+}
+
+// Agree reconciles the local settings with those of the members at addrs before a bootstrap. It
+// returns a *ConflictError if they disagree.
+func (a *Agreement) Agree(ctx context.Context, addrs []string) error {
+	return a.reconcile(a.offer(), a.exchange(ctx, addrs))
+}
+
+// CheckCandidate returns a *MismatchError if the explicit routes of the member at addr expose
+// different znodes than the cluster's. The exchange also gives that member the cluster's settings.
+func (a *Agreement) CheckCandidate(ctx context.Context, addr string) error {
+	routes := a.Current().Routes
+	for _, x := range a.exchange(ctx, []string{addr}) {
+		if len(x.Told.Routes) > 0 && len(differences(x.Told.Routes, routes, sameTree)) > 0 {
+			return &MismatchError{Told: x.Told.Routes, Cluster: routes, By: a.self}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,76 @@
+package routing
+
+import (
+	"strings"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// moveWatches migrates the watches of paths that have moved to another tree. Each watcher is
+// notified that its znode was deleted, which makes it read again. A recursive watch above a moved
+// prefix receives a data change event instead.
+func (r *Table) moveWatches(was, now []Route) {
+	ds := differences(was, now, sameTree)
+	notified := make(map[movedWatch]struct{}) // a watch may be in several trees
+	for _, from := range r.trees {
+		var moved, above []movedWatch
+		from.Tier.EachWatch(func(w tiers.Watcher, path string) {
+			x := movedWatch{w, path, Lookup(now, path)}
+			switch old := Lookup(was, path); {
+			case old.tree() == from.Name && x.to.tree() != from.Name:
+				moved = append(moved, x)
+			default:
+				above = append(above, x)
+			}
+		})
+		for _, x := range above {
+			if _, again := notified[x]; !r.extendWatch(x, from, ds) || again {
+				continue
+			}
+			notified[x] = struct{}{}
+			x.watcher.Notify(tiers.Event{
+				Type: tiers.NodeDataChanged, Path: x.path,
+				Zxid: r.zxid(), ACL: tiers.OpenACL,
+			})
+		}
+		for _, x := range moved {
+			to := r.treeOf(x.to).Tier
+			for _, scope := range []tiers.Scope{tiers.ScopePersistent, tiers.ScopeRecursive} {
+				if from.Tier.HasWatch(x.watcher, x.path, scope) {
+					_ = to.AddWatch(x.path, scope, x.watcher) // the watcher reads again anyway
+				}
+			}
+			from.Tier.Unwatch(x.watcher, x.path, tiers.ScopeAny)
+			x.watcher.Notify(tiers.Event{
+				Type: tiers.NodeDeleted, Path: x.path, Zxid: r.zxid(),
+				ACL: tiers.OpenACL,
+			})
+		}
+	}
+}
+
+// movedWatch is a watch that a change of routes may affect.
+type movedWatch struct {
+	watcher tiers.Watcher
+	path    string
+	to      Route // covers path after the change
+}
+
+// extendWatch adds a recursive watch to the trees that now have a prefix below it. It reports
+// whether any path below the watch has moved.
+func (r *Table) extendWatch(x movedWatch, from *Tree, ds []difference) (changed bool) {
+	if !from.Tier.HasWatch(x.watcher, x.path, tiers.ScopeRecursive) {
+		return false
+	}
+	below := strings.TrimSuffix(x.path, "/") + "/"
+	for _, d := range ds {
+		if !strings.HasPrefix(d.prefix, below) {
+			continue
+		}
+		changed = true
+		if to := r.treeOf(d.b); to != from {
+			_ = to.Tier.AddWatch(x.path, tiers.ScopeRecursive, x.watcher) // idempotent
+		}
+	}
+	return changed
+}

@@ -1,0 +1,152 @@
+package routing
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+// closeTimeout limits how long paths stay closed while the members confirm the closure.
+const closeTimeout = 10 * time.Second
+
+// Rerouter changes the cluster's routes on the leader, and serves the leader's surveys on the other
+// members.
+type Rerouter struct {
+	self      string
+	log       *slog.Logger
+	raft      *strong.Tier
+	table     *Table
+	resolve   func(name string) (addr string, ok bool)
+	peers     Caller
+	agreement *Agreement
+	committer *Committer
+	lock      ChangeLock
+}
+
+// NewRerouter returns a Rerouter that commits its changes through committer.
+func NewRerouter(c LeaderConfig, committer *Committer) *Rerouter {
+	return &Rerouter{
+		self: c.Agreement.self, log: c.Logger, raft: c.Raft, table: c.Table, resolve: c.Resolve,
+		peers: c.Agreement.peers, agreement: c.Agreement, committer: committer, lock: c.Lock,
+	}
+}
+
+// Change executes a ChangeRequest on the leader. It holds the ChangeLock, so no member is added in
+// the meantime.
+func (r *Rerouter) Change(ctx context.Context, call *ChangeRequest) *peerrpc.Reply {
+	var c Change
+	if err := json.Unmarshal(call.Change, &c); err != nil {
+		return peerrpc.Reject(fmt.Errorf("%w: %w", tiers.ErrBadArguments, err))
+	}
+	if !r.raft.Leads() {
+		return &peerrpc.Reply{Again: true}
+	}
+	release, err := r.lock.Acquire(ctx)
+	if err != nil {
+		return peerrpc.Reject(err)
+	}
+	defer release()
+	unlock, err := r.committer.Lock(ctx)
+	if err != nil {
+		return peerrpc.Reject(err)
+	}
+	defer unlock()
+	t, err := r.reroute(ctx, &c)
+	if err != nil {
+		return peerrpc.Reject(err)
+	}
+	b, err := json.Marshal(t)
+	if err != nil {
+		return peerrpc.Reject(err)
+	}
+	return &peerrpc.Reply{Data: b}
+}
+
+// reroute applies a change. Paths that move to another tree take two commits: the first closes
+// them, and the second, after every member has confirmed the closure, opens them in the new tree.
+// No client can therefore see both trees. The caller holds the committer's lock.
+func (r *Rerouter) reroute(ctx context.Context, c *Change) (*ChangeResult, error) {
+	was := r.agreement.Current()
+	switch {
+	case was.Revision == 0:
+		return nil, fmt.Errorf("%w: the cluster has not decided its routes yet: raise its level "+
+			"first, with \"strata upgrade\"", tiers.ErrBadArguments)
+	case len(was.Closed) > 0:
+		return nil, fmt.Errorf("%w: an earlier change is being taken back: ask again in a "+
+			"moment", tiers.ErrReconfigInProgress)
+	}
+	now := was.clone()
+	var err error
+	if now.Routes, err = c.apply(was.Routes); err != nil {
+		return nil, err
+	}
+	if err := r.agreement.checkTiers(now.Routes); err != nil {
+		return nil, fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
+	}
+	now.Since = time.Now().Round(time.Millisecond).UTC()
+	call := &surveyRequest{From: was.Routes, To: now.Routes}
+	ds := differences(was.Routes, now.Routes, sameTree)
+	var effects []Effect
+	if len(ds) > 0 {
+		if effects, err = r.survey(ctx, call); err != nil {
+			return nil, err
+		}
+	}
+	if c.Dry {
+		return &ChangeResult{now, effects}, nil
+	}
+	if err := r.table.checkEffects(effects, c.Hide); err != nil {
+		return nil, err
+	}
+	term := r.raft.Status().Term
+	if len(ds) > 0 {
+		closed := was.clone()
+		closed.Revision++
+		for _, d := range ds {
+			closed.Closed = append(closed.Closed, d.prefix)
+		}
+		if err := r.committer.Commit(&closed); err != nil {
+			return nil, err
+		}
+		call.Closed, now.Revision = closed.Revision, closed.Revision
+		effects, err = r.surveyClosed(ctx, call)
+		if err == nil {
+			err = r.table.checkEffects(effects, c.Hide)
+		}
+		if err != nil {
+			return nil, errors.Join(err, r.committer.reopen())
+		}
+	}
+	if r.raft.Status().Term != term {
+		return nil, errors.New("the leader has changed meanwhile: look at the routes, and ask " +
+			"again")
+	}
+	now.Revision++
+	if err := r.committer.Commit(&now); err != nil {
+		return nil, err
+	}
+	r.log.Info("changed the routes of the cluster", "routes", now.Routes)
+	return &ChangeResult{now, effects}, nil
+}
+
+// surveyClosed repeats the survey until all members have closed the paths, leadership is lost, or
+// closeTimeout expires.
+func (r *Rerouter) surveyClosed(ctx context.Context, call *surveyRequest) ([]Effect, error) {
+	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
+	defer cancel()
+	for {
+		effects, err := r.survey(ctx, call)
+		if err == nil || ctx.Err() != nil || !r.raft.Leads() {
+			return effects, err
+		}
+		_ = retry.Sleep(ctx, 50*time.Millisecond) // the next survey reports a canceled ctx
+	}
+}

@@ -1,0 +1,238 @@
+// Package routing maps path prefixes to tiers, and keeps that mapping and the other cluster-wide
+// settings identical on all members.
+//
+// [Agreement] determines the [Settings] that the local member uses, and applies them to its
+// [Table]. On the leader, [Committer] writes them to the Raft log and [Rerouter] changes the
+// routes. The caller owns the goroutines.
+//
+// Package coord declares the public forms of Route, Settings, Change, Effect and the two error
+// types, and converts at its boundary.
+package routing
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// The built-in tiers.
+const (
+	TierStrong   = "strong"
+	TierReadonly = "readonly"
+	TierEventual = "eventual"
+)
+
+const (
+	// MaxHistory is the greatest Route.History.
+	MaxHistory = 10_000
+	// MinStaleness is the smallest Route.MaxStaleness that a healthy cluster always meets.
+	MinStaleness = 500 * time.Millisecond
+
+	maxTierName = 40
+
+	// The history of the default configuration routes.
+	defaultHistory    = 100
+	defaultHistoryAge = 90 * day
+	day               = 24 * time.Hour
+)
+
+// ErrNoTier indicates that a route names a tier that the application has not provided.
+var ErrNoTier = errors.New("this program lacks a tier of the cluster's routes")
+
+// Route has the fields of coord.Route, which documents them. The field names are part of the wire
+// format of Change and surveyRequest.
+type Route struct {
+	Prefix       string
+	Tier         string
+	MaxStaleness time.Duration
+	History      int
+	HistoryAge   time.Duration
+}
+
+// String formats the route in the syntax of the --route flag.
+func (r Route) String() string {
+	text := r.Prefix + "=" + r.Tier
+	if r.MaxStaleness > 0 {
+		text += fmt.Sprintf(",max-staleness=%v", r.MaxStaleness)
+	}
+	if r.History > 0 {
+		text += fmt.Sprintf(",history=%d", r.History)
+	}
+	switch {
+	case r.HistoryAge > 0 && r.HistoryAge%day == 0:
+		text += fmt.Sprintf(",history-age=%dd", r.HistoryAge/day)
+	case r.HistoryAge > 0:
+		text += fmt.Sprintf(",history-age=%v", r.HistoryAge)
+	}
+	return text
+}
+
+// Defaults returns the routes of a cluster for which none are configured.
+func Defaults() []Route {
+	return []Route{
+		{Prefix: "/", Tier: TierStrong},
+		{Prefix: "/locks", Tier: TierStrong},
+		{Prefix: "/services", Tier: TierEventual},
+		configRoute("/config"),
+		configRoute("/configs"),
+	}
+}
+
+func configRoute(prefix string) Route {
+	return Route{Prefix: prefix, Tier: TierReadonly,
+		History: defaultHistory, HistoryAge: defaultHistoryAge}
+}
+
+// Complete validates routes and returns a sorted copy that has a route for "/". If routes is empty,
+// it returns Defaults.
+func Complete(routes []Route) ([]Route, error) {
+	if len(routes) == 0 {
+		routes = Defaults()
+	}
+	routes = slices.Clone(routes)
+	if !slices.ContainsFunc(routes, func(r Route) bool { return r.Prefix == "/" }) {
+		routes = append(routes, Route{Prefix: "/", Tier: TierStrong})
+	}
+	slices.SortFunc(routes, byPrefix)
+	for i, r := range routes {
+		if err := tiers.CheckPrefix(r.Prefix); err != nil {
+			return nil, fmt.Errorf("coord: route %q: %w", r.Prefix, err)
+		}
+		if i > 0 && routes[i-1].Prefix == r.Prefix {
+			return nil, fmt.Errorf("coord: route %s is given twice: keep one", r.Prefix)
+		}
+		if err := CheckTierName(r.Tier); err != nil {
+			return nil, fmt.Errorf("coord: route %s: %w", r.Prefix, err)
+		}
+		if r.MaxStaleness < 0 || r.MaxStaleness > 0 && r.Tier != TierReadonly {
+			return nil, fmt.Errorf("coord: route %s: MaxStaleness %v: only a %s route has one, "+
+				"and it is positive",
+				r.Prefix, r.MaxStaleness, TierReadonly)
+		}
+		if err := r.checkHistory(); err != nil {
+			return nil, err
+		}
+	}
+	return routes, nil
+}
+
+// CheckBounds validates the limits of newly configured routes.
+func CheckBounds(routes []Route) error {
+	for _, r := range routes {
+		if r.History > MaxHistory {
+			return fmt.Errorf("coord: route %s: a history of %d versions: want at most %d",
+				r.Prefix, r.History, MaxHistory)
+		}
+	}
+	return nil
+}
+
+// warnSmallStaleness logs each route whose bound is below MinStaleness.
+func warnSmallStaleness(log *slog.Logger, routes []Route) {
+	for _, r := range routes {
+		if r.MaxStaleness > 0 && r.MaxStaleness < MinStaleness {
+			log.Warn("max-staleness is below the recommended minimum: reads may fail on a "+
+				"healthy cluster", "route", r.Prefix, "max_staleness", r.MaxStaleness,
+				"recommended", MinStaleness)
+		}
+	}
+}
+
+// CheckTierName returns an error if name is not a valid tier name.
+func CheckTierName(name string) error {
+	other := func(r rune) bool {
+		return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') &&
+			!strings.ContainsRune("-_.", r)
+	}
+	if name == "" || len(name) > maxTierName || strings.ContainsFunc(name, other) {
+		return fmt.Errorf("no tier can be called %q: want up to %d letters, digits, dashes, dots "+
+			"and underscores", name, maxTierName)
+	}
+	return nil
+}
+
+// IsBuiltIn reports whether every member has the named tier.
+func IsBuiltIn(tier string) bool {
+	return tier == TierStrong || tier == TierReadonly || tier == TierEventual
+}
+
+// noTier returns ErrNoTier for r, with the remedy.
+func noTier(r Route) error {
+	return fmt.Errorf("%w: %s leads to the tier %q: give it to this member by Config.Tiers, as "+
+		"the others have it, or give the prefix another tier, with \"strata routes\"",
+		ErrNoTier, r.Prefix, r.Tier)
+}
+
+// byPrefix orders routes by prefix.
+func byPrefix(a, b Route) int { return strings.Compare(a.Prefix, b.Prefix) }
+
+// Lookup returns the route with the longest prefix that covers path. routes must be complete.
+func Lookup(routes []Route, path string) (best Route) {
+	for _, r := range routes {
+		if len(r.Prefix) > len(best.Prefix) && isAtOrBelow(path, r.Prefix) {
+			best = r
+		}
+	}
+	return best
+}
+
+func isAtOrBelow(path, prefix string) bool {
+	return prefix == "/" || path == prefix || strings.HasPrefix(path, prefix+"/")
+}
+
+// difference is a prefix that two route sets treat differently.
+type difference struct {
+	prefix string
+	a, b   Route // the route that covers prefix in each set
+}
+
+// differences returns, in order, the prefixes at which the routes of a and b are not alike. Each
+// covers the paths at and below it that have no longer prefix in either set.
+func differences(a, b []Route, alike func(x, y Route) bool) (ds []difference) {
+	var prefixes []string
+	for _, r := range slices.Concat(a, b) {
+		prefixes = append(prefixes, r.Prefix)
+	}
+	slices.Sort(prefixes)
+	for _, p := range slices.Compact(prefixes) {
+		if d := (difference{p, Lookup(a, p), Lookup(b, p)}); !alike(d.a, d.b) {
+			ds = append(ds, d)
+		}
+	}
+	return ds
+}
+
+// tree returns the name of the tier that stores the route's znodes.
+func (r Route) tree() string {
+	if r.Tier == TierReadonly {
+		return TierStrong
+	}
+	return r.Tier
+}
+
+// sameTree reports whether two routes expose the same znodes, as strong and readonly routes do.
+func sameTree(a, b Route) bool { return a.tree() == b.tree() }
+
+// SameTrees reports whether every path exposes the same znodes under both sets of complete routes.
+func SameTrees(a, b []Route) bool { return len(differences(a, b, sameTree)) == 0 }
+
+// sameReads reports whether two routes differ at most in their prefix.
+func sameReads(a, b Route) bool {
+	b.Prefix = a.Prefix
+	return a == b
+}
+
+// EventualMounts returns the prefixes that are routed to the eventual tier.
+func EventualMounts(routes []Route) (mounts []string) {
+	for _, r := range routes {
+		if r.Tier == TierEventual {
+			mounts = append(mounts, r.Prefix)
+		}
+	}
+	return mounts
+}

@@ -1,0 +1,161 @@
+package routing
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Settings has the fields of coord.ClusterSettings, which documents them.
+type Settings struct {
+	Routes                                     []Route
+	Tick, MinSessionTimeout, MaxSessionTimeout time.Duration
+	Revision                                   uint64
+	Since                                      time.Time
+	Closed                                     []string
+}
+
+// timeouts are the session settings. The zero value means that they are not configured.
+type timeouts struct{ tick, min, max time.Duration }
+
+func (s *Settings) timeouts() timeouts {
+	return timeouts{s.Tick, s.MinSessionTimeout, s.MaxSessionTimeout}
+}
+
+func (s *Settings) setTimeouts(t timeouts) {
+	s.Tick, s.MinSessionTimeout, s.MaxSessionTimeout = t.tick, t.min, t.max
+}
+
+func (t timeouts) String() string {
+	return fmt.Sprintf("a tick of %v, sessions of %v to %v", t.tick, t.min, t.max)
+}
+
+// hasOwnRoute reports whether tiers.OwnPath has an implicit readonly route. That requires committed
+// settings, which exist from feature level 1: release 0.1.0 does not know the route.
+func (s *Settings) hasOwnRoute() bool {
+	return s.Revision > 0 && !slices.ContainsFunc(s.Routes, func(r Route) bool {
+		return r.Prefix == tiers.OwnPath
+	})
+}
+
+// Prefixes returns "/" and every other prefix that may have its own contract.
+func (s *Settings) Prefixes() []string {
+	all := []string{"/"}
+	for _, r := range s.Routes {
+		if r.Prefix != "/" {
+			all = append(all, r.Prefix)
+		}
+	}
+	if s.hasOwnRoute() {
+		all = append(all, tiers.OwnPath)
+	}
+	return all
+}
+
+// settingsJSON is the encoding of Settings in the log, in the data directory and between members.
+// Fields may be added, because readers ignore unknown ones.
+type settingsJSON struct {
+	Revision uint64      `json:"revision,omitempty"`
+	Since    time.Time   `json:"since,omitzero"`
+	Closed   []string    `json:"closed,omitempty"`
+	Routes   []routeJSON `json:"routes,omitempty"`
+	Tick     duration    `json:"tick,omitempty"`
+	Min      duration    `json:"min_session_timeout,omitempty"`
+	Max      duration    `json:"max_session_timeout,omitempty"`
+}
+
+type routeJSON struct {
+	Prefix       string   `json:"prefix"`
+	Tier         string   `json:"tier"`
+	MaxStaleness duration `json:"max_staleness,omitempty"`
+	History      int      `json:"history,omitempty"`
+	HistoryAge   duration `json:"history_age,omitempty"`
+}
+
+// duration is encoded as text, such as "2s".
+type duration time.Duration
+
+func (s duration) MarshalText() ([]byte, error) { return []byte(time.Duration(s).String()), nil }
+
+func (s *duration) UnmarshalText(b []byte) error {
+	d, err := time.ParseDuration(string(b))
+	*s = duration(d)
+	return err
+}
+
+func (s *Settings) toJSON() settingsJSON {
+	t := settingsJSON{
+		Revision: s.Revision, Since: s.Since, Closed: s.Closed, Tick: duration(s.Tick),
+		Min: duration(s.MinSessionTimeout), Max: duration(s.MaxSessionTimeout),
+	}
+	for _, r := range s.Routes {
+		t.Routes = append(t.Routes, routeJSON{
+			r.Prefix, r.Tier, duration(r.MaxStaleness), r.History, duration(r.HistoryAge),
+		})
+	}
+	return t
+}
+
+func (t *settingsJSON) settings() Settings {
+	s := Settings{
+		Revision: t.Revision, Since: t.Since, Closed: t.Closed,
+		Tick: time.Duration(t.Tick), MinSessionTimeout: time.Duration(t.Min),
+		MaxSessionTimeout: time.Duration(t.Max),
+	}
+	for _, r := range t.Routes {
+		s.Routes = append(s.Routes, Route{
+			Prefix: r.Prefix, Tier: r.Tier, MaxStaleness: time.Duration(r.MaxStaleness),
+			History: r.History, HistoryAge: time.Duration(r.HistoryAge),
+		})
+	}
+	return s
+}
+
+// MarshalJSON encodes s as settingsJSON.
+func (s Settings) MarshalJSON() ([]byte, error) { return json.Marshal(s.toJSON()) }
+
+// UnmarshalJSON decodes settingsJSON. Missing fields become zero.
+func (s *Settings) UnmarshalJSON(b []byte) error {
+	var t settingsJSON
+	err := json.Unmarshal(b, &t)
+	*s = t.settings()
+	return err
+}
+
+// decodeSettings decodes and validates complete settings.
+func decodeSettings(b []byte) (s Settings, err error) {
+	if err = json.Unmarshal(b, &s); err == nil {
+		err = s.validate()
+	}
+	if err != nil {
+		return Settings{}, fmt.Errorf("coord: the cluster's settings are not understood: "+
+			"%w", err)
+	}
+	return s, nil
+}
+
+// validate checks settings that were received or read from disk, and sorts their routes.
+func (s *Settings) validate() error {
+	if s.Tick <= 0 || s.MinSessionTimeout <= 0 || s.MaxSessionTimeout < s.MinSessionTimeout {
+		return errors.New("the timeouts of sessions make no sense")
+	}
+	routes, err := Complete(s.Routes)
+	switch {
+	case err != nil:
+		return err
+	case len(routes) != len(s.Routes):
+		return errors.New("routes are missing")
+	}
+	s.Routes = routes
+	return nil
+}
+
+func (s *Settings) clone() Settings {
+	c := *s
+	c.Routes, c.Closed = slices.Clone(s.Routes), slices.Clone(s.Closed)
+	return c
+}

@@ -1,0 +1,268 @@
+package routing
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/sessions"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/eventual"
+	"github.com/strata-coord/strata/tiers/readonly"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+// customTierTimeout limits Tree.Read for tiers that may block.
+const customTierTimeout = 5 * time.Second
+
+// Tier is a tier that can enumerate its watches.
+type Tier interface {
+	tiers.Tier
+	// EachWatch and EachDataWatch call f while they hold the lock of the watches.
+	EachWatch(f func(w tiers.Watcher, path string))
+	EachDataWatch(f func(w tiers.Watcher, path string))
+}
+
+// CustomTier is a tier that the application provides.
+type CustomTier interface {
+	Tier
+	WatchesOf(w tiers.Watcher) int
+}
+
+// Sessions is the part of the member's session table that depends on routing.
+type Sessions interface {
+	Each(f func(id tiers.SessionID, timeout time.Duration, heard time.Time))
+	SetTimeouts(shortest, longest time.Duration)
+}
+
+// Tree is a store of znodes that routes can lead to.
+type Tree struct {
+	Name string // of the tier that stores it
+	Tier Tier
+	// Read serves a query, from local state if the tier can.
+	Read func(tiers.Query) (tiers.View, error)
+	// Owners returns the sessions that may own ephemeral znodes in the tree.
+	Owners func() []tiers.SessionID
+	// WatchesOf counts the watches of one watcher.
+	WatchesOf func(tiers.Watcher) int
+}
+
+// TableConfig configures a Table.
+type TableConfig struct {
+	Strong   *strong.Tier
+	Eventual *eventual.Tier
+	Custom   map[string]CustomTier // by the names that routes use
+	// Zxid returns the position of the local replicated tree.
+	Zxid func() tiers.Zxid
+}
+
+// Table routes each prefix to its tier. Apply and RejectAll are the callbacks of
+// Agreement.Activate, whose mutex serializes them.
+type Table struct {
+	// Router dispatches requests by the current routes. It is constant.
+	Router *tiers.Router
+
+	strong   *strong.Tier
+	eventual *eventual.Tier
+	zxid     func() tiers.Zxid
+	trees    []*Tree // constant
+	sessions Sessions
+	// readonly has one tier per staleness bound, so that a route keeps its tier across changes.
+	readonly map[time.Duration]*readonly.Tier
+	changed  broadcast
+}
+
+// NewTable returns a table with the routes of s. It returns ErrNoTier if a tier is missing. Call
+// SetSessions before Apply.
+func NewTable(c TableConfig, s *Settings) (*Table, error) {
+	r := &Table{
+		strong: c.Strong, eventual: c.Eventual, zxid: c.Zxid,
+		readonly: make(map[time.Duration]*readonly.Tier),
+	}
+	r.addTrees(c.Custom)
+	root, routes, err := r.buildRoutes(s)
+	if err == nil {
+		r.Router, err = tiers.NewRouter(root, routes...)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("coord: %w", err)
+	}
+	return r, nil
+}
+
+// SetSessions supplies the session table, which is built on top of the Router.
+func (r *Table) SetSessions(s Sessions) { r.sessions = s }
+
+// Trees returns the strong tree, the eventual tree, and then the custom trees by name. The caller
+// must not modify them.
+func (r *Table) Trees() []*Tree { return r.trees }
+
+// Changed returns a channel that is closed at the next change of the routes.
+func (r *Table) Changed() <-chan struct{} { return r.changed.wait() }
+
+func (r *Table) addTrees(custom map[string]CustomTier) {
+	read := func(t tiers.Tier) func(tiers.Query) (tiers.View, error) {
+		return func(q tiers.Query) (tiers.View, error) {
+			ctx, cancel := context.WithTimeout(context.Background(), customTierTimeout)
+			defer cancel()
+			return t.Read(ctx, q)
+		}
+	}
+	r.trees = []*Tree{
+		{TierStrong, r.strong, r.strong.ReadLocal, r.strongOwners,
+			func(w tiers.Watcher) int { return strong.WatchesOf(r.strong, w) }},
+		{TierEventual, r.eventual, read(r.eventual), r.eventual.Owners, r.eventual.WatchesOf},
+	}
+	for _, name := range slices.Sorted(maps.Keys(custom)) {
+		t := custom[name]
+		r.trees = append(r.trees, &Tree{name, t, read(t), r.hostedSessions, t.WatchesOf})
+	}
+}
+
+// treeOf returns the tree of a route, or nil if this member lacks it.
+func (r *Table) treeOf(of Route) *Tree {
+	for _, t := range r.trees {
+		if t.Name == of.tree() {
+			return t
+		}
+	}
+	return nil
+}
+
+func (r *Table) strongOwners() (ids []tiers.SessionID) {
+	r.strong.EachSession(func(s strong.Session, _ time.Time) {
+		if s.Ephemerals > 0 {
+			ids = append(ids, s.ID)
+		}
+	})
+	return ids
+}
+
+// hostedSessions returns the sessions that this member hosts.
+func (r *Table) hostedSessions() (ids []tiers.SessionID) {
+	r.sessions.Each(func(id tiers.SessionID, _ time.Duration, _ time.Time) {
+		ids = append(ids, id)
+	})
+	return ids
+}
+
+// SessionTrees returns the trees, other than the replicated one, in which sessions can own
+// ephemeral znodes.
+func (r *Table) SessionTrees() (ts []sessions.Tree) {
+	for _, t := range r.trees {
+		if t.Tier != r.strong && t.Tier.Contract("/").Ephemeral {
+			ts = append(ts, sessions.Tree{
+				Name: t.Name, Tier: t.Tier, Required: t.Tier == r.eventual,
+			})
+		}
+	}
+	return ts
+}
+
+// Apply switches the routes and the session timeouts from was to now.
+func (r *Table) Apply(was, now *Settings) error {
+	root, routes, err := r.buildRoutes(now)
+	if err == nil {
+		err = r.eventual.SetMounts(EventualMounts(now.Routes))
+	}
+	if err == nil {
+		err = r.Router.Reroute(root, routes...)
+	}
+	if err != nil {
+		return fmt.Errorf("coord: change the routes: %w", err)
+	}
+	r.sessions.SetTimeouts(now.MinSessionTimeout, now.MaxSessionTimeout)
+	if !SameTrees(was.Routes, now.Routes) {
+		r.moveWatches(was.Routes, now.Routes)
+	}
+	if len(differences(was.Routes, now.Routes, sameReads)) > 0 ||
+		was.hasOwnRoute() != now.hasOwnRoute() {
+		r.changed.signal()
+	}
+	return nil
+}
+
+// RejectAll makes every request fail with why.
+func (r *Table) RejectAll(why error) {
+	// Reroute cannot fail without routes.
+	_ = r.Router.Reroute(&unavailableTier{why})
+}
+
+// buildRoutes resolves the routes of s to tiers. It returns ErrNoTier if one is missing.
+func (r *Table) buildRoutes(s *Settings) (root tiers.Tier, routes []tiers.Route, err error) {
+	closed := &unavailableTier{errRouteChanging}
+	for _, x := range s.Routes {
+		t, err := r.tierOf(x)
+		if err != nil {
+			return nil, nil, err
+		}
+		if slices.Contains(s.Closed, x.Prefix) {
+			t = closed
+		}
+		if x.Prefix == "/" {
+			root = t
+		} else {
+			routes = append(routes, tiers.Route{Prefix: x.Prefix, Tier: t})
+		}
+	}
+	if s.hasOwnRoute() {
+		own, err := r.tierOf(Route{Prefix: tiers.OwnPath, Tier: TierReadonly})
+		if err != nil {
+			return nil, nil, err
+		}
+		routes = append(routes, tiers.Route{Prefix: tiers.OwnPath, Tier: own})
+	}
+	for _, p := range s.Closed { // prefixes that only the pending routes have
+		if !slices.ContainsFunc(s.Routes, func(r Route) bool { return r.Prefix == p }) {
+			routes = append(routes, tiers.Route{Prefix: p, Tier: closed})
+		}
+	}
+	return root, routes, nil
+}
+
+// errRouteChanging is the error for a path that is closed while it moves to another tree.
+var errRouteChanging = fmt.Errorf("%w: the route of this path is being changed: try again",
+	tiers.ErrUnavailable)
+
+func (r *Table) tierOf(x Route) (tiers.Tier, error) {
+	t := r.treeOf(x)
+	if t == nil {
+		return nil, noTier(x)
+	}
+	if x.Tier != TierReadonly {
+		return t.Tier, nil
+	}
+	c := r.readonly[x.MaxStaleness]
+	if c == nil {
+		c = readonly.New(r.strong, r.strong, readonly.Options{MaxStaleness: x.MaxStaleness})
+		r.readonly[x.MaxStaleness] = c
+	}
+	return c, nil
+}
+
+// broadcast wakes all goroutines that wait for the next occurrence of an event.
+type broadcast struct {
+	mu   sync.Mutex
+	next chan struct{} // guarded by mu; nil if there are no waiters
+}
+
+func (b *broadcast) wait() <-chan struct{} {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.next == nil {
+		b.next = make(chan struct{})
+	}
+	return b.next
+}
+
+func (b *broadcast) signal() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.next != nil {
+		close(b.next)
+		b.next = nil
+	}
+}
