@@ -155,7 +155,7 @@ var (
 		{folder: "admin", own: []string{"admin"}, foreign: []string{"github.com/prometheus"}},
 		{
 			folder: "agent", own: []string{"session", "tiers!", "tiers/mirror", "tiers/remote",
-				"internal/peernet", "internal/certs", "traffic!", "traffic/tally"},
+				"internal/agentconn", "internal/peernet", "internal/certs", "traffic!", "traffic/tally"},
 			foreign: []string{},
 		},
 		{folder: "session", own: []string{"tiers!", "internal/lease", "internal/sleepclock"}, foreign: []string{}},
@@ -163,6 +163,11 @@ var (
 		{folder: "internal/httpjson", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/notify", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/retry", own: []string{}, foreign: []string{}},
+		{
+			folder:  "internal/agentconn",
+			own:     []string{"tiers!", "tiers/mirror", "tiers/remote", "internal/peernet", "traffic/tally"},
+			foreign: []string{},
+		},
 		{folder: "internal/requestid", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal", own: []string{"internal"}},
 		{

@@ -42,12 +42,11 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/strata-coord/strata/internal/agentconn"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/mirror"
-	"github.com/strata-coord/strata/tiers/mirror/disk"
 	"github.com/strata-coord/strata/tiers/remote"
 	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/tally"
@@ -109,14 +108,13 @@ var ErrNotServing = remote.ErrNotServing
 
 // Agent is a program's connection to a cluster. Its methods may be called concurrently.
 type Agent struct {
-	cfg    Config
-	certs  *certs.Source // nil without TLS
-	client *remote.Client
-	tier   *mirror.Tier // in front of client
-	meter  *tally.Meter
-	front  tiers.Tier // tier behind meter, for the program
-	own    *session.Keeper
-	relay  *relay // nil: it serves nobody
+	cfg   Config
+	certs *certs.Source // nil without TLS
+	conn  *agentconn.Conn
+	meter *tally.Meter
+	front tiers.Tier // conn.Tier wrapped by meter, for the application
+	own   *session.Keeper
+	relay *relay // nil without Config.Listen
 }
 
 // Open connects to a cluster. It returns when a member serves the agent; or if none can be reached,
@@ -160,46 +158,34 @@ func Open(ctx context.Context, cfg Config) (*Agent, error) {
 	if err := cfg.checkListen(own); err != nil {
 		return nil, err
 	}
-	waiting, shut := context.WithCancel(ctx)
-	defer shut()
-	d := &door{
+	waiting, abort := context.WithCancel(ctx)
+	defer abort()
+	d := &memberDialer{
 		network: cfg.Network, own: own, log: cfg.Logger, members: make(map[string]struct{}),
-		refusals: make(map[string]error), shut: shut,
+		refusals: make(map[string]error), onAllRefused: abort,
 	}
 	for _, addr := range cfg.Members {
 		d.members[addr] = struct{}{}
 	}
-	kept, err := cfg.openDir(d.who)
-	if err != nil {
-		return nil, err
-	}
-	contracts := kept.Contracts()
-	client, err := remote.Open(remote.Config{
-		Members: cfg.Members, Timeout: cfg.Patience, Contracts: contracts, Logger: cfg.Logger,
-		Dial: d.dial, DialRelay: d.dialRelay(&cfg.TLS), CutOff: peernet.ErrNoWayUp, Pins: kept,
+	conn, err := agentconn.Open(agentconn.Config{
+		Members: cfg.Members, Dial: d.dial, DialRelay: d.dialRelay(&cfg.TLS), Timeout: cfg.Patience,
+		Mirror: cfg.Mirror, MirrorBytes: cfg.MirrorBytes, OwnIdentity: own != nil,
+		Relay: cfg.Listen != "", Dir: cfg.Dir, Identity: d.identity, Logger: cfg.Logger,
 	})
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("agent: %w", err), kept.Close())
+		return nil, fmt.Errorf("agent: %w", err)
 	}
-	a := &Agent{cfg: cfg, client: client, tier: mirror.Over(client, mirror.Options{
-		Keep: cfg.Mirror, Room: cfg.MirrorBytes, Own: own != nil, Disk: kept, Logger: cfg.Logger,
-		Serves: cfg.Listen != "",
-	})}
-	a.certs = own
+	a := &Agent{cfg: cfg, certs: own, conn: conn}
 	a.meter = tally.New(tally.Config{Tag: cfg.Tag, Sink: cfg.Traffic, Sums: true,
 		Tracer: cfg.Tracer, Kind: traffic.Asks})
-	a.front = a.meter.Over(a.tier)
+	a.front = a.meter.Over(a.conn.Tier)
 	a.own = session.NewKeeper("agent", a.front, a.Sessions(), cfg.Logger)
 	if cfg.Listen != "" {
-		if err := a.serve(own, kept); err != nil {
+		if err := a.serve(); err != nil {
 			return nil, errors.Join(err, a.disconnect())
 		}
 	}
-	if len(contracts) > 0 {
-		err = a.look(waiting)
-	} else {
-		err = client.Served(waiting)
-	}
+	err = conn.Await(waiting)
 	if refused := d.refused(); err != nil && refused != nil {
 		err = refused
 	}
@@ -209,42 +195,11 @@ func Open(ctx context.Context, cfg Config) (*Agent, error) {
 	return a, nil
 }
 
-// openDir opens Dir; nil: there is none.
-func (cfg *Config) openDir(who func() string) (*disk.Disk, error) {
-	if cfg.Dir == "" {
-		return nil, nil
-	}
-	kept, err := disk.Open(disk.Config{
-		Dir: cfg.Dir, Who: who, Members: cfg.Members, Logger: cfg.Logger,
-	})
-	if err != nil {
-		return nil, fmt.Errorf("agent: Config.Dir: %w", err)
-	}
-	return kept, nil
-}
-
-// firstLook is how long Open looks for a member if Config.Dir can do without.
-const firstLook = time.Second
-
-// look returns when a member serves the agent, or Config.Dir does, as none can be reached. Errors:
-// that ctx was canceled, which is also when all members refuse the agent.
-func (a *Agent) look(ctx context.Context) error {
-	first, cancel := context.WithTimeout(ctx, firstLook)
-	defer cancel()
-	err := a.client.Try(first)
-	if err == nil || errors.Is(ctx.Err(), context.Canceled) {
-		return err
-	}
-	a.cfg.Logger.Warn("no member can be reached: until one can, reads are answered from what was "+
-		"kept on disk", "dir", a.cfg.Dir, "err", err)
-	return nil
-}
-
 // Tier is the cluster's whole tree.
 func (a *Agent) Tier() tiers.Tier { return a.front }
 
 // Sessions is the cluster's session table, as listeners need it.
-func (a *Agent) Sessions() tiers.SafeSessions { return a.tier.Sessions(a.client.Sessions()) }
+func (a *Agent) Sessions() tiers.SafeSessions { return a.conn.Sessions() }
 
 // Session is the agent's own session, for recipes. It is opened at first use, and again when it was
 // lost.
@@ -260,47 +215,48 @@ func (a *Agent) NewSession(
 }
 
 // Member is the name of the member that serves the agent; empty while none does.
-func (a *Agent) Member() string { return a.client.Member() }
+func (a *Agent) Member() string { return a.conn.Client.Member() }
 
 // From returns the address by which members know the agent, as in "strata top": that of its host,
 // or of the relay that it uses. It is invalid while no member has told it.
-func (a *Agent) From() netip.Addr { return remote.HostOf(a.client) }
+func (a *Agent) From() netip.Addr { return remote.HostOf(a.conn.Client) }
 
 // Ready returns when a member serves the agent. Error: ctx's, with why none does.
-func (a *Agent) Ready(ctx context.Context) error { return a.client.Ready(ctx) }
+func (a *Agent) Ready(ctx context.Context) error { return a.conn.Client.Ready(ctx) }
 
 // ReadyErr returns nil if a member serves the agent. Otherwise it returns an error that matches
 // tiers.ErrUnavailable and gives the cause, such as a cluster ID mismatch. It does not block.
-func (a *Agent) ReadyErr() error { return a.client.ReadyErr() }
+func (a *Agent) ReadyErr() error { return a.conn.Client.ReadyErr() }
 
 // Alone tells that the member that serves the agent has no majority in reach: it may not know how
 // the others are, nor what is registered there. Without any member, it is as that one has said
 // last.
-func (a *Agent) Alone() bool { return a.client.Alone() }
+func (a *Agent) Alone() bool { return a.conn.Client.Alone() }
 
 // Staleness is how old what is in memory may be now; known is false if there is nothing.
-func (a *Agent) Staleness() (age time.Duration, known bool) { return a.tier.Staleness() }
+func (a *Agent) Staleness() (age time.Duration, known bool) { return a.conn.Tier.Staleness() }
 
 // Stats tells what this program has asked since Open, and has now.
 func (a *Agent) Stats() tally.Stats {
-	s, c := a.meter.Stats(), remote.StatsOf(a.client)
+	s := a.meter.Stats()
 	s.Sessions, s.Locks = a.own.Count()
-	s.Retries, s.Reconnects, s.Watches = c.Resent, c.Reconnects, c.Watches
-	s.Staleness, s.StalenessKnown = a.tier.Staleness()
+	a.conn.AddStats(&s)
 	return s
 }
 
 // WatchesOf counts the watches that w has, in memory and at the member.
 func (a *Agent) WatchesOf(w tiers.Watcher) int {
-	return a.tier.WatchesOf(w) + remote.WatchesOf(a.client, w)
+	return a.conn.Tier.WatchesOf(w) + remote.WatchesOf(a.conn.Client, w)
 }
 
 // EachDataWatch calls f for every watch of this agent that sees changes of a znode's data. f must
 // be quick and must not call the agent.
-func (a *Agent) EachDataWatch(f func(w tiers.Watcher, path string)) { a.tier.EachDataWatch(f) }
+func (a *Agent) EachDataWatch(f func(w tiers.Watcher, path string)) {
+	a.conn.Tier.EachDataWatch(f)
+}
 
 // Zxid is the latest state of the replicated tree that the agent has seen.
-func (a *Agent) Zxid() tiers.Zxid { return a.client.Zxid() }
+func (a *Agent) Zxid() tiers.Zxid { return a.conn.Client.Zxid() }
 
 // Close ends the sessions of this program and the connection. It takes two seconds at most, and
 // what Config.Dir takes to store the last changes.
@@ -312,6 +268,5 @@ func (a *Agent) Close() error {
 }
 
 func (a *Agent) disconnect() error {
-	err := a.client.Close() // first, as it ends what copies wait for
-	return errors.Join(err, a.tier.Close(), a.relay.close())
+	return errors.Join(a.conn.Close(), a.relay.close())
 }

@@ -12,7 +12,7 @@ import (
 // spent loading the cache from Config.Dir.
 func (a *Agent) ReadErr(ctx context.Context) error {
 	err := a.ReadyErr()
-	if err == nil || a.tier.ServesOffline(ctx) {
+	if err == nil || a.conn.Tier.ServesOffline(ctx) {
 		return nil
 	}
 	return fmt.Errorf("no cached data to serve: %w", err)

@@ -12,7 +12,6 @@ import (
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/mirror"
-	"github.com/strata-coord/strata/tiers/mirror/disk"
 	"github.com/strata-coord/strata/tiers/remote"
 )
 
@@ -58,19 +57,20 @@ func (cfg *Config) checkListen(own *certs.Source) error {
 
 var errCut = fmt.Errorf("%w: no member can be reached", tiers.ErrUnavailable)
 
-// serve begins to serve other agents: from memory, in which kept counts until a member was reached,
-// and by passing on what is for members. Error: the system's.
-func (a *Agent) serve(own *certs.Source, kept *disk.Disk) error {
+// serve starts the relay. It feeds other agents from the cache, which uses the disk until a member
+// is reachable, and forwards their other streams to members.
+func (a *Agent) serve() error {
+	client := a.conn.Client
 	port, err := peernet.OpenRelay(a.cfg.Network, a.cfg.Listen, peernet.RelayOptions{
-		Certificates: own, Logger: a.cfg.Logger,
+		Certificates: a.certs, Logger: a.cfg.Logger,
 		Up: func(ctx context.Context) (net.Conn, error) {
-			if a.client.Cut() {
+			if client.Cut() {
 				return nil, errCut
 			}
-			if err := a.client.Ready(ctx); err != nil {
+			if err := client.Ready(ctx); err != nil {
 				return nil, err
 			}
-			addr, err := a.client.Address()
+			addr, err := client.Address()
 			if err != nil {
 				return nil, err
 			}
@@ -81,17 +81,17 @@ func (a *Agent) serve(own *certs.Source, kept *disk.Disk) error {
 		return fmt.Errorf("agent: Config.Listen: %w", err)
 	}
 	a.relay = &relay{port, remote.Serve(port.Feeds(), remote.Host{
-		Member: "relay", FeedsOnly: true, Feeder: copies{a.tier}, Tier: a.client,
-		Upstream: a.client,
+		Member: "relay", FeedsOnly: true, Feeder: copies{a.conn.Tier}, Tier: client,
+		Upstream: client,
 		Cluster: func() string {
-			cluster, _ := a.client.Whereabouts()
-			return cmp.Or(cluster, kept.Cluster())
+			cluster, _ := client.Whereabouts()
+			return cmp.Or(cluster, a.conn.Disk.Cluster())
 		},
-		Routes: a.client.Prefixes, Changed: a.client.Rerouted, Alone: a.client.Alone,
+		Routes: client.Prefixes, Changed: client.Rerouted, Alone: client.Alone,
 		Ready: func() error { return nil }, Who: whoIsChild, Most: maxChildren,
 		Logger: a.cfg.Logger,
 		Piece: func(ctx context.Context, path string) (tiers.View, error) {
-			return a.tier.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData})
+			return a.conn.Tier.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData})
 		},
 	})}
 	return nil

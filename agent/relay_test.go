@@ -152,13 +152,13 @@ func TestRelaysDie(t *testing.T) {
 		if err := a.Ready(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if at, _ := a.client.Address(); at == addrs[0] || at == addrs[1] {
+		if at, _ := a.conn.Client.Address(); at == addrs[0] || at == addrs[1] {
 			t.Errorf("without relays it is at %s", at)
 		}
 		r := c.relay(1)
 		defer c.closeAgent(r)
 		<-time.After(10 * time.Minute)
-		if at, err := a.client.Address(); at != addrs[1] {
+		if at, err := a.conn.Client.Address(); at != addrs[1] {
 			t.Errorf("with a relay again it is at %s, %v", at, err)
 		}
 		c.do(set("/config/n", "1001"))
@@ -191,7 +191,7 @@ func TestASilentRelay(t *testing.T) {
 			})); err != nil {
 			t.Fatal(err)
 		}
-		silent, _ := a.client.Address()
+		silent, _ := a.conn.Client.Address()
 		host, _, _ := net.SplitHostPort(silent)
 		c.net.Freeze(host)
 		begun := time.Now()
@@ -204,7 +204,7 @@ func TestASilentRelay(t *testing.T) {
 		if took := time.Since(begun); took > 4*time.Second {
 			t.Errorf("it hears of a change after %v", took)
 		}
-		if at, err := a.client.Address(); at == silent || at == "" {
+		if at, err := a.conn.Client.Address(); at == silent || at == "" {
 			t.Errorf("it is at %s, %v", at, err)
 		}
 		c.net.Thaw(host)

@@ -55,25 +55,25 @@ func (t *TLS) open(log *slog.Logger) (*certs.Source, error) {
 	return source, nil
 }
 
-// door dials members, and notes those that refuse the agent. Its methods may be called
-// concurrently.
-type door struct {
-	network peernet.Network
-	own     *certs.Source // nil: no TLS
-	log     *slog.Logger
-	members map[string]struct{} // the addresses to begin with
-	shut    context.CancelFunc  // called when all of these refuse the agent
+// memberDialer dials members and records those that refuse the agent. It is safe for concurrent
+// use.
+type memberDialer struct {
+	network      peernet.Network
+	own          *certs.Source // nil without TLS
+	log          *slog.Logger
+	members      map[string]struct{} // Config.Members
+	onAllRefused context.CancelFunc  // called when all of members refuse the agent
 
-	mu       sync.Mutex
-	refusals map[string]error // by address, what each has said last; guarded by mu
-	shown    string           // as whom a member has let the agent in last; guarded by mu
-	warned   time.Time        // guarded by mu
+	mu       sync.Mutex       // guards the fields below
+	refusals map[string]error // the latest refusal by address
+	accepted string           // the identity that a member last accepted
+	warned   time.Time
 }
 
 // warnEvery is how often refusals are logged.
 const warnEvery = time.Minute
 
-func (d *door) dial(ctx context.Context, addr string) (net.Conn, error) {
+func (d *memberDialer) dial(ctx context.Context, addr string) (net.Conn, error) {
 	who := d.own.Identity()
 	c, err := peernet.DialAgent(ctx, d.network, addr, d.own)
 	refusal := (*peernet.Refusal)(nil)
@@ -83,7 +83,7 @@ func (d *door) dial(ctx context.Context, addr string) (net.Conn, error) {
 	if !refused {
 		delete(d.refusals, addr)
 		if err == nil {
-			d.shown = who
+			d.accepted = who
 		}
 		return c, err
 	}
@@ -91,7 +91,7 @@ func (d *door) dial(ctx context.Context, addr string) (net.Conn, error) {
 		d.refusals[addr] = err
 	}
 	if len(d.refusals) == len(d.members) {
-		d.shut()
+		d.onAllRefused()
 	}
 	if now := time.Now(); now.Sub(d.warned) > warnEvery {
 		d.warned = now
@@ -100,9 +100,9 @@ func (d *door) dial(ctx context.Context, addr string) (net.Conn, error) {
 	return c, err
 }
 
-// dialRelay returns what connects to a relay itself; nil for an agent with a token, which relays
-// must not see.
-func (d *door) dialRelay(t *TLS) func(context.Context, string) (net.Conn, error) {
+// dialRelay returns the function that dials a relay's own feed. It returns nil for an agent with a
+// token, which relays must not see.
+func (d *memberDialer) dialRelay(t *TLS) func(context.Context, string) (net.Conn, error) {
 	if t.Token != "" {
 		return nil
 	}
@@ -111,15 +111,15 @@ func (d *door) dialRelay(t *TLS) func(context.Context, string) (net.Conn, error)
 	}
 }
 
-// who is as whom the members know the agent, or will.
-func (d *door) who() string {
+// identity returns the identity under which members know the agent, or will once it connects.
+func (d *memberDialer) identity() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return cmp.Or(d.shown, d.own.Identity())
+	return cmp.Or(d.accepted, d.own.Identity())
 }
 
-// refused is ErrRefused with a reason if all members refuse the agent, else nil.
-func (d *door) refused() error {
+// refused returns ErrRefused with a reason if all members refuse the agent, and otherwise nil.
+func (d *memberDialer) refused() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if len(d.refusals) < len(d.members) {

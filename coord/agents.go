@@ -50,7 +50,7 @@ func (m *member) forAgent(from net.Addr, who *remote.Agent) tiers.Tier {
 
 // clusterName is that of the member's cluster; a new one has it in its log before it is noted.
 func (m *member) clusterName() string {
-	return cmp.Or(m.belonging.ClusterID(), datadir.ClusterID(m.strong.Key()))
+	return cmp.Or(m.affiliation.ClusterID(), datadir.ClusterID(m.strong.Key()))
 }
 
 // feeds tell agents of the changes of a member's trees.
@@ -59,7 +59,7 @@ type feeds struct{ m *member }
 // Feed begins a feed of the tree that has q.Path. Where other trees are mounted below it there is
 // none: agents then read at the member.
 func (f *feeds) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
-	_, t := f.m.routing.Router.Route(q.Path)
+	_, t := f.m.table.Router.Route(q.Path)
 	feeder, ok := tiers.TreeOf(t).(tiers.Feeder)
 	for _, r := range f.m.settings().Routes {
 		ok = ok && (r.Prefix == q.Path || !tiers.AtOrBelow(r.Prefix, q.Path))

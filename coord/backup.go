@@ -34,7 +34,7 @@ func (n *Node) Backup(ctx context.Context, w io.Writer, stale bool) (BackupInfo,
 			return BackupInfo{}, fmt.Errorf("coord: before a backup, learn what is newest: %w", err)
 		}
 	}
-	info, err := m.strong.Backup(ctx, w, m.belonging.ClusterID())
+	info, err := m.strong.Backup(ctx, w, m.affiliation.ClusterID())
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("coord: %w", err)
 	}

@@ -130,7 +130,7 @@ func testRestoreDir(t *testing.T, w *world) {
 	}
 	n := openNode(t, cfg)
 	ready(t, n)
-	if n.member().belonging.ClusterID() == old.member().belonging.ClusterID() {
+	if n.member().affiliation.ClusterID() == old.member().affiliation.ClusterID() {
 		t.Error("the new cluster takes members of the old one for its own")
 	}
 	if number, _ := n.member().number(); number < 10 {
@@ -174,7 +174,7 @@ func testRecover(t *testing.T, w *world) {
 	if _, _, err := Recover(survivor.member().cfg.Dir, true, nil); !errors.Is(err, ErrDirInUse) {
 		t.Errorf("while it runs: %v", err)
 	}
-	was := survivor.member().belonging.ClusterID()
+	was := survivor.member().affiliation.ClusterID()
 	for _, n := range ns {
 		if err := n.Abort(); err != nil {
 			t.Fatal(err)
@@ -193,7 +193,7 @@ func testRecover(t *testing.T, w *world) {
 	cfg.Advertise, cfg.BootstrapExpect = "", 0
 	n := w.node(cfg)
 	ready(t, n)
-	if n.member().belonging.ClusterID() == was {
+	if n.member().affiliation.ClusterID() == was {
 		t.Error("members of the lost cluster are taken for its own")
 	}
 	if _, err := tiers.Do(t.Context(), n.Tier(), tiers.Txn{Session: s.ID(),

@@ -99,7 +99,7 @@ func (n *neighbours) card() card {
 	}
 	if m := n.instance.member(); m != nil {
 		if !m.strong.Untouched() { // the log takes precedence: Recover changes the cluster ID
-			c.Cluster = m.belonging.ClusterID()
+			c.Cluster = m.affiliation.ClusterID()
 		}
 		if name, addr := m.strong.Leader(); name != "" {
 			if now, ok := m.roster.Address(name); ok {
@@ -131,7 +131,7 @@ func (n *neighbours) hear(x *card) {
 		return
 	}
 	if v := n.instance.now(); v != nil {
-		if x.Cluster != cmp.Or(v.member.belonging.ClusterID(), n.instance.dir.get().Cluster) {
+		if x.Cluster != cmp.Or(v.member.affiliation.ClusterID(), n.instance.dir.get().Cluster) {
 			return
 		}
 		if x.Stays {

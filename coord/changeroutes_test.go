@@ -147,14 +147,14 @@ func TestClosedPathsOpenAgain(t *testing.T) {
 	n := openNode(t, Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0"})
 	ready(t, n)
 	decidedBy(t, n)
-	unlock, err := n.member().governor.Lock(t.Context()) // as if an operator had begun here
+	unlock, err := n.member().committer.Lock(t.Context()) // as if an operator had begun here
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := n.member().agreement.Current()
 	s.Closed = []string{"/x"}
 	s.Revision++
-	if err := n.member().governor.Commit(&s); err != nil {
+	if err := n.member().committer.Commit(&s); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := n.Tier().Read(t.Context(), tiers.Query{Path: "/x/a",

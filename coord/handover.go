@@ -139,7 +139,7 @@ func (i *instance) awaitRelease(ctx context.Context, leaderless time.Duration) e
 		m := i.member()
 		switch {
 		case m == nil: // run is starting or stopping the member
-		case reply.Released, m.expulsion.Err() != nil, time.Since(lastMember) >= legacyConfirm:
+		case reply.Released, m.removal.Err() != nil, time.Since(lastMember) >= legacyConfirm:
 			i.recordCluster(m)
 			if err := i.dir.clearVote(); err != nil {
 				i.log.Warn("failed to record the vote handover", "err", err)

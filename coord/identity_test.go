@@ -18,7 +18,7 @@ func openOnce(t *testing.T, cfg Config, f func(n *Node)) {
 	n := openNode(t, cfg)
 	ready(t, n)
 	until(t, "it has noted its cluster", func() bool {
-		_, numbered := n.member().belonging.Number()
+		_, numbered := n.member().affiliation.Number()
 		_, err := os.Stat(filepath.Join(cfg.Dir, datadir.ClusterFile))
 		return numbered && err == nil
 	})
@@ -46,7 +46,7 @@ func TestIdentityIsKnownAtTheStart(t *testing.T) {
 	cfg := Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"}
 	var cluster string
 	openOnce(t, cfg, func(n *Node) {
-		cluster = n.member().belonging.ClusterID()
+		cluster = n.member().affiliation.ClusterID()
 		do(t, n.Tier(), 0, create("/kept", tiers.Persistent))
 	})
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
@@ -74,7 +74,7 @@ func TestIdentityIsKnownAtTheStart(t *testing.T) {
 			t.Fatal(err)
 		}
 		n := openNode(t, cfg)
-		if now := n.member().belonging.ClusterID(); cluster == "" || now != cluster {
+		if now := n.member().affiliation.ClusterID(); cluster == "" || now != cluster {
 			t.Errorf(
 				"%s: at its start the member says that it belongs to %q, not %q",
 				what,
@@ -147,12 +147,12 @@ func TestIdentityAfterRecovery(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"}
 	var before string
-	openOnce(t, cfg, func(n *Node) { before = n.member().belonging.ClusterID() })
+	openOnce(t, cfg, func(n *Node) { before = n.member().affiliation.ClusterID() })
 	if _, _, err := Recover(dir, false, slog.New(slog.DiscardHandler)); err != nil {
 		t.Fatal(err)
 	}
 	openOnce(t, cfg, func(n *Node) {
-		if now := n.member().belonging.ClusterID(); now == before || now == "" ||
+		if now := n.member().affiliation.ClusterID(); now == before || now == "" ||
 			now != datadir.ClusterID(n.member().strong.Key()) {
 			t.Errorf("it was of cluster %q and is of %q", before, now)
 		}

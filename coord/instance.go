@@ -15,6 +15,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/fleet"
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/agentconn"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers/remote"
 )
@@ -23,7 +24,7 @@ import (
 // notices nothing when the instance takes over a vote or gives it away: then a member runs beside,
 // or not.
 type instance struct {
-	*guest
+	*agentNode
 	cfg    Config // as it was told, for members; Name and Bind are the instance's own
 	log    *slog.Logger
 	dir    *instanceDir
@@ -62,7 +63,7 @@ type voting struct {
 
 // openInstance completes cfg, and starts an instance. With an error, what it returns is to be shut.
 func openInstance(ctx context.Context, cfg *Config) (*instance, error) {
-	i := &instance{cfg: *cfg, tasks: make(chan task, 1)}
+	i := &instance{agentNode: &agentNode{cfg: cfg}, cfg: *cfg, tasks: make(chan task, 1)}
 	i.running, i.stop = context.WithCancel(context.Background())
 	if err := cfg.complete(); err != nil {
 		return i, err
@@ -90,12 +91,11 @@ func openInstance(ctx context.Context, cfg *Config) (*instance, error) {
 	if err != nil {
 		return i, err
 	}
-	kept, err := cfg.memory(who, state.Members)
+	err = i.connect(dialer, agentconn.Config{
+		Identity: who, Find: i.near.members, KnownMembers: state.Members,
+		Pins: func(stored remote.PinStore) remote.PinStore { return instancePins{stored, i.dir} },
+	})
 	if err != nil {
-		return i, err
-	}
-	pins := instancePins{kept, i.dir}
-	if i.guest, err = connect(cfg, i.dialer, i.near.members, kept, pins); err != nil {
 		return i, err
 	}
 	for _, run := range []func(context.Context){i.run, i.near.run, i.seeds.run} {
@@ -297,7 +297,7 @@ func (i *instance) run(ctx context.Context) {
 // recordCluster persists the member's cluster ID and peers, so that the instance rejoins that
 // cluster, and never bootstraps another, after it has lost its vote or its member directory.
 func (i *instance) recordCluster(m *member) {
-	cluster := m.belonging.ClusterID()
+	cluster := m.affiliation.ClusterID()
 	if cluster == "" {
 		return
 	}
@@ -392,7 +392,7 @@ const unjoinedFor = 2 * time.Minute
 func (v *voting) unwanted() bool {
 	m := v.member
 	leader, _ := m.strong.Leader() // known while the first snapshot is still being received
-	return m.expulsion.Err() != nil ||
+	return m.removal.Err() != nil ||
 		leader == "" && len(m.strong.Servers()) == 0 && time.Since(m.opened) > unjoinedFor
 }
 
@@ -409,7 +409,7 @@ func (i *instance) addr() net.Addr {
 }
 
 func (i *instance) readyErr() error {
-	err := i.guest.readyErr()
+	err := i.agentNode.readyErr()
 	if err == nil {
 		return nil
 	}
@@ -427,7 +427,7 @@ func (i *instance) status() Status {
 	if m := i.member(); m != nil {
 		return m.status()
 	}
-	s := i.guest.status()
+	s := i.agentNode.status()
 	s.Address = i.cfg.Advertise
 	if err := i.readyErr(); err != nil {
 		s.Reason = err.Error()
@@ -437,7 +437,7 @@ func (i *instance) status() Status {
 
 // shut gives the vote away, if that is possible, and stops.
 func (i *instance) shut(ctx context.Context, s *steps, orderly bool) error {
-	i.guest.disconnect(s)
+	i.agentNode.disconnect(s)
 	if i.near != nil && orderly {
 		i.handOver(ctx, s)
 	}
@@ -451,4 +451,21 @@ func (i *instance) shut(ctx context.Context, s *steps, orderly bool) error {
 		err = s.wait()
 	}
 	return errors.Join(err, i.dir.close())
+}
+
+// instancePins pins the connection of a Role: Auto instance to the cluster that the instance has
+// founded or joined, unless the connection has saved a pin of its own.
+type instancePins struct {
+	remote.PinStore
+
+	dir *instanceDir
+}
+
+func (p instancePins) LoadPin() (cluster string, members []string) {
+	cluster, members = p.PinStore.LoadPin()
+	// A voter must use the cluster of its own member.
+	if s := p.dir.get(); s.Cluster != "" && (cluster == "" || s.Votes && cluster != s.Cluster) {
+		return s.Cluster, s.Members
+	}
+	return cluster, members
 }

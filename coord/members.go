@@ -101,5 +101,5 @@ func (m *member) changeMember(
 // Expelled returns ErrExpelled while this member is removed from its cluster and serves no clients.
 // It returns nil again if the member is added back.
 func (n *Node) Expelled() error {
-	return of(n, func(m *member) error { return m.expulsion.Err() })
+	return of(n, func(m *member) error { return m.removal.Err() })
 }

@@ -47,8 +47,8 @@ type part interface {
 	outcomeOf(ctx context.Context, session tiers.SessionID, request tiers.RequestID,
 		sent time.Time, settle bool) (tiers.Outcome, error)
 	status() Status
-	// tell completes what Node.Stats tells of the part.
-	tell(*Stats)
+	// addStats fills in the fields of Node.Stats that depend on the role.
+	addStats(*Stats)
 	// member is the one that runs in this node now; nil: there is none.
 	member() *member
 	// shut stops what was started, in steps, and returns when all are over; orderly: with a
@@ -73,7 +73,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	var err error
 	switch cfg.Role {
 	case Agent:
-		n.part, err = openGuest(&cfg)
+		n.part, err = openAgentNode(&cfg)
 	case Auto:
 		n.part, err = openInstance(ctx, &cfg)
 	default:
@@ -158,7 +158,7 @@ func (c *Config) counts() bool {
 func (n *Node) Stats() Stats {
 	s := n.meter.Stats()
 	s.Sessions, s.Locks = n.own.Count()
-	n.part.tell(&s)
+	n.part.addStats(&s)
 	return s
 }
 

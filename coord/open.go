@@ -42,23 +42,23 @@ type member struct {
 	tier     tiers.Tier // the whole tree, with sessions
 
 	// What the member knows of its cluster.
-	belonging *membership.Affiliation
-	greeter   *membership.Greeter
-	roster    *membership.Roster
-	agreement *routing.Agreement
-	expulsion *membership.Removal
+	affiliation *membership.Affiliation
+	greeter     *membership.Greeter
+	roster      *membership.Roster
+	agreement   *routing.Agreement
+	removal     *membership.Removal
 
 	// What it does.
-	routing    *routing.Table
-	formation  *membership.Bootstrapper
-	membership *membership.Manager
-	turns      *membership.ChangeLock
-	governor   *routing.Committer
-	rerouter   *routing.Rerouter
-	upgrader   *membership.Upgrader
-	leader     *peerrpc.LeaderClient
-	agents     *remote.Server
-	uncounted  func() // Config.Limits no longer count the watches of agents
+	table        *routing.Table
+	bootstrapper *membership.Bootstrapper
+	membership   *membership.Manager
+	changeLock   *membership.ChangeLock
+	committer    *routing.Committer
+	rerouter     *routing.Rerouter
+	upgrader     *membership.Upgrader
+	leader       *peerrpc.LeaderClient
+	agents       *remote.Server
+	uncounted    func() // Config.Limits no longer count the watches of agents
 
 	running context.Context // ends when the stop begins
 	stop    context.CancelFunc
@@ -120,12 +120,12 @@ func (m *member) zxid() tiers.Zxid                         { return replicated{T
 func (m *member) member() *member                          { return m }
 
 func (m *member) replicated() replicated {
-	return replicated{Tier: m.strong, belonging: m.belonging, opened: m.opened}
+	return replicated{Tier: m.strong, belonging: m.affiliation, opened: m.opened}
 }
 
 // openPort takes the address for the other members, and makes what speaks with them.
 func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err error) {
-	m.belonging = membership.NewAffiliation(m.dir, m.log)
+	m.affiliation = membership.NewAffiliation(m.dir, m.log)
 	m.roster = membership.NewRoster(m.cfg.Name, m.log)
 	release := membership.CurrentRelease()
 	release.TLS = m.cfg.TLS.use()
@@ -133,10 +133,10 @@ func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err er
 		release = *m.cfg.pretended
 	}
 	m.greeter = membership.NewGreeter(membership.GreeterConfig{
-		Name: m.cfg.Name, Release: release, HasKeys: len(keys) > 0, Affiliation: m.belonging,
+		Name: m.cfg.Name, Release: release, HasKeys: len(keys) > 0, Affiliation: m.affiliation,
 		Roster: m.roster, Logger: m.log,
 	})
-	m.agreement.Attach(m.belonging, m.greeter, m.greeter.Notices)
+	m.agreement.Attach(m.affiliation, m.greeter, m.greeter.Notices)
 	options := peernet.Options{
 		Keys: keys, Certificates: certificates, Mixed: m.cfg.TLS.Optional,
 		Verifier: m.greeter.Verifier(), AgentByToken: m.cfg.AgentByToken, Logger: m.log,
@@ -193,10 +193,10 @@ func (m *member) openTiers(
 	if m.dir.Meta().Promised != "" {
 		m.strong.Admit()
 	}
-	if err := m.belonging.Load(m.strong); err != nil {
+	if err := m.affiliation.Load(m.strong); err != nil {
 		return err
 	}
-	m.belonging.RecordJoinGreetings(greetings)
+	m.affiliation.RecordJoinGreetings(greetings)
 	if !m.strong.Untouched() { // release 0.1.0 did not record that in the directory
 		m.agreement.MarkEstablished()
 	}
@@ -210,7 +210,7 @@ func (m *member) openTiers(
 	}
 	register := &register{tier: m.replicated()}
 	gossip := eventual.Config{
-		Name: m.cfg.Name, Identity: m.belonging.Identity(), Port: m.port, Advertise: m.cfg.Advertise,
+		Name: m.cfg.Name, Identity: m.affiliation.Identity(), Port: m.port, Advertise: m.cfg.Advertise,
 		Seeds: m.cfg.Join, Dir: eventualDir, Mounts: routing.EventualMounts(settings.Routes), Meta: meta,
 		Zxid: m.zxid, Label: "strata", Number: m.number, Keys: keys, Vet: m.greeter.VetAddress,
 		Accept: m.greeter.AcceptMember, Register: register,
@@ -224,15 +224,15 @@ func (m *member) openTiers(
 		return err
 	}
 	m.roster.SetGossip(m.eventual)
-	if m.routing, err = routing.NewTable(m.tableConfig(), &settings); err != nil {
+	if m.table, err = routing.NewTable(m.tableConfig(), &settings); err != nil {
 		return err
 	}
 	m.peers = sessions.NewNetwork(m.cfg.Name, m.port, m.roster.SessionMembers,
 		m.strong.MemberName, m.log)
 	m.owners = openCheckpoint(m)
 	table := sessions.Config{
-		Replicated: m.replicated(), Trees: m.routing.SessionTrees(),
-		Router: m.routing.Router, Peers: m.peers, Logger: m.log, LastAlive: m.dir.LastAlive(),
+		Replicated: m.replicated(), Trees: m.table.SessionTrees(),
+		Router: m.table.Router, Peers: m.peers, Logger: m.log, LastAlive: m.dir.LastAlive(),
 		Guests: m.dir.Guests(), Tick: settings.Tick, Min: settings.MinSessionTimeout,
 		Max: settings.MaxSessionTimeout, Checkpoint: m.owners,
 	}
@@ -241,10 +241,10 @@ func (m *member) openTiers(
 	}
 	m.sessions = sessions.New(table)
 	register.table.Store(m.sessions)
-	m.routing.SetSessions(m.sessions)
+	m.table.SetSessions(m.sessions)
 	m.peers.Serve(m.sessions)
 	m.tier = newChecked(m.sessions.Tier(), m.strong, m.cfg.CheckValues)
-	return m.agreement.Activate(m.routing.Apply, m.routing.RejectAll)
+	return m.agreement.Activate(m.table.Apply, m.table.RejectAll)
 }
 
 func (m *member) tableConfig() routing.TableConfig {
@@ -263,7 +263,7 @@ func (m *member) strongConfig() strong.Config {
 	heartbeat := min(c.MinSessionTimeout, m.settings().MinSessionTimeout) / 8
 	return strong.Config{
 		Trace: tracerOf(c.Tracer),
-		Name:  c.Name, Identity: m.belonging.Identity(), Dir: filepath.Join(c.Dir, datadir.StrongDir),
+		Name:  c.Name, Identity: m.affiliation.Identity(), Dir: filepath.Join(c.Dir, datadir.StrongDir),
 		Port: m.port, Advertise: c.Advertise, Established: m.dir.Cluster() != nil,
 		Resolve: m.roster.Address, Logger: m.log.With("tier", "strong"), Guard: true,
 		OnSettings:    m.agreement.OnCommit,
@@ -292,23 +292,23 @@ func tracerOf(t traffic.Tracer) func(strong.TracedStep) string {
 
 // begin makes what changes the cluster, and starts it.
 func (m *member) begin() {
-	m.turns = membership.NewChangeLock()
+	m.changeLock = membership.NewChangeLock()
 	m.leader = &peerrpc.LeaderClient{
 		Self: m.cfg.Name, Port: m.port, Raft: m.strong, Resolve: m.roster.Address,
 	}
 	routes := routing.LeaderConfig{
-		Agreement: m.agreement, Table: m.routing, Raft: m.strong, Resolve: m.roster.Address,
-		Lock: m.turns, Logger: m.log,
+		Agreement: m.agreement, Table: m.table, Raft: m.strong, Resolve: m.roster.Address,
+		Lock: m.changeLock, Logger: m.log,
 	}
-	m.governor = routing.NewCommitter(routes)
-	m.rerouter = routing.NewRerouter(routes, m.governor)
+	m.committer = routing.NewCommitter(routes)
+	m.rerouter = routing.NewRerouter(routes, m.committer)
 	cfg := m.membershipConfig()
-	m.expulsion, m.formation = membership.NewRemoval(cfg), membership.NewBootstrapper(cfg)
+	m.removal, m.bootstrapper = membership.NewRemoval(cfg), membership.NewBootstrapper(cfg)
 	m.upgrader, m.membership = membership.NewUpgrader(cfg), membership.NewManager(cfg)
 	m.running, m.stop = context.WithCancel(context.Background())
 	methods := map[byte]peernet.Method{
-		peerrpc.MethodPromise:  {Handle: m.formation.HandlePromise},
-		peerrpc.MethodNotice:   {Handle: m.expulsion.HandleNotice},
+		peerrpc.MethodPromise:  {Handle: m.bootstrapper.HandlePromise},
+		peerrpc.MethodNotice:   {Handle: m.removal.HandleNotice},
 		peerrpc.MethodSettings: {Handle: m.agreement.HandleOffer},
 		peerrpc.MethodSurvey:   {Handle: m.rerouter.HandleSurvey},
 		peerrpc.MethodReconfig: peerrpc.LeaderMethod(m.running, m.membership.Reconfigure),
@@ -323,9 +323,9 @@ func (m *member) begin() {
 	m.agents = serveAgents(m)
 	m.uncounted = limits.Count(m.cfg.Limits, m.agents.EachAgent)
 	for _, run := range []func(context.Context){
-		m.formation.Run, m.membership.Run, m.governor.Run, m.upgrader.Run, m.stayAlive,
+		m.bootstrapper.Run, m.membership.Run, m.committer.Run, m.upgrader.Run, m.stayAlive,
 		m.tellCluster, m.collectPieces, m.steerRollouts, m.greeter.ReverifyPeers,
-		func(ctx context.Context) { m.greeter.AnnounceCluster(ctx, m.expulsion) },
+		func(ctx context.Context) { m.greeter.AnnounceCluster(ctx, m.removal) },
 		m.cleanServices,
 	} {
 		m.work.Go(func() { run(m.running) })
@@ -337,16 +337,16 @@ func (m *member) membershipConfig() *membership.Config {
 		Name: m.cfg.Name, Role: membership.Role(m.cfg.Role), Bind: m.cfg.Bind,
 		Advertise: m.cfg.Advertise, Join: m.cfg.Join, BootstrapExpect: m.cfg.BootstrapExpect,
 		Fleet: m.cfg.fleet != nil, AutoUpgrade: m.cfg.AutoUpgrade,
-		Raft: m.strong, Greeter: m.greeter, Lock: m.turns, Settings: m.agreement, Logger: m.log,
+		Raft: m.strong, Greeter: m.greeter, Lock: m.changeLock, Settings: m.agreement, Logger: m.log,
 		CheckUpgrade: func(ctx context.Context) error {
-			_, err := m.governor.Propose(ctx)
+			_, err := m.committer.Propose(ctx)
 			return err
 		},
 		OnTick: func(now time.Time) {
 			m.upgrader.RecordLevel()
 			m.roster.ForgetRemoved(now, m.settings().MaxSessionTimeout)
 			if !m.strong.Leads() {
-				m.expulsion.CheckReadmission(now)
+				m.removal.CheckReadmission(now)
 			}
 		},
 	}

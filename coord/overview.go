@@ -54,7 +54,7 @@ func (m *member) sessionList() []SessionInfo {
 			x.Heard = heard
 		}
 	})
-	for _, t := range m.routing.Trees() {
+	for _, t := range m.table.Trees() {
 		for _, id := range t.Owners() {
 			at(id)
 		}
@@ -62,7 +62,7 @@ func (m *member) sessionList() []SessionInfo {
 	list := make([]SessionInfo, 0, len(known))
 	for id, x := range known {
 		q := tiers.Query{Want: tiers.WantEphemerals, Session: id}
-		for _, t := range m.routing.Trees() {
+		for _, t := range m.table.Trees() {
 			if v, err := t.Read(q); err == nil { // a program's tier that can't tell is left out
 				x.Ephemerals = append(x.Ephemerals, v.Children...)
 			}
@@ -78,14 +78,14 @@ func (m *member) sessionList() []SessionInfo {
 // for each watcher and path of a tree. f must be quick and not call the node: nobody can arm a
 // watch meanwhile.
 func (n *Node) EachDataWatch(f func(w tiers.Watcher, path string)) {
-	for _, t := range of(n, func(m *member) []*routing.Tree { return m.routing.Trees() }) {
+	for _, t := range of(n, func(m *member) []*routing.Tree { return m.table.Trees() }) {
 		t.Tier.EachDataWatch(f)
 	}
 }
 
 // WatchesOf counts the watches that w has at this member.
 func (n *Node) WatchesOf(w tiers.Watcher) (count int) {
-	for _, t := range of(n, func(m *member) []*routing.Tree { return m.routing.Trees() }) {
+	for _, t := range of(n, func(m *member) []*routing.Tree { return m.table.Trees() }) {
 		count += t.WatchesOf(w)
 	}
 	return count

@@ -221,7 +221,7 @@ func (c *podCluster) Wipe(name string) bool {
 func (c *podCluster) StartNeighbour(name, host string) func() error {
 	cfg := Config{Name: name, Dir: c.w.t.TempDir(), KeyFile: c.base.KeyFile, TLS: c.base.TLS}
 	if slices.ContainsFunc(c.names, func(name string) bool {
-		return c.Running(name) && c.node(name).member().belonging.Undecided()
+		return c.Running(name) && c.node(name).member().affiliation.Undecided()
 	}) {
 		cfg.KeyFile, cfg.TLS = filepath.Join(c.w.t.TempDir(), "key"), Config{}.TLS
 		if err := os.WriteFile(cfg.KeyFile, []byte(NewKey()), 0o600); err != nil {

@@ -22,7 +22,7 @@ func (m *member) number() (uint32, bool) {
 	if number, _, ok := m.strong.Number(); ok {
 		return number, true
 	}
-	return m.belonging.Number()
+	return m.affiliation.Number()
 }
 
 // stayAlive notes for the next start that the member ran.
@@ -61,7 +61,7 @@ func (m *member) tellCluster(ctx context.Context) {
 			again = m.settle()
 		case <-m.agreement.Changed():
 			again = m.settle()
-		case <-m.belonging.Changed():
+		case <-m.affiliation.Changed():
 			meta, err := m.meta()
 			if err == nil {
 				err = m.eventual.SetMeta(meta)
@@ -83,7 +83,7 @@ func (m *member) settle() (again <-chan time.Time) {
 	now := m.agreement.Current()
 	settings, err := json.Marshal(now)
 	if err == nil {
-		err = m.belonging.Persist(m.strong.Key(), number, settings)
+		err = m.affiliation.Persist(m.strong.Key(), number, settings)
 	}
 	if err == nil {
 		m.agreement.SetPersisted(now.Revision)

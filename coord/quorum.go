@@ -37,7 +37,7 @@ func (m *member) probeVoters(ctx context.Context) []VoterStatus {
 	// Until the first election, the log has only the bootstrap configuration and the other voters
 	// are legitimately empty.
 	self, err := strong.StatusOf(ctx, m.strong, m.cfg.Name)
-	if err != nil || self.LastIndex <= 1 || m.expulsion.Err() != nil {
+	if err != nil || self.LastIndex <= 1 || m.removal.Err() != nil {
 		return nil
 	}
 	voters := slices.DeleteFunc(m.roster.Members(),
@@ -109,7 +109,7 @@ func (m *member) quorumErr() error {
 	votes := slices.ContainsFunc(m.strong.Servers(),
 		func(s strong.Server) bool { return s.Name == m.cfg.Name && s.Voter })
 	self := membership.Peer{
-		Member: membership.Member{Name: m.cfg.Name}, Identity: m.belonging.Identity(),
+		Member: membership.Member{Name: m.cfg.Name}, Identity: m.affiliation.Identity(),
 	}
 	demoted := membership.RankOf(m.strong.Registered(), self) == strong.RankReplica
 	if m.cfg.Role == Voter && !votes && !demoted {

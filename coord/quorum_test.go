@@ -99,12 +99,12 @@ func TestQuorumErrWaitsForPromotion(t *testing.T) {
 		until(t, "a replica needs no vote", func() bool { return replica.QuorumErr() == nil })
 
 		// Holding the turn keeps the leader from promoting the new member.
-		release, err := m.turns.Acquire(t.Context())
+		release, err := m.changeLock.Acquire(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
 		n := w.node(Config{Name: "new", Dir: t.TempDir(), Join: join})
-		if err := errors.Join(m.strong.Enroll("new", n.member().belonging.Identity()),
+		if err := errors.Join(m.strong.Enroll("new", n.member().affiliation.Identity()),
 			m.strong.Add(t.Context(), strong.Server{Name: "new", Address: n.Addr().String()}),
 		); err != nil {
 			t.Fatal(err)

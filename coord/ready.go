@@ -75,10 +75,10 @@ func (m *member) ready(ctx context.Context) error {
 
 func (m *member) readyErr() error {
 	_, _, registered := m.strong.Number()
-	conflict := m.belonging.JoinConflict()
-	switch awaited := m.formation.MissingVoters(); {
-	case m.expulsion.Err() != nil:
-		return m.expulsion.Err()
+	conflict := m.affiliation.JoinConflict()
+	switch awaited := m.bootstrapper.MissingVoters(); {
+	case m.removal.Err() != nil:
+		return m.removal.Err()
 	case m.agreement.Err() != nil:
 		return m.agreement.Err()
 	case registered:
@@ -88,7 +88,7 @@ func (m *member) readyErr() error {
 		return m.unjoined(fmt.Sprintf("waiting for %d more of %d voters to form the cluster",
 			awaited, m.cfg.BootstrapExpect))
 	case len(m.strong.Servers()) == 0:
-		if reason := m.formation.BlockedBy(); reason != "" && (m.cfg.BootstrapExpect > 1 ||
+		if reason := m.bootstrapper.BlockedBy(); reason != "" && (m.cfg.BootstrapExpect > 1 ||
 			len(m.cfg.Join) == 0) {
 			return m.unjoined("waiting to be taken into a cluster; " + reason)
 		}
@@ -121,7 +121,7 @@ func (m *member) readyErr() error {
 func (m *member) discoveryErr() error {
 	err := m.readyErr()
 	var disk *strong.DiskError
-	if err == nil || m.expulsion.Err() != nil || m.agreement.Err() != nil ||
+	if err == nil || m.removal.Err() != nil || m.agreement.Err() != nil ||
 		errors.As(err, &disk) {
 		return err
 	}

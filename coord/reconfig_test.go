@@ -134,7 +134,7 @@ func testReconfigRefusesInOrder(t *testing.T, w *world) {
 	}
 	var releases []func()
 	for _, n := range ns { // whoever leads by now
-		release, err := n.member().turns.Acquire(t.Context())
+		release, err := n.member().changeLock.Acquire(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -125,4 +125,4 @@ func convertAll[From, To any](in []From, convert func(From) To) []To {
 // and arm their watches there.
 func (n *Node) Rerouted() <-chan struct{} { return of(n, (*member).rerouted) }
 
-func (m *member) rerouted() <-chan struct{} { return m.routing.Changed() }
+func (m *member) rerouted() <-chan struct{} { return m.table.Changed() }

@@ -108,7 +108,7 @@ type TreeStatus struct {
 	VersionBytes int64 `json:"version_bytes,omitempty"`
 }
 
-func (m *member) tell(s *Stats) {
+func (m *member) addStats(s *Stats) {
 	s.Retries = strong.Restarts(m.strong)
 	s.Staleness, s.StalenessKnown = m.strong.Freshness()
 	s.Watches = m.strong.Status().Watches.Watches + m.eventual.Stats().Watches

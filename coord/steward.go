@@ -121,7 +121,7 @@ func (s *steward) recruit(ctx context.Context, name string) {
 		}
 	}
 	err := s.instance.near.ask(ctx, peerrpc.MethodRecruit, addr, &voteCall{
-		Cluster: s.member.belonging.ClusterID(), Members: voters,
+		Cluster: s.member.affiliation.ClusterID(), Members: voters,
 	}, nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()

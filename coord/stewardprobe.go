@@ -39,7 +39,7 @@ func forEachAddress(ctx context.Context, addrs []string, f func(addr string)) {
 // directories do not bootstrap another one. It also reconnects members whose addresses changed.
 func (s *steward) announce(ctx context.Context) {
 	for next := 0; sleepFor(ctx, tendEvery); {
-		if s.member.belonging.ClusterID() == "" {
+		if s.member.affiliation.ClusterID() == "" {
 			continue
 		}
 		// A name that fails to resolve must not hide the cluster from the other seeds.
@@ -57,7 +57,7 @@ func (s *steward) announce(ctx context.Context) {
 
 func (s *steward) announceTo(ctx context.Context, addr string) {
 	x, err := s.instance.near.call(ctx, addr)
-	if err != nil || x.Cluster != s.member.belonging.ClusterID() {
+	if err != nil || x.Cluster != s.member.affiliation.ClusterID() {
 		return
 	}
 	known := s.member.roster.LiveAddresses()
@@ -122,7 +122,7 @@ func (s *steward) probe(ctx context.Context, addr string) {
 	begun := time.Now()
 	x, err := s.instance.near.call(ctx, addr)
 	if err == nil {
-		s.note(&x, &card{Cluster: s.member.belonging.ClusterID()})
+		s.note(&x, &card{Cluster: s.member.affiliation.ClusterID()})
 		return
 	}
 	s.mu.Lock()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/internal/agentconn"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -47,7 +48,7 @@ func TestAgentWithDir(t *testing.T) {
 		if _, _, err := n.Get(t.Context(), "/locks"); !errors.Is(err, tiers.ErrUnavailable) {
 			t.Errorf("a strong route: %v", err)
 		}
-		if took := time.Since(begun); took > 2*firstLook {
+		if took := time.Since(begun); took > 2*agentconn.ContactTimeout {
 			t.Errorf("it took %v", took)
 		}
 		if err := c.Start("m1"); err != nil {

@@ -1,0 +1,171 @@
+package coord
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/internal/agentconn"
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// agentNode is a node that is not a member. It uses the cluster through a connection to one.
+type agentNode struct {
+	cfg    *Config
+	dialer *peernet.Port
+	conn   *agentconn.Conn // nil until connect has succeeded
+
+	cancel context.CancelFunc // stops waiting for the first member
+	work   sync.WaitGroup
+}
+
+var _ part = (*agentNode)(nil)
+
+// openAgentNode completes cfg and starts connecting. Even on error, the caller must shut the node.
+func openAgentNode(cfg *Config) (*agentNode, error) {
+	a := &agentNode{cfg: cfg}
+	if err := cfg.complete(); err != nil {
+		return a, err
+	}
+	if cfg.Name == "" {
+		cfg.Name = string(Agent)
+	}
+	dialer, identity, err := cfg.dialer()
+	if err != nil {
+		return a, err
+	}
+	return a, a.connect(dialer, agentconn.Config{Identity: identity})
+}
+
+// connect adds the node's settings to c and starts connecting.
+func (a *agentNode) connect(dialer *peernet.Port, c agentconn.Config) (err error) {
+	c.Members, c.Dir, c.Logger = a.cfg.Join, a.cfg.Dir, a.cfg.Logger
+	c.Release = membership.CurrentRelease().VersionString()
+	c.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+		return dialer.Dial(ctx, peernet.Agents, addr)
+	}
+	c.DialRelay, a.dialer = dialer.DialRelay, dialer
+	if a.conn, err = agentconn.Open(c); err != nil {
+		return fmt.Errorf("coord: %w", err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	a.cancel = cancel
+	a.work.Go(func() { _ = a.conn.Await(ctx) }) // Ready reports why no member is reachable
+	return nil
+}
+
+// dialer returns a port for outgoing connections, which presents the configured key or certificate,
+// and a function that returns the identity under which members know this node. It returns
+// ErrKeyFile or ErrCertificateFile for unusable files.
+func (c *Config) dialer() (d *peernet.Port, who func() string, err error) {
+	o := peernet.Options{Mixed: c.TLS.Optional, Logger: c.Logger}
+	if o.Certificates, err = c.TLS.open(false, c.Logger); err != nil {
+		return nil, nil, err
+	}
+	who = o.Certificates.Identity
+	if c.KeyFile != "" && (c.Role != Agent || c.TLS.Cert == "") { // an agent's certificate is enough
+		if o.Keys, err = c.keys(); err != nil {
+			return nil, nil, err
+		}
+		who = func() string { return "a member's key" }
+	}
+	return peernet.NewDialer(c.Network, o), who, nil
+}
+
+func (a *agentNode) access() (tiers.Tier, tiers.SafeSessions) {
+	return a.conn.Tier, a.conn.Sessions()
+}
+
+func (a *agentNode) addr() net.Addr { return nil }
+
+func (a *agentNode) zxid() tiers.Zxid { return a.conn.Client.Zxid() }
+
+func (a *agentNode) member() *member { return nil }
+
+func (a *agentNode) alone() bool { return a.conn.Client.Alone() }
+
+func (a *agentNode) ready(ctx context.Context) error {
+	if err := a.conn.Client.Ready(ctx); err != nil {
+		return fmt.Errorf("coord: %s is not ready: %w", a.cfg.Name, err)
+	}
+	return nil
+}
+
+func (a *agentNode) readyErr() error { return a.conn.Client.ReadyErr() }
+
+// settings returns the locally configured timeouts, which the member that opens a session may
+// override. The routes have no history fields, because members do not send those to agents.
+func (a *agentNode) settings() ClusterSettings {
+	s := ClusterSettings{
+		Tick: a.cfg.Tick, MinSessionTimeout: a.cfg.MinSessionTimeout,
+		MaxSessionTimeout: a.cfg.MaxSessionTimeout,
+	}
+	for _, prefix := range a.conn.Client.Prefixes() {
+		if prefix == tiers.OwnPath { // an implicit route
+			continue
+		}
+		c := a.conn.Client.Contract(prefix)
+		r := Route{Prefix: prefix, Tier: c.Tier}
+		if r.Tier == TierReadonly {
+			r.MaxStaleness = c.MaxStaleness
+		}
+		s.Routes = append(s.Routes, r)
+	}
+	slices.SortFunc(s.Routes, func(a, b Route) int { return strings.Compare(a.Prefix, b.Prefix) })
+	return s
+}
+
+// configReadTimeout limits the read of /zookeeper/config, whose callers provide no context.
+const configReadTimeout = 2 * time.Second
+
+func (a *agentNode) configuration() string {
+	ctx, cancel := context.WithTimeout(context.Background(), configReadTimeout)
+	defer cancel()
+	v, err := a.conn.Client.Read(ctx, tiers.Query{Path: configNodePath, Want: tiers.WantData})
+	if err != nil {
+		return "" // unknown
+	}
+	return string(v.Data)
+}
+
+func (a *agentNode) outcomeOf(ctx context.Context, session tiers.SessionID, request tiers.RequestID,
+	sent time.Time, settle bool) (tiers.Outcome, error) {
+	return a.conn.Client.OutcomeOf(ctx, session, request, sent, settle)
+}
+
+func (a *agentNode) status() Status {
+	s := Status{
+		Member: a.cfg.Name, Role: Agent, Ready: true, Zxid: int64(a.zxid()),
+		Routes: a.settings().Routes,
+	}
+	s.CertificateExpiry, s.CAExpiry = a.dialer.Certificates().Expiry()
+	if err := a.readyErr(); err != nil {
+		s.Ready, s.Reason = false, err.Error()
+	}
+	return s
+}
+
+func (a *agentNode) addStats(s *Stats) { a.conn.AddStats(s) }
+
+func (a *agentNode) shut(_ context.Context, s *steps, _ bool) error {
+	a.disconnect(s)
+	return s.wait()
+}
+
+// disconnect runs the shutdown step that closes the connection, if there is one.
+func (a *agentNode) disconnect(s *steps) {
+	if a.conn == nil {
+		return
+	}
+	s.run("the connection to the cluster", func() error {
+		a.cancel()
+		a.work.Wait()
+		return a.conn.Close()
+	})
+}

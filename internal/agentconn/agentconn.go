@@ -1,0 +1,140 @@
+// Package agentconn assembles an agent's connection to a cluster: the remote client, the in-memory
+// cache in front of it, and the optional disk cache. Package agent and the Agent and Auto roles of
+// package coord all use it.
+package agentconn
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/mirror"
+	"github.com/strata-coord/strata/tiers/mirror/disk"
+	"github.com/strata-coord/strata/tiers/remote"
+	"github.com/strata-coord/strata/traffic/tally"
+)
+
+// ContactTimeout is how long Await waits for a member before it falls back to the disk cache.
+const ContactTimeout = time.Second
+
+// Config configures a connection. Members or Find, Dial and Logger are required, and Identity is
+// required with Dir.
+type Config struct {
+	// Members are the initial addresses of members or relays.
+	Members []string
+	// Find, if not nil, returns further addresses whenever the client searches for a member.
+	Find func() []string
+	// Dial connects to a member. DialRelay connects to a relay's own feed, and may be nil.
+	Dial, DialRelay func(ctx context.Context, addr string) (net.Conn, error)
+	// Release is the version that is reported to members.
+	Release string
+	// Timeout is how long requests wait while no member is reachable. If zero, it is 10 seconds.
+	Timeout time.Duration
+
+	// Mirror lists the subtrees that are cached from the start.
+	Mirror []string
+	// MirrorBytes limits the subtrees that are cached on use. See mirror.Options.Room.
+	MirrorBytes int64
+	// OwnIdentity is set if members filter reads by the agent's own identity, so that the cache may
+	// serve every local caller.
+	OwnIdentity bool
+	// Relay is set if the cache feeds other agents.
+	Relay bool
+
+	// Dir is the directory of the disk cache. If empty, there is none.
+	Dir string
+	// Identity returns the identity under which members know the agent.
+	Identity func() string
+	// KnownMembers are further addresses, besides Members, that the disk cache is valid for.
+	KnownMembers []string
+	// Pins, if not nil, wraps the disk cache's store of the pinned cluster.
+	Pins func(remote.PinStore) remote.PinStore
+
+	Logger *slog.Logger
+}
+
+// Conn is an agent's connection. Its fields are constant, and it is safe for concurrent use.
+type Conn struct {
+	Client *remote.Client
+	Tier   *mirror.Tier // the cache in front of Client
+	Disk   *disk.Disk   // nil without Config.Dir; its methods accept a nil receiver
+
+	dir         string
+	hasDiskData bool // a previous run has left routes in Disk
+	log         *slog.Logger
+}
+
+// Open loads the disk cache and starts connecting. It does not wait for a member. The caller adds
+// its package name to errors.
+func Open(cfg Config) (*Conn, error) {
+	c := &Conn{dir: cfg.Dir, log: cfg.Logger}
+	var err error
+	if cfg.Dir != "" {
+		c.Disk, err = disk.Open(disk.Config{
+			Dir: cfg.Dir, Who: cfg.Identity, Members: slices.Concat(cfg.Members, cfg.KnownMembers),
+			Logger: cfg.Logger,
+		})
+		if err != nil {
+			return nil, fmt.Errorf("Config.Dir: %w", err)
+		}
+	}
+	var pins remote.PinStore = c.Disk
+	if cfg.Pins != nil {
+		pins = cfg.Pins(pins)
+	}
+	contracts := c.Disk.Contracts()
+	c.hasDiskData = len(contracts) > 0
+	c.Client, err = remote.Open(remote.Config{
+		Members: cfg.Members, Find: cfg.Find, Release: cfg.Release, Timeout: cfg.Timeout,
+		Dial: cfg.Dial, DialRelay: cfg.DialRelay, CutOff: peernet.ErrNoWayUp,
+		Contracts: contracts, Pins: pins, Logger: cfg.Logger,
+	})
+	if err != nil {
+		return nil, errors.Join(err, c.Disk.Close())
+	}
+	c.Tier = mirror.Over(c.Client, mirror.Options{
+		Keep: cfg.Mirror, Room: cfg.MirrorBytes, Own: cfg.OwnIdentity, Serves: cfg.Relay,
+		Disk: c.Disk, Logger: cfg.Logger,
+	})
+	return c, nil
+}
+
+// Await waits until a member or a relay serves the agent, or ctx is done. If the disk cache has
+// data, it waits for at most ContactTimeout and fails only if ctx is canceled. Requests that need a
+// member then fail immediately until one is reachable.
+func (c *Conn) Await(ctx context.Context) error {
+	if !c.hasDiskData {
+		return c.Client.Served(ctx)
+	}
+	first, cancel := context.WithTimeout(ctx, ContactTimeout)
+	defer cancel()
+	err := c.Client.Try(first)
+	if err == nil || errors.Is(ctx.Err(), context.Canceled) {
+		return err
+	}
+	c.log.Warn("no member can be reached: until one can, reads are answered from what was kept "+
+		"on disk", "dir", c.dir, "err", err)
+	return nil
+}
+
+// Sessions returns the cluster's session table.
+func (c *Conn) Sessions() tiers.SafeSessions { return c.Tier.Sessions(c.Client.Sessions()) }
+
+// AddStats fills in the fields of s that describe the connection and the cache.
+func (c *Conn) AddStats(s *tally.Stats) {
+	client := remote.StatsOf(c.Client)
+	s.Retries, s.Reconnects, s.Watches = client.Resent, client.Reconnects, client.Watches
+	s.Staleness, s.StalenessKnown = c.Tier.Staleness()
+}
+
+// Close closes the connection and flushes the disk cache.
+func (c *Conn) Close() error {
+	err := c.Client.Close() // first, because it unblocks the cache's pending requests
+	return errors.Join(err, c.Tier.Close())
+}
