@@ -21,15 +21,14 @@ const customTierTimeout = 5 * time.Second
 // Tier is a tier that can enumerate its watches.
 type Tier interface {
 	tiers.Tier
-	// EachWatch and EachDataWatch call f while they hold the lock of the watches.
-	EachWatch(f func(w tiers.Watcher, path string))
-	EachDataWatch(f func(w tiers.Watcher, path string))
+	tiers.WatchLister
+	tiers.DataWatchLister
 }
 
 // CustomTier is a tier that the application provides.
 type CustomTier interface {
 	Tier
-	WatchesOf(w tiers.Watcher) int
+	tiers.WatchCounter
 }
 
 // Sessions is the part of the member's session table that depends on routing.

@@ -28,9 +28,9 @@ func (t *Tree) become(now *content) {
 	t.mu.Lock()
 	t.content = *now
 	t.history.Reset(uint64(now.zxid))
-	t.recordMissedLosses(&old)
+	t.losses.recordMissed(&old, &t.content)
 	d.look(t.hub.Surveyed(true))
-	if t.changes.flaw != FlawRestoreEvent {
+	if !t.changes.bugs.dropRestoreEvents() {
 		d.each(t.hub.Fire)
 	}
 	t.mu.Unlock()
