@@ -287,6 +287,12 @@ var (
 				"coord/internal/peerrpc", "coord/internal/sessions", "internal/peernet"},
 			foreign: []string{},
 		},
+		{
+			folder: "coord/internal/fleet",
+			own: []string{"tiers/strong!", "coord/internal/datadir", "coord/internal/membership",
+				"coord/internal/peerrpc", "internal/peernet"},
+			foreign: []string{"github.com/gofrs/flock"},
+		},
 		{folder: "coord/ensemble", own: []string{}, foreign: []string{}},
 		{folder: "coord/internal/steps", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "coord/internal/stage", own: []string{"tiers!"}, foreign: []string{}},

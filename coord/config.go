@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/fleet"
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/coord/internal/sessions"
@@ -190,8 +191,8 @@ type Config struct {
 	strongParts  func(*strong.Config)
 	gossipParts  func(*eventual.Config)
 	sessionParts func(*sessions.Config)
-	// fleet is how the member of an instance with Role Auto begins; nil: it is no such one.
-	fleet *fleetPart
+	// fleet is set for the member of an instance with Role Auto.
+	fleet *fleet.MemberConfig
 	// pretended is told to the others in the place of this program's release: for tests.
 	pretended *membership.Release
 }

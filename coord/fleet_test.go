@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/fleet"
 	"github.com/strata-coord/strata/internal/longtest"
 )
 
@@ -141,7 +142,7 @@ func TestFleetKeepsToItsCluster(t *testing.T) {
 				s.lose(i)
 				s.start(i)
 			})
-			<-time.After(2 * listenFor)
+			<-time.After(2 * fleet.BootstrapDelay)
 			s.rests(3)
 			s.oneCluster()
 		}

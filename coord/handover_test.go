@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/fleet"
 	"github.com/strata-coord/strata/internal/longtest"
 	"github.com/strata-coord/strata/internal/simdisk"
 	"github.com/strata-coord/strata/tiers"
@@ -156,8 +157,8 @@ func TestHandoverWithLegacyCards(t *testing.T) {
 		s.slowDown(env)
 		begun := time.Now()
 		s.stopStaggered(order[1:3], 0)
-		if took := time.Since(begun); took > legacyHandover {
-			t.Errorf("the handover took %v, want at most %v", took, legacyHandover)
+		if took := time.Since(begun); took > fleet.LegacyHandover {
+			t.Errorf("the handover took %v, want at most %v", took, fleet.LegacyHandover)
 		}
 		s.requireValue(t, "yes")
 	})
@@ -185,7 +186,7 @@ func TestHandoverSuccessorExits(t *testing.T) {
 					result := make(chan error, 1)
 					go func() { result <- s.shutdown(0, 20*time.Second) }()
 					until(t, "instance 1 accepts the vote", func() bool {
-						return s.node(1).part.(*instance).dir.get().Votes
+						return s.node(1).part.(*autoNode).dir.State().Votes
 					})
 					if <-time.After(delay); crash {
 						s.kill(1)

@@ -75,7 +75,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	case Agent:
 		n.part, err = openAgentNode(&cfg)
 	case Auto:
-		n.part, err = openInstance(ctx, &cfg)
+		n.part, err = openAutoNode(ctx, &cfg)
 	default:
 		n.part, err = openMember(ctx, &cfg)
 	}

@@ -47,8 +47,9 @@ func (n *Node) Close() error {
 // their votes and Shutdown returns nil.
 func (n *Node) Shutdown(ctx context.Context) error {
 	err := n.stopping.end(ctx, n.name, func() error { return n.shut(ctx, true) })
-	if i, ok := n.part.(*instance); ok && errors.Is(err, ErrStillStopping) && i.handoverPending() {
-		return i.handoverError(err)
+	a, ok := n.part.(*autoNode)
+	if ok && errors.Is(err, ErrStillStopping) && a.instance.HandoverPending() {
+		return a.instance.HandoverError(err)
 	}
 	return err
 }

@@ -1,4 +1,4 @@
-package coord
+package fleet
 
 import (
 	"context"
@@ -7,11 +7,13 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/strata-coord/strata/internal/retry"
 )
 
 const (
-	// seedsAtOnce is the number of seeds that a member contacts in one round.
-	seedsAtOnce = 8
+	// seedsPerRound is the number of seeds that a member contacts in one round.
+	seedsPerRound = 8
 	// maxProbes limits the concurrent calls of forEachAddress.
 	maxProbes = 128
 )
@@ -37,30 +39,30 @@ func forEachAddress(ctx context.Context, addrs []string, f func(addr string)) {
 
 // announce advertises the cluster to the seeds until ctx is done, so that seeds with empty
 // directories do not bootstrap another one. It also reconnects members whose addresses changed.
-func (s *steward) announce(ctx context.Context) {
-	for next := 0; sleepFor(ctx, tendEvery); {
-		if s.member.affiliation.ClusterID() == "" {
+func (ap *autopilot) announce(ctx context.Context) {
+	for next := 0; retry.Sleep(ctx, checkInterval) == nil; {
+		if ap.member.ClusterID() == "" {
 			continue
 		}
 		// A name that fails to resolve must not hide the cluster from the other seeds.
-		addrs := s.instance.seeds.resolve(ctx).addrs
+		addrs := ap.instance.seeds.resolve(ctx).addrs
 		var round []string
-		for range min(seedsAtOnce, len(addrs)) {
-			if addr := addrs[next%len(addrs)]; addr != s.member.cfg.Advertise {
+		for range min(seedsPerRound, len(addrs)) {
+			if addr := addrs[next%len(addrs)]; addr != ap.instance.cfg.Host.Address() {
 				round = append(round, addr)
 			}
 			next++
 		}
-		forEachAddress(ctx, round, func(addr string) { s.announceTo(ctx, addr) })
+		forEachAddress(ctx, round, func(addr string) { ap.announceTo(ctx, addr) })
 	}
 }
 
-func (s *steward) announceTo(ctx context.Context, addr string) {
-	x, err := s.instance.near.call(ctx, addr)
-	if err != nil || x.Cluster != s.member.affiliation.ClusterID() {
+func (ap *autopilot) announceTo(ctx context.Context, addr string) {
+	x, err := ap.instance.peers.exchangeWith(ctx, addr)
+	if err != nil || x.Cluster != ap.member.ClusterID() {
 		return
 	}
-	known := s.member.roster.LiveAddresses()
+	known := ap.member.Roster().LiveAddresses()
 	if slices.Contains(known, addr) {
 		return
 	}
@@ -68,12 +70,12 @@ func (s *steward) announceTo(ctx context.Context, addr string) {
 	if x.Votes {
 		others = append(others, addr)
 	}
-	if leader, _ := s.member.strong.Leader(); leader == "" { // all known members may have left
+	if leader, _ := ap.member.Raft().Leader(); leader == "" { // all known members may have left
 		others = append(others, x.Members...)
 	}
 	for _, a := range others {
-		if err := s.member.eventual.Join(a); err != nil {
-			s.log.Debug("failed to join a member", "address", a, "err", err)
+		if err := ap.member.JoinGossip(a); err != nil {
+			ap.log.Debug("failed to join a member", "address", a, "err", err)
 		}
 	}
 }
@@ -92,67 +94,67 @@ func (c *census) request() { c.requested, c.requestedAt = c.requested+1, time.No
 func (c *census) outstanding() bool { return c.completed != c.requested }
 
 // runCensus takes a census whenever one is due, until ctx is done.
-func (s *steward) runCensus(ctx context.Context) {
+func (ap *autopilot) runCensus(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.censusDue:
+		case <-ap.censusDue:
 		}
-		s.mu.Lock()
-		c, addrs := s.census, s.peerAddresses()
-		s.mu.Unlock()
+		ap.mu.Lock()
+		c, addrs := ap.census, ap.peerAddresses()
+		ap.mu.Unlock()
 		if !c.outstanding() {
 			continue
 		}
-		addrs = sortedUnion(addrs, s.instance.seeds.resolve(ctx).addrs)
-		forEachAddress(ctx, addrs, func(addr string) { s.probe(ctx, addr) })
-		s.mu.Lock()
-		if s.census.completed = c.requested; !s.census.outstanding() && s.member.strong.Leads() {
-			s.census.inherited = nil
+		addrs = sortedUnion(addrs, ap.instance.seeds.resolve(ctx).addrs)
+		forEachAddress(ctx, addrs, func(addr string) { ap.probe(ctx, addr) })
+		ap.mu.Lock()
+		if ap.census.completed = c.requested; !ap.census.outstanding() && ap.member.Raft().Leads() {
+			ap.census.inherited = nil
 		}
-		s.mu.Unlock()
-		sleepFor(ctx, tendEvery)
+		ap.mu.Unlock()
+		_ = retry.Sleep(ctx, checkInterval) // the select above checks ctx
 	}
 }
 
 // probe refreshes the report of the instance at addr. A non-voter that refuses the connection has
 // exited and is forgotten. After any other error it may be paused or partitioned.
-func (s *steward) probe(ctx context.Context, addr string) {
+func (ap *autopilot) probe(ctx context.Context, addr string) {
 	begun := time.Now()
-	x, err := s.instance.near.call(ctx, addr)
+	x, err := ap.instance.peers.exchangeWith(ctx, addr)
 	if err == nil {
-		s.note(&x, &card{Cluster: s.member.affiliation.ClusterID()})
+		ap.recordStatus(&x, &Status{Cluster: ap.member.ClusterID()})
 		return
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for name, r := range s.reports {
+	ap.mu.Lock()
+	defer ap.mu.Unlock()
+	for name, r := range ap.reports {
 		switch {
 		case r.Address != addr || r.Votes || r.last.After(begun):
 		case !errors.Is(err, syscall.ECONNREFUSED):
 			r.silent = true
 		default:
-			delete(s.reports, name)
+			delete(ap.reports, name)
 		}
 	}
 }
 
 // peerAddresses returns the addresses of all instances that may be running and are not stopping.
 // The caller holds mu.
-func (s *steward) peerAddresses() []string {
+func (ap *autopilot) peerAddresses() []string {
 	var addrs []string
-	for _, r := range s.reports {
+	for _, r := range ap.reports {
 		if !r.Leaves {
 			addrs = append(addrs, r.Address)
 		}
 	}
-	return sortedUnion(addrs, s.census.inherited)
+	return sortedUnion(addrs, ap.census.inherited)
 }
 
 // inherit stores the leader's list of instances, in case this member is elected next.
-func (s *steward) inherit(addrs []string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.census.inherited = addrs[:min(len(addrs), maxReports)]
+func (ap *autopilot) inherit(addrs []string) {
+	ap.mu.Lock()
+	defer ap.mu.Unlock()
+	ap.census.inherited = addrs[:min(len(addrs), maxReports)]
 }

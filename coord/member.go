@@ -161,7 +161,7 @@ func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err er
 // meet asks the members to join whether this one can start, before anything is changed in its
 // directory; it returns their greetings by address, and their settings.
 func (m *member) meet(ctx context.Context) (map[string]membership.Greeting, routing.Offers, error) {
-	if f := m.cfg.fleet; f != nil && len(f.founders) > 0 {
+	if f := m.cfg.fleet; f != nil && len(f.Founders) > 0 {
 		return nil, routing.Offers{}, nil // they all begin now, and have nothing to tell
 	}
 	heard, err := m.greeter.Preflight(ctx)
@@ -317,7 +317,7 @@ func (m *member) begin() {
 		peerrpc.MethodUpgrade:  peerrpc.LeaderMethod(m.running, m.upgrader.Raise),
 	}
 	if m.cfg.fleet != nil {
-		maps.Copy(methods, m.cfg.fleet.methods)
+		maps.Copy(methods, m.cfg.fleet.Methods)
 	}
 	m.greeter.Serve(methods)
 	m.agents = serveAgents(m)
@@ -351,7 +351,7 @@ func (m *member) membershipConfig() *membership.Config {
 		},
 	}
 	if c.Fleet {
-		for _, f := range m.cfg.fleet.founders {
+		for _, f := range m.cfg.fleet.Founders {
 			c.Founders = append(c.Founders, membership.Founder(f))
 		}
 	}

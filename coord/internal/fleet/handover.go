@@ -1,4 +1,4 @@
-package coord
+package fleet
 
 import (
 	"context"
@@ -9,12 +9,11 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/retry"
 )
 
-// ErrHandoverFailed is returned by Shutdown and Close when an instance with Role Auto stopped
-// without confirmation that its vote was handed over. The remaining instances may have no quorum,
-// and the instance's directory may hold the only copy of the data. Keep the directory, and restart
-// the instance with it unless the cluster has a leader.
+// ErrHandoverFailed indicates that an instance stopped without confirmation that its vote was
+// handed over.
 var ErrHandoverFailed = errors.New("vote handover failed")
 
 const (
@@ -27,9 +26,11 @@ const (
 	// long such a handover continues without a leader.
 	maxHandover   = 5 * time.Minute
 	maxLeaderless = 10 * time.Second
-	// legacyHandover is the fixed time for which a stopping voter of release 0.2.0 waits.
-	legacyHandover = 8 * time.Second
-	// legacyConfirm is how long a leader of release 0.2.0 must keep reporting card.Out. It also
+	// farewellTimeout limits the last notification that a stopping instance sends.
+	farewellTimeout = 500 * time.Millisecond
+	// LegacyHandover is the fixed time for which a stopping voter of release 0.2.0 waits.
+	LegacyHandover = 8 * time.Second
+	// legacyConfirm is how long a leader of release 0.2.0 must keep reporting Status.Out. It also
 	// sets that field while a removal is uncommitted and just before it adds a member.
 	legacyConfirm = 2 * time.Second
 )
@@ -80,20 +81,22 @@ func (h *handover) halted() *halt {
 	return h.halt
 }
 
-// handoverPending reports whether the cluster may still depend on this instance's vote.
-func (i *instance) handoverPending() bool {
+// HandoverPending reports whether the cluster may still depend on this instance's vote.
+func (i *Instance) HandoverPending() bool {
 	i.handover.mu.Lock()
 	defer i.handover.mu.Unlock()
-	return !i.handover.complete && i.member() != nil
+	return !i.handover.complete && i.Member() != nil
 }
 
-func (i *instance) handoverError(cause error) error {
+// HandoverError returns ErrHandoverFailed with the given cause and the remedy.
+func (i *Instance) HandoverError(cause error) error {
 	return fmt.Errorf("coord: stop instance %s: %w: %w; keep %s, and restart the instance with it "+
-		"if the cluster has no leader", i.cfg.Name, ErrHandoverFailed, cause, i.dir.path)
+		"if the cluster has no leader", i.name, ErrHandoverFailed, cause, i.dir.path)
 }
 
-// handOver runs the shutdown step that announces the shutdown and gives up the instance's vote.
-func (i *instance) handOver(ctx context.Context, s *steps) {
+// BeginHandover marks the instance as stopping. The caller must then call await, which announces
+// the shutdown and gives up the vote, and should allow it at most timeout.
+func (i *Instance) BeginHandover(ctx context.Context) (timeout time.Duration, await func() error) {
 	limit, leaderless := maxHandover, maxLeaderless
 	if deadline, ok := ctx.Deadline(); ok {
 		left := max(time.Until(deadline), 0)
@@ -103,11 +106,11 @@ func (i *instance) handOver(ctx context.Context, s *steps) {
 	h.mu.Lock()
 	h.deadline = time.Now().Add(limit)
 	h.mu.Unlock()
-	s.runFor("the vote handover", limit+farewellTimeout, func() error {
+	return limit + farewellTimeout, func() error {
 		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
 		if err := i.awaitRelease(ctx, leaderless); err != nil {
-			err = i.handoverError(err)
+			err = i.HandoverError(err)
 			i.log.Error("stopping without a vote handover", "err", err)
 			return err
 		}
@@ -115,16 +118,16 @@ func (i *instance) handOver(ctx context.Context, s *steps) {
 		defer h.mu.Unlock()
 		h.complete = true
 		return nil
-	})
+	}
 }
 
 // awaitRelease polls the leader until this instance has no vote and cannot receive one, or the
 // fleet halts. It fails when ctx is done or no leader has responded for the leaderless duration.
-func (i *instance) awaitRelease(ctx context.Context, leaderless time.Duration) error {
+func (i *Instance) awaitRelease(ctx context.Context, leaderless time.Duration) error {
 	lastLeader, lastMember := time.Now(), time.Now()
 	state := "no leader is reachable"
-	for i.dir.get().Votes {
-		reply := i.near.report(ctx)
+	for i.dir.State().Votes {
+		reply := i.peers.report(ctx)
 		if h := i.handover.halted(); h != nil {
 			return i.announceHalt(ctx, h)
 		}
@@ -136,56 +139,46 @@ func (i *instance) awaitRelease(ctx context.Context, leaderless time.Duration) e
 		if !reply.Out {
 			lastMember = time.Now()
 		}
-		m := i.member()
+		m := i.Member()
 		switch {
 		case m == nil: // run is starting or stopping the member
-		case reply.Released, m.removal.Err() != nil, time.Since(lastMember) >= legacyConfirm:
+		case reply.Released, m.Removed(), time.Since(lastMember) >= legacyConfirm:
 			i.recordCluster(m)
 			if err := i.dir.clearVote(); err != nil {
 				i.log.Warn("failed to record the vote handover", "err", err)
 			}
 			return nil
-		case m.strong.Untouched() && time.Since(lastLeader) > peerrpc.Timeout:
+		case m.Raft().Untouched() && time.Since(lastLeader) > peerrpc.Timeout:
 			return nil // the member never joined, and no leader can add it
 		}
 		if time.Since(lastLeader) > leaderless && ctx.Err() == nil {
 			return fmt.Errorf("no leader was reachable for %v", leaderless)
 		}
-		if !sleepFor(ctx, handoverPoll) {
+		if retry.Sleep(ctx, handoverPoll) != nil {
 			return fmt.Errorf("%s: %w", state, context.Cause(ctx))
 		}
 	}
 	// Notify the leader, so that it neither selects this instance nor reports it as missing.
-	if i.dir.get().Cluster != "" {
+	if i.dir.State().Cluster != "" {
 		ctx, cancel := context.WithTimeout(ctx, farewellTimeout)
 		defer cancel()
-		i.near.report(ctx)
+		i.peers.report(ctx)
 	}
 	return nil
 }
 
 // announceHalt forwards a halt to the other members, which cannot learn of it from a leader once
 // the quorum has exited. It returns an error if the halt may leave instances behind.
-func (i *instance) announceHalt(ctx context.Context, h *halt) error {
-	if members := i.near.members(); len(members) > 1 {
+func (i *Instance) announceHalt(ctx context.Context, h *halt) error {
+	if members := i.peers.members(); len(members) > 1 {
 		ctx, cancel := context.WithTimeout(ctx, farewellTimeout)
 		defer cancel()
-		forEachAddress(ctx, members, func(addr string) { _, _ = i.near.call(ctx, addr) })
-		sleepFor(ctx, 2*handoverPoll) // voters of release 0.2.0 only learn of it by polling
+		forEachAddress(ctx, members, func(addr string) { _, _ = i.peers.exchangeWith(ctx, addr) })
+		_ = retry.Sleep(ctx, 2*handoverPoll) // voters of release 0.2.0 only learn of it by polling
 	}
 	if len(h.missing) > 0 {
 		return fmt.Errorf("the instances that could take over the vote are unreachable (%s)",
 			strings.Join(h.missing, ", "))
 	}
 	return nil
-}
-
-// sleepFor waits for d. It returns false if ctx is done first.
-func sleepFor(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

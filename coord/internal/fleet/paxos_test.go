@@ -9,16 +9,16 @@ import (
 
 // Proposers that are stopped anywhere, messages that are lost and seeds that crash: never are two
 // choices decided, and a proposer that is left alone decides.
-func TestVowsDecideOnce(t *testing.T) {
+func TestPaxosDecidesOnce(t *testing.T) {
 	for seed := range uint64(3000) {
 		r := rand.New(rand.NewPCG(seed, 2))
-		seeds := make([]Vow, 1+r.IntN(6))
+		seeds := make([]Acceptor, 1+r.IntN(6))
 		majority := len(seeds)/2 + 1
 		var decided []Founder
 		// propose returns whether it has decided. Each message arrives with that chance.
 		propose := func(by string, round uint64, arrives float64) bool {
 			b := Ballot{Round: round, By: by}
-			var promised []Vow
+			var promised []Acceptor
 			for i := range seeds {
 				if r.Float64() < arrives && seeds[i].Promise(b) && r.Float64() < arrives {
 					promised = append(promised, seeds[i])
@@ -27,13 +27,13 @@ func TestVowsDecideOnce(t *testing.T) {
 			if len(promised) < majority {
 				return false
 			}
-			choice := Settled(promised)
+			choice := lastAccepted(promised)
 			if choice == nil {
 				choice = []Founder{{Name: by}}
 			}
 			taken := 0
 			for i := range seeds {
-				if r.Float64() < arrives && seeds[i].Take(b, choice) {
+				if r.Float64() < arrives && seeds[i].Accept(b, choice) {
 					taken++
 				}
 			}
@@ -58,15 +58,15 @@ func TestVowsDecideOnce(t *testing.T) {
 }
 
 // Without what the seeds remember, there are two decisions: so the test above can fail.
-func TestVowsMustBeKept(t *testing.T) {
-	seeds := make([]Vow, 3)
+func TestPaxosNeedsDurableAcceptors(t *testing.T) {
+	seeds := make([]Acceptor, 3)
 	first, second := Ballot{1, "a"}, Ballot{2, "b"}
 	for i := range 2 {
-		seeds[i].Take(first, []Founder{{Name: "a"}})
+		seeds[i].Accept(first, []Founder{{Name: "a"}})
 	}
-	seeds[1] = Vow{} // its disk is lost
-	got := Settled([]Vow{seeds[1], seeds[2]})
-	if got != nil || !seeds[1].Take(second, []Founder{{Name: "b"}}) {
+	seeds[1] = Acceptor{} // its disk is lost
+	got := lastAccepted([]Acceptor{seeds[1], seeds[2]})
+	if got != nil || !seeds[1].Accept(second, []Founder{{Name: "b"}}) {
 		t.Errorf("%v is settled", got)
 	}
 }

@@ -1,4 +1,4 @@
-package coord
+package fleet
 
 import (
 	"context"
@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/strata-coord/strata/internal/notify"
 )
 
 const (
@@ -21,15 +23,14 @@ const (
 	seedRetention = time.Minute
 )
 
-// hostResolver resolves host names. A Config.Network that implements it replaces the system
-// resolver for seeds.
-type hostResolver interface {
+// HostResolver resolves host names.
+type HostResolver interface {
 	LookupHost(ctx context.Context, host string) ([]string, error)
 }
 
 // seedResolver resolves Config.Join to the addresses of a fleet's seeds.
 type seedResolver struct {
-	resolver hostResolver
+	resolver HostResolver
 	literals []string // entries that are IP addresses
 	names    []*seedName
 
@@ -39,7 +40,7 @@ type seedResolver struct {
 // seedName is an entry of Config.Join that needs a DNS lookup.
 type seedName struct {
 	host, port string
-	refresh    chan struct{} // requests a lookup; capacity 1
+	refresh    notify.Signal // requests a lookup
 
 	done chan struct{}        // closed and replaced after each lookup
 	seen map[string]time.Time // when each address was last listed
@@ -58,17 +59,17 @@ type seedSet struct {
 
 func newSeedResolver(cfg *Config) *seedResolver {
 	r := &seedResolver{resolver: net.DefaultResolver}
-	if custom, ok := cfg.Network.(hostResolver); ok {
-		r.resolver = custom
+	if cfg.Resolver != nil {
+		r.resolver = cfg.Resolver
 	}
 	for _, addr := range cfg.Join {
-		host, port, _ := net.SplitHostPort(addr) // validated by Config.complete
+		host, port, _ := net.SplitHostPort(addr) // validated by the caller
 		if net.ParseIP(host) != nil {
 			r.literals = append(r.literals, addr)
 			continue
 		}
 		r.names = append(r.names, &seedName{
-			host: host, port: port, refresh: make(chan struct{}, 1), done: make(chan struct{}),
+			host: host, port: port, refresh: notify.NewSignal(), done: make(chan struct{}),
 			seen: make(map[string]time.Time), err: errors.New("no DNS response yet"),
 		})
 	}
@@ -122,7 +123,7 @@ func (r *seedResolver) resolve(ctx context.Context) seedSet {
 	r.mu.Lock()
 	for _, name := range r.names {
 		lookups = append(lookups, name.done)
-		wakeUp(name.refresh)
+		name.refresh.Set()
 	}
 	r.mu.Unlock()
 	for _, done := range lookups {
@@ -162,12 +163,4 @@ func sortedUnion(lists ...[]string) []string {
 	all := slices.Concat(lists...)
 	slices.Sort(all)
 	return slices.Compact(all)
-}
-
-// wakeUp signals a channel of capacity 1 without blocking.
-func wakeUp(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

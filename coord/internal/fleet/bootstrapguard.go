@@ -1,4 +1,4 @@
-package coord
+package fleet
 
 import (
 	"cmp"
@@ -15,13 +15,13 @@ import (
 	"github.com/strata-coord/strata/internal/peernet"
 )
 
-// listenFor is how long the conditions for a bootstrap must hold before an instance proposes one.
-// The instances of an existing cluster contact the seeds more often than that.
-const listenFor = 3 * time.Second
+// BootstrapDelay is how long the conditions for a bootstrap must hold before an instance proposes
+// one. The instances of an existing cluster contact the seeds more often than that.
+const BootstrapDelay = 3 * time.Second
 
-// founding tracks whether an instance that knows no cluster may bootstrap one.
-type founding struct {
-	// eligibleSince is when the conditions began to hold, or zero. Owned by neighbours.run.
+// bootstrapState tracks whether an instance that knows no cluster may bootstrap one.
+type bootstrapState struct {
+	// eligibleSince is when the conditions began to hold, or zero. Owned by exchange.run.
 	eligibleSince time.Time
 
 	mu sync.Mutex // guards the fields below
@@ -34,66 +34,67 @@ type founding struct {
 }
 
 // vetoed reports whether this instance rejects bootstrap proposals.
-func (f *founding) vetoed() bool {
+func (f *bootstrapState) vetoed() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return !f.cleared
 }
 
-// awaited describes what the bootstrap is waiting for. It returns "" if that is unknown.
-func (n *neighbours) awaited() string {
-	if n.instance.dir.get().Cluster != "" {
+// waitingFor describes what the bootstrap is waiting for. It returns "" if that is unknown.
+func (e *exchange) waitingFor() string {
+	if e.instance.dir.State().Cluster != "" {
 		return ""
 	}
-	n.founding.mu.Lock()
-	defer n.founding.mu.Unlock()
-	return n.founding.reason
+	e.bootstrap.mu.Lock()
+	defer e.bootstrap.mu.Unlock()
+	return e.bootstrap.reason
 }
 
-// found proposes the first voters if this instance is a seed, a bootstrap is safe, and the seeds
-// before it have had their turn. See fleet.Vow for why concurrent proposals yield one cluster.
-func (n *neighbours) found(ctx context.Context) {
-	f := &n.founding
-	set := n.instance.seeds.resolve(ctx)
-	seeds, hosts := n.probeSeeds(ctx, set)
-	if n.instance.dir.get().Cluster != "" || n.instance.handover.stopping() {
+// tryBootstrap proposes the first voters if this instance is a seed, a bootstrap is safe, and the
+// seeds before it have had their turn. See Acceptor for why concurrent proposals yield one
+// cluster.
+func (e *exchange) tryBootstrap(ctx context.Context) {
+	f := &e.bootstrap
+	set := e.instance.seeds.resolve(ctx)
+	seeds, hosts := e.probeSeeds(ctx, set)
+	if e.instance.dir.State().Cluster != "" || e.instance.handover.stopping() {
 		return
 	}
-	total := max(len(n.told.Join), len(seeds), n.told.BootstrapExpect)
-	if n.told.BootstrapExpect > 0 { // otherwise each name is one host, which may be multihomed
+	total := max(len(e.cfg.Join), len(seeds), e.cfg.BootstrapExpect)
+	if e.cfg.BootstrapExpect > 0 { // otherwise each name is one host, which may be multihomed
 		total = max(total, hosts)
 	}
 	majority := total/2 + 1
-	if !n.checkBootstrap(set, majority-len(seeds)) {
+	if !e.checkBootstrap(set, majority-len(seeds)) {
 		f.eligibleSince = time.Time{}
 		return
 	}
 	if f.eligibleSince.IsZero() {
 		f.eligibleSince = time.Now()
 	}
-	turn := slices.Index(slices.Sorted(maps.Keys(seeds)), n.instance.cfg.Name)
-	delay := listenFor + time.Duration(turn)*time.Second
-	if _, port, _ := net.SplitHostPort(n.told.Bind); port == "0" && len(n.told.Join) == 0 {
+	turn := slices.Index(slices.Sorted(maps.Keys(seeds)), e.instance.name)
+	delay := BootstrapDelay + time.Duration(turn)*time.Second
+	if _, port, _ := net.SplitHostPort(e.cfg.Bind); port == "0" && len(e.cfg.Join) == 0 {
 		delay = 0 // no existing cluster knows this address
 	}
 	if turn < 0 || time.Since(f.eligibleSince) < delay {
 		return
 	}
-	if err := n.propose(ctx, seeds, majority); err != nil {
-		n.instance.log.Info("cluster bootstrap failed; retrying", "err", err)
+	if err := e.propose(ctx, seeds, majority); err != nil {
+		e.instance.log.Info("cluster bootstrap failed; retrying", "err", err)
 	}
 }
 
 // checkBootstrap reports whether the conditions for a bootstrap hold, and records the reason if
 // they do not. missing is the number of additional seeds needed for a majority.
-func (n *neighbours) checkBootstrap(set seedSet, missing int) bool {
-	f := &n.founding
+func (e *exchange) checkBootstrap(set seedSet, missing int) bool {
+	f := &e.bootstrap
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	veto := errors.Join(f.evidence, set.err)
-	if veto == nil && len(n.instance.seeds.names) > 0 && len(set.hosts) < n.told.BootstrapExpect {
-		veto = fmt.Errorf("%v resolves to %d instances, but BootstrapExpect is %d", n.told.Join,
-			len(set.hosts), n.told.BootstrapExpect)
+	if veto == nil && len(e.instance.seeds.names) > 0 && len(set.hosts) < e.cfg.BootstrapExpect {
+		veto = fmt.Errorf("%v resolves to %d instances, but BootstrapExpect is %d", e.cfg.Join,
+			len(set.hosts), e.cfg.BootstrapExpect)
 	}
 	reason := ""
 	switch {
@@ -101,11 +102,11 @@ func (n *neighbours) checkBootstrap(set seedSet, missing int) bool {
 		reason = fmt.Sprintf("not bootstrapping a cluster, because one may already exist: %v; "+
 			"check Config.Join and its DNS records", veto)
 		if f.cleared || f.reason == "" {
-			n.instance.log.Warn("cluster bootstrap is blocked", "err", veto)
+			e.instance.log.Warn("cluster bootstrap is blocked", "err", veto)
 		}
 	case missing > 0:
 		reason = fmt.Sprintf("waiting for %d more of the instances at %v to make the first "+
-			"cluster: more than half of them must be there", missing, n.told.Join)
+			"cluster: more than half of them must be there", missing, e.cfg.Join)
 	}
 	f.cleared, f.reason = veto == nil, reason
 	return reason == ""
@@ -113,24 +114,24 @@ func (n *neighbours) checkBootstrap(set seedSet, missing int) bool {
 
 // seed is an instance that responded at an address of Config.Join.
 type seed struct {
-	card
+	Status
 	at string
 }
 
 // probeSeeds returns the seeds that respond and are not stopping, by name, and the number of
 // distinct hosts in set. If Config.Join is empty, this instance is the only seed.
-func (n *neighbours) probeSeeds(ctx context.Context, set seedSet) (map[string]seed, int) {
-	if len(n.told.Join) == 0 {
-		me := n.card()
+func (e *exchange) probeSeeds(ctx context.Context, set seedSet) (map[string]seed, int) {
+	if len(e.cfg.Join) == 0 {
+		me := e.status()
 		return map[string]seed{me.Name: {me, me.Address}}, 1
 	}
 	var mu sync.Mutex
 	found, names := make(map[string]seed), make(map[string]string)
 	forEachAddress(ctx, set.addrs, func(addr string) {
-		x, err := n.call(ctx, addr)
+		x, err := e.exchangeWith(ctx, addr)
 		var remote *peernet.RemoteError
 		if errors.As(err, &remote) && remote.Code == peernet.CodeUnknownMethod {
-			n.probePlainMember(ctx, addr)
+			e.probePlainMember(ctx, addr)
 		}
 		if err == nil && (!x.Leaves || x.Votes) {
 			mu.Lock()
@@ -146,12 +147,12 @@ func (n *neighbours) probeSeeds(ctx context.Context, set seedSet) (map[string]se
 }
 
 // probePlainMember records evidence of a cluster if the member at addr belongs to one.
-func (n *neighbours) probePlainMember(ctx context.Context, addr string) {
+func (e *exchange) probePlainMember(ctx context.Context, addr string) {
 	// After an error, the next round retries.
-	name, inCluster, err := membership.Probe(ctx, n.instance.dialer, n.instance.cfg.Name, addr)
+	name, inCluster, err := membership.Probe(ctx, e.instance.dialer, e.instance.name, addr)
 	if err == nil && inCluster {
-		n.founding.mu.Lock()
-		defer n.founding.mu.Unlock()
-		n.founding.evidence = fmt.Errorf("member %s at %s belongs to a cluster", name, addr)
+		e.bootstrap.mu.Lock()
+		defer e.bootstrap.mu.Unlock()
+		e.bootstrap.evidence = fmt.Errorf("member %s at %s belongs to a cluster", name, addr)
 	}
 }

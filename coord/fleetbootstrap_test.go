@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/fleet"
 	"github.com/strata-coord/strata/internal/longtest"
 )
 
@@ -93,15 +94,15 @@ func TestFoundingFormerFoundersRememberCluster(t *testing.T) {
 			s.boot(3)
 			s.stopStaggered(upTo(3), 5*time.Second) // instance 2 keeps the only vote
 			for i := 0; legacy && i < 2; i++ {      // release 0.2.0 did not write these fields
-				d, err := openInstanceDir(filepath.Join(s.disks, fmt.Sprint(i, "-0")), "")
+				d, err := fleet.OpenDir(filepath.Join(s.disks, fmt.Sprint(i, "-0")), "")
 				if err != nil {
 					t.Fatal(err)
 				}
-				d.update(func(s *instanceState) bool {
+				d.Update(func(s *fleet.State) bool {
 					s.Cluster, s.Members = "", nil
 					return true
 				})
-				d.close()
+				d.Close()
 			}
 			s.requireNoBootstrap(0, 1)
 			s.start(2)
@@ -114,7 +115,7 @@ func TestFoundingWipedMemberDirectories(t *testing.T) {
 	inFleet(t, 5, 3, func(t *testing.T, s *fleetSim) {
 		s.each(s.boot(3), s.kill)
 		for i := range 2 {
-			os.RemoveAll(filepath.Join(s.disks, fmt.Sprint(i, "-0"), memberFolder))
+			os.RemoveAll(filepath.Join(s.disks, fmt.Sprint(i, "-0"), fleet.MemberDir))
 		}
 		s.requireNoBootstrap(0, 1)
 	})

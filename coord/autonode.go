@@ -1,0 +1,142 @@
+package coord
+
+import (
+	"context"
+	"errors"
+	"net"
+
+	"github.com/strata-coord/strata/coord/internal/fleet"
+	"github.com/strata-coord/strata/internal/agentconn"
+	"github.com/strata-coord/strata/tiers/remote"
+)
+
+// ErrHandoverFailed is returned by Shutdown and Close when an instance with Role Auto stopped
+// without confirmation that its vote was handed over. The remaining instances may have no quorum,
+// and the instance's directory may hold the only copy of the data. Keep the directory, and restart
+// the instance with it unless the cluster has a leader.
+var ErrHandoverFailed = fleet.ErrHandoverFailed
+
+// autoNode is a node with Role Auto. The application always uses the cluster through the agent
+// connection, so it is unaffected when the instance starts or stops a member beside it.
+type autoNode struct {
+	*agentNode
+	dir      *fleet.Dir
+	host     *instanceHost
+	instance *fleet.Instance // nil if openAutoNode failed before creating it
+}
+
+var _ part = (*autoNode)(nil)
+
+// openAutoNode completes cfg and starts an instance. Even on error, the caller must shut the node.
+func openAutoNode(ctx context.Context, cfg *Config) (*autoNode, error) {
+	a := &autoNode{agentNode: &agentNode{cfg: cfg}}
+	// Members get the original Config, because they distinguish explicit settings from defaults.
+	template := *cfg
+	if err := cfg.complete(); err != nil {
+		return a, err
+	}
+	var err error
+	if a.dir, err = fleet.OpenDir(cfg.Dir, cfg.Name); err != nil {
+		return a, err
+	}
+	state := a.dir.State()
+	cfg.Name = state.Name
+	template.Name, template.Role, template.BootstrapExpect = state.Name, Voter, 0
+	template.Logger, template.Network = cfg.Logger, cfg.Network
+	a.host = &instanceHost{template: template}
+	dialer, identity, err := cfg.dialer()
+	if err != nil {
+		return a, err
+	}
+	resolver, _ := cfg.Network.(fleet.HostResolver) // simulated networks have their own DNS
+	a.instance = fleet.NewInstance(fleet.Config{
+		Bind: cfg.Bind, Join: cfg.Join, BootstrapExpect: cfg.BootstrapExpect, Voters: cfg.Voters,
+		Zone: cfg.Zone, ReplaceAfter: cfg.ReplaceAfter,
+		Dir: a.dir, Dialer: dialer, Resolver: resolver, Host: a.host, Logger: cfg.Logger,
+	})
+	if err := a.instance.Open(ctx); err != nil {
+		return a, err
+	}
+	err = a.connect(dialer, agentconn.Config{
+		Identity: identity, Find: a.instance.MemberAddresses, KnownMembers: state.Members,
+		Pins: func(stored remote.PinStore) remote.PinStore { return instancePins{stored, a.dir} },
+	})
+	if err != nil {
+		return a, err
+	}
+	a.instance.Start()
+	return a, nil
+}
+
+func (a *autoNode) member() *member {
+	m, _ := a.instance.Member().(fleetMember)
+	return m.member
+}
+
+func (a *autoNode) addr() net.Addr { return a.host.boundAddr() }
+
+func (a *autoNode) readyErr() error {
+	err := a.agentNode.readyErr()
+	if err == nil {
+		return nil
+	}
+	if m := a.member(); m != nil && m.readyErr() != nil {
+		return m.readyErr()
+	}
+	if reason := a.instance.WaitingFor(); reason != "" {
+		return errors.New(reason)
+	}
+	return err
+}
+
+// status returns the member's status while the instance has a vote.
+func (a *autoNode) status() Status {
+	if m := a.member(); m != nil {
+		return m.status()
+	}
+	s := a.agentNode.status()
+	s.Address = a.host.Address()
+	if err := a.readyErr(); err != nil {
+		s.Reason = err.Error()
+	}
+	return s
+}
+
+// shut stops the instance. An orderly shutdown first hands the vote over.
+func (a *autoNode) shut(ctx context.Context, s *steps, orderly bool) error {
+	a.disconnect(s)
+	if a.instance == nil {
+		return errors.Join(s.wait(), a.dir.Close())
+	}
+	if orderly {
+		timeout, await := a.instance.BeginHandover(ctx)
+		s.runFor("the vote handover", timeout, await)
+	}
+	a.instance.Stop()
+	s.run("the tasks of the instance", func() error { a.instance.Wait(); return nil })
+	s.run("the address of the instance", a.instance.CloseListener)
+	var err error
+	if m, ok := a.instance.StopAutopilot().(fleetMember); ok {
+		err = m.shut(ctx, s, orderly)
+	} else {
+		err = s.wait()
+	}
+	return errors.Join(err, a.dir.Close())
+}
+
+// instancePins pins the connection of a Role: Auto instance to the cluster that the instance has
+// founded or joined, unless the connection has saved a pin of its own.
+type instancePins struct {
+	remote.PinStore
+
+	dir *fleet.Dir
+}
+
+func (p instancePins) LoadPin() (cluster string, members []string) {
+	cluster, members = p.PinStore.LoadPin()
+	// A voter must use the cluster of its own member.
+	if s := p.dir.State(); s.Cluster != "" && (cluster == "" || s.Votes && cluster != s.Cluster) {
+		return s.Cluster, s.Members
+	}
+	return cluster, members
+}

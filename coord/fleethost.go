@@ -1,0 +1,124 @@
+package coord
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/fleet"
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/tiers/remote"
+)
+
+// instanceHost implements fleet.Host. It opens the same port for the listener and for each member.
+type instanceHost struct {
+	mu sync.Mutex // guards the fields below
+	// template is the Config for members. bind fixes its Bind and Advertise.
+	template Config
+	addr     net.Addr
+}
+
+func (h *instanceHost) config() Config {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.template
+}
+
+func (h *instanceHost) Address() string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.template.Advertise
+}
+
+func (h *instanceHost) boundAddr() net.Addr {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.addr
+}
+
+// bind records the address that was opened, so that an ephemeral port is reused from then on.
+func (h *instanceHost) bind(addr net.Addr) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.addr = addr
+	host, port, err := net.SplitHostPort(h.template.Bind)
+	if _, taken, _ := net.SplitHostPort(addr.String()); err == nil && port == "0" {
+		h.template.Bind = net.JoinHostPort(host, taken)
+	}
+	if h.template.Advertise == "" {
+		h.template.Advertise, err = advertised(addr.String())
+	}
+	return err
+}
+
+func (h *instanceHost) Listen(
+	methods map[byte]peernet.Method, members func() []string,
+) (io.Closer, error) {
+	cfg := h.config()
+	keys, err := cfg.keys()
+	if err != nil {
+		return nil, err
+	}
+	certificates, err := cfg.TLS.open(true, cfg.Logger)
+	if err != nil {
+		return nil, err
+	}
+	port, err := peernet.Open(cfg.Network, cfg.Bind, peernet.Options{
+		Keys: keys, Certificates: certificates, Mixed: cfg.TLS.Optional, Logger: cfg.Logger,
+		Only: []peernet.Protocol{peernet.Hello, peernet.Agents},
+	})
+	if err != nil {
+		return nil, fmt.Errorf("coord: %w", err)
+	}
+	if err := h.bind(port.Addr()); err != nil {
+		return nil, errors.Join(err, port.Close())
+	}
+	return &instanceListener{
+		port: port, server: peernet.Serve(port.Listener(peernet.Hello), methods, cfg.Logger),
+		agents: remote.SendOn(port.Listener(peernet.Agents), members),
+	}, nil
+}
+
+func (h *instanceHost) StartMember(
+	ctx context.Context, c *fleet.MemberConfig,
+) (fleet.Member, error) {
+	cfg := h.config()
+	cfg.Dir, cfg.Join, cfg.fleet = c.Dir, c.Join, c
+	m, err := openMember(ctx, &cfg)
+	if err == nil {
+		err = h.bind(m.port.Addr())
+	}
+	if err != nil {
+		return nil, errors.Join(err, m.shut(ctx, new(steps), false))
+	}
+	return fleetMember{m}, nil
+}
+
+// instanceListener serves the port of an instance without a vote. It responds to the leader and to
+// other instances, and redirects agents to members.
+type instanceListener struct {
+	port   *peernet.Port
+	server *peernet.Server
+	agents *remote.Redirect
+}
+
+func (l *instanceListener) Close() error {
+	return errors.Join(l.agents.Close(), l.server.Close(), l.port.Close())
+}
+
+// fleetMember adapts a member to fleet.Member.
+type fleetMember struct{ *member }
+
+func (m fleetMember) Raft() fleet.Raft             { return m.strong }
+func (m fleetMember) Roster() fleet.Roster         { return m.roster }
+func (m fleetMember) Manager() fleet.Manager       { return m.membership }
+func (m fleetMember) ClusterID() string            { return m.affiliation.ClusterID() }
+func (m fleetMember) Removed() bool                { return m.removal.Err() != nil }
+func (m fleetMember) Started() time.Time           { return m.opened }
+func (m fleetMember) JoinGossip(addr string) error { return m.eventual.Join(addr) }
+
+func (m fleetMember) Close(ctx context.Context) error { return m.shut(ctx, new(steps), true) }

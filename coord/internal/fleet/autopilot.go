@@ -1,0 +1,175 @@
+package fleet
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/notify"
+)
+
+// The leader checks the voters every checkInterval, or every fastCheckInterval during a change.
+const (
+	checkInterval     = 500 * time.Millisecond
+	fastCheckInterval = 50 * time.Millisecond
+)
+
+// autopilot maintains the configured number of voters in a fleet while its member is the leader.
+// Its state is rebuilt after each election, and a quorum commits each change.
+type autopilot struct {
+	instance  *Instance
+	member    Member
+	log       *slog.Logger
+	wake      notify.Signal // wakes run
+	censusDue notify.Signal // wakes runCensus
+
+	mu      sync.Mutex
+	reports map[string]*record // by name; guarded by mu
+	census  census             // guarded by mu
+
+	// When this leader first saw each member unreachable, and voting. Owned by run.
+	downSince, voterSince map[string]time.Time
+}
+
+func newAutopilot(i *Instance, m Member) *autopilot {
+	ap := &autopilot{
+		instance: i, member: m, log: i.log, reports: make(map[string]*record),
+		wake: notify.NewSignal(), censusDue: notify.NewSignal(),
+	}
+	ap.reset()
+	return ap
+}
+
+// reset discards the leader's state, except for the addresses that the next census needs.
+func (ap *autopilot) reset() {
+	ap.mu.Lock()
+	defer ap.mu.Unlock()
+	ap.census.inherited = ap.peerAddresses()
+	ap.census.request()
+	clear(ap.reports)
+	ap.downSince, ap.voterSince = nil, nil
+}
+
+// run adjusts the voters until ctx is done or the fleet halts.
+func (ap *autopilot) run(ctx context.Context) {
+	for pause := checkInterval; ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ap.wake:
+		case <-time.After(pause):
+		}
+		pause = checkInterval
+		if ap.instance.handover.halted() != nil {
+			return
+		}
+		if !ap.member.Raft().Leads() {
+			ap.reset()
+			continue
+		}
+		me := ap.instance.peers.status()
+		ap.recordStatus(&me, &Status{Cluster: me.Cluster})
+		o := ap.observe(ctx)
+		step := Next(&o.View)
+		if o.draining || o.Coming > 0 || o.stray != "" || step != (Step{}) {
+			pause = fastCheckInterval
+		}
+		if err := ap.apply(ctx, o, step); err != nil && ctx.Err() == nil {
+			ap.log.Info("failed to change the voters; retrying", "err", err)
+			pause = checkInterval // leaves the reconciler time for promotions
+		}
+	}
+}
+
+// apply makes at most one change.
+func (ap *autopilot) apply(ctx context.Context, o *observation, step Step) error {
+	switch {
+	case o.stray != "":
+		return ap.remove(ctx, o.stray)
+	case step.Ask != "":
+		ap.recruit(ctx, step.Ask)
+	case step.Remove == ap.instance.name:
+		return ap.transferLeadership(ctx, Successors(&o.View))
+	case step.Remove != "":
+		return ap.remove(ctx, step.Remove)
+	case Stays(&o.View) && ap.member.Raft().Leads():
+		ap.log.Info("no instance can take over; all voters keep their votes", "missing", o.missing)
+		ap.instance.handover.setHalt(o.missing)
+	}
+	return nil
+}
+
+// recruit requests that an instance start a member, which is promoted once it has caught up.
+func (ap *autopilot) recruit(ctx context.Context, name string) {
+	ap.mu.Lock()
+	r := ap.reports[name]
+	if r == nil {
+		ap.mu.Unlock()
+		return
+	}
+	addr := r.Address
+	ap.mu.Unlock()
+	// During a scale-down, gossip lists many members that have exited. The instance would spend
+	// the handover's deadline on connection timeouts, so it only receives reachable voters.
+	var voters []string
+	for _, m := range ap.member.Roster().Seats() {
+		if m.Votes && !ap.downFor(m.Name, 0) {
+			voters = append(voters, m.Addr)
+		}
+	}
+	err := ap.instance.peers.callJSON(ctx, peerrpc.MethodRecruit, addr, &recruitRequest{
+		Cluster: ap.member.ClusterID(), Members: voters,
+	}, nil)
+	ap.mu.Lock()
+	defer ap.mu.Unlock()
+	r.tried = time.Now()
+	if err != nil {
+		r.silent = true
+		ap.census.request() // other candidates may have exited too
+		ap.log.Info("instance did not accept a vote", "instance", name, "err", err)
+		return
+	}
+	r.recruited, r.Votes = time.Now(), true
+	ap.log.Info("asked an instance to take a vote", "instance", name, "zone", r.Zone)
+}
+
+// remove evicts another member and updates its record. See Manager.Evict.
+func (ap *autopilot) remove(ctx context.Context, name string) error {
+	return ap.member.Manager().Evict(ctx, name, func(hadVote bool) {
+		ap.mu.Lock()
+		defer ap.mu.Unlock()
+		if r := ap.reports[name]; r != nil {
+			r.released = r.Leaves
+			if hadVote && !r.Leaves && ap.downFor(name, 0) {
+				r.Votes, r.silent = false, true
+				ap.census.request() // determines whether it has exited
+			}
+		}
+	})
+}
+
+// transferLeadership sends the list of instances to the named voters and makes one of them the
+// leader, which then removes this member.
+func (ap *autopilot) transferLeadership(ctx context.Context, successors []string) error {
+	var voters, addrs []string
+	for _, x := range ap.member.Roster().Seats() {
+		if slices.Contains(successors, x.Name) {
+			addrs = append(addrs, x.Addr)
+			if x.Votes {
+				voters = append(voters, x.Name)
+			}
+		}
+	}
+	me := ap.instance.peers.status()
+	ap.mu.Lock()
+	me.Peers = ap.peerAddresses()
+	ap.mu.Unlock()
+	forEachAddress(ctx, addrs, func(addr string) {
+		// On failure, the voter still has the list from its last report.
+		_ = ap.instance.peers.callJSON(ctx, peerrpc.MethodStatus, addr, &me, nil)
+	})
+	return ap.member.Manager().StepDown(ctx, voters)
+}

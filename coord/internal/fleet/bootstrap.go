@@ -1,0 +1,189 @@
+package fleet
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
+)
+
+// paxosRequest is the JSON request of peerrpc.MethodPaxos. Without Founders, it requests a promise.
+// With Founders, it requests their acceptance or, if Decided is set, announces the result.
+type paxosRequest struct {
+	Ballot   Ballot    `json:"ballot"`
+	Founders []Founder `json:"founders,omitempty"`
+	Decided  bool      `json:"decided,omitempty"`
+}
+
+// paxosResponse is a seed's response to a paxosRequest.
+type paxosResponse struct {
+	Name     string   `json:"name"`
+	Yes      bool     `json:"yes"`
+	Acceptor Acceptor `json:"vow"`
+	// Cluster is set if the seed knows of a cluster, which aborts the bootstrap.
+	Cluster string `json:"cluster,omitempty"`
+}
+
+// errHasCluster aborts a bootstrap because an instance knows of a cluster.
+var errHasCluster = errors.New("there is a cluster already")
+
+// propose runs both phases of Paxos among the seeds, and notifies the chosen founders.
+func (e *exchange) propose(ctx context.Context, seeds map[string]seed, majority int) error {
+	// The ballot has this instance's name and exceeds all that it has seen. The promise is durable,
+	// so no ballot is used twice.
+	var ballot Ballot
+	err := e.instance.dir.Update(func(s *State) bool {
+		ballot = Ballot{Round: s.Acceptor.Promised.Round + 1, By: s.Name}
+		return s.Acceptor.Promise(ballot)
+	})
+	if err != nil {
+		return err
+	}
+	promised, err := e.poll(ctx, seeds, majority, &paxosRequest{Ballot: ballot})
+	if err != nil {
+		return err
+	}
+	founders := lastAccepted(slices.Collect(maps.Values(promised)))
+	for name, s := range seeds {
+		// A seed that runs a member proves an earlier decision, even if the other seeds have lost
+		// their record of it.
+		if s.Votes &&
+			!slices.ContainsFunc(founders, func(f Founder) bool { return f.Name == name }) {
+			return fmt.Errorf("instance %s is a member: %w", name, errHasCluster)
+		}
+	}
+	if founders == nil {
+		founders = e.chooseFounders(seeds, promised)
+	}
+	if _, err := e.poll(ctx, seeds, majority,
+		&paxosRequest{Ballot: ballot, Founders: founders}); err != nil {
+		return err
+	}
+	e.instance.log.Info("the first voters are decided", "voters", founders)
+	var work sync.WaitGroup
+	for _, f := range founders {
+		work.Go(func() {
+			err := e.callJSON(ctx, peerrpc.MethodPaxos, f.Address,
+				&paxosRequest{Ballot: ballot, Founders: founders, Decided: true}, nil)
+			if err != nil {
+				e.instance.log.Info("a first voter does not know it yet", "instance", f.Name, "err", err)
+			}
+		})
+	}
+	work.Wait()
+	return nil
+}
+
+// poll sends q to all seeds and returns the states of those that agree. It returns an error unless
+// they are a majority.
+func (e *exchange) poll(
+	ctx context.Context, seeds map[string]seed, majority int, q *paxosRequest,
+) (map[string]Acceptor, error) {
+	var mu sync.Mutex
+	var work sync.WaitGroup
+	yes, later := make(map[string]Acceptor), Ballot{}
+	var errs []error
+	for _, s := range seeds {
+		work.Go(func() {
+			var x paxosResponse
+			err := e.callJSON(ctx, peerrpc.MethodPaxos, s.at, q, &x)
+			mu.Lock()
+			defer mu.Unlock()
+			switch {
+			case err != nil:
+				errs = append(errs, err)
+			case x.Cluster != "":
+				errs = append(errs, errHasCluster)
+			case x.Yes:
+				yes[x.Name] = x.Acceptor
+			case later.Before(x.Acceptor.Promised):
+				later = x.Acceptor.Promised
+			}
+		})
+	}
+	work.Wait()
+	if slices.Contains(errs, errHasCluster) {
+		return nil, errHasCluster
+	}
+	if len(yes) >= majority {
+		return yes, nil
+	}
+	// The next ballot must exceed those that the other seeds have promised.
+	err := e.instance.dir.Update(func(s *State) bool { return s.Acceptor.Promise(later) })
+	return nil, errors.Join(append(errs, err, fmt.Errorf("%d seeds agree, and %d are needed",
+		len(yes), majority))...)
+}
+
+// chooseFounders selects up to Config.Voters of the seeds that have promised, spread over the
+// zones.
+func (e *exchange) chooseFounders(
+	seeds map[string]seed, promised map[string]Acceptor,
+) (founders []Founder) {
+	v := &View{Want: e.cfg.Voters}
+	for _, name := range slices.Sorted(maps.Keys(promised)) {
+		v.Candidates = append(v.Candidates, Candidate{Name: name, Zone: seeds[name].Zone})
+	}
+	for step := Next(v); step.Ask != ""; step = Next(v) {
+		x := seeds[step.Ask]
+		founders = append(founders, Founder{Name: x.Name, Address: x.Address, Newest: x.Newest})
+		v.Voters = append(v.Voters, Voter{Name: x.Name, Zone: x.Zone})
+		v.Candidates = slices.DeleteFunc(v.Candidates,
+			func(c Candidate) bool { return c.Name == step.Ask })
+	}
+	slices.SortFunc(founders, func(a, b Founder) int { return cmp.Compare(a.Name, b.Name) })
+	return founders
+}
+
+// handlePaxos serves peerrpc.MethodPaxos.
+func (e *exchange) handlePaxos(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {
+	var q paxosRequest
+	if err := json.Unmarshal(body, &q); err != nil {
+		return nil, fmt.Errorf("malformed vow: %w", err)
+	}
+	if q.Decided {
+		return nil, e.instance.becomeFounder(q.Founders)
+	}
+	a := paxosResponse{Name: e.instance.name}
+	if m := e.instance.Member(); m != nil {
+		e.instance.recordCluster(m)
+	}
+	vetoed := e.bootstrap.vetoed()
+	err := e.instance.dir.Update(func(s *State) bool {
+		if a.Cluster = s.Cluster; a.Cluster != "" || vetoed && !s.Votes {
+			return false
+		}
+		if len(q.Founders) == 0 {
+			a.Yes = s.Acceptor.Promise(q.Ballot)
+		} else {
+			a.Yes = s.Acceptor.Accept(q.Ballot, q.Founders)
+		}
+		a.Acceptor = s.Acceptor
+		return a.Yes
+	})
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(&a)
+}
+
+// becomeFounder accepts a vote as one of the first voters. It fails if this instance is not among
+// them or already knows a cluster.
+func (i *Instance) becomeFounder(founders []Founder) error {
+	if !slices.ContainsFunc(founders, func(f Founder) bool { return f.Name == i.name }) {
+		return fmt.Errorf("%s is no founder", i.name)
+	}
+	return i.assign(assignment{founders: founders}, func(s *State) error {
+		if s.Cluster != "" {
+			return errHasCluster
+		}
+		s.Founders = founders
+		return nil
+	})
+}

@@ -1,0 +1,263 @@
+package fleet
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/retry"
+)
+
+// Status is the JSON request and response of peerrpc.MethodStatus, by which instances describe
+// themselves to each other. Fields may be added.
+type Status struct {
+	Name    string `json:"name"`
+	Address string `json:"address"`
+	Zone    string `json:"zone,omitempty"`
+	// Newest is the highest feature level that the instance supports.
+	Newest int `json:"newest"`
+	// Cluster is the cluster that the instance knows of, if any.
+	Cluster string `json:"cluster,omitempty"`
+	// Votes is set if the instance runs a member or is about to. Leaves is set if it is stopping.
+	Votes  bool `json:"votes,omitempty"`
+	Leaves bool `json:"leaves,omitempty"`
+	// Remaining is the time for which a stopping instance still waits for its handover.
+	Remaining time.Duration `json:"remaining,omitempty"`
+	// Stays announces a halt: all voters stop and keep their votes. Missing is halt.missing.
+	Stays   bool     `json:"stays,omitempty"`
+	Missing []string `json:"missing,omitempty"`
+	// Members and Leader are the last known addresses of the members and of the leader.
+	Members []string `json:"members,omitempty"`
+	Leader  string   `json:"leader,omitempty"`
+
+	// Only the leader sets the remaining fields.
+
+	// Again is the interval until the caller's next report. It is 0 unless the sender is the leader.
+	Again time.Duration `json:"again,omitempty"`
+	// Out is set if the caller has no vote. Released additionally guarantees that its removal is
+	// committed; leaders of release 0.2.0 never set it.
+	Out      bool `json:"out,omitempty"`
+	Released bool `json:"released,omitempty"`
+	// Peers lists the addresses of the running instances. Only members receive it.
+	Peers []string `json:"peers,omitempty"`
+}
+
+const (
+	// retryInterval is how often an instance searches for a leader while it has none.
+	retryInterval = 500 * time.Millisecond
+	// maxMembers limits the member addresses that an instance stores.
+	maxMembers = 64
+)
+
+// exchange is an instance's communication with its peers. It reports to the leader, which chooses
+// the voters among the instances that do, and bootstraps the first cluster.
+type exchange struct {
+	instance *Instance
+	cfg      *Config
+
+	bootstrap bootstrapState
+
+	mu     sync.Mutex
+	leader string // the leader's address, or empty if unknown; guarded by mu
+}
+
+// members returns the addresses at which the cluster's members may be running.
+func (e *exchange) members() []string {
+	last := e.instance.dir.State().Members
+	m := e.instance.Member()
+	if m == nil {
+		return last
+	}
+	now := m.Roster().LiveAddresses()
+	if len(now) > 1 || len(last) == 0 {
+		return now
+	}
+	return append(now, last...) // gossip may not have found the other members yet
+}
+
+// status returns this instance's current status.
+func (e *exchange) status() Status {
+	state := e.instance.dir.State()
+	c := Status{
+		Name: state.Name, Address: e.cfg.Host.Address(), Zone: e.cfg.Zone,
+		Newest: int(membership.CurrentRelease().Newest), Cluster: state.Cluster, Votes: state.Votes,
+		Members: e.members(),
+	}
+	e.mu.Lock()
+	c.Leader = e.leader
+	e.mu.Unlock()
+	c.Remaining, c.Leaves = e.instance.handover.remaining()
+	if h := e.instance.handover.halted(); h != nil {
+		c.Stays, c.Missing = true, h.missing
+	}
+	if m := e.instance.Member(); m != nil {
+		if !m.Raft().Untouched() { // the log takes precedence: Recover changes the cluster ID
+			c.Cluster = m.ClusterID()
+		}
+		if name, addr := m.Raft().Leader(); name != "" {
+			if now, ok := m.Roster().Address(name); ok {
+				addr = now
+			}
+			c.Leader = addr
+		}
+	}
+	return c
+}
+
+// handleStatus serves peerrpc.MethodStatus.
+func (e *exchange) handleStatus(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {
+	var x Status
+	if err := json.Unmarshal(body, &x); err != nil {
+		return nil, fmt.Errorf("malformed card: %w", err)
+	}
+	e.observe(&x)
+	me := e.status()
+	if v := e.instance.current(); v != nil {
+		v.autopilot.recordStatus(&x, &me)
+	}
+	return json.Marshal(&me)
+}
+
+// observe updates this instance from a peer's status, if the peer is in the same cluster or this
+// instance knows none yet.
+func (e *exchange) observe(x *Status) {
+	if x.Cluster == "" {
+		return
+	}
+	if v := e.instance.current(); v != nil {
+		if x.Cluster != cmp.Or(v.member.ClusterID(), e.instance.dir.State().Cluster) {
+			return
+		}
+		if x.Stays {
+			e.instance.handover.setHalt(x.Missing)
+		}
+		if len(x.Peers) > 0 {
+			v.autopilot.inherit(x.Peers)
+		}
+		return
+	}
+	members := x.Members[:min(len(x.Members), maxMembers)]
+	changed := false
+	err := e.instance.dir.Update(func(s *State) bool {
+		same := s.Cluster == x.Cluster && len(members) > 0
+		// Only a member's list is current.
+		changed = s.Cluster == "" || same && x.Votes && !slices.Equal(s.Members, members)
+		if changed {
+			s.Cluster, s.Members = x.Cluster, members
+		}
+		return changed
+	})
+	if err != nil {
+		e.instance.log.Warn("could not note where the cluster's members are", "err", err)
+	}
+}
+
+// exchangeWith sends this instance's status to addr and returns the peer's.
+func (e *exchange) exchangeWith(ctx context.Context, addr string) (Status, error) {
+	me := e.status()
+	var x Status
+	err := e.callJSON(ctx, peerrpc.MethodStatus, addr, &me, &x)
+	if err == nil {
+		e.observe(&x)
+	}
+	return x, err
+}
+
+// callJSON makes one call to another instance. If resp is nil, the response is discarded.
+func (e *exchange) callJSON(ctx context.Context, method byte, addr string, req, resp any) error {
+	body, err := json.Marshal(req)
+	if err != nil {
+		return err
+	}
+	b, err := peerrpc.Call(ctx, e.instance.dialer, method, addr, body)
+	if err != nil || resp == nil {
+		return err
+	}
+	return json.Unmarshal(b, resp)
+}
+
+// run reports to the leader until ctx is canceled. While no cluster is known, it attempts a
+// bootstrap.
+func (e *exchange) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		again := e.report(ctx).Again
+		if again == 0 {
+			again = retryInterval
+			if e.instance.dir.State().Cluster == "" && e.instance.Member() == nil {
+				e.tryBootstrap(ctx)
+			}
+		}
+		_ = retry.Sleep(ctx, again/2+rand.N(again)) // the loop checks ctx
+	}
+}
+
+// report sends this instance's status to the leader and returns the response. It returns the zero
+// Status if no leader is reachable.
+func (e *exchange) report(ctx context.Context) Status {
+	me := e.status()
+	if v := e.instance.current(); v != nil && v.member.Raft().Leads() {
+		reply := Status{Cluster: me.Cluster}
+		v.autopilot.recordStatus(&me, &reply)
+		return reply
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var (
+		tried  sync.Map
+		once   sync.Once
+		leader string
+		reply  Status
+	)
+	follow := func(addr string) {
+		for range maxTries {
+			if _, seen := tried.LoadOrStore(addr, true); seen || addr == "" {
+				return
+			}
+			x, err := e.exchangeWith(ctx, addr)
+			if err != nil {
+				return
+			}
+			if x.Again > 0 {
+				once.Do(func() { leader, reply = addr, x })
+				cancel()
+				return
+			}
+			addr = x.Leader
+		}
+	}
+	// The last known leader gets a head start. The other addresses are tried concurrently, because
+	// after a scale-down most of them may time out.
+	headStart, failed := context.WithTimeout(ctx, retryInterval)
+	var work sync.WaitGroup
+	work.Go(func() {
+		defer failed()
+		follow(me.Leader)
+	})
+	if <-headStart.Done(); ctx.Err() == nil {
+		work.Go(func() { forEachAddress(ctx, sampleAddresses(me.Members), follow) })
+		forEachAddress(ctx, sampleAddresses(e.instance.seeds.resolve(ctx).addrs), follow)
+	}
+	work.Wait()
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.leader = leader
+	return reply
+}
+
+// maxTries limits the members, the seeds and the consecutive redirects that one report tries.
+const maxTries = 8
+
+// sampleAddresses returns up to maxTries random elements of addrs.
+func sampleAddresses(addrs []string) []string {
+	addrs = slices.Clone(addrs)
+	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
+	return addrs[:min(len(addrs), maxTries)]
+}

@@ -1,0 +1,93 @@
+package fleet
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+// Config configures an Instance. The fields up to ReplaceAfter are those of coord.Config, with
+// defaults applied.
+type Config struct {
+	Bind            string
+	Join            []string
+	BootstrapExpect int
+	Voters          int
+	Zone            string
+	ReplaceAfter    time.Duration
+
+	// Dir stores the instance's state. The caller closes it after the instance has stopped.
+	Dir *Dir
+	// Dialer connects to other instances.
+	Dialer *peernet.Port
+	// Resolver looks up the names in Join. If nil, the system's resolver is used.
+	Resolver HostResolver
+	Host     Host
+	Logger   *slog.Logger
+}
+
+// Host provides an instance's network address and its member. The listener and the member use the
+// same port, so the instance runs at most one of them at a time.
+type Host interface {
+	// Address returns the advertised address. It may be empty until the port has first been opened.
+	Address() string
+	// Listen serves methods while there is no member, and redirects agents to members().
+	Listen(methods map[byte]peernet.Method, members func() []string) (io.Closer, error)
+	// StartMember starts a member. After an error, nothing is left running.
+	StartMember(ctx context.Context, c *MemberConfig) (Member, error)
+}
+
+// MemberConfig specifies the member that an instance runs.
+type MemberConfig struct {
+	Dir  string
+	Join []string
+	// Founders are the voters of a new cluster. If there are none, the member waits to be added.
+	Founders []Founder
+	// Methods are the fleet's methods, which the member must serve along with its own.
+	Methods map[byte]peernet.Method
+}
+
+// Member is the cluster member that runs in an instance while it has a vote.
+type Member interface {
+	Raft() Raft
+	Roster() Roster
+	Manager() Manager
+	// ClusterID returns the ID of the member's cluster, or "" if it is not known yet.
+	ClusterID() string
+	// Removed reports whether the member has been notified of its removal.
+	Removed() bool
+	// Started returns when the member was started.
+	Started() time.Time
+	// JoinGossip connects the member to the gossip peer at addr.
+	JoinGossip(addr string) error
+	// Close shuts the member down gracefully.
+	Close(ctx context.Context) error
+}
+
+// Raft is the part of [strong.Tier] that a fleet uses.
+type Raft interface {
+	Leads() bool
+	Leader() (name, addr string)
+	Servers() []strong.Server
+	Untouched() bool
+	Reachable(ctx context.Context, names []string) map[string]bool
+}
+
+// Roster is the part of [membership.Roster] that a fleet uses.
+type Roster interface {
+	Members() []membership.Peer
+	Seats() []membership.Seat
+	Address(name string) (string, bool)
+	LiveAddresses() []string
+}
+
+// Manager is the part of [membership.Manager] that a fleet uses.
+type Manager interface {
+	Evict(ctx context.Context, name string, removed func(hadVote bool)) error
+	StepDown(ctx context.Context, voters []string) error
+}

@@ -1,0 +1,369 @@
+package fleet
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/retry"
+)
+
+// memberStopTimeout limits the shutdown of a member whose vote has moved to another instance.
+const memberStopTimeout = 15 * time.Second
+
+// Instance is one process of a fleet. It starts a member when it is given a vote, and stops the
+// member when the vote moves elsewhere.
+//
+// Call Open and then Start. To shut down, call BeginHandover (unless aborting), Stop, Wait,
+// CloseListener and StopAutopilot in this order. They are separate so that the caller can limit
+// the time for each.
+type Instance struct {
+	cfg    Config
+	name   string
+	log    *slog.Logger
+	dir    *Dir
+	dialer *peernet.Port
+	peers  *exchange
+	seeds  *seedResolver
+
+	handover handover
+
+	running     context.Context // canceled by Stop
+	stop        context.CancelFunc
+	work        sync.WaitGroup
+	assignments chan assignment // to run; capacity 1
+
+	mu       sync.Mutex     // guards the fields below
+	listener io.Closer      // nil while a member runs
+	voter    *runningMember // nil while no member runs
+}
+
+// assignment instructs an instance to start a member.
+type assignment struct {
+	founders []Founder // the voters of a new cluster, if any
+	join     []string  // members of an existing cluster
+}
+
+// runningMember is an instance's member with its autopilot.
+type runningMember struct {
+	member    Member
+	autopilot *autopilot
+	stop      context.CancelFunc // stops the autopilot
+	work      sync.WaitGroup
+}
+
+// NewInstance returns an instance that is not listening yet.
+func NewInstance(c Config) *Instance {
+	i := &Instance{
+		cfg: c, name: c.Dir.State().Name, log: c.Logger, dir: c.Dir, dialer: c.Dialer,
+		seeds: newSeedResolver(&c), assignments: make(chan assignment, 1),
+	}
+	i.running, i.stop = context.WithCancel(context.Background())
+	i.peers = &exchange{instance: i, cfg: &i.cfg}
+	return i
+}
+
+// Open restarts the member if the instance had a vote, and otherwise starts listening.
+func (i *Instance) Open(ctx context.Context) error {
+	if state := i.dir.State(); state.Votes {
+		return i.startMember(ctx, assignment{founders: state.Founders, join: state.Members})
+	}
+	return i.listen()
+}
+
+// Start starts the goroutines that report to the leader and accept votes.
+func (i *Instance) Start() {
+	for _, run := range []func(context.Context){i.run, i.peers.run, i.seeds.run} {
+		i.work.Go(func() { run(i.running) })
+	}
+}
+
+// Stop cancels the goroutines of Start, and makes the instance refuse votes.
+func (i *Instance) Stop() { i.stop() }
+
+// Wait returns when the goroutines of Start have exited.
+func (i *Instance) Wait() { i.work.Wait() }
+
+// CloseListener closes the listener of an instance without a vote, if it is open.
+func (i *Instance) CloseListener() error {
+	i.mu.Lock()
+	l := i.listener
+	i.listener = nil
+	i.mu.Unlock()
+	if l == nil {
+		return nil
+	}
+	return l.Close()
+}
+
+// StopAutopilot stops the autopilot and returns its member, which the caller must shut down. It
+// returns nil if no member is running.
+func (i *Instance) StopAutopilot() Member {
+	v := i.current()
+	if v == nil {
+		return nil
+	}
+	v.stopAutopilot()
+	return v.member
+}
+
+func (v *runningMember) stopAutopilot() {
+	v.stop()
+	v.work.Wait()
+}
+
+// current returns the running member and its autopilot, or nil.
+func (i *Instance) current() *runningMember {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.voter
+}
+
+// Member returns the running member, or nil.
+func (i *Instance) Member() Member {
+	if v := i.current(); v != nil {
+		return v.member
+	}
+	return nil
+}
+
+// MemberAddresses returns the addresses at which the cluster's members may be running.
+func (i *Instance) MemberAddresses() []string { return i.peers.members() }
+
+// Status returns the status that the instance sends to its peers.
+func (i *Instance) Status() Status { return i.peers.status() }
+
+// WaitingFor describes what prevents the bootstrap of the first cluster. It returns "" if a cluster
+// exists or the reason is unknown.
+func (i *Instance) WaitingFor() string { return i.peers.waitingFor() }
+
+func (i *Instance) listen() error {
+	l, err := i.cfg.Host.Listen(i.methods(), i.peers.members)
+	if err != nil {
+		return err
+	}
+	i.mu.Lock()
+	i.listener = l
+	i.mu.Unlock()
+	return nil
+}
+
+// methods returns the methods that an instance serves, with or without a member.
+func (i *Instance) methods() map[byte]peernet.Method {
+	return map[byte]peernet.Method{
+		peerrpc.MethodStatus:  {Handle: i.peers.handleStatus},
+		peerrpc.MethodPaxos:   {Handle: i.peers.handlePaxos},
+		peerrpc.MethodRecruit: {Handle: i.handleRecruit},
+	}
+}
+
+// startMember starts the member in MemberDir, and its autopilot.
+func (i *Instance) startMember(ctx context.Context, t assignment) error {
+	c := &MemberConfig{
+		Dir: i.dir.memberPath(), Join: slices.Clone(t.join), Founders: t.founders,
+		Methods: i.methods(),
+	}
+	for _, f := range t.founders {
+		c.Join = append(c.Join, f.Address)
+	}
+	m, err := i.cfg.Host.StartMember(ctx, c)
+	if err != nil {
+		return err
+	}
+	v := &runningMember{member: m, autopilot: newAutopilot(i, m)}
+	running, stop := context.WithCancel(context.Background())
+	v.stop = stop
+	for _, run := range []func(context.Context){
+		v.autopilot.run, v.autopilot.announce, v.autopilot.runCensus,
+	} {
+		v.work.Go(func() { run(running) })
+	}
+	i.mu.Lock()
+	i.voter = v
+	i.mu.Unlock()
+	return nil
+}
+
+// assign durably accepts a vote and has run start the member. prepare may update the state in the
+// same write, or refuse the vote by returning an error.
+func (i *Instance) assign(t assignment, prepare func(*State) error) error {
+	begins := false
+	var refused error
+	err := i.dir.Update(func(s *State) bool {
+		// Checked under the directory's lock, so that a shutdown sees every accepted vote.
+		if i.running.Err() != nil || i.handover.stopping() {
+			refused = fmt.Errorf("instance %s is stopping", s.Name)
+			return false
+		}
+		if s.Votes {
+			return false // the member is running or starting
+		}
+		refused = prepare(s)
+		begins = refused == nil
+		s.Votes = begins
+		return begins
+	})
+	if begins && err == nil {
+		i.assignments <- t // never blocks: Votes stays set until run has taken the previous one
+	}
+	return errors.Join(refused, err)
+}
+
+// recruitRequest is the JSON request of peerrpc.MethodRecruit: the leader offers a vote.
+type recruitRequest struct {
+	Cluster string   `json:"cluster"`
+	Members []string `json:"members"`
+}
+
+// handleRecruit serves peerrpc.MethodRecruit.
+func (i *Instance) handleRecruit(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {
+	var q recruitRequest
+	if err := json.Unmarshal(body, &q); err != nil {
+		return nil, fmt.Errorf("malformed vote: %w", err)
+	}
+	return nil, i.assign(assignment{join: q.Members}, func(s *State) error {
+		if s.Cluster != "" && s.Cluster != q.Cluster {
+			return membership.ErrOtherCluster
+		}
+		s.Cluster, s.Members = q.Cluster, q.Members
+		return nil
+	})
+}
+
+// memberCheckInterval is how often an instance checks whether the cluster still needs its member.
+const memberCheckInterval = 200 * time.Millisecond
+
+// run starts and stops the member as votes are assigned and removed, until ctx is canceled.
+func (i *Instance) run(ctx context.Context) {
+	tick := time.NewTicker(memberCheckInterval)
+	defer tick.Stop()
+	for {
+		v := i.current()
+		check := tick.C
+		if v == nil {
+			check = nil
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case t := <-i.assignments:
+			i.startVoting(ctx, t)
+		case <-check:
+			i.recordCluster(v.member)
+			if v.unwanted() {
+				i.stopVoting(ctx, v)
+			}
+		}
+	}
+}
+
+// recordCluster persists the member's cluster ID and peers, so that the instance rejoins that
+// cluster, and never bootstraps another, after it has lost its vote or its member directory.
+func (i *Instance) recordCluster(m Member) {
+	cluster := m.ClusterID()
+	if cluster == "" {
+		return
+	}
+	var addrs []string
+	for _, x := range m.Roster().Members() {
+		if x.Role != "" && len(addrs) < maxMembers {
+			addrs = append(addrs, x.Address)
+		}
+	}
+	leader, _ := m.Raft().Leader()
+	err := i.dir.Update(func(s *State) bool {
+		if len(addrs) == 0 || leader == "" && len(s.Members) > 0 {
+			addrs = s.Members // without a leader, the configuration may be outdated
+		}
+		changed := s.Cluster != cluster || s.Founders != nil || !slices.Equal(s.Members, addrs)
+		s.Cluster, s.Members, s.Founders = cluster, addrs, nil
+		return changed
+	})
+	if err != nil {
+		i.log.Debug("failed to record the cluster; retrying", "instance", i.name, "err", err)
+	}
+}
+
+// responseGrace lets the response to an assignment reach the caller before the listener is closed.
+const responseGrace = 20 * time.Millisecond
+
+// startVoting replaces the listener with an empty member, which the leader promotes once it has
+// caught up.
+func (i *Instance) startVoting(ctx context.Context, t assignment) {
+	if i.current() != nil {
+		return
+	}
+	_ = retry.Sleep(ctx, responseGrace) // an accepted vote is taken even if ctx is canceled
+	err := i.CloseListener()
+	if err == nil {
+		err = os.RemoveAll(i.dir.memberPath()) // data from an earlier vote
+	}
+	if err == nil {
+		err = i.startMember(ctx, t)
+	}
+	if err == nil {
+		i.log.Info("takes over a vote", "instance", i.name)
+		return
+	}
+	if ctx.Err() == nil {
+		i.log.Warn("could not take over a vote", "instance", i.name, "err", err)
+	}
+	i.resumeWithoutVote()
+}
+
+// stopVoting shuts the member down and resumes listening.
+func (i *Instance) stopVoting(ctx context.Context, v *runningMember) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), memberStopTimeout)
+	defer cancel()
+	i.mu.Lock()
+	i.voter = nil
+	i.mu.Unlock()
+	v.stopAutopilot()
+	if err := v.member.Close(ctx); err != nil {
+		i.log.Warn("the member of this instance has not ended well", "instance", i.name, "err", err)
+	}
+	i.log.Info("another instance has the vote that this one had", "instance", i.name)
+	i.resumeWithoutVote()
+}
+
+// resumeWithoutVote records that the instance has no vote and reopens the listener. It retries
+// until it succeeds or the instance stops.
+func (i *Instance) resumeWithoutVote() {
+	for {
+		err := i.dir.clearVote()
+		if err == nil {
+			err = i.listen()
+		}
+		if err == nil {
+			return
+		}
+		i.log.Warn("this instance can't be reached by the others; trying again",
+			"instance", i.name, "err", err)
+		if retry.Sleep(i.running, time.Second) != nil {
+			return
+		}
+	}
+}
+
+// joinTimeout is how long a new member waits to be added to the cluster.
+const joinTimeout = 2 * time.Minute
+
+// unwanted reports whether the cluster has removed the member, or has not added it within
+// joinTimeout.
+func (v *runningMember) unwanted() bool {
+	m := v.member
+	leader, _ := m.Raft().Leader() // known while the first snapshot is still being received
+	return m.Removed() ||
+		leader == "" && len(m.Raft().Servers()) == 0 && time.Since(m.Started()) > joinTimeout
+}

@@ -1,0 +1,276 @@
+package fleet
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+const (
+	// recruitTimeout limits the time between accepting a vote and joining the Raft configuration.
+	recruitTimeout = 15 * time.Second
+	// shutdownWindow is how long the leader waits for other instances that stop at the same time.
+	shutdownWindow = 500 * time.Millisecond
+	// While a voter is stopping, voterGrace replaces Config.ReplaceAfter, and a successor that is
+	// unreachable for successorGrace is no longer waited for.
+	voterGrace     = time.Second
+	successorGrace = 3 * time.Second
+	// reportGrace is the time that instances unknown to a census get to report by themselves.
+	reportGrace = 3 * retryInterval
+	// reportIntervalPerInstance scales the report interval, which bounds the total report rate.
+	reportIntervalPerInstance = 20 * time.Millisecond
+	// maxReports limits the instances that a leader tracks.
+	maxReports = 2000
+	// maxMissing limits the unreachable instances that a handover error names.
+	maxMissing = 8
+)
+
+// record is the leader's record of an instance.
+type record struct {
+	Status
+	first, last time.Time // first and latest contact
+	recruited   time.Time // when it accepted a vote that it has not received yet, or zero
+	// silent is set if it became unreachable after the latest contact.
+	silent bool
+	// tried is when the leader last requested that it take a vote.
+	tried time.Time
+
+	// These fields are zero unless the instance is stopping.
+	leavingSince time.Time // when the leader learned of the shutdown
+	deadline     time.Time // when the instance abandons the handover
+	released     bool      // its removal is committed
+}
+
+// reportInterval returns the interval at which instances report. The caller holds mu.
+func (ap *autopilot) reportInterval() time.Duration {
+	return max(checkInterval, time.Duration(len(ap.reports))*reportIntervalPerInstance)
+}
+
+// recordStatus records an instance's status and fills in the leader's fields of the response. It does
+// nothing unless this member is the leader.
+func (ap *autopilot) recordStatus(x, resp *Status) {
+	if !ap.member.Raft().Leads() || x.Cluster != "" && x.Cluster != resp.Cluster {
+		return
+	}
+	isMember := slices.ContainsFunc(ap.member.Raft().Servers(),
+		func(m strong.Server) bool { return m.Name == x.Name })
+	now := time.Now()
+	ap.mu.Lock()
+	defer ap.mu.Unlock()
+	resp.Again = ap.reportInterval()
+	r := ap.reports[x.Name]
+	if r == nil {
+		maps.DeleteFunc(ap.reports, func(_ string, r *record) bool { return r.Address == x.Address })
+		if len(ap.reports) >= maxReports && !x.Votes {
+			return
+		}
+		r = &record{first: now}
+		ap.reports[x.Name] = r
+	}
+	r.Status, r.last, r.silent = *x, now, false
+	switch {
+	case !x.Leaves:
+		r.leavingSince, r.deadline, r.released = time.Time{}, time.Time{}, false
+	case r.leavingSince.IsZero():
+		r.leavingSince, r.deadline = now, now.Add(cmp.Or(x.Remaining, LegacyHandover))
+		ap.wake.Set()
+	}
+	resp.Released = !isMember && r.released
+	resp.Out = resp.Released || !isMember && !x.Votes
+	if isMember && !x.Leaves && x.Name != ap.instance.name {
+		resp.Peers = ap.peerAddresses()
+	}
+}
+
+// observation is the input for one step of the autopilot.
+type observation struct {
+	View
+	// draining is set while a voter is stopping.
+	draining bool
+	// stray names a non-voting member to remove because it is stopping or down.
+	stray string
+	// missing names instances that became unreachable without announcing a shutdown.
+	missing []string
+}
+
+// observe probes the members and combines the result with the instances' reports.
+func (ap *autopilot) observe(ctx context.Context) *observation {
+	gossip := make(map[string]string) // state by name
+	var alive []string                // probing only these avoids waiting for dead members
+	for _, m := range ap.member.Roster().Members() {
+		if gossip[m.Name] = m.State; m.State == membership.StateAlive && m.Role != "" {
+			alive = append(alive, m.Name)
+		}
+	}
+	seats := ap.member.Roster().Seats()
+	reachable := ap.member.Raft().Reachable(ctx, alive)
+	ap.mu.Lock()
+	defer ap.mu.Unlock()
+	o := &observation{View: View{Want: ap.instance.cfg.Voters}}
+	o.draining = slices.ContainsFunc(seats, func(m membership.Seat) bool {
+		return m.Votes && ap.reports[m.Name] != nil && ap.reports[m.Name].Leaves
+	})
+	ap.expireReports(o.draining)
+	ap.trackMembers(seats, reachable, gossip)
+	ap.observeNonMembers(o, seats, gossip)
+	ap.observeMembers(o, seats)
+	ap.observeSurvivors(o)
+	if ap.census.outstanding() {
+		ap.censusDue.Set()
+	}
+	return o
+}
+
+// expireReports marks overdue reports as silent and deletes them after Config.ReplaceAfter. Silent
+// reports are kept during a handover, whose result depends on them. The caller holds mu.
+func (ap *autopilot) expireReports(draining bool) {
+	overdue := 3*ap.reportInterval() + 2*peerrpc.Timeout
+	for name, r := range ap.reports {
+		age := time.Since(r.last)
+		r.silent = r.silent || age > overdue
+		if r.silent && (r.Leaves || !draining && age > ap.instance.cfg.ReplaceAfter) {
+			delete(ap.reports, name)
+		}
+	}
+}
+
+// trackMembers updates downSince and voterSince. The caller holds mu.
+func (ap *autopilot) trackMembers(seats []membership.Seat, reachable map[string]bool, gossip map[string]string) {
+	now := time.Now()
+	down, voters := make(map[string]time.Time), make(map[string]time.Time)
+	for _, m := range seats {
+		if m.Votes {
+			voters[m.Name] = cmp.Or(ap.voterSince[m.Name], now)
+		}
+		if reachable[m.Name] {
+			continue
+		}
+		down[m.Name] = cmp.Or(ap.downSince[m.Name], now)
+		switch r := ap.reports[m.Name]; {
+		case r != nil && r.silent && gossip[m.Name] == "left":
+			delete(ap.reports, m.Name) // it shut down under the previous leader
+		case r == nil && m.Votes && ap.downSince[m.Name].IsZero():
+			ap.reports[m.Name] = &record{
+				Status: Status{Name: m.Name, Address: m.Addr, Votes: true},
+				first:  now, last: now, silent: true,
+			}
+		}
+	}
+	ap.downSince, ap.voterSince = down, voters
+}
+
+// observeNonMembers classifies the instances outside the Raft configuration. The caller holds mu.
+func (ap *autopilot) observeNonMembers(o *observation, seats []membership.Seat, gossip map[string]string) {
+	taken := make(map[string]bool) // names and addresses of members
+	for _, m := range seats {
+		taken[m.Name], taken[m.Addr] = true, true
+	}
+	for name, r := range ap.reports {
+		switch {
+		case taken[name] || r.silent:
+		case r.Leaves:
+			// Its member would be added as soon as gossip finds it. Removing it first prevents
+			// that, but needs the identity that gossip provides.
+			if r.Votes && !r.released &&
+				(gossip[name] == membership.StateAlive || time.Since(r.leavingSince) > 2*peerrpc.Timeout) {
+				o.stray = name
+			}
+		case time.Since(r.recruited) < successorGrace:
+			o.Coming++
+		case r.Votes:
+			if time.Since(r.recruited) < recruitTimeout &&
+				(!o.draining || time.Since(r.last) < successorGrace) {
+				o.Coming++
+			}
+		case !taken[r.Address]:
+			o.Candidates = append(o.Candidates, Candidate{
+				Name: name, Zone: r.Zone, Failed: time.Since(r.tried) < recruitTimeout,
+				Settled: time.Since(r.first) >= ap.instance.cfg.ReplaceAfter,
+			})
+		}
+	}
+}
+
+// observeMembers classifies the members of the Raft configuration. The caller holds mu.
+func (ap *autopilot) observeMembers(o *observation, seats []membership.Seat) {
+	stalled := ""
+	for _, m := range seats {
+		switch r := ap.reports[m.Name]; {
+		case m.Votes:
+			o.Voters = append(o.Voters, ap.observeVoter(&m, o.draining))
+		case r != nil && r.Leaves,
+			ap.downFor(m.Name, ap.instance.cfg.ReplaceAfter) &&
+				(r == nil || time.Since(r.recruited) > recruitTimeout):
+			o.stray = m.Name
+		case r == nil || m.Rank != strong.RankOwn: // a replica, which is never promoted
+		case !r.Votes && ap.downFor(m.Name, successorGrace):
+			o.stray = m.Name
+		case o.draining && ap.downFor(m.Name, successorGrace) && time.Since(r.last) > successorGrace:
+			stalled = m.Name
+		default:
+			o.Coming++
+		}
+	}
+	// Members are promoted one at a time, so a stalled successor delays the others. If it is the
+	// only one, it keeps its place: a transfer can saturate the link.
+	if o.Coming > 0 {
+		o.stray = cmp.Or(o.stray, stalled)
+	}
+}
+
+// observeVoter returns the state of a voter. The caller holds mu.
+func (ap *autopilot) observeVoter(m *membership.Seat, draining bool) Voter {
+	grace := ap.instance.cfg.ReplaceAfter
+	if draining {
+		grace = voterGrace
+	}
+	x := Voter{
+		Name: m.Name, Leads: m.Name == ap.instance.name,
+		Down: ap.downFor(m.Name, 0), Gone: ap.downFor(m.Name, grace),
+	}
+	if r := ap.reports[m.Name]; r != nil {
+		r.recruited, r.tried = time.Time{}, time.Time{}
+		x.Zone, x.Leaves = r.Zone, r.Leaves
+		if r.Leaves {
+			x.Late, x.Remaining = time.Since(r.leavingSince) >= shutdownWindow, time.Until(r.deadline)
+		}
+		// It runs no member, and the report is too recent to predate its promotion.
+		x.Displaced = !r.Votes && r.last.Sub(ap.voterSince[m.Name]) > 2*peerrpc.Timeout
+	}
+	if x.Down {
+		for name, r := range ap.reports {
+			x.Displaced = x.Displaced || r.Address == m.Addr && name != m.Name && !r.silent
+		}
+	}
+	return x
+}
+
+// observeSurvivors determines whether an instance may outlive the voters. The caller holds mu.
+func (ap *autopilot) observeSurvivors(o *observation) {
+	left, _ := ap.instance.handover.remaining()
+	o.Survivors = ap.census.outstanding() ||
+		time.Since(ap.census.requestedAt) < reportGrace && left > reportGrace
+	for name, r := range ap.reports {
+		switch {
+		case r.Leaves:
+		case r.silent && time.Since(r.last) > ap.instance.cfg.ReplaceAfter:
+			o.missing = append(o.missing, name)
+		default:
+			o.Survivors = true
+		}
+	}
+	slices.Sort(o.missing)
+	o.missing = o.missing[:min(len(o.missing), maxMissing)]
+}
+
+// downFor reports whether a member has been unreachable for at least d.
+func (ap *autopilot) downFor(name string, d time.Duration) bool {
+	since, down := ap.downSince[name]
+	return down && time.Since(since) >= d
+}

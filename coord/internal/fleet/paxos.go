@@ -1,0 +1,65 @@
+package fleet
+
+import "cmp"
+
+// The seeds, which are the instances at the Join addresses, choose the voters of a fleet's first
+// cluster by single-decree Paxos. A proposer first has a majority of the seeds promise to reject
+// lower ballots and report what they have accepted. It then has a majority accept the latest of
+// those values, or its own choice if there is none. Any two majorities intersect, so at most one
+// set of voters is chosen despite failures, and another seed can always continue.
+
+// Ballot identifies a proposal. No two proposals have the same ballot.
+type Ballot struct {
+	Round uint64 `json:"round"`
+	By    string `json:"by"`
+}
+
+// Before reports whether b is lower than o.
+func (b Ballot) Before(o Ballot) bool {
+	return cmp.Or(cmp.Compare(b.Round, o.Round), cmp.Compare(b.By, o.By)) < 0
+}
+
+// Founder is one of the first voters.
+type Founder struct {
+	Name    string `json:"name"`
+	Address string `json:"address"`
+	Newest  int    `json:"newest"` // highest feature level that it supports
+}
+
+// Acceptor is a seed's Paxos state. A change must be durable before the seed responds.
+type Acceptor struct {
+	Promised Ballot `json:"promised"`
+	// Accepted is the ballot in which the seed accepted Founders, or zero.
+	Accepted Ballot    `json:"taken"`
+	Founders []Founder `json:"founders,omitempty"`
+}
+
+// Promise handles the first phase. It returns false if the seed has promised a higher ballot.
+func (a *Acceptor) Promise(b Ballot) bool {
+	if b.Before(a.Promised) {
+		return false
+	}
+	a.Promised = b
+	return true
+}
+
+// Accept handles the second phase. It returns false if the seed has promised a higher ballot.
+func (a *Acceptor) Accept(b Ballot, founders []Founder) bool {
+	if !a.Promise(b) {
+		return false
+	}
+	a.Accepted, a.Founders = b, founders
+	return true
+}
+
+// lastAccepted returns the founders with the highest accepted ballot. They may have been chosen, so
+// the proposer must adopt them. If the result is nil, it is free to choose.
+func lastAccepted(promised []Acceptor) (founders []Founder) {
+	var last Ballot
+	for _, a := range promised {
+		if last.Before(a.Accepted) {
+			last, founders = a.Accepted, a.Founders
+		}
+	}
+	return founders
+}
