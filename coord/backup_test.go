@@ -84,7 +84,8 @@ func testRestoreEndsLocksAndTokensGrow(t *testing.T, w *world) {
 		t.Errorf("%s with token %v, after %s with %v", got.Path, got.Stat.Czxid, last.Path,
 			last.Stat.Czxid)
 	}
-	if left, err := filepath.Glob(filepath.Join(n.member().cfg.Dir, datadir.SpoolPattern)); err != nil ||
+	spools := filepath.Join(n.member().cfg.Dir, datadir.SpoolPattern)
+	if left, err := filepath.Glob(spools); err != nil ||
 		len(left) != 0 {
 		t.Errorf("files were left behind: %v, %v", left, err)
 	}

@@ -70,10 +70,8 @@ func (n *Node) ChangeRoutes(ctx context.Context, c RouteChange) (RoutePlan, erro
 		return fail(fmt.Errorf("the leader's answer is not understood: %w", err))
 	}
 	m.catchUp(ctx)
-	return RoutePlan{
-		Routes:  publicRoutes(t.Settings.Routes),
-		Effects: convertAll(t.Effects, func(e routing.Effect) RouteEffect { return RouteEffect(e) }),
-	}, nil
+	effects := convertAll(t.Effects, func(e routing.Effect) RouteEffect { return RouteEffect(e) })
+	return RoutePlan{Routes: publicRoutes(t.Settings.Routes), Effects: effects}, nil
 }
 
 // catchUp waits until this member has applied what the leader has just done, unless that takes

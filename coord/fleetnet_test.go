@@ -17,7 +17,7 @@ import (
 type fleetEnv struct {
 	records sync.Map     // host name to []string; a nil slice makes lookups hang
 	rate    atomic.Int64 // bytes per second and outgoing stream; 0 is unlimited
-	// legacyCards hides the card fields that release 0.2.0 lacks. Set it before the first start.
+	// legacyCards hides the status fields that release 0.2.0 lacks. Set it before the first start.
 	legacyCards bool
 }
 

@@ -147,8 +147,8 @@ func TestHandoverSnapshotOutlastsJoinTimeout(t *testing.T) {
 	})
 }
 
-// Without the card fields that release 0.2.0 lacks, the leader assumes that release's deadline, and
-// the stopping voters rely on card.Out and the removal notice.
+// Without the status fields that release 0.2.0 lacks, the leader assumes that release's deadline,
+// and the stopping voters rely on Status.Out and the removal notice.
 func TestHandoverWithLegacyCards(t *testing.T) {
 	inFleet(t, 5, 3, func(t *testing.T, s *fleetSim) {
 		env := s.withEnv(nil)

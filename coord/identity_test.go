@@ -114,9 +114,7 @@ func TestLostLogIsRefused(t *testing.T) {
 				t.Fatal(err)
 			}
 			if damaged && what != "what it held" {
-				if err := os.WriteFile(filepath.Join(dir, datadir.ClusterFile), nil, 0o600); err != nil {
-					t.Fatal(err)
-				}
+				write(t, filepath.Join(dir, datadir.ClusterFile), "")
 			}
 			n, err := Open(t.Context(), cfg)
 			if !errors.Is(err, ErrLostState) || !strings.Contains(err.Error(), "--join") {

@@ -26,14 +26,14 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// member is a member of a cluster, in this process.
+// member assembles the components of a cluster member, and owns their goroutines.
 type member struct {
 	cfg  Config
 	log  *slog.Logger
 	dir  *datadir.Dir
 	port *peernet.Port
 
-	opened   time.Time // when it was begun
+	opened   time.Time // when openMember was called
 	strong   *strong.Tier
 	eventual *eventual.Tier
 	peers    *sessions.Network
@@ -41,14 +41,14 @@ type member struct {
 	owners   *sessions.Checkpoint
 	tier     tiers.Tier // the whole tree, with sessions
 
-	// What the member knows of its cluster.
+	// The member's view of its cluster.
 	affiliation *membership.Affiliation
 	greeter     *membership.Greeter
 	roster      *membership.Roster
 	agreement   *routing.Agreement
 	removal     *membership.Removal
 
-	// What it does.
+	// The components that serve requests and change the cluster.
 	table        *routing.Table
 	bootstrapper *membership.Bootstrapper
 	membership   *membership.Manager
@@ -58,16 +58,16 @@ type member struct {
 	upgrader     *membership.Upgrader
 	leader       *peerrpc.LeaderClient
 	agents       *remote.Server
-	uncounted    func() // Config.Limits no longer count the watches of agents
+	uncounted    func() // stops Config.Limits from counting the watches of agents
 
-	running context.Context // ends when the stop begins
+	running context.Context // canceled when the shutdown begins
 	stop    context.CancelFunc
 	work    sync.WaitGroup
 }
 
 var _ part = (*member)(nil)
 
-// openMember completes cfg, and starts a member. With an error, what it returns is to be shut.
+// openMember completes cfg and starts a member. Even on error, the caller must shut the member.
 func openMember(ctx context.Context, cfg *Config) (*member, error) {
 	m := &member{opened: time.Now()}
 	explicit, err := cfg.explicitSettings()
@@ -100,7 +100,7 @@ func openMember(ctx context.Context, cfg *Config) (*member, error) {
 	if err := m.openPort(keys, certificates); err != nil {
 		return m, err
 	}
-	greetings, offers, err := m.meet(ctx)
+	greetings, offers, err := m.preflight(ctx)
 	if err != nil {
 		return m, err
 	}
@@ -110,7 +110,7 @@ func openMember(ctx context.Context, cfg *Config) (*member, error) {
 	if err := m.openTiers(keys, greetings, offers); err != nil {
 		return m, err
 	}
-	m.begin()
+	m.start()
 	return m, nil
 }
 
@@ -120,10 +120,10 @@ func (m *member) zxid() tiers.Zxid                         { return replicated{T
 func (m *member) member() *member                          { return m }
 
 func (m *member) replicated() replicated {
-	return replicated{Tier: m.strong, belonging: m.affiliation, opened: m.opened}
+	return replicated{Tier: m.strong, affiliation: m.affiliation, opened: m.opened}
 }
 
-// openPort takes the address for the other members, and makes what speaks with them.
+// openPort listens for other members, and creates the components that verify them.
 func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err error) {
 	m.affiliation = membership.NewAffiliation(m.dir, m.log)
 	m.roster = membership.NewRoster(m.cfg.Name, m.log)
@@ -158,25 +158,27 @@ func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err er
 	return nil
 }
 
-// meet asks the members to join whether this one can start, before anything is changed in its
-// directory; it returns their greetings by address, and their settings.
-func (m *member) meet(ctx context.Context) (map[string]membership.Greeting, routing.Offers, error) {
+// preflight checks with the Join addresses that the member can start, before its directory is
+// modified. It returns their greetings by address, and their settings.
+func (m *member) preflight(
+	ctx context.Context,
+) (map[string]membership.Greeting, routing.Offers, error) {
 	if f := m.cfg.fleet; f != nil && len(f.Founders) > 0 {
-		return nil, routing.Offers{}, nil // they all begin now, and have nothing to tell
+		return nil, routing.Offers{}, nil // all founders are starting, and have no state
 	}
-	heard, err := m.greeter.Preflight(ctx)
+	greetings, err := m.greeter.Preflight(ctx)
 	if err != nil {
 		return nil, routing.Offers{}, err
 	}
-	offers := m.agreement.Collect(ctx, slices.Collect(maps.Keys(heard)))
-	return heard, offers, m.agreement.Start(offers)
+	offers := m.agreement.Collect(ctx, slices.Collect(maps.Keys(greetings)))
+	return greetings, offers, m.agreement.Start(offers)
 }
 
-// openTiers starts what keeps the znodes; greetings and offers are the results of meet.
+// openTiers opens the tiers and the session table. greetings and offers come from preflight.
 func (m *member) openTiers(
 	keys peernet.Keys, greetings map[string]membership.Greeting, offers routing.Offers,
 ) error {
-	// The strong tier's start changes its files; so whatever is wrong elsewhere is found before.
+	// Opening the strong tier modifies its files, so validate the other files first.
 	eventualDir := filepath.Join(m.cfg.Dir, "eventual")
 	err := eventual.Check(eventualDir, m.log)
 	if err != nil {
@@ -210,8 +212,9 @@ func (m *member) openTiers(
 	}
 	register := &register{tier: m.replicated()}
 	gossip := eventual.Config{
-		Name: m.cfg.Name, Identity: m.affiliation.Identity(), Port: m.port, Advertise: m.cfg.Advertise,
-		Seeds: m.cfg.Join, Dir: eventualDir, Mounts: routing.EventualMounts(settings.Routes), Meta: meta,
+		Name: m.cfg.Name, Identity: m.affiliation.Identity(), Port: m.port,
+		Advertise: m.cfg.Advertise, Seeds: m.cfg.Join, Dir: eventualDir,
+		Mounts: routing.EventualMounts(settings.Routes), Meta: meta,
 		Zxid: m.zxid, Label: "strata", Number: m.number, Keys: keys, Vet: m.greeter.VetAddress,
 		Accept: m.greeter.AcceptMember, Register: register,
 		Logger: m.log.With("tier", "eventual"), DiskReserve: m.cfg.DiskReserve,
@@ -262,8 +265,8 @@ func (m *member) strongConfig() strong.Config {
 	c := &m.cfg
 	heartbeat := min(c.MinSessionTimeout, m.settings().MinSessionTimeout) / 8
 	return strong.Config{
-		Trace: tracerOf(c.Tracer),
-		Name:  c.Name, Identity: m.affiliation.Identity(), Dir: filepath.Join(c.Dir, datadir.StrongDir),
+		Trace: tracerOf(c.Tracer), Name: c.Name, Identity: m.affiliation.Identity(),
+		Dir:  filepath.Join(c.Dir, datadir.StrongDir),
 		Port: m.port, Advertise: c.Advertise, Established: m.dir.Cluster() != nil,
 		Resolve: m.roster.Address, Logger: m.log.With("tier", "strong"), Guard: true,
 		OnSettings:    m.agreement.OnCommit,
@@ -274,7 +277,7 @@ func (m *member) strongConfig() strong.Config {
 	}
 }
 
-// tracerOf takes the steps of a leader into traces. Without a Tracer, it is nil.
+// tracerOf adapts t to record the leader's steps. It returns nil if t is nil.
 func tracerOf(t traffic.Tracer) func(strong.TracedStep) string {
 	if t == nil {
 		return nil
@@ -290,8 +293,8 @@ func tracerOf(t traffic.Tracer) func(strong.TracedStep) string {
 	}
 }
 
-// begin makes what changes the cluster, and starts it.
-func (m *member) begin() {
+// start creates the remaining components, serves peers and agents, and starts the goroutines.
+func (m *member) start() {
 	m.changeLock = membership.NewChangeLock()
 	m.leader = &peerrpc.LeaderClient{
 		Self: m.cfg.Name, Port: m.port, Raft: m.strong, Resolve: m.roster.Address,
@@ -323,8 +326,9 @@ func (m *member) begin() {
 	m.agents = serveAgents(m)
 	m.uncounted = limits.Count(m.cfg.Limits, m.agents.EachAgent)
 	for _, run := range []func(context.Context){
-		m.bootstrapper.Run, m.membership.Run, m.committer.Run, m.upgrader.Run, m.stayAlive,
-		m.tellCluster, m.collectPieces, m.steerRollouts, m.greeter.ReverifyPeers,
+		m.bootstrapper.Run, m.membership.Run, m.committer.Run, m.upgrader.Run,
+		m.recordLiveness, m.trackCluster, m.collectPieces, m.steerRollouts,
+		m.greeter.ReverifyPeers,
 		func(ctx context.Context) { m.greeter.AnnounceCluster(ctx, m.removal) },
 		m.cleanServices,
 	} {
@@ -336,8 +340,8 @@ func (m *member) membershipConfig() *membership.Config {
 	c := &membership.Config{
 		Name: m.cfg.Name, Role: membership.Role(m.cfg.Role), Bind: m.cfg.Bind,
 		Advertise: m.cfg.Advertise, Join: m.cfg.Join, BootstrapExpect: m.cfg.BootstrapExpect,
-		Fleet: m.cfg.fleet != nil, AutoUpgrade: m.cfg.AutoUpgrade,
-		Raft: m.strong, Greeter: m.greeter, Lock: m.changeLock, Settings: m.agreement, Logger: m.log,
+		Fleet: m.cfg.fleet != nil, AutoUpgrade: m.cfg.AutoUpgrade, Logger: m.log,
+		Raft: m.strong, Greeter: m.greeter, Lock: m.changeLock, Settings: m.agreement,
 		CheckUpgrade: func(ctx context.Context) error {
 			_, err := m.committer.Propose(ctx)
 			return err

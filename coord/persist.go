@@ -17,7 +17,7 @@ func (m *member) meta() ([]byte, error) {
 	return m.greeter.GossipMeta(membership.Role(m.cfg.Role), m.cfg.ClientAddress)
 }
 
-// number is this member's number in the cluster.
+// number returns this member's number in the cluster, and whether it is known.
 func (m *member) number() (uint32, bool) {
 	if number, _, ok := m.strong.Number(); ok {
 		return number, true
@@ -25,8 +25,9 @@ func (m *member) number() (uint32, bool) {
 	return m.affiliation.Number()
 }
 
-// stayAlive notes for the next start that the member ran.
-func (m *member) stayAlive(ctx context.Context) {
+// recordLiveness periodically persists the state that lets sessions survive a restart, and once
+// more when ctx is canceled.
+func (m *member) recordLiveness(ctx context.Context) {
 	tick := time.NewTicker(datadir.AliveInterval)
 	defer tick.Stop()
 	for stopping := false; ; {
@@ -45,9 +46,9 @@ func (m *member) stayAlive(ctx context.Context) {
 	}
 }
 
-// tellCluster tells gossip which cluster this member belongs to or joins, and notes it in the
-// directory once the member has its number.
-func (m *member) tellCluster(ctx context.Context) {
+// trackCluster publishes the member's cluster ID through gossip. Once the member is registered, it
+// also persists the cluster identity and every change of the settings.
+func (m *member) trackCluster(ctx context.Context) {
 	registered := m.strong.Registration()
 	var again <-chan time.Time
 	for {
@@ -56,11 +57,11 @@ func (m *member) tellCluster(ctx context.Context) {
 			return
 		case <-registered:
 			registered = nil
-			again = m.settle()
+			again = m.persistIdentity()
 		case <-again:
-			again = m.settle()
+			again = m.persistIdentity()
 		case <-m.agreement.Changed():
-			again = m.settle()
+			again = m.persistIdentity()
 		case <-m.affiliation.Changed():
 			meta, err := m.meta()
 			if err == nil {
@@ -73,12 +74,12 @@ func (m *member) tellCluster(ctx context.Context) {
 	}
 }
 
-// settle has belonging note the member's number and settings; it returns when to try again, nil:
-// not.
-func (m *member) settle() (again <-chan time.Time) {
+// persistIdentity writes the member's number and settings to the data directory. After a failure,
+// it returns a timer for the retry.
+func (m *member) persistIdentity() (again <-chan time.Time) {
 	number, _, ok := m.strong.Number()
 	if !ok {
-		return nil // all is noted once it is registered
+		return nil // registration triggers another call
 	}
 	now := m.agreement.Current()
 	settings, err := json.Marshal(now)

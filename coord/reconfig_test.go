@@ -332,8 +332,9 @@ func testRolesChange(t *testing.T, w *world) {
 	now, rest := leaderOf(t, []*Node{others[0], others[1], more})
 	m := now.member().roster.Members()[slices.IndexFunc(now.member().roster.Members(),
 		func(m membership.Peer) bool { return m.Name == leader.Name() })]
-	if membership.RankOf(now.member().strong.Registered(), m) != strong.RankReplica || m.WantedRole != membership.Voter {
-		t.Errorf("%+v is ranked %d", m, membership.RankOf(now.member().strong.Registered(), m))
+	rank := membership.RankOf(now.member().strong.Registered(), m)
+	if rank != strong.RankReplica || m.WantedRole != membership.Voter {
+		t.Errorf("%+v is ranked %d", m, rank)
 	}
 	do(t, leader.Tier(), 0, create("/a", tiers.Persistent)) // it goes on to serve
 

@@ -30,7 +30,9 @@ func testDiskIsGone(t *testing.T, w *world) {
 	for _, n := range []*Node{leader, stays} {
 		until(t, "it is seen to be gone", func() bool {
 			return !slices.ContainsFunc(n.member().roster.Members(),
-				func(m membership.Peer) bool { return m.Name == lost.Name() && m.State == membership.StateAlive })
+				func(m membership.Peer) bool {
+					return m.Name == lost.Name() && m.State == membership.StateAlive
+				})
 		})
 	}
 	again := w.node(Config{Name: lost.Name(), Dir: t.TempDir(),

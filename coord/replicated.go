@@ -16,10 +16,10 @@ import (
 // replicated is the strong tier as the session table sees it.
 type replicated struct {
 	*strong.Tier
-	// belonging knows this member's number and the cluster's key from its last start, before a
-	// majority has confirmed them. Nil: they are not needed.
-	belonging *membership.Affiliation
-	opened    time.Time // when this member started; zero: alone is not needed
+	// affiliation has this member's number and the cluster's key from the previous run, before a
+	// quorum has confirmed them. It may be nil if they are not needed.
+	affiliation *membership.Affiliation
+	opened      time.Time // when this member started; zero: alone is not needed
 }
 
 // aloneAfter is the time after which a starting member without a majority counts as alone.
@@ -43,16 +43,16 @@ var _ eventual.Register = (*register)(nil)
 // before the leader has heard of the start.
 func (r replicated) Number() (member, incarnation uint32, ok bool) {
 	member, incarnation, ok = r.Tier.Number()
-	if !ok && r.belonging != nil {
-		member, ok = r.belonging.Number()
+	if !ok && r.affiliation != nil {
+		member, ok = r.affiliation.Number()
 	}
 	return member, incarnation, ok
 }
 
 func (r replicated) Key() []byte {
 	key := r.Tier.Key()
-	if len(key) == 0 && r.belonging != nil {
-		key = r.belonging.Key()
+	if len(key) == 0 && r.affiliation != nil {
+		key = r.affiliation.Key()
 	}
 	return key
 }

@@ -69,7 +69,8 @@ func testJoinWithOtherRoutes(t *testing.T, w *world) {
 	second := openNode(t, odd)
 	ready(t, second)
 	s := second.Settings()
-	if s.Tick != time.Second || !slices.Equal(s.Routes, first.Settings().Routes) || s.Since.IsZero() {
+	if s.Tick != time.Second || !slices.Equal(s.Routes, first.Settings().Routes) ||
+		s.Since.IsZero() {
 		t.Errorf("it runs with %+v", s)
 	}
 	if c := second.Tier().Contract("/locks/x"); !c.Linearizable {

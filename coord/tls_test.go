@@ -200,7 +200,8 @@ func TestMoveToTLS(t *testing.T) {
 		if late.ReadyErr() == nil {
 			t.Error("a member without a certificate was taken in")
 		}
-		if why := strings.Join(late.member().greeter.Notices.List(true), "\n"); !strings.Contains(why,
+		why := strings.Join(late.member().greeter.Notices.List(true), "\n")
+		if !strings.Contains(why,
 			"certificate") {
 			t.Errorf("it is told: %s", why)
 		}

@@ -17,7 +17,9 @@ import (
 )
 
 // as starts a member that pretends to be of another release; nil: it does not.
-func (w *world) as(r *membership.Release, name, ip, dir string, expect int, join ...string) (*Node, error) {
+func (w *world) as(
+	r *membership.Release, name, ip, dir string, expect int, join ...string,
+) (*Node, error) {
 	w.t.Helper()
 	n, err := Open(w.t.Context(), Config{
 		Name: name, Dir: dir, Bind: ip + ":7400", Join: join, BootstrapExpect: expect,
@@ -31,7 +33,9 @@ func (w *world) as(r *membership.Release, name, ip, dir string, expect int, join
 }
 
 // mustAs is as for a member that has to start.
-func (w *world) mustAs(r *membership.Release, name, ip, dir string, expect int, join ...string) *Node {
+func (w *world) mustAs(
+	r *membership.Release, name, ip, dir string, expect int, join ...string,
+) *Node {
 	w.t.Helper()
 	n, err := w.as(r, name, ip, dir, expect, join...)
 	if err != nil {
@@ -175,8 +179,8 @@ func TestOldProgramsStayOutside(t *testing.T) {
 		}
 		ready(t, w.mustAs(nil, "old", "10.0.0.2", dir, 1, "10.0.0.1:7400"))
 
-		later := w.mustAs(&membership.Release{Version: "9.0.0", Newest: strong.NewestLevel, Level: 9}, "later",
-			"10.0.0.3", t.TempDir(), 1)
+		future := &membership.Release{Version: "9.0.0", Newest: strong.NewestLevel, Level: 9}
+		later := w.mustAs(future, "later", "10.0.0.3", t.TempDir(), 1)
 		ready(t, later)
 		dir = filepath.Join(t.TempDir(), "data")
 		_, err := w.as(nil, "new", "10.0.0.4", dir, 1, "10.0.0.3:7400")

@@ -73,7 +73,8 @@ func (e *exchange) propose(ctx context.Context, seeds map[string]seed, majority 
 			err := e.callJSON(ctx, peerrpc.MethodPaxos, f.Address,
 				&paxosRequest{Ballot: ballot, Founders: founders, Decided: true}, nil)
 			if err != nil {
-				e.instance.log.Info("a first voter does not know it yet", "instance", f.Name, "err", err)
+				e.instance.log.Info("a first voter does not know it yet",
+					"instance", f.Name, "err", err)
 			}
 		})
 	}

@@ -40,7 +40,7 @@ type Status struct {
 
 	// Only the leader sets the remaining fields.
 
-	// Again is the interval until the caller's next report. It is 0 unless the sender is the leader.
+	// Again is the interval until the caller's next report. It is 0 from a non-leader.
 	Again time.Duration `json:"again,omitempty"`
 	// Out is set if the caller has no vote. Released additionally guarantees that its removal is
 	// committed; leaders of release 0.2.0 never set it.

@@ -52,8 +52,8 @@ func (ap *autopilot) reportInterval() time.Duration {
 	return max(checkInterval, time.Duration(len(ap.reports))*reportIntervalPerInstance)
 }
 
-// recordStatus records an instance's status and fills in the leader's fields of the response. It does
-// nothing unless this member is the leader.
+// recordStatus stores an instance's status and fills in the leader's fields of the response. It
+// does nothing unless this member is the leader.
 func (ap *autopilot) recordStatus(x, resp *Status) {
 	if !ap.member.Raft().Leads() || x.Cluster != "" && x.Cluster != resp.Cluster {
 		return
@@ -66,7 +66,8 @@ func (ap *autopilot) recordStatus(x, resp *Status) {
 	resp.Again = ap.reportInterval()
 	r := ap.reports[x.Name]
 	if r == nil {
-		maps.DeleteFunc(ap.reports, func(_ string, r *record) bool { return r.Address == x.Address })
+		maps.DeleteFunc(ap.reports,
+			func(_ string, r *record) bool { return r.Address == x.Address })
 		if len(ap.reports) >= maxReports && !x.Votes {
 			return
 		}
@@ -141,7 +142,9 @@ func (ap *autopilot) expireReports(draining bool) {
 }
 
 // trackMembers updates downSince and voterSince. The caller holds mu.
-func (ap *autopilot) trackMembers(seats []membership.Seat, reachable map[string]bool, gossip map[string]string) {
+func (ap *autopilot) trackMembers(
+	seats []membership.Seat, reachable map[string]bool, gossip map[string]string,
+) {
 	now := time.Now()
 	down, voters := make(map[string]time.Time), make(map[string]time.Time)
 	for _, m := range seats {
@@ -166,7 +169,9 @@ func (ap *autopilot) trackMembers(seats []membership.Seat, reachable map[string]
 }
 
 // observeNonMembers classifies the instances outside the Raft configuration. The caller holds mu.
-func (ap *autopilot) observeNonMembers(o *observation, seats []membership.Seat, gossip map[string]string) {
+func (ap *autopilot) observeNonMembers(
+	o *observation, seats []membership.Seat, gossip map[string]string,
+) {
 	taken := make(map[string]bool) // names and addresses of members
 	for _, m := range seats {
 		taken[m.Name], taken[m.Addr] = true, true
@@ -177,8 +182,8 @@ func (ap *autopilot) observeNonMembers(o *observation, seats []membership.Seat, 
 		case r.Leaves:
 			// Its member would be added as soon as gossip finds it. Removing it first prevents
 			// that, but needs the identity that gossip provides.
-			if r.Votes && !r.released &&
-				(gossip[name] == membership.StateAlive || time.Since(r.leavingSince) > 2*peerrpc.Timeout) {
+			if r.Votes && !r.released && (gossip[name] == membership.StateAlive ||
+				time.Since(r.leavingSince) > 2*peerrpc.Timeout) {
 				o.stray = name
 			}
 		case time.Since(r.recruited) < successorGrace:
@@ -211,7 +216,8 @@ func (ap *autopilot) observeMembers(o *observation, seats []membership.Seat) {
 		case r == nil || m.Rank != strong.RankOwn: // a replica, which is never promoted
 		case !r.Votes && ap.downFor(m.Name, successorGrace):
 			o.stray = m.Name
-		case o.draining && ap.downFor(m.Name, successorGrace) && time.Since(r.last) > successorGrace:
+		case o.draining && ap.downFor(m.Name, successorGrace) &&
+			time.Since(r.last) > successorGrace:
 			stalled = m.Name
 		default:
 			o.Coming++
@@ -238,7 +244,8 @@ func (ap *autopilot) observeVoter(m *membership.Seat, draining bool) Voter {
 		r.recruited, r.tried = time.Time{}, time.Time{}
 		x.Zone, x.Leaves = r.Zone, r.Leaves
 		if r.Leaves {
-			x.Late, x.Remaining = time.Since(r.leavingSince) >= shutdownWindow, time.Until(r.deadline)
+			x.Late = time.Since(r.leavingSince) >= shutdownWindow
+			x.Remaining = time.Until(r.deadline)
 		}
 		// It runs no member, and the report is too recent to predate its promotion.
 		x.Displaced = !r.Votes && r.last.Sub(ap.voterSince[m.Name]) > 2*peerrpc.Timeout

@@ -269,5 +269,6 @@ func (a *Affiliation) checkUnidentifiedPeer(x *Greeting) error {
 			slices.ContainsFunc(servers, func(s strong.Server) bool { return s.Name == x.Name }) {
 		return nil
 	}
-	return fmt.Errorf("%w, or one of both can't tell yet to which; %s", ErrOtherCluster, remedyOwnCluster)
+	return fmt.Errorf("%w, or one of both can't tell yet to which; %s", ErrOtherCluster,
+		remedyOwnCluster)
 }

@@ -21,7 +21,8 @@ func TestNoticesAreLoggedOncePerCause(t *testing.T) {
 	var log strings.Builder
 	count := func(words ...string) (n int) {
 		for line := range strings.Lines(log.String()) {
-			if !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(line, w) }) {
+			missing := func(w string) bool { return !strings.Contains(line, w) }
+			if !slices.ContainsFunc(words, missing) {
 				n++
 			}
 		}

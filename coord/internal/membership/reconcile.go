@@ -45,7 +45,8 @@ func (ms *Manager) Run(ctx context.Context) {
 		registered := ms.raft.Registered()
 		ms.resumeChanges(turn)
 		for _, m := range ms.roster.Members() {
-			if turn.Err() == nil && m.Name != ms.self && m.State == StateAlive && m.WantedRole != "" {
+			if turn.Err() == nil && m.Name != ms.self && m.State == StateAlive &&
+				m.WantedRole != "" {
 				ms.admit(turn, &r, registered, m)
 			}
 		}
@@ -69,8 +70,10 @@ func (ms *Manager) admit(
 			ms.log.Info("a member that was removed still runs", "member", m.Name,
 				"address", m.Address)
 			ms.work.Go(func() {
-				ms.sendNotice(r.running, m.Address, &removalNotice{Name: m.Name, Identity: m.Identity,
-					Cluster: ms.affiliation.ClusterID(), Removed: true})
+				ms.sendNotice(r.running, m.Address, &removalNotice{
+					Name: m.Name, Identity: m.Identity, Cluster: ms.affiliation.ClusterID(),
+					Removed: true,
+				})
 			})
 		}
 		return

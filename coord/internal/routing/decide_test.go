@@ -57,8 +57,9 @@ func TestDecide(t *testing.T) {
 		"only the reading differs": {me: offerOf("b", "told", "/locks=strong"),
 			others: []offer{offerOf("a", "joined", "2", "/locks=readonly")}, locks: TierReadonly},
 		"the latest counts": {me: offerOf("b", "joined", "1", "/locks=strong"),
-			others: []offer{offerOf("a", "joined", "3", "/locks=readonly"), offerOf("c", "joined", "2")},
-			locks:  TierReadonly},
+			others: []offer{offerOf("a", "joined", "3", "/locks=readonly"),
+				offerOf("c", "joined", "2")},
+			locks: TierReadonly},
 		"a new one tells others nothing": {me: offerOf("a", "joined"),
 			others: []offer{offerOf("b", "told", "/locks=eventual")}, locks: TierStrong},
 		"a decision counts more than use": {me: offerOf("b", "joined"),
@@ -75,8 +76,9 @@ func TestDecide(t *testing.T) {
 			others: []offer{offerOf("a", "joined")}, fails: "/x is eventual for this member and " +
 				"strong in its cluster, as member a says"},
 		"new members that differ": {me: offerOf("c"),
-			others: []offer{offerOf("a", "told", "/locks=eventual"), offerOf("b", "told", "/=strong")},
-			fails:  "/locks is eventual for member a and strong for member b"},
+			others: []offer{offerOf("a", "told", "/locks=eventual"),
+				offerOf("b", "told", "/=strong")},
+			fails: "/locks is eventual for member a and strong for member b"},
 	} {
 		s, err := decide(&c.me, c.others)
 		switch {
@@ -91,7 +93,8 @@ func TestDecide(t *testing.T) {
 		}
 	}
 	me := offerOf("c")
-	_, err := decide(&me, []offer{offerOf("a", "told", "/x=eventual"), offerOf("b", "told", "/=strong")})
+	_, err := decide(&me,
+		[]offer{offerOf("a", "told", "/x=eventual"), offerOf("b", "told", "/=strong")})
 	if dispute := (*ConflictError)(nil); !errors.As(err, &dispute) ||
 		dispute.Members != [2]string{"a", "b"} {
 		t.Errorf("%v", err)
@@ -100,7 +103,8 @@ func TestDecide(t *testing.T) {
 
 // All members of a bootstrap reach the same decision.
 func TestDecideIsTheSameForAll(t *testing.T) {
-	all := []offer{offerOf("a"), offerOf("b", "told", "/x=readonly"), offerOf("c", "told", "/x=strong")}
+	all := []offer{offerOf("a"), offerOf("b", "told", "/x=readonly"),
+		offerOf("c", "told", "/x=strong")}
 	all[2].Told.setTimeouts(timeouts{time.Second, time.Second, time.Minute})
 	for i := range all {
 		s, err := decide(&all[i], append(append([]offer{}, all[:i]...), all[i+1:]...))

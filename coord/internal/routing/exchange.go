@@ -41,8 +41,8 @@ func (a *Agreement) exchange(ctx context.Context, addrs []string) (offers []offe
 			legacy := ""
 			if remote := (*peernet.RemoteError)(nil); errors.As(err, &remote) &&
 				remote.Code == peernet.CodeUnknownMethod {
-				legacy = "it runs release 0.1.0, which can't say its routes: see that they are the " +
-					"same"
+				legacy = "it runs release 0.1.0, which can't say its routes: " +
+					"see that they are the same"
 			}
 			if (err == nil || legacy != "") && a.notices.Record(addr+" (routes)", legacy, false) &&
 				legacy != "" {

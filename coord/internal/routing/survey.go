@@ -97,7 +97,9 @@ func (r *Rerouter) survey(ctx context.Context, call *surveyRequest) ([]Effect, e
 }
 
 // surveyLocal counts this member's znodes at the paths that are to move.
-func (r *Rerouter) surveyLocal(ctx context.Context, call *surveyRequest) (effects []Effect, err error) {
+func (r *Rerouter) surveyLocal(
+	ctx context.Context, call *surveyRequest,
+) (effects []Effect, err error) {
 	if call.Closed > 0 {
 		if err := r.awaitClosed(ctx, call.Closed); err != nil {
 			return nil, err

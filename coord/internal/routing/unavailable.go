@@ -36,7 +36,9 @@ func (r *unavailableTier) Submit(_ context.Context, txn tiers.Txn) *tiers.Pendin
 	return tiers.Completed(tiers.Receipt{Results: results}, err)
 }
 
-func (r *unavailableTier) Follow(_ context.Context, q tiers.Query, _ *tiers.Pending) *tiers.Pending {
+func (r *unavailableTier) Follow(
+	_ context.Context, q tiers.Query, _ *tiers.Pending,
+) *tiers.Pending {
 	return tiers.Completed(tiers.Receipt{}, r.opError("read", q.Path))
 }
 
