@@ -138,7 +138,7 @@ func check(f *source) (violations []string) {
 			}
 		})
 	}
-	return violations
+	return append(violations, checkMechanisms(f)...)
 }
 
 // tierOf is the tier that the folder belongs to.

@@ -2,16 +2,20 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/strata-coord/strata/internal/httpjson"
 )
 
 // ErrBadQuestion: what was asked makes no sense, as errors.Is tells of what OutcomeFunc returns.
 var ErrBadQuestion = errors.New("bad question")
+
+var badQuestion = httpjson.Mapping{Err: ErrBadQuestion, Status: http.StatusBadRequest}
 
 // OutcomeQuery names a write: by Write, or by Session and Xid.
 type OutcomeQuery struct {
@@ -53,27 +57,17 @@ func (h handler) outcome(w http.ResponseWriter, r *http.Request) {
 	}
 	q, err := outcomeQuery(r)
 	if err != nil {
-		h.text(w, http.StatusBadRequest, err.Error())
+		httpjson.Text(w, http.StatusBadRequest, err.Error())
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), outcomeTime)
 	defer cancel()
 	o, err := h.cfg.Outcome(ctx, q)
-	switch {
-	case errors.Is(err, ErrBadQuestion):
-		h.text(w, http.StatusBadRequest, err.Error())
-		return
-	case err != nil:
-		h.text(w, http.StatusServiceUnavailable, err.Error())
+	if err != nil {
+		httpjson.Error(w, err, badQuestion)
 		return
 	}
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Cache-Control", "no-store")
-	e := json.NewEncoder(w)
-	e.SetIndent("", "  ")
-	if err := e.Encode(o); err != nil {
-		h.cfg.Logger.Debug("an admin answer was not written", "error", err)
-	}
+	httpjson.WriteIndented(w, o)
 }
 
 func outcomeQuery(r *http.Request) (q OutcomeQuery, err error) {
@@ -90,6 +84,12 @@ func outcomeQuery(r *http.Request) (q OutcomeQuery, err error) {
 	}
 	if q.Write != "" {
 		return q, nil
+	}
+	// Some clients print session IDs in decimal. Read as hexadecimal, such an ID would name another
+	// session, whose writes were "never" applied.
+	if decimal, err := strconv.ParseUint(session, 10, 64); err == nil && decimal > 9 {
+		return q, fmt.Errorf("session %s is ambiguous: write 0x%x if it is decimal, or 0x%s",
+			session, decimal, session)
 	}
 	n, err := strconv.ParseUint(strings.TrimPrefix(session, "0x"), 16, 64)
 	if err != nil || n == 0 {
