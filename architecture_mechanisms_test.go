@@ -44,7 +44,7 @@ var mechanisms = []mechanism{
 			"tiers/strong/internal/storage",   // moves directories and databases in its own order
 			"coord/internal/datadir/alive.go", // a liveness hint that must not wait for an fsync
 			// Not converted yet.
-			"coord/datadir.go", "cmd/strata/backupfile.go", "cmd/strata/internal",
+			"cmd/strata/backupfile.go", "cmd/strata/internal",
 		},
 	},
 	{
