@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -36,7 +36,7 @@ func (n *Node) Backup(ctx context.Context, w io.Writer, stale bool) (BackupInfo,
 	} else if err := checkLogReplayed(m.strong); err != nil {
 		return BackupInfo{}, fmt.Errorf("coord: take a stale backup: %w", err)
 	}
-	info, err := m.strong.Backup(ctx, w, m.belonging.cluster())
+	info, err := m.strong.Backup(ctx, w, m.affiliation.ClusterID())
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("coord: %w", err)
 	}
@@ -68,9 +68,6 @@ var (
 	ErrNotRestored = strong.ErrNotRestored
 )
 
-// spoolPattern names the file in which a backup waits until all of it is checked.
-const spoolPattern = "restore-*.spool"
-
 // Restore puts the tree of a backup in the place of the cluster's, on all members at one place of
 // the commit order; it may be asked of any member. All of r is read first and checked as it comes,
 // into a file in the data directory; a damaged one changes nothing. What that does:
@@ -88,7 +85,7 @@ func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error)
 	if err != nil {
 		return Restored{}, err
 	}
-	f, err := os.CreateTemp(m.cfg.Dir, spoolPattern)
+	f, err := os.CreateTemp(m.cfg.Dir, datadir.SpoolPattern)
 	if err != nil {
 		return Restored{}, fmt.Errorf("coord: make room for the backup: %w", err)
 	}
@@ -98,16 +95,4 @@ func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error)
 		return Restored{}, fmt.Errorf("coord: %w", err)
 	}
 	return done, nil
-}
-
-// dropSpools removes what restores have left behind that did not end.
-func (d *dataDir) dropSpools() error {
-	names, err := filepath.Glob(filepath.Join(d.path, spoolPattern))
-	for _, name := range names {
-		err = errors.Join(err, os.Remove(name))
-	}
-	if err != nil {
-		return fmt.Errorf("coord: remove the rest of an earlier restore: %w", err)
-	}
-	return nil
 }

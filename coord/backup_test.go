@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -83,7 +84,8 @@ func testRestoreEndsLocksAndTokensGrow(t *testing.T, w *world) {
 		t.Errorf("%s with token %v, after %s with %v", got.Path, got.Stat.Czxid, last.Path,
 			last.Stat.Czxid)
 	}
-	if left, err := filepath.Glob(filepath.Join(n.member().cfg.Dir, spoolPattern)); err != nil ||
+	spools := filepath.Join(n.member().cfg.Dir, datadir.SpoolPattern)
+	if left, err := filepath.Glob(spools); err != nil ||
 		len(left) != 0 {
 		t.Errorf("files were left behind: %v, %v", left, err)
 	}
@@ -129,7 +131,7 @@ func testRestoreDir(t *testing.T, w *world) {
 	}
 	n := openNode(t, cfg)
 	ready(t, n)
-	if n.member().belonging.cluster() == old.member().belonging.cluster() {
+	if n.member().affiliation.ClusterID() == old.member().affiliation.ClusterID() {
 		t.Error("the new cluster takes members of the old one for its own")
 	}
 	if number, _ := n.member().number(); number < 10 {
@@ -173,7 +175,7 @@ func testRecover(t *testing.T, w *world) {
 	if _, _, err := Recover(survivor.member().cfg.Dir, true, nil); !errors.Is(err, ErrDirInUse) {
 		t.Errorf("while it runs: %v", err)
 	}
-	was := survivor.member().belonging.cluster()
+	was := survivor.member().affiliation.ClusterID()
 	for _, n := range ns {
 		if err := n.Abort(); err != nil {
 			t.Fatal(err)
@@ -192,7 +194,7 @@ func testRecover(t *testing.T, w *world) {
 	cfg.Advertise, cfg.BootstrapExpect = "", 0
 	n := w.node(cfg)
 	ready(t, n)
-	if n.member().belonging.cluster() == was {
+	if n.member().affiliation.ClusterID() == was {
 		t.Error("members of the lost cluster are taken for its own")
 	}
 	if _, err := tiers.Do(t.Context(), n.Tier(), tiers.Txn{Session: s.ID(),
@@ -245,7 +247,7 @@ func TestRecoverDamaged(t *testing.T) {
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
-	segments, err := filepath.Glob(filepath.Join(dir, strongDir, "log", "*.wal"))
+	segments, err := filepath.Glob(filepath.Join(dir, datadir.StrongDir, "log", "*.wal"))
 	if err != nil || len(segments) == 0 {
 		t.Fatalf("%v, %v", segments, err)
 	}

@@ -9,6 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/fleet"
+	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/peernet"
@@ -188,10 +191,10 @@ type Config struct {
 	strongParts  func(*strong.Config)
 	gossipParts  func(*eventual.Config)
 	sessionParts func(*sessions.Config)
-	// fleet is how the member of an instance with Role Auto begins; nil: it is no such one.
-	fleet *fleetPart
+	// fleet is set for the member of an instance with Role Auto.
+	fleet *fleet.MemberConfig
 	// pretended is told to the others in the place of this program's release: for tests.
-	pretended *release
+	pretended *membership.Release
 }
 
 // minHeartbeat leaves room for Go's scheduler.
@@ -278,9 +281,9 @@ func (c *Config) checkMember() error {
 	case c.Bind == "":
 		return errors.New("coord: Config.Bind is empty: say where the other members reach this one, " +
 			`like "127.0.0.1:7400"`)
-	case c.ClientAddress != "" && !announceable(c.ClientAddress):
+	case c.ClientAddress != "" && !membership.ValidClientAddress(c.ClientAddress):
 		return fmt.Errorf("coord: Config.ClientAddress %q: want HOST:PORT, of at most %d bytes",
-			c.ClientAddress, maxClientAddress)
+			c.ClientAddress, membership.MaxClientAddress)
 	case c.BootstrapExpect < 0:
 		return fmt.Errorf("coord: Config.BootstrapExpect is %d: a cluster has at least one voter",
 			c.BootstrapExpect)
@@ -332,16 +335,16 @@ func (c *Config) completeRoutes() error {
 	if len(c.Routes) == 0 {
 		c.Routes = c.InitialRoutes
 	}
-	routes, err := completeRoutes(c.Routes)
+	routes, err := routing.Complete(internalRoutes(c.Routes))
 	if err != nil {
 		return err
 	}
-	if err := checkBounds(routes); err != nil {
+	if err := routing.CheckBounds(routes); err != nil {
 		return err
 	}
-	c.Routes = routes
+	c.Routes = publicRoutes(routes)
 	for _, r := range c.Routes {
-		if !isBuiltIn(r.Tier) && c.Tiers[r.Tier] == nil {
+		if !routing.IsBuiltIn(r.Tier) && c.Tiers[r.Tier] == nil {
 			return fmt.Errorf("coord: route %s: no tier is called %q: there are %s, %s, %s and "+
 				"those of Config.Tiers", r.Prefix, r.Tier, TierStrong, TierReadonly, TierEventual)
 		}

@@ -3,86 +3,361 @@ package coord
 import (
 	"context"
 	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"path/filepath"
 	"slices"
+	"sync"
+	"time"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/coord/internal/routing"
+	"github.com/strata-coord/strata/coord/internal/sessions"
+	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/eventual"
+	"github.com/strata-coord/strata/tiers/remote"
+	"github.com/strata-coord/strata/tiers/strong"
+	"github.com/strata-coord/strata/traffic"
 )
 
-// MemberChange is what shall become of a member.
-type MemberChange string
+// member assembles the components of a cluster member, and owns their goroutines.
+type member struct {
+	cfg  Config
+	log  *slog.Logger
+	dir  *datadir.Dir
+	port *peernet.Port
 
-const (
-	RemoveMember  MemberChange = "remove"  // out of the cluster, for good
-	PromoteMember MemberChange = "promote" // a vote, once it has caught up
-	DemoteMember  MemberChange = "demote"  // no vote any more; it stays as a replica
-)
+	opened   time.Time // when openMember was called
+	strong   *strong.Tier
+	eventual *eventual.Tier
+	peers    *sessions.Network
+	sessions *sessions.Manager
+	owners   *sessions.Checkpoint
+	tier     tiers.Tier // the whole tree, with sessions
 
-// MemberProgress is a member with how far it has come.
-type MemberProgress struct {
-	Member
-	Leads bool
-	// Applied is the log index that its tree has applied; Known is false if it did not answer.
-	Applied uint64
-	Known   bool
+	// The member's view of its cluster.
+	affiliation *membership.Affiliation
+	greeter     *membership.Greeter
+	roster      *membership.Roster
+	agreement   *routing.Agreement
+	removal     *membership.Removal
+
+	// The components that serve requests and change the cluster.
+	table        *routing.Table
+	bootstrapper *membership.Bootstrapper
+	membership   *membership.Manager
+	changeLock   *membership.ChangeLock
+	committer    *routing.Committer
+	rerouter     *routing.Rerouter
+	upgrader     *membership.Upgrader
+	leader       *peerrpc.LeaderClient
+	agents       *remote.Server
+	uncounted    func() // stops Config.Limits from counting the watches of agents
+
+	running context.Context // canceled when the shutdown begins
+	stop    context.CancelFunc
+	work    sync.WaitGroup
 }
 
-// MemberList asks all members how far they have come; those that don't answer within a few
-// heartbeats are listed without.
-func (n *Node) MemberList(ctx context.Context) (list []MemberProgress) {
-	return of(n, func(m *member) []MemberProgress { return m.progress(ctx) })
-}
+var _ part = (*member)(nil)
 
-func (m *member) progress(ctx context.Context) (list []MemberProgress) {
-	var names []string
-	registered := m.strong.Registered()
-	all := slices.DeleteFunc(m.roster.members(),
-		func(x acquainted) bool { return m.roster.isGone(registered, x) })
-	for _, x := range all {
-		names = append(names, x.Name)
+// openMember completes cfg and starts a member. Even on error, the caller must shut the member.
+func openMember(ctx context.Context, cfg *Config) (*member, error) {
+	m := &member{opened: time.Now()}
+	explicit, err := cfg.explicitSettings()
+	if err != nil {
+		return m, err
 	}
-	applied := m.strong.Progress(ctx, names)
-	leader, _ := m.strong.Leader()
-	for _, x := range all {
-		index, known := applied[x.Name]
-		list = append(list, MemberProgress{Member: x.Member, Leads: x.Name == leader,
-			Applied: index, Known: known})
+	if err := cfg.complete(); err != nil {
+		return m, err
 	}
-	return list
+	m.cfg, m.log = *cfg, cfg.Logger
+	if m.dir, err = datadir.Open(cfg.Dir, cfg.Name); err != nil {
+		return m, err
+	}
+	if m.dir.Cluster() != nil {
+		if err := m.dir.CheckState(); err != nil {
+			return m, err
+		}
+	}
+	if m.agreement, err = m.newAgreement(explicit); err != nil {
+		return m, err
+	}
+	keys, err := cfg.keys()
+	if err != nil {
+		return m, err
+	}
+	certificates, err := cfg.TLS.open(true, m.log)
+	if err != nil {
+		return m, err
+	}
+	if err := m.openPort(keys, certificates); err != nil {
+		return m, err
+	}
+	greetings, offers, err := m.preflight(ctx)
+	if err != nil {
+		return m, err
+	}
+	if err := m.dir.Claim(); err != nil {
+		return m, err
+	}
+	if err := m.openTiers(keys, greetings, offers); err != nil {
+		return m, err
+	}
+	m.start()
+	return m, nil
 }
 
-// ChangeMember changes one member for good; any member may be asked. Unless forced, a live member
-// is not removed, and nobody loses a vote without whom no majority answers. The last voter stays in
-// any case. Errors: tiers.ErrBadArguments: no such member, or it is alive, or the last voter;
-// tiers.ErrNewConfigNoQuorum; tiers.ErrReconfigInProgress; tiers.ErrUnavailable without a leader;
-// tiers.ErrUnknownOutcome: the leader was lost meanwhile: look, and ask again.
-func (n *Node) ChangeMember(
-	ctx context.Context, name string, change MemberChange, force bool,
-) error {
-	switch change {
-	case RemoveMember, PromoteMember, DemoteMember:
-		m, err := n.asMember("change a member")
-		if err != nil {
+func (m *member) access() (tiers.Tier, tiers.SafeSessions) { return m.tier, m.sessions }
+func (m *member) addr() net.Addr                           { return m.port.Addr() }
+func (m *member) zxid() tiers.Zxid                         { return replicated{Tier: m.strong}.Zxid() }
+func (m *member) member() *member                          { return m }
+
+func (m *member) replicated() replicated {
+	return replicated{Tier: m.strong, affiliation: m.affiliation, opened: m.opened}
+}
+
+// openPort listens for other members, and creates the components that verify them.
+func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err error) {
+	m.affiliation = membership.NewAffiliation(m.dir, m.log)
+	m.roster = membership.NewRoster(m.cfg.Name, m.log)
+	release := membership.CurrentRelease()
+	release.TLS = m.cfg.TLS.use()
+	if m.cfg.pretended != nil {
+		release = *m.cfg.pretended
+	}
+	m.greeter = membership.NewGreeter(membership.GreeterConfig{
+		Name: m.cfg.Name, Release: release, HasKeys: len(keys) > 0, Affiliation: m.affiliation,
+		Roster: m.roster, Logger: m.log,
+	})
+	m.agreement.Attach(m.affiliation, m.greeter, m.greeter.Notices)
+	options := peernet.Options{
+		Keys: keys, Certificates: certificates, Mixed: m.cfg.TLS.Optional,
+		Verifier: m.greeter.Verifier(), AgentByToken: m.cfg.AgentByToken, Logger: m.log,
+	}
+	if m.port, err = peernet.Open(m.cfg.Network, m.cfg.Bind, options); err != nil {
+		return fmt.Errorf("coord: %w", err)
+	}
+	if m.cfg.Advertise == "" {
+		if m.cfg.Advertise, err = advertised(m.port.Addr().String()); err != nil {
 			return err
 		}
-		return m.changeMember(ctx, name, change, force)
 	}
-	return fmt.Errorf("coord: %s member %s: %w: %q is nothing that can be done with a member",
-		change, name, tiers.ErrBadArguments, change)
+	m.cfg.ClientAddress = clientAddress(m.cfg.ClientAddress, m.cfg.Advertise)
+	own := []string{m.cfg.Advertise, m.cfg.Bind, m.port.Addr().String()}
+	m.cfg.Join = slices.DeleteFunc(slices.Clone(m.cfg.Join), func(addr string) bool {
+		return slices.Contains(own, addr)
+	})
+	m.greeter.Attach(m.port, m.cfg.Join)
+	return nil
 }
 
-// changeMember has the leader do it.
-func (m *member) changeMember(
-	ctx context.Context, name string, change MemberChange, force bool,
-) error {
-	call := &memberCall{Name: name, Change: change, Force: force}
-	_, err := m.leader.do(ctx, &leaderCall{
-		method: methodMember, call: call,
-		here: func(ctx context.Context) *leaderAnswer {
-			return m.membership.changeMember(ctx, call)
-		},
-	})
-	if err != nil {
-		return fmt.Errorf("coord: %s member %s: %w", change, name, err)
+// preflight checks with the Join addresses that the member can start, before its directory is
+// modified. It returns their greetings by address, and their settings.
+func (m *member) preflight(
+	ctx context.Context,
+) (map[string]membership.Greeting, routing.Offers, error) {
+	if f := m.cfg.fleet; f != nil && len(f.Founders) > 0 {
+		return nil, routing.Offers{}, nil // all founders are starting, and have no state
 	}
-	return nil
+	greetings, err := m.greeter.Preflight(ctx)
+	if err != nil {
+		return nil, routing.Offers{}, err
+	}
+	offers := m.agreement.Collect(ctx, slices.Collect(maps.Keys(greetings)))
+	return greetings, offers, m.agreement.Start(offers)
+}
+
+// openTiers opens the tiers and the session table. greetings and offers come from preflight.
+func (m *member) openTiers(
+	keys peernet.Keys, greetings map[string]membership.Greeting, offers routing.Offers,
+) error {
+	// Opening the strong tier modifies its files, so validate the other files first.
+	eventualDir := filepath.Join(m.cfg.Dir, "eventual")
+	err := eventual.Check(eventualDir, m.log)
+	if err != nil {
+		return err
+	}
+	log := m.strongConfig()
+	if m.cfg.strongParts != nil {
+		m.cfg.strongParts(&log)
+	}
+	if m.strong, err = strong.Open(log); err != nil {
+		return err
+	}
+	m.roster.SetRaft(m.strong)
+	if m.dir.Meta().Promised != "" {
+		m.strong.Admit()
+	}
+	if err := m.affiliation.Load(m.strong); err != nil {
+		return err
+	}
+	m.affiliation.RecordJoinGreetings(greetings)
+	if !m.strong.Untouched() { // release 0.1.0 did not record that in the directory
+		m.agreement.MarkEstablished()
+	}
+	if err := m.agreement.Start(offers); err != nil {
+		return err
+	}
+	settings := m.agreement.Current()
+	meta, err := m.meta()
+	if err != nil {
+		return err
+	}
+	register := &register{tier: m.replicated()}
+	gossip := eventual.Config{
+		Name: m.cfg.Name, Identity: m.affiliation.Identity(), Port: m.port,
+		Advertise: m.cfg.Advertise, Seeds: m.cfg.Join, Dir: eventualDir,
+		Mounts: routing.EventualMounts(settings.Routes), Meta: meta,
+		Zxid: m.zxid, Label: "strata", Number: m.number, Keys: keys, Vet: m.greeter.VetAddress,
+		Accept: m.greeter.AcceptMember, Register: register,
+		Logger: m.log.With("tier", "eventual"), DiskReserve: m.cfg.DiskReserve,
+		ReapInterval: m.cfg.ContainerCheckInterval,
+	}
+	if m.cfg.gossipParts != nil {
+		m.cfg.gossipParts(&gossip)
+	}
+	if m.eventual, err = eventual.Open(gossip); err != nil {
+		return err
+	}
+	m.roster.SetGossip(m.eventual)
+	if m.table, err = routing.NewTable(m.tableConfig(), &settings); err != nil {
+		return err
+	}
+	m.peers = sessions.NewNetwork(m.cfg.Name, m.port, m.roster.SessionMembers,
+		m.strong.MemberName, m.log)
+	m.owners = openCheckpoint(m)
+	table := sessions.Config{
+		Replicated: m.replicated(), Trees: m.table.SessionTrees(),
+		Router: m.table.Router, Peers: m.peers, Logger: m.log, LastAlive: m.dir.LastAlive(),
+		Guests: m.dir.Guests(), Tick: settings.Tick, Min: settings.MinSessionTimeout,
+		Max: settings.MaxSessionTimeout, Checkpoint: m.owners,
+	}
+	if m.cfg.sessionParts != nil {
+		m.cfg.sessionParts(&table)
+	}
+	m.sessions = sessions.New(table)
+	register.table.Store(m.sessions)
+	m.table.SetSessions(m.sessions)
+	m.peers.Serve(m.sessions)
+	m.tier = newChecked(m.sessions.Tier(), m.strong, m.cfg.CheckValues)
+	return m.agreement.Activate(m.table.Apply, m.table.RejectAll)
+}
+
+func (m *member) tableConfig() routing.TableConfig {
+	c := routing.TableConfig{
+		Strong: m.strong, Eventual: m.eventual, Zxid: replicated{Tier: m.strong}.Zxid,
+		Custom: make(map[string]routing.CustomTier),
+	}
+	for name, t := range m.cfg.Tiers {
+		c.Custom[name] = &programTier{Tier: t, name: name, zxid: c.Zxid}
+	}
+	return c
+}
+
+func (m *member) strongConfig() strong.Config {
+	c := &m.cfg
+	heartbeat := min(c.MinSessionTimeout, m.settings().MinSessionTimeout) / 8
+	return strong.Config{
+		Trace: tracerOf(c.Tracer), Name: c.Name, Identity: m.affiliation.Identity(),
+		Dir:  filepath.Join(c.Dir, datadir.StrongDir),
+		Port: m.port, Advertise: c.Advertise, Established: m.dir.Cluster() != nil,
+		Resolve: m.roster.Address, Logger: m.log.With("tier", "strong"), Guard: true,
+		OnSettings:    m.agreement.OnCommit,
+		TouchInterval: min(250*time.Millisecond, heartbeat),
+		ReapInterval:  c.ContainerCheckInterval, EnforceQuota: c.EnforceQuota,
+		MaxTxn: c.MaxTxn, Heartbeat: c.Heartbeat, MaxHeartbeat: c.MaxHeartbeat,
+		DiskDeadline: c.DiskDeadline, DiskReserve: c.DiskReserve,
+	}
+}
+
+// tracerOf adapts t to record the leader's steps. It returns nil if t is nil.
+func tracerOf(t traffic.Tracer) func(strong.TracedStep) string {
+	if t == nil {
+		return nil
+	}
+	return func(s strong.TracedStep) string {
+		id, end := t.Begin(context.Background(), &traffic.Step{
+			Parent: s.Parent, Name: s.Name, Begin: s.Begin, About: []slog.Attr{
+				slog.String("strata.leader", s.Leader), slog.Int64("strata.entry", int64(s.Entry)),
+				slog.Int("strata.txns", s.Txns)},
+		})
+		end(s.End, s.Err)
+		return id
+	}
+}
+
+// start creates the remaining components, serves peers and agents, and starts the goroutines.
+func (m *member) start() {
+	m.changeLock = membership.NewChangeLock()
+	m.leader = &peerrpc.LeaderClient{
+		Self: m.cfg.Name, Port: m.port, Raft: m.strong, Resolve: m.roster.Address,
+	}
+	routes := routing.LeaderConfig{
+		Agreement: m.agreement, Table: m.table, Raft: m.strong, Resolve: m.roster.Address,
+		Lock: m.changeLock, Logger: m.log,
+	}
+	m.committer = routing.NewCommitter(routes)
+	m.rerouter = routing.NewRerouter(routes, m.committer)
+	cfg := m.membershipConfig()
+	m.removal, m.bootstrapper = membership.NewRemoval(cfg), membership.NewBootstrapper(cfg)
+	m.upgrader, m.membership = membership.NewUpgrader(cfg), membership.NewManager(cfg)
+	m.running, m.stop = context.WithCancel(context.Background())
+	methods := map[byte]peernet.Method{
+		peerrpc.MethodPromise:  {Handle: m.bootstrapper.HandlePromise},
+		peerrpc.MethodNotice:   {Handle: m.removal.HandleNotice},
+		peerrpc.MethodSettings: {Handle: m.agreement.HandleOffer},
+		peerrpc.MethodSurvey:   {Handle: m.rerouter.HandleSurvey},
+		peerrpc.MethodReconfig: peerrpc.LeaderMethod(m.running, m.membership.Reconfigure),
+		peerrpc.MethodMember:   peerrpc.LeaderMethod(m.running, m.membership.ChangeMember),
+		peerrpc.MethodRoutes:   peerrpc.LeaderMethod(m.running, m.rerouter.Change),
+		peerrpc.MethodUpgrade:  peerrpc.LeaderMethod(m.running, m.upgrader.Raise),
+	}
+	if m.cfg.fleet != nil {
+		maps.Copy(methods, m.cfg.fleet.Methods)
+	}
+	m.greeter.Serve(methods)
+	m.agents = serveAgents(m)
+	m.uncounted = limits.Count(m.cfg.Limits, m.agents.EachAgent)
+	for _, run := range []func(context.Context){
+		m.bootstrapper.Run, m.membership.Run, m.committer.Run, m.upgrader.Run,
+		m.recordLiveness, m.trackCluster, m.collectPieces, m.steerRollouts,
+		m.greeter.ReverifyPeers,
+		func(ctx context.Context) { m.greeter.AnnounceCluster(ctx, m.removal) },
+		m.cleanServices,
+	} {
+		m.work.Go(func() { run(m.running) })
+	}
+}
+
+func (m *member) membershipConfig() *membership.Config {
+	c := &membership.Config{
+		Name: m.cfg.Name, Role: membership.Role(m.cfg.Role), Bind: m.cfg.Bind,
+		Advertise: m.cfg.Advertise, Join: m.cfg.Join, BootstrapExpect: m.cfg.BootstrapExpect,
+		Fleet: m.cfg.fleet != nil, AutoUpgrade: m.cfg.AutoUpgrade, Logger: m.log,
+		Raft: m.strong, Greeter: m.greeter, Lock: m.changeLock, Settings: m.agreement,
+		CheckUpgrade: func(ctx context.Context) error {
+			_, err := m.committer.Propose(ctx)
+			return err
+		},
+		OnTick: func(now time.Time) {
+			m.upgrader.RecordLevel()
+			m.roster.ForgetRemoved(now, m.settings().MaxSessionTimeout)
+			if !m.strong.Leads() {
+				m.removal.CheckReadmission(now)
+			}
+		},
+	}
+	if c.Fleet {
+		for _, f := range m.cfg.fleet.Founders {
+			c.Founders = append(c.Founders, membership.Founder(f))
+		}
+	}
+	return c
 }

@@ -47,8 +47,9 @@ func (n *Node) Close() error {
 // their votes and Shutdown returns nil.
 func (n *Node) Shutdown(ctx context.Context) error {
 	err := n.stopping.end(ctx, n.name, func() error { return n.shut(ctx, true) })
-	if i, ok := n.part.(*instance); ok && errors.Is(err, ErrStillStopping) && i.handoverPending() {
-		return i.handoverError(err)
+	a, ok := n.part.(*autoNode)
+	if ok && errors.Is(err, ErrStillStopping) && a.instance.HandoverPending() {
+		return a.instance.HandoverError(err)
 	}
 	return err
 }
@@ -179,7 +180,7 @@ func (m *member) shut(ctx context.Context, s *steps, orderly bool) error {
 	step("the disk, to note the state of the member", quiet(m.work.Wait))
 	if orderly {
 		// the next start may be of another program
-		step("the disk, to note the level", quiet(m.upgrader.noteLevel))
+		step("the disk, to note the level", quiet(m.upgrader.RecordLevel))
 		step("members who opened sessions that are here", quiet(func() {
 			ctx, cancel := context.WithTimeout(ctx, farewellTimeout)
 			defer cancel()
@@ -194,8 +195,8 @@ func (m *member) shut(ctx context.Context, s *steps, orderly bool) error {
 	}
 	// A member that gets no greeting back asks for nothing else, so greetings end after the
 	// sessions.
-	if m.greeter != nil && m.greeter.server != nil {
-		step("calls of other members", m.greeter.server.Close)
+	if m.greeter != nil {
+		step("calls of other members", m.greeter.Close)
 	}
 	if m.eventual != nil {
 		if orderly {
@@ -217,7 +218,7 @@ func (m *member) shut(ctx context.Context, s *steps, orderly bool) error {
 	}
 	err := s.wait()
 	if m.dir != nil { // not before: what hangs may still write there
-		err = errors.Join(err, m.dir.close())
+		err = errors.Join(err, m.dir.Close())
 	}
 	return err
 }

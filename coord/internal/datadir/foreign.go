@@ -1,0 +1,61 @@
+package datadir
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/strata-coord/strata/tiers/mirror/disk"
+)
+
+// zookeeperDataDir is the subdirectory of a ZooKeeper dataDir that holds snapshots and logs.
+const zookeeperDataDir = "version-2"
+
+// volumeFiles are entries that file systems and their tools create at the root of a volume.
+var volumeFiles = []string{
+	"lost+found", "aquota.user", "aquota.group", "quota.user", "quota.group",
+	".snapshot", ".snapshots", ".zfs", ".Trashes", ".fseventsd", ".Spotlight-V100",
+	"System Volume Information", "$RECYCLE.BIN",
+}
+
+// IsEmpty reports whether a directory contains only volumeFiles, the lock file and an agent's disk
+// cache.
+func IsEmpty(entries []fs.DirEntry) bool {
+	return !slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		return e.Name() != lockFile && e.Name() != disk.Folder &&
+			!slices.Contains(volumeFiles, e.Name())
+	})
+}
+
+// checkZooKeeper returns ErrZooKeeperData if path or its parent contains ZooKeeper data. The parent
+// matters because a zoo.cfg selects the subdirectory "strata" of its dataDir. A myid file, which
+// operators write, does not count as data.
+func checkZooKeeper(path string) error {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return fmt.Errorf("coord: %s: %w", path, err)
+	}
+	for _, dir := range []string{path, filepath.Dir(path)} {
+		data := filepath.Join(dir, zookeeperDataDir)
+		entries, err := os.ReadDir(data)
+		if err != nil { // missing or unreadable
+			continue
+		}
+		if slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+			return strings.HasPrefix(e.Name(), "snapshot.") || strings.HasPrefix(e.Name(), "log.")
+		}) {
+			return fmt.Errorf(
+				"coord: %s: %w: the member would start empty beside %s: "+
+					"give it a directory elsewhere (--data-dir), "+
+					"and copy the znodes with a ZooKeeper client while both servers run",
+				path,
+				ErrZooKeeperData,
+				data,
+			)
+		}
+	}
+	return nil
+}

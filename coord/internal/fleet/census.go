@@ -1,0 +1,160 @@
+package fleet
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/strata-coord/strata/internal/retry"
+)
+
+const (
+	// seedsPerRound is the number of seeds that a member contacts in one round.
+	seedsPerRound = 8
+	// maxProbes limits the concurrent calls of forEachAddress.
+	maxProbes = 128
+)
+
+// forEachAddress calls f concurrently for each address and waits for the calls to return. It starts
+// no further calls once ctx is done.
+func forEachAddress(ctx context.Context, addrs []string, f func(addr string)) {
+	var work sync.WaitGroup
+	defer work.Wait()
+	slots := make(chan struct{}, maxProbes)
+	for _, addr := range addrs {
+		select {
+		case <-ctx.Done():
+			return
+		case slots <- struct{}{}:
+		}
+		work.Go(func() {
+			defer func() { <-slots }()
+			f(addr)
+		})
+	}
+}
+
+// announce advertises the cluster to the seeds until ctx is done, so that seeds with empty
+// directories do not bootstrap another one. It also reconnects members whose addresses changed.
+func (ap *autopilot) announce(ctx context.Context) {
+	for next := 0; retry.Sleep(ctx, checkInterval) == nil; {
+		if ap.member.ClusterID() == "" {
+			continue
+		}
+		// A name that fails to resolve must not hide the cluster from the other seeds.
+		addrs := ap.instance.seeds.resolve(ctx).addrs
+		var round []string
+		for range min(seedsPerRound, len(addrs)) {
+			if addr := addrs[next%len(addrs)]; addr != ap.instance.cfg.Host.Address() {
+				round = append(round, addr)
+			}
+			next++
+		}
+		forEachAddress(ctx, round, func(addr string) { ap.announceTo(ctx, addr) })
+	}
+}
+
+func (ap *autopilot) announceTo(ctx context.Context, addr string) {
+	x, err := ap.instance.peers.exchangeWith(ctx, addr)
+	if err != nil || x.Cluster != ap.member.ClusterID() {
+		return
+	}
+	known := ap.member.Roster().LiveAddresses()
+	if slices.Contains(known, addr) {
+		return
+	}
+	var others []string
+	if x.Votes {
+		others = append(others, addr)
+	}
+	if leader, _ := ap.member.Raft().Leader(); leader == "" { // all known members may have left
+		others = append(others, x.Members...)
+	}
+	for _, a := range others {
+		if err := ap.member.JoinGossip(a); err != nil {
+			ap.log.Debug("failed to join a member", "address", a, "err", err)
+		}
+	}
+}
+
+// census tracks the leader's probes of all known instances. A census follows each election and each
+// sign that the reports are stale. The fleet cannot halt while one is outstanding.
+type census struct {
+	requested, completed int // generations
+	requestedAt          time.Time
+	// inherited holds addresses known to the previous leader that have not been probed yet.
+	inherited []string
+}
+
+func (c *census) request() { c.requested, c.requestedAt = c.requested+1, time.Now() }
+
+func (c *census) outstanding() bool { return c.completed != c.requested }
+
+// runCensus takes a census whenever one is due, until ctx is done.
+func (ap *autopilot) runCensus(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ap.censusDue:
+		}
+		ap.mu.Lock()
+		c, addrs := ap.census, ap.peerAddresses()
+		ap.mu.Unlock()
+		if !c.outstanding() {
+			continue
+		}
+		addrs = sortedUnion(addrs, ap.instance.seeds.resolve(ctx).addrs)
+		forEachAddress(ctx, addrs, func(addr string) { ap.probe(ctx, addr) })
+		ap.mu.Lock()
+		if ap.census.completed = c.requested; !ap.census.outstanding() && ap.member.Raft().Leads() {
+			ap.census.inherited = nil
+		}
+		ap.mu.Unlock()
+		_ = retry.Sleep(ctx, checkInterval) // the select above checks ctx
+	}
+}
+
+// probe refreshes the report of the instance at addr. A non-voter that refuses the connection has
+// exited and is forgotten. After any other error it may be paused or partitioned.
+func (ap *autopilot) probe(ctx context.Context, addr string) {
+	begun := time.Now()
+	x, err := ap.instance.peers.exchangeWith(ctx, addr)
+	if err == nil {
+		ap.recordStatus(&x, &Status{Cluster: ap.member.ClusterID()})
+		return
+	}
+	ap.mu.Lock()
+	defer ap.mu.Unlock()
+	for name, r := range ap.reports {
+		switch {
+		case r.Address != addr || r.Votes || r.last.After(begun):
+		case !errors.Is(err, syscall.ECONNREFUSED):
+			r.silent = true
+		default:
+			delete(ap.reports, name)
+		}
+	}
+}
+
+// peerAddresses returns the addresses of all instances that may be running and are not stopping.
+// The caller holds mu.
+func (ap *autopilot) peerAddresses() []string {
+	var addrs []string
+	for _, r := range ap.reports {
+		if !r.Leaves {
+			addrs = append(addrs, r.Address)
+		}
+	}
+	return sortedUnion(addrs, ap.census.inherited)
+}
+
+// inherit stores the leader's list of instances, in case this member is elected next.
+func (ap *autopilot) inherit(addrs []string) {
+	ap.mu.Lock()
+	defer ap.mu.Unlock()
+	ap.census.inherited = addrs[:min(len(addrs), maxReports)]
+}

@@ -1,0 +1,142 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/tiers/eventual"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+var (
+	errWrongDataDir = errors.New("member name is registered with a different data directory")
+	errUninvited    = errors.New("uninitialized member is not part of this cluster: " +
+		"to add it, start it with --join")
+)
+
+// foreignPeerError makes an error match eventual.ErrStranger without changing its message.
+type foreignPeerError struct{ error }
+
+func (e foreignPeerError) Unwrap() []error { return []error{e.error, eventual.ErrStranger} }
+
+// peerVerifier is the policy for all streams between members, in both directions. See ADR 34.
+type peerVerifier struct{ greeter *Greeter }
+
+// Verifier returns the connection policy for the member's port.
+func (g *Greeter) Verifier() peernet.Verifier { return peerVerifier{g} }
+
+func (v peerVerifier) Ready() <-chan struct{} { return v.greeter.serving }
+
+func (v peerVerifier) Identity() peernet.Identity {
+	me := v.greeter.introduction()
+	return me.peerIdentity()
+}
+
+func (v peerVerifier) Probe(ctx context.Context, addr string) (peernet.Identity, error) {
+	x, err := v.greeter.Greet(ctx, addr, v.greeter.introduction())
+	if err == nil && x.release.Identifies {
+		err = peernet.ErrNotLegacy
+	}
+	return x.peerIdentity(), err
+}
+
+// Verify checks the cluster ID and, for protocols that count toward a quorum, the data directory.
+// The other protocols stay open to a wiped member, because the leader needs them to replace it.
+func (v peerVerifier) Verify(p peernet.Peer) error {
+	a := v.greeter.affiliation
+	if p.Unsolicited && p.Cluster != "" && a.Undecided() {
+		return errUninvited // the dialer may be looking for a previous owner of this address
+	}
+	err := a.checkPeer(&Greeting{Name: p.Name, Identity: p.Dir, Fresh: p.Fresh, Cluster: p.Cluster})
+	if errors.Is(err, ErrOtherCluster) {
+		v.greeter.reportSplit(p)
+		return foreignPeerError{err}
+	}
+	if err != nil {
+		return err
+	}
+	if p.Dir != a.identity {
+		a.connected.Store(true)
+	}
+	if t := a.raft.Load(); t != nil && p.Protocol.CountsTowardQuorum() {
+		return checkDataDir(t.Registered(), p.Identity)
+	}
+	return nil
+}
+
+// VerifyAnonymous rejects members of older releases while they could count this member twice,
+// because its address is also the last known address of another voter.
+func (v peerVerifier) VerifyAnonymous() error {
+	g := v.greeter
+	addr, _ := g.roster.Address(g.self)
+	voters, isVoter, previous := 0, false, ""
+	for _, m := range g.roster.Members() {
+		if m.Role != string(Voter) {
+			continue
+		}
+		voters++
+		if m.Name == g.self {
+			isVoter = true
+		} else if m.Address == addr {
+			previous = m.Name
+		}
+	}
+	if previous == "" || isVoter && voters <= 3 { // any two of three voters are a real quorum
+		return nil
+	}
+	err := fmt.Errorf("address %s previously belonged to voter %s: start or remove that voter, "+
+		"or upgrade all members", addr, previous)
+	if g.Rejections.Record(addr, err.Error(), true) {
+		g.log.Warn("rejecting Raft connections from members of older releases", "err", err)
+	}
+	return err
+}
+
+// checkDataDir rejects a peer whose name is registered with another data directory, if the peer's
+// own directory is empty or was removed from the cluster.
+//
+// An unknown directory with Raft state is accepted. It can only have received that state after a
+// leader registered it, so the local registry is behind, and catching up may need the peer's vote.
+func checkDataDir(registered []strong.Registered, peer peernet.Identity) error {
+	var nameTaken, removed bool
+	for _, r := range registered {
+		switch {
+		case r.Name != peer.Name:
+		case r.Rank == strong.RankRemoved:
+			removed = removed || r.Identity == peer.Dir
+		case r.Identity == peer.Dir:
+			return nil
+		default:
+			nameTaken = true
+		}
+	}
+	if nameTaken && (peer.Fresh || removed) {
+		return fmt.Errorf("verify %q: %w", peer.Name, errWrongDataDir)
+	}
+	return nil
+}
+
+// ReverifyPeers rechecks open connections whenever the cluster ID or the member registry changes,
+// until ctx is canceled.
+func (g *Greeter) ReverifyPeers(ctx context.Context) {
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
+	var cluster string
+	var registered []strong.Registered
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		c, r := g.affiliation.AnnouncedID(), g.roster.raft.Registered()
+		if c != cluster || !slices.Equal(r, registered) {
+			cluster, registered = c, r
+			g.port.Reverify()
+		}
+	}
+}

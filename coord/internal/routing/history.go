@@ -1,0 +1,51 @@
+package routing
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+// maxHistoryBytes limits the memory that all previous versions take on a member. ADR 44 describes
+// the eviction order.
+const maxHistoryBytes = 128 << 20
+
+// HistoryRules returns the version retention rules of routes.
+func HistoryRules(routes []Route) *strong.History {
+	h := &strong.History{Room: maxHistoryBytes}
+	for _, r := range routes {
+		h.Rules = append(h.Rules, strong.HistoryRule{
+			Prefix: r.Prefix, Versions: r.History, Age: r.HistoryAge,
+		})
+	}
+	return h
+}
+
+func (r *Route) checkHistory() error {
+	switch {
+	case r.History == 0 && r.HistoryAge == 0:
+		return nil
+	case r.History <= 0 || r.HistoryAge < 0 || r.HistoryAge%time.Millisecond != 0:
+		return fmt.Errorf("coord: route %s: a history of %d versions for %v: want positive "+
+			"numbers, and whole milliseconds", r.Prefix, r.History, r.HistoryAge)
+	case r.tree() != TierStrong:
+		return fmt.Errorf("coord: route %s: the tier %s keeps no former versions: only %s and %s "+
+			"routes have a History", r.Prefix, r.Tier, TierStrong, TierReadonly)
+	}
+	return nil
+}
+
+// keepHistory fills in the history of a changed route from the route that covered its prefix
+// before. A negative History disables it.
+func (r *Route) keepHistory(was Route) {
+	switch {
+	case r.History < 0:
+		r.History, r.HistoryAge = 0, 0
+	case r.History == 0 && r.tree() == TierStrong:
+		r.History = was.History
+		if r.HistoryAge == 0 {
+			r.HistoryAge = was.HistoryAge
+		}
+	}
+}

@@ -1,0 +1,96 @@
+package coord
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/coord/internal/membership"
+)
+
+// persistRetryInterval is the delay before a failed write of the cluster identity is retried.
+const persistRetryInterval = 10 * time.Second
+
+// meta returns this member's metadata for gossip.
+func (m *member) meta() ([]byte, error) {
+	return m.greeter.GossipMeta(membership.Role(m.cfg.Role), m.cfg.ClientAddress)
+}
+
+// number returns this member's number in the cluster, and whether it is known.
+func (m *member) number() (uint32, bool) {
+	if number, _, ok := m.strong.Number(); ok {
+		return number, true
+	}
+	return m.affiliation.Number()
+}
+
+// recordLiveness periodically persists the state that lets sessions survive a restart, and once
+// more when ctx is canceled.
+func (m *member) recordLiveness(ctx context.Context) {
+	tick := time.NewTicker(datadir.AliveInterval)
+	defer tick.Stop()
+	for stopping := false; ; {
+		if err := m.dir.RecordAlive(m.sessions.Guests()); err != nil {
+			m.log.Warn("sessions may not survive a restart of this member", "err", err)
+		}
+		saveCheckpoint(m)
+		if stopping {
+			return
+		}
+		select {
+		case <-ctx.Done():
+			stopping = true
+		case <-tick.C:
+		}
+	}
+}
+
+// trackCluster publishes the member's cluster ID through gossip. Once the member is registered, it
+// also persists the cluster identity and every change of the settings.
+func (m *member) trackCluster(ctx context.Context) {
+	registered := m.strong.Registration()
+	var again <-chan time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-registered:
+			registered = nil
+			again = m.persistIdentity()
+		case <-again:
+			again = m.persistIdentity()
+		case <-m.agreement.Changed():
+			again = m.persistIdentity()
+		case <-m.affiliation.Changed():
+			meta, err := m.meta()
+			if err == nil {
+				err = m.eventual.SetMeta(meta)
+			}
+			if err != nil {
+				m.log.Warn("could not tell the others which cluster this member is of", "err", err)
+			}
+		}
+	}
+}
+
+// persistIdentity writes the member's number and settings to the data directory. After a failure,
+// it returns a timer for the retry.
+func (m *member) persistIdentity() (again <-chan time.Time) {
+	number, _, ok := m.strong.Number()
+	if !ok {
+		return nil // registration triggers another call
+	}
+	now := m.agreement.Current()
+	settings, err := json.Marshal(now)
+	if err == nil {
+		err = m.affiliation.Persist(m.strong.Key(), number, settings)
+	}
+	if err == nil {
+		m.agreement.SetPersisted(now.Revision)
+	} else {
+		m.log.Warn("could not note which cluster this member belongs to; trying again", "err", err)
+		return time.After(persistRetryInterval)
+	}
+	return nil
+}
