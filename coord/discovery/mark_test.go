@@ -184,11 +184,11 @@ func TestMarksAndClocks(t *testing.T) {
 				}
 			}
 			if err := r.Update(t.Context(), func(i *discovery.Instance) {
-				i.State, i.Since, i.By = discovery.Warning, time.Now().Add(ahead), ""
+				i.State, i.Since, i.By, i.Why = discovery.Warning, time.Now().Add(ahead), "", ""
 			}); err != nil {
 				t.Fatal(err)
 			}
-			if got := state(w, "a"); got != `warning by "": ` {
+			if got := state(w, "a"); got != `warning by "": hot` {
 				t.Errorf("%v ahead, after the program's own word: %s", ahead, got)
 			}
 			unregister(t, r)
