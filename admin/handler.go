@@ -87,6 +87,9 @@ type Config struct {
 	Public func(http.Handler) http.Handler
 	// Metrics are those of other parts of the program, for /metrics.
 	Metrics []prometheus.Collector
+	// Registerer, if not nil, also receives Metrics and the handler's own collector, but not the Go
+	// and process collectors.
+	Registerer prometheus.Registerer
 	// Access decides who may ask. Nil: everybody who reaches the handler may, so the program keeps
 	// others away from it. Requests of foreign web pages change nothing in either case.
 	Access *Access

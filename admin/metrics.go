@@ -194,12 +194,14 @@ func flag(b bool) float64 {
 func newRegistry(d *door) (*prometheus.Registry, error) {
 	r := prometheus.NewRegistry()
 	errs := []error{
-		r.Register(newCollector(d)),
 		r.Register(collectors.NewGoCollector()),
 		r.Register(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})),
 	}
-	for _, c := range d.cfg.Metrics {
+	for _, c := range append([]prometheus.Collector{newCollector(d)}, d.cfg.Metrics...) {
 		errs = append(errs, r.Register(c))
+		if d.cfg.Registerer != nil {
+			errs = append(errs, d.cfg.Registerer.Register(c))
+		}
 	}
 	return r, errors.Join(errs...)
 }

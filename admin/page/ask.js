@@ -23,7 +23,8 @@ async function request(path, options) {
   // What the page reads is no traffic.
   const headers = {"Strata-Look": "true", ...options.headers};
   if (token.get()) headers.Authorization = "Bearer " + token.get();
-  const answer = await fetch(path, {
+  // The path is relative to the handler, which an application may mount under a prefix.
+  const answer = await fetch(new URL(".." + path, import.meta.url), {
     redirect: "error",
     signal: AbortSignal.timeout(patience),
     ...options,

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/retry"
 )
 
 const (
@@ -54,10 +55,7 @@ func (a *adminListener) run() {
 	for a.ctx.Err() == nil {
 		c, err := a.Listener.Accept()
 		if err != nil { // it is closed, or there are no descriptors
-			select {
-			case <-a.ctx.Done():
-			case <-time.After(acceptAgain):
-			}
+			_ = retry.Sleep(a.ctx, acceptAgain) // the loop checks the context
 			continue
 		}
 		select {

@@ -6,110 +6,108 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"slices"
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/zkcompat"
 	"github.com/strata-coord/strata/zkcompat/reload"
 )
 
-// adminFiles has the content of the files of adminSettings.
-type adminFiles struct {
-	certs *zkcompat.Certificates      // nil: no TLS
-	users *reload.Value[[]admin.User] // nil: none
+// discoveryRoles maps the values of AdminConfig.OpenDiscovery to roles.
+var discoveryRoles = map[string]admin.Role{
+	"": 0, "none": 0, "read": admin.Reads, "register": admin.Registers,
 }
 
-// newAdminFiles reads the files, so that what is wrong with them is known before anything is
-// opened.
-func newAdminFiles(a *adminSettings, log *slog.Logger) (*adminFiles, error) {
-	f := &adminFiles{}
-	var err error
-	if a.tlsCert != "" {
-		f.certs, err = zkcompat.LoadCertificates(zkcompat.CertificateFiles{
-			Cert: a.tlsCert, Key: a.tlsKey, CA: a.tlsCA, ClientAuth: zkcompat.WantCertificate,
+// adminAuth holds the certificates and users of the admin API.
+type adminAuth struct {
+	cfg   *AdminConfig
+	certs *zkcompat.Certificates      // nil without TLS
+	users *reload.Value[[]admin.User] // nil without a users file
+}
+
+func loadAdminAuth(c *Config, log *slog.Logger) (a *adminAuth, err error) {
+	a = &adminAuth{cfg: &c.Admin}
+	if a.cfg.CertFile != "" {
+		a.certs, err = zkcompat.LoadCertificates(zkcompat.CertificateFiles{
+			Cert: a.cfg.CertFile, Key: a.cfg.KeyFile, CA: a.cfg.CAFile,
+			ClientAuth: zkcompat.WantCertificate,
 		}, log)
 		if err != nil {
-			return nil, fmt.Errorf("--admin-tls-cert, --admin-tls-key, --admin-tls-ca: %w", err)
+			return nil, fmt.Errorf(
+				"Config.Admin.CertFile, Config.Admin.KeyFile, Config.Admin.CAFile: %w", err)
 		}
 	}
-	if a.users != "" {
-		// An empty list would open the listener to local clients. A user without credentials
-		// keeps it closed.
-		f.users, err = followUsers(a.users, readAdminUsers, []admin.User{{}}, log)
-		if err != nil {
-			return nil, fmt.Errorf("--admin-users: %w", err)
-		}
-		for _, u := range f.users.Get() {
-			if u.Token == "" && a.tlsCA == "" {
-				return nil, fmt.Errorf("--admin-users: %s has a certificate alone: say with "+
-					"--admin-tls-ca who signs it", u.Name)
-			}
+	if a.cfg.UsersFile == "" {
+		return a, nil
+	}
+	// An empty list would open the listener to local clients. A user without credentials keeps it
+	// closed.
+	a.users, err = followUsers(a.cfg.UsersFile, readAdminUsers, []admin.User{{}}, log)
+	if err != nil {
+		return nil, fmt.Errorf("Config.Admin.UsersFile: %w", err)
+	}
+	// Without a listener of ours, the application's HTTP server verifies client certificates.
+	for _, u := range a.users.Get() {
+		if u.Token == "" && a.cfg.CAFile == "" && c.AdminListen != "" {
+			return nil, fmt.Errorf("Config.Admin.UsersFile: %s has only a certificate: set "+
+				"Config.Admin.CAFile to the CA that signs it", u.Name)
 		}
 	}
-	return f, nil
+	return a, nil
 }
 
-// reload reads the files again. What can't be read stays as it was.
-func (f *adminFiles) reload() error {
+// reload rereads the files. An unreadable file keeps its previous content.
+func (a *adminAuth) reload() error {
 	var errs []error
-	if f.certs != nil {
-		errs = append(errs, f.certs.Reload())
+	if a.certs != nil {
+		errs = append(errs, a.certs.Reload())
 	}
-	if f.users != nil {
-		errs = append(errs, f.users.Reload())
+	if a.users != nil {
+		errs = append(errs, a.users.Reload())
 	}
 	return errors.Join(errs...)
 }
 
-// access says who may ask.
-func (f *adminFiles) access(s *adminSettings, trusting bool) *admin.Access {
-	access := &admin.Access{Hosts: s.hosts, Discovery: discoveryRoles[s.discovery]}
-	if trusting { // nobody else is in that network
+// access returns the authorization policy of the admin API.
+func (a *adminAuth) access() *admin.Access {
+	access := &admin.Access{
+		Hosts: slices.Clone(a.cfg.Hosts), Discovery: discoveryRoles[a.cfg.OpenDiscovery],
+	}
+	if a.cfg.RemoteReads {
 		access.Strangers = admin.Reads
 	}
 	if host, err := os.Hostname(); err == nil {
 		access.Hosts = append(access.Hosts, host)
 	}
-	if f.users != nil {
-		access.Users = f.users.Get
+	if a.users != nil {
+		access.Users = a.users.Get
 	}
 	return access
 }
 
-func (v *server) startAdmin() error {
-	config := admin.Config{
-		Status: v.status, Self: v.self(), Hangs: v.hangs, Disk: v.disk,
-		Traffic: v.traffic, Command: v.command, Ready: v.ready, Discovery: v.discovery,
-		Members: v.members, ChangeMember: v.changeMember,
-		Leave: v.leave, Upgrade: v.upgrade, ChangeRoutes: v.changeRoutes, Outcome: v.outcome,
-		Locks: &v.locks, Quorum: v.quorumErr,
+// warnIfRestricted logs a warning if other hosts can connect to addr, but cannot authenticate.
+func (a *adminAuth) warnIfRestricted(addr net.Addr, log *slog.Logger) {
+	if tcp, ok := addr.(*net.TCPAddr); ok && tcp.IP.IsLoopback() {
+		return
 	}
-	if v.settings.admin.backup {
-		config.Backup = v.backup
-	}
-	if v.settings.admin.restore {
-		config.Restore = v.restore
-	}
-	if err := v.serveAdmin(config, v.settings.insecureMembers); err != nil || v.web == nil {
-		return err
-	}
-	v.startVoterPolling()
-	return nil
-}
-
-// missing are the flags without which other machines get the three open paths alone.
-func (f *adminFiles) missing() string {
+	var missing string
 	switch {
-	case f.users == nil && f.certs == nil:
-		return "--admin-users, --admin-tls-cert and --admin-tls-key"
-	case f.users == nil:
-		return "--admin-users"
-	case f.certs == nil:
-		return "--admin-tls-cert and --admin-tls-key"
+	case a.users == nil && a.certs == nil:
+		missing = "--admin-users, --admin-tls-cert and --admin-tls-key"
+	case a.users == nil:
+		missing = "--admin-users"
+	case a.certs == nil:
+		missing = "--admin-tls-cert and --admin-tls-key"
+	default:
+		return
 	}
-	return ""
-}
-
-func loopback(a net.Addr) bool {
-	t, ok := a.(*net.TCPAddr)
-	return ok && t.IP.IsLoopback()
+	served := "/healthz, /readyz and /metrics alone"
+	if a.cfg.RemoteReads {
+		served = "no backups, and may change nothing,"
+	}
+	if discoveryRoles[a.cfg.OpenDiscovery] != 0 {
+		served = "service discovery, and otherwise " + served
+	}
+	log.Warn("other machines get "+served+" from the admin listener: for the rest, set "+missing,
+		"address", addr)
 }

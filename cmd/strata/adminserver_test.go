@@ -7,7 +7,6 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
-	"log/slog"
 	"math/big"
 	"net"
 	"net/http"
@@ -16,6 +15,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/coord"
 )
 
 // authority signs certificates, and writes them to files.
@@ -77,31 +78,26 @@ func write(t *testing.T, path, text string) {
 	}
 }
 
-// adminOf starts the admin listener alone, of a member that is starting for ever.
+// adminOf starts only the admin listener, of a member that never finishes starting.
 func adminOf(t *testing.T, args ...string) (address string) {
 	t.Helper()
-	s, routes, err := parse(t, "", append(args, "--admin-listen", "127.0.0.1:0",
-		"--name", "one")...)
+	s, _, err := parse(t, "", append(args, "--zk-listen", "", "--admin-listen", "127.0.0.1:0")...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	v := &server{settings: s, routes: routes}
-	v.init(&s.frontSettings, slog.New(slog.DiscardHandler))
-	if err := v.readFiles(); err != nil {
-		t.Fatal(err)
-	}
-	if v.adminListener, err = listen("--admin-listen", s.adminListen); err != nil {
-		t.Fatal(err)
-	}
-	if err := v.startAdmin(); err != nil {
+	srv, err := Listen(s.memberServerConfig())
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := v.close(); err != nil {
+		if err := srv.Close(); err != nil {
 			t.Error(err)
 		}
 	})
-	return v.adminListener.Addr().String()
+	if _, err := srv.OpenNode(t.Context(), coord.Config{}); err == nil {
+		t.Fatal("a node without a name or directory was opened")
+	}
+	return srv.Addrs().Admin.String()
 }
 
 // ask runs a command, and returns what it said and its exit code.
@@ -224,14 +220,14 @@ func TestZooCfgOfTheAdminServer(t *testing.T) {
 		"admin.serverAddress=0.0.0.0\nadmin.serverPort=8090\n": "0.0.0.0:8090",
 		"tickTime=2000\n":                                      "127.0.0.1:8080",
 	} {
-		if s, _, err := parse(t, text); err != nil || s.adminListen != want || !s.admin.backup ||
-			!s.admin.restore {
-			t.Errorf("%q: %q, %v", text, s.adminListen, err)
+		if s, _, err := parse(t, text); err != nil || s.listeners.AdminListen != want || !s.backup ||
+			!s.restore {
+			t.Errorf("%q: %q, %v", text, s.listeners.AdminListen, err)
 		}
 	}
 	s, _, err := parse(t, "admin.restore.enabled=false\nadmin.snapshot.enabled=false\n")
-	if err != nil || s.admin.backup || s.admin.restore || len(s.notes) != 0 {
-		t.Errorf("%+v, %v", s.admin, err)
+	if err != nil || s.backup || s.restore || len(s.notes) != 0 {
+		t.Errorf("%+v, %v", s, err)
 	}
 }
 

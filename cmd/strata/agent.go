@@ -3,16 +3,16 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
 	"strings"
-	"sync/atomic"
-	"syscall"
 	"time"
 
+	"github.com/goccy/go-yaml"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
@@ -20,12 +20,10 @@ import (
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/internal/plaintext"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/traffic/tally"
-	"github.com/strata-coord/strata/zkcompat"
 )
 
 func newAgent() *cobra.Command {
-	s := &agentSettings{}
+	s, check := &agentSettings{}, false
 	cmd := &cobra.Command{
 		Use:        "agent",
 		Short:      "Serve the programs of one host without being a member",
@@ -50,17 +48,17 @@ and does not drain the last ready instances of a service.
 		Example: `  strata agent --members 10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400 --member-tls-cert web/cert.pem`,
 		Args:    arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if check {
+				return s.check(cmd.Flags(), cmd.OutOrStdout(), cmd.ErrOrStderr())
+			}
 			if err := s.read(cmd.Flags()); err != nil {
 				return err
 			}
-			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
-			defer stop()
-			// A second signal ends the process at once.
-			context.AfterFunc(ctx, stop)
-			return serveAgent(ctx, s, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			return serveAgent(cmd.Context(), s, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
 	s.register(cmd.Flags())
+	cmd.Flags().BoolVar(&check, "check", false, checkUsage)
 	return cmd
 }
 
@@ -130,181 +128,6 @@ func readAgentFile(path string, flags *pflag.FlagSet) error {
 	return readYAML(path, src, flags)
 }
 
-// agentServer is an agent as a process: a connection to a cluster, and the listeners in front of
-// it.
-type agentServer struct {
-	front
-
-	settings *agentSettings
-	agent    atomic.Pointer[agent.Agent] // nil until connected, then constant
-	visitors *visitors                   // likewise; owned by run and close
-	members  string                      // constant once read
-	openErr  atomic.Pointer[error]       // the last error of agent.Open
-
-	znodeCount atomic.Int64 // the last result of countZnodes
-}
-
-// serveAgent runs an agent until ctx ends.
-func serveAgent(ctx context.Context, s *agentSettings, stdout, stderr io.Writer) error {
-	v := &agentServer{settings: s}
-	v.init(&s.frontSettings, s.logger(stderr))
-	err := v.run(ctx, stdout)
-	return errors.Join(err, v.close())
-}
-
-// run returns nil when ctx ended, also if that was before a member was reached.
-func (v *agentServer) run(ctx context.Context, stdout io.Writer) error {
-	again := make(chan os.Signal, 1) // as for a member
-	signal.Notify(again, syscall.SIGHUP)
-	defer signal.Stop(again)
-	config, err := v.settings.cluster.config()
-	if err != nil {
-		return err
-	}
-	v.members = strings.Join(config.Members, ",")
-	if err := v.readFiles(); err != nil {
-		return err
-	}
-	if err := v.listen(); err != nil {
-		return err
-	}
-	err = v.serveAdmin(admin.Config{
-		Status: v.status, Self: admin.Status{Version: version(), Role: admin.RoleAgent},
-		Traffic: v.traffic, Command: v.command, Ready: v.ready, Reads: v.readErr, Locks: &v.locks,
-	}, false)
-	if err != nil {
-		return err
-	}
-	config.Logger, config.Listen = v.log, v.settings.listen
-	config.Tag, config.Traffic = "strata agent", v.requests.sink
-	if config.Tracer, err = v.traces.open(v.settings.traceTo, "agent", v.log); err != nil {
-		return err
-	}
-	config.Dir, config.Mirror = v.settings.dir, v.settings.mirror
-	a, err := v.connect(ctx, config)
-	if err != nil || a == nil {
-		return err
-	}
-	v.agent.Store(a)
-	v.configuration.begin(a)
-	v.znodes.begin(a)
-	v.locks.begin(contendersBelow(tally.Below(a.Tier())))
-	v.limits.gate.Behind(a.From)
-	v.limits.begin(a)
-	if err := v.services.begin(a, v.confirm(), v.registrationStorage(config.Dir)); err != nil {
-		return err
-	}
-	if err := v.names.open(&v.front, a, nil); err != nil {
-		return err
-	}
-	v.files.begin(a)
-	v.visitors = newVisitors(a)
-	err = v.serveClients(zkcompat.Config{
-		Tier: visited{onlyDoor{tally.Below(a.Tier())}, v.visitors}, Sessions: v.visitors,
-		SessionsWait:  true,
-		AllowX509ACLs: config.TLS != agent.TLS{},
-		OwnershipFile: ownershipFile(v.settings.dir),
-		WatchesOf:     a.WatchesOf, EachDataWatch: a.EachDataWatch,
-		Server: v.serverInfo, Applied: a.Zxid, Alone: func() bool { return a.Member() == "" },
-	})
-	if err != nil {
-		return err
-	}
-	v.systemd.serving()
-	agents := ""
-	if a.Addr() != nil {
-		agents = fmt.Sprintf(" agents=%s", a.Addr())
-	}
-	_, err = fmt.Fprintf(stdout, "ready agent members=%s%s%s\n", v.members, agents, v.addresses())
-	if err := written(err); err != nil {
-		return err
-	}
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case err := <-v.fail:
-			return err
-		case <-again:
-			v.readFilesAgain()
-		}
-	}
-}
-
-// connect waits for a member, and says in the log once in a while that there is none. It returns
-// nil if ctx ends first.
-func (v *agentServer) connect(ctx context.Context, c agent.Config) (*agent.Agent, error) {
-	patience := remindEvery / 2 // sooner at first: who starts it by hand looks on
-	for ; ctx.Err() == nil; patience = remindEvery {
-		trying, cancel := context.WithTimeout(ctx, patience)
-		a, err := agent.Open(trying, c)
-		late := trying.Err() != nil
-		cancel()
-		switch {
-		case err == nil:
-			return a, nil
-		case !late:
-			return nil, explainAgent(err, &c)
-		case ctx.Err() == nil:
-			v.openErr.Store(&err)
-			v.log.Warn("no member serves this agent yet", "members", c.Members, "err", err)
-			v.systemd.waiting(err)
-		}
-	}
-	return nil, nil
-}
-
-// ready is nil while a member serves the agent.
-func (v *agentServer) ready() error {
-	a, openErr := v.agent.Load(), v.openErr.Load()
-	switch {
-	case v.leaving.Load():
-		return errStopping
-	case a != nil:
-		return a.ReadyErr()
-	case openErr != nil:
-		return *openErr
-	}
-	return fmt.Errorf("connecting to %s", v.members)
-}
-
-// cacheLoadTimeout bounds how long a readiness probe waits for the disk cache.
-const cacheLoadTimeout = 250 * time.Millisecond
-
-// readErr implements /readyz?for=reads.
-func (v *agentServer) readErr() error {
-	a := v.agent.Load()
-	if a == nil || v.leaving.Load() {
-		return v.ready()
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), cacheLoadTimeout)
-	defer cancel()
-	return a.ReadErr(ctx)
-}
-
-// status is the agent as admin tells it.
-func (v *agentServer) status() admin.Status {
-	s := admin.Status{Version: version(), Role: admin.RoleAgent, Ready: true,
-		UptimeMS: time.Since(v.began).Milliseconds(), Files: v.files.status()}
-	if err := v.ready(); err != nil {
-		s.Ready, s.Reason = false, strings.ReplaceAll(err.Error(), "\n", "; ")
-	}
-	if a := v.agent.Load(); a != nil {
-		s.Member, s.Zxid, s.Agents = a.Member(), a.Zxid().String(), a.Agents()
-		cert, ca := a.CertificateExpiry()
-		s.ReadOnly, s.Certificates = a.Alone(), v.certificates("agent", cert, ca)
-		if age, known := a.Staleness(); known {
-			ms := age.Milliseconds()
-			s.StalenessMS = &ms
-		}
-	}
-	if clients := v.clients.Load(); clients != nil {
-		c := clients.Stats()
-		s.Connections, s.Outstanding = c.Connections, c.Outstanding
-	}
-	return s
-}
-
 func printAgentStatus(w io.Writer, s *admin.Status) error {
 	ready, _ := service(s)
 	memory := "nothing was read yet"
@@ -319,53 +142,94 @@ func printAgentStatus(w io.Writer, s *admin.Status) error {
 	return err
 }
 
-// serverInfo is the agent as ZooKeeper's four-letter words tell it.
-func (v *agentServer) serverInfo() zkcompat.ServerInfo {
-	i := zkcompat.ServerInfo{Version: strings.ReplaceAll(version(), "+", "-"), Built: built(),
-		Started: v.began}
-	if v.ready() == nil {
-		i.Mode, i.Zxid = "observer", v.agent.Load().Zxid()
-		i.Znodes = v.countZnodes()
+// serveAgent runs an agent until ctx is canceled.
+func serveAgent(ctx context.Context, s *agentSettings, stdout, stderr io.Writer) error {
+	cfg, err := s.cluster.config()
+	if err != nil {
+		return err
 	}
-	return i
+	cfg.Tag, cfg.Listen, cfg.Dir, cfg.Mirror = "strata agent", s.listen, s.dir, s.mirror
+	open := func(ctx context.Context, p *process) (line string, err error) {
+		if cfg.Tracer, err = p.traces.open(s.traceTo, "agent", p.log); err != nil {
+			return "", err
+		}
+		a, err := p.openAgent(ctx, cfg)
+		if err != nil {
+			return "", err
+		}
+		line = "agent members=" + strings.Join(cfg.Members, ",")
+		if a.Addr() != nil {
+			line += fmt.Sprintf(" agents=%s", a.Addr())
+		}
+		return line, nil
+	}
+	return runProcess(ctx, &s.frontSettings, s.serverConfig(), stdout, stderr, open)
 }
 
-// znodeCountTimeout bounds how long a four-letter word waits for the member.
-const znodeCountTimeout = 250 * time.Millisecond
+// openAgent retries until a member responds, and periodically reports that none does.
+func (p *process) openAgent(ctx context.Context, cfg agent.Config) (*agent.Agent, error) {
+	// The first report comes early, for users who start the agent interactively.
+	for timeout := reminderInterval / 2; ; timeout = reminderInterval {
+		attempt, cancel := context.WithTimeout(ctx, timeout)
+		a, err := p.srv.OpenAgent(attempt, cfg)
+		timedOut := attempt.Err() != nil
+		cancel()
+		switch {
+		case err == nil:
+			return a, nil
+		case !timedOut || ctx.Err() != nil || errors.Is(err, tiers.ErrBadArguments):
+			return nil, explainAgent(err, &cfg)
+		}
+		p.log.Warn("no member serves this agent yet", "members", cfg.Members, "err", err)
+		p.systemd.waiting(err)
+	}
+}
 
-// countZnodes returns the number of znodes in the cluster, or the last known number if the member
-// does not provide it in time.
-func (v *agentServer) countZnodes() int {
-	ctx, cancel := context.WithTimeout(context.Background(), znodeCountTimeout)
-	defer cancel()
-	root, err := tally.Below(v.agent.Load().Tier()).Read(ctx, tiers.Query{
-		Path: "/", Want: tiers.WantDescendants, Prefix: true,
-		Caller: []tiers.Identity{{Scheme: "super"}},
+// check implements "strata agent --check". It opens no port and contacts no member.
+func (s *agentSettings) check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
+	var wrong mistakes
+	wrong.add(s.read(flags))
+	cfg, err := s.cluster.config()
+	wrong.add(err)
+	if len(wrong) == 0 {
+		wrong.add(withFlagNames(s.serverConfig().CheckFiles()))
+		wrong.add(checkAgentCredentials(cfg))
+	}
+	if len(wrong) > 0 {
+		return reportAll(stderr, wrong)
+	}
+	// The environment may have provided these.
+	s.cluster.members, s.cluster.tls = cfg.Members, cfg.TLS
+	var all yaml.MapSlice
+	flags.VisitAll(func(f *pflag.Flag) {
+		if isKey(f) {
+			all = append(all, yaml.MapItem{Key: f.Name, Value: yamlValueOf(f)})
+		}
 	})
-	if err == nil {
-		v.znodeCount.Store(int64(root.Count) + 1)
+	text, err := yaml.MarshalWithOptions(all, yaml.IndentSequence(true))
+	if err != nil {
+		return fmt.Errorf("print the settings: %w", err)
 	}
-	return int(v.znodeCount.Load())
+	return printText(stdout, string(text))
 }
 
-// close stops what was started. First callers learn that the instances of this host go, and then
-// the clients' connections end, so that they reconnect elsewhere.
-func (v *agentServer) close() error {
-	v.leaving.Store(true)
-	v.systemd.stopping()
-	ctx, cancel := context.WithTimeout(context.Background(), farewell)
-	defer cancel()
-	v.files.leave()
-	v.services.drain(ctx)
-	errs := []error{v.closeClients(ctx), v.names.close()}
-	v.services.end()
-	v.limits.end()
-	if v.visitors != nil {
-		v.visitors.close()
+// checkAgentCredentials verifies that the agent's certificate, token and CA files can be loaded.
+func checkAgentCredentials(cfg agent.Config) error {
+	t := cfg.TLS
+	var wrong mistakes
+	if t.Cert != "" {
+		_, err := tls.LoadX509KeyPair(t.Cert, t.Key)
+		wrong.when(err != nil, "--member-tls-cert, --member-tls-key: %w", err)
 	}
-	v.files.end()
-	if a := v.agent.Load(); a != nil {
-		errs = append(errs, a.Close())
+	if t.Token != "" {
+		_, err := os.ReadFile(t.Token)
+		wrong.when(err != nil, "--member-token-file: %w", err)
 	}
-	return errors.Join(append(errs, v.closeAdmin(ctx))...)
+	if t.CA != "" {
+		text, err := os.ReadFile(t.CA)
+		wrong.when(err != nil, "--member-tls-ca: %w", err)
+		wrong.when(err == nil && !x509.NewCertPool().AppendCertsFromPEM(text),
+			"--member-tls-ca %s: no PEM certificate found", t.CA)
+	}
+	return wrong.err()
 }

@@ -11,8 +11,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-
-	"github.com/spf13/pflag"
 )
 
 // member is a running member of a test.
@@ -25,26 +23,16 @@ type member struct {
 // startMember runs a member, as the process does, until it is stopped or the test ends.
 func startMember(t *testing.T, name, dir string, args ...string) *member {
 	t.Helper()
-	s := &settings{}
-	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
-	s.register(flags)
-	args = append([]string{"--name", name, "--data-dir", dir, "--bind", "127.0.0.1:0",
+	args = append([]string{"serve", "--name", name, "--data-dir", dir, "--bind", "127.0.0.1:0",
 		"--zk-listen", "", "--admin-listen", "127.0.0.1:0", "--log-level", "error"}, args...)
-	if err := flags.Parse(args); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.complete(); err != nil {
-		t.Fatal(err)
-	}
-	routes, err := parseRoutes(s.routes)
-	if err != nil {
-		t.Fatal(err)
-	}
 	ctx, cancel := context.WithCancel(context.Background())
 	r, w := io.Pipe()
 	done := make(chan error, 1)
 	go func() {
-		err := serve(ctx, s, routes, w, t.Output())
+		var err error
+		if code := execute(ctx, newRoot(), args, w, t.Output()); code != 0 {
+			err = fmt.Errorf("exit code %d", code)
+		}
 		w.CloseWithError(fmt.Errorf("the member has ended: %v", err))
 		done <- err
 	}()

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/atomicfile"
 )
 
 // errNotReplaced reports that the destination of a backup exists and must be kept.
@@ -67,24 +68,19 @@ func (b *backupFile) refuse(reason string) error {
 
 // save verifies the backup in r and stores it atomically, with mode 0600.
 func (b *backupFile) save(r io.Reader) (coord.BackupInfo, error) {
-	f, err := os.CreateTemp(filepath.Dir(b.path), filepath.Base(b.path)+".*.partial")
+	f, err := atomicfile.Create(b.path, filepath.Base(b.path)+".*.partial")
 	if err != nil {
 		return coord.BackupInfo{}, fmt.Errorf("write backup: %w", err)
 	}
 	info, err := coord.ReadBackup(io.TeeReader(r, f))
 	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = b.commit(f.Name(), &info)
+		// The directory may be write-only, and some file systems cannot sync one.
+		err = atomicfile.IgnoreDirSync(f.CommitFunc(func(temp, _ string) error {
+			return b.commit(temp, &info)
+		}))
 	}
 	if err != nil {
-		return info, errors.Join(fmt.Errorf("the backup was not written: %w", err),
-			os.Remove(f.Name()))
-	}
-	// Best effort: the directory may be write-only, and some file systems cannot sync one.
-	if dir, err := os.Open(filepath.Dir(b.path)); err == nil {
-		_ = errors.Join(dir.Sync(), dir.Close())
+		return info, errors.Join(fmt.Errorf("the backup was not written: %w", err), f.Discard())
 	}
 	return info, nil
 }

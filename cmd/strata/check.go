@@ -43,14 +43,11 @@ func (s *settings) read(flags *pflag.FlagSet) ([]route, error) {
 // readFiles reads the files that the settings name, and leaves them.
 func (s *settings) readFiles() error {
 	var wrong mistakes
-	_, err := newGuard(&s.guard, slog.New(slog.DiscardHandler))
-	wrong.add(err)
-	_, err = newAdminFiles(&s.admin, slog.New(slog.DiscardHandler))
-	wrong.add(err)
+	wrong.add(withFlagNames(s.serverConfig().CheckFiles()))
 	if err := coord.CheckKey(s.bind, s.keyFile, s.insecureMembers); err != nil {
 		wrong.add(explain(err, s))
 	}
-	_, err = followAgentTokens(s.agentTokens, slog.New(slog.DiscardHandler))
+	_, err := followAgentTokens(s.agentTokens, slog.New(slog.DiscardHandler))
 	wrong.add(err)
 	if err := coord.CheckTLS(s.memberTLS); err != nil {
 		wrong.add(explain(err, s))
@@ -67,11 +64,8 @@ func (s *settings) check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
 	} else {
 		wrong.add(s.readFiles())
 	}
-	for _, err := range wrong {
-		complain(stderr, err)
-	}
 	if len(wrong) > 0 {
-		return exitCode(1)
+		return reportAll(stderr, wrong)
 	}
 	for _, note := range s.notes {
 		fmt.Fprintf(stderr, "strata: %s: %s\n", s.config, note)
@@ -89,14 +83,6 @@ func (s *settings) print(w io.Writer, flags *pflag.FlagSet) error {
 		if !isKey(f) {
 			return
 		}
-		var value any = f.Value.String()
-		if more, ok := f.Value.(yamlValue); ok {
-			value = more.yaml()
-		} else if list, ok := f.Value.(pflag.SliceValue); ok {
-			value = append([]string{}, list.GetSlice()...)
-		} else if kind := f.Value.Type(); kind != "string" && kind != "text" {
-			value = plainValue(f.Value.String())
-		}
 		list := &all
 		switch f.Name {
 		case "route":
@@ -108,7 +94,7 @@ func (s *settings) print(w io.Writer, flags *pflag.FlagSet) error {
 				list = &clusters
 			}
 		}
-		*list = append(*list, yaml.MapItem{Key: f.Name, Value: value})
+		*list = append(*list, yaml.MapItem{Key: f.Name, Value: yamlValueOf(f)})
 		if means := s.chosen(f.Name); means != "" {
 			comments["$."+f.Name] = []*yaml.Comment{yaml.LineComment(" " + means)}
 		}
@@ -138,9 +124,9 @@ func (s *settings) chosen(name string) string {
 		return fmt.Sprintf("%v, two and a half heartbeats", s.heartbeat*5/2)
 	case name == "disk-reserve" && s.diskReserve == 0:
 		return "40 to 64 MiB, by the size of the disk"
-	case name == "max-connections" && s.maxConnections == 0:
+	case name == "max-connections" && s.listeners.ZK.MaxConnections == 0:
 		return "as many as the files that the process may open allow"
-	case name == "max-client-connections" && s.maxPerAddress == 0:
+	case name == "max-client-connections" && s.listeners.ZK.MaxPerAddress == 0:
 		return "no limit"
 	}
 	return ""
@@ -150,3 +136,25 @@ func (s *settings) chosen(name string) string {
 type plainValue string
 
 func (p plainValue) MarshalYAML() ([]byte, error) { return []byte(p), nil }
+
+// reportAll prints one line per validation error, and returns exit code 1.
+func reportAll(stderr io.Writer, errs mistakes) error {
+	for _, err := range errs {
+		complain(stderr, err)
+	}
+	return exitCode(1)
+}
+
+// yamlValueOf returns the value of f as it appears in a configuration file.
+func yamlValueOf(f *pflag.Flag) any {
+	if structured, ok := f.Value.(yamlValue); ok {
+		return structured.yaml()
+	}
+	if list, ok := f.Value.(pflag.SliceValue); ok {
+		return append([]string{}, list.GetSlice()...)
+	}
+	if kind := f.Value.Type(); kind != "string" && kind != "text" {
+		return plainValue(f.Value.String())
+	}
+	return f.Value.String()
+}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/config/confighttp"
+	"github.com/strata-coord/strata/internal/httpjson"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 )
@@ -33,7 +34,5 @@ func (c *configuration) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.ServeHTTP(w, r)
 		return
 	}
-	w.Header().Set("Retry-After", "1")
-	http.Error(w, "the cluster was not reached yet: /readyz says why",
-		http.StatusServiceUnavailable)
+	httpjson.Error(w, errNoCluster)
 }

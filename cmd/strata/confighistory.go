@@ -28,13 +28,11 @@ func me() tiers.Identity {
 	return tiers.Tag(name)
 }
 
-// writer is as whom the command writes: a znode that it creates belongs to who has logged in.
-func (c *znodeCommand) writer() []tiers.Identity { return append([]tiers.Identity{me()}, c.who...) }
+// configCommand holds the connection and flags of a "strata config" subcommand.
+type configCommand struct{ znodeCommand }
 
-// registerVersions is register for the commands on values and their versions.
-func (c *znodeCommand) registerVersions(cmd *cobra.Command) *cobra.Command {
-	return c.register(cmd)
-}
+// writer is as whom the command writes: a znode that it creates belongs to who has logged in.
+func (c *configCommand) writer() []tiers.Identity { return append([]tiers.Identity{me()}, c.who...) }
 
 // versionOf reads the number of a version.
 func versionOf(arg string) (int64, error) {
@@ -46,8 +44,8 @@ func versionOf(arg string) (int64, error) {
 }
 
 func newConfigSet() *cobra.Command {
-	c, message := &znodeCommand{}, ""
-	cmd := c.registerVersions(&cobra.Command{
+	c, message := &configCommand{}, ""
+	cmd := c.register(&cobra.Command{
 		Use:   "set PATH VALUE",
 		Short: "Give a path a new value, with a message for its log",
 		Long: `Give a path a new value. The znode and its parents are created if they are missing.
@@ -87,8 +85,8 @@ func messageFlag(cmd *cobra.Command, to *string) {
 }
 
 func newConfigGet() *cobra.Command {
-	c, version := &znodeCommand{}, int64(-1)
-	cmd := c.registerVersions(&cobra.Command{
+	c, version := &configCommand{}, int64(-1)
+	cmd := c.register(&cobra.Command{
 		Use:     "get PATH",
 		Short:   "Print a value, or an earlier version of it",
 		Long:    "Print a value, or an earlier version of it, byte by byte.",
@@ -125,8 +123,8 @@ func newConfigGet() *cobra.Command {
 }
 
 func newConfigLog() *cobra.Command {
-	c := &znodeCommand{}
-	return c.registerVersions(&cobra.Command{
+	c := &configCommand{}
+	return c.register(&cobra.Command{
 		Use:        "log PATH",
 		Short:      "Tell who changed a value, when and why",
 		SuggestFor: []string{"history", "versions"},
@@ -151,8 +149,8 @@ A znode that is deleted has a log, too, and changes by ZooKeeper clients are in 
 }
 
 func newConfigDiff() *cobra.Command {
-	c := &znodeCommand{}
-	return c.registerVersions(&cobra.Command{
+	c := &configCommand{}
+	return c.register(&cobra.Command{
 		Use:   "diff PATH [N [M]]",
 		Short: "Tell how two versions of a value differ",
 		Long: `Tell how version M differs from version N.
@@ -214,8 +212,8 @@ func difference(
 }
 
 func newConfigShow() *cobra.Command {
-	c := &znodeCommand{}
-	return c.registerVersions(&cobra.Command{
+	c := &configCommand{}
+	return c.register(&cobra.Command{
 		Use:     "show PATH [N]",
 		Short:   "Tell what one version has changed",
 		Long:    "Tell who made version N, when and why, and what it changed. Default: the last.",
@@ -281,8 +279,8 @@ func showVersion(ctx context.Context, t data.Tree, args []string) (s shownVersio
 }
 
 func newConfigRollback() *cobra.Command {
-	c, message := &znodeCommand{}, ""
-	cmd := c.registerVersions(&cobra.Command{
+	c, message := &configCommand{}, ""
+	cmd := c.register(&cobra.Command{
 		Use:        "rollback PATH N",
 		Short:      "Give a path the value of an earlier version again",
 		SuggestFor: []string{"revert", "undo", "restore"},

@@ -9,7 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	udiff "github.com/aymanbagabas/go-udiff"
+	"github.com/aymanbagabas/go-udiff"
 	"github.com/spf13/cobra"
 
 	"github.com/strata-coord/strata/coord/config/release"
@@ -47,9 +47,9 @@ A release is a file in YAML or JSON:
 }
 
 func newReleaseApply() *cobra.Command {
-	c, s := &znodeCommand{}, &stageFlags{}
+	c, s := &configCommand{}, &stageFlags{}
 	name, message, dry := "", "", false
-	cmd := c.registerVersions(&cobra.Command{
+	cmd := c.register(&cobra.Command{
 		Use:   "apply FILE",
 		Short: "Say what a release changes, and apply it",
 		Long: `Say what a release changes, and apply it: all of it, or nothing. With --dry-run, only
@@ -146,7 +146,7 @@ func recordOfRelease(r *release.Record) releaseRecord {
 }
 
 // apply says what a plan changes, and applies it unless dry. err is why there is none.
-func (c *znodeCommand) apply(
+func (c *configCommand) apply(
 	ctx context.Context, cmd *cobra.Command, p *release.Plan, err error, dry bool,
 ) error {
 	var record release.Record
@@ -254,9 +254,9 @@ func diffText(path string, was, now []byte, existed, exists bool) string {
 }
 
 func newReleaseRollback() *cobra.Command {
-	c := &znodeCommand{}
+	c := &configCommand{}
 	dry := false
-	cmd := c.registerVersions(&cobra.Command{
+	cmd := c.register(&cobra.Command{
 		Use:        "rollback NAME",
 		Short:      "Roll back a release to the previous values",
 		SuggestFor: []string{"undo", "revert"},

@@ -20,9 +20,9 @@ const maxDraftBytes = 32 << 20
 const draftHint = `save the value with "strata get" and list the file under "files"`
 
 func newReleaseDraft() *cobra.Command {
-	c := &znodeCommand{}
+	c := &configCommand{}
 	name := ""
-	cmd := c.registerVersions(&cobra.Command{
+	cmd := c.register(&cobra.Command{
 		Use:   "draft PATH...",
 		Short: "Print a release file with the current values, for editing",
 		Long: `Print a release file with the current values of the paths, for editing. The file records

@@ -17,8 +17,8 @@ import (
 )
 
 func newReleaseStatus() *cobra.Command {
-	c := &znodeCommand{}
-	return c.registerVersions(&cobra.Command{
+	c := &configCommand{}
+	return c.register(&cobra.Command{
 		Use:        "status [NAME]",
 		Short:      "Tell whether the values are still as a release has left them",
 		SuggestFor: []string{"show", "get"},
@@ -138,7 +138,7 @@ func releaseLine(r *releaseRecord) string {
 }
 
 func newReleaseLog() *cobra.Command {
-	c := &znodeCommand{}
+	c := &configCommand{}
 	most := 20
 	cmd := c.register(&cobra.Command{
 		Use:        "log",
@@ -186,8 +186,8 @@ not everybody has, tell why.`,
 }
 
 func newReleaseDiff() *cobra.Command {
-	c := &znodeCommand{}
-	return c.registerVersions(&cobra.Command{
+	c := &configCommand{}
+	return c.register(&cobra.Command{
 		Use:   "diff NAME",
 		Short: "Tell what a release has changed",
 		Long: `Tell what a release has changed, line by line. What a file would change,

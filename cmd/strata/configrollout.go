@@ -67,7 +67,7 @@ func (f *stageFlags) how(file rollout.How) (h rollout.How, err error) {
 }
 
 // applyInStages says what a release changes, begins it, and tells how it goes on.
-func (c *znodeCommand) applyInStages(
+func (c *configCommand) applyInStages(
 	ctx context.Context, cmd *cobra.Command, t data.Tree, r release.Release, how rollout.How,
 	dry, detach bool,
 ) error {
@@ -93,7 +93,7 @@ func (c *znodeCommand) applyInStages(
 }
 
 // followRollout tells each step of a staged release until it has ended, or is paused.
-func (c *znodeCommand) followRollout(
+func (c *configCommand) followRollout(
 	ctx context.Context, cmd *cobra.Command, t data.Tree, name string, detach bool,
 ) error {
 	var last rollout.Step // the log is bounded, so positions in it are not stable
@@ -149,7 +149,7 @@ type rolloutState struct {
 }
 
 // showRollout tells how far a staged release is, and who has it.
-func (c *znodeCommand) showRollout(
+func (c *configCommand) showRollout(
 	ctx context.Context, t data.Tree, w io.Writer, r *rollout.Record,
 ) error {
 	hosts, err := rollout.Hosts(ctx, t, r.Name)
@@ -285,7 +285,7 @@ func unreleased(ctx context.Context, t data.Tree) ([]releaseRecord, error) {
 func newReleaseStep(use, short, long string,
 	do func(ctx context.Context, t rollout.Tree, name, who string) (rollout.Record, error),
 ) *cobra.Command {
-	c := &znodeCommand{}
+	c := &configCommand{}
 	return c.register(&cobra.Command{
 		Use: use + " NAME", Short: short, Long: long, Args: arguments(1, 1),
 		RunE: c.run(func(
@@ -320,7 +320,7 @@ func newReleaseResume() *cobra.Command {
 }
 
 // withdraw takes a staged release back that not everybody has. done is false if it is none.
-func (c *znodeCommand) withdraw(
+func (c *configCommand) withdraw(
 	ctx context.Context, cmd *cobra.Command, t data.Tree, name string, dry bool,
 ) (done bool, err error) {
 	r, err := rollout.Get(ctx, t, name)

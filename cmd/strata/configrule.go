@@ -47,7 +47,7 @@ type ruleFlags struct {
 }
 
 func newRuleSet() *cobra.Command {
-	c, f := &znodeCommand{}, &ruleFlags{}
+	c, f := &configCommand{}, &ruleFlags{}
 	cmd := c.register(&cobra.Command{
 		Use:        "set PATH",
 		Short:      "Give a path a rule, in the place of the one that it has",
@@ -148,7 +148,7 @@ func badRecords(all []rules.BadValue) []badRecord {
 	return list
 }
 
-func (c *znodeCommand) setRule(
+func (c *configCommand) setRule(
 	ctx context.Context, t data.Tree, cmd *cobra.Command, path string, f *ruleFlags,
 ) error {
 	r, err := f.rule(cmd.InOrStdin())
@@ -203,7 +203,7 @@ func ruleRecordOf(s *rules.Stored) ruleRecord {
 }
 
 func newRuleGet() *cobra.Command {
-	c := &znodeCommand{}
+	c := &configCommand{}
 	return c.register(&cobra.Command{
 		Use:     "get PATH",
 		Short:   "Print the rule of a path",
@@ -229,7 +229,7 @@ func newRuleGet() *cobra.Command {
 }
 
 func newRuleList() *cobra.Command {
-	c := &znodeCommand{}
+	c := &configCommand{}
 	return c.register(&cobra.Command{
 		Use:     "ls",
 		Aliases: []string{"list"},
@@ -281,7 +281,7 @@ func ruleLine(s *rules.Stored) string {
 }
 
 func newRuleRemove() *cobra.Command {
-	c := &znodeCommand{}
+	c := &configCommand{}
 	return c.register(&cobra.Command{
 		Use:        "rm PATH",
 		Short:      "Remove the rule of a path",
@@ -298,7 +298,7 @@ func newRuleRemove() *cobra.Command {
 }
 
 func newRuleTest() *cobra.Command {
-	c := &znodeCommand{}
+	c := &configCommand{}
 	cmd := c.register(&cobra.Command{
 		Use:        "test PATH VALUE",
 		Short:      "Tell whether the rules allow a value, without writing it",

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/internal/retry"
 )
 
 const (
@@ -117,9 +118,7 @@ func (c *clusterClient) wait(ctx context.Context, tell *complaints) (*agent.Agen
 			return a, nil
 		}
 		tell.note(err)
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, time.Second) != nil {
 			return nil, nil
 		}
 	}

@@ -23,16 +23,16 @@ func adminConnections() int {
 	return int(min(max(files/64, 256), 1024))
 }
 
-// mostConnections returns the limit of connected clients; 0: no limit.
-func (f *front) mostConnections() int {
+// maxConnections returns the limit of connected clients; 0: no limit.
+func (s *Server) maxConnections() int {
 	files, known := openFiles()
 	if !known {
-		return f.shown.maxConnections
+		return s.cfg.ZK.MaxConnections
 	}
 	most := roomFor(files)
-	switch wanted := f.shown.maxConnections; {
+	switch wanted := s.cfg.ZK.MaxConnections; {
 	case wanted > most:
-		f.log.Warn("--max-connections is more than this process may open files for: raise its "+
+		s.log.Warn("--max-connections is more than this process may open files for: raise its "+
 			"limit (ulimit -n, LimitNOFILE in systemd)",
 			"max_connections", wanted, "open_files", files, "clients_taken", most)
 		return most

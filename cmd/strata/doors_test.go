@@ -56,7 +56,7 @@ var doors = map[string]string{
 // so they do.
 func TestDoorsOverHTTP(t *testing.T) {
 	var c clientLimits
-	c.init(newRequests(0, slog.New(slog.DiscardHandler)), slog.New(slog.DiscardHandler))
+	c.init(newRequests(0, slog.New(slog.DiscardHandler)), 32, slog.New(slog.DiscardHandler))
 	c.held = nil // nobody waits: what is held back is refused at once
 	h, err := admin.Handler(admin.Config{Public: c.public,
 		Status: func() admin.Status { return admin.Status{} }})

@@ -44,8 +44,8 @@ func TestGuardFlags(t *testing.T) {
 	} {
 		s, _, err := parse(t, "", c.args...)
 		switch {
-		case c.want == "" && (err != nil || s.guard.tlsClientAuth != c.auth):
-			t.Errorf("%q: %v, clients are asked %q", c.args, err, s.guard.tlsClientAuth)
+		case c.want == "" && (err != nil || s.listeners.ZK.ClientAuth != c.auth):
+			t.Errorf("%q: %v, clients are asked %q", c.args, err, s.listeners.ZK.ClientAuth)
 		case c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)):
 			t.Errorf("%q: %v, want %q", c.args, err, c.want)
 		}

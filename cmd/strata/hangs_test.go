@@ -1,15 +1,12 @@
 package main
 
 import (
-	"bufio"
-	"context"
-	"io"
-	"log/slog"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -25,35 +22,22 @@ func (k *keeper) Notify(tiers.Event) {
 
 // While the tree is locked, or the state machine hangs, strata status says so and who does it.
 func TestStatusOfAMemberThatHangs(t *testing.T) {
-	s, routes, err := parse(t, "", "--name", "one", "--data-dir", t.TempDir(), "--bind",
-		"127.0.0.1:0", "--zk-listen", "", "--admin-listen", "127.0.0.1:0")
+	srv, err := Listen(Config{AdminListen: "127.0.0.1:0"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	v := &server{settings: s, routes: routes, collector: pace(0)}
-	defer v.collector.end()
-	v.init(&s.frontSettings, slog.New(slog.DiscardHandler))
-	ctx, stop := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	r, w := io.Pipe()
-	go func() { ended <- v.run(ctx, w); w.Close() }()
 	defer func() {
-		stop()
-		if err := <-ended; err != nil {
-			t.Error(err)
-		}
-		if err := v.close(); err != nil {
+		if err := srv.Close(); err != nil {
 			t.Error(err)
 		}
 	}()
-	for lines := bufio.NewScanner(r); lines.Scan() && !strings.HasPrefix(lines.Text(), "ready "); {
-	}
-	node := v.node.Load()
-	if node == nil {
-		t.Fatal("it did not start")
+	node, err := srv.OpenNode(t.Context(),
+		coord.Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0"})
+	if err != nil {
+		t.Fatal(err)
 	}
 	status := func() (string, int) {
-		return ask("status", "--admin", v.adminListener.Addr().String())
+		return ask("status", "--admin", srv.Addrs().Admin.String())
 	}
 	well := func() {
 		t.Helper()

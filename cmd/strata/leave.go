@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -85,7 +86,7 @@ func prospect(name string, list []admin.MemberStatus) string {
 	role, voters, answer := "no part of the cluster", 0, 0
 	var rest []string
 	for _, m := range list {
-		votes := m.Role == roleVoter
+		votes := m.Role == string(coord.Voter)
 		switch {
 		case m.Name == name && m.Role == "":
 		case m.Name == name:
@@ -110,9 +111,8 @@ func prospect(name string, list []admin.MemberStatus) string {
 		"answering now: %d", name, role, strings.Join(rest, ", "), voters, needed, answer)
 }
 
-// leave removes this member from its cluster, for admin. The stop begins when the answer is on its
-// way: close waits for it.
-func (v *server) leave(ctx context.Context, force bool) error {
+// leave removes this member from its cluster and signals Done. Close waits for the response.
+func (v *memberBackend) leave(ctx context.Context, force bool) error {
 	node, err := v.opened()
 	if err != nil {
 		return err
@@ -125,9 +125,6 @@ func (v *server) leave(ctx context.Context, force bool) error {
 		}
 		return err
 	}
-	select {
-	case v.left <- struct{}{}:
-	default:
-	}
+	v.srv.finish(coord.ErrLeft)
 	return nil
 }

@@ -23,7 +23,7 @@ func TestLimitCommand(t *testing.T) {
 	tier := memtier.New(memtier.Options{})
 	defer tier.Close()
 	var c clientLimits
-	c.init(newRequests(0, slog.New(slog.DiscardHandler)), slog.New(slog.DiscardHandler))
+	c.init(newRequests(0, slog.New(slog.DiscardHandler)), 32, slog.New(slog.DiscardHandler))
 	server := httptest.NewServer(&c)
 	defer server.Close()
 	limit := func(code int, want string, args ...string) {

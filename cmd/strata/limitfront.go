@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -17,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/httpjson"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/gate"
@@ -42,9 +42,10 @@ type clientLimits struct {
 	work sync.WaitGroup
 }
 
-func (c *clientLimits) init(r *requests, log *slog.Logger) {
+// init prepares c. At most maxHeld HTTP requests wait for a limit; others are refused immediately.
+func (c *clientLimits) init(r *requests, maxHeld int, log *slog.Logger) {
 	c.gate, c.requests, c.log = gate.New(), r, log
-	c.held = make(chan struct{}, mostHeldCallers())
+	c.held = make(chan struct{}, maxHeld)
 }
 
 // begin follows the limits of a cluster, until end.
@@ -106,27 +107,12 @@ func (c *clientLimits) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if err != nil {
-		if code := limitCode(err); code == http.StatusServiceUnavailable {
-			w.Header().Set("Retry-After", "1")
-		}
-		http.Error(w, err.Error(), limitCode(err))
+		// A 404 would make the CLI report that the server has no such endpoint.
+		httpjson.Error(w, err, httpjson.Mapping{Err: tiers.ErrNoNode, Status: http.StatusConflict},
+			httpjson.Mapping{Err: limits.ErrTooMany, Status: http.StatusConflict})
 		return
 	}
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Cache-Control", "no-store")
-	_ = json.NewEncoder(w).Encode(answer) // the caller has gone
-}
-
-func limitCode(err error) int {
-	switch {
-	case errors.Is(err, tiers.ErrBadArguments):
-		return http.StatusBadRequest
-	case errors.Is(err, tiers.ErrNoAuth):
-		return http.StatusForbidden
-	case errors.Is(err, tiers.ErrNoNode), errors.Is(err, limits.ErrTooMany):
-		return http.StatusConflict
-	}
-	return http.StatusServiceUnavailable
+	httpjson.Write(w, answer)
 }
 
 func (c *clientLimits) list() []limitRecord {

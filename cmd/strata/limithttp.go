@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"math"
 	"net/http"
@@ -10,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/gate"
 	"github.com/strata-coord/strata/zkcompat/jute"
@@ -17,10 +17,6 @@ import (
 
 // callerPatience is how long a request over HTTP waits for a limit before it is refused.
 const callerPatience = time.Second
-
-// mostHeldCallers bounds the requests over HTTP that wait for limits: others need connections, too.
-// Those beyond it are refused at once.
-func mostHeldCallers() int { return adminConnections() / 8 }
 
 // public is for what users ask over HTTP: it is counted, and limits hold it back.
 func (c *clientLimits) public(next http.Handler) http.Handler {
@@ -86,20 +82,10 @@ func (c *clientLimits) admit(r *http.Request, x *exchange) (*gate.Ticket, *gate.
 		return nil, no
 	}
 	for no != nil && time.Now().Before(late) && r.Context().Err() == nil {
-		pause(r.Context(), min(no.After, time.Until(late)))
+		_ = retry.Sleep(r.Context(), min(no.After, time.Until(late))) // the loop checks the context
 		ticket, no = pass.Admit(c.gate, &x.asked, time.Now())
 	}
 	return ticket, no
-}
-
-// pause returns after d, or when ctx ends.
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }
 
 // askedOverHTTP is a request as limits know it: that of a ZooKeeper client that does about the

@@ -23,7 +23,7 @@ import (
 func TestLimitsOverHTTP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c clientLimits
-		c.init(newRequests(0, slog.New(slog.DiscardHandler)), slog.New(slog.DiscardHandler))
+		c.init(newRequests(0, slog.New(slog.DiscardHandler)), 32, slog.New(slog.DiscardHandler))
 		set := func(all ...gate.Limit) {
 			t.Helper()
 			if err := c.gate.Set(all); err != nil {
@@ -100,7 +100,7 @@ func TestLimitsOverHTTP(t *testing.T) {
 func TestLimitedUsers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c clientLimits
-		c.init(newRequests(0, slog.New(slog.DiscardHandler)), slog.New(slog.DiscardHandler))
+		c.init(newRequests(0, slog.New(slog.DiscardHandler)), 32, slog.New(slog.DiscardHandler))
 		h, err := admin.Handler(admin.Config{
 			Public: c.public, Status: func() admin.Status { return admin.Status{} },
 			Locks: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

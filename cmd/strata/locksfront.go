@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"maps"
 	"net/http"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/httpjson"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/tally"
 	"github.com/strata-coord/strata/zkcompat"
@@ -118,8 +118,7 @@ func (l *locks) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	like := r.URL.Query().Get("like")
 	all, err := l.look(r.Context(), like)
 	if err != nil {
-		w.Header().Set("Retry-After", "1")
-		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		httpjson.Error(w, httpjson.WithStatus(http.StatusServiceUnavailable, err))
 		return
 	}
 	found := []lockState{}
@@ -128,10 +127,7 @@ func (l *locks) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			found = append(found, all.Locks[i])
 		}
 	}
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Cache-Control", "no-store")
-	// An error means that the caller has gone.
-	_ = json.NewEncoder(w).Encode(lockList{found[:min(len(found), shownLocks)], len(found),
+	httpjson.Write(w, lockList{found[:min(len(found), shownLocks)], len(found),
 		all.Note, all.Hidden})
 }
 

@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
+
+	"github.com/strata-coord/strata/internal/buildinfo"
 )
 
 func newManual() *cobra.Command {
@@ -24,7 +26,7 @@ them; elsewhere, a directory called man1 that is in the MANPATH makes "man strat
 			root := cmd.Root()
 			root.DisableAutoGenTag = true // the same pages for the same program
 			indent(root)
-			date := built()
+			date := buildinfo.Read().Time
 			header := &doc.GenManHeader{Section: "1", Source: versionLine(), Manual: "Strata", Date: &date}
 			if err := doc.GenManTree(root, header, args[0]); err != nil {
 				return fmt.Errorf("write the manual pages: %w", err)

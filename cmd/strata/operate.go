@@ -11,10 +11,10 @@ import (
 )
 
 // opened is the node, once it is open.
-func (v *server) opened() (*coord.Node, error) {
+func (v *memberBackend) opened() (*coord.Node, error) {
 	node := v.node.Load()
 	switch {
-	case v.leaving.Load():
+	case v.srv.stopping():
 		return nil, errStopping
 	case node == nil:
 		return nil, errStarting
@@ -23,20 +23,20 @@ func (v *server) opened() (*coord.Node, error) {
 }
 
 // backup writes a backup, for admin.
-func (v *server) backup(ctx context.Context, w io.Writer, stale bool) error {
+func (v *memberBackend) backup(ctx context.Context, w io.Writer, stale bool) error {
 	node, err := v.opened()
 	if err != nil {
 		return err
 	}
 	info, err := node.Backup(ctx, w, stale)
 	if err == nil {
-		v.log.Info("wrote a backup", "zxid", info.Zxid, "bytes", info.Bytes, "stale", stale)
+		v.srv.log.Info("wrote a backup", "zxid", info.Zxid, "bytes", info.Bytes, "stale", stale)
 	}
 	return err
 }
 
 // restore replaces the tree, for admin.
-func (v *server) restore(ctx context.Context, backup io.Reader) (admin.Restored, error) {
+func (v *memberBackend) restore(ctx context.Context, backup io.Reader) (admin.Restored, error) {
 	node, err := v.opened()
 	if err != nil {
 		return admin.Restored{}, err
@@ -53,10 +53,13 @@ func (v *server) restore(ctx context.Context, backup io.Reader) (admin.Restored,
 }
 
 // members are the members as admin tells them.
-func (v *server) members(ctx context.Context) (list []admin.MemberStatus, err error) {
+func (v *memberBackend) members(ctx context.Context) (list []admin.MemberStatus, err error) {
 	node, err := v.opened()
 	if err != nil {
 		return nil, err
+	}
+	if !v.srv.actsAsMember() {
+		return nil, fmt.Errorf("list members: %w", coord.ErrNotMember)
 	}
 	ms := node.MemberList(ctx)
 	var last uint64
@@ -75,7 +78,7 @@ func (v *server) members(ctx context.Context) (list []admin.MemberStatus, err er
 }
 
 // changeMember changes a member, for admin.
-func (v *server) changeMember(ctx context.Context, name, change string, force bool) error {
+func (v *memberBackend) changeMember(ctx context.Context, name, change string, force bool) error {
 	node, err := v.opened()
 	if err != nil {
 		return err

@@ -155,7 +155,7 @@ func outcomeText(o *admin.Outcome) string {
 }
 
 // outcome looks up the outcome of a write, for admin.
-func (v *server) outcome(ctx context.Context, q admin.OutcomeQuery) (admin.Outcome, error) {
+func (v *memberBackend) outcome(ctx context.Context, q admin.OutcomeQuery) (admin.Outcome, error) {
 	node, err := v.opened()
 	if err != nil {
 		return admin.Outcome{}, err

@@ -151,7 +151,7 @@ func startWatchCommand(t *testing.T, args string) func(want string) {
 func TestRemovingLastAdminUserKeepsListenerClosed(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "users")
 	write(t, path, "alice: {role: change, token: token-of-16-letters}")
-	files, err := newAdminFiles(&adminSettings{users: path}, slog.New(slog.DiscardHandler))
+	files, err := loadAdminAuth(&Config{Admin: AdminConfig{UsersFile: path}}, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -29,17 +29,11 @@ func (r route) coord() coord.Route {
 		History: r.history, HistoryAge: r.historyAge}
 }
 
-const (
-	tierStrong   = "strong"
-	tierEventual = "eventual"
-	tierReadonly = "readonly"
-)
-
 // promises describes the tiers that every member has, for the table of routes.
 var promises = map[string]string{
-	tierStrong:   "linearizable; refuses without a majority",
-	tierEventual: "any member accepts writes, also in a partition; members converge",
-	tierReadonly: "writes by the majority; reads from this member's memory, with their staleness",
+	coord.TierStrong:   "linearizable; refuses without a majority",
+	coord.TierEventual: "any member accepts writes, also in a partition; members converge",
+	coord.TierReadonly: "writes by the majority; reads from this member's memory, with their staleness",
 }
 
 // parseRoutes reads the routes and adds "/" as strong if no route names it. The result is sorted by
@@ -61,7 +55,7 @@ func parseRoutes(specs []string) ([]route, error) {
 		routes = append(routes, r)
 	}
 	if !slices.ContainsFunc(routes, func(o route) bool { return o.prefix == "/" }) {
-		routes = append(routes, route{prefix: "/", tier: tierStrong})
+		routes = append(routes, route{prefix: "/", tier: coord.TierStrong})
 	}
 	slices.SortFunc(routes, func(a, b route) int { return strings.Compare(a.prefix, b.prefix) })
 	return routes, nil
@@ -81,7 +75,7 @@ func routesOf(from []coord.Route) (routes []route) {
 
 // majorityOnly tells that no route answers without a majority.
 func majorityOnly(routes []route) bool {
-	return !slices.ContainsFunc(routes, func(r route) bool { return r.tier != tierStrong })
+	return !slices.ContainsFunc(routes, func(r route) bool { return r.tier != coord.TierStrong })
 }
 
 // parseRoute reads one route. Programs may have tiers of their own, so any name will do.
@@ -112,9 +106,9 @@ func parseRoute(spec string) (route, error) {
 // setOption reads one KEY=VALUE behind the tier.
 func (r *route) setOption(option string) error {
 	key, value, _ := strings.Cut(option, "=")
-	keeps := r.tier == tierStrong || r.tier == tierReadonly
+	keeps := r.tier == coord.TierStrong || r.tier == coord.TierReadonly
 	switch {
-	case key == "max-staleness" && r.tier == tierReadonly:
+	case key == "max-staleness" && r.tier == coord.TierReadonly:
 		d, err := time.ParseDuration(value)
 		if err != nil || d <= 0 {
 			return fmt.Errorf("max-staleness=%s: want a positive duration like 30s", value)

@@ -177,7 +177,7 @@ func adminRoutes(from []coord.Route) (routes []admin.Route) {
 }
 
 // changeRoutes changes the cluster's routes, for admin.
-func (v *server) changeRoutes(
+func (v *memberBackend) changeRoutes(
 	ctx context.Context, c admin.RouteChange,
 ) (a admin.RoutesAnswer, err error) {
 	node, err := v.opened()
@@ -214,7 +214,7 @@ func (v *server) changeRoutes(
 
 // followRoutes has clients connect again whenever paths have gone to another tree: they read
 // anew, and arm their watches there.
-func (v *server) followRoutes(ctx context.Context, node *coord.Node) {
+func (v *memberBackend) followRoutes(ctx context.Context, node *coord.Node) {
 	moved, was := node.Rerouted(), node.Settings().Routes
 	for {
 		select {
@@ -224,10 +224,10 @@ func (v *server) followRoutes(ctx context.Context, node *coord.Node) {
 		}
 		moved = node.Rerouted() // before the routes are looked at, so that no change is missed
 		now := node.Settings().Routes
-		if clients := v.clients.Load(); clients != nil {
+		if clients := v.srv.clients.Load(); clients != nil {
 			clients.SetMajorityOnly(majorityOnly(routesOf(now)))
 			if !coord.SameTrees(was, now) {
-				v.log.Info("paths have gone to another tree: clients connect again", "clients",
+				v.srv.log.Info("paths have gone to another tree: clients connect again", "clients",
 					clients.SendAway())
 			}
 		}

@@ -2,10 +2,14 @@ package main
 
 import (
 	"context"
-	"os/signal"
-	"syscall"
+	"fmt"
+	"io"
+	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/coord"
 )
 
 func newServe() *cobra.Command {
@@ -72,15 +76,79 @@ mean nothing here are named in a warning. In YAML:
 			if err != nil {
 				return err
 			}
-			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
-			defer stop()
-			// A second signal ends the process at once.
-			context.AfterFunc(ctx, stop)
-			return serve(ctx, s, routes, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			return serve(cmd.Context(), s, routes, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
 	s.register(cmd.Flags())
-	cmd.Flags().BoolVar(&check, "check", false, "only print the settings in force, as a "+
-		"configuration file, or every mistake in them")
+	cmd.Flags().BoolVar(&check, "check", false, checkUsage)
 	return cmd
+}
+
+// serve runs a member until ctx is canceled.
+func serve(ctx context.Context, s *settings, routes []route, stdout, stderr io.Writer) error {
+	gc := pace(sizeOf(s.dataDir))
+	defer gc.end()
+	open := func(ctx context.Context, p *process) (string, error) {
+		node, err := p.openMember(ctx, s, routes)
+		if err != nil {
+			return "", err
+		}
+		if err := printRoutes(stdout, routesOf(node.Settings().Routes)); err != nil {
+			return "", written(err)
+		}
+		if err := p.awaitReady(ctx, node); err != nil {
+			return "", explain(err, s)
+		}
+		gc.started()
+		return fmt.Sprintf("member=%s members=%s", s.name, node.Addr()), nil
+	}
+	return runProcess(ctx, &s.frontSettings, s.memberServerConfig(), stdout, stderr, open)
+}
+
+func (p *process) openMember(
+	ctx context.Context, s *settings, routes []route,
+) (node *coord.Node, err error) {
+	for _, note := range s.notes {
+		p.log.Warn(note, "file", s.config)
+	}
+	// coord binds this address only after it has created the data directory.
+	if err := free("--bind", s.bind); err != nil {
+		return nil, err
+	}
+	cfg := s.nodeConfig(routes)
+	if cfg.Tracer, err = p.traces.open(s.traceTo, s.name, p.log); err != nil {
+		return nil, err
+	}
+	if cfg.AgentByToken, err = followAgentTokens(s.agentTokens, p.log); err != nil {
+		return nil, err
+	}
+	if node, err = p.srv.OpenNode(ctx, cfg); err != nil {
+		return nil, explain(err, s)
+	}
+	return node, nil
+}
+
+// awaitReady waits until node is ready, and periodically reports why it is not.
+func (p *process) awaitReady(ctx context.Context, node *coord.Node) error {
+	var work sync.WaitGroup
+	defer work.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	ready := make(chan error, 1)
+	work.Go(func() { ready <- node.Ready(ctx) })
+	reminder := time.NewTicker(reminderInterval)
+	defer reminder.Stop()
+	for {
+		select {
+		case err := <-ready:
+			return err
+		case <-p.srv.Done():
+			return p.srv.Err()
+		case <-reminder.C:
+			if err := node.ReadyErr(); err != nil {
+				p.log.Info("not ready yet", "reason", err)
+				p.systemd.waiting(err)
+			}
+		}
+	}
 }

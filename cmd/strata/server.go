@@ -4,238 +4,208 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
-	"os/signal"
+	"log/slog"
+	"net"
+	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/strata-coord/strata/admin"
-	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/coord/discovery/discoveryprom"
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat"
 )
 
-// farewell bounds an orderly stop: handing leadership over and answering what clients still wait
-// for.
-const farewell = 10 * time.Second
+// shutdownTimeout bounds the wait for requests in flight during Close.
+const shutdownTimeout = 10 * time.Second
 
-// remindEvery is how often the log says what a start waits for.
-const remindEvery = 5 * time.Second
+var (
+	errStarting = errors.New("starting: the data directory is being opened")
+	errStopping = errors.New("stopping")
+)
 
-// server is one member as a process: the node, and the listeners in front of it. serve owns it.
-type server struct {
-	front
-
-	settings *settings
-	routes   []route // that were told; the node knows those of the cluster
-
-	node atomic.Pointer[coord.Node] // nil until opened, then constant
-	own  ownWatches
-
-	polledQuorum atomic.Pointer[admin.Quorum] // see startVoterPolling
-
-	collector *collector
-
-	left chan struct{} // capacity 1: the member has left its cluster for good
+// Node is a *coord.Node in any role, or an *agent.Agent. Other implementations are rejected.
+type Node interface {
+	Tier() tiers.Tier
+	ReadyErr() error
 }
 
-// serve runs one member until ctx ends.
-func serve(ctx context.Context, s *settings, routes []route, stdout, stderr io.Writer) error {
-	c := pace(sizeOf(s.dataDir))
-	defer c.end()
-	v := &server{collector: c, settings: s, routes: routes, left: make(chan struct{}, 1)}
-	v.init(&s.frontSettings, s.logger(stderr))
-	err := v.run(ctx, stdout)
-	return errors.Join(err, v.close())
+// Server serves one node on the configured listeners. Its methods may be called concurrently.
+type Server struct {
+	cfg       Config
+	log       *slog.Logger
+	recentLog *admin.Log
+	started   time.Time
+	zkAuth    *zkAuth
+	adminAuth *adminAuth
+
+	// The ports are bound before the node is opened, so that a conflict leaves no data directory.
+	// A disabled listener is nil.
+	zkListener, zkTLSListener net.Listener
+	dns                       dnsFrontend
+	admin                     adminFrontend
+
+	api adminAPI
+
+	// lifecycle serializes opening the node and closing the server.
+	lifecycle sync.Mutex
+	closeNode func() error // nil unless the server opened the node; guarded by lifecycle
+	// The backends are set once, under lifecycle, before the admin handler is published. A
+	// coord.Node that connects like an agent has both.
+	member *memberBackend
+	agent  *agentBackend
+
+	attached atomic.Bool
+	clients  atomic.Pointer[zkcompat.Server] // nil until clients are served
+
+	running context.Context // canceled when Close begins
+	stop    context.CancelFunc
+	done    context.Context // see Done and Err
+	finish  context.CancelCauseFunc
+	work    sync.WaitGroup
+
+	closeOnce sync.Once
+	closeErr  error
 }
 
-// run returns nil when ctx ended, also if that was before the member was ready.
-func (v *server) run(ctx context.Context, stdout io.Writer) error {
-	// As for other servers, SIGHUP is to read files again. Without this it would end the process.
-	again := make(chan os.Signal, 1)
-	signal.Notify(again, syscall.SIGHUP)
-	defer signal.Stop(again)
-	if err := v.readFiles(); err != nil {
+// Start serves a node that the application has opened. It does not wait for the node to be ready,
+// and ctx bounds only the call itself. The application must close the server, and then the node.
+//
+// Traffic analysis and rate limits cover the clients of the server's listeners. To extend them to
+// the application's own requests and to connected agents, use [Listen] and [Server.OpenNode].
+func Start(ctx context.Context, node Node, cfg Config) (*Server, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, fmt.Errorf("start server: %w", err)
+	}
+	s, err := Listen(cfg)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.adopt(node); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+// Listen validates cfg, loads its files and binds its ports. The server accepts no connections
+// until [Server.OpenNode] or [Server.OpenAgent] is called. The caller must close it in any case.
+func Listen(cfg Config) (_ *Server, err error) {
+	if err := cfg.Validate(); err != nil {
+		return nil, err
+	}
+	s := &Server{cfg: cfg.withDefaults(), recentLog: new(admin.Log), started: time.Now()}
+	s.log = s.recentLog.Over(s.cfg.Logger)
+	if s.zkAuth, err = loadZKAuth(&s.cfg, s.log); err != nil {
+		return nil, err
+	}
+	if s.adminAuth, err = loadAdminAuth(&s.cfg, s.log); err != nil {
+		return nil, err
+	}
+	if s.cfg.FileSync == nil {
+		s.cfg.FileSync = noFileSync{}
+	}
+	s.running, s.stop = context.WithCancel(context.Background())
+	s.done, s.finish = context.WithCancelCause(context.Background())
+	s.dns.metrics = discoveryprom.New()
+	s.api.init(s)
+	if err := s.bind(); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+func (s *Server) bind() (err error) {
+	if s.zkListener, err = listenForSessions("Config.ZKListen", s.cfg.ZKListen); err != nil {
 		return err
 	}
-	for _, note := range v.settings.notes {
-		v.log.Warn(note, "file", v.settings.config)
-	}
-	if err := v.listen(); err != nil {
+	s.zkTLSListener, err = listenForSessions("Config.ZKTLSListen", s.cfg.ZKTLSListen)
+	if err != nil {
 		return err
 	}
-	// coord takes this one itself, but not before it has looked at the data directory.
-	if err := free("--bind", v.settings.bind); err != nil {
+	if err := s.dns.bind(s.cfg.DNSListen); err != nil {
 		return err
 	}
-	if err := v.startAdmin(); err != nil {
-		return err
-	}
-	config := v.coordConfig()
-	var err error
-	if config.Tracer, err = v.traces.open(v.settings.traceTo, v.settings.name, v.log); err != nil {
-		return err
-	}
-	if config.AgentByToken, err = followAgentTokens(v.settings.agentTokens, v.log); err != nil {
-		return err
-	}
-	node, err := coord.Open(ctx, config)
-	switch {
-	case ctx.Err() != nil:
-		return nil
-	case err != nil:
-		return explain(err, v.settings)
-	}
-	v.node.Store(node)
-	v.configuration.begin(node)
-	v.znodes.begin(node)
-	v.locks.begin(contendersAt(node))
-	v.limits.begin(ownNode{node, &v.own})
-	storage := v.registrationStorage(config.Dir)
-	if err := v.services.begin(ownNode{node, &v.own}, v.confirm(), storage); err != nil {
-		return err
-	}
-	v.files.begin(ownNode{node, &v.own})
-	if err := v.startClients(node); err != nil {
-		return err
-	}
-	if err := v.names.open(&v.front, ownNode{node, &v.own}, v.discovery); err != nil {
-		return err
-	}
-	following, stop := context.WithCancel(ctx)
-	defer stop()
-	v.work.Go(func() { v.followRoutes(following, node) })
-	if err := printRoutes(stdout, routesOf(node.Settings().Routes)); err != nil {
-		return fmt.Errorf("write to stdout: %w", err)
-	}
-	if err := v.waitReady(ctx, node); err != nil || ctx.Err() != nil {
-		return err
-	}
-	v.collector.started()
-	v.systemd.serving()
-	if _, err := fmt.Fprintln(stdout, v.readyLine(node)); err != nil {
-		return fmt.Errorf("write to stdout: %w", err)
-	}
-	for {
-		select {
-		case <-ctx.Done():
+	s.admin.listener, err = listen("Config.AdminListen", s.cfg.AdminListen)
+	return err
+}
+
+// Addrs holds the bound addresses of a server. The address of a disabled listener is nil.
+type Addrs struct {
+	ZK, ZKTLS, Admin, DNS net.Addr
+}
+
+// Addrs returns the addresses of the listeners.
+func (s *Server) Addrs() Addrs {
+	addr := func(l net.Listener) net.Addr {
+		if l == nil {
 			return nil
-		case err := <-v.fail:
-			return err
-		case <-v.left:
-			return nil
-		case <-again:
-			v.readFilesAgain()
 		}
+		return l.Addr()
+	}
+	return Addrs{
+		ZK: addr(s.zkListener), ZKTLS: addr(s.zkTLSListener), Admin: addr(s.admin.listener),
+		DNS: addr(s.dns.tcp),
 	}
 }
 
-func (v *server) coordConfig() coord.Config {
-	s := v.settings
-	c := coord.Config{
-		Name: s.name, Dir: s.dataDir, Bind: s.bind, Join: s.join,
-		BootstrapExpect: s.bootstrapExpect, Role: coord.Role(s.role),
-		KeyFile: s.keyFile, InsecureMembers: s.insecureMembers, TLS: s.memberTLS,
-		Heartbeat: s.heartbeat, MaxHeartbeat: s.maxHeartbeat, DiskDeadline: s.diskDeadline,
-		DiskReserve:            uint64(s.diskReserve),
-		ContainerCheckInterval: s.containerCheck, EnforceQuota: s.enforceQuota,
-		AutoUpgrade: s.autoUpgrade, MaxTxn: 2 * int(s.maxFrame), Logger: v.log,
-		Tag: "strata", Traffic: v.requests.sink, Limits: v.limits.gate,
-	}
-	if files, known := openFiles(); known {
-		c.MaxAgents = agentsFor(files)
-	}
-	switch {
-	case s.zkAdvertise != "":
-		c.ClientAddress = s.zkAdvertise
-	case v.zkListener != nil:
-		c.ClientAddress = v.zkListener.Addr().String()
-	case v.tlsListener != nil:
-		c.ClientAddress = v.tlsListener.Addr().String()
-	}
-	if s.toldTimeouts {
-		c.Tick, c.MinSessionTimeout, c.MaxSessionTimeout = s.tick, s.minSession, s.maxSession
-	}
-	if c.InitialRoutes = v.coordRoutes(); s.toldRoutes {
-		c.Routes = c.InitialRoutes
-	}
-	return c
+// Logger returns a logger that writes to Config.Logger and to the recent messages in /v1/debug.
+func (s *Server) Logger() *slog.Logger { return s.log }
+
+// Reload rereads the certificate and user files immediately. A file that cannot be read keeps its
+// previous content.
+func (s *Server) Reload() error { return errors.Join(s.zkAuth.reload(), s.adminAuth.reload()) }
+
+// Done returns a channel that is closed when the application should shut down: a listener has
+// failed, an operator has run "strata leave", or Close was called.
+func (s *Server) Done() <-chan struct{} { return s.done.Done() }
+
+// Err returns nil until Done is closed. Then it returns the listener's error, [coord.ErrLeft] or
+// [net.ErrClosed].
+func (s *Server) Err() error { return context.Cause(s.done) }
+
+// Close stops the server, and the node if the server opened it. Client sessions stay alive and can
+// move to other members. Later calls return the result of the first.
+func (s *Server) Close() error {
+	s.closeOnce.Do(func() { s.closeErr = s.shutDown() })
+	return s.closeErr
 }
 
-// coordRoutes are those that the member was told, or has by default.
-func (v *server) coordRoutes() (routes []coord.Route) {
-	for _, r := range v.routes {
-		r.history = max(0, r.history)
-		routes = append(routes, r.coord())
-	}
-	return routes
-}
-
-// startClients begins to accept clients. Their handshakes are refused until the member is ready, or
-// serves discovery.
-func (v *server) startClients(node *coord.Node) error {
-	cluster := node.Settings()
-	config := zkcompat.Config{
-		Tier: node.Tier(), Sessions: node.Sessions(), Server: v.serverInfo,
-		Applied: v.applied, Ready: v.discovery, ReadOnly: node.ReadOnly, Alone: node.Alone,
-		Gone: node.Expelled, MajorityOnly: majorityOnly(routesOf(cluster.Routes)),
-		SessionList: v.sessionList, EachDataWatch: node.EachDataWatch, WatchesOf: node.WatchesOf,
-		Tick: cluster.Tick, MinTimeout: cluster.MinSessionTimeout,
-		MaxTimeout:    cluster.MaxSessionTimeout,
-		AllowX509ACLs: v.settings.memberTLS.Cert != "",
-	}
-	if v.settings.reconfigEnabled {
-		config.Reconfig = node.Reconfig
-	}
-	return v.serveClients(config)
-}
-
-// waitReady says in the log, once in a while, what is awaited.
-func (v *server) waitReady(ctx context.Context, node *coord.Node) error {
-	ctx, cancel := context.WithCancel(ctx)
+// shutDown stops the components in the order that disturbs clients least.
+func (s *Server) shutDown() error {
+	s.stop() // fails readiness probes, and interrupts OpenNode and OpenAgent
+	s.finish(net.ErrClosed)
+	s.lifecycle.Lock()
+	defer s.lifecycle.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
-	done := make(chan error, 1)
-	v.work.Go(func() { done <- node.Ready(ctx) })
-	remind := time.NewTicker(remindEvery)
-	defer remind.Stop()
-	for {
-		select {
-		case err := <-done:
-			if ctx.Err() != nil {
-				return nil
-			}
-			return explain(err, v.settings)
-		case err := <-v.fail:
-			return err
-		case <-remind.C:
-			if err := node.ReadyErr(); err != nil {
-				v.log.Info("not ready yet", "reason", err)
-				v.systemd.waiting(err)
-			}
-		}
+
+	s.cfg.FileSync.Stop()
+	if s.agent != nil {
+		s.api.services.drain(ctx) // the instances on an agent's host stop together with it
 	}
+	// Clients reconnect elsewhere before the node hands over leadership.
+	errs := []error{s.closeZK(ctx), s.dns.close()}
+	s.api.services.end()
+	s.api.limits.end()
+	if s.agent != nil {
+		s.agent.close()
+	}
+	s.cfg.FileSync.Wait()
+	if s.closeNode != nil {
+		errs = append(errs, s.closeNode())
+	}
+	// The admin listener is last, so that probes observe the shutdown.
+	errs = append(errs, s.admin.close(ctx))
+	s.work.Wait()
+	return errors.Join(errs...)
 }
 
-func (v *server) readyLine(node *coord.Node) string {
-	return fmt.Sprintf("ready member=%s members=%s", v.settings.name, node.Addr()) + v.addresses()
-}
+func (s *Server) stopping() bool { return s.running.Err() != nil }
 
-// close stops what was started, in the order in which the others notice least: the clients'
-// connections first, so that they reconnect elsewhere; then the node, which hands leadership over;
-// the admin listener last, so that probes see the stop.
-func (v *server) close() error {
-	v.leaving.Store(true)
-	v.systemd.stopping()
-	v.files.leave()
-	ctx, cancel := context.WithTimeout(context.Background(), farewell)
-	defer cancel()
-	errs := []error{v.closeClients(ctx), v.names.close()}
-	v.services.end()
-	v.files.end()
-	v.limits.end()
-	if node := v.node.Load(); node != nil {
-		errs = append(errs, node.Close())
-	}
-	return errors.Join(append(errs, v.closeAdmin(ctx))...)
-}
+type noFileSync struct{}
+
+func (noFileSync) Start(discovery.Reader) {}
+func (noFileSync) Status() []admin.File   { return nil }
+func (noFileSync) Stop()                  {}
+func (noFileSync) Wait()                  {}

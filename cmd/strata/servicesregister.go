@@ -265,7 +265,7 @@ func (r *registration) run(cmd *cobra.Command, args []string) error {
 	if err := hold(ctx, reg, name, cmd.OutOrStdout(), cmd.ErrOrStderr()); err != nil {
 		return errors.Join(err, reg.Close())
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), farewell)
+	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
 	err = reg.Drain(ctx, nil)
 	if errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) {
@@ -310,3 +310,6 @@ func hold(
 		}
 	}
 }
+
+// drainTimeout bounds the drain of the instance at exit.
+const drainTimeout = 10 * time.Second

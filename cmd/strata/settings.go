@@ -29,7 +29,7 @@ type settings struct {
 	memberTLS       coord.TLS
 	agentTokens     string
 	zkAdvertise     string
-	reconfigEnabled bool
+	backup, restore bool
 	routes          []string
 	toldRoutes      bool // else the cluster's routes are taken
 	toldTimeouts    bool // likewise, tick included
@@ -47,11 +47,6 @@ type settings struct {
 	notes           []string // on the file of --config
 }
 
-const (
-	roleVoter   = "voter"
-	roleReplica = "replica"
-)
-
 var defaultRoutes = []string{"/=strong", "/locks=strong", "/services=eventual",
 	"/config=readonly,history=100,history-age=90d", "/configs=readonly,history=100,history-age=90d"}
 
@@ -67,7 +62,7 @@ func (s *settings) register(f *pflag.FlagSet) {
 		"among them")
 	f.IntVar(&s.bootstrapExpect, "bootstrap-expect", 1, "first start only: form the cluster when "+
 		"`N` voters are there")
-	f.StringVar(&s.role, "role", roleVoter, "`ROLE`: voter, or replica: keeps the tree and serves "+
+	f.StringVar(&s.role, "role", string(coord.Voter), "`ROLE`: voter, or replica: keeps the tree and serves "+
 		"clients without a vote")
 	f.StringVar(&s.keyFile, "key-file", "", "the cluster's key, a `FILE` that \"strata key\" "+
 		"makes, the same on all members; without it, only members on\nthis machine can be reached")
@@ -79,7 +74,7 @@ func (s *settings) register(f *pflag.FlagSet) {
 		"a changed file is taken over without a restart")
 	s.registerListeners(f)
 	s.registerSync(f)
-	s.admin.registerBackups(f)
+	s.registerBackups(f)
 	f.StringVar(&s.zkAdvertise, "zk-advertise", "", "where clients are told, in "+
 		"/zookeeper/config, that this member's --zk-listen is, `HOST:PORT`\n"+
 		"(default: that address, with one of this host's for all addresses)")
@@ -111,7 +106,7 @@ func (s *settings) register(f *pflag.FlagSet) {
 	f.BoolVar(&s.autoUpgrade, "auto-upgrade", false, "raise the cluster's level as soon as all "+
 		"members can follow, as \"strata upgrade\" does; no member can go back then")
 	s.registerLimits(f)
-	f.BoolVar(&s.reconfigEnabled, "reconfig-enabled", false, "let clients that may write "+
+	f.BoolVar(&s.listeners.ZK.Reconfig, "reconfig-enabled", false, "let clients that may write "+
 		"/zookeeper/config, at first super alone, change the members (reconfigEnabled)")
 	f.StringVar(&s.config, "config", "", "a YAML `FILE` with the same keys, or a zoo.cfg; "+
 		"flags win")
@@ -157,12 +152,12 @@ func (s *settings) complete() error {
 		wrong.when(true, "--join %w", err)
 	} else {
 		s.join = join
-		wrong.when(s.role == roleReplica && len(s.others()) == 0, "--role replica needs --join: a "+
+		wrong.when(s.role == string(coord.Replica) && len(s.others()) == 0, "--role replica needs --join: a "+
 			"replica follows voters and can't be alone")
 		wrong.when(s.bootstrapExpect > 1 && len(s.others()) == 0, "--bootstrap-expect %d needs "+
 			"--join: say where the other voters are", s.bootstrapExpect)
 	}
-	wrong.when(s.role != roleVoter && s.role != roleReplica, "--role %q: a member is a voter or "+
+	wrong.when(s.role != string(coord.Voter) && s.role != string(coord.Replica), "--role %q: a member is a voter or "+
 		"a replica", s.role)
 	wrong.when(s.bootstrapExpect < 1, "--bootstrap-expect %d: a cluster has at least one voter",
 		s.bootstrapExpect)
@@ -216,10 +211,50 @@ func (s *settings) checkAddresses() error {
 	wrong.when(err == nil && len(s.others()) > 0 && (host == "" || ip != nil && ip.IsUnspecified()),
 		"--bind %q: the other members need an address under which to reach this one: bind to "+
 			"that address", s.bind)
-	wrong.when(s.zkAdvertise != "" && s.zkListen == "" && s.guard.tlsListen == "",
+	wrong.when(s.zkAdvertise != "" && s.listeners.ZKListen == "" && s.listeners.ZKTLSListen == "",
 		"--zk-advertise needs --zk-listen: without it there is nothing to connect to")
 	_, err = hostOf(s.zkAdvertise)
 	wrong.when(s.zkAdvertise != "" && err != nil, "--zk-advertise %q: want HOST:PORT, or empty for "+
 		"none (%w)", s.zkAdvertise, err)
 	return wrong.err()
+}
+
+// registerBackups adds the admin flags that only members have.
+func (s *settings) registerBackups(f *pflag.FlagSet) {
+	f.BoolVar(&s.backup, "admin-backup", true, "offer backups on the admin listener "+
+		"(admin.snapshot.enabled)")
+	f.BoolVar(&s.restore, "admin-restore", true, "offer restores on the admin listener "+
+		"(admin.restore.enabled)")
+}
+
+// memberServerConfig returns the configuration of a member's listeners.
+func (s *settings) memberServerConfig() Config {
+	c := s.serverConfig()
+	c.Admin.DisableBackup, c.Admin.DisableRestore = !s.backup, !s.restore
+	c.Admin.RemoteReads = s.insecureMembers // the network is trusted
+	return c
+}
+
+// nodeConfig returns the configuration of the member, with the routes that read returned.
+func (s *settings) nodeConfig(routes []route) coord.Config {
+	c := coord.Config{
+		Name: s.name, Dir: s.dataDir, Bind: s.bind, Join: s.join,
+		BootstrapExpect: s.bootstrapExpect, Role: coord.Role(s.role),
+		KeyFile: s.keyFile, InsecureMembers: s.insecureMembers, TLS: s.memberTLS,
+		Heartbeat: s.heartbeat, MaxHeartbeat: s.maxHeartbeat, DiskDeadline: s.diskDeadline,
+		DiskReserve: uint64(s.diskReserve), ContainerCheckInterval: s.containerCheck,
+		EnforceQuota: s.enforceQuota, AutoUpgrade: s.autoUpgrade, ClientAddress: s.zkAdvertise,
+		Tag: "strata",
+	}
+	if s.toldTimeouts {
+		c.Tick, c.MinSessionTimeout, c.MaxSessionTimeout = s.tick, s.minSession, s.maxSession
+	}
+	for _, r := range routes {
+		r.history = max(0, r.history)
+		c.InitialRoutes = append(c.InitialRoutes, r.coord())
+	}
+	if s.toldRoutes {
+		c.Routes = c.InitialRoutes
+	}
+	return c
 }

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/coord"
 )
 
 // parse reads settings as serve does, without starting anything.
@@ -42,8 +44,8 @@ func TestDefaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s.name != host || s.dataDir != "strata-data" || s.bind != "127.0.0.1:7400" ||
-		s.zkListen != "127.0.0.1:2181" ||
-		s.adminListen != "127.0.0.1:8080" || s.bootstrapExpect != 1 || s.role != roleVoter ||
+		s.listeners.ZKListen != "127.0.0.1:2181" ||
+		s.listeners.AdminListen != "127.0.0.1:8080" || s.bootstrapExpect != 1 || s.role != string(coord.Voter) ||
 		len(s.join) != 0 {
 		t.Errorf("%+v", s)
 	}
@@ -52,10 +54,10 @@ func TestDefaults(t *testing.T) {
 			s.minSession, s.maxSession)
 	}
 	const quarter = 90 * 24 * time.Hour
-	want := []route{{prefix: "/", tier: tierStrong},
-		{prefix: "/config", tier: tierReadonly, history: 100, historyAge: quarter},
-		{prefix: "/configs", tier: tierReadonly, history: 100, historyAge: quarter},
-		{prefix: "/locks", tier: tierStrong}, {prefix: "/services", tier: tierEventual}}
+	want := []route{{prefix: "/", tier: coord.TierStrong},
+		{prefix: "/config", tier: coord.TierReadonly, history: 100, historyAge: quarter},
+		{prefix: "/configs", tier: coord.TierReadonly, history: 100, historyAge: quarter},
+		{prefix: "/locks", tier: coord.TierStrong}, {prefix: "/services", tier: coord.TierEventual}}
 	if !slices.Equal(routes, want) {
 		t.Errorf("routes %v, want %v", routes, want)
 	}
@@ -85,11 +87,11 @@ func TestFileHasTheFlagsKeysAndFlagsWin(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s.name != "three" || s.tick != time.Second ||
-		!slices.Equal(routes, []route{{prefix: "/", tier: tierStrong}, {prefix: "/x", tier: tierStrong}}) {
+		!slices.Equal(routes, []route{{prefix: "/", tier: coord.TierStrong}, {prefix: "/x", tier: coord.TierStrong}}) {
 		t.Errorf("flags don't win: %+v %v", s, routes)
 	}
 	if s.dataDir != "/var/lib/strata" || s.bind != "10.0.0.2:7400" || s.bootstrapExpect != 2 ||
-		s.zkListen != "" || s.adminListen != "" ||
+		s.listeners.ZKListen != "" || s.listeners.AdminListen != "" ||
 		s.minSession != 2*time.Second || s.maxSession != time.Minute ||
 		!slices.Equal(s.join, []string{"10.0.0.1:7400", "10.0.0.2:7400"}) {
 		t.Errorf("the file's values are not there: %+v", s)
@@ -100,7 +102,7 @@ func TestFileHasTheFlagsKeysAndFlagsWin(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s.name != "two" || len(s.join) != 2 || !slices.Contains(routes,
-		route{prefix: "/config", tier: tierReadonly, maxStaleness: 30 * time.Second}) || len(routes) != 3 {
+		route{prefix: "/config", tier: coord.TierReadonly, maxStaleness: 30 * time.Second}) || len(routes) != 3 {
 		t.Errorf("%+v %v", s, routes)
 	}
 	if _, _, err = parse(t, "# nothing but a comment\n"); err != nil {

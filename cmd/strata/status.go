@@ -1,12 +1,9 @@
 package main
 
 import (
-	"encoding/json"
-	"errors"
 	"io/fs"
 	"path/filepath"
-	"strings"
-	"time"
+	"sync/atomic"
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord"
@@ -14,16 +11,40 @@ import (
 	"github.com/strata-coord/strata/zkcompat"
 )
 
-var (
-	errStarting = errors.New("starting: the data directory is being opened")
-	errStopping = errors.New("stopping")
-)
+// memberBackend implements the admin API and the ZooKeeper callbacks for a coord.Node.
+type memberBackend struct {
+	srv  *Server
+	self admin.Status               // the part of the status that is known from the configuration
+	node atomic.Pointer[coord.Node] // nil until the node is open
 
-// ready is nil when clients are served now.
-func (v *server) ready() error {
+	ownWatches   ownWatches
+	polledQuorum atomic.Pointer[admin.Quorum] // see pollVoters
+}
+
+// zkConfig returns the member's part of the ZooKeeper server configuration. Handshakes are refused
+// until the member is ready or serves discovery.
+func (v *memberBackend) zkConfig(node *coord.Node) zkcompat.Config {
+	cluster := node.Settings()
+	c := zkcompat.Config{
+		Tier: node.Tier(), Sessions: node.Sessions(), Server: v.srv.serverInfo,
+		Applied: node.Zxid, Ready: v.discoveryErr, ReadOnly: node.ReadOnly, Alone: node.Alone,
+		Gone: node.Expelled, MajorityOnly: majorityOnly(routesOf(cluster.Routes)),
+		SessionList: v.sessionList, EachDataWatch: node.EachDataWatch, WatchesOf: node.WatchesOf,
+		Tick: cluster.Tick, MinTimeout: cluster.MinSessionTimeout,
+		MaxTimeout:    cluster.MaxSessionTimeout,
+		AllowX509ACLs: !node.Status().CertificateExpiry.IsZero(),
+	}
+	if v.srv.cfg.ZK.Reconfig {
+		c.Reconfig = node.Reconfig
+	}
+	return c
+}
+
+// readyErr returns nil if clients are served.
+func (v *memberBackend) readyErr() error {
 	node := v.node.Load()
 	switch {
-	case v.leaving.Load():
+	case v.srv.stopping():
 		return errStopping
 	case node == nil:
 		return errStarting
@@ -31,53 +52,41 @@ func (v *server) ready() error {
 	return node.ReadyErr()
 }
 
-// discovery is nil when clients of eventual routes are served now: also without a majority.
-func (v *server) discovery() error {
-	if err := v.ready(); err == nil || v.leaving.Load() || v.node.Load() == nil {
+// discoveryErr returns nil if eventual routes are served, which needs no quorum.
+func (v *memberBackend) discoveryErr() error {
+	if err := v.readyErr(); err == nil || v.srv.stopping() || v.node.Load() == nil {
 		return err
 	}
 	return v.node.Load().DiscoveryErr()
 }
 
-// self is what is known of the member at any time.
-func (v *server) self() admin.Status {
-	return admin.Status{Member: v.settings.name, Version: version(), Role: v.settings.role,
-		Address: v.settings.bind}
-}
-
-// status is the member as admin tells it. Before the node is open, only what was configured is
-// known.
-func (v *server) status() admin.Status {
-	s := v.self()
-	s.Ready, s.UptimeMS, s.Files = true, time.Since(v.began).Milliseconds(), v.files.status()
-	if err := v.ready(); err != nil {
+// status returns the member's status. Until the node is open, it has only the configured values.
+func (v *memberBackend) status() admin.Status {
+	s := v.self
+	s.Ready = true
+	if err := v.readyErr(); err != nil {
 		s.Ready, s.Reason = false, err.Error()
 	}
 	node := v.node.Load()
-	routes := v.coordRoutes()
-	if node != nil {
-		cluster := node.Settings()
-		routes = cluster.Routes
-		if !cluster.Since.IsZero() {
-			s.RoutesSince = &cluster.Since
-		}
-	}
-	s.Routes = adminRoutes(routes)
-	if clients := v.clients.Load(); clients != nil {
-		c := clients.Stats()
-		s.Connections, s.Outstanding = c.Connections, c.Outstanding
-	}
 	if node == nil {
 		return s
 	}
+	cluster := node.Settings()
+	s.Routes = adminRoutes(cluster.Routes)
+	if !cluster.Since.IsZero() {
+		s.RoutesSince = &cluster.Since
+	}
 	n := node.Status()
+	if v.srv.agent != nil { // an Auto instance generates its name, and its role changes
+		s.Member, s.Role = n.Member, string(n.Role)
+	}
 	s.Address, s.RaftState, s.Leader, s.LeaderAddress = n.Address, n.RaftState, n.Leader,
 		n.LeaderAddress
 	s.ReadOnly, s.Disk, s.Notices = n.ReadOnly, n.Disk, n.Notices
 	s.Term, s.CommitIndex, s.AppliedIndex, s.Zxid = n.Term, n.CommitIndex, n.AppliedIndex,
 		tiers.Zxid(n.Zxid).String()
 	s.Quorum = v.quorum()
-	s.Certificates = v.certificates("member", n.CertificateExpiry, n.CAExpiry)
+	s.Certificates = v.srv.certificates("member", n.CertificateExpiry, n.CAExpiry)
 	if n.StalenessKnown {
 		ms := n.Staleness.Milliseconds()
 		s.StalenessMS = &ms
@@ -87,7 +96,7 @@ func (v *server) status() admin.Status {
 	}
 	s.Upgrade = upgradeStatus(n.Upgrade)
 	s.Agents, s.Sessions, s.Watches = n.Agents, n.Sessions.Hosted,
-		v.own.countClients(node)
+		v.ownWatches.countClients(node)
 	s.Znodes, s.Ephemerals, s.DataBytes = n.Tree.Znodes, n.Tree.Ephemerals, n.Tree.DataBytes
 	s.VersionBytes, s.Writes = n.Tree.VersionBytes, admin.Writes(n.Writes)
 	d := n.Discovery
@@ -100,7 +109,7 @@ func (v *server) status() admin.Status {
 }
 
 // hangs is what does not get on in the member, for admin.
-func (v *server) hangs() (list []admin.Hang) {
+func (v *memberBackend) hangs() (list []admin.Hang) {
 	if node := v.node.Load(); node != nil {
 		for _, h := range node.Hangs() {
 			list = append(list, admin.Hang(h))
@@ -110,13 +119,16 @@ func (v *server) hangs() (list []admin.Hang) {
 }
 
 // disk is the disk of the member, for admin.
-func (v *server) disk() *admin.Disk {
+func (v *memberBackend) disk() *admin.Disk {
 	node := v.node.Load()
 	if node == nil {
 		return nil
 	}
 	recent, buckets := node.FsyncLatency() // first, so that no bucket exceeds the total count
 	d := node.Disk()
+	if d.Dir == "" {
+		return nil // the node is not a member
+	}
 	return &admin.Disk{Dir: d.Dir, Trouble: d.Trouble, Free: d.Free, Fsyncs: d.Fsync.Count,
 		MeanMS: admin.Millis(d.Fsync.Mean()), MaxMS: admin.Millis(d.Fsync.Max),
 		RecentMS: admin.Millis(recent), Reserve: d.Reserve,
@@ -128,24 +140,16 @@ func memberOf(m coord.Member) admin.Member {
 		Version: m.Version, Newest: m.Newest, TLS: m.TLS}
 }
 
-// traffic returns the counters of the client listener.
-func (f *front) traffic() admin.Traffic {
-	clients := f.clients.Load()
-	if clients == nil {
-		return admin.Traffic{}
-	}
-	c := clients.Stats()
-	return admin.Traffic{Received: c.Received, Sent: c.Sent, Refused: c.Refused, Dropped: c.Dropped}
-}
-
-// serverInfo is the member as ZooKeeper's four-letter words tell it.
-func (v *server) serverInfo() zkcompat.ServerInfo {
-	i := zkcompat.ServerInfo{Version: strings.ReplaceAll(version(), "+", "-"), Built: built(),
-		Started: v.began, DataDir: v.settings.dataDir}
-	i.DataDirSize = sizeOf(v.settings.dataDir)
-	i.LogDirSize = i.DataDirSize // log and snapshots are in one directory
+// serverInfo adds the member's state to i.
+func (v *memberBackend) serverInfo(i zkcompat.ServerInfo) zkcompat.ServerInfo {
 	node := v.node.Load()
-	if node == nil || v.ready() != nil {
+	if node == nil {
+		return i
+	}
+	i.DataDir = node.Disk().Dir
+	i.DataDirSize = sizeOf(i.DataDir)
+	i.LogDirSize = i.DataDirSize // the log and the snapshots share one directory
+	if v.readyErr() != nil {
 		return i
 	}
 	n, f := node.Status(), node.Metrics()
@@ -155,7 +159,7 @@ func (v *server) serverInfo() zkcompat.ServerInfo {
 	i.Ephemerals = n.Tree.Ephemerals + n.Discovery.Ephemerals
 	i.DataBytes = n.Tree.DataBytes + n.Discovery.DataBytes
 	i.Sessions, i.LocalSessions, i.Watches = n.Tree.Sessions, n.Sessions.Local,
-		v.own.countClients(node)
+		v.ownWatches.countClients(node)
 	i.LeaderID, i.LeaderAddress, i.Membership = node.Number(n.Leader), n.LeaderAddress,
 		node.Membership()
 	i.Fsync, i.Snapshot = f.Fsync, f.Snapshot
@@ -169,14 +173,14 @@ func (v *server) serverInfo() zkcompat.ServerInfo {
 
 // count counts a member of the cluster.
 func count(i *zkcompat.ServerInfo, m coord.Member, self bool) {
-	if m.Role == roleVoter {
+	if m.Role == string(coord.Voter) {
 		i.Voters++
 	}
 	if self || m.Role == "" {
 		return
 	}
 	all, synced := &i.Followers, &i.SyncedFollowers
-	if m.Role == roleReplica {
+	if m.Role == string(coord.Replica) {
 		all, synced = &i.Observers, &i.SyncedObservers
 	}
 	*all++
@@ -185,16 +189,8 @@ func count(i *zkcompat.ServerInfo, m coord.Member, self bool) {
 	}
 }
 
-// applied returns the zxid that this member has applied.
-func (v *server) applied() tiers.Zxid {
-	if node := v.node.Load(); node != nil {
-		return node.Zxid()
-	}
-	return 0
-}
-
 // sessionList is the sessions that the member knows.
-func (v *server) sessionList() (list []zkcompat.SessionInfo) {
+func (v *memberBackend) sessionList() (list []zkcompat.SessionInfo) {
 	node := v.node.Load()
 	if node == nil {
 		return nil
@@ -204,15 +200,6 @@ func (v *server) sessionList() (list []zkcompat.SessionInfo) {
 			Ephemerals: s.Ephemerals})
 	}
 	return list
-}
-
-// command answers a command of ZooKeeper's AdminServer.
-func (f *front) command(name string, arg func(string) string) (json.Marshaler, error) {
-	clients := f.clients.Load()
-	if clients == nil {
-		return nil, errStarting
-	}
-	return clients.Command(name, arg)
 }
 
 // sizeOf returns the size of the files below a directory in bytes, as far as they can be read.

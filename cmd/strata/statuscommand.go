@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/coord"
 )
 
 // statusTime is how long a process may take to tell its status. One that hangs needs less than a
@@ -164,11 +165,11 @@ func service(s *admin.Status) (text string, well bool) {
 	for _, r := range s.Routes {
 		served[r.Tier] = append(served[r.Tier], r.Prefix)
 	}
-	text = "no majority: " + strings.Join(served[tierStrong], ", ") + " refused"
-	if paths := served[tierReadonly]; len(paths) > 0 {
+	text = "no majority: " + strings.Join(served[coord.TierStrong], ", ") + " refused"
+	if paths := served[coord.TierReadonly]; len(paths) > 0 {
 		text += "; " + strings.Join(paths, ", ") + " can be read, but not written"
 	}
-	if paths := served[tierEventual]; len(paths) > 0 {
+	if paths := served[coord.TierEventual]; len(paths) > 0 {
 		text += "; " + strings.Join(paths, ", ") + " served"
 	}
 	return text, false

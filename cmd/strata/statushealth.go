@@ -2,29 +2,11 @@ package main
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/strata-coord/strata/admin"
 )
-
-// certificates lists the loaded certificates. role is "member" or "agent", and cert and ca are the
-// expiry times of the certificates for connections to members.
-func (f *front) certificates(role string, cert, ca time.Time) []admin.Certificate {
-	list := []admin.Certificate{{Use: role, Expires: cert}, {Use: "member_ca", Expires: ca}}
-	if c := f.guard.certs; c != nil {
-		cert, ca := c.Expiry()
-		list = append(list, admin.Certificate{Use: "client", Expires: cert},
-			admin.Certificate{Use: "client_ca", Expires: ca})
-	}
-	if c := f.adminFiles.certs; c != nil {
-		cert, ca := c.Expiry()
-		list = append(list, admin.Certificate{Use: "admin", Expires: cert},
-			admin.Certificate{Use: "admin_ca", Expires: ca})
-	}
-	return slices.DeleteFunc(list, func(c admin.Certificate) bool { return c.Expires.IsZero() })
-}
 
 // healthLines formats the warnings, the quorum, the disk and the certificates. It omits whatever
 // the process does not report.

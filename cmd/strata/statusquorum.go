@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/retry"
 )
 
 const (
@@ -14,27 +15,21 @@ const (
 	voterRecheckTimeout = 50 * time.Millisecond
 )
 
-// startVoterPolling probes the voters until the admin listener shuts down. It runs in the
-// background because status requests cannot wait for an unresponsive voter.
-func (v *server) startVoterPolling() {
-	ctx, cancel := context.WithCancel(context.Background())
-	v.web.RegisterOnShutdown(cancel)
-	v.work.Go(func() {
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-time.After(voterPollInterval):
-				v.polledQuorum.Store(v.probeQuorum(ctx))
-			}
+// pollVoters probes the voters until the server closes, if anything can report the result. It runs
+// in the background because status requests cannot wait for an unresponsive voter.
+func (v *memberBackend) pollVoters() {
+	s := v.srv
+	for retry.Sleep(s.running, voterPollInterval) == nil {
+		if s.admin.listener != nil || s.admin.mounted.Load() || s.cfg.Registerer != nil {
+			v.polledQuorum.Store(v.probeQuorum(s.running))
 		}
-	})
+	}
 }
 
 // probeQuorum returns nil unless the member is part of a cluster.
-func (v *server) probeQuorum(ctx context.Context) *admin.Quorum {
+func (v *memberBackend) probeQuorum(ctx context.Context) *admin.Quorum {
 	node := v.node.Load()
-	if node == nil || v.leaving.Load() {
+	if node == nil || v.srv.stopping() {
 		return nil
 	}
 	voters := node.Voters(ctx)
@@ -52,7 +47,7 @@ func (v *server) probeQuorum(ctx context.Context) *admin.Quorum {
 
 // quorum returns the result of the last poll. A missing or degraded result is rechecked, so that a
 // cluster that has just started or recovered is not reported as degraded.
-func (v *server) quorum() *admin.Quorum {
+func (v *memberBackend) quorum() *admin.Quorum {
 	polled := v.polledQuorum.Load()
 	if polled != nil && len(polled.Unavailable) == 0 {
 		return polled
@@ -66,8 +61,8 @@ func (v *server) quorum() *admin.Quorum {
 }
 
 // quorumErr implements /readyz?for=quorum.
-func (v *server) quorumErr() error {
-	if err := v.ready(); err != nil {
+func (v *memberBackend) quorumErr() error {
+	if err := v.readyErr(); err != nil {
 		return err
 	}
 	return v.node.Load().QuorumErr()

@@ -13,6 +13,7 @@ import (
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/cmd/strata/filesync"
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/zkcompat/reload"
 )
 
@@ -22,7 +23,7 @@ type followers struct {
 	log  *slog.Logger
 	want *reload.Value[fileSets]
 	file string             // that of --config; empty: nothing changes
-	stop context.CancelFunc // nil before begin
+	stop context.CancelFunc // nil before Start
 	work sync.WaitGroup
 
 	mu  sync.Mutex
@@ -58,8 +59,8 @@ func (f *followers) open(
 	return nil
 }
 
-// begin begins to follow a cluster.
-func (f *followers) begin(node discovery.Reader) {
+// Start implements server.FileSync.
+func (f *followers) Start(node discovery.Reader) {
 	ctx, stop := context.WithCancel(context.Background())
 	f.stop = stop
 	start := func(x *follower) { x.start(ctx, node) }
@@ -116,20 +117,20 @@ func (f *followers) adjust(want fileSets, start func(*follower)) {
 	f.mu.Unlock()
 }
 
-// leave begins the end: nothing is changed any more, but what is under way.
-func (f *followers) leave() {
+// Stop implements server.FileSync.
+func (f *followers) Stop() {
 	if f.stop != nil {
 		f.stop()
 	}
 }
 
-// end returns when commands that run have ended. They have a minute.
-func (f *followers) end() {
-	f.leave()
+// Wait implements server.FileSync. Running commands have a minute to finish.
+func (f *followers) Wait() {
 	f.work.Wait()
 }
 
-func (f *followers) status() (all []admin.File) {
+// Status implements server.FileSync.
+func (f *followers) Status() (all []admin.File) {
 	for _, x := range f.now() {
 		all = append(all, x.status()...)
 	}
@@ -161,10 +162,7 @@ func (x *follower) start(ctx context.Context, node discovery.Reader) {
 				return
 			}
 			x.report(nil, err)
-			select {
-			case <-time.After(time.Minute):
-			case <-ctx.Done():
-			}
+			_ = retry.Sleep(ctx, time.Minute) // the loop checks ctx
 		}
 	})
 }

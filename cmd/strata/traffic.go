@@ -72,7 +72,7 @@ the server took.`,
 		"`PORT,...`: connections that were there before the capture are only found by them")
 	f.BoolVar(&c.each, "each", false, "print each request of the packets")
 	f.IntVar(&c.rows, "rows", 10, "how many rows a table has, `N`")
-	c.filter.register(f)
+	registerFilter(&c.filter, f)
 	f.StringVarP(&c.output, "output", "o", "text", "`FORMAT`: text or json")
 	return cmd
 }

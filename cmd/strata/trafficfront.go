@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/strata-coord/strata/internal/httpjson"
 	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/advice"
 	"github.com/strata-coord/strata/traffic/book"
@@ -82,10 +83,7 @@ func (s *requests) report(w http.ResponseWriter, r *http.Request) (err error) {
 			return fmt.Errorf("rows=%s: want a number up to %d", text, mostTableRows)
 		}
 	}
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Cache-Control", "no-store")
-	// An error means that the caller has gone.
-	_ = json.NewEncoder(w).Encode(trafficReport{s.all.Report(last, rows), time.Now(),
+	httpjson.Write(w, trafficReport{s.all.Report(last, rows), time.Now(),
 		s.habits.Findings(last, max(rows, leastAdvice))})
 	return nil
 }

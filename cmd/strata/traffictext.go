@@ -13,7 +13,7 @@ import (
 	"github.com/strata-coord/strata/traffic/book"
 )
 
-func (f *trafficFilter) register(flags *pflag.FlagSet) {
+func registerFilter(f *trafficFilter, flags *pflag.FlagSet) {
 	flags.StringVar(&f.path, "path", "", "only requests at and below this `PATH`")
 	flags.StringVar(&f.client, "client", "", "only those of this `ADDRESS`, or of a network like "+
 		"10.0.0.0/24")

@@ -2,8 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -15,6 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/internal/httpjson"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -58,14 +57,12 @@ type shownZnode struct {
 func (z *znodes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	t := z.tree.Load()
 	if t == nil {
-		w.Header().Set("Retry-After", "1")
-		http.Error(w, "the cluster was not reached yet: /readyz says why",
-			http.StatusServiceUnavailable)
+		httpjson.Error(w, errNoCluster)
 		return
 	}
 	if r.URL.Path == "/v1/tree/value" {
 		if err := sendValue(w, r, *t); err != nil {
-			http.Error(w, err.Error(), treeCode(err))
+			httpjson.Error(w, err)
 		}
 		return
 	}
@@ -78,26 +75,10 @@ func (z *znodes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	found, err := answer(r, *t)
 	if err != nil {
-		http.Error(w, err.Error(), treeCode(err))
+		httpjson.Error(w, err)
 		return
 	}
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Cache-Control", "no-store")
-	_ = json.NewEncoder(w).Encode(found) // the caller has gone
-}
-
-func treeCode(err error) int {
-	switch {
-	case errors.Is(err, tiers.ErrBadArguments):
-		return http.StatusBadRequest
-	case errors.Is(err, tiers.ErrNoNode):
-		return http.StatusNotFound
-	case errors.Is(err, tiers.ErrNoAuth):
-		return http.StatusForbidden
-	case errors.Is(err, tiers.ErrBadVersion), errors.Is(err, tiers.ErrNotEmpty):
-		return http.StatusConflict
-	}
-	return http.StatusServiceUnavailable
+	httpjson.Write(w, found)
 }
 
 func showZnode(r *http.Request, t data.Tree) (any, error) {

@@ -96,7 +96,7 @@ func levelLine(s *admin.Status) string {
 }
 
 // upgrade raises the cluster's level, for admin.
-func (v *server) upgrade(ctx context.Context) error {
+func (v *memberBackend) upgrade(ctx context.Context) error {
 	node, err := v.opened()
 	if err != nil {
 		return err

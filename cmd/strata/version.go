@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"runtime"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -29,8 +28,3 @@ func versionLine() string {
 	return fmt.Sprintf("strata %s %s %s/%s commit %s", info.Version, runtime.Version(),
 		runtime.GOOS, runtime.GOARCH, cmp.Or(info.Commit, "unknown"))
 }
-
-func version() string { return buildinfo.Read().Version }
-
-// built returns the commit time of this binary, or zero if it is unknown.
-func built() time.Time { return buildinfo.Read().Time }

@@ -11,7 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -23,7 +22,7 @@ import (
 type visitors struct {
 	tiers.SafeSessions // those of the cluster
 
-	agent  *agent.Agent
+	agent  agentNode
 	ctx    context.Context
 	stop   context.CancelFunc
 	work   sync.WaitGroup
@@ -47,7 +46,7 @@ const visitorGrips = 1 << 63
 // visitTimeout bounds the timeouts of visitors' sessions, as members do by default.
 const visitTimeout = 40 * time.Second
 
-func newVisitors(a *agent.Agent) *visitors {
+func newVisitors(a agentNode) *visitors {
 	v := &visitors{
 		SafeSessions: a.Sessions(), agent: a, last: visitorGrips, here: make(map[uint64]visit),
 		ids: make(map[tiers.SessionID]int),

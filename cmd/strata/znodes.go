@@ -224,7 +224,7 @@ credentials, for example after a revocation, it warns on stderr and keeps retryi
 			}
 			for event, err := range data.Watch(ctx, t, args[0], opts...) {
 				if err == nil {
-					err = c.printEvent(cmd.OutOrStdout(), &event)
+					err = printEvent(cmd.OutOrStdout(), &event, c.output)
 					reportHidden(cmd, event.Hidden)
 				}
 				if err != nil {
@@ -238,8 +238,8 @@ credentials, for example after a revocation, it warns on stderr and keeps retryi
 	return cmd
 }
 
-func (c *znodeCommand) printEvent(w io.Writer, e *data.Event) error {
-	if c.output == "text" {
+func printEvent(w io.Writer, e *data.Event, format string) error {
+	if format == "text" {
 		return printText(w, eventText(e))
 	}
 	r := &record{Path: e.Path}

@@ -15,6 +15,7 @@ import (
 	"github.com/magiconair/properties"
 	"github.com/spf13/pflag"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/ensemble"
 )
 
@@ -349,9 +350,9 @@ func (z *zooFile) setMembers() error {
 			voters++
 		}
 	}
-	role, expect := roleVoter, voters
+	role, expect := string(coord.Voter), voters
 	if me.Observer {
-		role, expect = roleReplica, 1
+		role, expect = string(coord.Replica), 1
 	}
 	for _, f := range [][2]string{
 		{"name", "server." + strconv.FormatInt(me.ID, 10)}, {"bind", me.Peers[0].Addr()},

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/coord"
 )
 
 const zooCfg = `# The number of milliseconds of each tick
@@ -50,18 +52,18 @@ func TestZooCfg(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s.name != "server.2" || s.dataDir != filepath.Join(dir, "strata") ||
-		s.bind != "[fd00::2]:2888" || s.bootstrapExpect != 3 || s.role != roleVoter ||
+		s.bind != "[fd00::2]:2888" || s.bootstrapExpect != 3 || s.role != string(coord.Voter) ||
 		!slices.Equal(s.join, []string{"10.0.0.1:2888", "[fd00::2]:2888", "zk3.example.com:2888"}) {
 		t.Errorf("the member: %+v", s)
 	}
-	if s.zkListen != ":2191" || s.adminListen != "127.0.0.1:8090" ||
+	if s.listeners.ZKListen != ":2191" || s.listeners.AdminListen != "127.0.0.1:8090" ||
 		s.tick != 500*time.Millisecond || s.minSession != time.Second ||
 		s.maxSession != time.Minute ||
-		s.maxFrame != 0x3fffff || s.maxPerAddress != 60 ||
-		s.containerCheck != 250*time.Millisecond || !s.enforceQuota || !s.reconfigEnabled {
+		s.listeners.ZK.MaxFrame != 0x3fffff || s.listeners.ZK.MaxPerAddress != 60 ||
+		s.containerCheck != 250*time.Millisecond || !s.enforceQuota || !s.listeners.ZK.Reconfig {
 		t.Errorf("the rest: %+v", s)
 	}
-	if !slices.Equal(routes, []route{{prefix: "/", tier: tierStrong}}) {
+	if !slices.Equal(routes, []route{{prefix: "/", tier: coord.TierStrong}}) {
 		t.Errorf("routes %v", routes)
 	}
 	if len(s.notes) != 1 || !strings.HasSuffix(s.notes[0],
@@ -74,7 +76,7 @@ func TestZooCfg(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s.name != "four" || s.role != roleReplica || s.tick != time.Second || len(routes) != 2 {
+	if s.name != "four" || s.role != string(coord.Replica) || s.tick != time.Second || len(routes) != 2 {
 		t.Errorf("an observer with flags: %+v, %v", s, routes)
 	}
 }
@@ -85,8 +87,8 @@ func TestZooCfgOfOne(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s.bootstrapExpect != 1 || len(s.join) != 0 || s.zkListen != "127.0.0.1:2181" ||
-		s.adminListen != "" || s.dataDir != "/var/lib/zookeeper/strata" || len(s.notes) != 0 {
+	if s.bootstrapExpect != 1 || len(s.join) != 0 || s.listeners.ZKListen != "127.0.0.1:2181" ||
+		s.listeners.AdminListen != "" || s.dataDir != "/var/lib/zookeeper/strata" || len(s.notes) != 0 {
 		t.Errorf("%+v", s)
 	}
 }
@@ -101,7 +103,7 @@ func TestZooCfgWithADynamicFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s.name != "server.1" || s.zkListen != "0.0.0.0:2182" || s.bootstrapExpect != 1 ||
+	if s.name != "server.1" || s.listeners.ZKListen != "0.0.0.0:2182" || s.bootstrapExpect != 1 ||
 		len(s.notes) != 0 {
 		t.Errorf("%+v", s)
 	}
@@ -194,8 +196,8 @@ func TestZooCfgKeepsOutWhomItKeptOut(t *testing.T) {
 		"sessionRequireClientSASLAuth=true\nenforce.auth.enabled=false\n": {"sasl"},
 	} {
 		s, _, err := parse(t, "tickTime=2000\n"+text, "--sasl-users", "users.yaml")
-		if err != nil || !slices.Equal(s.guard.enforce, want) {
-			t.Errorf("%q: %q, %v", text, s.guard.enforce, err)
+		if err != nil || !slices.Equal(s.listeners.ZK.EnforceAuthSchemes, want) {
+			t.Errorf("%q: %q, %v", text, s.listeners.ZK.EnforceAuthSchemes, err)
 		}
 	}
 	for text, want := range map[string]string{
