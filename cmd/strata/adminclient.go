@@ -174,6 +174,9 @@ func (c *adminClient) do(
 	case errors.As(err, &unknown):
 		return nil, fmt.Errorf("the certificate of %s is not trusted: say with --admin-ca who "+
 			"signs it: %w", host, err)
+	case err != nil && ctx.Err() == nil && method == http.MethodGet:
+		return nil, fmt.Errorf("ask the member at %s: %w: check that --admin has an --admin-listen "+
+			"address, not one for --members or ZooKeeper clients", host, err)
 	case err != nil:
 		return nil, fmt.Errorf("ask the member at %s: %w", host, err)
 	case a.StatusCode == http.StatusOK:

@@ -26,7 +26,7 @@ func newAgent() *cobra.Command {
 	s, check := &agentSettings{}, false
 	cmd := &cobra.Command{
 		Use:        "agent",
-		Short:      "Serve the programs of one host without being a member",
+		Short:      "Run an agent for the clients of one host",
 		SuggestFor: []string{"proxy", "relay", "observer"},
 		Long: `Serve the ZooKeeper clients of one host, until SIGTERM or SIGINT, over one connection to a member
 of the cluster. When that member is gone, the agent goes on at another one: its clients keep their

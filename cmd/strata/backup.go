@@ -82,9 +82,10 @@ contains the cluster's secret and the digests of all passwords in ACLs. Keep it 
 }
 
 func newBackupVerify() *cobra.Command {
-	return &cobra.Command{
+	output := ""
+	cmd := &cobra.Command{
 		Use:   "verify FILE",
-		Short: "Check all of a backup, and tell what is in it",
+		Short: "Verify and describe a backup",
 		Long: `Check a whole backup and describe it. - reads stdin. This needs as much memory as the tree in the
 backup.`,
 		Args: arguments(1, 1),
@@ -98,10 +99,16 @@ backup.`,
 			if err != nil {
 				return backupError(args[0], err)
 			}
-			_, err = fmt.Fprint(cmd.OutOrStdout(), details(&info))
-			return err
+			return printAs(cmd.OutOrStdout(), output, map[string]any{
+				"bytes": info.Bytes, "cluster": info.Cluster, "member": info.Member,
+				"time": info.Time, "zxid": info.Zxid.String(), "znodes": info.Tree.Znodes,
+				"ephemerals": info.Tree.Ephemerals, "data_bytes": info.Tree.DataBytes,
+				"sessions": info.Tree.Sessions,
+			}, details(&info))
 		},
 	}
+	outputFlag(cmd.Flags(), &output)
+	return cmd
 }
 
 // openInput opens a file to read; - is stdin.

@@ -33,7 +33,7 @@ func newCA() *cobra.Command {
 	r := &caRequest{dir: "strata-ca", years: 5}
 	cmd := &cobra.Command{
 		Use:   "ca --member NAME=HOST,... --agent NAME",
-		Short: "Make certificates for members and agents",
+		Short: "Issue certificates for members and agents",
 		Long: `Create a CA and certificates, with which members and agents authenticate each other and encrypt
 their traffic. Run it again to add certificates; existing ones are kept.
 

@@ -47,7 +47,7 @@ func newConfigSet() *cobra.Command {
 	c, message := &configCommand{}, ""
 	cmd := c.register(&cobra.Command{
 		Use:   "set PATH VALUE",
-		Short: "Give a path a new value, with a message for its log",
+		Short: "Set a value, with a message for its history",
 		Long: `Give a path a new value. The znode and its parents are created if they are missing.
 
 VALUE is the value itself, - for stdin, or @FILE for what a file has. A value that begins with a
@@ -73,10 +73,7 @@ dash goes behind two of them: strata config set /config/offset -- -1`,
 		}),
 	})
 	messageFlag(cmd, &message)
-	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
-		return fmt.Errorf("%w: a value that begins with a dash goes behind two of them, as in "+
-			"strata config set PATH -- -1", err)
-	})
+	cmd.SetFlagErrorFunc(valueFlagError)
 	return cmd
 }
 
@@ -126,7 +123,7 @@ func newConfigLog() *cobra.Command {
 	c := &configCommand{}
 	return c.register(&cobra.Command{
 		Use:        "log PATH",
-		Short:      "Tell who changed a value, when and why",
+		Short:      "Show the change history of a value",
 		SuggestFor: []string{"history", "versions"},
 		Long: `Tell who changed a value, when and why: the newest version first.
 
@@ -152,7 +149,7 @@ func newConfigDiff() *cobra.Command {
 	c := &configCommand{}
 	return c.register(&cobra.Command{
 		Use:   "diff PATH [N [M]]",
-		Short: "Tell how two versions of a value differ",
+		Short: "Compare two versions of a value",
 		Long: `Tell how version M differs from version N.
 
 Text is shown as a unified diff, other data by how much has changed. Without M, the present version
@@ -215,7 +212,7 @@ func newConfigShow() *cobra.Command {
 	c := &configCommand{}
 	return c.register(&cobra.Command{
 		Use:     "show PATH [N]",
-		Short:   "Tell what one version has changed",
+		Short:   "Show the change made by one version",
 		Long:    "Tell who made version N, when and why, and what it changed. Default: the last.",
 		Example: "  strata config show /config/limits",
 		Args:    arguments(1, 2),
@@ -282,7 +279,7 @@ func newConfigRollback() *cobra.Command {
 	c, message := &configCommand{}, ""
 	cmd := c.register(&cobra.Command{
 		Use:        "rollback PATH N",
-		Short:      "Give a path the value of an earlier version again",
+		Short:      "Roll back a value to an earlier version",
 		SuggestFor: []string{"revert", "undo", "restore"},
 		Long: `Give a path the value of an earlier version again.
 

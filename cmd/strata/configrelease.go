@@ -24,7 +24,7 @@ func newConfigRelease() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "release",
 		Aliases: []string{"releases"},
-		Short:   "Change many values together or not at all, and take that back",
+		Short:   "Change several values atomically, in stages, with rollback",
 		Long: `Change many values together or not at all, and take that back. Programs see all of a
 release or nothing of it.
 
@@ -51,7 +51,7 @@ func newReleaseApply() *cobra.Command {
 	name, message, dry := "", "", false
 	cmd := c.register(&cobra.Command{
 		Use:   "apply FILE",
-		Short: "Say what a release changes, and apply it",
+		Short: "Preview and apply a release",
 		Long: `Say what a release changes, and apply it: all of it, or nothing. With --dry-run, only
 say it, and check the values by the rules of the cluster. A release that changes nothing is none.
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/goccy/go-yaml"
 	"github.com/spf13/cobra"
 
 	"github.com/strata-coord/strata/coord/config/release"
@@ -42,6 +43,9 @@ not exist are listed under "delete". A draft holds at most 32 MiB of values.`,
 				return err
 			}
 			text, err := formatDraft(&r)
+			if err == nil && c.output == "json" {
+				text, err = draftAsJSON(&r, text)
+			}
 			if err == nil {
 				_, err = cmd.OutOrStdout().Write(text)
 			}
@@ -86,9 +90,23 @@ func formatDraft(r *release.Release) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	return text, verifyDraft(r, text)
+}
+
+// draftAsJSON converts the YAML draft of r to JSON, which "release apply" also accepts.
+func draftAsJSON(r *release.Release, draft []byte) ([]byte, error) {
+	text, err := yaml.YAMLToJSON(draft)
+	if err != nil || verifyDraft(r, text) != nil {
+		return nil, fmt.Errorf("draft %s: JSON cannot represent the values: omit -o json", r.Name)
+	}
+	return text, nil
+}
+
+// verifyDraft fails unless text parses to the values of r.
+func verifyDraft(r *release.Release, text []byte) error {
 	parsed, err := release.Parse(text, nil) // A draft references no files.
 	if err != nil {
-		return nil, fmt.Errorf("draft %s: %w: %s", r.Name, err, draftHint)
+		return fmt.Errorf("draft %s: %w: %s", r.Name, err, draftHint)
 	}
 	values := make(map[string][]byte, len(parsed.Changes))
 	for _, c := range parsed.Changes {
@@ -96,8 +114,8 @@ func formatDraft(r *release.Release) ([]byte, error) {
 	}
 	for _, c := range r.Changes {
 		if !bytes.Equal(values[c.Path], c.Value) {
-			return nil, fmt.Errorf("draft %s: YAML would alter the value: %s", c.Path, draftHint)
+			return fmt.Errorf("draft %s: YAML would alter the value: %s", c.Path, draftHint)
 		}
 	}
-	return text, nil
+	return nil
 }

@@ -20,7 +20,7 @@ func newReleaseStatus() *cobra.Command {
 	c := &configCommand{}
 	return c.register(&cobra.Command{
 		Use:        "status [NAME]",
-		Short:      "Tell whether the values are still as a release has left them",
+		Short:      "Show the status of a release",
 		SuggestFor: []string{"show", "get"},
 		Long: `Tell when a release was applied, what it has changed, and whether the values are
 still as it has left them. Of a staged release that not everybody has, tell which hosts have it,
@@ -189,7 +189,7 @@ func newReleaseDiff() *cobra.Command {
 	c := &configCommand{}
 	return c.register(&cobra.Command{
 		Use:   "diff NAME",
-		Short: "Tell what a release has changed",
+		Short: "Show the changes of a release",
 		Long: `Tell what a release has changed, line by line. What a file would change,
 "apply --dry-run" tells.`,
 		Args: arguments(1, 1),
@@ -204,7 +204,7 @@ func newReleaseDiff() *cobra.Command {
 				if staged, ok, err := rolloutOf(ctx, t, args); err != nil {
 					return err
 				} else if ok {
-					return printStagedDiff(ctx, cmd, t, &staged)
+					return c.printStagedDiff(ctx, cmd, t, &staged)
 				}
 			}
 			r, err := releaseOf(ctx, t, cmd, args)
@@ -219,13 +219,13 @@ func newReleaseDiff() *cobra.Command {
 			for i, v := range values {
 				text.WriteString(diffText(r.Changes[i].Path, v.Was, v.Is, v.Existed, v.Exists))
 			}
-			return printText(cmd.OutOrStdout(), text.String())
+			return c.printDiff(cmd, r.Name, text.String())
 		}),
 	})
 }
 
 // printStagedDiff prints the changes of a staged release that has not been promoted.
-func printStagedDiff(
+func (c *configCommand) printStagedDiff(
 	ctx context.Context, cmd *cobra.Command, t data.Tree, r *rollout.Record,
 ) error {
 	if r.State == rollout.Back {
@@ -241,5 +241,9 @@ func printStagedDiff(
 	for i, v := range values {
 		text.WriteString(diffText(r.Changes[i].Path, v.Was, v.Is, v.Existed, v.Exists))
 	}
-	return printText(cmd.OutOrStdout(), text.String())
+	return c.printDiff(cmd, r.Name, text.String())
+}
+
+func (c *configCommand) printDiff(cmd *cobra.Command, name, diff string) error {
+	return printAs(cmd.OutOrStdout(), c.output, map[string]string{"name": name, "diff": diff}, diff)
 }

@@ -18,15 +18,11 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// codeRefused is the exit code when what is there does not allow it: a value breaks a rule, or
-// somebody else has changed a value.
-const codeRefused exitCode = 4
-
 func newConfigRule() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "rule",
 		Aliases: []string{"rules"},
-		Short:   "Say which values are good: members refuse the others",
+		Short:   "Manage validation rules for values",
 		Long: `Say which values are good, for a znode and all that is below it. Members refuse the others before
 they are written, whoever writes them: this program, agents, Go programs and ZooKeeper clients.
 
@@ -50,7 +46,7 @@ func newRuleSet() *cobra.Command {
 	c, f := &configCommand{}, &ruleFlags{}
 	cmd := c.register(&cobra.Command{
 		Use:        "set PATH",
-		Short:      "Give a path a rule, in the place of the one that it has",
+		Short:      "Set or replace the rule of a path",
 		SuggestFor: []string{"add", "create"},
 		Long: `Give a path a rule, in the place of the one that it has. The values that are there are checked
 first: if one breaks the rule, all such values are listed, and nothing changes (exit code 4). When
@@ -285,7 +281,7 @@ func newRuleRemove() *cobra.Command {
 	return c.register(&cobra.Command{
 		Use:        "rm PATH",
 		Short:      "Remove the rule of a path",
-		SuggestFor: []string{"delete", "remove", "del", "unset"},
+		SuggestFor: []string{"delete", "del", "unset"},
 		Long:       "Remove the rule of a path. Values are as free as other rules let them be.",
 		Example:    "  strata config rule rm /config/limits",
 		Args:       arguments(1, 1),
@@ -301,7 +297,7 @@ func newRuleTest() *cobra.Command {
 	c := &configCommand{}
 	cmd := c.register(&cobra.Command{
 		Use:        "test PATH VALUE",
-		Short:      "Tell whether the rules allow a value, without writing it",
+		Short:      "Validate a value without writing it",
 		SuggestFor: []string{"check", "try", "validate"},
 		Long: `Tell whether the rules of the cluster allow a value, without writing it. VALUE is the value
 itself, @FILE, or - for stdin. Exit code 4: they refuse it, and stderr says why.`,

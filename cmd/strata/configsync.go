@@ -19,7 +19,7 @@ import (
 func newConfig() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "config",
-		Short: "Configuration: its versions, files that follow it, and rules for its values",
+		Short: "Manage configuration values, releases, rules and synced files",
 		Args:  cobra.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}

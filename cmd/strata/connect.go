@@ -100,7 +100,8 @@ func (c *clusterClient) connect(ctx context.Context) (*agent.Agent, error) {
 			"forming: retry, or run \"strata status\" (%w)", err)
 	case late:
 		return nil, fmt.Errorf("nothing at %s responds as a member does: --members takes --bind "+
-			"addresses, not client or admin addresses (%w)", at, err)
+			"addresses, not client or admin addresses; only commands with --admin use the admin "+
+			"listener (%w)", at, err)
 	case err != nil:
 		return nil, fmt.Errorf("connect to %s: %w", at, explainAgent(err, &config))
 	}

@@ -46,7 +46,7 @@ func (s *frontSettings) registerListeners(f *pflag.FlagSet) {
 
 func (s *frontSettings) registerLimits(f *pflag.FlagSet) {
 	s.listeners.ZK.MaxFrame = 1<<20 - 1
-	f.Var(bytesValue{&s.listeners.ZK.MaxFrame, math.MaxInt32}, "max-frame", "longest request of a ZooKeeper "+
+	f.Var(bytesValue{n: &s.listeners.ZK.MaxFrame, most: math.MaxInt32}, "max-frame", "longest request of a ZooKeeper "+
 		"client, `BYTES` (jute.maxbuffer); at most 16 MiB")
 	f.IntVar(&s.listeners.ZK.MaxPerAddress, "max-client-connections", 0, "how many connections one address may "+
 		"have, `N`; 0: no limit (maxClientCnxns)")
@@ -54,7 +54,7 @@ func (s *frontSettings) registerLimits(f *pflag.FlagSet) {
 		"`N` (maxCnxns)\n(default: what this process may open files for, less what its log, "+
 		"members and operators need)")
 	s.listeners.ZK.ClientMemory = 256 << 20
-	f.Var(bytesValue{&s.listeners.ZK.ClientMemory, math.MaxInt64}, "client-memory",
+	f.Var(bytesValue{n: &s.listeners.ZK.ClientMemory, most: math.MaxInt64}, "client-memory",
 		"what long requests under way and replies that are not taken may take together, `BYTES`")
 	s.registerZKAuth(f)
 	f.StringSliceVar(&s.listeners.ZK.FourLetterWords, "four-letter-words", nil, "the four-letter words that are "+

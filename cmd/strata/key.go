@@ -1,15 +1,14 @@
 package main
 
 import (
-	"fmt"
-
 	"github.com/spf13/cobra"
 
 	"github.com/strata-coord/strata/coord"
 )
 
 func newKey() *cobra.Command {
-	return &cobra.Command{
+	output := ""
+	cmd := &cobra.Command{
 		Use:   "key",
 		Short: "Print a new key for --key-file",
 		Long: `Print a new random cluster key. Members authenticate each other with it, so all of them need the
@@ -22,8 +21,10 @@ replace ca/strata.key in its directory, which new members receive.`,
   strata serve --key-file strata.key --bind 10.0.0.1:7400`,
 		Args: arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			_, err := fmt.Fprintln(cmd.OutOrStdout(), coord.NewKey())
-			return err
+			key := coord.NewKey()
+			return printAs(cmd.OutOrStdout(), output, map[string]string{"key": key}, key+"\n")
 		},
 	}
+	outputFlag(cmd.Flags(), &output)
+	return cmd
 }

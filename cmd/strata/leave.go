@@ -27,7 +27,7 @@ func newLeave() *cobra.Command {
 	v := &leaver{}
 	cmd := &cobra.Command{
 		Use:   "leave",
-		Short: "Take the member on this machine out of its cluster, for good",
+		Short: "Remove the local member from its cluster permanently",
 		Long: `Remove a running member from its cluster for good. It hands over the leadership if it leads, gives
 up its vote, and stops. Its clients move to the other members with their sessions. Its directory
 is marked and can't be used again; with an empty directory, the member may join again.

@@ -43,7 +43,7 @@ func newLimit() *cobra.Command {
 		Use:        "limit",
 		Aliases:    []string{"limits"},
 		SuggestFor: []string{"throttle", "quota", "ban", "block"},
-		Short:      "Hold back clients that ask too much",
+		Short:      "Manage client rate limits",
 		Long: `Hold back clients that ask too much, at all members and agents of the cluster, from
 now on. "strata top" shows who asks most.
 
@@ -63,7 +63,7 @@ limit replaces an earlier one for the same requests.`,
 	admin.register(cmd.PersistentFlags())
 	f := c.register(cmd)
 	f.Float64("rate", 0, "allow `N` requests a second")
-	f.Var(bytesValue{new(int64), 1<<31 - 1}, "bytes",
+	f.Var(bytesValue{n: new(int64), most: 1<<31 - 1}, "bytes",
 		"allow so many `BYTES` a second, of requests and their answers")
 	f.Int("concurrent", 0, "allow `N` requests at a time that wait for their answer")
 	f.Int("watches", 0, "allow the clients `N` watches at a time")
@@ -88,7 +88,7 @@ func (c *limitCommand) register(cmd *cobra.Command) *pflag.FlagSet {
 }
 
 func (c *limitCommand) registerOutput() {
-	c.flags.StringVarP(&c.output, "output", "o", "text", "`FORMAT`: text or json")
+	outputFlag(c.flags, &c.output)
 }
 
 // query is what the flags say of a limit.
@@ -172,7 +172,7 @@ func newLimitList(admin *adminClient) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
 		Aliases: []string{"ls"},
-		Short:   "List the limits, and what they have held back",
+		Short:   "List rate limits and their throttled requests",
 		Long: `List the limits of the cluster, and what each has held back at the member that is
 asked since that knows the limit.`,
 		Args: arguments(0, 0),
@@ -260,7 +260,7 @@ func newLimitRemove(admin *adminClient) *cobra.Command {
 	c := &limitCommand{admin: admin}
 	cmd := &cobra.Command{
 		Use:        "rm",
-		SuggestFor: []string{"remove", "delete", "unset", "clear"},
+		SuggestFor: []string{"delete", "unset", "clear"},
 		Short:      "Remove a limit",
 		Long:       "Remove a limit. Say which requests it is for, as when it was set.",
 		Example:    "  strata limit rm --client 10.0.0.7",

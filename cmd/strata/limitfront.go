@@ -171,7 +171,7 @@ func limitOf(q url.Values, now time.Time) (l gate.Limit, err error) {
 		}
 	}
 	if text := q.Get("bytes"); text != "" {
-		if err := (bytesValue{&l.Bytes, math.MaxInt32}).Set(text); err != nil {
+		if err := (bytesValue{n: &l.Bytes, most: math.MaxInt32}).Set(text); err != nil {
 			return l, bad("bytes", "bytes a second, like 100KiB")
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/traffic"
@@ -48,7 +49,7 @@ func (c *clientLimits) public(next http.Handler) http.Handler {
 		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(no.After.Seconds()))))
 		w.Header().Set("Cache-Control", "no-store")
 		http.Error(x, fmt.Sprintf("the limit for %s holds this back: come again in %v. "+
-			"\"strata limit list\" shows it", shown(no.Limit), no.After.Round(time.Millisecond)),
+			"\"strata limit list\" shows it", printableName(no.Limit), no.After.Round(time.Millisecond)),
 			http.StatusTooManyRequests)
 	})
 }
@@ -106,4 +107,12 @@ func askedOverHTTP(r *http.Request) gate.Request {
 		x.Path = "/services"
 	}
 	return x
+}
+
+// printableName quotes the name of a limit if it has characters that a terminal would interpret.
+func printableName(name string) string {
+	if strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return strconv.Quote(name)
+	}
+	return name
 }

@@ -20,7 +20,7 @@ func main() {
 	os.Exit(run(os.Args[1:], os.Stdout, os.Stderr))
 }
 
-// run is main without the process: it returns the exit code. Every failure is one line on stderr.
+// run executes a command line and returns its exit code. A failure prints one line to stderr.
 func run(args []string, stdout, stderr io.Writer) int {
 	return execute(context.Background(), newRoot(), args, stdout, stderr)
 }
@@ -69,10 +69,27 @@ Start one member with "strata serve" and connect any ZooKeeper client to 127.0.0
 	}
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.SetFlagErrorFunc(flagError)
-	root.AddCommand(newServe(), newStatus(), newMembers(), newRoutes(), newLeave(), newBackup(),
-		newRestore(), newRecover(), newUpgrade(), newOutcome(), newKey(), newCA(),
-		newVersion(), newManual(),
-		newAgent(), newGet(), newSet(), newList(), newStat(), newRemove(), newWatch(), newConfig(),
-		newACL(), newServices(), newTraffic(), newTop(), newLimit())
+	addGroup(root, "Run a process", newServe(), newAgent())
+	addGroup(root, "Data", newGet(), newSet(), newList(), newStat(), newRemove(), newWatch(),
+		newACL(), newLocks())
+	addGroup(root, "Configuration and discovery", newConfig(), newServices())
+	addGroup(root, "Cluster", newStatus(), newMembers(), newRoutes(), newLeave(), newUpgrade(),
+		newOutcome())
+	addGroup(root, "Backup and recovery", newBackup(), newRestore(), newRecover())
+	addGroup(root, "Traffic", newTop(), newTraffic(), newLimit())
+	addGroup(root, "Credentials", newKey(), newCA())
+	addGroup(root, "Other", newVersion(), newManual())
+	root.SetHelpCommandGroupID("Other")
+	root.SetCompletionCommandGroupID("Other")
+	root.SetHelpFunc(printHelp)
+	addAliases(root)
 	return root
+}
+
+func addGroup(root *cobra.Command, title string, commands ...*cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: title, Title: title})
+	for _, cmd := range commands {
+		cmd.GroupID = title
+		root.AddCommand(cmd)
+	}
 }

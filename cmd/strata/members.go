@@ -22,7 +22,7 @@ func newMembers() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:        "members",
 		Short:      "List the members, or change one",
-		SuggestFor: []string{"list", "nodes", "peers", "cluster", "member", "remove"},
+		SuggestFor: []string{"nodes", "peers", "cluster", "member"},
 		Long: `List the members of the cluster: their roles, the leader, what gossip knows of each, and how many
 log entries each is behind.
 
@@ -48,7 +48,7 @@ give or take votes.`,
 		},
 	}
 	c.register(cmd.PersistentFlags())
-	cmd.Flags().StringVarP(&output, "output", "o", "text", "`FORMAT`: text or json")
+	outputFlag(cmd.Flags(), &output)
 	for _, x := range []struct{ change, done, short, long string }{
 		{"remove", "removed", "Take a member out, for good", "Take a member out of the cluster, " +
 			"for good: it counts towards the majority no more, and does not come back with that " +

@@ -17,11 +17,6 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// exitCode is an error that only says how the process ends: what there is to say was said.
-type exitCode int
-
-func (e exitCode) Error() string { return "exit code " + strconv.Itoa(int(e)) }
-
 // The exit codes of strata outcome, but for applied.
 var outcomeCodes = map[string]exitCode{
 	"failed": 3, "never": 4, "forgotten": 5, "open": 6, "ambiguous": 7,
@@ -35,7 +30,7 @@ func newOutcome() *cobra.Command {
 	look := false
 	cmd := &cobra.Command{
 		Use:   "outcome [ID]",
-		Short: "Tell what became of a write whose answer was lost",
+		Short: "Look up the outcome of a write whose response was lost",
 		Long: `Tell what became of a write to the replicated tree whose answer was lost. Any member can be asked,
 also after elections and restarts.
 
@@ -95,7 +90,7 @@ connection is decided, the result and the seal apply only to the previous connec
 	cmd.Flags().DurationVar(&within, "within", 0, "the write was sent at most this `DURATION` "+
 		"ago: excludes older writes and distinguishes never from forgotten")
 	cmd.Flags().BoolVar(&look, "look", false, "seal nothing: the answer may be open")
-	cmd.Flags().StringVarP(&output, "output", "o", "text", "`FORMAT`: text or json")
+	outputFlag(cmd.Flags(), &output)
 	return cmd
 }
 

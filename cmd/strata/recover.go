@@ -14,10 +14,10 @@ import (
 )
 
 func newRecover() *cobra.Command {
-	dir, dry, yes := "", false, false
+	dir, output, dry, yes := "", "", false, false
 	cmd := &cobra.Command{
 		Use:   "recover --data-dir DIR",
-		Short: "Go on from one survivor when the majority is lost for ever",
+		Short: "Recover from one surviving member after permanent quorum loss",
 		Long: `Continue from one survivor when the majority of the voters, with their disks, is lost for ever. Or
 continue the only member of a cluster when it does not start because files are damaged or missing.
 
@@ -40,14 +40,22 @@ fill it.`,
 			if dir == "" {
 				return errors.New("--data-dir is missing: say where the survivor keeps its data")
 			}
+			if err := checkOutput(output); err != nil {
+				return err
+			}
 			log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(),
 				&slog.HandlerOptions{Level: slog.LevelError}))
 			r, _, err := coord.Recover(dir, true, log)
 			if err != nil {
 				return err
 			}
-			if err := printRemains(cmd.OutOrStdout(), &r); err != nil {
-				return fmt.Errorf("write to stdout: %w", err)
+			if output == "text" {
+				err = written(printRemains(cmd.OutOrStdout(), &r))
+			} else if dry || !yes {
+				err = printLine(cmd.OutOrStdout(), remainsJSON(&r))
+			}
+			if err != nil {
+				return err
 			}
 			switch {
 			case dry:
@@ -59,6 +67,11 @@ fill it.`,
 			done, zxid, err := coord.Recover(dir, false, log)
 			if err != nil {
 				return err
+			}
+			if output == "json" {
+				result := remainsJSON(&r)
+				result["recovered_zxid"], result["kept"] = zxid.String(), done.Kept
+				return printLine(cmd.OutOrStdout(), result)
 			}
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "recovered: %s is a cluster of its own now; "+
 				"its tree goes on from zxid %v\n"+
@@ -73,6 +86,7 @@ fill it.`,
 	f.StringVar(&dir, "data-dir", "", "the `DIR` of the survivor, which must not run")
 	f.BoolVar(&dry, "dry-run", false, "only tell what is there, and what would be lost")
 	f.BoolVar(&yes, "yes", false, "do it")
+	outputFlag(f, &output)
 	return cmd
 }
 
@@ -112,4 +126,18 @@ func printRemains(w io.Writer, r *coord.Remains) error {
 		"never heard of; it can't tell how much\n", r.Index)
 	_, err := io.WriteString(w, b.String())
 	return err
+}
+
+// remainsJSON returns the fields that "strata recover -o json" prints.
+func remainsJSON(r *coord.Remains) map[string]any {
+	members := []string{}
+	for _, m := range r.Members {
+		members = append(members, m.Name)
+	}
+	return map[string]any{
+		"member": r.Member, "members": members, "last_term": r.LogTerm, "last_index": r.Index,
+		"term": r.Term, "zxid": r.Zxid.String(), "znodes": r.Tree.Znodes,
+		"ephemerals": r.Tree.Ephemerals, "sessions": r.Tree.Sessions, "unread": r.Unread,
+		"damage": append([]string{}, r.Damage...),
+	}
 }

@@ -30,7 +30,7 @@ func newRestore() *cobra.Command {
 	s := &restoreSettings{}
 	cmd := &cobra.Command{
 		Use:        "restore FILE",
-		Short:      "Put a backup in the place of the replicated tree",
+		Short:      "Restore the replicated tree from a backup",
 		SuggestFor: []string{"import", "load"},
 		Long: `Replace the replicated tree with a backup: in a running cluster, or, with --data-dir, in a new
 one. - reads stdin.

@@ -55,7 +55,7 @@ lock. All members must be running.`,
 		},
 	}
 	c.register(cmd.PersistentFlags())
-	cmd.Flags().StringVarP(&output, "output", "o", "text", "`FORMAT`: text or json")
+	outputFlag(cmd.Flags(), &output)
 	cmd.AddCommand(
 		newRouteChange(c, "set PREFIX=TIER...", "Give prefixes a tier", "set",
 			func(spec string) error {
@@ -73,11 +73,14 @@ lock. All members must be running.`,
 func newRouteChange(
 	c *adminClient, use, short, key string, check func(string) error,
 ) *cobra.Command {
-	hide, yes := false, false
+	hide, yes, output := false, false, ""
 	cmd := &cobra.Command{
 		Use: use, Short: short, Long: short + ".\n\nWithout --yes it only tells what that would " +
 			"do.", Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := checkOutput(output); err != nil {
+				return err
+			}
 			for _, a := range args {
 				if err := check(a); err != nil {
 					return fmt.Errorf("%q: %w", a, err)
@@ -91,7 +94,12 @@ func newRouteChange(
 			if err != nil {
 				return err
 			}
-			if err := printEffects(cmd.OutOrStdout(), plan.Effects); err != nil {
+			if output == "text" {
+				err = printEffects(cmd.OutOrStdout(), plan.Effects)
+			} else if !yes {
+				err = printJSON(cmd.OutOrStdout(), plan)
+			}
+			if err != nil {
 				return err
 			}
 			if !yes {
@@ -102,13 +110,18 @@ func newRouteChange(
 			if plan, err = c.changeRoutes(cmd.Context(), query); err != nil {
 				return err
 			}
-			err = printRoutes(cmd.OutOrStdout(), routesFrom(plan.Routes))
+			if output == "json" {
+				err = printJSON(cmd.OutOrStdout(), plan)
+			} else {
+				err = printRoutes(cmd.OutOrStdout(), routesFrom(plan.Routes))
+			}
 			_, more := fmt.Fprintln(cmd.ErrOrStderr(),
 				"changed on all members. Those that are told --route, by flag or file, must be "+
 					"told the new routes, or none, before their next start")
 			return errors.Join(err, more)
 		},
 	}
+	outputFlag(cmd.Flags(), &output)
 	cmd.Flags().BoolVar(&hide, "hide", false, "also if znodes go out of sight")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do it")
 	return cmd

@@ -39,7 +39,7 @@ func newServices() *cobra.Command {
 	c := &servicesCommand{}
 	cmd := &cobra.Command{
 		Use:        "services [NAME]",
-		Short:      "Show services and their instances; register instances, or take them out of use",
+		Short:      "List, register and drain service instances",
 		SuggestFor: []string{"service", "discovery", "instances", "catalog"},
 		Long: `List the services, or the instances of one: their states and since when, zones, versions and weights.
 NAME is that of a znode below /services, or a whole path.
@@ -84,7 +84,7 @@ the service has no instances, 1 for any other failure.`,
 	}
 	c.cluster.register(cmd.PersistentFlags())
 	loginFlag(cmd.PersistentFlags(), &c.login)
-	cmd.Flags().StringVarP(&c.output, "output", "o", "text", "`FORMAT`: text or json")
+	outputFlag(cmd.Flags(), &c.output)
 	cmd.Flags().BoolVarP(&c.watch, "watch", "w", false, "go on with each change")
 	cmd.AddCommand(newServicesRegister(c), newServicesDrain(c), newServicesDrains(c),
 		newServicesPolicy(c), newServicesRemove(c))

@@ -100,7 +100,7 @@ If the service is not world-readable, an unregistered instance is listed by a ha
 			})
 		},
 	}
-	cmd.Flags().StringVarP(&output, "output", "o", "text", "`FORMAT`: text or json")
+	outputFlag(cmd.Flags(), &output)
 	return cmd
 }
 

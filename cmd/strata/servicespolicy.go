@@ -11,7 +11,8 @@ import (
 )
 
 func newServicesPolicy(c *servicesCommand) *cobra.Command {
-	return &cobra.Command{
+	output := ""
+	cmd := &cobra.Command{
 		Use:   "policy NAME [fail-open|fail-closed]",
 		Short: "Show or set whether callers of a service may get stale instances",
 		Long: `Show or set the failure policy of a service.
@@ -26,6 +27,9 @@ quorum, feature level 2, and write permission on the service or its nearest exis
   strata services policy db-primary`,
 		Args: arguments(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := checkOutput(output); err != nil {
+				return err
+			}
 			name, set := args[0], len(args) == 2
 			if set && args[1] != "fail-open" && args[1] != "fail-closed" {
 				return fmt.Errorf("invalid policy %q: want fail-open or fail-closed", args[1])
@@ -42,8 +46,12 @@ quorum, feature level 2, and write permission on the service or its nearest exis
 				if err != nil {
 					return err
 				}
-				return printText(cmd.OutOrStdout(), discoveryhttp.NewSettings(name, s).Policy+"\n")
+				policy := discoveryhttp.NewSettings(name, s).Policy
+				return printAs(cmd.OutOrStdout(), output,
+					map[string]string{"service": name, "policy": policy}, policy+"\n")
 			})
 		},
 	}
+	outputFlag(cmd.Flags(), &output)
+	return cmd
 }

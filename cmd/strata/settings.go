@@ -95,7 +95,7 @@ func (s *settings) register(f *pflag.FlagSet) {
 		"may stretch that, a `DURATION` (default: 10 heartbeats)")
 	f.DurationVar(&s.diskDeadline, "disk-deadline", 0, "a leader whose write to the log takes "+
 		"longer than this `DURATION` lets another member lead (default: 5/2 heartbeats)")
-	f.Var(bytesValue{&s.diskReserve, math.MaxInt64}, "disk-reserve",
+	f.Var(bytesValue{n: &s.diskReserve, most: math.MaxInt64}, "disk-reserve",
 		"how much of the disk is kept back, `BYTES`: with less room on a majority, clients' "+
 			"writes are refused\n(default: 64 MiB, down to 40 on a small disk)")
 	f.DurationVar(&s.containerCheck, "container-check-interval", time.Minute,

@@ -136,7 +136,7 @@ func (s *Server) adopt(node Node) error {
 // connectsAsAgent reports whether n has the role Agent or Auto. Only these roles read through a
 // cache, and an Auto instance does so even while it votes.
 func connectsAsAgent(n *coord.Node) bool {
-	_, cached := tally.Below(n.Tier()).(interface{ Uncopied() tiers.Tier })
+	_, cached := tally.Below(n.Tier()).(tiers.CacheBypasser)
 	return cached
 }
 

@@ -46,7 +46,7 @@ containers, which would restart a member that only waits for others.`,
 		RunE: c.run,
 	}
 	c.admin.register(cmd.Flags())
-	cmd.Flags().StringVarP(&c.output, "output", "o", "text", "`FORMAT`: text or json")
+	outputFlag(cmd.Flags(), &c.output)
 	cmd.Flags().BoolVar(&c.alive, "alive", false, "only tell whether the process answers")
 	cmd.Flags().BoolVar(&c.debug, "debug", false, "also show what goes on in the process")
 	return cmd
@@ -146,9 +146,6 @@ func debugText(d *admin.Debug) string {
 	}
 	return b.String()
 }
-
-// exitUnwell is the exit code of strata status when the member does not serve everything.
-const exitUnwell exitCode = 3
 
 // service says what clients get of a member. A member that has been ready stays so without a
 // majority, as it serves what needs none.

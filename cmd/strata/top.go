@@ -27,7 +27,7 @@ func newTop() *cobra.Command {
 	c := &topCommand{}
 	cmd := &cobra.Command{
 		Use:   "top",
-		Short: "Show who asks most of a member or an agent",
+		Short: "Show the busiest clients, paths and operations",
 		Long: `Show what the clients of a member or an agent have asked lately: by operation, path,
 client, session, identity and tag, with errors, bytes and latencies. Whoever asks most comes first.
 Below are habits of clients that cost more than they must, with what to do about them.
@@ -45,7 +45,7 @@ On a terminal it shows the tables again every --every, until SIGINT. Elsewhere i
 	f.DurationVar(&c.last, "last", time.Minute, "add up the last `DURATION`, up to 1h")
 	f.DurationVar(&c.every, "every", 2*time.Second, "show new tables once in this `DURATION`")
 	f.IntVar(&c.rows, "rows", 5, "how many rows a table has, `N`")
-	f.StringVarP(&c.output, "output", "o", "text", "`FORMAT`: text or json")
+	outputFlag(f, &c.output)
 	return cmd
 }
 

@@ -40,7 +40,7 @@ func newTraffic() *cobra.Command {
 	c := &trafficCommand{}
 	cmd := &cobra.Command{
 		Use:   "traffic",
-		Short: "Print what clients ask; from packets, of any ZooKeeper server",
+		Short: "Stream client requests, or analyze a ZooKeeper packet capture",
 		Long: `Print the requests of the clients of a member or an agent, as they are answered.
 "strata top" adds them up.
 
@@ -73,7 +73,7 @@ the server took.`,
 	f.BoolVar(&c.each, "each", false, "print each request of the packets")
 	f.IntVar(&c.rows, "rows", 10, "how many rows a table has, `N`")
 	registerFilter(&c.filter, f)
-	f.StringVarP(&c.output, "output", "o", "text", "`FORMAT`: text or json")
+	outputFlag(f, &c.output)
 	return cmd
 }
 

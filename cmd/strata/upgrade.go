@@ -14,10 +14,10 @@ import (
 )
 
 func newUpgrade() *cobra.Command {
-	c, yes := &adminClient{}, false
+	c, yes, output := &adminClient{}, false, ""
 	cmd := &cobra.Command{
 		Use:   "upgrade",
-		Short: "Let the cluster use what its new version brings",
+		Short: "Raise the cluster's feature level",
 		Long: `Let the cluster use the features of its new version, once all members run it.
 
 Members of neighbouring versions work together. The cluster then works at the level of the older
@@ -30,12 +30,18 @@ can't be raised while there are any, even if they are away.`,
   strata upgrade --yes`,
 		Args: arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := checkOutput(output); err != nil {
+				return err
+			}
 			u, err := c.outlook(cmd.Context())
 			if err != nil {
 				return err
 			}
-			if _, err := fmt.Fprintf(cmd.OutOrStdout(), "level %s\n", describe(u)); err != nil ||
-				u.Level == u.Newest {
+			raises := yes && u.Level != u.Newest && len(u.Waits) == 0
+			if output == "text" || !raises { // JSON output is one document, with the final level
+				err = printAs(cmd.OutOrStdout(), output, u, "level "+describe(u)+"\n")
+			}
+			if err != nil || u.Level == u.Newest {
 				return err
 			}
 			switch {
@@ -50,11 +56,13 @@ can't be raised while there are any, even if they are away.`,
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "raised to level %d\n", u.Newest)
+			u.Level = u.Newest
+			err = printAs(cmd.OutOrStdout(), output, u, fmt.Sprintf("raised to level %d\n", u.Level))
 			return errors.Join(err, body.Close())
 		},
 	}
 	c.register(cmd.Flags())
+	outputFlag(cmd.Flags(), &output)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do it")
 	return cmd
 }

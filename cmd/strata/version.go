@@ -11,15 +11,21 @@ import (
 )
 
 func newVersion() *cobra.Command {
-	return &cobra.Command{
+	output := ""
+	cmd := &cobra.Command{
 		Use:   "version",
 		Short: "Print the version and commit of this binary",
 		Args:  arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			_, err := fmt.Fprintln(cmd.OutOrStdout(), versionLine())
-			return err
+			info := buildinfo.Read()
+			return printAs(cmd.OutOrStdout(), output, map[string]string{
+				"version": info.Version, "commit": info.Commit, "go": runtime.Version(),
+				"os": runtime.GOOS, "arch": runtime.GOARCH,
+			}, versionLine()+"\n")
 		},
 	}
+	outputFlag(cmd.Flags(), &output)
+	return cmd
 }
 
 // versionLine is parsed by scripts, so new fields go at the end.

@@ -50,6 +50,9 @@ func flagWithoutValue(cmd *cobra.Command) (name string) {
 
 // flagError explains a mistake in the flags of a command.
 func flagError(c *cobra.Command, err error) error {
+	if hint := addressFlagHint(c, err); hint != "" {
+		return fmt.Errorf("%w: %s", err, hint)
+	}
 	var bad *pflag.InvalidValueError
 	if errors.As(err, &bad) {
 		f := bad.GetFlag()
@@ -65,7 +68,6 @@ var elsewhere = map[string]string{
 	"join":      "start the member with \"strata serve --join HOST:PORT\"",
 	"cat":       "say \"strata get PATH\"",
 	"read":      "say \"strata get PATH\"",
-	"list":      "say \"strata ls PATH\"; \"strata members\" lists the members",
 	"mkdir":     "\"strata set PATH ''\" creates what is missing",
 	"exists":    "say \"strata stat PATH\", which exits with 3 if it does not",
 	"put":       "say \"strata set PATH VALUE\"",
@@ -100,4 +102,33 @@ func knownCommand(root *cobra.Command, args []string) error {
 		return fmt.Errorf("no command %q: did you mean %q?", args[0], "strata "+near[0])
 	}
 	return fmt.Errorf("no command %q: see \"strata --help\"", args[0])
+}
+
+// addressFlagHint names the right flag if err rejects --members or --admin. Otherwise it returns "".
+func addressFlagHint(cmd *cobra.Command, err error) string {
+	unknown, ok := errors.AsType[*pflag.NotExistError](err)
+	if !ok {
+		return ""
+	}
+	switch name := unknown.GetSpecifiedName(); {
+	case name == "members" && cmd.Flag("admin") != nil:
+		return "this command uses the admin API: pass a member's --admin-listen address with --admin"
+	case name == "members" && cmd.Flag("join") != nil:
+		return "pass the addresses of the other members with --join"
+	case name == "admin" && cmd.Flag("admin-listen") != nil:
+		return "set the address of the admin listener with --admin-listen"
+	case name == "admin" && cmd.Flag("members") != nil:
+		return "this command connects to the cluster: pass a member's --bind address with --members"
+	}
+	return ""
+}
+
+// valueFlagError is flagError for commands whose value argument may be mistaken for a flag.
+func valueFlagError(cmd *cobra.Command, err error) error {
+	_, invalid := errors.AsType[*pflag.InvalidValueError](err)
+	if invalid || addressFlagHint(cmd, err) != "" {
+		return flagError(cmd, err)
+	}
+	return fmt.Errorf("%w: a value that begins with a dash goes behind two of them, as in "+
+		"%s PATH -- -1", err, cmd.CommandPath())
 }

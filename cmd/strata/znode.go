@@ -17,13 +17,11 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/tiers"
 )
-
-// codeNoZnode is the exit code of the commands on znodes when there is no such znode.
-const codeNoZnode exitCode = 3
 
 // znodeHelp ends the help of the commands on znodes.
 const znodeHelp = `
@@ -44,7 +42,7 @@ func (c *znodeCommand) register(cmd *cobra.Command) *cobra.Command {
 	cmd.Long += znodeHelp
 	c.cluster.register(cmd.Flags())
 	loginFlag(cmd.Flags(), &c.login)
-	cmd.Flags().StringVarP(&c.output, "output", "o", "text", "`FORMAT`: text or json")
+	outputFlag(cmd.Flags(), &c.output)
 	return cmd
 }
 
@@ -169,4 +167,20 @@ func eventText(e *data.Event) string {
 		value = strconv.Quote(value)
 	}
 	return strings.TrimSuffix(e.Kind.String()+" "+e.Path+" "+value, " ") + "\n"
+}
+
+// outputFlag adds -o, which checkOutput validates.
+func outputFlag(f *pflag.FlagSet, format *string) {
+	f.StringVarP(format, "output", "o", "text", "`FORMAT`: text or json")
+}
+
+// printAs prints v as JSON if format is "json", and otherwise text.
+func printAs(w io.Writer, format string, v any, text string) error {
+	if err := checkOutput(format); err != nil {
+		return err
+	}
+	if format == "json" {
+		return printLine(w, v)
+	}
+	return printText(w, text)
 }

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/tiers"
@@ -84,14 +83,7 @@ strata set /a -- -1`,
 	cmd.Flags().BoolVar(&missing, "if-missing", false, "only create the znode: fail if it exists")
 	cmd.Flags().Int32Var(&version, "if-version", version, "only replace this `VERSION` of the "+
 		"value, which get -o json and stat show; -1: any")
-	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		var bad *pflag.InvalidValueError
-		if errors.As(err, &bad) {
-			return flagError(cmd, err)
-		}
-		return fmt.Errorf("%w: a value that begins with a dash goes behind two of them, as in "+
-			"strata set PATH -- -1", err)
-	})
+	cmd.SetFlagErrorFunc(valueFlagError)
 	return cmd
 }
 
@@ -136,7 +128,7 @@ func newStat() *cobra.Command {
 	c := &znodeCommand{}
 	return c.register(&cobra.Command{
 		Use:     "stat PATH",
-		Short:   "Tell version, times, size and owner of a znode",
+		Short:   "Show the metadata of a znode",
 		Long:    "Tell version, times, size, number of children and owner of a znode.",
 		Example: "  strata stat /config/limits",
 		Args:    arguments(1, 1),
@@ -161,7 +153,7 @@ func newRemove() *cobra.Command {
 	cmd := c.register(&cobra.Command{
 		Use:        "rm PATH",
 		Short:      "Delete a znode",
-		SuggestFor: []string{"delete", "remove", "del", "unset"},
+		SuggestFor: []string{"delete", "del", "unset"},
 		Long: `Delete a znode, with -r after all that is below it. Others may see a part of that deleted
 meanwhile.`,
 		Example: "  strata rm /config/limits\n  strata rm -r /config/old",

@@ -1,0 +1,15 @@
+package main
+
+import "strconv"
+
+// exitCode is an error that sets the exit code. The command has already printed its message.
+type exitCode int
+
+func (e exitCode) Error() string { return "exit code " + strconv.Itoa(int(e)) }
+
+// The exit codes other than 0 and 1. "strata outcome" has its own. docs/operations.md lists all.
+const (
+	codeNoZnode exitCode = 3 // the znode, service or release does not exist
+	exitUnwell  exitCode = 3 // the process is not ready, or has no quorum
+	codeRefused exitCode = 4 // a rule or a concurrent change rejected the operation
+)
