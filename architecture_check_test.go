@@ -82,6 +82,9 @@ func (r *rule) allows(dir string) bool {
 	})
 }
 
+// serverInternals are shared by package server and the CLI, and so sit above coord and admin.
+var serverInternals = []string{"internal/authfile", "internal/httpapi", "internal/routespec"}
+
 // check tells what is wrong with f.
 func check(f *source) (violations []string) {
 	bad := func(format string, args ...any) {
@@ -110,6 +113,7 @@ func check(f *source) (violations []string) {
 		case !own:
 		case in(f.dir, allTiers...) && in(dir, allTiers...) && !in(dir, tierOf(f.dir)):
 			bad("imports %s: tiers never import each other", p)
+		case in(f.dir, serverInternals...) && !in(dir, programs...):
 		case in(f.dir, "internal", "tiers", "session") && in(dir, "coord", "zkcompat", "admin"):
 			bad("imports %s: it is the other way round", p)
 		case in(dir, programs...) && !in(f.dir, programs...):

@@ -42,9 +42,10 @@ var mechanisms = []mechanism{
 			"internal/lease/file.go",        // must not wait for an fsync; losing the file is safe
 			"tiers/mirror/disk",             // quarantines cache files
 			"tiers/strong/internal/storage", // moves directories and databases in its own order
+			// Runs inside atomicfile's CommitFunc.
+			"cmd/strata/internal/clustercmd/backupfile.go",
 			// Not converted yet.
 			"coord/datadir.go", "coord/internal/datadir",
-			"cmd/strata/backupfile.go", "cmd/strata/internal/cli",
 		},
 	},
 	{
@@ -53,7 +54,7 @@ var mechanisms = []mechanism{
 		exceptions: []string{
 			"internal/notify",
 			// Not converted yet.
-			"cmd", "server", "coord!", "coord/internal", "tiers/eventual", "tiers/internal",
+			"coord!", "coord/internal", "tiers/eventual", "tiers/internal",
 			"tiers/mirror/saver.go", "tiers/remote", "tiers/strong", "tiers/tiertest",
 		},
 	},

@@ -6,6 +6,9 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/datacmd"
+	"github.com/strata-coord/strata/internal/httpapi"
 )
 
 func TestParseACL(t *testing.T) {
@@ -15,14 +18,14 @@ func TestParseACL(t *testing.T) {
 		"x509:CN=web,O=Example:r," + bob: "[x509:CN=web,O=Example:r " + bob + "]",
 		"ip:2001:db8::/32:w,sasl:bob:":   "[ip:2001:db8::/32:w sasl:bob:]",
 	} {
-		acl, err := parseACL(strings.Fields(text))
-		if got := fmt.Sprint(formatACL(acl)); err != nil || got != want {
+		acl, err := datacmd.ParseACL(strings.Fields(text))
+		if got := fmt.Sprint(httpapi.FormatACL(acl)); err != nil || got != want {
 			t.Errorf("parseACL(%q) = %s, %v, want %s", text, got, err, want)
 		}
 	}
 	for _, text := range []string{"", "world:anyone", "world:anyone:x", "digest:bob:hunter2:r",
 		"digest:bob:x:r", "auth:bob:hunter2:r", "super::r"} {
-		_, err := parseACL([]string{text})
+		_, err := datacmd.ParseACL([]string{text})
 		if err == nil || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("parseACL(%q): error %v", text, err)
 		}

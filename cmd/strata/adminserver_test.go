@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/server"
 )
 
 // authority signs certificates, and writes them to files.
@@ -85,7 +86,7 @@ func adminOf(t *testing.T, args ...string) (address string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	srv, err := Listen(s.memberServerConfig())
+	srv, err := server.Listen(s.MemberServerConfig())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -168,79 +169,4 @@ func TestAdminOverTLS(t *testing.T) {
 		"http://strata.invalid:8080")...); !strings.Contains(text, "in the clear") {
 		t.Errorf("a token in the clear: %s", text)
 	}
-}
-
-func TestParseAdminUsers(t *testing.T) {
-	for text, want := range map[string]string{
-		"": "no users", "alice": "want lines", "alice: {": "line 1",
-		"alice: secret-secret-secret":                      "alice",
-		"alice: {role: read}":                              "neither a token",
-		"alice: {token: secret-secret-secret}":             "no role",
-		"alice: {role: root, token: secret-secret-secret}": `"root"`,
-		"alice: {role: read, token: secret}":               "16",
-		"alice: {role: read, tokn: secret-secret-secret}":  `"tokn"`,
-		"alice: {role: read, token: secret-secret-secret}\n" +
-			"bob: {role: read, token: secret-secret-secret}": "line 2",
-		"a: {role: read, certificate: CN=a}\n" +
-			"b: {role: read, certificate: CN=a}": "certificate of a",
-	} {
-		if _, err := parseAdminUsers([]byte(text)); err == nil ||
-			!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
-			t.Errorf("%q: %v", text, err)
-		}
-	}
-	path := filepath.Join(t.TempDir(), "users.yaml")
-	write(t, path, "alice: {role: read, token: secret-secret-secret}")
-	if err := os.Chmod(path, 0o644); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := readAdminUsers(path); err == nil || !strings.Contains(err.Error(), "chmod 600") {
-		t.Errorf("a file that everybody may read: %v", err)
-	}
-}
-
-func TestAdminFlags(t *testing.T) {
-	for want, args := range map[string][]string{
-		"belong together":   {"--admin-tls-cert", "c"},
-		"needs --admin-tls": {"--admin-tls-ca", "c", "--admin-users", "u"},
-		"needs --admin-users": {"--admin-tls-ca", "c", "--admin-tls-cert", "c", "--admin-tls-key",
-			"k"},
-		"--admin-listen": {"--admin-users", "u", "--admin-listen", ""},
-	} {
-		if _, _, err := parse(t, "", args...); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v", args, err)
-		}
-	}
-}
-
-func TestZooCfgOfTheAdminServer(t *testing.T) {
-	for text, want := range map[string]string{
-		"admin.serverPort=8090\n":                              "127.0.0.1:8090",
-		"admin.serverAddress=10.0.0.1\n":                       "10.0.0.1:8080",
-		"admin.serverAddress=0.0.0.0\nadmin.serverPort=8090\n": "0.0.0.0:8090",
-		"tickTime=2000\n":                                      "127.0.0.1:8080",
-	} {
-		if s, _, err := parse(t, text); err != nil || s.listeners.AdminListen != want || !s.backup ||
-			!s.restore {
-			t.Errorf("%q: %q, %v", text, s.listeners.AdminListen, err)
-		}
-	}
-	s, _, err := parse(t, "admin.restore.enabled=false\nadmin.snapshot.enabled=false\n")
-	if err != nil || s.backup || s.restore || len(s.notes) != 0 {
-		t.Errorf("%+v, %v", s, err)
-	}
-}
-
-func FuzzAdminUsers(f *testing.F) {
-	f.Add("alice: {role: read, token: secret-secret-secret}\n")
-	f.Add("bob:\n  role: change\n  certificate: CN=bob,O=Example\n")
-	f.Add("a: &x {role: backup}\nb: *x\n")
-	f.Fuzz(func(t *testing.T, text string) {
-		users, err := parseAdminUsers([]byte(text))
-		for _, u := range users {
-			if err != nil || u.Role == 0 || u.Token == "" && u.Subject == "" {
-				t.Errorf("%+v, %v", u, err)
-			}
-		}
-	})
 }

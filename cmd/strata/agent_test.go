@@ -12,8 +12,8 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/e2e/ports"
-	"github.com/strata-coord/strata/tiers"
 )
 
 // startAgent runs strata agent until stop is called. addrs are those of its ready line.
@@ -124,20 +124,6 @@ func TestAnotherPortOfAMember(t *testing.T) {
 		m.addrs["admin"])
 }
 
-func TestClientsOfAgentsAreNotSentAway(t *testing.T) {
-	v := withoutClients(tiers.View{
-		Data: []byte("server.1=a:1:2:participant;b:3\nserver.2=c:1:2:observer\nversion=5"),
-		Stat: tiers.Stat{DataLength: 66, Version: 1},
-	})
-	const want = "server.1=a:1:2:participant\nserver.2=c:1:2:observer\nversion=5"
-	if string(v.Data) != want || int(v.Stat.DataLength) != len(want) || v.Stat.Version != 1 {
-		t.Errorf("%q, %+v", v.Data, v.Stat)
-	}
-	if v := withoutClients(tiers.View{}); v.Data != nil {
-		t.Errorf("of none: %q", v.Data)
-	}
-}
-
 // Agents show certificates or tokens, and are told at once what is wrong with them.
 func TestAgentCredentials(t *testing.T) {
 	dir := t.TempDir()
@@ -154,7 +140,8 @@ func TestAgentCredentials(t *testing.T) {
 	write(t, file("ca/right"), "token-of-16-letters\n")
 	write(t, file("ca/wrong"), "another-of-16-letters\n")
 	ca := "ca/one/ca.pem"
-	m := startMember(t, "one", t.TempDir(), "--member-tls-cert", file("ca/one/cert.pem"), "--key-file",
+	m := startMember(t, "one", t.TempDir(), "--member-tls-cert", file("ca/one/cert.pem"),
+		"--key-file",
 		file("ca/one/strata.key"), "--agent-tokens", file("tokens.yaml"))
 	plain := startMember(t, "plain", t.TempDir())
 	get := func(at *member, args ...string) []string {
@@ -178,16 +165,21 @@ func TestAgentCredentials(t *testing.T) {
 	for _, c := range []struct{ args, words []string }{
 		{get(m), []string{"by TLS alone", "see --member-tls-cert and --member-token-file"}},
 		{get(plain, "--member-tls-cert", "ca/web/cert.pem"), []string{"has no certificates"}},
-		{get(m, "--member-tls-cert", "other/web/cert.pem"), []string{"another CA has signed that of", "CN=one"}},
-		{get(m, "--member-tls-cert", "other/web/cert.pem", "--member-tls-ca", ca), []string{"is not signed by the CA in"}},
-		{get(m, "--member-token-file", "ca/wrong", "--member-tls-ca", ca), []string{"nobody with this token"}},
-		{get(m, "--member-token-file", "ca/none", "--member-tls-ca", ca), []string{file("ca/none"), "--member-token-file"}},
+		{get(m, "--member-tls-cert", "other/web/cert.pem"),
+			[]string{"another CA has signed that of", "CN=one"}},
+		{get(m, "--member-tls-cert", "other/web/cert.pem", "--member-tls-ca", ca),
+			[]string{"is not signed by the CA in"}},
+		{get(m, "--member-token-file", "ca/wrong", "--member-tls-ca", ca),
+			[]string{"nobody with this token"}},
+		{get(m, "--member-token-file", "ca/none", "--member-tls-ca", ca), []string{file("ca/none"),
+			"--member-token-file"}},
 		{get(m, "--member-tls-ca", ca), []string{"--member-tls-cert or --member-token-file"}},
-		{get(m, "--member-tls-cert", "ca/web/cert.pem", "--member-token-file", "ca/right"), []string{"one of them"}},
+		{get(m, "--member-tls-cert", "ca/web/cert.pem", "--member-token-file", "ca/right"),
+			[]string{"one of them"}},
 	} {
 		strataFails(t, c.words, c.args...)
 	}
-	if _, err := readAgentTokens(file("tokens.yaml")); err != nil {
+	if _, err := settings.ReadAgentTokens(file("tokens.yaml")); err != nil {
 		t.Error(err)
 	}
 	for text, want := range map[string]string{
@@ -195,7 +187,8 @@ func TestAgentCredentials(t *testing.T) {
 		"web: token-of-16-letters\ndb: token-of-16-letters": "the same token",
 	} {
 		write(t, file("bad"), text)
-		if _, err := readAgentTokens(file("bad")); err == nil || !strings.Contains(err.Error(), want) ||
+		if _, err := settings.ReadAgentTokens(file("bad")); err == nil ||
+			!strings.Contains(err.Error(), want) ||
 			strings.Contains(err.Error(), "token-of") {
 			t.Errorf("%q: %v", text, err)
 		}

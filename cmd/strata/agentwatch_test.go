@@ -37,7 +37,8 @@ func fourLetterWord(t *testing.T, addr, word string) string {
 
 func TestAgentWatchesProtectedZnodes(t *testing.T) {
 	dir := t.TempDir()
-	if code, _, stderr := strata("ca", "--dir", dir, "--member", "one", "--agent", "web"); code != 0 {
+	if code, _, stderr := strata("ca", "--dir", dir, "--member", "one", "--agent",
+		"web"); code != 0 {
 		t.Fatal(stderr)
 	}
 	m := startMember(t, "one", t.TempDir(), "--member-tls-cert", filepath.Join(dir, "one/cert.pem"),
@@ -98,7 +99,8 @@ func TestAgentFourLetterWords(t *testing.T) {
 	addrs, stop := startAgent(t, "--members", m.addrs["members"], "--four-letter-words", "*")
 	t.Cleanup(stop)
 	client := connectZK(t, addrs["clients"])
-	if _, err := client.Create("/lock", nil, zk.FlagEphemeral, zk.WorldACL(zk.PermAll)); err != nil {
+	if _, err := client.Create("/lock", nil, zk.FlagEphemeral,
+		zk.WorldACL(zk.PermAll)); err != nil {
 		t.Fatal(err)
 	}
 	if _, _, _, err := client.GetW("/lock"); err != nil {

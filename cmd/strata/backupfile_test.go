@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strata-coord/strata/cmd/strata/internal/clustercmd"
 	"github.com/strata-coord/strata/coord"
 )
 
@@ -26,43 +27,44 @@ func TestBackupReplacesOnlyEarlierBackupOfSameCluster(t *testing.T) {
 	foreign := mustRun("backup", "-", "--admin", other.addrs["admin"])
 
 	for name, tc := range map[string]struct {
-		file                     backupFile
+		file                     clustercmd.BackupFile
 		before, during, download string
 		want                     error
 	}{
 		"earlier backup":     {before: earlier, download: later},
 		"unchanged cluster":  {before: later, download: later},
-		"later backup":       {before: later, download: earlier, want: errNotReplaced},
-		"other cluster":      {before: foreign, download: later, want: errNotReplaced},
-		"other file":         {before: "notes", download: later, want: errNotReplaced},
+		"later backup":       {before: later, download: earlier, want: clustercmd.ErrNotReplaced},
+		"other cluster":      {before: foreign, download: later, want: clustercmd.ErrNotReplaced},
+		"other file":         {before: "notes", download: later, want: clustercmd.ErrNotReplaced},
 		"truncated download": {before: earlier, download: later[:99], want: coord.ErrBackup},
-		"concurrent create":  {during: "notes", download: later, want: errNotReplaced},
+		"concurrent create":  {during: "notes", download: later, want: clustercmd.ErrNotReplaced},
 		"concurrent write": {
-			before: earlier, during: "notes", download: later, want: errNotReplaced,
+			before: earlier, during: "notes", download: later, want: clustercmd.ErrNotReplaced,
 		},
 		"no-clobber": {
-			file:   backupFile{noClobber: true},
-			before: earlier, download: later, want: errNotReplaced,
+			file:   clustercmd.BackupFile{NoClobber: true},
+			before: earlier, download: later, want: clustercmd.ErrNotReplaced,
 		},
-		"overwrite": {file: backupFile{overwrite: true}, before: foreign, download: later},
+		"overwrite": {file: clustercmd.BackupFile{Overwrite: true}, before: foreign,
+			download: later},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, want := t.TempDir(), ""
-			tc.file.path = filepath.Join(dir, "nightly")
+			tc.file.Path = filepath.Join(dir, "nightly")
 			write := func(content string) {
 				if content == "" {
 					return
 				}
 				want = content
-				if err := os.WriteFile(tc.file.path, []byte(content), 0o600); err != nil {
+				if err := os.WriteFile(tc.file.Path, []byte(content), 0o600); err != nil {
 					t.Fatal(err)
 				}
 			}
 			write(tc.before)
-			err := tc.file.inspect()
+			err := tc.file.Inspect()
 			if err == nil {
 				write(tc.during)
-				_, err = tc.file.save(strings.NewReader(tc.download))
+				_, err = tc.file.Save(strings.NewReader(tc.download))
 			}
 			if !errors.Is(err, tc.want) {
 				t.Fatalf("got error %v, want %v", err, tc.want)
@@ -70,7 +72,7 @@ func TestBackupReplacesOnlyEarlierBackupOfSameCluster(t *testing.T) {
 			if err == nil {
 				want = tc.download
 			}
-			if got, err := os.ReadFile(tc.file.path); string(got) != want {
+			if got, err := os.ReadFile(tc.file.Path); string(got) != want {
 				t.Errorf("the file has the wrong content (error %v)", err)
 			}
 			if files, _ := os.ReadDir(dir); len(files) != 1 {

@@ -6,22 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord"
 )
-
-// TestTLSLine: a cluster on its way to TLS says who is missing, and one without says nothing.
-func TestTLSLine(t *testing.T) {
-	for want, uses := range map[string][]string{
-		"": {"", ""}, "tls       not with b: no certificate yet\n": {"optional", ""},
-		"tls       between all members; now restart a without --member-tls-optional\n": {"optional", "required"},
-		"tls       between all members\n":                                              {"required", "required"},
-	} {
-		if got := tlsLine([]admin.Member{{Name: "a", TLS: uses[0]}, {Name: "b", TLS: uses[1]}}); got != want {
-			t.Errorf("%q: %q, want %q", uses, got, want)
-		}
-	}
-}
 
 // TestCACommand: what it makes is what the members' flags take, and what is wrong with files is
 // said before anything is opened.

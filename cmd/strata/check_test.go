@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/text/encoding/unicode"
 
+	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/internal/plaintext"
 )
 
@@ -126,21 +127,6 @@ func TestCheckNamesEveryMistake(t *testing.T) {
 	}
 }
 
-func TestParseBytes(t *testing.T) {
-	for text, want := range map[string]int64{"0": 0, "17": 17, "17 b": 17, "1k": 1024, "1KB": 1000,
-		"2MiB": 2 << 20, "3 G": 3 << 30, "1TB": 1e12, "-1": -1} {
-		if got, err := parseBytes(text); err != nil || got != want {
-			t.Errorf("%q: %d, %v", text, got, err)
-		}
-	}
-	for _, text := range []string{"", "x", "1.5G", "1ib", "9999999999999999999", "9999999999T",
-		"1 000"} {
-		if got, err := parseBytes(text); err == nil {
-			t.Errorf("%q: %d", text, got)
-		}
-	}
-}
-
 func TestWordsThatAreNoCommands(t *testing.T) {
 	for want, args := range map[string][]string{
 		"zkCli.sh": {"listquota", "/x"}, "strata acl get": {"getAcl", "/x"},
@@ -166,12 +152,12 @@ func FuzzConfigFile(f *testing.F) {
 	f.Add([]byte("a: &a [*a]\n<<: *a\n"))
 	f.Fuzz(func(t *testing.T, src []byte) {
 		src, err := plaintext.Read(src)
-		if err != nil || isZooCfg(src) { // FuzzZooCfg has those
+		if err != nil || settings.IsZooCfg(src) { // FuzzZooCfg has those
 			return
 		}
 		flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
-		new(settings).register(flags)
-		if err := readYAML("strata.yaml", src, flags); err != nil &&
+		new(settings.Member).Register(flags)
+		if err := settings.ReadYAML("strata.yaml", src, flags); err != nil &&
 			slices.Contains([]string{"", "strata.yaml: "}, err.Error()) {
 			t.Errorf("an error without words for %q", src)
 		}

@@ -33,7 +33,8 @@ func TestConfigHistory(t *testing.T) {
 		{"diff|/config/limits|0|1", 0, "+max: 2\n+min: 1\n", ""},
 		{"diff|/config/limits", 0, "+max: 2\n+min: 1\n", ""},
 		{"show|/config/limits", 0, "message  more for the sale\n\n--- version 0\n", ""},
-		{"rollback|/config/limits|0|-m|the sale is over", 0, "version 2 of /config/limits is as version 0\n", ""},
+		{"rollback|/config/limits|0|-m|the sale is over", 0,
+			"version 2 of /config/limits is as version 0\n", ""},
 		{"get|/config/limits", 0, "max: 1", ""},
 		{"set|/config/limits|max: 3|-o|json", 0, `{"path":"/config/limits","version":3}`, ""},
 		{"log|/config/limits|-o|json", 0, `"message":"the sale is over","size":6}`, ""},
@@ -60,7 +61,8 @@ func TestConfigHistory(t *testing.T) {
 	defer answer.Body.Close()
 	body, err := io.ReadAll(answer.Body)
 	var log confighttp.Log
-	if err != nil || json.Unmarshal(body, &log) != nil || len(log.Versions) != 4 || log.Versions[1].Message != "the sale is over" ||
+	if err != nil || json.Unmarshal(body, &log) != nil || len(log.Versions) != 4 ||
+		log.Versions[1].Message != "the sale is over" ||
 		!strings.HasPrefix(log.Versions[0].Who[0], "tag:") || log.Versions[0].Member != "one" {
 		t.Errorf("%s, %v", body, err)
 	}

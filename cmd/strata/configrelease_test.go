@@ -36,8 +36,9 @@ func TestReleaseCommands(t *testing.T) {
 		return file
 	}
 	write("nginx.conf", "listen 80;\n")
-	sale := write("sale.yaml", "name: sale\nmessage: more\nvalues:\n  /config/limits: 500\n  /config/app: {a: 1}\n"+
-		"files: {/config/nginx: nginx.conf}\ndelete: [/config/banner]\n")
+	sale := write("sale.yaml",
+		"name: sale\nmessage: more\nvalues:\n  /config/limits: 500\n  /config/app: {a: 1}\n"+
+			"files: {/config/nginx: nginx.conf}\ndelete: [/config/banner]\n")
 	for _, c := range []struct {
 		args string // separated by |
 		code int
@@ -48,7 +49,8 @@ func TestReleaseCommands(t *testing.T) {
 		{"config|release|status", 3, "", "no such release"},
 		{"set|/config/limits|100", 0, "", ""},
 		{"set|/config/banner|hello", 0, "", ""},
-		{"config|release|apply|" + sale + "|--dry-run", 0, "--- /config/limits\n+++ /config/limits\n@@ -1 +1 @@\n-100\n", ""},
+		{"config|release|apply|" + sale + "|--dry-run", 0,
+			"--- /config/limits\n+++ /config/limits\n@@ -1 +1 @@\n-100\n", ""},
 		{"get|/config/limits", 0, "100", ""},
 		{"config|release|apply|" + sale, 0, "applied sale\n", ""},
 		{"get|/config/nginx", 0, "listen 80;\n", ""},
@@ -59,13 +61,15 @@ func TestReleaseCommands(t *testing.T) {
 		{"config|release|diff|sale", 0, "+++ /dev/null\n@@ -1 +0,0 @@\n-hello", ""},
 		{"config|release|status", 0, "  /config/limits  changed to version 1\n", ""},
 		{"set|/config/limits|7", 0, "", ""},
-		{"config|release|status|sale", 0, "  /config/limits  changed to version 1, now at version 2", ""},
+		{"config|release|status|sale", 0,
+			"  /config/limits  changed to version 1, now at version 2", ""},
 		{"config|release|rollback|sale", 4, "", "/config/limits is at version 2, not 1"},
 		{"config|release|apply|" + sale, 1, "+500", "choose another name with --name"},
 		{"set|/config/limits|500", 0, "", ""},
 		{"config|release|apply|" + sale + "|-m|x|-o|json", 0, `{"name":"sale","message":"x","applied":false,"changes":[]}`, ""},
 		{"config|release|rollback|none", 3, "", "no such release"},
-		{"config|release|apply|" + write("bad.yaml", "name: b\nvalue: {}"), 1, "", "line 2: value: unknown field"},
+		{"config|release|apply|" + write("bad.yaml", "name: b\nvalue: {}"), 1, "",
+			"line 2: value: unknown field"},
 	} {
 		code, out, errs := command("", strings.Split(c.args, "|")...)
 		if code != c.code || !strings.Contains(out, c.out) || c.out == "" && out != "" ||
@@ -74,16 +78,19 @@ func TestReleaseCommands(t *testing.T) {
 		}
 	}
 	// A draft is refused when somebody was faster.
-	_, text, _ := command("", "config", "release", "draft", "/config/limits", "/config/next", "--name", "two")
+	_, text, _ := command("", "config", "release", "draft", "/config/limits", "/config/next",
+		"--name", "two")
 	draft := write("draft.yaml", strings.Replace(text, "500", "600", 1))
 	if _, out, errs := command("", "config", "release", "apply", draft, "-o", "json"); !strings.Contains(out, `"applied":true`) {
 		t.Errorf("%s\n%s%s", text, out, errs)
 	}
-	if code, _, errs := command("", "config", "release", "apply", draft, "--name", "three"); code != 4 ||
+	if code, _, errs := command("", "config", "release", "apply", draft, "--name",
+		"three"); code != 4 ||
 		!strings.Contains(errs, "(release two)") {
 		t.Errorf("exit %d, %s", code, errs)
 	}
-	if code, out, errs := command("", "config", "release", "rollback", "two"); code != 0 || !strings.Contains(out, "applied two-undone") {
+	if code, out, errs := command("", "config", "release", "rollback", "two"); code != 0 ||
+		!strings.Contains(out, "applied two-undone") {
 		t.Errorf("exit %d, %s%s", code, out, errs)
 	}
 }

@@ -10,7 +10,8 @@ import (
 func TestRuleCommands(t *testing.T) {
 	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
 	schema := filepath.Join(t.TempDir(), "schema.yaml")
-	if err := os.WriteFile(schema, []byte("properties:\n  max: {type: integer, maximum: 100}\n"), 0o600); err != nil {
+	if err := os.WriteFile(schema, []byte("properties:\n  max: {type: integer, maximum: 100}\n"),
+		0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
@@ -21,13 +22,17 @@ func TestRuleCommands(t *testing.T) {
 	}{
 		{"config|rule|ls", 0, "", ""},
 		{"set|/config/limits/a|max: 200", 0, "", ""},
-		{"config|rule|set|/config/limits|--schema|" + schema, 4, "/config/limits/a: bad value: line 1: max: maximum: got 200, want 100", "correct them first"},
+		{"config|rule|set|/config/limits|--schema|" + schema, 4,
+			"/config/limits/a: bad value: line 1: max: maximum: got 200, want 100",
+			"correct them first"},
 		{"config|rule|set|/config/limits|--schema|" + schema + "|--dry-run|-o|json", 4,
 			`{"path":"/config/limits","set":false,"bad":[{"path":"/config/limits/a","line":1,"key":"max","reason":"maximum: got 200, want 100"}]}`, "correct them first"},
 		{"config|rule|get|/config/limits", 3, "", "does not exist"},
 		{"set|/config/limits/a|max: 10", 0, "", ""},
-		{"config|rule|set|/config/limits|--schema|" + schema + "|--check|value.max > 1|--message|max is too small", 0, "", ""},
-		{"set|/config/limits/a|max: 200", 1, "", "strata: put /config/limits/a: bad value: line 1: max: maximum: got 200, want 100 (rule of /config/limits)\n"},
+		{"config|rule|set|/config/limits|--schema|" + schema +
+			"|--check|value.max > 1|--message|max is too small", 0, "", ""},
+		{"set|/config/limits/a|max: 200", 1, "",
+			"strata: put /config/limits/a: bad value: line 1: max: maximum: got 200, want 100 (rule of /config/limits)\n"},
 		{"set|/config/limits/a|max: 1", 1, "", "max is too small"},
 		{"config|rule|test|/config/limits/a|max: 1", 4, "", "max is too small"},
 		{"config|rule|test|/config/limits/a|max: 5", 0, "", ""},

@@ -35,7 +35,8 @@ func TestCommandTreeIsConsistent(t *testing.T) {
 		code, help, _ := strata(append(words, "--help")...)
 		for line := range strings.SplitSeq(help, "\n") {
 			if code != 0 || len(line) > 100 {
-				t.Errorf("%q: exit code %d, help line of %d columns: %s", name, code, len(line), line)
+				t.Errorf("%q: exit code %d, help line of %d columns: %s", name, code, len(line),
+					line)
 			}
 		}
 		synonym := map[string]string{"rm": "remove", "remove": "rm", "ls": "list", "list": "ls"}

@@ -1,9 +1,6 @@
 package main
 
 import (
-	"errors"
-	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,6 +9,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/e2e/ports"
 )
@@ -25,8 +23,8 @@ func TestDefaultsAdoptExistingData(t *testing.T) {
 	expect := func(wantDir, wantName string, args ...string) {
 		t.Helper()
 		s, _, err := parse(t, "", args...)
-		if err != nil || s.dataDir != wantDir || s.name != wantName {
-			t.Errorf("%v: directory %q, name %q, error %v; want %q, %q", args, s.dataDir, s.name,
+		if err != nil || s.DataDir != wantDir || s.Name != wantName {
+			t.Errorf("%v: directory %q, name %q, error %v; want %q, %q", args, s.DataDir, s.Name,
 				err, wantDir, wantName)
 		}
 	}
@@ -48,27 +46,6 @@ func TestDefaultsAdoptExistingData(t *testing.T) {
 	expect("strata-data", "8b71de02", "--data-dir", "strata-data")
 }
 
-func TestSystemdNotifier(t *testing.T) {
-	t.Chdir(t.TempDir()) // socket paths are limited to about 100 bytes
-	conn, err := net.ListenPacket("unixgram", "notify")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	t.Setenv("NOTIFY_SOCKET", "notify")
-	n := newSystemdNotifier(slog.New(slog.NewTextHandler(t.Output(), nil)))
-	if os.Getenv("NOTIFY_SOCKET") != "" {
-		t.Error("child processes would inherit NOTIFY_SOCKET")
-	}
-	n.waiting(errors.New("no quorum\nMAINPID=1"))
-	buf := make([]byte, 4096)
-	conn.SetReadDeadline(time.Now().Add(time.Minute))
-	size, _, err := conn.ReadFrom(buf)
-	if got := string(buf[:size]); got != "READY=1\nSTATUS=Not ready: no quorum MAINPID=1\n" {
-		t.Errorf("received %q, error %v", got, err)
-	}
-}
-
 func TestCAReportsNewClusterKey(t *testing.T) {
 	t.Chdir(t.TempDir())
 	expectCommand(t, "ca --dir old --member one --years 20", 0, "a new cluster key")
@@ -85,7 +62,8 @@ func TestClientsCanGrantAccessToAgentCertificates(t *testing.T) {
 	expectCommand(t, "ca --dir . --member one --agent web --agent other", 0, "")
 	m := startMember(t, "one", t.TempDir(), "--key-file", "one/strata.key",
 		"--member-tls-cert", "one/cert.pem", "--zk-listen", "127.0.0.1:0")
-	client, _, err := zk.Connect([]string{m.addrs["clients"]}, 30*time.Second, zk.WithLogInfo(false))
+	client, _, err := zk.Connect([]string{m.addrs["clients"]}, 30*time.Second,
+		zk.WithLogInfo(false))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,7 +101,7 @@ func TestDefaultAddressErrorNamesLocalMember(t *testing.T) {
 	m := startMember(t, "one", t.TempDir(), "--key-file", "one/strata.key",
 		"--member-tls-cert", "one/cert.pem")
 	t.Setenv("STRATA_ADMIN", m.addrs["admin"])
-	got := explainDefaultRefused(t.Context()).Error()
+	got := cli.ExplainDefaultRefused(t.Context()).Error()
 	for _, want := range []string{"one is running", m.addrs["members"], "--member-tls-cert"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("error %q lacks %q", got, want)

@@ -6,7 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/server"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -22,7 +24,7 @@ func (k *keeper) Notify(tiers.Event) {
 
 // While the tree is locked, or the state machine hangs, strata status says so and who does it.
 func TestStatusOfAMemberThatHangs(t *testing.T) {
-	srv, err := Listen(Config{AdminListen: "127.0.0.1:0"})
+	srv, err := server.Listen(server.Config{AdminListen: "127.0.0.1:0"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +66,7 @@ func TestStatusOfAMemberThatHangs(t *testing.T) {
 	for _, want := range []string{"service   not ready: this member hangs\n",
 		"for a lock of tree.Tree",
 		"it may be held by goroutine ", ".(*keeper).Notify [chan receive]", "\nas of "} {
-		if code != int(exitUnwell) || !strings.Contains(text, want) {
+		if code != int(cli.ExitUnhealthy) || !strings.Contains(text, want) {
 			t.Errorf("the tree is locked: exit %d, without %q: %s", code, want, text)
 		}
 	}

@@ -4,8 +4,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/strata-coord/strata/admin"
 )
 
 func TestLeaveCommand(t *testing.T) {
@@ -32,30 +30,4 @@ func TestLeaveCommand(t *testing.T) {
 	strataFailsAtEnd(t, "last voter", "leave", "--admin", m.addrs["admin"], "--yes")
 	strataFails(t, []string{"no member listens", "start it"}, "leave", "--admin",
 		two.addrs["admin"])
-}
-
-func TestProspect(t *testing.T) {
-	n := uint64(0)
-	member := func(name, role string, leader, answers bool) admin.MemberStatus {
-		m := admin.MemberStatus{Member: admin.Member{Name: name, Role: role}, Leader: leader}
-		if answers {
-			m.Behind = &n
-		}
-		return m
-	}
-	list := []admin.MemberStatus{member("a", "voter", true, true),
-		member("b", "voter", false, true), member("c", "voter", false, false),
-		member("d", "replica", false, true)}
-	for name, want := range map[string]string{
-		"a": "a (voter, the leader) leaves; who stays: b, c, d; votes then: 2, needed: 2, " +
-			"answering now: 1",
-		"d": "d (replica) leaves; who stays: a, b, c; votes then: 3, needed: 2, answering now: 2",
-	} {
-		if got := prospect(name, list); got != want {
-			t.Errorf("%q, want %q", got, want)
-		}
-	}
-	if got := prospect("a", list[:1]); got != "a (voter, the leader); nobody stays" {
-		t.Errorf("%q", got)
-	}
 }

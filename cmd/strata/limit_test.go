@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 	"github.com/strata-coord/strata/traffic"
@@ -22,8 +23,8 @@ func (m memory) Tier() tiers.Tier { return m.tier }
 func TestLimitCommand(t *testing.T) {
 	tier := memtier.New(memtier.Options{})
 	defer tier.Close()
-	var c clientLimits
-	c.init(newRequests(0, slog.New(slog.DiscardHandler)), 32, slog.New(slog.DiscardHandler))
+	var c httpapi.Limits
+	c.Init(httpapi.NewTraffic(0, slog.New(slog.DiscardHandler)), 32, slog.New(slog.DiscardHandler))
 	server := httptest.NewServer(&c)
 	defer server.Close()
 	limit := func(code int, want string, args ...string) {
@@ -46,8 +47,8 @@ func TestLimitCommand(t *testing.T) {
 		}
 	}
 	limit(1, "not reached yet", "--tag", "x", "--rate", "1")
-	c.begin(memory{tier})
-	defer c.end()
+	c.Start(memory{tier})
+	defer c.Stop()
 	limit(0, "there are no limits", "list")
 	limit(0, "client=10.0.0.7: 100 requests a second, 1.0 MiB a second", "--client", "10.0.0.7/32",
 		"--rate", "100", "--bytes", "1MiB", "--for", "1h")
@@ -76,7 +77,8 @@ func TestLimitCommand(t *testing.T) {
 			case <-stop:
 				return
 			default:
-				c.requests.all.Record(&traffic.Request{For: 1, At: at, Op: "getData", Path: "/a",
+				c.Requests.Recorder.Record(&traffic.Request{For: 1, At: at, Op: "getData",
+					Path:   "/a",
 					Client: netip.MustParseAddrPort("10.0.0.7:1"), Tag: "x\x1b"})
 			}
 		}

@@ -5,12 +5,18 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
-	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/cmd/strata/internal/clustercmd"
+	"github.com/strata-coord/strata/cmd/strata/internal/configcmd"
+	"github.com/strata-coord/strata/cmd/strata/internal/daemon"
+	"github.com/strata-coord/strata/cmd/strata/internal/datacmd"
+	"github.com/strata-coord/strata/cmd/strata/internal/servicescmd"
+	"github.com/strata-coord/strata/cmd/strata/internal/trafficcmd"
 )
 
 func main() {
@@ -28,23 +34,18 @@ func run(args []string, stdout, stderr io.Writer) int {
 func execute(
 	ctx context.Context, root *cobra.Command, args []string, stdout, stderr io.Writer,
 ) int {
-	stdout, stderr = escapeIfTerminal(stdout), escapeIfTerminal(stderr)
+	stdout, stderr = cli.EscapeIfTerminal(stdout), cli.EscapeIfTerminal(stderr)
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	var code exitCode
+	var code cli.ExitCode
 	if cmd, err := root.ExecuteContextC(ctx); errors.As(err, &code) {
 		return int(code)
 	} else if err != nil {
-		complain(stderr, advise(err, cmd))
+		cli.PrintError(stderr, cli.AddHint(err, cmd))
 		return 1
 	}
 	return 0
-}
-
-// complain writes err on one line.
-func complain(w io.Writer, err error) {
-	fmt.Fprintf(w, "strata: %s\n", strings.Join(strings.Fields(err.Error()), " "))
 }
 
 func newRoot() *cobra.Command {
@@ -62,27 +63,30 @@ Start one member with "strata serve" and connect any ZooKeeper client to 127.0.0
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		Version:       versionLine(),
-		Args:          knownCommand,
+		Args:          cli.ExplainUnknownCommand,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 
 		SuggestionsMinimumDistance: 2,
 	}
 	root.SetVersionTemplate("{{.Version}}\n")
-	root.SetFlagErrorFunc(flagError)
-	addGroup(root, "Run a process", newServe(), newAgent())
-	addGroup(root, "Data", newGet(), newSet(), newList(), newStat(), newRemove(), newWatch(),
-		newACL(), newLocks())
-	addGroup(root, "Configuration and discovery", newConfig(), newServices())
-	addGroup(root, "Cluster", newStatus(), newMembers(), newRoutes(), newLeave(), newUpgrade(),
-		newOutcome())
-	addGroup(root, "Backup and recovery", newBackup(), newRestore(), newRecover())
-	addGroup(root, "Traffic", newTop(), newTraffic(), newLimit())
-	addGroup(root, "Credentials", newKey(), newCA())
+	root.SetFlagErrorFunc(cli.FlagError)
+	addGroup(root, "Run a process", daemon.NewServe(), daemon.NewAgent())
+	addGroup(root, "Data", datacmd.NewGet(), datacmd.NewSet(), datacmd.NewList(), datacmd.NewStat(),
+		datacmd.NewRemove(), datacmd.NewWatch(),
+		datacmd.NewACL(), datacmd.NewLocks())
+	addGroup(root, "Configuration and discovery", configcmd.New(), servicescmd.New())
+	addGroup(root, "Cluster", clustercmd.NewStatus(), clustercmd.NewMembers(),
+		clustercmd.NewRoutes(), clustercmd.NewLeave(), clustercmd.NewUpgrade(),
+		clustercmd.NewOutcome())
+	addGroup(root, "Backup and recovery", clustercmd.NewBackup(), clustercmd.NewRestore(),
+		clustercmd.NewRecover())
+	addGroup(root, "Traffic", trafficcmd.NewTop(), trafficcmd.NewTraffic(), trafficcmd.NewLimit())
+	addGroup(root, "Credentials", clustercmd.NewKey(), clustercmd.NewCA())
 	addGroup(root, "Other", newVersion(), newManual())
 	root.SetHelpCommandGroupID("Other")
 	root.SetCompletionCommandGroupID("Other")
-	root.SetHelpFunc(printHelp)
-	addAliases(root)
+	root.SetHelpFunc(cli.PrintHelp)
+	cli.AddAliases(root)
 	return root
 }
 

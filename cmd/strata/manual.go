@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
 
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/buildinfo"
 )
 
@@ -18,7 +19,7 @@ func newManual() *cobra.Command {
 		Long: `Write a manual page for each command into DIR, which is made if missing. Packages for Linux bring
 them; elsewhere, a directory called man1 that is in the MANPATH makes "man strata-serve" work.`,
 		Example: `  strata man ~/.local/share/man/man1`,
-		Args:    arguments(1, 1),
+		Args:    cli.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
 				return fmt.Errorf("make the directory: %w", err)
@@ -27,7 +28,8 @@ them; elsewhere, a directory called man1 that is in the MANPATH makes "man strat
 			root.DisableAutoGenTag = true // the same pages for the same program
 			indent(root)
 			date := buildinfo.Read().Time
-			header := &doc.GenManHeader{Section: "1", Source: versionLine(), Manual: "Strata", Date: &date}
+			header := &doc.GenManHeader{Section: "1", Source: versionLine(), Manual: "Strata",
+				Date: &date}
 			if err := doc.GenManTree(root, header, args[0]); err != nil {
 				return fmt.Errorf("write the manual pages: %w", err)
 			}

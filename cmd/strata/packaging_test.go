@@ -12,6 +12,7 @@ import (
 	"github.com/goccy/go-yaml"
 	"github.com/spf13/pflag"
 
+	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord"
 )
 
@@ -24,13 +25,13 @@ func accept(t *testing.T, args ...string) {
 	flags := pflag.NewFlagSet(args[0], pflag.ContinueOnError)
 	var read func() error
 	if args[0] == "serve" {
-		s := &settings{}
-		s.register(flags)
-		read = func() error { _, err := s.read(flags); return err }
+		s := &settings.Member{}
+		s.Register(flags)
+		read = func() error { _, err := s.Read(flags); return err }
 	} else {
-		s := &agentSettings{}
-		s.register(flags)
-		read = func() error { return s.read(flags) }
+		s := &settings.Agent{}
+		s.Register(flags)
+		read = func() error { return s.Read(flags) }
 	}
 	if err := flags.Parse(args[1:]); err != nil {
 		t.Fatal(err)

@@ -42,7 +42,8 @@ func TestRevocationClosesOpenConnections(t *testing.T) {
 	var agents []*agent.Agent
 	for _, addr := range []string{m.addrs["members"], relay["agents"]} {
 		for _, credentials := range []agent.TLS{web, {Token: file("token"), CA: roots}} {
-			a, err := agent.Open(t.Context(), agent.Config{Members: []string{addr}, TLS: credentials})
+			a, err := agent.Open(t.Context(), agent.Config{Members: []string{addr},
+				TLS: credentials})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -145,19 +146,5 @@ func startWatchCommand(t *testing.T, args string) func(want string) {
 			}
 		}
 		t.Fatalf("%s: no output contains %q", args, want)
-	}
-}
-
-func TestRemovingLastAdminUserKeepsListenerClosed(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "users")
-	write(t, path, "alice: {role: change, token: token-of-16-letters}")
-	files, err := loadAdminAuth(&Config{Admin: AdminConfig{UsersFile: path}}, slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
-	write(t, path, "")
-	err = files.reload()
-	if users := files.users.Get(); err != nil || len(users) != 1 || users[0].Token != "" {
-		t.Errorf("users = %v, %v, want one without credentials", users, err)
 	}
 }

@@ -3,26 +3,12 @@ package main
 import (
 	"bufio"
 	"context"
-	"encoding/pem"
-	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
-
-	"github.com/spf13/pflag"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/health"
-	"google.golang.org/grpc/health/grpc_health_v1"
-
-	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
 )
 
 // begun is a command that runs until stop, which returns its exit code.
@@ -167,72 +153,5 @@ func TestServicesMistakes(t *testing.T) {
 		if code != 1 || !strings.Contains(errs, want) || strings.Count(errs, "\n") != 1 {
 			t.Errorf("%s: exit %d, %s; want %q", args, code, errs, want)
 		}
-	}
-}
-
-// A check by gRPC's health protocol, also over TLS.
-func TestGRPCCheck(t *testing.T) {
-	t.Parallel()
-	identity := httptest.NewUnstartedServer(nil)
-	identity.StartTLS()
-	defer identity.Close()
-	ca := filepath.Join(t.TempDir(), "ca.pem")
-	write(t, ca, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE",
-		Bytes: identity.Certificate().Raw})))
-	for _, secure := range []bool{false, true} {
-		var opts []grpc.ServerOption
-		if secure {
-			opts = append(opts, grpc.Creds(credentials.NewServerTLSFromCert(
-				&identity.TLS.Certificates[0])))
-		}
-		server, state := grpc.NewServer(opts...), health.NewServer()
-		defer server.Stop()
-		grpc_health_v1.RegisterHealthServer(server, state)
-		state.SetServingStatus("ill", grpc_health_v1.HealthCheckResponse_NOT_SERVING)
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		go server.Serve(l)
-		for service, want := range map[string]string{"": "", "ill": "NOT_SERVING", "none": "unknown"} {
-			r := &registration{cluster: new(clusterClient)}
-			flags := pflag.NewFlagSet("", pflag.ContinueOnError)
-			r.register(flags)
-			err := flags.Parse([]string{"--check-grpc", "--check-service", service,
-				fmt.Sprintf("--check-tls=%v", secure), "--check-ca", ca})
-			if err == nil {
-				err = r.read(l.Addr().String())
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
-			err = r.instance.Check.Ask(t.Context(), l.Addr().String())
-			if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
-				t.Errorf("TLS %v, %q: %v", secure, service, err)
-			}
-		}
-	}
-}
-
-func TestInstancesAsText(t *testing.T) {
-	t.Parallel()
-	now := time.Now()
-	s := &discoveryhttp.Service{Rule: "kept-cut", RuleWhy: "no member",
-		Instances: []discoveryhttp.Instance{
-			{ID: "a:1", Address: "a:1", Weight: 1, Since: now.Add(-90 * time.Minute)},
-			{ID: "b", Address: "b:1", Weight: 0.5, State: discovery.Draining,
-				Since: now.Add(-72 * time.Hour), Why: "\x1b[2J"},
-		}}
-	var out strings.Builder
-	if err := printInstances(&out, s, now); err != nil {
-		t.Fatal(err)
-	}
-	const want = `kept-cut no member
-ID   ADDRESS  STATE     SINCE  WEIGHT  WHY
-a:1  a:1      passing   1h
-b    b:1      draining  3d     0.5     "\x1b[2J"
-`
-	if out.String() != want {
-		t.Errorf("\n%s\nwant\n%s", out.String(), want)
 	}
 }

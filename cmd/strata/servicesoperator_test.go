@@ -53,7 +53,8 @@ func TestServiceOperatorsOverHTTP(t *testing.T) {
 					}
 					resp.Body.Close()
 					if resp.StatusCode != r.want {
-						t.Errorf("%s with token %q: %s, want %d", path, r.token, resp.Status, r.want)
+						t.Errorf("%s with token %q: %s, want %d", path, r.token, resp.Status,
+							r.want)
 					}
 				}
 			}

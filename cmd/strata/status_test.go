@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 )
 
 func TestStatusWithoutAMajority(t *testing.T) {
@@ -33,7 +34,7 @@ func TestStatusWithoutAMajority(t *testing.T) {
 	for _, want := range []string{"no majority: / refused; /services served\n",
 		"kept      12 ephemerals of two, silent since 2", "kept      3 ephemerals of three",
 		"waiting   62 writes"} {
-		if code != int(exitUnwell) || !strings.Contains(stdout, want) {
+		if code != int(cli.ExitUnhealthy) || !strings.Contains(stdout, want) {
 			t.Errorf("%q is missing: %d %s%s", want, code, stdout, stderr)
 		}
 	}

@@ -19,17 +19,17 @@ func TestSyncKey(t *testing.T) {
     check: test -s "$STRATA_FILE"
 `
 	s, _, err := parse(t, whole)
-	if err != nil || len(s.sync) != 2 || len(s.sync[1].Targets) != 2 || s.sync[1].Mode != 0o640 ||
-		s.sync[1].Targets[1].Template != "/tmp/c.tmpl" || s.sync[1].Check == "" {
-		t.Errorf("%+v, %v", s.sync, err)
+	if err != nil || len(s.Sync) != 2 || len(s.Sync[1].Targets) != 2 || s.Sync[1].Mode != 0o640 ||
+		s.Sync[1].Targets[1].Template != "/tmp/c.tmpl" || s.Sync[1].Check == "" {
+		t.Errorf("%+v, %v", s.Sync, err)
 	}
 	code, printed, errs := checked(t, whole)
-	if again, _, err := parse(t, printed); code != 0 || err != nil || len(again.sync) != 2 ||
-		!again.sync[1].equal(&s.sync[1]) {
-		t.Errorf("--check: exit %d, %s, %+v, %v\n%s", code, errs, again.sync, err, printed)
+	if again, _, err := parse(t, printed); code != 0 || err != nil || len(again.Sync) != 2 ||
+		!again.Sync[1].Equal(&s.Sync[1]) {
+		t.Errorf("--check: exit %d, %s, %+v, %v\n%s", code, errs, again.Sync, err, printed)
 	}
-	if s, _, err = parse(t, whole, "--sync", "/config/d=/tmp/d"); err != nil || len(s.sync) != 1 {
-		t.Errorf("the flag does not win: %+v, %v", s.sync, err)
+	if s, _, err = parse(t, whole, "--sync", "/config/d=/tmp/d"); err != nil || len(s.Sync) != 1 {
+		t.Errorf("the flag does not win: %+v, %v", s.Sync, err)
 	}
 	for text, want := range map[string]string{
 		"sync: /config/a":                          "want PATH=FILE",

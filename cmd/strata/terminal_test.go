@@ -1,29 +1,13 @@
 package main
 
 import (
-	"io"
 	"os"
-	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
-)
 
-func TestTerminalWriterEscapesControlCharacters(t *testing.T) {
-	for in, want := range map[string]string{
-		"a\tb\r\nä 世界\n":                "a\tb\r\nä 世界\n",
-		"admin: true #\x1b[2K\n":        `admin: true #\x1b[2K` + "\n",
-		"old\rnew\b\a\x00\r":            `old\x0dnew\x08\x07\x00\x0d`,
-		"\x7f\u009b\u202e\x9b\xc2":      `\u007f\u009b\u202e\x9b\xc2`,
-		strings.Repeat("世\x1b", 20_000): strings.Repeat(`世\x1b`, 20_000),
-	} {
-		var out strings.Builder
-		n, err := io.WriteString(terminalWriter{&out}, in)
-		if n != len(in) || err != nil || out.String() != want {
-			t.Errorf("Write(%.40q) = %d, %v, wrote %.40q, want %.40q", in, n, err, &out, want)
-		}
-	}
-}
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+)
 
 func TestCommandsEscapeOnlyCharacterDevices(t *testing.T) {
 	for path, want := range map[string]bool{os.DevNull: true, t.TempDir() + "/out": false} {
@@ -32,7 +16,8 @@ func TestCommandsEscapeOnlyCharacterDevices(t *testing.T) {
 			t.Fatal(err)
 		}
 		execute(t.Context(), &cobra.Command{Run: func(cmd *cobra.Command, _ []string) {
-			if isTerminal(cmd.OutOrStdout()) != want || isTerminal(cmd.ErrOrStderr()) != want {
+			if cli.IsTerminal(cmd.OutOrStdout()) != want ||
+				cli.IsTerminal(cmd.ErrOrStderr()) != want {
 				t.Errorf("%s: escaping is not %v", path, want)
 			}
 		}}, []string{}, f, f)

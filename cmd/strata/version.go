@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/buildinfo"
 )
 
@@ -15,16 +16,16 @@ func newVersion() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "version",
 		Short: "Print the version and commit of this binary",
-		Args:  arguments(0, 0),
+		Args:  cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			info := buildinfo.Read()
-			return printAs(cmd.OutOrStdout(), output, map[string]string{
+			return cli.PrintAs(cmd.OutOrStdout(), output, map[string]string{
 				"version": info.Version, "commit": info.Commit, "go": runtime.Version(),
 				"os": runtime.GOOS, "arch": runtime.GOARCH,
 			}, versionLine()+"\n")
 		},
 	}
-	outputFlag(cmd.Flags(), &output)
+	cli.OutputFlag(cmd.Flags(), &output)
 	return cmd
 }
 

@@ -1,6 +1,0 @@
-//go:build !unix
-
-package main
-
-// openFiles is not limited here.
-func openFiles() (n uint64, known bool) { return 0, false }

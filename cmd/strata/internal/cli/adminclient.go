@@ -1,0 +1,255 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/admin"
+)
+
+const defaultAdmin = "http://127.0.0.1:8080"
+
+// AdminClient asks the admin listener of a member. What no flag says is taken from the environment.
+type AdminClient struct {
+	base      string
+	tokenFile string
+	ca        string
+	cert      string
+	key       string
+
+	Flags *pflag.FlagSet
+}
+
+func (c *AdminClient) Register(f *pflag.FlagSet) {
+	c.RegisterFor(f, "the admin listener of a member, any one, `URL`")
+}
+
+// RegisterFor is register where --admin has a meaning of its own.
+func (c *AdminClient) RegisterFor(f *pflag.FlagSet, usage string) {
+	c.Flags = f
+	f.StringVar(&c.base, "admin", defaultAdmin, usage+"; or STRATA_ADMIN")
+	f.StringVar(&c.tokenFile, "admin-token-file", "", "a `FILE` with the token to show there; or "+
+		"STRATA_ADMIN_TOKEN_FILE, or the token itself in STRATA_ADMIN_TOKEN")
+	f.StringVar(&c.ca, "admin-ca", "", "who signs the listener's certificate, a PEM `FILE` "+
+		"(default: whom the system trusts); or STRATA_ADMIN_CA")
+	f.StringVar(&c.cert, "admin-cert", "", "a client certificate to show there, a PEM `FILE`; or "+
+		"STRATA_ADMIN_CERT")
+	f.StringVar(&c.key, "admin-key", "", "the key of --admin-cert, a PEM `FILE`; or "+
+		"STRATA_ADMIN_KEY")
+}
+
+// URL returns the listener's address.
+func (c *AdminClient) URL() (*url.URL, error) {
+	base, from := c.base, "--admin"
+	if env := os.Getenv("STRATA_ADMIN"); env != "" && !c.Flags.Changed("admin") {
+		base, from = env, "STRATA_ADMIN"
+	}
+	whole := base
+	if !strings.Contains(base, "://") {
+		whole = "http://" + base
+	}
+	u, err := url.Parse(whole)
+	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+		return nil, fmt.Errorf("%s %q: want a URL like %s", from, base, defaultAdmin)
+	}
+	return u, nil
+}
+
+// token returns the token to send; empty: none.
+func (c *AdminClient) token() (string, error) {
+	if token := os.Getenv("STRATA_ADMIN_TOKEN"); token != "" && c.tokenFile == "" {
+		return strings.TrimSpace(token), nil
+	}
+	file := cmp.Or(c.tokenFile, os.Getenv("STRATA_ADMIN_TOKEN_FILE"))
+	if file == "" {
+		return "", nil
+	}
+	b, err := os.ReadFile(file)
+	if err != nil {
+		return "", fmt.Errorf("--admin-token-file: %w", err)
+	}
+	token := strings.TrimSpace(string(b))
+	if token == "" || strings.ContainsAny(token, "\r\n") {
+		return "", fmt.Errorf("--admin-token-file %s: want one line with the token", file)
+	}
+	return token, nil
+}
+
+// transport speaks TLS with what the flags and the environment name.
+func (c *AdminClient) transport() (*http.Transport, error) {
+	t := http.DefaultTransport.(*http.Transport).Clone()
+	t.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12}
+	if ca := cmp.Or(c.ca, os.Getenv("STRATA_ADMIN_CA")); ca != "" {
+		pem, err := os.ReadFile(ca)
+		if err != nil {
+			return nil, fmt.Errorf("--admin-ca: %w", err)
+		}
+		t.TLSClientConfig.RootCAs = x509.NewCertPool()
+		if !t.TLSClientConfig.RootCAs.AppendCertsFromPEM(pem) {
+			return nil, fmt.Errorf("--admin-ca %s: it has no certificate in PEM form", ca)
+		}
+	}
+	cert, key := cmp.Or(c.cert, os.Getenv("STRATA_ADMIN_CERT")),
+		cmp.Or(c.key, os.Getenv("STRATA_ADMIN_KEY"))
+	if cert == "" && key == "" {
+		return t, nil
+	}
+	pair, err := tls.LoadX509KeyPair(cert, key)
+	if err != nil {
+		return nil, fmt.Errorf("--admin-cert %q with --admin-key %q: %w", cert, key, err)
+	}
+	t.TLSClientConfig.Certificates = []tls.Certificate{pair}
+	return t, nil
+}
+
+// request makes one with the credentials that there are.
+func (c *AdminClient) request(
+	ctx context.Context, method, path string, query url.Values, header http.Header, body io.Reader,
+) (*http.Request, error) {
+	u, err := c.URL()
+	if err != nil {
+		return nil, err
+	}
+	u = u.JoinPath(path)
+	u.RawQuery = query.Encode()
+	r, err := http.NewRequestWithContext(ctx, method, u.String(), body)
+	if err != nil {
+		return nil, fmt.Errorf("ask %s: %w", u.Host, err)
+	}
+	for k, vs := range header {
+		r.Header[k] = vs
+	}
+	token, err := c.token()
+	switch {
+	case err != nil:
+		return nil, err
+	case token != "" && u.Scheme == "http" && !ownMachine(u.Hostname()):
+		return nil, fmt.Errorf("the token would go to %s in the clear: say --admin https://%s",
+			u.Host, u.Host)
+	case token != "":
+		r.Header.Set("Authorization", "Bearer "+token)
+	}
+	return r, nil
+}
+
+func ownMachine(host string) bool {
+	ip := net.ParseIP(host)
+	return host == "localhost" || ip != nil && ip.IsLoopback()
+}
+
+// Do asks and returns the body of an answer of 200; the caller closes it. Any other answer is an
+// error, in the member's words.
+func (c *AdminClient) Do(
+	ctx context.Context, method, path string, query url.Values, header http.Header, body io.Reader,
+) (io.ReadCloser, error) {
+	r, err := c.request(ctx, method, path, query, header, body)
+	if err != nil {
+		return nil, err
+	}
+	transport, err := c.transport()
+	if err != nil {
+		return nil, err
+	}
+	host := r.URL.Host
+	// A member sends nobody elsewhere, and the token is for it alone.
+	client := &http.Client{Transport: transport,
+		CheckRedirect: func(*http.Request,
+			[]*http.Request) error {
+			return http.ErrUseLastResponse
+		}}
+	a, err := client.Do(r)
+	var unknown *tls.CertificateVerificationError
+	switch {
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return nil, fmt.Errorf("no member listens at %s: start it, or say with --admin where the "+
+			"admin listener of another one is", host)
+	case errors.As(err, &unknown):
+		return nil, fmt.Errorf("the certificate of %s is not trusted: say with --admin-ca who "+
+			"signs it: %w", host, err)
+	case err != nil && ctx.Err() == nil && method == http.MethodGet:
+		return nil,
+			fmt.Errorf("ask the member at %s: %w: check that --admin has an --admin-listen "+
+				"address, not one for --members or ZooKeeper clients", host, err)
+	case err != nil:
+		return nil, fmt.Errorf("ask the member at %s: %w", host, err)
+	case a.StatusCode == http.StatusOK:
+		return a.Body, nil
+	}
+	defer a.Body.Close()
+	text, err := io.ReadAll(io.LimitReader(a.Body, 1<<16))
+	if err != nil {
+		return nil, fmt.Errorf("ask the member at %s: %s: %w", host, a.Status, err)
+	}
+	said := strings.TrimSpace(string(text))
+	switch a.StatusCode {
+	case http.StatusNotFound:
+		return nil, fmt.Errorf("the member at %s does not know %s: is it an older version, or no "+
+			"admin listener?", host, path)
+	case http.StatusUnauthorized:
+		return nil, fmt.Errorf("the member at %s: %s: see --admin-token-file and --admin-cert",
+			host, said)
+	}
+	return nil, fmt.Errorf("the member at %s: %s", host, cmp.Or(said, a.Status))
+}
+
+// Get reads a JSON answer.
+func (c *AdminClient) Get(ctx context.Context, path string, into any) error {
+	body, err := c.Do(ctx, http.MethodGet, path, nil, nil, nil)
+	if err != nil {
+		return err
+	}
+	return DecodeResponse(body, path, into)
+}
+
+// DecodeResponse reads a JSON answer to path, and closes it.
+func DecodeResponse(body io.ReadCloser, path string, into any) error {
+	if err := errors.Join(json.NewDecoder(body).Decode(into), body.Close()); err != nil {
+		return fmt.Errorf("the answer of %s is not understood: %w", path, err)
+	}
+	return nil
+}
+
+func (c *AdminClient) Members(ctx context.Context) (list []admin.MemberStatus, err error) {
+	return list, c.Get(ctx, "/v1/members", &list)
+}
+
+func (c *AdminClient) ChangeRoutes(
+	ctx context.Context, query url.Values,
+) (a admin.RoutesAnswer, err error) {
+	body, err := c.Do(ctx, http.MethodPost, "/v1/routes", query,
+		http.Header{"Strata-Confirm": {"routes"}}, nil)
+	if err != nil {
+		return a, err
+	}
+	return a, DecodeResponse(body, "/v1/routes", &a)
+}
+
+// UpgradeStatus asks a member for its view.
+func (c *AdminClient) UpgradeStatus(ctx context.Context) (*admin.Upgrade, error) {
+	var s admin.Status
+	if err := c.Get(ctx, "/v1/status", &s); err != nil {
+		return nil, err
+	}
+	if s.Role == admin.RoleAgent {
+		return nil, errors.New("this is an agent: ask a member")
+	}
+	if s.Upgrade == nil {
+		return nil, fmt.Errorf("member %s, of version %s, knows of no levels yet: start it with a "+
+			"newer version, or ask another one", s.Member, s.Version)
+	}
+	return s.Upgrade, nil
+}

@@ -1,0 +1,25 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/coord/config/release"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// AddHint adds to an error of cmd with which flag that would go.
+func AddHint(err error, cmd *cobra.Command) error {
+	login := cmd.Flags().Lookup("login")
+	switch {
+	case errors.Is(err, release.ErrNameTaken):
+		return fmt.Errorf("%w with --name", err)
+	case !errors.Is(err, tiers.ErrNoAuth) || login != nil && login.Changed:
+		return err
+	case login != nil:
+		return fmt.Errorf("%w: say with --login who has it", err)
+	}
+	return err
+}

@@ -1,0 +1,73 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/netlisten"
+	"github.com/strata-coord/strata/internal/validation"
+)
+
+// registerAgentTLS registers the flags by which an agent proves who it is. They have the names of
+// the members' own.
+func registerAgentTLS(t *agent.TLS, f *pflag.FlagSet) {
+	f.StringVar(&t.Cert, "member-tls-cert", "", "the certificate to show to members, a PEM `FILE` "+
+		"that \"strata ca --agent\" makes; or STRATA_MEMBER_TLS_CERT")
+	f.StringVar(&t.Key, "member-tls-key", "",
+		"its key, a PEM `FILE` (default: key.pem beside it); or STRATA_MEMBER_TLS_KEY")
+	f.StringVar(&t.Token, "member-token-file", "", "a `FILE` with a token to show to members, in "+
+		"place of a certificate; or STRATA_MEMBER_TOKEN_FILE")
+	f.StringVar(&t.CA, "member-tls-ca", "", "who signs the members' certificates, a PEM `FILE` "+
+		"(default: ca.pem beside the certificate or token);\nor STRATA_MEMBER_TLS_CA")
+}
+
+// completeAgentTLS fills in what the environment says, and the files beside others.
+func completeAgentTLS(t agent.TLS) (agent.TLS, error) {
+	if t.Cert == "" && t.Token == "" { // else the environment is of another identity
+		t.Cert, t.Token = os.Getenv("STRATA_MEMBER_TLS_CERT"), os.Getenv("STRATA_MEMBER_TOKEN_FILE")
+		t.Key = cmp.Or(t.Key, os.Getenv("STRATA_MEMBER_TLS_KEY"))
+	}
+	t.CA = cmp.Or(t.CA, os.Getenv("STRATA_MEMBER_TLS_CA"))
+	var wrong validation.Errors
+	wrong.AddIf(t.Cert != "" && t.Token != "",
+		"--member-tls-cert and --member-token-file: want one of them")
+	wrong.AddIf(t.Cert == "" && t.Key != "", "--member-tls-key needs --member-tls-cert")
+	wrong.AddIf(t.Cert+t.Token == "" && t.CA != "", "--member-tls-ca needs --member-tls-cert or "+
+		"--member-token-file: members want to know who you are")
+	if t.Cert != "" {
+		t.Key = cmp.Or(t.Key, filepath.Join(filepath.Dir(t.Cert), certs.KeyName))
+	}
+	if beside := cmp.Or(t.Cert, t.Token); beside != "" {
+		t.CA = cmp.Or(t.CA, filepath.Join(filepath.Dir(beside), certs.CAName))
+	}
+	return t, wrong.Err()
+}
+
+// ExplainAgentError turns what agent.Open refuses into the words of the command line.
+func ExplainAgentError(err error, c *agent.Config) error {
+	var op *net.OpError
+	var file *fs.PathError
+	switch {
+	case errors.As(err, &op) && op.Op == "listen":
+		return netlisten.Explain("--listen", c.Listen, err)
+	case errors.Is(err, agent.ErrListen):
+		return fmt.Errorf("--listen %s: %w: see --member-tls-cert", c.Listen, agent.ErrListen)
+	case errors.Is(err, agent.ErrCertificateFile):
+		return fmt.Errorf("--member-tls-cert, --member-tls-key, --member-token-file, --member-tls-ca: %w",
+			err)
+	case errors.Is(err, agent.ErrRefused) && c.TLS == agent.TLS{}:
+		return fmt.Errorf("%w: see --member-tls-cert and --member-token-file", err)
+	case errors.As(err, &file) && c.Dir != "":
+		return fmt.Errorf("--dir %s can't be used: %w", c.Dir, file)
+	}
+	return err
+}

@@ -1,0 +1,160 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/internal/netlisten"
+	"github.com/strata-coord/strata/internal/retry"
+)
+
+const (
+	// defaultMember is where strata serve binds by default.
+	defaultMember = "127.0.0.1:7400"
+	// connectTimeout bounds how long a command waits for a member that serves it.
+	connectTimeout = 5 * time.Second
+)
+
+// ClusterClient connects to a cluster as an agent. What no flag says is taken from the environment.
+type ClusterClient struct {
+	Members []string
+	TLS     agent.TLS
+	// Warnings, if not nil, receives the agent's warnings once it has connected.
+	Warnings io.Writer
+
+	flags *pflag.FlagSet
+}
+
+func (c *ClusterClient) Register(f *pflag.FlagSet) {
+	c.flags = f
+	f.StringSliceVar(&c.Members, "members", []string{defaultMember}, "the --bind addresses of "+
+		"members, or --listen of agents, `HOST:PORT,...`: some suffice; or STRATA_MEMBERS")
+	registerAgentTLS(&c.TLS, f)
+}
+
+// Config returns the settings of the connection.
+func (c *ClusterClient) Config() (agent.Config, error) {
+	list, from := c.Members, "--members"
+	if env := os.Getenv("STRATA_MEMBERS"); env != "" && !FlagGiven(c.flags.Lookup("members")) {
+		list, from = strings.Split(env, ","), "STRATA_MEMBERS"
+	}
+	var members []string
+	for _, a := range list {
+		if a = strings.TrimSpace(a); a == "" {
+			continue
+		}
+		if host, err := netlisten.HostOf(a); err != nil || host == "" {
+			return agent.Config{}, fmt.Errorf("%s %q: want HOST:PORT,... like %s", from, a,
+				defaultMember)
+		}
+		members = append(members, a)
+	}
+	if len(members) == 0 {
+		return agent.Config{}, fmt.Errorf("%s names no member: want HOST:PORT,...", from)
+	}
+	tls, err := completeAgentTLS(c.TLS)
+	return agent.Config{Members: members, TLS: tls}, err
+}
+
+// Connect connects to one of the members, for a command.
+func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
+	config, err := c.Config()
+	if err != nil {
+		return nil, err
+	}
+	config.Tag = LocalUser().ID
+	at := strings.Join(config.Members, ", ")
+	if !anyListens(ctx, config.Members) {
+		if !FlagGiven(c.flags.Lookup("members")) && os.Getenv("STRATA_MEMBERS") == "" {
+			return nil, ExplainDefaultRefused(ctx)
+		}
+		return nil, fmt.Errorf("no member listens at %s: check that --members or STRATA_MEMBERS "+
+			"has the --bind address of a running member", at)
+	}
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	if c.Warnings != nil {
+		var level slog.LevelVar
+		level.Set(slog.LevelError) // a failure to connect is returned instead
+		defer level.Set(slog.LevelWarn)
+		config.Logger = slog.New(slog.NewTextHandler(c.Warnings,
+			&slog.HandlerOptions{Level: &level}))
+	}
+	a, err := agent.Open(ctx, config)
+	switch late := errors.Is(err, context.DeadlineExceeded); {
+	case late && errors.Is(err, agent.ErrCutOff):
+		return nil, fmt.Errorf("the agent at %s reaches no member now, and has nothing in memory: "+
+			"start a member, or say with --members where others are (%w)", at, err)
+	case late && errors.Is(err, agent.ErrNotServing):
+		return nil, fmt.Errorf("a member is running but not ready; its cluster may still be "+
+			"forming: retry, or run \"strata status\" (%w)", err)
+	case late:
+		return nil, fmt.Errorf("nothing at %s responds as a member does: --members takes --bind "+
+			"addresses, not client or admin addresses; only commands with --admin use the admin "+
+			"listener (%w)", at, err)
+	case err != nil:
+		return nil, fmt.Errorf("connect to %s: %w", at, ExplainAgentError(err, &config))
+	}
+	return a, nil
+}
+
+// Wait connects to a member as soon as there is one. It returns nil if ctx ends first.
+func (c *ClusterClient) Wait(ctx context.Context, tell *ErrorReporter) (*agent.Agent, error) {
+	if _, err := c.Config(); err != nil {
+		return nil, err
+	}
+	for {
+		a, err := c.Connect(ctx)
+		if err == nil {
+			return a, nil
+		}
+		tell.Report(err)
+		if retry.Sleep(ctx, time.Second) != nil {
+			return nil, nil
+		}
+	}
+}
+
+// anyListens is false if nothing listens at any of the addresses: then there is nothing to wait
+// for.
+func anyListens(ctx context.Context, addrs []string) bool {
+	dialer := net.Dialer{Timeout: time.Second}
+	for _, addr := range addrs {
+		conn, err := dialer.DialContext(ctx, "tcp", addr)
+		if err == nil {
+			_ = conn.Close() // nothing was sent
+		}
+		if !errors.Is(err, syscall.ECONNREFUSED) {
+			return true
+		}
+	}
+	return false
+}
+
+// ErrorReporter says a problem that lasts once a minute.
+type ErrorReporter struct {
+	Out  io.Writer
+	last string
+	at   time.Time
+}
+
+func (c *ErrorReporter) Report(err error) {
+	switch {
+	case err == nil:
+		c.last = ""
+	case err.Error() != c.last || time.Since(c.at) >= time.Minute:
+		c.last, c.at = err.Error(), time.Now()
+		PrintError(c.Out, err)
+	}
+}

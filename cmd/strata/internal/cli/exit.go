@@ -1,0 +1,15 @@
+package cli
+
+import "strconv"
+
+// ExitCode is an error that sets the exit code. The command has already printed its message.
+type ExitCode int
+
+func (e ExitCode) Error() string { return "exit code " + strconv.Itoa(int(e)) }
+
+// The exit codes other than 0 and 1. "strata outcome" has its own. docs/operations.md lists all.
+const (
+	ExitNotFound  ExitCode = 3 // the znode, service or release does not exist
+	ExitUnhealthy ExitCode = 3 // the process is not ready, or has no quorum
+	ExitRefused   ExitCode = 4 // a rule or a concurrent change rejected the operation
+)

@@ -1,0 +1,79 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/coord/data/large"
+)
+
+// ShowProgress has a terminal at w told of large values that are written or read for long.
+func ShowProgress(ctx context.Context, w io.Writer, what string) context.Context {
+	if !IsTerminal(w) {
+		return ctx
+	}
+	next := time.Now().Add(ProgressEvery)
+	return data.WithProgress(ctx, func(done, total int64) {
+		if now := time.Now(); now.After(next) && done < total {
+			next = now.Add(ProgressEvery)
+			fmt.Fprintf(w, "%s: %s of %s\n", what, FormatSize(done), FormatSize(total))
+		}
+	})
+}
+
+// readValue reads a value from stdin, into memory that it needs once. What is too long is refused,
+// if possible before it is read.
+func readValue(stdin io.Reader) ([]byte, error) {
+	tooLong := fmt.Errorf("stdin has more than %s: keep such data elsewhere, and its address in the "+
+		"znode", FormatSize(large.Most))
+	known := int64(0)
+	if f, ok := stdin.(*os.File); ok {
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+			known = info.Size()
+		}
+	}
+	if known > large.Most {
+		return nil, tooLong
+	}
+	value := make([]byte, 0, known+512)
+	for len(value) <= large.Most {
+		if len(value) == cap(value) {
+			value = append(value, 0)[:len(value)]
+		}
+		n, err := stdin.Read(value[len(value):cap(value)])
+		if value = value[:len(value)+n]; err == io.EOF {
+			return value, nil
+		} else if err != nil {
+			return nil, fmt.Errorf("read stdin: %w", err)
+		}
+	}
+	return nil, tooLong
+}
+
+const ProgressEvery = 2 * time.Second
+
+// ReadArgOrFile returns what an argument stands for: itself, what a file has for @FILE, or stdin for -.
+func ReadArgOrFile(arg string, stdin io.Reader) ([]byte, error) {
+	file, ok := strings.CutPrefix(arg, "@")
+	if !ok {
+		return ReadArg(arg, stdin)
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return ReadArg("-", f)
+}
+
+func ReadArg(arg string, stdin io.Reader) ([]byte, error) {
+	if arg != "-" {
+		return []byte(arg), nil
+	}
+	return readValue(stdin)
+}

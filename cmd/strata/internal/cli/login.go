@@ -1,0 +1,153 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/user"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/coord/config"
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/authfile"
+	"github.com/strata-coord/strata/internal/plaintext"
+	"github.com/strata-coord/strata/session"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/zkcompat/reload"
+)
+
+// LoginFlag is for commands on znodes that an access control list may protect.
+func LoginFlag(f *pflag.FlagSet, file *string) {
+	f.StringVar(file, "login", "", "a `FILE` with a line USER:PASSWORD, for znodes that belong to "+
+		"that user (the ACL scheme digest)")
+}
+
+// ReadLogin reads the file of --login. Errors show no password.
+func ReadLogin(file string) ([]tiers.Identity, error) {
+	if err := authfile.CheckPrivate(file); err != nil {
+		return nil, err
+	}
+	text, err := os.ReadFile(file)
+	if err == nil {
+		text, err = plaintext.Read(text)
+	}
+	if err != nil {
+		return nil, err
+	}
+	line := strings.TrimSuffix(string(text), "\n")
+	user, password, ok := strings.Cut(line, ":")
+	if !ok || user == "" || strings.Contains(line, "\n") {
+		return nil, errors.New(file + ": want one line USER:PASSWORD")
+	}
+	return []tiers.Identity{config.Digest(user, password)}, nil
+}
+
+// LogIn returns the tree as who has the login in file sees it, and who that is. A changed file is
+// taken over. Without a file, it is t.
+func LogIn(
+	t discovery.Reader, file string, log *slog.Logger,
+) (discovery.Reader, []tiers.Identity, error) {
+	if file == "" {
+		return t, nil, nil
+	}
+	who, err := ReadLogin(file)
+	if err != nil {
+		return nil, nil, fmt.Errorf("--login: %w", err)
+	}
+	tier, err := reload.New([]string{file}, func() (tiers.Tier, error) {
+		who, err := ReadLogin(file)
+		return tiers.As(t.Tier(), who...), err
+	}, log)
+	if err != nil {
+		return nil, nil, fmt.Errorf("--login: %w", err)
+	}
+	return loggedIn{t, tier}, who, nil
+}
+
+type loggedIn struct {
+	discovery.Reader
+	tier *reload.Value[tiers.Tier]
+}
+
+func (l loggedIn) Tier() tiers.Tier { return l.tier.Get() }
+
+// Alone tells discovery what the tree's own node would tell.
+func (l loggedIn) Alone() bool { return tiers.Alone(l.Reader) }
+
+// LoggedInNode combines the tree of a logged-in user with the session of the connection.
+type LoggedInNode struct {
+	discovery.Reader
+	Node discovery.Node
+}
+
+func (n LoggedInNode) Session(ctx context.Context) (*session.Session, error) {
+	return n.Node.Session(ctx)
+}
+
+// OwnedBy returns a view of t that creates the znode at path with an ACL for only the owners.
+// Without owners, it returns t.
+func OwnedBy(t data.Tree, path string, owners []tiers.Identity) data.Tree {
+	if len(owners) == 0 {
+		return t
+	}
+	tier := &ownerTier{Tier: t.Tier(), path: path}
+	for _, owner := range owners {
+		tier.acl = append(tier.acl, tiers.ACL{Perms: tiers.PermAll, Who: owner})
+	}
+	return ownerTree{tier}
+}
+
+type ownerTree struct{ tier *ownerTier }
+
+func (t ownerTree) Tier() tiers.Tier { return t.tier }
+
+type ownerTier struct {
+	tiers.Tier
+	path string
+	acl  []tiers.ACL
+}
+
+func (t *ownerTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	txn.Ops = slices.Clone(txn.Ops)
+	for i := range txn.Ops {
+		if op := &txn.Ops[i]; op.Kind == tiers.OpCreate && op.Path == t.path {
+			op.ACL = t.acl
+		}
+	}
+	return t.Tier.Submit(ctx, txn)
+}
+
+// Uncopied implements tiers.CacheBypasser.
+func (t *ownerTier) Uncopied() tiers.Tier {
+	return &ownerTier{tiers.Uncopied(t.Tier), t.path, t.acl}
+}
+
+// Feed implements tiers.Feeder.
+func (t *ownerTier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(t.Tier, q) }
+
+// ReportHidden prints to stderr how many znodes a listing skipped, if any.
+func ReportHidden(cmd *cobra.Command, n int) {
+	if n > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "strata: %d hidden by ACLs: use --login with a user who "+
+			"has read permission\n", n)
+	}
+}
+
+// LocalUser names who runs this command, for the log.
+func LocalUser() tiers.Identity {
+	name := "somebody"
+	if u, err := user.Current(); err == nil {
+		name = u.Username
+	}
+	if host, err := os.Hostname(); err == nil {
+		name += "@" + host
+	}
+	return tiers.Tag(name)
+}

@@ -1,0 +1,167 @@
+package cli
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+	"unicode"
+
+	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/routespec"
+)
+
+// FormatSize is a number of bytes for people.
+func FormatSize(n int64) string {
+	switch {
+	case n < 10<<10:
+		return fmt.Sprintf("%d bytes", n)
+	case n < 10<<20:
+		return fmt.Sprintf("%d KiB", n>>10)
+	}
+	return fmt.Sprintf("%d MiB", n>>20)
+}
+
+// PrintError writes err on one line.
+func PrintError(w io.Writer, err error) {
+	fmt.Fprintf(w, "strata: %s\n", strings.Join(strings.Fields(err.Error()), " "))
+}
+
+func CheckOutput(format string) error {
+	if format != "text" && format != "json" {
+		return fmt.Errorf("--output %q: want text or json", format)
+	}
+	return nil
+}
+
+func PrintJSON(w io.Writer, v any) error {
+	e := json.NewEncoder(w)
+	e.SetIndent("", "  ")
+	return e.Encode(v)
+}
+
+func PrintRoutes(w io.Writer, routes []routespec.Route) error {
+	t := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
+	fmt.Fprintln(t, "PREFIX\tTIER\tPROMISE")
+	for _, r := range routes {
+		promise := cmp.Or(routespec.Promises[r.Tier], "what the program's own tier promises")
+		if r.MaxStaleness > 0 {
+			promise += fmt.Sprintf("; refuses beyond %v", r.MaxStaleness)
+			if r.MaxStaleness < coord.LeastStaleness {
+				promise += fmt.Sprintf(" (warning: below %v, reads may fail on a healthy cluster)",
+					coord.LeastStaleness)
+			}
+		}
+		if r.History > 0 {
+			_, options, _ := strings.Cut(r.ToCoord().String(), ",history")
+			promise += "; history" + options
+		}
+		fmt.Fprintf(t, "%s\t%s\t%s\n", r.Prefix, r.Tier, promise)
+	}
+	return t.Flush()
+}
+
+// PrintTable prints rows below their heads. Columns that are empty in all rows are left out.
+func PrintTable(w io.Writer, rows [][]string) error {
+	var text strings.Builder
+	t := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
+	for _, row := range rows {
+		var cells []string
+		for n, cell := range row {
+			if slices.ContainsFunc(rows[1:], func(r []string) bool { return r[n] != "" }) {
+				cells = append(cells, Quote(cell))
+			}
+		}
+		fmt.Fprintln(t, strings.Join(cells, "\t"))
+	}
+	if err := t.Flush(); err != nil {
+		return err
+	}
+	var lines strings.Builder
+	for line := range strings.Lines(text.String()) {
+		lines.WriteString(strings.TrimRight(line, " \n") + "\n")
+	}
+	return PrintText(w, lines.String())
+}
+
+// Quote is a text of somebody else for a terminal: what does more there than to show is quoted.
+func Quote(text string) string {
+	if strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return strconv.Quote(text)
+	}
+	return text
+}
+
+// FormatAge is the time since a moment, in its largest unit.
+func FormatAge(since, now time.Time) string {
+	if since.IsZero() {
+		return ""
+	}
+	d := max(now.Sub(since), 0)
+	switch {
+	case d < time.Minute:
+		return fmt.Sprintf("%ds", int(d.Seconds()))
+	case d < time.Hour:
+		return fmt.Sprintf("%dm", int(d.Minutes()))
+	case d < 48*time.Hour:
+		return fmt.Sprintf("%dh", int(d.Hours()))
+	}
+	return fmt.Sprintf("%dd", int(d.Hours()/24))
+}
+
+func FormatBytes(n int64) string {
+	const unit = 1024
+	if n < unit {
+		return fmt.Sprintf("%d B", n)
+	}
+	f := float64(n) / unit
+	for _, name := range []string{"KiB", "MiB", "GiB"} {
+		if f < unit {
+			return fmt.Sprintf("%.1f %s", f, name)
+		}
+		f /= unit
+	}
+	return fmt.Sprintf("%.1f TiB", f)
+}
+
+// PrintJSONLine writes v as one line of JSON.
+func PrintJSONLine(w io.Writer, v any) error {
+	e := json.NewEncoder(w)
+	e.SetEscapeHTML(false)
+	return WrapWriteError(e.Encode(v))
+}
+
+func PrintText(w io.Writer, text string) error {
+	_, err := io.WriteString(w, text)
+	return WrapWriteError(err)
+}
+
+func WrapWriteError(err error) error {
+	if err != nil {
+		return fmt.Errorf("write to stdout: %w", err)
+	}
+	return nil
+}
+
+// OutputFlag adds -o, which CheckOutput validates.
+func OutputFlag(f *pflag.FlagSet, format *string) {
+	f.StringVarP(format, "output", "o", "text", "`FORMAT`: text or json")
+}
+
+// PrintAs prints v as JSON if format is "json", and otherwise text.
+func PrintAs(w io.Writer, format string, v any, text string) error {
+	if err := CheckOutput(format); err != nil {
+		return err
+	}
+	if format == "json" {
+		return PrintJSONLine(w, v)
+	}
+	return PrintText(w, text)
+}

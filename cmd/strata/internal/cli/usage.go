@@ -1,0 +1,160 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// Args is for commands that take so many words, and says what is missing or too much.
+func Args(least, most int) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		usage, _, _ := strings.Cut(cmd.UseLine(), " [flags]")
+		switch {
+		case len(args) < least:
+			return fmt.Errorf("something is missing: %s: see %q", usage,
+				cmd.CommandPath()+" --help")
+		case len(args) <= most:
+			return nil
+		case flagWithoutValue(cmd) != "":
+			return fmt.Errorf("--%s has no value: is a variable empty?", flagWithoutValue(cmd))
+		case cmd.Name() == "serve":
+			return fmt.Errorf("%q is too much: a configuration file is given with --config, "+
+				"everything else with other flags: see %q", args[most], cmd.CommandPath()+" --help")
+		case cmd.HasSubCommands() && most == 0:
+			var subs []string
+			for _, sub := range cmd.Commands() {
+				subs = append(subs, sub.Name())
+			}
+			return fmt.Errorf("%q is no command of %q: there are %s", args[0], cmd.CommandPath(),
+				strings.Join(subs, ", "))
+		}
+		return fmt.Errorf("%q is too much: %s: see %q", args[most], usage,
+			cmd.CommandPath()+" --help")
+	}
+}
+
+// flagWithoutValue names a flag that has taken the next one for its value. Empty: there is none.
+func flagWithoutValue(cmd *cobra.Command) (name string) {
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if strings.HasPrefix(strings.TrimPrefix(f.Value.String(), "["), "--") {
+			name = f.Name
+		}
+	})
+	return name
+}
+
+// FlagError explains a mistake in the flags of a command.
+func FlagError(c *cobra.Command, err error) error {
+	if hint := addressFlagHint(c, err); hint != "" {
+		return fmt.Errorf("%w: %s", err, hint)
+	}
+	var bad *pflag.InvalidValueError
+	if errors.As(err, &bad) {
+		f := bad.GetFlag()
+		err = fmt.Errorf("--%s %q: %w", f.Name, bad.GetValue(), ExpectedValue(f.Value.Type(),
+			bad.Unwrap()))
+	}
+	return fmt.Errorf("%w: see %q", err, c.CommandPath()+" --help")
+}
+
+// elsewhere says where to find what people look for here.
+var elsewhere = map[string]string{
+	"stop": "end the process of \"strata serve\" with SIGTERM; \"strata leave\" takes a member " +
+		"out of its cluster for good",
+	"join":      "start the member with \"strata serve --join HOST:PORT\"",
+	"cat":       "say \"strata get PATH\"",
+	"read":      "say \"strata get PATH\"",
+	"mkdir":     "\"strata set PATH ''\" creates what is missing",
+	"exists":    "say \"strata stat PATH\", which exits with 3 if it does not",
+	"put":       "say \"strata set PATH VALUE\"",
+	"create":    "\"strata set PATH VALUE\" creates what is missing",
+	"deleteall": "say \"strata rm -r PATH\"",
+	"rmr":       "say \"strata rm -r PATH\"",
+	"register":  "say \"strata services register NAME HOST:PORT\"",
+	"drain":     "say \"strata services drain NAME ID\"",
+	"getacl":    "use \"strata acl get PATH\"",
+	"setacl":    "use \"strata acl set PATH ENTRY...\"",
+	"ls2":       "say \"strata ls PATH\" or \"strata stat PATH\"",
+}
+
+// zooKeeperWords are commands of ZooKeeper's client that have no counterpart here.
+var zooKeeperWords = []string{"sync", "addauth", "setquota", "listquota",
+	"delquota", "connect", "config", "reconfig"}
+
+// ExplainUnknownCommand explains words that are no commands.
+func ExplainUnknownCommand(root *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	word := strings.ToLower(args[0])
+	if slices.Contains(zooKeeperWords, word) {
+		return fmt.Errorf("no command %q: use a ZooKeeper client for that, like zkCli.sh -server "+
+			"127.0.0.1:2181 %s", args[0], word)
+	}
+	if hint := elsewhere[word]; hint != "" {
+		return fmt.Errorf("no command %q: %s", args[0], hint)
+	}
+	if near := root.SuggestionsFor(word); len(near) > 0 {
+		return fmt.Errorf("no command %q: did you mean %q?", args[0], "strata "+near[0])
+	}
+	return fmt.Errorf("no command %q: see \"strata --help\"", args[0])
+}
+
+// addressFlagHint names the right flag if err rejects --members or --admin. Otherwise it returns "".
+func addressFlagHint(cmd *cobra.Command, err error) string {
+	unknown, ok := errors.AsType[*pflag.NotExistError](err)
+	if !ok {
+		return ""
+	}
+	switch name := unknown.GetSpecifiedName(); {
+	case name == "members" && cmd.Flag("admin") != nil:
+		return "this command uses the admin API: pass a member's --admin-listen address with --admin"
+	case name == "members" && cmd.Flag("join") != nil:
+		return "pass the addresses of the other members with --join"
+	case name == "admin" && cmd.Flag("admin-listen") != nil:
+		return "set the address of the admin listener with --admin-listen"
+	case name == "admin" && cmd.Flag("members") != nil:
+		return "this command connects to the cluster: pass a member's --bind address with --members"
+	}
+	return ""
+}
+
+// ValueFlagError is FlagError for commands whose value argument may be mistaken for a flag.
+func ValueFlagError(cmd *cobra.Command, err error) error {
+	_, invalid := errors.AsType[*pflag.InvalidValueError](err)
+	if invalid || addressFlagHint(cmd, err) != "" {
+		return FlagError(cmd, err)
+	}
+	return fmt.Errorf("%w: a value that begins with a dash goes behind two of them, as in "+
+		"%s PATH -- -1", err, cmd.CommandPath())
+}
+
+// inFile marks the flags whose values are from a file.
+const inFile = "in-file"
+
+// FlagGiven tells that the command line or the file has set f.
+func FlagGiven(f *pflag.Flag) bool { return f.Changed || f.Annotations[inFile] != nil }
+
+func MarkInFile(f *pflag.Flag) { f.Annotations = map[string][]string{inFile: {}} }
+
+// ExpectedValue says what a flag of that type takes; err, if it says so itself.
+func ExpectedValue(kind string, err error) error {
+	switch kind {
+	case "bool":
+		return errors.New("want true or false")
+	case "int", "int32", "int64":
+		return errors.New("want a whole number")
+	case "float64":
+		return errors.New("want a number")
+	case "duration":
+		return errors.New("want a duration with its unit, like 2s or 500ms")
+	case "stringToInt":
+		return errors.New("want NAME=NUMBER")
+	}
+	return err
+}

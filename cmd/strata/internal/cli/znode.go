@@ -1,0 +1,114 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os/signal"
+	"syscall"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// ZnodeHelp ends the help of the commands on znodes.
+const ZnodeHelp = `
+
+It asks a member of the cluster: see --members, or STRATA_MEMBERS. Exit codes: 0, 3 if the znode
+does not exist, 1 for any other failure.`
+
+// ZnodeCommand is a command that is about the znode of its first argument.
+type ZnodeCommand struct {
+	Cluster ClusterClient
+	Output  string
+	login   string           // the file of --login
+	Who     []tiers.Identity // whom it names; set by run
+}
+
+// Register adds the flags that all of them have.
+func (c *ZnodeCommand) Register(cmd *cobra.Command) *cobra.Command {
+	cmd.Long += ZnodeHelp
+	c.Cluster.Register(cmd.Flags())
+	LoginFlag(cmd.Flags(), &c.login)
+	OutputFlag(cmd.Flags(), &c.Output)
+	return cmd
+}
+
+// Run connects to the cluster, for what do does, until SIGTERM or SIGINT.
+func (c *ZnodeCommand) Run(
+	do func(ctx context.Context, t data.Tree, cmd *cobra.Command, args []string) error,
+) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		if err := CheckOutput(c.Output); err != nil {
+			return err
+		}
+		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
+		defer stop()
+		a, err := c.Cluster.Connect(ctx)
+		if err != nil {
+			return err
+		}
+		defer a.Close()
+		t, who, err := LogIn(a, c.login, slog.New(slog.DiscardHandler))
+		if err != nil {
+			return err
+		}
+		c.Who = who
+		err = do(ShowProgress(ctx, cmd.ErrOrStderr(), cmd.Name()), t, cmd, args)
+		if errors.Is(err, tiers.ErrNoNode) {
+			PrintError(cmd.ErrOrStderr(), err)
+			return ExitNotFound
+		}
+		return err
+	}
+}
+
+// ZnodeRecord is a znode, or an event, in JSON.
+type ZnodeRecord struct {
+	Event string `json:"event,omitempty"`
+	Path  string `json:"path"`
+	// Value is there for those who asked for it, as one of these.
+	Value       *string `json:"value,omitempty"`
+	ValueBase64 []byte  `json:"value_base64,omitempty"` // of a value that is not in UTF-8
+	Hidden      int     `json:"hidden,omitempty"`       // see data.Event
+	*statRecord
+}
+
+type statRecord struct {
+	Version      int32     `json:"version"`
+	Size         int32     `json:"size"` // bytes
+	NumChildren  int32     `json:"num_children"`
+	Created      time.Time `json:"created"`
+	Changed      time.Time `json:"changed"`
+	Owner        string    `json:"owner,omitempty"` // of an ephemeral: its session, hexadecimal
+	CreatedZxid  string    `json:"created_zxid"`    // hexadecimal, as those below
+	ChangedZxid  string    `json:"changed_zxid"`
+	ChildrenZxid string    `json:"children_zxid"`
+}
+
+func NewZnodeRecord(path string, s *tiers.Stat) *ZnodeRecord {
+	r := &ZnodeRecord{Path: path, statRecord: &statRecord{
+		Version: s.Version, Size: s.DataLength, NumChildren: s.NumChildren,
+		Created: time.UnixMilli(s.Ctime).UTC(), Changed: time.UnixMilli(s.Mtime).UTC(),
+		CreatedZxid: s.Czxid.String(), ChangedZxid: s.Mzxid.String(),
+		ChildrenZxid: s.Pzxid.String(),
+	}}
+	if s.EphemeralOwner != 0 {
+		r.Owner = s.EphemeralOwner.String()
+	}
+	return r
+}
+
+func (r *ZnodeRecord) WithValue(value []byte) *ZnodeRecord {
+	if utf8.Valid(value) {
+		text := string(value)
+		r.Value = &text
+	} else {
+		r.ValueBase64 = value
+	}
+	return r
+}

@@ -1,0 +1,179 @@
+package clustercmd
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord"
+)
+
+func NewBackup() *cobra.Command {
+	c := &cli.AdminClient{}
+	stale, file := false, &BackupFile{}
+	cmd := &cobra.Command{
+		Use:        "backup FILE",
+		Short:      "Write a backup of the replicated tree",
+		SuggestFor: []string{"snapshot", "snap", "save", "dump", "export"},
+		Long: `Write a backup of the replicated tree, as it is at one moment, to FILE, or to stdout with -. The
+cluster keeps running.
+
+The backup has every write that was acknowledged before the command began. That needs a majority,
+but any member can be asked.
+
+FILE is written atomically, after the backup is verified. An earlier backup of the same cluster is
+replaced, unless --no-clobber is set. Any other file is kept, unless --overwrite is set.
+
+Eventual routes (/services) are not in it: clients register there again by themselves. A backup
+contains the cluster's secret and the digests of all passwords in ACLs. Keep it private.`,
+		Example: `  strata backup monday.strata
+  strata backup monday.strata --admin http://10.0.0.2:8080
+  strata backup - | ssh vault 'cat > monday.strata'
+  strata backup verify monday.strata`,
+		Args: cli.Args(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			file.Path = args[0]
+			save := file.Save
+			if file.Path == "-" {
+				save = func(r io.Reader) (coord.BackupInfo, error) {
+					return streamBackup(cli.Unescaped(cmd.OutOrStdout()), r)
+				}
+			} else if err := file.Inspect(); err != nil {
+				return err
+			}
+			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
+			defer stop()
+			query := url.Values{}
+			if stale {
+				query.Set("stale", "true")
+			}
+			body, err := c.Do(ctx, http.MethodGet, "/v1/backup", query, nil, nil)
+			if err != nil {
+				return err
+			}
+			defer body.Close()
+			p := &progress{w: cmd.ErrOrStderr(), what: "backup",
+				next: time.Now().Add(cli.ProgressEvery)}
+			info, err := save(io.TeeReader(body, p))
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(cmd.ErrOrStderr(), "backup: %s: %s\n", args[0], summary(&info))
+			return nil
+		},
+	}
+	c.Register(cmd.Flags())
+	cmd.Flags().BoolVar(&stale, "stale", false, "take what the member has, without asking a "+
+		"majority: for when there is none")
+	cmd.Flags().BoolVar(&file.Overwrite, "overwrite", false,
+		"replace FILE even if it is not an earlier backup of this cluster")
+	cmd.Flags().BoolVar(&file.NoClobber, "no-clobber", false, "fail if FILE exists")
+	cmd.MarkFlagsMutuallyExclusive("overwrite", "no-clobber")
+	cmd.AddCommand(newBackupVerify())
+	return cmd
+}
+
+func newBackupVerify() *cobra.Command {
+	output := ""
+	cmd := &cobra.Command{
+		Use:   "verify FILE",
+		Short: "Verify and describe a backup",
+		Long: `Check a whole backup and describe it. - reads stdin. This needs as much memory as the tree in the
+backup.`,
+		Args: cli.Args(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			in, err := openInput(args[0], cmd.InOrStdin())
+			if err != nil {
+				return err
+			}
+			defer in.Close()
+			info, err := coord.ReadBackup(in)
+			if err != nil {
+				return backupError(args[0], err)
+			}
+			return cli.PrintAs(cmd.OutOrStdout(), output, map[string]any{
+				"bytes": info.Bytes, "cluster": info.Cluster, "member": info.Member,
+				"time": info.Time, "zxid": info.Zxid.String(), "znodes": info.Tree.Znodes,
+				"ephemerals": info.Tree.Ephemerals, "data_bytes": info.Tree.DataBytes,
+				"sessions": info.Tree.Sessions,
+			}, details(&info))
+		},
+	}
+	cli.OutputFlag(cmd.Flags(), &output)
+	return cmd
+}
+
+// openInput opens a file to read; - is stdin.
+func openInput(path string, stdin io.Reader) (io.ReadCloser, error) {
+	if path == "-" {
+		return io.NopCloser(stdin), nil
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, fmt.Errorf("open the backup: %w", err)
+	}
+	return f, nil
+}
+
+func backupError(path string, err error) error {
+	if errors.Is(err, coord.ErrBackup) {
+		return fmt.Errorf("%s: %w: take another backup", path, err)
+	}
+	return fmt.Errorf("read the backup %s: %w", path, err)
+}
+
+// streamBackup verifies a backup while copying it to w.
+func streamBackup(w io.Writer, r io.Reader) (coord.BackupInfo, error) {
+	info, err := coord.ReadBackup(io.TeeReader(r, w))
+	if err != nil {
+		return info, fmt.Errorf("the backup is incomplete, do not use it: %w", err)
+	}
+	return info, nil
+}
+
+func summary(i *coord.BackupInfo) string {
+	return fmt.Sprintf("%s, zxid %v, %d znodes, %d sessions", cli.FormatSize(i.Bytes), i.Zxid,
+		i.Tree.Znodes,
+		i.Tree.Sessions)
+}
+
+// details describes a backup, one property a line.
+func details(i *coord.BackupInfo) string {
+	last := "none"
+	if !i.LastEntry.IsZero() {
+		last = i.LastEntry.Format(time.RFC3339)
+	}
+	return fmt.Sprintf("whole      yes, %s\ncluster    %s\ntaken      %s by member %s\n"+
+		"zxid       %v\nlast write %s\nznodes     %d, of them %d ephemeral\ndata       %s\n"+
+		"sessions   %d\n",
+		cli.FormatSize(i.Bytes), i.Cluster, i.Time.Format(time.RFC3339), i.Member, i.Zxid, last,
+		i.Tree.Znodes, i.Tree.Ephemerals, cli.FormatSize(i.Tree.DataBytes), i.Tree.Sessions)
+}
+
+// progress tells once in a while how many bytes went by.
+type progress struct {
+	w    io.Writer
+	what string
+	n    int64
+	next time.Time
+}
+
+func (p *progress) Write(b []byte) (int, error) {
+	p.n += int64(len(b))
+	if now := time.Now(); now.After(p.next) {
+		p.next = now.Add(cli.ProgressEvery)
+		if _, err := fmt.Fprintf(p.w, "%s: %s so far\n", p.what, cli.FormatSize(p.n)); err != nil {
+			return 0, err
+		}
+	}
+	return len(b), nil
+}

@@ -1,0 +1,236 @@
+package clustercmd
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/coord/ensemble"
+	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/validation"
+)
+
+// caRequest is what strata ca is to do.
+type caRequest struct {
+	dir     string
+	members []string
+	agents  []string
+	revoke  []string
+	keyFile string
+	years   int
+	renew   bool
+}
+
+func NewCA() *cobra.Command {
+	r := &caRequest{dir: "strata-ca", years: 5}
+	cmd := &cobra.Command{
+		Use:   "ca --member NAME=HOST,... --agent NAME",
+		Short: "Issue certificates for members and agents",
+		Long: `Create a CA and certificates, with which members and agents authenticate each other and encrypt
+their traffic. Run it again to add certificates; existing ones are kept.
+
+Each certificate gets its own directory, with its private key, the CA certificate and, for members,
+the cluster key. Copy that directory to its host; the private key may then be deleted here. Keep the
+directory "ca" secret: its key can issue member certificates.
+
+A new CA comes with a new cluster key. To replace the CA of a running cluster, or to move it to TLS,
+use another --dir and pass the cluster's current key with --key-file.
+
+Certificates expire after --years, and the CA is extended if it would expire first. Members and
+agents log a warning 30 days before expiry. --renew extends all certificates and keeps their keys:
+copy cert.pem and ca.pem again, in any order. Running processes reload them.
+
+--revoke revokes one certificate, including its renewals, by listing its key in every ca.pem. Copy
+ca.pem to all members and relays: they close its connections within seconds.`,
+		Example: `  strata ca --member one=10.0.0.1 --member two=10.0.0.2 --member three=10.0.0.3 --agent web
+  strata ca --member four=10.0.0.4,four.example.org
+  strata ca --renew
+  strata ca --revoke web`,
+		Args: cli.Args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			holders, err := r.holders()
+			if err != nil {
+				return err
+			}
+			if len(holders) == 0 && !r.renew && len(r.revoke) == 0 {
+				return fmt.Errorf("nobody to make a certificate for: name members and agents, like "+
+					"--member one=10.0.0.1: see %q", cmd.CommandPath()+" --help")
+			}
+			// What was done before an error is told, too.
+			var done strings.Builder
+			err = r.do(&done, holders)
+			_, failed := io.WriteString(cmd.OutOrStdout(), done.String())
+			return errors.Join(err, cli.WrapWriteError(failed))
+		},
+	}
+	f := cmd.Flags()
+	f.SortFlags = false
+	f.StringArrayVar(&r.members, "member", nil, "a member, `NAME=HOST,...`, repeatable; the hosts "+
+		"are names and IP addresses under which\nZooKeeper clients and operators reach it")
+	f.StringArrayVar(&r.agents, "agent", nil,
+		"a program that is not a member, `NAME`, repeatable; in ACLs it is "+
+			"x509:CN=NAME.\nNAME=HOST,... if clients reach it by TLS")
+	f.StringVar(&r.dir, "dir", r.dir, "the `DIR` for the CA and the certificates; made if missing")
+	f.StringVar(&r.keyFile, "key-file", "", "a `FILE` with the key of an existing cluster "+
+		"(default: generate a key)")
+	f.IntVar(&r.years, "years", r.years, "how long new certificates are valid, `N`")
+	f.BoolVar(&r.renew, "renew", false, "give all certificates in --dir a new end")
+	f.StringArrayVar(&r.revoke, "revoke", nil, "revoke the certificate of `NAME`, repeatable")
+	return cmd
+}
+
+// holders checks the request, and returns for whom certificates are wanted.
+func (r *caRequest) holders() (holders []certs.Holder, err error) {
+	var wrong validation.Errors
+	wrong.AddIf(r.years < 1 || r.years > 100, "--years %d: want 1 to 100", r.years)
+	if r.keyFile != "" {
+		if err := coord.CheckKey("127.0.0.1:0", r.keyFile, false); err != nil {
+			wrong.AddIf(true, "--key-file: %w", err)
+		}
+	}
+	named := make(map[string]bool)
+	add := func(flag, value string, member bool) {
+		name, hosts, given := strings.Cut(value, "=")
+		h := certs.Holder{Name: name, Member: member}
+		if err := certs.CheckName(name); err != nil {
+			wrong.AddIf(true, "%s %w", flag, err)
+		}
+		wrong.AddIf(named[name], "%s %s: the name is given twice", flag, name)
+		named[name] = true
+		if given {
+			h.Hosts = strings.Split(hosts, ",")
+		}
+		for i, host := range h.Hosts {
+			host = strings.TrimSpace(host)
+			ip := net.ParseIP(host)
+			wrong.AddIf(ip == nil && (!ensemble.IsHost(host) || strings.ContainsAny(host, ":/")),
+				"%s %s: %q is no host: want names or IP addresses, without ports", flag, value,
+				host)
+			if ip != nil {
+				host = ip.String()
+			}
+			h.Hosts[i] = host
+		}
+		holders = append(holders, h)
+	}
+	for _, m := range r.members {
+		add("--member", m, true)
+	}
+	for _, a := range r.agents {
+		add("--agent", a, false)
+	}
+	return holders, wrong.Err()
+}
+
+func until(t time.Time) string { return ", until " + t.Format(time.DateOnly) + "\n" }
+
+// do makes what is missing, and tells what it has made and what to do with it.
+func (r *caRequest) do(w *strings.Builder, holders []certs.Holder) error {
+	folder, err := r.open(w)
+	if err != nil {
+		return err
+	}
+	for _, name := range r.revoke {
+		c, err := folder.Revoke(name)
+		if err != nil {
+			return fmt.Errorf("--revoke %s: %w", name, err)
+		}
+		fmt.Fprintf(w, "revoked %s: %v\n", filepath.Join(r.dir, name), certs.HolderOf(c))
+	}
+	if len(r.revoke) > 0 {
+		fmt.Fprintln(w, "\nCopy ca.pem to every member and relay: each accepts the certificate "+
+			"until then. No restart is needed.")
+	}
+	lifetime, caExpiry := time.Duration(r.years)*certs.Year, folder.CA.Cert.NotAfter
+	if r.renew {
+		renewed, err := folder.Renew(lifetime)
+		for _, c := range renewed {
+			h := certs.HolderOf(c)
+			fmt.Fprintf(w, "renewed %s: %v%s", filepath.Join(r.dir, h.Name), h, until(c.NotAfter))
+		}
+		if err != nil {
+			return fmt.Errorf("--renew: %w", err)
+		}
+		fmt.Fprintln(w,
+			"\nCopy cert.pem and ca.pem of each to its machine. Nothing is to be restarted.")
+	}
+	for _, h := range holders {
+		c, made, err := folder.Add(h, lifetime)
+		if err != nil {
+			return err
+		}
+		verb := "kept"
+		if made {
+			verb = "made"
+		}
+		fmt.Fprintf(w, "%s %s: %v%s", verb, filepath.Join(r.dir, h.Name), h, until(c.NotAfter))
+	}
+	if expiry := folder.CA.Cert.NotAfter; expiry.After(caExpiry) {
+		fmt.Fprintf(w, "extended %s: the CA%s", filepath.Join(r.dir, "ca"), until(expiry))
+	}
+	if len(holders) > 0 {
+		fmt.Fprintf(w,
+			"\nCopy each directory to its machine, but never %s: whoever has its key can "+
+				"make members.\n", filepath.Join(r.dir, "ca"))
+	}
+	for _, h := range holders {
+		if h.Member {
+			fmt.Fprintf(w, "Start member %[1]s with --key-file %[1]s/%[2]s --member-tls-cert "+
+				"%[1]s/%[3]s\n", h.Name, certs.ClusterKeyName, certs.CertName)
+		} else {
+			fmt.Fprintf(w, "Start agent %[1]s with --member-tls-cert %[1]s/%[2]s\n", h.Name,
+				certs.CertName)
+		}
+	}
+	return nil
+}
+
+// open opens the CA, or makes one.
+func (r *caRequest) open(w *strings.Builder) (*certs.Folder, error) {
+	var key []byte
+	if r.keyFile != "" {
+		var err error
+		if key, err = os.ReadFile(r.keyFile); err != nil {
+			return nil, fmt.Errorf("--key-file: %w", err)
+		}
+	}
+	folder, err := certs.OpenFolder(r.dir)
+	switch {
+	case err == nil && key != nil && string(folder.ClusterKey) != string(key):
+		return nil, fmt.Errorf("--key-file: %s has another key: copy the right one there",
+			filepath.Join(
+				r.dir, "ca", certs.ClusterKeyName))
+	case err == nil:
+		return folder, nil
+	case !errors.Is(err, fs.ErrNotExist):
+		return nil, fmt.Errorf("--dir: %w", err)
+	case len(r.revoke) > 0:
+		return nil, fmt.Errorf("--revoke: there is no CA in %s: specify it with --dir", r.dir)
+	case r.renew:
+		return nil, fmt.Errorf("--renew: there is no CA in %s: say with --dir where it is", r.dir)
+	}
+	if key == nil {
+		key = []byte(coord.NewKey() + "\n")
+	}
+	folder, err = certs.NewFolder(r.dir, time.Duration(r.years)*certs.Year, key)
+	if err != nil {
+		return nil, fmt.Errorf("--dir: %w", err)
+	}
+	fmt.Fprintf(w, "made %s: the CA%s", filepath.Join(r.dir, "ca"), until(folder.CA.Cert.NotAfter))
+	if r.keyFile == "" {
+		fmt.Fprintf(w, "made %s: a new cluster key. An existing cluster rejects it: for one, "+
+			"start over with an empty --dir and --key-file\n",
+			filepath.Join(r.dir, "ca", certs.ClusterKeyName))
+	}
+	return folder, nil
+}

@@ -1,0 +1,146 @@
+package clustercmd
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord"
+)
+
+// restoreSettings are the flags of restore.
+type restoreSettings struct {
+	yes     bool
+	dataDir string
+	name    string
+	bind    string
+}
+
+func NewRestore() *cobra.Command {
+	c := &cli.AdminClient{}
+	s := &restoreSettings{}
+	cmd := &cobra.Command{
+		Use:        "restore FILE",
+		Short:      "Restore the replicated tree from a backup",
+		SuggestFor: []string{"import", "load"},
+		Long: `Replace the replicated tree with a backup: in a running cluster, or, with --data-dir, in a new
+one. - reads stdin.
+
+In a running cluster, any member can be asked. The tree changes on all members at once, or not at
+all. Writes since the backup are lost, holders lose their locks, and sessions that own something
+in the strong tier end. Clients stay connected and continue with new sessions; watches fire for
+everything that differs. Confirm with --yes.
+
+If locks are held, the restore first waits until their leases have run out, for up to the longest
+session timeout of a holder. Writes may time out during that wait.
+
+With --data-dir, the backup fills an empty directory for the first member of a new cluster. Start
+it with "strata serve" under the same --name. Other members join it with empty directories, never
+with those of the old cluster.
+
+Either way, fencing tokens, zxids, session ids and sequence numbers are not reused: they continue
+above those of the backup and, as far as time can tell, above all that were given after it.`,
+		Example: `  strata restore monday.strata --yes
+  strata restore monday.strata --data-dir /var/lib/strata --name one --bind 10.0.0.1:7400`,
+		Args: cli.Args(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if s.dataDir != "" {
+				return s.offline(cmd, args[0])
+			}
+			return s.online(cmd, c, args[0])
+		},
+	}
+	f := cmd.Flags()
+	f.SortFlags = false
+	c.Register(f)
+	f.BoolVar(&s.yes, "yes", false, "replace the tree of the running cluster")
+	f.StringVar(&s.dataDir, "data-dir", "", "an empty `DIR` to fill, for the first member of a "+
+		"new cluster")
+	f.StringVar(&s.name, "name", "", "with --data-dir: the `NAME` of that member (default: "+
+		"host name)")
+	f.StringVar(&s.bind, "bind", "127.0.0.1:7400", "with --data-dir: the --bind of that member, "+
+		"`HOST:PORT`")
+	return cmd
+}
+
+func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file string) error {
+	if file != "-" { // so that the mistake is told before anything is sent
+		in, err := openInput(file, nil)
+		if err != nil {
+			return err
+		}
+		info, err := coord.ReadBackup(in)
+		if err := errors.Join(err, in.Close()); err != nil {
+			return backupError(file, err)
+		}
+		fmt.Fprintf(cmd.ErrOrStderr(), "restore: %s: taken %s, %s\n", file,
+			info.Time.Format(time.RFC3339), summary(&info))
+	}
+	if !s.yes {
+		u, err := c.URL()
+		if err != nil {
+			return err
+		}
+		return fmt.Errorf("this replaces the tree of the whole cluster of %s, and ends its "+
+			"sessions: say --yes to do it", u)
+	}
+	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
+	defer stop()
+	in, err := openInput(file, cmd.InOrStdin())
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	p := &progress{w: cmd.ErrOrStderr(), what: "restore", next: time.Now().Add(cli.ProgressEvery)}
+	body, err := c.Do(ctx, http.MethodPost, "/v1/restore", nil,
+		http.Header{"Strata-Confirm": {"restore"}}, io.TeeReader(in, p))
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	var done admin.Restored
+	if err := json.NewDecoder(body).Decode(&done); err != nil {
+		return fmt.Errorf("the tree was restored, but the answer is not understood: %w", err)
+	}
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "restored %d znodes as of zxid %s; the tree goes on "+
+		"from zxid %s; %d sessions ended\n", done.Znodes, done.BackupZxid, done.Zxid,
+		done.EndedSessions)
+	return err
+}
+
+func (s *restoreSettings) offline(cmd *cobra.Command, file string) error {
+	if s.name == "" {
+		host, err := os.Hostname()
+		if err != nil {
+			return fmt.Errorf("the host has no name (%w): give the member one with --name", err)
+		}
+		s.name = host
+	}
+	in, err := openInput(file, cmd.InOrStdin())
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	done, err := coord.RestoreDir(cmd.Context(), in, coord.Config{Name: s.name,
+		Dir: s.dataDir, Bind: s.bind})
+	switch {
+	case errors.Is(err, coord.ErrBackup):
+		return backupError(file, err)
+	case err != nil:
+		return err
+	}
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "restored %d znodes as of zxid %v into %s; the tree "+
+		"goes on from zxid %v\nstart it: strata serve --name %s --data-dir %s --bind %s\n",
+		done.Backup.Tree.Znodes, done.Backup.Zxid, s.dataDir, done.Zxid, s.name, s.dataDir, s.bind)
+	return err
+}

@@ -1,0 +1,107 @@
+package clustercmd
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+)
+
+// healthLines formats the warnings, the quorum, the disk and the certificates. It omits whatever
+// the process does not report.
+func healthLines(s *admin.Status) string {
+	var b strings.Builder
+	for _, text := range s.Warnings {
+		fmt.Fprintf(&b, "warning   %s\n", text)
+	}
+	if q := s.Quorum; q != nil {
+		fmt.Fprintf(&b, "quorum    %d of %d voters available, %s\n", q.Available, q.Voters,
+			toleranceText(q))
+	}
+	if d := s.Storage; d != nil {
+		free := "free space unknown"
+		if d.Reserve > 0 {
+			free = cli.FormatBytes(int64(d.Free)) + " free"
+		}
+		fmt.Fprintf(&b, "storage   %s; fsync %.2f ms recently, %.2f ms at most\n", free,
+			time.Duration(d.RecentMS).Seconds()*1000, time.Duration(d.MaxMS).Seconds()*1000)
+	}
+	label := "expiry"
+	for _, c := range s.Certificates {
+		fmt.Fprintf(&b, "%-9s %s  %s certificate\n", label, c.Expires.Local().Format(time.DateTime),
+			strings.Replace(c.Use, "_ca", " CA", 1))
+		label = ""
+	}
+	return b.String()
+}
+
+func toleranceText(q *admin.Quorum) string {
+	switch {
+	case q.Available < q.Required():
+		return fmt.Sprintf("%d required", q.Required())
+	case q.FailureTolerance == 1:
+		return "tolerates 1 more failure"
+	}
+	return fmt.Sprintf("tolerates %d more failures", q.FailureTolerance)
+}
+
+func printAgentStatus(w io.Writer, s *admin.Status) error {
+	ready, _ := service(s)
+	memory := "nothing was read yet"
+	if s.StalenessMS != nil {
+		memory = fmt.Sprintf("up to %v old", time.Duration(*s.StalenessMS)*time.Millisecond)
+	}
+	_, err := fmt.Fprintf(w, "agent     of member %s\nversion   %s\nservice   %s\n%szxid      %s\n"+
+		"memory    %s\nhere      %d connections, %d agents\n%s", cmp.Or(s.Member, "none"),
+		s.Version,
+		ready, hangLines(s)+healthLines(s), s.Zxid, memory, s.Connections, s.Agents,
+		filesText(s.Files))
+	return err
+}
+
+// tlsLine says which members still have no TLS; empty if none has any.
+func tlsLine(members []admin.Member) string {
+	var without, optional []string
+	for _, m := range members {
+		switch m.TLS {
+		case "":
+			without = append(without, m.Name)
+		case "optional":
+			optional = append(optional, m.Name)
+		}
+	}
+	text := "between all members"
+	switch {
+	case len(without) == len(members):
+		return ""
+	case len(without) > 0:
+		text = "not with " + strings.Join(without, ", ") + ": no certificate yet"
+	case len(optional) > 0:
+		text += "; now restart " + strings.Join(optional, ", ") + " without --member-tls-optional"
+	}
+	return "tls       " + text + "\n"
+}
+
+// filesText is for people: a line for each file that may be old, and one for the others.
+func filesText(files []admin.File) string {
+	text, current := "", 0
+	for i := range files {
+		switch f := &files[i]; {
+		case f.Problem != "":
+			text += fmt.Sprintf("file      %s may be old since %s: %s\n", f.File,
+				f.Since.Local().Format(time.DateTime),
+				strings.TrimPrefix(f.Problem, "sync "+f.File+": "))
+		case f.Current:
+			current++
+		}
+	}
+	if len(files) > 0 {
+		text = fmt.Sprintf("files     %d of %d are as the cluster says\n", current, len(files)) +
+			text
+	}
+	return text
+}

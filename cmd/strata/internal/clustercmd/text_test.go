@@ -1,0 +1,49 @@
+package clustercmd
+
+import (
+	"testing"
+
+	"github.com/strata-coord/strata/admin"
+)
+
+// TestTLSLine: a cluster on its way to TLS says who is missing, and one without says nothing.
+func TestTLSLine(t *testing.T) {
+	for want, uses := range map[string][]string{
+		"": {"", ""}, "tls       not with b: no certificate yet\n": {"optional", ""},
+		"tls       between all members; now restart a without --member-tls-optional\n": {"optional",
+			"required"},
+		"tls       between all members\n": {"required",
+			"required"},
+	} {
+		if got := tlsLine([]admin.Member{{Name: "a", TLS: uses[0]}, {Name: "b",
+			TLS: uses[1]}}); got != want {
+			t.Errorf("%q: %q, want %q", uses, got, want)
+		}
+	}
+}
+
+func TestProspect(t *testing.T) {
+	n := uint64(0)
+	member := func(name, role string, leader, answers bool) admin.MemberStatus {
+		m := admin.MemberStatus{Member: admin.Member{Name: name, Role: role}, Leader: leader}
+		if answers {
+			m.Behind = &n
+		}
+		return m
+	}
+	list := []admin.MemberStatus{member("a", "voter", true, true),
+		member("b", "voter", false, true), member("c", "voter", false, false),
+		member("d", "replica", false, true)}
+	for name, want := range map[string]string{
+		"a": "a (voter, the leader) leaves; who stays: b, c, d; votes then: 2, needed: 2, " +
+			"answering now: 1",
+		"d": "d (replica) leaves; who stays: a, b, c; votes then: 3, needed: 2, answering now: 2",
+	} {
+		if got := prospect(name, list); got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+	if got := prospect("a", list[:1]); got != "a (voter, the leader); nobody stays" {
+		t.Errorf("%q", got)
+	}
+}

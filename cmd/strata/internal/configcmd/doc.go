@@ -1,0 +1,2 @@
+// Package configcmd implements "strata config" and its subcommands.
+package configcmd

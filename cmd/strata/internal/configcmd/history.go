@@ -1,0 +1,304 @@
+package configcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord/config"
+	"github.com/strata-coord/strata/coord/config/confighttp"
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// configCommand holds the connection and flags of a "strata config" subcommand.
+type configCommand struct{ cli.ZnodeCommand }
+
+// writer is as whom the command writes: a znode that it creates belongs to who has logged in.
+func (c *configCommand) writer() []tiers.Identity {
+	return append([]tiers.Identity{cli.LocalUser()}, c.Who...)
+}
+
+// versionOf reads the number of a version.
+func versionOf(arg string) (int64, error) {
+	n, err := strconv.ParseInt(arg, 10, 64)
+	if err != nil || n < 0 {
+		return 0, fmt.Errorf("%q: want the number of a version, as strata config log shows it", arg)
+	}
+	return n, nil
+}
+
+func newConfigSet() *cobra.Command {
+	c, message := &configCommand{}, ""
+	cmd := c.Register(&cobra.Command{
+		Use:   "set PATH VALUE",
+		Short: "Set a value, with a message for its history",
+		Long: `Give a path a new value. The znode and its parents are created if they are missing.
+
+VALUE is the value itself, - for stdin, or @FILE for what a file has. A value that begins with a
+dash goes behind two of them: strata config set /config/offset -- -1`,
+		Example: `  strata config set /config/limits 'max: 100' -m "more for the sale"
+  strata config set /config/app @app.yaml
+  generate | strata config set /config/upstreams -`,
+		Args: cli.Args(2, 2),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+		) error {
+			value, err := cli.ReadArgOrFile(args[1], cmd.InOrStdin())
+			if err != nil {
+				return err
+			}
+			stat, err := config.Put(ctx, t, args[0], value, message, c.writer()...)
+			if err != nil || c.Output == "text" {
+				return err
+			}
+			return cli.PrintJSONLine(cmd.OutOrStdout(), confighttp.Written{
+				Path: args[0], Version: confighttp.NumberOf(ctx, t, args[0], &stat),
+			})
+		}),
+	})
+	messageFlag(cmd, &message)
+	cmd.SetFlagErrorFunc(cli.ValueFlagError)
+	return cmd
+}
+
+func messageFlag(cmd *cobra.Command, to *string) {
+	cmd.Flags().StringVarP(to, "message", "m", "", "`WHY`: it is kept with the version")
+}
+
+func newConfigGet() *cobra.Command {
+	c, version := &configCommand{}, int64(-1)
+	cmd := c.Register(&cobra.Command{
+		Use:     "get PATH",
+		Short:   "Print a value, or an earlier version of it",
+		Long:    "Print a value, or an earlier version of it, byte by byte.",
+		Example: "  strata config get /config/limits --version 3",
+		Args:    cli.Args(1, 1),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+		) error {
+			if version < 0 {
+				value, stat, err := data.Get(ctx, t, args[0])
+				if err == nil && c.Output == "json" {
+					return cli.PrintJSONLine(cmd.OutOrStdout(), cli.NewZnodeRecord(args[0],
+						&stat).WithValue(value))
+				}
+				if err != nil {
+					return err
+				}
+				return cli.PrintText(cmd.OutOrStdout(), string(value))
+			}
+			value, r, err := config.At(ctx, t, args[0], version)
+			switch {
+			case err != nil:
+				return err
+			case c.Output == "json":
+				return cli.PrintJSONLine(cmd.OutOrStdout(), confighttp.ValueOf(args[0], &r, value))
+			case r.Deleted:
+				return fmt.Errorf("%s was deleted in version %d", args[0], version)
+			}
+			return cli.PrintText(cmd.OutOrStdout(), string(value))
+		}),
+	})
+	cmd.Flags().Int64Var(&version, "version", version, "`NUMBER` of the version, as strata config "+
+		"log shows it; default: the present one")
+	return cmd
+}
+
+func newConfigLog() *cobra.Command {
+	c := &configCommand{}
+	return c.Register(&cobra.Command{
+		Use:        "log PATH",
+		Short:      "Show the change history of a value",
+		SuggestFor: []string{"history", "versions"},
+		Long: `Tell who changed a value, when and why: the newest version first.
+
+A znode that is deleted has a log, too, and changes by ZooKeeper clients are in it.`,
+		Example: "  strata config log /config/limits",
+		Args:    cli.Args(1, 1),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+		) error {
+			list, err := config.Log(ctx, t, args[0])
+			switch {
+			case err != nil:
+				return err
+			case c.Output == "json":
+				return cli.PrintJSONLine(cmd.OutOrStdout(), confighttp.LogOf(args[0], list))
+			}
+			return cli.PrintText(cmd.OutOrStdout(), logText(list))
+		}),
+	})
+}
+
+func newConfigDiff() *cobra.Command {
+	c := &configCommand{}
+	return c.Register(&cobra.Command{
+		Use:   "diff PATH [N [M]]",
+		Short: "Compare two versions of a value",
+		Long: `Tell how version M differs from version N.
+
+Text is shown as a unified diff, other data by how much has changed. Without M, the present version
+counts; without N, the last change.`,
+		Example: "  strata config diff /config/limits 3 5",
+		Args:    cli.Args(1, 3),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+		) error {
+			d, err := difference(ctx, t, args)
+			switch {
+			case err != nil:
+				return err
+			case c.Output == "json":
+				return cli.PrintJSONLine(cmd.OutOrStdout(), d)
+			}
+			return cli.PrintText(cmd.OutOrStdout(), d.Diff)
+		}),
+	})
+}
+
+// difference compares the versions that arguments name, behind the path.
+func difference(
+	ctx context.Context, t data.Tree, args []string,
+) (d confighttp.Difference, err error) {
+	d.Path = args[0]
+	list, err := config.Log(ctx, t, d.Path)
+	if err != nil {
+		return d, err
+	}
+	d.To = list[0].Number
+	switch {
+	case len(args) > 1:
+		d.From, err = versionOf(args[1])
+	case len(list) > 1:
+		d.From = list[1].Number
+	default:
+		err = fmt.Errorf("%s has no version before the present one", d.Path)
+	}
+	if err == nil && len(args) > 2 {
+		d.To, err = versionOf(args[2])
+	}
+	if err != nil {
+		return d, err
+	}
+	from, _, err := config.At(ctx, t, d.Path, d.From)
+	if err != nil {
+		return d, fmt.Errorf("version %d: %w", d.From, err)
+	}
+	to, _, err := config.At(ctx, t, d.Path, d.To)
+	if err != nil {
+		return d, fmt.Errorf("version %d: %w", d.To, err)
+	}
+	d.Diff = config.Diff(fmt.Sprintf("%s version %d", d.Path, d.From),
+		fmt.Sprintf("%s version %d", d.Path, d.To), from, to)
+	return d, nil
+}
+
+func newConfigShow() *cobra.Command {
+	c := &configCommand{}
+	return c.Register(&cobra.Command{
+		Use:     "show PATH [N]",
+		Short:   "Show the change made by one version",
+		Long:    "Tell who made version N, when and why, and what it changed. Default: the last.",
+		Example: "  strata config show /config/limits",
+		Args:    cli.Args(1, 2),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+		) error {
+			s, err := showVersion(ctx, t, args)
+			switch {
+			case err != nil:
+				return err
+			case c.Output == "json":
+				return cli.PrintJSONLine(cmd.OutOrStdout(), s)
+			}
+			return cli.PrintText(cmd.OutOrStdout(), s.text)
+		}),
+	})
+}
+
+// shownVersion is a version with what it has changed.
+type shownVersion struct {
+	Path string `json:"path"`
+	confighttp.Version
+	Diff string `json:"diff"`
+
+	text string
+}
+
+func showVersion(ctx context.Context, t data.Tree, args []string) (s shownVersion, err error) {
+	list, err := config.Log(ctx, t, args[0])
+	if err != nil {
+		return s, err
+	}
+	i := 0
+	if len(args) > 1 {
+		n, err := versionOf(args[1])
+		if err != nil {
+			return s, err
+		}
+		for i < len(list) && list[i].Number != n {
+			i++
+		}
+		if i == len(list) {
+			return s, fmt.Errorf("version %d of %s: %w", n, args[0], tiers.ErrNoRevision)
+		}
+	}
+	s = shownVersion{Path: args[0], Version: confighttp.VersionOf(&list[i])}
+	to, _, err := config.At(ctx, t, args[0], list[i].Number)
+	if err != nil {
+		return s, err
+	}
+	name, from := "nothing", []byte(nil)
+	if i+1 < len(list) {
+		name = fmt.Sprintf("version %d", list[i+1].Number)
+		if from, _, err = config.At(ctx, t, args[0], list[i+1].Number); err != nil {
+			return s, err
+		}
+	}
+	s.Diff = config.Diff(name, fmt.Sprintf("version %d", list[i].Number), from, to)
+	s.text = revisionText(args[0], &list[i]) + s.Diff
+	return s, nil
+}
+
+func newConfigRollback() *cobra.Command {
+	c, message := &configCommand{}, ""
+	cmd := c.Register(&cobra.Command{
+		Use:        "rollback PATH N",
+		Short:      "Roll back a value to an earlier version",
+		SuggestFor: []string{"revert", "undo", "restore"},
+		Long: `Give a path the value of an earlier version again.
+
+That is a new version, with a message of its own; the others stay. A znode that was deleted is
+created again.`,
+		Example: `  strata config rollback /config/limits 3 -m "the sale is over"`,
+		Args:    cli.Args(2, 2),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+		) error {
+			n, err := versionOf(args[1])
+			if err != nil {
+				return err
+			}
+			made, err := config.Rollback(ctx, t, args[0], n, message, c.writer()...)
+			if errors.Is(err, tiers.ErrUnknownOutcome) {
+				err = fmt.Errorf("%w: strata config log tells whether it was done", err)
+			}
+			switch {
+			case err != nil:
+				return err
+			case c.Output == "json":
+				return cli.PrintJSONLine(cmd.OutOrStdout(),
+					confighttp.Written{Path: args[0], Version: made})
+			}
+			return cli.PrintText(cmd.OutOrStdout(),
+				fmt.Sprintf("version %d of %s is as version %d\n", made, args[0], n))
+		}),
+	})
+	messageFlag(cmd, &message)
+	return cmd
+}

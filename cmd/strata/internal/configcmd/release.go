@@ -1,0 +1,288 @@
+package configcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/aymanbagabas/go-udiff"
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord/config/release"
+	"github.com/strata-coord/strata/coord/config/rollout"
+	"github.com/strata-coord/strata/coord/config/rules"
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func newConfigRelease() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "release",
+		Aliases: []string{"releases"},
+		Short:   "Change several values atomically, in stages, with rollback",
+		Long: `Change many values together or not at all, and take that back. Programs see all of a
+release or nothing of it.
+
+A release is a file in YAML or JSON:
+
+  name: sale
+  message: more for the sale
+  values:
+    /config/limits: 500                      # text
+    /config/features: {new_checkout: true}   # a document
+  files:
+    /config/nginx: nginx.conf                # a file beside this one
+  delete: [/config/banner]`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(newReleaseApply(), newReleaseDraft(), newReleaseStatus(), newReleaseLog(),
+		newReleaseDiff(), newReleaseRollback(), newReleasePause(), newReleaseResume())
+	return cmd
+}
+
+func newReleaseApply() *cobra.Command {
+	c, s := &configCommand{}, &stageFlags{}
+	name, message, dry := "", "", false
+	cmd := c.Register(&cobra.Command{
+		Use:   "apply FILE",
+		Short: "Preview and apply a release",
+		Long: `Say what a release changes, and apply it: all of it, or nothing. With --dry-run, only
+say it, and check the values by the rules of the cluster. A release that changes nothing is none.
+
+With --stage, some hosts get it first, and the others follow when those do well. The cluster sees to
+that by itself; the command tells how it goes on. Programs take part that bind their values with the
+Go package coord/config, and files that "strata agent" or "strata config sync" keeps up to date. All
+others have the former values until the end. If the new hosts do badly, they go back. The file may
+say the same, with the flags as keys: stage, for, while and watch-service.
+
+Exit code 4: values have changed since it was made, a rule refuses one, or a staged release went
+back or is paused.`,
+		Example: `  strata config release apply sale.yaml --dry-run
+  strata config release apply sale.yaml
+  strata config release apply sale.yaml --stage 1% --stage 10% --watch-service /services/shop
+  strata config release apply sale.yaml --stage 10% --while 'errors<0.01'`,
+		Args: cli.Args(1, 1),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+		) error {
+			r, staged, err := readRelease(cmd, args[0])
+			if err != nil {
+				return err
+			}
+			r.As = c.writer()
+			if name != "" {
+				r.Name = name
+			}
+			if message != "" {
+				r.Message = message
+			}
+			how, err := s.how(staged)
+			if err != nil {
+				return err
+			}
+			if len(how.Stages) > 0 {
+				return c.applyInStages(ctx, cmd, t, r, how, dry, s.detach)
+			}
+			p, err := release.Prepare(ctx, t, r)
+			return c.apply(ctx, cmd, p, err, dry)
+		}),
+	})
+	f := cmd.Flags()
+	f.StringVar(&name, "name", "", "`NAME` in the place of that in the file")
+	f.StringVarP(&message, "message", "m", "", "`TEXT` in the place of the message in the file")
+	f.BoolVar(&dry, "dry-run", false, "change nothing")
+	s.register(f)
+	return cmd
+}
+
+// readRelease reads a release, and the files that it names, which are beside it.
+func readRelease(
+	cmd *cobra.Command, file string,
+) (r release.Release, how rollout.How, err error) {
+	from, dir := "@"+file, filepath.Dir(file)
+	if file == "-" {
+		from, dir = file, "."
+	}
+	text, err := cli.ReadArgOrFile(from, cmd.InOrStdin())
+	if err != nil {
+		return r, how, err
+	}
+	r, err = release.Parse(text, func(name string) ([]byte, error) {
+		if !filepath.IsAbs(name) {
+			name = filepath.Join(dir, name)
+		}
+		return cli.ReadArgOrFile("@"+name, nil)
+	})
+	if err == nil {
+		how, err = rollout.ParseHow(text)
+	}
+	if err != nil {
+		return r, how, fmt.Errorf("%s: %w", file, err)
+	}
+	return r, how, nil
+}
+
+// releaseRecord is a release in JSON.
+type releaseRecord struct {
+	Name    string            `json:"name"`
+	Message string            `json:"message,omitempty"`
+	Undid   string            `json:"undid,omitempty"`
+	Applied bool              `json:"applied"`
+	Time    *time.Time        `json:"time,omitempty"`
+	Why     string            `json:"why,omitempty"` // a staged one is not applied
+	Changes []release.Changed `json:"changes"`
+}
+
+func recordOfRelease(r *release.Record) releaseRecord {
+	return releaseRecord{Name: r.Name, Message: r.Message, Undid: r.Undid, Applied: true,
+		Time:    &r.Time,
+		Changes: r.Changes}
+}
+
+// apply says what a plan changes, and applies it unless dry. err is why there is none.
+func (c *configCommand) apply(
+	ctx context.Context, cmd *cobra.Command, p *release.Plan, err error, dry bool,
+) error {
+	var record release.Record
+	if err == nil {
+		if c.Output == "text" {
+			if err := cli.PrintText(cmd.OutOrStdout(), planText(p)); err != nil {
+				return err
+			}
+		}
+		switch {
+		case p.Changes() == 0: // there is nothing to do
+		case dry:
+			err = checkPlan(ctx, p)
+		default:
+			record, err = p.Apply(ctx)
+		}
+	}
+	if changed := (*release.ChangedError)(nil); errors.As(err, &changed) ||
+		errors.Is(err, tiers.ErrBadValue) {
+		cli.PrintError(cmd.ErrOrStderr(), err)
+		return cli.ExitRefused
+	} else if err != nil {
+		return err
+	}
+	if c.Output == "json" {
+		r := recordOfRelease(&record)
+		if record.Name == "" {
+			r = releaseRecord{Name: p.Name, Message: p.Message, Changes: p.Changed()}
+		}
+		return cli.PrintJSONLine(cmd.OutOrStdout(), r)
+	}
+	if record.Name != "" {
+		return cli.PrintText(cmd.OutOrStdout(), "applied "+record.Name+"\n")
+	}
+	return nil
+}
+
+// checkPlan checks the new values by the rules of the cluster.
+func checkPlan(ctx context.Context, p *release.Plan) error {
+	known, err := rules.Load(ctx, p)
+	if err != nil {
+		return err
+	}
+	for i := range p.Steps {
+		s := &p.Steps[i]
+		if s.Delete || s.Same() || !s.Exists && len(s.Value) == 0 {
+			continue
+		}
+		if err := known.Check(s.Path, s.Value); err != nil {
+			return fmt.Errorf("release %s: %s: %w", p.Name, s.Path, err)
+		}
+	}
+	return nil
+}
+
+// planText says what a plan changes.
+func planText(p *release.Plan) string {
+	var text strings.Builder
+	for i := range p.Steps {
+		s := &p.Steps[i]
+		if s.Same() {
+			continue
+		}
+		text.WriteString(diffText(s.Path, s.Was, s.Value, s.Exists, !s.Delete))
+		if s.Forgets && s.Exists {
+			fmt.Fprintf(&text, "%s can't be taken back: its route keeps no former versions\n",
+				s.Path)
+		}
+	}
+	if text.Len() == 0 {
+		return "nothing changes\n"
+	}
+	return text.String()
+}
+
+// longestCompared is the length of the longest value that is compared line by line, in bytes.
+const longestCompared = 1 << 20
+
+// lengthOf is the length of a value, also of a large one, in bytes. data is what its znode has.
+func lengthOf(path string, data []byte) int64 {
+	if size, is := large.Size(path, data); is {
+		return size
+	}
+	return int64(len(data))
+}
+
+// diffText tells the difference of two values of a path, one of which may not be there.
+func diffText(path string, was, now []byte, existed, exists bool) string {
+	switch from, to := lengthOf(path, was), lengthOf(path, now); {
+	case max(from, to) > longestCompared:
+		return fmt.Sprintf("%s: %d bytes, then %d\n", path, from, to)
+	case !utf8.Valid(was) || !utf8.Valid(now):
+		return fmt.Sprintf("%s: %d bytes that are no text, then %d\n", path, from, to)
+	}
+	from, to := path, path
+	if !existed {
+		from = "/dev/null"
+	}
+	if !exists {
+		to, now = "/dev/null", nil
+	}
+	if d := udiff.Unified(from, to, string(was), string(now)); d != "" {
+		return strings.TrimSuffix(d, "\n") + "\n"
+	}
+	return fmt.Sprintf("--- %s\n+++ %s\n", from, to) // an empty value that comes or goes
+}
+
+func newReleaseRollback() *cobra.Command {
+	c := &configCommand{}
+	dry := false
+	cmd := c.Register(&cobra.Command{
+		Use:        "rollback NAME",
+		Short:      "Roll back a release to the previous values",
+		SuggestFor: []string{"undo", "revert"},
+		Long: `Print the changes, and atomically restore the values that a release replaced. Deleted
+znodes are recreated with their ACLs. The rollback is itself a release. Roll back several releases
+of the same value in reverse order. An unfinished staged release is withdrawn from its hosts.
+
+Exit code 4: values have changed since it was made, or a rule refuses one.`,
+		Example: "  strata config release rollback sale",
+		Args:    cli.Args(1, 1),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+		) error {
+			if done, err := c.withdraw(ctx, cmd, t, args[0], dry); done {
+				return err
+			}
+			p, err := release.Undo(ctx, t, args[0], c.writer()...)
+			if errors.Is(err, release.ErrNoRelease) {
+				cli.PrintError(cmd.ErrOrStderr(), err)
+				return cli.ExitNotFound
+			}
+			return c.apply(ctx, cmd, p, err, dry)
+		}),
+	})
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "change nothing")
+	return cmd
+}

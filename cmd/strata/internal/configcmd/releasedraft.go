@@ -1,0 +1,122 @@
+package configcmd
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/goccy/go-yaml"
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord/config/release"
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// maxDraftBytes limits the total size of the values in a draft.
+const maxDraftBytes = 32 << 20
+
+const draftHint = `save the value with "strata get" and list the file under "files"`
+
+func newReleaseDraft() *cobra.Command {
+	c := &configCommand{}
+	name := ""
+	cmd := c.Register(&cobra.Command{
+		Use:   "draft PATH...",
+		Short: "Print a release file with the current values, for editing",
+		Long: `Print a release file with the current values of the paths, for editing. The file records
+their versions, so the release is refused if another client changes a value first.
+
+Applying an unedited draft changes nothing. Binary values are printed in base64, and paths that do
+not exist are listed under "delete". A draft holds at most 32 MiB of values.`,
+		Example: `  strata config release draft /config/limits /config/features --name sale > sale.yaml
+  vi sale.yaml
+  strata config release apply sale.yaml`,
+		Args: cli.Args(1, 1000),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+		) error {
+			r, err := draftRelease(ctx, t, name, args)
+			if err != nil {
+				return err
+			}
+			text, err := formatDraft(&r)
+			if err == nil && c.Output == "json" {
+				text, err = draftAsJSON(&r, text)
+			}
+			if err == nil {
+				_, err = cmd.OutOrStdout().Write(text)
+			}
+			return err
+		}),
+	})
+	cmd.Flags().StringVar(&name, "name", time.Now().Format("2006-01-02-1504"),
+		"`NAME` of the release")
+	return cmd
+}
+
+// draftRelease returns a release that describes the current state of paths.
+func draftRelease(
+	ctx context.Context, t data.Tree, name string, paths []string,
+) (release.Release, error) {
+	r := release.Release{Name: name}
+	for _, path := range paths {
+		r.Changes = append(r.Changes, release.Change{Path: path})
+	}
+	p, err := release.Prepare(ctx, t, r)
+	if err != nil {
+		return r, err
+	}
+	var total int64
+	for i := range p.Steps {
+		s, c := &p.Steps[i], &r.Changes[i]
+		if total += lengthOf(s.Path, s.Was); total > maxDraftBytes {
+			return r, fmt.Errorf("draft %s: %w: a draft holds at most %d MiB: %s", s.Path,
+				tiers.ErrTooLarge, maxDraftBytes>>20, draftHint)
+		}
+		c.Delete, c.Base = !s.Exists, &s.Before.Number
+		if c.Value, err = large.Read(ctx, t.Tier(), s.Path, s.Was, nil); err != nil {
+			return r, err
+		}
+	}
+	return r, nil
+}
+
+// formatDraft encodes r, and fails unless the result parses to the same values.
+func formatDraft(r *release.Release) ([]byte, error) {
+	text, err := release.Format(r)
+	if err != nil {
+		return nil, err
+	}
+	return text, verifyDraft(r, text)
+}
+
+// draftAsJSON converts the YAML draft of r to JSON, which "release apply" also accepts.
+func draftAsJSON(r *release.Release, draft []byte) ([]byte, error) {
+	text, err := yaml.YAMLToJSON(draft)
+	if err != nil || verifyDraft(r, text) != nil {
+		return nil, fmt.Errorf("draft %s: JSON cannot represent the values: omit -o json", r.Name)
+	}
+	return text, nil
+}
+
+// verifyDraft fails unless text parses to the values of r.
+func verifyDraft(r *release.Release, text []byte) error {
+	parsed, err := release.Parse(text, nil) // A draft references no files.
+	if err != nil {
+		return fmt.Errorf("draft %s: %w: %s", r.Name, err, draftHint)
+	}
+	values := make(map[string][]byte, len(parsed.Changes))
+	for _, c := range parsed.Changes {
+		values[c.Path] = c.Value
+	}
+	for _, c := range r.Changes {
+		if !bytes.Equal(values[c.Path], c.Value) {
+			return fmt.Errorf("draft %s: YAML would alter the value: %s", c.Path, draftHint)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,251 @@
+package configcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord/config/release"
+	"github.com/strata-coord/strata/coord/config/rollout"
+	"github.com/strata-coord/strata/coord/data"
+)
+
+func newReleaseStatus() *cobra.Command {
+	c := &configCommand{}
+	return c.Register(&cobra.Command{
+		Use:        "status [NAME]",
+		Short:      "Show the status of a release",
+		SuggestFor: []string{"show", "get"},
+		Long: `Tell when a release was applied, what it has changed, and whether the values are
+still as it has left them. Of a staged release that not everybody has, tell which hosts have it,
+what has happened, and why. Default: the latest release.`,
+		Args: cli.Args(0, 1),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+		) error {
+			if staged, ok, err := rolloutOf(ctx, t, args); err != nil {
+				return err
+			} else if ok {
+				return c.showRollout(ctx, t, cmd.OutOrStdout(), &staged)
+			}
+			r, err := releaseOf(ctx, t, cmd, args)
+			if err != nil {
+				return err
+			}
+			differences, err := release.Compare(ctx, t, &r)
+			if err != nil {
+				return err
+			}
+			since := make(map[string]release.Difference)
+			for _, d := range differences {
+				since[d.Path] = d
+			}
+			if c.Output == "json" {
+				type state struct {
+					release.Changed
+					Now int64 `json:"now"`
+				}
+				states := []state{}
+				for _, x := range r.Changes {
+					s := state{x, x.After}
+					if d, ok := since[x.Path]; ok {
+						s.Now = d.Is.Number
+					}
+					states = append(states, s)
+				}
+				return cli.PrintJSONLine(cmd.OutOrStdout(), struct {
+					releaseRecord
+					Changes []state `json:"changes"`
+				}{recordOfRelease(&r), states})
+			}
+			text := statusOfRelease(&r, since)
+			if staged, err := rollout.Get(ctx, t, r.Name); err == nil {
+				text += stepsText(&staged)
+			}
+			return cli.PrintText(cmd.OutOrStdout(), text)
+		}),
+	})
+}
+
+// releaseOf is the release that args name, or the latest. If there is none, it says so and returns
+// the exit code.
+func releaseOf(
+	ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+) (r release.Record, err error) {
+	if len(args) > 0 {
+		r, err = release.Get(ctx, t, args[0])
+	} else {
+		var all []release.Record
+		if all, err = release.Log(ctx, t); err == nil && len(all) > 0 {
+			return all[0], nil
+		} else if err == nil {
+			err = release.ErrNoRelease
+		}
+	}
+	if errors.Is(err, release.ErrNoRelease) {
+		cli.PrintError(cmd.ErrOrStderr(), err)
+		return r, cli.ExitNotFound
+	}
+	return r, err
+}
+
+func statusOfRelease(r *release.Record, since map[string]release.Difference) string {
+	var text strings.Builder
+	head := recordOfRelease(r)
+	text.WriteString(releaseLine(&head))
+	for _, x := range r.Changes {
+		what := fmt.Sprintf("changed to version %d", x.After)
+		switch {
+		case x.Deleted:
+			what = "deleted"
+		case x.Created:
+			what = "created"
+		}
+		fmt.Fprintf(&text, "  %s  %s", x.Path, what)
+		if d, ok := since[x.Path]; ok {
+			now := fmt.Sprintf("now at version %d", d.Is.Number)
+			if d.Is.Number == release.None || d.Is.Deleted {
+				now = "now gone"
+			}
+			text.WriteString(", " + now)
+			if who := whoText(&d.Is); who != "-" {
+				text.WriteString(", by " + who)
+			}
+			if d.Is.Note != "" {
+				text.WriteString(": " + oneLine(d.Is.Note))
+			}
+		}
+		text.WriteString("\n")
+	}
+	return text.String()
+}
+
+func releaseLine(r *releaseRecord) string {
+	line := r.Name + "  " + r.Time.Format(time.RFC3339)
+	if r.Message != "" {
+		line += "  " + oneLine(r.Message)
+	}
+	if !r.Applied {
+		line += "  not released: " + oneLine(r.Why)
+	}
+	return line + "\n"
+}
+
+func newReleaseLog() *cobra.Command {
+	c := &configCommand{}
+	most := 20
+	cmd := c.Register(&cobra.Command{
+		Use:        "log",
+		Short:      "List the releases, the latest first",
+		SuggestFor: []string{"list", "ls", "history"},
+		Long: `List the releases, the latest first: name, time and message. Of a staged release that
+not everybody has, tell why.`,
+		Args: cli.Args(0, 0),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, _ []string,
+		) error {
+			all, skipped, err := release.List(ctx, t)
+			if err != nil {
+				return err
+			}
+			if skipped > 0 {
+				fmt.Fprintf(cmd.ErrOrStderr(),
+					"strata: skipped %d malformed or unreadable release records\n", skipped)
+			}
+			records, err := unreleased(ctx, t)
+			if err != nil {
+				return err
+			}
+			for i := range all {
+				records = append(records, recordOfRelease(&all[i]))
+			}
+			slices.SortStableFunc(records, func(a, b releaseRecord) int {
+				return b.Time.Compare(*a.Time)
+			})
+			if most > 0 {
+				records = records[:min(most, len(records))]
+			}
+			text := ""
+			for i := range records {
+				text += releaseLine(&records[i])
+			}
+			if c.Output == "json" {
+				return cli.PrintJSONLine(cmd.OutOrStdout(), records)
+			}
+			return cli.PrintText(cmd.OutOrStdout(), text)
+		}),
+	})
+	cmd.Flags().IntVarP(&most, "number", "n", most, "at most so `MANY`; 0: all")
+	return cmd
+}
+
+func newReleaseDiff() *cobra.Command {
+	c := &configCommand{}
+	return c.Register(&cobra.Command{
+		Use:   "diff NAME",
+		Short: "Show the changes of a release",
+		Long: `Tell what a release has changed, line by line. What a file would change,
+"apply --dry-run" tells.`,
+		Args: cli.Args(1, 1),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+		) error {
+			if _, err := os.Stat(args[0]); err == nil && strings.Contains(args[0], ".") {
+				return fmt.Errorf("%s is a file: say \"strata config release apply --dry-run %s\"",
+					args[0], args[0])
+			}
+			if _, err := release.Get(ctx, t, args[0]); errors.Is(err, release.ErrNoRelease) {
+				if staged, ok, err := rolloutOf(ctx, t, args); err != nil {
+					return err
+				} else if ok {
+					return c.printStagedDiff(ctx, cmd, t, &staged)
+				}
+			}
+			r, err := releaseOf(ctx, t, cmd, args)
+			if err != nil {
+				return err
+			}
+			values, err := release.ValuesOf(ctx, t, &r)
+			if err != nil {
+				return err
+			}
+			var text strings.Builder
+			for i, v := range values {
+				text.WriteString(diffText(r.Changes[i].Path, v.Was, v.Is, v.Existed, v.Exists))
+			}
+			return c.printDiff(cmd, r.Name, text.String())
+		}),
+	})
+}
+
+// printStagedDiff prints the changes of a staged release that has not been promoted.
+func (c *configCommand) printStagedDiff(
+	ctx context.Context, cmd *cobra.Command, t data.Tree, r *rollout.Record,
+) error {
+	if r.State == rollout.Back {
+		cli.PrintError(cmd.ErrOrStderr(),
+			fmt.Errorf("staged release %s was rolled back, and its values were discarded", r.Name))
+		return cli.ExitNotFound
+	}
+	values, err := rollout.ValuesOf(ctx, t, r)
+	if err != nil {
+		return err
+	}
+	var text strings.Builder
+	for i, v := range values {
+		text.WriteString(diffText(r.Changes[i].Path, v.Was, v.Is, v.Existed, v.Exists))
+	}
+	return c.printDiff(cmd, r.Name, text.String())
+}
+
+func (c *configCommand) printDiff(cmd *cobra.Command, name, diff string) error {
+	return cli.PrintAs(cmd.OutOrStdout(), c.Output, map[string]string{"name": name, "diff": diff},
+		diff)
+}

@@ -1,0 +1,353 @@
+package configcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord/config/release"
+	"github.com/strata-coord/strata/coord/config/rollout"
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// stageFlags say how a release goes through its stages.
+type stageFlags struct {
+	stages, services, while []string
+
+	long   time.Duration // 0: as the release says, or the default
+	detach bool
+}
+
+func (f *stageFlags) register(fs *pflag.FlagSet) {
+	fs.StringArrayVar(&f.stages, "stage", nil, "`WHO` has it first: 10%, hosts web-1,web-2, or a "+
+		"label zone=b; may be repeated, and everybody follows")
+	fs.StringArrayVar(&f.services, "watch-service", nil,
+		"`PATH` of a service whose instances show how the hosts of a stage do; may be repeated")
+	fs.StringArrayVar(&f.while, "while", nil, "`METRIC<LIMIT`, or >: it goes back if a program of "+
+		"a stage tells otherwise, like errors<0.01; may be repeated")
+	fs.DurationVar(&f.long, "for", 0, "how long the hosts of a stage must do well (default 5m0s)")
+	fs.BoolVar(&f.detach, "detach", false, "don't wait for the end")
+}
+
+// how is what the flags say. What they don't is as the release's file has it.
+func (f *stageFlags) how(file rollout.How) (h rollout.How, err error) {
+	h = file
+	if len(f.stages) > 0 {
+		h.Stages = nil
+	}
+	for _, text := range f.stages {
+		s, err := rollout.ParseStage(text)
+		if err != nil {
+			return h, fmt.Errorf("--stage: %w", err)
+		}
+		h.Stages = append(h.Stages, s)
+	}
+	if len(f.services) > 0 {
+		h.Services = f.services
+	}
+	if len(f.while) > 0 {
+		h.While = f.while
+	}
+	if f.long != 0 {
+		h.For = f.long
+	}
+	if len(h.Stages) == 0 && (len(h.Services) > 0 || len(h.While) > 0 || f.detach) {
+		return h, errors.New("--watch-service, --while and --detach are for a release with --stage")
+	}
+	return h, nil
+}
+
+// applyInStages says what a release changes, begins it, and tells how it goes on.
+func (c *configCommand) applyInStages(
+	ctx context.Context, cmd *cobra.Command, t data.Tree, r release.Release, how rollout.How,
+	dry, detach bool,
+) error {
+	p, err := rollout.Prepare(ctx, t, r)
+	if errors.Is(err, release.ErrNothing) {
+		return cli.PrintText(cmd.OutOrStdout(), "nothing changes\n")
+	}
+	if err == nil && c.Output == "text" {
+		err = cli.PrintText(cmd.OutOrStdout(), planText(p))
+	}
+	if err == nil && !dry {
+		_, err = rollout.Begin(ctx, t, r, how)
+	}
+	if changed := (*release.ChangedError)(nil); errors.As(err, &changed) ||
+		errors.Is(err, tiers.ErrBadValue) || errors.Is(err, rollout.ErrBusy) {
+		cli.PrintError(cmd.ErrOrStderr(), err)
+		return cli.ExitRefused
+	}
+	if err != nil || dry {
+		return err
+	}
+	return c.followRollout(ctx, cmd, t, r.Name, detach)
+}
+
+// followRollout tells each step of a staged release until it has ended, or is paused.
+func (c *configCommand) followRollout(
+	ctx context.Context, cmd *cobra.Command, t data.Tree, name string, detach bool,
+) error {
+	var last rollout.Step // the log is bounded, so positions in it are not stable
+	for r, err := range rollout.Follow(ctx, t, name) {
+		if err != nil {
+			return err
+		}
+		if c.Output == "text" {
+			for _, last = range r.Log[slices.Index(r.Log, last)+1:] {
+				if err := cli.PrintText(cmd.OutOrStdout(), stepLine(&last)); err != nil {
+					return err
+				}
+			}
+		}
+		if !r.State.Ended() && r.State != rollout.Paused && !detach {
+			continue
+		}
+		if c.Output == "json" {
+			if err := cli.PrintJSONLine(cmd.OutOrStdout(), r); err != nil {
+				return err
+			}
+		}
+		switch {
+		case r.State == rollout.Released || detach:
+			return nil
+		case r.State == rollout.Paused:
+			cli.PrintError(cmd.ErrOrStderr(),
+				fmt.Errorf("%s is paused: go on with \"strata config "+
+					"release resume %s\", or back with \"rollback %s\"", name, name, name))
+		}
+		return cli.ExitRefused
+	}
+	return fmt.Errorf("the cluster goes on with it: \"strata config release status %s\" tells how",
+		name)
+}
+
+// stepsText tells what has happened to a staged release.
+func stepsText(r *rollout.Record) string {
+	text := "\n"
+	for i := range r.Log {
+		text += stepLine(&r.Log[i])
+	}
+	return text
+}
+
+func stepLine(s *rollout.Step) string {
+	return s.Time.Local().Format(time.DateTime) + "  " + oneLine(s.What) + "\n"
+}
+
+// rolloutState is a staged release in JSON.
+type rolloutState struct {
+	rollout.Record
+	Hosts []rollout.Host `json:"hosts"`
+}
+
+// showRollout tells how far a staged release is, and who has it.
+func (c *configCommand) showRollout(
+	ctx context.Context, t data.Tree, w io.Writer, r *rollout.Record,
+) error {
+	hosts, err := rollout.Hosts(ctx, t, r.Name)
+	if err != nil {
+		return err
+	}
+	if c.Output == "json" {
+		return cli.PrintJSONLine(w, rolloutState{*r, hosts})
+	}
+	return cli.PrintText(w, rolloutText(r, hosts))
+}
+
+// maxHosts bounds the list of hosts that have no new values. JSON has all.
+const maxHosts = 20
+
+func rolloutText(r *rollout.Record, hosts []rollout.Host) string {
+	var text strings.Builder
+	text.WriteString(r.Name + "  " + string(r.State))
+	if r.Message != "" {
+		text.WriteString("  " + oneLine(r.Message))
+	}
+	var stages []string
+	for i, s := range r.Stages {
+		name := s.String()
+		if i == r.Stage && !r.State.Ended() {
+			name = "[" + name + "]"
+		}
+		stages = append(stages, name)
+	}
+	fmt.Fprintf(&text, "\n  %s, then everybody; each stage for %v", strings.Join(stages, ", "),
+		r.For)
+	if len(r.While) > 0 {
+		text.WriteString(", while " + strings.Join(r.While, ", "))
+	}
+	text.WriteString("\n")
+	for _, x := range r.Changes {
+		text.WriteString("  " + x.Path + "\n")
+	}
+	text.WriteString(hostsText(r, hosts))
+	return text.String() + stepsText(r)
+}
+
+// hostsText is a table of who has which version: first those that have, or had, the new one.
+func hostsText(r *rollout.Record, hosts []rollout.Host) string {
+	if len(hosts) == 0 {
+		return ""
+	}
+	var text strings.Builder
+	t := tabwriter.NewWriter(&text, 0, 0, 3, ' ', 0)
+	fmt.Fprintln(t, "\nHOST\tVERSION")
+	var former []string
+	for i := range hosts {
+		if version := versionAt(&hosts[i], r.State); version != isFormer {
+			fmt.Fprintf(t, "%s\t%s\n", oneLine(hosts[i].Name), version)
+		} else {
+			former = append(former, hosts[i].Name)
+		}
+	}
+	for _, name := range former[:min(maxHosts, len(former))] {
+		fmt.Fprintf(t, "%s\t%s\n", oneLine(name), isFormer)
+	}
+	_ = t.Flush() // into memory
+	if n := max(r.Fleet-len(hosts), 0) + max(len(former)-maxHosts, 0); n > 0 {
+		fmt.Fprintf(&text, "and %d more hosts\n", n)
+	}
+	return text.String()
+}
+
+const isFormer = "former"
+
+// versionAt says which version a host has.
+func versionAt(h *rollout.Host, s rollout.State) string {
+	switch {
+	case s == rollout.Released, h.New && h.Wrong == "" && s != rollout.Back:
+		return "new"
+	case h.Back:
+		return "former, again"
+	case h.New && s == rollout.Back:
+		return "new, and has not told that it went back: it may be cut off"
+	case h.Wrong != "":
+		return "new, and does badly: " + oneLine(h.Wrong)
+	}
+	return isFormer
+}
+
+// rolloutOf returns the staged release that a command means: of that name, or the last if it is
+// later than all other releases. ok is false if there is none.
+func rolloutOf(
+	ctx context.Context, t data.Tree, args []string,
+) (r rollout.Record, ok bool, err error) {
+	if len(args) > 0 {
+		r, err = rollout.Get(ctx, t, args[0])
+		if errors.Is(err, rollout.ErrNoRollout) {
+			return r, false, nil
+		}
+		return r, err == nil && r.State != rollout.Released, err
+	}
+	all, err := rollout.List(ctx, t)
+	if err != nil || len(all) == 0 || all[0].State == rollout.Released {
+		return r, false, err
+	}
+	releases, err := release.Log(ctx, t)
+	if err != nil {
+		return r, false, err
+	}
+	r = all[0]
+	later := len(releases) == 0 || r.Begun().After(releases[0].Time)
+	return r, !r.State.Ended() || later, nil
+}
+
+// unreleased lists the staged releases that not everybody has.
+func unreleased(ctx context.Context, t data.Tree) ([]releaseRecord, error) {
+	all, err := rollout.List(ctx, t)
+	records := []releaseRecord{}
+	for i := range all {
+		r := &all[i]
+		if r.State == rollout.Released {
+			continue
+		}
+		begun := r.Begun()
+		x := releaseRecord{Name: r.Name, Message: r.Message, Time: &begun, Why: r.Why}
+		for _, c := range r.Changes {
+			x.Changes = append(x.Changes, release.Changed{Path: c.Path, Before: c.Base,
+				After:   c.Base,
+				Deleted: c.Deleted})
+		}
+		records = append(records, x)
+	}
+	return records, err
+}
+
+// newReleaseStep makes a command that changes the state of a staged release.
+func newReleaseStep(use, short, long string,
+	do func(ctx context.Context, t rollout.Tree, name, who string) (rollout.Record, error),
+) *cobra.Command {
+	c := &configCommand{}
+	return c.Register(&cobra.Command{
+		Use: use + " NAME", Short: short, Long: long, Args: cli.Args(1, 1),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+		) error {
+			r, err := do(ctx, t, args[0], cli.LocalUser().ID)
+			switch {
+			case errors.Is(err, rollout.ErrNoRollout):
+				cli.PrintError(cmd.ErrOrStderr(), err)
+				return cli.ExitNotFound
+			case errors.Is(err, rollout.ErrState):
+				cli.PrintError(cmd.ErrOrStderr(), err)
+				return cli.ExitRefused
+			case err != nil:
+				return err
+			case c.Output == "json":
+				return cli.PrintJSONLine(cmd.OutOrStdout(), r)
+			}
+			return cli.PrintText(cmd.OutOrStdout(), r.Name+" is "+string(r.State)+"\n")
+		}),
+	})
+}
+
+func newReleasePause() *cobra.Command {
+	return newReleaseStep("pause", "Stop a staged release where it is", `Stop a staged release where it is: the hosts that have it keep it, and no others get it.`,
+		rollout.Pause)
+}
+
+func newReleaseResume() *cobra.Command {
+	return newReleaseStep("resume", "Go on with a staged release that is paused", `Go on with a staged release that is paused, at the beginning of its present stage.`,
+		rollout.Resume)
+}
+
+// withdraw takes a staged release back that not everybody has. done is false if it is none.
+func (c *configCommand) withdraw(
+	ctx context.Context, cmd *cobra.Command, t data.Tree, name string, dry bool,
+) (done bool, err error) {
+	r, err := rollout.Get(ctx, t, name)
+	switch {
+	case errors.Is(err, rollout.ErrNoRollout):
+		return false, nil
+	case err != nil:
+		return true, err
+	case dry && !r.State.Ended():
+		return true, cli.PrintText(cmd.OutOrStdout(), name+
+			" would go back on the hosts that have it\n")
+	case r.State == rollout.Released:
+		return false, nil
+	}
+	r, err = rollout.Withdraw(ctx, t, name, cli.LocalUser().ID, "")
+	switch {
+	case errors.Is(err, rollout.ErrState) && r.State == rollout.Released: // just now
+		return false, nil
+	case errors.Is(err, rollout.ErrState):
+		cli.PrintError(cmd.ErrOrStderr(), err)
+		return true, cli.ExitRefused
+	case err != nil:
+		return true, err
+	case c.Output == "json":
+		return true, cli.PrintJSONLine(cmd.OutOrStdout(), r)
+	}
+	return true, cli.PrintText(cmd.OutOrStdout(), "withdrew "+name+"\n")
+}

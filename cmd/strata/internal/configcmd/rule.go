@@ -1,0 +1,309 @@
+package configcmd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/goccy/go-yaml"
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord/config/rules"
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func newConfigRule() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "rule",
+		Aliases: []string{"rules"},
+		Short:   "Manage validation rules for values",
+		Long: `Say which values are good, for a znode and all that is below it. Members refuse the others before
+they are written, whoever writes them: this program, agents, Go programs and ZooKeeper clients.
+
+A rule has a JSON Schema, conditions in CEL, or both. Documents in JSON, YAML and TOML are checked
+alike.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(newRuleSet(), newRuleGet(), newRuleList(), newRuleRemove(), newRuleTest())
+	return cmd
+}
+
+// ruleFlags say what a rule is.
+type ruleFlags struct {
+	schema, format   string
+	checks, messages []string
+	keep, dry        bool
+}
+
+func newRuleSet() *cobra.Command {
+	c, f := &configCommand{}, &ruleFlags{}
+	cmd := c.Register(&cobra.Command{
+		Use:        "set PATH",
+		Short:      "Set or replace the rule of a path",
+		SuggestFor: []string{"add", "create"},
+		Long: `Give a path a rule, in the place of the one that it has. The values that are there are checked
+first: if one breaks the rule, all such values are listed, and nothing changes (exit code 4). When
+the command ends with 0, every member goes by the rule.
+
+Setting a rule requires admin permission on PATH and on every znode below it that has children.
+Existing values that you may not read are skipped and counted. The rule applies to their next write.
+
+A check is a condition in CEL. It may use value, the document; text, the value as it is written; and
+path, that of the znode.`,
+		Example: `  strata config rule set /config/limits --schema limits.schema.json
+  strata config rule set /config/limits --check 'value.min <= value.max' --message 'min is above max'
+  strata config rule set /config --check 'size(text) < 100000'
+  strata config rule set /config/app --format yaml --dry-run`,
+		Args: cli.Args(1, 1),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+		) error {
+			return c.setRule(ctx, t, cmd, args[0], f)
+		}),
+	})
+	fs := cmd.Flags()
+	fs.StringVar(&f.schema, "schema", "", "`FILE` with a JSON Schema, in JSON or YAML; -: stdin")
+	fs.StringArrayVar(&f.checks, "check", nil, "`CONDITION` in CEL; may be repeated")
+	fs.StringArrayVar(&f.messages, "message", nil, "`TEXT` for who breaks the check: the first one "+
+		"is for the first check")
+	fs.StringVar(&f.format, "format", "", "`FORMAT` of the documents: json, yaml, toml, dotenv, "+
+		"or text for none; default: what each looks like")
+	fs.BoolVar(&f.keep, "keep", false,
+		"keep values that break the rule, until they are written again")
+	fs.BoolVar(&f.dry, "dry-run", false, "only tell which values break the rule")
+	return cmd
+}
+
+func (f *ruleFlags) rule(stdin io.Reader) (r rules.Rule, err error) {
+	r.Format = rules.Format(f.format)
+	if len(f.messages) > len(f.checks) {
+		return r, errors.New("--message: there are more than of --check")
+	}
+	for i, x := range f.checks {
+		check := rules.Check{CEL: x}
+		if i < len(f.messages) {
+			check.Message = f.messages[i]
+		}
+		r.Checks = append(r.Checks, check)
+	}
+	if f.schema == "" {
+		return r, nil
+	}
+	from := "@" + f.schema
+	if f.schema == "-" {
+		from = f.schema
+	}
+	text, err := cli.ReadArgOrFile(from, stdin)
+	if err == nil && !json.Valid(text) {
+		text, err = yaml.YAMLToJSON(text)
+	}
+	if err != nil {
+		return r, fmt.Errorf("--schema: %w", err)
+	}
+	r.Schema = text
+	return r, nil
+}
+
+// badRecord is a value that breaks a rule, in JSON.
+type badRecord struct {
+	Path   string `json:"path"`
+	Line   int    `json:"line,omitempty"`
+	Key    string `json:"key,omitempty"`
+	Reason string `json:"reason"`
+}
+
+func badRecords(all []rules.BadValue) []badRecord {
+	list := []badRecord{}
+	for _, b := range all {
+		r := badRecord{Path: b.Path, Reason: b.Err.Error()}
+		if e := (*tiers.ValueError)(nil); errors.As(b.Err, &e) {
+			r.Line, r.Key, r.Reason = e.Line, e.Key, e.Reason
+		}
+		list = append(list, r)
+	}
+	return list
+}
+
+func (c *configCommand) setRule(
+	ctx context.Context, t data.Tree, cmd *cobra.Command, path string, f *ruleFlags,
+) error {
+	r, err := f.rule(cmd.InOrStdin())
+	if err != nil {
+		return err
+	}
+	var hidden int
+	opts := []rules.Option{rules.CountHidden(&hidden)}
+	switch {
+	case f.dry:
+		opts = append(opts, rules.DryRun())
+	case f.keep:
+		opts = append(opts, rules.KeepValues())
+	}
+	bad, err := rules.Set(ctx, t, path, r, opts...)
+	refused := errors.Is(err, rules.ErrValues)
+	if err != nil && !refused {
+		return err
+	}
+	if c.Output == "json" {
+		err = errors.Join(err, cli.PrintJSONLine(cmd.OutOrStdout(), struct {
+			Path   string      `json:"path"`
+			Set    bool        `json:"set"`
+			Bad    []badRecord `json:"bad"`
+			Hidden int         `json:"hidden,omitempty"`
+		}{path, !refused && !f.dry, badRecords(bad), hidden}))
+	} else {
+		for _, b := range bad {
+			fmt.Fprintf(cmd.OutOrStdout(), "%s: %v\n", b.Path, b.Err)
+		}
+	}
+	cli.ReportHidden(cmd, hidden)
+	if refused {
+		cli.PrintError(cmd.ErrOrStderr(), err)
+		return cli.ExitRefused
+	}
+	return err
+}
+
+// ruleRecord is a rule in JSON.
+type ruleRecord struct {
+	Path string `json:"path"`
+	rules.Rule
+	Changed time.Time `json:"changed"`
+	// Enforced is false while a member that is far behind may still take bad values.
+	Enforced  bool `json:"enforced"`
+	Malformed bool `json:"malformed,omitempty"`
+}
+
+func ruleRecordOf(s *rules.Stored) ruleRecord {
+	return ruleRecord{s.Prefix, s.Rule, s.Changed.UTC(), s.Enforced, s.Malformed}
+}
+
+func newRuleGet() *cobra.Command {
+	c := &configCommand{}
+	return c.Register(&cobra.Command{
+		Use:     "get PATH",
+		Short:   "Print the rule of a path",
+		Long:    "Print the rule that was set for a path, as JSON.",
+		Example: "  strata config rule get /config/limits",
+		Args:    cli.Args(1, 1),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+		) error {
+			s, err := rules.Get(ctx, t, args[0])
+			if err != nil {
+				return err
+			}
+			if c.Output == "json" {
+				return cli.PrintJSONLine(cmd.OutOrStdout(), ruleRecordOf(&s))
+			}
+			e := json.NewEncoder(cmd.OutOrStdout())
+			e.SetEscapeHTML(false)
+			e.SetIndent("", "  ")
+			return cli.WrapWriteError(e.Encode(s.Rule))
+		}),
+	})
+}
+
+func newRuleList() *cobra.Command {
+	c := &configCommand{}
+	return c.Register(&cobra.Command{
+		Use:     "ls",
+		Aliases: []string{"list"},
+		Short:   "List all rules",
+		Long:    "List the paths that have a rule, and what the rule has, one a line.",
+		Args:    cli.Args(0, 0),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, _ []string,
+		) error {
+			all, err := rules.List(ctx, t)
+			if err != nil {
+				return err
+			}
+			records, text := []ruleRecord{}, ""
+			for i := range all {
+				records = append(records, ruleRecordOf(&all[i]))
+				text += ruleLine(&all[i])
+			}
+			if c.Output == "json" {
+				return cli.PrintJSONLine(cmd.OutOrStdout(), records)
+			}
+			return cli.PrintText(cmd.OutOrStdout(), text)
+		}),
+	})
+}
+
+func ruleLine(s *rules.Stored) string {
+	if s.Malformed {
+		return s.Prefix + "  malformed: replace or remove it\n"
+	}
+	var has []string
+	if s.Format != "" {
+		has = append(has, string(s.Format))
+	}
+	if len(s.Schema) > 0 {
+		has = append(has, "schema")
+	}
+	switch n := len(s.Checks); n {
+	case 0:
+	case 1:
+		has = append(has, "1 check")
+	default:
+		has = append(has, fmt.Sprintf("%d checks", n))
+	}
+	if !s.Enforced {
+		has = append(has, "not known to all members yet: set it again")
+	}
+	return s.Prefix + "  " + strings.Join(has, ", ") + "\n"
+}
+
+func newRuleRemove() *cobra.Command {
+	c := &configCommand{}
+	return c.Register(&cobra.Command{
+		Use:        "rm PATH",
+		Short:      "Remove the rule of a path",
+		SuggestFor: []string{"delete", "del", "unset"},
+		Long:       "Remove the rule of a path. Values are as free as other rules let them be.",
+		Example:    "  strata config rule rm /config/limits",
+		Args:       cli.Args(1, 1),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, _ *cobra.Command, args []string,
+		) error {
+			return rules.Remove(ctx, t, args[0])
+		}),
+	})
+}
+
+func newRuleTest() *cobra.Command {
+	c := &configCommand{}
+	cmd := c.Register(&cobra.Command{
+		Use:        "test PATH VALUE",
+		Short:      "Validate a value without writing it",
+		SuggestFor: []string{"check", "try", "validate"},
+		Long: `Tell whether the rules of the cluster allow a value, without writing it. VALUE is the value
+itself, @FILE, or - for stdin. Exit code 4: they refuse it, and stderr says why.`,
+		Example: "  strata config rule test /config/limits @limits.yaml",
+		Args:    cli.Args(2, 2),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+		) error {
+			value, err := cli.ReadArgOrFile(args[1], cmd.InOrStdin())
+			if err != nil {
+				return err
+			}
+			err = rules.CheckValue(ctx, t, args[0], value)
+			if errors.Is(err, tiers.ErrBadValue) {
+				cli.PrintError(cmd.ErrOrStderr(), err)
+				return cli.ExitRefused
+			}
+			return err
+		}),
+	})
+	return cmd
+}

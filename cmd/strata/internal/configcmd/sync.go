@@ -1,0 +1,148 @@
+package configcmd
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os/signal"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/cmd/strata/filesync"
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/cmd/strata/internal/settings"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func New() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "config",
+		Short: "Manage configuration values, releases, rules and synced files",
+		Args:  cobra.NoArgs,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(newConfigSet(), newConfigGet(), newConfigLog(), newConfigDiff(), newConfigShow(),
+		newConfigRollback(), newConfigSync(), newConfigRule(), newConfigRelease())
+	return cmd
+}
+
+// configSync is strata config sync.
+type configSync struct {
+	settings.SyncFlags
+	cluster cli.ClusterClient
+	once    bool
+	dry     bool
+}
+
+func newConfigSync() *cobra.Command {
+	c := &configSync{}
+	cmd := &cobra.Command{
+		Use:   "sync PATH=FILE...",
+		Short: "Keep files equal to values of the cluster",
+		Long: `Keep files equal to values of the cluster, until SIGTERM or SIGINT. PATH is a znode. @TEMPLATE is
+a Go template on this machine; with --template, the values of the znodes are templates too.
+
+Files are replaced atomically. Deleted or edited files are repaired within 30 seconds. The files of
+one command are updated together: if one cannot be rendered or fails --check, none is changed. If
+--exec or --signal fails, the previous files are restored and the service is reloaded again.
+Failures are retried at least once a minute. Without quorum, the files are kept.
+
+Templates have the deterministic functions of sprig, and these:
+
+  value "/config/limits"     a znode's value; parse it with fromJson, fromYaml, fromToml, fromDotenv
+  exists "/config/limits"    whether the znode exists
+  children "/config"         sorted child names
+  services "/services/api"   available instances: .ID .Addr .Meta .Weight .Zone .Version
+  hostname, label "zone"     this host's name and labels ($STRATA_HOST, $STRATA_LABELS)
+  env "PORT"                 an environment variable; only in @TEMPLATE
+  fail "no instances"        abort and keep the current files
+
+--check and --exec run in sh with a timeout of one minute. --check finds the candidate in
+$STRATA_FILE, and --exec the changed files in $STRATA_FILES. If one file includes the others, list
+it first and use relative include paths.
+
+"strata agent" and "strata serve" do the same with --sync, and the key sync of their files.` +
+			cli.ZnodeHelp,
+		Example: `  strata config sync /config/nginx=/etc/nginx/nginx.conf --check 'nginx -t -c "$STRATA_FILE"' \
+    --signal HUP --pid-file /run/nginx.pid
+  strata config sync @upstreams.tmpl=/etc/nginx/upstreams.conf --exec 'systemctl reload nginx'
+  strata config sync /config/app=app.yaml --dry-run`,
+		Args: cli.Args(1, 1000),
+		RunE: c.run,
+	}
+	f := cmd.Flags()
+	f.SortFlags = false
+	c.cluster.Register(f)
+	f.BoolVar(&c.once, "once", false, "bring the files up to date, and end")
+	f.BoolVar(&c.dry, "dry-run", false, "print what would change, as a diff, and end")
+	c.SyncFlags.Register(f)
+	return cmd
+}
+
+func (c *configSync) run(cmd *cobra.Command, args []string) error {
+	if err := c.Read(args); err != nil {
+		return err
+	}
+	c.Output = cli.Unescaped(cmd.ErrOrStderr()) // a daemon started by --exec outlives a pipe
+	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
+	defer stop()
+	tell := &cli.ErrorReporter{Out: cmd.ErrOrStderr()}
+	connect := c.cluster.Connect
+	if !c.once && !c.dry {
+		connect = func(ctx context.Context) (*agent.Agent,
+			error) {
+			return c.cluster.Wait(ctx, tell)
+		}
+	}
+	a, err := connect(ctx)
+	if err != nil || a == nil {
+		return err
+	}
+	defer a.Close()
+	c.Logger = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(),
+		&slog.HandlerOptions{Level: slog.LevelWarn}))
+	tree, _, err := cli.LogIn(a, c.Login, c.Logger)
+	if err != nil {
+		return err
+	}
+	c.Tree = tree
+	s, err := filesync.New(c.Config)
+	if err != nil {
+		return err
+	}
+	ctx = cli.ShowProgress(ctx, cmd.ErrOrStderr(), "config sync")
+	out := cmd.OutOrStdout()
+	var text string
+	switch {
+	case c.dry:
+		text, err = s.Diff(ctx)
+	case c.once:
+		var changed []string
+		changed, err = s.Sync(ctx)
+		text = linesOf(changed)
+	default:
+		s.Follow(ctx, func(changed []string, err error) {
+			if err == nil {
+				err = cli.PrintText(out, linesOf(changed))
+			}
+			tell.Report(err)
+		})
+	}
+	switch {
+	case errors.Is(err, tiers.ErrNoNode):
+		cli.PrintError(cmd.ErrOrStderr(), err)
+		return cli.ExitNotFound
+	case err != nil:
+		return err
+	}
+	return cli.PrintText(out, text)
+}
+
+func linesOf(changed []string) (text string) {
+	for _, f := range changed {
+		text += "changed " + f + "\n"
+	}
+	return text
+}

@@ -1,0 +1,99 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/cmd/strata/internal/settings"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func NewAgent() *cobra.Command {
+	s, check := &settings.Agent{}, false
+	cmd := &cobra.Command{
+		Use:        "agent",
+		Short:      "Run an agent for the clients of one host",
+		SuggestFor: []string{"proxy", "relay", "observer"},
+		Long: `Serve the ZooKeeper clients of one host, until SIGTERM or SIGINT, over one connection to a member
+of the cluster. When that member is gone, the agent goes on at another one: its clients keep their
+sessions and watches. Clients with persistent watches are disconnected once, so that they reread.
+
+With --listen it is a relay: other agents, and commands such as "strata get", may name it in their
+--members. Members then send it each cache update once, however many agents it serves.
+
+Once clients are served, it prints one line that begins with "ready" and has the addresses. Logs go
+to stderr. At SIGTERM it marks instances that were registered here over HTTP as draining, closes its
+clients' connections (their sessions continue elsewhere) and exits with 0. After a failure it prints
+one line on stderr and exits with 1. With --dir, it restores HTTP registrations at its next start,
+and does not drain the last ready instances of a service.
+
+--config reads the flags from a YAML file whose keys are their names:
+
+  members: [10.0.0.1:7400, 10.0.0.2:7400, 10.0.0.3:7400]
+  member-tls-cert: /etc/strata/web/cert.pem`,
+		Example: `  strata agent --members 10.0.0.1:7400,10.0.0.2:7400,10.0.0.3:7400 --member-tls-cert web/cert.pem`,
+		Args:    cli.Args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if check {
+				return s.Check(cmd.Flags(), cmd.OutOrStdout(), cmd.ErrOrStderr())
+			}
+			if err := s.Read(cmd.Flags()); err != nil {
+				return err
+			}
+			return serveAgent(cmd.Context(), s, cmd.OutOrStdout(), cmd.ErrOrStderr())
+		},
+	}
+	s.Register(cmd.Flags())
+	cmd.Flags().BoolVar(&check, "check", false, checkUsage)
+	return cmd
+}
+
+// serveAgent runs an agent until ctx is canceled.
+func serveAgent(ctx context.Context, s *settings.Agent, stdout, stderr io.Writer) error {
+	cfg, err := s.Cluster.Config()
+	if err != nil {
+		return err
+	}
+	cfg.Tag, cfg.Listen, cfg.Dir, cfg.Mirror = "strata agent", s.Listen, s.Dir, s.Mirror
+	open := func(ctx context.Context, p *process) (line string, err error) {
+		if cfg.Tracer, err = p.traces.open(s.TraceTo, "agent", p.log); err != nil {
+			return "", err
+		}
+		a, err := p.openAgent(ctx, cfg)
+		if err != nil {
+			return "", err
+		}
+		line = "agent members=" + strings.Join(cfg.Members, ",")
+		if a.Addr() != nil {
+			line += fmt.Sprintf(" agents=%s", a.Addr())
+		}
+		return line, nil
+	}
+	return runProcess(ctx, &s.Common, s.ServerConfig(), stdout, stderr, open)
+}
+
+// openAgent retries until a member responds, and periodically reports that none does.
+func (p *process) openAgent(ctx context.Context, cfg agent.Config) (*agent.Agent, error) {
+	// The first report comes early, for users who start the agent interactively.
+	for timeout := reminderInterval / 2; ; timeout = reminderInterval {
+		attempt, cancel := context.WithTimeout(ctx, timeout)
+		a, err := p.srv.OpenAgent(attempt, cfg)
+		timedOut := attempt.Err() != nil
+		cancel()
+		switch {
+		case err == nil:
+			return a, nil
+		case !timedOut || ctx.Err() != nil || errors.Is(err, tiers.ErrBadArguments):
+			return nil, cli.ExplainAgentError(err, &cfg)
+		}
+		p.log.Warn("no member serves this agent yet", "members", cfg.Members, "err", err)
+		p.systemd.Waiting(err)
+	}
+}

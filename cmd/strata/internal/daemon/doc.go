@@ -1,0 +1,2 @@
+// Package daemon implements "strata serve" and "strata agent" on top of package server.
+package daemon

@@ -1,0 +1,262 @@
+package daemon
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/cmd/strata/filesync"
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/cmd/strata/internal/settings"
+	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/zkcompat/reload"
+)
+
+// fileSync keep files of this machine equal to values of the cluster, while a member or an agent
+// runs. Which ones may change at any time, with the file of --config.
+type fileSync struct {
+	log  *slog.Logger
+	want *reload.Value[settings.FileSets]
+	file string             // that of --config; empty: nothing changes
+	stop context.CancelFunc // nil before Start
+	work sync.WaitGroup
+
+	mu  sync.Mutex
+	all []*fileSetSyncer // guarded by mu
+}
+
+// configPollInterval is how often the file of --config is looked at.
+const configPollInterval = time.Second
+
+// open reads which files there are, with what belongs to them. again reads them again from a file;
+// its name is empty if there is none.
+func (f *fileSync) open(
+	s settings.FileSets, file string, again func() (settings.FileSets, error), log *slog.Logger,
+) (err error) {
+	f.log, f.file = log, file
+	files := []string{file}
+	if file == "" {
+		files, again = nil, func() (settings.FileSets, error) { return s, nil }
+	}
+	f.want, err = reload.New(files, func() (settings.FileSets, error) {
+		s, err := again()
+		for i := range s {
+			if login := s[i].Login; err == nil && login != "" {
+				_, err = cli.ReadLogin(login)
+			}
+		}
+		return s, err
+	}, log.With("key", "sync"))
+	if err != nil {
+		return fmt.Errorf("--sync: %w", err)
+	}
+	f.adjust(f.want.Get(), func(*fileSetSyncer) {})
+	return nil
+}
+
+// Start implements server.FileSync.
+func (f *fileSync) Start(node discovery.Reader) {
+	ctx, stop := context.WithCancel(context.Background())
+	f.stop = stop
+	start := func(x *fileSetSyncer) { x.start(ctx, node) }
+	for _, x := range f.now() {
+		start(x)
+	}
+	f.work.Go(func() {
+		defer f.adjust(nil, start)
+		if f.file == "" {
+			<-ctx.Done()
+			return
+		}
+		look := time.NewTicker(configPollInterval)
+		defer look.Stop()
+		for {
+			select {
+			case <-look.C:
+				f.adjust(f.want.Get(), start)
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+}
+
+func (f *fileSync) now() []*fileSetSyncer {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Clone(f.all)
+}
+
+// adjust ends what is not wanted any more, and then starts what is new: both may be about one file.
+func (f *fileSync) adjust(want settings.FileSets, start func(*fileSetSyncer)) {
+	all := f.now()
+	next := make([]*fileSetSyncer, len(want))
+	for i := range want {
+		j := slices.IndexFunc(all, func(x *fileSetSyncer) bool { return x.set.Equal(&want[i]) })
+		if j >= 0 {
+			next[i] = all[j]
+			all = slices.Delete(all, j, j+1)
+		}
+	}
+	for _, x := range all {
+		x.end()
+	}
+	for i := range next {
+		if next[i] == nil {
+			next[i] = &fileSetSyncer{set: &want[i], log: f.log}
+			start(next[i])
+		}
+	}
+	f.mu.Lock()
+	f.all = next
+	f.mu.Unlock()
+}
+
+// Stop implements server.FileSync.
+func (f *fileSync) Stop() {
+	if f.stop != nil {
+		f.stop()
+	}
+}
+
+// Wait implements server.FileSync. Running commands have a minute to finish.
+func (f *fileSync) Wait() {
+	f.work.Wait()
+}
+
+// Status implements server.FileSync.
+func (f *fileSync) Status() (all []admin.File) {
+	for _, x := range f.now() {
+		all = append(all, x.status()...)
+	}
+	return all
+}
+
+// fileSetSyncer keeps the files of one set up to date.
+type fileSetSyncer struct {
+	set  *settings.FileSet
+	log  *slog.Logger
+	stop context.CancelFunc // nil before start
+	work sync.WaitGroup
+
+	mu      sync.Mutex
+	looked  bool      // the files were compared. Guarded by mu
+	changed time.Time // when it has last changed them; zero: never. Guarded by mu
+	problem string    // why they may be old; empty: they are not. Guarded by mu
+	since   time.Time // of problem. Guarded by mu
+	told    time.Time // when the log was last told of it. Guarded by mu
+	output  string    // the last line of command output. Guarded by mu
+}
+
+func (x *fileSetSyncer) start(ctx context.Context, node discovery.Reader) {
+	ctx, x.stop = context.WithCancel(ctx)
+	x.work.Go(func() {
+		for ctx.Err() == nil {
+			err := x.follow(ctx, node)
+			if err == nil {
+				return
+			}
+			x.report(nil, err)
+			_ = retry.Sleep(ctx, time.Minute) // the loop checks ctx
+		}
+	})
+}
+
+func (x *fileSetSyncer) end() {
+	if x.stop != nil {
+		x.stop()
+		x.work.Wait()
+	}
+}
+
+// follow returns nil when ctx ends, or why it can't begin.
+func (x *fileSetSyncer) follow(ctx context.Context, node discovery.Reader) error {
+	tree, _, err := cli.LogIn(node, x.set.Login, x.log)
+	if err != nil {
+		return err
+	}
+	c := x.set.Config
+	c.Tree, c.Output, c.Logger = tree, x, x.log
+	s, err := filesync.New(c)
+	if err != nil {
+		return err
+	}
+	s.Follow(ctx, func(changed []string, err error) {
+		if s.Protected() { // command output may quote a secret: keep it out of the status
+			x.mu.Lock()
+			x.output = ""
+			x.mu.Unlock()
+		}
+		x.report(changed, err)
+	})
+	return nil
+}
+
+// report notes how an attempt has ended.
+func (x *fileSetSyncer) report(changed []string, err error) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	now := time.Now()
+	if err == nil {
+		if x.problem != "" {
+			x.log.Info("files are up to date again", "files", x.set.Names())
+		}
+		if len(changed) > 0 {
+			x.changed = now
+			x.log.Info("files have changed with the cluster", "files", changed)
+		}
+		x.looked, x.problem, x.output = true, "", ""
+		return
+	}
+	text := strings.ReplaceAll(err.Error(), "\n", "; ")
+	if x.output != "" {
+		text, x.output = text+": "+x.output, ""
+	}
+	if x.problem == "" {
+		x.since = now
+	}
+	if text != x.problem || now.Sub(x.told) >= time.Minute {
+		x.problem, x.told = text, now
+		x.log.Warn("files may be old", "files", x.set.Names(), "err", text)
+	}
+}
+
+// Write logs command output.
+func (x *fileSetSyncer) Write(b []byte) (int, error) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for line := range bytes.Lines(b) {
+		if line = bytes.TrimSpace(line); len(line) > 0 {
+			x.output = string(line[:min(len(line), 300)])
+			x.log.Info("file sync command output", "files", x.set.Names(), "line", x.output)
+		}
+	}
+	return len(b), nil
+}
+
+func (x *fileSetSyncer) status() (all []admin.File) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for _, t := range x.set.Targets {
+		f := admin.File{File: t.File, From: t.Path, Current: x.looked && x.problem == "",
+			Problem: x.problem}
+		if t.Template != "" {
+			f.From = "@" + t.Template
+		}
+		if changed := x.changed; !changed.IsZero() {
+			f.Changed = &changed
+		}
+		if since := x.since; x.problem != "" {
+			f.Since = &since
+		}
+		all = append(all, f)
+	}
+	return all
+}

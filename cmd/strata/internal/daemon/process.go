@@ -1,0 +1,127 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/cmd/strata/internal/sdnotify"
+	"github.com/strata-coord/strata/cmd/strata/internal/settings"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/server"
+)
+
+const (
+	// reminderInterval is how often a daemon that is not ready logs the reason.
+	reminderInterval = 5 * time.Second
+	// traceFlushTimeout bounds the export of the remaining spans at exit.
+	traceFlushTimeout = 10 * time.Second
+)
+
+// process adds to a server what only a standalone process may do: signals, systemd notifications,
+// the trace exporter, file sync and the ready line.
+type process struct {
+	srv     *server.Server
+	log     *slog.Logger
+	systemd sdnotify.Notifier
+	traces  tracing
+	files   fileSync
+}
+
+// openFunc opens the node of a process and waits until it is ready. It returns the beginning of
+// the ready line.
+type openFunc func(context.Context, *process) (string, error)
+
+// runProcess runs the lifecycle of "strata serve" and "strata agent". It returns nil when ctx is
+// canceled, even during startup, and when the member leaves its cluster.
+func runProcess(
+	ctx context.Context, s *settings.Common, cfg server.Config, stdout, stderr io.Writer,
+	open openFunc,
+) (err error) {
+	started := time.Now()
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
+	defer stop()
+	context.AfterFunc(ctx, stop) // a second signal terminates the process immediately
+	hangup := make(chan os.Signal, 1)
+	signal.Notify(hangup, syscall.SIGHUP)
+	defer signal.Stop(hangup)
+
+	p := new(process)
+	cfg.Logger, cfg.FileSync = s.Logger(stderr), &p.files
+	if p.srv, err = server.Listen(cfg); err != nil {
+		return settings.WithFlagNames(err)
+	}
+	p.log = p.srv.Logger()
+	p.systemd = sdnotify.New(p.log)
+	defer func() { err = errors.Join(err, p.close()) }()
+	if err := p.files.open(s.Sync, s.SyncFile, s.SyncAgain, p.log); err != nil {
+		return err
+	}
+	line, err := open(ctx, p)
+	switch {
+	case ctx.Err() != nil, errors.Is(p.srv.Err(), coord.ErrLeft):
+		return nil
+	case err != nil:
+		return err
+	}
+	p.systemd.Serving()
+	err = cli.PrintText(stdout, fmt.Sprintf("ready %s%s after=%v\n", line,
+		addressesText(p.srv.Addrs()),
+		time.Since(started).Round(time.Millisecond)))
+	if err != nil {
+		return err
+	}
+	return p.wait(ctx, hangup)
+}
+
+// wait reloads files on SIGHUP until the process should exit.
+func (p *process) wait(ctx context.Context, hangup <-chan os.Signal) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-p.srv.Done():
+			if err := p.srv.Err(); !errors.Is(err, coord.ErrLeft) {
+				return err
+			}
+			return nil
+		case <-hangup:
+			if err := errors.Join(p.srv.Reload(), p.files.want.Reload()); err != nil {
+				p.log.Warn("SIGHUP: failed to reload files; their previous content stays in use",
+					"err", err)
+			}
+		}
+	}
+}
+
+func (p *process) close() error {
+	p.systemd.Stopping()
+	err := p.srv.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), traceFlushTimeout)
+	defer cancel()
+	p.traces.close(ctx)
+	return err
+}
+
+// addressesText formats the listener addresses for the ready line.
+func addressesText(a server.Addrs) (text string) {
+	for _, l := range []struct {
+		name string
+		addr net.Addr
+	}{{"clients", a.ZK}, {"clients-tls", a.ZKTLS}, {"admin", a.Admin}, {"dns", a.DNS}} {
+		if l.addr != nil {
+			text += fmt.Sprintf(" %s=%s", l.name, l.addr)
+		}
+	}
+	return text
+}
+
+const checkUsage = "validate the settings and print them as a configuration file, without starting"

@@ -1,0 +1,59 @@
+package daemon
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/url"
+	"os"
+
+	"go.opentelemetry.io/otel"
+	"go.opentelemetry.io/otel/attribute"
+	"go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp"
+	"go.opentelemetry.io/otel/sdk/resource"
+	sdk "go.opentelemetry.io/otel/sdk/trace"
+
+	"github.com/strata-coord/strata/traffic"
+	"github.com/strata-coord/strata/traffic/trafficotel"
+)
+
+// tracing sends the steps of requests to a collector of OpenTelemetry. The zero value sends none.
+type tracing struct{ provider *sdk.TracerProvider }
+
+// open begins to send to a URL, as the process of that name. Empty: it sends none. The result is
+// nil then.
+func (t *tracing) open(to, name string, log *slog.Logger) (traffic.Tracer, error) {
+	if to == "" {
+		return nil, nil
+	}
+	u, err := url.Parse(to)
+	if err != nil {
+		return nil, fmt.Errorf("--trace-to: %w", err)
+	}
+	if u.Path == "" || u.Path == "/" {
+		u.Path = "/v1/traces" // as collectors have it
+	}
+	exporter, err := otlptracehttp.New(context.Background(),
+		otlptracehttp.WithEndpointURL(u.String()))
+	if err != nil {
+		return nil, fmt.Errorf("--trace-to: %w", err)
+	}
+	options := []sdk.TracerProviderOption{sdk.WithBatcher(exporter), sdk.WithResource(
+		resource.NewSchemaless(attribute.String("service.name", "strata"),
+			attribute.String("service.instance.id", name)))}
+	if os.Getenv("OTEL_TRACES_SAMPLER") == "" { // only traces that programs have begun
+		options = append(options, sdk.WithSampler(sdk.ParentBased(sdk.NeverSample())))
+	}
+	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
+		log.Warn("traces are not sent", "to", to, "err", err)
+	}))
+	t.provider = sdk.NewTracerProvider(options...)
+	return trafficotel.Tracer(t.provider), nil
+}
+
+// close sends what is left.
+func (t *tracing) close(ctx context.Context) {
+	if t.provider != nil {
+		_ = t.provider.Shutdown(ctx) // the error handler is told
+	}
+}

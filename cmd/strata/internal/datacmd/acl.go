@@ -1,0 +1,210 @@
+package datacmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// aclBatchSize is the number of znodes that a recursive ACL command visits concurrently.
+const aclBatchSize = 64
+
+// aclCommand implements "strata acl get" and "strata acl set".
+type aclCommand struct {
+	cli.ZnodeCommand
+	recursive bool
+}
+
+func NewACL() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "acl",
+		Short: "Show and set the access control lists of znodes",
+		Long: `Show and set access control lists (ACLs). As in ZooKeeper, ACLs are not inherited, and the parent's
+ACL governs creation and deletion: an open parent lets anyone replace a protected child.`,
+		Args: cli.Args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	get, set := &aclCommand{}, &aclCommand{}
+	cmd.AddCommand(get.addFlags(&cobra.Command{
+		Use:   "get PATH",
+		Short: "Print the ACL of a znode",
+		Long: `Print one line per znode with its path and ACL. This requires read or admin permission. Without
+admin permission, password hashes are shown as x. With -r, unreadable znodes are skipped and counted.`,
+		Example: "  strata acl get -r /config --login admin.login",
+		Args:    cli.Args(1, 1),
+		RunE:    get.Run(get.printACLs),
+	}), set.addFlags(&cobra.Command{
+		Use:   "set PATH ENTRY...",
+		Short: "Replace the ACL of a znode",
+		Long: `Replace the ACL of a znode. This requires admin permission. Each ENTRY is SCHEME:ID:PERMISSIONS,
+with the permissions c (create children), d (delete children), r (read), w (write) and a (admin):
+
+  world:anyone:r       every client
+  auth::cdrwa          you: the user of --login, or else your certificate or token
+  digest:USER:HASH:rw  HASH is from: printf USER:PASSWORD | openssl sha1 -binary | base64
+  x509:CN=web:r        a certificate subject, or the name of an agent token
+  sasl:USER:r          a SASL user
+  ip:10.0.0.0/8:r      a client address or network
+
+Keep admin permission for yourself, or only a super user can change the ACL again.
+
+-r is not atomic, and also replaces stricter ACLs. It continues past znodes that deny access, and
+then exits with 1.`,
+		Example: "  strata acl set -r /config auth::cdrwa x509:CN=web:r --login admin.login",
+		Args:    cli.Args(2, 1+tiers.MaxACL),
+		RunE:    set.Run(set.replaceACLs),
+	}))
+	return cmd
+}
+
+func (c *aclCommand) addFlags(cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().BoolVarP(&c.recursive, "recursive", "r", false,
+		"include all descendants, except for the system znodes below /zookeeper")
+	return c.Register(cmd)
+}
+
+func (c *aclCommand) printACLs(
+	ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+) error {
+	type znodeACL struct {
+		Path string             `json:"path"`
+		ACL  []httpapi.AclEntry `json:"acl"`
+	}
+	var mu sync.Mutex
+	var znodes []znodeACL
+	tier := t.Tier()
+	_, denied, err := c.walk(ctx, tier, args[0], func(path string) error {
+		v, err := tier.Read(ctx, tiers.Query{Path: path, Want: tiers.WantACL, Fresh: true})
+		if err == nil {
+			mu.Lock()
+			defer mu.Unlock()
+			znodes = append(znodes, znodeACL{path, httpapi.FormatACL(v.ACL)})
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if len(znodes) == 0 {
+		return &tiers.OpError{Op: "get ACL", Path: args[0], Err: tiers.ErrNoAuth}
+	}
+	defer cli.ReportHidden(cmd, len(denied))
+	slices.SortFunc(znodes, func(a, b znodeACL) int { return cmp.Compare(a.Path, b.Path) })
+	if c.Output == "json" {
+		return cli.PrintJSONLine(cmd.OutOrStdout(), struct {
+			Znodes []znodeACL `json:"znodes"`
+			Hidden int        `json:"hidden,omitempty"`
+		}{znodes, len(denied)})
+	}
+	var text strings.Builder
+	for _, z := range znodes {
+		text.WriteString(z.Path)
+		for _, e := range z.ACL {
+			text.WriteString(" " + cli.Quote(e.String()))
+		}
+		text.WriteByte('\n')
+	}
+	return cli.PrintText(cmd.OutOrStdout(), text.String())
+}
+
+func (c *aclCommand) replaceACLs(
+	ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+) error {
+	acl, err := ParseACL(args[1:])
+	if err != nil {
+		return err
+	}
+	tier := t.Tier()
+	changed, denied, err := c.walk(ctx, tier, args[0], func(path string) error {
+		_, err := tiers.Do(ctx, tier, tiers.Txn{Ops: []tiers.Op{
+			{Kind: tiers.OpSetACL, Path: path, ACL: acl, Version: tiers.AnyVersion},
+		}})
+		return err
+	})
+	if err == nil && len(denied) > 0 {
+		err = &tiers.OpError{Op: "set ACL", Path: denied[0], Err: tiers.ErrNoAuth}
+	}
+	switch {
+	case errors.Is(err, tiers.ErrInvalidACL):
+		return fmt.Errorf("%w: check the IDs; auth requires --login, a certificate or a token", err)
+	case err != nil && c.recursive:
+		return fmt.Errorf("%d changed, %d denied: %w", changed, len(denied), err)
+	case err == nil && c.Output == "json":
+		return cli.PrintJSONLine(cmd.OutOrStdout(), struct {
+			Path    string `json:"path"`
+			Changed int    `json:"changed"`
+		}{args[0], changed})
+	}
+	return err
+}
+
+// walk calls visit concurrently for root and, with -r, its descendants. It returns the number of
+// successful visits and the paths that denied the visit or the listing of their children.
+// Descendants that are deleted meanwhile are ignored.
+func (c *aclCommand) walk(
+	ctx context.Context, t tiers.Tier, root string, visit func(path string) error,
+) (visited int, denied []string, err error) {
+	if !tiers.ValidPath(root) {
+		return 0, nil, fmt.Errorf("invalid path %q: want a path like /config", root)
+	}
+	for queue := []string{root}; len(queue) > 0 && err == nil; {
+		batch := queue[:min(len(queue), aclBatchSize)]
+		queue = queue[len(batch):]
+		results := make([]aclVisit, len(batch))
+		var work sync.WaitGroup
+		for i, p := range batch {
+			work.Go(func() { results[i] = c.visitZnode(ctx, t, p, visit) })
+		}
+		work.Wait()
+		for i, r := range results {
+			if r.visitErr == nil {
+				visited++
+			}
+			switch e := cmp.Or(r.visitErr, r.listErr); {
+			case errors.Is(e, tiers.ErrNoAuth):
+				denied = append(denied, batch[i])
+			case !errors.Is(e, tiers.ErrNoNode) || batch[i] == root:
+				err = cmp.Or(err, e)
+			}
+			for _, name := range r.children {
+				queue = append(queue, path.Join(batch[i], name))
+			}
+		}
+	}
+	return visited, denied, err
+}
+
+// aclVisit is the result of visiting one znode.
+type aclVisit struct {
+	children          []string
+	visitErr, listErr error
+}
+
+// visitZnode lists the children before and after the visit, which may grant or remove read
+// permission. It prefers the later list, which includes all children created under the old ACL.
+func (c *aclCommand) visitZnode(
+	ctx context.Context, t tiers.Tier, path string, visit func(path string) error,
+) aclVisit {
+	if !c.recursive || path == "/zookeeper" {
+		return aclVisit{visitErr: visit(path)}
+	}
+	q := tiers.Query{Path: path, Want: tiers.WantChildren, Fresh: true}
+	v, listErr := t.Read(ctx, q)
+	visitErr := visit(path)
+	if after, err := t.Read(ctx, q); !errors.Is(err, tiers.ErrNoAuth) {
+		v, listErr = after, err
+	}
+	return aclVisit{v.Children, visitErr, listErr}
+}

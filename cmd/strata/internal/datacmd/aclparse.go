@@ -1,0 +1,64 @@
+package datacmd
+
+import (
+	"crypto/sha1"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// aclSeparator matches a comma between entries. Commas within an x509 subject precede "KEY=".
+var aclSeparator = regexp.MustCompile(`,\s*(\w+:)`)
+
+// ParseACL parses arguments that each have one or more comma-separated entries. Errors identify an
+// entry by position, because a malformed one may contain a password.
+func ParseACL(args []string) (acl []tiers.ACL, err error) {
+	lines := aclSeparator.ReplaceAllString(strings.Join(args, "\n"), "\n$1")
+	for text := range strings.SplitSeq(lines, "\n") {
+		entry, err := parseACLEntry(text)
+		if err != nil {
+			return nil, fmt.Errorf("ACL entry %d: %w", len(acl)+1, err)
+		}
+		acl = append(acl, entry)
+	}
+	if len(acl) > tiers.MaxACL {
+		return nil, fmt.Errorf("the ACL has %d entries: the limit is %d", len(acl), tiers.MaxACL)
+	}
+	return acl, nil
+}
+
+func parseACLEntry(text string) (e tiers.ACL, err error) {
+	first, last := strings.Index(text, ":"), strings.LastIndex(text, ":")
+	if first == last {
+		return e, errors.New("want SCHEME:ID:PERMISSIONS, such as world:anyone:r")
+	}
+	e.Who = tiers.Identity{Scheme: text[:first], ID: text[first+1 : last]}
+	for _, letter := range text[last+1:] {
+		bit := strings.IndexRune(httpapi.PermLetters, letter)
+		if bit < 0 {
+			return e, errors.New("invalid permissions: want letters from cdrwa")
+		}
+		e.Perms |= 1 << bit
+	}
+	switch e.Who.Scheme {
+	case "world", "ip", "x509", "sasl": // members validate the ID
+	case "auth":
+		if e.Who.ID != "" {
+			return e, errors.New("auth stands for the caller and takes no ID: want auth::cdrwa")
+		}
+	case "digest":
+		// Members would accept a plain password or a redacted hash, and lock the user out.
+		_, hash, _ := strings.Cut(e.Who.ID, ":")
+		if sum, err := base64.StdEncoding.DecodeString(hash); err != nil || len(sum) != sha1.Size {
+			return e, errors.New(`invalid digest: want USER:HASH; see "strata acl set --help"`)
+		}
+	default:
+		return e, errors.New("unknown scheme: want world, auth, digest, x509, sasl or ip")
+	}
+	return e, nil
+}

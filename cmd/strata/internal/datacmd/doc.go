@@ -1,0 +1,2 @@
+// Package datacmd implements the commands for znodes, ACLs and locks.
+package datacmd

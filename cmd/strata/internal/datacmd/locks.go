@@ -1,0 +1,85 @@
+package datacmd
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/internal/httpapi"
+)
+
+func NewLocks() *cobra.Command {
+	client, output := &cli.AdminClient{}, ""
+	cmd := &cobra.Command{
+		Use:        "locks [TEXT]",
+		Short:      "List locks with their holders and waiters",
+		SuggestFor: []string{"lock", "mutex"},
+		Long: `List the locks whose path contains TEXT, with their holders and waiters. Locks with the
+longest wait come first. At most 100 locks are shown, each with up to 100 holders and 100 waiters.
+
+A member shows all locks. An agent shows those below /locks, or below TEXT if that is a path with a
+trailing slash. Locks that ACLs protect are counted on stderr.`,
+		Example: "  strata locks\n  strata locks /locks/billing -o json",
+		Args:    cli.Args(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := cli.CheckOutput(output); err != nil {
+				return err
+			}
+			body, err := client.Do(cmd.Context(), http.MethodGet, "/v1/locks",
+				url.Values{"like": args}, nil, nil)
+			if err != nil {
+				return err
+			}
+			var list httpapi.LockList
+			if err := cli.DecodeResponse(body, "/v1/locks", &list); err != nil {
+				return err
+			}
+			if output == "json" {
+				return cli.PrintJSON(cmd.OutOrStdout(), list)
+			}
+			return printLocks(cmd.OutOrStdout(), cmd.ErrOrStderr(), &list)
+		},
+	}
+	client.Register(cmd.Flags())
+	cli.OutputFlag(cmd.Flags(), &output)
+	return cmd
+}
+
+func printLocks(stdout, stderr io.Writer, list *httpapi.LockList) error {
+	if list.Note != "" {
+		fmt.Fprintln(stderr, "strata:", cli.Quote(list.Note))
+	}
+	if list.Hidden > 0 {
+		fmt.Fprintf(stderr, "strata: %d hidden by ACLs\n", list.Hidden)
+	}
+	if omitted := list.Count - len(list.Locks); omitted > 0 {
+		fmt.Fprintf(stderr, "strata: %d more locks: pass TEXT to narrow the list\n", omitted)
+	}
+	if len(list.Locks) == 0 {
+		fmt.Fprintln(stderr, "strata: no locks found")
+		return nil
+	}
+	now := time.Now()
+	rows := [][]string{{"LOCK", "STATE", "SINCE", "NAME", "SESSION", "MEMBER", "CLIENT"}}
+	for _, l := range list.Locks {
+		for i, c := range slices.Concat(l.Holders, l.Waiting) {
+			state := "holds"
+			if i >= len(l.Holders) {
+				state = "waits"
+			}
+			if c.Reads {
+				state += " (shared)"
+			}
+			rows = append(rows, []string{l.Path, state, cli.FormatAge(c.Since, now), c.Name,
+				c.Session,
+				c.Member, c.Client})
+		}
+	}
+	return cli.PrintTable(stdout, rows)
+}

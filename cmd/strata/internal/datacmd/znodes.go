@@ -1,0 +1,272 @@
+package datacmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func NewGet() *cobra.Command {
+	c := &cli.ZnodeCommand{}
+	return c.Register(&cobra.Command{
+		Use:     "get PATH",
+		Short:   "Print the value of a znode",
+		Long:    "Print the exact value of a znode. On a terminal, control characters are escaped.",
+		Example: "  strata get /config/limits\n  strata get /config/limits -o json",
+		Args:    cli.Args(1, 1),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+		) error {
+			value, stat, err := data.Get(ctx, t, args[0])
+			if err != nil {
+				return err
+			}
+			if c.Output == "json" {
+				return cli.PrintJSONLine(cmd.OutOrStdout(), cli.NewZnodeRecord(args[0],
+					&stat).WithValue(value))
+			}
+			_, err = cmd.OutOrStdout().Write(value)
+			return cli.WrapWriteError(err)
+		}),
+	})
+}
+
+func NewSet() *cobra.Command {
+	c := &cli.ZnodeCommand{}
+	missing, version := false, tiers.AnyVersion
+	cmd := c.Register(&cobra.Command{
+		Use:   "set PATH VALUE",
+		Short: "Set the value of a znode",
+		Long: `Set the value of a znode. The znode and its parents are created if they are missing. With --login,
+only that user can access a new znode. New parents are open to everyone.
+
+VALUE is the value itself, not the name of a file. - reads it from stdin, byte by byte: also a line
+end, which echo adds and printf does not. It may have 256 MiB. A value that begins with a dash goes behind two of them:
+strata set /a -- -1`,
+		Example: `  strata set /config/limits 100
+  strata set /config/features - < features.json
+  strata set /config/limits 200 --if-version 3`,
+		Args: cli.Args(2, 2),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+		) error {
+			value, err := cli.ReadArg(args[1], cmd.InOrStdin())
+			if err != nil {
+				return err
+			}
+			var only []data.Condition
+			switch {
+			case missing && version != tiers.AnyVersion:
+				return errors.New("--if-missing and --if-version: say one of them")
+			case missing:
+				only = append(only, data.IfMissing())
+			case version != tiers.AnyVersion:
+				only = append(only, data.IfVersion(version))
+			}
+			stat, err := data.Put(ctx, cli.OwnedBy(t, args[0], c.Who), args[0], value, only...)
+			if version != tiers.AnyVersion && errors.Is(err, tiers.ErrContract) {
+				return fmt.Errorf("put %s: members don't compare versions there, as its route is "+
+					"eventual: leave out --if-version", args[0])
+			}
+			if err == nil && c.Output == "json" {
+				return cli.PrintJSONLine(cmd.OutOrStdout(), cli.NewZnodeRecord(args[0], &stat))
+			}
+			return err
+		}),
+	})
+	cmd.Flags().BoolVar(&missing, "if-missing", false, "only create the znode: fail if it exists")
+	cmd.Flags().Int32Var(&version, "if-version", version, "only replace this `VERSION` of the "+
+		"value, which get -o json and stat show; -1: any")
+	cmd.SetFlagErrorFunc(cli.ValueFlagError)
+	return cmd
+}
+
+func NewList() *cobra.Command {
+	c := &cli.ZnodeCommand{}
+	return c.Register(&cobra.Command{
+		Use:     "ls PATH",
+		Short:   "List the znodes below a znode",
+		Long:    "Print the names of the znodes one level below a znode, one a line, sorted.",
+		Example: "  strata ls /services/api",
+		Args:    cli.Args(1, 1),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+		) error {
+			names, err := data.Children(ctx, t, args[0])
+			if err != nil {
+				return err
+			}
+			if c.Output == "json" {
+				return cli.PrintJSONLine(cmd.OutOrStdout(), struct {
+					Path     string   `json:"path"`
+					Children []string `json:"children"`
+				}{args[0], append([]string{}, names...)})
+			}
+			var lines strings.Builder
+			for _, name := range names {
+				lines.WriteString(name + "\n")
+			}
+			return cli.PrintText(cmd.OutOrStdout(), lines.String())
+		}),
+	})
+}
+
+func NewStat() *cobra.Command {
+	c := &cli.ZnodeCommand{}
+	return c.Register(&cobra.Command{
+		Use:     "stat PATH",
+		Short:   "Show the metadata of a znode",
+		Long:    "Tell version, times, size, number of children and owner of a znode.",
+		Example: "  strata stat /config/limits",
+		Args:    cli.Args(1, 1),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+		) error {
+			stat, err := data.Stat(ctx, t, args[0])
+			if err != nil {
+				return err
+			}
+			if c.Output == "json" {
+				return cli.PrintJSONLine(cmd.OutOrStdout(), cli.NewZnodeRecord(args[0], &stat))
+			}
+			return cli.PrintText(cmd.OutOrStdout(), statText(args[0], &stat))
+		}),
+	})
+}
+
+func NewRemove() *cobra.Command {
+	c := &cli.ZnodeCommand{}
+	recursive := false
+	cmd := c.Register(&cobra.Command{
+		Use:        "rm PATH",
+		Short:      "Delete a znode",
+		SuggestFor: []string{"delete", "del", "unset"},
+		Long: `Delete a znode, with -r after all that is below it. Others may see a part of that deleted
+meanwhile.`,
+		Example: "  strata rm /config/limits\n  strata rm -r /config/old",
+		Args:    cli.Args(1, 1),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+		) error {
+			var opts []data.Option
+			if recursive {
+				opts = append(opts, data.Recursive())
+			}
+			err := data.Delete(ctx, t, args[0], opts...)
+			switch {
+			case errors.Is(err, tiers.ErrNotEmpty) && !recursive:
+				return fmt.Errorf("%w: delete them as well with -r", err)
+			case err == nil && c.Output == "json":
+				return cli.PrintJSONLine(cmd.OutOrStdout(),
+					&cli.ZnodeRecord{Event: data.Deleted.String(), Path: args[0]})
+			}
+			return err
+		}),
+	})
+	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false, "first delete all that is below it")
+	return cmd
+}
+
+func NewWatch() *cobra.Command {
+	c := &cli.ZnodeCommand{}
+	recursive := false
+	cmd := c.Register(&cobra.Command{
+		Use:        "watch PATH",
+		Short:      "Print a znode and its children, and then every change",
+		SuggestFor: []string{"follow", "tail"},
+		Long: `Print a znode and its children, and then every change, until SIGTERM or SIGINT. With -r, all
+that is below it. The znode need not exist yet. Each event is a line:
+
+  present PATH VALUE   the znode is there, or has changed. A value of several lines is quoted
+  deleted PATH
+  complete PATH        once: what follows are changes
+
+Znodes that you may not read are skipped, and their number is reported on stderr.
+
+If changes come faster than they are read, steps in between are left out, never the last state. It
+goes on through elections, and finds another member when its own is gone. If members reject its
+credentials, for example after a revocation, it warns on stderr and keeps retrying.`,
+		Example: `  strata watch /services/api
+  strata watch -r /config -o json | while read -r event; do ...; done`,
+		PreRun: func(cmd *cobra.Command, _ []string) { c.Cluster.Warnings = cmd.ErrOrStderr() },
+		Args:   cli.Args(1, 1),
+		RunE: c.Run(func(
+			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+		) error {
+			var opts []data.Option
+			if recursive {
+				opts = append(opts, data.Recursive())
+			}
+			_, err := data.Stat(ctx, t, args[0])
+			if errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, tiers.ErrStale) {
+				cli.PrintError(cmd.ErrOrStderr(), fmt.Errorf("waiting: %w", err))
+			}
+			for event, err := range data.Watch(ctx, t, args[0], opts...) {
+				if err == nil {
+					err = printEvent(cmd.OutOrStdout(), &event, c.Output)
+					cli.ReportHidden(cmd, event.Hidden)
+				}
+				if err != nil {
+					return err
+				}
+			}
+			return nil
+		}),
+	})
+	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false, "all that is below it")
+	return cmd
+}
+
+func printEvent(w io.Writer, e *data.Event, format string) error {
+	if format == "text" {
+		return cli.PrintText(w, eventText(e))
+	}
+	r := &cli.ZnodeRecord{Path: e.Path}
+	if e.Kind == data.Present {
+		r = cli.NewZnodeRecord(e.Path, &e.Stat).WithValue(e.Value)
+	}
+	r.Event, r.Hidden = e.Kind.String(), e.Hidden
+	return cli.PrintJSONLine(w, r)
+}
+
+// statText is for people, one property a line.
+func statText(path string, s *tiers.Stat) string {
+	r := cli.NewZnodeRecord(path, s)
+	text := fmt.Sprintf("path      %s\nversion   %d, of %s, zxid %s\ncreated   %s, zxid %s\n"+
+		"size      %s\nchildren  %d, last changed by zxid %s\n",
+		path, r.Version, r.Changed.Format(time.RFC3339), r.ChangedZxid,
+		r.Created.Format(time.RFC3339), r.CreatedZxid, cli.FormatSize(int64(r.Size)), r.NumChildren,
+		r.ChildrenZxid)
+	if r.Owner != "" {
+		text += fmt.Sprintf("ephemeral of session %s\n", r.Owner)
+	}
+	return text
+}
+
+// eventText is one line for people and pipes. A value that would not fit on it, or that could be
+// taken for a quoted one, is quoted as in Go.
+func eventText(e *data.Event) string {
+	if e.Kind != data.Present {
+		return e.Kind.String() + " " + e.Path + "\n"
+	}
+	value := string(e.Value)
+	plain := func(r rune) bool { return unicode.IsPrint(r) && r != utf8.RuneError }
+	if strings.HasPrefix(value, `"`) || slices.ContainsFunc([]rune(value),
+		func(r rune) bool { return !plain(r) }) {
+		value = strconv.Quote(value)
+	}
+	return strings.TrimSuffix(e.Kind.String()+" "+e.Path+" "+value, " ") + "\n"
+}

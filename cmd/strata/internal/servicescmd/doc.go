@@ -1,0 +1,2 @@
+// Package servicescmd implements "strata services" and its subcommands.
+package servicescmd

@@ -1,0 +1,127 @@
+package servicescmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func newServicesDrain(c *servicesCommand) *cobra.Command {
+	var opts discovery.MarkOptions
+	undo := false
+	cmd := &cobra.Command{
+		Use:        "drain NAME ID",
+		Short:      "Stop sending new calls to an instance",
+		SuggestFor: []string{"disable", "maintenance"},
+		Long: `Drain an instance: it finishes its current calls and receives no new ones. The drain lasts until you
+lift it with --undo, even if the instance's health changes or it restarts and registers again under
+the same ID. "strata services drains NAME" lists the drains of a service.
+
+The drain is also written to the instance's data, for Curator, ServerSet and release 0.2.0 clients.
+That copy lasts until the instance overwrites it. Without a quorum, or below feature level 2, only
+the copy is written, and the command warns that the change is not durable.
+
+Exit codes: 0, 3 if the instance is unknown, 1 for any other failure.`,
+		Example: `  strata services drain api 10.0.0.5:9090 --why "a new disk"
+  strata services drain api 10.0.0.5:9090 --undo`,
+		Args: cli.Args(2, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			name, id := args[0], args[1]
+			state, done := discovery.Draining, "drains: callers begin no new calls"
+			if undo {
+				state, done = discovery.Passing, "takes calls again if it is registered and healthy"
+			}
+			opts.By = os.Getenv("USER")
+			return c.request(cmd, name, func(ctx context.Context, a discovery.Reader,
+				dir string) error {
+				result, err := discovery.MarkWith(ctx, a, dir, id, state, opts)
+				switch {
+				case errors.Is(err, tiers.ErrNoNode):
+					hint := "use --force to drain it before it registers"
+					if undo {
+						hint = fmt.Sprintf(`"strata services drains %s" lists the drains`, name)
+					}
+					cli.PrintError(cmd.ErrOrStderr(), fmt.Errorf("%s has no instance %s: %s", name,
+						id, hint))
+					return cli.ExitNotFound
+				case err != nil:
+					return err
+				case result.NotDurable != nil:
+					cli.PrintError(cmd.ErrOrStderr(),
+						fmt.Errorf("the change is not durable, and a restart "+
+							"or health change of the instance can revert it: %w",
+							result.NotDurable))
+				}
+				return cli.PrintText(cmd.OutOrStdout(), fmt.Sprintf("%s %s\n", id, done))
+			})
+		},
+	}
+	cmd.Flags().StringVar(&opts.Why, "why", "", "the `REASON`, which any client can read")
+	cmd.Flags().BoolVar(&undo, "undo", false, "lift the drain")
+	cmd.Flags().BoolVar(&opts.Force, "force", false, "drain the ID even if it is not registered")
+	return cmd
+}
+
+func newServicesDrains(c *servicesCommand) *cobra.Command {
+	var output string
+	cmd := &cobra.Command{
+		Use:   "drains NAME",
+		Short: "List the drains of a service",
+		Long: `List the durable drains of a service, including those of instances that are not registered.
+
+If the service is not world-readable, an unregistered instance is listed by a hash of its ID, which
+"strata services drain --undo" accepts.`,
+		Args: cli.Args(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := cli.CheckOutput(output); err != nil {
+				return err
+			}
+			name := args[0]
+			return c.request(cmd, name, func(ctx context.Context, a discovery.Reader,
+				dir string) error {
+				s, err := discovery.GetSettings(ctx, a, dir)
+				switch {
+				case err != nil:
+					return err
+				case output == "json":
+					return cli.PrintJSONLine(cmd.OutOrStdout(), discoveryhttp.NewSettings(name, s))
+				case len(s.Drains) == 0:
+					cli.PrintError(cmd.ErrOrStderr(), fmt.Errorf("%s has no drains", name))
+					return nil
+				}
+				rows := [][]string{{"ID", "SINCE", "BY", "WHY"}}
+				for _, d := range s.Drains {
+					rows = append(rows, []string{d.ID, cli.FormatAge(d.Since, time.Now()), d.By,
+						d.Why})
+				}
+				return cli.PrintTable(cmd.OutOrStdout(), rows)
+			})
+		},
+	}
+	cli.OutputFlag(cmd.Flags(), &output)
+	return cmd
+}
+
+// request connects to the cluster and calls do with the path of the named service and a deadline.
+func (c *servicesCommand) request(
+	cmd *cobra.Command, name string, do func(context.Context, discovery.Reader, string) error,
+) error {
+	dir, err := serviceDir(name)
+	if err != nil {
+		return err
+	}
+	return c.run(cmd, func(ctx context.Context, a discovery.Reader) error {
+		ctx, cancel := context.WithTimeout(ctx, answerTime)
+		defer cancel()
+		return do(ctx, a, dir)
+	})
+}

@@ -1,0 +1,133 @@
+package servicescmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+)
+
+// printInstances prints a service as a table.
+func printInstances(w io.Writer, s *discoveryhttp.Service, now time.Time) error {
+	if text := ruleText(s); text != "" {
+		fmt.Fprintln(w, text)
+	}
+	rows := [][]string{{"ID", "ADDRESS", "STATE", "SINCE", "ZONE", "VERSION", "WEIGHT", "WHY"}}
+	for _, i := range s.Instances {
+		weight := ""
+		if i.Weight != 1 {
+			weight = strconv.FormatFloat(i.Weight, 'g', -1, 64)
+		}
+		id := i.ID
+		if id == i.Address {
+			id = ""
+		}
+		rows = append(rows, []string{id, i.Address, i.State.String(), cli.FormatAge(i.Since, now),
+			i.Zone,
+			i.Version, weight, reason(&i)})
+	}
+	for _, row := range rows[1:] {
+		if row[0] == "" && slices.ContainsFunc(rows[1:],
+			func(r []string) bool { return r[0] != "" }) {
+			row[0] = row[1]
+		}
+	}
+	return cli.PrintTable(w, rows)
+}
+
+// reason says why an instance is in its state, and who says so.
+func reason(i *discoveryhttp.Instance) string {
+	switch {
+	case i.By == "" || i.Why == "":
+		return i.By + i.Why
+	}
+	return i.By + ": " + i.Why
+}
+
+// ruleText says if a service is not what is registered now.
+func ruleText(s *discoveryhttp.Service) string {
+	if s.RuleWhy == "" {
+		return ""
+	}
+	return s.Rule + " " + cli.Quote(s.RuleWhy)
+}
+
+// follow prints the instances of a service, and then each change, until ctx ends.
+func follow(
+	ctx context.Context, out io.Writer, w *discovery.Watcher, name, format string,
+) error {
+	known := make(map[string]string)
+	rule := ""
+	for s := range discoveryhttp.Follow(ctx, name, w) {
+		var err error
+		if format == "json" {
+			err = cli.PrintJSONLine(out, s)
+		} else {
+			err = cli.PrintText(out, changeText(s, known, &rule))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// changeText returns a line for each instance that is new, has changed, or is gone. known holds the
+// last line printed for each ID, and rule the last rule.
+func changeText(s *discoveryhttp.Service, known map[string]string, rule *string) string {
+	var lines strings.Builder
+	if text := ruleText(s); text != *rule {
+		if *rule = text; text == "" {
+			text = s.Rule
+		}
+		lines.WriteString(text + "\n")
+	}
+	gone := s.Removed
+	if s.Instances != nil {
+		there := make(map[string]bool, len(s.Instances))
+		for _, i := range s.Instances {
+			there[i.ID] = true
+		}
+		for id := range known {
+			if !there[id] {
+				gone = append(gone, id)
+			}
+		}
+		slices.Sort(gone)
+	}
+	for _, i := range slices.Concat(s.Instances, s.Changed) {
+		text := instanceText(&i)
+		// A drain arrives twice: in the service's settings, and in the instance's data.
+		if i.State != discovery.Draining || known[i.ID] != text {
+			lines.WriteString(text + "\n")
+		}
+		known[i.ID] = text
+	}
+	for _, id := range gone {
+		delete(known, id)
+		lines.WriteString("gone " + cli.Quote(id) + "\n")
+	}
+	return lines.String()
+}
+
+// instanceText is one line for people and pipes: STATE ID, and what else is known.
+func instanceText(i *discoveryhttp.Instance) string {
+	words := []string{i.State.String(), cli.Quote(i.ID)}
+	for _, x := range []struct{ name, value string }{{"address", i.Address}, {"zone", i.Zone},
+		{"version", i.Version}, {"why", reason(i)}} {
+		if x.value != "" && x.value != i.ID {
+			if x.value = cli.Quote(x.value); x.name == "why" {
+				x.value = strconv.Quote(reason(i))
+			}
+			words = append(words, x.name+"="+x.value)
+		}
+	}
+	return strings.Join(words, " ")
+}

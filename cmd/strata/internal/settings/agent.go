@@ -1,0 +1,134 @@
+package settings
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/goccy/go-yaml"
+	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/internal/netlisten"
+	"github.com/strata-coord/strata/internal/plaintext"
+	"github.com/strata-coord/strata/internal/validation"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Agent are those of strata agent, from flags and file.
+type Agent struct {
+	Common
+
+	Cluster cli.ClusterClient
+	Listen  string // for other agents; empty: there are none
+	Dir     string
+	Mirror  []string
+	config  string
+}
+
+func (s *Agent) Register(f *pflag.FlagSet) {
+	f.SortFlags = false
+	s.Cluster.Register(f)
+	f.StringVar(&s.Listen, "listen", "", "where other agents connect, `HOST:PORT`; empty for "+
+		"nowhere")
+	f.StringVar(&s.Dir, "dir", "", "keep in this `DIR` what clients read on readonly and eventual "+
+		"routes, and serve it when no member can be reached at the start;\n"+
+		"also keeps HTTP registrations across restarts")
+	f.StringSliceVar(&s.Mirror, "mirror", nil,
+		"`PATHS` that are kept in memory, with all below them, before anybody reads them")
+	s.registerListeners(f)
+	s.registerSync(f)
+	s.registerLimits(f)
+	f.StringVar(&s.config, "config", "", "a YAML `FILE` with the same keys; flags win")
+	s.registerLog(f)
+}
+
+// Read completes the settings, and refuses what can't work, before anything is opened.
+func (s *Agent) Read(flags *pflag.FlagSet) error {
+	if s.config != "" {
+		if err := readAgentFile(s.config, flags); err != nil {
+			return err
+		}
+		if !flags.Changed("sync") {
+			s.SyncFile, s.SyncAgain = s.config, func() (FileSets, error) {
+				var again Agent
+				flags := pflag.NewFlagSet("agent", pflag.ContinueOnError)
+				again.Register(flags)
+				return again.Sync, readAgentFile(s.config, flags)
+			}
+		}
+	}
+	var wrong validation.Errors
+	_, err := netlisten.HostOf(s.Listen)
+	wrong.AddIf(s.Listen != "" && err != nil, "--listen %q: want HOST:PORT, or empty for nowhere "+
+		"(%w)",
+		s.Listen, err)
+	for _, path := range s.Mirror {
+		wrong.AddIf(!tiers.ValidPath(path), "--mirror %q: want PATH,... like /config", path)
+	}
+	wrong.Add(s.complete())
+	return wrong.Err()
+}
+
+func readAgentFile(path string, flags *pflag.FlagSet) error {
+	src, err := os.ReadFile(path)
+	if err != nil {
+		return fmt.Errorf("--config: %w", err)
+	}
+	if src, err = plaintext.Read(src); err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return ReadYAML(path, src, flags)
+}
+
+// Check implements "strata agent --check". It opens no port and contacts no member.
+func (s *Agent) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
+	var wrong validation.Errors
+	wrong.Add(s.Read(flags))
+	cfg, err := s.Cluster.Config()
+	wrong.Add(err)
+	if len(wrong) == 0 {
+		wrong.Add(WithFlagNames(s.ServerConfig().CheckFiles()))
+		wrong.Add(checkAgentCredentials(cfg))
+	}
+	if len(wrong) > 0 {
+		return reportAll(stderr, wrong)
+	}
+	// The environment may have provided these.
+	s.Cluster.Members, s.Cluster.TLS = cfg.Members, cfg.TLS
+	var all yaml.MapSlice
+	flags.VisitAll(func(f *pflag.Flag) {
+		if isKey(f) {
+			all = append(all, yaml.MapItem{Key: f.Name, Value: yamlValueOf(f)})
+		}
+	})
+	text, err := yaml.MarshalWithOptions(all, yaml.IndentSequence(true))
+	if err != nil {
+		return fmt.Errorf("print the settings: %w", err)
+	}
+	return cli.PrintText(stdout, string(text))
+}
+
+// checkAgentCredentials verifies that the agent's certificate, token and CA files can be loaded.
+func checkAgentCredentials(cfg agent.Config) error {
+	t := cfg.TLS
+	var wrong validation.Errors
+	if t.Cert != "" {
+		_, err := tls.LoadX509KeyPair(t.Cert, t.Key)
+		wrong.AddIf(err != nil, "--member-tls-cert, --member-tls-key: %w", err)
+	}
+	if t.Token != "" {
+		_, err := os.ReadFile(t.Token)
+		wrong.AddIf(err != nil, "--member-token-file: %w", err)
+	}
+	if t.CA != "" {
+		text, err := os.ReadFile(t.CA)
+		wrong.AddIf(err != nil, "--member-tls-ca: %w", err)
+		wrong.AddIf(err == nil && !x509.NewCertPool().AppendCertsFromPEM(text),
+			"--member-tls-ca %s: no PEM certificate found", t.CA)
+	}
+	return wrong.Err()
+}

@@ -1,0 +1,59 @@
+package settings
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"github.com/strata-coord/strata/internal/authfile"
+	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/zkcompat/reload"
+)
+
+// agentTokens are the names of agents by the hashes of their tokens: how long a look-up takes tells
+// nothing of a token.
+type agentTokens map[[sha256.Size]byte]string
+
+// ReadAgentTokens reads a YAML file of lines NAME: TOKEN, which may be empty. Errors show no token.
+func ReadAgentTokens(path string) (agentTokens, error) {
+	if err := authfile.CheckPrivate(path); err != nil {
+		return nil, err
+	}
+	users, err := authfile.ReadUsers(path)
+	if err != nil && !errors.Is(err, authfile.ErrNoUsers) {
+		return nil, err
+	}
+	tokens := make(agentTokens, len(users))
+	for name, token := range users {
+		if err := certs.CheckName(name); err != nil {
+			return nil, fmt.Errorf("%s: %w", path, err)
+		}
+		if err := authfile.CheckToken(token); err != nil {
+			return nil, fmt.Errorf("%s: %s: %w", path, name, err)
+		}
+		hash := sha256.Sum256([]byte(token))
+		if other, twice := tokens[hash]; twice {
+			return nil, fmt.Errorf("%s: %s and %s have the same token", path, min(name, other),
+				max(name, other))
+		}
+		tokens[hash] = name
+	}
+	return tokens, nil
+}
+
+// FollowAgentTokens returns what tells an agent's name by its token; nil without a file.
+func FollowAgentTokens(path string, log *slog.Logger) (func(string) (string, bool), error) {
+	if path == "" {
+		return nil, nil
+	}
+	v, err := reload.New([]string{path},
+		func() (agentTokens, error) { return ReadAgentTokens(path) }, log)
+	if err != nil {
+		return nil, fmt.Errorf("--agent-tokens: %w", err)
+	}
+	return func(token string) (name string, ok bool) {
+		name, ok = v.Get()[sha256.Sum256([]byte(token))]
+		return name, ok
+	}, nil
+}

@@ -1,0 +1,163 @@
+package settings
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"log/slog"
+	"slices"
+
+	"github.com/goccy/go-yaml"
+	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/routespec"
+	"github.com/strata-coord/strata/internal/validation"
+)
+
+// Read takes in the configuration file, and completes the settings. The error has all mistakes.
+func (s *Member) Read(flags *pflag.FlagSet) ([]routespec.Route, error) {
+	var wrong validation.Errors
+	if s.ConfigFile != "" {
+		var err error
+		if s.Notes, err = readFile(s.ConfigFile, flags); err != nil {
+			wrong.Add(err)
+			return nil, wrong // what follows from it would be told as a mistake, too
+		}
+	}
+	if s.ConfigFile != "" && !flags.Changed("sync") {
+		s.SyncFile, s.SyncAgain = s.ConfigFile, func() (FileSets, error) {
+			var again Member
+			flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
+			again.Register(flags)
+			_, err := readFile(s.ConfigFile, flags)
+			return again.Sync, err
+		}
+	}
+	s.recordGiven(flags)
+	wrong.Add(s.adoptExistingData(flags))
+	wrong.Add(s.complete())
+	routes, err := routespec.ParseAll(s.routes)
+	wrong.Add(err)
+	return routes, wrong.Err()
+}
+
+// checkFiles reads the files that the settings name, and leaves them.
+func (s *Member) checkFiles() error {
+	var wrong validation.Errors
+	wrong.Add(WithFlagNames(s.ServerConfig().CheckFiles()))
+	if err := coord.CheckKey(s.Bind, s.keyFile, s.insecureMembers); err != nil {
+		wrong.Add(ExplainMemberError(err, s))
+	}
+	_, err := FollowAgentTokens(s.AgentTokens, slog.New(slog.DiscardHandler))
+	wrong.Add(err)
+	if err := coord.CheckTLS(s.memberTLS); err != nil {
+		wrong.Add(ExplainMemberError(err, s))
+	}
+	return wrong.Err()
+}
+
+// Check is serve --check: it prints the settings in force as a configuration file, or all mistakes,
+// a line for each. It opens no port, and does not open the data directory.
+func (s *Member) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
+	var wrong validation.Errors
+	if _, err := s.Read(flags); err != nil {
+		wrong.Add(err)
+	} else {
+		wrong.Add(s.checkFiles())
+	}
+	if len(wrong) > 0 {
+		return reportAll(stderr, wrong)
+	}
+	for _, note := range s.Notes {
+		fmt.Fprintf(stderr, "strata: %s: %s\n", s.ConfigFile, note)
+	}
+	return s.print(stdout, flags)
+}
+
+// print writes the settings as a file. Those that belong to the cluster are comments if nobody has
+// set them, as a member that is told none takes the cluster's.
+func (s *Member) print(w io.Writer, flags *pflag.FlagSet) error {
+	var all, clusters yaml.MapSlice
+	comments := make(yaml.CommentMap)
+	usual := slices.Equal(s.routes, defaultRoutes)
+	flags.VisitAll(func(f *pflag.Flag) {
+		if !isKey(f) {
+			return
+		}
+		list := &all
+		switch f.Name {
+		case "route":
+			if !s.routesGiven && usual {
+				list = &clusters
+			}
+		case "tick", "min-session-timeout", "max-session-timeout":
+			if !s.timeoutsGiven {
+				list = &clusters
+			}
+		}
+		*list = append(*list, yaml.MapItem{Key: f.Name, Value: yamlValueOf(f)})
+		if means := s.chosen(f.Name); means != "" {
+			comments["$."+f.Name] = []*yaml.Comment{yaml.LineComment(" " + means)}
+		}
+	})
+	text, err := yaml.MarshalWithOptions(all, yaml.IndentSequence(true), yaml.WithComment(comments))
+	if err == nil && len(clusters) > 0 {
+		var more []byte
+		more, err = yaml.MarshalWithOptions(clusters, yaml.IndentSequence(true))
+		text = append(text, "# of a new cluster; otherwise the cluster's own count\n"...)
+		for line := range bytes.Lines(more) {
+			text = append(append(text, "# "...), line...)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("print the settings: %w", err)
+	}
+	_, err = w.Write(text)
+	return err
+}
+
+// chosen says what the member takes for a setting that is 0, and so left to it; empty: for none.
+func (s *Member) chosen(name string) string {
+	switch {
+	case name == "max-heartbeat" && s.maxHeartbeat == 0:
+		return fmt.Sprintf("%v, ten heartbeats", 10*s.heartbeat)
+	case name == "disk-deadline" && s.diskDeadline == 0:
+		return fmt.Sprintf("%v, two and a half heartbeats", s.heartbeat*5/2)
+	case name == "disk-reserve" && s.diskReserve == 0:
+		return "40 to 64 MiB, by the size of the disk"
+	case name == "max-connections" && s.listeners.ZK.MaxConnections == 0:
+		return "as many as the files that the process may open allow"
+	case name == "max-client-connections" && s.listeners.ZK.MaxPerAddress == 0:
+		return "no limit"
+	}
+	return ""
+}
+
+// plainValue is a number, a duration, or true or false, which need no quotes.
+type plainValue string
+
+func (p plainValue) MarshalYAML() ([]byte, error) { return []byte(p), nil }
+
+// reportAll prints one line per validation error, and returns exit code 1.
+func reportAll(stderr io.Writer, errs validation.Errors) error {
+	for _, err := range errs {
+		cli.PrintError(stderr, err)
+	}
+	return cli.ExitCode(1)
+}
+
+// yamlValueOf returns the value of f as it appears in a configuration file.
+func yamlValueOf(f *pflag.Flag) any {
+	if structured, ok := f.Value.(yamlValue); ok {
+		return structured.yaml()
+	}
+	if list, ok := f.Value.(pflag.SliceValue); ok {
+		return append([]string{}, list.GetSlice()...)
+	}
+	if kind := f.Value.Type(); kind != "string" && kind != "text" {
+		return plainValue(f.Value.String())
+	}
+	return f.Value.String()
+}

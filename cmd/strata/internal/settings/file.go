@@ -1,0 +1,186 @@
+package settings
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/goccy/go-yaml"
+	"github.com/goccy/go-yaml/ast"
+	"github.com/goccy/go-yaml/parser"
+	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/internal/plaintext"
+	"github.com/strata-coord/strata/internal/validation"
+	"github.com/strata-coord/strata/internal/yamlnode"
+)
+
+// readFile sets the flags that the command line left alone from a YAML file whose keys are the
+// flags' names. A value is a scalar, or a list where the flag may be repeated. Errors name the
+// file, the line and the key.
+//
+// The file may be a zoo.cfg too. notes are what the user should know of it, a sentence each.
+func readFile(path string, flags *pflag.FlagSet) (notes []string, err error) {
+	src, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("--config: %w", err)
+	}
+	if src, err = plaintext.Read(src); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	if IsZooCfg(src) {
+		ignored, err := readZooCfg(path, src, flags)
+		if len(ignored) > 0 {
+			notes = append(notes, "these keys mean nothing to Strata and are "+
+				"passed over: "+strings.Join(ignored, " "))
+		}
+		return notes, err
+	}
+	if plaintext.Blank(src) {
+		notes = append(notes, "this file sets nothing: all is as without it")
+	}
+	return notes, ReadYAML(path, src, flags)
+}
+
+func ReadYAML(path string, src []byte, flags *pflag.FlagSet) error {
+	if err := plaintext.Check(src); err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	var wrong validation.Errors
+	file, err := parser.ParseBytes(src, 0)
+	if err != nil {
+		return fmt.Errorf("%s is not YAML: %s", path,
+			strings.TrimSpace(yaml.FormatError(err, false, false)))
+	}
+	for i, doc := range file.Docs {
+		if i > 0 {
+			return fmt.Errorf("%s has several YAML documents: keep one", path)
+		}
+		entries, err := yamlnode.Mapping(doc.Body)
+		if err != nil {
+			return fmt.Errorf("%s: %w", path, err)
+		}
+		for _, e := range entries {
+			err := setFromFile(e, flags)
+			wrong.AddIf(err != nil, "%s:%d: %w", path, e.Key.GetToken().Position.Line, err)
+		}
+	}
+	return wrong.Err()
+}
+
+// yamlValue is the value of a flag whose key can say more than the flag.
+type yamlValue interface {
+	setYAML(ast.Node) error
+	yaml() any
+}
+
+// isKey tells flags that are settings from those that say what the command does.
+func isKey(f *pflag.Flag) bool {
+	return f.Name != "config" && f.Name != "help" && (f.Name != "check" || f.Value.Type() != "bool")
+}
+
+func setFromFile(e *ast.MappingValueNode, flags *pflag.FlagSet) error {
+	key := e.Key.GetToken().Value
+	flag := flags.Lookup(key)
+	if flag == nil || !isKey(flag) {
+		return unknownKey(key, flags)
+	}
+	if more, ok := flag.Value.(yamlValue); ok {
+		if flag.Changed {
+			return nil
+		}
+		cli.MarkInFile(flag)
+		if err := more.setYAML(e.Value); err != nil {
+			return fmt.Errorf("%s: %w", key, err)
+		}
+		return nil
+	}
+	values, list, err := yamlnode.Scalars(e.Value)
+	if err != nil {
+		return fmt.Errorf("%s: %w", key, err)
+	}
+	if flag.Changed {
+		return nil
+	}
+	cli.MarkInFile(flag)
+	if repeatable, ok := flag.Value.(pflag.SliceValue); ok {
+		if !list && flag.Value.Type() == "stringSlice" {
+			values = strings.FieldsFunc(values[0], func(r rune) bool { return r == ',' })
+		}
+		return repeatable.Replace(values)
+	}
+	if list {
+		return fmt.Errorf("%s: want one value, found a list", key)
+	}
+	if err := setFlag(flag, values[0]); err != nil {
+		return fmt.Errorf("%s: %w", key, err)
+	}
+	return nil
+}
+
+func unknownKey(key string, flags *pflag.FlagSet) error {
+	var known []string
+	flags.VisitAll(func(f *pflag.Flag) {
+		if isKey(f) {
+			known = append(known, f.Name)
+		}
+	})
+	if i := slices.IndexFunc(known, func(k string) bool { return plain(k) == plain(key) }); i >= 0 {
+		return fmt.Errorf("unknown key %q: it is written %q", key, known[i])
+	}
+	slices.SortStableFunc(known, func(a, b string) int {
+		return distance(key, a) - distance(key,
+			b)
+	})
+	if best := known[0]; distance(key, best) <= 3 {
+		return fmt.Errorf("unknown key %q: did you mean %q? The keys are the flags of this command",
+			key, best)
+	}
+	slices.Sort(known)
+	return fmt.Errorf("unknown key %q: the keys are the flags of this command: %s", key,
+		strings.Join(known, ", "))
+}
+
+// plain is a key without what people write in different ways.
+func plain(key string) string {
+	return strings.NewReplacer("-", "", "_", "", ".", "", " ", "").Replace(strings.ToLower(key))
+}
+
+// distance is Levenshtein's.
+func distance(a, b string) int {
+	row := make([]int, len(b)+1)
+	for j := range row {
+		row[j] = j
+	}
+	for i := range len(a) {
+		diagonal := row[0]
+		row[0] = i + 1
+		for j := range len(b) {
+			cost := diagonal
+			if a[i] != b[j] {
+				cost = 1 + min(diagonal, row[j], row[j+1])
+			}
+			diagonal, row[j+1] = row[j+1], cost
+		}
+	}
+	return row[len(b)]
+}
+
+// setFlag gives a flag a value from a file. Errors say what it wants, not how Go reads it.
+func setFlag(f *pflag.Flag, text string) error {
+	kind := f.Value.Type()
+	if kind == "bool" { // YAML 1.1 has more words for it
+		switch strings.ToLower(text) {
+		case "yes", "on":
+			text = "true"
+		case "no", "off":
+			text = "false"
+		}
+	}
+	if err := f.Value.Set(text); err != nil {
+		return fmt.Errorf("%q: %w", text, cli.ExpectedValue(kind, err))
+	}
+	return nil
+}

@@ -1,0 +1,255 @@
+package settings
+
+import (
+	"bytes"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/routespec"
+)
+
+func TestAdminFlags(t *testing.T) {
+	for want, args := range map[string][]string{
+		"belong together":   {"--admin-tls-cert", "c"},
+		"needs --admin-tls": {"--admin-tls-ca", "c", "--admin-users", "u"},
+		"needs --admin-users": {"--admin-tls-ca", "c", "--admin-tls-cert", "c", "--admin-tls-key",
+			"k"},
+		"--admin-listen": {"--admin-users", "u", "--admin-listen", ""},
+	} {
+		if _, _, err := parse(t, "", args...); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v", args, err)
+		}
+	}
+}
+
+func TestGuardFlags(t *testing.T) {
+	const super = "super:xQJmxLMiHGwaqBvst5y6rkB6HQs="
+	tls := []string{"--zk-tls-listen", "127.0.0.1:0", "--tls-cert", "c", "--tls-key", "k"}
+	for _, c := range []struct {
+		args []string
+		auth string // what clients are asked for
+		want string // a part of the error; empty: accepted
+	}{
+		{nil, "none", ""},
+		{tls, "none", ""},
+		{append(tls, "--tls-ca", "a"), "need", ""},
+		{append(tls, "--tls-ca", "a", "--tls-client-auth", "want"), "want", ""},
+		{append(tls, "--tls-ca", "a", "--tls-client-auth", "none"), "none", ""},
+		{append(tls, "--tls-ca", "a", "--x509-super-user", "CN=a"), "need", ""},
+		{append(tls, "--zk-listen", ""), "none", ""},
+		{append(tls[2:], "--zk-port-unification", "--super-digest", super), "none", ""},
+		{tls[:2], "", "need --tls-cert and --tls-key"},
+		{tls[:4], "", "need --tls-cert and --tls-key"},
+		{tls[2:], "", "--zk-tls-listen or --zk-port-unification"},
+		{append(tls[2:], "--zk-port-unification", "--zk-listen", ""), "", "needs --zk-listen"},
+		{append(tls, "--tls-client-auth", "need"), "", "needs --tls-ca"},
+		{append(tls, "--tls-client-auth", "maybe"), "", `"maybe"`},
+		{append(tls, "--x509-super-user", "CN=a"), "", "--tls-ca"},
+		{append(tls[2:], "--zk-tls-listen", "2281"), "", "HOST:PORT"},
+		{[]string{"--sasl-users", "u", "--sasl-super-user", "a", "--enforce-auth-schemes",
+			"sasl,digest"}, "none", ""},
+		{append(tls, "--tls-ca", "a", "--enforce-auth-schemes", "x509"), "need", ""},
+		{[]string{"--sasl-super-user", "a"}, "", "--sasl-users"},
+		{[]string{"--enforce-auth-schemes", "sasl"}, "", "--sasl-users"},
+		{[]string{"--enforce-auth-schemes", "x509"}, "", "--tls-ca"},
+		{[]string{"--enforce-auth-schemes", "ip"}, "", `"ip"`},
+		{[]string{"--super-digest", "super:secret"}, "", "--super-digest"},
+		{[]string{"--super-digest", strings.TrimPrefix(super, "super:")}, "", "openssl sha1"},
+	} {
+		s, _, err := parse(t, "", c.args...)
+		switch {
+		case c.want == "" && (err != nil || s.listeners.ZK.ClientAuth != c.auth):
+			t.Errorf("%q: %v, clients are asked %q", c.args, err, s.listeners.ZK.ClientAuth)
+		case c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)):
+			t.Errorf("%q: %v, want %q", c.args, err, c.want)
+		}
+	}
+}
+
+func TestDefaults(t *testing.T) {
+	s, routes, err := parse(t, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	host, err := os.Hostname()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s.Name != host || s.DataDir != "strata-data" || s.Bind != "127.0.0.1:7400" ||
+		s.listeners.ZKListen != "127.0.0.1:2181" ||
+		s.listeners.AdminListen != "127.0.0.1:8080" || s.bootstrapExpect != 1 ||
+		s.role != string(coord.Voter) ||
+		len(s.join) != 0 {
+		t.Errorf("%+v", s)
+	}
+	if s.tick != 2*time.Second || s.minSession != 4*time.Second || s.maxSession != 40*time.Second {
+		t.Errorf("tick %v, session timeouts %v..%v; want 2s, 4s..40s", s.tick,
+			s.minSession, s.maxSession)
+	}
+	const quarter = 90 * 24 * time.Hour
+	want := []routespec.Route{{Prefix: "/", Tier: coord.TierStrong},
+		{Prefix: "/config", Tier: coord.TierReadonly, History: 100, HistoryAge: quarter},
+		{Prefix: "/configs", Tier: coord.TierReadonly, History: 100, HistoryAge: quarter},
+		{Prefix: "/locks", Tier: coord.TierStrong}, {Prefix: "/services", Tier: coord.TierEventual}}
+	if !slices.Equal(routes, want) {
+		t.Errorf("routes %v, want %v", routes, want)
+	}
+}
+
+const wholeFile = `# a member
+name: two
+data-dir: "/var/lib/strata"
+bind: 10.0.0.2:7400
+join: [10.0.0.1:7400, 10.0.0.2:7400]
+bootstrap-expect: 2
+role: voter
+zk-listen: ""
+admin-listen:
+route:
+  - /services=eventual
+  - /config=readonly,max-staleness=30s
+tick: 500ms
+min-session-timeout: 2s
+max-session-timeout: 1m
+log-level: debug
+`
+
+func TestFileHasTheFlagsKeysAndFlagsWin(t *testing.T) {
+	s, routes, err := parse(t, wholeFile, "--name", "three", "--route", "/x=strong", "--tick=1s")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s.Name != "three" || s.tick != time.Second ||
+		!slices.Equal(routes, []routespec.Route{{Prefix: "/", Tier: coord.TierStrong},
+			{Prefix: "/x", Tier: coord.TierStrong}}) {
+		t.Errorf("flags don't win: %+v %v", s, routes)
+	}
+	if s.DataDir != "/var/lib/strata" || s.Bind != "10.0.0.2:7400" || s.bootstrapExpect != 2 ||
+		s.listeners.ZKListen != "" || s.listeners.AdminListen != "" ||
+		s.minSession != 2*time.Second || s.maxSession != time.Minute ||
+		!slices.Equal(s.join, []string{"10.0.0.1:7400", "10.0.0.2:7400"}) {
+		t.Errorf("the file's values are not there: %+v", s)
+	}
+	s, routes, err = parse(t, strings.Replace(wholeFile, "[10.0.0.1:7400, 10.0.0.2:7400]",
+		"10.0.0.1:7400,10.0.0.2:7400", 1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s.Name != "two" || len(s.join) != 2 || !slices.Contains(routes,
+		routespec.Route{Prefix: "/config", Tier: coord.TierReadonly,
+			MaxStaleness: 30 * time.Second}) || len(routes) != 3 {
+		t.Errorf("%+v %v", s, routes)
+	}
+	if _, _, err = parse(t, "# nothing but a comment\n"); err != nil {
+		t.Errorf("an empty file: %v", err)
+	}
+}
+
+func TestMistakesAreNamed(t *testing.T) {
+	for _, c := range []struct {
+		name string
+		file string
+		args []string
+		want []string
+	}{
+		{"unknown key", "name: one\nbnid: 10.0.0.1:7400\n", nil, []string{"strata.yaml:2:",
+			`"bnid"`, `"bind"`}},
+		{"key of nothing", "name: one\n\nsomething-else-entirely: 1\n", nil,
+			[]string{"strata.yaml:3:", `"something-else-entirely"`, "zk-listen"}},
+		{"config in the file", "config: other.yaml\n", nil, []string{"strata.yaml:1:", `"config"`}},
+		{"bad value", "tick: soon\n", nil, []string{"strata.yaml:1:", "tick", `"soon"`}},
+		{"list for a scalar", "name: [a, b]\n", nil, []string{"strata.yaml:1:", "name", "list"}},
+		{"mapping for a scalar", "name:\n  first: a\n", nil, []string{"strata.yaml:1:", "name"}},
+		{"not YAML", "name: [\n", nil, []string{"strata.yaml", "not YAML"}},
+		{"a list", "- name\n", nil, []string{"strata.yaml", "KEY: VALUE"}},
+		{"twice", "name: a\nname: b\n", nil, []string{"strata.yaml", "name"}},
+		{"no file", "", []string{"--config", "does/not/exist.yaml"},
+			[]string{"--config", "does/not/exist.yaml"}},
+		{"unknown flag", "", []string{"--data", "x"}, []string{"unknown flag", "--data"}},
+		{"role", "", []string{"--role", "agent"}, []string{"--role", "voter or a replica"}},
+		{"lonely replica", "", []string{"--role", "replica"}, []string{"--join"}},
+		{"lonely replica that joins itself", "", []string{"--role", "replica", "--join",
+			"127.0.0.1:7400"}, []string{"--join"}},
+		{"expect without join", "", []string{"--bootstrap-expect", "3"}, []string{"--join"}},
+		{"expect nobody", "", []string{"--bootstrap-expect", "0"}, []string{"--bootstrap-expect"}},
+		{"bind", "", []string{"--bind", "7400"}, []string{"--bind", "HOST:PORT"}},
+		{"bind nowhere in particular", "", []string{"--bind", "0.0.0.0:7400", "--join",
+			"10.0.0.1:7400"}, []string{"--bind", "reach"}},
+		{"join", "", []string{"--join", "10.0.0.1"}, []string{"--join", "HOST:PORT"}},
+		{"zk-listen", "", []string{"--zk-listen", "2181"}, []string{"--zk-listen", "HOST:PORT"}},
+		{"a port that can't be", "", []string{"--zk-listen", "127.0.0.1:70000"},
+			[]string{"--zk-listen", "70000", "invalid port"}},
+		{"name", "", []string{"--name", "a b"}, []string{"--name", "a b"}},
+		{"tick", "", []string{"--tick", "0s"}, []string{"--tick"}},
+		{"max-frame", "", []string{"--max-frame", "100"}, []string{"--max-frame", "1024"}},
+		{"max-client-connections", "", []string{"--max-client-connections", "-1"},
+			[]string{"--max-client-connections"}},
+		{"session timeouts", "", []string{"--min-session-timeout", "1m"},
+			[]string{"--min-session-timeout", "40s"}},
+		{"route without tier", "", []string{"--route", "/a"}, []string{"--route", "PREFIX=TIER"}},
+		{"route to no tier", "", []string{"--route", "/a=weak"}, []string{`"weak"`, "eventual"}},
+		{"route of no path", "", []string{"--route", "a=strong"}, []string{"slash"}},
+		{"route with an empty component", "", []string{"--route", "/a/=strong"},
+			[]string{"empty component"}},
+		{"route of the server's own", "", []string{"--route", "/zookeeper=eventual"},
+			[]string{"/zookeeper"}},
+		{"route twice", "", []string{"--route", "/a=strong", "--route", "/a=eventual"},
+			[]string{"/a", "already"}},
+		{"staleness of another tier", "", []string{"--route", "/a=strong,max-staleness=1s"},
+			[]string{"max-staleness", "readonly"}},
+		{"a history of gossip", "", []string{"--route", "/a=eventual,history=5"},
+			[]string{"history", "strong and readonly"}},
+		{"a history that is too long", "", []string{"--route", "/a=strong,history=1000000"},
+			[]string{"history=1000000", "10000"}},
+		{"an age that is none", "", []string{"--route", "/a=strong,history=5,history-age=soon"},
+			[]string{"history-age=soon", "90d"}},
+		{"staleness without unit", "", []string{"--route", "/a=readonly,max-staleness=30"},
+			[]string{"max-staleness=30", "duration"}},
+		{"option of nothing", "", []string{"--route", "/a=readonly,fast"}, []string{`"fast"`}},
+	} {
+		_, _, err := parse(t, c.file, c.args...)
+		if err == nil {
+			t.Errorf("%s: accepted", c.name)
+			continue
+		}
+		for _, w := range c.want {
+			if !strings.Contains(err.Error(), w) {
+				t.Errorf("%s: %q does not name %q", c.name, err, w)
+			}
+		}
+	}
+}
+
+func TestTableOfRoutes(t *testing.T) {
+	_, routes, err := parse(t, "", "--route", "/config=readonly,max-staleness=30s")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var b bytes.Buffer
+	if err := cli.PrintRoutes(&b, routes); err != nil {
+		t.Fatal(err)
+	}
+	lines := strings.Split(strings.TrimSpace(b.String()), "\n")
+	if len(lines) != 3 || !strings.HasPrefix(lines[1], "/ ") ||
+		!strings.HasPrefix(lines[2], "/config ") || !strings.HasSuffix(lines[2], "beyond 30s") {
+		t.Errorf("%s", b.String())
+	}
+}
+
+func TestMajorityOnly(t *testing.T) {
+	for want, specs := range map[bool][]string{true: {"/=strong", "/locks=strong"},
+		false: defaultRoutes} {
+		routes, err := routespec.ParseAll(specs)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := routespec.MajorityOnly(routes); got != want {
+			t.Errorf("%q: %v", specs, got)
+		}
+	}
+}

@@ -1,0 +1,191 @@
+package settings
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/goccy/go-yaml"
+	"github.com/goccy/go-yaml/ast"
+	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/cmd/strata/filesync"
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/internal/validation"
+	"github.com/strata-coord/strata/internal/yamlnode"
+)
+
+// SyncFlags say how files follow the cluster: on the command line, and as keys in a file.
+type SyncFlags struct {
+	filesync.Config // without Tree and Output
+
+	mode  string
+	Login string // the file of --login
+}
+
+func (s *SyncFlags) Register(f *pflag.FlagSet) {
+	f.BoolVar(&s.Render, "template", false, "the values of the znodes are Go templates")
+	f.StringVar(&s.mode, "mode", "", "`MODE` of the files, like 0640; default: that of the old "+
+		"file, or 0644 (0600 for protected values)")
+	f.StringVar(&s.Owner, "owner", "",
+		"`USER[:GROUP]` of the files; default: that of the old file")
+	f.BoolVar(&s.AllowEmpty, "allow-empty", false, "let a file become empty")
+	f.StringVar(&s.Check, "check", "", "`COMMAND` that validates a file before it is installed")
+	f.StringVar(&s.Exec, "exec", "", "`COMMAND` to run after a change or a rollback")
+	f.StringVar(&s.Signal, "signal", "", "`SIGNAL` after a change, like HUP")
+	f.StringVar(&s.PIDFile, "pid-file", "", "`FILE` with the ID of the process to signal")
+	cli.LoginFlag(f, &s.Login)
+}
+
+// Read takes the files, PATH=FILE or @TEMPLATE=FILE, and what flags say as text.
+func (s *SyncFlags) Read(files []string) error {
+	for _, arg := range files {
+		from, file, ok := strings.Cut(arg, "=")
+		if !ok || from == "" || file == "" {
+			return fmt.Errorf("%q: want PATH=FILE, like /config/nginx=/etc/nginx/nginx.conf", arg)
+		}
+		t := filesync.Target{Path: from, File: file}
+		if template, ok := strings.CutPrefix(from, "@"); ok {
+			t = filesync.Target{Template: template, File: file}
+		}
+		s.Targets = append(s.Targets, t)
+	}
+	if s.mode != "" {
+		mode, err := strconv.ParseUint(s.mode, 8, 32)
+		if err != nil || mode == 0 || mode > 0o777 {
+			return fmt.Errorf("--mode %q: want an octal number like 0640", s.mode)
+		}
+		s.Mode = fs.FileMode(mode)
+	}
+	return nil
+}
+
+// FileSet are files that belong together, as an entry of the key sync says.
+type FileSet struct {
+	SyncFlags
+	source any // what was written
+}
+
+// FileSets are the value of the flag --sync, and of the key, which can say more.
+type FileSets []FileSet
+
+// String implements pflag.Value.
+func (s *FileSets) String() string {
+	var files []string
+	for i := range *s {
+		for _, t := range (*s)[i].Targets {
+			files = append(files, t.File)
+		}
+	}
+	return strings.Join(files, ",")
+}
+
+// Type implements pflag.Value.
+func (s *FileSets) Type() string { return "files" }
+
+// Set adds a file by itself.
+func (s *FileSets) Set(text string) error {
+	x := FileSet{source: text}
+	return s.add(&x, []string{text})
+}
+
+func (s *FileSets) add(x *FileSet, files []string) error {
+	err := x.Read(files)
+	if err == nil {
+		_, err = filesync.New(x.Config)
+	}
+	if err != nil {
+		return err
+	}
+	for _, t := range x.Targets {
+		if slices.ContainsFunc(*s, func(o FileSet) bool { return o.has(t.File) }) {
+			return fmt.Errorf("%s is given twice: keep one", t.File)
+		}
+	}
+	*s = append(*s, *x)
+	return nil
+}
+
+func (s *FileSet) has(file string) bool {
+	whole := func(file string) string {
+		if abs, err := filepath.Abs(file); err == nil {
+			return abs
+		}
+		return file
+	}
+	return slices.ContainsFunc(s.Targets, func(t filesync.Target) bool {
+		return whole(t.File) == whole(file)
+	})
+}
+
+func (s *FileSet) Equal(o *FileSet) bool { return reflect.DeepEqual(s.source, o.source) }
+
+// setYAML takes a list of PATH=FILE, and of mappings with the flags of strata config sync as keys
+// and the files below "files".
+func (s *FileSets) setYAML(n ast.Node) error {
+	items := []ast.Node{n}
+	switch n := n.(type) {
+	case *ast.NullNode:
+		items = nil
+	case *ast.SequenceNode:
+		items = n.Values
+	}
+	var all FileSets
+	var wrong validation.Errors
+	for _, item := range items {
+		err := all.addYAML(item)
+		wrong.AddIf(err != nil, "line %d: %w", item.GetToken().Position.Line, err)
+	}
+	*s = all
+	return wrong.Err()
+}
+
+func (s *FileSets) addYAML(n ast.Node) error {
+	var x FileSet
+	if err := yaml.NodeToValue(n, &x.source, yaml.UseOrderedMap()); err != nil {
+		return err
+	}
+	if text, ok := x.source.(string); ok {
+		return s.add(&x, []string{text})
+	}
+	entries, err := yamlnode.Mapping(n)
+	if err != nil {
+		return err
+	}
+	var files []string
+	keys := pflag.NewFlagSet("sync", pflag.ContinueOnError)
+	x.Register(keys)
+	keys.StringArrayVar(&files, "files", nil, "")
+	var wrong validation.Errors
+	for _, e := range entries {
+		wrong.Add(setFromFile(e, keys))
+	}
+	if len(wrong) == 0 && len(files) == 0 {
+		wrong.Add(errors.New("no files: want a key like files: [/config/app=/etc/app.conf]"))
+	}
+	if len(wrong) > 0 {
+		return wrong
+	}
+	return s.add(&x, files)
+}
+
+// yaml is what setYAML takes.
+func (s *FileSets) yaml() any {
+	all := []any{}
+	for i := range *s {
+		all = append(all, (*s)[i].source)
+	}
+	return all
+}
+
+func (s *FileSet) Names() (files []string) {
+	for _, t := range s.Targets {
+		files = append(files, t.File)
+	}
+	return files
+}

@@ -1,0 +1,445 @@
+package settings
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/magiconair/properties"
+	"github.com/spf13/pflag"
+	"golang.org/x/text/encoding/charmap"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/coord/ensemble"
+	"github.com/strata-coord/strata/internal/validation"
+)
+
+// latin1 is for Java's properties, which are in ISO 8859-1 unless they happen to be UTF-8.
+func latin1(text []byte) ([]byte, error) {
+	if utf8.Valid(text) {
+		return text, nil
+	}
+	return charmap.ISO8859_1.NewDecoder().Bytes(text)
+}
+
+// IsZooCfg tells a file of Java properties, such as ZooKeeper's zoo.cfg, from YAML by its first
+// line that says something.
+func IsZooCfg(src []byte) bool {
+	for line := range bytes.Lines(src) {
+		line = bytes.TrimSpace(line)
+		if len(line) == 0 || line[0] == '#' || line[0] == '!' {
+			continue
+		}
+		i := bytes.IndexAny(line, "=: ")
+		return i > 0 && line[i] != ':' && bytes.HasPrefix(bytes.TrimSpace(line[i:]), []byte("="))
+	}
+	return false
+}
+
+// zooKeys are the keys of a zoo.cfg that mean what a flag means. Their values are turned into the
+// flag's.
+var zooKeys = map[string]struct {
+	flag  string
+	value func(string) (string, error)
+}{
+	"tickTime":                        {"tick", milliseconds},
+	"minSessionTimeout":               {"min-session-timeout", milliseconds},
+	"maxSessionTimeout":               {"max-session-timeout", milliseconds},
+	"maxClientCnxns":                  {"max-client-connections", same},
+	"maxCnxns":                        {"max-connections", same},
+	"jute.maxbuffer":                  {"max-frame", integer},
+	"4lw.commands.whitelist":          {"four-letter-words", same},
+	"znode.container.checkIntervalMs": {"container-check-interval", milliseconds},
+	"enforceQuota":                    {"enforce-quota", boolean},
+	"reconfigEnabled":                 {"reconfig-enabled", boolean},
+	"DigestAuthenticationProvider.superDigest": {"super-digest", same},
+	"X509AuthenticationProvider.superUser":     {"x509-super-user", same},
+	"client.portUnification":                   {"zk-port-unification", boolean},
+	"admin.snapshot.enabled":                   {"admin-backup", boolean},
+	"admin.restore.enabled":                    {"admin-restore", boolean},
+	"ssl.clientAuth":                           {"tls-client-auth", lower},
+	"ssl.trustStore.location":                  {"tls-ca", pemFile},
+}
+
+// What takes more than one flag, or more than one key.
+const (
+	zooDataDir       = "dataDir"
+	zooClientPort    = "clientPort"
+	zooClientAddress = "clientPortAddress"
+	zooSecurePort    = "secureClientPort"
+	zooSecureAddress = "secureClientPortAddress"
+	zooAdminPort     = "admin.serverPort"
+	zooAdminAddress  = "admin.serverAddress"
+	zooAdminEnabled  = "admin.enableServer"
+	zooKeyStore      = "ssl.keyStore.location"
+	zooDynamicFile   = "dynamicConfigFile"
+	zooNeedSASL      = "sessionRequireClientSASLAuth"
+	zooEnforced      = "enforce.auth.enabled"
+	zooSchemes       = "enforce.auth.schemes"
+)
+
+// zooFile is a zoo.cfg on its way into flags.
+type zooFile struct {
+	path    string
+	src     []byte // in UTF-8
+	flags   *pflag.FlagSet
+	p       *properties.Properties
+	used    map[string]bool // the keys that meant something
+	servers []ensemble.Server
+}
+
+// readZooCfg sets the flags that the command line left alone from a zoo.cfg, as far as its keys
+// mean something here. It returns the keys that don't. Errors name the file and the key.
+func readZooCfg(path string, src []byte, flags *pflag.FlagSet) (ignored []string, err error) {
+	if src, err = latin1(src); err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	z := &zooFile{path: path, src: src, flags: flags, used: make(map[string]bool)}
+	load := properties.Loader{Encoding: properties.UTF8, DisableExpansion: true}
+	if z.p, err = load.LoadBytes(src); err != nil {
+		return nil, fmt.Errorf("%s is not a zoo.cfg: %w", path, err)
+	}
+	wrong := z.misspelt()
+	if err := z.dynamic(&load); err != nil {
+		wrong.Add(err)
+		return nil, wrong
+	}
+	for _, key := range z.p.Keys() {
+		k, ok := zooKeys[strings.TrimPrefix(key, "zookeeper.")]
+		if !ok {
+			continue
+		}
+		text, err := k.value(z.get(key))
+		if err == nil {
+			err = z.set(k.flag, text)
+		}
+		wrong.Add(z.at(key, err))
+	}
+	for _, f := range []func() error{z.setData, z.setClients, z.setSecure, z.setEnforced,
+		z.setAdmin, z.setMembers} {
+		wrong.Add(f())
+	}
+	if len(wrong) == 0 && len(z.used) == 0 {
+		wrong.AddIf(true, "%s: it is written like a zoo.cfg, and no key in it means anything to "+
+			"Strata: is it the right file?", path)
+	}
+	if len(wrong) > 0 {
+		return nil, wrong
+	}
+	// Users of ZooKeeper expect ZooKeeper's one contract; other routes are asked for by
+	// name.
+	if f := flags.Lookup("route"); !f.Changed {
+		if err := f.Value.(pflag.SliceValue).Replace([]string{"/=strong"}); err != nil {
+			return nil, fmt.Errorf("%s: %w", path, err)
+		}
+	}
+	for _, key := range z.p.Keys() {
+		if !z.used[key] {
+			ignored = append(ignored, key)
+		}
+	}
+	return ignored, nil
+}
+
+// get is a key's value; asking for it makes it one that means something.
+func (z *zooFile) get(key string) string {
+	if _, ok := z.p.Get(key); ok {
+		z.used[key] = true
+	}
+	return strings.TrimSpace(z.p.GetString(key, ""))
+}
+
+// set gives a flag a value unless the command line has.
+func (z *zooFile) set(flag, value string) error {
+	f := z.flags.Lookup(flag)
+	if f.Changed {
+		return nil
+	}
+	cli.MarkInFile(f)
+	return setFlag(f, value)
+}
+
+// at says in which line a key is wrong; nil for nil.
+func (z *zooFile) at(key string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if value, _ := z.p.Get(key); strings.Contains(value, " #") {
+		err = fmt.Errorf("%w (a comment needs a line of its own)", err)
+	}
+	line := 0
+	for text := range bytes.Lines(z.src) {
+		line++
+		rest, found := bytes.CutPrefix(bytes.TrimSpace(text), []byte(key))
+		if found && (len(rest) == 0 || bytes.ContainsAny(rest[:1], "=: \t")) {
+			return fmt.Errorf("%s:%d: %s: %w", z.path, line, key, err)
+		}
+	}
+	return fmt.Errorf("%s: %s: %w", z.path, key, err) // it is in the dynamic file
+}
+
+// misspelt are the keys that would be passed over, and mean something if they are written as they
+// should be.
+func (z *zooFile) misspelt() (wrong validation.Errors) {
+	known := []string{
+		zooDataDir, zooClientPort, zooClientAddress, zooSecurePort, zooSecureAddress, zooAdminPort,
+		zooAdminAddress, zooAdminEnabled,
+		zooKeyStore, zooDynamicFile, zooNeedSASL, zooEnforced, zooSchemes,
+	}
+	for key := range zooKeys {
+		known = append(known, key)
+	}
+	for _, key := range z.p.Keys() {
+		bare := strings.TrimPrefix(key, "zookeeper.")
+		if slices.Contains(known, bare) {
+			continue
+		}
+		if i := slices.IndexFunc(known, func(k string) bool {
+			return strings.EqualFold(k,
+				bare)
+		}); i >= 0 {
+			wrong.Add(z.at(key, fmt.Errorf("unknown key: ZooKeeper writes it %s", known[i])))
+		} else if z.flags.Lookup(key) != nil {
+			value, _ := z.p.Get(key)
+			wrong.Add(z.at(key, fmt.Errorf("this is a key of Strata's own: write \"%s: %s\", and "+
+				"so all lines of this file", key, value)))
+		}
+	}
+	return wrong
+}
+
+// yes reads true or false; without the key it is false.
+func (z *zooFile) yes(key string) (bool, error) {
+	if z.get(key) == "" {
+		return false, nil
+	}
+	text, err := boolean(z.get(key))
+	return text == "true", z.at(key, err)
+}
+
+// port reads the number of a port; empty: it is not there.
+func (z *zooFile) port(key string) (string, error) {
+	text := z.get(key)
+	if n, err := strconv.ParseUint(text, 10, 16); text != "" && (err != nil || n == 0) {
+		return "", z.at(key, fmt.Errorf("%q is no port", text))
+	}
+	return text, nil
+}
+
+// dynamic adds the lines of the file that ZooKeeper keeps its servers in.
+func (z *zooFile) dynamic(load *properties.Loader) error {
+	path := z.get(zooDynamicFile)
+	if path == "" {
+		return nil
+	}
+	p, err := load.LoadFile(path)
+	if err != nil {
+		return z.at(zooDynamicFile, err)
+	}
+	p.Delete("version")
+	z.p.Merge(p)
+	return nil
+}
+
+// setData keeps Strata's files in a directory of their own: dataDir has ZooKeeper's, which stay as
+// they are.
+func (z *zooFile) setData() error {
+	if dir := z.get(zooDataDir); dir != "" {
+		if strings.Contains(dir, " #") {
+			return z.at(zooDataDir, fmt.Errorf("%q", dir))
+		}
+		return z.set("data-dir", filepath.Join(dir, "strata"))
+	}
+	return nil
+}
+
+func (z *zooFile) setClients() error {
+	port, err := z.port(zooClientPort)
+	if port == "" || err != nil {
+		return err
+	}
+	return z.set("zk-listen", net.JoinHostPort(z.get(zooClientAddress), port))
+}
+
+func (z *zooFile) setSecure() error {
+	port, err := z.port(zooSecurePort)
+	if err != nil {
+		return err
+	}
+	if port != "" {
+		if err := z.set("zk-tls-listen", net.JoinHostPort(z.get(zooSecureAddress),
+			port)); err != nil {
+			return err
+		}
+	}
+	store := z.get(zooKeyStore)
+	if store == "" {
+		return nil
+	}
+	if store, err = pemFile(store); err != nil {
+		return z.at(zooKeyStore, err)
+	}
+	return errors.Join(z.set("tls-cert", store), z.set("tls-key", store))
+}
+
+// setEnforced keeps out whom ZooKeeper has kept out: a warning alone would let them in.
+func (z *zooFile) setEnforced() error {
+	var schemes []string
+	needed, err := z.yes(zooNeedSASL)
+	enforced, enforcedErr := z.yes(zooEnforced)
+	if err := errors.Join(err, enforcedErr); err != nil {
+		return err
+	}
+	if needed {
+		schemes = append(schemes, "sasl")
+	}
+	if list := z.get(zooSchemes); enforced {
+		if list == "" {
+			return z.at(zooEnforced, fmt.Errorf("it is true, and %s names no scheme", zooSchemes))
+		}
+		schemes = append(schemes, list)
+	}
+	if len(schemes) == 0 {
+		return nil
+	}
+	return z.set("enforce-auth-schemes", strings.Join(schemes, ","))
+}
+
+func (z *zooFile) setAdmin() error {
+	if enabled, err := z.yes(zooAdminEnabled); err != nil || !enabled &&
+		z.get(zooAdminEnabled) != "" {
+		return errors.Join(err, z.set("admin-listen", ""))
+	}
+	host := z.get(zooAdminAddress)
+	port, err := z.port(zooAdminPort)
+	if err != nil {
+		return err
+	}
+	if host == "" && port == "" {
+		return nil
+	}
+	if port == "" {
+		port = "8080"
+	}
+	if host == "" { // ZooKeeper's default is to listen to everybody
+		host = "127.0.0.1"
+	}
+	return z.set("admin-listen", net.JoinHostPort(host, port))
+}
+
+// setMembers makes the servers the members, and this one that of the file myid.
+func (z *zooFile) setMembers() error {
+	for _, key := range z.p.Keys() {
+		if strings.HasPrefix(key, "server.") {
+			s, err := ensemble.Parse(key + "=" + z.get(key))
+			if err != nil {
+				return z.at(key, err)
+			}
+			z.servers = append(z.servers, s)
+		}
+	}
+	if len(z.servers) == 0 {
+		return nil
+	}
+	me, err := z.myself()
+	if err != nil {
+		return fmt.Errorf("%s: %w", z.path, err)
+	}
+	var join []string
+	voters := 0
+	for _, s := range z.servers {
+		if !s.Observer { // a bootstrap waits for every join address, and observers are optional
+			join = append(join, s.Peers[0].Addr())
+			voters++
+		}
+	}
+	role, expect := string(coord.Voter), voters
+	if me.Observer {
+		role, expect = string(coord.Replica), 1
+	}
+	for _, f := range [][2]string{
+		{"name", "server." + strconv.FormatInt(me.ID, 10)}, {"bind", me.Peers[0].Addr()},
+		{"join", strings.Join(join, ",")}, {"bootstrap-expect", strconv.Itoa(expect)},
+		{"role", role},
+	} {
+		if err := z.set(f[0], f[1]); err != nil {
+			return err
+		}
+	}
+	if me.Client != "" && z.get(zooClientPort) == "" {
+		return z.set("zk-listen", me.Client)
+	}
+	return nil
+}
+
+// myself is the server that dataDir/myid names.
+func (z *zooFile) myself() (ensemble.Server, error) {
+	path := filepath.Join(z.get(zooDataDir), "myid")
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return ensemble.Server{}, fmt.Errorf("it has lines server.ID, so there must be a file %s "+
+			"with the ID of this one", path)
+	}
+	if err != nil {
+		return ensemble.Server{}, fmt.Errorf("which server is this? %w", err)
+	}
+	id, err := ensemble.ParseID(string(b))
+	if err != nil {
+		return ensemble.Server{}, fmt.Errorf("%s: %w", path, err)
+	}
+	i := slices.IndexFunc(z.servers, func(s ensemble.Server) bool { return s.ID == id })
+	if i < 0 {
+		return ensemble.Server{}, fmt.Errorf("%s says %d, and there is no line server.%d", path,
+			id, id)
+	}
+	return z.servers[i], nil
+}
+
+func same(text string) (string, error) { return text, nil }
+
+// boolean takes what Java does, and refuses what Java would take for false.
+func boolean(text string) (string, error) {
+	if !strings.EqualFold(text, "true") && !strings.EqualFold(text, "false") {
+		return "", fmt.Errorf("%q: want true or false", text)
+	}
+	return strings.ToLower(text), nil
+}
+
+func lower(text string) (string, error) { return strings.ToLower(text), nil }
+
+func milliseconds(text string) (string, error) {
+	if n, err := strconv.ParseInt(text, 10, 32); err == nil {
+		if n == -1 { // ZooKeeper's word for its default
+			n = 0
+		}
+		return strconv.FormatInt(n, 10) + "ms", nil
+	}
+	return "", fmt.Errorf("%q is not a number of milliseconds", text)
+}
+
+// integer also takes Java's hexadecimal.
+func integer(text string) (string, error) {
+	n, err := strconv.ParseInt(text, 0, 32)
+	if err != nil {
+		return "", fmt.Errorf("%q is not a number", text)
+	}
+	return strconv.FormatInt(n, 10), nil
+}
+
+// pemFile takes the stores that need no Java to be read.
+func pemFile(path string) (string, error) {
+	if !strings.EqualFold(filepath.Ext(path), ".pem") {
+		return "", fmt.Errorf("%s: Strata reads PEM files: convert the store (keytool -exportcert "+
+			"-rfc, openssl pkcs12)", path)
+	}
+	return path, nil
+}

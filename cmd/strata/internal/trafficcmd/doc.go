@@ -1,0 +1,2 @@
+// Package trafficcmd implements "strata top", "strata traffic" and "strata limit".
+package trafficcmd

@@ -1,0 +1,289 @@
+package trafficcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/internal/bytesize"
+	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/traffic/gate"
+)
+
+// limitFields say which requests a limit is for: flags, and parameters of /v1/limits.
+var limitFields = []struct{ name, usage string }{
+	{"client", "requests from this `ADDRESS`, or from a network like 10.0.0.0/24"},
+	{"session", "those of this session, `ID`"},
+	{"identity", "those of who has authenticated as `SCHEME:ID`, like digest:alice"},
+	{"tag", "those of clients that call themselves `TAG`"},
+	{"path", "those for the znode at this `PATH`, and for all below it"},
+	{"op", "those of this `OPERATION`, like getData; read or write: all of a kind"},
+}
+
+// limitCommand is strata limit, or one of its subcommands.
+type limitCommand struct {
+	admin  *cli.AdminClient
+	output string
+	flags  *pflag.FlagSet
+	dry    bool
+	during time.Duration
+}
+
+func NewLimit() *cobra.Command {
+	admin := &cli.AdminClient{}
+	c := &limitCommand{admin: admin}
+	cmd := &cobra.Command{
+		Use:        "limit",
+		Aliases:    []string{"limits"},
+		SuggestFor: []string{"throttle", "quota", "ban", "block"},
+		Short:      "Manage client rate limits",
+		Long: `Hold back clients that ask too much, at all members and agents of the cluster, from
+now on. "strata top" shows who asks most.
+
+Say whom or what the limit is for, and how much is allowed. Requests that fit all of --client,
+--session, --identity, --tag, --path and --op share it, at each member. What comes too fast is
+answered later: no request is refused, and no session ends. Beyond --sessions, new clients wait. A
+limit replaces an earlier one for the same requests.`,
+		Example: `  strata limit --client 10.0.0.7 --rate 100 --for 1h
+  strata limit --tag nightly-report --path /config --op read --bytes 1MiB
+  strata limit --client 10.0.0.0/24 --concurrent 10 --dry-run    # whom would that hold back?
+  strata limit --client 10.0.0.7 --sessions 50 --watches 10000
+  strata limit list
+  strata limit rm --client 10.0.0.7`,
+		Args: cli.Args(0, 0),
+		RunE: c.set,
+	}
+	admin.Register(cmd.PersistentFlags())
+	f := c.register(cmd)
+	f.Float64("rate", 0, "allow `N` requests a second")
+	f.Var(bytesize.Flag{Value: new(int64), Max: 1<<31 - 1}, "bytes",
+		"allow so many `BYTES` a second, of requests and their answers")
+	f.Int("concurrent", 0, "allow `N` requests at a time that wait for their answer")
+	f.Int("watches", 0, "allow the clients `N` watches at a time")
+	f.Int("sessions", 0, "allow `N` sessions with a connected client at a time")
+	f.Duration("for", 0, "end it after this `DURATION` (default: when it is removed)")
+	f.BoolVar(&c.dry, "dry-run", false, "set nothing: look at the requests of this member for a "+
+		"while, and tell whom the limit would hold back")
+	f.DurationVar(&c.during, "during", 10*time.Second, "with --dry-run: look for this `DURATION`")
+	cmd.AddCommand(newLimitList(admin), newLimitRemove(admin))
+	return cmd
+}
+
+// register adds the flags that say which requests are meant.
+func (c *limitCommand) register(cmd *cobra.Command) *pflag.FlagSet {
+	c.flags = cmd.Flags()
+	c.flags.SortFlags = false
+	for _, f := range limitFields {
+		c.flags.String(f.name, "", f.usage)
+	}
+	c.registerOutput()
+	return c.flags
+}
+
+func (c *limitCommand) registerOutput() {
+	cli.OutputFlag(c.flags, &c.output)
+}
+
+// query is what the flags say of a limit.
+func (c *limitCommand) query() url.Values {
+	q := url.Values{}
+	for _, f := range limitFields {
+		if c.flags.Changed(f.name) {
+			q.Set(f.name, c.flags.Lookup(f.name).Value.String())
+		}
+	}
+	for _, name := range []string{"rate", "bytes", "concurrent", "watches", "sessions",
+		"for"} {
+		if f := c.flags.Lookup(name); f != nil && f.Changed {
+			q.Set(name, f.Value.String())
+		}
+	}
+	return q
+}
+
+func (c *limitCommand) set(cmd *cobra.Command, _ []string) error {
+	if err := cli.CheckOutput(c.output); err != nil {
+		return err
+	}
+	q := c.query()
+	l, err := httpapi.ParseLimit(q, time.Now())
+	if err == nil {
+		err = l.Complete()
+	}
+	if err != nil {
+		err = fmt.Errorf("%w: see %q", err, cmd.CommandPath()+" --help")
+		if l.Empty() {
+			err = fmt.Errorf("%w, and %q for the limits that there are", err,
+				cmd.CommandPath()+" list")
+		}
+		return err
+	}
+	if c.dry {
+		return c.try(cmd, q)
+	}
+	if err := c.ask(cmd.Context(), http.MethodPut, "/v1/limits", q, &l); err != nil {
+		return err
+	}
+	if c.output == "json" {
+		return cli.PrintJSON(cmd.OutOrStdout(), l)
+	}
+	until := "until \"strata limit rm\" ends it"
+	if !l.Until.IsZero() {
+		until = "until " + l.Until.Local().Format(time.DateTime)
+	}
+	return cli.PrintText(cmd.OutOrStdout(), fmt.Sprintf("%s: %s, at each member, %s\n",
+		cli.Quote(l.Name()),
+		boundsText(&l), until))
+}
+
+func (c *limitCommand) ask(
+	ctx context.Context, method, path string, q url.Values, into any,
+) error {
+	body, err := c.admin.Do(ctx, method, path, q, nil, nil)
+	if err != nil {
+		return err
+	}
+	return cli.DecodeResponse(body, path, into)
+}
+
+func (c *limitCommand) try(cmd *cobra.Command, q url.Values) error {
+	q.Set("during", c.during.String())
+	if cli.IsTerminal(cmd.ErrOrStderr()) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "looking at requests for %v\n", c.during)
+	}
+	var a httpapi.TrialRecord
+	if err := c.ask(cmd.Context(), http.MethodGet, "/v1/limits/trial", q, &a); err != nil {
+		return err
+	}
+	if c.output == "json" {
+		return cli.PrintJSON(cmd.OutOrStdout(), a)
+	}
+	return printTrial(cmd.OutOrStdout(), &a)
+}
+
+func newLimitList(admin *cli.AdminClient) *cobra.Command {
+	c := &limitCommand{admin: admin}
+	cmd := &cobra.Command{
+		Use:     "list",
+		Aliases: []string{"ls"},
+		Short:   "List rate limits and their throttled requests",
+		Long: `List the limits of the cluster, and what each has held back at the member that is
+asked since that knows the limit.`,
+		Args: cli.Args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := cli.CheckOutput(c.output); err != nil {
+				return err
+			}
+			all := []httpapi.LimitRecord{}
+			if err := c.ask(cmd.Context(), http.MethodGet, "/v1/limits", nil, &all); err != nil {
+				return err
+			}
+			if c.output == "json" {
+				return cli.PrintJSON(cmd.OutOrStdout(), all)
+			}
+			return printLimits(cmd.OutOrStdout(), all)
+		},
+	}
+	c.flags = cmd.Flags()
+	c.registerOutput()
+	return cmd
+}
+
+func printLimits(w io.Writer, all []httpapi.LimitRecord) error {
+	if len(all) == 0 {
+		return cli.PrintText(w, "there are no limits\n")
+	}
+	rows := [][]string{{"FOR", "ALLOWED", "UNTIL", "HELD", "EACH FOR", "LATEST"}}
+	for i := range all {
+		l := &all[i]
+		until, each := "", ""
+		if !l.Until.IsZero() {
+			until = l.Until.Local().Format(time.DateTime)
+		}
+		if l.Held > 0 {
+			each = (time.Duration(l.HeldMS/l.Held) * time.Millisecond).String()
+		}
+		rows = append(rows, []string{l.Name(), boundsText(&l.Limit) + presentText(l), until,
+			strconv.FormatInt(l.Held, 10), each, l.Latest})
+	}
+	return cli.PrintTable(w, rows)
+}
+
+// boundsText is what a limit allows.
+func boundsText(l *gate.Limit) string {
+	var all []string
+	if l.Rate > 0 {
+		all = append(all, strconv.FormatFloat(l.Rate, 'f', -1, 64)+" requests a second")
+	}
+	if l.Bytes > 0 {
+		all = append(all, cli.FormatBytes(l.Bytes)+" a second")
+	}
+	if l.Concurrent > 0 {
+		all = append(all, strconv.Itoa(l.Concurrent)+" at a time")
+	}
+	all = append(all, owned(l, l.Watches, l.Sessions)...)
+	return cmp.Or(strings.Join(all, ", "), "nothing")
+}
+
+// presentText is what clients have now of what a limit bounds.
+func presentText(l *httpapi.LimitRecord) string {
+	if all := owned(&l.Limit, l.HasWatches, l.HasSessions); len(all) > 0 {
+		return " (now " + strings.Join(all, ", ") + ")"
+	}
+	return ""
+}
+
+// owned tells of so many watches and sessions, if l is a limit of these.
+func owned(l *gate.Limit, watches, sessions int) (all []string) {
+	count := func(n int, one, many string) {
+		if n != 1 {
+			one = many
+		}
+		all = append(all, strconv.Itoa(n)+" "+one)
+	}
+	if l.Watches > 0 {
+		count(watches, "watch", "watches")
+	}
+	if l.Sessions > 0 {
+		count(sessions, "session", "sessions")
+	}
+	return all
+}
+
+func newLimitRemove(admin *cli.AdminClient) *cobra.Command {
+	c := &limitCommand{admin: admin}
+	cmd := &cobra.Command{
+		Use:        "rm",
+		SuggestFor: []string{"delete", "unset", "clear"},
+		Short:      "Remove a limit",
+		Long:       "Remove a limit. Say which requests it is for, as when it was set.",
+		Example:    "  strata limit rm --client 10.0.0.7",
+		Args:       cli.Args(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := cli.CheckOutput(c.output); err != nil {
+				return err
+			}
+			var l gate.Limit
+			err := c.ask(cmd.Context(), http.MethodDelete, "/v1/limits", c.query(), &l)
+			if err != nil {
+				return err
+			}
+			if c.output == "json" {
+				return cli.PrintJSON(cmd.OutOrStdout(), l)
+			}
+			return nil
+		},
+	}
+	c.register(cmd)
+	return cmd
+}

@@ -1,0 +1,82 @@
+package trafficcmd
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/traffic/gate"
+)
+
+// maxTrialRows is how many clients a dry run prints.
+const maxTrialRows = 20
+
+// victim is a client with all its sessions: a program may have a new one for each request.
+type victim struct {
+	gate.Victim     // Session is one of them
+	sessions    int // 0: it had none yet
+}
+
+// victimsOf adds up what differs in the session alone. Those that are held back most come first.
+func victimsOf(all []gate.Victim) []victim {
+	var out []victim
+	places := make(map[gate.Asker]int)
+	for i := range all {
+		who := all[i].Asker
+		who.Session = ""
+		n, known := places[who]
+		if !known {
+			n = len(out)
+			places[who] = n
+			out = append(out, victim{Victim: gate.Victim{Asker: who}})
+		}
+		v := &out[n]
+		v.Requests += all[i].Requests
+		v.Held += all[i].Held
+		if all[i].Session != "" {
+			v.Session = all[i].Session
+			v.sessions++
+		}
+	}
+	slices.SortStableFunc(out, func(a, b victim) int {
+		return cmp.Or(cmp.Compare(b.Held, a.Held), cmp.Compare(b.Requests, a.Requests))
+	})
+	return out
+}
+
+func printTrial(w io.Writer, a *httpapi.TrialRecord) error {
+	rows, held := [][]string{{"HELD", "REQUESTS", "CLIENT", "SESSION", "IDENTITY", "TAG"}}, 0
+	all := victimsOf(a.Clients)
+	for _, v := range all {
+		if v.Held > 0 {
+			held++
+		}
+		if v.sessions > 1 {
+			v.Session = strconv.Itoa(v.sessions) + " sessions"
+		}
+		if len(rows) <= maxTrialRows {
+			rows = append(rows, []string{strconv.FormatInt(v.Held, 10),
+				strconv.FormatInt(v.Requests, 10), v.Client, v.Session, v.Identity, v.Tag})
+		}
+	}
+	text := fmt.Sprintf("nothing is set. In %.0f s, %s would have held back %d of %d clients for "+
+		"whose requests it is\n", a.Seconds, boundsText(&a.Limit), held, len(all))
+	if a.Dropped > 0 {
+		text += fmt.Sprintf("%d requests came too fast to be looked at\n", a.Dropped)
+	}
+	if len(all) == 0 {
+		return cli.PrintText(w, text)
+	}
+	if err := cli.PrintText(w, text+"\n"); err != nil {
+		return err
+	}
+	if err := cli.PrintTable(w, rows); err != nil || len(all) <= maxTrialRows {
+		return err
+	}
+	return cli.PrintText(w, fmt.Sprintf("... and %d more: -o json has all\n",
+		len(all)-maxTrialRows))
+}

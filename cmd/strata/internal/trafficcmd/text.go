@@ -1,0 +1,152 @@
+package trafficcmd
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/traffic/advice"
+	"github.com/strata-coord/strata/traffic/book"
+)
+
+func registerFilter(f *httpapi.TrafficFilter, flags *pflag.FlagSet) {
+	flags.StringVar(&f.Path, "path", "", "only requests at and below this `PATH`")
+	flags.StringVar(&f.Client, "client", "", "only those of this `ADDRESS`, or of a network like "+
+		"10.0.0.0/24")
+	flags.StringVar(&f.Tag, "tag", "", "only those of clients that call themselves `TAG`")
+	flags.StringVar(&f.Identity, "identity", "", "only those of `SCHEME:ID`, like digest:alice")
+	flags.StringVar(&f.Op, "op", "", "only this `OPERATION`, such as getData")
+	flags.DurationVar(&f.Slower, "slower", 0, "only those that took at least this `DURATION`")
+}
+
+func printRequest(w io.Writer, x *httpapi.RequestRecord, output string) error {
+	if output == "json" {
+		return cli.PrintJSONLine(w, x)
+	}
+	if x.Dropped > 0 {
+		return cli.PrintText(w, fmt.Sprintf("... %d more, which came too fast\n", x.Dropped))
+	}
+	took := "no answer"
+	if x.Millis != nil {
+		took = millis(*x.Millis) + " ms"
+	}
+	line := fmt.Sprintf("%s  %-21s  %9s  %-12s %s", x.Time.Local().Format("15:04:05.000000"),
+		x.Client,
+		took, x.Op, quotedPath(x.Path))
+	if x.Error != "" {
+		line += "  " + x.Error
+	}
+	if x.Tag != "" {
+		line += "  (" + quotedPath(x.Tag) + ")"
+	}
+	return cli.PrintText(w, line+"\n")
+}
+
+// quotedPath is a path that can't change the terminal.
+func quotedPath(path string) string {
+	if q := fmt.Sprintf("%q", path); q != `"`+path+`"` {
+		return q
+	}
+	return path
+}
+
+// trafficText is a report for people. note is a line about its latencies, or nothing.
+func trafficText(r *book.Report, note string) string {
+	var b strings.Builder
+	t := &r.Total
+	fmt.Fprintf(&b, "%d requests in %s", t.Requests,
+		time.Duration(r.Seconds()*float64(time.Second)).
+			Round(time.Millisecond))
+	if s := r.Seconds(); s > 0 {
+		fmt.Fprintf(&b, ", %.0f a second", float64(t.Requests)/s)
+	}
+	fmt.Fprintf(&b, "; %d errors, %d without an answer, %d events", t.Errors, t.Unanswered,
+		t.Events)
+	if t.Held > 0 {
+		fmt.Fprintf(&b, "; %d held back by limits", t.Held)
+	}
+	b.WriteString("\n" + note)
+	for _, x := range []struct {
+		name string
+		rows []book.Row
+	}{{"OPERATION", r.Operations}, {"PATH", r.Paths}, {"CLIENT", r.Clients},
+		{"SESSION", r.Sessions}, {"IDENTITY", r.Identities}, {"TAG", r.Tags}} {
+		if len(x.rows) == 0 {
+			continue
+		}
+		b.WriteByte('\n')
+		w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.AlignRight)
+		head, held := "REQUESTS\tERRORS\t", t.Held > 0
+		if held {
+			head += "HELD\t"
+		}
+		fmt.Fprintln(w, head+"IN\tOUT\tWATCHES\tEVENTS\tP50 MS\tP95\tP99\t  "+x.name)
+		for i := range x.rows {
+			y := &x.rows[i]
+			fmt.Fprintf(w, "%d\t%d\t", y.Requests, y.Errors)
+			if held {
+				fmt.Fprintf(w, "%d\t", y.Held)
+			}
+			fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s\t%s\t  %s\n",
+				cli.FormatBytes(y.BytesIn), cli.FormatBytes(y.BytesOut), y.Watches, y.Events,
+				millis(y.P50),
+				millis(y.P95), millis(y.P99), quotedPath(y.Name)+whose(y))
+		}
+		_ = w.Flush() // into b, which takes everything
+	}
+	return b.String()
+}
+
+// whose says where the client of a session is, and what that says of itself.
+func whose(r *book.Row) (text string) {
+	if r.Client != "" {
+		text += "  " + r.Client
+	}
+	if r.Tag != "" {
+		text += "  (" + quotedPath(r.Tag) + ")"
+	}
+	return text
+}
+
+// adviceText says what to do about habits, which were looked for now; if that is 0, it does not
+// matter. cure returns lines for what can be done at once; it may be nil.
+func adviceText(
+	found []advice.Finding, now time.Time, cure func(*advice.Finding) string,
+) string {
+	if len(found) == 0 {
+		return ""
+	}
+	var b strings.Builder
+	b.WriteString("\nWHAT TO DO\n")
+	for i := range found {
+		what := fmt.Sprintf("%q", found[i].What)
+		fmt.Fprintf(&b, "* %s.", what[1:len(what)-1])
+		if !now.IsZero() {
+			fmt.Fprintf(&b, " Last seen %v ago.",
+				max(time.Second, now.Sub(found[i].Last).Round(time.Second)))
+		}
+		b.WriteString("\n  " + found[i].Advice + "\n")
+		if cure != nil {
+			b.WriteString(cure(&found[i]))
+		}
+	}
+	return b.String()
+}
+
+// millis has three digits that matter.
+func millis(m book.Millis) string {
+	switch ms := time.Duration(m).Seconds() * 1000; {
+	case ms >= 100:
+		return fmt.Sprintf("%.0f", ms)
+	case ms >= 10:
+		return fmt.Sprintf("%.1f", ms)
+	default:
+		return fmt.Sprintf("%.2f", ms)
+	}
+}

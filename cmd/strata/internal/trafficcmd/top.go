@@ -1,0 +1,115 @@
+package trafficcmd
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os/signal"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/internal/httpapi"
+)
+
+// topCommand is strata top.
+type topCommand struct {
+	admin       cli.AdminClient
+	last, every time.Duration
+	rows        int
+	output      string
+}
+
+func NewTop() *cobra.Command {
+	c := &topCommand{}
+	cmd := &cobra.Command{
+		Use:   "top",
+		Short: "Show the busiest clients, paths and operations",
+		Long: `Show what the clients of a member or an agent have asked lately: by operation, path,
+client, session, identity and tag, with errors, bytes and latencies. Whoever asks most comes first.
+Below are habits of clients that cost more than they must, with what to do about them.
+
+On a terminal it shows the tables again every --every, until SIGINT. Elsewhere it prints them once.`,
+		Example: `  strata top
+  strata top --last 1h --rows 20
+  strata top -o json | jq '.clients[0]'`,
+		Args: cli.Args(0, 0),
+		RunE: c.run,
+	}
+	f := cmd.Flags()
+	f.SortFlags = false
+	c.admin.Register(f)
+	f.DurationVar(&c.last, "last", time.Minute, "add up the last `DURATION`, up to 1h")
+	f.DurationVar(&c.every, "every", 2*time.Second, "show new tables once in this `DURATION`")
+	f.IntVar(&c.rows, "rows", 5, "how many rows a table has, `N`")
+	cli.OutputFlag(f, &c.output)
+	return cmd
+}
+
+func (c *topCommand) run(cmd *cobra.Command, _ []string) error {
+	if err := cli.CheckOutput(c.output); err != nil {
+		return err
+	}
+	if c.every < 100*time.Millisecond {
+		return fmt.Errorf("--every %v: want 100ms or more", c.every)
+	}
+	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
+	defer stop()
+	out := cmd.OutOrStdout()
+	if c.output == "json" || !cli.IsTerminal(out) {
+		return c.show(ctx, out, "")
+	}
+	tick := time.NewTicker(c.every)
+	defer tick.Stop()
+	for {
+		// To the upper left corner, and clear what is below the new text.
+		if err := c.show(ctx, out, "\x1b[H\x1b[J"); err != nil {
+			if ctx.Err() != nil {
+				return nil
+			}
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick.C:
+		}
+	}
+}
+
+// show prints one report, preceded by the control sequence before.
+func (c *topCommand) show(ctx context.Context, out io.Writer, before string) error {
+	query := url.Values{"last": {c.last.String()}, "rows": {strconv.Itoa(c.rows)}}
+	body, err := c.admin.Do(ctx, http.MethodGet, "/v1/traffic", query, nil, nil)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	var report httpapi.TrafficReport
+	if err := json.NewDecoder(body).Decode(&report); err != nil {
+		return fmt.Errorf("read the answer of the member: %w", err)
+	}
+	if c.output == "json" {
+		return cli.PrintJSON(out, &report)
+	}
+	var all []httpapi.LimitRecord // stays empty where this process has no limits
+	if len(report.Advice) > 0 {
+		if body, err := c.admin.Do(ctx, http.MethodGet, "/v1/limits", nil, nil, nil); err == nil {
+			_ = cli.DecodeResponse(body, "/v1/limits", &all)
+		}
+	}
+	if err := cli.PrintText(cli.Unescaped(out), before); err != nil {
+		return err
+	}
+	return cli.PrintText(out, trafficText(report.Report, ofServer)+
+		adviceText(report.Advice, report.At, c.suggestLimits(all)))
+}
+
+// ofServer says what the latencies of a member are.
+const ofServer = "Latencies are the server's part: a request may have waited before it was read.\n"

@@ -1,0 +1,102 @@
+package trafficcmd
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/traffic/advice"
+	"github.com/strata-coord/strata/traffic/gate"
+)
+
+// suggestLimits returns what tells how to hold back those who have a habit, until their programs are mended:
+// commands that can be pasted, or that it is done, by one of all limits.
+func (c *topCommand) suggestLimits(all []httpapi.LimitRecord) func(*advice.Finding) string {
+	told, explained := make(map[string]bool), false
+	return func(f *advice.Finding) string {
+		var b strings.Builder
+		for i := range f.Who {
+			l, ok := limitFor(f, &f.Who[i])
+			if !ok || told[l.Name()] {
+				continue
+			}
+			told[l.Name()] = true
+			set := slices.IndexFunc(all,
+				func(x httpapi.LimitRecord) bool { return x.Name() == l.Name() })
+			if set >= 0 {
+				b.WriteString("  Held back now: " + cli.Quote(l.Name()) + ", " +
+					boundsText(&all[set].Limit) + ".\n")
+			} else {
+				b.WriteString("  $ " + c.limitText(&l) + "\n")
+				if !explained {
+					b.WriteString("    This ends after 1h. Meanwhile ZooKeeper clients get their " +
+						"answers later, and no errors.\n")
+				}
+				explained = true
+			}
+		}
+		return b.String()
+	}
+}
+
+// limitFor is a limit that holds back who has a habit. ok is false if none would help.
+func limitFor(f *advice.Finding, who *advice.Who) (l gate.Limit, ok bool) {
+	switch {
+	case f.Habit == advice.OneLock: // each of them does nothing wrong
+		return l, false
+	case who.Tag != "" && printable(who.Tag):
+		l.Tag = who.Tag
+	case who.Client != "" && printable(f.Path): // others may be there, too
+		l.Client, l.Path = who.Client, f.Path
+	default:
+		return l, false
+	}
+	if f.Habit == advice.LargeValues || f.Habit == advice.WideParents {
+		l.Bytes = 1 << 20
+	} else {
+		l.Rate = 10
+	}
+	return l, true
+}
+
+// limitText is the command that sets l, where c asks.
+func (c *topCommand) limitText(l *gate.Limit) string {
+	words := []string{"strata", "limit"}
+	for _, x := range [][2]string{{"tag", l.Tag}, {"client", l.Client}, {"path", l.Path}} {
+		if x[1] != "" {
+			words = append(words, "--"+x[0], shellWord(x[1]))
+		}
+	}
+	if l.Bytes > 0 {
+		words = append(words, "--bytes", "1MiB")
+	} else {
+		words = append(words, "--rate", "10")
+	}
+	words = append(words, "--for", "1h")
+	c.admin.Flags.Visit(func(f *pflag.Flag) {
+		if strings.HasPrefix(f.Name, "admin") {
+			words = append(words, "--"+f.Name, shellWord(f.Value.String()))
+		}
+	})
+	return strings.Join(words, " ")
+}
+
+// printable text does to a terminal what it seems to do.
+func printable(text string) bool {
+	return !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) })
+}
+
+var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+
+// shellWord is text as a shell takes it for one word.
+func shellWord(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}

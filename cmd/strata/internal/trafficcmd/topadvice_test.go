@@ -1,0 +1,58 @@
+package trafficcmd
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/traffic/advice"
+	"github.com/strata-coord/strata/traffic/gate"
+)
+
+// TestCure: strata top prints the command that ends a habit, as a shell takes it, and tells when
+// that is done.
+func TestCure(t *testing.T) {
+	cmd := NewTop()
+	c := &topCommand{}
+	c.admin.Flags = cmd.Flags()
+	if err := cmd.ParseFlags([]string{"--admin", "https://a:8080", "--last", "1h"}); err != nil {
+		t.Fatal(err)
+	}
+	for _, x := range []struct {
+		habit     advice.Habit
+		path      string
+		who       advice.Who
+		want, set string
+	}{
+		{advice.Polling, "/a", advice.Who{Client: "10.0.0.7", Tag: "report"},
+			"--tag report --rate 10 --for 1h --admin https://a:8080", "tag=report"},
+		{advice.LargeValues, "/a b", advice.Who{Client: "10.0.0.7"},
+			"--client 10.0.0.7 --path '/a b' --bytes 1MiB", "client=10.0.0.7"},
+		{advice.Polling, "", advice.Who{Tag: "it's; rm -rf $HOME"},
+			`--tag 'it'\''s; rm -rf $HOME' --rate`, ""},
+		{advice.Polling, "", advice.Who{Client: "10.0.0.7", Tag: "\x1b[2J"},
+			"--client 10.0.0.7 --rate", ""},
+		{advice.Polling, "/\x1b[2J", advice.Who{Client: "10.0.0.7"}, "", ""},
+		{advice.Polling, "/a", advice.Who{}, "", ""},
+		{advice.OneLock, "/a", advice.Who{Tag: "x"}, "", ""},
+	} {
+		f := advice.Finding{Habit: x.habit, Path: x.path, Who: []advice.Who{x.who}}
+		got := c.suggestLimits(nil)(&f)
+		if !strings.Contains(got, x.want) || (got == "") != (x.want == "") {
+			t.Errorf("%+v: %q, want %q", x.who, got, x.want)
+		}
+		if strings.Contains(got, "$ strata") != strings.Contains(got, "ends after 1h") {
+			t.Errorf("it is not explained: %q", got)
+		}
+		if x.set == "" {
+			continue
+		}
+		l, _ := limitFor(&f, &x.who)
+		l.Rate, l.Bytes = 2, 0
+		done := []httpapi.LimitRecord{{Limit: gate.Limit{Tag: "other", Rate: 1}}, {Limit: l}}
+		if got := c.suggestLimits(done)(&f); !strings.Contains(got, "Held back now") ||
+			!strings.Contains(got, x.set) || !strings.Contains(got, "2 requests a second") {
+			t.Errorf("%+v is held back: %q", x.who, got)
+		}
+	}
+}

@@ -1,0 +1,227 @@
+package trafficcmd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/traffic"
+	"github.com/strata-coord/strata/traffic/advice"
+	"github.com/strata-coord/strata/traffic/book"
+	"github.com/strata-coord/strata/traffic/capture"
+)
+
+// trafficCommand is strata traffic.
+type trafficCommand struct {
+	file, device string
+	ports        []uint
+	length       time.Duration
+	each         bool
+	rows         int
+	output       string
+	filter       httpapi.TrafficFilter
+	admin        cli.AdminClient
+}
+
+func NewTraffic() *cobra.Command {
+	c := &trafficCommand{}
+	cmd := &cobra.Command{
+		Use:   "traffic",
+		Short: "Stream client requests, or analyze a ZooKeeper packet capture",
+		Long: `Print the requests of the clients of a member or an agent, as they are answered.
+"strata top" adds them up.
+
+With --pcap or --interface, read them from captured packets instead, of any ZooKeeper or Strata
+server, and add them up: by operation, path, client, session, identity and tag, with errors, bytes
+and latencies. Below the tables are habits of clients that cost more than they must. With --each,
+print each request.
+
+--pcap takes a file of tcpdump or Wireshark. --interface listens on this machine until SIGINT or
+--for; it needs root or CAP_NET_RAW, and Linux. Connections with TLS can't be read.
+
+Latency is the time between the packets of a request and of its answer: at the server, that is what
+the server took.`,
+		Example: `  strata traffic --path /services --slower 10ms
+  tcpdump -i any -s 0 -w zk.pcap tcp port 2181     # on a server, for a minute
+  strata traffic --pcap zk.pcap
+  strata traffic --pcap zk.pcap --each --path /services --slower 10ms
+  strata traffic --interface eth0 --for 30s -o json`,
+		Args: cli.Args(0, 0),
+		RunE: c.run,
+	}
+	f := cmd.Flags()
+	f.SortFlags = false
+	c.admin.Register(f)
+	f.StringVar(&c.file, "pcap", "", "read this `FILE`; - for stdin")
+	f.StringVar(&c.device, "interface", "", "listen on this interface, `NAME`, such as eth0 or lo")
+	f.DurationVar(&c.length, "for", 0, "end after this `DURATION` (default: at SIGINT)")
+	f.UintSliceVar(&c.ports, "port", []uint{capture.DefaultPort},
+		"the clients' ports of the servers, "+
+			"`PORT,...`: connections that were there before the capture are only found by them")
+	f.BoolVar(&c.each, "each", false, "print each request of the packets")
+	f.IntVar(&c.rows, "rows", 10, "how many rows a table has, `N`")
+	registerFilter(&c.filter, f)
+	cli.OutputFlag(f, &c.output)
+	return cmd
+}
+
+func (c *trafficCommand) run(cmd *cobra.Command, _ []string) error {
+	if err := c.check(); err != nil {
+		return err
+	}
+	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
+	defer stop()
+	out := cmd.OutOrStdout()
+	if c.length > 0 {
+		var end context.CancelFunc
+		ctx, end = context.WithTimeout(ctx, c.length)
+		defer end()
+	}
+	if c.file == "" && c.device == "" {
+		return c.live(ctx, out)
+	}
+	all, adviser := book.New(), advice.New()
+	var broken error // of out
+	cfg := capture.Config{
+		Request: func(r *traffic.Request) {
+			switch {
+			case !c.filter.Wants(r) || broken != nil:
+			case c.each:
+				x := httpapi.RecordOfRequest(r)
+				if broken = printRequest(out, &x, c.output); broken != nil {
+					stop()
+				}
+			default:
+				all.Add(r)
+				adviser.Add(r)
+			}
+		},
+		Event: func(e *traffic.Event) {
+			if c.filter.WantsEvent(e) {
+				all.AddEvent(e)
+			}
+		},
+		Left: func(l *traffic.Left) {
+			if c.filter.WantsLeft(l) {
+				adviser.Left(l)
+			}
+		},
+		Listens: func() {
+			fmt.Fprintf(cmd.ErrOrStderr(), "listening at %s for ports %v: Ctrl-C ends it\n",
+				c.device, c.ports)
+		},
+	}
+	for _, p := range c.ports {
+		cfg.Ports = append(cfg.Ports, uint16(p))
+	}
+	stats, err := c.read(ctx, cmd.InOrStdin(), cfg)
+	if err != nil || broken != nil {
+		return errors.Join(err, broken)
+	}
+	complainOfCapture(cmd.ErrOrStderr(), &stats, cfg.Ports)
+	if c.each {
+		return nil
+	}
+	report, found := all.Report(c.rows), adviser.Findings(c.rows)
+	if c.output == "json" {
+		return cli.PrintJSON(out, httpapi.TrafficReport{Report: report, Advice: found})
+	}
+	return cli.PrintText(out, trafficText(report, "")+adviceText(found, time.Time{}, nil))
+}
+
+func (c *trafficCommand) check() error {
+	if err := cli.CheckOutput(c.output); err != nil {
+		return err
+	}
+	if c.file != "" && c.device != "" {
+		return errors.New("say either --pcap FILE or --interface NAME")
+	}
+	if c.rows < 1 {
+		return fmt.Errorf("--rows %d: want 1 or more", c.rows)
+	}
+	for _, p := range c.ports {
+		if p == 0 || p > 65535 {
+			return fmt.Errorf("--port %d: want 1 to 65535", p)
+		}
+	}
+	return c.filter.Check()
+}
+
+// live prints the requests of a member until ctx ends.
+func (c *trafficCommand) live(ctx context.Context, out io.Writer) error {
+	query := url.Values{"path": {c.filter.Path}, "client": {c.filter.Client}, "op": {c.filter.Op},
+		"tag": {c.filter.Tag}, "identity": {c.filter.Identity}}
+	if c.filter.Slower > 0 {
+		query.Set("slower", c.filter.Slower.String())
+	}
+	body, err := c.admin.Do(ctx, http.MethodGet, "/v1/traffic/requests", query, nil, nil)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	for in := json.NewDecoder(body); ; {
+		var x httpapi.RequestRecord
+		switch err := in.Decode(&x); {
+		case ctx.Err() != nil:
+			return nil
+		case err != nil:
+			return fmt.Errorf("the member has ended it: %w", err)
+		}
+		if err := printRequest(out, &x, c.output); err != nil {
+			return err
+		}
+	}
+}
+
+func (c *trafficCommand) read(
+	ctx context.Context, stdin io.Reader, cfg capture.Config,
+) (capture.Stats, error) {
+	if c.device != "" {
+		return capture.Listen(ctx, c.device, cfg)
+	}
+	if c.file == "-" {
+		return capture.Read(ctx, stdin, cfg)
+	}
+	f, err := os.Open(c.file)
+	if err != nil {
+		return capture.Stats{}, fmt.Errorf("--pcap: %w", err)
+	}
+	defer f.Close()
+	stats, err := capture.Read(ctx, f, cfg)
+	if err != nil {
+		return stats, fmt.Errorf("%s: %w", c.file, err)
+	}
+	return stats, nil
+}
+
+// complainOfCapture says why the tables may not be whole.
+func complainOfCapture(w io.Writer, s *capture.Stats, ports []uint16) {
+	switch {
+	case s.Packets == 0:
+		cli.PrintError(w, errors.New("there are no packets"))
+	case s.Connections == 0 && s.Encrypted == 0:
+		cli.PrintError(w,
+			fmt.Errorf("no ZooKeeper client is in these %d packets: if the servers have other "+
+				"ports than %v, say so with --port", s.Packets, ports))
+	}
+	if s.Encrypted > 0 {
+		cli.PrintError(w, fmt.Errorf("%d connections use TLS, and can't be read", s.Encrypted))
+	}
+	if s.Gaps > 0 {
+		cli.PrintError(w,
+			fmt.Errorf("packets are missing in the capture at %d places: some requests are "+
+				"not counted, or seem to have no answer", s.Gaps))
+	}
+}

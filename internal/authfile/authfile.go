@@ -1,0 +1,108 @@
+// Package authfile reads and reloads files of credentials. Its errors never contain a secret.
+package authfile
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"runtime"
+	"strings"
+
+	"github.com/goccy/go-yaml"
+	"github.com/goccy/go-yaml/parser"
+
+	"github.com/strata-coord/strata/internal/yamlnode"
+	"github.com/strata-coord/strata/zkcompat/reload"
+)
+
+var ErrNoUsers = errors.New("no users")
+
+// Follow loads a credentials file and follows its changes. An empty file is an error at
+// startup. Later it yields none, so that removing the last user revokes that user.
+func Follow[T any](
+	path string, read func(string) (T, error), none T, log *slog.Logger,
+) (*reload.Value[T], error) {
+	started := false
+	return reload.New([]string{path}, func() (T, error) {
+		users, err := read(path)
+		if started && errors.Is(err, ErrNoUsers) {
+			return none, nil
+		}
+		started = true
+		return users, err
+	}, log)
+}
+
+// ReadUsers reads a YAML file of lines USER: PASSWORD. Errors show no password.
+func ReadUsers(path string) (map[string]string, error) {
+	src, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	file, err := parser.ParseBytes(src, 0)
+	if err != nil {
+		var at yaml.Error // its text may quote the file
+		if errors.As(err, &at) && at.GetToken() != nil {
+			return nil, fmt.Errorf("%s:%d: it is not YAML: want lines of USER: PASSWORD", path,
+				at.GetToken().Position.Line)
+		}
+		return nil, fmt.Errorf("%s: it is not YAML: want lines of USER: PASSWORD", path)
+	}
+	users := make(map[string]string)
+	for _, doc := range file.Docs {
+		entries, err := yamlnode.Mapping(doc.Body)
+		if err != nil {
+			return nil, fmt.Errorf("%s: want lines of USER: PASSWORD", path)
+		}
+		for _, e := range entries {
+			user := e.Key.GetToken().Value
+			at := fmt.Sprintf("%s:%d: user %q", path, e.Key.GetToken().Position.Line, user)
+			password, list, err := yamlnode.Scalars(e.Value)
+			_, twice := users[user]
+			switch {
+			case err != nil || list:
+				return nil, fmt.Errorf("%s: want one password", at)
+			case password[0] == "":
+				return nil, fmt.Errorf("%s has no password", at)
+			case twice:
+				return nil, fmt.Errorf("%s is there twice", at)
+			case user == "" || strings.ContainsAny(user, "/@"):
+				return nil, fmt.Errorf("%s: a name can't be empty, nor have a slash or an at "+
+					"sign in it", at)
+			}
+			users[user] = password[0]
+		}
+	}
+	if len(users) == 0 {
+		return nil, fmt.Errorf("%s has %w: want lines of USER: PASSWORD", path, ErrNoUsers)
+	}
+	return users, nil
+}
+
+// minTokenLength is the least length of a token, so that nobody guesses it.
+const minTokenLength = 16
+
+// CheckPrivate refuses a file that other users may read.
+func CheckPrivate(path string) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	// The group may read it: a container's secret is often given that way. Windows has no such
+	// bits.
+	if mode := info.Mode().Perm(); mode&0o027 != 0 && runtime.GOOS != "windows" {
+		return fmt.Errorf("%s is open to other users (mode %04o): chmod 600 %s", path, mode, path)
+	}
+	return nil
+}
+
+// CheckToken refuses one that could be guessed, or not be shown.
+func CheckToken(token string) error {
+	if len(token) < minTokenLength || strings.ContainsFunc(token,
+		func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return fmt.Errorf("want a token of %d printable characters at least: \"strata key\" makes one",
+			minTokenLength)
+	}
+	return nil
+}

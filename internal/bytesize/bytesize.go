@@ -1,0 +1,71 @@
+// Package bytesize parses byte counts with units, and measures directories.
+package bytesize
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// Flag is a flag for a number of bytes, with a unit or without.
+type Flag struct {
+	Value *int64
+	Max   int64
+}
+
+func (b Flag) String() string {
+	if b.Value == nil { // pflag looks at a zero one
+		return "0"
+	}
+	return strconv.FormatInt(*b.Value, 10)
+}
+
+func (b Flag) Type() string { return "bytes" }
+
+func (b Flag) Set(text string) error {
+	n, err := Parse(text)
+	if err == nil && n > b.Max {
+		err = fmt.Errorf("want at most %d bytes", b.Max)
+	}
+	if err == nil {
+		*b.Value = n
+	}
+	return err
+}
+
+var (
+	sized = regexp.MustCompile(`(?i)^(-?\d+)\s*(?:b|([kmgt])(i?b)?)?$`)
+	// errSize says how a size is written.
+	errSize = errors.New("want a number of bytes, which may have a unit: 1048576, 64MiB, 1GB")
+)
+
+// Parse reads a number of bytes. K, M, G and T are powers of 1024, as are KiB and so on; KB is
+// 1000.
+func Parse(text string) (int64, error) {
+	m := sized.FindStringSubmatch(strings.TrimSpace(text))
+	if m == nil {
+		return 0, errSize
+	}
+	n, err := strconv.ParseInt(m[1], 10, 64)
+	if err != nil {
+		return 0, errSize
+	}
+	base := int64(1024)
+	if strings.EqualFold(m[3], "b") {
+		base = 1000
+	}
+	powers := 0
+	if m[2] != "" {
+		powers = 1 + strings.Index("kmgt", strings.ToLower(m[2]))
+	}
+	for range powers {
+		if n > math.MaxInt64/base || n < math.MinInt64/base {
+			return 0, errSize
+		}
+		n *= base
+	}
+	return n, nil
+}

@@ -1,0 +1,46 @@
+package httpapi
+
+import (
+	"strings"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// PermLetters has ZooKeeper's letter for each bit of tiers.Perm, lowest bit first.
+const PermLetters = "rwcda"
+
+// AclEntry is an ACL entry in JSON.
+type AclEntry struct {
+	Scheme string `json:"scheme"`
+	ID     string `json:"id"`
+	Perms  string `json:"perms"`
+}
+
+func (e AclEntry) String() string { return e.Scheme + ":" + e.ID + ":" + e.Perms }
+
+func FormatACL(acl []tiers.ACL) []AclEntry {
+	if len(acl) == 0 {
+		acl = tiers.OpenACL // an empty ACL allows everything
+	}
+	entries := make([]AclEntry, len(acl))
+	for i, e := range acl {
+		entries[i] = AclEntry{Scheme: e.Who.Scheme, ID: e.Who.ID}
+		for _, letter := range "cdrwa" {
+			if e.Perms&(1<<strings.IndexRune(PermLetters, letter)) != 0 {
+				entries[i].Perms += string(letter)
+			}
+		}
+	}
+	return entries
+}
+
+// redactDigests replaces password hashes with "x", as ZooKeeper does.
+func redactDigests(entries []AclEntry) []AclEntry {
+	for i, e := range entries {
+		if e.Scheme == "digest" {
+			user, _, _ := strings.Cut(e.ID, ":")
+			entries[i].ID = user + ":x"
+		}
+	}
+	return entries
+}

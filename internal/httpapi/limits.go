@@ -1,0 +1,262 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"net/http"
+	"net/url"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/bytesize"
+	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic"
+	"github.com/strata-coord/strata/traffic/gate"
+)
+
+const (
+	// limitTimeout is how long a change of the limits waits for the cluster.
+	limitTimeout = 15 * time.Second
+	// maxTrialDuration bounds how long a dry run looks at requests.
+	maxTrialDuration = 10 * time.Minute
+)
+
+// Limits follows the cluster's limits for clients, and answers for them at the admin
+// listener. That is there before the cluster is.
+type Limits struct {
+	Gate     *gate.Gate
+	Requests *Traffic
+	log      *slog.Logger
+	held     chan struct{} // has one for each request over HTTP that waits
+
+	tree atomic.Pointer[limits.Tree] // nil until begin, then constant
+	stop context.CancelFunc          // nil until begin
+	work sync.WaitGroup
+}
+
+// Init prepares c. At most maxHeld HTTP requests wait for a limit; others are refused immediately.
+func (c *Limits) Init(r *Traffic, maxHeld int, log *slog.Logger) {
+	c.Gate, c.Requests, c.log = gate.New(), r, log
+	c.held = make(chan struct{}, maxHeld)
+}
+
+// Start follows the limits of a cluster, until end.
+func (c *Limits) Start(t limits.Tree) {
+	var ctx context.Context
+	ctx, c.stop = context.WithCancel(context.Background())
+	c.tree.Store(&t)
+	c.work.Go(func() {
+		err := limits.Follow(ctx, t, c.Gate, func(all []limits.Limit) {
+			names := make([]string, len(all))
+			for i := range all {
+				names[i] = all[i].Name()
+			}
+			c.log.Info("the limits for clients have changed", "limits", names)
+		})
+		if err != nil && !errors.Is(err, tiers.ErrClosed) {
+			c.log.Warn("this process no longer hears of new limits for clients: restart it", "err",
+				err)
+		}
+	})
+}
+
+func (c *Limits) Stop() {
+	if c.stop != nil {
+		c.stop()
+	}
+	c.work.Wait()
+}
+
+// LimitRecord is a limit in JSON, with what it has held back at one member.
+type LimitRecord struct {
+	gate.Limit
+	Held   int64 `json:"held"`    // requests
+	HeldMS int64 `json:"held_ms"` // for so long, together
+	// Waiting requests are held back now.
+	Waiting int64  `json:"waiting"`
+	Latest  string `json:"latest,omitempty"`
+	// What the clients have now; 0 if that is not limited.
+	HasWatches  int `json:"has_watches"`
+	HasSessions int `json:"has_sessions"`
+}
+
+// ServeHTTP answers /v1/limits: GET lists the limits, PUT sets the one that the query describes,
+// and DELETE removes the one for the same requests. GET /v1/limits/trial tells whom it would hold
+// back.
+func (c *Limits) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var answer any
+	var err error
+	switch of := r.Method + " " + r.URL.Path; of {
+	case "GET /v1/limits", "HEAD /v1/limits":
+		answer = c.list()
+	case "GET /v1/limits/trial":
+		answer, err = c.try(r)
+	case "PUT /v1/limits", "DELETE /v1/limits":
+		answer, err = c.change(r)
+	default:
+		http.Error(w, of+": there are GET, PUT and DELETE /v1/limits, and GET /v1/limits/trial",
+			http.StatusNotFound)
+		return
+	}
+	if err != nil {
+		// A 404 would make the CLI report that the server has no such endpoint.
+		httpjson.Error(w, err, httpjson.Mapping{Err: tiers.ErrNoNode, Status: http.StatusConflict},
+			httpjson.Mapping{Err: limits.ErrTooMany, Status: http.StatusConflict})
+		return
+	}
+	httpjson.Write(w, answer)
+}
+
+func (c *Limits) list() []LimitRecord {
+	all := []LimitRecord{}
+	for _, x := range c.Gate.Counts(time.Now()) {
+		all = append(all, LimitRecord{Limit: x.Limit, Held: x.Held,
+			HeldMS:  x.HeldFor.Milliseconds(),
+			Waiting: x.Waiting, Latest: x.Latest, HasWatches: x.HasWatches,
+			HasSessions: x.HasSessions})
+	}
+	return all
+}
+
+var errNoCluster = fmt.Errorf("%w: the cluster was not reached yet: /readyz says why",
+	tiers.ErrUnavailable)
+
+func (c *Limits) change(r *http.Request) (l gate.Limit, err error) {
+	if l, err = ParseLimit(r.URL.Query(), time.Now()); err != nil {
+		return l, err
+	}
+	if r.Method == http.MethodPut {
+		if err := l.Complete(); err != nil {
+			return l, fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
+		}
+	}
+	t := c.tree.Load()
+	if t == nil {
+		return l, errNoCluster
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), limitTimeout)
+	defer cancel()
+	if r.Method == http.MethodDelete {
+		return l, limits.Remove(ctx, *t, l)
+	}
+	return l, limits.Set(ctx, *t, l)
+}
+
+// ParseLimit reads a limit that a query describes.
+func ParseLimit(q url.Values, now time.Time) (l gate.Limit, err error) {
+	l = gate.Limit{Client: q.Get("client"), Session: q.Get("session"), Identity: q.Get("identity"),
+		Tag: q.Get("tag"), Path: q.Get("path"), Op: q.Get("op")}
+	bad := func(name, want string) error {
+		return fmt.Errorf("%w: %s=%s: want %s", tiers.ErrBadArguments, name, q.Get(name), want)
+	}
+	if text := q.Get("rate"); text != "" {
+		if l.Rate, err = strconv.ParseFloat(text, 64); err != nil {
+			return l, bad("rate", "requests a second")
+		}
+	}
+	for name, number := range map[string]*int{"concurrent": &l.Concurrent, "watches": &l.Watches,
+		"sessions": &l.Sessions} {
+		if text := q.Get(name); text != "" {
+			if *number, err = strconv.Atoi(text); err != nil {
+				return l, bad(name, "a number")
+			}
+		}
+	}
+	if text := q.Get("bytes"); text != "" {
+		if err := (bytesize.Flag{Value: &l.Bytes, Max: math.MaxInt32}).Set(text); err != nil {
+			return l, bad("bytes", "bytes a second, like 100KiB")
+		}
+	}
+	if text := q.Get("for"); text != "" {
+		d, err := time.ParseDuration(text)
+		if err != nil || d <= 0 {
+			return l, bad("for", "a time like 1h")
+		}
+		l.Until = now.Add(d)
+	}
+	return l, nil
+}
+
+// TrialRecord is the answer of a dry run.
+type TrialRecord struct {
+	Limit   gate.Limit    `json:"limit"`
+	Seconds float64       `json:"seconds"`
+	Clients []gate.Victim `json:"clients"`
+	// Dropped requests came too fast to be looked at.
+	Dropped int64 `json:"dropped,omitempty"`
+}
+
+// try looks at the requests of some time, and tells whom the limit would have held back.
+func (c *Limits) try(r *http.Request) (a TrialRecord, err error) {
+	q, length := r.URL.Query(), 10*time.Second
+	if text := q.Get("during"); text != "" {
+		if length, err = time.ParseDuration(text); err != nil || length <= 0 ||
+			length > maxTrialDuration {
+			return a, fmt.Errorf("%w: during=%s: want a time like 10s, up to %v",
+				tiers.ErrBadArguments, text, maxTrialDuration)
+		}
+	}
+	if a.Limit, err = ParseLimit(q, time.Now()); err != nil {
+		return a, err
+	}
+	a.Limit.Until = time.Time{}
+	trial, err := c.Gate.Trial(a.Limit)
+	if err != nil {
+		return a, fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
+	}
+	select {
+	case c.Requests.streams <- struct{}{}:
+		defer func() { <-c.Requests.streams }()
+	default:
+		return a, fmt.Errorf("%w: %d others look at requests already: try again later",
+			tiers.ErrUnavailable, maxStreams)
+	}
+	f := c.Requests.Recorder.Follow(func(*traffic.Request) bool { return true })
+	defer f.Close()
+	begun, end := time.Now(), time.NewTimer(length)
+	defer end.Stop()
+	for over := false; !over; {
+		select {
+		case x := <-f.C:
+			trial.Add(&x)
+		case <-end.C:
+			over = true
+		case <-r.Context().Done():
+			return a, r.Context().Err()
+		}
+	}
+	a.Seconds, a.Clients, a.Dropped = time.Since(begun).Seconds(), trial.Victims(), f.Dropped()
+	return a, nil
+}
+
+var (
+	limitedRequests = prometheus.NewDesc("strata_limited_requests_total",
+		"Requests that a limit has held back.", []string{"limit"}, nil)
+	limitedSeconds = prometheus.NewDesc("strata_limited_seconds_total",
+		"For how long a limit has held requests back, together.", []string{"limit"}, nil)
+)
+
+// Describe implements prometheus.Collector.
+func (c *Limits) Describe(ch chan<- *prometheus.Desc) {
+	ch <- limitedRequests
+	ch <- limitedSeconds
+}
+
+// Collect implements prometheus.Collector.
+func (c *Limits) Collect(ch chan<- prometheus.Metric) {
+	for _, x := range c.Gate.Counts(time.Now()) {
+		ch <- prometheus.MustNewConstMetric(limitedRequests, prometheus.CounterValue,
+			float64(x.Held), x.Name())
+		ch <- prometheus.MustNewConstMetric(limitedSeconds, prometheus.CounterValue,
+			x.HeldFor.Seconds(), x.Name())
+	}
+}

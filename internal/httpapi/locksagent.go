@@ -1,0 +1,148 @@
+package httpapi
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+const (
+	// agentLocks is where an agent looks for locks, unless it is asked for others: members tell it
+	// of no others' sessions.
+	agentLocks = "/locks"
+	// maxLockZnodes bounds what it reads there, and maxLockData what it keeps of each.
+	maxLockZnodes, maxLockData = 200_000, 1 << 10
+)
+
+// AgentContenders returns how an agent finds contenders: it has a member tell it all znodes below a
+// path at once.
+func AgentContenders(tree tiers.Tier) ContenderFinder {
+	return ContenderFinder{within: lockPath, at: func(
+		ctx context.Context, below string,
+	) (*contenders, error) {
+		p := &treeSnapshot{Tier: tree, znodes: make(map[string]tiers.Change)}
+		whole, err := p.load(ctx, below)
+		if err == nil && !whole {
+			err = p.findHidden(ctx, below)
+		}
+		if errors.Is(err, context.DeadlineExceeded) {
+			err = errors.New("no member has told them in time")
+		}
+		if err != nil {
+			return nil, fmt.Errorf("the locks below %s: %w: see them at a member", below, err)
+		}
+		c := &contenders{tier: p, paths: slices.Collect(maps.Keys(p.hidden)), hidden: len(p.hidden)}
+		for at, z := range p.znodes {
+			if z.Stat.EphemeralOwner != 0 {
+				c.paths = append(c.paths, at)
+			}
+		}
+		which := ""
+		if !whole {
+			which = " that it may read"
+		}
+		c.note = fmt.Sprintf("An agent shows the locks below %s%s. To see those below another "+
+			"path, search for it, with a slash at its end. A member shows all.", below, which)
+		return c, nil
+	}}
+}
+
+// lockPath returns the path below which an agent looks for locks like that: the last name may be
+// incomplete. It never looks at the whole tree.
+func lockPath(like string) string {
+	dir := path.Clean(like[:strings.LastIndexByte(like, '/')+1])
+	if dir == "/" || dir[0] != '/' || strings.HasPrefix(dir, agentLocks+"/") {
+		return agentLocks
+	}
+	return dir
+}
+
+// treeSnapshot is a part of a tree at one moment, for reading. It belongs to one survey.
+type treeSnapshot struct {
+	tiers.Tier // for the contracts
+
+	znodes map[string]tiers.Change
+	hidden map[string]bool // unreadable children of znodes
+}
+
+// load takes all that is below a path. whole tells that nothing was hidden.
+func (p *treeSnapshot) load(ctx context.Context, path string) (whole bool, err error) {
+	feed, err := tiers.FeedOf(p.Tier, tiers.FeedQuery{Path: path})
+	if err != nil {
+		return false, err
+	}
+	defer feed.Close()
+	for {
+		b, err := feed.Next(ctx)
+		if err != nil {
+			return false, err
+		}
+		for _, c := range b.Changes {
+			if c.Deleted {
+				delete(p.znodes, c.Path)
+				continue
+			}
+			c.Data = bytes.Clone(c.Data[:min(len(c.Data), maxLockData)])
+			p.znodes[c.Path] = c
+		}
+		if len(p.znodes) > maxLockZnodes {
+			return false, fmt.Errorf("there are more than %d znodes", maxLockZnodes)
+		}
+		if b.Complete {
+			return b.Whole, nil
+		}
+	}
+}
+
+// findHidden records the children that the feed omitted. Without them, the first readable waiter
+// of a lock would appear to hold it.
+func (p *treeSnapshot) findHidden(ctx context.Context, root string) error {
+	p.hidden = make(map[string]bool)
+	if _, ok := p.znodes[root]; !ok && len(p.znodes) > 0 {
+		p.hidden[root] = true
+	}
+	// The feed includes readable descendants of unreadable znodes. Drop them, parents first.
+	for _, child := range slices.Sorted(maps.Keys(p.znodes)) {
+		if _, ok := p.znodes[tiers.ParentPath(child)]; !ok && child != root {
+			delete(p.znodes, child)
+		}
+	}
+	visible := make(map[string]int32)
+	for child := range p.znodes {
+		visible[tiers.ParentPath(child)]++
+	}
+	for dir, z := range p.znodes {
+		if z.Stat.NumChildren <= visible[dir] {
+			continue
+		}
+		v, err := p.Tier.Read(ctx, tiers.Query{Path: dir, Want: tiers.WantChildren, Prefix: true})
+		if err != nil && !errors.Is(err, tiers.ErrNoNode) && !errors.Is(err, tiers.ErrNoAuth) {
+			return err
+		}
+		for _, name := range v.Children {
+			if _, ok := p.znodes[dir+"/"+name]; !ok {
+				p.hidden[dir+"/"+name] = true
+			}
+		}
+	}
+	return nil
+}
+
+// Read implements tiers.Tier, for values and Stats.
+func (p *treeSnapshot) Read(_ context.Context, q tiers.Query) (tiers.View, error) {
+	if p.hidden[q.Path] {
+		return tiers.View{}, &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoAuth}
+	}
+	z, ok := p.znodes[q.Path]
+	if !ok {
+		return tiers.View{}, &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoNode}
+	}
+	return tiers.View{Data: z.Data, Stat: z.Stat}, nil
+}

@@ -1,0 +1,68 @@
+package httpapi
+
+import (
+	"context"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// drainTime bounds how long the end of an agent waits for the cluster.
+const drainTime = 2 * time.Second
+
+// Services are offered over HTTP, at the admin listener. That is there before the cluster is.
+type Services struct {
+	handler atomic.Pointer[discoveryhttp.Handler] // nil until begin, then constant
+}
+
+// Start starts the handler. It sets the Caller and Operator of c.
+//
+// The admin API admits drains, policies and removals only with the change role. Admin users have
+// no ACL identities, so at a member a signed-in user acts as a super user, as for rate limits.
+// Other requests, and all requests at an agent, remain subject to ACLs.
+func (s *Services) Start(c discoveryhttp.Config, isMember bool) error {
+	c.Caller = func(r *http.Request) string { return callerOf(r).ID }
+	c.Operator = func(r *http.Request) []tiers.Identity {
+		if isMember && admin.SignedIn(r) {
+			return []tiers.Identity{{Scheme: "super"}}
+		}
+		return nil
+	}
+	h, err := discoveryhttp.New(c)
+	if err != nil {
+		return err
+	}
+	s.handler.Store(h)
+	return nil
+}
+
+// ServeHTTP implements http.Handler.
+func (s *Services) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if h := s.handler.Load(); h != nil {
+		h.ServeHTTP(w, r)
+		return
+	}
+	httpjson.Error(w, errNoCluster)
+}
+
+// Drain has callers go to other instances than those that programs of this host have registered
+// here: they end together with this process.
+func (s *Services) Drain(ctx context.Context) {
+	if h := s.handler.Load(); h != nil {
+		ctx, cancel := context.WithTimeout(ctx, drainTime)
+		defer cancel()
+		h.Drain(ctx)
+	}
+}
+
+// Stop answers those who wait. What was registered stays until it can be renewed elsewhere.
+func (s *Services) Stop() {
+	if h := s.handler.Load(); h != nil {
+		h.Close()
+	}
+}

@@ -1,0 +1,119 @@
+package httpapi
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/traffic"
+	"github.com/strata-coord/strata/traffic/gate"
+	"github.com/strata-coord/strata/zkcompat/jute"
+)
+
+// maxThrottleDelay is how long a request over HTTP waits for a limit before it is refused.
+const maxThrottleDelay = time.Second
+
+// Throttle is for what users ask over HTTP: it is counted, and limits hold it back.
+func (c *Limits) Throttle(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		looks := r.Method == http.MethodGet && r.Header.Get(lookHeader) == "true"
+		r = withCaller(r)
+		x := &exchange{ResponseWriter: w, asked: gateRequestOf(r),
+			from: traffic.CallerOf(r.Context()), waits: waitsForChange(r), code: http.StatusOK}
+		ticket, no := c.admit(r, x)
+		x.begun = time.Now()
+		if ticket != nil && x.waits {
+			ticket.Done(x.begun, 0) // it may stay for long, and costs nothing meanwhile
+			ticket = nil
+		}
+		if ticket != nil {
+			defer func() { ticket.Done(time.Now(), x.bytes) }()
+		}
+		switch {
+		case looks:
+		case x.waits && no == nil:
+			x.record(c.Requests.Sink)
+		default:
+			defer x.record(c.Requests.Sink)
+		}
+		if no == nil {
+			next.ServeHTTP(x, r)
+			return
+		}
+		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(no.After.Seconds()))))
+		w.Header().Set("Cache-Control", "no-store")
+		http.Error(x, fmt.Sprintf("the limit for %s holds this back: come again in %v. "+
+			"\"strata limit list\" shows it", printableName(no.Limit),
+			no.After.Round(time.Millisecond)),
+			http.StatusTooManyRequests)
+	})
+}
+
+// keepsInstance tells whether a request registers an instance of a service, renews it or takes it
+// out. These are like a session's heartbeats: without them, healthy instances would be missing.
+func keepsInstance(r *http.Request) bool {
+	return r.Method != http.MethodGet && r.Method != http.MethodHead &&
+		strings.HasPrefix(r.URL.Path, "/v1/services/")
+}
+
+// admit waits until the limits let a request through. A Refusal says that they don't for now, or
+// that the caller has gone.
+func (c *Limits) admit(r *http.Request, x *exchange) (*gate.Ticket, *gate.Refusal) {
+	if !c.Gate.Any() || keepsInstance(r) {
+		return nil, nil
+	}
+	pass := gate.NewPass(gate.Client{Address: x.from.Client.Addr().Unmap().WithZone(""),
+		Identities: x.from.Identities, Tag: x.from.Tag})
+	came := time.Now()
+	late := came.Add(maxThrottleDelay)
+	ticket, no := pass.Admit(c.Gate, &x.asked, came)
+	if no == nil {
+		return ticket, nil
+	}
+	defer func() { x.held = max(1, time.Since(came)) }()
+	select {
+	case c.held <- struct{}{}:
+		defer func() { <-c.held }()
+	default:
+		return nil, no
+	}
+	for no != nil && time.Now().Before(late) && r.Context().Err() == nil {
+		_ = retry.Sleep(r.Context(), min(no.After, time.Until(late))) // the loop checks the context
+		ticket, no = pass.Admit(c.Gate, &x.asked, time.Now())
+	}
+	return ticket, no
+}
+
+// gateRequestOf is a request as limits know it: that of a ZooKeeper client that does about the
+// same.
+func gateRequestOf(r *http.Request) gate.Request {
+	x := gate.Request{Op: jute.OpSetData, Bytes: int(max(0, r.ContentLength)) + len(r.RequestURI)}
+	switch r.Method {
+	case http.MethodGet, http.MethodHead:
+		x.Op = jute.OpGetData
+	case http.MethodDelete:
+		x.Op = jute.OpDelete
+	}
+	q := r.URL.Query()
+	x.Path = cmp.Or(q.Get("path"), q.Get("below"), "/")
+	if path := strings.TrimPrefix(r.URL.Path, "/v1"); strings.HasPrefix(path, "/services") {
+		x.Path = path
+	} else if path == "/http_sd" {
+		x.Path = "/services"
+	}
+	return x
+}
+
+// printableName quotes the name of a limit if it has characters that a terminal would interpret.
+func printableName(name string) string {
+	if strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return strconv.Quote(name)
+	}
+	return name
+}

@@ -1,0 +1,174 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/traffic"
+	"github.com/strata-coord/strata/traffic/advice"
+	"github.com/strata-coord/strata/traffic/book"
+	"github.com/strata-coord/strata/traffic/slowlog"
+)
+
+const (
+	// maxTableRows bounds what a report has of each table.
+	maxTableRows = 128
+	// minAdvice is how many habits a report tells, however short its tables are.
+	minAdvice = 10
+	// maxStreams bounds those who look at single requests, as each of them costs the clients
+	// something.
+	maxStreams = 8
+	// flushEvery is the longest time for which a request waits for others on its way out.
+	flushEvery = 200 * time.Millisecond
+)
+
+// Traffic answers for what clients ask of this process, at the admin listener.
+type Traffic struct {
+	Recorder *book.Recorder
+	Advice   *advice.Live // beside all
+	Sink     traffic.Sink // what tells both
+	streams  chan struct{}
+}
+
+// NewTraffic logs those that take longer than a time, if that is not 0.
+func NewTraffic(slower time.Duration, log *slog.Logger) *Traffic {
+	all := book.NewRecorder()
+	s := &Traffic{Recorder: all, Advice: advice.Beside(all), streams: make(chan struct{},
+		maxStreams)}
+	if s.Sink = s.Advice; slower > 0 {
+		s.Sink = slowlog.Beside(s.Advice, slower, log)
+	}
+	return s
+}
+
+// TrafficReport is the answer to GET /v1/traffic.
+type TrafficReport struct {
+	*book.Report
+	At     time.Time        `json:"at,omitzero"` // when it was made; zero: from packets
+	Advice []advice.Finding `json:"advice"`      // the habits that cost most come first
+}
+
+// ServeHTTP answers /v1/traffic?last=1m&rows=10 with tables, and /v1/traffic/requests with single
+// requests, a line of JSON each, until the caller goes.
+func (s *Traffic) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var err error
+	switch r.URL.Path {
+	case "/v1/traffic":
+		err = s.report(w, r)
+	case "/v1/traffic/requests":
+		err = s.stream(w, r)
+	default:
+		http.NotFound(w, r)
+		return
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+	}
+}
+
+// report returns an error if the caller has asked for what can't be.
+func (s *Traffic) report(w http.ResponseWriter, r *http.Request) (err error) {
+	last, rows, q := time.Minute, 10, r.URL.Query()
+	if text := q.Get("last"); text != "" {
+		if last, err = time.ParseDuration(text); err != nil || last <= 0 || last > book.Longest {
+			return fmt.Errorf("last=%s: want a time like 1m, up to %v", text, book.Longest)
+		}
+	}
+	if text := q.Get("rows"); text != "" {
+		if rows, err = strconv.Atoi(text); err != nil || rows < 1 || rows > maxTableRows {
+			return fmt.Errorf("rows=%s: want a number up to %d", text, maxTableRows)
+		}
+	}
+	httpjson.Write(w, TrafficReport{s.Recorder.Report(last, rows), time.Now(),
+		s.Advice.Findings(last, max(rows, minAdvice))})
+	return nil
+}
+
+func (s *Traffic) stream(w http.ResponseWriter, r *http.Request) error {
+	q := r.URL.Query()
+	filter := TrafficFilter{Path: q.Get("path"), Client: q.Get("client"), Op: q.Get("op"),
+		Tag: q.Get("tag"), Identity: q.Get("identity")}
+	if text := q.Get("slower"); text != "" {
+		var err error
+		if filter.Slower, err = time.ParseDuration(text); err != nil || filter.Slower < 0 {
+			return fmt.Errorf("slower=%s: want a time like 10ms", text)
+		}
+	}
+	if err := filter.Check(); err != nil {
+		return err
+	}
+	select {
+	case s.streams <- struct{}{}:
+		defer func() { <-s.streams }()
+	default:
+		w.Header().Set("Retry-After", "10")
+		http.Error(w, fmt.Sprintf("%d others look at requests already: try again later",
+			maxStreams),
+			http.StatusServiceUnavailable)
+		return nil
+	}
+	f := s.Recorder.Follow(filter.Wants)
+	defer f.Close()
+	w.Header().Set("Content-Type", "application/x-ndjson")
+	w.Header().Set("Cache-Control", "no-store")
+	control := http.NewResponseController(w)
+	out, tick := json.NewEncoder(w), time.NewTicker(flushEvery)
+	defer tick.Stop()
+	err, fresh, told := control.Flush(), false, int64(0)
+	for err == nil {
+		select {
+		case <-r.Context().Done():
+			return nil
+		case x := <-f.C:
+			err, fresh = out.Encode(RecordOfRequest(&x)), true
+		case <-tick.C:
+			if n := f.Dropped(); n > told {
+				err, fresh, told = out.Encode(RequestRecord{Dropped: n - told}), true, n
+			}
+			if fresh && err == nil {
+				err, fresh = control.Flush(), false
+			}
+		}
+	}
+	return nil // the caller has gone
+}
+
+// RecordOfRequest is the form of a request for others.
+func RecordOfRequest(r *traffic.Request) RequestRecord {
+	x := RequestRecord{
+		Time: r.At.UTC(), Op: r.Op, Path: r.Path, Client: r.Client.String(), Identity: r.Identity,
+		Tag:     r.Tag,
+		BytesIn: r.In, BytesOut: r.Out, Error: r.Error, Watch: r.Watch,
+	}
+	if r.Session != 0 {
+		x.Session = fmt.Sprintf("0x%x", uint64(r.Session))
+	}
+	if r.Answered() {
+		ms := book.Millis(r.Took)
+		x.Millis = &ms
+	}
+	return x
+}
+
+// RequestRecord is a request in JSON.
+type RequestRecord struct {
+	Time     time.Time    `json:"time,omitzero"`
+	Op       string       `json:"op,omitempty"`
+	Path     string       `json:"path,omitempty"`
+	Client   string       `json:"client,omitempty"`
+	Session  string       `json:"session,omitempty"`
+	Identity string       `json:"identity,omitempty"`
+	Tag      string       `json:"tag,omitempty"`
+	Millis   *book.Millis `json:"ms,omitempty"` // missing: no answer was seen
+	BytesIn  int          `json:"bytes_in,omitempty"`
+	BytesOut int          `json:"bytes_out,omitempty"`
+	Error    string       `json:"error,omitempty"`
+	Watch    bool         `json:"watch,omitempty"`
+	// Dropped stands alone: so many requests were left out, as they came too fast.
+	Dropped int64 `json:"dropped,omitempty"`
+}

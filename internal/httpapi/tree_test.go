@@ -1,0 +1,76 @@
+package httpapi
+
+import (
+	"fmt"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
+)
+
+type treeNode struct{ tier tiers.Tier }
+
+func (n treeNode) Tier() tiers.Tier { return n.tier }
+
+func TestTreeOverHTTP(t *testing.T) {
+	t.Parallel()
+	tier := memtier.New(memtier.Options{Histories: 10})
+	defer tier.Close()
+	for _, path := range []string{"/a", "/a/Limits", "/a/x", "/a/x/limits", "/a/x/y", "/b", "/b/c",
+		"/zookeeper/strata", "/zookeeper/strata/limits"} {
+		op := tiers.Op{Kind: tiers.OpCreate, Path: path, ACL: tiers.OpenACL}
+		if strings.HasSuffix(path, "limits") {
+			op.Data = []byte("max: 1")
+		}
+		txn := tiers.Txn{Caller: []tiers.Identity{{Scheme: "super"}}, Ops: []tiers.Op{op}}
+		if _, err := tiers.Do(t.Context(), tier, txn); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var z Tree
+	ask := func(method, at string) string {
+		w := httptest.NewRecorder()
+		r := httptest.NewRequestWithContext(t.Context(), method, at, nil)
+		if method == "DELETE" && !strings.Contains(at, "unsure") {
+			r.Header.Set("Strata-Confirm", "delete")
+		}
+		z.ServeHTTP(w, r)
+		return fmt.Sprint(w.Code, " ", w.Body)
+	}
+	if got := ask("GET", "/v1/tree?path=/"); !strings.HasPrefix(got, "503 ") {
+		t.Errorf("before there is a cluster: %s", got)
+	}
+	z.Start(treeNode{tier})
+	for _, x := range []struct{ method, at, has string }{
+		{"GET", "?path=/a", `"children":["Limits","x"],"child_count":2}`},
+		{"GET", "?path=/a&like=LIM", `"children":["Limits"],"child_count":1}`},
+		{"GET", "?path=a", "400 "},
+		{"GET", "/value?path=/a/x/limits", "200 max: 1"},
+		{"GET", "/value?path=/none", "404 "},
+		{"GET", "/value?path=a", "400 "},
+		{"GET", "/find?like=limits", `"count":2,"whole":true}`},
+		{"GET", "/find?like=limits&values=true", `{"znodes":[{"path":"/a/x/limits","changed":"20`},
+		{"GET", "/find?below=/b", `"count":2,"whole":true}`},
+		{"GET", "/find?below=/none", `{"znodes":[],"count":0,"whole":true}`},
+		{"GET", "/find?below=b", "400 "},
+		{"DELETE", "?path=/a/x&version=0", "409 /a/x has 2 children"},
+		{"DELETE", "?path=/a/x&version=0&unsure", "400 this deletes data"},
+		{"DELETE", "?path=/a/x&version=1&below=true", "409 "},
+		{"DELETE", "?path=/a/x", "400 version="},
+		{"DELETE", "?path=/&version=0", "400 path="},
+		{"DELETE", "?path=/zookeeper/strata&version=0", "400 /zookeeper/strata is"},
+		{"GET", "/find?like=limits", `"count":2,"whole":true}`},
+		{"DELETE", "?path=/a/x&version=0&below=true", `{"deleted":"/a/x"}`},
+		{"GET", "?path=/a/x", "404 "},
+	} {
+		if got := ask(x.method, "/v1/tree"+x.at); !strings.Contains(got, x.has) {
+			t.Errorf("%s %s: %s, want %s", x.method, x.at, got, x.has)
+		}
+	}
+	v, err := tier.Read(t.Context(), tiers.Query{Path: "/a/x", Want: tiers.WantHistory})
+	if err != nil || len(v.History[0].Who) == 0 || v.History[0].Who[0] != tiers.Tag("@192.0.2.1") {
+		t.Errorf("who has deleted it is %+v, %v", v.History, err)
+	}
+}

@@ -1,0 +1,127 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic/tally"
+)
+
+const (
+	// foundZnodes is how many znodes a search returns.
+	foundZnodes = 100
+	// searchTime bounds a search: about a million znodes at a member.
+	searchTime = 2 * time.Second
+)
+
+// foundZnode is a znode that a search has found.
+type foundZnode struct {
+	Path     string    `json:"path"`
+	Changed  time.Time `json:"changed"`
+	Children int32     `json:"children"`
+	Size     int32     `json:"size"`
+}
+
+// findings is the answer to /v1/tree/find.
+type findings struct {
+	Znodes []foundZnode `json:"znodes"`
+	Count  int          `json:"count"` // of all that were found
+	// Whole says that everything was searched: there was time enough.
+	Whole bool `json:"whole"`
+	// Hidden is the number of unreadable znodes, whose subtrees were not searched.
+	Hidden int `json:"hidden,omitempty"`
+}
+
+// find answers /v1/tree/find?below=/config&like=TEXT with the znodes whose path has the text, those
+// that were changed last first. With values=true, only those that have data. Below / it leaves out
+// what Strata keeps for itself.
+func (z *Tree) find(r *http.Request, t data.Tree) (any, error) {
+	q := r.URL.Query()
+	below := q.Get("below")
+	if below == "" {
+		below = "/"
+	}
+	if !tiers.ValidPath(below) {
+		return nil, fmt.Errorf("below=%q: want a path like /config: %w", below,
+			tiers.ErrBadArguments)
+	}
+	z.searching.Lock() // a search takes a processor
+	defer z.searching.Unlock()
+	ctx, cancel := context.WithTimeout(r.Context(), searchTime)
+	defer cancel()
+	s := search{tier: tally.Below(t.Tier()), like: strings.ToLower(q.Get("like")),
+		values: q.Get("values") == "true"}
+	err := s.walk(ctx, below)
+	switch {
+	case r.Context().Err() != nil:
+		return nil, r.Context().Err()
+	case ctx.Err() != nil:
+		err = nil
+	case err == nil:
+		s.Whole = true
+	}
+	s.rank()
+	s.Znodes = append([]foundZnode{}, s.Znodes...)
+	return &s.findings, err
+}
+
+// search belongs to one call of find.
+type search struct {
+	findings
+	tier   tiers.Tier
+	like   string // in lower case
+	values bool
+}
+
+// walk looks at path and all below it. It keeps the names of one list of children for each level.
+func (s *search) walk(ctx context.Context, path string) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	// A picture of what is here will do, without a round to the leader.
+	v, err := s.tier.Read(ctx, tiers.Query{Path: path, Want: tiers.WantChildren, Prefix: true})
+	switch {
+	case errors.Is(err, tiers.ErrNoAuth):
+		s.Hidden++
+		return nil
+	case errors.Is(err, tiers.ErrNoNode):
+		return nil
+	case err != nil:
+		return err
+	}
+	if strings.Contains(strings.ToLower(path), s.like) && (!s.values || v.Stat.DataLength > 0) {
+		s.Count++
+		s.Znodes = append(s.Znodes, foundZnode{Path: path, Children: v.Stat.NumChildren,
+			Size: v.Stat.DataLength, Changed: time.UnixMilli(v.Stat.Mtime).UTC()})
+		if len(s.Znodes) >= 10*foundZnodes {
+			s.rank()
+		}
+	}
+	top := strings.TrimSuffix(path, "/")
+	for _, name := range v.Children {
+		if below := top + "/" + name; below != tiers.OwnPath {
+			if err := s.walk(ctx, below); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// rank leaves those that were changed last.
+func (s *search) rank() {
+	slices.SortFunc(s.Znodes, func(a, b foundZnode) int {
+		if c := b.Changed.Compare(a.Changed); c != 0 {
+			return c
+		}
+		return strings.Compare(a.Path, b.Path)
+	})
+	s.Znodes = s.Znodes[:min(len(s.Znodes), foundZnodes)]
+}

@@ -1,0 +1,67 @@
+// Package netlisten binds TCP addresses, with errors that name the setting and a remedy.
+package netlisten
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"syscall"
+)
+
+// TCP opens the address that a flag names; an empty one is nobody's.
+func TCP(flag, addr string) (net.Listener, error) {
+	return listenWith(net.ListenConfig{}, flag, addr)
+}
+
+// TCPWithoutKeepAlive is listen for connections without TCP's keep-alive, four system calls for each:
+// a client that is gone is known by its session's timeout, and before it has one by that of the
+// handshake.
+func TCPWithoutKeepAlive(flag, addr string) (net.Listener, error) {
+	return listenWith(net.ListenConfig{KeepAlive: -1}, flag, addr)
+}
+
+func listenWith(c net.ListenConfig, flag, addr string) (net.Listener, error) {
+	if addr == "" {
+		return nil, nil
+	}
+	l, err := c.Listen(context.Background(), "tcp", addr)
+	if err != nil {
+		return nil, Explain(flag, addr, err)
+	}
+	return l, nil
+}
+
+// Explain says what to do about an address that can't be listened on.
+func Explain(flag, addr string, err error) error {
+	switch {
+	case errors.Is(err, syscall.EADDRINUSE):
+		return fmt.Errorf("%s %s: the address is in use: stop the process that has it (another "+
+			"strata, or a ZooKeeper?), or choose another with %s", flag, addr, flag)
+	case errors.Is(err, syscall.EADDRNOTAVAIL):
+		return fmt.Errorf("%s %s: this machine has no such address: choose one of its own with %s",
+			flag, addr, flag)
+	case errors.Is(err, syscall.EACCES):
+		return fmt.Errorf("%s %s: not permitted: choose a port above 1023 with %s", flag,
+			addr, flag)
+	}
+	return fmt.Errorf("%s %s: %w", flag, addr, err)
+}
+
+// CheckFree fails if the address can't be listened on now.
+func CheckFree(flag, addr string) error {
+	l, err := TCP(flag, addr)
+	if err != nil {
+		return err
+	}
+	return l.Close()
+}
+
+// HostOf is the host of HOST:PORT, whose port there must be.
+func HostOf(address string) (string, error) {
+	host, port, err := net.SplitHostPort(address)
+	if err == nil {
+		_, err = net.LookupPort("tcp", port)
+	}
+	return host, err
+}

@@ -1,0 +1,44 @@
+// Package validation collects configuration errors, so that all of them can be reported together.
+package validation
+
+import (
+	"fmt"
+	"strings"
+)
+
+// Errors are all that is wrong with what the user has set, in the order in which it was found.
+type Errors []error
+
+// AddIf notes a mistake if there is one.
+func (m *Errors) AddIf(wrong bool, format string, args ...any) {
+	if wrong {
+		*m = append(*m, fmt.Errorf(format, args...))
+	}
+}
+
+// Add notes an error, or each of several.
+func (m *Errors) Add(err error) {
+	if more, ok := err.(Errors); ok { //nolint:errorlint // one that is wrapped has a text of its own
+		*m = append(*m, more...)
+	} else if err != nil {
+		*m = append(*m, err)
+	}
+}
+
+// Err is nil if there are none.
+func (m Errors) Err() error {
+	if len(m) == 0 {
+		return nil
+	}
+	return m
+}
+
+func (m Errors) Error() string {
+	texts := make([]string, len(m))
+	for i, err := range m {
+		texts[i] = err.Error()
+	}
+	return strings.Join(texts, "; ")
+}
+
+func (m Errors) Unwrap() []error { return m }

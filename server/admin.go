@@ -1,0 +1,278 @@
+package server
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/buildinfo"
+	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic/trafficprom"
+	"github.com/strata-coord/strata/zkcompat"
+)
+
+// adminAPI holds the handlers of the admin API that need a node. They respond with 503 until then.
+type adminAPI struct {
+	services      httpapi.Services
+	configuration httpapi.Config
+	znodes        httpapi.Tree
+	locks         httpapi.Locks
+	requests      *httpapi.Traffic
+	limits        httpapi.Limits
+}
+
+func (a *adminAPI) init(s *Server) {
+	a.requests = httpapi.NewTraffic(s.cfg.LogSlower, s.log)
+	a.locks.Clients = &s.clients
+	// Requests that wait for a rate limit may use an eighth of the connections.
+	a.limits.Init(a.requests, adminConnections()/8, s.log)
+}
+
+// adminFrontend is the admin handler and its optional listener.
+type adminFrontend struct {
+	listener net.Listener                 // nil if disabled
+	web      *http.Server                 // nil until the listener is served
+	handler  atomic.Pointer[http.Handler] // nil before startAdmin and after close
+	mounted  atomic.Bool                  // AdminHandler was called
+	metrics  trackingRegisterer
+}
+
+// AdminHandler returns the handler of the admin API and the console, for an application's own HTTP
+// server. It works without Config.AdminListen. To serve it under a prefix:
+//
+//	mux.Handle("/strata/", http.StripPrefix("/strata", srv.AdminHandler()))
+//
+// Config.Admin controls access, as on the admin listener. Requests that a reverse proxy forwards
+// over loopback count as local, so set AdminConfig.UsersFile in that case. The handler responds
+// with 503 before a node is being opened and after Close.
+func (s *Server) AdminHandler() http.Handler {
+	s.admin.mounted.Store(true)
+	return &s.admin
+}
+
+func (a *adminFrontend) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if h := a.handler.Load(); h != nil {
+		(*h).ServeHTTP(w, r)
+		return
+	}
+	httpjson.Error(w, fmt.Errorf("%w: the Strata server is not running", tiers.ErrUnavailable))
+}
+
+// startAdmin creates the backends and starts the admin API, unless an earlier attempt to open the
+// node has done so. self describes a coord.Node, and is nil for an agent.Agent. members are the
+// addresses to which an agent connects.
+func (s *Server) startAdmin(self *admin.Status, asAgent bool, members []string) error {
+	if s.admin.handler.Load() != nil {
+		if (self != nil) != (s.member != nil) || asAgent != (s.agent != nil) {
+			return fmt.Errorf("open node: %w: the role differs from that of the first attempt",
+				tiers.ErrBadArguments)
+		}
+		return nil
+	}
+	s.member, s.agent = nil, nil
+	if self != nil {
+		self.Version = buildinfo.Read().Version
+		s.member = &memberBackend{srv: s, self: *self}
+	}
+	if asAgent {
+		s.agent = &agentBackend{srv: s, members: strings.Join(members, ",")}
+	}
+	h, err := admin.Handler(s.adminConfig())
+	if err != nil {
+		s.admin.metrics.unregisterAll()
+		return fmt.Errorf("start the admin API: %w", err)
+	}
+	s.admin.handler.Store(&h)
+	if s.member != nil {
+		s.work.Go(s.member.pollVoters)
+	}
+	if s.admin.listener != nil {
+		s.serveAdmin(h)
+	}
+	return nil
+}
+
+func (s *Server) adminConfig() admin.Config {
+	api := &s.api
+	c := admin.Config{
+		Status: s.status, Traffic: s.traffic, Command: s.command,
+		Access: s.adminAuth.access(), Logger: s.log, Log: s.recentLog,
+		Connections: adminConnections(), Public: api.limits.Throttle,
+		Services: &api.services, Configuration: &api.configuration, Tree: &api.znodes,
+		Locks: &api.locks, Requests: api.requests, Limits: &api.limits,
+		Metrics: []prometheus.Collector{
+			s.dns.metrics, &api.limits, trafficprom.New(api.requests.Recorder, api.requests.Advice),
+		},
+	}
+	if s.cfg.Registerer != nil {
+		s.admin.metrics.Registerer = s.cfg.Registerer
+		c.Registerer = &s.admin.metrics
+	}
+	if a := s.agent; a != nil {
+		c.Self = admin.Status{Version: buildinfo.Read().Version, Role: admin.RoleAgent}
+		c.Ready, c.Reads = a.readyErr, a.readErr
+	}
+	if m := s.member; m != nil {
+		c.Self, c.Hangs, c.Disk = m.self, m.hangs, m.disk
+		c.Ready, c.Discovery, c.Quorum = m.readyErr, m.discoveryErr, m.quorumErr
+		c.Members, c.ChangeMember, c.Leave = m.members, m.changeMember, m.leave
+		c.Upgrade, c.ChangeRoutes, c.Outcome = m.upgrade, m.changeRoutes, m.outcome
+		if !s.cfg.Admin.DisableBackup {
+			c.Backup = m.backup
+		}
+		if !s.cfg.Admin.DisableRestore {
+			c.Restore = m.restore
+		}
+	}
+	return c
+}
+
+func (s *Server) serveAdmin(h http.Handler) {
+	addr := s.admin.listener.Addr()
+	s.adminAuth.warnIfRestricted(addr, s.log)
+	web := &http.Server{
+		Handler: h, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute,
+		MaxHeaderBytes: 64 << 10,
+		ErrorLog:       slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
+	}
+	s.admin.web = web
+	var tlsConfig *tls.Config
+	if s.adminAuth.certs != nil {
+		tlsConfig = s.adminAuth.certs.Config()
+	}
+	l := newAdminListener(s.admin.listener, tlsConfig, adminConnections(), s.log)
+	s.work.Go(func() {
+		if err := web.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+			s.finish(fmt.Errorf("the admin listener at %s failed: %w", addr, err))
+		}
+		l.wait()
+	})
+}
+
+// close waits up to a second for responses in flight, such as that to "strata leave", and then
+// closes the remaining connections.
+func (a *adminFrontend) close(ctx context.Context) error {
+	a.handler.Store(nil)
+	a.metrics.unregisterAll()
+	switch {
+	case a.web != nil:
+		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		if a.web.Shutdown(ctx) != nil {
+			return a.web.Close()
+		}
+	case a.listener != nil:
+		return a.listener.Close()
+	}
+	return nil
+}
+
+// trackingRegisterer records the collectors that it registers, so that they can be removed from an
+// application's registry. Server.lifecycle guards it.
+type trackingRegisterer struct {
+	prometheus.Registerer
+	registered []prometheus.Collector
+}
+
+func (r *trackingRegisterer) Register(c prometheus.Collector) error {
+	err := r.Registerer.Register(c)
+	if err == nil {
+		r.registered = append(r.registered, c)
+	}
+	return err
+}
+
+func (r *trackingRegisterer) unregisterAll() {
+	for _, c := range r.registered {
+		r.Unregister(c)
+	}
+	r.registered = nil
+}
+
+// actsAsMember reports whether the status describes a member. For Role Auto, the result changes
+// when the instance gains or loses its vote.
+func (s *Server) actsAsMember() bool {
+	if s.member == nil || s.agent == nil {
+		return s.member != nil
+	}
+	node := s.member.node.Load()
+	return node != nil && node.Status().Role != coord.Agent
+}
+
+// status implements /v1/status.
+func (s *Server) status() (status admin.Status) {
+	if s.actsAsMember() {
+		status = s.member.status()
+	} else {
+		status = s.agent.status()
+	}
+	status.UptimeMS, status.Files = time.Since(s.started).Milliseconds(), s.cfg.FileSync.Status()
+	if clients := s.clients.Load(); clients != nil {
+		c := clients.Stats()
+		status.Connections, status.Outstanding = c.Connections, c.Outstanding
+	}
+	return status
+}
+
+// serverInfo provides the data for ZooKeeper's four-letter words.
+func (s *Server) serverInfo() zkcompat.ServerInfo {
+	build := buildinfo.Read()
+	info := zkcompat.ServerInfo{
+		Version: strings.ReplaceAll(build.Version, "+", "-"), Built: build.Time, Started: s.started,
+	}
+	if s.actsAsMember() {
+		return s.member.serverInfo(info)
+	}
+	return s.agent.serverInfo(info)
+}
+
+// traffic returns the counters of the client listener.
+func (s *Server) traffic() admin.Traffic {
+	clients := s.clients.Load()
+	if clients == nil {
+		return admin.Traffic{}
+	}
+	c := clients.Stats()
+	return admin.Traffic{Received: c.Received, Sent: c.Sent, Refused: c.Refused, Dropped: c.Dropped}
+}
+
+// command runs a command of ZooKeeper's AdminServer.
+func (s *Server) command(name string, arg func(string) string) (json.Marshaler, error) {
+	clients := s.clients.Load()
+	if clients == nil {
+		return nil, errStarting
+	}
+	return clients.Command(name, arg)
+}
+
+// certificates lists the loaded certificates. role is "member" or "agent", and cert and ca are the
+// expiry times of the certificates for connections to members.
+func (s *Server) certificates(role string, cert, ca time.Time) []admin.Certificate {
+	list := []admin.Certificate{{Use: role, Expires: cert}, {Use: "member_ca", Expires: ca}}
+	if c := s.zkAuth.certs; c != nil {
+		cert, ca := c.Expiry()
+		list = append(list, admin.Certificate{Use: "client", Expires: cert},
+			admin.Certificate{Use: "client_ca", Expires: ca})
+	}
+	if c := s.adminAuth.certs; c != nil {
+		cert, ca := c.Expiry()
+		list = append(list, admin.Certificate{Use: "admin", Expires: cert},
+			admin.Certificate{Use: "admin_ca", Expires: ca})
+	}
+	return slices.DeleteFunc(list, func(c admin.Certificate) bool { return c.Expires.IsZero() })
+}

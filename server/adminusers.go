@@ -1,0 +1,124 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+
+	"github.com/goccy/go-yaml"
+	"github.com/goccy/go-yaml/ast"
+	"github.com/goccy/go-yaml/parser"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/authfile"
+	"github.com/strata-coord/strata/internal/yamlnode"
+)
+
+const wantAdminUsers = "want lines like alice: {role: change, token: SECRET}"
+
+// readAdminUsers reads the file of --admin-users. Errors show no token.
+func readAdminUsers(path string) ([]admin.User, error) {
+	if err := authfile.CheckPrivate(path); err != nil {
+		return nil, err
+	}
+	src, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	users, err := parseAdminUsers(src)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return users, nil
+}
+
+func parseAdminUsers(src []byte) ([]admin.User, error) {
+	file, err := parser.ParseBytes(src, 0)
+	if err != nil {
+		var at yaml.Error // its text may quote the file
+		if errors.As(err, &at) && at.GetToken() != nil {
+			return nil, fmt.Errorf("line %d is not YAML: %s", at.GetToken().Position.Line,
+				wantAdminUsers)
+		}
+		return nil, errors.New("it is not YAML: " + wantAdminUsers)
+	}
+	var users []admin.User
+	for _, doc := range file.Docs {
+		entries, err := yamlnode.Mapping(doc.Body)
+		if err != nil {
+			return nil, errors.New(wantAdminUsers)
+		}
+		for _, e := range entries {
+			u, err := adminUser(e)
+			if err == nil {
+				err = clash(users, &u)
+			}
+			if err != nil {
+				return nil, fmt.Errorf("line %d: user %q: %w", e.Key.GetToken().Position.Line,
+					u.Name, err)
+			}
+			users = append(users, u)
+		}
+	}
+	if len(users) == 0 {
+		return nil, fmt.Errorf("it has %w: %s", authfile.ErrNoUsers, wantAdminUsers)
+	}
+	return users, nil
+}
+
+// clash refuses a user who could not be told from an earlier one.
+func clash(users []admin.User, u *admin.User) error {
+	for _, o := range users {
+		switch {
+		case o.Name == u.Name:
+			return errors.New("is there twice")
+		case o.Token != "" && o.Token == u.Token:
+			return fmt.Errorf("has the token of %s", o.Name)
+		case o.Subject != "" && o.Subject == u.Subject:
+			return fmt.Errorf("has the certificate of %s", o.Name)
+		}
+	}
+	return nil
+}
+
+func adminUser(e *ast.MappingValueNode) (admin.User, error) {
+	u := admin.User{Name: e.Key.GetToken().Value}
+	fields, err := yamlnode.Mapping(e.Value)
+	if err != nil || len(fields) == 0 {
+		return u, errors.New(wantAdminUsers)
+	}
+	for _, f := range fields {
+		key := f.Key.GetToken().Value
+		values, list, err := yamlnode.Scalars(f.Value)
+		if err != nil || list || values[0] == "" {
+			return u, fmt.Errorf("%s: want one value", key)
+		}
+		switch key {
+		case "role":
+			roles := []admin.Role{admin.Reads, admin.Registers, admin.BacksUp, admin.Changes}
+			i := slices.IndexFunc(roles, func(r admin.Role) bool { return r.String() == values[0] })
+			if i < 0 {
+				return u, fmt.Errorf("the role %q: there are read, register, backup and change",
+					values[0])
+			}
+			u.Role = roles[i]
+		case "token":
+			u.Token = values[0]
+			if err := authfile.CheckToken(u.Token); err != nil {
+				return u, err
+			}
+		case "certificate":
+			u.Subject = values[0]
+		default:
+			return u, fmt.Errorf("unknown key %q: there are role, token and certificate", key)
+		}
+	}
+	switch {
+	case u.Role == 0:
+		return u, errors.New("has no role: want read, register, backup or change")
+	case u.Token == "" && u.Subject == "":
+		return u, errors.New("has neither a token nor a certificate")
+	}
+	return u, nil
+}

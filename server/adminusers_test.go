@@ -1,0 +1,67 @@
+package server
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestParseAdminUsers(t *testing.T) {
+	for text, want := range map[string]string{
+		"": "no users", "alice": "want lines", "alice: {": "line 1",
+		"alice: secret-secret-secret":                      "alice",
+		"alice: {role: read}":                              "neither a token",
+		"alice: {token: secret-secret-secret}":             "no role",
+		"alice: {role: root, token: secret-secret-secret}": `"root"`,
+		"alice: {role: read, token: secret}":               "16",
+		"alice: {role: read, tokn: secret-secret-secret}":  `"tokn"`,
+		"alice: {role: read, token: secret-secret-secret}\n" +
+			"bob: {role: read, token: secret-secret-secret}": "line 2",
+		"a: {role: read, certificate: CN=a}\n" +
+			"b: {role: read, certificate: CN=a}": "certificate of a",
+	} {
+		if _, err := parseAdminUsers([]byte(text)); err == nil ||
+			!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%q: %v", text, err)
+		}
+	}
+	path := filepath.Join(t.TempDir(), "users.yaml")
+	write(t, path, "alice: {role: read, token: secret-secret-secret}")
+	if err := os.Chmod(path, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := readAdminUsers(path); err == nil || !strings.Contains(err.Error(), "chmod 600") {
+		t.Errorf("a file that everybody may read: %v", err)
+	}
+}
+
+func FuzzAdminUsers(f *testing.F) {
+	f.Add("alice: {role: read, token: secret-secret-secret}\n")
+	f.Add("bob:\n  role: change\n  certificate: CN=bob,O=Example\n")
+	f.Add("a: &x {role: backup}\nb: *x\n")
+	f.Fuzz(func(t *testing.T, text string) {
+		users, err := parseAdminUsers([]byte(text))
+		for _, u := range users {
+			if err != nil || u.Role == 0 || u.Token == "" && u.Subject == "" {
+				t.Errorf("%+v, %v", u, err)
+			}
+		}
+	})
+}
+
+func TestRemovingLastAdminUserKeepsListenerClosed(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "users")
+	write(t, path, "alice: {role: change, token: token-of-16-letters}")
+	files, err := loadAdminAuth(&Config{Admin: AdminConfig{UsersFile: path}},
+		slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	write(t, path, "")
+	err = files.reload()
+	if users := files.users.Get(); err != nil || len(users) != 1 || users[0].Token != "" {
+		t.Errorf("users = %v, %v, want one without credentials", users, err)
+	}
+}

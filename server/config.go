@@ -1,0 +1,153 @@
+package server
+
+import (
+	"cmp"
+	"log/slog"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/coord/discovery/discoverydns"
+)
+
+// Config configures a [Server]. The zero value opens no listener. All other defaults are those of
+// "strata serve".
+type Config struct {
+	// The listen addresses, as "host:port". An empty address disables its listener, and port 0
+	// selects a free port: see [Server.Addrs].
+	ZKListen    string // ZooKeeper protocol and four-letter words
+	ZKTLSListen string // ZooKeeper protocol over TLS; requires ZK.CertFile and ZK.KeyFile
+	AdminListen string // admin API, console, probes and metrics
+	DNSListen   string // DNS service discovery, over UDP and TCP
+
+	ZK    ZKConfig
+	Admin AdminConfig
+	DNS   DNSConfig
+
+	// Dir stores HTTP service registrations across restarts. The default is the data directory of
+	// a voter or replica, or the Dir passed to [Server.OpenAgent]. Otherwise nothing is stored.
+	Dir string
+	// ConfirmInstances is the interval at which the server connects to service instances, to omit
+	// unreachable ones from DNS and HTTP responses. It is at least 100ms. Zero disables the check.
+	ConfirmInstances time.Duration
+	// LogSlower logs requests that take at least this long. Zero disables the slow-request log.
+	LogSlower time.Duration
+	// Logger receives log and audit records. If nil, they are discarded.
+	Logger *slog.Logger
+	// Registerer, if not nil, receives Strata's collectors until [Server.Close]. The Go and process
+	// collectors are not added to it. The admin handler serves /metrics in either case.
+	Registerer prometheus.Registerer
+	// FileSync, if not nil, runs while the server has a node.
+	FileSync FileSync
+}
+
+// ZKConfig configures the ZooKeeper listeners. Changed files are reloaded automatically.
+type ZKConfig struct {
+	// CertFile and KeyFile hold the server's PEM certificate chain and key. CAFile holds the CAs
+	// that sign client certificates.
+	CertFile, KeyFile, CAFile string
+	// ClientAuth is "need", "want" or "none". The default is "need" with CAFile, otherwise "none".
+	ClientAuth string
+	// PortUnification also accepts TLS on Config.ZKListen.
+	PortUnification bool
+	// SASLUsersFile is a YAML file of "USER: PASSWORD" lines for SASL DIGEST-MD5.
+	SASLUsersFile string
+	// These identities bypass all ACLs: a digest of the form "super:BASE64", a certificate subject
+	// in RFC 2253 form, and a user of SASLUsersFile.
+	SuperDigest, X509SuperUser, SASLSuperUser string
+	// EnforceAuthSchemes rejects clients that authenticate with none of the listed schemes:
+	// "digest", "sasl" or "x509".
+	EnforceAuthSchemes []string
+	// FourLetterWords lists the enabled commands, or "*". The default omits stmk, wchc and wchp.
+	FourLetterWords []string
+	// MaxFrame limits the size of a request, from 1 KiB to 16 MiB. The default is 1 MiB - 1.
+	MaxFrame int64
+	// ClientMemory limits the bytes held by large requests and unsent responses. It is at least 16
+	// times MaxFrame. The default is 256 MiB.
+	ClientMemory int64
+	// MaxConnections limits client connections. The default derives from the open file limit.
+	MaxConnections int
+	// MaxPerAddress limits the connections from one IP address. Zero means no limit.
+	MaxPerAddress int
+	// Reconfig allows clients that may write /zookeeper/config to change the membership.
+	Reconfig bool
+}
+
+// AdminConfig configures access to the admin API. Changed files are reloaded automatically.
+//
+// By default, loopback clients have full access, and other hosts can reach only /healthz, /readyz
+// and /metrics.
+type AdminConfig struct {
+	// UsersFile is a YAML file of users with a role and a token or certificate. With it, every
+	// client must authenticate, and remote clients must use TLS.
+	UsersFile string
+	// CertFile and KeyFile enable TLS on Config.AdminListen. CAFile holds the CAs that sign the
+	// users' certificates.
+	CertFile, KeyFile, CAFile string
+	// Hosts lists the Host headers that loopback clients may send, in addition to localhost, the
+	// host name and IP addresses.
+	Hosts []string
+	// OpenDiscovery is the access to HTTP service discovery without credentials: "none" (the
+	// default), "read" or "register".
+	OpenDiscovery string
+	// RemoteReads gives other hosts the read role while there is no UsersFile.
+	RemoteReads bool
+	// DisableBackup and DisableRestore turn off /v1/backup and /v1/restore.
+	DisableBackup, DisableRestore bool
+}
+
+// DNSConfig configures the DNS listener.
+type DNSConfig struct {
+	// Domain is the parent domain of all services. The default is "services.strata".
+	Domain string
+	// NameServers are the servers to which Domain is delegated. The default is "ns." plus Domain.
+	NameServers []string
+	// Zone is the zone of the DNS clients. Responses prefer instances in this zone.
+	Zone string
+	// TTL is the TTL of records. The default is 5s. A negative value disables caching.
+	TTL time.Duration
+	// Rate limits the UDP responses per second to each remote address. The default is 1000. A
+	// negative value disables the limit.
+	Rate int
+}
+
+// FileSync keeps local files equal to znodes, as "strata serve --sync" does.
+type FileSync interface {
+	// Start begins to follow tree, whose watches and reads do not count as client traffic.
+	Start(tree discovery.Reader)
+	// Status reports the files for /v1/status. It may be called at any time, and must not block.
+	Status() []admin.File
+	// Stop ends the updates without waiting, and Wait waits for those in progress. [Server.Close]
+	// calls both, even if Start was never called.
+	Stop()
+	Wait()
+}
+
+// A connect request must fit into a frame, and many frames into one replication message.
+const minFrame, maxFrame = 1 << 10, 16 << 20
+
+// withDefaults returns c with its zero values replaced by the defaults.
+func (c Config) withDefaults() Config {
+	c.ZK.MaxFrame = cmp.Or(c.ZK.MaxFrame, 1<<20-1)
+	c.ZK.ClientMemory = cmp.Or(c.ZK.ClientMemory, 256<<20)
+	if c.ZK.ClientAuth == "" {
+		if c.ZK.ClientAuth = "none"; c.ZK.CAFile != "" {
+			c.ZK.ClientAuth = "need"
+		}
+	}
+	c.DNS.Domain = cmp.Or(c.DNS.Domain, "services.strata")
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	return c
+}
+
+func (c *Config) usesZKTLS() bool { return c.ZKTLSListen != "" || c.ZK.PortUnification }
+
+func (c *DNSConfig) serverConfig() discoverydns.Config {
+	return discoverydns.Config{
+		Domain: c.Domain, TTL: c.TTL, Zone: c.Zone, NameServers: c.NameServers, Rate: c.Rate,
+	}
+}

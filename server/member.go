@@ -1,0 +1,217 @@
+package server
+
+import (
+	"sync/atomic"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/bytesize"
+	"github.com/strata-coord/strata/internal/routespec"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/zkcompat"
+)
+
+// memberBackend implements the admin API and the ZooKeeper callbacks for a coord.Node.
+type memberBackend struct {
+	srv  *Server
+	self admin.Status               // the part of the status that is known from the configuration
+	node atomic.Pointer[coord.Node] // nil until the node is open
+
+	ownWatches   ownWatches
+	polledQuorum atomic.Pointer[admin.Quorum] // see pollVoters
+}
+
+// zkConfig returns the member's part of the ZooKeeper server configuration. Handshakes are refused
+// until the member is ready or serves discovery.
+func (v *memberBackend) zkConfig(node *coord.Node) zkcompat.Config {
+	cluster := node.Settings()
+	c := zkcompat.Config{
+		Tier: node.Tier(), Sessions: node.Sessions(), Server: v.srv.serverInfo,
+		Applied: node.Zxid, Ready: v.discoveryErr, ReadOnly: node.ReadOnly, Alone: node.Alone,
+		Gone:         node.Expelled,
+		MajorityOnly: routespec.MajorityOnly(routespec.FromCoord(cluster.Routes)),
+		SessionList:  v.sessionList, EachDataWatch: node.EachDataWatch, WatchesOf: node.WatchesOf,
+		Tick: cluster.Tick, MinTimeout: cluster.MinSessionTimeout,
+		MaxTimeout:    cluster.MaxSessionTimeout,
+		AllowX509ACLs: !node.Status().CertificateExpiry.IsZero(),
+	}
+	if v.srv.cfg.ZK.Reconfig {
+		c.Reconfig = node.Reconfig
+	}
+	return c
+}
+
+// readyErr returns nil if clients are served.
+func (v *memberBackend) readyErr() error {
+	node := v.node.Load()
+	switch {
+	case v.srv.stopping():
+		return errStopping
+	case node == nil:
+		return errStarting
+	}
+	return node.ReadyErr()
+}
+
+// discoveryErr returns nil if eventual routes are served, which needs no quorum.
+func (v *memberBackend) discoveryErr() error {
+	if err := v.readyErr(); err == nil || v.srv.stopping() || v.node.Load() == nil {
+		return err
+	}
+	return v.node.Load().DiscoveryErr()
+}
+
+// status returns the member's status. Until the node is open, it has only the configured values.
+func (v *memberBackend) status() admin.Status {
+	s := v.self
+	s.Ready = true
+	if err := v.readyErr(); err != nil {
+		s.Ready, s.Reason = false, err.Error()
+	}
+	node := v.node.Load()
+	if node == nil {
+		return s
+	}
+	cluster := node.Settings()
+	s.Routes = routespec.ToAdmin(cluster.Routes)
+	if !cluster.Since.IsZero() {
+		s.RoutesSince = &cluster.Since
+	}
+	n := node.Status()
+	if v.srv.agent != nil { // an Auto instance generates its name, and its role changes
+		s.Member, s.Role = n.Member, string(n.Role)
+	}
+	s.Address, s.RaftState, s.Leader, s.LeaderAddress = n.Address, n.RaftState, n.Leader,
+		n.LeaderAddress
+	s.ReadOnly, s.Disk, s.Notices = n.ReadOnly, n.Disk, n.Notices
+	s.Term, s.CommitIndex, s.AppliedIndex, s.Zxid = n.Term, n.CommitIndex, n.AppliedIndex,
+		tiers.Zxid(n.Zxid).String()
+	s.Quorum = v.quorum()
+	s.Certificates = v.srv.certificates("member", n.CertificateExpiry, n.CAExpiry)
+	if n.StalenessKnown {
+		ms := n.Staleness.Milliseconds()
+		s.StalenessMS = &ms
+	}
+	for _, m := range n.Members {
+		s.Members = append(s.Members, memberOf(m))
+	}
+	s.Upgrade = upgradeStatus(n.Upgrade)
+	s.Agents, s.Sessions, s.Watches = n.Agents, n.Sessions.Hosted,
+		v.ownWatches.countClients(node)
+	s.Znodes, s.Ephemerals, s.DataBytes = n.Tree.Znodes, n.Tree.Ephemerals, n.Tree.DataBytes
+	s.VersionBytes, s.Writes = n.Tree.VersionBytes, admin.Writes(n.Writes)
+	d := n.Discovery
+	s.EventualZnodes, s.EventualEphemerals, s.EventualDataBytes = d.Znodes, d.Ephemerals,
+		d.DataBytes
+	for _, k := range n.Kept {
+		s.EventualKept = append(s.EventualKept, admin.Kept(k))
+	}
+	return s
+}
+
+// hangs is what does not get on in the member, for admin.
+func (v *memberBackend) hangs() (list []admin.Hang) {
+	if node := v.node.Load(); node != nil {
+		for _, h := range node.Hangs() {
+			list = append(list, admin.Hang(h))
+		}
+	}
+	return list
+}
+
+// disk is the disk of the member, for admin.
+func (v *memberBackend) disk() *admin.Disk {
+	node := v.node.Load()
+	if node == nil {
+		return nil
+	}
+	recent, buckets := node.FsyncLatency() // first, so that no bucket exceeds the total count
+	d := node.Disk()
+	if d.Dir == "" {
+		return nil // the node is not a member
+	}
+	return &admin.Disk{Dir: d.Dir, Trouble: d.Trouble, Free: d.Free, Fsyncs: d.Fsync.Count,
+		MeanMS: admin.Millis(d.Fsync.Mean()), MaxMS: admin.Millis(d.Fsync.Max),
+		RecentMS: admin.Millis(recent), Reserve: d.Reserve,
+		Histogram: &admin.Histogram{Sum: d.Fsync.Sum, Buckets: buckets}}
+}
+
+func memberOf(m coord.Member) admin.Member {
+	return admin.Member{Name: m.Name, Address: m.Address, Role: m.Role, State: m.State,
+		Version: m.Version, Newest: m.Newest, TLS: m.TLS}
+}
+
+// serverInfo adds the member's state to i.
+func (v *memberBackend) serverInfo(i zkcompat.ServerInfo) zkcompat.ServerInfo {
+	node := v.node.Load()
+	if node == nil {
+		return i
+	}
+	i.DataDir = node.Disk().Dir
+	i.DataDirSize = bytesize.OfDir(i.DataDir)
+	i.LogDirSize = i.DataDirSize // the log and the snapshots share one directory
+	if v.readyErr() != nil {
+		return i
+	}
+	n, f := node.Status(), node.Metrics()
+	i.Mode, i.ReadOnly = mode(n), n.ReadOnly
+	i.ID, i.Zxid, i.Term = node.Number(n.Member), tiers.Zxid(n.Zxid), n.Term
+	i.Znodes = n.Tree.Znodes + n.Discovery.Znodes
+	i.Ephemerals = n.Tree.Ephemerals + n.Discovery.Ephemerals
+	i.DataBytes = n.Tree.DataBytes + n.Discovery.DataBytes
+	i.Sessions, i.LocalSessions, i.Watches = n.Tree.Sessions, n.Sessions.Local,
+		v.ownWatches.countClients(node)
+	i.LeaderID, i.LeaderAddress, i.Membership = node.Number(n.Leader), n.LeaderAddress,
+		node.Membership()
+	i.Fsync, i.Snapshot = f.Fsync, f.Snapshot
+	i.LastProposal, i.MinProposal, i.MaxProposal = f.LastProposal, f.MinProposal, f.MaxProposal
+	i.LeadsSince, i.SnapshotZxid, i.SnapshotTime = f.LeadsSince, f.SnapshotZxid, f.SnapshotTime
+	for _, m := range n.Members {
+		countMember(&i, m, m.Name == n.Member)
+	}
+	return i
+}
+
+// countMember counts a member of the cluster.
+func countMember(i *zkcompat.ServerInfo, m coord.Member, self bool) {
+	if m.Role == string(coord.Voter) {
+		i.Voters++
+	}
+	if self || m.Role == "" {
+		return
+	}
+	all, synced := &i.Followers, &i.SyncedFollowers
+	if m.Role == string(coord.Replica) {
+		all, synced = &i.Observers, &i.SyncedObservers
+	}
+	*all++
+	if m.State == "alive" {
+		*synced++
+	}
+}
+
+// sessionList is the sessions that the member knows.
+func (v *memberBackend) sessionList() (list []zkcompat.SessionInfo) {
+	node := v.node.Load()
+	if node == nil {
+		return nil
+	}
+	for _, s := range node.SessionList() {
+		list = append(list, zkcompat.SessionInfo{ID: s.ID, Timeout: s.Timeout, Heard: s.Heard,
+			Ephemerals: s.Ephemerals})
+	}
+	return list
+}
+
+// mode is ZooKeeper's word for the part that a member plays.
+func mode(n coord.Status) string {
+	switch {
+	case n.RaftState == "leader" && len(n.Members) <= 1:
+		return "standalone"
+	case n.RaftState == "leader":
+		return "leader"
+	case n.Role == coord.Replica:
+		return "observer"
+	}
+	return "follower"
+}

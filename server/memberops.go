@@ -1,0 +1,180 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// opened is the node, once it is open.
+func (v *memberBackend) opened() (*coord.Node, error) {
+	node := v.node.Load()
+	switch {
+	case v.srv.stopping():
+		return nil, errStopping
+	case node == nil:
+		return nil, errStarting
+	}
+	return node, nil
+}
+
+// backup writes a backup, for admin.
+func (v *memberBackend) backup(ctx context.Context, w io.Writer, stale bool) error {
+	node, err := v.opened()
+	if err != nil {
+		return err
+	}
+	info, err := node.Backup(ctx, w, stale)
+	if err == nil {
+		v.srv.log.Info("wrote a backup", "zxid", info.Zxid, "bytes", info.Bytes, "stale", stale)
+	}
+	return err
+}
+
+// restore replaces the tree, for admin.
+func (v *memberBackend) restore(ctx context.Context, backup io.Reader) (admin.Restored, error) {
+	node, err := v.opened()
+	if err != nil {
+		return admin.Restored{}, err
+	}
+	done, err := node.Restore(ctx, backup)
+	switch {
+	case errors.Is(err, coord.ErrBackup):
+		return admin.Restored{}, fmt.Errorf("%w: %w", admin.ErrBadQuestion, err)
+	case err != nil:
+		return admin.Restored{}, err
+	}
+	return admin.Restored{Zxid: done.Zxid.String(), BackupZxid: done.Backup.Zxid.String(),
+		Znodes: done.Backup.Tree.Znodes, EndedSessions: done.Ended}, nil
+}
+
+// members are the members as admin tells them.
+func (v *memberBackend) members(ctx context.Context) (list []admin.MemberStatus, err error) {
+	node, err := v.opened()
+	if err != nil {
+		return nil, err
+	}
+	if !v.srv.actsAsMember() {
+		return nil, fmt.Errorf("list members: %w", coord.ErrNotMember)
+	}
+	ms := node.MemberList(ctx)
+	var last uint64
+	for _, m := range ms {
+		last = max(last, m.Applied)
+	}
+	for _, m := range ms {
+		x := admin.MemberStatus{Member: memberOf(m.Member), Leader: m.Leads}
+		if m.Known {
+			behind := last - m.Applied
+			x.Behind = &behind
+		}
+		list = append(list, x)
+	}
+	return list, nil
+}
+
+// changeMember changes a member, for admin.
+func (v *memberBackend) changeMember(ctx context.Context, name, change string, force bool) error {
+	node, err := v.opened()
+	if err != nil {
+		return err
+	}
+	return node.ChangeMember(ctx, name, coord.MemberChange(change), force)
+}
+
+// leave removes this member from its cluster and signals Done. Close waits for the response.
+func (v *memberBackend) leave(ctx context.Context, force bool) error {
+	node, err := v.opened()
+	if err != nil {
+		return err
+	}
+	if err := node.Leave(ctx, force); err != nil {
+		if errors.Is(err, tiers.ErrNewConfigNoQuorum) {
+			err = fmt.Errorf("%w: start the others first, or take out who never comes back "+
+				"(\"strata members remove NAME\"); if they only answer slowly, --force leaves all "+
+				"the same", err)
+		}
+		return err
+	}
+	v.srv.finish(coord.ErrLeft)
+	return nil
+}
+
+// outcome looks up the outcome of a write, for admin.
+func (v *memberBackend) outcome(ctx context.Context, q admin.OutcomeQuery) (admin.Outcome, error) {
+	node, err := v.opened()
+	if err != nil {
+		return admin.Outcome{}, err
+	}
+	var o tiers.Outcome
+	if q.Write == "" {
+		var sent time.Time
+		if q.Within > 0 {
+			sent = time.Now().Add(-q.Within)
+		}
+		o, err = node.OutcomeOf(ctx, tiers.SessionID(q.Session), tiers.RequestID(q.Xid),
+			sent, q.Settle)
+	} else {
+		var id tiers.WriteID
+		if id, err = tiers.ParseWriteID(q.Write); err != nil {
+			return admin.Outcome{}, fmt.Errorf("%w: %w", admin.ErrBadQuestion, err)
+		}
+		if q.Settle {
+			o, err = node.Outcome(ctx, id)
+		} else {
+			o, err = node.LookOutcome(ctx, id)
+		}
+	}
+	switch {
+	case errors.Is(err, tiers.ErrBadArguments):
+		return admin.Outcome{}, fmt.Errorf("%w: %w", admin.ErrBadQuestion, err)
+	case err != nil:
+		return admin.Outcome{}, err
+	}
+	return outcomeJSON(&o), nil
+}
+
+func outcomeJSON(o *tiers.Outcome) admin.Outcome {
+	x := admin.Outcome{Fate: o.Fate.String(), Path: o.Path, Op: o.Op}
+	if o.Write != (tiers.WriteID{}) {
+		x.Write = o.Write.String()
+	}
+	if o.Session != 0 {
+		x.Session = o.Session.String()
+	}
+	if o.Request <= 1<<31 {
+		x.Xid = int64(o.Request)
+	}
+	if o.Fate == tiers.FateApplied {
+		x.Zxid = int64(o.Zxid)
+	}
+	if !o.Time.IsZero() {
+		at := o.Time.UTC()
+		x.Time = &at
+	}
+	if o.Err != nil {
+		x.Error = o.Err.Error()
+	}
+	return x
+}
+
+// upgrade raises the cluster's level, for admin.
+func (v *memberBackend) upgrade(ctx context.Context) error {
+	node, err := v.opened()
+	if err != nil {
+		return err
+	}
+	_, err = node.Upgrade(ctx)
+	return err
+}
+
+// upgradeStatus is a node's outlook as admin tells it.
+func upgradeStatus(u coord.Upgrade) *admin.Upgrade {
+	return &admin.Upgrade{Level: u.Level, Newest: u.Newest, Waits: append([]string{}, u.Waits...)}
+}

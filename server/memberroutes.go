@@ -1,0 +1,69 @@
+package server
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/routespec"
+)
+
+// changeRoutes changes the cluster's routes, for admin.
+func (v *memberBackend) changeRoutes(
+	ctx context.Context, c admin.RouteChange,
+) (a admin.RoutesAnswer, err error) {
+	node, err := v.opened()
+	if err != nil {
+		return a, err
+	}
+	change := coord.RouteChange{Remove: c.Remove, Hide: c.Hide, Dry: c.Dry}
+	for _, spec := range c.Set {
+		r, err := routespec.Parse(spec)
+		if err != nil {
+			return a, fmt.Errorf("%q: %w", spec, err)
+		}
+		change.Set = append(change.Set, r.ToCoord())
+	}
+	plan, err := node.ChangeRoutes(ctx, change)
+	if err != nil {
+		return a, err
+	}
+	a.Routes = routespec.ToAdmin(plan.Routes)
+	if !c.Dry {
+		since := node.Settings().Since
+		a.Since = &since
+	}
+	for _, e := range plan.Effects {
+		x := admin.RouteEffect{Prefix: e.Prefix, From: e.From, To: e.To, Hidden: e.Hidden,
+			Ephemerals: e.Ephemerals, Appear: e.Appear, Sessions: []string{}}
+		for _, id := range e.Sessions {
+			x.Sessions = append(x.Sessions, id.String())
+		}
+		a.Effects = append(a.Effects, x)
+	}
+	return a, nil
+}
+
+// followRoutes has clients connect again whenever paths have gone to another tree: they read
+// anew, and arm their watches there.
+func (v *memberBackend) followRoutes(ctx context.Context, node *coord.Node) {
+	moved, was := node.Rerouted(), node.Settings().Routes
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-moved:
+		}
+		moved = node.Rerouted() // before the routes are looked at, so that no change is missed
+		now := node.Settings().Routes
+		if clients := v.srv.clients.Load(); clients != nil {
+			clients.SetMajorityOnly(routespec.MajorityOnly(routespec.FromCoord(now)))
+			if !coord.SameTrees(was, now) {
+				v.srv.log.Info("paths have gone to another tree: clients connect again", "clients",
+					clients.SendAway())
+			}
+		}
+		was = now
+	}
+}

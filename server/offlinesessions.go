@@ -1,0 +1,234 @@
+package server
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// offlineSessions are the clients of an agent that came while no member could be reached: they read what
+// the agent has. It gives them sessions that no member knows, and which own nothing. When a member
+// can be reached, their connections end, and the clients come again: those who had a session of the
+// cluster go on with it, and the others get one.
+type offlineSessions struct {
+	tiers.SafeSessions // those of the cluster
+
+	agent  agentNode
+	ctx    context.Context
+	stop   context.CancelFunc
+	work   sync.WaitGroup
+	secret [32]byte // proves which sessions were made here; constant
+
+	mu    sync.Mutex
+	last  uint64                    // grip; guarded by mu
+	here  map[uint64]offlineSession // by grip; guarded by mu
+	ids   map[tiers.SessionID]int   // how many visits each session has; guarded by mu
+	waits bool                      // sendOn runs; guarded by mu
+}
+
+type offlineSession struct {
+	session tiers.SessionID
+	cut     func(error)
+}
+
+// firstOfflineGrip begin there: those of the cluster's sessions are counted from 1.
+const firstOfflineGrip = 1 << 63
+
+// maxOfflineTimeout bounds the timeouts of visitors' sessions, as members do by default.
+const maxOfflineTimeout = 40 * time.Second
+
+func newOfflineSessions(a agentNode) *offlineSessions {
+	v := &offlineSessions{
+		SafeSessions: a.Sessions(), agent: a, last: firstOfflineGrip,
+		here: make(map[uint64]offlineSession),
+		ids:  make(map[tiers.SessionID]int),
+	}
+	rand.Read(v.secret[:])
+	v.ctx, v.stop = context.WithCancel(context.Background())
+	return v
+}
+
+// close forgets the visitors.
+func (v *offlineSessions) close() {
+	v.stop()
+	v.work.Wait()
+}
+
+// unreachable tells whether a request has failed as no member can be reached.
+func (v *offlineSessions) unreachable(err error) bool {
+	return errors.Is(err, tiers.ErrUnavailable) && v.agent.Member() == ""
+}
+
+// password proves that a session was made here.
+func (v *offlineSessions) password(id tiers.SessionID) (p [16]byte) {
+	mac := hmac.New(sha256.New, v.secret[:])
+	_ = binary.Write(mac, binary.BigEndian, int64(id)) // never fails
+	copy(p[:], mac.Sum(nil))
+	return p
+}
+
+// Open opens a session of the cluster, or lets the client in as a visitor.
+func (v *offlineSessions) Open(
+	ctx context.Context, timeout time.Duration, cut func(error),
+) (tiers.Lease, error) {
+	l, err := v.SafeSessions.Open(ctx, timeout, cut)
+	if !v.unreachable(err) {
+		return l, err
+	}
+	var id [8]byte
+	rand.Read(id[:])
+	l.ID = tiers.SessionID(binary.BigEndian.Uint64(id[:])>>1 | 1)
+	l.Password = v.password(l.ID)
+	return v.enter(l, timeout, cut), nil
+}
+
+// Attach attaches a session of the cluster. If nobody can know now whether it lives, its client is
+// a visitor.
+func (v *offlineSessions) Attach(
+	ctx context.Context, id tiers.SessionID, password []byte, timeout time.Duration,
+	cut func(error),
+) (tiers.Lease, error) {
+	return v.AttachSeen(ctx, 0, id, password, timeout, cut)
+}
+
+// AttachSeen implements tiers.SeenSessions. A member needs the client's zxid to determine whether
+// its replica shows everything that the session owns.
+func (v *offlineSessions) AttachSeen(
+	ctx context.Context, seen tiers.Zxid, id tiers.SessionID, password []byte,
+	timeout time.Duration, cut func(error),
+) (l tiers.Lease, err error) {
+	own := v.password(id)
+	switch table, takesZxid := v.SafeSessions.(tiers.SeenSessions); {
+	case hmac.Equal(own[:], password):
+		l, err = v.SafeSessions.Open(ctx, timeout, cut) // clients take over another id
+	case takesZxid:
+		l, err = table.AttachSeen(ctx, seen, id, password, timeout, cut)
+	default:
+		l, err = v.SafeSessions.Attach(ctx, id, password, timeout, cut)
+	}
+	if !v.unreachable(err) {
+		return l, err
+	}
+	l = tiers.Lease{ID: id}
+	copy(l.Password[:], password)
+	return v.enter(l, timeout, cut), nil
+}
+
+// SafeUntil implements tiers.SafeSessions. No member has reported what a visitor's session owns.
+func (v *offlineSessions) SafeUntil(id tiers.SessionID) time.Time {
+	if v.isOffline(id) {
+		return lease.Unknown()
+	}
+	return v.SafeSessions.SafeUntil(id)
+}
+
+// ownershipFile returns zkcompat.Config.OwnershipFile for an agent's directory, which may be empty.
+func ownershipFile(dir string) string {
+	if dir == "" {
+		return ""
+	}
+	return filepath.Join(dir, "ownership")
+}
+
+// enter lets a visitor in.
+func (v *offlineSessions) enter(l tiers.Lease, timeout time.Duration, cut func(error)) tiers.Lease {
+	l.Timeout = min(max(timeout, time.Second), maxOfflineTimeout)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.last++
+	l.Grip = v.last
+	v.here[l.Grip] = offlineSession{l.ID, cut}
+	v.ids[l.ID]++
+	if !v.waits {
+		v.waits = true
+		v.work.Go(v.disconnectWhenOnline)
+	}
+	return l
+}
+
+// disconnectWhenOnline ends the visits when a member can be reached.
+func (v *offlineSessions) disconnectWhenOnline() {
+	if v.agent.Ready(v.ctx) != nil {
+		return
+	}
+	v.mu.Lock()
+	here := v.here
+	v.waits = false
+	v.here = make(map[uint64]offlineSession)
+	clear(v.ids)
+	v.mu.Unlock()
+	for _, x := range here {
+		x.cut(tiers.ErrSessionMoved)
+	}
+}
+
+// leave ends a visit. It returns false if l is of the cluster.
+func (v *offlineSessions) leave(l tiers.Lease) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if _, ok := v.here[l.Grip]; ok {
+		delete(v.here, l.Grip)
+		if v.ids[l.ID]--; v.ids[l.ID] == 0 {
+			delete(v.ids, l.ID)
+		}
+	}
+	return l.Grip > firstOfflineGrip
+}
+
+// Detach notes that a client has gone.
+func (v *offlineSessions) Detach(l tiers.Lease) {
+	if !v.leave(l) {
+		v.SafeSessions.Detach(l)
+	}
+}
+
+// Close ends a session. A visitor's owns nothing; if the cluster has it, it ends by its timeout.
+func (v *offlineSessions) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
+	if v.leave(l) {
+		return tiers.Completed(tiers.Receipt{}, nil)
+	}
+	return v.SafeSessions.Close(ctx, l)
+}
+
+// isOffline tells whether a session is a visitor's.
+func (v *offlineSessions) isOffline(id tiers.SessionID) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.ids[id] > 0
+}
+
+// offlineGuardTier is the tree for all clients of an agent. Members don't know the sessions of visitors.
+type offlineGuardTier struct {
+	tiers.Tier
+
+	v *offlineSessions
+}
+
+var errOfflineWrite = &tiers.OpError{Op: "write", Err: tiers.ErrUnavailable}
+
+func (t offlineGuardTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	if t.v.isOffline(txn.Session) {
+		return tiers.Completed(
+			tiers.Receipt{Results: tiers.FailedResults(len(txn.Ops), 0, errOfflineWrite)},
+			errOfflineWrite,
+		)
+	}
+	return t.Tier.Submit(ctx, txn)
+}
+
+// Uncopied implements tiers.CacheBypasser.
+func (t offlineGuardTier) Uncopied() tiers.Tier {
+	return offlineGuardTier{tiers.Uncopied(t.Tier), t.v}
+}
+
+// Feed implements tiers.Feeder.
+func (t offlineGuardTier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(t.Tier, q) }

@@ -1,0 +1,235 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"path/filepath"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/coord/config"
+	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/internal/routespec"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic/tally"
+	"github.com/strata-coord/strata/zkcompat"
+)
+
+// OpenNode opens a node with [coord.Open] and serves it. The admin API is available from the start
+// of the call, so probes and "strata status" work while a large data directory loads. The server
+// owns the node and closes it in [Server.Close].
+//
+// OpenNode replaces cfg.Traffic and cfg.Limits with the server's, and provides defaults for
+// Logger, ClientAddress, MaxTxn and MaxAgents. If coord.Open fails, the call may be repeated with
+// the same role. After any other error, close the server.
+func (s *Server) OpenNode(ctx context.Context, cfg coord.Config) (*coord.Node, error) {
+	ctx, end, err := s.beginOpen(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer end()
+	isMember := cfg.Role != coord.Agent && cfg.Role != coord.Auto
+	self := admin.Status{
+		Member: cfg.Name, Role: string(cmp.Or(cfg.Role, coord.Voter)), Address: cfg.Bind,
+		Routes: routespec.ToAdmin(cfg.InitialRoutes),
+	}
+	if len(cfg.Routes) > 0 {
+		self.Routes = routespec.ToAdmin(cfg.Routes)
+	}
+	if err := s.startAdmin(&self, !isMember, cfg.Join); err != nil {
+		return nil, err
+	}
+	s.completeNodeConfig(&cfg)
+	node, err := coord.Open(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	s.closeNode = node.Close
+	if err := s.attachNode(node); err != nil {
+		return nil, err
+	}
+	return node, nil
+}
+
+func (s *Server) completeNodeConfig(cfg *coord.Config) {
+	cfg.Traffic, cfg.Limits = s.api.requests.Sink, s.api.limits.Gate
+	cfg.Logger = cmp.Or(cfg.Logger, s.log)
+	cfg.MaxTxn = cmp.Or(cfg.MaxTxn, 2*int(s.cfg.ZK.MaxFrame))
+	if files, known := openFiles(); known {
+		cfg.MaxAgents = cmp.Or(cfg.MaxAgents, maxAgentsFor(files))
+	}
+	if l := cmp.Or(s.zkListener, s.zkTLSListener); l != nil {
+		cfg.ClientAddress = cmp.Or(cfg.ClientAddress, l.Addr().String())
+	}
+}
+
+// OpenAgent is like [Server.OpenNode] for [agent.Open]. It replaces cfg.Traffic and provides a
+// default for Logger. If agent.Open fails, /readyz reports the error, and the call may be repeated.
+func (s *Server) OpenAgent(ctx context.Context, cfg agent.Config) (*agent.Agent, error) {
+	ctx, end, err := s.beginOpen(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer end()
+	if err := s.startAdmin(nil, true, cfg.Members); err != nil {
+		return nil, err
+	}
+	cfg.Traffic, cfg.Logger = s.api.requests.Sink, cmp.Or(cfg.Logger, s.log)
+	a, err := agent.Open(ctx, cfg)
+	if err != nil {
+		s.agent.openErr.Store(&err)
+		return nil, err
+	}
+	s.closeNode = a.Close
+	if err := s.attachAgent(a, cmp.Or(s.cfg.Dir, cfg.Dir)); err != nil {
+		return nil, err
+	}
+	return a, nil
+}
+
+// beginOpen locks the lifecycle until end is called. Close cancels the returned context.
+func (s *Server) beginOpen(ctx context.Context) (_ context.Context, end func(), _ error) {
+	s.lifecycle.Lock()
+	switch {
+	case s.stopping():
+		s.lifecycle.Unlock()
+		return nil, nil, fmt.Errorf("open node: the server is closed: %w", net.ErrClosed)
+	case s.attached.Load():
+		s.lifecycle.Unlock()
+		return nil, nil, fmt.Errorf("open node: %w: the server already has a node",
+			tiers.ErrBadArguments)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	unlink := context.AfterFunc(s.running, cancel)
+	return ctx, func() {
+		unlink()
+		cancel()
+		s.lifecycle.Unlock()
+	}, nil
+}
+
+// adopt serves a node that the application owns.
+func (s *Server) adopt(node Node) error {
+	s.lifecycle.Lock()
+	defer s.lifecycle.Unlock()
+	if n, ok := node.(*coord.Node); ok && n != nil {
+		status := n.Status()
+		self := admin.Status{Member: n.Name(), Role: string(status.Role), Address: status.Address}
+		if err := s.startAdmin(&self, connectsAsAgent(n), nil); err != nil {
+			return err
+		}
+		return s.attachNode(n)
+	}
+	if a, ok := node.(*agent.Agent); ok && a != nil {
+		if err := s.startAdmin(nil, true, nil); err != nil {
+			return err
+		}
+		return s.attachAgent(a, s.cfg.Dir)
+	}
+	return fmt.Errorf("start server: %w: the node must be a non-nil *coord.Node or *agent.Agent, "+
+		"got %T", tiers.ErrBadArguments, node)
+}
+
+// connectsAsAgent reports whether n has the role Agent or Auto. Only these roles read through a
+// cache, and an Auto instance does so even while it votes.
+func connectsAsAgent(n *coord.Node) bool {
+	_, cached := tally.Below(n.Tier()).(tiers.CacheBypasser)
+	return cached
+}
+
+func (s *Server) attachNode(node *coord.Node) error {
+	s.member.node.Store(node)
+	if s.agent != nil {
+		return s.attachAgent(nodeAgent{node}, s.cfg.Dir)
+	}
+	own := ownNode{node, &s.member.ownWatches}
+	s.api.locks.Start(httpapi.MemberContenders(node))
+	err := s.attach(attachment{
+		tree: node, own: own, dir: cmp.Or(s.cfg.Dir, node.Disk().Dir),
+		zk: s.member.zkConfig(node), discoveryErr: s.member.discoveryErr,
+	})
+	if err == nil {
+		s.work.Go(func() { s.member.followRoutes(s.running, node) })
+	}
+	return err
+}
+
+func (s *Server) attachAgent(a agentNode, dir string) error {
+	s.agent.open(a)
+	s.api.locks.Start(httpapi.AgentContenders(tally.Below(a.Tier())))
+	s.api.limits.Gate.Behind(a.From)
+	zk := s.agent.zkConfig(a, dir)
+	zk.Server = s.serverInfo
+	return s.attach(attachment{tree: a, own: a, dir: dir, zk: zk})
+}
+
+// attachment holds the role-specific inputs of attach.
+type attachment struct {
+	tree         config.Node        // serves requests on behalf of clients
+	own          discoveryhttp.Node // serves the server's own reads and watches
+	dir          string             // empty if registrations are not stored
+	zk           zkcompat.Config
+	discoveryErr func() error // nil for agents
+}
+
+// attach starts every component that needs a node. shutDown stops them.
+func (s *Server) attach(a attachment) error {
+	s.attached.Store(true)
+	s.api.configuration.Start(a.tree)
+	s.api.znodes.Start(a.tree)
+	s.api.limits.Start(a.own)
+	var storage discoveryhttp.Storage
+	if a.dir != "" {
+		storage = discoveryhttp.Storage{Dir: filepath.Join(a.dir, "registrations"), Logger: s.log}
+	}
+	err := s.api.services.Start(discoveryhttp.Config{
+		Node: a.own, Options: s.discoveryOptions(), Storage: storage,
+		MaxWaiting: adminConnections() / 2, // leaves half of the connections for other requests
+	}, s.agent == nil)
+	if err != nil {
+		return err
+	}
+	s.cfg.FileSync.Start(a.own)
+	if err := s.serveZK(a.zk); err != nil {
+		return err
+	}
+	return s.serveDNS(a.own, a.discoveryErr)
+}
+
+// serveZK starts the ZooKeeper listeners. c holds the role-specific fields.
+func (s *Server) serveZK(c zkcompat.Config) error {
+	if s.zkListener == nil && s.zkTLSListener == nil {
+		return nil
+	}
+	zk := &s.cfg.ZK
+	c.Listen, c.Logger, c.FourLetterWords = s.zkListener, s.log, zk.FourLetterWords
+	c.Traffic, c.Gate = s.api.requests.Sink, s.api.limits.Gate
+	c.MaxFrame, c.MaxPerAddress = int(zk.MaxFrame), zk.MaxPerAddress
+	c.MaxConnections, c.MaxMemory = s.maxConnections(), int(zk.ClientMemory)
+	s.zkAuth.apply(&c, s.zkTLSListener)
+	clients, err := zkcompat.Listen(c)
+	if err != nil {
+		return fmt.Errorf("serve ZooKeeper clients: %w", err)
+	}
+	s.clients.Store(clients)
+	return nil
+}
+
+// closeZK closes the ZooKeeper listeners and their connections.
+func (s *Server) closeZK(ctx context.Context) error {
+	if clients := s.clients.Load(); clients != nil {
+		return clients.Close(ctx)
+	}
+	var errs []error
+	for _, l := range []net.Listener{s.zkListener, s.zkTLSListener} {
+		if l != nil {
+			errs = append(errs, l.Close())
+		}
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,73 @@
+package server
+
+import (
+	"sync"
+
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic/tally"
+)
+
+// ownWatches tracks the watchers that this process uses to serve DNS, HTTP and /metrics, so that
+// the status can exclude them. Its methods may be called concurrently.
+type ownWatches struct {
+	// mu is held while these watchers add or remove watches, so that countClients sees the same
+	// watches in the total and in their share of it.
+	mu  sync.Mutex
+	all map[tiers.Watcher]struct{} // guarded by mu
+}
+
+// countClients returns the number of watches at node that belong to clients.
+func (o *ownWatches) countClients(node *coord.Node) int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	n := node.Stats().Watches
+	for w := range o.all {
+		n -= node.WatchesOf(w)
+	}
+	return max(n, 0) // a route change moves watches between trees without mu
+}
+
+// ownNode is the member for this process itself.
+type ownNode struct {
+	*coord.Node
+	own *ownWatches
+}
+
+// Tier implements discovery.Reader. What this process reads for itself is no traffic.
+func (n ownNode) Tier() tiers.Tier { return ownTier{tally.Below(n.Node.Tier()), n.own} }
+
+type ownTier struct {
+	tiers.Tier
+	own *ownWatches
+}
+
+func (t ownTier) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
+	t.own.mu.Lock()
+	defer t.own.mu.Unlock()
+	if err := t.Tier.AddWatch(path, scope, w); err != nil {
+		return err
+	}
+	if t.own.all == nil {
+		t.own.all = make(map[tiers.Watcher]struct{})
+	}
+	t.own.all[w] = struct{}{}
+	return nil
+}
+
+func (t ownTier) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
+	t.own.mu.Lock()
+	defer t.own.mu.Unlock()
+	if path == "" && scope == tiers.ScopeAny {
+		delete(t.own.all, w)
+	}
+	return t.Tier.Unwatch(w, path, scope)
+}
+
+// Uncopied implements tiers.CacheBypasser.
+func (t ownTier) Uncopied() tiers.Tier {
+	return ownTier{tiers.Uncopied(t.Tier), t.own}
+}
+
+// Feed implements tiers.Feeder.
+func (t ownTier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(t.Tier, q) }

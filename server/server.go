@@ -1,0 +1,216 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/coord/discovery/discoveryprom"
+	"github.com/strata-coord/strata/internal/netlisten"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/zkcompat"
+)
+
+// shutdownTimeout bounds the wait for requests in flight during Close.
+const shutdownTimeout = 10 * time.Second
+
+var (
+	errStarting = errors.New("starting: the data directory is being opened")
+	errStopping = errors.New("stopping")
+)
+
+// Node is a *coord.Node in any role, or an *agent.Agent. Other implementations are rejected.
+type Node interface {
+	Tier() tiers.Tier
+	ReadyErr() error
+}
+
+// Server serves one node on the configured listeners. Its methods may be called concurrently.
+type Server struct {
+	cfg       Config
+	log       *slog.Logger
+	recentLog *admin.Log
+	started   time.Time
+	zkAuth    *zkAuth
+	adminAuth *adminAuth
+
+	// The ports are bound before the node is opened, so that a conflict leaves no data directory.
+	// A disabled listener is nil.
+	zkListener, zkTLSListener net.Listener
+	dns                       dnsFrontend
+	admin                     adminFrontend
+
+	api adminAPI
+
+	// lifecycle serializes opening the node and closing the server.
+	lifecycle sync.Mutex
+	closeNode func() error // nil unless the server opened the node; guarded by lifecycle
+	// The backends are set once, under lifecycle, before the admin handler is published. A
+	// coord.Node that connects like an agent has both.
+	member *memberBackend
+	agent  *agentBackend
+
+	attached atomic.Bool
+	clients  atomic.Pointer[zkcompat.Server] // nil until clients are served
+
+	running context.Context // canceled when Close begins
+	stop    context.CancelFunc
+	done    context.Context // see Done and Err
+	finish  context.CancelCauseFunc
+	work    sync.WaitGroup
+
+	closeOnce sync.Once
+	closeErr  error
+}
+
+// Start serves a node that the application has opened. It does not wait for the node to be ready,
+// and ctx bounds only the call itself. The application must close the server, and then the node.
+//
+// Traffic analysis and rate limits cover the clients of the server's listeners. To extend them to
+// the application's own requests and to connected agents, use [Listen] and [Server.OpenNode].
+func Start(ctx context.Context, node Node, cfg Config) (*Server, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, fmt.Errorf("start server: %w", err)
+	}
+	s, err := Listen(cfg)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.adopt(node); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+// Listen validates cfg, loads its files and binds its ports. The server accepts no connections
+// until [Server.OpenNode] or [Server.OpenAgent] is called. The caller must close it in any case.
+func Listen(cfg Config) (_ *Server, err error) {
+	if err := cfg.Validate(); err != nil {
+		return nil, err
+	}
+	s := &Server{cfg: cfg.withDefaults(), recentLog: new(admin.Log), started: time.Now()}
+	s.log = s.recentLog.Over(s.cfg.Logger)
+	if s.zkAuth, err = loadZKAuth(&s.cfg, s.log); err != nil {
+		return nil, err
+	}
+	if s.adminAuth, err = loadAdminAuth(&s.cfg, s.log); err != nil {
+		return nil, err
+	}
+	if s.cfg.FileSync == nil {
+		s.cfg.FileSync = noFileSync{}
+	}
+	s.running, s.stop = context.WithCancel(context.Background())
+	s.done, s.finish = context.WithCancelCause(context.Background())
+	s.dns.metrics = discoveryprom.New()
+	s.api.init(s)
+	if err := s.bind(); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+func (s *Server) bind() (err error) {
+	if s.zkListener, err = netlisten.TCPWithoutKeepAlive("Config.ZKListen",
+		s.cfg.ZKListen); err != nil {
+		return err
+	}
+	s.zkTLSListener, err = netlisten.TCPWithoutKeepAlive("Config.ZKTLSListen", s.cfg.ZKTLSListen)
+	if err != nil {
+		return err
+	}
+	if err := s.dns.bind(s.cfg.DNSListen); err != nil {
+		return err
+	}
+	s.admin.listener, err = netlisten.TCP("Config.AdminListen", s.cfg.AdminListen)
+	return err
+}
+
+// Addrs holds the bound addresses of a server. The address of a disabled listener is nil.
+type Addrs struct {
+	ZK, ZKTLS, Admin, DNS net.Addr
+}
+
+// Addrs returns the addresses of the listeners.
+func (s *Server) Addrs() Addrs {
+	addr := func(l net.Listener) net.Addr {
+		if l == nil {
+			return nil
+		}
+		return l.Addr()
+	}
+	return Addrs{
+		ZK: addr(s.zkListener), ZKTLS: addr(s.zkTLSListener), Admin: addr(s.admin.listener),
+		DNS: addr(s.dns.tcp),
+	}
+}
+
+// Logger returns a logger that writes to Config.Logger and to the recent messages in /v1/debug.
+func (s *Server) Logger() *slog.Logger { return s.log }
+
+// Reload rereads the certificate and user files immediately. A file that cannot be read keeps its
+// previous content.
+func (s *Server) Reload() error { return errors.Join(s.zkAuth.reload(), s.adminAuth.reload()) }
+
+// Done returns a channel that is closed when the application should shut down: a listener has
+// failed, an operator has run "strata leave", or Close was called.
+func (s *Server) Done() <-chan struct{} { return s.done.Done() }
+
+// Err returns nil until Done is closed. Then it returns the listener's error, [coord.ErrLeft] or
+// [net.ErrClosed].
+func (s *Server) Err() error { return context.Cause(s.done) }
+
+// Close stops the server, and the node if the server opened it. Client sessions stay alive and can
+// move to other members. Later calls return the result of the first.
+func (s *Server) Close() error {
+	s.closeOnce.Do(func() { s.closeErr = s.shutDown() })
+	return s.closeErr
+}
+
+// shutDown stops the components in the order that disturbs clients least.
+func (s *Server) shutDown() error {
+	s.stop() // fails readiness probes, and interrupts OpenNode and OpenAgent
+	s.finish(net.ErrClosed)
+	s.lifecycle.Lock()
+	defer s.lifecycle.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
+	defer cancel()
+
+	s.cfg.FileSync.Stop()
+	if s.agent != nil {
+		s.api.services.Drain(ctx) // the instances on an agent's host stop together with it
+	}
+	// Clients reconnect elsewhere before the node hands over leadership.
+	errs := []error{s.closeZK(ctx), s.dns.close()}
+	s.api.services.Stop()
+	s.api.limits.Stop()
+	if s.agent != nil {
+		s.agent.close()
+	}
+	s.cfg.FileSync.Wait()
+	if s.closeNode != nil {
+		errs = append(errs, s.closeNode())
+	}
+	// The admin listener is last, so that probes observe the shutdown.
+	errs = append(errs, s.admin.close(ctx))
+	s.work.Wait()
+	return errors.Join(errs...)
+}
+
+func (s *Server) stopping() bool { return s.running.Err() != nil }
+
+type noFileSync struct{}
+
+func (noFileSync) Start(discovery.Reader) {}
+
+func (noFileSync) Status() []admin.File { return nil }
+
+func (noFileSync) Stop() {}
+
+func (noFileSync) Wait() {}

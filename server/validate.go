@@ -1,0 +1,124 @@
+package server
+
+import (
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/strata-coord/strata/coord/discovery/discoverydns"
+	"github.com/strata-coord/strata/internal/netlisten"
+	"github.com/strata-coord/strata/internal/validation"
+	"github.com/strata-coord/strata/zkcompat"
+)
+
+// Validate reports every invalid or inconsistent field of c. It opens no file and no port.
+func (c Config) Validate() error {
+	c = c.withDefaults()
+	var wrong validation.Errors
+	wrong.Add(c.validateZKLimits())
+	wrong.AddIf(c.LogSlower < 0, "Config.LogSlower %v: want a time like 100ms, or 0 for none",
+		c.LogSlower)
+	wrong.Add(c.validateZKAuth())
+	wrong.Add(c.validateAdmin())
+	wrong.AddIf(c.DNS.Zone != "" && c.DNSListen == "", "Config.DNS.Zone needs Config.DNSListen")
+	if dns, err := discoverydns.New(c.DNS.serverConfig()); err != nil {
+		wrong.Add(fmt.Errorf("Config.DNS.Domain, Config.DNS.NameServers: %w", err))
+	} else {
+		wrong.Add(dns.Close())
+	}
+	wrong.AddIf(c.ConfirmInstances != 0 && c.ConfirmInstances < 100*time.Millisecond,
+		"Config.ConfirmInstances %v: want 100ms or more, or 0 for never", c.ConfirmInstances)
+	for _, a := range []struct{ field, addr string }{
+		{"ZKListen", c.ZKListen}, {"ZKTLSListen", c.ZKTLSListen},
+		{"AdminListen", c.AdminListen}, {"DNSListen", c.DNSListen},
+	} {
+		_, err := netlisten.HostOf(a.addr)
+		wrong.AddIf(a.addr != "" && err != nil,
+			"Config.%s %q: want HOST:PORT, or empty for none (%w)", a.field, a.addr, err)
+	}
+	return wrong.Err()
+}
+
+// CheckFiles reads the certificate and user files that c names, and reports every unusable one.
+func (c Config) CheckFiles() error {
+	c = c.withDefaults()
+	log := slog.New(slog.DiscardHandler)
+	var wrong validation.Errors
+	_, err := loadZKAuth(&c, log)
+	wrong.Add(err)
+	_, err = loadAdminAuth(&c, log)
+	wrong.Add(err)
+	return wrong.Err()
+}
+
+func (c *Config) validateZKLimits() error {
+	zk := &c.ZK
+	var wrong validation.Errors
+	wrong.AddIf(zk.MaxFrame < minFrame || zk.MaxFrame > maxFrame,
+		"Config.ZK.MaxFrame %d: want %d to %d bytes", zk.MaxFrame, minFrame, maxFrame)
+	if len(zk.FourLetterWords) > 0 {
+		err := zkcompat.CheckWords(zk.FourLetterWords)
+		wrong.AddIf(err != nil, "Config.ZK.FourLetterWords: %w", err)
+	}
+	wrong.AddIf(zk.MaxPerAddress < 0, "Config.ZK.MaxPerAddress %d: want a number, 0 for no limit",
+		zk.MaxPerAddress)
+	wrong.AddIf(zk.MaxConnections < 0,
+		"Config.ZK.MaxConnections %d: want a number, 0 for what fits",
+		zk.MaxConnections)
+	wrong.AddIf(zk.ClientMemory < 16*zk.MaxFrame, "Config.ZK.ClientMemory %d: want room for 16 "+
+		"requests of Config.ZK.MaxFrame, %d bytes", zk.ClientMemory, 16*zk.MaxFrame)
+	return wrong.Err()
+}
+
+func (c *Config) validateZKAuth() error {
+	_, known := clientAuths[c.ZK.ClientAuth]
+	var wrong validation.Errors
+	wrong.AddIf(c.usesZKTLS() && (c.ZK.CertFile == "" || c.ZK.KeyFile == ""),
+		"Config.ZKTLSListen and Config.ZK.PortUnification need Config.ZK.CertFile and Config.ZK.KeyFile")
+	wrong.AddIf(!c.usesZKTLS() && (c.ZK.CertFile != "" || c.ZK.KeyFile != "" || c.ZK.CAFile != ""),
+		"Config.ZK.CertFile, Config.ZK.KeyFile and Config.ZK.CAFile are for TLS: set Config.ZKTLSListen or "+
+			"Config.ZK.PortUnification")
+	wrong.AddIf(c.ZK.PortUnification && c.ZKListen == "",
+		"Config.ZK.PortUnification needs Config.ZKListen: that port "+
+			"also accepts TLS")
+	wrong.AddIf(!known, "Config.ZK.ClientAuth %q: want need, want or none", c.ZK.ClientAuth)
+	wrong.AddIf(known && c.ZK.ClientAuth != "none" && c.ZK.CAFile == "",
+		"Config.ZK.ClientAuth %s needs "+
+			"Config.ZK.CAFile: it verifies client certificates", c.ZK.ClientAuth)
+	wrong.AddIf(c.ZK.X509SuperUser != "" && c.ZK.ClientAuth == "none",
+		"Config.ZK.X509SuperUser needs certificates of clients: set Config.ZK.CAFile")
+	for _, scheme := range c.ZK.EnforceAuthSchemes {
+		wrong.AddIf(scheme != "digest" && scheme != "sasl" && scheme != "x509",
+			"Config.ZK.EnforceAuthSchemes %q: there are digest, sasl and x509", scheme)
+		wrong.AddIf(scheme == "sasl" && c.ZK.SASLUsersFile == "",
+			"Config.ZK.EnforceAuthSchemes sasl needs "+
+				"Config.ZK.SASLUsersFile")
+		wrong.AddIf(scheme == "x509" && c.ZK.ClientAuth == "none",
+			"Config.ZK.EnforceAuthSchemes x509 "+
+				"needs Config.ZK.CAFile")
+	}
+	wrong.AddIf(c.ZK.SASLSuperUser != "" && c.ZK.SASLUsersFile == "",
+		"Config.ZK.SASLSuperUser needs Config.ZK.SASLUsersFile")
+	if c.ZK.SuperDigest != "" {
+		err := zkcompat.CheckSuperDigest(c.ZK.SuperDigest)
+		wrong.AddIf(err != nil, "Config.ZK.SuperDigest: %w", err)
+	}
+	return wrong.Err()
+}
+
+func (c *Config) validateAdmin() error {
+	a := &c.Admin
+	var wrong validation.Errors
+	_, known := discoveryRoles[a.OpenDiscovery]
+	wrong.AddIf(!known, "Config.Admin.OpenDiscovery %q: want none, read or register",
+		a.OpenDiscovery)
+	wrong.AddIf((a.CertFile == "") != (a.KeyFile == ""),
+		"Config.Admin.CertFile and Config.Admin.KeyFile belong together: set both")
+	wrong.AddIf(a.CAFile != "" && a.CertFile == "", "Config.Admin.CAFile needs "+
+		"Config.Admin.CertFile and Config.Admin.KeyFile: client certificates require TLS")
+	wrong.AddIf(a.CAFile != "" && a.UsersFile == "", "Config.Admin.CAFile needs "+
+		"Config.Admin.UsersFile, which assigns roles to certificates")
+	wrong.AddIf(c.AdminListen == "" && a.CertFile != "",
+		"Config.Admin.CertFile is for the admin listener: set Config.AdminListen")
+	return wrong.Err()
+}

@@ -1,0 +1,73 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+
+	"github.com/strata-coord/strata/internal/authfile"
+	"github.com/strata-coord/strata/zkcompat"
+	"github.com/strata-coord/strata/zkcompat/reload"
+)
+
+var clientAuths = map[string]zkcompat.ClientAuth{
+	"need": zkcompat.NeedCertificate, "want": zkcompat.WantCertificate,
+	"none": zkcompat.NoCertificate,
+}
+
+// zkAuth holds the certificates and SASL users of the ZooKeeper listeners.
+type zkAuth struct {
+	cfg   *ZKConfig
+	certs *zkcompat.Certificates           // nil without TLS
+	users *reload.Value[map[string]string] // nil without SASL
+}
+
+func loadZKAuth(c *Config, log *slog.Logger) (a *zkAuth, err error) {
+	a = &zkAuth{cfg: &c.ZK}
+	if c.usesZKTLS() {
+		a.certs, err = zkcompat.LoadCertificates(zkcompat.CertificateFiles{
+			Cert: c.ZK.CertFile, Key: c.ZK.KeyFile, CA: c.ZK.CAFile,
+			ClientAuth: clientAuths[c.ZK.ClientAuth],
+		}, log)
+		if err != nil {
+			return nil, fmt.Errorf(
+				"Config.ZK.CertFile, Config.ZK.KeyFile, Config.ZK.CAFile: %w", err)
+		}
+	}
+	if c.ZK.SASLUsersFile != "" {
+		if a.users, err = authfile.Follow(c.ZK.SASLUsersFile, authfile.ReadUsers, nil,
+			log); err != nil {
+			return nil, fmt.Errorf("Config.ZK.SASLUsersFile: %w", err)
+		}
+	}
+	return a, nil
+}
+
+// reload rereads the files. An unreadable file keeps its previous content.
+func (a *zkAuth) reload() error {
+	var errs []error
+	if a.certs != nil {
+		errs = append(errs, a.certs.Reload())
+	}
+	if a.users != nil {
+		errs = append(errs, a.users.Reload())
+	}
+	return errors.Join(errs...)
+}
+
+// apply sets the authentication fields of c. tlsListener may be nil.
+func (a *zkAuth) apply(c *zkcompat.Config, tlsListener net.Listener) {
+	c.SuperDigest, c.EnforceAuth = a.cfg.SuperDigest, a.cfg.EnforceAuthSchemes
+	if a.users != nil {
+		c.SASL = &zkcompat.SASL{SuperUser: a.cfg.SASLSuperUser,
+			Users: func(user string) (password string, ok bool) {
+				password, ok = a.users.Get()[user]
+				return password, ok
+			}}
+	}
+	if a.certs != nil {
+		c.TLS = &zkcompat.TLS{Listen: tlsListener, Unify: a.cfg.PortUnification,
+			Config: a.certs.Config(), SuperUser: a.cfg.X509SuperUser, Reverify: true}
+	}
+}
