@@ -14,16 +14,17 @@ import (
 )
 
 const (
-	// firstByte is for how long a connection may say nothing.
+	// firstByte bounds the wait for a connection's first byte, and for its TLS handshake.
 	firstByte = 5 * time.Second
 	// handshakeByte begins each TLS connection, and no HTTP request.
 	handshakeByte = 0x16
-	// acceptAgain is the pause after a connection could not be accepted.
+	// acceptAgain is the delay after a failed Accept.
 	acceptAgain = 50 * time.Millisecond
 )
 
-// adminListener takes plain HTTP and, if it has certificates, TLS on one port: the first byte of a
-// connection decides. It owns its Listener. Connections beyond its slots are closed at once.
+// adminListener accepts plain HTTP and, if it has certificates, TLS on the same port. The first
+// byte of a connection selects the protocol. It owns its Listener, and immediately closes
+// connections above its limit.
 type adminListener struct {
 	net.Listener
 	config *tls.Config // nil: no TLS
@@ -54,7 +55,7 @@ func newAdminListener(
 func (a *adminListener) run() {
 	for a.ctx.Err() == nil {
 		c, err := a.Listener.Accept()
-		if err != nil { // it is closed, or there are no descriptors
+		if err != nil { // closed, or out of file descriptors
 			_ = retry.Sleep(a.ctx, acceptAgain) // the loop checks the context
 			continue
 		}
@@ -72,7 +73,7 @@ func (a *adminListener) run() {
 	}
 }
 
-// begin hands a connection over as what its first byte says.
+// begin detects the protocol of a connection and passes it to Accept.
 func (a *adminListener) begin(tcp *slotted) {
 	defer context.AfterFunc(a.ctx, func() { tcp.Close() })()
 	var c net.Conn = tcp
@@ -111,7 +112,7 @@ func (a *adminListener) handshake(c net.Conn, tcp *slotted) *tls.Conn {
 	return t
 }
 
-// Accept returns the next connection, a *tls.Conn if it is one of TLS. Errors: net.ErrClosed.
+// Accept returns the next connection, which is a *tls.Conn for TLS, or net.ErrClosed.
 func (a *adminListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-a.accepted:
@@ -126,10 +127,10 @@ func (a *adminListener) Close() error {
 	return a.Listener.Close()
 }
 
-// wait returns when nothing of a closed listener runs any more.
+// wait waits for the goroutines of a closed listener.
 func (a *adminListener) wait() { a.work.Wait() }
 
-// slotted gives its slot back when it is closed.
+// slotted is a connection that releases its slot when it is closed.
 type slotted struct {
 	*net.TCPConn
 	free func()
@@ -140,7 +141,7 @@ func (s *slotted) Close() error {
 	return s.TCPConn.Close()
 }
 
-// peeked is a connection whose first bytes are in a reader already.
+// peeked is a connection whose first bytes are buffered in r.
 type peeked struct {
 	*slotted
 	r *bufio.Reader

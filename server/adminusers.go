@@ -17,7 +17,7 @@ import (
 
 const wantAdminUsers = "want lines like alice: {role: change, token: SECRET}"
 
-// readAdminUsers reads the file of --admin-users. Errors show no token.
+// readAdminUsers reads AdminConfig.UsersFile. Its errors contain no token.
 func readAdminUsers(path string) ([]admin.User, error) {
 	if err := authfile.CheckPrivate(path); err != nil {
 		return nil, err
@@ -67,7 +67,7 @@ func parseAdminUsers(src []byte) ([]admin.User, error) {
 	return users, nil
 }
 
-// clash refuses a user who could not be told from an earlier one.
+// clash rejects a user who shares a name, token or certificate with an earlier one.
 func clash(users []admin.User, u *admin.User) error {
 	for _, o := range users {
 		switch {

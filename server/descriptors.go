@@ -1,29 +1,28 @@
 package server
 
-// minReservedFiles is the number of files that are kept for the log, snapshots, the other members and
-// operators, where the process may open that many: an eighth, but not less than this.
+// minReservedFiles is the minimum number of file descriptors that are reserved for the log,
+// snapshots, peers and the admin API. Above it, an eighth of the limit is reserved.
 const minReservedFiles = 160
 
-// maxClientsFor returns the number of clients that a process can take if it may open so many files. One
-// in eight takes a second one while it is slow.
+// maxClientsFor returns the number of clients that fit into an open file limit. It allows for one
+// in eight using a second descriptor while it is slow.
 func maxClientsFor(files uint64) int {
 	files = min(files, 1<<30)
 	kept := max(files/8, min(minReservedFiles, files/2))
 	return int(max((files-kept)*8/9, 1))
 }
 
-// maxAgentsFor returns the number of agents that a member takes: half of what is kept back from clients,
-// as agents, too, speak for many.
+// maxAgentsFor returns a member's agent limit: half of the reserved file descriptors.
 func maxAgentsFor(files uint64) int { return int(min(max(files/16, 1), 10_000)) }
 
-// adminConnections returns how many connections the admin listener takes of the process's files: as
-// many as programs need that follow services there, where there are enough.
+// adminConnections returns the connection limit of the admin listener. It grows with the open file
+// limit, because discovery clients hold long polls there.
 func adminConnections() int {
 	files, _ := openFiles()
 	return int(min(max(files/64, 256), 1024))
 }
 
-// maxConnections returns the limit of connected clients; 0: no limit.
+// maxConnections returns the limit of ZooKeeper connections, or 0 for none.
 func (s *Server) maxConnections() int {
 	files, known := openFiles()
 	if !known {

@@ -2,5 +2,5 @@
 
 package server
 
-// openFiles is not limited here.
+// openFiles reports that the limit is unknown on this platform.
 func openFiles() (n uint64, known bool) { return 0, false }

@@ -109,7 +109,7 @@ func (v *memberBackend) status() admin.Status {
 	return s
 }
 
-// hangs is what does not get on in the member, for admin.
+// hangs lists the member's stalled operations.
 func (v *memberBackend) hangs() (list []admin.Hang) {
 	if node := v.node.Load(); node != nil {
 		for _, h := range node.Hangs() {
@@ -119,7 +119,7 @@ func (v *memberBackend) hangs() (list []admin.Hang) {
 	return list
 }
 
-// disk is the disk of the member, for admin.
+// disk returns the disk statistics, or nil if there are none.
 func (v *memberBackend) disk() *admin.Disk {
 	node := v.node.Load()
 	if node == nil {
@@ -172,7 +172,7 @@ func (v *memberBackend) serverInfo(i zkcompat.ServerInfo) zkcompat.ServerInfo {
 	return i
 }
 
-// countMember counts a member of the cluster.
+// countMember adds m to the voter, follower and observer counts.
 func countMember(i *zkcompat.ServerInfo, m coord.Member, self bool) {
 	if m.Role == string(coord.Voter) {
 		i.Voters++
@@ -190,7 +190,7 @@ func countMember(i *zkcompat.ServerInfo, m coord.Member, self bool) {
 	}
 }
 
-// sessionList is the sessions that the member knows.
+// sessionList lists the sessions that the member knows.
 func (v *memberBackend) sessionList() (list []zkcompat.SessionInfo) {
 	node := v.node.Load()
 	if node == nil {
@@ -203,7 +203,7 @@ func (v *memberBackend) sessionList() (list []zkcompat.SessionInfo) {
 	return list
 }
 
-// mode is ZooKeeper's word for the part that a member plays.
+// mode returns ZooKeeper's name for the member's role.
 func mode(n coord.Status) string {
 	switch {
 	case n.RaftState == "leader" && len(n.Members) <= 1:

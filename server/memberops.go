@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// opened is the node, once it is open.
+// opened returns the node, or an error while the server is starting or stopping.
 func (v *memberBackend) opened() (*coord.Node, error) {
 	node := v.node.Load()
 	switch {
@@ -24,7 +24,7 @@ func (v *memberBackend) opened() (*coord.Node, error) {
 	return node, nil
 }
 
-// backup writes a backup, for admin.
+// backup implements /v1/backup.
 func (v *memberBackend) backup(ctx context.Context, w io.Writer, stale bool) error {
 	node, err := v.opened()
 	if err != nil {
@@ -37,7 +37,7 @@ func (v *memberBackend) backup(ctx context.Context, w io.Writer, stale bool) err
 	return err
 }
 
-// restore replaces the tree, for admin.
+// restore implements /v1/restore.
 func (v *memberBackend) restore(ctx context.Context, backup io.Reader) (admin.Restored, error) {
 	node, err := v.opened()
 	if err != nil {
@@ -54,7 +54,7 @@ func (v *memberBackend) restore(ctx context.Context, backup io.Reader) (admin.Re
 		Znodes: done.Backup.Tree.Znodes, EndedSessions: done.Ended}, nil
 }
 
-// members are the members as admin tells them.
+// members implements GET /v1/members.
 func (v *memberBackend) members(ctx context.Context) (list []admin.MemberStatus, err error) {
 	node, err := v.opened()
 	if err != nil {
@@ -79,7 +79,7 @@ func (v *memberBackend) members(ctx context.Context) (list []admin.MemberStatus,
 	return list, nil
 }
 
-// changeMember changes a member, for admin.
+// changeMember implements POST /v1/members/{name}.
 func (v *memberBackend) changeMember(ctx context.Context, name, change string, force bool) error {
 	node, err := v.opened()
 	if err != nil {
@@ -106,7 +106,7 @@ func (v *memberBackend) leave(ctx context.Context, force bool) error {
 	return nil
 }
 
-// outcome looks up the outcome of a write, for admin.
+// outcome implements /v1/outcome.
 func (v *memberBackend) outcome(ctx context.Context, q admin.OutcomeQuery) (admin.Outcome, error) {
 	node, err := v.opened()
 	if err != nil {
@@ -164,7 +164,7 @@ func outcomeJSON(o *tiers.Outcome) admin.Outcome {
 	return x
 }
 
-// upgrade raises the cluster's level, for admin.
+// upgrade implements /v1/upgrade.
 func (v *memberBackend) upgrade(ctx context.Context) error {
 	node, err := v.opened()
 	if err != nil {
@@ -174,7 +174,7 @@ func (v *memberBackend) upgrade(ctx context.Context) error {
 	return err
 }
 
-// upgradeStatus is a node's outlook as admin tells it.
+// upgradeStatus converts the feature level status for the admin API.
 func upgradeStatus(u coord.Upgrade) *admin.Upgrade {
 	return &admin.Upgrade{Level: u.Level, Newest: u.Newest, Waits: append([]string{}, u.Waits...)}
 }

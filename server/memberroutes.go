@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/internal/routespec"
 )
 
-// changeRoutes changes the cluster's routes, for admin.
+// changeRoutes implements POST /v1/routes.
 func (v *memberBackend) changeRoutes(
 	ctx context.Context, c admin.RouteChange,
 ) (a admin.RoutesAnswer, err error) {
@@ -45,8 +45,8 @@ func (v *memberBackend) changeRoutes(
 	return a, nil
 }
 
-// followRoutes has clients connect again whenever paths have gone to another tree: they read
-// anew, and arm their watches there.
+// followRoutes disconnects clients whenever paths move to another tree, so that they reread and set
+// their watches there.
 func (v *memberBackend) followRoutes(ctx context.Context, node *coord.Node) {
 	moved, was := node.Rerouted(), node.Settings().Routes
 	for {
@@ -55,7 +55,7 @@ func (v *memberBackend) followRoutes(ctx context.Context, node *coord.Node) {
 			return
 		case <-moved:
 		}
-		moved = node.Rerouted() // before the routes are looked at, so that no change is missed
+		moved = node.Rerouted() // before reading the routes, so that no change is missed
 		now := node.Settings().Routes
 		if clients := v.srv.clients.Load(); clients != nil {
 			clients.SetMajorityOnly(routespec.MajorityOnly(routespec.FromCoord(now)))

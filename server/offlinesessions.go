@@ -15,24 +15,24 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// offlineSessions are the clients of an agent that came while no member could be reached: they read what
-// the agent has. It gives them sessions that no member knows, and which own nothing. When a member
-// can be reached, their connections end, and the clients come again: those who had a session of the
-// cluster go on with it, and the others get one.
+// offlineSessions lets clients connect to an agent and read its cache while no member is reachable.
+// It issues local sessions that no member knows and that own nothing. Once a member is reachable,
+// it disconnects these clients. When they reconnect, they resume their cluster session or receive
+// one.
 type offlineSessions struct {
-	tiers.SafeSessions // those of the cluster
+	tiers.SafeSessions // the cluster's session table
 
 	agent  agentNode
 	ctx    context.Context
 	stop   context.CancelFunc
 	work   sync.WaitGroup
-	secret [32]byte // proves which sessions were made here; constant
+	secret [32]byte // HMAC key for the passwords of local sessions
 
 	mu    sync.Mutex
-	last  uint64                    // grip; guarded by mu
+	last  uint64                    // the last grip issued; guarded by mu
 	here  map[uint64]offlineSession // by grip; guarded by mu
-	ids   map[tiers.SessionID]int   // how many visits each session has; guarded by mu
-	waits bool                      // sendOn runs; guarded by mu
+	ids   map[tiers.SessionID]int   // connections per session; guarded by mu
+	waits bool                      // disconnectWhenOnline runs; guarded by mu
 }
 
 type offlineSession struct {
@@ -40,10 +40,10 @@ type offlineSession struct {
 	cut     func(error)
 }
 
-// firstOfflineGrip begin there: those of the cluster's sessions are counted from 1.
+// firstOfflineGrip separates local grips from those of the cluster, which count from 1.
 const firstOfflineGrip = 1 << 63
 
-// maxOfflineTimeout bounds the timeouts of visitors' sessions, as members do by default.
+// maxOfflineTimeout equals the default maximum session timeout of a member.
 const maxOfflineTimeout = 40 * time.Second
 
 func newOfflineSessions(a agentNode) *offlineSessions {
@@ -57,18 +57,18 @@ func newOfflineSessions(a agentNode) *offlineSessions {
 	return v
 }
 
-// close forgets the visitors.
+// close stops the background goroutine.
 func (v *offlineSessions) close() {
 	v.stop()
 	v.work.Wait()
 }
 
-// unreachable tells whether a request has failed as no member can be reached.
+// unreachable reports whether err was caused by having no connection to a member.
 func (v *offlineSessions) unreachable(err error) bool {
 	return errors.Is(err, tiers.ErrUnavailable) && v.agent.Member() == ""
 }
 
-// password proves that a session was made here.
+// password returns the password of a local session.
 func (v *offlineSessions) password(id tiers.SessionID) (p [16]byte) {
 	mac := hmac.New(sha256.New, v.secret[:])
 	_ = binary.Write(mac, binary.BigEndian, int64(id)) // never fails
@@ -76,7 +76,7 @@ func (v *offlineSessions) password(id tiers.SessionID) (p [16]byte) {
 	return p
 }
 
-// Open opens a session of the cluster, or lets the client in as a visitor.
+// Open opens a cluster session, or a local one if no member is reachable.
 func (v *offlineSessions) Open(
 	ctx context.Context, timeout time.Duration, cut func(error),
 ) (tiers.Lease, error) {
@@ -91,8 +91,7 @@ func (v *offlineSessions) Open(
 	return v.enter(l, timeout, cut), nil
 }
 
-// Attach attaches a session of the cluster. If nobody can know now whether it lives, its client is
-// a visitor.
+// Attach resumes a cluster session. If no member can verify it, the client is served offline.
 func (v *offlineSessions) Attach(
 	ctx context.Context, id tiers.SessionID, password []byte, timeout time.Duration,
 	cut func(error),
@@ -109,7 +108,7 @@ func (v *offlineSessions) AttachSeen(
 	own := v.password(id)
 	switch table, takesZxid := v.SafeSessions.(tiers.SeenSessions); {
 	case hmac.Equal(own[:], password):
-		l, err = v.SafeSessions.Open(ctx, timeout, cut) // clients take over another id
+		l, err = v.SafeSessions.Open(ctx, timeout, cut) // clients accept a new session ID
 	case takesZxid:
 		l, err = table.AttachSeen(ctx, seen, id, password, timeout, cut)
 	default:
@@ -123,7 +122,7 @@ func (v *offlineSessions) AttachSeen(
 	return v.enter(l, timeout, cut), nil
 }
 
-// SafeUntil implements tiers.SafeSessions. No member has reported what a visitor's session owns.
+// SafeUntil implements tiers.SafeSessions. No member has reported what an offline session owns.
 func (v *offlineSessions) SafeUntil(id tiers.SessionID) time.Time {
 	if v.isOffline(id) {
 		return lease.Unknown()
@@ -139,7 +138,7 @@ func ownershipFile(dir string) string {
 	return filepath.Join(dir, "ownership")
 }
 
-// enter lets a visitor in.
+// enter registers an offline connection.
 func (v *offlineSessions) enter(l tiers.Lease, timeout time.Duration, cut func(error)) tiers.Lease {
 	l.Timeout = min(max(timeout, time.Second), maxOfflineTimeout)
 	v.mu.Lock()
@@ -155,7 +154,7 @@ func (v *offlineSessions) enter(l tiers.Lease, timeout time.Duration, cut func(e
 	return l
 }
 
-// disconnectWhenOnline ends the visits when a member can be reached.
+// disconnectWhenOnline waits for a member, and then disconnects all offline clients.
 func (v *offlineSessions) disconnectWhenOnline() {
 	if v.agent.Ready(v.ctx) != nil {
 		return
@@ -171,7 +170,7 @@ func (v *offlineSessions) disconnectWhenOnline() {
 	}
 }
 
-// leave ends a visit. It returns false if l is of the cluster.
+// leave unregisters an offline connection. It returns false if l is a cluster lease.
 func (v *offlineSessions) leave(l tiers.Lease) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -184,14 +183,15 @@ func (v *offlineSessions) leave(l tiers.Lease) bool {
 	return l.Grip > firstOfflineGrip
 }
 
-// Detach notes that a client has gone.
+// Detach records that a client has disconnected.
 func (v *offlineSessions) Detach(l tiers.Lease) {
 	if !v.leave(l) {
 		v.SafeSessions.Detach(l)
 	}
 }
 
-// Close ends a session. A visitor's owns nothing; if the cluster has it, it ends by its timeout.
+// Close closes a session. If an offline client also has a cluster session, that one expires by its
+// timeout.
 func (v *offlineSessions) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 	if v.leave(l) {
 		return tiers.Completed(tiers.Receipt{}, nil)
@@ -199,14 +199,14 @@ func (v *offlineSessions) Close(ctx context.Context, l tiers.Lease) *tiers.Pendi
 	return v.SafeSessions.Close(ctx, l)
 }
 
-// isOffline tells whether a session is a visitor's.
+// isOffline reports whether a session is served offline.
 func (v *offlineSessions) isOffline(id tiers.SessionID) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.ids[id] > 0
 }
 
-// offlineGuardTier is the tree for all clients of an agent. Members don't know the sessions of visitors.
+// offlineGuardTier rejects the writes of offline sessions, which members do not know.
 type offlineGuardTier struct {
 	tiers.Tier
 

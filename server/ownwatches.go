@@ -28,13 +28,13 @@ func (o *ownWatches) countClients(node *coord.Node) int {
 	return max(n, 0) // a route change moves watches between trees without mu
 }
 
-// ownNode is the member for this process itself.
+// ownNode is the view of a member through which the server makes its own requests.
 type ownNode struct {
 	*coord.Node
 	own *ownWatches
 }
 
-// Tier implements discovery.Reader. What this process reads for itself is no traffic.
+// Tier implements discovery.Reader. Its requests do not count as traffic.
 func (n ownNode) Tier() tiers.Tier { return ownTier{tally.Below(n.Node.Tier()), n.own} }
 
 type ownTier struct {

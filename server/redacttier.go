@@ -7,11 +7,11 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// configPath is the znode from which clients learn where the members are.
+// configPath is the znode from which clients learn the member addresses.
 const configPath = "/zookeeper/config"
 
-// redactTier is a cluster's tree for the clients of an agent. It does not tell them where members
-// serve clients: Curator goes there as soon as it knows, away from the agent.
+// redactTier hides the members' client addresses from the clients of an agent. Otherwise Curator
+// would leave the agent and connect to them directly.
 type redactTier struct{ tiers.Tier }
 
 func (d redactTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
@@ -36,7 +36,8 @@ func (d redactTier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pend
 	return changed
 }
 
-// redactClientAddresses cuts what is behind the semicolon of server.N=HOST:PORT:PORT:ROLE;CLIENT-ADDRESS.
+// redactClientAddresses removes the suffix from lines like
+// server.N=HOST:PORT:PORT:ROLE;CLIENT-ADDRESS.
 func redactClientAddresses(v tiers.View) tiers.View {
 	if v.Data == nil {
 		return v

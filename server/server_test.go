@@ -39,7 +39,9 @@ func openNode(t *testing.T, cfg coord.Config) *coord.Node {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { node.Close() })
-	if err := node.Ready(t.Context()); err != nil {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if err := node.Ready(ctx); err != nil {
 		t.Fatal(err)
 	}
 	return node

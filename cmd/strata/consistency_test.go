@@ -6,11 +6,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/retry"
 )
 
 // commandsWithoutData run a process or print only a confirmation, and so have no -o flag.
@@ -66,6 +68,12 @@ func TestCommandsPrintOneJSONDocument(t *testing.T) {
 	write(t, "r.yaml", "name: r\nvalues: {/config/a: 1}\n")
 	expectCommand(t, "config release apply r.yaml", 0, "")
 	expectCommand(t, "backup b", 0, "")
+	for out := ""; !strings.Contains(out, "since "); { // the first leader decides the routes
+		if err := retry.Sleep(t.Context(), 10*time.Millisecond); err != nil {
+			t.Fatal(err)
+		}
+		_, out, _ = strata("routes")
+	}
 	for line, key := range map[string]string{
 		"version": "version", "key": "key", "backup verify b": "zxid", "upgrade": "level",
 		"locks": "locks", "services policy api": "policy", "routes set /jobs=eventual": "routes",

@@ -80,24 +80,24 @@ func ReadUsers(path string) (map[string]string, error) {
 	return users, nil
 }
 
-// minTokenLength is the least length of a token, so that nobody guesses it.
+// minTokenLength makes tokens infeasible to guess.
 const minTokenLength = 16
 
-// CheckPrivate refuses a file that other users may read.
+// CheckPrivate fails if other users can read the file.
 func CheckPrivate(path string) error {
 	info, err := os.Stat(path)
 	if err != nil {
 		return err
 	}
-	// The group may read it: a container's secret is often given that way. Windows has no such
-	// bits.
+	// Group read access is allowed, because container secrets are often mounted that way. Windows
+	// has no permission bits.
 	if mode := info.Mode().Perm(); mode&0o027 != 0 && runtime.GOOS != "windows" {
 		return fmt.Errorf("%s is open to other users (mode %04o): chmod 600 %s", path, mode, path)
 	}
 	return nil
 }
 
-// CheckToken refuses one that could be guessed, or not be shown.
+// CheckToken rejects a token that is too short, or that cannot be sent in an HTTP header.
 func CheckToken(token string) error {
 	if len(token) < minTokenLength || strings.ContainsFunc(token,
 		func(r rune) bool { return r <= ' ' || r > '~' }) {

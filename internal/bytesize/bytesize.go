@@ -10,14 +10,14 @@ import (
 	"strings"
 )
 
-// Flag is a flag for a number of bytes, with a unit or without.
+// Flag is a pflag.Value that stores a byte count of at most Max in Value.
 type Flag struct {
 	Value *int64
 	Max   int64
 }
 
 func (b Flag) String() string {
-	if b.Value == nil { // pflag looks at a zero one
+	if b.Value == nil { // pflag calls String on the zero value
 		return "0"
 	}
 	return strconv.FormatInt(*b.Value, 10)
@@ -38,7 +38,7 @@ func (b Flag) Set(text string) error {
 
 var (
 	sized = regexp.MustCompile(`(?i)^(-?\d+)\s*(?:b|([kmgt])(i?b)?)?$`)
-	// errSize says how a size is written.
+	// errSize describes the accepted syntax.
 	errSize = errors.New("want a number of bytes, which may have a unit: 1048576, 64MiB, 1GB")
 )
 

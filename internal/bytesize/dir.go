@@ -5,11 +5,11 @@ import (
 	"path/filepath"
 )
 
-// OfDir returns the size of the files below a directory in bytes, as far as they can be read.
+// OfDir returns the total size of the files below dir. It skips files that it cannot read.
 func OfDir(dir string) (n int64) {
 	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
-			return nil // it may be gone already
+			return nil // deleted during the walk
 		}
 		if f, err := d.Info(); err == nil {
 			n += f.Size()

@@ -9,22 +9,22 @@ import (
 // PermLetters has ZooKeeper's letter for each bit of tiers.Perm, lowest bit first.
 const PermLetters = "rwcda"
 
-// AclEntry is an ACL entry in JSON.
-type AclEntry struct {
+// ACLEntry is an ACL entry in JSON.
+type ACLEntry struct {
 	Scheme string `json:"scheme"`
 	ID     string `json:"id"`
 	Perms  string `json:"perms"`
 }
 
-func (e AclEntry) String() string { return e.Scheme + ":" + e.ID + ":" + e.Perms }
+func (e ACLEntry) String() string { return e.Scheme + ":" + e.ID + ":" + e.Perms }
 
-func FormatACL(acl []tiers.ACL) []AclEntry {
+func FormatACL(acl []tiers.ACL) []ACLEntry {
 	if len(acl) == 0 {
 		acl = tiers.OpenACL // an empty ACL allows everything
 	}
-	entries := make([]AclEntry, len(acl))
+	entries := make([]ACLEntry, len(acl))
 	for i, e := range acl {
-		entries[i] = AclEntry{Scheme: e.Who.Scheme, ID: e.Who.ID}
+		entries[i] = ACLEntry{Scheme: e.Who.Scheme, ID: e.Who.ID}
 		for _, letter := range "cdrwa" {
 			if e.Perms&(1<<strings.IndexRune(PermLetters, letter)) != 0 {
 				entries[i].Perms += string(letter)
@@ -35,7 +35,7 @@ func FormatACL(acl []tiers.ACL) []AclEntry {
 }
 
 // redactDigests replaces password hashes with "x", as ZooKeeper does.
-func redactDigests(entries []AclEntry) []AclEntry {
+func redactDigests(entries []ACLEntry) []ACLEntry {
 	for i, e := range entries {
 		if e.Scheme == "digest" {
 			user, _, _ := strings.Cut(e.ID, ":")

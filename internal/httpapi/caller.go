@@ -15,17 +15,17 @@ import (
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
-// tagHeader is where an HTTP request says what it is for.
+// tagHeader carries the client's traffic tag.
 const tagHeader = "Strata-Tag"
 
-// lookHeader is for requests of people who look at the server: they are no traffic.
+// lookHeader marks read requests from the console, which do not count as traffic.
 const lookHeader = "Strata-Look"
 
-// withCaller returns r with its caller, who is asked for then: see traffic.CallerOf. What the handler
-// asks of the cluster is not told, as the request itself is: see exchange.
+// withCaller adds the caller to the context of r; see traffic.CallerOf. The handler's cluster
+// requests are not recorded, because exchange records the HTTP request itself.
 func withCaller(r *http.Request) *http.Request {
 	from := traffic.Caller{Tag: r.Header.Get(tagHeader), Untold: true}
-	from.Client, _ = netip.ParseAddrPort(r.RemoteAddr) // or it is not known
+	from.Client, _ = netip.ParseAddrPort(r.RemoteAddr) // zero if unknown
 	if admin.SignedIn(r) {
 		from.Identities = append(from.Identities, "user:"+admin.UserOf(r))
 	}
@@ -38,16 +38,16 @@ func withCaller(r *http.Request) *http.Request {
 	return r.WithContext(traffic.WithCaller(r.Context(), from))
 }
 
-// exchange is a request over HTTP as tables of traffic have it: once, whatever its answer takes.
+// exchange records an HTTP request as one unit of traffic, however many cluster requests it causes.
 type exchange struct {
 	http.ResponseWriter
 	asked gate.Request
 	from  traffic.Caller
-	begun time.Time     // when limits had let it through
-	held  time.Duration // before
-	waits bool          // for a change, however long that takes
+	begun time.Time     // when the rate limits admitted it
+	held  time.Duration // time spent throttled
+	waits bool          // it is a long poll or a stream
 	code  int
-	bytes int // of the answer
+	bytes int // size of the response
 }
 
 // WriteHeader implements http.ResponseWriter.
@@ -66,13 +66,13 @@ func (x *exchange) Write(b []byte) (int, error) {
 // Unwrap is for http.ResponseController.
 func (x *exchange) Unwrap() http.ResponseWriter { return x.ResponseWriter }
 
-// waitsForChange tells whether a request wants to hear of the next change, or of all of them.
+// waitsForChange reports whether r is a long poll or an event stream.
 func waitsForChange(r *http.Request) bool {
 	return r.URL.Query().Has("index") ||
 		strings.Contains(r.Header.Get("Accept"), "text/event-stream")
 }
 
-// record records the request.
+// record sends the request to the sink, if it is sampled.
 func (x *exchange) record(to traffic.Sink) {
 	address := x.from.Client.Addr()
 	stands, whole, wanted := to.Sample(crc32.ChecksumIEEE(address.AsSlice()))
@@ -96,7 +96,7 @@ func (x *exchange) record(to traffic.Sink) {
 	to.Record(&r)
 }
 
-// callerOf names who has sent a request to the admin listener, for what is kept of a change.
+// callerOf returns the identity that the history records for a change made by r.
 func callerOf(r *http.Request) tiers.Identity {
 	name := admin.UserOf(r)
 	if host, _, err := net.SplitHostPort(r.RemoteAddr); err == nil {

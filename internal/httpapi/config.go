@@ -11,12 +11,12 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// Config is offered over HTTP, at the admin listener. That is there before the cluster is.
+// Config serves /v1/config. The zero value is ready to use.
 type Config struct {
-	handler atomic.Pointer[confighttp.Handler] // nil until begin, then constant
+	handler atomic.Pointer[confighttp.Handler] // nil before Start
 }
 
-// Start offers the configuration of a cluster. Who changes it is named by his user at the listener.
+// Start begins to serve node. Changes are attributed to the admin user.
 func (c *Config) Start(node config.Node) {
 	c.handler.Store(confighttp.New(confighttp.Config{Node: node,
 		Caller: func(r *http.Request) []tiers.Identity {

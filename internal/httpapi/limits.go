@@ -24,22 +24,21 @@ import (
 )
 
 const (
-	// limitTimeout is how long a change of the limits waits for the cluster.
+	// limitTimeout bounds the write that changes a limit.
 	limitTimeout = 15 * time.Second
-	// maxTrialDuration bounds how long a dry run looks at requests.
+	// maxTrialDuration bounds the observation period of a dry run.
 	maxTrialDuration = 10 * time.Minute
 )
 
-// Limits follows the cluster's limits for clients, and answers for them at the admin
-// listener. That is there before the cluster is.
+// Limits keeps a gate in sync with the cluster's rate limits, and serves /v1/limits.
 type Limits struct {
 	Gate     *gate.Gate
 	Requests *Traffic
 	log      *slog.Logger
-	held     chan struct{} // has one for each request over HTTP that waits
+	held     chan struct{} // semaphore for throttled HTTP requests
 
-	tree atomic.Pointer[limits.Tree] // nil until begin, then constant
-	stop context.CancelFunc          // nil until begin
+	tree atomic.Pointer[limits.Tree] // nil before Start
+	stop context.CancelFunc          // nil before Start
 	work sync.WaitGroup
 }
 
@@ -49,7 +48,7 @@ func (c *Limits) Init(r *Traffic, maxHeld int, log *slog.Logger) {
 	c.held = make(chan struct{}, maxHeld)
 }
 
-// Start follows the limits of a cluster, until end.
+// Start watches the cluster's limits until Stop.
 func (c *Limits) Start(t limits.Tree) {
 	var ctx context.Context
 	ctx, c.stop = context.WithCancel(context.Background())
@@ -76,22 +75,22 @@ func (c *Limits) Stop() {
 	c.work.Wait()
 }
 
-// LimitRecord is a limit in JSON, with what it has held back at one member.
+// LimitRecord is a limit and its throttling statistics at one process.
 type LimitRecord struct {
 	gate.Limit
-	Held   int64 `json:"held"`    // requests
-	HeldMS int64 `json:"held_ms"` // for so long, together
-	// Waiting requests are held back now.
+	Held   int64 `json:"held"`    // throttled requests
+	HeldMS int64 `json:"held_ms"` // their total delay
+	// Waiting is the number of requests that are currently throttled.
 	Waiting int64  `json:"waiting"`
 	Latest  string `json:"latest,omitempty"`
-	// What the clients have now; 0 if that is not limited.
+	// The current usage of the matching clients, or 0 if it is not limited.
 	HasWatches  int `json:"has_watches"`
 	HasSessions int `json:"has_sessions"`
 }
 
-// ServeHTTP answers /v1/limits: GET lists the limits, PUT sets the one that the query describes,
-// and DELETE removes the one for the same requests. GET /v1/limits/trial tells whom it would hold
-// back.
+// ServeHTTP serves /v1/limits. GET lists the limits, PUT sets the limit in the query, and DELETE
+// removes the limit with the same selector. GET /v1/limits/trial reports the clients that a limit
+// would throttle.
 func (c *Limits) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var answer any
 	var err error
@@ -151,7 +150,7 @@ func (c *Limits) change(r *http.Request) (l gate.Limit, err error) {
 	return l, limits.Set(ctx, *t, l)
 }
 
-// ParseLimit reads a limit that a query describes.
+// ParseLimit parses a limit from query parameters.
 func ParseLimit(q url.Values, now time.Time) (l gate.Limit, err error) {
 	l = gate.Limit{Client: q.Get("client"), Session: q.Get("session"), Identity: q.Get("identity"),
 		Tag: q.Get("tag"), Path: q.Get("path"), Op: q.Get("op")}
@@ -186,16 +185,16 @@ func ParseLimit(q url.Values, now time.Time) (l gate.Limit, err error) {
 	return l, nil
 }
 
-// TrialRecord is the answer of a dry run.
+// TrialRecord is the result of a dry run.
 type TrialRecord struct {
 	Limit   gate.Limit    `json:"limit"`
 	Seconds float64       `json:"seconds"`
 	Clients []gate.Victim `json:"clients"`
-	// Dropped requests came too fast to be looked at.
+	// Dropped counts the requests that arrived too fast to be evaluated.
 	Dropped int64 `json:"dropped,omitempty"`
 }
 
-// try looks at the requests of some time, and tells whom the limit would have held back.
+// try observes requests for a while, and reports the clients that the limit would have throttled.
 func (c *Limits) try(r *http.Request) (a TrialRecord, err error) {
 	q, length := r.URL.Query(), 10*time.Second
 	if text := q.Get("during"); text != "" {

@@ -21,51 +21,51 @@ import (
 )
 
 const (
-	// shownLocks is how many locks are told, and shownClaimants who holds or awaits one.
+	// shownLocks limits the locks in a response, and shownClaimants the holders and waiters of
+	// each.
 	shownLocks, shownClaimants = 100, 100
-	// A survey stays for a second, and for ten times as long as it took: many who look cost little.
+	// A survey is cached for a second, or for ten times its duration if that is longer.
 	surveyStays, surveyShare = time.Second, 10
-	surveyTimeout            = 5 * time.Second // how long it waits for the cluster
-	maxSurveys               = 5               // below different paths
+	surveyTimeout            = 5 * time.Second // bounds the reads of one survey
+	maxSurveys               = 5               // cached surveys of different paths
 )
 
-// Locks tells over HTTP who holds and who awaits which lock, at the admin listener. That is there
-// before the cluster is.
+// Locks serves /v1/locks. Set Clients before use.
 type Locks struct {
-	find    atomic.Pointer[ContenderFinder]  // nil until begin, then constant
-	Clients *atomic.Pointer[zkcompat.Server] // that of front
+	find    atomic.Pointer[ContenderFinder]  // nil before Start
+	Clients *atomic.Pointer[zkcompat.Server] // holds nil without a ZooKeeper listener
 
 	mu    sync.Mutex
 	known map[string]surveyed // by ContenderFinder.within; guarded by mu
 }
 
-// surveyed is what a survey has found.
+// surveyed is the cached result of a survey.
 type surveyed struct {
 	LockList
-	err   error     // why nothing is known
-	until time.Time // when it is too old
+	err   error     // set if the survey failed
+	until time.Time // expiry of the cache entry
 }
 
 func (l *Locks) Start(f ContenderFinder) { l.find.Store(&f) }
 
-// ContenderFinder looks for the znodes of those who hold locks, or wait for them.
+// ContenderFinder finds the znodes of lock holders and waiters.
 type ContenderFinder struct {
-	// within returns the path below which it looks for locks like that; nil: it always finds all.
+	// within returns the subtree to scan for a search text. If nil, at always finds all contenders.
 	within func(like string) string
 	at     func(ctx context.Context, within string) (*contenders, error)
 }
 
-// contenders are ephemeral znodes; others than contenders may be among them.
+// contenders is a set of ephemeral znodes that includes the lock contenders.
 type contenders struct {
-	tier  tiers.Tier // has them
+	tier  tiers.Tier // serves the paths
 	paths []string
-	at    map[tiers.SessionID]string // the members of their sessions, as far as that is known
-	note  string                     // which ones are missing; empty: none
+	at    map[tiers.SessionID]string // the member of each session, if known
+	note  string                     // describes omitted locks, if any
 	// hidden counts the unreadable znodes, contenders or not, if that is known before the survey.
 	hidden int
 }
 
-// MemberContenders returns how a member finds contenders.
+// MemberContenders finds contenders in a member's session table.
 func MemberContenders(node *coord.Node) ContenderFinder {
 	return ContenderFinder{at: func(context.Context, string) (*contenders, error) {
 		c := &contenders{tier: tally.Below(node.Tier()), at: make(map[tiers.SessionID]string)}
@@ -78,42 +78,42 @@ func MemberContenders(node *coord.Node) ContenderFinder {
 	}}
 }
 
-// LockList is the answer of /v1/locks.
+// LockList is the response of /v1/locks.
 type LockList struct {
 	Locks []lockState `json:"locks"`
-	Count int         `json:"count"`          // of all that were found
-	Note  string      `json:"note,omitempty"` // which locks this process can't tell of
+	Count int         `json:"count"`          // matches, including those not listed
+	Note  string      `json:"note,omitempty"` // describes locks that this process omits
 	// Hidden is the number of unreadable znodes. The search text does not filter it, because that
 	// would reveal their paths.
 	Hidden int `json:"hidden,omitempty"`
 }
 
-// lockState is a lock as /v1/locks tells it.
+// lockState is one lock in a LockList.
 type lockState struct {
 	Path string `json:"path"`
-	// Holders and Waiting are at most 100 each, and the counts have all. The next one comes first.
+	// Holders and Waiting are truncated to 100 entries; the counts are not. Waiting is in queue
+	// order.
 	Holders      []claimant `json:"holders"`
 	HolderCount  int        `json:"holder_count"`
 	Waiting      []claimant `json:"waiting"`
 	WaitingCount int        `json:"waiting_count"`
 }
 
-// claimant is who holds a lock or waits for it.
+// claimant is a holder or a waiter.
 type claimant struct {
-	Since   time.Time `json:"since"` // when it asked for the lock
+	Since   time.Time `json:"since"` // when it requested the lock
 	Session string    `json:"session"`
 	Znode   string    `json:"znode"`
-	Name    string    `json:"name,omitempty"`   // what its znode says
+	Name    string    `json:"name,omitempty"`   // the data of its znode
 	Member  string    `json:"member,omitempty"` // to which its client is connected
-	// Of clients that are connected here:
+	// These are set only for clients of this process.
 	Client   string `json:"client,omitempty"` // address
 	Identity string `json:"identity,omitempty"`
 	Tag      string `json:"tag,omitempty"`
 	Reads    bool   `json:"reads,omitempty"` // it shares the lock with other readers
 }
 
-// ServeHTTP answers /v1/locks?like=TEXT with the locks whose path has the text. Those come first
-// for which somebody has waited longest.
+// ServeHTTP serves /v1/locks?like=TEXT: the locks whose path contains TEXT, longest wait first.
 func (l *Locks) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	like := r.URL.Query().Get("like")
 	all, err := l.cachedSurvey(r.Context(), like)
@@ -131,7 +131,7 @@ func (l *Locks) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		all.Note, all.Hidden})
 }
 
-// cachedSurvey returns the locks as they were a moment ago. All who ask meanwhile get the same answer.
+// cachedSurvey returns a recent survey. Concurrent callers share the result.
 func (l *Locks) cachedSurvey(ctx context.Context, like string) (LockList, error) {
 	find := l.find.Load()
 	if find == nil {

@@ -14,15 +14,13 @@ import (
 )
 
 const (
-	// agentLocks is where an agent looks for locks, unless it is asked for others: members tell it
-	// of no others' sessions.
+	// agentLocks is the subtree that an agent scans by default. Agents have no session table.
 	agentLocks = "/locks"
-	// maxLockZnodes bounds what it reads there, and maxLockData what it keeps of each.
+	// maxLockZnodes limits the znodes in a scan, and maxLockData the bytes kept of each.
 	maxLockZnodes, maxLockData = 200_000, 1 << 10
 )
 
-// AgentContenders returns how an agent finds contenders: it has a member tell it all znodes below a
-// path at once.
+// AgentContenders finds contenders in a snapshot of one subtree, which it fetches from a member.
 func AgentContenders(tree tiers.Tier) ContenderFinder {
 	return ContenderFinder{within: lockPath, at: func(
 		ctx context.Context, below string,
@@ -54,8 +52,8 @@ func AgentContenders(tree tiers.Tier) ContenderFinder {
 	}}
 }
 
-// lockPath returns the path below which an agent looks for locks like that: the last name may be
-// incomplete. It never looks at the whole tree.
+// lockPath returns the subtree to scan for a search text, whose last path element may be
+// incomplete. It never returns the root.
 func lockPath(like string) string {
 	dir := path.Clean(like[:strings.LastIndexByte(like, '/')+1])
 	if dir == "/" || dir[0] != '/' || strings.HasPrefix(dir, agentLocks+"/") {
@@ -64,15 +62,15 @@ func lockPath(like string) string {
 	return dir
 }
 
-// treeSnapshot is a part of a tree at one moment, for reading. It belongs to one survey.
+// treeSnapshot is a read-only copy of a subtree, used by a single survey.
 type treeSnapshot struct {
-	tiers.Tier // for the contracts
+	tiers.Tier // provides the contracts
 
 	znodes map[string]tiers.Change
 	hidden map[string]bool // unreadable children of znodes
 }
 
-// load takes all that is below a path. whole tells that nothing was hidden.
+// load copies the subtree at path. whole is false if ACLs hid any znode.
 func (p *treeSnapshot) load(ctx context.Context, path string) (whole bool, err error) {
 	feed, err := tiers.FeedOf(p.Tier, tiers.FeedQuery{Path: path})
 	if err != nil {

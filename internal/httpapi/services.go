@@ -12,12 +12,12 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// drainTime bounds how long the end of an agent waits for the cluster.
+// drainTime bounds Drain.
 const drainTime = 2 * time.Second
 
-// Services are offered over HTTP, at the admin listener. That is there before the cluster is.
+// Services serves HTTP service discovery. The zero value is ready to use.
 type Services struct {
-	handler atomic.Pointer[discoveryhttp.Handler] // nil until begin, then constant
+	handler atomic.Pointer[discoveryhttp.Handler] // nil before Start
 }
 
 // Start starts the handler. It sets the Caller and Operator of c.
@@ -50,8 +50,7 @@ func (s *Services) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	httpjson.Error(w, errNoCluster)
 }
 
-// Drain has callers go to other instances than those that programs of this host have registered
-// here: they end together with this process.
+// Drain marks the instances that were registered through this process as draining.
 func (s *Services) Drain(ctx context.Context) {
 	if h := s.handler.Load(); h != nil {
 		ctx, cancel := context.WithTimeout(ctx, drainTime)
@@ -60,7 +59,7 @@ func (s *Services) Drain(ctx context.Context) {
 	}
 }
 
-// Stop answers those who wait. What was registered stays until it can be renewed elsewhere.
+// Stop completes pending long polls. Registrations remain, so that they can be renewed elsewhere.
 func (s *Services) Stop() {
 	if h := s.handler.Load(); h != nil {
 		h.Close()

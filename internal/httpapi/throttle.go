@@ -16,10 +16,10 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// maxThrottleDelay is how long a request over HTTP waits for a limit before it is refused.
+// maxThrottleDelay is how long an HTTP request waits for a limit before it is refused.
 const maxThrottleDelay = time.Second
 
-// Throttle is for what users ask over HTTP: it is counted, and limits hold it back.
+// Throttle is middleware that records requests as traffic and applies the rate limits.
 func (c *Limits) Throttle(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		looks := r.Method == http.MethodGet && r.Header.Get(lookHeader) == "true"
@@ -29,7 +29,7 @@ func (c *Limits) Throttle(next http.Handler) http.Handler {
 		ticket, no := c.admit(r, x)
 		x.begun = time.Now()
 		if ticket != nil && x.waits {
-			ticket.Done(x.begun, 0) // it may stay for long, and costs nothing meanwhile
+			ticket.Done(x.begun, 0) // an idle long poll does not count as concurrent
 			ticket = nil
 		}
 		if ticket != nil {
@@ -55,15 +55,15 @@ func (c *Limits) Throttle(next http.Handler) http.Handler {
 	})
 }
 
-// keepsInstance tells whether a request registers an instance of a service, renews it or takes it
-// out. These are like a session's heartbeats: without them, healthy instances would be missing.
+// keepsInstance reports whether r registers, renews or deregisters a service instance. Like session
+// heartbeats, these are never throttled: healthy instances would otherwise expire.
 func keepsInstance(r *http.Request) bool {
 	return r.Method != http.MethodGet && r.Method != http.MethodHead &&
 		strings.HasPrefix(r.URL.Path, "/v1/services/")
 }
 
-// admit waits until the limits let a request through. A Refusal says that they don't for now, or
-// that the caller has gone.
+// admit waits until the limits admit r. It returns a Refusal if the wait is too long, or if the
+// client disconnects.
 func (c *Limits) admit(r *http.Request, x *exchange) (*gate.Ticket, *gate.Refusal) {
 	if !c.Gate.Any() || keepsInstance(r) {
 		return nil, nil
@@ -90,8 +90,7 @@ func (c *Limits) admit(r *http.Request, x *exchange) (*gate.Ticket, *gate.Refusa
 	return ticket, no
 }
 
-// gateRequestOf is a request as limits know it: that of a ZooKeeper client that does about the
-// same.
+// gateRequestOf maps r to the equivalent ZooKeeper request, for matching against limits.
 func gateRequestOf(r *http.Request) gate.Request {
 	x := gate.Request{Op: jute.OpSetData, Bytes: int(max(0, r.ContentLength)) + len(r.RequestURI)}
 	switch r.Method {

@@ -16,26 +16,25 @@ import (
 )
 
 const (
-	// maxTableRows bounds what a report has of each table.
+	// maxTableRows limits the rows of each table in a report.
 	maxTableRows = 128
-	// minAdvice is how many habits a report tells, however short its tables are.
+	// minAdvice is the number of findings in a report, even if fewer rows were requested.
 	minAdvice = 10
-	// maxStreams bounds those who look at single requests, as each of them costs the clients
-	// something.
+	// maxStreams limits concurrent request streams, because each one slows down clients.
 	maxStreams = 8
-	// flushEvery is the longest time for which a request waits for others on its way out.
+	// flushEvery is the longest time for which a stream buffers a record.
 	flushEvery = 200 * time.Millisecond
 )
 
-// Traffic answers for what clients ask of this process, at the admin listener.
+// Traffic records client requests and serves /v1/traffic.
 type Traffic struct {
 	Recorder *book.Recorder
-	Advice   *advice.Live // beside all
-	Sink     traffic.Sink // what tells both
+	Advice   *advice.Live // detects anti-patterns
+	Sink     traffic.Sink // feeds Recorder and Advice
 	streams  chan struct{}
 }
 
-// NewTraffic logs those that take longer than a time, if that is not 0.
+// NewTraffic returns an empty Traffic. If slower is positive, requests that take longer are logged.
 func NewTraffic(slower time.Duration, log *slog.Logger) *Traffic {
 	all := book.NewRecorder()
 	s := &Traffic{Recorder: all, Advice: advice.Beside(all), streams: make(chan struct{},
@@ -46,15 +45,15 @@ func NewTraffic(slower time.Duration, log *slog.Logger) *Traffic {
 	return s
 }
 
-// TrafficReport is the answer to GET /v1/traffic.
+// TrafficReport is the response of GET /v1/traffic.
 type TrafficReport struct {
 	*book.Report
-	At     time.Time        `json:"at,omitzero"` // when it was made; zero: from packets
-	Advice []advice.Finding `json:"advice"`      // the habits that cost most come first
+	At     time.Time        `json:"at,omitzero"` // zero for a packet capture
+	Advice []advice.Finding `json:"advice"`      // most expensive first
 }
 
-// ServeHTTP answers /v1/traffic?last=1m&rows=10 with tables, and /v1/traffic/requests with single
-// requests, a line of JSON each, until the caller goes.
+// ServeHTTP serves /v1/traffic?last=1m&rows=10, a summary, and /v1/traffic/requests, a stream with
+// one line of JSON per request.
 func (s *Traffic) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var err error
 	switch r.URL.Path {
@@ -71,7 +70,7 @@ func (s *Traffic) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// report returns an error if the caller has asked for what can't be.
+// report returns an error if the query is invalid.
 func (s *Traffic) report(w http.ResponseWriter, r *http.Request) (err error) {
 	last, rows, q := time.Minute, 10, r.URL.Query()
 	if text := q.Get("last"); text != "" {
@@ -135,10 +134,10 @@ func (s *Traffic) stream(w http.ResponseWriter, r *http.Request) error {
 			}
 		}
 	}
-	return nil // the caller has gone
+	return nil // the client disconnected
 }
 
-// RecordOfRequest is the form of a request for others.
+// RecordOfRequest converts r to its JSON form.
 func RecordOfRequest(r *traffic.Request) RequestRecord {
 	x := RequestRecord{
 		Time: r.At.UTC(), Op: r.Op, Path: r.Path, Client: r.Client.String(), Identity: r.Identity,
@@ -164,11 +163,11 @@ type RequestRecord struct {
 	Session  string       `json:"session,omitempty"`
 	Identity string       `json:"identity,omitempty"`
 	Tag      string       `json:"tag,omitempty"`
-	Millis   *book.Millis `json:"ms,omitempty"` // missing: no answer was seen
+	Millis   *book.Millis `json:"ms,omitempty"` // nil if no response was seen
 	BytesIn  int          `json:"bytes_in,omitempty"`
 	BytesOut int          `json:"bytes_out,omitempty"`
 	Error    string       `json:"error,omitempty"`
 	Watch    bool         `json:"watch,omitempty"`
-	// Dropped stands alone: so many requests were left out, as they came too fast.
+	// Dropped, if set, is the only field. It counts requests that arrived too fast to be sent.
 	Dropped int64 `json:"dropped,omitempty"`
 }

@@ -10,15 +10,15 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// TrafficFilter chooses requests.
+// TrafficFilter selects requests. Empty fields match everything. Call Check before use.
 type TrafficFilter struct {
 	Path, Client, Op, Tag, Identity string
 	Slower                          time.Duration
 
-	clients netip.Prefix // of client
+	clients netip.Prefix // parsed from Client
 }
 
-// Check refuses what can't be, and completes the filter.
+// Check validates and parses the fields.
 func (f *TrafficFilter) Check() (err error) {
 	if f.Path != "" && !tiers.ValidPath(f.Path) {
 		return fmt.Errorf("--path %q: want a path like /config", f.Path)
@@ -46,7 +46,7 @@ func (f *TrafficFilter) Wants(r *traffic.Request) bool {
 		(f.Slower == 0 || r.Took >= f.Slower)
 }
 
-// WantsEvent leaves out what is not known of an event.
+// WantsEvent reports whether e matches. Filters on fields that events lack match no event.
 func (f *TrafficFilter) WantsEvent(e *traffic.Event) bool {
 	return f.below(e.Path) && f.from(e.Client) && f.Op == "" && f.Slower == 0 && f.Tag == "" &&
 		f.Identity == ""

@@ -18,42 +18,41 @@ import (
 )
 
 const (
-	// shownBytes is how much of a value is shown.
+	// shownBytes limits the preview of a value.
 	shownBytes = 64 << 10
-	// shownChildren is how many names of children are.
+	// shownChildren limits the listed children.
 	shownChildren = 10_000
 	// aclTimeout limits the wait for the ACL of a znode.
 	aclTimeout = time.Second
 )
 
-// Tree shows znodes over HTTP, at the admin listener. That is there before the cluster is.
+// Tree serves /v1/tree. The zero value is ready to use.
 type Tree struct {
-	tree      atomic.Pointer[data.Tree] // nil until begin, then constant
+	tree      atomic.Pointer[data.Tree] // nil before Start
 	searching sync.Mutex                // held by a search
 }
 
 func (z *Tree) Start(t data.Tree) { z.tree.Store(&t) }
 
-// shownZnode is a znode as /v1/tree tells it.
+// shownZnode is the response of /v1/tree.
 type shownZnode struct {
 	Path    string     `json:"path"`
-	ACL     []AclEntry `json:"acl,omitempty"` // without password hashes
+	ACL     []ACLEntry `json:"acl,omitempty"` // without password hashes
 	Version int32      `json:"version"`
 	Size    int32      `json:"size"`
 	Changed time.Time  `json:"changed"`
-	Owner   string     `json:"owner,omitempty"` // of an ephemeral: its session
-	// Value is the beginning of the data, if that is text. Cut: there is more of it, which
-	// /v1/tree/value has.
+	Owner   string     `json:"owner,omitempty"` // the session of an ephemeral znode
+	// Value is a preview of text data. If Cut is set, /v1/tree/value has the rest.
 	Value  string `json:"value,omitempty"`
 	Cut    bool   `json:"cut,omitempty"`
-	Binary bool   `json:"binary,omitempty"` // the data is no text
+	Binary bool   `json:"binary,omitempty"` // the data is not UTF-8
 	// Children are sorted, and at most 10,000 of ChildCount.
 	Children   []string `json:"children"`
 	ChildCount int      `json:"child_count"`
 }
 
-// ServeHTTP answers /v1/tree?path=PATH with what everybody may read of the znode. With like=TEXT,
-// it tells of those children alone whose names have the text. See find and remove for the rest.
+// ServeHTTP serves /v1/tree?path=PATH, for world-readable znodes. like=TEXT lists only the children
+// whose names contain TEXT. See find, remove and sendValue for the other endpoints.
 func (z *Tree) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	t := z.tree.Load()
 	if t == nil {
@@ -98,7 +97,7 @@ func showZnode(r *http.Request, t data.Tree) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	stat, err := data.Stat(r.Context(), t, path) // which knows the size of large values
+	stat, err := data.Stat(r.Context(), t, path) // reports the full size of large values
 	if err != nil {
 		return nil, err
 	}
@@ -112,13 +111,13 @@ func showZnode(r *http.Request, t data.Tree) (any, error) {
 	if v.Stat.EphemeralOwner != 0 {
 		z.Owner = v.Stat.EphemeralOwner.String()
 	}
-	if _, is := large.Size(path, v.Data); is { // its pieces are elsewhere
+	if _, is := large.Size(path, v.Data); is { // its chunks are in other znodes
 		z.Cut = true
 		return z, nil
 	}
 	begin := v.Data[:min(len(v.Data), shownBytes)]
 	z.Cut = len(begin) < len(v.Data)
-	for n := 0; z.Cut && n < utf8.UTFMax && !utf8.Valid(begin); n++ { // in the middle of a letter
+	for n := 0; z.Cut && n < utf8.UTFMax && !utf8.Valid(begin); n++ { // cut within a rune
 		begin = begin[:len(begin)-1]
 	}
 	if z.Binary = !utf8.Valid(begin); !z.Binary {
@@ -129,7 +128,7 @@ func showZnode(r *http.Request, t data.Tree) (any, error) {
 
 // readShownACL returns the redacted ACL of a znode, or nil if it is unavailable. A partitioned
 // agent can still show cached values, but needs a member for ACLs.
-func readShownACL(ctx context.Context, t data.Tree, path string) []AclEntry {
+func readShownACL(ctx context.Context, t data.Tree, path string) []ACLEntry {
 	ctx, cancel := context.WithTimeout(ctx, aclTimeout)
 	defer cancel()
 	v, err := t.Tier().Read(ctx, tiers.Query{Path: path, Want: tiers.WantACL})

@@ -10,8 +10,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// remove answers DELETE /v1/tree?path=PATH&version=N with the header Strata-Confirm: delete. N is
-// the version that the caller has seen. With below=true, all that is below the znode goes first.
+// remove serves DELETE /v1/tree?path=PATH&version=N, which requires the header "Strata-Confirm:
+// delete". N is the expected version. With below=true, descendants are deleted first.
 func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 	q := r.URL.Query()
 	path := q.Get("path")
@@ -60,7 +60,7 @@ func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 	}{path}, err
 }
 
-// attributedTier is a tier whose writes are somebody's.
+// attributedTier adds an identity to every write.
 type attributedTier struct {
 	tiers.Tier
 	who tiers.Identity
@@ -72,7 +72,7 @@ func (s attributedTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pendin
 	return s.Tier.Submit(ctx, txn)
 }
 
-// attributedTree is a data.Tree of it.
+// attributedTree is a data.Tree over an attributedTier.
 type attributedTree struct{ attributedTier }
 
 func (s attributedTree) Tier() tiers.Tier { return s.attributedTier }

@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	// foundZnodes is how many znodes a search returns.
+	// foundZnodes limits the results of a search.
 	foundZnodes = 100
 	// searchTime bounds a search: about a million znodes at a member.
 	searchTime = 2 * time.Second
 )
 
-// foundZnode is a znode that a search has found.
+// foundZnode is one search result.
 type foundZnode struct {
 	Path     string    `json:"path"`
 	Changed  time.Time `json:"changed"`
@@ -29,19 +29,18 @@ type foundZnode struct {
 	Size     int32     `json:"size"`
 }
 
-// findings is the answer to /v1/tree/find.
+// findings is the response of /v1/tree/find.
 type findings struct {
 	Znodes []foundZnode `json:"znodes"`
-	Count  int          `json:"count"` // of all that were found
-	// Whole says that everything was searched: there was time enough.
+	Count  int          `json:"count"` // matches, including those not listed
+	// Whole is false if the search timed out.
 	Whole bool `json:"whole"`
 	// Hidden is the number of unreadable znodes, whose subtrees were not searched.
 	Hidden int `json:"hidden,omitempty"`
 }
 
-// find answers /v1/tree/find?below=/config&like=TEXT with the znodes whose path has the text, those
-// that were changed last first. With values=true, only those that have data. Below / it leaves out
-// what Strata keeps for itself.
+// find serves /v1/tree/find?below=/config&like=TEXT: the znodes whose path contains TEXT, most
+// recently changed first. values=true omits empty znodes. Strata's internal znodes are skipped.
 func (z *Tree) find(r *http.Request, t data.Tree) (any, error) {
 	q := r.URL.Query()
 	below := q.Get("below")
@@ -52,7 +51,7 @@ func (z *Tree) find(r *http.Request, t data.Tree) (any, error) {
 		return nil, fmt.Errorf("below=%q: want a path like /config: %w", below,
 			tiers.ErrBadArguments)
 	}
-	z.searching.Lock() // a search takes a processor
+	z.searching.Lock() // a search occupies a CPU core
 	defer z.searching.Unlock()
 	ctx, cancel := context.WithTimeout(r.Context(), searchTime)
 	defer cancel()
@@ -72,7 +71,7 @@ func (z *Tree) find(r *http.Request, t data.Tree) (any, error) {
 	return &s.findings, err
 }
 
-// search belongs to one call of find.
+// search holds the state of one call of find.
 type search struct {
 	findings
 	tier   tiers.Tier
@@ -80,12 +79,12 @@ type search struct {
 	values bool
 }
 
-// walk looks at path and all below it. It keeps the names of one list of children for each level.
+// walk searches the subtree at path, depth first.
 func (s *search) walk(ctx context.Context, path string) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	// A picture of what is here will do, without a round to the leader.
+	// A local read suffices, and avoids a round trip to the leader.
 	v, err := s.tier.Read(ctx, tiers.Query{Path: path, Want: tiers.WantChildren, Prefix: true})
 	switch {
 	case errors.Is(err, tiers.ErrNoAuth):
@@ -115,7 +114,7 @@ func (s *search) walk(ctx context.Context, path string) error {
 	return nil
 }
 
-// rank leaves those that were changed last.
+// rank keeps the most recently changed results.
 func (s *search) rank() {
 	slices.SortFunc(s.Znodes, func(a, b foundZnode) int {
 		if c := b.Changed.Compare(a.Changed); c != 0 {

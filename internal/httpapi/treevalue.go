@@ -10,8 +10,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// sendValue answers GET /v1/tree/value?path=PATH with the whole value as it is. The ETag has its
-// version, which PUT /v1/config/value takes as seen.
+// sendValue serves GET /v1/tree/value?path=PATH: the complete raw value. The ETag is the version
+// that PUT /v1/config/value expects in its "seen" parameter.
 func sendValue(w http.ResponseWriter, r *http.Request, t data.Tree) error {
 	path := r.URL.Query().Get("path")
 	if !tiers.ValidPath(path) {
@@ -29,6 +29,6 @@ func sendValue(w http.ResponseWriter, r *http.Request, t data.Tree) error {
 	} {
 		w.Header().Set(name, value)
 	}
-	_, _ = w.Write(value) // the caller has gone
+	_, _ = w.Write(value) // fails only if the client disconnected
 	return nil
 }

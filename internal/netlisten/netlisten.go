@@ -9,14 +9,13 @@ import (
 	"syscall"
 )
 
-// TCP opens the address that a flag names; an empty one is nobody's.
+// TCP listens on addr, the value of the named flag or field. It returns nil if addr is empty.
 func TCP(flag, addr string) (net.Listener, error) {
 	return listenWith(net.ListenConfig{}, flag, addr)
 }
 
-// TCPWithoutKeepAlive is listen for connections without TCP's keep-alive, four system calls for each:
-// a client that is gone is known by its session's timeout, and before it has one by that of the
-// handshake.
+// TCPWithoutKeepAlive is like TCP, but saves the four system calls per connection that enable
+// keep-alives. Session and handshake timeouts already detect dead ZooKeeper clients.
 func TCPWithoutKeepAlive(flag, addr string) (net.Listener, error) {
 	return listenWith(net.ListenConfig{KeepAlive: -1}, flag, addr)
 }
@@ -32,7 +31,7 @@ func listenWith(c net.ListenConfig, flag, addr string) (net.Listener, error) {
 	return l, nil
 }
 
-// Explain says what to do about an address that can't be listened on.
+// Explain adds the name of the setting and a remedy to an error from listening on addr.
 func Explain(flag, addr string, err error) error {
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
@@ -48,7 +47,7 @@ func Explain(flag, addr string, err error) error {
 	return fmt.Errorf("%s %s: %w", flag, addr, err)
 }
 
-// CheckFree fails if the address can't be listened on now.
+// CheckFree fails if addr cannot be bound now.
 func CheckFree(flag, addr string) error {
 	l, err := TCP(flag, addr)
 	if err != nil {
@@ -57,7 +56,7 @@ func CheckFree(flag, addr string) error {
 	return l.Close()
 }
 
-// HostOf is the host of HOST:PORT, whose port there must be.
+// HostOf returns the host of HOST:PORT. It fails if the port is missing or invalid.
 func HostOf(address string) (string, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err == nil {

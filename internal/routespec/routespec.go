@@ -14,22 +14,22 @@ import (
 	"github.com/strata-coord/strata/coord"
 )
 
-// Route is one PREFIX=TIER of the command line.
+// Route is a parsed route specification.
 type Route struct {
 	Prefix       string
 	Tier         string
 	MaxStaleness time.Duration // readonly only; 0: no bound
-	History      int           // former versions; 0: not said; negative: none
-	HistoryAge   time.Duration // 0: for ever
+	History      int           // versions to keep; 0: unspecified; negative: none
+	HistoryAge   time.Duration // 0: no limit
 }
 
-// ToCoord is the route for package coord.
+// ToCoord converts r to a coord.Route.
 func (r Route) ToCoord() coord.Route {
 	return coord.Route{Prefix: r.Prefix, Tier: r.Tier, MaxStaleness: r.MaxStaleness,
 		History: r.History, HistoryAge: r.HistoryAge}
 }
 
-// Promises describes the tiers that every member has, for the table of routes.
+// Promises describes the guarantees of the built-in tiers.
 var Promises = map[string]string{
 	coord.TierStrong:   "linearizable; refuses without a majority",
 	coord.TierEventual: "any member accepts writes, also in a partition; members converge",
@@ -63,7 +63,7 @@ func ParseAll(specs []string) ([]Route, error) {
 
 func (r Route) String() string { return r.ToCoord().String() }
 
-// FromCoord are a node's routes.
+// FromCoord converts the routes of a node.
 func FromCoord(from []coord.Route) (routes []Route) {
 	for _, r := range from {
 		routes = append(routes, Route{
@@ -73,12 +73,12 @@ func FromCoord(from []coord.Route) (routes []Route) {
 	return routes
 }
 
-// MajorityOnly tells that no route answers without a majority.
+// MajorityOnly reports whether every route needs a quorum.
 func MajorityOnly(routes []Route) bool {
 	return !slices.ContainsFunc(routes, func(r Route) bool { return r.Tier != coord.TierStrong })
 }
 
-// Parse reads one route. Programs may have tiers of their own, so any name will do.
+// Parse parses one route. It accepts any tier name, because applications can define tiers.
 func Parse(spec string) (Route, error) {
 	prefix, rest, ok := strings.Cut(spec, "=")
 	if !ok {
@@ -103,7 +103,7 @@ func Parse(spec string) (Route, error) {
 	return r, nil
 }
 
-// setOption reads one KEY=VALUE behind the tier.
+// setOption parses one KEY=VALUE option.
 func (r *Route) setOption(option string) error {
 	key, value, _ := strings.Cut(option, "=")
 	keeps := r.Tier == coord.TierStrong || r.Tier == coord.TierReadonly
@@ -170,7 +170,7 @@ func CheckPrefix(p string) error {
 	return nil
 }
 
-// FromAdmin are routes as admin tells them.
+// FromAdmin converts routes from the admin API.
 func FromAdmin(from []admin.Route) (routes []Route) {
 	for _, r := range from {
 		x := Route{Prefix: r.Prefix, Tier: r.Tier, History: r.History}
@@ -181,7 +181,7 @@ func FromAdmin(from []admin.Route) (routes []Route) {
 	return routes
 }
 
-// ToAdmin is the other way.
+// ToAdmin converts routes for the admin API.
 func ToAdmin(from []coord.Route) (routes []admin.Route) {
 	for _, r := range from {
 		t := admin.Route{Prefix: r.Prefix, Tier: r.Tier, History: r.History}

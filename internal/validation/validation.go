@@ -6,17 +6,17 @@ import (
 	"strings"
 )
 
-// Errors are all that is wrong with what the user has set, in the order in which it was found.
+// Errors lists validation errors in the order in which they were found.
 type Errors []error
 
-// AddIf notes a mistake if there is one.
+// AddIf appends a formatted error if wrong is true.
 func (m *Errors) AddIf(wrong bool, format string, args ...any) {
 	if wrong {
 		*m = append(*m, fmt.Errorf(format, args...))
 	}
 }
 
-// Add notes an error, or each of several.
+// Add appends a non-nil error. It flattens an Errors.
 func (m *Errors) Add(err error) {
 	if more, ok := err.(Errors); ok { //nolint:errorlint // one that is wrapped has a text of its own
 		*m = append(*m, more...)
@@ -25,7 +25,7 @@ func (m *Errors) Add(err error) {
 	}
 }
 
-// Err is nil if there are none.
+// Err returns m, or nil if m is empty.
 func (m Errors) Err() error {
 	if len(m) == 0 {
 		return nil

@@ -23,7 +23,7 @@ import (
 
 const defaultAdmin = "http://127.0.0.1:8080"
 
-// AdminClient asks the admin listener of a member. What no flag says is taken from the environment.
+// AdminClient calls the admin API of a member or agent. Unset flags fall back to the environment.
 type AdminClient struct {
 	base      string
 	tokenFile string
@@ -38,7 +38,7 @@ func (c *AdminClient) Register(f *pflag.FlagSet) {
 	c.RegisterFor(f, "the admin listener of a member, any one, `URL`")
 }
 
-// RegisterFor is register where --admin has a meaning of its own.
+// RegisterFor is like Register, with a custom description of --admin.
 func (c *AdminClient) RegisterFor(f *pflag.FlagSet, usage string) {
 	c.Flags = f
 	f.StringVar(&c.base, "admin", defaultAdmin, usage+"; or STRATA_ADMIN")
@@ -69,7 +69,7 @@ func (c *AdminClient) URL() (*url.URL, error) {
 	return u, nil
 }
 
-// token returns the token to send; empty: none.
+// token returns the bearer token, or "" if there is none.
 func (c *AdminClient) token() (string, error) {
 	if token := os.Getenv("STRATA_ADMIN_TOKEN"); token != "" && c.tokenFile == "" {
 		return strings.TrimSpace(token), nil
@@ -89,7 +89,7 @@ func (c *AdminClient) token() (string, error) {
 	return token, nil
 }
 
-// transport speaks TLS with what the flags and the environment name.
+// transport returns a transport with the configured CA and client certificate.
 func (c *AdminClient) transport() (*http.Transport, error) {
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12}
@@ -116,7 +116,7 @@ func (c *AdminClient) transport() (*http.Transport, error) {
 	return t, nil
 }
 
-// request makes one with the credentials that there are.
+// request builds an authenticated request. It refuses to send a token unencrypted to another host.
 func (c *AdminClient) request(
 	ctx context.Context, method, path string, query url.Values, header http.Header, body io.Reader,
 ) (*http.Request, error) {
@@ -151,8 +151,8 @@ func ownMachine(host string) bool {
 	return host == "localhost" || ip != nil && ip.IsLoopback()
 }
 
-// Do asks and returns the body of an answer of 200; the caller closes it. Any other answer is an
-// error, in the member's words.
+// Do sends a request and returns the body of a 200 response, which the caller must close. Any other
+// status becomes an error with the server's message.
 func (c *AdminClient) Do(
 	ctx context.Context, method, path string, query url.Values, header http.Header, body io.Reader,
 ) (io.ReadCloser, error) {
@@ -165,7 +165,7 @@ func (c *AdminClient) Do(
 		return nil, err
 	}
 	host := r.URL.Host
-	// A member sends nobody elsewhere, and the token is for it alone.
+	// Members never redirect, and the token must not reach another host.
 	client := &http.Client{Transport: transport,
 		CheckRedirect: func(*http.Request,
 			[]*http.Request) error {
@@ -206,7 +206,7 @@ func (c *AdminClient) Do(
 	return nil, fmt.Errorf("the member at %s: %s", host, cmp.Or(said, a.Status))
 }
 
-// Get reads a JSON answer.
+// Get decodes the JSON response of a GET request.
 func (c *AdminClient) Get(ctx context.Context, path string, into any) error {
 	body, err := c.Do(ctx, http.MethodGet, path, nil, nil, nil)
 	if err != nil {
@@ -215,7 +215,7 @@ func (c *AdminClient) Get(ctx context.Context, path string, into any) error {
 	return DecodeResponse(body, path, into)
 }
 
-// DecodeResponse reads a JSON answer to path, and closes it.
+// DecodeResponse decodes and closes the JSON body of a response from path.
 func DecodeResponse(body io.ReadCloser, path string, into any) error {
 	if err := errors.Join(json.NewDecoder(body).Decode(into), body.Close()); err != nil {
 		return fmt.Errorf("the answer of %s is not understood: %w", path, err)
@@ -238,7 +238,7 @@ func (c *AdminClient) ChangeRoutes(
 	return a, DecodeResponse(body, "/v1/routes", &a)
 }
 
-// UpgradeStatus asks a member for its view.
+// UpgradeStatus returns the feature level status that a member reports.
 func (c *AdminClient) UpgradeStatus(ctx context.Context) (*admin.Upgrade, error) {
 	var s admin.Status
 	if err := c.Get(ctx, "/v1/status", &s); err != nil {

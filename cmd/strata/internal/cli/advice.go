@@ -10,7 +10,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// AddHint adds to an error of cmd with which flag that would go.
+// AddHint appends to an error of cmd the flag that would resolve it, if there is one.
 func AddHint(err error, cmd *cobra.Command) error {
 	login := cmd.Flags().Lookup("login")
 	switch {

@@ -17,8 +17,7 @@ import (
 	"github.com/strata-coord/strata/internal/validation"
 )
 
-// registerAgentTLS registers the flags by which an agent proves who it is. They have the names of
-// the members' own.
+// registerAgentTLS adds the flags for an agent's credentials. Members use the same flag names.
 func registerAgentTLS(t *agent.TLS, f *pflag.FlagSet) {
 	f.StringVar(&t.Cert, "member-tls-cert", "", "the certificate to show to members, a PEM `FILE` "+
 		"that \"strata ca --agent\" makes; or STRATA_MEMBER_TLS_CERT")
@@ -30,9 +29,9 @@ func registerAgentTLS(t *agent.TLS, f *pflag.FlagSet) {
 		"(default: ca.pem beside the certificate or token);\nor STRATA_MEMBER_TLS_CA")
 }
 
-// completeAgentTLS fills in what the environment says, and the files beside others.
+// completeAgentTLS fills in files from the environment and from the certificate's directory.
 func completeAgentTLS(t agent.TLS) (agent.TLS, error) {
-	if t.Cert == "" && t.Token == "" { // else the environment is of another identity
+	if t.Cert == "" && t.Token == "" { // flags override the environment's identity as a whole
 		t.Cert, t.Token = os.Getenv("STRATA_MEMBER_TLS_CERT"), os.Getenv("STRATA_MEMBER_TOKEN_FILE")
 		t.Key = cmp.Or(t.Key, os.Getenv("STRATA_MEMBER_TLS_KEY"))
 	}
@@ -52,7 +51,7 @@ func completeAgentTLS(t agent.TLS) (agent.TLS, error) {
 	return t, wrong.Err()
 }
 
-// ExplainAgentError turns what agent.Open refuses into the words of the command line.
+// ExplainAgentError adds the relevant flags to an error of agent.Open.
 func ExplainAgentError(err error, c *agent.Config) error {
 	var op *net.OpError
 	var file *fs.PathError

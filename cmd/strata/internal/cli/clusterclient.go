@@ -26,7 +26,7 @@ const (
 	connectTimeout = 5 * time.Second
 )
 
-// ClusterClient connects to a cluster as an agent. What no flag says is taken from the environment.
+// ClusterClient connects to a cluster as an agent. Unset flags fall back to the environment.
 type ClusterClient struct {
 	Members []string
 	TLS     agent.TLS
@@ -67,7 +67,7 @@ func (c *ClusterClient) Config() (agent.Config, error) {
 	return agent.Config{Members: members, TLS: tls}, err
 }
 
-// Connect connects to one of the members, for a command.
+// Connect connects to one of the members, or fails within connectTimeout.
 func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
 	config, err := c.Config()
 	if err != nil {
@@ -109,7 +109,7 @@ func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
 	return a, nil
 }
 
-// Wait connects to a member as soon as there is one. It returns nil if ctx ends first.
+// Wait retries Connect until it succeeds. It returns nil, nil if ctx is canceled first.
 func (c *ClusterClient) Wait(ctx context.Context, tell *ErrorReporter) (*agent.Agent, error) {
 	if _, err := c.Config(); err != nil {
 		return nil, err
@@ -126,8 +126,7 @@ func (c *ClusterClient) Wait(ctx context.Context, tell *ErrorReporter) (*agent.A
 	}
 }
 
-// anyListens is false if nothing listens at any of the addresses: then there is nothing to wait
-// for.
+// anyListens reports false if every address refuses connections, so that commands can fail fast.
 func anyListens(ctx context.Context, addrs []string) bool {
 	dialer := net.Dialer{Timeout: time.Second}
 	for _, addr := range addrs {
@@ -142,7 +141,7 @@ func anyListens(ctx context.Context, addrs []string) bool {
 	return false
 }
 
-// ErrorReporter says a problem that lasts once a minute.
+// ErrorReporter prints errors to Out. It repeats an unchanged error at most once a minute.
 type ErrorReporter struct {
 	Out  io.Writer
 	last string

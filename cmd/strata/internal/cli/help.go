@@ -66,6 +66,9 @@ func flagList(flags *pflag.FlagSet) string {
 	flags.VisitAll(func(f *pflag.Flag) {
 		clone := *f
 		clone.Usage = strings.Join(strings.Fields(f.Usage), " ")
+		if list, ok := f.Value.(pflag.SliceValue); ok && len(f.DefValue) > helpWidth/2 {
+			clone.DefValue = strings.Join(list.GetSlice(), " ") // spaces allow line breaks
+		}
 		reflowed.AddFlag(&clone)
 	})
 	return reflowed.FlagUsagesWrapped(helpWidth)

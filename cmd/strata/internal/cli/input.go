@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/coord/data/large"
 )
 
-// ShowProgress has a terminal at w told of large values that are written or read for long.
+// ShowProgress returns a context that reports slow transfers of large values if w is a terminal.
 func ShowProgress(ctx context.Context, w io.Writer, what string) context.Context {
 	if !IsTerminal(w) {
 		return ctx
@@ -26,8 +26,8 @@ func ShowProgress(ctx context.Context, w io.Writer, what string) context.Context
 	})
 }
 
-// readValue reads a value from stdin, into memory that it needs once. What is too long is refused,
-// if possible before it is read.
+// readValue reads a value from stdin. If stdin is a file, it allocates once and checks the size
+// limit before reading.
 func readValue(stdin io.Reader) ([]byte, error) {
 	tooLong := fmt.Errorf("stdin has more than %s: keep such data elsewhere, and its address in the "+
 		"znode", FormatSize(large.Most))
@@ -57,7 +57,7 @@ func readValue(stdin io.Reader) ([]byte, error) {
 
 const ProgressEvery = 2 * time.Second
 
-// ReadArgOrFile returns what an argument stands for: itself, what a file has for @FILE, or stdin for -.
+// ReadArgOrFile returns the content of FILE for "@FILE", stdin for "-", and otherwise arg.
 func ReadArgOrFile(arg string, stdin io.Reader) ([]byte, error) {
 	file, ok := strings.CutPrefix(arg, "@")
 	if !ok {

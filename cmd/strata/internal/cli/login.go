@@ -23,7 +23,7 @@ import (
 	"github.com/strata-coord/strata/zkcompat/reload"
 )
 
-// LoginFlag is for commands on znodes that an access control list may protect.
+// LoginFlag adds --login, for commands on znodes that ACLs may protect.
 func LoginFlag(f *pflag.FlagSet, file *string) {
 	f.StringVar(file, "login", "", "a `FILE` with a line USER:PASSWORD, for znodes that belong to "+
 		"that user (the ACL scheme digest)")
@@ -49,8 +49,8 @@ func ReadLogin(file string) ([]tiers.Identity, error) {
 	return []tiers.Identity{config.Digest(user, password)}, nil
 }
 
-// LogIn returns the tree as who has the login in file sees it, and who that is. A changed file is
-// taken over. Without a file, it is t.
+// LogIn returns a view of t with the identity in file, and that identity. The view follows changes
+// of the file. Without a file, LogIn returns t.
 func LogIn(
 	t discovery.Reader, file string, log *slog.Logger,
 ) (discovery.Reader, []tiers.Identity, error) {
@@ -78,7 +78,7 @@ type loggedIn struct {
 
 func (l loggedIn) Tier() tiers.Tier { return l.tier.Get() }
 
-// Alone tells discovery what the tree's own node would tell.
+// Alone implements tiers.QuorumReporter.
 func (l loggedIn) Alone() bool { return tiers.Alone(l.Reader) }
 
 // LoggedInNode combines the tree of a logged-in user with the session of the connection.
@@ -140,7 +140,7 @@ func ReportHidden(cmd *cobra.Command, n int) {
 	}
 }
 
-// LocalUser names who runs this command, for the log.
+// LocalUser returns user@host, which the history records as the author of changes.
 func LocalUser() tiers.Identity {
 	name := "somebody"
 	if u, err := user.Current(); err == nil {

@@ -18,7 +18,7 @@ import (
 	"github.com/strata-coord/strata/internal/routespec"
 )
 
-// FormatSize is a number of bytes for people.
+// FormatSize formats a byte count as a whole number with a unit.
 func FormatSize(n int64) string {
 	switch {
 	case n < 10<<10:
@@ -68,7 +68,7 @@ func PrintRoutes(w io.Writer, routes []routespec.Route) error {
 	return t.Flush()
 }
 
-// PrintTable prints rows below their heads. Columns that are empty in all rows are left out.
+// PrintTable prints rows, of which the first is the header. It omits empty columns.
 func PrintTable(w io.Writer, rows [][]string) error {
 	var text strings.Builder
 	t := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
@@ -91,7 +91,7 @@ func PrintTable(w io.Writer, rows [][]string) error {
 	return PrintText(w, lines.String())
 }
 
-// Quote is a text of somebody else for a terminal: what does more there than to show is quoted.
+// Quote quotes untrusted text if it has characters that a terminal would interpret.
 func Quote(text string) string {
 	if strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return strconv.Quote(text)
@@ -99,7 +99,7 @@ func Quote(text string) string {
 	return text
 }
 
-// FormatAge is the time since a moment, in its largest unit.
+// FormatAge formats the time from since to now in its largest unit.
 func FormatAge(since, now time.Time) string {
 	if since.IsZero() {
 		return ""

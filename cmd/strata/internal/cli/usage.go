@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Args is for commands that take so many words, and says what is missing or too much.
+// Args accepts from least to most positional arguments, and explains any other number.
 func Args(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		usage, _, _ := strings.Cut(cmd.UseLine(), " [flags]")
@@ -38,7 +38,7 @@ func Args(least, most int) cobra.PositionalArgs {
 	}
 }
 
-// flagWithoutValue names a flag that has taken the next one for its value. Empty: there is none.
+// flagWithoutValue returns the name of a flag that consumed the next flag as its value, or "".
 func flagWithoutValue(cmd *cobra.Command) (name string) {
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		if strings.HasPrefix(strings.TrimPrefix(f.Value.String(), "["), "--") {
@@ -48,7 +48,7 @@ func flagWithoutValue(cmd *cobra.Command) (name string) {
 	return name
 }
 
-// FlagError explains a mistake in the flags of a command.
+// FlagError adds a remedy to a flag parsing error.
 func FlagError(c *cobra.Command, err error) error {
 	if hint := addressFlagHint(c, err); hint != "" {
 		return fmt.Errorf("%w: %s", err, hint)
@@ -62,7 +62,7 @@ func FlagError(c *cobra.Command, err error) error {
 	return fmt.Errorf("%w: see %q", err, c.CommandPath()+" --help")
 }
 
-// elsewhere says where to find what people look for here.
+// elsewhere maps command names from other tools to hints.
 var elsewhere = map[string]string{
 	"stop": "end the process of \"strata serve\" with SIGTERM; \"strata leave\" takes a member " +
 		"out of its cluster for good",
@@ -86,7 +86,7 @@ var elsewhere = map[string]string{
 var zooKeeperWords = []string{"sync", "addauth", "setquota", "listquota",
 	"delquota", "connect", "config", "reconfig"}
 
-// ExplainUnknownCommand explains words that are no commands.
+// ExplainUnknownCommand is the root's argument validator. It suggests the intended command.
 func ExplainUnknownCommand(root *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
@@ -100,7 +100,7 @@ func ExplainUnknownCommand(root *cobra.Command, args []string) error {
 		return fmt.Errorf("no command %q: %s", args[0], hint)
 	}
 	if near := root.SuggestionsFor(word); len(near) > 0 {
-		return fmt.Errorf("no command %q: did you mean %q?", args[0], "strata "+near[0])
+		return fmt.Errorf("no command %q: did you mean %q?", args[0], "strata "+closest(root, word, near))
 	}
 	return fmt.Errorf("no command %q: see \"strata --help\"", args[0])
 }
@@ -137,12 +137,12 @@ func ValueFlagError(cmd *cobra.Command, err error) error {
 // inFile marks the flags whose values are from a file.
 const inFile = "in-file"
 
-// FlagGiven tells that the command line or the file has set f.
+// FlagGiven reports whether the command line or the configuration file has set f.
 func FlagGiven(f *pflag.Flag) bool { return f.Changed || f.Annotations[inFile] != nil }
 
 func MarkInFile(f *pflag.Flag) { f.Annotations = map[string][]string{inFile: {}} }
 
-// ExpectedValue says what a flag of that type takes; err, if it says so itself.
+// ExpectedValue describes the values of a flag type. For other types, it returns err.
 func ExpectedValue(kind string, err error) error {
 	switch kind {
 	case "bool":
@@ -157,4 +157,37 @@ func ExpectedValue(kind string, err error) error {
 		return errors.New("want NAME=NUMBER")
 	}
 	return err
+}
+
+// EditDistance returns the Levenshtein distance.
+func EditDistance(a, b string) int {
+	row := make([]int, len(b)+1)
+	for j := range row {
+		row[j] = j
+	}
+	for i := range len(a) {
+		diagonal := row[0]
+		row[0] = i + 1
+		for j := range len(b) {
+			cost := diagonal
+			if a[i] != b[j] {
+				cost = 1 + min(diagonal, row[j], row[j+1])
+			}
+			diagonal, row[j+1] = row[j+1], cost
+		}
+	}
+	return row[len(b)]
+}
+
+// closest returns the best suggestion for word: a command that lists word in SuggestFor, or else
+// the one with the most similar name.
+func closest(root *cobra.Command, word string, suggestions []string) string {
+	for _, cmd := range root.Commands() {
+		if slices.Contains(cmd.SuggestFor, word) {
+			return cmd.Name()
+		}
+	}
+	return slices.MinFunc(suggestions, func(a, b string) int {
+		return EditDistance(word, a) - EditDistance(word, b)
+	})
 }

@@ -21,15 +21,15 @@ const ZnodeHelp = `
 It asks a member of the cluster: see --members, or STRATA_MEMBERS. Exit codes: 0, 3 if the znode
 does not exist, 1 for any other failure.`
 
-// ZnodeCommand is a command that is about the znode of its first argument.
+// ZnodeCommand holds the connection and the common flags of a command on znodes.
 type ZnodeCommand struct {
 	Cluster ClusterClient
 	Output  string
 	login   string           // the file of --login
-	Who     []tiers.Identity // whom it names; set by run
+	Who     []tiers.Identity // the identity of --login; set by Run
 }
 
-// Register adds the flags that all of them have.
+// Register adds the common flags and help text to cmd, and returns it.
 func (c *ZnodeCommand) Register(cmd *cobra.Command) *cobra.Command {
 	cmd.Long += ZnodeHelp
 	c.Cluster.Register(cmd.Flags())
@@ -38,7 +38,8 @@ func (c *ZnodeCommand) Register(cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// Run connects to the cluster, for what do does, until SIGTERM or SIGINT.
+// Run returns a RunE function that connects, logs in and calls do. SIGTERM and SIGINT cancel its
+// context.
 func (c *ZnodeCommand) Run(
 	do func(ctx context.Context, t data.Tree, cmd *cobra.Command, args []string) error,
 ) func(*cobra.Command, []string) error {
@@ -71,7 +72,7 @@ func (c *ZnodeCommand) Run(
 type ZnodeRecord struct {
 	Event string `json:"event,omitempty"`
 	Path  string `json:"path"`
-	// Value is there for those who asked for it, as one of these.
+	// At most one of Value and ValueBase64 is set.
 	Value       *string `json:"value,omitempty"`
 	ValueBase64 []byte  `json:"value_base64,omitempty"` // of a value that is not in UTF-8
 	Hidden      int     `json:"hidden,omitempty"`       // see data.Event

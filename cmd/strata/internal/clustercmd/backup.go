@@ -159,7 +159,7 @@ func details(i *coord.BackupInfo) string {
 		i.Tree.Znodes, i.Tree.Ephemerals, cli.FormatSize(i.Tree.DataBytes), i.Tree.Sessions)
 }
 
-// progress tells once in a while how many bytes went by.
+// progress is a writer that periodically reports the number of bytes written.
 type progress struct {
 	w    io.Writer
 	what string

@@ -22,7 +22,7 @@ type BackupFile struct {
 	Overwrite bool // replace any regular file
 	NoClobber bool // replace nothing
 
-	// Set by inspect. Both are nil if the file does not exist or overwrite is set.
+	// Set by Inspect. Both are nil if the file does not exist or Overwrite is set.
 	existing fs.FileInfo
 	previous *coord.BackupInfo
 }

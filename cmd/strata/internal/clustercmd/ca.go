@@ -20,7 +20,7 @@ import (
 	"github.com/strata-coord/strata/internal/validation"
 )
 
-// caRequest is what strata ca is to do.
+// caRequest holds the flags of "strata ca".
 type caRequest struct {
 	dir     string
 	members []string
@@ -66,7 +66,7 @@ ca.pem to all members and relays: they close its connections within seconds.`,
 				return fmt.Errorf("nobody to make a certificate for: name members and agents, like "+
 					"--member one=10.0.0.1: see %q", cmd.CommandPath()+" --help")
 			}
-			// What was done before an error is told, too.
+			// Report the completed steps even after an error.
 			var done strings.Builder
 			err = r.do(&done, holders)
 			_, failed := io.WriteString(cmd.OutOrStdout(), done.String())
@@ -89,7 +89,7 @@ ca.pem to all members and relays: they close its connections within seconds.`,
 	return cmd
 }
 
-// holders checks the request, and returns for whom certificates are wanted.
+// holders validates the request and returns the subjects of the requested certificates.
 func (r *caRequest) holders() (holders []certs.Holder, err error) {
 	var wrong validation.Errors
 	wrong.AddIf(r.years < 1 || r.years > 100, "--years %d: want 1 to 100", r.years)
@@ -134,7 +134,7 @@ func (r *caRequest) holders() (holders []certs.Holder, err error) {
 
 func until(t time.Time) string { return ", until " + t.Format(time.DateOnly) + "\n" }
 
-// do makes what is missing, and tells what it has made and what to do with it.
+// do revokes, renews and issues certificates, and writes a report with next steps to w.
 func (r *caRequest) do(w *strings.Builder, holders []certs.Holder) error {
 	folder, err := r.open(w)
 	if err != nil {

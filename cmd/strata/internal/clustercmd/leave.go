@@ -16,7 +16,7 @@ import (
 	"github.com/strata-coord/strata/coord"
 )
 
-// leaver is the command: what it is told.
+// leaver holds the flags of "strata leave".
 type leaver struct {
 	admin cli.AdminClient
 	force bool
@@ -81,7 +81,7 @@ func (v *leaver) run(ctx context.Context, stdout, stderr io.Writer) error {
 	return errors.Join(err, body.Close())
 }
 
-// prospect describes the member that leaves, and what stays.
+// prospect describes the leaving member and the quorum that remains.
 func prospect(name string, list []admin.MemberStatus) string {
 	role, voters, answer := "no part of the cluster", 0, 0
 	var rest []string

@@ -16,7 +16,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 )
 
-// The exit codes of strata outcome, but for applied.
+// outcomeCodes has the exit code of each outcome except "applied".
 var outcomeCodes = map[string]cli.ExitCode{
 	"failed": 3, "never": 4, "forgotten": 5, "open": 6, "ambiguous": 7,
 }
@@ -116,7 +116,7 @@ func printOutcome(w io.Writer, body io.Reader, output string) error {
 	return err
 }
 
-// outcomeText is one line for people.
+// outcomeText formats an outcome as one line.
 func outcomeText(o *admin.Outcome) string {
 	at := ""
 	if o.Time != nil {

@@ -74,7 +74,7 @@ above those of the backup and, as far as time can tell, above all that were give
 }
 
 func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file string) error {
-	if file != "-" { // so that the mistake is told before anything is sent
+	if file != "-" { // detect a corrupt backup before sending it
 		in, err := openInput(file, nil)
 		if err != nil {
 			return err

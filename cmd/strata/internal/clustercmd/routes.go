@@ -67,8 +67,8 @@ lock. All members must be running.`,
 	return cmd
 }
 
-// newRouteChange makes a subcommand whose arguments, checked one by one, go to the member under a
-// key.
+// newRouteChange returns a subcommand that validates each argument with check, and sends it as the
+// query parameter key.
 func newRouteChange(
 	c *cli.AdminClient, use, short, key string, check func(string) error,
 ) *cobra.Command {
@@ -126,7 +126,7 @@ func newRouteChange(
 	return cmd
 }
 
-// consent has the flags with which these effects are accepted.
+// consent returns the flags that are needed to accept the effects.
 func consent(effects []admin.RouteEffect, hide bool) string {
 	if !hide && slices.ContainsFunc(effects, func(e admin.RouteEffect) bool {
 		return e.Hidden > 0

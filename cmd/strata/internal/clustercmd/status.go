@@ -17,8 +17,7 @@ import (
 	"github.com/strata-coord/strata/internal/routespec"
 )
 
-// statusTime is how long a process may take to tell its status. One that hangs needs less than a
-// second, as it does not wait for what hangs.
+// statusTime bounds the status requests. Even a hanging member responds within a second.
 const statusTime = 5 * time.Second
 
 // statusCommand is strata status.
@@ -91,8 +90,7 @@ func (c *statusCommand) ask(ctx context.Context, out io.Writer) error {
 			return err
 		}
 	}
-	// An agent knows no other member, and one that does not tell its own state won't tell of
-	// others.
+	// Agents have no member list, and a hanging member would not return one.
 	if s.Status.Role != admin.RoleAgent && s.Status.AsOf == nil {
 		s.Members, err = c.admin.Members(ctx)
 	}
@@ -118,7 +116,7 @@ func (c *statusCommand) ask(ctx context.Context, out io.Writer) error {
 	return err
 }
 
-// debugText tells people what goes on in a process.
+// debugText formats the output of --debug.
 func debugText(d *admin.Debug) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\nmemory    %s in use, %s taken from the system\n",
@@ -149,8 +147,8 @@ func debugText(d *admin.Debug) string {
 	return b.String()
 }
 
-// service says what clients get of a member. A member that has been ready stays so without a
-// majority, as it serves what needs none.
+// service describes what clients can do at a member. A ready member stays ready without a quorum,
+// because it still serves the routes that need none.
 func service(s *admin.Status) (text string, well bool) {
 	switch {
 	case !s.Ready:
@@ -213,7 +211,7 @@ func printStatus(w io.Writer, s *admin.Status) error {
 	return errors.Join(err, more)
 }
 
-// waitingLine tells that the cluster has more to write than it can.
+// waitingLine reports a write backlog, if there is one.
 func waitingLine(w admin.Writes) string {
 	if w.Waiting == 0 {
 		return ""
@@ -222,7 +220,7 @@ func waitingLine(w admin.Writes) string {
 		"\"strata top\" tells who sends them\n", w.Waiting)
 }
 
-// hangLines tells what does not get on.
+// hangLines reports stalled operations.
 func hangLines(s *admin.Status) (text string) {
 	for _, h := range s.Hangs {
 		text += "hangs     " + h + "\n"

@@ -63,7 +63,7 @@ func printAgentStatus(w io.Writer, s *admin.Status) error {
 	return err
 }
 
-// tlsLine says which members still have no TLS; empty if none has any.
+// tlsLine reports the members that still lack TLS. It is empty if no member uses TLS.
 func tlsLine(members []admin.Member) string {
 	var without, optional []string
 	for _, m := range members {
@@ -86,7 +86,7 @@ func tlsLine(members []admin.Member) string {
 	return "tls       " + text + "\n"
 }
 
-// filesText is for people: a line for each file that may be old, and one for the others.
+// filesText formats a summary of the synced files, and one line per stale file.
 func filesText(files []admin.File) string {
 	text, current := "", 0
 	for i := range files {

@@ -67,7 +67,7 @@ can't be raised while there are any, even if they are away.`,
 	return cmd
 }
 
-// describe is a line about the cluster's level.
+// describe formats the cluster's feature level.
 func describe(u *admin.Upgrade) string {
 	switch {
 	case u.Level == u.Newest:
@@ -79,7 +79,7 @@ func describe(u *admin.Upgrade) string {
 	return fmt.Sprintf("%d; all members can follow to %d: \"strata upgrade\"", u.Level, u.Newest)
 }
 
-// levelLine is that of strata status; members that know of no levels have none.
+// levelLine formats the feature level for "strata status". Older members report none.
 func levelLine(s *admin.Status) string {
 	if s.Upgrade == nil {
 		return ""

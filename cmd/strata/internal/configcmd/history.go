@@ -18,7 +18,7 @@ import (
 // configCommand holds the connection and flags of a "strata config" subcommand.
 type configCommand struct{ cli.ZnodeCommand }
 
-// writer is as whom the command writes: a znode that it creates belongs to who has logged in.
+// writer returns the identities for writes. New znodes belong to the user of --login.
 func (c *configCommand) writer() []tiers.Identity {
 	return append([]tiers.Identity{cli.LocalUser()}, c.Who...)
 }
@@ -161,7 +161,7 @@ counts; without N, the last change.`,
 	})
 }
 
-// difference compares the versions that arguments name, behind the path.
+// difference compares the versions in args, which are PATH [N [M]].
 func difference(
 	ctx context.Context, t data.Tree, args []string,
 ) (d confighttp.Difference, err error) {
@@ -221,7 +221,7 @@ func newConfigShow() *cobra.Command {
 	})
 }
 
-// shownVersion is a version with what it has changed.
+// shownVersion is a version and its diff.
 type shownVersion struct {
 	Path string `json:"path"`
 	confighttp.Version

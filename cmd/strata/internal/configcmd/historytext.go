@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// logText is a history for people, a line for each version.
+// logText formats a history with one line per version.
 func logText(list []tiers.Revision) string {
 	var b strings.Builder
 	t := tabwriter.NewWriter(&b, 0, 0, 3, ' ', 0)
@@ -34,7 +34,7 @@ func logText(list []tiers.Revision) string {
 	return strings.Join(lines, "\n")
 }
 
-// revisionText is one version for people.
+// revisionText formats the metadata of one version.
 func revisionText(path string, r *tiers.Revision) string {
 	text := fmt.Sprintf("version  %d of %s\nwhen     %s\nwho      %s\n", r.Number, path,
 		r.Time.Local().Format(time.RFC3339), whoText(r))
@@ -72,7 +72,7 @@ func whoText(r *tiers.Revision) string {
 	return "-"
 }
 
-// oneLine is a text of a stranger, which must not steer the terminal.
+// oneLine quotes untrusted text if it has characters that a terminal would interpret.
 func oneLine(text string) string {
 	strange := func(r rune) bool { return !unicode.IsPrint(r) || r == unicode.ReplacementChar }
 	if strings.ContainsFunc(text, strange) {

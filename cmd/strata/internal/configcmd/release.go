@@ -102,7 +102,7 @@ back or is paused.`,
 	return cmd
 }
 
-// readRelease reads a release, and the files that it names, which are beside it.
+// readRelease reads a release file. Relative file names in it are resolved against its directory.
 func readRelease(
 	cmd *cobra.Command, file string,
 ) (r release.Release, how rollout.How, err error) {
@@ -136,7 +136,7 @@ type releaseRecord struct {
 	Undid   string            `json:"undid,omitempty"`
 	Applied bool              `json:"applied"`
 	Time    *time.Time        `json:"time,omitempty"`
-	Why     string            `json:"why,omitempty"` // a staged one is not applied
+	Why     string            `json:"why,omitempty"` // why a staged release is not applied
 	Changes []release.Changed `json:"changes"`
 }
 
@@ -146,7 +146,7 @@ func recordOfRelease(r *release.Record) releaseRecord {
 		Changes: r.Changes}
 }
 
-// apply says what a plan changes, and applies it unless dry. err is why there is none.
+// apply prints a plan and, unless dry is set, applies it. err is the error from preparing p.
 func (c *configCommand) apply(
 	ctx context.Context, cmd *cobra.Command, p *release.Plan, err error, dry bool,
 ) error {
@@ -185,7 +185,7 @@ func (c *configCommand) apply(
 	return nil
 }
 
-// checkPlan checks the new values by the rules of the cluster.
+// checkPlan validates the new values against the cluster's rules.
 func checkPlan(ctx context.Context, p *release.Plan) error {
 	known, err := rules.Load(ctx, p)
 	if err != nil {
@@ -203,7 +203,7 @@ func checkPlan(ctx context.Context, p *release.Plan) error {
 	return nil
 }
 
-// planText says what a plan changes.
+// planText formats the changes of a plan.
 func planText(p *release.Plan) string {
 	var text strings.Builder
 	for i := range p.Steps {
@@ -226,7 +226,8 @@ func planText(p *release.Plan) string {
 // longestCompared is the length of the longest value that is compared line by line, in bytes.
 const longestCompared = 1 << 20
 
-// lengthOf is the length of a value, also of a large one, in bytes. data is what its znode has.
+// lengthOf returns the size of the value whose znode holds data, which may be a large value's
+// manifest.
 func lengthOf(path string, data []byte) int64 {
 	if size, is := large.Size(path, data); is {
 		return size
@@ -234,7 +235,7 @@ func lengthOf(path string, data []byte) int64 {
 	return int64(len(data))
 }
 
-// diffText tells the difference of two values of a path, one of which may not be there.
+// diffText formats the difference between two values of a path, either of which may be absent.
 func diffText(path string, was, now []byte, existed, exists bool) string {
 	switch from, to := lengthOf(path, was), lengthOf(path, now); {
 	case max(from, to) > longestCompared:
@@ -252,7 +253,7 @@ func diffText(path string, was, now []byte, existed, exists bool) string {
 	if d := udiff.Unified(from, to, string(was), string(now)); d != "" {
 		return strings.TrimSuffix(d, "\n") + "\n"
 	}
-	return fmt.Sprintf("--- %s\n+++ %s\n", from, to) // an empty value that comes or goes
+	return fmt.Sprintf("--- %s\n+++ %s\n", from, to) // an empty value is created or deleted
 }
 
 func newReleaseRollback() *cobra.Command {

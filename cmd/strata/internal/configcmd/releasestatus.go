@@ -74,8 +74,8 @@ what has happened, and why. Default: the latest release.`,
 	})
 }
 
-// releaseOf is the release that args name, or the latest. If there is none, it says so and returns
-// the exit code.
+// releaseOf returns the release named in args, or the latest. If there is none, it prints an error
+// and returns an exit code.
 func releaseOf(
 	ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
 ) (r release.Record, err error) {

@@ -20,11 +20,11 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// stageFlags say how a release goes through its stages.
+// stageFlags configure a staged release.
 type stageFlags struct {
 	stages, services, while []string
 
-	long   time.Duration // 0: as the release says, or the default
+	long   time.Duration // 0: from the release file, or the default
 	detach bool
 }
 
@@ -39,7 +39,7 @@ func (f *stageFlags) register(fs *pflag.FlagSet) {
 	fs.BoolVar(&f.detach, "detach", false, "don't wait for the end")
 }
 
-// how is what the flags say. What they don't is as the release's file has it.
+// how overrides the settings of the release file with the flags.
 func (f *stageFlags) how(file rollout.How) (h rollout.How, err error) {
 	h = file
 	if len(f.stages) > 0 {
@@ -67,7 +67,7 @@ func (f *stageFlags) how(file rollout.How) (h rollout.How, err error) {
 	return h, nil
 }
 
-// applyInStages says what a release changes, begins it, and tells how it goes on.
+// applyInStages prints the changes of a release, starts its rollout and follows it.
 func (c *configCommand) applyInStages(
 	ctx context.Context, cmd *cobra.Command, t data.Tree, r release.Release, how rollout.How,
 	dry, detach bool,
@@ -93,7 +93,7 @@ func (c *configCommand) applyInStages(
 	return c.followRollout(ctx, cmd, t, r.Name, detach)
 }
 
-// followRollout tells each step of a staged release until it has ended, or is paused.
+// followRollout prints each step of a staged release until it finishes or is paused.
 func (c *configCommand) followRollout(
 	ctx context.Context, cmd *cobra.Command, t data.Tree, name string, detach bool,
 ) error {
@@ -131,7 +131,7 @@ func (c *configCommand) followRollout(
 		name)
 }
 
-// stepsText tells what has happened to a staged release.
+// stepsText formats the log of a staged release.
 func stepsText(r *rollout.Record) string {
 	text := "\n"
 	for i := range r.Log {
@@ -150,7 +150,7 @@ type rolloutState struct {
 	Hosts []rollout.Host `json:"hosts"`
 }
 
-// showRollout tells how far a staged release is, and who has it.
+// showRollout prints the progress of a staged release and its hosts.
 func (c *configCommand) showRollout(
 	ctx context.Context, t data.Tree, w io.Writer, r *rollout.Record,
 ) error {
@@ -164,7 +164,7 @@ func (c *configCommand) showRollout(
 	return cli.PrintText(w, rolloutText(r, hosts))
 }
 
-// maxHosts bounds the list of hosts that have no new values. JSON has all.
+// maxHosts limits the listed hosts with the previous version. JSON output lists all.
 const maxHosts = 20
 
 func rolloutText(r *rollout.Record, hosts []rollout.Host) string {
@@ -194,7 +194,7 @@ func rolloutText(r *rollout.Record, hosts []rollout.Host) string {
 	return text.String() + stepsText(r)
 }
 
-// hostsText is a table of who has which version: first those that have, or had, the new one.
+// hostsText formats a table of hosts. Those that received the new version come first.
 func hostsText(r *rollout.Record, hosts []rollout.Host) string {
 	if len(hosts) == 0 {
 		return ""
@@ -222,7 +222,7 @@ func hostsText(r *rollout.Record, hosts []rollout.Host) string {
 
 const isFormer = "former"
 
-// versionAt says which version a host has.
+// versionAt describes the version that a host has.
 func versionAt(h *rollout.Host, s rollout.State) string {
 	switch {
 	case s == rollout.Released, h.New && h.Wrong == "" && s != rollout.Back:
@@ -237,8 +237,8 @@ func versionAt(h *rollout.Host, s rollout.State) string {
 	return isFormer
 }
 
-// rolloutOf returns the staged release that a command means: of that name, or the last if it is
-// later than all other releases. ok is false if there is none.
+// rolloutOf returns the staged release named in args or, without args, the latest one if no other
+// release is newer. ok is false if there is none.
 func rolloutOf(
 	ctx context.Context, t data.Tree, args []string,
 ) (r rollout.Record, ok bool, err error) {
@@ -262,7 +262,7 @@ func rolloutOf(
 	return r, !r.State.Ended() || later, nil
 }
 
-// unreleased lists the staged releases that not everybody has.
+// unreleased lists the staged releases that have not been promoted.
 func unreleased(ctx context.Context, t data.Tree) ([]releaseRecord, error) {
 	all, err := rollout.List(ctx, t)
 	records := []releaseRecord{}
@@ -321,7 +321,7 @@ func newReleaseResume() *cobra.Command {
 		rollout.Resume)
 }
 
-// withdraw takes a staged release back that not everybody has. done is false if it is none.
+// withdraw rolls back an unfinished staged release. done is false if name is not one.
 func (c *configCommand) withdraw(
 	ctx context.Context, cmd *cobra.Command, t data.Tree, name string, dry bool,
 ) (done bool, err error) {
@@ -339,7 +339,7 @@ func (c *configCommand) withdraw(
 	}
 	r, err = rollout.Withdraw(ctx, t, name, cli.LocalUser().ID, "")
 	switch {
-	case errors.Is(err, rollout.ErrState) && r.State == rollout.Released: // just now
+	case errors.Is(err, rollout.ErrState) && r.State == rollout.Released: // promoted concurrently
 		return false, nil
 	case errors.Is(err, rollout.ErrState):
 		cli.PrintError(cmd.ErrOrStderr(), err)

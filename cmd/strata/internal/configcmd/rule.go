@@ -35,7 +35,7 @@ alike.`,
 	return cmd
 }
 
-// ruleFlags say what a rule is.
+// ruleFlags hold the definition of a rule.
 type ruleFlags struct {
 	schema, format   string
 	checks, messages []string
@@ -58,7 +58,8 @@ Existing values that you may not read are skipped and counted. The rule applies 
 A check is a condition in CEL. It may use value, the document; text, the value as it is written; and
 path, that of the znode.`,
 		Example: `  strata config rule set /config/limits --schema limits.schema.json
-  strata config rule set /config/limits --check 'value.min <= value.max' --message 'min is above max'
+  strata config rule set /config/limits --check 'value.min <= value.max' \
+    --message 'min is above max'
   strata config rule set /config --check 'size(text) < 100000'
   strata config rule set /config/app --format yaml --dry-run`,
 		Args: cli.Args(1, 1),

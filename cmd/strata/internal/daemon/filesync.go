@@ -19,12 +19,11 @@ import (
 	"github.com/strata-coord/strata/zkcompat/reload"
 )
 
-// fileSync keep files of this machine equal to values of the cluster, while a member or an agent
-// runs. Which ones may change at any time, with the file of --config.
+// fileSync implements server.FileSync for --sync. The set of files follows the --config file.
 type fileSync struct {
 	log  *slog.Logger
 	want *reload.Value[settings.FileSets]
-	file string             // that of --config; empty: nothing changes
+	file string             // the --config file; empty if the set is fixed
 	stop context.CancelFunc // nil before Start
 	work sync.WaitGroup
 
@@ -32,11 +31,10 @@ type fileSync struct {
 	all []*fileSetSyncer // guarded by mu
 }
 
-// configPollInterval is how often the file of --config is looked at.
+// configPollInterval is how often the --config file is checked for changes.
 const configPollInterval = time.Second
 
-// open reads which files there are, with what belongs to them. again reads them again from a file;
-// its name is empty if there is none.
+// open loads the file sets. If file is not empty, again rereads them from it; otherwise they are s.
 func (f *fileSync) open(
 	s settings.FileSets, file string, again func() (settings.FileSets, error), log *slog.Logger,
 ) (err error) {
@@ -94,7 +92,7 @@ func (f *fileSync) now() []*fileSetSyncer {
 	return slices.Clone(f.all)
 }
 
-// adjust ends what is not wanted any more, and then starts what is new: both may be about one file.
+// adjust stops the obsolete syncers before it starts the new ones, because both may write one file.
 func (f *fileSync) adjust(want settings.FileSets, start func(*fileSetSyncer)) {
 	all := f.now()
 	next := make([]*fileSetSyncer, len(want))
@@ -147,11 +145,11 @@ type fileSetSyncer struct {
 	work sync.WaitGroup
 
 	mu      sync.Mutex
-	looked  bool      // the files were compared. Guarded by mu
-	changed time.Time // when it has last changed them; zero: never. Guarded by mu
-	problem string    // why they may be old; empty: they are not. Guarded by mu
+	looked  bool      // the files were compared at least once. Guarded by mu
+	changed time.Time // of the last update; zero: never. Guarded by mu
+	problem string    // why the files may be stale. Guarded by mu
 	since   time.Time // of problem. Guarded by mu
-	told    time.Time // when the log was last told of it. Guarded by mu
+	told    time.Time // when problem was last logged. Guarded by mu
 	output  string    // the last line of command output. Guarded by mu
 }
 
@@ -176,7 +174,7 @@ func (x *fileSetSyncer) end() {
 	}
 }
 
-// follow returns nil when ctx ends, or why it can't begin.
+// follow syncs until ctx is canceled. It returns an error only if it cannot start.
 func (x *fileSetSyncer) follow(ctx context.Context, node discovery.Reader) error {
 	tree, _, err := cli.LogIn(node, x.set.Login, x.log)
 	if err != nil {
@@ -199,7 +197,7 @@ func (x *fileSetSyncer) follow(ctx context.Context, node discovery.Reader) error
 	return nil
 }
 
-// report notes how an attempt has ended.
+// report records the result of an attempt.
 func (x *fileSetSyncer) report(changed []string, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()

@@ -17,11 +17,10 @@ import (
 	"github.com/strata-coord/strata/traffic/trafficotel"
 )
 
-// tracing sends the steps of requests to a collector of OpenTelemetry. The zero value sends none.
+// tracing exports spans to an OpenTelemetry collector. The zero value exports nothing.
 type tracing struct{ provider *sdk.TracerProvider }
 
-// open begins to send to a URL, as the process of that name. Empty: it sends none. The result is
-// nil then.
+// open starts the exporter for the process called name. If to is empty, it returns a nil tracer.
 func (t *tracing) open(to, name string, log *slog.Logger) (traffic.Tracer, error) {
 	if to == "" {
 		return nil, nil
@@ -31,7 +30,7 @@ func (t *tracing) open(to, name string, log *slog.Logger) (traffic.Tracer, error
 		return nil, fmt.Errorf("--trace-to: %w", err)
 	}
 	if u.Path == "" || u.Path == "/" {
-		u.Path = "/v1/traces" // as collectors have it
+		u.Path = "/v1/traces" // the standard OTLP path
 	}
 	exporter, err := otlptracehttp.New(context.Background(),
 		otlptracehttp.WithEndpointURL(u.String()))
@@ -41,7 +40,7 @@ func (t *tracing) open(to, name string, log *slog.Logger) (traffic.Tracer, error
 	options := []sdk.TracerProviderOption{sdk.WithBatcher(exporter), sdk.WithResource(
 		resource.NewSchemaless(attribute.String("service.name", "strata"),
 			attribute.String("service.instance.id", name)))}
-	if os.Getenv("OTEL_TRACES_SAMPLER") == "" { // only traces that programs have begun
+	if os.Getenv("OTEL_TRACES_SAMPLER") == "" { // sample only traces that clients started
 		options = append(options, sdk.WithSampler(sdk.ParentBased(sdk.NeverSample())))
 	}
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
@@ -51,9 +50,9 @@ func (t *tracing) open(to, name string, log *slog.Logger) (traffic.Tracer, error
 	return trafficotel.Tracer(t.provider), nil
 }
 
-// close sends what is left.
+// close flushes the remaining spans.
 func (t *tracing) close(ctx context.Context) {
 	if t.provider != nil {
-		_ = t.provider.Shutdown(ctx) // the error handler is told
+		_ = t.provider.Shutdown(ctx) // failures go to the error handler
 	}
 }

@@ -80,7 +80,7 @@ func (c *aclCommand) printACLs(
 ) error {
 	type znodeACL struct {
 		Path string             `json:"path"`
-		ACL  []httpapi.AclEntry `json:"acl"`
+		ACL  []httpapi.ACLEntry `json:"acl"`
 	}
 	var mu sync.Mutex
 	var znodes []znodeACL

@@ -242,7 +242,7 @@ func printEvent(w io.Writer, e *data.Event, format string) error {
 	return cli.PrintJSONLine(w, r)
 }
 
-// statText is for people, one property a line.
+// statText formats a Stat with one property per line.
 func statText(path string, s *tiers.Stat) string {
 	r := cli.NewZnodeRecord(path, s)
 	text := fmt.Sprintf("path      %s\nversion   %d, of %s, zxid %s\ncreated   %s, zxid %s\n"+
@@ -256,8 +256,8 @@ func statText(path string, s *tiers.Stat) string {
 	return text
 }
 
-// eventText is one line for people and pipes. A value that would not fit on it, or that could be
-// taken for a quoted one, is quoted as in Go.
+// eventText formats an event as one line. A value with unprintable characters or a leading quote is
+// quoted as in Go.
 func eventText(e *data.Event) string {
 	if e.Kind != data.Present {
 		return e.Kind.String() + " " + e.Path + "\n"

@@ -9,20 +9,13 @@ import (
 	"sync"
 )
 
-// Pacer paces Go's garbage collector by the size of what lives. By default the heap may double
-// between two collections: a server with a small tree and much traffic then collects many times a
-// second, which takes a sixth of its CPU time, and one with a big tree holds twice what it needs.
-// Here what may be allocated in between is two fifths of what lives, but at least slack.
-//
-// While the member starts, its state comes into the heap, and every collection would go through all
-// that is there already: then it is as much as lives, but at least twice what is in the data
-// directory, in some bounds.
-//
-// It changes the whole process, so it is the command's and not the library's. GOGC in the
-// environment turns it off.
+// Pacer adapts GOGC to the live heap. With Go's default, a busy server with a small tree spends a
+// sixth of its CPU time on collections, and one with a large tree uses twice the memory that it
+// needs. Pacer lets the heap grow by two fifths of its live size between collections, and by at
+// least slack.
 type Pacer struct {
-	before int // what it was; -1: it is turned off
-	// bytes that may be allocated before the first collection, while the member starts
+	before int // the original GOGC; -1 if disabled
+	// bytes that may be allocated before the first collection during startup
 	comes uint64
 
 	mu      sync.Mutex
@@ -34,11 +27,11 @@ type Pacer struct {
 
 const (
 	slack          = 96 << 20
-	maxStartupHeap = 512 << 20 // beyond it a collection costs little, held against what was read
-	minHeap        = 4 << 20   // for which GOGC counts before the first collection
+	maxStartupHeap = 512 << 20 // above this, loading costs far more than collecting
+	minHeap        = 4 << 20   // the heap size to which GOGC applies before the first collection
 )
 
-// Start begins, for a member that starts with so many bytes of data.
+// Start starts pacing, for a member whose data directory holds data bytes.
 func Start(data int64) *Pacer {
 	c := &Pacer{before: -1, starts: true,
 		comes:  min(maxStartupHeap, max(2*slack, 2*uint64(max(0, data)))),
@@ -51,7 +44,7 @@ func Start(data int64) *Pacer {
 	return c
 }
 
-// Started tells that the member is ready.
+// Started ends the startup phase.
 func (c *Pacer) Started() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -59,7 +52,7 @@ func (c *Pacer) Started() {
 	c.adjust()
 }
 
-// Stop puts back what was before.
+// Stop restores the original GOGC.
 func (c *Pacer) Stop() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -69,7 +62,7 @@ func (c *Pacer) Stop() {
 	c.ended = true
 }
 
-// watch has the next collection looked at: the sentinel is garbage by then.
+// watch arranges for collected to run after the next collection.
 func (c *Pacer) watch() {
 	sentinel := new([16]byte)
 	runtime.AddCleanup(sentinel, func(c *Pacer) { c.collected() }, c)
@@ -84,21 +77,21 @@ func (c *Pacer) collected() {
 	}
 }
 
-// adjust is for callers that hold mu.
+// adjust updates GOGC. The caller holds mu.
 func (c *Pacer) adjust() {
 	if c.before < 0 || c.ended {
 		return
 	}
 	metrics.Read(c.sample)
 	live := max(minHeap, c.sample[0].Value.Uint64())
-	// Setting it stops the world for a moment: not for little.
+	// Setting GOGC stops the world, so skip small changes.
 	if p := c.percentFor(live); p > c.percent*9/8 || p < c.percent*8/9 {
 		c.percent = p
 		debug.SetGCPercent(p)
 	}
 }
 
-// percentFor is GOGC for so many bytes that live. For callers that hold mu, or alone have c.
+// percentFor returns GOGC for a live heap size. The caller holds mu, or has not shared c yet.
 func (c *Pacer) percentFor(live uint64) int {
 	if c.starts {
 		return int(max(100, 100*c.comes/live))

@@ -38,14 +38,14 @@ type registration struct {
 	check    checkFlags
 }
 
-// checkFlags say how to find out whether the instance is well.
+// checkFlags configure the health check.
 type checkFlags struct {
 	http, https, command string
-	tcp, tls, grpc       bool // tls with grpc: it is asked over TLS
+	tcp, tls, grpc       bool // tls with grpc: gRPC over TLS
 
 	service string // of grpc; empty: the whole server
 	ca      string
-	check   discovery.Check // what is the same for all
+	check   discovery.Check // the options that all kinds of check share
 
 	serverName string
 	headers    []string // each "Name: value"
@@ -64,7 +64,8 @@ At SIGTERM or SIGINT it takes the instance out of use, and ends two seconds late
 then stop the program, which has only its last calls to finish. It waits for the cluster if that
 can't be reached.`,
 		Example: `  strata services register api 10.0.0.5:9090 --check-http /healthz --zone b
-  strata services register web 10.0.0.8:443 --check-https /healthz --check-server-name web.example.com
+  strata services register web 10.0.0.8:443 --check-https /healthz \
+    --check-server-name web.example.com
   strata services register users 10.0.0.7:50051 --check-grpc
   strata services register db 10.0.0.6:5432 --check-command 'pg_isready -h 10.0.0.6 || exit 2'`,
 		Args: cli.Args(2, 2),
@@ -182,7 +183,7 @@ func (x *checkFlags) read() (discovery.Check, error) {
 	return all, nil
 }
 
-// secrecy is how gRPC connects.
+// secrecy returns the transport credentials of the gRPC check.
 func (x *checkFlags) secrecy(config *tls.Config) credentials.TransportCredentials {
 	if x.tls {
 		return credentials.NewTLS(config)
@@ -278,11 +279,11 @@ func (r *registration) run(cmd *cobra.Command, args []string) error {
 	return err
 }
 
-// lookEvery is how often the registration is asked how it is.
+// lookEvery is how often the state of the registration is polled.
 const lookEvery = 250 * time.Millisecond
 
-// hold says whether the instance is registered, whenever that changes, until ctx ends. Error:
-// discovery.ErrReplaced.
+// hold prints each change of the registration's state until ctx is canceled. It fails with
+// discovery.ErrReplaced if another process registers the same ID.
 func hold(
 	ctx context.Context, r *discovery.Registration, name string, out, problems io.Writer,
 ) error {

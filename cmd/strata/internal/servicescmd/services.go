@@ -22,13 +22,13 @@ import (
 
 const (
 	servicesDir = "/services"
-	// answerTime is how long a command waits for what it asked for.
+	// answerTime bounds a request to the cluster.
 	answerTime = 10 * time.Second
-	// countsAtOnce is how many services are asked for their size together.
+	// countsAtOnce limits the services that are counted concurrently.
 	countsAtOnce = 32
 )
 
-// servicesCommand is strata services. The commands below it have its connection.
+// servicesCommand implements "strata services". Its subcommands share its connection flags.
 type servicesCommand struct {
 	cluster cli.ClusterClient
 	login   string // the file of --login
@@ -92,7 +92,7 @@ the service has no instances, 1 for any other failure.`,
 	return cmd
 }
 
-// run connects to the cluster, for what do does, until SIGTERM or SIGINT.
+// run connects, logs in and calls do. SIGTERM and SIGINT cancel its context.
 func (c *servicesCommand) run(
 	cmd *cobra.Command, do func(context.Context, discovery.Reader) error,
 ) error {

@@ -42,7 +42,7 @@ func printInstances(w io.Writer, s *discoveryhttp.Service, now time.Time) error 
 	return cli.PrintTable(w, rows)
 }
 
-// reason says why an instance is in its state, and who says so.
+// reason formats the author and the cause of an instance's state.
 func reason(i *discoveryhttp.Instance) string {
 	switch {
 	case i.By == "" || i.Why == "":
@@ -51,7 +51,7 @@ func reason(i *discoveryhttp.Instance) string {
 	return i.By + ": " + i.Why
 }
 
-// ruleText says if a service is not what is registered now.
+// ruleText explains why the listed instances differ from the registered ones, if they do.
 func ruleText(s *discoveryhttp.Service) string {
 	if s.RuleWhy == "" {
 		return ""
@@ -117,7 +117,7 @@ func changeText(s *discoveryhttp.Service, known map[string]string, rule *string)
 	return lines.String()
 }
 
-// instanceText is one line for people and pipes: STATE ID, and what else is known.
+// instanceText formats an instance as one line: STATE ID [KEY=VALUE...].
 func instanceText(i *discoveryhttp.Instance) string {
 	words := []string{i.State.String(), cli.Quote(i.ID)}
 	for _, x := range []struct{ name, value string }{{"address", i.Address}, {"zone", i.Zone},

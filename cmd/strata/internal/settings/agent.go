@@ -18,12 +18,12 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Agent are those of strata agent, from flags and file.
+// Agent holds the settings of "strata agent".
 type Agent struct {
 	Common
 
 	Cluster cli.ClusterClient
-	Listen  string // for other agents; empty: there are none
+	Listen  string // the relay address; empty if disabled
 	Dir     string
 	Mirror  []string
 	config  string
@@ -46,7 +46,7 @@ func (s *Agent) Register(f *pflag.FlagSet) {
 	s.registerLog(f)
 }
 
-// Read completes the settings, and refuses what can't work, before anything is opened.
+// Read applies the configuration file and validates the settings.
 func (s *Agent) Read(flags *pflag.FlagSet) error {
 	if s.config != "" {
 		if err := readAgentFile(s.config, flags); err != nil {

@@ -11,8 +11,7 @@ import (
 	"github.com/strata-coord/strata/zkcompat/reload"
 )
 
-// agentTokens are the names of agents by the hashes of their tokens: how long a look-up takes tells
-// nothing of a token.
+// agentTokens maps token hashes to agent names. Hashing keeps lookup times from leaking tokens.
 type agentTokens map[[sha256.Size]byte]string
 
 // ReadAgentTokens reads a YAML file of lines NAME: TOKEN, which may be empty. Errors show no token.
@@ -42,7 +41,7 @@ func ReadAgentTokens(path string) (agentTokens, error) {
 	return tokens, nil
 }
 
-// FollowAgentTokens returns what tells an agent's name by its token; nil without a file.
+// FollowAgentTokens returns a coord.Config.AgentByToken that follows the file, or nil without one.
 func FollowAgentTokens(path string, log *slog.Logger) (func(string) (string, bool), error) {
 	if path == "" {
 		return nil, nil

@@ -16,14 +16,15 @@ import (
 	"github.com/strata-coord/strata/internal/validation"
 )
 
-// Read takes in the configuration file, and completes the settings. The error has all mistakes.
+// Read applies the configuration file, validates the settings and returns the routes. The error
+// lists all validation errors.
 func (s *Member) Read(flags *pflag.FlagSet) ([]routespec.Route, error) {
 	var wrong validation.Errors
 	if s.ConfigFile != "" {
 		var err error
 		if s.Notes, err = readFile(s.ConfigFile, flags); err != nil {
 			wrong.Add(err)
-			return nil, wrong // what follows from it would be told as a mistake, too
+			return nil, wrong // further errors would only be consequences
 		}
 	}
 	if s.ConfigFile != "" && !flags.Changed("sync") {
@@ -43,7 +44,7 @@ func (s *Member) Read(flags *pflag.FlagSet) ([]routespec.Route, error) {
 	return routes, wrong.Err()
 }
 
-// checkFiles reads the files that the settings name, and leaves them.
+// checkFiles verifies that the files named by the settings can be loaded.
 func (s *Member) checkFiles() error {
 	var wrong validation.Errors
 	wrong.Add(WithFlagNames(s.ServerConfig().CheckFiles()))
@@ -58,8 +59,8 @@ func (s *Member) checkFiles() error {
 	return wrong.Err()
 }
 
-// Check is serve --check: it prints the settings in force as a configuration file, or all mistakes,
-// a line for each. It opens no port, and does not open the data directory.
+// Check implements "strata serve --check". It prints the effective settings as a configuration
+// file, or one line per validation error. It opens neither ports nor the data directory.
 func (s *Member) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
 	var wrong validation.Errors
 	if _, err := s.Read(flags); err != nil {
@@ -76,8 +77,8 @@ func (s *Member) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
 	return s.print(stdout, flags)
 }
 
-// print writes the settings as a file. Those that belong to the cluster are comments if nobody has
-// set them, as a member that is told none takes the cluster's.
+// print writes the settings as YAML. Unset cluster-wide settings become comments, because the
+// member adopts the cluster's values for them.
 func (s *Member) print(w io.Writer, flags *pflag.FlagSet) error {
 	var all, clusters yaml.MapSlice
 	comments := make(yaml.CommentMap)
@@ -118,7 +119,7 @@ func (s *Member) print(w io.Writer, flags *pflag.FlagSet) error {
 	return err
 }
 
-// chosen says what the member takes for a setting that is 0, and so left to it; empty: for none.
+// chosen describes the effective value of a setting that is 0, or returns "".
 func (s *Member) chosen(name string) string {
 	switch {
 	case name == "max-heartbeat" && s.maxHeartbeat == 0:

@@ -16,7 +16,7 @@ import (
 	"github.com/strata-coord/strata/server"
 )
 
-// Common are the settings that "strata serve" and "strata agent" share.
+// Common holds the settings that "strata serve" and "strata agent" share.
 type Common struct {
 	listeners server.Config // holds flag values; see serverConfig
 	logLevel  slog.Level
@@ -84,7 +84,7 @@ func (s *Common) registerLog(f *pflag.FlagSet) {
 		"to a collector of OpenTelemetry, OTLP over HTTP, `URL`")
 }
 
-// Logger returns a log in the wanted format.
+// Logger returns a logger with the configured level and format.
 func (s *Common) Logger(w io.Writer) *slog.Logger {
 	options := &slog.HandlerOptions{Level: s.logLevel}
 	if s.logFormat == "json" {

@@ -17,11 +17,8 @@ import (
 	"github.com/strata-coord/strata/internal/yamlnode"
 )
 
-// readFile sets the flags that the command line left alone from a YAML file whose keys are the
-// flags' names. A value is a scalar, or a list where the flag may be repeated. Errors name the
-// file, the line and the key.
-//
-// The file may be a zoo.cfg too. notes are what the user should know of it, a sentence each.
+// readFile sets the flags that are not on the command line from a YAML file whose keys are flag
+// names. A value is a scalar, or a list for a repeatable flag. Errors name the file, line and key.
 func readFile(path string, flags *pflag.FlagSet) (notes []string, err error) {
 	src, err := os.ReadFile(path)
 	if err != nil {
@@ -70,13 +67,13 @@ func ReadYAML(path string, src []byte, flags *pflag.FlagSet) error {
 	return wrong.Err()
 }
 
-// yamlValue is the value of a flag whose key can say more than the flag.
+// yamlValue is a flag value whose YAML form is richer than its command line form.
 type yamlValue interface {
 	setYAML(ast.Node) error
 	yaml() any
 }
 
-// isKey tells flags that are settings from those that say what the command does.
+// isKey reports whether f may appear in a configuration file.
 func isKey(f *pflag.Flag) bool {
 	return f.Name != "config" && f.Name != "help" && (f.Name != "check" || f.Value.Type() != "bool")
 }
@@ -131,10 +128,9 @@ func unknownKey(key string, flags *pflag.FlagSet) error {
 		return fmt.Errorf("unknown key %q: it is written %q", key, known[i])
 	}
 	slices.SortStableFunc(known, func(a, b string) int {
-		return distance(key, a) - distance(key,
-			b)
+		return cli.EditDistance(key, a) - cli.EditDistance(key, b)
 	})
-	if best := known[0]; distance(key, best) <= 3 {
+	if best := known[0]; cli.EditDistance(key, best) <= 3 {
 		return fmt.Errorf("unknown key %q: did you mean %q? The keys are the flags of this command",
 			key, best)
 	}
@@ -143,32 +139,12 @@ func unknownKey(key string, flags *pflag.FlagSet) error {
 		strings.Join(known, ", "))
 }
 
-// plain is a key without what people write in different ways.
+// plain normalizes the case and punctuation of a key.
 func plain(key string) string {
 	return strings.NewReplacer("-", "", "_", "", ".", "", " ", "").Replace(strings.ToLower(key))
 }
 
-// distance is Levenshtein's.
-func distance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := diagonal
-			if a[i] != b[j] {
-				cost = 1 + min(diagonal, row[j], row[j+1])
-			}
-			diagonal, row[j+1] = row[j+1], cost
-		}
-	}
-	return row[len(b)]
-}
-
-// setFlag gives a flag a value from a file. Errors say what it wants, not how Go reads it.
+// setFlag sets a flag from a file. Errors describe the expected value.
 func setFlag(f *pflag.Flag, text string) error {
 	kind := f.Value.Type()
 	if kind == "bool" { // YAML 1.1 has more words for it

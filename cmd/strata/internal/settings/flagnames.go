@@ -67,7 +67,7 @@ func (e flagNameError) Error() string {
 	})
 }
 
-// ExplainMemberError turns what coord refuses into the words of the command line.
+// ExplainMemberError adds the relevant flags to an error of package coord.
 func ExplainMemberError(err error, s *Member) error {
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op == "listen" {

@@ -19,8 +19,8 @@ import (
 	"github.com/strata-coord/strata/server"
 )
 
-// Member are those of serve, from flags and file. Each has one flag; the file's keys are the
-// flags' names.
+// Member holds the settings of "strata serve". Each has one flag, whose name is also its key in the
+// configuration file.
 type Member struct {
 	Common
 
@@ -50,7 +50,7 @@ type Member struct {
 	enforceQuota    bool
 	autoUpgrade     bool
 	ConfigFile      string
-	Notes           []string // on the file of --config
+	Notes           []string // warnings about the --config file
 }
 
 var defaultRoutes = []string{"/=strong", "/locks=strong", "/services=eventual",
@@ -119,15 +119,14 @@ func (s *Member) Register(f *pflag.FlagSet) {
 	s.registerLog(f)
 }
 
-// recordGiven notes which of the settings that belong to the cluster were given, by flag or file.
+// recordGiven records which cluster-wide settings were set by a flag or the file.
 func (s *Member) recordGiven(flags *pflag.FlagSet) {
 	told := func(name string) bool { return cli.FlagGiven(flags.Lookup(name)) }
 	s.routesGiven = told("route")
 	s.timeoutsGiven = told("tick") || told("min-session-timeout") || told("max-session-timeout")
 }
 
-// complete fills in what depends on other settings or on the machine, and refuses what can't work,
-// before anything is opened.
+// complete fills in derived values and validates the settings.
 func (s *Member) complete() error {
 	if s.Name == "" {
 		host, err := os.Hostname()
@@ -183,7 +182,7 @@ func (s *Member) complete() error {
 	return wrong.Err()
 }
 
-// others are the addresses of --join without our own.
+// others returns the --join addresses other than --bind.
 func (s *Member) others() []string {
 	var o []string
 	for _, a := range s.join {

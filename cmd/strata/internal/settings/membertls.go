@@ -25,8 +25,8 @@ func registerMemberTLS(t *coord.TLS, f *pflag.FlagSet) {
 		"certificates yet, while a cluster gets its first ones")
 }
 
-// completeMemberTLS fills in the files beside the certificate, and refuses what can't work,
-// whatever is in them.
+// completeMemberTLS defaults the key and CA to the certificate's directory, and validates the
+// flags.
 func completeMemberTLS(t *coord.TLS) error {
 	var wrong validation.Errors
 	if t.Cert != "" {

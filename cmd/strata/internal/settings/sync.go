@@ -20,7 +20,7 @@ import (
 	"github.com/strata-coord/strata/internal/yamlnode"
 )
 
-// SyncFlags say how files follow the cluster: on the command line, and as keys in a file.
+// SyncFlags are the options of a file sync, as flags or as keys of a sync entry.
 type SyncFlags struct {
 	filesync.Config // without Tree and Output
 
@@ -42,7 +42,7 @@ func (s *SyncFlags) Register(f *pflag.FlagSet) {
 	cli.LoginFlag(f, &s.Login)
 }
 
-// Read takes the files, PATH=FILE or @TEMPLATE=FILE, and what flags say as text.
+// Read parses the targets, PATH=FILE or @TEMPLATE=FILE, and the file mode.
 func (s *SyncFlags) Read(files []string) error {
 	for _, arg := range files {
 		from, file, ok := strings.Cut(arg, "=")
@@ -65,13 +65,13 @@ func (s *SyncFlags) Read(files []string) error {
 	return nil
 }
 
-// FileSet are files that belong together, as an entry of the key sync says.
+// FileSet is one entry of the sync setting: files that are updated together.
 type FileSet struct {
 	SyncFlags
-	source any // what was written
+	source any // the entry as written
 }
 
-// FileSets are the value of the flag --sync, and of the key, which can say more.
+// FileSets is the value of --sync, or of the sync key.
 type FileSets []FileSet
 
 // String implements pflag.Value.
@@ -88,7 +88,7 @@ func (s *FileSets) String() string {
 // Type implements pflag.Value.
 func (s *FileSets) Type() string { return "files" }
 
-// Set adds a file by itself.
+// Set implements pflag.Value. It adds a set of one file.
 func (s *FileSets) Set(text string) error {
 	x := FileSet{source: text}
 	return s.add(&x, []string{text})
@@ -174,7 +174,7 @@ func (s *FileSets) addYAML(n ast.Node) error {
 	return s.add(&x, files)
 }
 
-// yaml is what setYAML takes.
+// yaml is the inverse of setYAML.
 func (s *FileSets) yaml() any {
 	all := []any{}
 	for i := range *s {

@@ -23,7 +23,7 @@ import (
 	"github.com/strata-coord/strata/internal/validation"
 )
 
-// latin1 is for Java's properties, which are in ISO 8859-1 unless they happen to be UTF-8.
+// latin1 decodes Java properties, which are in ISO 8859-1 unless they are valid UTF-8.
 func latin1(text []byte) ([]byte, error) {
 	if utf8.Valid(text) {
 		return text, nil
@@ -31,8 +31,7 @@ func latin1(text []byte) ([]byte, error) {
 	return charmap.ISO8859_1.NewDecoder().Bytes(text)
 }
 
-// IsZooCfg tells a file of Java properties, such as ZooKeeper's zoo.cfg, from YAML by its first
-// line that says something.
+// IsZooCfg distinguishes a Java properties file from YAML by its first significant line.
 func IsZooCfg(src []byte) bool {
 	for line := range bytes.Lines(src) {
 		line = bytes.TrimSpace(line)
@@ -45,8 +44,7 @@ func IsZooCfg(src []byte) bool {
 	return false
 }
 
-// zooKeys are the keys of a zoo.cfg that mean what a flag means. Their values are turned into the
-// flag's.
+// zooKeys maps zoo.cfg keys to equivalent flags, with a conversion for the value.
 var zooKeys = map[string]struct {
 	flag  string
 	value func(string) (string, error)
@@ -70,7 +68,7 @@ var zooKeys = map[string]struct {
 	"ssl.trustStore.location":                  {"tls-ca", pemFile},
 }
 
-// What takes more than one flag, or more than one key.
+// These keys have no one-to-one equivalent.
 const (
 	zooDataDir       = "dataDir"
 	zooClientPort    = "clientPort"
@@ -87,18 +85,18 @@ const (
 	zooSchemes       = "enforce.auth.schemes"
 )
 
-// zooFile is a zoo.cfg on its way into flags.
+// zooFile holds the state of translating a zoo.cfg into flags.
 type zooFile struct {
 	path    string
 	src     []byte // in UTF-8
 	flags   *pflag.FlagSet
 	p       *properties.Properties
-	used    map[string]bool // the keys that meant something
+	used    map[string]bool // the keys that were applied
 	servers []ensemble.Server
 }
 
-// readZooCfg sets the flags that the command line left alone from a zoo.cfg, as far as its keys
-// mean something here. It returns the keys that don't. Errors name the file and the key.
+// readZooCfg sets the flags that are not on the command line from a zoo.cfg. It returns the keys
+// that Strata ignores. Errors name the file and the key.
 func readZooCfg(path string, src []byte, flags *pflag.FlagSet) (ignored []string, err error) {
 	if src, err = latin1(src); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
@@ -135,8 +133,7 @@ func readZooCfg(path string, src []byte, flags *pflag.FlagSet) (ignored []string
 	if len(wrong) > 0 {
 		return nil, wrong
 	}
-	// Users of ZooKeeper expect ZooKeeper's one contract; other routes are asked for by
-	// name.
+	// ZooKeeper users expect ZooKeeper's guarantees everywhere, so other routes require --route.
 	if f := flags.Lookup("route"); !f.Changed {
 		if err := f.Value.(pflag.SliceValue).Replace([]string{"/=strong"}); err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
@@ -150,7 +147,7 @@ func readZooCfg(path string, src []byte, flags *pflag.FlagSet) (ignored []string
 	return ignored, nil
 }
 
-// get is a key's value; asking for it makes it one that means something.
+// get returns the value of a key and marks the key as used.
 func (z *zooFile) get(key string) string {
 	if _, ok := z.p.Get(key); ok {
 		z.used[key] = true
@@ -158,7 +155,7 @@ func (z *zooFile) get(key string) string {
 	return strings.TrimSpace(z.p.GetString(key, ""))
 }
 
-// set gives a flag a value unless the command line has.
+// set sets a flag unless it is on the command line.
 func (z *zooFile) set(flag, value string) error {
 	f := z.flags.Lookup(flag)
 	if f.Changed {
@@ -168,7 +165,7 @@ func (z *zooFile) set(flag, value string) error {
 	return setFlag(f, value)
 }
 
-// at says in which line a key is wrong; nil for nil.
+// at adds the file, line and key to a non-nil error.
 func (z *zooFile) at(key string, err error) error {
 	if err == nil {
 		return nil
@@ -187,8 +184,7 @@ func (z *zooFile) at(key string, err error) error {
 	return fmt.Errorf("%s: %s: %w", z.path, key, err) // it is in the dynamic file
 }
 
-// misspelt are the keys that would be passed over, and mean something if they are written as they
-// should be.
+// misspelt reports keys that would be ignored only because of their case or syntax.
 func (z *zooFile) misspelt() (wrong validation.Errors) {
 	known := []string{
 		zooDataDir, zooClientPort, zooClientAddress, zooSecurePort, zooSecureAddress, zooAdminPort,
@@ -226,7 +222,7 @@ func (z *zooFile) yes(key string) (bool, error) {
 	return text == "true", z.at(key, err)
 }
 
-// port reads the number of a port; empty: it is not there.
+// port returns a port number, or "" if the key is absent.
 func (z *zooFile) port(key string) (string, error) {
 	text := z.get(key)
 	if n, err := strconv.ParseUint(text, 10, 16); text != "" && (err != nil || n == 0) {
@@ -235,7 +231,7 @@ func (z *zooFile) port(key string) (string, error) {
 	return text, nil
 }
 
-// dynamic adds the lines of the file that ZooKeeper keeps its servers in.
+// dynamic merges ZooKeeper's dynamic configuration file.
 func (z *zooFile) dynamic(load *properties.Loader) error {
 	path := z.get(zooDynamicFile)
 	if path == "" {
@@ -250,8 +246,7 @@ func (z *zooFile) dynamic(load *properties.Loader) error {
 	return nil
 }
 
-// setData keeps Strata's files in a directory of their own: dataDir has ZooKeeper's, which stay as
-// they are.
+// setData selects a subdirectory of dataDir, which leaves ZooKeeper's own files untouched.
 func (z *zooFile) setData() error {
 	if dir := z.get(zooDataDir); dir != "" {
 		if strings.Contains(dir, " #") {
@@ -291,7 +286,7 @@ func (z *zooFile) setSecure() error {
 	return errors.Join(z.set("tls-cert", store), z.set("tls-key", store))
 }
 
-// setEnforced keeps out whom ZooKeeper has kept out: a warning alone would let them in.
+// setEnforced carries over mandatory authentication. Ignoring these keys would fail open.
 func (z *zooFile) setEnforced() error {
 	var schemes []string
 	needed, err := z.yes(zooNeedSASL)
@@ -330,13 +325,13 @@ func (z *zooFile) setAdmin() error {
 	if port == "" {
 		port = "8080"
 	}
-	if host == "" { // ZooKeeper's default is to listen to everybody
+	if host == "" { // ZooKeeper would listen on all addresses
 		host = "127.0.0.1"
 	}
 	return z.set("admin-listen", net.JoinHostPort(host, port))
 }
 
-// setMembers makes the servers the members, and this one that of the file myid.
+// setMembers derives the membership from the server.N lines and the myid file.
 func (z *zooFile) setMembers() error {
 	for _, key := range z.p.Keys() {
 		if strings.HasPrefix(key, "server.") {
@@ -406,7 +401,7 @@ func (z *zooFile) myself() (ensemble.Server, error) {
 
 func same(text string) (string, error) { return text, nil }
 
-// boolean takes what Java does, and refuses what Java would take for false.
+// boolean accepts true and false in any case. Java would read other words as false.
 func boolean(text string) (string, error) {
 	if !strings.EqualFold(text, "true") && !strings.EqualFold(text, "false") {
 		return "", fmt.Errorf("%q: want true or false", text)
@@ -435,7 +430,7 @@ func integer(text string) (string, error) {
 	return strconv.FormatInt(n, 10), nil
 }
 
-// pemFile takes the stores that need no Java to be read.
+// pemFile rejects key stores that are not PEM files.
 func pemFile(path string) (string, error) {
 	if !strings.EqualFold(filepath.Ext(path), ".pem") {
 		return "", fmt.Errorf("%s: Strata reads PEM files: convert the store (keytool -exportcert "+

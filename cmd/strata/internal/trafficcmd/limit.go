@@ -20,7 +20,7 @@ import (
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
-// limitFields say which requests a limit is for: flags, and parameters of /v1/limits.
+// limitFields are the selectors of a limit, both as flags and as parameters of /v1/limits.
 var limitFields = []struct{ name, usage string }{
 	{"client", "requests from this `ADDRESS`, or from a network like 10.0.0.0/24"},
 	{"session", "those of this session, `ID`"},
@@ -79,7 +79,7 @@ limit replaces an earlier one for the same requests.`,
 	return cmd
 }
 
-// register adds the flags that say which requests are meant.
+// register adds the selector flags.
 func (c *limitCommand) register(cmd *cobra.Command) *pflag.FlagSet {
 	c.flags = cmd.Flags()
 	c.flags.SortFlags = false
@@ -94,7 +94,7 @@ func (c *limitCommand) registerOutput() {
 	cli.OutputFlag(c.flags, &c.output)
 }
 
-// query is what the flags say of a limit.
+// query encodes the flags as query parameters.
 func (c *limitCommand) query() url.Values {
 	q := url.Values{}
 	for _, f := range limitFields {
@@ -219,7 +219,7 @@ func printLimits(w io.Writer, all []httpapi.LimitRecord) error {
 	return cli.PrintTable(w, rows)
 }
 
-// boundsText is what a limit allows.
+// boundsText formats the bounds of a limit.
 func boundsText(l *gate.Limit) string {
 	var all []string
 	if l.Rate > 0 {
@@ -235,7 +235,7 @@ func boundsText(l *gate.Limit) string {
 	return cmp.Or(strings.Join(all, ", "), "nothing")
 }
 
-// presentText is what clients have now of what a limit bounds.
+// presentText formats the current usage of a limit's watches and sessions.
 func presentText(l *httpapi.LimitRecord) string {
 	if all := owned(&l.Limit, l.HasWatches, l.HasSessions); len(all) > 0 {
 		return " (now " + strings.Join(all, ", ") + ")"
@@ -243,7 +243,7 @@ func presentText(l *httpapi.LimitRecord) string {
 	return ""
 }
 
-// owned tells of so many watches and sessions, if l is a limit of these.
+// owned formats the counts of watches and sessions, if l limits them.
 func owned(l *gate.Limit, watches, sessions int) (all []string) {
 	count := func(n int, one, many string) {
 		if n != 1 {

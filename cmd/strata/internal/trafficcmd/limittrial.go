@@ -15,13 +15,13 @@ import (
 // maxTrialRows is how many clients a dry run prints.
 const maxTrialRows = 20
 
-// victim is a client with all its sessions: a program may have a new one for each request.
+// victim aggregates the sessions of a client, which may open one per request.
 type victim struct {
 	gate.Victim     // Session is one of them
 	sessions    int // 0: it had none yet
 }
 
-// victimsOf adds up what differs in the session alone. Those that are held back most come first.
+// victimsOf merges entries that differ only in their session, most throttled first.
 func victimsOf(all []gate.Victim) []victim {
 	var out []victim
 	places := make(map[gate.Asker]int)

@@ -48,7 +48,7 @@ func printRequest(w io.Writer, x *httpapi.RequestRecord, output string) error {
 	return cli.PrintText(w, line+"\n")
 }
 
-// quotedPath is a path that can't change the terminal.
+// quotedPath quotes a path if it has characters that need escaping.
 func quotedPath(path string) string {
 	if q := fmt.Sprintf("%q", path); q != `"`+path+`"` {
 		return q
@@ -56,7 +56,7 @@ func quotedPath(path string) string {
 	return path
 }
 
-// trafficText is a report for people. note is a line about its latencies, or nothing.
+// trafficText formats a report. note is an optional line about its latencies.
 func trafficText(r *book.Report, note string) string {
 	var b strings.Builder
 	t := &r.Total
@@ -103,7 +103,7 @@ func trafficText(r *book.Report, note string) string {
 	return b.String()
 }
 
-// whose says where the client of a session is, and what that says of itself.
+// whose formats the address and tag of a session's client.
 func whose(r *book.Row) (text string) {
 	if r.Client != "" {
 		text += "  " + r.Client
@@ -114,8 +114,8 @@ func whose(r *book.Row) (text string) {
 	return text
 }
 
-// adviceText says what to do about habits, which were looked for now; if that is 0, it does not
-// matter. cure returns lines for what can be done at once; it may be nil.
+// adviceText formats the findings. If now is not zero, it adds their age. cure, if not nil, returns
+// an immediate mitigation for a finding.
 func adviceText(
 	found []advice.Finding, now time.Time, cure func(*advice.Finding) string,
 ) string {
@@ -139,7 +139,7 @@ func adviceText(
 	return b.String()
 }
 
-// millis has three digits that matter.
+// millis formats a duration with about three significant digits.
 func millis(m book.Millis) string {
 	switch ms := time.Duration(m).Seconds() * 1000; {
 	case ms >= 100:

@@ -68,7 +68,7 @@ func (c *topCommand) run(cmd *cobra.Command, _ []string) error {
 	tick := time.NewTicker(c.every)
 	defer tick.Stop()
 	for {
-		// To the upper left corner, and clear what is below the new text.
+		// Move the cursor home and clear the screen.
 		if err := c.show(ctx, out, "\x1b[H\x1b[J"); err != nil {
 			if ctx.Err() != nil {
 				return nil
@@ -111,5 +111,5 @@ func (c *topCommand) show(ctx context.Context, out io.Writer, before string) err
 		adviceText(report.Advice, report.At, c.suggestLimits(all)))
 }
 
-// ofServer says what the latencies of a member are.
+// ofServer explains the latencies that a server reports.
 const ofServer = "Latencies are the server's part: a request may have waited before it was read.\n"

@@ -14,8 +14,8 @@ import (
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
-// suggestLimits returns what tells how to hold back those who have a habit, until their programs are mended:
-// commands that can be pasted, or that it is done, by one of all limits.
+// suggestLimits returns a function that formats "strata limit" commands for the clients of a
+// finding, or notes that one of the existing limits already applies.
 func (c *topCommand) suggestLimits(all []httpapi.LimitRecord) func(*advice.Finding) string {
 	told, explained := make(map[string]bool), false
 	return func(f *advice.Finding) string {
@@ -44,14 +44,14 @@ func (c *topCommand) suggestLimits(all []httpapi.LimitRecord) func(*advice.Findi
 	}
 }
 
-// limitFor is a limit that holds back who has a habit. ok is false if none would help.
+// limitFor returns a limit that mitigates a finding. ok is false if none would help.
 func limitFor(f *advice.Finding, who *advice.Who) (l gate.Limit, ok bool) {
 	switch {
-	case f.Habit == advice.OneLock: // each of them does nothing wrong
+	case f.Habit == advice.OneLock: // no single client is at fault
 		return l, false
 	case who.Tag != "" && printable(who.Tag):
 		l.Tag = who.Tag
-	case who.Client != "" && printable(f.Path): // others may be there, too
+	case who.Client != "" && printable(f.Path): // other clients may share the address
 		l.Client, l.Path = who.Client, f.Path
 	default:
 		return l, false
@@ -64,7 +64,7 @@ func limitFor(f *advice.Finding, who *advice.Who) (l gate.Limit, ok bool) {
 	return l, true
 }
 
-// limitText is the command that sets l, where c asks.
+// limitText returns the command line that sets l, with this command's admin flags.
 func (c *topCommand) limitText(l *gate.Limit) string {
 	words := []string{"strata", "limit"}
 	for _, x := range [][2]string{{"tag", l.Tag}, {"client", l.Client}, {"path", l.Path}} {
@@ -86,14 +86,14 @@ func (c *topCommand) limitText(l *gate.Limit) string {
 	return strings.Join(words, " ")
 }
 
-// printable text does to a terminal what it seems to do.
+// printable reports whether text is safe to print on a terminal.
 func printable(text string) bool {
 	return !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) })
 }
 
 var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
 
-// shellWord is text as a shell takes it for one word.
+// shellWord quotes text as a single shell word.
 func shellWord(text string) string {
 	if plainWord.MatchString(text) {
 		return text

@@ -206,7 +206,7 @@ func (c *trafficCommand) read(
 	return stats, nil
 }
 
-// complainOfCapture says why the tables may not be whole.
+// complainOfCapture warns if the capture was empty, encrypted or incomplete.
 func complainOfCapture(w io.Writer, s *capture.Stats, ports []uint16) {
 	switch {
 	case s.Packets == 0:
