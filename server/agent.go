@@ -60,6 +60,14 @@ func (nodeAgent) From() netip.Addr { return netip.Addr{} }
 
 func (nodeAgent) Agents() int { return 0 }
 
+// WatchesOf counts the watches in the cache. The Node's own method looks at a member's trees.
+func (n nodeAgent) WatchesOf(w tiers.Watcher) int {
+	if cache, ok := tally.Below(n.Tier()).(tiers.WatchCounter); ok {
+		return cache.WatchesOf(w)
+	}
+	return 0
+}
+
 func (n nodeAgent) Staleness() (age time.Duration, known bool) {
 	s := n.Stats()
 	return s.Staleness, s.StalenessKnown
