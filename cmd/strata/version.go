@@ -4,23 +4,29 @@ import (
 	"cmp"
 	"fmt"
 	"runtime"
-	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/buildinfo"
 )
 
 func newVersion() *cobra.Command {
-	return &cobra.Command{
+	output := ""
+	cmd := &cobra.Command{
 		Use:   "version",
 		Short: "Print the version and commit of this binary",
-		Args:  arguments(0, 0),
+		Args:  cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			_, err := fmt.Fprintln(cmd.OutOrStdout(), versionLine())
-			return err
+			info := buildinfo.Read()
+			return cli.PrintAs(cmd.OutOrStdout(), output, map[string]string{
+				"version": info.Version, "commit": info.Commit, "go": runtime.Version(),
+				"os": runtime.GOOS, "arch": runtime.GOARCH,
+			}, versionLine()+"\n")
 		},
 	}
+	cli.OutputFlag(cmd.Flags(), &output)
+	return cmd
 }
 
 // versionLine is parsed by scripts, so new fields go at the end.
@@ -29,8 +35,3 @@ func versionLine() string {
 	return fmt.Sprintf("strata %s %s %s/%s commit %s", info.Version, runtime.Version(),
 		runtime.GOOS, runtime.GOARCH, cmp.Or(info.Commit, "unknown"))
 }
-
-func version() string { return buildinfo.Read().Version }
-
-// built returns the commit time of this binary, or zero if it is unknown.
-func built() time.Time { return buildinfo.Read().Time }

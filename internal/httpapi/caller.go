@@ -1,0 +1,106 @@
+package httpapi
+
+import (
+	"hash/crc32"
+	"net"
+	"net/http"
+	"net/netip"
+	"strings"
+	"time"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic"
+	"github.com/strata-coord/strata/traffic/gate"
+)
+
+// tagHeader carries the client's traffic tag.
+const tagHeader = "Strata-Tag"
+
+// lookHeader marks read requests from the console, which do not count as traffic.
+const lookHeader = "Strata-Look"
+
+// withCaller adds the caller to the context of r; see traffic.CallerOf. The handler's cluster
+// requests are not recorded, because exchange records the HTTP request itself.
+func withCaller(r *http.Request) *http.Request {
+	from := traffic.Caller{Tag: r.Header.Get(tagHeader), Untold: true}
+	from.Client, _ = netip.ParseAddrPort(r.RemoteAddr) // zero if unknown
+	if admin.SignedIn(r) {
+		from.Identities = append(from.Identities, "user:"+admin.UserOf(r))
+	}
+	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 { // as for ZooKeeper clients
+		name, err := certs.Subject(r.TLS.VerifiedChains[0][0].RawSubject)
+		if err == nil {
+			from.Identities = append(from.Identities, "x509:"+name)
+		}
+	}
+	return r.WithContext(traffic.WithCaller(r.Context(), from))
+}
+
+// exchange records an HTTP request as one unit of traffic, however many cluster requests it causes.
+type exchange struct {
+	http.ResponseWriter
+	asked gate.Request
+	from  traffic.Caller
+	begun time.Time     // when the rate limits admitted it
+	held  time.Duration // time spent throttled
+	waits bool          // it is a long poll or a stream
+	code  int
+	bytes int // size of the response
+}
+
+// WriteHeader implements http.ResponseWriter.
+func (x *exchange) WriteHeader(code int) {
+	x.code = code
+	x.ResponseWriter.WriteHeader(code)
+}
+
+// Write implements http.ResponseWriter.
+func (x *exchange) Write(b []byte) (int, error) {
+	n, err := x.ResponseWriter.Write(b)
+	x.bytes += n
+	return n, err
+}
+
+// Unwrap is for http.ResponseController.
+func (x *exchange) Unwrap() http.ResponseWriter { return x.ResponseWriter }
+
+// waitsForChange reports whether r is a long poll or an event stream.
+func waitsForChange(r *http.Request) bool {
+	return r.URL.Query().Has("index") ||
+		strings.Contains(r.Header.Get("Accept"), "text/event-stream")
+}
+
+// record sends the request to the sink, if it is sampled.
+func (x *exchange) record(to traffic.Sink) {
+	address := x.from.Client.Addr()
+	stands, whole, wanted := to.Sample(crc32.ChecksumIEEE(address.AsSlice()))
+	if !wanted {
+		return
+	}
+	r := traffic.Request{
+		For: stands, Whole: whole, At: x.begun, Held: x.held, Op: x.asked.Op.String(),
+		Path: x.asked.Path, Client: x.from.Client, Tag: x.from.Tag, In: x.asked.Bytes, Out: x.bytes,
+		Watch: x.waits,
+	}
+	if !x.waits {
+		r.Took = time.Since(x.begun)
+	}
+	if x.code >= http.StatusBadRequest {
+		r.Error = http.StatusText(x.code)
+	}
+	if len(x.from.Identities) > 0 {
+		r.Identity = x.from.Identities[0]
+	}
+	to.Record(&r)
+}
+
+// callerOf returns the identity that the history records for a change made by r.
+func callerOf(r *http.Request) tiers.Identity {
+	name := admin.UserOf(r)
+	if host, _, err := net.SplitHostPort(r.RemoteAddr); err == nil {
+		name += "@" + host
+	}
+	return tiers.Tag(name)
+}

@@ -1,0 +1,219 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic/tally"
+	"github.com/strata-coord/strata/zkcompat"
+)
+
+const (
+	// shownLocks limits the locks in a response, and shownClaimants the holders and waiters of
+	// each.
+	shownLocks, shownClaimants = 100, 100
+	// A survey is cached for a second, or for ten times its duration if that is longer.
+	surveyStays, surveyShare = time.Second, 10
+	surveyTimeout            = 5 * time.Second // bounds the reads of one survey
+	maxSurveys               = 5               // cached surveys of different paths
+)
+
+// Locks serves /v1/locks. Set Clients before use.
+type Locks struct {
+	find    atomic.Pointer[ContenderFinder]  // nil before Start
+	Clients *atomic.Pointer[zkcompat.Server] // holds nil without a ZooKeeper listener
+
+	mu    sync.Mutex
+	known map[string]surveyed // by ContenderFinder.within; guarded by mu
+}
+
+// surveyed is the cached result of a survey.
+type surveyed struct {
+	LockList
+	err   error     // set if the survey failed
+	until time.Time // expiry of the cache entry
+}
+
+func (l *Locks) Start(f ContenderFinder) { l.find.Store(&f) }
+
+// ContenderFinder finds the znodes of lock holders and waiters.
+type ContenderFinder struct {
+	// within returns the subtree to scan for a search text. If nil, at always finds all contenders.
+	within func(like string) string
+	at     func(ctx context.Context, within string) (*contenders, error)
+}
+
+// contenders is a set of ephemeral znodes that includes the lock contenders.
+type contenders struct {
+	tier  tiers.Tier // serves the paths
+	paths []string
+	at    map[tiers.SessionID]string // the member of each session, if known
+	note  string                     // describes omitted locks, if any
+	// hidden counts the unreadable znodes, contenders or not, if that is known before the survey.
+	hidden int
+}
+
+// MemberContenders finds contenders in a member's session table.
+func MemberContenders(node *coord.Node) ContenderFinder {
+	return ContenderFinder{at: func(context.Context, string) (*contenders, error) {
+		c := &contenders{tier: tally.Below(node.Tier()), at: make(map[tiers.SessionID]string)}
+		list := node.SessionList()
+		for i := range list {
+			c.at[list[i].ID] = list[i].Member
+			c.paths = append(c.paths, list[i].Ephemerals...)
+		}
+		return c, nil
+	}}
+}
+
+// LockList is the response of /v1/locks.
+type LockList struct {
+	Locks []lockState `json:"locks"`
+	Count int         `json:"count"`          // matches, including those not listed
+	Note  string      `json:"note,omitempty"` // describes locks that this process omits
+	// Hidden is the number of unreadable znodes. The search text does not filter it, because that
+	// would reveal their paths.
+	Hidden int `json:"hidden,omitempty"`
+}
+
+// lockState is one lock in a LockList.
+type lockState struct {
+	Path string `json:"path"`
+	// Holders and Waiting are truncated to 100 entries; the counts are not. Waiting is in queue
+	// order.
+	Holders      []claimant `json:"holders"`
+	HolderCount  int        `json:"holder_count"`
+	Waiting      []claimant `json:"waiting"`
+	WaitingCount int        `json:"waiting_count"`
+}
+
+// claimant is a holder or a waiter.
+type claimant struct {
+	Since   time.Time `json:"since"` // when it requested the lock
+	Session string    `json:"session"`
+	Znode   string    `json:"znode"`
+	Name    string    `json:"name,omitempty"`   // the data of its znode
+	Member  string    `json:"member,omitempty"` // to which its client is connected
+	// These are set only for clients of this process.
+	Client   string `json:"client,omitempty"` // address
+	Identity string `json:"identity,omitempty"`
+	Tag      string `json:"tag,omitempty"`
+	Reads    bool   `json:"reads,omitempty"` // it shares the lock with other readers
+}
+
+// ServeHTTP serves /v1/locks?like=TEXT: the locks whose path contains TEXT, longest wait first.
+func (l *Locks) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	like := r.URL.Query().Get("like")
+	all, err := l.cachedSurvey(r.Context(), like)
+	if err != nil {
+		httpjson.Error(w, httpjson.WithStatus(http.StatusServiceUnavailable, err))
+		return
+	}
+	found := []lockState{}
+	for i := range all.Locks {
+		if strings.Contains(all.Locks[i].Path+"/", like) {
+			found = append(found, all.Locks[i])
+		}
+	}
+	httpjson.Write(w, LockList{found[:min(len(found), shownLocks)], len(found),
+		all.Note, all.Hidden})
+}
+
+// cachedSurvey returns a recent survey. Concurrent callers share the result.
+func (l *Locks) cachedSurvey(ctx context.Context, like string) (LockList, error) {
+	find := l.find.Load()
+	if find == nil {
+		return LockList{}, errNoCluster
+	}
+	within := ""
+	if find.within != nil {
+		within = find.within(like)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	begun := time.Now()
+	maps.DeleteFunc(l.known, func(_ string, s surveyed) bool { return !begun.Before(s.until) })
+	if s, ok := l.known[within]; ok {
+		return s.LockList, s.err
+	}
+	if len(l.known) == maxSurveys {
+		return LockList{}, errSurveys
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), surveyTimeout)
+	defer cancel()
+	var s surveyed
+	s.LockList, s.err = l.survey(ctx, find, within)
+	now, stays := time.Now(), surveyStays
+	if s.err == nil {
+		stays = max(stays, surveyShare*now.Sub(begun))
+	}
+	s.until = now.Add(stays)
+	if l.known == nil {
+		l.known = make(map[string]surveyed)
+	}
+	l.known[within] = s
+	return s.LockList, s.err
+}
+
+var errSurveys = errors.New("locks were just looked for below many paths: try again in a minute")
+
+func (l *Locks) survey(
+	ctx context.Context, find *ContenderFinder, within string,
+) (LockList, error) {
+	there, err := find.at(ctx, within)
+	if err != nil {
+		return LockList{}, err
+	}
+	found, err := lock.Survey(ctx, there.tier, slices.Values(there.paths))
+	if err != nil {
+		return LockList{}, err
+	}
+	found, hidden, err := filterReadableLocks(ctx, there.tier, found)
+	if err != nil {
+		return LockList{}, err
+	}
+	var clients map[tiers.SessionID]zkcompat.Client
+	if s := l.Clients.Load(); s != nil {
+		clients = s.Clients()
+	}
+	tell := func(list []lock.Claimant) []claimant {
+		some := []claimant{}
+		for _, c := range list[:min(len(list), shownClaimants)] {
+			x := claimant{Since: c.Since, Session: c.Session.String(), Znode: c.Znode, Name: c.Name,
+				Member: there.at[c.Session], Reads: c.Reads}
+			if who, here := clients[c.Session]; here {
+				x.Client, x.Identity, x.Tag = who.Address.String(), who.Identity, who.Tag
+			}
+			some = append(some, x)
+		}
+		return some
+	}
+	all := make([]lockState, 0, len(found))
+	for _, x := range found {
+		hidden += x.Hidden
+		if len(x.Holders)+len(x.Waiting) == 0 {
+			continue
+		}
+		all = append(all, lockState{Path: x.Path, Holders: tell(x.Holders),
+			HolderCount: len(x.Holders), Waiting: tell(x.Waiting), WaitingCount: len(x.Waiting)})
+	}
+	slices.SortStableFunc(all, func(a, b lockState) int {
+		if len(a.Waiting) == 0 || len(b.Waiting) == 0 {
+			return cmp.Compare(len(b.Waiting), len(a.Waiting))
+		}
+		return a.Waiting[0].Since.Compare(b.Waiting[0].Since)
+	})
+	return LockList{all, len(all), there.note, max(hidden, there.hidden)}, nil
+}

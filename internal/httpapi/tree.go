@@ -1,0 +1,139 @@
+package httpapi
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unicode/utf8"
+
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/tiers"
+)
+
+const (
+	// shownBytes limits the preview of a value.
+	shownBytes = 64 << 10
+	// shownChildren limits the listed children.
+	shownChildren = 10_000
+	// aclTimeout limits the wait for the ACL of a znode.
+	aclTimeout = time.Second
+)
+
+// Tree serves /v1/tree. The zero value is ready to use.
+type Tree struct {
+	tree      atomic.Pointer[data.Tree] // nil before Start
+	searching sync.Mutex                // held by a search
+}
+
+func (z *Tree) Start(t data.Tree) { z.tree.Store(&t) }
+
+// shownZnode is the response of /v1/tree.
+type shownZnode struct {
+	Path    string     `json:"path"`
+	ACL     []ACLEntry `json:"acl,omitempty"` // without password hashes
+	Version int32      `json:"version"`
+	Size    int32      `json:"size"`
+	Changed time.Time  `json:"changed"`
+	Owner   string     `json:"owner,omitempty"` // the session of an ephemeral znode
+	// Value is a preview of text data. If Cut is set, /v1/tree/value has the rest.
+	Value  string `json:"value,omitempty"`
+	Cut    bool   `json:"cut,omitempty"`
+	Binary bool   `json:"binary,omitempty"` // the data is not UTF-8
+	// Children are sorted, and at most 10,000 of ChildCount.
+	Children   []string `json:"children"`
+	ChildCount int      `json:"child_count"`
+}
+
+// ServeHTTP serves /v1/tree?path=PATH, for world-readable znodes. like=TEXT lists only the children
+// whose names contain TEXT. See find, remove and sendValue for the other endpoints.
+func (z *Tree) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	t := z.tree.Load()
+	if t == nil {
+		httpjson.Error(w, errNoCluster)
+		return
+	}
+	if r.URL.Path == "/v1/tree/value" {
+		if err := sendValue(w, r, *t); err != nil {
+			httpjson.Error(w, err)
+		}
+		return
+	}
+	answer := showZnode
+	switch {
+	case r.Method == http.MethodDelete:
+		answer = z.remove
+	case r.URL.Path == "/v1/tree/find":
+		answer = z.find
+	}
+	found, err := answer(r, *t)
+	if err != nil {
+		httpjson.Error(w, err)
+		return
+	}
+	httpjson.Write(w, found)
+}
+
+func showZnode(r *http.Request, t data.Tree) (any, error) {
+	path := r.URL.Query().Get("path")
+	if !tiers.ValidPath(path) {
+		return nil, fmt.Errorf("path=%q: want a path like /config: %w", path, tiers.ErrBadArguments)
+	}
+	names, err := data.Children(r.Context(), t, path)
+	if err != nil {
+		return nil, err
+	}
+	if like := strings.ToLower(r.URL.Query().Get("like")); like != "" {
+		names = slices.DeleteFunc(names,
+			func(name string) bool { return !strings.Contains(strings.ToLower(name), like) })
+	}
+	v, err := t.Tier().Read(r.Context(), tiers.Query{Path: path, Want: tiers.WantData})
+	if err != nil {
+		return nil, err
+	}
+	stat, err := data.Stat(r.Context(), t, path) // reports the full size of large values
+	if err != nil {
+		return nil, err
+	}
+	z := &shownZnode{
+		Path: path, Version: v.Stat.Version, Size: stat.DataLength,
+		Changed:    time.UnixMilli(v.Stat.Mtime).UTC(),
+		Children:   append([]string{}, names[:min(len(names), shownChildren)]...),
+		ChildCount: len(names),
+	}
+	z.ACL = readShownACL(r.Context(), t, path)
+	if v.Stat.EphemeralOwner != 0 {
+		z.Owner = v.Stat.EphemeralOwner.String()
+	}
+	if _, is := large.Size(path, v.Data); is { // its chunks are in other znodes
+		z.Cut = true
+		return z, nil
+	}
+	begin := v.Data[:min(len(v.Data), shownBytes)]
+	z.Cut = len(begin) < len(v.Data)
+	for n := 0; z.Cut && n < utf8.UTFMax && !utf8.Valid(begin); n++ { // cut within a rune
+		begin = begin[:len(begin)-1]
+	}
+	if z.Binary = !utf8.Valid(begin); !z.Binary {
+		z.Value = string(begin)
+	}
+	return z, nil
+}
+
+// readShownACL returns the redacted ACL of a znode, or nil if it is unavailable. A partitioned
+// agent can still show cached values, but needs a member for ACLs.
+func readShownACL(ctx context.Context, t data.Tree, path string) []ACLEntry {
+	ctx, cancel := context.WithTimeout(ctx, aclTimeout)
+	defer cancel()
+	v, err := t.Tier().Read(ctx, tiers.Query{Path: path, Want: tiers.WantACL})
+	if err != nil {
+		return nil
+	}
+	return redactDigests(FormatACL(v.ACL))
+}
