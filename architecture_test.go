@@ -184,6 +184,12 @@ var (
 			own:     []string{"tiers!", "tiers/mirror", "tiers/remote", "internal/peernet", "traffic/tally"},
 			foreign: []string{},
 		},
+		{
+			folder:  "internal/clustertest",
+			own:     []string{"session", "tiers!", "tiers/tiertest/memtier"},
+			foreign: []string{},
+		},
+		{folder: "internal/polltest", own: []string{}, foreign: []string{}},
 		{folder: "internal/wrappertest", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/requestid", own: []string{"tiers!"}, foreign: []string{}},
 		{
@@ -347,7 +353,7 @@ var (
 		},
 		{folder: "e2e", tests: true, own: []string{"e2e", "agent", "coord", "session", "tiers!",
 			"zkcompat", "admin", "tiers/tiertest/history", "internal/peernet!",
-			"internal/ramdisk", "internal/longtest"}},
+			"internal/ramdisk", "internal/longtest", "internal/polltest"}},
 		{folder: "bench/gossip", own: []string{"bench", "coord/discovery", "tiers!", "tiers/eventual!", "internal/peernet!"}},
 		{folder: "bench", own: []string{"bench", "agent", "coord", "session", "tiers!", "zkcompat", "admin"}},
 	}

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/clustertest"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/simnet"
 	"github.com/strata-coord/strata/tiers"
@@ -21,14 +22,13 @@ import (
 
 // cluster is a tree that several members serve. What is below /config is on a readonly route.
 type cluster struct {
-	t        *testing.T
-	net      *simnet.Net
-	tree     *memtier.Tier
-	sessions *memtier.Sessions
-	members  []member
-	addrs    []string
-	reads    atomic.Int64 // that members have answered
-	feeds    atomic.Int64 // that members have begun
+	*clustertest.Cluster
+	t       *testing.T
+	net     *simnet.Net
+	members []member
+	addrs   []string
+	reads   atomic.Int64 // that members have answered
+	feeds   atomic.Int64 // that members have begun
 
 	configure func(*remote.Host) // if set, start applies it
 }
@@ -74,8 +74,7 @@ func (x *counted) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 }
 
 func newCluster(t *testing.T, members int) *cluster {
-	c := &cluster{t: t, net: simnet.New(1), tree: memtier.New(memtier.Options{})}
-	c.sessions = memtier.NewSessions(c.tree, time.Second, time.Minute)
+	c := &cluster{Cluster: clustertest.New(memtier.Options{}), t: t, net: simnet.New(1)}
 	c.members = make([]member, members)
 	for i := range members {
 		c.addrs = append(c.addrs, fmt.Sprintf("10.0.0.%d:7400", i+1))
@@ -87,8 +86,7 @@ func newCluster(t *testing.T, members int) *cluster {
 		for i := range c.members {
 			c.kill(i)
 		}
-		c.sessions.Stop()
-		c.tree.Close()
+		c.Stop()
 	})
 	return c
 }
@@ -101,8 +99,8 @@ func (c *cluster) start(i int) {
 		c.t.Fatal(err)
 	}
 	h := remote.Host{
-		Member: fmt.Sprintf("m%d", i+1), Tier: &routed{c.sessions.Tier(), c}, Sessions: c.sessions,
-		Feeder: &counted{c.tree, &c.feeds}, Ready: func() error { return nil },
+		Member: fmt.Sprintf("m%d", i+1), Tier: &routed{c.Sessions.Tier(), c}, Sessions: c.Sessions,
+		Feeder: &counted{c.Tier, &c.feeds}, Ready: func() error { return nil },
 		Routes: func() []string { return []string{"/", "/config"} },
 		Who: func(c net.Conn) (remote.Agent, error) {
 			return remote.Agent{Trusted: true, Relayed: peernet.Relayed(c)}, nil
@@ -111,7 +109,7 @@ func (c *cluster) start(i int) {
 		Cluster: func() string { return "cluster" },
 		Outcome: func(_ context.Context, s tiers.SessionID, r tiers.RequestID, sent time.Time,
 			_ bool) (tiers.Outcome, error) {
-			o := c.tree.OutcomeOf(s, r, sent)
+			o := c.OutcomeOf(s, r, sent)
 			if o.Fate == tiers.FateOpen {
 				o.Fate = tiers.FateNever
 			}
@@ -157,7 +155,7 @@ func (c *cluster) open(cfg Config) *Agent {
 // do applies ops in the tree itself.
 func (c *cluster) do(ops ...tiers.Op) {
 	c.t.Helper()
-	if _, err := tiers.Do(c.t.Context(), c.tree, tiers.Txn{Ops: ops}); err != nil {
+	if _, err := tiers.Do(c.t.Context(), c.Tier, tiers.Txn{Ops: ops}); err != nil {
 		c.t.Fatal(err)
 	}
 }

@@ -33,7 +33,7 @@ func (c *cluster) wantMemberWatches(want int) {
 	c.t.Helper()
 	<-time.After(time.Second)
 	got := 0
-	c.tree.EachDataWatch(func(tiers.Watcher, string) { got++ })
+	c.EachDataWatch(func(tiers.Watcher, string) { got++ })
 	if got != want {
 		c.t.Fatalf("the member has %d watches, want %d", got, want)
 	}

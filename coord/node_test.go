@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/internal/polltest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -143,14 +144,7 @@ func testThreeMembers(t *testing.T, w *world) {
 
 func until(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); <-tick.C {
-		if ok() {
-			return
-		}
-	}
-	t.Fatalf("it never came about that %s", what)
+	polltest.Until(t, what, 5*time.Millisecond, 30*time.Second, ok)
 }
 
 // A session that owns nothing in the log, and one that does, move to another member when theirs

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/e2e/ports"
+	"github.com/strata-coord/strata/internal/polltest"
 )
 
 // patience bounds every wait. It is far above what is normal: the machine may be busy.
@@ -243,20 +244,7 @@ func (m *member) get(path string, code int) (string, error) {
 // until polls a condition of another process; what it last returned explains a failure.
 func until(t *testing.T, what string, cond func() error) {
 	t.Helper()
-	poll := time.NewTicker(10 * time.Millisecond)
-	defer poll.Stop()
-	deadline := time.After(patience)
-	for {
-		err := cond()
-		if err == nil {
-			return
-		}
-		select {
-		case <-poll.C:
-		case <-deadline:
-			t.Fatalf("%s: not after %v: %v", what, patience, err)
-		}
-	}
+	polltest.UntilNoError(t, what, 10*time.Millisecond, patience, cond)
 }
 
 // freePort is an address of loopback for a member that is started later.

@@ -34,7 +34,7 @@ func TestUnusableAddressIsListedButNeverPicked(t *testing.T) {
 func TestRegisterResolvesOrRejectsAddress(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := loopbackAgent{c.member()}
-		defer m.leave()
+		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
 		r, err := discovery.Register(t.Context(), m, service, discovery.Instance{Addr: "[::]:80"})

@@ -80,7 +80,7 @@ func TestChecksAskTheInstance(t *testing.T) {
 func TestCheckOfAPort(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		var asked atomic.Value
 		check := discovery.Check{Port: "admin", Ask: func(_ context.Context, addr string) error {
 			asked.Store(addr)

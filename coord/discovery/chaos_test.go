@@ -55,8 +55,8 @@ func TestChaos(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inBubble(t, func(t *testing.T, c *cluster) {
 				through := func(n uint64) *member {
-					return &member{cluster: c, tier: &lossy{Tier: c.sessions.Tier(),
-						dice: rand.New(rand.NewPCG(seed, n))}}
+					return c.memberWith(&lossy{Tier: c.Sessions.Tier(),
+						dice: rand.New(rand.NewPCG(seed, n))})
 				}
 				w, err := discovery.Watch(t.Context(), through(0), service)
 				if err != nil {
@@ -67,13 +67,13 @@ func TestChaos(t *testing.T) {
 				var registrations []*discovery.Registration
 				for i := range uint64(10) {
 					m := through(i + 1)
-					defer m.leave()
+					defer m.Leave()
 					addr := fmt.Sprintf("instance-%d:80", i)
 					all = append(all, addr)
 					registrations = append(registrations,
 						m.register(t, discovery.Instance{Addr: addr}))
 					if i%2 == 0 {
-						m.leave()
+						m.Leave()
 					}
 				}
 				pass(time.Minute)

@@ -1,17 +1,15 @@
 package discovery_test
 
 import (
-	"context"
 	"errors"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/session"
+	"github.com/strata-coord/strata/internal/clustertest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -21,17 +19,16 @@ const service = "/services/api"
 // small is a contract without txns of several ops and without conditions, as the eventual tier's.
 var small = tiers.Contract{Tier: "eventual", Ephemeral: true, MinorityWritable: true}
 
-// cluster is a tree in memory, and the members that use it.
+// cluster adds helpers for discovery tests to the shared fixture.
 type cluster struct {
-	*memtier.Tier
-	t        *testing.T
-	sessions *memtier.Sessions
+	*clustertest.Cluster
+	t *testing.T
 
 	foreignSessions atomic.Int64 // see put
 }
 
-// inBubble runs f on fake time, over a tier that offers everything and over a small one. At its end
-// no goroutine and no watch may be left.
+// inBubble runs f in parallel on fake time, once with the full contract and once with the small
+// one, and checks for leaked goroutines and watches.
 func inBubble(t *testing.T, f func(t *testing.T, c *cluster)) {
 	t.Helper()
 	t.Parallel()
@@ -39,60 +36,26 @@ func inBubble(t *testing.T, f func(t *testing.T, c *cluster)) {
 		{Contract: small, Mounts: []string{"/services"}}} {
 		t.Run(o.Contract.Tier, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
-				tier := memtier.New(o)
-				c := &cluster{Tier: tier, t: t, sessions: memtier.NewSessions(tier,
-					time.Second, time.Minute)}
-				defer tier.Close()
-				defer c.sessions.Stop()
-				f(t, c)
-				synctest.Wait()
-				if _, _, watches := tier.WatchStats(); watches != 0 {
-					t.Errorf("%d watches are left", watches)
-				}
+			clustertest.Run(t, o, func(t *testing.T, c *clustertest.Cluster) {
+				f(t, &cluster{Cluster: c, t: t})
 			})
 		})
 	}
 }
 
-// member is a discovery.Node: like a coord.Node, it opens a session at first use and after a loss.
-type member struct {
-	*cluster
-	tier tiers.Tier
+// member is a discovery.Node.
+type member struct{ *clustertest.Node }
 
-	mu      sync.Mutex
-	session *session.Session // guarded by mu
+func (c *cluster) member() *member { return &member{c.NewNode()} }
+
+// memberWith returns a member that sends its requests to tier.
+func (c *cluster) memberWith(tier tiers.Tier) *member {
+	m := c.member()
+	m.Backend = tier
+	return m
 }
 
-func (c *cluster) member() *member { return &member{cluster: c, tier: c.sessions.Tier()} }
-
-func (m *member) Tier() tiers.Tier { return m.tier }
-
-func (m *member) Session(ctx context.Context) (*session.Session, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.session != nil && m.session.Context().Err() == nil {
-		return m.session, nil
-	}
-	s, err := session.Open(ctx, m.tier, m.sessions, 10*time.Second)
-	m.session = s
-	return s, err
-}
-
-// leave ends the member's session.
-func (m *member) leave() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.session != nil {
-		_ = m.session.Close(context.Background()) // what it has lost is looked at in the tree
-	}
-}
-
-// pass lets d of fake time pass, and everything happen that is due.
-func pass(d time.Duration) {
-	<-time.After(d)
-	synctest.Wait()
-}
+func pass(d time.Duration) { clustertest.Advance(d) }
 
 func (c *cluster) watch(t *testing.T) *discovery.Watcher {
 	t.Helper()
@@ -139,7 +102,7 @@ func want(t *testing.T, w *discovery.Watcher, all string) {
 
 func (c *cluster) do(session tiers.SessionID, op tiers.Op) {
 	c.t.Helper()
-	if _, err := tiers.Do(c.t.Context(), c.sessions.Tier(), tiers.Txn{Session: session,
+	if _, err := tiers.Do(c.t.Context(), c.Sessions.Tier(), tiers.Txn{Session: session,
 		Ops: []tiers.Op{op}}); err != nil {
 		c.t.Fatal(err)
 	}

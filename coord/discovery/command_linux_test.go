@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/clustertest"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
@@ -93,12 +94,10 @@ func TestCommandKillsPipelineWhenContextExpires(t *testing.T) {
 
 func TestCloseKillsRunningCommand(t *testing.T) {
 	adoptOrphans(t)
-	tier := memtier.New(memtier.Options{Contract: memtier.Full})
-	defer tier.Close()
-	c := &cluster{Tier: tier, t: t, sessions: memtier.NewSessions(tier, time.Second, time.Minute)}
-	defer c.sessions.Stop()
+	c := &cluster{Cluster: clustertest.New(memtier.Options{Contract: memtier.Full}), t: t}
+	defer c.Stop()
 	m := c.member()
-	defer m.leave()
+	defer m.Leave()
 	// The first probe, which Register waits for, passes. The second one hangs.
 	check, child := scriptCheck(t,
 		`test -e "$1" || { : >"$1"; exit; }; sleep 600 & echo $! >"$1"; wait`)

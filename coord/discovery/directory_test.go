@@ -16,7 +16,7 @@ import (
 func TestDirectory(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		d := discovery.NewDirectory(m, "/services", 2)
 		defer d.Close()
 		if names, err := d.Names(t.Context()); len(names) > 0 || err != nil {
@@ -83,8 +83,8 @@ func TestDirectory(t *testing.T) {
 func TestDirectoryOutOfReach(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		broken := &failing{Tier: m.tier}
-		m.tier = broken
+		broken := &failing{Tier: m.Backend}
+		m.Backend = broken
 		broken.fail.Store(true)
 		d := discovery.NewDirectory(m, "/services", 10)
 		defer d.Close()

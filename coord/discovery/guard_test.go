@@ -232,7 +232,7 @@ func TestKeepLostOfAnotherPart(t *testing.T) {
 func TestGoingOnPurpose(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
 		var all []*discovery.Registration

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/clustertest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -47,7 +48,7 @@ func state(w *discovery.Watcher, id string) string {
 func TestMarked(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		c.put("other:1")
 		w := c.watch(t)
 		defer w.Close()
@@ -89,7 +90,7 @@ func TestMarked(t *testing.T) {
 func TestFlapping(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
 		var n, changes atomic.Int32
@@ -130,7 +131,7 @@ func TestFlapping(t *testing.T) {
 func TestHangingProbe(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
 		var under, most atomic.Int32
@@ -168,7 +169,7 @@ func TestHangingProbe(t *testing.T) {
 func TestProbesSpread(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		var mu sync.Mutex
 		at := make(map[time.Time]int)
 		for n := range 50 {
@@ -195,7 +196,7 @@ func TestProbesSpread(t *testing.T) {
 func TestHeartbeat(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
 		r := m.register(t, discovery.Instance{Addr: "a:1", Check: discovery.Heartbeat(time.Second)})
@@ -223,7 +224,7 @@ func TestHeartbeat(t *testing.T) {
 func TestReport(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
 		r := m.register(t, discovery.Instance{Addr: "a:1"})
@@ -257,7 +258,7 @@ func TestReport(t *testing.T) {
 func TestDrain(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		c.put("other:1")
 		w := c.watch(t)
 		defer w.Close()
@@ -297,7 +298,7 @@ func TestDrain(t *testing.T) {
 func TestDrainOutOfReach(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		r := m.register(t, discovery.Instance{Addr: "a:1"})
 		c.SetUnavailable(tiers.ErrUnavailable)
 		defer c.SetUnavailable(nil)
@@ -353,12 +354,10 @@ func TestCrash(t *testing.T) {
 // This one runs on the real clock: signals come from outside a bubble.
 func TestDrainAtSignal(t *testing.T) {
 	t.Parallel()
-	tier := memtier.New(memtier.Options{})
-	defer tier.Close()
-	c := &cluster{Tier: tier, t: t, sessions: memtier.NewSessions(tier, time.Second, time.Minute)}
-	defer c.sessions.Stop()
+	c := &cluster{Cluster: clustertest.New(memtier.Options{}), t: t}
+	defer c.Stop()
 	m := c.member()
-	defer m.leave()
+	defer m.Leave()
 	w := c.watch(t)
 	defer w.Close()
 	r := m.register(t, discovery.Instance{Addr: "a:1"})

@@ -16,7 +16,7 @@ import (
 func TestMark(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m, ops := c.member(), c.member()
-		defer m.leave()
+		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
 		r := m.register(t, discovery.Instance{ID: "a", Addr: "a:1", TTL: time.Minute,
@@ -40,7 +40,7 @@ func TestMark(t *testing.T) {
 		check("marked", `draining by "ops": a new disk`)
 		r.Report(0.5)
 		check("after a load was reported", `draining by "ops": a new disk`)
-		m.leave()
+		m.Leave()
 		check("after a lost session", `draining by "ops": a new disk`)
 		mark(discovery.Passing, "")
 		check("taken back", `passing by "ops": `)
@@ -53,7 +53,7 @@ func TestMark(t *testing.T) {
 func TestMarksAndChecks(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
 		var p patient
@@ -136,7 +136,7 @@ func TestMarksInOtherForms(t *testing.T) {
 func TestMarksInOtherFormsStay(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
 		for _, form := range []discovery.Form{discovery.FormServerSet, discovery.FormCurator,
@@ -147,7 +147,7 @@ func TestMarksInOtherFormsStay(t *testing.T) {
 					t.Fatal(err)
 				}
 				pass(time.Second)
-				m.leave()
+				m.Leave()
 				pass(time.Minute)
 				if i := w.Set().Get("a"); i == nil || i.State != s {
 					t.Errorf("%v, marked as %v, after a lost session: %+v", form, s, i)
@@ -162,7 +162,7 @@ func TestMarksInOtherFormsStay(t *testing.T) {
 func TestMarksAndClocks(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
 		for _, ahead := range []time.Duration{-24 * time.Hour, 24 * time.Hour} { // of the program's
@@ -173,7 +173,7 @@ func TestMarksAndClocks(t *testing.T) {
 					t.Fatal(err)
 				}
 				pass(time.Second)
-				m.leave()
+				m.Leave()
 				pass(time.Minute)
 				want := `draining by "an operator": `
 				if s == discovery.Passing {
@@ -200,7 +200,7 @@ func TestMarksAndClocks(t *testing.T) {
 func TestAbandon(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m, other := c.member(), c.member()
-		defer other.leave()
+		defer other.Leave()
 		w := c.watch(t)
 		defer w.Close()
 		for _, id := range []string{"a", "b"} {
@@ -213,7 +213,7 @@ func TestAbandon(t *testing.T) {
 		pass(time.Minute)
 		want(t, w, "a b")
 		r := other.register(t, discovery.Instance{ID: "b", Addr: "b:1"})
-		m.leave()
+		m.Leave()
 		pass(time.Minute)
 		want(t, w, "b")
 		unregister(t, r)

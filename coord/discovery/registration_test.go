@@ -43,7 +43,7 @@ func (c *cluster) data(t *testing.T, name string) (string, tiers.SessionID) {
 func TestRegisterAndUnregister(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
 		a := m.register(t, discovery.Instance{Addr: "10.0.0.5:80"})
@@ -56,9 +56,9 @@ func TestRegisterAndUnregister(t *testing.T) {
 			"api-2":       `{"addr":"10.0.0.6:80","id":"api-2","meta":{"zone":"b"}}`,
 			"raw":         "http/json",
 		} {
-			if got, owner := c.data(t, name); got != data || owner != m.session.ID() {
+			if got, owner := c.data(t, name); got != data || owner != m.LastSession().ID() {
 				t.Errorf("%s holds %s and belongs to %v, want %s of %v", name, got, owner, data,
-					m.session.ID())
+					m.LastSession().ID())
 			}
 		}
 		if got := w.Instances()[1]; got.Addr != "10.0.0.6:80" || got.Meta["zone"] != "b" {
@@ -82,17 +82,17 @@ func TestRegisterAndUnregister(t *testing.T) {
 func TestRegistersAgainAfterALostSession(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
 		r := m.register(t, discovery.Instance{Addr: "a:1"})
-		old := m.session.ID()
-		m.leave()
+		old := m.LastSession().ID()
+		m.Leave()
 		pass(time.Minute)
 		want(t, w, "a:1")
-		if _, owner := c.data(t, "a:1"); owner == old || owner != m.session.ID() {
+		if _, owner := c.data(t, "a:1"); owner == old || owner != m.LastSession().ID() {
 			t.Errorf("belongs to %v, the lost session was %v, the new one is %v", owner, old,
-				m.session.ID())
+				m.LastSession().ID())
 		}
 		unregister(t, r)
 		want(t, w, "")
@@ -102,7 +102,7 @@ func TestRegistersAgainAfterALostSession(t *testing.T) {
 func TestRegistersAgainAfterADeletion(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
 		r := m.register(t, discovery.Instance{Addr: "a:1"})
@@ -116,14 +116,14 @@ func TestRegistersAgainAfterADeletion(t *testing.T) {
 func TestTheLastOneWins(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		first, second := c.member(), c.member()
-		defer first.leave()
-		defer second.leave()
+		defer first.Leave()
+		defer second.Leave()
 		a := first.register(t, discovery.Instance{Addr: "a:1", Meta: map[string]string{"run": "1"}})
 		b := second.register(t, discovery.Instance{Addr: "a:1",
 			Meta: map[string]string{"run": "2"}})
 		pass(time.Minute)
 		data, owner := c.data(t, "a:1")
-		if data != `{"addr":"a:1","meta":{"run":"2"}}` || owner != second.session.ID() {
+		if data != `{"addr":"a:1","meta":{"run":"2"}}` || owner != second.LastSession().ID() {
 			t.Errorf("%s of %v, want the second one's", data, owner)
 		}
 		if !errors.Is(a.Err(), discovery.ErrReplaced) || a.Registered() {
@@ -133,7 +133,7 @@ func TestTheLastOneWins(t *testing.T) {
 			t.Errorf("the second one: registered %v, %v", b.Registered(), b.Err())
 		}
 		unregister(t, a)
-		if _, owner := c.data(t, "a:1"); owner != second.session.ID() {
+		if _, owner := c.data(t, "a:1"); owner != second.LastSession().ID() {
 			t.Error("the replaced one took the other's znode away")
 		}
 		unregister(t, b)
@@ -143,7 +143,7 @@ func TestTheLastOneWins(t *testing.T) {
 func TestAPersistentZnodeIsNotTakenOver(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		c.create(0, "a:1", "by hand", tiers.Persistent)
 		if _, err := discovery.Register(t.Context(), m, service,
 			discovery.Instance{Addr: "a:1"}); !errors.Is(err, tiers.ErrNodeExists) {
@@ -158,7 +158,7 @@ func TestAPersistentZnodeIsNotTakenOver(t *testing.T) {
 func TestCheckDecides(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
 		sick := errors.New("sick")
@@ -180,7 +180,7 @@ func TestCheckDecides(t *testing.T) {
 		want(t, w, "a:1") // two failures are forgiven
 		pass(time.Second)
 		want(t, w, "")
-		m.leave() // an ill instance does not mind the loss of its session
+		m.Leave() // an ill instance does not mind the loss of its session
 		pass(time.Hour)
 		health.Store(&well)
 		pass(time.Second)
@@ -194,7 +194,7 @@ func TestCheckDecides(t *testing.T) {
 func TestSoonAfterTheStart(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		w := c.watch(t)
 		defer w.Close()
 		var p patient
@@ -217,7 +217,7 @@ func TestSoonAfterTheStart(t *testing.T) {
 func TestProbesAreBounded(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		r := m.register(t, discovery.Instance{Addr: "a:1", Check: discovery.Check{
 			Every: time.Second, Probe: func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
 		}})
@@ -251,11 +251,11 @@ func TestUncertainRegistration(t *testing.T) {
 		t.Run(fmt.Sprintf("applies=%v", applies), func(t *testing.T) {
 			inBubble(t, func(t *testing.T, c *cluster) {
 				c.create(0, "other", "", tiers.Persistent)
-				m := &member{cluster: c, tier: &unsure{Tier: c.sessions.Tier(), applies: applies}}
-				defer m.leave()
+				m := c.memberWith(&unsure{Tier: c.Sessions.Tier(), applies: applies})
+				defer m.Leave()
 				r := m.register(t, discovery.Instance{Addr: "a:1"})
-				if _, owner := c.data(t, "a:1"); owner != m.session.ID() {
-					t.Errorf("belongs to %v, want %v", owner, m.session.ID())
+				if _, owner := c.data(t, "a:1"); owner != m.LastSession().ID() {
+					t.Errorf("belongs to %v, want %v", owner, m.LastSession().ID())
 				}
 				unregister(t, r)
 			})
@@ -266,7 +266,7 @@ func TestUncertainRegistration(t *testing.T) {
 func TestUnavailableTier(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		down := fmt.Errorf("%w: no majority", tiers.ErrUnavailable)
 		c.SetUnavailable(down)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -346,12 +346,12 @@ func TestTCP(t *testing.T) {
 
 func TestSessionLossWhileTheTierIsAway(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
-		f := &failing{Tier: c.sessions.Tier()}
-		m := &member{cluster: c, tier: f}
-		defer m.leave()
+		f := &failing{Tier: c.Sessions.Tier()}
+		m := c.memberWith(f)
+		defer m.Leave()
 		r := m.register(t, discovery.Instance{Addr: "a:1"})
 		f.fail.Store(true)
-		m.leave()
+		m.Leave()
 		pass(time.Hour)
 		if !errors.Is(r.Err(), tiers.ErrStale) || r.Registered() {
 			t.Errorf("registered %v, %v", r.Registered(), r.Err())
@@ -370,7 +370,7 @@ func TestSessionLossWhileTheTierIsAway(t *testing.T) {
 func TestUpdate(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		r := m.register(t, discovery.Instance{Addr: "a:1", Zone: "b", Meta: map[string]string{
 			"run": "1"}})
 		created, err := c.Read(t.Context(), tiers.Query{Path: service + "/a:1"})
@@ -429,7 +429,7 @@ func TestUpdate(t *testing.T) {
 		if data, _ := c.data(t, "a:1"); !strings.Contains(data, `"run":"3"`) {
 			t.Errorf("the update was forgotten: %s", data)
 		}
-		m.leave() // the next session registers what is up to date
+		m.Leave() // the next session registers what is up to date
 		pass(time.Second)
 		if data, _ := c.data(t, "a:1"); !strings.Contains(data, `"run":"3"`) {
 			t.Errorf("registered again as %s", data)
@@ -457,9 +457,9 @@ func (s slow) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 func TestNobodyFights(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		first, second := c.member(), c.member()
-		defer first.leave()
-		defer second.leave()
-		second.tier = slow{second.tier}
+		defer first.Leave()
+		defer second.Leave()
+		second.Backend = slow{second.Backend}
 		a := first.register(t, discovery.Instance{Addr: "a:1"})
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
@@ -469,7 +469,7 @@ func TestNobodyFights(t *testing.T) {
 			t.Fatalf("after %v: %v", took, err)
 		}
 		pass(2 * time.Second)
-		if _, owner := c.data(t, "a:1"); owner != second.session.ID() ||
+		if _, owner := c.data(t, "a:1"); owner != second.LastSession().ID() ||
 			!errors.Is(a.Err(), discovery.ErrReplaced) {
 			t.Errorf("it belongs to %v, and the first one knows of %v", owner, a.Err())
 		}

@@ -38,9 +38,9 @@ func (c *counting) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 // which the watch begins, and so does a change.
 func TestFewRequests(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
-		tier := &counting{Tier: c.sessions.Tier()}
-		m := &member{cluster: c, tier: tier}
-		defer m.leave()
+		tier := &counting{Tier: c.Sessions.Tier()}
+		m := c.memberWith(tier)
+		defer m.Leave()
 		asked := func() string {
 			synctest.Wait()
 			return fmt.Sprintf("%d txns, %d watches, %d reads", tier.txns.Swap(0),

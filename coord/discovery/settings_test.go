@@ -8,10 +8,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/clustertest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -43,14 +43,11 @@ func (q quorumTier) Read(ctx context.Context, query tiers.Query) (tiers.View, er
 func withSettings(t *testing.T, test func(*testing.T, *settingsFixture)) {
 	t.Helper()
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		tier := memtier.New(memtier.Options{Histories: 1}) // at the newest feature level
-		defer tier.Close()
-		f := &settingsFixture{cluster: &cluster{Tier: tier, t: t,
-			sessions: memtier.NewSessions(tier, time.Second, time.Minute)}}
-		defer f.sessions.Stop()
+	o := memtier.Options{Histories: 1} // at the newest feature level
+	clustertest.Run(t, o, func(t *testing.T, c *clustertest.Cluster) {
+		f := &settingsFixture{cluster: &cluster{Cluster: c, t: t}}
 		f.operator = f.member()
-		f.operator.tier = quorumTier{f.operator.tier, &f.noQuorum}
+		f.operator.Backend = quorumTier{f.operator.Backend, &f.noQuorum}
 		f.watcher = f.watch(t)
 		defer f.watcher.Close()
 		test(t, f)
@@ -93,7 +90,7 @@ func (f *settingsFixture) settingsData() (string, error) {
 func TestDrainSurvivesUpdatesAndRestarts(t *testing.T) {
 	withSettings(t, func(t *testing.T, f *settingsFixture) {
 		m := f.member()
-		defer m.leave()
+		defer m.Leave()
 		r := m.register(t, discovery.Instance{ID: "a", Addr: "a:1"})
 		if err := f.setState("a", discovery.Draining); err != nil {
 			t.Fatalf("the drain is not durable: %v", err)
@@ -144,7 +141,7 @@ func TestLiftRestoresOwnState(t *testing.T) {
 		t.Run(fmt.Sprint("durable=", durable), func(t *testing.T) {
 			withSettings(t, func(t *testing.T, f *settingsFixture) {
 				m := f.member()
-				defer m.leave()
+				defer m.Leave()
 				f.noQuorum.Store(!durable)
 				for _, own := range []discovery.State{discovery.Warning, discovery.Starting,
 					discovery.Critical} {
@@ -166,7 +163,7 @@ func TestLiftRestoresOwnState(t *testing.T) {
 func TestLiftWhileUnregistered(t *testing.T) {
 	withSettings(t, func(t *testing.T, f *settingsFixture) {
 		m := f.member()
-		defer m.leave()
+		defer m.Leave()
 		for _, form := range []discovery.Form{discovery.FormStrata, discovery.FormCurator} {
 			var p patient
 			p.is(nil)
@@ -265,7 +262,7 @@ func TestSettingsHideIDsOfProtectedService(t *testing.T) {
 		f.create(0, "secret-host:1", "", tiers.Persistent)
 		f.do(0, tiers.Op{Kind: tiers.OpSetACL, Path: service, Version: tiers.AnyVersion,
 			ACL: []tiers.ACL{{Perms: tiers.PermAll, Who: owner}}})
-		f.operator.tier = tiers.As(f.operator.tier, owner)
+		f.operator.Backend = tiers.As(f.operator.Backend, owner)
 		f.setState("secret-host:1", discovery.Draining)
 		if data, err := f.settingsData(); err != nil || strings.Contains(data, "secret") {
 			t.Errorf("public settings: %s, %v", data, err)
@@ -277,7 +274,7 @@ func TestSettingsHideIDsOfProtectedService(t *testing.T) {
 		if id := f.settings().Drains[0].ID; id != "secret-host:1" {
 			t.Errorf("the registered instance is listed as %s", id)
 		}
-		if _, err := tiers.Do(t.Context(), f.operator.tier, tiers.Txn{Ops: []tiers.Op{{
+		if _, err := tiers.Do(t.Context(), f.operator.Backend, tiers.Txn{Ops: []tiers.Op{{
 			Kind: tiers.OpDelete, Path: service + "/secret-host:1", Version: tiers.AnyVersion,
 		}}}); err != nil {
 			t.Fatal(err)
@@ -354,7 +351,7 @@ func (l legacyTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 
 func TestSettingsAreNotStoredAtLegacyMember(t *testing.T) {
 	withSettings(t, func(t *testing.T, f *settingsFixture) {
-		f.operator.tier = legacyTier{f.operator.tier}
+		f.operator.Backend = legacyTier{f.operator.Backend}
 		f.create(0, "a", `{"addr":"a:1"}`, tiers.Persistent)
 		if err := f.setState("a", discovery.Draining); !errors.Is(err, tiers.ErrContract) {
 			t.Errorf("not durable because of %v, want ErrContract", err)

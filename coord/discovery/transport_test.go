@@ -181,7 +181,7 @@ func TestTransportLeavesWhatHangs(t *testing.T) {
 		}
 
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		r := m.register(t, discovery.Instance{Addr: "a:1"})
 		pass(time.Second)
 		n.set("a:1", "slow")

@@ -85,7 +85,7 @@ func TestInstancesOfOtherClients(t *testing.T) {
 func TestWatchKeepsTheLastKnownSet(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member()
-		defer m.leave()
+		defer m.Leave()
 		r := m.register(t, discovery.Instance{Addr: "a:1"})
 		defer unregister(t, r)
 		w := c.watch(t)
@@ -111,7 +111,7 @@ func TestWatchTriesAgain(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		c.create(0, "a:1", "", tiers.Persistent)
 		f := &failing{Tier: c}
-		m := &member{cluster: c, tier: f}
+		m := c.memberWith(f)
 		w, err := discovery.Watch(t.Context(), m, service)
 		if err != nil {
 			t.Fatal(err)

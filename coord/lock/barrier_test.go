@@ -26,8 +26,8 @@ func (c *cluster) lossyMember(seed, i uint64) *member {
 func TestBarrier(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		a, b := c.member(nil), c.member(nil)
-		defer a.leave()
-		defer b.leave()
+		defer a.Leave()
+		defer b.Leave()
 		barrier := lock.NewBarrier(a, path)
 		if err := barrier.Wait(t.Context()); err != nil {
 			t.Errorf("Wait without a barrier = %v", err)
@@ -44,7 +44,7 @@ func TestBarrier(t *testing.T) {
 		}
 		done := make(chan error, 1)
 		go func() { done <- lock.NewBarrier(b, path).Wait(t.Context()) }()
-		b.leave() // who waits needs no session
+		b.Leave() // who waits needs no session
 		synctest.Wait()
 		select {
 		case err := <-done:
@@ -65,7 +65,7 @@ func TestBarrier(t *testing.T) {
 func TestBarrierRefusals(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		elsewhere, end := readonly()
 		defer end()
 		for what, want := range map[*lock.Barrier]error{lock.NewBarrier(m,
@@ -88,7 +88,7 @@ func TestBarrierOverLossyTiers(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inBubble(t, func(t *testing.T, c *cluster) {
 				owner := c.lossyMember(seed, 0)
-				defer owner.leave()
+				defer owner.Leave()
 				for range 5 {
 					if err := lock.NewBarrier(owner, path).Create(t.Context()); err != nil {
 						t.Fatal(err)
@@ -97,7 +97,7 @@ func TestBarrierOverLossyTiers(t *testing.T) {
 					var wg sync.WaitGroup
 					for i := range uint64(3) {
 						m := c.lossyMember(seed, 1+i)
-						defer m.leave()
+						defer m.Leave()
 						wg.Go(func() {
 							err := lock.NewBarrier(m, path).Wait(t.Context())
 							if err != nil || !removing.Load() {

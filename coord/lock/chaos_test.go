@@ -111,8 +111,8 @@ func (s *storm) run(t *testing.T, seed uint64, claim claims) {
 	var saboteurs sync.WaitGroup
 	for i := range uint64(4) {
 		m := s.cluster.timed()
-		m.tier = &lossy{Tier: m.tier, dice: rand.New(rand.NewPCG(seed, i))}
-		defer m.leave()
+		m.Backend = &lossy{Tier: m.Backend, dice: rand.New(rand.NewPCG(seed, i))}
+		defer m.Leave()
 		for j := range uint64(3) {
 			dice := rand.New(rand.NewPCG(seed, 100+10*i+j)) // of this contender alone
 			wg.Go(func() { s.contend(t, 10, m, fmt.Sprintf("m%d/%d", i, j), dice, claim) })
@@ -288,9 +288,9 @@ func TestGivingUpOnALostCreate(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		mute := &mute{answer: new(tiers.Pending)}
 		m := c.member(func(below tiers.Tier) tiers.Tier { mute.Tier = below; return mute })
-		defer m.leave()
+		defer m.Leave()
 		other := c.member(nil)
-		defer other.leave()
+		defer other.Leave()
 		release(t, acquire(t, other)) // makes the path
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()

@@ -10,73 +10,48 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/strata-coord/strata/session"
+	"github.com/strata-coord/strata/internal/clustertest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
 const path = "/locks/db/users/shards/00"
 
-// cluster is a tree in memory, and the members that contend in it.
+// cluster adds helpers for lock tests to the shared fixture.
 type cluster struct {
-	*memtier.Tier
-	t        *testing.T
-	sessions *memtier.Sessions
+	*clustertest.Cluster
+	t *testing.T
 }
 
-// inBubble runs f on fake time. At its end no goroutine and no watch may be left.
+// inBubble runs f in parallel on fake time, and checks for leaked goroutines and watches.
 func inBubble(t *testing.T, f func(t *testing.T, c *cluster)) {
 	t.Helper()
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		tier := memtier.New(memtier.Options{})
-		c := &cluster{Tier: tier, t: t, sessions: memtier.NewSessions(tier,
-			time.Second, time.Minute)}
-		defer tier.Close()
-		defer c.sessions.Stop()
-		f(t, c)
-		synctest.Wait()
-		if _, _, watches := tier.WatchStats(); watches != 0 {
-			t.Errorf("%d watches are left", watches)
-		}
+	clustertest.Run(t, memtier.Options{}, func(t *testing.T, c *clustertest.Cluster) {
+		f(t, &cluster{Cluster: c, t: t})
 	})
 }
 
-// member is a lock.Node: like a coord.Node, it opens a session at first use and after a loss.
+// member is a lock.Node.
 type member struct {
-	tier     tiers.Tier
-	sessions tiers.SafeSessions
-	renewals *renewals // the same, if this member counts them
-
-	mu      sync.Mutex
-	session *session.Session // guarded by mu
+	*clustertest.Node
+	renewals *renewals // nil unless the member was created by timed
 }
 
-// member joins one, with a tier between it and the tree if between is not nil.
-func (c *cluster) member(between func(tiers.Tier) tiers.Tier) *member {
-	m := &member{tier: c.sessions.Tier(), sessions: c.sessions}
-	if between != nil {
-		m.tier = between(m.tier)
+// member returns a new member. If wrap is not nil, it wraps the member's tier.
+func (c *cluster) member(wrap func(tiers.Tier) tiers.Tier) *member {
+	m := &member{Node: c.NewNode()}
+	if wrap != nil {
+		m.Backend = wrap(m.Backend)
 	}
 	return m
 }
 
-func (m *member) Session(ctx context.Context) (*session.Session, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.session != nil && m.session.Context().Err() == nil {
-		return m.session, nil
-	}
-	s, err := session.Open(ctx, m.tier, m.sessions, 10*time.Second)
-	m.session = s
-	return s, err
-}
-
-// timed joins a member that knows how long its session is safe, and can be cut off.
+// timed returns a member that tracks its session's lease and can be partitioned.
 func (c *cluster) timed() *member {
 	m := c.member(nil)
-	m.renewals = &renewals{Sessions: c.sessions}
-	m.sessions = m.renewals
+	m.renewals = &renewals{Sessions: c.Sessions}
+	m.Table = m.renewals
 	return m
 }
 
@@ -109,7 +84,7 @@ func (r *renewals) Touch(id tiers.SessionID) {
 func (r *renewals) SafeUntil(tiers.SessionID) time.Time {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.last.Add(10 * time.Second)
+	return r.last.Add(clustertest.SessionTimeout)
 }
 
 // cut loses the renewals from now on, or no longer.
@@ -117,15 +92,6 @@ func (r *renewals) cut(off bool) {
 	r.mu.Lock()
 	r.off = off
 	r.mu.Unlock()
-}
-
-// leave ends the member's session.
-func (m *member) leave() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.session != nil {
-		_ = m.session.Close(context.Background()) // what it has lost is looked at in the tree
-	}
 }
 
 // contenders are the children of the lock, in the order of the queue.
@@ -150,7 +116,7 @@ func (c *cluster) waitFor(n int) {
 
 func (c *cluster) do(session tiers.SessionID, ops ...tiers.Op) tiers.Receipt {
 	c.t.Helper()
-	r, err := tiers.Do(c.t.Context(), c.sessions.Tier(), tiers.Txn{Session: session, Ops: ops})
+	r, err := tiers.Do(c.t.Context(), c.Sessions.Tier(), tiers.Txn{Session: session, Ops: ops})
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -34,7 +34,7 @@ func (c *cluster) setData(path, data string) {
 func TestCounter(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		n := lock.NewCounter(m, path)
 		if got, err := n.Get(t.Context()); got != 0 || err != nil {
 			t.Errorf("Get of what is not there = %d, %v", got, err)
@@ -75,7 +75,7 @@ func TestCounter(t *testing.T) {
 func TestCounterOfCurator(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		n := lock.NewCounter(m, path, lock.CuratorNames())
 		if got, err := n.Add(t.Context(), -2); got != -2 || err != nil ||
 			c.data(path) != "\xff\xff\xff\xfe" {
@@ -97,8 +97,8 @@ func TestCounterOfCurator(t *testing.T) {
 func TestCounterIsWatched(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m, other := c.member(nil), c.member(nil)
-		defer m.leave()
-		defer other.leave()
+		defer m.Leave()
+		defer other.Leave()
 		ctx, cancel := context.WithCancel(t.Context())
 		var seen []int64 // owned by the goroutine until done
 		done := make(chan struct{})
@@ -139,7 +139,7 @@ func TestAddThatIsNotAnswered(t *testing.T) {
 		t.Run(fmt.Sprintf("applies=%v", applies), func(t *testing.T) {
 			inBubble(t, func(t *testing.T, c *cluster) {
 				other := c.member(nil)
-				defer other.leave()
+				defer other.Leave()
 				for range 2 {
 					if _, err := lock.NewCounter(other, path).Add(t.Context(), 1); err != nil {
 						t.Fatal(err)
@@ -151,7 +151,7 @@ func TestAddThatIsNotAnswered(t *testing.T) {
 					c.setData(path, map[bool]string{true: "4", false: "3"}[applies])
 				}}
 				m := c.member(func(below tiers.Tier) tiers.Tier { deaf.Tier = below; return deaf })
-				defer m.leave()
+				defer m.Leave()
 				if _, err := lock.NewCounter(m, path).Add(t.Context(), 1); err != nil {
 					t.Fatal(err)
 				}
@@ -189,11 +189,11 @@ func TestAddWhoseSessionEndsUnanswered(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		var m *member
 		deaf := &deaf{applies: true, then: func() {
-			c.do(m.session.ID(),
+			c.do(m.LastSession().ID(),
 				tiers.Op{Kind: tiers.OpCloseSession})
 		}}
 		m = c.member(func(below tiers.Tier) tiers.Tier { deaf.Tier = below; return deaf })
-		defer m.leave()
+		defer m.Leave()
 		_, err := lock.NewCounter(m, path).Add(t.Context(), 1)
 		var unknown *tiers.UnknownOutcomeError
 		if !errors.As(err, &unknown) || unknown.Write.Number != 3 ||
@@ -217,8 +217,8 @@ func TestCounterInStorms(t *testing.T) {
 				var wg sync.WaitGroup
 				for i := range uint64(4) {
 					m := c.timed()
-					m.tier = &lossy{Tier: m.tier, dice: rand.New(rand.NewPCG(seed, i))}
-					defer m.leave()
+					m.Backend = &lossy{Tier: m.Backend, dice: rand.New(rand.NewPCG(seed, i))}
+					defer m.Leave()
 					for j := range uint64(3) {
 						dice := rand.New(rand.NewPCG(seed, 100+10*i+j))
 						wg.Go(func() {
@@ -234,7 +234,7 @@ func TestCounterInStorms(t *testing.T) {
 				wg.Wait()
 				<-time.After(time.Minute)
 				calm := c.member(nil)
-				defer calm.leave()
+				defer calm.Leave()
 				sum.check(t, calm)
 				c.waitFor(0)
 			})

@@ -84,8 +84,8 @@ func (c *cluster) left(want ...string) {
 func TestDoubleBarrier(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		a, b := c.member(nil), c.member(nil)
-		defer a.leave()
-		defer b.leave()
+		defer a.Leave()
+		defer b.Leave()
 		for range 3 {
 			ea, eb := enter(t.Context(), a, 3), enter(t.Context(), b, 3)
 			if over(ea.done) || over(eb.done) {
@@ -126,8 +126,8 @@ func TestDoubleBarrier(t *testing.T) {
 func TestDoubleBarrierGivenUp(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		a, b := c.member(nil), c.member(nil)
-		defer a.leave()
-		defer b.leave()
+		defer a.Leave()
+		defer b.Leave()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := lock.NewDoubleBarrier(a, path, 2).Enter(ctx); !errors.Is(err,
@@ -166,15 +166,15 @@ func TestDoubleBarrierGivenUp(t *testing.T) {
 func TestParticipantsThatCrash(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		a, b, dies := c.member(nil), c.member(nil), c.member(nil)
-		defer a.leave()
-		defer b.leave()
+		defer a.Leave()
+		defer b.Leave()
 		// While the others come: it is not counted any more.
 		ctx, cancel := context.WithCancel(t.Context())
 		enter(ctx, dies, 3)
 		ea := enter(t.Context(), a, 3)
 		synctest.Wait()
 		cancel()
-		dies.leave()
+		dies.Leave()
 		eb := enter(t.Context(), b, 3)
 		if over(ea.done) || over(eb.done) {
 			t.Fatal("let in with one that is gone")
@@ -191,7 +191,7 @@ func TestParticipantsThatCrash(t *testing.T) {
 		if over(la) || over(lb) {
 			t.Error("left while one is inside")
 		}
-		dies.leave()
+		dies.Leave()
 		<-la
 		<-lb
 		if err := third.in.Leave(t.Context()); !errors.Is(err, lock.ErrLost) {
@@ -210,8 +210,8 @@ func TestParticipantsThatCrash(t *testing.T) {
 func TestReadyThatWasLeftBehind(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		a, b := c.member(nil), c.member(nil)
-		defer a.leave()
-		defer b.leave()
+		defer a.Leave()
+		defer b.Leave()
 		for _, in := range together(t, a) {
 			<-leaving(t, in)
 		}
@@ -249,7 +249,7 @@ func TestDoubleBarrierOverLossyTiers(t *testing.T) {
 				var wg sync.WaitGroup
 				for i := range uint64(members) {
 					m := c.lossyMember(seed, i)
-					defer m.leave()
+					defer m.Leave()
 					for j := range uint64(each) {
 						dice := rand.New(rand.NewPCG(seed, 100+10*i+j))
 						nap := func() { <-time.After(time.Duration(dice.IntN(500)) * time.Millisecond) }

@@ -133,8 +133,8 @@ func TestDoubleBarrierInStorms(t *testing.T) {
 				all := make([]*member, members)
 				for i := range all {
 					m := c.timed()
-					m.tier = &lossy{Tier: m.tier, dice: rand.New(rand.NewPCG(seed, uint64(i)))}
-					defer m.leave()
+					m.Backend = &lossy{Tier: m.Backend, dice: rand.New(rand.NewPCG(seed, uint64(i)))}
+					defer m.Leave()
 					all[i] = m
 				}
 				each := func(f func(m *member, dice *rand.Rand)) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/clustertest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -72,9 +73,9 @@ func (o *observer) end() {
 func TestElection(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		a, b, watching := c.member(nil), c.member(nil), c.member(nil)
-		defer a.leave()
-		defer b.leave()
-		defer watching.leave()
+		defer a.Leave()
+		defer b.Leave()
+		defer watching.Leave()
 		if _, err := lock.NewElection(b, path).Leader(t.Context()); !errors.Is(err,
 			lock.ErrNoLeader) {
 			t.Errorf("Leader before anybody stood: %v", err)
@@ -92,7 +93,7 @@ func TestElection(t *testing.T) {
 			asked, err := lock.NewElection(b, path).Leader(t.Context())
 			for who, got := range map[string]lock.Leader{"observer": o.last(), "Leader": asked} {
 				if err != nil || string(got.Data) != data || got.Token != l.Token() ||
-					got.Session != m.session.ID() || got.Path != l.Path() {
+					got.Session != m.LastSession().ID() || got.Path != l.Path() {
 					t.Errorf("%s: %+v, %v", who, got, err)
 				}
 			}
@@ -149,8 +150,8 @@ func TestObserversAreNotWokenByCandidates(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		var count *counting
 		m, watching := c.member(nil), c.member(func(below tiers.Tier) tiers.Tier { count = &counting{Tier: below}; return count })
-		defer m.leave()
-		defer watching.leave()
+		defer m.Leave()
+		defer watching.Leave()
 		leading := campaign(t, m, "")
 		o := observe(t, watching)
 		synctest.Wait()
@@ -182,7 +183,7 @@ func TestObserversAreNotWokenByCandidates(t *testing.T) {
 func TestSlowObserverSeesTheLatest(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		leading := campaign(t, m, "0")
 		seen := 0
 		for l, err := range lock.NewElection(m, path).Observe(t.Context()) {
@@ -208,7 +209,7 @@ func TestSlowObserverSeesTheLatest(t *testing.T) {
 func TestElectionRefusals(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		for _, bad := range []string{"", "/", "x"} {
 			e := lock.NewElection(m, bad)
 			if _, err := e.Leader(t.Context()); !errors.Is(err, tiers.ErrBadArguments) {
@@ -238,10 +239,9 @@ func readonly() (m *member, end func()) {
 	contract := memtier.Full
 	contract.Linearizable = false
 	contract.Tier = "readonly"
-	tier := memtier.New(memtier.Options{Contract: contract})
-	sessions := memtier.NewSessions(tier, time.Second, time.Minute)
-	m = &member{tier: sessions.Tier(), sessions: sessions}
-	return m, func() { m.leave(); sessions.Stop(); tier.Close() }
+	c := clustertest.New(memtier.Options{Contract: contract})
+	m = &member{Node: c.NewNode()}
+	return m, func() { m.Leave(); c.Stop() }
 }
 
 // TestElectionInStorms: never two leaders; and observers, who lose answers too, never go back, and
@@ -254,7 +254,7 @@ func TestElectionInStorms(t *testing.T) {
 		})
 		o := observe(t, watching)
 		s.after = func() {
-			defer watching.leave()
+			defer watching.Leave()
 			o.end()
 			token := int64(0)
 			for _, l := range o.all() {

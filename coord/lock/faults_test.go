@@ -16,18 +16,18 @@ import (
 func TestLostSessionEndsTheHolder(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		a, b := c.member(nil), c.member(nil)
-		defer b.leave()
+		defer b.Leave()
 		held := acquire(t, a)
 		next := wait(t.Context(), b)
 		c.waitFor(2)
-		a.leave()
+		a.Leave()
 		if !next.over() || next.err != nil {
 			t.Fatalf("the next one did not get the lock: %v", next.err)
 		}
 		if held.Context().Err() == nil {
 			t.Error("two holders: the first one's context has not ended")
 		}
-		want := context.Cause(a.session.Context())
+		want := context.Cause(a.LastSession().Context())
 		if err := context.Cause(held.Context()); !errors.Is(err, want) {
 			t.Errorf("cause %v, want the session's, %v", err, want)
 		}
@@ -44,7 +44,7 @@ func TestLostSessionEndsTheHolder(t *testing.T) {
 func TestDeletedZnodeEndsTheHolder(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		held := acquire(t, m)
 		c.do(0, tiers.Op{Kind: tiers.OpSetData, Path: held.Path(), Version: tiers.AnyVersion})
 		if held.Context().Err() != nil {
@@ -64,14 +64,14 @@ func TestDeletedZnodeEndsTheHolder(t *testing.T) {
 
 func TestLossWhileWaiting(t *testing.T) {
 	for name, lose := range map[string]func(c *cluster, m *member){
-		"session": func(_ *cluster, m *member) { m.leave() },
+		"session": func(_ *cluster, m *member) { m.Leave() },
 		"znode":   func(c *cluster, _ *member) { c.remove(path + "/" + c.contenders()[1]) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, c *cluster) {
 				a, b := c.member(nil), c.member(nil)
-				defer a.leave()
-				defer b.leave()
+				defer a.Leave()
+				defer b.Leave()
 				held := acquire(t, a)
 				w := wait(t.Context(), b)
 				c.waitFor(2)
@@ -108,7 +108,7 @@ func (l late) Session(ctx context.Context) (*session.Session, error) {
 func TestWaitsForItsSession(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		node := late{m, time.Now().Add(time.Minute)}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -126,7 +126,7 @@ func TestWaitsForItsSession(t *testing.T) {
 func TestWaitsThroughUnavailability(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		held := acquire(t, m)
 		w := wait(t.Context(), m)
 		c.waitFor(2)
@@ -186,7 +186,7 @@ func TestUncertainCreateIsFoundAgain(t *testing.T) {
 					return &unsure{Tier: below,
 						applies: applies}
 				})
-				defer m.leave()
+				defer m.Leave()
 				held := acquire(t, m)
 				c.waitFor(1)
 				view, err := c.Read(t.Context(), tiers.Query{Path: held.Path()})
@@ -203,7 +203,7 @@ func TestUncertainCreateIsFoundAgain(t *testing.T) {
 func TestGivingUpOnAnUnansweredCreate(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		release(t, acquire(t, m))
 		letGo := c.Hold()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -222,7 +222,7 @@ func TestGivingUpOnAnUnansweredCreate(t *testing.T) {
 func TestReleaseThatIsNotAnswered(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		held := acquire(t, m)
 		w := wait(t.Context(), m)
 		c.waitFor(2)
@@ -249,7 +249,7 @@ func TestReleaseThatIsNotAnswered(t *testing.T) {
 func TestReleaseWhileUnavailable(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		held := acquire(t, m)
 		c.SetUnavailable(fmt.Errorf("%w: no majority", tiers.ErrUnavailable))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -23,8 +23,8 @@ func lease(t *testing.T, l *lock.Lease, data string) *lock.Leased {
 func TestLease(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m, other := c.member(nil), c.member(nil)
-		defer m.leave()
-		defer other.leave()
+		defer m.Leave()
+		defer other.Leave()
 		l, theirs := lock.NewLease(m, path, time.Minute), lock.NewLease(other, path, time.Minute)
 		if _, err := theirs.Look(t.Context()); !errors.Is(err, lock.ErrFree) {
 			t.Errorf("Look at what nobody ever held: %v", err)
@@ -35,7 +35,7 @@ func TestLease(t *testing.T) {
 			t.Helper()
 			got, err := theirs.Look(t.Context())
 			if err != nil || string(got.Data) != data || got.Token != leased.Token() ||
-				got.Session != m.session.ID() ||
+				got.Session != m.LastSession().ID() ||
 				!got.Renewed.Equal(renewed) || !got.Until.Equal(renewed.Add(time.Minute)) {
 				t.Errorf("Look = %+v, %v", got, err)
 			}
@@ -61,7 +61,8 @@ func TestLease(t *testing.T) {
 		}
 		look("10.0.0.5:9091", time.Now())
 		// The session, if it were not renewed any more, would end before the term.
-		if s := leased.State(); s.Phase != lock.Safe || !s.Until.Equal(m.session.Standing().Until) {
+		if s := leased.State(); s.Phase != lock.Safe ||
+			!s.Until.Equal(m.LastSession().Standing().Until) {
 			t.Errorf("%+v", s)
 		}
 
@@ -102,7 +103,7 @@ func TestLease(t *testing.T) {
 func TestLeaseIsNotRenewedInTime(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		leased := lease(t, lock.NewLease(m, path, time.Minute), "")
 		c.SetUnavailable(fmt.Errorf("%w: no majority", tiers.ErrUnavailable))
 		began := time.Now()
@@ -121,7 +122,7 @@ func TestLeaseIsNotRenewedInTime(t *testing.T) {
 func TestLeaseRenewGivesUp(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		leased := lease(t, lock.NewLease(m, path, time.Minute), "")
 		began := time.Now()
 		<-time.After(10 * time.Second)
@@ -143,7 +144,7 @@ func TestLeaseRenewGivesUp(t *testing.T) {
 func TestLeaseRenewFindsItGone(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		leased := lease(t, lock.NewLease(m, path, time.Minute), "")
 		c.remove(leased.Path())
 		if err := leased.Renew(t.Context()); !errors.Is(err, lock.ErrLost) {
@@ -156,7 +157,7 @@ func TestLeaseRenewFindsItGone(t *testing.T) {
 func TestLeaseRefusals(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		if _, err := lock.NewLease(m, path, 0).Acquire(t.Context(), nil); !errors.Is(err,
 			tiers.ErrBadArguments) {
 			t.Errorf("without a term: %v", err)
@@ -187,7 +188,7 @@ func (r readable) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 func TestLeaseWithoutAFirstTerm(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(func(below tiers.Tier) tiers.Tier { return readable{below} })
-		defer m.leave()
+		defer m.Leave()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := lock.NewLease(m, path, time.Minute).Acquire(ctx, nil); !errors.Is(err,

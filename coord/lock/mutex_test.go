@@ -9,11 +9,9 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
 func acquire(t *testing.T, m *member) *lock.Held {
@@ -61,7 +59,7 @@ func release(t *testing.T, h *lock.Held) {
 func TestAcquireAndRelease(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		held, err := lock.New(m, path, lock.Identifier("worker-1")).Acquire(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -70,8 +68,8 @@ func TestAcquireAndRelease(t *testing.T) {
 		if err != nil || string(view.Data) != "worker-1" {
 			t.Errorf("%s holds %q, %v", held.Path(), view.Data, err)
 		}
-		if view.Stat.EphemeralOwner != m.session.ID() {
-			t.Errorf("owner %v, want the session %v", view.Stat.EphemeralOwner, m.session.ID())
+		if view.Stat.EphemeralOwner != m.LastSession().ID() {
+			t.Errorf("owner %v, want the session %v", view.Stat.EphemeralOwner, m.LastSession().ID())
 		}
 		if !regexp.MustCompile(`^` + path + `/[0-9a-f]{32}__lock__\d{10}$`).MatchString(held.Path()) {
 			t.Errorf("contender %s is not as kazoo names it", held.Path())
@@ -103,7 +101,7 @@ func TestQueueIsFirstComeFirstServed(t *testing.T) {
 		var ws []*waiting
 		for i := range n {
 			m := members[i%len(members)]
-			defer m.leave()
+			defer m.Leave()
 			ws = append(ws, wait(t.Context(), m))
 			c.waitFor(i + 1)
 		}
@@ -142,7 +140,7 @@ func TestReleaseWakesOneWaiter(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		count := new(counting)
 		m := c.member(func(below tiers.Tier) tiers.Tier { count.Tier = below; return count })
-		defer m.leave()
+		defer m.Leave()
 		first := acquire(t, m)
 		ctx, cancel := context.WithCancel(t.Context())
 		var ws []*waiting
@@ -171,7 +169,7 @@ func TestReleaseWakesOneWaiter(t *testing.T) {
 func TestGivingUpLeavesTheQueue(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		held := acquire(t, m)
 		why := errors.New("shutting down")
 		ctx, cancel := context.WithCancelCause(t.Context())
@@ -199,8 +197,8 @@ func TestGivingUpLeavesTheQueue(t *testing.T) {
 func TestTryAcquire(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		a, b := c.member(nil), c.member(nil)
-		defer a.leave()
-		defer b.leave()
+		defer a.Leave()
+		defer b.Leave()
 		held, err := lock.New(a, path).TryAcquire(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -239,8 +237,8 @@ func TestTryAcquireLosesARace(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		a := c.member(nil)
 		b := c.member(func(below tiers.Tier) tiers.Tier { return &hiding{Tier: below} })
-		defer a.leave()
-		defer b.leave()
+		defer a.Leave()
+		defer b.Leave()
 		held := acquire(t, a)
 		if _, err := lock.New(b, path).TryAcquire(t.Context()); !errors.Is(err, lock.ErrHeld) {
 			t.Errorf("TryAcquire = %v", err)
@@ -260,7 +258,7 @@ func TestForeignContenders(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, c *cluster) {
 				m := c.member(nil)
-				defer m.leave()
+				defer m.Leave()
 				release(t, acquire(t, m)) // makes the path
 				c.do(0, tiers.Op{Kind: tiers.OpCreate, Path: path + "/unrelated-0000000000",
 					ACL: tiers.OpenACL})
@@ -287,7 +285,7 @@ func TestForeignContenders(t *testing.T) {
 func TestCuratorNames(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		held, err := lock.New(m, path, lock.CuratorNames()).Acquire(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -308,22 +306,15 @@ func TestCuratorNames(t *testing.T) {
 func TestRefusals(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		for _, bad := range []string{"", "/", "locks/a", "/locks/"} {
 			if _, err := lock.New(m, bad).Acquire(t.Context()); !errors.Is(err,
 				tiers.ErrBadArguments) {
 				t.Errorf("Acquire at %q = %v", bad, err)
 			}
 		}
-		contract := memtier.Full
-		contract.Linearizable = false
-		contract.Tier = "readonly"
-		tier := memtier.New(memtier.Options{Contract: contract})
-		defer tier.Close()
-		sessions := memtier.NewSessions(tier, time.Second, time.Minute)
-		defer sessions.Stop()
-		stale := &member{tier: sessions.Tier(), sessions: sessions}
-		defer stale.leave()
+		stale, end := readonly()
+		defer end()
 		var refused *tiers.ContractError
 		if _, err := lock.New(stale, path).Acquire(t.Context()); !errors.As(err, &refused) ||
 			refused.Tier != "readonly" {
@@ -339,7 +330,7 @@ func TestManyContenders(t *testing.T) {
 		var holders atomic.Int32
 		for range 4 {
 			m := c.member(nil)
-			defer m.leave()
+			defer m.Leave()
 			for range 5 {
 				wg.Go(func() {
 					for range 5 {

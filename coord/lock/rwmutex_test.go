@@ -36,7 +36,7 @@ func TestReadersAndWriters(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		count := new(counting)
 		m := c.member(func(below tiers.Tier) tiers.Tier { count.Tier = below; return count })
-		defer m.leave()
+		defer m.Leave()
 		rw := lock.NewRW(m, path)
 		var ws []*waiting
 		for i, kind := range "rrWrrWr" {
@@ -89,7 +89,7 @@ func TestReadersAndWriters(t *testing.T) {
 func TestWriterInTheQueueGivesUp(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		rw := lock.NewRW(m, path)
 		first := background(t.Context(), rw.RLock)
 		c.waitFor(1)
@@ -112,7 +112,7 @@ func TestWriterInTheQueueGivesUp(t *testing.T) {
 func TestTryRW(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		rw := lock.NewRW(m, path)
 		refused := func(_ *lock.Held, err error) {
 			t.Helper()
@@ -152,7 +152,7 @@ func TestRWNames(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, c *cluster) {
 				m := c.member(nil)
-				defer m.leave()
+				defer m.Leave()
 				rw := lock.NewRW(m, path, x.opts...)
 				r := background(t.Context(), rw.RLock).must(t)
 				if !regexp.MustCompile(x.read).MatchString(r.Path()) {

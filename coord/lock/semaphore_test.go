@@ -40,7 +40,7 @@ func TestSemaphoreServesInOrder(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		count := new(counting)
 		m := c.member(func(below tiers.Tier) tiers.Tier { count.Tier = below; return count })
-		defer m.leave()
+		defer m.Leave()
 		s := lock.NewSemaphore(m, path, 4)
 		one := background(t.Context(), weighing(s, 1)).must(t)
 		three := background(t.Context(), weighing(s, 3)).must(t)
@@ -99,7 +99,7 @@ func TestSemaphoreLayouts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, c *cluster) {
 				m := c.member(nil)
-				defer m.leave()
+				defer m.Leave()
 				s := lock.NewSemaphore(m, path, 3, append(x.opts, lock.Identifier("worker-1"))...)
 				two := background(t.Context(), weighing(s, 2)).must(t)
 				c.wantChildren(x.pool, 2)
@@ -111,7 +111,7 @@ func TestSemaphoreLayouts(t *testing.T) {
 				if view, err := c.Read(t.Context(), tiers.Query{Path: two.Path(),
 					Want: tiers.WantData}); err != nil ||
 					string(view.Data) != "worker-1" || int64(view.Stat.Czxid) != two.Token() ||
-					view.Stat.EphemeralOwner != m.session.ID() {
+					view.Stat.EphemeralOwner != m.LastSession().ID() {
 					t.Errorf("%s: %q %+v %v", two.Path(), view.Data, view.Stat, err)
 				}
 				// Another client takes the last one, as it does it.
@@ -138,7 +138,7 @@ func TestSemaphoreLayouts(t *testing.T) {
 func TestSemaphoreTryAcquire(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		s := lock.NewSemaphore(m, path, 3)
 		held, err := s.TryAcquire(t.Context(), 2)
 		if err != nil {
@@ -161,7 +161,7 @@ func TestSemaphoreTryAcquire(t *testing.T) {
 func TestSemaphoreRefusals(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		for _, x := range []struct{ capacity, weight int }{{0, 1}, {1, 0}, {1, 2}, {-1, -1},
 			{lock.MaxCapacity + 1, 1}} {
 			if _, err := lock.NewSemaphore(m, path, x.capacity).Acquire(t.Context(),
@@ -190,7 +190,7 @@ func TestSemaphoreRefusals(t *testing.T) {
 func TestSemaphoreLosesOneOfItsPermits(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		held := background(t.Context(), weighing(lock.NewSemaphore(m, path, 3), 3)).must(t)
 		c.remove(path + "/" + slices.Max(c.children(path)))
 		<-held.Context().Done()
@@ -203,7 +203,7 @@ func TestSemaphoreLosesOneOfItsPermits(t *testing.T) {
 func TestSemaphoreLosesItsTurn(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		s := lock.NewSemaphore(m, path, 1)
 		first := background(t.Context(), weighing(s, 1)).must(t)
 		w := background(t.Context(), weighing(s, 1))
@@ -225,7 +225,7 @@ func TestSemaphoreLosesItsTurn(t *testing.T) {
 func TestSemaphoreGivesUp(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		s := lock.NewSemaphore(m, path, 2)
 		held := background(t.Context(), weighing(s, 1)).must(t)
 		why := errors.New("shutting down")

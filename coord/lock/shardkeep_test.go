@@ -31,7 +31,7 @@ func TestRollingRestart(t *testing.T) {
 		members, leave := make(map[string]*member), make(map[string]func())
 		for _, name := range []string{"a", "b", "c"} {
 			members[name] = c.member(nil)
-			defer members[name].leave()
+			defer members[name].Leave()
 			leave[name] = l.join(t, members[name], name, count, 1, forever, keep)
 		}
 		<-time.After(time.Minute)
@@ -42,7 +42,7 @@ func TestRollingRestart(t *testing.T) {
 		for _, name := range []string{"a", "b", "c"} {
 			grants := l.granted()
 			leave[name]()
-			members[name].leave()
+			members[name].Leave()
 			<-time.After(grace - 5*time.Second)
 			if now := l.owned(); len(now[name]) != 0 || len(now) != 2 {
 				t.Errorf("while %s is away: %v; before: %v", name, now, before)
@@ -105,11 +105,11 @@ func TestKilledOwnerIsBackBeforeItsSessionEnds(t *testing.T) {
 		l := newLedger()
 		keep := lock.KeepShards(grace)
 		other, old, back := c.member(nil), c.timed(), c.member(nil)
-		defer other.leave()
-		defer old.leave()
-		defer back.leave()
-		process := &mortal{Tier: old.tier}
-		old.tier = process
+		defer other.Leave()
+		defer old.Leave()
+		defer back.Leave()
+		process := &mortal{Tier: old.Backend}
+		old.Backend = process
 		leaveOther := l.join(t, other, "other", count, 1, forever, keep)
 		leaveOld := l.join(t, old, "killed", count, 1, forever, keep)
 		<-time.After(time.Minute)
@@ -140,7 +140,7 @@ func TestKilledOwnerIsBackBeforeItsSessionEnds(t *testing.T) {
 func TestKeepShardsNeedsAName(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		err := lock.NewShards(m, path, 1, lock.KeepShards(grace)).Join(t.Context(), 1,
 			func(context.Context, int, int64) {})
 		if !errors.Is(err, tiers.ErrBadArguments) {

@@ -116,9 +116,9 @@ func TestShards(t *testing.T) {
 		const count = 12
 		l := newLedger()
 		a, b, d := c.member(nil), c.member(nil), c.member(nil)
-		defer a.leave()
-		defer b.leave()
-		defer d.leave()
+		defer a.Leave()
+		defer b.Leave()
+		defer d.Leave()
 		settle := func(want map[string]int) map[string][]int {
 			t.Helper()
 			<-time.After(time.Minute)
@@ -156,7 +156,7 @@ func TestShards(t *testing.T) {
 		}
 		leaveA() // who led
 		settle(map[string]int{"b": 8, "d": 4})
-		d.leave() // crashes, and comes again with another session
+		d.Leave() // crashes, and comes again with another session
 		settle(map[string]int{"b": 8, "d": 4})
 		leaveB()
 		leaveD()
@@ -174,8 +174,8 @@ func TestShards(t *testing.T) {
 func TestOwnerThatIsSlowToLetGo(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		a, b := c.member(nil), c.member(nil)
-		defer a.leave()
-		defer b.leave()
+		defer a.Leave()
+		defer b.Leave()
 		var told, returned, began time.Time // the first two are a's callback's, the third b's
 		var wg sync.WaitGroup
 		defer wg.Wait()
@@ -212,7 +212,7 @@ func TestOwnerThatIsSlowToLetGo(t *testing.T) {
 func TestShardTakenByHand(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		l := newLedger()
 		leave := l.join(t, m, "a", 1, 1, forever)
 		<-time.After(time.Minute)
@@ -235,7 +235,7 @@ func TestShardTakenByHand(t *testing.T) {
 func TestShardsRefusals(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
-		defer m.leave()
+		defer m.Leave()
 		nothing := func(context.Context, int, int64) {}
 		for _, bad := range [][2]int{{0, 1}, {lock.MaxShards + 1, 1}, {1, -1},
 			{1, lock.MaxWeight + 1}} {
@@ -267,8 +267,8 @@ func TestShardsInStorms(t *testing.T) {
 				calm := make(chan struct{})
 				for i := range uint64(4) {
 					m := c.timed()
-					m.tier = &lossy{Tier: m.tier, dice: rand.New(rand.NewPCG(seed, i))}
-					defer m.leave()
+					m.Backend = &lossy{Tier: m.Backend, dice: rand.New(rand.NewPCG(seed, i))}
+					defer m.Leave()
 					dice := rand.New(rand.NewPCG(seed, 100+i))
 					nap := func(most int) { <-time.After(time.Duration(dice.IntN(most)) * time.Millisecond) }
 					name := fmt.Sprint("m", i)

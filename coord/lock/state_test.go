@@ -71,8 +71,8 @@ func tells(t *testing.T, lost *lock.LostError, words ...string) {
 func TestStateFromSafeToLost(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m, other := c.timed(), c.member(nil)
-		defer m.leave()
-		defer other.leave()
+		defer m.Leave()
+		defer other.Leave()
 		held := acquire(t, m)
 		seen := phases(held)
 		<-time.After(time.Minute)
@@ -126,7 +126,7 @@ func TestStateFromSafeToLost(t *testing.T) {
 func TestStateAfterAPause(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.timed()
-		defer m.leave()
+		defer m.Leave()
 		held := acquire(t, m)
 		m.renewals.mu.Lock() // keepAlive stands still
 		m.renewals.last = time.Now().Add(-time.Hour)
@@ -144,7 +144,7 @@ func TestStateAfterAPause(t *testing.T) {
 func TestStateAfterRelease(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.timed()
-		defer m.leave()
+		defer m.Leave()
 		held := acquire(t, m)
 		seen := phases(held)
 		synctest.Wait()
@@ -162,14 +162,16 @@ func TestReasons(t *testing.T) {
 		want lock.Reason
 	}{
 		"the znode is deleted": {func(c *cluster, _ *member, held *lock.Held) { c.remove(held.Path()) }, lock.Deleted},
-		"the session is closed": {func(_ *cluster, m *member, _ *lock.Held) { m.leave() },
+		"the session is closed": {func(_ *cluster, m *member, _ *lock.Held) { m.Leave() },
 			lock.Closed},
-		"the session is ended": {func(c *cluster, m *member, _ *lock.Held) { c.sessions.End(m.session.ID()) }, lock.Deleted},
+		"the session is ended": {func(c *cluster, m *member, _ *lock.Held) {
+			c.Sessions.End(m.LastSession().ID())
+		}, lock.Deleted},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, c *cluster) {
 				m := c.member(nil)
-				defer m.leave()
+				defer m.Leave()
 				held := acquire(t, m)
 				<-time.After(3 * time.Second)
 				x.lose(c, m, held)
@@ -194,7 +196,7 @@ func TestYield(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, c *cluster) {
 				m := c.timed()
-				defer m.leave()
+				defer m.Leave()
 				held, err := lock.New(m, path, x.option).Acquire(t.Context())
 				if err != nil {
 					t.Fatal(err)
@@ -220,7 +222,7 @@ func TestYield(t *testing.T) {
 func TestGraceThatIsNotNeeded(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.timed()
-		defer m.leave()
+		defer m.Leave()
 		held, err := lock.New(m, path, lock.YieldAfter(2*time.Second)).Acquire(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -247,7 +249,7 @@ func TestGraceThatIsNotNeeded(t *testing.T) {
 func TestAcquireInJeopardyWithoutGrace(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.timed()
-		defer m.leave()
+		defer m.Leave()
 		release(t, acquire(t, m)) // the session is known
 		m.renewals.cut(true)
 		<-time.After(5 * time.Second)
@@ -277,8 +279,8 @@ func TestHealthy(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, c *cluster) {
 				m, other := c.member(nil), c.member(nil)
-				defer m.leave()
-				defer other.leave()
+				defer m.Leave()
+				defer other.Leave()
 				calls := 0 // made one at a time
 				healthy := func(ctx context.Context) error {
 					calls++
@@ -296,8 +298,8 @@ func TestHealthy(t *testing.T) {
 				}
 				next := wait(t.Context(), other)
 				<-next.done // the sick one has made room, though its session lives
-				if next.err != nil || m.session.Context().Err() != nil {
-					t.Fatalf("%v; the session: %v", next.err, m.session.Context().Err())
+				if next.err != nil || m.LastSession().Context().Err() != nil {
+					t.Fatalf("%v; the session: %v", next.err, m.LastSession().Context().Err())
 				}
 				lost := lostOf(t, held, lock.Unhealthy)
 				if name == "it fails" && !errors.Is(lost, sick) {
@@ -314,7 +316,7 @@ func TestHealthy(t *testing.T) {
 func TestTimelineKeepsItsEnds(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *cluster) {
 		m := c.timed()
-		defer m.leave()
+		defer m.Leave()
 		held := acquire(t, m)
 		for range 100 {
 			for _, off := range []bool{true, false} {

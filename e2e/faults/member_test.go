@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/e2e/wire"
+	"github.com/strata-coord/strata/internal/polltest"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
@@ -212,20 +213,7 @@ func (m *member) status() (s status, err error) {
 // until polls a condition; what it last returned explains a failure.
 func until(t *testing.T, what string, cond func() error) {
 	t.Helper()
-	poll := time.NewTicker(20 * time.Millisecond)
-	defer poll.Stop()
-	deadline := time.After(patience)
-	for {
-		err := cond()
-		if err == nil {
-			return
-		}
-		select {
-		case <-poll.C:
-		case <-deadline:
-			t.Fatalf("%s: not after %v: %v", what, patience, err)
-		}
-	}
+	polltest.UntilNoError(t, what, 20*time.Millisecond, patience, cond)
 }
 
 // leader waits until one of the members leads and all name it.

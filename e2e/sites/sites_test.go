@@ -16,6 +16,7 @@ import (
 
 	"github.com/strata-coord/strata/e2e/ports"
 	"github.com/strata-coord/strata/internal/longtest"
+	"github.com/strata-coord/strata/internal/polltest"
 	"github.com/strata-coord/strata/internal/ramdisk"
 )
 
@@ -128,16 +129,7 @@ func now() int64 { return time.Now().UnixMilli() }
 
 func await(t *testing.T, what string, cond func() bool) {
 	t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	late := time.After(patience)
-	for !cond() {
-		select {
-		case <-tick.C:
-		case <-late:
-			t.Fatalf("not within %v: %s", patience, what)
-		}
-	}
+	polltest.Until(t, what, 20*time.Millisecond, patience, cond)
 }
 
 func percentile(ls []line, p float64) float64 {

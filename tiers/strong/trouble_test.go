@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/polltest"
 	"github.com/strata-coord/strata/internal/simdisk"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -56,12 +57,7 @@ func (m *faultMember) children(t *testing.T) (names []string) {
 // until waits for a condition.
 func until(t *testing.T, what string, limit time.Duration, is func() bool) {
 	t.Helper()
-	for begun := time.Now(); !is(); {
-		if time.Since(begun) > limit {
-			t.Fatalf("not within %v: %s", limit, what)
-		}
-		<-time.After(time.Millisecond)
-	}
+	polltest.Until(t, what, time.Millisecond, limit, is)
 }
 
 func (c *faultCluster) leads(t *testing.T) *faultMember {

@@ -10,7 +10,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/getkin/kin-openapi/openapi3"
@@ -20,16 +19,16 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/clustertest"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// cluster is a tree in memory, as on an eventual route.
+// cluster adds the OpenAPI description to the shared fixture.
 type cluster struct {
-	*memtier.Tier
-	sessions *memtier.Sessions
-	spec     routers.Router
+	*clustertest.Cluster
+	spec routers.Router
 }
 
 // front is a process that answers for a cluster over HTTP. As a discoveryhttp.Node and a
@@ -41,7 +40,7 @@ type front struct {
 	*discoveryhttp.Handler
 }
 
-func (f *front) Tier() tiers.Tier { return f.sessions.Tier() }
+func (f *front) Tier() tiers.Tier { return f.Sessions.Tier() }
 
 func (f *front) NewSession(ctx context.Context, timeout time.Duration) (*session.Session, error) {
 	return f.keeper.Open(ctx, timeout)
@@ -51,23 +50,15 @@ func (f *front) Session(ctx context.Context) (*session.Session, error) {
 	return f.keeper.Shared(ctx, 10*time.Second)
 }
 
-// inBubble runs f on fake time.
+// inBubble runs f in parallel on fake time, with the contract of an eventual route.
 func inBubble(t *testing.T, f func(t *testing.T, c *cluster)) {
 	t.Helper()
 	t.Parallel()
 	_, spec := description(t)
-	synctest.Test(t, func(t *testing.T) {
-		tier := memtier.New(memtier.Options{Mounts: []string{"/services"},
-			Contract: tiers.Contract{Tier: "eventual", Ephemeral: true, MinorityWritable: true}})
-		c := &cluster{Tier: tier, sessions: memtier.NewSessions(tier, time.Second, time.Minute),
-			spec: spec}
-		defer tier.Close()
-		defer c.sessions.Stop()
-		f(t, c)
-		synctest.Wait()
-		if _, _, watches := tier.WatchStats(); watches != 0 {
-			t.Errorf("%d watches are left", watches)
-		}
+	o := memtier.Options{Mounts: []string{"/services"},
+		Contract: tiers.Contract{Tier: "eventual", Ephemeral: true, MinorityWritable: true}}
+	clustertest.Run(t, o, func(t *testing.T, c *clustertest.Cluster) {
+		f(t, &cluster{Cluster: c, spec: spec})
 	})
 }
 
@@ -75,7 +66,7 @@ func inBubble(t *testing.T, f func(t *testing.T, c *cluster)) {
 func (c *cluster) front(t *testing.T, cfg discoveryhttp.Config) (f *front, stop func()) {
 	t.Helper()
 	f = &front{t: t, cluster: c}
-	f.keeper = session.NewKeeper("test", f.Tier(), c.sessions, slog.New(slog.DiscardHandler))
+	f.keeper = session.NewKeeper("test", f.Tier(), c.Sessions, slog.New(slog.DiscardHandler))
 	cfg.Node = f
 	var err error
 	if f.Handler, err = discoveryhttp.New(cfg); err != nil {
@@ -181,8 +172,4 @@ func told(s *discoveryhttp.Service) string {
 	return strings.Join(all, " ")
 }
 
-// pass lets d of fake time pass, and everything happen that is due.
-func pass(d time.Duration) {
-	<-time.After(d)
-	synctest.Wait()
-}
+func pass(d time.Duration) { clustertest.Advance(d) }

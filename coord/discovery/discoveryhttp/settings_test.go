@@ -3,10 +3,10 @@ package discoveryhttp_test
 import (
 	"net/http"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/clustertest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -16,12 +16,9 @@ func withControlPlane(t *testing.T, cfg discoveryhttp.Config, test func(*testing
 	t.Helper()
 	t.Parallel()
 	_, spec := description(t)
-	synctest.Test(t, func(t *testing.T) {
-		tier := memtier.New(memtier.Options{Histories: 1}) // at the newest feature level
-		defer tier.Close()
-		c := &cluster{Tier: tier, sessions: memtier.NewSessions(tier, time.Second, time.Minute),
-			spec: spec}
-		defer c.sessions.Stop()
+	o := memtier.Options{Histories: 1} // at the newest feature level
+	clustertest.Run(t, o, func(t *testing.T, base *clustertest.Cluster) {
+		c := &cluster{Cluster: base, spec: spec}
 		f, stop := c.front(t, cfg)
 		defer stop()
 		test(t, f)

@@ -46,7 +46,7 @@ func TestChunksAreReadFromFollowers(t *testing.T) {
 		h.leader = 1
 		piece := create(tiers.PiecesPath+"/a", tiers.Persistent)
 		piece.Data = []byte("piece")
-		if _, err := tiers.Do(t.Context(), h.tree, tiers.Txn{Ops: []tiers.Op{
+		if _, err := tiers.Do(t.Context(), h.Tier, tiers.Txn{Ops: []tiers.Op{
 			create(tiers.OwnPath, tiers.Persistent), create(tiers.PiecesPath, tiers.Persistent),
 			piece,
 		}}); err != nil {

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/clustertest"
 	"github.com/strata-coord/strata/internal/simnet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/server"
@@ -22,14 +23,13 @@ import (
 
 // testCluster is one in-memory tree served by several members.
 type testCluster struct {
-	t        testing.TB
-	net      *simnet.Net
-	tree     *memtier.Tier
-	sessions *memtier.Sessions
-	servers  []*server.Server
-	addrs    []string
-	cluster  string       // cluster ID
-	who      server.Agent // identity of the clients that connect next
+	*clustertest.Cluster
+	t       testing.TB
+	net     *simnet.Net
+	servers []*server.Server
+	addrs   []string
+	cluster string       // cluster ID
+	who     server.Agent // identity of the clients that connect next
 	// outcomeDelay is the duration of an outcome query. Set it before any write.
 	outcomeDelay time.Duration
 	password     []byte // of all sessions that have ended
@@ -68,9 +68,8 @@ func (s faultyTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error)
 }
 
 func newTestCluster(t testing.TB, members int, o memtier.Options) *testCluster {
-	h := &testCluster{t: t, net: simnet.New(1), tree: memtier.New(o), cluster: "house",
+	h := &testCluster{Cluster: clustertest.New(o), t: t, net: simnet.New(1), cluster: "house",
 		who: server.Agent{Trusted: true}, reads: make([]atomic.Int64, members)}
-	h.sessions = memtier.NewSessions(h.tree, time.Second, time.Minute)
 	for i := range members {
 		h.addrs = append(h.addrs, fmt.Sprintf("10.0.0.%d:7400", i+1))
 		h.servers = append(h.servers, nil)
@@ -82,8 +81,7 @@ func newTestCluster(t testing.TB, members int, o memtier.Options) *testCluster {
 		for i := range h.servers {
 			h.kill(i)
 		}
-		h.sessions.Stop()
-		h.tree.Close()
+		h.Stop()
 	})
 	return h
 }
@@ -95,8 +93,8 @@ func (h *testCluster) start(i int) {
 		h.t.Fatal(err)
 	}
 	h.servers[i] = server.Serve(l, server.Config{
-		Member: fmt.Sprintf("m%d", i+1), Sessions: h.sessions, Feeder: h.tree, MaxTxn: h.maxTxn,
-		Tier:  faultyTier{h.sessions.Tier(), h, &h.reads[i]},
+		Member: fmt.Sprintf("m%d", i+1), Sessions: h.Sessions, Feeder: h.Tier, MaxTxn: h.maxTxn,
+		Tier:  faultyTier{h.Sessions.Tier(), h, &h.reads[i]},
 		Leads: func() bool { return h.leader == i+1 },
 		Routes: func() []string {
 			if more := h.prefixes.Load(); more != nil {
@@ -117,7 +115,7 @@ func (h *testCluster) start(i int) {
 		Outcome: func(_ context.Context, s tiers.SessionID, r tiers.RequestID, sent time.Time,
 			_ bool) (tiers.Outcome, error) {
 			<-time.After(h.outcomeDelay)
-			o := h.tree.OutcomeOf(s, r, sent)
+			o := h.Tier.OutcomeOf(s, r, sent)
 			switch {
 			case o.Fate != tiers.FateOpen:
 			case h.refused:
@@ -316,7 +314,7 @@ func TestSessionGrantedJustBeforeFailover(t *testing.T) {
 			t.Fatal(err)
 		}
 		txn := tiers.Txn{Ops: []tiers.Op{create("/slow", tiers.Persistent)}}
-		if _, err := tiers.Do(t.Context(), h.tree, txn); err != nil {
+		if _, err := tiers.Do(t.Context(), h.Tier, txn); err != nil {
 			t.Fatal(err)
 		}
 		time.AfterFunc(50*time.Millisecond, func() {

@@ -37,12 +37,12 @@ func TestWatchWaitsForStaleMember(t *testing.T) {
 					t.Fatalf("connected to %q with %d events, want m1 and 0", c.Member(),
 						len(events))
 				}
-				write("during outage", h.tree)
+				write("during outage", h.Tier)
 				<-time.After(time.Until(h.staleUntil))
 				write("agent", c) // the event must precede the response
 				if writer != "agent" {
 					<-time.After(time.Second)
-					write("after outage", h.tree)
+					write("after outage", h.Tier)
 					<-time.After(time.Second)
 				}
 				if len(events) != 1 {

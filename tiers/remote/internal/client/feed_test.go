@@ -60,7 +60,7 @@ func TestFeed(t *testing.T) {
 		c := h.client()
 		do := func(ops ...tiers.Op) {
 			t.Helper()
-			if _, err := tiers.Do(t.Context(), h.tree, tiers.Txn{Ops: ops}); err != nil {
+			if _, err := tiers.Do(t.Context(), h.Tier, tiers.Txn{Ops: ops}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -130,7 +130,7 @@ func TestSlowFeed(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		c := h.client()
 		op := create("/a", tiers.Persistent)
-		if _, err := tiers.Do(t.Context(), h.tree, tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
+		if _, err := tiers.Do(t.Context(), h.Tier, tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
 			t.Fatal(err)
 		}
 		f, err := c.Feed(tiers.FeedQuery{Path: "/a"})
@@ -142,7 +142,7 @@ func TestSlowFeed(t *testing.T) {
 		for i := range writes {
 			data := []byte(fmt.Sprint(i, strings.Repeat(" ", 100<<10)))
 			op := tiers.Op{Kind: tiers.OpSetData, Path: "/a", Data: data, Version: tiers.AnyVersion}
-			if _, err := tiers.Do(t.Context(), h.tree, tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
+			if _, err := tiers.Do(t.Context(), h.Tier, tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()
@@ -217,7 +217,7 @@ func TestFeedsAreRefused(t *testing.T) {
 		secret := create("/a", tiers.Persistent)
 		secret.ACL = []tiers.ACL{{Perms: tiers.PermAll,
 			Who: tiers.Identity{Scheme: "x509", ID: "CN=db"}}}
-		if _, err := tiers.Do(t.Context(), h.tree, tiers.Txn{Ops: []tiers.Op{secret}}); err != nil {
+		if _, err := tiers.Do(t.Context(), h.Tier, tiers.Txn{Ops: []tiers.Op{secret}}); err != nil {
 			t.Fatal(err)
 		}
 		f, err := h.client().Feed(tiers.FeedQuery{Path: "/a",

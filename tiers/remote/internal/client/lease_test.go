@@ -45,7 +45,7 @@ func TestOnlyConclusiveReportsLiftLease(t *testing.T) {
 			protocol.LeaseReport{Certainty: protocol.CertaintyUnknown})
 		report("stale 0.2.0 member", time.Now(), protocol.LeaseReport{})
 		unlock := tiers.Op{Kind: tiers.OpDelete, Path: "/lock", Version: tiers.AnyVersion}
-		if _, err := tiers.Do(t.Context(), h.tree, tiers.Txn{Ops: []tiers.Op{unlock}}); err != nil {
+		if _, err := tiers.Do(t.Context(), h.Tier, tiers.Txn{Ops: []tiers.Op{unlock}}); err != nil {
 			t.Fatal(err)
 		}
 		h.staleUntil = time.Now().Add(time.Second / 2)
@@ -57,7 +57,7 @@ func TestOnlyConclusiveReportsLiftLease(t *testing.T) {
 
 func TestUnansweredCreateStartsLease(t *testing.T) {
 	withLockTxn(t, func(t *testing.T, h *testCluster, c *Client, lock tiers.Txn) {
-		defer h.tree.Hold()()
+		defer h.Tier.Hold()()
 		c.Submit(t.Context(), lock)
 		if got := c.sessions.SafeUntil(lock.Session); got.IsZero() ||
 			time.Until(got) > 10*time.Second {

@@ -35,7 +35,7 @@ func TestMissedDeletion(t *testing.T) {
 			t.Fatal(err)
 		}
 		h.kill(0)
-		if _, err := tiers.Do(t.Context(), h.tree, tiers.Txn{Ops: []tiers.Op{
+		if _, err := tiers.Do(t.Context(), h.Tier, tiers.Txn{Ops: []tiers.Op{
 			{Kind: tiers.OpDelete, Path: "/a", Version: tiers.AnyVersion},
 		}}); err != nil {
 			t.Fatal(err)
@@ -142,7 +142,7 @@ func TestOwnLateAttempt(t *testing.T) {
 		}
 		h.loseAttachResponse(c)
 		take := func() {
-			_, err := h.sessions.Attach(t.Context(), l.ID, l.Password[:], time.Minute,
+			_, err := h.Sessions.Attach(t.Context(), l.ID, l.Password[:], time.Minute,
 				func(error) {})
 			if err != nil {
 				t.Fatal(err)

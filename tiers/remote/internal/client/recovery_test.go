@@ -38,7 +38,7 @@ func TestSettledWriteReportsItsOwnVersion(t *testing.T) {
 				h.net.Down(host)
 				theirs := tiers.Op{Kind: tiers.OpSetData, Path: op.Path, Version: tiers.AnyVersion}
 				for range 2 {
-					do(t, h.tree, theirs)
+					do(t, h.Tier, theirs)
 				}
 				r, err := p.Wait(t.Context())
 				if err != nil {

@@ -98,7 +98,7 @@ func TestAdoptionResetsZxid(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		for _, path := range []string{"/a", "/b"} {
 			txn := tiers.Txn{Ops: []tiers.Op{create(path, tiers.Persistent)}}
-			if _, err := tiers.Do(t.Context(), h.tree, txn); err != nil {
+			if _, err := tiers.Do(t.Context(), h.Tier, txn); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -27,7 +27,7 @@ func TestPlainXidDoesNotMatchAcknowledgedWrite(t *testing.T) {
 			ops := []tiers.Op{create(path, tiers.Persistent)}
 			return tiers.Txn{Session: l.ID, Request: 1, Ops: ops}
 		}
-		if _, err := tiers.Do(t.Context(), h.tree, write("/first")); err != nil {
+		if _, err := tiers.Do(t.Context(), h.Tier, write("/first")); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := c.Read(t.Context(), tiers.Query{Path: "/first"}); err != nil {
