@@ -101,7 +101,7 @@ func check(f *source) (violations []string) {
 			}
 		}
 	case f.dir != ".":
-		bad("has no rule: say here and in ARCHITECTURE.md what it may import")
+		bad("has no rule: add its permitted imports to architecture_test.go")
 	}
 	if !f.test && !in(f.dir, "internal/wire") && slices.Contains(f.imports, "github.com/vmihailenco/msgpack/v5") {
 		bad("imports msgpack, which refuses the records of other releases: use internal/wire")

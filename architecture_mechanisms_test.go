@@ -48,14 +48,9 @@ var mechanisms = []mechanism{
 		},
 	},
 	{
-		remedy: "has a non-blocking wake-up send: use notify.Signal",
-		find:   findWakeUps,
-		exceptions: []string{
-			"internal/notify",
-			// Not converted yet.
-			"coord!", "coord/internal", "tiers/eventual", "tiers/internal",
-			"tiers/mirror/saver.go", "tiers/remote", "tiers/strong", "tiers/tiertest",
-		},
+		remedy:     "has a non-blocking wake-up send: use notify.Signal",
+		find:       findWakeUps,
+		exceptions: []string{"internal/notify"},
 	},
 }
 

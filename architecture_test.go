@@ -10,8 +10,7 @@ import (
 
 const module = "github.com/strata-coord/strata"
 
-// TestArchitecture holds the table of ARCHITECTURE.md: which package may import which, and what
-// library code never does.
+// TestArchitecture enforces which packages may import which, and the rules for library code.
 func TestArchitecture(t *testing.T) {
 	files, err := sources(os.DirFS("."))
 	if err != nil {
@@ -54,7 +53,7 @@ var (
 	// recipes is what a recipe may import of this module: no member.
 	recipes = []string{"session", "tiers!", "coord/internal/steps"}
 
-	// rules is the table of ARCHITECTURE.md. The first one that has a file's folder counts; folders
+	// rules lists the permitted imports. The first one that has a file's folder counts; folders
 	// that are not there yet harm nothing.
 	rules = []rule{
 		{folder: "tiers/internal/watch", own: []string{"tiers!", "tiers/internal/paths"}, foreign: []string{}},

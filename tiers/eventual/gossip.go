@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
@@ -62,8 +63,8 @@ type gossip struct {
 	list      *memberlist.Memberlist
 	transport *transport
 	changes   atomic.Uint64 // counts those of known
-	changed   chan struct{} // capacity 1; for the outside
-	moved     chan struct{} // capacity 1; for followMembers
+	changed   notify.Signal // capacity 1; for the outside
+	moved     notify.Signal // capacity 1; for followMembers
 
 	mu    sync.Mutex
 	known map[string]Member // guarded by mu; all members ever heard of, this one included
@@ -80,7 +81,7 @@ type gossip struct {
 
 // newGossip reads what was known at the last stop.
 func newGossip(t *Tier) (*gossip, error) {
-	g := &gossip{t: t, changed: make(chan struct{}, 1), moved: make(chan struct{}, 1),
+	g := &gossip{t: t, changed: notify.NewSignal(), moved: notify.NewSignal(),
 		known: make(map[string]Member), goodbyes: make(map[string]uint64), tried: make(map[string]time.Time)}
 	if err := g.setMeta(t.cfg.Meta); err != nil {
 		return nil, err
@@ -256,8 +257,8 @@ func (g *gossip) goodbye(o crdt.Origin) {
 func (g *gossip) tell() {
 	g.dirty = true
 	g.changes.Add(1)
-	signal(g.changed)
-	signal(g.moved)
+	g.changed.Set()
+	g.moved.Set()
 }
 
 // forget drops a member that is not alive; it tells whether it did.

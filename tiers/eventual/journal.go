@@ -15,6 +15,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/atomicfile"
 	"github.com/strata-coord/strata/internal/freespace"
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
@@ -55,7 +56,7 @@ type journal struct {
 	incarnation uint64
 	stop        chan struct{}
 	done        chan struct{}
-	own         chan struct{} // capacity 1; a write of this member was queued
+	own         notify.Signal // capacity 1; a write of this member was queued
 	space       *freespace.Watch
 	// all is everything that is to be kept, and known the version vector; set by start. The vector
 	// is asked for first: what it covers has been appended then, or is in all.
@@ -87,7 +88,7 @@ func openJournal(
 		return nil, fmt.Errorf("eventual: make directory %s: %w", dir, err)
 	}
 	j := &journal{path: filepath.Join(dir, journalFile), space: space, log: log, clocks: clocks,
-		stop: make(chan struct{}), done: make(chan struct{}), own: make(chan struct{}, 1)}
+		stop: make(chan struct{}), done: make(chan struct{}), own: notify.NewSignal()}
 	space.Holds = func() uint64 { return uint64(j.size) }
 	size, err := j.replay(into)
 	if err != nil {
@@ -259,7 +260,7 @@ func (j *journal) append(rs []*crdt.Record, own bool) {
 		return
 	}
 	if own {
-		defer signal(j.own)
+		defer j.own.Set()
 	}
 	size := sizeOf(rs)
 	j.mu.Lock()

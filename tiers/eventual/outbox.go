@@ -35,15 +35,7 @@ func (s *spread) send(rs []*crdt.Record) {
 	for s.bytes > maxOutbox && len(s.outbox) > 1 {
 		s.drop(1)
 	}
-	signal(s.news)
-}
-
-// signal wakes whoever waits for ch, which has a capacity of 1.
-func signal(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
+	s.news.Set()
 }
 
 // end is the number of the next record. Callers hold mu.
@@ -180,5 +172,5 @@ func (s *spread) tellAll() {
 // fallBehind leaves it to p to send what there is. Callers hold s.mu.
 func (p *peer) fallBehind() {
 	p.upToDate = false
-	signal(p.behind)
+	p.behind.Set()
 }

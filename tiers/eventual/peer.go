@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
@@ -35,7 +36,7 @@ type peer struct {
 	ctx         context.Context
 	stop        context.CancelFunc
 	client      atomic.Pointer[peernet.Client] // replaced by the goroutine after a failure
-	compareNow  chan struct{}                  // capacity 1
+	compareNow  notify.Signal                  // capacity 1
 
 	// old: it is of release 0.1.0, by its last answer. Written by the goroutine.
 	old atomic.Bool
@@ -49,12 +50,12 @@ type peer struct {
 	// upToDate: all that was in the outbox was sent, and spread.tell sends what comes. Guarded by
 	// s.mu.
 	upToDate bool
-	behind   chan struct{} // capacity 1; there is something to send, and nobody else does it
+	behind   notify.Signal // capacity 1; there is something to send, and nobody else does it
 }
 
 func newPeer(s *spread, m Member) *peer {
 	p := &peer{s: s, name: m.Name, addr: m.Addr, incarnation: m.Incarnation,
-		compareNow: make(chan struct{}, 1), behind: make(chan struct{}, 1)}
+		compareNow: notify.NewSignal(), behind: notify.NewSignal()}
 	p.ctx, p.stop = context.WithCancel(s.ctx)
 	p.dial()
 	return p
@@ -79,7 +80,7 @@ func (p *peer) dial() {
 	p.client.Store(c)
 }
 
-func (p *peer) compareSoon() { signal(p.compareNow) }
+func (p *peer) compareSoon() { p.compareNow.Set() }
 
 func (p *peer) run() {
 	defer p.stop()

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
@@ -51,7 +52,7 @@ type spread struct {
 	first  uint64
 	bytes  int
 	letter *letter       // guarded by mu; the last one that was made of the outbox
-	news   chan struct{} // capacity 1; the outbox has grown
+	news   notify.Signal // capacity 1; the outbox has grown
 	// synced is when the last comparison with each member began, on Tier.clock, also of those that
 	// are away. Guarded by mu.
 	synced map[string]time.Time
@@ -65,7 +66,7 @@ type spread struct {
 }
 
 func newSpread(t *Tier) *spread {
-	s := &spread{t: t, peers: make(map[string]*peer), news: make(chan struct{}, 1),
+	s := &spread{t: t, peers: make(map[string]*peer), news: notify.NewSignal(),
 		synced: make(map[string]time.Time), fetching: make(chan struct{}, 1)}
 	if t.disk != nil && !t.disk.last.IsZero() {
 		s.away = t.clocks.first.Sub(t.disk.last) > t.remembered()

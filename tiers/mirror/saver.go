@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers/mirror/disk"
 )
 
@@ -24,7 +25,7 @@ type saver struct {
 	m    *Mirror
 	disk *disk.Disk
 	log  *slog.Logger
-	wake chan struct{} // something may have changed; capacity 1
+	wake notify.Signal // something may have changed; capacity 1
 	stop chan struct{} // closed by close
 	done chan struct{} // closed when run has ended
 	once sync.Once     // of close
@@ -37,7 +38,7 @@ func newSaver(m *Mirror) *saver {
 		return nil
 	}
 	s := &saver{
-		m: m, disk: m.cfg.Disk, log: m.log, wake: make(chan struct{}, 1),
+		m: m, disk: m.cfg.Disk, log: m.log, wake: notify.NewSignal(),
 		stop: make(chan struct{}), done: make(chan struct{}),
 	}
 	go s.run()
@@ -49,10 +50,7 @@ func (s *saver) tell() {
 	if s == nil {
 		return
 	}
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	s.wake.Set()
 }
 
 // close saves what has changed, and how recent all is: before the copies end.

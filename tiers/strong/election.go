@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
@@ -68,8 +69,8 @@ func (el *elections) run(ctx context.Context) {
 	var next time.Time   // no pre-vote before
 	var failed int
 	outcome := make(chan bool, 1)
-	broken := make(chan struct{}, 1) // the call that the leader holds has ended
-	var held epoch                   // whose call that is
+	broken := notify.NewSignal() // the call that the leader holds has ended
+	var held epoch               // whose call that is
 	for {
 		select {
 		case <-ctx.Done():
@@ -178,17 +179,14 @@ func (el *elections) askLeader(e epoch, sent time.Time, then func()) {
 
 // holdOn leaves a call with the leader that is not answered while it leads. Its end is the fastest
 // sign that something is wrong: broken then gets a value. It returns whose call is left there.
-func (el *elections) holdOn(held epoch, broken chan<- struct{}) epoch {
+func (el *elections) holdOn(held epoch, broken notify.Signal) epoch {
 	e := el.epoch()
 	if e == held || e.leader == "" || e.leader == el.cfg.Name {
 		return held
 	}
 	el.peers.Get(e.leader).Go(methodHold, nil, func([]byte, error) {
 		if e == el.epoch() {
-			select {
-			case broken <- struct{}{}:
-			default:
-			}
+			broken.Set()
 		}
 	})
 	return e

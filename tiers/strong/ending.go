@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
@@ -19,17 +20,14 @@ type endings struct {
 	self   *registration
 	reaper *reaper
 	submit func(context.Context, tiers.Txn) *tiers.Pending
-	wake   chan struct{} // capacity 1; a session has ended and left ephemerals behind
+	wake   notify.Signal // a session has ended and left ephemerals behind
 }
 
 // look wakes run if a session has ended and left ephemerals behind. It is called after each entry
 // and snapshot.
 func (en *endings) look() {
 	if len(en.tree.Ending()) > 0 {
-		select {
-		case en.wake <- struct{}{}:
-		default:
-		}
+		en.wake.Set()
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
@@ -35,7 +36,7 @@ type heartbeats struct {
 	self  *registration
 	tree  *tree.Tree
 	times *sessionTimes
-	now   chan struct{} // asks for a batch before its time; capacity 1
+	now   notify.Signal // asks for a batch before its time; capacity 1
 	// idle has the sessions that sent a heartbeat after a pause; see urgent.
 	idle chan tiers.SessionID
 	// remember notes a batch; see sessionTimes.hearAll.
@@ -52,17 +53,14 @@ const (
 func newHeartbeats(e *engine, r *registration, t *tree.Tree) *heartbeats {
 	times := newSessionTimes()
 	return &heartbeats{
-		engine: e, self: r, tree: t, times: times, now: make(chan struct{}, 1),
+		engine: e, self: r, tree: t, times: times, now: notify.NewSignal(),
 		idle: make(chan tiers.SessionID, maxIdleQueue), remember: times.hearAll,
 	}
 }
 
 // sendNow has the next batch sent at once.
 func (h *heartbeats) sendNow() {
-	select {
-	case h.now <- struct{}{}:
-	default:
-	}
+	h.now.Set()
 }
 
 // touch queues a heartbeat for the next batch.

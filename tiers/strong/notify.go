@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
 
@@ -25,7 +26,7 @@ type notifier struct {
 	*engine
 	stored    *watermark           // raft's index of what the log has
 	transport *transport.Transport // set before raft starts
-	wake      chan struct{}        // capacity 1
+	wake      notify.Signal
 	last      atomic.Pointer[notification]
 
 	mu    sync.Mutex
@@ -33,7 +34,7 @@ type notifier struct {
 }
 
 func newNotifier(e *engine, stored *watermark) *notifier {
-	return &notifier{engine: e, stored: stored, wake: make(chan struct{}, 1)}
+	return &notifier{engine: e, stored: stored, wake: notify.NewSignal()}
 }
 
 // notification tells followers of a commit.
@@ -83,10 +84,7 @@ func (n *notifier) committed(l *raft.Log, term uint64) {
 			address: n.cfg.Advertise,
 		},
 	)
-	select {
-	case n.wake <- struct{}{}:
-	default:
-	}
+	n.wake.Set()
 }
 
 // run sends the latest notification to the other members until ctx ends.

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
@@ -41,8 +42,8 @@ type readRounds struct {
 	closed bool // guarded by mu
 
 	near   nearest
-	steady atomic.Bool   // the last round was confirmed
-	wake   chan struct{} // capacity 1
+	steady atomic.Bool // the last round was confirmed
+	wake   notify.Signal
 }
 
 // roundWaiter waits for a read round, with f or a placed read.
@@ -68,7 +69,7 @@ func newReadRounds(
 ) *readRounds {
 	r := &readRounds{
 		engine: e, tree: t, placed: p, fresh: p.fresh, mode: m, applied: applied,
-		wake: make(chan struct{}, 1), behind: make(map[*crowd]struct{}),
+		wake: notify.NewSignal(), behind: make(map[*crowd]struct{}),
 	}
 	r.index = newReadIndex(e, r.join)
 	return r
@@ -115,10 +116,7 @@ func (r *readRounds) leave() {
 }
 
 func (r *readRounds) signal() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	r.wake.Set()
 }
 
 // gather lets the callers come that the last round has woken, so that the next one is for all of

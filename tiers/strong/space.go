@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/freespace"
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong/internal/disk"
@@ -26,7 +27,7 @@ type space struct {
 	metrics  *metrics
 	handover func(context.Context) error
 	free     freespace.Watch
-	again    chan struct{} // asks for a measurement now; capacity 1
+	again    notify.Signal // asks for a measurement now; capacity 1
 	// making: a snapshot that makes room may take what is kept back.
 	making atomic.Bool
 
@@ -44,7 +45,7 @@ func newSpace(e *engine, m *metrics, holds func() uint64) *space {
 	return &space{
 		engine: e, metrics: m,
 		free:  freespace.Watch{Space: cfg.Space, Reserve: cfg.DiskReserve, Holds: holds},
-		again: make(chan struct{}, 1), members: make(map[string]roomReport),
+		again: notify.NewSignal(), members: make(map[string]roomReport),
 	}
 }
 
@@ -89,10 +90,7 @@ func (s *space) wrote(n int) {
 	due := s.own.Reserve > 0 && s.written > s.own.Reserve/8
 	s.mu.Unlock()
 	if due {
-		select {
-		case s.again <- struct{}{}:
-		default:
-		}
+		s.again.Set()
 	}
 }
 

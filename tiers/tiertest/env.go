@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -238,19 +239,16 @@ func (e *env) eventually(member int, q tiers.Query, ok func(tiers.View, error) b
 type recorder struct {
 	mu     sync.Mutex
 	events []tiers.Event // guarded by mu
-	more   chan struct{} // signals new events; capacity 1
+	more   notify.Signal // signals new events; capacity 1
 }
 
-func newRecorder() *recorder { return &recorder{more: make(chan struct{}, 1)} }
+func newRecorder() *recorder { return &recorder{more: notify.NewSignal()} }
 
 func (r *recorder) Notify(ev tiers.Event) {
 	r.mu.Lock()
 	r.events = append(r.events, ev)
 	r.mu.Unlock()
-	select {
-	case r.more <- struct{}{}:
-	default:
-	}
+	r.more.Set()
 }
 
 func (r *recorder) take() []tiers.Event {

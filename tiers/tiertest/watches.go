@@ -261,7 +261,7 @@ var watches = []test{
 		e.do(create(p, nil, tiers.Persistent))
 		var mu sync.Mutex
 		events, latest := 0, -1 // how many there were, and which change was the last
-		watcher := notify(func(ev tiers.Event) {
+		watcher := watcherFunc(func(ev tiers.Event) {
 			mu.Lock()
 			defer mu.Unlock()
 			events++
@@ -327,8 +327,8 @@ var watches = []test{
 	}},
 }
 
-// notify is a function as a Watcher; each is a watcher of its own.
+// watcherFunc is a function as a Watcher; each is a watcher of its own.
 type notifier struct{ f func(tiers.Event) }
 
-func notify(f func(tiers.Event)) *notifier { return &notifier{f} }
+func watcherFunc(f func(tiers.Event)) *notifier { return &notifier{f} }
 func (n *notifier) Notify(ev tiers.Event)  { n.f(ev) }

@@ -45,6 +45,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -139,7 +140,7 @@ type Manager struct {
 	mac  hash.Hash              // under key. Guarded by seal
 	room [sha256.Size + 40]byte // for what mac takes and gives. Guarded by seal
 
-	wake chan struct{} // tells run of tasks; capacity 1
+	wake notify.Signal // tells run of tasks; capacity 1
 	stop context.CancelFunc
 	work sync.WaitGroup // run
 }
@@ -202,7 +203,7 @@ func New(c Config) *Manager {
 		over:      make(endings),
 		strays:    make(strays),
 		attaching: make(map[tiers.SessionID]chan struct{}),
-		ticked:    time.Now(), wake: make(chan struct{}, 1),
+		ticked:    time.Now(), wake: notify.NewSignal(),
 	}
 	m.knownTrees = know(c.Replicated, c.Trees)
 	m.SetTimeouts(c.Min, c.Max)
@@ -260,10 +261,7 @@ func (m *Manager) runTasks() {
 // later has f run by the goroutine of the tasks. Callers hold mu.
 func (m *Manager) later(f func()) {
 	m.tasks = append(m.tasks, f)
-	select {
-	case m.wake <- struct{}{}:
-	default:
-	}
+	m.wake.Set()
 }
 
 // Stop lets go of all sessions without ending them; holders are not told.

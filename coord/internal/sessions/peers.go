@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
@@ -133,7 +134,7 @@ func (n *Network) Take(
 	}
 	var mu sync.Mutex // guards answers, left and over
 	left, over := 0, false
-	enough := make(chan struct{}, 1)
+	enough := notify.NewSignal()
 	var ask func(x Member, again bool)
 	answered := func(x Member, again bool, b []byte, err error) {
 		var a Answer
@@ -167,10 +168,7 @@ func (n *Network) Take(
 		}
 		left--
 		if left == 0 || a.Held {
-			select {
-			case enough <- struct{}{}:
-			default:
-			}
+			enough.Set()
 		}
 	}
 	ask = func(x Member, again bool) {

@@ -1,6 +1,7 @@
 package feed
 
 import (
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/access"
 )
@@ -22,7 +23,7 @@ type History struct {
 	first   int     // the oldest one
 	n       int
 	bytes   int           // of the paths
-	wake    chan struct{} // capacity 1; nil: nobody reads
+	wake    notify.Signal // nil: nobody reads
 }
 
 // entry is one change of a path.
@@ -56,10 +57,7 @@ func (h *History) Changed(at uint64, path string, was *access.List) {
 func (h *History) Commit(at uint64) {
 	h.at = at
 	if h.wake != nil {
-		select {
-		case h.wake <- struct{}{}:
-		default:
-		}
+		h.wake.Set()
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/sleepclock"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
@@ -39,7 +40,7 @@ func (s *feedTable) init() { s.clock, s.open = sleepclock.System(), make(map[uin
 type feed struct {
 	c    *Client
 	path string
-	more chan struct{} // signals a new frame or the end; capacity 1
+	more notify.Signal // signals a new frame or the end; capacity 1
 
 	mu      sync.Mutex
 	source  *feedTable       // constant once the request is answered
@@ -58,7 +59,7 @@ var _ tiers.Feeder = (*Client)(nil)
 // otherwise from the member. It ends with its connection. While disconnected, it starts with the
 // next connection.
 func (c *Client) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
-	f := &feed{c: c, path: q.Path, more: make(chan struct{}, 1)}
+	f := &feed{c: c, path: q.Path, more: notify.NewSignal()}
 	f.barrier.update = len(q.From) > 0
 	f.request(&protocol.FeedQuery{
 		Path: q.Path, Caller: protocol.EncodeIdentities(q.Caller), From: q.From,
@@ -91,10 +92,7 @@ func (f *feed) end(why error) (number uint64) {
 		return 0
 	}
 	f.err = why
-	select {
-	case f.more <- struct{}{}:
-	default:
-	}
+	f.more.Set()
 	return f.number
 }
 
@@ -225,10 +223,7 @@ func (s *feedTable) handleFrame(x protocol.Frame) error {
 	f.mu.Lock()
 	f.queue = append(f.queue, x)
 	f.mu.Unlock()
-	select {
-	case f.more <- struct{}{}:
-	default:
-	}
+	f.more.Set()
 	return nil
 }
 

@@ -18,10 +18,7 @@ func (t *sessionTable) Touch(id tiers.SessionID) {
 
 // wakeSender notifies run of queued heartbeats.
 func (t *sessionTable) wakeSender() {
-	select {
-	case t.wake <- struct{}{}:
-	default:
-	}
+	t.wake.Set()
 }
 
 // run sends the heartbeats of holders and of the client's own session until the client is closed.

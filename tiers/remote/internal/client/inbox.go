@@ -3,14 +3,16 @@ package client
 import (
 	"context"
 	"sync"
+
+	"github.com/strata-coord/strata/internal/notify"
 )
 
 // inbox runs response and event callbacks in order on its own goroutine. A callback may therefore
 // wait for an urgent call, whose response another goroutine delivers.
 type inbox struct {
 	mu    sync.Mutex
-	queue []func()      // guarded by mu
-	wake  chan struct{} // capacity 1
+	queue []func() // guarded by mu
+	wake  notify.Signal
 }
 
 func (b *inbox) init() { b.wake = make(chan struct{}, 1) }
@@ -19,10 +21,7 @@ func (b *inbox) put(f func()) {
 	b.mu.Lock()
 	b.queue = append(b.queue, f)
 	b.mu.Unlock()
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
+	b.wake.Set()
 }
 
 // drain runs callbacks until the queue is empty.

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -27,7 +28,7 @@ var errWrongCluster = fmt.Errorf("%w: cluster ID mismatch", tiers.ErrUnavailable
 // clusterPin is the only cluster that a client may use. It is safe for concurrent use.
 type clusterPin struct {
 	store PinStore      // may be nil
-	dirty chan struct{} // signals unsaved changes; capacity 1
+	dirty notify.Signal // signals unsaved changes; capacity 1
 
 	mu       sync.Mutex
 	cluster  string   // empty until pinned
@@ -36,7 +37,7 @@ type clusterPin struct {
 }
 
 func newClusterPin(store PinStore) *clusterPin {
-	return &clusterPin{store: store, dirty: make(chan struct{}, 1)}
+	return &clusterPin{store: store, dirty: notify.NewSignal()}
 }
 
 // get returns the pinned cluster, if any, and its member addresses.
@@ -101,10 +102,7 @@ func (p *clusterPin) predecessor() string {
 }
 
 func (p *clusterPin) markDirty() {
-	select {
-	case p.dirty <- struct{}{}:
-	default:
-	}
+	p.dirty.Set()
 }
 
 // persist saves changes until ctx is done, so that a slow disk never delays a connection. It

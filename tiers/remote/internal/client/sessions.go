@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
@@ -30,7 +31,7 @@ const maxMoved = 4096
 // member.
 type sessionTable struct {
 	c    *Client
-	wake chan struct{} // signals queued heartbeats to run; capacity 1
+	wake notify.Signal // signals queued heartbeats to run; capacity 1
 
 	mu           sync.Mutex
 	byGrip       map[uint64]*heldSession          // by tiers.Lease.Grip; guarded by mu

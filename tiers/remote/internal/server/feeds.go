@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
@@ -24,7 +25,7 @@ type feedTable struct {
 // feedSender is the flow control state of one feed.
 type feedSender struct {
 	cancel context.CancelFunc
-	acked  chan struct{} // signaled when unacked decreases; capacity 1
+	acked  notify.Signal // signaled when unacked decreases; capacity 1
 
 	mu      sync.Mutex
 	unacked int // bytes sent and not acknowledged; guarded by mu
@@ -99,7 +100,7 @@ func (ac *agentConn) startFeed(f protocol.Frame) error {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ac.ctx)
-	x := &feedSender{cancel: cancel, acked: make(chan struct{}, 1)}
+	x := &feedSender{cancel: cancel, acked: notify.NewSignal()}
 	answer := func(err error) {
 		ac.respond(f.Number, 100, func() any {
 			return &protocol.ClockResponse{Err: protocol.EncodeError(err), Now: ac.feeds.now()}
@@ -191,10 +192,7 @@ func (x *feedSender) ack(n int) {
 	x.mu.Lock()
 	x.unacked -= n
 	x.mu.Unlock()
-	select {
-	case x.acked <- struct{}{}:
-	default:
-	}
+	x.acked.Set()
 }
 
 // wait blocks until the window has capacity or ctx is done.

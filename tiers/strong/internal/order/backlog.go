@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -47,8 +48,8 @@ type Backlog struct {
 	// Constant, as is distance, the time to a majority and back.
 	patience time.Duration
 	distance func() time.Duration
-	narrow   bool          // constant: see Narrow
-	wake     chan struct{} // capacity 1
+	narrow   bool // constant: see Narrow
+	wake     notify.Signal
 
 	busy     atomic.Bool  // something waits. Written under mu
 	room     atomic.Int64 // the cost that may be under way. Written by Run
@@ -79,7 +80,7 @@ type Waiting struct {
 // NewBacklog returns an empty one, in front of o.
 func NewBacklog(o *Outbox, patience time.Duration, distance func() time.Duration) *Backlog {
 	b := &Backlog{
-		outbox: o, patience: patience, distance: distance, wake: make(chan struct{}, 1),
+		outbox: o, patience: patience, distance: distance, wake: notify.NewSignal(),
 		lines: make(map[tiers.SessionID]*line),
 	}
 	b.room.Store(firstAhead)
@@ -258,10 +259,7 @@ func (b *Backlog) Answered() {
 }
 
 func (b *Backlog) signal() {
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
+	b.wake.Set()
 }
 
 // look finds out how much is committed in a second, while there is enough to do, and so how much

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
@@ -39,7 +40,7 @@ type Outbox struct {
 	Applying sync.Mutex
 
 	// wake tells the sender that there is something to do; capacity 1.
-	wake chan struct{}
+	wake notify.Signal
 
 	// The costs of all txns that were given to it, and of those that have left it; see Backlog.
 	given, done atomic.Int64
@@ -60,7 +61,7 @@ type Txn struct {
 func NewOutbox() *Outbox {
 	return &Outbox{
 		next: 1, cursor: 1, last: make(map[tiers.SessionID]uint64),
-		behind: make(map[uint64][]*Read), wake: make(chan struct{}, 1),
+		behind: make(map[uint64][]*Read), wake: notify.NewSignal(),
 	}
 }
 
@@ -69,10 +70,7 @@ func (o *Outbox) Wake() <-chan struct{} { return o.wake }
 
 // Signal wakes the sender.
 func (o *Outbox) Signal() {
-	select {
-	case o.wake <- struct{}{}:
-	default:
-	}
+	o.wake.Set()
 }
 
 // Add queues txn and returns its Pending, which is named after from if that has a number yet.

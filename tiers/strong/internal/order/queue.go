@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
@@ -33,7 +34,7 @@ type Queue struct {
 	since  time.Time     // guarded by mu; when the oldest in queue came
 	flying bool          // guarded by mu; nothing was committed since the last entry went
 	group  groupCommit   // guarded by mu
-	wake   chan struct{} // capacity 1
+	wake   notify.Signal
 }
 
 type queuedBatch struct {
@@ -42,7 +43,7 @@ type queuedBatch struct {
 }
 
 // NewQueue returns an empty one.
-func NewQueue() *Queue { return &Queue{wake: make(chan struct{}, 1)} }
+func NewQueue() *Queue { return &Queue{wake: notify.NewSignal()} }
 
 // Add takes a batch that a member has sent. Error: ErrBusy.
 func (q *Queue) Add(b *tree.Batch) error {
@@ -74,10 +75,7 @@ func (q *Queue) Wake() <-chan struct{} { return q.wake }
 
 // Signal wakes the proposer.
 func (q *Queue) Signal() {
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
+	q.wake.Set()
 }
 
 // Landed notes that an entry is committed, or lost: the next one may go.

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/strata-coord/strata/internal/notify"
 )
 
 // pipeline is one of raft's pipelines to a follower, with two differences.
@@ -27,7 +29,7 @@ type pipeline struct {
 	answers chan raft.AppendFuture  // to raft's decoder
 	// Capacity 1: entries that the leader is writing; dropped while others wait.
 	ahead  chan []*raft.Log
-	more   chan struct{} // capacity 1: due may have changed
+	more   notify.Signal // due may have changed
 	closed chan struct{}
 	once   sync.Once
 
@@ -120,7 +122,7 @@ func newPipeline(
 	return &pipeline{
 		inner: inner, commit: commit, check: check,
 		answers: make(chan raft.AppendFuture), ahead: make(chan []*raft.Log, 1),
-		more: make(chan struct{}, 1), closed: make(chan struct{}), order: make(chan struct{}, 1),
+		more: notify.NewSignal(), closed: make(chan struct{}), order: make(chan struct{}, 1),
 	}
 }
 
@@ -251,10 +253,7 @@ func (p *pipeline) wait(m message, a *asked) {
 	if !due {
 		return
 	}
-	select {
-	case p.more <- struct{}{}:
-	default:
-	}
+	p.more.Set()
 }
 
 // answer notes the next answer.

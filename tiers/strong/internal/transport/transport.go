@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/peernet"
 )
 
@@ -72,7 +73,7 @@ type Transport struct {
 	injected chan raft.RPC
 	merged   chan raft.RPC            // what raft takes
 	offer    atomic.Pointer[raft.RPC] // the last one that was offered while raft was busy
-	offered  chan struct{}            // there is an offer; capacity 1
+	offered  notify.Signal            // there is an offer; capacity 1
 	closed   chan struct{}
 	work     sync.WaitGroup
 	once     sync.Once
@@ -91,7 +92,7 @@ func New(c Config) *Transport {
 	}
 	t := &Transport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(rc), c: c, streams: s,
-		injected: make(chan raft.RPC), merged: make(chan raft.RPC), offered: make(chan struct{}, 1),
+		injected: make(chan raft.RPC), merged: make(chan raft.RPC), offered: notify.NewSignal(),
 		closed: make(chan struct{}),
 	}
 	t.work.Go(t.merge)
@@ -161,10 +162,7 @@ func (t *Transport) Offer(rpc raft.RPC) {
 	default:
 	}
 	t.offer.Store(&rpc)
-	select {
-	case t.offered <- struct{}{}:
-	default:
-	}
+	t.offered.Set()
 }
 
 // Tell gives raft a message and waits until it has been seen to. Errors: ErrClosed, ctx's.
