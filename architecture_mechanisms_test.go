@@ -45,8 +45,6 @@ var mechanisms = []mechanism{
 			"coord/internal/datadir/alive.go", // a liveness hint that must not wait for an fsync
 			// Runs inside atomicfile's CommitFunc.
 			"cmd/strata/internal/clustercmd/backupfile.go",
-			// Not converted yet.
-			"coord/datadir.go",
 		},
 	},
 	{

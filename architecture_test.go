@@ -63,7 +63,7 @@ var (
 			foreign: []string{"github.com/RoaringBitmap/roaring/v2", "github.com/google/btree"},
 		},
 		{
-			folder: "tiers/strong/internal/storage", own: []string{},
+			folder: "tiers/strong/internal/storage", own: []string{"internal/logguard"},
 			foreign: []string{
 				"github.com/hashicorp/raft", "github.com/hashicorp/raft-wal", "github.com/hashicorp/raft-boltdb/v2", "go.etcd.io/bbolt",
 				"github.com/hashicorp/go-hclog",
@@ -100,10 +100,22 @@ var (
 				"internal/sleepclock", "internal/wire"},
 			foreign: []string{},
 		},
+		{folder: "tiers/remote/internal/protocol", own: []string{"tiers!", "internal/wire"}, foreign: []string{}},
+		{
+			folder: "tiers/remote/internal/server", foreign: []string{},
+			own: []string{"tiers!", "tiers/remote/internal/protocol", "internal/requestid",
+				"internal/wire", "internal/lease"},
+		},
+		{
+			folder: "tiers/remote/internal/client", foreign: []string{},
+			own: []string{"tiers!", "tiers/remote/internal/protocol", "tiers/internal/watch",
+				"internal/requestid", "internal/wire", "internal/lease", "internal/retry",
+				"internal/sleepclock"},
+		},
 		{
 			folder: "tiers/remote", foreign: []string{},
-			own: []string{"tiers!", "tiers/internal/watch", "internal/requestid", "internal/wire",
-				"internal/lease", "internal/sleepclock"},
+			own: []string{"tiers!", "tiers/internal/watch", "tiers/remote/internal/client",
+				"tiers/remote/internal/server"},
 		},
 		{folder: "tiers/simple", own: []string{"tiers!", "tiers/internal/watch"}, foreign: []string{}},
 		{
@@ -159,7 +171,7 @@ var (
 		{folder: "admin", own: []string{"admin"}, foreign: []string{"github.com/prometheus"}},
 		{
 			folder: "agent", own: []string{"session", "tiers!", "tiers/mirror", "tiers/remote",
-				"internal/peernet", "internal/certs", "traffic!", "traffic/tally"},
+				"internal/agentconn", "internal/peernet", "internal/certs", "traffic!", "traffic/tally"},
 			foreign: []string{},
 		},
 		{folder: "session", own: []string{"tiers!", "internal/lease", "internal/sleepclock"}, foreign: []string{}},
@@ -167,6 +179,11 @@ var (
 		{folder: "internal/httpjson", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/notify", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/retry", own: []string{}, foreign: []string{}},
+		{
+			folder:  "internal/agentconn",
+			own:     []string{"tiers!", "tiers/mirror", "tiers/remote", "internal/peernet", "traffic/tally"},
+			foreign: []string{},
+		},
 		{folder: "internal/wrappertest", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/requestid", own: []string{"tiers!"}, foreign: []string{}},
 		{
@@ -268,6 +285,34 @@ var (
 			foreign: []string{},
 		},
 		{folder: "coord/internal/revert", own: []string{"tiers!", "internal/manifest"}, foreign: []string{}},
+		{
+			folder:  "coord/internal/datadir",
+			own:     []string{"tiers!", "tiers/strong!", "tiers/mirror/disk"},
+			foreign: []string{"github.com/gofrs/flock"},
+		},
+		{
+			folder: "coord/internal/peerrpc", own: []string{"tiers!", "internal/peernet", "internal/wire"},
+			foreign: []string{},
+		},
+		{
+			folder: "coord/internal/membership",
+			own: []string{"tiers!", "tiers/strong!", "tiers/eventual!", "coord/ensemble",
+				"coord/internal/datadir", "coord/internal/peerrpc", "coord/internal/sessions",
+				"internal/buildinfo", "internal/peernet", "internal/wire"},
+			foreign: []string{},
+		},
+		{
+			folder: "coord/internal/routing",
+			own: []string{"tiers!", "tiers/strong!", "tiers/eventual!", "tiers/readonly!",
+				"coord/internal/peerrpc", "coord/internal/sessions", "internal/peernet"},
+			foreign: []string{},
+		},
+		{
+			folder: "coord/internal/fleet",
+			own: []string{"tiers/strong!", "coord/internal/datadir", "coord/internal/membership",
+				"coord/internal/peerrpc", "internal/peernet"},
+			foreign: []string{"github.com/gofrs/flock"},
+		},
 		{folder: "coord/ensemble", own: []string{}, foreign: []string{}},
 		{folder: "coord/internal/steps", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "coord/internal/stage", own: []string{"tiers!"}, foreign: []string{}},

@@ -17,7 +17,7 @@ import (
 type fleetEnv struct {
 	records sync.Map     // host name to []string; a nil slice makes lookups hang
 	rate    atomic.Int64 // bytes per second and outgoing stream; 0 is unlimited
-	// legacyCards hides the card fields that release 0.2.0 lacks. Set it before the first start.
+	// legacyCards hides the status fields that release 0.2.0 lacks. Set it before the first start.
 	legacyCards bool
 }
 
@@ -131,7 +131,7 @@ func (s *fleetSim) stopStaggered(instances []int, gap time.Duration) {
 func (s *fleetSim) boot(n int) []int {
 	s.t.Helper()
 	s.each(upTo(n), s.start)
-	s.rests(min(n, s.node(0).part.(*instance).near.told.Voters))
+	s.rests(min(n, s.node(0).part.(*autoNode).cfg.Voters))
 	if _, err := s.node(0).Put(s.t.Context(), "/kept", []byte("yes")); err != nil {
 		s.t.Fatal(err)
 	}

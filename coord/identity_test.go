@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -17,8 +18,8 @@ func openOnce(t *testing.T, cfg Config, f func(n *Node)) {
 	n := openNode(t, cfg)
 	ready(t, n)
 	until(t, "it has noted its cluster", func() bool {
-		_, numbered := n.member().belonging.number()
-		_, err := os.Stat(filepath.Join(cfg.Dir, identityFile))
+		_, numbered := n.member().affiliation.Number()
+		_, err := os.Stat(filepath.Join(cfg.Dir, datadir.ClusterFile))
 		return numbered && err == nil
 	})
 	if f != nil {
@@ -37,64 +38,15 @@ func write(t *testing.T, path, text string) {
 	}
 }
 
-func TestIdentityFile(t *testing.T) {
-	key := []byte("0123456789abcdef0123456789abcdef")
-	c := clusterIdentity{
-		Member:   "00ff",
-		Cluster:  clusterName(key),
-		Key:      key,
-		Number:   3,
-		Settings: []byte(`{"routes":["/a=strong","<&>"]}`),
-	}
-	b, err := encodeIdentity(&c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	back, err := decodeIdentity(b, "00ff")
-	if err != nil || back.Cluster != c.Cluster || string(back.Key) != string(key) ||
-		back.Number != 3 ||
-		!strings.Contains(string(back.Settings), "/a=strong") {
-		t.Fatalf("%+v, %v", back, err)
-	}
-	for what, text := range map[string]string{
-		"another member's": strings.Replace(string(b), "00ff", "00fe", 1),
-		"a changed number": strings.Replace(string(b), `"number": 3`, `"number": 4`, 1),
-		"a later format":   strings.Replace(string(b), `"format": 1`, `"format": 2`, 1),
-		"half of it":       string(b[:len(b)/2]),
-		"nothing":          "",
-	} {
-		if _, err := decodeIdentity([]byte(text), "00ff"); err == nil {
-			t.Errorf("%s was read:\n%s", what, text)
-		}
-	}
-	if _, err := decodeIdentity(b, "00fe"); err == nil {
-		t.Error("it was read beside the strata.json of another directory")
-	}
-}
-
-func FuzzDecodeIdentity(f *testing.F) {
-	b, err := encodeIdentity(&clusterIdentity{Member: "00"})
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Add(b)
-	f.Add([]byte(`{"format":1,"crc32c":"","identity":null}`))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		if c, err := decodeIdentity(b, "00"); err == nil && (c == nil || c.Member != "00") {
-			t.Errorf("%q was read as %+v", b, c)
-		}
-	})
-}
-
 // A member knows its cluster, and its number in it, before the others are there; also from a
 // directory that had no such file.
 func TestIdentityIsKnownAtTheStart(t *testing.T) {
 	dir := t.TempDir()
-	path := filepath.Join(dir, identityFile)
+	path := filepath.Join(dir, datadir.ClusterFile)
 	cfg := Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"}
 	var cluster string
 	openOnce(t, cfg, func(n *Node) {
-		cluster = n.member().belonging.cluster()
+		cluster = n.member().affiliation.ClusterID()
 		do(t, n.Tier(), 0, create("/kept", tiers.Persistent))
 	})
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
@@ -122,7 +74,7 @@ func TestIdentityIsKnownAtTheStart(t *testing.T) {
 			t.Fatal(err)
 		}
 		n := openNode(t, cfg)
-		if now := n.member().belonging.cluster(); cluster == "" || now != cluster {
+		if now := n.member().affiliation.ClusterID(); cluster == "" || now != cluster {
 			t.Errorf(
 				"%s: at its start the member says that it belongs to %q, not %q",
 				what,
@@ -135,7 +87,7 @@ func TestIdentityIsKnownAtTheStart(t *testing.T) {
 			if err != nil {
 				return false
 			}
-			c, err := decodeIdentity(b, n.member().dir.meta.Identity)
+			c, err := datadir.DecodeIdentity(b, n.member().dir.Meta().Identity)
 			return err == nil && c.Cluster == cluster && c.Number == 1
 		})
 		if err := n.Close(); err != nil {
@@ -158,13 +110,11 @@ func TestLostLogIsRefused(t *testing.T) {
 			dir := t.TempDir()
 			cfg := Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"}
 			openOnce(t, cfg, nil)
-			if err := lose(filepath.Join(dir, strongDir)); err != nil {
+			if err := lose(filepath.Join(dir, datadir.StrongDir)); err != nil {
 				t.Fatal(err)
 			}
 			if damaged && what != "what it held" {
-				if err := os.WriteFile(filepath.Join(dir, identityFile), nil, 0o600); err != nil {
-					t.Fatal(err)
-				}
+				write(t, filepath.Join(dir, datadir.ClusterFile), "")
 			}
 			n, err := Open(t.Context(), cfg)
 			if !errors.Is(err, ErrLostState) || !strings.Contains(err.Error(), "--join") {
@@ -187,7 +137,7 @@ func emptyStores(t *testing.T, strongPath string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(n.Close(), os.Rename(filepath.Join(dir, strongDir), strongPath))
+	return errors.Join(n.Close(), os.Rename(filepath.Join(dir, datadir.StrongDir), strongPath))
 }
 
 // A recovered member's cluster is a new one, and its settings stay.
@@ -195,13 +145,13 @@ func TestIdentityAfterRecovery(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"}
 	var before string
-	openOnce(t, cfg, func(n *Node) { before = n.member().belonging.cluster() })
+	openOnce(t, cfg, func(n *Node) { before = n.member().affiliation.ClusterID() })
 	if _, _, err := Recover(dir, false, slog.New(slog.DiscardHandler)); err != nil {
 		t.Fatal(err)
 	}
 	openOnce(t, cfg, func(n *Node) {
-		if now := n.member().belonging.cluster(); now == before || now == "" ||
-			now != clusterName(n.member().strong.Key()) {
+		if now := n.member().affiliation.ClusterID(); now == before || now == "" ||
+			now != datadir.ClusterID(n.member().strong.Key()) {
 			t.Errorf("it was of cluster %q and is of %q", before, now)
 		}
 	})

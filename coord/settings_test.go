@@ -4,10 +4,14 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -65,8 +69,8 @@ func testJoinWithOtherRoutes(t *testing.T, w *world) {
 	second := openNode(t, odd)
 	ready(t, second)
 	s := second.Settings()
-	if s.Tick != time.Second || len(differences(s.Routes, first.Settings().Routes,
-		sameReads)) > 0 || s.Since.IsZero() {
+	if s.Tick != time.Second || !slices.Equal(s.Routes, first.Settings().Routes) ||
+		s.Since.IsZero() {
 		t.Errorf("it runs with %+v", s)
 	}
 	if c := second.Tier().Contract("/locks/x"); !c.Linearizable {
@@ -86,7 +90,7 @@ func testRestartWithOtherRoutes(t *testing.T, w *world) {
 	decidedBy(t, leader)
 	n := ns[0]
 	until(t, "the settings are noted", func() bool {
-		b, err := os.ReadFile(filepath.Join(n.member().cfg.Dir, identityFile))
+		b, err := os.ReadFile(filepath.Join(n.member().cfg.Dir, datadir.ClusterFile))
 		return err == nil && strings.Contains(string(b), `"revision": 1`)
 	})
 	for _, n := range ns {
@@ -107,11 +111,11 @@ func testRestartWithOtherRoutes(t *testing.T, w *world) {
 // had.
 func TestRestartWithOtherRoutesAtTheFirstLevel(t *testing.T) {
 	cfg := Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0", Routes: lockless,
-		pretended: &release{Version: "0.1.1"}}
+		pretended: &membership.Release{Version: "0.1.1"}}
 	n := openNode(t, cfg)
 	ready(t, n)
 	until(t, "the routes are noted", func() bool {
-		b, err := os.ReadFile(filepath.Join(cfg.Dir, identityFile))
+		b, err := os.ReadFile(filepath.Join(cfg.Dir, datadir.ClusterFile))
 		return err == nil && strings.Contains(string(b), `"/locks"`)
 	})
 	if err := n.Close(); err != nil {
@@ -126,7 +130,8 @@ func TestRestartWithOtherRoutesAtTheFirstLevel(t *testing.T) {
 	}
 	ready(t, n)
 	decidedBy(t, n)
-	if r := routeOf(n.Settings().Routes, "/locks"); r.Tier != TierEventual {
+	routes := n.member().agreement.Current().Routes
+	if r := routing.Lookup(routes, "/locks"); r.Tier != TierEventual {
 		t.Errorf("decided: %v", r)
 	}
 }
@@ -165,7 +170,8 @@ func testFormWithOtherRoutes(t *testing.T, w *world) {
 	decidedBy(t, leader)
 	for _, n := range ns {
 		until(t, "it has what was decided", func() bool { return n.Settings().Revision == 1 })
-		if r := routeOf(n.Settings().Routes, "/locks"); r.Tier != TierEventual {
+		routes := n.member().agreement.Current().Routes
+		if r := routing.Lookup(routes, "/locks"); r.Tier != TierEventual {
 			t.Errorf("%s has %v", n.Name(), r)
 		}
 	}

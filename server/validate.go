@@ -74,9 +74,11 @@ func (c *Config) validateZKAuth() error {
 	_, known := clientAuths[c.ZK.ClientAuth]
 	var wrong validation.Errors
 	wrong.AddIf(c.usesZKTLS() && (c.ZK.CertFile == "" || c.ZK.KeyFile == ""),
-		"Config.ZKTLSListen and Config.ZK.PortUnification need Config.ZK.CertFile and Config.ZK.KeyFile")
+		"Config.ZKTLSListen and Config.ZK.PortUnification need "+
+			"Config.ZK.CertFile and Config.ZK.KeyFile")
 	wrong.AddIf(!c.usesZKTLS() && (c.ZK.CertFile != "" || c.ZK.KeyFile != "" || c.ZK.CAFile != ""),
-		"Config.ZK.CertFile, Config.ZK.KeyFile and Config.ZK.CAFile are for TLS: set Config.ZKTLSListen or "+
+		"Config.ZK.CertFile, Config.ZK.KeyFile and Config.ZK.CAFile are for TLS: "+
+			"set Config.ZKTLSListen or "+
 			"Config.ZK.PortUnification")
 	wrong.AddIf(c.ZK.PortUnification && c.ZKListen == "",
 		"Config.ZK.PortUnification needs Config.ZKListen: that port "+

@@ -91,7 +91,9 @@ mean nothing here are named in a warning. In YAML:
 }
 
 // serve runs a member until ctx is canceled.
-func serve(ctx context.Context, s *settings.Member, routes []routespec.Route, stdout, stderr io.Writer) error {
+func serve(
+	ctx context.Context, s *settings.Member, routes []routespec.Route, stdout, stderr io.Writer,
+) error {
 	gc := gcpacer.Start(bytesize.OfDir(s.DataDir))
 	defer gc.Stop()
 	open := func(ctx context.Context, p *process) (string, error) {

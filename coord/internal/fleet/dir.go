@@ -1,0 +1,189 @@
+package fleet
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/gofrs/flock"
+
+	"github.com/strata-coord/strata/coord/internal/datadir"
+)
+
+const (
+	instanceFile   = "instance.json"
+	instanceFormat = 1
+	// MemberDir is the subdirectory that holds the data directory of an instance's member.
+	MemberDir = "member"
+)
+
+// Dir is an instance's locked directory. It is safe for concurrent use.
+type Dir struct {
+	path string
+	lock *flock.Flock
+
+	mu    sync.Mutex
+	state State // guarded by mu
+}
+
+// State is the content of instance.json.
+type State struct {
+	Format int    `json:"format"`
+	Name   string `json:"name"`
+	// Cluster is the cluster that the instance knows of. If it is set, the instance never takes
+	// part in a bootstrap.
+	Cluster string `json:"cluster,omitempty"`
+	// Members are the last known addresses of the members.
+	Members []string `json:"members,omitempty"`
+	// Votes is set while the cluster may rely on the data in MemberDir.
+	Votes bool `json:"votes,omitempty"`
+	// Acceptor is the instance's Paxos state for choosing the first voters.
+	Acceptor Acceptor `json:"vow,omitzero"`
+	// Founders are the first voters, if this instance is one of them, until it knows its cluster.
+	Founders []Founder `json:"founders,omitempty"`
+}
+
+// OpenDir creates or reads the directory, and locks it. A new instance gets a random name that
+// starts with prefix. The errors are those of package datadir.
+func OpenDir(path, prefix string) (_ *Dir, err error) {
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		return nil, fmt.Errorf("coord: make data directory %s: %w", path, err)
+	}
+	d := &Dir{path: path}
+	if err := d.checkOwnership(); err != nil {
+		return nil, err
+	}
+	if d.lock, err = datadir.Lock(path); err != nil {
+		return nil, err
+	}
+	if err = d.read(prefix); err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	return d, nil
+}
+
+func (d *Dir) read(prefix string) error {
+	file := filepath.Join(d.path, instanceFile)
+	b, err := os.ReadFile(file)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return d.create(prefix)
+	case err != nil:
+		return fmt.Errorf("coord: read %s: %w", file, err)
+	}
+	if err := json.Unmarshal(b, &d.state); err != nil || d.state.Name == "" {
+		return fmt.Errorf("coord: %s: %w: %w: remove the directory: the instance starts as a new one",
+			file, datadir.ErrCorruptDir, errors.Join(err, errors.New("it names no instance")))
+	}
+	if d.state.Format != instanceFormat {
+		return fmt.Errorf("coord: %s: %w: it has format %d, and this version knows %d: start the "+
+			"version that the other instances run", file, datadir.ErrOldProgram, d.state.Format,
+			instanceFormat)
+	}
+	if d.state.Cluster == "" && !d.state.Votes {
+		return d.readMemberCluster()
+	}
+	return nil
+}
+
+// readMemberCluster takes the cluster ID from the member directory, if it has one. A founder that
+// gave up its vote under release 0.2.0 has recorded the ID only there.
+func (d *Dir) readMemberCluster() error {
+	file := filepath.Join(d.path, MemberDir, datadir.ClusterFile)
+	b, err := os.ReadFile(file)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return fmt.Errorf("coord: read %s: %w", file, err)
+	}
+	var text struct {
+		Identity datadir.ClusterIdentity `json:"identity"`
+	}
+	if err := json.Unmarshal(b, &text); err != nil {
+		return fmt.Errorf("coord: read %s: %w: %w; remove %s to start as a new instance", file,
+			datadir.ErrCorruptDir, err, d.path)
+	}
+	d.state.Cluster = text.Identity.Cluster
+	return nil
+}
+
+// checkOwnership returns datadir.ErrForeignDir unless the directory is empty or belongs to an
+// instance.
+func (d *Dir) checkOwnership() error {
+	entries, err := os.ReadDir(d.path)
+	if err != nil {
+		return fmt.Errorf("coord: look into data directory %s: %w", d.path, err)
+	}
+	own := func(e fs.DirEntry) bool { return e.Name() == instanceFile }
+	if !datadir.IsEmpty(entries) && !slices.ContainsFunc(entries, own) {
+		return fmt.Errorf("coord: %s: %w: it holds other files and no %s; choose an empty directory",
+			d.path, datadir.ErrForeignDir, instanceFile)
+	}
+	return nil
+}
+
+// create initializes an empty directory.
+func (d *Dir) create(prefix string) error {
+	if err := d.checkOwnership(); err != nil {
+		return err
+	}
+	id := make([]byte, 5)
+	rand.Read(id)
+	return d.Update(func(s *State) bool {
+		*s = State{Format: instanceFormat, Name: prefix + "-" + hex.EncodeToString(id)}
+		return true
+	})
+}
+
+func (d *Dir) memberPath() string { return filepath.Join(d.path, MemberDir) }
+
+// State returns the current state. The caller must not modify its slices.
+func (d *Dir) State() State {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.state
+}
+
+// Update calls f under the directory's mutex and persists its changes. If f returns false or the
+// write fails, the changes are discarded.
+func (d *Dir) Update(f func(*State) bool) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	now := d.state
+	if !f(&now) {
+		return nil
+	}
+	b, err := json.MarshalIndent(&now, "", "  ")
+	if err != nil {
+		return fmt.Errorf("coord: encode %s: %w", instanceFile, err)
+	}
+	if err := datadir.WriteFile(d.path, instanceFile, append(b, '\n')); err != nil {
+		return err
+	}
+	d.state = now
+	return nil
+}
+
+// clearVote records that the cluster no longer relies on the member directory.
+func (d *Dir) clearVote() error {
+	return d.Update(func(s *State) bool {
+		s.Votes, s.Founders = false, nil
+		return true
+	})
+}
+
+// Close releases the lock. d may be nil.
+func (d *Dir) Close() error {
+	if d == nil || d.lock == nil {
+		return nil
+	}
+	return d.lock.Unlock()
+}
