@@ -100,7 +100,7 @@ func TestStartWithoutMembers(t *testing.T) {
 		}
 
 		m.n.Store(0)
-		c.do(set("/config/a", `"2"`), create("/config/api/new", ""))
+		c.do(set("/config/a", `"2"`), create("/config/api/new", "x"))
 		c.start(1)
 		<-time.After(10 * time.Second)
 		if s := w.Set(); v.Load() != "2" || v.Err() != nil || s.Len() != 201 ||
