@@ -43,8 +43,8 @@ var mechanisms = []mechanism{
 			"tiers/mirror/disk",               // quarantines cache files
 			"tiers/strong/internal/storage",   // moves directories and databases in its own order
 			"coord/internal/datadir/alive.go", // a liveness hint that must not wait for an fsync
-			// Not converted yet.
-			"cmd/strata/backupfile.go", "cmd/strata/internal",
+			// Runs inside atomicfile's CommitFunc.
+			"cmd/strata/internal/clustercmd/backupfile.go",
 		},
 	},
 	{
@@ -53,7 +53,7 @@ var mechanisms = []mechanism{
 		exceptions: []string{
 			"internal/notify",
 			// Not converted yet.
-			"cmd", "server", "coord!", "coord/internal", "tiers/eventual", "tiers/internal",
+			"coord!", "coord/internal", "tiers/eventual", "tiers/internal",
 			"tiers/mirror/saver.go", "tiers/remote", "tiers/strong", "tiers/tiertest",
 		},
 	},

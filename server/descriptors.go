@@ -1,0 +1,42 @@
+package server
+
+// minReservedFiles is the minimum number of file descriptors that are reserved for the log,
+// snapshots, peers and the admin API. Above it, an eighth of the limit is reserved.
+const minReservedFiles = 160
+
+// maxClientsFor returns the number of clients that fit into an open file limit. It allows for one
+// in eight using a second descriptor while it is slow.
+func maxClientsFor(files uint64) int {
+	files = min(files, 1<<30)
+	kept := max(files/8, min(minReservedFiles, files/2))
+	return int(max((files-kept)*8/9, 1))
+}
+
+// maxAgentsFor returns a member's agent limit: half of the reserved file descriptors.
+func maxAgentsFor(files uint64) int { return int(min(max(files/16, 1), 10_000)) }
+
+// adminConnections returns the connection limit of the admin listener. It grows with the open file
+// limit, because discovery clients hold long polls there.
+func adminConnections() int {
+	files, _ := openFiles()
+	return int(min(max(files/64, 256), 1024))
+}
+
+// maxConnections returns the limit of ZooKeeper connections, or 0 for none.
+func (s *Server) maxConnections() int {
+	files, known := openFiles()
+	if !known {
+		return s.cfg.ZK.MaxConnections
+	}
+	most := maxClientsFor(files)
+	switch wanted := s.cfg.ZK.MaxConnections; {
+	case wanted > most:
+		s.log.Warn("--max-connections is more than this process may open files for: raise its "+
+			"limit (ulimit -n, LimitNOFILE in systemd)",
+			"max_connections", wanted, "open_files", files, "clients_taken", most)
+		return most
+	case wanted > 0:
+		return wanted
+	}
+	return most
+}
