@@ -73,7 +73,7 @@ var (
 // into a file in the data directory; a damaged one changes nothing. What that does:
 //
 //   - All sessions that the replicated tree knew, then or now, end. Lock holders learn of that
-//     first: Restore waits for up to their longest session timeout, and writes may stall meanwhile.
+//     first: Restore waits for leases of up to one minute, and writes may stall meanwhile.
 //   - Zxids, and so fencing tokens, versions and sequence numbers go on above what either tree had;
 //     watches fire for what differs.
 //   - The members, their numbers and the cluster's secret stay.

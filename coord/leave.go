@@ -7,6 +7,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // leaveCluster removes a member although it is alive. Only that member requests it.
@@ -19,13 +20,18 @@ const leaveCluster = MemberChange(membership.LeaveCluster)
 // whether a majority of the others answers: for others that only answer slowly. If they are gone,
 // the strong tier stands still until they are back. Errors, with nothing changed:
 // tiers.ErrNewConfigNoQuorum: without its vote no majority answers; tiers.ErrBadArguments: it is
-// the last voter; tiers.ErrReconfigInProgress; tiers.ErrUnavailable without a leader.
+// the last voter, or has Role Auto; tiers.ErrReconfigInProgress; tiers.ErrUnavailable without a
+// leader.
 // tiers.ErrUnknownOutcome: the leader was lost meanwhile: ask again, which does no harm. Another
 // one: it has left, and the directory could not be marked.
 func (n *Node) Leave(ctx context.Context, force bool) error {
 	m, err := n.asMember("leave the cluster")
 	if err != nil {
 		return err
+	}
+	if _, auto := n.part.(*autoNode); auto { // the autopilot would give it its vote back
+		return fmt.Errorf("coord: leave the cluster: %w: an instance with Role Auto hands over its "+
+			"vote when it shuts down, so stop it instead", tiers.ErrBadArguments)
 	}
 	if err := m.changeMember(ctx, m.cfg.Name, leaveCluster, force); err != nil {
 		return err

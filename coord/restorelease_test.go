@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
@@ -138,4 +139,25 @@ func TestRestoreAbortedWhileWaitingForLeases(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRestoreSkipsVeryLongLeases(t *testing.T) {
+	t.Parallel()
+	disks := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		c := newLifeCluster(t, 1, 1, disks, func(cfg *Config) { cfg.MaxSessionTimeout = time.Hour })
+		defer c.close()
+		n := c.members[0].now()
+		raw := backup(t, n)
+		l, err := n.Sessions().Open(t.Context(), time.Hour, func(error) {})
+		failOnError(t, err)
+		_, err = tiers.Do(t.Context(), n.Tier(),
+			tiers.Txn{Session: l.ID, Ops: []tiers.Op{create("/owned", tiers.Ephemeral)}})
+		failOnError(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		if done, err := n.Restore(ctx, bytes.NewReader(raw)); err != nil || done.Ended != 1 {
+			t.Errorf("Restore = %+v, %v; want 1 ended session", done, err)
+		}
+	})
 }

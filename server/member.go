@@ -17,6 +17,7 @@ type memberBackend struct {
 	self admin.Status               // the part of the status that is known from the configuration
 	node atomic.Pointer[coord.Node] // nil until the node is open
 
+	openErr      atomic.Pointer[error] // the last error of coord.Open
 	ownWatches   ownWatches
 	polledQuorum atomic.Pointer[admin.Quorum] // see pollVoters
 }
@@ -47,6 +48,8 @@ func (v *memberBackend) readyErr() error {
 	switch {
 	case v.srv.stopping():
 		return errStopping
+	case node == nil && v.openErr.Load() != nil:
+		return *v.openErr.Load()
 	case node == nil:
 		return errStarting
 	}

@@ -25,8 +25,8 @@ import (
 // owns the node and closes it in [Server.Close].
 //
 // OpenNode replaces cfg.Traffic and cfg.Limits with the server's, and provides defaults for
-// Logger, ClientAddress, MaxTxn and MaxAgents. If coord.Open fails, the call may be repeated with
-// the same role. After any other error, close the server.
+// Logger, ClientAddress, MaxTxn and MaxAgents. If coord.Open fails, /readyz reports the error, and
+// the call may be repeated with the same role. After any other error, close the server.
 func (s *Server) OpenNode(ctx context.Context, cfg coord.Config) (*coord.Node, error) {
 	ctx, end, err := s.beginOpen(ctx)
 	if err != nil {
@@ -47,6 +47,7 @@ func (s *Server) OpenNode(ctx context.Context, cfg coord.Config) (*coord.Node, e
 	s.completeNodeConfig(&cfg)
 	node, err := coord.Open(ctx, cfg)
 	if err != nil {
+		s.member.openErr.Store(&err)
 		return nil, err
 	}
 	s.closeNode = node.Close

@@ -95,6 +95,9 @@ func Listen(cfg Config) (_ *Server, err error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+	if err := cfg.checkDir(); err != nil {
+		return nil, err
+	}
 	s := &Server{cfg: cfg.withDefaults(), recentLog: new(admin.Log), started: time.Now()}
 	s.log = s.recentLog.Over(s.cfg.Logger)
 	if s.zkAuth, err = loadZKAuth(&s.cfg, s.log); err != nil {

@@ -121,6 +121,12 @@ func TestStartServesEveryRole(t *testing.T) {
 			} else {
 				await(t, base+"/v1/members", "^50.*member")
 			}
+			if c.name == "auto" {
+				err := c.node.(*coord.Node).Leave(t.Context(), false)
+				if err == nil || !strings.Contains(err.Error(), "Role Auto") {
+					t.Errorf("Leave returned %v", err)
+				}
+			}
 			client, _, err := zk.Connect([]string{srv.Addrs().ZK.String()}, 30*time.Second,
 				zk.WithLogInfo(false))
 			if err != nil {
@@ -200,6 +206,8 @@ func TestStartRejectsBadInput(t *testing.T) {
 		"*coord.Node":         {},
 		"Config.ZKListen":     {ZKListen: "2181"},
 		"Config.ZK.CertFile":  {ZKTLSListen: "127.0.0.1:0"},
+		"different ports":     {ZKListen: "127.0.0.1:1", AdminListen: "127.0.0.1:1"},
+		"not a directory":     {Dir: os.DevNull},
 		"Config.ZK.MaxFrame":  {ZK: ZKConfig{MaxFrame: 1}},
 		"Config.Admin.UsersF": {Admin: AdminConfig{UsersFile: filepath.Join(t.TempDir(), "none")}},
 	} {
@@ -208,4 +216,19 @@ func TestStartRejectsBadInput(t *testing.T) {
 			t.Errorf("got %v, want an error that names %s", err, want)
 		}
 	}
+}
+
+func TestReadinessReportsFailedOpen(t *testing.T) {
+	srv, err := Listen(Config{AdminListen: "127.0.0.1:0"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer srv.Close()
+	cfg := memberConfig(t)
+	cfg.Dir = filepath.Join(cfg.Dir, "regular-file")
+	write(t, cfg.Dir, "")
+	if _, err := srv.OpenNode(t.Context(), cfg); err == nil {
+		t.Fatal("OpenNode accepted a regular file as its directory")
+	}
+	await(t, "http://"+srv.Addrs().Admin.String()+"/readyz", "^503.*regular-file")
 }

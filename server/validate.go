@@ -3,6 +3,8 @@ package server
 import (
 	"fmt"
 	"log/slog"
+	"os"
+	"strings"
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery/discoverydns"
@@ -28,6 +30,7 @@ func (c Config) Validate() error {
 	}
 	wrong.AddIf(c.ConfirmInstances != 0 && c.ConfirmInstances < 100*time.Millisecond,
 		"Config.ConfirmInstances %v: want 100ms or more, or 0 for never", c.ConfirmInstances)
+	fields := make(map[string]string) // by address
 	for _, a := range []struct{ field, addr string }{
 		{"ZKListen", c.ZKListen}, {"ZKTLSListen", c.ZKTLSListen},
 		{"AdminListen", c.AdminListen}, {"DNSListen", c.DNSListen},
@@ -35,6 +38,11 @@ func (c Config) Validate() error {
 		_, err := netlisten.HostOf(a.addr)
 		wrong.AddIf(a.addr != "" && err != nil,
 			"Config.%s %q: want HOST:PORT, or empty for none (%w)", a.field, a.addr, err)
+		if a.addr != "" && !strings.HasSuffix(a.addr, ":0") {
+			wrong.AddIf(fields[a.addr] != "", "Config.%s and Config.%s are both %s: choose "+
+				"different ports", fields[a.addr], a.field, a.addr)
+			fields[a.addr] = a.field
+		}
 	}
 	return wrong.Err()
 }
@@ -48,7 +56,16 @@ func (c Config) CheckFiles() error {
 	wrong.Add(err)
 	_, err = loadAdminAuth(&c, log)
 	wrong.Add(err)
+	wrong.Add(c.checkDir())
 	return wrong.Err()
+}
+
+// checkDir accepts a missing directory, which is created on demand.
+func (c *Config) checkDir() error {
+	if info, err := os.Stat(c.Dir); err == nil && !info.IsDir() {
+		return fmt.Errorf("Config.Dir %s: not a directory", c.Dir)
+	}
+	return nil
 }
 
 func (c *Config) validateZKLimits() error {

@@ -17,8 +17,8 @@ import (
 
 // commandsWithoutData run a process or print only a confirmation, and so have no -o flag.
 var commandsWithoutData = []string{
-	"", "acl", "agent", "backup", "ca", "config", "config release", "config rule", "config sync",
-	"leave", "man", "members demote", "members promote", "members remove", "restore", "serve",
+	"", "acl", "agent", "ca", "config", "config release", "config rule", "config sync",
+	"leave", "man", "members demote", "members promote", "members remove", "serve",
 	"services drain", "services register", "services remove",
 }
 
@@ -76,6 +76,7 @@ func TestCommandsPrintOneJSONDocument(t *testing.T) {
 	}
 	for line, key := range map[string]string{
 		"version": "version", "key": "key", "backup verify b": "zxid", "upgrade": "level",
+		"backup c": "zxid", "restore b --data-dir fresh": "zxid",
 		"locks": "locks", "services policy api": "policy", "routes set /jobs=eventual": "routes",
 		"config release diff r": "diff", "config release draft /config/a": "values",
 	} {

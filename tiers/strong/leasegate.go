@@ -7,9 +7,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
+
+// maxLeaseWait is the longest session timeout that a restore waits for. Writes can stall during the
+// wait, so one session with a timeout of hours must not be able to block the cluster.
+const maxLeaseWait = time.Minute
 
 // leaseGate lets the leader end all sessions without cutting a lease short (ADR 35).
 //
@@ -86,7 +91,7 @@ func (g *leaseGate) commitRestore(ctx context.Context, last *tree.Stage) error {
 	// After an error the step may still take effect. The gate stays closed until a later entry or
 	// the end of the term has decided that.
 	for undecided := err != nil; undecided && e.leads() == term; {
-		time.Sleep(e.cfg.Heartbeat)
+		_ = retry.Sleep(context.WithoutCancel(ctx), e.cfg.Heartbeat) // cannot fail
 		undecided = e.commit(&tree.Entry{}) != nil
 	}
 	return err
@@ -100,14 +105,19 @@ func (g *leaseGate) awaitLeases(ctx context.Context, term uint64) error {
 	if err := e.commit(&tree.Entry{}); err != nil {
 		return fmt.Errorf("wait for pending writes: %w", err)
 	}
-	if wait := g.longestLease(); wait > 0 {
+	wait, skipped := g.longestLease()
+	if skipped > 0 {
+		e.log.Warn("restore does not wait for the leases of sessions with a long timeout",
+			"sessions", skipped, "limit", maxLeaseWait)
+	}
+	if wait > 0 {
 		e.log.Warn("restore is waiting for the leases of sessions that own ephemeral znodes",
 			"max_wait", wait)
 	}
 	tick := time.NewTicker(e.cfg.TouchInterval)
 	defer tick.Stop()
 	for e.leads() == term {
-		if !g.tree.Staging() || time.Since(closed) >= g.longestLease() {
+		if wait, _ := g.longestLease(); !g.tree.Staging() || time.Since(closed) >= wait {
 			return nil
 		}
 		select {
@@ -119,13 +129,18 @@ func (g *leaseGate) awaitLeases(ctx context.Context, term uint64) error {
 	return errNoLeader
 }
 
-// longestLease returns the longest timeout of a session that owns ephemeral znodes, or zero.
-func (g *leaseGate) longestLease() (longest time.Duration) {
+// longestLease returns the longest timeout, up to maxLeaseWait, of a session that owns ephemeral
+// znodes, and the number of such sessions above that limit.
+func (g *leaseGate) longestLease() (longest time.Duration, skipped int) {
 	g.tree.EachSession(func(s tree.SessionInfo) bool {
-		if s.Ephemerals > 0 {
+		switch {
+		case s.Ephemerals == 0:
+		case s.Timeout > maxLeaseWait:
+			skipped++
+		default:
 			longest = max(longest, s.Timeout)
 		}
 		return true
 	})
-	return longest
+	return longest, skipped
 }

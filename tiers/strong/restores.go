@@ -107,7 +107,8 @@ func (rs *restores) step(
 ) (stepDone, error) {
 	timeout := 2 * rs.cfg.Patience
 	if s.Last {
-		timeout += rs.leases.longestLease()
+		lease, _ := rs.leases.longestLease()
+		timeout += lease
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -331,4 +331,4 @@ var watches = []test{
 type notifier struct{ f func(tiers.Event) }
 
 func watcherFunc(f func(tiers.Event)) *notifier { return &notifier{f} }
-func (n *notifier) Notify(ev tiers.Event)  { n.f(ev) }
+func (n *notifier) Notify(ev tiers.Event)       { n.f(ev) }

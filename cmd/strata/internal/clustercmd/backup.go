@@ -19,7 +19,7 @@ import (
 
 func NewBackup() *cobra.Command {
 	c := &cli.AdminClient{}
-	stale, file := false, &BackupFile{}
+	stale, file, output := false, &BackupFile{}, ""
 	cmd := &cobra.Command{
 		Use:        "backup FILE",
 		Short:      "Write a backup of the replicated tree",
@@ -41,6 +41,12 @@ contains the cluster's secret and the digests of all passwords in ACLs. Keep it 
   strata backup verify monday.strata`,
 		Args: cli.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := cli.CheckOutput(output); err != nil {
+				return err
+			}
+			if output == "json" && args[0] == "-" {
+				return errors.New("-o json needs stdout, which the backup uses: name a FILE")
+			}
 			file.Path = args[0]
 			save := file.Save
 			if file.Path == "-" {
@@ -68,10 +74,14 @@ contains the cluster's secret and the digests of all passwords in ACLs. Keep it 
 				return err
 			}
 			fmt.Fprintf(cmd.ErrOrStderr(), "backup: %s: %s\n", args[0], summary(&info))
+			if output == "json" {
+				return cli.PrintJSON(cmd.OutOrStdout(), backupJSON(&info))
+			}
 			return nil
 		},
 	}
 	c.Register(cmd.Flags())
+	cli.OutputFlag(cmd.Flags(), &output)
 	cmd.Flags().BoolVar(&stale, "stale", false, "take what the member has, without asking a "+
 		"majority: for when there is none")
 	cmd.Flags().BoolVar(&file.Overwrite, "overwrite", false,
@@ -100,16 +110,20 @@ backup.`,
 			if err != nil {
 				return backupError(args[0], err)
 			}
-			return cli.PrintAs(cmd.OutOrStdout(), output, map[string]any{
-				"bytes": info.Bytes, "cluster": info.Cluster, "member": info.Member,
-				"time": info.Time, "zxid": info.Zxid.String(), "znodes": info.Tree.Znodes,
-				"ephemerals": info.Tree.Ephemerals, "data_bytes": info.Tree.DataBytes,
-				"sessions": info.Tree.Sessions,
-			}, details(&info))
+			return cli.PrintAs(cmd.OutOrStdout(), output, backupJSON(&info), details(&info))
 		},
 	}
 	cli.OutputFlag(cmd.Flags(), &output)
 	return cmd
+}
+
+func backupJSON(info *coord.BackupInfo) map[string]any {
+	return map[string]any{
+		"bytes": info.Bytes, "cluster": info.Cluster, "member": info.Member,
+		"time": info.Time, "zxid": info.Zxid.String(), "znodes": info.Tree.Znodes,
+		"ephemerals": info.Tree.Ephemerals, "data_bytes": info.Tree.DataBytes,
+		"sessions": info.Tree.Sessions,
+	}
 }
 
 // openInput opens a file to read; - is stdin.

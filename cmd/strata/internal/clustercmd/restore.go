@@ -25,6 +25,7 @@ type restoreSettings struct {
 	dataDir string
 	name    string
 	bind    string
+	output  string
 }
 
 func NewRestore() *cobra.Command {
@@ -43,7 +44,7 @@ in the strong tier end. Clients stay connected and continue with new sessions; w
 everything that differs. Confirm with --yes.
 
 If locks are held, the restore first waits until their leases have run out, for up to the longest
-session timeout of a holder. Writes may time out during that wait.
+session timeout of a holder, except for timeouts above one minute. Writes may time out meanwhile.
 
 With --data-dir, the backup fills an empty directory for the first member of a new cluster. Start
 it with "strata serve" under the same --name. Other members join it with empty directories, never
@@ -55,6 +56,9 @@ above those of the backup and, as far as time can tell, above all that were give
   strata restore monday.strata --data-dir /var/lib/strata --name one --bind 10.0.0.1:7400`,
 		Args: cli.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := cli.CheckOutput(s.output); err != nil {
+				return err
+			}
 			if s.dataDir != "" {
 				return s.offline(cmd, args[0])
 			}
@@ -64,6 +68,7 @@ above those of the backup and, as far as time can tell, above all that were give
 	f := cmd.Flags()
 	f.SortFlags = false
 	c.Register(f)
+	cli.OutputFlag(f, &s.output)
 	f.BoolVar(&s.yes, "yes", false, "replace the tree of the running cluster")
 	f.StringVar(&s.dataDir, "data-dir", "", "an empty `DIR` to fill, for the first member of a "+
 		"new cluster")
@@ -116,10 +121,9 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file st
 	if err := json.NewDecoder(body).Decode(&done); err != nil {
 		return fmt.Errorf("the tree was restored, but the answer is not understood: %w", err)
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "restored %d znodes as of zxid %s; the tree goes on "+
-		"from zxid %s; %d sessions ended\n", done.Znodes, done.BackupZxid, done.Zxid,
-		done.EndedSessions)
-	return err
+	return cli.PrintAs(cmd.OutOrStdout(), s.output, done, fmt.Sprintf("restored %d znodes as of "+
+		"zxid %s; the tree goes on from zxid %s; %d sessions ended\n", done.Znodes, done.BackupZxid,
+		done.Zxid, done.EndedSessions))
 }
 
 func (s *restoreSettings) offline(cmd *cobra.Command, file string) error {
@@ -143,8 +147,11 @@ func (s *restoreSettings) offline(cmd *cobra.Command, file string) error {
 	case err != nil:
 		return err
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "restored %d znodes as of zxid %v into %s; the tree "+
+	text := fmt.Sprintf("restored %d znodes as of zxid %v into %s; the tree "+
 		"goes on from zxid %v\nstart it: strata serve --name %s --data-dir %s --bind %s\n",
 		done.Backup.Tree.Znodes, done.Backup.Zxid, s.dataDir, done.Zxid, s.name, s.dataDir, s.bind)
-	return err
+	return cli.PrintAs(cmd.OutOrStdout(), s.output, admin.Restored{
+		Znodes: done.Backup.Tree.Znodes, BackupZxid: done.Backup.Zxid.String(),
+		Zxid: done.Zxid.String(),
+	}, text)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/netlisten"
+	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/plaintext"
 	"github.com/strata-coord/strata/internal/validation"
 	"github.com/strata-coord/strata/tiers"
@@ -93,6 +94,10 @@ func (s *Agent) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
 	if len(wrong) == 0 {
 		wrong.Add(WithFlagNames(s.ServerConfig().CheckFiles()))
 		wrong.Add(checkAgentCredentials(cfg))
+		info, err := os.Stat(s.Dir)
+		wrong.AddIf(err == nil && !info.IsDir(), "--dir %s: not a directory", s.Dir)
+		wrong.AddIf(s.Listen != "" && cfg.TLS.Cert == "" && peernet.Reachable(nil, s.Listen),
+			"--listen %s: %w: set --member-tls-cert", s.Listen, agent.ErrListen)
 	}
 	if len(wrong) > 0 {
 		return reportAll(stderr, wrong)
