@@ -12,6 +12,7 @@ type Loss struct {
 	// Data is the znode's last data. It may be nil if the member has restarted since. It is shared
 	// and must not be modified.
 	Data []byte
-	// Siblings is the largest number of children that the parent had between this loss and the next.
+	// Siblings is the largest number of children that the parent had between this loss and the
+	// next.
 	Siblings int
 }

@@ -150,10 +150,10 @@ const (
 	// View.ACL the list that it had, as of a WantACL, and View.History this version alone. Errors:
 	// those of WantHistory, and [ErrNoRevision].
 	WantRevision
-	// WantLosses lists the ephemeral children of the znode that were recently lost to session expiry,
-	// as opposed to deleted or closed by a client: View.Losses. The znode need not exist. Deleting it
-	// clears the list. Each member keeps its own list in bounded memory. A tier that keeps none leaves
-	// View.Losses nil, or returns an error.
+	// WantLosses lists the ephemeral children of the znode that were recently lost to session
+	// expiry, as opposed to deleted or closed by a client: View.Losses. The znode need not exist.
+	// Deleting it clears the list. Each member keeps its own list in bounded memory. A tier that
+	// keeps none leaves View.Losses nil, or returns an error.
 	WantLosses
 )
 

@@ -58,8 +58,8 @@ func (b *book) begin() {
 }
 
 // learn records the current state of a znode, or its removal if is is nil. last is its state before
-// the removal, if that is newer than the known one. An instance whose Since is now has not specified
-// one. learn reports whether anything has changed.
+// the removal, if that is newer than the known one. An instance whose Since is now has not
+// specified one. learn reports whether anything has changed.
 func (b *book) learn(id string, is, last *Instance, now time.Time) bool {
 	was := b.known[id]
 	switch {

@@ -16,8 +16,8 @@ import (
 var ErrTooMany = errors.New("too many services are followed")
 
 const (
-	// unusedFor is how long a service is followed after its last use: longer than retainFor, so that
-	// those who ask once a minute are kept from an empty service like those who follow it.
+	// unusedFor is how long a service is followed after its last use: longer than retainFor, so
+	// that those who ask once a minute are kept from an empty service like those who follow it.
 	unusedFor = 15 * time.Minute
 	// emptyFor is that of a service without instances. It may be a name that somebody mistyped.
 	emptyFor = time.Minute

@@ -16,8 +16,8 @@ const (
 	failClosedPollInterval = time.Second
 	// pollTimeout limits that verification. It is longer than an election.
 	pollTimeout = 3 * time.Second
-	// maxAge is the staleness at which a service counts as partitioned. Members exchange digests more
-	// often, and agents receive a feed update twice a second.
+	// maxAge is the staleness at which a service counts as partitioned. Members exchange digests
+	// more often, and agents receive a feed update twice a second.
 	maxAge = 30 * time.Second
 	// failClosedMaxAge is how long a fail-closed service is served without contact to a quorum.
 	failClosedMaxAge = 5 * time.Second

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// defaultLossFraction is the fraction of a service that may be lost without triggering mass-loss
-	// protection.
+	// defaultLossFraction is the fraction of a service that may be lost without triggering
+	// mass-loss protection.
 	defaultLossFraction = 0.5
 	// minProtectedSize is the smallest service in which a partial loss triggers the protection.
 	minProtectedSize = 4

@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// optionalReadTimeout limits the reads without which a watcher can continue: settings and losses.
+	// optionalReadTimeout limits the reads without which a watcher can continue: settings and
+	// losses.
 	optionalReadTimeout = time.Second
 	// The losses are queried again after firstRecheck, and at growing intervals up to lastRecheck,
 	// because the member may learn of a removal, or of its cause, later than the watcher.

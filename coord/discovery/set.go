@@ -13,15 +13,15 @@ const (
 	// Live means that the set consists of the registered instances.
 	Live Rule = iota
 	// KeptLost means that mass-loss protection is active. Most instances, or all ready ones, were
-	// lost to session expiry or an unreachable member, which suggests a fault of the infrastructure.
-	// They stay in the set as Unreachable and are still ready. The same holds for registered
-	// instances if all of them fail the check of [Confirm].
+	// lost to session expiry or an unreachable member, which suggests a fault of the
+	// infrastructure. They stay in the set as Unreachable and are still ready. The same holds for
+	// registered instances if all of them fail the check of [Confirm].
 	//
 	// A failed health check, a delete, a closed session and a drain never trigger the protection.
 	KeptLost
-	// KeptCut means that the watcher may be missing changes: it cannot reach the cluster or read the
-	// service, or its member has no quorum. The set is the last known one, or is empty if the service
-	// fails closed.
+	// KeptCut means that the watcher may be missing changes: it cannot reach the cluster or read
+	// the service, or its member has no quorum. The set is the last known one, or is empty if the
+	// service fails closed.
 	KeptCut
 )
 

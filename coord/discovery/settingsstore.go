@@ -145,8 +145,8 @@ func (st settingsStore) ensureRoot(ctx context.Context) error {
 	return err
 }
 
-// deleteSettings deletes the policy and the drains of the service at dir, and reports whether it had
-// any. Without a quorum it succeeds only if the connected member knows of none.
+// deleteSettings deletes the policy and the drains of the service at dir, and reports whether it
+// had any. Without a quorum it succeeds only if the connected member knows of none.
 func deleteSettings(ctx context.Context, node Reader, dir string) (deleted bool, err error) {
 	store := settingsStore{tiers.Uncopied(node.Tier()), dir}
 	err = tryWithQuorum(ctx, node, func(ctx context.Context) error {

@@ -105,7 +105,8 @@ func ExplainUnknownCommand(root *cobra.Command, args []string) error {
 	return fmt.Errorf("no command %q: see \"strata --help\"", args[0])
 }
 
-// addressFlagHint names the right flag if err rejects --members or --admin. Otherwise it returns "".
+// addressFlagHint names the right flag if err rejects --members or --admin. Otherwise it returns
+// "".
 func addressFlagHint(cmd *cobra.Command, err error) string {
 	unknown, ok := errors.AsType[*pflag.NotExistError](err)
 	if !ok {
