@@ -342,7 +342,7 @@ var (
 		},
 		{folder: "cmd", own: []string{"cmd", "server", "internal/authfile", "internal/bytesize",
 			"internal/httpapi", "internal/netlisten", "internal/routespec", "internal/validation",
-			"internal/yamlnode", "internal/peernet!",
+			"internal/yamlnode",
 			"internal/certs", "internal/lease", "internal/plaintext", "agent",
 			"internal/buildinfo", "internal/document",
 			"coord", "session", "tiers!", "zkcompat", "admin", "traffic"}},

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"io"
+	"net"
 	"os"
 
 	"github.com/goccy/go-yaml"
@@ -13,7 +14,6 @@ import (
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/netlisten"
-	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/plaintext"
 	"github.com/strata-coord/strata/internal/validation"
 	"github.com/strata-coord/strata/tiers"
@@ -96,7 +96,7 @@ func (s *Agent) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
 		wrong.Add(checkAgentCredentials(cfg))
 		info, err := os.Stat(s.Dir)
 		wrong.AddIf(err == nil && !info.IsDir(), "--dir %s: not a directory", s.Dir)
-		wrong.AddIf(s.Listen != "" && cfg.TLS.Cert == "" && peernet.Reachable(nil, s.Listen),
+		wrong.AddIf(s.Listen != "" && cfg.TLS.Cert == "" && isPublicIP(s.Listen),
 			"--listen %s: %w: set --member-tls-cert", s.Listen, agent.ErrListen)
 	}
 	if len(wrong) > 0 {
@@ -115,6 +115,13 @@ func (s *Agent) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
 		return fmt.Errorf("print the settings: %w", err)
 	}
 	return cli.PrintText(stdout, string(text))
+}
+
+// isPublicIP reports whether the host of addr is a wildcard or a non-loopback IP address.
+func isPublicIP(addr string) bool {
+	host, _, err := net.SplitHostPort(addr)
+	ip := net.ParseIP(host)
+	return err == nil && (host == "" || ip != nil && !ip.IsLoopback())
 }
 
 // checkAgentCredentials verifies that the agent's certificate, token and CA files can be loaded.
