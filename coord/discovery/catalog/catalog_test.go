@@ -1,6 +1,7 @@
 package catalog_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -173,12 +174,38 @@ func TestWhatNotEverybodyMayRead(t *testing.T) {
 	})
 }
 
-// TestKeptServicesAreListed: a service that has vanished by mistake has callers still.
+// lossUnaware does not track losses, so watchers treat every removal as one.
+type lossUnaware struct{ *memtier.Tier }
+
+func (l lossUnaware) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	if q.Want == tiers.WantLosses {
+		return tiers.View{}, tiers.ErrBadArguments
+	}
+	return l.Tier.Read(ctx, q)
+}
+
+type reader struct{ tier tiers.Tier }
+
+func (r reader) Tier() tiers.Tier { return r.tier }
+
+// A service without a znode stays listed only while its instances are retained.
 func TestKeptServicesAreListed(t *testing.T) {
-	inBubble(t, catalog.Config{}, func(t *testing.T, x tree, c *catalog.Catalog) {
+	inBubble(t, catalog.Config{}, func(t *testing.T, x tree, current *catalog.Catalog) {
+		c, err := catalog.Open(catalog.Config{Node: reader{lossUnaware{x.tier}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
 		x.do(create("/services/a", ""), create("/services/a/1:1", ""))
 		ask(t, c, "a")
-		x.do(remove("/services/a/1:1"), remove("/services/a"))
+		ask(t, current, "a")
+		x.do(remove("/services/a/1:1"))
+		synctest.Wait()
+		x.do(remove("/services/a"))
+		synctest.Wait()
+		if got := list(t, current); got != "" {
+			t.Errorf("a deleted service is listed: %q", got)
+		}
 		if got := list(t, c); got != "a" {
 			t.Errorf("there are %q", got)
 		}
