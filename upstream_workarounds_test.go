@@ -8,9 +8,10 @@ import (
 	"testing"
 )
 
-// TestEngineFaultsNamesTests: every test that docs/engine-faults.md names is there.
-func TestEngineFaultsNamesTests(t *testing.T) {
-	text, err := os.ReadFile("docs/engine-faults.md")
+// TestUpstreamWorkaroundsNamesTests checks that every test named on the page exists.
+func TestUpstreamWorkaroundsNamesTests(t *testing.T) {
+	const page = "docs/internals/upstream-workarounds.md"
+	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -19,7 +20,7 @@ func TestEngineFaultsNamesTests(t *testing.T) {
 		missing[name[1]] = true
 	}
 	if len(missing) < 20 {
-		t.Fatalf("it names %d tests", len(missing))
+		t.Fatalf("%s names only %d tests", page, len(missing))
 	}
 	declared := regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark)[A-Za-z]+)\(`)
 	if err := fs.WalkDir(os.DirFS("."), ".", func(path string, d fs.DirEntry, err error) error {
@@ -35,6 +36,6 @@ func TestEngineFaultsNamesTests(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name := range missing {
-		t.Errorf("docs/engine-faults.md names %s, which is nowhere", name)
+		t.Errorf("%s names %s, which does not exist", page, name)
 	}
 }
