@@ -121,7 +121,7 @@ func TestExpectedIsDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, found := strings.Cut(string(text), "\n## Differences that a client could see\n")
+	_, section, found := strings.Cut(string(text), "\n## Differences from ZooKeeper\n")
 	if !found {
 		t.Fatal("docs/zk-compat.md has no section of differences")
 	}

@@ -2,17 +2,17 @@ package compare
 
 // What several expectations share.
 const (
-	docsKinds   = "Several kinds of watches can exist on one path, and checkWatches and removeWatches know the types 4 and 5 (3.9)"
+	docsKinds   = "Several watch types can coexist on one path, and checkWatches and removeWatches accept types 4 and 5 (3.9)"
 	docsPaths   = "The empty path is the root in all reads and watches"
-	docsRecord  = "An error reply has nothing after the error code"
-	docsFlags   = "createContainer with any flags of 0 to 4 creates a container"
-	docsTTL     = "createTTL with flags other than the two TTL modes is refused with -8"
-	docsParts   = "In a multi, create2 and createContainer are answered with type 15, path and Stat"
-	docsExists  = "exists needs READ if the znode exists (3.9.2)"
-	docsSilent  = "A watch on a znode that the client may not read is armed, but silent for that time"
-	docsBehind  = "Requests behind a closeSession or an unknown opcode are neither executed nor answered"
-	docsServers = "createSession and deleteContainer, which servers send each other, are refused"
-	docsQuotas  = "Quotas count what the earlier operations of a multi did"
+	docsRecord  = "An error response ends after the error code"
+	docsFlags   = "createContainer with any flags from 0 to 4 creates a container"
+	docsTTL     = "createTTL with flags other than the two TTL modes is rejected with -8"
+	docsParts   = "In a multi, create2 and createContainer return type 15, the path and a Stat"
+	docsExists  = "exists requires READ permission if the znode exists (3.9.2)"
+	docsSilent  = "A watch on a znode that the client may not read is set, but delivers no events while access is denied"
+	docsBehind  = "Requests that follow a closeSession or an unknown opcode are neither executed nor answered"
+	docsServers = "createSession and deleteContainer are rejected"
+	docsQuotas  = "Quota checks include the earlier operations of a multi"
 )
 
 // Expected are the differences that are meant to be.
@@ -37,11 +37,11 @@ var Expected = []Expectation{
 	{Story: "kinds and flags createContainer *", At: "1 A reply.0.type", Real: "1", Ours: "15", Ends: true, Why: "ZooKeeper looks at the flags alone", Docs: docsParts},
 	{Story: "kinds and flags createTTL *", At: "1 A reply.0.type", Real: "1*", Ours: "-1", Ends: true, Why: "ZooKeeper looks at the flags alone", Docs: docsTTL},
 	{Story: "kinds and flags create 4", At: "1 A reply.0.type", Real: "15", Ours: "1", Why: "ZooKeeper looks at the flags alone", Docs: docsFlags},
-	{Story: "kinds and flags create*", At: "1 A reply.err", Real: "-5", Ours: "0", Why: "a TTL mode without a TTL is found too late by ZooKeeper", Docs: "In a multi, flags that don't fit the opcode fail their part with -8"},
+	{Story: "kinds and flags create*", At: "1 A reply.err", Real: "-5", Ours: "0", Why: "a TTL mode without a TTL is found too late by ZooKeeper", Docs: "In a multi, flags that do not match the opcode fail that operation with -8"},
 
 	{Story: "hard limit of znodes", At: "17 A reply.0.type", Real: "-1", Ours: "2", Ends: true, Why: "ZooKeeper holds each op of a multi against what was there before", Docs: docsQuotas},
-	{Story: "less of too much", At: "8 A reply.err", Real: "-125", Ours: "0", Ends: true, Why: "ZooKeeper refuses what makes it better but not good", Docs: "A write that uses less of a quota is never refused"},
-	{Story: "odd texts *", At: "4 A reply.err", Real: "-5", Ours: "0", Ends: true, Why: "ZooKeeper fails writes below limits that it can't read", Docs: "Limits that can't be parsed are ignored"},
+	{Story: "less of too much", At: "8 A reply.err", Real: "-125", Ours: "0", Ends: true, Why: "ZooKeeper refuses what makes it better but not good", Docs: "A write that reduces quota usage is never rejected"},
+	{Story: "odd texts *", At: "4 A reply.err", Real: "-5", Ours: "0", Ends: true, Why: "ZooKeeper fails writes below limits that it can't read", Docs: "Quota limits that cannot be parsed are ignored"},
 
 	{Story: "both modes", At: "3 B frames", Real: "event(*type=1*)", Ours: "event(*type=1*), event(*type=4*)", Why: "kinds overwrite each other up to 3.8", Docs: docsKinds},
 	{Story: "both modes", At: "6 B frames", Real: "event(*type=2*)", Ours: "event(*type=2*), event(*type=4*)", Why: "kinds overwrite each other up to 3.8", Docs: docsKinds},
@@ -55,7 +55,7 @@ var Expected = []Expectation{
 	{Story: "remove recursive 4", At: "* B reply.err", Real: "-5", Ours: "-121", Why: "type 4 is unknown up to 3.8", Docs: docsKinds},
 	{Story: "remove recursive 5", At: "2 B reply.err", Real: "-5", Ours: "0", Ends: true, Why: "type 5 is unknown up to 3.8", Docs: docsKinds},
 
-	{Story: "the watches of others", At: "* A reply.err", Real: "0", Ours: "-121", Why: "ZooKeeper looks whether anybody has one", Docs: "checkWatches of any type only finds the client's own watches"},
+	{Story: "the watches of others", At: "* A reply.err", Real: "0", Ours: "-121", Why: "ZooKeeper looks whether anybody has one", Docs: "checkWatches finds only the client's own watches"},
 	{Story: "a check that holds", At: "1 A frames", Real: "connect(*), unanswered(op=check)", Ours: "connect(*), reply(err=0*)", Why: "ZooKeeper can't encode its answer", Docs: "A check outside a multi is answered"},
 
 	{Story: "odd addWatch", At: "1 A reply.err", Real: "0", Ours: "-5", Why: "a watch of nothing", Docs: docsPaths},
@@ -64,7 +64,7 @@ var Expected = []Expectation{
 	{Story: "empty path is the root", At: "* A reply.err", Real: "-121", Ours: "0", Why: "ZooKeeper reads the root but watches something else", Docs: docsPaths},
 	{Story: "not absolute \"\"", At: "13 A reply.count", Real: "*", Ours: "*", Why: "ZooKeeper counts the root as its own descendant", Docs: docsPaths},
 
-	{Story: "words hash", At: "3 W text.fields", Real: "text(0=ZXID: DIGEST*)", Ours: "text()", Maybe: true, Why: "a digest for every 128th transaction, if there were so many", Docs: "The word `hash` is empty"},
+	{Story: "words hash", At: "3 W text.fields", Real: "text(0=ZXID: DIGEST*)", Ours: "text()", Maybe: true, Why: "a digest for every 128th transaction, if there were so many", Docs: "The word `hash` returns an empty response"},
 
 	{Story: "*zookeeper*", At: "*", Real: "*", Ours: "*", Cluster: true, Why: "a ZooKeeper alone has no configuration"},
 	{Story: "words *", At: "*", Real: "*", Ours: "*", Cluster: true, Why: "a leader says other things than a server alone"},
