@@ -36,6 +36,8 @@ import (
 	"os"
 
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/coord/config"
+	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/lock"
 )
 
@@ -45,7 +47,7 @@ func main() {
 	}
 }
 
-func work(_ context.Context, token any) { fmt.Println("locked with token", token) }
+func work(_ context.Context, token any, _ int) { fmt.Println("locked with token", token) }
 
 func run(ctx context.Context, name, bind string) error {
 %s
