@@ -51,13 +51,13 @@ func execute(
 func newRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "strata",
-		Short: "Coordination where each path prefix has its own consistency tier",
-		Long: `Strata is a coordination server for unmodified ZooKeeper clients. Each path prefix has its own
+		Short: "Coordination service with a consistency tier per path prefix",
+		Long: `Strata is a ZooKeeper-compatible coordination server. Each path prefix is routed to a
 consistency tier:
 
-  strong    locks, elections: linearizable, decided by a Raft majority
-  eventual  service discovery: any member accepts writes, also in a partition
-  readonly  configuration: writes by the majority, reads from local memory with their staleness
+  strong    locks and elections: linearizable, replicated with Raft
+  eventual  service discovery: any member accepts writes, even during a partition
+  readonly  configuration: writes need a quorum, and reads are local and report their staleness
 
 Start one member with "strata serve" and connect any ZooKeeper client to 127.0.0.1:2181.`,
 		SilenceUsage:  true,
@@ -70,7 +70,7 @@ Start one member with "strata serve" and connect any ZooKeeper client to 127.0.0
 	}
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.SetFlagErrorFunc(cli.FlagError)
-	addGroup(root, "Run a process", daemon.NewServe(), daemon.NewAgent())
+	addGroup(root, "Servers", daemon.NewServe(), daemon.NewAgent())
 	addGroup(root, "Data", datacmd.NewGet(), datacmd.NewSet(), datacmd.NewList(), datacmd.NewStat(),
 		datacmd.NewRemove(), datacmd.NewWatch(),
 		datacmd.NewACL(), datacmd.NewLocks())

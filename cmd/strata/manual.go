@@ -15,14 +15,14 @@ import (
 func newManual() *cobra.Command {
 	return &cobra.Command{
 		Use:   "man DIR",
-		Short: "Write the manual pages into a directory",
-		Long: `Write a manual page for each command into DIR, which is made if missing. Packages for Linux bring
-them; elsewhere, a directory called man1 that is in the MANPATH makes "man strata-serve" work.`,
+		Short: "Generate man pages",
+		Long: `Write a man page for each command into DIR, creating it if necessary. The Linux
+packages include these pages. On other systems, write them to a man1 directory in your MANPATH.`,
 		Example: `  strata man ~/.local/share/man/man1`,
 		Args:    cli.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
-				return fmt.Errorf("make the directory: %w", err)
+				return fmt.Errorf("create the man page directory: %w", err)
 			}
 			root := cmd.Root()
 			root.DisableAutoGenTag = true // the same pages for the same program

@@ -101,7 +101,7 @@ func New(c Config) (*Syncer, error) {
 			return nil, fmt.Errorf("%s: %w", t.File, err)
 		}
 		if seen[file] {
-			return nil, fmt.Errorf("%s is given twice: keep one", t.File)
+			return nil, fmt.Errorf("file %s is a sync target more than once", t.File)
 		}
 		seen[file] = true
 		t.File = file

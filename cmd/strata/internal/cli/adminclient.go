@@ -35,21 +35,21 @@ type AdminClient struct {
 }
 
 func (c *AdminClient) Register(f *pflag.FlagSet) {
-	c.RegisterFor(f, "the admin listener of a member, any one, `URL`")
+	c.RegisterFor(f, "`URL` of the admin API of any member")
 }
 
 // RegisterFor is like Register, with a custom description of --admin.
 func (c *AdminClient) RegisterFor(f *pflag.FlagSet, usage string) {
 	c.Flags = f
-	f.StringVar(&c.base, "admin", defaultAdmin, usage+"; or STRATA_ADMIN")
-	f.StringVar(&c.tokenFile, "admin-token-file", "", "a `FILE` with the token to show there; or "+
-		"STRATA_ADMIN_TOKEN_FILE, or the token itself in STRATA_ADMIN_TOKEN")
-	f.StringVar(&c.ca, "admin-ca", "", "who signs the listener's certificate, a PEM `FILE` "+
-		"(default: whom the system trusts); or STRATA_ADMIN_CA")
-	f.StringVar(&c.cert, "admin-cert", "", "a client certificate to show there, a PEM `FILE`; or "+
-		"STRATA_ADMIN_CERT")
-	f.StringVar(&c.key, "admin-key", "", "the key of --admin-cert, a PEM `FILE`; or "+
-		"STRATA_ADMIN_KEY")
+	f.StringVar(&c.base, "admin", defaultAdmin, usage+" (env STRATA_ADMIN)")
+	f.StringVar(&c.tokenFile, "admin-token-file", "", "`FILE` containing a bearer token for the "+
+		"admin API (env STRATA_ADMIN_TOKEN_FILE, or the token itself in STRATA_ADMIN_TOKEN)")
+	f.StringVar(&c.ca, "admin-ca", "", "PEM `FILE` of the CA that verifies the admin API's "+
+		"certificate (default: system roots; env STRATA_ADMIN_CA)")
+	f.StringVar(&c.cert, "admin-cert", "",
+		"PEM `FILE` of a client certificate for the admin API (env STRATA_ADMIN_CERT)")
+	f.StringVar(&c.key, "admin-key", "",
+		"PEM `FILE` of the private key for --admin-cert (env STRATA_ADMIN_KEY)")
 }
 
 // URL returns the listener's address.
@@ -100,7 +100,7 @@ func (c *AdminClient) transport() (*http.Transport, error) {
 		}
 		t.TLSClientConfig.RootCAs = x509.NewCertPool()
 		if !t.TLSClientConfig.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("--admin-ca %s: it has no certificate in PEM form", ca)
+			return nil, fmt.Errorf("--admin-ca %s: no PEM certificate found", ca)
 		}
 	}
 	cert, key := cmp.Or(c.cert, os.Getenv("STRATA_ADMIN_CERT")),
@@ -128,7 +128,7 @@ func (c *AdminClient) request(
 	u.RawQuery = query.Encode()
 	r, err := http.NewRequestWithContext(ctx, method, u.String(), body)
 	if err != nil {
-		return nil, fmt.Errorf("ask %s: %w", u.Host, err)
+		return nil, fmt.Errorf("build admin API request for %s: %w", u.Host, err)
 	}
 	for k, vs := range header {
 		r.Header[k] = vs
@@ -138,7 +138,8 @@ func (c *AdminClient) request(
 	case err != nil:
 		return nil, err
 	case token != "" && u.Scheme == "http" && !ownMachine(u.Hostname()):
-		return nil, fmt.Errorf("the token would go to %s in the clear: say --admin https://%s",
+		return nil, fmt.Errorf(
+			"refusing to send the admin token to %s unencrypted: use --admin https://%s",
 			u.Host, u.Host)
 	case token != "":
 		r.Header.Set("Authorization", "Bearer "+token)
@@ -175,30 +176,30 @@ func (c *AdminClient) Do(
 	var unknown *tls.CertificateVerificationError
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return nil, fmt.Errorf("no member listens at %s: start it, or say with --admin where the "+
-			"admin listener of another one is", host)
+		return nil, fmt.Errorf("no member listens at %s: start the member, or set --admin to the "+
+			"admin API of another member", host)
 	case errors.As(err, &unknown):
-		return nil, fmt.Errorf("the certificate of %s is not trusted: say with --admin-ca who "+
-			"signs it: %w", host, err)
+		return nil, fmt.Errorf(
+			"the certificate of %s is not trusted: pass its CA with --admin-ca: %w", host, err)
 	case err != nil && ctx.Err() == nil && method == http.MethodGet:
 		return nil,
-			fmt.Errorf("ask the member at %s: %w: check that --admin has an --admin-listen "+
-				"address, not one for --members or ZooKeeper clients", host, err)
+			fmt.Errorf("admin API request to %s failed: %w: check that --admin is an "+
+				"--admin-listen address, not a --bind or ZooKeeper client address", host, err)
 	case err != nil:
-		return nil, fmt.Errorf("ask the member at %s: %w", host, err)
+		return nil, fmt.Errorf("admin API request to %s failed: %w", host, err)
 	case a.StatusCode == http.StatusOK:
 		return a.Body, nil
 	}
 	defer a.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(a.Body, 1<<16))
 	if err != nil {
-		return nil, fmt.Errorf("ask the member at %s: %s: %w", host, a.Status, err)
+		return nil, fmt.Errorf("read admin API response from %s: %s: %w", host, a.Status, err)
 	}
 	said := strings.TrimSpace(string(text))
 	switch a.StatusCode {
 	case http.StatusNotFound:
-		return nil, fmt.Errorf("the member at %s does not know %s: is it an older version, or no "+
-			"admin listener?", host, path)
+		return nil, fmt.Errorf("the server at %s has no endpoint %s: it runs an older version, or "+
+			"is not a Strata admin API", host, path)
 	case http.StatusUnauthorized:
 		return nil, fmt.Errorf("the member at %s: %s: see --admin-token-file and --admin-cert",
 			host, said)
@@ -218,7 +219,7 @@ func (c *AdminClient) Get(ctx context.Context, path string, into any) error {
 // DecodeResponse decodes and closes the JSON body of a response from path.
 func DecodeResponse(body io.ReadCloser, path string, into any) error {
 	if err := errors.Join(json.NewDecoder(body).Decode(into), body.Close()); err != nil {
-		return fmt.Errorf("the answer of %s is not understood: %w", path, err)
+		return fmt.Errorf("decode the response of %s: %w", path, err)
 	}
 	return nil
 }
@@ -245,11 +246,11 @@ func (c *AdminClient) UpgradeStatus(ctx context.Context) (*admin.Upgrade, error)
 		return nil, err
 	}
 	if s.Role == admin.RoleAgent {
-		return nil, errors.New("this is an agent: ask a member")
+		return nil, errors.New("--admin points to an agent: this command requires a member")
 	}
 	if s.Upgrade == nil {
-		return nil, fmt.Errorf("member %s, of version %s, knows of no levels yet: start it with a "+
-			"newer version, or ask another one", s.Member, s.Version)
+		return nil, fmt.Errorf("member %s runs version %s, which predates feature levels: upgrade "+
+			"it, or set --admin to another member", s.Member, s.Version)
 	}
 	return s.Upgrade, nil
 }

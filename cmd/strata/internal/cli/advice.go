@@ -19,7 +19,7 @@ func AddHint(err error, cmd *cobra.Command) error {
 	case !errors.Is(err, tiers.ErrNoAuth) || login != nil && login.Changed:
 		return err
 	case login != nil:
-		return fmt.Errorf("%w: say with --login who has it", err)
+		return fmt.Errorf("%w: use --login to authenticate as a user who has permission", err)
 	}
 	return err
 }

@@ -19,14 +19,15 @@ import (
 
 // registerAgentTLS adds the flags for an agent's credentials. Members use the same flag names.
 func registerAgentTLS(t *agent.TLS, f *pflag.FlagSet) {
-	f.StringVar(&t.Cert, "member-tls-cert", "", "the certificate to show to members, a PEM `FILE` "+
-		"that \"strata ca --agent\" makes; or STRATA_MEMBER_TLS_CERT")
+	f.StringVar(&t.Cert, "member-tls-cert", "", "PEM `FILE` of the certificate for authenticating "+
+		"to members, issued by \"strata ca --agent\" (env STRATA_MEMBER_TLS_CERT)")
 	f.StringVar(&t.Key, "member-tls-key", "",
-		"its key, a PEM `FILE` (default: key.pem beside it); or STRATA_MEMBER_TLS_KEY")
-	f.StringVar(&t.Token, "member-token-file", "", "a `FILE` with a token to show to members, in "+
-		"place of a certificate; or STRATA_MEMBER_TOKEN_FILE")
-	f.StringVar(&t.CA, "member-tls-ca", "", "who signs the members' certificates, a PEM `FILE` "+
-		"(default: ca.pem beside the certificate or token);\nor STRATA_MEMBER_TLS_CA")
+		"PEM `FILE` of the private key for --member-tls-cert (default: key.pem in the same "+
+			"directory; env STRATA_MEMBER_TLS_KEY)")
+	f.StringVar(&t.Token, "member-token-file", "", "`FILE` containing a token for authenticating "+
+		"to members without a certificate (env STRATA_MEMBER_TOKEN_FILE)")
+	f.StringVar(&t.CA, "member-tls-ca", "", "PEM `FILE` of the CA that verifies members (default: "+
+		"ca.pem next to the certificate or token; env STRATA_MEMBER_TLS_CA)")
 }
 
 // completeAgentTLS fills in files from the environment and from the certificate's directory.
@@ -38,10 +39,10 @@ func completeAgentTLS(t agent.TLS) (agent.TLS, error) {
 	t.CA = cmp.Or(t.CA, os.Getenv("STRATA_MEMBER_TLS_CA"))
 	var wrong validation.Errors
 	wrong.AddIf(t.Cert != "" && t.Token != "",
-		"--member-tls-cert and --member-token-file: want one of them")
+		"--member-tls-cert and --member-token-file are mutually exclusive")
 	wrong.AddIf(t.Cert == "" && t.Key != "", "--member-tls-key needs --member-tls-cert")
 	wrong.AddIf(t.Cert+t.Token == "" && t.CA != "", "--member-tls-ca needs --member-tls-cert or "+
-		"--member-token-file: members want to know who you are")
+		"--member-token-file: members require authentication")
 	if t.Cert != "" {
 		t.Key = cmp.Or(t.Key, filepath.Join(filepath.Dir(t.Cert), certs.KeyName))
 	}
@@ -66,7 +67,7 @@ func ExplainAgentError(err error, c *agent.Config) error {
 	case errors.Is(err, agent.ErrRefused) && c.TLS == agent.TLS{}:
 		return fmt.Errorf("%w: see --member-tls-cert and --member-token-file", err)
 	case errors.As(err, &file) && c.Dir != "":
-		return fmt.Errorf("--dir %s can't be used: %w", c.Dir, file)
+		return fmt.Errorf("cannot use --dir %s: %w", c.Dir, file)
 	}
 	return err
 }

@@ -38,8 +38,8 @@ type ClusterClient struct {
 
 func (c *ClusterClient) Register(f *pflag.FlagSet) {
 	c.flags = f
-	f.StringSliceVar(&c.Members, "members", []string{defaultMember}, "the --bind addresses of "+
-		"members, or --listen of agents, `HOST:PORT,...`: some suffice; or STRATA_MEMBERS")
+	f.StringSliceVar(&c.Members, "members", []string{defaultMember}, "`HOST:PORT,...` of one or "+
+		"more members (their --bind) or relays (their --listen) (env STRATA_MEMBERS)")
 	registerAgentTLS(&c.TLS, f)
 }
 
@@ -61,7 +61,7 @@ func (c *ClusterClient) Config() (agent.Config, error) {
 		members = append(members, a)
 	}
 	if len(members) == 0 {
-		return agent.Config{}, fmt.Errorf("%s names no member: want HOST:PORT,...", from)
+		return agent.Config{}, fmt.Errorf("%s is empty: want HOST:PORT,...", from)
 	}
 	tls, err := completeAgentTLS(c.TLS)
 	return agent.Config{Members: members, TLS: tls}, err
@@ -94,13 +94,13 @@ func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
 	a, err := agent.Open(ctx, config)
 	switch late := errors.Is(err, context.DeadlineExceeded); {
 	case late && errors.Is(err, agent.ErrCutOff):
-		return nil, fmt.Errorf("the agent at %s reaches no member now, and has nothing in memory: "+
-			"start a member, or say with --members where others are (%w)", at, err)
+		return nil, fmt.Errorf("the agent at %s cannot reach any member and has no cached data: "+
+			"start a member, or set --members to other addresses (%w)", at, err)
 	case late && errors.Is(err, agent.ErrNotServing):
 		return nil, fmt.Errorf("a member is running but not ready; its cluster may still be "+
 			"forming: retry, or run \"strata status\" (%w)", err)
 	case late:
-		return nil, fmt.Errorf("nothing at %s responds as a member does: --members takes --bind "+
+		return nil, fmt.Errorf("no Strata member responded at %s: --members takes --bind "+
 			"addresses, not client or admin addresses; only commands with --admin use the admin "+
 			"listener (%w)", at, err)
 	case err != nil:

@@ -25,8 +25,8 @@ import (
 
 // LoginFlag adds --login, for commands on znodes that ACLs may protect.
 func LoginFlag(f *pflag.FlagSet, file *string) {
-	f.StringVar(file, "login", "", "a `FILE` with a line USER:PASSWORD, for znodes that belong to "+
-		"that user (the ACL scheme digest)")
+	f.StringVar(file, "login", "",
+		"`FILE` containing USER:PASSWORD, for access to znodes with digest ACLs")
 }
 
 // ReadLogin reads the file of --login. Errors show no password.

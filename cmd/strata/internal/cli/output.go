@@ -49,11 +49,11 @@ func PrintJSON(w io.Writer, v any) error {
 
 func PrintRoutes(w io.Writer, routes []routespec.Route) error {
 	t := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
-	fmt.Fprintln(t, "PREFIX\tTIER\tPROMISE")
+	fmt.Fprintln(t, "PREFIX\tTIER\tGUARANTEE")
 	for _, r := range routes {
-		promise := cmp.Or(routespec.Promises[r.Tier], "what the program's own tier promises")
+		promise := cmp.Or(routespec.Promises[r.Tier], "defined by the application's custom tier")
 		if r.MaxStaleness > 0 {
-			promise += fmt.Sprintf("; refuses beyond %v", r.MaxStaleness)
+			promise += fmt.Sprintf("; max staleness %v", r.MaxStaleness)
 			if r.MaxStaleness < coord.LeastStaleness {
 				promise += fmt.Sprintf(" (warning: below %v, reads may fail on a healthy cluster)",
 					coord.LeastStaleness)
@@ -152,7 +152,7 @@ func WrapWriteError(err error) error {
 
 // OutputFlag adds -o, which CheckOutput validates.
 func OutputFlag(f *pflag.FlagSet, format *string) {
-	f.StringVarP(format, "output", "o", "text", "`FORMAT`: text or json")
+	f.StringVarP(format, "output", "o", "text", "output `FORMAT`: text or json")
 }
 
 // PrintAs prints v as JSON if format is "json", and otherwise text.

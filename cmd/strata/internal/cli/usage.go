@@ -16,26 +16,70 @@ func Args(least, most int) cobra.PositionalArgs {
 		usage, _, _ := strings.Cut(cmd.UseLine(), " [flags]")
 		switch {
 		case len(args) < least:
-			return fmt.Errorf("something is missing: %s: see %q", usage,
+			return fmt.Errorf("missing argument: usage: %s: see %q", usage,
 				cmd.CommandPath()+" --help")
 		case len(args) <= most:
 			return nil
 		case flagWithoutValue(cmd) != "":
-			return fmt.Errorf("--%s has no value: is a variable empty?", flagWithoutValue(cmd))
+			return fmt.Errorf(
+				"--%s has no value: check for an empty shell variable", flagWithoutValue(cmd))
 		case cmd.Name() == "serve":
-			return fmt.Errorf("%q is too much: a configuration file is given with --config, "+
-				"everything else with other flags: see %q", args[most], cmd.CommandPath()+" --help")
-		case cmd.HasSubCommands() && most == 0:
-			var subs []string
-			for _, sub := range cmd.Commands() {
-				subs = append(subs, sub.Name())
-			}
-			return fmt.Errorf("%q is no command of %q: there are %s", args[0], cmd.CommandPath(),
-				strings.Join(subs, ", "))
+			return fmt.Errorf("unexpected argument %q: use --config for a configuration file, and "+
+				"flags for other settings: see %q", args[most], cmd.CommandPath()+" --help")
+		case cmd.HasSubCommands() && (most == 0 || SuggestSubcommand(cmd, args[0]) != ""):
+			return UnknownSubcommand(cmd, args[0])
 		}
-		return fmt.Errorf("%q is too much: %s: see %q", args[most], usage,
+		return fmt.Errorf("unexpected argument %q: usage: %s: see %q", args[most], usage,
 			cmd.CommandPath()+" --help")
 	}
+}
+
+// subcommandHints maps subcommands that users expect, but that do not exist, to the right command.
+var subcommandHints = map[string]string{
+	"config rm":     "strata rm PATH",
+	"config delete": "strata rm PATH",
+	"config ls":     "strata ls PATH",
+	"config watch":  "strata watch PATH",
+	"members ls":    "strata members",
+	"members add":   "strata serve --join HOST:PORT",
+	"routes ls":     "strata routes",
+	"services ls":   "strata services",
+	"services get":  "strata services NAME",
+	"services show": "strata services NAME",
+	"limit set":     "strata limit",
+	"limit add":     "strata limit",
+	"backup create": "strata backup FILE",
+	"backup save":   "strata backup FILE",
+}
+
+// SuggestSubcommand returns the command that the user probably meant by passing word to cmd, or ""
+// if there is none.
+func SuggestSubcommand(cmd *cobra.Command, word string) string {
+	for _, name := range []string{word, synonyms[word]} {
+		if hint := subcommandHints[cmd.Name()+" "+name]; hint != "" {
+			return hint
+		}
+	}
+	for _, sub := range cmd.Commands() {
+		if slices.Contains(sub.SuggestFor, word) || EditDistance(word, sub.Name()) == 1 {
+			return sub.CommandPath()
+		}
+	}
+	return ""
+}
+
+// UnknownSubcommand returns the error for a word that is not a subcommand of cmd.
+func UnknownSubcommand(cmd *cobra.Command, word string) error {
+	if hint := SuggestSubcommand(cmd, word); hint != "" {
+		return fmt.Errorf("unknown command %q for %q: did you mean %q?", word, cmd.CommandPath(),
+			hint)
+	}
+	var names []string
+	for _, sub := range cmd.Commands() {
+		names = append(names, sub.Name())
+	}
+	return fmt.Errorf("unknown command %q for %q: want one of %s", word, cmd.CommandPath(),
+		strings.Join(names, ", "))
 }
 
 // flagWithoutValue returns the name of a flag that consumed the next flag as its value, or "".
@@ -50,6 +94,12 @@ func flagWithoutValue(cmd *cobra.Command) (name string) {
 
 // FlagError adds a remedy to a flag parsing error.
 func FlagError(c *cobra.Command, err error) error {
+	// In "strata config rm PATH -r", the mistake is the subcommand, not its flag.
+	if args := c.Flags().Args(); len(args) > 0 && c.HasSubCommands() {
+		if argErr := c.ValidateArgs(args); argErr != nil {
+			return argErr
+		}
+	}
 	if hint := addressFlagHint(c, err); hint != "" {
 		return fmt.Errorf("%w: %s", err, hint)
 	}
@@ -62,24 +112,24 @@ func FlagError(c *cobra.Command, err error) error {
 	return fmt.Errorf("%w: see %q", err, c.CommandPath()+" --help")
 }
 
-// elsewhere maps command names from other tools to hints.
-var elsewhere = map[string]string{
-	"stop": "end the process of \"strata serve\" with SIGTERM; \"strata leave\" takes a member " +
-		"out of its cluster for good",
+// commandHints maps command names from other tools to hints.
+var commandHints = map[string]string{
+	"stop": "send SIGTERM to \"strata serve\" to stop a member, or run \"strata leave\" to remove " +
+		"it from its cluster permanently",
 	"join":      "start the member with \"strata serve --join HOST:PORT\"",
-	"cat":       "say \"strata get PATH\"",
-	"read":      "say \"strata get PATH\"",
-	"mkdir":     "\"strata set PATH ''\" creates what is missing",
-	"exists":    "say \"strata stat PATH\", which exits with 3 if it does not",
-	"put":       "say \"strata set PATH VALUE\"",
-	"create":    "\"strata set PATH VALUE\" creates what is missing",
-	"deleteall": "say \"strata rm -r PATH\"",
-	"rmr":       "say \"strata rm -r PATH\"",
-	"register":  "say \"strata services register NAME HOST:PORT\"",
-	"drain":     "say \"strata services drain NAME ID\"",
+	"cat":       "use \"strata get PATH\"",
+	"read":      "use \"strata get PATH\"",
+	"mkdir":     "\"strata set PATH ''\" creates the znode and any missing parents",
+	"exists":    "use \"strata stat PATH\", which exits with 3 if the znode does not exist",
+	"put":       "use \"strata set PATH VALUE\"",
+	"create":    "\"strata set PATH VALUE\" creates the znode and any missing parents",
+	"deleteall": "use \"strata rm -r PATH\"",
+	"rmr":       "use \"strata rm -r PATH\"",
+	"register":  "use \"strata services register NAME HOST:PORT\"",
+	"drain":     "use \"strata services drain NAME ID\"",
 	"getacl":    "use \"strata acl get PATH\"",
 	"setacl":    "use \"strata acl set PATH ENTRY...\"",
-	"ls2":       "say \"strata ls PATH\" or \"strata stat PATH\"",
+	"ls2":       "use \"strata ls PATH\" or \"strata stat PATH\"",
 }
 
 // zooKeeperWords are commands of ZooKeeper's client that have no counterpart here.
@@ -93,16 +143,16 @@ func ExplainUnknownCommand(root *cobra.Command, args []string) error {
 	}
 	word := strings.ToLower(args[0])
 	if slices.Contains(zooKeeperWords, word) {
-		return fmt.Errorf("no command %q: use a ZooKeeper client for that, like zkCli.sh -server "+
+		return fmt.Errorf("unknown command %q: use a ZooKeeper client for this operation, such as zkCli.sh -server "+
 			"127.0.0.1:2181 %s", args[0], word)
 	}
-	if hint := elsewhere[word]; hint != "" {
-		return fmt.Errorf("no command %q: %s", args[0], hint)
+	if hint := commandHints[word]; hint != "" {
+		return fmt.Errorf("unknown command %q: %s", args[0], hint)
 	}
 	if near := root.SuggestionsFor(word); len(near) > 0 {
-		return fmt.Errorf("no command %q: did you mean %q?", args[0], "strata "+closest(root, word, near))
+		return fmt.Errorf("unknown command %q: did you mean %q?", args[0], "strata "+closest(root, word, near))
 	}
-	return fmt.Errorf("no command %q: see \"strata --help\"", args[0])
+	return fmt.Errorf("unknown command %q: see \"strata --help\"", args[0])
 }
 
 // addressFlagHint names the right flag if err rejects --members or --admin. Otherwise it returns
@@ -131,8 +181,8 @@ func ValueFlagError(cmd *cobra.Command, err error) error {
 	if invalid || addressFlagHint(cmd, err) != "" {
 		return FlagError(cmd, err)
 	}
-	return fmt.Errorf("%w: a value that begins with a dash goes behind two of them, as in "+
-		"%s PATH -- -1", err, cmd.CommandPath())
+	return fmt.Errorf("%w: put \"--\" before a value that starts with a dash, as in %s PATH -- -1",
+		err, cmd.CommandPath())
 }
 
 // inFile marks the flags whose values are from a file.
@@ -149,11 +199,11 @@ func ExpectedValue(kind string, err error) error {
 	case "bool":
 		return errors.New("want true or false")
 	case "int", "int32", "int64":
-		return errors.New("want a whole number")
+		return errors.New("want an integer")
 	case "float64":
 		return errors.New("want a number")
 	case "duration":
-		return errors.New("want a duration with its unit, like 2s or 500ms")
+		return errors.New("want a duration with a unit, such as 2s or 500ms")
 	case "stringToInt":
 		return errors.New("want NAME=NUMBER")
 	}

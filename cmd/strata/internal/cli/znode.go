@@ -18,8 +18,8 @@ import (
 // ZnodeHelp ends the help of the commands on znodes.
 const ZnodeHelp = `
 
-It asks a member of the cluster: see --members, or STRATA_MEMBERS. Exit codes: 0, 3 if the znode
-does not exist, 1 for any other failure.`
+The command connects to --members or STRATA_MEMBERS. It exits with 0 on success, 3
+if the znode does not exist, and 1 on any other failure.`
 
 // ZnodeCommand holds the connection and the common flags of a command on znodes.
 type ZnodeCommand struct {

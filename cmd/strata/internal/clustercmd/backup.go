@@ -22,19 +22,19 @@ func NewBackup() *cobra.Command {
 	stale, file, output := false, &BackupFile{}, ""
 	cmd := &cobra.Command{
 		Use:        "backup FILE",
-		Short:      "Write a backup of the replicated tree",
+		Short:      "Back up the replicated tree",
 		SuggestFor: []string{"snapshot", "snap", "save", "dump", "export"},
-		Long: `Write a backup of the replicated tree, as it is at one moment, to FILE, or to stdout with -. The
-cluster keeps running.
+		Long: `Write a point-in-time backup of the replicated tree to FILE, or to stdout if FILE is
+"-". The cluster keeps running.
 
-The backup has every write that was acknowledged before the command began. That needs a majority,
-but any member can be asked.
+The backup contains every write that was acknowledged before the command started. Any member can
+serve it, provided that the cluster has a quorum.
 
 FILE is written atomically, after the backup is verified. An earlier backup of the same cluster is
 replaced, unless --no-clobber is set. Any other file is kept, unless --overwrite is set.
 
-Eventual routes (/services) are not in it: clients register there again by themselves. A backup
-contains the cluster's secret and the digests of all passwords in ACLs. Keep it private.`,
+Eventual routes, such as /services, are not included, because clients re-register there. A backup
+contains the cluster's secret and the password digests in ACLs, so keep it private.`,
 		Example: `  strata backup monday.strata
   strata backup monday.strata --admin http://10.0.0.2:8080
   strata backup - | ssh vault 'cat > monday.strata'
@@ -45,7 +45,8 @@ contains the cluster's secret and the digests of all passwords in ACLs. Keep it 
 				return err
 			}
 			if output == "json" && args[0] == "-" {
-				return errors.New("-o json needs stdout, which the backup uses: name a FILE")
+				return errors.New(
+					"-o json cannot be used when the backup is written to stdout: specify a FILE")
 			}
 			file.Path = args[0]
 			save := file.Save
@@ -82,8 +83,8 @@ contains the cluster's secret and the digests of all passwords in ACLs. Keep it 
 	}
 	c.Register(cmd.Flags())
 	cli.OutputFlag(cmd.Flags(), &output)
-	cmd.Flags().BoolVar(&stale, "stale", false, "take what the member has, without asking a "+
-		"majority: for when there is none")
+	cmd.Flags().BoolVar(&stale, "stale", false, "back up the member's local replica without "+
+		"contacting a quorum; recent writes may be missing")
 	cmd.Flags().BoolVar(&file.Overwrite, "overwrite", false,
 		"replace FILE even if it is not an earlier backup of this cluster")
 	cmd.Flags().BoolVar(&file.NoClobber, "no-clobber", false, "fail if FILE exists")
@@ -97,8 +98,8 @@ func newBackupVerify() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify FILE",
 		Short: "Verify and describe a backup",
-		Long: `Check a whole backup and describe it. - reads stdin. This needs as much memory as the tree in the
-backup.`,
+		Long: `Verify the integrity of a backup and describe its contents. If FILE is "-", read
+stdin. Verification needs enough memory to hold the tree in the backup.`,
 		Args: cli.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in, err := openInput(args[0], cmd.InOrStdin())
@@ -166,8 +167,8 @@ func details(i *coord.BackupInfo) string {
 	if !i.LastEntry.IsZero() {
 		last = i.LastEntry.Format(time.RFC3339)
 	}
-	return fmt.Sprintf("whole      yes, %s\ncluster    %s\ntaken      %s by member %s\n"+
-		"zxid       %v\nlast write %s\nznodes     %d, of them %d ephemeral\ndata       %s\n"+
+	return fmt.Sprintf("valid      yes, %s\ncluster    %s\ntaken      %s by member %s\n"+
+		"zxid       %v\nlast write %s\nznodes     %d (%d ephemeral)\ndata       %s\n"+
 		"sessions   %d\n",
 		cli.FormatSize(i.Bytes), i.Cluster, i.Time.Format(time.RFC3339), i.Member, i.Zxid, last,
 		i.Tree.Znodes, i.Tree.Ephemerals, cli.FormatSize(i.Tree.DataBytes), i.Tree.Sessions)

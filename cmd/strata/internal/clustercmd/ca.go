@@ -63,7 +63,7 @@ ca.pem to all members and relays: they close its connections within seconds.`,
 				return err
 			}
 			if len(holders) == 0 && !r.renew && len(r.revoke) == 0 {
-				return fmt.Errorf("nobody to make a certificate for: name members and agents, like "+
+				return fmt.Errorf("no certificates requested: specify members or agents, such as "+
 					"--member one=10.0.0.1: see %q", cmd.CommandPath()+" --help")
 			}
 			// Report the completed steps even after an error.
@@ -75,16 +75,17 @@ ca.pem to all members and relays: they close its connections within seconds.`,
 	}
 	f := cmd.Flags()
 	f.SortFlags = false
-	f.StringArrayVar(&r.members, "member", nil, "a member, `NAME=HOST,...`, repeatable; the hosts "+
-		"are names and IP addresses under which\nZooKeeper clients and operators reach it")
+	f.StringArrayVar(&r.members, "member", nil, "issue a member certificate for `NAME=HOST,...`, "+
+		"listing the host names and IP addresses that ZooKeeper clients and operators connect "+
+		"to; repeatable")
 	f.StringArrayVar(&r.agents, "agent", nil,
-		"a program that is not a member, `NAME`, repeatable; in ACLs it is "+
-			"x509:CN=NAME.\nNAME=HOST,... if clients reach it by TLS")
-	f.StringVar(&r.dir, "dir", r.dir, "the `DIR` for the CA and the certificates; made if missing")
-	f.StringVar(&r.keyFile, "key-file", "", "a `FILE` with the key of an existing cluster "+
-		"(default: generate a key)")
-	f.IntVar(&r.years, "years", r.years, "how long new certificates are valid, `N`")
-	f.BoolVar(&r.renew, "renew", false, "give all certificates in --dir a new end")
+		"issue an agent certificate for `NAME`, whose ACL identity is x509:CN=NAME; use "+
+			"NAME=HOST,... if clients connect to the agent over TLS; repeatable")
+	f.StringVar(&r.dir, "dir", r.dir, "`DIR` for the CA and the certificates; created if missing")
+	f.StringVar(&r.keyFile, "key-file", "",
+		"`FILE` containing the key of an existing cluster (default: generate a key)")
+	f.IntVar(&r.years, "years", r.years, "issue certificates that are valid for `N` years")
+	f.BoolVar(&r.renew, "renew", false, "extend the validity of all certificates in --dir")
 	f.StringArrayVar(&r.revoke, "revoke", nil, "revoke the certificate of `NAME`, repeatable")
 	return cmd
 }
@@ -114,7 +115,8 @@ func (r *caRequest) holders() (holders []certs.Holder, err error) {
 			host = strings.TrimSpace(host)
 			ip := net.ParseIP(host)
 			wrong.AddIf(ip == nil && (!ensemble.IsHost(host) || strings.ContainsAny(host, ":/")),
-				"%s %s: %q is no host: want names or IP addresses, without ports", flag, value,
+				"%s %s: invalid host %q: want host names or IP addresses without ports",
+				flag, value,
 				host)
 			if ip != nil {
 				host = ip.String()
@@ -132,7 +134,7 @@ func (r *caRequest) holders() (holders []certs.Holder, err error) {
 	return holders, wrong.Err()
 }
 
-func until(t time.Time) string { return ", until " + t.Format(time.DateOnly) + "\n" }
+func until(t time.Time) string { return ", valid until " + t.Format(time.DateOnly) + "\n" }
 
 // do revokes, renews and issues certificates, and writes a report with next steps to w.
 func (r *caRequest) do(w *strings.Builder, holders []certs.Holder) error {
@@ -148,8 +150,8 @@ func (r *caRequest) do(w *strings.Builder, holders []certs.Holder) error {
 		fmt.Fprintf(w, "revoked %s: %v\n", filepath.Join(r.dir, name), certs.HolderOf(c))
 	}
 	if len(r.revoke) > 0 {
-		fmt.Fprintln(w, "\nCopy ca.pem to every member and relay: each accepts the certificate "+
-			"until then. No restart is needed.")
+		fmt.Fprintln(w, "\nCopy ca.pem to every member and relay. Each accepts the revoked "+
+			"certificate until it has the new file. No restart is needed.")
 	}
 	lifetime, caExpiry := time.Duration(r.years)*certs.Year, folder.CA.Cert.NotAfter
 	if r.renew {
@@ -162,7 +164,7 @@ func (r *caRequest) do(w *strings.Builder, holders []certs.Holder) error {
 			return fmt.Errorf("--renew: %w", err)
 		}
 		fmt.Fprintln(w,
-			"\nCopy cert.pem and ca.pem of each to its machine. Nothing is to be restarted.")
+			"\nCopy each cert.pem and ca.pem to its host. No restart is needed.")
 	}
 	for _, h := range holders {
 		c, made, err := folder.Add(h, lifetime)
@@ -171,7 +173,7 @@ func (r *caRequest) do(w *strings.Builder, holders []certs.Holder) error {
 		}
 		verb := "kept"
 		if made {
-			verb = "made"
+			verb = "created"
 		}
 		fmt.Fprintf(w, "%s %s: %v%s", verb, filepath.Join(r.dir, h.Name), h, until(c.NotAfter))
 	}
@@ -180,8 +182,8 @@ func (r *caRequest) do(w *strings.Builder, holders []certs.Holder) error {
 	}
 	if len(holders) > 0 {
 		fmt.Fprintf(w,
-			"\nCopy each directory to its machine, but never %s: whoever has its key can "+
-				"make members.\n", filepath.Join(r.dir, "ca"))
+			"\nCopy each directory to its host, except %s: anyone with the CA key can issue "+
+				"member certificates.\n", filepath.Join(r.dir, "ca"))
 	}
 	for _, h := range holders {
 		if h.Member {
@@ -207,7 +209,8 @@ func (r *caRequest) open(w *strings.Builder) (*certs.Folder, error) {
 	folder, err := certs.OpenFolder(r.dir)
 	switch {
 	case err == nil && key != nil && string(folder.ClusterKey) != string(key):
-		return nil, fmt.Errorf("--key-file: %s has another key: copy the right one there",
+		return nil, fmt.Errorf(
+			"--key-file: %s contains a different cluster key: replace it with the current key",
 			filepath.Join(
 				r.dir, "ca", certs.ClusterKeyName))
 	case err == nil:
@@ -217,7 +220,7 @@ func (r *caRequest) open(w *strings.Builder) (*certs.Folder, error) {
 	case len(r.revoke) > 0:
 		return nil, fmt.Errorf("--revoke: there is no CA in %s: specify it with --dir", r.dir)
 	case r.renew:
-		return nil, fmt.Errorf("--renew: there is no CA in %s: say with --dir where it is", r.dir)
+		return nil, fmt.Errorf("--renew: there is no CA in %s: specify it with --dir", r.dir)
 	}
 	if key == nil {
 		key = []byte(coord.NewKey() + "\n")
@@ -226,10 +229,11 @@ func (r *caRequest) open(w *strings.Builder) (*certs.Folder, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--dir: %w", err)
 	}
-	fmt.Fprintf(w, "made %s: the CA%s", filepath.Join(r.dir, "ca"), until(folder.CA.Cert.NotAfter))
+	fmt.Fprintf(w,
+		"created %s: the CA%s", filepath.Join(r.dir, "ca"), until(folder.CA.Cert.NotAfter))
 	if r.keyFile == "" {
-		fmt.Fprintf(w, "made %s: a new cluster key. An existing cluster rejects it: for one, "+
-			"start over with an empty --dir and --key-file\n",
+		fmt.Fprintf(w, "created %s: a new cluster key. An existing cluster rejects it; to keep "+
+			"that cluster's key, start over with an empty --dir and --key-file\n",
 			filepath.Join(r.dir, "ca", certs.ClusterKeyName))
 	}
 	return folder, nil

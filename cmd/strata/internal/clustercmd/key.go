@@ -11,7 +11,7 @@ func NewKey() *cobra.Command {
 	output := ""
 	cmd := &cobra.Command{
 		Use:   "key",
-		Short: "Print a new key for --key-file",
+		Short: "Generate a cluster key for --key-file",
 		Long: `Print a new random cluster key. Members authenticate each other with it, so all of them need the
 same file.
 

@@ -28,15 +28,16 @@ func NewLeave() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "leave",
 		Short: "Remove the local member from its cluster permanently",
-		Long: `Remove a running member from its cluster for good. It hands over the leadership if it leads, gives
-up its vote, and stops. Its clients move to the other members with their sessions. Its directory
-is marked and can't be used again; with an empty directory, the member may join again.
+		Long: `Remove a running member from its cluster permanently. The member transfers leadership
+if it is the leader, gives up its vote, and exits. Its clients fail over to other members and keep
+their sessions. Its data directory cannot be used again, but the member may rejoin with an empty
+one.
 
-Without --yes the command only describes what it would do. A voter can't leave if the others have
-no majority without it: first remove members that will never come back ("strata members remove").
---force is for others that answer slowly. If they are in fact gone, strong routes stand still
-until they are back. The last voter can't leave.`,
-		Example: `  strata leave          # who would leave, and what would stay
+Without --yes, the command only previews the change. The last voter cannot leave. Neither can a
+voter whose departure would cost the quorum: first remove permanently failed members with "strata
+members remove". Use --force if the other voters are merely slow to respond. If they are actually
+down, strong routes are unavailable until they return.`,
+		Example: `  strata leave          # preview the change
   strata leave --yes`,
 		Args: cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -45,9 +46,10 @@ until they are back. The last voter can't leave.`,
 	}
 	f := cmd.Flags()
 	f.SortFlags = false
-	v.admin.RegisterFor(f, "the admin listener of the member that shall leave, `URL`")
-	f.BoolVar(&v.force, "force", false, "also if no majority of the others answers in time")
-	f.BoolVar(&v.yes, "yes", false, "do it")
+	v.admin.RegisterFor(f, "`URL` of the admin API of the member to remove")
+	f.BoolVar(&v.force, "force", false,
+		"leave even if a quorum of the remaining voters does not respond in time")
+	f.BoolVar(&v.yes, "yes", false, "confirm the removal")
 	return cmd
 }
 
@@ -64,8 +66,8 @@ func (v *leaver) run(ctx context.Context, stdout, stderr io.Writer) error {
 		return err
 	}
 	if !v.yes {
-		return fmt.Errorf("this takes %s out of its cluster for good, and stops it: say --yes "+
-			"to do it", s.Member)
+		return fmt.Errorf("this removes %s from its cluster permanently and stops it: pass --yes "+
+			"to confirm", s.Member)
 	}
 	query := url.Values{}
 	if v.force {
@@ -76,14 +78,15 @@ func (v *leaver) run(ctx context.Context, stdout, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(stdout, "%s: has left; it stops, and its directory does not start again\n",
+	_, err = fmt.Fprintf(stdout,
+		"%s: has left the cluster and is stopping; its data directory cannot be reused\n",
 		s.Member)
 	return errors.Join(err, body.Close())
 }
 
 // prospect describes the leaving member and the quorum that remains.
 func prospect(name string, list []admin.MemberStatus) string {
-	role, voters, answer := "no part of the cluster", 0, 0
+	role, voters, answer := "not in the cluster", 0, 0
 	var rest []string
 	for _, m := range list {
 		votes := m.Role == string(coord.Voter)
@@ -104,9 +107,9 @@ func prospect(name string, list []admin.MemberStatus) string {
 		}
 	}
 	if len(rest) == 0 {
-		return fmt.Sprintf("%s (%s); nobody stays", name, role)
+		return fmt.Sprintf("%s (%s); no members would remain", name, role)
 	}
 	needed := voters/2 + 1
-	return fmt.Sprintf("%s (%s) leaves; who stays: %s; votes then: %d, needed: %d, "+
-		"answering now: %d", name, role, strings.Join(rest, ", "), voters, needed, answer)
+	return fmt.Sprintf("%s (%s) would leave; remaining members: %s; voters: %d, quorum: %d, "+
+		"responding: %d", name, role, strings.Join(rest, ", "), voters, needed, answer)
 }

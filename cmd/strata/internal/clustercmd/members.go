@@ -20,16 +20,15 @@ func NewMembers() *cobra.Command {
 	output := ""
 	cmd := &cobra.Command{
 		Use:        "members",
-		Short:      "List the members, or change one",
+		Short:      "List, remove, promote and demote members",
 		SuggestFor: []string{"nodes", "peers", "cluster", "member"},
-		Long: `List the members of the cluster: their roles, the leader, what gossip knows of each, and how many
-log entries each is behind.
+		Long: `List the members of the cluster with their role, gossip state, version, and
+replication lag in log entries (BEHIND).
 
-New members join by themselves: start them with --join. To replace a member that has lost its
-disk, start it again with --join and an empty directory. The commands below remove members, and
-give or take votes.`,
+To add a member, start it with --join. To replace a member that has lost its disk, restart it with
+--join and an empty data directory. The subcommands remove members and change which ones vote.`,
 		Example: `  strata members
-  strata members remove three      # it is gone for good
+  strata members remove three      # after a permanent failure
   strata members demote two`,
 		Args: cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -49,17 +48,17 @@ give or take votes.`,
 	c.Register(cmd.PersistentFlags())
 	cli.OutputFlag(cmd.Flags(), &output)
 	for _, x := range []struct{ change, done, short, long string }{
-		{"remove", "removed", "Take a member out, for good", "Take a member out of the cluster, " +
-			"for good: it counts towards the majority no more, and does not come back with that " +
-			"directory.\n\nA live member is refused (stop it first), and so is a voter without " +
-			"whom no majority of the others answers. --force does\n" +
-			"either all the same, as long as the majority there is now agrees."},
-		{"promote", "has a vote", "Give a member a vote, once it has caught up",
-			"Give a member a vote. It gets it when it has caught up, so that the cluster never " +
-				"waits for it."},
-		{"demote", "has no vote any more", "Take a member's vote",
-			"Take a member's vote; it stays as a replica. A voter without whom no majority of the " +
-				"others answers keeps it, without --force."},
+		{"remove", "removed", "Remove a member permanently", "Remove a member from the cluster " +
+			"permanently. It no longer counts toward the quorum, and cannot rejoin with the same " +
+			"data directory.\n\nThe command refuses to remove a running member (stop it first), " +
+			"or a voter without which too few voters would respond to form a quorum. --force " +
+			"skips both checks, but the current quorum must still commit the change."},
+		{"promote", "promoted to voter", "Promote a replica to voter",
+			"Promote a replica to voter. The promotion takes effect after the replica has caught " +
+				"up with the log, so that it does not delay commits."},
+		{"demote", "demoted to replica", "Demote a voter to replica",
+			"Demote a voter to a non-voting replica. Unless --force is set, the command refuses " +
+				"if too few of the remaining voters respond to form a quorum."},
 	} {
 		force := false
 		sub := &cobra.Command{
@@ -80,7 +79,8 @@ give or take votes.`,
 			},
 		}
 		if x.change != "promote" {
-			sub.Flags().BoolVar(&force, "force", false, "also if that is not safe")
+			sub.Flags().BoolVar(&force, "force", false,
+				"skip the safety checks, at the risk of losing the quorum")
 		}
 		cmd.AddCommand(sub)
 	}

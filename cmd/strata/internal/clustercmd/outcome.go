@@ -30,25 +30,26 @@ func NewOutcome() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "outcome [ID]",
 		Short: "Look up the outcome of a write whose response was lost",
-		Long: `Tell what became of a write to the replicated tree whose answer was lost. Any member can be asked,
-also after elections and restarts.
+		Long: `Look up the outcome of a write to the replicated tree whose response was lost. Any
+member can report it, even after elections and restarts.
 
-The error of the Go API contains the ID: "outcome unknown: write 1-3-4711: ...". For a write of a
-ZooKeeper client, give its session and its xid, the client's number of the request. Writes on
-eventual routes, such as /services, are not recorded: the result does not apply to them.
+Errors from the Go API contain the ID: "outcome unknown: write 1-3-4711: ...". For a write by a
+ZooKeeper client, pass its session ID and xid (the client's request number). Writes on eventual
+routes, such as /services, are not recorded, so the result does not apply to them.
 
-  applied    it changed the tree                                exit code 0
-  failed     it was decided and changed nothing: see the error            3
-  never      it was not applied, and never will be                        4
-  forgotten  it is older than what is remembered (65,536 writes)          5
-  open       with --look only: it may still arrive                        6
+  RESULT     MEANING                                                      EXIT CODE
+  applied    the write changed the tree                                   0
+  failed     the write was rejected with an error and changed nothing     3
+  never      the write was not applied, and never will be                 4
+  forgotten  the write is older than the retained 65,536 outcomes         5
+  open       the write may still be applied (only with --look)            6
   ambiguous  the session may have used the xid for several writes         7
 
 Every result except open and ambiguous is final: a write that has not been applied yet is sealed,
-and rejected if it arrives later.
+which means that the cluster rejects it if it arrives later.
 
 Some clients, such as kazoo, restart their xids on every connection. Until a write of the new
-connection is decided, the result and the seal apply only to the previous connections. Pass a
+connection is committed, the result and the seal apply only to the previous connections. Pass a
 --within that starts after the reconnect, so that an earlier write is not mistaken for yours.`,
 		Example: `  strata outcome 1-3-4711
   strata outcome --session 0x1000000a3ab0001 --xid 17 --within 10m`,
@@ -57,7 +58,7 @@ connection is decided, the result and the seal apply only to the previous connec
 			query := url.Values{}
 			switch byXid := session != "" || xid != 0; {
 			case len(args) == 1 && byXid || len(args) == 0 && !byXid:
-				return errors.New("say which write is meant: its ID, or --session and --xid")
+				return errors.New("identify the write either by its ID, or by --session and --xid")
 			case byXid:
 				query.Set("session", session)
 				query.Set("xid", strconv.Itoa(int(xid)))
@@ -84,11 +85,14 @@ connection is decided, the result and the seal apply only to the previous connec
 		},
 	}
 	c.Register(cmd.Flags())
-	cmd.Flags().StringVar(&session, "session", "", "the session's id in hexadecimal, `0x...`")
-	cmd.Flags().Int32Var(&xid, "xid", 0, "the `NUMBER` that the client gave to the request")
-	cmd.Flags().DurationVar(&within, "within", 0, "the write was sent at most this `DURATION` "+
-		"ago: excludes older writes and distinguishes never from forgotten")
-	cmd.Flags().BoolVar(&look, "look", false, "seal nothing: the answer may be open")
+	cmd.Flags().StringVar(&session, "session", "",
+		"hexadecimal `ID` of the ZooKeeper session that sent the write")
+	cmd.Flags().Int32Var(&xid, "xid", 0,
+		"request `NUMBER` (xid) that the ZooKeeper client assigned to the write")
+	cmd.Flags().DurationVar(&within, "within", 0, "consider only writes sent within this "+
+		"`DURATION`, which also distinguishes \"never\" from \"forgotten\"")
+	cmd.Flags().BoolVar(&look, "look", false,
+		"do not seal a pending write against being applied later; the result may be \"open\"")
 	cli.OutputFlag(cmd.Flags(), &output)
 	return cmd
 }
@@ -96,11 +100,11 @@ connection is decided, the result and the seal apply only to the previous connec
 func printOutcome(w io.Writer, body io.Reader, output string) error {
 	raw, err := io.ReadAll(body)
 	if err != nil {
-		return fmt.Errorf("read the member's answer: %w", err)
+		return fmt.Errorf("read the outcome response: %w", err)
 	}
 	var o admin.Outcome
 	if err := json.Unmarshal(raw, &o); err != nil {
-		return fmt.Errorf("the member's answer is none: %w", err)
+		return fmt.Errorf("decode the outcome response: %w", err)
 	}
 	switch output {
 	case "json":
@@ -133,7 +137,7 @@ func outcomeText(o *admin.Outcome) string {
 		return fmt.Sprintf("failed%s, and changed nothing: op %d on %s: %s", at, o.Op,
 			o.Path, o.Error)
 	case "never":
-		return "never: it was not applied, and never will be"
+		return "never: the write was not applied, and never will be"
 	case "ambiguous":
 		text := "ambiguous: the session may have used this xid for several writes; " +
 			"adjust --within or read the znode"
@@ -142,8 +146,8 @@ func outcomeText(o *admin.Outcome) string {
 		}
 		return text
 	case "forgotten":
-		return "forgotten: it is older than what is remembered, or --within would tell that " +
-			"it is not"
+		return "forgotten: the write may be older than the retained outcomes; if it was sent " +
+			"recently, pass --within"
 	}
-	return o.Fate + ": not applied up to now; ask without --look for an answer that is final"
+	return o.Fate + ": the write has not been applied yet; omit --look for a final result"
 }

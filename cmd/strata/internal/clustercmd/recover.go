@@ -19,27 +19,27 @@ func NewRecover() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover --data-dir DIR",
 		Short: "Recover from one surviving member after permanent quorum loss",
-		Long: `Continue from one survivor when the majority of the voters, with their disks, is lost for ever. Or
-continue the only member of a cluster when it does not start because files are damaged or missing.
+		Long: `Rebuild a cluster from one surviving member after a majority of the voters and their
+disks are permanently lost. The command also repairs a single-member cluster that cannot start
+because files are corrupt or missing.
 
-First look at each survivor with --dry-run while it is stopped. Recover the one whose last entry
-has the highest term, and among those the highest index. It becomes a cluster of one with its
-data; start it as before. All other members, also the other survivors, join it with empty
-directories. Never start the lost members again with their old directories: what they had decided
-without this one can't be merged.
+Stop all survivors and inspect each with --dry-run. Recover the one whose last log entry has the
+highest term, using the highest index to break ties. It becomes a single-member cluster: start it as
+before. All other members, including other survivors, must join it with empty data directories.
+Never restart the lost members with their old directories, because their logs cannot be merged.
 
-Writes that only the lost members had are lost. All sessions end. Fencing tokens, zxids and
-sequence numbers continue far enough ahead that none is given twice.
+Writes that reached only the lost members are lost, and all sessions expire. Fencing tokens, zxids
+and sequence numbers skip ahead so that none is reused.
 
-If you can still bring back a majority, do that instead: then nothing is lost. If other members
-run, a member with damaged files needs no recovery: start it with an empty directory, and they
-fill it.`,
+If you can still restore a quorum, do that instead, because it loses no data. A member with corrupt
+files in a running cluster needs no recovery: restart it with an empty data directory.`,
 		Example: `  strata recover --data-dir /var/lib/strata --dry-run
   strata recover --data-dir /var/lib/strata --yes`,
 		Args: cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if dir == "" {
-				return errors.New("--data-dir is missing: say where the survivor keeps its data")
+				return errors.New(
+					"--data-dir is required: specify the data directory of the surviving member")
 			}
 			if err := cli.CheckOutput(output); err != nil {
 				return err
@@ -62,8 +62,8 @@ fill it.`,
 			case dry:
 				return nil
 			case !yes:
-				return errors.New("this gives up what the lost members had decided: if no " +
-					"majority can ever be brought back, say --yes to do it")
+				return errors.New("recovery discards writes that reached only the lost members: " +
+					"if the quorum cannot be restored, pass --yes to confirm")
 			}
 			done, zxid, err := coord.Recover(dir, false, log)
 			if err != nil {
@@ -74,19 +74,21 @@ fill it.`,
 				result["recovered_zxid"], result["kept"] = zxid.String(), done.Kept
 				return cli.PrintJSONLine(cmd.OutOrStdout(), result)
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "recovered: %s is a cluster of its own now; "+
-				"its tree goes on from zxid %v\n"+
-				"start it as before; all others join it with empty directories\n"+
-				"what was there before is in %s: remove it when all is well\n", r.Member,
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "recovered: %s is now a single-member "+
+				"cluster, continuing from zxid %v\nstart it as before; all other members must "+
+				"join with empty data directories\nthe previous data is in %s: delete it after "+
+				"you have verified the cluster\n", r.Member,
 				zxid, done.Kept)
 			return err
 		},
 	}
 	f := cmd.Flags()
 	f.SortFlags = false
-	f.StringVar(&dir, "data-dir", "", "the `DIR` of the survivor, which must not run")
-	f.BoolVar(&dry, "dry-run", false, "only tell what is there, and what would be lost")
-	f.BoolVar(&yes, "yes", false, "do it")
+	f.StringVar(&dir, "data-dir", "",
+		"data directory `DIR` of the surviving member, which must be stopped")
+	f.BoolVar(&dry, "dry-run", false,
+		"describe the member's data and what recovery would discard, without changing anything")
+	f.BoolVar(&yes, "yes", false, "confirm the recovery")
 	cli.OutputFlag(f, &output)
 	return cmd
 }
@@ -108,23 +110,24 @@ func printRemains(w io.Writer, r *coord.Remains) error {
 	fmt.Fprintf(&b, "last entry term %d, index %d (compare survivors by these, in this order)\n",
 		r.LogTerm, r.Index)
 	fmt.Fprintf(&b, "term       %d\nzxid       %v\nchanged    %s\n"+
-		"holds      %d znodes, of them %d ephemeral; %d sessions\n", r.Term, r.Zxid, changed,
+		"holds      %d znodes (%d ephemeral); %d sessions\n", r.Term, r.Zxid, changed,
 		r.Tree.Znodes, r.Tree.Ephemerals, r.Tree.Sessions)
 	if r.Unread > 0 {
-		fmt.Fprintf(&b, "unread     %d entries that this version does not know: use the version "+
-			"that ran here\n", r.Unread)
+		fmt.Fprintf(&b, "unread     %d log entries that this version cannot decode: use the "+
+			"version that wrote them\n", r.Unread)
 	}
 	for _, d := range r.Damage {
 		fmt.Fprintf(&b, "damage     %s\n", d)
 	}
-	dropped := "nobody"
+	dropped := "no members"
 	if len(others) > 0 {
 		dropped = strings.Join(others, ", ")
 	}
-	fmt.Fprintf(&b, "recovery   drops %s; ends %d sessions and deletes their %d ephemerals\n",
+	fmt.Fprintf(&b,
+		"recovery   removes %s; expires %d sessions and deletes their %d ephemeral znodes\n",
 		dropped, r.Tree.Sessions, r.Tree.Ephemerals)
-	fmt.Fprintf(&b, "lost       whatever the others had decided after index %d, which this member "+
-		"never heard of; it can't tell how much\n", r.Index)
+	fmt.Fprintf(&b, "lost       any writes committed after index %d; this member cannot determine "+
+		"how many\n", r.Index)
 	_, err := io.WriteString(w, b.String())
 	return err
 }

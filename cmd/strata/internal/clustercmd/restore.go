@@ -35,23 +35,23 @@ func NewRestore() *cobra.Command {
 		Use:        "restore FILE",
 		Short:      "Restore the replicated tree from a backup",
 		SuggestFor: []string{"import", "load"},
-		Long: `Replace the replicated tree with a backup: in a running cluster, or, with --data-dir, in a new
-one. - reads stdin.
+		Long: `Replace the replicated tree of a running cluster with a backup or, with --data-dir,
+create a new cluster from it. If FILE is "-", read stdin.
 
-In a running cluster, any member can be asked. The tree changes on all members at once, or not at
-all. Writes since the backup are lost, holders lose their locks, and sessions that own something
-in the strong tier end. Clients stay connected and continue with new sessions; watches fire for
-everything that differs. Confirm with --yes.
+A restore into a running cluster requires --yes, and can be sent to any member. It is atomic across
+all members. Writes made since the backup are lost, locks are released, and sessions that own znodes
+in the strong tier expire. Clients stay connected and continue with new sessions. Watches fire for
+every znode that differs.
 
-If locks are held, the restore first waits until their leases have run out, for up to the longest
-session timeout of a holder, except for timeouts above one minute. Writes may time out meanwhile.
+If locks are held, the restore first waits for their leases to expire, for up to the longest session
+timeout of a holder. It does not wait for timeouts above one minute. Writes may time out meanwhile.
 
-With --data-dir, the backup fills an empty directory for the first member of a new cluster. Start
-it with "strata serve" under the same --name. Other members join it with empty directories, never
-with those of the old cluster.
+With --data-dir, the command initializes an empty directory for the first member of a new cluster.
+Start that member with "strata serve" and the same --name. Other members must join with empty data
+directories, never with those of the old cluster.
 
-Either way, fencing tokens, zxids, session ids and sequence numbers are not reused: they continue
-above those of the backup and, as far as time can tell, above all that were given after it.`,
+In both cases, fencing tokens, zxids, session IDs and sequence numbers are not reused. They continue
+above those in the backup and, assuming correct clocks, above all that were issued after it.`,
 		Example: `  strata restore monday.strata --yes
   strata restore monday.strata --data-dir /var/lib/strata --name one --bind 10.0.0.1:7400`,
 		Args: cli.Args(1, 1),
@@ -69,13 +69,13 @@ above those of the backup and, as far as time can tell, above all that were give
 	f.SortFlags = false
 	c.Register(f)
 	cli.OutputFlag(f, &s.output)
-	f.BoolVar(&s.yes, "yes", false, "replace the tree of the running cluster")
-	f.StringVar(&s.dataDir, "data-dir", "", "an empty `DIR` to fill, for the first member of a "+
-		"new cluster")
-	f.StringVar(&s.name, "name", "", "with --data-dir: the `NAME` of that member (default: "+
-		"host name)")
-	f.StringVar(&s.bind, "bind", "127.0.0.1:7400", "with --data-dir: the --bind of that member, "+
-		"`HOST:PORT`")
+	f.BoolVar(&s.yes, "yes", false, "confirm replacing the tree of the running cluster")
+	f.StringVar(&s.dataDir, "data-dir", "",
+		"restore offline into this empty `DIR`, for the first member of a new cluster")
+	f.StringVar(&s.name, "name", "",
+		"with --data-dir, the `NAME` of the new member (default: host name)")
+	f.StringVar(&s.bind, "bind", "127.0.0.1:7400",
+		"with --data-dir, the `HOST:PORT` that the new member will use for --bind")
 	return cmd
 }
 
@@ -97,8 +97,8 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file st
 		if err != nil {
 			return err
 		}
-		return fmt.Errorf("this replaces the tree of the whole cluster of %s, and ends its "+
-			"sessions: say --yes to do it", u)
+		return fmt.Errorf("this replaces the tree of the entire cluster at %s and expires its "+
+			"sessions: pass --yes to confirm", u)
 	}
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
@@ -119,10 +119,11 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file st
 	defer body.Close()
 	var done admin.Restored
 	if err := json.NewDecoder(body).Decode(&done); err != nil {
-		return fmt.Errorf("the tree was restored, but the answer is not understood: %w", err)
+		return fmt.Errorf("the tree was restored, but the response could not be decoded: %w", err)
 	}
 	return cli.PrintAs(cmd.OutOrStdout(), s.output, done, fmt.Sprintf("restored %d znodes as of "+
-		"zxid %s; the tree goes on from zxid %s; %d sessions ended\n", done.Znodes, done.BackupZxid,
+		"zxid %s; new writes continue from zxid %s; %d sessions expired\n",
+		done.Znodes, done.BackupZxid,
 		done.Zxid, done.EndedSessions))
 }
 
@@ -130,7 +131,7 @@ func (s *restoreSettings) offline(cmd *cobra.Command, file string) error {
 	if s.name == "" {
 		host, err := os.Hostname()
 		if err != nil {
-			return fmt.Errorf("the host has no name (%w): give the member one with --name", err)
+			return fmt.Errorf("get the host name: %w: set --name", err)
 		}
 		s.name = host
 	}
@@ -147,8 +148,8 @@ func (s *restoreSettings) offline(cmd *cobra.Command, file string) error {
 	case err != nil:
 		return err
 	}
-	text := fmt.Sprintf("restored %d znodes as of zxid %v into %s; the tree "+
-		"goes on from zxid %v\nstart it: strata serve --name %s --data-dir %s --bind %s\n",
+	text := fmt.Sprintf("restored %d znodes as of zxid %v into %s; new writes continue from zxid "+
+		"%v\nstart it: strata serve --name %s --data-dir %s --bind %s\n",
 		done.Backup.Tree.Znodes, done.Backup.Zxid, s.dataDir, done.Zxid, s.name, s.dataDir, s.bind)
 	return cli.PrintAs(cmd.OutOrStdout(), s.output, admin.Restored{
 		Znodes: done.Backup.Tree.Znodes, BackupZxid: done.Backup.Zxid.String(),

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/url"
 	"slices"
 	"time"
@@ -19,19 +20,20 @@ func NewRoutes() *cobra.Command {
 	c, output := &cli.AdminClient{}, ""
 	cmd := &cobra.Command{
 		Use:   "routes",
-		Short: "Show the cluster's routes, or change them",
-		Long: `Show which tier the cluster has for each prefix, and since when. All members have the same routes.
+		Short: "Show or change the tier of each path prefix",
+		Long: `Show the routes, which assign each path prefix to a consistency tier, and when they
+last changed. All members share the same routes, and a change applies to all of them together.
 
-A change takes effect on all members at once. Between strong and readonly, only the way of reading
-changes. Paths that move to or from another tier show another tree, as znodes are not moved. So
-set and remove first report what is there. They change nothing without --yes, and hide no znodes
-without --hide. They always refuse if a client has an ephemeral in the strong tier, as it may be a
-lock. All members must be running.`,
+Switching between strong and readonly changes only how reads are served. Switching to or from
+another tier does not migrate znodes: the existing ones become hidden. The set and remove commands
+therefore preview the affected znodes. They change nothing without --yes, and hide no znodes without
+--hide. They always refuse to hide an ephemeral znode in the strong tier, because it may be a lock.
+All members must be running.`,
 		Example: `  strata routes
-  strata routes set /jobs=eventual            # what would that do?
+  strata routes set /jobs=eventual            # preview the change
   strata routes set /jobs=eventual --yes
-  strata routes remove /jobs --yes            # as the prefix above it`,
-		Args: cobra.NoArgs,
+  strata routes remove /jobs --yes            # fall back to the parent prefix's route`,
+		Args: cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := cli.CheckOutput(output); err != nil {
 				return err
@@ -43,8 +45,8 @@ lock. All members must be running.`,
 			if output == "json" {
 				return cli.PrintJSON(cmd.OutOrStdout(), a)
 			}
-			since := "the cluster has not decided its routes yet: these are what the member was " +
-				"told"
+			since := "the cluster has not committed its routes yet: these are the member's " +
+				"configured routes"
 			if a.Since != nil {
 				since = "since " + a.Since.Local().Format(time.DateTime)
 			}
@@ -56,13 +58,13 @@ lock. All members must be running.`,
 	c.Register(cmd.PersistentFlags())
 	cli.OutputFlag(cmd.Flags(), &output)
 	cmd.AddCommand(
-		newRouteChange(c, "set PREFIX=TIER...", "Give prefixes a tier", "set",
+		newRouteChange(c, "set PREFIX=TIER...", "Route path prefixes to a tier", "set",
 			func(spec string) error {
 				_, err := routespec.Parse(spec)
 				return err
 			}),
-		newRouteChange(c, "remove PREFIX...", "Take prefixes their own routes: the one above "+
-			"counts", "remove", routespec.CheckPrefix),
+		newRouteChange(c, "remove PREFIX...", "Remove routes, so that the parent prefix's route "+
+			"applies", "remove", routespec.CheckPrefix),
 	)
 	return cmd
 }
@@ -74,8 +76,8 @@ func newRouteChange(
 ) *cobra.Command {
 	hide, yes, output := false, false, ""
 	cmd := &cobra.Command{
-		Use: use, Short: short, Long: short + ".\n\nWithout --yes it only tells what that would " +
-			"do.", Args: cobra.MinimumNArgs(1),
+		Use: use, Short: short, Long: short + ".\n\nWithout --yes, the command only previews the " +
+			"change.", Args: cli.Args(1, math.MaxInt),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := cli.CheckOutput(output); err != nil {
 				return err
@@ -102,7 +104,7 @@ func newRouteChange(
 				return err
 			}
 			if !yes {
-				return fmt.Errorf("nothing is changed: say %s to do it",
+				return fmt.Errorf("no routes were changed: pass %s to confirm",
 					consent(plan.Effects, hide))
 			}
 			query.Del("dry")
@@ -115,14 +117,14 @@ func newRouteChange(
 				err = cli.PrintRoutes(cmd.OutOrStdout(), routespec.FromAdmin(plan.Routes))
 			}
 			_, more := fmt.Fprintln(cmd.ErrOrStderr(),
-				"changed on all members. Those that are told --route, by flag or file, must be "+
-					"told the new routes, or none, before their next start")
+				"routes changed on all members. If a member sets --route by flag or file, update "+
+					"or remove that setting before its next start")
 			return errors.Join(err, more)
 		},
 	}
 	cli.OutputFlag(cmd.Flags(), &output)
-	cmd.Flags().BoolVar(&hide, "hide", false, "also if znodes go out of sight")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do it")
+	cmd.Flags().BoolVar(&hide, "hide", false, "allow the change even if it hides existing znodes")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the change")
 	return cmd
 }
 
@@ -138,12 +140,13 @@ func consent(effects []admin.RouteEffect, hide bool) string {
 
 func printEffects(w io.Writer, effects []admin.RouteEffect) error {
 	if len(effects) == 0 {
-		_, err := fmt.Fprintln(w, "all znodes stay where they are; only the way of reading changes")
+		_, err := fmt.Fprintln(w,
+			"no znodes are hidden; only read consistency or route options change")
 		return err
 	}
 	for _, e := range effects {
-		if _, err := fmt.Fprintf(w, "%s: from the %s to the %s tier: %d znodes go out of sight, "+
-			"%d of them ephemeral, of %d sessions; %d are there already\n",
+		if _, err := fmt.Fprintf(w, "%s: from the %s to the %s tier: hides %d znodes (%d "+
+			"ephemeral, owned by %d sessions) and reveals %d\n",
 			e.Prefix, e.From, e.To, e.Hidden, e.Ephemerals, len(e.Sessions), e.Appear); err != nil {
 			return err
 		}

@@ -33,23 +33,24 @@ func NewStatus() *cobra.Command {
 		Use:        "status",
 		Short:      "Show member and cluster status",
 		SuggestFor: []string{"health", "ready", "info", "debug"},
-		Long: `Show the state of a member and its cluster: whether clients are served, the leader,
-how many more voters may fail, members that are behind, free disk space, fsync latency, certificate
-expiry, sessions and znodes. A member that hangs reports within a second what it waits for.
+		Long: `Show the status of a member and its cluster: readiness, the leader, how many more
+voters may fail, replication lag, free disk space, fsync latency, certificate expiry, sessions and
+znodes. A stalled member still responds within a second, and reports the operation that is blocked.
 
-With --debug, it also shows what goes on in the process: goroutines, locks that they wait for and
-who may hold them, the disk, memory, and the last messages of the log.
+--debug adds process diagnostics: goroutines, contended mutexes and their likely holders, disk and
+memory usage, and recent log messages.
 
-The exit code is 0 when clients are served and there is a majority, 3 if not, and 1 when the
-member could not be asked. With --alive it is 0 as long as the process answers: for health checks of
-containers, which would restart a member that only waits for others.`,
+The exit code is 0 if the member serves clients and has a quorum, 3 if it does not, and 1 if it is
+unreachable. With --alive, the exit code is 0 whenever the process responds. Use that for container
+health checks, which should not restart a member that is waiting for its peers.`,
 		Args: cli.Args(0, 0),
 		RunE: c.run,
 	}
 	c.admin.Register(cmd.Flags())
 	cli.OutputFlag(cmd.Flags(), &c.output)
-	cmd.Flags().BoolVar(&c.alive, "alive", false, "only tell whether the process answers")
-	cmd.Flags().BoolVar(&c.debug, "debug", false, "also show what goes on in the process")
+	cmd.Flags().BoolVar(&c.alive, "alive", false, "check only that the process responds")
+	cmd.Flags().BoolVar(&c.debug, "debug", false,
+		"include goroutines, contended mutexes, memory usage and recent log messages")
 	return cmd
 }
 
@@ -61,8 +62,8 @@ func (c *statusCommand) run(cmd *cobra.Command, _ []string) error {
 	defer cancel()
 	err := c.ask(ctx, cmd.OutOrStdout())
 	if errors.Is(err, context.DeadlineExceeded) && cmd.Context().Err() == nil {
-		return fmt.Errorf("the process takes connections, but has not answered for %v: it is "+
-			"stopped (kill -CONT), or its machine has no processor time left: %w", statusTime, err)
+		return fmt.Errorf("the process accepts connections but did not respond within %v: it may "+
+			"be suspended (resume it with kill -CONT) or starved of CPU: %w", statusTime, err)
 	}
 	return err
 }
@@ -119,17 +120,17 @@ func (c *statusCommand) ask(ctx context.Context, out io.Writer) error {
 // debugText formats the output of --debug.
 func debugText(d *admin.Debug) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "\nmemory    %s in use, %s taken from the system\n",
+	fmt.Fprintf(&b, "\nmemory    %s in use, %s obtained from the OS\n",
 		cli.FormatBytes(int64(d.Memory.Heap)), cli.FormatBytes(int64(d.Memory.Taken)))
 	if x := d.Disk; x != nil {
-		fmt.Fprintf(&b, "disk      %s: %s free, %d fsyncs, %.2f ms each, %.2f ms at most\n", x.Dir,
+		fmt.Fprintf(&b, "disk      %s: %s free, %d fsyncs, mean %.2f ms, max %.2f ms\n", x.Dir,
 			cli.FormatBytes(int64(x.Free)), x.Fsyncs, time.Duration(x.MeanMS).Seconds()*1000,
 			time.Duration(x.MaxMS).Seconds()*1000)
 	}
 	if d.Picture == nil {
 		return b.String()
 	}
-	fmt.Fprintf(&b, "\nLOCKS THAT GOROUTINES WAIT FOR\n")
+	fmt.Fprintf(&b, "\nCONTENDED MUTEXES\n")
 	for i := range d.Locks {
 		fmt.Fprintf(&b, "* %s\n", d.Locks[i].String())
 	}
@@ -140,7 +141,7 @@ func debugText(d *admin.Debug) string {
 	for _, g := range d.Groups {
 		fmt.Fprintf(&b, "%5d  [%s] %s\n", g.Count, g.State, strings.Join(g.Stack, " < "))
 	}
-	b.WriteString("\nTHE LAST MESSAGES OF THE LOG\n")
+	b.WriteString("\nRECENT LOG MESSAGES\n")
 	for _, line := range d.Log {
 		b.WriteString(line + "\n")
 	}
@@ -154,7 +155,7 @@ func service(s *admin.Status) (text string, well bool) {
 	case !s.Ready:
 		return "not ready: " + s.Reason, false
 	case len(s.Hangs) > 0:
-		return "clients may wait", false
+		return "stalled: client requests may be delayed", false
 	case s.Leader != "" && !s.ReadOnly, s.Role == admin.RoleAgent:
 		return "clients are served", true
 	}
@@ -162,26 +163,26 @@ func service(s *admin.Status) (text string, well bool) {
 	for _, r := range s.Routes {
 		served[r.Tier] = append(served[r.Tier], r.Prefix)
 	}
-	text = "no majority: " + strings.Join(served[coord.TierStrong], ", ") + " refused"
+	text = "no majority: " + strings.Join(served[coord.TierStrong], ", ") + " unavailable"
 	if paths := served[coord.TierReadonly]; len(paths) > 0 {
-		text += "; " + strings.Join(paths, ", ") + " can be read, but not written"
+		text += "; " + strings.Join(paths, ", ") + " read-only"
 	}
 	if paths := served[coord.TierEventual]; len(paths) > 0 {
-		text += "; " + strings.Join(paths, ", ") + " served"
+		text += "; " + strings.Join(paths, ", ") + " available"
 	}
 	return text, false
 }
 
 func printStatus(w io.Writer, s *admin.Status) error {
 	ready, _ := service(s)
-	disk, leader := "well", s.Leader
+	disk, leader := "ok", s.Leader
 	if s.Disk != "" {
 		disk = s.Disk
 	}
 	if leader == "" {
 		leader = "none"
 	}
-	routes, since := make([]string, 0, len(s.Routes)), "as this member was told"
+	routes, since := make([]string, 0, len(s.Routes)), "from this member's configuration"
 	for _, r := range routespec.FromAdmin(s.Routes) {
 		routes = append(routes, r.String())
 	}
@@ -190,16 +191,16 @@ func printStatus(w io.Writer, s *admin.Status) error {
 	}
 	_, err := fmt.Fprintf(w, "member    %s, %s\nversion   %s\n%sservice   %s\n%s"+
 		"leader    %s, term %d\nzxid      %s\ndisk      %s\n"+
-		"here      %d connections, %d sessions, %d watches, %d agents\n%s"+
-		"tree      %d znodes, of them %d ephemeral; %s of data\nroutes    %s\n          %s\n%s",
+		"local     %d connections, %d sessions, %d watches, %d agents\n%s"+
+		"tree      %d znodes (%d ephemeral); %s of data\nroutes    %s\n          %s\n%s",
 		s.Member, s.Role, s.Version, levelLine(s), ready, hangLines(s)+healthLines(s),
 		leader, s.Term, s.Zxid, disk,
 		s.Connections, s.Sessions, s.Watches, s.Agents, waitingLine(s.Writes),
 		s.Znodes, s.Ephemerals, cli.FormatSize(s.DataBytes),
 		strings.Join(routes, " "), since, tlsLine(s.Members))
 	for _, k := range s.EventualKept {
-		_, more := fmt.Fprintf(w, "kept      %d ephemerals of %s, silent since %s: only a "+
-			"majority can say whether their clients live\n", k.Znodes, k.Member,
+		_, more := fmt.Fprintf(w, "kept      %d ephemeral znodes of %s, unreachable since %s: "+
+			"their sessions cannot expire without a quorum\n", k.Znodes, k.Member,
 			k.Since.Local().Format(time.DateTime))
 		err = errors.Join(err, more)
 	}
@@ -216,8 +217,8 @@ func waitingLine(w admin.Writes) string {
 	if w.Waiting == 0 {
 		return ""
 	}
-	return fmt.Sprintf("waiting   %d writes, as the cluster has more than it can take: "+
-		"\"strata top\" tells who sends them\n", w.Waiting)
+	return fmt.Sprintf("waiting   %d writes are queued because the cluster is overloaded: run "+
+		"\"strata top\" to find the busiest clients\n", w.Waiting)
 }
 
 // hangLines reports stalled operations.
@@ -227,7 +228,7 @@ func hangLines(s *admin.Status) (text string) {
 	}
 	if s.AsOf != nil {
 		text += "as of     " + s.AsOf.Local().Format(time.DateTime) +
-			": what follows may have changed\n"
+			": the values below may be stale\n"
 	}
 	return text
 }

@@ -27,7 +27,7 @@ func healthLines(s *admin.Status) string {
 		if d.Reserve > 0 {
 			free = cli.FormatBytes(int64(d.Free)) + " free"
 		}
-		fmt.Fprintf(&b, "storage   %s; fsync %.2f ms recently, %.2f ms at most\n", free,
+		fmt.Fprintf(&b, "storage   %s; fsync latency %.2f ms recent, %.2f ms max\n", free,
 			time.Duration(d.RecentMS).Seconds()*1000, time.Duration(d.MaxMS).Seconds()*1000)
 	}
 	label := "expiry"
@@ -51,12 +51,12 @@ func toleranceText(q *admin.Quorum) string {
 
 func printAgentStatus(w io.Writer, s *admin.Status) error {
 	ready, _ := service(s)
-	memory := "nothing was read yet"
+	memory := "empty"
 	if s.StalenessMS != nil {
-		memory = fmt.Sprintf("up to %v old", time.Duration(*s.StalenessMS)*time.Millisecond)
+		memory = fmt.Sprintf("up to %v stale", time.Duration(*s.StalenessMS)*time.Millisecond)
 	}
 	_, err := fmt.Fprintf(w, "agent     of member %s\nversion   %s\nservice   %s\n%szxid      %s\n"+
-		"memory    %s\nhere      %d connections, %d agents\n%s", cmp.Or(s.Member, "none"),
+		"cache     %s\nlocal     %d connections, %d agents\n%s", cmp.Or(s.Member, "none"),
 		s.Version,
 		ready, hangLines(s)+healthLines(s), s.Zxid, memory, s.Connections, s.Agents,
 		filesText(s.Files))
@@ -79,7 +79,7 @@ func tlsLine(members []admin.Member) string {
 	case len(without) == len(members):
 		return ""
 	case len(without) > 0:
-		text = "not with " + strings.Join(without, ", ") + ": no certificate yet"
+		text = "not enabled on " + strings.Join(without, ", ") + ": no certificate yet"
 	case len(optional) > 0:
 		text += "; now restart " + strings.Join(optional, ", ") + " without --member-tls-optional"
 	}
@@ -92,7 +92,7 @@ func filesText(files []admin.File) string {
 	for i := range files {
 		switch f := &files[i]; {
 		case f.Problem != "":
-			text += fmt.Sprintf("file      %s may be old since %s: %s\n", f.File,
+			text += fmt.Sprintf("file      %s may be stale since %s: %s\n", f.File,
 				f.Since.Local().Format(time.DateTime),
 				strings.TrimPrefix(f.Problem, "sync "+f.File+": "))
 		case f.Current:
@@ -100,7 +100,7 @@ func filesText(files []admin.File) string {
 		}
 	}
 	if len(files) > 0 {
-		text = fmt.Sprintf("files     %d of %d are as the cluster says\n", current, len(files)) +
+		text = fmt.Sprintf("files     %d of %d up to date\n", current, len(files)) +
 			text
 	}
 	return text

@@ -17,15 +17,16 @@ func NewUpgrade() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "upgrade",
 		Short: "Raise the cluster's feature level",
-		Long: `Let the cluster use the features of its new version, once all members run it.
+		Long: `Raise the cluster's feature level, which enables the features of a new version once
+all members run it.
 
-Members of neighbouring versions work together. The cluster then works at the level of the older
-version, and each member can go back to it. This command raises the level for good: afterwards, no
-member can go back to the older version.
+Members of adjacent versions interoperate. Until the level is raised, the cluster uses only the
+older version's features, and any member can be downgraded. Raising the level is irreversible:
+afterwards, no member can run the older version.
 
-Without --yes it only shows the cluster's level, and which members can't follow yet. The level
-can't be raised while there are any, even if they are away.`,
-		Example: `  strata upgrade          # can it be done?
+Without --yes, the command only shows the current level and the members that do not support the next
+one. Such members block the upgrade even while they are down.`,
+		Example: `  strata upgrade          # check whether all members are ready
   strata upgrade --yes`,
 		Args: cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -45,10 +46,10 @@ can't be raised while there are any, even if they are away.`,
 			}
 			switch {
 			case len(u.Waits) > 0:
-				return errors.New("the level stays: " + strings.Join(u.Waits, "; "))
+				return errors.New("cannot raise the feature level: " + strings.Join(u.Waits, "; "))
 			case !yes:
-				return errors.New("after this no member can go back to the version before: say " +
-					"--yes to do it")
+				return errors.New("raising the feature level prevents downgrades to the previous " +
+					"version: pass --yes to confirm")
 			}
 			body, err := c.Do(cmd.Context(), http.MethodPost, "/v1/upgrade", nil,
 				http.Header{"Strata-Confirm": {"upgrade"}}, nil)
@@ -63,7 +64,7 @@ can't be raised while there are any, even if they are away.`,
 	}
 	c.Register(cmd.Flags())
 	cli.OutputFlag(cmd.Flags(), &output)
-	cmd.Flags().BoolVar(&yes, "yes", false, "do it")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the irreversible upgrade")
 	return cmd
 }
 
@@ -71,12 +72,14 @@ can't be raised while there are any, even if they are away.`,
 func describe(u *admin.Upgrade) string {
 	switch {
 	case u.Level == u.Newest:
-		return fmt.Sprintf("%d, the newest that its members know", u.Level)
+		return fmt.Sprintf("%d, the highest that the members support", u.Level)
 	case len(u.Waits) > 0:
-		return fmt.Sprintf("%d, and %d once all members can follow: %s", u.Level, u.Newest,
+		return fmt.Sprintf(
+			"%d; level %d is blocked until all members support it: %s", u.Level, u.Newest,
 			strings.Join(u.Waits, "; "))
 	}
-	return fmt.Sprintf("%d; all members can follow to %d: \"strata upgrade\"", u.Level, u.Newest)
+	return fmt.Sprintf(
+		"%d; all members support level %d: run \"strata upgrade\"", u.Level, u.Newest)
 }
 
 // levelLine formats the feature level for "strata status". Older members report none.

@@ -27,7 +27,7 @@ func (c *configCommand) writer() []tiers.Identity {
 func versionOf(arg string) (int64, error) {
 	n, err := strconv.ParseInt(arg, 10, 64)
 	if err != nil || n < 0 {
-		return 0, fmt.Errorf("%q: want the number of a version, as strata config log shows it", arg)
+		return 0, fmt.Errorf("invalid version %q: want a number from \"strata config log\"", arg)
 	}
 	return n, nil
 }
@@ -37,11 +37,11 @@ func newConfigSet() *cobra.Command {
 	cmd := c.Register(&cobra.Command{
 		Use:   "set PATH VALUE",
 		Short: "Set a value, with a message for its history",
-		Long: `Give a path a new value. The znode and its parents are created if they are missing.
+		Long: `Set a value, creating the znode and its parents if necessary.
 
-VALUE is the value itself, - for stdin, or @FILE for what a file has. A value that begins with a
-dash goes behind two of them: strata config set /config/offset -- -1`,
-		Example: `  strata config set /config/limits 'max: 100' -m "more for the sale"
+VALUE is the literal value, "-" to read stdin, or @FILE to read a file. Put "--" before a value that
+starts with a dash: strata config set /config/offset -- -1`,
+		Example: `  strata config set /config/limits 'max: 100' -m "raise for the sale"
   strata config set /config/app @app.yaml
   generate | strata config set /config/upstreams -`,
 		Args: cli.Args(2, 2),
@@ -67,7 +67,7 @@ dash goes behind two of them: strata config set /config/offset -- -1`,
 }
 
 func messageFlag(cmd *cobra.Command, to *string) {
-	cmd.Flags().StringVarP(to, "message", "m", "", "`WHY`: it is kept with the version")
+	cmd.Flags().StringVarP(to, "message", "m", "", "`MESSAGE` to record in the version history")
 }
 
 func newConfigGet() *cobra.Command {
@@ -75,7 +75,7 @@ func newConfigGet() *cobra.Command {
 	cmd := c.Register(&cobra.Command{
 		Use:     "get PATH",
 		Short:   "Print a value, or an earlier version of it",
-		Long:    "Print a value, or an earlier version of it, byte by byte.",
+		Long:    "Print the exact bytes of the current value, or of an earlier version.",
 		Example: "  strata config get /config/limits --version 3",
 		Args:    cli.Args(1, 1),
 		RunE: c.Run(func(
@@ -104,8 +104,8 @@ func newConfigGet() *cobra.Command {
 			return cli.PrintText(cmd.OutOrStdout(), string(value))
 		}),
 	})
-	cmd.Flags().Int64Var(&version, "version", version, "`NUMBER` of the version, as strata config "+
-		"log shows it; default: the present one")
+	cmd.Flags().Int64Var(&version, "version", version, "print the version with this `NUMBER` from "+
+		"\"strata config log\"; -1 is the current version")
 	return cmd
 }
 
@@ -115,9 +115,9 @@ func newConfigLog() *cobra.Command {
 		Use:        "log PATH",
 		Short:      "Show the change history of a value",
 		SuggestFor: []string{"history", "versions"},
-		Long: `Tell who changed a value, when and why: the newest version first.
-
-A znode that is deleted has a log, too, and changes by ZooKeeper clients are in it.`,
+		Long: `List the versions of a value, newest first, with their time, author and message. The
+history includes changes made by ZooKeeper clients, and remains available after the znode is
+deleted.`,
 		Example: "  strata config log /config/limits",
 		Args:    cli.Args(1, 1),
 		RunE: c.Run(func(
@@ -140,10 +140,8 @@ func newConfigDiff() *cobra.Command {
 	return c.Register(&cobra.Command{
 		Use:   "diff PATH [N [M]]",
 		Short: "Compare two versions of a value",
-		Long: `Tell how version M differs from version N.
-
-Text is shown as a unified diff, other data by how much has changed. Without M, the present version
-counts; without N, the last change.`,
+		Long: `Show the changes from version N to version M. M defaults to the current version, and
+N to the one before it. Text is shown as a unified diff, and binary data as a summary.`,
 		Example: "  strata config diff /config/limits 3 5",
 		Args:    cli.Args(1, 3),
 		RunE: c.Run(func(
@@ -177,7 +175,7 @@ func difference(
 	case len(list) > 1:
 		d.From = list[1].Number
 	default:
-		err = fmt.Errorf("%s has no version before the present one", d.Path)
+		err = fmt.Errorf("%s has no previous version to compare with", d.Path)
 	}
 	if err == nil && len(args) > 2 {
 		d.To, err = versionOf(args[2])
@@ -203,7 +201,7 @@ func newConfigShow() *cobra.Command {
 	return c.Register(&cobra.Command{
 		Use:     "show PATH [N]",
 		Short:   "Show the change made by one version",
-		Long:    "Tell who made version N, when and why, and what it changed. Default: the last.",
+		Long:    "Show the author, time, message and diff of version N, by default the latest.",
 		Example: "  strata config show /config/limits",
 		Args:    cli.Args(1, 2),
 		RunE: c.Run(func(
@@ -271,10 +269,8 @@ func newConfigRollback() *cobra.Command {
 		Use:        "rollback PATH N",
 		Short:      "Roll back a value to an earlier version",
 		SuggestFor: []string{"revert", "undo", "restore"},
-		Long: `Give a path the value of an earlier version again.
-
-That is a new version, with a message of its own; the others stay. A znode that was deleted is
-created again.`,
+		Long: `Restore the value of version N. The rollback is recorded as a new version, so the
+history is preserved. A deleted znode is recreated.`,
 		Example: `  strata config rollback /config/limits 3 -m "the sale is over"`,
 		Args:    cli.Args(2, 2),
 		RunE: c.Run(func(
@@ -286,7 +282,8 @@ created again.`,
 			}
 			made, err := config.Rollback(ctx, t, args[0], n, message, c.writer()...)
 			if errors.Is(err, tiers.ErrUnknownOutcome) {
-				err = fmt.Errorf("%w: strata config log tells whether it was done", err)
+				err = fmt.Errorf(
+					"%w: run \"strata config log\" to check whether the rollback was applied", err)
 			}
 			switch {
 			case err != nil:
@@ -296,7 +293,8 @@ created again.`,
 					confighttp.Written{Path: args[0], Version: made})
 			}
 			return cli.PrintText(cmd.OutOrStdout(),
-				fmt.Sprintf("version %d of %s is as version %d\n", made, args[0], n))
+				fmt.Sprintf(
+					"created version %d of %s with the value of version %d\n", made, args[0], n))
 		}),
 	})
 	messageFlag(cmd, &message)

@@ -67,7 +67,7 @@ func whoText(r *tiers.Revision) string {
 	case len(all) > 0:
 		return strings.Join(all, " ")
 	case r.Member != "":
-		return "a program at member " + r.Member
+		return "application on member " + r.Member
 	}
 	return "-"
 }

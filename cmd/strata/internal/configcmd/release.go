@@ -26,20 +26,20 @@ func newConfigRelease() *cobra.Command {
 		Use:     "release",
 		Aliases: []string{"releases"},
 		Short:   "Change several values atomically, in stages, with rollback",
-		Long: `Change many values together or not at all, and take that back. Programs see all of a
-release or nothing of it.
+		Long: `Manage releases. A release changes several values atomically and can be rolled back.
+Applications see either all of its changes or none.
 
-A release is a file in YAML or JSON:
+A release is defined in a YAML or JSON file:
 
   name: sale
-  message: more for the sale
+  message: raise limits for the sale
   values:
-    /config/limits: 500                      # text
+    /config/limits: 500                      # a scalar
     /config/features: {new_checkout: true}   # a document
   files:
-    /config/nginx: nginx.conf                # a file beside this one
+    /config/nginx: nginx.conf                # relative to the release file
   delete: [/config/banner]`,
-		Args: cobra.NoArgs,
+		Args: cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newReleaseApply(), newReleaseDraft(), newReleaseStatus(), newReleaseLog(),
@@ -53,17 +53,19 @@ func newReleaseApply() *cobra.Command {
 	cmd := c.Register(&cobra.Command{
 		Use:   "apply FILE",
 		Short: "Preview and apply a release",
-		Long: `Say what a release changes, and apply it: all of it, or nothing. With --dry-run, only
-say it, and check the values by the rules of the cluster. A release that changes nothing is none.
+		Long: `Print the changes in a release file and apply them atomically. With --dry-run, only
+print them and check them against the validation rules. A release that changes nothing is not
+recorded.
 
-With --stage, some hosts get it first, and the others follow when those do well. The cluster sees to
-that by itself; the command tells how it goes on. Programs take part that bind their values with the
-Go package coord/config, and files that "strata agent" or "strata config sync" keeps up to date. All
-others have the former values until the end. If the new hosts do badly, they go back. The file may
-say the same, with the flags as keys: stage, for, while and watch-service.
+With --stage, the release is rolled out to canary hosts first, and to the rest if the canaries stay
+healthy. Otherwise it is rolled back. The cluster drives the rollout; the command only reports its
+progress. Staged values reach applications that use the Go package coord/config, and files synced by
+"strata agent" or "strata config sync". All other clients see the previous values until the rollout
+completes. The release file can set the same options with the keys stage, for, while and
+watch-service.
 
-Exit code 4: values have changed since it was made, a rule refuses one, or a staged release went
-back or is paused.`,
+The exit code is 4 if a value was modified concurrently, a validation rule rejects a value, or the
+rollout was rolled back or paused.`,
 		Example: `  strata config release apply sale.yaml --dry-run
   strata config release apply sale.yaml
   strata config release apply sale.yaml --stage 1% --stage 10% --watch-service /services/shop
@@ -95,9 +97,10 @@ back or is paused.`,
 		}),
 	})
 	f := cmd.Flags()
-	f.StringVar(&name, "name", "", "`NAME` in the place of that in the file")
-	f.StringVarP(&message, "message", "m", "", "`TEXT` in the place of the message in the file")
-	f.BoolVar(&dry, "dry-run", false, "change nothing")
+	f.StringVar(&name, "name", "", "release `NAME`, overriding the name in the file")
+	f.StringVarP(&message, "message", "m", "",
+		"release message `TEXT`, overriding the message in the file")
+	f.BoolVar(&dry, "dry-run", false, "print and validate the changes without applying them")
 	s.register(f)
 	return cmd
 }
@@ -213,12 +216,12 @@ func planText(p *release.Plan) string {
 		}
 		text.WriteString(diffText(s.Path, s.Was, s.Value, s.Exists, !s.Delete))
 		if s.Forgets && s.Exists {
-			fmt.Fprintf(&text, "%s can't be taken back: its route keeps no former versions\n",
+			fmt.Fprintf(&text, "%s cannot be rolled back: its route keeps no version history\n",
 				s.Path)
 		}
 	}
 	if text.Len() == 0 {
-		return "nothing changes\n"
+		return "no changes\n"
 	}
 	return text.String()
 }
@@ -239,9 +242,9 @@ func lengthOf(path string, data []byte) int64 {
 func diffText(path string, was, now []byte, existed, exists bool) string {
 	switch from, to := lengthOf(path, was), lengthOf(path, now); {
 	case max(from, to) > longestCompared:
-		return fmt.Sprintf("%s: %d bytes, then %d\n", path, from, to)
+		return fmt.Sprintf("%s: size changes from %d to %d bytes\n", path, from, to)
 	case !utf8.Valid(was) || !utf8.Valid(now):
-		return fmt.Sprintf("%s: %d bytes that are no text, then %d\n", path, from, to)
+		return fmt.Sprintf("%s: binary value changes from %d to %d bytes\n", path, from, to)
 	}
 	from, to := path, path
 	if !existed {
@@ -267,7 +270,7 @@ func newReleaseRollback() *cobra.Command {
 znodes are recreated with their ACLs. The rollback is itself a release. Roll back several releases
 of the same value in reverse order. An unfinished staged release is withdrawn from its hosts.
 
-Exit code 4: values have changed since it was made, or a rule refuses one.`,
+The exit code is 4 if a value has changed since the release, or a validation rule rejects one.`,
 		Example: "  strata config release rollback sale",
 		Args:    cli.Args(1, 1),
 		RunE: c.Run(func(
@@ -284,6 +287,7 @@ Exit code 4: values have changed since it was made, or a rule refuses one.`,
 			return c.apply(ctx, cmd, p, err, dry)
 		}),
 	})
-	cmd.Flags().BoolVar(&dry, "dry-run", false, "change nothing")
+	cmd.Flags().BoolVar(&dry, "dry-run", false,
+		"print and validate the changes without applying them")
 	return cmd
 }

@@ -54,7 +54,8 @@ not exist are listed under "delete". A draft holds at most 32 MiB of values.`,
 		}),
 	})
 	cmd.Flags().StringVar(&name, "name", time.Now().Format("2006-01-02-1504"),
-		"`NAME` of the release")
+		"`NAME` of the release (default: the current date and time)")
+	cmd.Flags().Lookup("name").DefValue = "" // keeps the help independent of the clock
 	return cmd
 }
 

@@ -23,9 +23,9 @@ func newReleaseStatus() *cobra.Command {
 		Use:        "status [NAME]",
 		Short:      "Show the status of a release",
 		SuggestFor: []string{"show", "get"},
-		Long: `Tell when a release was applied, what it has changed, and whether the values are
-still as it has left them. Of a staged release that not everybody has, tell which hosts have it,
-what has happened, and why. Default: the latest release.`,
+		Long: `Show when a release was applied, which values it changed, and whether they have
+changed since. For an incomplete rollout, show which hosts have the new values, and the rollout's
+event log. NAME defaults to the latest release.`,
 		Args: cli.Args(0, 1),
 		RunE: c.Run(func(
 			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
@@ -112,7 +112,7 @@ func statusOfRelease(r *release.Record, since map[string]release.Difference) str
 		if d, ok := since[x.Path]; ok {
 			now := fmt.Sprintf("now at version %d", d.Is.Number)
 			if d.Is.Number == release.None || d.Is.Deleted {
-				now = "now gone"
+				now = "now deleted"
 			}
 			text.WriteString(", " + now)
 			if who := whoText(&d.Is); who != "-" {
@@ -143,10 +143,10 @@ func newReleaseLog() *cobra.Command {
 	most := 20
 	cmd := c.Register(&cobra.Command{
 		Use:        "log",
-		Short:      "List the releases, the latest first",
+		Short:      "List releases, newest first",
 		SuggestFor: []string{"list", "ls", "history"},
-		Long: `List the releases, the latest first: name, time and message. Of a staged release that
-not everybody has, tell why.`,
+		Long: `List releases, newest first, with their name, time and message. For a staged release
+that has not reached all hosts, also show the reason.`,
 		Args: cli.Args(0, 0),
 		RunE: c.Run(func(
 			ctx context.Context, t data.Tree, cmd *cobra.Command, _ []string,
@@ -182,7 +182,7 @@ not everybody has, tell why.`,
 			return cli.PrintText(cmd.OutOrStdout(), text)
 		}),
 	})
-	cmd.Flags().IntVarP(&most, "number", "n", most, "at most so `MANY`; 0: all")
+	cmd.Flags().IntVarP(&most, "number", "n", most, "show at most `N` releases; 0 shows all")
 	return cmd
 }
 
@@ -191,14 +191,15 @@ func newReleaseDiff() *cobra.Command {
 	return c.Register(&cobra.Command{
 		Use:   "diff NAME",
 		Short: "Show the changes of a release",
-		Long: `Tell what a release has changed, line by line. What a file would change,
-"apply --dry-run" tells.`,
+		Long: `Show the changes of a release as a unified diff. To preview a release file instead,
+use "strata config release apply --dry-run".`,
 		Args: cli.Args(1, 1),
 		RunE: c.Run(func(
 			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
 		) error {
 			if _, err := os.Stat(args[0]); err == nil && strings.Contains(args[0], ".") {
-				return fmt.Errorf("%s is a file: say \"strata config release apply --dry-run %s\"",
+				return fmt.Errorf("%s is a file, not a release name: use \"strata config release "+
+					"apply --dry-run %s\"",
 					args[0], args[0])
 			}
 			if _, err := release.Get(ctx, t, args[0]); errors.Is(err, release.ErrNoRelease) {

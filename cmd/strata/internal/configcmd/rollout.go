@@ -29,14 +29,18 @@ type stageFlags struct {
 }
 
 func (f *stageFlags) register(fs *pflag.FlagSet) {
-	fs.StringArrayVar(&f.stages, "stage", nil, "`WHO` has it first: 10%, hosts web-1,web-2, or a "+
-		"label zone=b; may be repeated, and everybody follows")
+	fs.StringArrayVar(&f.stages, "stage", nil, "add a rollout stage for `HOSTS`: a percentage "+
+		"(10%), names (web-1,web-2) or a label (zone=b); repeatable. All remaining hosts follow "+
+		"the last stage")
 	fs.StringArrayVar(&f.services, "watch-service", nil,
-		"`PATH` of a service whose instances show how the hosts of a stage do; may be repeated")
-	fs.StringArrayVar(&f.while, "while", nil, "`METRIC<LIMIT`, or >: it goes back if a program of "+
-		"a stage tells otherwise, like errors<0.01; may be repeated")
-	fs.DurationVar(&f.long, "for", 0, "how long the hosts of a stage must do well (default 5m0s)")
-	fs.BoolVar(&f.detach, "detach", false, "don't wait for the end")
+		"roll back if instances of the service at `PATH` become unhealthy on a stage's hosts; "+
+			"repeatable")
+	fs.StringArrayVar(&f.while, "while", nil, "roll back if an application in a stage reports a "+
+		"metric that violates `METRIC<LIMIT` or METRIC>LIMIT, such as errors<0.01; repeatable")
+	fs.DurationVar(&f.long, "for", 0,
+		"`DURATION` for which each stage must stay healthy (default 5m0s)")
+	fs.BoolVar(&f.detach, "detach", false,
+		"start the rollout and exit without waiting for it to finish")
 }
 
 // how overrides the settings of the release file with the flags.
@@ -62,7 +66,7 @@ func (f *stageFlags) how(file rollout.How) (h rollout.How, err error) {
 		h.For = f.long
 	}
 	if len(h.Stages) == 0 && (len(h.Services) > 0 || len(h.While) > 0 || f.detach) {
-		return h, errors.New("--watch-service, --while and --detach are for a release with --stage")
+		return h, errors.New("--watch-service, --while and --detach require --stage")
 	}
 	return h, nil
 }
@@ -74,7 +78,7 @@ func (c *configCommand) applyInStages(
 ) error {
 	p, err := rollout.Prepare(ctx, t, r)
 	if errors.Is(err, release.ErrNothing) {
-		return cli.PrintText(cmd.OutOrStdout(), "nothing changes\n")
+		return cli.PrintText(cmd.OutOrStdout(), "no changes\n")
 	}
 	if err == nil && c.Output == "text" {
 		err = cli.PrintText(cmd.OutOrStdout(), planText(p))
@@ -122,12 +126,13 @@ func (c *configCommand) followRollout(
 			return nil
 		case r.State == rollout.Paused:
 			cli.PrintError(cmd.ErrOrStderr(),
-				fmt.Errorf("%s is paused: go on with \"strata config "+
-					"release resume %s\", or back with \"rollback %s\"", name, name, name))
+				fmt.Errorf("release %s is paused: run \"strata config release resume %s\" to "+
+					"continue, or \"strata config release rollback %s\"", name, name, name))
 		}
 		return cli.ExitRefused
 	}
-	return fmt.Errorf("the cluster goes on with it: \"strata config release status %s\" tells how",
+	return fmt.Errorf("stopped following the rollout, which continues in the cluster: see "+
+		"\"strata config release status %s\"",
 		name)
 }
 
@@ -181,7 +186,7 @@ func rolloutText(r *rollout.Record, hosts []rollout.Host) string {
 		}
 		stages = append(stages, name)
 	}
-	fmt.Fprintf(&text, "\n  %s, then everybody; each stage for %v", strings.Join(stages, ", "),
+	fmt.Fprintf(&text, "\n  %s, then all hosts; each stage lasts %v", strings.Join(stages, ", "),
 		r.For)
 	if len(r.While) > 0 {
 		text.WriteString(", while " + strings.Join(r.While, ", "))
@@ -220,7 +225,7 @@ func hostsText(r *rollout.Record, hosts []rollout.Host) string {
 	return text.String()
 }
 
-const isFormer = "former"
+const isFormer = "previous"
 
 // versionAt describes the version that a host has.
 func versionAt(h *rollout.Host, s rollout.State) string {
@@ -228,11 +233,11 @@ func versionAt(h *rollout.Host, s rollout.State) string {
 	case s == rollout.Released, h.New && h.Wrong == "" && s != rollout.Back:
 		return "new"
 	case h.Back:
-		return "former, again"
+		return "previous (rolled back)"
 	case h.New && s == rollout.Back:
-		return "new, and has not told that it went back: it may be cut off"
+		return "new (rollback not confirmed; the host may be unreachable)"
 	case h.Wrong != "":
-		return "new, and does badly: " + oneLine(h.Wrong)
+		return "new (unhealthy): " + oneLine(h.Wrong)
 	}
 	return isFormer
 }
@@ -312,12 +317,15 @@ func newReleaseStep(use, short, long string,
 }
 
 func newReleasePause() *cobra.Command {
-	return newReleaseStep("pause", "Stop a staged release where it is", `Stop a staged release where it is: the hosts that have it keep it, and no others get it.`,
+	return newReleaseStep("pause", "Pause a staged release",
+		"Pause a staged release. Hosts that have the new values keep them, and no further hosts "+
+			"receive them.",
 		rollout.Pause)
 }
 
 func newReleaseResume() *cobra.Command {
-	return newReleaseStep("resume", "Go on with a staged release that is paused", `Go on with a staged release that is paused, at the beginning of its present stage.`,
+	return newReleaseStep("resume", "Resume a paused release",
+		"Resume a paused release, restarting its current stage.",
 		rollout.Resume)
 }
 
@@ -333,7 +341,7 @@ func (c *configCommand) withdraw(
 		return true, err
 	case dry && !r.State.Ended():
 		return true, cli.PrintText(cmd.OutOrStdout(), name+
-			" would go back on the hosts that have it\n")
+			" would be rolled back on the hosts that have received it\n")
 	case r.State == rollout.Released:
 		return false, nil
 	}
@@ -349,5 +357,5 @@ func (c *configCommand) withdraw(
 	case c.Output == "json":
 		return true, cli.PrintJSONLine(cmd.OutOrStdout(), r)
 	}
-	return true, cli.PrintText(cmd.OutOrStdout(), "withdrew "+name+"\n")
+	return true, cli.PrintText(cmd.OutOrStdout(), "rolled back staged release "+name+"\n")
 }

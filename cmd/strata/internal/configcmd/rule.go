@@ -23,12 +23,13 @@ func newConfigRule() *cobra.Command {
 		Use:     "rule",
 		Aliases: []string{"rules"},
 		Short:   "Manage validation rules for values",
-		Long: `Say which values are good, for a znode and all that is below it. Members refuse the others before
-they are written, whoever writes them: this program, agents, Go programs and ZooKeeper clients.
+		Long: `Manage validation rules. A rule applies to a znode and its descendants. Members
+reject writes that violate it, whether they come from this command, an agent, a Go application or a
+ZooKeeper client.
 
-A rule has a JSON Schema, conditions in CEL, or both. Documents in JSON, YAML and TOML are checked
-alike.`,
-		Args: cobra.NoArgs,
+A rule consists of a JSON Schema, CEL conditions, or both. It applies equally to JSON, YAML and TOML
+documents.`,
+		Args: cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newRuleSet(), newRuleGet(), newRuleList(), newRuleRemove(), newRuleTest())
@@ -48,15 +49,15 @@ func newRuleSet() *cobra.Command {
 		Use:        "set PATH",
 		Short:      "Set or replace the rule of a path",
 		SuggestFor: []string{"add", "create"},
-		Long: `Give a path a rule, in the place of the one that it has. The values that are there are checked
-first: if one breaks the rule, all such values are listed, and nothing changes (exit code 4). When
-the command ends with 0, every member goes by the rule.
+		Long: `Set the validation rule of a path, replacing any existing rule. Existing values are
+validated first. If any violate the rule, the command lists them, changes nothing and exits with 4.
+When it exits with 0, every member enforces the rule.
 
 Setting a rule requires admin permission on PATH and on every znode below it that has children.
 Existing values that you may not read are skipped and counted. The rule applies to their next write.
 
-A check is a condition in CEL. It may use value, the document; text, the value as it is written; and
-path, that of the znode.`,
+A check is a CEL expression with the variables "value" (the parsed document), "text" (the raw value)
+and "path" (the znode's path).`,
 		Example: `  strata config rule set /config/limits --schema limits.schema.json
   strata config rule set /config/limits --check 'value.min <= value.max' \
     --message 'min is above max'
@@ -70,22 +71,25 @@ path, that of the znode.`,
 		}),
 	})
 	fs := cmd.Flags()
-	fs.StringVar(&f.schema, "schema", "", "`FILE` with a JSON Schema, in JSON or YAML; -: stdin")
-	fs.StringArrayVar(&f.checks, "check", nil, "`CONDITION` in CEL; may be repeated")
-	fs.StringArrayVar(&f.messages, "message", nil, "`TEXT` for who breaks the check: the first one "+
-		"is for the first check")
-	fs.StringVar(&f.format, "format", "", "`FORMAT` of the documents: json, yaml, toml, dotenv, "+
-		"or text for none; default: what each looks like")
+	fs.StringVar(&f.schema, "schema", "",
+		"`FILE` containing a JSON Schema in JSON or YAML, or - for stdin")
+	fs.StringArrayVar(&f.checks, "check", nil,
+		"CEL `CONDITION` that values must satisfy; repeatable")
+	fs.StringArrayVar(&f.messages, "message", nil,
+		"error `TEXT` for a failed check; the nth --message belongs to the nth --check")
+	fs.StringVar(&f.format, "format", "", "document `FORMAT`: json, yaml, toml, dotenv, or text "+
+		"to disable parsing (default: detected for each value)")
 	fs.BoolVar(&f.keep, "keep", false,
-		"keep values that break the rule, until they are written again")
-	fs.BoolVar(&f.dry, "dry-run", false, "only tell which values break the rule")
+		"set the rule even if existing values violate it; it applies to their next write")
+	fs.BoolVar(&f.dry, "dry-run", false,
+		"list the values that violate the rule, without setting it")
 	return cmd
 }
 
 func (f *ruleFlags) rule(stdin io.Reader) (r rules.Rule, err error) {
 	r.Format = rules.Format(f.format)
 	if len(f.messages) > len(f.checks) {
-		return r, errors.New("--message: there are more than of --check")
+		return r, errors.New("there are more --message flags than --check flags")
 	}
 	for i, x := range f.checks {
 		check := rules.Check{CEL: x}
@@ -218,8 +222,9 @@ func newRuleList() *cobra.Command {
 		Use:     "ls",
 		Aliases: []string{"list"},
 		Short:   "List all rules",
-		Long:    "List the paths that have a rule, and what the rule has, one a line.",
-		Args:    cli.Args(0, 0),
+		Long: "List the paths that have a validation rule, with a one-line summary of each " +
+			"rule.",
+		Args: cli.Args(0, 0),
 		RunE: c.Run(func(
 			ctx context.Context, t data.Tree, cmd *cobra.Command, _ []string,
 		) error {
@@ -259,7 +264,7 @@ func ruleLine(s *rules.Stored) string {
 		has = append(has, fmt.Sprintf("%d checks", n))
 	}
 	if !s.Enforced {
-		has = append(has, "not known to all members yet: set it again")
+		has = append(has, "not yet enforced by all members: set the rule again")
 	}
 	return s.Prefix + "  " + strings.Join(has, ", ") + "\n"
 }
@@ -270,7 +275,7 @@ func newRuleRemove() *cobra.Command {
 		Use:        "rm PATH",
 		Short:      "Remove the rule of a path",
 		SuggestFor: []string{"delete", "del", "unset"},
-		Long:       "Remove the rule of a path. Values are as free as other rules let them be.",
+		Long:       "Remove the validation rule of a path. Rules set on other paths still apply.",
 		Example:    "  strata config rule rm /config/limits",
 		Args:       cli.Args(1, 1),
 		RunE: c.Run(func(
@@ -287,8 +292,9 @@ func newRuleTest() *cobra.Command {
 		Use:        "test PATH VALUE",
 		Short:      "Validate a value without writing it",
 		SuggestFor: []string{"check", "try", "validate"},
-		Long: `Tell whether the rules of the cluster allow a value, without writing it. VALUE is the value
-itself, @FILE, or - for stdin. Exit code 4: they refuse it, and stderr says why.`,
+		Long: `Check a value against the cluster's validation rules without writing it. VALUE is the
+literal value, "-" to read stdin, or @FILE to read a file. If a rule rejects the value, the command
+prints the reason to stderr and exits with 4.`,
 		Example: "  strata config rule test /config/limits @limits.yaml",
 		Args:    cli.Args(2, 2),
 		RunE: c.Run(func(

@@ -20,7 +20,7 @@ func New() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "config",
 		Short: "Manage configuration values, releases, rules and synced files",
-		Args:  cobra.NoArgs,
+		Args:  cli.Args(0, 0),
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newConfigSet(), newConfigGet(), newConfigLog(), newConfigDiff(), newConfigShow(),
@@ -40,9 +40,9 @@ func newConfigSync() *cobra.Command {
 	c := &configSync{}
 	cmd := &cobra.Command{
 		Use:   "sync PATH=FILE...",
-		Short: "Keep files equal to values of the cluster",
-		Long: `Keep files equal to values of the cluster, until SIGTERM or SIGINT. PATH is a znode. @TEMPLATE is
-a Go template on this machine; with --template, the values of the znodes are templates too.
+		Short: "Keep local files in sync with znodes",
+		Long: `Keep local files in sync with the cluster until SIGTERM or SIGINT. The source of each FILE is either a znode PATH or @TEMPLATE,
+a local Go template. With --template, znode values are rendered as templates too.
 
 Files are replaced atomically. Deleted or edited files are repaired within 30 seconds. The files of
 one command are updated together: if one cannot be rendered or fails --check, none is changed. If
@@ -63,7 +63,7 @@ Templates have the deterministic functions of sprig, and these:
 $STRATA_FILE, and --exec the changed files in $STRATA_FILES. If one file includes the others, list
 it first and use relative include paths.
 
-"strata agent" and "strata serve" do the same with --sync, and the key sync of their files.` +
+"strata agent" and "strata serve" can also sync files, with --sync or the sync configuration key.` +
 			cli.ZnodeHelp,
 		Example: `  strata config sync /config/nginx=/etc/nginx/nginx.conf --check 'nginx -t -c "$STRATA_FILE"' \
     --signal HUP --pid-file /run/nginx.pid
@@ -75,8 +75,8 @@ it first and use relative include paths.
 	f := cmd.Flags()
 	f.SortFlags = false
 	c.cluster.Register(f)
-	f.BoolVar(&c.once, "once", false, "bring the files up to date, and end")
-	f.BoolVar(&c.dry, "dry-run", false, "print what would change, as a diff, and end")
+	f.BoolVar(&c.once, "once", false, "sync the files once and exit")
+	f.BoolVar(&c.dry, "dry-run", false, "print the pending changes as a diff and exit")
 	c.SyncFlags.Register(f)
 	return cmd
 }

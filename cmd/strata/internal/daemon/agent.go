@@ -21,20 +21,21 @@ func NewAgent() *cobra.Command {
 		Use:        "agent",
 		Short:      "Run an agent for the clients of one host",
 		SuggestFor: []string{"proxy", "relay", "observer"},
-		Long: `Serve the ZooKeeper clients of one host, until SIGTERM or SIGINT, over one connection to a member
-of the cluster. When that member is gone, the agent goes on at another one: its clients keep their
-sessions and watches. Clients with persistent watches are disconnected once, so that they reread.
+		Long: `Serve the ZooKeeper clients of one host over a single connection to a member, until
+SIGTERM or SIGINT. If that member fails, the agent fails over to another one, and its clients keep
+their sessions and watches. Clients with persistent watches are disconnected once, so that they
+reread.
 
-With --listen it is a relay: other agents, and commands such as "strata get", may name it in their
---members. Members then send it each cache update once, however many agents it serves.
+With --listen, the agent is also a relay: other agents, and commands such as "strata get", can list
+it in --members. Members send each cache update to a relay once, however many agents it serves.
 
-Once clients are served, it prints one line that begins with "ready" and has the addresses. Logs go
-to stderr. At SIGTERM it marks instances that were registered here over HTTP as draining, closes its
-clients' connections (their sessions continue elsewhere) and exits with 0. After a failure it prints
-one line on stderr and exits with 1. With --dir, it restores HTTP registrations at its next start,
-and does not drain the last ready instances of a service.
+When the agent is serving, it prints a line that starts with "ready" and lists its addresses. Logs
+go to stderr. On SIGTERM, it marks the instances registered through its HTTP API as draining, closes
+client connections (their sessions can resume elsewhere) and exits with 0. On failure, it prints one
+line to stderr and exits with 1. With --dir, it restores HTTP registrations at its next start, and
+does not drain the last ready instances of a service.
 
---config reads the flags from a YAML file whose keys are their names:
+--config reads settings from a YAML file whose keys are the flag names:
 
   members: [10.0.0.1:7400, 10.0.0.2:7400, 10.0.0.3:7400]
   member-tls-cert: /etc/strata/web/cert.pem`,
@@ -93,7 +94,8 @@ func (p *process) openAgent(ctx context.Context, cfg agent.Config) (*agent.Agent
 		case !timedOut || ctx.Err() != nil || errors.Is(err, tiers.ErrBadArguments):
 			return nil, cli.ExplainAgentError(err, &cfg)
 		}
-		p.log.Warn("no member serves this agent yet", "members", cfg.Members, "err", err)
+		p.log.Warn("agent is waiting for a member to accept its connection",
+			"members", cfg.Members, "err", err)
 		p.systemd.Waiting(err)
 	}
 }

@@ -204,11 +204,11 @@ func (x *fileSetSyncer) report(changed []string, err error) {
 	now := time.Now()
 	if err == nil {
 		if x.problem != "" {
-			x.log.Info("files are up to date again", "files", x.set.Names())
+			x.log.Info("file sync recovered", "files", x.set.Names())
 		}
 		if len(changed) > 0 {
 			x.changed = now
-			x.log.Info("files have changed with the cluster", "files", changed)
+			x.log.Info("file sync updated files", "files", changed)
 		}
 		x.looked, x.problem, x.output = true, "", ""
 		return
@@ -222,7 +222,7 @@ func (x *fileSetSyncer) report(changed []string, err error) {
 	}
 	if text != x.problem || now.Sub(x.told) >= time.Minute {
 		x.problem, x.told = text, now
-		x.log.Warn("files may be old", "files", x.set.Names(), "err", text)
+		x.log.Warn("file sync failed; files may be stale", "files", x.set.Names(), "err", text)
 	}
 }
 

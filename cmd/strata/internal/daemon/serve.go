@@ -22,20 +22,20 @@ func NewServe() *cobra.Command {
 	s, check := &settings.Member{}, false
 	cmd := &cobra.Command{
 		Use:        "serve",
-		Short:      "Run one member",
+		Short:      "Run a cluster member",
 		SuggestFor: []string{"start", "run", "server", "daemon"},
-		Long: `Run one member of a cluster until SIGTERM or SIGINT.
+		Long: `Run a cluster member until SIGTERM or SIGINT.
 
-It prints the table of routes on stdout and, once clients are served, one line that begins with
-"ready" and has the addresses. Logs go to stderr. At SIGTERM it hands over the leadership, closes
-its clients' connections (their sessions continue at the other members) and exits with 0. After a
-failure it prints one line on stderr and exits with 1. SIGHUP reloads the files for client and admin
-authentication, and the sync settings. Under systemd, use Type=notify.
+The member prints its routes to stdout and, when it is serving, a line that starts with "ready" and
+lists its addresses. Logs go to stderr. On SIGTERM, it transfers leadership, closes client
+connections (their sessions can resume on other members) and exits with 0. On failure, it prints one
+line to stderr and exits with 1. SIGHUP reloads the client and admin authentication files and the
+sync settings. Under systemd, use Type=notify.
 
-Without --data-dir, a working directory that is itself a data directory is used as such.
+If --data-dir is not set and the working directory is a data directory, the member uses it.
 
---config reads the flags from a YAML file, or from the zoo.cfg of a ZooKeeper server; keys that
-mean nothing here are named in a warning. In YAML:
+--config reads settings from a ZooKeeper zoo.cfg, warning about unsupported keys, or from a YAML
+file whose keys are the flag names:
 
   name: one
   bind: 10.0.0.1:7400
@@ -43,10 +43,10 @@ mean nothing here are named in a warning. In YAML:
   bootstrap-expect: 3
   key-file: /etc/strata/strata.key
   route: ["/services=eventual", "/config=readonly,max-staleness=30s"]`,
-		Example: `  # one member, for a look
+		Example: `  # Run a single-member cluster for local development.
   strata serve
 
-  # three members on one machine: three shells, each with M and one of the commands
+  # Run three members on one host. Set M and run one command in each of three shells.
   M=127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403
   strata serve --name one   --data-dir one   --bind 127.0.0.1:7401 --join $M --bootstrap-expect 3 \
     --zk-listen 127.0.0.1:2181 --admin-listen 127.0.0.1:8081
@@ -55,23 +55,23 @@ mean nothing here are named in a warning. In YAML:
   strata serve --name three --data-dir three --bind 127.0.0.1:7403 --join $M --bootstrap-expect 3 \
     --zk-listen 127.0.0.1:2183 --admin-listen 127.0.0.1:8083
 
-  # other commands find these members by
+  # Point other strata commands at that cluster.
   export STRATA_MEMBERS=127.0.0.1:7401,127.0.0.1:7402 STRATA_ADMIN=127.0.0.1:8081
 
-  # everything strong, as in ZooKeeper
+  # Route every path to the strong tier, as in ZooKeeper.
   strata serve --route /=strong
 
-  # in the place of a ZooKeeper server, with its configuration
+  # Replace a ZooKeeper server, reusing its configuration.
   strata serve --config /etc/zookeeper/conf/zoo.cfg --key-file /etc/strata/strata.key
 
-  # what would that be? Nothing is started
+  # Print the effective settings without starting.
   strata serve --config /etc/zookeeper/conf/zoo.cfg --check
 
-  # on an address that other machines reach: members share a key
+  # Listen on a non-loopback address, which requires a cluster key.
   (umask 077; strata key > strata.key)
   strata serve --bind 10.0.0.1:7400 --key-file strata.key
 
-  # is it ready? if not, why?
+  # Check readiness.
   curl -f http://127.0.0.1:8080/readyz`,
 		Args: cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -154,7 +154,7 @@ func (p *process) awaitReady(ctx context.Context, node *coord.Node) error {
 			return p.srv.Err()
 		case <-reminder.C:
 			if err := node.ReadyErr(); err != nil {
-				p.log.Info("not ready yet", "reason", err)
+				p.log.Info("member is not ready yet", "reason", err)
 				p.systemd.Waiting(err)
 			}
 		}

@@ -50,12 +50,11 @@ func NewSet() *cobra.Command {
 	cmd := c.Register(&cobra.Command{
 		Use:   "set PATH VALUE",
 		Short: "Set the value of a znode",
-		Long: `Set the value of a znode. The znode and its parents are created if they are missing. With --login,
+		Long: `Set the value of a znode, creating it and its parents if necessary. With --login,
 only that user can access a new znode. New parents are open to everyone.
 
-VALUE is the value itself, not the name of a file. - reads it from stdin, byte by byte: also a line
-end, which echo adds and printf does not. It may have 256 MiB. A value that begins with a dash goes behind two of them:
-strata set /a -- -1`,
+VALUE is the literal value, not a file name. "-" reads up to 256 MiB from stdin verbatim, including
+any trailing newline. Put "--" before a value that starts with a dash: strata set /a -- -1`,
 		Example: `  strata set /config/limits 100
   strata set /config/features - < features.json
   strata set /config/limits 200 --if-version 3`,
@@ -70,7 +69,7 @@ strata set /a -- -1`,
 			var only []data.Condition
 			switch {
 			case missing && version != tiers.AnyVersion:
-				return errors.New("--if-missing and --if-version: say one of them")
+				return errors.New("--if-missing and --if-version are mutually exclusive")
 			case missing:
 				only = append(only, data.IfMissing())
 			case version != tiers.AnyVersion:
@@ -78,8 +77,8 @@ strata set /a -- -1`,
 			}
 			stat, err := data.Put(ctx, cli.OwnedBy(t, args[0], c.Who), args[0], value, only...)
 			if version != tiers.AnyVersion && errors.Is(err, tiers.ErrContract) {
-				return fmt.Errorf("put %s: members don't compare versions there, as its route is "+
-					"eventual: leave out --if-version", args[0])
+				return fmt.Errorf("put %s: eventual routes do not support conditional writes: "+
+					"omit --if-version", args[0])
 			}
 			if err == nil && c.Output == "json" {
 				return cli.PrintJSONLine(cmd.OutOrStdout(), cli.NewZnodeRecord(args[0], &stat))
@@ -87,9 +86,10 @@ strata set /a -- -1`,
 			return err
 		}),
 	})
-	cmd.Flags().BoolVar(&missing, "if-missing", false, "only create the znode: fail if it exists")
-	cmd.Flags().Int32Var(&version, "if-version", version, "only replace this `VERSION` of the "+
-		"value, which get -o json and stat show; -1: any")
+	cmd.Flags().BoolVar(&missing, "if-missing", false,
+		"create the znode, and fail if it already exists")
+	cmd.Flags().Int32Var(&version, "if-version", version, "write only if the znode is at this "+
+		"`VERSION`, as shown by \"strata stat\"; -1 matches any version")
 	cmd.SetFlagErrorFunc(cli.ValueFlagError)
 	return cmd
 }
@@ -98,8 +98,8 @@ func NewList() *cobra.Command {
 	c := &cli.ZnodeCommand{}
 	return c.Register(&cobra.Command{
 		Use:     "ls PATH",
-		Short:   "List the znodes below a znode",
-		Long:    "Print the names of the znodes one level below a znode, one a line, sorted.",
+		Short:   "List the children of a znode",
+		Long:    "Print the names of a znode's children in sorted order, one per line.",
 		Example: "  strata ls /services/api",
 		Args:    cli.Args(1, 1),
 		RunE: c.Run(func(
@@ -129,7 +129,7 @@ func NewStat() *cobra.Command {
 	return c.Register(&cobra.Command{
 		Use:     "stat PATH",
 		Short:   "Show the metadata of a znode",
-		Long:    "Tell version, times, size, number of children and owner of a znode.",
+		Long:    "Show the version, timestamps, size, number of children and owner of a znode.",
 		Example: "  strata stat /config/limits",
 		Args:    cli.Args(1, 1),
 		RunE: c.Run(func(
@@ -154,8 +154,8 @@ func NewRemove() *cobra.Command {
 		Use:        "rm PATH",
 		Short:      "Delete a znode",
 		SuggestFor: []string{"delete", "del", "unset"},
-		Long: `Delete a znode, with -r after all that is below it. Others may see a part of that deleted
-meanwhile.`,
+		Long: `Delete a znode. With -r, delete its descendants first. A recursive delete is not
+atomic, so other clients may see a partially deleted subtree.`,
 		Example: "  strata rm /config/limits\n  strata rm -r /config/old",
 		Args:    cli.Args(1, 1),
 		RunE: c.Run(func(
@@ -168,7 +168,7 @@ meanwhile.`,
 			err := data.Delete(ctx, t, args[0], opts...)
 			switch {
 			case errors.Is(err, tiers.ErrNotEmpty) && !recursive:
-				return fmt.Errorf("%w: delete them as well with -r", err)
+				return fmt.Errorf("%w: use -r to delete its descendants too", err)
 			case err == nil && c.Output == "json":
 				return cli.PrintJSONLine(cmd.OutOrStdout(),
 					&cli.ZnodeRecord{Event: data.Deleted.String(), Path: args[0]})
@@ -176,7 +176,7 @@ meanwhile.`,
 			return err
 		}),
 	})
-	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false, "first delete all that is below it")
+	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false, "delete the znode's descendants too")
 	return cmd
 }
 
@@ -185,20 +185,20 @@ func NewWatch() *cobra.Command {
 	recursive := false
 	cmd := c.Register(&cobra.Command{
 		Use:        "watch PATH",
-		Short:      "Print a znode and its children, and then every change",
+		Short:      "Watch a znode and its children for changes",
 		SuggestFor: []string{"follow", "tail"},
-		Long: `Print a znode and its children, and then every change, until SIGTERM or SIGINT. With -r, all
-that is below it. The znode need not exist yet. Each event is a line:
+		Long: `Print a znode and its children, and then every change, until SIGTERM or SIGINT. With
+-r, include all descendants. The znode need not exist yet. Each event is one line:
 
-  present PATH VALUE   the znode is there, or has changed. A value of several lines is quoted
-  deleted PATH
-  complete PATH        once: what follows are changes
+  present PATH VALUE   the znode exists or has changed; multi-line values are quoted
+  deleted PATH         the znode was deleted
+  complete PATH        the initial state has been printed, and later lines are changes
 
 Znodes that you may not read are skipped, and their number is reported on stderr.
 
-If changes come faster than they are read, steps in between are left out, never the last state. It
-goes on through elections, and finds another member when its own is gone. If members reject its
-credentials, for example after a revocation, it warns on stderr and keeps retrying.`,
+If changes arrive faster than they are consumed, intermediate states are skipped, but the latest
+state is always delivered. The watch survives elections and fails over to another member. If members
+reject its credentials, for example after a revocation, it warns on stderr and keeps retrying.`,
 		Example: `  strata watch /services/api
   strata watch -r /config -o json | while read -r event; do ...; done`,
 		PreRun: func(cmd *cobra.Command, _ []string) { c.Cluster.Warnings = cmd.ErrOrStderr() },
@@ -212,7 +212,7 @@ credentials, for example after a revocation, it warns on stderr and keeps retryi
 			}
 			_, err := data.Stat(ctx, t, args[0])
 			if errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, tiers.ErrStale) {
-				cli.PrintError(cmd.ErrOrStderr(), fmt.Errorf("waiting: %w", err))
+				cli.PrintError(cmd.ErrOrStderr(), fmt.Errorf("waiting for the cluster: %w", err))
 			}
 			for event, err := range data.Watch(ctx, t, args[0], opts...) {
 				if err == nil {
@@ -226,7 +226,7 @@ credentials, for example after a revocation, it warns on stderr and keeps retryi
 			return nil
 		}),
 	})
-	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false, "all that is below it")
+	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false, "watch all descendants")
 	return cmd
 }
 
@@ -245,13 +245,13 @@ func printEvent(w io.Writer, e *data.Event, format string) error {
 // statText formats a Stat with one property per line.
 func statText(path string, s *tiers.Stat) string {
 	r := cli.NewZnodeRecord(path, s)
-	text := fmt.Sprintf("path      %s\nversion   %d, of %s, zxid %s\ncreated   %s, zxid %s\n"+
+	text := fmt.Sprintf("path      %s\nversion   %d, modified %s, zxid %s\ncreated   %s, zxid %s\n"+
 		"size      %s\nchildren  %d, last changed by zxid %s\n",
 		path, r.Version, r.Changed.Format(time.RFC3339), r.ChangedZxid,
 		r.Created.Format(time.RFC3339), r.CreatedZxid, cli.FormatSize(int64(r.Size)), r.NumChildren,
 		r.ChildrenZxid)
 	if r.Owner != "" {
-		text += fmt.Sprintf("ephemeral of session %s\n", r.Owner)
+		text += fmt.Sprintf("ephemeral owned by session %s\n", r.Owner)
 	}
 	return text
 }

@@ -31,14 +31,15 @@ That copy lasts until the instance overwrites it. Without a quorum, or below fea
 the copy is written, and the command warns that the change is not durable.
 
 Exit codes: 0, 3 if the instance is unknown, 1 for any other failure.`,
-		Example: `  strata services drain api 10.0.0.5:9090 --why "a new disk"
+		Example: `  strata services drain api 10.0.0.5:9090 --why "disk replacement"
   strata services drain api 10.0.0.5:9090 --undo`,
 		Args: cli.Args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name, id := args[0], args[1]
-			state, done := discovery.Draining, "drains: callers begin no new calls"
+			state, done := discovery.Draining, "is draining: it receives no new calls"
 			if undo {
-				state, done = discovery.Passing, "takes calls again if it is registered and healthy"
+				state, done = discovery.Passing,
+					"is no longer drained: it receives calls if it is registered and healthy"
 			}
 			opts.By = os.Getenv("USER")
 			return c.request(cmd, name, func(ctx context.Context, a discovery.Reader,
@@ -65,7 +66,7 @@ Exit codes: 0, 3 if the instance is unknown, 1 for any other failure.`,
 			})
 		},
 	}
-	cmd.Flags().StringVar(&opts.Why, "why", "", "the `REASON`, which any client can read")
+	cmd.Flags().StringVar(&opts.Why, "why", "", "`REASON` for the drain, visible to all clients")
 	cmd.Flags().BoolVar(&undo, "undo", false, "lift the drain")
 	cmd.Flags().BoolVar(&opts.Force, "force", false, "drain the ID even if it is not registered")
 	return cmd

@@ -57,12 +57,13 @@ func newServicesRegister(c *servicesCommand) *cobra.Command {
 		Use:        "register NAME HOST:PORT",
 		Short:      "Keep an instance registered until SIGTERM, and then drain it",
 		SuggestFor: []string{"add", "announce", "join"},
-		Long: `Keep an instance of a service registered, for a program that does not do it itself. HOST:PORT is
-where callers reach it. With a check, it is registered while that succeeds.
+		Long: `Register an instance of a service on behalf of an application that cannot register
+itself. HOST:PORT is the address that callers connect to. If a health check is configured, the
+instance is registered only while the check passes. If the cluster is unreachable, the command waits
+for it.
 
-At SIGTERM or SIGINT it takes the instance out of use, and ends two seconds later with exit code 0:
-then stop the program, which has only its last calls to finish. It waits for the cluster if that
-can't be reached.`,
+On SIGTERM or SIGINT, the command drains the instance and exits with 0 two seconds later. You can
+then stop the application, once it has finished its in-flight calls.`,
 		Example: `  strata services register api 10.0.0.5:9090 --check-http /healthz --zone b
   strata services register web 10.0.0.8:443 --check-https /healthz \
     --check-server-name web.example.com
@@ -78,47 +79,53 @@ can't be reached.`,
 func (r *registration) register(f *pflag.FlagSet) {
 	f.SortFlags = false
 	i, x := &r.instance, &r.check
-	f.StringVar(&i.ID, "id", "", "`ID`, unique in the service (default: HOST:PORT)")
-	f.StringVar(&i.Zone, "zone", "", "`ZONE` that it is in: callers there prefer it")
-	f.StringVar(&i.Version, "version", "", "`VERSION` of the program")
-	f.Float64Var(&i.Weight, "weight", 1, "how many calls it gets beside the others, `N`")
-	f.StringToIntVar(&i.Ports, "port", nil, "a further port of the host, `NAME=PORT`; repeatable")
+	f.StringVar(&i.ID, "id", "", "instance `ID`, unique within the service (default: HOST:PORT)")
+	f.StringVar(&i.Zone, "zone", "",
+		"`ZONE` of the instance; callers prefer instances in their own zone")
+	f.StringVar(&i.Version, "version", "", "application `VERSION` of the instance")
+	f.Float64Var(&i.Weight, "weight", 1, "relative load-balancing weight `N` of the instance")
+	f.StringToIntVar(&i.Ports, "port", nil,
+		"additional named port of the instance, as `NAME=PORT`; repeatable")
 	f.StringToStringVar(&i.Meta, "meta", nil,
-		"what else callers should know, `KEY=VALUE`; repeatable")
-	f.StringVar(&x.http, "check-http", "", "`PATH` that has to answer 2xx, like /healthz")
-	f.StringVar(&x.https, "check-https", "", "the same over TLS, `PATH`")
-	f.BoolVar(&x.tcp, "check-tcp", false, "it has to take connections")
-	f.BoolVar(&x.tls, "check-tls", false, "it has to complete TLS handshakes")
+		"instance metadata, as `KEY=VALUE`; repeatable")
+	f.StringVar(&x.http, "check-http", "",
+		"check that an HTTP request for `PATH`, such as /healthz, returns a 2xx status")
+	f.StringVar(&x.https, "check-https", "",
+		"check that an HTTPS request for `PATH` returns a 2xx status")
+	f.BoolVar(&x.tcp, "check-tcp", false, "check that the instance accepts TCP connections")
+	f.BoolVar(&x.tls, "check-tls", false, "check that the instance completes a TLS handshake")
 	f.BoolVar(&x.grpc, "check-grpc", false,
-		"it has to say SERVING by gRPC's health protocol; with "+
-			"--check-tls, over TLS")
-	f.StringVar(&x.service, "check-service", "", "ask for the health of this gRPC `SERVICE` "+
-		"(default: of the whole server)")
+		"check that the gRPC health service reports SERVING; add --check-tls to use TLS")
+	f.StringVar(&x.service, "check-service", "",
+		"gRPC `SERVICE` for --check-grpc to query (default: the whole server)")
 	f.StringVar(&x.command, "check-command", "",
 		"shell `COMMAND` to run: exit status 0 passes, 1 is a warning that keeps the instance in "+
 			"rotation, and others fail")
-	f.StringVar(&x.check.Port, "check-port", "", "check this `NAME` of --port")
-	f.StringVar(&x.ca, "check-ca", "", "who signs the certificate, a PEM `FILE` (default: whom "+
-		"the system trusts)")
+	f.StringVar(&x.check.Port, "check-port", "",
+		"run the check against the --port with this `NAME`")
+	f.StringVar(&x.ca, "check-ca", "",
+		"PEM `FILE` of the CA that verifies the instance's certificate (default: system roots)")
 	f.StringVar(&x.serverName, "check-server-name", "", "TLS server `NAME` to send and verify "+
 		"(default: the Host header, or else HOST)")
 	f.StringArrayVar(&x.headers, "check-header", nil,
 		"`HEADER` for --check-http or --check-https, as 'Name: value'; repeatable")
 	f.DurationVar(&x.check.Every, "check-every", 5*time.Second,
-		"from one check to the next, `DURATION`")
-	f.DurationVar(&x.check.Timeout, "check-timeout", 0, "for one check, `DURATION` (default: "+
-		"--check-every, at least 1s)")
-	f.IntVar(&x.check.Failures, "check-failures", 1, "`N` in a row make it ill")
-	f.IntVar(&x.check.Passes, "check-passes", 1, "`N` in a row make it well again")
+		"`DURATION` between checks")
+	f.DurationVar(&x.check.Timeout, "check-timeout", 0,
+		"`DURATION` after which a check times out (default: --check-every, at least 1s)")
+	f.IntVar(&x.check.Failures, "check-failures", 1,
+		"consider the instance unhealthy after `N` consecutive failed checks")
+	f.IntVar(&x.check.Passes, "check-passes", 1,
+		"consider the instance healthy again after `N` consecutive successful checks")
 	f.BoolVar(&x.check.Mark, "check-mark", false,
-		"an ill instance stays, and is marked as critical")
+		"mark an unhealthy instance as critical instead of deregistering it")
 }
 
 // read completes the instance.
 func (r *registration) read(address string) error {
 	err := discovery.CheckAddr(address)
 	if err != nil {
-		return fmt.Errorf("%w: want HOST:PORT under which callers reach it, like 10.0.0.5:9090",
+		return fmt.Errorf("%w: want the HOST:PORT that callers connect to, such as 10.0.0.5:9090",
 			err)
 	}
 	r.instance.Addr = address
@@ -133,8 +140,8 @@ func (r *registration) read(address string) error {
 func (x *checkFlags) read() (discovery.Check, error) {
 	all := x.check
 	if all.Every <= 0 || all.Timeout < 0 || all.Failures < 1 || all.Passes < 1 {
-		return all, errors.New("--check-every, --check-timeout, --check-failures and " +
-			"--check-passes have to be more than 0")
+		return all, errors.New(
+			"--check-every, --check-timeout, --check-failures and --check-passes must be positive")
 	}
 	config, err := x.tlsConfig()
 	if err != nil {
@@ -147,8 +154,8 @@ func (x *checkFlags) read() (discovery.Check, error) {
 	var found []discovery.Check
 	for _, path := range []string{x.http, x.https} {
 		if path != "" && !strings.HasPrefix(path, "/") {
-			return all, fmt.Errorf("%q: --check-http and --check-https want a path like "+
-				"/healthz, which is asked of the instance", path)
+			return all, fmt.Errorf("invalid path %q: --check-http and --check-https take a URL "+
+				"path, such as /healthz", path)
 		}
 	}
 	if x.http != "" {
@@ -165,7 +172,7 @@ func (x *checkFlags) read() (discovery.Check, error) {
 		found = append(found, discoverygrpc.Health(x.service, all.Every,
 			grpc.WithTransportCredentials(x.secrecy(config))))
 	case x.service != "":
-		return all, errors.New("--check-service is for --check-grpc")
+		return all, errors.New("--check-service requires --check-grpc")
 	case x.tls:
 		found = append(found, discovery.TLS(config, all.Every))
 	}
@@ -175,7 +182,7 @@ func (x *checkFlags) read() (discovery.Check, error) {
 	switch {
 	case len(found) > 1:
 		return all, errors.New("--check-http, --check-https, --check-tcp, --check-tls, " +
-			"--check-grpc, --check-command: say one of them")
+			"--check-grpc and --check-command are mutually exclusive")
 	case len(found) == 0:
 		return discovery.Check{}, nil
 	}
@@ -233,7 +240,7 @@ func (x *checkFlags) tlsConfig() (*tls.Config, error) {
 	}
 	config.RootCAs = x509.NewCertPool()
 	if !config.RootCAs.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("--check-ca %s: it has no certificate in PEM form", x.ca)
+		return nil, fmt.Errorf("--check-ca %s: no PEM certificate found", x.ca)
 	}
 	return config, nil
 }
@@ -273,8 +280,8 @@ func (r *registration) run(cmd *cobra.Command, args []string) error {
 	defer cancel()
 	err = reg.Drain(ctx, nil)
 	if errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("the cluster can't be reached, and was not told that %s ends: callers see "+
-			"it until its session ends, for some 10s", name)
+		return fmt.Errorf("failed to deregister %s because the cluster is unreachable: callers "+
+			"see the instance until its session expires, in about 10s", name)
 	}
 	return err
 }
@@ -296,7 +303,7 @@ func hold(
 		}
 		switch {
 		case errors.Is(err, discovery.ErrReplaced):
-			return fmt.Errorf("%w: an id belongs to one program", err)
+			return fmt.Errorf("%w: each process needs its own --id", err)
 		case now == said:
 		case r.Registered():
 			if err := cli.PrintText(out, "registered "+name+"\n"); err != nil {

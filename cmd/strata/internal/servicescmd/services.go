@@ -42,23 +42,22 @@ func New() *cobra.Command {
 		Use:        "services [NAME]",
 		Short:      "List, register and drain service instances",
 		SuggestFor: []string{"service", "discovery", "instances", "catalog"},
-		Long: `List the services, or the instances of one: their states and since when, zones, versions and weights.
-NAME is that of a znode below /services, or a whole path.
+		Long: `List all services or, given NAME, the instances of one service with their state,
+zone, version and weight. NAME is a child of /services, or an absolute path.
 
-With -w it goes on with each change, until SIGTERM or SIGINT: a line for each instance that comes,
-changes or goes. -o json prints what GET /v1/services/NAME answers, and each change as a line.
+With -w, print a line whenever an instance is added, changed or removed, until SIGTERM or SIGINT.
+With -o json, print the response of GET /v1/services/NAME, and one line per change.
 
-It asks a member of the cluster, or an agent: see --members, or STRATA_MEMBERS. Exit codes: 0, 3 if
-the service has no instances, 1 for any other failure.`,
+The command connects to the members or relays in --members or STRATA_MEMBERS. It exits with 0 on
+success, 3 if the service has no instances, and 1 on any other failure.`,
 		Example: `  strata services
   strata services api
   strata services api -w
   strata services register api 10.0.0.5:9090 --check-http /healthz
-  strata services drain api 10.0.0.5:9090 --why "a new disk"`,
+  strata services drain api 10.0.0.5:9090 --why "disk replacement"`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 {
-				return fmt.Errorf("%q is no command of \"strata services\": there are register, "+
-					"drain, drains, policy and remove", args[0])
+				return cli.UnknownSubcommand(cmd, args[0])
 			}
 			return nil
 		},
@@ -68,7 +67,7 @@ the service has no instances, 1 for any other failure.`,
 			}
 			if len(args) == 0 {
 				if c.watch {
-					return errors.New("-w wants the NAME of a service")
+					return errors.New("-w requires the NAME of a service")
 				}
 				return c.run(cmd, func(ctx context.Context, a discovery.Reader) error {
 					return c.list(ctx, cmd, a)
@@ -86,7 +85,7 @@ the service has no instances, 1 for any other failure.`,
 	c.cluster.Register(cmd.PersistentFlags())
 	cli.LoginFlag(cmd.PersistentFlags(), &c.login)
 	cli.OutputFlag(cmd.Flags(), &c.output)
-	cmd.Flags().BoolVarP(&c.watch, "watch", "w", false, "go on with each change")
+	cmd.Flags().BoolVarP(&c.watch, "watch", "w", false, "keep running and print each change")
 	cmd.AddCommand(newServicesRegister(c), newServicesDrain(c), newServicesDrains(c),
 		newServicesPolicy(c), newServicesRemove(c))
 	return cmd
@@ -120,8 +119,8 @@ func serviceDir(name string) (string, error) {
 		path = servicesDir + "/" + name
 	}
 	if path == "/" || !tiers.ValidPath(path) {
-		return "", fmt.Errorf("%q is no name of a service: want one like api, or a path like "+
-			"/services/api",
+		return "", fmt.Errorf(
+			"invalid service name %q: want a name such as api, or a path such as /services/api",
 			name)
 	}
 	return path, nil
@@ -200,12 +199,21 @@ func (c *servicesCommand) show(
 			name,
 			w.Set().Err())
 	case len(s.Instances) == 0:
-		cli.PrintError(cmd.ErrOrStderr(),
-			fmt.Errorf("%s has no instances: \"strata services\" lists "+
-				"what there is", name))
+		cli.PrintError(cmd.ErrOrStderr(), noInstancesError(cmd, name))
 		return cli.ExitNotFound
 	case c.output == "json":
 		return cli.PrintJSONLine(out, s)
 	}
 	return printInstances(out, s, time.Now())
+}
+
+// noInstancesError reports that a service has no instances. A name such as "list" is a valid
+// service name, but more likely an attempt at a subcommand, so the error covers both readings.
+func noInstancesError(cmd *cobra.Command, name string) error {
+	if hint := cli.SuggestSubcommand(cmd, name); hint != "" {
+		return fmt.Errorf("%q is neither a subcommand nor a service with instances: did you "+
+			"mean %q?", name, hint)
+	}
+	return fmt.Errorf("service %s has no instances: run \"strata services\" to list all services",
+		name)
 }

@@ -33,17 +33,18 @@ type Agent struct {
 func (s *Agent) Register(f *pflag.FlagSet) {
 	f.SortFlags = false
 	s.Cluster.Register(f)
-	f.StringVar(&s.Listen, "listen", "", "where other agents connect, `HOST:PORT`; empty for "+
-		"nowhere")
-	f.StringVar(&s.Dir, "dir", "", "keep in this `DIR` what clients read on readonly and eventual "+
-		"routes, and serve it when no member can be reached at the start;\n"+
-		"also keeps HTTP registrations across restarts")
+	f.StringVar(&s.Listen, "listen", "",
+		"act as a relay, accepting other agents on `HOST:PORT` (default: disabled)")
+	f.StringVar(&s.Dir, "dir", "", "`DIR` for the disk cache of readonly and eventual routes, "+
+		"which is served if no member is reachable at startup; also persists HTTP registrations "+
+		"across restarts")
 	f.StringSliceVar(&s.Mirror, "mirror", nil,
-		"`PATHS` that are kept in memory, with all below them, before anybody reads them")
+		"comma-separated `PATHS` whose subtrees are preloaded into the cache")
 	s.registerListeners(f)
 	s.registerSync(f)
 	s.registerLimits(f)
-	f.StringVar(&s.config, "config", "", "a YAML `FILE` with the same keys; flags win")
+	f.StringVar(&s.config, "config", "",
+		"YAML configuration `FILE` whose keys are flag names; flags take precedence")
 	s.registerLog(f)
 }
 
@@ -64,8 +65,8 @@ func (s *Agent) Read(flags *pflag.FlagSet) error {
 	}
 	var wrong validation.Errors
 	_, err := netlisten.HostOf(s.Listen)
-	wrong.AddIf(s.Listen != "" && err != nil, "--listen %q: want HOST:PORT, or empty for nowhere "+
-		"(%w)",
+	wrong.AddIf(s.Listen != "" && err != nil,
+		"--listen %q: want HOST:PORT, or empty to disable the relay (%w)",
 		s.Listen, err)
 	for _, path := range s.Mirror {
 		wrong.AddIf(!tiers.ValidPath(path), "--mirror %q: want PATH,... like /config", path)

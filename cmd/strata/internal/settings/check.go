@@ -107,7 +107,8 @@ func (s *Member) print(w io.Writer, flags *pflag.FlagSet) error {
 	if err == nil && len(clusters) > 0 {
 		var more []byte
 		more, err = yaml.MarshalWithOptions(clusters, yaml.IndentSequence(true))
-		text = append(text, "# of a new cluster; otherwise the cluster's own count\n"...)
+		text = append(text, "# Defaults for a new cluster. An existing cluster's stored values "+
+			"take precedence.\n"...)
 		for line := range bytes.Lines(more) {
 			text = append(append(text, "# "...), line...)
 		}
@@ -127,9 +128,9 @@ func (s *Member) chosen(name string) string {
 	case name == "disk-deadline" && s.diskDeadline == 0:
 		return fmt.Sprintf("%v, two and a half heartbeats", s.heartbeat*5/2)
 	case name == "disk-reserve" && s.diskReserve == 0:
-		return "40 to 64 MiB, by the size of the disk"
+		return "40 to 64 MiB, depending on the disk size"
 	case name == "max-connections" && s.listeners.ZK.MaxConnections == 0:
-		return "as many as the files that the process may open allow"
+		return "derived from the open file limit"
 	case name == "max-client-connections" && s.listeners.ZK.MaxPerAddress == 0:
 		return "no limit"
 	}

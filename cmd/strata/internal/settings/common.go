@@ -30,58 +30,54 @@ type Common struct {
 }
 
 func (s *Common) registerSync(f *pflag.FlagSet) {
-	f.Var(&s.Sync, "sync", "keep a file of this machine equal to the value of a znode, "+
-		"`PATH=FILE`, "+
-		"repeatable, as \"strata config sync\" does;\nin the file of --config, the key can have "+
-		"the flags of that command, too")
+	f.Var(&s.Sync, "sync", "keep a local file in sync with a znode, given as `PATH=FILE`; "+
+		"repeatable. In a --config file, an entry also accepts the options of \"strata config "+
+		"sync\"")
 }
 
 func (s *Common) registerListeners(f *pflag.FlagSet) {
 	f.StringVar(&s.listeners.ZKListen, "zk-listen", "127.0.0.1:2181",
-		"where ZooKeeper clients connect, "+
-			"`HOST:PORT`; empty for none")
+		"`HOST:PORT` for ZooKeeper clients; empty disables the listener")
 	f.StringVar(&s.listeners.AdminListen, "admin-listen", "127.0.0.1:8080",
-		"health, metrics and status "+
-			"over HTTP, `HOST:PORT`; empty for none")
+		"`HOST:PORT` for the admin API, console, health checks and metrics; empty disables the "+
+			"listener")
 	s.registerAdmin(f)
 	s.registerDNS(f)
 	f.DurationVar(&s.listeners.ConfirmInstances, "confirm-instances", 0,
-		"connect to the instances of services "+
-			"that are asked for, once in this `DURATION`, and leave those out of answers over\n"+
-			"DNS and HTTP that this host does not reach (default: believe what they say)")
+		"probe the instances of queried services by TCP every `DURATION`, and omit unreachable "+
+			"ones from DNS and HTTP responses (default: disabled)")
 }
 
 func (s *Common) registerLimits(f *pflag.FlagSet) {
 	s.listeners.ZK.MaxFrame = 1<<20 - 1
 	f.Var(bytesize.Flag{Value: &s.listeners.ZK.MaxFrame, Max: math.MaxInt32}, "max-frame",
-		"longest request of a ZooKeeper "+
-			"client, `BYTES` (jute.maxbuffer); at most 16 MiB")
+		"maximum size of a ZooKeeper request in `BYTES`, up to 16 MiB (jute.maxbuffer)")
 	f.IntVar(&s.listeners.ZK.MaxPerAddress, "max-client-connections", 0,
-		"how many connections one address may "+
-			"have, `N`; 0: no limit (maxClientCnxns)")
+		"allow at most `N` ZooKeeper connections per client address; 0 is unlimited "+
+			"(maxClientCnxns)")
 	f.IntVar(&s.listeners.ZK.MaxConnections, "max-connections", 0,
-		"how many clients may be connected in all, "+
-			"`N` (maxCnxns)\n(default: what this process may open files for, less what its log, "+
-			"members and operators need)")
+		"allow at most `N` ZooKeeper connections in total (maxCnxns) (default and maximum: the "+
+			"open file limit, minus a reserve for the log, members and the admin API)")
 	s.listeners.ZK.ClientMemory = 256 << 20
 	f.Var(bytesize.Flag{Value: &s.listeners.ZK.ClientMemory, Max: math.MaxInt64}, "client-memory",
-		"what long requests under way and replies that are not taken may take together, `BYTES`")
+		"total memory in `BYTES` for large in-flight requests and for responses that clients have "+
+			"not read yet")
 	s.registerZKAuth(f)
 	f.StringSliceVar(&s.listeners.ZK.FourLetterWords, "four-letter-words", nil,
-		"the four-letter words that are "+
-			"answered, a `LIST`; * for all (default: all but stmk, wchc, wchp)")
+		"`LIST` of enabled ZooKeeper four-letter commands, or * for all; srvr is always enabled "+
+			"(default: all but stmk, wchc, wchp)")
 }
 
 func (s *Common) registerLog(f *pflag.FlagSet) {
 	f.TextVar(&s.logLevel, "log-level", slog.LevelInfo, "log `LEVEL`: debug, info, warn or error; "+
 		"logs go to stderr")
-	f.StringVar(&s.logFormat, "log-format", "text", "`FORMAT` of the logs: text, or json, an object "+
-		"a line")
+	f.StringVar(&s.logFormat, "log-format", "text",
+		"log `FORMAT`: text, or json for one object per line")
 	f.DurationVar(&s.listeners.LogSlower, "log-slower", 0,
-		"log requests that take at least this `DURATION`, "+
-			"with who asks (default: none)")
-	f.StringVar(&s.TraceTo, "trace-to", "", "send the steps of requests that are part of a trace "+
-		"to a collector of OpenTelemetry, OTLP over HTTP, `URL`")
+		"log requests that take at least `DURATION`, with the client's identity (default: "+
+			"disabled)")
+	f.StringVar(&s.TraceTo, "trace-to", "", "export spans of traced requests to the OpenTelemetry "+
+		"collector at `URL`, using OTLP over HTTP")
 }
 
 // Logger returns a logger with the configured level and format.
@@ -95,50 +91,50 @@ func (s *Common) Logger(w io.Writer) *slog.Logger {
 
 func (s *Common) registerZKAuth(f *pflag.FlagSet) {
 	f.StringVar(&s.listeners.ZKTLSListen, "zk-tls-listen", "",
-		"where ZooKeeper clients connect with TLS, "+
-			"`HOST:PORT` (secureClientPort); empty for none")
-	f.StringVar(&s.listeners.ZK.CertFile, "tls-cert", "", "the certificate for clients' TLS, a PEM `FILE` with "+
-		"its chain; a changed file is taken over without a restart")
-	f.StringVar(&s.listeners.ZK.KeyFile, "tls-key", "", "the key of --tls-cert, a PEM `FILE`")
-	f.StringVar(&s.listeners.ZK.CAFile, "tls-ca", "", "who signs clients' certificates, a PEM `FILE`; with it "+
-		"clients need one on TLS (see --tls-client-auth),\n"+
-		"and its subject is who they are in the ACL scheme x509")
-	f.StringVar(&s.listeners.ZK.ClientAuth, "tls-client-auth", "", "`need`, want or none: whether clients "+
-		"show a certificate (default: need with --tls-ca, else none)")
+		"`HOST:PORT` for ZooKeeper clients that use TLS (secureClientPort) (default: disabled)")
+	f.StringVar(&s.listeners.ZK.CertFile, "tls-cert", "",
+		"PEM `FILE` of the certificate chain presented to ZooKeeper clients; reloaded on change")
+	f.StringVar(&s.listeners.ZK.KeyFile, "tls-key", "",
+		"PEM `FILE` of the private key for --tls-cert")
+	f.StringVar(&s.listeners.ZK.CAFile, "tls-ca", "", "PEM `FILE` of the CA that verifies "+
+		"ZooKeeper client certificates; a certificate's subject becomes the client's x509 ACL "+
+		"identity. See also --tls-client-auth")
+	f.StringVar(&s.listeners.ZK.ClientAuth, "tls-client-auth", "", "client certificate `POLICY`: "+
+		"need, want or none (default: need with --tls-ca, otherwise none)")
 	f.BoolVar(&s.listeners.ZK.PortUnification, "zk-port-unification", false,
-		"take TLS on --zk-listen too: the first "+
-			"byte of a connection decides (client.portUnification)")
-	f.StringVar(&s.listeners.ZK.SuperDigest, "super-digest", "", "who passes every ACL check, `super:BASE64` "+
-		"of the SHA-1 of \"super:PASSWORD\" (superDigest)")
+		"accept both TLS and plaintext connections on --zk-listen (client.portUnification)")
+	f.StringVar(&s.listeners.ZK.SuperDigest, "super-digest", "", "digest credential that bypasses "+
+		"all ACLs, as `super:BASE64`, where BASE64 encodes the SHA-1 of \"super:PASSWORD\" "+
+		"(superDigest)")
 	f.StringVar(&s.listeners.ZK.X509SuperUser, "x509-super-user", "",
-		"the subject of a certificate that passes "+
-			"every ACL check, a `DN` in RFC 2253 form: CN=admin,O=Org,C=DE")
+		"certificate subject `DN` that bypasses all ACLs, in RFC 2253 form, such as "+
+			"CN=admin,O=Org,C=DE")
 	f.StringVar(&s.listeners.ZK.SASLUsersFile, "sasl-users", "",
-		"who may authenticate by SASL DIGEST-MD5, a YAML "+
-			"`FILE` of lines USER: PASSWORD; a changed file is taken over without a restart")
-	f.StringVar(&s.listeners.ZK.SASLSuperUser, "sasl-super-user", "", "the `USER` of --sasl-users who passes every "+
-		"ACL check (zookeeper.superUser)")
+		"YAML `FILE` of USER: PASSWORD entries for SASL DIGEST-MD5 authentication; reloaded on "+
+			"change")
+	f.StringVar(&s.listeners.ZK.SASLSuperUser, "sasl-super-user", "",
+		"SASL `USER` that bypasses all ACLs (zookeeper.superUser)")
 	f.StringSliceVar(&s.listeners.ZK.EnforceAuthSchemes, "enforce-auth-schemes", nil,
-		"serve only clients that authenticate by one of these schemes, `LIST` of digest, sasl, "+
-			"x509 (enforce.auth.schemes)")
+		"require ZooKeeper clients to authenticate with a scheme in `LIST`: digest, sasl or x509 "+
+			"(enforce.auth.schemes)")
 }
 
 func (s *Common) registerAdmin(f *pflag.FlagSet) {
 	a := &s.listeners.Admin
-	f.StringVar(&a.UsersFile, "admin-users", "", "who may ask the admin listener, a YAML `FILE` of "+
-		"users with a role and a token or certificate; a changed file\n"+
-		"is taken over without a restart. Without it, other machines get /healthz, /readyz and "+
-		"/metrics alone")
-	f.StringVar(&a.CertFile, "admin-tls-cert", "", "the certificate for TLS on --admin-listen, a "+
-		"PEM `FILE` with its chain; plain HTTP stays for the three paths")
-	f.StringVar(&a.KeyFile, "admin-tls-key", "", "the key of --admin-tls-cert, a PEM `FILE`")
-	f.StringVar(&a.CAFile, "admin-tls-ca", "", "who signs the certificates of --admin-users, a "+
-		"PEM `FILE`")
-	f.StringSliceVar(&a.Hosts, "admin-hosts", nil, "names under which the admin listener is asked "+
-		"on this machine, a `LIST`, besides localhost, the host's name and addresses")
-	f.StringVar(&a.OpenDiscovery, "admin-open-discovery", "none", "`ACCESS` to HTTP service discovery "+
-		"without credentials: none, read, or register (also register\n"+
-		"and deregister instances); the rest of the admin listener stays protected")
+	f.StringVar(&a.UsersFile, "admin-users", "", "YAML `FILE` of admin API users, each with a "+
+		"role and a token or certificate; reloaded on change. Without it, remote hosts can "+
+		"access only /healthz, /readyz and /metrics")
+	f.StringVar(&a.CertFile, "admin-tls-cert", "", "PEM `FILE` of the certificate chain for the "+
+		"admin API; /healthz, /readyz and /metrics remain available over plain HTTP")
+	f.StringVar(&a.KeyFile, "admin-tls-key", "",
+		"PEM `FILE` of the private key for --admin-tls-cert")
+	f.StringVar(&a.CAFile, "admin-tls-ca", "",
+		"PEM `FILE` of the CA that verifies the client certificates of --admin-users")
+	f.StringSliceVar(&a.Hosts, "admin-hosts", nil, "`LIST` of host names accepted in local admin "+
+		"API requests, in addition to localhost and this host's name and addresses")
+	f.StringVar(&a.OpenDiscovery, "admin-open-discovery", "none", "`ACCESS` to HTTP service "+
+		"discovery without credentials: none, read, or register (which also allows registering "+
+		"and deregistering instances); the rest of the admin API stays protected")
 }
 
 func (s *Common) registerDNS(f *pflag.FlagSet) {
@@ -183,10 +179,11 @@ func (s *Common) complete() error {
 	wrong.AddIf(c.DNS.Domain == "", "--dns-domain is empty: want a domain like services.strata")
 	wrong.Add(WithFlagNames(s.ServerConfig().Validate()))
 	wrong.AddIf(c.AdminListen == "" && c.Admin.UsersFile != "",
-		"--admin-users is for the admin listener: set --admin-listen")
+		"--admin-users requires --admin-listen")
 	wrong.AddIf(c.DNS.TTL < 0 || c.DNS.TTL%time.Second != 0, "--dns-ttl %v: want whole seconds",
 		c.DNS.TTL)
-	wrong.AddIf(c.DNS.Rate < 0, "--dns-rate %d: want a number, 0 for no limit", c.DNS.Rate)
+	wrong.AddIf(c.DNS.Rate < 0,
+		"--dns-rate %d: want a positive number, or 0 for no limit", c.DNS.Rate)
 	to, err := url.Parse(s.TraceTo)
 	wrong.AddIf(s.TraceTo != "" && (err != nil || to.Host == "" || to.Scheme != "http" &&
 		to.Scheme != "https"), "--trace-to %q: want a URL like http://127.0.0.1:4318", s.TraceTo)

@@ -30,13 +30,12 @@ func readFile(path string, flags *pflag.FlagSet) (notes []string, err error) {
 	if IsZooCfg(src) {
 		ignored, err := readZooCfg(path, src, flags)
 		if len(ignored) > 0 {
-			notes = append(notes, "these keys mean nothing to Strata and are "+
-				"passed over: "+strings.Join(ignored, " "))
+			notes = append(notes, "ignoring unsupported zoo.cfg keys: "+strings.Join(ignored, " "))
 		}
 		return notes, err
 	}
 	if plaintext.Blank(src) {
-		notes = append(notes, "this file sets nothing: all is as without it")
+		notes = append(notes, "the configuration file contains no settings")
 	}
 	return notes, ReadYAML(path, src, flags)
 }
@@ -125,7 +124,7 @@ func unknownKey(key string, flags *pflag.FlagSet) error {
 		}
 	})
 	if i := slices.IndexFunc(known, func(k string) bool { return plain(k) == plain(key) }); i >= 0 {
-		return fmt.Errorf("unknown key %q: it is written %q", key, known[i])
+		return fmt.Errorf("unknown key %q: the correct spelling is %q", key, known[i])
 	}
 	slices.SortStableFunc(known, func(a, b string) int {
 		return cli.EditDistance(key, a) - cli.EditDistance(key, b)

@@ -74,9 +74,9 @@ func ExplainMemberError(err error, s *Member) error {
 		return netlisten.Explain("--bind", s.Bind, err)
 	}
 	if errors.Is(err, coord.ErrNoKey) {
-		return fmt.Errorf("--bind %s: %w: make one with \"(umask 077; strata key > FILE)\", copy "+
-			"it to all members, and start each with --key-file FILE; or, in a network where "+
-			"nobody else is, with --insecure-members", s.Bind, coord.ErrNoKey)
+		return fmt.Errorf("--bind %s: %w: generate one with \"(umask 077; strata key > FILE)\", "+
+			"copy it to all members, and start each with --key-file FILE; on a fully trusted "+
+			"network, use --insecure-members instead", s.Bind, coord.ErrNoKey)
 	}
 	if other := (*coord.RoutesError)(nil); errors.As(err, &other) {
 		return fmt.Errorf("--route: %w", err)

@@ -58,64 +58,65 @@ var defaultRoutes = []string{"/=strong", "/locks=strong", "/services=eventual",
 
 func (s *Member) Register(f *pflag.FlagSet) {
 	f.SortFlags = false
-	f.StringVar(&s.Name, "name", "", "this member's `NAME`: unique in the cluster, the same at "+
-		"every start\n(default: host name; without --join, the name in an existing --data-dir)")
-	f.StringVar(&s.DataDir, "data-dir", "strata-data", "the `DIR` for the log, snapshots and "+
-		"identity of this member; made if missing")
-	f.StringVar(&s.Bind, "bind", "127.0.0.1:7400", "where the other members reach this one, TCP "+
-		"and UDP: `HOST:PORT`")
-	f.StringSliceVar(&s.join, "join", nil, "other members, `HOST:PORT,...`; this one may be "+
-		"among them")
-	f.IntVar(&s.bootstrapExpect, "bootstrap-expect", 1, "first start only: form the cluster when "+
-		"`N` voters are there")
-	f.StringVar(&s.role, "role", string(coord.Voter), "`ROLE`: voter, or replica: keeps the tree and serves "+
-		"clients without a vote")
-	f.StringVar(&s.keyFile, "key-file", "", "the cluster's key, a `FILE` that \"strata key\" "+
-		"makes, the same on all members; without it, only members on\nthis machine can be reached")
-	f.BoolVar(&s.insecureMembers, "insecure-members", false, "let other machines reach --bind "+
-		"without --key-file: members then believe whoever speaks to it")
+	f.StringVar(&s.Name, "name", "", "member `NAME`, which must be unique in the cluster and "+
+		"stable across restarts (default: host name; without --join, the name stored in "+
+		"--data-dir)")
+	f.StringVar(&s.DataDir, "data-dir", "strata-data",
+		"`DIR` for this member's Raft log, snapshots and identity; created if missing")
+	f.StringVar(&s.Bind, "bind", "127.0.0.1:7400",
+		"`HOST:PORT` for TCP and UDP traffic from other members and agents")
+	f.StringSliceVar(&s.join, "join", nil,
+		"`HOST:PORT,...` of the members to join; the list may include this member")
+	f.IntVar(&s.bootstrapExpect, "bootstrap-expect", 1, "on first start, form a new cluster once "+
+		"`N` voters are running and all --join addresses respond")
+	f.StringVar(&s.role, "role", string(coord.Voter), "member `ROLE`: voter, or replica (a "+
+		"non-voter that replicates the tree and serves clients)")
+	f.StringVar(&s.keyFile, "key-file", "", "`FILE` containing the cluster key from \"strata "+
+		"key\", identical on all members; required unless --bind is a loopback address")
+	f.BoolVar(&s.insecureMembers, "insecure-members", false, "allow a non-loopback --bind without "+
+		"--key-file; any host that can connect is then trusted as a member")
 	registerMemberTLS(&s.memberTLS, f)
-	f.StringVar(&s.AgentTokens, "agent-tokens", "", "agents that have a token in place of a "+
-		"certificate, a YAML `FILE` of lines NAME: TOKEN;\n"+
-		"a changed file is taken over without a restart")
+	f.StringVar(&s.AgentTokens, "agent-tokens", "", "YAML `FILE` of NAME: TOKEN entries for "+
+		"agents that authenticate without a certificate; reloaded on change")
 	s.registerListeners(f)
 	s.registerSync(f)
 	s.registerBackups(f)
-	f.StringVar(&s.zkAdvertise, "zk-advertise", "", "where clients are told, in "+
-		"/zookeeper/config, that this member's --zk-listen is, `HOST:PORT`\n"+
-		"(default: that address, with one of this host's for all addresses)")
-	f.StringArrayVar(&s.routes, "route", defaultRoutes, "the tier of a prefix, `PREFIX=TIER`, "+
-		"repeatable; the longest prefix wins.\n"+
-		"Tiers: strong, eventual, readonly[,max-staleness=DURATION]. Strong and readonly ones may\n"+
-		"keep former versions: /config=readonly,history=100,history-age=90d. Given once, they\n"+
-		"replace the default routes; / is strong unless a route says otherwise")
-	f.DurationVar(&s.tick, "tick", 2*time.Second, "ZooKeeper's tickTime, a `DURATION`: session "+
-		"timeouts are clamped to 2..20 ticks")
-	f.DurationVar(&s.minSession, "min-session-timeout", 0, "shortest session timeout that a "+
-		"client may negotiate, a `DURATION` (default: 2 ticks)")
-	f.DurationVar(&s.maxSession, "max-session-timeout", 0, "longest session timeout that a client "+
-		"may negotiate, a `DURATION` (default: 20 ticks)")
+	f.StringVar(&s.zkAdvertise, "zk-advertise", "", "client `HOST:PORT` to publish for this "+
+		"member in /zookeeper/config (default: --zk-listen, with a wildcard replaced by an "+
+		"address of this host)")
+	f.StringArrayVar(&s.routes, "route", defaultRoutes, "route a path prefix to a tier, as "+
+		"`PREFIX=TIER`; repeatable, and the longest prefix wins. TIER is strong, eventual or "+
+		"readonly[,max-staleness=DURATION]. Strong and readonly routes can keep a version "+
+		"history, as in /config=readonly,history=100,history-age=90d. Setting this flag replaces "+
+		"all default routes; / is strong unless specified")
+	f.DurationVar(&s.tick, "tick", 2*time.Second, "`DURATION` of a tick (tickTime); by default, "+
+		"session timeouts are clamped to between 2 and 20 ticks")
+	f.DurationVar(&s.minSession, "min-session-timeout", 0,
+		"minimum session timeout that a client may negotiate, as a `DURATION` (default: 2 ticks)")
+	f.DurationVar(&s.maxSession, "max-session-timeout", 0,
+		"maximum session timeout that a client may negotiate, as a `DURATION` (default: 20 ticks)")
 	f.DurationVar(&s.heartbeat, "heartbeat", 200*time.Millisecond,
-		"a leader that hangs is replaced after 3/2 of this `DURATION`, one that has ended at once")
-	f.DurationVar(&s.maxHeartbeat, "max-heartbeat", 0, "to what long round trips between members "+
-		"may stretch that, a `DURATION` (default: 10 heartbeats)")
-	f.DurationVar(&s.diskDeadline, "disk-deadline", 0, "a leader whose write to the log takes "+
-		"longer than this `DURATION` lets another member lead (default: 5/2 heartbeats)")
+		"heartbeat timeout; an unresponsive leader is replaced after 1.5 times this `DURATION`, "+
+			"and one whose process has exited is replaced immediately")
+	f.DurationVar(&s.maxHeartbeat, "max-heartbeat", 0, "maximum `DURATION` to which the heartbeat "+
+		"timeout grows when round trips between members are slow (default: 10 heartbeats)")
+	f.DurationVar(&s.diskDeadline, "disk-deadline", 0, "transfer leadership if a write to the "+
+		"leader's log takes longer than `DURATION` (default: 2.5 heartbeats)")
 	f.Var(bytesize.Flag{Value: &s.diskReserve, Max: math.MaxInt64}, "disk-reserve",
-		"how much of the disk is kept back, `BYTES`: with less room on a majority, clients' "+
-			"writes are refused\n(default: 64 MiB, down to 40 on a small disk)")
+		"disk space to keep free, in `BYTES`; client writes are rejected when a majority of "+
+			"voters has less (default: 64 MiB, or as little as 40 MiB on a small disk)")
 	f.DurationVar(&s.containerCheck, "container-check-interval", time.Minute,
-		"how often containers without children and TTL znodes whose time is over are deleted, a "+
-			"`DURATION`")
-	f.BoolVar(&s.enforceQuota, "enforce-quota", false, "refuse writes beyond the hard limits of "+
-		"quotas; without it they are logged, as beyond soft limits")
-	f.BoolVar(&s.autoUpgrade, "auto-upgrade", false, "raise the cluster's level as soon as all "+
-		"members can follow, as \"strata upgrade\" does; no member can go back then")
+		"delete empty container znodes and expired TTL znodes every `DURATION`")
+	f.BoolVar(&s.enforceQuota, "enforce-quota", false,
+		"reject writes that exceed a hard quota, instead of only logging them")
+	f.BoolVar(&s.autoUpgrade, "auto-upgrade", false, "raise the feature level automatically once "+
+		"all members support it, which prevents downgrades (see \"strata upgrade\")")
 	s.registerLimits(f)
-	f.BoolVar(&s.listeners.ZK.Reconfig, "reconfig-enabled", false, "let clients that may write "+
-		"/zookeeper/config, at first super alone, change the members (reconfigEnabled)")
-	f.StringVar(&s.ConfigFile, "config", "", "a YAML `FILE` with the same keys, or a zoo.cfg; "+
-		"flags win")
+	f.BoolVar(&s.listeners.ZK.Reconfig, "reconfig-enabled", false, "allow membership changes "+
+		"through ZooKeeper's reconfig by clients with write access to /zookeeper/config, "+
+		"initially only the super user (reconfigEnabled)")
+	f.StringVar(&s.ConfigFile, "config", "", "configuration `FILE`: either YAML whose keys are "+
+		"flag names, or a zoo.cfg; flags take precedence")
 	s.registerLog(f)
 }
 
@@ -131,14 +132,14 @@ func (s *Member) complete() error {
 	if s.Name == "" {
 		host, err := os.Hostname()
 		if err != nil {
-			return fmt.Errorf("the host has no name (%w): give the member one with --name", err)
+			return fmt.Errorf("get the host name: %w: set --name", err)
 		}
 		s.Name = host
 	}
 	var wrong validation.Errors
 	wrong.AddIf(strings.ContainsAny(s.Name, " \t\r\n/=,"), "--name %q: a member's name can't "+
 		"contain spaces, slashes, commas or equals signs", s.Name)
-	wrong.AddIf(s.DataDir == "", "--data-dir is empty: say where this member keeps its data")
+	wrong.AddIf(s.DataDir == "", "--data-dir is empty: specify a directory for this member's data")
 	if s.minSession == 0 {
 		s.minSession = 2 * s.tick
 	}
@@ -150,19 +151,17 @@ func (s *Member) complete() error {
 	} else {
 		s.join = join
 		wrong.AddIf(s.role == string(coord.Replica) && len(s.others()) == 0,
-			"--role replica needs --join: a "+
-				"replica follows voters and can't be alone")
+			"--role replica needs --join: a replica cannot form a cluster without voters")
 		wrong.AddIf(s.bootstrapExpect > 1 && len(s.others()) == 0, "--bootstrap-expect %d needs "+
-			"--join: say where the other voters are", s.bootstrapExpect)
+			"--join with the addresses of the other voters", s.bootstrapExpect)
 	}
 	wrong.AddIf(s.role != string(coord.Voter) && s.role != string(coord.Replica),
-		"--role %q: a member is a voter or "+
-			"a replica", s.role)
-	wrong.AddIf(s.bootstrapExpect < 1, "--bootstrap-expect %d: a cluster has at least one voter",
+		"--role %q: want voter or replica", s.role)
+	wrong.AddIf(s.bootstrapExpect < 1, "--bootstrap-expect %d: a cluster needs at least one voter",
 		s.bootstrapExpect)
 	wrong.AddIf(s.tick <= 0, "--tick %v: must be positive", s.tick)
-	wrong.AddIf(s.heartbeat < 20*time.Millisecond, "--heartbeat %v: want at least 20ms, which the "+
-		"scheduler of a busy machine can keep", s.heartbeat)
+	wrong.AddIf(s.heartbeat < 20*time.Millisecond, "--heartbeat %v: want at least 20ms, to "+
+		"tolerate scheduling delays on a busy host", s.heartbeat)
 	wrong.AddIf(s.maxHeartbeat != 0 && s.maxHeartbeat < s.heartbeat, "--max-heartbeat %v: want at "+
 		"least --heartbeat, %v", s.maxHeartbeat, s.heartbeat)
 	wrong.AddIf(s.diskDeadline != 0 && s.diskDeadline < s.heartbeat, "--disk-deadline %v: want at "+
@@ -172,12 +171,12 @@ func (s *Member) complete() error {
 	wrong.AddIf(s.containerCheck <= 0, "--container-check-interval %v: must be positive",
 		s.containerCheck)
 	wrong.AddIf(s.tick > 0 && (s.minSession < 0 || s.minSession > s.maxSession),
-		"--min-session-timeout %v and --max-session-timeout %v: the shortest must be positive and "+
-			"not above the longest", s.minSession, s.maxSession)
+		"--min-session-timeout %v and --max-session-timeout %v: the minimum must be positive and "+
+			"must not exceed the maximum", s.minSession, s.maxSession)
 	wrong.Add(s.Common.complete())
 	wrong.Add(completeMemberTLS(&s.memberTLS))
-	wrong.AddIf(s.AgentTokens != "" && s.memberTLS.Cert == "", "--agent-tokens needs "+
-		"--member-tls-cert: tokens are taken over TLS only")
+	wrong.AddIf(s.AgentTokens != "" && s.memberTLS.Cert == "",
+		"--agent-tokens needs --member-tls-cert: tokens are accepted only over TLS")
 	wrong.Add(s.checkAddresses())
 	return wrong.Err()
 }
@@ -200,23 +199,22 @@ func (s *Member) checkAddresses() error {
 	ip := net.ParseIP(host)
 	wrong.AddIf(err == nil && len(s.others()) > 0 && (host == "" || ip != nil &&
 		ip.IsUnspecified()),
-		"--bind %q: the other members need an address under which to reach this one: bind to "+
-			"that address", s.Bind)
+		"--bind %q: other members cannot connect to a wildcard address: specify an IP address or "+
+			"host name", s.Bind)
 	wrong.AddIf(s.zkAdvertise != "" && s.listeners.ZKListen == "" && s.listeners.ZKTLSListen == "",
-		"--zk-advertise needs --zk-listen: without it there is nothing to connect to")
+		"--zk-advertise needs --zk-listen or --zk-tls-listen")
 	_, err = netlisten.HostOf(s.zkAdvertise)
 	wrong.AddIf(s.zkAdvertise != "" && err != nil,
-		"--zk-advertise %q: want HOST:PORT, or empty for "+
-			"none (%w)", s.zkAdvertise, err)
+		"--zk-advertise %q: want HOST:PORT, or empty for the default (%w)", s.zkAdvertise, err)
 	return wrong.Err()
 }
 
 // registerBackups adds the admin flags that only members have.
 func (s *Member) registerBackups(f *pflag.FlagSet) {
-	f.BoolVar(&s.backup, "admin-backup", true, "offer backups on the admin listener "+
-		"(admin.snapshot.enabled)")
-	f.BoolVar(&s.restore, "admin-restore", true, "offer restores on the admin listener "+
-		"(admin.restore.enabled)")
+	f.BoolVar(&s.backup, "admin-backup", true,
+		"enable backups through the admin API (admin.snapshot.enabled)")
+	f.BoolVar(&s.restore, "admin-restore", true,
+		"enable restores through the admin API (admin.restore.enabled)")
 }
 
 // MemberServerConfig returns the configuration of a member's listeners.

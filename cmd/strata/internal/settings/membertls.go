@@ -13,16 +13,15 @@ import (
 
 // registerMemberTLS registers the flags for the streams between members.
 func registerMemberTLS(t *coord.TLS, f *pflag.FlagSet) {
-	f.StringVar(&t.Cert, "member-tls-cert", "", "this member's certificate, a PEM `FILE` that "+
-		"\"strata ca\" makes: members encrypt what they say\nto each other, and agents are let in; "+
-		"changed files are taken over without a restart")
-	f.StringVar(&t.Key, "member-tls-key", "", "the key of --member-tls-cert, a PEM `FILE` (default: "+
-		"key.pem beside it)")
+	f.StringVar(&t.Cert, "member-tls-cert", "", "PEM `FILE` of this member's certificate from "+
+		"\"strata ca\", which enables mutual TLS with members and agents; reloaded on change")
+	f.StringVar(&t.Key, "member-tls-key", "", "PEM `FILE` of the private key for "+
+		"--member-tls-cert (default: key.pem in the same directory)")
 	f.StringVar(&t.CA, "member-tls-ca", "",
-		"who signs the certificates of all members and agents, a "+
-			"PEM `FILE` (default: ca.pem beside --member-tls-cert)")
-	f.BoolVar(&t.Optional, "member-tls-optional", false, "also speak with members that have no "+
-		"certificates yet, while a cluster gets its first ones")
+		"PEM `FILE` of the CA that verifies members and agents (default: ca.pem next to "+
+			"--member-tls-cert)")
+	f.BoolVar(&t.Optional, "member-tls-optional", false, "allow unencrypted connections with "+
+		"members that have no certificate yet, while migrating a cluster to TLS")
 }
 
 // completeMemberTLS defaults the key and CA to the certificate's directory, and validates the

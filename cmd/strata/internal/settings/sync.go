@@ -29,15 +29,16 @@ type SyncFlags struct {
 }
 
 func (s *SyncFlags) Register(f *pflag.FlagSet) {
-	f.BoolVar(&s.Render, "template", false, "the values of the znodes are Go templates")
-	f.StringVar(&s.mode, "mode", "", "`MODE` of the files, like 0640; default: that of the old "+
-		"file, or 0644 (0600 for protected values)")
+	f.BoolVar(&s.Render, "template", false, "render znode values as Go templates")
+	f.StringVar(&s.mode, "mode", "", "octal file `MODE`, such as 0640 (default: keep the existing "+
+		"mode; new files get 0644, or 0600 if the znode is not world-readable)")
 	f.StringVar(&s.Owner, "owner", "",
-		"`USER[:GROUP]` of the files; default: that of the old file")
-	f.BoolVar(&s.AllowEmpty, "allow-empty", false, "let a file become empty")
+		"file owner, as `USER[:GROUP]` (default: keep the existing owner)")
+	f.BoolVar(&s.AllowEmpty, "allow-empty", false, "allow a synced file to be empty")
 	f.StringVar(&s.Check, "check", "", "`COMMAND` that validates a file before it is installed")
 	f.StringVar(&s.Exec, "exec", "", "`COMMAND` to run after a change or a rollback")
-	f.StringVar(&s.Signal, "signal", "", "`SIGNAL` after a change, like HUP")
+	f.StringVar(&s.Signal, "signal", "",
+		"`SIGNAL` to send to the process in --pid-file after a change, such as HUP")
 	f.StringVar(&s.PIDFile, "pid-file", "", "`FILE` with the ID of the process to signal")
 	cli.LoginFlag(f, &s.Login)
 }
@@ -104,7 +105,7 @@ func (s *FileSets) add(x *FileSet, files []string) error {
 	}
 	for _, t := range x.Targets {
 		if slices.ContainsFunc(*s, func(o FileSet) bool { return o.has(t.File) }) {
-			return fmt.Errorf("%s is given twice: keep one", t.File)
+			return fmt.Errorf("file %s is a sync target more than once", t.File)
 		}
 	}
 	*s = append(*s, *x)
@@ -166,7 +167,8 @@ func (s *FileSets) addYAML(n ast.Node) error {
 		wrong.Add(setFromFile(e, keys))
 	}
 	if len(wrong) == 0 && len(files) == 0 {
-		wrong.Add(errors.New("no files: want a key like files: [/config/app=/etc/app.conf]"))
+		wrong.Add(errors.New(
+			"the sync entry lists no files: add a key such as files: [/config/app=/etc/app.conf]"))
 	}
 	if len(wrong) > 0 {
 		return wrong

@@ -127,8 +127,8 @@ func readZooCfg(path string, src []byte, flags *pflag.FlagSet) (ignored []string
 		wrong.Add(f())
 	}
 	if len(wrong) == 0 && len(z.used) == 0 {
-		wrong.AddIf(true, "%s: it is written like a zoo.cfg, and no key in it means anything to "+
-			"Strata: is it the right file?", path)
+		wrong.AddIf(true, "%s: the file has zoo.cfg syntax but contains no supported keys: check "+
+			"the --config path", path)
 	}
 	if len(wrong) > 0 {
 		return nil, wrong
@@ -203,11 +203,11 @@ func (z *zooFile) misspelt() (wrong validation.Errors) {
 			return strings.EqualFold(k,
 				bare)
 		}); i >= 0 {
-			wrong.Add(z.at(key, fmt.Errorf("unknown key: ZooKeeper writes it %s", known[i])))
+			wrong.Add(z.at(key, fmt.Errorf("unknown key: the correct spelling is %s", known[i])))
 		} else if z.flags.Lookup(key) != nil {
 			value, _ := z.p.Get(key)
-			wrong.Add(z.at(key, fmt.Errorf("this is a key of Strata's own: write \"%s: %s\", and "+
-				"so all lines of this file", key, value)))
+			wrong.Add(z.at(key, fmt.Errorf("this is a Strata setting, not a zoo.cfg key: write "+
+				"\"%s: %s\", and use YAML syntax throughout the file", key, value)))
 		}
 	}
 	return wrong
@@ -226,7 +226,7 @@ func (z *zooFile) yes(key string) (bool, error) {
 func (z *zooFile) port(key string) (string, error) {
 	text := z.get(key)
 	if n, err := strconv.ParseUint(text, 10, 16); text != "" && (err != nil || n == 0) {
-		return "", z.at(key, fmt.Errorf("%q is no port", text))
+		return "", z.at(key, fmt.Errorf("invalid port %q", text))
 	}
 	return text, nil
 }
@@ -299,7 +299,8 @@ func (z *zooFile) setEnforced() error {
 	}
 	if list := z.get(zooSchemes); enforced {
 		if list == "" {
-			return z.at(zooEnforced, fmt.Errorf("it is true, and %s names no scheme", zooSchemes))
+			return z.at(zooEnforced, fmt.Errorf(
+				"authentication is enforced, but %s lists no scheme", zooSchemes))
 		}
 		schemes = append(schemes, list)
 	}
@@ -381,11 +382,11 @@ func (z *zooFile) myself() (ensemble.Server, error) {
 	path := filepath.Join(z.get(zooDataDir), "myid")
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return ensemble.Server{}, fmt.Errorf("it has lines server.ID, so there must be a file %s "+
-			"with the ID of this one", path)
+		return ensemble.Server{}, fmt.Errorf(
+			"the file has server.ID lines, so %s must exist and contain this server's ID", path)
 	}
 	if err != nil {
-		return ensemble.Server{}, fmt.Errorf("which server is this? %w", err)
+		return ensemble.Server{}, fmt.Errorf("read this server's ID: %w", err)
 	}
 	id, err := ensemble.ParseID(string(b))
 	if err != nil {
@@ -393,7 +394,8 @@ func (z *zooFile) myself() (ensemble.Server, error) {
 	}
 	i := slices.IndexFunc(z.servers, func(s ensemble.Server) bool { return s.ID == id })
 	if i < 0 {
-		return ensemble.Server{}, fmt.Errorf("%s says %d, and there is no line server.%d", path,
+		return ensemble.Server{}, fmt.Errorf(
+			"%s contains ID %d, but there is no server.%d line", path,
 			id, id)
 	}
 	return z.servers[i], nil

@@ -22,12 +22,12 @@ import (
 
 // limitFields are the selectors of a limit, both as flags and as parameters of /v1/limits.
 var limitFields = []struct{ name, usage string }{
-	{"client", "requests from this `ADDRESS`, or from a network like 10.0.0.0/24"},
-	{"session", "those of this session, `ID`"},
-	{"identity", "those of who has authenticated as `SCHEME:ID`, like digest:alice"},
-	{"tag", "those of clients that call themselves `TAG`"},
-	{"path", "those for the znode at this `PATH`, and for all below it"},
-	{"op", "those of this `OPERATION`, like getData; read or write: all of a kind"},
+	{"client", "match requests from this IP `ADDRESS` or network, such as 10.0.0.0/24"},
+	{"session", "match requests of the session with this `ID`"},
+	{"identity", "match clients authenticated as `SCHEME:ID`, such as digest:alice"},
+	{"tag", "match clients that identify themselves with this `TAG`"},
+	{"path", "match requests for `PATH` and its descendants"},
+	{"op", "match this `OPERATION`, such as getData, or the class read or write"},
 }
 
 // limitCommand is strata limit, or one of its subcommands.
@@ -47,16 +47,16 @@ func NewLimit() *cobra.Command {
 		Aliases:    []string{"limits"},
 		SuggestFor: []string{"throttle", "quota", "ban", "block"},
 		Short:      "Manage client rate limits",
-		Long: `Hold back clients that ask too much, at all members and agents of the cluster, from
-now on. "strata top" shows who asks most.
+		Long: `Set a rate limit that throttles clients on all members and agents, effective
+immediately. Use "strata top" to find the busiest clients.
 
-Say whom or what the limit is for, and how much is allowed. Requests that fit all of --client,
---session, --identity, --tag, --path and --op share it, at each member. What comes too fast is
-answered later: no request is refused, and no session ends. Beyond --sessions, new clients wait. A
-limit replaces an earlier one for the same requests.`,
+A rate limit consists of selectors and bounds. Requests that match all of the given selectors
+(--client, --session, --identity, --tag, --path and --op) share the limit, which each member
+enforces separately. Requests over the limit are delayed, not rejected, and sessions stay alive.
+Clients beyond --sessions wait to connect. A new limit replaces one with the same selectors.`,
 		Example: `  strata limit --client 10.0.0.7 --rate 100 --for 1h
   strata limit --tag nightly-report --path /config --op read --bytes 1MiB
-  strata limit --client 10.0.0.0/24 --concurrent 10 --dry-run    # whom would that hold back?
+  strata limit --client 10.0.0.0/24 --concurrent 10 --dry-run    # preview the throttled clients
   strata limit --client 10.0.0.7 --sessions 50 --watches 10000
   strata limit list
   strata limit rm --client 10.0.0.7`,
@@ -65,16 +65,17 @@ limit replaces an earlier one for the same requests.`,
 	}
 	admin.Register(cmd.PersistentFlags())
 	f := c.register(cmd)
-	f.Float64("rate", 0, "allow `N` requests a second")
+	f.Float64("rate", 0, "allow `N` requests per second")
 	f.Var(bytesize.Flag{Value: new(int64), Max: 1<<31 - 1}, "bytes",
-		"allow so many `BYTES` a second, of requests and their answers")
-	f.Int("concurrent", 0, "allow `N` requests at a time that wait for their answer")
-	f.Int("watches", 0, "allow the clients `N` watches at a time")
-	f.Int("sessions", 0, "allow `N` sessions with a connected client at a time")
-	f.Duration("for", 0, "end it after this `DURATION` (default: when it is removed)")
-	f.BoolVar(&c.dry, "dry-run", false, "set nothing: look at the requests of this member for a "+
-		"while, and tell whom the limit would hold back")
-	f.DurationVar(&c.during, "during", 10*time.Second, "with --dry-run: look for this `DURATION`")
+		"allow this many `BYTES` per second, counting requests and responses")
+	f.Int("concurrent", 0, "allow `N` in-flight requests")
+	f.Int("watches", 0, "allow `N` active watches")
+	f.Int("sessions", 0, "allow `N` connected sessions")
+	f.Duration("for", 0, "remove the limit after `DURATION` (default: never)")
+	f.BoolVar(&c.dry, "dry-run", false, "sample this member's requests and report which clients "+
+		"the limit would throttle, without setting it")
+	f.DurationVar(&c.during, "during", 10*time.Second,
+		"with --dry-run, sample requests for this `DURATION`")
 	cmd.AddCommand(newLimitList(admin), newLimitRemove(admin))
 	return cmd
 }
@@ -123,7 +124,7 @@ func (c *limitCommand) set(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		err = fmt.Errorf("%w: see %q", err, cmd.CommandPath()+" --help")
 		if l.Empty() {
-			err = fmt.Errorf("%w, and %q for the limits that there are", err,
+			err = fmt.Errorf("%w, or run %q to show the existing limits", err,
 				cmd.CommandPath()+" list")
 		}
 		return err
@@ -137,11 +138,11 @@ func (c *limitCommand) set(cmd *cobra.Command, _ []string) error {
 	if c.output == "json" {
 		return cli.PrintJSON(cmd.OutOrStdout(), l)
 	}
-	until := "until \"strata limit rm\" ends it"
+	until := "until removed with \"strata limit rm\""
 	if !l.Until.IsZero() {
 		until = "until " + l.Until.Local().Format(time.DateTime)
 	}
-	return cli.PrintText(cmd.OutOrStdout(), fmt.Sprintf("%s: %s, at each member, %s\n",
+	return cli.PrintText(cmd.OutOrStdout(), fmt.Sprintf("%s: %s per member, %s\n",
 		cli.Quote(l.Name()),
 		boundsText(&l), until))
 }
@@ -159,7 +160,7 @@ func (c *limitCommand) ask(
 func (c *limitCommand) try(cmd *cobra.Command, q url.Values) error {
 	q.Set("during", c.during.String())
 	if cli.IsTerminal(cmd.ErrOrStderr()) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "looking at requests for %v\n", c.during)
+		fmt.Fprintf(cmd.ErrOrStderr(), "sampling requests for %v\n", c.during)
 	}
 	var a httpapi.TrialRecord
 	if err := c.ask(cmd.Context(), http.MethodGet, "/v1/limits/trial", q, &a); err != nil {
@@ -177,8 +178,8 @@ func newLimitList(admin *cli.AdminClient) *cobra.Command {
 		Use:     "list",
 		Aliases: []string{"ls"},
 		Short:   "List rate limits and their throttled requests",
-		Long: `List the limits of the cluster, and what each has held back at the member that is
-asked since that knows the limit.`,
+		Long: `List the cluster's rate limits. The throttling statistics cover only the queried
+member, since it loaded each limit.`,
 		Args: cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := cli.CheckOutput(c.output); err != nil {
@@ -201,9 +202,9 @@ asked since that knows the limit.`,
 
 func printLimits(w io.Writer, all []httpapi.LimitRecord) error {
 	if len(all) == 0 {
-		return cli.PrintText(w, "there are no limits\n")
+		return cli.PrintText(w, "no rate limits are set\n")
 	}
-	rows := [][]string{{"FOR", "ALLOWED", "UNTIL", "HELD", "EACH FOR", "LATEST"}}
+	rows := [][]string{{"SELECTOR", "RATE LIMIT", "EXPIRES", "THROTTLED", "MEAN DELAY", "LAST CLIENT"}}
 	for i := range all {
 		l := &all[i]
 		until, each := "", ""
@@ -223,13 +224,13 @@ func printLimits(w io.Writer, all []httpapi.LimitRecord) error {
 func boundsText(l *gate.Limit) string {
 	var all []string
 	if l.Rate > 0 {
-		all = append(all, strconv.FormatFloat(l.Rate, 'f', -1, 64)+" requests a second")
+		all = append(all, strconv.FormatFloat(l.Rate, 'f', -1, 64)+" requests/s")
 	}
 	if l.Bytes > 0 {
-		all = append(all, cli.FormatBytes(l.Bytes)+" a second")
+		all = append(all, cli.FormatBytes(l.Bytes)+"/s")
 	}
 	if l.Concurrent > 0 {
-		all = append(all, strconv.Itoa(l.Concurrent)+" at a time")
+		all = append(all, strconv.Itoa(l.Concurrent)+" concurrent requests")
 	}
 	all = append(all, owned(l, l.Watches, l.Sessions)...)
 	return cmp.Or(strings.Join(all, ", "), "nothing")
@@ -265,8 +266,8 @@ func newLimitRemove(admin *cli.AdminClient) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:        "rm",
 		SuggestFor: []string{"delete", "unset", "clear"},
-		Short:      "Remove a limit",
-		Long:       "Remove a limit. Say which requests it is for, as when it was set.",
+		Short:      "Remove a rate limit",
+		Long:       "Remove a rate limit. Pass the same selectors that were used to set it.",
 		Example:    "  strata limit rm --client 10.0.0.7",
 		Args:       cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {

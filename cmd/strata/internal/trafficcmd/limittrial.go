@@ -49,7 +49,7 @@ func victimsOf(all []gate.Victim) []victim {
 }
 
 func printTrial(w io.Writer, a *httpapi.TrialRecord) error {
-	rows, held := [][]string{{"HELD", "REQUESTS", "CLIENT", "SESSION", "IDENTITY", "TAG"}}, 0
+	rows, held := [][]string{{"THROTTLED", "REQUESTS", "CLIENT", "SESSION", "IDENTITY", "TAG"}}, 0
 	all := victimsOf(a.Clients)
 	for _, v := range all {
 		if v.Held > 0 {
@@ -63,10 +63,11 @@ func printTrial(w io.Writer, a *httpapi.TrialRecord) error {
 				strconv.FormatInt(v.Requests, 10), v.Client, v.Session, v.Identity, v.Tag})
 		}
 	}
-	text := fmt.Sprintf("nothing is set. In %.0f s, %s would have held back %d of %d clients for "+
-		"whose requests it is\n", a.Seconds, boundsText(&a.Limit), held, len(all))
+	text := fmt.Sprintf("dry run: over %.0f s, a limit of %s would have throttled %d of %d "+
+		"matching clients\n", a.Seconds, boundsText(&a.Limit), held, len(all))
 	if a.Dropped > 0 {
-		text += fmt.Sprintf("%d requests came too fast to be looked at\n", a.Dropped)
+		text += fmt.Sprintf(
+			"%d requests were not sampled because they arrived too quickly\n", a.Dropped)
 	}
 	if len(all) == 0 {
 		return cli.PrintText(w, text)
@@ -77,6 +78,6 @@ func printTrial(w io.Writer, a *httpapi.TrialRecord) error {
 	if err := cli.PrintTable(w, rows); err != nil || len(all) <= maxTrialRows {
 		return err
 	}
-	return cli.PrintText(w, fmt.Sprintf("... and %d more: -o json has all\n",
+	return cli.PrintText(w, fmt.Sprintf("... and %d more: use -o json to list all\n",
 		len(all)-maxTrialRows))
 }

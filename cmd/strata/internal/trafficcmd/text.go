@@ -16,13 +16,15 @@ import (
 )
 
 func registerFilter(f *httpapi.TrafficFilter, flags *pflag.FlagSet) {
-	flags.StringVar(&f.Path, "path", "", "only requests at and below this `PATH`")
-	flags.StringVar(&f.Client, "client", "", "only those of this `ADDRESS`, or of a network like "+
-		"10.0.0.0/24")
-	flags.StringVar(&f.Tag, "tag", "", "only those of clients that call themselves `TAG`")
-	flags.StringVar(&f.Identity, "identity", "", "only those of `SCHEME:ID`, like digest:alice")
-	flags.StringVar(&f.Op, "op", "", "only this `OPERATION`, such as getData")
-	flags.DurationVar(&f.Slower, "slower", 0, "only those that took at least this `DURATION`")
+	flags.StringVar(&f.Path, "path", "", "include only requests for `PATH` and its descendants")
+	flags.StringVar(&f.Client, "client", "",
+		"include only requests from this IP `ADDRESS` or network, such as 10.0.0.0/24")
+	flags.StringVar(&f.Tag, "tag", "",
+		"include only clients that identify themselves with this `TAG`")
+	flags.StringVar(&f.Identity, "identity", "",
+		"include only clients authenticated as `SCHEME:ID`, such as digest:alice")
+	flags.StringVar(&f.Op, "op", "", "include only this `OPERATION`, such as getData")
+	flags.DurationVar(&f.Slower, "slower", 0, "include only requests that took at least `DURATION`")
 }
 
 func printRequest(w io.Writer, x *httpapi.RequestRecord, output string) error {
@@ -30,9 +32,10 @@ func printRequest(w io.Writer, x *httpapi.RequestRecord, output string) error {
 		return cli.PrintJSONLine(w, x)
 	}
 	if x.Dropped > 0 {
-		return cli.PrintText(w, fmt.Sprintf("... %d more, which came too fast\n", x.Dropped))
+		return cli.PrintText(w, fmt.Sprintf(
+			"... %d requests omitted because they arrived too quickly\n", x.Dropped))
 	}
-	took := "no answer"
+	took := "no reply"
 	if x.Millis != nil {
 		took = millis(*x.Millis) + " ms"
 	}
@@ -64,12 +67,12 @@ func trafficText(r *book.Report, note string) string {
 		time.Duration(r.Seconds()*float64(time.Second)).
 			Round(time.Millisecond))
 	if s := r.Seconds(); s > 0 {
-		fmt.Fprintf(&b, ", %.0f a second", float64(t.Requests)/s)
+		fmt.Fprintf(&b, " (%.0f/s)", float64(t.Requests)/s)
 	}
-	fmt.Fprintf(&b, "; %d errors, %d without an answer, %d events", t.Errors, t.Unanswered,
+	fmt.Fprintf(&b, "; %d errors, %d without a response, %d watch events", t.Errors, t.Unanswered,
 		t.Events)
 	if t.Held > 0 {
-		fmt.Fprintf(&b, "; %d held back by limits", t.Held)
+		fmt.Fprintf(&b, "; %d throttled by rate limits", t.Held)
 	}
 	b.WriteString("\n" + note)
 	for _, x := range []struct {
@@ -84,9 +87,9 @@ func trafficText(r *book.Report, note string) string {
 		w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.AlignRight)
 		head, held := "REQUESTS\tERRORS\t", t.Held > 0
 		if held {
-			head += "HELD\t"
+			head += "THROTTLED\t"
 		}
-		fmt.Fprintln(w, head+"IN\tOUT\tWATCHES\tEVENTS\tP50 MS\tP95\tP99\t  "+x.name)
+		fmt.Fprintln(w, head+"IN\tOUT\tWATCHES\tEVENTS\tP50 MS\tP95 MS\tP99 MS\t  "+x.name)
 		for i := range x.rows {
 			y := &x.rows[i]
 			fmt.Fprintf(w, "%d\t%d\t", y.Requests, y.Errors)
@@ -123,7 +126,7 @@ func adviceText(
 		return ""
 	}
 	var b strings.Builder
-	b.WriteString("\nWHAT TO DO\n")
+	b.WriteString("\nINEFFICIENT ACCESS PATTERNS\n")
 	for i := range found {
 		what := fmt.Sprintf("%q", found[i].What)
 		fmt.Fprintf(&b, "* %s.", what[1:len(what)-1])

@@ -31,11 +31,12 @@ func NewTop() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "top",
 		Short: "Show the busiest clients, paths and operations",
-		Long: `Show what the clients of a member or an agent have asked lately: by operation, path,
-client, session, identity and tag, with errors, bytes and latencies. Whoever asks most comes first.
-Below are habits of clients that cost more than they must, with what to do about them.
+		Long: `Show the recent requests of a member or agent, grouped by operation, path, client,
+session, identity and tag, busiest first. Each row has the request and error counts, the bytes
+transferred, and the p50, p95 and p99 latency. Inefficient access patterns are listed below the
+tables, with suggested fixes.
 
-On a terminal it shows the tables again every --every, until SIGINT. Elsewhere it prints them once.`,
+On a terminal, the display refreshes until SIGINT. Otherwise, the report is printed once.`,
 		Example: `  strata top
   strata top --last 1h --rows 20
   strata top -o json | jq '.clients[0]'`,
@@ -45,9 +46,9 @@ On a terminal it shows the tables again every --every, until SIGINT. Elsewhere i
 	f := cmd.Flags()
 	f.SortFlags = false
 	c.admin.Register(f)
-	f.DurationVar(&c.last, "last", time.Minute, "add up the last `DURATION`, up to 1h")
-	f.DurationVar(&c.every, "every", 2*time.Second, "show new tables once in this `DURATION`")
-	f.IntVar(&c.rows, "rows", 5, "how many rows a table has, `N`")
+	f.DurationVar(&c.last, "last", time.Minute, "report on the last `DURATION`, up to 1h")
+	f.DurationVar(&c.every, "every", 2*time.Second, "refresh the display every `DURATION`")
+	f.IntVar(&c.rows, "rows", 5, "show `N` rows per table")
 	cli.OutputFlag(f, &c.output)
 	return cmd
 }
@@ -93,7 +94,7 @@ func (c *topCommand) show(ctx context.Context, out io.Writer, before string) err
 	defer body.Close()
 	var report httpapi.TrafficReport
 	if err := json.NewDecoder(body).Decode(&report); err != nil {
-		return fmt.Errorf("read the answer of the member: %w", err)
+		return fmt.Errorf("decode the traffic report: %w", err)
 	}
 	if c.output == "json" {
 		return cli.PrintJSON(out, &report)
@@ -112,4 +113,5 @@ func (c *topCommand) show(ctx context.Context, out io.Writer, before string) err
 }
 
 // ofServer explains the latencies that a server reports.
-const ofServer = "Latencies are the server's part: a request may have waited before it was read.\n"
+const ofServer = "The p50, p95 and p99 latencies exclude the time before the server read a " +
+	"request.\n"

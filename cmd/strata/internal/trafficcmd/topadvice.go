@@ -29,13 +29,13 @@ func (c *topCommand) suggestLimits(all []httpapi.LimitRecord) func(*advice.Findi
 			set := slices.IndexFunc(all,
 				func(x httpapi.LimitRecord) bool { return x.Name() == l.Name() })
 			if set >= 0 {
-				b.WriteString("  Held back now: " + cli.Quote(l.Name()) + ", " +
+				b.WriteString("  Active rate limit: " + cli.Quote(l.Name()) + ", " +
 					boundsText(&all[set].Limit) + ".\n")
 			} else {
 				b.WriteString("  $ " + c.limitText(&l) + "\n")
 				if !explained {
-					b.WriteString("    This ends after 1h. Meanwhile ZooKeeper clients get their " +
-						"answers later, and no errors.\n")
+					b.WriteString("    This rate limit expires after 1h. It delays ZooKeeper " +
+						"requests without failing them.\n")
 				}
 				explained = true
 			}

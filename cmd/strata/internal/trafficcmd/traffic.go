@@ -40,19 +40,18 @@ func NewTraffic() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "traffic",
 		Short: "Stream client requests, or analyze a ZooKeeper packet capture",
-		Long: `Print the requests of the clients of a member or an agent, as they are answered.
-"strata top" adds them up.
+		Long: `Print the client requests of a member or agent as they complete. For totals, use
+"strata top".
 
-With --pcap or --interface, read them from captured packets instead, of any ZooKeeper or Strata
-server, and add them up: by operation, path, client, session, identity and tag, with errors, bytes
-and latencies. Below the tables are habits of clients that cost more than they must. With --each,
-print each request.
+With --pcap or --interface, analyze the packets of any ZooKeeper or Strata server instead. The
+report groups requests by operation, path, client, session, identity and tag, with errors, bytes and
+latency, and lists inefficient access patterns. With --each, print individual requests instead.
 
---pcap takes a file of tcpdump or Wireshark. --interface listens on this machine until SIGINT or
---for; it needs root or CAP_NET_RAW, and Linux. Connections with TLS can't be read.
+--pcap reads a tcpdump or Wireshark file. --interface captures packets until SIGINT or --for, and
+requires Linux and either root or CAP_NET_RAW. TLS connections cannot be decoded.
 
-Latency is the time between the packets of a request and of its answer: at the server, that is what
-the server took.`,
+In a capture, latency is the time between the request and response packets. If the capture was taken
+on the server, it excludes network delay.`,
 		Example: `  strata traffic --path /services --slower 10ms
   tcpdump -i any -s 0 -w zk.pcap tcp port 2181     # on a server, for a minute
   strata traffic --pcap zk.pcap
@@ -64,14 +63,15 @@ the server took.`,
 	f := cmd.Flags()
 	f.SortFlags = false
 	c.admin.Register(f)
-	f.StringVar(&c.file, "pcap", "", "read this `FILE`; - for stdin")
-	f.StringVar(&c.device, "interface", "", "listen on this interface, `NAME`, such as eth0 or lo")
-	f.DurationVar(&c.length, "for", 0, "end after this `DURATION` (default: at SIGINT)")
+	f.StringVar(&c.file, "pcap", "", "analyze this packet capture `FILE`, or - for stdin")
+	f.StringVar(&c.device, "interface", "",
+		"capture packets on the network interface `NAME`, such as eth0 or lo")
+	f.DurationVar(&c.length, "for", 0, "stop after `DURATION` (default: run until SIGINT)")
 	f.UintSliceVar(&c.ports, "port", []uint{capture.DefaultPort},
-		"the clients' ports of the servers, "+
-			"`PORT,...`: connections that were there before the capture are only found by them")
-	f.BoolVar(&c.each, "each", false, "print each request of the packets")
-	f.IntVar(&c.rows, "rows", 10, "how many rows a table has, `N`")
+		"ZooKeeper client ports, as `PORT,...`; needed to recognize connections that were opened "+
+			"before the capture started")
+	f.BoolVar(&c.each, "each", false, "print each captured request instead of a report")
+	f.IntVar(&c.rows, "rows", 10, "show `N` rows per table")
 	registerFilter(&c.filter, f)
 	cli.OutputFlag(f, &c.output)
 	return cmd
@@ -119,7 +119,7 @@ func (c *trafficCommand) run(cmd *cobra.Command, _ []string) error {
 			}
 		},
 		Listens: func() {
-			fmt.Fprintf(cmd.ErrOrStderr(), "listening at %s for ports %v: Ctrl-C ends it\n",
+			fmt.Fprintf(cmd.ErrOrStderr(), "listening at %s for ports %v: press Ctrl-C to stop\n",
 				c.device, c.ports)
 		},
 	}
@@ -146,7 +146,7 @@ func (c *trafficCommand) check() error {
 		return err
 	}
 	if c.file != "" && c.device != "" {
-		return errors.New("say either --pcap FILE or --interface NAME")
+		return errors.New("--pcap and --interface are mutually exclusive")
 	}
 	if c.rows < 1 {
 		return fmt.Errorf("--rows %d: want 1 or more", c.rows)
@@ -177,7 +177,7 @@ func (c *trafficCommand) live(ctx context.Context, out io.Writer) error {
 		case ctx.Err() != nil:
 			return nil
 		case err != nil:
-			return fmt.Errorf("the member has ended it: %w", err)
+			return fmt.Errorf("the member closed the request stream: %w", err)
 		}
 		if err := printRequest(out, &x, c.output); err != nil {
 			return err
@@ -210,18 +210,18 @@ func (c *trafficCommand) read(
 func complainOfCapture(w io.Writer, s *capture.Stats, ports []uint16) {
 	switch {
 	case s.Packets == 0:
-		cli.PrintError(w, errors.New("there are no packets"))
+		cli.PrintError(w, errors.New("the capture contains no packets"))
 	case s.Connections == 0 && s.Encrypted == 0:
 		cli.PrintError(w,
-			fmt.Errorf("no ZooKeeper client is in these %d packets: if the servers have other "+
-				"ports than %v, say so with --port", s.Packets, ports))
+			fmt.Errorf("found no ZooKeeper connections in %d packets: if the servers use ports "+
+				"other than %v, set --port", s.Packets, ports))
 	}
 	if s.Encrypted > 0 {
-		cli.PrintError(w, fmt.Errorf("%d connections use TLS, and can't be read", s.Encrypted))
+		cli.PrintError(w, fmt.Errorf("%d connections use TLS and cannot be decoded", s.Encrypted))
 	}
 	if s.Gaps > 0 {
 		cli.PrintError(w,
-			fmt.Errorf("packets are missing in the capture at %d places: some requests are "+
-				"not counted, or seem to have no answer", s.Gaps))
+			fmt.Errorf("the capture has %d gaps: some requests are not counted, or appear to have "+
+				"no response", s.Gaps))
 	}
 }
