@@ -1,5 +1,5 @@
-// Command strata runs a member of a Strata cluster: locks on Raft, discovery on gossip,
-// configuration on follower reads, for unmodified ZooKeeper clients.
+// Command strata runs the members and agents of a Strata cluster, and provides the commands to use
+// and operate one. See docs/reference/cli.md.
 package main
 
 import (
@@ -21,7 +21,7 @@ import (
 
 func main() {
 	if len(os.Args) > 1 && (os.Args[1] == "serve" || os.Args[1] == "agent") {
-		slackenTimers()
+		raiseTimerSlack()
 	}
 	os.Exit(run(os.Args[1:], os.Stdout, os.Stderr))
 }

@@ -26,7 +26,7 @@ packages include these pages. On other systems, write them to a man1 directory i
 			}
 			root := cmd.Root()
 			root.DisableAutoGenTag = true // the same pages for the same program
-			indent(root)
+			indentExamples(root)
 			date := buildinfo.Read().Time
 			header := &doc.GenManHeader{Section: "1", Source: versionLine(), Manual: "Strata",
 				Date: &date}
@@ -38,10 +38,11 @@ packages include these pages. On other systems, write them to a man1 directory i
 	}
 }
 
-// indent makes examples in descriptions what Markdown takes for such: lines with four spaces.
-func indent(cmd *cobra.Command) {
+// indentExamples indents the examples in help text by four spaces, so that the man page generator
+// treats them as Markdown code blocks.
+func indentExamples(cmd *cobra.Command) {
 	cmd.Long = strings.ReplaceAll(cmd.Long, "\n  ", "\n    ")
 	for _, c := range cmd.Commands() {
-		indent(c)
+		indentExamples(c)
 	}
 }

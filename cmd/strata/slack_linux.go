@@ -10,20 +10,20 @@ import (
 )
 
 const (
-	usualSlack = 50 * time.Microsecond // Linux's own, see prctl(2)
-	timerSlack = time.Millisecond
+	defaultTimerSlack = 50 * time.Microsecond // the Linux default; see prctl(2)
+	timerSlack        = time.Millisecond
 )
 
-// slackenTimers starts this process again, in place, with timers that may be up to a millisecond
-// late. Go's monitor thread wakes up every 20 µs while a member flushes its log or sends; that took
-// up to a quarter of the CPU time. The thread runs before any of our code does, and has the slack
-// of the process that started this one. Other slack than the usual one was chosen by somebody
-// (systemd's TimerSlackNSec=) and stays. Where it can't be done, all goes on as it is.
-func slackenTimers() {
-	runtime.LockOSThread() // the slack is the thread's, and exec keeps it
+// raiseTimerSlack re-executes the process with a timer slack of one millisecond. While a member
+// flushes its log or sends messages, Go's sysmon thread wakes every 20 µs, which can cost a quarter
+// of the CPU time. That thread starts before main and inherits its slack, so only an exec can
+// change it. A non-default slack, such as one set by systemd's TimerSlackNSec=, is kept. On any
+// error, the process continues unchanged.
+func raiseTimerSlack() {
+	runtime.LockOSThread() // timer slack is per thread, and survives exec
 	defer runtime.UnlockOSThread()
 	now, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
-	if err != nil || time.Duration(now) != usualSlack {
+	if err != nil || time.Duration(now) != defaultTimerSlack {
 		return
 	}
 	self, err := os.Executable()
@@ -31,5 +31,5 @@ func slackenTimers() {
 		return
 	}
 	_ = syscall.Exec(self, os.Args, os.Environ()) // it returns only if it fails
-	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(usualSlack), 0, 0, 0)
+	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(defaultTimerSlack), 0, 0, 0)
 }

@@ -21,14 +21,14 @@ func TestMain(m *testing.M) {
 		ramdisk.Use()
 		os.Exit(m.Run())
 	}
-	slackenTimers()
+	raiseTimerSlack()
 	now, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
 	fmt.Print(time.Duration(now), err)
 }
 
 func TestSlackenTimers(t *testing.T) {
 	for _, c := range []struct{ begins, want time.Duration }{
-		{usualSlack, timerSlack},
+		{defaultTimerSlack, timerSlack},
 		{3 * time.Millisecond, 3 * time.Millisecond}, // somebody's choice
 	} {
 		t.Run(c.begins.String(), func(t *testing.T) {
@@ -43,7 +43,7 @@ func TestSlackenTimers(t *testing.T) {
 			defer runtime.UnlockOSThread()
 			slack(c.begins)
 			b, err := cmd.CombinedOutput()
-			slack(usualSlack)
+			slack(defaultTimerSlack)
 			if want := fmt.Sprint(c.want, error(nil)); err != nil || string(b) != want {
 				t.Errorf("%q, %v; want %q", b, err, want)
 			}

@@ -14,14 +14,14 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 )
 
-// shop is a program on one of many hosts. Here they are all in one process.
+// shop simulates an application on one host. In this example, all hosts share one process.
 type shop struct {
 	features *config.Value[Features]
 	instance *discovery.Registration
 }
 
-// open starts a shop. It is well if its features let anybody in.
-func open(ctx context.Context, node *coord.Node, host string) (*shop, error) {
+// openShop starts a shop whose health check fails while its configured limit is zero.
+func openShop(ctx context.Context, node *coord.Node, host string) (*shop, error) {
 	s := new(shop)
 	var err error
 	s.features, err = config.Bind[Features](ctx, config.On(node, config.Host{Name: host}),
@@ -34,7 +34,7 @@ func open(ctx context.Context, node *coord.Node, host string) (*shop, error) {
 		Check: discovery.Check{Every: 500 * time.Millisecond, Mark: true,
 			Probe: func(context.Context) error {
 				if s.features.Load().Limit == 0 {
-					return errors.New("all customers are turned away")
+					return errors.New("the limit is 0, so all requests are rejected")
 				}
 				return nil
 			}},
@@ -61,13 +61,14 @@ func closeAll(shops []*shop) error {
 	return all
 }
 
-// breakOnePercent releases a value that breaks shops, to 1 % of them first. That is where it ends.
+// breakOnePercent rolls out a bad value to 1% of the shops. Their health checks fail, so the
+// cluster rolls the release back before it reaches the others.
 func breakOnePercent(ctx context.Context, node *coord.Node, out io.Writer) (err error) {
 	const hosts = 100
 	var shops []*shop
 	defer func() { err = errors.Join(err, closeAll(shops)) }()
 	for i := range hosts {
-		s, err := open(ctx, node, fmt.Sprint("web-", i))
+		s, err := openShop(ctx, node, fmt.Sprint("web-", i))
 		if err != nil {
 			return err
 		}
@@ -77,28 +78,28 @@ func breakOnePercent(ctx context.Context, node *coord.Node, out io.Writer) (err 
 		{Path: "/config/features", Value: []byte("new_checkout: true\nlimit: 0\n")},
 	}}
 	how := rollout.How{
-		Stages: []rollout.Stage{{Percent: 1}, {Percent: 10}}, // then everybody
+		Stages: []rollout.Stage{{Percent: 1}, {Percent: 10}}, // followed by all hosts
 		For:    10 * time.Second, Services: []string{"/services/shop"},
 	}
 	if _, err := rollout.Begin(ctx, node, broken, how); err != nil {
 		return err
 	}
-	told := 0
+	printed := 0
 	for r, err := range rollout.Follow(ctx, node, "sale") {
 		if err != nil {
 			return err
 		}
-		for ; told < len(r.Log); told++ {
-			fmt.Fprintf(out, "release sale: %s\n", r.Log[told].What)
+		for ; printed < len(r.Log); printed++ {
+			fmt.Fprintf(out, "release sale: %s\n", r.Log[printed].What)
 		}
 	}
 	for _, s := range shops {
 		for s.features.Load().Limit == 0 {
-			if err := changed(ctx, s.features); err != nil {
+			if err := waitForChange(ctx, s.features); err != nil {
 				return err
 			}
 		}
 	}
-	fmt.Fprintf(out, "all %d shops are open\n", hosts)
+	fmt.Fprintf(out, "all %d shops are healthy\n", hosts)
 	return nil
 }

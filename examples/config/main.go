@@ -1,5 +1,6 @@
-// Config binds a znode to a typed value that follows every change. Two programs change it and lose
-// nothing, a typo does no harm, and a release that breaks 1 % of a fleet goes back by itself.
+// Config demonstrates dynamic configuration. It binds a znode to a typed value, updates it
+// concurrently without losing writes, survives a malformed value, and shows a bad release being
+// rolled back automatically after it reaches 1% of the hosts.
 //
 //	go run ./examples/config
 package main
@@ -25,7 +26,7 @@ func main() {
 	}
 }
 
-// Features is what the program's operators can change while it runs.
+// Features holds the settings that operators can change at run time.
 type Features struct {
 	NewCheckout bool `yaml:"new_checkout"`
 	Limit       int  `yaml:"limit"`
@@ -54,54 +55,54 @@ func run(ctx context.Context, out io.Writer) (err error) {
 		return err
 	}
 	defer features.Close()
-	fmt.Fprintf(out, "by default: %+v\n", features.Load())
+	fmt.Fprintf(out, "default value: %+v\n", features.Load())
 
 	if err := features.Set(ctx, Features{NewCheckout: true, Limit: 500}); err != nil {
 		return err
 	}
 	fmt.Fprintf(out, "after Set: %+v\n", features.Load())
 
-	if err := addTogether(ctx, node, path); err != nil {
+	if err := incrementConcurrently(ctx, node, path); err != nil {
 		return err
 	}
 	for features.Load().Limit < 520 {
-		if err := changed(ctx, features); err != nil {
+		if err := waitForChange(ctx, features); err != nil {
 			return err
 		}
 	}
-	fmt.Fprintf(out, "after 10 updates by each of two programs: %+v\n", features.Load())
+	fmt.Fprintf(out, "after 10 updates by each of two clients: %+v\n", features.Load())
 
-	// An operator's typo, and its repair.
+	// Write a malformed value, which leaves the last valid one in effect, and then correct it.
 	for _, text := range []string{"limit: many", "limit: 600"} {
-		well := features.Err() == nil
+		valid := features.Err() == nil
 		if _, err := node.Put(ctx, path, []byte(text)); err != nil {
 			return err
 		}
-		for well == (features.Err() == nil) {
-			if err := changed(ctx, features); err != nil {
+		for valid == (features.Err() == nil) {
+			if err := waitForChange(ctx, features); err != nil {
 				return err
 			}
 		}
 		fmt.Fprintf(out, "after %q: %+v\n", text, features.Load())
 		if err := features.Err(); err != nil {
-			fmt.Fprintln(out, "  the problem:", err)
+			fmt.Fprintln(out, "  rejected:", err)
 		}
 	}
 	features.Close()
 	return breakOnePercent(ctx, node, out)
 }
 
-// addTogether has two programs raise the limit ten times each, at the same time.
-func addTogether(ctx context.Context, node *coord.Node, path string) error {
+// incrementConcurrently runs two clients that each increment the limit ten times.
+func incrementConcurrently(ctx context.Context, node *coord.Node, path string) error {
 	errs := make(chan error, 2)
 	for range cap(errs) {
-		go func() { errs <- add(ctx, node, path) }()
+		go func() { errs <- increment(ctx, node, path) }()
 	}
 	return errors.Join(<-errs, <-errs)
 }
 
-// add is one of the programs.
-func add(ctx context.Context, node *coord.Node, path string) error {
+// increment adds one to the limit ten times. Update retries if another client writes first.
+func increment(ctx context.Context, node *coord.Node, path string) error {
 	features, err := config.Bind[Features](ctx, node, path, config.YAML)
 	if err != nil {
 		return err
@@ -116,8 +117,8 @@ func add(ctx context.Context, node *coord.Node, path string) error {
 	return nil
 }
 
-// changed waits for the next change.
-func changed(ctx context.Context, features *config.Value[Features]) error {
+// waitForChange blocks until features changes or ctx is canceled.
+func waitForChange(ctx context.Context, features *config.Value[Features]) error {
 	select {
 	case <-features.Changed():
 		return nil

@@ -12,12 +12,12 @@ func TestRun(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out.String())
 	}
 	for _, want := range []string{
-		"two programs: {NewCheckout:true Limit:520}",
+		"two clients: {NewCheckout:true Limit:520}",
 		`line 1: limit: want int, found "many"`,
 		`after "limit: 600": {NewCheckout:false Limit:600}`,
 		"stage 1%: web-", "went back: 1 of 1 instances of /services/shop on hosts that have it " +
 			"have become ill",
-		"all customers are turned away", "all 100 shops are open",
+		"all requests are rejected", "all 100 shops are healthy",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is missing in\n%s", want, out.String())

@@ -23,17 +23,17 @@ import (
 	"github.com/strata-coord/strata/coord/discovery/discoverygrpc"
 )
 
-// confirm has callers look whether instances take connections: they know of one that was killed
-// before its session ends.
+// confirm makes callers probe instances over TCP, so that they detect a killed instance before its
+// session expires.
 var confirm = discovery.Confirm(discovery.TCP("", 200*time.Millisecond))
 
-// byHTTP calls with a client that knows the service.
+// byHTTP returns a call that uses an HTTP client with discovery-based load balancing.
 func byHTTP(api *discovery.Watcher) call {
 	client := &http.Client{Transport: &discovery.Transport{Service: api}}
 	return func(ctx context.Context) (string, error) { return get(ctx, client, "http://api/") }
 }
 
-// byGRPC calls over a connection to each instance.
+// byGRPC returns a call that uses Strata's gRPC resolver, with one connection per instance.
 func byGRPC(node *coord.Node) (call, *grpc.ClientConn, error) {
 	conn, err := grpc.NewClient("strata://"+service,
 		grpc.WithResolvers(&discoverygrpc.Builder{Node: node, Port: "grpc"}),
@@ -42,7 +42,7 @@ func byGRPC(node *coord.Node) (call, *grpc.ClientConn, error) {
 		return nil, nil, err
 	}
 	client := grpc_health_v1.NewHealthClient(conn)
-	return again(func(ctx context.Context) (string, error) {
+	return withRetries(func(ctx context.Context) (string, error) {
 		var head metadata.MD
 		_, err := client.Check(ctx, &grpc_health_v1.HealthCheckRequest{}, grpc.Header(&head))
 		if err != nil {
@@ -52,8 +52,8 @@ func byGRPC(node *coord.Node) (call, *grpc.ClientConn, error) {
 	}), conn, nil
 }
 
-// byDNS calls as programs do that have never heard of Strata: they ask a DNS server, and take the
-// first instance that they can connect to.
+// byDNS returns a call that needs no Strata library: it looks up SRV records, and uses the first
+// instance that accepts a connection.
 func byDNS(server string) call {
 	names := &net.Resolver{PreferGo: true, Dial: func(
 		ctx context.Context, network, _ string,
@@ -75,12 +75,12 @@ func byDNS(server string) call {
 		}
 		return nil, err
 	}}}
-	return again(func(ctx context.Context) (string, error) {
+	return withRetries(func(ctx context.Context) (string, error) {
 		return get(ctx, client, "http://api.services.strata/")
 	})
 }
 
-// call calls the service, and returns who has answered.
+// call sends one request to the service, and returns the name of the instance that responded.
 type call func(context.Context) (string, error)
 
 func get(ctx context.Context, client *http.Client, url string) (string, error) {
@@ -97,15 +97,15 @@ func get(ctx context.Context, client *http.Client, url string) (string, error) {
 	return string(name), err
 }
 
-// again makes a call once more that fails, or has no answer in time. discovery.Transport does this
-// by itself.
-func again(c call) call {
+// withRetries retries c after a failure or timeout, doubling the timeout each time. HTTP calls do
+// not need it, because discovery.Transport retries them.
+func withRetries(c call) call {
 	return func(ctx context.Context) (who string, err error) {
-		for patience := 250 * time.Millisecond; patience < 10*time.Second; patience *= 2 {
-			try, cancel := context.WithTimeout(ctx, patience)
+		for timeout := 250 * time.Millisecond; timeout < 10*time.Second; timeout *= 2 {
+			try, cancel := context.WithTimeout(ctx, timeout)
 			who, err = c(try)
 			cancel()
-			if err == nil || pause(ctx, patience/10) != nil {
+			if err == nil || pause(ctx, timeout/10) != nil {
 				break
 			}
 		}
@@ -122,24 +122,24 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// callers call again and again, in three ways.
+// callers generates continuous requests to the service over HTTP, gRPC and DNS.
 type callers struct {
 	stop  context.CancelFunc
 	work  sync.WaitGroup
 	close []func() error
 
 	mu       sync.Mutex
-	answered map[string]map[string]int // by way, and by who has answered. Guarded by mu
-	all      int                       // guarded by mu
+	answered map[string]map[string]int // responses by protocol and instance; guarded by mu
+	all      int                       // total responses; guarded by mu
 	failed   error                     // the first error; guarded by mu
 }
 
-// ways are those to call, in the order in which they are shown.
-var ways = []string{"HTTP", "gRPC", "DNS"}
+// protocols lists the ways of calling the service, in display order.
+var protocols = []string{"HTTP", "gRPC", "DNS"}
 
 func startCallers(ctx context.Context, node *coord.Node, api *discovery.Watcher) (*callers, error) {
 	c := new(callers)
-	c.forget()
+	c.resetCounts()
 	ctx, c.stop = context.WithCancel(ctx)
 	ask, conn, err := byGRPC(node)
 	if err != nil {
@@ -149,23 +149,23 @@ func startCallers(ctx context.Context, node *coord.Node, api *discovery.Watcher)
 	known, err := catalog.Open(catalog.Config{Node: node,
 		Options: []discovery.Option{confirm}})
 	if err != nil {
-		return nil, errors.Join(err, c.end())
+		return nil, errors.Join(err, c.shutdown())
 	}
 	c.close = append(c.close, func() error { known.Close(); return nil })
 	server, err := discoverydns.Listen("127.0.0.1:0", discoverydns.Config{Services: known})
 	if err != nil {
-		return nil, errors.Join(err, c.end())
+		return nil, errors.Join(err, c.shutdown())
 	}
 	c.close = append(c.close, server.Close)
 	for n, f := range []call{byHTTP(api), ask, byDNS(server.Addr().String())} {
 		for range 2 {
-			c.work.Go(func() { c.run(ctx, ways[n], f) })
+			c.work.Go(func() { c.run(ctx, protocols[n], f) })
 		}
 	}
 	return c, nil
 }
 
-// run calls until ctx ends, and notes who answers.
+// run calls f repeatedly until ctx is canceled, and counts the responses of each instance.
 func (c *callers) run(ctx context.Context, way string, f call) {
 	for pause(ctx, 5*time.Millisecond) == nil {
 		who, err := f(ctx)
@@ -175,24 +175,24 @@ func (c *callers) run(ctx context.Context, way string, f call) {
 			c.answered[way][who]++
 			c.all++
 		case ctx.Err() == nil && c.failed == nil:
-			c.failed = fmt.Errorf("a call by %s failed: %w", way, err)
+			c.failed = fmt.Errorf("%s call failed: %w", way, err)
 		}
 		c.mu.Unlock()
 	}
 }
 
-// forget begins to count anew.
-func (c *callers) forget() {
+// resetCounts clears the per-instance response counts.
+func (c *callers) resetCounts() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.answered = make(map[string]map[string]int)
-	for _, way := range ways {
+	for _, way := range protocols {
 		c.answered[way] = make(map[string]int)
 	}
 }
 
-// end waits for the calls under way.
-func (c *callers) end() (err error) {
+// shutdown stops the callers, waits for in-flight calls, and closes the clients.
+func (c *callers) shutdown() (err error) {
 	c.stop()
 	c.work.Wait()
 	for n := range c.close {

@@ -20,8 +20,8 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 )
 
-// serve is the whole program of an instance: it speaks HTTP, and gRPC on a port of its own, until
-// SIGTERM.
+// serve runs one service instance. It registers itself, serves HTTP and gRPC on separate ports, and
+// drains on SIGTERM.
 func serve(ctx context.Context, name, member string, orders io.Reader) error {
 	cluster, err := agent.Open(ctx, agent.Config{Members: []string{member}})
 	if err != nil {
@@ -42,7 +42,7 @@ func serve(ctx context.Context, name, member string, orders io.Reader) error {
 		return errors.Join(err, webPort.Close())
 	}
 	var work sync.WaitGroup
-	work.Go(func() { _ = web.Serve(webPort) }) // callers and the check notice if it fails
+	work.Go(func() { _ = web.Serve(webPort) }) // the health check detects a failure
 	work.Go(func() { _ = rpc.Serve(rpcPort) })
 	defer work.Wait()
 	defer web.Close()
@@ -58,17 +58,17 @@ func serve(ctx context.Context, name, member string, orders io.Reader) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go i.obey(orders, cancel)
+	go i.followCommands(orders, cancel)
 	return registration.DrainAtSignal(ctx, 10*time.Second, func(ctx context.Context) error {
 		rpc.GracefulStop()
 		return web.Shutdown(ctx)
 	})
 }
 
-// instance answers every call with its name.
+// instance responds to every request with its name.
 type instance struct {
 	name string
-	hang sync.RWMutex // held while it hangs
+	hang sync.RWMutex // write-locked to simulate a hang
 }
 
 func (i *instance) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
@@ -88,8 +88,9 @@ func (i *instance) intercept(
 	return next(ctx, request)
 }
 
-// obey hangs from one line of orders to the next. The program ends with whoever gives them.
-func (i *instance) obey(orders io.Reader, end func()) {
+// followCommands starts or ends a simulated hang for each line that the parent process sends. It
+// calls end when the parent closes the pipe.
+func (i *instance) followCommands(orders io.Reader, end func()) {
 	defer end()
 	for lines := bufio.NewScanner(orders); lines.Scan(); {
 		i.hang.Lock()

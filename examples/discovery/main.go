@@ -1,9 +1,10 @@
-// Discovery runs a service of four programs, and others that call it by HTTP, gRPC and DNS. One of
-// the four hangs, one gets SIGTERM and one SIGKILL, and no call fails. It takes some seconds.
+// Discovery runs four instances of a service, and clients that call it over HTTP, gRPC and DNS. One
+// instance hangs, one receives SIGTERM and one receives SIGKILL, yet no call fails. The example
+// runs for a few seconds.
 //
 //	go run ./examples/discovery
 //
-// instance.go is the program that offers the service, and callers.go the ways to call it.
+// instance.go implements the service, and callers.go the three kinds of client.
 package main
 
 import (
@@ -14,11 +15,11 @@ import (
 	"time"
 )
 
-// service is the path of the service.
+// service is the znode under which the instances register.
 const service = "/services/api"
 
 func main() {
-	// Set in the processes that this one starts: they are the instances.
+	// The example starts itself as a child process for each instance, with this variable set.
 	if name := os.Getenv(nameVariable); name != "" {
 		exit(serve(context.Background(), name, os.Getenv(memberVariable), os.Stdin))
 		return
@@ -27,7 +28,7 @@ func main() {
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
-	exit(tell(ctx, os.Stdout))
+	exit(run(ctx, os.Stdout))
 }
 
 func exit(err error) {

@@ -19,14 +19,14 @@ func TestMain(m *testing.M) {
 func TestTell(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
-	if err := tell(t.Context(), &out); err != nil {
+	if err := run(t.Context(), &out); err != nil {
 		t.Fatalf("%v\n%s", err, out.String())
 	}
 	for _, want := range []string{
-		`bob hangs.*\n.*answered by others:\n\n( +(HTTP|gRPC|DNS) .* bob   0 .*\n){3}`,
-		`SIGTERM.*\n.*is gone:\n\n( +(HTTP|gRPC|DNS) .* cat   0 .*\n){3}`,
+		`bob hangs.*\n.*retried on other instances:\n\n( +(HTTP|gRPC|DNS) .* bob   0 .*\n){3}`,
+		`SIGTERM.*\n.*and exited:\n\n( +(HTTP|gRPC|DNS) .* cat   0 .*\n){3}`,
 		`SIGKILL.*\n.*no connections:\n\n( +(HTTP|gRPC|DNS) .* dan   0\n){3}`,
-		`\d+ calls were answered, and none has failed`,
+		`\d+ calls succeeded, and none failed`,
 	} {
 		if !regexp.MustCompile(want).MatchString(out.String()) {
 			t.Errorf("it does not say %q:\n%s", want, out.String())

@@ -8,16 +8,16 @@ import (
 	"os/exec"
 )
 
-// The environment of an instance: its name, and the address of a member of the cluster.
+// These environment variables give a child process its instance name and a member's address.
 const (
 	nameVariable   = "STRATA_EXAMPLE_INSTANCE"
 	memberVariable = "STRATA_EXAMPLE_MEMBER"
 )
 
-// process is a running instance.
+// process is a child process that runs one instance.
 type process struct {
-	cmd    *exec.Cmd
-	orders io.WriteCloser
+	cmd      *exec.Cmd
+	commands io.WriteCloser
 }
 
 func start(ctx context.Context, name, member string) (*process, error) {
@@ -28,19 +28,19 @@ func start(ctx context.Context, name, member string) (*process, error) {
 	p := &process{cmd: exec.CommandContext(ctx, self)}
 	p.cmd.Env = append(os.Environ(), nameVariable+"="+name, memberVariable+"="+member)
 	p.cmd.Stderr = os.Stderr
-	if p.orders, err = p.cmd.StdinPipe(); err != nil {
+	if p.commands, err = p.cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
 	return p, p.cmd.Start()
 }
 
-// hang has the instance hang, or go on if it does.
-func (p *process) hang() error {
-	_, err := fmt.Fprintln(p.orders)
+// toggleHang makes the instance hang, or resume if it is already hanging.
+func (p *process) toggleHang() error {
+	_, err := fmt.Fprintln(p.commands)
 	return err
 }
 
-// signal ends the instance, and waits for that. The error is that of its exit.
+// signal sends s to the instance, waits for it to exit, and returns its exit error.
 func (p *process) signal(s os.Signal) error {
 	if err := p.cmd.Process.Signal(s); err != nil {
 		return err

@@ -1,4 +1,5 @@
-// Embed runs one member inside a program, and writes, reads and watches a znode through it.
+// Embed runs a member inside the application's process, and uses it to write, read and watch a
+// znode.
 //
 //	go run ./examples/embed
 package main
@@ -36,8 +37,8 @@ func run(ctx context.Context, out io.Writer) (err error) {
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 
-	// One member is a cluster of one. Give three of them each other's addresses in Join, and
-	// BootstrapExpect: 3.
+	// This member forms a single-member cluster. For three members, set Join to their addresses and
+	// BootstrapExpect to 3.
 	node, err := coord.Open(ctx, coord.Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"})
 	if err != nil {
 		return err
@@ -47,9 +48,9 @@ func run(ctx context.Context, out io.Writer) (err error) {
 		return err
 	}
 
-	// A tier is the tree: here all of them, joined by path prefix.
+	// Node.Tier returns the whole tree, and routes each request to a tier by its path prefix.
 	tree := node.Tier()
-	events := make(printer, 2) // room for as many events as the watch can give
+	events := make(printer, 2) // buffers both expected events, so that Notify never blocks
 	if err := tree.AddWatch("/hello", tiers.ScopePersistent, events); err != nil {
 		return err
 	}
@@ -57,15 +58,16 @@ func run(ctx context.Context, out io.Writer) (err error) {
 
 	for _, op := range []tiers.Op{
 		{Kind: tiers.OpCreate, Path: "/hello", Data: []byte("world"), ACL: tiers.OpenACL},
-		// only if nobody has changed it
+		// The write is conditional: it succeeds only if the znode is still at version 0.
 		{Kind: tiers.OpSetData, Path: "/hello", Data: []byte("all"), Version: 0},
 	} {
 		receipt, err := tiers.Do(ctx, tree, tiers.Txn{Ops: []tiers.Op{op}})
 		if err != nil {
 			return err
 		}
-		event := <-events // comes before the answer
-		fmt.Fprintf(out, "%v %s is txn %v; the watch says %v\n", op.Kind, op.Path, receipt.Zxid,
+		event := <-events // the event is delivered before the write returns
+		fmt.Fprintf(out,
+			"%v %s committed at zxid %v; watch event: %v\n", op.Kind, op.Path, receipt.Zxid,
 			event.Type)
 	}
 

@@ -15,20 +15,21 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 )
 
-// hostVariable is set in the environment of processes that are hosts.
+// hostVariable is set in the environment of the child processes that simulate hosts.
 const hostVariable = "STRATA_EXAMPLE_HOST"
 
 const service = "/services/fleet"
 
-// host is what a process runs. It reads that from stdin.
+// host is the configuration of a simulated host. The child process reads it from stdin.
 type host struct {
-	Name  string   // also the zone: votes are spread over the hosts
-	Dir   string   // where its instances keep their data
-	Binds []string // an address for each instance
-	Join  []string // the same for all instances of all hosts
+	Name  string   // also used as the zone, so that voters are spread across hosts
+	Dir   string   // parent of the instances' data directories
+	Binds []string // one bind address per instance
+	Join  []string // seed addresses, identical for all instances
 }
 
-// open starts one instance. This is all that the program does for its cluster.
+// open starts one instance with an automatically assigned role. An application needs no other code
+// to form and maintain its cluster.
 func (h *host) open(ctx context.Context, i int) (*coord.Node, error) {
 	return coord.Open(ctx, coord.Config{
 		Role: coord.Auto, Join: h.Join, Zone: h.Name, ReplaceAfter: time.Second,
@@ -37,8 +38,8 @@ func (h *host) open(ctx context.Context, i int) (*coord.Node, error) {
 	})
 }
 
-// runHost runs all instances of a host until stdin ends. It prints the address of each one that is
-// ready.
+// runHost runs all instances of a host until stdin is closed. It prints the address of each
+// instance that becomes ready.
 func runHost(ctx context.Context, in io.Reader, out io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -65,7 +66,7 @@ func runHost(ctx context.Context, in io.Reader, out io.Writer) error {
 			}
 		})
 	}
-	go func() { // instances end when whoever has started them does
+	go func() { // stop the instances when the parent process closes stdin
 		_ = orders.Decode(new(struct{}))
 		cancel()
 	}()
@@ -73,13 +74,13 @@ func runHost(ctx context.Context, in io.Reader, out io.Writer) error {
 	return errors.Join(errs...)
 }
 
-// serve runs one instance, which registers itself as services do.
+// serve runs one instance and registers it for service discovery.
 func (h *host) serve(ctx context.Context, i int, ready func(addr string)) error {
 	node, err := h.open(ctx, i)
 	if err != nil {
 		return err
 	}
-	// At the end all instances stop at once, and their data is thrown away.
+	// Skip the graceful shutdown: all instances stop together, and their data is discarded.
 	defer func() { _ = node.Abort() }()
 	if err := node.Ready(ctx); err != nil {
 		return err

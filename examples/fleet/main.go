@@ -1,10 +1,11 @@
-// Fleet runs 200 instances of one program, all with the same configuration: nobody says which of
-// them keep the cluster's data. Then it kills those that do, one after another, and looks on.
+// Fleet runs 200 identically configured instances of an application, which choose the cluster's
+// voters among themselves. It then kills voters one at a time, and shows other instances being
+// promoted to replace them.
 //
 //	go run ./examples/fleet
 //
-// The instances are spread over 8 processes, which stand for hosts: SIGKILL ends a host with all
-// that runs there.
+// The instances are spread over 8 processes that simulate hosts, so SIGKILL stops all instances of
+// a host together.
 package main
 
 import (
@@ -24,13 +25,13 @@ func main() {
 		return
 	}
 	plan := plan{}
-	flag.IntVar(&plan.hosts, "hosts", 8, "processes")
-	flag.IntVar(&plan.each, "each", 25, "instances in each of them")
-	flag.IntVar(&plan.kills, "kills", 5, "hosts to kill, while they have a vote")
+	flag.IntVar(&plan.hosts, "hosts", 8, "number of simulated hosts, each a process")
+	flag.IntVar(&plan.each, "each", 25, "number of instances per host")
+	flag.IntVar(&plan.kills, "kills", 5, "number of voter hosts to kill")
 	flag.Parse()
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
-	exit(tell(ctx, plan, os.Stdout))
+	exit(run(ctx, plan, os.Stdout))
 }
 
 func exit(err error) {

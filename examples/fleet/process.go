@@ -10,16 +10,16 @@ import (
 	"sync"
 )
 
-// process is a host that runs, or was killed.
+// process controls the child process of one simulated host.
 type process struct {
 	host
 
-	cmd   *exec.Cmd // nil: it does not run
+	cmd   *exec.Cmd // nil while the host is stopped
 	stdin io.Closer
-	lines sync.WaitGroup // reads what it prints
+	lines sync.WaitGroup // tracks the goroutine that reads the child's stdout
 }
 
-// start starts the host. ready is told of each instance that is ready.
+// start launches the host's process. It calls ready for each instance that becomes ready.
 func (p *process) start(ctx context.Context, ready func(addr string)) error {
 	self, err := os.Executable()
 	if err != nil {
@@ -48,16 +48,16 @@ func (p *process) start(ctx context.Context, ready func(addr string)) error {
 	return json.NewEncoder(in).Encode(&p.host)
 }
 
-func (p *process) runs() bool { return p.cmd != nil }
+func (p *process) running() bool { return p.cmd != nil }
 
-// kill ends the host at once: SIGKILL, where there are signals.
+// kill terminates the host's process immediately, and waits for it to exit.
 func (p *process) kill() {
 	if p.cmd == nil {
 		return
 	}
 	_ = p.cmd.Process.Kill()
 	p.lines.Wait()
-	_ = p.cmd.Wait() // it was killed
+	_ = p.cmd.Wait() // the exit error only reports the kill
 	p.stdin.Close()
 	p.cmd = nil
 }

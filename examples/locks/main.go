@@ -1,5 +1,5 @@
-// Locks lets three workers share one lock. Each sends its fencing token with what it writes, so
-// that a worker that lost the lock without noticing can do no harm.
+// Locks runs three workers that share one lock. Each sends its fencing token with its writes, so
+// that the database can reject a worker that has lost the lock without noticing.
 //
 //	go run ./examples/locks
 package main
@@ -28,7 +28,7 @@ func main() {
 	}
 }
 
-// shard is what the lock guards: a database, say.
+// shard stands in for the resource that the lock protects, such as a database.
 type shard struct {
 	mu    sync.Mutex
 	owner string // guarded by mu
@@ -60,7 +60,8 @@ func run(ctx context.Context, out io.Writer) (err error) {
 		return err
 	}
 
-	// The shard refuses tokens older than the newest it has seen, also after a restart.
+	// The shard rejects tokens older than the newest one it has seen. The file preserves that token
+	// across restarts.
 	tokens, err := fence.OpenFile(filepath.Join(dir, "fencing-tokens.json"))
 	if err != nil {
 		return err
@@ -79,11 +80,11 @@ func run(ctx context.Context, out io.Writer) (err error) {
 		}
 	}
 
-	// A token from the past, as a worker that was paused for too long would send it.
-	err = db.Put(ctx, 1, "owner", []byte("a ghost"))
+	// Simulate a worker that resumes after a long pause and writes with an outdated token.
+	err = db.Put(ctx, 1, "owner", []byte("stale worker"))
 	fmt.Fprintf(out, "a write with token 1: %v\n", err)
 	if !errors.Is(err, fence.ErrStaleToken) {
-		return errors.New("a stale token was taken")
+		return errors.New("the shard accepted a stale fencing token")
 	}
 	return nil
 }
@@ -95,12 +96,12 @@ func work(
 	if err != nil {
 		return err
 	}
-	// Release also when ctx has ended: the next one waits for it.
+	// Release the lock even if ctx is canceled, because other workers are waiting for it.
 	defer func() { err = errors.Join(err, held.Release(context.WithoutCancel(ctx))) }()
 
 	fmt.Fprintf(out, "%s holds the lock with token %d\n", worker, held.Token())
-	// Under the lock: with its token, and for no longer than its context lives. When it is lost,
-	// the error says why.
+	// Under attaches the lock's fencing token to the write, and cancels the write if the lock is
+	// lost. The error then describes how it was lost.
 	err = db.Under(held).Put(ctx, "owner", []byte(worker))
 	var lost *lock.LostError
 	if errors.As(err, &lost) {

@@ -1,5 +1,5 @@
-// Owntier mounts a tier of its own at /files, beside those that every member has, and serves them
-// all to clients of ZooKeeper. Its znodes are files (store.go).
+// Owntier mounts a custom tier at /files, next to the built-in tiers, and serves all of them to
+// ZooKeeper clients. The custom tier, in store.go, keeps each znode in a file.
 //
 //	go run ./examples/owntier -dir data -listen 127.0.0.1:2181
 package main
@@ -23,8 +23,8 @@ import (
 )
 
 func main() {
-	dir := flag.String("dir", "owntier-data", "where the member and the tier keep their data")
-	listen := flag.String("listen", "127.0.0.1:2181", "the address for clients")
+	dir := flag.String("dir", "owntier-data", "data directory for the member and the custom tier")
+	listen := flag.String("listen", "127.0.0.1:2181", "address for ZooKeeper clients")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
@@ -34,9 +34,9 @@ func main() {
 	}
 }
 
-// run serves until ctx ends.
+// run serves ZooKeeper clients until ctx is canceled.
 func run(ctx context.Context, out io.Writer, dir, listen string) (err error) {
-	files := folder(filepath.Join(dir, "files"))
+	files := fileStore(filepath.Join(dir, "files"))
 	if err := os.MkdirAll(string(files), 0o700); err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func run(ctx context.Context, out io.Writer, dir, listen string) (err error) {
 		return err
 	}
 
-	// A program writes to it as to any tier.
+	// The application writes to the custom tier through the same API as to a built-in one.
 	hello := tiers.Op{
 		Kind: tiers.OpCreate, Path: "/files/hello", Data: []byte("from Go"), ACL: tiers.OpenACL,
 	}

@@ -16,7 +16,7 @@ import (
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	tiertest.Run(t, tiertest.Harness{Base: "/files", New: func(t *testing.T, _ int) *tiertest.Cluster {
-		tier, err := simple.New("files", "/files", folder(t.TempDir()))
+		tier, err := simple.New("files", "/files", fileStore(t.TempDir()))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -13,18 +13,19 @@ import (
 	"github.com/strata-coord/strata/tiers/simple"
 )
 
-// folder keeps each znode in a file of its own. What it has stored is there when the program ends,
-// but not surely when the machine does.
-type folder string
+// fileStore keeps each znode in its own file. It does not call fsync, so its data survives a
+// process crash but not necessarily a power failure.
+type fileStore string
 
-var _ simple.Store = folder("")
+var _ simple.Store = fileStore("")
 
-// file is the name of a znode's file: any path has one, however long, and on every file system.
-func (f folder) file(path string) string {
+// file returns the name of a znode's file. Hashing the path gives a name that is valid on every
+// file system, however long the path is.
+func (f fileStore) file(path string) string {
 	return filepath.Join(string(f), fmt.Sprintf("%x.json", sha256.Sum256([]byte(path))))
 }
 
-func (f folder) Get(path string) (z simple.Znode, err error) {
+func (f fileStore) Get(path string) (z simple.Znode, err error) {
 	text, err := os.ReadFile(f.file(path))
 	if errors.Is(err, fs.ErrNotExist) {
 		return z, tiers.ErrNoNode
@@ -35,7 +36,7 @@ func (f folder) Get(path string) (z simple.Znode, err error) {
 	return z, err
 }
 
-func (f folder) Set(path string, z simple.Znode) error {
+func (f fileStore) Set(path string, z simple.Znode) error {
 	text, err := json.Marshal(z)
 	if err != nil {
 		return err
@@ -44,7 +45,7 @@ func (f folder) Set(path string, z simple.Znode) error {
 	if err := os.WriteFile(half, text, 0o600); err != nil {
 		return err
 	}
-	return os.Rename(half, f.file(path)) // readers see the old file or the new one
+	return os.Rename(half, f.file(path)) // atomic, so readers never see a partial file
 }
 
-func (f folder) Delete(path string) error { return os.Remove(f.file(path)) }
+func (f fileStore) Delete(path string) error { return os.Remove(f.file(path)) }

@@ -16,11 +16,11 @@ import (
 	"github.com/strata-coord/strata/zkcompat"
 )
 
-// member is one member of the cluster, as a process of its own would run it.
+// member is a cluster member with its ZooKeeper listener. In production, each has its own process.
 type member struct {
 	name    string
 	node    *coord.Node
-	clients *zkcompat.Server // for clients of ZooKeeper
+	clients *zkcompat.Server // serves ZooKeeper clients
 	alive   bool
 }
 
@@ -54,9 +54,9 @@ func start(ctx context.Context) (*cluster, error) {
 	return c, nil
 }
 
-// open starts one member on free ports of the loopback.
+// open starts one member on free loopback ports.
 func open(ctx context.Context, name, dir string, join []string) (*member, error) {
-	// The shortest session lasts two ticks, so that the demonstration is quick.
+	// A short tick lowers the minimum session timeout (two ticks), which speeds up the demo.
 	const tick = 500 * time.Millisecond
 	node, err := coord.Open(ctx, coord.Config{
 		Name: name, Dir: dir, Bind: "127.0.0.1:0", Join: join, BootstrapExpect: 3, Tick: tick,
@@ -84,11 +84,11 @@ func open(ctx context.Context, name, dir string, join []string) (*member, error)
 	return &member{name: name, node: node, clients: clients, alive: true}, nil
 }
 
-// kill stops the member without notice, as a power cut would.
+// kill simulates a crash: the member stops without notifying its peers or clients.
 func (m *member) kill() error {
 	m.alive = false
 	gone, cancel := context.WithCancel(context.Background())
-	cancel() // clients get no answers any more
+	cancel() // close client connections without waiting for in-flight requests
 	return errors.Join(m.node.Abort(), ignore(m.clients.Close(gone), context.Canceled))
 }
 
@@ -99,8 +99,8 @@ func ignore(err, target error) error {
 	return err
 }
 
-// close ends what is still alive and removes the data. There may be nobody left to hand anything
-// over to: hence no farewell.
+// close kills the remaining members and deletes their data. It skips the graceful shutdown, because
+// there may be no quorum left for a leadership transfer.
 func (c *cluster) close() error {
 	var errs []error
 	for _, m := range c.members {
@@ -111,17 +111,17 @@ func (c *cluster) close() error {
 	return errors.Join(append(errs, os.RemoveAll(c.dir))...)
 }
 
-// legacy connects an unmodified client of ZooKeeper to m.
+// legacy connects an unmodified ZooKeeper client to m.
 func (m *member) legacy() (*zk.Conn, error) {
 	conn, _, err := zk.Connect([]string{m.clients.Addr().String()}, 10*time.Second,
 		zk.WithLogger(silent{}))
 	return conn, err
 }
 
-// silent is a zk.Logger.
+// silent is a zk.Logger that discards all messages.
 type silent struct{}
 
 func (silent) Printf(string, ...any) {}
 
-// leads tells whether m is the leader of the strong tier.
-func (c *cluster) leads(m *member) bool { return m.node.Status().Leader == m.name }
+// isLeader reports whether m is the Raft leader.
+func (c *cluster) isLeader(m *member) bool { return m.node.Status().Leader == m.name }

@@ -1,5 +1,5 @@
-// Quickstart shows in about fifteen seconds what Strata is for: three members in one process, and
-// what happens to locks, configuration and discovery when two of them are killed.
+// Quickstart is a fifteen-second tour of Strata. It runs three members in one process, and shows
+// what happens to locks, configuration and service discovery when two of them are killed.
 //
 //	go run ./examples/quickstart
 package main

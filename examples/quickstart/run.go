@@ -17,47 +17,47 @@ import (
 )
 
 const (
-	featuresPath = "/config/features" // readonly: every member reads its own copy
+	featuresPath = "/config/features" // readonly tier: each member reads its local replica
 	lockPath     = "/locks/db/users/shards/00"
-	servicePath  = "/services/api" // eventual: no majority is asked
+	servicePath  = "/services/api" // eventual tier: works without a quorum
 )
 
-// Features is the program's configuration.
+// Features is the application's dynamic configuration.
 type Features struct {
 	NewCheckout bool `json:"new_checkout"`
 	Limit       int  `json:"limit"`
 }
 
-// demo is the cast of the story.
+// demo holds the members and clients that the steps of the demo share.
 type demo struct {
 	*story
-	first  *member // leads, holds the lock, and is killed
-	second *member // gets the lock, and is killed
-	last   *member // goes on
+	first  *member // the initial leader and lock holder; killed first
+	second *member // the next lock holder; killed second
+	last   *member // the survivor
 	legacy *zk.Conn
 
-	features []*config.Value[Features] // of each member
-	api      *discovery.Watcher        // of the last member
-	cleanup  []func()                  // in reverse order
+	features []*config.Value[Features] // one binding per member
+	api      *discovery.Watcher        // runs on the surviving member
+	cleanup  []func()                  // called in reverse order
 }
 
-// run tells the whole story.
+// run starts the cluster and runs every step of the demo.
 func run(ctx context.Context, out io.Writer) (err error) {
 	s := &story{out: out, begin: time.Now()}
-	s.say("starting three members in this process, on loopback")
+	s.logf("starting three members in this process, on loopback")
 	c, err := start(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.close()) }()
 	d := &demo{story: s}
-	if err := d.cast(c); err != nil {
+	if err := d.assignRoles(c); err != nil {
 		return err
 	}
 	for _, m := range c.members {
-		s.say("%s is ready; clients of ZooKeeper are served at %v", m.name, m.clients.Addr())
+		s.logf("%s is ready and serves ZooKeeper clients at %v", m.name, m.clients.Addr())
 	}
-	s.say("%s leads", d.first.name)
+	s.logf("%s is the leader", d.first.name)
 	defer func() {
 		for i := len(d.cleanup) - 1; i >= 0; i-- {
 			d.cleanup[i]()
@@ -70,31 +70,31 @@ func run(ctx context.Context, out io.Writer) (err error) {
 
 	for _, chapter := range []struct {
 		title string
-		tell  func(context.Context) error
+		run   func(context.Context) error
 	}{
-		{"1. One change of configuration reaches every member", d.configuration},
-		{"2. Discovery: who offers the api?", d.discovery},
-		{"3. A lock outlives its holder's member", d.locks},
-		{"4. Two of three members are gone", d.minority},
+		{"1. A configuration change reaches every member", d.configuration},
+		{"2. Service discovery tracks the instances of a service", d.discovery},
+		{"3. A lock fails over when its holder crashes", d.locks},
+		{"4. Discovery and configuration reads survive the loss of quorum", d.minority},
 	} {
 		s.chapter(chapter.title)
-		if err := chapter.tell(ctx); err != nil {
+		if err := chapter.run(ctx); err != nil {
 			return fmt.Errorf("%s: %w", chapter.title, err)
 		}
 	}
-	s.chapter("That is all. Now read examples/embed and README.md.")
+	s.chapter("Done. Next, see examples/embed and README.md.")
 	return nil
 }
 
-// cast gives the members their parts: the first one leads.
-func (d *demo) cast(c *cluster) error {
+// assignRoles orders the members so that d.first is the current leader.
+func (d *demo) assignRoles(c *cluster) error {
 	for i, m := range c.members {
-		if c.leads(m) {
+		if c.isLeader(m) {
 			d.first, d.second, d.last = m, c.members[(i+1)%3], c.members[(i+2)%3]
 			return nil
 		}
 	}
-	return errors.New("nobody leads")
+	return errors.New("the cluster has no leader")
 }
 
 func (d *demo) configuration(ctx context.Context) error {
@@ -111,30 +111,30 @@ func (d *demo) configuration(ctx context.Context) error {
 	if err := d.features[0].Set(ctx, Features{Limit: 500}); err != nil {
 		return err
 	}
-	d.say("%s sets limit=500: acknowledged by a majority after %s", d.first.name,
-		took(time.Since(begin)))
-	if err := d.everywhere(ctx, 500); err != nil {
+	d.logf("%s sets limit=500: committed by a quorum after %s", d.first.name,
+		formatDuration(time.Since(begin)))
+	if err := d.waitForLimit(ctx, 500); err != nil {
 		return err
 	}
-	d.say("every member has it after %s", took(time.Since(begin)))
+	d.logf("every member sees the new value after %s", formatDuration(time.Since(begin)))
 
 	begin = time.Now()
 	features := []byte(`{"limit":900,"new_checkout":true}`)
 	if _, err := d.legacy.Set(featuresPath, features, -1); err != nil {
 		return err
 	}
-	if err := d.everywhere(ctx, 900); err != nil {
+	if err := d.waitForLimit(ctx, 900); err != nil {
 		return err
 	}
-	d.say("go-zookeeper sets limit=900 through %s: every member has it after %s", d.last.name,
-		took(time.Since(begin)))
+	d.logf("go-zookeeper sets limit=900 through %s: every member sees it after %s", d.last.name,
+		formatDuration(time.Since(begin)))
 	return nil
 }
 
-// everywhere waits until every member has the limit.
-func (d *demo) everywhere(ctx context.Context, limit int) error {
+// waitForLimit blocks until every member's configuration has the given limit.
+func (d *demo) waitForLimit(ctx context.Context, limit int) error {
 	for _, v := range d.features {
-		err := until(ctx, "the configuration", v.Changed(),
+		err := waitUntil(ctx, "the configuration", v.Changed(),
 			func() bool { return v.Load().Limit == limit })
 		if err != nil {
 			return err
@@ -156,24 +156,24 @@ func (d *demo) discovery(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		d.cleanup = append(d.cleanup, func() { _ = r.Close() }) // its member may be dead by then
+		d.cleanup = append(d.cleanup, func() { _ = r.Close() }) // may fail: its member is killed
 	}
 	_, err = d.legacy.Create(servicePath+"/legacy.example:9090", []byte("http/json"),
 		zk.FlagEphemeral, zk.WorldACL(zk.PermAll))
 	if err != nil {
 		return err
 	}
-	err = until(ctx, "the instances", api.Changed(),
+	err = waitUntil(ctx, "the instances", api.Changed(),
 		func() bool { return len(api.Instances()) == 4 })
 	if err != nil {
 		return err
 	}
-	d.say("one instance at each member and one of go-zookeeper's: %s knows all four after %s",
-		d.last.name, took(time.Since(begin)))
+	d.logf("each member and go-zookeeper register an instance: %s sees all four after %s",
+		d.last.name, formatDuration(time.Since(begin)))
 	return nil
 }
 
-// instance is what a member registers.
+// instance returns the service instance that m registers.
 func instance(m *member) discovery.Instance {
 	return discovery.Instance{ID: "api-at-" + m.name, Addr: m.name + ".example:9090"}
 }
@@ -183,7 +183,7 @@ func (d *demo) locks(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.say("%s, who leads the cluster, holds %s with fencing token %d", d.first.name, lockPath,
+	d.logf("%s, the leader, holds %s with fencing token %d", d.first.name, lockPath,
 		held.Token())
 
 	type grant struct {
@@ -195,32 +195,33 @@ func (d *demo) locks(ctx context.Context) error {
 		h, err := lock.New(d.second.node, lockPath, lock.Identifier(d.second.name)).Acquire(ctx)
 		granted <- grant{h, err}
 	}()
-	if err := d.queued(ctx, 2); err != nil {
+	if err := d.waitForContenders(ctx, 2); err != nil {
 		return err
 	}
 	legacy := zk.NewLock(d.legacy, lockPath, zk.WorldACL(zk.PermAll))
 	locked := make(chan error, 1)
 	go func() { locked <- legacy.LockWithData([]byte("go-zookeeper")) }()
-	if err := d.queued(ctx, 3); err != nil {
+	if err := d.waitForContenders(ctx, 3); err != nil {
 		return err
 	}
-	d.say("%s waits for it, and go-zookeeper behind", d.second.name)
+	d.logf("%s waits for the lock, and go-zookeeper queues after it", d.second.name)
 
 	killed := time.Now()
 	if err := d.first.kill(); err != nil {
 		return err
 	}
-	d.say("%s is KILLED, without a goodbye", d.first.name)
+	d.logf("%s is KILLED without a graceful shutdown", d.first.name)
 	<-held.Context().Done()
-	d.say("the holder's context has ended (%v)", context.Cause(held.Context()))
+	d.logf("the lock holder's context is canceled (%v)", context.Cause(held.Context()))
 	g := <-granted
 	if g.err != nil {
 		return g.err
 	}
-	d.say("%s holds the lock %s after the kill, with fencing token %d", d.second.name,
-		took(time.Since(killed)), g.held.Token())
+	d.logf("%s holds the lock %s after the kill, with fencing token %d", d.second.name,
+		formatDuration(time.Since(killed)), g.held.Token())
 	if g.held.Token() <= held.Token() {
-		return fmt.Errorf("token %d after token %d", g.held.Token(), held.Token())
+		return fmt.Errorf("fencing token %d is not greater than the previous token %d",
+			g.held.Token(), held.Token())
 	}
 
 	released := time.Now()
@@ -230,21 +231,22 @@ func (d *demo) locks(ctx context.Context) error {
 	if err := <-locked; err != nil {
 		return fmt.Errorf("go-zookeeper: %w", err)
 	}
-	moved := took(time.Since(released))
+	moved := formatDuration(time.Since(released))
 	token, err := d.legacyToken()
 	if err != nil {
 		return err
 	}
-	d.say("%s releases; go-zookeeper holds the lock %s later, its token is %d; its session never "+
-		"noticed the kill", d.second.name, moved, token)
+	d.logf("%s releases the lock; go-zookeeper acquires it %s later with fencing token %d, and "+
+		"its session was unaffected by the crash", d.second.name, moved, token)
 	if token <= g.held.Token() {
-		return fmt.Errorf("token %d after token %d", token, g.held.Token())
+		return fmt.Errorf(
+			"fencing token %d is not greater than the previous token %d", token, g.held.Token())
 	}
 	return legacy.Unlock()
 }
 
-// queued waits until n contend for the lock, as any client of the tree can see.
-func (d *demo) queued(ctx context.Context, n int) error {
+// waitForContenders blocks until n clients hold or wait for the lock. Each has one child znode.
+func (d *demo) waitForContenders(ctx context.Context, n int) error {
 	for {
 		children, _, changed, err := d.legacy.ChildrenW(lockPath)
 		if err != nil || len(children) == n {
@@ -258,7 +260,8 @@ func (d *demo) queued(ctx context.Context, n int) error {
 	}
 }
 
-// legacyToken is the fencing token of the only contender: its znode's creation.
+// legacyToken returns the fencing token of the lock's only contender, which is the zxid that
+// created its znode.
 func (d *demo) legacyToken() (int64, error) {
 	children, _, err := d.legacy.Children(lockPath)
 	if err != nil || len(children) != 1 {
@@ -272,19 +275,22 @@ func (d *demo) legacyToken() (int64, error) {
 }
 
 func (d *demo) minority(ctx context.Context) error {
-	// While a majority is there, what a dead member had registered goes with its sessions.
-	err := until(ctx, "the instance of the dead member to go", d.api.Changed(),
-		func() bool { return !d.knows(instance(d.first).ID) })
+	// While there is a quorum, the sessions of a dead member expire, which deletes its
+	// registrations.
+	err := waitUntil(ctx, "the killed member's instance to expire", d.api.Changed(),
+		func() bool { return !d.hasInstance(instance(d.first).ID) })
 	if err != nil {
 		return err
 	}
-	d.say("the instance at %s is gone by now: %d are left", d.first.name, len(d.api.Instances()))
+	d.logf(
+		"the instance on %s has expired: %d instances remain", d.first.name, len(d.api.Instances()))
 	if err := d.second.kill(); err != nil {
 		return err
 	}
-	d.say("%s is KILLED too: %s is alone, without a majority", d.second.name, d.last.name)
+	d.logf("%s is KILLED too: %s no longer has a quorum", d.second.name, d.last.name)
 
-	// What needs a majority is refused, with a reason, once no leader has come up for a while.
+	// An operation that needs a quorum waits briefly for a leader, and then fails with
+	// ErrUnavailable.
 	refusal := make(chan error, 1)
 	asked := time.Now()
 	go func() {
@@ -294,44 +300,48 @@ func (d *demo) minority(ctx context.Context) error {
 
 	begin := time.Now()
 	n := len(d.api.Instances())
-	d.say("discovery answers from memory: %d instances, in %s", n, took(time.Since(begin)))
+	d.logf("discovery still works from memory: %d instances listed in %s",
+		n, formatDuration(time.Since(begin)))
 	begin = time.Now()
 	r, err := discovery.Register(ctx, d.last.node, servicePath,
 		discovery.Instance{Addr: "newcomer.example:9090"})
 	if err != nil {
 		return err
 	}
-	d.cleanup = append(d.cleanup, func() { _ = r.Close() }) // the cluster ends anyway
-	d.say("and goes on taking registrations: newcomer.example:9090, in %s", took(time.Since(begin)))
+	d.cleanup = append(d.cleanup, func() { _ = r.Close() }) // the cluster is shutting down anyway
+	d.logf("registration still works: newcomer.example:9090 registered in %s",
+		formatDuration(time.Since(begin)))
 	children, _, err := d.legacy.Children(servicePath)
 	if err != nil {
 		return fmt.Errorf("go-zookeeper: %w", err)
 	}
-	d.say("go-zookeeper lists %d instances over the wire", len(children))
-	d.say("%s may be alive beyond a broken network, for all %s can tell: its instance stays",
+	d.logf("go-zookeeper lists %d instances over the ZooKeeper protocol", len(children))
+	d.logf(
+		"the instance on %s stays listed, because %s cannot distinguish a crash from a partition",
 		d.second.name, d.last.name)
 
 	err = <-refusal
 	if !errors.Is(err, tiers.ErrUnavailable) {
-		return fmt.Errorf("a lock without a majority: %w", err)
+		return fmt.Errorf("acquiring a lock without a quorum should fail as unavailable: %w", err)
 	}
-	d.say("a lock is refused after %s: %v", took(time.Since(asked)), err)
+	d.logf("acquiring a lock fails after %s: %v", formatDuration(time.Since(asked)), err)
 	begin = time.Now()
 	view, err := d.last.node.Tier().Read(ctx, tiers.Query{Path: featuresPath, Want: tiers.WantData})
 	if err != nil {
 		return err
 	}
-	d.say("configuration is read in %s, and says how old it may be: %s, %s",
-		took(time.Since(begin)), view.Data, took(view.Staleness))
-	if limit := d.features[2].Load().Limit; limit != 900 || !d.knows(instance(d.second).ID) ||
-		!d.knows("newcomer.example:9090") {
-		return fmt.Errorf("limit %d and instances %v in a minority", limit, d.api.Instances())
+	d.logf("configuration is still readable in %s: %s (at most %s stale)",
+		formatDuration(time.Since(begin)), view.Data, formatDuration(view.Staleness))
+	if limit := d.features[2].Load().Limit; limit != 900 || !d.hasInstance(instance(d.second).ID) ||
+		!d.hasInstance("newcomer.example:9090") {
+		return fmt.Errorf(
+			"unexpected state without a quorum: limit %d, instances %v", limit, d.api.Instances())
 	}
 	return nil
 }
 
-// knows tells whether the last member knows an instance.
-func (d *demo) knows(id string) bool {
+// hasInstance reports whether the surviving member lists the instance with the given ID.
+func (d *demo) hasInstance(id string) bool {
 	return slices.ContainsFunc(d.api.Instances(),
 		func(i discovery.Instance) bool { return i.ID == id })
 }

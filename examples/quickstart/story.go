@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// story prints what happens, with the time since the beginning.
+// story prints the demo's progress, with the elapsed time.
 type story struct {
 	out   io.Writer
 	begin time.Time
@@ -15,12 +15,12 @@ type story struct {
 
 func (s *story) chapter(title string) { fmt.Fprintf(s.out, "\n%s\n", title) }
 
-func (s *story) say(format string, args ...any) {
+func (s *story) logf(format string, args ...any) {
 	fmt.Fprintf(s.out, "%6.2fs  %s\n", time.Since(s.begin).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// took is a duration for people.
-func took(d time.Duration) string {
+// formatDuration rounds d for display.
+func formatDuration(d time.Duration) string {
 	switch {
 	case d < 10*time.Microsecond:
 		return d.String()
@@ -32,8 +32,8 @@ func took(d time.Duration) string {
 	return d.Round(10 * time.Millisecond).String()
 }
 
-// until waits for a condition that changes when changed receives.
-func until(ctx context.Context, what string, changed <-chan struct{}, holds func() bool) error {
+// waitUntil blocks until holds returns true. It reevaluates holds each time changed receives.
+func waitUntil(ctx context.Context, what string, changed <-chan struct{}, holds func() bool) error {
 	for !holds() {
 		select {
 		case <-changed:

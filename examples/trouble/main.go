@@ -1,11 +1,12 @@
-// Trouble mistreats a server in five ways at once, beside clients that do nothing wrong. Every few
-// seconds it says how those fare. Find out who does it, and end it:
+// Trouble loads a server with five inefficient access patterns, alongside well-behaved clients, and
+// prints the latency of the well-behaved clients every few seconds. Use it to practice finding and
+// throttling noisy clients:
 //
 //	./strata serve
 //	go run ./examples/trouble
 //	./strata top
 //
-// docs/traffic.md shows how. What the program creates, it deletes when it is interrupted.
+// See docs/traffic.md for a walkthrough. The example deletes its znodes when it is interrupted.
 package main
 
 import (
@@ -22,13 +23,13 @@ import (
 )
 
 func main() {
-	servers := flag.String("servers", "127.0.0.1:2181", "the servers, separated by commas")
-	tell := flag.Bool("tell", false, "say how often each of the five asks: it gives them away")
+	servers := flag.String("servers", "127.0.0.1:2181", "comma-separated server addresses")
+	tell := flag.Bool("tell", false, "reveal each noisy client's request rate and access pattern")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	p := plan{
-		servers: strings.Split(*servers, ","), tell: *tell,
+		servers: strings.Split(*servers, ","), reveal: *tell,
 		quiet: 50, every: 500 * time.Millisecond, report: 5 * time.Second,
 	}
 	if err := run(ctx, &p, os.Stdout); err != nil {
@@ -37,16 +38,16 @@ func main() {
 	}
 }
 
-// plan is how much is done.
+// plan configures the generated load.
 type plan struct {
 	servers []string
-	tell    bool
-	quiet   int           // how many clients do nothing wrong
-	every   time.Duration // between two requests of each of them
-	report  time.Duration // between two lines
+	reveal  bool
+	quiet   int           // number of well-behaved clients
+	every   time.Duration // mean interval between each such client's requests
+	report  time.Duration // interval between reports
 }
 
-// run makes trouble until ctx ends.
+// run generates load until ctx is canceled.
 func run(ctx context.Context, p *plan, out io.Writer) (err error) {
 	tidy, err := prepare(ctx, p.servers)
 	if err != nil {
@@ -62,30 +63,30 @@ func run(ctx context.Context, p *plan, out io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	say(out, "%d clients ask now and then, and nobody else does", p.quiet)
+	logf(out, "measuring a baseline with %d well-behaved clients", p.quiet)
 	if !pause(ctx, p.report) {
 		return nil
 	}
-	say(out, "they wait for %s", crowd.look())
-	say(out, "now somebody mistreats the server in five ways: who, and how?")
-	all := startCulprits(ctx, &work, p.servers)
+	logf(out, "well-behaved clients: %s", crowd.summarize())
+	logf(out, "five noisy clients have started: find them with \"strata top\"")
+	all := startNoisyClients(ctx, &work, p.servers)
 	for pause(ctx, p.report) {
-		say(out, "they wait for %s", crowd.look())
+		logf(out, "well-behaved clients: %s", crowd.summarize())
 		for _, c := range all {
-			if p.tell {
-				say(out, "    %-14s %8.0f requests a second: %s", c.name,
-					float64(c.asked.Swap(0))/p.report.Seconds(), c.habit)
+			if p.reveal {
+				logf(out, "    %-14s %8.0f requests/s: %s", c.name,
+					float64(c.completed.Swap(0))/p.report.Seconds(), c.pattern)
 			}
 		}
 	}
 	return nil
 }
 
-func say(out io.Writer, format string, args ...any) {
+func logf(out io.Writer, format string, args ...any) {
 	fmt.Fprintf(out, time.Now().Format(time.TimeOnly)+"  "+format+"\n", args...)
 }
 
-// pause waits. It returns false when ctx has ended.
+// pause sleeps for d. It returns false if ctx is canceled first.
 func pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):

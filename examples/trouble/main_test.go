@@ -75,7 +75,7 @@ func TestRun(t *testing.T) {
 		}
 	})
 	p := plan{
-		servers: []string{server}, tell: true,
+		servers: []string{server}, reveal: true,
 		quiet: 2, every: 10 * time.Millisecond, report: 100 * time.Millisecond,
 	}
 	err := run(ctx, &p, out)

@@ -1,5 +1,5 @@
-// Zkcompat serves clients of ZooKeeper from a member in this program, and talks to it as one of
-// them.
+// Zkcompat embeds a member with a ZooKeeper-compatible listener, and connects to it with an
+// unmodified ZooKeeper client.
 //
 //	go run ./examples/zkcompat
 package main

@@ -10,7 +10,8 @@ import (
 // maxCheckOutput is the number of trailing bytes kept of a check's output.
 const maxCheckOutput = 64 << 10
 
-// invalidContent is a syntax error in common configuration languages.
+// invalidContent is text that common configuration parsers reject. validate uses it to test whether
+// the main file includes a fragment.
 const invalidContent = "}]) strata include probe \x00 \"\n"
 
 // validate runs the check command on every candidate.
@@ -28,7 +29,7 @@ func (s *Syncer) validate(ctx context.Context, changes []*change) error {
 		return s.reportCheck(s.runCheck(ctx, main, changes[0].candidate.name()))
 	}
 	shadow := shadowTree(sidecarPath(changes[0].File, checkSidecar))
-	defer func() { _ = shadow.remove() }() // build removes leftovers
+	defer func() { _ = shadow.remove() }() // the next build removes any leftovers
 	if err := shadow.build(changes, main); err != nil {
 		return fmt.Errorf("prepare files for the check: %w", err)
 	}
@@ -52,7 +53,8 @@ func (s *Syncer) validate(ctx context.Context, changes []*change) error {
 			if err := copyFile(shadow.path(c.File), c.candidate.name()); err != nil {
 				return updateError(c.File, err)
 			}
-			// Passing again rules out a check that has begun to fail for an unrelated reason.
+			// Recheck the main file, to rule out that the check has started failing for an
+			// unrelated reason.
 			if included && check(main).err == nil {
 				continue
 			}

@@ -15,9 +15,9 @@ import (
 // reloaded it or it is rolled back.
 const (
 	sidecarInfix  = ".strata-"
-	backupSidecar = "old"    // the previous file
-	absentSidecar = "none"   // there was no previous file
-	reloadSidecar = "reload" // the service may not have loaded the current file
+	backupSidecar = "old"    // backup of the previous file
+	absentSidecar = "none"   // marks that there was no previous file
+	reloadSidecar = "reload" // marks that the service may not have loaded the current file
 	checkSidecar  = "check"  // the root of a shadowTree
 )
 
@@ -88,7 +88,7 @@ func restoreBackup(file string) error {
 	}
 	backup := sidecarPath(file, backupSidecar)
 	err := atomicfile.IgnoreDirSync(atomicfile.Rename(backup, file))
-	if isMountPointError(err) { // it cannot have been replaced either
+	if isMountPointError(err) { // a mount point was never replaced, so it needs no restore
 		return os.Remove(backup)
 	}
 	return err

@@ -6,7 +6,7 @@ import (
 	"text/template/parse"
 )
 
-const nullGuard = "output" // the name of the check in error messages
+const nullGuard = "output" // the template function's name, which appears in errors
 
 var errNull = errors.New(`the value is null or missing: use "default" or "with" if it is optional`)
 

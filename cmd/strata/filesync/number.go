@@ -31,8 +31,9 @@ func (n spelledNumber) MarshalJSON() ([]byte, error) { return json.Marshal(n.val
 
 func (n spelledNumber) MarshalYAML() (any, error) { return n.value, nil }
 
-// addSpellings merges a document's TemplateValue into its Value, in place. Zero stays a plain
-// number, because a struct is always true in a condition.
+// addSpellings replaces the numbers in value, in place, with spelledNumbers that keep their source
+// text from spelled. Zero stays a plain number, because a struct is always true in a template
+// condition.
 func addSpellings(value, spelled any) any {
 	switch spelled := spelled.(type) {
 	case json.Number:
@@ -136,7 +137,7 @@ type verbRecorder rune
 
 func (r *verbRecorder) Format(_ fmt.State, verb rune) { *r = verbRecorder(verb) }
 
-// withPlainArguments returns a function that calls fn with the spellings stripped.
+// withPlainArguments wraps fn so that spelledNumber arguments are converted to plain numbers.
 func withPlainArguments(fn reflect.Value) any {
 	return reflect.MakeFunc(fn.Type(), func(args []reflect.Value) []reflect.Value {
 		if last := len(args) - 1; fn.Type().IsVariadic() {

@@ -31,14 +31,14 @@ func (a *attributes) inherit(from attributes) {
 	}
 }
 
-// managedFile is a target and the observations that outlive a pass.
+// managedFile is a sync target, together with the state that is kept between passes.
 type managedFile struct {
 	Target
 
 	// The last known attributes of the file and its directory, for recreating them; nil if unknown.
 	attrs, dirAttrs *attributes
 	verified        verification
-	warned          bool // about being world-readable
+	warned          bool // the warning about a world-readable file has been logged
 }
 
 // change is a difference between a file and its desired state.

@@ -108,7 +108,8 @@ func (r *renderer) readData(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	stagedOnly := v.Stat == tiers.Stat{} // a staged release creates the znode
+	// the znode does not exist yet: a staged release creates it
+	stagedOnly := v.Stat == tiers.Stat{}
 	state, ok := r.previousACLs[path]
 	if !ok || state.stat != v.Stat || stagedOnly {
 		state = aclState{stat: v.Stat}
@@ -151,7 +152,8 @@ func (r *renderer) children(path string) ([]string, error) {
 // services returns the instances that accept requests, sorted by ID.
 func (r *renderer) services(path string) (in []*discovery.Instance, err error) {
 	r.used[dependency{path, tiers.ScopeRecursive}] = struct{}{}
-	r.used[dependency{tiers.OwnPath + "/services", tiers.ScopeRecursive}] = struct{}{} // drains
+	// Also watch the service settings, where drains are stored.
+	r.used[dependency{tiers.OwnPath + "/services", tiers.ScopeRecursive}] = struct{}{}
 	w, err := discovery.Watch(r.ctx, r.tree, path)
 	if err != nil {
 		return nil, err

@@ -37,7 +37,7 @@ func (t shadowTree) build(changes []*change, main string) error {
 			return err
 		}
 	}
-	// Links come last, so that nothing is written through them.
+	// Create the symbolic links last, so that no file is written through one into the real tree.
 	for dir := range dirs {
 		if err := t.linkEntries(dir); err != nil {
 			return err

@@ -1,9 +1,14 @@
-// Package filesync reconciles local files with znode values and templates.
+// Package filesync keeps local files in sync with znode values and templates. It implements "strata
+// config sync" and the --sync flag. It is a low-level package: most applications should use those
+// commands, or bind values with package coord/config.
+//
+// Create a [Syncer] with [New]. Then call [Syncer.Sync] to update the files once, [Syncer.Follow]
+// to keep them updated, or [Syncer.Diff] to preview the changes.
 //
 // Every pass renders the desired content, compares it with the disk, validates and installs the
-// differences, and reloads the service. Watches only make a pass start sooner, so a missed event,
-// a local edit or a failed step is corrected by a later pass. The files of one [Syncer] are updated
-// and rolled back together.
+// differences, and reloads the service. Watches only make a pass start sooner, so a missed event, a
+// local edit or a failed step is corrected by a later pass. The files of one Syncer are updated and
+// rolled back together.
 package filesync
 
 import (
@@ -58,25 +63,25 @@ type Config struct {
 }
 
 const (
-	minInterval    = time.Second      // between passes, to batch changes
-	resyncInterval = 30 * time.Second // between idle passes, which detect local changes
+	minInterval    = time.Second      // minimum time between passes, to batch changes
+	resyncInterval = 30 * time.Second // maximum time between passes, to detect local edits
 	minRetryDelay  = 2 * time.Second
 	maxRetryDelay  = time.Minute
-	probeInterval  = 250 * time.Millisecond // between liveness checks of the service
+	probeInterval  = 250 * time.Millisecond // how often to check that the service is running
 )
 
 // Syncer reconciles one set of files. It is not safe for concurrent use.
 type Syncer struct {
 	cfg     Config
-	attrs   attributes // from Config.Mode and Config.Owner
+	attrs   attributes // the file mode and owner from Config.Mode and Config.Owner
 	files   []*managedFile
 	values  *config.Reader
 	library template.FuncMap
-	watches *watchSet // nil outside Follow
+	watches *watchSet // nil unless Follow is running
 
-	acls      map[string]aclState // of the values in the latest rendering
-	protected bool                // see Protected
-	lastGood  []content           // of the latest successful pass; nil before the first
+	acls      map[string]aclState // ACL state of the znodes read by the last pass
+	protected bool                // a value that is not world-readable has been read
+	lastGood  []content           // content from the last successful pass, or nil
 	reloaded  bool                // the current pass has attempted a reload
 	// unsignaled is the state of the PID file when a signal last found no process. It is nil if no
 	// signal is outstanding.
@@ -141,7 +146,8 @@ func (s *Syncer) Diff(ctx context.Context) (string, error) {
 
 // Sync reconciles the files once and returns those that it updated.
 func (s *Syncer) Sync(ctx context.Context) (changed []string, err error) {
-	// Check before reloading: a supervisor may already have replaced the process.
+	// Check for an exit before reloading, because a supervisor may already have replaced the
+	// process.
 	if s.serviceExited() {
 		s.cfg.Logger.Warn("service exited", "pid", s.servicePID, "pid_file", s.cfg.PIDFile)
 		s.values.Tell(ctx, fmt.Errorf("%w: process %d exited", config.ErrServiceDown, s.servicePID))
@@ -167,7 +173,7 @@ func (s *Syncer) Sync(ctx context.Context) (changed []string, err error) {
 	}
 }
 
-// reconcile runs one pass.
+// reconcile runs one pass: it renders the desired content and updates the files to match.
 func (s *Syncer) reconcile(ctx context.Context) (changed []string, err error) {
 	s.reloaded = false
 	desired, err := s.render(ctx)
@@ -177,7 +183,7 @@ func (s *Syncer) reconcile(ctx context.Context) (changed []string, err error) {
 	if ctx.Err() != nil {
 		return changed, err
 	}
-	// Even if the desired state is unreachable, the service needs its files and pending reloads.
+	// Even if the update failed, restore deleted files and retry pending reloads for the service.
 	if err != nil {
 		if err := s.restoreDeleted(ctx); err != nil {
 			s.cfg.Logger.Warn("failed to restore deleted files", "err", err)
@@ -232,7 +238,8 @@ func (s *Syncer) Follow(ctx context.Context, report func(changed []string, err e
 	}
 	s.watches = newWatchSet(s.cfg.Tree.Tier())
 	defer s.watches.close()
-	// One Reader serves all passes: to a staged release, a closed Reader is a lost canary.
+	// Share one Reader across passes, because a rollout treats a closed Reader as a failed canary
+	// host.
 	stages := notify.NewSignal()
 	s.values = config.NewReader(s.cfg.Tree, stages)
 	defer s.values.Close()
@@ -243,7 +250,7 @@ func (s *Syncer) Follow(ctx context.Context, report func(changed []string, err e
 		},
 	}
 	healthy := false
-	_ = loop.Run(ctx, func() (bool, error) { // ends only with ctx
+	_ = loop.Run(ctx, func() (bool, error) { // returns only when ctx is canceled
 		changed, err := s.Sync(ctx)
 		if ctx.Err() == nil && (!healthy || err != nil || len(changed) > 0) {
 			report(changed, err)

@@ -71,7 +71,9 @@ func newLibrary() template.FuncMap {
 func (r *renderer) functions(text string, local bool) template.FuncMap {
 	f := make(template.FuncMap)
 	for name, fn := range r.library {
-		if strings.Contains(text, name) { // registering all of them would dominate an idle pass
+		// Register only the functions that the template mentions, because registering all of them
+		// would dominate the cost of an idle pass.
+		if strings.Contains(text, name) {
 			f[name] = fn
 		}
 	}

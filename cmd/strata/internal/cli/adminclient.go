@@ -52,7 +52,7 @@ func (c *AdminClient) RegisterFor(f *pflag.FlagSet, usage string) {
 		"PEM `FILE` of the private key for --admin-cert (env STRATA_ADMIN_KEY)")
 }
 
-// URL returns the listener's address.
+// URL returns the base URL of the admin API, from --admin or STRATA_ADMIN.
 func (c *AdminClient) URL() (*url.URL, error) {
 	base, from := c.base, "--admin"
 	if env := os.Getenv("STRATA_ADMIN"); env != "" && !c.Flags.Changed("admin") {
@@ -137,7 +137,7 @@ func (c *AdminClient) request(
 	switch {
 	case err != nil:
 		return nil, err
-	case token != "" && u.Scheme == "http" && !ownMachine(u.Hostname()):
+	case token != "" && u.Scheme == "http" && !isLoopbackHost(u.Hostname()):
 		return nil, fmt.Errorf(
 			"refusing to send the admin token to %s unencrypted: use --admin https://%s",
 			u.Host, u.Host)
@@ -147,7 +147,7 @@ func (c *AdminClient) request(
 	return r, nil
 }
 
-func ownMachine(host string) bool {
+func isLoopbackHost(host string) bool {
 	ip := net.ParseIP(host)
 	return host == "localhost" || ip != nil && ip.IsLoopback()
 }
@@ -166,7 +166,7 @@ func (c *AdminClient) Do(
 		return nil, err
 	}
 	host := r.URL.Host
-	// Members never redirect, and the token must not reach another host.
+	// Do not follow redirects: members never send them, and the token must not reach another host.
 	client := &http.Client{Transport: transport,
 		CheckRedirect: func(*http.Request,
 			[]*http.Request) error {
@@ -195,16 +195,16 @@ func (c *AdminClient) Do(
 	if err != nil {
 		return nil, fmt.Errorf("read admin API response from %s: %s: %w", host, a.Status, err)
 	}
-	said := strings.TrimSpace(string(text))
+	message := strings.TrimSpace(string(text))
 	switch a.StatusCode {
 	case http.StatusNotFound:
 		return nil, fmt.Errorf("the server at %s has no endpoint %s: it runs an older version, or "+
 			"is not a Strata admin API", host, path)
 	case http.StatusUnauthorized:
 		return nil, fmt.Errorf("the member at %s: %s: see --admin-token-file and --admin-cert",
-			host, said)
+			host, message)
 	}
-	return nil, fmt.Errorf("the member at %s: %s", host, cmp.Or(said, a.Status))
+	return nil, fmt.Errorf("the member at %s: %s", host, cmp.Or(message, a.Status))
 }
 
 // Get decodes the JSON response of a GET request.

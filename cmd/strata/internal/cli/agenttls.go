@@ -37,11 +37,11 @@ func completeAgentTLS(t agent.TLS) (agent.TLS, error) {
 		t.Key = cmp.Or(t.Key, os.Getenv("STRATA_MEMBER_TLS_KEY"))
 	}
 	t.CA = cmp.Or(t.CA, os.Getenv("STRATA_MEMBER_TLS_CA"))
-	var wrong validation.Errors
-	wrong.AddIf(t.Cert != "" && t.Token != "",
+	var errs validation.Errors
+	errs.AddIf(t.Cert != "" && t.Token != "",
 		"--member-tls-cert and --member-token-file are mutually exclusive")
-	wrong.AddIf(t.Cert == "" && t.Key != "", "--member-tls-key needs --member-tls-cert")
-	wrong.AddIf(t.Cert+t.Token == "" && t.CA != "", "--member-tls-ca needs --member-tls-cert or "+
+	errs.AddIf(t.Cert == "" && t.Key != "", "--member-tls-key needs --member-tls-cert")
+	errs.AddIf(t.Cert+t.Token == "" && t.CA != "", "--member-tls-ca needs --member-tls-cert or "+
 		"--member-token-file: members require authentication")
 	if t.Cert != "" {
 		t.Key = cmp.Or(t.Key, filepath.Join(filepath.Dir(t.Cert), certs.KeyName))
@@ -49,7 +49,7 @@ func completeAgentTLS(t agent.TLS) (agent.TLS, error) {
 	if beside := cmp.Or(t.Cert, t.Token); beside != "" {
 		t.CA = cmp.Or(t.CA, filepath.Join(filepath.Dir(beside), certs.CAName))
 	}
-	return t, wrong.Err()
+	return t, errs.Err()
 }
 
 // ExplainAgentError adds the relevant flags to an error of agent.Open.

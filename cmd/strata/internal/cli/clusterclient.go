@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// defaultMember is where strata serve binds by default.
+	// defaultMember is the default --bind address of "strata serve".
 	defaultMember = "127.0.0.1:7400"
-	// connectTimeout bounds how long a command waits for a member that serves it.
+	// connectTimeout bounds how long a command waits for a member to accept its connection.
 	connectTimeout = 5 * time.Second
 )
 
@@ -86,7 +86,7 @@ func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
 	defer cancel()
 	if c.Warnings != nil {
 		var level slog.LevelVar
-		level.Set(slog.LevelError) // a failure to connect is returned instead
+		level.Set(slog.LevelError) // Connect returns connection errors, so do not also log them
 		defer level.Set(slog.LevelWarn)
 		config.Logger = slog.New(slog.NewTextHandler(c.Warnings,
 			&slog.HandlerOptions{Level: &level}))
@@ -110,7 +110,7 @@ func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
 }
 
 // Wait retries Connect until it succeeds. It returns nil, nil if ctx is canceled first.
-func (c *ClusterClient) Wait(ctx context.Context, tell *ErrorReporter) (*agent.Agent, error) {
+func (c *ClusterClient) Wait(ctx context.Context, reporter *ErrorReporter) (*agent.Agent, error) {
 	if _, err := c.Config(); err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func (c *ClusterClient) Wait(ctx context.Context, tell *ErrorReporter) (*agent.A
 		if err == nil {
 			return a, nil
 		}
-		tell.Report(err)
+		reporter.Report(err)
 		if retry.Sleep(ctx, time.Second) != nil {
 			return nil, nil
 		}
@@ -132,7 +132,7 @@ func anyListens(ctx context.Context, addrs []string) bool {
 	for _, addr := range addrs {
 		conn, err := dialer.DialContext(ctx, "tcp", addr)
 		if err == nil {
-			_ = conn.Close() // nothing was sent
+			_ = conn.Close() // the connection was only a probe
 		}
 		if !errors.Is(err, syscall.ECONNREFUSED) {
 			return true

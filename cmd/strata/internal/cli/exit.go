@@ -7,7 +7,7 @@ type ExitCode int
 
 func (e ExitCode) Error() string { return "exit code " + strconv.Itoa(int(e)) }
 
-// The exit codes other than 0 and 1. "strata outcome" has its own. docs/operations.md lists all.
+// The exit codes other than 0 and 1. "strata outcome" has its own. See docs/reference/cli.md.
 const (
 	ExitNotFound  ExitCode = 3 // the znode, service or release does not exist
 	ExitUnhealthy ExitCode = 3 // the process is not ready, or has no quorum

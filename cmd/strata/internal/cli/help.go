@@ -80,7 +80,7 @@ func wrapText(text string) string {
 	var lines, paragraph []string
 	flush := func() {
 		if slices.ContainsFunc(paragraph, func(line string) bool { return len(line) > helpWidth }) {
-			paragraph = fill(strings.Fields(strings.Join(paragraph, " ")))
+			paragraph = fillLines(strings.Fields(strings.Join(paragraph, " ")))
 		}
 		lines, paragraph = append(lines, paragraph...), nil
 	}
@@ -96,8 +96,8 @@ func wrapText(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-// fill joins words into lines of at most helpWidth bytes.
-func fill(words []string) (lines []string) {
+// fillLines joins words into lines of at most helpWidth bytes.
+func fillLines(words []string) (lines []string) {
 	for _, word := range words {
 		if last := len(lines) - 1; last >= 0 && len(lines[last])+1+len(word) <= helpWidth {
 			lines[last] += " " + word

@@ -29,7 +29,7 @@ func LoginFlag(f *pflag.FlagSet, file *string) {
 		"`FILE` containing USER:PASSWORD, for access to znodes with digest ACLs")
 }
 
-// ReadLogin reads the file of --login. Errors show no password.
+// ReadLogin reads the USER:PASSWORD file given by --login. Its errors never include the password.
 func ReadLogin(file string) ([]tiers.Identity, error) {
 	if err := authfile.CheckPrivate(file); err != nil {
 		return nil, err

@@ -150,12 +150,12 @@ func WrapWriteError(err error) error {
 	return nil
 }
 
-// OutputFlag adds -o, which CheckOutput validates.
+// OutputFlag adds the --output (-o) flag. Commands validate its value with CheckOutput.
 func OutputFlag(f *pflag.FlagSet, format *string) {
 	f.StringVarP(format, "output", "o", "text", "output `FORMAT`: text or json")
 }
 
-// PrintAs prints v as JSON if format is "json", and otherwise text.
+// PrintAs prints v as JSON if format is "json". Otherwise it prints text.
 func PrintAs(w io.Writer, format string, v any, text string) error {
 	if err := CheckOutput(format); err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Args accepts from least to most positional arguments, and explains any other number.
+// Args returns a validator that accepts between least and most positional arguments.
 func Args(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		usage, _, _ := strings.Cut(cmd.UseLine(), " [flags]")
@@ -132,8 +132,8 @@ var commandHints = map[string]string{
 	"ls2":       "use \"strata ls PATH\" or \"strata stat PATH\"",
 }
 
-// zooKeeperWords are commands of ZooKeeper's client that have no counterpart here.
-var zooKeeperWords = []string{"sync", "addauth", "setquota", "listquota",
+// zkCliOnlyCommands are the zkCli.sh commands that have no strata equivalent.
+var zkCliOnlyCommands = []string{"sync", "addauth", "setquota", "listquota",
 	"delquota", "connect", "config", "reconfig"}
 
 // ExplainUnknownCommand is the root's argument validator. It suggests the intended command.
@@ -142,7 +142,7 @@ func ExplainUnknownCommand(root *cobra.Command, args []string) error {
 		return nil
 	}
 	word := strings.ToLower(args[0])
-	if slices.Contains(zooKeeperWords, word) {
+	if slices.Contains(zkCliOnlyCommands, word) {
 		return fmt.Errorf("unknown command %q: use a ZooKeeper client for this operation, such as zkCli.sh -server "+
 			"127.0.0.1:2181 %s", args[0], word)
 	}
@@ -150,7 +150,7 @@ func ExplainUnknownCommand(root *cobra.Command, args []string) error {
 		return fmt.Errorf("unknown command %q: %s", args[0], hint)
 	}
 	if near := root.SuggestionsFor(word); len(near) > 0 {
-		return fmt.Errorf("unknown command %q: did you mean %q?", args[0], "strata "+closest(root, word, near))
+		return fmt.Errorf("unknown command %q: did you mean %q?", args[0], "strata "+closestCommand(root, word, near))
 	}
 	return fmt.Errorf("unknown command %q: see \"strata --help\"", args[0])
 }
@@ -185,13 +185,14 @@ func ValueFlagError(cmd *cobra.Command, err error) error {
 		err, cmd.CommandPath())
 }
 
-// inFile marks the flags whose values are from a file.
-const inFile = "in-file"
+// inFileAnnotation marks the flags that were set by the configuration file.
+const inFileAnnotation = "in-file"
 
 // FlagGiven reports whether the command line or the configuration file has set f.
-func FlagGiven(f *pflag.Flag) bool { return f.Changed || f.Annotations[inFile] != nil }
+func FlagGiven(f *pflag.Flag) bool { return f.Changed || f.Annotations[inFileAnnotation] != nil }
 
-func MarkInFile(f *pflag.Flag) { f.Annotations = map[string][]string{inFile: {}} }
+// MarkInFile records that the configuration file has set f.
+func MarkInFile(f *pflag.Flag) { f.Annotations = map[string][]string{inFileAnnotation: {}} }
 
 // ExpectedValue describes the values of a flag type. For other types, it returns err.
 func ExpectedValue(kind string, err error) error {
@@ -230,9 +231,9 @@ func EditDistance(a, b string) int {
 	return row[len(b)]
 }
 
-// closest returns the best suggestion for word: a command that lists word in SuggestFor, or else
+// closestCommand returns the best suggestion for word: a command that lists word in SuggestFor, or else
 // the one with the most similar name.
-func closest(root *cobra.Command, word string, suggestions []string) string {
+func closestCommand(root *cobra.Command, word string, suggestions []string) string {
 	for _, cmd := range root.Commands() {
 		if slices.Contains(cmd.SuggestFor, word) {
 			return cmd.Name()

@@ -15,7 +15,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// ZnodeHelp ends the help of the commands on znodes.
+// ZnodeHelp is appended to the help text of every command that operates on znodes.
 const ZnodeHelp = `
 
 The command connects to --members or STRATA_MEMBERS. It exits with 0 on success, 3
@@ -25,7 +25,7 @@ if the znode does not exist, and 1 on any other failure.`
 type ZnodeCommand struct {
 	Cluster ClusterClient
 	Output  string
-	login   string           // the file of --login
+	login   string           // the file name given by --login
 	Who     []tiers.Identity // the identity of --login; set by Run
 }
 
@@ -68,27 +68,28 @@ func (c *ZnodeCommand) Run(
 	}
 }
 
-// ZnodeRecord is a znode, or an event, in JSON.
+// ZnodeRecord is the JSON output for a znode or a watch event.
 type ZnodeRecord struct {
 	Event string `json:"event,omitempty"`
 	Path  string `json:"path"`
 	// At most one of Value and ValueBase64 is set.
 	Value       *string `json:"value,omitempty"`
-	ValueBase64 []byte  `json:"value_base64,omitempty"` // of a value that is not in UTF-8
-	Hidden      int     `json:"hidden,omitempty"`       // see data.Event
+	ValueBase64 []byte  `json:"value_base64,omitempty"` // set if the value is not valid UTF-8
+	Hidden      int     `json:"hidden,omitempty"`       // number of znodes skipped because of ACLs
 	*statRecord
 }
 
 type statRecord struct {
-	Version      int32     `json:"version"`
-	Size         int32     `json:"size"` // bytes
-	NumChildren  int32     `json:"num_children"`
-	Created      time.Time `json:"created"`
-	Changed      time.Time `json:"changed"`
-	Owner        string    `json:"owner,omitempty"` // of an ephemeral: its session, hexadecimal
-	CreatedZxid  string    `json:"created_zxid"`    // hexadecimal, as those below
-	ChangedZxid  string    `json:"changed_zxid"`
-	ChildrenZxid string    `json:"children_zxid"`
+	Version     int32     `json:"version"`
+	Size        int32     `json:"size"` // in bytes
+	NumChildren int32     `json:"num_children"`
+	Created     time.Time `json:"created"`
+	Changed     time.Time `json:"changed"`
+	// hexadecimal session ID of an ephemeral's owner
+	Owner        string `json:"owner,omitempty"`
+	CreatedZxid  string `json:"created_zxid"` // all zxids are hexadecimal
+	ChangedZxid  string `json:"changed_zxid"`
+	ChildrenZxid string `json:"children_zxid"`
 }
 
 func NewZnodeRecord(path string, s *tiers.Stat) *ZnodeRecord {

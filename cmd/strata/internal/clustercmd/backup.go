@@ -74,7 +74,7 @@ contains the cluster's secret and the password digests in ACLs, so keep it priva
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(cmd.ErrOrStderr(), "backup: %s: %s\n", args[0], summary(&info))
+			fmt.Fprintf(cmd.ErrOrStderr(), "backup: %s: %s\n", args[0], backupSummary(&info))
 			if output == "json" {
 				return cli.PrintJSON(cmd.OutOrStdout(), backupJSON(&info))
 			}
@@ -111,7 +111,7 @@ stdin. Verification needs enough memory to hold the tree in the backup.`,
 			if err != nil {
 				return backupError(args[0], err)
 			}
-			return cli.PrintAs(cmd.OutOrStdout(), output, backupJSON(&info), details(&info))
+			return cli.PrintAs(cmd.OutOrStdout(), output, backupJSON(&info), backupDetails(&info))
 		},
 	}
 	cli.OutputFlag(cmd.Flags(), &output)
@@ -127,7 +127,7 @@ func backupJSON(info *coord.BackupInfo) map[string]any {
 	}
 }
 
-// openInput opens a file to read; - is stdin.
+// openInput opens a backup file for reading. The path "-" means stdin.
 func openInput(path string, stdin io.Reader) (io.ReadCloser, error) {
 	if path == "-" {
 		return io.NopCloser(stdin), nil
@@ -155,14 +155,14 @@ func streamBackup(w io.Writer, r io.Reader) (coord.BackupInfo, error) {
 	return info, nil
 }
 
-func summary(i *coord.BackupInfo) string {
+func backupSummary(i *coord.BackupInfo) string {
 	return fmt.Sprintf("%s, zxid %v, %d znodes, %d sessions", cli.FormatSize(i.Bytes), i.Zxid,
 		i.Tree.Znodes,
 		i.Tree.Sessions)
 }
 
-// details describes a backup, one property a line.
-func details(i *coord.BackupInfo) string {
+// backupDetails formats the metadata of a backup, with one property per line.
+func backupDetails(i *coord.BackupInfo) string {
 	last := "none"
 	if !i.LastEntry.IsZero() {
 		last = i.LastEntry.Format(time.RFC3339)

@@ -68,7 +68,7 @@ ca.pem to all members and relays: they close its connections within seconds.`,
 			}
 			// Report the completed steps even after an error.
 			var done strings.Builder
-			err = r.do(&done, holders)
+			err = r.execute(&done, holders)
 			_, failed := io.WriteString(cmd.OutOrStdout(), done.String())
 			return errors.Join(err, cli.WrapWriteError(failed))
 		},
@@ -92,11 +92,11 @@ ca.pem to all members and relays: they close its connections within seconds.`,
 
 // holders validates the request and returns the subjects of the requested certificates.
 func (r *caRequest) holders() (holders []certs.Holder, err error) {
-	var wrong validation.Errors
-	wrong.AddIf(r.years < 1 || r.years > 100, "--years %d: want 1 to 100", r.years)
+	var errs validation.Errors
+	errs.AddIf(r.years < 1 || r.years > 100, "--years %d: want 1 to 100", r.years)
 	if r.keyFile != "" {
 		if err := coord.CheckKey("127.0.0.1:0", r.keyFile, false); err != nil {
-			wrong.AddIf(true, "--key-file: %w", err)
+			errs.AddIf(true, "--key-file: %w", err)
 		}
 	}
 	named := make(map[string]bool)
@@ -104,9 +104,9 @@ func (r *caRequest) holders() (holders []certs.Holder, err error) {
 		name, hosts, given := strings.Cut(value, "=")
 		h := certs.Holder{Name: name, Member: member}
 		if err := certs.CheckName(name); err != nil {
-			wrong.AddIf(true, "%s %w", flag, err)
+			errs.AddIf(true, "%s %w", flag, err)
 		}
-		wrong.AddIf(named[name], "%s %s: the name is given twice", flag, name)
+		errs.AddIf(named[name], "%s %s: the name is given twice", flag, name)
 		named[name] = true
 		if given {
 			h.Hosts = strings.Split(hosts, ",")
@@ -114,7 +114,7 @@ func (r *caRequest) holders() (holders []certs.Holder, err error) {
 		for i, host := range h.Hosts {
 			host = strings.TrimSpace(host)
 			ip := net.ParseIP(host)
-			wrong.AddIf(ip == nil && (!ensemble.IsHost(host) || strings.ContainsAny(host, ":/")),
+			errs.AddIf(ip == nil && (!ensemble.IsHost(host) || strings.ContainsAny(host, ":/")),
 				"%s %s: invalid host %q: want host names or IP addresses without ports",
 				flag, value,
 				host)
@@ -131,13 +131,13 @@ func (r *caRequest) holders() (holders []certs.Holder, err error) {
 	for _, a := range r.agents {
 		add("--agent", a, false)
 	}
-	return holders, wrong.Err()
+	return holders, errs.Err()
 }
 
-func until(t time.Time) string { return ", valid until " + t.Format(time.DateOnly) + "\n" }
+func expirySuffix(t time.Time) string { return ", valid until " + t.Format(time.DateOnly) + "\n" }
 
-// do revokes, renews and issues certificates, and writes a report with next steps to w.
-func (r *caRequest) do(w *strings.Builder, holders []certs.Holder) error {
+// execute revokes, renews and issues certificates, and writes a report with next steps to w.
+func (r *caRequest) execute(w *strings.Builder, holders []certs.Holder) error {
 	folder, err := r.open(w)
 	if err != nil {
 		return err
@@ -158,7 +158,7 @@ func (r *caRequest) do(w *strings.Builder, holders []certs.Holder) error {
 		renewed, err := folder.Renew(lifetime)
 		for _, c := range renewed {
 			h := certs.HolderOf(c)
-			fmt.Fprintf(w, "renewed %s: %v%s", filepath.Join(r.dir, h.Name), h, until(c.NotAfter))
+			fmt.Fprintf(w, "renewed %s: %v%s", filepath.Join(r.dir, h.Name), h, expirySuffix(c.NotAfter))
 		}
 		if err != nil {
 			return fmt.Errorf("--renew: %w", err)
@@ -175,10 +175,10 @@ func (r *caRequest) do(w *strings.Builder, holders []certs.Holder) error {
 		if made {
 			verb = "created"
 		}
-		fmt.Fprintf(w, "%s %s: %v%s", verb, filepath.Join(r.dir, h.Name), h, until(c.NotAfter))
+		fmt.Fprintf(w, "%s %s: %v%s", verb, filepath.Join(r.dir, h.Name), h, expirySuffix(c.NotAfter))
 	}
 	if expiry := folder.CA.Cert.NotAfter; expiry.After(caExpiry) {
-		fmt.Fprintf(w, "extended %s: the CA%s", filepath.Join(r.dir, "ca"), until(expiry))
+		fmt.Fprintf(w, "extended %s: the CA%s", filepath.Join(r.dir, "ca"), expirySuffix(expiry))
 	}
 	if len(holders) > 0 {
 		fmt.Fprintf(w,
@@ -197,7 +197,7 @@ func (r *caRequest) do(w *strings.Builder, holders []certs.Holder) error {
 	return nil
 }
 
-// open opens the CA, or makes one.
+// open loads the CA from --dir, or creates one if there is none.
 func (r *caRequest) open(w *strings.Builder) (*certs.Folder, error) {
 	var key []byte
 	if r.keyFile != "" {
@@ -230,7 +230,7 @@ func (r *caRequest) open(w *strings.Builder) (*certs.Folder, error) {
 		return nil, fmt.Errorf("--dir: %w", err)
 	}
 	fmt.Fprintf(w,
-		"created %s: the CA%s", filepath.Join(r.dir, "ca"), until(folder.CA.Cert.NotAfter))
+		"created %s: the CA%s", filepath.Join(r.dir, "ca"), expirySuffix(folder.CA.Cert.NotAfter))
 	if r.keyFile == "" {
 		fmt.Fprintf(w, "created %s: a new cluster key. An existing cluster rejects it; to keep "+
 			"that cluster's key, start over with an empty --dir and --key-file\n",

@@ -16,15 +16,15 @@ import (
 	"github.com/strata-coord/strata/coord"
 )
 
-// leaver holds the flags of "strata leave".
-type leaver struct {
+// leaveCommand holds the flags of "strata leave".
+type leaveCommand struct {
 	admin cli.AdminClient
 	force bool
 	yes   bool
 }
 
 func NewLeave() *cobra.Command {
-	v := &leaver{}
+	v := &leaveCommand{}
 	cmd := &cobra.Command{
 		Use:   "leave",
 		Short: "Remove the local member from its cluster permanently",
@@ -53,7 +53,7 @@ down, strong routes are unavailable until they return.`,
 	return cmd
 }
 
-func (v *leaver) run(ctx context.Context, stdout, stderr io.Writer) error {
+func (v *leaveCommand) run(ctx context.Context, stdout, stderr io.Writer) error {
 	var s admin.Status
 	if err := v.admin.Get(ctx, "/v1/status", &s); err != nil {
 		return err
@@ -62,7 +62,7 @@ func (v *leaver) run(ctx context.Context, stdout, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if _, err := fmt.Fprintf(stderr, "leave: %s\n", prospect(s.Member, list)); err != nil {
+	if _, err := fmt.Fprintf(stderr, "leave: %s\n", previewLeave(s.Member, list)); err != nil {
 		return err
 	}
 	if !v.yes {
@@ -84,8 +84,8 @@ func (v *leaver) run(ctx context.Context, stdout, stderr io.Writer) error {
 	return errors.Join(err, body.Close())
 }
 
-// prospect describes the leaving member and the quorum that remains.
-func prospect(name string, list []admin.MemberStatus) string {
+// previewLeave describes the leaving member and the quorum that would remain.
+func previewLeave(name string, list []admin.MemberStatus) string {
 	role, voters, answer := "not in the cluster", 0, 0
 	var rest []string
 	for _, m := range list {

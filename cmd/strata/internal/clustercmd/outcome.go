@@ -16,7 +16,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 )
 
-// outcomeCodes has the exit code of each outcome except "applied".
+// outcomeCodes maps each outcome of a write, except "applied", to the command's exit code.
 var outcomeCodes = map[string]cli.ExitCode{
 	"failed": 3, "never": 4, "forgotten": 5, "open": 6, "ambiguous": 7,
 }

@@ -51,9 +51,9 @@ files in a running cluster needs no recovery: restart it with an empty data dire
 				return err
 			}
 			if output == "text" {
-				err = cli.WrapWriteError(printRemains(cmd.OutOrStdout(), &r))
+				err = cli.WrapWriteError(printSurvivor(cmd.OutOrStdout(), &r))
 			} else if dry || !yes {
-				err = cli.PrintJSONLine(cmd.OutOrStdout(), remainsJSON(&r))
+				err = cli.PrintJSONLine(cmd.OutOrStdout(), survivorJSON(&r))
 			}
 			if err != nil {
 				return err
@@ -70,7 +70,7 @@ files in a running cluster needs no recovery: restart it with an empty data dire
 				return err
 			}
 			if output == "json" {
-				result := remainsJSON(&r)
+				result := survivorJSON(&r)
 				result["recovered_zxid"], result["kept"] = zxid.String(), done.Kept
 				return cli.PrintJSONLine(cmd.OutOrStdout(), result)
 			}
@@ -93,7 +93,7 @@ files in a running cluster needs no recovery: restart it with an empty data dire
 	return cmd
 }
 
-func printRemains(w io.Writer, r *coord.Remains) error {
+func printSurvivor(w io.Writer, r *coord.Remains) error {
 	var others []string
 	var b strings.Builder
 	fmt.Fprintf(&b, "member     %s\n", r.Member)
@@ -132,8 +132,8 @@ func printRemains(w io.Writer, r *coord.Remains) error {
 	return err
 }
 
-// remainsJSON returns the fields that "strata recover -o json" prints.
-func remainsJSON(r *coord.Remains) map[string]any {
+// survivorJSON returns the fields that "strata recover -o json" prints.
+func survivorJSON(r *coord.Remains) map[string]any {
 	members := []string{}
 	for _, m := range r.Members {
 		members = append(members, m.Name)

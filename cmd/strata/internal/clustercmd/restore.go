@@ -19,7 +19,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// restoreSettings are the flags of restore.
+// restoreSettings holds the flags of "strata restore".
 type restoreSettings struct {
 	yes     bool
 	dataDir string
@@ -90,7 +90,7 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file st
 			return backupError(file, err)
 		}
 		fmt.Fprintf(cmd.ErrOrStderr(), "restore: %s: taken %s, %s\n", file,
-			info.Time.Format(time.RFC3339), summary(&info))
+			info.Time.Format(time.RFC3339), backupSummary(&info))
 	}
 	if !s.yes {
 		u, err := c.URL()

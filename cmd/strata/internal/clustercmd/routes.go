@@ -105,7 +105,7 @@ func newRouteChange(
 			}
 			if !yes {
 				return fmt.Errorf("no routes were changed: pass %s to confirm",
-					consent(plan.Effects, hide))
+					confirmationFlags(plan.Effects, hide))
 			}
 			query.Del("dry")
 			if plan, err = c.ChangeRoutes(cmd.Context(), query); err != nil {
@@ -128,8 +128,8 @@ func newRouteChange(
 	return cmd
 }
 
-// consent returns the flags that are needed to accept the effects.
-func consent(effects []admin.RouteEffect, hide bool) string {
+// confirmationFlags returns the flags that the user must add to apply a route change.
+func confirmationFlags(effects []admin.RouteEffect, hide bool) string {
 	if !hide && slices.ContainsFunc(effects, func(e admin.RouteEffect) bool {
 		return e.Hidden > 0
 	}) {

@@ -17,10 +17,10 @@ import (
 	"github.com/strata-coord/strata/internal/routespec"
 )
 
-// statusTime bounds the status requests. Even a hanging member responds within a second.
-const statusTime = 5 * time.Second
+// statusTimeout bounds the status requests. Even a stalled member responds within a second.
+const statusTimeout = 5 * time.Second
 
-// statusCommand is strata status.
+// statusCommand holds the flags of "strata status".
 type statusCommand struct {
 	admin        cli.AdminClient
 	output       string
@@ -58,17 +58,17 @@ func (c *statusCommand) run(cmd *cobra.Command, _ []string) error {
 	if err := cli.CheckOutput(c.output); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), statusTime)
+	ctx, cancel := context.WithTimeout(cmd.Context(), statusTimeout)
 	defer cancel()
-	err := c.ask(ctx, cmd.OutOrStdout())
+	err := c.queryAndPrint(ctx, cmd.OutOrStdout())
 	if errors.Is(err, context.DeadlineExceeded) && cmd.Context().Err() == nil {
 		return fmt.Errorf("the process accepts connections but did not respond within %v: it may "+
-			"be suspended (resume it with kill -CONT) or starved of CPU: %w", statusTime, err)
+			"be suspended (resume it with kill -CONT) or starved of CPU: %w", statusTimeout, err)
 	}
 	return err
 }
 
-func (c *statusCommand) ask(ctx context.Context, out io.Writer) error {
+func (c *statusCommand) queryAndPrint(ctx context.Context, out io.Writer) error {
 	if c.alive {
 		body, err := c.admin.Do(ctx, http.MethodGet, "/healthz", nil, nil, nil)
 		if err != nil {
@@ -91,7 +91,7 @@ func (c *statusCommand) ask(ctx context.Context, out io.Writer) error {
 			return err
 		}
 	}
-	// Agents have no member list, and a hanging member would not return one.
+	// Skip the member list for agents, which have none, and for stalled members, which would block.
 	if s.Status.Role != admin.RoleAgent && s.Status.AsOf == nil {
 		s.Members, err = c.admin.Members(ctx)
 	}
@@ -111,7 +111,7 @@ func (c *statusCommand) ask(ctx context.Context, out io.Writer) error {
 	if s.Debug != nil && c.output != "json" {
 		err = errors.Join(err, cli.PrintText(out, debugText(s.Debug)))
 	}
-	if _, well := service(&s.Status); err == nil && !well {
+	if _, healthy := serviceState(&s.Status); err == nil && !healthy {
 		return cli.ExitUnhealthy
 	}
 	return err
@@ -148,9 +148,9 @@ func debugText(d *admin.Debug) string {
 	return b.String()
 }
 
-// service describes what clients can do at a member. A ready member stays ready without a quorum,
-// because it still serves the routes that need none.
-func service(s *admin.Status) (text string, well bool) {
+// serviceState describes which requests a member can serve, and reports whether it is healthy. A
+// ready member stays ready without a quorum, because it still serves the routes that need none.
+func serviceState(s *admin.Status) (text string, healthy bool) {
 	switch {
 	case !s.Ready:
 		return "not ready: " + s.Reason, false
@@ -174,7 +174,7 @@ func service(s *admin.Status) (text string, well bool) {
 }
 
 func printStatus(w io.Writer, s *admin.Status) error {
-	ready, _ := service(s)
+	ready, _ := serviceState(s)
 	disk, leader := "ok", s.Leader
 	if s.Disk != "" {
 		disk = s.Disk
@@ -193,9 +193,9 @@ func printStatus(w io.Writer, s *admin.Status) error {
 		"leader    %s, term %d\nzxid      %s\ndisk      %s\n"+
 		"local     %d connections, %d sessions, %d watches, %d agents\n%s"+
 		"tree      %d znodes (%d ephemeral); %s of data\nroutes    %s\n          %s\n%s",
-		s.Member, s.Role, s.Version, levelLine(s), ready, hangLines(s)+healthLines(s),
+		s.Member, s.Role, s.Version, levelLine(s), ready, stallLines(s)+healthLines(s),
 		leader, s.Term, s.Zxid, disk,
-		s.Connections, s.Sessions, s.Watches, s.Agents, waitingLine(s.Writes),
+		s.Connections, s.Sessions, s.Watches, s.Agents, backlogLine(s.Writes),
 		s.Znodes, s.Ephemerals, cli.FormatSize(s.DataBytes),
 		strings.Join(routes, " "), since, tlsLine(s.Members))
 	for _, k := range s.EventualKept {
@@ -212,8 +212,8 @@ func printStatus(w io.Writer, s *admin.Status) error {
 	return errors.Join(err, more)
 }
 
-// waitingLine reports a write backlog, if there is one.
-func waitingLine(w admin.Writes) string {
+// backlogLine formats the number of queued writes. It is empty if there are none.
+func backlogLine(w admin.Writes) string {
 	if w.Waiting == 0 {
 		return ""
 	}
@@ -221,8 +221,8 @@ func waitingLine(w admin.Writes) string {
 		"\"strata top\" to find the busiest clients\n", w.Waiting)
 }
 
-// hangLines reports stalled operations.
-func hangLines(s *admin.Status) (text string) {
+// stallLines formats the member's stalled operations, and the age of its status if that is stale.
+func stallLines(s *admin.Status) (text string) {
 	for _, h := range s.Hangs {
 		text += "hangs     " + h + "\n"
 	}

@@ -50,7 +50,7 @@ func toleranceText(q *admin.Quorum) string {
 }
 
 func printAgentStatus(w io.Writer, s *admin.Status) error {
-	ready, _ := service(s)
+	ready, _ := serviceState(s)
 	memory := "empty"
 	if s.StalenessMS != nil {
 		memory = fmt.Sprintf("up to %v stale", time.Duration(*s.StalenessMS)*time.Millisecond)
@@ -58,7 +58,7 @@ func printAgentStatus(w io.Writer, s *admin.Status) error {
 	_, err := fmt.Fprintf(w, "agent     of member %s\nversion   %s\nservice   %s\n%szxid      %s\n"+
 		"cache     %s\nlocal     %d connections, %d agents\n%s", cmp.Or(s.Member, "none"),
 		s.Version,
-		ready, hangLines(s)+healthLines(s), s.Zxid, memory, s.Connections, s.Agents,
+		ready, stallLines(s)+healthLines(s), s.Zxid, memory, s.Connections, s.Agents,
 		filesText(s.Files))
 	return err
 }

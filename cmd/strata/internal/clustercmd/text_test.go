@@ -39,11 +39,11 @@ func TestProspect(t *testing.T) {
 			"answering now: 1",
 		"d": "d (replica) leaves; who stays: a, b, c; votes then: 3, needed: 2, answering now: 2",
 	} {
-		if got := prospect(name, list); got != want {
+		if got := previewLeave(name, list); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
-	if got := prospect("a", list[:1]); got != "a (voter, the leader); nobody stays" {
+	if got := previewLeave("a", list[:1]); got != "a (voter, the leader); nobody stays" {
 		t.Errorf("%q", got)
 	}
 }

@@ -38,8 +38,8 @@ one. Such members block the upgrade even while they are down.`,
 				return err
 			}
 			raises := yes && u.Level != u.Newest && len(u.Waits) == 0
-			if output == "text" || !raises { // JSON output is one document, with the final level
-				err = cli.PrintAs(cmd.OutOrStdout(), output, u, "level "+describe(u)+"\n")
+			if output == "text" || !raises { // print only one JSON document, with the final level
+				err = cli.PrintAs(cmd.OutOrStdout(), output, u, "level "+describeLevel(u)+"\n")
 			}
 			if err != nil || u.Level == u.Newest {
 				return err
@@ -68,8 +68,8 @@ one. Such members block the upgrade even while they are down.`,
 	return cmd
 }
 
-// describe formats the cluster's feature level.
-func describe(u *admin.Upgrade) string {
+// describeLevel formats the cluster's feature level, and whether it can be raised.
+func describeLevel(u *admin.Upgrade) string {
 	switch {
 	case u.Level == u.Newest:
 		return fmt.Sprintf("%d, the highest that the members support", u.Level)
@@ -87,5 +87,5 @@ func levelLine(s *admin.Status) string {
 	if s.Upgrade == nil {
 		return ""
 	}
-	return fmt.Sprintf("level     %s\n", describe(s.Upgrade))
+	return fmt.Sprintf("level     %s\n", describeLevel(s.Upgrade))
 }

@@ -18,13 +18,14 @@ import (
 // configCommand holds the connection and flags of a "strata config" subcommand.
 type configCommand struct{ cli.ZnodeCommand }
 
-// writer returns the identities for writes. New znodes belong to the user of --login.
-func (c *configCommand) writer() []tiers.Identity {
+// authorIdentities returns the identities that the history records for a write. New znodes belong
+// to the user given by --login.
+func (c *configCommand) authorIdentities() []tiers.Identity {
 	return append([]tiers.Identity{cli.LocalUser()}, c.Who...)
 }
 
-// versionOf reads the number of a version.
-func versionOf(arg string) (int64, error) {
+// parseVersion parses a version number from the command line.
+func parseVersion(arg string) (int64, error) {
 	n, err := strconv.ParseInt(arg, 10, 64)
 	if err != nil || n < 0 {
 		return 0, fmt.Errorf("invalid version %q: want a number from \"strata config log\"", arg)
@@ -52,7 +53,7 @@ starts with a dash: strata config set /config/offset -- -1`,
 			if err != nil {
 				return err
 			}
-			stat, err := config.Put(ctx, t, args[0], value, message, c.writer()...)
+			stat, err := config.Put(ctx, t, args[0], value, message, c.authorIdentities()...)
 			if err != nil || c.Output == "text" {
 				return err
 			}
@@ -147,7 +148,7 @@ N to the one before it. Text is shown as a unified diff, and binary data as a su
 		RunE: c.Run(func(
 			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
 		) error {
-			d, err := difference(ctx, t, args)
+			d, err := diffVersions(ctx, t, args)
 			switch {
 			case err != nil:
 				return err
@@ -159,8 +160,8 @@ N to the one before it. Text is shown as a unified diff, and binary data as a su
 	})
 }
 
-// difference compares the versions in args, which are PATH [N [M]].
-func difference(
+// diffVersions compares the versions in args, which are PATH [N [M]].
+func diffVersions(
 	ctx context.Context, t data.Tree, args []string,
 ) (d confighttp.Difference, err error) {
 	d.Path = args[0]
@@ -171,14 +172,14 @@ func difference(
 	d.To = list[0].Number
 	switch {
 	case len(args) > 1:
-		d.From, err = versionOf(args[1])
+		d.From, err = parseVersion(args[1])
 	case len(list) > 1:
 		d.From = list[1].Number
 	default:
 		err = fmt.Errorf("%s has no previous version to compare with", d.Path)
 	}
 	if err == nil && len(args) > 2 {
-		d.To, err = versionOf(args[2])
+		d.To, err = parseVersion(args[2])
 	}
 	if err != nil {
 		return d, err
@@ -219,7 +220,7 @@ func newConfigShow() *cobra.Command {
 	})
 }
 
-// shownVersion is a version and its diff.
+// shownVersion is the output of "strata config show": a version's metadata and its diff.
 type shownVersion struct {
 	Path string `json:"path"`
 	confighttp.Version
@@ -235,7 +236,7 @@ func showVersion(ctx context.Context, t data.Tree, args []string) (s shownVersio
 	}
 	i := 0
 	if len(args) > 1 {
-		n, err := versionOf(args[1])
+		n, err := parseVersion(args[1])
 		if err != nil {
 			return s, err
 		}
@@ -276,11 +277,11 @@ history is preserved. A deleted znode is recreated.`,
 		RunE: c.Run(func(
 			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
 		) error {
-			n, err := versionOf(args[1])
+			n, err := parseVersion(args[1])
 			if err != nil {
 				return err
 			}
-			made, err := config.Rollback(ctx, t, args[0], n, message, c.writer()...)
+			made, err := config.Rollback(ctx, t, args[0], n, message, c.authorIdentities()...)
 			if errors.Is(err, tiers.ErrUnknownOutcome) {
 				err = fmt.Errorf(
 					"%w: run \"strata config log\" to check whether the rollback was applied", err)

@@ -24,9 +24,9 @@ func logText(list []tiers.Revision) string {
 			what = "deleted"
 		}
 		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\n", r.Number, r.Time.Local().Format(time.DateTime), what,
-			whoText(r), oneLine(r.Note))
+			authorText(r), oneLine(r.Note))
 	}
-	_ = t.Flush() // into memory
+	_ = t.Flush() // writing to a strings.Builder cannot fail
 	lines := strings.Split(b.String(), "\n")
 	for i := range lines {
 		lines[i] = strings.TrimRight(lines[i], " ")
@@ -37,7 +37,7 @@ func logText(list []tiers.Revision) string {
 // revisionText formats the metadata of one version.
 func revisionText(path string, r *tiers.Revision) string {
 	text := fmt.Sprintf("version  %d of %s\nwhen     %s\nwho      %s\n", r.Number, path,
-		r.Time.Local().Format(time.RFC3339), whoText(r))
+		r.Time.Local().Format(time.RFC3339), authorText(r))
 	if r.Member != "" {
 		text += "member   " + r.Member + "\n"
 	}
@@ -50,8 +50,8 @@ func revisionText(path string, r *tiers.Revision) string {
 	return text + "\n"
 }
 
-// whoText names a writer: users before addresses.
-func whoText(r *tiers.Revision) string {
+// authorText formats the identities that wrote a version, listing user names before IP addresses.
+func authorText(r *tiers.Revision) string {
 	var names, addresses []string
 	for _, id := range r.Who {
 		switch id.Scheme {

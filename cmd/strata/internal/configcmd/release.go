@@ -78,14 +78,14 @@ rollout was rolled back or paused.`,
 			if err != nil {
 				return err
 			}
-			r.As = c.writer()
+			r.As = c.authorIdentities()
 			if name != "" {
 				r.Name = name
 			}
 			if message != "" {
 				r.Message = message
 			}
-			how, err := s.how(staged)
+			how, err := s.rolloutOptions(staged)
 			if err != nil {
 				return err
 			}
@@ -132,14 +132,14 @@ func readRelease(
 	return r, how, nil
 }
 
-// releaseRecord is a release in JSON.
+// releaseRecord is the JSON output for a release.
 type releaseRecord struct {
 	Name    string            `json:"name"`
 	Message string            `json:"message,omitempty"`
 	Undid   string            `json:"undid,omitempty"`
 	Applied bool              `json:"applied"`
 	Time    *time.Time        `json:"time,omitempty"`
-	Why     string            `json:"why,omitempty"` // why a staged release is not applied
+	Why     string            `json:"why,omitempty"` // the reason a staged release is not applied
 	Changes []release.Changed `json:"changes"`
 }
 
@@ -161,7 +161,7 @@ func (c *configCommand) apply(
 			}
 		}
 		switch {
-		case p.Changes() == 0: // there is nothing to do
+		case p.Changes() == 0: // skip a release that changes nothing
 		case dry:
 			err = checkPlan(ctx, p)
 		default:
@@ -226,8 +226,8 @@ func planText(p *release.Plan) string {
 	return text.String()
 }
 
-// longestCompared is the length of the longest value that is compared line by line, in bytes.
-const longestCompared = 1 << 20
+// maxDiffBytes is the size of the largest value that is compared line by line.
+const maxDiffBytes = 1 << 20
 
 // lengthOf returns the size of the value whose znode holds data, which may be a large value's
 // manifest.
@@ -241,7 +241,7 @@ func lengthOf(path string, data []byte) int64 {
 // diffText formats the difference between two values of a path, either of which may be absent.
 func diffText(path string, was, now []byte, existed, exists bool) string {
 	switch from, to := lengthOf(path, was), lengthOf(path, now); {
-	case max(from, to) > longestCompared:
+	case max(from, to) > maxDiffBytes:
 		return fmt.Sprintf("%s: size changes from %d to %d bytes\n", path, from, to)
 	case !utf8.Valid(was) || !utf8.Valid(now):
 		return fmt.Sprintf("%s: binary value changes from %d to %d bytes\n", path, from, to)
@@ -279,7 +279,7 @@ The exit code is 4 if a value has changed since the release, or a validation rul
 			if done, err := c.withdraw(ctx, cmd, t, args[0], dry); done {
 				return err
 			}
-			p, err := release.Undo(ctx, t, args[0], c.writer()...)
+			p, err := release.Undo(ctx, t, args[0], c.authorIdentities()...)
 			if errors.Is(err, release.ErrNoRelease) {
 				cli.PrintError(cmd.ErrOrStderr(), err)
 				return cli.ExitNotFound

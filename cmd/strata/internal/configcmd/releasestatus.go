@@ -115,7 +115,7 @@ func statusOfRelease(r *release.Record, since map[string]release.Difference) str
 				now = "now deleted"
 			}
 			text.WriteString(", " + now)
-			if who := whoText(&d.Is); who != "-" {
+			if who := authorText(&d.Is); who != "-" {
 				text.WriteString(", by " + who)
 			}
 			if d.Is.Note != "" {

@@ -24,8 +24,8 @@ import (
 type stageFlags struct {
 	stages, services, while []string
 
-	long   time.Duration // 0: from the release file, or the default
-	detach bool
+	stageDuration time.Duration // if 0, the release file's value or the default applies
+	detach        bool
 }
 
 func (f *stageFlags) register(fs *pflag.FlagSet) {
@@ -37,14 +37,14 @@ func (f *stageFlags) register(fs *pflag.FlagSet) {
 			"repeatable")
 	fs.StringArrayVar(&f.while, "while", nil, "roll back if an application in a stage reports a "+
 		"metric that violates `METRIC<LIMIT` or METRIC>LIMIT, such as errors<0.01; repeatable")
-	fs.DurationVar(&f.long, "for", 0,
+	fs.DurationVar(&f.stageDuration, "for", 0,
 		"`DURATION` for which each stage must stay healthy (default 5m0s)")
 	fs.BoolVar(&f.detach, "detach", false,
 		"start the rollout and exit without waiting for it to finish")
 }
 
-// how overrides the settings of the release file with the flags.
-func (f *stageFlags) how(file rollout.How) (h rollout.How, err error) {
+// rolloutOptions returns the rollout options of the release file, overridden by the flags.
+func (f *stageFlags) rolloutOptions(file rollout.How) (h rollout.How, err error) {
 	h = file
 	if len(f.stages) > 0 {
 		h.Stages = nil
@@ -62,8 +62,8 @@ func (f *stageFlags) how(file rollout.How) (h rollout.How, err error) {
 	if len(f.while) > 0 {
 		h.While = f.while
 	}
-	if f.long != 0 {
-		h.For = f.long
+	if f.stageDuration != 0 {
+		h.For = f.stageDuration
 	}
 	if len(h.Stages) == 0 && (len(h.Services) > 0 || len(h.While) > 0 || f.detach) {
 		return h, errors.New("--watch-service, --while and --detach require --stage")
@@ -101,7 +101,7 @@ func (c *configCommand) applyInStages(
 func (c *configCommand) followRollout(
 	ctx context.Context, cmd *cobra.Command, t data.Tree, name string, detach bool,
 ) error {
-	var last rollout.Step // the log is bounded, so positions in it are not stable
+	var last rollout.Step // track the last printed step, because the log drops old entries
 	for r, err := range rollout.Follow(ctx, t, name) {
 		if err != nil {
 			return err
@@ -149,7 +149,7 @@ func stepLine(s *rollout.Step) string {
 	return s.Time.Local().Format(time.DateTime) + "  " + oneLine(s.What) + "\n"
 }
 
-// rolloutState is a staged release in JSON.
+// rolloutState is the JSON output for a staged release and its hosts.
 type rolloutState struct {
 	rollout.Record
 	Hosts []rollout.Host `json:"hosts"`
@@ -169,7 +169,8 @@ func (c *configCommand) showRollout(
 	return cli.PrintText(w, rolloutText(r, hosts))
 }
 
-// maxHosts limits the listed hosts with the previous version. JSON output lists all.
+// maxHosts limits how many hosts that still have the previous version are listed in text output.
+// JSON output lists all of them.
 const maxHosts = 20
 
 func rolloutText(r *rollout.Record, hosts []rollout.Host) string {
@@ -209,25 +210,26 @@ func hostsText(r *rollout.Record, hosts []rollout.Host) string {
 	fmt.Fprintln(t, "\nHOST\tVERSION")
 	var former []string
 	for i := range hosts {
-		if version := versionAt(&hosts[i], r.State); version != isFormer {
+		if version := versionAt(&hosts[i], r.State); version != previousVersion {
 			fmt.Fprintf(t, "%s\t%s\n", oneLine(hosts[i].Name), version)
 		} else {
 			former = append(former, hosts[i].Name)
 		}
 	}
 	for _, name := range former[:min(maxHosts, len(former))] {
-		fmt.Fprintf(t, "%s\t%s\n", oneLine(name), isFormer)
+		fmt.Fprintf(t, "%s\t%s\n", oneLine(name), previousVersion)
 	}
-	_ = t.Flush() // into memory
+	_ = t.Flush() // writing to a strings.Builder cannot fail
 	if n := max(r.Fleet-len(hosts), 0) + max(len(former)-maxHosts, 0); n > 0 {
 		fmt.Fprintf(&text, "and %d more hosts\n", n)
 	}
 	return text.String()
 }
 
-const isFormer = "previous"
+const previousVersion = "previous"
 
-// versionAt describes the version that a host has.
+// versionAt describes whether a host has the new or the previous version, given the rollout's
+// state.
 func versionAt(h *rollout.Host, s rollout.State) string {
 	switch {
 	case s == rollout.Released, h.New && h.Wrong == "" && s != rollout.Back:
@@ -239,7 +241,7 @@ func versionAt(h *rollout.Host, s rollout.State) string {
 	case h.Wrong != "":
 		return "new (unhealthy): " + oneLine(h.Wrong)
 	}
-	return isFormer
+	return previousVersion
 }
 
 // rolloutOf returns the staged release named in args or, without args, the latest one if no other
@@ -288,7 +290,7 @@ func unreleased(ctx context.Context, t data.Tree) ([]releaseRecord, error) {
 	return records, err
 }
 
-// newReleaseStep makes a command that changes the state of a staged release.
+// newReleaseStep returns a command that changes the state of a staged release by calling do.
 func newReleaseStep(use, short, long string,
 	do func(ctx context.Context, t rollout.Tree, name, who string) (rollout.Record, error),
 ) *cobra.Command {
@@ -329,7 +331,8 @@ func newReleaseResume() *cobra.Command {
 		rollout.Resume)
 }
 
-// withdraw rolls back an unfinished staged release. done is false if name is not one.
+// withdraw rolls back an unfinished staged release. done is false if name is not such a release, in
+// which case the caller performs an ordinary rollback.
 func (c *configCommand) withdraw(
 	ctx context.Context, cmd *cobra.Command, t data.Tree, name string, dry bool,
 ) (done bool, err error) {
@@ -347,7 +350,7 @@ func (c *configCommand) withdraw(
 	}
 	r, err = rollout.Withdraw(ctx, t, name, cli.LocalUser().ID, "")
 	switch {
-	case errors.Is(err, rollout.ErrState) && r.State == rollout.Released: // promoted concurrently
+	case errors.Is(err, rollout.ErrState) && r.State == rollout.Released: // it finished meanwhile
 		return false, nil
 	case errors.Is(err, rollout.ErrState):
 		cli.PrintError(cmd.ErrOrStderr(), err)

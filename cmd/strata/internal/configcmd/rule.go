@@ -116,18 +116,18 @@ func (f *ruleFlags) rule(stdin io.Reader) (r rules.Rule, err error) {
 	return r, nil
 }
 
-// badRecord is a value that breaks a rule, in JSON.
-type badRecord struct {
+// violationRecord is the JSON output for a value that violates a validation rule.
+type violationRecord struct {
 	Path   string `json:"path"`
 	Line   int    `json:"line,omitempty"`
 	Key    string `json:"key,omitempty"`
 	Reason string `json:"reason"`
 }
 
-func badRecords(all []rules.BadValue) []badRecord {
-	list := []badRecord{}
+func violationRecords(all []rules.BadValue) []violationRecord {
+	list := []violationRecord{}
 	for _, b := range all {
-		r := badRecord{Path: b.Path, Reason: b.Err.Error()}
+		r := violationRecord{Path: b.Path, Reason: b.Err.Error()}
 		if e := (*tiers.ValueError)(nil); errors.As(b.Err, &e) {
 			r.Line, r.Key, r.Reason = e.Line, e.Key, e.Reason
 		}
@@ -158,11 +158,11 @@ func (c *configCommand) setRule(
 	}
 	if c.Output == "json" {
 		err = errors.Join(err, cli.PrintJSONLine(cmd.OutOrStdout(), struct {
-			Path   string      `json:"path"`
-			Set    bool        `json:"set"`
-			Bad    []badRecord `json:"bad"`
-			Hidden int         `json:"hidden,omitempty"`
-		}{path, !refused && !f.dry, badRecords(bad), hidden}))
+			Path   string            `json:"path"`
+			Set    bool              `json:"set"`
+			Bad    []violationRecord `json:"bad"`
+			Hidden int               `json:"hidden,omitempty"`
+		}{path, !refused && !f.dry, violationRecords(bad), hidden}))
 	} else {
 		for _, b := range bad {
 			fmt.Fprintf(cmd.OutOrStdout(), "%s: %v\n", b.Path, b.Err)
@@ -176,12 +176,12 @@ func (c *configCommand) setRule(
 	return err
 }
 
-// ruleRecord is a rule in JSON.
+// ruleRecord is the JSON output for a validation rule.
 type ruleRecord struct {
 	Path string `json:"path"`
 	rules.Rule
 	Changed time.Time `json:"changed"`
-	// Enforced is false while a member that is far behind may still take bad values.
+	// Enforced is false while a lagging member may still accept values that violate the rule.
 	Enforced  bool `json:"enforced"`
 	Malformed bool `json:"malformed,omitempty"`
 }

@@ -28,7 +28,7 @@ func New() *cobra.Command {
 	return cmd
 }
 
-// configSync is strata config sync.
+// configSync holds the flags of "strata config sync".
 type configSync struct {
 	settings.SyncFlags
 	cluster cli.ClusterClient
@@ -85,15 +85,17 @@ func (c *configSync) run(cmd *cobra.Command, args []string) error {
 	if err := c.Read(args); err != nil {
 		return err
 	}
-	c.Output = cli.Unescaped(cmd.ErrOrStderr()) // a daemon started by --exec outlives a pipe
+	// Pass stderr directly. A wrapper would need a pipe, which a daemon started by --exec would
+	// outlive.
+	c.Output = cli.Unescaped(cmd.ErrOrStderr())
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
-	tell := &cli.ErrorReporter{Out: cmd.ErrOrStderr()}
+	reporter := &cli.ErrorReporter{Out: cmd.ErrOrStderr()}
 	connect := c.cluster.Connect
 	if !c.once && !c.dry {
 		connect = func(ctx context.Context) (*agent.Agent,
 			error) {
-			return c.cluster.Wait(ctx, tell)
+			return c.cluster.Wait(ctx, reporter)
 		}
 	}
 	a, err := connect(ctx)
@@ -121,13 +123,13 @@ func (c *configSync) run(cmd *cobra.Command, args []string) error {
 	case c.once:
 		var changed []string
 		changed, err = s.Sync(ctx)
-		text = linesOf(changed)
+		text = changedFilesText(changed)
 	default:
 		s.Follow(ctx, func(changed []string, err error) {
 			if err == nil {
-				err = cli.PrintText(out, linesOf(changed))
+				err = cli.PrintText(out, changedFilesText(changed))
 			}
-			tell.Report(err)
+			reporter.Report(err)
 		})
 	}
 	switch {
@@ -140,7 +142,7 @@ func (c *configSync) run(cmd *cobra.Command, args []string) error {
 	return cli.PrintText(out, text)
 }
 
-func linesOf(changed []string) (text string) {
+func changedFilesText(changed []string) (text string) {
 	for _, f := range changed {
 		text += "changed " + f + "\n"
 	}

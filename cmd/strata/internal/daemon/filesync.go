@@ -21,20 +21,21 @@ import (
 
 // fileSync implements server.FileSync for --sync. The set of files follows the --config file.
 type fileSync struct {
-	log  *slog.Logger
-	want *reload.Value[settings.FileSets]
-	file string             // the --config file; empty if the set is fixed
-	stop context.CancelFunc // nil before Start
-	work sync.WaitGroup
+	log     *slog.Logger
+	desired *reload.Value[settings.FileSets]
+	file    string             // the --config file; empty if the set is fixed
+	stop    context.CancelFunc // nil before Start
+	work    sync.WaitGroup
 
-	mu  sync.Mutex
-	all []*fileSetSyncer // guarded by mu
+	mu      sync.Mutex
+	syncers []*fileSetSyncer // guarded by mu
 }
 
 // configPollInterval is how often the --config file is checked for changes.
 const configPollInterval = time.Second
 
-// open loads the file sets. If file is not empty, again rereads them from it; otherwise they are s.
+// open loads the file sets. If file is empty, they are fixed to s. Otherwise, again is called to
+// reread them whenever file changes.
 func (f *fileSync) open(
 	s settings.FileSets, file string, again func() (settings.FileSets, error), log *slog.Logger,
 ) (err error) {
@@ -43,7 +44,7 @@ func (f *fileSync) open(
 	if file == "" {
 		files, again = nil, func() (settings.FileSets, error) { return s, nil }
 	}
-	f.want, err = reload.New(files, func() (settings.FileSets, error) {
+	f.desired, err = reload.New(files, func() (settings.FileSets, error) {
 		s, err := again()
 		for i := range s {
 			if login := s[i].Login; err == nil && login != "" {
@@ -55,7 +56,7 @@ func (f *fileSync) open(
 	if err != nil {
 		return fmt.Errorf("--sync: %w", err)
 	}
-	f.adjust(f.want.Get(), func(*fileSetSyncer) {})
+	f.reconcileSyncers(f.desired.Get(), func(*fileSetSyncer) {})
 	return nil
 }
 
@@ -64,21 +65,21 @@ func (f *fileSync) Start(node discovery.Reader) {
 	ctx, stop := context.WithCancel(context.Background())
 	f.stop = stop
 	start := func(x *fileSetSyncer) { x.start(ctx, node) }
-	for _, x := range f.now() {
+	for _, x := range f.currentSyncers() {
 		start(x)
 	}
 	f.work.Go(func() {
-		defer f.adjust(nil, start)
+		defer f.reconcileSyncers(nil, start)
 		if f.file == "" {
 			<-ctx.Done()
 			return
 		}
-		look := time.NewTicker(configPollInterval)
-		defer look.Stop()
+		ticker := time.NewTicker(configPollInterval)
+		defer ticker.Stop()
 		for {
 			select {
-			case <-look.C:
-				f.adjust(f.want.Get(), start)
+			case <-ticker.C:
+				f.reconcileSyncers(f.desired.Get(), start)
 			case <-ctx.Done():
 				return
 			}
@@ -86,15 +87,16 @@ func (f *fileSync) Start(node discovery.Reader) {
 	})
 }
 
-func (f *fileSync) now() []*fileSetSyncer {
+func (f *fileSync) currentSyncers() []*fileSetSyncer {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Clone(f.all)
+	return slices.Clone(f.syncers)
 }
 
-// adjust stops the obsolete syncers before it starts the new ones, because both may write one file.
-func (f *fileSync) adjust(want settings.FileSets, start func(*fileSetSyncer)) {
-	all := f.now()
+// reconcileSyncers runs one syncer per set in want. It stops obsolete syncers before it starts new
+// ones, because both may write the same file.
+func (f *fileSync) reconcileSyncers(want settings.FileSets, start func(*fileSetSyncer)) {
+	all := f.currentSyncers()
 	next := make([]*fileSetSyncer, len(want))
 	for i := range want {
 		j := slices.IndexFunc(all, func(x *fileSetSyncer) bool { return x.set.Equal(&want[i]) })
@@ -104,7 +106,7 @@ func (f *fileSync) adjust(want settings.FileSets, start func(*fileSetSyncer)) {
 		}
 	}
 	for _, x := range all {
-		x.end()
+		x.stopAndWait()
 	}
 	for i := range next {
 		if next[i] == nil {
@@ -113,7 +115,7 @@ func (f *fileSync) adjust(want settings.FileSets, start func(*fileSetSyncer)) {
 		}
 	}
 	f.mu.Lock()
-	f.all = next
+	f.syncers = next
 	f.mu.Unlock()
 }
 
@@ -124,14 +126,14 @@ func (f *fileSync) Stop() {
 	}
 }
 
-// Wait implements server.FileSync. Running commands have a minute to finish.
+// Wait implements server.FileSync. Running check and reload commands get up to a minute to finish.
 func (f *fileSync) Wait() {
 	f.work.Wait()
 }
 
 // Status implements server.FileSync.
 func (f *fileSync) Status() (all []admin.File) {
-	for _, x := range f.now() {
+	for _, x := range f.currentSyncers() {
 		all = append(all, x.status()...)
 	}
 	return all
@@ -144,13 +146,13 @@ type fileSetSyncer struct {
 	stop context.CancelFunc // nil before start
 	work sync.WaitGroup
 
-	mu      sync.Mutex
-	looked  bool      // the files were compared at least once. Guarded by mu
-	changed time.Time // of the last update; zero: never. Guarded by mu
-	problem string    // why the files may be stale. Guarded by mu
-	since   time.Time // of problem. Guarded by mu
-	told    time.Time // when problem was last logged. Guarded by mu
-	output  string    // the last line of command output. Guarded by mu
+	mu       sync.Mutex
+	compared bool      // whether the files have been compared yet; guarded by mu
+	changed  time.Time // time of the last update, or zero; guarded by mu
+	problem  string    // why the files may be stale; guarded by mu
+	since    time.Time // when the problem began; guarded by mu
+	loggedAt time.Time // when the problem was last logged; guarded by mu
+	output   string    // the last line of command output; guarded by mu
 }
 
 func (x *fileSetSyncer) start(ctx context.Context, node discovery.Reader) {
@@ -167,7 +169,7 @@ func (x *fileSetSyncer) start(ctx context.Context, node discovery.Reader) {
 	})
 }
 
-func (x *fileSetSyncer) end() {
+func (x *fileSetSyncer) stopAndWait() {
 	if x.stop != nil {
 		x.stop()
 		x.work.Wait()
@@ -197,7 +199,8 @@ func (x *fileSetSyncer) follow(ctx context.Context, node discovery.Reader) error
 	return nil
 }
 
-// report records the result of an attempt.
+// report records and logs the result of a sync attempt. It logs an unchanged error at most once a
+// minute.
 func (x *fileSetSyncer) report(changed []string, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -210,7 +213,7 @@ func (x *fileSetSyncer) report(changed []string, err error) {
 			x.changed = now
 			x.log.Info("file sync updated files", "files", changed)
 		}
-		x.looked, x.problem, x.output = true, "", ""
+		x.compared, x.problem, x.output = true, "", ""
 		return
 	}
 	text := strings.ReplaceAll(err.Error(), "\n", "; ")
@@ -220,13 +223,13 @@ func (x *fileSetSyncer) report(changed []string, err error) {
 	if x.problem == "" {
 		x.since = now
 	}
-	if text != x.problem || now.Sub(x.told) >= time.Minute {
-		x.problem, x.told = text, now
+	if text != x.problem || now.Sub(x.loggedAt) >= time.Minute {
+		x.problem, x.loggedAt = text, now
 		x.log.Warn("file sync failed; files may be stale", "files", x.set.Names(), "err", text)
 	}
 }
 
-// Write logs command output.
+// Write logs the output of the check and reload commands, line by line.
 func (x *fileSetSyncer) Write(b []byte) (int, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -243,7 +246,7 @@ func (x *fileSetSyncer) status() (all []admin.File) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, t := range x.set.Targets {
-		f := admin.File{File: t.File, From: t.Path, Current: x.looked && x.problem == "",
+		f := admin.File{File: t.File, From: t.Path, Current: x.compared && x.problem == "",
 			Problem: x.problem}
 		if t.Template != "" {
 			f.From = "@" + t.Template

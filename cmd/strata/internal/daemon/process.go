@@ -26,8 +26,8 @@ const (
 	traceFlushTimeout = 10 * time.Second
 )
 
-// process adds to a server what only a standalone process may do: signals, systemd notifications,
-// the trace exporter, file sync and the ready line.
+// process wraps a server with the features of a standalone daemon: signal handling, systemd
+// notifications, the trace exporter, file sync and the "ready" line on stdout.
 type process struct {
 	srv     *server.Server
 	log     *slog.Logger
@@ -94,7 +94,7 @@ func (p *process) wait(ctx context.Context, hangup <-chan os.Signal) error {
 			}
 			return nil
 		case <-hangup:
-			if err := errors.Join(p.srv.Reload(), p.files.want.Reload()); err != nil {
+			if err := errors.Join(p.srv.Reload(), p.files.desired.Reload()); err != nil {
 				p.log.Warn("SIGHUP: failed to reload files; their previous content stays in use",
 					"err", err)
 			}

@@ -119,7 +119,7 @@ func (p *process) openMember(
 	for _, note := range s.Notes {
 		p.log.Warn(note, "file", s.ConfigFile)
 	}
-	// coord binds this address only after it has created the data directory.
+	// Check the port first, because coord.Open creates the data directory before it binds.
 	if err := netlisten.CheckFree("--bind", s.Bind); err != nil {
 		return nil, err
 	}

@@ -11,44 +11,45 @@ import (
 
 // Pacer adapts GOGC to the live heap. With Go's default, a busy server with a small tree spends a
 // sixth of its CPU time on collections, and one with a large tree uses twice the memory that it
-// needs. Pacer lets the heap grow by two fifths of its live size between collections, and by at
-// least slack.
+// needs. Pacer lets the heap grow by 40% of its live size between collections, and by at least
+// minHeadroom.
 type Pacer struct {
-	before int // the original GOGC; -1 if disabled
-	// bytes that may be allocated before the first collection during startup
-	comes uint64
+	originalPercent int // the GOGC to restore, or -1 if pacing is disabled
+	// startupHeap is how many bytes may be allocated during startup before the first collection.
+	startupHeap uint64
 
-	mu      sync.Mutex
-	starts  bool             // guarded by mu; the member is not ready yet
-	ended   bool             // guarded by mu
-	percent int              // guarded by mu; the last one set
-	sample  []metrics.Sample // guarded by mu
+	mu       sync.Mutex
+	starting bool             // true until the member is ready; guarded by mu
+	stopped  bool             // guarded by mu
+	percent  int              // the current GOGC; guarded by mu
+	sample   []metrics.Sample // guarded by mu
 }
 
 const (
-	slack          = 96 << 20
-	maxStartupHeap = 512 << 20 // above this, loading costs far more than collecting
+	minHeadroom    = 96 << 20
+	maxStartupHeap = 512 << 20 // above this, loading the tree costs far more than collecting
 	minHeap        = 4 << 20   // the heap size to which GOGC applies before the first collection
 )
 
-// Start starts pacing, for a member whose data directory holds data bytes.
+// Start begins adjusting GOGC, unless it is set in the environment. data is the size of the
+// member's data directory in bytes, which predicts how much it allocates during startup.
 func Start(data int64) *Pacer {
-	c := &Pacer{before: -1, starts: true,
-		comes:  min(maxStartupHeap, max(2*slack, 2*uint64(max(0, data)))),
-		sample: []metrics.Sample{{Name: "/gc/heap/live:bytes"}}}
+	c := &Pacer{originalPercent: -1, starting: true,
+		startupHeap: min(maxStartupHeap, max(2*minHeadroom, 2*uint64(max(0, data)))),
+		sample:      []metrics.Sample{{Name: "/gc/heap/live:bytes"}}}
 	if os.Getenv("GOGC") == "" {
 		c.percent = c.percentFor(minHeap)
-		c.before = debug.SetGCPercent(c.percent)
+		c.originalPercent = debug.SetGCPercent(c.percent)
 		c.watch()
 	}
 	return c
 }
 
-// Started ends the startup phase.
+// Started switches from the startup heap target to the steady-state one.
 func (c *Pacer) Started() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.starts = false
+	c.starting = false
 	c.adjust()
 }
 
@@ -56,10 +57,10 @@ func (c *Pacer) Started() {
 func (c *Pacer) Stop() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.before >= 0 && !c.ended {
-		debug.SetGCPercent(c.before)
+	if c.originalPercent >= 0 && !c.stopped {
+		debug.SetGCPercent(c.originalPercent)
 	}
-	c.ended = true
+	c.stopped = true
 }
 
 // watch arranges for collected to run after the next collection.
@@ -71,7 +72,7 @@ func (c *Pacer) watch() {
 func (c *Pacer) collected() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.ended {
+	if !c.stopped {
 		c.adjust()
 		c.watch()
 	}
@@ -79,7 +80,7 @@ func (c *Pacer) collected() {
 
 // adjust updates GOGC. The caller holds mu.
 func (c *Pacer) adjust() {
-	if c.before < 0 || c.ended {
+	if c.originalPercent < 0 || c.stopped {
 		return
 	}
 	metrics.Read(c.sample)
@@ -93,8 +94,8 @@ func (c *Pacer) adjust() {
 
 // percentFor returns GOGC for a live heap size. The caller holds mu, or has not shared c yet.
 func (c *Pacer) percentFor(live uint64) int {
-	if c.starts {
-		return int(max(100, 100*c.comes/live))
+	if c.starting {
+		return int(max(100, 100*c.startupHeap/live))
 	}
-	return int(min(1000, max(40, 100*slack/live)))
+	return int(min(1000, max(40, 100*minHeadroom/live)))
 }

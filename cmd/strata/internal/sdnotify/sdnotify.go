@@ -27,8 +27,9 @@ type Notifier struct {
 	log    *slog.Logger
 }
 
-// New removes NOTIFY_SOCKET from the environment, so that file sync commands do not
-// inherit it. It must therefore be called after slackenTimers has re-executed the process.
+// New returns a Notifier for NOTIFY_SOCKET. It removes that variable from the environment, so that
+// file sync commands do not inherit it, and must therefore be called after main has re-executed the
+// process to raise its timer slack.
 func New(log *slog.Logger) Notifier {
 	const variable = "NOTIFY_SOCKET"
 	n := Notifier{socket: os.Getenv(variable), log: log}

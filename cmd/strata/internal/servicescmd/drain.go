@@ -121,7 +121,7 @@ func (c *servicesCommand) request(
 		return err
 	}
 	return c.run(cmd, func(ctx context.Context, a discovery.Reader) error {
-		ctx, cancel := context.WithTimeout(ctx, answerTime)
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
 		return do(ctx, a, dir)
 	})

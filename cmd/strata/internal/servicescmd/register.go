@@ -30,10 +30,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// registration is strata services register.
+// registration holds the flags of "strata services register".
 type registration struct {
 	cluster  *cli.ClusterClient
-	login    *string // the file of --login
+	login    *string // the file name given by --login
 	instance discovery.Instance
 	check    checkFlags
 }
@@ -41,9 +41,9 @@ type registration struct {
 // checkFlags configure the health check.
 type checkFlags struct {
 	http, https, command string
-	tcp, tls, grpc       bool // tls with grpc: gRPC over TLS
+	tcp, tls, grpc       bool // tls and grpc together select gRPC over TLS
 
-	service string // of grpc; empty: the whole server
+	service string // the gRPC service to check; empty for the whole server
 	ca      string
 	check   discovery.Check // the options that all kinds of check share
 
@@ -121,7 +121,7 @@ func (r *registration) register(f *pflag.FlagSet) {
 		"mark an unhealthy instance as critical instead of deregistering it")
 }
 
-// read completes the instance.
+// read validates the address and the check flags, and stores them in r.instance.
 func (r *registration) read(address string) error {
 	err := discovery.CheckAddr(address)
 	if err != nil {
@@ -170,7 +170,7 @@ func (x *checkFlags) read() (discovery.Check, error) {
 	switch {
 	case x.grpc:
 		found = append(found, discoverygrpc.Health(x.service, all.Every,
-			grpc.WithTransportCredentials(x.secrecy(config))))
+			grpc.WithTransportCredentials(x.grpcCredentials(config))))
 	case x.service != "":
 		return all, errors.New("--check-service requires --check-grpc")
 	case x.tls:
@@ -190,8 +190,8 @@ func (x *checkFlags) read() (discovery.Check, error) {
 	return all, nil
 }
 
-// secrecy returns the transport credentials of the gRPC check.
-func (x *checkFlags) secrecy(config *tls.Config) credentials.TransportCredentials {
+// grpcCredentials returns the transport credentials of the gRPC health check.
+func (x *checkFlags) grpcCredentials(config *tls.Config) credentials.TransportCredentials {
 	if x.tls {
 		return credentials.NewTLS(config)
 	}
@@ -255,7 +255,7 @@ func (r *registration) run(cmd *cobra.Command, args []string) error {
 	}
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
-	context.AfterFunc(ctx, stop) // a second signal ends the process at once
+	context.AfterFunc(ctx, stop) // a second signal terminates the process immediately
 	a, err := r.cluster.Wait(ctx, &cli.ErrorReporter{Out: cmd.ErrOrStderr()})
 	if err != nil || a == nil {
 		return err
@@ -273,7 +273,7 @@ func (r *registration) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	name := cmp.Or(r.instance.ID, r.instance.Addr) + " at " + dir
-	if err := hold(ctx, reg, name, cmd.OutOrStdout(), cmd.ErrOrStderr()); err != nil {
+	if err := reportRegistration(ctx, reg, name, cmd.OutOrStdout(), cmd.ErrOrStderr()); err != nil {
 		return errors.Join(err, reg.Close())
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
@@ -286,17 +286,17 @@ func (r *registration) run(cmd *cobra.Command, args []string) error {
 	return err
 }
 
-// lookEvery is how often the state of the registration is polled.
-const lookEvery = 250 * time.Millisecond
+// pollInterval is how often the state of the registration is polled.
+const pollInterval = 250 * time.Millisecond
 
-// hold prints each change of the registration's state until ctx is canceled. It fails with
-// discovery.ErrReplaced if another process registers the same ID.
-func hold(
+// reportRegistration prints each change of the registration's state until ctx is canceled. It fails
+// with discovery.ErrReplaced if another process registers the same ID.
+func reportRegistration(
 	ctx context.Context, r *discovery.Registration, name string, out, problems io.Writer,
 ) error {
-	look := time.NewTicker(lookEvery)
-	defer look.Stop()
-	for said := ""; ; {
+	ticker := time.NewTicker(pollInterval)
+	defer ticker.Stop()
+	for reported := ""; ; {
 		now, err := "registered", r.Err()
 		if !r.Registered() {
 			now = "not registered"
@@ -304,18 +304,18 @@ func hold(
 		switch {
 		case errors.Is(err, discovery.ErrReplaced):
 			return fmt.Errorf("%w: each process needs its own --id", err)
-		case now == said:
+		case now == reported:
 		case r.Registered():
 			if err := cli.PrintText(out, "registered "+name+"\n"); err != nil {
 				return err
 			}
-			said = now
+			reported = now
 		case err != nil:
 			cli.PrintError(problems, fmt.Errorf("%s %s: %w", now, name, err))
-			said = now
+			reported = now
 		}
 		select {
-		case <-look.C:
+		case <-ticker.C:
 		case <-ctx.Done():
 			return nil
 		}

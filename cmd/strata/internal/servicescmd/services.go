@@ -22,16 +22,16 @@ import (
 
 const (
 	servicesDir = "/services"
-	// answerTime bounds a request to the cluster.
-	answerTime = 10 * time.Second
-	// countsAtOnce limits the services that are counted concurrently.
-	countsAtOnce = 32
+	// requestTimeout bounds a request to the cluster.
+	requestTimeout = 10 * time.Second
+	// maxConcurrentCounts limits how many services have their instances counted concurrently.
+	maxConcurrentCounts = 32
 )
 
 // servicesCommand implements "strata services". Its subcommands share its connection flags.
 type servicesCommand struct {
 	cluster cli.ClusterClient
-	login   string // the file of --login
+	login   string // the file name given by --login
 	output  string
 	watch   bool
 }
@@ -112,7 +112,7 @@ func (c *servicesCommand) run(
 	return do(ctx, tree)
 }
 
-// serviceDir returns the path of a service.
+// serviceDir returns the znode path of a service, given its name or an absolute path.
 func serviceDir(name string) (string, error) {
 	path := name
 	if !strings.HasPrefix(name, "/") {
@@ -128,9 +128,9 @@ func serviceDir(name string) (string, error) {
 
 // list prints the services with the number of their instances.
 func (c *servicesCommand) list(ctx context.Context, cmd *cobra.Command, a discovery.Reader) error {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	directory := discovery.NewDirectory(a, servicesDir, countsAtOnce)
+	directory := discovery.NewDirectory(a, servicesDir, maxConcurrentCounts)
 	defer directory.Close()
 	names, err := directory.Names(ctx)
 	if err != nil {
@@ -138,7 +138,7 @@ func (c *servicesCommand) list(ctx context.Context, cmd *cobra.Command, a discov
 	}
 	sets, errs := make([]*discovery.Set, len(names)), make([]error, len(names))
 	var work errgroup.Group
-	work.SetLimit(countsAtOnce)
+	work.SetLimit(maxConcurrentCounts)
 	for n, name := range names {
 		work.Go(func() error {
 			var w *discovery.Watcher
@@ -177,11 +177,11 @@ func (c *servicesCommand) list(ctx context.Context, cmd *cobra.Command, a discov
 	return cli.PrintTable(cmd.OutOrStdout(), rows)
 }
 
-// show prints the instances of a service, and with -w what changes.
+// show prints the instances of a service. With -w, it keeps printing their changes.
 func (c *servicesCommand) show(
 	ctx context.Context, cmd *cobra.Command, a discovery.Reader, name, dir string,
 ) error {
-	first, cancel := context.WithTimeout(ctx, answerTime)
+	first, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	w, err := discovery.Follow(first, a, dir)
 	if err != nil {

@@ -63,16 +63,16 @@ func (s *Agent) Read(flags *pflag.FlagSet) error {
 			}
 		}
 	}
-	var wrong validation.Errors
+	var errs validation.Errors
 	_, err := netlisten.HostOf(s.Listen)
-	wrong.AddIf(s.Listen != "" && err != nil,
+	errs.AddIf(s.Listen != "" && err != nil,
 		"--listen %q: want HOST:PORT, or empty to disable the relay (%w)",
 		s.Listen, err)
 	for _, path := range s.Mirror {
-		wrong.AddIf(!tiers.ValidPath(path), "--mirror %q: want PATH,... like /config", path)
+		errs.AddIf(!tiers.ValidPath(path), "--mirror %q: want PATH,... like /config", path)
 	}
-	wrong.Add(s.complete())
-	return wrong.Err()
+	errs.Add(s.complete())
+	return errs.Err()
 }
 
 func readAgentFile(path string, flags *pflag.FlagSet) error {
@@ -88,22 +88,22 @@ func readAgentFile(path string, flags *pflag.FlagSet) error {
 
 // Check implements "strata agent --check". It opens no port and contacts no member.
 func (s *Agent) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
-	var wrong validation.Errors
-	wrong.Add(s.Read(flags))
+	var errs validation.Errors
+	errs.Add(s.Read(flags))
 	cfg, err := s.Cluster.Config()
-	wrong.Add(err)
-	if len(wrong) == 0 {
-		wrong.Add(WithFlagNames(s.ServerConfig().CheckFiles()))
-		wrong.Add(checkAgentCredentials(cfg))
+	errs.Add(err)
+	if len(errs) == 0 {
+		errs.Add(WithFlagNames(s.ServerConfig().CheckFiles()))
+		errs.Add(checkAgentCredentials(cfg))
 		info, err := os.Stat(s.Dir)
-		wrong.AddIf(err == nil && !info.IsDir(), "--dir %s: not a directory", s.Dir)
-		wrong.AddIf(s.Listen != "" && cfg.TLS.Cert == "" && isPublicIP(s.Listen),
+		errs.AddIf(err == nil && !info.IsDir(), "--dir %s: not a directory", s.Dir)
+		errs.AddIf(s.Listen != "" && cfg.TLS.Cert == "" && isPublicIP(s.Listen),
 			"--listen %s: %w: set --member-tls-cert", s.Listen, agent.ErrListen)
 	}
-	if len(wrong) > 0 {
-		return reportAll(stderr, wrong)
+	if len(errs) > 0 {
+		return reportAll(stderr, errs)
 	}
-	// The environment may have provided these.
+	// Print the effective values, which may have come from environment variables.
 	s.Cluster.Members, s.Cluster.TLS = cfg.Members, cfg.TLS
 	var all yaml.MapSlice
 	flags.VisitAll(func(f *pflag.Flag) {
@@ -128,20 +128,20 @@ func isPublicIP(addr string) bool {
 // checkAgentCredentials verifies that the agent's certificate, token and CA files can be loaded.
 func checkAgentCredentials(cfg agent.Config) error {
 	t := cfg.TLS
-	var wrong validation.Errors
+	var errs validation.Errors
 	if t.Cert != "" {
 		_, err := tls.LoadX509KeyPair(t.Cert, t.Key)
-		wrong.AddIf(err != nil, "--member-tls-cert, --member-tls-key: %w", err)
+		errs.AddIf(err != nil, "--member-tls-cert, --member-tls-key: %w", err)
 	}
 	if t.Token != "" {
 		_, err := os.ReadFile(t.Token)
-		wrong.AddIf(err != nil, "--member-token-file: %w", err)
+		errs.AddIf(err != nil, "--member-token-file: %w", err)
 	}
 	if t.CA != "" {
 		text, err := os.ReadFile(t.CA)
-		wrong.AddIf(err != nil, "--member-tls-ca: %w", err)
-		wrong.AddIf(err == nil && !x509.NewCertPool().AppendCertsFromPEM(text),
+		errs.AddIf(err != nil, "--member-tls-ca: %w", err)
+		errs.AddIf(err == nil && !x509.NewCertPool().AppendCertsFromPEM(text),
 			"--member-tls-ca %s: no PEM certificate found", t.CA)
 	}
-	return wrong.Err()
+	return errs.Err()
 }

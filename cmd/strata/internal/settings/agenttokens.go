@@ -14,7 +14,8 @@ import (
 // agentTokens maps token hashes to agent names. Hashing keeps lookup times from leaking tokens.
 type agentTokens map[[sha256.Size]byte]string
 
-// ReadAgentTokens reads a YAML file of lines NAME: TOKEN, which may be empty. Errors show no token.
+// ReadAgentTokens reads a possibly empty YAML file of NAME: TOKEN entries. Its errors never include
+// a token.
 func ReadAgentTokens(path string) (agentTokens, error) {
 	if err := authfile.CheckPrivate(path); err != nil {
 		return nil, err
@@ -41,7 +42,8 @@ func ReadAgentTokens(path string) (agentTokens, error) {
 	return tokens, nil
 }
 
-// FollowAgentTokens returns a coord.Config.AgentByToken that follows the file, or nil without one.
+// FollowAgentTokens returns a function for coord.Config.AgentByToken that reloads the token file
+// when it changes. It returns nil if path is empty.
 func FollowAgentTokens(path string, log *slog.Logger) (func(string) (string, bool), error) {
 	if path == "" {
 		return nil, nil

@@ -19,12 +19,12 @@ import (
 // Read applies the configuration file, validates the settings and returns the routes. The error
 // lists all validation errors.
 func (s *Member) Read(flags *pflag.FlagSet) ([]routespec.Route, error) {
-	var wrong validation.Errors
+	var errs validation.Errors
 	if s.ConfigFile != "" {
 		var err error
 		if s.Notes, err = readFile(s.ConfigFile, flags); err != nil {
-			wrong.Add(err)
-			return nil, wrong // further errors would only be consequences
+			errs.Add(err)
+			return nil, errs // further errors would only be consequences of this one
 		}
 	}
 	if s.ConfigFile != "" && !flags.Changed("sync") {
@@ -37,39 +37,39 @@ func (s *Member) Read(flags *pflag.FlagSet) ([]routespec.Route, error) {
 		}
 	}
 	s.recordGiven(flags)
-	wrong.Add(s.adoptExistingData(flags))
-	wrong.Add(s.complete())
+	errs.Add(s.adoptExistingData(flags))
+	errs.Add(s.complete())
 	routes, err := routespec.ParseAll(s.routes)
-	wrong.Add(err)
-	return routes, wrong.Err()
+	errs.Add(err)
+	return routes, errs.Err()
 }
 
 // checkFiles verifies that the files named by the settings can be loaded.
 func (s *Member) checkFiles() error {
-	var wrong validation.Errors
-	wrong.Add(WithFlagNames(s.ServerConfig().CheckFiles()))
+	var errs validation.Errors
+	errs.Add(WithFlagNames(s.ServerConfig().CheckFiles()))
 	if err := coord.CheckKey(s.Bind, s.keyFile, s.insecureMembers); err != nil {
-		wrong.Add(ExplainMemberError(err, s))
+		errs.Add(ExplainMemberError(err, s))
 	}
 	_, err := FollowAgentTokens(s.AgentTokens, slog.New(slog.DiscardHandler))
-	wrong.Add(err)
+	errs.Add(err)
 	if err := coord.CheckTLS(s.memberTLS); err != nil {
-		wrong.Add(ExplainMemberError(err, s))
+		errs.Add(ExplainMemberError(err, s))
 	}
-	return wrong.Err()
+	return errs.Err()
 }
 
 // Check implements "strata serve --check". It prints the effective settings as a configuration
 // file, or one line per validation error. It opens neither ports nor the data directory.
 func (s *Member) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
-	var wrong validation.Errors
+	var errs validation.Errors
 	if _, err := s.Read(flags); err != nil {
-		wrong.Add(err)
+		errs.Add(err)
 	} else {
-		wrong.Add(s.checkFiles())
+		errs.Add(s.checkFiles())
 	}
-	if len(wrong) > 0 {
-		return reportAll(stderr, wrong)
+	if len(errs) > 0 {
+		return reportAll(stderr, errs)
 	}
 	for _, note := range s.Notes {
 		fmt.Fprintf(stderr, "strata: %s: %s\n", s.ConfigFile, note)
@@ -99,7 +99,7 @@ func (s *Member) print(w io.Writer, flags *pflag.FlagSet) error {
 			}
 		}
 		*list = append(*list, yaml.MapItem{Key: f.Name, Value: yamlValueOf(f)})
-		if means := s.chosen(f.Name); means != "" {
+		if means := s.describeZeroValue(f.Name); means != "" {
 			comments["$."+f.Name] = []*yaml.Comment{yaml.LineComment(" " + means)}
 		}
 	})
@@ -120,8 +120,9 @@ func (s *Member) print(w io.Writer, flags *pflag.FlagSet) error {
 	return err
 }
 
-// chosen describes the effective value of a setting that is 0, or returns "".
-func (s *Member) chosen(name string) string {
+// describeZeroValue describes the computed default of a setting whose value is 0. It returns "" for
+// other settings and values.
+func (s *Member) describeZeroValue(name string) string {
 	switch {
 	case name == "max-heartbeat" && s.maxHeartbeat == 0:
 		return fmt.Sprintf("%v, ten heartbeats", 10*s.heartbeat)
@@ -137,7 +138,7 @@ func (s *Member) chosen(name string) string {
 	return ""
 }
 
-// plainValue is a number, a duration, or true or false, which need no quotes.
+// plainValue is a number, duration or boolean that is written to YAML without quotes.
 type plainValue string
 
 func (p plainValue) MarshalYAML() ([]byte, error) { return []byte(p), nil }

@@ -18,13 +18,14 @@ import (
 
 // Common holds the settings that "strata serve" and "strata agent" share.
 type Common struct {
-	listeners server.Config // holds flag values; see serverConfig
+	listeners server.Config // holds the raw flag values; see ServerConfig
 	logLevel  slog.Level
 	logFormat string
 	TraceTo   string // empty disables tracing
 	Sync      FileSets
 
-	// SyncAgain rereads sync from syncFile. Both are zero unless a file defines the sync settings.
+	// SyncAgain rereads the sync settings from SyncFile. Both are zero if there is no configuration
+	// file, or if --sync overrides it.
 	SyncFile  string
 	SyncAgain func() (FileSets, error)
 }
@@ -157,7 +158,8 @@ func (s *Common) registerDNS(f *pflag.FlagSet) {
 // ServerConfig returns the configuration of the listeners.
 func (s *Common) ServerConfig() server.Config {
 	c := s.listeners
-	// A zero flag disables these, whereas a zero field selects the default.
+	// For these flags, 0 means disabled. server.Config expresses that as -1, and uses 0 for the
+	// default.
 	c.DNS.TTL, c.DNS.Rate = cmp.Or(c.DNS.TTL, -1), cmp.Or(c.DNS.Rate, -1)
 	return c
 }
@@ -173,22 +175,22 @@ func (s *Common) complete() error {
 			c.ZK.ClientAuth = "need"
 		}
 	}
-	var wrong validation.Errors
-	wrong.AddIf(c.ZK.MaxFrame == 0, "--max-frame 0: want at least 1024 bytes")
-	wrong.AddIf(c.ZK.ClientMemory == 0, "--client-memory 0: want 16 times --max-frame or more")
-	wrong.AddIf(c.DNS.Domain == "", "--dns-domain is empty: want a domain like services.strata")
-	wrong.Add(WithFlagNames(s.ServerConfig().Validate()))
-	wrong.AddIf(c.AdminListen == "" && c.Admin.UsersFile != "",
+	var errs validation.Errors
+	errs.AddIf(c.ZK.MaxFrame == 0, "--max-frame 0: want at least 1024 bytes")
+	errs.AddIf(c.ZK.ClientMemory == 0, "--client-memory 0: want 16 times --max-frame or more")
+	errs.AddIf(c.DNS.Domain == "", "--dns-domain is empty: want a domain like services.strata")
+	errs.Add(WithFlagNames(s.ServerConfig().Validate()))
+	errs.AddIf(c.AdminListen == "" && c.Admin.UsersFile != "",
 		"--admin-users requires --admin-listen")
-	wrong.AddIf(c.DNS.TTL < 0 || c.DNS.TTL%time.Second != 0, "--dns-ttl %v: want whole seconds",
+	errs.AddIf(c.DNS.TTL < 0 || c.DNS.TTL%time.Second != 0, "--dns-ttl %v: want whole seconds",
 		c.DNS.TTL)
-	wrong.AddIf(c.DNS.Rate < 0,
+	errs.AddIf(c.DNS.Rate < 0,
 		"--dns-rate %d: want a positive number, or 0 for no limit", c.DNS.Rate)
 	to, err := url.Parse(s.TraceTo)
-	wrong.AddIf(s.TraceTo != "" && (err != nil || to.Host == "" || to.Scheme != "http" &&
+	errs.AddIf(s.TraceTo != "" && (err != nil || to.Host == "" || to.Scheme != "http" &&
 		to.Scheme != "https"), "--trace-to %q: want a URL like http://127.0.0.1:4318", s.TraceTo)
-	wrong.AddIf(s.logFormat != "text" && s.logFormat != "json",
+	errs.AddIf(s.logFormat != "text" && s.logFormat != "json",
 		"--log-format %q: want text or json",
 		s.logFormat)
-	return wrong.Err()
+	return errs.Err()
 }

@@ -22,7 +22,7 @@ func (s *Member) adoptExistingData(flags *pflag.FlagSet) error {
 	}
 	// With --join, the host name remains the default, so that a cloned disk is refused instead of
 	// starting as a duplicate voter.
-	if s.Name == "" && len(s.others()) == 0 {
+	if s.Name == "" && len(s.peerAddresses()) == 0 {
 		s.Name = coord.StoredName(s.DataDir)
 	}
 	return nil

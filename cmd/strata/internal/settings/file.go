@@ -44,7 +44,7 @@ func ReadYAML(path string, src []byte, flags *pflag.FlagSet) error {
 	if err := plaintext.Check(src); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
-	var wrong validation.Errors
+	var errs validation.Errors
 	file, err := parser.ParseBytes(src, 0)
 	if err != nil {
 		return fmt.Errorf("%s is not YAML: %s", path,
@@ -60,10 +60,10 @@ func ReadYAML(path string, src []byte, flags *pflag.FlagSet) error {
 		}
 		for _, e := range entries {
 			err := setFromFile(e, flags)
-			wrong.AddIf(err != nil, "%s:%d: %w", path, e.Key.GetToken().Position.Line, err)
+			errs.AddIf(err != nil, "%s:%d: %w", path, e.Key.GetToken().Position.Line, err)
 		}
 	}
-	return wrong.Err()
+	return errs.Err()
 }
 
 // yamlValue is a flag value whose YAML form is richer than its command line form.
@@ -123,7 +123,7 @@ func unknownKey(key string, flags *pflag.FlagSet) error {
 			known = append(known, f.Name)
 		}
 	})
-	if i := slices.IndexFunc(known, func(k string) bool { return plain(k) == plain(key) }); i >= 0 {
+	if i := slices.IndexFunc(known, func(k string) bool { return normalizeKey(k) == normalizeKey(key) }); i >= 0 {
 		return fmt.Errorf("unknown key %q: the correct spelling is %q", key, known[i])
 	}
 	slices.SortStableFunc(known, func(a, b string) int {
@@ -138,15 +138,15 @@ func unknownKey(key string, flags *pflag.FlagSet) error {
 		strings.Join(known, ", "))
 }
 
-// plain normalizes the case and punctuation of a key.
-func plain(key string) string {
+// normalizeKey removes the case and punctuation of a key, for spelling suggestions.
+func normalizeKey(key string) string {
 	return strings.NewReplacer("-", "", "_", "", ".", "", " ", "").Replace(strings.ToLower(key))
 }
 
 // setFlag sets a flag from a file. Errors describe the expected value.
 func setFlag(f *pflag.Flag, text string) error {
 	kind := f.Value.Type()
-	if kind == "bool" { // YAML 1.1 has more words for it
+	if kind == "bool" { // YAML 1.1 also allows yes, no, on and off
 		switch strings.ToLower(text) {
 		case "yes", "on":
 			text = "true"

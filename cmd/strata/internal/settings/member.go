@@ -37,15 +37,15 @@ type Member struct {
 	zkAdvertise     string
 	backup, restore bool
 	routes          []string
-	routesGiven     bool // else the cluster's routes are taken
-	timeoutsGiven   bool // likewise, tick included
+	routesGiven     bool // if false, the member adopts the cluster's routes
+	timeoutsGiven   bool // if false, it adopts the cluster's tick and session timeouts
 	tick            time.Duration
-	minSession      time.Duration // 0: two ticks
-	maxSession      time.Duration // 0: twenty ticks
+	minSession      time.Duration // 0 means 2 ticks
+	maxSession      time.Duration // 0 means 20 ticks
 	heartbeat       time.Duration
-	maxHeartbeat    time.Duration // 0: ten heartbeats
-	diskDeadline    time.Duration // 0: 5/2 heartbeats
-	diskReserve     int64         // bytes; 0: the default
+	maxHeartbeat    time.Duration // 0 means 10 heartbeats
+	diskDeadline    time.Duration // 0 means 2.5 heartbeats
+	diskReserve     int64         // in bytes; 0 selects the default
 	containerCheck  time.Duration
 	enforceQuota    bool
 	autoUpgrade     bool
@@ -122,9 +122,9 @@ func (s *Member) Register(f *pflag.FlagSet) {
 
 // recordGiven records which cluster-wide settings were set by a flag or the file.
 func (s *Member) recordGiven(flags *pflag.FlagSet) {
-	told := func(name string) bool { return cli.FlagGiven(flags.Lookup(name)) }
-	s.routesGiven = told("route")
-	s.timeoutsGiven = told("tick") || told("min-session-timeout") || told("max-session-timeout")
+	given := func(name string) bool { return cli.FlagGiven(flags.Lookup(name)) }
+	s.routesGiven = given("route")
+	s.timeoutsGiven = given("tick") || given("min-session-timeout") || given("max-session-timeout")
 }
 
 // complete fills in derived values and validates the settings.
@@ -136,10 +136,10 @@ func (s *Member) complete() error {
 		}
 		s.Name = host
 	}
-	var wrong validation.Errors
-	wrong.AddIf(strings.ContainsAny(s.Name, " \t\r\n/=,"), "--name %q: a member's name can't "+
+	var errs validation.Errors
+	errs.AddIf(strings.ContainsAny(s.Name, " \t\r\n/=,"), "--name %q: a member's name can't "+
 		"contain spaces, slashes, commas or equals signs", s.Name)
-	wrong.AddIf(s.DataDir == "", "--data-dir is empty: specify a directory for this member's data")
+	errs.AddIf(s.DataDir == "", "--data-dir is empty: specify a directory for this member's data")
 	if s.minSession == 0 {
 		s.minSession = 2 * s.tick
 	}
@@ -147,42 +147,42 @@ func (s *Member) complete() error {
 		s.maxSession = 20 * s.tick
 	}
 	if join, err := coord.ParseAddresses(s.join); err != nil {
-		wrong.AddIf(true, "--join %w", err)
+		errs.AddIf(true, "--join %w", err)
 	} else {
 		s.join = join
-		wrong.AddIf(s.role == string(coord.Replica) && len(s.others()) == 0,
+		errs.AddIf(s.role == string(coord.Replica) && len(s.peerAddresses()) == 0,
 			"--role replica needs --join: a replica cannot form a cluster without voters")
-		wrong.AddIf(s.bootstrapExpect > 1 && len(s.others()) == 0, "--bootstrap-expect %d needs "+
+		errs.AddIf(s.bootstrapExpect > 1 && len(s.peerAddresses()) == 0, "--bootstrap-expect %d needs "+
 			"--join with the addresses of the other voters", s.bootstrapExpect)
 	}
-	wrong.AddIf(s.role != string(coord.Voter) && s.role != string(coord.Replica),
+	errs.AddIf(s.role != string(coord.Voter) && s.role != string(coord.Replica),
 		"--role %q: want voter or replica", s.role)
-	wrong.AddIf(s.bootstrapExpect < 1, "--bootstrap-expect %d: a cluster needs at least one voter",
+	errs.AddIf(s.bootstrapExpect < 1, "--bootstrap-expect %d: a cluster needs at least one voter",
 		s.bootstrapExpect)
-	wrong.AddIf(s.tick <= 0, "--tick %v: must be positive", s.tick)
-	wrong.AddIf(s.heartbeat < 20*time.Millisecond, "--heartbeat %v: want at least 20ms, to "+
+	errs.AddIf(s.tick <= 0, "--tick %v: must be positive", s.tick)
+	errs.AddIf(s.heartbeat < 20*time.Millisecond, "--heartbeat %v: want at least 20ms, to "+
 		"tolerate scheduling delays on a busy host", s.heartbeat)
-	wrong.AddIf(s.maxHeartbeat != 0 && s.maxHeartbeat < s.heartbeat, "--max-heartbeat %v: want at "+
+	errs.AddIf(s.maxHeartbeat != 0 && s.maxHeartbeat < s.heartbeat, "--max-heartbeat %v: want at "+
 		"least --heartbeat, %v", s.maxHeartbeat, s.heartbeat)
-	wrong.AddIf(s.diskDeadline != 0 && s.diskDeadline < s.heartbeat, "--disk-deadline %v: want at "+
+	errs.AddIf(s.diskDeadline != 0 && s.diskDeadline < s.heartbeat, "--disk-deadline %v: want at "+
 		"least --heartbeat, %v", s.diskDeadline, s.heartbeat)
-	wrong.AddIf(s.diskReserve < 0, "--disk-reserve %d: want a number of bytes, 0 for the default",
+	errs.AddIf(s.diskReserve < 0, "--disk-reserve %d: want a number of bytes, 0 for the default",
 		s.diskReserve)
-	wrong.AddIf(s.containerCheck <= 0, "--container-check-interval %v: must be positive",
+	errs.AddIf(s.containerCheck <= 0, "--container-check-interval %v: must be positive",
 		s.containerCheck)
-	wrong.AddIf(s.tick > 0 && (s.minSession < 0 || s.minSession > s.maxSession),
+	errs.AddIf(s.tick > 0 && (s.minSession < 0 || s.minSession > s.maxSession),
 		"--min-session-timeout %v and --max-session-timeout %v: the minimum must be positive and "+
 			"must not exceed the maximum", s.minSession, s.maxSession)
-	wrong.Add(s.Common.complete())
-	wrong.Add(completeMemberTLS(&s.memberTLS))
-	wrong.AddIf(s.AgentTokens != "" && s.memberTLS.Cert == "",
+	errs.Add(s.Common.complete())
+	errs.Add(completeMemberTLS(&s.memberTLS))
+	errs.AddIf(s.AgentTokens != "" && s.memberTLS.Cert == "",
 		"--agent-tokens needs --member-tls-cert: tokens are accepted only over TLS")
-	wrong.Add(s.checkAddresses())
-	return wrong.Err()
+	errs.Add(s.checkAddresses())
+	return errs.Err()
 }
 
-// others returns the --join addresses other than --bind.
-func (s *Member) others() []string {
+// peerAddresses returns the --join addresses other than the member's own --bind.
+func (s *Member) peerAddresses() []string {
 	var o []string
 	for _, a := range s.join {
 		if a != s.Bind {
@@ -193,20 +193,20 @@ func (s *Member) others() []string {
 }
 
 func (s *Member) checkAddresses() error {
-	var wrong validation.Errors
+	var errs validation.Errors
 	host, err := netlisten.HostOf(s.Bind)
-	wrong.AddIf(err != nil, "--bind %q: want HOST:PORT (%w)", s.Bind, err)
+	errs.AddIf(err != nil, "--bind %q: want HOST:PORT (%w)", s.Bind, err)
 	ip := net.ParseIP(host)
-	wrong.AddIf(err == nil && len(s.others()) > 0 && (host == "" || ip != nil &&
+	errs.AddIf(err == nil && len(s.peerAddresses()) > 0 && (host == "" || ip != nil &&
 		ip.IsUnspecified()),
 		"--bind %q: other members cannot connect to a wildcard address: specify an IP address or "+
 			"host name", s.Bind)
-	wrong.AddIf(s.zkAdvertise != "" && s.listeners.ZKListen == "" && s.listeners.ZKTLSListen == "",
+	errs.AddIf(s.zkAdvertise != "" && s.listeners.ZKListen == "" && s.listeners.ZKTLSListen == "",
 		"--zk-advertise needs --zk-listen or --zk-tls-listen")
 	_, err = netlisten.HostOf(s.zkAdvertise)
-	wrong.AddIf(s.zkAdvertise != "" && err != nil,
+	errs.AddIf(s.zkAdvertise != "" && err != nil,
 		"--zk-advertise %q: want HOST:PORT, or empty for the default (%w)", s.zkAdvertise, err)
-	return wrong.Err()
+	return errs.Err()
 }
 
 // registerBackups adds the admin flags that only members have.
@@ -221,11 +221,11 @@ func (s *Member) registerBackups(f *pflag.FlagSet) {
 func (s *Member) MemberServerConfig() server.Config {
 	c := s.ServerConfig()
 	c.Admin.DisableBackup, c.Admin.DisableRestore = !s.backup, !s.restore
-	c.Admin.RemoteReads = s.insecureMembers // the network is trusted
+	c.Admin.RemoteReads = s.insecureMembers // this flag declares the network trusted
 	return c
 }
 
-// NodeConfig returns the configuration of the member, with the routes that read returned.
+// NodeConfig returns the member's coord.Config. routes is the result of Read.
 func (s *Member) NodeConfig(routes []routespec.Route) coord.Config {
 	c := coord.Config{
 		Name: s.Name, Dir: s.DataDir, Bind: s.Bind, Join: s.join,

@@ -11,7 +11,7 @@ import (
 	"github.com/strata-coord/strata/internal/validation"
 )
 
-// registerMemberTLS registers the flags for the streams between members.
+// registerMemberTLS adds the flags for mutual TLS between members.
 func registerMemberTLS(t *coord.TLS, f *pflag.FlagSet) {
 	f.StringVar(&t.Cert, "member-tls-cert", "", "PEM `FILE` of this member's certificate from "+
 		"\"strata ca\", which enables mutual TLS with members and agents; reloaded on change")
@@ -27,12 +27,12 @@ func registerMemberTLS(t *coord.TLS, f *pflag.FlagSet) {
 // completeMemberTLS defaults the key and CA to the certificate's directory, and validates the
 // flags.
 func completeMemberTLS(t *coord.TLS) error {
-	var wrong validation.Errors
+	var errs validation.Errors
 	if t.Cert != "" {
 		t.Key = cmp.Or(t.Key, filepath.Join(filepath.Dir(t.Cert), certs.KeyName))
 		t.CA = cmp.Or(t.CA, filepath.Join(filepath.Dir(t.Cert), certs.CAName))
 	}
-	wrong.AddIf(t.Cert == "" && (t.Key != "" || t.CA != "" || t.Optional), "--member-tls-key, "+
+	errs.AddIf(t.Cert == "" && (t.Key != "" || t.CA != "" || t.Optional), "--member-tls-key, "+
 		"--member-tls-ca and --member-tls-optional need --member-tls-cert")
-	return wrong.Err()
+	return errs.Err()
 }

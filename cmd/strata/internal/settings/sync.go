@@ -22,10 +22,10 @@ import (
 
 // SyncFlags are the options of a file sync, as flags or as keys of a sync entry.
 type SyncFlags struct {
-	filesync.Config // without Tree and Output
+	filesync.Config // the caller sets Tree and Output
 
 	mode  string
-	Login string // the file of --login
+	Login string // the file name given by --login
 }
 
 func (s *SyncFlags) Register(f *pflag.FlagSet) {
@@ -69,7 +69,7 @@ func (s *SyncFlags) Read(files []string) error {
 // FileSet is one entry of the sync setting: files that are updated together.
 type FileSet struct {
 	SyncFlags
-	source any // the entry as written
+	source any // the entry as written in the flag or file
 }
 
 // FileSets is the value of --sync, or of the sync key.
@@ -126,8 +126,8 @@ func (s *FileSet) has(file string) bool {
 
 func (s *FileSet) Equal(o *FileSet) bool { return reflect.DeepEqual(s.source, o.source) }
 
-// setYAML takes a list of PATH=FILE, and of mappings with the flags of strata config sync as keys
-// and the files below "files".
+// setYAML parses the sync key. Each list item is either PATH=FILE, or a mapping whose keys are
+// "files" and the flags of "strata config sync".
 func (s *FileSets) setYAML(n ast.Node) error {
 	items := []ast.Node{n}
 	switch n := n.(type) {
@@ -137,13 +137,13 @@ func (s *FileSets) setYAML(n ast.Node) error {
 		items = n.Values
 	}
 	var all FileSets
-	var wrong validation.Errors
+	var errs validation.Errors
 	for _, item := range items {
 		err := all.addYAML(item)
-		wrong.AddIf(err != nil, "line %d: %w", item.GetToken().Position.Line, err)
+		errs.AddIf(err != nil, "line %d: %w", item.GetToken().Position.Line, err)
 	}
 	*s = all
-	return wrong.Err()
+	return errs.Err()
 }
 
 func (s *FileSets) addYAML(n ast.Node) error {
@@ -162,16 +162,16 @@ func (s *FileSets) addYAML(n ast.Node) error {
 	keys := pflag.NewFlagSet("sync", pflag.ContinueOnError)
 	x.Register(keys)
 	keys.StringArrayVar(&files, "files", nil, "")
-	var wrong validation.Errors
+	var errs validation.Errors
 	for _, e := range entries {
-		wrong.Add(setFromFile(e, keys))
+		errs.Add(setFromFile(e, keys))
 	}
-	if len(wrong) == 0 && len(files) == 0 {
-		wrong.Add(errors.New(
+	if len(errs) == 0 && len(files) == 0 {
+		errs.Add(errors.New(
 			"the sync entry lists no files: add a key such as files: [/config/app=/etc/app.conf]"))
 	}
-	if len(wrong) > 0 {
-		return wrong
+	if len(errs) > 0 {
+		return errs
 	}
 	return s.add(&x, files)
 }

@@ -52,15 +52,15 @@ var zooKeys = map[string]struct {
 	"tickTime":                        {"tick", milliseconds},
 	"minSessionTimeout":               {"min-session-timeout", milliseconds},
 	"maxSessionTimeout":               {"max-session-timeout", milliseconds},
-	"maxClientCnxns":                  {"max-client-connections", same},
-	"maxCnxns":                        {"max-connections", same},
+	"maxClientCnxns":                  {"max-client-connections", unchanged},
+	"maxCnxns":                        {"max-connections", unchanged},
 	"jute.maxbuffer":                  {"max-frame", integer},
-	"4lw.commands.whitelist":          {"four-letter-words", same},
+	"4lw.commands.whitelist":          {"four-letter-words", unchanged},
 	"znode.container.checkIntervalMs": {"container-check-interval", milliseconds},
 	"enforceQuota":                    {"enforce-quota", boolean},
 	"reconfigEnabled":                 {"reconfig-enabled", boolean},
-	"DigestAuthenticationProvider.superDigest": {"super-digest", same},
-	"X509AuthenticationProvider.superUser":     {"x509-super-user", same},
+	"DigestAuthenticationProvider.superDigest": {"super-digest", unchanged},
+	"X509AuthenticationProvider.superUser":     {"x509-super-user", unchanged},
 	"client.portUnification":                   {"zk-port-unification", boolean},
 	"admin.snapshot.enabled":                   {"admin-backup", boolean},
 	"admin.restore.enabled":                    {"admin-restore", boolean},
@@ -68,7 +68,7 @@ var zooKeys = map[string]struct {
 	"ssl.trustStore.location":                  {"tls-ca", pemFile},
 }
 
-// These keys have no one-to-one equivalent.
+// These zoo.cfg keys do not map directly to one flag.
 const (
 	zooDataDir       = "dataDir"
 	zooClientPort    = "clientPort"
@@ -88,7 +88,7 @@ const (
 // zooFile holds the state of translating a zoo.cfg into flags.
 type zooFile struct {
 	path    string
-	src     []byte // in UTF-8
+	src     []byte // the file's content, converted to UTF-8
 	flags   *pflag.FlagSet
 	p       *properties.Properties
 	used    map[string]bool // the keys that were applied
@@ -106,10 +106,10 @@ func readZooCfg(path string, src []byte, flags *pflag.FlagSet) (ignored []string
 	if z.p, err = load.LoadBytes(src); err != nil {
 		return nil, fmt.Errorf("%s is not a zoo.cfg: %w", path, err)
 	}
-	wrong := z.misspelt()
-	if err := z.dynamic(&load); err != nil {
-		wrong.Add(err)
-		return nil, wrong
+	errs := z.misspelt()
+	if err := z.mergeDynamicFile(&load); err != nil {
+		errs.Add(err)
+		return nil, errs
 	}
 	for _, key := range z.p.Keys() {
 		k, ok := zooKeys[strings.TrimPrefix(key, "zookeeper.")]
@@ -120,18 +120,18 @@ func readZooCfg(path string, src []byte, flags *pflag.FlagSet) (ignored []string
 		if err == nil {
 			err = z.set(k.flag, text)
 		}
-		wrong.Add(z.at(key, err))
+		errs.Add(z.annotateError(key, err))
 	}
 	for _, f := range []func() error{z.setData, z.setClients, z.setSecure, z.setEnforced,
 		z.setAdmin, z.setMembers} {
-		wrong.Add(f())
+		errs.Add(f())
 	}
-	if len(wrong) == 0 && len(z.used) == 0 {
-		wrong.AddIf(true, "%s: the file has zoo.cfg syntax but contains no supported keys: check "+
+	if len(errs) == 0 && len(z.used) == 0 {
+		errs.AddIf(true, "%s: the file has zoo.cfg syntax but contains no supported keys: check "+
 			"the --config path", path)
 	}
-	if len(wrong) > 0 {
-		return nil, wrong
+	if len(errs) > 0 {
+		return nil, errs
 	}
 	// ZooKeeper users expect ZooKeeper's guarantees everywhere, so other routes require --route.
 	if f := flags.Lookup("route"); !f.Changed {
@@ -165,8 +165,8 @@ func (z *zooFile) set(flag, value string) error {
 	return setFlag(f, value)
 }
 
-// at adds the file, line and key to a non-nil error.
-func (z *zooFile) at(key string, err error) error {
+// annotateError adds the file, line and key to err. It returns nil if err is nil.
+func (z *zooFile) annotateError(key string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -181,11 +181,11 @@ func (z *zooFile) at(key string, err error) error {
 			return fmt.Errorf("%s:%d: %s: %w", z.path, line, key, err)
 		}
 	}
-	return fmt.Errorf("%s: %s: %w", z.path, key, err) // it is in the dynamic file
+	return fmt.Errorf("%s: %s: %w", z.path, key, err) // the key is in dynamicConfigFile
 }
 
 // misspelt reports keys that would be ignored only because of their case or syntax.
-func (z *zooFile) misspelt() (wrong validation.Errors) {
+func (z *zooFile) misspelt() (errs validation.Errors) {
 	known := []string{
 		zooDataDir, zooClientPort, zooClientAddress, zooSecurePort, zooSecureAddress, zooAdminPort,
 		zooAdminAddress, zooAdminEnabled,
@@ -203,43 +203,43 @@ func (z *zooFile) misspelt() (wrong validation.Errors) {
 			return strings.EqualFold(k,
 				bare)
 		}); i >= 0 {
-			wrong.Add(z.at(key, fmt.Errorf("unknown key: the correct spelling is %s", known[i])))
+			errs.Add(z.annotateError(key, fmt.Errorf("unknown key: the correct spelling is %s", known[i])))
 		} else if z.flags.Lookup(key) != nil {
 			value, _ := z.p.Get(key)
-			wrong.Add(z.at(key, fmt.Errorf("this is a Strata setting, not a zoo.cfg key: write "+
+			errs.Add(z.annotateError(key, fmt.Errorf("this is a Strata setting, not a zoo.cfg key: write "+
 				"\"%s: %s\", and use YAML syntax throughout the file", key, value)))
 		}
 	}
-	return wrong
+	return errs
 }
 
-// yes reads true or false; without the key it is false.
-func (z *zooFile) yes(key string) (bool, error) {
+// getBool returns the value of a boolean key, or false if the key is absent.
+func (z *zooFile) getBool(key string) (bool, error) {
 	if z.get(key) == "" {
 		return false, nil
 	}
 	text, err := boolean(z.get(key))
-	return text == "true", z.at(key, err)
+	return text == "true", z.annotateError(key, err)
 }
 
 // port returns a port number, or "" if the key is absent.
 func (z *zooFile) port(key string) (string, error) {
 	text := z.get(key)
 	if n, err := strconv.ParseUint(text, 10, 16); text != "" && (err != nil || n == 0) {
-		return "", z.at(key, fmt.Errorf("invalid port %q", text))
+		return "", z.annotateError(key, fmt.Errorf("invalid port %q", text))
 	}
 	return text, nil
 }
 
-// dynamic merges ZooKeeper's dynamic configuration file.
-func (z *zooFile) dynamic(load *properties.Loader) error {
+// mergeDynamicFile adds the keys of the file that dynamicConfigFile names, if any.
+func (z *zooFile) mergeDynamicFile(load *properties.Loader) error {
 	path := z.get(zooDynamicFile)
 	if path == "" {
 		return nil
 	}
 	p, err := load.LoadFile(path)
 	if err != nil {
-		return z.at(zooDynamicFile, err)
+		return z.annotateError(zooDynamicFile, err)
 	}
 	p.Delete("version")
 	z.p.Merge(p)
@@ -250,7 +250,7 @@ func (z *zooFile) dynamic(load *properties.Loader) error {
 func (z *zooFile) setData() error {
 	if dir := z.get(zooDataDir); dir != "" {
 		if strings.Contains(dir, " #") {
-			return z.at(zooDataDir, fmt.Errorf("%q", dir))
+			return z.annotateError(zooDataDir, fmt.Errorf("%q", dir))
 		}
 		return z.set("data-dir", filepath.Join(dir, "strata"))
 	}
@@ -281,7 +281,7 @@ func (z *zooFile) setSecure() error {
 		return nil
 	}
 	if store, err = pemFile(store); err != nil {
-		return z.at(zooKeyStore, err)
+		return z.annotateError(zooKeyStore, err)
 	}
 	return errors.Join(z.set("tls-cert", store), z.set("tls-key", store))
 }
@@ -289,8 +289,8 @@ func (z *zooFile) setSecure() error {
 // setEnforced carries over mandatory authentication. Ignoring these keys would fail open.
 func (z *zooFile) setEnforced() error {
 	var schemes []string
-	needed, err := z.yes(zooNeedSASL)
-	enforced, enforcedErr := z.yes(zooEnforced)
+	needed, err := z.getBool(zooNeedSASL)
+	enforced, enforcedErr := z.getBool(zooEnforced)
 	if err := errors.Join(err, enforcedErr); err != nil {
 		return err
 	}
@@ -299,7 +299,7 @@ func (z *zooFile) setEnforced() error {
 	}
 	if list := z.get(zooSchemes); enforced {
 		if list == "" {
-			return z.at(zooEnforced, fmt.Errorf(
+			return z.annotateError(zooEnforced, fmt.Errorf(
 				"authentication is enforced, but %s lists no scheme", zooSchemes))
 		}
 		schemes = append(schemes, list)
@@ -311,7 +311,7 @@ func (z *zooFile) setEnforced() error {
 }
 
 func (z *zooFile) setAdmin() error {
-	if enabled, err := z.yes(zooAdminEnabled); err != nil || !enabled &&
+	if enabled, err := z.getBool(zooAdminEnabled); err != nil || !enabled &&
 		z.get(zooAdminEnabled) != "" {
 		return errors.Join(err, z.set("admin-listen", ""))
 	}
@@ -326,7 +326,7 @@ func (z *zooFile) setAdmin() error {
 	if port == "" {
 		port = "8080"
 	}
-	if host == "" { // ZooKeeper would listen on all addresses
+	if host == "" { // default to loopback, whereas ZooKeeper listens on all addresses
 		host = "127.0.0.1"
 	}
 	return z.set("admin-listen", net.JoinHostPort(host, port))
@@ -338,7 +338,7 @@ func (z *zooFile) setMembers() error {
 		if strings.HasPrefix(key, "server.") {
 			s, err := ensemble.Parse(key + "=" + z.get(key))
 			if err != nil {
-				return z.at(key, err)
+				return z.annotateError(key, err)
 			}
 			z.servers = append(z.servers, s)
 		}
@@ -346,14 +346,14 @@ func (z *zooFile) setMembers() error {
 	if len(z.servers) == 0 {
 		return nil
 	}
-	me, err := z.myself()
+	me, err := z.localServer()
 	if err != nil {
 		return fmt.Errorf("%s: %w", z.path, err)
 	}
 	var join []string
 	voters := 0
 	for _, s := range z.servers {
-		if !s.Observer { // a bootstrap waits for every join address, and observers are optional
+		if !s.Observer { // bootstrap waits for every join address, so omit observers
 			join = append(join, s.Peers[0].Addr())
 			voters++
 		}
@@ -377,8 +377,8 @@ func (z *zooFile) setMembers() error {
 	return nil
 }
 
-// myself is the server that dataDir/myid names.
-func (z *zooFile) myself() (ensemble.Server, error) {
+// localServer returns the server.N entry whose ID is stored in dataDir/myid.
+func (z *zooFile) localServer() (ensemble.Server, error) {
 	path := filepath.Join(z.get(zooDataDir), "myid")
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -401,7 +401,7 @@ func (z *zooFile) myself() (ensemble.Server, error) {
 	return z.servers[i], nil
 }
 
-func same(text string) (string, error) { return text, nil }
+func unchanged(text string) (string, error) { return text, nil }
 
 // boolean accepts true and false in any case. Java would read other words as false.
 func boolean(text string) (string, error) {
@@ -415,7 +415,7 @@ func lower(text string) (string, error) { return strings.ToLower(text), nil }
 
 func milliseconds(text string) (string, error) {
 	if n, err := strconv.ParseInt(text, 10, 32); err == nil {
-		if n == -1 { // ZooKeeper's word for its default
+		if n == -1 { // in ZooKeeper, -1 selects the default
 			n = 0
 		}
 		return strconv.FormatInt(n, 10) + "ms", nil
@@ -423,7 +423,7 @@ func milliseconds(text string) (string, error) {
 	return "", fmt.Errorf("%q is not a number of milliseconds", text)
 }
 
-// integer also takes Java's hexadecimal.
+// integer converts a decimal or hexadecimal Java integer to decimal.
 func integer(text string) (string, error) {
 	n, err := strconv.ParseInt(text, 0, 32)
 	if err != nil {

@@ -30,7 +30,7 @@ var limitFields = []struct{ name, usage string }{
 	{"op", "match this `OPERATION`, such as getData, or the class read or write"},
 }
 
-// limitCommand is strata limit, or one of its subcommands.
+// limitCommand holds the flags of "strata limit" or one of its subcommands.
 type limitCommand struct {
 	admin  *cli.AdminClient
 	output string
@@ -130,9 +130,9 @@ func (c *limitCommand) set(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	if c.dry {
-		return c.try(cmd, q)
+		return c.dryRun(cmd, q)
 	}
-	if err := c.ask(cmd.Context(), http.MethodPut, "/v1/limits", q, &l); err != nil {
+	if err := c.request(cmd.Context(), http.MethodPut, "/v1/limits", q, &l); err != nil {
 		return err
 	}
 	if c.output == "json" {
@@ -147,7 +147,7 @@ func (c *limitCommand) set(cmd *cobra.Command, _ []string) error {
 		boundsText(&l), until))
 }
 
-func (c *limitCommand) ask(
+func (c *limitCommand) request(
 	ctx context.Context, method, path string, q url.Values, into any,
 ) error {
 	body, err := c.admin.Do(ctx, method, path, q, nil, nil)
@@ -157,13 +157,13 @@ func (c *limitCommand) ask(
 	return cli.DecodeResponse(body, path, into)
 }
 
-func (c *limitCommand) try(cmd *cobra.Command, q url.Values) error {
+func (c *limitCommand) dryRun(cmd *cobra.Command, q url.Values) error {
 	q.Set("during", c.during.String())
 	if cli.IsTerminal(cmd.ErrOrStderr()) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "sampling requests for %v\n", c.during)
 	}
 	var a httpapi.TrialRecord
-	if err := c.ask(cmd.Context(), http.MethodGet, "/v1/limits/trial", q, &a); err != nil {
+	if err := c.request(cmd.Context(), http.MethodGet, "/v1/limits/trial", q, &a); err != nil {
 		return err
 	}
 	if c.output == "json" {
@@ -186,7 +186,7 @@ member, since it loaded each limit.`,
 				return err
 			}
 			all := []httpapi.LimitRecord{}
-			if err := c.ask(cmd.Context(), http.MethodGet, "/v1/limits", nil, &all); err != nil {
+			if err := c.request(cmd.Context(), http.MethodGet, "/v1/limits", nil, &all); err != nil {
 				return err
 			}
 			if c.output == "json" {
@@ -214,13 +214,13 @@ func printLimits(w io.Writer, all []httpapi.LimitRecord) error {
 		if l.Held > 0 {
 			each = (time.Duration(l.HeldMS/l.Held) * time.Millisecond).String()
 		}
-		rows = append(rows, []string{l.Name(), boundsText(&l.Limit) + presentText(l), until,
+		rows = append(rows, []string{l.Name(), boundsText(&l.Limit) + usageText(l), until,
 			strconv.FormatInt(l.Held, 10), each, l.Latest})
 	}
 	return cli.PrintTable(w, rows)
 }
 
-// boundsText formats the bounds of a limit.
+// boundsText formats what a rate limit allows, such as "100 requests/s, 50 sessions".
 func boundsText(l *gate.Limit) string {
 	var all []string
 	if l.Rate > 0 {
@@ -232,20 +232,20 @@ func boundsText(l *gate.Limit) string {
 	if l.Concurrent > 0 {
 		all = append(all, strconv.Itoa(l.Concurrent)+" concurrent requests")
 	}
-	all = append(all, owned(l, l.Watches, l.Sessions)...)
+	all = append(all, formatCounts(l, l.Watches, l.Sessions)...)
 	return cmp.Or(strings.Join(all, ", "), "nothing")
 }
 
-// presentText formats the current usage of a limit's watches and sessions.
-func presentText(l *httpapi.LimitRecord) string {
-	if all := owned(&l.Limit, l.HasWatches, l.HasSessions); len(all) > 0 {
+// usageText formats how many watches and sessions currently count against a limit.
+func usageText(l *httpapi.LimitRecord) string {
+	if all := formatCounts(&l.Limit, l.HasWatches, l.HasSessions); len(all) > 0 {
 		return " (now " + strings.Join(all, ", ") + ")"
 	}
 	return ""
 }
 
-// owned formats the counts of watches and sessions, if l limits them.
-func owned(l *gate.Limit, watches, sessions int) (all []string) {
+// formatCounts formats the numbers of watches and sessions, omitting those that l does not limit.
+func formatCounts(l *gate.Limit, watches, sessions int) (all []string) {
 	count := func(n int, one, many string) {
 		if n != 1 {
 			one = many
@@ -275,7 +275,7 @@ func newLimitRemove(admin *cli.AdminClient) *cobra.Command {
 				return err
 			}
 			var l gate.Limit
-			err := c.ask(cmd.Context(), http.MethodDelete, "/v1/limits", c.query(), &l)
+			err := c.request(cmd.Context(), http.MethodDelete, "/v1/limits", c.query(), &l)
 			if err != nil {
 				return err
 			}

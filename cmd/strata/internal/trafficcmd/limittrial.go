@@ -15,15 +15,16 @@ import (
 // maxTrialRows is how many clients a dry run prints.
 const maxTrialRows = 20
 
-// victim aggregates the sessions of a client, which may open one per request.
-type victim struct {
-	gate.Victim     // Session is one of them
-	sessions    int // 0: it had none yet
+// throttledClient aggregates the dry-run results of one client, which may use many sessions.
+type throttledClient struct {
+	gate.Victim     // Session is the ID of any one of the client's sessions
+	sessions    int // 0 if the client had no session yet
 }
 
-// victimsOf merges entries that differ only in their session, most throttled first.
-func victimsOf(all []gate.Victim) []victim {
-	var out []victim
+// mergeByClient merges entries that differ only in their session, and sorts the most throttled
+// first.
+func mergeByClient(all []gate.Victim) []throttledClient {
+	var out []throttledClient
 	places := make(map[gate.Asker]int)
 	for i := range all {
 		who := all[i].Asker
@@ -32,7 +33,7 @@ func victimsOf(all []gate.Victim) []victim {
 		if !known {
 			n = len(out)
 			places[who] = n
-			out = append(out, victim{Victim: gate.Victim{Asker: who}})
+			out = append(out, throttledClient{Victim: gate.Victim{Asker: who}})
 		}
 		v := &out[n]
 		v.Requests += all[i].Requests
@@ -42,7 +43,7 @@ func victimsOf(all []gate.Victim) []victim {
 			v.sessions++
 		}
 	}
-	slices.SortStableFunc(out, func(a, b victim) int {
+	slices.SortStableFunc(out, func(a, b throttledClient) int {
 		return cmp.Or(cmp.Compare(b.Held, a.Held), cmp.Compare(b.Requests, a.Requests))
 	})
 	return out
@@ -50,7 +51,7 @@ func victimsOf(all []gate.Victim) []victim {
 
 func printTrial(w io.Writer, a *httpapi.TrialRecord) error {
 	rows, held := [][]string{{"THROTTLED", "REQUESTS", "CLIENT", "SESSION", "IDENTITY", "TAG"}}, 0
-	all := victimsOf(a.Clients)
+	all := mergeByClient(a.Clients)
 	for _, v := range all {
 		if v.Held > 0 {
 			held++

@@ -99,15 +99,15 @@ func trafficText(r *book.Report, note string) string {
 			fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s\t%s\t  %s\n",
 				cli.FormatBytes(y.BytesIn), cli.FormatBytes(y.BytesOut), y.Watches, y.Events,
 				millis(y.P50),
-				millis(y.P95), millis(y.P99), quotedPath(y.Name)+whose(y))
+				millis(y.P95), millis(y.P99), quotedPath(y.Name)+clientSuffix(y))
 		}
-		_ = w.Flush() // into b, which takes everything
+		_ = w.Flush() // writing to a strings.Builder cannot fail
 	}
 	return b.String()
 }
 
-// whose formats the address and tag of a session's client.
-func whose(r *book.Row) (text string) {
+// clientSuffix formats the address and tag of a session's client.
+func clientSuffix(r *book.Row) (text string) {
 	if r.Client != "" {
 		text += "  " + r.Client
 	}
@@ -117,8 +117,8 @@ func whose(r *book.Row) (text string) {
 	return text
 }
 
-// adviceText formats the findings. If now is not zero, it adds their age. cure, if not nil, returns
-// an immediate mitigation for a finding.
+// adviceText formats the detected inefficient access patterns. If now is not zero, it adds when
+// each was last seen. If cure is not nil, it supplies a suggested mitigation for each.
 func adviceText(
 	found []advice.Finding, now time.Time, cure func(*advice.Finding) string,
 ) string {

@@ -18,7 +18,7 @@ import (
 	"github.com/strata-coord/strata/internal/httpapi"
 )
 
-// topCommand is strata top.
+// topCommand holds the flags of "strata top".
 type topCommand struct {
 	admin       cli.AdminClient
 	last, every time.Duration
@@ -99,7 +99,7 @@ func (c *topCommand) show(ctx context.Context, out io.Writer, before string) err
 	if c.output == "json" {
 		return cli.PrintJSON(out, &report)
 	}
-	var all []httpapi.LimitRecord // stays empty where this process has no limits
+	var all []httpapi.LimitRecord // stays empty if the server does not support limits
 	if len(report.Advice) > 0 {
 		if body, err := c.admin.Do(ctx, http.MethodGet, "/v1/limits", nil, nil, nil); err == nil {
 			_ = cli.DecodeResponse(body, "/v1/limits", &all)
@@ -108,10 +108,10 @@ func (c *topCommand) show(ctx context.Context, out io.Writer, before string) err
 	if err := cli.PrintText(cli.Unescaped(out), before); err != nil {
 		return err
 	}
-	return cli.PrintText(out, trafficText(report.Report, ofServer)+
+	return cli.PrintText(out, trafficText(report.Report, latencyNote)+
 		adviceText(report.Advice, report.At, c.suggestLimits(all)))
 }
 
-// ofServer explains the latencies that a server reports.
-const ofServer = "The p50, p95 and p99 latencies exclude the time before the server read a " +
+// latencyNote explains what the latencies reported by a server include.
+const latencyNote = "The p50, p95 and p99 latencies exclude the time before the server read a " +
 	"request.\n"

@@ -17,15 +17,15 @@ import (
 // suggestLimits returns a function that formats "strata limit" commands for the clients of a
 // finding, or notes that one of the existing limits already applies.
 func (c *topCommand) suggestLimits(all []httpapi.LimitRecord) func(*advice.Finding) string {
-	told, explained := make(map[string]bool), false
+	suggested, explained := make(map[string]bool), false
 	return func(f *advice.Finding) string {
 		var b strings.Builder
 		for i := range f.Who {
 			l, ok := limitFor(f, &f.Who[i])
-			if !ok || told[l.Name()] {
+			if !ok || suggested[l.Name()] {
 				continue
 			}
-			told[l.Name()] = true
+			suggested[l.Name()] = true
 			set := slices.IndexFunc(all,
 				func(x httpapi.LimitRecord) bool { return x.Name() == l.Name() })
 			if set >= 0 {

@@ -23,7 +23,7 @@ import (
 	"github.com/strata-coord/strata/traffic/capture"
 )
 
-// trafficCommand is strata traffic.
+// trafficCommand holds the flags of "strata traffic".
 type trafficCommand struct {
 	file, device string
 	ports        []uint
@@ -93,7 +93,7 @@ func (c *trafficCommand) run(cmd *cobra.Command, _ []string) error {
 		return c.live(ctx, out)
 	}
 	all, adviser := book.New(), advice.New()
-	var broken error // of out
+	var broken error // the first error from writing to out
 	cfg := capture.Config{
 		Request: func(r *traffic.Request) {
 			switch {
@@ -130,7 +130,7 @@ func (c *trafficCommand) run(cmd *cobra.Command, _ []string) error {
 	if err != nil || broken != nil {
 		return errors.Join(err, broken)
 	}
-	complainOfCapture(cmd.ErrOrStderr(), &stats, cfg.Ports)
+	warnAboutCapture(cmd.ErrOrStderr(), &stats, cfg.Ports)
 	if c.each {
 		return nil
 	}
@@ -159,7 +159,7 @@ func (c *trafficCommand) check() error {
 	return c.filter.Check()
 }
 
-// live prints the requests of a member until ctx ends.
+// live streams the requests that a member or agent serves, until ctx is canceled.
 func (c *trafficCommand) live(ctx context.Context, out io.Writer) error {
 	query := url.Values{"path": {c.filter.Path}, "client": {c.filter.Client}, "op": {c.filter.Op},
 		"tag": {c.filter.Tag}, "identity": {c.filter.Identity}}
@@ -206,8 +206,8 @@ func (c *trafficCommand) read(
 	return stats, nil
 }
 
-// complainOfCapture warns if the capture was empty, encrypted or incomplete.
-func complainOfCapture(w io.Writer, s *capture.Stats, ports []uint16) {
+// warnAboutCapture warns if the capture was empty, encrypted or incomplete.
+func warnAboutCapture(w io.Writer, s *capture.Stats, ports []uint16) {
 	switch {
 	case s.Packets == 0:
 		cli.PrintError(w, errors.New("the capture contains no packets"))

@@ -13,25 +13,26 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-// culprit is a client with a harmful habit.
-type culprit struct {
-	name  string // its tag: see docs/traffic.md
-	habit string
-	asked atomic.Int64 // requests that were answered
-	// once does it for the first or the next time.
-	once func(c *culprit, conn *zk.Conn) error
-	// brief: it has a session for each time.
-	brief bool
+// noisyClient is a client with an inefficient access pattern.
+type noisyClient struct {
+	name      string // the client's tag; see docs/traffic.md
+	pattern   string
+	completed atomic.Int64 // number of successful requests
+	// step performs one iteration of the access pattern.
+	step func(c *noisyClient, conn *zk.Conn) error
+	// reconnects makes the client open a new session for every step.
+	reconnects bool
 }
 
-// startCulprits starts all of them. They end with ctx.
-func startCulprits(ctx context.Context, work *sync.WaitGroup, servers []string) []*culprit {
-	all := []*culprit{
-		{name: "price-list", habit: "polls a value, in place of a watch", once: poll},
-		{name: "dashboard", habit: "reads all children, again and again", once: readAll},
-		{name: "health-probe", habit: "has a session for each question", once: poll, brief: true},
-		{name: "sync-job", habit: "writes what is there already", once: rewrite},
-		{name: "exporter", habit: "moves large values", once: haul},
+// startNoisyClients starts one client per access pattern. They run until ctx is canceled.
+func startNoisyClients(ctx context.Context, work *sync.WaitGroup, servers []string) []*noisyClient {
+	all := []*noisyClient{
+		{name: "price-list", pattern: "polls a value instead of watching it", step: poll},
+		{name: "dashboard", pattern: "repeatedly reads all children", step: readAll},
+		{name: "health-probe", pattern: "opens a new session for each request",
+			step: poll, reconnects: true},
+		{name: "sync-job", pattern: "rewrites an unchanged value", step: rewrite},
+		{name: "exporter", pattern: "repeatedly reads a large value", step: readLargeValue},
 	}
 	for _, c := range all {
 		work.Go(func() { c.run(ctx, servers) })
@@ -39,40 +40,40 @@ func startCulprits(ctx context.Context, work *sync.WaitGroup, servers []string) 
 	return all
 }
 
-func (c *culprit) run(ctx context.Context, servers []string) {
+func (c *noisyClient) run(ctx context.Context, servers []string) {
 	for ctx.Err() == nil {
 		conn, err := connect(ctx, servers, c.name)
 		if err != nil {
-			continue // the server is gone, or answers late
+			continue // the server is down or slow
 		}
 		free := context.AfterFunc(ctx, conn.Close)
 		for err == nil && ctx.Err() == nil {
-			if err = c.once(c, conn); c.brief {
+			if err = c.step(c, conn); c.reconnects {
 				break
 			}
 		}
 		if free() {
 			conn.Close()
 		}
-		if err != nil { // it was sent away, or the server is gone
+		if err != nil { // back off: the server closed the connection or is down
 			pause(ctx, 100*time.Millisecond)
 		}
 	}
 }
 
-func (c *culprit) count(err error) error {
+func (c *noisyClient) count(err error) error {
 	if err == nil {
-		c.asked.Add(1)
+		c.completed.Add(1)
 	}
 	return err
 }
 
-func poll(c *culprit, conn *zk.Conn) error {
+func poll(c *noisyClient, conn *zk.Conn) error {
 	_, _, err := conn.Get(pricePath)
 	return c.count(err)
 }
 
-func readAll(c *culprit, conn *zk.Conn) error {
+func readAll(c *noisyClient, conn *zk.Conn) error {
 	names, _, err := conn.Children(hostsPath)
 	if c.count(err) != nil {
 		return err
@@ -85,17 +86,17 @@ func readAll(c *culprit, conn *zk.Conn) error {
 	return nil
 }
 
-func rewrite(c *culprit, conn *zk.Conn) error {
+func rewrite(c *noisyClient, conn *zk.Conn) error {
 	_, err := conn.Set(statePath, []byte("in step"), -1)
 	return c.count(err)
 }
 
-func haul(c *culprit, conn *zk.Conn) error {
+func readLargeValue(c *noisyClient, conn *zk.Conn) error {
 	_, _, err := conn.Get(reportPath)
 	return c.count(err)
 }
 
-// What all of it is about.
+// The znodes that the clients read and write.
 const (
 	root       = "/config/trouble"
 	pricePath  = root + "/prices"
@@ -104,7 +105,7 @@ const (
 	reportPath = root + "/report"
 
 	hosts      = 100
-	reportSize = 600 << 10 // bytes; a ZooKeeper takes 1 MiB
+	reportSize = 600 << 10 // bytes; below ZooKeeper's 1 MiB limit
 )
 
 func host(i int) string { return fmt.Sprintf("%s/host-%03d", hostsPath, i) }
@@ -114,7 +115,7 @@ type znode struct {
 	data []byte
 }
 
-// prepare makes the znodes. tidy deletes them.
+// prepare creates the example's znodes, and returns a function that deletes them.
 func prepare(ctx context.Context, servers []string) (tidy func() error, err error) {
 	conn, err := connect(ctx, servers, "trouble")
 	if err != nil {
@@ -132,15 +133,15 @@ func prepare(ctx context.Context, servers []string) (tidy func() error, err erro
 	}
 	for _, z := range all {
 		_, err := conn.Create(z.path, z.data, 0, zk.WorldACL(zk.PermAll))
-		if err != nil && !errors.Is(err, zk.ErrNodeExists) { // as after a run that was killed
+		if err != nil && !errors.Is(err, zk.ErrNodeExists) { // left by a killed run
 			return nil, fmt.Errorf("create %s: %w", z.path, err)
 		}
 	}
-	return func() error { return tidyUp(context.WithoutCancel(ctx), servers, all) }, nil
+	return func() error { return cleanUp(context.WithoutCancel(ctx), servers, all) }, nil
 }
 
-// tidyUp deletes what prepare has made, except for /config.
-func tidyUp(ctx context.Context, servers []string, all []znode) error {
+// cleanUp deletes the znodes that prepare created, except for /config.
+func cleanUp(ctx context.Context, servers []string, all []znode) error {
 	conn, err := connect(ctx, servers, "trouble")
 	if err != nil {
 		return err

@@ -19,20 +19,20 @@ import (
 
 type plan struct{ hosts, each, kills int }
 
-// teller follows the fleet from outside, as an agent, and says what happens.
-type teller struct {
+// demo observes the fleet through an agent, and prints its progress.
+type demo struct {
 	plan  plan
 	out   io.Writer
 	begun time.Time
 	hosts []*process
 	node  *coord.Node
 
-	ready   atomic.Int64 // instances
-	longest atomic.Int64 // time between two acknowledged writes, in ns, since it was last told
+	ready   atomic.Int64 // number of ready instances
+	longest atomic.Int64 // longest gap between acknowledged writes since the last report, in ns
 }
 
-func tell(ctx context.Context, p plan, out io.Writer) (err error) {
-	t := &teller{plan: p, out: out, begun: time.Now()}
+func run(ctx context.Context, p plan, out io.Writer) (err error) {
+	t := &demo{plan: p, out: out, begun: time.Now()}
 	dir, err := os.MkdirTemp("", "strata-fleet-")
 	if err != nil {
 		return err
@@ -43,14 +43,14 @@ func tell(ctx context.Context, p plan, out io.Writer) (err error) {
 			h.kill()
 		}
 	}()
-	t.say("%d instances start on %d hosts, all with the same configuration. Nobody says who votes.",
+	t.logf("Starting %d identically configured instances on %d hosts. No voters are designated.",
 		p.hosts*p.each, p.hosts)
 	join, err := t.prepare(dir)
 	if err != nil {
 		return err
 	}
 	for _, h := range t.hosts {
-		if err := h.start(ctx, t.count); err != nil {
+		if err := h.start(ctx, t.countReady); err != nil {
 			return err
 		}
 	}
@@ -62,39 +62,40 @@ func tell(ctx context.Context, p plan, out io.Writer) (err error) {
 	if err := t.node.Ready(ctx); err != nil {
 		return err
 	}
-	t.say("The first of them have made a cluster.")
+	t.logf("The first instances have formed a cluster.")
 	var writing sync.WaitGroup
 	defer writing.Wait()
 	writes, stop := context.WithCancel(ctx)
 	defer stop()
 	writing.Go(func() { t.write(writes) })
-	if err := t.until(ctx, func() bool {
+	if err := t.waitUntil(ctx, func() bool {
 		return t.ready.Load() == int64(p.hosts*p.each) && len(t.voters()) == min(3, p.hosts)
 	}); err != nil {
 		return err
 	}
 	t.longest.Store(0)
-	t.say("All are there. Three vote, on three hosts; the others are agents:")
+	t.logf("All instances are ready. Three on different hosts are voters; the rest are agents:")
 	t.draw()
 	for range p.kills {
 		if err := t.killVoter(ctx); err != nil {
 			return err
 		}
 	}
-	return t.comeBack(ctx)
+	return t.restartHosts(ctx)
 }
 
-// killVoter kills the host of a voter, and waits until another instance has its vote.
-func (t *teller) killVoter(ctx context.Context) error {
+// killVoter kills the host of a voter, and waits until another instance is promoted in its place.
+func (t *demo) killVoter(ctx context.Context) error {
 	voters := t.voters()
 	victim := t.hostOf(voters[0])
 	if victim == nil {
-		return fmt.Errorf("nobody knows who votes at %s", voters[0])
+		return fmt.Errorf("voter %s belongs to no known host", voters[0])
 	}
 	killed := time.Now()
 	victim.kill()
-	t.say("SIGKILL for %s, with %d instances and a vote.", victim.Name, len(victim.Binds))
-	if err := t.until(ctx, func() bool {
+	t.logf("Sent SIGKILL to %s, which ran %d instances, including a voter.",
+		victim.Name, len(victim.Binds))
+	if err := t.waitUntil(ctx, func() bool {
 		now := t.voters()
 		return len(now) == len(voters) && !slices.Contains(now, voters[0])
 	}); err != nil {
@@ -102,44 +103,47 @@ func (t *teller) killVoter(ctx context.Context) error {
 	}
 	now := t.voters()
 	i := slices.IndexFunc(now, func(a string) bool { return !slices.Contains(voters, a) })
-	t.say("After %.1fs an instance on %s has that vote. The longest pause of a writer was %dms.",
+	t.logf(
+		"After %.1fs, an instance on %s was promoted to voter. The longest write stall was %dms.",
 		time.Since(killed).Seconds(), t.hostOf(now[i]).Name,
 		time.Duration(t.longest.Swap(0)).Milliseconds())
 	t.draw()
 	return nil
 }
 
-// comeBack starts the killed hosts again.
-func (t *teller) comeBack(ctx context.Context) error {
+// restartHosts restarts the killed hosts with their existing data.
+func (t *demo) restartHosts(ctx context.Context) error {
 	t.ready.Store(0)
 	back := 0
 	for _, h := range t.hosts {
-		if !h.runs() {
+		if !h.running() {
 			back += len(h.Binds)
-			if err := h.start(ctx, t.count); err != nil {
+			if err := h.start(ctx, t.countReady); err != nil {
 				return err
 			}
 		}
 	}
-	t.say("The killed hosts start again, with their old data.")
-	if err := t.until(ctx, func() bool { return t.ready.Load() == int64(back) }); err != nil {
+	t.logf("Restarting the killed hosts with their existing data.")
+	if err := t.waitUntil(ctx, func() bool { return t.ready.Load() == int64(back) }); err != nil {
 		return err
 	}
 	v, stat, err := t.node.Get(ctx, counter)
 	if err != nil {
 		return err
 	}
-	t.say("All %d are there. Those that had votes are agents now, and nobody had to do anything.",
+	t.logf("All %d instances are ready. The former voters rejoined as agents automatically.",
 		t.plan.hosts*t.plan.each)
 	t.draw()
-	t.say("%s writes were acknowledged, and the cluster has version %d of the value.", v, stat.Version)
+	t.logf(
+		"%s writes were acknowledged, and the counter's znode is at version %d.", v, stat.Version)
 	return nil
 }
 
 const counter = "/fleet/writes"
 
-// write counts in the cluster, each time on top of what it has read, until ctx ends.
-func (t *teller) write(ctx context.Context) {
+// write stores an increasing counter until ctx is canceled, and records the longest gap between
+// acknowledged writes.
+func (t *demo) write(ctx context.Context) {
 	last := time.Now()
 	for n := 0; ctx.Err() == nil; n++ {
 		if _, err := t.node.Put(ctx, counter, fmt.Append(nil, n)); err != nil {
@@ -154,8 +158,8 @@ func (t *teller) write(ctx context.Context) {
 	}
 }
 
-// voters are the addresses of the members with a vote, as the cluster tells them.
-func (t *teller) voters() (addrs []string) {
+// voters returns the addresses of the cluster's current voters.
+func (t *demo) voters() (addrs []string) {
 	members, err := ensemble.ParseList(t.node.Membership())
 	if err != nil {
 		return nil
@@ -168,7 +172,7 @@ func (t *teller) voters() (addrs []string) {
 	return addrs
 }
 
-func (t *teller) hostOf(addr string) *process {
+func (t *demo) hostOf(addr string) *process {
 	for _, h := range t.hosts {
 		if slices.Contains(h.Binds, addr) {
 			return h
@@ -177,9 +181,9 @@ func (t *teller) hostOf(addr string) *process {
 	return nil
 }
 
-func (t *teller) count(string) { t.ready.Add(1) }
+func (t *demo) countReady(string) { t.ready.Add(1) }
 
-func (t *teller) until(ctx context.Context, ok func() bool) error {
+func (t *demo) waitUntil(ctx context.Context, ok func() bool) error {
 	for !ok() {
 		select {
 		case <-ctx.Done():
@@ -190,12 +194,12 @@ func (t *teller) until(ctx context.Context, ok func() bool) error {
 	return nil
 }
 
-func (t *teller) say(format string, args ...any) {
+func (t *demo) logf(format string, args ...any) {
 	fmt.Fprintf(t.out, "%5.1fs  %s\n", time.Since(t.begun).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// draw shows each host with its instances: those with a vote are filled.
-func (t *teller) draw() {
+// draw prints one row per host and one dot per instance. Voters are drawn as large dots.
+func (t *demo) draw() {
 	voters := t.voters()
 	fmt.Fprintln(t.out)
 	for _, h := range t.hosts {
@@ -204,14 +208,14 @@ func (t *teller) draw() {
 			switch {
 			case slices.Contains(voters, addr):
 				row[i] = "●"
-			case h.runs():
+			case h.running():
 				row[i] = "·"
 			default:
 				row[i] = " "
 			}
 		}
 		note := ""
-		if !h.runs() {
+		if !h.running() {
 			note = "killed"
 		}
 		line := strings.TrimRight(strings.Join(row, "")+note, " ")
@@ -220,8 +224,9 @@ func (t *teller) draw() {
 	fmt.Fprintln(t.out)
 }
 
-// prepare gives each instance an address. Those to join are the first ones of three hosts.
-func (t *teller) prepare(dir string) (join []string, err error) {
+// prepare assigns an address to each instance. It returns the seed addresses, which belong to the
+// first instance on each of the first three hosts.
+func (t *demo) prepare(dir string) (join []string, err error) {
 	var taken []net.Listener
 	defer func() {
 		for _, l := range taken {
