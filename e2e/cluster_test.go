@@ -93,7 +93,7 @@ func TestMinorityKeepsReadingAndRegistering(t *testing.T) {
 	until(t, "strata status tells it", func() error {
 		text, err := exec.Command(binary, "status", "--admin", c[0].admin).CombinedOutput()
 		var ended *exec.ExitError
-		if !errors.As(err, &ended) || ended.ExitCode() != 3 || !strings.Contains(string(text), "no majority: /, /locks refused; /config, /configs can be read, but not written; /services served") {
+		if !errors.As(err, &ended) || ended.ExitCode() != 3 || !strings.Contains(string(text), "no majority: /, /locks unavailable; /config, /configs read-only; /services available") {
 			return fmt.Errorf("%w: %s", err, text)
 		}
 		return nil

@@ -295,7 +295,7 @@ func roll(t *testing.T, from, to, waits string, outside func(*testing.T, cluster
 		return nil
 	})
 	w.check(t, "raised", c)
-	if out, err := run(to, "status", "--admin", c[0].admin); err != nil || !strings.Contains(out, ", the newest that its members know") {
+	if out, err := run(to, "status", "--admin", c[0].admin); err != nil || !strings.Contains(out, ", the highest that the members support") {
 		t.Errorf("%v, %s", err, out)
 	}
 	outside(t, c)
@@ -307,7 +307,7 @@ func roll(t *testing.T, from, to, waits string, outside func(*testing.T, cluster
 // refuseUpgrade asks for an upgrade while a member can't follow.
 func refuseUpgrade(t *testing.T, program string, m *member, why string) {
 	t.Helper()
-	if out, err := run(program, "upgrade", "--yes", "--admin", m.admin); err == nil || !strings.Contains(out, "the level stays") || !strings.Contains(out, why) {
+	if out, err := run(program, "upgrade", "--yes", "--admin", m.admin); err == nil || !strings.Contains(out, "cannot raise the feature level") || !strings.Contains(out, why) {
 		t.Errorf("an upgrade with a member that can't follow: %v, %s", err, out)
 	}
 }

@@ -7,7 +7,7 @@ section: net
 priority: optional
 maintainer: The Strata authors <strata@localhost>
 description: |
-  Locks, leader election, service discovery and configuration for distributed programs.
+  Locks, leader election, service discovery and configuration for distributed applications.
   Each path prefix has its own consistency tier. Unmodified ZooKeeper clients can use it.
 homepage: https://github.com/strata-coord/strata
 license: Apache-2.0

@@ -166,7 +166,7 @@ func TestAdminOverTLS(t *testing.T) {
 		t.Errorf("by the environment: %s", text)
 	}
 	if text, _ := ask(append(look, "--admin",
-		"http://strata.invalid:8080")...); !strings.Contains(text, "in the clear") {
+		"http://strata.invalid:8080")...); !strings.Contains(text, "unencrypted") {
 		t.Errorf("a token in the clear: %s", text)
 	}
 }

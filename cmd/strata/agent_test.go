@@ -73,7 +73,7 @@ func TestAgent(t *testing.T) {
 	}
 
 	if code, _, errs := command("", "upgrade", "--admin", addrs["admin"]); code != 1 ||
-		!strings.Contains(errs, "ask a member") {
+		!strings.Contains(errs, "requires a member") {
 		t.Errorf("upgrade: exit %d, %s", code, errs)
 	}
 
@@ -120,7 +120,7 @@ func askServices(t *testing.T, method, admin, path string) string {
 func TestAnotherPortOfAMember(t *testing.T) {
 	t.Parallel()
 	m := startMember(t, "one", t.TempDir())
-	strataFails(t, []string{"as a member does", "--bind"}, "get", "/a", "--members",
+	strataFails(t, []string{"no Strata member responded", "--bind"}, "get", "/a", "--members",
 		m.addrs["admin"])
 }
 
@@ -175,7 +175,7 @@ func TestAgentCredentials(t *testing.T) {
 			"--member-token-file"}},
 		{get(m, "--member-tls-ca", ca), []string{"--member-tls-cert or --member-token-file"}},
 		{get(m, "--member-tls-cert", "ca/web/cert.pem", "--member-token-file", "ca/right"),
-			[]string{"one of them"}},
+			[]string{"mutually exclusive"}},
 	} {
 		strataFails(t, c.words, c.args...)
 	}

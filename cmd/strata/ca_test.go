@@ -33,11 +33,11 @@ func TestCACommand(t *testing.T) {
 	}
 	ca("member three at ::1", "--member", "three=::1")
 	ca("given twice", "--member", "four", "--agent", "four")
-	ca("nobody to make")
+	ca("no certificates requested")
 	ca("--years 0", "--agent", "x", "--years", "0")
 	other := filepath.Join(t.TempDir(), "key")
 	write(t, other, coord.NewKey())
-	ca("has another key", "--agent", "x", "--key-file", other)
+	ca("a different cluster key", "--agent", "x", "--key-file", other)
 	ca("no such file", "--agent", "x", "--key-file", "nowhere")
 
 	file := func(name string) string { return filepath.Join(dir, name) }

@@ -79,7 +79,7 @@ func TestCheckOfAZooCfg(t *testing.T) {
 		t.Errorf("exit %d, %s%s", code, stderr, stdout)
 	}
 	if code, stdout, stderr := checked(t, ""); code != 0 ||
-		!strings.Contains(stderr, "sets nothing") || stdout == "" {
+		!strings.Contains(stderr, "contains no settings") || stdout == "" {
 		t.Errorf("an empty file: exit %d, %s", code, stderr)
 	}
 }
@@ -100,7 +100,7 @@ func TestCheckNamesEveryMistake(t *testing.T) {
 		"tickTime=2000\nenforceQuota=yes\n" +
 			"sessionRequireClientSASLAuth=1\n": {":2: enforceQuota: \"yes\": want true or false",
 			":3: sessionRequireClientSASLAuth: \"1\": want true or false"},
-		"foo = bar\n":                         {"no key in it means anything"},
+		"foo = bar\n":                         {"contains no supported keys"},
 		"just words\n":                        {"line 1: want lines of KEY: VALUE"},
 		"name: \xfcber\n":                     {"line 1: the byte 0xfc is not UTF-8"},
 		"n\x00a\x00m\x00e\x00:\x00 \x00x\x00": {"line 1: a byte 0"},

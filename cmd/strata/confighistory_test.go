@@ -40,7 +40,7 @@ func TestConfigHistory(t *testing.T) {
 		{"log|/config/limits|-o|json", 0, `"message":"the sale is over","size":6}`, ""},
 		{"rollback|/config/limits|3", 1, "", "is the present one"},
 		{"rollback|/config/limits|9", 1, "", "this version is not kept"},
-		{"rollback|/config/limits|first", 1, "", "as strata config log shows it"},
+		{"rollback|/config/limits|first", 1, "", "invalid version"},
 		{"log|/config/none", 3, "", "does not exist"},
 		{"set|/app/x|1", 0, "", ""},
 		{"log|/app/x", 1, "", `"strata routes set /app=strong,history=100,history-age=90d --yes"`},

@@ -23,7 +23,7 @@ func TestUneditedDraftChangesNothing(t *testing.T) {
 		t.Fatalf("draft: %s", errs)
 	}
 	code, out, errs := command(draft, "config", "release", "apply", "-")
-	if code != 0 || out != "nothing changes\n" {
+	if code != 0 || out != "no changes\n" {
 		t.Errorf("apply: exit %d\n%s%s", code, out, errs)
 	}
 }

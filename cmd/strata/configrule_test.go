@@ -42,7 +42,7 @@ func TestRuleCommands(t *testing.T) {
 		{"config|rule|rm|/config/limits", 0, "", ""},
 		{"config|rule|rm|/config/limits", 3, "", "does not exist"},
 		{"set|/config/limits/a|max: 200", 0, "", ""},
-		{"config|rule|set|/config|--message|x", 1, "", "more than of --check"},
+		{"config|rule|set|/config|--message|x", 1, "", "more --message flags than"},
 		{"config|rule|set|/config", 1, "", "says nothing"},
 	} {
 		code, out, errs := command("", strings.Split(c.args, "|")...)

@@ -41,7 +41,7 @@ func TestConfigSync(t *testing.T) {
 		{"sync /config/secret=" + secret + " --once", 1, "lacks the permission"},
 		{"sync /config/secret=" + secret + " --once --login " + login, 0, "changed " + secret},
 		{"sync /config/secret=" + secret + " --once --login " + login + ".open", 1, "chmod 600"},
-		{"sync", 1, "something is missing"},
+		{"sync", 1, "missing argument"},
 		{"snyc", 1, "snyc"},
 	} {
 		code, out, errs := command("", append([]string{"config"}, strings.Fields(c.args)...)...)

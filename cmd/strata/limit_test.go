@@ -49,7 +49,7 @@ func TestLimitCommand(t *testing.T) {
 	limit(1, "not reached yet", "--tag", "x", "--rate", "1")
 	c.Start(memory{tier})
 	defer c.Stop()
-	limit(0, "there are no limits", "list")
+	limit(0, "no rate limits are set", "list")
 	limit(0, "client=10.0.0.7: 100 requests a second, 1.0 MiB a second", "--client", "10.0.0.7/32",
 		"--rate", "100", "--bytes", "1MiB", "--for", "1h")
 	soon("client=10.0.0.7  100 requests a second, 1.0 MiB a second", "list")

@@ -76,7 +76,7 @@ func TestServicesCommands(t *testing.T) {
 	is(0, "SERVICE  INSTANCES  READY\napi      1          1\n")
 	is(0, "ID  ADDRESS ", "api")
 	is(0, `"instances":[{"id":"a","address":"`+addr+`","state":"passing","ready":true,`, "api", "-o", "json")
-	is(0, "a drains", "drain", "api", "a", "--why", "a new disk")
+	is(0, "a is draining", "drain", "api", "a", "--why", "a new disk")
 	watch.says(`draining a address=` + addr + ` zone=b why="ops: a new disk"`)
 	is(0, "ops: a new disk", "api")
 	is(0, "a takes calls again", "drain", "api", "a", "--undo")
@@ -131,22 +131,22 @@ func TestServicesMistakes(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]string{
 		"services a b":                  "there are register, drain",
-		"services -w":                   "wants the NAME",
-		"services a//b":                 "no name of a service",
+		"services -w":                   "requires the NAME",
+		"services a//b":                 "invalid service name",
 		"services -o xml":               "want text or json",
-		"services register api":         "something is missing",
+		"services register api":         "missing argument",
 		"services register api :80":     "want HOST:PORT",
 		"services register api [::]:80": "not a wildcard",
-		"services register api a:1 --check-tcp --check-tls":             "say one of them",
-		"services register api a:1 --check-http http://b/":              "want a path like /healthz",
-		"services register api a:1 --check-tcp --check-every 0s":        "more than 0",
+		"services register api a:1 --check-tcp --check-tls":             "mutually exclusive",
+		"services register api a:1 --check-http http://b/":              "take a URL path",
+		"services register api a:1 --check-tcp --check-every 0s":        "must be positive",
 		"services register api a:1 --check-tcp --check-port admin":      "there is no --port admin=PORT",
 		"services register api a:1 --check-tls --check-ca /none/ca.pem": "--check-ca",
 		"services register api a:1 --port admin=x":                      `"admin=x": want NAME=NUMBER`,
-		"services register api a:1 --check-every 5":                     "want a duration with its unit",
-		"services register api a:1 --check-tcp --check-service x":       "is for --check-grpc",
+		"services register api a:1 --check-every 5":                     "want a duration with a unit",
+		"services register api a:1 --check-tcp --check-service x":       "requires --check-grpc",
 		"services policy api closed":                                    "want fail-open or fail-closed",
-		"services drain api":                                            "something is missing",
+		"services drain api":                                            "missing argument",
 		"register api a:1":                                              "strata services register",
 	} {
 		code, _, errs := command("", strings.Fields(args)...)

@@ -35,7 +35,7 @@ func TestSyncKey(t *testing.T) {
 		"sync: /config/a":                          "want PATH=FILE",
 		"sync: [{files: /a=/tmp/a, chek: x}]":      `did you mean "check"`,
 		"sync: [{check: x}]":                       "no files",
-		"sync: [/a=/tmp/a, {files: /b=/tmp/a}]":    "given twice",
+		"sync: [/a=/tmp/a, {files: /b=/tmp/a}]":    "more than once",
 		"sync:\n  - /a=/tmp/a\n  - {files: b}":     "line 3",
 		"sync: [{files: /a=/tmp/a, signal: HUP}]":  "must be used together",
 		"sync: [{files: /a=/tmp/a, template: 17}]": "template",

@@ -33,11 +33,11 @@ func TestUpgradeCommand(t *testing.T) {
 	}
 
 	status = admin.Status{Member: "one", Version: "0.1.0"}
-	strataFails(t, []string{"one", "0.1.0", "newer version"}, upgrade("--yes")...)
+	strataFails(t, []string{"one", "0.1.0", "predates feature levels"}, upgrade("--yes")...)
 	status.Upgrade = &admin.Upgrade{Newest: 1, Waits: []string{"two runs version 0.1.0"}}
 	strataFails(t, []string{"two runs version 0.1.0", "stays"}, upgrade("--yes")...)
 	status.Upgrade.Waits = nil
-	strataFails(t, []string{"go back", "--yes"}, upgrade()...)
+	strataFails(t, []string{"prevents downgrades", "--yes"}, upgrade()...)
 	if raised != 0 {
 		t.Fatal("it was raised without being asked")
 	}

@@ -1,11 +1,11 @@
-# An agent serves the programs of this host without being a member. The keys are the flags of
+# Configuration of a Strata agent, which serves the clients on this host. The keys are the flags of
 # "strata agent"; "strata agent --help" explains them.
 
-# Some members of the cluster. "strata ca --agent NAME" makes the certificate.
+# Addresses of one or more members. Issue the certificate with "strata ca --agent NAME".
 members: [127.0.0.1:7400]
 #member-tls-cert: /etc/strata/web/cert.pem
 
-# What clients read is kept here, and served when no member can be reached at the start.
+# Directory of the disk cache, which the agent serves if no member is reachable at startup.
 dir: /var/lib/strata-agent
 
 # Other hosts can read /metrics, /healthz and /readyz. Administration is restricted to this host.

@@ -24,7 +24,7 @@ metadata:
 spec:
   selector:
     matchLabels: {app.kubernetes.io/name: strata, app.kubernetes.io/component: agent}
-  # A machine has its new agent before the old one ends.
+  # Start a node's new agent before stopping its old one.
   updateStrategy:
     rollingUpdate: {maxSurge: 10%, maxUnavailable: 0}
   template:
@@ -56,7 +56,7 @@ spec:
             # Pods may look up and register services. Administrative routes stay closed to them.
             - --admin-open-discovery=register
             - --dns-listen=0.0.0.0:5353
-          # Commands that are run beside the agent read these.
+          # Defaults for strata commands that are run with kubectl exec.
           env:
             - name: STRATA_MEMBERS
               value: strata-0.strata-members:7400,strata-1.strata-members:7400,strata-2.strata-members:7400
@@ -76,7 +76,7 @@ spec:
             httpGet: {path: "/readyz?for=reads", port: admin}
             periodSeconds: 2
             timeoutSeconds: 2
-          # Meanwhile the service stops sending clients here. Those that are left go on at the new agent.
+          # Wait for the Service to stop routing here. Remaining clients then reconnect to the new agent.
           lifecycle:
             preStop: {sleep: {seconds: 5}}
           resources:

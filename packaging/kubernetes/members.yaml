@@ -1,9 +1,9 @@
-# Three members. They need a secret with the cluster's key and a certificate:
+# A three-member cluster. First create a Secret with the cluster key and a certificate:
 #
 #   strata ca --member strata=strata --agent node
 #   kubectl create secret generic strata-member --from-file=strata-ca/strata
 #
-# docs/deployment.md goes through it.
+# See docs/deployment.md for a walkthrough.
 apiVersion: v1
 kind: Service
 metadata:
@@ -38,7 +38,7 @@ metadata:
 spec:
   serviceName: strata-members
   replicas: 3
-  # All at once: the first member alone is never ready.
+  # Start the pods in parallel, because no member becomes ready without a quorum.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app.kubernetes.io/name: strata, app.kubernetes.io/component: member}
@@ -55,7 +55,7 @@ spec:
         runAsUser: 65532
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
-      # A majority survives the loss of a machine or, where there are three, of a zone.
+      # Spread the members so that a quorum survives the loss of a node or, with three zones, a zone.
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -89,7 +89,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: ADDRESS
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
-            # Commands that are run beside the member read these.
+            # Defaults for strata commands that are run with kubectl exec.
             - {name: STRATA_MEMBERS, value: "[$(ADDRESS)]:7400"}
             - {name: STRATA_MEMBER_TLS_CERT, value: /etc/strata/cert.pem}
           ports:
@@ -97,7 +97,7 @@ spec:
             - {name: gossip, containerPort: 7400, protocol: UDP}
             - {name: zookeeper, containerPort: 2181}
             - {name: admin, containerPort: 8080}
-          # A member without a majority is not restarted, as that would not help.
+          # Liveness ignores the quorum, because restarting a member would not restore it.
           livenessProbe:
             httpGet: {path: /healthz, port: admin}
             periodSeconds: 10

@@ -149,7 +149,7 @@ func TestWhatFailsLeavesTheOldFiles(t *testing.T) {
 			Exec: `grep -q "new b" "` + l.file("b") + `" && grep -q old "` + l.file("a") + `"`},
 		"invalid PID":    {Targets: both("/config/b"), Signal: "HUP", PIDFile: "/dev/null"},
 		"unknown signal": {Targets: both("/config/b"), Signal: "HUB", PIDFile: "/dev/null"},
-		"is given twice": {Targets: append(both("/config/b"), both("/config/b")...)},
+		"more than once": {Targets: append(both("/config/b"), both("/config/b")...)},
 		"unexpected":     {Targets: both("/config/b"), Render: true},
 	} {
 		if want == "unexpected" {

@@ -171,7 +171,7 @@ func TestMistakesAreNamed(t *testing.T) {
 		{"no file", "", []string{"--config", "does/not/exist.yaml"},
 			[]string{"--config", "does/not/exist.yaml"}},
 		{"unknown flag", "", []string{"--data", "x"}, []string{"unknown flag", "--data"}},
-		{"role", "", []string{"--role", "agent"}, []string{"--role", "voter or a replica"}},
+		{"role", "", []string{"--role", "agent"}, []string{"--role", "voter or replica"}},
 		{"lonely replica", "", []string{"--role", "replica"}, []string{"--join"}},
 		{"lonely replica that joins itself", "", []string{"--role", "replica", "--join",
 			"127.0.0.1:7400"}, []string{"--join"}},

@@ -205,7 +205,7 @@ func TestZooCfgKeepsOutWhomItKeptOut(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"enforce.auth.enabled=true\n":         "names no scheme",
+		"enforce.auth.enabled=true\n":         "lists no scheme",
 		"sessionRequireClientSASLAuth=true\n": "--sasl-users",
 	} {
 		if _, _, err := parse(t, "tickTime=2000\n"+text); err == nil ||

@@ -41,7 +41,7 @@ func TestCure(t *testing.T) {
 		if !strings.Contains(got, x.want) || (got == "") != (x.want == "") {
 			t.Errorf("%+v: %q, want %q", x.who, got, x.want)
 		}
-		if strings.Contains(got, "$ strata") != strings.Contains(got, "ends after 1h") {
+		if strings.Contains(got, "$ strata") != strings.Contains(got, "expires after 1h") {
 			t.Errorf("it is not explained: %q", got)
 		}
 		if x.set == "" {
@@ -50,7 +50,7 @@ func TestCure(t *testing.T) {
 		l, _ := limitFor(&f, &x.who)
 		l.Rate, l.Bytes = 2, 0
 		done := []httpapi.LimitRecord{{Limit: gate.Limit{Tag: "other", Rate: 1}}, {Limit: l}}
-		if got := c.suggestLimits(done)(&f); !strings.Contains(got, "Held back now") ||
+		if got := c.suggestLimits(done)(&f); !strings.Contains(got, "Active rate limit") ||
 			!strings.Contains(got, x.set) || !strings.Contains(got, "2 requests a second") {
 			t.Errorf("%+v is held back: %q", x.who, got)
 		}
