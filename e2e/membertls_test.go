@@ -50,7 +50,7 @@ func TestMoveToTLS(t *testing.T) {
 			return nil
 		})
 	}
-	left := []string{"not with three, two: no certificate yet", "not with three: no certificate yet",
+	left := []string{"not enabled on three, two: no certificate yet", "not enabled on three: no certificate yet",
 		"between all members; now restart one, three, two without --member-tls-optional"}
 	for i, m := range c {
 		m.args = append(m.args, "--member-tls-cert", filepath.Join(dir, m.name, "cert.pem"),

@@ -97,7 +97,7 @@ func TestBackupCommand(t *testing.T) {
 	}
 	code, stdout, stderr := strata("backup", "verify", file)
 	if code != 0 || !strings.Contains(stdout, "by member one") || !strings.Contains(stdout,
-		"znodes     4,") {
+		"znodes     4 (") {
 		t.Errorf("%d %s%s", code, stdout, stderr)
 	}
 	code, stdout, stderr = strata("backup", "-", "--stale", "--admin", "http://"+m.addrs["admin"])

@@ -88,15 +88,15 @@ func TestCheckOfAZooCfg(t *testing.T) {
 func TestCheckNamesEveryMistake(t *testing.T) {
 	for text, want := range map[string][]string{
 		"name = one\nbind = 127.0.0.1:1\n": {":1: name: this is " +
-			"a key of Strata's own: write \"name: one\"", ":2: bind"},
-		"Name: one\nzk_listen: x\ndataDir: y\n": {`:1: unknown key "Name": it is written "name"`,
-			`:2: unknown key "zk_listen": it is written "zk-listen"`, `"data-dir"`},
+			"a Strata setting, not a zoo.cfg key: write \"name: one\"", ":2: bind"},
+		"Name: one\nzk_listen: x\ndataDir: y\n": {`:1: unknown key "Name": the correct spelling is "name"`,
+			`:2: unknown key "zk_listen": the correct spelling is "zk-listen"`, `"data-dir"`},
 		"clientport=2181\nTICKTIME=1\n": {":1: clientport: " +
-			"unknown key: ZooKeeper writes it clientPort", ":2: TICKTIME"},
+			"unknown key: the correct spelling is clientPort", ":2: TICKTIME"},
 		"# x\ntickTime=2000 # two\nclientPort=x\n" +
 			"dataDir=/a # data\n": {":2: tickTime: \"2000 # two\" is not a number of " +
 			"milliseconds (a comment needs a line of its own)", ":4: dataDir",
-			":3: clientPort: \"x\" is no port"},
+			":3: clientPort: invalid port \"x\""},
 		"tickTime=2000\nenforceQuota=yes\n" +
 			"sessionRequireClientSASLAuth=1\n": {":2: enforceQuota: \"yes\": want true or false",
 			":3: sessionRequireClientSASLAuth: \"1\": want true or false"},
@@ -105,9 +105,9 @@ func TestCheckNamesEveryMistake(t *testing.T) {
 		"name: \xfcber\n":                     {"line 1: the byte 0xfc is not UTF-8"},
 		"n\x00a\x00m\x00e\x00:\x00 \x00x\x00": {"line 1: a byte 0"},
 		"tick: 2000\ndisk-reserve: much\nenforce-quota: maybe\n" +
-			"bootstrap-expect: three\n": {`:1: tick: "2000": want a duration with its unit`,
+			"bootstrap-expect: three\n": {`:1: tick: "2000": want a duration with a unit`,
 			":2: disk-reserve: \"much\": want a number of bytes", ":3: enforce-quota: \"maybe\": " +
-				"want true or false", ":4: bootstrap-expect: \"three\": want a whole number"},
+				"want true or false", ":4: bootstrap-expect: \"three\": want an integer"},
 		"tick: 0s\nbind: here\nrole: boss\nkey-file: /no/such\n" +
 			"tls-key: x\n": {"--role \"boss\"", "--tick 0s", "--tls-cert, --tls-key",
 			"--bind \"here\""},
@@ -133,7 +133,7 @@ func TestWordsThatAreNoCommands(t *testing.T) {
 		"strata rm -r PATH": {"deleteall", "/x"},
 		`strata set PATH`:   {"put", "/x", "1"}, `"strata serve"`: {"start"}, "SIGTERM": {"stop"},
 		"--help": {"frobnicate"}, `"strata status"`: {"staus"},
-		"strata backup FILE": {"backup"}, `"b" is too much`: {"backup", "a", "b"},
+		"strata backup FILE": {"backup"}, `unexpected argument "b"`: {"backup", "a", "b"},
 		"--join has no value":     {"serve", "--join", "--bootstrap-expect", "3"},
 		"--config":                {"serve", "zoo.cfg"},
 		"demote, promote, remove": {"members", "delete", "x"},

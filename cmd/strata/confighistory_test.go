@@ -34,7 +34,7 @@ func TestConfigHistory(t *testing.T) {
 		{"diff|/config/limits", 0, "+max: 2\n+min: 1\n", ""},
 		{"show|/config/limits", 0, "message  more for the sale\n\n--- version 0\n", ""},
 		{"rollback|/config/limits|0|-m|the sale is over", 0,
-			"version 2 of /config/limits is as version 0\n", ""},
+			"created version 2 of /config/limits with the value of version 0\n", ""},
 		{"get|/config/limits", 0, "max: 1", ""},
 		{"set|/config/limits|max: 3|-o|json", 0, `{"path":"/config/limits","version":3}`, ""},
 		{"log|/config/limits|-o|json", 0, `"message":"the sale is over","size":6}`, ""},

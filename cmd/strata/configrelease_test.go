@@ -118,14 +118,14 @@ func TestStagedReleaseCommands(t *testing.T) {
 		{"apply|" + file + "|--stage|10%|--while|errors", 1, "", "like errors<0.01"},
 		{"apply|" + inFile, 1, "", "like errors<0.01"},
 		{"apply|" + inFile + "|--while|errors<0.01|--detach", 0, "  begun by ", ""},
-		{"status", 0, "  10%, zone=b, then everybody; each stage for 1m0s, while errors<0.01\n",
+		{"status", 0, "  10%, zone=b, then all hosts; each stage lasts 1m0s, while errors<0.01\n",
 			""},
-		{"rollback|staged", 0, "withdrew staged\n", ""},
+		{"rollback|staged", 0, "rolled back staged release staged\n", ""},
 		{"apply|" + file + "|--stage|10%|--dry-run", 0, "+500", ""},
 		{"apply|" + file + "|--stage|10%|--stage|zone=b|--detach", 0, "  begun by ", ""},
 		{"apply|" + file + "|--stage|10%|--name|other", 4, "",
 			"another staged release changes it: end that first: sale"},
-		{"status", 0, "sale  gathering  more\n  10%, zone=b, then everybody; each stage for " +
+		{"status", 0, "sale  gathering  more\n  10%, zone=b, then all hosts; each stage lasts " +
 			"5m0s\n  /config/limits\n", ""},
 		{"diff|sale", 0, "+500", ""},
 		{"diff|staged", 3, "", "was rolled back"},
@@ -136,7 +136,7 @@ func TestStagedReleaseCommands(t *testing.T) {
 		{"log", 0, "  not released: ", ""},
 		{"status|sale|-o|json", 0, `"stages":["10%","zone=b"]`, ""},
 		{"rollback|sale|--dry-run", 0, "would be rolled back", ""},
-		{"rollback|sale", 0, "withdrew sale\n", ""},
+		{"rollback|sale", 0, "rolled back staged release sale\n", ""},
 		{"rollback|sale", 4, "", "it is back: withdrawn by "},
 		{"status|sale", 0, "  withdrawn by ", ""},
 	} {

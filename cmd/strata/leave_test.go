@@ -13,8 +13,8 @@ func TestLeaveCommand(t *testing.T) {
 	strataFailsAtEnd(t, "--yes", "leave", "--admin", two.addrs["admin"])
 	code, stdout, stderr := strata("leave", "--admin", two.addrs["admin"], "--yes")
 	if code != 0 || !strings.HasPrefix(stdout, "two: has left") ||
-		!strings.Contains(stderr, ") leaves; who stays: one; votes then: 1, needed: 1, "+
-			"answering now: 1") {
+		!strings.Contains(stderr, ") would leave; remaining members: one; voters: 1, quorum: 1, "+
+			"responding: 1") {
 		t.Fatal(code, stdout, stderr)
 	}
 	if err := two.ended(); err != nil {
@@ -28,6 +28,6 @@ func TestLeaveCommand(t *testing.T) {
 		"--name", "two", "--data-dir", dir, "--bind", "127.0.0.1:0", "--zk-listen", "",
 		"--admin-listen", "")
 	strataFailsAtEnd(t, "last voter", "leave", "--admin", m.addrs["admin"], "--yes")
-	strataFails(t, []string{"no member listens", "start it"}, "leave", "--admin",
+	strataFails(t, []string{"no member listens", "start the member"}, "leave", "--admin",
 		two.addrs["admin"])
 }

@@ -50,13 +50,13 @@ func TestLimitCommand(t *testing.T) {
 	c.Start(memory{tier})
 	defer c.Stop()
 	limit(0, "no rate limits are set", "list")
-	limit(0, "client=10.0.0.7: 100 requests a second, 1.0 MiB a second", "--client", "10.0.0.7/32",
+	limit(0, "client=10.0.0.7: 100 requests/s, 1.0 MiB/s", "--client", "10.0.0.7/32",
 		"--rate", "100", "--bytes", "1MiB", "--for", "1h")
-	soon("client=10.0.0.7  100 requests a second, 1.0 MiB a second", "list")
+	soon("client=10.0.0.7  100 requests/s, 1.0 MiB/s", "list")
 	limit(0, `"rate": 100`, "list", "-o", "json")
 	limit(0, "", "rm", "--client", "10.0.0.7")
 	limit(1, "there is no limit for client=10.0.0.7", "rm", "--client", "10.0.0.7")
-	limit(0, "tag=y: 1000 watches, at each member", "--tag", "y", "--watches", "1000")
+	limit(0, "tag=y: 1000 watches per member", "--tag", "y", "--watches", "1000")
 	soon("1000 watches (now 0 watches)", "list")
 	limit(0, "client=10.0.0.7: 50 sessions", "--client", "10.0.0.7", "--sessions", "50")
 	soon(`"has_sessions": 0`, "list", "-o", "json")

@@ -37,7 +37,7 @@ func TestMembersAndStatus(t *testing.T) {
 	strataFails(t, []string{"last voter"}, append([]string{"members", "demote", "one"}, at...)...)
 	strataFails(t, []string{"xml", "json"}, append([]string{"members", "-o", "xml"}, at...)...)
 	if code, stdout, stderr = strata(append([]string{"members", "promote", "two"},
-		at...)...); code != 0 || stdout != "two: has a vote\n" {
+		at...)...); code != 0 || stdout != "two: promoted to voter\n" {
 		t.Fatal(code, stdout, stderr)
 	}
 	if _, stdout, _ = strata("members", "--admin", m.addrs["admin"]); !strings.Contains(stdout,

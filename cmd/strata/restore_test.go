@@ -107,7 +107,7 @@ func TestRecoverCommand(t *testing.T) {
 		filepath.Join(dir, "nosuch"), "--yes")
 	code, dry, stderr := strata("recover", "--data-dir", dir, "--dry-run")
 	if code != 0 || !strings.Contains(dry, "member     one") ||
-		!strings.Contains(dry, "drops nobody") {
+		!strings.Contains(dry, "removes no members") {
 		t.Fatal(code, dry, stderr)
 	}
 	strataFailsAtEnd(t, "--yes", "recover", "--data-dir", dir)

@@ -79,7 +79,7 @@ func TestServicesCommands(t *testing.T) {
 	is(0, "a is draining", "drain", "api", "a", "--why", "a new disk")
 	watch.says(`draining a address=` + addr + ` zone=b why="ops: a new disk"`)
 	is(0, "ops: a new disk", "api")
-	is(0, "a takes calls again", "drain", "api", "a", "--undo")
+	is(0, "a is no longer drained", "drain", "api", "a", "--undo")
 	watch.says("passing a ")
 	is(3, "api has no instance b", "drain", "api", "b")
 	for id, data := range map[string]string{"c": `{"address":"c","port":1}`, "d": "http/json"} {
@@ -87,10 +87,10 @@ func TestServicesCommands(t *testing.T) {
 			t.Fatal(errs)
 		}
 	}
-	is(0, "c drains", "drain", "web", "c")
+	is(0, "c is draining", "drain", "web", "c")
 	is(0, "c   c:1      draining", "web")
-	is(0, "d drains", "drain", "web", "d")
-	is(0, "e drains", "drain", "web", "e", "--force", "--why", "not yet")
+	is(0, "d is draining", "drain", "web", "d")
+	is(0, "e is draining", "drain", "web", "e", "--force", "--why", "not yet")
 	is(0, "ops  not yet", "drains", "web")
 	is(0, `"policy":"fail-open","drains":[{"id":"c",`, "drains", "web", "-o", "json")
 	is(0, "fail-closed", "policy", "web", "fail-closed")

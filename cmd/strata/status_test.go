@@ -31,8 +31,9 @@ func TestStatusWithoutAMajority(t *testing.T) {
 	}))
 	defer s.Close()
 	code, stdout, stderr := strata("status", "--admin", s.URL)
-	for _, want := range []string{"no majority: / refused; /services served\n",
-		"kept      12 ephemerals of two, silent since 2", "kept      3 ephemerals of three",
+	for _, want := range []string{"no majority: / unavailable; /services available\n",
+		"kept      12 ephemeral znodes of two, unreachable since 2",
+		"kept      3 ephemeral znodes of three",
 		"waiting   62 writes"} {
 		if code != int(cli.ExitUnhealthy) || !strings.Contains(stdout, want) {
 			t.Errorf("%q is missing: %d %s%s", want, code, stdout, stderr)

@@ -47,7 +47,7 @@ func TestSyncKey(t *testing.T) {
 }
 
 // An agent keeps files up to date that its configuration names, takes changes of that over, and
-// tells of files that may be old.
+// tells of files that may be stale.
 func TestAgentKeepsFiles(t *testing.T) {
 	members := startMember(t, "one", t.TempDir()).addrs["members"]
 	dir := t.TempDir()
@@ -102,9 +102,9 @@ sync:
 	}
 	set("bad")
 	hears("bad")
-	for said := ""; !strings.Contains(said, "second may be old since"); {
+	for said := ""; !strings.Contains(said, "second may be stale since"); {
 		said, _ = ask("status", "--admin", addrs["admin"])
-		if strings.Contains(said, "may be old") && !strings.Contains(said, "it is bad") {
+		if strings.Contains(said, "may be stale") && !strings.Contains(said, "it is bad") {
 			t.Errorf("status says no reason:\n%s", said)
 		}
 	}

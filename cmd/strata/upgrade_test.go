@@ -35,7 +35,7 @@ func TestUpgradeCommand(t *testing.T) {
 	status = admin.Status{Member: "one", Version: "0.1.0"}
 	strataFails(t, []string{"one", "0.1.0", "predates feature levels"}, upgrade("--yes")...)
 	status.Upgrade = &admin.Upgrade{Newest: 1, Waits: []string{"two runs version 0.1.0"}}
-	strataFails(t, []string{"two runs version 0.1.0", "stays"}, upgrade("--yes")...)
+	strataFails(t, []string{"two runs version 0.1.0", "cannot raise"}, upgrade("--yes")...)
 	status.Upgrade.Waits = nil
 	strataFails(t, []string{"prevents downgrades", "--yes"}, upgrade()...)
 	if raised != 0 {
@@ -47,7 +47,7 @@ func TestUpgradeCommand(t *testing.T) {
 	}
 	status.Upgrade.Level = 1
 	if code, stdout, stderr := strata(upgrade("--yes")...); code != 0 || raised != 1 ||
-		!strings.Contains(stdout, "level 1, the newest") {
+		!strings.Contains(stdout, "level 1, the highest") {
 		t.Errorf("%d, %d times: %s%s", code, raised, stdout, stderr)
 	}
 }

@@ -38,7 +38,7 @@ func TestAgentWithoutMembers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for out := ""; !strings.Contains(out, "memory    up to "); { // until it has a copy
+	for out := ""; !strings.Contains(out, "cache     up to "); { // until it has a copy
 		out, _ = ask("status", "--admin", addrs["admin"])
 	}
 	c.Close()
@@ -68,7 +68,7 @@ func TestAgentWithoutMembers(t *testing.T) {
 	}
 	if out, code := ask("status", "--admin", addrs["admin"]); code != 3 ||
 		!strings.Contains(out, "agent     of member none\n") ||
-		!strings.Contains(out, "memory    up to ") {
+		!strings.Contains(out, "cache     up to ") {
 		t.Errorf("status: exit %d\n%s", code, out)
 	}
 	before := c.SessionID()

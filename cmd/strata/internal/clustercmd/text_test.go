@@ -9,7 +9,7 @@ import (
 // TestTLSLine: a cluster on its way to TLS says who is missing, and one without says nothing.
 func TestTLSLine(t *testing.T) {
 	for want, uses := range map[string][]string{
-		"": {"", ""}, "tls       not with b: no certificate yet\n": {"optional", ""},
+		"": {"", ""}, "tls       not enabled on b: no certificate yet\n": {"optional", ""},
 		"tls       between all members; now restart a without --member-tls-optional\n": {"optional",
 			"required"},
 		"tls       between all members\n": {"required",
@@ -35,15 +35,16 @@ func TestProspect(t *testing.T) {
 		member("b", "voter", false, true), member("c", "voter", false, false),
 		member("d", "replica", false, true)}
 	for name, want := range map[string]string{
-		"a": "a (voter, the leader) leaves; who stays: b, c, d; votes then: 2, needed: 2, " +
-			"answering now: 1",
-		"d": "d (replica) leaves; who stays: a, b, c; votes then: 3, needed: 2, answering now: 2",
+		"a": "a (voter, the leader) would leave; remaining members: b, c, d; voters: 2, " +
+			"quorum: 2, responding: 1",
+		"d": "d (replica) would leave; remaining members: a, b, c; voters: 3, quorum: 2, " +
+			"responding: 2",
 	} {
 		if got := previewLeave(name, list); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
-	if got := previewLeave("a", list[:1]); got != "a (voter, the leader); nobody stays" {
+	if got := previewLeave("a", list[:1]); got != "a (voter, the leader); no members would remain" {
 		t.Errorf("%q", got)
 	}
 }

@@ -179,7 +179,7 @@ func TestMistakesAreNamed(t *testing.T) {
 		{"expect nobody", "", []string{"--bootstrap-expect", "0"}, []string{"--bootstrap-expect"}},
 		{"bind", "", []string{"--bind", "7400"}, []string{"--bind", "HOST:PORT"}},
 		{"bind nowhere in particular", "", []string{"--bind", "0.0.0.0:7400", "--join",
-			"10.0.0.1:7400"}, []string{"--bind", "reach"}},
+			"10.0.0.1:7400"}, []string{"--bind", "wildcard"}},
 		{"join", "", []string{"--join", "10.0.0.1"}, []string{"--join", "HOST:PORT"}},
 		{"zk-listen", "", []string{"--zk-listen", "2181"}, []string{"--zk-listen", "HOST:PORT"}},
 		{"a port that can't be", "", []string{"--zk-listen", "127.0.0.1:70000"},

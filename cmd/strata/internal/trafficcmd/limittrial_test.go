@@ -25,8 +25,8 @@ func TestPrintTrial(t *testing.T) {
 	if err := printTrial(&out, &a); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"held back 1 of 25 clients",
-		"600   1200      10.0.0.7   600 sessions  health-probe\n", "10.0.1.0   0xabc",
+	for _, want := range []string{"throttled 1 of 25 matching clients",
+		"600        1200      10.0.0.7   600 sessions  health-probe\n", "10.0.1.0   0xabc",
 		"... and 5 more"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("it lacks %q:\n%s", want, out.String())
