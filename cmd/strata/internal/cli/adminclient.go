@@ -165,6 +165,8 @@ func (c *AdminClient) Do(
 	if err != nil {
 		return nil, err
 	}
+	// The transport serves one request, so close its connection once that becomes idle.
+	defer transport.CloseIdleConnections()
 	host := r.URL.Host
 	// Do not follow redirects: members never send them, and the token must not reach another host.
 	client := &http.Client{Transport: transport,
