@@ -89,7 +89,8 @@ func TestCheckNamesEveryMistake(t *testing.T) {
 	for text, want := range map[string][]string{
 		"name = one\nbind = 127.0.0.1:1\n": {":1: name: this is " +
 			"a Strata setting, not a zoo.cfg key: write \"name: one\"", ":2: bind"},
-		"Name: one\nzk_listen: x\ndataDir: y\n": {`:1: unknown key "Name": the correct spelling is "name"`,
+		"Name: one\nzk_listen: x\ndataDir: y\n": {
+			`:1: unknown key "Name": the correct spelling is "name"`,
 			`:2: unknown key "zk_listen": the correct spelling is "zk-listen"`, `"data-dir"`},
 		"clientport=2181\nTICKTIME=1\n": {":1: clientport: " +
 			"unknown key: the correct spelling is clientPort", ":2: TICKTIME"},

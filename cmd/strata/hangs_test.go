@@ -94,7 +94,8 @@ func TestStatusOfAMemberThatHangs(t *testing.T) {
 		<-time.After(100 * time.Millisecond)
 		text, _ = status()
 	}
-	if !strings.Contains(text, ": see goroutine ") || !strings.Contains(text, "client requests may be delayed") {
+	if !strings.Contains(text, ": see goroutine ") ||
+		!strings.Contains(text, "client requests may be delayed") {
 		t.Errorf("the state machine hangs: %s", text)
 	}
 	close(until)

@@ -25,7 +25,7 @@ packages include these pages. On other systems, write them to a man1 directory i
 				return fmt.Errorf("create the man page directory: %w", err)
 			}
 			root := cmd.Root()
-			root.DisableAutoGenTag = true // the same pages for the same program
+			root.DisableAutoGenTag = true // omit the date, for reproducible output
 			indentExamples(root)
 			date := buildinfo.Read().Time
 			header := &doc.GenManHeader{Section: "1", Source: versionLine(), Manual: "Strata",

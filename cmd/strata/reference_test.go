@@ -264,11 +264,14 @@ func helpToMarkdown(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-var flagName = regexp.MustCompile(`\B--[a-z][a-z0-9-]*`)
+// codeSpan matches a quoted command line, a flag or an environment variable in help text.
+var codeSpan = regexp.MustCompile(`"strata [^"]*"|\B--[a-z][a-z0-9-]*|\$?STRATA_[A-Z_]+`)
 
 func escapeMarkdown(text string) string {
-	text = strings.NewReplacer("|", `\|`, "*", `\*`, "<", `\<`, "$", `\$`).Replace(text)
-	return flagName.ReplaceAllString(text, "`$0`")
+	text = strings.NewReplacer("|", `\|`, "*", `\*`, "<", `\<`).Replace(text)
+	return codeSpan.ReplaceAllStringFunc(text, func(code string) string {
+		return "`" + strings.Trim(code, `"`) + "`"
+	})
 }
 
 // backticks replaces pairs of apostrophes with backticks, which a raw string cannot contain.

@@ -120,7 +120,7 @@ func TestRevocationClosesOpenConnections(t *testing.T) {
 
 	expectCommand(t, ca+" --agent web", 1, "revoked")
 	os.RemoveAll(file("web"))
-	expectCommand(t, ca+" --agent web", 0, "made")
+	expectCommand(t, ca+" --agent web", 0, "created")
 	expectCommand(t, ls+" --member-tls-cert "+web.Cert, 0, "zookeeper")
 }
 

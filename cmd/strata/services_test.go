@@ -68,6 +68,7 @@ func TestServicesCommands(t *testing.T) {
 	is(0, "no services are registered")
 	is(0, `{"services":[]}`, "-o", "json")
 	is(3, "api has no instances", "api")
+	is(3, `did you mean "strata services"?`, "list")
 	watch := begin(t, "services", "api", "-w")
 	register := begin(t, "services", "register", "api", addr, "--id", "a", "--zone", "b",
 		"--check-http", "/healthz", "--check-every", "100ms", "--check-timeout", "1m")
@@ -130,7 +131,7 @@ func TestServicesCommands(t *testing.T) {
 func TestServicesMistakes(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]string{
-		"services a b":                  "there are register, drain",
+		"services a b":                  "want one of drain, drains",
 		"services -w":                   "requires the NAME",
 		"services a//b":                 "invalid service name",
 		"services -o xml":               "want text or json",

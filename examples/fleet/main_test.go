@@ -23,7 +23,8 @@ func TestTell(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out.String())
 	}
 	for _, want := range []string{
-		`All instances are ready\. Three on different hosts are voters`, `SIGKILL to host \d`, `an instance on host \d was promoted to voter`,
+		`All instances are ready\. Three on different hosts are voters`,
+		`SIGKILL to host \d`, `an instance on host \d was promoted to voter`,
 		`All 8 instances are ready`, `\d+ writes were acknowledged`,
 	} {
 		if !regexp.MustCompile(want).MatchString(out.String()) {

@@ -34,6 +34,7 @@ type AdminClient struct {
 	Flags *pflag.FlagSet
 }
 
+// Register adds --admin and the credential flags to f.
 func (c *AdminClient) Register(f *pflag.FlagSet) {
 	c.RegisterFor(f, "`URL` of the admin API of any member")
 }
@@ -226,10 +227,12 @@ func DecodeResponse(body io.ReadCloser, path string, into any) error {
 	return nil
 }
 
+// Members returns the members of the cluster and their status.
 func (c *AdminClient) Members(ctx context.Context) (list []admin.MemberStatus, err error) {
 	return list, c.Get(ctx, "/v1/members", &list)
 }
 
+// ChangeRoutes applies or previews the route change that query describes.
 func (c *AdminClient) ChangeRoutes(
 	ctx context.Context, query url.Values,
 ) (a admin.RoutesAnswer, err error) {

@@ -36,6 +36,7 @@ type ClusterClient struct {
 	flags *pflag.FlagSet
 }
 
+// Register adds --members and the credential flags to f.
 func (c *ClusterClient) Register(f *pflag.FlagSet) {
 	c.flags = f
 	f.StringSliceVar(&c.Members, "members", []string{defaultMember}, "`HOST:PORT,...` of one or "+
@@ -148,6 +149,7 @@ type ErrorReporter struct {
 	at   time.Time
 }
 
+// Report prints err unless it was printed within the last minute. A nil error resets that state.
 func (c *ErrorReporter) Report(err error) {
 	switch {
 	case err == nil:

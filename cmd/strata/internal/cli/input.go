@@ -55,6 +55,7 @@ func readValue(stdin io.Reader) ([]byte, error) {
 	return nil, tooLong
 }
 
+// ProgressEvery is the interval between progress reports of a long transfer.
 const ProgressEvery = 2 * time.Second
 
 // ReadArgOrFile returns the content of FILE for "@FILE", stdin for "-", and otherwise arg.
@@ -71,6 +72,7 @@ func ReadArgOrFile(arg string, stdin io.Reader) ([]byte, error) {
 	return ReadArg("-", f)
 }
 
+// ReadArg returns the content of stdin if arg is "-", and otherwise arg itself.
 func ReadArg(arg string, stdin io.Reader) ([]byte, error) {
 	if arg != "-" {
 		return []byte(arg), nil

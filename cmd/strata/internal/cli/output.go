@@ -34,6 +34,7 @@ func PrintError(w io.Writer, err error) {
 	fmt.Fprintf(w, "strata: %s\n", strings.Join(strings.Fields(err.Error()), " "))
 }
 
+// CheckOutput validates the value of --output.
 func CheckOutput(format string) error {
 	if format != "text" && format != "json" {
 		return fmt.Errorf("--output %q: want text or json", format)
@@ -41,12 +42,14 @@ func CheckOutput(format string) error {
 	return nil
 }
 
+// PrintJSON writes v as indented JSON.
 func PrintJSON(w io.Writer, v any) error {
 	e := json.NewEncoder(w)
 	e.SetIndent("", "  ")
 	return e.Encode(v)
 }
 
+// PrintRoutes writes a table of routes, with the guarantee of each route's tier.
 func PrintRoutes(w io.Writer, routes []routespec.Route) error {
 	t := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(t, "PREFIX\tTIER\tGUARANTEE")
@@ -116,6 +119,7 @@ func FormatAge(since, now time.Time) string {
 	return fmt.Sprintf("%dd", int(d.Hours()/24))
 }
 
+// FormatBytes formats a byte count with a binary unit, such as "1.5 MiB".
 func FormatBytes(n int64) string {
 	const unit = 1024
 	if n < unit {
@@ -138,11 +142,13 @@ func PrintJSONLine(w io.Writer, v any) error {
 	return WrapWriteError(e.Encode(v))
 }
 
+// PrintText writes text to w, which is a command's stdout.
 func PrintText(w io.Writer, text string) error {
 	_, err := io.WriteString(w, text)
 	return WrapWriteError(err)
 }
 
+// WrapWriteError labels err as a failure to write to stdout. It returns nil if err is nil.
 func WrapWriteError(err error) error {
 	if err != nil {
 		return fmt.Errorf("write to stdout: %w", err)

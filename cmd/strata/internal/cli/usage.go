@@ -143,14 +143,15 @@ func ExplainUnknownCommand(root *cobra.Command, args []string) error {
 	}
 	word := strings.ToLower(args[0])
 	if slices.Contains(zkCliOnlyCommands, word) {
-		return fmt.Errorf("unknown command %q: use a ZooKeeper client for this operation, such as zkCli.sh -server "+
-			"127.0.0.1:2181 %s", args[0], word)
+		return fmt.Errorf("unknown command %q: use a ZooKeeper client for this operation, "+
+			"such as zkCli.sh -server 127.0.0.1:2181 %s", args[0], word)
 	}
 	if hint := commandHints[word]; hint != "" {
 		return fmt.Errorf("unknown command %q: %s", args[0], hint)
 	}
 	if near := root.SuggestionsFor(word); len(near) > 0 {
-		return fmt.Errorf("unknown command %q: did you mean %q?", args[0], "strata "+closestCommand(root, word, near))
+		return fmt.Errorf("unknown command %q: did you mean %q?", args[0],
+			"strata "+closestCommand(root, word, near))
 	}
 	return fmt.Errorf("unknown command %q: see \"strata --help\"", args[0])
 }
@@ -231,8 +232,8 @@ func EditDistance(a, b string) int {
 	return row[len(b)]
 }
 
-// closestCommand returns the best suggestion for word: a command that lists word in SuggestFor, or else
-// the one with the most similar name.
+// closestCommand returns the best suggestion for word: a command that lists word in SuggestFor,
+// or else the one with the most similar name.
 func closestCommand(root *cobra.Command, word string, suggestions []string) string {
 	for _, cmd := range root.Commands() {
 		if slices.Contains(cmd.SuggestFor, word) {

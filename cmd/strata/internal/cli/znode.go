@@ -18,8 +18,8 @@ import (
 // ZnodeHelp is appended to the help text of every command that operates on znodes.
 const ZnodeHelp = `
 
-The command connects to --members or STRATA_MEMBERS. It exits with 0 on success, 3
-if the znode does not exist, and 1 on any other failure.`
+The command connects to the cluster given by --members or STRATA_MEMBERS. It exits
+with 0 on success, 3 if the znode does not exist, and 1 on any other failure.`
 
 // ZnodeCommand holds the connection and the common flags of a command on znodes.
 type ZnodeCommand struct {
@@ -92,6 +92,7 @@ type statRecord struct {
 	ChildrenZxid string `json:"children_zxid"`
 }
 
+// NewZnodeRecord returns the JSON record of a znode, without its value.
 func NewZnodeRecord(path string, s *tiers.Stat) *ZnodeRecord {
 	r := &ZnodeRecord{Path: path, statRecord: &statRecord{
 		Version: s.Version, Size: s.DataLength, NumChildren: s.NumChildren,
@@ -105,6 +106,7 @@ func NewZnodeRecord(path string, s *tiers.Stat) *ZnodeRecord {
 	return r
 }
 
+// WithValue adds the value to r, in base64 if it is not valid UTF-8, and returns r.
 func (r *ZnodeRecord) WithValue(value []byte) *ZnodeRecord {
 	if utf8.Valid(value) {
 		text := string(value)

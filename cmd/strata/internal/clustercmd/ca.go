@@ -158,7 +158,8 @@ func (r *caRequest) execute(w *strings.Builder, holders []certs.Holder) error {
 		renewed, err := folder.Renew(lifetime)
 		for _, c := range renewed {
 			h := certs.HolderOf(c)
-			fmt.Fprintf(w, "renewed %s: %v%s", filepath.Join(r.dir, h.Name), h, expirySuffix(c.NotAfter))
+			fmt.Fprintf(w, "renewed %s: %v%s", filepath.Join(r.dir, h.Name), h,
+				expirySuffix(c.NotAfter))
 		}
 		if err != nil {
 			return fmt.Errorf("--renew: %w", err)
@@ -175,7 +176,8 @@ func (r *caRequest) execute(w *strings.Builder, holders []certs.Holder) error {
 		if made {
 			verb = "created"
 		}
-		fmt.Fprintf(w, "%s %s: %v%s", verb, filepath.Join(r.dir, h.Name), h, expirySuffix(c.NotAfter))
+		fmt.Fprintf(w, "%s %s: %v%s", verb, filepath.Join(r.dir, h.Name), h,
+			expirySuffix(c.NotAfter))
 	}
 	if expiry := folder.CA.Cert.NotAfter; expiry.After(caExpiry) {
 		fmt.Fprintf(w, "extended %s: the CA%s", filepath.Join(r.dir, "ca"), expirySuffix(expiry))

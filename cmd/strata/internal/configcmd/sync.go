@@ -41,8 +41,9 @@ func newConfigSync() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sync PATH=FILE...",
 		Short: "Keep local files in sync with znodes",
-		Long: `Keep local files in sync with the cluster until SIGTERM or SIGINT. The source of each FILE is either a znode PATH or @TEMPLATE,
-a local Go template. With --template, znode values are rendered as templates too.
+		Long: `Keep local files in sync with the cluster until SIGTERM or SIGINT. The source of each
+FILE is either a znode PATH or @TEMPLATE, a local Go template. With --template, znode values are
+rendered as templates too.
 
 Files are replaced atomically. Deleted or edited files are repaired within 30 seconds. The files of
 one command are updated together: if one cannot be rendered or fails --check, none is changed. If

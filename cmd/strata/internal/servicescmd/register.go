@@ -125,7 +125,7 @@ func (r *registration) register(f *pflag.FlagSet) {
 func (r *registration) read(address string) error {
 	err := discovery.CheckAddr(address)
 	if err != nil {
-		return fmt.Errorf("%w: want the HOST:PORT that callers connect to, such as 10.0.0.5:9090",
+		return fmt.Errorf("%w: want HOST:PORT for callers to connect to, such as 10.0.0.5:9090",
 			err)
 	}
 	r.instance.Addr = address

@@ -30,6 +30,7 @@ type Agent struct {
 	config  string
 }
 
+// Register adds the flags of "strata agent" to f.
 func (s *Agent) Register(f *pflag.FlagSet) {
 	f.SortFlags = false
 	s.Cluster.Register(f)

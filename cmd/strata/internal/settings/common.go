@@ -52,7 +52,8 @@ func (s *Common) registerListeners(f *pflag.FlagSet) {
 func (s *Common) registerLimits(f *pflag.FlagSet) {
 	s.listeners.ZK.MaxFrame = 1<<20 - 1
 	f.Var(bytesize.Flag{Value: &s.listeners.ZK.MaxFrame, Max: math.MaxInt32}, "max-frame",
-		"maximum size of a ZooKeeper request in `BYTES`, up to 16 MiB (jute.maxbuffer)")
+		"maximum size of a ZooKeeper request in `BYTES`, up to 16 MiB; a setWatches request may "+
+			"be 16 times as large (jute.maxbuffer)")
 	f.IntVar(&s.listeners.ZK.MaxPerAddress, "max-client-connections", 0,
 		"allow at most `N` ZooKeeper connections per client address; 0 is unlimited "+
 			"(maxClientCnxns)")

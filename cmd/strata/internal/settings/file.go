@@ -40,6 +40,7 @@ func readFile(path string, flags *pflag.FlagSet) (notes []string, err error) {
 	return notes, ReadYAML(path, src, flags)
 }
 
+// ReadYAML sets the flags that are not on the command line from src, the content of a YAML file.
 func ReadYAML(path string, src []byte, flags *pflag.FlagSet) error {
 	if err := plaintext.Check(src); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
@@ -123,7 +124,8 @@ func unknownKey(key string, flags *pflag.FlagSet) error {
 			known = append(known, f.Name)
 		}
 	})
-	if i := slices.IndexFunc(known, func(k string) bool { return normalizeKey(k) == normalizeKey(key) }); i >= 0 {
+	misspelt := func(k string) bool { return normalizeKey(k) == normalizeKey(key) }
+	if i := slices.IndexFunc(known, misspelt); i >= 0 {
 		return fmt.Errorf("unknown key %q: the correct spelling is %q", key, known[i])
 	}
 	slices.SortStableFunc(known, func(a, b string) int {

@@ -56,6 +56,7 @@ type Member struct {
 var defaultRoutes = []string{"/=strong", "/locks=strong", "/services=eventual",
 	"/config=readonly,history=100,history-age=90d", "/configs=readonly,history=100,history-age=90d"}
 
+// Register adds the flags of "strata serve" to f.
 func (s *Member) Register(f *pflag.FlagSet) {
 	f.SortFlags = false
 	f.StringVar(&s.Name, "name", "", "member `NAME`, which must be unique in the cluster and "+
@@ -98,15 +99,17 @@ func (s *Member) Register(f *pflag.FlagSet) {
 	f.DurationVar(&s.heartbeat, "heartbeat", 200*time.Millisecond,
 		"heartbeat timeout; an unresponsive leader is replaced after 1.5 times this `DURATION`, "+
 			"and one whose process has exited is replaced immediately")
-	f.DurationVar(&s.maxHeartbeat, "max-heartbeat", 0, "maximum `DURATION` to which the heartbeat "+
-		"timeout grows when round trips between members are slow (default: 10 heartbeats)")
+	f.DurationVar(&s.maxHeartbeat, "max-heartbeat", 0, "on a slow network, the heartbeat timeout "+
+		"grows to 4 times the longest round trip of the last 30s, up to this `DURATION` "+
+		"(default: 10 heartbeats)")
 	f.DurationVar(&s.diskDeadline, "disk-deadline", 0, "transfer leadership if a write to the "+
 		"leader's log takes longer than `DURATION` (default: 2.5 heartbeats)")
 	f.Var(bytesize.Flag{Value: &s.diskReserve, Max: math.MaxInt64}, "disk-reserve",
 		"disk space to keep free, in `BYTES`; client writes are rejected when a majority of "+
 			"voters has less (default: 64 MiB, or as little as 40 MiB on a small disk)")
 	f.DurationVar(&s.containerCheck, "container-check-interval", time.Minute,
-		"delete empty container znodes and expired TTL znodes every `DURATION`")
+		"delete empty container znodes and expired TTL znodes every `DURATION`, at most 10,000 "+
+			"per minute")
 	f.BoolVar(&s.enforceQuota, "enforce-quota", false,
 		"reject writes that exceed a hard quota, instead of only logging them")
 	f.BoolVar(&s.autoUpgrade, "auto-upgrade", false, "raise the feature level automatically once "+
@@ -152,8 +155,9 @@ func (s *Member) complete() error {
 		s.join = join
 		errs.AddIf(s.role == string(coord.Replica) && len(s.peerAddresses()) == 0,
 			"--role replica needs --join: a replica cannot form a cluster without voters")
-		errs.AddIf(s.bootstrapExpect > 1 && len(s.peerAddresses()) == 0, "--bootstrap-expect %d needs "+
-			"--join with the addresses of the other voters", s.bootstrapExpect)
+		errs.AddIf(s.bootstrapExpect > 1 && len(s.peerAddresses()) == 0,
+			"--bootstrap-expect %d needs "+
+				"--join with the addresses of the other voters", s.bootstrapExpect)
 	}
 	errs.AddIf(s.role != string(coord.Voter) && s.role != string(coord.Replica),
 		"--role %q: want voter or replica", s.role)

@@ -236,7 +236,7 @@ func TestTableOfRoutes(t *testing.T) {
 	}
 	lines := strings.Split(strings.TrimSpace(b.String()), "\n")
 	if len(lines) != 3 || !strings.HasPrefix(lines[1], "/ ") ||
-		!strings.HasPrefix(lines[2], "/config ") || !strings.HasSuffix(lines[2], "beyond 30s") {
+		!strings.HasPrefix(lines[2], "/config ") || !strings.HasSuffix(lines[2], "staleness 30s") {
 		t.Errorf("%s", b.String())
 	}
 }

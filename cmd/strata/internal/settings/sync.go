@@ -28,6 +28,7 @@ type SyncFlags struct {
 	Login string // the file name given by --login
 }
 
+// Register adds the file sync options to f.
 func (s *SyncFlags) Register(f *pflag.FlagSet) {
 	f.BoolVar(&s.Render, "template", false, "render znode values as Go templates")
 	f.StringVar(&s.mode, "mode", "", "octal file `MODE`, such as 0640 (default: keep the existing "+
@@ -124,6 +125,7 @@ func (s *FileSet) has(file string) bool {
 	})
 }
 
+// Equal reports whether s and o were parsed from identical entries.
 func (s *FileSet) Equal(o *FileSet) bool { return reflect.DeepEqual(s.source, o.source) }
 
 // setYAML parses the sync key. Each list item is either PATH=FILE, or a mapping whose keys are
@@ -185,6 +187,7 @@ func (s *FileSets) yaml() any {
 	return all
 }
 
+// Names returns the names of the target files.
 func (s *FileSet) Names() (files []string) {
 	for _, t := range s.Targets {
 		files = append(files, t.File)

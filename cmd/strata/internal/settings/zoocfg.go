@@ -203,11 +203,13 @@ func (z *zooFile) misspelt() (errs validation.Errors) {
 			return strings.EqualFold(k,
 				bare)
 		}); i >= 0 {
-			errs.Add(z.annotateError(key, fmt.Errorf("unknown key: the correct spelling is %s", known[i])))
+			errs.Add(z.annotateError(key,
+				fmt.Errorf("unknown key: the correct spelling is %s", known[i])))
 		} else if z.flags.Lookup(key) != nil {
 			value, _ := z.p.Get(key)
-			errs.Add(z.annotateError(key, fmt.Errorf("this is a Strata setting, not a zoo.cfg key: write "+
-				"\"%s: %s\", and use YAML syntax throughout the file", key, value)))
+			errs.Add(z.annotateError(key,
+				fmt.Errorf("this is a Strata setting, not a zoo.cfg key: write "+
+					"\"%s: %s\", and use YAML syntax throughout the file", key, value)))
 		}
 	}
 	return errs

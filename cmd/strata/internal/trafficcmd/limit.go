@@ -186,7 +186,8 @@ member, since it loaded each limit.`,
 				return err
 			}
 			all := []httpapi.LimitRecord{}
-			if err := c.request(cmd.Context(), http.MethodGet, "/v1/limits", nil, &all); err != nil {
+			err := c.request(cmd.Context(), http.MethodGet, "/v1/limits", nil, &all)
+			if err != nil {
 				return err
 			}
 			if c.output == "json" {
@@ -204,7 +205,8 @@ func printLimits(w io.Writer, all []httpapi.LimitRecord) error {
 	if len(all) == 0 {
 		return cli.PrintText(w, "no rate limits are set\n")
 	}
-	rows := [][]string{{"SELECTOR", "RATE LIMIT", "EXPIRES", "THROTTLED", "MEAN DELAY", "LAST CLIENT"}}
+	rows := [][]string{{"SELECTOR", "RATE LIMIT", "EXPIRES", "THROTTLED", "MEAN DELAY",
+		"LAST CLIENT"}}
 	for i := range all {
 		l := &all[i]
 		until, each := "", ""

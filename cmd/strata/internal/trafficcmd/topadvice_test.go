@@ -51,7 +51,7 @@ func TestCure(t *testing.T) {
 		l.Rate, l.Bytes = 2, 0
 		done := []httpapi.LimitRecord{{Limit: gate.Limit{Tag: "other", Rate: 1}}, {Limit: l}}
 		if got := c.suggestLimits(done)(&f); !strings.Contains(got, "Active rate limit") ||
-			!strings.Contains(got, x.set) || !strings.Contains(got, "2 requests a second") {
+			!strings.Contains(got, x.set) || !strings.Contains(got, "2 requests/s") {
 			t.Errorf("%+v is held back: %q", x.who, got)
 		}
 	}
