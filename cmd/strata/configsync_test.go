@@ -35,13 +35,13 @@ func TestConfigSync(t *testing.T) {
 		{from + " --once --mode rw", 1, "octal"},
 		{from + " --once --signal HUP", 1, "must be used together"},
 		{"set /config/secret 7 --login " + login, 0, ""},
-		{"get /config/secret", 1, "lacks the permission: say with --login"},
-		{"log /config/secret", 1, "lacks the permission: say with --login"},
+		{"get /config/secret", 1, "lacks the permission: use --login"},
+		{"log /config/secret", 1, "lacks the permission: use --login"},
 		{"get /config/secret --login " + login, 0, "7"},
 		{"sync /config/secret=" + secret + " --once", 1, "lacks the permission"},
 		{"sync /config/secret=" + secret + " --once --login " + login, 0, "changed " + secret},
 		{"sync /config/secret=" + secret + " --once --login " + login + ".open", 1, "chmod 600"},
-		{"sync", 1, "something is missing"},
+		{"sync", 1, "missing argument"},
 		{"snyc", 1, "snyc"},
 	} {
 		code, out, errs := command("", append([]string{"config"}, strings.Fields(c.args)...)...)

@@ -15,18 +15,18 @@ import (
 func newManual() *cobra.Command {
 	return &cobra.Command{
 		Use:   "man DIR",
-		Short: "Write the manual pages into a directory",
-		Long: `Write a manual page for each command into DIR, which is made if missing. Packages for Linux bring
-them; elsewhere, a directory called man1 that is in the MANPATH makes "man strata-serve" work.`,
+		Short: "Generate man pages",
+		Long: `Write a man page for each command into DIR, creating it if necessary. The Linux
+packages include these pages. On other systems, write them to a man1 directory in your MANPATH.`,
 		Example: `  strata man ~/.local/share/man/man1`,
 		Args:    cli.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
-				return fmt.Errorf("make the directory: %w", err)
+				return fmt.Errorf("create the man page directory: %w", err)
 			}
 			root := cmd.Root()
-			root.DisableAutoGenTag = true // the same pages for the same program
-			indent(root)
+			root.DisableAutoGenTag = true // omit the date, for reproducible output
+			indentExamples(root)
 			date := buildinfo.Read().Time
 			header := &doc.GenManHeader{Section: "1", Source: versionLine(), Manual: "Strata",
 				Date: &date}
@@ -38,10 +38,11 @@ them; elsewhere, a directory called man1 that is in the MANPATH makes "man strat
 	}
 }
 
-// indent makes examples in descriptions what Markdown takes for such: lines with four spaces.
-func indent(cmd *cobra.Command) {
+// indentExamples indents the examples in help text by four spaces, so that the man page generator
+// treats them as Markdown code blocks.
+func indentExamples(cmd *cobra.Command) {
 	cmd.Long = strings.ReplaceAll(cmd.Long, "\n  ", "\n    ")
 	for _, c := range cmd.Commands() {
-		indent(c)
+		indentExamples(c)
 	}
 }

@@ -68,6 +68,7 @@ func TestServicesCommands(t *testing.T) {
 	is(0, "no services are registered")
 	is(0, `{"services":[]}`, "-o", "json")
 	is(3, "api has no instances", "api")
+	is(3, `did you mean "strata services"?`, "list")
 	watch := begin(t, "services", "api", "-w")
 	register := begin(t, "services", "register", "api", addr, "--id", "a", "--zone", "b",
 		"--check-http", "/healthz", "--check-every", "100ms", "--check-timeout", "1m")
@@ -76,10 +77,10 @@ func TestServicesCommands(t *testing.T) {
 	is(0, "SERVICE  INSTANCES  READY\napi      1          1\n")
 	is(0, "ID  ADDRESS ", "api")
 	is(0, `"instances":[{"id":"a","address":"`+addr+`","state":"passing","ready":true,`, "api", "-o", "json")
-	is(0, "a drains", "drain", "api", "a", "--why", "a new disk")
+	is(0, "a is draining", "drain", "api", "a", "--why", "a new disk")
 	watch.says(`draining a address=` + addr + ` zone=b why="ops: a new disk"`)
 	is(0, "ops: a new disk", "api")
-	is(0, "a takes calls again", "drain", "api", "a", "--undo")
+	is(0, "a is no longer drained", "drain", "api", "a", "--undo")
 	watch.says("passing a ")
 	is(3, "api has no instance b", "drain", "api", "b")
 	for id, data := range map[string]string{"c": `{"address":"c","port":1}`, "d": "http/json"} {
@@ -87,10 +88,10 @@ func TestServicesCommands(t *testing.T) {
 			t.Fatal(errs)
 		}
 	}
-	is(0, "c drains", "drain", "web", "c")
+	is(0, "c is draining", "drain", "web", "c")
 	is(0, "c   c:1      draining", "web")
-	is(0, "d drains", "drain", "web", "d")
-	is(0, "e drains", "drain", "web", "e", "--force", "--why", "not yet")
+	is(0, "d is draining", "drain", "web", "d")
+	is(0, "e is draining", "drain", "web", "e", "--force", "--why", "not yet")
 	is(0, "ops  not yet", "drains", "web")
 	is(0, `"policy":"fail-open","drains":[{"id":"c",`, "drains", "web", "-o", "json")
 	is(0, "fail-closed", "policy", "web", "fail-closed")
@@ -130,23 +131,23 @@ func TestServicesCommands(t *testing.T) {
 func TestServicesMistakes(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]string{
-		"services a b":                  "there are register, drain",
-		"services -w":                   "wants the NAME",
-		"services a//b":                 "no name of a service",
+		"services a b":                  "want one of drain, drains",
+		"services -w":                   "requires the NAME",
+		"services a//b":                 "invalid service name",
 		"services -o xml":               "want text or json",
-		"services register api":         "something is missing",
+		"services register api":         "missing argument",
 		"services register api :80":     "want HOST:PORT",
 		"services register api [::]:80": "not a wildcard",
-		"services register api a:1 --check-tcp --check-tls":             "say one of them",
-		"services register api a:1 --check-http http://b/":              "want a path like /healthz",
-		"services register api a:1 --check-tcp --check-every 0s":        "more than 0",
+		"services register api a:1 --check-tcp --check-tls":             "mutually exclusive",
+		"services register api a:1 --check-http http://b/":              "take a URL path",
+		"services register api a:1 --check-tcp --check-every 0s":        "must be positive",
 		"services register api a:1 --check-tcp --check-port admin":      "there is no --port admin=PORT",
 		"services register api a:1 --check-tls --check-ca /none/ca.pem": "--check-ca",
 		"services register api a:1 --port admin=x":                      `"admin=x": want NAME=NUMBER`,
-		"services register api a:1 --check-every 5":                     "want a duration with its unit",
-		"services register api a:1 --check-tcp --check-service x":       "is for --check-grpc",
+		"services register api a:1 --check-every 5":                     "want a duration with a unit",
+		"services register api a:1 --check-tcp --check-service x":       "requires --check-grpc",
 		"services policy api closed":                                    "want fail-open or fail-closed",
-		"services drain api":                                            "something is missing",
+		"services drain api":                                            "missing argument",
 		"register api a:1":                                              "strata services register",
 	} {
 		code, _, errs := command("", strings.Fields(args)...)

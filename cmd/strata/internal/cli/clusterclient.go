@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// defaultMember is where strata serve binds by default.
+	// defaultMember is the default --bind address of "strata serve".
 	defaultMember = "127.0.0.1:7400"
-	// connectTimeout bounds how long a command waits for a member that serves it.
+	// connectTimeout bounds how long a command waits for a member to accept its connection.
 	connectTimeout = 5 * time.Second
 )
 
@@ -36,10 +36,11 @@ type ClusterClient struct {
 	flags *pflag.FlagSet
 }
 
+// Register adds --members and the credential flags to f.
 func (c *ClusterClient) Register(f *pflag.FlagSet) {
 	c.flags = f
-	f.StringSliceVar(&c.Members, "members", []string{defaultMember}, "the --bind addresses of "+
-		"members, or --listen of agents, `HOST:PORT,...`: some suffice; or STRATA_MEMBERS")
+	f.StringSliceVar(&c.Members, "members", []string{defaultMember}, "`HOST:PORT,...` of one or "+
+		"more members (their --bind) or relays (their --listen) (env STRATA_MEMBERS)")
 	registerAgentTLS(&c.TLS, f)
 }
 
@@ -61,7 +62,7 @@ func (c *ClusterClient) Config() (agent.Config, error) {
 		members = append(members, a)
 	}
 	if len(members) == 0 {
-		return agent.Config{}, fmt.Errorf("%s names no member: want HOST:PORT,...", from)
+		return agent.Config{}, fmt.Errorf("%s is empty: want HOST:PORT,...", from)
 	}
 	tls, err := completeAgentTLS(c.TLS)
 	return agent.Config{Members: members, TLS: tls}, err
@@ -86,7 +87,7 @@ func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
 	defer cancel()
 	if c.Warnings != nil {
 		var level slog.LevelVar
-		level.Set(slog.LevelError) // a failure to connect is returned instead
+		level.Set(slog.LevelError) // Connect returns connection errors, so do not also log them
 		defer level.Set(slog.LevelWarn)
 		config.Logger = slog.New(slog.NewTextHandler(c.Warnings,
 			&slog.HandlerOptions{Level: &level}))
@@ -94,13 +95,13 @@ func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
 	a, err := agent.Open(ctx, config)
 	switch late := errors.Is(err, context.DeadlineExceeded); {
 	case late && errors.Is(err, agent.ErrCutOff):
-		return nil, fmt.Errorf("the agent at %s reaches no member now, and has nothing in memory: "+
-			"start a member, or say with --members where others are (%w)", at, err)
+		return nil, fmt.Errorf("the agent at %s cannot reach any member and has no cached data: "+
+			"start a member, or set --members to other addresses (%w)", at, err)
 	case late && errors.Is(err, agent.ErrNotServing):
 		return nil, fmt.Errorf("a member is running but not ready; its cluster may still be "+
 			"forming: retry, or run \"strata status\" (%w)", err)
 	case late:
-		return nil, fmt.Errorf("nothing at %s responds as a member does: --members takes --bind "+
+		return nil, fmt.Errorf("no Strata member responded at %s: --members takes --bind "+
 			"addresses, not client or admin addresses; only commands with --admin use the admin "+
 			"listener (%w)", at, err)
 	case err != nil:
@@ -110,7 +111,7 @@ func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
 }
 
 // Wait retries Connect until it succeeds. It returns nil, nil if ctx is canceled first.
-func (c *ClusterClient) Wait(ctx context.Context, tell *ErrorReporter) (*agent.Agent, error) {
+func (c *ClusterClient) Wait(ctx context.Context, reporter *ErrorReporter) (*agent.Agent, error) {
 	if _, err := c.Config(); err != nil {
 		return nil, err
 	}
@@ -119,7 +120,7 @@ func (c *ClusterClient) Wait(ctx context.Context, tell *ErrorReporter) (*agent.A
 		if err == nil {
 			return a, nil
 		}
-		tell.Report(err)
+		reporter.Report(err)
 		if retry.Sleep(ctx, time.Second) != nil {
 			return nil, nil
 		}
@@ -132,7 +133,7 @@ func anyListens(ctx context.Context, addrs []string) bool {
 	for _, addr := range addrs {
 		conn, err := dialer.DialContext(ctx, "tcp", addr)
 		if err == nil {
-			_ = conn.Close() // nothing was sent
+			_ = conn.Close() // the connection was only a probe
 		}
 		if !errors.Is(err, syscall.ECONNREFUSED) {
 			return true
@@ -148,6 +149,7 @@ type ErrorReporter struct {
 	at   time.Time
 }
 
+// Report prints err unless it was printed within the last minute. A nil error resets that state.
 func (c *ErrorReporter) Report(err error) {
 	switch {
 	case err == nil:

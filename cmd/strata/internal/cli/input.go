@@ -29,8 +29,8 @@ func ShowProgress(ctx context.Context, w io.Writer, what string) context.Context
 // readValue reads a value from stdin. If stdin is a file, it allocates once and checks the size
 // limit before reading.
 func readValue(stdin io.Reader) ([]byte, error) {
-	tooLong := fmt.Errorf("stdin has more than %s: keep such data elsewhere, and its address in the "+
-		"znode", FormatSize(large.Most))
+	tooLong := fmt.Errorf("the value exceeds %s: store such data elsewhere, and put its location "+
+		"in the znode", FormatSize(large.Most))
 	known := int64(0)
 	if f, ok := stdin.(*os.File); ok {
 		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
@@ -55,6 +55,7 @@ func readValue(stdin io.Reader) ([]byte, error) {
 	return nil, tooLong
 }
 
+// ProgressEvery is the interval between progress reports of a long transfer.
 const ProgressEvery = 2 * time.Second
 
 // ReadArgOrFile returns the content of FILE for "@FILE", stdin for "-", and otherwise arg.
@@ -71,6 +72,7 @@ func ReadArgOrFile(arg string, stdin io.Reader) ([]byte, error) {
 	return ReadArg("-", f)
 }
 
+// ReadArg returns the content of stdin if arg is "-", and otherwise arg itself.
 func ReadArg(arg string, stdin io.Reader) ([]byte, error) {
 	if arg != "-" {
 		return []byte(arg), nil

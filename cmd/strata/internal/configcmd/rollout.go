@@ -24,23 +24,27 @@ import (
 type stageFlags struct {
 	stages, services, while []string
 
-	long   time.Duration // 0: from the release file, or the default
-	detach bool
+	stageDuration time.Duration // if 0, the release file's value or the default applies
+	detach        bool
 }
 
 func (f *stageFlags) register(fs *pflag.FlagSet) {
-	fs.StringArrayVar(&f.stages, "stage", nil, "`WHO` has it first: 10%, hosts web-1,web-2, or a "+
-		"label zone=b; may be repeated, and everybody follows")
+	fs.StringArrayVar(&f.stages, "stage", nil, "add a rollout stage for `HOSTS`: a percentage "+
+		"(10%), names (web-1,web-2) or a label (zone=b); repeatable. All remaining hosts follow "+
+		"the last stage")
 	fs.StringArrayVar(&f.services, "watch-service", nil,
-		"`PATH` of a service whose instances show how the hosts of a stage do; may be repeated")
-	fs.StringArrayVar(&f.while, "while", nil, "`METRIC<LIMIT`, or >: it goes back if a program of "+
-		"a stage tells otherwise, like errors<0.01; may be repeated")
-	fs.DurationVar(&f.long, "for", 0, "how long the hosts of a stage must do well (default 5m0s)")
-	fs.BoolVar(&f.detach, "detach", false, "don't wait for the end")
+		"roll back if instances of the service at `PATH` become unhealthy on a stage's hosts; "+
+			"repeatable")
+	fs.StringArrayVar(&f.while, "while", nil, "roll back if an application in a stage reports a "+
+		"metric that violates `METRIC<LIMIT` or METRIC>LIMIT, such as errors<0.01; repeatable")
+	fs.DurationVar(&f.stageDuration, "for", 0,
+		"`DURATION` for which each stage must stay healthy (default 5m0s)")
+	fs.BoolVar(&f.detach, "detach", false,
+		"start the rollout and exit without waiting for it to finish")
 }
 
-// how overrides the settings of the release file with the flags.
-func (f *stageFlags) how(file rollout.How) (h rollout.How, err error) {
+// rolloutOptions returns the rollout options of the release file, overridden by the flags.
+func (f *stageFlags) rolloutOptions(file rollout.How) (h rollout.How, err error) {
 	h = file
 	if len(f.stages) > 0 {
 		h.Stages = nil
@@ -58,11 +62,11 @@ func (f *stageFlags) how(file rollout.How) (h rollout.How, err error) {
 	if len(f.while) > 0 {
 		h.While = f.while
 	}
-	if f.long != 0 {
-		h.For = f.long
+	if f.stageDuration != 0 {
+		h.For = f.stageDuration
 	}
 	if len(h.Stages) == 0 && (len(h.Services) > 0 || len(h.While) > 0 || f.detach) {
-		return h, errors.New("--watch-service, --while and --detach are for a release with --stage")
+		return h, errors.New("--watch-service, --while and --detach require --stage")
 	}
 	return h, nil
 }
@@ -74,7 +78,7 @@ func (c *configCommand) applyInStages(
 ) error {
 	p, err := rollout.Prepare(ctx, t, r)
 	if errors.Is(err, release.ErrNothing) {
-		return cli.PrintText(cmd.OutOrStdout(), "nothing changes\n")
+		return cli.PrintText(cmd.OutOrStdout(), "no changes\n")
 	}
 	if err == nil && c.Output == "text" {
 		err = cli.PrintText(cmd.OutOrStdout(), planText(p))
@@ -97,7 +101,7 @@ func (c *configCommand) applyInStages(
 func (c *configCommand) followRollout(
 	ctx context.Context, cmd *cobra.Command, t data.Tree, name string, detach bool,
 ) error {
-	var last rollout.Step // the log is bounded, so positions in it are not stable
+	var last rollout.Step // track the last printed step, because the log drops old entries
 	for r, err := range rollout.Follow(ctx, t, name) {
 		if err != nil {
 			return err
@@ -122,12 +126,13 @@ func (c *configCommand) followRollout(
 			return nil
 		case r.State == rollout.Paused:
 			cli.PrintError(cmd.ErrOrStderr(),
-				fmt.Errorf("%s is paused: go on with \"strata config "+
-					"release resume %s\", or back with \"rollback %s\"", name, name, name))
+				fmt.Errorf("release %s is paused: run \"strata config release resume %s\" to "+
+					"continue, or \"strata config release rollback %s\"", name, name, name))
 		}
 		return cli.ExitRefused
 	}
-	return fmt.Errorf("the cluster goes on with it: \"strata config release status %s\" tells how",
+	return fmt.Errorf("stopped following the rollout, which continues in the cluster: see "+
+		"\"strata config release status %s\"",
 		name)
 }
 
@@ -144,7 +149,7 @@ func stepLine(s *rollout.Step) string {
 	return s.Time.Local().Format(time.DateTime) + "  " + oneLine(s.What) + "\n"
 }
 
-// rolloutState is a staged release in JSON.
+// rolloutState is the JSON output for a staged release and its hosts.
 type rolloutState struct {
 	rollout.Record
 	Hosts []rollout.Host `json:"hosts"`
@@ -164,7 +169,8 @@ func (c *configCommand) showRollout(
 	return cli.PrintText(w, rolloutText(r, hosts))
 }
 
-// maxHosts limits the listed hosts with the previous version. JSON output lists all.
+// maxHosts limits how many hosts that still have the previous version are listed in text output.
+// JSON output lists all of them.
 const maxHosts = 20
 
 func rolloutText(r *rollout.Record, hosts []rollout.Host) string {
@@ -181,7 +187,7 @@ func rolloutText(r *rollout.Record, hosts []rollout.Host) string {
 		}
 		stages = append(stages, name)
 	}
-	fmt.Fprintf(&text, "\n  %s, then everybody; each stage for %v", strings.Join(stages, ", "),
+	fmt.Fprintf(&text, "\n  %s, then all hosts; each stage lasts %v", strings.Join(stages, ", "),
 		r.For)
 	if len(r.While) > 0 {
 		text.WriteString(", while " + strings.Join(r.While, ", "))
@@ -204,37 +210,38 @@ func hostsText(r *rollout.Record, hosts []rollout.Host) string {
 	fmt.Fprintln(t, "\nHOST\tVERSION")
 	var former []string
 	for i := range hosts {
-		if version := versionAt(&hosts[i], r.State); version != isFormer {
+		if version := versionAt(&hosts[i], r.State); version != previousVersion {
 			fmt.Fprintf(t, "%s\t%s\n", oneLine(hosts[i].Name), version)
 		} else {
 			former = append(former, hosts[i].Name)
 		}
 	}
 	for _, name := range former[:min(maxHosts, len(former))] {
-		fmt.Fprintf(t, "%s\t%s\n", oneLine(name), isFormer)
+		fmt.Fprintf(t, "%s\t%s\n", oneLine(name), previousVersion)
 	}
-	_ = t.Flush() // into memory
+	_ = t.Flush() // writing to a strings.Builder cannot fail
 	if n := max(r.Fleet-len(hosts), 0) + max(len(former)-maxHosts, 0); n > 0 {
 		fmt.Fprintf(&text, "and %d more hosts\n", n)
 	}
 	return text.String()
 }
 
-const isFormer = "former"
+const previousVersion = "previous"
 
-// versionAt describes the version that a host has.
+// versionAt describes whether a host has the new or the previous version, given the rollout's
+// state.
 func versionAt(h *rollout.Host, s rollout.State) string {
 	switch {
 	case s == rollout.Released, h.New && h.Wrong == "" && s != rollout.Back:
 		return "new"
 	case h.Back:
-		return "former, again"
+		return "previous (rolled back)"
 	case h.New && s == rollout.Back:
-		return "new, and has not told that it went back: it may be cut off"
+		return "new (rollback not confirmed; the host may be unreachable)"
 	case h.Wrong != "":
-		return "new, and does badly: " + oneLine(h.Wrong)
+		return "new (unhealthy): " + oneLine(h.Wrong)
 	}
-	return isFormer
+	return previousVersion
 }
 
 // rolloutOf returns the staged release named in args or, without args, the latest one if no other
@@ -283,7 +290,7 @@ func unreleased(ctx context.Context, t data.Tree) ([]releaseRecord, error) {
 	return records, err
 }
 
-// newReleaseStep makes a command that changes the state of a staged release.
+// newReleaseStep returns a command that changes the state of a staged release by calling do.
 func newReleaseStep(use, short, long string,
 	do func(ctx context.Context, t rollout.Tree, name, who string) (rollout.Record, error),
 ) *cobra.Command {
@@ -312,16 +319,20 @@ func newReleaseStep(use, short, long string,
 }
 
 func newReleasePause() *cobra.Command {
-	return newReleaseStep("pause", "Stop a staged release where it is", `Stop a staged release where it is: the hosts that have it keep it, and no others get it.`,
+	return newReleaseStep("pause", "Pause a staged release",
+		"Pause a staged release. Hosts that have the new values keep them, and no further hosts "+
+			"receive them.",
 		rollout.Pause)
 }
 
 func newReleaseResume() *cobra.Command {
-	return newReleaseStep("resume", "Go on with a staged release that is paused", `Go on with a staged release that is paused, at the beginning of its present stage.`,
+	return newReleaseStep("resume", "Resume a paused release",
+		"Resume a paused release, restarting its current stage.",
 		rollout.Resume)
 }
 
-// withdraw rolls back an unfinished staged release. done is false if name is not one.
+// withdraw rolls back an unfinished staged release. done is false if name is not such a release, in
+// which case the caller performs an ordinary rollback.
 func (c *configCommand) withdraw(
 	ctx context.Context, cmd *cobra.Command, t data.Tree, name string, dry bool,
 ) (done bool, err error) {
@@ -333,13 +344,13 @@ func (c *configCommand) withdraw(
 		return true, err
 	case dry && !r.State.Ended():
 		return true, cli.PrintText(cmd.OutOrStdout(), name+
-			" would go back on the hosts that have it\n")
+			" would be rolled back on the hosts that have received it\n")
 	case r.State == rollout.Released:
 		return false, nil
 	}
 	r, err = rollout.Withdraw(ctx, t, name, cli.LocalUser().ID, "")
 	switch {
-	case errors.Is(err, rollout.ErrState) && r.State == rollout.Released: // promoted concurrently
+	case errors.Is(err, rollout.ErrState) && r.State == rollout.Released: // it finished meanwhile
 		return false, nil
 	case errors.Is(err, rollout.ErrState):
 		cli.PrintError(cmd.ErrOrStderr(), err)
@@ -349,5 +360,5 @@ func (c *configCommand) withdraw(
 	case c.Output == "json":
 		return true, cli.PrintJSONLine(cmd.OutOrStdout(), r)
 	}
-	return true, cli.PrintText(cmd.OutOrStdout(), "withdrew "+name+"\n")
+	return true, cli.PrintText(cmd.OutOrStdout(), "rolled back staged release "+name+"\n")
 }

@@ -171,7 +171,7 @@ func TestMistakesAreNamed(t *testing.T) {
 		{"no file", "", []string{"--config", "does/not/exist.yaml"},
 			[]string{"--config", "does/not/exist.yaml"}},
 		{"unknown flag", "", []string{"--data", "x"}, []string{"unknown flag", "--data"}},
-		{"role", "", []string{"--role", "agent"}, []string{"--role", "voter or a replica"}},
+		{"role", "", []string{"--role", "agent"}, []string{"--role", "voter or replica"}},
 		{"lonely replica", "", []string{"--role", "replica"}, []string{"--join"}},
 		{"lonely replica that joins itself", "", []string{"--role", "replica", "--join",
 			"127.0.0.1:7400"}, []string{"--join"}},
@@ -179,7 +179,7 @@ func TestMistakesAreNamed(t *testing.T) {
 		{"expect nobody", "", []string{"--bootstrap-expect", "0"}, []string{"--bootstrap-expect"}},
 		{"bind", "", []string{"--bind", "7400"}, []string{"--bind", "HOST:PORT"}},
 		{"bind nowhere in particular", "", []string{"--bind", "0.0.0.0:7400", "--join",
-			"10.0.0.1:7400"}, []string{"--bind", "reach"}},
+			"10.0.0.1:7400"}, []string{"--bind", "wildcard"}},
 		{"join", "", []string{"--join", "10.0.0.1"}, []string{"--join", "HOST:PORT"}},
 		{"zk-listen", "", []string{"--zk-listen", "2181"}, []string{"--zk-listen", "HOST:PORT"}},
 		{"a port that can't be", "", []string{"--zk-listen", "127.0.0.1:70000"},
@@ -236,7 +236,7 @@ func TestTableOfRoutes(t *testing.T) {
 	}
 	lines := strings.Split(strings.TrimSpace(b.String()), "\n")
 	if len(lines) != 3 || !strings.HasPrefix(lines[1], "/ ") ||
-		!strings.HasPrefix(lines[2], "/config ") || !strings.HasSuffix(lines[2], "beyond 30s") {
+		!strings.HasPrefix(lines[2], "/config ") || !strings.HasSuffix(lines[2], "staleness 30s") {
 		t.Errorf("%s", b.String())
 	}
 }

@@ -22,22 +22,24 @@ import (
 
 // SyncFlags are the options of a file sync, as flags or as keys of a sync entry.
 type SyncFlags struct {
-	filesync.Config // without Tree and Output
+	filesync.Config // the caller sets Tree and Output
 
 	mode  string
-	Login string // the file of --login
+	Login string // the file name given by --login
 }
 
+// Register adds the file sync options to f.
 func (s *SyncFlags) Register(f *pflag.FlagSet) {
-	f.BoolVar(&s.Render, "template", false, "the values of the znodes are Go templates")
-	f.StringVar(&s.mode, "mode", "", "`MODE` of the files, like 0640; default: that of the old "+
-		"file, or 0644 (0600 for protected values)")
+	f.BoolVar(&s.Render, "template", false, "render znode values as Go templates")
+	f.StringVar(&s.mode, "mode", "", "octal file `MODE`, such as 0640 (default: keep the existing "+
+		"mode; new files get 0644, or 0600 if the znode is not world-readable)")
 	f.StringVar(&s.Owner, "owner", "",
-		"`USER[:GROUP]` of the files; default: that of the old file")
-	f.BoolVar(&s.AllowEmpty, "allow-empty", false, "let a file become empty")
+		"file owner, as `USER[:GROUP]` (default: keep the existing owner)")
+	f.BoolVar(&s.AllowEmpty, "allow-empty", false, "allow a synced file to be empty")
 	f.StringVar(&s.Check, "check", "", "`COMMAND` that validates a file before it is installed")
 	f.StringVar(&s.Exec, "exec", "", "`COMMAND` to run after a change or a rollback")
-	f.StringVar(&s.Signal, "signal", "", "`SIGNAL` after a change, like HUP")
+	f.StringVar(&s.Signal, "signal", "",
+		"`SIGNAL` to send to the process in --pid-file after a change, such as HUP")
 	f.StringVar(&s.PIDFile, "pid-file", "", "`FILE` with the ID of the process to signal")
 	cli.LoginFlag(f, &s.Login)
 }
@@ -68,7 +70,7 @@ func (s *SyncFlags) Read(files []string) error {
 // FileSet is one entry of the sync setting: files that are updated together.
 type FileSet struct {
 	SyncFlags
-	source any // the entry as written
+	source any // the entry as written in the flag or file
 }
 
 // FileSets is the value of --sync, or of the sync key.
@@ -104,7 +106,7 @@ func (s *FileSets) add(x *FileSet, files []string) error {
 	}
 	for _, t := range x.Targets {
 		if slices.ContainsFunc(*s, func(o FileSet) bool { return o.has(t.File) }) {
-			return fmt.Errorf("%s is given twice: keep one", t.File)
+			return fmt.Errorf("file %s is a sync target more than once", t.File)
 		}
 	}
 	*s = append(*s, *x)
@@ -123,10 +125,11 @@ func (s *FileSet) has(file string) bool {
 	})
 }
 
+// Equal reports whether s and o were parsed from identical entries.
 func (s *FileSet) Equal(o *FileSet) bool { return reflect.DeepEqual(s.source, o.source) }
 
-// setYAML takes a list of PATH=FILE, and of mappings with the flags of strata config sync as keys
-// and the files below "files".
+// setYAML parses the sync key. Each list item is either PATH=FILE, or a mapping whose keys are
+// "files" and the flags of "strata config sync".
 func (s *FileSets) setYAML(n ast.Node) error {
 	items := []ast.Node{n}
 	switch n := n.(type) {
@@ -136,13 +139,13 @@ func (s *FileSets) setYAML(n ast.Node) error {
 		items = n.Values
 	}
 	var all FileSets
-	var wrong validation.Errors
+	var errs validation.Errors
 	for _, item := range items {
 		err := all.addYAML(item)
-		wrong.AddIf(err != nil, "line %d: %w", item.GetToken().Position.Line, err)
+		errs.AddIf(err != nil, "line %d: %w", item.GetToken().Position.Line, err)
 	}
 	*s = all
-	return wrong.Err()
+	return errs.Err()
 }
 
 func (s *FileSets) addYAML(n ast.Node) error {
@@ -161,15 +164,16 @@ func (s *FileSets) addYAML(n ast.Node) error {
 	keys := pflag.NewFlagSet("sync", pflag.ContinueOnError)
 	x.Register(keys)
 	keys.StringArrayVar(&files, "files", nil, "")
-	var wrong validation.Errors
+	var errs validation.Errors
 	for _, e := range entries {
-		wrong.Add(setFromFile(e, keys))
+		errs.Add(setFromFile(e, keys))
 	}
-	if len(wrong) == 0 && len(files) == 0 {
-		wrong.Add(errors.New("no files: want a key like files: [/config/app=/etc/app.conf]"))
+	if len(errs) == 0 && len(files) == 0 {
+		errs.Add(errors.New(
+			"the sync entry lists no files: add a key such as files: [/config/app=/etc/app.conf]"))
 	}
-	if len(wrong) > 0 {
-		return wrong
+	if len(errs) > 0 {
+		return errs
 	}
 	return s.add(&x, files)
 }
@@ -183,6 +187,7 @@ func (s *FileSets) yaml() any {
 	return all
 }
 
+// Names returns the names of the target files.
 func (s *FileSet) Names() (files []string) {
 	for _, t := range s.Targets {
 		files = append(files, t.File)

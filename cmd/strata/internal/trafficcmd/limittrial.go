@@ -15,15 +15,16 @@ import (
 // maxTrialRows is how many clients a dry run prints.
 const maxTrialRows = 20
 
-// victim aggregates the sessions of a client, which may open one per request.
-type victim struct {
-	gate.Victim     // Session is one of them
-	sessions    int // 0: it had none yet
+// throttledClient aggregates the dry-run results of one client, which may use many sessions.
+type throttledClient struct {
+	gate.Victim     // Session is the ID of any one of the client's sessions
+	sessions    int // 0 if the client had no session yet
 }
 
-// victimsOf merges entries that differ only in their session, most throttled first.
-func victimsOf(all []gate.Victim) []victim {
-	var out []victim
+// mergeByClient merges entries that differ only in their session, and sorts the most throttled
+// first.
+func mergeByClient(all []gate.Victim) []throttledClient {
+	var out []throttledClient
 	places := make(map[gate.Asker]int)
 	for i := range all {
 		who := all[i].Asker
@@ -32,7 +33,7 @@ func victimsOf(all []gate.Victim) []victim {
 		if !known {
 			n = len(out)
 			places[who] = n
-			out = append(out, victim{Victim: gate.Victim{Asker: who}})
+			out = append(out, throttledClient{Victim: gate.Victim{Asker: who}})
 		}
 		v := &out[n]
 		v.Requests += all[i].Requests
@@ -42,15 +43,15 @@ func victimsOf(all []gate.Victim) []victim {
 			v.sessions++
 		}
 	}
-	slices.SortStableFunc(out, func(a, b victim) int {
+	slices.SortStableFunc(out, func(a, b throttledClient) int {
 		return cmp.Or(cmp.Compare(b.Held, a.Held), cmp.Compare(b.Requests, a.Requests))
 	})
 	return out
 }
 
 func printTrial(w io.Writer, a *httpapi.TrialRecord) error {
-	rows, held := [][]string{{"HELD", "REQUESTS", "CLIENT", "SESSION", "IDENTITY", "TAG"}}, 0
-	all := victimsOf(a.Clients)
+	rows, held := [][]string{{"THROTTLED", "REQUESTS", "CLIENT", "SESSION", "IDENTITY", "TAG"}}, 0
+	all := mergeByClient(a.Clients)
 	for _, v := range all {
 		if v.Held > 0 {
 			held++
@@ -63,10 +64,11 @@ func printTrial(w io.Writer, a *httpapi.TrialRecord) error {
 				strconv.FormatInt(v.Requests, 10), v.Client, v.Session, v.Identity, v.Tag})
 		}
 	}
-	text := fmt.Sprintf("nothing is set. In %.0f s, %s would have held back %d of %d clients for "+
-		"whose requests it is\n", a.Seconds, boundsText(&a.Limit), held, len(all))
+	text := fmt.Sprintf("dry run: over %.0f s, a limit of %s would have throttled %d of %d "+
+		"matching clients\n", a.Seconds, boundsText(&a.Limit), held, len(all))
 	if a.Dropped > 0 {
-		text += fmt.Sprintf("%d requests came too fast to be looked at\n", a.Dropped)
+		text += fmt.Sprintf(
+			"%d requests were not sampled because they arrived too quickly\n", a.Dropped)
 	}
 	if len(all) == 0 {
 		return cli.PrintText(w, text)
@@ -77,6 +79,6 @@ func printTrial(w io.Writer, a *httpapi.TrialRecord) error {
 	if err := cli.PrintTable(w, rows); err != nil || len(all) <= maxTrialRows {
 		return err
 	}
-	return cli.PrintText(w, fmt.Sprintf("... and %d more: -o json has all\n",
+	return cli.PrintText(w, fmt.Sprintf("... and %d more: use -o json to list all\n",
 		len(all)-maxTrialRows))
 }

@@ -17,25 +17,25 @@ import (
 // suggestLimits returns a function that formats "strata limit" commands for the clients of a
 // finding, or notes that one of the existing limits already applies.
 func (c *topCommand) suggestLimits(all []httpapi.LimitRecord) func(*advice.Finding) string {
-	told, explained := make(map[string]bool), false
+	suggested, explained := make(map[string]bool), false
 	return func(f *advice.Finding) string {
 		var b strings.Builder
 		for i := range f.Who {
 			l, ok := limitFor(f, &f.Who[i])
-			if !ok || told[l.Name()] {
+			if !ok || suggested[l.Name()] {
 				continue
 			}
-			told[l.Name()] = true
+			suggested[l.Name()] = true
 			set := slices.IndexFunc(all,
 				func(x httpapi.LimitRecord) bool { return x.Name() == l.Name() })
 			if set >= 0 {
-				b.WriteString("  Held back now: " + cli.Quote(l.Name()) + ", " +
+				b.WriteString("  Active rate limit: " + cli.Quote(l.Name()) + ", " +
 					boundsText(&all[set].Limit) + ".\n")
 			} else {
 				b.WriteString("  $ " + c.limitText(&l) + "\n")
 				if !explained {
-					b.WriteString("    This ends after 1h. Meanwhile ZooKeeper clients get their " +
-						"answers later, and no errors.\n")
+					b.WriteString("    This rate limit expires after 1h. It delays ZooKeeper " +
+						"requests without failing them.\n")
 				}
 				explained = true
 			}
