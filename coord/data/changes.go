@@ -9,29 +9,31 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// fewChanges is the number of changed paths that are always remembered one by one.
-const fewChanges = 4096
+// minTrackedPaths is the minimum number of changed paths that a watch tracks individually before it
+// falls back to a full scan.
+const minTrackedPaths = 4096
 
-// changes collects what a Watch has to read again. It is the tiers.Watcher, so it must not block.
+// changes collects the paths that a Watch must read again. It implements tiers.Watcher, so its
+// methods must not block.
 type changes struct {
 	top   string
-	below string // what the paths below top begin with
-	deep  bool   // also those that are no children of top
+	below string // path prefix of the descendants of top
+	deep  bool   // track all descendants, not only direct children
 	wake  notify.Signal
 
 	mu    sync.Mutex
-	all   bool                // everything, and paths is empty. Guarded by mu
+	all   bool                // a full scan is needed and paths is unused; guarded by mu
 	paths map[string]struct{} // guarded by mu
-	most  int                 // how many paths are remembered one by one. Guarded by mu
+	limit int                 // maximum size of paths; guarded by mu
 }
 
 func newChanges(top string, deep bool) *changes {
 	return &changes{top: top, below: join(top, ""), deep: deep, wake: notify.NewSignal(), all: true,
-		most: fewChanges}
+		limit: minTrackedPaths}
 }
 
-// Notify implements tiers.Watcher. An event at the top may stand for any change: that is how a tier
-// tells its watchers that they may have missed some.
+// Notify implements tiers.Watcher. An event for the watched path itself triggers a full scan,
+// because tiers use such an event to signal that notifications may have been missed.
 func (c *changes) Notify(ev tiers.Event) {
 	if ev.Path != c.top {
 		name, ok := strings.CutPrefix(ev.Path, c.below)
@@ -42,7 +44,7 @@ func (c *changes) Notify(ev tiers.Event) {
 	c.mu.Lock()
 	switch {
 	case c.all:
-	case ev.Path == c.top, len(c.paths) >= c.most:
+	case ev.Path == c.top, len(c.paths) >= c.limit:
 		c.all, c.paths = true, nil
 	default:
 		if c.paths == nil {
@@ -54,21 +56,21 @@ func (c *changes) Notify(ev tiers.Event) {
 	c.wake.Set()
 }
 
-// take empties c. From now on it remembers as many paths as are known: to read everything then
-// costs no more than the events did.
+// take returns and clears the pending changes. It sets the tracking limit to the number of known
+// znodes, so that a full scan never costs more than the events that triggered it.
 func (c *changes) take(known int) (all bool, paths map[string]struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	all, paths = c.all, c.paths
-	c.all, c.paths, c.most = false, nil, max(known, fewChanges)
+	c.all, c.paths, c.limit = false, nil, max(known, minTrackedPaths)
 	return all, paths
 }
 
-// giveBack undoes take.
-func (c *changes) giveBack(all bool, paths map[string]struct{}) {
+// restore puts back the changes that take returned, after a failed attempt to read them.
+func (c *changes) restore(all bool, paths map[string]struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.all = c.all || all || len(c.paths)+len(paths) > c.most; c.all {
+	if c.all = c.all || all || len(c.paths)+len(paths) > c.limit; c.all {
 		c.paths = nil
 		return
 	}

@@ -18,9 +18,9 @@ func TestChangesAreBounded(t *testing.T) {
 	if all, _ := c.take(0); !all {
 		t.Error("it does not begin with everything")
 	}
-	for _, known := range []int{0, 2 * fewChanges} {
+	for _, known := range []int{0, 2 * minTrackedPaths} {
 		c.take(known)
-		most := max(known, fewChanges)
+		most := max(known, minTrackedPaths)
 		notify(most)
 		if all, paths := c.take(known); all || len(paths) != most {
 			t.Errorf("%v and %d paths after %d changes", all, len(paths), most)

@@ -12,10 +12,11 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Tree is what this package needs of a *coord.Node.
+// Tree provides access to the znode tree. *coord.Node implements it.
 type Tree tiers.Provider
 
-// Get returns the znode's value, which the caller may change, and its Stat.
+// Get returns the value and metadata of the znode at path. The caller may modify the returned
+// slice.
 func Get(ctx context.Context, t Tree, path string) ([]byte, tiers.Stat, error) {
 	v, err := read(ctx, t, "get", tiers.Query{Path: path, Want: tiers.WantData})
 	if _, is := large.Size(path, v.Data); is {
@@ -24,11 +25,13 @@ func Get(ctx context.Context, t Tree, path string) ([]byte, tiers.Stat, error) {
 	return bytes.Clone(v.Data), v.Stat, err
 }
 
-// Stat returns the znode's Stat. That it does not exist is a tiers.ErrNoNode.
+// Stat returns the metadata of the znode at path. It fails with tiers.ErrNoNode if the znode does
+// not exist.
 func Stat(ctx context.Context, t Tree, path string) (tiers.Stat, error) {
 	v, err := read(ctx, t, "stat", tiers.Query{Path: path, Want: tiers.WantStat})
 	if int(v.Stat.DataLength) == large.ManifestSize {
-		// Who may not read it is told no other length.
+		// The znode may hold the manifest of a large value. Report the value's real length only if
+		// the caller is allowed to read it.
 		if w, err := t.Tier().Read(ctx, tiers.Query{Path: path, Want: tiers.WantData}); err == nil {
 			v.Stat = statOf(path, &w)
 		}
@@ -36,25 +39,25 @@ func Stat(ctx context.Context, t Tree, path string) (tiers.Stat, error) {
 	return v.Stat, err
 }
 
-// Children returns the names of the znodes one level below path, sorted.
+// Children returns the sorted names of the direct children of path.
 func Children(ctx context.Context, t Tree, path string) ([]string, error) {
 	v, err := read(ctx, t, "children of", tiers.Query{Path: path, Want: tiers.WantChildren})
 	return slices.Clone(v.Children), err
 }
 
 func read(ctx context.Context, t Tree, what string, q tiers.Query) (tiers.View, error) {
-	if err := check(what, q.Path); err != nil {
+	if err := checkPath(what, q.Path); err != nil {
 		return tiers.View{}, err
 	}
 	v, err := t.Tier().Read(ctx, q)
 	if err != nil {
-		return tiers.View{}, failure(what, q.Path, err)
+		return tiers.View{}, opError(what, q.Path, err)
 	}
 	return v, nil
 }
 
-// Condition is what a Put depends on. A tier that can't check it refuses: eventual routes have no
-// versions to compare.
+// Condition is a precondition for [Put]. If the path's tier cannot check the condition, Put fails;
+// in particular, the eventual tier cannot compare versions.
 type Condition func(*condition)
 
 type condition struct {
@@ -62,28 +65,29 @@ type condition struct {
 	missing bool
 }
 
-// IfVersion is for a Put that replaces what the caller has read: Stat.Version of its Get. Errors:
-// tiers.ErrBadVersion, or tiers.ErrNoNode if the znode is gone.
+// IfVersion makes Put a compare-and-swap that succeeds only if the znode has the given version,
+// usually the Stat.Version from an earlier Get. Put fails with tiers.ErrBadVersion if the version
+// differs, and with tiers.ErrNoNode if the znode has been deleted.
 func IfVersion(version int32) Condition {
 	return func(c *condition) { *c = condition{version: version} }
 }
 
-// IfMissing is for a Put that only creates. Error: tiers.ErrNodeExists.
+// IfMissing makes Put fail with tiers.ErrNodeExists if the znode already exists.
 func IfMissing() Condition {
 	return func(c *condition) { *c = condition{version: tiers.AnyVersion, missing: true} }
 }
 
-// Put sets the znode's value. It creates the znode and its parents when they are missing, as
-// persistent ones that everybody may read and change. The Stat is that of the znode after it. Of
-// several conditions, the last one counts.
+// Put sets the value of the znode at path and returns its new metadata. A missing znode and its
+// missing parents are created as persistent znodes with an open ACL. If several conditions are
+// given, only the last one applies.
 //
-// A value that is too large for one txn, which takes 4 MiB or coord.Config.MaxTxn, is written in
-// pieces: see package large. That needs a strong or readonly route, and may take a while:
-// [WithProgress] tells how far it is.
+// A value that exceeds the transaction size limit (4 MiB, or coord.Config.MaxTxn) is written in
+// chunks by package large. This requires a strong or readonly route and can be slow; use
+// [WithProgress] to monitor it.
 func Put(
 	ctx context.Context, t Tree, path string, value []byte, only ...Condition,
 ) (tiers.Stat, error) {
-	if err := check("put", path); err != nil {
+	if err := checkPath("put", path); err != nil {
 		return tiers.Stat{}, err
 	}
 	c := condition{version: tiers.AnyVersion}
@@ -95,7 +99,7 @@ func Put(
 		stat, err = putLarge(ctx, t.Tier(), path, value, c, err)
 	}
 	if err != nil {
-		return tiers.Stat{}, failure("put", path, err)
+		return tiers.Stat{}, opError("put", path, err)
 	}
 	return stat, nil
 }
@@ -119,14 +123,14 @@ func put(
 			if err := steps.MakeAll(ctx, t, steps.Parent(path)); err != nil {
 				return tiers.Stat{}, err
 			}
-		case errors.Is(err, tiers.ErrNodeExists) && !c.missing: // made by somebody else since
+		case errors.Is(err, tiers.ErrNodeExists) && !c.missing: // created concurrently; update it
 		default:
 			return stat, err
 		}
 	}
 }
 
-// do applies one op.
+// do applies op as a single-operation transaction.
 func do(ctx context.Context, t tiers.Tier, op tiers.Op) (tiers.Stat, error) {
 	r, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{op}})
 	if err != nil {
@@ -135,8 +139,8 @@ func do(ctx context.Context, t tiers.Tier, op tiers.Op) (tiers.Stat, error) {
 	return r.Results[0].Stat, nil
 }
 
-// check refuses what can't be the path of a znode.
-func check(what, path string) error {
+// checkPath returns an error if path is not a valid znode path.
+func checkPath(what, path string) error {
 	if tiers.ValidPath(path) {
 		return nil
 	}
@@ -145,8 +149,8 @@ func check(what, path string) error {
 		tiers.ErrBadArguments)}
 }
 
-// failure says what was tried on which path, and what to do where the caller can do something.
-func failure(what, path string, err error) error {
+// opError wraps err with the operation and the path, and appends a remedy if one is known.
+func opError(what, path string, err error) error {
 	var inner *tiers.OpError
 	if errors.As(err, &inner) && inner.Path == path {
 		err = inner.Err
@@ -160,7 +164,7 @@ func failure(what, path string, err error) error {
 	return &tiers.OpError{Op: what, Path: path, Err: err}
 }
 
-// hints say what to do about errors.
+// hints lists the remedies that opError appends to specific errors.
 var hints = []struct {
 	of error
 	do string

@@ -8,12 +8,12 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Option is for Delete and Watch.
+// Option configures [Delete] and [Watch].
 type Option func(*options)
 
 type options struct{ recursive bool }
 
-// Recursive adds all that is below the path, at any depth.
+// Recursive applies the operation to all descendants of the path.
 func Recursive() Option { return func(o *options) { o.recursive = true } }
 
 func optionsOf(opts []Option) (o options) {
@@ -23,11 +23,12 @@ func optionsOf(opts []Option) (o options) {
 	return o
 }
 
-// Delete deletes the znode. With [Recursive] it first deletes all that is below it. Readers may see
-// a part of that deleted, and after an error it is.
+// Delete deletes the znode at path. With [Recursive], it first deletes all descendants. A recursive
+// delete is not atomic: readers can see a partially deleted subtree, and an error can leave one
+// behind.
 func Delete(ctx context.Context, t Tree, path string, opts ...Option) error {
 	const what = "delete"
-	if err := check(what, path); err != nil {
+	if err := checkPath(what, path); err != nil {
 		return err
 	}
 	tier, o := t.Tier(), optionsOf(opts)
@@ -40,7 +41,7 @@ func Delete(ctx context.Context, t Tree, path string, opts ...Option) error {
 			"own use: delete what is below it", tiers.ErrBadArguments)
 	}
 	if err != nil {
-		return failure(what, path, err)
+		return opError(what, path, err)
 	}
 	return nil
 }
@@ -50,20 +51,22 @@ func deletion(path string) tiers.Op {
 }
 
 const (
-	// deletesAtOnce is the number of deletions that wait for their answers together.
-	deletesAtOnce = 256
-	// passes is how often a znode is emptied in which others create znodes meanwhile.
-	passes = 10
+	// deleteBatchSize is the maximum number of deletions in flight.
+	deleteBatchSize = 256
+	// maxDeletePasses limits the attempts to empty a znode while other clients create children in
+	// it.
+	maxDeletePasses = 10
 )
 
-// deleteAll deletes a znode that had children. It keeps one list of children for each level.
+// deleteAll deletes a znode and its descendants, depth first. It holds one child list per tree
+// level in memory.
 func deleteAll(ctx context.Context, t tiers.Tier, path string) error {
-	for range passes {
+	for range maxDeletePasses {
 		if err := deleteBelow(ctx, t, path); err != nil {
 			return err
 		}
 		_, err := do(ctx, t, deletion(path))
-		if errors.Is(err, tiers.ErrNoNode) { // a container ends with its last child
+		if errors.Is(err, tiers.ErrNoNode) { // a container znode is deleted with its last child
 			return nil
 		}
 		if !errors.Is(err, tiers.ErrNotEmpty) {
@@ -74,7 +77,7 @@ func deleteAll(ctx context.Context, t tiers.Tier, path string) error {
 		"%w: others create them as fast as they are deleted: stop those first", tiers.ErrNotEmpty)}
 }
 
-// deleteBelow deletes the children of path, and all that is below them.
+// deleteBelow deletes all descendants of path.
 func deleteBelow(ctx context.Context, t tiers.Tier, path string) error {
 	v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantChildren, Fresh: true})
 	if errors.Is(err, tiers.ErrNoNode) {
@@ -83,7 +86,7 @@ func deleteBelow(ctx context.Context, t tiers.Tier, path string) error {
 		return err
 	}
 	for names := v.Children; len(names) > 0; {
-		some := names[:min(len(names), deletesAtOnce)]
+		some := names[:min(len(names), deleteBatchSize)]
 		names = names[len(some):]
 		parents, err := deleteLeaves(ctx, t, path, some)
 		if err != nil {
@@ -98,14 +101,15 @@ func deleteBelow(ctx context.Context, t tiers.Tier, path string) error {
 	return nil
 }
 
-// deleteLeaves deletes those of the children that have none, and returns the others.
+// deleteLeaves deletes the named children that are leaves, and returns the names of those that have
+// children of their own.
 func deleteLeaves(
 	ctx context.Context, t tiers.Tier, path string, names []string,
 ) (parents []string, err error) {
 	sent := make([]*tiers.Pending, len(names))
 	for i, name := range names {
 		txn := tiers.Txn{Ops: []tiers.Op{deletion(join(path, name))}}
-		sent[i] = t.Submit(context.WithoutCancel(ctx), txn) // Wait sees to ctx
+		sent[i] = t.Submit(context.WithoutCancel(ctx), txn) // Wait handles cancellation
 	}
 	for i, p := range sent {
 		switch _, e := p.Wait(ctx); {

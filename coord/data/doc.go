@@ -1,23 +1,26 @@
-// Package data reads, writes and watches znodes: plain values by path, without sessions or txns.
+// Package data provides a simple key-value API for znodes: get, put, delete, list and watch by
+// path, without managing sessions or transactions.
 //
-//	_, err := data.Put(ctx, node, "/config/limits", []byte("100")) // makes /config as well
+//	_, err := data.Put(ctx, node, "/config/limits", []byte("100")) // also creates /config
 //	value, stat, err := data.Get(ctx, node, "/config/limits")
 //	for event, err := range data.Watch(ctx, node, "/config", data.Recursive()) { ... }
 //
-// A coord.Node has the same functions as methods.
+// The same operations are available as methods of coord.Node.
 //
-// What an answer promises is up to the path's tier: on a strong route, Get returns the last value
-// that anybody has written; on readonly and eventual routes, what this member knows.
+// Consistency depends on the tier that the path is routed to. On a strong route, Get returns the
+// most recently written value. On readonly and eventual routes, it reads the local replica, which
+// may be stale.
 //
 // # Errors
 //
-// Errors are those of package tiers, in a *tiers.OpError with the path. Test with errors.Is:
+// Functions return a *tiers.OpError that contains the path and wraps an error from package tiers.
+// Use errors.Is to test for these errors:
 //
 //	tiers.ErrNoNode          the znode does not exist
-//	tiers.ErrNodeExists      Put with IfMissing: it does
-//	tiers.ErrBadVersion      Put with IfVersion: somebody else was faster
-//	tiers.ErrNotEmpty        Delete without Recursive: there are znodes below it
-//	tiers.ErrNoAuth          its ACL does not let this program
-//	tiers.ErrUnavailable     the tier has had no majority for some seconds. Nothing was done
-//	tiers.ErrUnknownOutcome  ctx ended before the answer to a write: it applies once or not at all
+//	tiers.ErrNodeExists      Put with IfMissing: the znode already exists
+//	tiers.ErrBadVersion      Put with IfVersion: another client modified the znode
+//	tiers.ErrNotEmpty        Delete without Recursive: the znode has children
+//	tiers.ErrNoAuth          the znode's ACL denies the operation
+//	tiers.ErrUnavailable     there has been no quorum for several seconds; nothing was written
+//	tiers.ErrUnknownOutcome  ctx was done during a write, which is applied once or not at all
 package data

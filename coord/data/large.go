@@ -8,20 +8,22 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// WithProgress has f called while a large value is written or read under the context: with the
-// bytes that are done, and those that there are.
+// WithProgress returns a context that reports progress for large values. While Get or Put transfers
+// a chunked value under this context, it calls f with the number of bytes transferred and the total
+// size.
 func WithProgress(ctx context.Context, f func(done, total int64)) context.Context {
 	return large.WithProgress(ctx, f)
 }
 
-// lookAgain is how often a value is read again that was replaced while it was read.
-const lookAgain = 10
+// maxLargeReads limits the attempts to read a large value that keeps being replaced during the
+// read.
+const maxLargeReads = 10
 
-// getLarge is Get for a znode that has v.
+// getLarge implements Get for a znode whose data, in v, is the manifest of a large value.
 func getLarge(
 	ctx context.Context, t Tree, path string, v tiers.View,
 ) (value []byte, stat tiers.Stat, err error) {
-	for range lookAgain {
+	for range maxLargeReads {
 		value, err = large.Read(ctx, t.Tier(), path, v.Data, value)
 		if !errors.Is(err, large.ErrGone) {
 			break
@@ -32,12 +34,13 @@ func getLarge(
 		}
 	}
 	if err != nil {
-		return nil, tiers.Stat{}, failure("get", path, err)
+		return nil, tiers.Stat{}, opError("get", path, err)
 	}
 	return value, statOf(path, &v), nil
 }
 
-// statOf is the Stat of a znode with the length of its value.
+// statOf returns the znode's Stat. For a large value, DataLength is the length of the value rather
+// than that of its manifest.
 func statOf(path string, v *tiers.View) tiers.Stat {
 	stat := v.Stat
 	if size, is := large.Size(path, v.Data); is {
@@ -46,7 +49,7 @@ func statOf(path string, v *tiers.View) tiers.Stat {
 	return stat
 }
 
-// putLarge is put for a value that a txn did not take.
+// putLarge writes a value in chunks after put has rejected it as too large for one transaction.
 func putLarge(
 	ctx context.Context, t tiers.Tier, path string, value []byte, c condition, refused error,
 ) (tiers.Stat, error) {

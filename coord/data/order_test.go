@@ -27,7 +27,7 @@ func TestParentsFirst(t *testing.T) {
 		changes: newChanges("/a", true),
 		yield:   func(e Event, _ error) bool { told = append(told, e.Path); return true },
 	}
-	if err := w.these(t.Context(), map[string]struct{}{"/a/b/c": {}}); err != nil {
+	if err := w.scanPaths(t.Context(), map[string]struct{}{"/a/b/c": {}}); err != nil {
 		t.Fatal(err)
 	}
 	if !slices.Equal(told, []string{"/a", "/a/b", "/a/b/c"}) {

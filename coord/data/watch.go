@@ -15,13 +15,13 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Kind says what an [Event] tells.
+// Kind is the type of an [Event].
 type Kind uint8
 
 const (
-	Present  Kind = iota + 1 // the znode is there, with this value
-	Deleted                  // it was there, and is gone
-	Complete                 // once: all that was there when the Watch began has been told
+	Present  Kind = iota + 1 // the znode exists; the event carries its current value
+	Deleted                  // a previously reported znode was deleted
+	Complete                 // the initial state has been reported in full; sent once
 )
 
 func (k Kind) String() string {
@@ -36,12 +36,12 @@ func (k Kind) String() string {
 	return "unknown event"
 }
 
-// Event is the state of a znode.
+// Event is a notification from [Watch] about the state of a znode.
 type Event struct {
 	Kind Kind
-	Path string // of Complete: that of the Watch
-	// Value and Stat are those of a Present. The caller may change Value. It is nil, with a
-	// Stat.DataLength, for a large value: use Get to read that.
+	Path string // for a Complete event, the watched path
+	// Value and Stat are set in Present events. The caller may modify Value. For a large (chunked)
+	// value, Value is nil and Stat.DataLength is its size; use Get to read it.
 	Value []byte
 	Stat  tiers.Stat
 	// Hidden is set in the Complete event. It is the number of znodes that were skipped because
@@ -49,23 +49,24 @@ type Event struct {
 	Hidden int
 }
 
-// Watch yields the znode and its children as they are, and then the changes, until ctx ends or the
-// loop is left. With [Recursive], it does so for all that is below the znode. The znode need not
-// exist.
+// Watch yields the current state of the znode at path and of its children, then a Complete event,
+// and then each change, until ctx is done or the caller breaks out of the loop. With [Recursive],
+// it covers all descendants. The znode does not have to exist.
 //
-// A reader that is slower than the changes gets the latest state of each znode, and misses none:
-// steps in between are skipped, and a znode that came and went meanwhile is not told. Parents come
-// before their children, and go after them. There is no order otherwise.
+// A slow consumer always receives the latest state of every znode, but may skip intermediate
+// states, including znodes that were created and deleted in between. Parents are reported before
+// their children, and deletions of children before those of their parents. Events are otherwise
+// unordered.
 //
-// Descendants that the caller may not read are skipped with their subtrees: see Event.Hidden. A
+// Descendants that the caller may not read are skipped with their subtrees; see Event.Hidden. A
 // znode that becomes unreadable is not reported as deleted. If path itself is unreadable, Watch
 // fails with tiers.ErrNoAuth.
 //
-// It waits through elections, reconnections and the loss of the majority. Any other error is
-// yielded last. It remembers the paths that it has told, without their values.
+// Watch keeps waiting during leader elections, reconnections and loss of quorum. Any other error is
+// yielded and ends the iteration. It keeps the reported paths in memory, but not their values.
 func Watch(ctx context.Context, t Tree, path string, opts ...Option) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
-		if err := check("watch", path); err != nil {
+		if err := checkPath("watch", path); err != nil {
 			yield(Event{}, err)
 			return
 		}
@@ -75,21 +76,22 @@ func Watch(ctx context.Context, t Tree, path string, opts ...Option) iter.Seq2[E
 			changes: newChanges(path, deep), hidden: make(map[string]bool),
 		}
 		defer w.tier.Unwatch(w.changes, "", tiers.ScopeAny)
-		// The watch comes before the first read, so that a change in between is read again.
+		// Set the watch before the first read, so that no change is missed in between.
 		err := w.tier.AddWatch(path, tiers.ScopeRecursive, w.changes)
 		if err == nil {
 			err = w.follow(ctx)
 		}
-		if err != nil && !errors.Is(err, errLeft) && ctx.Err() == nil {
-			yield(Event{}, failure("watch", path, err))
+		if err != nil && !errors.Is(err, errStopped) && ctx.Err() == nil {
+			yield(Event{}, opError("watch", path, err))
 		}
 	}
 }
 
-// errLeft says that the reader has left its loop: yield must not be called again.
-var errLeft = errors.New("the loop was left")
+// errStopped indicates that the consumer broke out of its loop, so yield must not be called again.
+var errStopped = errors.New("the loop was left")
 
-// watch is a Watch under way. Where nothing else is said, it belongs to the reader's goroutine.
+// watch holds the state of one call to Watch. Unless noted otherwise, only the consumer's goroutine
+// accesses its fields.
 type watch struct {
 	tier    tiers.Tier
 	top     string
@@ -97,29 +99,29 @@ type watch struct {
 	yield   func(Event, error) bool
 	changes *changes
 
-	known map[string]version // what the reader knows to exist
-	round uint32             // number of the last look at everything; from 1
+	known map[string]version // znodes that have been reported as present
+	round uint32             // number of the most recent full scan, starting at 1
 
 	hidden map[string]bool // paths whose last read was denied
 
-	generation uint32 // tiers.Contract.Generation of seen
+	generation uint32 // the tiers.Contract.Generation for which seen is valid
 
 	mu sync.Mutex
-	// seen is the latest state of the replicated tree that a read has shown. No later read may show
-	// an earlier one, at whatever member. Guarded by mu.
+	// seen is the highest zxid that any read has returned. Later reads must be at least this
+	// recent, even if another member serves them. Guarded by mu.
 	seen tiers.Zxid
-	// recent: seen has all that was acknowledged before the last look at everything began. Then any
-	// member's copy that has reached seen will do, and the majority need not be asked for each
+	// recent is true if seen covers every write acknowledged before the last full scan began. Any
+	// replica that has reached seen can then serve reads, which avoids a quorum round trip per
 	// znode. Guarded by mu.
 	recent bool
 }
 
-// version tells the states of a znode apart.
+// version identifies a state of a znode, in order to detect changes.
 type version struct {
 	czxid, mzxid tiers.Zxid
 	data         int32
 	generation   uint32
-	round        uint32 // the last look at everything that has found it; 0: it is gone
+	round        uint32 // the last full scan that found the znode; 0 if it was deleted
 }
 
 // follow yields the current state and then each change, until ctx is done, the reader stops or a
@@ -133,7 +135,7 @@ func (w *watch) follow(ctx context.Context) error {
 		}
 		complete = true
 		if !w.yield(Event{Kind: Complete, Path: w.top, Hidden: len(w.hidden)}, nil) {
-			return true, errLeft
+			return true, errStopped
 		}
 		return false, nil
 	})
@@ -148,18 +150,18 @@ func (w *watch) reload(ctx context.Context) (err error) {
 		w.mu.Unlock()
 	}
 	if all {
-		err = w.everything(ctx)
+		err = w.scanAll(ctx)
 	} else {
-		err = w.these(ctx, paths)
+		err = w.scanPaths(ctx, paths)
 	}
 	if steps.Retryable(err) {
-		w.changes.giveBack(all, paths)
+		w.changes.restore(all, paths)
 	}
 	return err
 }
 
-// everything tells what has changed anywhere.
-func (w *watch) everything(ctx context.Context) error {
+// scanAll reads the whole watched subtree and yields every difference from the known state.
+func (w *watch) scanAll(ctx context.Context) error {
 	w.round++
 	clear(w.hidden)
 	w.mu.Lock()
@@ -179,15 +181,15 @@ func (w *watch) everything(ctx context.Context) error {
 			gone = append(gone, path)
 		}
 	}
-	if err := w.these(ctx, unlisted); err != nil {
+	if err := w.scanPaths(ctx, unlisted); err != nil {
 		return err
 	}
-	return w.deleted(gone)
+	return w.emitDeleted(gone)
 }
 
-// descend tells what has changed at path and below it.
+// descend yields the changes to the znode at path and to its watched descendants.
 func (w *watch) descend(ctx context.Context, path string) error {
-	children, err := w.tell(path, w.look(ctx, path))
+	children, err := w.emit(path, w.readData(ctx, path))
 	if err != nil || children == 0 {
 		return err
 	}
@@ -209,7 +211,7 @@ func (w *watch) descendBelow(ctx context.Context, path string) error {
 	for i, name := range found.view.Children {
 		paths[i] = join(path, name)
 	}
-	return w.each(ctx, paths, func(path string, children int32) error {
+	return w.visitPaths(ctx, paths, func(path string, children int32) error {
 		if children == 0 || !w.deep {
 			return nil
 		}
@@ -217,9 +219,10 @@ func (w *watch) descendBelow(ctx context.Context, path string) error {
 	})
 }
 
-// these tells what has changed at these paths. Their events may come before those of the znodes
-// above them, of which the reader hears first.
-func (w *watch) these(ctx context.Context, paths map[string]struct{}) error {
+// scanPaths reads the given paths and yields their changes. It also reads ancestors that have not
+// been reported yet, because a child's notification can arrive before its parent's, and the
+// consumer must see the parent first.
+func (w *watch) scanPaths(ctx context.Context, paths map[string]struct{}) error {
 	for _, path := range slices.Collect(maps.Keys(paths)) {
 		for path != w.top {
 			path = tiers.ParentPath(path)
@@ -230,7 +233,7 @@ func (w *watch) these(ctx context.Context, paths map[string]struct{}) error {
 		}
 	}
 	var gone []string
-	err := w.each(ctx, slices.Sorted(maps.Keys(paths)), func(path string, _ int32) error {
+	err := w.visitPaths(ctx, slices.Sorted(maps.Keys(paths)), func(path string, _ int32) error {
 		if v, ok := w.known[path]; ok && v.round == 0 {
 			gone = append(gone, path)
 		}
@@ -239,29 +242,29 @@ func (w *watch) these(ctx context.Context, paths map[string]struct{}) error {
 	if err != nil {
 		return err
 	}
-	return w.deleted(gone)
+	return w.emitDeleted(gone)
 }
 
-// readsAtOnce is the number of znodes that are read together: at the far end of a connection, one
-// by one would take a round trip for each. Their values are in memory meanwhile.
-const readsAtOnce = 32
+// readBatchSize is the number of znodes that are read concurrently, which saves round trips on a
+// remote connection. The values of one batch are in memory at the same time.
+const readBatchSize = 32
 
-// each looks at the paths, tells of each what has changed, and then calls f with the number of its
-// children.
-func (w *watch) each(
+// visitPaths reads the paths in batches. For each path, it yields any change and then calls f with
+// the number of children.
+func (w *watch) visitPaths(
 	ctx context.Context, paths []string, f func(path string, children int32) error,
 ) error {
-	for some := range slices.Chunk(paths, readsAtOnce) {
-		found := make([]answer, len(some))
+	for some := range slices.Chunk(paths, readBatchSize) {
+		found := make([]readResult, len(some))
 		var all sync.WaitGroup
 		for i, path := range some[1:] {
-			all.Go(func() { found[i+1] = w.look(ctx, path) })
+			all.Go(func() { found[i+1] = w.readData(ctx, path) })
 		}
-		found[0] = w.look(ctx, some[0])
+		found[0] = w.readData(ctx, some[0])
 		all.Wait()
 		for i, path := range some {
-			children, err := w.tell(path, found[i])
-			found[i] = answer{}
+			children, err := w.emit(path, found[i])
+			found[i] = readResult{}
 			if err == nil {
 				err = f(path, children)
 			}
@@ -273,8 +276,8 @@ func (w *watch) each(
 	return nil
 }
 
-// look reads the znode at path.
-func (w *watch) look(ctx context.Context, path string) answer {
+// readData reads the value and metadata of the znode at path.
+func (w *watch) readData(ctx context.Context, path string) readResult {
 	return w.read(ctx, tiers.Query{Path: path, Want: tiers.WantData})
 }
 
@@ -288,9 +291,9 @@ func (w *watch) belowHidden(path string) bool {
 	return false
 }
 
-// tell yields the znode at path if it is new or has changed, and returns the number of its
-// children. If it is gone, that is only marked in known, as children go before their parent.
-func (w *watch) tell(path string, found answer) (children int32, err error) {
+// emit yields the znode at path if it is new or has changed, and returns its number of children. A
+// deleted znode is only marked in w.known, because its children's deletions must be yielded first.
+func (w *watch) emit(path string, found readResult) (children int32, err error) {
 	old, known := w.known[path]
 	delete(w.hidden, path)
 	switch {
@@ -324,31 +327,32 @@ func (w *watch) tell(path string, found answer) (children int32, err error) {
 		e.Value = bytes.Clone(found.view.Data)
 	}
 	if !w.yield(e, nil) {
-		return 0, errLeft
+		return 0, errStopped
 	}
 	return stat.NumChildren, nil
 }
 
-// deleted tells that znodes are gone, children first.
-func (w *watch) deleted(paths []string) error {
+// emitDeleted yields a Deleted event for each path, children before parents.
+func (w *watch) emitDeleted(paths []string) error {
 	slices.Sort(paths)
 	for _, path := range slices.Backward(paths) {
 		delete(w.known, path)
 		if !w.yield(Event{Kind: Deleted, Path: path}, nil) {
-			return errLeft
+			return errStopped
 		}
 	}
 	return nil
 }
 
-// answer is what a read has found.
-type answer struct {
+// readResult is the result of reading one znode.
+type readResult struct {
 	view tiers.View
 	err  error
 }
 
-// read answers q from a state that is no older than what the reader has been told.
-func (w *watch) read(ctx context.Context, q tiers.Query) (found answer) {
+// read executes q against a state that is at least as recent as any state already reported to the
+// consumer.
+func (w *watch) read(ctx context.Context, q tiers.Query) (found readResult) {
 	c := w.tier.Contract(q.Path)
 	if c.ReplicatedZxids && c.Generation == w.generation {
 		w.mu.Lock()

@@ -6,28 +6,28 @@ import (
 	"slices"
 )
 
-// share is a member that shards are assigned to.
+// share describes one member as an input to the shard assignment.
 type share struct {
 	id     string
-	weight int   // 0: it is to have none
-	has    []int // the shards that it is to have up to now
+	weight int   // a member with weight 0 gets no shards
+	has    []int // the shards currently assigned to the member
 }
 
-// assign says who is to have each of the shards 0 … n-1: for each member, in the order given, a
-// sorted list. It depends on nothing but its arguments, and not on the order of the members.
+// assign distributes the shards 0 to n-1 and returns a sorted shard list for each member, in the
+// order of members. The assignment is deterministic and does not depend on that order.
 //
-// Balance: a member's number of shards is its exact share, n*weight/sum of weights, rounded down or
-// up. Stickiness: as many shards as that allows stay where they are; so when it was balanced,
-// nothing moves, and a member that joins or leaves moves only the shards that it gets or had.
-// Without a weight nobody has any.
+// The result is balanced: each member gets n*weight/totalWeight shards, rounded down or up. It is
+// also sticky: as many shards as possible stay with their current member. A balanced assignment is
+// therefore unchanged, and a member that joins or leaves moves only the shards that it gains or
+// loses. If all weights are zero, no shard is assigned.
 func assign(n int, members []share) [][]int {
-	order := make([]int, len(members)) // of the members, whatever order they were given in
+	order := make([]int, len(members)) // member indexes, sorted by ID for determinism
 	for i := range order {
 		order[i] = i
 	}
 	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(members[a].id, members[b].id) })
 
-	// What each has, each shard counted once.
+	// Start from the current assignment. If two members list a shard, the first one keeps it.
 	taken := make([]bool, n)
 	kept := make([][]int, len(members))
 	for _, i := range order {
@@ -54,7 +54,7 @@ func assign(n int, members []share) [][]int {
 			next++
 		}
 		if next == len(order) {
-			break // nobody has a weight
+			break // all weights are zero
 		}
 		kept[order[next]] = append(kept[order[next]], shard)
 	}
@@ -64,8 +64,8 @@ func assign(n int, members []share) [][]int {
 	return kept
 }
 
-// quotas returns the number of shards for each. Those are rounded up that keep one more by it, and
-// then those with the largest remainders.
+// quotas returns the number of shards that each member gets. Fractional shares are rounded up first
+// for members that can thereby keep a current shard, then for those with the largest remainders.
 func quotas(n int, members []share, order []int, kept [][]int) []int {
 	quota := make([]int, len(members))
 	total := uint64(0)
@@ -91,7 +91,8 @@ func quotas(n int, members []share, order []int, kept [][]int) []int {
 		}
 		return cmp.Compare(rest[b], rest[a])
 	})
-	for _, i := range up[:left] { // the remainders add up to a whole number below their count
+	// left is the sum of the fractional parts, so it is less than len(up)
+	for _, i := range up[:left] {
 		quota[i]++
 	}
 	return quota

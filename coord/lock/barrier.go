@@ -12,22 +12,22 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Barrier holds up all who wait at it while it is there. It belongs to nobody: it stays until it is
-// removed, also when its creator is gone.
+// Barrier blocks all callers of Wait for as long as it exists. A barrier has no owner: it remains
+// until it is removed, even if the process that created it exits.
 //
-// It keeps no state. In the tree it is a persistent znode: kazoo's Barrier, Curator's
-// DistributedBarrier.
+// A Barrier keeps no local state and is safe for concurrent use. It is stored as a persistent
+// znode, which is compatible with kazoo's Barrier and Curator's DistributedBarrier.
 type Barrier struct{ queue queue }
 
-// NewBarrier returns the barrier at path. Nothing is asked of the cluster yet.
+// NewBarrier returns the barrier at path. It does not contact the cluster.
 func NewBarrier(node Node, path string) *Barrier {
-	return &Barrier{queue{node: node, path: path, what: "a barrier"}}
+	return &Barrier{queue{node: node, path: path, recipe: "a barrier"}}
 }
 
-// Create puts the barrier up, if it is not there. It tries again while ctx lives; when that ends
-// first, the barrier may be there or not.
+// Create creates the barrier unless it already exists. It retries transient errors until ctx is
+// done, in which case the barrier may or may not have been created.
 func (b *Barrier) Create(ctx context.Context) error {
-	err := b.queue.insist(ctx, func(s *session.Session) error {
+	err := b.queue.retryWithSession(ctx, func(s *session.Session) error {
 		if err := steps.MakeAll(ctx, s.Tier(), steps.Parent(b.queue.path)); err != nil {
 			return err
 		}
@@ -41,12 +41,12 @@ func (b *Barrier) Create(ctx context.Context) error {
 	return nil
 }
 
-// Remove takes the barrier away, if it is there: all waiters are woken. It tries again while ctx
-// lives; when that ends first, the barrier may be there or not. A barrier that another puts up
-// after it was removed stays.
+// Remove deletes the barrier, if it exists, and wakes all waiters. It retries transient errors
+// until ctx is done, in which case the barrier may or may not have been removed. A retry does not
+// delete a new barrier that another client has created in the meantime.
 func (b *Barrier) Remove(ctx context.Context) error {
-	var known tiers.Zxid // of the barrier's creation: the one that is to go
-	err := b.queue.insist(ctx, func(s *session.Session) error {
+	var known tiers.Zxid // creation zxid of the barrier to delete
+	err := b.queue.retryWithSession(ctx, func(s *session.Session) error {
 		view, err := s.Tier().Read(ctx, tiers.Query{Path: b.queue.path, Want: tiers.WantStat})
 		if err == nil && known != 0 && view.Stat.Czxid != known {
 			return nil
@@ -57,7 +57,8 @@ func (b *Barrier) Remove(ctx context.Context) error {
 				{Kind: tiers.OpDelete, Path: b.queue.path, Version: tiers.AnyVersion}}})
 		}
 		if errors.Is(err, tiers.ErrUnknownOutcome) {
-			// Sealed before it is looked at again: else it could take a later barrier away.
+			// Wait until the delete has either been applied or can no longer be applied. A delayed
+			// delete could otherwise remove a barrier that is created later.
 			if err := steps.Settle(ctx, s.Tier(), s.ID(), b.queue.path); err != nil {
 				return err
 			}
@@ -73,11 +74,11 @@ func (b *Barrier) Remove(ctx context.Context) error {
 	return nil
 }
 
-// Wait returns nil when the barrier is not there, or ctx's cause. It waits through elections and
-// loss of the majority.
+// Wait blocks until the barrier does not exist. If ctx is done first, the error wraps the cause of
+// ctx. Wait keeps waiting during leader elections and loss of quorum.
 func (b *Barrier) Wait(ctx context.Context) error {
 	wake := notify.NewSignal()
-	err := b.queue.insist(ctx, func(s *session.Session) error {
+	err := b.queue.retryWithSession(ctx, func(s *session.Session) error {
 		defer s.Tier().Unwatch(wake, "", tiers.ScopeAny)
 		for {
 			_, err := s.Tier().Read(ctx, tiers.Query{
@@ -91,7 +92,8 @@ func (b *Barrier) Wait(ctx context.Context) error {
 			select {
 			case <-wake:
 			case <-s.Context().Done():
-				return tiers.ErrSessionExpired // the next one tells whether the node is closed
+				// the retry opens a new session, which fails if the node is closed
+				return tiers.ErrSessionExpired
 			case <-ctx.Done():
 				return context.Cause(ctx)
 			}
@@ -103,9 +105,9 @@ func (b *Barrier) Wait(ctx context.Context) error {
 	return nil
 }
 
-// insist runs an idempotent step until it succeeds, fails permanently, or ctx is done. If the
-// session expires, it continues with a new one.
-func (q *queue) insist(ctx context.Context, step func(*session.Session) error) error {
+// retryWithSession runs an idempotent step until it succeeds, fails permanently, or ctx is done. If
+// the session expires, it continues with a new one.
+func (q *queue) retryWithSession(ctx context.Context, step func(*session.Session) error) error {
 	retryable := func(err error) bool {
 		return steps.Retryable(err) || errors.Is(err, tiers.ErrSessionExpired)
 	}
@@ -117,7 +119,7 @@ func (q *queue) insist(ctx context.Context, step func(*session.Session) error) e
 		return step(s)
 	})
 	if err != nil {
-		return givenUp(ctx, err)
+		return withContextCause(ctx, err)
 	}
 	return nil
 }

@@ -14,62 +14,66 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// claim is a session's claim by ephemeral znodes below one path, all made by one txn:
-// enter, then perhaps hold, then release or leave. There is one znode but for semaphores, where
-// each is one permit.
+// claim manages the ephemeral znodes that represent one session's request for a lock or a similar
+// recipe. The znodes share a parent and are created in one transaction. A claim has one znode,
+// except for a semaphore, which has one per permit. The lifecycle is enter, then hold if the claim
+// is granted, and finally release or leave.
 type claim struct {
 	session *session.Session
 	tier    tiers.Tier
 	dir     string
-	prefix  string // of the znodes' names: unique, so that an uncertain create is found again
+	prefix  string // unique znode name prefix, used to find the znodes after a lost response
 	ops     []tiers.Op
 	policy  policy
 
-	// ctx ends with the session, when a znode is deleted, when the policy says so, and at the
-	// release. It ends under mu.
+	// ctx is canceled when the session ends, a znode is deleted, the yield policy applies, or the
+	// claim is released. It is canceled with mu held.
 	ctx context.Context
 	end context.CancelCauseFunc
 
-	create  *tiers.Pending // the last create that was submitted. Owned by enter, then by remove
-	names   []string       // of the znodes; nil while not known. Owned likewise
-	created tiers.Zxid     // the txn that created them. Set by enter
+	create  *tiers.Pending // most recent create request; owned by enter, then by remove
+	names   []string       // znode names, nil until known; owned by enter, then by remove
+	created tiers.Zxid     // zxid of the transaction that created the znodes; set by enter
 
-	unobserve func() // set by newClaim
+	unobserve func() // unregisters the session observer; set by newClaim
 
-	mu       sync.Mutex       // never held while the session or the tier is called
-	held     bool             // guarded by mu
-	phase    Phase            // guarded by mu; counts once held, as all below
-	since    time.Time        // guarded by mu
-	standing session.Standing // the last one that was told. Guarded by mu
-	// closed at the end of a jeopardy; nil when there is none. Guarded by mu
+	// guards the fields below; never held while calling the session or the tier
+	mu       sync.Mutex
+	held     bool // the claim was granted; the fields below are meaningful only if so
+	phase    Phase
+	since    time.Time        // start of the current phase
+	standing session.Standing // most recently reported session state
+	// resumed is closed when the claim recovers from jeopardy. It is nil outside jeopardy.
 	resumed  chan struct{}
-	yieldsAt time.Time  // by the policy; zero while it is not counting. Guarded by mu
-	termEnds time.Time  // of a lease; zero: it has none. Guarded by mu
-	lost     *LostError // guarded by mu
-	story    timeline   // guarded by mu
-	// closed at the next change of phase; nil after the last. Guarded by mu
+	yieldsAt time.Time // deadline of the yield policy; zero if none is running
+	termEnds time.Time // end of the lease term; zero if the claim is not a lease
+	lost     *LostError
+	timeline timeline
+	// changed is closed at the next phase change. It is nil once the phase is final.
 	changed chan struct{}
 
-	releasing sync.Mutex // held by release
+	releasing sync.Mutex // serializes calls to release
 	released  bool       // guarded by releasing
-	uncertain bool       // removeLater is at it. Guarded by releasing
+	uncertain bool       // removeLater has taken over the deletion; guarded by releasing
 }
 
-// newClaim claims nothing yet. The ops create the znodes, whose names begin with prefix.
+// newClaim prepares a claim without writing anything. The ops must create znodes whose names begin
+// with prefix.
 func newClaim(s *session.Session, dir, prefix string, p policy, ops ...tiers.Op) *claim {
 	c := &claim{session: s, tier: s.Tier(), dir: dir, prefix: prefix, ops: ops, policy: p}
-	c.ctx, c.end = context.WithCancelCause(context.Background()) // the session ends it: observe
+	// observe cancels it at session end
+	c.ctx, c.end = context.WithCancelCause(context.Background())
 	c.unobserve = s.Observe(c.observe)
 	return c
 }
 
-// ephemeral is the op that makes a znode of a claim.
+// ephemeral returns the operation that creates one znode of a claim.
 func ephemeral(dir, name string, data []byte, mode tiers.CreateMode) tiers.Op {
 	return tiers.Op{Kind: tiers.OpCreate, Path: dir + "/" + name, Data: data, Mode: mode,
 		ACL: tiers.OpenACL}
 }
 
-// Notify implements tiers.Watcher: the watches on the claim's own znodes.
+// Notify implements tiers.Watcher. It ends the claim when one of its own znodes is deleted.
 func (c *claim) Notify(ev tiers.Event) {
 	if ev.Type != tiers.NodeDeleted {
 		return
@@ -77,13 +81,13 @@ func (c *claim) Notify(ev tiers.Event) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.names) > 1 {
-		c.yieldNow(Deleted, nil) // the others must not stay behind
+		c.yieldLocked(Deleted, nil) // also delete the remaining permits
 	} else {
-		c.loseNow(Deleted, nil)
+		c.loseLocked(Deleted, nil)
 	}
 }
 
-// path is the full name of the first znode.
+// path returns the full path of the claim's first znode.
 func (c *claim) path() string {
 	if len(c.names) == 0 {
 		return c.dir + "/" + c.prefix
@@ -91,51 +95,51 @@ func (c *claim) path() string {
 	return c.dir + "/" + c.names[0]
 }
 
-// enter makes the znodes. It returns nil when they were made, and are watched.
+// enter creates the claim's znodes and sets a watch on each of them.
 func (c *claim) enter(ctx context.Context) error {
 	var backoff retry.Backoff
 	for left := tiers.MostHeld; ; {
-		// Submitted for as long as the session lives, so that remove can learn what became of it
-		// when ctx has ended.
+		// The create uses the session's context rather than ctx, so that remove can still learn its
+		// outcome after ctx is canceled.
 		c.create = c.tier.Submit(c.session.Context(), tiers.Txn{Session: c.session.ID(), Ops: c.ops,
 			Waits: left > 0, Waited: left <= 0})
 		receipt, err := c.create.Wait(ctx)
 		if err != nil {
 			if err = tiers.AskAgain(ctx, err, &left); err == nil {
-				continue // a limit has held it back
+				continue // the request was throttled by a rate limit
 			}
 			if limited := (*tiers.LimitedError)(nil); errors.As(err, &limited) {
 				return err
 			}
 		}
 		if ctx.Err() != nil && err != nil {
-			return c.gaveUp(ctx)
+			return c.canceledError(ctx)
 		}
 		if err == nil {
-			c.made(receipt)
+			c.recordCreated(receipt)
 		} else if errors.Is(err, tiers.ErrNoNode) {
 			err = steps.MakeAll(ctx, c.tier, c.dir)
 		} else if errors.Is(err, tiers.ErrUnknownOutcome) {
-			// Not before it is known what became of this one: a second create could make a second
-			// znode.
-			err = c.find(ctx)
+			// Determine the outcome before retrying. A second create could otherwise leave a
+			// duplicate znode.
+			err = c.resolveCreate(ctx)
 		}
 		switch {
 		case ctx.Err() != nil && err != nil:
-			return c.gaveUp(ctx)
+			return c.canceledError(ctx)
 		case c.names != nil:
 			return c.watch()
 		case err != nil && !steps.Retryable(err):
 			return err
 		case err != nil:
-			if err := c.rest(ctx, &backoff); err != nil {
+			if err := c.waitToRetry(ctx, &backoff); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-// watch arms the watches on the znodes.
+// watch sets a persistent watch on each of the claim's znodes.
 func (c *claim) watch() error {
 	for _, name := range c.names {
 		if err := c.tier.AddWatch(c.dir+"/"+name, tiers.ScopePersistent, c); err != nil {
@@ -145,8 +149,8 @@ func (c *claim) watch() error {
 	return nil
 }
 
-// made keeps what a create that succeeded has made.
-func (c *claim) made(r tiers.Receipt) {
+// recordCreated stores the znode names and the zxid from a successful create.
+func (c *claim) recordCreated(r tiers.Receipt) {
 	for i, one := range r.Results {
 		if c.ops[i].Kind == tiers.OpCreate {
 			c.names = append(c.names, one.Path[len(c.dir)+1:])
@@ -155,12 +159,12 @@ func (c *claim) made(r tiers.Receipt) {
 	}
 }
 
-// find learns what became of an uncertain create, for as long as ctx lives. Without an error, names
-// is set if the znodes were made, and they never will be if not.
-func (c *claim) find(ctx context.Context) error {
+// resolveCreate determines the outcome of a create whose response was lost, retrying until ctx is
+// done. On success, c.names is set if the znodes were created; if it is nil, they never will be.
+func (c *claim) resolveCreate(ctx context.Context) error {
 	var backoff retry.Backoff
 	for {
-		err := c.findNow(ctx)
+		err := c.resolveCreateOnce(ctx)
 		if err == nil || !steps.Retryable(err) {
 			return err
 		}
@@ -170,7 +174,7 @@ func (c *claim) find(ctx context.Context) error {
 	}
 }
 
-func (c *claim) findNow(ctx context.Context) error {
+func (c *claim) resolveCreateOnce(ctx context.Context) error {
 	if err := steps.Settle(ctx, c.tier, c.session.ID(), c.dir); err != nil {
 		return err
 	}
@@ -196,14 +200,15 @@ func (c *claim) findNow(ctx context.Context) error {
 	return nil
 }
 
-// rest is the pause before the next try. Its error says why there should be none.
-func (c *claim) rest(ctx context.Context, backoff *retry.Backoff) error {
+// waitToRetry waits for the next backoff interval. It returns an error if ctx is done or the claim
+// has ended, in which case the caller must not retry.
+func (c *claim) waitToRetry(ctx context.Context, backoff *retry.Backoff) error {
 	if backoff.Wait(ctx) != nil {
-		return c.gaveUp(ctx)
+		return c.canceledError(ctx)
 	}
 	return context.Cause(c.ctx)
 }
 
-func (c *claim) gaveUp(ctx context.Context) error {
+func (c *claim) canceledError(ctx context.Context) error {
 	return fmt.Errorf("%s: %w", c.dir, context.Cause(ctx))
 }

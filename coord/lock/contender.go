@@ -12,11 +12,12 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// contender is a claim of one znode in a queue: enter, then wait or first, then hold or leave.
+// contender is a claim with a single sequential znode in a lock queue. Callers use enter, then wait
+// or checkGranted, and finally hold or leave.
 type contender struct {
 	*claim
 	queue *queue
-	wake  notify.Signal // the watch on the one ahead
+	wake  notify.Signal // set by the watch on the predecessor's znode
 }
 
 func newContender(q *queue, s *session.Session) *contender {
@@ -26,19 +27,19 @@ func newContender(q *queue, s *session.Session) *contender {
 		wake: notify.NewSignal()}
 }
 
-// look returns the contender that this one waits for; "" when the lock is held.
+// findPredecessor returns the name of the contender that c must wait for, or "" if c has the lock.
 //
-// It reads what this member has applied, without a round to the leader. That shows all that came
-// before this one, as their znodes were made by earlier commits than its own, which is applied
-// here; and those of them that are not there have gone, for ever. Whether this one's session has
-// ended meanwhile, unheard of here, no read could promise: its time does, see hold.
-func (c *contender) look(ctx context.Context) (predecessor string, err error) {
+// It reads the member's local replica without contacting the leader. That is safe because the
+// replica has applied c's own create, and therefore the creates of all earlier contenders; any of
+// those that are missing have been deleted permanently. No read can prove that c's session is still
+// alive, so hold checks the session's local deadline instead.
+func (c *contender) findPredecessor(ctx context.Context) (predecessor string, err error) {
 	view, err := c.tier.Read(ctx, tiers.Query{Path: c.dir, Want: tiers.WantChildren,
 		AtLeast: c.created, Prefix: true})
 	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
 		return "", err
 	}
-	predecessor, found := c.queue.ahead(view.Children, c.names[0])
+	predecessor, found := c.queue.predecessor(view.Children, c.names[0])
 	if !found {
 		c.lose(Deleted, nil)
 	}
@@ -48,56 +49,57 @@ func (c *contender) look(ctx context.Context) (predecessor string, err error) {
 	return predecessor, nil
 }
 
-// first returns nil when the lock is held, ErrHeld when it is another's.
-func (c *contender) first(ctx context.Context) error {
+// checkGranted returns nil if c has the lock, and ErrHeld if another contender is ahead of it.
+func (c *contender) checkGranted(ctx context.Context) error {
 	var backoff retry.Backoff
 	for {
-		predecessor, err := c.look(ctx)
+		predecessor, err := c.findPredecessor(ctx)
 		switch {
 		case err == nil && predecessor != "":
 			return fmt.Errorf("%s: %w", c.dir, ErrHeld)
 		case err == nil || !steps.Retryable(err):
 			return err
 		}
-		if err := c.rest(ctx, &backoff); err != nil {
+		if err := c.waitToRetry(ctx, &backoff); err != nil {
 			return err
 		}
 	}
 }
 
-// wait returns nil when the lock is held.
+// wait blocks until c has the lock.
 func (c *contender) wait(ctx context.Context) error {
 	defer c.tier.Unwatch(c.wake, "", tiers.ScopeAny)
 	var backoff retry.Backoff
 	for {
-		predecessor, err := c.look(ctx)
+		predecessor, err := c.findPredecessor(ctx)
 		if err == nil && predecessor == "" {
 			return nil
 		}
 		if err == nil {
-			err = c.outwait(ctx, c.dir+"/"+predecessor)
+			err = c.awaitChange(ctx, c.dir+"/"+predecessor)
 		}
 		switch {
 		case err == nil:
 			backoff.Reset()
 		case ctx.Err() != nil:
-			return c.gaveUp(ctx)
+			return c.canceledError(ctx)
 		case !steps.Retryable(err):
 			return err
 		default:
-			if err := c.rest(ctx, &backoff); err != nil {
+			if err := c.waitToRetry(ctx, &backoff); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-// outwait returns nil when the znode at path is gone, or has changed.
-func (c *contender) outwait(ctx context.Context, path string) error {
+// awaitChange blocks until the znode at path is deleted or modified.
+func (c *contender) awaitChange(ctx context.Context, path string) error {
 	_, err := c.tier.Read(ctx, tiers.Query{
 		Path: path, Want: tiers.WantStat, AtLeast: c.created, Prefix: true, Watch: &tiers.WatchSpec{Watcher: c.wake, Scope: tiers.ScopeData}})
 	if errors.Is(err, tiers.ErrNoNode) {
-		c.tier.Unwatch(c.wake, path, tiers.ScopeData) // it would tell of a creation
+		// a watch on a missing znode waits for creation
+		c.tier.Unwatch(c.wake, path, tiers.ScopeData)
 		return nil
 	} else if err != nil {
 		return err

@@ -7,10 +7,10 @@ import (
 	"strings"
 )
 
-// sequenceDigits is the width of the number that a sequential create appends.
+// sequenceDigits is the number of digits that a sequential create appends to a znode name.
 const sequenceDigits = 10
 
-// mutexName names the contenders of a Mutex.
+// mutexName returns the znode name, without the sequence number, for a Mutex contender.
 func (o *options) mutexName(id string) string {
 	if o.latch {
 		return curatorName(id, "latch-")
@@ -21,32 +21,33 @@ func (o *options) mutexName(id string) string {
 	return id + "__lock__"
 }
 
-// curatorName returns a name as Curator gives it to znodes that it must find again.
+// curatorName returns a znode name in the format of Curator's protected mode, which embeds a UUID
+// so that a client can find its znode after a lost response.
 func curatorName(id, what string) string {
 	return "_c_" + id[:8] + "-" + id[8:12] + "-" + id[12:16] + "-" + id[16:20] + "-" + id[20:] +
 		"-" + what
 }
 
-// newID is a random (version 4) UUID as 32 hex digits.
+// newID returns a random (version 4) UUID as 32 hexadecimal digits.
 func newID() string {
 	var b [16]byte
-	_, _ = rand.Read(b[:]) // never fails: crypto/rand's doc
+	_, _ = rand.Read(b[:]) // crypto/rand.Read never fails
 	b[6] = b[6]&0x0f | 0x40
 	b[8] = b[8]&0x3f | 0x80
 	return hex.EncodeToString(b[:])
 }
 
-// kind is the kind of lock that a contender wants.
+// kind is the lock mode that a contender requests.
 type kind uint8
 
 const (
-	none      kind = iota // it is no contender
-	exclusive             // of a mutex or an election; kazoo's writers have the same names
-	writer                // Curator's
+	none      kind = iota // the znode is not a contender
+	exclusive             // a mutex, an election, or a writer with kazoo's naming
+	writer                // a writer with Curator's naming
 	reader
 )
 
-// parse returns what the contender called name wants, and its number.
+// parse returns the lock mode and the sequence number encoded in a contender's znode name.
 func parse(name string) (k kind, n int64) {
 	if len(name) < sequenceDigits {
 		return none, 0
@@ -70,9 +71,9 @@ func parse(name string) (k kind, n int64) {
 	return k, int64(u)
 }
 
-// nearest is the contender just before the one called name, among those that it waits for; "" when
-// there is none. found is false when name is not among children.
-func nearest(
+// nearestPredecessor returns the closest earlier contender whose kind blocks the contender called
+// name, or "" if there is none. found is false if name is not among children.
+func nearestPredecessor(
 	children []string, name string, waitsFor func(kind) bool,
 ) (predecessor string, found bool) {
 	_, mine := parse(name)
@@ -89,17 +90,17 @@ func nearest(
 	return predecessor, found
 }
 
-// Whom a contender waits for.
-func isExclusive(k kind) bool { return k == exclusive }                // a mutex
-func isWriter(k kind) bool    { return k == exclusive || k == writer } // a reader
-func isAny(k kind) bool       { return k != none }                     // a writer
+// These predicates select the kinds of contender that block a request.
+func isExclusive(k kind) bool { return k == exclusive }                // blocks a mutex
+func isWriter(k kind) bool    { return k == exclusive || k == writer } // blocks a reader
+func isAny(k kind) bool       { return k != none }                     // blocks a writer
 
-// before is the contender before that of a mutex.
-func before(children []string, name string) (predecessor string, found bool) {
-	return nearest(children, name, isExclusive)
+// mutexPredecessor returns the contender that a mutex contender must wait for.
+func mutexPredecessor(children []string, name string) (predecessor string, found bool) {
+	return nearestPredecessor(children, name, isExclusive)
 }
 
-// anyOf tells whether there is any of those among children.
+// anyOf returns a function that reports whether any child is a contender of a wanted kind.
 func anyOf(wanted func(kind) bool) func(children []string) bool {
 	return func(children []string) bool {
 		for _, child := range children {

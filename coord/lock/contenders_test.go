@@ -45,11 +45,11 @@ func TestBefore(t *testing.T) {
 		"_c_1-lock-0000000009": "b__lock__0000000004",
 		"a__lock__0000000010":  "_c_1-lock-0000000009",
 	} {
-		if got, found := before(children, name); got != want || !found {
+		if got, found := mutexPredecessor(children, name); got != want || !found {
 			t.Errorf("before(%s) = %s, %v, want %s", name, got, found, want)
 		}
 	}
-	if _, found := before(children, "c__lock__0000000011"); found {
+	if _, found := mutexPredecessor(children, "c__lock__0000000011"); found {
 		t.Error("a contender that is not there was found")
 	}
 	any := anyOf(isExclusive)
@@ -102,7 +102,7 @@ func TestWhomReadersAndWritersWaitFor(t *testing.T) {
 		if k == reader {
 			waitsFor = isWriter
 		}
-		if got, found := nearest(children, name, waitsFor); got != want.ahead || !found {
+		if got, found := nearestPredecessor(children, name, waitsFor); got != want.ahead || !found {
 			t.Errorf("%s waits for %q, %v, want %q", name, got, found, want.ahead)
 		}
 	}
@@ -118,7 +118,7 @@ func FuzzParse(f *testing.F) {
 		if k == none && n != 0 || n < 0 || n > 9999999999 {
 			t.Errorf("parse(%q) = %v, %d", name, k, n)
 		}
-		if ahead, _ := nearest([]string{name},
+		if ahead, _ := nearestPredecessor([]string{name},
 			"x__lock__5000000000", isAny); (ahead != "") != (k != none && n < 5000000000) {
 			t.Errorf("%q is ahead: %q", name, ahead)
 		}

@@ -17,25 +17,27 @@ import (
 )
 
 var (
-	// ErrNoCounter: the data of a counter's znode is no integer that fits: somebody uses the path
-	// for something else.
+	// ErrNoCounter indicates that the znode's data is not an integer in the counter's format,
+	// usually because the path is used for something else.
 	ErrNoCounter = errors.New("the znode's data is no counter")
-	// ErrOverflow: the sum does not fit; nothing was added.
+	// ErrOverflow indicates that the sum would overflow the counter. The counter is unchanged.
 	ErrOverflow = errors.New("the counter would overflow")
 )
 
-// Counter is an integer that everybody adds to. A counter that nobody has added to is 0.
+// Counter is a shared integer that clients increment atomically. Its initial value is 0.
 //
-// It keeps no state. In the tree it is a persistent znode whose data is the number: in decimals, as
-// kazoo's Counter; with [CuratorNames] in the 4 bytes of Curator's SharedCount, with 32 bits.
+// A Counter keeps no local state and is safe for concurrent use. It is stored in a persistent znode
+// as a decimal number, like kazoo's Counter. With [CuratorNames] it is stored as a 32-bit
+// big-endian integer, like Curator's SharedCount.
 type Counter struct{ queue queue }
 
-// NewCounter returns the counter at path. Nothing is asked of the cluster yet.
+// NewCounter returns the counter at path. It does not contact the cluster.
 func NewCounter(node Node, path string, opts ...Option) *Counter {
-	return &Counter{queue{node: node, path: path, options: newOptions(opts), what: "a counter"}}
+	return &Counter{queue{node: node, path: path, options: newOptions(opts), recipe: "a counter"}}
 }
 
-// Get is the counter's value: a strong read. Errors: ErrNoCounter, the tier's.
+// Get returns the counter's value, using a linearizable read. It fails with [ErrNoCounter] if the
+// znode holds other data, or with the error of the read.
 func (c *Counter) Get(ctx context.Context) (int64, error) {
 	s, err := c.queue.session(ctx)
 	var n int64
@@ -48,15 +50,18 @@ func (c *Counter) Get(ctx context.Context) (int64, error) {
 	return n, nil
 }
 
-// Add adds delta, exactly once, and returns the sum. It tries again while ctx lives, through
-// elections and loss of the majority; an answer that was lost is found out in the tree. Errors:
-// ErrOverflow, ErrNoCounter, the tier's: nothing was added; tiers.ErrUnknownOutcome: it was added
-// once or not at all, and ctx or the session has ended before that could be found out.
+// Add atomically adds delta, exactly once, and returns the new value. It retries during leader
+// elections and loss of quorum until ctx is done. If a response is lost, Add checks whether the
+// write was applied before it retries.
+//
+// An error that wraps tiers.ErrUnknownOutcome means that ctx or the session ended before that check
+// completed: delta was added either once or not at all. After any other error, such as
+// [ErrOverflow] or [ErrNoCounter], the counter is unchanged.
 func (c *Counter) Add(ctx context.Context, delta int64) (sum int64, err error) {
 	var undecided error
-	err = c.queue.insist(ctx, func(s *session.Session) (err error) {
+	err = c.queue.retryWithSession(ctx, func(s *session.Session) (err error) {
 		if sum, err = c.add(ctx, s, delta); errors.Is(err, tiers.ErrUnknownOutcome) {
-			undecided, err = err, nil // never tried again
+			undecided, err = err, nil // a retry could add delta twice
 		}
 		return err
 	})
@@ -69,7 +74,7 @@ func (c *Counter) Add(ctx context.Context, delta int64) (sum int64, err error) {
 	return sum, nil
 }
 
-// add adds in one session. A retryable error says that nothing was added.
+// add performs the addition within one session. A retryable error means that nothing was added.
 func (c *Counter) add(ctx context.Context, s *session.Session, delta int64) (int64, error) {
 	t := s.Tier()
 	if k := t.Contract(c.queue.path); !k.Multi || !k.Conditional {
@@ -79,7 +84,7 @@ func (c *Counter) add(ctx context.Context, s *session.Session, delta int64) (int
 	for {
 		n, version, err := c.read(ctx, t, nil)
 		if errors.Is(err, tiers.ErrNoNode) {
-			if err := c.make(ctx, t); err != nil {
+			if err := c.create(ctx, t); err != nil {
 				return 0, err
 			}
 			continue
@@ -96,15 +101,15 @@ func (c *Counter) add(ctx context.Context, s *session.Session, delta int64) (int
 		}
 		err = c.write(ctx, s, data, version)
 		if errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNoNode) {
-			continue // another has added meanwhile, so somebody gets on; or deleted it
+			continue // another client updated or deleted the counter; read it again
 		}
 		return sum, err
 	}
 }
 
-// write sets the data if nobody else has since. In the same txn it makes an ephemeral of its own
-// below the counter, which tells whether an unanswered write has applied, whatever others have
-// written since; then it goes.
+// write sets the counter's data if its version still matches. The same transaction creates an
+// ephemeral marker below the counter. If the response is lost, the marker shows whether the write
+// was applied, regardless of later writes. The marker is then deleted in the background.
 func (c *Counter) write(ctx context.Context, s *session.Session, data []byte, version int32) error {
 	marker := c.queue.path + "/" + newID()
 	ops := []tiers.Op{
@@ -114,18 +119,19 @@ func (c *Counter) write(ctx context.Context, s *session.Session, data []byte, ve
 	}
 	_, err := tiers.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: ops})
 	if errors.Is(err, tiers.ErrUnknownOutcome) {
-		err = c.decide(ctx, s, marker, err)
+		err = c.resolveOutcome(ctx, s, marker, err)
 	}
 	if err == nil || errors.Is(err, tiers.ErrUnknownOutcome) {
-		s.Go(func(ctx context.Context) { discard(ctx, s, marker) })
+		s.Go(func(ctx context.Context) { deleteMarker(ctx, s, marker) })
 	}
 	return err
 }
 
-// decide finds out what became of a write: nil: it has applied; tiers.ErrUnavailable: it never
-// will. Its question stands behind the write in the session's order, and is refused when the
-// session, and so the marker, has ended.
-func (c *Counter) decide(
+// resolveOutcome determines whether a write with a lost response was applied. It returns nil if so,
+// and tiers.ErrUnavailable if the write will never be applied. The check for the marker is ordered
+// after the write within the session. It is rejected if the session has ended, which would also
+// have deleted the marker.
+func (c *Counter) resolveOutcome(
 	ctx context.Context, s *session.Session, marker string, unknown error,
 ) error {
 	var backoff retry.Backoff
@@ -138,16 +144,16 @@ func (c *Counter) decide(
 		case errors.Is(err, tiers.ErrNoNode):
 			return tiers.ErrUnavailable
 		case !steps.Retryable(err):
-			return unanswered(unknown, err)
+			return unknownOutcomeError(unknown, err)
 		}
 		if err := backoff.Wait(ctx); err != nil {
-			return unanswered(unknown, err)
+			return unknownOutcomeError(unknown, err)
 		}
 	}
 }
 
-// unanswered is the error of a write whose outcome could not be found out.
-func unanswered(unknown, why error) error {
+// unknownOutcomeError returns the error for a write whose outcome could not be determined.
+func unknownOutcomeError(unknown, why error) error {
 	answer := &tiers.UnknownOutcomeError{Cause: why}
 	var known *tiers.UnknownOutcomeError
 	if errors.As(unknown, &known) {
@@ -156,8 +162,9 @@ func unanswered(unknown, why error) error {
 	return answer
 }
 
-// discard removes a marker, or leaves that to the session's end.
-func discard(ctx context.Context, s *session.Session, marker string) {
+// deleteMarker deletes a write's marker znode. If that fails, the marker is deleted when the
+// session ends.
+func deleteMarker(ctx context.Context, s *session.Session, marker string) {
 	_ = retry.Do(ctx, steps.Retryable, func() error { // best effort
 		_, err := tiers.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: []tiers.Op{
 			{Kind: tiers.OpDelete, Path: marker, Version: tiers.AnyVersion}}})
@@ -165,16 +172,17 @@ func discard(ctx context.Context, s *session.Session, marker string) {
 	})
 }
 
-// make creates the counter's znode, as kazoo does: without a number.
-func (c *Counter) make(ctx context.Context, t tiers.Tier) error {
+// create creates the counter's znode with empty data, as kazoo does.
+func (c *Counter) create(ctx context.Context, t tiers.Tier) error {
 	err := steps.Ensure(ctx, t, c.queue.path, []byte{}, tiers.OpenACL)
 	if errors.Is(err, tiers.ErrUnknownOutcome) {
-		return fmt.Errorf("%w: make the counter", tiers.ErrUnavailable) // nothing was added
+		// nothing was added, so a retry is safe
+		return fmt.Errorf("%w: make the counter", tiers.ErrUnavailable)
 	}
 	return err
 }
 
-// read is the value and the version; ErrNoNode where there is no znode.
+// read returns the counter's value and znode version, or tiers.ErrNoNode if the znode is missing.
 func (c *Counter) read(
 	ctx context.Context, t tiers.Tier, watch *tiers.WatchSpec,
 ) (int64, int32, error) {
@@ -186,9 +194,9 @@ func (c *Counter) read(
 	return n, view.Stat.Version, err
 }
 
-// Watch yields the value now and then after changes, until ctx ends. A slow reader sees the latest
-// one, and holds nobody up. It waits through elections and loss of the majority; any other error is
-// yielded last.
+// Watch yields the counter's current value and then each new value, until ctx is done. A slow
+// consumer skips to the latest value and does not block writers. Watch keeps waiting during leader
+// elections and loss of quorum. Any other error is yielded and ends the iteration.
 func (c *Counter) Watch(ctx context.Context) iter.Seq2[int64, error] {
 	return observe(ctx, &c.queue, func(a, b int64) bool { return a == b },
 		func(t tiers.Tier, wake notify.Signal) (int64, error) {
@@ -206,7 +214,7 @@ func (c *Counter) Watch(ctx context.Context) iter.Seq2[int64, error] {
 				} else if err != nil {
 					return 0, err
 				}
-				// It was made between two reads.
+				// The counter was created between the two reads, so read it again.
 			}
 		})
 }
@@ -221,7 +229,7 @@ func (c *Counter) encode(n int64) ([]byte, error) {
 	return binary.BigEndian.AppendUint32(nil, uint32(int32(n))), nil
 }
 
-// decodeCount is the number in a counter's data.
+// decodeCount parses the data of a counter's znode. Empty data means zero.
 func decodeCount(data []byte, curator bool) (int64, error) {
 	if len(data) == 0 {
 		return 0, nil

@@ -1,5 +1,16 @@
-// Package lock has the recipes for mutual exclusion: [Mutex], and beside it [RWMutex], [Semaphore],
-// [Lease], [Election], [Barrier], [DoubleBarrier], [Counter] and [Shards].
+// Package lock provides distributed locks, leader election and related coordination recipes.
+//
+//   - [Mutex] and [RWMutex] are exclusive and read-write locks.
+//   - [Semaphore] limits the number of concurrent holders.
+//   - [Lease] is a lock that expires unless the application renews it.
+//   - [Election] elects one leader, which other clients can observe.
+//   - [Barrier] and [DoubleBarrier] synchronize groups of processes.
+//   - [Counter] is a shared atomic integer.
+//   - [Shards] divides numbered shards among a changing set of processes.
+//
+// Every recipe takes a [Node], such as a *coord.Node or an agent, and a znode path. The path must
+// be routed to the strong tier, because the recipes need linearizable writes and sequential
+// ephemeral znodes. Typical use:
 //
 //	held, err := lock.New(node, "/locks/db/users/shards/00").Acquire(ctx)
 //	if err != nil {
@@ -8,56 +19,57 @@
 //	defer held.Release(context.WithoutCancel(ctx))
 //	work(held.Context(), held.Token())
 //
-// # What a holder must do
+// # Holding a lock safely
 //
-// A lock in a distributed system can be lost while it is held: the process is paused, the network
-// fails, and the cluster gives the lock to another. Two things protect what the lock guards.
+// A process can lose a distributed lock at any time: if it is paused or partitioned for long
+// enough, the cluster grants the lock to another process. Two mechanisms protect the guarded
+// resource.
 //
-// [Held.Context] ends before anyone else can be granted the lock, unless an operator deletes the
-// lock's znode by hand (then it ends at the moment this member learns of it). Work under it, and
-// stop when it ends.
+// [Held.Context] is canceled before the lock can be granted to another contender. Do all work under
+// this context, and stop when it is done. The one exception is an operator who deletes the lock's
+// znode manually; the context is then canceled as soon as the holder learns of the deletion.
 //
-// [Held.Token] is larger with every grant of the lock, for ever. Send it with each write to the
-// guarded resource, and let the resource refuse a token smaller than one it has seen: package fence
-// does that for HTTP, gRPC and stores. That also stops a process that was paused between looking at
-// its context and writing.
+// [Held.Token] is a fencing token that increases with every grant of the lock. Send it with each
+// write to the guarded resource, and make the resource reject tokens lower than the highest that it
+// has seen. This also stops a process that was paused between checking its context and writing.
+// Package fence implements the check for HTTP, gRPC and key-value stores.
 //
-// [Held.State] tells how it stands: [Safe], [InJeopardy] (renewals are late; nobody else can be
-// granted the lock before State.Until), or [Lost]; [Held.Watch] follows it. A loss is a
-// [*LostError]: the kind, the reason in words, and the timeline that led to it. It is the cause of
-// the context too:
+// [Held.State] reports whether the lock is [Safe], [InJeopardy] (session renewals are late, but no
+// other contender can acquire the lock before State.Until) or [Lost]. [Held.Watch] reports each
+// change. When the lock is lost, the cause of its context is a [*LostError], which contains the
+// reason and a timeline of the preceding events:
 //
 //	var lost *lock.LostError
 //	if errors.As(context.Cause(held.Context()), &lost) {
 //		log.Print(lost.Story())
 //	}
 //
-// # When to let go
+// # Giving up a lock early
 //
-// By default a holder keeps the lock for as long as the cluster can't have given it to another:
-// [YieldAtExpiry]. [YieldOnDisconnect] and [YieldAfter] let go earlier, and [Healthy] when the
-// holder's own check fails: a holder that is alive but useless makes room.
+// By default ([YieldAtExpiry]), a holder keeps the lock until just before the cluster could grant
+// it to another contender. [YieldOnDisconnect] and [YieldAfter] give it up sooner after losing
+// contact with the cluster. [Healthy] gives it up when an application health check fails, so that a
+// healthy process can take over.
 //
-// # In the tree
+// # Znode layout and ZooKeeper clients
 //
-// The lock is a persistent znode at its path, made when it is missing. Each contender is an
-// ephemeral sequential child; the one with the lowest sequence number holds the lock, and each
-// other waits for the one just before it to go, so that a release wakes one waiter. The names are
-// those of other clients, who contend for the same lock:
+// A lock is a persistent znode, created on first use. Each contender creates an ephemeral
+// sequential child, and the child with the lowest sequence number holds the lock. Every other
+// contender watches its predecessor, so a release wakes only one waiter. The children are named as
+// ZooKeeper client libraries name them, so those clients can contend for the same lock:
 //
-//	<32 hex digits>__lock__<sequence>      kazoo's Lock; ours by default
-//	_c_<uuid>-lock-<sequence>              Curator's InterProcessMutex, go-zookeeper's Lock; ours with [CuratorNames]
-//	_c_<uuid>-latch-<sequence>             Curator's LeaderLatch; ours with [LatchNames]
-//	lock-<sequence>                        older recipes
-//	<32 hex digits>__rlock__<sequence>     kazoo's ReadLock; its WriteLock has the names of its Lock
-//	_c_<uuid>-__READ__<sequence>           Curator's InterProcessReadWriteLock, reading
-//	_c_<uuid>-__WRIT__<sequence>           and writing
+//	<32 hex digits>__lock__<sequence>   kazoo Lock and WriteLock; the default
+//	_c_<uuid>-lock-<sequence>           Curator InterProcessMutex, go-zookeeper Lock; CuratorNames
+//	_c_<uuid>-latch-<sequence>          Curator LeaderLatch; LatchNames
+//	lock-<sequence>                     older recipes
+//	<32 hex digits>__rlock__<sequence>  kazoo ReadLock
+//	_c_<uuid>-__READ__<sequence>        Curator InterProcessReadWriteLock, read lock
+//	_c_<uuid>-__WRIT__<sequence>        Curator InterProcessReadWriteLock, write lock
 //
-// All of these are contenders to us (a [Mutex] does not count those of Curator's read-write lock,
-// nor readers). The others don't all see each other: kazoo counts other names only when its
-// extra_lock_patterns say so ("lock-" for ours with CuratorNames), Curator orders only names like
-// its own, go-zookeeper takes all. So use the default where kazoo or go-zookeeper share the lock,
-// CuratorNames where Curator or go-zookeeper do.
-//
-// The path must be on a linearizable route with sequential ephemerals: the strong tier's.
+// This package recognizes all of these names, although a [Mutex] ignores readers and the contenders
+// of Curator's read-write lock. Other libraries are more selective: kazoo recognizes foreign names
+// only if they are listed in its extra_lock_patterns ("lock-" matches [CuratorNames]), Curator
+// orders only names in its own format, and go-zookeeper accepts all names. Use the default names to
+// share a lock with kazoo or go-zookeeper, and [CuratorNames] to share it with Curator or
+// go-zookeeper.
 package lock

@@ -14,42 +14,42 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// DoubleBarrier has a number of participants begin together and end together: Enter returns when
-// all have come, Leave when all have done their work. One that crashes, or loses its session,
-// counts as gone: those who enter wait for another one in its place, and those who leave don't wait
-// for it.
+// DoubleBarrier makes a fixed number of participants start and finish a computation together. Enter
+// returns when all participants have arrived, and Leave returns when all have finished. A
+// participant that crashes or loses its session is dropped: Enter waits for a replacement, and
+// Leave does not wait for it.
 //
-// It keeps no state: each Enter is a participant of its own. It can be used again and again: those
-// who has left may enter the next round.
+// A DoubleBarrier keeps no local state; each call to Enter is a separate participant. The barrier
+// is reusable: a participant that has left may enter the next round.
 //
-// In the tree each participant is an ephemeral znode below the path, and so is "ready", which the
-// one makes who finds everybody there: the layout of kazoo's DoubleBarrier and of Curator's
-// DistributedDoubleBarrier.
+// Each participant is an ephemeral child znode of the path. The participant that completes the
+// group creates an ephemeral child named "ready". This layout is compatible with kazoo's
+// DoubleBarrier and Curator's DistributedDoubleBarrier.
 type DoubleBarrier struct {
 	queue queue
 	count int
 }
 
-// readyName is the child that lets all in.
+// readyName is the name of the znode whose creation releases the waiting participants.
 const readyName = "ready"
 
-// NewDoubleBarrier returns the double barrier at path for count participants, of which all must say
-// the same. Nothing is asked of the cluster yet.
+// NewDoubleBarrier returns the double barrier at path for count participants. All participants must
+// use the same count. NewDoubleBarrier does not contact the cluster.
 func NewDoubleBarrier(node Node, path string, count int, opts ...Option) *DoubleBarrier {
 	return &DoubleBarrier{count: count, queue: queue{node: node, path: path,
-		options: newOptions(opts), what: "a double barrier"}}
+		options: newOptions(opts), recipe: "a double barrier"}}
 }
 
-// Enter waits until count participants are there, or ctx ends; then its error wraps ctx's cause,
-// and it is no participant. It waits through elections and loss of the majority; when the session
-// is lost meanwhile, it comes again with the next one.
+// Enter blocks until count participants have arrived. If ctx is done first, Enter withdraws the
+// participant and returns an error that wraps the cause of ctx. It keeps waiting during leader
+// elections and loss of quorum, and enters again with a new session if the current one is lost.
 func (b *DoubleBarrier) Enter(ctx context.Context) (*Inside, error) {
 	if b.count < 1 {
 		return nil, fmt.Errorf("enter %s: %w: %d participants", b.queue.path,
 			tiers.ErrBadArguments, b.count)
 	}
 	var in *Inside
-	err := b.queue.insist(ctx, func(s *session.Session) (err error) {
+	err := b.queue.retryWithSession(ctx, func(s *session.Session) (err error) {
 		in, err = b.enter(ctx, s)
 		return err
 	})
@@ -66,15 +66,15 @@ func (b *DoubleBarrier) enter(ctx context.Context, s *session.Session) (*Inside,
 	gate := &gate{wake: notify.NewSignal()}
 	p := &entrance{claim: c, count: b.count, gate: gate}
 	defer c.tier.Unwatch(gate, "", tiers.ScopeAny)
-	// Before there is a participant: whatever lets it in is seen, also if it is gone again before
-	// this one looks.
+	// Watch "ready" before creating the participant's znode, so that its creation is noticed even
+	// if it is deleted again before the next read.
 	err := c.tier.AddWatch(p.ready(), tiers.ScopePersistent, gate)
 	if err == nil {
 		err = c.enter(ctx)
 	}
 	var round tiers.Zxid
 	if err == nil {
-		round, err = p.pass(ctx)
+		round, err = p.awaitRound(ctx)
 	}
 	if err == nil {
 		var held *Held
@@ -85,17 +85,17 @@ func (b *DoubleBarrier) enter(ctx context.Context, s *session.Session) (*Inside,
 	lost := c.ctx.Err() != nil
 	c.leave(ctx)
 	if lost {
-		// its participant, at least: it comes again
+		// Report the lost participant as an expired session, so that the caller enters again.
 		return nil, fmt.Errorf("%w: %w", tiers.ErrSessionExpired, err)
 	}
 	return nil, err
 }
 
-// gate is told of each creation of "ready".
+// gate is a watcher that records each creation of the "ready" znode.
 type gate struct {
 	wake  notify.Signal
 	mu    sync.Mutex
-	opens []tiers.Zxid // when, in order. Guarded by mu
+	opens []tiers.Zxid // zxids of the creations, in order; guarded by mu
 }
 
 // Notify implements tiers.Watcher.
@@ -109,8 +109,8 @@ func (g *gate) Notify(ev tiers.Event) {
 	g.wake.Set()
 }
 
-// after is the first opening after z; 0: there was none.
-func (g *gate) after(z tiers.Zxid) tiers.Zxid {
+// firstOpenAfter returns the zxid of the first creation of "ready" after z, or 0 if there is none.
+func (g *gate) firstOpenAfter(z tiers.Zxid) tiers.Zxid {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, at := range g.opens {
@@ -121,7 +121,7 @@ func (g *gate) after(z tiers.Zxid) tiers.Zxid {
 	return 0
 }
 
-// entrance is a participant that is not inside yet.
+// entrance is a participant that is still waiting to enter the double barrier.
 type entrance struct {
 	*claim
 	count int
@@ -130,20 +130,20 @@ type entrance struct {
 
 func (p *entrance) ready() string { return p.dir + "/" + readyName }
 
-// pass waits until the participant may enter, and returns which round it is in: the zxid of the
-// "ready" that was made after the participant. All participants that are older than that are in the
-// same round.
-func (p *entrance) pass(ctx context.Context) (tiers.Zxid, error) {
+// awaitRound blocks until the participant may enter, and returns its round. A round is identified
+// by the zxid of the first "ready" znode created after the participant's znode. All participants
+// that are older than that zxid belong to the same round.
+func (p *entrance) awaitRound(ctx context.Context) (tiers.Zxid, error) {
 	var backoff retry.Backoff
 	for {
-		round, err := p.look(ctx)
+		round, err := p.checkRound(ctx)
 		switch {
 		case ctx.Err() != nil && err != nil:
-			return 0, p.gaveUp(ctx)
+			return 0, p.canceledError(ctx)
 		case err != nil && !steps.Retryable(err):
 			return 0, err
 		case err != nil:
-			if err := p.rest(ctx, &backoff); err != nil {
+			if err := p.waitToRetry(ctx, &backoff); err != nil {
 				return 0, err
 			}
 			continue
@@ -151,25 +151,26 @@ func (p *entrance) pass(ctx context.Context) (tiers.Zxid, error) {
 			return round, nil
 		}
 		backoff.Reset()
-		// Whoever comes looks whether all are there. So nobody has to watch the others.
+		// Each arriving participant checks whether the group is complete, so waiting participants
+		// need to watch only "ready".
 		select {
 		case <-p.gate.wake:
 		case <-p.ctx.Done():
 			return 0, context.Cause(p.ctx)
 		case <-ctx.Done():
-			return 0, p.gaveUp(ctx)
+			return 0, p.canceledError(ctx)
 		}
 	}
 }
 
-// look returns the round, or 0 while not all are there.
-func (p *entrance) look(ctx context.Context) (tiers.Zxid, error) {
-	if round := p.gate.after(p.created); round != 0 {
+// checkRound returns the participant's round, or 0 if too few participants have arrived.
+func (p *entrance) checkRound(ctx context.Context) (tiers.Zxid, error) {
+	if round := p.gate.firstOpenAfter(p.created); round != 0 {
 		return round, nil
 	}
 	view, err := p.tier.Read(ctx, tiers.Query{Path: p.dir, Want: tiers.WantChildren})
 	if errors.Is(err, tiers.ErrNoNode) {
-		err = nil // and so the participant's own
+		err = nil // the participant's own znode is missing too, which is handled below
 	}
 	if err != nil {
 		return 0, err
@@ -181,27 +182,28 @@ func (p *entrance) look(ctx context.Context) (tiers.Zxid, error) {
 	if len(participants(view.Children)) < p.count {
 		return 0, nil
 	}
-	round, err := p.open(ctx)
+	round, err := p.ensureReady(ctx)
 	if err != nil {
 		return 0, err
 	}
-	if first := p.gate.after(p.created); first != 0 && first < round {
-		// Others are in, and perhaps on their way out, for whom this "ready" is one too many.
+	if first := p.gate.firstOpenAfter(p.created); first != 0 && first < round {
+		// An earlier "ready" has already admitted this round, and its participants may be leaving.
+		// Delete the redundant one.
 		p.session.Go(func(ctx context.Context) { _ = dropReady(ctx, p.tier, p.dir, round) })
 		return first, nil
 	}
 	return round, nil
 }
 
-// open returns when there is a "ready" that is younger than the participant.
-func (p *entrance) open(ctx context.Context) (tiers.Zxid, error) {
+// ensureReady ensures that a "ready" znode newer than the participant exists, and returns its zxid.
+func (p *entrance) ensureReady(ctx context.Context) (tiers.Zxid, error) {
 	view, err := p.tier.Read(ctx, tiers.Query{Path: p.ready(), Want: tiers.WantStat})
 	make := ephemeral(p.dir, readyName, []byte{}, tiers.Ephemeral)
 	ops := []tiers.Op{make}
 	switch {
 	case err == nil && view.Stat.Czxid > p.created:
 		return view.Stat.Czxid, nil
-	case err == nil: // it let others in, or was left behind: those who wait need a new one
+	case err == nil: // "ready" is left over from an earlier round: recreate it to wake the waiters
 		ops = []tiers.Op{{Kind: tiers.OpDelete, Path: p.ready(), Version: tiers.AnyVersion}, make}
 	case !errors.Is(err, tiers.ErrNoNode):
 		return 0, err
@@ -214,15 +216,15 @@ func (p *entrance) open(ctx context.Context) (tiers.Zxid, error) {
 		if err := steps.Settle(ctx, p.tier, p.session.ID(), p.dir); err != nil {
 			return 0, err
 		}
-		return 0, tiers.ErrUnavailable // look again
+		return 0, tiers.ErrUnavailable // makes the caller retry
 	case errors.Is(err, tiers.ErrNodeExists), errors.Is(err, tiers.ErrNoNode):
-		return 0, tiers.ErrUnavailable // another was quicker: look again
+		return 0, tiers.ErrUnavailable // lost a race; makes the caller retry
 	}
 	return 0, err
 }
 
-// dropReady removes the "ready" of that round or an older one, if it is there. It tries again while
-// ctx lives.
+// dropReady deletes the "ready" znode if it belongs to the given round or an earlier one. It
+// retries transient errors until ctx is done.
 func dropReady(ctx context.Context, t tiers.Tier, dir string, round tiers.Zxid) error {
 	path := dir + "/" + readyName
 	return retry.Do(ctx, steps.Retryable, func() error {
@@ -238,7 +240,7 @@ func dropReady(ctx context.Context, t tiers.Tier, dir string, round tiers.Zxid) 
 	})
 }
 
-// participants are the children without "ready", sorted.
+// participants returns the sorted children, excluding "ready".
 func participants(children []string) []string {
 	return slices.Sorted(func(yield func(string) bool) {
 		for _, child := range children {

@@ -15,30 +15,31 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// ErrNoLeader is Leader's answer when nobody leads.
+// ErrNoLeader is returned by [Election.Leader] when the election has no leader.
 var ErrNoLeader = errors.New("nobody leads")
 
-// Election is a leadership that one candidate of the whole cluster has at a time, and that others
-// look at. Candidates queue up: the next leader is the one who has waited longest.
+// Election elects one leader among its candidates and lets any client observe the result.
+// Candidates become leader in the order in which they started to campaign.
 //
-// It keeps no state: each Campaign is a candidate of its own. In the tree it is a [Mutex] whose
-// contenders' znodes have data, which is kazoo's Election, with [CuratorNames] Curator's
-// LeaderSelector, and with [LatchNames] its LeaderLatch.
+// An Election keeps no local state; each call to Campaign is a separate candidate. It is stored
+// like a [Mutex] whose contender znodes carry the candidates' data. It is compatible with kazoo's
+// Election by default, with Curator's LeaderSelector under [CuratorNames], and with Curator's
+// LeaderLatch under [LatchNames].
 type Election struct{ queue queue }
 
-// NewElection returns the election at path. Nothing is asked of the cluster yet. Campaign's data
-// takes the place of an [Identifier].
+// NewElection returns the election at path. It does not contact the cluster. The [Identifier]
+// option is ignored, because the data passed to Campaign identifies the candidate.
 func NewElection(node Node, path string, opts ...Option) *Election {
 	o := newOptions(opts)
-	return &Election{queue{node: node, path: path, options: o, what: "an election",
-		name: o.mutexName, ahead: before}}
+	return &Election{queue{node: node, path: path, options: o, recipe: "an election",
+		name: o.mutexName, predecessor: mutexPredecessor}}
 }
 
-// Campaign waits until this candidate leads, as [Mutex.Acquire] does. Everybody can see data while
-// it leads.
+// Campaign blocks until the caller is the leader. Cancellation and retries work as in
+// [Mutex.Acquire]. Observers of the election see data for as long as the caller leads.
 func (e *Election) Campaign(ctx context.Context, data []byte) (*Leadership, error) {
 	q := e.queue
-	q.identifier = append([]byte{}, data...) // the tier keeps it
+	q.identifier = append([]byte{}, data...) // copy, because the tier retains the slice
 	held, err := q.acquire(ctx, (*contender).wait)
 	if err != nil {
 		return nil, fmt.Errorf("campaign: %w", err)
@@ -46,25 +47,26 @@ func (e *Election) Campaign(ctx context.Context, data []byte) (*Leadership, erro
 	return &Leadership{Held: held}, nil
 }
 
-// Leadership is held until Resign: call it also when Context has ended. Its methods may be called
-// concurrently.
+// Leadership represents a won election. The caller must call Resign, even if Context is already
+// done. Its methods are safe for concurrent use.
 type Leadership struct {
 	*Held
-	writing sync.Mutex // held by SetData: what is set last is seen last
+	writing sync.Mutex // serializes SetData, so that updates are applied in call order
 }
 
-// Resign gives the leadership up, as [Held.Release] does a lock.
+// Resign gives up the leadership. It is equivalent to [Held.Release].
 func (l *Leadership) Resign(ctx context.Context) error { return l.Release(ctx) }
 
-// SetData changes what observers see. It tries again while ctx lives and the leadership is held.
-// Errors: a *LostError, ErrReleased; ctx's, when the data may have been set or not.
+// SetData replaces the leader's data that observers see. It retries transient errors until ctx is
+// done or the leadership ends. In the latter case the error wraps a [*LostError] or [ErrReleased].
+// If ctx is done first, the data may or may not have been set.
 func (l *Leadership) SetData(ctx context.Context, data []byte) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	c := l.claim
 	op := tiers.Op{Kind: tiers.OpSetData, Path: c.path(), Data: append([]byte{}, data...),
 		Version: tiers.AnyVersion}
-	both, stop := joined(ctx, c.ctx)
+	both, stop := joinContexts(ctx, c.ctx)
 	defer stop()
 	var backoff retry.Backoff
 	for {
@@ -82,26 +84,26 @@ func (l *Leadership) SetData(ctx context.Context, data []byte) error {
 		case !steps.Retryable(err):
 			return fmt.Errorf("set the leader's data at %s: %w", c.path(), err)
 		}
-		_ = backoff.Wait(both) // its end is looked at above
+		_ = backoff.Wait(both) // cancellation is detected in the next iteration
 	}
 }
 
-// Leader is what everybody can see of the leader. The zero value is nobody.
+// Leader describes the current leader of an election. The zero value means that there is no leader.
 type Leader struct {
-	Path    string // of the candidate's znode
+	Path    string // path of the leader's znode
 	Data    []byte
 	Token   int64
 	Session tiers.SessionID
 }
 
-// None tells whether nobody leads.
+// None reports whether l represents the absence of a leader.
 func (l Leader) None() bool { return l.Path == "" }
 
 func (l Leader) same(m Leader) bool { return l.Path == m.Path && slices.Equal(l.Data, m.Data) }
 
-// Leader returns the present leader: it has been granted the leadership, though it may not have
-// heard so yet. The answer is as fresh as a strong read, and may be over when it is there. Errors:
-// ErrNoLeader, the tier's.
+// Leader returns the current leader, or [ErrNoLeader] if there is none. The read is linearizable,
+// but the leadership may change before the call returns, and the winning candidate may not yet know
+// that it has won.
 func (e *Election) Leader(ctx context.Context) (Leader, error) {
 	l, err := e.leader(ctx)
 	if err == nil && l.None() {
@@ -118,23 +120,24 @@ func (e *Election) leader(ctx context.Context) (Leader, error) {
 	if err != nil {
 		return Leader{}, err
 	}
-	return foremost(ctx, s.Tier(), e.queue.path, nil)
+	return firstContender(ctx, s.Tier(), e.queue.path, nil)
 }
 
-// Observe yields the present leader, or nobody, and then each change, of the leader or of its
-// data, until ctx ends. A slow reader sees the latest one: leaders between may be skipped, but the
-// tokens never go back. It waits through elections and loss of the majority; any other error is
-// yielded last.
+// Observe yields the current leader (the zero Leader if there is none) and then each change of the
+// leader or its data, until ctx is done. A slow consumer may skip intermediate leaders, but never
+// sees their tokens decrease. Observe keeps waiting during Raft elections and loss of quorum. Any
+// other error is yielded and ends the iteration.
 //
-// An observer is woken by changes of the leader, not by candidates that come and go.
+// Only changes to the leader wake an observer; other candidates that join or withdraw do not.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 	return observe(ctx, &e.queue, Leader.same,
 		func(t tiers.Tier, wake notify.Signal) (Leader, error) {
-			return foremost(ctx, t, e.queue.path, wake)
+			return firstContender(ctx, t, e.queue.path, wake)
 		})
 }
 
-// session is the node's, where path's tier can keep the recipe.
+// session returns the node's session, after checking that the path is valid and that its tier
+// supports the recipe.
 func (q *queue) session(ctx context.Context) (*session.Session, error) {
 	if err := steps.CheckPath(q.path); err != nil {
 		return nil, err
@@ -143,12 +146,13 @@ func (q *queue) session(ctx context.Context) (*session.Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s, q.allowed(s.Tier().Contract(q.path))
+	return s, q.checkContract(s.Tier().Contract(q.path))
 }
 
-// foremost is the contender whose turn it is in the queue at dir; none when there is none. If wake
-// is not nil, a watch is armed that sets it when that may have changed.
-func foremost(ctx context.Context, t tiers.Tier, dir string, wake notify.Signal) (Leader, error) {
+// firstContender returns the contender at the head of the queue at dir, or the zero Leader if the
+// queue is empty. If wake is not nil, it sets a watch that signals wake when the result may have
+// changed.
+func firstContender(ctx context.Context, t tiers.Tier, dir string, wake notify.Signal) (Leader, error) {
 	watch := func(scope tiers.Scope) *tiers.WatchSpec {
 		if wake == nil {
 			return nil
@@ -169,7 +173,7 @@ func foremost(ctx context.Context, t tiers.Tier, dir string, wake notify.Signal)
 		switch {
 		case name != "":
 			path := dir + "/" + name
-			// Nobody ever comes before it: while it is there, it is the foremost.
+			// New contenders always queue behind this one, so watching its znode is sufficient.
 			view, err = t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData,
 				Watch: watch(tiers.ScopeData)})
 			if err == nil {
@@ -193,11 +197,11 @@ func foremost(ctx context.Context, t tiers.Tier, dir string, wake notify.Signal)
 		if err != nil && !errors.Is(err, tiers.ErrNoNode) {
 			return Leader{}, err
 		}
-		// Between two reads, one has gone or come.
+		// The queue changed between the two reads, so start over.
 	}
 }
 
-// lowest is the contender with the lowest number; "" when there is none.
+// lowest returns the exclusive contender with the lowest sequence number, or "" if there is none.
 func lowest(children []string) (name string) {
 	best := int64(-1)
 	for _, child := range children {

@@ -13,29 +13,30 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Inside is a participant of a [DoubleBarrier] that has entered, until Leave: call it also when
-// Context has ended. Its methods may be called concurrently.
+// Inside represents a participant that has entered a [DoubleBarrier]. The caller must call Leave,
+// even if Context is already done. Its methods are safe for concurrent use.
 type Inside struct {
 	queue *queue
 	held  *Held
-	round tiers.Zxid // all older participants are in the same round. Never changes
+	round tiers.Zxid // identifies the round: all older participants belong to it; immutable
 
-	leaving sync.Mutex // held by Leave
-	left    bool       // the participant's znode is gone, or goes by itself. Guarded by leaving
+	leaving sync.Mutex // serializes calls to Leave
+	left    bool       // deletion of the participant's znode has started; guarded by leaving
 }
 
-// Context ends when this participant counts as gone, or leaves. Its cause says why: a *LostError or
-// ErrReleased.
+// Context returns a context that is canceled when the participant is lost or leaves the barrier.
+// Its cause is a [*LostError] or [ErrReleased], respectively.
 func (in *Inside) Context() context.Context { return in.held.Context() }
 
-// State tells how the participation stands.
+// State returns the participant's current state, like [Held.State].
 func (in *Inside) State() State { return in.held.State() }
 
-// Leave ends Context, and waits until all participants of the round have left or are gone. When ctx
-// ends first, its error wraps ctx's cause: this participant has left, or does as soon as the
-// cluster can be reached, and a further call waits again for the others. A participant that gives
-// up so, and enters again, may be let in together with those who still leave. A *LostError: it was
-// gone already.
+// Leave cancels Context and blocks until every participant of the round has left or lost its
+// session. It returns a [*LostError] if this participant had already been lost.
+//
+// If ctx is done first, the error wraps the cause of ctx. The participant still leaves, as soon as
+// the cluster is reachable, and calling Leave again resumes waiting for the others. If the caller
+// instead enters again, it may be admitted together with participants that are still leaving.
 func (in *Inside) Leave(ctx context.Context) error {
 	in.leaving.Lock()
 	defer in.leaving.Unlock()
@@ -45,19 +46,19 @@ func (in *Inside) Leave(ctx context.Context) error {
 	}
 	if !in.left {
 		in.left = true
-		_ = in.held.claim.release(ctx) // what can't be removed now is removed later
+		_ = in.held.claim.release(ctx) // on failure, the znode is deleted in the background
 	}
-	return fmt.Errorf("leave %s: %w", in.held.claim.dir, givenUp(ctx, err))
+	return fmt.Errorf("leave %s: %w", in.held.claim.dir, withContextCause(ctx, err))
 }
 
 func (in *Inside) leave(ctx context.Context) error {
-	if in.left { // as far as an earlier call got
+	if in.left { // finish the release that an earlier call started
 		if err := in.held.claim.release(ctx); err != nil {
 			return err
 		}
 	}
 	wake := notify.NewSignal()
-	later := make(map[string]bool) // participants of later rounds
+	later := make(map[string]bool) // participants known to belong to later rounds
 	var backoff retry.Backoff
 	for {
 		over, err := in.step(ctx, wake, later)
@@ -76,9 +77,9 @@ func (in *Inside) leave(ctx context.Context) error {
 	}
 }
 
-// step looks for those that are left, and waits for one of them; over: there is nobody. The one
-// with the lowest name stays until all others are gone; they leave, and wait for it. So each
-// watches one other.
+// step lists the remaining participants and waits for one of them to leave. over is true when
+// waiting has finished. The participant with the lowest name stays until all others have left; the
+// others delete their znodes and wait for it. Each participant thus watches only one other znode.
 func (in *Inside) step(
 	ctx context.Context, wake notify.Signal, later map[string]bool,
 ) (over bool, err error) {
@@ -86,7 +87,7 @@ func (in *Inside) step(
 	if !in.left && c.ctx.Err() != nil {
 		return true, context.Cause(c.ctx)
 	}
-	// A participant that has left can wait with any session.
+	// Once the participant has left, it can continue to wait with a new session.
 	s, err := in.queue.session(ctx)
 	if err != nil {
 		return false, err
@@ -101,16 +102,16 @@ func (in *Inside) step(
 	others := slices.DeleteFunc(participants(view.Children),
 		func(name string) bool { return name == mine || later[name] })
 	if len(others) == 0 {
-		// While this one is there, nobody can have begun another round.
+		// No other round can have started while this participant's znode exists.
 		if err := dropReady(ctx, t, c.dir, in.round); err != nil {
 			return false, err
 		}
-		return true, in.goNow(ctx)
+		return true, in.deleteOwnZnode(ctx)
 	}
 	other := others[0]
 	if !in.left && mine < other {
 		other = others[len(others)-1]
-	} else if err := in.goNow(ctx); err != nil {
+	} else if err := in.deleteOwnZnode(ctx); err != nil {
 		return true, err
 	}
 	view, err = t.Read(ctx, tiers.Query{
@@ -138,8 +139,8 @@ func (in *Inside) step(
 	return false, nil
 }
 
-// goNow removes the participant's znode, if that was not done yet.
-func (in *Inside) goNow(ctx context.Context) error {
+// deleteOwnZnode deletes the participant's znode, unless an earlier call has done so.
+func (in *Inside) deleteOwnZnode(ctx context.Context) error {
 	if in.left {
 		return nil
 	}

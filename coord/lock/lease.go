@@ -13,36 +13,37 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// ErrFree is Look's answer when nobody holds the lease.
+// ErrFree is returned by [Lease.Look] when the lease has no holder.
 var ErrFree = errors.New("nobody holds the lease")
 
-// Lease is a lock that is held for a term, with data that everybody can look at. The session keeps
-// it as it keeps a [Mutex]; besides, the holder has to say within each term, with Renew or Update,
-// that its work goes on: so it ends with a holder whose process lives but whose work hangs.
+// Lease is a lock that is held for a limited term and carries data that other clients can read.
+// Like a [Mutex], it is tied to the holder's session. In addition, the holder must call Renew or
+// Update within each term, so the lease expires if the holder's work hangs while its process stays
+// alive.
 //
-// It keeps no state: each acquire is a contender of its own. Contenders have the names of a
-// Mutex's, and queue up with those of a Mutex of the same path.
+// A Lease keeps no local state; each acquisition is a separate contender. It uses the same znode
+// names as a Mutex, so a Lease and a Mutex with the same path exclude each other.
 type Lease struct {
 	queue queue
 	term  time.Duration
 }
 
-// NewLease returns the lease at path. Its holders let go when they have not renewed it for the
-// term. Nothing is asked of the cluster yet.
+// NewLease returns the lease at path. A holder loses the lease if it does not renew it within term,
+// which must be positive. NewLease does not contact the cluster.
 func NewLease(node Node, path string, term time.Duration, opts ...Option) *Lease {
 	o := newOptions(opts)
-	return &Lease{term: term, queue: queue{node: node, path: path, options: o, what: "a lease",
-		name: o.mutexName, ahead: before}}
+	return &Lease{term: term, queue: queue{node: node, path: path, options: o, recipe: "a lease",
+		name: o.mutexName, predecessor: mutexPredecessor}}
 }
 
-// Acquire waits until the lease is held, as [Mutex.Acquire] does. The first term begins with the
-// grant.
+// Acquire blocks until the caller holds the lease. Cancellation and retries work as in
+// [Mutex.Acquire]. The first term starts when the lease is granted.
 func (l *Lease) Acquire(ctx context.Context, data []byte) (*Leased, error) {
 	return l.acquire(ctx, data, (*queue).take)
 }
 
-// TryAcquire is Acquire without waiting: it fails with ErrHeld when somebody holds the lease or
-// waits for it.
+// TryAcquire is like Acquire, but fails with [ErrHeld] if another contender holds the lease or is
+// waiting for it.
 func (l *Lease) TryAcquire(ctx context.Context, data []byte) (*Leased, error) {
 	return l.acquire(ctx, data, func(q *queue, ctx context.Context) (*Held, error) { return q.tryTake(ctx, anyOf(isExclusive)) })
 }
@@ -54,7 +55,7 @@ func (l *Lease) acquire(
 		return nil, fmt.Errorf("lease %s: %w: its term is %v", l.queue.path,
 			tiers.ErrBadArguments, l.term)
 	}
-	data = append([]byte{}, data...) // the tier keeps it
+	data = append([]byte{}, data...) // copy, because the tier retains the slice
 	q := l.queue
 	q.identifier = data
 	var backoff retry.Backoff
@@ -65,11 +66,11 @@ func (l *Lease) acquire(
 			backoff.Wait(ctx) != nil {
 			return leased, err
 		}
-		// It was lost before the first term had begun: stand again.
+		// The lease was lost before its first term started, so queue up again.
 	}
 }
 
-// begin takes the lease, and begins its first term.
+// begin acquires the lease and starts its first term.
 func (l *Lease) begin(
 	ctx context.Context, q *queue, take func(*queue, context.Context) (*Held, error),
 ) (*Leased, error) {
@@ -79,36 +80,38 @@ func (l *Lease) begin(
 	}
 	leased := &Leased{Held: held, term: l.term, data: q.identifier}
 	held.claim.beginTerm(time.Now().Add(l.term))
-	// The znode may have waited for long: written again, it tells since when the lease is held.
+	// Rewrite the znode, so that its modification time shows when the term started rather than when
+	// the contender joined the queue.
 	if err := leased.Renew(ctx); err != nil {
-		// What can't be removed now is removed later, or ends with the session.
+		// If the release fails, the znode is deleted in the background or when the session ends.
 		_ = held.Release(ctx)
 		return nil, fmt.Errorf("acquire: %w", err)
 	}
 	return leased, nil
 }
 
-// Terms is what everybody can see of a lease that is held.
+// Terms describes the current holder of a lease, as returned by [Lease.Look].
 type Terms struct {
 	Data  []byte
 	Token int64
-	// Session is the holder's.
+	// Session is the ID of the holder's session.
 	Session tiers.SessionID
-	// Renewed is when the term began, and Until when it ends if it is not renewed; both on the
-	// leader's clock: for people to look at.
+	// Renewed is the start of the current term, and Until is when the term ends unless it is
+	// renewed. Both are based on the Raft leader's clock and are meant for display only.
 	Renewed, Until time.Time
 }
 
-// Look returns the holder of the lease. The answer is as fresh as a strong read, and may be over
-// when it is there. Errors: ErrFree, the tier's.
+// Look returns the current holder of the lease, or [ErrFree] if there is none. The read is
+// linearizable, but the holder may change before the call returns.
 func (l *Lease) Look(ctx context.Context) (Terms, error) {
 	s, err := l.queue.node.Session(ctx)
 	if err != nil {
 		return Terms{}, fmt.Errorf("look at lease %s: %w", l.queue.path, err)
 	}
 	for {
-		terms, err := l.look(ctx, s.Tier())
-		if !errors.Is(err, tiers.ErrNoNode) { // it is: between two reads, the holder has gone
+		terms, err := l.readTerms(ctx, s.Tier())
+		// on ErrNoNode, the holder left between two reads: retry
+		if !errors.Is(err, tiers.ErrNoNode) {
 			if err != nil {
 				err = fmt.Errorf("look at lease %s: %w", l.queue.path, err)
 			}
@@ -117,7 +120,7 @@ func (l *Lease) Look(ctx context.Context) (Terms, error) {
 	}
 }
 
-func (l *Lease) look(ctx context.Context, t tiers.Tier) (Terms, error) {
+func (l *Lease) readTerms(ctx context.Context, t tiers.Tier) (Terms, error) {
 	view, err := t.Read(ctx, tiers.Query{Path: l.queue.path, Want: tiers.WantChildren})
 	if errors.Is(err, tiers.ErrNoNode) {
 		return Terms{}, ErrFree
@@ -146,36 +149,37 @@ func (l *Lease) look(ctx context.Context, t tiers.Tier) (Terms, error) {
 	}, nil
 }
 
-// Leased is a lease that is held. Its methods may be called concurrently.
+// Leased represents an acquired lease. Its methods are safe for concurrent use.
 type Leased struct {
 	*Held
 	term time.Duration
 
-	writing sync.Mutex // held by a renewal
+	writing sync.Mutex // serializes renewals
 	data    []byte     // guarded by writing
 }
 
-// Renew begins a new term, counted from the call. It tries again while ctx lives, and the lease is
-// held. Errors: a *LostError, ErrReleased, ctx's.
+// Renew starts a new term, measured from the time of the call. It retries transient errors until
+// ctx is done or the lease ends. The error then wraps the cause of ctx, a [*LostError] or
+// [ErrReleased].
 func (l *Leased) Renew(ctx context.Context) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	return l.write(ctx, l.data)
 }
 
-// Update is Renew with other data.
+// Update renews the lease like Renew, and also replaces its data.
 func (l *Leased) Update(ctx context.Context, data []byte) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	return l.write(ctx, append([]byte{}, data...))
 }
 
-// write is a renewal. Callers hold writing.
+// write renews the lease by writing data to its znode. The caller must hold l.writing.
 func (l *Leased) write(ctx context.Context, data []byte) error {
 	c := l.claim
 	ends := time.Now().Add(l.term)
 	op := tiers.Op{Kind: tiers.OpSetData, Path: c.path(), Data: data, Version: tiers.AnyVersion}
-	both, stop := joined(ctx, c.ctx)
+	both, stop := joinContexts(ctx, c.ctx)
 	defer stop()
 	var backoff retry.Backoff
 	for {
@@ -194,6 +198,6 @@ func (l *Leased) write(ctx context.Context, data []byte) error {
 		case err != nil && !steps.Retryable(err):
 			return fmt.Errorf("renew %s: %w", c.path(), err)
 		}
-		_ = backoff.Wait(both) // its end is looked at above
+		_ = backoff.Wait(both) // cancellation is detected in the next iteration
 	}
 }

@@ -11,28 +11,30 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Reason is the kind of a loss.
+// Reason identifies why a lock was lost.
 type Reason uint8
 
 const (
-	// NotRenewed: no majority has heard of the session for nearly its timeout; it could be ended
-	// any moment.
+	// NotRenewed means that no quorum has acknowledged a session renewal for almost the session
+	// timeout, so the cluster could expire the session at any moment.
 	NotRenewed Reason = iota + 1
-	// Expired: the cluster has ended the session. Deleted may come first.
+	// Expired means that the cluster expired the session. An expiry can also be reported as
+	// Deleted, if the holder notices the deletion of its znode first.
 	Expired
-	// Closed: this program has closed its session or its node.
+	// Closed means that the application closed its session or node.
 	Closed
-	// Moved: the session was taken over elsewhere.
+	// Moved means that another connection took over the session.
 	Moved
-	// Deleted: the znode is gone, by somebody's hand or with the session.
+	// Deleted means that the holder's znode was deleted, either manually or because its session
+	// ended.
 	Deleted
-	// Disconnected: in jeopardy, and the policy is YieldOnDisconnect.
+	// Disconnected means that the lock entered jeopardy under the YieldOnDisconnect policy.
 	Disconnected
-	// GraceOver: in jeopardy for longer than the policy's grace.
+	// GraceOver means that the lock stayed in jeopardy for longer than the YieldAfter grace period.
 	GraceOver
-	// Unhealthy: the holder's own check has failed.
+	// Unhealthy means that the health check configured with Healthy failed.
 	Unhealthy
-	// TermOver: a lease was not renewed within its term.
+	// TermOver means that a lease was not renewed within its term.
 	TermOver
 )
 
@@ -60,21 +62,22 @@ func (r Reason) String() string {
 	return "unknown reason"
 }
 
-// ErrLost is in every [LostError].
+// ErrLost indicates that a lock was lost. Every [LostError] wraps it.
 var ErrLost = errors.New("the lock was lost")
 
-// LostError is why a lock was lost that was held: the cause of Held.Context, State.Lost, and
-// Release's error. It wraps ErrLost and Cause.
+// LostError describes why a held lock was lost. It is available as the cause of [Held.Context], in
+// State.Lost, and in the error from [Held.Release]. It wraps [ErrLost] and Cause.
 type LostError struct {
-	Path   string // the znode of the holder
+	Path   string // path of the holder's znode
 	Token  int64
 	Reason Reason
-	Cause  error // of the session's end, of the last health check; may be nil
-	// Timeline is what led to it, in order: the first moments of the hold, and the last.
+	Cause  error // the error that ended the session or failed the last health check; may be nil
+	// Timeline lists the events that led to the loss, oldest first. A long timeline keeps only its
+	// first and last events.
 	Timeline []Moment
 }
 
-// Moment is one line of a timeline.
+// Moment is one event in the timeline of a [LostError].
 type Moment struct {
 	At   time.Time
 	What string
@@ -84,7 +87,8 @@ func (e *LostError) Error() string {
 	return fmt.Sprintf("%s: %v after %v: %s", e.Path, ErrLost, e.after(), e.why())
 }
 
-// why is the reason in words. What a session's end says of itself would only repeat it.
+// why returns the reason as text. Only a health check's error is appended, because a session's
+// error would repeat the reason.
 func (e *LostError) why() string {
 	if e.Cause == nil || e.Reason != Unhealthy {
 		return e.Reason.String()
@@ -99,7 +103,8 @@ func (e *LostError) Unwrap() []error {
 	return []error{ErrLost, e.Cause}
 }
 
-// Story is the error with its timeline, one line each, in times since the first moment.
+// Story returns the error message followed by the timeline, one event per line. Times are relative
+// to the first event.
 func (e *LostError) Story() string {
 	var b strings.Builder
 	b.WriteString(e.Error())
@@ -118,7 +123,7 @@ func (e *LostError) after() time.Duration {
 
 func rounded(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
 
-// reasonOf is the kind of a session's end.
+// reasonOf maps the error that ended a session to a Reason.
 func reasonOf(why error) Reason {
 	switch {
 	case errors.Is(why, session.ErrNotRenewed):
@@ -131,7 +136,7 @@ func reasonOf(why error) Reason {
 	return Expired
 }
 
-// timeline keeps the first moments and the last ones.
+// timeline is a bounded event log that keeps the first keptFirst and the last keptLast events.
 type timeline []Moment
 
 const (

@@ -9,60 +9,67 @@ import (
 )
 
 var (
-	// ErrHeld is the answer of those who try without waiting when somebody else holds the lock or
-	// waits for it.
+	// ErrHeld is returned by TryAcquire, TryLock and TryRLock when another contender holds the lock
+	// or is waiting for it.
 	ErrHeld = errors.New("the lock is held by another")
-	// ErrReleased is the cause of a holder's context after Release.
+	// ErrReleased is the cause of [Held.Context] after the lock has been released.
 	ErrReleased = errors.New("the lock was released")
 )
 
-// Node is what a lock needs of a *coord.Node.
+// Node provides the session that the recipes use. *coord.Node implements it.
 type Node interface {
 	Session(ctx context.Context) (*session.Session, error)
 }
 
-// Mutex is a lock that one contender of the whole cluster holds at a time. It keeps no state: each
-// Acquire is a contender of its own, so one Mutex may be used concurrently, and two of the same
-// path are the same lock.
+// Mutex is a distributed lock with at most one holder at a time.
+//
+// A Mutex keeps no local state. Each call to Acquire is a separate contender, so a Mutex is safe
+// for concurrent use, and two Mutex values with the same path refer to the same lock.
 type Mutex struct{ queue }
 
-// New returns the lock at path. Nothing is asked of the cluster yet.
+// New returns the mutex at path. It does not contact the cluster.
 func New(node Node, path string, opts ...Option) *Mutex {
 	o := newOptions(opts)
-	return &Mutex{queue{node: node, path: path, options: o, what: "a lock", name: o.mutexName,
-		ahead: before}}
+	return &Mutex{queue{node: node, path: path, options: o, recipe: "a lock", name: o.mutexName,
+		predecessor: mutexPredecessor}}
 }
 
-// Acquire waits until the lock is held or ctx ends; then its error wraps ctx's cause and the place
-// in the queue is given up. It waits through elections and loss of the majority; when the session
-// is lost meanwhile, it goes to the end of the queue with the next one.
+// Acquire blocks until the caller holds the lock. If ctx is done first, Acquire leaves the queue
+// and returns an error that wraps the cause of ctx.
+//
+// Acquire keeps waiting during leader elections and loss of quorum. If the session is lost while it
+// waits, it rejoins the end of the queue with a new session.
 func (m *Mutex) Acquire(ctx context.Context) (*Held, error) { return m.queue.take(ctx) }
 
-// TryAcquire is Acquire without waiting for other contenders: it fails with ErrHeld when there are
-// any.
+// TryAcquire is like Acquire, but fails with [ErrHeld] if another contender holds the lock or is
+// waiting for it.
 func (m *Mutex) TryAcquire(ctx context.Context) (*Held, error) {
 	return m.queue.tryTake(ctx, anyOf(isExclusive))
 }
 
-// Held is a lock that is held, until Release: call it also when Context has ended. Its methods may
-// be called concurrently.
+// Held represents an acquired lock. The caller must call Release, even if Context is already done.
+// Its methods are safe for concurrent use.
 type Held struct{ claim *claim }
 
-// Context ends when the lock is not held for sure any more, before anyone else can be granted it.
-// Its cause says why: a *LostError or ErrReleased.
+// Context returns a context that is canceled as soon as ownership of the lock is no longer
+// guaranteed, before another contender can acquire it. Its cause is a [*LostError] or
+// [ErrReleased].
 func (h *Held) Context() context.Context { return h.claim.ctx }
 
-// Token is the fencing token: larger than that of every earlier grant of this lock.
+// Token returns the fencing token, which is greater than the token of every earlier grant of this
+// lock.
 func (h *Held) Token() int64 { return int64(h.claim.created) }
 
-// Path is the full name of the contender's znode.
+// Path returns the full path of the holder's znode.
 func (h *Held) Path() string { return h.claim.path() }
 
-// Release gives the lock up and ends Context. When it returns nil, the lock is free for the next
-// contender. It tries again while ctx lives; when ctx ends first, the lock is given up as soon as
-// the cluster can be reached again, or ends with the session. Errors: a *LostError when it was not
-// held any more, tiers.ErrUnknownOutcome when ctx ended, that of the session when it ended
-// meanwhile. After a nil, later calls return nil.
+// Release cancels Context and releases the lock. When it returns nil, the next contender can
+// acquire the lock, and further calls also return nil.
+//
+// Release retries transient errors. If ctx is done first, it returns tiers.ErrUnknownOutcome, and
+// the lock is released in the background once the cluster is reachable, or when the session ends.
+// Release returns a [*LostError] if the lock had already been lost, and the session's error if the
+// session ends during the call.
 func (h *Held) Release(ctx context.Context) error {
 	if err := h.claim.release(ctx); err != nil {
 		return fmt.Errorf("release %s: %w", h.Path(), err)

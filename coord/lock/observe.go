@@ -11,9 +11,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// observe yields what look finds, and again when it has changed, until ctx ends. look arms watches
-// that set wake. An error that time does not cure is yielded last. The consumer's pace is its own:
-// watches only set wake.
+// observe yields the result of look initially and whenever it changes, until ctx is done. look must
+// set watches that signal wake. Transient errors are retried; any other error is yielded and ends
+// the iteration. Watches only set the signal, so a slow consumer does not block the tier.
 func observe[T any](ctx context.Context, q *queue, same func(T, T) bool,
 	look func(tiers.Tier, notify.Signal) (T, error)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
@@ -23,7 +23,7 @@ func observe[T any](ctx context.Context, q *queue, same func(T, T) bool,
 			last    T
 			begun   bool
 			none    T
-			tier    tiers.Tier // the last one that was asked
+			tier    tiers.Tier // the tier on which watches were last set
 		)
 		defer func() {
 			if tier != nil {
@@ -56,7 +56,8 @@ func observe[T any](ctx context.Context, q *queue, same func(T, T) bool,
 			}
 			select {
 			case <-wake:
-			// the next session may be of another tier, and a closed node says so
+			// When the session ends, read again: the next session may use a different tier, and a
+			// closed node returns an error.
 			case <-s.Context().Done():
 			case <-ctx.Done():
 			}

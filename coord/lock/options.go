@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Option changes how a lock works. Every recipe of this package takes the same ones.
+// Option configures a recipe. All recipes in this package use the same Option type.
 type Option func(*options)
 
 type options struct {
@@ -13,7 +13,7 @@ type options struct {
 	curator    bool
 	latch      bool
 	policy     policy
-	keep       time.Duration // of Shards: the grace of members that may come back
+	keep       time.Duration // grace period set by KeepShards
 }
 
 func newOptions(opts []Option) options {
@@ -24,48 +24,51 @@ func newOptions(opts []Option) options {
 	return o
 }
 
-// Identifier is the contender's name for people and for kazoo's contenders(): the data of its
-// znode. Default empty.
+// Identifier sets the contender's display name, which is stored as the data of its znode. Operators
+// and kazoo's contenders() method see this name. The default is empty.
 func Identifier(name string) Option { return func(o *options) { o.identifier = []byte(name) } }
 
-// CuratorNames names contenders as Curator does, for locks shared with Curator: see the package's
-// doc.
+// CuratorNames selects Curator's znode names and layouts. Use it for recipes that are shared with
+// Curator clients. See the package documentation for details.
 func CuratorNames() Option { return func(o *options) { o.curator = true } }
 
-// LatchNames names the candidates of an [Election] as Curator's LeaderLatch does, for one shared
-// with it.
+// LatchNames selects the znode names of Curator's LeaderLatch. Use it for an [Election] that is
+// shared with LeaderLatch clients.
 func LatchNames() Option { return func(o *options) { o.latch = true } }
 
-// policy says when a holder lets go by itself. The zero value: at the latest safe moment.
+// policy determines when a holder gives up its lock voluntarily. With the zero value, it keeps the
+// lock for as long as is safe.
 type policy struct {
-	yields bool          // in jeopardy, after grace
-	grace  time.Duration // 0: at once
+	yields bool          // give up the lock after grace in jeopardy
+	grace  time.Duration // zero means immediately
 
-	check    func(context.Context) error // nil: none
+	check    func(context.Context) error // health check; nil if none
 	every    time.Duration
 	failures int
 }
 
-// YieldAtExpiry keeps the lock for as long as the cluster can't have given it to another: Context
-// ends just before that. This is the default. It rides through elections and short cuts; the price
-// is that after a longer one the next holder waits for the session's timeout.
+// YieldAtExpiry keeps the lock until just before the cluster could grant it to another contender.
+// This is the default. The holder survives leader elections and short network outages, but after a
+// longer outage the next contender must wait for the session timeout.
 func YieldAtExpiry() Option { return func(o *options) { o.policy.yields = false } }
 
-// YieldOnDisconnect lets go as soon as the holder is [InJeopardy]: for work that must not go on
-// when nobody hears of it. The lock itself is free for others when the cluster can be reached
-// again, or when the session has ended.
+// YieldOnDisconnect gives up the lock as soon as it is [InJeopardy]. Use it for work that must stop
+// when the holder loses contact with the cluster. Other contenders can acquire the lock once the
+// holder reconnects or its session expires.
 func YieldOnDisconnect() Option { return YieldAfter(0) }
 
-// YieldAfter lets go when the holder has been [InJeopardy] for that long without a break.
+// YieldAfter gives up the lock once it has been [InJeopardy] continuously for the grace period.
 func YieldAfter(grace time.Duration) Option {
 	return func(o *options) { o.policy.yields, o.policy.grace = true, max(grace, 0) }
 }
 
-// Healthy lets go when check has failed so many times in a row: a holder that is alive but useless
-// makes room for one that works. check is called every so often while the lock is held, one call at
-// a time, with a context that ends after that time and with the lock; one that has not returned by
-// then counts as failed. It must return when its context ends. Figures below 1ns and 1 are taken as
-// a second and 1.
+// Healthy gives up the lock after check has failed the given number of consecutive times, so that a
+// healthy process can take over from one that is running but cannot work.
+//
+// While the lock is held, check is called once per interval every, never concurrently. Its context
+// is canceled after that interval or when the lock ends, and check must then return. A call that
+// takes longer counts as a failure. If every is not positive, it defaults to one second. If
+// failures is less than 1, it defaults to 1.
 func Healthy(check func(ctx context.Context) error, every time.Duration, failures int) Option {
 	if every <= 0 {
 		every = time.Second

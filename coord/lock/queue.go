@@ -10,20 +10,21 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// queue is a znode whose children queue up for something, and their rules. It keeps no state.
+// queue describes a znode whose sequential children form a wait queue, and the rules for naming and
+// ordering them. It has no mutable state.
 type queue struct {
 	node Node
 	path string
 	options
-	what string // for people
-	// name makes the name of a contender, up to its sequence number, from a unique id.
+	recipe string // name of the recipe in error messages
+	// name builds a contender's znode name, without the sequence number, from a unique ID.
 	name func(id string) string
-	// ahead finds, among children, the contender that the one called name waits for; "" when it has
-	// its turn. found is false when name is not among them.
-	ahead func(children []string, name string) (blocker string, found bool)
+	// predecessor returns the child that the contender called name must wait for, or "" if that
+	// contender has the lock. found is false if name is not among children.
+	predecessor func(children []string, name string) (blocker string, found bool)
 }
 
-// take waits for the turn.
+// take joins the queue and blocks until the lock is granted.
 func (q *queue) take(ctx context.Context) (*Held, error) {
 	held, err := q.acquire(ctx, (*contender).wait)
 	if err != nil {
@@ -32,13 +33,14 @@ func (q *queue) take(ctx context.Context) (*Held, error) {
 	return held, nil
 }
 
-// tryTake is take without waiting for those who are there; taken looks for them.
+// tryTake is like take, but fails with ErrHeld instead of waiting. taken reports whether the
+// existing children block the request.
 func (q *queue) tryTake(ctx context.Context, taken func(children []string) bool) (*Held, error) {
-	// Most often somebody is there: that is found out without a write.
-	err := q.unclaimed(ctx, taken)
+	// Check with a read first, which avoids a write in the common case that the lock is taken.
+	err := q.checkUnclaimed(ctx, taken)
 	var held *Held
 	if err == nil {
-		held, err = q.acquire(ctx, (*contender).first)
+		held, err = q.acquire(ctx, (*contender).checkGranted)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("try to acquire: %w", err)
@@ -46,7 +48,7 @@ func (q *queue) tryTake(ctx context.Context, taken func(children []string) bool)
 	return held, nil
 }
 
-// acquire contends until turn says that it is this one's.
+// acquire joins the queue and calls turn, which returns nil once the contender has the lock.
 func (q *queue) acquire(
 	ctx context.Context, turn func(*contender, context.Context) error,
 ) (*Held, error) {
@@ -59,9 +61,9 @@ func (q *queue) acquire(
 		if steps.Retryable(err) && backoff.Wait(ctx) == nil {
 			continue
 		} else if err != nil {
-			return nil, givenUp(ctx, err)
+			return nil, withContextCause(ctx, err)
 		}
-		if err := q.allowed(s.Tier().Contract(q.path)); err != nil {
+		if err := q.checkContract(s.Tier().Contract(q.path)); err != nil {
 			return nil, err
 		}
 		c := newContender(q, s)
@@ -77,17 +79,18 @@ func (q *queue) acquire(
 		lost := c.ctx.Err() != nil || errors.Is(err, tiers.ErrSessionExpired)
 		c.leave(ctx)
 		if !lost || ctx.Err() != nil {
-			return nil, givenUp(ctx, err)
+			return nil, withContextCause(ctx, err)
 		}
-		// The session or the znode was lost before the lock was held: stand again.
+		// The session or the znode was lost before the lock was granted, so queue up again.
 		if backoff.Wait(ctx) != nil {
-			return nil, givenUp(ctx, err)
+			return nil, withContextCause(ctx, err)
 		}
 	}
 }
 
-// unclaimed returns ErrHeld when taken says so.
-func (q *queue) unclaimed(ctx context.Context, taken func(children []string) bool) error {
+// checkUnclaimed returns ErrHeld if taken reports that the lock's current children block the
+// request.
+func (q *queue) checkUnclaimed(ctx context.Context, taken func(children []string) bool) error {
 	s, err := q.node.Session(ctx)
 	if err != nil {
 		return err
@@ -102,17 +105,17 @@ func (q *queue) unclaimed(ctx context.Context, taken func(children []string) boo
 	return err
 }
 
-// allowed refuses tiers that can't keep a lock.
-func (q *queue) allowed(c tiers.Contract) error {
+// checkContract returns an error if the tier lacks the guarantees that a lock requires.
+func (q *queue) checkContract(c tiers.Contract) error {
 	if c.Linearizable && c.Sequential && c.Ephemeral {
 		return nil
 	}
-	return &tiers.ContractError{Tier: c.Tier, Path: q.path, What: q.what,
+	return &tiers.ContractError{Tier: c.Tier, Path: q.path, What: q.recipe,
 		Hint: "route the path to the strong tier"}
 }
 
-// givenUp is err, with ctx's cause when that has ended.
-func givenUp(ctx context.Context, err error) error {
+// withContextCause adds the cause of ctx to err if ctx is done.
+func withContextCause(ctx context.Context, err error) error {
 	if why := context.Cause(ctx); why != nil && !errors.Is(err, why) {
 		return fmt.Errorf("%w: %w", why, err)
 	}

@@ -9,15 +9,15 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// release is Held.Release.
+// release implements Held.Release.
 func (c *claim) release(ctx context.Context) error {
 	c.releasing.Lock()
 	defer c.releasing.Unlock()
 	if c.released {
 		return nil
 	}
-	// First of all, nobody works under it any more.
-	why := c.letGo()
+	// Cancel the holder's context first, so that its work stops before the lock becomes free.
+	why := c.endForRelease()
 	c.tier.Unwatch(c, "", tiers.ScopeAny)
 	if why != nil {
 		return why
@@ -38,10 +38,10 @@ func (c *claim) release(ctx context.Context) error {
 	return err
 }
 
-// leave removes the znodes of a claim that is not held, if there are any: now if ctx lives, else as
-// soon as the tier lets it.
+// leave deletes the znodes of a claim that was not granted. If ctx is done or the deletion fails,
+// it deletes them in the background.
 func (c *claim) leave(ctx context.Context) {
-	_ = c.letGo()
+	_ = c.endForRelease()
 	c.tier.Unwatch(c, "", tiers.ScopeAny)
 	if c.create == nil || c.session.Context().Err() != nil {
 		return
@@ -54,18 +54,18 @@ func (c *claim) leave(ctx context.Context) {
 	c.removeLater()
 }
 
-// removeLater removes the znodes as soon as the tier lets it. It does not wait for that: the
-// session does.
+// removeLater deletes the claim's znodes in a background goroutine, which the session joins when it
+// closes.
 func (c *claim) removeLater() {
 	c.session.Go(func(ctx context.Context) { _, _ = c.remove(ctx) })
 }
 
-// remove deletes the znodes, and tells whether they existed. It tries again until ctx or the
-// session ends; the znodes end with the session.
+// remove deletes the claim's znodes and reports whether they existed. It retries until ctx is done
+// or the session ends, which deletes the znodes anyway.
 func (c *claim) remove(ctx context.Context) (existed bool, err error) {
-	ctx, stop := joined(ctx, c.session.Context())
+	ctx, stop := joinContexts(ctx, c.session.Context())
 	defer stop()
-	if err := c.learn(ctx); err != nil {
+	if err := c.awaitCreate(ctx); err != nil {
 		return false, err
 	}
 	for _, name := range c.names {
@@ -89,7 +89,7 @@ func (c *claim) removeOne(ctx context.Context, path string) (existed bool, err e
 		case errors.Is(err, tiers.ErrNoNode):
 			return existed, nil
 		case errors.Is(err, tiers.ErrUnknownOutcome):
-			existed = true // perhaps by that one
+			existed = true // this attempt may have deleted it
 		case !steps.Retryable(err):
 			return false, err
 		}
@@ -99,24 +99,25 @@ func (c *claim) removeOne(ctx context.Context, path string) (existed bool, err e
 	}
 }
 
-// learn waits until it is known whether the znode was made, and under which name.
-func (c *claim) learn(ctx context.Context) error {
+// awaitCreate blocks until the outcome of the claim's create, and thus its znode names, are known.
+func (c *claim) awaitCreate(ctx context.Context) error {
 	if c.names != nil {
 		return nil
 	}
 	receipt, err := c.create.Wait(ctx)
 	switch {
 	case err == nil:
-		c.made(receipt)
+		c.recordCreated(receipt)
 		return nil
 	case !errors.Is(err, tiers.ErrUnknownOutcome):
-		return nil // a create that failed made nothing
+		return nil // the create failed, so there is no znode
 	}
-	return c.find(ctx)
+	return c.resolveCreate(ctx)
 }
 
-// joined is ctx that ends, with its cause, also when other does.
-func joined(ctx, other context.Context) (context.Context, context.CancelFunc) {
+// joinContexts returns a child of ctx that is also canceled, with the same cause, when other is
+// done.
+func joinContexts(ctx, other context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
 	return ctx, func() { stop(); cancel(context.Canceled) }

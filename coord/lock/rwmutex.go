@@ -2,27 +2,27 @@ package lock
 
 import "context"
 
-// RWMutex is a lock that any number of readers hold together, or one writer alone. It is fair:
-// newcomers are behind all who wait, so a stream of readers does not keep a writer out, and when a
-// writer goes, the readers just behind it get the lock together.
+// RWMutex is a distributed lock that is held by any number of readers or by a single writer. It is
+// fair: requests are served in arrival order, so readers cannot starve a writer. When a writer
+// releases the lock, the readers queued directly behind it acquire it together.
 //
-// It keeps no state: each acquire is a contender of its own. It is not re-entrant: a holder that
-// asks for the write lock while it holds the read lock waits for itself.
+// An RWMutex keeps no local state; each acquisition is a separate contender. It is not reentrant: a
+// caller that requests the write lock while holding the read lock deadlocks.
 type RWMutex struct{ read, write queue }
 
-// NewRW returns the lock at path. Nothing is asked of the cluster yet.
+// NewRW returns the read-write lock at path. It does not contact the cluster.
 func NewRW(node Node, path string, opts ...Option) *RWMutex {
 	o := newOptions(opts)
-	q := queue{node: node, path: path, options: o, what: "a lock"}
+	q := queue{node: node, path: path, options: o, recipe: "a lock"}
 	m := &RWMutex{read: q, write: q}
 	m.read.name = func(id string) string { return o.rwName(id, "__rlock__", "__READ__") }
-	m.read.ahead = func(children []string, name string) (string, bool) {
-		return nearest(children,
+	m.read.predecessor = func(children []string, name string) (string, bool) {
+		return nearestPredecessor(children,
 			name, isWriter)
 	}
 	m.write.name = func(id string) string { return o.rwName(id, "__lock__", "__WRIT__") }
-	m.write.ahead = func(children []string, name string) (string, bool) {
-		return nearest(children,
+	m.write.predecessor = func(children []string, name string) (string, bool) {
+		return nearestPredecessor(children,
 			name, isAny)
 	}
 	return m
@@ -35,22 +35,21 @@ func (o *options) rwName(id, kazoo, curator string) string {
 	return id + kazoo
 }
 
-// RLock waits until the lock is held for reading, as [Mutex.Acquire] does: it waits for the writers
-// that came before. Its token is larger than those of the writers before it, and smaller than those
-// of the writers after it; readers beside it have others.
+// RLock acquires the lock for reading, after all earlier writers have released it. Cancellation and
+// retries work as in [Mutex.Acquire]. The fencing token is greater than those of earlier writers
+// and less than those of later writers. Concurrent readers have different tokens.
 func (m *RWMutex) RLock(ctx context.Context) (*Held, error) { return m.read.take(ctx) }
 
-// TryRLock is RLock without waiting: it fails with ErrHeld when a writer holds the lock or waits
-// for it.
+// TryRLock is like RLock, but fails with [ErrHeld] if a writer holds the lock or is waiting for it.
 func (m *RWMutex) TryRLock(ctx context.Context) (*Held, error) {
 	return m.read.tryTake(ctx, anyOf(isWriter))
 }
 
-// Lock waits until the lock is held for writing, as [Mutex.Acquire] does: it waits for all that
-// came before.
+// Lock acquires the lock for writing, after all earlier readers and writers have released it.
+// Cancellation and retries work as in [Mutex.Acquire].
 func (m *RWMutex) Lock(ctx context.Context) (*Held, error) { return m.write.take(ctx) }
 
-// TryLock is Lock without waiting: it fails with ErrHeld when anybody holds the lock or waits for
+// TryLock is like Lock, but fails with [ErrHeld] if any contender holds the lock or is waiting for
 // it.
 func (m *RWMutex) TryLock(ctx context.Context) (*Held, error) {
 	return m.write.tryTake(ctx, anyOf(isAny))

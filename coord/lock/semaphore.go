@@ -13,13 +13,15 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// MaxCapacity is the largest capacity of a [Semaphore]: each permit is a znode.
+// MaxCapacity is the maximum capacity of a [Semaphore]. It is limited because each permit is a
+// znode.
 const MaxCapacity = 10_000
 
-// CapacityError is the refusal of a semaphore that its users don't agree on.
+// CapacityError indicates that the capacity passed to [NewSemaphore] differs from the capacity
+// stored in the semaphore's znode.
 type CapacityError struct {
 	Path       string
-	Here, Kept int // what this user says, and what the znode at Path says
+	Here, Kept int // the caller's capacity and the stored capacity
 }
 
 func (e *CapacityError) Error() string {
@@ -27,28 +29,27 @@ func (e *CapacityError) Error() string {
 		e.Path, e.Here, e.Kept)
 }
 
-// Semaphore has a number of permits, its capacity, which contenders hold in portions of any weight.
-// It is fair: they are served in the order in which they came, so one that wants much is not
-// overtaken by those that want little.
+// Semaphore is a distributed weighted semaphore with a fixed number of permits, its capacity. It is
+// fair: requests are served in arrival order, so small requests cannot starve a large one.
 //
-// It keeps no state: each acquire is a contender of its own, so one Semaphore may be used
-// concurrently.
+// A Semaphore keeps no local state and is safe for concurrent use; each acquisition is a separate
+// contender.
 //
-// The layout is that of kazoo's Semaphore: a permit is an ephemeral znode below the path, the
-// capacity is the data of the path, and the turn to take permits is a [Mutex] at the path with
-// "-__lock__" behind it. With [CuratorNames] it is that of Curator's InterProcessSemaphoreV2:
-// permits in path/leases, turns in path/locks, and everybody has to know the capacity. A weight of
-// n is n permits, for both.
+// The default layout is that of kazoo's Semaphore: each permit is an ephemeral child of the path,
+// the path's data is the capacity, and contenders queue at a [Mutex] whose path has the suffix
+// "-__lock__". With [CuratorNames], the layout is that of Curator's InterProcessSemaphoreV2:
+// permits are under path/leases, the queue is under path/locks, and the capacity is not stored, so
+// all clients must agree on it. In both layouts, a weight of n takes n permits.
 type Semaphore struct {
 	node     Node
 	path     string
 	capacity int
 	options
-	pool string // the parent of the permits
+	pool string // parent znode of the permits
 	turn queue
 }
 
-// NewSemaphore returns the semaphore at path. Nothing is asked of the cluster yet.
+// NewSemaphore returns the semaphore at path. It does not contact the cluster.
 func NewSemaphore(node Node, path string, capacity int, opts ...Option) *Semaphore {
 	o := newOptions(opts)
 	s := &Semaphore{node: node, path: path, capacity: capacity, options: o, pool: path}
@@ -56,19 +57,20 @@ func NewSemaphore(node Node, path string, capacity int, opts ...Option) *Semapho
 	if o.curator {
 		s.pool, turns = path+"/leases", path+"/locks"
 	}
-	o.policy = policy{} // of the permits, not of the turn
-	s.turn = queue{node: node, path: turns, options: o, what: "a semaphore", name: o.mutexName,
-		ahead: before}
+	o.policy = policy{} // the yield policy applies to the permits, not to the queue's mutex
+	s.turn = queue{node: node, path: turns, options: o, recipe: "a semaphore", name: o.mutexName,
+		predecessor: mutexPredecessor}
 	return s
 }
 
-// Acquire waits until weight permits are held, or ctx ends, as [Mutex.Acquire] does. All of them
-// are taken at once, and released at once.
+// Acquire blocks until the caller holds weight permits, which are acquired and released together.
+// Cancellation and retries work as in [Mutex.Acquire].
 //
-// The token is larger than those of all earlier grants. But several hold permits at a time: it
-// tells them apart, and which came later; it does not say that an earlier one has ended.
+// The token is greater than those of all earlier grants. Because a semaphore has concurrent
+// holders, the token orders the grants but does not imply that earlier holders have finished.
 //
-// Errors: tiers.ErrBadArguments when weight is not between 1 and the capacity, *CapacityError.
+// Acquire fails with tiers.ErrBadArguments if weight is not between 1 and the capacity, and with a
+// [*CapacityError] if the stored capacity differs from the caller's.
 func (s *Semaphore) Acquire(ctx context.Context, weight int) (*Held, error) {
 	held, err := s.acquire(ctx, weight, s.turn.take, true)
 	if err != nil {
@@ -77,8 +79,8 @@ func (s *Semaphore) Acquire(ctx context.Context, weight int) (*Held, error) {
 	return held, nil
 }
 
-// TryAcquire is Acquire without waiting for others: it fails with ErrHeld when too little is left,
-// or others wait.
+// TryAcquire is like Acquire, but fails with [ErrHeld] if too few permits are free or other
+// contenders are waiting.
 func (s *Semaphore) TryAcquire(ctx context.Context, weight int) (*Held, error) {
 	try := func(ctx context.Context) (*Held, error) {
 		return s.turn.tryTake(ctx,
@@ -105,16 +107,17 @@ func (s *Semaphore) acquire(
 	for {
 		held, err := s.inTurn(ctx, weight, turn, wait)
 		lost := errors.Is(err, ErrLost) || errors.Is(err, tiers.ErrSessionExpired)
-		// The turn or the session was lost before the permits were held: stand again.
+		// If the queue's mutex or the session was lost before the permits were granted, start over.
 		if err == nil {
 			return held, nil
 		} else if !lost || ctx.Err() != nil || backoff.Wait(ctx) != nil {
-			return nil, givenUp(ctx, err)
+			return nil, withContextCause(ctx, err)
 		}
 	}
 }
 
-// inTurn takes the permits while it has the turn: nobody else takes any meanwhile.
+// inTurn acquires the permits while holding the queue's mutex, which prevents other contenders from
+// acquiring permits at the same time.
 func (s *Semaphore) inTurn(
 	ctx context.Context, weight int, turn func(context.Context) (*Held, error), wait bool,
 ) (*Held, error) {
@@ -122,9 +125,9 @@ func (s *Semaphore) inTurn(
 	if err != nil {
 		return nil, err
 	}
-	// When this fails, the turn is given up by itself as soon as that is possible.
+	// If this release fails, the mutex is released in the background.
 	defer func() { _ = mine.Release(ctx) }()
-	work, stop := joined(ctx, mine.Context())
+	work, stop := joinContexts(ctx, mine.Context())
 	defer stop()
 	session := mine.claim.session
 	if c := session.Tier().Contract(s.pool); !c.Multi || !c.Conditional {
@@ -132,11 +135,11 @@ func (s *Semaphore) inTurn(
 			Hint: "route the path to the strong tier"}
 	}
 	if !s.curator {
-		if err := s.agree(work, session.Tier()); err != nil {
+		if err := s.checkCapacity(work, session.Tier()); err != nil {
 			return nil, err
 		}
 	}
-	if err := s.room(work, session.Tier(), weight, wait); err != nil {
+	if err := s.awaitPermits(work, session.Tier(), weight, wait); err != nil {
 		return nil, err
 	}
 	permits := s.permits(session, mine, weight)
@@ -150,8 +153,8 @@ func (s *Semaphore) inTurn(
 	return nil, err
 }
 
-// permits is the claim of so many permits. They are made only while the turn's znode is there: also
-// when this process has slept through the loss of its turn.
+// permits returns a claim for weight permits. Its transaction also checks that the znode of the
+// queue's mutex still exists, in case this process lost the mutex while it was paused.
 func (s *Semaphore) permits(session *session.Session, turn *Held, weight int) *claim {
 	prefix, mode := newID(), tiers.Ephemeral
 	if s.curator {
@@ -168,9 +171,9 @@ func (s *Semaphore) permits(session *session.Session, turn *Held, weight int) *c
 	return newClaim(session, s.pool, prefix, s.policy, ops...)
 }
 
-// agree makes the znode that says the capacity, or compares. As for kazoo, data that is no number
-// says nothing.
-func (s *Semaphore) agree(ctx context.Context, t tiers.Tier) error {
+// checkCapacity compares s.capacity with the stored capacity, and stores it if the znode is
+// missing. Like kazoo, it ignores stored data that is not a number.
+func (s *Semaphore) checkCapacity(ctx context.Context, t tiers.Tier) error {
 	var backoff retry.Backoff
 	for {
 		view, err := t.Read(ctx, tiers.Query{Path: s.path, Want: tiers.WantData})
@@ -181,7 +184,7 @@ func (s *Semaphore) agree(ctx context.Context, t tiers.Tier) error {
 			return nil
 		}
 		if errors.Is(err, tiers.ErrNoNode) {
-			if err = s.declare(ctx, t); err == nil {
+			if err = s.createCapacityZnode(ctx, t); err == nil {
 				continue
 			}
 		}
@@ -195,14 +198,15 @@ func (s *Semaphore) agree(ctx context.Context, t tiers.Tier) error {
 	}
 }
 
-// declare makes the znode that says the capacity, if it is missing.
-func (s *Semaphore) declare(ctx context.Context, t tiers.Tier) error {
+// createCapacityZnode creates the semaphore's znode, with the capacity as its data, if it is
+// missing.
+func (s *Semaphore) createCapacityZnode(ctx context.Context, t tiers.Tier) error {
 	return steps.Ensure(ctx, t, s.path, []byte(strconv.Itoa(s.capacity)), tiers.OpenACL)
 }
 
-// room returns when weight permits are free. Only the contender that has the turn watches: a
-// release wakes one contender.
-func (s *Semaphore) room(ctx context.Context, t tiers.Tier, weight int, wait bool) error {
+// awaitPermits blocks until weight permits are free. Only the contender at the head of the queue
+// watches the permits, so a release wakes one contender.
+func (s *Semaphore) awaitPermits(ctx context.Context, t tiers.Tier, weight int, wait bool) error {
 	wake := notify.NewSignal()
 	defer t.Unwatch(wake, "", tiers.ScopeAny)
 	loop := notify.Loop{Wake: wake, Retryable: steps.Retryable}
@@ -212,7 +216,7 @@ func (s *Semaphore) room(ctx context.Context, t tiers.Tier, weight int, wait boo
 				Scope: tiers.ScopeChildren}})
 		switch {
 		case errors.Is(err, tiers.ErrNoNode):
-			return true, nil // enter creates it
+			return true, nil // no permits exist; claim.enter creates their parent
 		case err == nil && len(view.Children)+weight <= s.capacity:
 			return true, nil
 		case err == nil && !wait:

@@ -12,26 +12,28 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// KeepShards is for [Shards]: a member that goes, or whose session ends, and is back within the
-// grace finds its shards as they were, and nobody else's move. It is known by its [Identifier],
-// which it needs and which must be its own. Until it is back nobody owns its shards; after the
-// grace the others get them. All must say the same grace.
+// KeepShards reserves the shards of a [Shards] member for a grace period after it leaves or loses
+// its session. If the member rejoins in time, it gets the same shards back and no other shard
+// moves, so a rolling restart causes no rebalancing. The shards have no owner in the meantime, and
+// are reassigned when the grace period ends.
 //
-// So a rolling restart moves nothing. A member that goes for good joins once more with weight 0
-// before: then its shards move at once.
+// Each member needs a unique [Identifier], by which it is recognized, and all members must use the
+// same grace period. To leave permanently, a member should first rejoin with weight 0, which
+// reassigns its shards immediately.
 //
-// The leader of the shards counts the grace, from when it misses the member; one that has just
-// begun to lead counts anew.
+// The member that assigns the shards measures the grace period from the moment it notices the
+// absence. If another member takes over that role, the period restarts.
 func KeepShards(grace time.Duration) Option {
 	return func(o *options) { o.keep = max(grace, 0) }
 }
 
-// keptPath is a persistent znode: the owner that each shard is to have, as a JSON list of targets
-// with names. Only the leader writes it, together with the members'.
+// keptPath returns the path of a persistent znode that stores the assignments of named members as a
+// JSON list of targets. Only the elected assigner writes it, in the same transaction as the
+// members' znodes.
 func (s *Shards) keptPath() string { return s.queue.path + "/kept" }
 
-// kept reads that znode, and makes it if it is missing.
-func (a *assigner) kept(ctx context.Context) ([]byte, error) {
+// readKept returns the data of the znode at keptPath, and creates the znode if it is missing.
+func (a *assigner) readKept(ctx context.Context) ([]byte, error) {
 	view, err := a.claim.tier.Read(ctx, tiers.Query{Path: a.keptPath(), Want: tiers.WantData})
 	if errors.Is(err, tiers.ErrNoNode) {
 		return nil, steps.MakeAll(ctx, a.claim.tier, a.keptPath())
@@ -39,7 +41,8 @@ func (a *assigner) kept(ctx context.Context) ([]byte, error) {
 	return view.Data, err
 }
 
-// decodeKept is nil for what is no such list: then nobody is expected back.
+// decodeKept parses the stored assignments. It returns nil for invalid data, in which case no
+// shards are reserved.
 func decodeKept(data []byte) []target {
 	var kept []target
 	if json.Unmarshal(data, &kept) != nil || slices.ContainsFunc(kept,
@@ -49,7 +52,7 @@ func decodeKept(data []byte) []target {
 	return kept
 }
 
-func encodeKept(seats []seat) []byte {
+func encodeKept(seats []shardMember) []byte {
 	kept := []target{}
 	for _, m := range seats {
 		if m.Name != "" && m.share.weight > 0 {
@@ -57,19 +60,19 @@ func encodeKept(seats []seat) []byte {
 		}
 	}
 	slices.SortFunc(kept, func(a, b target) int { return cmp.Compare(a.Name, b.Name) })
-	data, _ := json.Marshal(kept) // of such fields, it never fails
+	data, _ := json.Marshal(kept) // a []target always marshals
 	return data
 }
 
-// expect gives those who have come back what they had, adds those who may still do so, and tells
-// when the first of them is given up.
+// applyGracePeriod returns reserved shards to members that have rejoined, and adds placeholders for
+// absent members whose grace period is still running. next is the earliest end of such a period.
 //
-// A process that was killed may be back before its old session has ended. Then there are two of its
-// name: the newer one is to have the shards, and gets each when the old session lets go of its
-// lock.
-func (a *assigner) expect(seats []seat, kept []target) (all []seat, next time.Time) {
-	slices.SortFunc(seats, func(a, b seat) int { return cmp.Compare(a.created, b.created) })
-	newest := make(map[string]*seat)
+// A killed process may rejoin before its old session expires, so two members can have the same
+// name. The newer one is assigned the shards, and acquires each of them when the old session's lock
+// is released.
+func (a *assigner) applyGracePeriod(seats []shardMember, kept []target) (all []shardMember, next time.Time) {
+	slices.SortFunc(seats, func(a, b shardMember) int { return cmp.Compare(a.created, b.created) })
+	newest := make(map[string]*shardMember)
 	for i := range seats {
 		m := &seats[i]
 		if m.Name == "" {
@@ -95,22 +98,22 @@ func (a *assigner) expect(seats []seat, kept []target) (all []seat, next time.Ti
 			back.share.has = append(slices.Clone(back.share.has), has...)
 			continue
 		}
-		since, missed := a.gone[t.Name]
+		since, missed := a.missingSince[t.Name]
 		if !missed {
 			since = now
 		}
 		gone[t.Name] = since
 		ends := since.Add(a.queue.keep)
 		if !now.Before(ends) {
-			continue // from now on it is not in the list
+			continue // the grace period is over, so the reservation is dropped
 		}
 		if next.IsZero() || ends.Before(next) {
 			next = ends
 		}
 		id := "/" + t.Name
-		seats = append(seats, seat{target: t, id: id,
+		seats = append(seats, shardMember{target: t, id: id,
 			share: share{id: id, weight: t.Weight, has: has}})
 	}
-	a.gone = gone
+	a.missingSince = gone
 	return seats, next
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// target is the data of a member of [Shards], as JSON: what it has said of itself, and the shards
-// that it is to have.
+// target is the JSON data of a member's znode in [Shards]. It holds the weight and name that the
+// member declared, and the shards assigned to it.
 type target struct {
 	Weight int    `json:"weight"`
 	Name   string `json:"name,omitempty"`
@@ -23,16 +23,16 @@ type target struct {
 }
 
 func (t target) encode() []byte {
-	data, _ := json.Marshal(t) // of such fields, it never fails
+	data, _ := json.Marshal(t) // a target always marshals
 	return data
 }
 
-var errNoTarget = errors.New("the znode's data is not that of a member of shards")
+var errInvalidTarget = errors.New("the znode's data is not that of a member of shards")
 
 func decodeTarget(data []byte) (target, error) {
 	var t target
 	if err := json.Unmarshal(data, &t); err != nil {
-		return target{}, fmt.Errorf("%w: %w", errNoTarget, err)
+		return target{}, fmt.Errorf("%w: %w", errInvalidTarget, err)
 	}
 	if err := t.check(); err != nil {
 		return target{}, err
@@ -46,56 +46,58 @@ func (t target) check() error {
 			return shard < 0 ||
 				shard >= MaxShards
 		}) {
-		return fmt.Errorf("%w: out of bounds", errNoTarget)
+		return fmt.Errorf("%w: out of bounds", errInvalidTarget)
 	}
 	return nil
 }
 
-// lead assigns the shards whenever this member leads, until ctx ends.
+// lead campaigns to become the assigner, and assigns shards whenever it wins, until ctx is done.
 func (s *Shards) lead(ctx context.Context) {
 	e := NewElection(s.queue.node, s.queue.path+"/leader")
 	var backoff retry.Backoff
 	for ctx.Err() == nil {
 		if leading, err := e.Campaign(ctx, s.queue.identifier); err == nil {
 			s.assignAll(ctx, leading.Held)
-			// not longer than the session lasts; else it is lost
+			// Resign blocks at most until the session ends, which also ends the leadership.
 			_ = leading.Resign(context.WithoutCancel(ctx))
 		}
 		_ = backoff.Wait(ctx)
 	}
 }
 
-// assigner is a leader at work. It is assignAll's alone.
+// assigner holds the state of the member that was elected to assign shards. Only the goroutine that
+// runs assignAll uses it.
 type assigner struct {
 	*Shards
-	claim *claim // of the leadership
-	wake  notify.Signal
-	gone  map[string]time.Time // since when this leader has missed those who may come back, by name
+	claim        *claim // the claim on the leadership
+	wake         notify.Signal
+	missingSince map[string]time.Time // when each absent member was first missed, by name
 }
 
-// assignAll follows the members and assigns the shards anew whenever they change, while it leads
-// and ctx lives. Nobody but the leader watches the members.
+// assignAll recomputes the shard assignment after every membership change, until ctx is done or the
+// leadership is lost. Only the elected assigner watches the member list.
 func (s *Shards) assignAll(ctx context.Context, leading *Held) {
-	ctx, stop := joined(ctx, leading.Context())
+	ctx, stop := joinContexts(ctx, leading.Context())
 	defer stop()
 	a := &assigner{Shards: s, claim: leading.claim, wake: notify.NewSignal(),
-		gone: make(map[string]time.Time)}
+		missingSince: make(map[string]time.Time)}
 	defer a.claim.tier.Unwatch(a.wake, "", tiers.ScopeAny)
 	var backoff retry.Backoff
 	for ctx.Err() == nil {
 		next, err := a.assignOnce(ctx)
 		if err != nil {
-			// Members that come and go meanwhile, too, are looked at again.
+			// The retry reads the member list again, so it also picks up intervening changes.
 			_ = backoff.Wait(ctx)
 			continue
 		}
 		backoff.Reset()
-		a.rest(ctx, next)
+		a.awaitChange(ctx, next)
 	}
 }
 
-// rest waits for a membership change, or until next if it is not zero. The caller checks ctx.
-func (a *assigner) rest(ctx context.Context, next time.Time) {
+// awaitChange waits for a membership change, or until next if it is not zero. The caller checks
+// ctx.
+func (a *assigner) awaitChange(ctx context.Context, next time.Time) {
 	if next.IsZero() {
 		_ = a.wake.Wait(ctx)
 	} else {
@@ -103,19 +105,20 @@ func (a *assigner) rest(ctx context.Context, next time.Time) {
 	}
 }
 
-// seat is a member that shards are assigned to: one that is here, or one that may come back.
-type seat struct {
+// shardMember is a candidate for shard assignment: either a present member, or an absent one within
+// its grace period.
+type shardMember struct {
 	target
-	id      string // its znode's name; of one that has gone, a name that no znode has
+	id      string // znode name; for an absent member, a name that no znode can have
 	here    bool
 	version int32
 	created tiers.Zxid
 	share   share
 }
 
-// assignOnce has all members have their share. The txn holds only while this one leads and nobody
-// has changed what was read: so no shard is ever assigned twice. next is when to look again though
-// nothing has changed; zero: never.
+// assignOnce computes and writes the shard assignment. The transaction commits only if this member
+// is still the assigner and no member's znode has changed since it was read, so a shard is never
+// assigned twice. next is when the earliest grace period ends, or zero if none is running.
 func (a *assigner) assignOnce(ctx context.Context) (next time.Time, err error) {
 	seats, err := a.members(ctx)
 	if err != nil {
@@ -123,10 +126,10 @@ func (a *assigner) assignOnce(ctx context.Context) (next time.Time, err error) {
 	}
 	var was []byte
 	if a.queue.keep > 0 {
-		if was, err = a.kept(ctx); err != nil {
+		if was, err = a.readKept(ctx); err != nil {
 			return next, err
 		}
-		seats, next = a.expect(seats, decodeKept(was))
+		seats, next = a.applyGracePeriod(seats, decodeKept(was))
 	}
 	shares := make([]share, len(seats))
 	for i, m := range seats {
@@ -163,8 +166,8 @@ func (a *assigner) assignOnce(ctx context.Context) (next time.Time, err error) {
 	return next, err
 }
 
-// members reads the present members, and watches for changes.
-func (a *assigner) members(ctx context.Context) ([]seat, error) {
+// members reads the current members and sets a watch on the member list.
+func (a *assigner) members(ctx context.Context) ([]shardMember, error) {
 	t := a.claim.tier
 	view, err := t.Read(ctx, tiers.Query{
 		Path: a.membersPath(), Want: tiers.WantChildren, Watch: &tiers.WatchSpec{Watcher: a.wake,
@@ -172,7 +175,7 @@ func (a *assigner) members(ctx context.Context) ([]seat, error) {
 	if err != nil {
 		return nil, err
 	}
-	var seats []seat
+	var seats []shardMember
 	for _, name := range view.Children {
 		view, err := t.Read(ctx, tiers.Query{Path: a.membersPath() + "/" + name,
 			Want: tiers.WantData})
@@ -183,9 +186,9 @@ func (a *assigner) members(ctx context.Context) ([]seat, error) {
 		}
 		to, err := decodeTarget(view.Data)
 		if err != nil {
-			continue // no member of ours
+			continue // ignore znodes that Shards did not create
 		}
-		seats = append(seats, seat{
+		seats = append(seats, shardMember{
 			target: to, id: name, here: true, version: view.Stat.Version, created: view.Stat.Czxid,
 			share: share{id: name, weight: to.Weight, has: to.Shards},
 		})

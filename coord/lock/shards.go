@@ -14,45 +14,50 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Limits of [Shards].
+// MaxShards and MaxWeight limit the number of shards and a member's weight in [Shards].
 const (
 	MaxShards = 10_000
 	MaxWeight = 1_000_000
 )
 
-// ErrNoOwner is Owner's answer for a shard that nobody owns at the moment.
+// ErrNoOwner is returned by [Shards.Owner] for a shard that currently has no owner.
 var ErrNoOwner = errors.New("nobody owns the shard")
 
-// Shards divides a number of shards among the members that have joined, by weight, and moves as few
-// as it can when members come and go. Two never own a shard at a time: each shard is a [Mutex],
-// which the old owner releases, or loses with its session, before the new one gets it.
+// Shards distributes a fixed number of shards among the processes (members) that have joined, in
+// proportion to their weights. It moves as few shards as possible when members join or leave. A
+// shard never has two owners at once: each shard is a [Mutex], which the previous owner must
+// release or lose before the next owner acquires it.
 //
-// It keeps no state. In the tree, below the path: "members" has an ephemeral per member, whose data
-// are its weight and the shards that it is to have; "leader" is an [Election] of the member that
-// writes these; "shards/<number>" are the locks; "kept" is for those who come back ([KeepShards]).
+// A Shards value keeps no local state. It uses these znodes below its path:
+//
+//	members/   one ephemeral znode per member, with its weight and assigned shards
+//	leader     an Election of the member that computes the assignment
+//	shards/N   the lock of shard N
+//	kept       assignments reserved by KeepShards
 type Shards struct {
 	queue queue
 	count int
 }
 
-// NewShards returns the division of count shards, numbered from 0, at path. All must say the same
-// count, at most MaxShards. Nothing is asked of the cluster yet.
+// NewShards returns a set of count shards, numbered from 0, at path. All members must use the same
+// count, which is at most [MaxShards]. NewShards does not contact the cluster.
 func NewShards(node Node, path string, count int, opts ...Option) *Shards {
 	return &Shards{count: count, queue: queue{node: node, path: path, options: newOptions(opts),
-		what: "shards"}}
+		recipe: "shards"}}
 }
 
-// Join takes part until ctx ends, and calls own, in a goroutine of its own, for each shard that
-// this member gets. weight says how much this one takes compared with others; 0: nothing.
+// Join makes the caller a member until ctx is done. It calls own in a separate goroutine for each
+// shard that the member acquires. weight is the member's relative share of the shards; a member
+// with weight 0 gets none.
 //
-// The context that own gets ends when the shard is to be given up or is lost, and before another
-// can own it. own must return then: the shard is another's only when it has, or when the session
-// has ended. When own returns earlier, the shard is released, and taken again after a pause of up
-// to a second. token is larger with each grant of the shard: see [Held.Token].
+// The context passed to own is canceled when the shard is reassigned or lost, before another member
+// can own it. own must then return: the shard is handed over only after own has returned or the
+// session has ended. If own returns early, the shard is released and acquired again after a pause
+// of up to one second. token is the shard's fencing token; see [Held.Token].
 //
-// Join returns nil when ctx has ended, all calls of own have returned, and everything was given up
-// or has ended with the session. When its session is lost meanwhile, it joins again with the next
-// one. Errors: those that time does not cure.
+// If the session is lost, Join rejoins with a new one. After ctx is done, Join returns nil once all
+// calls to own have returned and all shards have been released or lost. It returns an error only
+// for permanent failures.
 func (s *Shards) Join(
 	ctx context.Context, weight int, own func(ctx context.Context, shard int, token int64),
 ) error {
@@ -69,7 +74,7 @@ func (s *Shards) Join(
 	inner, stop := context.WithCancel(ctx)
 	defer stop()
 	running.Go(func() { s.lead(inner) })
-	err := s.queue.insist(ctx, func(session *session.Session) error {
+	err := s.queue.retryWithSession(ctx, func(session *session.Session) error {
 		return s.member(ctx, session,
 			weight, own)
 	})
@@ -79,13 +84,13 @@ func (s *Shards) Join(
 	return fmt.Errorf("join %s: %w", s.queue.path, err)
 }
 
-// Owner returns the owner of a shard: whose contender it is, with its Identifier as data. The
-// answer is as fresh as a strong read. Errors: ErrNoOwner, the tier's.
+// Owner returns the current owner of a shard, using a linearizable read. The Data field holds the
+// owner's [Identifier]. Owner fails with [ErrNoOwner] if the shard has no owner.
 func (s *Shards) Owner(ctx context.Context, shard int) (Leader, error) {
 	session, err := s.queue.session(ctx)
 	var owner Leader
 	if err == nil {
-		owner, err = foremost(ctx, session.Tier(), s.lockPath(shard), nil)
+		owner, err = firstContender(ctx, session.Tier(), s.lockPath(shard), nil)
 	}
 	if err == nil && owner.None() {
 		err = ErrNoOwner
@@ -103,7 +108,7 @@ func (s *Shards) lockPath(shard int) string {
 		strconv.Itoa(shard)
 }
 
-// member is a member for as long as one session and ctx last.
+// member registers a member in the given session and runs it until the session ends or ctx is done.
 func (s *Shards) member(ctx context.Context, session *session.Session, weight int,
 	own func(context.Context, int, int64)) error {
 	if k := session.Tier().Contract(s.queue.path); !k.Multi || !k.Conditional {
@@ -119,36 +124,37 @@ func (s *Shards) member(ctx context.Context, session *session.Session, weight in
 		err = s.work(ctx, c, own)
 	}
 	lost := ctx.Err() == nil && c.ctx.Err() != nil
-	c.leave(context.WithoutCancel(ctx)) // not longer than the session lasts
+	c.leave(context.WithoutCancel(ctx)) // blocks at most until the session ends
 	if lost {
-		// its member, at least: it joins anew
+		// Report the lost membership as an expired session, so that the caller rejoins.
 		return fmt.Errorf("%w: %w", tiers.ErrSessionExpired, err)
 	}
 	return err
 }
 
-// work owns what the member is to have, until the member or ctx ends.
+// work runs the shards assigned to the member until its claim ends or ctx is done.
 func (s *Shards) work(ctx context.Context, c *claim, own func(context.Context, int, int64)) error {
-	here, stop := joined(ctx, c.ctx)
+	here, stop := joinContexts(ctx, c.ctx)
 	w := &worker{shards: s, own: own, ctx: here, at: make(map[int]context.CancelFunc)}
 	err := w.follow(here, c)
 	stop()
-	// Others begin to take over while this one still stops: they wait for its locks.
+	// Deregister before waiting for the callbacks, so that reassignment can start. The new owners
+	// wait for this member's shard locks.
 	c.leave(context.WithoutCancel(ctx))
 	w.running.Wait()
 	return err
 }
 
-// worker owns the shards of one member. Its map is follow's alone.
+// worker runs the shards of one member. Only the goroutine that runs follow accesses its map.
 type worker struct {
 	shards  *Shards
 	own     func(context.Context, int, int64)
 	ctx     context.Context
-	at      map[int]context.CancelFunc // the shards that it has or waits for
+	at      map[int]context.CancelFunc // cancels each shard that is owned or being acquired
 	running sync.WaitGroup
 }
 
-// follow does what the member's znode says, until ctx ends.
+// follow watches the member's znode and applies each new assignment, until ctx is done.
 func (w *worker) follow(ctx context.Context, c *claim) error {
 	wake := notify.NewSignal()
 	defer c.tier.Unwatch(wake, "", tiers.ScopeAny)
@@ -165,21 +171,22 @@ func (w *worker) follow(ctx context.Context, c *claim) error {
 		}
 		to, err := decodeTarget(view.Data)
 		if err == nil {
-			w.move(to.Shards)
+			w.applyAssignment(to.Shards)
 		}
 		return false, err
 	})
 }
 
-// move begins with the shards that are new and ends the others.
-func (w *worker) move(shards []int) {
+// applyAssignment starts a goroutine for each newly assigned shard and cancels the shards that are
+// no longer assigned.
+func (w *worker) applyAssignment(shards []int) {
 	wanted := make(map[int]bool, len(shards))
 	for _, shard := range shards {
 		wanted[shard] = true
 		if w.at[shard] == nil {
 			ctx, cancel := context.WithCancel(w.ctx)
 			w.at[shard] = cancel
-			w.running.Go(func() { w.keep(ctx, shard) })
+			w.running.Go(func() { w.ownShard(ctx, shard) })
 		}
 	}
 	for shard, cancel := range w.at {
@@ -190,25 +197,25 @@ func (w *worker) move(shards []int) {
 	}
 }
 
-// keep owns a shard, again and again, until ctx ends.
-func (w *worker) keep(ctx context.Context, shard int) {
+// ownShard repeatedly acquires a shard's lock and runs the callback, until ctx is done.
+func (w *worker) ownShard(ctx context.Context, shard int) {
 	q := w.shards.queue
-	q.path, q.name, q.ahead = w.shards.lockPath(shard), q.options.mutexName, before
+	q.path, q.name, q.predecessor = w.shards.lockPath(shard), q.options.mutexName, mutexPredecessor
 	m := &Mutex{q}
 	var backoff retry.Backoff
 	for ctx.Err() == nil {
 		if held, err := m.Acquire(ctx); err == nil {
 			w.work(ctx, shard, held)
 		}
-		_ = backoff.Wait(ctx) // what has failed, or what own had enough of, is tried again
+		_ = backoff.Wait(ctx) // pause after a failed acquisition or an early return of own
 	}
 }
 
-// work calls own once, and then releases.
+// work calls own once and then releases the shard's lock.
 func (w *worker) work(ctx context.Context, shard int, held *Held) {
-	// not longer than the session lasts; else it is lost
+	// Release blocks at most until the session ends, which also frees the lock.
 	defer func() { _ = held.Release(context.WithoutCancel(ctx)) }()
-	both, stop := joined(held.Context(), ctx)
+	both, stop := joinContexts(held.Context(), ctx)
 	defer stop()
 	if both.Err() == nil {
 		w.own(both, shard, held.Token())

@@ -16,7 +16,7 @@ func FuzzDecodeTarget(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		target, err := decodeTarget(data)
 		if err != nil {
-			if !errors.Is(err, errNoTarget) {
+			if !errors.Is(err, errInvalidTarget) {
 				t.Errorf("%q: %v", data, err)
 			}
 			return

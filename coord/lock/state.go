@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// Phase is how sure a holder can be of what it holds.
+// Phase is the status of an acquired lock from its holder's point of view.
 type Phase uint8
 
 const (
-	// Safe: a majority of the cluster has heard of the holder lately.
+	// Safe means that a quorum has recently acknowledged a renewal of the holder's session.
 	Safe Phase = iota
-	// InJeopardy: renewals are not heard as they should be. Nobody else can be granted the lock
-	// before State.Until.
+	// InJeopardy means that session renewals are late. The lock is still held, and no other
+	// contender can acquire it before State.Until.
 	InJeopardy
-	// Lost: it is not held any more, without a Release. State.Lost says why.
+	// Lost means that the lock ended without a call to Release. State.Lost holds the reason.
 	Lost
-	// Released: by Release.
+	// Released means that the holder called Release.
 	Released
 )
 
@@ -35,26 +35,28 @@ func (p Phase) String() string {
 	return "unknown phase"
 }
 
-// State is how a hold stands. Times are of this process's clock, with its monotonic reading.
+// State is a snapshot of the status of an acquired lock. Its times come from the local clock and
+// include a monotonic reading.
 type State struct {
 	Phase Phase
-	// Since is when the phase began.
+	// Since is when the current phase began.
 	Since time.Time
-	// Renewed is when the last renewal was sent that a majority has heard; zero where the session
-	// table does not tell.
+	// Renewed is the send time of the last session renewal that a quorum acknowledged, or zero if
+	// the session does not report it.
 	Renewed time.Time
-	// Until is when Context ends if no later renewal is heard; earlier where the policy or a
-	// lease's term says so. Zero where that is not known.
+	// Until is when Held.Context will be canceled unless another renewal is acknowledged. It takes
+	// the yield policy and a lease's term into account. It is zero if the deadline is unknown.
 	Until time.Time
-	// Lost is why; nil in other phases.
+	// Lost describes why the lock was lost. It is nil unless Phase is Lost.
 	Lost *LostError
 }
 
-// State tells how the hold stands at this moment: also right after this process was stopped for a
-// while, when Context may not have ended yet because nothing has run that could end it.
+// State returns the current status of the lock. It checks the deadlines itself, so the result is
+// accurate even directly after a process pause, when the timers that cancel Context may not have
+// fired yet.
 func (h *Held) State() State {
 	c := h.claim
-	standing := c.session.Standing() // first: it may end the hold
+	standing := c.session.Standing() // call before locking mu: it may end the claim
 	c.checkTerm()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -71,15 +73,16 @@ func (h *Held) State() State {
 	return s
 }
 
-// Changed is closed at the next change of State's phase; nil after the last one.
+// Changed returns a channel that is closed at the next phase change. It returns nil once the lock
+// is Lost or Released.
 func (h *Held) Changed() <-chan struct{} {
 	h.claim.mu.Lock()
 	defer h.claim.mu.Unlock()
 	return h.claim.changed
 }
 
-// Watch yields the state now and after each change of its phase, until it is Lost or Released, or
-// ctx ends. A slow reader sees the latest one.
+// Watch yields the current state and then the state after each phase change, until the lock is Lost
+// or Released or ctx is done. A slow consumer skips to the latest state.
 func (h *Held) Watch(ctx context.Context) iter.Seq[State] {
 	return func(yield func(State) bool) {
 		for {

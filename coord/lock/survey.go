@@ -15,41 +15,43 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Standing is a lock as the znodes of its contenders show it.
+// Standing lists the holders and waiters of one lock, as returned by [Survey].
 type Standing struct {
 	Path string
-	// Holders have it: one; several readers; or all who have permits of a semaphore.
+	// Holders contains the exclusive holder, all current readers, or all holders of semaphore
+	// permits.
 	Holders []Claimant
-	Waiting []Claimant // the next one first
+	Waiting []Claimant // in queue order
 	// Hidden is the number of holders and waiters that are omitted because their ACLs deny reading.
 	Hidden int
 }
 
-// Claimant is somebody who holds a lock, or waits for it.
+// Claimant describes a client that holds a lock or is waiting for it.
 type Claimant struct {
-	Znode   string // its path
+	Znode   string // path of the client's znode
 	Session tiers.SessionID
-	Since   time.Time // when it asked for the lock, by the clock of the member that led
-	// Name is what its znode says, cut to some hundred bytes: the [Identifier], with kazoo too, and
-	// the address of its host with Curator. Often empty.
+	Since   time.Time // when the client requested the lock, by the Raft leader's clock
+	// Name is the znode's data, truncated to 200 bytes. This package and kazoo store the
+	// [Identifier] there, and Curator stores the host's address. It is often empty.
 	Name  string
-	Reads bool // it shares the lock with other readers
+	Reads bool // the client requested a read lock
 }
 
-// maxClaimantName bounds Claimant.Name, in bytes.
+// maxClaimantName is the maximum length of Claimant.Name, in bytes.
 const maxClaimantName = 200
 
-// Survey tells how the locks stand whose contenders are among these paths of ephemeral znodes,
-// sorted by path: mutexes, read-write locks, elections and semaphores of this package, of kazoo, of
-// Curator and of go-zookeeper. Other znodes are left out. It reads what is applied here, without a
-// round to the leader, and each contender once. Errors: those of Tier.Read.
+// Survey finds the lock contenders among the given ephemeral znode paths, and returns the holders
+// and waiters of each lock, sorted by path. It recognizes the mutexes, read-write locks, elections
+// and semaphores of this package, kazoo, Curator and go-zookeeper, and ignores other znodes. It
+// reads each contender once from the local replica, without contacting the leader. Errors are those
+// of Tier.Read.
 func Survey(
 	ctx context.Context, t tiers.Tier, ephemerals iter.Seq[string],
 ) ([]Standing, error) {
-	s := survey{tier: t, at: make(map[string]*crowd)}
+	s := survey{tier: t, at: make(map[string]*lockZnodes)}
 	for path := range ephemerals {
 		if c := t.Contract(path); c.Linearizable && c.Sequential {
-			s.note(path)
+			s.classify(path)
 		}
 	}
 	var all []Standing
@@ -66,20 +68,21 @@ func Survey(
 	return all, nil
 }
 
-// survey belongs to one call of Survey.
+// survey holds the state of one call to Survey.
 type survey struct {
 	tier tiers.Tier
-	at   map[string]*crowd // by the path of the lock or the semaphore
+	at   map[string]*lockZnodes // keyed by the path of the lock or semaphore
 }
 
-// crowd is who is at a lock.
-type crowd struct {
-	queue   []string          // contenders, by their paths
-	permits map[string]string // of a semaphore: the path of one for each holder
-	kazoo   bool              // the permits have kazoo's names, which others use too
+// lockZnodes collects the ephemeral znodes that belong to one lock or semaphore.
+type lockZnodes struct {
+	queue   []string          // paths of the contenders
+	permits map[string]string // for a semaphore, the path of one permit per holder
+	kazoo   bool              // the permits have kazoo-style names, which other recipes also use
 }
 
-// Names of permits: kazoo's, with a number behind them if a holder has several, and Curator's.
+// These patterns match the znode names of semaphore permits. A kazoo-style name has a numeric
+// suffix if its holder has several permits.
 var (
 	kazooPermit   = regexp.MustCompile(`^([0-9a-f]{32})(-\d+)?$`)
 	curatorPermit = regexp.MustCompile(`^(_c_[0-9a-f-]+-lease-)\d{10}$`)
@@ -90,46 +93,47 @@ const (
 	curatorTurn, curatorLeases = "/locks", "/leases"
 )
 
-// note files an ephemeral where it belongs.
-func (s *survey) note(path string) {
+// classify records an ephemeral znode as a contender or a permit of the lock that it belongs to.
+func (s *survey) classify(path string) {
 	slash := strings.LastIndexByte(path, '/')
 	dir, name := path[:slash], path[slash+1:]
 	if k, _ := parse(name); k != none {
-		// Whoever has the turn at a semaphore waits for permits, like those behind.
+		// All contenders in a semaphore's queue, including the first, are waiting for permits.
 		dir = strings.TrimSuffix(dir, kazooTurn)
-		s.crowd(dir).queue = append(s.crowd(dir).queue, path)
+		s.znodesOf(dir).queue = append(s.znodesOf(dir).queue, path)
 		return
 	}
 	for _, pattern := range []*regexp.Regexp{kazooPermit, curatorPermit} {
 		if m := pattern.FindStringSubmatch(name); m != nil {
-			c := s.crowd(strings.TrimSuffix(dir, curatorLeases))
+			c := s.znodesOf(strings.TrimSuffix(dir, curatorLeases))
 			c.permits[m[1]], c.kazoo = path, pattern == kazooPermit
 		}
 	}
 }
 
-func (s *survey) crowd(dir string) *crowd {
+func (s *survey) znodesOf(dir string) *lockZnodes {
 	c := s.at[dir]
 	if c == nil {
-		c = &crowd{permits: make(map[string]string)}
+		c = &lockZnodes{permits: make(map[string]string)}
 		s.at[dir] = c
 	}
 	return c
 }
 
-// standing reads who is at a lock.
-func (s *survey) standing(ctx context.Context, dir string, c *crowd) (x Standing, err error) {
+// standing reads the holders and waiters of the lock at dir.
+func (s *survey) standing(ctx context.Context, dir string, c *lockZnodes) (x Standing, err error) {
 	x.Path = dir
 	semaphore := len(c.permits) > 0
 	if c.kazoo && len(c.queue) == 0 {
-		// Participants of a double barrier have the same names.
+		// Double barrier participants have the same names as permits. Only a semaphore also has a
+		// queue znode.
 		if semaphore, err = s.exists(ctx, dir+kazooTurn); err != nil || !semaphore {
 			return x, err
 		}
 	}
 	if top, is := strings.CutSuffix(dir, curatorTurn); is && s.at[top] != nil &&
 		len(s.at[top].permits) > 0 {
-		return x, nil // it is told at the semaphore
+		return x, nil // this queue is reported as part of its semaphore
 	}
 	queue := c.queue
 	if turn := s.at[dir+curatorTurn]; semaphore && !c.kazoo && turn != nil {

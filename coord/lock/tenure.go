@@ -9,10 +9,10 @@ import (
 	"github.com/strata-coord/strata/session"
 )
 
-// hold begins the tenure of a claim that was granted. Its error is that of a claim that has ended
-// meanwhile.
+// hold marks a granted claim as held and starts enforcing its policy. It returns an error if the
+// claim has already ended.
 func (c *claim) hold() (*Held, error) {
-	// which may tell that its time has run out, while this process was stopped perhaps
+	// Standing checks the session deadline, which may have passed during a process pause.
 	c.session.Standing()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -20,21 +20,21 @@ func (c *claim) hold() (*Held, error) {
 		return nil, context.Cause(c.ctx)
 	}
 	c.held, c.since, c.changed = true, time.Now(), make(chan struct{})
-	c.story.add(c.since, "acquired with token %d", c.created)
+	c.timeline.add(c.since, "acquired with token %d", c.created)
 	c.session.Holds(c.ctx)
 	if c.policy.check != nil {
-		c.session.Go(c.examine)
+		c.session.Go(c.runHealthChecks)
 	}
 	if c.standing.Late {
-		c.jeopardize()
+		c.enterJeopardy()
 	}
-	if c.ctx.Err() != nil { // it yields at once
+	if c.ctx.Err() != nil { // the policy gave up the lock immediately
 		return nil, context.Cause(c.ctx)
 	}
 	return &Held{claim: c}, nil
 }
 
-// observe is told of the session's standing.
+// observe updates the claim when the state of its session changes.
 func (c *claim) observe(s session.Standing) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -43,12 +43,12 @@ func (c *claim) observe(s session.Standing) {
 	switch {
 	case c.ctx.Err() != nil:
 	case s.Ended != nil:
-		c.loseNow(reasonOf(s.Ended), s.Ended)
+		c.loseLocked(reasonOf(s.Ended), s.Ended)
 	case !c.held:
 	case s.Late && !was.Late:
-		c.jeopardize()
+		c.enterJeopardy()
 	case !s.Late && was.Late:
-		c.story.add(time.Now(), "safe again: a majority has heard the renewal sent %v ago",
+		c.timeline.add(time.Now(), "safe again: a majority has heard the renewal sent %v ago",
 			rounded(time.Since(s.Renewed)))
 		close(c.resumed)
 		c.resumed, c.yieldsAt = nil, time.Time{}
@@ -56,10 +56,11 @@ func (c *claim) observe(s session.Standing) {
 	}
 }
 
-// jeopardize begins a jeopardy. Callers hold mu.
-func (c *claim) jeopardize() {
+// enterJeopardy moves the claim to InJeopardy and applies the yield policy. The caller must hold
+// c.mu.
+func (c *claim) enterJeopardy() {
 	now := time.Now()
-	c.story.add(now, "in jeopardy: the last renewal that a majority has heard was sent %v ago",
+	c.timeline.add(now, "in jeopardy: the last renewal that a majority has heard was sent %v ago",
 		rounded(now.Sub(c.standing.Renewed)))
 	c.resumed = make(chan struct{})
 	c.enterPhase(InJeopardy)
@@ -67,7 +68,7 @@ func (c *claim) jeopardize() {
 		return
 	}
 	if c.policy.grace == 0 {
-		c.yieldNow(Disconnected, nil)
+		c.yieldLocked(Disconnected, nil)
 		return
 	}
 	c.yieldsAt = now.Add(c.policy.grace)
@@ -77,7 +78,7 @@ func (c *claim) jeopardize() {
 		defer timer.Stop()
 		select {
 		case <-timer.C:
-			c.session.Standing() // which may tell that it is over
+			c.session.Standing() // refreshes the session state, which may end the jeopardy
 			c.yieldIf(resumed)
 		case <-resumed:
 		case <-c.ctx.Done():
@@ -85,20 +86,20 @@ func (c *claim) jeopardize() {
 	})
 }
 
-// yieldIf yields unless the jeopardy that resumed ends is over.
+// yieldIf gives up the claim if it is still in the period of jeopardy that resumed identifies.
 func (c *claim) yieldIf(resumed chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.resumed == resumed {
-		c.yieldNow(GraceOver, nil)
+		c.yieldLocked(GraceOver, nil)
 	}
 }
 
-// examine asks for the holder's health until the claim has ended.
-func (c *claim) examine(context.Context) {
+// runHealthChecks runs the Healthy check periodically until the claim ends.
+func (c *claim) runHealthChecks(context.Context) {
 	tick := time.NewTicker(c.policy.every)
 	defer tick.Stop()
-	var pending chan error // of a check that has not returned in its time
+	var pending chan error // result of a check that timed out and is still running
 	for failed := 0; ; {
 		select {
 		case <-tick.C:
@@ -113,19 +114,20 @@ func (c *claim) examine(context.Context) {
 		failed++
 		c.mu.Lock()
 		if c.ctx.Err() == nil {
-			c.story.add(time.Now(), "health check failed (%d of %d): %v", failed,
+			c.timeline.add(time.Now(), "health check failed (%d of %d): %v", failed,
 				c.policy.failures, err)
 			if failed >= c.policy.failures {
-				c.yieldNow(Unhealthy, err)
+				c.yieldLocked(Unhealthy, err)
 			}
 		}
 		c.mu.Unlock()
 	}
 }
 
-var errNoAnswer = errors.New("it has not returned in its time")
+var errCheckTimeout = errors.New("it has not returned in its time")
 
-// check asks once, or goes on waiting for the check that is pending.
+// check runs the health check once. If an earlier check is still running, it waits for that one
+// instead.
 func (c *claim) check(pending *chan error) error {
 	ctx, cancel := context.WithTimeout(c.ctx, c.policy.every)
 	defer cancel()
@@ -139,11 +141,12 @@ func (c *claim) check(pending *chan error) error {
 		*pending = nil
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("%w: %v", errNoAnswer, c.policy.every)
+		return fmt.Errorf("%w: %v", errCheckTimeout, c.policy.every)
 	}
 }
 
-// beginTerm has a held claim end by itself then. It is false when the claim has ended.
+// beginTerm sets the time at which a held lease expires. It returns false if the claim has already
+// ended.
 func (c *claim) beginTerm(ends time.Time) bool {
 	c.checkTerm()
 	c.mu.Lock()
@@ -159,7 +162,7 @@ func (c *claim) beginTerm(ends time.Time) bool {
 	return true
 }
 
-// awaitTerm ends the claim with its last term.
+// awaitTerm ends the claim when its term expires without a renewal.
 func (c *claim) awaitTerm(context.Context) {
 	for left := c.checkTerm(); left > 0; left = c.checkTerm() {
 		timer := time.NewTimer(left)
@@ -171,8 +174,8 @@ func (c *claim) awaitTerm(context.Context) {
 	}
 }
 
-// checkTerm returns the rest of the term; at its end the claim yields. 0: there is no term, or
-// the claim has ended.
+// checkTerm returns the time left in the lease term, and gives up the claim if the term has
+// expired. It returns 0 if there is no term or the claim has ended.
 func (c *claim) checkTerm() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -181,20 +184,20 @@ func (c *claim) checkTerm() time.Duration {
 	}
 	left := time.Until(c.termEnds)
 	if left <= 0 {
-		c.yieldNow(TermOver, nil)
+		c.yieldLocked(TermOver, nil)
 	}
 	return max(left, 0)
 }
 
-// lose ends a claim, unless it has ended.
+// lose ends the claim for the given reason. It does nothing if the claim has already ended.
 func (c *claim) lose(why Reason, cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.loseNow(why, cause)
+	c.loseLocked(why, cause)
 }
 
-// loseNow is lose for those who hold mu.
-func (c *claim) loseNow(why Reason, cause error) {
+// loseLocked is like lose, but the caller must hold c.mu.
+func (c *claim) loseLocked(why Reason, cause error) {
 	switch {
 	case c.ctx.Err() != nil:
 		return
@@ -207,27 +210,28 @@ func (c *claim) loseNow(why Reason, cause error) {
 	}
 	now := time.Now()
 	if s := c.standing; c.phase == InJeopardy && !s.Renewed.IsZero() {
-		c.story.add(now, "the last renewal that a majority has heard was sent %v ago",
+		c.timeline.add(now, "the last renewal that a majority has heard was sent %v ago",
 			rounded(now.Sub(s.Renewed)))
 	}
 	c.lost = &LostError{Path: c.path(), Token: int64(c.created), Reason: why, Cause: cause}
-	c.story.add(now, "lost: %s", c.lost.why())
-	c.lost.Timeline = c.story
+	c.timeline.add(now, "lost: %s", c.lost.why())
+	c.lost.Timeline = c.timeline
 	c.end(c.lost)
 	c.enterPhase(Lost)
 }
 
-// yieldNow loses the claim by its own policy, and removes it as soon as the tier lets it. Callers
-// hold mu.
-func (c *claim) yieldNow(why Reason, cause error) {
+// yieldLocked ends the claim voluntarily and deletes its znodes in the background. The caller must
+// hold c.mu.
+func (c *claim) yieldLocked(why Reason, cause error) {
 	if c.ctx.Err() == nil {
-		c.loseNow(why, cause)
+		c.loseLocked(why, cause)
 		c.removeLater()
 	}
 }
 
-// letGo ends the claim for its release. It returns why it had ended before, if so.
-func (c *claim) letGo() error {
+// endForRelease cancels the claim's context with ErrReleased. If the claim had already been lost,
+// it returns the cause.
+func (c *claim) endForRelease() error {
 	c.unobserve()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -243,7 +247,7 @@ func (c *claim) letGo() error {
 	return nil
 }
 
-// enterPhase changes the phase. Callers hold mu.
+// enterPhase changes the phase and notifies watchers. The caller must hold c.mu.
 func (c *claim) enterPhase(p Phase) {
 	c.phase, c.since = p, time.Now()
 	close(c.changed)

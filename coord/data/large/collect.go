@@ -15,30 +15,32 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Tree is the replicated tree at the member that leads.
+// Tree is the Collector's interface to the replicated tree on the Raft leader.
 type Tree interface {
-	// ReadLocal answers from the member's copy, whose states come in the order of commits.
+	// ReadLocal reads the member's local replica, which advances in commit order.
 	ReadLocal(q tiers.Query) (tiers.View, error)
 	Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending
 }
 
 const (
-	// grace is how long a list stays that no znode refers to, and how long a writer may pause.
+	// grace is how long an unreferenced chunk list is kept, and therefore how long a writer may
+	// stall.
 	grace = 10 * time.Minute
-	// mostKept bounds the pieces that are kept for the former versions of a znode, with those of
-	// its value, in bytes before they are compressed.
-	mostKept = 256 << 20
-	// deletesAtOnce is the number of znodes that are deleted in one txn.
-	deletesAtOnce = 64
+	// maxRetainedBytes limits the total uncompressed size of the chunks kept for a znode's current
+	// and previous versions.
+	maxRetainedBytes = 256 << 20
+	// deleteBatchSize is the maximum number of znodes deleted in one transaction.
+	deleteBatchSize = 64
 )
 
-// Collector deletes pieces that nothing refers to. One goroutine uses it, where the member leads.
+// Collector garbage-collects unreferenced chunks. It runs on the Raft leader and is not safe for
+// concurrent use.
 type Collector struct {
 	tree Tree
-	idle map[string]idle // by the path of a list to which nothing refers
+	idle map[string]idle // unreferenced chunk lists, by path
 	// versions caches the chunk list of each retained version, by path.
 	versions map[string]map[versionID]string
-	budget   int // see mostKept
+	budget   int // maxRetainedBytes, except in tests
 }
 
 // versionID identifies a version of a path. One commit can write several versions, and numbers
@@ -48,32 +50,33 @@ type versionID struct {
 	number int64
 }
 
-// idle is a list that waits for its end.
+// idle tracks an unreferenced chunk list during its grace period.
 type idle struct {
 	since time.Time
-	there int // how many of its pieces there were
+	there int // number of its chunks that existed at that time
 }
 
 // NewCollector returns a Collector for tree.
 func NewCollector(tree Tree) *Collector {
 	return &Collector{
 		tree: tree, idle: make(map[string]idle),
-		versions: make(map[string]map[versionID]string), budget: mostKept,
+		versions: make(map[string]map[versionID]string), budget: maxRetainedBytes,
 	}
 }
 
-// Forget begins anew: the member has not led all the time.
+// Forget discards the Collector's state, which restarts all grace periods. Call it when the
+// member's leadership has been interrupted.
 func (c *Collector) Forget() {
 	clear(c.idle)
 	clear(c.versions)
 }
 
-// Collect looks at all stores once, and deletes what is due. It returns the number of znodes that
-// it has deleted. What changes meanwhile is left for the next time.
+// Collect makes one pass over all chunk stores, deletes expired garbage, and returns the number of
+// deleted znodes. A store that changes during the pass is left for the next one.
 func (c *Collector) Collect(ctx context.Context) (deleted int, err error) {
 	stores, err := c.read(tiers.PiecesPath, tiers.WantChildren)
 	if err != nil {
-		return 0, missing(err)
+		return 0, ignoreNoNode(err)
 	}
 	// A path gets a new store whenever it is recreated, changes its ACL or holds a small value in
 	// between. All of its stores share one budget.
@@ -82,7 +85,7 @@ func (c *Collector) Collect(ctx context.Context) (deleted int, err error) {
 		store := tiers.PiecesPath + "/" + name
 		if v, err := c.read(store, tiers.WantData); err == nil {
 			byPath[string(v.Data)] = append(byPath[string(v.Data)], store)
-		} else if missing(err) != nil {
+		} else if ignoreNoNode(err) != nil {
 			return 0, err
 		}
 	}
@@ -100,7 +103,8 @@ func (c *Collector) Collect(ctx context.Context) (deleted int, err error) {
 }
 
 // collectPath collects garbage in the stores of one path. It reads the stores before the
-// references, so a reference that it misses has raised a turn and fails the deletion.
+// references. A reference added in between has incremented the version of the store's turn znode,
+// which makes the deletion fail.
 func (c *Collector) collectPath(
 	ctx context.Context, path string, stores []string,
 ) (deleted int, err error) {
@@ -131,7 +135,7 @@ func (c *Collector) collectPath(
 	return deleted, err
 }
 
-func missing(err error) error {
+func ignoreNoNode(err error) error {
 	if errors.Is(err, tiers.ErrNoNode) {
 		return nil
 	}
@@ -144,24 +148,24 @@ func (c *Collector) read(path string, want tiers.Want) (tiers.View, error) {
 	return c.tree.ReadLocal(tiers.Query{Path: path, Want: want, Caller: super})
 }
 
-// content is what a store has.
+// content is a snapshot of the znodes in a chunk store.
 type content struct {
-	turn  int32              // the version of its turn
-	known map[string]bool    // all names
-	lists map[string][]piece // by name
-	later bool               // there are lists of a later release
+	turn  int32              // version of the store's turn znode
+	known map[string]bool    // names of all children
+	lists map[string][]piece // chunk lists, by znode name
+	later bool               // a chunk list uses a newer release's format
 }
 
-// readStore returns the content of a store, or nil if the znode is not a store. It reads the turn
-// first, so that any later change invalidates the result.
+// readStore returns the content of a store, or nil if the znode is not a store. It reads the
+// version of the turn znode first, so that any later change invalidates the result.
 func (c *Collector) readStore(store string) (*content, error) {
 	turn, err := c.read(store+"/"+turnName, tiers.WantStat)
 	if err != nil {
-		return nil, missing(err) // somebody else's znode
+		return nil, ignoreNoNode(err) // without a turn znode, this is not a store
 	}
 	children, err := c.read(store, tiers.WantChildren)
 	if err != nil {
-		return nil, missing(err)
+		return nil, ignoreNoNode(err)
 	}
 	x := &content{
 		turn: turn.Stat.Version, known: make(map[string]bool, len(children.Children)),
@@ -174,10 +178,10 @@ func (c *Collector) readStore(store string) (*content, error) {
 		}
 		v, err := c.read(store+"/"+name, tiers.WantData)
 		if err != nil {
-			return nil, missing(err)
+			return nil, ignoreNoNode(err)
 		}
 		x.later = x.later || manifest.LaterList(v.Data)
-		x.lists[name], _ = manifest.ReadList(v.Data) // what can't be read needs nothing
+		x.lists[name], _ = manifest.ReadList(v.Data) // an invalid list protects no chunks
 	}
 	return x, nil
 }
@@ -269,7 +273,7 @@ func (c *Collector) references(path string) (needed []string, err error) {
 			v, err := c.tree.ReadLocal(tiers.Query{
 				Path: path, Want: tiers.WantRevision, Revision: r.Number, Caller: super,
 			})
-			if err != nil { // it has just been forgotten, perhaps
+			if err != nil { // the version may have just been dropped from the history
 				return nil, err
 			}
 			list = listOf(path, v.Data)
@@ -289,8 +293,8 @@ func listOf(path string, data []byte) string {
 	return listPath(&m)
 }
 
-// expired tells whether a list has waited for long enough to which nothing refers. A writer that
-// adds pieces still needs it.
+// expired reports whether an unreferenced chunk list has outlived its grace period. The period
+// restarts whenever the number of stored chunks changes, because a writer is still uploading.
 func (c *Collector) expired(list string, pieces []piece, known map[string]bool) bool {
 	there := 0
 	for _, p := range pieces {
@@ -306,11 +310,12 @@ func (c *Collector) expired(list string, pieces []piece, known map[string]bool) 
 	return time.Since(x.since) >= grace
 }
 
-// delete deletes children of a store, in this order, as long as its turn has that version.
+// delete deletes the named children of a store in order. It fails if the store's turn znode no
+// longer has the given version.
 func (c *Collector) delete(
 	ctx context.Context, store string, names []string, turn int32,
 ) (deleted int, err error) {
-	for some := range slices.Chunk(names, deletesAtOnce) {
+	for some := range slices.Chunk(names, deleteBatchSize) {
 		ops := []tiers.Op{checkTurn(store, turn)}
 		for _, name := range some {
 			ops = append(ops, remove(store+"/"+name))

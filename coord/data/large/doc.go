@@ -1,30 +1,34 @@
-// Package large keeps values that are too large for one txn. Packages coord/data and coord/config
-// use it by themselves; programs that read a [tiers.Tier] directly can use it, too.
+// Package large stores values that exceed the transaction size limit by splitting them into chunks.
 //
-// A value is cut into pieces, where its content says so: a change moves no pieces but its own. Each
-// piece is compressed, encrypted, and written as a small znode beside the writes of others. In the
-// end one txn puts a manifest into the value's znode: so readers see the old value or the new one.
+// This is a low-level package. Applications should use coord/data or coord/config, which call it
+// automatically. It is useful only to code that accesses a [tiers.Tier] directly.
 //
-// # Znodes
+// Values are split by content-defined chunking, so a local edit changes only nearby chunks. Each
+// chunk is compressed, encrypted and written as a small znode, interleaved with other clients'
+// writes. A final transaction writes a manifest to the value's znode, so readers see either the old
+// value or the new one.
+//
+// # Znode layout
 //
 //	/zookeeper/strata/pieces
-//	    STORE        for each znode that has had a large value; its data is that znode's path
-//	        turn     its version counts the txns that begin to need pieces
-//	        list-ID  for each value: the names and lengths of its pieces. It never changes
-//	        NAME     a piece, named by a keyed hash of its content. It never changes
+//	    STORE        one per znode that has held a large value; its data is that znode's path
+//	        turn     its version increases with each transaction that adds a chunk reference
+//	        list-ID  the immutable list of one value's chunk names and sizes
+//	        NAME     an immutable chunk, named by a keyed hash of its content
 //
-// # Who may read
+// # Access control
 //
-// Pieces can be read by everybody, so relays may pass them on. They are encrypted with a key that
-// the manifest has: who may not read the value's znode can read nothing, nor find out whether it
-// has a content that he knows. Stores and pieces can't be listed. When the access control list of
-// the znode has changed, the next value has a new key.
+// Chunks are world-readable, so that relays can forward them. They are encrypted with a key that is
+// stored in the manifest. A client that may not read the value's znode can neither decrypt the
+// chunks nor test whether they match known content. Stores and chunks cannot be listed. After the
+// znode's ACL changes, the next value uses a new key.
 //
-// # What is kept
+// # Garbage collection
 //
-// Only the leader deletes, in a [Collector]. The list of a new value is written first. It protects
-// its pieces, those that were there already and those to come, until the manifest refers to it; if
-// nothing comes for ten minutes, it goes, and a writer that is still there begins again. Each txn
-// that begins to need pieces raises the version of turn, and each deletion depends on the version
-// that the collector has looked at. So nothing is deleted that anybody has begun to need.
+// Only the Raft leader deletes chunks, using a [Collector]. A writer first creates the new value's
+// chunk list, which protects both existing and future chunks until the manifest references it. If
+// the upload makes no progress for ten minutes, the list is deleted and the writer must start over.
+// Every transaction that adds a reference increments the version of the turn znode, and every
+// deletion is conditional on the version that the collector read. A newly referenced chunk is
+// therefore never deleted.
 package large

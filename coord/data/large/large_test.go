@@ -396,7 +396,7 @@ func TestDamage(t *testing.T) {
 		spoil(tiers.Op{Kind: tiers.OpSetData, Path: path,
 			Data: x.data(piecePath(&m, pieces[1].Name)), Version: -1})
 		_, err := Read(t.Context(), x, "/config/a", x.data("/config/a"), nil)
-		if !errors.Is(err, errDamaged) {
+		if !errors.Is(err, errCorrupt) {
 			t.Error(err)
 		}
 		spoil(remove(path))

@@ -8,24 +8,26 @@ import (
 )
 
 const (
-	// nap is how long a reader rests in any case, after some pieces: it is short beside them.
-	nap = time.Millisecond
-	// punctual is how late a sleeper is woken on an idle machine, at most.
-	punctual = 200 * time.Microsecond
-	// longestRest bounds a rest, so that a value of 50 MB takes 4 seconds more at most.
-	longestRest = 25 * time.Millisecond
+	// basePause is the minimum pause after each batch of chunks. It is short relative to the time
+	// spent on a batch.
+	basePause = time.Millisecond
+	// idleWakeDelay is the maximum expected timer wake-up delay on an idle machine.
+	idleWakeDelay = 200 * time.Microsecond
+	// maxPause limits each pause, so that throttling adds at most 4 seconds to a 50 MB read.
+	maxPause = 25 * time.Millisecond
 )
 
-// rest has a reader leave the processors to others, after some pieces. How late it is woken from a
-// nap tells how long others wait for a processor now: then it rests for longer.
-func rest(ctx context.Context) {
+// throttleRead pauses a reader between batches of chunks, to leave CPU time for other work. It uses
+// the wake-up delay of a short sleep as a measure of CPU contention, and pauses for longer when the
+// delay is high.
+func throttleRead(ctx context.Context) {
 	begun := time.Now()
-	if retry.Sleep(ctx, nap) == nil {
-		_ = retry.Sleep(ctx, restFor(time.Since(begun)-nap)) // the next read reports cancellation
+	if retry.Sleep(ctx, basePause) == nil {
+		_ = retry.Sleep(ctx, pauseFor(time.Since(begun)-basePause)) // the next read reports cancellation
 	}
 }
 
-// restFor is how long a reader rests that was woken so late.
-func restFor(late time.Duration) time.Duration {
-	return min(max(late-punctual, 0)*16, longestRest)
+// pauseFor returns the additional pause for a reader whose wake-up was delayed by late.
+func pauseFor(late time.Duration) time.Duration {
+	return min(max(late-idleWakeDelay, 0)*16, maxPause)
 }

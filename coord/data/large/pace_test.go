@@ -9,9 +9,9 @@ import (
 func TestPace(t *testing.T) {
 	const us = time.Microsecond
 	for late, want := range map[time.Duration]time.Duration{
-		-us: 0, 100 * us: 0, 700 * us: 8 * time.Millisecond, time.Second: longestRest,
+		-us: 0, 100 * us: 0, 700 * us: 8 * time.Millisecond, time.Second: maxPause,
 	} {
-		if got := restFor(late); got != want {
+		if got := pauseFor(late); got != want {
 			t.Errorf("woken %v late it rests for %v, want %v", late, got, want)
 		}
 	}

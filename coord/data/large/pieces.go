@@ -20,11 +20,13 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Pieces have about 40 KiB. All writers must cut alike, or a change moves the whole value.
+// Chunks average about 40 KiB. All writers must use the same chunking parameters; otherwise a small
+// edit would change every chunk of the value.
 const (
-	leastPiece  = 8 << 10
-	averageBits = 15 // beyond leastPiece; the most is manifest.MostPiece
-	// polynomial is any irreducible one.
+	minChunkSize = 8 << 10
+	// log2 of the average size above minChunkSize; the maximum is manifest.MostPiece
+	averageBits = 15
+	// polynomial is an arbitrary irreducible polynomial for the Rabin fingerprint.
 	polynomial chunker.Pol = 0x3DA3358B4DC173
 )
 
@@ -33,7 +35,7 @@ type (
 	name  = manifest.ID
 )
 
-// The paths of what belongs to a manifest.
+// storePath returns the path of the chunk store that a manifest refers to.
 func storePath(m *manifest.Manifest) string {
 	return tiers.PiecesPath + "/" + hex.EncodeToString(m.Store[:])
 }
@@ -50,8 +52,8 @@ func piecePath(m *manifest.Manifest, n name) string {
 	return storePath(m) + "/" + hex.EncodeToString(n[:])
 }
 
-// codec turns the pieces of values with one key into what is stored, and back. Its methods may be
-// called concurrently.
+// codec names, compresses and encrypts chunks under one key, and reverses that encoding. It is safe
+// for concurrent use.
 type codec struct {
 	names  []byte
 	sealer cipher.AEAD
@@ -99,34 +101,35 @@ func (c *codec) seal(content []byte) []byte {
 	return c.sealer.Seal(nil, nil, c.pack.EncodeAll(content, nil), nil)
 }
 
-var errDamaged = errors.New("a piece of it is damaged")
+var errCorrupt = errors.New("a piece of it is damaged")
 
-// packs have memory for pieces that are decrypted, and still compressed.
+// packs pools the buffers for chunks that are decrypted but still compressed.
 var packs = sync.Pool{New: func() any { return new([]byte) }}
 
-// open returns the content of a piece, in the memory of to if it has room. Error: errDamaged.
+// open decrypts, decompresses and verifies a chunk, reusing the buffer to if it is large enough. It
+// returns errCorrupt on failure.
 func (c *codec) open(p piece, sealed, to []byte) ([]byte, error) {
 	memory := packs.Get().(*[]byte)
 	defer packs.Put(memory)
 	packed, err := c.sealer.Open((*memory)[:0], nil, sealed, nil)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errDamaged, err)
+		return nil, fmt.Errorf("%w: %w", errCorrupt, err)
 	}
 	*memory = packed
 	content, err := c.unpack.DecodeAll(packed, to[:0])
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errDamaged, err)
+		return nil, fmt.Errorf("%w: %w", errCorrupt, err)
 	}
 	if len(content) != p.Size || c.nameOf(content) != p.Name {
-		return nil, errDamaged
+		return nil, errCorrupt
 	}
 	return content, nil
 }
 
-// cut cuts a value into pieces.
-func (c *codec) cut(value []byte) (pieces []piece) {
+// split divides a value into content-defined chunks.
+func (c *codec) split(value []byte) (pieces []piece) {
 	cutter := chunker.NewBase(polynomial, chunker.WithBaseAverageBits(averageBits),
-		chunker.WithBaseBoundaries(leastPiece, manifest.MostPiece))
+		chunker.WithBaseBoundaries(minChunkSize, manifest.MostPiece))
 	for len(value) > 0 {
 		n := cutter.NextSplitPoint(value)
 		if n < 0 {
@@ -138,17 +141,19 @@ func (c *codec) cut(value []byte) (pieces []piece) {
 	return pieces
 }
 
-// old is a value that a reader has already. Parts of it need not be fetched.
+// old indexes a version of the value that the reader already has, so that unchanged chunks need not
+// be fetched.
 type old struct {
 	from io.ReaderAt
 	at   map[name]int64
 }
 
-// each calls f with the pieces of a value, and where they begin, until it returns false.
+// each splits a value into chunks and calls f with each chunk and its offset, until f returns
+// false.
 func (c *codec) each(from io.ReaderAt, size int64, f func(x piece, at int64) bool) error {
 	cutter := chunker.New(io.NewSectionReader(from, 0, size), polynomial,
 		chunker.WithAverageBits(averageBits),
-		chunker.WithBoundaries(leastPiece, manifest.MostPiece))
+		chunker.WithBoundaries(minChunkSize, manifest.MostPiece))
 	for buf := []byte(nil); ; {
 		x, err := cutter.Next(buf)
 		if errors.Is(err, io.EOF) {
@@ -163,7 +168,8 @@ func (c *codec) each(from io.ReaderAt, size int64, f func(x piece, at int64) boo
 	}
 }
 
-// index finds the pieces of a value that may be the same in another one.
+// index records the offset of each chunk of an existing value, for reuse when reading another
+// version.
 func (c *codec) index(from io.ReaderAt, size int64) (*old, error) {
 	o := &old{from, make(map[name]int64)}
 	return o, c.each(from, size, func(x piece, at int64) bool {
@@ -172,7 +178,7 @@ func (c *codec) index(from io.ReaderAt, size int64) (*old, error) {
 	})
 }
 
-// has tells whether the old value may have a piece.
+// has reports whether the old value contained the chunk when it was indexed.
 func (o *old) has(p piece) bool {
 	if o == nil {
 		return false
@@ -181,7 +187,8 @@ func (o *old) has(p piece) bool {
 	return ok
 }
 
-// read returns a piece that the old value has, in the memory of to; nil: it has not.
+// read copies a chunk from the old value, reusing the buffer to. It returns nil if the old value
+// does not contain the chunk.
 func (o *old) read(c *codec, p piece, to []byte) []byte {
 	if o == nil {
 		return nil
@@ -195,11 +202,11 @@ func (o *old) read(c *codec, p piece, to []byte) []byte {
 	}
 	to = to[:p.Size]
 	if _, err := o.from.ReadAt(to, at); err != nil && !errors.Is(err, io.EOF) ||
-		c.nameOf(to) != p.Name { // it has changed since
+		c.nameOf(to) != p.Name { // the old value has changed since it was indexed
 		return nil
 	}
 	return to
 }
 
-// bytesOf makes a value in memory an io.ReaderAt.
+// bytesOf returns an io.ReaderAt for value, and its length.
 func bytesOf(value []byte) (io.ReaderAt, int64) { return bytes.NewReader(value), int64(len(value)) }

@@ -13,26 +13,28 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// readsAtOnce is how many pieces are fetched at the same time: some 300 KiB.
-const readsAtOnce = 8
+// readBatchSize is the number of chunks fetched concurrently, about 300 KiB in total.
+const readBatchSize = 8
 
-// ErrGone says that a value was replaced while it was read: read its znode again. If that has the
-// same data then, the value is lost.
+// ErrGone indicates that chunks of a value no longer exist, usually because the value was replaced
+// during the read. Read the znode again. If it still holds the same manifest, the value is lost.
 var ErrGone = errors.New("pieces of the value are gone")
 
-// ManifestSize is the length of what stands in a znode for a large value, in bytes.
+// ManifestSize is the size, in bytes, of the manifest that a znode stores in place of a large
+// value.
 const ManifestSize = manifest.Size
 
-// Size returns the length of a large value, in bytes. data is what its znode at path has. ok is
-// false if that is the value itself.
+// Size returns the length in bytes of the large value whose manifest is data, the raw data of the
+// znode at path. ok is false if data is an ordinary value rather than a manifest.
 func Size(path string, data []byte) (size int64, ok bool) {
 	m, ok := manifest.Read(path, data)
 	return m.Size, ok
 }
 
-// Read returns the value of the znode at path, which has data: that is data itself, unless the
-// value is a large one. old may be another version of the value, which then need not be fetched
-// again as far as it is the same; nil: there is none. Errors: ErrGone; those of reads.
+// Read returns the value of the znode at path, given the znode's raw data. If data is a manifest,
+// Read fetches and assembles the chunks; otherwise it returns data. If old is not nil, it is
+// another version of the value, and chunks that it contains are not fetched. Read fails with
+// [ErrGone] if the chunks have been deleted, or with the error of a failed read.
 func Read(
 	ctx context.Context, t tiers.Tier, path string, data, old []byte,
 ) ([]byte, error) {
@@ -41,7 +43,7 @@ func Read(
 	case !ok:
 		return data, nil
 	case m.Size > Most:
-		return nil, failure(path, &tiers.TooLargeError{Size: int(m.Size), Limit: Most})
+		return nil, opError(path, &tiers.TooLargeError{Size: int(m.Size), Limit: Most})
 	}
 	from, size := bytesOf(old)
 	to := bytes.NewBuffer(make([]byte, 0, m.Size))
@@ -51,8 +53,8 @@ func Read(
 	return to.Bytes(), nil
 }
 
-// Copy is Read for a value that need not be in memory as a whole: it is written to to. old has size
-// bytes of another version; they may change meanwhile.
+// Copy is like Read, but streams the value to a writer instead of holding it in memory. old
+// provides size bytes of another version of the value, which may safely change during the call.
 func Copy(
 	ctx context.Context, t tiers.Tier, path string, data []byte, to io.Writer, old io.ReaderAt,
 	size int64,
@@ -65,7 +67,7 @@ func Copy(
 	r := &reader{tier: t, m: &m}
 	var err error
 	if r.codec, err = newCodec(&m); err != nil {
-		return failure(path, err)
+		return opError(path, err)
 	}
 	defer r.codec.close()
 	if r.pieces, err = r.list(ctx); err == nil && size > 0 {
@@ -74,11 +76,11 @@ func Copy(
 	if err == nil {
 		err = r.copy(ctx, to)
 	}
-	return failure(path, err)
+	return opError(path, err)
 }
 
-// Same tells whether what is in old, of size bytes, is the value of the znode at path, which has
-// data. It fetches no pieces.
+// Same reports whether the first size bytes of old equal the large value whose manifest is data,
+// the raw data of the znode at path. It compares hashes and fetches no chunks.
 func Same(
 	ctx context.Context, t tiers.Tier, path string, data []byte, old io.ReaderAt, size int64,
 ) (bool, error) {
@@ -89,11 +91,11 @@ func Same(
 	r := &reader{tier: t, m: &m}
 	var err error
 	if r.codec, err = newCodec(&m); err != nil {
-		return false, failure(path, err)
+		return false, opError(path, err)
 	}
 	defer r.codec.close()
 	if r.pieces, err = r.list(ctx); err != nil {
-		return false, failure(path, err)
+		return false, opError(path, err)
 	}
 	same, i := true, 0
 	err = r.codec.each(old, size, func(x piece, _ int64) bool {
@@ -115,20 +117,21 @@ func Check(ctx context.Context, t tiers.Tier, path string, data []byte) error {
 	if errors.Is(err, tiers.ErrNoNode) {
 		err = ErrGone
 	}
-	return failure(path, err)
+	return opError(path, err)
 }
 
-// reader reads one value.
+// reader fetches the chunks of one large value.
 type reader struct {
 	tier   tiers.Tier
 	m      *manifest.Manifest
 	codec  *codec
-	old    *old // nil: there is none
+	old    *old // nil if the caller has no other version
 	pieces []piece
 }
 
-// fetch returns what take makes of the znode at path. What a relay or an agent remembers is not
-// believed if take refuses it: then the cluster is asked. Errors: ErrGone; take's.
+// fetch reads the znode at path and passes its data to take. If the znode is missing or take finds
+// it corrupt, fetch bypasses agent and relay caches and reads it again. It returns ErrGone for a
+// missing znode, or the error from take.
 func (r *reader) fetch(ctx context.Context, path string, take func([]byte) error) error {
 	q := tiers.Query{Path: path, Want: tiers.WantData}
 	return retryStep(ctx, func() error {
@@ -136,7 +139,7 @@ func (r *reader) fetch(ctx context.Context, path string, take func([]byte) error
 		if err == nil {
 			err = take(v.Data)
 		}
-		if err != nil && !q.Fresh && (errors.Is(err, tiers.ErrNoNode) || errors.Is(err, errDamaged)) {
+		if err != nil && !q.Fresh && (errors.Is(err, tiers.ErrNoNode) || errors.Is(err, errCorrupt)) {
 			q.Fresh = true
 			if v, err = r.tier.Read(ctx, q); err == nil {
 				err = take(v.Data)
@@ -160,12 +163,12 @@ func (r *reader) list(ctx context.Context) (pieces []piece, err error) {
 		size += int64(p.Size)
 	}
 	if err == nil && size != r.m.Size {
-		err = fmt.Errorf("%w: it has %d bytes, and its manifest says %d", errDamaged, size, r.m.Size)
+		err = fmt.Errorf("%w: it has %d bytes, and its manifest says %d", errCorrupt, size, r.m.Size)
 	}
 	return pieces, err
 }
 
-// content returns a piece, in the memory of to if it has room.
+// content returns the plaintext of a chunk, reusing the buffer to if it is large enough.
 func (r *reader) content(ctx context.Context, p piece, to []byte) ([]byte, error) {
 	if had := r.old.read(r.codec, p, to); had != nil {
 		return had, nil
@@ -178,12 +181,12 @@ func (r *reader) content(ctx context.Context, p piece, to []byte) ([]byte, error
 	return content, err
 }
 
-// copy writes all pieces, in order: some are fetched together, and then opened one by one.
+// copy writes all chunks in order. It fetches each batch concurrently and decodes it sequentially.
 func (r *reader) copy(ctx context.Context, to io.Writer) error {
 	tell, done := progressOf(ctx), int64(0)
 	var memory []byte
-	for some := range slices.Chunk(r.pieces, readsAtOnce) {
-		sealed := r.ask(ctx, some)
+	for some := range slices.Chunk(r.pieces, readBatchSize) {
+		sealed := r.fetchBatch(ctx, some)
 		for i, x := range some {
 			content, err := r.open(ctx, x, sealed[i], memory)
 			if err != nil {
@@ -195,14 +198,14 @@ func (r *reader) copy(ctx context.Context, to io.Writer) error {
 			memory, done = content, done+int64(len(content))
 			tell(done, r.m.Size)
 		}
-		rest(ctx)
+		throttleRead(ctx)
 	}
 	return nil
 }
 
-// ask fetches pieces as they are stored. Those are missing that the old value has, and that could
-// not be fetched.
-func (r *reader) ask(ctx context.Context, some []piece) (sealed [readsAtOnce][]byte) {
+// fetchBatch fetches encrypted chunks concurrently. An entry is nil if the old value contains the
+// chunk or the fetch failed.
+func (r *reader) fetchBatch(ctx context.Context, some []piece) (sealed [readBatchSize][]byte) {
 	var work sync.WaitGroup
 	for i, x := range some {
 		if r.old.has(x) {
@@ -219,12 +222,13 @@ func (r *reader) ask(ctx context.Context, some []piece) (sealed [readsAtOnce][]b
 	return sealed
 }
 
-// open returns a piece that was fetched, if it was, in the memory of to if it has room.
+// open decodes a chunk that fetchBatch returned, reusing the buffer to if it is large enough. If
+// the chunk is missing or corrupt, open falls back to content.
 func (r *reader) open(ctx context.Context, x piece, sealed, to []byte) ([]byte, error) {
 	if sealed != nil {
 		if content, err := r.codec.open(x, sealed, to); err == nil {
 			return content, nil
 		}
 	}
-	return r.content(ctx, x, to) // which finds out why, and tries again
+	return r.content(ctx, x, to) // uses the old value or fetches again, and reports any error
 }

@@ -9,27 +9,29 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Stage writes the pieces of a value, and returns what makes it that of the znode at w.Path, in a
-// txn that also has the ops of Needs. Until then, the znode stays as it is. If no txn comes, the
-// pieces go after ten minutes. Missing parents are created unless w.SkipParents is set.
-// Errors: those of Put.
+// Stage uploads the chunks of a value and returns its manifest, without modifying the znode at
+// w.Path. To publish the value, write the manifest to that znode in a transaction that includes the
+// operations from [Needs]. Otherwise the chunks are deleted after ten minutes. Missing parents are
+// created unless w.SkipParents is set. Errors are the same as for [Put].
 func Stage(ctx context.Context, t tiers.Tier, w Write) (data []byte, err error) {
-	if err := w.refusal(ctx, t); err != nil {
-		return nil, failure(w.Path, err)
+	if err := w.checkSupported(ctx, t); err != nil {
+		return nil, opError(w.Path, err)
 	}
 	if w.ACL == nil {
 		w.ACL = tiers.OpenACL
 	}
 	p := &put{Write: w, tier: tiers.As(t, w.Caller...), skipParents: w.SkipParents}
-	_, err = p.whole(ctx, func(context.Context) (tiers.Stat, error) {
+	_, err = p.run(ctx, func(context.Context) (tiers.Stat, error) {
 		data = p.m.Encode(p.Path)
 		return tiers.Stat{}, nil
 	})
-	return data, failure(w.Path, err)
+	return data, opError(w.Path, err)
 }
 
-// Needs are the ops for a txn that begins to need data, which is for the znode at path. It fails if
-// the pieces of a large value are gone. Other data needs none.
+// Needs returns the operations that a transaction must include when it adds a reference to data, a
+// value for the znode at path. They protect the chunks of a large value from garbage collection,
+// and fail the transaction if the chunks are already deleted. For an ordinary value, Needs returns
+// nil.
 func Needs(path string, data []byte) []tiers.Op {
 	m, ok := manifest.Read(path, data)
 	if !ok {
@@ -39,11 +41,11 @@ func Needs(path string, data []byte) []tiers.Op {
 	return []tiers.Op{check(listPath(&m)), p.turn()}
 }
 
-// staged are the lists of the values that a path is to have in staged releases.
+// staged returns the chunk lists of the values that staged releases hold for path.
 func (c *Collector) staged(path string) (lists []string, err error) {
 	releases, err := c.read(stage.ValuesPath, tiers.WantChildren)
 	if err != nil {
-		return nil, missing(err)
+		return nil, ignoreNoNode(err)
 	}
 	for _, name := range releases.Children {
 		v, err := c.read(stage.ValuePath(name, path), tiers.WantData)

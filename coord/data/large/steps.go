@@ -24,8 +24,9 @@ func retryStep(ctx context.Context, step func() error) error {
 
 type progressKey struct{}
 
-// WithProgress has f called while large values are written or read under the context: with the
-// bytes that are done, and those that there are. Calls come one at a time for each value.
+// WithProgress returns a context that reports progress for large values. While a value is read or
+// written under this context, f is called with the number of bytes transferred and the total size.
+// Calls for one value are never concurrent.
 func WithProgress(ctx context.Context, f func(done, total int64)) context.Context {
 	return context.WithValue(ctx, progressKey{}, f)
 }
@@ -37,7 +38,7 @@ func progressOf(ctx context.Context) func(done, total int64) {
 	return func(int64, int64) {}
 }
 
-func failure(path string, err error) error {
+func opError(path string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -47,11 +48,13 @@ func failure(path string, err error) error {
 	return &tiers.OpError{Op: "large value", Path: path, Err: err}
 }
 
-// newborn is how long a new cluster may take until it can keep large values.
-const newborn = 3 * time.Second
+// featureLevelWait is how long a write waits for a new cluster to reach the feature level that
+// supports large values.
+const featureLevelWait = 3 * time.Second
 
-// refusal tells why the znode can't have the value: a tiers.ErrTooLarge.
-func (w *Write) refusal(ctx context.Context, t tiers.Tier) error {
+// checkSupported returns an error that wraps tiers.ErrTooLarge if the value exceeds Most, or if the
+// route or the cluster's feature level does not support large values.
+func (w *Write) checkSupported(ctx context.Context, t tiers.Tier) error {
 	if len(w.Value) > Most {
 		return fmt.Errorf("%w: keep such data elsewhere, and its address in the znode",
 			&tiers.TooLargeError{Size: len(w.Value), Limit: Most})
@@ -65,7 +68,7 @@ func (w *Write) refusal(ctx context.Context, t tiers.Tier) error {
 	}
 	var backoff retry.Backoff
 	for begun := time.Now(); t.Contract(tiers.PiecesPath).Linearizable; {
-		if time.Since(begun) > newborn || backoff.Wait(ctx) != nil {
+		if time.Since(begun) > featureLevelWait || backoff.Wait(ctx) != nil {
 			return fmt.Errorf("%w: the cluster takes larger ones from level 1 on: see \"strata "+
 				"upgrade\"", why)
 		}

@@ -9,31 +9,31 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// atOnce is about how many bytes are written at the same time. They may be in one entry of the log,
-// and the writes of others wait behind that.
-const atOnce = 96 << 10
+// uploadBatchBytes is the approximate number of bytes in flight during an upload. It is small
+// because a batch may become a single log entry, which delays other clients' writes.
+const uploadBatchBytes = 96 << 10
 
-// sending is a piece on its way into the store.
-type sending struct {
+// pendingChunk is an encrypted chunk that is being uploaded.
+type pendingChunk struct {
 	piece
 
 	sealed []byte
 	stored bool
 }
 
-// upload writes the pieces that the store lacks.
+// upload writes the chunks that are not yet in the store.
 func (p *put) upload(ctx context.Context) error {
 	tell, at := progressOf(ctx), 0
-	var some []sending
+	var some []pendingChunk
 	size := 0
 	for i, x := range p.pieces {
-		if !p.there[x.Name] {
-			p.there[x.Name] = true
-			s := sending{piece: x, sealed: p.codec.seal(p.Value[at : at+x.Size])}
+		if !p.stored[x.Name] {
+			p.stored[x.Name] = true
+			s := pendingChunk{piece: x, sealed: p.codec.seal(p.Value[at : at+x.Size])}
 			some, size = append(some, s), size+len(s.sealed)
 		}
 		at += x.Size
-		if size < atOnce && i < len(p.pieces)-1 {
+		if size < uploadBatchBytes && i < len(p.pieces)-1 {
 			continue
 		}
 		if err := p.send(ctx, some); err != nil {
@@ -45,16 +45,16 @@ func (p *put) upload(ctx context.Context) error {
 	return nil
 }
 
-// send writes pieces, and then rests for as long as that took: so at least half of the time is left
-// to others, however slow the disks are.
-func (p *put) send(ctx context.Context, some []sending) error {
+// send writes a batch of chunks and then sleeps for as long as the write took. This leaves at least
+// half of the cluster's write time to other clients, regardless of disk speed.
+func (p *put) send(ctx context.Context, some []pendingChunk) error {
 	if len(some) == 0 {
 		return nil
 	}
 	var begun time.Time
 	err := retryStep(ctx, func() error {
 		begun = time.Now()
-		return p.try(ctx, some)
+		return p.sendOnce(ctx, some)
 	})
 	if err != nil {
 		return err
@@ -63,8 +63,9 @@ func (p *put) send(ctx context.Context, some []sending) error {
 	return nil
 }
 
-// try writes what is not stored yet. Error: errLost.
-func (p *put) try(ctx context.Context, some []sending) error {
+// sendOnce makes one attempt to write the chunks that are not yet stored. It returns errCollected
+// if the store has been garbage-collected.
+func (p *put) sendOnce(ctx context.Context, some []pendingChunk) error {
 	answers := make([]*tiers.Pending, len(some))
 	for i := range some {
 		if s := &some[i]; !s.stored {
@@ -80,29 +81,29 @@ func (p *put) try(ctx context.Context, some []sending) error {
 		}
 		_, err := answers[i].Wait(ctx)
 		if errors.Is(err, tiers.ErrNodeExists) {
-			err = p.compare(ctx, some[i].piece)
+			err = p.verifyChunk(ctx, some[i].piece)
 		}
 		if some[i].stored = err == nil; errors.Is(err, tiers.ErrNoNode) {
-			err = errLost
+			err = errCollected
 		}
-		if failed == nil || errors.Is(err, errLost) {
+		if failed == nil || errors.Is(err, errCollected) {
 			failed = err
 		}
 	}
 	return failed
 }
 
-// compare makes sure that a piece is good which somebody else has written, or a try whose answer
-// was lost. Who may only read a value could have written a bad one. Then the value gets another
-// store.
-func (p *put) compare(ctx context.Context, x piece) error {
+// verifyChunk checks a chunk that already existed, written by another client or by an attempt whose
+// response was lost. A client with only read access to the value could have planted a corrupt
+// chunk; in that case the write restarts with a new store.
+func (p *put) verifyChunk(ctx context.Context, x piece) error {
 	r := &reader{tier: p.tier, m: &p.m, codec: p.codec}
 	_, err := r.content(ctx, x, nil)
-	if errors.Is(err, errDamaged) {
-		p.anew = true
+	if errors.Is(err, errCorrupt) {
+		p.needsNewStore = true
 	}
-	if errors.Is(err, errDamaged) || errors.Is(err, ErrGone) {
-		return errLost
+	if errors.Is(err, errCorrupt) || errors.Is(err, ErrGone) {
+		return errCollected
 	}
 	return err
 }

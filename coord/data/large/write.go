@@ -12,87 +12,94 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Most is the length of the longest value, in bytes. All members have it in memory, compressed.
+// Most is the maximum size of a value, in bytes. Every member keeps the compressed value in memory.
 const Most = 256 << 20
 
-// Write is a value for a znode.
+// Write describes a large value to store with [Put] or [Stage].
 type Write struct {
 	Path  string
-	Value []byte // must not change until Put returns
-	// Version is that of the value which is replaced; tiers.AnyVersion: any, or none.
+	Value []byte // must not be modified until Put returns
+	// Version is the expected version of the znode. With tiers.AnyVersion, the write is
+	// unconditional and creates the znode if necessary.
 	Version int32
-	Missing bool // only create the znode
-	// ACL is that of the znode if it is created; nil: the open one. Then missing parents are
-	// created, too, with the open one.
+	Missing bool // fail if the znode already exists
+	// ACL is used if the znode is created. If nil, the open ACL is used. Missing parents are always
+	// created with the open ACL.
 	ACL []tiers.ACL
-	// Caller is who writes; empty: the program. Note is a message that is kept with the version.
+	// Caller holds the identities to write as. If it is empty, the application's own identity is
+	// used. Note is a message that is stored in the znode's history with this version.
 	Caller []tiers.Identity
 	Note   string
-	// Refused is the tiers.ErrTooLarge of the txn that did not take the value; nil: none was tried.
+	// Refused is the tiers.ErrTooLarge from an earlier attempt to write the value in one
+	// transaction, or nil if there was no such attempt.
 	Refused error
 	// SkipParents makes Stage leave missing parents to the caller's transaction, which can then
 	// choose their ACLs. Put ignores it.
 	SkipParents bool
 }
 
-// Put writes a value in pieces, and makes it current in one step. Others write beside it: it never
-// takes more than a part of the time that the cluster has. While it can't go on, as there is no
-// majority, it waits for half a minute.
+// Put uploads a value in chunks and then publishes it atomically. The upload is throttled so that
+// other clients can continue to write. Each step is retried for up to 30 seconds while there is no
+// quorum.
 //
-// Errors are those of a txn that writes the znode, and a tiers.TooLargeError for what has more than
-// Most. When it fails, the old value stays, and what was written by then goes after ten minutes.
+// Put returns the errors of an ordinary write to the znode, and a tiers.TooLargeError if the value
+// exceeds [Most]. If it fails, the old value remains, and the uploaded chunks are deleted after ten
+// minutes.
 func Put(ctx context.Context, t tiers.Tier, w Write) (tiers.Stat, error) {
-	if err := w.refusal(ctx, t); err != nil {
-		return tiers.Stat{}, failure(w.Path, err)
+	if err := w.checkSupported(ctx, t); err != nil {
+		return tiers.Stat{}, opError(w.Path, err)
 	}
 	if w.ACL == nil {
 		w.ACL = tiers.OpenACL
 	}
 	p := &put{Write: w, tier: tiers.As(t, w.Caller...)}
-	stat, err := p.whole(ctx, p.commit)
+	stat, err := p.run(ctx, p.commit)
 	if err != nil {
-		return tiers.Stat{}, failure(w.Path, err)
+		return tiers.Stat{}, opError(w.Path, err)
 	}
-	// Who could read the znode before its list changed could read this value, too, by the old key.
+	// If the ACL changed during the upload, clients that lost read access may still know the key.
+	// Rewrite the value with a new key.
 	for err == nil && stat.Aversion != p.m.ACL {
 		p.Version, p.Missing = stat.Version, false
 		var next tiers.Stat
-		if next, err = p.whole(ctx, p.commit); err == nil {
+		if next, err = p.run(ctx, p.commit); err == nil {
 			stat = next
 		}
 	}
 	if errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNoNode) {
-		err = nil // somebody has replaced the value by now
+		err = nil // another client has already replaced or deleted the value
 	}
-	return stat, failure(w.Path, err)
+	return stat, opError(w.Path, err)
 }
 
-// put is a Put under way.
+// put holds the state of one call to Put or Stage.
 type put struct {
 	Write
 
-	tier   tiers.Tier
-	codec  *codec
-	m      manifest.Manifest
-	pieces []piece
-	had    *manifest.ID  // the list of the value before, in the same store; nil: there is none
-	there  map[name]bool // pieces that the store has
-	exists bool          // the znode
-	anew   bool          // the store before is damaged
+	tier          tiers.Tier
+	codec         *codec
+	m             manifest.Manifest
+	pieces        []piece
+	previousList  *manifest.ID  // the previous value's chunk list in the same store, or nil
+	stored        map[name]bool // chunks that are already in the store
+	exists        bool          // the znode exists
+	needsNewStore bool          // the previous store contains a corrupt chunk
 
 	skipParents bool // Write.SkipParents, set only by Stage
 }
 
-// errLost: what was written has gone, as nothing had come for too long.
-var errLost = errors.New("its pieces were collected before it was complete")
+// errCollected indicates that the upload stalled for so long that its chunks were
+// garbage-collected.
+var errCollected = errors.New("its pieces were collected before it was complete")
 
-// whole writes the value, from its beginning to its end, which is what last does.
-func (p *put) whole(
+// run uploads the value and then calls last to finish the write. It starts over if the chunks are
+// garbage-collected in the meantime.
+func (p *put) run(
 	ctx context.Context, last func(context.Context) (tiers.Stat, error),
 ) (stat tiers.Stat, err error) {
 	var backoff retry.Backoff
 	for {
-		for _, step := range []func(context.Context) error{p.begin, p.announce, p.upload} {
+		for _, step := range []func(context.Context) error{p.begin, p.writeList, p.upload} {
 			if err = step(ctx); err != nil {
 				break
 			}
@@ -101,7 +108,7 @@ func (p *put) whole(
 			stat, err = last(ctx)
 		}
 		p.codec.close()
-		if !errors.Is(err, errLost) {
+		if !errors.Is(err, errCollected) {
 			return stat, err
 		}
 		if backoff.Wait(ctx) != nil {
@@ -110,13 +117,15 @@ func (p *put) whole(
 	}
 }
 
-// begin looks at the value before, and cuts the new one. It fails if the znode can't be written.
+// begin reads the previous value's manifest and splits the new value into chunks. It fails early if
+// the znode cannot be written.
 func (p *put) begin(ctx context.Context) error {
 	p.codec = new(codec)
 	var v tiers.View
 	err := retryStep(ctx, func() (err error) {
 		q := tiers.Query{Path: p.Path, Want: tiers.WantData, Fresh: true}
-		if v, err = p.tier.Read(ctx, q); errors.Is(err, tiers.ErrNoAuth) { // it may still be written
+		// the caller may have write access only
+		if v, err = p.tier.Read(ctx, q); errors.Is(err, tiers.ErrNoAuth) {
 			q.Want = tiers.WantStat
 			v, err = p.tier.Read(ctx, q)
 		}
@@ -125,36 +134,37 @@ func (p *put) begin(ctx context.Context) error {
 	if p.exists = !errors.Is(err, tiers.ErrNoNode); err != nil && p.exists {
 		return err
 	}
-	p.m.Size = int64(len(p.Value)) // a rule may refuse it
-	if err := p.mayWrite(ctx); err != nil {
+	p.m.Size = int64(len(p.Value)) // validation rules can limit the size
+	if err := p.probeWrite(ctx); err != nil {
 		return err
 	}
-	p.m, p.had, p.there = manifest.Manifest{ACL: v.Stat.Aversion}, nil, make(map[name]bool)
-	if old, ok := manifest.Read(p.Path, v.Data); ok && old.ACL == v.Stat.Aversion && !p.anew {
+	p.m, p.previousList, p.stored = manifest.Manifest{ACL: v.Stat.Aversion}, nil, make(map[name]bool)
+	if old, ok := manifest.Read(p.Path, v.Data); ok && old.ACL == v.Stat.Aversion && !p.needsNewStore {
 		r := &reader{tier: p.tier, m: &old}
 		if pieces, err := r.list(ctx); err == nil {
-			p.m.Key, p.m.Store, p.had = old.Key, old.Store, &old.List
+			p.m.Key, p.m.Store, p.previousList = old.Key, old.Store, &old.List
 			for _, x := range pieces {
-				p.there[x.Name] = true
+				p.stored[x.Name] = true
 			}
 		} else if ctx.Err() != nil || !errors.Is(err, ErrGone) &&
 			!errors.Is(err, manifest.ErrList) {
 			return err
 		}
 	}
-	if p.had == nil {
-		_, _ = rand.Read(p.m.Key[:]) // which never fails
+	if p.previousList == nil {
+		_, _ = rand.Read(p.m.Key[:]) // crypto/rand.Read never fails
 		_, _ = rand.Read(p.m.Store[:])
 	}
 	_, _ = rand.Read(p.m.List[:])
 	p.m.Size = int64(len(p.Value))
 	if p.codec, err = newCodec(&p.m); err == nil {
-		p.pieces = p.codec.cut(p.Value)
+		p.pieces = p.codec.split(p.Value)
 	}
 	return err
 }
 
-// op is what makes the value current, in the znode as it is believed to be.
+// op returns the operation that publishes the manifest: a create or an update, depending on whether
+// the znode was last seen to exist.
 func (p *put) op() tiers.Op {
 	op := tiers.Op{
 		Kind: tiers.OpSetData, Path: p.Path, Data: p.m.Encode(p.Path), Version: p.Version,
@@ -165,8 +175,9 @@ func (p *put) op() tiers.Op {
 	return op
 }
 
-// revise tells whether another op may do, as the znode has come or gone. It makes its parents.
-func (p *put) revise(ctx context.Context, err error) (bool, error) {
+// adjustOp handles a write that failed because the znode was created or deleted concurrently, or
+// its parents are missing. It creates missing parents and reports whether to retry.
+func (p *put) adjustOp(ctx context.Context, err error) (bool, error) {
 	switch {
 	case p.Missing && errors.Is(err, tiers.ErrNoNode),
 		p.Version == tiers.AnyVersion && errors.Is(err, tiers.ErrNoNode):
@@ -182,9 +193,9 @@ func (p *put) revise(ctx context.Context, err error) (bool, error) {
 	return false, nil
 }
 
-// mayWrite finds out whether the znode can be written, by a txn that would do it, and fails behind
-// that.
-func (p *put) mayWrite(ctx context.Context) error {
+// probeWrite checks whether the znode can be written. It submits the real operation followed by a
+// check that always fails, so the transaction is rolled back.
+func (p *put) probeWrite(ctx context.Context) error {
 	// The name is random because the probe would commit if another client created the znode.
 	never := check(tiers.OwnPath + "/never-" + rand.Text())
 	for {
@@ -195,19 +206,20 @@ func (p *put) mayWrite(ctx context.Context) error {
 		})
 		var bad *tiers.ValueError
 		if len(r.Results) == 2 && errors.Is(r.Results[0].Err, tiers.ErrRolledBack) ||
-			errors.As(err, &bad) && bad.Rule == "" { // others look at the value when it is there
+			errors.As(err, &bad) && bad.Rule == "" { // content validation needs the uploaded value
 			return nil
 		}
 		if p.skipParents && p.op().Kind == tiers.OpCreate && errors.Is(err, tiers.ErrNoNode) {
 			return nil
 		}
-		if again, failed := p.revise(ctx, err); !again || failed != nil {
+		if again, failed := p.adjustOp(ctx, err); !again || failed != nil {
 			return errors.Join(failed, err)
 		}
 	}
 }
 
-// Everybody may read pieces, add them, and say that he needs some. Nobody else is let in.
+// ACLs for chunk stores. Any client may read chunks, add chunks and update the turn znode. No other
+// access is granted.
 var (
 	readable = []tiers.ACL{{Perms: tiers.PermRead, Who: tiers.Anyone}}
 	growing  = []tiers.ACL{{Perms: tiers.PermCreate, Who: tiers.Anyone}}
@@ -222,41 +234,43 @@ func check(path string) tiers.Op {
 	return tiers.Op{Kind: tiers.OpCheck, Path: path, Version: tiers.AnyVersion}
 }
 
-// turn says that pieces begin to be needed.
+// turn returns the operation that increments the version of the store's turn znode, which aborts
+// any garbage collection that has not seen the new reference.
 func (p *put) turn() tiers.Op {
 	return tiers.Op{Kind: tiers.OpSetData, Path: turnPath(&p.m), Version: tiers.AnyVersion}
 }
 
-// announce writes the list of the pieces, which protects them from now on.
-func (p *put) announce(ctx context.Context) error {
+// writeList creates the value's chunk list, which protects its chunks from garbage collection.
+func (p *put) writeList(ctx context.Context) error {
 	list := create(listPath(&p.m), manifest.EncodeList(p.pieces), readable)
 	ops := []tiers.Op{
 		create(storePath(&p.m), []byte(p.Path), growing), create(turnPath(&p.m), nil, counting),
 		list,
 	}
-	if p.had != nil { // its pieces are there as long as it is
+	if p.previousList != nil { // the previous value's chunks exist for as long as its list does
 		had := p.m
-		had.List = *p.had
+		had.List = *p.previousList
 		ops = []tiers.Op{check(listPath(&had)), p.turn(), list}
 	}
 	return retryStep(ctx, func() error {
 		_, err := tiers.Do(ctx, p.tier, tiers.Txn{Ops: ops})
-		if errors.Is(err, tiers.ErrNoNode) && p.had == nil { // this is the first large value
+		// the root of all stores is missing
+		if errors.Is(err, tiers.ErrNoNode) && p.previousList == nil {
 			if err = p.makeRoot(ctx); err == nil {
 				_, err = tiers.Do(ctx, p.tier, tiers.Txn{Ops: ops})
 			}
 		}
 		switch {
-		case errors.Is(err, tiers.ErrNodeExists): // by a try whose answer was lost
+		case errors.Is(err, tiers.ErrNodeExists): // created by an attempt whose response was lost
 			return nil
 		case errors.Is(err, tiers.ErrNoNode):
-			return errLost
+			return errCollected
 		}
 		return err
 	})
 }
 
-// makeRoot makes the znode for all stores.
+// makeRoot creates the parent znode of all chunk stores.
 func (p *put) makeRoot(ctx context.Context) error {
 	if err := steps.MakeAll(ctx, p.tier, tiers.OwnPath); err != nil {
 		return err
@@ -264,13 +278,13 @@ func (p *put) makeRoot(ctx context.Context) error {
 	return steps.Ensure(ctx, p.tier, tiers.PiecesPath, nil, growing)
 }
 
-// commit makes the value current, if its pieces are still protected.
+// commit publishes the manifest, provided that the chunk list still exists.
 func (p *put) commit(ctx context.Context) (tiers.Stat, error) {
 	for {
 		var r tiers.Receipt
 		var err error
 		ops := []tiers.Op{check(listPath(&p.m)), p.turn(), p.op()}
-		_ = retryStep(ctx, func() error { // err has what it returns, too
+		_ = retryStep(ctx, func() error { // the result is captured in err
 			r, err = tiers.Do(ctx, p.tier, tiers.Txn{Ops: ops, Note: p.Note})
 			if !errors.Is(err, tiers.ErrUnknownOutcome) {
 				return err
@@ -278,22 +292,22 @@ func (p *put) commit(ctx context.Context) (tiers.Stat, error) {
 			if stat, applies := p.outcome(ctx); applies {
 				r.Results, err = []tiers.Result{{Stat: stat}}, nil
 			}
-			return nil // a second try could undo what others have written in between
+			return nil // do not retry: that could overwrite another client's later write
 		})
 		switch {
 		case err == nil:
 			return r.Results[len(r.Results)-1].Stat, nil
 		case len(r.Results) > 0 && errors.Is(r.Results[0].Err, tiers.ErrNoNode):
-			return tiers.Stat{}, errLost
+			return tiers.Stat{}, errCollected
 		}
-		if again, failed := p.revise(ctx, err); !again || failed != nil {
+		if again, failed := p.adjustOp(ctx, err); !again || failed != nil {
 			return tiers.Stat{}, errors.Join(failed, err)
 		}
 	}
 }
 
-// outcome looks whether a commit applies whose answer was lost: no other one has its manifest. If
-// it is not seen, it may yet apply.
+// outcome checks whether a commit with a lost response was applied, by comparing the manifest's
+// unique list ID. If it reports false, the commit may still be applied later.
 func (p *put) outcome(ctx context.Context) (stat tiers.Stat, applies bool) {
 	v, err := p.tier.Read(ctx, tiers.Query{Path: p.Path, Want: tiers.WantData, Fresh: true})
 	m, ok := manifest.Read(p.Path, v.Data)

@@ -8,14 +8,14 @@ import (
 )
 
 var (
-	// ErrStaleToken is in every [StaleTokenError].
+	// ErrStaleToken indicates an outdated fencing token. Every [StaleTokenError] wraps it.
 	ErrStaleToken = errors.New("stale fencing token")
-	// ErrNoToken refuses a call without a token, or with one that is no positive number.
+	// ErrNoToken indicates that a fencing token is missing or is not a positive integer.
 	ErrNoToken = errors.New("no fencing token")
 )
 
-// StaleTokenError is the refusal of a token smaller than one that the resource has seen: its holder
-// has lost the lock.
+// StaleTokenError indicates that a token is lower than the highest token that the resource has
+// seen, which means that its sender has lost the lock.
 type StaleTokenError struct {
 	Resource       string
 	Token, Highest int64
@@ -27,23 +27,24 @@ func (e *StaleTokenError) Error() string {
 
 func (e *StaleTokenError) Unwrap() error { return ErrStaleToken }
 
-// Checker lets the holder of the largest token pass. Its methods may be called concurrently.
+// Checker validates fencing tokens on behalf of one or more resources. It is safe for concurrent
+// use.
 type Checker struct {
 	store Store
 
 	mu      sync.Mutex
-	running map[string][]*run // by resource; guarded by mu
+	running map[string][]*run // calls to Do in progress, by resource; guarded by mu
 }
 
-// run is one Do between its entry and its return.
+// run represents a call to Do that is in progress.
 type run struct {
 	token  int64
 	cancel context.CancelCauseFunc
 	done   chan struct{}
 }
 
-// NewChecker returns a checker that keeps what it has seen in store; nil: in memory, where a
-// restart forgets it.
+// NewChecker returns a Checker that records the highest token of each resource in store. If store
+// is nil, tokens are kept in memory and are lost on restart.
 func NewChecker(store Store) *Checker {
 	if store == nil {
 		store = NewMemory()
@@ -51,12 +52,13 @@ func NewChecker(store Store) *Checker {
 	return &Checker{store: store, running: make(map[string][]*run)}
 }
 
-// Check returns nil when token is not smaller than any that was seen for resource, and remembers
-// it. By itself that says nothing about the moment after: a write that is checked, and then
-// delayed, may come after the next holder's. Use [Checker.Do] where the resource does not order its
-// writes in another way.
+// Check records token and returns nil if it is at least as high as every token seen for resource.
+// It returns a [*StaleTokenError] for a lower token, [ErrNoToken] if token is not positive, or the
+// store's error.
 //
-// Errors: *StaleTokenError, ErrNoToken when token is not positive, the store's.
+// Check alone does not order writes: a write that is delayed after its check can still be applied
+// after a write by the next holder. Use [Checker.Do] unless the resource orders its writes in
+// another way.
 func (c *Checker) Check(ctx context.Context, resource string, token int64) error {
 	if token <= 0 {
 		return fmt.Errorf("%s: %w", resource, ErrNoToken)
@@ -71,16 +73,19 @@ func (c *Checker) Check(ctx context.Context, resource string, token int64) error
 	return nil
 }
 
-// Do runs f if Check passes. Calls with the same token may run together. A call with a larger token
-// ends the contexts of those with smaller ones that run in this checker, with a *StaleTokenError,
-// and waits for them to return: so what an earlier holder has begun is over before the next one
-// begins. Errors: Check's, f's, ctx's cause when it ended during that wait.
+// Do calls f if Check accepts the token. Calls with the same token may run concurrently. Before it
+// calls f, Do cancels this Checker's running calls that have lower tokens, with a
+// [*StaleTokenError] as the cause, and waits for them to return. A previous holder's operations
+// therefore finish before those of the next holder start.
+//
+// Do returns the error from Check or f, or the cause of ctx if ctx is done before f is called.
 func (c *Checker) Do(
 	ctx context.Context, resource string, token int64, f func(ctx context.Context) error,
 ) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	// Known before it is checked: a later check of a larger token finds it here.
+	// Register the call before checking its token, so that a concurrent call with a higher token
+	// finds it and waits for it.
 	mine := c.enter(resource, token, cancel)
 	defer c.leave(resource, mine)
 	if err := c.Check(ctx, resource, token); err != nil {
@@ -124,7 +129,7 @@ func (c *Checker) leave(resource string, r *run) {
 	close(r.done)
 }
 
-// smaller are the calls that run with smaller tokens.
+// smaller returns the running calls for resource whose tokens are lower than token.
 func (c *Checker) smaller(resource string, token int64) (rs []*run) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -1,20 +1,22 @@
-// Package fence is for resources that a lock of coord/lock protects: it refuses clients that have
-// lost the lock without knowing.
+// Package fence validates fencing tokens, so that a resource can reject writes from clients that
+// have lost their lock without noticing.
 //
-// A holder that was stopped for a while (a pause of its machine, a swapped-out process) may write
-// when the lock is another's: it looked at its context, slept, and woke up inside the call. Nothing
-// that runs in the holder can prevent that; the resource can. Each grant of a lock has a token that
-// is larger than all before it (Held.Token): the holder sends it with each write, and the resource
-// refuses a token smaller than the largest that it has seen.
+// A lock holder can be paused, for example by swapping or a VM migration, between checking that it
+// holds the lock and writing. When it resumes, another process may own the lock. Only the resource
+// can prevent the late write. Each grant of a lock in package lock has a higher token than all
+// earlier grants (see Held.Token). The holder sends its token with every write, and the resource
+// uses a [Checker] to reject tokens lower than the highest that it has seen:
 //
-//	checker := fence.NewChecker(store)                                 // in the resource
-//	err := checker.Do(ctx, "users/00", token, func(ctx context.Context) error { return write(ctx) })
+//	checker := fence.NewChecker(store)
+//	err := checker.Do(ctx, "users/00", token, func(ctx context.Context) error {
+//		return write(ctx)
+//	})
 //
-// [Middleware] does that for HTTP handlers, package fencegrpc for gRPC services, and [KV] for
-// stores of keys and values; [Transport] and fencegrpc's client interceptors send the token. What a
-// resource has seen must survive its restart: see [Store].
+// [Middleware] applies the check to HTTP handlers, package fencegrpc to gRPC services, and [KV] to
+// key-value stores. On the client, [Transport] and the fencegrpc interceptors send the token. The
+// highest token must survive a restart of the resource; see [Store].
 //
-// Tokens are for what one holds at a time: a Mutex, the writers of an RWMutex, a Lease, an
-// election. Several holders of a semaphore, or readers, have different tokens together; a checker
-// would refuse all but the latest.
+// Fencing suits recipes with one holder at a time: mutexes, write locks, leases and elections.
+// Concurrent readers and semaphore holders have different tokens, so a Checker would reject all but
+// the most recent of them.
 package fence

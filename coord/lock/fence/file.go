@@ -15,17 +15,17 @@ import (
 	"github.com/strata-coord/strata/internal/atomicfile"
 )
 
-// File is a [Store] in one file, for one process at a time. A token that is larger than all before
-// it costs a write of the whole file and two fsyncs; others cost nothing. The file is replaced as a
-// whole: after a crash it has the state before or after.
+// File is a [Store] backed by a single file, which only one process may use at a time. Each new
+// highest token costs a rewrite of the file and two fsyncs; other tokens cause no I/O. The file is
+// replaced atomically, so a crash leaves either the old or the new contents.
 type File struct {
 	path string
 
-	mu      sync.Mutex       // held while the file is written
-	highest map[string]int64 // what the file has, and perhaps one more; guarded by mu
+	mu      sync.Mutex       // held while writing the file
+	highest map[string]int64 // the tokens known to be durable; guarded by mu
 }
 
-// contents is the file: JSON.
+// contents is the JSON format of the token file.
 type contents struct {
 	Version int              `json:"version"`
 	Tokens  map[string]int64 `json:"tokens"`
@@ -33,8 +33,8 @@ type contents struct {
 
 const fileVersion = 1
 
-// OpenFile reads the file at path, which may be missing. An unreadable one is an error: what it has
-// forgotten could be a newer token.
+// OpenFile loads the token file at path. A missing file is treated as empty. An unreadable or
+// corrupt file is an error, because ignoring it could let stale tokens through.
 func OpenFile(path string) (*File, error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -80,7 +80,8 @@ func (f *File) Raise(_ context.Context, resource string, token int64) (int64, er
 	if highest := f.highest[resource]; token <= highest {
 		return highest, nil
 	}
-	// What can't be kept was not seen: nothing is done in its name.
+	// Update the map only after the write succeeds, so that no operation runs under a token that is
+	// not durable.
 	next := maps.Clone(f.highest)
 	next[resource] = token
 	if err := f.write(next); err != nil {

@@ -8,21 +8,24 @@ import (
 )
 
 const (
-	// Header carries the token of a request: a decimal number.
+	// Header is the request header that carries the fencing token, as a decimal number.
 	Header = "Strata-Fencing-Token"
-	// HighestHeader is in the answer to a stale one: the largest token that the resource has seen.
+	// HighestHeader is set on the response to a stale token. It holds the highest token that the
+	// resource has seen.
 	HighestHeader = "Strata-Fencing-Highest"
-	// ResourceHeader is there too: the name of the resource.
+	// ResourceHeader is set on the response to a stale token. It holds the quoted resource name.
 	ResourceHeader = "Strata-Fencing-Resource"
 )
 
-// Middleware lets requests pass to next under c.Do, with the token in their Header. resource names
-// what the request is about: something whose writes one lock protects. Requests with the methods
-// GET, HEAD, OPTIONS and TRACE are not checked.
+// Middleware returns a handler that runs next under [Checker.Do], using the token in the request's
+// [Header]. The resource function returns the name of the resource that a request modifies; one
+// lock must guard all writes to that resource. GET, HEAD, OPTIONS and TRACE requests are not
+// checked.
 //
-// The request's context ends when a larger token comes; that request waits until next has returned.
-// Refusals: 428 without a token, 400 for one that is no positive number, 412 for a stale one, 503
-// when the store fails.
+// When a request with a higher token arrives, running requests with lower tokens are canceled, and
+// the new request waits for their handlers to return. The handler responds with status 428 if the
+// token is missing, 400 if it is not a positive integer, 412 if it is stale, and 503 if the store
+// fails.
 func Middleware(c *Checker, resource func(*http.Request) string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.Method {
@@ -53,7 +56,7 @@ func Middleware(c *Checker, resource func(*http.Request) string, next http.Handl
 	})
 }
 
-// refuse answers a request that was not served.
+// refuse writes the error response for a request that the checker rejected.
 func refuse(w http.ResponseWriter, err error) {
 	var stale *StaleTokenError
 	if !errors.As(err, &stale) {
@@ -65,7 +68,8 @@ func refuse(w http.ResponseWriter, err error) {
 	http.Error(w, stale.Error(), http.StatusPreconditionFailed)
 }
 
-// ParseToken reads a token as headers carry it. Errors: ErrNoToken.
+// ParseToken parses a fencing token from a header value. It returns [ErrNoToken] unless s is a
+// positive decimal integer in canonical form.
 func ParseToken(s string) (int64, error) {
 	token, err := strconv.ParseInt(s, 10, 64)
 	if err != nil || token <= 0 || s != strconv.FormatInt(token, 10) {
@@ -74,8 +78,8 @@ func ParseToken(s string) (int64, error) {
 	return token, nil
 }
 
-// FromResponse is the *StaleTokenError of a response that [Middleware] has refused for its token;
-// nil for others.
+// FromResponse returns a [*StaleTokenError] if [Middleware] rejected the request for a stale token,
+// and nil for any other response.
 func FromResponse(r *http.Response) error {
 	highest, err := ParseToken(r.Header.Get(HighestHeader))
 	if r.StatusCode != http.StatusPreconditionFailed || err != nil {

@@ -5,27 +5,28 @@ import (
 	"sync"
 )
 
-// Store keeps the largest token that was seen for each resource. Its methods may be called
-// concurrently.
+// Store records the highest fencing token seen for each resource. Implementations must be safe for
+// concurrent use.
 //
-// It has to survive what the resource survives: keep it where the resource's data is, best in the
-// same transaction. In SQL, Raise is
+// The tokens must be as durable as the resource's data. Store them with that data, ideally in the
+// same transaction. In SQL, Raise can be written as:
 //
 //	INSERT INTO fence (resource, token) VALUES ($1, $2)
-//	ON CONFLICT (resource) DO UPDATE SET token = greatest(fence.token, excluded.token) RETURNING token
+//	ON CONFLICT (resource) DO UPDATE SET token = greatest(fence.token, excluded.token)
+//	RETURNING token
 type Store interface {
-	// Raise makes the resource's largest token at least token, and returns the largest, once it is
-	// kept. An error refuses the call that brought the token.
+	// Raise sets the resource's highest token to the maximum of its current value and token, and
+	// returns the result once it is durable. If Raise fails, the checker rejects the operation.
 	Raise(ctx context.Context, resource string, token int64) (highest int64, err error)
 }
 
-// Memory is a [Store] that forgets at its end.
+// Memory is an in-memory [Store]. Its tokens are lost when the process exits.
 type Memory struct {
 	mu      sync.Mutex
 	highest map[string]int64 // guarded by mu
 }
 
-// NewMemory returns an empty one.
+// NewMemory returns an empty in-memory store.
 func NewMemory() *Memory { return &Memory{highest: make(map[string]int64)} }
 
 // Raise implements [Store].

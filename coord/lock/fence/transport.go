@@ -7,19 +7,19 @@ import (
 	"strconv"
 )
 
-// Source is a lock that is held, as a *lock.Held: what it gives is sent along.
+// Source is a held lock that supplies a fencing token. *lock.Held implements it.
 type Source interface {
 	Token() int64
-	// Context ends when it is not held any more.
+	// Context returns a context that is canceled when the lock is lost or released.
 	Context() context.Context
 }
 
-// Transport is a [http.RoundTripper] that sends the token of a lock with every request. When the
-// lock is lost, requests under way are given up and no more are sent; the error is the cause of the
-// lock's context.
+// Transport is an [http.RoundTripper] that adds a lock's fencing token to every request. Once the
+// lock is lost, in-flight requests are canceled and new requests fail, with the cause of the lock's
+// context as the error.
 type Transport struct {
 	Held Source
-	Base http.RoundTripper // nil: http.DefaultTransport
+	Base http.RoundTripper // if nil, http.DefaultTransport is used
 }
 
 // RoundTrip implements [http.RoundTripper].
@@ -30,7 +30,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	if t.Held.Context().Err() != nil {
 		if r.Body != nil {
-			_ = r.Body.Close() // as a RoundTripper must
+			_ = r.Body.Close() // a RoundTripper must always close the request body
 		}
 		return nil, context.Cause(t.Held.Context())
 	}
@@ -49,7 +49,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// body is of a response whose request's context is let go with it.
+// body wraps a response body and releases the request's context when the body is closed.
 type body struct {
 	io.ReadCloser
 	stop func()
@@ -60,8 +60,8 @@ func (b *body) Close() error {
 	return b.ReadCloser.Close()
 }
 
-// Joined is ctx that ends, with its cause, also when the lock is lost. Call stop when it is not
-// needed any more.
+// Joined returns a child of ctx that is also canceled when the lock's context is done, with the
+// same cause. The caller must call stop to release its resources.
 func Joined(ctx context.Context, held Source) (joined context.Context, stop func()) {
 	joined, cancel := context.WithCancelCause(ctx)
 	if held.Context().Err() != nil {

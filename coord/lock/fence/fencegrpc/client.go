@@ -12,9 +12,10 @@ import (
 	"github.com/strata-coord/strata/coord/lock/fence"
 )
 
-// UnaryClientInterceptor sends the token of a lock with every call. When the lock is lost, calls
-// under way are given up and no more are sent: the error is the cause of the lock's context. A
-// refusal for a stale token is a *fence.StaleTokenError.
+// UnaryClientInterceptor returns an interceptor that adds a lock's fencing token to every call.
+// Once the lock is lost, in-flight calls are canceled and new calls fail, with the cause of the
+// lock's context as the error. If the server rejects the token as stale, the error is a
+// *fence.StaleTokenError.
 func UnaryClientInterceptor(held fence.Source) grpc.UnaryClientInterceptor {
 	return func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		if held.Context().Err() != nil {
@@ -22,7 +23,7 @@ func UnaryClientInterceptor(held fence.Source) grpc.UnaryClientInterceptor {
 		}
 		ctx, stop := fence.Joined(ctx, held)
 		defer stop()
-		err := invoke(with(ctx, held), method, req, reply, cc, opts...)
+		err := invoke(withToken(ctx, held), method, req, reply, cc, opts...)
 		if why := context.Cause(held.Context()); err != nil && why != nil {
 			return why
 		}
@@ -30,25 +31,26 @@ func UnaryClientInterceptor(held fence.Source) grpc.UnaryClientInterceptor {
 	}
 }
 
-// StreamClientInterceptor is UnaryClientInterceptor for streams: the token is sent at their begin.
+// StreamClientInterceptor is the streaming equivalent of [UnaryClientInterceptor]. It sends the
+// token once, when the stream is opened.
 func StreamClientInterceptor(held fence.Source) grpc.StreamClientInterceptor {
 	return func(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 		if held.Context().Err() != nil {
 			return nil, context.Cause(held.Context())
 		}
 		ctx, stop := fence.Joined(ctx, held)
-		s, err := open(with(ctx, held), desc, cc, method, opts...)
+		s, err := open(withToken(ctx, held), desc, cc, method, opts...)
 		if err != nil {
 			stop()
 			return nil, FromError(err)
 		}
-		// The stream's own context ends with the stream, on either side.
+		// The stream's context is done when either side closes the stream.
 		context.AfterFunc(s.Context(), stop)
 		return &clientStream{s, held}, nil
 	}
 }
 
-func with(ctx context.Context, held fence.Source) context.Context {
+func withToken(ctx context.Context, held fence.Source) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, Key, strconv.FormatInt(held.Token(), 10))
 }
 
@@ -65,8 +67,8 @@ func (s *clientStream) RecvMsg(m any) error {
 	return FromError(err)
 }
 
-// FromError is the *fence.StaleTokenError in the details of a gRPC error, for clients without the
-// interceptors; else err.
+// FromError returns the *fence.StaleTokenError encoded in the details of a gRPC error, or err
+// itself if there is none. Clients that use this package's interceptors do not need to call it.
 func FromError(err error) error {
 	s, ok := status.FromError(err)
 	if err == nil || !ok {

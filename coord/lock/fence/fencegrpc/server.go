@@ -1,6 +1,6 @@
-// Package fencegrpc is package fence for gRPC: server interceptors that check the fencing token of
-// each call, and client interceptors that send it. It is a package of its own, so that programs
-// without gRPC don't link it.
+// Package fencegrpc adds fencing tokens to gRPC calls. Its client interceptors send the token of a
+// held lock, and its server interceptors validate the token with a fence.Checker. It is separate
+// from package fence so that applications without gRPC do not link it.
 package fencegrpc
 
 import (
@@ -17,24 +17,27 @@ import (
 	"github.com/strata-coord/strata/coord/lock/fence"
 )
 
-// Key carries the token in the metadata of a call: a decimal number.
+// Key is the gRPC metadata key that carries the fencing token, as a decimal number.
 const Key = "strata-fencing-token"
 
-// What the details of a refusal say: see status.Status.Details and errdetails.ErrorInfo.
+// Reason and Domain identify the errdetails.ErrorInfo that is attached to the status of a call
+// rejected for a stale token.
 const (
 	Reason = "STALE_FENCING_TOKEN"
 	Domain = "strata"
 )
 
-// Resource names what a call is about: something whose writes one lock protects. checked is false
-// for calls that need no token, as those that only read. req is nil for streams.
+// Resource returns the name of the resource that a call modifies; one lock must guard all writes to
+// that resource. It returns checked == false for calls that need no token, such as reads. For
+// streams, req is nil.
 type Resource func(ctx context.Context, fullMethod string, req any) (name string, checked bool)
 
-// UnaryServerInterceptor lets calls pass under c.Do, with the token in their metadata. A call's
-// context ends when a larger token comes; that call waits until this one has returned.
+// UnaryServerInterceptor returns an interceptor that runs each call under c.Do, using the token in
+// the call's metadata. When a call with a higher token arrives, running calls with lower tokens are
+// canceled, and the new call waits for them to return.
 //
-// Refusals: InvalidArgument without a token, or with one that is no positive number;
-// FailedPrecondition, with details, for a stale one; Unavailable when the store fails.
+// Calls fail with InvalidArgument if the token is missing or not a positive integer,
+// FailedPrecondition (with details) if it is stale, and Unavailable if the store fails.
 func UnaryServerInterceptor(c *fence.Checker, resource Resource) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (resp any, err error) {
 		name, checked := resource(ctx, info.FullMethod, req)
@@ -49,9 +52,10 @@ func UnaryServerInterceptor(c *fence.Checker, resource Resource) grpc.UnaryServe
 	}
 }
 
-// StreamServerInterceptor is UnaryServerInterceptor for streams: a stream is one call under c.Do,
-// from its begin to its end. When a larger token comes, its context ends, and so do its RecvMsg and
-// SendMsg, with a stale token: a handler that returns then makes room.
+// StreamServerInterceptor is the streaming equivalent of [UnaryServerInterceptor]. The whole stream
+// counts as one call under c.Do. When a higher token arrives, the stream's context is canceled and
+// its RecvMsg and SendMsg fail with a stale-token error. The handler must then return, so that the
+// new lock holder can proceed.
 func StreamServerInterceptor(c *fence.Checker, resource Resource) grpc.StreamServerInterceptor {
 	return func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 		name, checked := resource(ss.Context(), info.FullMethod, nil)
@@ -65,7 +69,8 @@ func StreamServerInterceptor(c *fence.Checker, resource Resource) grpc.StreamSer
 	}
 }
 
-// do runs f under c.Do, and says what was wrong as gRPC does.
+// do runs f under c.Do with the token from the call's metadata, and converts rejections to gRPC
+// status errors.
 func do(
 	ctx context.Context, c *fence.Checker, resource string, f func(context.Context) error,
 ) error {
@@ -83,12 +88,12 @@ func do(
 		ran = true
 		err := f(ctx)
 		if why := stale(context.Cause(ctx)); err != nil && why != nil {
-			return why // it was ended for this
+			return why // f failed because a higher token canceled it
 		}
 		return err
 	})
 	if stale := stale(err); stale != nil {
-		return refusal(stale)
+		return staleTokenStatus(stale)
 	} else if err == nil || ran {
 		return err
 	} else if ctx.Err() != nil {
@@ -97,15 +102,15 @@ func do(
 	return status.Error(codes.Unavailable, err.Error())
 }
 
-// stale is the *fence.StaleTokenError in err, or nil.
+// stale returns the *fence.StaleTokenError that err wraps, or nil.
 func stale(err error) *fence.StaleTokenError {
 	var s *fence.StaleTokenError
 	errors.As(err, &s)
 	return s
 }
 
-// refusal is what the client gets for a stale token.
-func refusal(e *fence.StaleTokenError) error {
+// staleTokenStatus converts a stale-token error to a gRPC status error with details.
+func staleTokenStatus(e *fence.StaleTokenError) error {
 	s := status.New(codes.FailedPrecondition, e.Error())
 	detailed, err := s.WithDetails(&errdetails.ErrorInfo{Reason: Reason, Domain: Domain,
 		Metadata: map[string]string{
@@ -118,7 +123,7 @@ func refusal(e *fence.StaleTokenError) error {
 	return detailed.Err()
 }
 
-// stream is a ServerStream whose context, and whose calls, end with ctx.
+// stream is a grpc.ServerStream whose Context, RecvMsg and SendMsg honor ctx.
 type stream struct {
 	grpc.ServerStream
 	ctx context.Context
@@ -126,13 +131,13 @@ type stream struct {
 
 func (s *stream) Context() context.Context { return s.ctx }
 
-// RecvMsg returns when ctx has ended. The receive below it then ends with the stream, which is when
-// the handler has returned.
+// RecvMsg receives a message, but returns early if ctx is done. The underlying receive then stays
+// blocked until the handler returns and the stream closes.
 func (s *stream) RecvMsg(m any) error {
 	return s.orEnd(func() error { return s.ServerStream.RecvMsg(m) })
 }
 
-// SendMsg likewise.
+// SendMsg sends a message, but returns early if ctx is done.
 func (s *stream) SendMsg(m any) error {
 	return s.orEnd(func() error { return s.ServerStream.SendMsg(m) })
 }
