@@ -7,7 +7,7 @@ import (
 	"github.com/strata-coord/strata/internal/document"
 )
 
-// Codec turns values into a znode's data and back. Implementations may be called concurrently.
+// Codec converts between Go values and znode data. Implementations must be safe for concurrent use.
 type Codec interface {
 	Encode(v any) ([]byte, error)
 	// Decode must not modify or retain data. into points to a zero value, or to a copy of the
@@ -15,23 +15,23 @@ type Codec interface {
 	Decode(data []byte, into any) error
 }
 
-// Format is a well-known Codec. Fields that the program's type lacks are ignored, so that old
-// programs can read what new ones write: see Strict.
+// Format is a built-in [Codec]. It ignores fields that the Go type lacks, so that older
+// applications can read documents written by newer ones. Use [Format.Strict] to reject such fields.
 //
-// Documents are text in UTF-8, or in UTF-16 with a byte-order mark. A document that says nothing,
-// such as an empty one, null or comments alone, is an error, and so is a value that its field can't
-// hold. Errors are a *FieldError where a line is known.
+// Documents must be UTF-8, or UTF-16 with a byte-order mark. Decoding fails if the document is
+// empty, null or contains only comments, or if a value does not fit its field. The error is a
+// [*FieldError] if the line is known.
 type Format string
 
 const (
 	// JSON uses the tags and marshalers of encoding/json. Durations may also be strings like "30s".
 	JSON Format = "json"
-	// YAML is data as one YAML document, with the tags of github.com/goccy/go-yaml.
+	// YAML reads a single YAML document and uses the struct tags of github.com/goccy/go-yaml.
 	YAML Format = "yaml"
-	// TOML is data as a TOML document, with the tags of github.com/pelletier/go-toml/v2.
+	// TOML uses the struct tags of github.com/pelletier/go-toml/v2.
 	TOML Format = "toml"
-	// DotEnv is lines of NAME=value. It reads a struct with the tags of github.com/caarlos0/env, or
-	// a map[string]string. It writes the map only.
+	// DotEnv reads NAME=value lines into a map[string]string, or into a struct with the tags of
+	// github.com/caarlos0/env. It can encode only the map.
 	DotEnv Format = "dotenv"
 )
 
@@ -47,13 +47,14 @@ func (f Format) syntax() document.Format { return document.Format(f) }
 func (f Format) Decode(data []byte, into any) error { return f.read(data, into, false) }
 
 func (f Format) read(data []byte, into any, strict bool) (err error) {
-	// A document that a library stumbles over must not end every program that reads it.
+	// Recover from parser panics. One malformed document must not crash every application that
+	// reads it.
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("%s can't be read: %v", f, p)
 		}
 	}()
-	if f == "" { // would enable format detection
+	if f == "" { // document.Parse would treat "" as a request to detect the format
 		return errors.New(`unknown format "": want json, yaml, toml or dotenv`)
 	}
 	d, err := document.Parse(data, f.syntax())
@@ -71,19 +72,19 @@ func (f Format) read(data []byte, into any, strict bool) (err error) {
 	return err
 }
 
-// Strict is the same format, but a field that the program's type lacks is an error: it finds
-// misspelt names. Programs that use it must be upgraded before a document has new fields.
+// Strict returns a codec that rejects fields that the Go type lacks, which catches misspelled
+// names. Applications that use it must be upgraded before new fields are added to the document.
 func (f Format) Strict() Codec { return strict{f} }
 
 type strict struct{ Format }
 
 func (s strict) Decode(data []byte, into any) error { return s.read(data, into, true) }
 
-// DecodeError says that a znode's data can't be decoded.
+// DecodeError indicates that the data of a znode could not be decoded.
 type DecodeError struct {
 	Path    string
 	Version int32 // the znode's data version
-	Err     error // the codec's
+	Err     error // the error from the codec
 }
 
 func (e *DecodeError) Error() string {
@@ -91,10 +92,10 @@ func (e *DecodeError) Error() string {
 }
 func (e *DecodeError) Unwrap() error { return e.Err }
 
-// FieldError says where a document is wrong.
+// FieldError describes an error at a specific location in a document.
 type FieldError struct {
-	Line int    // from 1; 0: not known
-	Key  string // like limits.max or servers[2].port; empty: no key is to blame
+	Line int    // starts at 1; 0 if unknown
+	Key  string // such as limits.max or servers[2].port; empty if the error concerns no key
 	Err  error
 }
 
@@ -103,7 +104,7 @@ func (e *FieldError) Error() string {
 }
 func (e *FieldError) Unwrap() error { return e.Err }
 
-// reworded is an error of a library in plain words.
+// reworded wraps an error and replaces its message.
 type reworded struct {
 	text string
 	err  error

@@ -54,7 +54,7 @@ func unshare(v reflect.Value, ancestors map[any]reflect.Value) {
 	case reflect.Pointer:
 		original := v.Interface()
 		if original == time.Local {
-			return // package time identifies it by its address
+			return // package time recognizes Local by its address, so it must not be copied
 		}
 		c, cyclic := ancestors[original]
 		if !cyclic {

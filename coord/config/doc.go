@@ -1,29 +1,37 @@
-// Package config binds a znode to a typed value of the program.
+// Package config provides typed, dynamically updated configuration. [Bind] decodes a znode into a
+// Go value and keeps that value up to date:
 //
 //	features, err := config.Bind[Features](ctx, node, "/config/features", config.JSON)
 //	if features.Load().NewCheckout { ... }
 //
-// The value is the znode's data, decoded once per change. [Value.Load] is a read of local memory:
-// it takes no lock and no network, and goes on answering with the last good value when the cluster,
-// or this program's way to it, is gone. It works the same on members and on agents.
+// The data is decoded once per change. [Value.Load] reads local memory without locking or network
+// access, and keeps returning the last valid value if the cluster is unavailable. The API is the
+// same on members and agents.
 //
-// # What can go wrong, and what is loaded then
+// [Value.Set] and [Value.Update] write a value. [Log], [At] and [Rollback] access its version
+// history. A [Group] provides readiness checks and consistent snapshots for several values. The
+// subpackages provide validation (rules), atomic changes to several values (release) and canary
+// deployments (rollout).
 //
-//	the znode does not exist (yet)       the default ([WithDefault], else the zero value); Err is nil
-//	the znode is deleted                 the last good value; Err is tiers.ErrNoNode
-//	the new data can't be decoded        the last good value; Err is a *DecodeError
-//	no majority, or no way to a member   the last good value, or what [WithMaxAge] says;
-//	                                     Err is a *StaleError, at the latest after five seconds
-//	the path can't be read               the same, at once
+// # Failure behavior
 //
-// A program asks once a second whether anything has changed that it was not told, a [Group] once
-// for all of its values. So Err is nil only while somebody with a majority confirms the value. On
-// an eventual route every member is right by itself, and its answer counts.
+//	Situation                      Load returns                   Err returns
+//	the znode has never existed    the default, or a zero value   nil
+//	the znode was deleted          the last valid value           tiers.ErrNoNode
+//	new data cannot be decoded     the last valid value           *DecodeError
+//	no quorum or no connection     the last valid value           *StaleError, within five seconds
+//	the path cannot be read        the last valid value           *StaleError, immediately
 //
-// [Value.Changed] tells of each problem that comes or goes. A [Group] tells of all values of a
-// program.
+// [WithDefault] sets the default, and [WithMaxAge] can substitute a fallback for a stale value.
+// [Value.Changed] signals each new value and each change of Err.
 //
-// Put configuration on a readonly route (/config is one by default): every member reads its own
-// copy, and writes go through the majority. Values bound to a path on another tier work as well,
-// under that tier's contract.
+// In addition to its watch, each Value polls about once a second to confirm that it is current; a
+// [Group] polls once for all of its values. Err is therefore nil only while a member with quorum
+// keeps confirming the value. On an eventual route, a confirmation from any member is sufficient.
+//
+// # Choosing a route
+//
+// Store configuration on a readonly route, such as the default /config. Each member then serves
+// reads from its local replica, while writes go through Raft. Paths on other tiers also work, with
+// the guarantees of those tiers.
 package config

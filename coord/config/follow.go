@@ -14,11 +14,12 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// readTimeout bounds a read of a value that is old already.
+// readTimeout limits each background read. The limit is shorter if the value is about to become
+// stale.
 const readTimeout = 10 * time.Second
 
-// first is the read that Bind waits for.
-func (v *Value[T]) first(ctx context.Context) error {
+// initialRead performs the first read for Bind, retrying transient errors until ctx is done.
+func (v *Value[T]) initialRead(ctx context.Context) error {
 	var backoff retry.Backoff
 	for {
 		err := v.read(ctx)
@@ -26,8 +27,8 @@ func (v *Value[T]) first(ctx context.Context) error {
 			v.mu.Lock()
 			bad := v.known.bad
 			v.mu.Unlock()
-			if bad != nil && v.trial.shown != nil {
-				v.trial.refuse(ctx, bad)
+			if bad != nil && v.staging.shown != nil {
+				v.staging.refuse(ctx, bad)
 				continue
 			}
 			if v.hasDefault {
@@ -42,7 +43,7 @@ func (v *Value[T]) first(ctx context.Context) error {
 			continue
 		}
 		if v.hasDefault && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			return nil // run goes on trying
+			return nil // use the default; run keeps retrying
 		}
 		return err
 	}
@@ -50,46 +51,48 @@ func (v *Value[T]) first(ctx context.Context) error {
 
 // run reloads the value on each watch event, and polls to confirm that it is current. After Bind
 // has returned, only run reads the znode and notifies subscribers. Close waits for it.
-func (v *Value[T]) run(ctx context.Context, was told) {
+func (v *Value[T]) run(ctx context.Context, was notifiedState) {
 	defer close(v.done)
 	defer close(v.changed)
-	defer v.tier.Unwatch(v.ear, "", tiers.ScopeAny)
-	defer v.abandon()
+	defer v.tier.Unwatch(v.watcher, "", tiers.ScopeAny)
+	defer v.cancelDownload()
 	if v.waitForChange(ctx, 0); ctx.Err() != nil { // Bind has just read the value
 		return
 	}
 	loop := notify.Loop{Wait: v.waitForChange}
 	_ = loop.Run(ctx, func() (bool, error) { // ends only with ctx
-		reading, cancel := context.WithTimeout(ctx, v.left(readTimeout))
-		err := v.look(reading)
+		reading, cancel := context.WithTimeout(ctx, v.timeUntilStale(readTimeout))
+		err := v.refresh(reading)
 		cancel()
 		v.expire()
-		was = v.tell(was)
+		was = v.notifyChanges(was)
 		v.reportHealth(ctx)
 		return false, err
 	})
 }
 
-// every is the time between two looks.
-func (v *Value[T]) every() time.Duration { return v.doubt() / 5 }
+// pollInterval returns the average time between freshness checks.
+func (v *Value[T]) pollInterval() time.Duration { return v.staleAfter() / 5 }
 
-// pace is the time until the next look. Those of many programs spread. It counts from what another
-// value of the group has learned, if that is recent: it may be the last to ask for this one.
-func (v *Value[T]) pace() time.Duration {
-	d := v.every()*3/4 + rand.N(v.every()/2)
+// nextPollDelay returns the time until the next freshness check, with jitter to spread the load of
+// many clients. If another value in the group confirmed this one recently, the delay counts from
+// that confirmation, because that other value may not poll again.
+func (v *Value[T]) nextPollDelay() time.Duration {
+	d := v.pollInterval()*3/4 + rand.N(v.pollInterval()/2)
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if age := v.known.age(time.Now()); age < v.every()*3/4 {
+	if age := v.known.age(time.Now()); age < v.pollInterval()*3/4 {
 		return d - age
 	}
 	return d
 }
 
-// left is the time until the value becomes old by itself; at most, and if it is, otherwise.
-func (v *Value[T]) left(otherwise time.Duration) time.Duration {
+// timeUntilStale returns the time until the value becomes stale or expires, capped at otherwise. If
+// both have already happened, it returns otherwise.
+func (v *Value[T]) timeUntilStale(otherwise time.Duration) time.Duration {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if d := v.known.left(time.Now(), v.doubt(), v.maxAge); d > 0 {
+	if d := v.known.left(time.Now(), v.staleAfter(), v.maxAge); d > 0 {
 		return min(d, otherwise)
 	}
 	return otherwise
@@ -100,19 +103,18 @@ func (v *Value[T]) left(otherwise time.Duration) time.Duration {
 func (v *Value[T]) waitForChange(ctx context.Context, retryAfter time.Duration) {
 	timeout := retryAfter
 	if timeout == 0 {
-		timeout = v.pace()
+		timeout = v.nextPollDelay()
 	}
-	_ = v.ear.wake.WaitFor(ctx, v.left(timeout)) // callers check ctx
+	_ = v.watcher.wake.WaitFor(ctx, v.timeUntilStale(timeout)) // callers check ctx
 }
 
-// read takes what the znode holds. Its error is that of the read; that the znode does not exist is
-// none.
+// read reads the znode and updates the value. A missing znode is not an error.
 func (v *Value[T]) read(ctx context.Context) error {
 	tree := treeOf(v.tier.Contract(v.path))
 	v.mu.Lock()
 	k := &v.known
-	k.due = v.ear.heard.Swap(false) || k.due
-	v.looked = time.Now()
+	k.due = v.watcher.dirty.Swap(false) || k.due
+	v.lastDirectRead = time.Now()
 	unchanged := k.at != 0 && !k.due && k.failed == nil && k.gone == nil && k.tree == tree
 	at := k.at
 	v.mu.Unlock()
@@ -136,11 +138,11 @@ func (v *Value[T]) read(ctx context.Context) error {
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	k.stage = v.trial.stageState()
+	k.stage = v.staging.stageState()
 	switch {
 	case err == nil:
 		k.due = false
-		v.take(doc, &view.Stat, tree, asOf)
+		v.applyData(doc, &view.Stat, tree, asOf)
 		if _, is := large.Size(v.path, view.Data); is && k.at == view.Stat.Mzxid {
 			k.manifest = view.Data
 		}
@@ -148,16 +150,16 @@ func (v *Value[T]) read(ctx context.Context) error {
 	case errors.Is(err, errNever):
 		k.due = false
 		k.confirm(asOf)
-		v.restart()
+		v.resetToDefault()
 		return nil
 	case errors.Is(err, tiers.ErrNoNode):
 		k.due = false
 		k.confirm(asOf)
 		if v.hasDefault && k.tree.generation != tree.generation {
-			v.restart() // the znode has never existed in the rebuilt cluster
+			v.resetToDefault() // the znode has never existed in the rebuilt cluster
 			k.tree = tree
 		}
-		if k.at != 0 { // else it has not been there yet
+		if k.at != 0 { // a znode that has never existed does not count as deleted
 			k.gone = err
 		}
 		v.renew()
@@ -167,9 +169,9 @@ func (v *Value[T]) read(ctx context.Context) error {
 	return err
 }
 
-// take makes data the value if it can be decoded, and if it is not older than what was taken
-// before. Callers hold mu.
-func (v *Value[T]) take(data []byte, stat *tiers.Stat, tree treeID, asOf time.Time) {
+// applyData decodes data and makes it the current value, unless it is invalid or older than the
+// data already applied. The caller must hold v.mu.
+func (v *Value[T]) applyData(data []byte, stat *tiers.Stat, tree treeID, asOf time.Time) {
 	k := &v.known
 	k.confirm(asOf)
 	defer v.renew()
@@ -192,82 +194,86 @@ func (v *Value[T]) take(data []byte, stat *tiers.Stat, tree treeID, asOf time.Ti
 	}
 	k.bad, v.good = nil, next
 	if v.expired == nil {
-		v.show(next)
+		v.publish(next)
 	}
 }
 
-// restart forgets the value: it goes on with the default. Callers hold mu.
-func (v *Value[T]) restart() {
+// resetToDefault discards the znode's data and reverts to the default value. The caller must hold
+// v.mu.
+func (v *Value[T]) resetToDefault() {
 	if k := &v.known; k.at != 0 {
 		k.at, k.data, k.manifest, k.bad, k.gone = 0, nil, nil, nil, nil
-		v.good = v.beginning()
+		v.good = v.initialValue()
 		if v.expired == nil {
-			v.show(v.good)
+			v.publish(v.good)
 		}
 	}
 	v.renew()
 }
 
-// show makes next what Load returns. Callers hold mu.
-func (v *Value[T]) show(next *T) {
+// publish makes next the value that Load returns. The caller must hold v.mu.
+func (v *Value[T]) publish(next *T) {
 	v.generation++
 	v.current.Store(next)
 }
 
-// old tells whether the value is older than WithMaxAge allows. Callers hold mu.
-func (v *Value[T]) old(now time.Time) bool {
+// isExpired reports whether the value is older than WithMaxAge allows. The caller must hold v.mu.
+func (v *Value[T]) isExpired(now time.Time) bool {
 	return v.maxAge != 0 && v.known.age(now) >= v.maxAge
 }
 
-// renew shows the good value again when it is no longer too old. Callers hold mu.
+// renew replaces the WithMaxAge fallback with the last valid value once that value is fresh again.
+// The caller must hold v.mu.
 func (v *Value[T]) renew() {
-	if v.expired != nil && !v.old(time.Now()) {
+	if v.expired != nil && !v.isExpired(time.Now()) {
 		v.expired = nil
-		v.show(v.good)
+		v.publish(v.good)
 	}
 }
 
-// expire puts what WithMaxAge says in the place of a value that has become too old.
+// expire publishes the WithMaxAge fallback if the value has expired.
 func (v *Value[T]) expire() {
 	v.mu.Lock()
-	good, old := v.good, v.old(time.Now())
+	good, old := v.good, v.isExpired(time.Now())
 	done := v.expired == good
 	v.mu.Unlock()
-	if !old || done || v.then == nil {
+	if !old || done || v.fallback == nil {
 		return
 	}
-	instead := v.then(*good)
+	instead := v.fallback(*good)
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.good == good && v.old(time.Now()) { // nothing was heard meanwhile
+	// the value was not refreshed while the fallback was computed
+	if v.good == good && v.isExpired(time.Now()) {
 		v.expired = good
-		v.show(&instead)
+		v.publish(&instead)
 	}
 }
 
-// told is what run has notified of last.
-type told struct {
+// notifiedState is the state of a Value at the time of its last notification.
+type notifiedState struct {
 	generation uint64
 	trouble    trouble
 	expired    bool
 }
 
-func (v *Value[T]) state() told {
+func (v *Value[T]) state() notifiedState {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	now := time.Now()
-	problem, _ := v.known.trouble(v.path, now, v.doubt())
-	return told{v.generation, problem, v.old(now)}
+	problem, _ := v.known.trouble(v.path, now, v.staleAfter())
+	return notifiedState{v.generation, problem, v.isExpired(now)}
 }
 
-// tell notifies of what has changed since was, and returns what is told now.
-func (v *Value[T]) tell(was told) (now told) {
+// notifyChanges signals Changed and calls the OnChange callbacks if the state differs from was. It
+// returns the current state.
+func (v *Value[T]) notifyChanges(was notifiedState) (now notifiedState) {
 	now = v.state()
 	if now != was {
 		v.changed.Set()
 	}
 	if now.generation != was.generation {
-		v.subscribers.tell(v.current.Load())
+		v.subscribers.notify(v.current.Load())
 	}
 	return now
 }

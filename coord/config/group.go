@@ -12,16 +12,17 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Group knows all values of a program, for its metrics and its readiness. Values are bound to it as
-// to its node:
+// Group tracks an application's configuration values, and provides status, readiness checks and
+// consistent snapshots for all of them. To add a value, pass the Group to [Bind] in place of the
+// node:
 //
 //	all := config.NewGroup(node)
 //	features, err := config.Bind(ctx, all, "/config/features", config.JSON)
 //	...
 //	if err := all.Ready(); err != nil { ... }
 //
-// Together they ask less of the cluster than each for itself: see look. Its methods may be called
-// concurrently.
+// The values of a Group share their freshness checks, which reduces the load on the cluster. A
+// Group is safe for concurrent use.
 type Group struct {
 	node  Node
 	plans *plans
@@ -29,11 +30,11 @@ type Group struct {
 	snapshotting chan struct{} // semaphore: concurrent calls of Snapshot share one verification
 
 	mu       sync.Mutex
-	values   map[reporter]struct{} // those that are open. Guarded by mu
-	snapshot *Snapshot             // the latest, or nil. Guarded by mu
+	values   map[reporter]struct{} // the open values; guarded by mu
+	snapshot *Snapshot             // the most recent snapshot, or nil; guarded by mu
 }
 
-// reporter is a Value, of whatever type.
+// reporter is the part of Value[T] that a Group uses, independent of T.
 type reporter interface {
 	Status() Status
 	confirm(c *tiers.Contract, asOf time.Time)
@@ -42,16 +43,16 @@ type reporter interface {
 	verify(ctx context.Context, c *capture) error
 }
 
-// NewGroup returns an empty group of values that are bound to node.
+// NewGroup returns an empty Group whose values are read through node.
 func NewGroup(node Node) *Group {
 	return &Group{node: node, plans: newPlans(node), values: make(map[reporter]struct{}),
 		snapshotting: make(chan struct{}, 1)}
 }
 
-// Tier makes the group a Node.
+// Tier implements [Node], so that a Group can be passed to [Bind].
 func (g *Group) Tier() tiers.Tier { return g.node.Tier() }
 
-// enter adds a value until leave is called.
+// enter adds a value to the group and returns a function that removes it.
 func (g *Group) enter(v reporter) (leave func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -63,8 +64,8 @@ func (g *Group) enter(v reporter) (leave func()) {
 	}
 }
 
-// confirm tells all values on routes with that contract that they are as of that time, unless they
-// have heard otherwise.
+// confirm marks every value on a route with contract c as current at asOf, unless the value has a
+// pending change.
 func (g *Group) confirm(c *tiers.Contract, asOf time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -73,7 +74,7 @@ func (g *Group) confirm(c *tiers.Contract, asOf time.Time) {
 	}
 }
 
-// Status tells of each open value how far it can be trusted, sorted by path.
+// Status returns the status of each open value, sorted by path.
 func (g *Group) Status() []Status {
 	g.mu.Lock()
 	all := make([]Status, 0, len(g.values))
@@ -85,8 +86,9 @@ func (g *Group) Status() []Status {
 	return all
 }
 
-// Ready is nil unless a value is older than its WithMaxAge allows. Values without one, and bad
-// documents, don't count: all programs would see them at once, and none would be ready.
+// Ready returns an error if any value is older than its [WithMaxAge] limit. It ignores values
+// without a limit. It also ignores invalid documents, which would otherwise make every instance of
+// the application unready at the same time.
 func (g *Group) Ready() error {
 	var old []error
 	for _, s := range g.Status() {

@@ -18,12 +18,13 @@ import (
 )
 
 const (
-	heartbeatTimeout = 5 * time.Second // bounds one write
-	minHeartbeat     = time.Second     // also the delay before a retry
-	registerTimeout  = 2 * time.Second // bounds the wait for the first write
+	heartbeatTimeout = 5 * time.Second // timeout of one heartbeat write
+	minHeartbeat     = time.Second     // minimum heartbeat interval, and the delay before a retry
+	registerTimeout  = 2 * time.Second // maximum wait for the first heartbeat to be stored
 )
 
-// usage is the contribution of one Value or Reader to a heartbeat.
+// usage is the part of a rollout heartbeat that one Value or Reader contributes: the changes that
+// it uses, its health and its metrics.
 type usage struct {
 	changes []int // indexes into stage.Release.Changes
 	healthy bool
@@ -58,7 +59,7 @@ type heartbeat struct {
 	interval time.Duration      // if 0, only changes are written; guarded by mu
 }
 
-// update sets the usage of user, and starts its heartbeat if necessary.
+// update records the usage of one Value or Reader, and starts its heartbeat if necessary.
 func (hs *heartbeats) update(user *reports, u usage, interval time.Duration) *heartbeat {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
@@ -89,8 +90,9 @@ func (hs *heartbeats) update(user *reports, u usage, interval time.Duration) *he
 	return h
 }
 
-// remove withdraws user, and stops its heartbeat if it was the last one. The znode is left in
-// place: a deferred Close also runs during a panic, so it does not indicate a clean exit.
+// remove unregisters a Value or Reader, and stops the heartbeat if it has no other users. The
+// heartbeat's znode is not deleted: a deferred Close also runs during a panic, so it does not
+// indicate a clean exit.
 func (hs *heartbeats) remove(user *reports) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
@@ -126,7 +128,8 @@ func (h *heartbeat) run(ctx context.Context, registered func()) {
 			exists = true
 			registered()
 		case time.Since(start) < registerTimeout:
-			// Members refuse a heartbeat that overtakes the report that claims the host name.
+			// The first heartbeat is rejected if it arrives before the report that registers the
+			// host name, so retry quickly.
 			next = time.After(backoff.Next())
 		case interval <= 0 || steps.Retryable(err):
 			next = time.After(minHeartbeat)

@@ -14,16 +14,17 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Log returns the versions of path that are kept, the newest first. The first one is the present
-// one, or the deletion of the znode. `as` is who asks: each version is for those who could read it
-// then. Large versions whose chunks were garbage-collected are omitted.
+// Log returns the retained versions of path, newest first. The first entry is the current version
+// or the deletion of the znode. as holds the caller's identities; a version is listed only if its
+// ACL at the time allows them to read it. Large versions whose chunks were garbage-collected are
+// omitted.
 //
-// Errors: tiers.ErrNoHistory where the route keeps none, with how to change that;
-// tiers.ErrContract on eventual routes; tiers.ErrNoNode.
+// Log fails with tiers.ErrNoHistory if the route keeps no history, tiers.ErrContract on an eventual
+// route, and tiers.ErrNoNode if the path is unknown.
 func Log(
 	ctx context.Context, node Node, path string, as ...tiers.Identity,
 ) ([]tiers.Revision, error) {
-	v, err := look(ctx, node, tiers.Query{Path: path, Want: tiers.WantHistory, Caller: as})
+	v, err := readLatest(ctx, node, tiers.Query{Path: path, Want: tiers.WantHistory, Caller: as})
 	if err != nil {
 		return nil, err
 	}
@@ -51,8 +52,8 @@ func Log(
 	return retained, nil
 }
 
-// At returns the data of one version, which the caller must not change. Errors: those of Log;
-// tiers.ErrNoRevision.
+// At returns the data and metadata of one version of path. The caller must not modify the data. At
+// returns the same errors as [Log], and tiers.ErrNoRevision if the version is not retained.
 func At(
 	ctx context.Context, node Node, path string, number int64, as ...tiers.Identity,
 ) ([]byte, tiers.Revision, error) {
@@ -61,7 +62,7 @@ func At(
 		return nil, tiers.Revision{}, err
 	}
 	r := v.History[0]
-	data, err := whole(ctx, node, path, v.Data)
+	data, err := readFullValue(ctx, node, path, v.Data)
 	if err != nil {
 		return nil, tiers.Revision{}, err
 	}
@@ -69,30 +70,32 @@ func At(
 	return data, r, nil
 }
 
-// whole is the value of a version that has data.
-func whole(ctx context.Context, node Node, path string, data []byte) ([]byte, error) {
+// readFullValue returns the value of a version, fetching its chunks if data is a large-value
+// manifest.
+func readFullValue(ctx context.Context, node Node, path string, data []byte) ([]byte, error) {
 	data, err := large.Read(ctx, node.Tier(), path, data, nil)
-	if errors.Is(err, large.ErrGone) { // there was no room for it
+	if errors.Is(err, large.ErrGone) { // the chunks were garbage-collected
 		err = &tiers.OpError{Op: "read", Path: path, Err: tiers.ErrNoRevision}
 	}
 	return data, err
 }
 
-// at is At without the pieces of a large value.
+// at reads one version like At, but returns the manifest of a large value instead of its content.
 func at(
 	ctx context.Context, node Node, path string, number int64, as []tiers.Identity,
 ) (tiers.View, error) {
-	v, err := look(ctx, node, tiers.Query{
+	v, err := readLatest(ctx, node, tiers.Query{
 		Path: path, Want: tiers.WantRevision, Revision: number, Caller: as,
 	})
 	if err == nil && len(v.History) != 1 {
-		err = historyless(node, path) // a tier that does not know the question
+		err = noHistoryError(node, path) // the tier does not support history queries
 	}
 	return v, err
 }
 
-// look reads the latest state. Without a majority, it takes what there is.
-func look(ctx context.Context, node Node, q tiers.Query) (tiers.View, error) {
+// readLatest reads the latest committed state. Without a quorum, it falls back to the local
+// replica.
+func readLatest(ctx context.Context, node Node, q tiers.Query) (tiers.View, error) {
 	if !tiers.ValidPath(q.Path) {
 		return tiers.View{}, fmt.Errorf("%w: %q: want a path like /config/limits",
 			tiers.ErrBadArguments, q.Path)
@@ -106,13 +109,14 @@ func look(ctx context.Context, node Node, q tiers.Query) (tiers.View, error) {
 		}
 	}
 	if errors.Is(err, tiers.ErrNoHistory) {
-		err = historyless(node, q.Path)
+		err = noHistoryError(node, q.Path)
 	}
 	return v, err
 }
 
-// historyless says how to turn a history on.
-func historyless(node Node, path string) error {
+// noHistoryError returns tiers.ErrNoHistory together with the command that enables history for
+// path.
+func noHistoryError(node Node, path string) error {
 	c := node.Tier().Contract(path)
 	top, _, _ := strings.Cut(path[1:], "/")
 	route := fmt.Sprintf("/%s=%s", top, c.Tier)
@@ -123,8 +127,8 @@ func historyless(node Node, path string) error {
 		"history-age=90d --yes\"", path, tiers.ErrNoHistory, route)
 }
 
-// Put replaces the value of a znode, whatever it is, with a message that is kept with the version.
-// It creates the znode and its parents when they are missing. `as` is who does it.
+// Put unconditionally sets the value of the znode at path, and stores message in its history. It
+// creates the znode and its parents if they are missing. as holds the identities to write as.
 func Put(
 	ctx context.Context, node Node, path string, value []byte, message string, as ...tiers.Identity,
 ) (tiers.Stat, error) {
@@ -137,7 +141,7 @@ func Put(
 			r, err = t.create(ctx, path, set.Data, t.own())
 		}
 		switch {
-		case errors.Is(err, tiers.ErrNodeExists): // created by somebody else between the two
+		case errors.Is(err, tiers.ErrNodeExists): // created concurrently; retry the update
 		case err != nil:
 			return tiers.Stat{}, err
 		default:
@@ -172,7 +176,7 @@ func rollback(
 		return 0, fmt.Errorf("%w: version %d of %s is its deletion: delete the znode, or take "+
 			"another version", tiers.ErrBadArguments, number, path)
 	}
-	if old.Data, err = whole(ctx, node, path, old.Data); err != nil {
+	if old.Data, err = readFullValue(ctx, node, path, old.Data); err != nil {
 		return 0, err
 	}
 	if message == "" {
@@ -181,7 +185,7 @@ func rollback(
 	t := &writer{node.Tier(), message, as}
 	var backoff retry.Backoff
 	for {
-		now, err := look(ctx, node, tiers.Query{Path: path, Want: tiers.WantHistory, Caller: as})
+		now, err := readLatest(ctx, node, tiers.Query{Path: path, Want: tiers.WantHistory, Caller: as})
 		if err != nil {
 			return 0, err
 		}
@@ -204,7 +208,7 @@ func rollback(
 		case err == nil:
 			return last.Number + 1, nil
 		case errors.Is(err, tiers.ErrBadVersion), errors.Is(err, tiers.ErrNoNode),
-			errors.Is(err, tiers.ErrNodeExists): // somebody else was faster
+			errors.Is(err, tiers.ErrNodeExists): // lost a race with another writer; retry
 		default:
 			return 0, err
 		}
@@ -214,7 +218,7 @@ func rollback(
 	}
 }
 
-// writer writes in somebody's name, with a message.
+// writer performs writes with given identities and a history message.
 type writer struct {
 	tier    tiers.Tier
 	message string
@@ -228,7 +232,7 @@ func (w *writer) do(ctx context.Context, op tiers.Op) (tiers.Receipt, error) {
 	}
 	list := op.ACL
 	if own := w.own(); list == nil && !slices.Equal(own, tiers.OpenACL) {
-		// A znode with a list of its own gets no parents.
+		// Create the parents with the open ACL first, because the znode itself gets a private one.
 		if err := steps.MakeAll(ctx, w.asCaller(), steps.Parent(op.Path)); err != nil {
 			return tiers.Receipt{}, err
 		}
@@ -241,7 +245,7 @@ func (w *writer) do(ctx context.Context, op tiers.Op) (tiers.Receipt, error) {
 	return tiers.Receipt{Results: []tiers.Result{{Stat: stat}}}, err
 }
 
-// own returns the ACL of a new znode.
+// own returns the ACL for a znode that the writer creates.
 func (w *writer) own() []tiers.ACL { return revert.CreatorACL(w.as) }
 
 // asCaller returns the tier with the writer's identities.

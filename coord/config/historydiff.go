@@ -8,13 +8,14 @@ import (
 	"github.com/aymanbagabas/go-udiff"
 )
 
-// Diff tells how two values differ: text as a unified diff, with a name for each, and other data by
-// how many bytes differ. It is empty for equal values.
+// Diff describes the difference between two values, or returns "" if they are equal. For text, it
+// returns a unified diff labeled with fromName and toName. For binary data, or more than 4 MiB in
+// total, it returns a summary of the byte range that differs.
 func Diff(fromName, toName string, from, to []byte) string {
 	if bytes.Equal(from, to) {
 		return ""
 	}
-	if len(from)+len(to) <= longestText && isText(from) && isText(to) {
+	if len(from)+len(to) <= maxDiffBytes && isText(from) && isText(to) {
 		return udiff.Unified(fromName, toName, string(from), string(to))
 	}
 	head := 0
@@ -29,7 +30,7 @@ func Diff(fromName, toName string, from, to []byte) string {
 		"%d became %d\n", fromName, toName, len(from), len(to), head, len(a), len(b))
 }
 
-// longestText bounds what is compared line by line, in bytes.
-const longestText = 4 << 20
+// maxDiffBytes is the maximum combined size of two values that Diff compares line by line.
+const maxDiffBytes = 4 << 20
 
 func isText(b []byte) bool { return utf8.Valid(b) && bytes.IndexByte(b, 0) < 0 }

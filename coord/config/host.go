@@ -8,16 +8,16 @@ import (
 	"github.com/strata-coord/strata/coord/internal/stage"
 )
 
-// Host is where a program runs, for releases that only some hosts have at first: see package
-// rollout. By default it is the machine's name, or STRATA_HOST, with the labels in STRATA_LABELS,
-// like "zone=b,ring=canary".
+// Host identifies the machine that an application runs on. Staged releases use it to select
+// canaries; see package rollout. By default, the name is $STRATA_HOST or else the machine's host
+// name, and the labels come from $STRATA_LABELS, such as "zone=b,ring=canary".
 type Host struct {
-	Name   string // a staged release goes to a share of these names
+	Name   string // percentage stages select hosts by this name
 	Labels map[string]string
 }
 
-// On returns node for a program that runs on h. It is for programs that know better than the
-// environment. For a Group: NewGroup(On(node, h)).
+// On returns a Node that identifies as host h, overriding the defaults from the environment. To use
+// it with a Group, call NewGroup(On(node, h)).
 func On(node Node, h Host) Node { return hosted{node, h} }
 
 // HostOf returns the host name and labels that staged releases use for node: those passed to [On],
@@ -38,7 +38,7 @@ func hostOf(node Node) stage.Host {
 	}
 	h := stage.Host{Name: os.Getenv("STRATA_HOST"), Labels: make(map[string]string)}
 	if h.Name == "" {
-		h.Name, _ = os.Hostname() // without a name, it is never among the first
+		h.Name, _ = os.Hostname() // a host without a name is never a canary
 	}
 	for label := range strings.SplitSeq(os.Getenv("STRATA_LABELS"), ",") {
 		if key, value, ok := strings.Cut(strings.TrimSpace(label), "="); ok {
@@ -48,7 +48,7 @@ func hostOf(node Node) stage.Host {
 	return h
 }
 
-// addresses are those of this machine that others may know it by.
+// addresses returns up to 20 of this machine's global unicast IP addresses.
 func addresses() (all []string) {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {

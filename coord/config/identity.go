@@ -7,10 +7,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Digest is the identity of a user with a password, as ZooKeeper's clients have it after
-// addauth("digest", "user:password"). Access control lists name it by this ID.
+// Digest returns the identity that a ZooKeeper client has after addauth("digest", "user:password").
+// ACLs refer to the user by the ID of this identity.
 func Digest(user, password string) tiers.Identity {
-	sum := sha1.Sum([]byte(user + ":" + password)) // what ZooKeeper's lists have
+	sum := sha1.Sum([]byte(user + ":" + password)) // ZooKeeper's digest scheme requires SHA-1
 	return tiers.Identity{
 		Scheme: "digest", ID: user + ":" + base64.StdEncoding.EncodeToString(sum[:]),
 	}

@@ -8,24 +8,23 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Status tells how far a value can be trusted.
+// Status describes the freshness and validity of a [Value].
 type Status struct {
 	Path string
-	Err  error // as Value.Err
-	// AsOf is the latest time of which the program knows what the znode held. What has changed
-	// later may be missing: while Err is a StaleError, the value may be old since then. Zero: the
-	// znode has never been read.
+	Err  error // the result of Value.Err
+	// AsOf is the latest time at which the znode's content is known; later changes may be missing.
+	// It is zero if the znode has never been read.
 	AsOf time.Time
-	// Expired: AsOf is longer ago than WithMaxAge allows.
+	// Expired reports whether AsOf is older than WithMaxAge allows.
 	Expired bool
 }
 
-// StaleError says that a value may be old: its znode can't be read, or no majority confirms what
-// is read.
+// StaleError indicates that a value may be out of date, because its znode cannot be read or no
+// quorum has confirmed it recently.
 type StaleError struct {
 	Path  string
 	Since time.Time // see Status.AsOf
-	Err   error     // why; nil: the member that is asked has lost the majority
+	Err   error     // the read error, or nil if the member that serves the reads has lost quorum
 }
 
 func (e *StaleError) Error() string {
@@ -40,7 +39,7 @@ func (e *StaleError) Error() string {
 	return text + ": its member has lost the majority, or was removed"
 }
 
-// Unwrap makes the error a tiers.ErrStale, besides its reason.
+// Unwrap returns tiers.ErrStale and, if there is one, the read error.
 func (e *StaleError) Unwrap() []error {
 	if e.Err == nil {
 		return []error{tiers.ErrStale}
@@ -48,21 +47,21 @@ func (e *StaleError) Unwrap() []error {
 	return []error{tiers.ErrStale, e.Err}
 }
 
-// known is what a program knows of a znode, and of when.
+// known records the most recently read state of a znode and how fresh that state is.
 type known struct {
 	tree treeID     // the tree that the zxid belongs to
-	at   tiers.Zxid // the Mzxid of data; 0: the znode has not existed yet
-	data []byte     // what was decoded last, good or bad
-	// manifest is what the znode has in the place of data, if that is a large value
+	at   tiers.Zxid // the Mzxid of data; 0 if the znode has never existed
+	data []byte     // the most recent document, whether valid or not
+	// manifest is the znode's raw data if the document is a large value.
 	manifest []byte
-	bad      error // a *DecodeError when data is not good
-	gone     error // the znode has existed, and is deleted
+	bad      error // a *DecodeError if data is invalid
+	gone     error // non-nil if the znode existed and was deleted
 	stage    stageState
 
 	asOf   time.Time // see Status.AsOf
-	begun  time.Time // when it was first asked for
-	failed error     // of the last read
-	due    bool      // it has not been read since it changed, or at all
+	begun  time.Time // when Bind was called
+	failed error     // error of the most recent read
+	due    bool      // a read is needed: the znode has changed or has never been read
 }
 
 // treeID identifies a tree. Zxids are comparable only within one tree.
@@ -78,7 +77,7 @@ func treeOf(c tiers.Contract) treeID {
 	return treeID{c.Tier, c.Generation}
 }
 
-// confirm notes an answer that shows the znode as it was at that time.
+// confirm records that a successful read showed the state of the znode at asOf.
 func (k *known) confirm(asOf time.Time) {
 	k.failed = nil
 	if asOf.After(k.asOf) {
@@ -86,7 +85,7 @@ func (k *known) confirm(asOf time.Time) {
 	}
 }
 
-// age is how old the value may be.
+// age returns the time since the value was last confirmed, or since Bind if it never was.
 func (k *known) age(now time.Time) time.Duration {
 	if k.asOf.IsZero() {
 		return now.Sub(k.begun)
@@ -94,15 +93,15 @@ func (k *known) age(now time.Time) time.Duration {
 	return now.Sub(k.asOf)
 }
 
-// trouble tells problems apart: what was announced once is not announced again.
+// trouble identifies an error condition of a Value, so that each condition is signaled only once.
 type trouble struct {
 	what string
-	at   tiers.Zxid // of a change that is the problem
+	at   tiers.Zxid // the version that was deleted or is invalid
 }
 
-// trouble is why the value may not be what the znode holds.
+// trouble returns the reason why the value may differ from the znode's content, if there is one.
 func (k *known) trouble(path string, now time.Time, doubt time.Duration) (trouble, error) {
-	// A read that fails for a moment says nothing, unless it was to fetch a change.
+	// Ignore a transient read failure, unless a known change could not be fetched.
 	passing := errors.Is(k.failed, tiers.ErrUnavailable) ||
 		errors.Is(k.failed, tiers.ErrUnknownOutcome)
 	switch {
@@ -117,7 +116,8 @@ func (k *known) trouble(path string, now time.Time, doubt time.Duration) (troubl
 	return trouble{}, nil
 }
 
-// left is the time until the value becomes older than one of these ages; 0: it is older than all.
+// left returns the time until the value's age reaches the next of the given thresholds, or 0 if it
+// has passed all of them.
 func (k *known) left(now time.Time, ages ...time.Duration) (left time.Duration) {
 	for _, age := range ages {
 		if d := age - k.age(now); d > 0 && (left == 0 || d < left) {

@@ -10,19 +10,19 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// download is a large value on its way into this program. It may take longer than a read, and does
-// not begin again with the next one.
+// download is a background fetch of a large value. It continues across read attempts, because it
+// can take longer than one read's timeout.
 type download struct {
-	manifest []byte // what the znode has
+	manifest []byte // the znode's raw data
 	stop     context.CancelFunc
-	done     chan struct{} // closed when the rest is there
+	done     chan struct{} // closed after data and err are set
 	data     []byte
 	err      error
 }
 
-// document returns the document of a znode that has data. For a large value that is fetched, as far
-// as this program does not have it. If ctx ends before, that goes on, and the next call waits for
-// it. Errors: tiers.ErrUnavailable, ctx's.
+// document returns the document for the znode's raw data. For a large value, it downloads the
+// chunks that the previous value does not contain. If ctx is done first, document returns
+// tiers.ErrUnavailable, the download continues, and the next call waits for it.
 func (v *Value[T]) document(ctx context.Context, data []byte) ([]byte, error) {
 	size, is := large.Size(v.path, data)
 	if !is {
@@ -34,14 +34,14 @@ func (v *Value[T]) document(ctx context.Context, data []byte) ([]byte, error) {
 	if same {
 		return had, nil
 	}
-	d := v.coming
+	d := v.download
 	if d == nil || !bytes.Equal(d.manifest, data) {
-		v.abandon()
+		v.cancelDownload()
 		d = &download{manifest: data, done: make(chan struct{})}
 		fetching, stop := context.WithCancel(context.WithoutCancel(ctx))
-		d.stop, v.coming = stop, d
+		d.stop, v.download = stop, d
 		go func() {
-			defer close(d.done) // for which abandon waits
+			defer close(d.done) // cancelDownload waits for this
 			d.data, d.err = large.Read(fetching, v.tier, v.path, data, had)
 		}()
 	}
@@ -51,23 +51,23 @@ func (v *Value[T]) document(ctx context.Context, data []byte) ([]byte, error) {
 		return nil, fmt.Errorf("%w: its new value of %d bytes is on its way: %w",
 			tiers.ErrUnavailable, size, context.Cause(ctx))
 	}
-	v.abandon()
-	if errors.Is(d.err, large.ErrGone) { // there is another one by now
+	v.cancelDownload()
+	if errors.Is(d.err, large.ErrGone) { // the value was replaced during the download
 		return nil, fmt.Errorf("%w: %w", tiers.ErrUnavailable, d.err)
 	}
 	return d.data, d.err
 }
 
-// abandon ends a download, if there is one.
-func (v *Value[T]) abandon() {
-	if v.coming != nil {
-		v.coming.stop()
-		<-v.coming.done
-		v.coming = nil
+// cancelDownload stops the running download, if any, and waits for it.
+func (v *Value[T]) cancelDownload() {
+	if v.download != nil {
+		v.download.stop()
+		<-v.download.done
+		v.download = nil
 	}
 }
 
-// doLarge writes what a txn did not take.
+// doLarge writes a value in chunks after it was rejected as too large for one transaction.
 func (c Change[T]) doLarge(
 	ctx context.Context, op tiers.Op, refused error,
 ) (tiers.Receipt, error) {

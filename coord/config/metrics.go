@@ -8,14 +8,15 @@ import (
 	"github.com/strata-coord/strata/coord/internal/stage"
 )
 
-// WithMetric names a metric of the program, so that a staged release can depend on it: with
-// "errors<0.01" the release goes back when errors is 0.01 or more on a host that has it. See
-// rollout.How. A metric of one value of a [Group] counts for all of them.
+// WithMetric registers an application metric that staged releases can monitor. For example, the
+// condition "errors<0.01" rolls a release back if the metric reaches 0.01 on a canary; see
+// rollout.How. A metric registered on one value of a [Group] applies to all of its values.
 //
 //	config.WithMetric[Features]("errors", func() float64 { return failed.Rate() / calls.Rate() })
 //
-// It is asked about once a second while this host has such a value, and must return at once. NaN
-// says that there is nothing to tell now. A name has letters, digits and ._:-
+// The function is called about once a second while this host has a staged value, and must not
+// block. It returns NaN if no measurement is available. The name may contain letters, digits and
+// the characters ._:-
 func WithMetric[T any](name string, now func() float64) Option[T] {
 	return func(b *Value[T]) { b.metrics = append(b.metrics, metric{name, now}) }
 }
@@ -25,15 +26,16 @@ type metric struct {
 	now  func() float64
 }
 
-// wrongFor is how long a metric must be beyond its limit: a restart may make a peak.
-const wrongFor = 3 * time.Second
+// breachDuration is how long a metric must violate its condition before it counts as a failure. It
+// tolerates short spikes, such as after a restart.
+const breachDuration = 3 * time.Second
 
-// metric returns what one of the values has under that name; nil: none has it.
+// metric returns the metric function that any value has registered under name, or nil.
 func (p *plans) metric(name string) func() float64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for u := range p.users {
-		if s, ok := u.(*trial); ok {
+		if s, ok := u.(*stagedTier); ok {
 			for _, m := range s.metrics {
 				if m.name == name {
 					return m.now
@@ -44,7 +46,7 @@ func (p *plans) metric(name string) func() float64 {
 	return nil
 }
 
-// breachError reports a metric that has violated its condition for wrongFor.
+// breachError reports a metric that has violated its condition for breachDuration.
 type breachError struct {
 	condition stage.Condition
 	value     float64
@@ -56,7 +58,7 @@ func (e *breachError) Error() string {
 
 // measure evaluates the conditions of the staged release. It returns the metrics that have a
 // value, or a *breachError.
-func (s *trial) measure() (measured []string, err error) {
+func (s *stagedTier) measure() (measured []string, err error) {
 	breaches := s.reports.breaches
 	for _, c := range s.release.While {
 		value := math.NaN()
@@ -72,14 +74,14 @@ func (s *trial) measure() (measured []string, err error) {
 			delete(breaches, c)
 		case since.IsZero():
 			breaches[c] = time.Now()
-		case time.Since(since) >= wrongFor:
+		case time.Since(since) >= breachDuration:
 			return nil, &breachError{c, value}
 		}
 	}
 	return measured, nil
 }
 
-// checkMetrics returns an error if a name can't be one.
+// checkMetrics returns an error if a metric has an invalid name.
 func checkMetrics(all []metric) error {
 	for _, m := range all {
 		if err := stage.CheckMetric(m.name); err != nil {

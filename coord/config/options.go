@@ -8,62 +8,66 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Option changes how Bind works.
+// Option configures [Bind].
 type Option[T any] func(*Value[T])
 
-// options are what the options of a Value say. They are constant once Bind has read them.
+// options holds the settings of a Value. They are immutable once Bind has applied them.
 type options[T any] struct {
 	initial    *T // the default, or a zero value; never nil after complete
 	hasDefault bool
 	identities []tiers.Identity
-	overrides  []variables   // the last one counts most
-	maxAge     time.Duration // 0: no bound
-	then       func(last T) T
-	health     func(now T) error // nil: see WithHealth
+	overrides  []variables   // later entries take precedence
+	maxAge     time.Duration // 0 means no limit
+	fallback   func(last T) T
+	health     func(now T) error // set by WithHealth; may be nil
 	metrics    []metric
 
 	fieldDefaults *T // nil without WithFieldDefaults
 }
 
-// WithDefault is what Load returns until the znode holds a good value. With it, Bind succeeds also
-// when what the znode holds now can't be decoded. It does not apply to fields that a document
-// omits: see [WithFieldDefaults].
+// WithDefault sets the value that Load returns until the znode holds a valid document. With a
+// default, Bind succeeds even if the current document cannot be decoded. The default does not apply
+// to individual fields that a document omits; use [WithFieldDefaults] for that.
 func WithDefault[T any](v T) Option[T] {
 	return func(b *Value[T]) { b.initial, b.hasDefault = &v, true }
 }
 
 const (
-	// doubtAfter is the age beyond which a value is said to be old. Elections, and an agent's way
-	// to another member, take less.
-	doubtAfter = 5 * time.Second
-	// leastMaxAge is what a cluster in which all is well keeps to.
-	leastMaxAge = 2 * time.Second
+	// defaultStaleAfter is the age at which a value is reported as stale. It is longer than a
+	// leader election or an agent's failover to another member.
+	defaultStaleAfter = 5 * time.Second
+	// minMaxAge is the lowest limit that WithMaxAge accepts. Values can reach this age in a healthy
+	// cluster.
+	minMaxAge = 2 * time.Second
 )
 
-// WithMaxAge decides what happens when a value may be older than age, as no member with a majority
-// could be asked for so long. Then [Status.Expired] is set, [Group.Ready] fails, and Load returns
-// what then makes of the last good value, until there is news of the znode. A nil then keeps the
-// last good value: WithMaxAge[Limits](time.Minute, nil).
+// WithMaxAge limits how stale a value may become. If no member with quorum has confirmed the value
+// for age, which must be at least 2 seconds, [Status.Expired] is set and [Group.Ready] fails. Until
+// the value is confirmed again, Load returns the fallback that the function then computes from the
+// last valid value. If then is nil, Load keeps returning the last valid value:
 //
-// then must return at once. It must not change what its argument refers to. age is at least 2s.
+//	config.WithMaxAge[Limits](time.Minute, nil)
+//
+// The function must not block, and must not modify the maps and slices of its argument.
 func WithMaxAge[T any](age time.Duration, then func(last T) T) Option[T] {
-	return func(b *Value[T]) { b.maxAge, b.then = age, then }
+	return func(b *Value[T]) { b.maxAge, b.fallback = age, then }
 }
 
-// WithIdentity reads and writes the znode as these identities, so that it may be one that an access
-// control list protects. A znode that Set or Update creates belongs to them alone. See [Digest].
+// WithIdentity reads and writes the znode with the given identities, which gives access to a znode
+// that is protected by an ACL. If Set or Update creates the znode, only these identities can access
+// it. See [Digest].
 func WithIdentity[T any](ids ...tiers.Identity) Option[T] {
 	return func(b *Value[T]) { b.identities = ids }
 }
 
-// complete checks the options and fills in what they leave open.
+// complete validates the options and applies defaults.
 func (o *options[T]) complete() error {
 	if o.initial == nil {
 		o.initial = new(T)
 	}
-	if o.maxAge != 0 && o.maxAge < leastMaxAge {
+	if o.maxAge != 0 && o.maxAge < minMaxAge {
 		return fmt.Errorf("%w: WithMaxAge(%v): want at least %v, as a value can be as old as that "+
-			"while all is well", tiers.ErrBadArguments, o.maxAge, leastMaxAge)
+			"while all is well", tiers.ErrBadArguments, o.maxAge, minMaxAge)
 	}
 	if err := errors.Join(o.override(new(T)), checkMetrics(o.metrics)); err != nil {
 		return fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
@@ -71,21 +75,21 @@ func (o *options[T]) complete() error {
 	return nil
 }
 
-// doubt is the age beyond which Err says that the value may be old.
-func (o *options[T]) doubt() time.Duration {
+// staleAfter returns the age at which Err reports the value as stale.
+func (o *options[T]) staleAfter() time.Duration {
 	if o.maxAge != 0 {
-		return min(o.maxAge, doubtAfter)
+		return min(o.maxAge, defaultStaleAfter)
 	}
-	return doubtAfter
+	return defaultStaleAfter
 }
 
-// beginning is what Load returns before there is a good value: the default with what the
-// environment and flags say.
-func (o *options[T]) beginning() *T {
+// initialValue returns the value to use before there is a valid document: the default, with
+// overrides from the environment and flags applied.
+func (o *options[T]) initialValue() *T {
 	if len(o.overrides) == 0 {
 		return o.initial
 	}
 	v := *o.initial
-	_ = o.override(&v) // complete has tried it
+	_ = o.override(&v) // already validated by complete
 	return &v
 }

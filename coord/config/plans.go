@@ -12,41 +12,41 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// plans knows the plan of the staged releases, for a value or all of a group.
+// plans caches the rollout plan, which lists the staged releases, for a Value, Group or Reader.
 type plans struct {
-	// tier makes no copies: an agent would follow the plan, which hardly ever changes
+	// tier bypasses the agent's cache, which would otherwise keep polling the rarely changing plan.
 	tier  tiers.Tier
 	beats heartbeats
 
-	entering sync.Mutex // held while a user comes or goes. Before mu
-	reading  sync.Mutex // held while the plan is read. Before mu
+	entering sync.Mutex // serializes enter and leave; acquired before mu
+	reading  sync.Mutex // serializes reads of the plan; acquired before mu
 
 	mu     sync.Mutex
 	users  map[planUser]struct{} // guarded by mu
-	known  bool                  // nothing was heard since data was read. Guarded by mu
+	known  bool                  // no event has arrived since data was read; guarded by mu
 	data   []byte                // guarded by mu
-	at     tiers.Zxid            // of data. Guarded by mu
-	err    error                 // of the last read. Guarded by mu
-	failed time.Time             // when that was. Guarded by mu
+	at     tiers.Zxid            // the Mzxid of data; guarded by mu
+	err    error                 // error of the most recent read; guarded by mu
+	failed time.Time             // when that read failed; guarded by mu
 
 	generation uint32 // tiers.Contract.Generation of data; guarded by mu
 }
 
-// planUser hears that the plan has changed. It must not block.
+// planUser is notified when the rollout plan changes. Its method must not block.
 type planUser interface{ planChanged(ev tiers.Event) }
 
 func newPlans(node Node) *plans {
 	return &plans{tier: tiers.Uncopied(node.Tier()), users: make(map[planUser]struct{})}
 }
 
-// enter has u told of changes until leave.
+// enter subscribes u to changes of the plan, until leave is called.
 func (p *plans) enter(u planUser) error {
 	p.entering.Lock()
 	defer p.entering.Unlock()
 	p.mu.Lock()
 	p.users[u] = struct{}{}
 	first := len(p.users) == 1
-	p.known = p.known && !first // nobody has listened
+	p.known = p.known && !first // the cached plan may be outdated if nothing was watching it
 	p.mu.Unlock()
 	if !first {
 		return nil
@@ -67,7 +67,7 @@ func (p *plans) leave(u planUser) {
 	}
 }
 
-// Notify says that the plan has changed.
+// Notify implements tiers.Watcher. It invalidates the cached plan and notifies all subscribers.
 func (p *plans) Notify(ev tiers.Event) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -78,13 +78,13 @@ func (p *plans) Notify(ev tiers.Event) {
 }
 
 const (
-	// planTimeout bounds how long the plan may hold up values.
+	// planTimeout limits how long reading the plan can delay the reading of values.
 	planTimeout = time.Second
-	// planPause is how long a plan that could not be read is not read again.
+	// planPause is the delay before a failed read of the plan is retried.
 	planPause = time.Second
 )
 
-// read returns the plan, and its place among the commits.
+// read returns the encoded plan and the zxid of its last change.
 func (p *plans) read(ctx context.Context) ([]byte, tiers.Zxid, error) {
 	p.reading.Lock()
 	defer p.reading.Unlock()
@@ -96,7 +96,7 @@ func (p *plans) read(ctx context.Context) ([]byte, tiers.Zxid, error) {
 	if p.known || time.Since(p.failed) < planPause {
 		return p.data, p.at, p.err
 	}
-	p.known = true // unless something is heard meanwhile
+	p.known = true // Notify resets this if the plan changes during the read
 	p.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, planTimeout)
 	defer cancel()
@@ -126,10 +126,10 @@ func (p *plans) checkStaged(ctx context.Context, r *stage.Release, at tiers.Zxid
 var errProtected = errors.New("not everybody may write the value: the new one is not by somebody " +
 	"who may, or others have changed the value since")
 
-// value reads the new value of a change, as t's identities, in a state that has the plan of the
-// commit at. Everybody may write staged values, so where not everybody may write the znode, one
-// counts only if somebody has vouched for it. Errors: errProtected; tiers.ErrNoNode if the release
-// has ended.
+// value reads the staged value of a change with t's identities, from a state that includes the plan
+// at zxid at. Staged values are world-writable, so one for a protected znode is accepted only with
+// proof that an authorized client staged it. Otherwise value returns errProtected. It returns
+// tiers.ErrNoNode if the release has ended.
 func (p *plans) value(
 	ctx context.Context, t tiers.Tier, r *stage.Release, change int, at tiers.Zxid,
 ) ([]byte, error) {
@@ -140,7 +140,8 @@ func (p *plans) value(
 		may, err = stage.Vouched(ctx, t, r.Name, c.Path, at)
 	}
 	switch {
-	case errors.Is(err, tiers.ErrNoAuth): // the leader has not seen yet who may read the path
+	// the leader has not yet copied the path's ACL to the staged value
+	case errors.Is(err, tiers.ErrNoAuth):
 		return nil, fmt.Errorf("%w: %w", tiers.ErrUnavailable, err)
 	case err != nil:
 		return nil, err

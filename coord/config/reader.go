@@ -15,37 +15,38 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Reader reads values for programs that don't [Bind] them, such as those that write files. What a
-// Read shows is of one state of the cluster. Staged releases count as they do for Bind: see [Host]
-// and package rollout. One goroutine uses it.
+// Reader reads a consistent set of raw configuration values, for applications that do not use
+// [Bind], such as those that render configuration files. Like Bind, it sees the staged releases
+// that target this host; see [Host] and package rollout. A Reader is not safe for concurrent use.
 type Reader struct {
-	node  Node
-	plans *plans // nil: it has no part in staged releases
-	host  stage.Host
-	wake  tiers.Watcher
-	joins bool // it hears of the plan
+	node       Node
+	plans      *plans // nil if the Reader ignores staged releases
+	host       stage.Host
+	wake       tiers.Watcher
+	subscribed bool // the Reader is subscribed to changes of the plan
 
-	last *round          // the last one
-	uses map[string]*use // the staged releases of what was read, by name
+	last *round          // the most recent read attempt
+	uses map[string]*use // the staged releases that affect the values read, by name
 
 	suspect *use // the release that Tell withheld last; nil once the failure is attributed
 }
 
-// use is what a Reader knows of a staged release that changes values which it reads.
+// use is a Reader's state for one staged release that changes values that it reads.
 type use struct {
 	*reports
 
 	release *stage.Release
-	shown   bool  // the last Read has shown its new values
-	failed  error // the program has failed with them, and gets the former ones; nil: it has not
-	guilty  bool  // with these it did not fail
+	shown   bool  // the last Read returned the release's staged values
+	failed  error // if non-nil, the application failed with the release, so it is withheld
+	guilty  bool  // withholding the release fixed the failure
 
 	inputs []string // the paths that the failed round read
 }
 
-// NewReader returns a Reader. wake hears when staged releases have changed: see Concerned. If it is
-// nil, there are none for this Reader. That is for programs that read once, and would not hear when
-// a release goes back.
+// NewReader returns a Reader that reads through node. wake is notified whenever the staged releases
+// change; call [Reader.Concerned] to find out whether the change is relevant. If wake is nil, the
+// Reader ignores staged releases. Use nil in applications that read only once and so would miss a
+// rollback.
 func NewReader(node Node, wake tiers.Watcher) *Reader {
 	r := &Reader{node: node, wake: wake, last: new(round), uses: make(map[string]*use)}
 	if wake != nil {
@@ -54,33 +55,34 @@ func NewReader(node Node, wake tiers.Watcher) *Reader {
 	return r
 }
 
-// Close stops the calls of wake and the Reader's heartbeats. Closing a Reader on a canary rolls
-// the staged release back.
+// Close stops the notifications to wake and the Reader's heartbeats. Closing a Reader on a canary
+// rolls the staged release back.
 func (r *Reader) Close() {
 	for _, u := range r.uses {
 		u.close()
 	}
-	if r.joins {
+	if r.subscribed {
 		r.plans.leave(r)
-		r.joins = false
+		r.subscribed = false
 	}
 }
 
 func (r *Reader) planChanged(ev tiers.Event) { r.wake.Notify(ev) }
 
-// mostRounds bounds how often values are read again that have changed meanwhile.
-const mostRounds = 20
+// maxRounds limits the attempts of one Read while the values keep changing.
+const maxRounds = 20
 
-// Read has f read values by way of now. It calls f again if what that has read was not of one state
-// of the cluster. This holds for values on strong and readonly routes. Errors: f's;
-// tiers.ErrUnavailable if the values change all the time.
+// Read calls f, which must read its values from the tier now. If those reads did not see a single
+// consistent state of the cluster, Read calls f again. Consistency is guaranteed for strong and
+// readonly routes. Read returns the error from f, or tiers.ErrUnavailable if the values keep
+// changing.
 func (r *Reader) Read(ctx context.Context, f func(now tiers.Tier) error) error {
-	if r.plans != nil && !r.joins {
+	if r.plans != nil && !r.subscribed {
 		if err := r.plans.enter(r); err != nil {
 			r.plans.leave(r)
 			return err
 		}
-		r.joins = true
+		r.subscribed = true
 	}
 	var backoff retry.Backoff
 	r.last.number = 0 // the retry limit applies to each Read
@@ -88,10 +90,10 @@ func (r *Reader) Read(ctx context.Context, f func(now tiers.Tier) error) error {
 		r.last = r.begin(ctx)
 		err := f(r.last)
 		err = cmp.Or(r.announce(ctx), err)
-		if ctx.Err() != nil || r.last.whole(before) {
+		if ctx.Err() != nil || r.last.isConsistent(before) {
 			return err
 		}
-		if r.last.number++; r.last.number > mostRounds {
+		if r.last.number++; r.last.number > maxRounds {
 			return fmt.Errorf("%w: the values change while they are read, all the time",
 				tiers.ErrUnavailable)
 		}
@@ -101,21 +103,21 @@ func (r *Reader) Read(ctx context.Context, f func(now tiers.Tier) error) error {
 	}
 }
 
-// look returns the plan of the staged releases, and its place among the commits. If it can't be
-// read, what is known still counts.
-func (r *Reader) look(ctx context.Context) (p stage.Plan, at tiers.Zxid) {
+// readPlan returns the rollout plan and its zxid. If the read fails, it returns the last known
+// plan.
+func (r *Reader) readPlan(ctx context.Context) (p stage.Plan, at tiers.Zxid) {
 	if r.plans == nil {
 		return p, 0
 	}
 	data, at, _ := r.plans.read(ctx)
-	p, _ = stage.ParsePlan(data) // the valid entries still apply
+	p, _ = stage.ParsePlan(data) // on error, p still holds the valid entries
 	return p, at
 }
 
 func (r *Reader) begin(ctx context.Context) *round {
 	now := &round{Tier: r.node.Tier(), r: r, number: r.last.number,
-		seen: make(map[sight]tiers.Zxid)}
-	now.plan, now.at = r.look(ctx)
+		seen: make(map[readKey]tiers.Zxid)}
+	now.plan, now.at = r.readPlan(ctx)
 	for name, u := range r.uses {
 		if u.release = now.plan.Get(name); u.release == nil {
 			u.close()
@@ -129,7 +131,7 @@ func (r *Reader) begin(ctx context.Context) *round {
 // Concerned reports whether a staged release that affects the values of the last Read has begun,
 // changed or finished since that Read.
 func (r *Reader) Concerned(ctx context.Context) bool {
-	p, _ := r.look(ctx)
+	p, _ := r.readPlan(ctx)
 	return !reflect.DeepEqual(r.filterReleases(p), r.filterReleases(r.last.plan))
 }
 

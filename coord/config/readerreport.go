@@ -88,7 +88,7 @@ func (r *Reader) reportResult(ctx context.Context, u *use, ok bool) {
 // existence check exercises a creation or a deletion, but not an update.
 func (n *round) consumed(r *stage.Release) (changes []int) {
 	saw := func(path string, want tiers.Want) bool {
-		_, ok := n.seen[sight{path, want}]
+		_, ok := n.seen[readKey{path, want}]
 		return ok
 	}
 	for i, c := range r.Changes {

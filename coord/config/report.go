@@ -34,17 +34,17 @@ func WithHealth[T any](f func(now T) error) Option[T] {
 // stops producing evidence.
 const healthTTL = 3 * time.Second
 
-// reports sends the reports of one Value or Reader about one release. Fields that mu does not
-// guard belong to the goroutine that reads the values.
+// reports sends the rollout reports of one Value or Reader about one release. Fields that mu does
+// not guard belong to the goroutine that reads the values.
 type reports struct {
 	tier  tiers.Tier // carries the identities that read the values
 	beats *heartbeats
 	host  stage.Host
 	key   heartbeatKey
 
-	usage    usage                         // as last published
+	usage    usage                         // the most recently published usage
 	applied  bool                          // a staged value has been in use
-	denied   bool                          // members refuse the heartbeat
+	denied   bool                          // the cluster denied permission to write the heartbeat
 	failure  string                        // the first failure, safe to publish
 	breaches map[stage.Condition]time.Time // the start of each ongoing violation
 
@@ -86,7 +86,7 @@ func (to *reports) publish(ctx context.Context, r *stage.Release, u usage) {
 		to.send(ctx, stage.HasNew, nil)
 	}
 	for _, name := range u.metrics {
-		to.send(ctx, stage.Measures(name), nil) // for a controller that runs 0.2.0
+		to.send(ctx, stage.Measures(name), nil) // needed by a controller that runs 0.2.0
 	}
 	to.usage = u
 	if h := to.beats.update(to, u, r.Heartbeat); canary {
@@ -171,7 +171,7 @@ func (to *reports) send(ctx context.Context, m stage.Mark, data func() []byte) {
 // reportHealth checks the staged value, if there is one, and publishes the result. Only run calls
 // it.
 func (v *Value[T]) reportHealth(ctx context.Context) {
-	s := v.trial
+	s := v.staging
 	r, to := s.release, s.reports
 	if s.shown == nil {
 		v.checked.Store(nil)

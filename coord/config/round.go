@@ -13,38 +13,40 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// round is the tree as this host is to have it, for one call in a Reader's Read. It notes what was
-// read. Its methods may be called concurrently.
+// round is the tier that Reader.Read passes to one call of its callback. It overlays the staged
+// releases that target this host on the tree, and records every read. It is safe for concurrent
+// use.
 type round struct {
 	tiers.Tier
 
 	r      *Reader
-	number int        // how many rounds there were before, in this Read
-	plan   stage.Plan // does not change
-	at     tiers.Zxid // of plan
+	number int        // number of earlier attempts in the same Read
+	plan   stage.Plan // immutable
+	at     tiers.Zxid // zxid of plan
 
 	mu sync.Mutex
-	// seen is what was read, with the commit that has changed it last; 0: it is missing. Guarded by
-	// mu.
-	seen  map[sight]tiers.Zxid
-	first tiers.Zxid // the earliest state that was read; 0: none. Guarded by mu
-	ended bool       // a release has ended while it was read. Guarded by mu
+	// seen maps each read to the zxid of the znode's last change, or to 0 if the znode is missing.
+	// Guarded by mu.
+	seen  map[readKey]tiers.Zxid
+	first tiers.Zxid // zxid of the oldest state read, or 0; guarded by mu
+	ended bool       // a release ended during the round; guarded by mu
 
 	inputs []string // the paths that were read, on any route; guarded by mu
 }
 
-// sight is something that was read.
-type sight struct {
+// readKey identifies a read by its path and the requested information.
+type readKey struct {
 	path string
 	want tiers.Want
 }
 
-// whole tells whether all that was read is of one state. It is if nothing of it has changed since
-// the earliest one, or since the round before: so it was there between the two.
-func (n *round) whole(before *round) bool {
+// isConsistent reports whether all reads of the round reflect a single state of the tree. That is
+// the case if nothing that was read changed after the oldest read, or if the previous round saw
+// exactly the same versions.
+func (n *round) isConsistent(before *round) bool {
 	last := tiers.Zxid(0)
 	for _, at := range n.seen {
-		if at == 0 { // since when, nobody knows
+		if at == 0 { // the deletion time of a missing znode is unknown
 			at = math.MaxInt64
 		}
 		last = max(last, at)
@@ -62,7 +64,7 @@ func (n *round) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 		n.inputs = append(n.inputs, q.Path)
 	}
 	if missing && q.Want == tiers.WantACL {
-		if x, i := n.plan.Find(q.Path); x != nil && !x.Changes[i].Deleted && n.has(x) {
+		if x, i := n.plan.Find(q.Path); x != nil && !x.Changes[i].Deleted && n.isStagedHere(x) {
 			// A staged creation carries the ACL that the znode will have.
 			q.Path, q.AtLeast = stage.ValuePath(x.Name, q.Path), n.at
 			return tiers.Uncopied(n.Tier).Read(ctx, q)
@@ -72,7 +74,7 @@ func (n *round) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 		tiers.AtOrBelow(q.Path, tiers.OwnPath) || !n.Contract(q.Path).ReplicatedZxids {
 		return v, err
 	}
-	s := sight{q.Path, q.Want}
+	s := readKey{q.Path, q.Want}
 	switch {
 	case missing:
 		n.seen[s] = 0
@@ -89,9 +91,9 @@ func (n *round) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	}
 	x, change := n.plan.Find(q.Path)
 	switch {
-	case x == nil && missing && n.makes(q.Path):
+	case x == nil && missing && n.createsParent(q.Path):
 		return tiers.View{Zxid: v.Zxid}, nil
-	case x == nil || !n.has(x):
+	case x == nil || !n.isStagedHere(x):
 		return v, err
 	case x.Changes[change].Deleted:
 		return tiers.View{Zxid: v.Zxid},
@@ -111,9 +113,9 @@ func (n *round) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	return v, nil
 }
 
-// has tells whether this host has the new values of a release, some of which were asked for.
-// Callers hold mu.
-func (n *round) has(x *stage.Release) bool {
+// isStagedHere reports whether this host should see the staged values of x, and records that the
+// Reader uses that release. The caller must hold n.mu.
+func (n *round) isStagedHere(x *stage.Release) bool {
 	u := n.r.uses[x.Name]
 	if u == nil {
 		u = &use{reports: n.r.plans.newReports(n.r.host, x.Name), release: x}
@@ -124,14 +126,14 @@ func (n *round) has(x *stage.Release) bool {
 	return has
 }
 
-// below yields what releases that this host has change below path: the name of the child, and
-// whether it is there afterwards. Callers hold mu.
+// below calls yield for each child of path that a release staged on this host changes, and
+// indicates whether the child exists after the change. The caller must hold n.mu.
 func (n *round) below(path string, yield func(child string, there bool)) {
 	for i := range n.plan.Releases {
 		x := &n.plan.Releases[i]
 		for _, c := range x.Changes {
 			rest, ok := strings.CutPrefix(c.Path, strings.TrimSuffix(path, "/")+"/")
-			if !ok || !n.has(x) {
+			if !ok || !n.isStagedHere(x) {
 				continue
 			}
 			name, _, deeper := strings.Cut(rest, "/")
@@ -142,8 +144,9 @@ func (n *round) below(path string, yield func(child string, there bool)) {
 	}
 }
 
-// makes tells whether a release makes a missing znode, as a parent of others.
-func (n *round) makes(path string) (made bool) {
+// createsParent reports whether a staged release implicitly creates the missing znode at path, as
+// the ancestor of another znode.
+func (n *round) createsParent(path string) (made bool) {
 	n.below(path, func(_ string, there bool) { made = made || there })
 	return made
 }

@@ -115,12 +115,12 @@ func (g *Group) trySnapshot(ctx context.Context) (*Snapshot, error) {
 
 // stageState describes how a staged release affected the last read of a value.
 type stageState struct {
-	value    *shown     // identifies the staged value; nil if the value is not staged
-	base     tiers.Zxid // if staged, the znode's Mzxid, or 0 if it did not exist
-	rejected bool       // this host is in the stage, but uses the previous value
+	value    *stagedValue // identifies the staged value; nil if the value is not staged
+	base     tiers.Zxid   // if staged, the znode's Mzxid, or 0 if it did not exist
+	rejected bool         // this host is in the stage, but uses the previous value
 }
 
-func (s *trial) stageState() stageState {
+func (s *stagedTier) stageState() stageState {
 	if s.shown != nil {
 		return stageState{value: s.shown, base: s.shown.under}
 	}
@@ -130,7 +130,7 @@ func (s *trial) stageState() stageState {
 
 // checkResult is the outcome of the health and metric checks of a staged value.
 type checkResult struct {
-	value    *shown
+	value    *stagedValue
 	rejected bool
 }
 
@@ -154,7 +154,7 @@ func (v *Value[T]) capture() capture {
 	ordered := v.tier.Contract(v.path).ReplicatedZxids
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return capture{v.current.Load(), v.known, ordered, v.known.due || v.ear.heard.Load()}
+	return capture{v.current.Load(), v.known, ordered, v.known.due || v.watcher.dirty.Load()}
 }
 
 // verify checks that the znode has not changed since c was read, and that c reflects its content.
@@ -182,7 +182,7 @@ func (v *Value[T]) verify(ctx context.Context, c *capture) error {
 	}
 	switch {
 	case !current:
-		v.ear.Notify(tiers.Event{}) // agents may receive no events for protected znodes
+		v.watcher.Notify(tiers.Event{}) // agents may receive no events for protected znodes
 		return fmt.Errorf("%s: %w", v.path, errCatchingUp)
 	case k.stage.rejected:
 		return fmt.Errorf("%s: %w", v.path, errStageRejected)
@@ -195,13 +195,13 @@ func (v *Value[T]) verify(ctx context.Context, c *capture) error {
 }
 
 // verifyHealth fails if the staged value was rejected or awaits its first health check.
-func (v *Value[T]) verifyHealth(staged *shown) error {
+func (v *Value[T]) verifyHealth(staged *stagedValue) error {
 	c := v.checked.Load()
 	switch checked := c != nil && c.value == staged; {
 	case checked && c.rejected:
 		return fmt.Errorf("%s: %w", v.path, errStageRejected)
 	case !checked && v.health != nil:
-		v.ear.wake.Set()
+		v.watcher.wake.Set()
 		return fmt.Errorf("%s: %w: the health check is pending", v.path, tiers.ErrUnavailable)
 	}
 	return nil

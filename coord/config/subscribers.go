@@ -2,22 +2,22 @@ package config
 
 import "sync"
 
-// subscribers are the functions that are told of new values. Each is called by a goroutine of its
-// own, so a slow one holds up neither the others nor the value.
+// subscribers manages the OnChange callbacks of a Value. Each callback runs in its own goroutine,
+// so a slow one delays neither the other callbacks nor updates of the value.
 type subscribers[T any] struct {
-	// idle is closed when no function runs, and none will.
+	// idle is closed after close has been called and all callbacks have returned.
 	idle chan struct{}
 
 	mu      sync.Mutex
 	all     []*subscriber[T] // guarded by mu
-	running int              // the goroutines that call. Guarded by mu
-	closed  bool             // no call begins any more. Guarded by mu
+	running int              // number of callback goroutines; guarded by mu
+	closed  bool             // no new callback may start; guarded by mu
 }
 
 type subscriber[T any] struct {
 	f    func(T)
-	next *T   // the latest value that f has not been told; nil: none. Guarded by subscribers.mu
-	busy bool // a goroutine calls f. Guarded by subscribers.mu
+	next *T   // the latest undelivered value, or nil; guarded by subscribers.mu
+	busy bool // a goroutine is running f; guarded by subscribers.mu
 }
 
 func (s *subscribers[T]) add(f func(T)) {
@@ -26,8 +26,9 @@ func (s *subscribers[T]) add(f func(T)) {
 	s.all = append(s.all, &subscriber[T]{f: f})
 }
 
-// tell has all subscribers called with v, which must not change. It does not wait for them.
-func (s *subscribers[T]) tell(v *T) {
+// notify schedules a call of every callback with v, which must not be modified afterwards. It does
+// not wait for the calls.
+func (s *subscribers[T]) notify(v *T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -38,19 +39,19 @@ func (s *subscribers[T]) tell(v *T) {
 		if !x.busy {
 			x.busy = true
 			s.running++
-			go s.call(x) // close and idle end it
+			go s.call(x) // joined through s.idle
 		}
 	}
 }
 
-// call calls x until it has been told the latest value.
+// call runs the callback of x until it has received the latest value.
 func (s *subscribers[T]) call(x *subscriber[T]) {
 	for v := s.take(x); v != nil; v = s.take(x) {
 		x.f(*v)
 	}
 }
 
-// take returns what x has yet to be told; nil: nothing, and the goroutine that calls it ends.
+// take returns the next value to deliver to x. If it returns nil, the calling goroutine must exit.
 func (s *subscribers[T]) take(x *subscriber[T]) *T {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -61,22 +62,22 @@ func (s *subscribers[T]) take(x *subscriber[T]) *T {
 	}
 	x.busy = false
 	s.running--
-	s.settle()
+	s.closeIfIdle()
 	return nil
 }
 
-// close lets no further call begin. Later calls do nothing.
+// close prevents further callbacks from starting. It is idempotent.
 func (s *subscribers[T]) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.closed {
 		s.closed = true
-		s.settle()
+		s.closeIfIdle()
 	}
 }
 
-// settle closes idle when it is time. Callers hold mu.
-func (s *subscribers[T]) settle() {
+// closeIfIdle closes s.idle if s is closed and no callback is running. The caller must hold s.mu.
+func (s *subscribers[T]) closeIfIdle() {
 	if s.closed && s.running == 0 {
 		close(s.idle)
 	}

@@ -13,54 +13,59 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Node is what a binding needs of a *coord.Node or an *agent.Agent. A [Group] is one too.
+// Node provides access to the znode tree. *coord.Node, *agent.Agent and [*Group] implement it.
 type Node tiers.Provider
 
-// Value is a znode's data as a T. Its methods may be called concurrently.
+// Value holds the decoded data of a znode and keeps it up to date. Create one with [Bind]. A Value
+// is safe for concurrent use.
 type Value[T any] struct {
 	tier  tiers.Tier
 	path  string
 	codec Codec
 	options[T]
 
-	// what Load returns: never nil, and what it points to never changes. Written under mu
+	// current is the value that Load returns. It is never nil, its target is immutable, and it is
+	// stored with mu held.
 	current     atomic.Pointer[T]
 	changed     notify.Signal // set and closed by run
 	subscribers subscribers[T]
-	ear         *ear   // the watch
-	trial       *trial // the value's tier
-	group       *Group // nil: none. Constant once Bind has returned
+	watcher     *valueWatcher // receives watch events
+	staging     *stagedTier   // overlays staged releases on the tier
+	group       *Group        // nil if the value has no group; immutable after Bind
 
-	mu         sync.Mutex
-	known      known     // guarded by mu
-	good       *T        // what could be decoded last, or the default. Guarded by mu
-	expired    *T        // the good value in whose place WithMaxAge has put another. Guarded by mu
-	generation uint64    // counts stores to current. Guarded by mu
-	looked     time.Time // when the znode itself was looked at last. Guarded by mu
+	mu             sync.Mutex
+	known          known     // guarded by mu
+	good           *T        // the last valid value, or the default; guarded by mu
+	expired        *T        // the value that the WithMaxAge fallback replaces, or nil; guarded by mu
+	generation     uint64    // counts stores to current; guarded by mu
+	lastDirectRead time.Time // when the znode was last read directly; guarded by mu
 
 	// checked is the latest check of a staged value, or nil. Only run writes it.
 	checked atomic.Pointer[checkResult]
 
-	// coming is a large value that is being fetched; nil: none. Owned by Bind, and then by run
-	coming *download
+	// download is the running fetch of a large value, or nil. Bind owns it first, then run.
+	download *download
 
-	leave func() // leaves the group
+	leave func() // removes the value from its group
 	stop  context.CancelFunc
 	done  chan struct{} // closed when run has returned
 }
 
-// Bind reads path and follows it until Close. ctx bounds only the first read, which is tried again
-// while ctx lives when the path can't be read now. If its deadline passes meanwhile and there is a
-// default, Bind returns with that, and Err says why.
+// Bind reads the znode at path, decodes it with codec, and keeps the returned Value up to date
+// until Close is called. The znode does not have to exist.
 //
-// Errors: a bad path or option, a *DecodeError when the present data is bad and there is no
-// default, the read's.
+// ctx applies only to the initial read, which is retried after transient errors. If the deadline of
+// ctx passes and a default is set, Bind succeeds with the default, and [Value.Err] reports the
+// problem.
+//
+// Bind fails if the path or an option is invalid, or if the initial read fails. It returns a
+// [*DecodeError] if the current data is invalid and no default is set.
 func Bind[T any](
 	ctx context.Context, node Node, path string, codec Codec, opts ...Option[T],
 ) (*Value[T], error) {
 	v := &Value[T]{
 		tier: node.Tier(), path: path, codec: codec, leave: func() {},
-		changed: notify.NewSignal(), ear: &ear{wake: notify.NewSignal()}, done: make(chan struct{}),
+		changed: notify.NewSignal(), watcher: &valueWatcher{wake: notify.NewSignal()}, done: make(chan struct{}),
 	}
 	v.subscribers.idle = make(chan struct{})
 	for _, o := range opts {
@@ -71,20 +76,20 @@ func Bind[T any](
 		return nil, fmt.Errorf("bind: %w", err)
 	}
 	v.tier = tiers.As(v.tier, v.identities...)
-	v.trial = newTrial(node, v.tier, path, v.ear)
-	v.trial.metrics, v.trial.identities = v.metrics, v.identities
-	v.tier = v.trial
+	v.staging = newStagedTier(node, v.tier, path, v.watcher)
+	v.staging.metrics, v.staging.identities = v.metrics, v.identities
+	v.tier = v.staging
 	v.known.begun, v.known.due = time.Now(), true
 	v.group, _ = node.(*Group)
-	v.good = v.beginning()
+	v.good = v.initialValue()
 	v.current.Store(v.good)
-	// The watch comes before the first read, so that a change in between is a wake-up.
-	if err := v.tier.AddWatch(path, tiers.ScopePersistent, v.ear); err != nil {
+	// Set the watch before the first read, so that no change is missed in between.
+	if err := v.tier.AddWatch(path, tiers.ScopePersistent, v.watcher); err != nil {
 		return nil, fmt.Errorf("bind: %w", err)
 	}
-	if err := v.first(ctx); err != nil {
-		v.abandon()
-		v.tier.Unwatch(v.ear, "", tiers.ScopeAny)
+	if err := v.initialRead(ctx); err != nil {
+		v.cancelDownload()
+		v.tier.Unwatch(v.watcher, "", tiers.ScopeAny)
 		return nil, fmt.Errorf("bind: %w", err)
 	}
 	if v.group != nil {
@@ -96,50 +101,51 @@ func Bind[T any](
 	return v, nil
 }
 
-// Load returns the last good value, or the default while there has been none. What it refers to
-// (maps, slices) is shared with every caller and must not be changed.
+// Load returns the last valid value, or the default if there has been none. Maps and slices in the
+// result are shared with other callers and must not be modified.
 func (v *Value[T]) Load() T { return *v.current.Load() }
 
-// Err tells why Load may not be what the znode holds now; nil when it is. See the package's table.
+// Err returns the reason why the result of Load may differ from the znode's current content, or nil
+// if it is up to date. The package documentation lists the possible errors.
 func (v *Value[T]) Err() error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	_, err := v.known.trouble(v.path, time.Now(), v.doubt())
+	_, err := v.known.trouble(v.path, time.Now(), v.staleAfter())
 	return err
 }
 
-// Status tells how far the value can be trusted.
+// Status returns the value's freshness and its current error.
 func (v *Value[T]) Status() Status {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	now := time.Now()
-	_, err := v.known.trouble(v.path, now, v.doubt())
-	return Status{Path: v.path, Err: err, AsOf: v.known.asOf, Expired: v.old(now)}
+	_, err := v.known.trouble(v.path, now, v.staleAfter())
+	return Status{Path: v.path, Err: err, AsOf: v.known.asOf, Expired: v.isExpired(now)}
 }
 
-// Changed receives after Load has begun to return something else, and after a problem that Err
-// tells has come or gone: once for any number of changes since the last receive. It is closed by
-// Close. It is one channel: of several receivers, one gets the value.
+// Changed returns a channel that receives a signal when the result of Load changes, and when an
+// error reported by Err appears or clears. Multiple changes are coalesced into one signal. Every
+// call returns the same channel, so each signal reaches only one receiver. Close closes the
+// channel.
 func (v *Value[T]) Changed() <-chan struct{} { return v.changed }
 
-// OnChange calls f with each later value, one call at a time, in order. Values that follow each
-// other faster than f returns are skipped, never the last one. A slow f holds up nobody: each
-// function has a goroutine of its own. f may call every method but Close and Wait, which wait for
-// it.
+// OnChange registers f to be called with each new value, in order and never concurrently. If values
+// change faster than f returns, intermediate values are skipped, but the latest is always
+// delivered. Each callback runs in its own goroutine, so a slow one blocks nothing else. f must not
+// call Close or Wait, which wait for it to return.
 func (v *Value[T]) OnChange(f func(T)) { v.subscribers.add(f) }
 
-// farewell is how long Close waits for functions of OnChange.
-const farewell = time.Second
+// closeTimeout is how long Close waits for running OnChange callbacks.
+const closeTimeout = time.Second
 
-// Close stops following the znode. Load keeps answering with the last good value. Functions of
-// OnChange that are running have a second to return: Close does not wait longer, and Wait does.
-// Later calls do nothing.
+// Close stops updating the value. Load continues to return the last valid value. Close waits up to
+// one second for running OnChange callbacks; use [Value.Wait] to wait longer. Close is idempotent.
 func (v *Value[T]) Close() {
 	v.leave()
 	v.subscribers.close()
 	v.stop()
 	<-v.done
-	late := time.NewTimer(farewell)
+	late := time.NewTimer(closeTimeout)
 	defer late.Stop()
 	select {
 	case <-v.subscribers.idle:
@@ -147,7 +153,7 @@ func (v *Value[T]) Close() {
 	}
 }
 
-// Wait returns when the value is closed and no function of OnChange runs any more.
+// Wait blocks until the value has been closed and all OnChange callbacks have returned.
 func (v *Value[T]) Wait() {
 	<-v.done
 	<-v.subscribers.idle

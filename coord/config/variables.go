@@ -15,16 +15,17 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// variables are names and values that count more than a document. from says where they are from.
+// variables holds environment variables or flags that override fields of a document. from names
+// their source in error messages.
 type variables struct {
 	from, prefix string
 	values       map[string]string
 }
 
-// WithEnv lets environment variables count more than the znode: those that are set when Bind is
-// called. T is a struct whose fields have the tags of github.com/caarlos0/env, before which prefix
-// stands: with the prefix SHOP_, SHOP_LIMIT sets a field with the tag env:"LIMIT". An empty
-// variable sets nothing. Neither Set nor Update writes what the environment says.
+// WithEnv lets environment variables override fields of the document. The variables are read once,
+// when Bind is called. T must be a struct with github.com/caarlos0/env tags, and prefix is
+// prepended to each tag: with the prefix SHOP_, SHOP_LIMIT sets the field tagged env:"LIMIT". Empty
+// variables are ignored. Set and Update do not write the overrides to the znode.
 func WithEnv[T any](prefix string) Option[T] {
 	return func(b *Value[T]) {
 		v := variables{from: "the environment", prefix: prefix, values: make(map[string]string)}
@@ -36,9 +37,10 @@ func WithEnv[T any](prefix string) Option[T] {
 	}
 }
 
-// WithFlags lets flags count more than the znode: those that were given on the command line. flags
-// is a *flag.FlagSet or a *pflag.FlagSet that has been parsed. The flag --new-checkout sets a field
-// with the tag env:"NEW_CHECKOUT". Of WithEnv and WithFlags, the later one counts more.
+// WithFlags lets command-line flags override fields of the document. Only flags that were set
+// explicitly apply. flags must be a parsed *flag.FlagSet or *pflag.FlagSet. The flag --new-checkout
+// sets the field tagged env:"NEW_CHECKOUT". If both WithEnv and WithFlags set a field, the later
+// option wins.
 func WithFlags[T any, F *flag.Flag | *pflag.Flag](flags interface{ Visit(f func(F)) }) Option[T] {
 	return func(b *Value[T]) {
 		v := variables{from: "the command line", values: make(map[string]string)}
@@ -63,7 +65,7 @@ func valueOf(f any) (name, value string) {
 	return "", ""
 }
 
-// override puts the values of the options into a decoded value.
+// override applies the WithEnv and WithFlags overrides to a decoded value.
 func (o *options[T]) override(into *T) error {
 	for _, v := range o.overrides {
 		if _, err := setVariables(into, v.values, v.prefix); err != nil {
@@ -73,8 +75,8 @@ func (o *options[T]) override(into *T) error {
 	return nil
 }
 
-// setVariables puts values into the fields of a struct. It returns which names the struct has.
-// Error: a *FieldError with the variable.
+// setVariables assigns values to the env-tagged fields of a struct, and returns the variable names
+// that the struct declares. For an invalid value, it returns a *FieldError that names the variable.
 func setVariables(
 	into any, values map[string]string, prefix string,
 ) (used map[string]bool, err error) {
@@ -84,9 +86,11 @@ func setVariables(
 	used = make(map[string]bool)
 	opts := env.Options{
 		Environment: values, Prefix: prefix,
-		DefaultValueTagName: "envNoDefault", // what is not set stays as the document says
+		// disable envDefault tags, which would override the document
+		DefaultValueTagName: "envNoDefault",
 		OnSet:               func(name string, _ any, _ bool) { used[name] = true },
-		FuncMap: map[reflect.Type]env.ParserFunc{ // the library's own take 32 bits
+		// the library's own parsers are limited to 32 bits
+		FuncMap: map[reflect.Type]env.ParserFunc{
 			reflect.TypeFor[int]():  func(s string) (any, error) { return strconv.Atoi(s) },
 			reflect.TypeFor[uint](): parseUint,
 		},
@@ -97,7 +101,8 @@ func setVariables(
 		}
 		return used, nil
 	}
-	// The library tells the field, and not the variable: one by one they show which it is.
+	// The library's error names the field rather than the variable, so parse each variable
+	// separately to find the invalid one.
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if !used[name] {
 			continue

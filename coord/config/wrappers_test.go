@@ -15,7 +15,7 @@ func TestWrappersForwardCapabilities(t *testing.T) {
 		HidesUncopied: "uncached reads would escape the snapshot validation of the round",
 	}, wrappertest.Wrapper{
 		Type:          "trial",
-		Wrap:          func(inner tiers.Tier) tiers.Tier { return &trial{Tier: inner} },
+		Wrap:          func(inner tiers.Tier) tiers.Tier { return &stagedTier{Tier: inner} },
 		HidesFeed:     "a feed would not show the staged value",
 		HidesUncopied: "the staged value belongs to a single view",
 	})

@@ -14,27 +14,28 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Set replaces the value, whatever it is now: two programs that Load, change and Set at the same
-// time undo each other's changes, which Update does not. It creates the znode and its parents when
-// they are missing. When it returns nil, Load returns t or something newer here; other programs
-// follow. After tiers.ErrUnknownOutcome the value may or may not have been written: setting it
-// again is safe.
+// Set unconditionally replaces the value, creating the znode and its parents if they are missing.
+// For a read-modify-write, use [Value.Update], which does not overwrite concurrent changes.
+//
+// When Set returns nil, Load on this Value returns t or a newer value; other processes see it
+// shortly afterwards. After tiers.ErrUnknownOutcome, the value may or may not have been written,
+// and it is safe to call Set again.
 func (v *Value[T]) Set(ctx context.Context, t T) error { return v.Because("").Set(ctx, t) }
 
-// Because returns a way to change the value with a message, which is kept with the new version:
+// Because returns a [Change] whose writes store message in the znode's version history:
 //
-//	err := features.Because("more for the sale").Update(ctx, func(f *Features) error { ... })
+//	err := features.Because("raise limits for the sale").Update(ctx, raiseLimits)
 //
-// A message has at most tiers.MaxNote bytes.
+// The message may be at most tiers.MaxNote bytes long.
 func (v *Value[T]) Because(message string) Change[T] { return Change[T]{v, message} }
 
-// Change changes a Value, with a message. It may be used many times, and concurrently.
+// Change writes to a [Value] with a history message. It is reusable and safe for concurrent use.
 type Change[T any] struct {
 	v       *Value[T]
 	message string
 }
 
-// Set is Value.Set.
+// Set is like [Value.Set], and records the message with the new version.
 func (c Change[T]) Set(ctx context.Context, t T) error {
 	v := c.v
 	data, err := v.encode(t)
@@ -50,7 +51,7 @@ func (c Change[T]) Set(ctx context.Context, t T) error {
 		}
 		switch {
 		case errors.Is(err, tiers.ErrNodeExists):
-			continue // created by someone else between the two
+			continue // created concurrently; retry the update
 		case err != nil:
 			return fmt.Errorf("set: %w", err)
 		}
@@ -59,23 +60,23 @@ func (c Change[T]) Set(ctx context.Context, t T) error {
 	}
 }
 
-// Update changes the value by f, and loses nothing that others write meanwhile. f gets what the
-// znode holds now, or the default when it does not exist, and changes it in place. If somebody
-// else was faster, f is called again with the new value, until ctx ends.
+// Update performs an atomic read-modify-write. It calls f with the znode's current value, or with
+// the default if the znode does not exist, and f modifies that value in place. If another client
+// writes first, Update calls f again with the new value, until ctx is done.
 //
 // With a built-in Format, Update writes only the fields that f changes. All other keys keep their
 // value, spelling and order, and YAML keeps its comments. Update fails if f changes a list whose
 // elements have fields that T lacks.
 //
-// When Update returns nil, Load returns the new value or a newer one. Nothing is written when f
-// fails, which is returned as it is, or changes nothing. Other errors: a *DecodeError when the
-// znode holds what can't be decoded; tiers.ErrContract on routes without versions, such as eventual
-// ones; tiers.ErrUnknownOutcome: the change may or may not have been written.
+// When Update returns nil, Load returns the new value or a newer one. Nothing is written if f makes
+// no change or returns an error, which Update returns unwrapped. Update fails with a [*DecodeError]
+// if the current data is invalid, and with tiers.ErrContract on routes without versions, such as
+// eventual routes. After tiers.ErrUnknownOutcome, the change may or may not have been written.
 func (v *Value[T]) Update(ctx context.Context, f func(*T) error) error {
 	return v.Because("").Update(ctx, f)
 }
 
-// Update is Value.Update.
+// Update is like [Value.Update], and records the message with the new version.
 func (c Change[T]) Update(ctx context.Context, f func(*T) error) error {
 	v := c.v
 	contract := v.tier.Contract(v.path)
@@ -97,7 +98,7 @@ func (c Change[T]) Update(ctx context.Context, f func(*T) error) error {
 	}
 }
 
-// attempt is one of Update. It returns false when somebody else was faster.
+// attempt performs one compare-and-swap for Update. It returns false if another client wrote first.
 func (c Change[T]) attempt(ctx context.Context, f func(*T) error) (done bool, err error) {
 	v, begun := c.v, time.Now()
 	view, err := v.tier.Read(ctx, tiers.Query{Path: v.path, Want: tiers.WantData, Fresh: true})
@@ -182,7 +183,8 @@ func (v *Value[T]) editor() (e document.Editor[T], ok bool) {
 	return e, true
 }
 
-// copyDefault makes into the default, with maps and slices of its own: f of Update changes them.
+// copyDefault stores a deep copy of the default in into, so that Update's callback can modify its
+// maps and slices.
 func (v *Value[T]) copyDefault(into *T) error {
 	if !v.hasDefault {
 		return nil
@@ -194,7 +196,7 @@ func (v *Value[T]) copyDefault(into *T) error {
 	return v.codec.Decode(data, into)
 }
 
-// encode returns what every program can decode.
+// encode encodes t and verifies that the result can be decoded.
 func (v *Value[T]) encode(t T) ([]byte, error) {
 	var data []byte
 	var err error
@@ -206,7 +208,7 @@ func (v *Value[T]) encode(t T) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode %s: %w", v.path, err)
 	}
-	// A value that its own codec can't read would be refused by every program.
+	// Every reader would reject a document that the codec cannot decode.
 	if err := v.codec.Decode(data, v.newTarget()); err != nil {
 		return nil, fmt.Errorf("encode %s: what was encoded can't be decoded: %w", v.path, err)
 	}
@@ -221,7 +223,7 @@ func (c Change[T]) do(ctx context.Context, op tiers.Op) (tiers.Receipt, error) {
 	return r, err
 }
 
-// acl is that of a znode which this value creates.
+// acl returns the ACL to use if this Value creates its znode.
 func (v *Value[T]) acl() []tiers.ACL {
 	if len(v.identities) > 0 {
 		return []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "auth"}}}
@@ -229,7 +231,7 @@ func (v *Value[T]) acl() []tiers.ACL {
 	return tiers.OpenACL
 }
 
-// create makes the znode, and the parents that are missing, which are open to everybody.
+// create creates the znode. Missing parents are created with the open ACL.
 func (c Change[T]) create(ctx context.Context, data []byte) (tiers.Receipt, error) {
 	v := c.v
 	if err := steps.MakeAll(ctx, v.tier, steps.Parent(v.path)); err != nil {
@@ -239,11 +241,12 @@ func (c Change[T]) create(ctx context.Context, data []byte) (tiers.Receipt, erro
 		Mode: tiers.Persistent, ACL: v.acl()})
 }
 
-// written takes what this program has written after begun.
+// written applies the result of this Value's own write, which started at begun, so that Load
+// reflects it immediately.
 func (v *Value[T]) written(data []byte, r tiers.Receipt, begun time.Time) {
 	tree := treeOf(v.tier.Contract(v.path))
 	v.mu.Lock()
-	v.take(data, &r.Results[0].Stat, tree, begun)
+	v.applyData(data, &r.Results[0].Stat, tree, begun)
 	v.mu.Unlock()
-	v.ear.wake.Set()
+	v.watcher.wake.Set()
 }

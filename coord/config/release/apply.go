@@ -18,18 +18,19 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// settleFor is how long a release is sent again whose answer was lost.
-const settleFor = 30 * time.Second
+// resendTimeout is how long Apply keeps resending a transaction whose response was lost.
+const resendTimeout = 30 * time.Second
 
 // notePrefix precedes the release name in the note of every version that a release writes.
 const notePrefix = "release "
 
-// Apply makes all changes in one commit, with the record of the release. If an answer is lost, it
-// finds out what became of the release, for 30 seconds at most, and never applies it twice.
+// Apply commits all changes and the release's record in one transaction. If the response is lost,
+// Apply retries for up to 30 seconds; the release is never applied twice.
 //
-// Errors: ErrNothing; ErrNameTaken; a *ChangedError if a value has changed since Prepare; for a
-// value that a rule refuses a *tiers.ValueError; tiers.ErrTooLarge. Then nothing was done. After
-// tiers.ErrUnknownOutcome, Get tells whether it was applied.
+// After tiers.ErrUnknownOutcome, call [Get] to find out whether the release was applied. The
+// following errors mean that nothing was changed: [ErrNothing], [ErrNameTaken], tiers.ErrTooLarge,
+// a [*ChangedError] if a value has changed since Prepare, and a *tiers.ValueError if a validation
+// rule rejects a value.
 func (p *Plan) Apply(ctx context.Context) (Record, error) {
 	if p.Changes() == 0 {
 		return Record{}, fmt.Errorf("release %s: %w", p.Name, ErrNothing)
@@ -50,7 +51,7 @@ func (p *Plan) apply(ctx context.Context) (Record, error) {
 		return Record{}, fmt.Errorf("release %s: %w", p.Name, err)
 	}
 	var backoff retry.Backoff
-	var lost error // an answer
+	var lost error // non-nil once a response has been lost
 	for begun := time.Now(); ; {
 		receipt, err := tiers.Do(ctx, p.tier, txn)
 		switch {
@@ -65,15 +66,16 @@ func (p *Plan) apply(ctx context.Context) (Record, error) {
 		case lost == nil || !steps.Retryable(err):
 			return Record{}, p.failure(ctx, err)
 		}
-		// The record makes it one release, however often it is sent.
-		if time.Since(begun) > settleFor || backoff.Wait(ctx) != nil {
+		// Resending is safe, because the transaction fails if the record already exists.
+		if time.Since(begun) > resendTimeout || backoff.Wait(ctx) != nil {
 			return Record{}, fmt.Errorf("release %s: %w: its record tells whether it was applied",
 				p.Name, lost)
 		}
 	}
 }
 
-// applied tells whether the record that is there is of this release: an answer was lost.
+// applied handles a record that already exists. It returns the record if an earlier attempt of this
+// call created it, and ErrNameTaken otherwise.
 func (p *Plan) applied(ctx context.Context, mine *Record) (Record, error) {
 	there, err := read(ctx, p.tier, p.Name)
 	switch {
@@ -90,7 +92,7 @@ func (p *Plan) record() Record {
 		Changes: p.Changed()}
 }
 
-// Changed tells in short what changes.
+// Changed returns a summary of each path that the plan changes.
 func (p *Plan) Changed() []Changed {
 	all := []Changed{}
 	for i := range p.Steps {
@@ -104,7 +106,8 @@ func (p *Plan) Changed() []Changed {
 	return all
 }
 
-// txn makes the record first: so a txn that is sent again is known by its name.
+// txn builds the release's transaction. The record is created first, so that a duplicate
+// transaction fails on it with tiers.ErrNodeExists.
 func (p *Plan) txn(ctx context.Context, r *Record) (txn tiers.Txn, err error) {
 	text, err := json.Marshal(r)
 	if err == nil {
@@ -153,7 +156,7 @@ func (p *Plan) txn(ctx context.Context, r *Record) (txn tiers.Txn, err error) {
 		}
 		txn.Ops = append(txn.Ops, op)
 	}
-	for i := len(sorted) - 1; i >= 0; i-- { // what is below first
+	for i := len(sorted) - 1; i >= 0; i-- { // delete children before their parents
 		if s := &sorted[i]; s.Delete && s.Exists {
 			txn.Ops = append(txn.Ops,
 				tiers.Op{Kind: tiers.OpDelete, Path: s.Path, Version: s.version})
@@ -163,7 +166,8 @@ func (p *Plan) txn(ctx context.Context, r *Record) (txn tiers.Txn, err error) {
 	return txn, nil
 }
 
-// parents makes what is missing above a path and is not in made, which it adds to.
+// parents returns the operations that create the missing ancestors of path. It skips the paths in
+// made, and adds the new ones to it.
 func (p *Plan) parents(
 	ctx context.Context, path string, made map[string]bool,
 ) (ops []tiers.Op, err error) {
@@ -191,7 +195,8 @@ func pathOf(err error) string {
 	return ""
 }
 
-// failure tells who was faster, if that is why the txn was refused.
+// failure converts the error of a rejected transaction to a *ChangedError if concurrent writes
+// caused it.
 func (p *Plan) failure(ctx context.Context, err error) error {
 	if errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNoNode) ||
 		errors.Is(err, tiers.ErrNodeExists) {

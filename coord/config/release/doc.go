@@ -1,16 +1,18 @@
-// Package release changes many values together or not at all, and takes that back.
+// Package release changes several configuration values atomically, and rolls such changes back.
 //
-//	r := release.Release{Name: "sale", Message: "more for the sale", Changes: []release.Change{
+//	r := release.Release{Name: "sale", Message: "raise limits", Changes: []release.Change{
 //		{Path: "/config/limits", Value: []byte("max: 500")},
 //		{Path: "/config/banner", Delete: true},
 //	}}
-//	plan, err := release.Prepare(ctx, node, r)  // what would change; nothing is written
-//	record, err := plan.Apply(ctx)              // all of it, in one commit
-//	plan, err = release.Undo(ctx, node, "sale") // the versions before
+//	plan, err := release.Prepare(ctx, node, r)  // computes the changes without writing
+//	record, err := plan.Apply(ctx)              // commits them in one transaction
+//	plan, err = release.Undo(ctx, node, "sale") // prepares the rollback
 //
-// Whoever reads several values from one state of the tree sees a release whole or not at all. A
-// plan does not apply if somebody has changed one of its values since: see [ChangedError].
+// A client that reads from a consistent snapshot, such as config.Group.Snapshot, sees either all of
+// a release or none of it. Applying a [Plan] fails with a [ChangedError] if any of its values has
+// changed since it was prepared.
 //
-// The cluster keeps a record of each release, with the versions before and after it. The values
-// themselves are in the history of their paths: see tiers.Revision.
+// The cluster keeps a [Record] of each release, with the version numbers of its paths before and
+// after. The values themselves are kept in the history of each path; see tiers.Revision. To deploy
+// a release to canaries first, use package rollout.
 package release

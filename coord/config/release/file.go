@@ -19,28 +19,28 @@ type releaseFile[V any] struct {
 	Files   map[string]string `yaml:"files,omitempty"`
 	Delete  []string          `yaml:"delete,omitempty"`
 
-	// How it is staged is read by package rollout.
+	// The rollout settings are parsed by package rollout.
 	Stage    any `yaml:"stage,omitempty"`
 	For      any `yaml:"for,omitempty"`
 	While    any `yaml:"while,omitempty"`
 	Services any `yaml:"watch-service,omitempty"`
 }
 
-// Parse reads a release that is written in YAML or JSON:
+// Parse parses a release file in YAML or JSON:
 //
 //	name: sale
-//	message: more for the sale
+//	message: raise limits for the sale
 //	values:
-//	  /config/limits: 500                      # text
-//	  /config/features: {new_checkout: true}   # a document
+//	  /config/limits: 500                      # stored as text
+//	  /config/features: {new_checkout: true}   # stored as a document
 //	files:
-//	  /config/nginx: nginx.conf                # what open returns for it
+//	  /config/nginx: nginx.conf                # loaded by calling open
 //	delete: [/config/banner]
-//	base: {/config/limits: 3}                  # optional: the versions that it was made for
+//	base: {/config/limits: 3}                  # optional: the expected current versions
 //
-// It may also say how the release is staged: see rollout.ParseHow.
+// The file may also contain rollout settings; see rollout.ParseHow.
 //
-// Documents are stored in YAML, or in JSON if the release is JSON or says "format: json".
+// Inline documents are stored as YAML, unless the file is JSON or specifies "format: json".
 func Parse(text []byte, open func(file string) ([]byte, error)) (r Release, err error) {
 	var d releaseFile[*document.Node]
 	doc, err := document.Parse(text, document.YAML)

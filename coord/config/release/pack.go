@@ -11,18 +11,19 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// leastPacked is the length of the shortest value that Pack writes in pieces. ZooKeeper clients
-// can't read longer ones in any case.
-const leastPacked = 1 << 20
+// minPackedSize is the size of the smallest value that Pack stores in chunks. ZooKeeper clients
+// cannot read larger values anyway.
+const minPackedSize = 1 << 20
 
-// Pack writes the large values of a release in pieces, where nobody needs them yet. So it fits into
-// a txn which has refused it as too large. Errors: refused, if that does not help; those of
-// large.Stage.
+// Pack uploads the plan's large values in chunks and replaces them with manifests, so that the
+// release fits into one transaction. Call it with the tiers.ErrTooLarge that rejected the release;
+// [Plan.Apply] does so automatically. Pack returns that error, wrapped, if no value is large enough
+// to chunk, or the error from large.Stage.
 func (p *Plan) Pack(ctx context.Context, refused error) error {
 	packed := false
 	for i := range p.Steps {
 		s := &p.Steps[i]
-		if s.Same() || s.Delete || len(s.Value) < leastPacked {
+		if s.Same() || s.Delete || len(s.Value) < minPackedSize {
 			continue
 		}
 		data, err := large.Stage(ctx, p.tier, large.Write{Path: s.Path, Value: s.Value,
@@ -39,12 +40,13 @@ func (p *Plan) Pack(ctx context.Context, refused error) error {
 	return nil
 }
 
-// unpacked gives a step the large value that is there, if the new one is the same.
-func (s *Step) unpacked(ctx context.Context, t tiers.Tier) {
+// reuseManifest replaces the step's value with the current manifest if the path already holds a
+// large value with the same content.
+func (s *Step) reuseManifest(ctx context.Context, t tiers.Tier) {
 	if size, is := large.Size(s.Path, s.Was); !is || s.Delete || size != int64(len(s.Value)) {
 		return
 	}
-	// If its pieces are gone, it is another one.
+	// A value whose chunks cannot be read counts as different.
 	same, err := large.Same(ctx, t, s.Path, s.Was, bytes.NewReader(s.Value), int64(len(s.Value)))
 	if err == nil && same {
 		s.Value = s.Was

@@ -12,32 +12,33 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Plan is a release that is ready to be applied to the values that it was prepared for.
+// Plan is a prepared release. It can be applied only while its paths still have the versions that
+// [Prepare] read.
 type Plan struct {
 	Release
 	Steps []Step // in the order of Release.Changes
-	// Also are further ops of the same commit, on other paths.
+	// Also holds additional operations, on other paths, to commit in the same transaction.
 	Also []tiers.Op
 
 	tier  tiers.Tier
-	undid string // the release that it takes back; empty: none
+	undid string // name of the release that this plan rolls back, if any
 }
 
-// Step is what a release does with one path, and what was there before.
+// Step describes the change to one path, together with the path's current state.
 type Step struct {
 	Change
-	Exists bool           // the path has a value now
-	Was    []byte         // that value
-	Before tiers.Revision // the present version. Its Number is None if the path has never existed
-	// Forgets: the route of the path keeps no former versions, so this can't be taken back.
+	Exists bool           // the path currently has a value
+	Was    []byte         // the current value
+	Before tiers.Revision // the current version; its Number is None if the path never existed
+	// Forgets is true if the path's route keeps no history, so the change cannot be rolled back.
 	Forgets bool
 	// ACL applies if the step creates the znode. Prepare makes it private to the caller if
 	// Release.As has digest credentials, and open otherwise. Undo uses the previous ACL.
 	ACL     []tiers.ACL
-	version int32 // the znode's, for the txn
+	version int32 // the znode version that the transaction expects
 }
 
-// Same tells that the step changes nothing.
+// Same reports whether the step leaves the path unchanged.
 func (s *Step) Same() bool {
 	if s.Delete || !s.Exists {
 		return s.Delete && !s.Exists
@@ -45,7 +46,7 @@ func (s *Step) Same() bool {
 	return bytes.Equal(s.Was, s.Value)
 }
 
-// After is the number of the version that the step makes.
+// After returns the version number that the path will have after the step.
 func (s *Step) After() int64 {
 	switch {
 	case s.Same():
@@ -56,13 +57,13 @@ func (s *Step) After() int64 {
 	return s.Before.Number + 1
 }
 
-// Again is the op that gives the path the value which it has, unless somebody has changed that
-// since Prepare. So it shows who may write it.
+// Again returns an operation that rewrites the path's current value, provided that it has not
+// changed since Prepare. Committing it proves that the caller has write permission.
 func (s *Step) Again() tiers.Op {
 	return tiers.Op{Kind: tiers.OpSetData, Path: s.Path, Data: s.Was, Version: s.version}
 }
 
-// Changes tells how many paths change.
+// Changes returns the number of paths that the plan changes.
 func (p *Plan) Changes() (n int) {
 	for i := range p.Steps {
 		if !p.Steps[i].Same() {
@@ -72,9 +73,9 @@ func (p *Plan) Changes() (n int) {
 	return n
 }
 
-// Prepare looks what a release would change. It changes nothing. Errors: what is wrong with the
-// release; a *ChangedError if a value is not at the Base of its change; tiers.ErrContract on
-// eventual routes; those of Tier.Read.
+// Prepare reads the current values and computes the changes that r would make, without writing
+// anything. It fails if r is invalid or a read fails, with a [*ChangedError] if a path's version
+// differs from the Base of its change, and with tiers.ErrContract for paths on eventual routes.
 func Prepare(ctx context.Context, t Tree, r Release) (*Plan, error) {
 	if err := r.check(); err != nil {
 		return nil, err
@@ -91,7 +92,7 @@ func Prepare(ctx context.Context, t Tree, r Release) (*Plan, error) {
 	for i, c := range r.Changes {
 		s := &p.Steps[i]
 		s.Change, s.ACL = c, revert.CreatorACL(r.As)
-		s.unpacked(ctx, p.tier)
+		s.reuseManifest(ctx, p.tier)
 		if c.Base != nil && *c.Base != s.Before.Number {
 			changed.Changes = append(changed.Changes, Difference{c.Path, *c.Base, s.Before})
 		}

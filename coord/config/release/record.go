@@ -16,25 +16,25 @@ import (
 
 const (
 	recordsPath = tiers.OwnPath + "/releases"
-	// keptRecords is how many releases the cluster remembers: the latest.
+	// keptRecords is the number of recent release records that the cluster retains.
 	keptRecords = 1000
 )
 
 func recordPath(name string) string { return recordsPath + "/" + name }
 
-// Record is a release that was applied, as the cluster remembers it.
+// Record is the stored description of an applied release.
 type Record struct {
-	ID      string    `json:"id"` // of the attempt that was applied
+	ID      string    `json:"id"` // random ID of the Apply call
 	Name    string    `json:"name"`
 	Message string    `json:"message,omitempty"`
-	Undid   string    `json:"undid,omitempty"` // the release that it has taken back
-	Time    time.Time `json:"-"`               // of the commit
-	Changes []Changed `json:"changes"`         // without values that stayed as they were
+	Undid   string    `json:"undid,omitempty"` // name of the release that this one rolled back
+	Time    time.Time `json:"-"`               // commit time
+	Changes []Changed `json:"changes"`         // omits unchanged paths
 
 	zxid tiers.Zxid
 }
 
-// Changed is what a release has changed.
+// Changed summarizes how a release changed one path.
 type Changed struct {
 	Path    string `json:"path"`
 	Before  int64  `json:"before"` // the Number of a tiers.Revision, or None
@@ -84,15 +84,15 @@ func read(ctx context.Context, t tiers.Tier, name string) (r Record, err error) 
 	return r, nil
 }
 
-// ErrNoRelease: the cluster knows no release of the name.
+// ErrNoRelease indicates that there is no record of a release with the given name.
 var ErrNoRelease = errors.New("there was no such release")
 
-// Get returns the record of a release. Errors: ErrNoRelease; those of Tier.Read.
+// Get returns the record of the named release, or [ErrNoRelease] if there is none.
 func Get(ctx context.Context, t Tree, name string) (Record, error) {
 	return read(ctx, t.Tier(), name)
 }
 
-// Log is [List] without the number of skipped records.
+// Log is like [List], but does not return the number of skipped records.
 func Log(ctx context.Context, t Tree) (all []Record, err error) {
 	all, _, err = List(ctx, t)
 	return all, err
@@ -130,8 +130,8 @@ func List(ctx context.Context, t Tree) (all []Record, skipped int, err error) {
 	return all, len(v.Children) - len(all), nil
 }
 
-// prune forgets the oldest records when there are more than keptRecords, some at a time. What fails
-// is done at the next release.
+// prune deletes the oldest records, in batches, when there are more than keptRecords. Failures are
+// ignored, because the next release tries again.
 func (p *Plan) prune(ctx context.Context) {
 	names, err := data.Children(ctx, p, recordsPath)
 	if err != nil || len(names) <= keptRecords+keptRecords/10 {
@@ -151,16 +151,17 @@ func (p *Plan) prune(ctx context.Context) {
 	}
 }
 
-// Tier makes a Plan a Tree.
+// Tier implements [Tree].
 func (p *Plan) Tier() tiers.Tier { return p.tier }
 
-// Values are what a path had before and after a release.
+// Values holds the content of a path before (Was, Existed) and after (Is, Exists) a release.
 type Values struct {
 	Was, Is         []byte
 	Existed, Exists bool
 }
 
-// ValuesOf returns what a release has changed, in the order of its Changes. Errors: those of Value.
+// ValuesOf returns the values before and after a release, in the order of r.Changes. It returns the
+// same errors as [Value].
 func ValuesOf(
 	ctx context.Context, t Tree, r *Record, as ...tiers.Identity,
 ) ([]Values, error) {
@@ -174,7 +175,8 @@ func ValuesOf(
 	})
 }
 
-// Value returns what a path had at a version of its history; exists is false where it had no value.
+// Value returns the content of path at the given version. exists is false if the path had no value
+// at that version.
 func Value(
 	ctx context.Context, t Tree, path string, number int64, as ...tiers.Identity,
 ) (value []byte, exists bool, err error) {

@@ -10,30 +10,31 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Tree is what this package needs of a *coord.Node or an *agent.Agent.
+// Tree provides access to the znode tree. *coord.Node and *agent.Agent implement it.
 type Tree tiers.Provider
 
-// Release is a set of changes with a name, which no other release of the cluster has.
+// Release is a named set of changes that are applied atomically. The name must be unique within the
+// cluster.
 type Release struct {
 	Name    string // letters, digits, dots, dashes and underscores
-	Message string // kept with the versions that it makes
+	Message string // stored in the history of every changed path
 	Changes []Change
-	// As is who reads and writes the values, besides what the members know of this program. A
-	// tiers.Tag is kept with the versions.
+	// As holds identities to read and write with, in addition to those of the connection. A
+	// tiers.Tag among them is recorded as the author of the new versions.
 	As []tiers.Identity
 }
 
-// Change is what a release does with one path.
+// Change sets or deletes the value of one path.
 type Change struct {
 	Path   string
 	Value  []byte
-	Delete bool // in the place of Value
-	// Base, if set, is the version that the change was made for: the Number of a tiers.Revision, or
-	// None. The release does not apply to another one.
+	Delete bool // delete the znode instead of setting Value
+	// Base, if not nil, is the version that the path must currently have: the Number of a
+	// tiers.Revision, or None. Otherwise the release is rejected.
 	Base *int64
 }
 
-// None is the version of a path that has never existed.
+// None is the version number of a path that has never existed.
 const None int64 = -1
 
 const (
@@ -81,22 +82,22 @@ func checkName(name string) error {
 }
 
 var (
-	// ErrNameTaken: another release of the cluster has the name.
+	// ErrNameTaken indicates that a release with the same name already exists.
 	ErrNameTaken = errors.New("there was a release of this name already: choose another name")
-	// ErrNothing: the values are as the release would make them.
+	// ErrNothing indicates that every path already has the value that the release would set.
 	ErrNothing = errors.New("nothing changes")
 )
 
-// Difference is a value that is not as a release expects it.
+// Difference describes a path whose current version is not the one that a release expects.
 type Difference struct {
 	Path string
-	Want int64 // the version that is expected
-	// Is is the present version, with who made it and when, as far as the history of the path
-	// tells.
+	Want int64 // the expected version
+	// Is describes the current version, including its author and time if the route keeps history.
 	Is tiers.Revision
 }
 
-// ChangedError says that somebody has changed values since a release was made. Nothing was done.
+// ChangedError indicates that values have changed since a release was prepared. The release was not
+// applied.
 type ChangedError struct {
 	Name    string
 	Changes []Difference
@@ -124,7 +125,8 @@ func (e *ChangedError) Error() string {
 		e.Name, strings.Join(list, "; "))
 }
 
-// printable makes a text of strangers one line that can't steer a terminal.
+// printable replaces non-printable characters with spaces, so that untrusted text cannot inject
+// line breaks or terminal escape sequences.
 func printable(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {

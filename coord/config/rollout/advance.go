@@ -13,14 +13,15 @@ import (
 )
 
 const (
-	// The sample of reporting hosts starts at firstShare of the fleet. It grows by sampleGrowth
-	// until it has minSample hosts and a consumer of every value.
+	// Only a sample of the hosts sends reports. The sample starts at firstShare of the fleet, and
+	// grows by the factor sampleGrowth until it has minSample hosts and a consumer of every value.
 	firstShare   = 1.0 / 64
 	sampleGrowth = 8
 	minSample    = 128
 	// sampleFor is how long the hosts of a sample have to report. Later reports count too.
 	sampleFor = 700 * time.Millisecond
-	// stragglersFor replaces sampleFor if a percentage would select every known host.
+	// stragglersFor is the longer wait for reports that applies if a percentage would select every
+	// known host.
 	stragglersFor = 2500 * time.Millisecond
 	// firstHostTimeout is how long a stage waits for its first host.
 	firstHostTimeout = time.Minute
@@ -29,7 +30,7 @@ const (
 )
 
 // observe reads the reports of a release and starts the watches of its services.
-func (s *Steerer) observe(ctx context.Context, t *turn) error {
+func (s *Steerer) observe(ctx context.Context, t *stepState) error {
 	for _, path := range t.record.Services {
 		if t.watch[path] != nil {
 			continue
@@ -38,7 +39,7 @@ func (s *Steerer) observe(ctx context.Context, t *turn) error {
 		if err != nil {
 			return err
 		}
-		t.watch[path] = &watch{Watcher: w, ill: make(map[string]*illness)}
+		t.watch[path] = &watch{Watcher: w, ill: make(map[string]*instanceFailures)}
 	}
 	hosts, scan, err := readReports(ctx, s.root.Tier(), t.entry)
 	if err != nil {
@@ -61,8 +62,9 @@ func (s *Steerer) observe(ctx context.Context, t *turn) error {
 	return nil
 }
 
-// gather grows the sample until it is sufficient, and then starts the first stage.
-func (s *Steerer) gather(ctx context.Context, t *turn) error {
+// gather enlarges the sample of reporting hosts until it is sufficient, and then starts the first
+// stage.
+func (s *Steerer) gather(ctx context.Context, t *stepState) error {
 	if time.Since(t.since) < sampleFor {
 		return nil
 	}
@@ -76,14 +78,14 @@ func (s *Steerer) gather(ctx context.Context, t *turn) error {
 }
 
 // startStage starts the next stage, or applies the release after the last one.
-func (s *Steerer) startStage(ctx context.Context, t *turn) error {
+func (s *Steerer) startStage(ctx context.Context, t *stepState) error {
 	r, in := &t.record, t.entry
 	if r.Stage+1 == len(r.Stages) {
 		return s.release(ctx, t)
 	}
 	for _, p := range t.reporters {
 		if p.unverified && !p.isIn(r.Name, &in.Has) {
-			return nil // it will send a heartbeat or be pruned
+			return nil // wait until this process sends a heartbeat or is pruned
 		}
 	}
 	next, sample := r.Stages[r.Stage+1], in.Tells.Below
@@ -96,7 +98,7 @@ func (s *Steerer) startStage(ctx context.Context, t *turn) error {
 		has = has.With(stage.Audience{Hosts: t.missingCanaries(in, &has)})
 	}
 	r.Fleet = int(fleet(points, sample) + 0.5)
-	names := t.hosts.meant(r.Name, &has)
+	names := t.hosts.namesInAudience(r.Name, &has)
 	switch {
 	case len(names) > 0:
 	case time.Since(t.since) < firstHostTimeout:
@@ -105,7 +107,7 @@ func (s *Steerer) startStage(ctx context.Context, t *turn) error {
 		if r.Why == reason || time.Since(t.since) < stragglersFor {
 			return nil
 		}
-		r.is(r.State, reason)
+		r.setState(r.State, reason)
 		return s.commit(ctx, t)
 	case len(points) == 0:
 		return s.pause(ctx, t, "no host reports that it uses one of the values: applications "+
@@ -120,17 +122,18 @@ func (s *Steerer) startStage(ctx context.Context, t *turn) error {
 	}
 	r.Stage++
 	in.AcceptLegacy = false
-	r.is(Running, fmt.Sprintf("stage %v: %s", next, listed(names, has.Below, sample, r.Fleet)))
+	r.setState(Running, fmt.Sprintf("stage %v: %s", next, formatHosts(names, has.Below, sample, r.Fleet)))
 	return s.commit(ctx, t)
 }
 
-// setAudience gives the release to has, requests reports from all of these hosts, and records the
-// healthy service instances as the baseline. Canary instances in the baseline remain there.
-func (t *turn) setAudience(has stage.Audience) error {
+// setAudience stages the release on the hosts in has, requests reports from all of them, and
+// records the healthy service instances as the baseline. Canary instances that are already in the
+// baseline remain there.
+func (t *stepState) setAudience(has stage.Audience) error {
 	r, in := &t.record, t.entry
 	baseline := make(map[string]Instances)
 	for path, w := range t.watch {
-		b, err := w.before(t.hosts, r.Name, &has, in.Tells.Below)
+		b, err := w.baseline(t.hosts, r.Name, &has, in.Tells.Below)
 		if err != nil {
 			return fmt.Errorf("staged release %s: %s: %w", r.Name, path, err)
 		}
@@ -144,7 +147,7 @@ func (t *turn) setAudience(has stage.Audience) error {
 }
 
 // judge promotes, pauses or rolls back the running stage if the evidence calls for it.
-func (s *Steerer) judge(ctx context.Context, t *turn) error {
+func (s *Steerer) judge(ctx context.Context, t *stepState) error {
 	r, in := &t.record, t.entry
 	e := t.collectEvidence()
 	verdict, reason := t.bake.judge(e, r.For)
@@ -160,7 +163,7 @@ func (s *Steerer) judge(ctx context.Context, t *turn) error {
 			return err
 		}
 		if added != nil {
-			r.is(Running, "added canaries for untested values: "+listed(added, 0, 1, r.Fleet))
+			r.setState(Running, "added canaries for untested values: "+formatHosts(added, 0, 1, r.Fleet))
 		}
 		return s.commit(ctx, t)
 	}
@@ -178,20 +181,20 @@ func (s *Steerer) judge(ctx context.Context, t *turn) error {
 		return s.startStage(ctx, t)
 	case reason != "" && !waiting && t.now-t.bake.credited > max(lostAfter(e.interval), r.For/100):
 		// The log is bounded, so a long stage does not record every short gap.
-		r.is(Running, waitingPrefix+reason)
+		r.setState(Running, waitingPrefix+reason)
 	case reason == "" && waiting:
-		r.is(Running, fmt.Sprintf("stage %v continues", r.Stages[r.Stage]))
+		r.setState(Running, fmt.Sprintf("stage %v continues", r.Stages[r.Stage]))
 	default:
 		return nil
 	}
 	return s.commit(ctx, t)
 }
 
-func (t *turn) collectEvidence() *evidence {
+func (t *stepState) collectEvidence() *evidence {
 	r, in := &t.record, t.entry
 	e := &evidence{
 		now: t.now, interval: in.Heartbeat, changes: in.Changes, metrics: in.While,
-		hosts: t.hosts.meantOnes(r.Name, &in.Has), canaries: t.canaries(r.Name, &in.Has),
+		hosts: t.hosts.inAudience(r.Name, &in.Has), canaries: t.canaries(r.Name, &in.Has),
 	}
 	for _, s := range r.Stages[:r.Stage+1] {
 		for _, name := range s.Hosts {
@@ -209,7 +212,7 @@ func (t *turn) collectEvidence() *evidence {
 		}
 	}
 	for _, path := range slices.Sorted(maps.Keys(t.watch)) {
-		e.services = append(e.services, t.watch[path].look(path, r.Before[path]))
+		e.services = append(e.services, t.watch[path].checkHealth(path, r.Before[path]))
 	}
 	return e
 }

@@ -21,11 +21,12 @@ import (
 )
 
 var (
-	// ErrBusy: another staged release changes one of the paths, and has not ended.
+	// ErrBusy indicates that an unfinished staged release changes one of the same paths, or that
+	// too many staged releases are active.
 	ErrBusy = errors.New("another staged release changes it: end that first")
-	// ErrProtected: an access control list protects the value, and who stages it may not write it.
+	// ErrProtected indicates that an ACL prevents the caller from staging a change.
 	ErrProtected = errors.New("an access control list protects it")
-	// ErrLevel: the cluster does not know staged releases yet.
+	// ErrLevel indicates that the cluster's feature level is too low for staged releases.
 	ErrLevel = errors.New("staged releases need level 1 of the cluster: see strata upgrade")
 )
 
@@ -33,11 +34,11 @@ const (
 	defaultFor = 5 * time.Minute
 	minFor     = time.Second
 	maxStages  = 100
-	// maxMetrics is how many conditions a release may have.
+	// maxMetrics is the maximum number of metric conditions in a release.
 	maxMetrics = 10
-	// maxActive bounds the staged releases that have not ended.
+	// maxActive is the maximum number of unfinished staged releases.
 	maxActive = 20
-	// keptRecords is how many the cluster remembers: the latest.
+	// keptRecords is the number of recent rollout records that the cluster retains.
 	keptRecords = 200
 )
 
@@ -76,7 +77,7 @@ func (h *How) check() error {
 	return nil
 }
 
-// conditions are those of While.
+// conditions parses the metric conditions in h.While.
 func (h *How) conditions() (all []stage.Condition, err error) {
 	for _, text := range h.While {
 		c, err := stage.ParseCondition(text)
@@ -88,13 +89,14 @@ func (h *How) conditions() (all []stage.Condition, err error) {
 	return all, nil
 }
 
-// Begin gives a release to the hosts of its first stage, within seconds, and then to the others as
-// How says. It returns when the release has begun.
+// Begin starts a staged release and returns its record, without waiting for the rollout. The hosts
+// of the first stage receive the release within seconds, and the others follow as how specifies.
 //
-// Errors: what is wrong with r or how; those of release.Prepare; release.ErrNothing and
-// release.ErrNameTaken; ErrBusy; ErrProtected; ErrLevel; for a value that a rule refuses a
-// *tiers.ValueError; tiers.ErrTooLarge. Then nothing was done. After tiers.ErrUnknownOutcome, Get
-// tells whether it has begun.
+// After tiers.ErrUnknownOutcome, call [Get] to find out whether the rollout started. After any
+// other error, it has not started. Begin fails if r or how is invalid, with the errors of
+// release.Prepare, or with release.ErrNothing, release.ErrNameTaken, [ErrBusy], [ErrProtected],
+// [ErrLevel] or tiers.ErrTooLarge. If a validation rule rejects a value, the error is a
+// *tiers.ValueError.
 func Begin(ctx context.Context, t Tree, r release.Release, how How) (Record, error) {
 	if err := how.check(); err != nil {
 		return Record{}, fmt.Errorf("release %s: %w", r.Name, err)
@@ -117,14 +119,15 @@ func Begin(ctx context.Context, t Tree, r release.Release, how How) (Record, err
 	return Get(ctx, t, r.Name)
 }
 
-// Prepare looks what a release would change, like release.Prepare, and whether it can be staged. It
-// changes nothing.
+// Prepare computes the changes of a release, like release.Prepare, and checks that they can be
+// staged. It writes nothing.
 func Prepare(ctx context.Context, t Tree, r release.Release) (*release.Plan, error) {
 	p, _, err := prepare(ctx, t, r)
 	return p, err
 }
 
-// prepare is Prepare, and tells which steps change a protected value.
+// prepare implements Prepare. It also reports, for each step, whether it changes an ACL-protected
+// value.
 func prepare(ctx context.Context, t Tree, r release.Release) (*release.Plan, []bool, error) {
 	p, err := release.Prepare(ctx, t, r)
 	if err != nil {
@@ -167,15 +170,15 @@ func prepare(ctx context.Context, t Tree, r release.Release) (*release.Plan, []b
 	return p, own, nil
 }
 
-// youngFor is how long a new cluster may take until it has all of its routes.
-const youngFor = 3 * time.Second
+// featureLevelWait is how long to wait for a new cluster to reach the required feature level.
+const featureLevelWait = 3 * time.Second
 
-// waitForLevel returns ErrLevel if the cluster knows no staged releases, and does not learn it
-// soon.
+// waitForLevel returns ErrLevel if the cluster does not support staged releases within
+// featureLevelWait.
 func waitForLevel(ctx context.Context, t Tree) error {
 	var backoff retry.Backoff
 	for begun := time.Now(); t.Tier().Contract(stage.PlanPath).Linearizable; {
-		if time.Since(begun) > youngFor {
+		if time.Since(begun) > featureLevelWait {
 			return ErrLevel
 		}
 		if err := backoff.Wait(ctx); err != nil {
@@ -199,7 +202,7 @@ func recordOf(p *release.Plan, how How, own []bool) *Record {
 		}
 		c := Change{s.Path, s.Delete, own[i], s.Before.Number}
 		if c.Protected {
-			c.Base++ // begin writes the present value again
+			c.Base++ // begin rewrites the current value, which adds a version
 		}
 		r.Changes = append(r.Changes, c)
 	}
@@ -207,11 +210,11 @@ func recordOf(p *release.Plan, how How, own []bool) *Record {
 	if r.By != "" {
 		why += " by " + r.By
 	}
-	r.is(Gathering, why)
+	r.setState(Gathering, why)
 	return r
 }
 
-// begin writes the record, the new values, and the plan.
+// begin writes the record, the staged values and the plan entry in one transaction.
 func (r *Record) begin(ctx context.Context, t Tree, p *release.Plan) error {
 	tier := t.Tier()
 	for _, path := range []string{recordsPath, stage.ValuesPath, stage.ReportsPath,
@@ -229,7 +232,8 @@ func (r *Record) begin(ctx context.Context, t Tree, p *release.Plan) error {
 		all = append(all, tiers.Op{Kind: tiers.OpCreate, Path: path, Data: data,
 			Mode: tiers.Persistent, ACL: list})
 	}
-	create(recordPath(r.Name), text, tiers.OpenACL) // first: it tells whether the txn was applied
+	// The record is created first, so that a retry of an applied transaction fails on it.
+	create(recordPath(r.Name), text, tiers.OpenACL)
 	create(stage.ReportsPath+"/"+r.Name, nil, tiers.OpenACL)
 	create(stage.ValuesPath+"/"+r.Name, nil, tiers.OpenACL)
 	for _, c := range r.Changes {
@@ -239,7 +243,7 @@ func (r *Record) begin(ctx context.Context, t Tree, p *release.Plan) error {
 		all = append(all, large.Needs(c.Path, s.Value)...)
 		switch to := stage.ValuePath(r.Name, c.Path); {
 		case c.Protected:
-			create(to, s.Value, closed())
+			create(to, s.Value, denyAllACL())
 			all = append(all, s.Again())
 		case !s.Exists:
 			create(to, s.Value, s.ACL) // promotion copies this ACL to the new znode
@@ -280,7 +284,7 @@ func (r *Record) begin(ctx context.Context, t Tree, p *release.Plan) error {
 	}
 }
 
-// unchanged returns a *release.ChangedError if somebody has changed a value since p was made.
+// unchanged returns a *release.ChangedError if any value has changed since p was prepared.
 func unchanged(ctx context.Context, t Tree, p *release.Plan) error {
 	r := p.Release
 	r.Changes = slices.Clone(r.Changes)
@@ -314,7 +318,7 @@ func (r *Record) newEntry(
 	return in, err
 }
 
-// enter returns the op that adds in to the current plan.
+// enter returns the operation that adds the entry in to the current rollout plan.
 func (r *Record) enter(
 	ctx context.Context, t tiers.Tier, in stage.Release,
 ) (op tiers.Op, err error) {
@@ -343,8 +347,8 @@ func (r *Record) enter(
 	return p.set()
 }
 
-// prune forgets the oldest records that have ended, when there are many. What fails is done at the
-// next one.
+// prune deletes the oldest finished records when there are too many. Failures are ignored, because
+// the next Begin tries again.
 func prune(ctx context.Context, t Tree) {
 	names, err := data.Children(ctx, t, recordsPath)
 	if err != nil || len(names) <= keptRecords+keptRecords/10 {
@@ -361,60 +365,63 @@ func prune(ctx context.Context, t Tree) {
 	}
 }
 
-// Pause stops a release where it is: who has it keeps it, and nobody else gets it.
+// Pause suspends a staged release. Hosts that have the staged values keep them, and no further
+// hosts receive them. who is recorded in the release's log.
 func Pause(ctx context.Context, t Tree, name, who string) (Record, error) {
 	return change(ctx, t, name, func(r *Record, _ *stage.Release) error {
 		if !r.State.progresses() {
-			return r.wrong("paused")
+			return r.stateError("paused")
 		}
-		r.is(Paused, said("paused", who, ""))
+		r.setState(Paused, formatAction("paused", who, ""))
 		return nil
 	})
 }
 
-// Resume goes on with a release that is paused, at the beginning of its present stage.
+// Resume continues a paused release from the start of its current stage. who is recorded in the
+// release's log.
 func Resume(ctx context.Context, t Tree, name, who string) (Record, error) {
 	return change(ctx, t, name, func(r *Record, _ *stage.Release) error {
 		if r.State != Paused {
-			return r.wrong("resumed")
+			return r.stateError("resumed")
 		}
 		s := Running
 		if r.Stage < 0 {
 			s = Gathering
 		}
-		r.Before = nil // it may be long ago
-		r.is(s, said("resumed", who, ""))
+		r.Before = nil // the health baseline may be outdated
+		r.setState(s, formatAction("resumed", who, ""))
 		return nil
 	})
 }
 
-// Withdraw ends a release that not everybody has: all hosts go back to the former values. One that
-// everybody has is taken back by release.Undo.
+// Withdraw rolls back an unfinished staged release, so that all hosts return to the previous
+// values. who and why are recorded in the release's log. To roll back a completed release, use
+// release.Undo.
 func Withdraw(ctx context.Context, t Tree, name, who, why string) (Record, error) {
 	return change(ctx, t, name, func(r *Record, in *stage.Release) error {
 		if r.State.Ended() {
-			return r.wrong("withdrawn")
+			return r.stateError("withdrawn")
 		}
-		r.back(in, said("withdrawn", who, why))
+		r.back(in, formatAction("withdrawn", who, why))
 		return nil
 	})
 }
 
-// back ends the release with the former values.
+// back marks the record and its plan entry as rolled back.
 func (r *Record) back(in *stage.Release, why string) {
-	r.is(Back, why)
+	r.setState(Back, why)
 	r.Before = nil
 	in.State, in.Has = stage.Back, stage.Audience{}
 }
 
-// ErrState: what was asked for does not go with the state of the release.
+// ErrState indicates that the operation is not allowed in the release's current state.
 var ErrState = errors.New("it can't be")
 
-func (r *Record) wrong(what string) error {
+func (r *Record) stateError(what string) error {
 	return fmt.Errorf("%w %s: it is %s: %s", ErrState, what, r.State, r.Why)
 }
 
-func said(what, who, why string) string {
+func formatAction(what, who, why string) string {
 	if who != "" {
 		what += " by " + who
 	}

@@ -9,37 +9,38 @@ import (
 	"github.com/strata-coord/strata/coord/internal/stage"
 )
 
-// Instances are those of a service that were well when a stage began, by id.
+// Instances lists the IDs of a service's instances that were healthy when a stage began.
 type Instances struct {
-	New    []string `json:"new,omitempty"`    // on hosts that have the release
-	Others []string `json:"others,omitempty"` // on hosts that don't
+	New    []string `json:"new,omitempty"`    // on canary hosts
+	Others []string `json:"others,omitempty"` // on all other hosts
 }
 
 const (
-	// mostInstances bounds each list of Instances: more would say little more.
-	mostInstances = 500
-	// illAfter is how many looks must find an instance ill, since the stage began: a restart is
-	// over sooner.
-	illAfter = 3
+	// maxInstances limits each list in Instances. A larger sample would add little statistical
+	// value.
+	maxInstances = 500
+	// unhealthyAfter is the number of checks during a stage that an instance must fail to count as
+	// unhealthy. An ordinary restart fails fewer.
+	unhealthyAfter = 3
 )
 
-// watch follows a service for a Steerer.
+// watch monitors the instances of one service on behalf of a Steerer.
 type watch struct {
 	*discovery.Watcher
-	ill map[string]*illness // since the stage began, by id
+	ill map[string]*instanceFailures // failures since the stage began, by instance ID
 }
 
-// illness is what the looks at one instance have found.
-type illness struct {
+// instanceFailures records the failed checks of one service instance.
+type instanceFailures struct {
 	times   int
 	why     string
-	now     bool // the last one, too
-	purpose bool // it drains, or went after that
+	now     bool // the most recent check failed
+	purpose bool // the instance is draining, or deregistered after draining
 }
 
-// before lists the instances that are well, as a stage for has begins. tells is the share of the
-// hosts that tell.
-func (w *watch) before(
+// baseline lists the healthy instances at the start of a stage whose audience is has. tells is the
+// fraction of hosts that send reports.
+func (w *watch) baseline(
 	hs hosts, release string, has *stage.Audience, tells float64,
 ) (b Instances, err error) {
 	set := w.Set()
@@ -51,7 +52,7 @@ func (w *watch) before(
 		if !i.State.TakesCalls() {
 			continue
 		}
-		name := hs.of(i, byAddr)
+		name := hs.hostOf(i, byAddr)
 		host := stage.Host{Name: name}
 		if h := hs[name]; h != nil {
 			host.Labels = h.report.Labels
@@ -59,40 +60,40 @@ func (w *watch) before(
 		switch {
 		case name != "" && has.Has(release, host):
 			b.New = append(b.New, i.ID)
-		case name == "" && has.Below > tells: // a host that does not tell may have it
+		case name == "" && has.Below > tells: // an unidentified host might be a canary, so skip it
 		default:
 			b.Others = append(b.Others, i.ID)
 		}
 	}
-	b.New, b.Others = few(b.New), few(b.Others)
+	b.New, b.Others = sampleIDs(b.New), sampleIDs(b.Others)
 	return b, nil
 }
 
-// few returns mostInstances of the ids, spread over all.
-func few(ids []string) []string {
-	if len(ids) <= mostInstances {
+// sampleIDs returns at most maxInstances IDs, evenly spaced over ids.
+func sampleIDs(ids []string) []string {
+	if len(ids) <= maxInstances {
 		return ids
 	}
-	some := make([]string, mostInstances)
+	some := make([]string, maxInstances)
 	for i := range some {
-		some[i] = ids[i*len(ids)/mostInstances]
+		some[i] = ids[i*len(ids)/maxInstances]
 	}
 	return some
 }
 
-// service is how one service does.
+// service summarizes the health of one service during a stage.
 type service struct {
 	path      string
-	new       int      // instances on hosts with the release
-	ill       []string // those of them that have become ill, with the reason
+	new       int      // number of baseline instances on canary hosts
+	ill       []string // the canary instances that became unhealthy, with reasons
 	others    int
 	illOthers int
-	unknown   error // why nothing is known now; nil: it is
-	unsure    bool  // one on a host with the release has just become ill: it may be a restart
+	unknown   error // non-nil if the service's health cannot be determined
+	unsure    bool  // a canary instance has just failed, but may only be restarting
 }
 
-// look counts which instances have become ill since the stage began.
-func (w *watch) look(path string, b Instances) service {
+// checkHealth counts the instances that have become unhealthy since the stage began.
+func (w *watch) checkHealth(path string, b Instances) service {
 	set := w.Set()
 	s := service{path: path, new: len(b.New), others: len(b.Others)}
 	if set.Rule() == discovery.KeptCut {
@@ -101,26 +102,26 @@ func (w *watch) look(path string, b Instances) service {
 	}
 	for _, id := range b.New {
 		x := w.examine(set, id)
-		if x.times >= illAfter {
+		if x.times >= unhealthyAfter {
 			s.ill = append(s.ill, id+": "+x.why)
 		}
-		s.unsure = s.unsure || x.now && x.times < illAfter
+		s.unsure = s.unsure || x.now && x.times < unhealthyAfter
 	}
 	for _, id := range b.Others {
-		if w.examine(set, id).times >= illAfter {
+		if w.examine(set, id).times >= unhealthyAfter {
 			s.illOthers++
 		}
 	}
 	return s
 }
 
-func (w *watch) examine(set *discovery.Set, id string) illness {
+func (w *watch) examine(set *discovery.Set, id string) instanceFailures {
 	x, i := w.ill[id], set.Get(id)
 	if x == nil {
 		if i != nil && i.State.TakesCalls() {
-			return illness{}
+			return instanceFailures{}
 		}
-		x = new(illness)
+		x = new(instanceFailures)
 		w.ill[id] = x
 	}
 	x.now = false
@@ -143,10 +144,10 @@ func (w *watch) examine(set *discovery.Set, id string) illness {
 	return *x
 }
 
-// tooMany tells whether more instances have become ill than chance explains, if hosts with the
-// release do as the others: than two standard deviations above what is expected.
+// tooMany reports whether significantly more canary instances have failed than the other hosts'
+// failure rate predicts, meaning more than two standard deviations above the expected number.
 func (s *service) tooMany() bool {
-	share := 0.01 // where there are no others, some come and go in any case
+	share := 0.01 // assumed failure rate if there is no control group
 	if s.others > 0 {
 		share = float64(s.illOthers) / float64(s.others)
 	}

@@ -116,10 +116,10 @@ func TestListed(t *testing.T) {
 	t.Parallel()
 	names := strings.Split("abcdefg", "")
 	for want, got := range map[string]string{
-		"a of 3 hosts":                                    listed(names[:1], 0.4, 1, 3),
-		"a, b, c, d, e and 2 others of 20 hosts":          listed(names, 0.3, 1, 20),
-		"a, b, c, d, e and 2 others of about 900 hosts":   listed(names, 0.01, 0.1, 900),
-		"a, b, c, d, e and 445 others of about 900 hosts": listed(names, 0.5, 0.1, 900),
+		"a of 3 hosts":                                    formatHosts(names[:1], 0.4, 1, 3),
+		"a, b, c, d, e and 2 others of 20 hosts":          formatHosts(names, 0.3, 1, 20),
+		"a, b, c, d, e and 2 others of about 900 hosts":   formatHosts(names, 0.01, 0.1, 900),
+		"a, b, c, d, e and 445 others of about 900 hosts": formatHosts(names, 0.5, 0.1, 900),
 	} {
 		if got != want {
 			t.Errorf("%q, want %q", got, want)

@@ -8,14 +8,15 @@ import (
 	"github.com/strata-coord/strata/internal/document"
 )
 
-// ParseHow reads how a release is staged, from the same YAML or JSON as release.Parse:
+// ParseHow reads the rollout settings from a YAML or JSON release file, the same file that
+// release.Parse reads:
 //
 //	stage: [1%, 10%]
 //	for: 5m
 //	while: [errors<0.01]
 //	watch-service: [/services/shop]
 //
-// Without a stage, everybody gets it at once.
+// If the file has no stage, Stages is empty, and the release is meant for all hosts at once.
 func ParseHow(text []byte) (h How, err error) {
 	var d struct {
 		Stage    words  `yaml:"stage"`

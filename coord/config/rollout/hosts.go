@@ -23,24 +23,24 @@ import (
 // and so does a sample of the other hosts.
 type Host struct {
 	Name string `json:"name"`
-	// New: it has the new values. Otherwise it has the former ones, or has not told yet.
+	// New is true if the host reports that it uses the staged values.
 	New bool `json:"new"`
-	// Back: it has had the new values, and the former ones again.
+	// Back is true if the host used the staged values and has reverted to the previous ones.
 	Back bool `json:"back,omitempty"`
-	// Wrong is what is wrong there with the new values; empty: nothing.
+	// Wrong is the failure that the host reported for the staged values, or empty if there is none.
 	Wrong string `json:"wrong,omitempty"`
 
 	report    stage.Report
-	metrics   []string    // that a program there has, of those on which the release depends
+	metrics   []string    // the monitored metrics that the host's applications provide
 	legacy    bool        // the host runs an application that sends no heartbeats
 	reporters []*reporter // set by the controller
 }
 
-// hosts are those that have told, by name.
+// hosts holds the hosts that have sent reports, by name.
 type hosts map[string]*Host
 
-// Hosts returns the hosts that have told which version they have, sorted by name. They are known
-// until some minutes after the end of the release.
+// Hosts returns the hosts that have reported on the named release, sorted by name. Reports are
+// retained for ten minutes after the release ends.
 func Hosts(ctx context.Context, t Tree, name string) (all []Host, err error) {
 	if err := tiers.Sync(ctx, t.Tier(), stage.ReportsPath); err != nil {
 		return nil, fmt.Errorf("read the reports of release %s: %w", name, err)
@@ -146,7 +146,8 @@ func (hs hosts) ensure(name string) *Host {
 	return hs[name]
 }
 
-// points are those of the hosts that tell by their share, sorted.
+// points returns the sorted hash points of the hosts in the reporting sample. A host's point is a
+// number between 0 and 1, and the sample consists of the hosts whose point is below tells.
 func (hs hosts) points(release string, tells float64) (all []float64) {
 	for name := range hs {
 		if p := stage.Point(release, name); p < tells {
@@ -157,10 +158,10 @@ func (hs hosts) points(release string, tells float64) (all []float64) {
 	return all
 }
 
-// meantOnes are the hosts that are to have the release, sorted by name.
-func (hs hosts) meantOnes(release string, has *stage.Audience) (all []*Host) {
+// inAudience returns the hosts that should have the release, sorted by name.
+func (hs hosts) inAudience(release string, has *stage.Audience) (all []*Host) {
 	for _, name := range slices.Sorted(maps.Keys(hs)) {
-		h := hs[name] // its processes may have different labels
+		h := hs[name] // processes on one host may have different labels
 		if has.Has(release, stage.Host{Name: name, Labels: h.report.Labels}) ||
 			slices.ContainsFunc(h.reporters, func(p *reporter) bool { return p.isIn(release, has) }) {
 			all = append(all, h)
@@ -169,16 +170,16 @@ func (hs hosts) meantOnes(release string, has *stage.Audience) (all []*Host) {
 	return all
 }
 
-func (hs hosts) meant(release string, has *stage.Audience) (names []string) {
-	for _, h := range hs.meantOnes(release, has) {
+func (hs hosts) namesInAudience(release string, has *stage.Audience) (names []string) {
+	for _, h := range hs.inAudience(release, has) {
 		names = append(names, h.Name)
 	}
 	return names
 }
 
-// of returns the host of an instance: as the instance says, or as its id or address does. Empty: it
-// is not known.
-func (hs hosts) of(i *discovery.Instance, byAddr map[string]string) string {
+// hostOf returns the host that runs a service instance, based on its "host" metadata, its ID or its
+// address. It returns "" if the host is unknown.
+func (hs hosts) hostOf(i *discovery.Instance, byAddr map[string]string) string {
 	if name := i.Meta["host"]; name != "" {
 		return name
 	}
@@ -195,7 +196,7 @@ func (hs hosts) of(i *discovery.Instance, byAddr map[string]string) string {
 	return byAddr[addr]
 }
 
-// byAddr tells whose address is whose. One that several hosts have is nobody's.
+// byAddr maps IP addresses to host names. An address that several hosts report maps to "".
 func (hs hosts) byAddr() map[string]string {
 	all := make(map[string]string)
 	for name, h := range hs {
@@ -210,9 +211,9 @@ func (hs hosts) byAddr() map[string]string {
 	return all
 }
 
-// listed names some of the hosts that have a release. If not all hosts tell, their number follows
-// from their share.
-func listed(names []string, share, tells float64, fleet int) string {
+// formatHosts describes the hosts that have a release, naming at most five. If only a sample of
+// hosts reports, it estimates their number from share.
+func formatHosts(names []string, share, tells float64, fleet int) string {
 	const most = 5
 	all := len(names)
 	if share > tells {

@@ -16,7 +16,8 @@ import (
 // maxHeartbeatRate bounds the periodic writes of one release, per second.
 const maxHeartbeatRate = 500
 
-// heartbeatInterval returns the interval for a bake time and a number of reporters.
+// heartbeatInterval returns the heartbeat interval for a stage with the given bake time and number
+// of reporting processes.
 func heartbeatInterval(bake time.Duration, reporters int) time.Duration {
 	d := min(max(bake/10, time.Second), 5*time.Second)
 	for float64(reporters) > maxHeartbeatRate*d.Seconds() {
@@ -36,10 +37,10 @@ func lostAfter(interval time.Duration) time.Duration { return 3*interval + 12*ti
 type reporter struct {
 	stage.Heartbeat
 	host string
-	path string     // of the znode
-	zxid tiers.Zxid // of the last write
+	path string     // path of the heartbeat's znode
+	zxid tiers.Zxid // zxid of the last write
 
-	seen time.Duration // when the controller first read that write, on the clock of its course
+	seen time.Duration // when the controller first read that write, in course.now time
 	// unverified is true if the write precedes the first scan, so that its age is unknown.
 	unverified bool
 }

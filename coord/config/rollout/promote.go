@@ -14,7 +14,7 @@ import (
 
 // findConflict returns the reason why an unfinished release can no longer be applied, or "" if it
 // can. It runs at every step, so it reads values only after their metadata has changed.
-func (s *Steerer) findConflict(ctx context.Context, t *turn) (string, error) {
+func (s *Steerer) findConflict(ctx context.Context, t *stepState) (string, error) {
 	r := &t.record
 	same := func(a Change, b stage.Change) bool { return a.Path == b.Path && a.Deleted == b.Deleted }
 	if t.entry.State != stage.Staged || !slices.EqualFunc(r.Changes, t.entry.Changes, same) {
@@ -119,7 +119,7 @@ func (s *Steerer) prepare(ctx context.Context, r *Record) (*release.Plan, error)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.vouch(ctx, r); err != nil {
+	if err := s.verifyAuthorized(ctx, r); err != nil {
 		return nil, err
 	}
 	for i := range p.Steps {
@@ -137,7 +137,7 @@ func (s *Steerer) prepare(ctx context.Context, r *Record) (*release.Plan, error)
 
 // release applies the staged values in one transaction with the record and the plan, or rolls the
 // release back if that can never succeed.
-func (s *Steerer) release(ctx context.Context, t *turn) error {
+func (s *Steerer) release(ctx context.Context, t *stepState) error {
 	record, entry := t.record, *t.entry
 	err := s.apply(ctx, t)
 	if !isPermanent(err) {
@@ -147,13 +147,13 @@ func (s *Steerer) release(ctx context.Context, t *turn) error {
 	return s.rollBack(ctx, t, s.describe(ctx, t, err))
 }
 
-func (s *Steerer) apply(ctx context.Context, t *turn) error {
+func (s *Steerer) apply(ctx context.Context, t *stepState) error {
 	r := &t.record
 	p, err := s.prepare(ctx, r)
 	if err != nil {
 		return err
 	}
-	r.is(Released, "released to everybody")
+	r.setState(Released, "released to everybody")
 	r.Before, t.entry.State, t.entry.Has = nil, stage.Done, stage.Audience{}
 	if p.Also, err = ops(r, &t.plan); err != nil {
 		return err

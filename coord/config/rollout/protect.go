@@ -20,20 +20,20 @@ import (
 // value, which needs write permission. The proof holds while that commit is the path's latest.
 // A staged value is unreadable until the controller copies the readers from the path's ACL.
 
-// super passes every check.
+// super is the superuser identity, which bypasses ACL checks.
 var super = []tiers.Identity{{Scheme: "super"}}
 
 // nobodyPrefix starts the ID of a digest identity that has no password.
 const nobodyPrefix = "nobody:"
 
-// closed is a list that admits nobody else.
-func closed() []tiers.ACL {
+// denyAllACL returns an ACL that grants access to no client except the superuser.
+func denyAllACL() []tiers.ACL {
 	return []tiers.ACL{{Perms: tiers.PermRead,
 		Who: tiers.Identity{Scheme: "digest", ID: nobodyPrefix + rand.Text()}}}
 }
 
-// protected tells which steps change a value that an access control list protects. Error:
-// ErrProtected if they can't be staged.
+// protected reports, for each step, whether it changes an ACL-protected value. It returns
+// ErrProtected if the caller cannot stage such a change.
 func protected(ctx context.Context, t Tree, p *release.Plan) ([]bool, error) {
 	all := make([]bool, len(p.Steps))
 	err := steps.Each(len(all), func(i int) error {
@@ -54,7 +54,8 @@ func protected(ctx context.Context, t Tree, p *release.Plan) ([]bool, error) {
 	if err != nil || !slices.Contains(all, true) {
 		return all, err
 	}
-	// The txn does what Begin does, and then fails.
+	// Check write permission with a transaction that performs the same writes as Begin and then
+	// fails on purpose.
 	txn := tiers.Txn{Caller: p.As}
 	for i := range all {
 		if all[i] {
@@ -67,7 +68,7 @@ func protected(ctx context.Context, t Tree, p *release.Plan) ([]bool, error) {
 	if errors.Is(err, tiers.ErrNoAuth) {
 		return all, fmt.Errorf("%w: log in as somebody who may write it: %w", ErrProtected, err)
 	}
-	return all, nil // Begin finds out what else there is
+	return all, nil // Begin reports any other error
 }
 
 // isOpenChange reports whether every client may write or delete the value at path. It returns
@@ -83,8 +84,9 @@ func isOpenChange(ctx context.Context, t tiers.Tier, path string, deleted bool) 
 	return steps.AnyoneMay(ctx, t, steps.Parent(path), tiers.PermDelete, 0)
 }
 
-// guard lets those read the new values of protected paths who may read the paths, and nobody else.
-func (s *Steerer) guard(ctx context.Context, r *Record) error {
+// syncReadACLs makes each protected staged value readable by exactly the identities that may read
+// its target path.
+func (s *Steerer) syncReadACLs(ctx context.Context, r *Record) error {
 	t := tiers.As(s.tree.Tier(), super...)
 	for _, c := range r.Changes {
 		if !c.Protected || r.State.Ended() {
@@ -95,7 +97,7 @@ func (s *Steerer) guard(ctx context.Context, r *Record) error {
 		is, err2 := t.Read(ctx, tiers.Query{Path: to, Want: tiers.WantACL})
 		err := errors.Join(err1, err2)
 		if errors.Is(err, tiers.ErrNoNode) {
-			continue // the next stage does not begin
+			continue // findConflict rolls the release back
 		}
 		readers := []tiers.ACL{}
 		for _, a := range of.ACL {
@@ -107,7 +109,7 @@ func (s *Steerer) guard(ctx context.Context, r *Record) error {
 			if len(is.ACL) == 1 && strings.HasPrefix(is.ACL[0].Who.ID, nobodyPrefix) {
 				readers = is.ACL
 			} else {
-				readers = closed()
+				readers = denyAllACL()
 			}
 		}
 		if err == nil && !slices.Equal(readers, is.ACL) {
@@ -121,9 +123,9 @@ func (s *Steerer) guard(ctx context.Context, r *Record) error {
 	return nil
 }
 
-// vouch makes sure that the release does nothing that not everybody may do, but for protected
-// values, which somebody has staged who may write them. Error: tiers.ErrNoAuth.
-func (s *Steerer) vouch(ctx context.Context, r *Record) error {
+// verifyAuthorized checks that each change is either permitted to all clients or was staged by a
+// client with write permission. Otherwise it returns tiers.ErrNoAuth.
+func (s *Steerer) verifyAuthorized(ctx context.Context, r *Record) error {
 	t := s.tree.Tier()
 	return steps.Each(len(r.Changes), func(i int) error {
 		c := &r.Changes[i]

@@ -17,83 +17,85 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Tree is what this package needs of a *coord.Node or an *agent.Agent.
+// Tree provides access to the znode tree. *coord.Node and *agent.Agent implement it.
 type Tree tiers.Provider
 
 const recordsPath = tiers.OwnPath + "/rollouts"
 
 func recordPath(name string) string { return recordsPath + "/" + name }
 
-// State is how far a staged release is.
+// State is the progress of a staged release.
 type State string
 
 const (
-	Gathering State = "gathering" // hosts tell whether they use the values
-	Running   State = "running"   // some hosts have it
-	Paused    State = "paused"    // waits for Resume, Withdraw or a conflicting write
-	Released  State = "released"  // everybody has it
-	Back      State = "back"      // nobody has it
+	Gathering State = "gathering" // collecting reports from hosts that use the values
+	Running   State = "running"   // a stage is running on its canaries
+	Paused    State = "paused"    // waiting for Resume, Withdraw or a conflicting write
+	Released  State = "released"  // applied to all hosts
+	Back      State = "back"      // rolled back on all hosts
 )
 
-// Ended tells that nothing will change any more.
+// Ended reports whether s is a final state.
 func (s State) Ended() bool { return s == Released || s == Back }
 
 // progresses reports whether the controller advances a release in this state.
 func (s State) progresses() bool { return s == Gathering || s == Running }
 
-// Record is a staged release, as the cluster remembers it.
+// Record is the stored status and history of a staged release.
 type Record struct {
 	Name    string `json:"name"`
 	Message string `json:"message,omitempty"`
-	By      string `json:"by,omitempty"` // who has begun it
+	By      string `json:"by,omitempty"` // who started the release
 	How
 	State State  `json:"state"`
-	Stage int    `json:"stage"` // the present one of Stages, or the last; -1: none has begun
-	Why   string `json:"why"`   // it is in this state
-	Log   []Step `json:"log"`   // what has happened, in order
-	// Fleet is about how many hosts use the values.
+	Stage int    `json:"stage"` // index of the current or last stage; -1 before the first
+	Why   string `json:"why"`   // the reason for the current state
+	Log   []Step `json:"log"`   // events, oldest first
+	// Fleet is the estimated number of hosts that use the values.
 	Fleet   int      `json:"fleet,omitempty"`
 	Changes []Change `json:"changes"`
-	// Before are the instances that were well when the stage began, by service.
+	// Before holds the instances that were healthy when the stage began, by service path.
 	Before map[string]Instances `json:"before,omitempty"`
 
-	ID      string `json:"id"` // of the Begin that made it
-	version int32  // of its znode
+	ID      string `json:"id"` // random ID of the Begin call that created the record
+	version int32  // version of the record's znode
 }
 
-// How says how a release goes through its stages.
+// How specifies the stages of a rollout and the conditions for promoting them.
 type How struct {
-	Stages []Stage `json:"stages"` // one after another. Everybody follows the last
-	// For is how long the hosts of a stage must do well before the next one. Default 5m.
+	Stages []Stage `json:"stages"` // run in order; all remaining hosts follow the last
+	// For is the bake time: how long the canaries of each stage must stay healthy before the next
+	// stage starts. The default is 5 minutes.
 	For time.Duration `json:"for_ns"`
-	// While are conditions on metrics that programs name by config.WithMetric, like "errors<0.01".
-	// A host with the release where one does not hold for three seconds sends it back.
+	// While lists conditions on metrics registered with config.WithMetric, such as "errors<0.01".
+	// The release is rolled back if a condition is violated on a canary for three seconds.
 	While []string `json:"while,omitempty"`
-	// Services are paths of services whose instances show how hosts do. Without any, only programs
-	// say that: by a metric, by one that can't read a value, or see config.WithHealth.
+	// Services lists the paths of discovery services whose instance health is monitored. If it is
+	// empty, only applications report failures: through metrics, decoding errors or
+	// config.WithHealth.
 	Services []string `json:"services,omitempty"`
 }
 
-// Change is what the release does with one path.
+// Change describes how a staged release changes one path.
 type Change struct {
 	Path    string `json:"path"`
 	Deleted bool   `json:"deleted,omitempty"`
-	// Protected: not everybody may write the path.
+	// Protected is true if an ACL restricts who may write the path.
 	Protected bool  `json:"protected,omitempty"`
-	Base      int64 `json:"base"` // the version that it was made for
+	Base      int64 `json:"base"` // the version that the change replaces
 }
 
-// Step is something that has happened.
+// Step is an entry in the log of a staged release.
 type Step struct {
-	Time time.Time `json:"time"` // by the clock of the member that led, or of who did it
+	Time time.Time `json:"time"` // by the clock of the leader or of the client that acted
 	What string    `json:"what"`
 }
 
-// maxSteps bounds Record.Log. The first ones stay.
+// maxSteps limits the length of Record.Log. Entries are dropped from the middle.
 const maxSteps = 50
 
-// is notes a new state, and why.
-func (r *Record) is(s State, why string) {
+// setState changes the state and appends the reason to the log.
+func (r *Record) setState(s State, why string) {
 	r.State, r.Why = s, why
 	r.Log = slices.Clone(r.Log)
 	if len(r.Log) >= maxSteps {
@@ -102,10 +104,10 @@ func (r *Record) is(s State, why string) {
 	r.Log = append(r.Log, Step{time.Now().UTC().Truncate(time.Millisecond), why})
 }
 
-// ErrNoRollout: the cluster knows no staged release of the name.
+// ErrNoRollout indicates that there is no staged release with the given name.
 var ErrNoRollout = errors.New("there was no staged release of this name")
 
-// Get returns the record of a staged release. Errors: ErrNoRollout; those of Tier.Read.
+// Get returns the record of the named staged release, or [ErrNoRollout] if there is none.
 func Get(ctx context.Context, t Tree, name string) (Record, error) {
 	return read(ctx, t.Tier(), name, true)
 }
@@ -182,7 +184,7 @@ func readRecords(ctx context.Context, t tiers.Tier, fresh bool) ([]Record, error
 	return slices.DeleteFunc(all, func(r Record) bool { return r.Name == "" }), err
 }
 
-// Begun is when Begin made the release.
+// Begun returns the time at which the staged release was started.
 func (r *Record) Begun() time.Time {
 	if len(r.Log) == 0 {
 		return time.Time{}
@@ -190,8 +192,8 @@ func (r *Record) Begun() time.Time {
 	return r.Log[0].Time
 }
 
-// Follow yields the record as it is, and after each change, until the release has ended, ctx ends
-// or the loop is left. An error comes last.
+// Follow yields the current record of a staged release and then each update, until the release
+// ends, ctx is done or the caller breaks out of the loop. An error ends the iteration.
 func Follow(ctx context.Context, t Tree, name string) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		if _, err := Get(ctx, t, name); err != nil {
@@ -216,7 +218,8 @@ func Follow(ctx context.Context, t Tree, name string) iter.Seq2[Record, error] {
 	}
 }
 
-// plan is the plan with the version of its znode.
+// plan is the rollout plan, which lists the staged releases, together with the version of its
+// znode.
 type plan struct {
 	stage.Plan
 	version   int32
@@ -237,7 +240,7 @@ func readPlan(ctx context.Context, t tiers.Tier, fresh bool) (p plan, err error)
 	return p, nil
 }
 
-// set is the op that replaces the plan.
+// set returns the operation that replaces the plan if its version is unchanged.
 func (p *plan) set() (tiers.Op, error) {
 	text, err := p.Data()
 	if err == nil && len(text) > maxPlan {
@@ -248,10 +251,11 @@ func (p *plan) set() (tiers.Op, error) {
 		err
 }
 
-// maxPlan bounds what every program that binds a value is told.
+// maxPlan limits the plan's size in bytes, because every application that binds a value receives
+// it.
 const maxPlan = 256 << 10
 
-// set is the op that replaces the record.
+// set returns the operation that replaces the record if its version is unchanged.
 func (r *Record) set() (tiers.Op, error) {
 	text, err := json.Marshal(r)
 	return tiers.Op{Kind: tiers.OpSetData, Path: recordPath(r.Name), Data: text,
@@ -259,15 +263,16 @@ func (r *Record) set() (tiers.Op, error) {
 		err
 }
 
-// ops change the record and the plan together, if nobody else has changed one of them.
+// ops returns the operations that update the record and the plan, provided that neither has
+// changed.
 func ops(r *Record, p *plan) ([]tiers.Op, error) {
 	a, err1 := r.set()
 	b, err2 := p.set()
 	return []tiers.Op{a, b}, errors.Join(err1, err2)
 }
 
-// change has f change a record and what the plan says of it, in the latest state. An error of f is
-// returned, and then nothing changes.
+// change applies f to the latest record and plan entry of a release and commits the result,
+// retrying after conflicts. If f returns an error, nothing is written.
 func change(
 	ctx context.Context, t Tree, name string, f func(*Record, *stage.Release) error,
 ) (Record, error) {
@@ -283,7 +288,7 @@ func change(
 		}
 		in := p.Get(name)
 		if in == nil {
-			in = new(stage.Release) // it has ended
+			in = new(stage.Release) // the release has ended and left the plan
 		}
 		if err := f(&r, in); err != nil {
 			return r, fmt.Errorf("staged release %s: %w", name, err)
@@ -298,8 +303,9 @@ func change(
 	}
 }
 
-// commit writes a record with its plan. If the release has gone back, its values go. Errors:
-// tiers.ErrBadVersion if somebody else was faster.
+// commit writes a record and the plan atomically. For a release that was rolled back, it also
+// deletes the staged values. It returns tiers.ErrBadVersion if either znode was modified
+// concurrently.
 func commit(ctx context.Context, t tiers.Tier, r *Record, p *plan) error {
 	all, err := ops(r, p)
 	if err != nil {
@@ -318,7 +324,7 @@ func commit(ctx context.Context, t tiers.Tier, r *Record, p *plan) error {
 	return nil
 }
 
-// dropValues are the ops that delete the new values, as far as they are there.
+// dropValues returns the operations that delete the release's remaining staged values.
 func (r *Record) dropValues(ctx context.Context, t tiers.Tier) (all []tiers.Op, err error) {
 	top := stage.ValuesPath + "/" + r.Name
 	v, err := t.Read(ctx, tiers.Query{Path: top, Want: tiers.WantChildren, Fresh: true})

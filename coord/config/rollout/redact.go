@@ -13,7 +13,7 @@ import (
 
 // describe returns the text of err for the world-readable record. Validation errors quote values,
 // and conflicts quote their history, so both are redacted unless the release is public.
-func (s *Steerer) describe(ctx context.Context, t *turn, err error) string {
+func (s *Steerer) describe(ctx context.Context, t *stepState, err error) string {
 	var changed *release.ChangedError
 	var op *tiers.OpError
 	switch {
@@ -34,7 +34,7 @@ func (s *Steerer) describe(ctx context.Context, t *turn, err error) string {
 
 // redactReports overwrites unredacted failure reports about protected values, which applications
 // built with 0.2.0 write.
-func (s *Steerer) redactReports(ctx context.Context, t *turn) error {
+func (s *Steerer) redactReports(ctx context.Context, t *stepState) error {
 	tier, dir := s.root.Tier(), stage.ReportsPath+"/"+t.record.Name
 	names, err := listChildren(ctx, tier, dir)
 	if err != nil {

@@ -10,15 +10,16 @@ import (
 	"github.com/strata-coord/strata/coord/internal/stage"
 )
 
-// Stage says which hosts get a release next, besides those that have it. A host is meant if one of
-// the fields says so.
+// Stage selects the hosts that receive a release next, in addition to those of earlier stages. A
+// host is selected if it matches any of the fields.
 type Stage struct {
-	Percent float64  // of all hosts that use the values: at least one
-	Hosts   []string // by name
-	Labels  []string // key=value
+	Percent float64  // percentage of the hosts that use the values; selects at least one
+	Hosts   []string // host names
+	Labels  []string // host labels, as key=value
 }
 
-// ParseStage reads a stage as people write it: "10%", "web-1,web-2" or "zone=b".
+// ParseStage parses a comma-separated list of a percentage, host names and labels, such as "10%",
+// "web-1,web-2" or "zone=b".
 func ParseStage(text string) (s Stage, err error) {
 	for word := range strings.SplitSeq(text, ",") {
 		word = strings.TrimSpace(word)
@@ -43,7 +44,7 @@ func ParseStage(text string) (s Stage, err error) {
 	return s, nil
 }
 
-// String is the stage as ParseStage reads it.
+// String returns the stage in the format that [ParseStage] accepts.
 func (s Stage) String() string {
 	words := slices.Concat(s.Hosts, s.Labels)
 	if s.Percent > 0 {
@@ -61,15 +62,16 @@ func (s *Stage) UnmarshalText(text []byte) (err error) {
 	return err
 }
 
-// audience is who has the release in the stage, besides those who had it. points are those of the
-// hosts that tell, sorted: all that are below tells.
+// audience returns the hosts that the stage selects. points holds the sorted hash points of the
+// reporting hosts, which are those with a point below tells.
 func (s *Stage) audience(points []float64, tells float64) stage.Audience {
 	a := stage.Audience{Hosts: s.Hosts, Labels: s.Labels}
 	if s.Percent == 0 {
 		return a
 	}
 	share := s.Percent / 100
-	// The number is exact where all of these hosts tell, else the share of the points is.
+	// Select an exact number of hosts if they are all within the reporting sample. Otherwise, use
+	// the percentage as the threshold for the hash points.
 	switch n := max(1, int(math.Round(share*fleet(points, tells)))); {
 	case share == 1:
 		a.Below = 1
@@ -83,5 +85,5 @@ func (s *Stage) audience(points []float64, tells float64) stage.Audience {
 	return a
 }
 
-// fleet is about how many hosts there are.
+// fleet estimates the total number of hosts from the size of the reporting sample.
 func fleet(points []float64, tells float64) float64 { return float64(len(points)) / tells }

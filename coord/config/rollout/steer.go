@@ -15,7 +15,7 @@ const (
 	// endedFor is how long a finished release stays in the plan. It exceeds the time by which an
 	// agent's cache may lag.
 	endedFor = 10 * time.Minute
-	// maxTick is the most that a course's clock advances between two steps.
+	// maxTick limits how far course.now advances between two steps of the controller.
 	maxTick = 3 * time.Second
 	// retryFor is how long steps may fail before the release is paused with the error.
 	retryFor = 15 * time.Second
@@ -28,7 +28,7 @@ type Steerer struct {
 	tree    Tree
 	root    Tree               // tree with all permissions
 	courses map[string]*course // the releases in the plan, by name
-	checked *tiers.Zxid        // the plan that repair last found consistent, or nil
+	checked *tiers.Zxid        // zxid of the plan that repair last found consistent, or nil
 }
 
 type rootTree struct{ tree Tree }
@@ -62,8 +62,8 @@ type phase struct {
 	hosts  int     // the number of canaries that are selected by name
 }
 
-// turn holds the inputs of one step of one release.
-type turn struct {
+// stepState holds the inputs of one controller step for one release.
+type stepState struct {
 	*course
 	record Record
 	plan   plan
@@ -116,7 +116,7 @@ func (s *Steerer) Step(ctx context.Context) error {
 
 // steer runs one step of a release, and pauses the release if steps keep failing.
 func (s *Steerer) steer(ctx context.Context, name string) (err error) {
-	t := &turn{course: s.courses[name]}
+	t := &stepState{course: s.courses[name]}
 	if t.plan, err = readPlan(ctx, s.root.Tier(), false); err != nil {
 		return err
 	}
@@ -148,7 +148,7 @@ func (s *Steerer) steer(ctx context.Context, name string) (err error) {
 			if !r.State.progresses() {
 				return ErrState
 			}
-			r.is(Paused, reason)
+			r.setState(Paused, reason)
 			return nil
 		})
 	}
@@ -156,7 +156,7 @@ func (s *Steerer) steer(ctx context.Context, name string) (err error) {
 }
 
 // updatePhase restarts the measurements if the release has entered another phase.
-func (t *turn) updatePhase() {
+func (t *stepState) updatePhase() {
 	r := &t.record
 	now := phase{r.ID, r.State, r.Stage, t.entry.Tells.Below, len(t.entry.Has.Hosts)}
 	if now == t.phase {
@@ -173,7 +173,7 @@ func (t *turn) updatePhase() {
 }
 
 // advance performs the transition that is due, if any.
-func (s *Steerer) advance(ctx context.Context, t *turn) error {
+func (s *Steerer) advance(ctx context.Context, t *stepState) error {
 	r := &t.record
 	if r.State.Ended() {
 		if t.entry.State == stage.Staged || time.Since(t.since) >= endedFor {
@@ -186,7 +186,7 @@ func (s *Steerer) advance(ctx context.Context, t *turn) error {
 	} else if reason != "" {
 		return s.rollBack(ctx, t, reason)
 	}
-	if err := s.guard(ctx, r); err != nil {
+	if err := s.syncReadACLs(ctx, r); err != nil {
 		return err
 	}
 	interval := time.Duration(0) // a paused release needs no heartbeats
@@ -209,17 +209,17 @@ func (s *Steerer) advance(ctx context.Context, t *turn) error {
 	return nil
 }
 
-func (s *Steerer) commit(ctx context.Context, t *turn) error {
+func (s *Steerer) commit(ctx context.Context, t *stepState) error {
 	return commit(ctx, s.root.Tier(), &t.record, &t.plan)
 }
 
-func (s *Steerer) rollBack(ctx context.Context, t *turn, reason string) error {
+func (s *Steerer) rollBack(ctx context.Context, t *stepState, reason string) error {
 	t.record.back(t.entry, "went back: "+reason)
 	return s.commit(ctx, t)
 }
 
-func (s *Steerer) pause(ctx context.Context, t *turn, reason string) error {
-	t.record.is(Paused, "paused: "+reason)
+func (s *Steerer) pause(ctx context.Context, t *stepState, reason string) error {
+	t.record.setState(Paused, "paused: "+reason)
 	t.entry.Heartbeat = 0
 	return s.commit(ctx, t)
 }

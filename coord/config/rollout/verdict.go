@@ -11,10 +11,10 @@ import (
 
 // evidence is the state of a stage at one step of the controller.
 type evidence struct {
-	now      time.Duration // on the clock of the course
-	interval time.Duration // between heartbeats
-	hosts    []*Host       // that have the release
-	canaries []*reporter   // on these hosts
+	now      time.Duration // the current course.now
+	interval time.Duration // the heartbeat interval
+	hosts    []*Host       // the canary hosts
+	canaries []*reporter   // the processes on the canary hosts
 	absent   []string      // hosts that a stage names but that have not reported
 	changes  []stage.Change
 	// required holds the changes that need evidence even if no canary uses them, by index.
@@ -34,15 +34,15 @@ const (
 
 // bake measures the time for which a stage has had complete evidence.
 type bake struct {
-	start    time.Duration // of the stage
-	last     time.Duration // of the previous call to judge
-	complete bool          // the evidence was complete at last
+	start    time.Duration // when the stage started
+	last     time.Duration // when judge was last called
+	complete bool          // the evidence was complete at that call
 	total    time.Duration // the time with complete evidence
 	credited time.Duration // when total last grew
 }
 
-// judge decides about a stage that must bake for want. With the verdict wait, the reason names
-// the missing evidence, if any.
+// judge decides whether to promote, roll back, pause or keep running a stage whose bake time is
+// want. For the verdict wait, the reason names the missing evidence, if any.
 func (b *bake) judge(e *evidence, want time.Duration) (v verdict, reason string) {
 	if reason = e.failure(); reason != "" {
 		return rollBack, reason
@@ -54,7 +54,8 @@ func (b *bake) judge(e *evidence, want time.Duration) (v verdict, reason string)
 	}
 	b.last, b.complete = e.now, reason == ""
 	if reason == "" && b.total >= want {
-		// A heartbeat outlives its sender, so each canary must send one after the bake time.
+		// A heartbeat remains fresh for a while after its sender crashes, so each canary must send
+		// another one after the bake time.
 		i := slices.IndexFunc(e.canaries, func(p *reporter) bool {
 			return p.seen <= b.credited || !e.isHealthy(p)
 		})
@@ -122,7 +123,8 @@ func (e *evidence) valueGap() string {
 				"remove the consumers or delete it without stages", consumer[i], c.Path)
 		}
 	}
-	// A legacy canary may use any value. The operator confirms such a stage: see Steerer.judge.
+	// A canary built with 0.2.0 does not report which values it uses. The operator must confirm
+	// such a stage; see Steerer.judge.
 	legacy := slices.ContainsFunc(e.hosts, func(h *Host) bool { return h.legacy && h.New })
 	for i, c := range e.changes {
 		switch {

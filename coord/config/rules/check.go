@@ -11,21 +11,21 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// condition is a Check that is ready for use.
+// condition is a compiled Check.
 type condition struct {
 	Check
 	program  cel.Program
-	document bool            // it uses value
-	words    map[string]bool // see celGuard
+	document bool            // the expression refers to the variable "value"
+	words    map[string]bool // the words in the expression; see celGuard
 }
 
 const (
-	// mostCost bounds the checks of a value, in CEL's units: about a tenth of a second.
-	mostCost = 1_000_000
-	// mostMemory bounds what they make, in elements and characters.
-	mostMemory = 16 << 20
-	maxCheck   = 4 << 10 // characters of an expression
-	maxPattern = 1000    // instructions of a regular expression
+	// maxCost limits the total CEL cost of checking one value, which takes about 0.1 seconds.
+	maxCost = 1_000_000
+	// maxMemory limits the memory that an expression may allocate, in elements and characters.
+	maxMemory  = 16 << 20
+	maxCheck   = 4 << 10 // maximum length of an expression, in characters
+	maxPattern = 1000    // maximum size of a compiled regular expression, in instructions
 )
 
 func compileCheck(x Check) (*condition, error) {
@@ -54,12 +54,12 @@ func compileCheck(x Check) (*condition, error) {
 	for _, ref := range ast.NativeRep().ReferenceMap() {
 		c.document = c.document || ref.Name == "value"
 	}
-	c.program, err = env.Program(ast, cel.CostLimit(mostCost), cel.MemoryLimit(mostMemory),
+	c.program, err = env.Program(ast, cel.CostLimit(maxCost), cel.MemoryLimit(maxMemory),
 		cel.EvalOptions(cel.OptOptimize))
 	return c, err
 }
 
-// checkAll tells which check is not true; nil: all are.
+// checkAll evaluates the CEL checks and returns an error for the first one that fails, or nil.
 func checkAll(all []*condition, path string, d input) *tiers.ValueError {
 	if len(all) == 0 {
 		return nil
@@ -79,7 +79,7 @@ func checkAll(all []*condition, path string, d input) *tiers.ValueError {
 		if used := details.ActualCost(); used != nil {
 			cost += *used
 		}
-		if cost > mostCost {
+		if cost > maxCost {
 			err = errors.New("it takes too long to check: make the value or the checks smaller")
 		}
 		if err == nil && out == types.True {

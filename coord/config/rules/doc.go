@@ -1,18 +1,18 @@
-// Package rules says which values are good, for the znodes below a path. Members refuse the others
-// before they are written, whoever writes them: Go programs, "strata set", agents, and clients of
-// ZooKeeper.
+// Package rules defines validation rules for configuration values, using JSON Schema and CEL.
+// Members reject invalid values before they are written, whether the writer is a Go application,
+// the strata command, an agent or a ZooKeeper client.
 //
 //	limits := rules.Rule{
 //		Schema: []byte(`{"type": "object", "properties": {"max": {"type": "integer"}}}`),
-//		Checks: []rules.Check{{CEL: "value.min <= value.max", Message: "min is above max"}},
+//		Checks: []rules.Check{{CEL: "value.min <= value.max", Message: "min exceeds max"}},
 //	}
 //	bad, err := rules.Set(ctx, node, "/config/limits", limits)
 //
-// A rule counts for the znode at its path and for all below it, on strong and readonly routes, in
-// clusters at level 1 or above. Where several rules cover a znode, a value must keep all of them.
-// Documents in JSON, YAML and TOML are checked alike. A znode may be created empty, as parents are;
-// an empty value never replaces another.
+// A rule applies to the znode at its path and to all descendants. Rules require a strong or
+// readonly route and feature level 1. If several rules cover a znode, its value must satisfy all of
+// them. The same rule can check JSON, YAML and TOML documents. A znode may be created empty, as
+// parent znodes are, but an empty value cannot replace an existing one.
 //
-// A program that only reads and writes configuration need not import this package. It is told of a
-// refusal by a *tiers.ValueError, with line and key.
+// Applications that only read and write configuration need not import this package. A rejected
+// write returns a *tiers.ValueError with the offending line and key.
 package rules

@@ -8,35 +8,36 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Rule says which values are good. Each part that is set must agree.
+// Rule is a validation rule for configuration values. A value must satisfy every field that is set.
 type Rule struct {
-	// Format that the documents must have. Empty: JSON, YAML or TOML, whichever a document looks
-	// like.
+	// Format is the required document syntax. If it is empty, JSON, YAML and TOML are detected
+	// automatically.
 	Format Format `json:"format,omitempty"`
-	// Schema is a JSON Schema for the document, in one piece. Formats such as "hostname" are
-	// checked.
+	// Schema is a self-contained JSON Schema for the document. String formats such as "hostname"
+	// are enforced.
 	Schema json.RawMessage `json:"schema,omitempty"`
 	Checks []Check         `json:"checks,omitempty"`
 }
 
-// Check is a condition in CEL, the Common Expression Language.
+// Check is a validation condition written in CEL, the Common Expression Language.
 type Check struct {
-	// CEL is an expression that is true for a good value. It may use value, the document; text, the
-	// value as it is written; and path, that of the znode.
+	// CEL is an expression that must evaluate to true. It can use the variables value (the parsed
+	// document), text (the raw document) and path (the znode's path).
 	CEL string `json:"cel"`
-	// Message tells people what is wrong when it is not true. Empty: the expression itself.
+	// Message is the error text for a failed check. If it is empty, the expression is shown
+	// instead.
 	Message string `json:"message,omitempty"`
 }
 
-// Limits of rules, and of the values that have one.
+// These constants limit rules and the values that they cover.
 const (
-	MaxRule   = 256 << 10 // bytes of a rule as it is stored
+	MaxRule   = 256 << 10 // maximum size of an encoded rule, in bytes
 	MaxChecks = 32
-	MaxValue  = 1 << 20 // bytes
-	maxDepth  = 200     // levels of a document
+	MaxValue  = 1 << 20 // maximum size of a validated value, in bytes
+	maxDepth  = 200     // maximum nesting depth of a document
 )
 
-// encode returns what is stored.
+// encode returns the rule in its stored JSON form.
 func (r *Rule) encode() ([]byte, error) {
 	b, err := json.Marshal(r)
 	if err != nil {
@@ -48,7 +49,7 @@ func (r *Rule) encode() ([]byte, error) {
 	return b, nil
 }
 
-// Decode reads a rule as it is stored, at tiers.RulePath.
+// Decode parses a rule in the form in which it is stored at tiers.RulePath.
 func Decode(data []byte) (r Rule, err error) {
 	if len(data) > MaxRule {
 		return r, fmt.Errorf("%d bytes, and %d is the limit", len(data), MaxRule)
@@ -59,20 +60,20 @@ func Decode(data []byte) (r Rule, err error) {
 	return r, nil
 }
 
-// Checker is a rule that is ready for use. It may be used concurrently.
+// Checker is a compiled rule. It is safe for concurrent use.
 type Checker struct {
 	prefix string
 	format Format
-	schema *schema // nil: none
+	schema *schema // nil if the rule has no schema
 	checks []*condition
-	// document: the value is read as one; else only its text counts
+	// document is true if values must be parsed, and false if the rule checks only their text.
 	document bool
 }
 
 var errNothing = errors.New("the rule says nothing: give it a schema, a check or a format")
 
-// Compile makes a rule for the values at prefix and below ready. Its errors say what is wrong with
-// the rule.
+// Compile compiles a rule for the values at and below prefix. It returns an error if the rule is
+// invalid.
 func Compile(prefix string, r Rule) (*Checker, error) {
 	c := &Checker{prefix: prefix, format: r.Format, document: r.Format != "" && r.Format != Text}
 	switch {
@@ -101,7 +102,7 @@ func Compile(prefix string, r Rule) (*Checker, error) {
 	return c, nil
 }
 
-// Check tells whether the rule allows a value at path. Error: a *tiers.ValueError.
+// Check validates a value for path. It returns a *tiers.ValueError if the rule rejects the value.
 func (c *Checker) Check(path string, value []byte) error {
 	bad := c.check(path, value)
 	if bad == nil {
@@ -111,8 +112,8 @@ func (c *Checker) Check(path string, value []byte) error {
 	return bad
 }
 
-// TooLarge says that a value has more than MaxValue bytes, below a prefix that has a rule. Rules
-// refuse such values, whatever they say.
+// TooLarge returns the error for a value of the given size that exceeds [MaxValue]. Every rule
+// rejects such values. prefix is the path of the rule.
 func TooLarge(prefix string, size int64) *tiers.ValueError {
 	return &tiers.ValueError{Rule: prefix, Reason: fmt.Sprintf("it has %d bytes, and rules check "+
 		"values of %d at most: keep it at a path without a rule", size, MaxValue)}

@@ -22,25 +22,25 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// schema is a JSON Schema whose checks are bounded: a small one can ask for more steps than there
-// is time for, as it may refer to itself. Each step is counted, and the last one that is allowed
-// ends the goroutine of the check.
+// schema is a compiled JSON Schema with a limit on validation work. Even a small schema can take
+// unbounded time, because it may refer to itself. Validation therefore counts its steps, and its
+// goroutine exits when the budget is exhausted.
 type schema struct {
 	root *jsonschema.Schema
 
-	mu   sync.Mutex // held for each check
-	left int        // steps. Owned by the check that runs
+	mu   sync.Mutex // serializes validations
+	left int        // remaining step budget of the running validation
 	// input is the value being checked, and ambiguity the first error of a schemaGuard. The error
 	// bypasses the validator, where "not" or "if" could turn it into success.
 	input     input
 	ambiguity error
 }
 
-// mostSteps is what a check may take: about a quarter of a second. A step is a value that is
-// compared with one schema, or 64 bytes of text.
-const mostSteps = 250_000
+// maxSteps is the budget of one validation, about 0.25 seconds. A step is the comparison of one
+// value with one subschema, or 64 bytes of text.
+const maxSteps = 250_000
 
-// schemaURL is what a schema is called. It can be referred to nowhere.
+// schemaURL is the placeholder URL under which a rule's schema is compiled.
 const schemaURL = "strata:rule"
 
 func compileSchema(text json.RawMessage) (*schema, error) {
@@ -50,7 +50,7 @@ func compileSchema(text json.RawMessage) (*schema, error) {
 	}
 	s := &schema{}
 	c := jsonschema.NewCompiler()
-	c.UseLoader(nowhere{})
+	c.UseLoader(noLoader{})
 	c.AssertFormat()
 	c.UseRegexpEngine(s.pattern)
 	if err := c.AddResource(schemaURL, doc); err != nil {
@@ -65,26 +65,27 @@ func compileSchema(text json.RawMessage) (*schema, error) {
 		}
 		return nil, err
 	}
-	return s, s.count(s.root, make(map[*jsonschema.Schema]bool))
+	return s, s.instrument(s.root, make(map[*jsonschema.Schema]bool))
 }
 
-// nowhere loads nothing: a rule that a member reads must not lead it to files or other hosts.
-type nowhere struct{}
+// noLoader rejects all external schema references, so that a rule cannot make a member read files
+// or contact other hosts.
+type noLoader struct{}
 
-func (nowhere) Load(url string) (any, error) {
+func (noLoader) Load(url string) (any, error) {
 	return nil, fmt.Errorf("it refers to %s: keep all of the schema in one document, below $defs",
 		url)
 }
 
-// check tells where a document breaks the schema; nil: nowhere.
+// check validates a document against the schema. It returns the first violation, or nil.
 func (s *schema) check(d input) *tiers.ValueError {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.left, s.input = mostSteps, d
+	s.left, s.input = maxSteps, d
 	defer func() { s.input, s.ambiguity = input{}, nil }()
 	err := errSteps
 	var work sync.WaitGroup
-	work.Go(func() { err = s.root.Validate(d.value) }) // it may end before it returns
+	work.Go(func() { err = s.root.Validate(d.value) }) // spend may exit it, leaving errSteps
 	work.Wait()
 	var where *jsonschema.ValidationError
 	switch {
@@ -98,7 +99,7 @@ func (s *schema) check(d input) *tiers.ValueError {
 	all := findings(where)
 	for i := range all {
 		all[i].line = d.lineOf(all[i].key)
-		if i == mostFindings {
+		if i == maxFindings {
 			all = all[:i]
 			break
 		}
@@ -114,16 +115,17 @@ func (s *schema) check(d input) *tiers.ValueError {
 
 var errSteps = errors.New("it takes too long to check: make the value or the schema smaller")
 
-// spend counts steps, in the goroutine of a check.
+// spend deducts steps from the budget, and exits the validation goroutine if the budget is
+// exhausted.
 func (s *schema) spend(steps int) {
 	if s.left -= steps; s.left < 0 {
 		runtime.Goexit()
 	}
 }
 
-// count has every schema that x leads to count its steps: its format is the first thing that is
-// checked of it.
-func (s *schema) count(x *jsonschema.Schema, seen map[*jsonschema.Schema]bool) error {
+// instrument adds step counting to x and every subschema reachable from it. It hooks into the
+// format validator, which the library runs first for each subschema.
+func (s *schema) instrument(x *jsonschema.Schema, seen map[*jsonschema.Schema]bool) error {
 	if x == nil || seen[x] {
 		return nil
 	}
@@ -156,7 +158,7 @@ func (s *schema) count(x *jsonschema.Schema, seen map[*jsonschema.Schema]bool) e
 	}
 	weight := 1
 	if x.Ref != nil {
-		weight = 4 // it is compared with all schemas around it, as it may be one of them
+		weight = 4 // the library's cycle check compares a reference with every enclosing schema
 	}
 	if x.Enum != nil {
 		weight += len(x.Enum.Values)
@@ -182,14 +184,14 @@ func (s *schema) count(x *jsonschema.Schema, seen map[*jsonschema.Schema]bool) e
 	}
 	x.Format = &f
 	for _, y := range next {
-		if err := s.count(y, seen); err != nil {
+		if err := s.instrument(y, seen); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// sizeOf is what a value itself costs, in steps.
+// sizeOf returns the cost of a value in steps, excluding its nested values.
 func sizeOf(v any) int {
 	switch v := v.(type) {
 	case string:
@@ -202,7 +204,8 @@ func sizeOf(v any) int {
 	return 0
 }
 
-// pattern makes a regular expression that counts its steps before it is matched.
+// pattern compiles a regular expression that deducts its cost from the step budget before each
+// match.
 func (s *schema) pattern(text string) (jsonschema.Regexp, error) {
 	re, err := regexp.Compile(text)
 	if err != nil {
@@ -222,7 +225,7 @@ func (s *schema) pattern(text string) (jsonschema.Regexp, error) {
 type pattern struct {
 	*regexp.Regexp
 	s    *schema
-	size int // instructions, which may all be tried for each byte
+	size int // program size; in the worst case, every instruction runs for each byte
 }
 
 func (p *pattern) MatchString(text string) bool {
@@ -230,17 +233,17 @@ func (p *pattern) MatchString(text string) bool {
 	return p.Regexp.MatchString(text)
 }
 
-// finding is one thing that is wrong with a document.
+// finding is one schema violation in a document.
 type finding struct {
 	key  []string
 	line int
 	text string
 }
 
-// mostFindings bounds those whose place is looked for.
-const mostFindings = 20
+// maxFindings limits the number of violations whose line numbers are looked up.
+const maxFindings = 20
 
-// findings are what an error is about, without the steps that lead there.
+// findings flattens a validation error tree into its individual violations.
 func findings(e *jsonschema.ValidationError) (all []finding) {
 	text := e.ErrorKind.LocalizedString(message.NewPrinter(language.English))
 	switch k := e.ErrorKind.(type) {

@@ -12,32 +12,32 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Tree is what this package needs of a *coord.Node or an *agent.Agent.
+// Tree provides access to the znode tree. *coord.Node and *agent.Agent implement it.
 type Tree tiers.Provider
 
-// Stored is a rule as the cluster has it.
+// Stored is a rule that is stored in the cluster, with its metadata.
 type Stored struct {
 	Prefix string
 	Rule
 	Changed time.Time
-	// Enforced: no member takes a value without this rule any more. Else a member that is far
-	// behind may: set the rule again.
+	// Enforced is true if every member enforces the rule. If it is false, a lagging member may
+	// still accept invalid values; call Set again to complete the installation.
 	Enforced bool
 	// Malformed is set by List if the stored rule cannot be decoded. Members reject all values at
 	// and below Prefix until the rule is replaced or removed.
 	Malformed bool
 }
 
-// BadValue is a value that a rule refuses.
+// BadValue identifies an existing value that violates a rule.
 type BadValue struct {
 	Path string
 	Err  error // a *tiers.ValueError
 }
 
-// ErrValues says that a rule was not set, as it refuses values that are there.
+// ErrValues indicates that a rule was not set because existing values violate it.
 var ErrValues = errors.New("values that are there break the rule: correct them first")
 
-// Option is for Set.
+// Option configures [Set].
 type Option func(*options)
 
 type options struct {
@@ -52,22 +52,23 @@ func DryRun() Option { return func(o *options) { o.dryRun = true } }
 // may not read them. Their descendants are neither checked nor counted.
 func CountHidden(n *int) Option { return func(o *options) { o.hidden = n } }
 
-// KeepValues sets the rule even if it refuses values that are there. They stay until they are
-// written again.
+// KeepValues makes Set store the rule even if existing values violate it. Those values remain until
+// they are next written.
 func KeepValues() Option { return func(o *options) { o.keep = true } }
 
-// spreads is how long it takes at most until members that are well know of a rule. A member that
-// does not, by then, must not take values.
-const spreads = 500 * time.Millisecond
+// propagationDelay is the time allowed for a new rule to reach all healthy members. After that,
+// writes validated by a member without the rule are rejected.
+const propagationDelay = 500 * time.Millisecond
 
-// Set gives prefix a rule, in the place of the one that it has. It first checks the values that are
-// there: if the rule refuses any, it returns them with ErrValues, and changes nothing. With a nil
-// error the rule holds at every member, and bad has the values that break it all the same: they
-// were kept, or written while the rule was set.
+// Set stores the rule for prefix, replacing any existing rule. It first checks the existing values.
+// If any violate the rule, Set returns them with [ErrValues] and changes nothing. If the error is
+// nil, every member enforces the rule, and bad lists the values that violate it nevertheless,
+// because of [KeepValues] or a concurrent write.
 //
-// Other errors: what is wrong with the rule; tiers.ErrContract on eventual routes, and in clusters
-// at level 0; tiers.ErrNoAuth without admin permission on prefix and on every descendant that has
-// children; those of data.Put. After tiers.ErrUnknownOutcome, set it again.
+// Set also fails if the rule is invalid, with tiers.ErrContract on eventual routes and at feature
+// level 0, with tiers.ErrNoAuth unless the caller has admin permission on prefix and on every
+// descendant that has children, and with the errors of data.Put. After tiers.ErrUnknownOutcome,
+// call Set again.
 func Set(
 	ctx context.Context, t Tree, prefix string, r Rule, opts ...Option,
 ) (bad []BadValue, err error) {
@@ -98,10 +99,11 @@ func Set(
 	return bad, err
 }
 
-// enforce has the tree refuse values of members that don't know that version of a rule: it does so
-// once the znode has had a child since it was written.
+// enforce makes the tree reject writes that were validated without the given version of the rule.
+// It briefly creates a child of the rule's znode, because the tree treats a rule as enforced once
+// its child list has changed after its data.
 func enforce(ctx context.Context, t tiers.Tier, path string, version int32) error {
-	wait := time.NewTimer(spreads)
+	wait := time.NewTimer(propagationDelay)
 	defer wait.Stop()
 	select {
 	case <-wait.C:
@@ -172,7 +174,7 @@ func checkExisting(
 	return nil, 0, context.Cause(ctx)
 }
 
-// Get returns the rule of a prefix. Errors: tiers.ErrNoNode if it has none; those of data.Get.
+// Get returns the rule stored for prefix. It fails with tiers.ErrNoNode if there is none.
 func Get(ctx context.Context, t Tree, prefix string) (Stored, error) {
 	record, stat, err := data.Get(ctx, t, tiers.RulePath(prefix))
 	if err != nil {
@@ -190,7 +192,7 @@ func stored(prefix string, record []byte, stat *tiers.Stat) (s Stored, err error
 	return s, nil
 }
 
-// List returns all rules, sorted by prefix. Errors: those of data.Watch.
+// List returns all stored rules, sorted by prefix.
 func List(ctx context.Context, t Tree) (all []Stored, err error) {
 	for event, err := range data.Watch(ctx, t, tiers.RulesPath) {
 		switch {
@@ -215,8 +217,7 @@ func List(ctx context.Context, t Tree) (all []Stored, err error) {
 	return nil, context.Cause(ctx)
 }
 
-// Remove removes the rule of a prefix. Errors: tiers.ErrNoNode if it has none; those of
-// data.Delete.
+// Remove deletes the rule stored for prefix. It fails with tiers.ErrNoNode if there is none.
 func Remove(ctx context.Context, t Tree, prefix string) error {
 	if err := data.Delete(ctx, t, tiers.RulePath(prefix), data.Recursive()); err != nil {
 		return fmt.Errorf("rule of %s: %w", prefix, err)
@@ -224,14 +225,14 @@ func Remove(ctx context.Context, t Tree, prefix string) error {
 	return nil
 }
 
-// Known are the rules of a cluster as they were at one time, to check many values. One goroutine
-// uses them.
+// Known is a snapshot of the cluster's rules, for validating many values locally. It is not safe
+// for concurrent use.
 type Known struct {
 	all   []Stored
-	ready map[string]*Checker // by prefix, as far as they were needed
+	ready map[string]*Checker // rules compiled so far, by prefix
 }
 
-// Load returns the rules as they are now. Errors: those of List.
+// Load returns a snapshot of the cluster's current rules.
 func Load(ctx context.Context, t Tree) (*Known, error) {
 	all, err := List(ctx, t)
 	if err != nil {
@@ -240,8 +241,8 @@ func Load(ctx context.Context, t Tree) (*Known, error) {
 	return &Known{all, make(map[string]*Checker)}, nil
 }
 
-// Check tells whether the rules allow a value at path. Errors: a *tiers.ValueError; what is wrong
-// with a rule.
+// Check validates a value against every rule that covers path. It returns a *tiers.ValueError if a
+// rule rejects the value, or another error if a rule fails to compile.
 func (k *Known) Check(path string, value []byte) error {
 	for i := range k.all {
 		s := &k.all[i]
@@ -267,8 +268,8 @@ func (k *Known) Check(path string, value []byte) error {
 	return nil
 }
 
-// CheckValue tells whether the cluster's rules allow a value at path, without writing it. Errors:
-// those of Load and of Known.Check.
+// CheckValue validates a value for path against the cluster's current rules, without writing it. It
+// is shorthand for [Load] followed by [Known.Check].
 func CheckValue(ctx context.Context, t Tree, path string, value []byte) error {
 	k, err := Load(ctx, t)
 	if err != nil {

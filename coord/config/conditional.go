@@ -10,16 +10,16 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Never is the number of the version that a path has which never had a value.
+// Never is the version number of a path that has never had a value.
 const Never int64 = -1
 
-// ChangedError says that somebody has changed a value since the caller has seen it. Nothing was
-// written. It is a tiers.ErrBadVersion.
+// ChangedError indicates that a conditional write was rejected because the value has changed since
+// the caller read it. It wraps tiers.ErrBadVersion.
 type ChangedError struct {
 	Path string
-	Seen int64 // the version that the caller has seen, or Never
-	// Is is the present version, with who made it and when as far as the route keeps that. Its
-	// Number is Never if there is none.
+	Seen int64 // the version that the caller expected, or Never
+	// Is describes the current version, including its author and time if the route keeps history.
+	// Its Number is Never if the path has no value.
 	Is tiers.Revision
 }
 
@@ -45,19 +45,20 @@ func (e *ChangedError) Error() string {
 	return text + ": look again, and decide anew"
 }
 
-// Unwrap makes it a tiers.ErrBadVersion.
+// Unwrap returns tiers.ErrBadVersion.
 func (e *ChangedError) Unwrap() error { return tiers.ErrBadVersion }
 
-// PutIf is [Put] for who has seen a version, and wants to undo nobody else's change: seen is the
-// Number of a tiers.Revision, or [Never]. Where the route keeps no versions, it is Stat.Version.
-// Errors: a *ChangedError; tiers.ErrContract on eventual routes, which can't compare.
+// PutIf is like [Put], but writes only if the current version is seen. seen is the Number of a
+// tiers.Revision, or [Never] to create the value. On a route without history, it is the znode's
+// Stat.Version. PutIf fails with a [*ChangedError] if the version differs, and with
+// tiers.ErrContract on an eventual route, which cannot compare versions.
 func PutIf(
 	ctx context.Context, node Node, path string, value []byte, seen int64, message string,
 	as ...tiers.Identity,
 ) (tiers.Stat, error) {
 	t := &writer{node.Tier(), message, as}
 	for {
-		is, stat, err := present(ctx, node, path, as)
+		is, stat, err := currentVersion(ctx, node, path, as)
 		if err != nil {
 			return tiers.Stat{}, err
 		}
@@ -75,7 +76,8 @@ func PutIf(
 		}
 		switch {
 		case errors.Is(err, tiers.ErrBadVersion), errors.Is(err, tiers.ErrNoNode),
-			errors.Is(err, tiers.ErrNodeExists): // just now: who it was is told
+			// lost a race; the next iteration reports the new version
+			errors.Is(err, tiers.ErrNodeExists):
 		case err != nil:
 			return tiers.Stat{}, err
 		default:
@@ -84,8 +86,8 @@ func PutIf(
 	}
 }
 
-// present returns the present version of a path.
-func present(
+// currentVersion returns the current version of path.
+func currentVersion(
 	ctx context.Context, node Node, path string, as []tiers.Identity,
 ) (tiers.Revision, tiers.Stat, error) {
 	set := tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpSetData, Path: path}}}
@@ -93,12 +95,12 @@ func present(
 	if _, err := c.Refusal(&set); err != nil {
 		return tiers.Revision{}, tiers.Stat{}, err
 	}
-	v, err := look(ctx, node, tiers.Query{Path: path, Want: tiers.WantHistory, Caller: as})
+	v, err := readLatest(ctx, node, tiers.Query{Path: path, Want: tiers.WantHistory, Caller: as})
 	if err == nil && len(v.History) > 0 {
 		return v.History[0], v.Stat, nil
 	}
 	if err == nil || errors.Is(err, tiers.ErrNoHistory) || errors.Is(err, tiers.ErrContract) {
-		v, err = look(ctx, node, tiers.Query{Path: path, Want: tiers.WantStat, Caller: as})
+		v, err = readLatest(ctx, node, tiers.Query{Path: path, Want: tiers.WantStat, Caller: as})
 	}
 	if errors.Is(err, tiers.ErrNoNode) {
 		return tiers.Revision{Number: Never}, tiers.Stat{}, nil
@@ -106,8 +108,8 @@ func present(
 	return tiers.Revision{Number: int64(v.Stat.Version)}, v.Stat, err
 }
 
-// RollbackIf is [Rollback] for who has seen a version, and wants to undo nobody else's change. See
-// [PutIf].
+// RollbackIf is like [Rollback], but fails with a [*ChangedError] unless the current version is
+// seen. See [PutIf].
 func RollbackIf(
 	ctx context.Context, node Node, path string, number, seen int64, message string,
 	as ...tiers.Identity,

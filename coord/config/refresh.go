@@ -1,0 +1,74 @@
+package config
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// valueWatcher is the tiers.Watcher that wakes a Value when its znode changes.
+type valueWatcher struct {
+	dirty atomic.Bool // an event has arrived since the znode was last read
+	wake  notify.Signal
+}
+
+func (e *valueWatcher) Notify(tiers.Event) {
+	e.dirty.Store(true)
+	e.wake.Set()
+}
+
+// directReadInterval is how often each value reads its own znode, even without a watch event.
+const directReadInterval = 30 * time.Second
+
+// refresh confirms that the value is current, and reloads it if not.
+//
+// Watch events are delivered before any read response that reflects the change. A single read
+// therefore confirms every value in a group that has received no event. A value reads its own znode
+// if it has received an event, or after directReadInterval. A value with identities always does,
+// because members may withhold events about protected znodes from agents.
+func (v *Value[T]) refresh(ctx context.Context) error {
+	c := v.tier.Contract(v.path)
+	now := time.Now()
+	v.mu.Lock()
+	alone := v.group == nil || !c.ReplicatedZxids || len(v.identities) > 0 || !v.isUnchanged(&c) ||
+		now.Sub(v.lastDirectRead) >= directReadInterval
+	recent := v.known.age(now) < v.pollInterval()*3/4
+	v.mu.Unlock()
+	switch {
+	case alone:
+		return v.read(ctx)
+	case recent: // another value in the group has just confirmed this one
+		return nil
+	}
+	view, err := v.tier.Read(ctx, tiers.Query{Path: v.path, Want: tiers.WantNothing})
+	if err != nil {
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		v.known.failed = err
+		return err
+	}
+	v.group.confirm(&c, now.Add(-view.Staleness))
+	return nil
+}
+
+// isUnchanged reports whether the value was read successfully from the tree that c describes and
+// has received no event since. The caller must hold v.mu.
+func (v *Value[T]) isUnchanged(c *tiers.Contract) bool {
+	k := &v.known
+	return !v.watcher.dirty.Load() && !k.due && k.failed == nil && k.tree == treeOf(*c)
+}
+
+// confirm marks the value as current at asOf, if its route has contract c and it has no pending
+// change.
+func (v *Value[T]) confirm(c *tiers.Contract, asOf time.Time) {
+	own := v.tier.Contract(v.path)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if own == *c && len(v.identities) == 0 && v.isUnchanged(c) {
+		v.known.confirm(asOf)
+		v.renew()
+	}
+}

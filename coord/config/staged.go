@@ -1,0 +1,208 @@
+package config
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/strata-coord/strata/coord/internal/stage"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// stagedTier wraps the tier of a Value. If a staged release targets this host, reads of the Value's
+// path return the staged value instead of the znode's data. Fresh reads and all writes go to the
+// real znode.
+//
+// Its mutable fields belong to the goroutine that reads the value: first Bind, then run.
+type stagedTier struct {
+	tiers.Tier
+
+	plans      *plans
+	path       string
+	host       stage.Host
+	metrics    []metric         // registered with WithMetric
+	identities []tiers.Identity // used to read the value
+	watcher    *valueWatcher    // wakes the Value
+	planDirty  atomic.Bool      // the plan may have changed since loadPlan
+
+	at      tiers.Zxid     // zxid of the loaded plan
+	release *stage.Release // the release that changes path, or nil
+	change  int            // index of path in release.Changes
+	shown   *stagedValue   // the staged value in use, or nil
+	since   tiers.Zxid     // zxid of the plan that last changed shown
+	refused string         // name of a release that this application rejected
+	never   bool           // the znode existed only in a release that was rolled back
+	reports *reports       // sends reports about release; nil if release is nil
+
+	generation uint32 // tiers.Contract.Generation of the fields above
+}
+
+// stagedValue is a value from a staged release that overrides the znode's data.
+type stagedValue struct {
+	release string
+	data    []byte
+	gone    bool       // the release deletes the znode
+	under   tiers.Zxid // the real znode's Mzxid, or 0 if it does not exist
+	list    int32      // the real znode's ACL version
+}
+
+func newStagedTier(node Node, t tiers.Tier, path string, e *valueWatcher) *stagedTier {
+	s := &stagedTier{Tier: t, path: path, host: hostOf(node), watcher: e}
+	if g, ok := node.(*Group); ok {
+		s.plans = g.plans
+	} else {
+		s.plans = newPlans(node)
+	}
+	s.planDirty.Store(true)
+	return s
+}
+
+// AddWatch watches both path and the rollout plan. It adds the two watches concurrently, because
+// each can block while no member is reachable.
+func (s *stagedTier) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
+	plan := make(chan error, 1)
+	go func() { plan <- s.plans.enter(s) }()
+	err := errors.Join(s.Tier.AddWatch(path, scope, w), <-plan)
+	if err != nil {
+		s.Unwatch(w, "", tiers.ScopeAny)
+	}
+	return err
+}
+
+// Unwatch removes the watch on path and unsubscribes from the rollout plan.
+func (s *stagedTier) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
+	s.setRelease(nil, 0)
+	s.plans.leave(s)
+	return s.Tier.Unwatch(w, path, scope)
+}
+
+func (s *stagedTier) planChanged(ev tiers.Event) {
+	s.planDirty.Store(true)
+	s.watcher.Notify(ev)
+}
+
+// Read implements tiers.Tier.
+func (s *stagedTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	if q.Path != s.path || q.Fresh || q.Want > tiers.WantData {
+		return s.Tier.Read(ctx, q)
+	}
+	if g := s.Contract(s.path).Generation; g != s.generation {
+		s.generation, s.at, s.since = g, 0, 0
+		s.setRelease(nil, 0)
+		s.shown, s.refused, s.never = nil, "", false
+		s.planDirty.Store(true)
+	}
+	if s.planDirty.Swap(false) {
+		s.loadPlan(ctx)
+	}
+	v, err := s.Tier.Read(ctx, q)
+	missing := errors.Is(err, tiers.ErrNoNode)
+	if err != nil && !missing || s.release == nil && s.since == 0 {
+		return v, err
+	}
+	if err := s.choose(ctx, &v.Stat); err != nil {
+		return tiers.View{}, err
+	}
+	s.never = s.never && missing
+	switch x := s.shown; {
+	case x == nil && s.never:
+		return v, fmt.Errorf("%w: %w", errNever, err)
+	case x == nil && missing, x != nil && x.gone:
+		return v, &tiers.OpError{Op: "read", Path: s.path, Err: tiers.ErrNoNode}
+	case x != nil:
+		v.Data = x.data
+		if !missing {
+			v.Stat.Version++ // the version that the znode will have after promotion
+		}
+	}
+	// Switching to or from a staged value must look like a newer version to the caller.
+	v.Stat.Mzxid = max(v.Stat.Mzxid, s.since)
+	return v, nil
+}
+
+// errNever indicates that the znode existed only on canaries, in a release that was rolled back.
+var errNever = errors.New("only a staged release has had it")
+
+// loadPlan loads the plan entry for the path. If the read fails, the previous entry stays in
+// effect.
+func (s *stagedTier) loadPlan(ctx context.Context) {
+	data, at, err := s.plans.read(ctx)
+	if err != nil {
+		s.planDirty.Store(true)
+		s.watcher.dirty.Store(true) // retry at the next refresh
+		return
+	}
+	s.at = at
+	s.setRelease(stage.Find(data, s.path))
+}
+
+// setRelease records the plan entry for the path, and stops reporting about the previous release.
+func (s *stagedTier) setRelease(r *stage.Release, change int) {
+	if s.release != nil && (r == nil || r.Name != s.release.Name) {
+		s.reports.close()
+		s.reports = nil
+	}
+	if r != nil && s.reports == nil {
+		s.reports = s.plans.newReports(s.host, r.Name, s.identities...)
+	}
+	s.release, s.change = r, change
+}
+
+// announce reports that this host uses the release's value but is not yet known to be healthy.
+func (s *stagedTier) announce(ctx context.Context) {
+	s.reports.publish(ctx, s.release, usage{changes: []int{s.change}})
+}
+
+// choose decides whether reads return the staged value or the znode's data. is holds the znode's
+// metadata, or is zero if the znode is missing.
+func (s *stagedTier) choose(ctx context.Context, is *tiers.Stat) error {
+	r, x := s.release, s.shown
+	same := x != nil && r != nil && x.release == r.Name
+	switch {
+	case r != nil && r.State == stage.Staged && r.Has.Has(r.Name, s.host) && r.Name != s.refused:
+		if !same || x.list != is.Aversion {
+			data, err := s.plans.value(ctx, s.Tier, r, s.change, s.at)
+			switch {
+			case errors.Is(err, tiers.ErrNoNode):
+				return nil // the release has just ended; the next plan shows its outcome
+			case errors.Is(err, errProtected):
+				s.refuse(ctx, err)
+				return nil
+			case err != nil:
+				return err
+			}
+			if s.announce(ctx); s.reports.denied {
+				s.drop() // without heartbeats, the controller could not see this canary fail
+				return nil
+			}
+			s.shown = &stagedValue{release: r.Name, data: data, gone: r.Changes[s.change].Deleted}
+			s.since = s.at
+		}
+		s.shown.under, s.shown.list = is.Mzxid, is.Aversion
+	case same && r.State == stage.Done && is.Mzxid == x.under:
+		// Keep the staged value: the release was promoted, but the agent's cache still holds the
+		// previous data.
+	default:
+		s.drop()
+	}
+	return nil
+}
+
+// drop stops using the staged value, so that reads return the znode's data again.
+func (s *stagedTier) drop() {
+	if x := s.shown; x != nil {
+		s.shown, s.since = nil, s.at
+		s.never = x.under == 0 && !x.gone
+	}
+}
+
+// refuse reports that the staged value was rejected, and uses the znode's data until the release
+// ends.
+func (s *stagedTier) refuse(ctx context.Context, why error) {
+	s.reports.fail(ctx, s.release, why)
+	s.announce(ctx)
+	s.refused = s.release.Name
+	s.drop()
+	s.watcher.Notify(tiers.Event{}) // trigger another read
+}
