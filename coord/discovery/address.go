@@ -120,7 +120,7 @@ func (i *Instance) resolveAddr(node Node) error {
 // Loopback is a last resort, and only if the cluster itself is reached over loopback.
 func resolveWildcard(addr string, facing netip.Addr, local []netip.Addr) (string, error) {
 	host, port, _ := net.SplitHostPort(addr) // validated by the caller
-	// Go's dual-stack listeners report [::], so only 0.0.0.0 restricts the family.
+	// Go's dual-stack listeners report [::], so only 0.0.0.0 restricts the address family.
 	wildcard, _ := netip.ParseAddr(host)
 	ipv4Only := wildcard.Unmap().Is4()
 	for _, suitable := range []func(netip.Addr) bool{

@@ -16,43 +16,49 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Check is how a registration learns whether its instance is well. The instance is registered only
-// while it is: it appears after the first probe that succeeds and disappears after Failures probes
-// in a row that fail. With Mark, it stays registered, and its State says how it is. The zero Check
-// is none: registered until closed.
+// Check is a health check for a registered instance. By default, the instance is registered only
+// while it is healthy: it appears after the first successful probe and is deregistered after
+// Failures consecutive failures. With Mark, it stays registered and its State reflects its health.
+// The zero Check performs no checks, so the instance stays registered until the registration is
+// closed.
 //
-// Probes come one at a time. One that does not return after its Timeout has failed, and no other is
-// begun before it returns. An instance that fails again and again soon after it was well needs more
-// and more successes before it counts as well: up to 16 times as many.
+// Probes never run concurrently. A probe that exceeds Timeout counts as failed, and no new probe
+// starts until it returns. To dampen flapping, an instance that repeatedly fails soon after
+// recovering needs up to 16 times as many successes to count as healthy again.
 type Check struct {
-	// Probe returns nil when the instance is well. Its context ends after Timeout. An error that
-	// wraps ErrWarning says that the instance takes calls, and needs somebody to look after it.
+	// Probe returns nil if the instance is healthy. Its context is canceled after Timeout. An error
+	// that wraps ErrWarning means that the instance can serve requests but needs attention.
 	Probe func(ctx context.Context) error
-	// Every is the time from the end of a probe to the next. Default 5s. Shorter finds out sooner
-	// and asks more of the instance. Probes of many instances don't stay in step: each comes up to
-	// a tenth sooner. Until the first one succeeds, they come sooner.
+	// Every is the interval between the end of one probe and the start of the next. The default is
+	// 5s. Each interval is randomly shortened by up to 10%, so that instances do not probe in
+	// lockstep. Probes are more frequent until the first one succeeds.
 	Every time.Duration
-	// Timeout bounds a probe. Default Every, at least 1s.
+	// Timeout limits each probe. The default is Every, but at least 1s.
 	Timeout time.Duration
-	// Failures in a row make the instance ill. Default 1.
+	// Failures is the number of consecutive failures that make the instance unhealthy. The default
+	// is 1.
 	Failures int
 
-	// Ask is a Probe that gets the address to go to: the instance's own. It is for checks that
-	// callers can make as well: see [Confirm].
+	// Ask is an alternative to Probe that receives the instance's address. Checks that use Ask can
+	// also be run by callers; see [Confirm].
 	Ask func(ctx context.Context, addr string) error
-	// Port has Ask go to this one of Instance.Ports. Empty: to Addr.
+	// Port names the entry of Instance.Ports whose address is passed to Ask. If it is empty,
+	// Instance.Addr is used.
 	Port string
-	// Passes in a row make the instance well again. Default 1.
+	// Passes is the number of consecutive successes that make the instance healthy again. The
+	// default is 1.
 	Passes int
-	// Mark leaves an ill instance registered: Starting before the first success, Critical later.
-	// Callers that know no states, such as release 0.1.0 and clients of ZooKeeper, still call it.
+	// Mark keeps an unhealthy instance registered, as Starting before its first success and as
+	// Critical afterwards. Clients that ignore states, such as release 0.1.0 and ZooKeeper clients,
+	// will still send it requests.
 	Mark bool
-	// TTL is for instances that say themselves how they are: they are well while
-	// [Registration.Heartbeat] is called at least that often. Then there are no probes.
+	// TTL, if set, replaces probes with heartbeats. The instance is healthy while
+	// [Registration.Heartbeat] reports success at least once per TTL.
 	TTL time.Duration
 }
 
-// ErrWarning is for checks: see [Check.Probe].
+// ErrWarning is wrapped by a probe's error to put the instance in the [Warning] state, in which it
+// still receives requests.
 var ErrWarning = errors.New("warning")
 
 func (c *Check) setDefaults() {
@@ -65,11 +71,11 @@ func (c *Check) setDefaults() {
 	c.Failures, c.Passes = max(c.Failures, 1), max(c.Passes, 1)
 }
 
-// none tells that nothing is checked.
+// none reports whether c is the zero Check, which performs no checks.
 func (c *Check) none() bool { return c.Probe == nil && c.Ask == nil && c.TTL == 0 }
 
-// of returns the probe of an instance.
-func (c *Check) of(i *Instance) func(context.Context) error {
+// probeFor returns the function that probes the given instance.
+func (c *Check) probeFor(i *Instance) func(context.Context) error {
 	if c.Ask == nil {
 		return c.Probe
 	}
@@ -83,11 +89,11 @@ func (c *Check) of(i *Instance) func(context.Context) error {
 	}
 }
 
-// HTTP checks that a GET is answered with a 2xx status; 429, too many requests, is a warning. url
-// is a path, such as "/healthz", which is asked of the instance's own address. Redirects are not
-// followed: they are answers other than 2xx.
+// HTTP returns a check that sends a GET request and passes on a 2xx status. Status 429 (Too Many
+// Requests) is a warning. Redirects are not followed and count as failures.
 //
-// A whole URL works as in release 0.1.0, and is asked as it is.
+// url is normally a path, such as "/healthz", which is requested from the instance's own address.
+// An absolute URL is requested as given.
 func HTTP(url string, every time.Duration) Check {
 	if strings.HasPrefix(url, "/") {
 		return HTTPWithHeader(url, nil, every)
@@ -152,10 +158,11 @@ func pathCheck(
 	}}
 }
 
-// maxAnswer bounds what is read of an answer, and maxSaid what is told of it.
+// maxResponseBytes limits how much of a check's response is read, and maxExcerptBytes limits how
+// much of it is quoted in an error.
 const (
-	maxAnswer = 64 << 10
-	maxSaid   = 120
+	maxResponseBytes = 64 << 10
+	maxExcerptBytes  = 120
 )
 
 func get(ctx context.Context, url string, config *tls.Config, header http.Header) error {
@@ -167,30 +174,31 @@ func get(ctx context.Context, url string, config *tls.Config, header http.Header
 	if host := header.Get("Host"); host != "" {
 		request.Host = host // net/http ignores Host in Request.Header
 	}
-	// A connection per probe: what is checked includes that the instance takes new ones, and
-	// nothing stays open between probes. No proxy: it might answer in the instance's place.
+	// Use a new connection for each probe, which verifies that the instance accepts connections and
+	// leaves nothing open between probes. Do not use a proxy, which could respond in place of the
+	// instance.
 	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: config}
 	response, err := transport.RoundTrip(request)
 	if err != nil {
 		return fmt.Errorf("check %s: %w", url, err)
 	}
 	defer response.Body.Close()
-	said, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer))
+	said, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	switch {
 	case err != nil:
 		return fmt.Errorf("check %s: %w", url, err)
 	case response.StatusCode == http.StatusTooManyRequests:
 		return fmt.Errorf("check %s: %w: answered %s: %s", url, ErrWarning, response.Status,
-			short(string(said), maxSaid))
+			short(string(said), maxExcerptBytes))
 	case response.StatusCode/100 != 2:
 		return fmt.Errorf("check %s: answered %s: %s", url, response.Status,
-			short(string(said), maxSaid))
+			short(string(said), maxExcerptBytes))
 	}
 	return nil
 }
 
-// TCP checks that the instance takes connections. addr is empty for its own address; any other is
-// asked as it is, as in release 0.1.0.
+// TCP returns a check that opens a TCP connection to addr. If addr is empty, it connects to the
+// instance's own address.
 func TCP(addr string, every time.Duration) Check {
 	if addr == "" {
 		return Check{Every: every, Ask: connect}
@@ -207,8 +215,8 @@ func connect(ctx context.Context, addr string) error {
 	return conn.Close()
 }
 
-// TLS checks that the instance completes a handshake, with a certificate that is valid. config may
-// be nil: see [HTTPS].
+// TLS returns a check that completes a TLS handshake with the instance and verifies its
+// certificate. config may be nil; see [HTTPS].
 func TLS(config *tls.Config, every time.Duration) Check {
 	return Check{Every: every, Ask: func(ctx context.Context, addr string) error {
 		d := tls.Dialer{Config: config.Clone()}
@@ -220,6 +228,6 @@ func TLS(config *tls.Config, every time.Duration) Check {
 	}}
 }
 
-// Heartbeat is the check of an instance that says itself how it is, at least as often as ttl: see
-// [Registration.Heartbeat].
+// Heartbeat returns a check for an instance that reports its own health, by calling
+// [Registration.Heartbeat] at least once per ttl.
 func Heartbeat(ttl time.Duration) Check { return Check{TTL: ttl} }

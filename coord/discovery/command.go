@@ -37,7 +37,7 @@ func Command(every time.Duration, name string, args ...string) Check {
 		case errors.As(err, &exit) && exit.ExitCode() == 1:
 			err = ErrWarning
 		}
-		return fmt.Errorf("check %s: %w: %s", name, err, short(string(output), maxSaid))
+		return fmt.Errorf("check %s: %w: %s", name, err, short(string(output), maxExcerptBytes))
 	}}
 }
 

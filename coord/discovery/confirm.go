@@ -13,45 +13,47 @@ import (
 	"github.com/strata-coord/strata/internal/retry"
 )
 
-// Confirm has this caller check from its own place that it reaches the instances: one may be well
-// where it runs, and out of reach from here. Those that fail are marked as Unreachable in this
-// watcher's set, and get no calls from it. c must be a check that goes to the instance's own
-// address, such as TCP("", every) or HTTP("/healthz", every).
+// Confirm makes the watcher run its own health check against every instance, because an instance
+// can be healthy locally but unreachable from this caller. Instances that fail are marked
+// Unreachable in this watcher's set and are not picked. c must use Check.Ask, as TCP("", every) and
+// HTTP("/healthz", every) do.
 //
-// Of a service with more than a hundred instances for each second of c.Every, each is asked less
-// often.
+// A watcher sends at most 100 probes per second, so the instances of a large service may be probed
+// less often than c.Every.
 func Confirm(c Check) Option { return func(o *options) { o.confirm = c } }
 
 const (
-	// asksPerSecond bounds the questions of one watcher.
-	asksPerSecond = 100
-	// asksAtOnce bounds those that have no answer yet.
-	asksAtOnce = 32
+	// maxProbesPerSecond limits the probe rate of one watcher.
+	maxProbesPerSecond = 100
+	// maxConcurrentProbes limits the probes that one watcher has in flight.
+	maxConcurrentProbes = 32
 )
 
-// asker asks the instances of a watcher, one after the other.
-type asker struct {
+// confirmer runs the Confirm check against a watcher's instances in rotation.
+type confirmer struct {
 	check Check
 	set   func() *Set
-	wake  notify.Signal // set when there are findings
+	wake  notify.Signal // signaled when found has new results
 	work  sync.WaitGroup
 
-	mu    sync.Mutex
-	found map[string]string // why an instance is not reached, by id; empty: it is. Guarded by mu
+	mu sync.Mutex
+	// failure reason by instance ID, empty if the probe passed; guarded by mu
+	found map[string]string
 }
 
-// asked is what is known of one instance. It belongs to the one question that is open.
-type asked struct {
-	// place is when it has its turn, among the others. It stays: if it moved when others come and
-	// go, an instance could wait for two intervals.
+// probeState is the confirmer's state for one instance. While a probe is in flight, its goroutine
+// owns verdict and prober.
+type probeState struct {
+	// place is the instance's fixed position in the rotation. If it changed as other instances come
+	// and go, an instance could wait for two intervals.
 	place   uint64
 	open    atomic.Bool
 	verdict verdict
 	prober  prober
 }
 
-// take empties the findings.
-func (a *asker) take() map[string]string {
+// take returns and clears the pending probe results.
+func (a *confirmer) take() map[string]string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	found := a.found
@@ -59,24 +61,24 @@ func (a *asker) take() map[string]string {
 	return found
 }
 
-// run asks until ctx ends, and then waits for what is open.
-func (a *asker) run(ctx context.Context) {
+// run probes the instances until ctx is done, and then waits for the probes in flight.
+func (a *confirmer) run(ctx context.Context) {
 	defer a.work.Wait()
-	known := make(map[string]*asked)
-	slots := make(chan struct{}, asksAtOnce)
-	next := time.Now() // when the next one is due
+	known := make(map[string]*probeState)
+	slots := make(chan struct{}, maxConcurrentProbes)
+	next := time.Now() // when the next probe is due
 	for ctx.Err() == nil {
 		all := a.list()
-		pause := max(a.check.Every/time.Duration(max(len(all), 1)), time.Second/asksPerSecond)
+		pause := max(a.check.Every/time.Duration(max(len(all), 1)), time.Second/maxProbesPerSecond)
 		if len(all) == 0 {
 			_ = retry.Sleep(ctx, pause)
 			continue
 		}
-		now := make(map[string]*asked, len(all))
+		now := make(map[string]*probeState, len(all))
 		for _, i := range all {
 			x := known[i.ID]
-			if x == nil { // callers don't come to an instance together
-				x = &asked{place: rand.Uint64(), verdict: verdict{well: true}}
+			if x == nil { // a random position keeps callers from probing an instance in lockstep
+				x = &probeState{place: rand.Uint64(), verdict: verdict{healthy: true}}
 			}
 			now[i.ID] = x
 		}
@@ -85,7 +87,7 @@ func (a *asker) run(ctx context.Context) {
 		})
 		for _, i := range all {
 			x := now[i.ID]
-			// Who is asked late does not delay all others.
+			// Keep to the schedule, so that one late probe does not delay all later ones.
 			if next = next.Add(spread(pause)); time.Since(next) > pause {
 				next = time.Now()
 			}
@@ -101,7 +103,7 @@ func (a *asker) run(ctx context.Context) {
 				return
 			}
 			a.work.Go(func() {
-				a.ask(ctx, i, x)
+				a.probe(ctx, i, x)
 				x.open.Store(false)
 				<-slots
 			})
@@ -110,8 +112,9 @@ func (a *asker) run(ctx context.Context) {
 	}
 }
 
-// list returns whom to ask: who gets calls, would get them, or was not reached.
-func (a *asker) list() (all []*Instance) {
+// list returns the instances to probe: those whose state accepts calls, and those marked
+// Unreachable.
+func (a *confirmer) list() (all []*Instance) {
 	for i := range a.set().All() {
 		if i.State.TakesCalls() || i.State == Unreachable {
 			all = append(all, i)
@@ -120,19 +123,19 @@ func (a *asker) list() (all []*Instance) {
 	return all
 }
 
-// ask asks one instance, and notes what that says.
-func (a *asker) ask(ctx context.Context, i *Instance, x *asked) {
-	err := x.prober.ask(ctx, a.check.of(i), a.check.Timeout)
+// probe checks one instance, and records the result if its reachability has changed.
+func (a *confirmer) probe(ctx context.Context, i *Instance, x *probeState) {
+	err := x.prober.run(ctx, a.check.probeFor(i), a.check.Timeout)
 	if ctx.Err() != nil {
 		x.prober.end()
 		return
 	}
 	x.verdict.add(&a.check, err)
-	if x.verdict.well != i.marked || err == nil && !x.verdict.well {
-		return // it is known, or not certain yet
+	if x.verdict.healthy != i.marked || err == nil && !x.verdict.healthy {
+		return // unchanged, or too few successes to count as recovered
 	}
 	why := ""
-	if !x.verdict.well {
+	if !x.verdict.healthy {
 		why = short(err.Error(), maxWhy)
 	}
 	a.mu.Lock()

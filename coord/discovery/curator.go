@@ -7,22 +7,23 @@ import (
 )
 
 // curator is a ServiceInstance of Curator's x-discovery, as its JsonInstanceSerializer writes it.
-// Its id is read as Strata's, which means the same.
+// The "id" field is decoded by record, where it has the same meaning.
 type curator struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`
 	Port    *int   `json:"port"`
 	SSLPort *int   `json:"sslPort"`
-	// Payload is any object. Jackson adds its class.
+	// Payload is an arbitrary JSON object, to which Jackson adds the Java class name.
 	Payload      json.RawMessage `json:"payload"`
 	RegisteredAt int64           `json:"registrationTimeUTC"` // milliseconds
 	ServiceType  string          `json:"serviceType"`
 	URISpec      *uriSpec        `json:"uriSpec"`
-	// Enabled is only written if it is false: readers before Curator 3 do not know it.
+	// Enabled is written only if it is false, because readers before Curator 3 do not know the
+	// field.
 	Enabled *bool `json:"enabled,omitempty"`
 }
 
-// uriSpec says how callers make a URL of an instance.
+// uriSpec is Curator's template for building the URL of an instance.
 type uriSpec struct {
 	Parts []uriPart `json:"parts"`
 }
@@ -36,10 +37,10 @@ type uriPart struct {
 var springURI = uriSpec{Parts: []uriPart{{"scheme", true}, {"://", false}, {"address", true},
 	{":", false}, {"port", true}}}
 
-// sslPort is the name in Ports of Curator's second port.
+// sslPort is the key in Instance.Ports for Curator's sslPort field.
 const sslPort = "ssl"
 
-// springPayload is Spring Cloud's payload.
+// springPayload is the Curator payload that Spring Cloud ZooKeeper uses.
 type springPayload struct {
 	Class    string            `json:"@class"`
 	ID       string            `json:"id"`
@@ -49,8 +50,8 @@ type springPayload struct {
 
 const (
 	springClass = "org.springframework.cloud.zookeeper.discovery.ZookeeperInstance"
-	// metaStatus is the name in Spring's metadata of the state. Its callers use no instance that is
-	// not UP.
+	// metaStatus is the Spring metadata key for an instance's state. Spring clients use only
+	// instances whose status is UP.
 	metaStatus = "instance_status"
 	springUp   = "UP"
 )
@@ -72,7 +73,7 @@ func springStatus(s State) string {
 	return "DOWN"
 }
 
-// curatorInstance has the fields in Curator's order.
+// curatorInstance serializes the fields in the same order as Curator.
 type curatorInstance struct {
 	Name string `json:"name"`
 	ID   string `json:"id"`
@@ -100,7 +101,7 @@ func curatorOf(i *Instance, host string, port int, service string, born time.Tim
 		payload = i.Meta
 	}
 	if payload != nil {
-		c.Payload, _ = json.Marshal(payload) // strings alone: nothing can fail
+		c.Payload, _ = json.Marshal(payload) // string values always marshal
 	}
 	if i.Form == FormCurator && !i.State.TakesCalls() {
 		c.Enabled = new(bool)
@@ -108,8 +109,8 @@ func curatorOf(i *Instance, host string, port int, service string, born time.Tim
 	return c
 }
 
-// tell sets what c says of i.
-func (c *curator) tell(i *Instance) {
+// applyTo copies the fields of a Curator registration to i.
+func (c *curator) applyTo(i *Instance) {
 	port := c.Port
 	if port == nil {
 		port = c.SSLPort
@@ -134,24 +135,24 @@ func (c *curator) tell(i *Instance) {
 			switch v := value.(type) {
 			case string:
 				if name != "@class" {
-					i.note(name, v)
+					i.setMeta(name, v)
 				}
 			case float64:
-				i.note(name, strconv.FormatFloat(v, 'f', -1, 64))
+				i.setMeta(name, strconv.FormatFloat(v, 'f', -1, 64))
 			case bool:
-				i.note(name, strconv.FormatBool(v))
+				i.setMeta(name, strconv.FormatBool(v))
 			}
 		}
 	}
 	if i.Form == FormSpring {
 		state, known := springStates[i.Meta[metaStatus]]
 		if !known {
-			state = Draining // as Spring's callers do
+			state = Draining // Spring clients also avoid an unknown status
 		}
 		i.State = state
 	}
 	if c.Enabled != nil && !*c.Enabled {
 		i.State = Draining
 	}
-	i.heed()
+	i.loadMetaFields()
 }

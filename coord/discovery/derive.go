@@ -6,33 +6,34 @@ import (
 	"time"
 )
 
-// derivation is what was last made of a watcher's set for one key.
+// derivation caches the result of Derive for one key.
 type derivation[V any] struct {
 	last atomic.Pointer[derived[V]]
-	mu   sync.Mutex // held while the next one is made
+	mu   sync.Mutex // held while a new result is computed
 }
 
-// derived is one state of it. It does not change.
+// derived is one immutable result of Derive.
 type derived[V any] struct {
 	from  *Set
 	value V
-	next  time.Time // it is not made again before then
+	next  time.Time // earliest time of the next computation
 }
 
-// rest is how many times as long as making took no other is made: a large service that changes all
-// the time costs a twentieth of a processor at most.
-const rest = 20
+// deriveCooldownFactor sets the pause after a computation, as a multiple of its duration. A large,
+// constantly changing service thus uses at most about 5% of one CPU.
+const deriveCooldownFactor = 20
 
-// Derive returns what f makes of the service's present set: the answers of a server, for example.
-// It is made once for each change, and kept with w. While that is under way, or was just done,
-// callers get the last one. key is a comparable value for this f alone.
+// Derive returns f applied to the watcher's current set, and caches the result in w until the set
+// changes. Servers use it to precompute responses. While a new result is being computed, and for a
+// short time afterwards, callers get the previous result. key identifies the cache entry; it must
+// be comparable and unique to f.
 func Derive[V any](w *Watcher, key any, f func(*Set) V) V {
 	kept, ok := w.derived.Load(key)
 	if !ok {
 		kept, _ = w.derived.LoadOrStore(key, new(derivation[V]))
 	}
 	d, ok := kept.(*derivation[V])
-	if !ok { // the key is another one's, too
+	if !ok { // the key is already used with another result type
 		return f(w.Set())
 	}
 	set, last := w.Set(), d.last.Load()
@@ -49,7 +50,7 @@ func Derive[V any](w *Watcher, key any, f func(*Set) V) V {
 	began := time.Now()
 	next := &derived[V]{from: set, value: f(set)}
 	now := time.Now()
-	next.next = now.Add(rest * now.Sub(began))
+	next.next = now.Add(deriveCooldownFactor * now.Sub(began))
 	d.last.Store(next)
 	return next.value
 }

@@ -12,39 +12,41 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// ErrTooMany: a [Directory] follows as many services as it may, and all of them are in use.
+// ErrTooMany indicates that a [Directory] has reached its limit of watched services, and none of
+// them is idle.
 var ErrTooMany = errors.New("too many services are followed")
 
 const (
-	// unusedFor is how long a service is followed after its last use: longer than retainFor, so
-	// that those who ask once a minute are kept from an empty service like those who follow it.
+	// unusedFor is how long a service is watched after its last use. It exceeds retainFor, so that
+	// occasional clients get the same mass-loss protection as continuous watchers.
 	unusedFor = 15 * time.Minute
-	// emptyFor is that of a service without instances. It may be a name that somebody mistyped.
+	// emptyFor replaces unusedFor for a service without instances, which may be a mistyped name.
 	emptyFor = time.Minute
-	// tidyEvery is how often a Directory looks for what is not used any more.
-	tidyEvery = 30 * time.Second
+	// evictInterval is how often a Directory looks for idle services to evict.
+	evictInterval = 30 * time.Second
 )
 
-// Directory follows the services below one path, each from the time when somebody asks for it. It
-// is for servers that answer for any service. Its methods may be called concurrently.
+// Directory watches the services below one path, starting a [Watcher] for each on first use and
+// closing it when it becomes idle. It is meant for servers that answer queries about arbitrary
+// services. It is safe for concurrent use.
 type Directory struct {
-	node Reader
-	dir  string
-	most int
-	opts []Option
+	node  Reader
+	dir   string
+	limit int
+	opts  []Option
 
 	running context.Context
 	stop    context.CancelFunc
-	work    sync.WaitGroup // tidy, and all that opens and closes watchers
+	work    sync.WaitGroup // tracks evictIdle and the goroutines that open and close watchers
 
-	mu   sync.Mutex
-	all  map[string]*followed // by name. Guarded by mu
-	over bool                 // Close was called. Guarded by mu
+	mu     sync.Mutex
+	all    map[string]*followed // by name. Guarded by mu
+	closed bool                 // Close was called. Guarded by mu
 }
 
-// followed is one service of a Directory.
+// followed is a Directory's entry for one service.
 type followed struct {
-	cancel  context.CancelFunc // ends the opening
+	cancel  context.CancelFunc // cancels the initial read
 	opened  chan struct{}      // closed when watcher and err are set
 	watcher *Watcher
 	err     error
@@ -53,17 +55,17 @@ type followed struct {
 	last  time.Time // when it was last used. Guarded by Directory.mu
 }
 
-// NewDirectory returns a Directory of the services below dir. It follows at most so many at a time,
-// with these options.
+// NewDirectory returns a Directory of the services below dir. The argument most limits how many
+// services it watches at a time. opts are passed to [Follow].
 func NewDirectory(node Reader, dir string, most int, opts ...Option) *Directory {
-	d := &Directory{node: node, dir: dir, most: most, opts: opts, all: make(map[string]*followed)}
+	d := &Directory{node: node, dir: dir, limit: most, opts: opts, all: make(map[string]*followed)}
 	d.running, d.stop = context.WithCancel(context.Background())
-	d.work.Go(d.tidy)
+	d.work.Go(d.evictIdle)
 	return d
 }
 
-// Names lists the services, sorted. Some may have no instances. A nested service is listed by its
-// relative path, as in "team/api", while it has instances.
+// Names returns the sorted names of the services, including those without instances. A nested
+// service is listed by its relative path, such as "team/api", while it has instances.
 func (d *Directory) Names(ctx context.Context) ([]string, error) {
 	names, err := servicedir.List(ctx, d.node.Tier(), d.dir)
 	if err != nil {
@@ -72,13 +74,14 @@ func (d *Directory) Names(ctx context.Context) ([]string, error) {
 	return names, nil
 }
 
-// Use returns the watcher of a service, which the caller must not close, for until release is
-// called. The first caller waits for the cluster's answer. The service need not exist; its name may
-// have slashes, as in "team/api".
+// Use returns the watcher of a service, which remains valid until release is called. The caller
+// must not close it. The first use of a service blocks until the service has been read. The service
+// does not have to exist, and its name may contain slashes, as in "team/api".
 //
-// Errors: tiers.ErrBadArguments for what can't be a name; ErrTooMany; tiers.ErrClosed;
-// tiers.ErrUnavailable with ctx's, when that ends before the cluster has answered; tiers.ErrNoAuth if
-// the service is unreadable, which takes a few seconds to apply to one that is already followed.
+// Use fails with tiers.ErrBadArguments for an invalid name, [ErrTooMany], tiers.ErrClosed, or
+// tiers.ErrUnavailable if ctx is done before the cluster responds. It fails with tiers.ErrNoAuth if
+// the service is unreadable; for a service that is already watched, an ACL change takes a few
+// seconds to apply.
 func (d *Directory) Use(
 	ctx context.Context, name string,
 ) (w *Watcher, release func(), err error) {
@@ -113,7 +116,7 @@ func (d *Directory) Use(
 	return f.watcher, release, nil
 }
 
-// Followed returns the watchers of the services that are followed now, by name.
+// Followed returns the watchers of all currently watched services, by name.
 func (d *Directory) Followed() map[string]*Watcher {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -130,19 +133,19 @@ func (d *Directory) Followed() map[string]*Watcher {
 	return all
 }
 
-// take notes a user of a service, and has it opened if it is not.
+// take increments the use count of a service, and starts its watcher if there is none.
 func (d *Directory) take(name, path string) (*followed, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	f := d.all[name]
 	switch {
-	case d.over:
+	case d.closed:
 		return nil, tiers.ErrClosed
 	case f != nil:
 		f.users++
 		return f, nil
-	case len(d.all) >= d.most && !d.makeRoom():
-		return nil, fmt.Errorf("%w: %d", ErrTooMany, d.most)
+	case len(d.all) >= d.limit && !d.evictOldest():
+		return nil, fmt.Errorf("%w: %d", ErrTooMany, d.limit)
 	}
 	ctx, cancel := context.WithCancel(d.running)
 	f = &followed{cancel: cancel, opened: make(chan struct{}), users: 1}
@@ -154,16 +157,16 @@ func (d *Directory) take(name, path string) (*followed, error) {
 		}
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		if d.all[name] == f { // the next one who asks tries again
+		if d.all[name] == f { // let the next caller retry
 			delete(d.all, name)
 		}
 	})
 	return f, nil
 }
 
-// makeRoom drops the service that was not used for the longest time. It reports whether there was
-// one. Callers hold mu.
-func (d *Directory) makeRoom() bool {
+// evictOldest drops the least recently used idle service, and reports whether there was one. The
+// caller must hold d.mu.
+func (d *Directory) evictOldest() bool {
 	oldest := ""
 	for name, f := range d.all {
 		if f.users == 0 && (oldest == "" || f.last.Before(d.all[oldest].last)) {
@@ -177,7 +180,7 @@ func (d *Directory) makeRoom() bool {
 	return true
 }
 
-// drop ends a service that nobody uses. Callers hold mu.
+// drop removes a service and closes its watcher in the background. The caller must hold d.mu.
 func (d *Directory) drop(name string) {
 	f := d.all[name]
 	delete(d.all, name)
@@ -190,13 +193,13 @@ func (d *Directory) drop(name string) {
 	})
 }
 
-// tidy drops what is not used any more. Close waits for it.
-func (d *Directory) tidy() {
-	for retry.Sleep(d.running, tidyEvery) == nil {
+// evictIdle periodically drops idle services, until the Directory is closed.
+func (d *Directory) evictIdle() {
+	for retry.Sleep(d.running, evictInterval) == nil {
 		now := time.Now()
 		d.mu.Lock()
 		for name, f := range d.all {
-			if f.users == 0 && now.Sub(f.last) > f.patience() {
+			if f.users == 0 && now.Sub(f.last) > f.idleTimeout() {
 				d.drop(name)
 			}
 		}
@@ -204,23 +207,23 @@ func (d *Directory) tidy() {
 	}
 }
 
-// patience is how long the service stays without a use.
-func (f *followed) patience() time.Duration {
+// idleTimeout returns how long the service may be unused before it is evicted.
+func (f *followed) idleTimeout() time.Duration {
 	select {
 	case <-f.opened:
 		if f.err == nil && f.watcher.Set().Len() > 0 {
 			return unusedFor
 		}
-	default: // the cluster is out of reach
+	default: // the initial read has not finished
 	}
 	return emptyFor
 }
 
-// Close stops following all services. Their watchers are closed, also for those who still use them.
+// Close closes the watchers of all services, including those that are still in use.
 func (d *Directory) Close() {
 	d.mu.Lock()
-	if !d.over {
-		d.over = true
+	if !d.closed {
+		d.closed = true
 		for name := range d.all {
 			d.drop(name)
 		}

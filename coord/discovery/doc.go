@@ -1,4 +1,7 @@
-// Package discovery registers the instances of a service and follows who is there.
+// Package discovery provides service registration, health checks and client-side load balancing.
+//
+// A server calls [Register] to announce an [Instance] for as long as it runs and passes its
+// [Check]:
 //
 //	reg, err := discovery.Register(ctx, node, "/services/api", discovery.Instance{
 //		Addr:  "10.0.0.5:9090",
@@ -6,26 +9,30 @@
 //	})
 //	defer reg.Close()
 //
+// A client calls [Follow] to get a [Watcher], which tracks the service's instances:
+//
 //	api, err := discovery.Follow(ctx, node, "/services/api")
 //	defer api.Close()
-//	instance, err := api.Pick() // for each call
+//	instance, err := api.Pick() // once per request
 //
-// node is a *coord.Node or an *agent.Agent. [Watcher.Pick] reads local memory: it takes no lock and
-// no network, and goes on answering when the cluster, or this member's way to it, is gone. On an
-// eventual route (/services is one by default) registering goes on as well, on both sides of a
-// partition.
+// [Transport] does the picking for an http.Client and adds failover. The subpackages discoverygrpc,
+// discoverydns and discoveryhttp serve gRPC, DNS and HTTP clients.
 //
-// # In the tree
+// node is a *coord.Node or an *agent.Agent. [Watcher.Pick] reads local memory without locking or
+// network access, and keeps working while the cluster is unavailable. On an eventual route, such as
+// the default /services, registration also keeps working on both sides of a partition.
 //
-// An instance is an ephemeral znode, a child of the service's znode. Its name is the instance's id,
-// by default its address. Its data is a JSON object; all but "addr" may be missing:
+// # Znode format
+//
+// An instance is an ephemeral child of the service's znode. Its name is the instance ID, which
+// defaults to the address. Its data is a JSON object in which only "addr" is required:
 //
 //	{"addr": "10.0.0.5:9090", "id": "api-3", "meta": {"zone": "b", "weight": "0.5"},
 //	 "ports": {"admin": 9091}, "load": 0.7, "state": "draining",
-//	 "since": "2026-12-18T10:00:00Z", "by": "ops", "why": "a new disk", "ttl": "30s"}
+//	 "since": "2026-12-18T10:00:00Z", "by": "ops", "why": "disk replacement", "ttl": "30s"}
 //
-// Clients of ZooKeeper see them with getChildren and getData, and register instances by creating
-// such znodes. The forms of server sets, Curator and Spring Cloud are read as well, and written if
-// [Instance.Form] says so. A child whose data is in no known form is an instance too: its name is
-// taken as id and address, and its data is in [Instance.Data].
+// ZooKeeper clients can read instances with getChildren and getData, and register by creating such
+// a znode. Watchers also read the ServerSet, Curator and Spring Cloud formats, and [Instance.Form]
+// selects one of them for writing. A child with data in an unknown format is still an instance: its
+// name serves as ID and address, and its data is available in [Instance.Data].
 package discovery

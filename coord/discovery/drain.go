@@ -13,20 +13,21 @@ import (
 )
 
 const (
-	// noticeTime is how long callers have to hear that an instance goes.
-	noticeTime = time.Second
-	// tellTime bounds how long Drain tries to tell them: longer than an election.
-	tellTime = 3 * time.Second
+	// drainPropagation is the time allowed for callers to learn that an instance is leaving.
+	drainPropagation = time.Second
+	// drainWriteTimeout limits how long Drain tries to publish the Draining state. It is longer
+	// than a leader election.
+	drainWriteTimeout = 3 * time.Second
 )
 
-// Drain takes the instance out of use without an error for any caller. It marks the instance as
-// Draining, so that callers begin their next calls elsewhere, and unregisters it a second later,
-// for callers that know no states. After another second it calls finish, which waits for the calls
-// under way: http.Server.Shutdown, for example. finish may be nil.
+// Drain shuts an instance down gracefully, so that no caller sees an error. It sets the state to
+// Draining, which sends new requests elsewhere. One second later it deregisters the instance, for
+// clients that ignore states. After another second it calls finish, which should wait for in-flight
+// requests, as http.Server.Shutdown does. finish may be nil.
 //
-// When ctx ends, it goes on at once, so that finish can end what is left. If callers can't be told
-// within three seconds, it calls finish then, which needs the time that is left. Errors: those of
-// finish and Close; context.DeadlineExceeded, if callers could not be told.
+// If ctx is done, Drain skips the remaining delays and still calls finish. If the Draining state
+// cannot be published within three seconds, Drain calls finish immediately and returns an error
+// that wraps context.DeadlineExceeded. It also returns any error from finish or Close.
 func (r *Registration) Drain(ctx context.Context, finish func(context.Context) error) error {
 	end := func() error {
 		if finish == nil {
@@ -37,31 +38,32 @@ func (r *Registration) Drain(ctx context.Context, finish func(context.Context) e
 		}
 		return nil
 	}
-	telling, cancel := context.WithTimeout(ctx, tellTime)
+	telling, cancel := context.WithTimeout(ctx, drainWriteTimeout)
 	defer cancel()
 	told := r.Update(telling, func(i *Instance) {
 		if i.State != Draining {
 			i.State, i.Since, i.By, i.Why = Draining, time.Now(), "", "it ends"
 		}
 	})
-	if told != nil && !errors.Is(told, ErrReplaced) { // then nobody calls it by this registration
+	// a replaced registration receives no requests
+	if told != nil && !errors.Is(told, ErrReplaced) {
 		return errors.Join(told, end(), r.Close())
 	}
 	called := r.Registered()
 	if called {
-		_ = retry.Sleep(ctx, noticeTime)
+		_ = retry.Sleep(ctx, drainPropagation)
 	}
 	err := r.Close()
 	if called {
-		_ = retry.Sleep(ctx, noticeTime)
+		_ = retry.Sleep(ctx, drainPropagation)
 	}
 	return errors.Join(err, end())
 }
 
-// DrainAtSignal waits until this process gets one of the signals, or ctx ends, and then drains the
-// instance: see [Registration.Drain]. That takes no longer than within, if finish heeds its
-// context. Without signals, it is SIGTERM or an interrupt. A program with several instances calls
-// it for each, at the same time. It is meant as the last call of main:
+// DrainAtSignal blocks until the process receives one of the signals or ctx is done, and then calls
+// [Registration.Drain] with the timeout within. finish must honor its context for that timeout to
+// hold. The default signals are SIGTERM and os.Interrupt. A process with several instances should
+// call it concurrently for each of them. It is typically the last call in main:
 //
 //	return reg.DrainAtSignal(ctx, 25*time.Second, server.Shutdown)
 func (r *Registration) DrainAtSignal(
@@ -73,7 +75,7 @@ func (r *Registration) DrainAtSignal(
 	}
 	ended, stop := signal.NotifyContext(ctx, signals...)
 	<-ended.Done()
-	stop() // a second signal ends the process
+	stop() // restore default handling, so that a second signal ends the process
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), within)
 	defer cancel()
 	return r.Drain(ctx, finish)

@@ -11,17 +11,18 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// fewEvents is the number of changed instances that are always remembered one by one.
-const fewEvents = 4096
+// minTrackedEvents is the minimum number of changed instances that a watcher tracks individually
+// before it falls back to reading the whole service.
+const minTrackedEvents = 4096
 
-// news is the latest that is known of one znode.
-type news struct {
-	data []byte // as far as known: see read
-	gone bool   // data is then what it held before, if that came with an earlier event
-	read bool   // data must be read
+// znodeUpdate summarizes the pending events for one instance's znode.
+type znodeUpdate struct {
+	data []byte // the latest data, unless read is set
+	gone bool   // the znode was deleted; data is its last content, if an event carried it
+	read bool   // the events are insufficient, so the znode must be read
 }
 
-// events is the watch on a service: it collects what has changed. It is the tiers.Watcher, so it
+// events collects the pending changes to a service. It implements tiers.Watcher, so its methods
 // must not block.
 type events struct {
 	dir  string
@@ -31,20 +32,20 @@ type events struct {
 	settingsChanged notify.Signal
 
 	mu    sync.Mutex
-	all   bool            // read everything. Guarded by mu
-	names map[string]news // by znode name; empty if all. Guarded by mu
-	most  int             // how many names are remembered one by one. Guarded by mu
+	all   bool                   // the whole service must be read; guarded by mu
+	names map[string]znodeUpdate // by znode name; unused if all is set; guarded by mu
+	limit int                    // maximum size of names; guarded by mu
 }
 
 func newEvents(dir string) *events {
 	return &events{
-		dir: dir, wake: notify.NewSignal(), all: true, most: fewEvents,
+		dir: dir, wake: notify.NewSignal(), all: true, limit: minTrackedEvents,
 		settingsPath: settingsPath(dir), settingsChanged: notify.NewSignal(),
 	}
 }
 
-// Notify implements tiers.Watcher. An event at the service itself may stand for any change: that is
-// how a tier tells its watchers that they may have missed some.
+// Notify implements tiers.Watcher. An event for the service's own znode triggers a full read,
+// because tiers use such an event to signal that notifications may have been missed.
 func (e *events) Notify(ev tiers.Event) {
 	if tiers.AtOrBelow(ev.Path, settingsRoot) {
 		if ev.Path == e.settingsPath || ev.Path == settingsRoot {
@@ -54,26 +55,26 @@ func (e *events) Notify(ev tiers.Event) {
 	}
 	name, child := strings.CutPrefix(ev.Path, e.dir+"/")
 	if child && strings.Contains(name, "/") {
-		return // below an instance
+		return // ignore descendants of an instance
 	}
 	e.mu.Lock()
 	was, known := e.names[name]
 	switch {
 	case e.all:
-	case !child, !known && len(e.names) >= e.most:
+	case !child, !known && len(e.names) >= e.limit:
 		e.all, e.names = true, nil
 	default:
 		if e.names == nil {
-			e.names = make(map[string]news)
+			e.names = make(map[string]znodeUpdate)
 		}
-		e.names[name] = newsOf(name, was, &ev)
+		e.names[name] = mergeEvent(name, was, &ev)
 	}
 	e.mu.Unlock()
 	e.wake.Set()
 }
 
-// newsOf adds an event to what is known of its znode.
-func newsOf(name string, n news, ev *tiers.Event) news {
+// mergeEvent merges an event into the pending update of its znode.
+func mergeEvent(name string, n znodeUpdate, ev *tiers.Event) znodeUpdate {
 	switch ev.Type {
 	case tiers.NodeDeleted:
 		n.gone, n.read = true, false
@@ -81,32 +82,32 @@ func newsOf(name string, n news, ev *tiers.Event) news {
 		// Only a read distinguishes empty from null data, and an instance from a nested service.
 		ambiguous := ev.Data == nil || servicedir.HasMarker(ev.Data) ||
 			!bytes.HasPrefix(ev.Data, []byte("{")) && servicedir.MayBeNested(name)
-		n = news{data: ev.Data, read: ambiguous || !forAll(ev.ACL)}
+		n = znodeUpdate{data: ev.Data, read: ambiguous || !isWorldReadable(ev.ACL)}
 	}
 	return n
 }
 
 var anybody = tiers.Identity{Scheme: "world", ID: "anyone"}
 
-// forAll tells whether everybody may read a znode.
-func forAll(acl []tiers.ACL) bool {
+// isWorldReadable reports whether the ACL lets every client read the znode.
+func isWorldReadable(acl []tiers.ACL) bool {
 	return slices.ContainsFunc(acl, func(a tiers.ACL) bool {
 		return a.Perms&tiers.PermRead != 0 && a.Who == anybody
 	})
 }
 
-// take empties e. From now on it remembers as many names as are known: to read everything then
-// costs no more than the events did.
-func (e *events) take(known int) (all bool, names map[string]news) {
+// take returns and clears the pending changes. It sets the tracking limit to the number of known
+// instances, so that a full read never costs more than the events that triggered it.
+func (e *events) take(known int) (all bool, names map[string]znodeUpdate) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	all, names = e.all, e.names
-	e.all, e.names, e.most = false, nil, max(known, fewEvents)
+	e.all, e.names, e.limit = false, nil, max(known, minTrackedEvents)
 	return all, names
 }
 
-// giveBack undoes take. What has come since is newer.
-func (e *events) giveBack(all bool, names map[string]news) {
+// restore puts back the changes that take returned, without overwriting newer events.
+func (e *events) restore(all bool, names map[string]znodeUpdate) {
 	defer e.wake.Set()
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -115,7 +116,7 @@ func (e *events) giveBack(all bool, names map[string]news) {
 		return
 	}
 	if e.names == nil {
-		e.names = make(map[string]news)
+		e.names = make(map[string]znodeUpdate)
 	}
 	for name, n := range names {
 		if _, newer := e.names[name]; !newer {

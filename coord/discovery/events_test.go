@@ -17,13 +17,13 @@ func TestLastWordsOfAWholeService(t *testing.T) {
 		{Type: tiers.NodeDataChanged, Data: []byte("draining"), ACL: tiers.OpenACL},
 		{Type: tiers.NodeDeleted},
 	} {
-		for n := range fewEvents {
+		for n := range minTrackedEvents {
 			event.Path = fmt.Sprint("/services/api/", n)
 			e.Notify(event)
 		}
 	}
 	all, names := e.take(0)
-	if all || len(names) != fewEvents {
+	if all || len(names) != minTrackedEvents {
 		t.Fatalf("everything is read anew: %v, %d instances", all, len(names))
 	}
 	for name, n := range names {

@@ -15,21 +15,23 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Form is how an instance is written as a znode's data. Watchers read all of them; choose one for
-// Register if programs of that kind have to find the instance.
+// Form is the format of an instance's znode data. Watchers read all formats. When registering,
+// choose the format that the instance's non-Strata clients expect.
 type Form uint8
 
 const (
-	// FormStrata is the JSON of the package's doc. Release 0.1.0 reads it.
+	// FormStrata is the JSON format described in the package documentation. Release 0.1.0 can read
+	// it.
 	FormStrata Form = iota
-	// FormServerSet is that of Twitter's server sets, for Finagle and Aurora. They only see names
-	// like member_0000000001, so the default ID is made of the address in that way.
+	// FormServerSet is the Twitter ServerSet format that Finagle and Aurora use. These clients
+	// recognize only znode names like member_0000000001, so the default ID is a hash of the address
+	// in that form.
 	FormServerSet
-	// FormCurator is that of Curator's x-discovery. Meta is the payload.
+	// FormCurator is the format of Curator's x-discovery. Meta is stored as the payload.
 	FormCurator
-	// FormSpring is Curator's with the payload of Spring Cloud ZooKeeper.
+	// FormSpring is Curator's format with the payload of Spring Cloud ZooKeeper.
 	FormSpring
-	// FormOther: the data is in no form that is known here. The znode's name counts as the address.
+	// FormOther stands for data in an unknown format. The znode's name is used as the address.
 	FormOther
 )
 
@@ -42,8 +44,8 @@ func (f Form) String() string {
 	return "unknown"
 }
 
-// record is an instance in Strata's own form. What release 0.1.0 does not know comes after Meta,
-// and is left out when it says nothing.
+// record is the JSON form of an instance in FormStrata. The fields after Meta are unknown to
+// release 0.1.0, and are omitted when empty.
 type record struct {
 	Addr  string            `json:"addr"`
 	ID    string            `json:"id,omitempty"`
@@ -54,10 +56,11 @@ type record struct {
 	Since string            `json:"since,omitempty"` // RFC 3339
 	By    string            `json:"by,omitempty"`
 	Why   string            `json:"why,omitempty"`
-	TTL   string            `json:"ttl,omitempty"` // like 30s
+	TTL   string            `json:"ttl,omitempty"` // a duration such as 30s
 }
 
-// anyForm has the fields of all forms: their names differ, where they don't mean the same.
+// anyForm combines the fields of all formats, so that one pass can decode any of them. Fields with
+// the same name have the same meaning in every format.
 type anyForm struct {
 	record
 	serverSet
@@ -66,7 +69,7 @@ type anyForm struct {
 	Addr *string `json:"addr"` // shadows record.Addr; nil if absent
 }
 
-// defaultID is the znode's name for an instance without an ID.
+// defaultID returns the znode name for an instance that has no ID.
 func (i *Instance) defaultID() string {
 	if i.Form != FormServerSet || i.Addr == "" {
 		return i.Addr
@@ -76,7 +79,7 @@ func (i *Instance) defaultID() string {
 	return fmt.Sprintf("%s%010d", memberPrefix, h.Sum64()>>1)
 }
 
-// encode writes i in its Form.
+// encode serializes i in the format that i.Form selects.
 func encode(i *Instance, service string, born time.Time) ([]byte, error) {
 	var value any
 	switch i.Form {
@@ -129,16 +132,16 @@ func decode(name string, data []byte) (i Instance, ok bool) {
 	}
 	switch {
 	case x.record.Addr != "":
-		x.record.tell(&i)
+		x.record.applyTo(&i)
 	case x.ID == name && x.Address == "" && x.ServiceType == "":
-		x.record.tell(&i)
+		x.record.applyTo(&i)
 		if x.Addr != nil && !strings.Contains(name, ":") {
 			return i, true // registered without an address: callers use its ID and metadata
 		}
 	case x.ServiceEndpoint != endpoint{}:
-		x.serverSet.tell(&i)
+		x.serverSet.applyTo(&i)
 	case (x.Port != nil || x.SSLPort != nil) && (x.Address != "" || x.ServiceType != ""):
-		x.curator.tell(&i)
+		x.curator.applyTo(&i)
 	case len(x.Vector) > 0:
 		return i, false
 	case len(data) > 0 && !strings.Contains(name, ":") && net.ParseIP(name) == nil:
@@ -170,8 +173,8 @@ func (i *Instance) setEndpoint(host string, port int) bool {
 	return true
 }
 
-// tell sets what r says of i.
-func (r *record) tell(i *Instance) {
+// applyTo copies the fields of a FormStrata record to i.
+func (r *record) applyTo(i *Instance) {
 	i.Form, i.Meta, i.Load = FormStrata, r.Meta, max(r.Load, 0)
 	if r.Addr != "" {
 		i.Addr = r.Addr
@@ -188,7 +191,7 @@ func (r *record) tell(i *Instance) {
 	if ttl, err := time.ParseDuration(r.TTL); err == nil {
 		i.TTL = max(ttl, 0)
 	}
-	i.heed()
+	i.loadMetaFields()
 }
 
 func (i *Instance) setPort(name string, port int) {
@@ -198,7 +201,7 @@ func (i *Instance) setPort(name string, port int) {
 	i.Ports[name] = port
 }
 
-// split takes an address apart.
+// split parses a HOST:PORT address. Both parts are required.
 func split(addr string) (host string, port int, err error) {
 	host, text, err := net.SplitHostPort(addr)
 	if err != nil {

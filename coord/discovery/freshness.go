@@ -33,7 +33,7 @@ func (e staleError) Unwrap() error { return e.error }
 func jitter(d time.Duration) time.Duration { return d*3/4 + rand.N(d/2) }
 
 func (w *Watcher) nextPoll() time.Duration {
-	if w.book.settings.failClosed {
+	if w.builder.settings.failClosed {
 		return jitter(failClosedPollInterval)
 	}
 	return jitter(pollInterval)
@@ -46,7 +46,7 @@ func (w *Watcher) poll(ctx context.Context) (changed bool) {
 		w.events.wake.Set() // a service that was already empty gets no event
 	}
 	began := time.Now()
-	w.book.begin()
+	w.builder.begin()
 	changed = w.loadSettings(ctx)
 	err := w.probe(ctx)
 	if ctx.Err() != nil {
@@ -57,10 +57,10 @@ func (w *Watcher) poll(ctx context.Context) (changed bool) {
 	}
 	changed = w.commit(changed)
 	// On a route that works without a quorum, local changes still arrive.
-	if errors.As(err, new(staleError)) && w.tier.Contract(w.dir).MinorityWritable && !w.book.closed {
+	if errors.As(err, new(staleError)) && w.tier.Contract(w.dir).MinorityWritable && !w.builder.closed {
 		err = nil
 	}
-	w.note(errors.Join(err, w.memory.save(w.dir, w.Set(), time.Now(), false)))
+	w.setErr(errors.Join(err, w.cache.save(w.dir, w.Set(), time.Now(), false)))
 	return changed
 }
 
@@ -93,7 +93,7 @@ func (w *Watcher) staleness(age time.Duration) error {
 		return staleError{errNoQuorum}
 	}
 	// The settings are replicated by Raft, so their age is the time since contact with a quorum.
-	if w.book.settings.failClosed && time.Since(w.settings.asOf) > failClosedMaxAge {
+	if w.builder.settings.failClosed && time.Since(w.settings.asOf) > failClosedMaxAge {
 		return staleError{fmt.Errorf("%w: no contact with a quorum for more than %v",
 			tiers.ErrStale, failClosedMaxAge)}
 	}

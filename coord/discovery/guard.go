@@ -33,7 +33,7 @@ type loss struct {
 	instance *Instance // its last state; nil if that is unknown, or if it has registered again
 	at       time.Time // by the clock of the member, once confirmed
 	seen     time.Time // by the local clock
-	siblings int       // see tiers.Loss
+	siblings int       // remaining instances at the time; see tiers.Loss
 }
 
 // guard implements mass-loss protection (ADR 47). It assumes that every removal is a loss until
@@ -50,7 +50,8 @@ func newGuard(fraction float64) guard {
 	return guard{fraction: fraction, byID: make(map[string]*loss)}
 }
 
-// removed records that an instance has disappeared, leaving that many registered.
+// removed records that an instance has disappeared. registered is the number of instances that
+// remain.
 func (g *guard) removed(last *Instance, registered int, now time.Time) {
 	l := &loss{id: last.ID, instance: last, at: now, seen: now, siblings: registered}
 	if n := len(g.losses); n > 0 { // continue on the member's clock
@@ -66,7 +67,7 @@ func (g *guard) removed(last *Instance, registered int, now time.Time) {
 	}
 }
 
-// added records that an instance has appeared, making that many registered.
+// added records that an instance has appeared. registered is the new number of instances.
 func (g *guard) added(id string, registered int) {
 	if len(g.losses) == 0 {
 		return

@@ -7,14 +7,15 @@ import (
 	"time"
 )
 
-// soon is the first pause between the probes of an instance that was not well yet. Each later one
-// is twice as long, up to Check.Every: programs are often registered while they start.
-const soon = 250 * time.Millisecond
+// initialProbeInterval is the first interval between probes of an instance that has not yet passed
+// its check. It doubles up to Check.Every. Probing starts fast because applications often register
+// while they are still starting.
+const initialProbeInterval = 250 * time.Millisecond
 
-// probe asks the check, and has the registration follow. Close waits for it.
+// probe runs the health check periodically and updates the registration, until ctx is done.
 func (r *Registration) probe(ctx context.Context, p *prober) {
 	defer p.end()
-	check, early := &r.check, soon
+	check, early := &r.check, initialProbeInterval
 	pause := func() time.Duration {
 		if r.passed || early >= check.Every {
 			return spread(check.Every)
@@ -33,33 +34,35 @@ func (r *Registration) probe(ctx context.Context, p *prober) {
 		r.mu.Lock()
 		is := r.is
 		r.mu.Unlock()
-		err := p.ask(ctx, check.of(&is), check.Timeout)
+		err := p.run(ctx, check.probeFor(&is), check.Timeout)
 		if ctx.Err() != nil {
 			return
 		}
-		r.heed(err)
+		r.applyCheckResult(err)
 	}
 }
 
-// listen waits for heartbeats. Close waits for it.
-func (r *Registration) listen(ctx context.Context) {
+// awaitHeartbeats applies each heartbeat, and fails the check if none arrives within the TTL. It
+// runs until ctx is done.
+func (r *Registration) awaitHeartbeats(ctx context.Context) {
 	silent := time.NewTimer(r.check.TTL)
 	defer silent.Stop()
 	for {
 		select {
 		case err := <-r.beats:
-			r.heed(err)
+			r.applyCheckResult(err)
 			silent.Reset(r.check.TTL)
 		case <-silent.C:
-			r.heed(fmt.Errorf("check: no heartbeat for %v", r.check.TTL))
+			r.applyCheckResult(fmt.Errorf("check: no heartbeat for %v", r.check.TTL))
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// Heartbeat says how the instance is: nil for well, or an error as of [Check.Probe]. It is for a
-// registration whose Check has a TTL; others ignore it. It does not block.
+// Heartbeat reports the instance's health: nil if it is healthy, or an error with the same meaning
+// as for [Check.Probe]. It has no effect unless the registration's Check has a TTL. It does not
+// block.
 func (r *Registration) Heartbeat(err error) {
 	if r.check.TTL == 0 {
 		return
@@ -70,30 +73,31 @@ func (r *Registration) Heartbeat(err error) {
 			return
 		default:
 		}
-		select { // the latest one counts
+		select { // discard the unread heartbeat, because only the latest matters
 		case <-r.beats:
 		default:
 		}
 	}
 }
 
-// errProving is why an instance is not registered yet, or again, whose check succeeds.
-var errProving = errors.New("check: it succeeds, and has to do so more often before it counts")
+// errRecovering is the reason why an instance is not registered although its last probe succeeded:
+// it needs more consecutive successes.
+var errRecovering = errors.New("check: it succeeds, and has to do so more often before it counts")
 
-// heed takes in an answer of the check. The first one is Register's. It belongs to Register, and
-// then to probe or listen.
-func (r *Registration) heed(err error) {
+// applyCheckResult updates the registration with the result of one probe or heartbeat. Register
+// makes the first call; afterwards only probe or awaitHeartbeats calls it.
+func (r *Registration) applyCheckResult(err error) {
 	v := &r.verdict
 	changed := v.add(&r.check, err)
 	if !r.check.Mark {
 		r.mu.Lock()
 		switch {
-		case v.well:
-			r.ill = nil
+		case v.healthy:
+			r.checkErr = nil
 		case err != nil:
-			r.ill = err
+			r.checkErr = err
 		default:
-			r.ill = errProving
+			r.checkErr = errRecovering
 		}
 		r.mu.Unlock()
 		if changed {
@@ -102,26 +106,27 @@ func (r *Registration) heed(err error) {
 	}
 	state := Passing
 	switch {
-	case !v.well && !r.check.Mark:
-		return // there is nothing to be marked
-	case !v.well && !r.passed:
+	case !v.healthy && !r.check.Mark:
+		return // the instance is deregistered, so it has no state to update
+	case !v.healthy && !r.passed:
 		state = Starting
-	case !v.well:
+	case !v.healthy:
 		state = Critical
 	case errors.Is(err, ErrWarning):
 		state = Warning
 	case err != nil:
-		return // a failure that is forgiven
+		return // still below the failure threshold
 	}
-	r.passed = r.passed || v.well
-	r.find(state, err)
+	r.passed = r.passed || v.healthy
+	r.setCheckedState(state, err)
 }
 
-// byCheck is who says so when an instance's check does.
+// byCheck is the Instance.By of a state that the health check set. It is stored in znodes.
 const byCheck = "its check"
 
-// find notes a state that the check has found.
-func (r *Registration) find(state State, err error) {
+// setCheckedState records the state that the health check determined, and publishes it unless the
+// instance is draining.
+func (r *Registration) setCheckedState(state State, err error) {
 	r.updating.Lock()
 	defer r.updating.Unlock()
 	r.mu.Lock()
@@ -136,5 +141,5 @@ func (r *Registration) find(state State, err error) {
 	if err != nil {
 		next.Why = err.Error()
 	}
-	_, _ = r.become(&was, &next) // it was complete, and only its state has changed
+	_, _ = r.setDesired(&was, &next) // cannot fail: only the state of a valid instance changed
 }

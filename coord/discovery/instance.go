@@ -13,61 +13,65 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Instance is one place where a service is offered.
+// Instance describes one endpoint of a service.
 type Instance struct {
-	ID string // unique in the service; default Addr. It names the znode: no "/"
+	ID string // unique within the service, without "/"; names the znode; defaults to Addr
 	// Addr is the HOST:PORT that callers connect to. Register and Update replace a wildcard host,
 	// as in ":80" or "[::]:80", with an address of this host, and reject other addresses that fail
 	// [CheckAddr]. Watchers report such an address as Critical and never pick it. For DNS clients,
 	// an IP address or a qualified host name without a port is also accepted.
 	Addr string
-	Meta map[string]string // what else clients should know. Shared: not to be changed
-	// the znode's data. Register writes it as it is when it is set, else in the Form. Shared
+	Meta map[string]string // application metadata; shared, so it must not be modified
+	// Data is the znode's raw data. If it is set, Register writes it verbatim; otherwise Register
+	// encodes the instance in its Form. It is shared and must not be modified.
 	Data []byte
 
-	// Check makes the registration follow the instance's health: see [Check]. Watch leaves it
-	// empty.
+	// Check is the health check that Register runs for the instance. It is empty in instances that
+	// a Watcher returns.
 	Check Check
 
-	// Ports are further ports of the same host, by name, such as "admin". See [Instance.AddrOf].
-	// Shared: not to be changed.
+	// Ports holds additional named ports on the same host, such as "admin"; see [Instance.AddrOf].
+	// It is shared and must not be modified.
 	Ports map[string]int
-	// Weight says how many calls the instance gets, beside the others: one of 0.1 gets a tenth of
-	// the calls of one of 1. Default 1; from 0.001 to 1000. It is also in Meta, as "weight".
+	// Weight is the instance's relative share of the requests, from 0.001 to 1000. The default is
+	// 1. It is mirrored in Meta["weight"].
 	Weight float64
-	// Zone says where the instance is: callers can prefer their own. Also in Meta, as "zone".
+	// Zone is the instance's location, for callers that use [InZone]. It is mirrored in
+	// Meta["zone"].
 	Zone string
-	// Version is that of the program. Also in Meta, as "version".
+	// Version is the version of the application. It is mirrored in Meta["version"].
 	Version string
-	// Load is what the instance has reported: see [Registration.Report]. 0: idle, or not known.
+	// Load is the value last passed to [Registration.Report]. It is 0 if the instance is idle or
+	// reports no load.
 	Load float64
 
-	// State says whether to use the instance.
+	// State is the instance's health, which determines whether it receives requests.
 	State State
-	Since time.Time // when State began, by the clock of who says so. Zero: not known
-	By    string    // who says so. Empty: the program that registered the instance
-	Why   string    // for people. May be empty
+	Since time.Time // when State was set, by the setter's clock; zero if unknown
+	By    string    // who set State; empty if the registering application did
+	Why   string    // optional human-readable reason for State
 
-	// Form is that of Data: FormStrata by default.
+	// Form is the format of Data. The default is FormStrata.
 	Form Form
-	// TTL is for an instance that others keep registered, as long as its program renews it at least
-	// that often: see package discoveryhttp. 0: its program does so itself.
+	// TTL is the renewal deadline of an instance that a server keeps registered on the
+	// application's behalf; see package discoveryhttp. It is 0 if the application holds the
+	// registration itself.
 	TTL time.Duration
 
-	lost   bool // it is not registered any more, and kept all the same: see Rule
-	marked bool // this caller does not reach it: see Confirm
-	kept   bool // it is ready although it is Unreachable: see KeptLost
+	lost   bool // no longer registered, but retained by mass-loss protection; see Rule
+	marked bool // fails this caller's own check; see Confirm
+	kept   bool // treated as ready although it is Unreachable; see KeptLost
 }
 
-// Ready reports whether callers send requests to the instance: its state takes calls, or it is kept
-// by the rule [KeptLost].
+// Ready reports whether the instance receives requests, either because its state allows it or
+// because the rule [KeptLost] keeps it in service.
 func (i *Instance) Ready() bool { return i.kept || i.State.TakesCalls() }
 
 // Retained reports whether the instance is in a [Set] although its registration was lost.
 func (i *Instance) Retained() bool { return i.lost }
 
-// AddrOf returns the address of a port in Ports, host:port; empty if there is none of that name.
-// The port without a name is that of Addr.
+// AddrOf returns the host:port address of a named port in Ports, or "" if there is no such port.
+// AddrOf("") returns Addr.
 func (i *Instance) AddrOf(port string) string {
 	if port == "" {
 		return i.Addr
@@ -80,8 +84,7 @@ func (i *Instance) AddrOf(port string) string {
 	return net.JoinHostPort(host, strconv.Itoa(n))
 }
 
-// Names in Meta of what has a field too. Programs of release 0.1.0, and those of other languages,
-// have it there.
+// These Meta keys mirror fields of Instance, for release 0.1.0 and for clients in other languages.
 const (
 	metaZone    = "zone"
 	metaVersion = "version"
@@ -93,9 +96,9 @@ const (
 	maxWeight = 1000
 )
 
-// complete fills in the defaults, encodes Data, and tells what is wrong with i. old is what i was
-// before a change, or zero. service is the name of the service's znode, and born the time of the
-// first registration.
+// complete validates i, applies defaults and encodes Data. old is the instance before an update, or
+// the zero Instance. service is the name of the service's znode, and born is the time of the first
+// registration.
 func (i *Instance) complete(old *Instance, service string, born time.Time) error {
 	if i.ID == "" {
 		i.ID = i.defaultID()
@@ -120,7 +123,7 @@ func (i *Instance) complete(old *Instance, service string, born time.Time) error
 	if !i.Since.IsZero() {
 		i.Since = stamp(i.Since)
 	}
-	if err := i.settle(old); err != nil {
+	if err := i.syncMeta(old); err != nil {
 		return err
 	}
 	if i.Data != nil {
@@ -135,13 +138,14 @@ func (i *Instance) complete(old *Instance, service string, born time.Time) error
 	return nil
 }
 
-// settle makes the fields agree with Meta. What differs from old counts; a field before Meta.
-func (i *Instance) settle(old *Instance) error {
+// syncMeta reconciles Zone, Version and Weight with their Meta entries. The side that differs from
+// old wins; if both differ, the field wins.
+func (i *Instance) syncMeta(old *Instance) error {
 	settled := func(field, was *string, name string) {
 		if *field == *was {
 			*field = i.Meta[name]
 		}
-		i.note(name, *field)
+		i.setMeta(name, *field)
 	}
 	settled(&i.Zone, &old.Zone, metaZone)
 	settled(&i.Version, &old.Version, metaVersion)
@@ -157,13 +161,13 @@ func (i *Instance) settle(old *Instance) error {
 			tiers.ErrBadArguments)
 	}
 	if i.Weight != weightOf(i.Meta[metaWeight]) {
-		i.note(metaWeight, strconv.FormatFloat(i.Weight, 'g', -1, 64))
+		i.setMeta(metaWeight, strconv.FormatFloat(i.Weight, 'g', -1, 64))
 	}
 	return nil
 }
 
-// note sets an entry of Meta, which is i's own; an empty value removes it.
-func (i *Instance) note(name, value string) {
+// setMeta sets an entry of Meta, or removes it if value is empty. i.Meta must not be shared.
+func (i *Instance) setMeta(name, value string) {
 	switch {
 	case i.Meta[name] == value:
 	case value == "":
@@ -175,7 +179,8 @@ func (i *Instance) note(name, value string) {
 	}
 }
 
-// weightOf reads a weight from Meta; 1 if that says none.
+// weightOf parses a weight from Meta and clamps it to the valid range. A missing or invalid weight
+// is 1.
 func weightOf(text string) float64 {
 	if text == "" {
 		return 1
@@ -187,13 +192,13 @@ func weightOf(text string) float64 {
 	return min(max(w, minWeight), maxWeight)
 }
 
-// heed sets the fields by Meta, for an instance that was read.
-func (i *Instance) heed() {
+// loadMetaFields sets Zone, Version and Weight from Meta after decoding.
+func (i *Instance) loadMetaFields() {
 	i.Zone, i.Version = i.Meta[metaZone], i.Meta[metaVersion]
 	i.Weight = weightOf(i.Meta[metaWeight])
 }
 
-// clone returns a copy that a caller may change.
+// clone returns a copy of i that the caller may modify.
 func (i *Instance) clone() Instance {
 	c := *i
 	c.Meta, c.Ports = maps.Clone(i.Meta), maps.Clone(i.Ports)

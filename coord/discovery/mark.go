@@ -12,14 +12,15 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Get reads an instance as it is registered now. Error: tiers.ErrNoNode if it is not.
+// Get reads the current registration of one instance. It fails with tiers.ErrNoNode if the instance
+// is not registered.
 func Get(ctx context.Context, node Reader, dir, id string) (*Instance, error) {
-	i, _, err := look(ctx, node.Tier(), dir+"/"+id, id)
+	i, _, err := fetchInstance(ctx, node.Tier(), dir+"/"+id, id)
 	return i, err
 }
 
-// look reads the znode of an instance.
-func look(ctx context.Context, t tiers.Tier, path, id string) (*Instance, tiers.View, error) {
+// fetchInstance reads and decodes the znode of an instance.
+func fetchInstance(ctx context.Context, t tiers.Tier, path, id string) (*Instance, tiers.View, error) {
 	if err := steps.CheckPath(path); err != nil {
 		return nil, tiers.View{}, err
 	}
@@ -83,7 +84,7 @@ func MarkWith(
 	dir, id = tiers.SplitPath(path)
 	m := &marking{
 		node: node, tier: node.Tier(), dir: dir, id: id, path: path,
-		state: state, by: short(cmp.Or(opts.By, somebody), maxBy), why: short(opts.Why, maxWhy),
+		state: state, by: short(cmp.Or(opts.By, unknownOperator), maxBy), why: short(opts.Why, maxWhy),
 	}
 	switch {
 	case state == Draining:
@@ -99,13 +100,14 @@ func (m *marking) drain(ctx context.Context, force bool) (MarkResult, error) {
 	i, err := m.readInstance(ctx)
 	switch {
 	case errors.Is(err, tiers.ErrNoNode) && (force || m.isRetained(ctx)):
-	case errors.Is(err, tiers.ErrNoAuth): // it exists, and the service's ACL decides
+	// the instance exists; the service's ACL authorizes the drain
+	case errors.Is(err, tiers.ErrNoAuth):
 	case err != nil:
 		return MarkResult{}, err
 	}
 	record := drainRecord{Since: stamp(time.Now()), By: m.by, Why: m.why}
 	if i != nil && i.markedByOperator() {
-		record.Since = stampAfter(i.Since) // or that mark would override the record
+		record.Since = stampAfter(i.Since) // otherwise the existing mark would override the record
 	}
 	if public, err := steps.AnyoneMay(ctx, m.tier, m.dir, tiers.PermRead, 0); err == nil && public {
 		record.ID = m.id
@@ -188,7 +190,8 @@ func (m *marking) settings() settingsStore {
 	return settingsStore{tiers.Uncopied(m.tier), m.dir}
 }
 
-// updateSettings gives up early if the instance's data can be written without a quorum.
+// updateSettings applies change to the service's settings. It gives up early if the instance's data
+// can be written without a quorum instead.
 func (m *marking) updateSettings(ctx context.Context, change func(*settings) bool) error {
 	update := func(ctx context.Context) error { return m.settings().update(ctx, change) }
 	if !m.tier.Contract(m.path).MinorityWritable {
@@ -201,7 +204,7 @@ func (m *marking) updateSettings(ctx context.Context, change func(*settings) boo
 func (m *marking) readInstance(ctx context.Context) (*Instance, error) {
 	var i *Instance
 	err := retry.Do(ctx, steps.Retryable, func() (err error) {
-		i, _, err = look(ctx, m.tier, m.path, m.id)
+		i, _, err = fetchInstance(ctx, m.tier, m.path, m.id)
 		return err
 	})
 	return i, err

@@ -19,7 +19,7 @@ type drainMark struct {
 	recorded bool
 }
 
-// begin notes a new drain mark that replaces the state of previous.
+// begin records the application's own state, in previous, before an operator's drain replaces it.
 func (d *drainMark) begin(previous *Instance) {
 	d.recorded = false
 	switch {
@@ -30,8 +30,8 @@ func (d *drainMark) begin(previous *Instance) {
 	}
 }
 
-// end corrects next, which an operator has returned to service, to the instance's own state.
-// checked is the latest result of its check.
+// end restores the instance's own state in next after an operator has lifted the drain. checked is
+// the latest result of the health check.
 func (d *drainMark) end(next *Instance, checked State) {
 	switch {
 	case !checked.TakesCalls():
@@ -86,13 +86,13 @@ func (r *Registration) followRecordedDrain(ctx context.Context) error {
 	next := was.clone()
 	next.State, next.Since, next.By, next.Why = Passing, stampAfter(was.Since), "", ""
 	r.drain.end(&next, checked)
-	_, err = r.become(&was, &next)
+	_, err = r.setDesired(&was, &next)
 	return err
 }
 
-// listenToOthers takes over what somebody has said of the instance by [Mark]. The znode has been
-// written with want, and is now as in at.
-func (r *Registration) listenToOthers(ctx context.Context, want *wanted, at *tiers.Stat) error {
+// adoptExternalMark checks whether another client has modified the znode with [Mark], and adopts
+// that state. want is the data that the registration wrote, and at is the znode's current metadata.
+func (r *Registration) adoptExternalMark(ctx context.Context, want *wanted, at *tiers.Stat) error {
 	if at.Mzxid == r.seen.Mzxid {
 		return nil
 	}
@@ -106,13 +106,13 @@ func (r *Registration) listenToOthers(ctx context.Context, want *wanted, at *tie
 	}
 	r.seen = v.Stat
 	if !bytes.Equal(v.Data, want.data) {
-		r.obey(v.Data)
+		r.applyMark(v.Data)
 	}
 	return nil
 }
 
-// obey takes over a mark, if found has one.
-func (r *Registration) obey(found []byte) {
+// applyMark adopts the operator's mark in the znode data found, if it contains one.
+func (r *Registration) applyMark(found []byte) {
 	r.updating.Lock()
 	defer r.updating.Unlock()
 	r.mu.Lock()
@@ -132,18 +132,18 @@ func (r *Registration) obey(found []byte) {
 	default:
 		r.drain = drainMark{}
 	}
-	n, err := r.become(&was, &next)
+	n, err := r.setDesired(&was, &next)
 	if err != nil || !sameInstance(was.ID, found, next.Data) {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.change == n { // it need not be written again
+	if r.change == n { // the znode already holds this state
 		r.written = n
 	}
 }
 
-// sameInstance tells whether two znodes' data say the same.
+// sameInstance reports whether a and b decode to the same instance.
 func sameInstance(id string, a, b []byte) bool {
 	x, _ := decode(id, a)
 	y, _ := decode(id, b)

@@ -12,10 +12,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// somebody is who marks an instance, if that is not known.
-const somebody = "an operator"
+// unknownOperator is the Instance.By of a mark whose author is unknown.
+const unknownOperator = "an operator"
 
-// marking is a mark on its way into an instance's data. It belongs to one call of Mark.
+// marking holds the state of one call to Mark.
 type marking struct {
 	node          Reader
 	tier          tiers.Tier
@@ -25,25 +25,25 @@ type marking struct {
 	by, why string
 	after   time.Time // the mark must be later than this
 
-	sawDrainMark bool // the data that was read last held a drain
+	sawDrainMark bool // the most recently read data contained a drain
 
 	writes int
-	since  time.Time // as it was written last, where the form has that
-	shown  State     // what the data says then: not every form has all states
+	since  time.Time // timestamp of the last write, in formats that store one
+	shown  State     // the state as written; not every format can express every state
 }
 
-// markStays is how long a mark is verified on tiers without conditional writes, where the
-// instance's process may have overwritten it concurrently.
-const markStays = 500 * time.Millisecond
+// markVerifyDelay is the pause before a mark is read back on tiers without conditional writes,
+// where the instance's process may have overwritten it concurrently.
+const markVerifyDelay = 500 * time.Millisecond
 
 // store writes the mark to the instance's data, and retries until ctx ends. It leaves the data
 // unchanged if skip is not nil and returns true.
 func (m *marking) store(ctx context.Context, skip func(*Instance) bool) error {
 	var backoff retry.Backoff
 	for {
-		i, v, err := look(ctx, m.tier, m.path, m.id)
+		i, v, err := fetchInstance(ctx, m.tier, m.path, m.id)
 		if err == nil {
-			if m.heard(i) || skip != nil && skip(i) {
+			if m.isApplied(i) || skip != nil && skip(i) {
 				return nil
 			}
 			m.sawDrainMark = i.hasDrainMark()
@@ -53,7 +53,7 @@ func (m *marking) store(ctx context.Context, skip func(*Instance) bool) error {
 		case err == nil && m.tier.Contract(m.path).Conditional:
 			return nil
 		case err == nil:
-			if retry.Sleep(ctx, markStays) != nil {
+			if retry.Sleep(ctx, markVerifyDelay) != nil {
 				return nil
 			}
 		case !steps.Retryable(err) && !errors.Is(err, tiers.ErrBadVersion):
@@ -64,9 +64,10 @@ func (m *marking) store(ctx context.Context, skip func(*Instance) bool) error {
 	}
 }
 
-// heard tells whether the mark is in what was read, though a check may know better since. Where the
-// form does not say since when, two writes have to do.
-func (m *marking) heard(i *Instance) bool {
+// isApplied reports whether the instance's data contains the mark. A health check may have changed
+// the state since, so the timestamp is compared. For formats without one, a second write counts as
+// success.
+func (m *marking) isApplied(i *Instance) bool {
 	switch {
 	case m.writes == 0:
 		return false
@@ -76,7 +77,7 @@ func (m *marking) heard(i *Instance) bool {
 	return i.State == m.shown || m.writes > 1
 }
 
-// write changes what the data of a znode says of the instance's state, and nothing else of it.
+// write updates the state in the instance's data and leaves all other fields unchanged.
 func (m *marking) write(
 	ctx context.Context, t tiers.Tier, path string, i *Instance, v *tiers.View,
 ) error {
@@ -85,7 +86,7 @@ func (m *marking) write(
 			"state, so it supports only drains recorded at feature level 2: %w", path,
 			tiers.ErrBadArguments)
 	}
-	data, err := m.in(i, v.Data)
+	data, err := m.encodeMark(i, v.Data)
 	if err != nil {
 		return fmt.Errorf("mark instance %s: %w", path, err)
 	}
@@ -101,8 +102,8 @@ func (m *marking) write(
 	return nil
 }
 
-// in returns the instance's data with the mark.
-func (m *marking) in(i *Instance, data []byte) ([]byte, error) {
+// encodeMark returns the instance's data with the mark applied.
+func (m *marking) encodeMark(i *Instance, data []byte) ([]byte, error) {
 	all := make(fields)
 	if err := json.Unmarshal(data, &all); err != nil {
 		return nil, err
@@ -111,12 +112,12 @@ func (m *marking) in(i *Instance, data []byte) ([]byte, error) {
 	case FormServerSet:
 		all.set("status", memberStatus(m.state))
 	case FormCurator:
-		// Readers before Curator 3 don't know this one: it is only there if it is false.
+		// Write "enabled" only if it is false, because readers before Curator 3 do not know it.
 		if delete(all, "enabled"); !m.state.TakesCalls() {
 			all.set("enabled", false)
 		}
 	case FormSpring:
-		delete(all, "enabled") // its callers look at the status
+		delete(all, "enabled") // Spring clients use the status instead
 		payload, err := all.object("payload")
 		if err != nil {
 			return nil, err
@@ -147,13 +148,14 @@ func (m *marking) in(i *Instance, data []byte) ([]byte, error) {
 	return data, err
 }
 
-// fields are those of a JSON object, of which most are left as they are.
+// fields is a JSON object whose values stay undecoded, so that unknown fields are preserved.
 type fields map[string]json.RawMessage
 
-// set replaces a field. value is a text, a truth value, or fields: nothing can fail.
+// set replaces a field. value must be a string, a bool or fields, all of which always marshal.
 func (f fields) set(name string, value any) { f[name], _ = json.Marshal(value) }
 
-// object returns a field that is an object; an empty one if it is missing.
+// object decodes a field that holds a JSON object. It returns an empty object if the field is
+// missing.
 func (f fields) object(name string) (fields, error) {
 	o := make(fields)
 	if f[name] == nil {
@@ -162,8 +164,9 @@ func (f fields) object(name string) (fields, error) {
 	return o, json.Unmarshal(f[name], &o)
 }
 
-// isMark tells whether somebody else has written the state that was read, which is in the same form
-// as was. It completes what that form does not say.
+// isMark reports whether the state in read was set by an operator rather than by the registration,
+// whose own state is was. Both must have the same Form. It fills in the fields of read that the
+// format does not store.
 func isMark(was, read *Instance) bool {
 	switch was.Form {
 	case FormStrata:
@@ -172,6 +175,6 @@ func isMark(was, read *Instance) bool {
 		return false
 	}
 	wrote, _ := decode(was.ID, was.Data)
-	read.Since, read.By, read.Why = time.Now(), somebody, ""
+	read.Since, read.By, read.Why = time.Now(), unknownOperator, ""
 	return read.State != wrote.State
 }

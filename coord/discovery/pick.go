@@ -10,29 +10,29 @@ import (
 // ErrNoInstance is returned by Pick if the service has no ready instance.
 var ErrNoInstance = errors.New("no instance is ready")
 
-// Balance says which instance a call goes to.
+// Balance is a load-balancing policy for [Set.Pick].
 type Balance uint8
 
 const (
-	// Weighted gives each instance its weight's share of the calls, as evenly as possible. With
-	// equal weights that is round robin. It is the default.
+	// Weighted distributes requests in proportion to the instances' weights, as evenly as possible.
+	// With equal weights it is round robin. It is the default.
 	Weighted Balance = iota
-	// RoundRobin gives all instances the same, whatever their weights are.
+	// RoundRobin distributes requests equally and ignores weights.
 	RoundRobin
-	// LeastLoaded takes the less loaded one of two instances, chosen by weight, by what they have
-	// reported: see [Registration.Report]. So one that has just said that it is idle is not buried
-	// in calls.
+	// LeastLoaded samples two instances by weight and picks the one with the lower reported load;
+	// see [Registration.Report]. Sampling keeps an instance that has just reported itself idle from
+	// being flooded.
 	LeastLoaded
 )
 
-// Option changes how a [Watcher] keeps and picks instances.
+// Option configures a [Watcher].
 type Option func(*options)
 
 type options struct {
 	balance Balance
 	zone    string
 	part    float64 // see KeepLost
-	confirm Check   // none: nothing is confirmed
+	confirm Check   // the zero Check disables Confirm
 	file    string  // see RememberIn
 }
 
@@ -44,20 +44,22 @@ func optionsOf(opts []Option) options {
 	return o
 }
 
-// PickBy says which instance a call goes to. Default Weighted.
+// PickBy sets the load-balancing policy. The default is [Weighted].
 func PickBy(b Balance) Option { return func(o *options) { o.balance = b } }
 
-// InZone prefers instances of the caller's own zone. Calls go elsewhere when the zone has none, and
-// some of them as soon as its instances would get more than 1.5 times their share: if callers are
-// spread over the zones evenly, that is when the zone has less than two thirds of the average
+// InZone prefers instances in the given zone, which is normally the caller's own. If the zone has
+// no ready instance, requests go to other zones. Some requests also spill over if the zone's
+// instances would otherwise get more than 1.5 times their fair share. Assuming that callers are
+// spread evenly over the zones, this happens when the zone has less than two thirds of the average
 // zone's weight.
 func InZone(zone string) Option { return func(o *options) { o.zone = zone } }
 
-// choice is how the sets of one watcher are picked from.
+// choice holds the load-balancing state that all sets of one watcher share.
 type choice struct {
 	balance Balance
 	none    error
-	// next numbers the calls, to all zones and to the own one; turn those that choose between them.
+	// next counts picks among all zones, near counts picks within the local zone, and turn counts
+	// the decisions between the two.
 	next, near, turn atomic.Uint64
 }
 
@@ -65,14 +67,14 @@ func newChoice(o *options, dir string) *choice {
 	return &choice{balance: o.balance, none: fmt.Errorf("pick from %s: %w", dir, ErrNoInstance)}
 }
 
-// golden is 2⁶⁴ divided by the golden ratio: its multiples, cut to 64 bits, are spread evenly, and
-// so are any that follow each other.
+// golden is 2⁶⁴ divided by the golden ratio. Any run of consecutive multiples, modulo 2⁶⁴, is
+// evenly distributed.
 const golden = 0x9E3779B97F4A7C15
 
-// strideOf returns how calls step through n instances, in 2⁶⁴ths of all weights. The steps are
-// golden, so that calls for a heavy instance don't follow each other. In a large pool they go from
-// one instance to the next, which is in the processor's cache already. A round then takes n steps
-// and a golden part of one: so no light instance is always stepped over.
+// strideOf returns the step between consecutive picks among n instances, as a fraction of the total
+// weight scaled to 2⁶⁴. Small pools use the golden ratio, which interleaves the picks of a heavy
+// instance with the others. Large pools advance by about one instance for CPU cache locality. A
+// full cycle then takes n+0.618 steps, so that no light instance is skipped in every cycle.
 func strideOf(n int) uint64 {
 	if n <= 2*maxLeaf {
 		return golden
@@ -80,13 +82,14 @@ func strideOf(n int) uint64 {
 	return uint64((1 << 64) / (float64(n) + 0.6180339887498949))
 }
 
-// Pick returns the instance for the next call. It takes some tens of nanoseconds, and no memory.
+// Pick returns the instance to use for the next request. It takes tens of nanoseconds and does not
+// allocate.
 //
 // It chooses among the instances that are [Instance.Ready], and returns [ErrNoInstance] if there
 // are none.
 func (s *Set) Pick() (*Instance, error) {
 	from, next := s.ready, &s.choice.next
-	if s.local > 0 && (s.local == everywhere ||
+	if s.local > 0 && (s.local == allLocal ||
 		uint32(s.choice.turn.Add(1)*golden>>32) < s.local) {
 		from, next = s.near, &s.choice.near
 	}
@@ -110,48 +113,52 @@ func (s *Set) Pick() (*Instance, error) {
 	return l.all[i], nil
 }
 
-// scatter makes another number of each, without order.
+// scatter hashes n to a pseudo-random number.
 func scatter(n uint64) uint64 {
 	n = (n ^ n>>32) * 0xD6E8FEB86659FD93
 	n = (n ^ n>>32) * 0xD6E8FEB86659FD93
 	return n ^ n>>32
 }
 
-// spread returns where the instance is at a fraction of all weights, in 2⁶⁴ths.
+// spread returns the leaf and index of the instance at the given fraction of the total weight. The
+// fraction is scaled to 2⁶⁴.
 func (p *pool) spread(fraction uint64) (*leaf, int) {
 	if p.even {
 		n, _ := bits.Mul64(fraction, uint64(p.count))
 		return p.at(n)
 	}
 	w, _ := bits.Mul64(fraction, p.sum)
-	return p.weighed(w)
+	return p.atWeight(w)
 }
 
 const (
-	// everywhere as Set.local: all calls stay in the own zone.
-	everywhere = ^uint32(0)
-	// stretch is how much more than their share the instances of the own zone may get.
-	stretch = 1.5
+	// allLocal is the value of Set.local that keeps all requests in the caller's zone.
+	allLocal = ^uint32(0)
+	// maxZoneOverload is the multiple of their fair share that the local zone's instances may
+	// receive.
+	maxZoneOverload = 1.5
 )
 
-// localShare is the part of the calls that go to the own zone alone, in 2³²ths. All others go to
-// any zone, and so to the own one too. near and all are sums of weights, and zones is the number of
-// zones that have any.
+// localShare returns the fraction of requests, scaled to 2³², that is reserved for the local zone.
+// The remainder is spread over all zones, including the local one. near and all are the total
+// weights of the local zone and of the service, and zones is the number of zones with ready
+// instances.
 func localShare(near, all uint64, zones int) uint32 {
 	if near == 0 {
 		return 0
 	}
 	part := float64(near) / float64(all)
-	stays := stretch * part * float64(zones)
+	stays := maxZoneOverload * part * float64(zones)
 	if stays >= 1 {
-		return everywhere
+		return allLocal
 	}
 	return uint32((stays - part) / (1 - part) * (1 << 32))
 }
 
-// ZoneShare returns which part of their calls callers in that zone leave there, from 0 to 1, as
-// [InZone] has it. All others go to any zone. It looks at every instance: it is for those who
-// choose for callers of several zones, and keep the answer until the set changes.
+// ZoneShare returns the fraction of requests, from 0 to 1, that [InZone] reserves for the local
+// instances of a caller in zone. The remainder is spread over all zones. ZoneShare scans every
+// instance, so cache the result until the set changes. It is meant for servers that balance on
+// behalf of callers in several zones.
 func (s *Set) ZoneShare(zone string) float64 {
 	near, zones := uint64(0), make(map[string]struct{})
 	for i := range s.ready.each {
@@ -161,7 +168,7 @@ func (s *Set) ZoneShare(zone string) float64 {
 		}
 	}
 	share := localShare(near, s.ready.sum, len(zones))
-	if share == everywhere {
+	if share == allLocal {
 		return 1
 	}
 	return float64(share) / (1 << 32)

@@ -6,46 +6,46 @@ import (
 	"strings"
 )
 
-// maxLeaf is how many instances a leaf has at most. A change copies one leaf, and the list of
-// leaves: with 10,000 instances both are about as long.
+// maxLeaf is the maximum number of instances in a leaf. An update copies one leaf and the list of
+// leaves, which are about equally long at 10,000 instances.
 const maxLeaf = 128
 
-// pool is a list of instances, sorted by id. It never changes: a change makes another pool, which
-// shares all leaves that it does not touch.
+// pool is an immutable list of instances, sorted by ID. An update creates a new pool that shares
+// all unmodified leaves with the old one.
 type pool struct {
 	leaves  []*leaf
-	count   int    // of instances
-	sum     uint64 // of weights
-	counts  places // the leaf of each instance's number
-	weights places // the leaf of each part of sum; empty if even
-	even    bool   // all weights are the same
-	stride  uint64 // from one call's fraction of all weights to the next one's: see strideOf
-	edits   uint64 // number of the edit that made it
+	count   int        // number of instances
+	sum     uint64     // total weight
+	counts  rangeIndex // maps an instance index to its leaf
+	weights rangeIndex // maps a cumulative weight to its leaf; empty if even
+	even    bool       // all weights are equal
+	stride  uint64     // step between consecutive picks; see strideOf
+	edits   uint64     // sequence number of the edit that created the pool
 }
 
-// leaf is a part of a pool. It has one instance at least.
+// leaf is a non-empty segment of a pool.
 type leaf struct {
 	all       []*Instance
-	sum       uint64   // of weights
-	low, high uint64   // the weights are between these
-	weights   places   // the instance of each part of sum; empty if all have the same weight
-	loads     []uint32 // of each, as loadOf has them; nil: all are 0
-	same      bool     // all have the weight low and no load, as far as that is known
-	edit      uint64   // number of the edit that made it, and may change it
+	sum       uint64     // total weight
+	low, high uint64     // minimum and maximum weight
+	weights   rangeIndex // maps a cumulative weight to its instance; empty if all weights are equal
+	loads     []uint32   // loadOf each instance; nil if all loads are 0
+	same      bool       // all instances are known to have weight low and no load
+	edit      uint64     // the edit that created the leaf, which alone may modify it
 }
 
-// share is an instance's weight as a whole number.
+// share returns the instance's weight as a positive integer, in thousandths.
 func (i *Instance) share() uint64 { return max(uint64(i.Weight*1000+0.5), 1) }
 
-// at returns the leaf of instance n, from 0, and its place there.
+// at returns the leaf that holds the instance with index n, and its index within that leaf.
 func (p *pool) at(n uint64) (*leaf, int) {
 	k, n := p.counts.of(n)
 	return p.leaves[k], int(n)
 }
 
-// weighed returns the same of the instance to which the part w of all weights belongs, which is
-// less than sum. They must not be even.
-func (p *pool) weighed(w uint64) (*leaf, int) {
+// atWeight returns the leaf and index of the instance at cumulative weight w, which must be less
+// than p.sum. It must not be called if p.even is set.
+func (p *pool) atWeight(w uint64) (*leaf, int) {
 	k, w := p.weights.of(w)
 	l := p.leaves[k]
 	if l.low == l.high {
@@ -55,11 +55,11 @@ func (p *pool) weighed(w uint64) (*leaf, int) {
 	return l, n
 }
 
-// loadOf is what an instance has reported, as a number that grows with it: integers are compared
-// without a branch.
+// loadOf converts an instance's load to an integer with the same ordering, which can be compared
+// without branching.
 func loadOf(i *Instance) uint32 { return math.Float32bits(float32(max(i.Load, 0))) }
 
-// load is the load of the instance at a place.
+// load returns the load of the leaf's instance at index n.
 func (l *leaf) load(n int) uint32 {
 	if l.loads == nil {
 		return 0
@@ -67,7 +67,7 @@ func (l *leaf) load(n int) uint32 {
 	return l.loads[n]
 }
 
-// get returns the instance of that id; nil if there is none.
+// get returns the instance with the given ID, or nil.
 func (p *pool) get(id string) *Instance {
 	if k, n, ok := find(p.leaves, id); ok {
 		return p.leaves[k].all[n]
@@ -75,7 +75,8 @@ func (p *pool) get(id string) *Instance {
 	return nil
 }
 
-// find returns the place of an id, or where it would be.
+// find returns the leaf k and index n of the instance with the given ID, or the position at which
+// to insert it.
 func find(leaves []*leaf, id string) (k, n int, ok bool) {
 	k, ok = slices.BinarySearchFunc(leaves, id, func(l *leaf, id string) int {
 		return strings.Compare(l.all[0].ID, id)
@@ -83,14 +84,14 @@ func find(leaves []*leaf, id string) (k, n int, ok bool) {
 	if ok || len(leaves) == 0 {
 		return k, 0, ok
 	}
-	k = max(k-1, 0) // the last leaf that begins before it
+	k = max(k-1, 0) // the last leaf whose first ID is smaller
 	n, ok = slices.BinarySearchFunc(leaves[k].all, id, func(i *Instance, id string) int {
 		return strings.Compare(i.ID, id)
 	})
 	return k, n, ok
 }
 
-// edit makes another pool by any number of changes.
+// edit builds a new pool from an existing one, copying leaves on write.
 type edit struct {
 	from   *pool
 	leaves []*leaf
@@ -101,7 +102,7 @@ func (p *pool) edit() *edit {
 	return &edit{from: p, leaves: p.leaves, number: p.edits + 1}
 }
 
-// own returns the leaf at k for changes.
+// own returns leaf k for modification, copying it first if it is shared.
 func (e *edit) own(k int) *leaf {
 	l := e.leaves[k]
 	if l.edit == e.number {
@@ -114,14 +115,14 @@ func (e *edit) own(k int) *leaf {
 	return l
 }
 
-// ownList makes the list of leaves the edit's own.
+// ownList copies the list of leaves if it is still shared with the original pool.
 func (e *edit) ownList() {
 	if len(e.leaves) > 0 && len(e.from.leaves) > 0 && &e.leaves[0] == &e.from.leaves[0] {
 		e.leaves = append(make([]*leaf, 0, len(e.leaves)+1), e.leaves...)
 	}
 }
 
-// put adds an instance, or replaces the one of its id.
+// put adds an instance, or replaces the instance with the same ID.
 func (e *edit) put(i *Instance) {
 	k, n, ok := find(e.leaves, i.ID)
 	if len(e.leaves) == 0 {
@@ -143,7 +144,7 @@ func (e *edit) put(i *Instance) {
 	}
 	half := len(l.all) / 2
 	if k == len(e.leaves)-1 && n == len(l.all)-1 {
-		half = len(l.all) - 1 // they come in order: leave full leaves behind
+		half = len(l.all) - 1 // keep leaves full when instances are added in order
 	}
 	right := &leaf{all: slices.Clone(l.all[half:]), low: l.low, same: l.same, edit: e.number}
 	clear(l.all[half:])
@@ -151,7 +152,7 @@ func (e *edit) put(i *Instance) {
 	e.leaves = slices.Insert(e.leaves, k+1, right)
 }
 
-// remove takes out the instance of that id, if there is one.
+// remove deletes the instance with the given ID, if there is one.
 func (e *edit) remove(id string) {
 	k, n, ok := find(e.leaves, id)
 	if !ok {
@@ -163,7 +164,7 @@ func (e *edit) remove(id string) {
 		e.leaves = slices.Delete(e.leaves, k, k+1)
 		return
 	}
-	// Small neighbours become one, so that the list of leaves does not stay long.
+	// Merge small adjacent leaves, to keep the list of leaves short.
 	if k+1 < len(e.leaves) && len(l.all)+len(e.leaves[k+1].all) <= maxLeaf/2 {
 		right := e.leaves[k+1]
 		l.all, l.same = append(l.all, right.all...), l.same && right.same && l.low == right.low
@@ -171,7 +172,7 @@ func (e *edit) remove(id string) {
 	}
 }
 
-// done returns the pool. The edit must not be used any more.
+// done returns the resulting pool. The edit must not be used afterwards.
 func (e *edit) done() *pool {
 	if len(e.leaves) == 0 {
 		return &pool{edits: e.number}
@@ -189,25 +190,26 @@ func (e *edit) done() *pool {
 		p.count, p.sum = p.count+len(l.all), p.sum+l.sum
 		counts[k] = uint64(p.count)
 	}
-	p.counts, p.even, p.stride = placesOf(counts), low == high, strideOf(p.count)
+	p.counts, p.even, p.stride = newRangeIndex(counts), low == high, strideOf(p.count)
 	if !p.even {
 		sums, sum := make([]uint64, len(e.leaves)), uint64(0)
 		for k, l := range e.leaves {
 			sum += l.sum
 			sums[k] = sum
 		}
-		p.weights = placesOf(sums)
+		p.weights = newRangeIndex(sums)
 	}
 	return p
 }
 
-// weigh notes the weights and loads of the instances. It looks at them only if they may differ.
+// weigh recomputes the leaf's weight and load summaries. It skips the scan if all instances are
+// known to be uniform.
 func (l *leaf) weigh() {
 	if l.same {
 		l.high, l.sum = l.low, l.low*uint64(len(l.all))
 		return
 	}
-	l.low, l.high, l.sum, l.weights, l.loads = ^uint64(0), 0, 0, places{}, nil
+	l.low, l.high, l.sum, l.weights, l.loads = ^uint64(0), 0, 0, rangeIndex{}, nil
 	for n, i := range l.all {
 		w := i.share()
 		l.low, l.high, l.sum = min(l.low, w), max(l.high, w), l.sum+w
@@ -228,11 +230,12 @@ func (l *leaf) weigh() {
 		sum += i.share()
 		sums[n] = sum
 	}
-	l.weights = placesOf(sums)
+	l.weights = newRangeIndex(sums)
 }
 
-// compare calls f for each id that a and b do not have the same instance of; nil stands for none.
-// It costs what differs, and a look at each leaf.
+// compare calls f for each ID whose instance differs between a and b, passing nil for a missing
+// instance. It skips shared leaves, so its cost is proportional to the number of leaves plus the
+// size of the difference.
 func compare(a, b *pool, f func(was, is *Instance)) {
 	var ka, na, kb, nb int
 	for ka < len(a.leaves) || kb < len(b.leaves) {
@@ -274,7 +277,7 @@ func compare(a, b *pool, f func(was, is *Instance)) {
 	}
 }
 
-// next moves on by one instance.
+// next advances the cursor (leaf k, index n) by one instance.
 func (p *pool) next(k, n *int) {
 	if *n++; *n == len(p.leaves[*k].all) {
 		*k, *n = *k+1, 0

@@ -67,7 +67,7 @@ func checkPool(t *testing.T, p *pool, want map[string]*Instance) {
 			t.Fatalf("the load of %s is %d", id, l.load(at))
 		}
 		if l.all[at] != i || p.get(id) != i || !p.even &&
-			(is(p.weighed(sum)) != i || is(p.weighed(sum+i.share()-1)) != i) {
+			(is(p.atWeight(sum)) != i || is(p.atWeight(sum+i.share()-1)) != i) {
 			t.Fatalf("%s is not at %d and %d", id, n, sum)
 		}
 		n, sum = n+1, sum+i.share()

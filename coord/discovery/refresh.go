@@ -19,7 +19,8 @@ const (
 	// because the member may learn of a removal, or of its cause, later than the watcher.
 	firstRecheck = 100 * time.Millisecond
 	lastRecheck  = 2 * time.Second
-	// queryPausePerLoss spaces out the queries of a service with more than fewLosses.
+	// queryPausePerLoss is the pause between loss queries, per reported loss. It applies to
+	// services with more than fewLosses losses.
 	queryPausePerLoss = time.Millisecond
 	fewLosses         = 256
 )
@@ -27,7 +28,7 @@ const (
 // refresh applies the collected events and publishes the result. On error it changes nothing and
 // keeps the events for the next call. It reports whether Instances has changed.
 func (w *Watcher) refresh(ctx context.Context) (changed bool, err error) {
-	all, names := w.events.take(len(w.book.known))
+	all, names := w.events.take(len(w.builder.known))
 	generation := w.tier.Contract(w.dir).Generation
 	rebuilt := generation != w.generation
 	all = all || rebuilt
@@ -39,12 +40,12 @@ func (w *Watcher) refresh(ctx context.Context) (changed bool, err error) {
 	if err == nil {
 		found, err = w.read(ctx, names)
 	}
-	w.note(err)
+	w.setErr(err)
 	if err != nil {
-		w.events.giveBack(all, names)
+		w.events.restore(all, names)
 		return false, err
 	}
-	w.book.begin()
+	w.builder.begin()
 	if all {
 		changed = w.loadSettings(ctx)
 		w.partitioned = w.staleness(age)
@@ -58,15 +59,15 @@ func (w *Watcher) refresh(ctx context.Context) (changed bool, err error) {
 		case !n.gone && !n.read:
 			is = instanceOf(name, n.data, now)
 		}
-		if w.book.learn(name, is, last, now) {
+		if w.builder.learn(name, is, last, now) {
 			changed = true
 		}
 	}
 	if rebuilt {
 		w.generation = generation
-		w.book.guard.confirm(nil, now)
+		w.builder.guard.confirm(nil, now)
 	}
-	if w.book.needsConfirmation(now) {
+	if w.builder.needsConfirmation(now) {
 		w.losses.interval = firstRecheck
 		w.queryLosses(ctx)
 	} else if all {
@@ -76,24 +77,24 @@ func (w *Watcher) refresh(ctx context.Context) (changed bool, err error) {
 }
 
 // list returns the instances to read and the known ones that are gone, and the age of the listing.
-func (w *Watcher) list(ctx context.Context) (map[string]news, time.Duration, error) {
+func (w *Watcher) list(ctx context.Context) (map[string]znodeUpdate, time.Duration, error) {
 	view, err := w.tier.Read(ctx, tiers.Query{Path: w.dir, Want: tiers.WantChildren})
 	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
 		return nil, 0, err
 	}
-	names := make(map[string]news, len(view.Children))
-	for name := range w.book.known {
-		names[name] = news{gone: true}
+	names := make(map[string]znodeUpdate, len(view.Children))
+	for name := range w.builder.known {
+		names[name] = znodeUpdate{gone: true}
 	}
 	for _, name := range view.Children {
-		names[name] = news{read: true}
+		names[name] = znodeUpdate{read: true}
 	}
 	return names, view.Staleness, nil
 }
 
 // read reads the znodes that their events do not fully describe. The result is nil for those that
 // are gone or are not instances.
-func (w *Watcher) read(ctx context.Context, names map[string]news) (map[string]*Instance, error) {
+func (w *Watcher) read(ctx context.Context, names map[string]znodeUpdate) (map[string]*Instance, error) {
 	var pending []string
 	for name, n := range names {
 		if n.read {
@@ -161,8 +162,8 @@ type settingsState struct {
 	asOf time.Time // the settings were current at this time; zero if they were never read
 }
 
-// loadSettings reads the settings into the book, and reports whether they have changed. If they
-// cannot be read, the previous ones remain in effect.
+// loadSettings reads the service's settings, applies them, and reports whether they have changed.
+// If they cannot be read, the previous ones remain in effect.
 func (w *Watcher) loadSettings(ctx context.Context) (changed bool) {
 	ctx, cancel := context.WithTimeout(ctx, optionalReadTimeout)
 	defer cancel()
@@ -179,9 +180,9 @@ func (w *Watcher) loadSettings(ctx context.Context) (changed bool) {
 	}
 	w.settings.data = v.Data
 	if len(v.Data) == 0 {
-		w.book.configure(new(settings))
+		w.builder.configure(new(settings))
 	} else {
-		w.book.configure(parseSettings(v.Data))
+		w.builder.configure(parseSettings(v.Data))
 	}
 	return true
 }
@@ -205,8 +206,8 @@ func (w *Watcher) queryLosses(ctx context.Context) {
 	defer cancel()
 	v, err := w.tier.Read(ctx, tiers.Query{Path: w.dir, Want: tiers.WantLosses, Prefix: true})
 	now := time.Now()
-	if w.book.guard.unconfirmed = false; err == nil && v.Losses != nil {
-		w.book.guard.confirm(v.Losses, now)
+	if w.builder.guard.unconfirmed = false; err == nil && v.Losses != nil {
+		w.builder.guard.confirm(v.Losses, now)
 	}
 	var pause time.Duration
 	if len(v.Losses) > fewLosses {
@@ -218,7 +219,7 @@ func (w *Watcher) queryLosses(ctx context.Context) {
 	case q.interval > 0 && q.interval <= lastRecheck:
 		q.timer.Reset(q.interval)
 		q.interval *= 4
-	case failed || len(w.book.protected(now)) > 0:
+	case failed || len(w.builder.protected(now)) > 0:
 		q.timer.Reset(max(jitter(pollInterval), 10*pause)) // an operator may remove dead instances
 	default:
 		q.timer.Stop()

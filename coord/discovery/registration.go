@@ -14,70 +14,75 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// ErrReplaced is a registration's last error when another session has registered the same id: the
-// last one wins, and a registration that was replaced does not fight.
+// ErrReplaced indicates that another session has registered the same instance ID. The most recent
+// registration wins, and the replaced one stops permanently.
 var ErrReplaced = errors.New("the instance was registered again by another session")
 
-// Node is what registering needs of a *coord.Node or an *agent.Agent. A program can also bring its
-// own: see the example of [Register].
+// Node provides the tree and the session that a registration needs. *coord.Node and *agent.Agent
+// implement it. The example for [Register] shows a custom implementation.
 type Node interface {
 	Reader
-	// Session returns the session that registrations belong to: another one after it was lost.
+	// Session returns the session that owns the registrations. After that session is lost, it
+	// returns a new one.
 	Session(ctx context.Context) (*session.Session, error)
 }
 
-// Registration keeps an instance registered. Its methods may be called concurrently.
+// Registration keeps an instance registered until it is closed. It is safe for concurrent use.
 type Registration struct {
 	node    Node
 	tier    tiers.Tier
 	path    string
 	service string    // the name of the service's znode
-	born    time.Time // when it was first registered
+	born    time.Time // time of the first registration
 	check   Check
 
-	wake notify.Signal // the watch on path, and changes of what is wanted
-	bell bell          // the watch
+	wake    notify.Signal // signaled when the znode or its desired state changes
+	watcher znodeWatcher  // watches the znode
 
-	// owns the znode; nil: none yet, or lost. Owned by keep's caller: Register, then run
+	// session owns the znode, or is nil before the first registration and after a session loss. The
+	// fields in this group belong to the caller of reconcile: first Register, then run.
 	session *session.Session
-	watch   *tiers.Pending               // armed the watch; nil: nothing did. Owned likewise
-	past    map[tiers.SessionID]struct{} // lost sessions that owned it. Owned likewise
-	there   bool                         // the znode was there when last seen. Owned likewise
-	seen    tiers.Stat                   // of the data that was last looked at. Owned likewise
+	watch   *tiers.Pending               // the request that set the watch, or nil
+	past    map[tiers.SessionID]struct{} // lost sessions that used to own the znode
+	there   bool                         // the znode existed when last seen
+	seen    tiers.Stat                   // metadata of the last data read or written
 
-	verdict verdict    // of the check. Owned by heed's caller
-	passed  bool       // the check has succeeded once. Owned likewise
-	beats   chan error // capacity 1: what Heartbeat was told last
+	verdict verdict    // health according to the check; owned by the caller of applyCheckResult
+	passed  bool       // the check has passed at least once; owned like verdict
+	beats   chan error // holds the latest unprocessed heartbeat; capacity 1
 
-	updating sync.Mutex // held from the look at is to its change; before mu
+	updating sync.Mutex // serializes read-modify-write updates of is; acquired before mu
 	drain    drainMark  // guarded by updating
 
 	mu         sync.Mutex
-	is         Instance      // as it is to be registered. Guarded by mu
-	change     uint64        // number of the last change of is. Guarded by mu
-	written    uint64        // the change that the znode shows. Guarded by mu
-	ill        error         // why the check says that it is not well; nil: it is. Guarded by mu
-	failed     error         // of the last step of run. Guarded by mu
-	found      State         // what the check has found last. Guarded by mu
+	is         Instance      // the desired state of the instance; guarded by mu
+	change     uint64        // sequence number of the last update of is; guarded by mu
+	written    uint64        // the last update written to the znode; guarded by mu
+	checkErr   error         // the check's error while the instance is deregistered; guarded by mu
+	failed     error         // error of the last reconcile; guarded by mu
+	found      State         // the state last determined by the check; guarded by mu
 	registered bool          // guarded by mu
 	closed     bool          // guarded by mu
-	step       chan struct{} // closed and replaced after each step. Guarded by mu
+	step       chan struct{} // closed and replaced after each reconcile; guarded by mu
 
-	load      float64     // what was reported last. Guarded by mu
-	reporting *time.Timer // will write it; nil: nothing is to be written. Guarded by mu
-	reported  time.Time   // when it was last written. Guarded by mu
+	load      float64     // the load last passed to Report; guarded by mu
+	reporting *time.Timer // timer for the pending load write, or nil; guarded by mu
+	reported  time.Time   // when the load was last written; guarded by mu
 
 	stop context.CancelFunc
-	work sync.WaitGroup // run and probe
-	once sync.Once      // of Close and Abandon
-	stay bool           // Abandon ends it. Written before stop is called
-	last error          // of unregistering. Written by run before it ends
+	work sync.WaitGroup // tracks run and the health check goroutine
+	once sync.Once      // shared by Close and Abandon
+	stay bool           // set by Abandon before it calls stop
+	last error          // error of the deregistration; written by run before it returns
 }
 
-// Register makes the instance known at dir until Close, and again after each loss of the node's
-// session. When it returns nil, the instance is registered, or its check says that it is not well.
-// ctx bounds only this first registration, which is tried again while ctx lives. An instance of the
-// same id is taken over.
+// Register registers an instance of the service at dir and keeps it registered until Close,
+// re-registering it whenever the node's session is lost. It takes over any existing registration
+// with the same ID.
+//
+// When Register returns without an error, the instance is registered, unless it is failing its
+// health check. ctx applies only to the initial registration, which is retried after transient
+// errors.
 func Register(
 	ctx context.Context, node Node, dir string, instance Instance,
 ) (*Registration, error) {
@@ -98,14 +103,14 @@ func Register(
 	if err := r.is.complete(&Instance{}, service, r.born); err != nil {
 		return nil, fmt.Errorf("register at %s: %w", dir, err)
 	}
-	r.path, r.bell.wake = dir+"/"+r.is.ID, r.wake
+	r.path, r.watcher.wake = dir+"/"+r.is.ID, r.wake
 	r.check.setDefaults()
 	p := new(prober)
 	switch {
 	case r.check.TTL > 0:
-		r.heed(nil) // who registers is there
+		r.applyCheckResult(nil) // registering counts as the first heartbeat
 	case !r.check.none():
-		r.heed(p.ask(ctx, r.check.of(&r.is), r.check.Timeout))
+		r.applyCheckResult(p.run(ctx, r.check.probeFor(&r.is), r.check.Timeout))
 	}
 	if err := r.first(ctx); err != nil {
 		p.end()
@@ -120,22 +125,22 @@ func Register(
 	r.work.Go(func() { r.run(running) })
 	switch {
 	case r.check.TTL > 0:
-		r.work.Go(func() { r.listen(running) })
+		r.work.Go(func() { r.awaitHeartbeats(running) })
 	case !r.check.none():
 		r.work.Go(func() { r.probe(running, p) })
 	}
 	return r, nil
 }
 
-// first is the registration that Register waits for.
+// first performs the initial registration, retrying until ctx is done.
 func (r *Registration) first(ctx context.Context) error {
 	retryable := func(err error) bool {
 		return steps.Retryable(err) || errors.Is(err, tiers.ErrSessionExpired)
 	}
-	return retry.Do(ctx, retryable, func() error { return r.keep(ctx) })
+	return retry.Do(ctx, retryable, func() error { return r.reconcile(ctx) })
 }
 
-// run keeps the znode as it is wanted. Close waits for it.
+// run reconciles the znode after every change or session loss, until ctx is done.
 func (r *Registration) run(ctx context.Context) {
 	defer r.unwatch()
 	var backoff retry.Backoff
@@ -155,7 +160,7 @@ func (r *Registration) run(ctx context.Context) {
 			}
 			return
 		}
-		err := r.keep(ctx)
+		err := r.reconcile(ctx)
 		if err == nil {
 			err = r.followRecordedDrain(ctx)
 		}
@@ -173,17 +178,18 @@ func (r *Registration) run(ctx context.Context) {
 	}
 }
 
-// Update changes the registered instance in place: callers see it change, and never gone. change
-// gets the instance as it is, and may set all but its ID; it must not call r. Meta, Ports and Data
-// are copies.
+// Update modifies the registered instance in place, so that watchers never see it disappear. change
+// receives a copy of the instance and may modify every field except ID. It must not call methods of
+// r.
 //
-// Update returns when the change is registered, or will be with the instance, as its check says
-// that it is not well. If ctx ends before that, the change is still written when the tier can be
-// reached. Errors: tiers.ErrBadArguments, and nothing has changed; ErrReplaced; tiers.ErrClosed.
+// Update returns once the change has been written, or immediately if the instance is currently
+// deregistered by its health check. If ctx is done first, the change is still written when the
+// cluster becomes reachable. Update fails with tiers.ErrBadArguments, changing nothing, if the
+// result is invalid. It can also fail with [ErrReplaced] or tiers.ErrClosed.
 func (r *Registration) Update(ctx context.Context, change func(*Instance)) error {
 	n, err := r.alter(change)
 	if err == nil {
-		err = r.settled(ctx, n)
+		err = r.awaitWritten(ctx, n)
 	}
 	if err != nil {
 		return fmt.Errorf("update instance %s: %w", r.path, err)
@@ -191,7 +197,7 @@ func (r *Registration) Update(ctx context.Context, change func(*Instance)) error
 	return nil
 }
 
-// alter calls change with a copy of the instance, and makes it what is to be registered.
+// alter applies change to a copy of the instance and makes the result the desired state.
 func (r *Registration) alter(change func(*Instance)) (uint64, error) {
 	r.updating.Lock()
 	defer r.updating.Unlock()
@@ -207,16 +213,16 @@ func (r *Registration) alter(change func(*Instance)) (uint64, error) {
 	if changesState && next.By == was.By && was.markedByOperator() {
 		next.By = "" // the application's own state must not pass for an operator's mark
 	}
-	n, err := r.become(&was, &next)
+	n, err := r.setDesired(&was, &next)
 	if err == nil && changesState {
 		r.drain = drainMark{}
 	}
 	return n, err
 }
 
-// become makes next what is to be registered instead of was, and returns the number of the change.
-// Callers hold updating.
-func (r *Registration) become(was, next *Instance) (uint64, error) {
+// setDesired replaces the desired state was with next, and returns the sequence number of the
+// update. The caller must hold r.updating.
+func (r *Registration) setDesired(was, next *Instance) (uint64, error) {
 	if err := next.complete(was, r.service, r.born); err != nil {
 		return 0, err
 	}
@@ -229,11 +235,12 @@ func (r *Registration) become(was, next *Instance) (uint64, error) {
 	return n, nil
 }
 
-// settled waits until a change is written, or has nothing to be written to.
-func (r *Registration) settled(ctx context.Context, change uint64) error {
+// awaitWritten blocks until the given update has been written, or the health check has deregistered
+// the instance.
+func (r *Registration) awaitWritten(ctx context.Context, change uint64) error {
 	for {
 		r.mu.Lock()
-		step, failed, done := r.step, r.failed, r.written >= change || r.ill != nil
+		step, failed, done := r.step, r.failed, r.written >= change || r.checkErr != nil
 		closed := r.closed
 		r.mu.Unlock()
 		switch {
@@ -253,32 +260,34 @@ func (r *Registration) settled(ctx context.Context, change uint64) error {
 	}
 }
 
-// Registered tells whether the instance is registered, as far as this member knows.
+// Registered reports whether the instance is registered, according to the last contact with the
+// cluster.
 func (r *Registration) Registered() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.registered
 }
 
-// Err tells why the instance is not registered: its check's error, the tier's, or ErrReplaced,
-// which is final. What failed otherwise is tried again. It is nil when the instance is registered.
+// Err returns the reason why the instance is not registered, or nil if it is. The reason is the
+// health check's error, an error from the tier, or [ErrReplaced]. Only ErrReplaced is permanent;
+// other failures are retried.
 func (r *Registration) Err() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.failed != nil {
 		return r.failed
 	}
-	return r.ill
+	return r.checkErr
 }
 
-// Close unregisters the instance and stops its check. An error says that the tier did not take it
-// within a few seconds: the znode is then there until the node's session ends. Later calls return
-// nil.
+// Close stops the health check and deregisters the instance. It returns an error if the
+// deregistration does not succeed within five seconds; the znode then remains until the node's
+// session ends. Further calls return nil.
 func (r *Registration) Close() error { return r.end(false) }
 
-// Abandon stops the check, and leaves the instance as it is: registered until the node's session
-// ends, or somebody else registers it. Later calls, of Close too, do nothing.
-func (r *Registration) Abandon() { _ = r.end(true) } // nothing is written, so nothing can fail
+// Abandon stops the health check but leaves the instance registered, until the node's session ends
+// or another registration replaces it. Further calls to Abandon or Close do nothing.
+func (r *Registration) Abandon() { _ = r.end(true) } // writes nothing, so it cannot fail
 
 func (r *Registration) end(stay bool) error {
 	var err error
@@ -291,7 +300,7 @@ func (r *Registration) end(stay bool) error {
 		if r.reporting != nil {
 			r.reporting.Stop()
 		}
-		close(r.step) // nobody replaces it any more
+		close(r.step) // run has returned, so step is not replaced again
 		r.mu.Unlock()
 		if r.last != nil {
 			err = fmt.Errorf("unregister: %w", r.last)

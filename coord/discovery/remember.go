@@ -14,36 +14,39 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// RememberIn keeps the instances in a file, which belongs to this watcher alone. If the cluster
-// can't be reached when the program starts again, Follow begins with what the file has after two
-// seconds, by the rule [KeptCut]. Without it, Follow waits for the cluster.
+// RememberIn caches the service's instances in a file, which must not be shared with another
+// watcher. If the cluster does not respond within two seconds after a restart, Follow starts with
+// the cached instances, under the rule [KeptCut]. Without this option, Follow waits for the
+// cluster.
 //
-// The file is written when the service has changed, at most every half minute, and at Close.
+// The file is written after changes, at most every 30 seconds, and on Close.
 func RememberIn(file string) Option { return func(o *options) { o.file = file } }
 
 const (
-	// rememberEvery is the shortest time between two writes.
-	rememberEvery = 30 * time.Second
-	// firstPatience is how long the cluster has to answer before the file does.
-	firstPatience = 2 * time.Second
+	// cacheWriteInterval is the minimum time between two writes of the cache file.
+	cacheWriteInterval = 30 * time.Second
+	// cacheFallbackDelay is how long Follow waits for the cluster before it uses the cache file.
+	cacheFallbackDelay = 2 * time.Second
 )
 
-// memory is the file of a watcher. It belongs to the watcher's goroutine.
-type memory struct {
+// cacheFile is the file configured with RememberIn. It belongs to the watcher's goroutine.
+type cacheFile struct {
 	file string
-	set  *Set      // what the file has
-	at   time.Time // when it was written
+	set  *Set      // the set that was last saved
+	at   time.Time // when it was saved
 }
 
-// remembered is the content of the file. Other releases may have more fields, or fewer.
+// remembered is the JSON format of the cache file. Files from other releases may have more or fewer
+// fields.
 type remembered struct {
 	Service   string            `json:"service"`
-	Instances map[string][]byte `json:"instances"` // the data, by znode name
+	Instances map[string][]byte `json:"instances"` // znode data, by znode name
 }
 
-// load returns what the file has of the service; nothing if there is no file yet. A file that can't
-// be read, or is damaged, must not keep a program from starting: damage says what is wrong with it.
-func (m *memory) load(dir string) (known map[string][]byte, damage, err error) {
+// load returns the cached instances of the service, or nil if the file does not exist. An
+// unreadable or corrupt file must not prevent startup, so it is reported in damage rather than in
+// err.
+func (m *cacheFile) load(dir string) (known map[string][]byte, damage, err error) {
 	text, damage := os.ReadFile(m.file)
 	if errors.Is(damage, os.ErrNotExist) {
 		return nil, nil, nil
@@ -64,11 +67,11 @@ func (m *memory) load(dir string) (known map[string][]byte, damage, err error) {
 }
 
 // save writes the ready instances if they have changed. A fail-closed service is saved without any.
-func (m *memory) save(dir string, s *Set, now time.Time, last bool) error {
+func (m *cacheFile) save(dir string, s *Set, now time.Time, last bool) error {
 	if m == nil || s == m.set || s.rule != Live && !s.failClosed {
 		return nil
 	}
-	if !last && m.set != nil && s.failClosed == m.set.failClosed && now.Sub(m.at) < rememberEvery {
+	if !last && m.set != nil && s.failClosed == m.set.failClosed && now.Sub(m.at) < cacheWriteInterval {
 		return nil
 	}
 	r := remembered{Service: dir, Instances: make(map[string][]byte)}
@@ -88,20 +91,21 @@ func (m *memory) save(dir string, s *Set, now time.Time, last bool) error {
 	return nil
 }
 
-// begin reads the service for the first time, or remembers it. ctx bounds that.
+// begin performs the initial read of the service, falling back to the cache file if there is one.
+// It retries until ctx is done.
 func (w *Watcher) begin(ctx context.Context) error {
 	var known map[string][]byte
 	var damage error
-	if w.memory != nil {
+	if w.cache != nil {
 		var err error
-		if known, damage, err = w.memory.load(w.dir); err != nil {
+		if known, damage, err = w.cache.load(w.dir); err != nil {
 			return err
 		}
 	}
 	patient := ctx
 	if len(known) > 0 {
 		var cancel context.CancelFunc
-		patient, cancel = context.WithTimeout(ctx, firstPatience)
+		patient, cancel = context.WithTimeout(ctx, cacheFallbackDelay)
 		defer cancel()
 	}
 	var backoff retry.Backoff
@@ -113,7 +117,7 @@ func (w *Watcher) begin(ctx context.Context) error {
 			w.noteAsOf(began)
 			return nil
 		case len(known) > 0 && ctx.Err() == nil && patient.Err() != nil:
-			w.recall(known, err)
+			w.useCached(known, err)
 			return nil
 		case !steps.Retryable(err):
 			return errors.Join(err, damage)
@@ -124,13 +128,13 @@ func (w *Watcher) begin(ctx context.Context) error {
 	}
 }
 
-// recall begins with what the file had, as the cluster can't be reached.
-func (w *Watcher) recall(known map[string][]byte, why error) {
+// useCached publishes the instances from the cache file, because the cluster is unreachable.
+func (w *Watcher) useCached(known map[string][]byte, why error) {
 	now := time.Now()
 	w.partitioned = why
-	w.book.begin()
+	w.builder.begin()
 	for name, data := range known {
-		w.book.learn(name, instanceOf(name, data, now), nil, now)
+		w.builder.learn(name, instanceOf(name, data, now), nil, now)
 	}
 	w.commit(true)
 }

@@ -59,7 +59,8 @@ func removeService(ctx context.Context, t tiers.Tier, dir string, dead bool) err
 	if !errors.Is(err, tiers.ErrNoNode) || !dead {
 		return err
 	}
-	// The znode was a container, and has been reaped.
+	// The znode was a container and has been deleted automatically. Recreate it in order to delete
+	// it.
 	if err := servicedir.Create(ctx, t, dir); err != nil {
 		return err
 	}
@@ -94,8 +95,8 @@ func removeInstance(ctx context.Context, t tiers.Tier, dir, id string, dead bool
 	} else if err != nil {
 		return err
 	}
-	_ = retry.Sleep(ctx, lastWordTime)
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closePatience)
+	_ = retry.Sleep(ctx, finalStateDelay)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 	return deleteZnode(ctx, t, path)
 }

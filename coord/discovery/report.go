@@ -6,16 +6,16 @@ import (
 )
 
 const (
-	// reportEvery is the shortest time between two writes of a load.
+	// reportEvery is the minimum time between two writes of an instance's load.
 	reportEvery = time.Second
-	// reportStep is the smallest change that is written.
+	// reportStep is the smallest change in load that is written.
 	reportStep = 0.05
 )
 
-// Report says how loaded the instance is, for callers that use [LeastLoaded]: 0 is idle, 1 as much
-// as it can take; negative values count as 0. Call it as often as you like: it does not block, and
-// a change of at least 0.05 is written once a second. All callers hear of each, so this is for
-// services of up to some hundred instances.
+// Report publishes the instance's load for callers that use [LeastLoaded], where 0 is idle and 1 is
+// full capacity. Negative values count as 0. Report does not block and may be called often: it
+// writes at most once a second, and only for changes of at least 0.05. Every write is sent to all
+// watchers, so it suits services with up to a few hundred instances.
 func (r *Registration) Report(load float64) {
 	if math.IsNaN(load) || math.IsInf(load, 0) {
 		return
@@ -29,7 +29,7 @@ func (r *Registration) Report(load float64) {
 	r.reporting = time.AfterFunc(time.Until(r.reported.Add(reportEvery)), r.writeLoad)
 }
 
-// writeLoad registers the latest load.
+// writeLoad publishes the most recently reported load.
 func (r *Registration) writeLoad() {
 	r.updating.Lock()
 	defer r.updating.Unlock()
@@ -42,5 +42,5 @@ func (r *Registration) writeLoad() {
 	}
 	next := was.clone()
 	next.Load = math.Round(load*100) / 100
-	_, _ = r.become(&was, &next) // it was complete, and only its load has changed
+	_, _ = r.setDesired(&was, &next) // cannot fail: only the load of a valid instance changed
 }

@@ -5,21 +5,22 @@ import (
 	"strconv"
 )
 
-// memberPrefix begins the names that members of a server set have; digits follow.
+// memberPrefix is the prefix of a ServerSet member's znode name. It is followed by digits.
 const memberPrefix = "member_"
 
-// metaShard is the name in Meta of a member's shard.
+// metaShard is the Meta key for a ServerSet member's shard number.
 const metaShard = "shard"
 
-// serverSet is a member of a server set: the JSON that Aurora's ServerSetImpl and Finagle's
-// announcer write.
+// serverSet is the JSON form of a ServerSet member, as written by Aurora's ServerSetImpl and
+// Finagle's announcer.
 type serverSet struct {
 	ServiceEndpoint     endpoint            `json:"serviceEndpoint"`
 	AdditionalEndpoints map[string]endpoint `json:"additionalEndpoints"`
 	Status              string              `json:"status"`
 	Shard               *int                `json:"shard,omitempty"`
 	Metadata            map[string]string   `json:"metadata,omitempty"`
-	// Vector is in the znodes beside the members where Finagle keeps weights. They are no members.
+	// Vector is present in the sibling znodes in which Finagle stores weights. Those znodes are not
+	// members.
 	Vector json.RawMessage `json:"vector,omitempty"`
 }
 
@@ -28,16 +29,16 @@ type endpoint struct {
 	Port int    `json:"port"`
 }
 
-// memberStates are the words of a member's status. Finagle only calls those that are ALIVE.
+// memberStates maps ServerSet statuses to states. Finagle sends requests only to ALIVE members.
 var memberStates = map[string]State{
 	"": Passing, "ALIVE": Passing, "WARNING": Warning, "STARTING": Starting, "STOPPING": Draining,
 	"STOPPED": Critical, "DEAD": Critical, "UNKNOWN": Warning,
 }
 
-// memberStatus is the word for a state.
+// memberStatus returns the ServerSet status for a state.
 func memberStatus(s State) string {
 	switch s {
-	case Passing, Warning: // Finagle would not call one that is WARNING
+	case Passing, Warning: // Finagle would send no requests to a WARNING member
 		return "ALIVE"
 	case Starting:
 		return "STARTING"
@@ -68,8 +69,8 @@ func serverSetOf(i *Instance, host string, port int) *serverSet {
 	return s
 }
 
-// tell sets what s says of i. Ports of another host are left out.
-func (s *serverSet) tell(i *Instance) {
+// applyTo copies the fields of a ServerSet member to i. It ignores endpoints on other hosts.
+func (s *serverSet) applyTo(i *Instance) {
 	if !i.setEndpoint(s.ServiceEndpoint.Host, s.ServiceEndpoint.Port) {
 		return
 	}
@@ -80,12 +81,12 @@ func (s *serverSet) tell(i *Instance) {
 		}
 	}
 	if s.Shard != nil {
-		i.note(metaShard, strconv.Itoa(*s.Shard))
+		i.setMeta(metaShard, strconv.Itoa(*s.Shard))
 	}
 	state, known := memberStates[s.Status]
 	if !known {
 		state = Warning
 	}
 	i.State = state
-	i.heed()
+	i.loadMetaFields()
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Rule says what a [Set] consists of.
+// Rule indicates whether a [Set] reflects the current registrations or retains earlier ones.
 type Rule uint8
 
 const (
@@ -37,12 +37,12 @@ func (r Rule) String() string {
 	return "unknown"
 }
 
-// Set is a service at one moment, as its callers should see it. It does not change, and its methods
-// may be called concurrently. The instances in it are shared: they must not be changed.
+// Set is an immutable snapshot of a service's instances, as its callers should use them. It is safe
+// for concurrent use. Its instances are shared and must not be modified.
 type Set struct {
-	all    *pool // everybody
-	ready  *pool // who gets calls
-	near   *pool // those of ready in the caller's own zone
+	all    *pool // every instance
+	ready  *pool // the instances that receive requests
+	near   *pool // the ready instances in the caller's zone
 	local  uint32
 	choice *choice
 
@@ -52,11 +52,11 @@ type Set struct {
 
 	number     uint64 // see Number
 	failClosed bool
-	list       atomic.Pointer[[]Instance] // for Watcher.Instances; nil until needed
-	over       chan struct{}              // closed when another set follows, or none will
+	list       atomic.Pointer[[]Instance] // lazily built result of Watcher.Instances
+	over       chan struct{}              // closed when the set is superseded or the watcher closes
 }
 
-// Len is the number of instances.
+// Len returns the number of instances, including those that are not ready.
 func (s *Set) Len() int { return s.all.count }
 
 // Ready yields the instances from which [Set.Pick] chooses, sorted by ID.
@@ -66,10 +66,10 @@ func (s *Set) Ready() iter.Seq[*Instance] { return s.ready.each }
 // instances, and its set is empty under the rule [KeptCut].
 func (s *Set) FailClosed() bool { return s.failClosed }
 
-// Get returns the instance of that id; nil if there is none.
+// Get returns the instance with the given ID, or nil if there is none.
 func (s *Set) Get(id string) *Instance { return s.all.get(id) }
 
-// All yields the instances, sorted by id.
+// All yields all instances, sorted by ID.
 func (s *Set) All() iter.Seq[*Instance] { return s.all.each }
 
 func (p *pool) each(yield func(*Instance) bool) {
@@ -82,21 +82,21 @@ func (p *pool) each(yield func(*Instance) bool) {
 	}
 }
 
-// Number tells the sets of one [Watcher] apart: later ones have higher numbers. Those of another
-// Watcher, also after a restart, are hardly ever the same. It is less than 2⁵³, so that it is exact
-// in JSON.
+// Number returns the set's version, which increases with each set of a [Watcher]. Different
+// Watchers, including one created after a restart, are unlikely to use the same numbers. The number
+// is below 2⁵³, so JSON represents it exactly.
 func (s *Set) Number() uint64 { return s.number }
 
-// Rule says whether the set is what is registered now, or was kept from before.
+// Rule reports whether the set reflects the current registrations or retains earlier ones.
 func (s *Set) Rule() Rule { return s.rule }
 
-// Since is when Rule began; zero for Live.
+// Since returns when the current Rule took effect, or the zero time if the rule is Live.
 func (s *Set) Since() time.Time { return s.since }
 
-// Err says why the set was kept; nil for Live.
+// Err returns the reason why the set is not Live, or nil if it is.
 func (s *Set) Err() error { return s.err }
 
-// instances lists what is registered.
+// instances returns the registered instances, without those retained by mass-loss protection.
 func (s *Set) instances() []Instance {
 	if list := s.list.Load(); list != nil {
 		return *list
@@ -111,15 +111,15 @@ func (s *Set) instances() []Instance {
 	return list
 }
 
-// Change is what makes one [Set] another.
+// Change is the difference between two sets of a service. Each list is sorted by ID.
 type Change struct {
-	Set     *Set        // after the change
-	Added   []*Instance // each sorted by id
-	Updated []*Instance // as they are now
-	Removed []*Instance // as they were
+	Set     *Set        // the set after the change
+	Added   []*Instance // new instances
+	Updated []*Instance // modified instances, in their new state
+	Removed []*Instance // removed instances, in their last state
 }
 
-// changeOf compares two sets.
+// changeOf computes the difference between two sets.
 func changeOf(was, is *Set) Change {
 	c := Change{Set: is}
 	compare(was.all, is.all, func(was, is *Instance) {
@@ -135,11 +135,11 @@ func changeOf(was, is *Set) Change {
 	return c
 }
 
-// NewSet returns a set of these instances, for programs that learn of them in another way than by a
-// [Watcher]: some of its instances, for example. Their IDs must be unique. KeepLost means nothing
-// here.
+// NewSet returns a Set of the given instances, whose IDs must be unique. Use it to load-balance
+// over instances that do not come directly from a [Watcher], such as a filtered subset. The
+// [KeepLost] option has no effect.
 func NewSet(all []Instance, opts ...Option) *Set {
-	b := newBook(optionsOf(opts), "a set")
+	b := newSetBuilder(optionsOf(opts), "a set")
 	b.begin()
 	for _, i := range all {
 		if i.Weight == 0 {

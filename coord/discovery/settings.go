@@ -75,7 +75,7 @@ func (s *settings) apply(i *Instance) *Instance {
 // overriddenBy reports whether the data of i holds a later operator mark that returns the instance
 // to service. That is how a drain is lifted without a quorum, or by release 0.2.0.
 func (d *drainRecord) overriddenBy(i *Instance) bool {
-	// The fields of i may be a watcher's own, such as a default for Since.
+	// Decode the data again, because the watcher may have filled in fields of i, such as Since.
 	stored, _ := decode(i.ID, i.Data)
 	return stored.markedByOperator() && stored.State.TakesCalls() && stored.Since.After(d.Since)
 }

@@ -6,29 +6,30 @@ import (
 	"unicode/utf8"
 )
 
-// State says whether callers should use an instance.
+// State is the health of an instance. It determines whether the instance receives requests.
 type State uint8
 
 const (
-	// Passing: it is well, or nothing says that it is not.
+	// Passing means that the instance is healthy, or has no health check.
 	Passing State = iota
-	// Warning: it takes calls, and somebody should look after it.
+	// Warning means that the instance receives requests but needs attention.
 	Warning
-	// Starting: it is not ready for calls yet.
+	// Starting means that the instance is not yet ready for requests.
 	Starting
-	// Draining: it finishes the calls that it has, and is to get no new ones.
+	// Draining means that the instance is finishing its in-flight requests and receives no new
+	// ones.
 	Draining
-	// Critical: its check fails.
+	// Critical means that the instance is failing its health check.
 	Critical
-	// Unreachable: it may be well, but callers don't reach it, or its registration has vanished
-	// in a way that looks like a mistake.
+	// Unreachable means that the instance may be healthy, but this caller cannot reach it, or its
+	// registration was lost in a suspected infrastructure failure.
 	Unreachable
 )
 
 var stateNames = [...]string{"passing", "warning", "starting", "draining", "critical",
 	"unreachable"}
 
-// String is the state's name, as in an instance's data.
+// String returns the name of the state as it appears in an instance's data.
 func (s State) String() string {
 	if int(s) < len(stateNames) {
 		return stateNames[s]
@@ -39,8 +40,8 @@ func (s State) String() string {
 // MarshalText implements encoding.TextMarshaler.
 func (s State) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// UnmarshalText implements encoding.TextUnmarshaler. An unknown name, as of a later release, is a
-// Warning: the instance says something, and not that it takes no calls.
+// UnmarshalText implements encoding.TextUnmarshaler. An unknown name, for example from a newer
+// release, becomes Warning, so the instance keeps receiving requests.
 func (s *State) UnmarshalText(name []byte) error {
 	*s = stateNamed(string(name))
 	return nil
@@ -58,16 +59,16 @@ func stateNamed(name string) State {
 	return Warning
 }
 
-// TakesCalls tells whether callers should begin calls to an instance in this state.
+// TakesCalls reports whether an instance in this state should receive new requests.
 func (s State) TakesCalls() bool { return s == Passing || s == Warning }
 
 const (
-	// maxWhy and maxBy bound the reasons that travel with an instance, in bytes.
+	// maxWhy and maxBy limit the lengths of Instance.Why and Instance.By, in bytes.
 	maxWhy = 256
 	maxBy  = 64
 )
 
-// short cuts a text for people to n bytes of valid UTF-8 on one line.
+// short converts text to a single line of valid UTF-8 and truncates it to n bytes.
 func short(text string, n int) string {
 	text = strings.Join(strings.Fields(strings.ToValidUTF8(text, "?")), " ")
 	if len(text) <= n {
@@ -79,5 +80,5 @@ func short(text string, n int) string {
 	return text[:n]
 }
 
-// stamp is a time as it travels: in UTC, to the millisecond.
+// stamp converts t to the precision stored in znodes: UTC, in milliseconds.
 func stamp(t time.Time) time.Time { return t.UTC().Truncate(time.Millisecond) }

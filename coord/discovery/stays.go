@@ -5,19 +5,21 @@ import (
 	"sync"
 )
 
-// stays tells callers who wait for an instance when it has left the service without having said so.
+// stays provides contexts that are canceled when an instance leaves the service without draining,
+// so that in-flight requests to it can fail over.
 type stays struct {
 	mu  sync.Mutex
-	all map[string]*stay // of those that somebody waits for, by id; guarded by mu
+	all map[string]*stay // by instance ID, created on demand; guarded by mu
 }
 
-// stay ends when its instance has left.
+// stay is a context that is canceled when its instance leaves the service.
 type stay struct {
 	context.Context
 	end context.CancelFunc
 }
 
-// stay returns a context that ends when i does not get calls any more, and not because it drains.
+// stay returns a context that is canceled when i stops being ready for any reason other than a
+// drain.
 func (w *Watcher) stay(i *Instance) context.Context {
 	w.stays.mu.Lock()
 	x := w.stays.all[i.ID]
@@ -30,7 +32,8 @@ func (w *Watcher) stay(i *Instance) context.Context {
 		w.stays.all[i.ID] = x
 	}
 	w.stays.mu.Unlock()
-	// Who leaves is taken out of the set first, and then told to those who wait.
+	// The set is published before the contexts are canceled, so this check catches an instance that
+	// left before x was registered.
 	if s := w.Set(); s.ready.get(i.ID) == nil {
 		if now := s.all.get(i.ID); now == nil || now.State != Draining {
 			over, end := context.WithCancel(context.Background())
@@ -41,9 +44,10 @@ func (w *Watcher) stay(i *Instance) context.Context {
 	return x
 }
 
-// tell ends the stays of instances that are ready in was and not in is, unless they are draining.
-// drained lists instances that were removed after they announced a drain.
-func (s *stays) tell(was, is *Set, drained []string) {
+// cancelDeparted cancels the contexts of instances that are ready in the old set but not in the new
+// one, unless they are draining. drained lists instances that were removed after announcing a
+// drain.
+func (s *stays) cancelDeparted(was, is *Set, drained []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.all) == 0 || was.ready == is.ready {

@@ -34,17 +34,17 @@ import (
 //
 // Its methods may be called concurrently.
 type Transport struct {
-	// Service has the instances. It must stay open.
+	// Service provides the instances. It must stay open while the Transport is in use.
 	Service *Watcher
-	// Host is the host in the URLs of the service. Default: the name of its znode. Requests to
-	// other hosts go to Base as they are.
+	// Host is the URL host that refers to the service. It defaults to the last element of the
+	// service's path. Requests to other hosts are passed to Base unchanged.
 	Host string
 	// Port names the HTTP port in Instance.Ports. Instances without it are skipped. If empty,
 	// Instance.Addr is used.
 	Port string
-	// Base makes the connections, to the instances' addresses. For https, set ServerName in its
-	// TLSClientConfig, unless the certificates are for those addresses. Default
-	// http.DefaultTransport.
+	// Base sends the requests to the chosen instances. If it is nil, http.DefaultTransport is used.
+	// For HTTPS, set ServerName in its TLSClientConfig, unless the certificates are issued for the
+	// instances' addresses.
 	Base http.RoundTripper
 
 	outliers outliers
@@ -58,7 +58,7 @@ const (
 	maxPicks = 16
 )
 
-// errLeft is why a request goes on to another instance.
+// errLeft is the cause with which a request is canceled when its instance leaves the service.
 var errLeft = errors.New("the instance has left the service, or fails its check")
 
 // RoundTrip implements http.RoundTripper.
@@ -132,7 +132,8 @@ func (t *Transport) try(
 		sent.Host = request.URL.Host
 	}
 	response, err := base.RoundTrip(sent)
-	if !stays() && err == nil { // the answer came just when the instance left, and can't be read
+	// the request was canceled as the response arrived, so its body is unreadable
+	if !stays() && err == nil {
 		response.Body.Close()
 		err = errLeft
 	}
@@ -148,7 +149,7 @@ func (t *Transport) try(
 	return response, nil
 }
 
-// replayable tells whether a request may reach the service twice, as net/http understands it.
+// replayable reports whether a request is safe to send twice, by the same rules as net/http.
 func replayable(r *http.Request) bool {
 	if r.Body != nil && r.Body != http.NoBody && r.GetBody == nil {
 		return false
@@ -214,14 +215,14 @@ func pickMatching(set *Set, accept func(*Instance) bool) *Instance {
 	return chosen
 }
 
-// CloseIdleConnections closes those of Base.
+// CloseIdleConnections closes the idle connections of Base.
 func (t *Transport) CloseIdleConnections() {
 	if c, ok := t.Base.(interface{ CloseIdleConnections() }); ok {
 		c.CloseIdleConnections()
 	}
 }
 
-// closing is a body that says when it is closed.
+// closing wraps a response body and calls a function when the body is closed.
 type closing struct {
 	io.ReadCloser
 	closed func()
@@ -232,7 +233,7 @@ func (c closing) Close() error {
 	return c.ReadCloser.Close()
 }
 
-// duplex is the body of a connection that has changed its protocol.
+// duplex is a writable response body, as returned for a protocol upgrade.
 type duplex struct {
 	closing
 	io.Writer

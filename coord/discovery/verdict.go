@@ -8,60 +8,62 @@ import (
 	"time"
 )
 
-// verdict is what a check's answers say together. It has no clock.
+// verdict turns a sequence of probe results into a health status, applying the check's thresholds
+// and flap damping. It does not use a clock.
 type verdict struct {
-	well     bool
-	failures int // in a row
-	passes   int // in a row, while it is ill
-	since    int // passes since it is well
-	flaps    int // how often it became ill soon after it was well
+	healthy  bool
+	failures int // consecutive failures
+	passes   int // consecutive successes while unhealthy
+	since    int // successes since the instance became healthy
+	flaps    int // number of failures that closely followed a recovery
 }
 
 const (
-	// calm is the number of passes after which earlier flaps are forgotten.
-	calm = 10
-	// free is the number of flaps that cost nothing, and maxFlaps the last that makes it worse.
-	free, maxFlaps = 2, 6
+	// stablePasses is the number of successes after which earlier flaps are forgotten.
+	stablePasses = 10
+	// freeFlaps is the number of flaps without a penalty. Each further flap, up to maxFlaps,
+	// doubles the successes needed to recover.
+	freeFlaps, maxFlaps = 2, 6
 )
 
-// add takes in an answer. It reports whether well has changed.
+// add records a probe result and reports whether the health status has changed.
 func (v *verdict) add(c *Check, err error) (changed bool) {
 	if err == nil || errors.Is(err, ErrWarning) {
 		v.failures = 0
-		if v.well {
-			if v.since++; v.since >= calm {
+		if v.healthy {
+			if v.since++; v.since >= stablePasses {
 				v.flaps = 0
 			}
 			return false
 		}
-		if v.passes++; v.passes < c.Passes<<max(v.flaps-free, 0) {
+		if v.passes++; v.passes < c.Passes<<max(v.flaps-freeFlaps, 0) {
 			return false
 		}
-		v.well, v.since = true, 0
+		v.healthy, v.since = true, 0
 		return true
 	}
 	v.passes = 0
-	if v.failures++; !v.well || v.failures < c.Failures {
+	if v.failures++; !v.healthy || v.failures < c.Failures {
 		return false
 	}
-	v.well = false
-	if v.since < calm {
+	v.healthy = false
+	if v.since < stablePasses {
 		v.flaps = min(v.flaps+1, maxFlaps)
 	}
 	return true
 }
 
-// prober makes the probes of one check. It belongs to one goroutine.
+// prober runs the probes of one check, one at a time. It is not safe for concurrent use.
 type prober struct {
-	hangs chan error // of a probe that has not returned in time; nil: there is none
-	began time.Time  // of that
+	hangs chan error // result of a probe that has timed out and is still running, or nil
+	began time.Time  // when the last probe started
 }
 
-// returnTime is how long a probe may take to return when its context has ended.
+// returnTime is how long a probe may take to return after its context is canceled.
 const returnTime = 100 * time.Millisecond
 
-// ask probes once, if the last probe has returned.
-func (p *prober) ask(ctx context.Context, probe func(context.Context) error,
+// run performs one probe. It fails without probing if the previous probe has not returned.
+func (p *prober) run(ctx context.Context, probe func(context.Context) error,
 	timeout time.Duration,
 ) error {
 	if p.hangs != nil {
@@ -100,18 +102,18 @@ func (p *prober) hanging() error {
 		context.DeadlineExceeded)
 }
 
-// end waits for a probe that hangs, for as long as Close waits.
+// end waits up to closeTimeout for a hung probe to return.
 func (p *prober) end() {
 	if p.hangs == nil {
 		return
 	}
-	late := time.NewTimer(closePatience)
+	late := time.NewTimer(closeTimeout)
 	defer late.Stop()
 	select {
 	case <-p.hangs:
-	case <-late.C: // it is the program's own, and nothing can end it
+	case <-late.C: // the application's probe ignores its context and cannot be stopped
 	}
 }
 
-// spread makes an interval up to a tenth shorter.
+// spread shortens an interval by a random amount of up to 10%.
 func spread(every time.Duration) time.Duration { return every - rand.N(every/10+1) }

@@ -14,32 +14,33 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Reader is what watching needs of a *coord.Node or an *agent.Agent.
+// Reader provides read access to the znode tree. *coord.Node and *agent.Agent implement it.
 type Reader tiers.Provider
 
-// Watcher knows the instances of one service. Its methods may be called concurrently.
+// Watcher tracks the instances of one service. Create one with [Follow]. It is safe for concurrent
+// use.
 type Watcher struct {
 	node Reader
 	tier tiers.Tier
 	dir  string
 
-	set     atomic.Pointer[Set] // never nil. Written by refresh's caller: Follow, then run
+	set     atomic.Pointer[Set] // never nil; written by Follow, then by run
 	changed notify.Signal       // set and closed by run
-	sets    atomic.Uint64       // see Count. Written like set
+	sets    atomic.Uint64       // see Count; written together with set
 	derived sync.Map            // see Derive
 	denied  atomic.Bool         // the ACL of dir denied the last periodic read
 
-	events *events // the watch on the service and its settings
-	asker  *asker  // nil without Confirm
-	stays  stays
+	events    *events    // the watch on the service and its settings
+	confirmer *confirmer // nil without Confirm
+	stays     stays
 
 	// The following fields belong to Follow, and then to run.
-	book        *book
+	builder     *setBuilder
 	partitioned error // why the watcher may be missing changes; nil if it is not
 	settings    settingsState
 	losses      lossQueries
-	memory      *memory // nil without RememberIn
-	generation  uint32  // tiers.Contract.Generation of book
+	cache       *cacheFile // nil without RememberIn
+	generation  uint32     // tiers.Contract.Generation of builder
 
 	mu   sync.Mutex
 	err  error     // guarded by mu
@@ -49,14 +50,14 @@ type Watcher struct {
 	done chan struct{} // closed when run has returned
 }
 
-// Watch is [Follow] without options.
+// Watch is equivalent to [Follow] without options.
 func Watch(ctx context.Context, node Reader, dir string) (*Watcher, error) {
 	return Follow(ctx, node, dir)
 }
 
-// Follow keeps the instances of the service at dir at hand until Close. The service need not exist
-// yet. ctx bounds only the first read, which is tried again while ctx lives when the path can't be
-// read now.
+// Follow returns a Watcher that tracks the instances of the service at dir until it is closed. The
+// service does not have to exist. ctx applies only to the initial read, which is retried after
+// transient errors.
 func Follow(ctx context.Context, node Reader, dir string, opts ...Option) (*Watcher, error) {
 	if err := steps.CheckPath(dir); err != nil {
 		return nil, fmt.Errorf("watch: %w", err)
@@ -64,13 +65,13 @@ func Follow(ctx context.Context, node Reader, dir string, opts ...Option) (*Watc
 	o := optionsOf(opts)
 	w := &Watcher{
 		node: node, tier: node.Tier(), dir: dir, changed: notify.NewSignal(),
-		events: newEvents(dir), book: newBook(o, dir), done: make(chan struct{}),
+		events: newEvents(dir), builder: newSetBuilder(o, dir), done: make(chan struct{}),
 	}
-	w.book.set.number = uint64(time.Now().UnixMicro())
-	w.set.Store(w.book.set)
+	w.builder.set.number = uint64(time.Now().UnixMicro())
+	w.set.Store(w.builder.set)
 	w.losses.timer = time.NewTimer(pollInterval)
 	if o.file != "" {
-		w.memory = &memory{file: o.file}
+		w.cache = &cacheFile{file: o.file}
 	}
 	if !o.confirm.none() {
 		if o.confirm.Ask == nil {
@@ -78,9 +79,9 @@ func Follow(ctx context.Context, node Reader, dir string, opts ...Option) (*Watc
 				"instance's own address: %w", dir, tiers.ErrBadArguments)
 		}
 		o.confirm.setDefaults()
-		w.asker = &asker{check: o.confirm, set: w.Set, wake: notify.NewSignal()}
+		w.confirmer = &confirmer{check: o.confirm, set: w.Set, wake: notify.NewSignal()}
 	}
-	// The watch comes before the first read, so that a change in between is a wake-up.
+	// Set the watch before the first read, so that no change is missed in between.
 	if err := w.tier.AddWatch(dir, tiers.ScopeRecursive, w.events); err != nil {
 		return nil, fmt.Errorf("watch: %w", err)
 	}
@@ -88,7 +89,7 @@ func Follow(ctx context.Context, node Reader, dir string, opts ...Option) (*Watc
 	_ = w.tier.AddWatch(settingsRoot, tiers.ScopeRecursive, w.events)
 	err := w.begin(ctx)
 	if err == nil {
-		err = w.memory.save(dir, w.Set(), time.Now(), true)
+		err = w.cache.save(dir, w.Set(), time.Now(), true)
 	}
 	if err != nil {
 		w.tier.Unwatch(w.events, "", tiers.ScopeAny)
@@ -100,26 +101,26 @@ func Follow(ctx context.Context, node Reader, dir string, opts ...Option) (*Watc
 	return w, nil
 }
 
-// run follows the watch. Close waits for it.
+// run processes watch events, polls and check results until ctx is done.
 func (w *Watcher) run(ctx context.Context) {
 	defer close(w.done)
 	defer close(w.changed)
 	defer func() { close(w.Set().over) }()
 	defer w.tier.Unwatch(w.events, "", tiers.ScopeAny)
 	defer func() {
-		if err := w.memory.save(w.dir, w.Set(), time.Now(), true); err != nil {
-			w.note(err)
+		if err := w.cache.save(w.dir, w.Set(), time.Now(), true); err != nil {
+			w.setErr(err)
 		}
 	}()
 	defer w.losses.timer.Stop()
 	poll := time.NewTimer(w.nextPoll())
 	defer poll.Stop()
 	var findings <-chan struct{}
-	if w.asker != nil {
+	if w.confirmer != nil {
 		var asking sync.WaitGroup
 		defer asking.Wait()
-		asking.Go(func() { w.asker.run(ctx) })
-		findings = w.asker.wake
+		asking.Go(func() { w.confirmer.run(ctx) })
+		findings = w.confirmer.wake
 	}
 	var backoff retry.Backoff
 	for {
@@ -139,7 +140,7 @@ func (w *Watcher) run(ctx context.Context) {
 		case <-findings:
 			changed = w.confirm()
 		case <-w.losses.timer.C:
-			w.book.begin()
+			w.builder.begin()
 			w.queryLosses(ctx)
 			changed = w.commit(false)
 		case <-ctx.Done():
@@ -157,16 +158,16 @@ func (w *Watcher) run(ctx context.Context) {
 // confirm applies the results of this caller's checks, and reports whether any has changed.
 func (w *Watcher) confirm() (changed bool) {
 	now := time.Now()
-	w.book.begin()
-	for name, why := range w.asker.take() {
-		if w.book.reach(name, why, now) {
+	w.builder.begin()
+	for name, why := range w.confirmer.take() {
+		if w.builder.reach(name, why, now) {
 			changed = true
 		}
 	}
 	return w.commit(changed)
 }
 
-func (w *Watcher) note(err error) {
+func (w *Watcher) setErr(err error) {
 	w.mu.Lock()
 	w.err = err
 	w.mu.Unlock()
@@ -178,30 +179,32 @@ func (w *Watcher) noteAsOf(t time.Time) {
 	w.mu.Unlock()
 }
 
-// commit completes the book's edits and publishes the set if it differs from the previous one.
-// edited indicates that registered instances have changed. commit reports whether Instances has.
+// commit completes the pending edits and publishes the set if it differs from the previous one.
+// edited indicates that registered instances have changed. commit reports whether the result of
+// Instances has changed.
 func (w *Watcher) commit(edited bool) (changed bool) {
-	was, closed := w.book.set, w.book.closed
-	if !w.book.judge(w.partitioned, time.Now()) && !edited {
+	was, closed := w.builder.set, w.builder.closed
+	if !w.builder.applyPolicy(w.partitioned, time.Now()) && !edited {
 		return false
 	}
-	is := w.book.next()
+	is := w.builder.next()
 	w.set.Store(is)
 	w.sets.Add(1)
 	close(was.over)
-	w.stays.tell(was, is, w.book.edit.drained)
-	return edited || closed != w.book.closed
+	w.stays.cancelDeparted(was, is, w.builder.edit.drained)
+	return edited || closed != w.builder.closed
 }
 
 // Set returns the current state of the service. See [Rule].
 func (w *Watcher) Set() *Set { return w.set.Load() }
 
-// Pick returns the instance for the next call: see [Set.Pick].
+// Pick returns the instance to use for the next request. See [Set.Pick].
 func (w *Watcher) Pick() (*Instance, error) { return w.set.Load().Pick() }
 
-// Changes yields the service, with all of its instances in Added, and then each change, until ctx
-// ends, the watcher is closed or the loop is left. A change costs what has changed, however large
-// the service is. A loop that is slower than the changes gets several as one.
+// Changes yields an initial Change with all instances in Added, and then each subsequent change,
+// until ctx is done, the watcher is closed or the caller breaks out of the loop. The cost of a
+// Change depends on the number of changed instances, not on the size of the service. For a slow
+// consumer, several changes are merged into one.
 func (w *Watcher) Changes(ctx context.Context) iter.Seq[Change] {
 	return func(yield func(Change) bool) {
 		was := &Set{all: new(pool)}
@@ -215,7 +218,7 @@ func (w *Watcher) Changes(ctx context.Context) iter.Seq[Change] {
 			case <-ctx.Done():
 				return
 			}
-			if w.Set() == is { // nothing follows any more
+			if w.Set() == is { // the watcher was closed
 				return
 			}
 		}
@@ -227,32 +230,33 @@ func (w *Watcher) Changes(ctx context.Context) iter.Seq[Change] {
 // modified. The first call after a change copies all instances; Set, Pick and Changes do not.
 func (w *Watcher) Instances() []Instance { return w.set.Load().instances() }
 
-// Err tells why Instances may be behind; nil when the last read succeeded. What failed is tried
-// again.
+// Err returns the reason why the instances may be out of date, or nil if the last read succeeded.
+// Failed reads are retried automatically.
 func (w *Watcher) Err() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.err
 }
 
-// Count tells how often the service has changed for its callers since Follow.
+// Count returns the number of sets that the watcher has published since Follow.
 func (w *Watcher) Count() uint64 { return w.sets.Load() }
 
-// AsOf tells how old the service may be as it is known here: changes since then may be missing.
-// While the cluster is in reach, that is a few seconds ago. Zero: it was never read.
+// AsOf returns when the watcher last confirmed that it is up to date; later changes may be missing.
+// While the cluster is reachable, this is at most a few seconds ago. It is zero if the service has
+// never been read.
 func (w *Watcher) AsOf() time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.asOf
 }
 
-// Changed receives after Instances has begun to return another set: once for any number of changes
-// since the last receive. It is closed by Close. It is one channel: of several receivers, one gets
-// the value. See also Changes.
+// Changed returns a channel that receives a signal when the result of Instances changes. Multiple
+// changes are coalesced into one signal. Every call returns the same channel, so each signal
+// reaches only one receiver; use [Watcher.Changes] for several consumers. Close closes the channel.
 func (w *Watcher) Changed() <-chan struct{} { return w.changed }
 
-// Close stops following the service. Instances, Set and Pick keep answering with what was last
-// known. Later calls do nothing.
+// Close stops watching the service. Instances, Set and Pick continue to use the last known state.
+// Close is idempotent.
 func (w *Watcher) Close() {
 	w.stop()
 	<-w.done

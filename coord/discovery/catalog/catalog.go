@@ -12,46 +12,47 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Config says which services a Catalog has. Node is required.
+// Config configures a [Catalog]. Node is required.
 type Config struct {
-	// Node is a *coord.Node or an *agent.Agent. It must stay open.
+	// Node is a *coord.Node or an *agent.Agent. It must stay open while the Catalog is in use.
 	Node discovery.Reader
-	// Dir is the path below which the services are. Default /services.
+	// Dir is the parent path of the services. The default is /services.
 	Dir string
-	// Options are those of discovery.Follow: Confirm, for example.
+	// Options are passed to discovery.Follow for each service.
 	Options []discovery.Option
-	// Most is how many services are followed at once. Default 1000.
+	// Most is the maximum number of services watched at a time. The default is 1000.
 	Most int
 }
 
 const (
 	defaultDir  = "/services"
 	defaultMost = 1000
-	// lookEvery is the time between two looks at who may see the services.
-	lookEvery = 30 * time.Second
-	// lookTime is how long such a look may take.
-	lookTime = 5 * time.Second
+	// aclCheckInterval is how often the ACLs of the watched services are checked.
+	aclCheckInterval = 30 * time.Second
+	// aclCheckTimeout limits the ACL check of one service.
+	aclCheckTimeout = 5 * time.Second
 )
 
-// ErrNoService: there is no such service, or not everybody may know of it.
+// ErrNoService indicates that a service does not exist or is not world-readable.
 var ErrNoService = errors.New("no such service")
 
-// Catalog knows the services below one path. Its methods may be called concurrently.
+// Catalog provides access to the world-readable services below one path. It is safe for concurrent
+// use.
 type Catalog struct {
 	cfg       Config
-	node      stranger
+	node      anonymousReader
 	directory *discovery.Directory
 	list      list
-	ctx       context.Context // ends with Close
+	ctx       context.Context // canceled by Close
 	stop      context.CancelFunc
 	work      sync.WaitGroup
 
 	mu   sync.RWMutex
-	open map[string]bool // whether everybody may see a service that was asked for. Guarded by mu
+	open map[string]bool // whether each requested service is world-readable; guarded by mu
 }
 
-// Open returns at once: services are read when they are asked for. Callers must call Close. Error:
-// tiers.ErrBadArguments.
+// Open returns a Catalog without waiting for the cluster; services are read on first use. The
+// caller must call Close. Open fails with tiers.ErrBadArguments if cfg.Dir is not a valid path.
 func Open(cfg Config) (*Catalog, error) {
 	if cfg.Dir == "" {
 		cfg.Dir = defaultDir
@@ -62,24 +63,25 @@ func Open(cfg Config) (*Catalog, error) {
 	if cfg.Most <= 0 {
 		cfg.Most = defaultMost
 	}
-	c := &Catalog{cfg: cfg, node: stranger{cfg.Node}, open: make(map[string]bool)}
+	c := &Catalog{cfg: cfg, node: anonymousReader{cfg.Node}, open: make(map[string]bool)}
 	c.directory = discovery.NewDirectory(c.node, cfg.Dir, cfg.Most, cfg.Options...)
 	c.ctx, c.stop = context.WithCancel(context.Background())
 	c.list.init(c)
 	c.work.Go(func() { c.list.run(c.ctx) })
-	c.work.Go(c.watchRights)
+	c.work.Go(c.pollACLs)
 	return c, nil
 }
 
-// Close ends all that is followed.
+// Close closes all watchers and stops the Catalog's goroutines.
 func (c *Catalog) Close() {
 	c.stop()
 	c.directory.Close()
 	c.work.Wait()
 }
 
-// Service returns the watcher of a service, for one question: the Catalog closes it when nobody has
-// asked for a while. The first one who asks waits until it is read. Errors: ErrNoService; those of
+// Service returns the watcher of the named service. The first call for a service blocks until it
+// has been read. Call Service again for each query instead of keeping the watcher, because the
+// Catalog closes idle watchers. It fails with [ErrNoService] or the errors of
 // [discovery.Directory.Use].
 func (c *Catalog) Service(ctx context.Context, name string) (*discovery.Watcher, error) {
 	if c.ctx.Err() != nil {
@@ -90,7 +92,7 @@ func (c *Catalog) Service(ctx context.Context, name string) (*discovery.Watcher,
 	c.mu.RUnlock()
 	if !known {
 		var err error
-		if open, err = c.look(ctx, name); err != nil {
+		if open, err = c.checkPublic(ctx, name); err != nil {
 			return nil, fmt.Errorf("follow %s/%s: %w", c.cfg.Dir, name, err)
 		}
 	}
@@ -105,9 +107,9 @@ func (c *Catalog) Service(ctx context.Context, name string) (*discovery.Watcher,
 	return w, nil
 }
 
-// look notes whether everybody may see what is below a service. Errors: ErrNoService, if there is
-// none; those of tiers.Tier.Read.
-func (c *Catalog) look(ctx context.Context, name string) (open bool, err error) {
+// checkPublic checks and records whether every client may list a service's instances. It returns
+// ErrNoService if the service does not exist.
+func (c *Catalog) checkPublic(ctx context.Context, name string) (open bool, err error) {
 	_, err = c.cfg.Node.Tier().Read(ctx, tiers.Query{Path: c.cfg.Dir + "/" + name,
 		Want: tiers.WantChildren, Caller: anyone})
 	switch {
@@ -122,10 +124,10 @@ func (c *Catalog) look(ctx context.Context, name string) (open bool, err error) 
 	return err == nil, nil
 }
 
-// watchRights looks again, once in a while, at who may see the services: a new access control list
-// is no event.
-func (c *Catalog) watchRights() {
-	tick := time.NewTicker(lookEvery)
+// pollACLs periodically rechecks which services are world-readable, because ACL changes trigger no
+// watch event.
+func (c *Catalog) pollACLs() {
+	tick := time.NewTicker(aclCheckInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -136,19 +138,19 @@ func (c *Catalog) watchRights() {
 		followed := c.Followed()
 		c.mu.Lock()
 		for name := range c.open {
-			if followed[name] == nil { // who asks next looks
+			if followed[name] == nil { // checked again on the next request
 				delete(c.open, name)
 			}
 		}
 		c.mu.Unlock()
 		for name := range followed {
-			ctx, cancel := context.WithTimeout(c.ctx, lookTime)
-			_, _ = c.look(ctx, name) // what can't be read now stays as it was
+			ctx, cancel := context.WithTimeout(c.ctx, aclCheckTimeout)
+			_, _ = c.checkPublic(ctx, name) // on error, the previous result stays in effect
 			cancel()
 		}
 		c.list.wake.Set()
 	}
 }
 
-// Followed returns the watchers of the services that are followed now, by name.
+// Followed returns the watchers of all currently watched services, by name.
 func (c *Catalog) Followed() map[string]*discovery.Watcher { return c.directory.Followed() }

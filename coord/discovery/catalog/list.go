@@ -12,30 +12,30 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Listing has the names of the services at one moment. It does not change: the next one is another.
+// Listing is an immutable snapshot of the service names.
 type Listing struct{ Names []string } // sorted
 
-// list is what a catalog knows of the names. It is the tiers.Watcher of the path that has them.
+// list maintains the catalog's Listing. It is the tiers.Watcher of the services' parent znode.
 type list struct {
-	c     *Catalog
-	wake  notify.Signal
-	heard atomic.Uint64           // counts events
-	known atomic.Pointer[Listing] // nil: never read. Written under mu
+	c      *Catalog
+	wake   notify.Signal
+	events atomic.Uint64           // number of watch events received
+	known  atomic.Pointer[Listing] // nil before the first successful read; written with mu held
 
 	mu    sync.Mutex
-	upTo  uint64        // the value of heard that was taken in, or tried. Guarded by mu
-	err   error         // why known is older. Guarded by mu
-	taken chan struct{} // closed and replaced with each change of these. Guarded by mu
+	upTo  uint64        // the event count covered by the last read attempt; guarded by mu
+	err   error         // error of the last read attempt; guarded by mu
+	taken chan struct{} // closed and replaced after each read attempt; guarded by mu
 }
 
 func (l *list) init(c *Catalog) {
 	l.c, l.wake, l.taken = c, notify.NewSignal(), make(chan struct{})
-	l.heard.Store(1) // List waits for the first read, as it does after a change
+	l.events.Store(1) // List waits for the first read, as it does after a change
 }
 
 // Notify implements tiers.Watcher.
 func (l *list) Notify(tiers.Event) {
-	l.heard.Add(1)
+	l.events.Add(1)
 	l.wake.Set()
 }
 
@@ -45,7 +45,7 @@ func (l *list) run(ctx context.Context) {
 	defer tier.Unwatch(l, "", tiers.ScopeAny)
 	loop := notify.Loop{Wake: l.wake}
 	_ = loop.Run(ctx, func() (bool, error) {
-		upTo := l.heard.Load()
+		upTo := l.events.Load()
 		var err error
 		if !watching {
 			err = tier.AddWatch(l.c.cfg.Dir, tiers.ScopePersistent, l)
@@ -65,7 +65,7 @@ func (l *list) read(ctx context.Context, tier tiers.Tier) ([]string, error) {
 	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
 		return nil, err
 	}
-	// Watchers keep services that look as if they had vanished by mistake.
+	// Include services whose znode is gone but whose instances mass-loss protection retains.
 	names := v.Children
 	for name, w := range l.c.Followed() {
 		if n, there := slices.BinarySearch(names, name); !there && w.Set().Len() > 0 {
@@ -75,7 +75,7 @@ func (l *list) read(ctx context.Context, tier tiers.Tier) ([]string, error) {
 	return names, nil
 }
 
-// take notes what a reading has brought.
+// take publishes the result of a read attempt.
 func (l *list) take(names []string, upTo uint64, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -86,16 +86,17 @@ func (l *list) take(names []string, upTo uint64, err error) {
 	l.taken = make(chan struct{})
 }
 
-// Known returns the services that were there when they were last read, at once; nil if they never
-// were.
+// Known returns the most recently read service names without blocking, or nil if they have never
+// been read.
 func (c *Catalog) Known() *Listing { return c.list.known.Load() }
 
-// List returns the services that there are. It waits for changes of which this process has heard
-// already. While the cluster can't be reached, and when ctx ends, it returns what was last known.
-// Errors, if that is nothing: those of tiers.Tier.Read; tiers.ErrClosed; ctx's.
+// List returns the current service names, after applying any change that this process has already
+// been notified of. If the cluster is unreachable or ctx is done, it returns the last known names.
+// It fails only if the names have never been read, with the read error, the cause of ctx or
+// tiers.ErrClosed.
 func (c *Catalog) List(ctx context.Context) (*Listing, error) {
 	l := &c.list
-	heard := l.heard.Load()
+	heard := l.events.Load()
 	for {
 		l.mu.Lock()
 		now, upTo, err, taken := l.known.Load(), l.upTo, l.err, l.taken

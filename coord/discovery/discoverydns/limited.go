@@ -7,33 +7,33 @@ import (
 )
 
 const (
-	// maxConnections bounds the connections of all clients, and maxOfOne those of one address. They
-	// are for answers that are too long for a datagram.
-	maxConnections, maxOfOne = 128, 64
-	// idleTime is how long a client may say nothing.
+	// maxConnections limits the TCP connections of all clients, and maxConnsPerIP those of one
+	// address. Clients need TCP only for responses that do not fit into a datagram.
+	maxConnections, maxConnsPerIP = 128, 64
+	// idleTime is how long a TCP connection may be idle.
 	idleTime = 10 * time.Second
-	// writeTime is how long a client may take to read an answer.
+	// writeTime is how long a client may take to read a response.
 	writeTime = 2 * time.Second
-	// acceptAgain is the pause after a connection could not be accepted.
-	acceptAgain = 50 * time.Millisecond
+	// acceptRetryDelay is the pause after a failed Accept.
+	acceptRetryDelay = 50 * time.Millisecond
 )
 
-// limited closes connections at once that are too many.
+// limited is a listener that immediately closes connections over the limits.
 type limited struct {
 	net.Listener
 	closed chan struct{}
-	once   sync.Once // of closed
+	once   sync.Once // closes closed
 
 	mu  sync.Mutex
 	all int            // open connections; guarded by mu
-	of  map[string]int // the same by address; guarded by mu
+	of  map[string]int // open connections by IP address; guarded by mu
 }
 
 func newLimited(l net.Listener) *limited {
 	return &limited{Listener: l, closed: make(chan struct{}), of: make(map[string]int)}
 }
 
-// Accept implements net.Listener. It goes on when there are no descriptors.
+// Accept implements net.Listener. It retries after errors, such as running out of file descriptors.
 func (l *limited) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
@@ -41,11 +41,12 @@ func (l *limited) Accept() (net.Conn, error) {
 			select {
 			case <-l.closed:
 				return nil, net.ErrClosed
-			case <-time.After(acceptAgain):
+			case <-time.After(acceptRetryDelay):
 			}
 			continue
 		}
-		host, _, _ := net.SplitHostPort(c.RemoteAddr().String()) // empty: all such are one client
+		// addresses without a host share one limit
+		host, _, _ := net.SplitHostPort(c.RemoteAddr().String())
 		if !l.enter(host) {
 			c.Close()
 			continue
@@ -63,7 +64,7 @@ func (l *limited) Close() error {
 func (l *limited) enter(host string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.all == maxConnections || l.of[host] == maxOfOne {
+	if l.all == maxConnections || l.of[host] == maxConnsPerIP {
 		return false
 	}
 	l.all++
@@ -80,13 +81,13 @@ func (l *limited) leave(host string) {
 	}
 }
 
-// conn is one of the connections that count.
+// conn is a connection that counts against the listener's limits until it is closed.
 type conn struct {
 	net.Conn
 	leave func()
 }
 
-// Write implements net.Conn. A client that does not read is given up.
+// Write implements net.Conn. It times out if the client does not read the response.
 func (c *conn) Write(b []byte) (int, error) {
 	if err := c.SetWriteDeadline(time.Now().Add(writeTime)); err != nil {
 		return 0, err

@@ -143,7 +143,8 @@ func addressOf(label string) netip.Addr {
 	}
 	a, err := netip.ParseAddr(strings.ReplaceAll(label, "-", "."))
 	if err != nil {
-		a, _ = netip.ParseAddr(strings.ReplaceAll(label, "-", ":")) // invalid, if that fails too
+		// returns the zero Addr on error
+		a, _ = netip.ParseAddr(strings.ReplaceAll(label, "-", ":"))
 	}
 	return a
 }

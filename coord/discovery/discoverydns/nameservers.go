@@ -13,14 +13,15 @@ import (
 )
 
 const (
-	// ownLabel is this server's name in its domain, unless it was told others.
+	// ownLabel is the server's own name within its domain, unless Config.NameServers is set.
 	ownLabel = "ns"
-	// serversTTL is for how many seconds resolvers keep the names of the servers: they ask again
-	// before they have been without an answer for long.
+	// serversTTL is the TTL of the NS records, in seconds. It is short so that resolvers soon stop
+	// using a server that no longer responds.
 	serversTTL = 60
 )
 
-// serversOf completes the names of the domain's servers.
+// serversOf validates the name server names and makes them fully qualified. The default is ownLabel
+// within the domain.
 func serversOf(names []string, domain string) (servers []string, err error) {
 	for _, name := range names {
 		if !isHost(name) {
@@ -35,7 +36,7 @@ func serversOf(names []string, domain string) (servers []string, err error) {
 	return servers, nil
 }
 
-// fillDomain answers what is asked of the domain itself.
+// fillDomain answers SOA and NS queries for the zone apex.
 func (s *Server) fillDomain(m *reply, qtype uint16) {
 	switch qtype {
 	case dns.TypeSOA, dns.TypeANY:
@@ -46,14 +47,14 @@ func (s *Server) fillDomain(m *reply, qtype uint16) {
 			h.Ttl = serversTTL
 			m.Answer = append(m.Answer, &dns.NS{Hdr: h, Ns: name})
 		}
-		if at := s.here(m.client); s.isOwn(ownLabel) && at.IsValid() {
+		if at := s.localAddrFor(m.client); s.isOwn(ownLabel) && at.IsValid() {
 			m.Extra = append(m.Extra, s.address(s.servers[0], at.AsSlice()))
 		}
 	}
 }
 
-// isOwn tells whether a label before the domain is this server's. A service of that name goes
-// first.
+// isOwn reports whether a label directly below the domain names this server. A service with the
+// same name takes precedence.
 func (s *Server) isOwn(label string) bool {
 	if label != ownLabel || len(s.cfg.NameServers) > 0 {
 		return false
@@ -62,22 +63,23 @@ func (s *Server) isOwn(label string) bool {
 	return x == nil || len(x.services[label]) == 0
 }
 
-// fillOwn answers with the address at which the client has asked.
+// fillOwn answers a query for the server's own name with the address that the client contacted.
 func (s *Server) fillOwn(m *reply, qtype uint16) {
-	at := s.here(m.client)
+	at := s.localAddrFor(m.client)
 	if at.Is4() && qtype == dns.TypeA || at.Is6() && qtype == dns.TypeAAAA {
 		m.Answer = []dns.RR{s.address(m.Question[0].Name, at.AsSlice())}
 	}
 }
 
-// here is the address of this server as a client knows it; invalid if it has none.
-func (s *Server) here(client dns.ResponseWriter) netip.Addr {
+// localAddrFor returns the server's IP address as seen by the client, or the zero Addr if it is
+// unknown.
+func (s *Server) localAddrFor(client dns.ResponseWriter) netip.Addr {
 	at := ipOf(client.LocalAddr())
 	if !at.IsUnspecified() {
 		return at
 	}
-	// The port is open at all addresses of the host. The one on the way to the client is known
-	// without a word to it.
+	// The server listens on a wildcard address. Connecting a UDP socket reveals the local address
+	// on the route to the client, without sending a packet.
 	ctx, cancel := context.WithTimeout(s.ctx, time.Second)
 	defer cancel()
 	way, err := new(net.Dialer).DialContext(ctx, "udp", client.RemoteAddr().String())
@@ -88,12 +90,12 @@ func (s *Server) here(client dns.ResponseWriter) netip.Addr {
 	return ipOf(way.LocalAddr())
 }
 
-// soa is the domain's own record. Its last field is for how long resolvers believe that there is
-// nothing.
+// soa returns the zone's SOA record. Its Minttl field is the TTL for negative caching.
 func (s *Server) soa() dns.RR {
 	return &dns.SOA{
 		Hdr: s.header(s.domain, dns.TypeSOA), Ns: s.servers[0], Mbox: "hostmaster." + s.domain,
-		// What is there can change at any time, and all servers have about the same number.
+		// The zone can change at any time, so the serial is the current time, on which all servers
+		// roughly agree.
 		Serial:  uint32(time.Now().Unix()),
 		Refresh: 3600, Retry: 600, Expire: 86400, Minttl: s.ttl,
 	}

@@ -9,46 +9,48 @@ import (
 )
 
 const (
-	// defaultRate is how many answers a second one client gets over UDP: what a resolver needs that
-	// asks for thousands of services, whose answers it keeps for some seconds.
+	// defaultRate is the default limit on UDP responses per second and client. It is enough for a
+	// resolver that queries thousands of services and caches each for a few seconds.
 	defaultRate = 1000
-	// shares is the number of limits. Clients whose addresses fall together have one in common.
-	shares = 1024
+	// rateBuckets is the number of rate limiters. Clients whose addresses hash to the same bucket
+	// share a limit.
+	rateBuckets = 1024
 )
 
-// rates bounds the answers to one address over UDP: it may be that of somebody who has not asked.
-// Its methods may be called concurrently.
+// rates limits the UDP responses per client address, because the source address of a query may be
+// forged. It is safe for concurrent use.
 type rates struct {
-	seed maphash.Seed    // so that nobody knows who shares
-	all  []*rate.Limiter // nil: there is no limit
+	seed maphash.Seed    // random, so that clients cannot predict which addresses share a bucket
+	all  []*rate.Limiter // nil if rate limiting is disabled
 }
 
-// newRates has so many answers a second for each client; less than 0: no limit.
+// newRates returns a limiter that allows perSecond responses per client. A negative value disables
+// the limit.
 func newRates(perSecond int) *rates {
 	r := &rates{seed: maphash.MakeSeed()}
 	if perSecond < 0 {
 		return r
 	}
-	for range shares {
+	for range rateBuckets {
 		r.all = append(r.all, rate.NewLimiter(rate.Limit(perSecond), perSecond))
 	}
 	return r
 }
 
-// allow tells whether a client may get one more answer. Those of this machine always may.
+// allow reports whether the client may receive another response. Loopback clients are not limited.
 func (r *rates) allow(client net.Addr) bool {
 	at := ipOf(client)
 	if r.all == nil || !at.IsValid() || at.IsLoopback() {
 		return true
 	}
 	whole := at.As16()
-	if at.Is6() { // one client has all addresses of its network
+	if at.Is6() { // treat a whole /64 network as one client
 		clear(whole[8:])
 	}
-	return r.all[maphash.Bytes(r.seed, whole[:])%shares].Allow()
+	return r.all[maphash.Bytes(r.seed, whole[:])%rateBuckets].Allow()
 }
 
-// ipOf is the IP address of a client or a port; invalid if it has none.
+// ipOf returns the IP address of a, or the zero Addr if it has none.
 func ipOf(a net.Addr) netip.Addr {
 	if x, ok := a.(interface{ AddrPort() netip.AddrPort }); ok {
 		return x.AddrPort().Addr().Unmap().WithZone("")

@@ -14,13 +14,13 @@ type reply struct {
 
 	client dns.ResponseWriter
 	ttl    uint32
-	set    *rrset // the answer section; nil or not empty
+	set    *rrset // the answer section; either nil or non-empty
 }
 
 const (
 	// pointerFlag marks a compression pointer, which can address offsets up to maxPointer.
 	pointerFlag, maxPointer = 0xC000, 0x3FFF
-	// These are offsets in a message.
+	// These are the byte offsets of header fields and of the question in a DNS message.
 	answerCountOffset, extraCountOffset, questionOffset = 6, 10, 12
 	// maxNameSize is the wire size of the longest domain name.
 	maxNameSize = 255

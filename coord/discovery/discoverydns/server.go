@@ -17,29 +17,30 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Config says what a Server answers. Services is required.
+// Config configures a [Server]. Services is required.
 type Config struct {
-	// Services are those that can be found. They must stay open.
+	// Services provides the services to serve. It must stay open while the Server is in use.
 	Services *catalog.Catalog
-	// Domain has the names of the services. Default "services.strata".
+	// Domain is the DNS zone that contains the service names. The default is "services.strata".
 	Domain string
-	// TTL is for how long clients may keep an answer, in whole seconds. Default 5s; negative: not
-	// at all.
+	// TTL is how long clients may cache a response, rounded down to whole seconds. The default is
+	// 5s. A negative value disables caching.
 	TTL time.Duration
-	// Zone is that of the callers: they get instances of their own zone first, as with
-	// [discovery.InZone]. Names can say another one. Empty: none.
+	// Zone is the clients' zone, whose instances are preferred as with [discovery.InZone]. A query
+	// name can specify a different zone. If it is empty, no zone is preferred.
 	Zone string
-	// NameServers are the names by which the parent domain leads resolvers to this server, and to
-	// others like it: the domain's NS records. Default: "ns" in the domain, which has the address
-	// at which the client has asked.
+	// NameServers lists the names in the domain's NS records, which should match the delegation in
+	// the parent domain. The default is "ns" within Domain, which resolves to the address that the
+	// client contacted.
 	NameServers []string
-	// Rate is how many answers a second a client on another machine gets over UDP. For more it is
-	// told to ask over TCP. Default 1000; negative: no limit.
+	// Rate limits the UDP responses per second to each non-loopback client. Queries over the limit
+	// get a truncated response, which makes the client retry over TCP. The default is 1000. A
+	// negative value disables the limit.
 	Rate int
-	// Ready is asked until it first returns nil. Before that, the services are not known, and
-	// clients are told to ask another server. Nil: they are.
+	// Ready is called for each query until it first returns nil. Until then, queries get SERVFAIL,
+	// so that clients try another server. If Ready is nil, the server is ready immediately.
 	Ready func() error
-	// Failed is told when the server ends by itself. May be nil.
+	// Failed, if not nil, is called when the server stops because of an error.
 	Failed func(error)
 	Logger *slog.Logger // if nil, nothing is logged
 }
@@ -55,37 +56,40 @@ const (
 	maxLoopbackUDP = 65507
 	// queryTimeout is how long a query waits for a service to load. Clients usually wait longer.
 	queryTimeout = 2 * time.Second
-	// maxOpen bounds the questions without an answer. Only those that wait for a service add up.
+	// maxOpen limits the queries in progress. In practice, only queries that wait for a service to
+	// load accumulate.
 	maxOpen = 4096
-	// farewell bounds how long Close waits for answers under way.
-	farewell = time.Second
+	// shutdownTimeout is how long Close waits for queries in progress.
+	shutdownTimeout = time.Second
 )
 
-// Server answers questions of DNS. Its methods may be called concurrently.
+// Server is an authoritative DNS server for the services of a catalog. It is safe for concurrent
+// use.
 type Server struct {
 	cfg     Config
-	domain  string   // in lower case, with a dot at its end
+	domain  string   // fully qualified, in lower case
 	ttl     uint32   // seconds
-	servers []string // the names of the domain's servers, with a dot at their ends
+	servers []string // fully qualified names of the domain's name servers
 	rates   *rates
 	hosts   *hostCache
-	ctx     context.Context // ends with Close
+	ctx     context.Context // canceled by Close
 	stop    context.CancelFunc
 
 	began   atomic.Bool // Ready has returned nil
 	index   atomic.Pointer[index]
-	open    atomic.Int64      // questions without an answer
-	codes   [24]atomic.Uint64 // answers by their code
-	limited atomic.Uint64     // answers beyond Config.Rate
+	open    atomic.Int64      // number of queries in progress
+	codes   [24]atomic.Uint64 // number of responses, by response code
+	limited atomic.Uint64     // number of queries over Config.Rate
 
-	udp, tcp *dns.Server // nil for New
+	udp, tcp *dns.Server // nil if the Server was created by New
 	work     sync.WaitGroup
 }
 
 var _ dns.Handler = (*Server)(nil)
 
-// New returns a Server without a port: a handler for a DNS server of the program's own. Callers
-// must call Close. Error: tiers.ErrBadArguments.
+// New returns a Server that does not listen, for use as a handler in the application's own DNS
+// server. The caller must call Close. New fails with tiers.ErrBadArguments if the domain or a name
+// server's name is invalid.
 func New(cfg Config) (*Server, error) {
 	if cfg.Domain == "" {
 		cfg.Domain = defaultDomain
@@ -116,7 +120,7 @@ func New(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// Listen answers at an address, over UDP and TCP. With port 0, both get the same free one.
+// Listen starts a Server on addr, over both UDP and TCP. With port 0, both use the same free port.
 func Listen(addr string, cfg Config) (*Server, error) {
 	tcp, udp, err := Ports(context.Background(), addr)
 	if err != nil {
@@ -129,7 +133,7 @@ func Listen(addr string, cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// Ports opens an address for TCP and UDP.
+// Ports opens TCP and UDP sockets on the same address, for use with [Serve].
 func Ports(ctx context.Context, addr string) (net.Listener, net.PacketConn, error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -150,13 +154,13 @@ func Ports(ctx context.Context, addr string) (net.Listener, net.PacketConn, erro
 			return tcp, udp, nil
 		}
 		err = errors.Join(err, tcp.Close())
-		if port != "0" || try == 10 { // another free one may be free for both
+		if port != "0" || try == 10 { // with port 0, retry until a port is free for both protocols
 			return nil, nil, err
 		}
 	}
 }
 
-// Serve answers at open ports, which the Server then owns.
+// Serve starts a Server on the given sockets. On success, the Server owns them.
 func Serve(tcp net.Listener, udp net.PacketConn, cfg Config) (*Server, error) {
 	s, err := New(cfg)
 	if err != nil {
@@ -184,14 +188,14 @@ func Serve(tcp net.Listener, udp net.PacketConn, cfg Config) (*Server, error) {
 			}
 		})
 		select {
-		case <-started: // only then it can be shut down
+		case <-started: // a dns.Server can be shut down only after it has started
 		case <-ended:
 		}
 	}
 	return s, nil
 }
 
-// accept looks at the header of a question, and counts those that are refused for it.
+// accept validates the header of a query, and counts the queries that it rejects.
 func (s *Server) accept(h dns.Header) dns.MsgAcceptAction {
 	action := dns.DefaultMsgAcceptFunc(h)
 	switch action {
@@ -203,7 +207,7 @@ func (s *Server) accept(h dns.Header) dns.MsgAcceptAction {
 	return action
 }
 
-// Addr is where the server answers; nil for New.
+// Addr returns the address that the server listens on, or nil if it was created by [New].
 func (s *Server) Addr() net.Addr {
 	if s.tcp == nil {
 		return nil
@@ -211,23 +215,24 @@ func (s *Server) Addr() net.Addr {
 	return s.tcp.Listener.Addr()
 }
 
-// Close ends the server. What is being answered has a second.
+// Close stops the server. It waits up to one second for queries in progress.
 func (s *Server) Close() error {
 	s.stop()
 	s.hosts.close()
 	if s.tcp == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), farewell)
+	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
-	// Errors: it has ended already, or a client takes no answer.
+	// Shutdown fails only if the server has already stopped or a client is not reading its
+	// response.
 	_ = s.tcp.ShutdownContext(ctx)
 	_ = s.udp.ShutdownContext(ctx)
 	s.work.Wait()
 	return nil
 }
 
-// ready returns why the services are not known yet.
+// ready returns an error until Config.Ready has succeeded once.
 func (s *Server) ready() error {
 	if s.began.Load() {
 		return nil
@@ -241,7 +246,7 @@ func (s *Server) ready() error {
 	return nil
 }
 
-// Answers counts the answers by their code, such as "NOERROR" and "NXDOMAIN".
+// Answers returns the number of responses sent, by response code, such as "NOERROR" and "NXDOMAIN".
 func (s *Server) Answers() map[string]uint64 {
 	counts := make(map[string]uint64, len(s.codes))
 	for code := range s.codes {
@@ -252,11 +257,11 @@ func (s *Server) Answers() map[string]uint64 {
 	return counts
 }
 
-// Limited counts the answers beyond [Config.Rate], in which clients were told to ask over TCP.
+// Limited returns the number of queries that exceeded [Config.Rate] and got a truncated response.
 func (s *Server) Limited() uint64 { return s.limited.Load() }
 
 func codeName(code int) string {
-	if code == dns.RcodeBadVers { // another one has the same number
+	if code == dns.RcodeBadVers { // shares its number with BADSIG
 		return "BADVERS"
 	}
 	return dns.RcodeToString[code]

@@ -18,7 +18,8 @@ type view struct {
 	ready  []instance // the instances that Pick can return
 	hosts  []string   // the distinct host names in ready
 
-	// These cover all instances, ready or not, so that names outlive a drain or a failed check.
+	// addrs, zones and ports cover all instances, ready or not, so that their DNS names still exist
+	// during a drain or a failed check.
 	addrs        map[netip.Addr]bool
 	zones, ports nameTable
 

@@ -28,7 +28,7 @@ type backend struct {
 // maintain updates ready and err, and reports whether a connection is established. If not, it dials
 // when redial is set or the connection has just been lost.
 func (be *backend) maintain(redial bool) (connected bool) {
-	var oldest *connection // of the attempts in progress
+	var oldest *connection // the oldest connection attempt in progress
 	for _, c := range be.conns {
 		s := c.snapshot()
 		if s.err != nil {
@@ -113,7 +113,8 @@ func (c *connection) UpdateState(state balancer.State) {
 			*s = connectionState{subConn: result.SubConn, ended: err != nil, err: err}
 		})
 		if err == nil {
-			// pick_first could do this, but would report an unhealthy server as a failed attempt.
+			// pick_first could monitor health itself, but would report an unhealthy server as a
+			// failed connection attempt.
 			result.SubConn.RegisterHealthListener(c.updateHealth)
 		}
 	case connectivity.TransientFailure:

@@ -14,22 +14,22 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 )
 
-// Health checks that the instance says SERVING by gRPC's health protocol. service is the name that
-// it is asked for; empty for the whole server. It goes to the instance's own address, with a new
-// connection each time. Without options, that is not encrypted.
+// Health returns a check that passes if the instance reports SERVING through the gRPC health
+// protocol. service is the gRPC service name to query, or empty for the whole server. Each probe
+// opens a new connection to the instance's address. Without opts, the connection is not encrypted.
 func Health(service string, every time.Duration, opts ...grpc.DialOption) discovery.Check {
 	if len(opts) == 0 {
 		opts = []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
 	}
 	return discovery.Check{Every: every, Ask: func(ctx context.Context, addr string) error {
-		if err := ask(ctx, addr, service, opts); err != nil {
+		if err := checkHealth(ctx, addr, service, opts); err != nil {
 			return fmt.Errorf("check %s by gRPC: %w", strings.TrimSpace(addr+" "+service), err)
 		}
 		return nil
 	}}
 }
 
-func ask(ctx context.Context, addr, service string, opts []grpc.DialOption) (err error) {
+func checkHealth(ctx context.Context, addr, service string, opts []grpc.DialOption) (err error) {
 	opts = append([]grpc.DialOption{grpc.WithNoProxy()}, opts...)
 	conn, err := grpc.NewClient("passthrough:///"+addr, opts...)
 	if err != nil {

@@ -27,26 +27,27 @@ const (
 	resumeTimeout = time.Second
 )
 
-// Scheme is that of the targets: strata:///services/api.
+// Scheme is the URI scheme of gRPC targets that name a service, as in strata:///services/api.
 const Scheme = "strata"
 
-// Builder is a resolver.Builder for services. It must not be changed or copied once it is in use.
+// Builder is a gRPC resolver.Builder for Strata services. It must not be modified or copied after
+// first use.
 //
 // gRPC closes the resolver of an idle channel. The Builder therefore keeps the last known set of
 // each service, for channels that leave idle mode while the service cannot be read.
 //
-// For TLS, servers need a certificate for the last part of the target, such as "api", unless the
-// client has another name by grpc.WithAuthority.
+// With TLS, servers need a certificate for the last element of the target, such as "api", unless
+// the client sets another name with grpc.WithAuthority.
 type Builder struct {
-	// Node is a *coord.Node or an *agent.Agent. It must stay open.
+	// Node is a *coord.Node or an *agent.Agent. It must stay open while the Builder is in use.
 	Node discovery.Reader
-	// Options are those of discovery.Follow.
+	// Options are passed to discovery.Follow.
 	Options []discovery.Option
-	// Port is the name in Instance.Ports of the one that speaks gRPC. Instances without it are left
-	// out. Empty: Addr does.
+	// Port names the gRPC port in Instance.Ports. Instances without it are skipped. If it is empty,
+	// Instance.Addr is used.
 	Port string
-	// ServiceConfig is that of the connections, as JSON: for retries, for example. It counts in the
-	// place of grpc.WithDefaultServiceConfig. Empty: none.
+	// ServiceConfig is an optional gRPC service config in JSON, for example with a retry policy.
+	// Use it instead of grpc.WithDefaultServiceConfig, which the resolver's config overrides.
 	ServiceConfig string
 
 	lastKnown sync.Map // *discovery.Set by service path
@@ -57,8 +58,8 @@ var _ resolver.AuthorityOverrider = (*Builder)(nil)
 // Scheme implements resolver.Builder.
 func (*Builder) Scheme() string { return Scheme }
 
-// OverrideAuthority implements resolver.AuthorityOverrider: servers are called by the service's
-// name.
+// OverrideAuthority implements resolver.AuthorityOverrider. It uses the service's name as the
+// authority.
 func (*Builder) OverrideAuthority(t resolver.Target) string { return path.Base(t.URL.Path) }
 
 // Build implements resolver.Builder.

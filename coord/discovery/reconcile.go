@@ -14,28 +14,30 @@ import (
 )
 
 const (
-	// closePatience bounds how long Close waits for the tier.
-	closePatience = 5 * time.Second
-	// handOverTime is how long a registration that has vanished may be on its way to another owner,
-	// where that takes two steps. It is less than noticeTime.
+	// closeTimeout limits how long Close tries to deregister the instance.
+	closeTimeout = 5 * time.Second
+	// handOverTime is how long a registration waits after its znode disappears, in case another
+	// session is taking it over with a delete followed by a create. It is shorter than
+	// drainPropagation.
 	handOverTime = 500 * time.Millisecond
-	// lastWordTime is how long a znode shows its last word where that is a step of its own: else
-	// watchers at other members could hear of both steps as one, and of the deletion alone.
-	lastWordTime = 100 * time.Millisecond
+	// finalStateDelay is the pause between writing an instance's final state and deleting its
+	// znode, on tiers without transactions. Without it, watchers on other members might see only
+	// the deletion.
+	finalStateDelay = 100 * time.Millisecond
 )
 
-// wanted is what the znode is to be.
+// wanted is the desired state of a registration's znode.
 type wanted struct {
 	there  bool
 	data   []byte
-	change uint64 // the number of the change that data belongs to
+	change uint64 // sequence number of the update that produced data
 }
 
-// keep makes the znode exist under the present session, with the present data, when the instance
-// is to be registered, and not exist otherwise.
-func (r *Registration) keep(ctx context.Context) error {
+// reconcile brings the znode to its desired state. If the instance should be registered, the znode
+// is owned by the current session and holds the current data; otherwise it is deleted.
+func (r *Registration) reconcile(ctx context.Context) error {
 	r.mu.Lock()
-	want := wanted{there: r.ill == nil, data: r.is.Data, change: r.change}
+	want := wanted{there: r.checkErr == nil, data: r.is.Data, change: r.change}
 	r.mu.Unlock()
 	var err error
 	if want.there {
@@ -44,7 +46,7 @@ func (r *Registration) keep(ctx context.Context) error {
 		err = r.remove(ctx, nil)
 	}
 	if err != nil {
-		r.bell.doubt()
+		r.watcher.markDirty()
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -55,17 +57,17 @@ func (r *Registration) keep(ctx context.Context) error {
 	return err
 }
 
-// enter returns when the znode exists, belongs to the present session and has the data, and is
+// enter ensures that the znode exists, belongs to the current session, holds the wanted data and is
 // watched.
 func (r *Registration) enter(ctx context.Context, want *wanted) error {
 	s, err := r.node.Session(ctx)
 	if err != nil {
 		return err
 	}
-	if r.watch == nil { // what follows comes behind it, and need not wait for it
+	if r.watch == nil { // later requests are ordered after the watch, so they need not wait for it
 		r.watch = r.tier.Follow(context.WithoutCancel(ctx), tiers.Query{
 			Path: r.path, Want: tiers.WantNothing, Session: s.ID(),
-			Watch: &tiers.WatchSpec{Watcher: &r.bell, Scope: tiers.ScopePersistent},
+			Watch: &tiers.WatchSpec{Watcher: &r.watcher, Scope: tiers.ScopePersistent},
 		}, nil)
 	}
 	if err := r.own(ctx, s, want); err != nil {
@@ -74,57 +76,58 @@ func (r *Registration) enter(ctx context.Context, want *wanted) error {
 	if _, err = r.watch.Wait(ctx); err == nil {
 		return nil
 	}
-	if ctx.Err() != nil { // it is registered, and the next step looks after the watch
-		r.bell.doubt()
+	if ctx.Err() != nil { // the instance is registered; the next reconcile checks the watch
+		r.watcher.markDirty()
 		return nil
 	}
-	// A read can fail for its route's reasons, such as its age. A watch needs none.
-	if err = r.tier.AddWatch(r.path, tiers.ScopePersistent, &r.bell); err != nil {
+	// The read that sets the watch can fail because of the route's staleness limit. AddWatch is not
+	// subject to that limit.
+	if err = r.tier.AddWatch(r.path, tiers.ScopePersistent, &r.watcher); err != nil {
 		return err
 	}
 	r.watch = tiers.Completed(tiers.Receipt{}, nil)
-	r.bell.doubt()
+	r.watcher.markDirty()
 	return nil
 }
 
-// unwatch ends the watch, also if it is still to begin.
+// unwatch removes the watch, even if the request that sets it is still in flight.
 func (r *Registration) unwatch() {
 	if r.watch != nil {
 		r.watch.Then(func(tiers.Receipt, error) {
-			r.tier.Unwatch(&r.bell, "", tiers.ScopeAny)
+			r.tier.Unwatch(&r.watcher, "", tiers.ScopeAny)
 		})
 	}
 }
 
-// look reads how the znode is now.
-func (r *Registration) look(ctx context.Context) (tiers.View, error) {
-	r.bell.look()
+// readStat reads the current metadata of the registration's znode.
+func (r *Registration) readStat(ctx context.Context) (tiers.View, error) {
+	r.watcher.clearDirty()
 	return r.tier.Read(ctx, tiers.Query{Path: r.path, Want: tiers.WantStat})
 }
 
-// known is how the znode is, without a look if that is not needed.
+// known returns the znode's metadata, and avoids a read if the cached state is still valid.
 func (r *Registration) known(ctx context.Context, s *session.Session) (tiers.View, error) {
 	switch {
 	case r.session == nil && len(r.past) == 0:
-		// Most likely nothing is there: to create it tells.
+		// On first registration, assume that the znode is missing. The create fails if it is not.
 		return tiers.View{}, tiers.ErrNoNode
-	case r.session == s && r.there && !r.bell.hasNews():
+	case r.session == s && r.there && !r.watcher.isDirty():
 		return tiers.View{Stat: r.seen}, nil
 	}
-	return r.look(ctx)
+	return r.readStat(ctx)
 }
 
-// own returns when the znode exists, belongs to s and has the data.
+// own ensures that the znode exists, belongs to s and holds the wanted data.
 func (r *Registration) own(ctx context.Context, s *session.Session, want *wanted) error {
-	owned := r.session == s // the znode was there under s
-	for view, err := r.known(ctx, s); ; view, err = r.look(ctx) {
+	owned := r.session == s // s has owned the znode before
+	for view, err := r.known(ctx, s); ; view, err = r.readStat(ctx) {
 		owner := view.Stat.EphemeralOwner
 		_, ours := r.past[owner]
 		switch {
 		case err == nil && owner == s.ID():
 			r.session, r.there = s, true
-			if r.has(want) {
-				return r.listenToOthers(ctx, want, &view.Stat)
+			if r.isWritten(want) {
+				return r.adoptExternalMark(ctx, want, &view.Stat)
 			}
 			var done bool
 			if done, err = r.write(ctx, s, want, view.Stat.Version); done {
@@ -138,7 +141,8 @@ func (r *Registration) own(ctx context.Context, s *session.Session, want *wanted
 		case err == nil:
 			err = r.takeOver(ctx, s, want)
 		case errors.Is(err, tiers.ErrNoNode) && r.there && !r.tier.Contract(r.path).Multi:
-			// Who takes it over deletes it first. To create it now would be to fight.
+			// A takeover by another session starts with a delete. Wait before recreating the znode,
+			// so that the two sessions do not compete for it.
 			r.there, err = false, nil
 			if retry.Sleep(ctx, handOverTime) != nil {
 				return context.Cause(ctx)
@@ -159,38 +163,38 @@ func (r *Registration) own(ctx context.Context, s *session.Session, want *wanted
 	}
 }
 
-// has tells whether the znode has been written with what is wanted.
-func (r *Registration) has(want *wanted) bool {
+// isWritten reports whether the wanted update has been written to the znode.
+func (r *Registration) isWritten(want *wanted) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.written == want.change
 }
 
-// wrote notes that the znode has what is wanted.
-func (r *Registration) wrote(want *wanted) {
+// markWritten records that the wanted update has been written to the znode.
+func (r *Registration) markWritten(want *wanted) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.written = want.change
 }
 
-// submit makes the znode's data what is wanted, by op, and notes how it is then. It returns false
-// if that is to be looked at again.
+// submit executes op, which writes the wanted data, and records the resulting metadata. It returns
+// false if the znode must be read again.
 func (r *Registration) submit(
 	ctx context.Context, s *session.Session, want *wanted, op tiers.Op,
 ) (bool, error) {
-	r.bell.expect(want.data)
+	r.watcher.expect(want.data)
 	done, err := tiers.Do(ctx, r.tier, tiers.Txn{Session: s.ID(), Ops: []tiers.Op{op}})
-	r.bell.written()
+	r.watcher.written()
 	if err != nil {
 		return false, err
 	}
-	r.wrote(want)
+	r.markWritten(want)
 	r.seen = done.Results[0].Stat
 	return r.seen.EphemeralOwner == s.ID(), nil
 }
 
-// write changes the znode's data. version is what keeps it from changing another session's, where
-// the tier compares versions. It returns false if the znode is to be looked at again.
+// write updates the znode's data. On tiers with conditional writes, version prevents it from
+// overwriting another session's znode. It returns false if the znode must be read again.
 func (r *Registration) write(
 	ctx context.Context, s *session.Session, want *wanted, version int32,
 ) (bool, error) {
@@ -205,7 +209,8 @@ func (r *Registration) write(
 	return done, err
 }
 
-// create makes the znode. It returns false if it is to be looked at whose that is.
+// create creates the znode. It returns false if the znode must be read again to determine its
+// owner.
 func (r *Registration) create(
 	ctx context.Context, s *session.Session, want *wanted,
 ) (bool, error) {
@@ -219,8 +224,8 @@ func (r *Registration) create(
 	return done, err
 }
 
-// takeOver replaces the znode by one of s: in one txn where the tier has such, so that watchers
-// never see the instance gone.
+// takeOver replaces the existing znode with one owned by s. If the tier supports transactions, it
+// does so atomically, so that watchers never see the instance missing.
 func (r *Registration) takeOver(ctx context.Context, s *session.Session, want *wanted) error {
 	txn := tiers.Txn{Session: s.ID(), Ops: []tiers.Op{{Kind: tiers.OpDelete, Path: r.path,
 		Version: tiers.AnyVersion}}}
@@ -231,7 +236,7 @@ func (r *Registration) takeOver(ctx context.Context, s *session.Session, want *w
 	_, err := tiers.Do(ctx, r.tier, txn)
 	switch {
 	case err == nil && whole:
-		r.wrote(want)
+		r.markWritten(want)
 	case errors.Is(err, tiers.ErrNoNode):
 		return nil
 	}
@@ -243,8 +248,8 @@ func (r *Registration) createOp(want *wanted) tiers.Op {
 		ACL: tiers.OpenACL}
 }
 
-// remove returns when the znode does not exist, or belongs to somebody else. last is what it says
-// before it goes, if not nil.
+// remove deletes the znode unless another session owns it. If last is not nil, it is written as the
+// znode's final data first.
 func (r *Registration) remove(ctx context.Context, last []byte) error {
 	if r.session == nil {
 		return nil
@@ -263,7 +268,7 @@ func (r *Registration) remove(ctx context.Context, last []byte) error {
 		}
 		switch {
 		case errors.Is(err, tiers.ErrSessionExpired):
-			return nil // the znode ends with it
+			return nil // the znode is deleted with its session
 		case errors.Is(err, tiers.ErrUnknownOutcome):
 			err = steps.Settle(ctx, r.tier, r.session.ID(), r.path)
 		case errors.Is(err, tiers.ErrNoNode):
@@ -276,7 +281,7 @@ func (r *Registration) remove(ctx context.Context, last []byte) error {
 	}
 }
 
-// delete deletes the znode, after a last word.
+// delete writes last as the znode's final data, unless it is nil, and then deletes the znode.
 func (r *Registration) delete(ctx context.Context, last []byte) error {
 	txn := tiers.Txn{Session: r.session.ID(), Ops: []tiers.Op{
 		{Kind: tiers.OpSetData, Path: r.path, Data: last, Version: tiers.AnyVersion},
@@ -286,31 +291,32 @@ func (r *Registration) delete(ctx context.Context, last []byte) error {
 	case last == nil:
 		txn.Ops = txn.Ops[1:]
 	case !r.tier.Contract(r.path).Multi:
-		// Without its last word, it only looks as if it had been lost.
+		// Errors are ignored: without the final state, the instance merely appears to have been
+		// lost.
 		_, _ = tiers.Do(ctx, r.tier, tiers.Txn{Session: txn.Session, Ops: txn.Ops[:1]})
-		_ = retry.Sleep(ctx, lastWordTime)
+		_ = retry.Sleep(ctx, finalStateDelay)
 		txn.Ops = txn.Ops[1:]
 	}
 	_, err := tiers.Do(ctx, r.tier, txn)
 	return err
 }
 
-// leave removes the znode, for Close. Callers learn that it goes on purpose.
+// leave deregisters the instance for Close, and lets watchers know that the removal is intentional.
 func (r *Registration) leave() error {
-	ctx, cancel := context.WithTimeout(context.Background(), closePatience)
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
-	word := r.lastWord()
+	word := r.finalData()
 	return retry.Do(ctx, steps.Retryable, func() error { return r.remove(ctx, word) })
 }
 
-// lastWord is what the znode says before it goes; nil if callers have heard it already, or if the
-// data is in a form of its own.
-func (r *Registration) lastWord() []byte {
+// finalData returns the Draining state to write just before the znode is deleted. It returns nil if
+// watchers have already seen that state, or if the data has a custom format.
+func (r *Registration) finalData() []byte {
 	r.mu.Lock()
 	last, written := r.is.clone(), r.written == r.change
 	r.mu.Unlock()
 	drains := last.State == Draining
-	if last.Data != nil || drains && written && time.Since(last.Since) >= lastWordTime {
+	if last.Data != nil || drains && written && time.Since(last.Since) >= finalStateDelay {
 		return nil
 	}
 	if !drains {

@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// book derives the sets of a watcher from its observations. It has no clock and no I/O, and belongs
-// to the watcher's goroutine. Changes are made between begin and next.
-type book struct {
+// setBuilder derives a watcher's sets from its observations. It has no clock and no I/O, and
+// belongs to the watcher's goroutine. Changes are made between calls to begin and next.
+type setBuilder struct {
 	options  options
 	settings *settings
 	known    map[string]*Instance // registered instances by ID, before settings are applied
-	ready    int                  // how many of known are ready, regardless of marks
+	ready    int                  // number of known instances that are ready, ignoring marks
 	marks    map[string]mark      // instances that fail this caller's check, by ID
 	guard    guard
 	retained map[string]*Instance // lost instances that the guard retains, by ID
@@ -24,15 +24,17 @@ type book struct {
 	why   error     // the reason for rule
 	// closed empties the set: the service fails closed, and the watcher may be missing changes.
 	closed bool
-	// lastResort ignores the marks, because every usable instance has one.
-	lastResort     bool
-	usable, marked int            // instances in the set that are ready but for marks; those marked
+	// lastResort is true if every usable instance fails this caller's check. The marks are then
+	// ignored.
+	lastResort bool
+	// instances that are ready if marks are ignored, and those with a mark
+	usable, marked int
 	zones          map[string]int // number of ready instances in each zone
 
 	set  *Set // the published set, on which the edits are based
 	edit struct {
 		all, ready, near *edit
-		drained          []string // instances that were removed after they announced it
+		drained          []string // instances that were removed after announcing a drain
 	}
 }
 
@@ -42,9 +44,9 @@ type mark struct {
 	at  time.Time
 }
 
-func newBook(o options, dir string) *book {
+func newSetBuilder(o options, dir string) *setBuilder {
 	empty := new(pool)
-	return &book{
+	return &setBuilder{
 		options: o, settings: new(settings), known: make(map[string]*Instance),
 		zones: make(map[string]int), marks: make(map[string]mark), guard: newGuard(o.part),
 		set: &Set{all: empty, ready: empty, near: empty, choice: newChoice(&o, dir),
@@ -52,15 +54,15 @@ func newBook(o options, dir string) *book {
 	}
 }
 
-func (b *book) begin() {
+func (b *setBuilder) begin() {
 	b.edit.all, b.edit.ready, b.edit.near = b.set.all.edit(), b.set.ready.edit(), b.set.near.edit()
 	b.edit.drained = nil
 }
 
-// learn records the current state of a znode, or its removal if is is nil. last is its state before
-// the removal, if that is newer than the known one. An instance whose Since is now has not
-// specified one. learn reports whether anything has changed.
-func (b *book) learn(id string, is, last *Instance, now time.Time) bool {
+// learn records the current state of an instance, or its removal if the argument is is nil. last is
+// its state before the removal, if that is newer than the known state. A Since equal to now means
+// that the instance did not specify one. learn reports whether anything has changed.
+func (b *setBuilder) learn(id string, is, last *Instance, now time.Time) bool {
 	was := b.known[id]
 	switch {
 	case was == nil && is == nil:
@@ -97,10 +99,10 @@ func (b *book) learn(id string, is, last *Instance, now time.Time) bool {
 	return true
 }
 
-func (b *book) isReady(i *Instance) bool { return b.settings.apply(i).Ready() }
+func (b *setBuilder) isReady(i *Instance) bool { return b.settings.apply(i).Ready() }
 
 // configure replaces the settings of the service.
-func (b *book) configure(s *settings) {
+func (b *setBuilder) configure(s *settings) {
 	b.settings, b.ready = s, 0
 	for _, i := range b.known {
 		if b.isReady(i) {
@@ -110,9 +112,9 @@ func (b *book) configure(s *settings) {
 	b.showAll()
 }
 
-// reach records whether this caller reaches an instance; why is empty if it does. It reports
-// whether that has changed.
-func (b *book) reach(id, why string, now time.Time) bool {
+// reach records the result of this caller's check of an instance; why is empty if the check passed.
+// It reports whether the result has changed.
+func (b *setBuilder) reach(id, why string, now time.Time) bool {
 	if _, marked := b.marks[id]; marked == (why != "") || b.edit.all.get(id) == nil {
 		return false
 	}
@@ -126,7 +128,7 @@ func (b *book) reach(id, why string, now time.Time) bool {
 }
 
 // protected returns the losses that mass-loss protection retains.
-func (b *book) protected(now time.Time) []*loss {
+func (b *setBuilder) protected(now time.Time) []*loss {
 	if b.settings.failClosed || !b.guard.mayProtect(b.ready) {
 		return nil
 	}
@@ -148,15 +150,15 @@ func (b *book) protected(now time.Time) []*loss {
 }
 
 // needsConfirmation reports whether the set depends on losses that the member has not confirmed.
-func (b *book) needsConfirmation(now time.Time) bool {
+func (b *setBuilder) needsConfirmation(now time.Time) bool {
 	return b.guard.unconfirmed && (len(b.retained) > 0 || len(b.protected(now)) > 0)
 }
 
 var errNoneReached = errors.New("no instance passes this caller's check")
 
-// judge applies mass-loss protection and the service's policy. partitioned is the reason why the
-// watcher may be missing changes, or nil. It reports whether the set has changed.
-func (b *book) judge(partitioned error, now time.Time) (changed bool) {
+// applyPolicy applies mass-loss protection and the service's fail-closed policy. partitioned is the
+// reason why the watcher may be missing changes, or nil. It reports whether the set has changed.
+func (b *setBuilder) applyPolicy(partitioned error, now time.Time) (changed bool) {
 	changed = b.retain(b.protected(now))
 	if closed := b.settings.failClosed && partitioned != nil; closed != b.closed {
 		b.closed, changed = closed, true
@@ -197,7 +199,7 @@ func (b *book) judge(partitioned error, now time.Time) (changed bool) {
 }
 
 // retain replaces the retained instances, and reports whether they have changed.
-func (b *book) retain(losses []*loss) (changed bool) {
+func (b *setBuilder) retain(losses []*loss) (changed bool) {
 	if len(losses) == 0 && len(b.retained) == 0 {
 		return false
 	}
@@ -222,14 +224,14 @@ func (b *book) retain(losses []*loss) (changed bool) {
 	return changed
 }
 
-func (b *book) showAll() {
+func (b *setBuilder) showAll() {
 	for id := range b.known {
 		b.show(id)
 	}
 }
 
 // visible returns an instance as callers see it, or nil if it is not in the set.
-func (b *book) visible(id string) *Instance {
+func (b *setBuilder) visible(id string) *Instance {
 	is := b.known[id]
 	switch {
 	case b.closed:
@@ -246,8 +248,8 @@ func (b *book) visible(id string) *Instance {
 	return is
 }
 
-// show updates an instance in the next set.
-func (b *book) show(id string) {
+// show updates one instance in the set that is being built.
+func (b *setBuilder) show(id string) {
 	is := b.visible(id)
 	b.count(b.edit.all.get(id), -1)
 	b.count(is, 1)
@@ -263,7 +265,7 @@ func (b *book) show(id string) {
 }
 
 // count adds an instance of the set to the totals (1) or removes it (-1). i may be nil.
-func (b *book) count(i *Instance, delta int) {
+func (b *setBuilder) count(i *Instance, delta int) {
 	if i == nil {
 		return
 	}
@@ -296,7 +298,7 @@ func place(e *edit, id string, is *Instance) {
 }
 
 // next completes the edits and returns the resulting set.
-func (b *book) next() *Set {
+func (b *setBuilder) next() *Set {
 	s := &Set{
 		all: b.edit.all.done(), ready: b.edit.ready.done(), near: b.edit.near.done(),
 		choice: b.set.choice, rule: b.rule, since: b.since, err: b.why,

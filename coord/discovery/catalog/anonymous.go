@@ -8,22 +8,24 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// stranger is a node as seen by those who have no rights of their own.
-type stranger struct{ discovery.Reader }
+// anonymousReader wraps a node so that it reads with the permissions of an unauthenticated client.
+type anonymousReader struct{ discovery.Reader }
 
 // Tier implements discovery.Reader.
-func (s stranger) Tier() tiers.Tier { return public{s.Reader.Tier()} }
+func (s anonymousReader) Tier() tiers.Tier { return public{s.Reader.Tier()} }
 
-// Alone is that of a member: see discovery.Watcher.
-func (s stranger) Alone() bool { return tiers.Alone(s.Reader) }
+// Alone reports whether the underlying member has lost quorum. discovery.Watcher uses it to detect
+// partitions.
+func (s anonymousReader) Alone() bool { return tiers.Alone(s.Reader) }
 
-// public is a tree without what some may not read. Events of it can have more: a watcher reads what
-// it is told of, unless everybody may.
+// public is a tier that hides znodes that are not world-readable. Its watch events may still
+// concern such znodes, but a discovery.Watcher uses an event's data only if the znode is
+// world-readable.
 type public struct{ tiers.Tier }
 
 var anyone = []tiers.Identity{tiers.Anyone}
 
-// Read answers as if there were no znodes that some may not read.
+// Read reads as an unauthenticated client, and reports a protected znode as missing.
 func (p public) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	q.Caller = anyone
 	v, err := p.Tier.Read(ctx, q)

@@ -1,0 +1,75 @@
+package discovery
+
+import (
+	"bytes"
+	"sync"
+
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// znodeWatcher watches a registration's znode and wakes the registration when the znode changes. It
+// ignores the events caused by the registration's own writes.
+type znodeWatcher struct {
+	wake notify.Signal
+
+	mu    sync.Mutex
+	own   []byte // data of the write whose event is expected, or nil; guarded by mu
+	dirty bool   // the znode may differ from its last known state; guarded by mu
+}
+
+// Notify implements tiers.Watcher.
+func (b *znodeWatcher) Notify(ev tiers.Event) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	wrote := ev.Type == tiers.NodeCreated || ev.Type == tiers.NodeDataChanged
+	if wrote && b.own != nil && bytes.Equal(ev.Data, b.own) {
+		b.own = nil
+		return
+	}
+	b.markDirtyLocked()
+}
+
+// markDirtyLocked makes the registration read its znode again. The caller must hold b.mu.
+func (b *znodeWatcher) markDirtyLocked() {
+	b.dirty = true
+	b.wake.Set()
+}
+
+// clearDirty must be called before the znode is read, so that any later change sets the flag again.
+func (b *znodeWatcher) clearDirty() {
+	b.mu.Lock()
+	b.dirty = false
+	b.mu.Unlock()
+}
+
+// markDirty records that the znode may have changed without an event.
+func (b *znodeWatcher) markDirty() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.markDirtyLocked()
+}
+
+func (b *znodeWatcher) isDirty() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.dirty
+}
+
+// expect registers data that is about to be written, so that the resulting event is ignored.
+func (b *znodeWatcher) expect(data []byte) {
+	b.mu.Lock()
+	b.own = data
+	b.mu.Unlock()
+}
+
+// written must be called after a write returns. Events are delivered before responses, so if the
+// write's event has not arrived, the state of the znode is unknown.
+func (b *znodeWatcher) written() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.own != nil {
+		b.own = nil
+		b.markDirtyLocked()
+	}
+}
