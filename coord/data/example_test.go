@@ -10,16 +10,16 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// alone is a tree without a cluster, for tests. Programs use their *coord.Node.
-type alone struct{ tree tiers.Tier }
+// memNode is an in-memory tree for these examples. Applications use a *coord.Node or an agent.
+type memNode struct{ tree tiers.Tier }
 
-func (a alone) Tier() tiers.Tier { return a.tree }
+func (n memNode) Tier() tiers.Tier { return n.tree }
 
 func Example() {
 	ctx := context.Background()
 	tree := memtier.New(memtier.Options{})
 	defer tree.Close()
-	node := alone{tree}
+	node := memNode{tree}
 
 	if _, err := data.Put(ctx, node, "/config/limits", []byte("100")); err != nil {
 		fmt.Println(err)
@@ -35,12 +35,12 @@ func Example() {
 	// true get /config/colour: znode does not exist
 }
 
-// Read, change and write, without losing what somebody else writes meanwhile.
+// A read-modify-write loop that does not overwrite concurrent updates.
 func ExampleIfVersion() {
 	ctx := context.Background()
 	tree := memtier.New(memtier.Options{})
 	defer tree.Close()
-	node := alone{tree}
+	node := memNode{tree}
 
 	add := func(name string) error {
 		for {
@@ -68,7 +68,7 @@ func ExampleWatch() {
 	ctx := context.Background()
 	tree := memtier.New(memtier.Options{})
 	defer tree.Close()
-	node := alone{tree}
+	node := memNode{tree}
 	if _, err := data.Put(ctx, node, "/config/limits", []byte("100")); err != nil {
 		fmt.Println(err)
 		return
@@ -83,14 +83,14 @@ func ExampleWatch() {
 		case data.Present:
 			fmt.Printf("%s is %q\n", event.Path, event.Value)
 		case data.Deleted:
-			fmt.Println(event.Path, "is gone")
+			fmt.Println(event.Path, "was deleted")
 		case data.Complete:
-			fmt.Println("that is all for now")
-			return // a program goes on, and is told of the changes
+			fmt.Println("initial state complete")
+			return // an application would stay in the loop to receive changes
 		}
 	}
 	// Output:
 	// /config is ""
 	// /config/limits is "100"
-	// that is all for now
+	// initial state complete
 }

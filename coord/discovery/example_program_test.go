@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// program is a discovery.Node without a member: a tier, and a session on it.
+// program is a minimal discovery.Node, consisting of a tier and a session on it.
 type program struct {
 	tier  tiers.Tier
 	table tiers.SafeSessions
@@ -23,7 +23,7 @@ type program struct {
 
 func (p *program) Tier() tiers.Tier { return p.tier }
 
-// Session opens a session at first use, and another one when that was lost.
+// Session opens a session on first use, and a new one whenever the previous one is lost.
 func (p *program) Session(ctx context.Context) (*session.Session, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -38,8 +38,8 @@ func (p *program) Session(ctx context.Context) (*session.Session, error) {
 	return s, nil
 }
 
-// A program registers its service on a tier in memory. It is no member, and links no Raft and no
-// gossip.
+// This example registers an instance on an in-memory tier. The application is not a cluster member,
+// and links neither Raft nor gossip.
 func ExampleRegister_withoutMember() {
 	ctx := context.Background()
 	memory := memtier.New(memtier.Options{})

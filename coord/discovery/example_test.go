@@ -22,7 +22,7 @@ func ExampleRegister() {
 	registration, err := discovery.Register(ctx, node, "/services/api", discovery.Instance{
 		Addr:  "10.0.0.5:9090",
 		Meta:  map[string]string{"zone": "b"},
-		Check: discovery.HTTP("http://10.0.0.5:9090/healthz", time.Second),
+		Check: discovery.HTTP("/healthz", time.Second),
 	})
 	if err != nil {
 		slog.Error("failed", "err", err)
@@ -52,4 +52,24 @@ func ExampleWatch() {
 			fmt.Println(instance.Addr, instance.Meta["zone"])
 		}
 	}
+}
+
+// Pick distributes requests over the ready instances, and skips one that is draining.
+func ExampleSet_Pick() {
+	set := discovery.NewSet([]discovery.Instance{
+		{ID: "api-1", Addr: "10.0.0.1:9090"},
+		{ID: "api-2", Addr: "10.0.0.2:9090"},
+		{ID: "api-3", Addr: "10.0.0.3:9090", State: discovery.Draining},
+	})
+	requests := make(map[string]int)
+	for range 100 {
+		instance, err := set.Pick()
+		if err != nil {
+			fmt.Println(err)
+			return
+		}
+		requests[instance.ID]++
+	}
+	fmt.Println(requests)
+	// Output: map[api-1:50 api-2:50]
 }

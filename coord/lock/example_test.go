@@ -29,11 +29,11 @@ func ExampleMutex_Acquire() {
 		slog.Error("failed", "err", err)
 		return
 	}
-	// also when ctx has ended: the next one waits for it
+	// Release the lock even if ctx is canceled, because other contenders are waiting.
 	defer held.Release(context.WithoutCancel(ctx))
 
-	// Under the lock's context, which ends when the lock is lost, and with the token, which the
-	// shard compares.
+	// Work under the lock's context, which is canceled if the lock is lost, and send the fencing
+	// token so that the shard can reject stale writes.
 	if err := writeTo(held.Context(), "users/00", held.Token()); err != nil {
 		slog.Error("lost", "cause", context.Cause(held.Context()))
 	}
@@ -51,7 +51,7 @@ func ExampleMutex_TryAcquire() {
 	held, err := lock.New(node, "/locks/nightly").TryAcquire(ctx)
 	switch {
 	case errors.Is(err, lock.ErrHeld):
-		fmt.Println("another one does it tonight")
+		fmt.Println("another process is running the nightly job")
 	case err != nil:
 		slog.Error("failed", "err", err)
 	default:
@@ -81,7 +81,7 @@ func ExampleHealthy() {
 	for state := range held.Watch(ctx) {
 		switch state.Phase {
 		case lock.InJeopardy:
-			fmt.Println("begin nothing new; safe for another", time.Until(state.Until))
+			fmt.Println("in jeopardy: start no new work; time left:", time.Until(state.Until))
 		case lock.Lost:
 			fmt.Println(state.Lost.Story())
 		}
@@ -98,7 +98,7 @@ func ExampleRWMutex() {
 	defer node.Close()
 
 	schema := lock.NewRW(node, "/locks/db/schema")
-	reading, err := schema.RLock(ctx) // with any number of others
+	reading, err := schema.RLock(ctx) // shared with other readers
 	if err != nil {
 		slog.Error("failed", "err", err)
 		return
@@ -108,7 +108,7 @@ func ExampleRWMutex() {
 		slog.Error("release", "err", err)
 	}
 
-	migrating, err := schema.Lock(ctx) // alone
+	migrating, err := schema.Lock(ctx) // exclusive
 	if err != nil {
 		slog.Error("failed", "err", err)
 		return
@@ -126,7 +126,7 @@ func ExampleSemaphore() {
 	}
 	defer node.Close()
 
-	// Backups of the whole cluster together use at most 10 streams; this one wants 3.
+	// All backups together may use at most 10 streams. This one needs 3.
 	streams := lock.NewSemaphore(node, "/locks/backup-streams", 10)
 	held, err := streams.Acquire(ctx, 3)
 	if err != nil {
@@ -146,7 +146,7 @@ func ExampleLease() {
 	}
 	defer node.Close()
 
-	// Whoever imports says at least every minute that it gets on.
+	// The importer must record its progress at least once a minute to keep the lease.
 	leased, err := lock.NewLease(node, "/locks/import", time.Minute).Acquire(ctx, []byte("row 0"))
 	if err != nil {
 		slog.Error("failed", "err", err)
@@ -177,7 +177,7 @@ func ExampleLease_Look() {
 	terms, err := lock.NewLease(node, "/locks/import", time.Minute).Look(ctx)
 	switch {
 	case errors.Is(err, lock.ErrFree):
-		fmt.Println("nobody imports")
+		fmt.Println("no import is running")
 	case err != nil:
 		slog.Error("failed", "err", err)
 	default:
@@ -220,9 +220,9 @@ func ExampleElection_Observe() {
 		case err != nil:
 			slog.Error("failed", "err", err)
 		case leader.None():
-			fmt.Println("nobody schedules")
+			fmt.Println("no scheduler is elected")
 		default:
-			fmt.Printf("ask %s\n", leader.Data)
+			fmt.Printf("the scheduler is at %s\n", leader.Data)
 		}
 	}
 }
@@ -237,11 +237,11 @@ func ExampleBarrier() {
 	defer node.Close()
 
 	maintenance := lock.NewBarrier(node, "/locks/maintenance")
-	if err := maintenance.Create(ctx); err != nil { // by the operator
+	if err := maintenance.Create(ctx); err != nil { // the operator starts maintenance
 		slog.Error("failed", "err", err)
 	}
 	go func() {
-		if err := maintenance.Wait(ctx); err != nil { // by every worker, before its next job
+		if err := maintenance.Wait(ctx); err != nil { // each worker waits before its next job
 			slog.Error("failed", "err", err)
 		}
 	}()
@@ -259,7 +259,7 @@ func ExampleDoubleBarrier() {
 	}
 	defer node.Close()
 
-	// Ten workers measure at the same time, and look at the figures when all have done so.
+	// Ten workers start measuring together, and continue when all of them have finished.
 	inside, err := lock.NewDoubleBarrier(node, "/locks/measure", 10).Enter(ctx)
 	if err != nil {
 		slog.Error("failed", "err", err)
@@ -267,7 +267,7 @@ func ExampleDoubleBarrier() {
 	}
 	_ = writeTo(inside.Context(), "measurements", 0)
 	if err := inside.Leave(ctx); err != nil {
-		slog.Error("not all have left", "err", err)
+		slog.Error("leave barrier", "err", err)
 	}
 }
 
@@ -281,12 +281,12 @@ func ExampleCounter() {
 	defer node.Close()
 
 	orders := lock.NewCounter(node, "/locks/orders")
-	n, err := orders.Add(ctx, 1) // nobody else gets the same sum
+	n, err := orders.Add(ctx, 1) // each caller gets a unique number
 	switch {
 	case errors.Is(err, tiers.ErrUnknownOutcome):
-		slog.Error("counted once, or not at all", "err", err)
+		slog.Error("the increment may or may not have been applied", "err", err)
 	case err != nil:
-		slog.Error("not counted", "err", err)
+		slog.Error("increment failed", "err", err)
 	default:
 		fmt.Println("order", n)
 	}
@@ -294,7 +294,7 @@ func ExampleCounter() {
 
 func ExampleShards() {
 	ctx, stop := context.WithCancel(context.Background())
-	defer stop() // leaves
+	defer stop() // canceling ctx releases the shards
 	node, err := coord.Open(ctx, coord.Config{Name: "one", Dir: "data", Bind: "127.0.0.1:7400"})
 	if err != nil {
 		slog.Error("open", "err", err)
@@ -302,12 +302,12 @@ func ExampleShards() {
 	}
 	defer node.Close()
 
-	// 64 shards of users among all members that run this. Who restarts within half a minute keeps
-	// its own.
+	// Divide 64 shards among all processes that run this code. A process that restarts within 30
+	// seconds keeps its shards.
 	users := lock.NewShards(node, "/locks/users", 64, lock.Identifier("10.0.0.5:9090"),
 		lock.KeepShards(30*time.Second))
 	err = users.Join(ctx, 1, func(ctx context.Context, shard int, token int64) {
-		for ctx.Err() == nil { // until the shard is to be another's
+		for ctx.Err() == nil { // until the shard is reassigned or lost
 			if err := writeTo(ctx, fmt.Sprint("users/", shard), token); err != nil {
 				slog.Error("failed", "shard", shard, "err", err)
 			}

@@ -1,0 +1,57 @@
+package lock_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/session"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
+)
+
+// memNode provides a session on an in-memory tree. Applications use a *coord.Node or an agent.
+type memNode struct{ session *session.Session }
+
+func (n memNode) Session(context.Context) (*session.Session, error) { return n.session, nil }
+
+// This example shows that a lock excludes other contenders, and that each grant has a higher
+// fencing token than the previous one.
+func Example() {
+	ctx := context.Background()
+	tree := memtier.New(memtier.Options{})
+	defer tree.Close()
+	sessions := memtier.NewSessions(tree, time.Second, time.Minute)
+	defer sessions.Stop()
+	s, err := session.Open(ctx, sessions.Tier(), sessions, time.Minute)
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer s.Close(ctx)
+
+	nightly := lock.New(memNode{s}, "/locks/nightly")
+	first, err := nightly.Acquire(ctx)
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	_, err = nightly.TryAcquire(ctx)
+	fmt.Println("second contender is rejected:", errors.Is(err, lock.ErrHeld))
+	if err := first.Release(ctx); err != nil {
+		fmt.Println(err)
+		return
+	}
+
+	second, err := nightly.Acquire(ctx)
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer second.Release(ctx)
+	fmt.Println("token increased:", second.Token() > first.Token())
+	// Output:
+	// second contender is rejected: true
+	// token increased: true
+}
