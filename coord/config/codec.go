@@ -51,7 +51,7 @@ func (f Format) read(data []byte, into any, strict bool) (err error) {
 	// reads it.
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("%s can't be read: %v", f, p)
+			err = fmt.Errorf("parse %s: %v", f, p)
 		}
 	}()
 	if f == "" { // document.Parse would treat "" as a request to detect the format

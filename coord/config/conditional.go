@@ -24,25 +24,25 @@ type ChangedError struct {
 }
 
 func (e *ChangedError) Error() string {
-	text := fmt.Sprintf("%s has changed since you looked: it is at version %d, and you have "+
-		"seen %d", e.Path, e.Is.Number, e.Seen)
+	text := fmt.Sprintf("%s has changed since it was read: current version is %d, expected %d",
+		e.Path, e.Is.Number, e.Seen)
 	switch {
 	case e.Is.Number == Never || e.Is.Deleted:
-		text = e.Path + " has gone since you looked"
+		text = e.Path + " has been deleted since it was read"
 	case e.Seen == Never:
-		text = e.Path + " was made since you looked"
+		text = e.Path + " has been created since it was last checked"
 	}
 	var who []string
 	for _, id := range e.Is.Who {
 		who = append(who, id.ID)
 	}
 	if len(who) > 0 {
-		text += fmt.Sprintf("; the last change is by %q", strings.Join(who, " "))
+		text += fmt.Sprintf("; last changed by %q", strings.Join(who, " "))
 	}
 	if e.Is.Note != "" {
 		text += fmt.Sprintf(", with the message %q", e.Is.Note)
 	}
-	return text + ": look again, and decide anew"
+	return text + ": read the current value and retry"
 }
 
 // Unwrap returns tiers.ErrBadVersion.

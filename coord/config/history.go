@@ -123,7 +123,7 @@ func noHistoryError(node Node, path string) error {
 	if c.MaxStaleness > 0 {
 		route += fmt.Sprintf(",max-staleness=%v", c.MaxStaleness)
 	}
-	return fmt.Errorf("%s: %w: turn it on with \"strata routes set %s,history=100,"+
+	return fmt.Errorf("%s: %w: enable it with \"strata routes set %s,history=100,"+
 		"history-age=90d --yes\"", path, tiers.ErrNoHistory, route)
 }
 
@@ -173,19 +173,20 @@ func rollback(
 	case err != nil:
 		return 0, err
 	case old.History[0].Deleted:
-		return 0, fmt.Errorf("%w: version %d of %s is its deletion: delete the znode, or take "+
-			"another version", tiers.ErrBadArguments, number, path)
+		return 0, fmt.Errorf("%w: version %d of %s is a deletion: delete the znode, or "+
+			"choose another version", tiers.ErrBadArguments, number, path)
 	}
 	if old.Data, err = readFullValue(ctx, node, path, old.Data); err != nil {
 		return 0, err
 	}
 	if message == "" {
-		message = fmt.Sprintf("back to version %d", number)
+		message = fmt.Sprintf("rollback to version %d", number)
 	}
 	t := &writer{node.Tier(), message, as}
 	var backoff retry.Backoff
 	for {
-		now, err := readLatest(ctx, node, tiers.Query{Path: path, Want: tiers.WantHistory, Caller: as})
+		now, err := readLatest(ctx, node,
+			tiers.Query{Path: path, Want: tiers.WantHistory, Caller: as})
 		if err != nil {
 			return 0, err
 		}
@@ -195,8 +196,8 @@ func rollback(
 		}
 		deleted := now.Stat == tiers.Stat{} // last.Deleted is false if the deletion is hidden.
 		if last.Number == number && !deleted {
-			return 0, fmt.Errorf("%w: version %d of %s is the present one", tiers.ErrBadArguments,
-				number, path)
+			return 0, fmt.Errorf("%w: version %d of %s is already the current version",
+				tiers.ErrBadArguments, number, path)
 		}
 		if deleted {
 			err = t.recreate(ctx, path, &old)
@@ -213,7 +214,7 @@ func rollback(
 			return 0, err
 		}
 		if err := backoff.Wait(ctx); err != nil {
-			return 0, fmt.Errorf("%s: others change it all the time: %w", path, err)
+			return 0, fmt.Errorf("roll back %s: too many concurrent updates: %w", path, err)
 		}
 	}
 }

@@ -33,7 +33,7 @@ func TestVersions(t *testing.T) {
 		t.Fatal(made, err)
 	}
 	list, err := config.Log(ctx, n, path, joe)
-	if err != nil || len(list) != 4 || list[0].Note != "back to version 0" ||
+	if err != nil || len(list) != 4 || list[0].Note != "rollback to version 0" ||
 		fmt.Sprint(list[1].Who) != "[{digest joe} {tag joe@here}]" {
 		t.Fatalf("%+v, %v", list, err)
 	}

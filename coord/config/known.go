@@ -28,15 +28,15 @@ type StaleError struct {
 }
 
 func (e *StaleError) Error() string {
-	text := e.Path + " may be old: it has not been read yet"
+	text := e.Path + " may be stale: it has not been read yet"
 	if !e.Since.IsZero() {
-		text = fmt.Sprintf("%s may be old: nothing is known of it since %s", e.Path,
+		text = fmt.Sprintf("%s may be stale: last confirmed at %s", e.Path,
 			e.Since.UTC().Format(time.RFC3339))
 	}
 	if e.Err != nil {
 		return text + ": " + e.Err.Error()
 	}
-	return text + ": its member has lost the majority, or was removed"
+	return text + ": the member has lost quorum or was removed from the cluster"
 }
 
 // Unwrap returns tiers.ErrStale and, if there is one, the read error.

@@ -123,8 +123,8 @@ func (p *plans) checkStaged(ctx context.Context, r *stage.Release, at tiers.Zxid
 	return err
 }
 
-var errProtected = errors.New("not everybody may write the value: the new one is not by somebody " +
-	"who may, or others have changed the value since")
+var errProtected = errors.New("the value is protected by an ACL, and was either staged " +
+	"without write permission or modified after staging")
 
 // value reads the staged value of a change with t's identities, from a state that includes the plan
 // at zxid at. Staged values are world-writable, so one for a protected znode is accepted only with

@@ -94,7 +94,7 @@ func (r *Reader) Read(ctx context.Context, f func(now tiers.Tier) error) error {
 			return err
 		}
 		if r.last.number++; r.last.number > maxRounds {
-			return fmt.Errorf("%w: the values change while they are read, all the time",
+			return fmt.Errorf("%w: cannot get a consistent read because the values keep changing",
 				tiers.ErrUnavailable)
 		}
 		if err := backoff.Wait(ctx); err != nil {

@@ -19,7 +19,7 @@ import (
 //
 //	config.WithHealth(func(Features) error {
 //		if share := failed.Rate() / calls.Rate(); share > 0.05 {
-//			return fmt.Errorf("%.0f %% of the calls fail", 100*share)
+//			return fmt.Errorf("%.0f%% of requests are failing", 100*share)
 //		}
 //		return nil
 //	})

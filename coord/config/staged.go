@@ -122,7 +122,7 @@ func (s *stagedTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error
 }
 
 // errNever indicates that the znode existed only on canaries, in a release that was rolled back.
-var errNever = errors.New("only a staged release has had it")
+var errNever = errors.New("the znode existed only in a staged release that was rolled back")
 
 // loadPlan loads the plan entry for the path. If the read fails, the previous entry stays in
 // effect.

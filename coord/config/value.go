@@ -36,7 +36,7 @@ type Value[T any] struct {
 	mu             sync.Mutex
 	known          known     // guarded by mu
 	good           *T        // the last valid value, or the default; guarded by mu
-	expired        *T        // the value that the WithMaxAge fallback replaces, or nil; guarded by mu
+	expired        *T        // the value hidden by the WithMaxAge fallback, or nil; guarded by mu
 	generation     uint64    // counts stores to current; guarded by mu
 	lastDirectRead time.Time // when the znode was last read directly; guarded by mu
 
@@ -65,7 +65,8 @@ func Bind[T any](
 ) (*Value[T], error) {
 	v := &Value[T]{
 		tier: node.Tier(), path: path, codec: codec, leave: func() {},
-		changed: notify.NewSignal(), watcher: &valueWatcher{wake: notify.NewSignal()}, done: make(chan struct{}),
+		changed: notify.NewSignal(), watcher: &valueWatcher{wake: notify.NewSignal()},
+		done: make(chan struct{}),
 	}
 	v.subscribers.idle = make(chan struct{})
 	for _, o := range opts {

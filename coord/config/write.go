@@ -93,7 +93,7 @@ func (c Change[T]) Update(ctx context.Context, f func(*T) error) error {
 			return nil
 		}
 		if err := backoff.Wait(ctx); err != nil {
-			return fmt.Errorf("update %s: others change it all the time: %w", v.path, err)
+			return fmt.Errorf("update %s: too many concurrent updates: %w", v.path, err)
 		}
 	}
 }
@@ -210,7 +210,7 @@ func (v *Value[T]) encode(t T) ([]byte, error) {
 	}
 	// Every reader would reject a document that the codec cannot decode.
 	if err := v.codec.Decode(data, v.newTarget()); err != nil {
-		return nil, fmt.Errorf("encode %s: what was encoded can't be decoded: %w", v.path, err)
+		return nil, fmt.Errorf("encode %s: the codec cannot decode its own output: %w", v.path, err)
 	}
 	return data, nil
 }

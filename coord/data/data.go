@@ -145,7 +145,7 @@ func checkPath(what, path string) error {
 		return nil
 	}
 	return &tiers.OpError{Op: what, Path: path, Err: fmt.Errorf(
-		"%w: want a path like /config/limits, with a slash before each name and none at the end",
+		"%w: want an absolute path without a trailing slash, such as /config/limits",
 		tiers.ErrBadArguments)}
 }
 
@@ -169,6 +169,6 @@ var hints = []struct {
 	of error
 	do string
 }{
-	{tiers.ErrBadVersion, "somebody else has changed it: read it again, and decide anew"},
-	{tiers.ErrUnknownOutcome, "read it to see whether it applies"},
+	{tiers.ErrBadVersion, "another client modified the znode: read it again and retry"},
+	{tiers.ErrUnknownOutcome, "read the znode to check whether the write was applied"},
 }

@@ -37,8 +37,8 @@ func Delete(ctx context.Context, t Tree, path string, opts ...Option) error {
 	case errors.Is(err, tiers.ErrNotEmpty) && o.recursive:
 		err = deleteAll(ctx, tier, path)
 	case errors.Is(err, tiers.ErrBadArguments):
-		err = fmt.Errorf("%w: this znode always exists, as the top of a route or for ZooKeeper's "+
-			"own use: delete what is below it", tiers.ErrBadArguments)
+		err = fmt.Errorf("%w: route roots and reserved znodes cannot be deleted: "+
+			"delete the children instead", tiers.ErrBadArguments)
 	}
 	if err != nil {
 		return opError(what, path, err)
@@ -74,7 +74,7 @@ func deleteAll(ctx context.Context, t tiers.Tier, path string) error {
 		}
 	}
 	return &tiers.OpError{Op: "delete", Path: path, Err: fmt.Errorf(
-		"%w: others create them as fast as they are deleted: stop those first", tiers.ErrNotEmpty)}
+		"%w: other clients keep creating children: stop them and retry", tiers.ErrNotEmpty)}
 }
 
 // deleteBelow deletes all descendants of path.

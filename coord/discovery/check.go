@@ -188,10 +188,10 @@ func get(ctx context.Context, url string, config *tls.Config, header http.Header
 	case err != nil:
 		return fmt.Errorf("check %s: %w", url, err)
 	case response.StatusCode == http.StatusTooManyRequests:
-		return fmt.Errorf("check %s: %w: answered %s: %s", url, ErrWarning, response.Status,
+		return fmt.Errorf("check %s: %w: status %s: %s", url, ErrWarning, response.Status,
 			short(string(said), maxExcerptBytes))
 	case response.StatusCode/100 != 2:
-		return fmt.Errorf("check %s: answered %s: %s", url, response.Status,
+		return fmt.Errorf("check %s: status %s: %s", url, response.Status,
 			short(string(said), maxExcerptBytes))
 	}
 	return nil

@@ -14,7 +14,7 @@ import (
 
 // ErrTooMany indicates that a [Directory] has reached its limit of watched services, and none of
 // them is idle.
-var ErrTooMany = errors.New("too many services are followed")
+var ErrTooMany = errors.New("limit of watched services reached")
 
 const (
 	// unusedFor is how long a service is watched after its last use. It exceeds retainFor, so that
@@ -87,7 +87,7 @@ func (d *Directory) Use(
 ) (w *Watcher, release func(), err error) {
 	path := d.dir + "/" + name
 	if !tiers.ValidPath(path) {
-		return nil, nil, fmt.Errorf("%q can't be the name of a service: %w", name,
+		return nil, nil, fmt.Errorf("invalid service name %q: %w", name,
 			tiers.ErrBadArguments)
 	}
 	f, err := d.take(name, path)
@@ -106,7 +106,7 @@ func (d *Directory) Use(
 			err = &tiers.OpError{Op: "follow", Path: path, Err: tiers.ErrNoAuth}
 		}
 	case <-ctx.Done():
-		err = fmt.Errorf("follow %s: %w: the cluster has not answered yet: %w", path,
+		err = fmt.Errorf("follow %s: %w: no response from the cluster: %w", path,
 			tiers.ErrUnavailable, context.Cause(ctx))
 	}
 	if err != nil {

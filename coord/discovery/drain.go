@@ -42,7 +42,7 @@ func (r *Registration) Drain(ctx context.Context, finish func(context.Context) e
 	defer cancel()
 	told := r.Update(telling, func(i *Instance) {
 		if i.State != Draining {
-			i.State, i.Since, i.By, i.Why = Draining, time.Now(), "", "it ends"
+			i.State, i.Since, i.By, i.Why = Draining, time.Now(), "", "shutting down"
 		}
 	})
 	// a replaced registration receives no requests

@@ -88,7 +88,7 @@ func encode(i *Instance, service string, born time.Time) ([]byte, error) {
 	case FormServerSet, FormCurator, FormSpring:
 		host, port, err := split(i.Addr)
 		if err != nil {
-			return nil, fmt.Errorf("the form %v needs an address like 10.0.0.5:8080, not %q: %w",
+			return nil, fmt.Errorf("form %v requires an address like 10.0.0.5:8080, got %q: %w",
 				i.Form, i.Addr, tiers.ErrBadArguments)
 		}
 		if i.Form == FormServerSet {
@@ -97,7 +97,7 @@ func encode(i *Instance, service string, born time.Time) ([]byte, error) {
 			value = curatorOf(i, host, port, service, born)
 		}
 	default:
-		return nil, fmt.Errorf("the form %v needs Data: %w", i.Form, tiers.ErrBadArguments)
+		return nil, fmt.Errorf("form %v requires Instance.Data: %w", i.Form, tiers.ErrBadArguments)
 	}
 	return json.Marshal(value)
 }
@@ -209,7 +209,7 @@ func split(addr string) (host string, port int, err error) {
 	}
 	n, err := strconv.ParseUint(text, 10, 16)
 	if err == nil && (n == 0 || host == "") {
-		err = errors.New("no host or no port")
+		err = errors.New("missing host or port")
 	}
 	return host, int(n), err
 }

@@ -57,7 +57,8 @@ func (w *Watcher) poll(ctx context.Context) (changed bool) {
 	}
 	changed = w.commit(changed)
 	// On a route that works without a quorum, local changes still arrive.
-	if errors.As(err, new(staleError)) && w.tier.Contract(w.dir).MinorityWritable && !w.builder.closed {
+	if errors.As(err, new(staleError)) && w.tier.Contract(w.dir).MinorityWritable &&
+		!w.builder.closed {
 		err = nil
 	}
 	w.setErr(errors.Join(err, w.cache.save(w.dir, w.Set(), time.Now(), false)))

@@ -82,7 +82,7 @@ func (r *Registration) Heartbeat(err error) {
 
 // errRecovering is the reason why an instance is not registered although its last probe succeeded:
 // it needs more consecutive successes.
-var errRecovering = errors.New("check: it succeeds, and has to do so more often before it counts")
+var errRecovering = errors.New("check: passing, but more consecutive successes are required")
 
 // applyCheckResult updates the registration with the result of one probe or heartbeat. Register
 // makes the first call; afterwards only probe or awaitHeartbeats calls it.

@@ -107,9 +107,10 @@ func (i *Instance) complete(old *Instance, service string, born time.Time) error
 	case i.ID == "":
 		return fmt.Errorf("an instance needs an Addr or an ID: %w", tiers.ErrBadArguments)
 	case strings.ContainsAny(i.ID, "/\x00") || i.ID == "." || i.ID == "..":
-		return fmt.Errorf("instance id %q can't name a znode: %w", i.ID, tiers.ErrBadArguments)
+		return fmt.Errorf("instance ID %q is not a valid znode name: %w", i.ID,
+			tiers.ErrBadArguments)
 	case old.ID != "" && old.ID != i.ID:
-		return fmt.Errorf("the id of instance %q can't be changed: register another one: %w",
+		return fmt.Errorf("cannot change the ID of instance %q: register a new instance: %w",
 			old.ID, tiers.ErrBadArguments)
 	}
 	for name, port := range i.Ports {
@@ -156,8 +157,8 @@ func (i *Instance) syncMeta(old *Instance) error {
 	case i.Weight == 0:
 		i.Weight = 1
 	case !(i.Weight >= minWeight && i.Weight <= maxWeight):
-		return fmt.Errorf("the weight of instance %q is %v: want %v to %v; to take an instance "+
-			"out of use, drain it: %w", i.ID, i.Weight, minWeight, maxWeight,
+		return fmt.Errorf("the weight of instance %q is %v: want %v to %v; to stop requests to "+
+			"an instance, drain it: %w", i.ID, i.Weight, minWeight, maxWeight,
 			tiers.ErrBadArguments)
 	}
 	if i.Weight != weightOf(i.Meta[metaWeight]) {

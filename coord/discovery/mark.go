@@ -20,7 +20,9 @@ func Get(ctx context.Context, node Reader, dir, id string) (*Instance, error) {
 }
 
 // fetchInstance reads and decodes the znode of an instance.
-func fetchInstance(ctx context.Context, t tiers.Tier, path, id string) (*Instance, tiers.View, error) {
+func fetchInstance(
+	ctx context.Context, t tiers.Tier, path, id string,
+) (*Instance, tiers.View, error) {
 	if err := steps.CheckPath(path); err != nil {
 		return nil, tiers.View{}, err
 	}
@@ -30,7 +32,8 @@ func fetchInstance(ctx context.Context, t tiers.Tier, path, id string) (*Instanc
 	}
 	i := instanceOf(id, v.Data, time.UnixMilli(v.Stat.Ctime))
 	if i == nil {
-		return nil, v, fmt.Errorf("%s is no instance: %w", path, tiers.ErrBadArguments)
+		return nil, v, fmt.Errorf("znode %s is not a service instance: %w", path,
+			tiers.ErrBadArguments)
 	}
 	return i, v, nil
 }
@@ -84,7 +87,8 @@ func MarkWith(
 	dir, id = tiers.SplitPath(path)
 	m := &marking{
 		node: node, tier: node.Tier(), dir: dir, id: id, path: path,
-		state: state, by: short(cmp.Or(opts.By, unknownOperator), maxBy), why: short(opts.Why, maxWhy),
+		state: state, by: short(cmp.Or(opts.By, unknownOperator), maxBy),
+		why: short(opts.Why, maxWhy),
 	}
 	switch {
 	case state == Draining:

@@ -94,7 +94,9 @@ func (w *Watcher) list(ctx context.Context) (map[string]znodeUpdate, time.Durati
 
 // read reads the znodes that their events do not fully describe. The result is nil for those that
 // are gone or are not instances.
-func (w *Watcher) read(ctx context.Context, names map[string]znodeUpdate) (map[string]*Instance, error) {
+func (w *Watcher) read(
+	ctx context.Context, names map[string]znodeUpdate,
+) (map[string]*Instance, error) {
 	var pending []string
 	for name, n := range names {
 		if n.read {

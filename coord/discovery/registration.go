@@ -254,7 +254,8 @@ func (r *Registration) awaitWritten(ctx context.Context, change uint64) error {
 		select {
 		case <-step:
 		case <-ctx.Done():
-			err := fmt.Errorf("not written yet, and tried again: %w", context.Cause(ctx))
+			err := fmt.Errorf("the update is still pending and will be retried: %w",
+				context.Cause(ctx))
 			return errors.Join(err, failed)
 		}
 	}

@@ -57,11 +57,11 @@ func (m *cacheFile) load(dir string) (known map[string][]byte, damage, err error
 	}
 	switch {
 	case damage != nil:
-		damage = fmt.Errorf("read the instances remembered in %s: %w", m.file, damage)
+		damage = fmt.Errorf("read instance cache file %s: %w", m.file, damage)
 		return nil, damage, nil
 	case r.Service != dir:
-		return nil, nil, fmt.Errorf("%s has the instances of %q: give each service a file of its "+
-			"own: %w", m.file, r.Service, tiers.ErrBadArguments)
+		return nil, nil, fmt.Errorf("cache file %s belongs to service %q: use a separate "+
+			"file for each service: %w", m.file, r.Service, tiers.ErrBadArguments)
 	}
 	return r.Instances, nil, nil
 }
@@ -71,7 +71,8 @@ func (m *cacheFile) save(dir string, s *Set, now time.Time, last bool) error {
 	if m == nil || s == m.set || s.rule != Live && !s.failClosed {
 		return nil
 	}
-	if !last && m.set != nil && s.failClosed == m.set.failClosed && now.Sub(m.at) < cacheWriteInterval {
+	if !last && m.set != nil && s.failClosed == m.set.failClosed &&
+		now.Sub(m.at) < cacheWriteInterval {
 		return nil
 	}
 	r := remembered{Service: dir, Instances: make(map[string][]byte)}
@@ -85,7 +86,7 @@ func (m *cacheFile) save(dir string, s *Set, now time.Time, last bool) error {
 		err = atomicfile.IgnoreDirSync(atomicfile.WriteFile(m.file, text, 0o600))
 	}
 	if err != nil {
-		return fmt.Errorf("remember the instances of %s: %w", dir, err)
+		return fmt.Errorf("write instance cache file for %s: %w", dir, err)
 	}
 	m.set, m.at = s, now
 	return nil

@@ -30,9 +30,9 @@ func (r Rule) String() string {
 	case Live:
 		return "live"
 	case KeptLost:
-		return "kept: most of it vanished at once"
+		return "kept: mass-loss protection is active"
 	case KeptCut:
-		return "kept: cut off from the cluster"
+		return "kept: partitioned from the cluster"
 	}
 	return "unknown"
 }

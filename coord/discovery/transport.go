@@ -59,7 +59,7 @@ const (
 )
 
 // errLeft is the cause with which a request is canceled when its instance leaves the service.
-var errLeft = errors.New("the instance has left the service, or fails its check")
+var errLeft = errors.New("the instance left the service or failed its health check")
 
 // RoundTrip implements http.RoundTripper.
 func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {

@@ -98,7 +98,8 @@ func (p *prober) run(ctx context.Context, probe func(context.Context) error,
 }
 
 func (p *prober) hanging() error {
-	return fmt.Errorf("check: it hangs since %v: %w", time.Since(p.began).Round(time.Second),
+	return fmt.Errorf("check: probe has not returned after %v: %w",
+		time.Since(p.began).Round(time.Second),
 		context.DeadlineExceeded)
 }
 

@@ -19,7 +19,7 @@ import (
 var (
 	// ErrNoCounter indicates that the znode's data is not an integer in the counter's format,
 	// usually because the path is used for something else.
-	ErrNoCounter = errors.New("the znode's data is no counter")
+	ErrNoCounter = errors.New("znode data is not a valid counter")
 	// ErrOverflow indicates that the sum would overflow the counter. The counter is unchanged.
 	ErrOverflow = errors.New("the counter would overflow")
 )
@@ -177,7 +177,7 @@ func (c *Counter) create(ctx context.Context, t tiers.Tier) error {
 	err := steps.Ensure(ctx, t, c.queue.path, []byte{}, tiers.OpenACL)
 	if errors.Is(err, tiers.ErrUnknownOutcome) {
 		// nothing was added, so a retry is safe
-		return fmt.Errorf("%w: make the counter", tiers.ErrUnavailable)
+		return fmt.Errorf("%w: create the counter's znode", tiers.ErrUnavailable)
 	}
 	return err
 }

@@ -45,8 +45,8 @@ func NewDoubleBarrier(node Node, path string, count int, opts ...Option) *Double
 // elections and loss of quorum, and enters again with a new session if the current one is lost.
 func (b *DoubleBarrier) Enter(ctx context.Context) (*Inside, error) {
 	if b.count < 1 {
-		return nil, fmt.Errorf("enter %s: %w: %d participants", b.queue.path,
-			tiers.ErrBadArguments, b.count)
+		return nil, fmt.Errorf("enter %s: %w: participant count must be positive, got %d",
+			b.queue.path, tiers.ErrBadArguments, b.count)
 	}
 	var in *Inside
 	err := b.queue.retryWithSession(ctx, func(s *session.Session) (err error) {

@@ -16,7 +16,7 @@ import (
 )
 
 // ErrNoLeader is returned by [Election.Leader] when the election has no leader.
-var ErrNoLeader = errors.New("nobody leads")
+var ErrNoLeader = errors.New("election has no leader")
 
 // Election elects one leader among its candidates and lets any client observe the result.
 // Candidates become leader in the order in which they started to campaign.
@@ -152,7 +152,9 @@ func (q *queue) session(ctx context.Context) (*session.Session, error) {
 // firstContender returns the contender at the head of the queue at dir, or the zero Leader if the
 // queue is empty. If wake is not nil, it sets a watch that signals wake when the result may have
 // changed.
-func firstContender(ctx context.Context, t tiers.Tier, dir string, wake notify.Signal) (Leader, error) {
+func firstContender(
+	ctx context.Context, t tiers.Tier, dir string, wake notify.Signal,
+) (Leader, error) {
 	watch := func(scope tiers.Scope) *tiers.WatchSpec {
 		if wake == nil {
 			return nil

@@ -14,7 +14,7 @@ import (
 )
 
 // ErrFree is returned by [Lease.Look] when the lease has no holder.
-var ErrFree = errors.New("nobody holds the lease")
+var ErrFree = errors.New("lease is not held")
 
 // Lease is a lock that is held for a limited term and carries data that other clients can read.
 // Like a [Mutex], it is tied to the holder's session. In addition, the holder must call Renew or
@@ -52,7 +52,7 @@ func (l *Lease) acquire(
 	ctx context.Context, data []byte, take func(*queue, context.Context) (*Held, error),
 ) (*Leased, error) {
 	if l.term <= 0 {
-		return nil, fmt.Errorf("lease %s: %w: its term is %v", l.queue.path,
+		return nil, fmt.Errorf("lease %s: %w: term must be positive, got %v", l.queue.path,
 			tiers.ErrBadArguments, l.term)
 	}
 	data = append([]byte{}, data...) // copy, because the tier retains the slice
@@ -106,14 +106,14 @@ type Terms struct {
 func (l *Lease) Look(ctx context.Context) (Terms, error) {
 	s, err := l.queue.node.Session(ctx)
 	if err != nil {
-		return Terms{}, fmt.Errorf("look at lease %s: %w", l.queue.path, err)
+		return Terms{}, fmt.Errorf("read lease %s: %w", l.queue.path, err)
 	}
 	for {
 		terms, err := l.readTerms(ctx, s.Tier())
 		// on ErrNoNode, the holder left between two reads: retry
 		if !errors.Is(err, tiers.ErrNoNode) {
 			if err != nil {
-				err = fmt.Errorf("look at lease %s: %w", l.queue.path, err)
+				err = fmt.Errorf("read lease %s: %w", l.queue.path, err)
 			}
 			return terms, err
 		}

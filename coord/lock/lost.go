@@ -41,21 +41,21 @@ const (
 func (r Reason) String() string {
 	switch r {
 	case NotRenewed:
-		return "no majority has heard of its session for nearly the session's timeout"
+		return "no quorum acknowledged a session renewal in time"
 	case Expired:
-		return "the cluster has ended its session"
+		return "the session expired"
 	case Closed:
-		return "its session was closed by this program"
+		return "the application closed the session"
 	case Moved:
-		return "its session was taken over elsewhere"
+		return "another connection took over the session"
 	case Deleted:
-		return "its znode was deleted, by hand or with its session"
+		return "its znode was deleted, manually or because the session ended"
 	case Disconnected:
-		return "it was in jeopardy, and yields at once by its policy"
+		return "session renewals were late and the policy is YieldOnDisconnect"
 	case GraceOver:
-		return "it was in jeopardy for longer than its policy's grace"
+		return "session renewals were late for longer than the YieldAfter grace period"
 	case Unhealthy:
-		return "the holder's own health check failed"
+		return "the holder's health check failed"
 	case TermOver:
 		return "the lease was not renewed within its term"
 	}

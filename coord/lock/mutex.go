@@ -11,7 +11,7 @@ import (
 var (
 	// ErrHeld is returned by TryAcquire, TryLock and TryRLock when another contender holds the lock
 	// or is waiting for it.
-	ErrHeld = errors.New("the lock is held by another")
+	ErrHeld = errors.New("the lock is held by another contender")
 	// ErrReleased is the cause of [Held.Context] after the lock has been released.
 	ErrReleased = errors.New("the lock was released")
 )

@@ -25,7 +25,7 @@ type CapacityError struct {
 }
 
 func (e *CapacityError) Error() string {
-	return fmt.Sprintf("semaphore %s: its capacity is %d for this user, but the znode says %d",
+	return fmt.Sprintf("semaphore %s: requested capacity %d does not match the stored capacity %d",
 		e.Path, e.Here, e.Kept)
 }
 
@@ -97,7 +97,7 @@ func (s *Semaphore) acquire(
 	ctx context.Context, weight int, turn func(context.Context) (*Held, error), wait bool,
 ) (*Held, error) {
 	if s.capacity < 1 || s.capacity > MaxCapacity || weight < 1 || weight > s.capacity {
-		return nil, fmt.Errorf("%w: %d permits of %d, which may be at most %d",
+		return nil, fmt.Errorf("%w: weight %d, capacity %d: want 1 <= weight <= capacity <= %d",
 			tiers.ErrBadArguments, weight, s.capacity, MaxCapacity)
 	}
 	if err := steps.CheckPath(s.path); err != nil {

@@ -70,7 +70,9 @@ func encodeKept(seats []shardMember) []byte {
 // A killed process may rejoin before its old session expires, so two members can have the same
 // name. The newer one is assigned the shards, and acquires each of them when the old session's lock
 // is released.
-func (a *assigner) applyGracePeriod(seats []shardMember, kept []target) (all []shardMember, next time.Time) {
+func (a *assigner) applyGracePeriod(
+	seats []shardMember, kept []target,
+) (all []shardMember, next time.Time) {
 	slices.SortFunc(seats, func(a, b shardMember) int { return cmp.Compare(a.created, b.created) })
 	newest := make(map[string]*shardMember)
 	for i := range seats {

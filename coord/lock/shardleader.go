@@ -27,7 +27,7 @@ func (t target) encode() []byte {
 	return data
 }
 
-var errInvalidTarget = errors.New("the znode's data is not that of a member of shards")
+var errInvalidTarget = errors.New("znode data is not a valid shard assignment")
 
 func decodeTarget(data []byte) (target, error) {
 	var t target
@@ -46,7 +46,7 @@ func (t target) check() error {
 			return shard < 0 ||
 				shard >= MaxShards
 		}) {
-		return fmt.Errorf("%w: out of bounds", errInvalidTarget)
+		return fmt.Errorf("%w: weight or shard number out of range", errInvalidTarget)
 	}
 	return nil
 }

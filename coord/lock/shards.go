@@ -21,7 +21,7 @@ const (
 )
 
 // ErrNoOwner is returned by [Shards.Owner] for a shard that currently has no owner.
-var ErrNoOwner = errors.New("nobody owns the shard")
+var ErrNoOwner = errors.New("shard has no owner")
 
 // Shards distributes a fixed number of shards among the processes (members) that have joined, in
 // proportion to their weights. It moves as few shards as possible when members join or leave. A
@@ -62,8 +62,9 @@ func (s *Shards) Join(
 	ctx context.Context, weight int, own func(ctx context.Context, shard int, token int64),
 ) error {
 	if s.count < 1 || s.count > MaxShards || weight < 0 || weight > MaxWeight {
-		return fmt.Errorf("join %s: %w: %d shards, weight %d", s.queue.path, tiers.ErrBadArguments,
-			s.count, weight)
+		return fmt.Errorf("join %s: %w: %d shards, weight %d: want 1 to %d shards and a "+
+			"weight from 0 to %d", s.queue.path, tiers.ErrBadArguments, s.count, weight, MaxShards,
+			MaxWeight)
 	}
 	if s.queue.keep > 0 && len(s.queue.identifier) == 0 {
 		return fmt.Errorf("join %s: %w: KeepShards needs an Identifier", s.queue.path,

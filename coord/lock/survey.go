@@ -58,7 +58,7 @@ func Survey(
 	for dir, c := range s.at {
 		x, err := s.standing(ctx, dir, c)
 		if err != nil {
-			return nil, fmt.Errorf("survey the locks: %w", err)
+			return nil, fmt.Errorf("list locks: %w", err)
 		}
 		if len(x.Holders)+len(x.Waiting)+x.Hidden > 0 {
 			all = append(all, x)

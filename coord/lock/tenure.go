@@ -48,7 +48,7 @@ func (c *claim) observe(s session.Standing) {
 	case s.Late && !was.Late:
 		c.enterJeopardy()
 	case !s.Late && was.Late:
-		c.timeline.add(time.Now(), "safe again: a majority has heard the renewal sent %v ago",
+		c.timeline.add(time.Now(), "safe again: a quorum acknowledged the renewal sent %v ago",
 			rounded(time.Since(s.Renewed)))
 		close(c.resumed)
 		c.resumed, c.yieldsAt = nil, time.Time{}
@@ -60,7 +60,7 @@ func (c *claim) observe(s session.Standing) {
 // c.mu.
 func (c *claim) enterJeopardy() {
 	now := time.Now()
-	c.timeline.add(now, "in jeopardy: the last renewal that a majority has heard was sent %v ago",
+	c.timeline.add(now, "in jeopardy: the last acknowledged session renewal was sent %v ago",
 		rounded(now.Sub(c.standing.Renewed)))
 	c.resumed = make(chan struct{})
 	c.enterPhase(InJeopardy)
@@ -124,7 +124,7 @@ func (c *claim) runHealthChecks(context.Context) {
 	}
 }
 
-var errCheckTimeout = errors.New("it has not returned in its time")
+var errCheckTimeout = errors.New("health check timed out")
 
 // check runs the health check once. If an earlier check is still running, it waits for that one
 // instead.
@@ -210,7 +210,7 @@ func (c *claim) loseLocked(why Reason, cause error) {
 	}
 	now := time.Now()
 	if s := c.standing; c.phase == InJeopardy && !s.Renewed.IsZero() {
-		c.timeline.add(now, "the last renewal that a majority has heard was sent %v ago",
+		c.timeline.add(now, "the last acknowledged session renewal was sent %v ago",
 			rounded(now.Sub(s.Renewed)))
 	}
 	c.lost = &LostError{Path: c.path(), Token: int64(c.created), Reason: why, Cause: cause}

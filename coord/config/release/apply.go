@@ -68,7 +68,7 @@ func (p *Plan) apply(ctx context.Context) (Record, error) {
 		}
 		// Resending is safe, because the transaction fails if the record already exists.
 		if time.Since(begun) > resendTimeout || backoff.Wait(ctx) != nil {
-			return Record{}, fmt.Errorf("release %s: %w: its record tells whether it was applied",
+			return Record{}, fmt.Errorf("release %s: %w: check whether the release log lists it",
 				p.Name, lost)
 		}
 	}
@@ -218,5 +218,5 @@ func (p *Plan) failure(ctx context.Context, err error) error {
 			return changed
 		}
 	}
-	return fmt.Errorf("release %s: nothing was done: %w", p.Name, err)
+	return fmt.Errorf("release %s was not applied: %w", p.Name, err)
 }

@@ -35,7 +35,7 @@ func (p *Plan) Pack(ctx context.Context, refused error) error {
 		s.Value, packed = data, true
 	}
 	if !packed {
-		return fmt.Errorf("%w: make two releases of it", refused)
+		return fmt.Errorf("%w: split it into smaller releases", refused)
 	}
 	return nil
 }

@@ -85,7 +85,7 @@ func read(ctx context.Context, t tiers.Tier, name string) (r Record, err error) 
 }
 
 // ErrNoRelease indicates that there is no record of a release with the given name.
-var ErrNoRelease = errors.New("there was no such release")
+var ErrNoRelease = errors.New("no such release")
 
 // Get returns the record of the named release, or [ErrNoRelease] if there is none.
 func Get(ctx context.Context, t Tree, name string) (Record, error) {

@@ -48,9 +48,9 @@ func (r *Release) check() error {
 	}
 	switch n := len(r.Changes); {
 	case n == 0:
-		return fmt.Errorf("release %s: it changes nothing", r.Name)
+		return fmt.Errorf("release %s has no changes", r.Name)
 	case n > maxChanges:
-		return fmt.Errorf("release %s: %d changes: a release has at most %d", r.Name, n, maxChanges)
+		return fmt.Errorf("release %s: %d changes: the maximum is %d", r.Name, n, maxChanges)
 	}
 	seen := make(map[string]bool, len(r.Changes))
 	for _, c := range r.Changes {
@@ -58,10 +58,10 @@ func (r *Release) check() error {
 		case !tiers.ValidPath(c.Path) || c.Path == "/":
 			return fmt.Errorf("release %s: %q: want a path like /config/limits", r.Name, c.Path)
 		case tiers.AtOrBelow(c.Path, "/zookeeper"):
-			return fmt.Errorf("release %s: %s: what is below /zookeeper is no configuration", r.Name,
+			return fmt.Errorf("release %s: %s: paths below /zookeeper are reserved", r.Name,
 				c.Path)
 		case seen[c.Path]:
-			return fmt.Errorf("release %s: %s is there twice", r.Name, c.Path)
+			return fmt.Errorf("release %s: %s is listed more than once", r.Name, c.Path)
 		}
 		seen[c.Path] = true
 	}
@@ -83,9 +83,9 @@ func checkName(name string) error {
 
 var (
 	// ErrNameTaken indicates that a release with the same name already exists.
-	ErrNameTaken = errors.New("there was a release of this name already: choose another name")
+	ErrNameTaken = errors.New("a release with this name already exists: choose another name")
 	// ErrNothing indicates that every path already has the value that the release would set.
-	ErrNothing = errors.New("nothing changes")
+	ErrNothing = errors.New("no changes: all values already match")
 )
 
 // Difference describes a path whose current version is not the one that a release expects.
@@ -110,7 +110,7 @@ func (e *ChangedError) Error() string {
 		if d.Is.Number != None {
 			text += fmt.Sprintf(" is at version %d, not %d", d.Is.Number, d.Want)
 		} else {
-			text += " is gone"
+			text += " has been deleted"
 		}
 		for _, id := range d.Is.Who {
 			text += ", by " + printable(id.ID)
@@ -121,7 +121,7 @@ func (e *ChangedError) Error() string {
 		list = append(list, text)
 	}
 	slices.Sort(list)
-	return fmt.Sprintf("release %s: values have changed since it was made, so nothing was done: %s",
+	return fmt.Sprintf("release %s was not applied because values have changed: %s",
 		e.Name, strings.Join(list, "; "))
 }
 

@@ -27,7 +27,8 @@ func Undo(ctx context.Context, t Tree, name string, as ...tiers.Identity) (*Plan
 	if err != nil {
 		return nil, err
 	}
-	p := &Plan{Release: Release{Message: "takes back " + name, As: as}, tier: t.Tier(), undid: name}
+	p := &Plan{Release: Release{Message: "rollback of " + name, As: as},
+		tier: t.Tier(), undid: name}
 	if p.Name, err = undoName(ctx, t, name); err != nil {
 		return nil, err
 	}

@@ -111,7 +111,7 @@ func (s *Steerer) startStage(ctx context.Context, t *stepState) error {
 		return s.commit(ctx, t)
 	case len(points) == 0:
 		return s.pause(ctx, t, "no host reports that it uses one of the values: applications "+
-			"take part with config.Bind, and files with strata config sync")
+			"must use config.Bind or strata config sync")
 	default:
 		return s.pause(ctx, t,
 			fmt.Sprintf("no host of stage %v reports that it uses one of the values", next))
@@ -122,7 +122,8 @@ func (s *Steerer) startStage(ctx context.Context, t *stepState) error {
 	}
 	r.Stage++
 	in.AcceptLegacy = false
-	r.setState(Running, fmt.Sprintf("stage %v: %s", next, formatHosts(names, has.Below, sample, r.Fleet)))
+	r.setState(Running,
+		fmt.Sprintf("stage %v: %s", next, formatHosts(names, has.Below, sample, r.Fleet)))
 	return s.commit(ctx, t)
 }
 
@@ -163,7 +164,8 @@ func (s *Steerer) judge(ctx context.Context, t *stepState) error {
 			return err
 		}
 		if added != nil {
-			r.setState(Running, "added canaries for untested values: "+formatHosts(added, 0, 1, r.Fleet))
+			r.setState(Running,
+				"added canaries for untested values: "+formatHosts(added, 0, 1, r.Fleet))
 		}
 		return s.commit(ctx, t)
 	}

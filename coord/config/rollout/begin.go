@@ -23,11 +23,11 @@ import (
 var (
 	// ErrBusy indicates that an unfinished staged release changes one of the same paths, or that
 	// too many staged releases are active.
-	ErrBusy = errors.New("another staged release changes it: end that first")
+	ErrBusy = errors.New("blocked by an unfinished staged release")
 	// ErrProtected indicates that an ACL prevents the caller from staging a change.
-	ErrProtected = errors.New("an access control list protects it")
+	ErrProtected = errors.New("the value is protected by an ACL")
 	// ErrLevel indicates that the cluster's feature level is too low for staged releases.
-	ErrLevel = errors.New("staged releases need level 1 of the cluster: see strata upgrade")
+	ErrLevel = errors.New("staged releases require feature level 1: see strata upgrade")
 )
 
 const (
@@ -48,22 +48,22 @@ func (h *How) check() error {
 	}
 	switch {
 	case len(h.Stages) == 0:
-		return fmt.Errorf("%w: there is no stage: want some, like 10%%", tiers.ErrBadArguments)
+		return fmt.Errorf("%w: no stages: want at least one, such as 10%%", tiers.ErrBadArguments)
 	case len(h.Stages) > maxStages:
-		return fmt.Errorf("%w: %d stages: there are at most %d", tiers.ErrBadArguments,
+		return fmt.Errorf("%w: %d stages: the maximum is %d", tiers.ErrBadArguments,
 			len(h.Stages), maxStages)
 	case h.For < minFor:
-		return fmt.Errorf("%w: a stage of %v: want at least %v", tiers.ErrBadArguments, h.For,
+		return fmt.Errorf("%w: bake time %v: want at least %v", tiers.ErrBadArguments, h.For,
 			minFor)
 	}
 	for i, s := range h.Stages {
 		if _, err := ParseStage(s.String()); err != nil || s.Percent < 0 || s.Percent > 100 {
-			return fmt.Errorf("%w: stage %d: want a share like 10%%, names of hosts, or labels",
+			return fmt.Errorf("%w: stage %d: want a percentage such as 10%%, host names or labels",
 				tiers.ErrBadArguments, i+1)
 		}
 	}
 	if len(h.While) > maxMetrics {
-		return fmt.Errorf("%w: %d conditions on metrics: there are at most %d",
+		return fmt.Errorf("%w: %d metric conditions: the maximum is %d",
 			tiers.ErrBadArguments, len(h.While), maxMetrics)
 	}
 	if _, err := h.conditions(); err != nil {
@@ -206,7 +206,7 @@ func recordOf(p *release.Plan, how How, own []bool) *Record {
 		}
 		r.Changes = append(r.Changes, c)
 	}
-	why := "begun"
+	why := "started"
 	if r.By != "" {
 		why += " by " + r.By
 	}
@@ -262,7 +262,7 @@ func (r *Record) begin(ctx context.Context, t Tree, p *release.Plan) error {
 			return err
 		}
 		_, err = tiers.Do(ctx, tier, tiers.Txn{Caller: p.As, Ops: append(slices.Clone(all), set),
-			Note: "release " + r.Name + ", for some hosts first: no change yet"})
+			Note: "release " + r.Name + " staged: value unchanged"})
 		switch {
 		case errors.Is(err, tiers.ErrNodeExists):
 			there, err := Get(ctx, t, r.Name)
@@ -332,7 +332,7 @@ func (r *Record) enter(
 			continue
 		}
 		if active++; active >= maxActive {
-			return op, fmt.Errorf("%w: there are %d staged releases already", ErrBusy, active)
+			return op, fmt.Errorf("%w: the limit of %d has been reached", ErrBusy, active)
 		}
 		for _, c := range other.Changes {
 			if slices.ContainsFunc(r.Changes, func(own Change) bool { return own.Path == c.Path }) {
@@ -415,10 +415,10 @@ func (r *Record) back(in *stage.Release, why string) {
 }
 
 // ErrState indicates that the operation is not allowed in the release's current state.
-var ErrState = errors.New("it can't be")
+var ErrState = errors.New("invalid release state")
 
 func (r *Record) stateError(what string) error {
-	return fmt.Errorf("%w %s: it is %s: %s", ErrState, what, r.State, r.Why)
+	return fmt.Errorf("%w: cannot be %s in state %q (%s)", ErrState, what, r.State, r.Why)
 }
 
 func formatAction(what, who, why string) string {

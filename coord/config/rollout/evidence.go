@@ -45,7 +45,7 @@ func (w *watch) baseline(
 ) (b Instances, err error) {
 	set := w.Set()
 	if set.Rule() == discovery.KeptCut {
-		return b, fmt.Errorf("its instances are not known now: %w", set.Err())
+		return b, fmt.Errorf("cannot determine the service's instances: %w", set.Err())
 	}
 	byAddr := hs.byAddr()
 	for i := range set.All() {
@@ -129,7 +129,7 @@ func (w *watch) examine(set *discovery.Set, id string) instanceFailures {
 	case i == nil && !x.purpose:
 		x.times++
 		x.now = true
-		x.why = "it is not registered any more"
+		x.why = "no longer registered"
 	case i == nil || i.State.TakesCalls():
 	case i.State == discovery.Draining:
 		x.purpose = true
@@ -156,10 +156,10 @@ func (s *service) tooMany() bool {
 }
 
 func (s *service) String() string {
-	text := fmt.Sprintf("%d of %d instances of %s on hosts that have it have become ill",
+	text := fmt.Sprintf("%d of %d canary instances of %s became unhealthy",
 		len(s.ill), s.new, s.path)
 	if s.others > 0 {
-		text += fmt.Sprintf(", and %d of %d others", s.illOthers, s.others)
+		text += fmt.Sprintf(", compared with %d of %d other instances", s.illOthers, s.others)
 	}
 	if len(s.ill) > 0 {
 		text += ": " + strings.Join(s.ill[:min(3, len(s.ill))], "; ")

@@ -153,7 +153,7 @@ func (s *Steerer) apply(ctx context.Context, t *stepState) error {
 	if err != nil {
 		return err
 	}
-	r.setState(Released, "released to everybody")
+	r.setState(Released, "released to all hosts")
 	r.Before, t.entry.State, t.entry.Has = nil, stage.Done, stage.Audience{}
 	if p.Also, err = ops(r, &t.plan); err != nil {
 		return err

@@ -43,7 +43,7 @@ func protected(ctx context.Context, t Tree, p *release.Plan) ([]bool, error) {
 		}
 		open, err := isOpenChange(ctx, t.Tier(), s.Path, s.Delete)
 		if all[i] = !open; err == nil && !open && (s.Delete || !s.Exists) {
-			err = fmt.Errorf("%w, and so only a release without stages can make or delete it",
+			err = fmt.Errorf("%w: only an unstaged release can create or delete it",
 				ErrProtected)
 		}
 		if err != nil {
@@ -66,7 +66,7 @@ func protected(ctx context.Context, t Tree, p *release.Plan) ([]bool, error) {
 		Path: tiers.OwnPath + "/" + rand.Text(), Version: tiers.AnyVersion})
 	_, err = tiers.Do(ctx, t.Tier(), txn)
 	if errors.Is(err, tiers.ErrNoAuth) {
-		return all, fmt.Errorf("%w: log in as somebody who may write it: %w", ErrProtected, err)
+		return all, fmt.Errorf("%w: log in as a user with write permission: %w", ErrProtected, err)
 	}
 	return all, nil // Begin reports any other error
 }
@@ -134,7 +134,7 @@ func (s *Steerer) verifyAuthorized(ctx context.Context, r *Record) error {
 			may, err = stage.Vouched(ctx, tiers.As(t, super...), r.Name, c.Path, 0)
 		}
 		if err == nil && !may {
-			err = fmt.Errorf("%s: %w: it was not staged by somebody who has that", c.Path,
+			err = fmt.Errorf("%s: %w: not staged by a user with write permission", c.Path,
 				tiers.ErrNoAuth)
 		}
 		return err

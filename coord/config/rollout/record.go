@@ -105,7 +105,7 @@ func (r *Record) setState(s State, why string) {
 }
 
 // ErrNoRollout indicates that there is no staged release with the given name.
-var ErrNoRollout = errors.New("there was no staged release of this name")
+var ErrNoRollout = errors.New("no such staged release")
 
 // Get returns the record of the named staged release, or [ErrNoRollout] if there is none.
 func Get(ctx context.Context, t Tree, name string) (Record, error) {
@@ -244,8 +244,8 @@ func readPlan(ctx context.Context, t tiers.Tier, fresh bool) (p plan, err error)
 func (p *plan) set() (tiers.Op, error) {
 	text, err := p.Data()
 	if err == nil && len(text) > maxPlan {
-		err = fmt.Errorf("%w: the paths and hosts of all staged releases take %d bytes, and %d "+
-			"are the limit: wait until one has ended", tiers.ErrTooLarge, len(text), maxPlan)
+		err = fmt.Errorf("%w: the rollout plan would have %d bytes, and the limit is %d: "+
+			"wait for another staged release to finish", tiers.ErrTooLarge, len(text), maxPlan)
 	}
 	return tiers.Op{Kind: tiers.OpSetData, Path: stage.PlanPath, Data: text, Version: p.version},
 		err
@@ -298,7 +298,7 @@ func change(
 			return r, err
 		}
 		if err := backoff.Wait(ctx); err != nil {
-			return r, fmt.Errorf("staged release %s: others change it all the time: %w", name, err)
+			return r, fmt.Errorf("staged release %s: too many concurrent updates: %w", name, err)
 		}
 	}
 }

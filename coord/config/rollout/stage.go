@@ -29,12 +29,12 @@ func ParseStage(text string) (s Stage, err error) {
 		case isShare:
 			s.Percent, err = strconv.ParseFloat(strings.TrimSpace(share), 64)
 			if err != nil || !(s.Percent > 0 && s.Percent <= 100) {
-				return s, fmt.Errorf("stage %q: want a share of the hosts above 0%%, up to 100%%",
+				return s, fmt.Errorf("stage %q: want a percentage above 0%% and up to 100%%",
 					text)
 			}
 		case word == "" || isLabel && key == "":
-			return s, fmt.Errorf("stage %q: want a share like 10%%, names of hosts like "+
-				"web-1,web-2, or a label like zone=b", text)
+			return s, fmt.Errorf("stage %q: want a percentage (10%%), host names "+
+				"(web-1,web-2) or a label (zone=b)", text)
 		case isLabel:
 			s.Labels = append(s.Labels, word)
 		default:

@@ -214,7 +214,7 @@ func (s *Steerer) commit(ctx context.Context, t *stepState) error {
 }
 
 func (s *Steerer) rollBack(ctx context.Context, t *stepState, reason string) error {
-	t.record.back(t.entry, "went back: "+reason)
+	t.record.back(t.entry, "rolled back: "+reason)
 	return s.commit(ctx, t)
 }
 

@@ -180,7 +180,7 @@ func (e *evidence) serviceGap() string {
 		case s.unknown != nil:
 			return fmt.Sprintf("the health of %s is unknown: %v", s.path, s.unknown)
 		case s.new == 0:
-			return "no instance of " + s.path + " was well on a host that has it"
+			return "no instance of " + s.path + " was healthy on a canary when the stage began"
 		case len(s.ill) == s.new:
 			return s.String()
 		case s.unsure:

@@ -48,7 +48,7 @@ func compileCheck(x Check) (*condition, error) {
 		return nil, fmt.Errorf("column %d: %s", first.Location.Column()+1, first.Message)
 	}
 	if t := ast.OutputType(); !t.IsExactType(cel.BoolType) && !t.IsExactType(cel.DynType) {
-		return nil, fmt.Errorf("it is a %s: want a condition, which is true or false", t)
+		return nil, fmt.Errorf("expression has type %s, want bool", t)
 	}
 	c := &condition{Check: x, words: wordsOf(x.CEL)}
 	for _, ref := range ast.NativeRep().ReferenceMap() {
@@ -80,7 +80,7 @@ func checkAll(all []*condition, path string, d input) *tiers.ValueError {
 			cost += *used
 		}
 		if cost > maxCost {
-			err = errors.New("it takes too long to check: make the value or the checks smaller")
+			err = errors.New("CEL cost limit exceeded: simplify the value or the checks")
 		}
 		if err == nil && out == types.True {
 			continue

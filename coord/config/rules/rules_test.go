@@ -48,10 +48,10 @@ func TestFormats(t *testing.T) {
 		{"[[servers]]\nport = 1\n[[servers]]\nport = \"b\"",
 			"line 4: servers[1].port: got string, want integer"},
 
-		{"max: 1\nmxa: 5", "line 2: mxa: the schema has no such key"},
+		{"max: 1\nmxa: 5", "line 2: mxa: key is not allowed by the schema"},
 		{"max: 0", "max is too small"},
 		{"host: a b\nmax: many", "line 1: host: 'a b' is not valid hostname: *; and 1 more"},
-		{"store: {kind: tape}", "line 1: store: it fits none of the forms that are allowed: " +
+		{"store: {kind: tape}", "line 1: store: value matches none of the allowed alternatives: " +
 			"kind: value must be 'disk', or kind: value must be 'memory'"},
 
 		{"max: [", "line *invalid YAML: *"},

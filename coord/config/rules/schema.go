@@ -61,7 +61,8 @@ func compileSchema(text json.RawMessage) (*schema, error) {
 		var where *jsonschema.ValidationError
 		if errors.As(err, &invalid) && errors.As(invalid.Err, &where) {
 			first := findings(where)[0]
-			return nil, fmt.Errorf("%s: %s", cmp.Or(document.KeyPath(first.key), "it"), first.text)
+			return nil, fmt.Errorf("%s: %s", cmp.Or(document.KeyPath(first.key), "top level"),
+				first.text)
 		}
 		return nil, err
 	}
@@ -73,7 +74,7 @@ func compileSchema(text json.RawMessage) (*schema, error) {
 type noLoader struct{}
 
 func (noLoader) Load(url string) (any, error) {
-	return nil, fmt.Errorf("it refers to %s: keep all of the schema in one document, below $defs",
+	return nil, fmt.Errorf("external reference %s is not allowed: move the definition to $defs",
 		url)
 }
 
@@ -113,7 +114,7 @@ func (s *schema) check(d input) *tiers.ValueError {
 	return &tiers.ValueError{Line: first.line, Key: document.KeyPath(first.key), Reason: first.text}
 }
 
-var errSteps = errors.New("it takes too long to check: make the value or the schema smaller")
+var errSteps = errors.New("validation step limit exceeded: simplify the value or the schema")
 
 // spend deducts steps from the budget, and exits the validation goroutine if the budget is
 // exhausted.
@@ -250,11 +251,11 @@ func findings(e *jsonschema.ValidationError) (all []finding) {
 	case *kind.AdditionalProperties:
 		for _, name := range k.Properties {
 			all = append(all, finding{key: append(slices.Clone(e.InstanceLocation), name),
-				text: "the schema has no such key"})
+				text: "key is not allowed by the schema"})
 		}
 		return all
 	case *kind.FalseSchema:
-		text = "nothing is allowed here"
+		text = "the schema allows no value here"
 	case *kind.AnyOf, *kind.OneOf:
 		if len(e.Causes) == 0 {
 			break
@@ -266,7 +267,7 @@ func findings(e *jsonschema.ValidationError) (all []finding) {
 				document.KeyPath(f.key[min(len(e.InstanceLocation), len(f.key)):])+": "+f.text, ": "))
 		}
 		slices.Sort(forms)
-		text = "it fits none of the forms that are allowed: " +
+		text = "value matches none of the allowed alternatives: " +
 			strings.Join(slices.Compact(forms), ", or ")
 	default:
 		for _, c := range e.Causes {

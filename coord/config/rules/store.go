@@ -35,7 +35,7 @@ type BadValue struct {
 }
 
 // ErrValues indicates that a rule was not set because existing values violate it.
-var ErrValues = errors.New("values that are there break the rule: correct them first")
+var ErrValues = errors.New("existing values violate the rule: correct them first")
 
 // Option configures [Set].
 type Option func(*options)
@@ -84,7 +84,7 @@ func Set(
 	case err != nil:
 		return nil, err
 	case len(bad) > 0 && !o.keep:
-		return bad, fmt.Errorf("rule of %s: %w", prefix, ErrValues)
+		return bad, fmt.Errorf("rule for %s: %w", prefix, ErrValues)
 	case o.dryRun:
 		return bad, nil
 	}
@@ -93,7 +93,7 @@ func Set(
 		err = enforce(ctx, t.Tier(), tiers.RulePath(prefix), stat.Version)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("rule of %s: %w", prefix, err)
+		return nil, fmt.Errorf("rule for %s: %w", prefix, err)
 	}
 	bad, *o.hidden, err = checkExisting(ctx, t, prefix, r)
 	return bad, err
@@ -117,7 +117,7 @@ func enforce(ctx context.Context, t tiers.Tier, path string, version int32) erro
 		{Kind: tiers.OpDelete, Path: child, Version: tiers.AnyVersion},
 	}})
 	if errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNoNode) {
-		return fmt.Errorf("somebody else has changed it at the same time: %w", err)
+		return fmt.Errorf("the rule was modified concurrently: %w", err)
 	}
 	return err
 }
@@ -136,12 +136,12 @@ func checkExisting(
 ) (bad []BadValue, hidden int, err error) {
 	c, err := Compile(prefix, r)
 	if err != nil {
-		return nil, 0, fmt.Errorf("rule of %s: %w", prefix, err)
+		return nil, 0, fmt.Errorf("rule for %s: %w", prefix, err)
 	}
 	tier := t.Tier()
 	if !tier.Contract(prefix).ReplicatedZxids {
 		return nil, 0, &tiers.ContractError{Tier: tier.Contract(prefix).Tier, Path: prefix,
-			What: "a rule for values", Hint: "route the path to the readonly or the strong tier"}
+			What: "a validation rule", Hint: "route the path to the readonly or the strong tier"}
 	}
 	if err := tiers.Sync(ctx, tier, prefix); err != nil {
 		return nil, 0, fmt.Errorf("read %s: %w", prefix, err)
@@ -178,7 +178,7 @@ func checkExisting(
 func Get(ctx context.Context, t Tree, prefix string) (Stored, error) {
 	record, stat, err := data.Get(ctx, t, tiers.RulePath(prefix))
 	if err != nil {
-		return Stored{}, fmt.Errorf("rule of %s: %w", prefix, err)
+		return Stored{}, fmt.Errorf("rule for %s: %w", prefix, err)
 	}
 	return stored(prefix, record, &stat)
 }
@@ -187,7 +187,7 @@ func stored(prefix string, record []byte, stat *tiers.Stat) (s Stored, err error
 	s = Stored{Prefix: prefix, Changed: time.UnixMilli(stat.Mtime),
 		Enforced: stat.Pzxid > stat.Mzxid}
 	if s.Rule, err = Decode(record); err != nil {
-		return s, fmt.Errorf("rule of %s: %w", prefix, err)
+		return s, fmt.Errorf("rule for %s: %w", prefix, err)
 	}
 	return s, nil
 }
@@ -220,7 +220,7 @@ func List(ctx context.Context, t Tree) (all []Stored, err error) {
 // Remove deletes the rule stored for prefix. It fails with tiers.ErrNoNode if there is none.
 func Remove(ctx context.Context, t Tree, prefix string) error {
 	if err := data.Delete(ctx, t, tiers.RulePath(prefix), data.Recursive()); err != nil {
-		return fmt.Errorf("rule of %s: %w", prefix, err)
+		return fmt.Errorf("rule for %s: %w", prefix, err)
 	}
 	return nil
 }
@@ -257,7 +257,7 @@ func (k *Known) Check(path string, value []byte) error {
 		if c == nil {
 			var err error
 			if c, err = Compile(s.Prefix, s.Rule); err != nil {
-				return fmt.Errorf("rule of %s: %w", s.Prefix, err)
+				return fmt.Errorf("rule for %s: %w", s.Prefix, err)
 			}
 			k.ready[s.Prefix] = c
 		}

@@ -23,7 +23,8 @@ const (
 func throttleRead(ctx context.Context) {
 	begun := time.Now()
 	if retry.Sleep(ctx, basePause) == nil {
-		_ = retry.Sleep(ctx, pauseFor(time.Since(begun)-basePause)) // the next read reports cancellation
+		// The next read reports cancellation.
+		_ = retry.Sleep(ctx, pauseFor(time.Since(begun)-basePause))
 	}
 }
 

@@ -101,7 +101,7 @@ func (c *codec) seal(content []byte) []byte {
 	return c.sealer.Seal(nil, nil, c.pack.EncodeAll(content, nil), nil)
 }
 
-var errCorrupt = errors.New("a piece of it is damaged")
+var errCorrupt = errors.New("corrupt chunk")
 
 // packs pools the buffers for chunks that are decrypted but still compressed.
 var packs = sync.Pool{New: func() any { return new([]byte) }}

@@ -18,7 +18,7 @@ const readBatchSize = 8
 
 // ErrGone indicates that chunks of a value no longer exist, usually because the value was replaced
 // during the read. Read the znode again. If it still holds the same manifest, the value is lost.
-var ErrGone = errors.New("pieces of the value are gone")
+var ErrGone = errors.New("chunks of the value have been garbage-collected")
 
 // ManifestSize is the size, in bytes, of the manifest that a znode stores in place of a large
 // value.
@@ -139,7 +139,8 @@ func (r *reader) fetch(ctx context.Context, path string, take func([]byte) error
 		if err == nil {
 			err = take(v.Data)
 		}
-		if err != nil && !q.Fresh && (errors.Is(err, tiers.ErrNoNode) || errors.Is(err, errCorrupt)) {
+		if err != nil && !q.Fresh &&
+			(errors.Is(err, tiers.ErrNoNode) || errors.Is(err, errCorrupt)) {
 			q.Fresh = true
 			if v, err = r.tier.Read(ctx, q); err == nil {
 				err = take(v.Data)
@@ -163,7 +164,8 @@ func (r *reader) list(ctx context.Context) (pieces []piece, err error) {
 		size += int64(p.Size)
 	}
 	if err == nil && size != r.m.Size {
-		err = fmt.Errorf("%w: it has %d bytes, and its manifest says %d", errCorrupt, size, r.m.Size)
+		err = fmt.Errorf("%w: chunks total %d bytes, but the manifest specifies %d", errCorrupt,
+			size, r.m.Size)
 	}
 	return pieces, err
 }

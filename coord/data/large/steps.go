@@ -56,21 +56,21 @@ const featureLevelWait = 3 * time.Second
 // route or the cluster's feature level does not support large values.
 func (w *Write) checkSupported(ctx context.Context, t tiers.Tier) error {
 	if len(w.Value) > Most {
-		return fmt.Errorf("%w: keep such data elsewhere, and its address in the znode",
+		return fmt.Errorf("%w: store the data elsewhere and keep a reference to it in the znode",
 			&tiers.TooLargeError{Size: len(w.Value), Limit: Most})
 	}
 	why := w.Refused
 	if why == nil {
-		why = fmt.Errorf("%w: it has %d bytes", tiers.ErrTooLarge, len(w.Value))
+		why = fmt.Errorf("%w: the value has %d bytes", tiers.ErrTooLarge, len(w.Value))
 	}
 	if c := t.Contract(w.Path); !c.ReplicatedZxids || !c.Multi || !c.Conditional {
-		return fmt.Errorf("%w: its route takes no larger ones: a strong or readonly one does", why)
+		return fmt.Errorf("%w: larger values require a strong or readonly route", why)
 	}
 	var backoff retry.Backoff
 	for begun := time.Now(); t.Contract(tiers.PiecesPath).Linearizable; {
 		if time.Since(begun) > featureLevelWait || backoff.Wait(ctx) != nil {
-			return fmt.Errorf("%w: the cluster takes larger ones from level 1 on: see \"strata "+
-				"upgrade\"", why)
+			return fmt.Errorf("%w: larger values require feature level 1: see \"strata upgrade\"",
+				why)
 		}
 	}
 	return nil

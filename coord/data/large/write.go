@@ -90,7 +90,7 @@ type put struct {
 
 // errCollected indicates that the upload stalled for so long that its chunks were
 // garbage-collected.
-var errCollected = errors.New("its pieces were collected before it was complete")
+var errCollected = errors.New("chunks were garbage-collected before the upload finished")
 
 // run uploads the value and then calls last to finish the write. It starts over if the chunks are
 // garbage-collected in the meantime.
@@ -139,7 +139,8 @@ func (p *put) begin(ctx context.Context) error {
 		return err
 	}
 	p.m, p.previousList, p.stored = manifest.Manifest{ACL: v.Stat.Aversion}, nil, make(map[name]bool)
-	if old, ok := manifest.Read(p.Path, v.Data); ok && old.ACL == v.Stat.Aversion && !p.needsNewStore {
+	if old, ok := manifest.Read(p.Path, v.Data); ok && old.ACL == v.Stat.Aversion &&
+		!p.needsNewStore {
 		r := &reader{tier: p.tier, m: &old}
 		if pieces, err := r.list(ctx); err == nil {
 			p.m.Key, p.m.Store, p.previousList = old.Key, old.Store, &old.List

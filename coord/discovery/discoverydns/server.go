@@ -96,7 +96,7 @@ func New(cfg Config) (*Server, error) {
 	}
 	domain := lower(dns.Fqdn(cfg.Domain))
 	if !isHost(domain) {
-		return nil, fmt.Errorf("dns: %q is no domain: want one like %s: %w", cfg.Domain,
+		return nil, fmt.Errorf("dns: invalid domain %q: want a name such as %s: %w", cfg.Domain,
 			defaultDomain, tiers.ErrBadArguments)
 	}
 	servers, err := serversOf(cfg.NameServers, domain)
@@ -181,7 +181,7 @@ func Serve(tcp net.Listener, udp net.PacketConn, cfg Config) (*Server, error) {
 		s.work.Go(func() {
 			defer close(ended)
 			if err := d.ActivateAndServe(); err != nil && s.ctx.Err() == nil {
-				s.cfg.Logger.Error("the DNS server has ended", "err", err)
+				s.cfg.Logger.Error("DNS server stopped unexpectedly", "err", err)
 				if s.cfg.Failed != nil {
 					s.cfg.Failed(fmt.Errorf("dns: %w", err))
 				}

@@ -23,7 +23,8 @@ func Health(service string, every time.Duration, opts ...grpc.DialOption) discov
 	}
 	return discovery.Check{Every: every, Ask: func(ctx context.Context, addr string) error {
 		if err := checkHealth(ctx, addr, service, opts); err != nil {
-			return fmt.Errorf("check %s by gRPC: %w", strings.TrimSpace(addr+" "+service), err)
+			return fmt.Errorf("gRPC health check of %s: %w",
+				strings.TrimSpace(addr+" "+service), err)
 		}
 		return nil
 	}}
@@ -42,7 +43,7 @@ func checkHealth(ctx context.Context, addr, service string, opts []grpc.DialOpti
 		return err
 	}
 	if s := answer.GetStatus(); s != grpc_health_v1.HealthCheckResponse_SERVING {
-		return fmt.Errorf("it says %v", s)
+		return fmt.Errorf("server reports status %v", s)
 	}
 	return nil
 }

@@ -22,7 +22,8 @@ type StaleTokenError struct {
 }
 
 func (e *StaleTokenError) Error() string {
-	return fmt.Sprintf("%s: %v %d: it has seen %d", e.Resource, ErrStaleToken, e.Token, e.Highest)
+	return fmt.Sprintf("%s: %v %d: the highest token seen is %d", e.Resource, ErrStaleToken,
+		e.Token, e.Highest)
 }
 
 func (e *StaleTokenError) Unwrap() error { return ErrStaleToken }

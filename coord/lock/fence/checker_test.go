@@ -165,11 +165,11 @@ func ExampleChecker_Do() {
 	checker := fence.NewChecker(nil)
 	ctx := context.Background()
 	write := func(ctx context.Context) error { return ctx.Err() }
-	fmt.Println(checker.Do(ctx, "users/00", 33, write)) // of the holder that slept
-	fmt.Println(checker.Do(ctx, "users/00", 34, write)) // of the next one
+	fmt.Println(checker.Do(ctx, "users/00", 33, write)) // the first holder, which then pauses
+	fmt.Println(checker.Do(ctx, "users/00", 34, write)) // the next holder
 	fmt.Println(checker.Do(ctx, "users/00", 33, write))
 	// Output:
 	// <nil>
 	// <nil>
-	// users/00: stale fencing token 33: it has seen 34
+	// users/00: stale fencing token 33: the highest token seen is 34
 }

@@ -40,11 +40,11 @@ func OpenFile(path string) (*File, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return &File{path: path, highest: make(map[string]int64)}, nil
 	} else if err != nil {
-		return nil, fmt.Errorf("fencing tokens: %w", err)
+		return nil, fmt.Errorf("read fencing token file: %w", err)
 	}
 	tokens, err := decode(data)
 	if err != nil {
-		return nil, fmt.Errorf("fencing tokens: %s: %w", path, err)
+		return nil, fmt.Errorf("invalid fencing token file %s: %w", path, err)
 	}
 	return &File{path: path, highest: tokens}, nil
 }
@@ -57,17 +57,17 @@ func decode(data []byte) (map[string]int64, error) {
 		return nil, err
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return nil, errors.New("there is something behind the end")
+		return nil, errors.New("unexpected data after the JSON object")
 	}
 	if c.Version != fileVersion {
-		return nil, fmt.Errorf("its version is %d, not %d", c.Version, fileVersion)
+		return nil, fmt.Errorf("unsupported format version %d, want %d", c.Version, fileVersion)
 	}
 	if c.Tokens == nil {
-		return nil, errors.New("it has no tokens")
+		return nil, errors.New(`missing "tokens" field`)
 	}
 	for resource, token := range c.Tokens {
 		if token <= 0 {
-			return nil, fmt.Errorf("the token of %q is %d", resource, token)
+			return nil, fmt.Errorf("invalid token for resource %q: %d", resource, token)
 		}
 	}
 	return c.Tokens, nil
@@ -85,7 +85,7 @@ func (f *File) Raise(_ context.Context, resource string, token int64) (int64, er
 	next := maps.Clone(f.highest)
 	next[resource] = token
 	if err := f.write(next); err != nil {
-		return 0, fmt.Errorf("keep the fencing token: %w", err)
+		return 0, fmt.Errorf("store fencing token: %w", err)
 	}
 	f.highest = next
 	return token, nil

@@ -40,7 +40,8 @@ func Middleware(c *Checker, resource func(*http.Request) string, next http.Handl
 		}
 		token, err := ParseToken(values[0])
 		if err != nil || len(values) > 1 {
-			http.Error(w, "the header "+Header+" is not one positive number", http.StatusBadRequest)
+			http.Error(w, "the header "+Header+" must be a single positive integer",
+				http.StatusBadRequest)
 			return
 		}
 		served := false

@@ -209,12 +209,12 @@ func ExampleTransport() {
 	client := &http.Client{Transport: &fence.Transport{Held: held}}
 	resp, err := client.Post("http://127.0.0.1:8081/shards/00", "text/plain",
 		strings.NewReader("row"))
-	if err != nil { // the lock was lost, perhaps: context.Cause(held.Context())
+	if err != nil { // if the lock was lost, err is context.Cause(held.Context())
 		fmt.Println(err)
 		return
 	}
 	defer resp.Body.Close()
-	if err := fence.FromResponse(resp); err != nil { // it was lost, and only the shard knew
+	if err := fence.FromResponse(resp); err != nil { // the server rejected a stale token
 		fmt.Println(err)
 	}
 }

@@ -264,7 +264,7 @@ func ExampleUnaryServerInterceptor() {
 		fmt.Println(err)
 		return
 	}
-	// One lock protects all that this service writes.
+	// One lock guards all writes of this service. Reads need no token.
 	all := func(_ context.Context, method string, _ any) (string, bool) {
 		return "shard 00", !strings.Contains(method, "/Get")
 	}

@@ -76,12 +76,12 @@ func do(
 ) error {
 	values := metadata.ValueFromIncomingContext(ctx, Key)
 	if len(values) != 1 {
-		return status.Errorf(codes.InvalidArgument, "the metadata has %d values of %s, want one",
-			len(values), Key)
+		return status.Errorf(codes.InvalidArgument,
+			"request metadata has %d values for %s, want one", len(values), Key)
 	}
 	token, err := fence.ParseToken(values[0])
 	if err != nil {
-		return status.Errorf(codes.InvalidArgument, "%s is not a positive number", Key)
+		return status.Errorf(codes.InvalidArgument, "metadata %s must be a positive integer", Key)
 	}
 	ran := false
 	err = c.Do(ctx, resource, token, func(ctx context.Context) error {
