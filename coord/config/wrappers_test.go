@@ -14,7 +14,7 @@ func TestWrappersForwardCapabilities(t *testing.T) {
 		HidesFeed:     "a feed would escape the snapshot validation of the round",
 		HidesUncopied: "uncached reads would escape the snapshot validation of the round",
 	}, wrappertest.Wrapper{
-		Type:          "trial",
+		Type:          "stagedTier",
 		Wrap:          func(inner tiers.Tier) tiers.Tier { return &stagedTier{Tier: inner} },
 		HidesFeed:     "a feed would not show the staged value",
 		HidesUncopied: "the staged value belongs to a single view",

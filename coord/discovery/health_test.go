@@ -276,7 +276,7 @@ func TestDrain(t *testing.T) {
 		}()
 		pass(900 * time.Millisecond)
 		p.is(errSick) // its server does not answer checks any more
-		if got := state(w, "a:1"); got != `draining by "": it ends` {
+		if got := state(w, "a:1"); got != `draining by "": shutting down` {
 			t.Errorf("while it drains: %s", got)
 		}
 		want(t, w, "a:1 other:1")

@@ -95,7 +95,7 @@ func (st settingsStore) write(ctx context.Context, s *settings, previous *tiers.
 		return err
 	}
 	if len(data) > maxSettingsBytes {
-		return fmt.Errorf("lift unused drains: %w",
+		return fmt.Errorf("service settings are too large; lift unused drains: %w",
 			&tiers.TooLargeError{Size: len(data), Limit: maxSettingsBytes})
 	}
 	op := tiers.Op{Path: settingsPath(st.dir)}

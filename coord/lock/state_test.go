@@ -110,7 +110,7 @@ func TestStateFromSafeToLost(t *testing.T) {
 			t.Errorf("%#v", lost)
 		}
 		tells(t, lost, "lost after 1m", "acquired with token", "in jeopardy", "safe again",
-			"in jeopardy", "the last renewal", "lost: no majority")
+			"in jeopardy", "the last acknowledged", "lost: no quorum")
 		wantPhases(t, seen, lock.Safe, lock.InJeopardy, lock.Safe, lock.InJeopardy, lock.Lost)
 
 		<-next.done // the cluster has ended the session

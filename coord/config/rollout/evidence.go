@@ -38,10 +38,10 @@ type instanceFailures struct {
 	purpose bool // the instance is draining, or deregistered after draining
 }
 
-// baseline lists the healthy instances at the start of a stage whose audience is has. tells is the
+// baseline lists the healthy instances at the start of a stage whose audience is has. sample is the
 // fraction of hosts that send reports.
 func (w *watch) baseline(
-	hs hosts, release string, has *stage.Audience, tells float64,
+	hs hosts, release string, has *stage.Audience, sample float64,
 ) (b Instances, err error) {
 	set := w.Set()
 	if set.Rule() == discovery.KeptCut {
@@ -60,7 +60,7 @@ func (w *watch) baseline(
 		switch {
 		case name != "" && has.Has(release, host):
 			b.New = append(b.New, i.ID)
-		case name == "" && has.Below > tells: // an unidentified host might be a canary, so skip it
+		case name == "" && has.Below > sample: // an unidentified host might be a canary, so skip it
 		default:
 			b.Others = append(b.Others, i.ID)
 		}

@@ -147,10 +147,10 @@ func (hs hosts) ensure(name string) *Host {
 }
 
 // points returns the sorted hash points of the hosts in the reporting sample. A host's point is a
-// number between 0 and 1, and the sample consists of the hosts whose point is below tells.
-func (hs hosts) points(release string, tells float64) (all []float64) {
+// number between 0 and 1, and a host reports if its point is below the fraction sample.
+func (hs hosts) points(release string, sample float64) (all []float64) {
 	for name := range hs {
-		if p := stage.Point(release, name); p < tells {
+		if p := stage.Point(release, name); p < sample {
 			all = append(all, p)
 		}
 	}
@@ -213,10 +213,10 @@ func (hs hosts) byAddr() map[string]string {
 
 // formatHosts describes the hosts that have a release, naming at most five. If only a sample of
 // hosts reports, it estimates their number from share.
-func formatHosts(names []string, share, tells float64, fleet int) string {
+func formatHosts(names []string, share, sample float64, fleet int) string {
 	const most = 5
 	all := len(names)
-	if share > tells {
+	if share > sample {
 		all = max(all, int(share*float64(fleet)+0.5))
 	}
 	some := names[:min(most, len(names))]
@@ -225,7 +225,7 @@ func formatHosts(names []string, share, tells float64, fleet int) string {
 		text += fmt.Sprintf(" and %d others", n)
 	}
 	text += " of "
-	if tells < 1 {
+	if sample < 1 {
 		text += "about "
 	}
 	return fmt.Sprintf("%s%d hosts", text, max(fleet, all))

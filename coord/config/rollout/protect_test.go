@@ -126,7 +126,7 @@ func TestProtectedValues(t *testing.T) {
 		if err := do(operator, replace...); err != nil {
 			f.Fatal(err)
 		}
-		f.wants(f.until("next", ended), rollout.Back, "was not staged by somebody who has that")
+		f.wants(f.until("next", ended), rollout.Back, "not staged by a user with write permission")
 		has("after another's value", 2, 2)
 		if got := read(ann, secret); got != "max: 2" {
 			f.Errorf("the value is %q", got)

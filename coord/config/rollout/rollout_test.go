@@ -219,7 +219,7 @@ func TestStages(t *testing.T) {
 			}
 		}
 		f.start(20) // a new host is at its place, too
-		f.wants(f.until("sale", ended), rollout.Released, "everybody")
+		f.wants(f.until("sale", ended), rollout.Released, "all hosts")
 		if n := len(f.have(2)); n != 21 {
 			f.Errorf("%d hosts have it", n)
 		}
@@ -286,8 +286,8 @@ func TestGoesBack(t *testing.T) {
 			})
 		}
 		f.goesBack("service", "max: 2", rollout.How{Services: []string{"/services/shop"}},
-			"1 of 1 instances of /services/shop on hosts that have it "+
-				"have become ill, and 0 of 9 others: web-")
+			"1 of 1 canary instances of /services/shop "+
+				"became unhealthy, compared with 0 of 9 other instances: web-")
 		for _, h := range f.hosts {
 			state(h, "passing")
 		}
@@ -356,7 +356,7 @@ func TestByHand(t *testing.T) {
 			"50%"); err != nil {
 			f.Fatal(err)
 		}
-		f.wants(f.until("sale", ended), rollout.Paused, "no instance of /services/none was well")
+		f.wants(f.until("sale", ended), rollout.Paused, "no instance of /services/none was healthy")
 		if _, err := rollout.Resume(ctx, f, "sale", "ann"); err != nil {
 			f.Error(err)
 		}

@@ -63,8 +63,8 @@ func (s *Stage) UnmarshalText(text []byte) (err error) {
 }
 
 // audience returns the hosts that the stage selects. points holds the sorted hash points of the
-// reporting hosts, which are those with a point below tells.
-func (s *Stage) audience(points []float64, tells float64) stage.Audience {
+// reporting hosts, which are those with a point below sample.
+func (s *Stage) audience(points []float64, sample float64) stage.Audience {
 	a := stage.Audience{Hosts: s.Hosts, Labels: s.Labels}
 	if s.Percent == 0 {
 		return a
@@ -72,12 +72,12 @@ func (s *Stage) audience(points []float64, tells float64) stage.Audience {
 	share := s.Percent / 100
 	// Select an exact number of hosts if they are all within the reporting sample. Otherwise, use
 	// the percentage as the threshold for the hash points.
-	switch n := max(1, int(math.Round(share*fleet(points, tells)))); {
+	switch n := max(1, int(math.Round(share*fleet(points, sample)))); {
 	case share == 1:
 		a.Below = 1
 	case n < len(points):
 		a.Below = (points[n-1] + points[n]) / 2
-	case tells == 1:
+	case sample == 1:
 		a.Below = 1
 	default:
 		a.Below = share
@@ -86,4 +86,4 @@ func (s *Stage) audience(points []float64, tells float64) stage.Audience {
 }
 
 // fleet estimates the total number of hosts from the size of the reporting sample.
-func fleet(points []float64, tells float64) float64 { return float64(len(points)) / tells }
+func fleet(points []float64, sample float64) float64 { return float64(len(points)) / sample }

@@ -63,7 +63,7 @@ func TestFormats(t *testing.T) {
 		{"null", "the document is empty"},
 		{"# max: 5", "the document is empty"},
 		{"max: 5\nhost: caf\xe9", "line 2: the byte 0xe9 is not UTF-8: save it as UTF-8"},
-		{strings.Repeat("#", rules.MaxValue+1), "it has 1048577 bytes, and rules check*"},
+		{strings.Repeat("#", rules.MaxValue+1), "the value has 1048577 bytes, and rules can*"},
 		{"max: " + strings.Repeat("[", 300) + strings.Repeat("]", 300), "*more than 200 levels*"},
 	} {
 		wants(t, c, x.value, x.want)
@@ -138,16 +138,16 @@ func TestChecks(t *testing.T) {
 func TestBadRules(t *testing.T) {
 	t.Parallel()
 	for want, r := range map[string]rules.Rule{
-		"says nothing":          {},
+		"rule is empty":         {},
 		"format \"xml\"":        {Format: "xml"},
 		"EOF":                   {Schema: []byte(`{`)},
 		"type: ":                {Schema: []byte(`{"type": "int"}`)},
-		"keep all of the":       {Schema: []byte(`{"$ref": "file:///etc/hostname"}`)},
-		"refers to https://a.b": {Schema: []byte(`{"$ref": "https://a.b/c"}`)},
+		"external reference":    {Schema: []byte(`{"$ref": "file:///etc/hostname"}`)},
+		"reference https://a.b": {Schema: []byte(`{"$ref": "https://a.b/c"}`)},
 		"use $ref":              {Schema: []byte(`{"$dynamicRef": "#"}`)},
 		"column 7":              {Checks: []rules.Check{{CEL: "value ="}}},
 		"undeclared reference":  {Checks: []rules.Check{{CEL: "valeu.a"}}},
-		"want a condition":      {Checks: []rules.Check{{CEL: "size(text)"}}},
+		"want bool":             {Checks: []rules.Check{{CEL: "size(text)"}}},
 		"33 checks":             {Checks: make([]rules.Check, 33)},
 		"regex":                 {Checks: []rules.Check{{CEL: "text.matches('(a{500}){9}')"}}},
 	} {
