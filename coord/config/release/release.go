@@ -10,30 +10,31 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Tree is what this package needs of a *coord.Node or an *agent.Agent.
+// Tree provides access to the znode tree. *coord.Node and *agent.Agent implement it.
 type Tree tiers.Provider
 
-// Release is a set of changes with a name, which no other release of the cluster has.
+// Release is a named set of changes that are applied atomically. The name must be unique within the
+// cluster.
 type Release struct {
 	Name    string // letters, digits, dots, dashes and underscores
-	Message string // kept with the versions that it makes
+	Message string // stored in the history of every changed path
 	Changes []Change
-	// As is who reads and writes the values, besides what the members know of this program. A
-	// tiers.Tag is kept with the versions.
+	// As holds identities to read and write with, in addition to those of the connection. A
+	// tiers.Tag among them is recorded as the author of the new versions.
 	As []tiers.Identity
 }
 
-// Change is what a release does with one path.
+// Change sets or deletes the value of one path.
 type Change struct {
 	Path   string
 	Value  []byte
-	Delete bool // in the place of Value
-	// Base, if set, is the version that the change was made for: the Number of a tiers.Revision, or
-	// None. The release does not apply to another one.
+	Delete bool // delete the znode instead of setting Value
+	// Base, if not nil, is the version that the path must currently have: the Number of a
+	// tiers.Revision, or None. Otherwise the release is rejected.
 	Base *int64
 }
 
-// None is the version of a path that has never existed.
+// None is the version number of a path that has never existed.
 const None int64 = -1
 
 const (
@@ -47,9 +48,9 @@ func (r *Release) check() error {
 	}
 	switch n := len(r.Changes); {
 	case n == 0:
-		return fmt.Errorf("release %s: it changes nothing", r.Name)
+		return fmt.Errorf("release %s has no changes", r.Name)
 	case n > maxChanges:
-		return fmt.Errorf("release %s: %d changes: a release has at most %d", r.Name, n, maxChanges)
+		return fmt.Errorf("release %s: %d changes: the maximum is %d", r.Name, n, maxChanges)
 	}
 	seen := make(map[string]bool, len(r.Changes))
 	for _, c := range r.Changes {
@@ -57,10 +58,10 @@ func (r *Release) check() error {
 		case !tiers.ValidPath(c.Path) || c.Path == "/":
 			return fmt.Errorf("release %s: %q: want a path like /config/limits", r.Name, c.Path)
 		case tiers.AtOrBelow(c.Path, "/zookeeper"):
-			return fmt.Errorf("release %s: %s: what is below /zookeeper is no configuration", r.Name,
+			return fmt.Errorf("release %s: %s: paths below /zookeeper are reserved", r.Name,
 				c.Path)
 		case seen[c.Path]:
-			return fmt.Errorf("release %s: %s is there twice", r.Name, c.Path)
+			return fmt.Errorf("release %s: %s is listed more than once", r.Name, c.Path)
 		}
 		seen[c.Path] = true
 	}
@@ -81,22 +82,22 @@ func checkName(name string) error {
 }
 
 var (
-	// ErrNameTaken: another release of the cluster has the name.
-	ErrNameTaken = errors.New("there was a release of this name already: choose another name")
-	// ErrNothing: the values are as the release would make them.
-	ErrNothing = errors.New("nothing changes")
+	// ErrNameTaken indicates that a release with the same name already exists.
+	ErrNameTaken = errors.New("a release with this name already exists: choose another name")
+	// ErrNothing indicates that every path already has the value that the release would set.
+	ErrNothing = errors.New("no changes: all values already match")
 )
 
-// Difference is a value that is not as a release expects it.
+// Difference describes a path whose current version is not the one that a release expects.
 type Difference struct {
 	Path string
-	Want int64 // the version that is expected
-	// Is is the present version, with who made it and when, as far as the history of the path
-	// tells.
+	Want int64 // the expected version
+	// Is describes the current version, including its author and time if the route keeps history.
 	Is tiers.Revision
 }
 
-// ChangedError says that somebody has changed values since a release was made. Nothing was done.
+// ChangedError indicates that values have changed since a release was prepared. The release was not
+// applied.
 type ChangedError struct {
 	Name    string
 	Changes []Difference
@@ -109,7 +110,7 @@ func (e *ChangedError) Error() string {
 		if d.Is.Number != None {
 			text += fmt.Sprintf(" is at version %d, not %d", d.Is.Number, d.Want)
 		} else {
-			text += " is gone"
+			text += " has been deleted"
 		}
 		for _, id := range d.Is.Who {
 			text += ", by " + printable(id.ID)
@@ -120,11 +121,12 @@ func (e *ChangedError) Error() string {
 		list = append(list, text)
 	}
 	slices.Sort(list)
-	return fmt.Sprintf("release %s: values have changed since it was made, so nothing was done: %s",
+	return fmt.Sprintf("release %s was not applied because values have changed: %s",
 		e.Name, strings.Join(list, "; "))
 }
 
-// printable makes a text of strangers one line that can't steer a terminal.
+// printable replaces non-printable characters with spaces, so that untrusted text cannot inject
+// line breaks or terminal escape sequences.
 func printable(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {

@@ -32,9 +32,9 @@ func TestJudge(t *testing.T) {
 		{"one can't read it", []*Host{has, {Name: "c", Wrong: "line 1"}}, nil, 1, rollBack,
 			"c: line 1"},
 		{"the only one is ill", []*Host{has}, []service{ill(1, 1, 0, 99)}, 1, rollBack,
-			"1 of 1 instances of /s"},
+			"1 of 1 canary instances of /s"},
 		{"one of many is ill", []*Host{has}, []service{ill(1, 10, 1, 900)}, 1, rollBack,
-			"1 of 900 others"},
+			"1 of 900 other instances"},
 		{"as many as elsewhere", []*Host{has}, []service{ill(2, 10, 20, 90)}, 10, promote, ""},
 		{"many more than elsewhere", []*Host{has}, []service{ill(8, 10, 20, 90)}, 1, rollBack,
 			"8 of 10"},
@@ -116,10 +116,10 @@ func TestListed(t *testing.T) {
 	t.Parallel()
 	names := strings.Split("abcdefg", "")
 	for want, got := range map[string]string{
-		"a of 3 hosts":                                    listed(names[:1], 0.4, 1, 3),
-		"a, b, c, d, e and 2 others of 20 hosts":          listed(names, 0.3, 1, 20),
-		"a, b, c, d, e and 2 others of about 900 hosts":   listed(names, 0.01, 0.1, 900),
-		"a, b, c, d, e and 445 others of about 900 hosts": listed(names, 0.5, 0.1, 900),
+		"a of 3 hosts":                                    formatHosts(names[:1], 0.4, 1, 3),
+		"a, b, c, d, e and 2 others of 20 hosts":          formatHosts(names, 0.3, 1, 20),
+		"a, b, c, d, e and 2 others of about 900 hosts":   formatHosts(names, 0.01, 0.1, 900),
+		"a, b, c, d, e and 445 others of about 900 hosts": formatHosts(names, 0.5, 0.1, 900),
 	} {
 		if got != want {
 			t.Errorf("%q, want %q", got, want)

@@ -15,17 +15,17 @@ import (
 	"github.com/strata-coord/strata/internal/atomicfile"
 )
 
-// File is a [Store] in one file, for one process at a time. A token that is larger than all before
-// it costs a write of the whole file and two fsyncs; others cost nothing. The file is replaced as a
-// whole: after a crash it has the state before or after.
+// File is a [Store] backed by a single file, which only one process may use at a time. Each new
+// highest token costs a rewrite of the file and two fsyncs; other tokens cause no I/O. The file is
+// replaced atomically, so a crash leaves either the old or the new contents.
 type File struct {
 	path string
 
-	mu      sync.Mutex       // held while the file is written
-	highest map[string]int64 // what the file has, and perhaps one more; guarded by mu
+	mu      sync.Mutex       // held while writing the file
+	highest map[string]int64 // the tokens known to be durable; guarded by mu
 }
 
-// contents is the file: JSON.
+// contents is the JSON format of the token file.
 type contents struct {
 	Version int              `json:"version"`
 	Tokens  map[string]int64 `json:"tokens"`
@@ -33,18 +33,18 @@ type contents struct {
 
 const fileVersion = 1
 
-// OpenFile reads the file at path, which may be missing. An unreadable one is an error: what it has
-// forgotten could be a newer token.
+// OpenFile loads the token file at path. A missing file is treated as empty. An unreadable or
+// corrupt file is an error, because ignoring it could let stale tokens through.
 func OpenFile(path string) (*File, error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return &File{path: path, highest: make(map[string]int64)}, nil
 	} else if err != nil {
-		return nil, fmt.Errorf("fencing tokens: %w", err)
+		return nil, fmt.Errorf("read fencing token file: %w", err)
 	}
 	tokens, err := decode(data)
 	if err != nil {
-		return nil, fmt.Errorf("fencing tokens: %s: %w", path, err)
+		return nil, fmt.Errorf("invalid fencing token file %s: %w", path, err)
 	}
 	return &File{path: path, highest: tokens}, nil
 }
@@ -57,17 +57,17 @@ func decode(data []byte) (map[string]int64, error) {
 		return nil, err
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return nil, errors.New("there is something behind the end")
+		return nil, errors.New("unexpected data after the JSON object")
 	}
 	if c.Version != fileVersion {
-		return nil, fmt.Errorf("its version is %d, not %d", c.Version, fileVersion)
+		return nil, fmt.Errorf("unsupported format version %d, want %d", c.Version, fileVersion)
 	}
 	if c.Tokens == nil {
-		return nil, errors.New("it has no tokens")
+		return nil, errors.New(`missing "tokens" field`)
 	}
 	for resource, token := range c.Tokens {
 		if token <= 0 {
-			return nil, fmt.Errorf("the token of %q is %d", resource, token)
+			return nil, fmt.Errorf("invalid token for resource %q: %d", resource, token)
 		}
 	}
 	return c.Tokens, nil
@@ -80,11 +80,12 @@ func (f *File) Raise(_ context.Context, resource string, token int64) (int64, er
 	if highest := f.highest[resource]; token <= highest {
 		return highest, nil
 	}
-	// What can't be kept was not seen: nothing is done in its name.
+	// Update the map only after the write succeeds, so that no operation runs under a token that is
+	// not durable.
 	next := maps.Clone(f.highest)
 	next[resource] = token
 	if err := f.write(next); err != nil {
-		return 0, fmt.Errorf("keep the fencing token: %w", err)
+		return 0, fmt.Errorf("store fencing token: %w", err)
 	}
 	f.highest = next
 	return token, nil
