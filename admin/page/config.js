@@ -51,8 +51,8 @@ export function view(place) {
       {class: "column"},
       panel(
         "config",
-        "Changed last",
-        finder("config-search", "Find a value", wanted, (text) => {
+        "Recently changed",
+        finder("config-search", "Search values", wanted, (text) => {
           wanted = text;
           search();
         }),
@@ -76,14 +76,14 @@ export function view(place) {
             ),
           ),
         ),
-        values && more(values.count - values.znodes.length, "search for them"),
+        values && more(values.count - values.znodes.length, "use the search box to find them"),
         hidden(values?.hidden, "znode"),
         values &&
           !values.count &&
           nothing(
             wanted
-              ? "No value has this name."
-              : `There are no values below ${places().join(" and ") || "routes with versions"}.`,
+              ? "No values match the search."
+              : `No values under ${places().join(" or ") || "routes that keep version history"}.`,
           ),
       ),
       releases.list(),

@@ -68,7 +68,7 @@ export function dialogs() {
             h(
               "label",
               {},
-              `To go on, type ${open.typed}`,
+              `Type ${open.typed} to confirm`,
               h("input", {
                 id: "typed",
                 value: open.typing,
@@ -85,7 +85,7 @@ export function dialogs() {
             "p",
             {class: "actions"},
             button(open.act ? "Cancel" : "Close", (e) => e.target.closest("dialog").close()),
-            open.busy && soft("This takes a moment."),
+            open.busy && soft("Working…"),
             open.act &&
               h(
                 "button",

@@ -33,7 +33,7 @@ export async function download(path) {
     download: path.split("/").at(-1),
   }).click();
   setTimeout(() => URL.revokeObjectURL(url), 60000);
-  page.say(`${path} is downloaded, version ${version}`);
+  page.say(`Downloaded version ${version} of ${path}`);
 }
 
 // edit begins to change a value. Text that is shown whole and its version come from one answer, so
@@ -77,14 +77,14 @@ async function change() {
 async function review() {
   const {path, below, file, text, lineEnd, seen, message} = draft;
   if (file?.size > mostSent) {
-    throw new Error(`${file.name} has ${bytes(file.size)}: "strata set" writes what has more than
-      ${bytes(mostSent)}`);
+    throw new Error(`${file.name} is too large (${bytes(file.size)}): use "strata set" for values
+      over ${bytes(mostSent)}`);
   }
   const what = await change();
   confirm({
-    title: (below ? "Create " : "Change ") + path + "?",
-    word: "Write it",
-    body: () => [what, nothing("All programs that use the value get it at once.")],
+    title: (below ? "Create " : "Update ") + path + "?",
+    word: "Save",
+    body: () => [what, nothing("All clients that use this value receive the change immediately.")],
     act: async () => {
       const done = await ask(query("/v1/config/value", {path, seen, message}), {
         method: "PUT",
@@ -94,7 +94,7 @@ async function review() {
       taken.delete(path);
       draft = undefined;
       if (below) location.hash = link("znodes", path);
-      return `${path} is at version ${done.version}`;
+      return `Saved ${path} as version ${done.version}`;
     },
   });
 }
@@ -126,8 +126,8 @@ export function editor() {
       ),
     text === undefined &&
       nothing(
-        `It is written if version ${seen}, which you have ` +
-          `${taken.has(path) ? "downloaded" : "seen"}, is still the latest.`,
+        `The upload succeeds only if version ${seen}, which you ` +
+          `${taken.has(path) ? "downloaded" : "viewed"}, is still the current version.`,
       ),
     text !== undefined &&
       !file &&
@@ -146,7 +146,7 @@ export function editor() {
     h(
       "label",
       {},
-      text === undefined ? "File with the new value" : "Or a file that has it",
+      text === undefined ? "Upload the new value from a file" : "Or upload the value from a file",
       h("input", {
         id: "draft-file",
         type: "file",
@@ -159,7 +159,7 @@ export function editor() {
     h(
       "label",
       {},
-      "Why (it is kept with the version)",
+      "Change message (stored in the version history)",
       h("input", {id: "draft-message", value: message, onInput: set("message"), maxLength: 500}),
     ),
     h(

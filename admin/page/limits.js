@@ -30,16 +30,16 @@ const name = (of) =>
 
 const bounds = (l) =>
   [
-    l.rate && `${l.rate} request${l.rate === 1 ? "" : "s"} a second`,
-    l.bytes && bytes(l.bytes) + " a second",
-    l.concurrent && `${l.concurrent} at a time`,
+    l.rate && `${l.rate} request${l.rate === 1 ? "" : "s"}/s`,
+    l.bytes && bytes(l.bytes) + "/s",
+    l.concurrent && count(l.concurrent, "concurrent request"),
     l.watches && count(l.watches, "watch", "watches"),
     l.sessions && count(l.sessions, "session"),
   ]
     .filter(Boolean)
     .join(", ");
 
-const times = {"15m": "15 minutes", "1h": "an hour", "24h": "a day", "": "until it is removed"};
+const times = {"15m": "15 minutes", "1h": "1 hour", "24h": "1 day", "": "Until removed"};
 
 // isHere tells whether a limit for these requests is one for this page, too.
 const isHere = (of) =>
@@ -54,19 +54,19 @@ function set(of, asks) {
     wanted[key] = e.target.value;
   };
   confirm({
-    title: `Hold back ${name(of)}?`,
-    word: "Hold back",
+    title: `Set a rate limit for ${name(of)}?`,
+    word: "Set limit",
     body: () => [
       h(
         "p",
         {},
-        "What comes too fast is answered later, by each member and agent. No session ends.",
+        "Each member and agent delays requests that exceed the limit. Sessions stay alive.",
       ),
-      isHere(of) && nothing("This page asks from there, too, and may get slow."),
+      isHere(of) && nothing("The console uses the same address and may be throttled too."),
       h(
         "label",
         {},
-        "Requests a second" + (asks === undefined ? "" : `, now ${few(asks)}`),
+        "Requests per second" + (asks === undefined ? "" : ` (currently ${few(asks)})`),
         h("input", {
           id: "limit-rate",
           type: "number",
@@ -80,7 +80,7 @@ function set(of, asks) {
       h(
         "label",
         {},
-        "For",
+        "Duration",
         h(
           "select",
           {id: "limit-for", onChange: field("for")},
@@ -93,20 +93,20 @@ function set(of, asks) {
     act: async () => {
       const l = await ask(query("/v1/limits", {...of, ...wanted}), {method: "PUT"});
       read.soon();
-      return `${name(l)} may have ${bounds(l)}`;
+      return `Limited ${name(l)} to ${bounds(l)}`;
     },
   });
 }
 
 function remove(l) {
   confirm({
-    title: `Remove the limit for ${name(l)}?`,
-    word: "Remove it",
-    body: () => h("p", {}, `It allows ${bounds(l)}. Without it, all is answered at once.`),
+    title: `Remove the rate limit for ${name(l)}?`,
+    word: "Remove limit",
+    body: () => h("p", {}, `Matching clients will no longer be limited to ${bounds(l)}.`),
     act: async () => {
       await ask(query("/v1/limits", target(l)), {method: "DELETE"});
       read.soon();
-      return `${name(l)} is held back no more`;
+      return `Removed the rate limit for ${name(l)}`;
     },
   });
 }
@@ -115,7 +115,7 @@ function remove(l) {
 // name, if there are several.
 export function way(of, asks, who = "") {
   const held = limits.some((l) => whom.every((k) => !l[k] || l[k] === of[k]));
-  if (held) return soft(`(${who}${who && " "}held back)`);
+  if (held) return soft(`(${who}${who && " "}rate-limited)`);
   return mayChange() && button(("Limit " + who).trim(), () => set(of, asks), "quiet");
 }
 
@@ -127,12 +127,12 @@ const row = (l) =>
       "span",
       {class: "wide"},
       h("strong", {}, name(l)),
-      soft(` ${bounds(l)}`, l.until && `, for ${span(-age(l.until))}`),
+      soft(` ${bounds(l)}`, l.until && `, expires in ${span(-age(l.until))}`),
     ),
     soft(
       l.held
-        ? `has held back ${count(l.held, "request")} here, ${number(l.held_ms / l.held)} ms each`
-        : "has held back nothing here",
+        ? `${count(l.held, "request")} throttled here, mean delay ${number(l.held_ms / l.held)} ms`
+        : "no requests throttled here",
     ),
     mayChange() && button("Remove", () => remove(l)),
   );
@@ -140,11 +140,11 @@ const row = (l) =>
 export const list = () =>
   panel(
     "limits",
-    "Limits",
+    "Rate limits",
     limits.length
       ? h("ul", {class: "rows"}, limits.map(row))
       : nothing(
-          "Nobody is held back." +
-            (mayChange() ? " Limit slows down whoever asks too much: see the tables." : ""),
+          "No rate limits are set." +
+            (mayChange() ? " To throttle a client, click Limit in a table below." : ""),
         ),
   );

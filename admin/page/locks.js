@@ -24,14 +24,14 @@ const search = typing(() => page.look());
 const name = (c) => c.name || c.tag || c.identity || c.client || "session " + c.session;
 
 export function claimant(c, does) {
-  const known = [c.identity, c.client, c.member && "at " + c.member].filter(
+  const known = [c.identity, c.client, c.member && "via member " + c.member].filter(
     (x) => x && x !== name(c),
   );
   return h(
     "li",
     {key: c.znode, class: "row"},
     h("a", {class: "wide", href: link("znodes", c.znode), title: "session " + c.session}, name(c)),
-    soft([...known, does].join(" · "), " ", when(c.since, does === "waits" ? "" : " ago")),
+    soft([...known, does].join(" · "), " ", when(c.since, does === "waiting for" ? "" : " ago")),
   );
 }
 
@@ -48,14 +48,14 @@ function lock(l) {
         h(
           "span",
           {class: age(l.waiting[0].since) > 60 ? "state warn" : "soft"},
-          `${count(l.waiting_count, "waits", "wait")}, for up to ${span(age(l.waiting[0].since))}`,
+          `${count(l.waiting_count, "waiter")}, longest wait ${span(age(l.waiting[0].since))}`,
         ),
     ),
     h(
       "ul",
       {class: "rows"},
-      l.holders.slice(0, few).map((c) => claimant(c, c.reads ? "reads, asked" : "holds it, asked")),
-      l.waiting.slice(0, few).map((c) => claimant(c, "waits")),
+      l.holders.slice(0, few).map((c) => claimant(c, (c.reads ? "reader" : "holder") + ", requested")),
+      l.waiting.slice(0, few).map((c) => claimant(c, "waiting for")),
     ),
     l.waiting_count > few &&
       h(
@@ -68,7 +68,7 @@ function lock(l) {
             page.draw();
           },
         },
-        `${l.waiting_count - few} more wait`,
+        `Show ${count(l.waiting_count - few, "more waiter")}`,
       ),
   );
 }
@@ -77,16 +77,16 @@ export function view() {
   return panel(
     "locks",
     "Locks",
-    finder("lock-search", "Find a lock", wanted, (text) => {
+    finder("lock-search", "Search locks", wanted, (text) => {
       wanted = text;
       search();
     }),
     answer && h("ul", {class: "locks"}, answer.locks.map(lock)),
-    answer && more(answer.count - answer.locks.length, "search for them"),
+    answer && more(answer.count - answer.locks.length, "use the search box to find them"),
     answer &&
       !answer.count &&
       !answer.hidden &&
-      nothing(wanted ? "No lock has this name." : "Nobody holds a lock, or waits for one."),
+      nothing(wanted ? "No locks match the search." : "No locks are held or requested."),
     hidden(answer?.hidden, "znode"),
     answer?.note && nothing(answer.note),
   );

@@ -29,9 +29,9 @@ export async function load(place) {
 
 const lag = (m) =>
   m.behind === null
-    ? state("bad", "does not answer")
+    ? state("bad", "not responding")
     : m.behind > 1000
-      ? state("warn", number(m.behind) + " entries behind")
+      ? state("warn", number(m.behind) + " log entries behind")
       : soft("up to date");
 
 const kinds = {alive: "good", suspect: "warn"};
@@ -47,7 +47,7 @@ const member = (m) =>
       "span",
       {class: "wide state " + ((!unavailable(m) && kinds[m.state]) || "bad")},
       h("strong", {}, m.name),
-      soft(` ${m.leader ? "leader" : m.role || "no vote yet"}, ${m.state || "not heard of"}`),
+      soft(` ${m.leader ? "leader" : m.role || "joining"}, ${m.state || "not seen by gossip"}`),
     ),
     unavailable(m) ? state("bad", unavailable(m)) : lag(m),
     soft(m.address),
@@ -63,13 +63,13 @@ function needs() {
     );
   for (const text of [s.disk, ...(s.hangs || []), ...(s.notices || [])]) if (text) add("bad", text);
   for (const text of s.warnings || []) add("bad", text);
-  for (const f of s.files || []) if (f.problem) add("warn", `${f.file} may be old: ${f.problem}`);
+  for (const f of s.files || []) if (f.problem) add("warn", `${f.file} may be stale: ${f.problem}`);
   for (const m of members)
     if (m.state !== "alive" && !unavailable(m))
-      add("bad", `${m.name} is ${m.state || "not heard of"}`);
+      add("bad", `${m.name} is ${m.state || "not seen by gossip"}`);
   for (const c of services.counts()) {
     if (c.instances && !c.ready)
-      add("bad", `no instance of ${c.service} takes calls`, link("services", c.service));
+      add("bad", `service ${c.service} has no ready instances`, link("services", c.service));
     else if (c.rule && c.rule !== "live") {
       add(
         "warn",
@@ -79,7 +79,7 @@ function needs() {
     }
   }
   for (const l of locks.waits()) {
-    add("warn", `${count(l.waiting_count, "waits", "wait")} for the lock ${l.path}`, link("locks"));
+    add("warn", `lock ${l.path} has ${count(l.waiting_count, "waiter")}`, link("locks"));
   }
   return [...all, ...traffic.advice()];
 }
@@ -128,7 +128,7 @@ export function view() {
       traffic.delay(),
       tile(
         "clients",
-        "Clients here",
+        "Client connections",
         number(s.connections),
         `${count(s.sessions, "session")}, ${count(s.watches, "watch", "watches")}`,
       ),
@@ -143,16 +143,16 @@ export function view() {
       disk?.reserve_bytes > 0 &&
         tile(
           "disk",
-          "Free on disk",
+          "Free disk space",
           bytes(disk.free_bytes),
-          `fsync takes ${few(disk.fsync_recent_ms)} ms, at most ${few(disk.fsync_max_ms)} ms`,
+          `fsync ${few(disk.fsync_recent_ms)} ms, max ${few(disk.fsync_max_ms)} ms`,
         ),
       s.certificates && expiry(s.certificates),
     ),
     panel(
       "needs",
-      "What needs attention",
-      found.length ? h("ul", {class: "advice"}, found) : nothing("Nothing: all is well."),
+      "Warnings",
+      found.length ? h("ul", {class: "advice"}, found) : nothing("No problems detected."),
     ),
     h(
       "div",
@@ -162,7 +162,7 @@ export function view() {
           "members",
           "Members",
           isAgent()
-            ? nothing(`This is an agent. The page of its member, ${s.member}, shows them.`)
+            ? nothing(`Agents do not list members. Open the console of member ${s.member}.`)
             : h("ul", {class: "rows"}, members.map(member)),
         ),
         traffic.known() && traffic.table("paths", 6),
@@ -173,7 +173,7 @@ export function view() {
           "Services",
           list.length
             ? h("ul", {class: "rows"}, list.slice(0, 8).map(services.row))
-            : nothing("No service is registered."),
+            : nothing("No services are registered."),
           services.unasked(),
           list.length > 8 && h("p", {}, h("a", {href: link("services")}, "All services")),
         ),

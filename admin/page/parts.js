@@ -85,7 +85,7 @@ export function bars(head, rows) {
   return h(
     "ol",
     {class: "bars"},
-    h("li", {key: "", class: "soft head"}, head),
+    h("li", {key: "", class: "soft head"}, h("span", {class: "figures"}, head)),
     rows.map((r) =>
       h(
         "li",

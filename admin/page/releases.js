@@ -30,11 +30,11 @@ const kinds = {paused: "warn", back: "warn"};
 
 const standing = (r) =>
   r.state
-    ? state(kinds[r.state] || "good", r.state === "back" ? "taken back" : r.state)
+    ? state(kinds[r.state] || "good", r.state === "back" ? "rolled back" : r.state)
     : r.undone
-      ? state("warn", "taken back")
+      ? state("warn", "rolled back")
       : r.undid
-        ? soft("takes back " + r.undid)
+        ? soft("rollback of " + r.undid)
         : state("good", "applied");
 
 const changeOf = (c) => (c.deleted ? "deleted" : c.created ? "created" : "version " + c.after);
@@ -43,15 +43,15 @@ function takeBack() {
   const {name, state, paths, changes} = release;
   const list = paths || changes.map((c) => c.path);
   confirm({
-    title: `Take the release ${name} back?`,
-    word: "Take it back",
+    title: `Roll back release ${name}?`,
+    word: "Roll back",
     body: () => [
       h(
         "p",
         {},
         state
-          ? "It ends, and the hosts that have it go back to the former values of:"
-          : `${count(list.length, "value")} get exactly the versions back that they had before it:`,
+          ? "The rollout stops, and the hosts that received it revert these values:"
+          : `${count(list.length, "value")} will revert to the state before this release:`,
       ),
       h(
         "ul",
@@ -62,12 +62,12 @@ function takeBack() {
     act: async () => {
       const done = await ask(at(name) + "/rollback", {method: "PUT"});
       read.soon();
-      return name + " is taken back" + (done.name === name ? "" : `, by the release ${done.name}`);
+      return "Rolled back " + name + (done.name === name ? "" : ` with release ${done.name}`);
     },
   });
 }
 
-const way = () => h("p", {class: "actions"}, button("Take it back", takeBack));
+const way = () => h("p", {class: "actions"}, button("Roll back", takeBack));
 
 const head = (r, by) => [
   h("p", {class: "soft facts"}, standing(r), h("span", {}, when(r.time)), h("span", {}, by)),
@@ -77,11 +77,11 @@ const head = (r, by) => [
 const staged = (r) => [
   head(r, r.by),
   h("p", {}, r.why),
-  h("h3", {}, "Who has it first"),
+  h("h3", {}, "Rollout stages"),
   h(
     "ol",
     {class: "rows"},
-    [...r.stages, "everybody"].map((name, i) =>
+    [...r.stages, "all hosts"].map((name, i) =>
       h("li", {key: name, class: "row"}, i === r.stage ? state("good", name) : soft(name)),
     ),
   ),
@@ -91,7 +91,7 @@ const staged = (r) => [
     {class: "rows"},
     r.paths.map((path) => h("li", {key: path}, h("a", {href: link("config", path)}, path))),
   ),
-  h("h3", {}, "What has happened"),
+  h("h3", {}, "History"),
   h(
     "ul",
     {class: "rows"},
@@ -103,8 +103,8 @@ const staged = (r) => [
 ];
 
 const since = (s) =>
-  `${s.path} has changed since: it is ` +
-  (s.version < 0 || s.deleted ? "gone" : "at version " + s.version) +
+  `${s.path} was modified after this release: it is now ` +
+  (s.version < 0 || s.deleted ? "deleted" : "at version " + s.version) +
   (s.who.length ? ", by " + who(s.who) : "") +
   (s.message ? `: ${s.message}` : "");
 
@@ -116,7 +116,7 @@ const applied = (r) => [
       "div",
       {key: d.path},
       h("h3", {}, h("a", {href: link("config", d.path)}, d.path), soft(changeOf(r.changes[i]))),
-      diff(d.diff || "no difference\n"),
+      diff(d.diff || "No differences.\n"),
     ),
   ),
   more(r.changes.length - r.diffs.length),
@@ -151,5 +151,5 @@ export const list = () =>
     known &&
       !known.count &&
       !known.staged.length &&
-      nothing("A release changes many values together. There was none yet."),
+      nothing("No releases yet. A release changes several values atomically."),
   );

@@ -49,14 +49,14 @@ async function look() {
 function health() {
   const s = now.status;
   if (silent) {
-    return ["bad", silent instanceof Refusal ? silent.message : "this member does not answer"];
+    return ["bad", silent instanceof Refusal ? silent.message : "the server is not responding"];
   }
-  if (unknown) return ["", "who are you?"];
-  if (!s) return ["", "asking …"];
+  if (unknown) return ["", "sign-in required"];
+  if (!s) return ["", "loading…"];
   if (!s.ready) return ["bad", s.reason];
   if (s.disk) return ["bad", s.disk];
   if (s.read_only || (!isAgent() && !s.leader))
-    return ["bad", "no majority: strong paths refuse writes"];
+    return ["bad", "no quorum: writes to strong paths fail"];
   const problem = s.hangs?.[0] || s.warnings?.[0];
   if (problem) return ["warn", problem];
   return ["good", "healthy"];
@@ -77,12 +77,12 @@ const signOut = () => {
 // Without users, this machine may do everything, but not by a page that anybody may have left open.
 const explain = () =>
   confirm({
-    title: "This page only shows",
+    title: "The console is read-only",
     body: () => [
       h(
         "p",
         {},
-        "To change something here, sign in as a user. The member has none yet. This makes one:",
+        "Changes require a signed-in admin user, and this server has none. To create one, run:",
       ),
       h(
         "pre",
@@ -94,12 +94,12 @@ const explain = () =>
           "strata serve --admin-users users.yaml ...",
         ].join("\n"),
       ),
-      h("p", {class: "soft"}, "From then on, the page asks everybody for a token."),
+      h("p", {class: "soft"}, "Once a user exists, everyone must sign in with a token."),
     ],
   });
 
 const leader = (s) =>
-  s.leader === s.member ? "which leads" : s.leader ? `led by ${s.leader}` : "without a leader";
+  s.leader === s.member ? "leader" : s.leader ? `following leader ${s.leader}` : "no leader";
 
 function head() {
   const [kind, text] = health(),
@@ -114,7 +114,7 @@ function head() {
       h(
         "p",
         {id: "facts", class: "soft"},
-        isAgent() ? "agent of member " + s.member : `member ${s.member}, ${leader(s)}`,
+        isAgent() ? "agent of member " + s.member : `member ${s.member} (${leader(s)})`,
       ),
     h(
       "p",
@@ -124,7 +124,7 @@ function head() {
             soft(a.user, h("span", {class: "role"}, ", " + a.role)),
             token.get() && button("Sign out", signOut),
           ]
-        : a && button("Looking only", explain),
+        : a && button("Read-only", explain),
     ),
   );
 }
@@ -139,7 +139,7 @@ const door = () =>
     h(
       "label",
       {},
-      "Token of an admin user",
+      "Admin token",
       h("input", {
         id: "token",
         name: "token",
@@ -149,7 +149,7 @@ const door = () =>
         autofocus: true,
       }),
     ),
-    nothing("The member's file --admin-users has the users with their tokens."),
+    nothing("Users and their tokens are defined in the server's --admin-users file."),
     token.get() && problem(unknown),
     h("button", {class: "main"}, "Sign in"),
   );
@@ -157,7 +157,7 @@ const door = () =>
 const menu = (tab) =>
   h(
     "nav",
-    {id: "tabs", "aria-label": "Parts of this page"},
+    {id: "tabs", "aria-label": "Console sections"},
     Object.entries(tabs).map(([name, {title}]) =>
       h("a", {href: link(name), "aria-current": name === tab ? "page" : undefined}, title),
     ),

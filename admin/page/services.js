@@ -54,7 +54,7 @@ export function unasked() {
   const [all, asked] = [answer?.services.length || 0, answer?.counts?.length || 0];
   return (
     all > asked &&
-    nothing(`The first ${number(asked)} of ${number(all)} services were asked how they are.`)
+    nothing(`Health is shown only for the first ${number(asked)} of ${number(all)} services.`)
   );
 }
 
@@ -98,7 +98,7 @@ export const row = (c) =>
       soft(
         c.error ||
           (c.instances
-            ? `${number(c.ready)} of ${number(c.instances)} take calls`
+            ? `${number(c.ready)} of ${number(c.instances)} instances ready`
             : "no instances"),
         ruleTexts[c.rule] && ", " + ruleTexts[c.rule].short,
       ),
@@ -109,21 +109,21 @@ function drain(i, undo) {
   const name = service.service;
   let why = "";
   confirm({
-    title: undo ? `Give ${i.id} back?` : `Drain ${i.id}?`,
-    word: undo ? "Give it back" : "Drain",
+    title: undo ? `Undrain ${i.id}?` : `Drain ${i.id}?`,
+    word: undo ? "Undrain" : "Drain",
     body: () =>
       undo
-        ? h("p", {}, `Callers of ${name} use it again if it is registered and healthy.`)
+        ? h("p", {}, `Callers of ${name} will use this instance again if it is registered and healthy.`)
         : [
             h(
               "p",
               {},
-              `Callers of ${name} send it no new calls until you give it back, even if it restarts.`,
+              `Callers of ${name} send it no new requests until you undrain it, even if it restarts.`,
             ),
             h(
               "label",
               {},
-              "Why",
+              "Reason",
               h("input", {
                 id: "why",
                 onInput: (e) => {
@@ -157,7 +157,7 @@ function removeService() {
     title: `Remove ${name}?`,
     word: "Remove",
     danger: true,
-    body: () => h("p", {}, "Callers drop its dead instances. Its policy and drains are deleted."),
+    body: () => h("p", {}, "Callers drop the service's dead instances. Its policy and drains are deleted."),
     act: () => change(serviceAt(name), "DELETE").then(() => `${name} was removed`),
   });
 }
@@ -168,7 +168,7 @@ function removeInstance(i) {
     title: `Remove ${i.id}?`,
     word: "Remove",
     danger: true,
-    body: () => h("p", {}, `Callers of ${name} drop it until it registers again.`),
+    body: () => h("p", {}, `Callers of ${name} drop this instance until it registers again.`),
     act: () => change(serviceAt(name, i.id), "DELETE").then(() => `${i.id} was removed`),
   });
 }
@@ -200,7 +200,7 @@ function unlistedDrains() {
       {key: d.id, class: "row"},
       h("span", {class: "wide"}, d.id, h("div", {class: "soft"}, d.why, d.by && ` (${d.by})`)),
       soft(when(d.since)),
-      mayChange() && button("Give back", () => drain(d, true)),
+      mayChange() && button("Undrain", () => drain(d, true)),
     );
   return (
     drains.length > 0 && [
@@ -230,7 +230,7 @@ const instance = (i) =>
     ),
     mayChange() &&
       (i.state === "draining"
-        ? button("Give back", () => drain(i, true))
+        ? button("Undrain", () => drain(i, true))
         : button("Drain", () => drain(i))),
     mayChange() && i.retained && button("Remove", () => removeInstance(i)),
   );
@@ -242,13 +242,13 @@ function instances() {
     service.rule !== "live" &&
       h("p", {class: "problem"}, ruleTexts[service.rule]?.long, " ", soft(service.rule_why)),
     service.instances.length > 10 &&
-      finder("among", "Find an instance", among, (text) => {
+      finder("among", "Search instances", among, (text) => {
         among = text;
         page.draw();
       }),
     h("ul", {id: "instances", class: "rows"}, worst.slice(0, shownRows).map(instance)),
-    more(worst.length - shownRows, "search for them"),
-    !worst.length && nothing("There is none."),
+    more(worst.length - shownRows, "use the search box to find them"),
+    !worst.length && nothing("No instances found."),
   ];
 }
 
@@ -260,18 +260,18 @@ export function view(place) {
     panel(
       "services",
       "Services",
-      finder("service-search", "Find a service", wanted, (text) => {
+      finder("service-search", "Search services", wanted, (text) => {
         wanted = text;
         search();
       }),
       h("ul", {class: "rows"}, list.slice(0, shownRows).map(row)),
-      answer && more(answer.services.length - Math.min(list.length, shownRows), "search for them"),
+      answer && more(answer.services.length - Math.min(list.length, shownRows), "use the search box to find them"),
       hidden(answer?.hidden, "service"),
       unasked(),
       answer &&
         !answer.services.length &&
         !answer.hidden &&
-        nothing(wanted ? "No service has this name." : "No service is registered."),
+        nothing(wanted ? "No services match the search." : "No services are registered."),
     ),
     place.rest &&
       service?.service === place.rest &&

@@ -55,7 +55,7 @@ export function difference(from, to) {
   steps.push(...a.slice(ends[0], ends[0] + around).map((line) => " " + line));
   const shown = excerpt(steps);
   if (from && to && from.endsWith("\n") !== to.endsWith("\n"))
-    shown.push(`@ ${to.endsWith("\n") ? "a" : "no"} line end after the last line`);
+    shown.push(`@ ${to.endsWith("\n") ? "added" : "removed"} newline at end of value`);
   return shown.join("\n");
 }
 
@@ -77,10 +77,10 @@ function excerpt(steps) {
   steps.forEach((_, at) => {
     const near = steps.slice(Math.max(0, at - around), at + around + 1);
     if (!near.some((line) => line[0] !== " ")) return;
-    if (at > last + 1) shown.push(`@ ${count(at - last - 1, "line")} as before`);
+    if (at > last + 1) shown.push(`@ ${count(at - last - 1, "unchanged line")}`);
     shown.push(steps[at]);
     last = at;
   });
   const more = shown.length - mostLines;
-  return more > 0 ? [...shown.slice(0, mostLines), `@ and ${count(more, "line")} more`] : shown;
+  return more > 0 ? [...shown.slice(0, mostLines), `@ and ${count(more, "more line")}`] : shown;
 }

@@ -7,7 +7,7 @@ import {bytes, count, few, number} from "./text.js";
 
 export const title = "Traffic";
 
-const lasts = {"1m": "last minute", "10m": "10 minutes", "1h": "hour"};
+const lasts = {"1m": "Last minute", "10m": "Last 10 minutes", "1h": "Last hour"};
 let last = "1m";
 let report; // the answer of /v1/traffic
 
@@ -28,12 +28,12 @@ export async function watch() {
 
 // Each way to add the requests up, with the addresses of what it names, and what a limit calls it.
 const ways = {
-  paths: {title: "By path", href: (name) => link("znodes", name)},
-  clients: {title: "By client", whom: "client"},
-  operations: {title: "By operation"},
-  sessions: {title: "By session", whom: "session"},
-  identities: {title: "By identity", whom: "identity"},
-  tags: {title: "By tag", whom: "tag"},
+  paths: {title: "Traffic by path", href: (name) => link("znodes", name)},
+  clients: {title: "Traffic by client", whom: "client"},
+  operations: {title: "Traffic by operation"},
+  sessions: {title: "Traffic by session", whom: "session"},
+  identities: {title: "Traffic by identity", whom: "identity"},
+  tags: {title: "Traffic by tag", whom: "tag"},
 };
 
 // asks is how many requests a second come from a client; undefined: it is not known.
@@ -44,6 +44,8 @@ function asks(who) {
   return r && r.requests / seconds(report);
 }
 
+const cell = (text) => h("span", {class: "cell"}, text);
+
 export function table(of, rows) {
   const {title, href, whom} = ways[of],
     s = seconds(report),
@@ -53,26 +55,27 @@ export function table(of, rows) {
     title,
     list.length
       ? bars(
-          "requests a second · 99 % within",
+          [cell("Requests/s"), cell("p99 latency")],
           list.map((r) => ({
             name: [r.name, r.tag || r.client].filter(Boolean).join(" "), // whose session it is
             part: r.requests,
             href: href?.(r.name),
             figures: [
-              `${few(r.requests / s)} · ${few(r.p99_ms)} ms`,
               r.errors > 0 && h("span", {class: "state bad"}, count(r.errors, "error")),
               whom && limits.way({[whom]: r.name}, r.requests / s),
+              cell(few(r.requests / s)),
+              cell(few(r.p99_ms) + " ms"),
             ],
           })),
         )
-      : nothing("Nothing in this time."),
+      : nothing("No requests in this period."),
   );
 }
 
 // Each way to see how it goes: a number, and a picture of the last minutes.
-export const rate = () => figure("rate", "Requests a second", few(now.rates.at(-1)?.[1] || 0), 1);
+export const rate = () => figure("rate", "Requests per second", few(now.rates.at(-1)?.[1] || 0), 1);
 export const delay = () =>
-  figure("delay", "99 % answered within", few(now.rates.at(-1)?.[2] || 0) + " ms", 2);
+  figure("delay", "p99 latency", few(now.rates.at(-1)?.[2] || 0) + " ms", 2);
 
 const figure = (id, name, text, column) =>
   h(
@@ -114,7 +117,7 @@ export function advice() {
             culprits(f.who || []),
           ),
         ),
-      more(found.length - shownAlike, "they do the same elsewhere"),
+      more(found.length - shownAlike, "same pattern on other paths"),
       h("p", {class: "soft"}, advice),
     ),
   );
@@ -128,7 +131,7 @@ export function view() {
   return [
     h(
       "p",
-      {class: "choice", role: "group", "aria-label": "Time"},
+      {class: "choice", role: "group", "aria-label": "Time period"},
       Object.entries(lasts).map(([value, name]) =>
         h(
           "button",
@@ -153,18 +156,18 @@ export function view() {
         h(
           "section",
           {id: "total", class: "panel figure"},
-          h("h2", {}, "In this time"),
+          h("h2", {}, "Total requests"),
           h("strong", {}, number(t.requests)),
           h(
             "p",
             {class: "soft"},
             `${count(t.errors, "error")}, ${bytes(t.bytes_in)} in, ${bytes(t.bytes_out)} out, ` +
-              `${count(t.watches, "watch", "watches")} set, ${count(t.events, "event")}`,
+              `${count(t.watches, "watch", "watches")} set, ${count(t.events, "watch event")}`,
           ),
         ),
     ),
     found.length > 0 &&
-      panel("advice", "What costs more than it must", h("ul", {class: "advice"}, found)),
+      panel("advice", "Inefficient access patterns", h("ul", {class: "advice"}, found)),
     limits.list(),
     report &&
       h(

@@ -43,14 +43,14 @@ async function compare(version) {
     return page.draw();
   }
   const older = log[log.findIndex((v) => v.version === version) + 1];
-  let text = "the first version that is kept\n";
+  let text = "This is the oldest retained version.\n";
   try {
     if (older)
       text = (await ask(query("/v1/config/diff", {path, from: older.version, to: version}))).diff;
   } catch (why) {
     text = why.message;
   }
-  here.compared = {version, text: text || "no difference\n"};
+  here.compared = {version, text: text || "No differences.\n"};
   page.draw();
 }
 
@@ -61,12 +61,12 @@ async function back(version) {
     ? {diff: ""}
     : await ask(query("/v1/config/diff", {path, from: seen, to: version}));
   confirm({
-    title: `Bring version ${version} of ${path} back?`,
-    word: "Bring it back",
-    body: () => diff(change.diff || (log[0].deleted ? "it is created again\n" : "no difference\n")),
+    title: `Roll back ${path} to version ${version}?`,
+    word: "Roll back",
+    body: () => diff(change.diff || (log[0].deleted ? "The znode is recreated.\n" : "No differences.\n")),
     act: async () => {
       const done = await ask(query("/v1/config/rollback", {path, version, seen}), {method: "PUT"});
-      return `${path} is at version ${done.version}, which is as version ${version}`;
+      return `Rolled back ${path} to version ${version}, saved as version ${done.version}`;
     },
   });
 }
@@ -81,13 +81,13 @@ function remove() {
     typed: below ? path.split("/").at(-1) : "",
     body: () => [
       below > 0 &&
-        h("p", {}, `Its ${count(below, "child", "children")} and all below them go, too.`),
+        h("p", {}, `This also deletes ${count(below, "child", "children")} and all descendants.`),
       znode.owner &&
-        h("p", {}, "It belongs to a session: a lock or a registration that stands on it ends."),
+        h("p", {}, "This znode is ephemeral. Any lock or registration that uses it is lost."),
       h(
         "p",
         {class: "soft"},
-        shown.log ? "Its versions are kept, and can be brought back." : "It can't be brought back.",
+        shown.log ? "You can restore it from the version history." : "This cannot be undone.",
       ),
     ],
     act: async () => {
@@ -96,7 +96,7 @@ function remove() {
         method: "DELETE",
         headers: {"Strata-Confirm": "delete"},
       });
-      return path + " is deleted";
+      return "Deleted " + path;
     },
   });
 }
@@ -104,7 +104,7 @@ function remove() {
 function history() {
   const {log, compared} = shown;
   return [
-    h("h3", {}, "Versions"),
+    h("h3", {}, "Version history"),
     h(
       "ul",
       {id: "versions", class: "rows"},
@@ -133,7 +133,7 @@ function history() {
               "div",
               {},
               diff(compared.text),
-              mayChange() && i > 0 && !v.deleted && button("Bring it back", () => back(v.version)),
+              mayChange() && i > 0 && !v.deleted && button("Roll back", () => back(v.version)),
             ),
         ),
       ),
@@ -144,12 +144,12 @@ function history() {
 
 // content is the value, or as much of it as is shown.
 function content({binary, cut, size, value}) {
-  if (binary) return nothing("It is no text.");
-  if (!size) return nothing("It has no value.");
-  if (!value) return nothing("It is too long to be shown.");
+  if (binary) return nothing("The value is binary and cannot be displayed.");
+  if (!size) return nothing("The value is empty.");
+  if (!value) return nothing("The value is too large to display.");
   return [
     h("pre", {id: "value", tabIndex: 0}, value + (cut ? "\n…" : "")),
-    cut && nothing(`This is its beginning: ${bytes(new Blob([value]).size)} of ${bytes(size)}.`),
+    cut && nothing(`Showing the first ${bytes(new Blob([value]).size)} of ${bytes(size)}.`),
   ];
 }
 
@@ -182,13 +182,13 @@ export function view() {
       "p",
       {class: "soft facts"},
       facts.map((f) => h("span", {}, f)),
-      znode.owner && h("span", {}, "of session " + znode.owner),
+      znode.owner && h("span", {}, "ephemeral, owned by session " + znode.owner),
     ),
     content(znode),
     h(
       "p",
       {class: "actions"},
-      changes && button("Change", () => edit(znode, version)),
+      changes && button("Edit", () => edit(znode, version)),
       znode.size > 0 && button("Download", () => download(path)),
       changes && button("Delete", remove, "danger"),
     ),

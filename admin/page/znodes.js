@@ -56,7 +56,7 @@ const join = (path, name) => (path === "/" ? "" : path) + "/" + name;
 
 function results() {
   if (failed) return nothing(failed.message);
-  if (!found) return nothing("searching …");
+  if (!found) return nothing("Searching…");
   return [
     h(
       "ul",
@@ -70,10 +70,10 @@ function results() {
         ),
       ),
     ),
-    more(found.count - found.znodes.length, "search for more of the name"),
+    more(found.count - found.znodes.length, "refine the search to find them"),
     hidden(found.hidden, "znode"),
-    !found.whole && nothing("There was no time to search all."),
-    found.whole && !found.count && nothing("There is none."),
+    !found.whole && nothing("The search timed out, so the results are incomplete."),
+    found.whole && !found.count && nothing("No znodes match the search."),
   ];
 }
 
@@ -91,8 +91,8 @@ const children = (z) => [
         ),
       ),
   ),
-  more(z.child_count - shownNames, "search for them"),
-  !z.child_count && nothing("It has no children."),
+  more(z.child_count - shownNames, "use the search box to find them"),
+  !z.child_count && nothing("This znode has no children."),
 ];
 
 export function view(place) {
@@ -104,13 +104,13 @@ export function view(place) {
       "tree",
       "Znodes",
       way(path),
-      finder("search", "Search below " + path, wanted, (text) => {
+      finder("search", "Search under " + path, wanted, (text) => {
         [wanted, found] = [text, undefined];
         page.draw();
         if (text) search();
       }),
       wanted ? results() : znode && children(znode),
-      mayChange() && button("New value here", () => create(path)),
+      mayChange() && button("Create child znode", () => create(path)),
     ),
     panel("znode", path, value.view()),
   );
