@@ -18,7 +18,7 @@ scrape_configs:
     static_configs: [{targets: [%s]}]
 """
 # Panels that are empty while all is well.
-EMPTY = {"Errors", "Services without a passing instance", "Certificate expiry"}
+EMPTY = {"Error rate", "Services without a passing instance", "Certificate expiry"}
 
 
 def each_alert_fires():

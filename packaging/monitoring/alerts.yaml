@@ -1,6 +1,6 @@
 # Prometheus alert rules for members and agents. They expect one job per cluster that scrapes the
 # admin listeners of its members. Agents may be in the same job or in another one. Job names must
-# contain "strata". docs/operations.md explains each alert.
+# contain "strata". docs/troubleshooting.md has a runbook for each alert.
 groups:
   - name: strata
     rules:
@@ -15,8 +15,9 @@ groups:
         for: 10s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has no leader: strong paths refuse writes"
-          description: Start the other members, or repair the network between them.
+          summary: "{{ $labels.instance }} has no leader: writes to strong paths fail"
+          description: The member cannot reach a quorum. Start the other members, or repair the network between them.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratanomajority
       # The remaining members report this, so it also fires for a voter that is no longer a target.
       # min ignores a partitioned member, which reaches none of the others.
       - alert: StrataVoterUnavailable
@@ -25,7 +26,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} has {{ $value }} unavailable voters"
-          description: '"strata status" names them and shows the remaining failure tolerance. Start, replace or remove them.'
+          description: 'Run "strata status" to list the unavailable voters and the remaining failure tolerance. Start, replace or remove those voters.'
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratavoterunavailable
       # A voter leaves the configuration while it is replaced, so it no longer counts as unavailable.
       - alert: StrataTwoVoters
         expr: max by (job) (strata_voters) == 2
@@ -33,14 +35,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} has two voters and tolerates no failure"
-          description: Add a third voter, or check why its replacement has not been promoted.
+          description: The cluster loses its quorum if either voter fails. Add a third voter, or check why a replacement has not been promoted.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratatwovoters
       - alert: StrataVotersWiped
         expr: max by (job) (strata_voters_wiped and 2 * strata_voters_wiped >= strata_voters)
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} has no quorum because {{ $value }} voters have lost their data"
-          description: Restore their data directories, or run "strata recover" on a member that still has its data.
+          description: 'Restore their data directories, or run "strata recover" on a member that still has its data.'
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratavoterswiped
       - alert: StrataNoMembers
         expr: group by (job) (last_over_time(strata_raft_term[1d])) unless on (job) strata_raft_term
         for: 2m
@@ -48,122 +52,140 @@ groups:
         annotations:
           summary: "no member of {{ $labels.job }} reports metrics"
           description: Start the members, or repair the scrape configuration.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratanomembers
       - alert: StrataMemberDown
         expr: up{job=~".*strata.*"} == 0 unless on (job, instance) instance:strata_agent:info
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          description: One more loss may cost the majority. Start it again, or replace it.
+          summary: "member {{ $labels.instance }} is down"
+          description: Prometheus cannot scrape the member. Another failure may cause the cluster to lose its quorum. Restart or replace the member.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratamemberdown
       - alert: StrataAgentDown
         expr: up == 0 and on (job, instance) instance:strata_agent:info
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "agent {{ $labels.instance }} is down"
-          description: Its clients are not served. The quorum is not affected.
+          description: Prometheus cannot scrape the agent, so its clients are probably not being served. The quorum is not affected. Restart the agent.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataagentdown
       - alert: StrataAgentDisconnected
         expr: strata_ready == 0 and on (job, instance) instance:strata_agent:info
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "agent {{ $labels.instance }} has no member"
-          description: It serves only cached reads. Its /readyz reports the cause.
+          summary: "agent {{ $labels.instance }} is not connected to any member"
+          description: The agent serves only cached reads. Its /readyz endpoint reports the cause.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataagentdisconnected
       - alert: StrataMemberDead
         expr: max by (job) (strata_members{state="dead"}) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} members of {{ $labels.job }} are gone"
-          description: '"strata members" names them. Start them, or remove those that never come back.'
+          summary: "{{ $value }} members of {{ $labels.job }} are marked dead"
+          description: 'Run "strata members" to list the dead members. Restart them, or remove those that are permanently lost.'
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratamemberdead
       - alert: StrataNotReady
         expr: strata_ready == 0 unless on (job, instance) instance:strata_agent:info
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} serves no clients"
-          description: Its /readyz says why.
+          summary: "{{ $labels.instance }} is not ready to serve clients"
+          description: The /readyz endpoint of the member reports the cause.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratanotready
       - alert: StrataHangs
         expr: strata_hangs > 0
         for: 10s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} hangs"
-          description: '"strata status" says what it waits for. Its clients get no answers, or late ones.'
+          summary: "{{ $labels.instance }} has a stalled operation"
+          description: 'Client requests may be delayed or time out. Run "strata status" to see what the process is blocked on.'
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratahangs
       - alert: StrataCertificateExpiring
         expr: strata_certificate_expiry_timestamp_seconds - time() > 0 < 30 * 86400
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "the {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: Renew it. The process reloads the files without a restart.
+          description: Renew the certificate. The process reloads the files without a restart.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratacertificateexpiring
       - alert: StrataCertificateExpired
         expr: strata_certificate_expiry_timestamp_seconds <= time()
         labels: {severity: critical}
         annotations:
           summary: "the {{ $labels.use }} certificate of {{ $labels.instance }} has expired"
-          description: Open connections keep working, but new ones fail. Renew it before the next restart or election.
+          description: Open connections keep working, but new ones fail. Renew the certificate before the next restart or election.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratacertificateexpired
       - alert: StrataDiskLow
         expr: strata_disk_free_bytes < 8 * strata_disk_reserve_bytes
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space"
-          description: Free some space or enlarge the volume before only the reserve is left.
+          description: The member stops accepting writes when its free space falls below the reserve. Free some space or enlarge the volume.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratadisklow
       - alert: StrataDiskFull
         expr: strata_disk_free_bytes < strata_disk_reserve_bytes
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has less free disk space than its reserve"
-          description: Writes are refused once this affects a majority of the voters. Deletes still work.
+          description: The cluster rejects writes, except deletes, once a majority of the voters are below their reserve. Free some space or enlarge the volume.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratadiskfull
       - alert: StrataSlowFsync
         expr: histogram_quantile(0.99, rate(strata_fsync_duration_seconds_bucket[5m])) > 0.25
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "the 99th percentile of fsync latency at {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          summary: "p99 fsync latency at {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           description: Slow fsyncs delay writes and cause elections. Use a faster or dedicated disk.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataslowfsync
       - alert: StrataBehind
         expr: strata_raft_commit_index - strata_raft_applied_index > 10000
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is {{ $value }} entries behind"
-          description: Its processor or its disk can't keep up.
+          summary: "{{ $labels.instance }} has {{ $value }} committed log entries that it has not applied"
+          description: The member cannot keep up with the write rate. Check its CPU and disk load.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratabehind
       - alert: StrataStale
         expr: strata_staleness_seconds > 30
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} answers readonly paths from {{ $value }} s ago"
-          description: It does not hear from the leader.
+          summary: "reads of readonly paths at {{ $labels.instance }} may be up to {{ $value }} s stale"
+          description: The process is not receiving updates from the leader. Check the network and the quorum.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratastale
       - alert: StrataElections
         expr: changes(strata_raft_term[10m]) > 3
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} elections at {{ $labels.instance }} within 10 minutes"
-          description: A machine is overloaded, a disk is slow, or the network loses packets.
+          summary: "{{ $labels.instance }} saw {{ $value }} leader elections in 10 minutes"
+          description: Frequent elections are usually caused by an overloaded host, a slow disk or packet loss.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataelections
       - alert: StrataClientsRefused
         expr: increase(strata_connections_refused_total[5m]) + increase(strata_connections_dropped_total[5m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses clients"
-          description: They exceed a limit, which the log of the member names.
+          summary: "{{ $labels.instance }} is rejecting or dropping client connections"
+          description: Clients have exceeded a connection or memory limit. The server log names the limit.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataclientsrefused
       - alert: StrataOverloaded
         expr: min_over_time(strata_writes_waiting[1m]) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is sent more writes than the cluster can take"
-          description: '"strata top" says who sends them, and how to limit them.'
+          summary: "{{ $labels.instance }} is delaying writes because the cluster is overloaded"
+          description: 'Backpressure is active. Run "strata top" to find the busiest clients, and consider a rate limit.'
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataoverloaded
       - alert: StrataServicesKept
         expr: strata_eventual_kept > 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} shows {{ $value }} registrations of members that are gone"
-          description: Only a majority can say whether they live.
+          summary: "{{ $labels.instance }} is retaining {{ $value }} service registrations of unreachable members"
+          description: Without a quorum, the member cannot determine whether these registrations have expired. Restore the quorum.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataserviceskept
       - alert: StrataServiceEmpty
         expr: >-
           sum by (job, instance, service) (strata_discovery_instances{state="passing"}) == 0
@@ -171,26 +193,30 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "no instance of {{ $labels.service }} is well"
-          description: '"strata services" says of each what is wrong.'
+          summary: "service {{ $labels.service }} has no passing instances"
+          description: 'Run "strata services" to see the state of each instance and its cause.'
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataserviceempty
       - alert: StrataServiceKept
         expr: strata_discovery_kept == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "most instances of {{ $labels.service }} have vanished at once"
-          description: Callers go on with those from before. Look whether they are alive.
+          summary: "callers of service {{ $labels.service }} are using its last known instances"
+          description: Most instances disappeared at once, or the cluster is unreachable. Check whether the instances are still running.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataservicekept
       - alert: StrataConfigurationOld
         expr: strata_config_expired == 1 or strata_config_problem == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} goes on with an old value of {{ $labels.path }}"
-          description: The document can't be read, or the cluster is out of reach. The program's log says which.
+          summary: "{{ $labels.instance }} is using a stale value of {{ $labels.path }}"
+          description: The current value cannot be read or decoded, or the cluster is unreachable. The application log reports the cause.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataconfigurationold
       - alert: StrataFilesOld
         expr: strata_synced_files_old > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} files at {{ $labels.instance }} may be old"
-          description: '"strata status" names them, and says why.'
+          summary: "{{ $value }} synced files at {{ $labels.instance }} may be stale"
+          description: 'File sync cannot update these files. Run "strata status" to list them with the cause.'
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratafilesold

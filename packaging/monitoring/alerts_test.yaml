@@ -12,8 +12,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'critical'}
             exp_annotations:
-              summary: 'one:8080 has no leader: strong paths refuse writes'
-              description: 'Start the other members, or repair the network between them.'
+              summary: 'one:8080 has no leader: writes to strong paths fail'
+              description: 'The member cannot reach a quorum. Start the other members, or repair the network between them.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratanomajority'
   - name: StrataMemberDown
     interval: 1m
     input_series:
@@ -24,8 +25,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'warning'}
             exp_annotations:
-              summary: 'one:8080 does not answer'
-              description: 'One more loss may cost the majority. Start it again, or replace it.'
+              summary: 'member one:8080 is down'
+              description: 'Prometheus cannot scrape the member. Another failure may cause the cluster to lose its quorum. Restart or replace the member.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratamemberdown'
   - name: StrataMemberDead
     interval: 1m
     input_series:
@@ -37,8 +39,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: 'strata', severity: 'warning'}
             exp_annotations:
-              summary: '2 members of strata are gone'
-              description: '"strata members" names them. Start them, or remove those that never come back.'
+              summary: '2 members of strata are marked dead'
+              description: 'Run "strata members" to list the dead members. Restart them, or remove those that are permanently lost.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratamemberdead'
   - name: StrataNotReady
     interval: 1m
     input_series:
@@ -49,8 +52,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'critical'}
             exp_annotations:
-              summary: 'one:8080 serves no clients'
-              description: 'Its /readyz says why.'
+              summary: 'one:8080 is not ready to serve clients'
+              description: 'The /readyz endpoint of the member reports the cause.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratanotready'
   - name: StrataHangs
     interval: 1m
     input_series:
@@ -61,8 +65,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'critical'}
             exp_annotations:
-              summary: 'one:8080 hangs'
-              description: '"strata status" says what it waits for. Its clients get no answers, or late ones.'
+              summary: 'one:8080 has a stalled operation'
+              description: 'Client requests may be delayed or time out. Run "strata status" to see what the process is blocked on.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratahangs'
   - name: StrataBehind
     interval: 1m
     input_series:
@@ -74,8 +79,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'warning'}
             exp_annotations:
-              summary: 'one:8080 is 15000 entries behind'
-              description: 'Its processor or its disk can''t keep up.'
+              summary: 'one:8080 has 15000 committed log entries that it has not applied'
+              description: 'The member cannot keep up with the write rate. Check its CPU and disk load.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratabehind'
   - name: StrataStale
     interval: 1m
     input_series:
@@ -86,8 +92,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'warning'}
             exp_annotations:
-              summary: 'one:8080 answers readonly paths from 45 s ago'
-              description: 'It does not hear from the leader.'
+              summary: 'reads of readonly paths at one:8080 may be up to 45 s stale'
+              description: 'The process is not receiving updates from the leader. Check the network and the quorum.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratastale'
   - name: StrataElections
     interval: 1m
     input_series:
@@ -98,8 +105,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'warning'}
             exp_annotations:
-              summary: '5 elections at one:8080 within 10 minutes'
-              description: 'A machine is overloaded, a disk is slow, or the network loses packets.'
+              summary: 'one:8080 saw 5 leader elections in 10 minutes'
+              description: 'Frequent elections are usually caused by an overloaded host, a slow disk or packet loss.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataelections'
   - name: StrataClientsRefused
     interval: 1m
     input_series:
@@ -111,8 +119,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'warning'}
             exp_annotations:
-              summary: 'one:8080 refuses clients'
-              description: 'They exceed a limit, which the log of the member names.'
+              summary: 'one:8080 is rejecting or dropping client connections'
+              description: 'Clients have exceeded a connection or memory limit. The server log names the limit.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataclientsrefused'
   - name: StrataOverloaded
     interval: 1m
     input_series:
@@ -123,8 +132,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'warning'}
             exp_annotations:
-              summary: 'one:8080 is sent more writes than the cluster can take'
-              description: '"strata top" says who sends them, and how to limit them.'
+              summary: 'one:8080 is delaying writes because the cluster is overloaded'
+              description: 'Backpressure is active. Run "strata top" to find the busiest clients, and consider a rate limit.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataoverloaded'
   - name: StrataServicesKept
     interval: 1m
     input_series:
@@ -135,8 +145,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'warning'}
             exp_annotations:
-              summary: 'one:8080 shows 7 registrations of members that are gone'
-              description: 'Only a majority can say whether they live.'
+              summary: 'one:8080 is retaining 7 service registrations of unreachable members'
+              description: 'Without a quorum, the member cannot determine whether these registrations have expired. Restore the quorum.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataserviceskept'
   - name: StrataServiceEmpty
     interval: 1m
     input_series:
@@ -148,8 +159,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: 'strata', instance: 'one:8080', service: 'api', severity: 'critical'}
             exp_annotations:
-              summary: 'no instance of api is well'
-              description: '"strata services" says of each what is wrong.'
+              summary: 'service api has no passing instances'
+              description: 'Run "strata services" to see the state of each instance and its cause.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataserviceempty'
   - name: StrataServiceKept
     interval: 1m
     input_series:
@@ -160,8 +172,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: 'strata', instance: 'one:8080', service: 'api', severity: 'critical'}
             exp_annotations:
-              summary: 'most instances of api have vanished at once'
-              description: 'Callers go on with those from before. Look whether they are alive.'
+              summary: 'callers of service api are using its last known instances'
+              description: 'Most instances disappeared at once, or the cluster is unreachable. Check whether the instances are still running.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataservicekept'
   - name: StrataConfigurationOld
     interval: 1m
     input_series:
@@ -173,8 +186,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: 'strata', instance: 'one:8080', path: '/config/app', severity: 'warning'}
             exp_annotations:
-              summary: 'one:8080 goes on with an old value of /config/app'
-              description: 'The document can''t be read, or the cluster is out of reach. The program''s log says which.'
+              summary: 'one:8080 is using a stale value of /config/app'
+              description: 'The current value cannot be read or decoded, or the cluster is unreachable. The application log reports the cause.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataconfigurationold'
   - name: StrataFilesOld
     interval: 1m
     input_series:
@@ -185,8 +199,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'warning'}
             exp_annotations:
-              summary: '2 files at one:8080 may be old'
-              description: '"strata status" names them, and says why.'
+              summary: '2 synced files at one:8080 may be stale'
+              description: 'File sync cannot update these files. Run "strata status" to list them with the cause.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratafilesold'
   - name: a stopped voter that is no longer a target
     interval: 1m
     input_series:
@@ -203,7 +218,8 @@ tests:
           - exp_labels: {job: 'strata', severity: 'warning'}
             exp_annotations:
               summary: 'strata has 1 unavailable voters'
-              description: '"strata status" names them and shows the remaining failure tolerance. Start, replace or remove them.'
+              description: 'Run "strata status" to list the unavailable voters and the remaining failure tolerance. Start, replace or remove those voters.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratavoterunavailable'
   - name: a partitioned voter counts once
     interval: 1m
     input_series:
@@ -218,7 +234,8 @@ tests:
           - exp_labels: {job: 'strata', severity: 'warning'}
             exp_annotations:
               summary: 'strata has 1 unavailable voters'
-              description: '"strata status" names them and shows the remaining failure tolerance. Start, replace or remove them.'
+              description: 'Run "strata status" to list the unavailable voters and the remaining failure tolerance. Start, replace or remove those voters.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratavoterunavailable'
   - name: a restart or a single voter is no outage
     interval: 1m
     input_series:
@@ -241,7 +258,8 @@ tests:
           - exp_labels: {job: 'strata', severity: 'warning'}
             exp_annotations:
               summary: 'strata has two voters and tolerates no failure'
-              description: 'Add a third voter, or check why its replacement has not been promoted.'
+              description: 'The cluster loses its quorum if either voter fails. Add a third voter, or check why a replacement has not been promoted.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratatwovoters'
   - name: StrataVotersWiped
     interval: 1m
     input_series:
@@ -256,6 +274,7 @@ tests:
             exp_annotations:
               summary: 'strata has no quorum because 2 voters have lost their data'
               description: 'Restore their data directories, or run "strata recover" on a member that still has its data.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratavoterswiped'
   - name: only agents are left in the job
     interval: 1m
     input_series:
@@ -271,6 +290,7 @@ tests:
             exp_annotations:
               summary: 'no member of strata reports metrics'
               description: 'Start the members, or repair the scrape configuration.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratanomembers'
   - name: an agent and a member of one job are down for hours
     interval: 1m
     input_series:
@@ -284,15 +304,17 @@ tests:
         exp_alerts:
           - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'warning'}
             exp_annotations:
-              summary: 'one:8080 does not answer'
-              description: 'One more loss may cost the majority. Start it again, or replace it.'
+              summary: 'member one:8080 is down'
+              description: 'Prometheus cannot scrape the member. Another failure may cause the cluster to lose its quorum. Restart or replace the member.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratamemberdown'
       - eval_time: 2h
         alertname: StrataAgentDown
         exp_alerts:
           - exp_labels: {job: 'strata', instance: 'web:8080', severity: 'warning'}
             exp_annotations:
               summary: 'agent web:8080 is down'
-              description: 'Its clients are not served. The quorum is not affected.'
+              description: 'Prometheus cannot scrape the agent, so its clients are probably not being served. The quorum is not affected. Restart the agent.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataagentdown'
   - name: agents that were never up are recognized by job name or target label
     interval: 1m
     input_series:
@@ -306,11 +328,13 @@ tests:
           - exp_labels: {job: 'strata-agents', instance: 'web:8080', severity: 'warning'}
             exp_annotations:
               summary: 'agent web:8080 is down'
-              description: 'Its clients are not served. The quorum is not affected.'
+              description: 'Prometheus cannot scrape the agent, so its clients are probably not being served. The quorum is not affected. Restart the agent.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataagentdown'
           - exp_labels: {job: 'strata', instance: 'db:8080', role: 'agent', severity: 'warning'}
             exp_annotations:
               summary: 'agent db:8080 is down'
-              description: 'Its clients are not served. The quorum is not affected.'
+              description: 'Prometheus cannot scrape the agent, so its clients are probably not being served. The quorum is not affected. Restart the agent.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataagentdown'
   - name: StrataAgentDisconnected
     interval: 1m
     input_series:
@@ -323,8 +347,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: 'strata', instance: 'web:8080', severity: 'warning'}
             exp_annotations:
-              summary: 'agent web:8080 has no member'
-              description: 'It serves only cached reads. Its /readyz reports the cause.'
+              summary: 'agent web:8080 is not connected to any member'
+              description: 'The agent serves only cached reads. Its /readyz endpoint reports the cause.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataagentdisconnected'
   - name: certificates
     interval: 1m
     input_series:
@@ -338,14 +363,16 @@ tests:
           - exp_labels: {job: 'strata', instance: 'one:8080', use: 'member', severity: 'critical'}
             exp_annotations:
               summary: 'the member certificate of one:8080 has expired'
-              description: 'Open connections keep working, but new ones fail. Renew it before the next restart or election.'
+              description: 'Open connections keep working, but new ones fail. Renew the certificate before the next restart or election.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratacertificateexpired'
       - eval_time: 8m
         alertname: StrataCertificateExpiring
         exp_alerts:
           - exp_labels: {job: 'strata', instance: 'web:8080', use: 'agent', severity: 'warning'}
             exp_annotations:
               summary: 'the agent certificate of web:8080 expires in 10d 0h 0m 0s'
-              description: 'Renew it. The process reloads the files without a restart.'
+              description: 'Renew the certificate. The process reloads the files without a restart.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratacertificateexpiring'
   - name: disk space
     interval: 1m
     input_series:
@@ -360,7 +387,8 @@ tests:
           - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'warning'}
             exp_annotations:
               summary: 'one:8080 has 256MiB of free disk space'
-              description: 'Free some space or enlarge the volume before only the reserve is left.'
+              description: 'The member stops accepting writes when its free space falls below the reserve. Free some space or enlarge the volume.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratadisklow'
       - {eval_time: 8m, alertname: StrataDiskFull}
       - eval_time: 12m
         alertname: StrataDiskFull
@@ -368,7 +396,8 @@ tests:
           - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'critical'}
             exp_annotations:
               summary: 'one:8080 has less free disk space than its reserve'
-              description: 'Writes are refused once this affects a majority of the voters. Deletes still work.'
+              description: 'The cluster rejects writes, except deletes, once a majority of the voters are below their reserve. Free some space or enlarge the volume.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratadiskfull'
   - name: StrataSlowFsync
     interval: 1m
     input_series:
@@ -387,8 +416,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'warning'}
             exp_annotations:
-              summary: 'the 99th percentile of fsync latency at one:8080 is 508.2ms'
+              summary: 'p99 fsync latency at one:8080 is 508.2ms'
               description: 'Slow fsyncs delay writes and cause elections. Use a faster or dedicated disk.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataslowfsync'
   - name: all is well
     interval: 1m
     input_series:

@@ -2,20 +2,20 @@ openapi: 3.0.3
 info:
   title: Strata configuration
   description: >-
-    Versions of values: who changed them, when and why, and the way back. The admin listener of every
-    member and agent answers this. An answer other than 2xx has a line for people as its text. 429
-    means that a limit holds the caller back: Retry-After says for how many seconds.
+    Read, write and roll back versioned configuration values and releases. Every member and agent
+    serves this API on its admin listener. Error responses contain one line of plain text. Status 429
+    means that the client exceeded a rate limit, and Retry-After gives the delay in seconds.
   version: "1"
 paths:
   /v1/config/log:
     get:
-      summary: The versions of a value
+      summary: List the versions of a value
       operationId: getLog
       parameters:
         - {$ref: "#/components/parameters/path"}
       responses:
         "200":
-          description: Those that are kept, the newest first.
+          description: The retained versions, newest first.
           content:
             application/json:
               schema:
@@ -31,16 +31,16 @@ paths:
     parameters:
       - {$ref: "#/components/parameters/path"}
     get:
-      summary: A value, or an earlier version of it
+      summary: Get the current or an earlier version of a value
       operationId: getValue
       parameters:
         - name: version
           in: query
-          description: The number of the version. Without it, the present one.
+          description: The version number. The default is the current version.
           schema: {type: integer, format: int64, minimum: 0}
       responses:
         "200":
-          description: The version with its data.
+          description: The version's metadata and data.
           content:
             application/json:
               schema:
@@ -50,38 +50,38 @@ paths:
                     required: [path]
                     properties:
                       path: {type: string}
-                      value: {type: string, description: Text. Missing if it was deleted.}
-                      value_base64: {type: string, description: Data that is not in UTF-8.}
+                      value: {type: string, description: The data as text. Omitted if this version is a deletion or is not UTF-8.}
+                      value_base64: {type: string, description: The data in Base64 if it is not valid UTF-8.}
         default: {$ref: "#/components/responses/Error"}
     put:
-      summary: Give a path a new value
+      summary: Create or update a value
       operationId: putValue
       parameters:
         - {$ref: "#/components/parameters/message"}
         - {$ref: "#/components/parameters/seen"}
       requestBody:
-        description: The value, byte by byte.
+        description: The raw value, up to 64 MiB.
         content: {"*/*": {schema: {type: string, format: binary}}}
       responses:
         "200": {$ref: "#/components/responses/Written"}
         default: {$ref: "#/components/responses/Error"}
   /v1/config/diff:
     get:
-      summary: How two versions differ
+      summary: Compare two versions of a value
       operationId: getDiff
       parameters:
         - {$ref: "#/components/parameters/path"}
         - name: from
           in: query
-          description: The number of a version. Without it, the one before the present one.
+          description: The older version number. The default is the version before the current one.
           schema: {type: integer, format: int64, minimum: 0}
         - name: to
           in: query
-          description: The number of a version. Without it, the present one.
+          description: The newer version number. The default is the current version.
           schema: {type: integer, format: int64, minimum: 0}
       responses:
         "200":
-          description: A unified diff; of data that is no text, how much differs.
+          description: A unified diff, or a summary of the difference if the data is binary.
           content:
             application/json:
               schema:
@@ -95,12 +95,13 @@ paths:
         default: {$ref: "#/components/responses/Error"}
   /v1/config/rollback:
     put:
-      summary: Give a path the value of an earlier version again
+      summary: Roll a value back to an earlier version
       operationId: rollback
       parameters:
         - {$ref: "#/components/parameters/path"}
         - name: version
           in: query
+          description: The number of the version to restore.
           required: true
           schema: {type: integer, format: int64, minimum: 0}
         - {$ref: "#/components/parameters/message"}
@@ -110,16 +111,16 @@ paths:
         default: {$ref: "#/components/responses/Error"}
   /v1/config/releases:
     get:
-      summary: The releases
+      summary: List releases
       operationId: listReleases
       parameters:
         - name: most
           in: query
-          description: How many to list.
+          description: The maximum number of releases to return.
           schema: {type: integer, minimum: 1, default: 50}
       responses:
         "200":
-          description: The latest first.
+          description: The releases, newest first.
           content:
             application/json:
               schema:
@@ -128,18 +129,18 @@ paths:
                 properties:
                   staged:
                     type: array
-                    description: Those that some hosts have first, and not everybody has yet.
+                    description: Staged releases whose rollout has not reached all hosts.
                     items: {$ref: "#/components/schemas/Staged"}
                   releases:
                     type: array
                     items: {$ref: "#/components/schemas/Release"}
-                  count: {type: integer, description: Of all that the cluster remembers.}
+                  count: {type: integer, description: The total number of releases that the cluster retains.}
         default: {$ref: "#/components/responses/Error"}
   /v1/config/releases/{name}:
     parameters:
       - {$ref: "#/components/parameters/name"}
     get:
-      summary: What a release has changed, and what has changed since
+      summary: Get the changes of a release and any later changes to its values
       operationId: getRelease
       responses:
         "200":
@@ -154,11 +155,11 @@ paths:
                     properties:
                       who:
                         type: array
-                        description: The identities of who applied it.
+                        description: The identities of the client that applied the release.
                         items: {type: string}
                       diffs:
                         type: array
-                        description: A unified diff for each path, of at most 100.
+                        description: A unified diff for each of the first 100 changed paths.
                         items:
                           type: object
                           required: [path, diff]
@@ -167,7 +168,7 @@ paths:
                             diff: {type: string}
                       since:
                         type: array
-                        description: The present versions of values that were changed later.
+                        description: The current versions of the values that were modified after the release.
                         items:
                           allOf:
                             - type: object
@@ -180,25 +181,26 @@ paths:
     parameters:
       - {$ref: "#/components/parameters/name"}
     put:
-      summary: Give all paths of a release the versions back that they had before it
+      summary: Roll back a release
       description: >-
-        That is a release itself. If one of the values has changed since, nothing is done. A staged
-        release that not everybody has ends, and all hosts go back.
+        The rollback is a new release that restores the previous version of every path. It fails
+        without changing anything if any of the values was modified after the release. For a staged
+        release that has not reached all hosts, the rollout stops and all hosts revert.
       operationId: rollbackRelease
       responses:
         "200":
-          description: The new release.
+          description: The release that performed the rollback.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Release"}
         default: {$ref: "#/components/responses/Error"}
   /v1/config/openapi.yaml:
     get:
-      summary: This description
+      summary: Get the OpenAPI specification of the configuration API
       operationId: describe
       responses:
         "200":
-          description: OpenAPI 3.
+          description: The specification in OpenAPI 3 format.
           content: {application/yaml: {schema: {type: object}}}
 components:
   parameters:
@@ -206,30 +208,30 @@ components:
       name: path
       in: query
       required: true
-      description: A znode.
+      description: The path of the znode.
       schema: {type: string}
       example: /config/limits
     message:
       name: message
       in: query
-      description: Why. It is kept with the version; at most 1024 bytes.
+      description: A change message of up to 1024 bytes, which is stored in the version history.
       schema: {type: string}
     seen:
       name: seen
       in: query
       description: >-
-        The version that the change was made for; -1 if the path had none. If there is another one by
-        now, nothing is written, and the answer is 409.
+        The expected current version, or -1 if the path is expected to have none. If the current
+        version differs, nothing is written and the status is 409.
       schema: {type: integer, format: int64, minimum: -1}
     name:
       name: name
       in: path
       required: true
-      description: That of a release.
+      description: The name of the release.
       schema: {type: string}
   responses:
     Written:
-      description: It is written.
+      description: The value was written.
       content:
         application/json:
           schema:
@@ -237,13 +239,13 @@ components:
             required: [path, version]
             properties:
               path: {type: string}
-              version: {type: integer, format: int64, description: The new one.}
+              version: {type: integer, format: int64, description: The number of the new version.}
     Error:
       description: >-
-        What is wrong, and what to do. 400: the request; 403: the caller lacks the right; 404: there is
-        no such znode, version or release; 409: somebody has changed it, or the route of the path keeps no
-        versions; 422: a rule refuses the
-        value; 503: the cluster can't answer now.
+        The request failed, and the body explains why. 400: the request is invalid. 403: permission
+        was denied. 404: the znode, version or release does not exist. 409: the value was modified
+        concurrently, or its route keeps no version history. 422: a validation rule rejected the
+        value. 503: the cluster is unavailable.
       content: {text/plain: {schema: {type: string}}}
   schemas:
     Version:
@@ -257,32 +259,32 @@ components:
           description: The identities of the writer.
           items: {type: string}
           example: ["digest:joe", "ip:10.0.0.7"]
-        member: {type: string, description: The member that took the write.}
+        member: {type: string, description: The member that received the write.}
         message: {type: string}
-        size: {type: integer, description: Bytes.}
-        deleted: {type: boolean, description: The znode was deleted.}
+        size: {type: integer, description: The size of the value in bytes.}
+        deleted: {type: boolean, description: True if this version records the deletion of the znode.}
     Staged:
       type: object
       required: [name, state, why, stages, stage, while, paths, time, log]
       properties:
         name: {type: string}
         message: {type: string}
-        by: {type: string, description: Who has begun it.}
+        by: {type: string, description: The user who started the rollout.}
         state: {type: string, enum: [gathering, running, paused, back]}
-        why: {type: string, description: It is in this state.}
+        why: {type: string, description: The reason why the rollout is in its current state.}
         stages:
           type: array
-          description: Who has it first, one after another. Everybody follows the last.
+          description: The stages in rollout order. After the last stage, all hosts receive the release.
           items: {type: string}
-        stage: {type: integer, description: "The present one, from 0; -1: none has begun."}
+        stage: {type: integer, description: "The index of the current stage, or -1 if no stage has started."}
         while:
           type: array
-          description: Conditions on metrics of the programs. If one does not hold, it goes back.
+          description: Health conditions on application metrics. The release is rolled back if one fails.
           items: {type: string, example: errors<0.01}
         paths:
           type: array
           items: {type: string}
-        time: {type: string, format: date-time, description: When it began.}
+        time: {type: string, format: date-time, description: The time at which the rollout started.}
         log:
           type: array
           items:
@@ -297,8 +299,8 @@ components:
       properties:
         name: {type: string}
         message: {type: string}
-        undid: {type: string, description: The release that it has taken back.}
-        undone: {type: string, description: The latest release that has taken it back.}
+        undid: {type: string, description: The name of the release that this release rolled back.}
+        undone: {type: string, description: The name of the latest release that rolled this release back.}
         time: {type: string, format: date-time}
         changes:
           type: array
@@ -307,8 +309,8 @@ components:
             required: [path, before, after]
             properties:
               path: {type: string}
-              before: {type: integer, format: int64, description: "The version before it; -1: none."}
+              before: {type: integer, format: int64, description: "The version before the release, or -1 if there was none."}
               after: {type: integer, format: int64}
               created: {type: boolean}
               deleted: {type: boolean}
-              forgets: {type: boolean, description: The path keeps no former versions.}
+              forgets: {type: boolean, description: True if the path keeps no version history.}

@@ -2,27 +2,27 @@ openapi: 3.0.3
 info:
   title: Strata services
   description: >-
-    Who offers a service, and how to register. The admin listener of every member and agent answers
-    this. An answer other than 2xx has a line for people as its text. 429 means that a limit holds the
-    caller back: Retry-After says for how many seconds.
+    Look up, watch and register service instances. Every member and agent serves this API on its
+    admin listener. Error responses contain one line of plain text. Status 429 means that the client
+    exceeded a rate limit, and Retry-After gives the delay in seconds.
   version: "1"
 paths:
   /v1/services:
     get:
-      summary: The names of all services
+      summary: List services
       operationId: listServices
       parameters:
         - name: like
           in: query
-          description: Only those whose name has this text.
+          description: Return only the services whose names contain this text.
           schema: {type: string}
         - name: counts
           in: query
-          description: Also tell how they are, of the first 500.
+          description: Include instance counts for the first 500 services.
           schema: {type: boolean}
       responses:
         "200":
-          description: The names, sorted. A service may have no instances now.
+          description: The sorted service names. The list may include services without instances.
           content:
             application/json:
               schema:
@@ -41,34 +41,35 @@ paths:
                       properties:
                         service: {type: string}
                         instances: {type: integer}
-                        ready: {type: integer, description: Those that get calls.}
-                        rule: {type: string, description: As in Service.}
-                        index: {type: integer, format: int64, description: As in Service.}
-                        error: {type: string, description: Why it could not be read.}
+                        ready: {type: integer, description: The number of instances that are ready for requests.}
+                        rule: {type: string, description: See the rule property of the Service schema.}
+                        index: {type: integer, format: int64, description: See the index property of the Service schema.}
+                        error: {type: string, description: The error if the service could not be read.}
         "503": {$ref: "#/components/responses/Later"}
   /v1/services/{service}:
     parameters:
       - {$ref: "#/components/parameters/service"}
     get:
-      summary: The instances of a service
+      summary: Get or watch the instances of a service
       description: >-
-        With index, the answer comes when the service has another index than that, or at the end of
-        the wait. With the header "Accept: text/event-stream" it is a stream of server-sent events,
-        each with a Service: first as a whole, then what has changed.
+        With the index parameter, the request is a long poll: it returns when the service's index
+        differs from the given one, or when the wait expires. With the header
+        "Accept: text/event-stream", the response is a stream of server-sent events. The first event
+        contains the complete service, and later events contain the changes.
       operationId: getService
       parameters:
         - name: index
           in: query
-          description: The index of the last answer.
+          description: The index from the previous response.
           schema: {type: integer, format: int64, minimum: 0}
         - name: wait
           in: query
-          description: For how long to wait for another index, with its unit; at most 10m.
+          description: How long to wait for a change, as a duration with a unit. The maximum is 10m.
           schema: {type: string, default: 30s}
           example: 1m
       responses:
         "200":
-          description: The service. One that nobody has registered has no instances.
+          description: The service. An unknown service is returned with no instances.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Service"}
@@ -99,11 +100,11 @@ paths:
       - name: id
         in: path
         required: true
-        description: The instance's id, unique in the service. Its address is a good one.
+        description: The instance ID, which is unique within the service. The instance's address is a good choice.
         schema: {type: string, maxLength: 255}
         example: 10.0.0.5:9090
     get:
-      summary: One instance
+      summary: Get an instance
       operationId: getInstance
       responses:
         "200":
@@ -115,29 +116,29 @@ paths:
         "404": {$ref: "#/components/responses/None"}
         "503": {$ref: "#/components/responses/Later"}
     put:
-      summary: Register an instance, change it or renew it
+      summary: Register, update or renew an instance
       description: >-
-        It stays registered for its ttl. The same request again renews it: send it three times within
-        each ttl, to any member or agent.
+        The registration expires after its TTL. To renew it, repeat the request about three times
+        per TTL, at any member or agent.
       operationId: putInstance
       requestBody:
-        description: May be left out if the id is the address.
+        description: The registration as JSON. It may be omitted if the instance ID is the address.
         content:
           application/json:
             schema: {$ref: "#/components/schemas/Registration"}
       responses:
         "200": {$ref: "#/components/responses/Done"}
         "201": {$ref: "#/components/responses/Done"}
-        "204": {description: "It is renewed, and nothing has changed."}
+        "204": {description: "The registration was renewed without changes."}
         "400": {$ref: "#/components/responses/Bad"}
         "409": {$ref: "#/components/responses/Taken"}
         "413": {$ref: "#/components/responses/Large"}
         "503": {$ref: "#/components/responses/Later"}
     delete:
-      summary: Remove an instance that was registered by PUT, or a dead one that is retained
+      summary: Deregister an instance that was registered over HTTP, or remove a retained dead instance
       operationId: deleteInstance
       responses:
-        "204": {description: It is removed.}
+        "204": {description: The instance was removed.}
         "400": {$ref: "#/components/responses/Bad"}
         "404": {$ref: "#/components/responses/None"}
         "409": {$ref: "#/components/responses/Taken"}
@@ -181,7 +182,7 @@ paths:
     parameters:
       - {$ref: "#/components/parameters/service"}
     get:
-      summary: The policy and the drains of a service
+      summary: Get the policy and the drains of a service
       operationId: getSettings
       responses:
         "200":
@@ -210,19 +211,19 @@ paths:
         "503": {$ref: "#/components/responses/Later"}
   /v1/http_sd:
     get:
-      summary: Targets for Prometheus
-      description: The url of an http_sd_config.
+      summary: List instances as Prometheus scrape targets
+      description: Use this endpoint as the url of an http_sd_config.
       operationId: listTargets
       parameters:
         - name: service
           in: query
-          description: Only those of this service. It may be given several times.
+          description: Return only the instances of this service. The parameter may be repeated.
           schema:
             type: array
             items: {type: string}
         - name: port
           in: query
-          description: The name of the port to scrape. Instances without it are left out.
+          description: The name of the port to scrape. Instances without it are omitted.
           schema: {type: string}
       responses:
         "200":
@@ -249,11 +250,11 @@ paths:
         "503": {$ref: "#/components/responses/Later"}
   /v1/openapi.yaml:
     get:
-      summary: This description
+      summary: Get the OpenAPI specification of the service discovery API
       operationId: describe
       responses:
         "200":
-          description: OpenAPI 3.
+          description: The specification in OpenAPI 3 format.
           content:
             application/yaml:
               schema: {type: object}
@@ -263,12 +264,12 @@ components:
       name: service
       in: path
       required: true
-      description: The name of the service. A slash in it is written as %2F.
+      description: The name of the service. Encode slashes as %2F.
       schema: {type: string, maxLength: 255}
       example: api
   responses:
     Done:
-      description: It is registered, or has changed.
+      description: The change was applied.
       content: {text/plain: {schema: {type: string}}}
     Marked:
       description: The drain was set or lifted.
@@ -289,19 +290,19 @@ components:
       description: The user's role or the service's ACL denies the request.
       content: {text/plain: {schema: {type: string}}}
     Bad:
-      description: The request can't be served, whoever is asked. The text says what to change.
+      description: The request is invalid, and retrying will not help. The body explains the error.
       content: {text/plain: {schema: {type: string}}}
     None:
-      description: There is no such instance.
+      description: The instance does not exist.
       content: {text/plain: {schema: {type: string}}}
     Taken:
-      description: Somebody else has registered the instance. The text says who.
+      description: Another client has registered this instance ID. The body describes the conflict.
       content: {text/plain: {schema: {type: string}}}
     Large:
-      description: The body is too long.
+      description: The request body exceeds 64 KiB.
       content: {text/plain: {schema: {type: string}}}
     Later:
-      description: The cluster can't be reached, or too much is going on here. Try again later or elsewhere.
+      description: The cluster is unreachable or the server is overloaded. Retry later or at another server.
       content: {text/plain: {schema: {type: string}}}
   schemas:
     Service:
@@ -318,20 +319,21 @@ components:
           type: string
           enum: [live, kept-lost, kept-cut]
           description: >-
-            live: what is registered. kept-lost: most instances have vanished at once, and stay.
-            kept-cut: the cluster can't be reached, and this is what was last known.
+            live: the instances are the registered ones. kept-lost: most instances disappeared at
+            once, and mass-loss protection retains them. kept-cut: the cluster is unreachable, and
+            these are the last known instances.
         rule_since: {type: string, format: date-time}
         rule_why: {type: string}
         instances:
           type: array
-          description: All instances. If it is missing, changed and removed say what is new.
+          description: All instances. Omitted in an incremental update, which uses changed and removed instead.
           items: {$ref: "#/components/schemas/Instance"}
         changed:
           type: array
           items: {$ref: "#/components/schemas/Instance"}
         removed:
           type: array
-          description: Ids.
+          description: The IDs of the removed instances.
           items: {type: string}
     Instance:
       type: object
@@ -343,9 +345,9 @@ components:
         state:
           type: string
           enum: [passing, warning, starting, draining, critical, unreachable]
-        ready: {type: boolean, description: "It gets calls. If nobody is ready, try any."}
-        since: {type: string, format: date-time, description: When the state began.}
-        by: {type: string, description: Who says so. Missing if it is the instance's program.}
+        ready: {type: boolean, description: "True if callers should use the instance. If no instance is ready, try any."}
+        since: {type: string, format: date-time, description: The time at which the instance entered its state.}
+        by: {type: string, description: The operator or observer that set the state. Omitted if the instance set it itself.}
         why: {type: string}
         ports: {$ref: "#/components/schemas/Ports"}
         metadata: {$ref: "#/components/schemas/Metadata"}
@@ -354,23 +356,23 @@ components:
         version: {type: string}
         load: {type: number}
         retained: {type: boolean, description: "The registration is lost, and mass-loss protection keeps the instance."}
-        ttl: {type: string, description: Within which its program renews it.}
+        ttl: {type: string, description: The time within which the client must renew the registration.}
     Registration:
       type: object
       properties:
-        address: {type: string, description: "HOST:PORT; by default the id."}
-        ttl: {type: string, default: 30s, description: From 1s to 24h.}
+        address: {type: string, description: "The address as HOST:PORT. The default is the instance ID."}
+        ttl: {type: string, default: 30s, description: The time after which the registration expires unless it is renewed. The range is 1s to 24h.}
         state:
           type: string
           default: passing
           enum: [passing, warning, starting, draining, critical]
-        why: {type: string, description: "The reason of the state, for people."}
+        why: {type: string, description: "A human-readable reason for the state."}
         ports: {$ref: "#/components/schemas/Ports"}
         metadata: {$ref: "#/components/schemas/Metadata"}
         weight: {type: number, default: 1, minimum: 0.001, maximum: 1000}
         zone: {type: string}
         version: {type: string}
-        load: {type: number, minimum: 0, description: "0 is idle, 1 as much as it can take."}
+        load: {type: number, minimum: 0, description: "The utilization of the instance: 0 is idle, and 1 is full capacity."}
     Policy:
       type: string
       enum: [fail-open, fail-closed]
@@ -401,7 +403,7 @@ components:
               why: {type: string}
     Ports:
       type: object
-      description: Further ports of the same host, by name.
+      description: Additional named ports on the same host.
       additionalProperties: {type: integer, minimum: 1, maximum: 65535}
     Metadata:
       type: object
