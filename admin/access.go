@@ -107,28 +107,32 @@ func (a *Access) admit(r *http.Request, need Role) (name string, signedIn bool, 
 	case len(users) == 0 && a.Strangers.may(need):
 		return "stranger", false, nil
 	case len(users) == 0:
-		return "", false, refuse(http.StatusForbidden, "other machines are not served this, as "+
-			"the admin listener of this member has no TLS with users: ask over loopback on its "+
-			"own machine, where it listens if --admin-listen is for all addresses, or start it with "+
+		return "", false, refuse(http.StatusForbidden, "remote access to this endpoint requires "+
+			"TLS and admin users: connect over loopback on the server's host "+
+			"(--admin-listen must include loopback), or start the server with "+
 			"--admin-users, --admin-tls-cert and --admin-tls-key")
 	case r.TLS == nil && !here:
-		return "", false, refuse(http.StatusForbidden, "credentials are taken over TLS only: ask "+
-			"with https")
+		return "", false, refuse(http.StatusForbidden,
+			"remote clients must send credentials over TLS: use https")
 	}
 	u := identify(r, users)
 	switch {
 	case u != nil && !u.Role.may(need):
-		return u.Name, true, refuse(http.StatusForbidden, "%s has the role %q, and this needs %q",
+		return u.Name, true, refuse(http.StatusForbidden,
+			"permission denied: user %s has role %q, but this request requires role %q",
 			u.Name, u.Role, need)
 	case u != nil:
 		return u.Name, true, nil
 	case r.Header.Get("Authorization") != "":
-		return "", false, refuse(http.StatusUnauthorized, "no user has this token")
+		return "", false, refuse(http.StatusUnauthorized,
+			"authentication failed: no user has this token")
 	case certificate(r) != nil:
-		return "", false, refuse(http.StatusUnauthorized, "no user has the certificate %q",
+		return "", false, refuse(http.StatusUnauthorized,
+			"authentication failed: no user has the certificate %q",
 			subject(certificate(r)))
 	}
-	return "", false, refuse(http.StatusUnauthorized, "this needs a token or a client certificate")
+	return "", false, refuse(http.StatusUnauthorized,
+		"authentication required: send a bearer token or a client certificate")
 }
 
 // admitsAnonymous reports whether Access.Discovery allows a request without credentials.
@@ -167,8 +171,9 @@ func (a *Access) checkHost(r *http.Request) *refusal {
 	if known {
 		return nil
 	}
-	return refuse(http.StatusForbidden, "%q is no name of this member: ask localhost, or start it "+
-		"with --admin-hosts %s", host, host)
+	return refuse(http.StatusForbidden,
+		"Host header %q is not allowed: use localhost, or start the server with --admin-hosts %s",
+		host, host)
 }
 
 // identify finds the user whose token or certificate a request has; nil: nobody's.

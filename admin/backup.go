@@ -23,7 +23,7 @@ const (
 // the connection is cut.
 func (h handler) backup(w http.ResponseWriter, r *http.Request) {
 	if h.cfg.Backup == nil {
-		h.lacks(w, "this member offers no backup")
+		h.lacks(w, "the backup endpoint is disabled on this member")
 		return
 	}
 	out := &backupStream{w: w, control: http.NewResponseController(w)}
@@ -37,10 +37,12 @@ func (h handler) backup(w http.ResponseWriter, r *http.Request) {
 	case !out.begun:
 		httpjson.Error(w, err)
 	default:
-		h.cfg.Logger.Warn("a backup was not sent whole", "to", r.RemoteAddr, "err", err)
+		h.cfg.Logger.Warn("backup download failed before completion",
+			"to", r.RemoteAddr, "err", err)
 		// The end of the answer can't be written any more, so the client sees that it is cut.
 		if err := out.control.SetWriteDeadline(time.Unix(1, 0)); err != nil {
-			h.cfg.Logger.Debug("a connection was not cut", "err", err)
+			h.cfg.Logger.Debug("failed to abort the connection of an incomplete backup download",
+				"err", err)
 		}
 	}
 }
@@ -100,11 +102,11 @@ type Restore func(ctx context.Context, backup io.Reader) (Restored, error)
 func (h handler) restore(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case h.cfg.Restore == nil:
-		h.lacks(w, "this member offers no restore")
+		h.lacks(w, "the restore endpoint is disabled on this member")
 		return
 	case r.Header.Get(confirmHeader) != "restore":
-		httpjson.Text(w, http.StatusBadRequest, "a restore replaces the tree of the whole cluster: "+
-			"confirm it with the header "+confirmHeader+": restore")
+		httpjson.Text(w, http.StatusBadRequest,
+			"a restore replaces the data of the entire cluster: confirm it with the header "+confirmHeader+": restore")
 		return
 	}
 	done, err := h.cfg.Restore(r.Context(), r.Body)

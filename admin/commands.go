@@ -93,18 +93,19 @@ func (h handler) answerCommand(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case name == "snapshot" && h.cfg.Backup == nil, name == "restore" && h.cfg.Restore == nil:
 		h.failCommand(w, name, http.StatusServiceUnavailable,
-			errors.New("this member does not offer it"))
+			errors.New("this command is disabled on this server"))
 		return
 	case !known:
 		name, err = asked, fmt.Errorf("Unknown command: %s", asked)
 	case h.cfg.Command == nil:
-		err = fmt.Errorf("this member serves no ZooKeeper clients")
+		err = fmt.Errorf("this server does not serve ZooKeeper clients")
 	default:
 		fields, err = h.cfg.Command(name, r.URL.Query().Get)
 	}
 	body, encodeErr := commandBody(name, fields, err)
 	if encodeErr != nil {
-		h.cfg.Logger.Error("a command could not be answered", "command", name, "err", encodeErr)
+		h.cfg.Logger.Error("failed to encode the response to an AdminServer command",
+			"command", name, "err", encodeErr)
 		http.Error(w, encodeErr.Error(), http.StatusInternalServerError)
 		return
 	}
@@ -143,8 +144,8 @@ func (h handler) restoreCommand(w http.ResponseWriter, r *http.Request) {
 	httpjson.Send(w, http.StatusOK, "application/json", body)
 }
 
-var errNoStream = errors.New("the backup is the body of a request with the header Content-Type: " +
-	"application/octet-stream")
+var errNoStream = errors.New(
+	"send the backup as the request body, with the header Content-Type: application/octet-stream")
 
 // commandBody is the fields with the command's name and its error behind them.
 func commandBody(name string, fields json.Marshaler, failed error) ([]byte, error) {
@@ -184,7 +185,7 @@ var member = regexp.MustCompile(`(?m)^(\s*"(?:[^"\\]|\\.)*"):`)
 func prettify(b []byte) ([]byte, error) {
 	var out bytes.Buffer
 	if err := json.Indent(&out, b, "", "  "); err != nil {
-		return nil, fmt.Errorf("admin: lay out an answer: %w", err)
+		return nil, fmt.Errorf("admin: format the command response: %w", err)
 	}
 	return member.ReplaceAll(out.Bytes(), []byte("$1 :")), nil
 }

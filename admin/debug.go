@@ -98,13 +98,13 @@ const (
 
 // profileList tells which profiles there are.
 func (h handler) profileList(w http.ResponseWriter, _ *http.Request) {
-	text := "profile?seconds=30  processor time\ntrace?seconds=1  Go's execution tracer\n"
+	text := "profile?seconds=30  CPU profile\ntrace?seconds=1  Go execution trace\n"
 	for _, p := range pprof.Profiles() {
 		text += fmt.Sprintf("%s  %d\n", p.Name(), p.Count())
 	}
-	httpjson.Text(w, http.StatusOK, text+"\ngo tool pprof takes the address of each, "+
-		"go tool trace what trace answers. With ?debug=1 they are text.\n"+
-		"block and mutex need ?seconds=, and tell of these.")
+	httpjson.Text(w, http.StatusOK, text+"\nPass a profile's URL to go tool pprof, or a "+
+		"downloaded trace to go tool trace. Add ?debug=1 for text output.\nThe block and "+
+		"mutex profiles require ?seconds=N and sample only during that time.")
 }
 
 // profile answers /debug/pprof/NAME, as net/http/pprof does: that one would offer them to all
@@ -113,7 +113,8 @@ func (h handler) profile(w http.ResponseWriter, r *http.Request) {
 	name, q := r.PathValue("name"), r.URL.Query()
 	seconds, err := strconv.Atoi(cmp.Or(q.Get("seconds"), "0"))
 	if err != nil || seconds < 0 || seconds > mostSeconds {
-		httpjson.Text(w, http.StatusBadRequest, fmt.Sprintf("seconds: want a number up to %d",
+		httpjson.Text(w, http.StatusBadRequest, fmt.Sprintf(
+			"invalid seconds parameter: want a number from 0 to %d",
 			mostSeconds))
 		return
 	}
@@ -121,13 +122,13 @@ func (h handler) profile(w http.ResponseWriter, r *http.Request) {
 	p := pprof.Lookup(name)
 	switch {
 	case err != nil:
-		httpjson.Text(w, http.StatusBadRequest, "debug: want 0, 1 or 2")
+		httpjson.Text(w, http.StatusBadRequest, "invalid debug parameter: want 0, 1 or 2")
 		return
 	case name == "profile" || name == "trace":
 		h.record(w, r, name, seconds)
 		return
 	case p == nil:
-		httpjson.Text(w, http.StatusNotFound, "there is no such profile: see /debug/pprof/")
+		httpjson.Text(w, http.StatusNotFound, "unknown profile: see /debug/pprof/ for a list")
 		return
 	}
 	if name == "heap" && q.Get("gc") != "" {
@@ -135,12 +136,12 @@ func (h handler) profile(w http.ResponseWriter, r *http.Request) {
 	}
 	if (name == "mutex" || name == "block") && seconds > 0 &&
 		!h.measure(r.Context(), name, seconds) {
-		httpjson.Text(w, http.StatusConflict, "somebody else takes one")
+		httpjson.Text(w, http.StatusConflict, "another profile is already being recorded")
 		return
 	}
 	h.profileHeader(w, name, level > 0)
 	if err := p.WriteTo(w, level); err != nil {
-		h.cfg.Logger.Debug("a profile was not written", "profile", name, "error", err)
+		h.cfg.Logger.Debug("failed to send a profile", "profile", name, "error", err)
 	}
 }
 
@@ -174,7 +175,7 @@ func (h handler) record(w http.ResponseWriter, r *http.Request, name string, sec
 	h.profileHeader(w, name, false)
 	if err := start(w); err != nil {
 		w.Header().Del("Content-Disposition")
-		httpjson.Text(w, http.StatusConflict, "somebody else takes one: "+err.Error())
+		httpjson.Text(w, http.StatusConflict, "profiling is already in progress: "+err.Error())
 		return
 	}
 	_ = retry.Sleep(r.Context(), time.Duration(seconds)*time.Second) // a disconnect ends it early

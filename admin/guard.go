@@ -15,7 +15,8 @@ func (h handler) guard(need func(*http.Request) Role, next http.HandlerFunc) htt
 
 func (h handler) guarded(role Role, next http.HandlerFunc, w http.ResponseWriter, r *http.Request) {
 	if crossSite(r, role) {
-		httpjson.Text(w, http.StatusForbidden, "a web page of another site may not ask this")
+		httpjson.Text(w, http.StatusForbidden,
+			"cross-origin request rejected: it was sent by a page of another site")
 		return
 	}
 	began := time.Now()
@@ -31,7 +32,7 @@ func (h handler) guarded(role Role, next http.HandlerFunc, w http.ResponseWriter
 			if r.Method == http.MethodPut && audited.code == http.StatusNoContent {
 				level = slog.LevelDebug // a renewal, as comes every few seconds
 			}
-			h.cfg.Logger.Log(r.Context(), level, "audit: a change was asked for", "who", who,
+			h.cfg.Logger.Log(r.Context(), level, "audit: change requested", "who", who,
 				"from", r.RemoteAddr,
 				"what", r.Method+" "+r.URL.RequestURI(), "status", audited.code, "took",
 				time.Since(began).Round(time.Millisecond))

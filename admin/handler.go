@@ -169,8 +169,8 @@ func (h handler) sparing(next http.Handler) http.Handler {
 			default:
 				w.Header().Set("Retry-After", "10")
 				httpjson.Text(w, http.StatusServiceUnavailable,
-					fmt.Sprintf("%d requests have no answer yet: "+
-						"\"strata status\" tells whether this member hangs", cap(busy)))
+					fmt.Sprintf("too many admin requests in flight (%d): run \"strata status\" "+
+						"to check whether this server is stalled", cap(busy)))
 				return
 			}
 		}
@@ -191,7 +191,7 @@ func isDoor(path string) bool {
 // lacks answers a request for what this process does not offer.
 func (h handler) lacks(w http.ResponseWriter, what string) {
 	if h.door.look().Role == RoleAgent {
-		what = "this is an agent: ask a member"
+		what = "this is an agent: send the request to a member"
 	}
 	httpjson.Text(w, http.StatusNotImplemented, what)
 }
@@ -205,27 +205,30 @@ func (h handler) offered(next http.Handler, lacking string) http.HandlerFunc {
 }
 
 func (h handler) index(w http.ResponseWriter, _ *http.Request) {
-	httpjson.Text(w, http.StatusOK, "strata\n\n/healthz    the process runs\n"+
-		"/readyz     clients are served, or why not; see also ?for=quorum, discovery or reads\n"+
-		"/metrics    Prometheus\n"+
-		"/v1/status  the member's state as JSON\n"+
-		"/v1/debug   what goes on in this process, also while it hangs\n"+
-		"/debug/pprof/  Go's profiles\n"+
-		"/v1/services who offers which service\n"+
-		"/v1/config/log?path=PATH  the versions of a value: see /v1/config/openapi.yaml\n"+
-		"/v1/traffic who asks what\n"+
-		"/v1/limits  what holds clients' requests back\n"+
-		"/v1/tree?path=PATH  a znode and its children\n"+
-		"/v1/locks   who holds and who awaits which lock\n"+
-		"/v1/disk    this member's disk\n"+
-		"/v1/access  what you may do here\n"+
-		"/v1/backup  a backup of the replicated tree\n"+
-		"/v1/members the members, and how far each has come\n"+
-		"/v1/routes  the cluster's routes\n"+
-		"/v1/restore POST one, to put it in the tree's place\n"+
-		"/v1/leave   POST to take this member out for good\n"+
-		"/v1/upgrade POST to let the cluster use what its new version brings\n"+
-		"/v1/outcome what became of a write\n/commands   what ZooKeeper's AdminServer tells")
+	httpjson.Text(w, http.StatusOK, `strata
+
+/healthz       liveness probe
+/readyz        readiness probe; see also ?for=quorum, discovery or reads
+/metrics       Prometheus metrics
+/v1/status     member and cluster status as JSON
+/v1/debug      goroutines, memory and recent log messages; works during a stall
+/debug/pprof/  Go runtime profiles
+/v1/services   service discovery; see /v1/openapi.yaml
+/v1/config/log?path=PATH  version history of a value; see /v1/config/openapi.yaml
+/v1/traffic    request statistics by path, client and operation
+/v1/limits     client rate limits
+/v1/tree?path=PATH  a znode and its children
+/v1/locks      lock holders and waiters
+/v1/disk       free disk space and fsync latency
+/v1/access     your user name and role
+/v1/backup     download a backup of the replicated tree
+/v1/members    cluster members and their replication lag
+/v1/routes     routes from path prefixes to tiers
+/v1/restore    POST a backup to replace the replicated tree
+/v1/leave      POST to remove this member from the cluster permanently
+/v1/upgrade    POST to raise the cluster's feature level
+/v1/outcome    look up whether a write was applied
+/commands      ZooKeeper AdminServer commands`)
 }
 
 func (h handler) healthz(w http.ResponseWriter, _ *http.Request) {

@@ -57,8 +57,9 @@ func (d *door) look() Status {
 			s, at = d.cfg.Self, d.begun
 		}
 		s.AsOf = &at
-		s.Ready, s.Reason = false, "this member hangs"
-		s.Hangs = append(s.Hangs, fmt.Sprintf("its data has not answered for %v%s",
+		s.Ready, s.Reason = false, "this member is stalled"
+		s.Hangs = append(s.Hangs, fmt.Sprintf(
+			"reading the member's status has been blocked for %v%s",
 			rounded(missing), d.wanted()))
 	}
 	for _, h := range parts {
@@ -85,7 +86,7 @@ func (d *door) report() Status {
 func (d *door) why(ask *timely[error]) error {
 	err, missing := ask.get()
 	if missing > 0 {
-		return fmt.Errorf("this member hangs: its data has not answered for %v%s",
+		return fmt.Errorf("this member is stalled: readiness check blocked for %v%s",
 			rounded(missing), d.wanted())
 	}
 	return err

@@ -90,7 +90,7 @@ func (s *Status) warnings(now time.Time) (lines []string) {
 	}
 	if s.Role == RoleAgent && s.Ready && s.ReadOnly {
 		lines = append(lines,
-			fmt.Sprintf("member %s has no quorum: strong paths refuse requests", s.Member))
+			fmt.Sprintf("member %s has no quorum: requests to strong paths fail", s.Member))
 	}
 	for _, c := range s.Certificates {
 		if text := c.warning(now); text != "" {

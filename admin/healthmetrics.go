@@ -16,17 +16,18 @@ type healthMetrics struct {
 
 func newHealthMetrics() *healthMetrics {
 	return &healthMetrics{
-		voters:    desc("voters", "Voters in the Raft configuration."),
-		available: desc("voters_available", "Voters that this member reaches and that can vote."),
+		voters: desc("voters", "Number of voters in the Raft configuration."),
+		available: desc("voters_available",
+			"Number of voters that are reachable from this member and able to vote."),
 		wiped: desc("voters_wiped",
-			"Voters that run with an empty data directory and cannot vote."),
+			"Number of voters that run with an empty data directory and cannot vote."),
 		tolerance: desc("failure_tolerance",
-			"Additional voters that can fail without losing the quorum."),
+			"Number of additional voters that can fail without losing the quorum."),
 		expiry: desc("certificate_expiry_timestamp_seconds",
 			"Unix time at which a loaded certificate expires.", "use"),
 		free: desc("disk_free_bytes", "Free space in the file system of the data directory."),
 		reserve: desc("disk_reserve_bytes",
-			"Free space below which this member stops accepting writes."),
+			"Free disk space below which this member stops accepting writes."),
 		fsync: desc("fsync_duration_seconds", "Latency of durable writes to the Raft log."),
 	}
 }

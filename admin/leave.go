@@ -15,13 +15,12 @@ type Leave func(ctx context.Context, force bool) error
 // own name, so that it is no other one that leaves.
 func (h handler) leave(w http.ResponseWriter, r *http.Request) {
 	if h.cfg.Leave == nil {
-		h.lacks(w, "this member leaves by the program that it is "+
-			"a part of")
+		h.lacks(w, "this member is embedded: only its application can make it leave the cluster")
 		return
 	}
 	if want := "leave " + h.door.look().Member; r.Header.Get(confirmHeader) != want {
-		httpjson.Text(w, http.StatusBadRequest, "this takes the member out of its cluster "+
-			"for good, and stops it: confirm it with the header "+confirmHeader+": "+want)
+		httpjson.Text(w, http.StatusBadRequest, "leaving permanently removes this member from "+
+			"its cluster and stops it: confirm it with the header "+confirmHeader+": "+want)
 		return
 	}
 	if err := h.cfg.Leave(r.Context(), r.URL.Query().Get("force") == "true"); err != nil {

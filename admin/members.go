@@ -22,7 +22,7 @@ type ChangeMember func(ctx context.Context, name, change string, force bool) err
 // members answers GET /v1/members.
 func (h handler) members(w http.ResponseWriter, r *http.Request) {
 	if h.cfg.Members == nil {
-		h.lacks(w, "this member tells nothing of the others")
+		h.lacks(w, "listing members is not supported by this server")
 		return
 	}
 	list, err := h.cfg.Members(r.Context())
@@ -38,11 +38,11 @@ func (h handler) members(w http.ResponseWriter, r *http.Request) {
 func (h handler) changeMember(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case h.cfg.ChangeMember == nil:
-		h.lacks(w, "this member changes no others")
+		h.lacks(w, "membership changes are not supported by this server")
 		return
 	case r.Header.Get(confirmHeader) != "members":
-		httpjson.Text(w, http.StatusBadRequest, "this changes the cluster: confirm it with "+
-			"the header "+confirmHeader+": members")
+		httpjson.Text(w, http.StatusBadRequest,
+			"this request changes the cluster membership: confirm it with the header "+confirmHeader+": members")
 		return
 	}
 	q := r.URL.Query()

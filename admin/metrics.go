@@ -43,13 +43,16 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 func newCollector(d *door) *collector {
 	c := &collector{
 		door: d, health: newHealthMetrics(),
-		state: desc("raft_state", "1 for the raft state that this member is in, 0 for "+
-			"the others.", "state"),
-		info: desc("info", "Always 1; the labels say who this is.", "member", "role", "version"),
-		members: desc("members", "Members of the cluster by liveness, as this member sees them.",
+		state: desc("raft_state",
+			"1 for this member's current Raft state, and 0 for the other states.", "state"),
+		info: desc("info",
+			"Always 1. The labels give the member name, role and version of this process.",
+			"member", "role", "version"),
+		members: desc("members",
+			"Number of cluster members in each liveness state, as seen by this member.",
 			"state"),
-		stale: desc("staleness_seconds", "How old an answer of a readonly route may be now; "+
-			"absent while unknown."),
+		stale: desc("staleness_seconds",
+			"Upper bound on the age of data read from readonly routes. Absent while unknown."),
 	}
 	gauge := func(to *[]metric, name, help string, read func(*sample) float64) {
 		*to = append(*to, metric{desc(name, help), prometheus.GaugeValue, read})
@@ -57,74 +60,87 @@ func newCollector(d *door) *collector {
 	counter := func(to *[]metric, name, help string, read func(*sample) float64) {
 		*to = append(*to, metric{desc(name, help), prometheus.CounterValue, read})
 	}
-	gauge(&c.front, "ready", "1 when clients are served.",
+	gauge(&c.front, "ready", "1 if the process is ready to serve clients, otherwise 0.",
 		func(s *sample) float64 { return flag(s.Ready) })
-	gauge(&c.front, "hangs", "How many parts of this process don't get on; other figures may then "+
-		"be old.", func(s *sample) float64 { return float64(len(s.Hangs)) })
-	gauge(&c.tree, "read_only", "1 when this member has been without a majority for longer than an "+
-		"election takes.", func(s *sample) float64 { return flag(s.ReadOnly) })
-	gauge(&c.front, "connections", "Connections of clients at this member.",
+	gauge(&c.front, "hangs", "Number of stalled operations in this process. Other metrics may "+
+		"be stale while it is not 0.", func(s *sample) float64 { return float64(len(s.Hangs)) })
+	gauge(&c.tree, "read_only",
+		"1 if this member has had no quorum for longer than an election takes, otherwise 0.",
+		func(s *sample) float64 { return flag(s.ReadOnly) })
+	gauge(&c.front, "connections", "Number of open ZooKeeper client connections.",
 		func(s *sample) float64 { return float64(s.Connections) })
-	gauge(&c.front, "agents", "Agents that are connected here.",
+	gauge(&c.front, "agents", "Number of agents connected to this process.",
 		func(s *sample) float64 { return float64(s.Agents) })
-	gauge(&c.tree, "sessions", "Sessions hosted by this member.",
+	gauge(&c.tree, "sessions", "Number of sessions hosted by this member.",
 		func(s *sample) float64 { return float64(s.Sessions) })
-	gauge(&c.tree, "watches", "Watches armed by clients of this member.",
+	gauge(&c.tree, "watches", "Number of watches set by clients of this member.",
 		func(s *sample) float64 { return float64(s.Watches) })
-	gauge(&c.front, "outstanding_requests", "Requests of clients without an answer yet.",
+	gauge(&c.front, "outstanding_requests",
+		"Number of ZooKeeper client requests that are awaiting a response.",
 		func(s *sample) float64 { return float64(s.Outstanding) })
-	gauge(&c.tree, "writes_waiting", "Writes that this member keeps back, as the cluster has "+
-		"enough to write.", func(s *sample) float64 { return float64(s.Writes.Waiting) })
-	counter(&c.tree, "writes_refused_total", "Writes that were told to come again, as the cluster "+
-		"has enough to write.", func(s *sample) float64 { return float64(s.Writes.Refused) })
-	gauge(&c.tree, "raft_term", "Raft term.", func(s *sample) float64 { return float64(s.Term) })
-	gauge(&c.tree, "raft_commit_index", "Raft commit index.",
+	gauge(&c.tree, "writes_waiting",
+		"Number of writes that are delayed by backpressure because the cluster is overloaded.",
+		func(s *sample) float64 { return float64(s.Writes.Waiting) })
+	counter(&c.tree, "writes_refused_total",
+		"Total writes rejected with a retry delay because the cluster was overloaded.",
+		func(s *sample) float64 { return float64(s.Writes.Refused) })
+	gauge(&c.tree, "raft_term", "Current Raft term of this member.",
+		func(s *sample) float64 { return float64(s.Term) })
+	gauge(&c.tree, "raft_commit_index",
+		"Index of the last Raft log entry that this member knows to be committed.",
 		func(s *sample) float64 { return float64(s.CommitIndex) })
-	gauge(&c.tree, "raft_applied_index", "Raft index that the tree of this member has applied.",
+	gauge(&c.tree, "raft_applied_index",
+		"Index of the last Raft log entry that this member has applied.",
 		func(s *sample) float64 { return float64(s.AppliedIndex) })
-	gauge(&c.tree, "raft_has_leader", "1 when this member knows a leader.",
+	gauge(&c.tree, "raft_has_leader", "1 if this member knows the current leader, otherwise 0.",
 		func(s *sample) float64 { return flag(s.Leader != "") })
-	gauge(&c.tree, "znodes", "Znodes in the replicated tree.",
+	gauge(&c.tree, "znodes",
+		"Number of znodes in the replicated tree (strong and readonly routes).",
 		func(s *sample) float64 { return float64(s.Znodes) })
-	gauge(&c.tree, "ephemerals", "Ephemeral znodes in the replicated tree.",
+	gauge(&c.tree, "ephemerals", "Number of ephemeral znodes in the replicated tree.",
 		func(s *sample) float64 { return float64(s.Ephemerals) })
-	gauge(&c.tree, "data_bytes", "Bytes of the replicated tree.",
+	gauge(&c.tree, "data_bytes", "Size of the data in the replicated tree.",
 		func(s *sample) float64 { return float64(s.DataBytes) })
-	gauge(&c.tree, "version_bytes", "Memory that former versions of znodes take, about.",
+	gauge(&c.tree, "version_bytes", "Approximate memory used by the version history of znodes.",
 		func(s *sample) float64 { return float64(s.VersionBytes) })
-	gauge(&c.tree, "eventual_znodes", "Znodes of eventual routes at this member.",
+	gauge(&c.tree, "eventual_znodes", "Number of znodes on eventual routes at this member.",
 		func(s *sample) float64 { return float64(s.EventualZnodes) })
-	gauge(&c.tree, "eventual_ephemerals", "Ephemeral znodes of eventual routes at this member.",
+	gauge(&c.tree, "eventual_ephemerals",
+		"Number of ephemeral znodes on eventual routes at this member.",
 		func(s *sample) float64 { return float64(s.EventualEphemerals) })
-	gauge(&c.tree, "eventual_data_bytes", "Bytes of data of eventual routes at this member.",
+	gauge(&c.tree, "eventual_data_bytes", "Size of the data on eventual routes at this member.",
 		func(s *sample) float64 { return float64(s.EventualDataBytes) })
-	gauge(&c.tree, "eventual_kept", "Ephemeral znodes of eventual routes that are shown only "+
-		"because no majority can say whether their owners live.", func(s *sample) (n float64) {
+	gauge(&c.tree, "eventual_kept", "Number of ephemeral znodes on eventual routes that are "+
+		"retained because their member is unreachable and no quorum can confirm that their "+
+		"sessions have expired.", func(s *sample) (n float64) {
 		for _, k := range s.EventualKept {
 			n += float64(k.Znodes)
 		}
 		return n
 	})
-	gauge(&c.front, "synced_files", "Files that this process keeps equal to values of the cluster.",
+	gauge(&c.front, "synced_files", "Number of local files that file sync keeps up to date.",
 		func(s *sample) float64 { return float64(len(s.Files)) })
-	gauge(&c.front, "synced_files_old", "Those of them that may be old, as they can't be brought "+
-		"up to date.", func(s *sample) (n float64) {
-		for i := range s.Files {
-			n += flag(s.Files[i].Problem != "")
-		}
-		return n
-	})
-	gauge(&c.front, "uptime_seconds", "Since the start of the member.",
+	gauge(&c.front, "synced_files_old",
+		"Number of synced files that may be stale because they cannot be updated.",
+		func(s *sample) (n float64) {
+			for i := range s.Files {
+				n += flag(s.Files[i].Problem != "")
+			}
+			return n
+		})
+	gauge(&c.front, "uptime_seconds", "Time since the server started.",
 		func(s *sample) float64 { return float64(s.UptimeMS) / 1000 })
-	counter(&c.front, "requests_total", "Requests received from clients.",
+	counter(&c.front, "requests_total", "Total requests received from ZooKeeper clients.",
 		func(s *sample) float64 { return float64(s.Received) })
-	counter(&c.front, "responses_total", "Replies and events sent to clients.",
+	counter(&c.front, "responses_total",
+		"Total responses and watch events sent to ZooKeeper clients.",
 		func(s *sample) float64 { return float64(s.Sent) })
 	counter(&c.front, "connections_refused_total",
-		"Connections of clients that were refused beyond a limit.",
+		"Total client connections rejected because a connection limit was reached.",
 		func(s *sample) float64 { return float64(s.Refused) })
-	counter(&c.front, "connections_dropped_total", "Connections closed for standing still while "+
-		"clients took all memory that they may.", func(s *sample) float64 { return float64(s.Dropped) })
+	counter(&c.front, "connections_dropped_total",
+		"Total stalled client connections closed because the client memory limit was reached.",
+		func(s *sample) float64 { return float64(s.Dropped) })
 	return c
 }
 

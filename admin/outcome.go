@@ -13,7 +13,7 @@ import (
 )
 
 // ErrBadQuestion: what was asked makes no sense, as errors.Is tells of what OutcomeFunc returns.
-var ErrBadQuestion = errors.New("bad question")
+var ErrBadQuestion = errors.New("invalid request")
 
 var badQuestion = httpjson.Mapping{Err: ErrBadQuestion, Status: http.StatusBadRequest}
 
@@ -52,7 +52,7 @@ const outcomeTime = 15 * time.Second
 // write, or session and xid, and within.
 func (h handler) outcome(w http.ResponseWriter, r *http.Request) {
 	if h.cfg.Outcome == nil {
-		h.lacks(w, "this member tells no outcomes")
+		h.lacks(w, "looking up write outcomes is not supported by this server")
 		return
 	}
 	q, err := outcomeQuery(r)
@@ -80,7 +80,8 @@ func outcomeQuery(r *http.Request) (q OutcomeQuery, err error) {
 	}
 	session, xid := v.Get("session"), v.Get("xid")
 	if (q.Write == "") == (session == "" && xid == "") {
-		return q, errors.New("say which write is meant: write=ID, or session=0x... and xid=N")
+		return q, errors.New("identify the write with either write=ID, or session=0x... and " +
+			"xid=N")
 	}
 	if q.Write != "" {
 		return q, nil
@@ -93,11 +94,13 @@ func outcomeQuery(r *http.Request) (q OutcomeQuery, err error) {
 	}
 	n, err := strconv.ParseUint(strings.TrimPrefix(session, "0x"), 16, 64)
 	if err != nil || n == 0 {
-		return q, errors.New("session: want its id in hexadecimal, like 0x1000000a3ab0001")
+		return q, errors.New(
+			"invalid session: want a hexadecimal session ID, like 0x1000000a3ab0001")
 	}
 	x, err := strconv.ParseInt(xid, 10, 32)
 	if err != nil || x <= 0 {
-		return q, errors.New("xid: want the number that the client gave to the request")
+		return q, errors.New(
+			"invalid xid: want the positive number that the client assigned to the request")
 	}
 	q.Session, q.Xid = int64(n), int32(x)
 	return q, nil

@@ -58,10 +58,10 @@ func public(pattern string, need func(*http.Request) Role, next http.HandlerFunc
 }
 
 func (h handler) paths(metrics http.Handler) []path {
-	tree := h.offered(h.cfg.Tree, "znodes are not shown here")
-	services := h.offered(h.cfg.Services, "services are not offered here")
-	traffic := h.offered(h.cfg.Requests, "clients are not watched here")
-	limits := h.offered(h.cfg.Limits, "limits are not offered here")
+	tree := h.offered(h.cfg.Tree, "the znode API is not enabled on this server")
+	services := h.offered(h.cfg.Services, "service discovery is not enabled on this server")
+	traffic := h.offered(h.cfg.Requests, "traffic analysis is not enabled on this server")
+	limits := h.offered(h.cfg.Limits, "rate limits are not enabled on this server")
 	return []path{
 		open("GET /{$}", h.root),
 		open("GET /page/{file}", h.ownHost(http.HandlerFunc(h.showPage))),
@@ -97,9 +97,10 @@ func (h handler) paths(metrics http.Handler) []path {
 		public("GET /v1/tree/find", always(BacksUp), tree),
 		public("GET /v1/tree/value", always(BacksUp), tree),
 		public("DELETE /v1/tree", always(Changes), tree),
-		public("GET /v1/locks", always(Reads), h.offered(h.cfg.Locks, "locks are not shown here")),
+		public("GET /v1/locks", always(Reads), h.offered(h.cfg.Locks,
+			"the lock API is not enabled")),
 		public("/v1/config/", byMethod(BacksUp, Changes),
-			h.offered(h.cfg.Configuration, "configuration is not offered here")),
+			h.offered(h.cfg.Configuration, "the configuration API is not enabled on this server")),
 		public("/v1/services", byMethod(Reads, Registers), services),
 		public("/v1/services/", byMethod(Reads, Registers), services),
 		public("/v1/http_sd", byMethod(Reads, Registers), services),

@@ -57,15 +57,15 @@ func (h handler) changeRoutes(w http.ResponseWriter, r *http.Request) {
 		Dry: q.Get("dry") == "true"}
 	switch {
 	case h.cfg.ChangeRoutes == nil:
-		h.lacks(w, "this member changes no routes")
+		h.lacks(w, "route changes are not supported by this server")
 		return
 	case len(c.Set)+len(c.Remove) == 0:
-		httpjson.Text(w, http.StatusBadRequest, "say what shall change: ?set=PREFIX=TIER, or "+
-			"?remove=PREFIX")
+		httpjson.Text(w, http.StatusBadRequest,
+			"no route change specified: use ?set=PREFIX=TIER or ?remove=PREFIX")
 		return
 	case !c.Dry && r.Header.Get(confirmHeader) != "routes":
-		httpjson.Text(w, http.StatusBadRequest, "this changes what clients find: confirm it "+
-			"with the header "+confirmHeader+": routes")
+		httpjson.Text(w, http.StatusBadRequest,
+			"a route change can hide znodes from clients: confirm it with the header "+confirmHeader+": routes")
 		return
 	}
 	a, err := h.cfg.ChangeRoutes(r.Context(), c)

@@ -20,11 +20,11 @@ type Upgrade struct {
 func (h handler) upgrade(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case h.cfg.Upgrade == nil:
-		h.lacks(w, "this member does not upgrade its cluster")
+		h.lacks(w, "feature level upgrades are not supported by this server")
 		return
 	case r.Header.Get(confirmHeader) != "upgrade":
-		httpjson.Text(w, http.StatusBadRequest, "members of earlier releases can't take part "+
-			"any more after this: confirm it with the header "+confirmHeader+": upgrade")
+		httpjson.Text(w, http.StatusBadRequest, "after this upgrade, members that run earlier "+
+			"releases can no longer join the cluster: confirm it with the header "+confirmHeader+": upgrade")
 		return
 	}
 	if err := h.cfg.Upgrade(r.Context()); err != nil {

@@ -102,13 +102,13 @@ func (a *adminAuth) warnIfRestricted(addr net.Addr, log *slog.Logger) {
 	default:
 		return
 	}
-	served := "/healthz, /readyz and /metrics alone"
+	served := "only /healthz, /readyz and /metrics"
 	if a.cfg.RemoteReads {
-		served = "no backups, and may change nothing,"
+		served = "read-only endpoints, excluding backups,"
 	}
 	if discoveryRoles[a.cfg.OpenDiscovery] != 0 {
-		served = "service discovery, and otherwise " + served
+		served = "service discovery and " + served
 	}
-	log.Warn("other machines get "+served+" from the admin listener: for the rest, set "+missing,
-		"address", addr)
+	log.Warn("remote clients can access "+served+" on the admin listener: for full access, set "+
+		missing, "address", addr)
 }

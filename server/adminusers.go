@@ -41,7 +41,7 @@ func parseAdminUsers(src []byte) ([]admin.User, error) {
 			return nil, fmt.Errorf("line %d is not YAML: %s", at.GetToken().Position.Line,
 				wantAdminUsers)
 		}
-		return nil, errors.New("it is not YAML: " + wantAdminUsers)
+		return nil, errors.New("the file is not valid YAML: " + wantAdminUsers)
 	}
 	var users []admin.User
 	for _, doc := range file.Docs {
@@ -62,7 +62,7 @@ func parseAdminUsers(src []byte) ([]admin.User, error) {
 		}
 	}
 	if len(users) == 0 {
-		return nil, fmt.Errorf("it has %w: %s", authfile.ErrNoUsers, wantAdminUsers)
+		return nil, fmt.Errorf("the file has %w: %s", authfile.ErrNoUsers, wantAdminUsers)
 	}
 	return users, nil
 }
@@ -72,11 +72,11 @@ func clash(users []admin.User, u *admin.User) error {
 	for _, o := range users {
 		switch {
 		case o.Name == u.Name:
-			return errors.New("is there twice")
+			return errors.New("defined twice")
 		case o.Token != "" && o.Token == u.Token:
-			return fmt.Errorf("has the token of %s", o.Name)
+			return fmt.Errorf("has the same token as user %s", o.Name)
 		case o.Subject != "" && o.Subject == u.Subject:
-			return fmt.Errorf("has the certificate of %s", o.Name)
+			return fmt.Errorf("has the same certificate as user %s", o.Name)
 		}
 	}
 	return nil
@@ -99,7 +99,7 @@ func adminUser(e *ast.MappingValueNode) (admin.User, error) {
 			roles := []admin.Role{admin.Reads, admin.Registers, admin.BacksUp, admin.Changes}
 			i := slices.IndexFunc(roles, func(r admin.Role) bool { return r.String() == values[0] })
 			if i < 0 {
-				return u, fmt.Errorf("the role %q: there are read, register, backup and change",
+				return u, fmt.Errorf("unknown role %q: want read, register, backup or change",
 					values[0])
 			}
 			u.Role = roles[i]
@@ -111,7 +111,7 @@ func adminUser(e *ast.MappingValueNode) (admin.User, error) {
 		case "certificate":
 			u.Subject = values[0]
 		default:
-			return u, fmt.Errorf("unknown key %q: there are role, token and certificate", key)
+			return u, fmt.Errorf("unknown key %q: want role, token or certificate", key)
 		}
 	}
 	switch {

@@ -96,9 +96,9 @@ func (v *memberBackend) leave(ctx context.Context, force bool) error {
 	}
 	if err := node.Leave(ctx, force); err != nil {
 		if errors.Is(err, tiers.ErrNewConfigNoQuorum) {
-			err = fmt.Errorf("%w: start the others first, or take out who never comes back "+
-				"(\"strata members remove NAME\"); if they only answer slowly, --force leaves all "+
-				"the same", err)
+			err = fmt.Errorf("%w: start the other members first, or remove permanently lost "+
+				"ones with \"strata members remove NAME\"; if they are only slow to "+
+				"respond, use --force to leave anyway", err)
 		}
 		return err
 	}

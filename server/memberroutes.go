@@ -60,7 +60,8 @@ func (v *memberBackend) followRoutes(ctx context.Context, node *coord.Node) {
 		if clients := v.srv.clients.Load(); clients != nil {
 			clients.SetMajorityOnly(routespec.MajorityOnly(routespec.FromCoord(now)))
 			if !coord.SameTrees(was, now) {
-				v.srv.log.Info("paths have gone to another tree: clients connect again", "clients",
+				v.srv.log.Info("routes changed: disconnecting clients so that they reread data "+
+					"and reset their watches", "clients",
 					clients.SendAway())
 			}
 		}

@@ -18,7 +18,8 @@ func (c Config) Validate() error {
 	c = c.withDefaults()
 	var wrong validation.Errors
 	wrong.Add(c.validateZKLimits())
-	wrong.AddIf(c.LogSlower < 0, "Config.LogSlower %v: want a time like 100ms, or 0 for none",
+	wrong.AddIf(c.LogSlower < 0,
+		"Config.LogSlower %v: want a duration like 100ms, or 0 to disable the slow-request log",
 		c.LogSlower)
 	wrong.Add(c.validateZKAuth())
 	wrong.Add(c.validateAdmin())
@@ -29,7 +30,8 @@ func (c Config) Validate() error {
 		wrong.Add(dns.Close())
 	}
 	wrong.AddIf(c.ConfirmInstances != 0 && c.ConfirmInstances < 100*time.Millisecond,
-		"Config.ConfirmInstances %v: want 100ms or more, or 0 for never", c.ConfirmInstances)
+		"Config.ConfirmInstances %v: want 100ms or more, or 0 to disable the check",
+		c.ConfirmInstances)
 	fields := make(map[string]string) // by address
 	for _, a := range []struct{ field, addr string }{
 		{"ZKListen", c.ZKListen}, {"ZKTLSListen", c.ZKTLSListen},
@@ -80,10 +82,12 @@ func (c *Config) validateZKLimits() error {
 	wrong.AddIf(zk.MaxPerAddress < 0, "Config.ZK.MaxPerAddress %d: want a number, 0 for no limit",
 		zk.MaxPerAddress)
 	wrong.AddIf(zk.MaxConnections < 0,
-		"Config.ZK.MaxConnections %d: want a number, 0 for what fits",
+		"Config.ZK.MaxConnections %d: want a positive number, or 0 to derive it from the open "+
+			"file limit",
 		zk.MaxConnections)
-	wrong.AddIf(zk.ClientMemory < 16*zk.MaxFrame, "Config.ZK.ClientMemory %d: want room for 16 "+
-		"requests of Config.ZK.MaxFrame, %d bytes", zk.ClientMemory, 16*zk.MaxFrame)
+	wrong.AddIf(zk.ClientMemory < 16*zk.MaxFrame,
+		"Config.ZK.ClientMemory %d: want at least 16 times Config.ZK.MaxFrame (%d bytes)",
+		zk.ClientMemory, 16*zk.MaxFrame)
 	return wrong.Err()
 }
 
@@ -105,10 +109,10 @@ func (c *Config) validateZKAuth() error {
 		"Config.ZK.ClientAuth %s needs "+
 			"Config.ZK.CAFile: it verifies client certificates", c.ZK.ClientAuth)
 	wrong.AddIf(c.ZK.X509SuperUser != "" && c.ZK.ClientAuth == "none",
-		"Config.ZK.X509SuperUser needs certificates of clients: set Config.ZK.CAFile")
+		"Config.ZK.X509SuperUser needs client certificates: set Config.ZK.CAFile")
 	for _, scheme := range c.ZK.EnforceAuthSchemes {
 		wrong.AddIf(scheme != "digest" && scheme != "sasl" && scheme != "x509",
-			"Config.ZK.EnforceAuthSchemes %q: there are digest, sasl and x509", scheme)
+			"Config.ZK.EnforceAuthSchemes %q: want digest, sasl or x509", scheme)
 		wrong.AddIf(scheme == "sasl" && c.ZK.SASLUsersFile == "",
 			"Config.ZK.EnforceAuthSchemes sasl needs "+
 				"Config.ZK.SASLUsersFile")
@@ -132,7 +136,7 @@ func (c *Config) validateAdmin() error {
 	wrong.AddIf(!known, "Config.Admin.OpenDiscovery %q: want none, read or register",
 		a.OpenDiscovery)
 	wrong.AddIf((a.CertFile == "") != (a.KeyFile == ""),
-		"Config.Admin.CertFile and Config.Admin.KeyFile belong together: set both")
+		"Config.Admin.CertFile and Config.Admin.KeyFile must be set together")
 	wrong.AddIf(a.CAFile != "" && a.CertFile == "", "Config.Admin.CAFile needs "+
 		"Config.Admin.CertFile and Config.Admin.KeyFile: client certificates require TLS")
 	wrong.AddIf(a.CAFile != "" && a.UsersFile == "", "Config.Admin.CAFile needs "+

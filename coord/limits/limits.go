@@ -44,7 +44,7 @@ var (
 )
 
 // ErrTooMany: there are [gate.MostLimits] limits already.
-var ErrTooMany = errors.New("there are too many limits: remove some")
+var ErrTooMany = errors.New("too many rate limits: remove an existing one first")
 
 // Set sets a limit, in the place of one for the same requests. It tries until ctx ends, also
 // without a leader. With a nil error, all members that are well know the limit a moment later.
@@ -61,7 +61,8 @@ func Set(ctx context.Context, t Tree, l Limit) error {
 		znode.Mode, znode.TTL = tiers.PersistentTTL, min(time.Until(l.Until), tiers.MaxTTL).
 			Truncate(time.Millisecond)
 		if znode.TTL <= 0 {
-			return fmt.Errorf("%w: until %v: that is over", tiers.ErrBadArguments, l.Until)
+			return fmt.Errorf("%w: the limit's expiry time %v is in the past",
+				tiers.ErrBadArguments, l.Until)
 		}
 	}
 	all, err := List(ctx, t)
@@ -182,7 +183,7 @@ func Follow(ctx context.Context, t Tree, g *gate.Gate, changed func([]Limit)) er
 	var last []Limit
 	for e, err := range data.Watch(ctx, t, keptAt) {
 		if err != nil {
-			return fmt.Errorf("follow the limits for clients: %w", err)
+			return fmt.Errorf("watch the client rate limits: %w", err)
 		}
 		l, ok := decode(e.Path, e.Value)
 		switch {

@@ -59,10 +59,10 @@ func (c *Limits) Start(t limits.Tree) {
 			for i := range all {
 				names[i] = all[i].Name()
 			}
-			c.log.Info("the limits for clients have changed", "limits", names)
+			c.log.Info("client rate limits changed", "limits", names)
 		})
 		if err != nil && !errors.Is(err, tiers.ErrClosed) {
-			c.log.Warn("this process no longer hears of new limits for clients: restart it", "err",
+			c.log.Warn("stopped receiving rate limit updates: restart this process", "err",
 				err)
 		}
 	})
@@ -102,7 +102,8 @@ func (c *Limits) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "PUT /v1/limits", "DELETE /v1/limits":
 		answer, err = c.change(r)
 	default:
-		http.Error(w, of+": there are GET, PUT and DELETE /v1/limits, and GET /v1/limits/trial",
+		http.Error(w, of+": unknown endpoint: want GET, PUT or DELETE /v1/limits, or GET "+
+			"/v1/limits/trial",
 			http.StatusNotFound)
 		return
 	}
@@ -126,7 +127,7 @@ func (c *Limits) list() []LimitRecord {
 	return all
 }
 
-var errNoCluster = fmt.Errorf("%w: the cluster was not reached yet: /readyz says why",
+var errNoCluster = fmt.Errorf("%w: not connected to the cluster yet: see /readyz for the cause",
 	tiers.ErrUnavailable)
 
 func (c *Limits) change(r *http.Request) (l gate.Limit, err error) {
@@ -159,7 +160,7 @@ func ParseLimit(q url.Values, now time.Time) (l gate.Limit, err error) {
 	}
 	if text := q.Get("rate"); text != "" {
 		if l.Rate, err = strconv.ParseFloat(text, 64); err != nil {
-			return l, bad("rate", "requests a second")
+			return l, bad("rate", "a number of requests per second")
 		}
 	}
 	for name, number := range map[string]*int{"concurrent": &l.Concurrent, "watches": &l.Watches,
@@ -172,13 +173,13 @@ func ParseLimit(q url.Values, now time.Time) (l gate.Limit, err error) {
 	}
 	if text := q.Get("bytes"); text != "" {
 		if err := (bytesize.Flag{Value: &l.Bytes, Max: math.MaxInt32}).Set(text); err != nil {
-			return l, bad("bytes", "bytes a second, like 100KiB")
+			return l, bad("bytes", "bytes per second, like 100KiB")
 		}
 	}
 	if text := q.Get("for"); text != "" {
 		d, err := time.ParseDuration(text)
 		if err != nil || d <= 0 {
-			return l, bad("for", "a time like 1h")
+			return l, bad("for", "a duration like 1h")
 		}
 		l.Until = now.Add(d)
 	}
@@ -200,7 +201,7 @@ func (c *Limits) try(r *http.Request) (a TrialRecord, err error) {
 	if text := q.Get("during"); text != "" {
 		if length, err = time.ParseDuration(text); err != nil || length <= 0 ||
 			length > maxTrialDuration {
-			return a, fmt.Errorf("%w: during=%s: want a time like 10s, up to %v",
+			return a, fmt.Errorf("%w: during=%s: want a duration like 10s, up to %v",
 				tiers.ErrBadArguments, text, maxTrialDuration)
 		}
 	}
@@ -216,7 +217,7 @@ func (c *Limits) try(r *http.Request) (a TrialRecord, err error) {
 	case c.Requests.streams <- struct{}{}:
 		defer func() { <-c.Requests.streams }()
 	default:
-		return a, fmt.Errorf("%w: %d others look at requests already: try again later",
+		return a, fmt.Errorf("%w: request stream limit reached (%d): retry later",
 			tiers.ErrUnavailable, maxStreams)
 	}
 	f := c.Requests.Recorder.Follow(func(*traffic.Request) bool { return true })
@@ -239,9 +240,9 @@ func (c *Limits) try(r *http.Request) (a TrialRecord, err error) {
 
 var (
 	limitedRequests = prometheus.NewDesc("strata_limited_requests_total",
-		"Requests that a limit has held back.", []string{"limit"}, nil)
+		"Total requests throttled by each rate limit.", []string{"limit"}, nil)
 	limitedSeconds = prometheus.NewDesc("strata_limited_seconds_total",
-		"For how long a limit has held requests back, together.", []string{"limit"}, nil)
+		"Total time for which each rate limit has delayed requests.", []string{"limit"}, nil)
 )
 
 // Describe implements prometheus.Collector.

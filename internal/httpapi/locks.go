@@ -167,7 +167,8 @@ func (l *Locks) cachedSurvey(ctx context.Context, like string) (LockList, error)
 	return s.LockList, s.err
 }
 
-var errSurveys = errors.New("locks were just looked for below many paths: try again in a minute")
+var errSurveys = errors.New(
+	"too many recent lock searches under different paths: retry in a minute")
 
 func (l *Locks) survey(
 	ctx context.Context, find *ContenderFinder, within string,

@@ -31,10 +31,11 @@ func AgentContenders(tree tiers.Tier) ContenderFinder {
 			err = p.findHidden(ctx, below)
 		}
 		if errors.Is(err, context.DeadlineExceeded) {
-			err = errors.New("no member has told them in time")
+			err = errors.New("timed out waiting for a member")
 		}
 		if err != nil {
-			return nil, fmt.Errorf("the locks below %s: %w: see them at a member", below, err)
+			return nil, fmt.Errorf("list the locks under %s: %w: query a member instead",
+				below, err)
 		}
 		c := &contenders{tier: p, paths: slices.Collect(maps.Keys(p.hidden)), hidden: len(p.hidden)}
 		for at, z := range p.znodes {
@@ -44,10 +45,11 @@ func AgentContenders(tree tiers.Tier) ContenderFinder {
 		}
 		which := ""
 		if !whole {
-			which = " that it may read"
+			which = " that it has permission to read"
 		}
-		c.note = fmt.Sprintf("An agent shows the locks below %s%s. To see those below another "+
-			"path, search for it, with a slash at its end. A member shows all.", below, which)
+		c.note = fmt.Sprintf("This agent lists only the locks under %s%s. To list those under "+
+			"another path, search for that path with a trailing slash. Members list all "+
+			"locks.", below, which)
 		return c, nil
 	}}
 }

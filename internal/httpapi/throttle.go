@@ -48,8 +48,9 @@ func (c *Limits) Throttle(next http.Handler) http.Handler {
 		}
 		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(no.After.Seconds()))))
 		w.Header().Set("Cache-Control", "no-store")
-		http.Error(x, fmt.Sprintf("the limit for %s holds this back: come again in %v. "+
-			"\"strata limit list\" shows it", printableName(no.Limit),
+		http.Error(x, fmt.Sprintf(
+			"rate limit for %s exceeded: retry after %v (see \"strata limit list\")",
+			printableName(no.Limit),
 			no.After.Round(time.Millisecond)),
 			http.StatusTooManyRequests)
 	})

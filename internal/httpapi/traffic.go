@@ -75,7 +75,7 @@ func (s *Traffic) report(w http.ResponseWriter, r *http.Request) (err error) {
 	last, rows, q := time.Minute, 10, r.URL.Query()
 	if text := q.Get("last"); text != "" {
 		if last, err = time.ParseDuration(text); err != nil || last <= 0 || last > book.Longest {
-			return fmt.Errorf("last=%s: want a time like 1m, up to %v", text, book.Longest)
+			return fmt.Errorf("last=%s: want a duration like 1m, up to %v", text, book.Longest)
 		}
 	}
 	if text := q.Get("rows"); text != "" {
@@ -95,7 +95,7 @@ func (s *Traffic) stream(w http.ResponseWriter, r *http.Request) error {
 	if text := q.Get("slower"); text != "" {
 		var err error
 		if filter.Slower, err = time.ParseDuration(text); err != nil || filter.Slower < 0 {
-			return fmt.Errorf("slower=%s: want a time like 10ms", text)
+			return fmt.Errorf("slower=%s: want a duration like 10ms", text)
 		}
 	}
 	if err := filter.Check(); err != nil {
@@ -106,7 +106,7 @@ func (s *Traffic) stream(w http.ResponseWriter, r *http.Request) error {
 		defer func() { <-s.streams }()
 	default:
 		w.Header().Set("Retry-After", "10")
-		http.Error(w, fmt.Sprintf("%d others look at requests already: try again later",
+		http.Error(w, fmt.Sprintf("request stream limit reached (%d): retry later",
 			maxStreams),
 			http.StatusServiceUnavailable)
 		return nil

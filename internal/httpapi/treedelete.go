@@ -21,9 +21,11 @@ func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 		err = fmt.Errorf("path=%q: want a path like /config/limits: %w", path,
 			tiers.ErrBadArguments)
 	case tiers.AtOrBelow(path, "/zookeeper"):
-		err = fmt.Errorf("%s is ZooKeeper's own, or Strata's: %w", path, tiers.ErrBadArguments)
+		err = fmt.Errorf("cannot delete %s: the path is reserved for ZooKeeper and Strata: %w",
+			path, tiers.ErrBadArguments)
 	case err != nil || version < 0:
-		err = fmt.Errorf("version=%q: say which version you have seen: %w", q.Get("version"),
+		err = fmt.Errorf("version=%q: want the znode's expected current version: %w",
+			q.Get("version"),
 			tiers.ErrBadArguments)
 	case r.Header.Get("Strata-Confirm") != "delete":
 		err = fmt.Errorf("this deletes data: confirm it with the header Strata-Confirm: delete: %w",
@@ -38,7 +40,7 @@ func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 		return nil, err
 	}
 	if len(names) > 0 && q.Get("below") != "true" {
-		return nil, fmt.Errorf("%s has %d children: say below=true to delete them, too: %w", path,
+		return nil, fmt.Errorf("%s has %d children: add below=true to delete them too: %w", path,
 			len(names), tiers.ErrNotEmpty)
 	}
 	op := tiers.Op{Kind: tiers.OpCheck, Path: path, Version: int32(version)}

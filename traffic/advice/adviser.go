@@ -33,7 +33,7 @@ type who struct {
 func (w who) String() string {
 	switch {
 	case !w.addr.IsValid() && w.tag == "":
-		return "this program"
+		return "this process"
 	case !w.addr.IsValid():
 		return w.tag
 	case w.tag == "":

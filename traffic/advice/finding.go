@@ -29,29 +29,29 @@ const (
 
 // todo says what to do about a habit.
 var todo = map[Habit]string{
-	Polling: "Read it once with a watch, and again when that fires: kazoo's DataWatch, Curator's " +
-		"CuratorCache, config.Bind in Go.",
-	ReadingAll: "Keep a copy that a watch keeps up to date: kazoo's TreeCache, Curator's CuratorCache, " +
-		"discovery.Follow in Go. They read what has changed.",
-	Reconnecting: "Open one client when the program starts, and share it. If it does so already, look " +
-		"in its log why the connections end.",
-	Failing: "Look in the program's log: it repeats a request that can't succeed. Let it wait longer " +
-		"after each failure.",
-	IdleWrites: "Compare before writing: each write goes to the disks of a majority, and fires all " +
-		"watches.",
-	LargeValues: "Keep large data elsewhere, and its address here. Strata's own clients cut large " +
-		"values into pieces.",
-	WideParents: "Spread the children over several parents: each change makes all who watch read the " +
-		"whole list.",
-	Storms: "Look why so many connections end at once: a proxy's time limit, or all programs " +
-		"restart together. Clients that first wait for a random time come one after the other.",
-	OpenSessions: "Close the client when the program ends: stop() and close() in kazoo, close() " +
-		"in Curator, Close in Go. Until its timeout, such a session keeps its locks and " +
-		"instances.",
-	BlindClaims: "Look who owns it (ephemeralOwner): if it is left over from the program's last " +
-		"session, it vanishes with that. Delete it, and create it again.",
-	OneLock: "Use a lock for each thing that is worked on, such as /locks/orders-17: then " +
-		"clients only wait for those who want the same.",
+	Polling: "Set a watch, and read the znode again only when the watch fires. Use DataWatch in " +
+		"kazoo, CuratorCache in Curator or config.Bind in Go.",
+	ReadingAll: "Use a watch-based cache, which reads only the children that change: TreeCache " +
+		"in kazoo, CuratorCache in Curator or discovery.Follow in Go.",
+	Reconnecting: "Open one client at startup and reuse it. If the application already does so, " +
+		"check its log for the cause of the disconnects.",
+	Failing: "The client keeps retrying a request that fails. Check its log for the cause, and " +
+		"add backoff between retries.",
+	IdleWrites: "Skip the write if the value is unchanged. Every write is persisted by a quorum " +
+		"and triggers all watches on the znode.",
+	LargeValues: "Store large data elsewhere and keep only a reference in the znode. Strata's " +
+		"own clients split large values into chunks.",
+	WideParents: "Spread the children over several parent znodes. Every change makes all " +
+		"watching clients reread the entire list.",
+	Storms: "Find out why many connections close together, for example a proxy timeout or a " +
+		"simultaneous restart. Add random jitter before reconnecting.",
+	OpenSessions: "Close the client before the application exits: stop() and close() in kazoo, " +
+		"close() in Curator, Close in Go. An abandoned session keeps its locks and service " +
+		"instances until it times out.",
+	BlindClaims: "Check the znode's ephemeralOwner. If it belongs to the client's previous " +
+		"session, the znode disappears when that session expires, so delete and recreate it.",
+	OneLock: "Use one lock per resource, such as /locks/orders-17, so that clients wait only " +
+		"for others that need the same resource.",
 }
 
 // Finding is a habit of some clients.
@@ -150,9 +150,9 @@ func (f *Finding) who() string {
 	case 1:
 		return f.Clients[0] + " "
 	case 2:
-		return f.Clients[0] + ", like " + f.Clients[1] + ", "
+		return f.Clients[0] + " (and likewise " + f.Clients[1] + ") "
 	}
-	return fmt.Sprintf("%s, like %d others, ", f.Clients[0], f.ClientCount-1)
+	return fmt.Sprintf("%s (and likewise %d other clients) ", f.Clients[0], f.ClientCount-1)
 }
 
 // span is a time in words.

@@ -71,7 +71,7 @@ func (a *Adviser) ofReads() (all []finding) {
 	each(a.failures, func(f failure, s *series) {
 		if s.habit() {
 			all = append(all, finding{Failing, f.path, &f.who, s.sign(), s.count,
-				fmt.Sprintf("fails with %s at %s of %s, %s", f.why, f.op, f.path,
+				fmt.Sprintf("gets error %s from %s on %s, %s", f.why, f.op, f.path,
 					s.text(a.partly))})
 		}
 	})
@@ -91,7 +91,7 @@ func (a *Adviser) ofClients() (all []finding) {
 			n := min(c.left.count, c.opened.count)
 			all = append(all, finding{OpenSessions, "", &client, c.left.last, n,
 				fmt.Sprintf(
-					"leaves sessions open when it goes, %s", c.left.text(a.partly))})
+					"disconnects without closing its session, %s", c.left.text(a.partly))})
 		}
 		if c.habit() {
 			all = append(all, finding{Reconnecting, "", &client, c.all.last, c.all.count,
@@ -106,8 +106,8 @@ func (a *Adviser) ofClients() (all []finding) {
 	each(a.ignored, func(at place, s *series) {
 		all = append(all, finding{BlindClaims, at.path, &at.who, s.sign(), s.count,
 			fmt.Sprintf(
-				"wants to create the ephemeral %s, which is there already, and does not look "+
-					"whose it is",
+				"fails to create the ephemeral znode %s because it already exists, and does not "+
+					"check its owner",
 				at.path)})
 	})
 	each(a.locks, func(path string, q *queue) {
@@ -116,7 +116,7 @@ func (a *Adviser) ofClients() (all []finding) {
 		}
 		for client, n := range q.clients {
 			all = append(all, finding{OneLock, path, &client, q.last, n, fmt.Sprintf(
-				"waits for its turn at one lock, %s", path)})
+				"waits for the heavily contended lock %s", path)})
 		}
 	})
 	return all
@@ -130,7 +130,7 @@ func (a *Adviser) ofWrites() (all []finding) {
 				often = times(w.idle, true)
 			}
 			all = append(all, finding{IdleWrites, path, &w.client, w.last, w.idle,
-				fmt.Sprintf("writes to %s what is there already, %s", path, often)})
+				fmt.Sprintf("rewrites %s with an unchanged value, %s", path, often)})
 		}
 	})
 	return all
@@ -139,11 +139,12 @@ func (a *Adviser) ofWrites() (all []finding) {
 func (a *Adviser) ofSizes() (all []finding) {
 	each(a.large, func(at place, s *size) {
 		all = append(all, finding{LargeValues, at.path, &at.who, s.sign(), s.count, fmt.Sprintf(
-			"%s %s, which has %d KiB, %s", s.does(), at.path, s.bytes>>10, s.text(a.partly))})
+			"%s the large value %s (%d KiB), %s",
+			s.does(), at.path, s.bytes>>10, s.text(a.partly))})
 	})
 	each(a.wide, func(at place, s *size) {
 		all = append(all, finding{WideParents, at.path, &at.who, s.sign(), s.count, fmt.Sprintf(
-			"lists the children of %s, which take %d KiB, %s", at.path, s.bytes>>10,
+			"lists the children of %s (%d KiB per response), %s", at.path, s.bytes>>10,
 			s.text(a.partly))})
 	})
 	return all

@@ -198,9 +198,9 @@ func (s *size) text(partly time.Time) string {
 	switch {
 	case s.count == 1:
 	case s.total < 10<<20:
-		text += fmt.Sprintf(", together %d KiB", s.total>>10)
+		text += fmt.Sprintf(", %d KiB in total", s.total>>10)
 	default:
-		text += fmt.Sprintf(", together %d MiB", s.total>>20)
+		text += fmt.Sprintf(", %d MiB in total", s.total>>20)
 	}
 	return text
 }

@@ -18,8 +18,8 @@ import (
 )
 
 // ErrFormat: the file is none that tcpdump or Wireshark write.
-var ErrFormat = errors.New("not a capture of packets: want a pcap or pcapng file, such as " +
-	"\"tcpdump -s 0 -w FILE\" writes")
+var ErrFormat = errors.New(
+	"not a packet capture: want a pcap or pcapng file, as written by \"tcpdump -s 0 -w FILE\"")
 
 // DefaultPort is ZooKeeper's.
 const DefaultPort = 2181

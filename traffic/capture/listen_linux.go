@@ -26,7 +26,7 @@ const (
 // root or CAP_NET_RAW.
 func Listen(ctx context.Context, device string, cfg Config) (Stats, error) {
 	if _, err := net.InterfaceByName(device); err != nil {
-		return Stats{}, fmt.Errorf("listen on %s: %w: \"ip link\" names the interfaces", device, err)
+		return Stats{}, fmt.Errorf("listen on %s: %w: \"ip link\" lists the interfaces", device, err)
 	}
 	ring, err := afpacket.NewTPacket(afpacket.OptInterface(device),
 		afpacket.OptNumBlocks(ringBlocks), afpacket.OptPollTimeout(lastLook))

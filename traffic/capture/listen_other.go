@@ -9,5 +9,5 @@ import (
 
 // Listen needs Linux: elsewhere it fails.
 func Listen(context.Context, string, Config) (Stats, error) {
-	return Stats{}, errors.New("listening on an interface needs Linux: capture a file with tcpdump")
+	return Stats{}, errors.New("live capture requires Linux: record a file with tcpdump instead")
 }

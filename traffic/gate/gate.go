@@ -54,7 +54,7 @@ func (g *Gate) Set(all []Limit) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(all) > MostLimits {
-		return fmt.Errorf("there are %d limits, and may be %d", len(all), MostLimits)
+		return fmt.Errorf("too many rate limits: got %d, the maximum is %d", len(all), MostLimits)
 	}
 	var old, rules []*meter
 	if p := g.rules.Load(); p != nil {

@@ -76,7 +76,8 @@ func (l *Limit) Name() string {
 func (l *Limit) Complete() error {
 	for _, f := range l.fields() {
 		if len(*f.value) > mostText {
-			return fmt.Errorf("%s: %d bytes are too many: want at most %d", f.name, len(*f.value),
+			return fmt.Errorf("%s is too long: got %d bytes, want at most %d",
+				f.name, len(*f.value),
 				mostText)
 		}
 	}
@@ -92,8 +93,9 @@ func (l *Limit) Complete() error {
 	if l.Session != "" {
 		id, err := strconv.ParseInt(strings.TrimPrefix(l.Session, "0x"), 16, 64)
 		if err != nil || id <= 0 {
-			return fmt.Errorf("session %q: want an id like 0x1000010000001, as \"strata top\" "+
-				"shows it", l.Session)
+			return fmt.Errorf(
+				"session %q: want a session ID like 0x1000010000001, as shown by \"strata top\"",
+				l.Session)
 		}
 		l.Session = sessionName(id)
 	}
@@ -103,7 +105,8 @@ func (l *Limit) Complete() error {
 	if o, ok := jute.OpcodeOf(l.Op); ok && Limited(o) {
 		l.Op = o.String()
 	} else if l.Op != "" && l.Op != ReadOps && l.Op != WriteOps {
-		return fmt.Errorf("op %q: want one like getData or create, or %s or %s for all of a kind",
+		return fmt.Errorf(
+			"op %q: want an operation like getData or create, or one of the groups %s and %s",
 			l.Op, ReadOps, WriteOps)
 	}
 	if p := l.Path; p != "" && (p[0] != '/' || p != "/" && strings.HasSuffix(p, "/")) {
@@ -118,22 +121,22 @@ func (l *Limit) Empty() bool { return l.Name() == "" }
 func (l *Limit) check() error {
 	switch {
 	case l.Empty():
-		return errors.New("say whom or what the limit is for: client, session, identity, tag, " +
-			"path or op")
+		return errors.New(
+			"the rate limit has no selector: specify client, session, identity, tag, path or op")
 	case *l == l.whom():
-		return errors.New("say how much is allowed: rate, bytes, concurrent, watches or sessions")
+		return errors.New(
+			"the rate limit has no maximum: specify rate, bytes, concurrent, watches or sessions")
 	case l.Rate != 0 && (l.Rate < leastRate || l.Rate > math.MaxInt32 || math.IsNaN(l.Rate)):
-		return fmt.Errorf("rate %v: want %v or more requests a second", l.Rate, leastRate)
+		return fmt.Errorf("rate %v: want %v or more requests per second", l.Rate, leastRate)
 	case l.Bytes < 0 || l.Concurrent < 0 || l.Watches < 0 || l.Sessions < 0:
-		return errors.New("bytes, concurrent, watches and sessions can't be negative")
+		return errors.New("bytes, concurrent, watches and sessions must not be negative")
 	case l.Watches > 0 && (l.Path != "" || l.Op != ""):
-		return errors.New("watches are counted by client: leave path and op out, or set a limit " +
-			"of " +
-			"its own for these")
+		return errors.New("watches are counted by client, not by path or op: omit path and op, " +
+			"or use a separate limit for them")
 	case l.Sessions > 0 && (l.Path != "" || l.Op != "" || l.Session != "" || l.Tag != "" ||
 		l.Identity != "" && !strings.HasPrefix(l.Identity, "x509:")):
-		return errors.New("sessions are counted by client, or by an identity like x509:CN=web: " +
-			"all else is known of a client only when it has one")
+		return errors.New("sessions are counted by client address or by an identity like " +
+			"x509:CN=web: other selectors are unknown until the session exists")
 	}
 	return nil
 }

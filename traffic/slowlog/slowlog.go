@@ -55,5 +55,5 @@ func (l *Log) Record(r *traffic.Request) {
 	if n := l.silent.Swap(0); n > 0 {
 		who = append(who, "left_out_before", n)
 	}
-	l.log.Warn("a request took long", who...)
+	l.log.Warn("slow request", who...)
 }

@@ -53,21 +53,20 @@ func Metrics(p metric.MeterProvider, from Source) (stop func() error, err error)
 				metric.WithDescription(text))
 		}
 	}
-	counter(&x.requests, "requests", "{request}", "Requests of this program, by kind.")
+	counter(&x.requests, "requests", "{request}", "Requests made by this process, by kind.")
 	counter(&x.errors, "errors", "{request}", "Requests that failed, by kind.")
 	counter(&x.retries, "retries", "{retry}",
-		"How often requests were sent again, as their member or "+
-			"its leader was lost.")
+		"Requests retried because the connection to a member or the leader was lost.")
 	counter(&x.reconnects, "reconnects", "{connection}",
-		"Connections to a member after the first one.")
-	seconds(&x.duration, "duration", "What requests took since the start, by kind and quantile.")
-	seconds(&x.staleness, "staleness", "How old what is read from memory may be.")
-	gauge(&x.sessions, "sessions", "{session}", "Sessions that this program has.")
-	gauge(&x.locks, "locks", "{lock}", "Locks that it holds.")
-	gauge(&x.watches, "watches", "{watch}", "Watches that are armed.")
+		"Reconnections to a member.")
+	seconds(&x.duration, "duration", "Request latency since startup, by kind and quantile.")
+	seconds(&x.staleness, "staleness", "Upper bound on the age of locally cached data.")
+	gauge(&x.sessions, "sessions", "{session}", "Open sessions of this process.")
+	gauge(&x.locks, "locks", "{lock}", "Locks held by this process.")
+	gauge(&x.watches, "watches", "{watch}", "Active watches.")
 	if err == nil {
 		x.busy, err = meter.Float64ObservableCounter("strata.client.time", metric.WithUnit("s"),
-			metric.WithDescription("What all requests took together, by kind."))
+			metric.WithDescription("Total time spent in requests, by kind."))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("trafficotel: %w", err)

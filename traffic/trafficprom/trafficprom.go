@@ -38,20 +38,21 @@ func New(all *book.Recorder, habits *advice.Live) prometheus.Collector {
 	}
 	return &collector{
 		all: all, habits: habits,
-		took: desc("request_duration_seconds", "What requests of clients took, by operation.",
+		took: desc("request_duration_seconds",
+			"Server-side latency of client requests, by operation.",
 			"op"),
-		errors: desc("request_errors_total", "Requests of clients that were refused, by operation.",
+		errors: desc("request_errors_total",
+			"Total client requests that returned an error, by operation.",
 			"op"),
-		in:  desc("request_bytes_total", "Bytes of clients' requests, by operation.", "op"),
-		out: desc("response_bytes_total", "Bytes of the answers to clients, by operation.", "op"),
+		in: desc("request_bytes_total", "Total size of client requests, by operation.", "op"),
+		out: desc("response_bytes_total", "Total size of responses to clients, by operation.",
+			"op"),
 		paths: desc("traffic_path_requests_per_second",
-			"Requests of the last minute at and below the "+
-				"busiest paths.", "path"),
+			"Request rate over the last minute for each of the 10 busiest subtrees.", "path"),
 		tags: desc("traffic_tag_requests_per_second",
-			"Requests of the last minute with the most used "+
-				"tags.", "tag"),
-		advice: desc("traffic_habits", "Habits of clients that cost more than they must, by kind: "+
-			"\"strata top\" says whose they are and what to do.", "habit"),
+			"Request rate over the last minute for each of the 10 busiest client tags.", "tag"),
+		advice: desc("traffic_habits", "Number of inefficient access patterns detected, by "+
+			"kind. Run \"strata top\" for the clients and advice.", "habit"),
 	}
 }
 

@@ -195,14 +195,14 @@ func (h *Handler) number(
 	if text := asked(r, key); text != "" {
 		n, err := strconv.ParseInt(text, 10, 64)
 		if err != nil || n < 0 {
-			return 0, fmt.Errorf("%w: %s=%s: want the number of a version", tiers.ErrBadArguments,
+			return 0, fmt.Errorf("%w: %s=%s: want a version number", tiers.ErrBadArguments,
 				key, text)
 		}
 		return n, nil
 	}
 	list, err := config.Log(ctx, h.cfg.Node, path)
 	if err == nil && len(list) <= place {
-		err = fmt.Errorf("%s has no version before the present one: %w", path, tiers.ErrNoRevision)
+		err = fmt.Errorf("%s has no version before the current one: %w", path, tiers.ErrNoRevision)
 	}
 	if err != nil {
 		return 0, err
@@ -244,7 +244,7 @@ func seenBy(r *http.Request) (version int64, known bool, err error) {
 	}
 	version, err = strconv.ParseInt(text, 10, 64)
 	if err != nil || version < config.Never {
-		err = fmt.Errorf("%w: seen=%s: want the number of a version, or -1 for none",
+		err = fmt.Errorf("%w: seen=%s: want a version number, or -1 for none",
 			tiers.ErrBadArguments, text)
 	}
 	return version, true, err
@@ -266,7 +266,7 @@ func NumberOf(ctx context.Context, node config.Node, path string, stat *tiers.St
 func (h *Handler) rollback(ctx context.Context, r *http.Request) (any, error) {
 	path := asked(r, "path")
 	if asked(r, "version") == "" {
-		return nil, fmt.Errorf("%w: say with version=NUMBER what to go back to",
+		return nil, fmt.Errorf("%w: specify the version to roll back to with version=NUMBER",
 			tiers.ErrBadArguments)
 	}
 	n, err := h.number(ctx, r, path, "version", 0)

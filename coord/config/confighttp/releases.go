@@ -128,7 +128,7 @@ func (h *Handler) changed(
 	switch {
 	case errors.Is(err, tiers.ErrNoRevision), errors.Is(err, tiers.ErrNoHistory),
 		errors.Is(err, tiers.ErrNoNode):
-		return "its versions are not kept any more\n", who, nil
+		return "no diff is available: the versions are no longer retained\n", who, nil
 	case err != nil:
 		return "", who, err
 	}

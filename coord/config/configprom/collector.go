@@ -19,10 +19,13 @@ func New(g *config.Group) prometheus.Collector {
 		return prometheus.NewDesc("strata_config_"+name, help, []string{"path"}, nil)
 	}
 	return &collector{
-		group:   g,
-		age:     gauge("age_seconds", "How old the value may be."),
-		problem: gauge("problem", "1 while the value may not be what the znode holds."),
-		expired: gauge("expired", "1 while the value is older than the program allows."),
+		group: g,
+		age: gauge("age_seconds", "Upper bound on the age of the configuration value. "+
+			"Absent until the value is first read."),
+		problem: gauge("problem",
+			"1 if an error may have left the configuration value out of date, otherwise 0."),
+		expired: gauge("expired",
+			"1 if the configuration value is older than its WithMaxAge limit, otherwise 0."),
 	}
 }
 

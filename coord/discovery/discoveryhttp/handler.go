@@ -133,14 +133,13 @@ func (h *Handler) unknown(w http.ResponseWriter, r *http.Request) {
 	}
 	if len(methods) == 0 {
 		httpjson.Text(w, http.StatusNotFound,
-			"nothing is at "+r.URL.Path+": see /v1/openapi.yaml. A slash "+
-				"in the name of a service is written as %2F")
+			"no endpoint at "+r.URL.Path+": see /v1/openapi.yaml, and encode slashes in service "+
+				"names as %2F")
 		return
 	}
 	w.Header().Set("Allow", strings.Join(methods, ", "))
-	httpjson.Text(w, http.StatusMethodNotAllowed, r.URL.Path+" takes "+strings.Join(methods,
-		", ")+", and not "+
-		r.Method+": see /v1/openapi.yaml")
+	httpjson.Text(w, http.StatusMethodNotAllowed, r.URL.Path+" does not support "+r.Method+
+		": use "+strings.Join(methods, ", ")+" (see /v1/openapi.yaml)")
 }
 
 // ServeHTTP implements http.Handler.
@@ -175,15 +174,14 @@ func placeOf(w http.ResponseWriter, r *http.Request) (p place, ok bool) {
 	switch {
 	case len(p.service) > maxName || len(p.id) > maxName:
 		httpjson.Text(w, http.StatusBadRequest,
-			fmt.Sprintf("a name is longer than %d bytes", maxName))
+			fmt.Sprintf("the service name or instance ID is longer than %d bytes", maxName))
 	case strings.Contains(p.id, "/"):
 		httpjson.Text(w, http.StatusBadRequest,
-			fmt.Sprintf("%q can't be the id of an instance: it has a "+
-				"slash", p.id))
+			fmt.Sprintf("invalid instance ID %q: it must not contain a slash", p.id))
 	case !tiers.ValidPath(path):
 		httpjson.Text(w, http.StatusBadRequest,
-			fmt.Sprintf("%q can't be in the tree: names have no "+
-				"control characters, and are neither . nor ..", path))
+			fmt.Sprintf("invalid name %q: names must not contain control characters or be . or "+
+				"..", path))
 	default:
 		return p, true
 	}
@@ -242,7 +240,7 @@ var lostRaces = []httpjson.Mapping{
 	{Err: tiers.ErrBadVersion, Status: http.StatusServiceUnavailable},
 }
 
-var errStopping = errors.New("this process is stopping: ask another one")
+var errStopping = errors.New("this server is stopping: retry at another member or agent")
 
 // refuse returns an error that is sent with the given status.
 func refuse(status int, text string) error { return httpjson.WithStatus(status, errors.New(text)) }

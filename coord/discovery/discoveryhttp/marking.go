@@ -20,9 +20,10 @@ func (h *Handler) mark(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
-	state, done := discovery.Draining, "drains: callers begin no new calls"
+	state, done := discovery.Draining, "is draining: callers send it no new requests"
 	if r.Method == http.MethodDelete {
-		state, done = discovery.Passing, "takes calls again if it is registered and healthy"
+		state, done = discovery.Passing,
+			"is no longer drained: callers use it if it is registered and healthy"
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), patience)
 	defer cancel()

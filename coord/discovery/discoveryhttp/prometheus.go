@@ -42,8 +42,8 @@ func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 	}
 	if len(names) > maxServices {
 		httpjson.Text(w, http.StatusBadRequest,
-			fmt.Sprintf("there are %d services, and at most %d can be "+
-				"asked for at a time: name them, as in ?service=api&service=web", len(names),
+			fmt.Sprintf("too many services (%d, the maximum per request is %d): select some, as "+
+				"in ?service=api&service=web", len(names),
 				maxServices))
 		return
 	}

@@ -104,7 +104,7 @@ func (g *registrar) take(ctx context.Context, at place) (*held, error) {
 		if x == nil && len(g.all) >= maxHeld {
 			g.mu.Unlock()
 			return nil, refuse(http.StatusServiceUnavailable,
-				fmt.Sprintf("%d instances are renewed here, and there is no room for more: ask "+
+				fmt.Sprintf("this server has reached its limit of %d HTTP registrations: use "+
 					"another member, or run an agent on each host", maxHeld))
 		}
 		if x == nil {
@@ -115,7 +115,8 @@ func (g *registrar) take(ctx context.Context, at place) (*held, error) {
 		select {
 		case x.turn <- struct{}{}:
 		case <-ctx.Done():
-			return nil, fmt.Errorf("an earlier request for %s is not answered yet: %w: %w", at.id,
+			return nil, fmt.Errorf(
+				"an earlier request for instance %s is still in progress: %w: %w", at.id,
 				tiers.ErrUnavailable, context.Cause(ctx))
 		}
 		if !x.gone {
@@ -164,7 +165,9 @@ func (h *Handler) put(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(code)
 	default:
 		httpjson.Text(w, code,
-			fmt.Sprintf("%s is registered for %v: PUT it again before that ends", at.id,
+			fmt.Sprintf(
+				"%s is registered for %v: repeat the PUT request to renew it before it expires",
+				at.id,
 				q.ttl))
 	}
 }
@@ -216,19 +219,20 @@ func (g *registrar) put(ctx context.Context, at place, q *request) (code int, er
 		x.said = q
 	}
 	if err := x.reg.Err(); err != nil {
-		return 0, fmt.Errorf("%s is renewed, and not registered now: %w", at.id, err)
+		return 0, fmt.Errorf("the TTL of %s was renewed, but the instance is currently not "+
+			"registered in the cluster: %w", at.id, err)
 	}
 	return code, nil
 }
 
 // taken refuses an instance that somebody else has.
 func taken(at place, address string, ttl time.Duration) error {
-	text := fmt.Sprintf("%s has an instance %s already, at %s", at.service, at.id, address)
+	text := fmt.Sprintf("service %s already has an instance %s at %s", at.service, at.id, address)
 	if ttl > 0 {
-		text += fmt.Sprintf(", and its program renews it every %v: choose another id, or DELETE "+
-			"that one first", ttl)
+		text += fmt.Sprintf(
+			", registered with a TTL of %v: choose another ID, or DELETE that instance first", ttl)
 	} else {
-		text += ", of a program with a session: choose another id, or end that program"
+		text += ", owned by a client session: choose another ID, or stop that client"
 	}
 	return refuse(http.StatusConflict, text)
 }
@@ -400,7 +404,8 @@ func (g *registrar) delete(ctx context.Context, at place) error {
 		defer g.give(at, x)
 		g.remove(at)
 	}()
-	return fmt.Errorf("%s is removed as soon as the cluster can be reached: %w", at.id, err)
+	return fmt.Errorf("instance %s will be removed as soon as the cluster is reachable: %w",
+		at.id, err)
 }
 
 // deleteElsewhere removes an instance that another process holds for its program. held is whether
@@ -417,8 +422,9 @@ func (g *registrar) deleteElsewhere(ctx context.Context, at place, held bool) er
 	case err != nil:
 		return err
 	case other.TTL == 0:
-		return refuse(http.StatusConflict, fmt.Sprintf("%s was registered by a program with a "+
-			"session: end it there, or take it out of use with \"strata services drain %s %s\"",
+		return refuse(http.StatusConflict, fmt.Sprintf("instance %s is owned by a client "+
+			"session: stop that client, or drain the instance with \"strata services drain "+
+			"%s %s\"",
 			at.id, at.service, at.id))
 	}
 	other.Data = nil

@@ -67,10 +67,10 @@ func readRequest(w http.ResponseWriter, r *http.Request) (*request, error) {
 	switch {
 	case errors.As(err, &large):
 		return nil, refuse(http.StatusRequestEntityTooLarge,
-			fmt.Sprintf("the body has more than %d bytes: callers need an address, and a few "+
-				"words about the instance", maxBody))
+			fmt.Sprintf("the request body exceeds %d bytes: a registration should contain only "+
+				"an address and brief metadata", maxBody))
 	case err != nil:
-		return nil, bad("the body did not arrive: %v", err)
+		return nil, bad("read the request body: %v", err)
 	}
 	q := new(request)
 	if len(bytes.TrimSpace(text)) > 0 {
@@ -78,7 +78,7 @@ func readRequest(w http.ResponseWriter, r *http.Request) (*request, error) {
 		d.DisallowUnknownFields()
 		if err = d.Decode(q); err == nil {
 			if _, more := d.Token(); !errors.Is(more, io.EOF) {
-				err = errors.New("more follows the object")
+				err = errors.New("unexpected data after the JSON object")
 			}
 		}
 	}
@@ -96,7 +96,7 @@ func bad(format string, args ...any) error {
 func explain(err error) string {
 	var kind *json.UnmarshalTypeError
 	if !errors.As(err, &kind) {
-		return "the body: " + strings.TrimPrefix(err.Error(), "json: ")
+		return "invalid request body: " + strings.TrimPrefix(err.Error(), "json: ")
 	}
 	wanted := "a string"
 	switch kind.Type.Kind() {
@@ -112,7 +112,7 @@ func explain(err error) string {
 		field = strconv.Quote(kind.Field)
 	}
 	value, _, _ := strings.Cut(kind.Value, " ")
-	return fmt.Sprintf("%s is %s, and has to be %s", field, article(value), wanted)
+	return fmt.Sprintf("%s is %s, but must be %s", field, article(value), wanted)
 }
 
 func article(kind string) string {
@@ -126,7 +126,7 @@ func article(kind string) string {
 func (q *request) complete(id string) error {
 	q.Ready, q.Since, q.By = nil, nil, nil
 	if q.ID != "" && q.ID != id {
-		return bad("the instance is %s in the path, and %s in the body", id, q.ID)
+		return bad("the instance ID is %s in the URL, but %s in the body", id, q.ID)
 	}
 	if q.ID = id; q.Address == "" {
 		q.Address = id
@@ -137,26 +137,26 @@ func (q *request) complete(id string) error {
 	}
 	for name, port := range q.Ports {
 		if port < 1 || port > math.MaxUint16 {
-			return bad("the port %q is %d: want 1 to 65535", name, port)
+			return bad("port %q is %d: want 1 to 65535", name, port)
 		}
 	}
 	if q.Weight != nil && !(*q.Weight >= minWeight && *q.Weight <= maxWeight) {
-		return bad(`the weight is %v: want %v to %v. To take an instance out of use, say "state": `+
+		return bad(`invalid weight %v: want %v to %v; to stop traffic, set "state": `+
 			`"draining"`, *q.Weight, minWeight, maxWeight)
 	}
 	if q.Load < 0 {
-		return bad("the load is %v: 0 is idle, and 1 as much as the instance can take", q.Load)
+		return bad("invalid load %v: want 0 (idle) or more, where 1 is full capacity", q.Load)
 	}
 	if err := q.state.UnmarshalText([]byte(q.State)); err != nil || q.State != "" &&
 		q.state.String() != q.State || q.state == discovery.Unreachable {
-		return bad("the state %q: there are passing, warning, starting, draining and critical",
+		return bad("invalid state %q: want passing, warning, starting, draining or critical",
 			q.State)
 	}
 	q.ttl = defaultTTL
 	if q.TTL != "" {
 		var err error
 		if q.ttl, err = time.ParseDuration(q.TTL); err != nil || q.ttl < minTTL || q.ttl > maxTTL {
-			return bad("the ttl %q: want a duration with its unit, from 1s to 24h, like 30s", q.TTL)
+			return bad("invalid ttl %q: want a duration from 1s to 24h, like 30s", q.TTL)
 		}
 	}
 	return nil

@@ -45,16 +45,15 @@ func wishOf(r *http.Request) (wish, error) {
 	if index == "" {
 		if wait != "" {
 			return wish{}, refuse(http.StatusBadRequest,
-				"wait needs index=N as well, the index of the last answer: the next one comes "+
-					"when there is another")
+				"the wait parameter requires index=N, the index from the previous response")
 		}
 		return wish{}, nil
 	}
 	x := wish{wait: defaultWait}
 	var err error
 	if x.index, err = strconv.ParseUint(index, 10, 64); err != nil {
-		return x, refuse(http.StatusBadRequest, fmt.Sprintf("index=%q: want the number that the "+
-			"last answer has as its index", index))
+		return x, refuse(http.StatusBadRequest, fmt.Sprintf(
+			"index=%q: want the index from the previous response", index))
 	}
 	if wait == "" {
 		return x, nil
@@ -82,8 +81,8 @@ func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
 		case h.waiting <- struct{}{}:
 			defer func() { <-h.waiting }()
 		default:
-			fail(w, fmt.Errorf("%d requests wait here for changes, "+
-				"and there is no room for more: ask another member, or run an agent on each host",
+			fail(w, fmt.Errorf("this server has reached its limit of %d long polls and streams: "+
+				"use another member, or run an agent on each host",
 				cap(h.waiting)))
 			return
 		}

@@ -61,22 +61,25 @@ func New() *Metrics {
 		return prometheus.NewDesc("strata_"+name, help, labels, nil)
 	}
 	return &Metrics{
-		services: desc("discovery_services", "Services that everybody may see."),
-		instances: desc("discovery_instances", "Instances of a service, as its callers see them.",
+		services: desc("discovery_services", "Number of world-readable services."),
+		instances: desc("discovery_instances",
+			"Number of instances of a service in each state, as seen by its callers.",
 			"service", "state"),
 		changes: desc("discovery_changes_total",
-			"Changes of a service that its callers could see, since this process follows "+
-				"it.", "service"),
-		age: desc("discovery_age_seconds", "How old the service may be as this process knows it.",
+			"Total caller-visible changes to a service since this process started watching it.",
 			"service"),
-		kept: desc("discovery_kept", "1 while callers go on with instances from before: most have "+
-			"vanished at once, or the cluster is out of reach.", "service"),
-		answers: desc("dns_answers_total", "Answers to questions of DNS.", "code"),
-		limited: desc("dns_limited_total", "Answers over UDP that told a client to ask over TCP, as "+
-			"it had too many."),
+		age: desc("discovery_age_seconds",
+			"Upper bound on the age of this process's view of a service.",
+			"service"),
+		kept: desc("discovery_kept", "1 if callers are using the last known instances of a "+
+			"service because most instances disappeared at once or the cluster is "+
+			"unreachable, otherwise 0.", "service"),
+		answers: desc("dns_answers_total", "Total DNS responses, by response code.", "code"),
+		limited: desc("dns_limited_total", "Total UDP responses that told a client to retry "+
+			"over TCP because it exceeded the DNS rate limit."),
 		checks: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "strata_discovery_check_duration_seconds",
-			Help: "How long checks of instances took.",
+			Help: "Duration of instance health checks, by result.",
 		}, []string{"result"}),
 	}
 }
