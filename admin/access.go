@@ -13,20 +13,20 @@ import (
 	"strings"
 )
 
-// Role is what a user may do. Each of the first three includes those before it.
+// Role is a set of permissions on the admin API. Changes includes BacksUp, which includes Reads.
 type Role int
 
 const (
-	Reads   Role = 1 + iota // looks at the member and its cluster
-	BacksUp                 // fetches backups: all data, and the digests of passwords
-	Changes                 // restores, changes the members, seals writes
-	// Registers is for programs: it reads, and registers instances of services. Changes includes
-	// it, and BacksUp does not.
+	Reads   Role = 1 + iota // may view the status of the member and its cluster
+	BacksUp                 // may also read all data, including password digests in backups
+	Changes                 // may also modify data, membership, routes and rate limits
+	// Registers is the role for applications: it includes Reads and may register service instances.
+	// Changes includes Registers, but BacksUp does not.
 	Registers
 )
 
-// may tells whether r includes need.
-func (r Role) may(need Role) bool {
+// includes reports whether role r grants everything that role need grants.
+func (r Role) includes(need Role) bool {
 	switch {
 	case r == Registers:
 		return need == Reads || need == Registers
@@ -50,37 +50,40 @@ func (r Role) String() string {
 	return "none"
 }
 
-// User is somebody who has a token, a certificate, or both.
+// User is an admin API user, who authenticates with a bearer token or a client certificate.
 type User struct {
 	Name string
 	Role Role
-	// Token comes in the header "Authorization: Bearer TOKEN". Empty: the user has none.
+	// Token is the secret that the user sends as "Authorization: Bearer TOKEN". If empty, the user
+	// cannot authenticate with a token.
 	Token string
-	// Subject is that of the user's certificate, in RFC 2253 form. Certificates count as far as the
-	// server's TLS has verified them. Empty: the user has none.
+	// Subject is the subject of the user's client certificate, in RFC 2253 form. Only certificates
+	// that the HTTP server has verified are accepted. If empty, the user cannot authenticate with a
+	// certificate.
 	Subject string
 }
 
-// Access decides who may ask for what. /healthz, /readyz and /metrics are open to everybody.
+// Access is the authorization policy of the admin API. /healthz, /readyz and /metrics never require
+// authorization.
 //
-// While there are no users, callers over loopback may do everything, and other machines what
-// Strangers says. As soon as there are some, everybody must be one of them; credentials of other
-// machines count over TLS only.
+// While no users are defined, loopback clients have full access and remote clients have the role
+// Strangers. Once a user exists, every client must authenticate, and remote clients must use TLS.
 type Access struct {
-	// Users is called at each request, concurrently. Nil: there are none.
+	// Users returns the current users. It is called concurrently for each request. If nil, no users
+	// are defined.
 	Users func() []User
-	// Strangers is what other machines may do while there are no users; 0: nothing.
+	// Strangers is the role of remote clients while no users are defined. Zero denies them access.
 	Strangers Role
 	// Discovery is the role of callers without credentials on the service discovery paths, whether
 	// or not there are users: Reads to look up services, or Registers to also register and
 	// deregister instances. It grants nothing on other paths, and no drains. 0 disables it.
 	Discovery Role
-	// Hosts are the names that a request over loopback may have in its header Host, besides
-	// localhost and addresses. A web page whose name was made to point to this machine has its own.
+	// Hosts lists the Host headers that loopback requests may use, in addition to localhost and IP
+	// addresses. Rejecting other names prevents DNS rebinding attacks.
 	Hosts []string
 }
 
-// refusal is the answer to a caller that lacks the right.
+// refusal is the HTTP status and message for a request that is denied.
 type refusal struct {
 	code int
 	text string
@@ -90,9 +93,9 @@ func refuse(code int, format string, args ...any) *refusal {
 	return &refusal{code, fmt.Sprintf(format, args...)}
 }
 
-// admit returns the caller's name, and whether that is one of the users. It may be known although
-// the request is refused.
-func (a *Access) admit(r *http.Request, need Role) (name string, signedIn bool, no *refusal) {
+// authorize checks that the caller has the required role. It returns the caller's name and whether
+// the caller authenticated as a user. Both may be set even if the request is denied.
+func (a *Access) authorize(r *http.Request, need Role) (name string, signedIn bool, no *refusal) {
 	if a == nil {
 		return "anybody", false, nil
 	}
@@ -100,11 +103,11 @@ func (a *Access) admit(r *http.Request, need Role) (name string, signedIn bool, 
 	if a.Users != nil {
 		users = a.Users()
 	}
-	here := local(r)
+	here := isLocal(r)
 	switch {
 	case len(users) == 0 && here:
 		return "local", false, a.checkHost(r)
-	case len(users) == 0 && a.Strangers.may(need):
+	case len(users) == 0 && a.Strangers.includes(need):
 		return "stranger", false, nil
 	case len(users) == 0:
 		return "", false, refuse(http.StatusForbidden, "remote access to this endpoint requires "+
@@ -117,7 +120,7 @@ func (a *Access) admit(r *http.Request, need Role) (name string, signedIn bool, 
 	}
 	u := identify(r, users)
 	switch {
-	case u != nil && !u.Role.may(need):
+	case u != nil && !u.Role.includes(need):
 		return u.Name, true, refuse(http.StatusForbidden,
 			"permission denied: user %s has role %q, but this request requires role %q",
 			u.Name, u.Role, need)
@@ -145,19 +148,19 @@ func (a *Access) admitsAnonymous(r *http.Request) bool {
 	rest, isService := strings.CutPrefix(path, "/v1/services/")
 	switch r.Method {
 	case http.MethodGet, http.MethodHead:
-		return a.Discovery.may(Reads) && (isService || path == "/v1/services" ||
+		return a.Discovery.includes(Reads) && (isService || path == "/v1/services" ||
 			path == "/v1/http_sd" || path == "/v1/openapi.yaml")
 	case http.MethodPut, http.MethodDelete:
 		service, id, _ := strings.Cut(rest, "/")
-		return a.Discovery.may(Registers) && isService && service != "" && id != "" &&
+		return a.Discovery.includes(Registers) && isService && service != "" && id != "" &&
 			!strings.Contains(id, "/")
 	}
 	return false
 }
 
-// checkHost refuses requests over loopback that name a foreign host.
+// checkHost rejects loopback requests whose Host header is not an allowed name for this server.
 func (a *Access) checkHost(r *http.Request) *refusal {
-	if a == nil || !local(r) {
+	if a == nil || !isLocal(r) {
 		return nil
 	}
 	host := r.Host
@@ -176,11 +179,12 @@ func (a *Access) checkHost(r *http.Request) *refusal {
 		host, host)
 }
 
-// identify finds the user whose token or certificate a request has; nil: nobody's.
+// identify returns the user whose token or certificate the request presents, or nil if none
+// matches.
 func identify(r *http.Request, users []User) (found *User) {
 	if scheme, token, _ := strings.Cut(r.Header.Get("Authorization"),
 		" "); strings.EqualFold(scheme, "Bearer") {
-		// All are compared, and by their digests, so that the time tells nothing.
+		// Compare fixed-size digests with every user, so that timing reveals nothing about tokens.
 		given := sha256.Sum256([]byte(strings.TrimSpace(token)))
 		for i := range users {
 			own := sha256.Sum256([]byte(users[i].Token))
@@ -201,7 +205,7 @@ func identify(r *http.Request, users []User) (found *User) {
 	return nil
 }
 
-// certificate is the client's, if TLS has verified it.
+// certificate returns the request's verified client certificate, or nil if there is none.
 func certificate(r *http.Request) *x509.Certificate {
 	if r.TLS == nil || len(r.TLS.VerifiedChains) == 0 {
 		return nil
@@ -209,7 +213,7 @@ func certificate(r *http.Request) *x509.Certificate {
 	return r.TLS.VerifiedChains[0][0]
 }
 
-// subject is a certificate's, in RFC 2253 form, with its parts in the certificate's own order.
+// subject returns the certificate's subject in RFC 2253 form, preserving its attribute order.
 func subject(c *x509.Certificate) string {
 	var parts pkix.RDNSequence
 	if _, err := asn1.Unmarshal(c.RawSubject, &parts); err != nil {
@@ -218,8 +222,8 @@ func subject(c *x509.Certificate) string {
 	return parts.String()
 }
 
-// local tells whether a request came over loopback, or by a socket of this machine.
-func local(r *http.Request) bool {
+// isLocal reports whether a request arrived over loopback or a Unix socket.
+func isLocal(r *http.Request) bool {
 	switch here := r.Context().Value(http.LocalAddrContextKey).(type) {
 	case *net.UnixAddr:
 		return true

@@ -20,8 +20,8 @@ const (
 type denialLimiter struct {
 	mu         sync.Mutex
 	since      time.Time      // start of the window
-	logged     map[string]int // by host, in this window
-	suppressed int            // since the last record
+	logged     map[string]int // denials logged per host in this window
+	suppressed int            // denials omitted since the last log record
 }
 
 // allow reports whether to log a denial, and how many were suppressed since the last record.

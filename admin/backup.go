@@ -11,19 +11,19 @@ import (
 	"github.com/strata-coord/strata/internal/httpjson"
 )
 
-// A client that fetches a backup has to take each piece of it in time: one that nobody takes may
-// hold up the member's own snapshots.
+// A client must read each chunk of a backup within a timeout, because a stalled download can block
+// the member's own snapshots.
 const (
-	stalled     = 8 * time.Second
-	backupPiece = 32 << 10
+	backupChunkTimeout = 8 * time.Second
+	backupChunkSize    = 32 << 10
 )
 
-// backup answers GET /v1/backup with the stream of a backup; ?stale=true: of what the member has,
-// without asking the majority. What goes wrong before the first byte is told with 503; after it,
-// the connection is cut.
+// backup serves GET /v1/backup. With stale=true, it streams the local replica without contacting a
+// quorum. An error before the first byte yields an error status; a later error aborts the
+// connection.
 func (h handler) backup(w http.ResponseWriter, r *http.Request) {
 	if h.cfg.Backup == nil {
-		h.lacks(w, "the backup endpoint is disabled on this member")
+		h.notImplemented(w, "the backup endpoint is disabled on this member")
 		return
 	}
 	out := &backupStream{w: w, control: http.NewResponseController(w)}
@@ -39,7 +39,8 @@ func (h handler) backup(w http.ResponseWriter, r *http.Request) {
 	default:
 		h.cfg.Logger.Warn("backup download failed before completion",
 			"to", r.RemoteAddr, "err", err)
-		// The end of the answer can't be written any more, so the client sees that it is cut.
+		// An expired deadline keeps the server from terminating the response normally, so the
+		// client can detect that the backup is truncated.
 		if err := out.control.SetWriteDeadline(time.Unix(1, 0)); err != nil {
 			h.cfg.Logger.Debug("failed to abort the connection of an incomplete backup download",
 				"err", err)
@@ -47,7 +48,7 @@ func (h handler) backup(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// backupStream gives each piece of a backup its time.
+// backupStream writes a backup to an HTTP response, with a separate deadline for each chunk.
 type backupStream struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
@@ -56,8 +57,8 @@ type backupStream struct {
 }
 
 func (s *backupStream) Write(b []byte) (n int, err error) {
-	for piece := range slices.Chunk(b, backupPiece) {
-		m, err := s.writePiece(piece)
+	for piece := range slices.Chunk(b, backupChunkSize) {
+		m, err := s.writeChunk(piece)
 		s.sent += int64(m)
 		if n += m; err != nil {
 			return n, err
@@ -66,35 +67,37 @@ func (s *backupStream) Write(b []byte) (n int, err error) {
 	return n, nil
 }
 
-func (s *backupStream) writePiece(b []byte) (int, error) {
+func (s *backupStream) writeChunk(b []byte) (int, error) {
 	if !s.begun {
 		s.begun = true
 		s.w.Header().Set("Content-Type", "application/octet-stream")
 		s.w.Header().Set("Cache-Control", "no-store")
 	}
-	if err := s.control.SetWriteDeadline(time.Now().Add(stalled)); err != nil &&
+	if err := s.control.SetWriteDeadline(time.Now().Add(backupChunkTimeout)); err != nil &&
 		!errors.Is(err, http.ErrNotSupported) {
 		return 0, err
 	}
 	return s.w.Write(b)
 }
 
-// Backup writes a backup to w; stale: of what the member has, without asking the majority.
+// Backup writes a backup of the replicated tree to w. If stale is true, it uses the local replica
+// without contacting a quorum.
 type Backup func(ctx context.Context, w io.Writer, stale bool) error
 
-// confirmHeader must say what the request does, so that neither a slip nor a web page replaces the
-// tree.
+// confirmHeader is required on destructive requests and must name the operation. It guards against
+// mistakes and against requests forged by web pages.
 const confirmHeader = "Strata-Confirm"
 
-// Restored is the body of an answer to POST /v1/restore. Fields may be added.
+// Restored is the response of POST /v1/restore. Fields may be added.
 type Restored struct {
-	Zxid          string `json:"zxid"`           // of the tree since then, hexadecimal
-	BackupZxid    string `json:"backup_zxid"`    // that of the backup
-	Znodes        int    `json:"znodes"`         // in the backup
-	EndedSessions int    `json:"ended_sessions"` // that the tree knew
+	Zxid          string `json:"zxid"`           // zxid of the tree after the restore, in hex
+	BackupZxid    string `json:"backup_zxid"`    // zxid at which the backup was taken
+	Znodes        int    `json:"znodes"`         // number of znodes in the backup
+	EndedSessions int    `json:"ended_sessions"` // number of sessions that the restore closed
 }
 
-// Restore replaces the cluster's tree by a backup. ErrBadQuestion: it is none.
+// Restore replaces the cluster's replicated tree with a backup. If the input is not a valid backup,
+// the error wraps [ErrBadQuestion].
 type Restore func(ctx context.Context, backup io.Reader) (Restored, error)
 
 // restore serves POST /v1/restore, which requires the header Strata-Confirm: restore. The body is a
@@ -102,7 +105,7 @@ type Restore func(ctx context.Context, backup io.Reader) (Restored, error)
 func (h handler) restore(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case h.cfg.Restore == nil:
-		h.lacks(w, "the restore endpoint is disabled on this member")
+		h.notImplemented(w, "the restore endpoint is disabled on this member")
 		return
 	case r.Header.Get(confirmHeader) != "restore":
 		httpjson.Text(w, http.StatusBadRequest,

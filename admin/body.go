@@ -7,17 +7,17 @@ import (
 	"time"
 )
 
-// maxPause bounds the pauses of a client that sends a body.
+// maxPause is the longest that a client may pause while sending a request body.
 const maxPause = 30 * time.Second
 
-// patient gives each piece of a request's body its time. A body may be long, a backup for example,
-// but a client that stops in the middle must not keep its connection.
-func patient(next http.Handler) http.Handler {
+// withBodyTimeout applies a deadline to each read of a request body. Large bodies such as backups
+// may take any total time, but a client that stalls loses its connection.
+func withBodyTimeout(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Body != nil && r.Body != http.NoBody {
 			b := &body{r.Body, http.NewResponseController(w)}
-			// The server reads what a handler leaves of it before it sends the answer.
-			b.wait(time.Now().Add(maxPause))
+			// Set a deadline now, because net/http drains any unread body before it responds.
+			b.setDeadline(time.Now().Add(maxPause))
 			r.Body = b
 		}
 		next.ServeHTTP(w, r)
@@ -30,13 +30,13 @@ type body struct {
 }
 
 func (b *body) Read(p []byte) (int, error) {
-	b.wait(time.Now().Add(maxPause))
+	b.setDeadline(time.Now().Add(maxPause))
 	n, err := b.ReadCloser.Read(p)
-	if errors.Is(err, io.EOF) { // what follows is not about the body
-		b.wait(time.Time{})
+	if errors.Is(err, io.EOF) { // the deadline applies only to the body
+		b.setDeadline(time.Time{})
 	}
 	return n, err
 }
 
-// wait sets until when the next piece has to come. A connection without deadlines has none.
-func (b *body) wait(until time.Time) { _ = b.control.SetReadDeadline(until) }
+// setDeadline sets the deadline for the next read, if the connection supports deadlines.
+func (b *body) setDeadline(until time.Time) { _ = b.control.SetReadDeadline(until) }

@@ -14,8 +14,7 @@ import (
 	"github.com/strata-coord/strata/internal/httpjson"
 )
 
-// aliases are the names of the commands of ZooKeeper's AdminServer: each stands for a canonical
-// one.
+// aliases maps every name of a ZooKeeper AdminServer command to its canonical name.
 var aliases = map[string]string{
 	"ruok": "ruok", "server_stats": "server_stats", "srvr": "server_stats", "stats": "stats",
 	"stat": "stats", "monitor": "monitor", "mntr": "monitor",
@@ -40,7 +39,7 @@ var aliases = map[string]string{
 	"snapshot": "snapshot", "snap": "snapshot", "restore": "restore", "rest": "restore",
 }
 
-// commandNames are the canonical names, sorted.
+// commandNames returns the sorted canonical names of the AdminServer commands.
 func commandNames() []string {
 	var names []string
 	for _, name := range aliases {
@@ -59,8 +58,8 @@ func (h handler) commandList(w http.ResponseWriter, _ *http.Request) {
 	httpjson.Send(w, http.StatusOK, "text/html; charset=utf-8", b.Bytes())
 }
 
-// roleFor returns the role that a command needs. Some change something though they are asked by
-// GET.
+// roleFor returns the role that an AdminServer command requires. Some commands modify state even
+// when they are sent with GET.
 func roleFor(r *http.Request) Role {
 	switch aliases[r.PathValue("name")] {
 	case "snapshot":
@@ -75,9 +74,9 @@ func roleFor(r *http.Request) Role {
 	return Reads
 }
 
-// answerCommand answers one command, in ZooKeeper's shape: always with 200, what went wrong stands
-// in the field error.
-func (h handler) answerCommand(w http.ResponseWriter, r *http.Request) {
+// serveCommand runs an AdminServer command. As in ZooKeeper, a command that fails still has status
+// 200, and reports the failure in the "error" field.
+func (h handler) serveCommand(w http.ResponseWriter, r *http.Request) {
 	asked := r.PathValue("name")
 	name, known := aliases[asked]
 	switch {
@@ -112,7 +111,7 @@ func (h handler) answerCommand(w http.ResponseWriter, r *http.Request) {
 	httpjson.Send(w, http.StatusOK, "application/json", body)
 }
 
-// failCommand answers a command that did nothing, with another status than 200.
+// failCommand sends an error status for a command that was not executed.
 func (h handler) failCommand(w http.ResponseWriter, name string, code int, err error) {
 	body, encodeErr := commandBody(name, nil, err)
 	if encodeErr != nil {
@@ -122,8 +121,8 @@ func (h handler) failCommand(w http.ResponseWriter, name string, code int, err e
 	httpjson.Send(w, code, "application/json", body)
 }
 
-// restoreCommand is the command restore, whose body is a backup. Its content type is what ZooKeeper
-// asks for, and what no web page can send to another site unasked.
+// restoreCommand serves the AdminServer's restore command, whose body is a backup. The required
+// content type matches ZooKeeper's, and browsers cannot send it cross-origin without a preflight.
 func (h handler) restoreCommand(w http.ResponseWriter, r *http.Request) {
 	if r.Header.Get("Content-Type") != "application/octet-stream" {
 		h.failCommand(w, "restore", http.StatusBadRequest, errNoStream)
@@ -147,7 +146,7 @@ func (h handler) restoreCommand(w http.ResponseWriter, r *http.Request) {
 var errNoStream = errors.New(
 	"send the backup as the request body, with the header Content-Type: application/octet-stream")
 
-// commandBody is the fields with the command's name and its error behind them.
+// commandBody encodes a command's result fields, followed by "command" and "error".
 func commandBody(name string, fields json.Marshaler, failed error) ([]byte, error) {
 	object := []byte("{}")
 	if fields != nil && failed == nil {
@@ -178,14 +177,15 @@ func commandBody(name string, fields json.Marshaler, failed error) ([]byte, erro
 	return prettify(append(whole, end[1:]...))
 }
 
-// member is the beginning of a line of an object.
-var member = regexp.MustCompile(`(?m)^(\s*"(?:[^"\\]|\\.)*"):`)
+// jsonKeyPattern matches an object key and its colon at the start of a line of indented JSON.
+var jsonKeyPattern = regexp.MustCompile(`(?m)^(\s*"(?:[^"\\]|\\.)*"):`)
 
-// prettify lays JSON out as ZooKeeper does: two blanks, and one before each colon.
+// prettify formats JSON as ZooKeeper does, with two-space indentation and a space before each
+// colon.
 func prettify(b []byte) ([]byte, error) {
 	var out bytes.Buffer
 	if err := json.Indent(&out, b, "", "  "); err != nil {
 		return nil, fmt.Errorf("admin: format the command response: %w", err)
 	}
-	return member.ReplaceAll(out.Bytes(), []byte("$1 :")), nil
+	return jsonKeyPattern.ReplaceAll(out.Bytes(), []byte("$1 :")), nil
 }

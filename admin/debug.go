@@ -18,23 +18,23 @@ import (
 	"github.com/strata-coord/strata/internal/retry"
 )
 
-// Debug is the body of /v1/debug: what goes on in this process. Fields may be added.
+// Debug is the response of /v1/debug: a diagnostic snapshot of the process. Fields may be added.
 type Debug struct {
 	Time  time.Time `json:"time"`
-	Hangs []string  `json:"hangs"` // as in Status
+	Hangs []string  `json:"hangs"` // see Status.Hangs
 	*stacks.Picture
-	Disk   *Disk  `json:"disk,omitempty"` // null: it is not known
+	Disk   *Disk  `json:"disk,omitempty"` // nil if the state of the disk is unknown
 	Memory Memory `json:"memory"`
-	// Log has the last messages of the log, the newest last.
+	// Log holds the most recent log messages, oldest first.
 	Log []string `json:"log"`
 }
 
-// Disk is the disk of a member.
+// Disk describes the disk that holds a member's data directory.
 type Disk struct {
 	Dir     string `json:"dir"`
-	Trouble string `json:"trouble,omitempty"` // what is wrong with it
-	Free    uint64 `json:"free_bytes"`        // 0: not known
-	Fsyncs  int64  `json:"fsyncs"`            // since the start
+	Trouble string `json:"trouble,omitempty"` // the current disk problem, if any
+	Free    uint64 `json:"free_bytes"`        // free space, or 0 if unknown
+	Fsyncs  int64  `json:"fsyncs"`            // number of fsyncs since startup
 	MeanMS  Millis `json:"fsync_mean_ms"`
 	MaxMS   Millis `json:"fsync_max_ms"`
 	// RecentMS is a moving average of the latest fsyncs.
@@ -45,15 +45,15 @@ type Disk struct {
 	Histogram *Histogram `json:"-"`
 }
 
-// Memory is what Go says of the memory of this process, in bytes.
+// Memory is the Go runtime's memory usage, in bytes.
 type Memory struct {
-	Heap  uint64 `json:"heap_bytes"`   // in use
-	Taken uint64 `json:"system_bytes"` // from the system
-	// Limit is GOMEMLIMIT; missing: there is none.
+	Heap  uint64 `json:"heap_bytes"`   // heap memory in use
+	Taken uint64 `json:"system_bytes"` // memory obtained from the OS and not released
+	// Limit is the value of GOMEMLIMIT, or 0 if there is no limit.
 	Limit int64 `json:"limit_bytes,omitempty"`
 }
 
-// Millis is a duration that is written as a number of milliseconds.
+// Millis is a duration that is encoded in JSON as a number of milliseconds.
 type Millis time.Duration
 
 // MarshalJSON implements json.Marshaler.
@@ -69,12 +69,12 @@ func (m *Millis) UnmarshalJSON(b []byte) error {
 }
 
 func (h handler) debug(w http.ResponseWriter, _ *http.Request) {
-	s := h.door.look()
+	s := h.monitor.currentStatus()
 	d := Debug{
-		Time: time.Now(), Hangs: append([]string{}, s.Hangs...), Picture: h.door.picture(),
+		Time: time.Now(), Hangs: append([]string{}, s.Hangs...), Picture: h.monitor.goroutineDump(),
 		Memory: memory(), Log: h.cfg.Log.Lines(),
 	}
-	if disk, hangs := h.door.disk.get(); hangs == 0 {
+	if disk, hangs := h.monitor.disk.get(); hangs == 0 {
 		d.Disk = disk
 	}
 	httpjson.WriteIndented(w, &d)
@@ -84,19 +84,19 @@ func memory() Memory {
 	var s runtime.MemStats
 	runtime.ReadMemStats(&s)
 	m := Memory{Heap: s.HeapInuse, Taken: s.Sys - s.HeapReleased}
-	if limit := debug.SetMemoryLimit(-1); limit < 1<<62 { // it only asks
+	if limit := debug.SetMemoryLimit(-1); limit < 1<<62 { // -1 reads the limit without changing it
 		m.Limit = limit
 	}
 	return m
 }
 
 const (
-	mostSeconds = 300 // of a profile that takes its time
-	// contention is the part of the waits for locks that a profile of them has, one in so many.
+	maxProfileSeconds = 300 // longest duration of a timed profile
+	// contention is the sampling rate of mutex profiles: one in this many events is recorded.
 	contention = 100
 )
 
-// profileList tells which profiles there are.
+// profileList serves the list of available runtime profiles.
 func (h handler) profileList(w http.ResponseWriter, _ *http.Request) {
 	text := "profile?seconds=30  CPU profile\ntrace?seconds=1  Go execution trace\n"
 	for _, p := range pprof.Profiles() {
@@ -107,15 +107,15 @@ func (h handler) profileList(w http.ResponseWriter, _ *http.Request) {
 		"mutex profiles require ?seconds=N and sample only during that time.")
 }
 
-// profile answers /debug/pprof/NAME, as net/http/pprof does: that one would offer them to all
-// who reach another listener of the program.
+// profile serves /debug/pprof/NAME. It avoids net/http/pprof, because importing that package would
+// expose the profiles without authentication on the application's default mux.
 func (h handler) profile(w http.ResponseWriter, r *http.Request) {
 	name, q := r.PathValue("name"), r.URL.Query()
 	seconds, err := strconv.Atoi(cmp.Or(q.Get("seconds"), "0"))
-	if err != nil || seconds < 0 || seconds > mostSeconds {
+	if err != nil || seconds < 0 || seconds > maxProfileSeconds {
 		httpjson.Text(w, http.StatusBadRequest, fmt.Sprintf(
 			"invalid seconds parameter: want a number from 0 to %d",
-			mostSeconds))
+			maxProfileSeconds))
 		return
 	}
 	level, err := strconv.Atoi(cmp.Or(q.Get("debug"), "0"))
@@ -125,7 +125,7 @@ func (h handler) profile(w http.ResponseWriter, r *http.Request) {
 		httpjson.Text(w, http.StatusBadRequest, "invalid debug parameter: want 0, 1 or 2")
 		return
 	case name == "profile" || name == "trace":
-		h.record(w, r, name, seconds)
+		h.recordProfile(w, r, name, seconds)
 		return
 	case p == nil:
 		httpjson.Text(w, http.StatusNotFound, "unknown profile: see /debug/pprof/ for a list")
@@ -135,7 +135,7 @@ func (h handler) profile(w http.ResponseWriter, r *http.Request) {
 		runtime.GC()
 	}
 	if (name == "mutex" || name == "block") && seconds > 0 &&
-		!h.measure(r.Context(), name, seconds) {
+		!h.sampleContention(r.Context(), name, seconds) {
 		httpjson.Text(w, http.StatusConflict, "another profile is already being recorded")
 		return
 	}
@@ -145,13 +145,13 @@ func (h handler) profile(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// measure has Go note for a while who waits for locks and the like. It returns false if somebody
-// else has it do so.
-func (h handler) measure(ctx context.Context, name string, seconds int) bool {
-	if !h.door.measuring.TryLock() {
+// sampleContention enables mutex or block profiling for the given time. It returns false if another
+// request is already sampling.
+func (h handler) sampleContention(ctx context.Context, name string, seconds int) bool {
+	if !h.monitor.measuring.TryLock() {
 		return false
 	}
-	defer h.door.measuring.Unlock()
+	defer h.monitor.measuring.Unlock()
 	if name == "mutex" {
 		before := runtime.SetMutexProfileFraction(contention)
 		defer runtime.SetMutexProfileFraction(before)
@@ -159,12 +159,13 @@ func (h handler) measure(ctx context.Context, name string, seconds int) bool {
 		runtime.SetBlockProfileRate(int(time.Millisecond / contention))
 		defer runtime.SetBlockProfileRate(0)
 	}
-	_ = retry.Sleep(ctx, time.Duration(seconds)*time.Second) // a disconnect ends it early
+	// a client disconnect ends sampling early
+	_ = retry.Sleep(ctx, time.Duration(seconds)*time.Second)
 	return true
 }
 
-// record answers with what happens from now on.
-func (h handler) record(w http.ResponseWriter, r *http.Request, name string, seconds int) {
+// recordProfile records a CPU profile or an execution trace and streams it to the client.
+func (h handler) recordProfile(w http.ResponseWriter, r *http.Request, name string, seconds int) {
 	start, stop := pprof.StartCPUProfile, pprof.StopCPUProfile
 	if seconds = cmp.Or(seconds, 30); name == "trace" {
 		start, stop = trace.Start, trace.Stop
@@ -178,7 +179,7 @@ func (h handler) record(w http.ResponseWriter, r *http.Request, name string, sec
 		httpjson.Text(w, http.StatusConflict, "profiling is already in progress: "+err.Error())
 		return
 	}
-	_ = retry.Sleep(r.Context(), time.Duration(seconds)*time.Second) // a disconnect ends it early
+	_ = retry.Sleep(r.Context(), time.Duration(seconds)*time.Second) // ends early on a disconnect
 	stop()
 }
 

@@ -1,21 +1,25 @@
-// Package admin is a member's out-of-band HTTP listener: what probes, scrapers and scripts ask.
+// Package admin implements the HTTP admin API and web console of a member or agent: health probes,
+// Prometheus metrics, status, diagnostics, backups and membership changes.
 //
-//	GET /healthz    200 while the process runs
-//	GET /readyz     200 when clients are served, else 503 with the reason; ?for=discovery: when eventual routes are
-//	GET /metrics    Prometheus
-//	GET /v1/status  the member's state as JSON, see [Status]
-//	GET /v1/debug   what goes on in this process, see [Debug]; /debug/pprof/ has Go's profiles
-//	GET /v1/backup  a backup of the replicated tree; ?stale=true: without asking the majority
-//	GET /v1/members  the members, and how far each has come, see [MemberStatus]
-//	POST /v1/members/NAME?change=remove|promote|demote  needs the header Strata-Confirm: members; force=true: see coord.Node.ChangeMember
-//	POST /v1/leave  takes this member out of its cluster for good, and stops it; needs the header Strata-Confirm: leave NAME; force=true: see coord.Node.Leave
-//	GET /commands, /commands/NAME  what ZooKeeper's AdminServer tells; its snapshot and restore are /v1/backup and /v1/restore
-//	POST /v1/restore  the body, a backup, takes the tree's place; needs the header Strata-Confirm: restore; see [Restored]
+// Most applications should use package server, which connects this package to a node. Use admin
+// directly to decode API responses such as [Status], or to build a custom server: [Handler] returns
+// an http.Handler that obtains all its data from the callbacks in [Config], and [Access] controls
+// authorization.
 //
-// Probes, metrics, status and debug also answer while the member hangs, and say what it waits for.
+// The main endpoints are listed below. docs/reference/http-api.md describes all of them.
 //
-// [Access] decides who may ask.
+//	GET  /healthz          200 while the process is running
+//	GET  /readyz           200 if clients are served, otherwise 503 with the reason
+//	GET  /metrics          Prometheus metrics
+//	GET  /v1/status        member and cluster status; see [Status]
+//	GET  /v1/debug         goroutines, memory and recent log messages; see [Debug]
+//	GET  /v1/backup        a backup of the replicated tree
+//	POST /v1/restore       replace the replicated tree with a backup; see [Restored]
+//	GET  /v1/members       members and their replication lag; see [MemberStatus]
+//	POST /v1/members/NAME  remove, promote or demote a member
+//	POST /v1/leave         remove this member from the cluster and stop it
+//	GET  /commands/NAME    ZooKeeper AdminServer commands
 //
-// The package knows no tier: it is fed by the functions of [Config], and serves as well for a
-// member that is embedded in a program of yours.
+// Probes, metrics, /v1/status and /v1/debug keep responding while the member is stalled, for
+// example by a deadlock or a hung disk, and report what it is blocked on.
 package admin

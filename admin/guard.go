@@ -8,7 +8,7 @@ import (
 	"github.com/strata-coord/strata/internal/httpjson"
 )
 
-// guard lets next answer who may ask for it, and writes the audit line of what changes anything.
+// guard wraps next with authorization and writes an audit record for requests that modify state.
 func (h handler) guard(need func(*http.Request) Role, next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) { h.guarded(need(r), next, w, r) }
 }
@@ -20,17 +20,17 @@ func (h handler) guarded(role Role, next http.HandlerFunc, w http.ResponseWriter
 		return
 	}
 	began := time.Now()
-	who, signedIn, no := h.cfg.Access.admit(r, role)
+	who, signedIn, no := h.cfg.Access.authorize(r, role)
 	if no != nil && role != Changes && h.cfg.Access.admitsAnonymous(r) {
 		who, signedIn, no = "anonymous", false, nil
 	}
-	audited := &audited{ResponseWriter: w, code: http.StatusOK}
+	audited := &statusRecorder{ResponseWriter: w, code: http.StatusOK}
 	if (role == Changes || role == Registers) && who != "" {
 		w = audited
 		defer func() {
 			level := slog.LevelInfo
 			if r.Method == http.MethodPut && audited.code == http.StatusNoContent {
-				level = slog.LevelDebug // a renewal, as comes every few seconds
+				level = slog.LevelDebug // registration renewals arrive every few seconds
 			}
 			h.cfg.Logger.Log(r.Context(), level, "audit: change requested", "who", who,
 				"from", r.RemoteAddr,
@@ -49,33 +49,34 @@ func (h handler) guarded(role Role, next http.HandlerFunc, w http.ResponseWriter
 	next(w, withUser(r, user{who, signedIn}))
 }
 
-// crossSite tells whether a browser sends this for a page of another site. Such a page can't read
-// the answer, so a link to what only reads is harmless.
+// crossSite reports whether r is a cross-origin browser request that must be rejected. Plain links
+// to read-only endpoints are allowed, because the linking page cannot read the response.
 func crossSite(r *http.Request, role Role) bool {
 	if role == Reads && r.Header.Get("Origin") == "" {
 		return false
 	}
 	asked := *r
-	asked.Method = http.MethodPost // some of ZooKeeper's commands change things by GET
+	asked.Method = http.MethodPost // some ZooKeeper commands modify state on GET
 	return new(http.CrossOriginProtection).Check(&asked) != nil
 }
 
-// audited remembers the status of an answer.
-type audited struct {
+// statusRecorder captures the status code of a response for the audit log.
+type statusRecorder struct {
 	http.ResponseWriter
 	code int
 }
 
-func (a *audited) WriteHeader(code int) {
+func (a *statusRecorder) WriteHeader(code int) {
 	a.code = code
 	a.ResponseWriter.WriteHeader(code)
 }
 
-// Unwrap is for http.ResponseController.
-func (a *audited) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+// Unwrap gives http.ResponseController access to the underlying writer.
+func (a *statusRecorder) Unwrap() http.ResponseWriter { return a.ResponseWriter }
 
-// ownHost is for what is open to everybody, and yet not to be read by a foreign web page.
-func (h handler) ownHost(next http.Handler) http.HandlerFunc {
+// requireAllowedHost protects an unauthenticated endpoint from DNS rebinding by checking the Host
+// header.
+func (h handler) requireAllowedHost(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if no := h.cfg.Access.checkHost(r); no != nil {
 			httpjson.Text(w, no.code, no.text)

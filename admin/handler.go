@@ -15,33 +15,38 @@ import (
 	"github.com/strata-coord/strata/internal/httpjson"
 )
 
-// Config feeds the handler. Its functions are called at each request, concurrently; they must not
-// block for long. Where Status, Ready, Discovery, Traffic, Hangs or Disk do so all the same, the
-// handler answers without them, and tells what they wait for.
+// Config supplies the data and operations that [Handler] serves. Only Status is required. An
+// endpoint whose callback or handler is nil responds with 501 Not Implemented.
+//
+// The callbacks are called concurrently and should return promptly. If Status, Ready, Discovery,
+// Traffic, Hangs or Disk blocks, the handler responds without its result and reports the stall.
 type Config struct {
-	// Status tells the member's state. Required.
+	// Status returns the current status of the process. It is required.
 	Status func() Status
-	// Self is what never changes of Status, for a member that hangs before it was asked.
+	// Self holds the constant fields of Status. It is served if Status blocks on its first call.
 	Self Status
-	// Hangs tells what does not get on in the member. It must not wait for it. Nil: nothing is
-	// known.
+	// Hangs returns the member's stalled operations, and must not block on them. It may be nil.
 	Hangs func() []Hang
-	// Disk tells of the member's disk; nil: nothing is known.
+	// Disk returns the state of the member's disk, or nil if that is unknown. It may be nil.
 	Disk func() *Disk
-	// Log has the last messages, for /v1/debug. Nil: there are none.
+	// Log provides the recent log messages for /v1/debug. It may be nil.
 	Log *Log
-	// Connections is how many the server takes at once. An eighth of them stays free for what works
-	// while the member hangs: probes, metrics, /v1/status and /v1/debug. 0: there is no bound.
+	// Connections is the HTTP server's connection limit. The handler reserves an eighth of it for
+	// endpoints that work during a stall, such as probes, metrics, /v1/status and /v1/debug. Zero
+	// means no limit.
 	Connections int
-	// Traffic tells what the client listener has done. Nil: the member serves no clients.
+	// Traffic returns the counters of the ZooKeeper listener. If nil, the counters are zero.
 	Traffic func() Traffic
-	// Command answers a command of ZooKeeper's AdminServer by its canonical name, with an object;
-	// arg gives arguments, empty for none. Nil: the member serves no ZooKeeper clients.
+	// Command runs the ZooKeeper AdminServer command with the given canonical name and returns a
+	// JSON object. arg returns a query parameter, or "" if it is absent. If nil, commands report
+	// that the process serves no ZooKeeper clients.
 	Command func(name string, arg func(string) string) (json.Marshaler, error)
-	// Ready is nil when clients are served, else the reason why not. Nil func: ask Status.
+	// Ready returns nil if the process serves clients, or else the reason why it does not. If the
+	// field is nil, readiness is taken from Status.
 	Ready func() error
-	// Discovery is nil when clients of eventual routes are served, else the reason why not: a
-	// member without a majority serves them though it is not ready. Nil func: it is as Ready.
+	// Discovery returns nil if the process serves eventual routes, or else the reason why it does
+	// not. A member without a quorum is not ready, but still serves these routes. If the field is
+	// nil, the result of Ready applies.
 	Discovery func() error
 	// Quorum is the additional condition of /readyz?for=quorum. It returns nil if the member is
 	// connected to a quorum and has its vote. If nil, Status must not be ReadOnly and, except on an
@@ -50,55 +55,55 @@ type Config struct {
 	// Reads returns nil if cached data is served even though Ready fails, for /readyz?for=reads. If
 	// nil, only Ready and Discovery count.
 	Reads func() error
-	// Backup answers /v1/backup. Nil: it is not offered.
+	// Backup implements GET /v1/backup.
 	Backup Backup
-	// Outcome answers /v1/outcome. Nil: it is not offered.
+	// Outcome implements /v1/outcome, which reports whether a write was applied.
 	Outcome OutcomeFunc
-	// Members and ChangeMember answer /v1/members. Nil: it is not offered.
+	// Members implements GET /v1/members, and ChangeMember implements POST /v1/members/NAME.
 	Members      func(context.Context) ([]MemberStatus, error)
 	ChangeMember ChangeMember
-	// Leave answers /v1/leave. Nil: it is not offered.
+	// Leave implements POST /v1/leave.
 	Leave Leave
-	// Upgrade answers /v1/upgrade. Nil: it is not offered.
+	// Upgrade implements POST /v1/upgrade, which raises the cluster's feature level.
 	Upgrade func(context.Context) error
-	// ChangeRoutes answers POST /v1/routes. Nil: it is not offered.
+	// ChangeRoutes implements POST /v1/routes.
 	ChangeRoutes func(context.Context, RouteChange) (RoutesAnswer, error)
-	// Restore answers /v1/restore. Nil: it is not offered.
+	// Restore implements POST /v1/restore.
 	Restore Restore
-	// Services answers /v1/services and what is below it, /v1/http_sd and /v1/openapi.yaml.
-	// Requests other than GET need the role Registers, and Changes to drain. Nil: it is not
-	// offered.
+	// Services serves /v1/services and its subpaths, /v1/http_sd and /v1/openapi.yaml.
+	// Registrations require the role Registers. Drains, policy changes and removing a service
+	// require Changes.
 	Services http.Handler
-	// Configuration answers below /v1/config. GET needs the role BacksUp, as it tells data, and
-	// other requests Changes. Nil: it is not offered.
+	// Configuration serves the paths under /v1/config. GET requires the role BacksUp because it
+	// exposes stored data. Other methods require Changes.
 	Configuration http.Handler
-	// Tree answers /v1/tree and what is below it. GET needs the role BacksUp, as it tells data, and
-	// DELETE Changes. Nil: it is not offered.
+	// Tree serves /v1/tree and its subpaths. GET requires the role BacksUp because it exposes
+	// stored data. DELETE requires Changes.
 	Tree http.Handler
-	// Locks answers GET /v1/locks. Nil: it is not offered.
+	// Locks serves GET /v1/locks.
 	Locks http.Handler
-	// Requests answers GET /v1/traffic and what is below it. Nil: it is not offered.
+	// Requests serves traffic analysis at GET /v1/traffic and its subpaths.
 	Requests http.Handler
-	// Limits answers /v1/limits and what is below it. Requests other than GET need the role
-	// Changes. Nil: it is not offered.
+	// Limits serves /v1/limits and its subpaths. Methods other than GET require the role Changes.
 	Limits http.Handler
-	// Public wraps what answers requests of users: Services, Configuration, Tree and Locks. See
-	// Paths. Nil: they are asked directly.
+	// Public is optional middleware, typically a rate limiter, for the endpoints that applications
+	// use: Services, Configuration, Tree and Locks. See [Paths].
 	Public func(http.Handler) http.Handler
-	// Metrics are those of other parts of the program, for /metrics.
+	// Metrics are additional collectors to expose at /metrics.
 	Metrics []prometheus.Collector
 	// Registerer, if not nil, also receives Metrics and the handler's own collector, but not the Go
 	// and process collectors.
 	Registerer prometheus.Registerer
-	// Access decides who may ask. Nil: everybody who reaches the handler may, so the program keeps
-	// others away from it. Requests of foreign web pages change nothing in either case.
+	// Access is the authorization policy. If nil, every client has full access, so the application
+	// must protect the handler itself. Cross-origin browser requests can never modify state.
 	Access *Access
 	// Logger receives audit records: changes and backup downloads at level info, rejected
 	// credentials at level warn. If nil, nothing is logged.
 	Logger *slog.Logger
 }
 
-// Handler serves the listener's paths.
+// Handler returns the HTTP handler for the admin API and the console. It is safe for concurrent
+// use. Handler fails if cfg.Status is nil or a metrics collector cannot be registered.
 func Handler(cfg Config) (http.Handler, error) {
 	if cfg.Status == nil {
 		return nil, errors.New("admin: Config.Status is missing")
@@ -115,17 +120,17 @@ func Handler(cfg Config) (http.Handler, error) {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	cfg.complete()
-	h := handler{cfg: cfg, door: newDoor(&cfg), denials: new(denialLimiter)}
-	registry, err := newRegistry(h.door)
+	h := handler{cfg: cfg, monitor: newMonitor(&cfg), denials: new(denialLimiter)}
+	registry, err := newRegistry(h.monitor)
 	if err != nil {
 		return nil, err
 	}
-	return h.sparing(patient(h.mux(registry))), nil
+	return h.reserveConnections(withBodyTimeout(h.mux(registry))), nil
 }
 
 const (
-	mostScrapes = 16
-	scrapeTime  = 10 * time.Second
+	maxScrapes    = 16
+	scrapeTimeout = 10 * time.Second
 )
 
 // complete sets defaults for missing functions.
@@ -151,18 +156,19 @@ func (c *Config) complete() {
 
 type handler struct {
 	cfg     Config
-	door    *door
+	monitor *monitor
 	denials *denialLimiter
 }
 
-// sparing leaves connections free for the door: other requests may hang with the member.
-func (h handler) sparing(next http.Handler) http.Handler {
+// reserveConnections limits concurrent requests that can block on a stalled member, so that
+// connections remain available for probes and diagnostics.
+func (h handler) reserveConnections(next http.Handler) http.Handler {
 	if h.cfg.Connections <= 0 {
 		return next
 	}
 	busy := make(chan struct{}, h.cfg.Connections-(h.cfg.Connections+7)/8)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !isDoor(r.URL.Path) {
+		if !worksDuringStall(r.URL.Path) {
 			select {
 			case busy <- struct{}{}:
 				defer func() { <-busy }()
@@ -178,8 +184,9 @@ func (h handler) sparing(next http.Handler) http.Handler {
 	})
 }
 
-// isDoor tells whether what answers at a path takes no lock of the member's data.
-func isDoor(path string) bool {
+// worksDuringStall reports whether the endpoint at path responds without waiting for the member's
+// locks.
+func worksDuringStall(path string) bool {
 	switch path {
 	case "/", "/healthz", "/readyz", "/metrics", "/v1/status", "/v1/debug", "/v1/access",
 		"/v1/disk":
@@ -188,18 +195,18 @@ func isDoor(path string) bool {
 	return strings.HasPrefix(path, "/debug/pprof/") || strings.HasPrefix(path, "/page/")
 }
 
-// lacks answers a request for what this process does not offer.
-func (h handler) lacks(w http.ResponseWriter, what string) {
-	if h.door.look().Role == RoleAgent {
+// notImplemented responds with 501 to a request for a feature that this process does not provide.
+func (h handler) notImplemented(w http.ResponseWriter, what string) {
+	if h.monitor.currentStatus().Role == RoleAgent {
 		what = "this is an agent: send the request to a member"
 	}
 	httpjson.Text(w, http.StatusNotImplemented, what)
 }
 
-// offered hands a request on to who answers for something; nil: nobody does.
-func (h handler) offered(next http.Handler, lacking string) http.HandlerFunc {
+// optional returns next, or a handler that responds with 501 and the given message if next is nil.
+func (h handler) optional(next http.Handler, lacking string) http.HandlerFunc {
 	if next == nil {
-		return func(w http.ResponseWriter, _ *http.Request) { h.lacks(w, lacking) }
+		return func(w http.ResponseWriter, _ *http.Request) { h.notImplemented(w, lacking) }
 	}
 	return next.ServeHTTP
 }
@@ -236,7 +243,7 @@ func (h handler) healthz(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (h handler) status(w http.ResponseWriter, _ *http.Request) {
-	s := h.door.report()
+	s := h.monitor.report()
 	if s.Members == nil {
 		s.Members = []Member{}
 	}

@@ -8,51 +8,52 @@ import (
 	"github.com/strata-coord/strata/admin/stacks"
 )
 
-// Hang is a part of a member that does not get on.
+// Hang describes an operation in a member that has stopped making progress.
 type Hang struct {
-	What string        // a sentence: "a write to the log hangs"
-	For  time.Duration // since it did
-	// In is the function that does not return, as in stacks: strong.(*fsm).ApplyBatch. Empty: it
-	// waits for the system.
+	What string        // a description, such as "a write to the log hangs"
+	For  time.Duration // how long the operation has been stalled
+	// In is the blocked function as it appears in stack traces, such as "strong.(*fsm).ApplyBatch".
+	// It is empty if the operation is waiting for the operating system.
 	In string
 }
 
-// door is the part of the handler that works while the member hangs: it waits for none of its
-// locks.
-type door struct {
+// monitor reads the member's state with timeouts, so that probes and diagnostics keep working while
+// the member is stalled.
+type monitor struct {
 	cfg   *Config
 	begun time.Time
 
-	status    timely[Status]
-	ready     timely[error]
-	discovery timely[error]
-	quorum    timely[error]
-	reads     timely[error]
-	hangs     timely[[]Hang]
-	traffic   timely[Traffic]
-	disk      timely[*Disk]
+	status    timedCall[Status]
+	ready     timedCall[error]
+	discovery timedCall[error]
+	quorum    timedCall[error]
+	reads     timedCall[error]
+	hangs     timedCall[[]Hang]
+	traffic   timedCall[Traffic]
+	disk      timedCall[*Disk]
 
-	measuring sync.Mutex // held while a profile changes what Go measures
+	measuring sync.Mutex // held while a request changes the runtime's profiling rates
 
-	mu     sync.Mutex
-	stacks *stacks.Picture // guarded by mu
-	looked time.Time       // guarded by mu; when stacks was taken
+	mu       sync.Mutex
+	stacks   *stacks.Picture // cached goroutine dump; guarded by mu
+	dumpedAt time.Time       // when stacks was captured; guarded by mu
 }
 
-func newDoor(cfg *Config) *door {
-	d := &door{cfg: cfg, begun: time.Now()}
-	d.status.ask, d.ready.ask, d.discovery.ask = cfg.Status, cfg.Ready, cfg.Discovery
-	d.hangs.ask, d.traffic.ask, d.disk.ask = cfg.Hangs, cfg.Traffic, cfg.Disk
-	d.quorum.ask, d.reads.ask = cfg.Quorum, cfg.Reads
+func newMonitor(cfg *Config) *monitor {
+	d := &monitor{cfg: cfg, begun: time.Now()}
+	d.status.callback, d.ready.callback, d.discovery.callback = cfg.Status, cfg.Ready, cfg.Discovery
+	d.hangs.callback, d.traffic.callback, d.disk.callback = cfg.Hangs, cfg.Traffic, cfg.Disk
+	d.quorum.callback, d.reads.callback = cfg.Quorum, cfg.Reads
 	return d
 }
 
-// look is the member's status. If it hangs, that says why, and the rest is what was known last.
-func (d *door) look() Status {
+// currentStatus returns the member's status. If the member is stalled, it returns the last known
+// status with a description of the stall.
+func (d *monitor) currentStatus() Status {
 	s, missing := d.status.get()
 	parts, _ := d.hangs.get()
 	if missing > 0 {
-		at := d.status.when()
+		at := d.status.lastResultTime()
 		if at.IsZero() {
 			s, at = d.cfg.Self, d.begun
 		}
@@ -60,11 +61,11 @@ func (d *door) look() Status {
 		s.Ready, s.Reason = false, "this member is stalled"
 		s.Hangs = append(s.Hangs, fmt.Sprintf(
 			"reading the member's status has been blocked for %v%s",
-			rounded(missing), d.wanted()))
+			rounded(missing), d.describeBlocker()))
 	}
 	for _, h := range parts {
 		text := fmt.Sprintf("%s, for %v", h.What, rounded(h.For))
-		if who, found := d.picture().Inside(h.In); found {
+		if who, found := d.goroutineDump().Inside(h.In); found {
 			text += ": see " + who.String()
 		}
 		s.Hangs = append(s.Hangs, text)
@@ -73,44 +74,47 @@ func (d *door) look() Status {
 	return s
 }
 
-// report is look with the state of the disk.
-func (d *door) report() Status {
-	s := d.look()
+// report returns the current status together with the state of the disk.
+func (d *monitor) report() Status {
+	s := d.currentStatus()
 	if disk, _ := d.disk.get(); disk != nil {
 		s.Storage = disk
 	}
 	return s
 }
 
-// why is nil when clients are served, else the reason why not.
-func (d *door) why(ask *timely[error]) error {
+// checkReadiness returns the result of a readiness callback, or an error if the callback is
+// blocked.
+func (d *monitor) checkReadiness(ask *timedCall[error]) error {
 	err, missing := ask.get()
 	if missing > 0 {
 		return fmt.Errorf("this member is stalled: readiness check blocked for %v%s",
-			rounded(missing), d.wanted())
+			rounded(missing), d.describeBlocker())
 	}
 	return err
 }
 
-// wanted tells what keeps a question that has no answer.
-func (d *door) wanted() string {
-	if why := d.picture().Awaited("admin.(*timely["); why != "" {
+// describeBlocker describes what a blocked callback is waiting for, or returns "" if that is
+// unknown.
+func (d *monitor) describeBlocker() string {
+	if why := d.goroutineDump().Awaited("admin.(*timedCall["); why != "" {
 		return ": " + why
 	}
 	return ""
 }
 
-// picture is not older than a second: all goroutines stand still while it is taken.
-func (d *door) picture() *stacks.Picture {
+// goroutineDump returns a dump that is at most one second old. Dumps are cached because taking one
+// stops the world.
+func (d *monitor) goroutineDump() *stacks.Picture {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.stacks == nil || time.Since(d.looked) > time.Second {
-		d.stacks, d.looked = stacks.Look(), time.Now()
+	if d.stacks == nil || time.Since(d.dumpedAt) > time.Second {
+		d.stacks, d.dumpedAt = stacks.Look(), time.Now()
 	}
 	return d.stacks
 }
 
-// rounded is as exact as people want it.
+// rounded rounds a duration for display.
 func rounded(d time.Duration) time.Duration {
 	if d < 10*time.Second {
 		return d.Round(100 * time.Millisecond)

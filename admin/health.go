@@ -8,7 +8,7 @@ import (
 
 // Quorum is the availability of the voters, as seen from one member. Fields may be added.
 type Quorum struct {
-	Voters    int `json:"voters"`    // in the Raft configuration
+	Voters    int `json:"voters"`    // number of voters in the Raft configuration
 	Available int `json:"available"` // voters that count toward a quorum
 	// FailureTolerance is the number of additional voters that can fail without losing the quorum.
 	// It is also 0 if the quorum is already lost.

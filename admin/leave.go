@@ -7,18 +7,18 @@ import (
 	"github.com/strata-coord/strata/internal/httpjson"
 )
 
-// Leave takes the member that is asked out of its cluster for good; its process then stops by
-// itself.
+// Leave permanently removes the local member from its cluster, after which its process should stop.
+// See coord.Node.Leave for the meaning of force.
 type Leave func(ctx context.Context, force bool) error
 
-// leave answers POST /v1/leave?force=true with the header Strata-Confirm: leave NAME, the member's
-// own name, so that it is no other one that leaves.
+// leave serves POST /v1/leave. The header "Strata-Confirm: leave NAME" must name this member, so
+// that a misdirected request cannot remove the wrong one.
 func (h handler) leave(w http.ResponseWriter, r *http.Request) {
 	if h.cfg.Leave == nil {
-		h.lacks(w, "this member is embedded: only its application can make it leave the cluster")
+		h.notImplemented(w, "this member is embedded: only its application can make it leave the cluster")
 		return
 	}
-	if want := "leave " + h.door.look().Member; r.Header.Get(confirmHeader) != want {
+	if want := "leave " + h.monitor.currentStatus().Member; r.Header.Get(confirmHeader) != want {
 		httpjson.Text(w, http.StatusBadRequest, "leaving permanently removes this member from "+
 			"its cluster and stops it: confirm it with the header "+confirmHeader+": "+want)
 		return

@@ -7,17 +7,18 @@ import (
 	"sync"
 )
 
-// Log keeps the last messages of a log, for those who can't read it, or whose log hangs. It takes
-// no more than some hundred kilobytes. A nil Log has none.
+// Log keeps the 200 most recent log messages in memory, each truncated to 2 KiB, so that /v1/debug
+// can show them even if the log output is inaccessible or blocked. The zero value is ready to use,
+// and its methods may be called concurrently.
 type Log struct {
 	mu    sync.Mutex
-	lines [keptLines]string // guarded by mu; a ring
-	next  int               // guarded by mu; where the next one goes
+	lines [keptLines]string // ring buffer; guarded by mu
+	next  int               // index of the next slot to write; guarded by mu
 }
 
 const keptLines, longestLine = 200, 2 << 10
 
-// Over returns a logger that writes to l first, and then to log.
+// Over returns a logger that writes each message to l and then to log.
 func (l *Log) Over(log *slog.Logger) *slog.Logger {
 	level := slog.LevelError
 	for _, lower := range []slog.Level{slog.LevelWarn, slog.LevelInfo, slog.LevelDebug} {
@@ -29,7 +30,7 @@ func (l *Log) Over(log *slog.Logger) *slog.Logger {
 	return slog.New(slog.NewMultiHandler(kept, log.Handler()))
 }
 
-// Write takes one message, as handlers of slog write it.
+// Write stores line as one message. slog handlers call it once per record.
 func (l *Log) Write(line []byte) (int, error) {
 	text := strings.TrimSuffix(string(line[:min(len(line), longestLine)]), "\n")
 	l.mu.Lock()
@@ -39,7 +40,7 @@ func (l *Log) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// Lines are the messages, the newest last.
+// Lines returns the stored messages, oldest first. A nil Log has no messages.
 func (l *Log) Lines() []string {
 	lines := []string{}
 	if l == nil {

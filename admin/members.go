@@ -7,22 +7,22 @@ import (
 	"github.com/strata-coord/strata/internal/httpjson"
 )
 
-// MemberStatus is a member in the answer to GET /v1/members. Fields may be added.
+// MemberStatus is an element of the response of GET /v1/members. Fields may be added.
 type MemberStatus struct {
 	Member
 	Leader bool `json:"leader"`
-	// Behind is how many log entries its tree lacks of those that the asked member, or it, has
-	// applied; null: it did not answer.
+	// Behind is the number of log entries by which the member lags the most up-to-date member. It
+	// is nil if the member did not respond.
 	Behind *uint64 `json:"behind"`
 }
 
 // ChangeMember removes, promotes or demotes a member.
 type ChangeMember func(ctx context.Context, name, change string, force bool) error
 
-// members answers GET /v1/members.
+// members serves GET /v1/members.
 func (h handler) members(w http.ResponseWriter, r *http.Request) {
 	if h.cfg.Members == nil {
-		h.lacks(w, "listing members is not supported by this server")
+		h.notImplemented(w, "listing members is not supported by this server")
 		return
 	}
 	list, err := h.cfg.Members(r.Context())
@@ -33,12 +33,12 @@ func (h handler) members(w http.ResponseWriter, r *http.Request) {
 	httpjson.WriteIndented(w, list)
 }
 
-// changeMember answers POST /v1/members/NAME?change=remove|promote|demote&force=true with the
-// header Strata-Confirm: members.
+// changeMember serves POST /v1/members/NAME?change=remove|promote|demote, which requires the header
+// "Strata-Confirm: members".
 func (h handler) changeMember(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case h.cfg.ChangeMember == nil:
-		h.lacks(w, "membership changes are not supported by this server")
+		h.notImplemented(w, "membership changes are not supported by this server")
 		return
 	case r.Header.Get(confirmHeader) != "members":
 		httpjson.Text(w, http.StatusBadRequest,

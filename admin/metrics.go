@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 )
 
-// A metric is one series without variable labels, read off a snapshot of the member.
+// A metric is an unlabeled series whose value is computed from a status sample.
 type metric struct {
 	desc *prometheus.Desc
 	kind prometheus.ValueType
@@ -20,29 +20,29 @@ type sample struct {
 	Traffic
 }
 
-// collector turns one Status per scrape into metrics, so that the figures of a scrape belong
-// together. It has no state.
+// collector derives all metrics of a scrape from a single Status, so that they are consistent with
+// each other.
 type collector struct {
-	door    *door
-	front   []metric         // of the listener for clients
-	tree    []metric         // of what only members have
-	state   *prometheus.Desc // labels: state
-	info    *prometheus.Desc // labels: member, role, version
-	members *prometheus.Desc // labels: state
-	stale   *prometheus.Desc
-	health  *healthMetrics
+	monitor    *monitor
+	common     []metric         // exported by members and agents
+	memberOnly []metric         // exported only by members
+	state      *prometheus.Desc // labels: state
+	info       *prometheus.Desc // labels: member, role, version
+	members    *prometheus.Desc // labels: state
+	stale      *prometheus.Desc
+	health     *healthMetrics
 }
 
-// raftStates are the values of the label of strata_raft_state: exactly one of them is 1.
+// raftStates are the label values of strata_raft_state. Exactly one of the series is 1.
 var raftStates = [...]string{"leader", "follower", "candidate", "shutdown"}
 
 func desc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("strata_"+name, help, labels, nil)
 }
 
-func newCollector(d *door) *collector {
+func newCollector(d *monitor) *collector {
 	c := &collector{
-		door: d, health: newHealthMetrics(),
+		monitor: d, health: newHealthMetrics(),
 		state: desc("raft_state",
 			"1 for this member's current Raft state, and 0 for the other states.", "state"),
 		info: desc("info",
@@ -60,57 +60,57 @@ func newCollector(d *door) *collector {
 	counter := func(to *[]metric, name, help string, read func(*sample) float64) {
 		*to = append(*to, metric{desc(name, help), prometheus.CounterValue, read})
 	}
-	gauge(&c.front, "ready", "1 if the process is ready to serve clients, otherwise 0.",
-		func(s *sample) float64 { return flag(s.Ready) })
-	gauge(&c.front, "hangs", "Number of stalled operations in this process. Other metrics may "+
+	gauge(&c.common, "ready", "1 if the process is ready to serve clients, otherwise 0.",
+		func(s *sample) float64 { return boolToFloat(s.Ready) })
+	gauge(&c.common, "hangs", "Number of stalled operations in this process. Other metrics may "+
 		"be stale while it is not 0.", func(s *sample) float64 { return float64(len(s.Hangs)) })
-	gauge(&c.tree, "read_only",
+	gauge(&c.memberOnly, "read_only",
 		"1 if this member has had no quorum for longer than an election takes, otherwise 0.",
-		func(s *sample) float64 { return flag(s.ReadOnly) })
-	gauge(&c.front, "connections", "Number of open ZooKeeper client connections.",
+		func(s *sample) float64 { return boolToFloat(s.ReadOnly) })
+	gauge(&c.common, "connections", "Number of open ZooKeeper client connections.",
 		func(s *sample) float64 { return float64(s.Connections) })
-	gauge(&c.front, "agents", "Number of agents connected to this process.",
+	gauge(&c.common, "agents", "Number of agents connected to this process.",
 		func(s *sample) float64 { return float64(s.Agents) })
-	gauge(&c.tree, "sessions", "Number of sessions hosted by this member.",
+	gauge(&c.memberOnly, "sessions", "Number of sessions hosted by this member.",
 		func(s *sample) float64 { return float64(s.Sessions) })
-	gauge(&c.tree, "watches", "Number of watches set by clients of this member.",
+	gauge(&c.memberOnly, "watches", "Number of watches set by clients of this member.",
 		func(s *sample) float64 { return float64(s.Watches) })
-	gauge(&c.front, "outstanding_requests",
+	gauge(&c.common, "outstanding_requests",
 		"Number of ZooKeeper client requests that are awaiting a response.",
 		func(s *sample) float64 { return float64(s.Outstanding) })
-	gauge(&c.tree, "writes_waiting",
+	gauge(&c.memberOnly, "writes_waiting",
 		"Number of writes that are delayed by backpressure because the cluster is overloaded.",
 		func(s *sample) float64 { return float64(s.Writes.Waiting) })
-	counter(&c.tree, "writes_refused_total",
+	counter(&c.memberOnly, "writes_refused_total",
 		"Total writes rejected with a retry delay because the cluster was overloaded.",
 		func(s *sample) float64 { return float64(s.Writes.Refused) })
-	gauge(&c.tree, "raft_term", "Current Raft term of this member.",
+	gauge(&c.memberOnly, "raft_term", "Current Raft term of this member.",
 		func(s *sample) float64 { return float64(s.Term) })
-	gauge(&c.tree, "raft_commit_index",
+	gauge(&c.memberOnly, "raft_commit_index",
 		"Index of the last Raft log entry that this member knows to be committed.",
 		func(s *sample) float64 { return float64(s.CommitIndex) })
-	gauge(&c.tree, "raft_applied_index",
+	gauge(&c.memberOnly, "raft_applied_index",
 		"Index of the last Raft log entry that this member has applied.",
 		func(s *sample) float64 { return float64(s.AppliedIndex) })
-	gauge(&c.tree, "raft_has_leader", "1 if this member knows the current leader, otherwise 0.",
-		func(s *sample) float64 { return flag(s.Leader != "") })
-	gauge(&c.tree, "znodes",
+	gauge(&c.memberOnly, "raft_has_leader", "1 if this member knows the current leader, otherwise 0.",
+		func(s *sample) float64 { return boolToFloat(s.Leader != "") })
+	gauge(&c.memberOnly, "znodes",
 		"Number of znodes in the replicated tree (strong and readonly routes).",
 		func(s *sample) float64 { return float64(s.Znodes) })
-	gauge(&c.tree, "ephemerals", "Number of ephemeral znodes in the replicated tree.",
+	gauge(&c.memberOnly, "ephemerals", "Number of ephemeral znodes in the replicated tree.",
 		func(s *sample) float64 { return float64(s.Ephemerals) })
-	gauge(&c.tree, "data_bytes", "Size of the data in the replicated tree.",
+	gauge(&c.memberOnly, "data_bytes", "Size of the data in the replicated tree.",
 		func(s *sample) float64 { return float64(s.DataBytes) })
-	gauge(&c.tree, "version_bytes", "Approximate memory used by the version history of znodes.",
+	gauge(&c.memberOnly, "version_bytes", "Approximate memory used by the version history of znodes.",
 		func(s *sample) float64 { return float64(s.VersionBytes) })
-	gauge(&c.tree, "eventual_znodes", "Number of znodes on eventual routes at this member.",
+	gauge(&c.memberOnly, "eventual_znodes", "Number of znodes on eventual routes at this member.",
 		func(s *sample) float64 { return float64(s.EventualZnodes) })
-	gauge(&c.tree, "eventual_ephemerals",
+	gauge(&c.memberOnly, "eventual_ephemerals",
 		"Number of ephemeral znodes on eventual routes at this member.",
 		func(s *sample) float64 { return float64(s.EventualEphemerals) })
-	gauge(&c.tree, "eventual_data_bytes", "Size of the data on eventual routes at this member.",
+	gauge(&c.memberOnly, "eventual_data_bytes", "Size of the data on eventual routes at this member.",
 		func(s *sample) float64 { return float64(s.EventualDataBytes) })
-	gauge(&c.tree, "eventual_kept", "Number of ephemeral znodes on eventual routes that are "+
+	gauge(&c.memberOnly, "eventual_kept", "Number of ephemeral znodes on eventual routes that are "+
 		"retained because their member is unreachable and no quorum can confirm that their "+
 		"sessions have expired.", func(s *sample) (n float64) {
 		for _, k := range s.EventualKept {
@@ -118,34 +118,34 @@ func newCollector(d *door) *collector {
 		}
 		return n
 	})
-	gauge(&c.front, "synced_files", "Number of local files that file sync keeps up to date.",
+	gauge(&c.common, "synced_files", "Number of local files that file sync keeps up to date.",
 		func(s *sample) float64 { return float64(len(s.Files)) })
-	gauge(&c.front, "synced_files_old",
+	gauge(&c.common, "synced_files_old",
 		"Number of synced files that may be stale because they cannot be updated.",
 		func(s *sample) (n float64) {
 			for i := range s.Files {
-				n += flag(s.Files[i].Problem != "")
+				n += boolToFloat(s.Files[i].Problem != "")
 			}
 			return n
 		})
-	gauge(&c.front, "uptime_seconds", "Time since the server started.",
+	gauge(&c.common, "uptime_seconds", "Time since the server started.",
 		func(s *sample) float64 { return float64(s.UptimeMS) / 1000 })
-	counter(&c.front, "requests_total", "Total requests received from ZooKeeper clients.",
+	counter(&c.common, "requests_total", "Total requests received from ZooKeeper clients.",
 		func(s *sample) float64 { return float64(s.Received) })
-	counter(&c.front, "responses_total",
+	counter(&c.common, "responses_total",
 		"Total responses and watch events sent to ZooKeeper clients.",
 		func(s *sample) float64 { return float64(s.Sent) })
-	counter(&c.front, "connections_refused_total",
+	counter(&c.common, "connections_refused_total",
 		"Total client connections rejected because a connection limit was reached.",
 		func(s *sample) float64 { return float64(s.Refused) })
-	counter(&c.front, "connections_dropped_total",
+	counter(&c.common, "connections_dropped_total",
 		"Total stalled client connections closed because the client memory limit was reached.",
 		func(s *sample) float64 { return float64(s.Dropped) })
 	return c
 }
 
 func (c *collector) Describe(ch chan<- *prometheus.Desc) {
-	for _, m := range append(slices.Clip(c.front), c.tree...) {
+	for _, m := range append(slices.Clip(c.common), c.memberOnly...) {
 		ch <- m.desc
 	}
 	ch <- c.state
@@ -156,15 +156,15 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 }
 
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
-	s := sample{Status: c.door.report()}
-	s.Ready = s.AsOf == nil && c.door.why(&c.door.ready) == nil
-	s.Traffic, _ = c.door.traffic.get()
+	s := sample{Status: c.monitor.report()}
+	s.Ready = s.AsOf == nil && c.monitor.checkReadiness(&c.monitor.ready) == nil
+	s.Traffic, _ = c.monitor.traffic.get()
 	tell := func(metrics []metric) {
 		for _, m := range metrics {
 			ch <- prometheus.MustNewConstMetric(m.desc, m.kind, m.read(&s))
 		}
 	}
-	tell(c.front)
+	tell(c.common)
 	c.health.collect(ch, &s.Status)
 	ch <- prometheus.MustNewConstMetric(c.info, prometheus.GaugeValue, 1, s.Member,
 		s.Role, s.Version)
@@ -173,20 +173,20 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 			float64(*s.StalenessMS)/1000)
 	}
 	if s.Role == RoleAgent {
-		return // it would look like a member that has lost its leader and its znodes
+		return // zero values would make an agent look like a member without a leader or data
 	}
-	tell(c.tree)
+	tell(c.memberOnly)
 	for _, state := range raftStates {
 		ch <- prometheus.MustNewConstMetric(c.state, prometheus.GaugeValue,
-			flag(s.RaftState == state), state)
+			boolToFloat(s.RaftState == state), state)
 	}
 	for state, n := range countMembers(s.Members) {
 		ch <- prometheus.MustNewConstMetric(c.members, prometheus.GaugeValue, n, state)
 	}
 }
 
-// countMembers counts by liveness. The usual states are always there, so that an alert on "dead"
-// has a series to look at.
+// countMembers counts members by liveness state. The standard states are always present, so that
+// alerts on them always have a series to evaluate.
 func countMembers(members []Member) map[string]float64 {
 	n := map[string]float64{"alive": 0, "suspect": 0, "dead": 0, "left": 0}
 	for _, m := range members {
@@ -199,15 +199,16 @@ func countMembers(members []Member) map[string]float64 {
 	return n
 }
 
-func flag(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}
 	return 0
 }
 
-// newRegistry is private to one handler: several members may live in one process.
-func newRegistry(d *door) (*prometheus.Registry, error) {
+// newRegistry creates a separate registry for each handler, because one process may run several
+// members.
+func newRegistry(d *monitor) (*prometheus.Registry, error) {
 	r := prometheus.NewRegistry()
 	errs := []error{
 		r.Register(collectors.NewGoCollector()),

@@ -29,7 +29,7 @@ func TestOpenDiscoveryGrantsNothingElse(t *testing.T) {
 				method, path, _ := strings.Cut(request, " ")
 				r := asked{method: method, path: path, from: other, to: "10.0.0.1", host: "strata"}
 				code, text := r.status(t, h)
-				allowed := role.may(need)
+				allowed := role.includes(need)
 				if allowed && code/100 != 2 || !allowed && code != http.StatusForbidden {
 					t.Errorf("role %v, %d users: %s: %d %s", role, len(users), request, code, text)
 				}

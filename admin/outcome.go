@@ -12,47 +12,50 @@ import (
 	"github.com/strata-coord/strata/internal/httpjson"
 )
 
-// ErrBadQuestion: what was asked makes no sense, as errors.Is tells of what OutcomeFunc returns.
+// ErrBadQuestion indicates invalid input. If an [OutcomeFunc] or [Restore] returns an error that
+// wraps it, the handler responds with 400 Bad Request.
 var ErrBadQuestion = errors.New("invalid request")
 
 var badQuestion = httpjson.Mapping{Err: ErrBadQuestion, Status: http.StatusBadRequest}
 
-// OutcomeQuery names a write: by Write, or by Session and Xid.
+// OutcomeQuery identifies a write, either by Write or by Session and Xid.
 type OutcomeQuery struct {
-	Write   string // as in the error that told that the outcome is unknown
+	Write   string // the write ID from an unknown-outcome error
 	Session int64
 	Xid     int32
-	// Within is how long ago the write was sent at most; 0: not known.
+	// Within is an upper bound on how long ago the write was sent, or 0 if that is unknown.
 	Within time.Duration
-	// Settle seals a write that has not been applied, so that it never will be.
+	// Settle guarantees that the write will never be applied if it has not been applied yet.
 	Settle bool
 }
 
-// Outcome is what became of a write.
+// Outcome reports whether a write was applied. It is the response of /v1/outcome.
 type Outcome struct {
-	Fate    string     `json:"fate"`              // see tiers.Fate.String
-	Write   string     `json:"write,omitempty"`   // its id
-	Session string     `json:"session,omitempty"` // in hexadecimal
-	Xid     int64      `json:"xid,omitempty"`
-	Zxid    int64      `json:"zxid,omitempty"` // of applied
-	Time    *time.Time `json:"time,omitempty"` // when it was decided, by the leader's clock
-	// of applied: the first znode created; of failed: of the op that failed
+	Fate    string `json:"fate"`              // see tiers.Fate.String
+	Write   string `json:"write,omitempty"`   // the write ID
+	Session string `json:"session,omitempty"` // the session ID in hexadecimal
+	Xid     int64  `json:"xid,omitempty"`
+	Zxid    int64  `json:"zxid,omitempty"` // set if the write was applied
+	// when the outcome was decided, by the leader's clock
+	Time *time.Time `json:"time,omitempty"`
+	// Path is the first znode that an applied write created, or the path of the operation that
+	// failed.
 	Path  string `json:"path,omitempty"`
-	Op    int    `json:"op,omitempty"` // of failed: its index in a multi
+	Op    int    `json:"op,omitempty"` // index of the failed operation in a multi
 	Error string `json:"error,omitempty"`
 }
 
-// OutcomeFunc tells what became of a write.
+// OutcomeFunc looks up the outcome of a write.
 type OutcomeFunc func(ctx context.Context, q OutcomeQuery) (Outcome, error)
 
-// outcomeTime bounds an answer.
-const outcomeTime = 15 * time.Second
+// outcomeTimeout bounds the lookup of a write's outcome.
+const outcomeTimeout = 15 * time.Second
 
-// outcome answers /v1/outcome: GET looks, POST also seals what has not been applied. Parameters:
-// write, or session and xid, and within.
+// outcome serves /v1/outcome. GET only looks up the write. POST also prevents it from being applied
+// later.
 func (h handler) outcome(w http.ResponseWriter, r *http.Request) {
 	if h.cfg.Outcome == nil {
-		h.lacks(w, "looking up write outcomes is not supported by this server")
+		h.notImplemented(w, "looking up write outcomes is not supported by this server")
 		return
 	}
 	q, err := outcomeQuery(r)
@@ -60,7 +63,7 @@ func (h handler) outcome(w http.ResponseWriter, r *http.Request) {
 		httpjson.Text(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), outcomeTime)
+	ctx, cancel := context.WithTimeout(r.Context(), outcomeTimeout)
 	defer cancel()
 	o, err := h.cfg.Outcome(ctx, q)
 	if err != nil {

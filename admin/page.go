@@ -11,15 +11,15 @@ import (
 //go:embed page
 var page embed.FS
 
-// policy lets the page load and ask nothing but this listener, be in no frame of another one, and
-// make no markup out of text.
+// policy is the console's Content Security Policy. It allows requests only to this server, forbids
+// framing, and prevents strings from being parsed as HTML.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; " +
 	"connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
 	"require-trusted-types-for 'script'; trusted-types 'none'"
 
-// showPage answers a browser. The files say nothing of the cluster: the page asks for that with the
-// rights of whoever looks at it.
-func (h handler) showPage(w http.ResponseWriter, r *http.Request) {
+// serveConsole serves the console's static files. They need no authorization because they contain
+// no cluster data: the console fetches that with the user's own credentials.
+func (h handler) serveConsole(w http.ResponseWriter, r *http.Request) {
 	for name, value := range map[string]string{
 		"Content-Security-Policy":      policy,
 		"X-Frame-Options":              "DENY",
@@ -38,19 +38,19 @@ func (h handler) showPage(w http.ResponseWriter, r *http.Request) {
 	http.ServeFileFS(w, r, page, "page/"+file)
 }
 
-// disk answers with the member's Disk; null: it is not known now.
+// disk serves the member's Disk as JSON, or null if it is currently unknown.
 func (h handler) disk(w http.ResponseWriter, _ *http.Request) {
-	d, hangs := h.door.disk.get()
+	d, hangs := h.monitor.disk.get()
 	if hangs > 0 {
 		d = nil
 	}
 	httpjson.WriteIndented(w, d)
 }
 
-// root answers browsers with the page, and all others with the list of paths.
+// root serves the console to browsers, and a list of endpoints to other clients.
 func (h handler) root(w http.ResponseWriter, r *http.Request) {
 	if strings.Contains(r.Header.Get("Accept"), "text/html") {
-		h.ownHost(http.HandlerFunc(h.showPage)).ServeHTTP(w, r)
+		h.requireAllowedHost(http.HandlerFunc(h.serveConsole)).ServeHTTP(w, r)
 		return
 	}
 	h.guarded(Reads, h.index, w, r)

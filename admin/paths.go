@@ -8,15 +8,15 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// Path is what the listener answers.
+// Path describes one route of the admin API.
 type Path struct {
-	Pattern string // as http.ServeMux has it: GET /v1/locks
-	// Public paths are for what users ask: Config.Public holds these requests back. The others are
-	// for operators and their tools, who must get through when there is too much to do.
+	Pattern string // an http.ServeMux pattern, such as "GET /v1/locks"
+	// Public is true for application endpoints, which pass through Config.Public and can be
+	// throttled. Operator endpoints bypass it, so that they remain usable under overload.
 	Public bool
 }
 
-// Paths are all of them.
+// Paths returns all routes of the admin API.
 func Paths() (all []Path) {
 	for _, p := range (handler{}).paths(http.NotFoundHandler()) {
 		all = append(all, p.Path)
@@ -24,14 +24,14 @@ func Paths() (all []Path) {
 	return all
 }
 
-// path is a Path with what answers there.
+// path is a route together with its required role and its handler.
 type path struct {
 	Path
-	need func(*http.Request) Role // nil: serve decides who may ask
+	need func(*http.Request) Role // nil if the route needs no role or checks it itself
 	next http.HandlerFunc
 }
 
-// always and byMethod say which role a request needs.
+// always requires the same role for every request to a route.
 func always(role Role) func(*http.Request) Role {
 	return func(*http.Request) Role { return role }
 }
@@ -58,13 +58,13 @@ func public(pattern string, need func(*http.Request) Role, next http.HandlerFunc
 }
 
 func (h handler) paths(metrics http.Handler) []path {
-	tree := h.offered(h.cfg.Tree, "the znode API is not enabled on this server")
-	services := h.offered(h.cfg.Services, "service discovery is not enabled on this server")
-	traffic := h.offered(h.cfg.Requests, "traffic analysis is not enabled on this server")
-	limits := h.offered(h.cfg.Limits, "rate limits are not enabled on this server")
+	tree := h.optional(h.cfg.Tree, "the znode API is not enabled on this server")
+	services := h.optional(h.cfg.Services, "service discovery is not enabled on this server")
+	traffic := h.optional(h.cfg.Requests, "traffic analysis is not enabled on this server")
+	limits := h.optional(h.cfg.Limits, "rate limits are not enabled on this server")
 	return []path{
 		open("GET /{$}", h.root),
-		open("GET /page/{file}", h.ownHost(http.HandlerFunc(h.showPage))),
+		open("GET /page/{file}", h.requireAllowedHost(http.HandlerFunc(h.serveConsole))),
 		open("GET /healthz", h.healthz),
 		open("GET /readyz", h.readyz),
 		open("GET /metrics", metrics.ServeHTTP),
@@ -91,21 +91,22 @@ func (h handler) paths(metrics http.Handler) []path {
 		operators("/v1/limits/", byMethod(Reads, Changes), limits),
 		operators("GET /commands", always(Reads), h.commandList),
 		operators("GET /commands/{$}", always(Reads), h.commandList),
-		operators("/commands/{name}", roleFor, h.answerCommand),
+		operators("/commands/{name}", roleFor, h.serveCommand),
 
 		public("GET /v1/tree", always(BacksUp), tree),
 		public("GET /v1/tree/find", always(BacksUp), tree),
 		public("GET /v1/tree/value", always(BacksUp), tree),
 		public("DELETE /v1/tree", always(Changes), tree),
-		public("GET /v1/locks", always(Reads), h.offered(h.cfg.Locks,
+		public("GET /v1/locks", always(Reads), h.optional(h.cfg.Locks,
 			"the lock API is not enabled")),
 		public("/v1/config/", byMethod(BacksUp, Changes),
-			h.offered(h.cfg.Configuration, "the configuration API is not enabled on this server")),
+			h.optional(h.cfg.Configuration, "the configuration API is not enabled on this server")),
 		public("/v1/services", byMethod(Reads, Registers), services),
 		public("/v1/services/", byMethod(Reads, Registers), services),
 		public("/v1/http_sd", byMethod(Reads, Registers), services),
 		public("/v1/openapi.yaml", byMethod(Reads, Registers), services),
-		// Who only registers takes no others out of use.
+		// These routes need Changes, so that a client with the role Registers cannot take other
+		// instances out of service.
 		public("PUT /v1/services/{service}/{id}/drain", always(Changes), services),
 		public("DELETE /v1/services/{service}/{id}/drain", always(Changes), services),
 		public("PUT /v1/services/{service}/-/policy", always(Changes), services),
@@ -113,13 +114,13 @@ func (h handler) paths(metrics http.Handler) []path {
 	}
 }
 
-// mux answers at all paths.
+// mux builds the router for all routes, with authorization and throttling.
 func (h handler) mux(registry *prometheus.Registry) http.Handler {
 	mux := http.NewServeMux()
 	for _, p := range h.paths(promhttp.HandlerFor(registry, promhttp.HandlerOpts{
 		ErrorLog: slog.NewLogLogger(h.cfg.Logger.Handler(), slog.LevelWarn),
-		// Another collector may hang.
-		MaxRequestsInFlight: mostScrapes, Timeout: scrapeTime,
+		// These limits protect against an application's collector that blocks.
+		MaxRequestsInFlight: maxScrapes, Timeout: scrapeTimeout,
 	})) {
 		next := p.next
 		if p.Public && h.cfg.Public != nil {

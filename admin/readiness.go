@@ -19,27 +19,27 @@ func (h handler) readyz(w http.ResponseWriter, r *http.Request) {
 			fmt.Sprintf("invalid for=%q: want discovery, reads or quorum, or omit it", what))
 		return
 	}
-	d := h.door
-	if err := d.why(&d.ready); err != nil {
+	d := h.monitor
+	if err := d.checkReadiness(&d.ready); err != nil {
 		code, body := http.StatusServiceUnavailable, "not ready: "+err.Error()
 		switch {
-		case h.cfg.Discovery != nil && d.why(&d.discovery) == nil:
+		case h.cfg.Discovery != nil && d.checkReadiness(&d.discovery) == nil:
 			body += "\ndiscovery is served"
 			if what == "discovery" || what == "reads" {
 				code = http.StatusOK
 			}
-		case what == "reads" && h.cfg.Reads != nil && d.why(&d.reads) == nil:
+		case what == "reads" && h.cfg.Reads != nil && d.checkReadiness(&d.reads) == nil:
 			code, body = http.StatusOK, body+"\ncached reads are served"
 		}
 		httpjson.Text(w, code, body)
 		return
 	}
 	if what == "quorum" {
-		if err := d.why(&d.quorum); err != nil {
+		if err := d.checkReadiness(&d.quorum); err != nil {
 			httpjson.Text(w, http.StatusServiceUnavailable, "not ready: "+err.Error())
 			return
 		}
 	}
-	lines := append([]string{"ready"}, d.look().Notices...)
+	lines := append([]string{"ready"}, d.currentStatus().Notices...)
 	httpjson.Text(w, http.StatusOK, strings.Join(lines, "\n"))
 }

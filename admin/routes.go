@@ -7,57 +7,58 @@ import (
 	"github.com/strata-coord/strata/internal/httpjson"
 )
 
-// RoutesAnswer is the body of /v1/routes. Fields may be added.
+// RoutesAnswer is the response of /v1/routes. Fields may be added.
 type RoutesAnswer struct {
-	Routes []Route `json:"routes"` // after a change; or as they would be
-	// Since is since when the cluster has them; null: it has decided nothing yet, or not these.
+	Routes []Route `json:"routes"` // the current routes, or the proposed ones in a dry run
+	// Since is when the cluster adopted these routes. It is nil in a dry run, or if the cluster has
+	// not committed any routes yet.
 	Since *time.Time `json:"since"`
-	// Effects are those of a change on paths that go to another tree.
+	// Effects lists the prefixes that the change moves between the replicated and the eventual
+	// tree.
 	Effects []RouteEffect `json:"effects,omitempty"`
 }
 
-// RouteEffect is what a change does to the paths at and below a prefix, but for those that have a
-// longer one.
+// RouteEffect describes how a route change affects the paths under a prefix, excluding those that a
+// longer prefix matches.
 type RouteEffect struct {
 	Prefix string `json:"prefix"`
-	From   string `json:"from"` // tier
-	To     string `json:"to"`   // tier
-	// znodes that stay in the tree that the paths leave, out of sight
+	From   string `json:"from"` // the previous tier
+	To     string `json:"to"`   // the new tier
+	// Hidden is the number of znodes that remain in the previous tree and become invisible.
 	Hidden     int      `json:"hidden"`
-	Ephemerals int      `json:"ephemerals"` // of them
-	Sessions   []string `json:"sessions"`   // that own those
-	Appear     int      `json:"appear"`     // znodes that are in the other tree already
+	Ephemerals int      `json:"ephemerals"` // number of hidden znodes that are ephemeral
+	Sessions   []string `json:"sessions"`   // sessions that own the hidden ephemeral znodes
+	Appear     int      `json:"appear"`     // znodes in the new tree that become visible
 }
 
-// RouteChange is what shall become of the cluster's routes.
+// RouteChange is a requested change to the cluster's routes.
 type RouteChange struct {
-	Set    []string // like /services=eventual
-	Remove []string // prefixes
-	Hide   bool     // although znodes go out of sight
-	Dry    bool     // only tell what would be done
+	Set    []string // routes to add or replace, such as "/services=eventual"
+	Remove []string // prefixes whose routes are removed
+	Hide   bool     // allow the change even if it hides existing znodes
+	Dry    bool     // report the effects without applying the change
 }
 
-// routes answers GET /v1/routes.
+// routes serves GET /v1/routes.
 func (h handler) routes(w http.ResponseWriter, _ *http.Request) {
-	s := h.door.look()
+	s := h.monitor.currentStatus()
 	if s.Role == RoleAgent {
-		h.lacks(w, "")
+		h.notImplemented(w, "")
 		return
 	}
 	httpjson.WriteIndented(w,
 		RoutesAnswer{Routes: append([]Route{}, s.Routes...), Since: s.RoutesSince})
 }
 
-// changeRoutes answers POST /v1/routes?set=PREFIX=TIER&remove=PREFIX&hide=true with the header
-// Strata-Confirm: routes; with dry=true, which needs no confirmation, it only tells what would be
-// done.
+// changeRoutes serves POST /v1/routes, which requires the header "Strata-Confirm: routes". A
+// request with dry=true only reports the effects, and needs no confirmation.
 func (h handler) changeRoutes(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	c := RouteChange{Set: q["set"], Remove: q["remove"], Hide: q.Get("hide") == "true",
 		Dry: q.Get("dry") == "true"}
 	switch {
 	case h.cfg.ChangeRoutes == nil:
-		h.lacks(w, "route changes are not supported by this server")
+		h.notImplemented(w, "route changes are not supported by this server")
 		return
 	case len(c.Set)+len(c.Remove) == 0:
 		httpjson.Text(w, http.StatusBadRequest,

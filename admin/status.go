@@ -2,28 +2,30 @@ package admin
 
 import "time"
 
-// RoleAgent is the Role of a process that uses a cluster without being a member of it.
+// RoleAgent is the value of Status.Role for a process that uses a cluster without being a member.
 const RoleAgent = "agent"
 
-// Status is the body of /v1/status. Names and meanings of fields are stable; fields may be added.
+// Status is the response of /v1/status. The names and meanings of its fields are stable, and fields
+// may be added.
 type Status struct {
-	Member  string `json:"member"`           // its name; of an agent, that of the member it uses
-	Version string `json:"version"`          // of the program
+	Member  string `json:"member"`           // this member, or the member that an agent uses
+	Version string `json:"version"`          // the Strata version of this process
 	Role    string `json:"role"`             // voter, replica or agent
-	Address string `json:"address"`          // under which the other members reach it
-	Ready   bool   `json:"ready"`            // clients are served
-	Reason  string `json:"reason,omitempty"` // why not
-	// Hangs is what does not get on in this member, each with what it waits for as far as that can
-	// be seen. AsOf is when the rest was true; null: now.
+	Address string `json:"address"`          // the address at which other members reach this one
+	Ready   bool   `json:"ready"`            // whether the process serves clients
+	Reason  string `json:"reason,omitempty"` // why the process is not ready
+	// Hangs describes each stalled operation and, if known, what it is blocked on. If a stall
+	// prevents reading the status, AsOf is the time at which the other fields were last read.
+	// Otherwise AsOf is nil.
 	Hangs []string   `json:"hangs,omitempty"`
 	AsOf  *time.Time `json:"as_of,omitempty"`
-	// ReadOnly: the majority is gone; clients that asked for read-only service see the past of
-	// strong routes.
+	// ReadOnly is true if the member has lost its quorum. Clients that allow read-only mode may
+	// then read stale data from strong routes.
 	ReadOnly bool `json:"read_only"`
-	// Disk is what is wrong with the member's disk; empty: nothing.
+	// Disk describes the current problem with the member's disk, if any.
 	Disk string `json:"disk,omitempty"`
-	// Notices are what keeps this member from others and does not pass by itself: an address to
-	// join that is another cluster's, say.
+	// Notices describe problems that keep this member from reaching others and that need an
+	// operator, such as a join address that belongs to a different cluster.
 	Notices []string `json:"notices,omitempty"`
 	// Warnings describe unavailable voters and certificates that expire within 30 days. The handler
 	// derives them from the other fields.
@@ -35,103 +37,105 @@ type Status struct {
 	Storage *Disk `json:"storage,omitempty"`
 
 	RaftState     string `json:"raft_state"`     // leader, follower, candidate, shutdown
-	Leader        string `json:"leader"`         // name; empty when there is none
-	LeaderAddress string `json:"leader_address"` // member to member
+	Leader        string `json:"leader"`         // the leader's name, or empty if there is none
+	LeaderAddress string `json:"leader_address"` // the leader's member-to-member address
 	Term          uint64 `json:"term"`
 	CommitIndex   uint64 `json:"commit_index"`
-	AppliedIndex  uint64 `json:"applied_index"` // by the tree of this member
-	// hexadecimal, of the replicated tree at this member
+	AppliedIndex  uint64 `json:"applied_index"` // the last log entry applied at this member
+	// Zxid is the latest zxid in this member's replicated tree, in hexadecimal.
 	Zxid string `json:"zxid"`
-	// how old a readonly answer may be now; null: not known yet
+	// StalenessMS is an upper bound on the age of reads from readonly routes, or nil if unknown.
 	StalenessMS *int64 `json:"staleness_ms"`
 
-	Upgrade *Upgrade `json:"upgrade,omitempty"` // null: not known before the data directory is open
+	Upgrade *Upgrade `json:"upgrade,omitempty"` // nil until the data directory is open
 	Members []Member `json:"members"`
-	Routes  []Route  `json:"routes"` // of the cluster
-	// RoutesSince is since when the cluster has them; null: it has decided nothing yet, and the
-	// member runs with what it was told.
+	Routes  []Route  `json:"routes"` // the cluster's routes
+	// RoutesSince is when the cluster adopted Routes. It is nil if the cluster has not committed
+	// any routes yet, in which case Routes are the locally configured ones.
 	RoutesSince *time.Time `json:"routes_since"`
 
-	Connections int `json:"connections"` // of clients, at this member
-	Agents      int `json:"agents"`      // that are connected here
+	Connections int `json:"connections"` // open client connections to this process
+	Agents      int `json:"agents"`      // agents connected to this process
 	Sessions    int `json:"sessions"`    // hosted by this member
-	Watches     int `json:"watches"`     // armed by clients of this member
-	Outstanding int `json:"outstanding"` // requests without an answer yet
-	// Writes are those that this member keeps back, as the cluster has enough to write.
+	Watches     int `json:"watches"`     // watches set by clients of this member
+	Outstanding int `json:"outstanding"` // requests awaiting a response
+	// Writes counts the writes that backpressure has delayed or rejected at this member.
 	Writes Writes `json:"writes"`
 
-	Znodes     int   `json:"znodes"`     // in the replicated tree
-	Ephemerals int   `json:"ephemerals"` // of them
-	DataBytes  int64 `json:"data_bytes"` // of the replicated tree
-	// VersionBytes is what former versions of znodes take in memory, about.
+	Znodes     int   `json:"znodes"`     // znodes in the replicated tree
+	Ephemerals int   `json:"ephemerals"` // ephemeral znodes in the replicated tree
+	DataBytes  int64 `json:"data_bytes"` // size of the replicated tree's data
+	// VersionBytes is the approximate memory used by the version history of znodes.
 	VersionBytes int64 `json:"version_bytes"`
-	// Of eventual routes, at this member:
+	// These fields describe this member's replica of the eventual routes.
 	EventualZnodes     int   `json:"eventual_znodes"`
 	EventualEphemerals int   `json:"eventual_ephemerals"`
 	EventualDataBytes  int64 `json:"eventual_data_bytes"`
-	// EventualKept are those of EventualEphemerals that are shown only because no majority can say
-	// whether their owners live: by member that is gone, or out of reach.
+	// EventualKept counts, per unreachable member, the ephemeral znodes that are retained because
+	// no quorum can confirm that their sessions have expired. EventualEphemerals includes them.
 	EventualKept []Kept `json:"eventual_kept,omitempty"`
 
-	// Files are those that this process keeps equal to values of the cluster.
+	// Files lists the local files that file sync keeps up to date.
 	Files []File `json:"files,omitempty"`
 
 	UptimeMS int64 `json:"uptime_ms"`
 }
 
-// Writes counts writes that wait at a member.
+// Writes counts the writes that a member delays or rejects because the cluster is overloaded.
 type Writes struct {
 	Waiting int   `json:"waiting"`
-	Refused int64 `json:"refused"` // since the start, with the time to come again
+	Refused int64 `json:"refused"` // total writes rejected with a retry delay
 }
 
-// File is a file that follows a value of the cluster.
+// File is the status of a local file that file sync keeps up to date.
 type File struct {
 	File    string     `json:"file"`
-	From    string     `json:"from"`              // a znode, or @ and the file of a template
-	Current bool       `json:"current"`           // it is as the cluster says
-	Changed *time.Time `json:"changed"`           // by this process, the last time; null: never
-	Problem string     `json:"problem,omitempty"` // why it may be old
+	From    string     `json:"from"`              // the source: a znode, or "@" and a template file
+	Current bool       `json:"current"`           // whether the file matches its source
+	Changed *time.Time `json:"changed"`           // when this process last wrote it; nil if never
+	Problem string     `json:"problem,omitempty"` // why the file may be stale
 	Since   *time.Time `json:"since,omitempty"`   // when the problem began
 }
 
-// Kept counts the ephemeral znodes of a member that is gone, or out of reach.
+// Kept counts the retained ephemeral znodes of a member that is down or unreachable.
 type Kept struct {
 	Member string `json:"member"`
 	Znodes int    `json:"znodes"`
-	// Since is when that member was last heard of; if it never was, when this one started.
+	// Since is the time of the last contact with that member, or this member's start time if there
+	// has been none.
 	Since time.Time `json:"since"`
 }
 
-// Member is one member of the cluster as this one sees it.
+// Member describes a cluster member as seen by the member that reports the status.
 type Member struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`
-	// voter or replica; empty: not in the raft configuration
+	// Role is "voter" or "replica", or empty if the member is not in the Raft configuration.
 	Role string `json:"role,omitempty"`
-	// alive, suspect, dead or left; empty: gossip has not heard of it
+	// State is "alive", "suspect", "dead" or "left", or empty if gossip has not seen the member.
 	State   string `json:"state,omitempty"`
-	Version string `json:"version,omitempty"` // of its program; empty: not known
-	// the highest level that its program can follow; see Upgrade
+	Version string `json:"version,omitempty"` // the member's Strata version, if known
+	// Newest is the highest feature level that the member supports. See [Upgrade].
 	Newest int `json:"newest_level"`
-	// required, or optional: it also speaks with members that have no certificates; empty: it has
-	// none itself, or gossip has not heard of it
+	// TLS is "required", or "optional" if the member also accepts peers without certificates. It is
+	// empty if the member has no certificate or gossip has not seen it.
 	TLS string `json:"tls,omitempty"`
 }
 
-// Route says which tier keeps a prefix.
+// Route assigns a path prefix to a consistency tier.
 type Route struct {
-	Prefix       string `json:"prefix"`
-	Tier         string `json:"tier"`
-	MaxStaleness string `json:"max_staleness,omitempty"` // a readonly route's bound; empty: none
-	History      int    `json:"history,omitempty"`       // former versions that a znode keeps
-	HistoryAge   string `json:"history_age,omitempty"`   // for how long; empty: for ever
+	Prefix string `json:"prefix"`
+	Tier   string `json:"tier"`
+	// staleness bound of a readonly route, if any
+	MaxStaleness string `json:"max_staleness,omitempty"`
+	History      int    `json:"history,omitempty"`     // previous versions retained per znode
+	HistoryAge   string `json:"history_age,omitempty"` // retention time; empty means unlimited
 }
 
-// Traffic is what the member's client listener has done since its start.
+// Traffic holds the counters of the ZooKeeper listener since startup.
 type Traffic struct {
-	Received uint64 // requests
-	Sent     uint64 // replies and events
-	Refused  uint64 // connections beyond a limit
-	Dropped  uint64 // connections that stood still while clients took all memory that they may
+	Received uint64 // requests received
+	Sent     uint64 // responses and watch events sent
+	Refused  uint64 // connections rejected at a connection limit
+	Dropped  uint64 // stalled connections closed at the client memory limit
 }

@@ -6,21 +6,21 @@ import (
 	"github.com/strata-coord/strata/internal/httpjson"
 )
 
-// Upgrade is where the cluster stands between two releases. What a release brings begins when the
-// cluster's level is raised.
+// Upgrade is the cluster's progress in a rolling upgrade. The features of a new release are enabled
+// when the cluster's feature level is raised.
 type Upgrade struct {
-	Level  int `json:"level"`  // of the cluster
-	Newest int `json:"newest"` // the highest that a member knows
-	// Waits says of each member that keeps the cluster from Newest why it does; none: it can be
-	// raised now.
+	Level  int `json:"level"`  // the cluster's current feature level
+	Newest int `json:"newest"` // the highest feature level that any member supports
+	// Waits has one reason for each member that prevents raising the level to Newest. If it is
+	// empty, the level can be raised now.
 	Waits []string `json:"waits"`
 }
 
-// upgrade answers POST /v1/upgrade with the header Strata-Confirm: upgrade.
+// upgrade serves POST /v1/upgrade, which requires the header "Strata-Confirm: upgrade".
 func (h handler) upgrade(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case h.cfg.Upgrade == nil:
-		h.lacks(w, "feature level upgrades are not supported by this server")
+		h.notImplemented(w, "feature level upgrades are not supported by this server")
 		return
 	case r.Header.Get(confirmHeader) != "upgrade":
 		httpjson.Text(w, http.StatusBadRequest, "after this upgrade, members that run earlier "+

@@ -7,20 +7,21 @@ import (
 
 type userKey struct{}
 
-// user is who asks.
+// user identifies the caller of a request.
 type user struct {
 	name     string
 	signedIn bool
 }
 
-// UserOf returns the name of the user whose request a handler of Config answers; empty: unknown.
+// UserOf returns the name of the caller of a request that was passed to one of the handlers in
+// [Config]. It returns "" if the caller is unknown.
 func UserOf(r *http.Request) string {
 	u, _ := r.Context().Value(userKey{}).(user)
 	return u.name
 }
 
-// SignedIn tells whether UserOf names one of Access.Users, and not just anybody who reaches the
-// listener.
+// SignedIn reports whether the caller authenticated as one of Access.Users, as opposed to being
+// admitted without credentials.
 func SignedIn(r *http.Request) bool {
 	u, _ := r.Context().Value(userKey{}).(user)
 	return u.signedIn

@@ -6,22 +6,22 @@ import (
 	"github.com/strata-coord/strata/internal/httpjson"
 )
 
-// AccessAnswer is the body of /v1/access: what the caller may do. Fields may be added.
+// AccessAnswer is the response of /v1/access: the caller's name and role. Fields may be added.
 type AccessAnswer struct {
 	User string `json:"user"`
 	Role string `json:"role"`
-	// SignedIn says that the caller is one of the users. Without users, it is somebody who reaches
-	// the listener.
+	// SignedIn is true if the caller authenticated as a user, and false if the caller was admitted
+	// without credentials.
 	SignedIn bool `json:"signed_in"`
 }
 
 func (h handler) access(w http.ResponseWriter, r *http.Request) {
-	role, signedIn := h.cfg.Access.standing(r)
+	role, signedIn := h.cfg.Access.callerRole(r)
 	httpjson.WriteIndented(w, AccessAnswer{User: UserOf(r), Role: role.String(), SignedIn: signedIn})
 }
 
-// standing returns the role of a caller who was admitted, and whether that is a user's.
-func (a *Access) standing(r *http.Request) (role Role, signedIn bool) {
+// callerRole returns the role of an authorized caller, and whether the caller is a signed-in user.
+func (a *Access) callerRole(r *http.Request) (role Role, signedIn bool) {
 	if a == nil {
 		return Changes, false
 	}
@@ -30,10 +30,10 @@ func (a *Access) standing(r *http.Request) (role Role, signedIn bool) {
 			if u := identify(r, users); u != nil {
 				return u.Role, true
 			}
-			return 0, false // the users have just changed
+			return 0, false // the user was removed after the request was authorized
 		}
 	}
-	if local(r) {
+	if isLocal(r) {
 		return Changes, false
 	}
 	return a.Strangers, false

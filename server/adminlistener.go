@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	// firstByte bounds the wait for a connection's first byte, and for its TLS handshake.
-	firstByte = 5 * time.Second
-	// handshakeByte begins each TLS connection, and no HTTP request.
+	// handshakeTimeout bounds the wait for a connection's first byte, and for its TLS handshake.
+	handshakeTimeout = 5 * time.Second
+	// handshakeByte is the first byte of every TLS connection. No HTTP request starts with it.
 	handshakeByte = 0x16
-	// acceptAgain is the delay after a failed Accept.
-	acceptAgain = 50 * time.Millisecond
+	// acceptRetryDelay is the delay after a failed Accept.
+	acceptRetryDelay = 50 * time.Millisecond
 )
 
 // adminListener accepts plain HTTP and, if it has certificates, TLS on the same port. The first
@@ -27,11 +27,11 @@ const (
 // connections above its limit.
 type adminListener struct {
 	net.Listener
-	config *tls.Config // nil: no TLS
+	config *tls.Config // nil if TLS is disabled
 
 	monitor  certs.Monitor
 	accepted chan net.Conn
-	slots    chan struct{} // one for each open connection
+	slots    chan struct{} // semaphore that limits the open connections
 	ctx      context.Context
 	cancel   context.CancelFunc // called by Close
 	work     sync.WaitGroup
@@ -56,30 +56,30 @@ func (a *adminListener) run() {
 	for a.ctx.Err() == nil {
 		c, err := a.Listener.Accept()
 		if err != nil { // closed, or out of file descriptors
-			_ = retry.Sleep(a.ctx, acceptAgain) // the loop checks the context
+			_ = retry.Sleep(a.ctx, acceptRetryDelay) // the loop checks the context
 			continue
 		}
 		select {
 		case a.slots <- struct{}{}:
-			c := &slotted{TCPConn: c.(*net.TCPConn)}
+			c := &limitedConn{TCPConn: c.(*net.TCPConn)}
 			c.free = sync.OnceFunc(func() {
 				a.monitor.Remove(c)
 				<-a.slots
 			})
-			a.work.Go(func() { a.begin(c) })
+			a.work.Go(func() { a.detectProtocol(c) })
 		default:
 			c.Close()
 		}
 	}
 }
 
-// begin detects the protocol of a connection and passes it to Accept.
-func (a *adminListener) begin(tcp *slotted) {
+// detectProtocol determines whether a connection uses TLS and passes it to Accept.
+func (a *adminListener) detectProtocol(tcp *limitedConn) {
 	defer context.AfterFunc(a.ctx, func() { tcp.Close() })()
 	var c net.Conn = tcp
 	if a.config != nil {
 		r := bufio.NewReaderSize(tcp, 16)
-		if tcp.SetReadDeadline(time.Now().Add(firstByte)) != nil {
+		if tcp.SetReadDeadline(time.Now().Add(handshakeTimeout)) != nil {
 			tcp.Close()
 			return
 		}
@@ -88,7 +88,7 @@ func (a *adminListener) begin(tcp *slotted) {
 			tcp.Close()
 			return
 		}
-		c = &peeked{tcp, r}
+		c = &peekedConn{tcp, r}
 		if first[0] == handshakeByte {
 			c = a.handshake(c, tcp)
 		}
@@ -101,8 +101,8 @@ func (a *adminListener) begin(tcp *slotted) {
 
 // handshake starts TLS on c and monitors the client certificate for revocation. After a failed
 // handshake, the result returns the error to the HTTP server, which logs it and closes tcp.
-func (a *adminListener) handshake(c net.Conn, tcp *slotted) *tls.Conn {
-	ctx, cancel := context.WithTimeout(a.ctx, firstByte)
+func (a *adminListener) handshake(c net.Conn, tcp *limitedConn) *tls.Conn {
+	ctx, cancel := context.WithTimeout(a.ctx, handshakeTimeout)
 	defer cancel()
 	t := tls.Server(c, a.config)
 	if t.HandshakeContext(ctx) == nil && a.config.VerifyConnection != nil {
@@ -130,21 +130,21 @@ func (a *adminListener) Close() error {
 // wait waits for the goroutines of a closed listener.
 func (a *adminListener) wait() { a.work.Wait() }
 
-// slotted is a connection that releases its slot when it is closed.
-type slotted struct {
+// limitedConn is a connection that releases its slot in the connection limit when it is closed.
+type limitedConn struct {
 	*net.TCPConn
 	free func()
 }
 
-func (s *slotted) Close() error {
+func (s *limitedConn) Close() error {
 	defer s.free()
 	return s.TCPConn.Close()
 }
 
-// peeked is a connection whose first bytes are buffered in r.
-type peeked struct {
-	*slotted
+// peekedConn is a connection whose first bytes are buffered in r.
+type peekedConn struct {
+	*limitedConn
 	r *bufio.Reader
 }
 
-func (p *peeked) Read(b []byte) (int, error) { return p.r.Read(b) }
+func (p *peekedConn) Read(b []byte) (int, error) { return p.r.Read(b) }

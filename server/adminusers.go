@@ -36,7 +36,7 @@ func readAdminUsers(path string) ([]admin.User, error) {
 func parseAdminUsers(src []byte) ([]admin.User, error) {
 	file, err := parser.ParseBytes(src, 0)
 	if err != nil {
-		var at yaml.Error // its text may quote the file
+		var at yaml.Error // do not return its message, which may quote a token
 		if errors.As(err, &at) && at.GetToken() != nil {
 			return nil, fmt.Errorf("line %d is not YAML: %s", at.GetToken().Position.Line,
 				wantAdminUsers)
@@ -52,7 +52,7 @@ func parseAdminUsers(src []byte) ([]admin.User, error) {
 		for _, e := range entries {
 			u, err := adminUser(e)
 			if err == nil {
-				err = clash(users, &u)
+				err = checkDuplicate(users, &u)
 			}
 			if err != nil {
 				return nil, fmt.Errorf("line %d: user %q: %w", e.Key.GetToken().Position.Line,
@@ -67,8 +67,8 @@ func parseAdminUsers(src []byte) ([]admin.User, error) {
 	return users, nil
 }
 
-// clash rejects a user who shares a name, token or certificate with an earlier one.
-func clash(users []admin.User, u *admin.User) error {
+// checkDuplicate rejects a user who shares a name, token or certificate with an earlier one.
+func checkDuplicate(users []admin.User, u *admin.User) error {
 	for _, o := range users {
 		switch {
 		case o.Name == u.Name:

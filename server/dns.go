@@ -39,7 +39,7 @@ func (d *dnsFrontend) bind(addr string) error {
 func (s *Server) serveDNS(node discovery.Reader, ready func() error) (err error) {
 	d := &s.dns
 	if d.tcp == nil && ready == nil {
-		return nil // an unused catalog would only load the members
+		return nil // an unused catalog would put needless load on the members
 	}
 	d.catalog, err = catalog.Open(catalog.Config{Node: node, Options: s.discoveryOptions()})
 	if err != nil {

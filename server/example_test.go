@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log"
 	"net/http"
+	"net/http/httptest"
 	"os"
 
 	"github.com/strata-coord/strata/coord"
@@ -39,4 +40,31 @@ func ExampleStart() {
 	defer resp.Body.Close()
 	fmt.Println(resp.Status)
 	// Output: 200 OK
+}
+
+// The server opens and owns the node, and the application serves the admin API under a prefix of
+// its own HTTP server.
+func ExampleServer_AdminHandler() {
+	dir, err := os.MkdirTemp("", "strata")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	srv, err := server.Listen(server.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer srv.Close() // also closes the node
+	cfg := coord.Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"}
+	if _, err := srv.OpenNode(context.Background(), cfg); err != nil {
+		log.Fatal(err)
+	}
+
+	mux := http.NewServeMux()
+	mux.Handle("/strata/", http.StripPrefix("/strata", srv.AdminHandler()))
+
+	response := httptest.NewRecorder()
+	mux.ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/strata/healthz", nil))
+	fmt.Print(response.Body)
+	// Output: ok
 }

@@ -29,10 +29,10 @@ type offlineSessions struct {
 	secret [32]byte // HMAC key for the passwords of local sessions
 
 	mu    sync.Mutex
-	last  uint64                    // the last grip issued; guarded by mu
-	here  map[uint64]offlineSession // by grip; guarded by mu
+	last  uint64                    // the last tiers.Lease.Grip issued; guarded by mu
+	here  map[uint64]offlineSession // offline connections by Lease.Grip; guarded by mu
 	ids   map[tiers.SessionID]int   // connections per session; guarded by mu
-	waits bool                      // disconnectWhenOnline runs; guarded by mu
+	waits bool                      // whether disconnectWhenOnline is running; guarded by mu
 }
 
 type offlineSession struct {
@@ -40,7 +40,8 @@ type offlineSession struct {
 	cut     func(error)
 }
 
-// firstOfflineGrip separates local grips from those of the cluster, which count from 1.
+// firstOfflineGrip keeps the connection IDs (Lease.Grip) of offline sessions distinct from those
+// that the cluster issues, which count from 1.
 const firstOfflineGrip = 1 << 63
 
 // maxOfflineTimeout equals the default maximum session timeout of a member.

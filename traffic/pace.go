@@ -8,24 +8,25 @@ import (
 	"time"
 )
 
-// chosen is about how many requests a second a Pace chooses.
-const chosen = 1000
+// targetSampleRate is the approximate number of requests per second that a Pace samples.
+const targetSampleRate = 1000
 
-// Pace chooses requests to look at, so that this takes about as much time for any number of them:
-// all, or one of so many at random. Its methods may be called concurrently.
+// Pace is an adaptive sampler that keeps the cost of traffic analysis roughly constant. It samples
+// every request at low rates, and a random fraction at high rates. The zero value is ready to use,
+// and its methods may be called concurrently.
 type Pace struct {
-	every atomic.Uint32 // one of so many is chosen: a power of 2; 0 is as 1
+	every atomic.Uint32 // one in this many requests is sampled: a power of 2, where 0 means 1
 
-	mu     sync.Mutex
-	added  int       // guarded by mu; since the last look at the rate
-	looked time.Time // guarded by mu; then
+	mu       sync.Mutex
+	added    int       // requests sampled since the last adjustment; guarded by mu
+	adjusted time.Time // time of the last adjustment; guarded by mu
 }
 
-// Every tells how many requests there are for one that is chosen: a power of 2.
+// Every returns the sampling interval: one in this many requests is sampled. It is a power of 2.
 func (p *Pace) Every() uint32 { return max(1, p.every.Load()) }
 
-// Next tells for how many requests the next one stands; 0: it is not chosen. It takes some
-// nanoseconds.
+// Next decides whether to sample the next request. It returns the number of requests that the
+// sample represents, or 0 to skip the request. It takes a few nanoseconds.
 func (p *Pace) Next() int {
 	n := p.every.Load()
 	if n <= 1 {
@@ -35,37 +36,37 @@ func (p *Pace) Next() int {
 	if dice&(n-1) == 0 {
 		return int(n)
 	}
-	if dice>>28 == 0 { // to look at the clock each time would take too long
-		p.rest(time.Now())
+	if dice>>28 == 0 { // reading the clock for every request would be too slow
+		p.resetIfIdle(time.Now())
 	}
 	return 0
 }
 
-// rest has all requests chosen again when far fewer come than before. Else that would wait until
-// one of them is chosen.
-func (p *Pace) rest(now time.Time) {
+// resetIfIdle resumes sampling every request after the request rate has dropped sharply. Otherwise
+// the interval would not adapt until the next request happened to be sampled.
+func (p *Pace) resetIfIdle(now time.Time) {
 	if !p.mu.TryLock() {
-		return // somebody else looks
+		return // another goroutine is updating the interval
 	}
 	defer p.mu.Unlock()
-	if now.Sub(p.looked) > 2*time.Second { // so for a second at least, none was chosen
+	if now.Sub(p.adjusted) > 2*time.Second { // nothing was sampled for at least a second
 		p.every.Store(1)
-		p.added, p.looked = 0, now
+		p.added, p.adjusted = 0, now
 	}
 }
 
-// Chose notes a request that was chosen. It returns true when that changes how many are, once a
-// second.
+// Chose records that a request was sampled. It recomputes the sampling interval about once per
+// second, and reports whether it did so.
 func (p *Pace) Chose(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.added++
-	passed := now.Sub(p.looked)
-	if passed < time.Second && p.added < 2*chosen {
+	passed := now.Sub(p.adjusted)
+	if passed < time.Second && p.added < 2*targetSampleRate {
 		return false
 	}
 	rate := float64(p.added) * float64(p.Every()) / max(passed.Seconds(), 0.01)
-	p.every.Store(1 << bits.Len(uint(min(rate/chosen, 1<<20))))
-	p.added, p.looked = 0, now
+	p.every.Store(1 << bits.Len(uint(min(rate/targetSampleRate, 1<<20))))
+	p.added, p.adjusted = 0, now
 	return true
 }

@@ -6,41 +6,40 @@ import (
 	"time"
 )
 
-// Request is one request and what became of it.
+// Request records one client request and its result.
 type Request struct {
-	// For is how many requests it stands for where requests are added up: 1, or more if not all are
-	// told of; 0: others stand for it.
+	// For is the record's sampling weight: the number of requests that it represents in aggregates.
+	// It is 1 without sampling, and 0 if the record must not be counted.
 	For  int
-	At   time.Time     // when it was complete at the server
-	Took time.Duration // until the answer was sent; less than 0: there is none
-	Held time.Duration // before At: for so long a limit held it back
-	Op   string        // as ZooKeeper calls it: getData
-	Path string        // of a multi: that of its first part; empty: it has none
-	// Client is where the request came from; the port may be 0.
+	At   time.Time     // when the server had received the entire request
+	Took time.Duration // latency until the response, or negative if there was none
+	Held time.Duration // how long a rate limit delayed the request before At
+	Op   string        // the ZooKeeper operation name, such as "getData"
+	Path string        // the znode path, if any; for a multi, that of its first operation
+	// Client is the source address of the request. The port may be 0.
 	Client   netip.AddrPort
 	Session  int64
-	Identity string // without secrets: digest:alice; empty: none is known
-	Tag      string // what the client says of itself; empty: nothing
-	In, Out  int    // bytes of the request and of the answer
-	Error    string // why it was refused: NoNode; empty: it was not
-	Watch    bool   // it arms a watch
-	Value    uint64 // of a write: a hash of the data; 0: unknown
-	// Of a create: the znode lives as long as its session, and the server adds a number to its
-	// name.
+	Identity string // the client's identity without secrets, such as "digest:alice", if known
+	Tag      string // the client's self-assigned tag, if any
+	In, Out  int    // sizes of the request and the response, in bytes
+	Error    string // the error name, such as "NoNode", or empty on success
+	Watch    bool   // whether the request sets a watch
+	Value    uint64 // a hash of the data that a write stores, or 0 if unknown
+	// Ephemeral and Sequential are the flags of a create request.
 	Ephemeral, Sequential bool
-	// Whole: all requests of this connection are told for now, not only a part of them.
+	// Whole is true if every request of this connection is currently reported, not just a sample.
 	Whole bool
 }
 
-// The names of the requests by which clients come.
+// These values of Request.Op represent connection handshakes.
 const (
-	OpConnect   = "connect"   // a new session
-	OpReconnect = "reconnect" // with the session of an earlier connection
+	OpConnect   = "connect"   // opens a new session
+	OpReconnect = "reconnect" // resumes an existing session
 )
 
 var seed = maphash.MakeSeed()
 
-// ValueOf is the Request.Value of data; it is the same in this process alone.
+// ValueOf hashes data for Request.Value. Hashes are comparable only within one process.
 func ValueOf(data []byte) uint64 {
 	if len(data) == 0 {
 		return 0
@@ -48,31 +47,32 @@ func ValueOf(data []byte) uint64 {
 	return max(1, maphash.Bytes(seed, data))
 }
 
-// Answered tells whether there was an answer.
+// Answered reports whether the request received a response.
 func (r *Request) Answered() bool { return r.Took >= 0 }
 
-// Event is a watch event on its way to a client.
+// Event records a watch event that was sent to a client.
 type Event struct {
-	For    int // as in Request
+	For    int // the sampling weight; see Request.For
 	At     time.Time
 	Path   string
 	Client netip.AddrPort
 }
 
-// Left says that a client has hung up, and has not closed its session.
+// Left records that a client disconnected without closing its session.
 type Left struct {
 	At     time.Time
 	Client netip.AddrPort
 	Tag    string
 }
 
-// Sink is told what a server does. Its methods may be called concurrently, and must be quick.
+// Sink receives the traffic records of a server. Its methods are called concurrently on the request
+// path, and must return quickly.
 type Sink interface {
-	// Sample tells whether the next request, or event, is wanted, and for how many it stands: see
-	// Request.For. of is a number of its connection, always the same one. whole: see Request.Whole.
+	// Sample decides whether to record the next request or event. of is a stable identifier of the
+	// connection. If wanted is true, stands and whole are the values for Request.For and
+	// Request.Whole.
 	Sample(of uint32) (stands int, whole, wanted bool)
-	// Record takes a request that was wanted, or by which a client has come. It may not keep its
-	// argument.
+	// Record receives a sampled request or a connection handshake. It must not retain its argument.
 	Record(*Request)
 	RecordEvent(*Event)
 	RecordLeft(*Left)

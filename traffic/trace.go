@@ -6,29 +6,29 @@ import (
 	"time"
 )
 
-// Tracer takes the steps of requests into traces. Package trafficotel has one. Its methods may be
-// called concurrently.
+// Tracer records the steps of requests as trace spans. Package trafficotel implements it for
+// OpenTelemetry. Its methods may be called concurrently.
 type Tracer interface {
-	// Begin begins a step. id names it as the Parent of others, also in other processes. end ends
-	// it.
+	// Begin starts a span, and the caller calls end to finish it. Child spans use id as their
+	// Parent, even in other processes.
 	Begin(ctx context.Context, s *Step) (id string, end func(at time.Time, err error))
 }
 
-// Step is a part of what a request takes.
+// Step describes a trace span: one stage in the processing of a request.
 type Step struct {
-	Parent string // the id of the step above; empty: what ctx has
+	Parent string // the parent span's ID; if empty, the parent is taken from the context
 	Name   string
 	Begin  time.Time
 	Kind   StepKind
 	About  []slog.Attr
 }
 
-// StepKind says on which side of a connection a Step is.
+// StepKind indicates whether a span is internal, or is the client or server side of a remote call.
 type StepKind uint8
 
-// The kinds of steps.
+// These are the values of StepKind.
 const (
-	Inside StepKind = iota // of a process
-	Asks                   // another process
-	Serves                 // another process
+	Inside StepKind = iota // work within one process
+	Asks                   // the client side of a call to another process
+	Serves                 // the server side of a call from another process
 )

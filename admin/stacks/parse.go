@@ -5,23 +5,23 @@ import (
 	"strings"
 )
 
-// goroutine is one as runtime.Stack tells it.
+// goroutine is one entry in the output of runtime.Stack.
 type goroutine struct {
 	id      int
 	state   string
-	minutes int    // it has been in that state; Go tells no less than one
-	calls   []call // the innermost first
+	minutes int    // time spent in that state; the runtime reports only whole minutes
+	calls   []call // stack frames, innermost first
 }
 
 type call struct {
-	function string // with the path of its package
-	// object is the first argument, in hexadecimal: of a method, what it is called on. Empty: it is
-	// not told, as the function is a part of its caller.
+	function string // qualified by its import path
+	// object is the first argument in hexadecimal, which is the receiver for a method. It is empty
+	// for an inlined call.
 	object string
 }
 
-// parse reads what runtime.Stack writes. It leaves out what it does not understand: another release
-// of Go may write more.
+// parse parses the output of runtime.Stack. It skips unrecognized lines, because other Go releases
+// may add to the format.
 func parse(text string) (all []goroutine) {
 	for block := range strings.SplitSeq(text, "\n\n") {
 		header, rest, _ := strings.Cut(strings.TrimLeft(block, "\n"), "\n")
@@ -33,7 +33,7 @@ func parse(text string) (all []goroutine) {
 		number, _, _ = strings.Cut(number, " ")
 		state, _, _ = strings.Cut(state, "]")
 		g := goroutine{}
-		g.id, _ = strconv.Atoi(number) // 0: it has no number that we know
+		g.id, _ = strconv.Atoi(number) // 0 if the ID cannot be parsed
 		for i, part := range strings.Split(state, ", ") {
 			if i == 0 {
 				g.state = part
@@ -59,15 +59,15 @@ func parseCall(line string) (c call, ok bool) {
 	}
 	c.function = line[:at]
 	first, _, _ := strings.Cut(strings.Trim(line[at+1:], "{)"), ",")
-	// A ? is behind what may have changed since the call.
+	// The runtime appends "?" to an argument whose value may be inaccurate.
 	if first = strings.Trim(first, "{}?"); strings.HasPrefix(first, "0x") {
 		c.object = first
 	}
 	return c, true
 }
 
-// place is the first function that is not one of those by which everybody waits.
-func (g *goroutine) place() call {
+// topFrame returns the innermost frame outside the runtime and its synchronization packages.
+func (g *goroutine) topFrame() call {
 	for _, c := range g.calls {
 		if !strings.HasPrefix(c.function, "sync.") && !strings.HasPrefix(c.function, "runtime.") &&
 			!strings.HasPrefix(c.function, "internal/") {
@@ -78,23 +78,23 @@ func (g *goroutine) place() call {
 }
 
 func (g *goroutine) who() Who {
-	return Who{ID: g.id, In: short(g.place().function), State: g.state, Minutes: g.minutes}
+	return Who{ID: g.id, In: shortName(g.topFrame().function), State: g.state, Minutes: g.minutes}
 }
 
-// wants tells for which lock the goroutine waits.
-func (g *goroutine) wants() (w wanted, ok bool) {
+// awaitedMutex returns the mutex that the goroutine is blocked on, if any.
+func (g *goroutine) awaitedMutex() (w mutexKey, ok bool) {
 	if !strings.HasPrefix(g.state, "sync.Mutex.") && !strings.HasPrefix(g.state, "sync.RWMutex.") {
 		return w, false
 	}
-	c := g.place()
+	c := g.topFrame()
 	if owner, is := ownerOf(c.function); is {
-		return wanted{owner, c.object}, true
+		return mutexKey{owner, c.object}, true
 	}
-	return wanted{owner: c.function}, true
+	return mutexKey{owner: c.function}, true
 }
 
-// uses tells whether the goroutine is inside a method of the object that has the lock.
-func (g *goroutine) uses(w wanted) bool {
+// mayHold reports whether the goroutine is in a method of the object that owns the mutex.
+func (g *goroutine) mayHold(w mutexKey) bool {
 	for _, c := range g.calls {
 		if owner, is := ownerOf(c.function); is && owner == w.owner &&
 			(c.object == w.object || c.object == "" || w.object == "") {
@@ -104,15 +104,15 @@ func (g *goroutine) uses(w wanted) bool {
 	return false
 }
 
-// ownerOf returns the type of a method: a/tree.Tree of a/tree.(*Tree).Read.func1.
+// ownerOf returns a method's receiver type, such as "a/tree.Tree" for "a/tree.(*Tree).Read.func1".
 func ownerOf(function string) (owner string, ok bool) {
 	pkg, rest, ok := strings.Cut(function, ".(*")
 	name, _, closed := strings.Cut(rest, ")")
 	return pkg + "." + name, ok && closed
 }
 
-// short leaves out the folders of a function's package.
-func short(function string) string {
-	path, _, _ := strings.Cut(function, "[") // of a type parameter
+// shortName strips the import path's directories from a function name.
+func shortName(function string) string {
+	path, _, _ := strings.Cut(function, "[") // ignore slashes in type arguments
 	return function[strings.LastIndexByte(path, '/')+1:]
 }

@@ -1,9 +1,11 @@
-// Package stacks tells what the goroutines of this process wait for, and who may keep them waiting.
-// It takes no lock, so it works whatever hangs. All goroutines stand still for a moment meanwhile,
-// for about 10 µs each.
+// Package stacks analyzes a goroutine dump of the current process to show which mutexes goroutines
+// are blocked on and which goroutines may hold them. It is a low-level package that supports the
+// stall diagnostics of package admin.
 //
-// Go does not note who holds a lock. So whoever is inside a method of the object that the lock
-// belongs to, and does not wait for it, is named as a possible holder.
+// Taking a dump acquires no application locks, so it works during a deadlock, but it stops the
+// world for about 10 µs per goroutine. Go does not record the holder of a mutex, so a goroutine is
+// reported as a possible holder if it is in a method of the mutex's owner and is not waiting for
+// that mutex.
 package stacks
 
 import (
@@ -14,66 +16,67 @@ import (
 	"strings"
 )
 
-// Picture is what the goroutines of a process do.
+// Picture summarizes the goroutines of a process at one point in time.
 type Picture struct {
 	Goroutines int `json:"goroutines"`
-	// Cut: there are more than could be looked at.
+	// Cut is true if the dump was truncated at its size limit.
 	Cut   bool   `json:"cut,omitempty"`
-	Locks []Lock `json:"locks"` // that goroutines wait for; the most wanted first
-	// Groups are goroutines that do the same; the greatest first.
+	Locks []Lock `json:"locks"` // contended mutexes, ordered by number of waiters
+	// Groups are the sets of goroutines with identical stacks, largest first.
 	Groups []Group `json:"groups"`
 
 	all []goroutine
 }
 
-// Lock is a mutex that goroutines wait for. Some are always wanted for a moment where much is done.
+// Lock is a mutex that goroutines are waiting for. Brief contention is normal under load.
 type Lock struct {
-	Of      string `json:"of"` // the type that has it, or the function that wants it
+	Of      string `json:"of"` // the type that owns the mutex, or else the waiting function
 	Waiting int    `json:"waiting"`
-	Minutes int    `json:"minutes,omitempty"` // for which the first has waited
-	// WantedIn are functions that wait for it, Holders who may have it: at most three.
+	Minutes int    `json:"minutes,omitempty"` // the longest wait
+	// WantedIn lists up to three functions that wait for the mutex, and Holders lists up to three
+	// goroutines that may hold it.
 	WantedIn []string `json:"wanted_in"`
 	Holders  []Who    `json:"perhaps_held_by"`
 
-	key wanted
+	key mutexKey
 }
 
-// Who is a goroutine.
+// Who identifies a goroutine and what it is doing.
 type Who struct {
 	ID      int    `json:"goroutine"`
-	In      string `json:"in"`                // the function that it has come to
-	State   string `json:"state"`             // as Go calls it: chan receive
-	Minutes int    `json:"minutes,omitempty"` // in which it has not moved
+	In      string `json:"in"`                // the function that it is executing
+	State   string `json:"state"`             // the runtime's state, such as "chan receive"
+	Minutes int    `json:"minutes,omitempty"` // how long it has been blocked
 }
 
-// Group is goroutines with the same stack.
+// Group is a set of goroutines with the same state and stack.
 type Group struct {
 	Count   int      `json:"count"`
 	State   string   `json:"state"`
-	Minutes int      `json:"minutes,omitempty"` // of the one that has waited longest
-	Stack   []string `json:"stack"`             // functions, the innermost first
+	Minutes int      `json:"minutes,omitempty"` // the longest wait in the group
+	Stack   []string `json:"stack"`             // function names, innermost first
 }
 
 const (
-	// mostText bounds the text of all stacks, in bytes.
-	mostText = 32 << 20
-	named    = 3  // goroutines or functions that a lock names
-	groups   = 20 // in a Picture
-	depth    = 12 // functions of a Group
+	// maxDumpSize limits the size of a goroutine dump, in bytes.
+	maxDumpSize = 32 << 20
+	maxNamed    = 3  // maximum holders or waiting functions listed per Lock
+	maxGroups   = 20 // maximum groups in a Picture
+	maxDepth    = 12 // maximum stack frames in a Group
 )
 
-// Look takes a Picture of this process.
+// Look dumps and analyzes the goroutines of the current process.
 func Look() *Picture {
-	size := min(max(1<<20, 2048*runtime.NumGoroutine()), mostText)
+	size := min(max(1<<20, 2048*runtime.NumGoroutine()), maxDumpSize)
 	for {
 		text := make([]byte, size)
 		n := runtime.Stack(text, true)
-		if n < size || size == mostText {
+		if n < size || size == maxDumpSize {
 			p := read(string(text[:n]))
 			p.Goroutines, p.Cut = max(runtime.NumGoroutine(), len(p.all)), n == size
 			return p
 		}
-		size = min(2*size, mostText)
+		size = min(2*size, maxDumpSize)
 	}
 }
 
@@ -83,12 +86,13 @@ func read(text string) *Picture {
 	return p
 }
 
-// Inside finds a goroutine that is in a function, whose name may lack the folders of its package.
+// Inside returns a goroutine that has the given function on its stack. The name may omit the
+// directories of the import path.
 func (p *Picture) Inside(function string) (w Who, found bool) {
 	for i := range p.all {
 		g := &p.all[i]
 		for _, c := range g.calls {
-			if c.function == function || short(c.function) == function {
+			if c.function == function || shortName(c.function) == function {
 				return g.who(), true
 			}
 		}
@@ -96,18 +100,18 @@ func (p *Picture) Inside(function string) (w Who, found bool) {
 	return Who{}, false
 }
 
-// Awaited tells what keeps a goroutine that is in a function whose name begins so, without the
-// folders of its package: a lock with who may have it, or else where the goroutine is. Empty: there
-// is no such one.
+// Awaited finds a goroutine whose stack has a function with the given name prefix, and describes
+// the mutex that blocks it or else its current position. The prefix must omit the directories of
+// the import path. Awaited returns "" if no goroutine matches.
 func (p *Picture) Awaited(function string) string {
 	for i := range p.all {
 		g := &p.all[i]
 		if !slices.ContainsFunc(g.calls, func(c call) bool {
-			return strings.HasPrefix(short(c.function), function)
+			return strings.HasPrefix(shortName(c.function), function)
 		}) {
 			continue
 		}
-		if w, ok := g.wants(); ok {
+		if w, ok := g.awaitedMutex(); ok {
 			if at := slices.IndexFunc(p.Locks, func(l Lock) bool { return l.key == w }); at >= 0 {
 				return p.Locks[at].String()
 			}
@@ -137,28 +141,28 @@ func (l *Lock) String() string {
 	return text
 }
 
-// wanted is a lock as far as stacks tell it apart: by the object that it belongs to.
-type wanted struct{ owner, object string }
+// mutexKey identifies a mutex by the object that owns it, which is all that a stack trace reveals.
+type mutexKey struct{ owner, object string }
 
 func locksOf(all []goroutine) []Lock {
-	waiting := make(map[wanted][]*goroutine)
+	waiting := make(map[mutexKey][]*goroutine)
 	for i := range all {
-		if w, ok := all[i].wants(); ok {
+		if w, ok := all[i].awaitedMutex(); ok {
 			waiting[w] = append(waiting[w], &all[i])
 		}
 	}
 	locks := make([]Lock, 0, len(waiting))
 	for w, gs := range waiting {
-		l := Lock{Of: short(w.owner), Waiting: len(gs), Holders: []Who{}, key: w}
+		l := Lock{Of: shortName(w.owner), Waiting: len(gs), Holders: []Who{}, key: w}
 		for _, g := range gs {
 			l.Minutes = max(l.Minutes, g.minutes)
-			if in := short(g.place().function); len(l.WantedIn) < named &&
+			if in := shortName(g.topFrame().function); len(l.WantedIn) < maxNamed &&
 				!slices.Contains(l.WantedIn, in) {
 				l.WantedIn = append(l.WantedIn, in)
 			}
 		}
 		for i := range all {
-			if g := &all[i]; len(l.Holders) < named && !slices.Contains(gs, g) && g.uses(w) {
+			if g := &all[i]; len(l.Holders) < maxNamed && !slices.Contains(gs, g) && g.mayHold(w) {
 				l.Holders = append(l.Holders, g.who())
 			}
 		}
@@ -176,8 +180,8 @@ func groupsOf(all []goroutine) []Group {
 	for i := range all {
 		g := &all[i]
 		var stack []string
-		for _, c := range g.calls[:min(len(g.calls), depth)] {
-			stack = append(stack, short(c.function))
+		for _, c := range g.calls[:min(len(g.calls), maxDepth)] {
+			stack = append(stack, shortName(c.function))
 		}
 		key := g.state + "\n" + strings.Join(stack, "\n")
 		if by[key] == nil {
@@ -193,5 +197,5 @@ func groupsOf(all []goroutine) []Group {
 	slices.SortFunc(list, func(a, b Group) int {
 		return cmp.Or(cmp.Compare(b.Count, a.Count), slices.Compare(a.Stack, b.Stack))
 	})
-	return list[:min(len(list), groups)]
+	return list[:min(len(list), maxGroups)]
 }

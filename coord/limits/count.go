@@ -5,16 +5,16 @@ import (
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
-// Count has the limits in g count the sessions and watches of programs, until stop is called. each
-// calls its argument for each program, with the tree that [Over] has returned for it. A nil g
-// counts nothing.
+// Count makes the session and watch limits of g include Go clients, until stop is called. each must
+// call its argument once per client, with the tier that [Over] returned for that client and its
+// current usage. If g is nil, Count does nothing.
 func Count(g *Gate, each func(func(t tiers.Tier, sessions, watches int))) (stop func()) {
 	if g == nil {
 		return func() {}
 	}
 	return g.Count(func(of func(*gate.Client) bool) (sessions, watches int) {
 		each(func(t tiers.Tier, opened, armed int) {
-			p, ok := t.(*program)
+			p, ok := t.(*limitedTier)
 			if !ok {
 				return
 			}

@@ -1,9 +1,12 @@
-// Package limits keeps limits for clients in the cluster. Every member and every "strata agent"
-// follows them, and holds the requests of its clients back:
+// Package limits manages client rate limits. Limits are stored in the cluster, and every member and
+// "strata agent" enforces them by delaying the requests that exceed them. Throttling does not end
+// sessions.
 //
 //	err := limits.Set(ctx, node, limits.Limit{Client: "10.0.0.7", Rate: 100})
 //
-// A program that serves ZooKeeper clients by package zkcompat calls [Follow].
+// [Set], [Remove] and [List] correspond to the "strata limit" commands. [Follow], [Over] and
+// [Count] are low-level functions for custom servers, such as one that uses package zkcompat
+// directly. Package server calls them as needed.
 package limits
 
 import (
@@ -25,32 +28,37 @@ import (
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
-// Limit bounds what some clients may ask. Each member and agent counts for itself.
+// Limit selects requests by client, session, identity, tag, path or operation, and restricts their
+// rate or resource usage. Each member and agent enforces it independently. See [gate.Limit] for the
+// fields.
 type Limit = gate.Limit
 
-// Tree is what this package needs of a *coord.Node or an *agent.Agent.
+// Tree provides access to the cluster. *coord.Node and *agent.Agent implement it.
 type Tree tiers.Provider
 
-// keptAt has a znode for each limit. One that ends has a TTL, so that the cluster deletes it.
-const keptAt = tiers.OwnPath + "/limits"
+// limitsPath has one child znode per limit. A limit that expires is a TTL znode, so the cluster
+// deletes it.
+const limitsPath = tiers.OwnPath + "/limits"
 
-func pathOf(name string) string { return keptAt + "/" + url.PathEscape(name) }
+func pathOf(name string) string { return limitsPath + "/" + url.PathEscape(name) }
 
 var (
-	// administrator is who members let change everything. Of an agent they know better who it is.
+	// administrator bypasses ACLs at a member. For requests from an agent, members ignore it and
+	// use the agent's authenticated identity.
 	administrator = []tiers.Identity{{Scheme: "super"}}
-	// readable lets everybody see the limits, and nobody else change them.
+	// readable is the ACL of limits: anyone can read them, and only super users can change them.
 	readable = []tiers.ACL{{Perms: tiers.PermRead, Who: tiers.Anyone}}
 )
 
-// ErrTooMany: there are [gate.MostLimits] limits already.
+// ErrTooMany is returned by [Set] if the cluster already has [gate.MostLimits] limits.
 var ErrTooMany = errors.New("too many rate limits: remove an existing one first")
 
-// Set sets a limit, in the place of one for the same requests. It tries until ctx ends, also
-// without a leader. With a nil error, all members that are well know the limit a moment later.
+// Set stores a limit, replacing any limit with the same selectors. It retries until ctx is done,
+// even while the cluster has no leader. After Set succeeds, healthy members apply the limit within
+// moments.
 //
-// Errors: tiers.ErrBadArguments, ErrTooMany, tiers.ErrNoAuth; tiers.ErrUnavailable and
-// tiers.ErrUnknownOutcome when ctx has ended.
+// Set returns tiers.ErrBadArguments for an invalid limit, [ErrTooMany] or tiers.ErrNoAuth. If ctx
+// is done first, it returns tiers.ErrUnavailable or tiers.ErrUnknownOutcome.
 func Set(ctx context.Context, t Tree, l Limit) error {
 	if err := l.Complete(); err != nil {
 		return fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
@@ -82,7 +90,7 @@ func Set(ctx context.Context, t Tree, l Limit) error {
 	return nil
 }
 
-// write creates a znode in the place of one that is there.
+// write creates a znode, atomically replacing any existing one.
 func write(ctx context.Context, t tiers.Tier, znode tiers.Op) error {
 	old := tiers.Op{Kind: tiers.OpDelete, Path: znode.Path, Version: tiers.AnyVersion}
 	var backoff retry.Backoff
@@ -109,7 +117,7 @@ func write(ctx context.Context, t tiers.Tier, znode tiers.Op) error {
 }
 
 func makeParent(ctx context.Context, t tiers.Tier) error {
-	return steps.Ensure(ctx, tiers.As(t, administrator...), keptAt, nil, readable)
+	return steps.Ensure(ctx, tiers.As(t, administrator...), limitsPath, nil, readable)
 }
 
 func submit(ctx context.Context, t tiers.Tier, ops ...tiers.Op) error {
@@ -117,8 +125,9 @@ func submit(ctx context.Context, t tiers.Tier, ops ...tiers.Op) error {
 	return err
 }
 
-// Remove removes the limit for the same requests as l, whose bounds don't matter. It tries until
-// ctx ends. Errors: tiers.ErrNoNode if there is none; those of Set.
+// Remove deletes the limit that has the same selectors as l. The other fields of l are ignored. It
+// retries until ctx is done. It returns tiers.ErrNoNode if no such limit exists, and otherwise the
+// same errors as [Set].
 func Remove(ctx context.Context, t Tree, l Limit) error {
 	l.Rate, l.Bytes, l.Concurrent, l.Watches, l.Sessions = 1, 0, 0, 0, 0
 	if err := l.Complete(); err != nil {
@@ -139,20 +148,20 @@ func Remove(ctx context.Context, t Tree, l Limit) error {
 	return fmt.Errorf("limit for %s: %w", l.Name(), err)
 }
 
-// List returns the limits that hold, by name. Errors: those of data.Children.
+// List returns the unexpired limits, sorted by name. It returns the errors of data.Children.
 func List(ctx context.Context, t Tree) (all []Limit, err error) {
-	names, err := data.Children(ctx, t, keptAt)
+	names, err := data.Children(ctx, t, limitsPath)
 	if errors.Is(err, tiers.ErrNoNode) {
 		return nil, nil
 	}
 	for _, name := range names {
-		text, _, err := data.Get(ctx, t, keptAt+"/"+name)
+		text, _, err := data.Get(ctx, t, limitsPath+"/"+name)
 		if errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrNoAuth) {
 			continue // removed concurrently, or not written by Set
 		} else if err != nil {
 			return nil, err
 		}
-		if l, ok := decode(keptAt+"/"+name, text); ok {
+		if l, ok := decode(limitsPath+"/"+name, text); ok {
 			all = append(all, l)
 		}
 	}
@@ -175,13 +184,13 @@ func sorted(all []Limit) []Limit {
 	return all[:min(len(all), gate.MostLimits)]
 }
 
-// Follow sets the limits of g to those of the cluster, again and again, until ctx ends. It calls
-// changed, if that is not nil, after each change. A limit stays as it is while there is no leader,
-// and also while no member can be reached.
+// Follow keeps the limits of g in sync with the cluster until ctx is done. If changed is not nil,
+// it is called after each update. The last known limits remain in force while the cluster has no
+// leader or is unreachable.
 func Follow(ctx context.Context, t Tree, g *gate.Gate, changed func([]Limit)) error {
 	known, complete := make(map[string]Limit), false
 	var last []Limit
-	for e, err := range data.Watch(ctx, t, keptAt) {
+	for e, err := range data.Watch(ctx, t, limitsPath) {
 		if err != nil {
 			return fmt.Errorf("watch the client rate limits: %w", err)
 		}
@@ -200,7 +209,7 @@ func Follow(ctx context.Context, t Tree, g *gate.Gate, changed func([]Limit)) er
 		}
 		last = all
 		if err := g.Set(all); err != nil {
-			return err // can't be: they are complete
+			return err // unreachable, because decode has validated the limits
 		}
 		if changed != nil {
 			changed(all)

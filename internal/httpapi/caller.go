@@ -43,9 +43,9 @@ type exchange struct {
 	http.ResponseWriter
 	asked gate.Request
 	from  traffic.Caller
-	begun time.Time     // when the rate limits admitted it
+	begun time.Time     // when the rate limits admitted the request
 	held  time.Duration // time spent throttled
-	waits bool          // it is a long poll or a stream
+	waits bool          // the request is a long poll or a stream
 	code  int
 	bytes int // size of the response
 }
@@ -63,7 +63,7 @@ func (x *exchange) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// Unwrap is for http.ResponseController.
+// Unwrap gives http.ResponseController access to the underlying writer.
 func (x *exchange) Unwrap() http.ResponseWriter { return x.ResponseWriter }
 
 // waitsForChange reports whether r is a long poll or an event stream.

@@ -21,13 +21,14 @@ import (
 )
 
 const (
-	// shownLocks limits the locks in a response, and shownClaimants the holders and waiters of
-	// each.
-	shownLocks, shownClaimants = 100, 100
-	// A survey is cached for a second, or for ten times its duration if that is longer.
-	surveyStays, surveyShare = time.Second, 10
-	surveyTimeout            = 5 * time.Second // bounds the reads of one survey
-	maxSurveys               = 5               // cached surveys of different paths
+	// maxLocks limits the locks in a response, and maxClaimants limits the holders and the waiters
+	// listed for each lock.
+	maxLocks, maxClaimants = 100, 100
+	// A survey is a scan for all locks. Its result is cached for a second, or for ten times the
+	// duration of the scan if that is longer.
+	minSurveyTTL, surveyShare = time.Second, 10
+	surveyTimeout             = 5 * time.Second // bounds the reads of one survey
+	maxSurveys                = 5               // cached surveys of different paths
 )
 
 // Locks serves /v1/locks. Set Clients before use.
@@ -36,11 +37,11 @@ type Locks struct {
 	Clients *atomic.Pointer[zkcompat.Server] // holds nil without a ZooKeeper listener
 
 	mu    sync.Mutex
-	known map[string]surveyed // by ContenderFinder.within; guarded by mu
+	known map[string]cachedScan // by ContenderFinder.within; guarded by mu
 }
 
-// surveyed is the cached result of a survey.
-type surveyed struct {
+// cachedScan is the cached result of a scan for locks.
+type cachedScan struct {
 	LockList
 	err   error     // set if the survey failed
 	until time.Time // expiry of the cache entry
@@ -99,15 +100,15 @@ type lockState struct {
 	WaitingCount int        `json:"waiting_count"`
 }
 
-// claimant is a holder or a waiter.
+// claimant is a client that holds or waits for a lock.
 type claimant struct {
 	Since   time.Time `json:"since"` // when it requested the lock
 	Session string    `json:"session"`
 	Znode   string    `json:"znode"`
 	Name    string    `json:"name,omitempty"`   // the data of its znode
-	Member  string    `json:"member,omitempty"` // to which its client is connected
-	// These are set only for clients of this process.
-	Client   string `json:"client,omitempty"` // address
+	Member  string    `json:"member,omitempty"` // the member that the client is connected to
+	// Client, Identity and Tag are known only for clients that are connected to this process.
+	Client   string `json:"client,omitempty"` // the client's address
 	Identity string `json:"identity,omitempty"`
 	Tag      string `json:"tag,omitempty"`
 	Reads    bool   `json:"reads,omitempty"` // it shares the lock with other readers
@@ -127,7 +128,7 @@ func (l *Locks) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			found = append(found, all.Locks[i])
 		}
 	}
-	httpjson.Write(w, LockList{found[:min(len(found), shownLocks)], len(found),
+	httpjson.Write(w, LockList{found[:min(len(found), maxLocks)], len(found),
 		all.Note, all.Hidden})
 }
 
@@ -144,7 +145,7 @@ func (l *Locks) cachedSurvey(ctx context.Context, like string) (LockList, error)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	begun := time.Now()
-	maps.DeleteFunc(l.known, func(_ string, s surveyed) bool { return !begun.Before(s.until) })
+	maps.DeleteFunc(l.known, func(_ string, s cachedScan) bool { return !begun.Before(s.until) })
 	if s, ok := l.known[within]; ok {
 		return s.LockList, s.err
 	}
@@ -153,15 +154,15 @@ func (l *Locks) cachedSurvey(ctx context.Context, like string) (LockList, error)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), surveyTimeout)
 	defer cancel()
-	var s surveyed
+	var s cachedScan
 	s.LockList, s.err = l.survey(ctx, find, within)
-	now, stays := time.Now(), surveyStays
+	now, stays := time.Now(), minSurveyTTL
 	if s.err == nil {
 		stays = max(stays, surveyShare*now.Sub(begun))
 	}
 	s.until = now.Add(stays)
 	if l.known == nil {
-		l.known = make(map[string]surveyed)
+		l.known = make(map[string]cachedScan)
 	}
 	l.known[within] = s
 	return s.LockList, s.err
@@ -191,7 +192,7 @@ func (l *Locks) survey(
 	}
 	tell := func(list []lock.Claimant) []claimant {
 		some := []claimant{}
-		for _, c := range list[:min(len(list), shownClaimants)] {
+		for _, c := range list[:min(len(list), maxClaimants)] {
 			x := claimant{Since: c.Since, Session: c.Session.String(), Znode: c.Znode, Name: c.Name,
 				Member: there.at[c.Session], Reads: c.Reads}
 			if who, here := clients[c.Session]; here {

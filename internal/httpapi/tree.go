@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// shownBytes limits the preview of a value.
+	// shownBytes limits the preview of a znode's value, in bytes.
 	shownBytes = 64 << 10
-	// shownChildren limits the listed children.
+	// shownChildren limits the number of children in a response.
 	shownChildren = 10_000
 	// aclTimeout limits the wait for the ACL of a znode.
 	aclTimeout = time.Second
@@ -117,7 +117,7 @@ func showZnode(r *http.Request, t data.Tree) (any, error) {
 	}
 	begin := v.Data[:min(len(v.Data), shownBytes)]
 	z.Cut = len(begin) < len(v.Data)
-	for n := 0; z.Cut && n < utf8.UTFMax && !utf8.Valid(begin); n++ { // cut within a rune
+	for n := 0; z.Cut && n < utf8.UTFMax && !utf8.Valid(begin); n++ { // truncated mid-rune
 		begin = begin[:len(begin)-1]
 	}
 	if z.Binary = !utf8.Valid(begin); !z.Binary {

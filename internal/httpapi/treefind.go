@@ -17,7 +17,7 @@ import (
 const (
 	// foundZnodes limits the results of a search.
 	foundZnodes = 100
-	// searchTime bounds a search: about a million znodes at a member.
+	// searchTime is the timeout of a search. A member scans about a million znodes in this time.
 	searchTime = 2 * time.Second
 )
 

@@ -12,25 +12,25 @@ import (
 )
 
 const (
-	// remembered is how many clients, paths or pairs of them each search keeps in mind: those that
-	// were active last.
-	remembered = 20_000
-	// often is from how many times on something is a habit.
-	often = 20
-	// quick is the longest time between two of them, on average.
-	quick = 10 * time.Second
-	// largeValue and wideList are the bytes from which on a value or a list of children is too
-	// large.
+	// defaultCapacity is the number of recently active clients, paths or client-path pairs that
+	// each detector tracks.
+	defaultCapacity = 20_000
+	// minRepeats is the number of repetitions after which a behavior is reported.
+	minRepeats = 20
+	// maxMeanInterval is the longest average time between repetitions that is still reported.
+	maxMeanInterval = 10 * time.Second
+	// largeValue and wideList are the sizes in bytes at which a value or a list of children is
+	// reported as too large.
 	largeValue, wideList = 256 << 10, 64 << 10
 )
 
-// who is a client: an address, or one of several programs there.
-type who struct {
-	addr netip.Addr // zero: this process
+// clientKey identifies a client by its address and tag. Tags distinguish applications on one host.
+type clientKey struct {
+	addr netip.Addr // zero for this process
 	tag  string
 }
 
-func (w who) String() string {
+func (w clientKey) String() string {
 	switch {
 	case !w.addr.IsValid() && w.tag == "":
 		return "this process"
@@ -42,7 +42,7 @@ func (w who) String() string {
 	return w.addr.String() + " (" + w.tag + ")"
 }
 
-func (w who) known() Who {
+func (w clientKey) known() Who {
 	x := Who{Tag: w.tag}
 	if w.addr.IsValid() {
 		x.Client = w.addr.String()
@@ -50,66 +50,68 @@ func (w who) known() Who {
 	return x
 }
 
-// place is a client at a path.
-type place struct {
-	who
+// clientPath identifies one client's requests for one path.
+type clientPath struct {
+	clientKey
 	path string
 }
 
-// look is a client that reads a path in one session. Several of them at one address may be
-// programs of which none reads it often.
-type look struct {
-	place
+// sessionPath identifies one session's requests for one path. Reads are counted per session, so
+// that many applications on one host are not mistaken for a single polling client.
+type sessionPath struct {
+	clientPath
 	session int64
 }
 
-// failure is what fails in the same way.
+// failure identifies requests of one client that fail with the same operation, path and error.
 type failure struct {
-	place
+	clientPath
 	op, why string
 }
 
-// Adviser looks for habits in requests. Its memory is bounded. It is not safe for concurrent use.
+// Adviser detects inefficient access patterns in a stream of requests. Its memory use is bounded.
+// It is not safe for concurrent use.
 type Adviser struct {
-	reads    *simplelru.LRU[look, *series] // without a watch
-	lists    *simplelru.LRU[look, *listing]
-	comings  *simplelru.LRU[who, *comings]
-	fresh    *simplelru.LRU[netip.AddrPort, *string] // how those have come who have no tag yet
+	reads    *simplelru.LRU[sessionPath, *series] // reads that set no watch
+	lists    *simplelru.LRU[sessionPath, *listing]
+	connects *simplelru.LRU[clientKey, *connectStats]
+	// handshake type of connections with no tag yet
+	fresh    *simplelru.LRU[netip.AddrPort, *string]
 	failures *simplelru.LRU[failure, *series]
-	writes   *simplelru.LRU[string, *writing]
-	large    *simplelru.LRU[place, *size]
-	wide     *simplelru.LRU[place, *size]
-	claims   *simplelru.LRU[who, *claim]
-	ignored  *simplelru.LRU[place, *series] // claims that came to nothing
+	writes   *simplelru.LRU[string, *writeStats]
+	large    *simplelru.LRU[clientPath, *transferStats]
+	wide     *simplelru.LRU[clientPath, *transferStats]
+	claims   *simplelru.LRU[clientKey, *claim]
+	ignored  *simplelru.LRU[clientPath, *series] // failed ephemeral creates with no owner check
 	locks    *simplelru.LRU[string, *queue]
 	storms   storms
 	seed     maphash.Seed
-	partly   time.Time // until then, not all requests were told; zero: all are
+	partly   time.Time // when requests were last sampled, or zero if all were seen
 }
 
-// New returns an Adviser that has seen nothing.
-func New() *Adviser { return sized(remembered) }
+// New returns an empty Adviser.
+func New() *Adviser { return newAdviser(defaultCapacity) }
 
-// sized returns an Adviser that remembers as many of each kind.
-func sized(n int) *Adviser {
+// newAdviser returns an Adviser whose detectors each track up to n keys.
+func newAdviser(n int) *Adviser {
 	return &Adviser{
-		reads: newLRU[look, *series](n), lists: newLRU[look, *listing](n),
-		fresh:   newLRU[netip.AddrPort, *string](n),
-		comings: newLRU[who, *comings](n), failures: newLRU[failure, *series](n),
-		writes: newLRU[string, *writing](n), large: newLRU[place, *size](n),
-		wide: newLRU[place, *size](n), claims: newLRU[who, *claim](n),
-		ignored: newLRU[place, *series](n), locks: newLRU[string, *queue](n),
+		reads: newLRU[sessionPath, *series](n), lists: newLRU[sessionPath, *listing](n),
+		fresh:    newLRU[netip.AddrPort, *string](n),
+		connects: newLRU[clientKey, *connectStats](n), failures: newLRU[failure, *series](n),
+		writes: newLRU[string, *writeStats](n), large: newLRU[clientPath, *transferStats](n),
+		wide: newLRU[clientPath, *transferStats](n), claims: newLRU[clientKey, *claim](n),
+		ignored: newLRU[clientPath, *series](n), locks: newLRU[string, *queue](n),
 		seed: maphash.MakeSeed(),
 	}
 }
 
 func newLRU[K comparable, V any](n int) *simplelru.LRU[K, V] {
-	l, _ := simplelru.NewLRU[K, V](n, nil) // fails for no size
+	l, _ := simplelru.NewLRU[K, V](n, nil) // fails only if n is not positive
 	return l
 }
 
-// of returns what is kept of k, and makes it if it is new.
-func of[K comparable, V any](l *simplelru.LRU[K, *V], k K) *V {
+// getOrCreate returns the cache entry for k, adding an empty one if necessary.
+func getOrCreate[K comparable, V any](l *simplelru.LRU[K, *V], k K) *V {
 	v, ok := l.Get(k)
 	if !ok {
 		v = new(V)
@@ -118,40 +120,40 @@ func of[K comparable, V any](l *simplelru.LRU[K, *V], k K) *V {
 	return v
 }
 
-// Add takes a request into account. Those of one client come in their order, and all of them.
+// Add analyzes a request. The caller must pass all requests of a client, in order.
 func (a *Adviser) Add(r *traffic.Request) {
-	client := who{r.Client.Addr(), r.Tag}
+	client := clientKey{r.Client.Addr(), r.Tag}
 	switch r.Op {
 	case traffic.OpConnect, traffic.OpReconnect:
-		c := of(a.comings, client)
-		if c.came(r); c.all.count < often { // else it is that client
-			a.storms.came(r.At)
+		c := getOrCreate(a.connects, client)
+		if c.recordConnect(r); c.all.count < minRepeats { // one reconnecting client is not a storm
+			a.storms.recordConnect(r.At)
 		}
 		if r.Tag == "" {
-			*of(a.fresh, r.Client) = r.Op
+			*getOrCreate(a.fresh, r.Client) = r.Op
 		}
 		return
 	}
 	if r.Tag != "" {
-		a.introduce(client, r)
+		a.attributeConnection(client, r)
 	}
 	if r.Path == "" {
 		return
 	}
-	at := place{client, r.Path}
-	a.judge(at, r)
+	at := clientPath{client, r.Path}
+	a.trackClaims(at, r)
 	if r.Error != "" {
-		of(a.failures, failure{at, r.Op, r.Error}).add(r.At)
+		getOrCreate(a.failures, failure{at, r.Op, r.Error}).add(r.At)
 		return
 	}
 	switch r.Op {
 	case "getChildren", "getChildren2":
-		of(a.lists, look{at, r.Session}).round()
+		getOrCreate(a.lists, sessionPath{at, r.Session}).endRound()
 		if r.Out >= wideList {
-			of(a.wide, at).add(r)
+			getOrCreate(a.wide, at).add(r)
 		}
 	case "getData", "exists":
-		if l, ok := a.lists.Get(look{place{client, parent(r.Path)}, r.Session}); ok {
+		if l, ok := a.lists.Get(sessionPath{clientPath{client, parent(r.Path)}, r.Session}); ok {
 			l.read(maphash.String(a.seed, r.Path), r.At)
 		}
 		if q, ok := a.locks.Get(parent(r.Path)); ok && r.Watch {
@@ -159,92 +161,94 @@ func (a *Adviser) Add(r *traffic.Request) {
 		}
 	case "create", "create2":
 		if r.Ephemeral && r.Sequential {
-			of(a.locks, parent(r.Path)).join(client, r.At)
+			getOrCreate(a.locks, parent(r.Path)).join(client, r.At)
 		}
 	case "setData":
-		of(a.writes, r.Path).add(client, r)
+		getOrCreate(a.writes, r.Path).add(client, r)
 	}
 	if reads(r.Op) && !r.Watch {
-		of(a.reads, look{at, r.Session}).add(r.At)
+		getOrCreate(a.reads, sessionPath{at, r.Session}).add(r.At)
 	}
 	if max(r.In, r.Out) >= largeValue && !strings.HasPrefix(r.Op, "getChildren") {
-		of(a.large, at).add(r)
+		getOrCreate(a.large, at).add(r)
 	}
 }
 
-// goesOn takes a request into account that stands for others, of which nothing is told: it shows
-// that a habit goes on.
-func (a *Adviser) goesOn(r *traffic.Request) {
+// refresh handles a sampled request whose neighbors were not recorded. Such a request cannot
+// establish a pattern, but shows that a known pattern is continuing.
+func (a *Adviser) refresh(r *traffic.Request) {
 	if r.Path == "" {
 		return
 	}
-	at := place{who{r.Client.Addr(), r.Tag}, r.Path}
+	at := clientPath{clientKey{r.Client.Addr(), r.Tag}, r.Path}
 	if r.Error != "" {
 		if s, ok := a.failures.Get(failure{at, r.Op, r.Error}); ok {
-			s.goesOn = r.At
+			s.lastSampled = r.At
 		}
 		return
 	}
 	if max(r.In, r.Out) >= largeValue {
 		if s, ok := a.large.Get(at); ok {
-			s.goesOn = r.At
+			s.lastSampled = r.At
 		}
 	}
 	if r.Op == "setData" {
-		if w, ok := a.writes.Get(r.Path); ok && w.client == at.who {
+		if w, ok := a.writes.Get(r.Path); ok && w.client == at.clientKey {
 			w.last = r.At
 		}
 	}
 	if !reads(r.Op) || r.Watch {
 		return
 	}
-	if s, ok := a.reads.Get(look{at, r.Session}); ok {
-		s.goesOn = r.At
+	if s, ok := a.reads.Get(sessionPath{at, r.Session}); ok {
+		s.lastSampled = r.At
 	}
-	if l, ok := a.lists.Get(look{place{at.who, parent(r.Path)}, r.Session}); ok {
+	if l, ok := a.lists.Get(sessionPath{clientPath{at.clientKey, parent(r.Path)}, r.Session}); ok {
 		l.last = r.At
 	}
 }
 
-// introduce counts a connection as that of a client, which has a tag only since it is connected.
-func (a *Adviser) introduce(client who, r *traffic.Request) {
+// attributeConnection moves a connection's handshake from the untagged client to the tagged one.
+// Clients send their tag only after they connect.
+func (a *Adviser) attributeConnection(client clientKey, r *traffic.Request) {
 	op, fresh := a.fresh.Get(r.Client)
 	if !fresh {
 		return
 	}
 	a.fresh.Remove(r.Client)
 	came := traffic.Request{Op: *op, At: r.At}
-	of(a.comings, who{addr: client.addr}).mistaken(&came)
-	c := of(a.comings, client)
-	if c.came(&came); c.all.count >= often {
+	getOrCreate(a.connects, clientKey{addr: client.addr}).undoConnect(&came)
+	c := getOrCreate(a.connects, client)
+	if c.recordConnect(&came); c.all.count >= minRepeats {
 		a.storms.now = max(0, a.storms.now-1)
 	}
 }
 
-// Left takes into account that a client has left a session open.
+// Left records that a client disconnected without closing its session.
 func (a *Adviser) Left(l *traffic.Left) {
-	of(a.comings, who{l.Client.Addr(), l.Tag}).left.add(l.At)
+	getOrCreate(a.connects, clientKey{l.Client.Addr(), l.Tag}).left.add(l.At)
 }
 
-// judge looks what becomes of the claims of a client to ephemerals.
-func (a *Adviser) judge(at place, r *traffic.Request) {
-	if c, ok := a.claims.Get(at.who); ok {
+// trackClaims detects clients that fail to create an ephemeral znode because it exists, and then
+// continue without checking its owner.
+func (a *Adviser) trackClaims(at clientPath, r *traffic.Request) {
+	if c, ok := a.claims.Get(at.clientKey); ok {
 		switch {
-		case c.path == at.path || r.At.Sub(c.last) > quick: // it looks, or was not seen in between
-			a.claims.Remove(at.who)
+		case c.path == at.path || r.At.Sub(c.last) > maxMeanInterval: // checked, or a gap in the data
+			a.claims.Remove(at.clientKey)
 		case r.At.Sub(c.made) > blindFor:
-			of(a.ignored, place{at.who, c.path}).add(c.made)
-			a.claims.Remove(at.who)
+			getOrCreate(a.ignored, clientPath{at.clientKey, c.path}).add(c.made)
+			a.claims.Remove(at.clientKey)
 		default:
 			c.last = r.At
 		}
 	}
 	if r.Ephemeral && !r.Sequential && r.Error == "NodeExists" {
-		a.claims.Add(at.who, &claim{at.path, r.At, r.At})
+		a.claims.Add(at.clientKey, &claim{at.path, r.At, r.At})
 	}
 }
 
-// parent is the path above; that of / is / too.
+// parent returns the parent of path. The root is its own parent.
 func parent(path string) string { return path[:max(strings.LastIndexByte(path, '/'), 1)] }
 
 func reads(op string) bool {

@@ -1,3 +1,6 @@
-// Package advice finds habits of clients that cost a cluster more than they must, and says what to
-// do about each.
+// Package advice detects inefficient access patterns, such as polling without a watch, and
+// recommends a fix for each. [Adviser] analyzes a recorded stream of requests, and [Live] analyzes
+// a running server.
+//
+// This is a low-level package that implements the advice in "strata top" and the console.
 package advice

@@ -8,27 +8,27 @@ import (
 	"time"
 )
 
-// Habit is something that clients do.
+// Habit names an inefficient access pattern.
 type Habit string
 
-// The habits that are found.
+// These are the access patterns that an Adviser detects.
 const (
-	Polling      Habit = "polling"       // reads the same again and again, without a watch
-	ReadingAll   Habit = "reading-all"   // reads all children, again and again
-	Reconnecting Habit = "reconnecting"  // connects all the time
-	Failing      Habit = "failing"       // repeats what fails
-	IdleWrites   Habit = "idle-writes"   // writes what is there already
-	LargeValues  Habit = "large-values"  // of which every member keeps a copy in memory
-	WideParents  Habit = "wide-parents"  // lists very many children
-	Storms       Habit = "storms"        // very many clients connect at once
-	OpenSessions Habit = "open-sessions" // leaves sessions behind, in place of closing them
-	// BlindClaims: wants to create an ephemeral, and does not look whose it is if it is there.
+	Polling      Habit = "polling"       // repeatedly reading a znode without a watch
+	ReadingAll   Habit = "reading-all"   // repeatedly reading every child of a znode
+	Reconnecting Habit = "reconnecting"  // reconnecting frequently
+	Failing      Habit = "failing"       // repeating a request that fails
+	IdleWrites   Habit = "idle-writes"   // writing a value that is unchanged
+	LargeValues  Habit = "large-values"  // using large values, which every member keeps in memory
+	WideParents  Habit = "wide-parents"  // listing a znode with very many children
+	Storms       Habit = "storms"        // many clients connecting at the same time
+	OpenSessions Habit = "open-sessions" // disconnecting without closing the session
+	// BlindClaims is failing to create an existing ephemeral znode and not checking its owner.
 	BlindClaims Habit = "blind-claims"
-	OneLock     Habit = "one-lock" // takes turns with all others at one lock
+	OneLock     Habit = "one-lock" // many clients contending for a single lock
 )
 
-// todo says what to do about a habit.
-var todo = map[Habit]string{
+// remedies holds the recommended fix for each access pattern.
+var remedies = map[Habit]string{
 	Polling: "Set a watch, and read the znode again only when the watch fires. Use DataWatch in " +
 		"kazoo, CuratorCache in Curator or config.Bind in Go.",
 	ReadingAll: "Use a watch-based cache, which reads only the children that change: TreeCache " +
@@ -54,43 +54,44 @@ var todo = map[Habit]string{
 		"for others that need the same resource.",
 }
 
-// Finding is a habit of some clients.
+// Finding reports an inefficient access pattern and the clients that show it.
 type Finding struct {
 	Habit Habit  `json:"habit"`
 	Path  string `json:"path,omitempty"`
-	// Clients are some of those who do it, at most three, of so many.
+	// Clients names up to three of the clients, and ClientCount is their total number.
 	Clients     []string `json:"clients"`
 	ClientCount int      `json:"client_count"`
-	// Who are the same as Clients, in the same order, as limits want to know them.
+	// Who lists the same clients as Clients, in the same order, as rate limit selectors.
 	Who      []Who `json:"who"`
-	Requests int64 `json:"requests"` // that it took
-	// Last is when there was a sign of it last.
+	Requests int64 `json:"requests"` // the number of requests involved
+	// Last is when the pattern was last observed.
 	Last   time.Time `json:"last"`
 	What   string    `json:"what"`
 	Advice string    `json:"advice"`
 }
 
-// Who is a client: what is known of it.
+// Who identifies a client by its address and tag, either of which may be empty.
 type Who struct {
-	Client string `json:"client,omitempty"` // its address
+	Client string `json:"client,omitempty"` // the client's IP address
 	Tag    string `json:"tag,omitempty"`
 }
 
 const (
-	// mostNamed is how many clients a finding names.
-	mostNamed = 3
-	// muchLess is the part of the worst one's requests below which a client is not to blame.
-	muchLess = 10
+	// maxNamedClients is the number of clients that a Finding names.
+	maxNamedClients = 3
+	// minorClientRatio excludes a client from a Finding if the busiest client sent more than this
+	// many times as many requests.
+	minorClientRatio = 10
 )
 
-// finding is what was found of one client, or of all.
+// finding is one client's instance of a pattern, before it is merged with those of other clients.
 type finding struct {
 	habit    Habit
 	path     string
-	who      *who      // nil: it does not matter who
-	last     time.Time // that there was a sign of it
+	who      *clientKey // nil if the pattern is not specific to a client
+	last     time.Time  // when the pattern was last observed
 	requests int64
-	what     string // a sentence without its subject
+	what     string // the description, without the client that is its subject
 }
 
 func (f *finding) client() string {
@@ -100,7 +101,8 @@ func (f *finding) client() string {
 	return f.who.String()
 }
 
-// merge makes one Finding of those of different clients, and sorts them: the most requests first.
+// merge combines findings with the same pattern and path, and sorts them by descending request
+// count.
 func merge(all []finding) []Finding {
 	type key struct {
 		habit Habit
@@ -116,7 +118,7 @@ func merge(all []finding) []Finding {
 		k := key{f.habit, f.path}
 		m := merged[k]
 		if m == nil {
-			m = &Finding{Habit: f.habit, Path: f.path, What: f.what, Advice: todo[f.habit]}
+			m = &Finding{Habit: f.habit, Path: f.path, What: f.what, Advice: remedies[f.habit]}
 			merged[k], worst[k] = m, f.requests
 			order = append(order, k)
 		}
@@ -124,10 +126,10 @@ func merge(all []finding) []Finding {
 		if f.last.After(m.Last) {
 			m.Last = f.last
 		}
-		if f.who == nil || f.requests*muchLess < worst[k] {
+		if f.who == nil || f.requests*minorClientRatio < worst[k] {
 			continue
 		}
-		if m.ClientCount++; len(m.Clients) < mostNamed {
+		if m.ClientCount++; len(m.Clients) < maxNamedClients {
 			m.Clients = append(m.Clients, f.client())
 			m.Who = append(m.Who, f.who.known())
 		}
@@ -135,15 +137,15 @@ func merge(all []finding) []Finding {
 	out := make([]Finding, 0, len(order))
 	for _, k := range order {
 		m := merged[k]
-		m.What = m.who() + m.What
+		m.What = m.subject() + m.What
 		out = append(out, *m)
 	}
 	slices.SortStableFunc(out, func(a, b Finding) int { return cmp.Compare(b.Requests, a.Requests) })
 	return out
 }
 
-// who is the subject of the sentence.
-func (f *Finding) who() string {
+// subject returns the names of the clients as the start of the Finding's description.
+func (f *Finding) subject() string {
 	switch f.ClientCount {
 	case 0:
 		return ""
@@ -155,8 +157,8 @@ func (f *Finding) who() string {
 	return fmt.Sprintf("%s (and likewise %d other clients) ", f.Clients[0], f.ClientCount-1)
 }
 
-// span is a time in words.
-func span(d time.Duration) string {
+// formatDuration formats d in whole seconds for a description.
+func formatDuration(d time.Duration) string {
 	if d < time.Second {
 		return "a second"
 	}

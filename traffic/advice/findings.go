@@ -9,18 +9,18 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 )
 
-// Findings are the habits that cost most, at most that many.
+// Findings returns up to most findings, starting with those that involve the most requests.
 func (a *Adviser) Findings(most int) []Finding { return a.Since(time.Time{}, most) }
 
-// Since is Findings of habits of which there was a sign after that time.
+// Since is like [Adviser.Findings], but omits patterns that were last observed before begin.
 func (a *Adviser) Since(begin time.Time, most int) []Finding {
-	all := slices.Concat(a.ofReads(), a.ofClients(), a.ofWrites(), a.ofSizes())
+	all := slices.Concat(a.readFindings(), a.clientFindings(), a.writeFindings(), a.sizeFindings())
 	all = slices.DeleteFunc(all, func(f finding) bool { return f.last.Before(begin) })
 	found := merge(all)
 	return found[:min(len(found), most)]
 }
 
-// each calls f for all that is kept.
+// each calls f for every cache entry without changing the eviction order.
 func each[K comparable, V any](l *simplelru.LRU[K, *V], f func(K, *V)) {
 	for _, k := range l.Keys() {
 		if v, ok := l.Peek(k); ok {
@@ -29,17 +29,17 @@ func each[K comparable, V any](l *simplelru.LRU[K, *V], f func(K, *V)) {
 	}
 }
 
-func (a *Adviser) ofReads() (all []finding) {
-	whole := make(map[place]*listing) // who reads all children of a path is not told of each
-	each(a.lists, func(at look, l *listing) {
+func (a *Adviser) readFindings() (all []finding) {
+	whole := make(map[clientPath]*listing) // these clients are not also reported for polling each child
+	each(a.lists, func(at sessionPath, l *listing) {
 		x := *l
-		if x.round(); x.rounds == 0 {
+		if x.endRound(); x.rounds == 0 {
 			return
 		}
-		if sum := whole[at.place]; sum != nil {
-			sum.join(&x)
+		if sum := whole[at.clientPath]; sum != nil {
+			sum.merge(&x)
 		} else {
-			whole[at.place] = &x
+			whole[at.clientPath] = &x
 		}
 	})
 	for at, l := range whole {
@@ -51,26 +51,26 @@ func (a *Adviser) ofReads() (all []finding) {
 		if l.size > 0 {
 			children = fmt.Sprintf("%d children", l.size)
 		}
-		all = append(all, finding{ReadingAll, at.path, &at.who, l.last, l.reading,
+		all = append(all, finding{ReadingAll, at.path, &at.clientKey, l.last, l.reading,
 			fmt.Sprintf("reads %s of %s one by one, %s", children, at.path,
-				times(l.rounds, !a.partly.IsZero()))})
+				formatCount(l.rounds, !a.partly.IsZero()))})
 	}
-	polls := make(map[place]*series) // that of the session which reads most
-	each(a.reads, func(at look, s *series) {
-		large := a.large.Contains(at.place) // of that is told below
-		if s.habit() && !large && whole[at.place] == nil &&
-			whole[place{at.who, parent(at.path)}] == nil &&
-			(polls[at.place] == nil || polls[at.place].count < s.count) {
-			polls[at.place] = s
+	polls := make(map[clientPath]*series) // for each client and path, the session that reads most
+	each(a.reads, func(at sessionPath, s *series) {
+		large := a.large.Contains(at.clientPath) // reported as LargeValues instead
+		if s.isPattern() && !large && whole[at.clientPath] == nil &&
+			whole[clientPath{at.clientKey, parent(at.path)}] == nil &&
+			(polls[at.clientPath] == nil || polls[at.clientPath].count < s.count) {
+			polls[at.clientPath] = s
 		}
 	})
 	for at, s := range polls {
-		all = append(all, finding{Polling, at.path, &at.who, s.sign(), s.count,
+		all = append(all, finding{Polling, at.path, &at.clientKey, s.lastSeen(), s.count,
 			fmt.Sprintf("reads %s %s, without a watch", at.path, s.text(a.partly))})
 	}
 	each(a.failures, func(f failure, s *series) {
-		if s.habit() {
-			all = append(all, finding{Failing, f.path, &f.who, s.sign(), s.count,
+		if s.isPattern() {
+			all = append(all, finding{Failing, f.path, &f.clientKey, s.lastSeen(), s.count,
 				fmt.Sprintf("gets error %s from %s on %s, %s", f.why, f.op, f.path,
 					s.text(a.partly))})
 		}
@@ -78,22 +78,23 @@ func (a *Adviser) ofReads() (all []finding) {
 	return all
 }
 
-func (a *Adviser) ofClients() (all []finding) {
-	tagged := make(map[netip.Addr]bool) // who has said a tag later may seem to be another client
-	each(a.comings, func(client who, c *comings) {
-		tagged[client.addr] = tagged[client.addr] || client.tag != "" && c.all.habit()
+func (a *Adviser) clientFindings() (all []finding) {
+	// a tagged client may also appear untagged before it sends its tag
+	tagged := make(map[netip.Addr]bool)
+	each(a.connects, func(client clientKey, c *connectStats) {
+		tagged[client.addr] = tagged[client.addr] || client.tag != "" && c.all.isPattern()
 	})
-	each(a.comings, func(client who, c *comings) {
+	each(a.connects, func(client clientKey, c *connectStats) {
 		if client.tag == "" && tagged[client.addr] {
 			return
 		}
-		if c.left.habit() && c.opened.habit() {
+		if c.left.isPattern() && c.opened.isPattern() {
 			n := min(c.left.count, c.opened.count)
 			all = append(all, finding{OpenSessions, "", &client, c.left.last, n,
 				fmt.Sprintf(
 					"disconnects without closing its session, %s", c.left.text(a.partly))})
 		}
-		if c.habit() {
+		if c.isPattern() {
 			all = append(all, finding{Reconnecting, "", &client, c.all.last, c.all.count,
 				"connects " + c.all.text(a.partly)})
 		}
@@ -101,10 +102,10 @@ func (a *Adviser) ofClients() (all []finding) {
 	if s := &a.storms; s.count > 0 {
 		all = append(all, finding{Storms, "", nil, s.last, int64(s.most), fmt.Sprintf(
 			"up to %d clients connect within %v, %s", s.most, stormTime,
-			times(int64(s.count), false))})
+			formatCount(int64(s.count), false))})
 	}
-	each(a.ignored, func(at place, s *series) {
-		all = append(all, finding{BlindClaims, at.path, &at.who, s.sign(), s.count,
+	each(a.ignored, func(at clientPath, s *series) {
+		all = append(all, finding{BlindClaims, at.path, &at.clientKey, s.lastSeen(), s.count,
 			fmt.Sprintf(
 				"fails to create the ephemeral znode %s because it already exists, and does not "+
 					"check its owner",
@@ -122,12 +123,12 @@ func (a *Adviser) ofClients() (all []finding) {
 	return all
 }
 
-func (a *Adviser) ofWrites() (all []finding) {
-	each(a.writes, func(path string, w *writing) {
-		if w.idle >= often && w.idle*2 >= w.writes {
+func (a *Adviser) writeFindings() (all []finding) {
+	each(a.writes, func(path string, w *writeStats) {
+		if w.idle >= minRepeats && w.idle*2 >= w.writes {
 			often := fmt.Sprintf("%d of %d times", w.idle, w.writes)
 			if !a.partly.IsZero() {
-				often = times(w.idle, true)
+				often = formatCount(w.idle, true)
 			}
 			all = append(all, finding{IdleWrites, path, &w.client, w.last, w.idle,
 				fmt.Sprintf("rewrites %s with an unchanged value, %s", path, often)})
@@ -136,14 +137,14 @@ func (a *Adviser) ofWrites() (all []finding) {
 	return all
 }
 
-func (a *Adviser) ofSizes() (all []finding) {
-	each(a.large, func(at place, s *size) {
-		all = append(all, finding{LargeValues, at.path, &at.who, s.sign(), s.count, fmt.Sprintf(
+func (a *Adviser) sizeFindings() (all []finding) {
+	each(a.large, func(at clientPath, s *transferStats) {
+		all = append(all, finding{LargeValues, at.path, &at.clientKey, s.lastSeen(), s.count, fmt.Sprintf(
 			"%s the large value %s (%d KiB), %s",
-			s.does(), at.path, s.bytes>>10, s.text(a.partly))})
+			s.verb(), at.path, s.bytes>>10, s.text(a.partly))})
 	})
-	each(a.wide, func(at place, s *size) {
-		all = append(all, finding{WideParents, at.path, &at.who, s.sign(), s.count, fmt.Sprintf(
+	each(a.wide, func(at clientPath, s *transferStats) {
+		all = append(all, finding{WideParents, at.path, &at.clientKey, s.lastSeen(), s.count, fmt.Sprintf(
 			"lists the children of %s (%d KiB per response), %s", at.path, s.bytes>>10,
 			s.text(a.partly))})
 	})

@@ -9,27 +9,29 @@ import (
 )
 
 const (
-	// liveRemembered is remembered where a server does this beside its work: some megabytes.
-	liveRemembered = 2000
-	// shortest is the least time of which Live tells: a habit needs some time to be seen, and of
-	// busy servers not all connections are looked at all the time.
-	shortest = 5 * time.Minute
+	// liveCapacity replaces defaultCapacity in a running server, to limit memory to a few
+	// megabytes.
+	liveCapacity = 2000
+	// minWindow is the shortest period that Live reports on. Patterns take time to emerge, and a
+	// busy server observes each connection only part of the time.
+	minWindow = 5 * time.Minute
 )
 
 var _ traffic.Sink = (*Live)(nil)
 
-// Live looks for habits in what a server tells another Sink. That takes about a microsecond for a
-// request, and the other Sink says how many there are. Its methods may be called concurrently.
+// Live is a traffic.Sink that detects inefficient access patterns and forwards all records to
+// another Sink, which controls sampling. It adds about a microsecond per sampled request. Its
+// methods may be called concurrently.
 type Live struct {
 	traffic.Sink
 
-	partly  atomic.Int64 // when a part of the requests stood for all last; in ns since 1970, or 0
+	partly  atomic.Int64 // Unix time in nanoseconds when sampling was last active, or 0
 	mu      sync.Mutex
 	adviser *Adviser // guarded by mu
 }
 
-// Beside returns a Live that tells s what it is told.
-func Beside(s traffic.Sink) *Live { return &Live{Sink: s, adviser: sized(liveRemembered)} }
+// Beside returns a Live that forwards all records to s.
+func Beside(s traffic.Sink) *Live { return &Live{Sink: s, adviser: newAdviser(liveCapacity)} }
 
 // Record implements traffic.Sink.
 func (l *Live) Record(r *traffic.Request) {
@@ -45,7 +47,7 @@ func (l *Live) Record(r *traffic.Request) {
 	if r.Whole {
 		l.adviser.Add(r)
 	} else {
-		l.adviser.goesOn(r)
+		l.adviser.refresh(r)
 	}
 }
 
@@ -57,12 +59,13 @@ func (l *Live) RecordLeft(x *traffic.Left) {
 	l.adviser.Left(x)
 }
 
-// Findings are the habits of the last time, of five minutes at least. See [Adviser.Findings].
+// Findings returns the patterns observed during the given period, which is extended to at least
+// five minutes. See [Adviser.Findings].
 func (l *Live) Findings(last time.Duration, most int) []Finding {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if at := l.partly.Load(); at != 0 {
 		l.adviser.partly = time.Unix(0, at)
 	}
-	return l.adviser.Since(time.Now().Add(-max(last, shortest)), most)
+	return l.adviser.Since(time.Now().Add(-max(last, minWindow)), most)
 }

@@ -9,15 +9,15 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// Book adds up requests. Its methods may be called concurrently.
+// Book aggregates request statistics in bounded memory. Its methods may be called concurrently.
 type Book struct {
-	mu       sync.Mutex // guards what follows
-	from, to time.Time  // of the first and the last request
-	all      *figures
+	mu       sync.Mutex // guards the fields below
+	from, to time.Time  // times of the first and last request
+	all      *rowStats
 	tables   [dimensions]*table
 }
 
-// dimension is what the rows of a table have in common.
+// dimension is the request attribute by which a table is grouped.
 type dimension int
 
 const (
@@ -34,42 +34,42 @@ const (
 func New() *Book { return newBook(capacity{rows: 512, counted: 4096}) }
 
 func newBook(c capacity) *Book {
-	b := &Book{all: newFigures()}
+	b := &Book{all: newRowStats()}
 	for i := range b.tables {
 		b.tables[i] = newTable(c)
 	}
 	return b
 }
 
-// merge adds what another Book has.
+// merge adds the statistics of o to b.
 func (b *Book) merge(o *Book) {
 	if o.from.IsZero() {
 		return
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.seen(o.from)
-	b.seen(o.to)
+	b.extendPeriod(o.from)
+	b.extendPeriod(o.to)
 	b.all.merge(o.all)
 	for i, t := range o.tables {
 		b.tables[i].merge(t)
 	}
 }
 
-// Add adds a request. The Book does not keep r.
+// Add counts a request. It does not retain r.
 func (b *Book) Add(r *traffic.Request) {
 	if r.For == 0 {
 		return
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.seen(r.At)
+	b.extendPeriod(r.At)
 	b.all.add(r)
-	add := func(d dimension, key string) *figures {
+	add := func(d dimension, key string) *rowStats {
 		if key == "" {
 			return nil
 		}
-		f := b.tables[d].of(key, int64(r.For))
+		f := b.tables[d].addRequests(key, int64(r.For))
 		if f != nil {
 			f.add(r)
 		}
@@ -84,7 +84,7 @@ func (b *Book) Add(r *traffic.Request) {
 	}
 	if r.Session != 0 {
 		if f := add(bySession, sessionName(r.Session)); f != nil {
-			f.whose(r.Client.Addr(), r.Tag)
+			f.setOwner(r.Client.Addr(), r.Tag)
 		}
 	}
 	add(byIdentity, r.Identity)
@@ -98,7 +98,7 @@ func (b *Book) AddEvent(e *traffic.Event) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.seen(e.At)
+	b.extendPeriod(e.At)
 	b.all.events += int64(e.For)
 	for prefix := range prefixes(e.Path) {
 		if f := b.tables[byPath].rows[prefix]; f != nil {
@@ -110,8 +110,8 @@ func (b *Book) AddEvent(e *traffic.Event) {
 	}
 }
 
-// seen notes a time of the traffic. Callers hold mu.
-func (b *Book) seen(at time.Time) {
+// extendPeriod widens the Book's time range to include at. The caller must hold mu.
+func (b *Book) extendPeriod(at time.Time) {
 	if b.from.IsZero() || at.Before(b.from) {
 		b.from = at
 	}
@@ -122,10 +122,11 @@ func (b *Book) seen(at time.Time) {
 
 func sessionName(id int64) string { return "0x" + strconv.FormatUint(uint64(id), 16) }
 
-// The prefixes of a path that have figures have so many levels.
+// Statistics are kept for path prefixes with firstLevel to lastLevel components.
 const firstLevel, lastLevel = 2, 6
 
-// prefixes are those of a path that have figures. One with fewer levels stands for itself alone.
+// prefixes yields the prefixes under which a request for path is counted. A path with fewer than
+// firstLevel components is counted only under itself.
 func prefixes(path string) func(yield func(string) bool) {
 	return func(yield func(string) bool) {
 		if path == "/" {

@@ -1,10 +1,11 @@
-// Package book tells who asks what of a cluster, and what that takes: requests, errors, bytes and
-// latencies by operation, path, client, session and identity.
+// Package book aggregates request counts, errors, bytes and latencies by operation, path, client,
+// session, identity and tag. It is a low-level package that implements "strata top" and the
+// console's traffic view.
 //
 //	b := book.New()
-//	b.Add(&traffic.Request{Op: "getData", Path: "/config/app", Took: took, ...})
+//	b.Add(&traffic.Request{For: 1, At: time.Now(), Op: "getData", Path: "/config/app"})
 //	report := b.Report(20)
 //
-// A [Book] has the same bounded size for any number of paths and clients: it keeps the figures of
-// those that ask most. A [Recorder] keeps those of the last hour.
+// A [Book] uses bounded memory for any number of paths and clients by tracking only the busiest
+// ones. A [Recorder] keeps a sliding window of the last hour.
 package book

@@ -9,56 +9,57 @@ import (
 )
 
 const (
-	// Longest is how far back a [Recorder] knows.
+	// Longest is the length of the history that a [Recorder] keeps.
 	Longest = time.Hour
 
-	// turnTime is for how long all requests of the same connections are wanted.
+	// turnTime is how long a subset of connections is recorded in full before the next subset takes
+	// its turn.
 	turnTime = 10 * time.Second
-	// mostWhole bounds the requests of single connections that are wanted beside those that are
-	// added up, in each of their turns: one connection may have any number.
-	mostWhole = 20_000
+	// maxFullRecords limits the requests per turn that are recorded in addition to the random
+	// sample, because a single connection can send any number of requests.
+	maxFullRecords = 20_000
 )
 
 var _ traffic.Sink = (*Recorder)(nil)
 
-// Recorder keeps the figures of the last hour, of a server that serves meanwhile: some megabytes at
-// most, and about as much processor time for any number of requests. Its methods may be called
-// concurrently.
+// Recorder is a traffic.Sink that keeps the last hour of request statistics for a running server.
+// It uses a few megabytes at most, and samples requests to keep its CPU cost roughly constant. Its
+// methods may be called concurrently.
 type Recorder struct {
-	pace      traffic.Pace  // of the requests that are added up
-	turn      atomic.Uint32 // tells of which connections all are wanted
-	wholes    atomic.Int64  // such requests in this turn
+	pace      traffic.Pace  // samples the requests that are aggregated
+	turn      atomic.Uint32 // selects the connections that are recorded in full
+	wholes    atomic.Int64  // requests recorded in full during this turn
 	followers atomic.Int32
 	totals    totals
 
-	mu     sync.Mutex // guards what follows
-	levels []level    // the finest one, which has the latest time, comes first
+	mu     sync.Mutex // guards the fields below
+	levels []level    // ordered from the finest and most recent to the coarsest
 	all    map[*Follower]struct{}
 }
 
-// level has the Books of a time, in slices of the same length. Older ones go to the next level.
+// level is a ring of equally long time slices. Slices that age out are merged into the next level.
 type level struct {
-	length time.Duration // of a slice, in whole seconds
-	rows   int           // that have figures in each table
-	slices []slice       // a ring. One more than it reaches back: the last one is not full
+	length time.Duration // duration of a slice, in whole seconds
+	rows   int           // maximum rows in each table of a slice
+	slices []slice       // ring buffer, with one extra slice for the incomplete current one
 }
 
-// slice is the Book of a time.
+// slice holds the statistics of one time interval.
 type slice struct {
 	begin time.Time
-	book  *Book // nil: there was nothing
+	book  *Book // nil if the interval had no requests
 }
 
-// reach is how far back the level knows.
+// reach returns the length of the history that the level covers.
 func (l *level) reach() time.Duration { return l.length * time.Duration(len(l.slices)-1) }
 
-// at returns the place of the slice that has a time, and when that slice begins.
+// at returns the ring slot for time t and the start of the interval that contains t.
 func (l *level) at(t time.Time) (place *slice, begin time.Time) {
 	n := t.Unix() / int64(l.length/time.Second) % int64(len(l.slices))
 	return &l.slices[n], t.Truncate(l.length)
 }
 
-// NewRecorder returns a Recorder that has seen nothing.
+// NewRecorder returns an empty Recorder.
 func NewRecorder() *Recorder {
 	return &Recorder{all: make(map[*Follower]struct{}), levels: []level{
 		{2 * time.Second, 128, make([]slice, 6)},
@@ -68,20 +69,20 @@ func NewRecorder() *Recorder {
 	}}
 }
 
-// Sample tells whether the Recorder wants to know the next request, and for how many it stands. It
-// takes some nanoseconds. Where only a part is added up, all requests of as large a part of the
-// connections are wanted too, of each for ten seconds at most.
+// Sample implements traffic.Sink and takes a few nanoseconds. While only a fraction of the requests
+// is sampled, it also selects all requests from the same fraction of the connections, rotating
+// every ten seconds, so that access patterns can still be detected.
 func (r *Recorder) Sample(of uint32) (stands int, whole, wanted bool) {
 	n := r.pace.Every()
 	if n == 1 {
 		return 1, true, true
 	}
 	stands = r.pace.Next()
-	whole = (of^r.turn.Load())&(n-1) == 0 && r.wholes.Load() < mostWhole && r.wholes.Add(1) > 0
+	whole = (of^r.turn.Load())&(n-1) == 0 && r.wholes.Load() < maxFullRecords && r.wholes.Add(1) > 0
 	return stands, whole, whole || stands > 0 || r.followers.Load() > 0
 }
 
-// Record takes a request that Sample wanted. The Recorder does not keep it.
+// Record counts a sampled request and passes it to the followers. It does not retain x.
 func (r *Recorder) Record(x *traffic.Request) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -92,24 +93,25 @@ func (r *Recorder) Record(x *traffic.Request) {
 		return
 	}
 	r.totals.add(x)
-	r.book(r.chose()).Add(x)
+	r.book(r.noteSample()).Add(x)
 }
 
-// RecordEvent takes an event that Sample wanted.
+// RecordEvent counts a sampled watch event.
 func (r *Recorder) RecordEvent(e *traffic.Event) {
 	if e.For == 0 {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.book(r.chose()).AddEvent(e)
+	r.book(r.noteSample()).AddEvent(e)
 }
 
-// RecordLeft does nothing: the figures are those of requests.
+// RecordLeft implements traffic.Sink. It does nothing, because a Recorder does not count
+// disconnects.
 func (r *Recorder) RecordLeft(*traffic.Left) {}
 
-// chose notes that a request is added up, and returns when.
-func (r *Recorder) chose() time.Time {
+// noteSample updates the sampler and the connection rotation, and returns the current time.
+func (r *Recorder) noteSample() time.Time {
 	now := time.Now()
 	if r.pace.Chose(now) {
 		turn := uint32(now.Unix() / int64(turnTime/time.Second))
@@ -120,52 +122,52 @@ func (r *Recorder) chose() time.Time {
 	return now
 }
 
-// book returns the Book of now. Callers hold mu.
+// book returns the Book for the current time slice. The caller must hold mu.
 func (r *Recorder) book(now time.Time) *Book {
 	if s, begin := r.levels[0].at(now); !s.begin.Equal(begin) {
-		r.age(now)
+		r.expireSlices(now)
 	}
 	return r.bookAt(0, now)
 }
 
-// bookAt returns the Book that a level has for a time. Callers hold mu.
+// bookAt returns a level's Book for time t, creating it if necessary. The caller must hold mu.
 func (r *Recorder) bookAt(level int, t time.Time) *Book {
 	l := &r.levels[level]
 	s, begin := l.at(t)
 	if !s.begin.Equal(begin) {
-		r.settle(level, s)
+		r.rollUp(level, s)
 		*s = slice{begin, newBook(capacity{rows: l.rows, counted: 1024})}
 	}
 	return s.book
 }
 
-// settle moves a slice to the next level. Callers hold mu.
-func (r *Recorder) settle(level int, s *slice) {
+// rollUp merges a slice into the next coarser level and clears it. The caller must hold mu.
+func (r *Recorder) rollUp(level int, s *slice) {
 	if s.book != nil && level+1 < len(r.levels) {
 		r.bookAt(level+1, s.begin).merge(s.book)
 	}
 	*s = slice{}
 }
 
-// age settles all that is older than its level reaches. Callers hold mu.
-func (r *Recorder) age(now time.Time) {
+// expireSlices rolls up every slice that is too old for its level. The caller must hold mu.
+func (r *Recorder) expireSlices(now time.Time) {
 	for i := range r.levels {
 		l := &r.levels[i]
 		for j := range l.slices {
 			if s := &l.slices[j]; s.book != nil && now.Sub(s.begin) >= l.reach()+l.length {
-				r.settle(i, s)
+				r.rollUp(i, s)
 			}
 		}
 	}
 }
 
-// Report adds up the last time, and up to a slice more: that is a fifth at most for ten seconds, a
-// minute, ten minutes and an hour. See [Book.Report].
+// Report summarizes the most recent period of length last. The result may cover up to one extra
+// time slice, which adds at most 20% for periods of 10s, 1m, 10m and 1h. See [Book.Report].
 func (r *Recorder) Report(last time.Duration, rows int) *Report {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now, all := time.Now(), New()
-	r.age(now)
+	r.expireSlices(now)
 	for i := range r.levels {
 		l := &r.levels[i]
 		for _, s := range l.slices {
@@ -180,9 +182,9 @@ func (r *Recorder) Report(last time.Duration, rows int) *Report {
 	return all.Report(rows)
 }
 
-// Follower gets single requests.
+// Follower is a subscription to individual requests. See [Recorder.Follow].
 type Follower struct {
-	// C has the requests that are wanted, in the order of their answers.
+	// C delivers the matching requests in the order in which they completed.
 	C <-chan traffic.Request
 
 	c       chan traffic.Request
@@ -191,8 +193,8 @@ type Follower struct {
 	r       *Recorder
 }
 
-// Follow gives each request that wants returns true for, until Close. wants must be quick, and may
-// not keep its argument.
+// Follow subscribes to the requests for which wants returns true, until the Follower is closed.
+// wants must return quickly and must not retain its argument.
 func (r *Recorder) Follow(wants func(*traffic.Request) bool) *Follower {
 	c := make(chan traffic.Request, 4096)
 	f := &Follower{C: c, c: c, wants: wants, r: r}
@@ -203,7 +205,7 @@ func (r *Recorder) Follow(wants func(*traffic.Request) bool) *Follower {
 	return f
 }
 
-// offer passes a request on, or drops it if nobody takes them.
+// offer delivers a matching request, or drops it if the channel is full.
 func (f *Follower) offer(x *traffic.Request) {
 	if !f.wants(x) {
 		return
@@ -215,10 +217,10 @@ func (f *Follower) offer(x *traffic.Request) {
 	}
 }
 
-// Dropped is how many requests were left out, as they were not taken from C.
+// Dropped returns the number of requests that were discarded because C was full.
 func (f *Follower) Dropped() int64 { return f.dropped.Load() }
 
-// Close ends it. C gets no more.
+// Close ends the subscription. It does not close C.
 func (f *Follower) Close() {
 	f.r.mu.Lock()
 	defer f.r.mu.Unlock()

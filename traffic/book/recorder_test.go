@@ -144,12 +144,12 @@ func TestWhole(t *testing.T) {
 			t.Errorf("%d of %d requests were wanted", sum, most)
 		}
 		busy := 0 // one connection that has its turn, and asks more than all others
-		for range 10 * mostWhole {
+		for range 10 * maxFullRecords {
 			if _, all, _ := r.Sample(r.turn.Load()); all {
 				busy++
 			}
 		}
-		if busy > mostWhole {
+		if busy > maxFullRecords {
 			t.Errorf("%d requests of one connection were wanted", busy)
 		}
 	})

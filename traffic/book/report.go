@@ -8,14 +8,15 @@ import (
 	"time"
 )
 
-// Report is what a [Book] has found. Rows with the most requests come first.
+// Report is a summary of the requests in a [Book]. Each table is sorted by descending request
+// count.
 type Report struct {
 	From  time.Time `json:"from"`
 	To    time.Time `json:"to"`
 	Total Row       `json:"total"`
 
 	Operations []Row `json:"operations"`
-	// Paths are prefixes: as deep as needed to say where the requests go.
+	// Paths has one row per path prefix. Busy subtrees are broken down into deeper prefixes.
 	Paths      []Row `json:"paths"`
 	Clients    []Row `json:"clients"`
 	Sessions   []Row `json:"sessions"`
@@ -23,33 +24,33 @@ type Report struct {
 	Tags       []Row `json:"tags"`
 }
 
-// Row adds up the requests that have something in common.
+// Row holds the statistics of one operation, path prefix, client, session, identity or tag.
 type Row struct {
 	Name string `json:"name"`
-	// Client and Tag say whose it is, if it is a session.
+	// Client and Tag identify the owner of a session. They are set only in session rows.
 	Client string `json:"client,omitempty"`
 	Tag    string `json:"tag,omitempty"`
-	// Requests is at least that; less than a thousandth of all may be missing.
+	// Requests is a lower bound on the number of requests. The error is below 0.1% of all requests.
 	Requests int64 `json:"requests"`
 	Errors   int64 `json:"errors"`
-	// Unanswered requests may have been sent before their answer was lost.
+	// Unanswered counts the requests for which no response was seen.
 	Unanswered int64 `json:"unanswered"`
 	BytesIn    int64 `json:"bytes_in"`
 	BytesOut   int64 `json:"bytes_out"`
-	// Largest is the greatest request or answer, in bytes.
+	// Largest is the size of the largest request or response, in bytes.
 	Largest int   `json:"largest"`
-	Watches int64 `json:"watches"` // that were armed
+	Watches int64 `json:"watches"` // number of watches set
 	Events  int64 `json:"events"`
-	// Held are the requests that a limit has held back.
+	// Held counts the requests that a rate limit delayed.
 	Held int64 `json:"held"`
-	// The times until answers were sent: half, 95 % and 99 % were not longer, within 5 %.
+	// P50, P95 and P99 are latency percentiles, accurate to 5%. Max is the highest latency.
 	P50 Millis `json:"p50_ms"`
 	P95 Millis `json:"p95_ms"`
 	P99 Millis `json:"p99_ms"`
 	Max Millis `json:"max_ms"`
 }
 
-// Millis is a duration that is written as a number of milliseconds.
+// Millis is a duration that is encoded in JSON as a number of milliseconds.
 type Millis time.Duration
 
 // MarshalJSON implements json.Marshaler.
@@ -64,10 +65,10 @@ func (m *Millis) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// Seconds is how long the report is.
+// Seconds returns the length of the period that the report covers.
 func (r *Report) Seconds() float64 { return r.To.Sub(r.From).Seconds() }
 
-// Report returns tables with that many rows at most.
+// Report returns a summary with at most the given number of rows in each table.
 func (b *Book) Report(rows int) *Report {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -82,7 +83,7 @@ func (b *Book) Report(rows int) *Report {
 	}
 }
 
-func (f *figures) row(name string, requests int64) Row {
+func (f *rowStats) row(name string, requests int64) Row {
 	client := ""
 	if f.client.IsValid() {
 		client = f.client.String()
@@ -99,7 +100,7 @@ func (f *figures) row(name string, requests int64) Row {
 // top returns the rows with the most requests.
 func (t *table) top(most int) []Row { return t.rowsOf(t.ranked(), most) }
 
-// ranked returns the keys with figures, those with the most requests first.
+// ranked returns the keys of the table's rows by descending request count.
 func (t *table) ranked() []string {
 	keys := make([]string, 0, len(t.rows))
 	for k := range t.rows {
@@ -119,12 +120,12 @@ func (t *table) rowsOf(keys []string, most int) []Row {
 	return rows
 }
 
-// heavy is the share of all requests from which on a deeper prefix has a row of its own.
+// heavy is the share of all requests that a deep path prefix needs to get its own row.
 const heavy = 0.1
 
-// paths returns the prefixes that say where the requests go: those of two levels, and below them
-// those with a tenth of all requests. One that has nearly all requests of the one above it stands
-// in its place. Callers hold mu.
+// paths returns the rows of the path table: all prefixes of up to two components, and deeper
+// prefixes that receive at least a tenth of all requests. A prefix that accounts for nearly all of
+// its parent's requests replaces the parent. The caller must hold mu.
 func (b *Book) paths(most int) []Row {
 	t := b.tables[byPath]
 	shown := func(path string) bool {
@@ -137,7 +138,7 @@ func (b *Book) paths(most int) []Row {
 			keys = append(keys, path)
 		}
 	}
-	// A parent says nothing new if one child has nearly all of it.
+	// Omit a parent if a single descendant accounts for more than 90% of its requests.
 	keys = slices.DeleteFunc(slices.Clone(keys), func(path string) bool {
 		return strings.Count(path, "/") >= firstLevel && slices.ContainsFunc(keys, func(other string) bool {
 			return strings.HasPrefix(other, path+"/") && t.count(other)*10 > t.count(path)*9

@@ -5,49 +5,49 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// capacity says how much is kept of each table.
+// capacity limits the size of a table.
 type capacity struct {
-	rows int // keys that have figures. A report shows fewer
-	// counted is how many keys the sketch tells apart, a power of 2. Whoever has more than a
-	// quarter of that share of the requests is found.
+	rows int // maximum number of keys with full statistics
+	// counted is the size of the frequency sketch, a power of 2. The sketch finds every key that
+	// has more than about 4/counted of the requests.
 	counted int
 }
 
-// evictEvery is after how many requests of keys without figures the least row is looked for.
+// evictEvery is the number of requests for untracked keys between attempts to evict a row.
 const evictEvery = 64
 
-// table has the figures of the keys that ask most. A sketch counts all keys, so that one that
-// begins late is found among many that come once.
+// table keeps statistics for the busiest keys. A frequency sketch counts all keys, so that a key
+// that becomes busy later is detected even among many keys that occur only once.
 type table struct {
 	capacity capacity
-	rows     map[string]*figures
+	rows     map[string]*rowStats
 	counts   *frequencies.ItemsSketch[string]
-	misses   int // requests of keys without figures
+	misses   int // requests for keys that have no row
 }
 
 func newTable(c capacity) *table {
-	// Fails for a size that is no power of 2.
+	// The constructor fails only if the size is not a power of 2.
 	counts, _ := frequencies.NewFrequencyItemsSketchWithMaxMapSize[string](c.counted, hasher{}, nil)
-	return &table{capacity: c, rows: make(map[string]*figures), counts: counts}
+	return &table{capacity: c, rows: make(map[string]*rowStats), counts: counts}
 }
 
-// of counts n requests of a key, and returns its figures; nil: it has none.
-func (t *table) of(key string, n int64) *figures {
-	// Fails for a negative weight.
+// addRequests counts n requests for key. It returns the key's row, or nil if the key has none.
+func (t *table) addRequests(key string, n int64) *rowStats {
+	// UpdateMany fails only for a negative weight.
 	_ = t.counts.UpdateMany(key, n)
-	return t.figures(key)
+	return t.rowFor(key)
 }
 
-func (t *table) figures(key string) *figures {
+func (t *table) rowFor(key string) *rowStats {
 	f := t.rows[key]
 	if f == nil && (len(t.rows) < t.capacity.rows || t.evict(key)) {
-		f = newFigures()
+		f = newRowStats()
 		t.rows[key] = f
 	}
 	return f
 }
 
-// evict makes room for a key if it has asked more than one that has figures.
+// evict removes the least busy row if key has more requests, and reports whether it did.
 func (t *table) evict(key string) bool {
 	if t.misses++; t.misses%evictEvery != 0 {
 		return false
@@ -65,7 +65,7 @@ func (t *table) evict(key string) bool {
 	return true
 }
 
-// count is how often a key has asked, also before it had figures.
+// count returns the number of requests for key, including those from before it had a row.
 func (t *table) count(key string) int64 {
 	n, err := t.counts.GetLowerBound(key)
 	if err != nil {
@@ -74,19 +74,20 @@ func (t *table) count(key string) int64 {
 	return max(n, t.rows[key].requests)
 }
 
-// merge adds what another table has, as long as there is room.
+// merge adds the counts of o, and as many of its rows as fit.
 func (t *table) merge(o *table) {
-	if merged, err := t.counts.Merge(o.counts); err == nil { // fails for another kind
+	if merged, err := t.counts.Merge(o.counts); err == nil { // fails only for incompatible sketches
 		t.counts = merged
 	}
 	for _, key := range o.ranked() {
-		if f := t.figures(key); f != nil {
+		if f := t.rowFor(key); f != nil {
 			f.merge(o.rows[key])
 		}
 	}
 }
 
-// hasher hashes keys for a sketch. Sketches that are merged need the same one, so it has no seed.
+// hasher hashes keys for the frequency sketch. It is unseeded because sketches can be merged only
+// if they use the same hash function.
 type hasher struct{}
 
 // Hash implements common.ItemSketchHasher.

@@ -7,13 +7,14 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// Total adds up the requests of one operation since a Recorder began: it never falls.
+// Total holds the cumulative counters of one operation since the Recorder was created.
 type Total struct {
 	Requests, Errors  int64
 	BytesIn, BytesOut int64
 	Answered          int64
-	Took              time.Duration // of those that were answered, together
-	// Within counts them by Bounds: those that took no longer than each.
+	Took              time.Duration // total latency of the answered requests
+	// Within is a cumulative histogram: Within[i] counts the requests that took at most
+	// Bounds()[i].
 	Within [len(bounds)]int64
 }
 
@@ -24,17 +25,17 @@ var bounds = [...]time.Duration{
 	2500 * time.Millisecond, 5 * time.Second, 10 * time.Second,
 }
 
-// Bounds are those of Total.Within.
+// Bounds returns the upper bounds of the buckets in Total.Within.
 func Bounds() []time.Duration { return bounds[:] }
 
 const (
-	// mostOps bounds the operations that are told apart: a client may send any number for one.
-	mostOps = 64
-	// otherOps stands for the rest.
+	// maxOps limits the number of distinct operations, because clients can send arbitrary opcodes.
+	maxOps = 64
+	// otherOps is the name under which operations beyond maxOps are counted.
 	otherOps = "other"
 )
 
-// totals are those of all operations.
+// totals holds the cumulative counters of all operations.
 type totals struct {
 	mu  sync.Mutex
 	ops map[string]*Total // guarded by mu
@@ -46,7 +47,7 @@ func (t *totals) add(r *traffic.Request) {
 	x := t.ops[r.Op]
 	if x == nil {
 		op := r.Op
-		if len(t.ops) >= mostOps {
+		if len(t.ops) >= maxOps {
 			op = otherOps
 		}
 		if x = t.ops[op]; x == nil {
@@ -74,7 +75,7 @@ func (t *totals) add(r *traffic.Request) {
 	}
 }
 
-// Totals returns the sums by operation since the beginning. The caller may change them.
+// Totals returns a copy of the cumulative counters, keyed by operation.
 func (r *Recorder) Totals() map[string]Total {
 	r.totals.mu.Lock()
 	defer r.totals.mu.Unlock()

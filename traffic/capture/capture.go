@@ -17,46 +17,47 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// ErrFormat: the file is none that tcpdump or Wireshark write.
+// ErrFormat is returned if the input is not a pcap or pcapng file.
 var ErrFormat = errors.New(
 	"not a packet capture: want a pcap or pcapng file, as written by \"tcpdump -s 0 -w FILE\"")
 
-// DefaultPort is ZooKeeper's.
+// DefaultPort is ZooKeeper's standard client port.
 const DefaultPort = 2181
 
-// Config says what is looked for, and who is told.
+// Config selects the connections to decode and the callbacks that receive the results.
 type Config struct {
-	// Ports are those of servers. Default: DefaultPort. Connections to other ports are understood
-	// if their beginning was captured.
+	// Ports are the server ports. The default is DefaultPort. Connections to other ports are
+	// decoded only if their handshake was captured.
 	Ports []uint16
-	// Request is called for each request when its answer, or the end of its connection, was seen.
-	// It may not keep its argument.
+	// Request is called for each request once its response is seen or its connection ends. It is
+	// required, and must not retain its argument.
 	Request func(*traffic.Request)
-	// Event is called for each watch event. May be nil.
+	// Event, if not nil, is called for each watch event.
 	Event func(*traffic.Event)
-	// Left is called when a client hangs up without closing its session. May be nil.
+	// Left, if not nil, is called when a client disconnects without closing its session.
 	Left func(*traffic.Left)
-	// Listens is called when Listen misses no packet any more. May be nil.
+	// Listens, if not nil, is called once Listen has started capturing packets.
 	Listens func()
 }
 
-// Stats tells how much was understood.
+// Stats describes how much of a capture could be decoded.
 type Stats struct {
 	Packets     int64 `json:"packets"`
-	Connections int64 `json:"connections"` // of ZooKeeper clients
-	// Encrypted are connections to the ports with TLS.
+	Connections int64 `json:"connections"` // connections that use the ZooKeeper protocol
+	// Encrypted counts the TLS connections to the server ports, which cannot be decoded.
 	Encrypted int64 `json:"encrypted"`
-	// Gaps are places where packets are missing in the capture.
+	// Gaps counts the places in a connection where the capture lacks packets.
 	Gaps int64 `json:"gaps"`
 }
 
-// Source gives packets: a file, or a network interface.
+// Source provides packets from a file or a network interface.
 type Source interface {
 	ReadPacketData() (data []byte, ci gopacket.CaptureInfo, err error)
 }
 
-// Read reads a pcap or pcapng file to its end, or until ctx ends. Errors: ErrFormat; r's. What was
-// understood before an error has been told, and so has what a file that is cut short still has.
+// Read decodes a pcap or pcapng file until it ends or ctx is done. It returns [ErrFormat] or an
+// error from r. Requests that precede an error or a truncation are still delivered to the
+// callbacks.
 func Read(ctx context.Context, r io.Reader, cfg Config) (Stats, error) {
 	b := bufio.NewReaderSize(r, 1<<20)
 	magic, err := b.Peek(4)
@@ -82,15 +83,16 @@ func Read(ctx context.Context, r io.Reader, cfg Config) (Stats, error) {
 }
 
 const (
-	// patience is for how long a missing packet is waited for, by the clock of the capture.
-	patience = 2 * time.Second
-	// idle is after how long without a packet a connection is taken for closed.
-	idle = 10 * time.Minute
-	// mostPages bounds the packets that wait for others, of 1,900 bytes each.
-	mostPages = 100_000
+	// reorderTimeout is how long to wait for a missing packet, measured in capture time.
+	reorderTimeout = 2 * time.Second
+	// idleTimeout is the time without packets after which a connection is considered closed.
+	idleTimeout = 10 * time.Minute
+	// maxBufferedPages limits the buffer for out-of-order packets. Each page holds 1,900 bytes.
+	maxBufferedPages = 100_000
 )
 
-// Follow reads packets until there are no more (io.EOF), or ctx ends, which is no error.
+// Follow decodes packets until source returns io.EOF or ctx is done. Neither is reported as an
+// error.
 func Follow(
 	ctx context.Context, source Source, link layers.LinkType, cfg Config,
 ) (stats Stats, err error) {
@@ -105,7 +107,7 @@ func Follow(
 	}
 	f := &factory{cfg: &cfg, stats: &stats}
 	assembler := reassembly.NewAssembler(reassembly.NewStreamPool(f))
-	assembler.MaxBufferedPagesTotal = mostPages
+	assembler.MaxBufferedPagesTotal = maxBufferedPages
 	defer assembler.FlushAll()
 	var looked time.Time
 	for ctx.Err() == nil {
@@ -125,18 +127,18 @@ func Follow(
 		if !ok || p.NetworkLayer() == nil {
 			continue
 		}
-		assembler.AssembleWithContext(p.NetworkLayer().NetworkFlow(), tcp, (*moment)(&ci))
-		if ci.Timestamp.Sub(looked) > patience {
+		assembler.AssembleWithContext(p.NetworkLayer().NetworkFlow(), tcp, (*packetContext)(&ci))
+		if ci.Timestamp.Sub(looked) > reorderTimeout {
 			looked = ci.Timestamp
 			assembler.FlushWithOptions(reassembly.FlushOptions{
-				T: looked.Add(-patience), TC: looked.Add(-idle)})
+				T: looked.Add(-reorderTimeout), TC: looked.Add(-idleTimeout)})
 		}
 	}
 	return stats, nil
 }
 
-// moment is when a packet was captured.
-type moment gopacket.CaptureInfo
+// packetContext passes a packet's capture metadata to the TCP reassembler.
+type packetContext gopacket.CaptureInfo
 
 // GetCaptureInfo implements reassembly.AssemblerContext.
-func (m *moment) GetCaptureInfo() gopacket.CaptureInfo { return gopacket.CaptureInfo(*m) }
+func (m *packetContext) GetCaptureInfo() gopacket.CaptureInfo { return gopacket.CaptureInfo(*m) }

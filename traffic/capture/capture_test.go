@@ -209,7 +209,7 @@ func FuzzDialog(f *testing.F) {
 		x := &found{}
 		cfg := x.config()
 		c := &connection{cfg: &cfg, stats: &x.stats, wanted: true}
-		c.told = &cfg
+		c.callbacks = &cfg
 		if begins {
 			c.up.begin()
 			c.down.begin()

@@ -11,7 +11,8 @@ import (
 	"github.com/gopacket/gopacket/reassembly"
 )
 
-// factory makes a connection for each pair of addresses. Owned by Follow, like all that it makes.
+// factory creates a connection for each TCP stream. The factory and its connections are used only
+// by the goroutine that runs Follow.
 type factory struct {
 	cfg   *Config
 	stats *Stats
@@ -23,8 +24,8 @@ func (f *factory) New(
 ) reassembly.Stream {
 	from, to := addr(network.Src(), transport.Src()), addr(network.Dst(), transport.Dst())
 	c := &connection{cfg: f.cfg, stats: f.stats, toServer: reassembly.TCPDirClientToServer}
-	c.client, c.told = from, f.cfg
-	// Whoever is seen first may be the server.
+	c.client, c.callbacks = from, f.cfg
+	// The first captured packet may have been sent by the server.
 	if slices.Contains(f.cfg.Ports, from.Port()) && !slices.Contains(f.cfg.Ports, to.Port()) ||
 		tcp.SYN && tcp.ACK {
 		c.client, c.toServer = to, reassembly.TCPDirServerToClient
@@ -42,16 +43,16 @@ func addr(ip, port gopacket.Endpoint) netip.AddrPort {
 	return netip.AddrPortFrom(a.Unmap(), n)
 }
 
-// connection is what may be a client's connection to a server.
+// connection is a captured TCP connection that may carry the ZooKeeper protocol.
 type connection struct {
 	cfg      *Config
 	stats    *Stats
 	toServer reassembly.TCPFlowDirection
-	wanted   bool // it is at a server's port
-	foreign  bool // it does not speak ZooKeeper's protocol
-	ending   bool // one side has ended it
+	wanted   bool // one end uses a configured server port
+	foreign  bool // the connection does not use the ZooKeeper protocol
+	ending   bool // one side has sent FIN or RST
 
-	up, down frames // requests; answers and events
+	up, down frames // up carries requests; down carries responses and events
 	dialog
 }
 
@@ -61,18 +62,18 @@ func (c *connection) Accept(
 	_ reassembly.Sequence, start *bool, _ reassembly.AssemblerContext,
 ) bool {
 	if tcp.SYN {
-		c.way(dir).begin()
+		c.framesFor(dir).begin()
 	}
 	if (tcp.FIN || tcp.RST) && !c.ending {
 		if c.ending = true; dir == c.toServer {
 			c.hungUp = ci.Timestamp
 		}
 	}
-	*start = true // also without its first packet
+	*start = true // reassemble even if the SYN was not captured
 	return !c.foreign && (c.wanted || c.known || c.up.first || tcp.SYN)
 }
 
-func (c *connection) way(dir reassembly.TCPFlowDirection) *frames {
+func (c *connection) framesFor(dir reassembly.TCPFlowDirection) *frames {
 	if dir == c.toServer {
 		return &c.up
 	}
@@ -82,7 +83,7 @@ func (c *connection) way(dir reassembly.TCPFlowDirection) *frames {
 // ReassembledSG implements reassembly.Stream.
 func (c *connection) ReassembledSG(sg reassembly.ScatterGather, _ reassembly.AssemblerContext) {
 	dir, _, _, skip := sg.Info()
-	f := c.way(dir)
+	f := c.framesFor(dir)
 	if skip > 0 {
 		if c.known {
 			c.stats.Gaps++
@@ -93,13 +94,14 @@ func (c *connection) ReassembledSG(sg reassembly.ScatterGather, _ reassembly.Ass
 	c.feed(f, sg.Fetch(n), func(offset int) time.Time { return sg.CaptureInfo(offset).Timestamp })
 }
 
-// feed takes the next bytes of one direction. at is when those at an offset were captured.
+// feed consumes the next bytes of one direction. at returns the capture time of the byte at an
+// offset.
 func (c *connection) feed(f *frames, data []byte, at func(offset int) time.Time) {
 	for n := len(data); len(data) > 0 && !c.foreign; {
 		rest, whole := f.take(data)
 		if data = rest; whole {
 			c.frame(f, at(n-len(data)-1))
-			if f.lost { // a message may begin with the next packet
+			if f.lost { // try to resynchronize at the next packet
 				return
 			}
 		}
@@ -112,7 +114,7 @@ func (c *connection) ReassemblyComplete(reassembly.AssemblerContext) bool {
 	return true
 }
 
-// frame handles a message.
+// frame decodes one complete protocol message.
 func (c *connection) frame(f *frames, at time.Time) {
 	first := f.first
 	f.first = false
@@ -129,7 +131,7 @@ func (c *connection) frame(f *frames, at time.Time) {
 			f.lose()
 		}
 	case f == &c.down && c.known:
-		if !c.answer(f, at) {
+		if !c.decodeResponse(f, at) {
 			f.lose()
 		}
 	}

@@ -9,34 +9,35 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// mostWaiting bounds the requests of a connection whose answers are awaited: a capture may have one
-// direction alone.
-const mostWaiting = 10_000
+// maxPending limits the requests per connection that await a response, because a capture may
+// contain only one direction.
+const maxPending = 10_000
 
-// dialog is what is known of a connection's client, and what it waits for.
+// dialog holds the protocol state of one connection: the client's identity and its pending
+// requests.
 type dialog struct {
-	told     *Config
-	client   netip.AddrPort
-	known    bool // it speaks ZooKeeper's protocol
-	counted  bool // in Stats
-	session  int64
-	identity string
-	tag      string
-	closes   bool       // it has asked for the end of its session
-	hungUp   time.Time  // when the client ended the connection; zero: it did not
-	waiting  []question // oldest first
+	callbacks *Config
+	client    netip.AddrPort
+	known     bool // the connection is known to use the ZooKeeper protocol
+	counted   bool // the connection is included in Stats.Connections
+	session   int64
+	identity  string
+	tag       string
+	closes    bool             // the client has sent a closeSession request
+	hungUp    time.Time        // when the client closed the connection, or zero if it did not
+	waiting   []pendingRequest // requests that await a response, oldest first
 }
 
-// question is a request without an answer.
-type question struct {
+// pendingRequest is a request whose response has not been seen yet.
+type pendingRequest struct {
 	traffic.Request
 	xid  int32
 	op   jute.Opcode
-	auth jute.AuthRequest // of an auth
+	auth jute.AuthRequest // set only for auth requests
 }
 
-// connect reads the first message of a client. It returns false if that is not ZooKeeper's
-// protocol.
+// connect decodes a client's handshake. It returns false if the message is not a ZooKeeper
+// handshake.
 func (d *dialog) connect(f *frames, at time.Time) bool {
 	var r jute.ConnectRequest
 	if f.size > 64 || r.Decode(jute.NewDecoder(f.body())) != nil || r.ProtocolVersion != 0 ||
@@ -48,13 +49,13 @@ func (d *dialog) connect(f *frames, at time.Time) bool {
 		op = traffic.OpReconnect
 	}
 	d.known = true
-	d.ask(question{Request: traffic.Request{At: at, Op: op, In: 4 + f.size}, op: jute.OpCreateSession})
+	d.addPending(pendingRequest{Request: traffic.Request{At: at, Op: op, In: 4 + f.size}, op: jute.OpCreateSession})
 	return true
 }
 
-// request reads any other message of a client. It returns false if it can't be one.
+// request decodes a client request. It returns false if the message is not a valid request.
 func (d *dialog) request(f *frames, at time.Time) bool {
-	if !d.known && d.connect(f, at) { // the connection's very first packet is missing
+	if !d.known && d.connect(f, at) { // the capture missed the connection's SYN
 		return true
 	}
 	var h jute.RequestHeader
@@ -64,14 +65,15 @@ func (d *dialog) request(f *frames, at time.Time) bool {
 		return false
 	}
 	d.known, d.closes = true, d.closes || h.Op == jute.OpCloseSession
-	q := question{xid: h.Xid, op: h.Op, Request: traffic.Request{At: at, Op: h.Op.String(), In: 4 + f.size}}
+	q := pendingRequest{xid: h.Xid, op: h.Op, Request: traffic.Request{At: at, Op: h.Op.String(), In: 4 + f.size}}
 	q.read(dec)
-	d.ask(q)
+	d.addPending(q)
 	return true
 }
 
-// read finds path, watch and credentials. The record may be cut off behind them.
-func (q *question) read(dec *jute.Decoder) {
+// read extracts the request's path, watch flag and credentials. The rest of the message may be
+// truncated.
+func (q *pendingRequest) read(dec *jute.Decoder) {
 	if q.op == jute.OpAuth {
 		_ = q.auth.Decode(dec)
 		return
@@ -81,16 +83,16 @@ func (q *question) read(dec *jute.Decoder) {
 	q.Value = traffic.ValueOf(f.Data)
 }
 
-func (d *dialog) ask(q question) {
-	if len(d.waiting) == mostWaiting {
-		d.tell(&d.waiting[0], -1)
+func (d *dialog) addPending(q pendingRequest) {
+	if len(d.waiting) == maxPending {
+		d.report(&d.waiting[0], -1)
 		d.waiting = append(d.waiting[:0], d.waiting[1:]...)
 	}
 	d.waiting = append(d.waiting, q)
 }
 
-// answer reads a message of the server. It returns false if it can't be one.
-func (d *dialog) answer(f *frames, at time.Time) bool {
+// decodeResponse decodes a response or watch event. It returns false if the message is invalid.
+func (d *dialog) decodeResponse(f *frames, at time.Time) bool {
 	dec := jute.NewDecoder(f.body())
 	if len(d.waiting) > 0 && d.waiting[0].op == jute.OpCreateSession {
 		return d.connected(f, dec, at)
@@ -102,7 +104,7 @@ func (d *dialog) answer(f *frames, at time.Time) bool {
 	if h.Xid == jute.XidEvent {
 		var e jute.WatcherEvent
 		if e.Decode(dec) == nil {
-			d.told.Event(&traffic.Event{For: 1, At: at, Path: e.Path, Client: d.client})
+			d.callbacks.Event(&traffic.Event{For: 1, At: at, Path: e.Path, Client: d.client})
 		}
 		return true
 	}
@@ -115,15 +117,15 @@ func (d *dialog) answer(f *frames, at time.Time) bool {
 		if h.Code != jute.CodeOK && (q.op != jute.OpExists || h.Code != jute.CodeNoNode) {
 			q.Error = h.Code.String()
 		}
-		d.learn(q)
-		d.tell(q, at.Sub(q.At))
+		d.recordIdentity(q)
+		d.report(q, at.Sub(q.At))
 		d.waiting = append(d.waiting[:i], d.waiting[i+1:]...)
-		break // else the question came before the capture
+		break // a response without a match belongs to a request from before the capture
 	}
 	return true
 }
 
-// connected reads the answer to a connect.
+// connected decodes the server's response to a handshake.
 func (d *dialog) connected(f *frames, dec *jute.Decoder, at time.Time) bool {
 	var r jute.ConnectResponse
 	if f.size > 64 || r.Decode(dec) != nil {
@@ -134,18 +136,18 @@ func (d *dialog) connected(f *frames, dec *jute.Decoder, at time.Time) bool {
 	if r.SessionID == 0 {
 		q.Error = jute.CodeSessionExpired.String()
 	}
-	d.tell(q, at.Sub(q.At))
+	d.report(q, at.Sub(q.At))
 	d.waiting = d.waiting[1:]
 	return true
 }
 
-// learn notes who the client is, once the server has accepted it.
-func (d *dialog) learn(q *question) {
+// recordIdentity stores the identity or tag from an auth request that the server accepted.
+func (d *dialog) recordIdentity(q *pendingRequest) {
 	if q.op != jute.OpAuth || q.Error != "" {
 		return
 	}
 	text := string(q.auth.Auth)
-	if q.auth.Scheme == "digest" { // what follows is the password
+	if q.auth.Scheme == "digest" { // strip the password
 		text, _, _ = strings.Cut(text, ":")
 	}
 	if q.auth.Scheme == "tag" {
@@ -155,22 +157,23 @@ func (d *dialog) learn(q *question) {
 	d.identity = q.auth.Scheme + ":" + text
 }
 
-// tell tells of a request. took is less than 0 if there was no answer.
-func (d *dialog) tell(q *question, took time.Duration) {
+// report passes a request to Config.Request. took is negative if there was no response.
+func (d *dialog) report(q *pendingRequest, took time.Duration) {
 	q.For, q.Whole, q.Took, q.Client, q.Session = 1, true, took, d.client, d.session
 	q.Identity, q.Tag = d.identity, d.tag
-	d.told.Request(&q.Request)
+	d.callbacks.Request(&q.Request)
 }
 
-// end tells of the requests that got no answer, and of a session that the client has left open.
+// end reports the unanswered requests of a closed connection, and its session if the client left it
+// open.
 func (d *dialog) end() {
 	for i := range d.waiting {
 		if q := &d.waiting[i]; q.op != jute.OpCloseSession && q.op != jute.OpPing {
-			d.tell(q, -1)
+			d.report(q, -1)
 		}
 	}
 	d.waiting = nil
 	if !d.hungUp.IsZero() && d.session != 0 && !d.closes {
-		d.told.Left(&traffic.Left{At: d.hungUp, Client: d.client, Tag: d.tag})
+		d.callbacks.Left(&traffic.Left{At: d.hungUp, Client: d.client, Tag: d.tag})
 	}
 }

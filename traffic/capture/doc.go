@@ -1,8 +1,10 @@
-// Package capture reads ZooKeeper's protocol from captured packets: of any server and any client,
-// without a word to either of them.
+// Package capture decodes ZooKeeper requests from captured packets. It works passively with any
+// ZooKeeper-compatible server and client. It is a low-level package that implements packet analysis
+// for the strata command.
 //
-//	err := capture.Read(file, capture.Config{Request: book.Add})
+//	b := book.New()
+//	stats, err := capture.Read(ctx, file, capture.Config{Request: b.Add})
 //
-// It needs the packets of both directions. A connection that was there before the capture is
-// followed from the first packet that can be understood. What is encrypted can't be read.
+// The capture must include both directions. A connection that predates the capture is decoded from
+// its first recognizable packet. TLS connections cannot be decoded.
 package capture

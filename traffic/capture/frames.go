@@ -5,30 +5,31 @@ import (
 )
 
 const (
-	// keptBytes is how much of a message is looked at: more than the longest path that is used.
+	// keptBytes is how much of each message is buffered for decoding. It exceeds any realistic path
+	// length.
 	keptBytes = 4096
-	// mostBytes is the longest message that is believed to be one.
-	mostBytes = 128 << 20
+	// maxFrameSize is the largest length prefix that is accepted as the start of a message.
+	maxFrameSize = 128 << 20
 )
 
-// frames cuts one direction of a connection into messages. Of long ones it only keeps the
-// beginning.
+// frames splits one direction of a connection into length-prefixed messages. It keeps only the
+// first keptBytes of each.
 type frames struct {
-	head  []byte // of the message: its length (4 bytes), and what is kept of its body
-	size  int    // of the body; known once head has the length
-	left  int    // bytes of the body that are still to come
+	head  []byte // the 4-byte length prefix and the buffered part of the body
+	size  int    // length of the body, valid once head contains the prefix
+	left  int    // body bytes that have not arrived yet
 	first bool   // the next message is the first one of the connection
-	lost  bool   // a message begins at an unknown place: perhaps with the next packet
+	lost  bool   // the message boundary is unknown; the next packet may start a message
 }
 
-// begin says that a connection begins with the next byte.
+// begin resets the parser for the first byte of a new connection.
 func (f *frames) begin() { *f = frames{head: f.head[:0], first: true} }
 
-// lose says that bytes are missing, or were not understood.
+// lose discards the current message after a gap or a decoding failure.
 func (f *frames) lose() { *f = frames{head: f.head[:0], lost: true} }
 
-// take takes bytes up to the end of the message. It returns the others, and whether the message is
-// complete.
+// take consumes data up to the end of the current message. It returns the remaining bytes and
+// whether the message is complete.
 func (f *frames) take(data []byte) (rest []byte, whole bool) {
 	if f.lost || len(f.head) >= 4 && f.left == 0 {
 		f.head, f.lost = f.head[:0], false
@@ -42,9 +43,9 @@ func (f *frames) take(data []byte) (rest []byte, whole bool) {
 			continue
 		}
 		f.size = int(int32(binary.BigEndian.Uint32(f.head)))
-		if f.size < 0 || f.size > mostBytes {
+		if f.size < 0 || f.size > maxFrameSize {
 			f.left = 0
-			return nil, true // it says so: no record fits
+			return nil, true // the length is invalid, so decoding the empty body will fail
 		}
 		f.left = f.size
 	}
@@ -54,8 +55,8 @@ func (f *frames) take(data []byte) (rest []byte, whole bool) {
 	return data[n:], f.left == 0
 }
 
-// body is the beginning of the message.
+// body returns the buffered part of the message body.
 func (f *frames) body() []byte { return f.head[4:] }
 
-// encrypted tells whether the message is the beginning of a TLS handshake.
+// encrypted reports whether the message starts like a TLS handshake.
 func (f *frames) encrypted() bool { return f.head[0] == 0x16 && f.head[1] == 3 }

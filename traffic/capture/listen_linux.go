@@ -14,22 +14,22 @@ import (
 )
 
 const (
-	// ringBlocks is how many blocks of afpacket.DefaultBlockSize packets may fill before they are
-	// read: 16 MiB.
+	// ringBlocks is the size of the kernel's capture buffer in blocks of afpacket.DefaultBlockSize,
+	// 16 MiB in total.
 	ringBlocks = 32
-	// lastLook is how long the interface has to be silent after the end: longer than the kernel
-	// keeps a packet back, which is afpacket.DefaultBlockTimeout.
-	lastLook = 2 * afpacket.DefaultBlockTimeout
+	// drainTimeout is how long to wait for remaining packets after cancellation. It exceeds
+	// afpacket.DefaultBlockTimeout, the longest time for which the kernel buffers a packet.
+	drainTimeout = 2 * afpacket.DefaultBlockTimeout
 )
 
-// Listen reads the packets of a network interface until ctx ends, all that came before. It needs
-// root or CAP_NET_RAW.
+// Listen decodes packets from a network interface until ctx is done, including those that are still
+// buffered at that time. It requires root or CAP_NET_RAW.
 func Listen(ctx context.Context, device string, cfg Config) (Stats, error) {
 	if _, err := net.InterfaceByName(device); err != nil {
 		return Stats{}, fmt.Errorf("listen on %s: %w: \"ip link\" lists the interfaces", device, err)
 	}
 	ring, err := afpacket.NewTPacket(afpacket.OptInterface(device),
-		afpacket.OptNumBlocks(ringBlocks), afpacket.OptPollTimeout(lastLook))
+		afpacket.OptNumBlocks(ringBlocks), afpacket.OptPollTimeout(drainTimeout))
 	if err != nil {
 		return Stats{}, fmt.Errorf("listen on %s, which needs root or CAP_NET_RAW: %w", device, err)
 	}
@@ -37,19 +37,19 @@ func Listen(ctx context.Context, device string, cfg Config) (Stats, error) {
 	if cfg.Listens != nil {
 		cfg.Listens()
 	}
-	return Follow(context.WithoutCancel(ctx), &live{ctx: ctx, ring: ring}, layers.LinkTypeEthernet,
+	return Follow(context.WithoutCancel(ctx), &liveSource{ctx: ctx, ring: ring}, layers.LinkTypeEthernet,
 		cfg)
 }
 
-// live gives the packets that come until ctx ends, then io.EOF.
-type live struct {
+// liveSource returns the packets captured before ctx is done, and then io.EOF.
+type liveSource struct {
 	ctx  context.Context
 	ring Source
-	end  time.Time // zero: ctx lives
+	end  time.Time // when the cancellation of ctx was noticed, or zero before that
 }
 
 // ReadPacketData implements Source.
-func (l *live) ReadPacketData() (data []byte, ci gopacket.CaptureInfo, err error) {
+func (l *liveSource) ReadPacketData() (data []byte, ci gopacket.CaptureInfo, err error) {
 	for {
 		if l.end.IsZero() && l.ctx.Err() != nil {
 			l.end = time.Now()

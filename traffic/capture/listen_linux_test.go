@@ -32,7 +32,7 @@ func TestLiveEndsBehindItsLastPacket(t *testing.T) {
 		"then silence": silent, "then more": come(first.Add(time.Hour)),
 	} {
 		ctx, end := context.WithCancel(t.Context())
-		l := live{ctx: ctx, ring: &steps{silent, come(first), func() (time.Time, error) {
+		l := liveSource{ctx: ctx, ring: &steps{silent, come(first), func() (time.Time, error) {
 			end()
 			return silent()
 		}, come(first), come(first), last}}

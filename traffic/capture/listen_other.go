@@ -7,7 +7,7 @@ import (
 	"errors"
 )
 
-// Listen needs Linux: elsewhere it fails.
+// Listen always returns an error on this platform, because live capture requires Linux.
 func Listen(context.Context, string, Config) (Stats, error) {
 	return Stats{}, errors.New("live capture requires Linux: record a file with tcpdump instead")
 }

@@ -9,22 +9,24 @@ import (
 )
 
 const (
-	// mostReturns is how many of those whom a limit refuses ask again in a second, at most.
-	mostReturns = 1000
-	// longestTurn bounds for how long they are given turns: later ones come when they like.
-	longestTurn = 5 * time.Second
-	// nearly is a token, but for what is lost by rounding.
-	nearly = 0.999
+	// maxRetryRate is the highest rate, per second and limit, at which rejected requests are
+	// scheduled to retry.
+	maxRetryRate = 1000
+	// maxRetryHorizon is how far ahead retry slots are reserved. Requests beyond it get no slot of
+	// their own.
+	maxRetryHorizon = 5 * time.Second
+	// almostOneToken is one token, less a tolerance for rounding errors.
+	almostOneToken = 0.999
 )
 
-// Refusal says why a request can't go now.
+// Refusal explains why a request cannot proceed yet.
 type Refusal struct {
-	Limit string        // the name of the limit that holds it back
-	After time.Duration // when to ask again
+	Limit string        // the name of the limit that was exceeded
+	After time.Duration // how long to wait before retrying
 }
 
-// Admit is Ask for those who wait elsewhere. It lets the request through at once, or says when to
-// ask again. If it returns neither, no limit concerns the request.
+// Admit is the non-blocking form of [Pass.Ask]. It returns a Ticket if the request may proceed now,
+// or a Refusal with a retry delay. Both results are nil if no limit applies to the request.
 func (p *Pass) Admit(g *Gate, r *Request, now time.Time) (*Ticket, *Refusal) {
 	if !p.Limited(g) {
 		return nil, nil
@@ -33,10 +35,10 @@ func (p *Pass) Admit(g *Gate, r *Request, now time.Time) (*Ticket, *Refusal) {
 	defer g.taking.Unlock()
 	var all []*meter
 	for _, m := range p.mine {
-		if !m.concerns(r, now) {
+		if !m.appliesTo(r, now) {
 			continue
 		}
-		if d := m.missing(now, r, nearly); d > 0 {
+		if d := m.timeUntilAllowed(now, r, almostOneToken); d > 0 {
 			return nil, m.refuse(&p.client, now, d)
 		}
 		all = append(all, m)
@@ -46,14 +48,14 @@ func (p *Pass) Admit(g *Gate, r *Request, now time.Time) (*Ticket, *Refusal) {
 	}
 	t := &Ticket{client: &p.client}
 	for _, m := range all {
-		t.places = m.places(t.places, r)
+		t.slots = m.appendSlots(t.slots, r)
 	}
-	for _, x := range t.places {
+	for _, x := range t.slots {
 		if !x.TryAcquire(1) {
 			t.Done(now, 0)
-			return nil, x.by.refuse(&p.client, now, x.pause())
+			return nil, x.by.refuse(&p.client, now, x.retryDelay())
 		}
-		t.inside++
+		t.acquired++
 	}
 	for _, m := range all {
 		if r.Op == jute.OpCreateSession {
@@ -69,46 +71,47 @@ func (p *Pass) Admit(g *Gate, r *Request, now time.Time) (*Ticket, *Refusal) {
 	return t, nil
 }
 
-// missing is how long it takes until the rates allow a request, which takes so many tokens.
-func (m *meter) missing(now time.Time, r *Request, tokens float64) (d time.Duration) {
+// timeUntilAllowed returns how long it takes until the request and byte rates allow a request that
+// needs the given number of tokens.
+func (m *meter) timeUntilAllowed(now time.Time, r *Request, tokens float64) (d time.Duration) {
 	if r.Op == jute.OpCreateSession {
 		return 0
 	}
 	if m.rate != nil {
-		d = after(m.rate, now, tokens)
+		d = timeUntilTokens(m.rate, now, tokens)
 	}
 	if m.bytes != nil {
-		d = max(d, after(m.bytes, now, 0))
+		d = max(d, timeUntilTokens(m.bytes, now, 0))
 	}
 	return d
 }
 
-// pause is after which time it is worth while to look for room again.
-func (p *place) pause() time.Duration {
-	if _, counted := p.room.(*stock); counted {
-		return lookAgain
+// retryDelay returns how long to wait before trying to acquire the slot again.
+func (p *slot) retryDelay() time.Duration {
+	if _, counted := p.slotPool.(*quota); counted {
+		return quotaPollInterval
 	}
 	return 0
 }
 
-// refuse tells a client when to ask again. Those who are refused take turns: else all would come at
-// once, for the same place.
+// refuse counts a rejected request and computes its retry delay. Retries are staggered so that
+// rejected clients do not all return at once to compete for the same capacity.
 func (m *meter) refuse(who *Client, now time.Time, missing time.Duration) *Refusal {
-	d := missing + after(m.returns, now, nearly)
-	if d <= longestTurn {
+	d := missing + timeUntilTokens(m.returns, now, almostOneToken)
+	if d <= maxRetryHorizon {
 		m.returns.ReserveN(now, 1)
 	} else {
-		d = max(missing, longestTurn)
+		d = max(missing, maxRetryHorizon)
 	}
-	d = max(d, time.Second/mostReturns)
-	m.count(who, min(d, longestTurn))
+	d = max(d, time.Second/maxRetryRate)
+	m.count(who, min(d, maxRetryHorizon))
 	return &Refusal{Limit: m.name, After: d}
 }
 
-// returnsOf is the pace at which those who are refused ask again.
-func returnsOf(l *Limit) *rate.Limiter {
+// newRetryLimiter returns the token bucket that staggers the retries of rejected requests.
+func newRetryLimiter(l *Limit) *rate.Limiter {
 	if l.Rate > 0 {
-		return rate.NewLimiter(rate.Limit(min(l.Rate, mostReturns)), 1)
+		return rate.NewLimiter(rate.Limit(min(l.Rate, maxRetryRate)), 1)
 	}
-	return rate.NewLimiter(mostReturns, 1)
+	return rate.NewLimiter(maxRetryRate, 1)
 }

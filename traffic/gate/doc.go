@@ -1,16 +1,16 @@
-// Package gate holds requests back where a limit says so: they are answered later.
+// Package gate enforces rate limits within one process by delaying requests. It is a low-level
+// package: applications manage limits with package coord/limits, which stores them in the cluster
+// and applies them to the [Gate] of each member and agent.
 //
 //	g := gate.New()
 //	err := g.Set([]gate.Limit{{Client: "10.0.0.7", Rate: 100}})
 //	...
 //	pass := gate.NewPass(client)
-//	if t := pass.Ask(g, &request, time.Now(), patience); t != nil {
+//	if t := pass.Ask(g, &request, time.Now(), maxDelay); t != nil {
 //		t.Wait(ctx)
-//		defer func() { t.Done(time.Now(), answer) }()
+//		defer func() { t.Done(time.Now(), responseBytes) }()
 //	}
 //
-// Pass.Admit is for those who can't wait here, such as callers over HTTP: they are told when to
-// come again.
-//
-// Package coord/limits keeps limits in a cluster, and sets those of each member's Gate.
+// Servers that cannot block, such as HTTP handlers, use [Pass.Admit], which returns a retry delay
+// instead.
 package gate

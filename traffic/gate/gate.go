@@ -14,28 +14,29 @@ import (
 	"github.com/strata-coord/strata/internal/jute"
 )
 
-// MostLimits bounds how many limits there are: each costs something for each request that may be
-// meant.
+// MostLimits is the maximum number of limits. Each limit adds to the cost of the requests that it
+// may match.
 const MostLimits = 100
 
-// Gate has the limits of a member, and what they have held back. Its methods may be called
-// concurrently. A nil Gate has no limits.
+// Gate holds the rate limits of one process and their throttling statistics. Its methods may be
+// called concurrently. A nil Gate has no limits.
 type Gate struct {
-	mu sync.Mutex // held by Set
-	// taking is held from the look at what the limits still allow until it is taken: else several
-	// requests that come at once would have the same place.
+	mu sync.Mutex // serializes changes to rules and servers
+	// taking makes checking and consuming capacity atomic, so that concurrent requests cannot claim
+	// the same tokens.
 	taking  sync.Mutex
-	rules   atomic.Pointer[[]*meter]  // nil: there are none. Never changed, only replaced
-	servers atomic.Pointer[[]*Census] // likewise
+	rules   atomic.Pointer[[]*meter]  // copy-on-write; nil if there are no limits
+	servers atomic.Pointer[[]*Census] // copy-on-write
 	host    atomic.Pointer[func() netip.Addr]
 }
 
-// Behind has limits for the address that host returns hold for all clients of this server, wherever
-// they are: it is an agent, and others know them by its address. host must be quick.
+// Behind makes limits on the address that host returns apply to all clients of this server. An
+// agent uses it because members see all its clients under the agent's address. host must return
+// quickly.
 func (g *Gate) Behind(host func() netip.Addr) { g.host.Store(&host) }
 
-// at is the address that all clients share; invalid: none.
-func (g *Gate) at() netip.Addr {
+// sharedAddress returns the address set by Behind, or the zero address if there is none.
+func (g *Gate) sharedAddress() netip.Addr {
 	if host := g.host.Load(); host != nil {
 		return (*host)()
 	}
@@ -45,11 +46,11 @@ func (g *Gate) at() netip.Addr {
 // New returns a Gate without limits.
 func New() *Gate { return new(Gate) }
 
-// Any tells whether there are limits. It takes a nanosecond.
+// Any reports whether the Gate has any limits. It costs one atomic load.
 func (g *Gate) Any() bool { return g != nil && g.rules.Load() != nil }
 
-// Set replaces all limits. Those that stay as they are go on, with their counts. An error is that
-// of the first limit that can't be; then nothing changes.
+// Set replaces all limits. Unchanged limits keep their state and statistics. If any limit is
+// invalid, Set returns an error for the first one and changes nothing.
 func (g *Gate) Set(all []Limit) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -77,7 +78,7 @@ func (g *Gate) Set(all []Limit) error {
 	}
 	for _, m := range old {
 		if !slices.Contains(rules, m) {
-			m.end()
+			m.retire()
 		}
 	}
 	return nil
@@ -89,19 +90,20 @@ func same(a, b *Limit) bool {
 	return x == y && a.Until.Equal(b.Until)
 }
 
-// Count is a limit with what it has held back here.
+// Count is a limit together with its throttling statistics in this process.
 type Count struct {
 	Limit
-	// Held requests waited, for HeldFor together, since this process knows the limit.
+	// Held is the number of requests throttled since this process loaded the limit, and HeldFor is
+	// their total delay.
 	Held    int64
 	HeldFor time.Duration
-	Waiting int64  // requests that it holds back now
-	Latest  string // the client that it held back last; empty: none
-	// Present watches and sessions, if the limit is one of these.
+	Waiting int64  // requests that are currently delayed
+	Latest  string // the most recently throttled client, if any
+	// HasWatches and HasSessions are the current usage, if the limit restricts watches or sessions.
 	HasWatches, HasSessions int
 }
 
-// Counts returns the limits that hold now, in the order of Set.
+// Counts returns the unexpired limits and their statistics, in the order passed to Set.
 func (g *Gate) Counts(now time.Time) (all []Count) {
 	if !g.Any() {
 		return nil
@@ -126,15 +128,15 @@ func (g *Gate) Counts(now time.Time) (all []Count) {
 	return all
 }
 
-// Client is who asks.
+// Client holds the attributes of a client that limits can select.
 type Client struct {
 	Address    netip.Addr
 	Session    int64
-	Identities []string // like digest:alice
+	Identities []string // authenticated identities, such as "digest:alice"
 	Tag        string
 }
 
-// Name is how the client is told apart from others: by its session, if it has one, and address.
+// Name returns a display name that consists of the client's session ID, if any, and its address.
 func (c *Client) Name() string {
 	if c.Session == 0 {
 		return c.Address.String()
@@ -142,31 +144,31 @@ func (c *Client) Name() string {
 	return sessionName(c.Session) + " at " + c.Address.String()
 }
 
-// Request is what it asks. With the Op [jute.OpCreateSession] it has no session yet, and is held
-// back by limits of sessions alone.
+// Request holds the attributes of a request that limits select and count. A request with the Op
+// [jute.OpCreateSession] is subject only to session limits.
 type Request struct {
 	Op    jute.Opcode
 	Path  string
 	Bytes int
-	Arms  bool // a watch that the client does not have yet
+	Arms  bool // whether the request sets a watch that the client does not have yet
 }
 
-// Pass knows which limits may concern one client. It has one user at a time.
+// Pass caches the limits that may apply to one client. It is not safe for concurrent use.
 type Pass struct {
 	client Client
-	of     *[]*meter  // the limits that mine was chosen from
-	at     netip.Addr // see Gate.Behind; likewise
+	of     *[]*meter  // the Gate's limits at the time mine was computed
+	at     netip.Addr // the Gate's shared address at the time mine was computed
 	mine   []*meter
 }
 
-// NewPass returns the Pass of a client.
+// NewPass returns a Pass for the client c.
 func NewPass(c Client) *Pass { return &Pass{client: c} }
 
-// Limited tells whether a limit may concern requests of the client.
+// Limited reports whether any limit may apply to the client's requests.
 func (p *Pass) Limited(g *Gate) bool {
 	of, at := g.rules.Load(), netip.Addr{}
 	if of != nil {
-		at = g.at()
+		at = g.sharedAddress()
 	}
 	if of != p.of || at != p.at {
 		p.of, p.at, p.mine = of, at, nil
@@ -181,8 +183,8 @@ func (p *Pass) Limited(g *Gate) bool {
 	return len(p.mine) > 0
 }
 
-// Ask returns what lets a request through; nil: no limit concerns it. The request never waits for
-// longer than patience.
+// Ask reserves capacity for a request and returns a Ticket to wait on, or nil if no limit applies.
+// The Ticket never delays the request by more than patience.
 func (p *Pass) Ask(g *Gate, r *Request, now time.Time, patience time.Duration) *Ticket {
 	if !p.Limited(g) {
 		return nil
@@ -191,7 +193,7 @@ func (p *Pass) Ask(g *Gate, r *Request, now time.Time, patience time.Duration) *
 	defer g.taking.Unlock()
 	var t *Ticket
 	for _, m := range p.mine {
-		if !m.concerns(r, now) {
+		if !m.appliesTo(r, now) {
 			continue
 		}
 		if t == nil {
@@ -200,75 +202,76 @@ func (p *Pass) Ask(g *Gate, r *Request, now time.Time, patience time.Duration) *
 		if due := now.Add(min(m.delay(now, r, patience), patience)); due.After(t.due) {
 			t.due, t.by = due, m
 		}
-		t.places = m.places(t.places, r)
+		t.slots = m.appendSlots(t.slots, r)
 	}
 	return t
 }
 
-// Ahead is how long the rates would hold a request back that came now. They stay as they are.
+// Ahead returns how long the request and byte rates would delay a request that arrived now. It
+// consumes no capacity.
 func (p *Pass) Ahead(g *Gate, r *Request, now time.Time) (d time.Duration) {
 	if !p.Limited(g) {
 		return 0
 	}
 	for _, m := range p.mine {
-		if !m.concerns(r, now) {
+		if !m.appliesTo(r, now) {
 			continue
 		}
-		if missing := m.missing(now, r, 1); missing > 0 {
-			d = max(d, missing+time.Microsecond) // it is rounded down
+		if missing := m.timeUntilAllowed(now, r, 1); missing > 0 {
+			d = max(d, missing+time.Microsecond) // compensates for rounding down
 		}
 	}
 	return d
 }
 
-// Ticket lets one request through. It has one user at a time. Done must be called once it is let
-// through, or given up.
+// Ticket is one request's reservation with the limits that apply to it. The caller must call Done
+// when the request completes or is abandoned. A Ticket is not safe for concurrent use.
 type Ticket struct {
-	client *Client
-	asked  time.Time
-	due    time.Time // from when on its rates allow it
-	late   time.Time // when it goes in any case
-	by     *meter    // the limit that holds it back; nil: none
-	at     *meter    // the limit that counts it among those that wait; nil: none
-	held   time.Duration
-	places []place // where only so many may be at a time
-	inside int     // how many of places it has
+	client   *Client
+	asked    time.Time
+	due      time.Time // the earliest time that the rates allow
+	late     time.Time // the deadline after which the request proceeds regardless of limits
+	by       *meter    // the limit that delays the request, if any
+	at       *meter    // the limit whose waiting count includes the request, if any
+	held     time.Duration
+	slots    []slot // concurrency slots that the request needs
+	acquired int    // number of slots acquired so far
 }
 
-// room is where only so many may be at a time.
-type room interface {
+// slotPool is a semaphore that limits concurrent requests, watches or sessions.
+type slotPool interface {
 	TryAcquire(n int64) bool
 	Acquire(ctx context.Context, n int64) error
 	Release(n int64)
 }
 
-// place is one in a room.
-type place struct {
-	room
+// slot is a request's claim on one unit of a slotPool.
+type slot struct {
+	slotPool
 
-	by    *meter        // whose room it is
-	bytes *rate.Limiter // to be charged with the answer; nil: none
+	by    *meter        // the limit that owns the pool
+	bytes *rate.Limiter // the bucket to charge for the response size, if any
 }
 
-// Try lets the request through if that is possible now.
+// Try reports whether the request may proceed now, and acquires its concurrency slots if so.
 func (t *Ticket) Try(now time.Time) bool {
 	if now.Before(t.due) {
-		t.stays()
+		t.markWaiting()
 		return false
 	}
-	for _, p := range t.places[t.inside:] {
+	for _, p := range t.slots[t.acquired:] {
 		if !p.TryAcquire(1) {
 			t.by = p.by
-			t.stays()
+			t.markWaiting()
 			return false
 		}
-		t.inside++
+		t.acquired++
 	}
-	t.goes(now)
+	t.endWait(now)
 	return true
 }
 
-// Wait returns when the request may go, or ctx ends.
+// Wait blocks until the request may proceed or ctx is done.
 func (t *Ticket) Wait(ctx context.Context) {
 	ctx, cancel := context.WithDeadline(ctx, t.late)
 	defer cancel()
@@ -280,46 +283,46 @@ func (t *Ticket) Wait(ctx context.Context) {
 		case <-ctx.Done():
 		}
 	}
-	for _, p := range t.places[t.inside:] {
+	for _, p := range t.slots[t.acquired:] {
 		if !p.TryAcquire(1) {
 			if t.by = p.by; p.Acquire(ctx, 1) != nil {
-				break // it is late, or nobody wants it any more
+				break // the maximum delay has passed, or the request was canceled
 			}
 		}
-		t.inside++
+		t.acquired++
 	}
-	t.goes(time.Now())
+	t.endWait(time.Now())
 }
 
-// stays counts the request among those that wait.
-func (t *Ticket) stays() {
+// markWaiting adds the request to the waiting count of the limit that delays it.
+func (t *Ticket) markWaiting() {
 	if t.at == nil {
 		t.at = t.by
 		t.at.waiting.Add(1)
 	}
 }
 
-// leaves undoes stays.
-func (t *Ticket) leaves() {
+// unmarkWaiting reverses markWaiting.
+func (t *Ticket) unmarkWaiting() {
 	if t.at != nil {
 		t.at.waiting.Add(-1)
 		t.at = nil
 	}
 }
 
-// goes counts for how long the request was held back, if it was.
-func (t *Ticket) goes(now time.Time) {
-	t.leaves()
+// endWait records the request's delay in the limit's statistics, if it was throttled.
+func (t *Ticket) endWait(now time.Time) {
+	t.unmarkWaiting()
 	if t.by != nil && t.held == 0 {
 		t.held = max(1, now.Sub(t.asked))
 		t.by.count(t.client, t.held)
 	}
 }
 
-// Held is how long the request was held back; 0: not at all.
+// Held returns how long the request was delayed, or 0 if it was not throttled.
 func (t *Ticket) Held() time.Duration { return t.held }
 
-// By is the name of the limit that holds the request back; empty: none.
+// By returns the name of the limit that delays the request, or "" if there is none.
 func (t *Ticket) By() string {
 	if t.by == nil {
 		return ""
@@ -327,16 +330,17 @@ func (t *Ticket) By() string {
 	return t.by.name
 }
 
-// Done notes that the request was answered, with that many bytes, or will never be.
+// Done releases the Ticket after the request has completed or was abandoned. bytes is the size of
+// the response.
 func (t *Ticket) Done(now time.Time, bytes int) {
-	t.goes(now)
-	for i, p := range t.places {
-		if i < t.inside {
+	t.endWait(now)
+	for i, p := range t.slots {
+		if i < t.acquired {
 			p.Release(1)
 		}
 		if p.bytes != nil {
 			charge(p.bytes, now, bytes)
 		}
 	}
-	t.places, t.inside = nil, 0
+	t.slots, t.acquired = nil, 0
 }

@@ -94,7 +94,7 @@ func TestBounds(t *testing.T) {
 					t.Errorf("%+v", c)
 				}
 				// Nobody has to wait for what was asked long ago.
-				time.Sleep(2 * mostDebt)
+				time.Sleep(2 * maxDebt)
 				if !NewPass(noisy).Ask(g, &get, time.Now(), patience).Try(time.Now()) {
 					t.Error("a request has to wait a minute later")
 				}
@@ -207,7 +207,7 @@ func TestWhoIsMeant(t *testing.T) {
 }
 
 func TestWhatIsNoLimit(t *testing.T) {
-	long := strings.Repeat("x", mostText+1)
+	long := strings.Repeat("x", maxSelectorLength+1)
 	for want, l := range map[string]Limit{
 		"say whom":          {Rate: 1},
 		"say how much":      {Client: "10.0.0.7"},

@@ -12,43 +12,44 @@ import (
 	"github.com/strata-coord/strata/internal/jute"
 )
 
-// Limit bounds what some clients may ask. Its first fields say which requests it is for: those that
-// fit all fields that are set. At least one of them is. All these requests share the limit.
+// Limit is a rate limit. Its selector fields, Client through Op, choose the requests to which it
+// applies: a request must match every selector that is set, and at least one must be set. All
+// matching requests share the limit.
 type Limit struct {
-	Client   string `json:"client,omitempty"`   // an address, or a network like 10.0.0.0/24
-	Session  string `json:"session,omitempty"`  // like 0x1000010000001
-	Identity string `json:"identity,omitempty"` // like digest:alice
+	Client   string `json:"client,omitempty"`   // an IP address, or a network like 10.0.0.0/24
+	Session  string `json:"session,omitempty"`  // a session ID like 0x1000010000001
+	Identity string `json:"identity,omitempty"` // an identity like digest:alice
 	Tag      string `json:"tag,omitempty"`
-	// Path is a znode: the limit is for it and for all below it. A multi has that of its first
-	// part.
+	// Path selects a znode and its descendants. A multi matches by the path of its first operation.
 	Path string `json:"path,omitempty"`
-	Op   string `json:"op,omitempty"` // like getData; read and write stand for all of a kind
+	Op   string `json:"op,omitempty"` // an operation like getData, or "read" or "write"
 
-	// The bounds. At least one is set.
-	Rate       float64 `json:"rate,omitempty"`       // requests a second
-	Bytes      int64   `json:"bytes,omitempty"`      // a second, of requests and answers
-	Concurrent int     `json:"concurrent,omitempty"` // requests that wait for their answer
-	// Watches that the clients have. They are not counted by Path or Op.
+	// The following fields are the maximums. At least one must be set.
+	Rate       float64 `json:"rate,omitempty"`       // requests per second
+	Bytes      int64   `json:"bytes,omitempty"`      // request and response bytes per second
+	Concurrent int     `json:"concurrent,omitempty"` // requests in flight
+	// Watches limits the total watches of the matching clients. It cannot be combined with Path or
+	// Op.
 	Watches int `json:"watches,omitempty"`
-	// Sessions whose clients are connected. Before a client has one, its address is known, and the
-	// identity in its certificate.
+	// Sessions limits the connected sessions of the matching clients. It can be selected only by
+	// Client or by a certificate Identity, because nothing else is known before a session exists.
 	Sessions int `json:"sessions,omitempty"`
 
-	Until time.Time `json:"until,omitzero"` // zero: the limit holds until it is removed
+	Until time.Time `json:"until,omitzero"` // the expiry time, or zero if the limit does not expire
 }
 
 const (
-	// ReadOps and WriteOps as Limit.Op stand for all operations that read, or write.
+	// ReadOps and WriteOps are values of Limit.Op that select all reads and all writes.
 	ReadOps  = "read"
 	WriteOps = "write"
 
-	// mostText bounds the fields that say what a limit is for, in bytes.
-	mostText = 1 << 10
-	// leastRate is one request in a quarter of an hour.
-	leastRate = 0.001
+	// maxSelectorLength is the maximum length of a selector field, in bytes.
+	maxSelectorLength = 1 << 10
+	// minRate is the lowest allowed rate, about one request every 17 minutes.
+	minRate = 0.001
 )
 
-// field is one that says which requests a limit is for.
+// field is a named selector field of a Limit.
 type field struct {
 	name  string
 	value *string
@@ -59,8 +60,8 @@ func (l *Limit) fields() []field {
 		{"tag", &l.Tag}, {"path", &l.Path}, {"op", &l.Op}}
 }
 
-// Name says which requests the limit is for, in one form: client=10.0.0.7 path=/config. Of two
-// limits with the same name, the later one replaces the other.
+// Name returns the limit's selectors in canonical form, such as "client=10.0.0.7 path=/config".
+// Setting a limit replaces any existing limit with the same name.
 func (l *Limit) Name() string {
 	var all []string
 	for _, f := range l.fields() {
@@ -71,18 +72,17 @@ func (l *Limit) Name() string {
 	return strings.Join(all, " ")
 }
 
-// Complete brings what says which requests the limit is for into its one form. Errors say which
-// field can't be.
+// Complete validates the limit and normalizes its selectors. An error names the invalid field.
 func (l *Limit) Complete() error {
 	for _, f := range l.fields() {
-		if len(*f.value) > mostText {
+		if len(*f.value) > maxSelectorLength {
 			return fmt.Errorf("%s is too long: got %d bytes, want at most %d",
 				f.name, len(*f.value),
-				mostText)
+				maxSelectorLength)
 		}
 	}
 	if l.Client != "" {
-		p, err := network(l.Client)
+		p, err := parseNetwork(l.Client)
 		if err != nil {
 			return fmt.Errorf("client %q: want an address like 10.0.0.5, or 10.0.0.0/24", l.Client)
 		}
@@ -115,7 +115,7 @@ func (l *Limit) Complete() error {
 	return l.check()
 }
 
-// Empty tells whether nothing says which requests the limit is for.
+// Empty reports whether the limit has no selectors.
 func (l *Limit) Empty() bool { return l.Name() == "" }
 
 func (l *Limit) check() error {
@@ -123,11 +123,11 @@ func (l *Limit) check() error {
 	case l.Empty():
 		return errors.New(
 			"the rate limit has no selector: specify client, session, identity, tag, path or op")
-	case *l == l.whom():
+	case *l == l.withoutMaximums():
 		return errors.New(
 			"the rate limit has no maximum: specify rate, bytes, concurrent, watches or sessions")
-	case l.Rate != 0 && (l.Rate < leastRate || l.Rate > math.MaxInt32 || math.IsNaN(l.Rate)):
-		return fmt.Errorf("rate %v: want %v or more requests per second", l.Rate, leastRate)
+	case l.Rate != 0 && (l.Rate < minRate || l.Rate > math.MaxInt32 || math.IsNaN(l.Rate)):
+		return fmt.Errorf("rate %v: want %v or more requests per second", l.Rate, minRate)
 	case l.Bytes < 0 || l.Concurrent < 0 || l.Watches < 0 || l.Sessions < 0:
 		return errors.New("bytes, concurrent, watches and sessions must not be negative")
 	case l.Watches > 0 && (l.Path != "" || l.Op != ""):
@@ -141,14 +141,14 @@ func (l *Limit) check() error {
 	return nil
 }
 
-// whom is the limit without its bounds.
-func (l *Limit) whom() Limit {
+// withoutMaximums returns a copy of the limit with only its selectors and expiry time.
+func (l *Limit) withoutMaximums() Limit {
 	return Limit{Client: l.Client, Session: l.Session, Identity: l.Identity, Tag: l.Tag,
 		Path: l.Path, Op: l.Op, Until: l.Until}
 }
 
-// Limited tells whether limits are for such requests. They are not for those by which a client
-// comes, shows that it lives, and goes.
+// Limited reports whether limits apply to an operation. Requests that establish, authenticate, keep
+// alive or close a session are exempt.
 func Limited(o jute.Opcode) bool {
 	switch o {
 	case jute.OpPing, jute.OpAuth, jute.OpSASL, jute.OpSetWatches, jute.OpSetWatches2,
@@ -160,8 +160,8 @@ func Limited(o jute.Opcode) bool {
 
 func sessionName(id int64) string { return "0x" + strconv.FormatInt(id, 16) }
 
-// network is what a Limit.Client names.
-func network(text string) (netip.Prefix, error) {
+// parseNetwork parses Limit.Client as an IP address or a CIDR prefix.
+func parseNetwork(text string) (netip.Prefix, error) {
 	if strings.Contains(text, "/") {
 		p, err := netip.ParsePrefix(text)
 		return p.Masked(), err

@@ -14,36 +14,36 @@ import (
 )
 
 const (
-	// burst is the share of a second's worth that may come at once.
+	// burst is the size of a token bucket, as a fraction of one second's allowance.
 	burst = 0.1
-	// mostDebt bounds the time for which large answers hold up later requests.
-	mostDebt = time.Minute
-	// underWay is how many requests may be under way below a limit of bytes: how long their answers
-	// are is not known before.
-	underWay = 16
+	// maxDebt caps how long large responses can delay later requests under a byte limit.
+	maxDebt = time.Minute
+	// byteLimitConcurrency is the default number of requests in flight under a byte limit. It
+	// bounds the overshoot, because response sizes are not known in advance.
+	byteLimitConcurrency = 16
 )
 
-// meter is a limit at work. Its methods may be called concurrently.
+// meter holds the runtime state that enforces one Limit. Its methods may be called concurrently.
 type meter struct {
-	limit   Limit // constant, like all fields up to returns
-	name    string
-	op      jute.Opcode         // of limit.Op, if that is one
-	clients func(*Client) bool  // whether it may concern a client's requests
-	rate    *rate.Limiter       // of requests; nil: no bound
-	bytes   *rate.Limiter       // nil: no bound
-	room    *semaphore.Weighted // of requests under way; nil: no bound. There is one with bytes
-	returns *rate.Limiter       // of those who are refused: see Pass.Admit
+	limit    Limit // the fields from limit through returns are immutable
+	name     string
+	op       jute.Opcode         // limit.Op as an opcode, if it names a single operation
+	clients  func(*Client) bool  // reports whether a client matches the selectors
+	rate     *rate.Limiter       // request rate; nil if unlimited
+	bytes    *rate.Limiter       // byte rate; nil if unlimited
+	inFlight *semaphore.Weighted // requests in flight; nil if unlimited, but always set with bytes
+	returns  *rate.Limiter       // staggers the retries of rejected requests; see Pass.Admit
 
-	watches, sessions *stock // that clients may have; nil: no bound
+	watches, sessions *quota // nil if unlimited
 
-	held    atomic.Int64 // requests
-	heldFor atomic.Int64 // ns
-	waiting atomic.Int64 // requests
+	held    atomic.Int64 // total requests throttled
+	heldFor atomic.Int64 // total delay in nanoseconds
+	waiting atomic.Int64 // requests that are currently delayed
 	latest  atomic.Pointer[string]
 }
 
 func (g *Gate) newMeter(l *Limit) *meter {
-	m := &meter{limit: *l, name: l.Name(), returns: returnsOf(l)}
+	m := &meter{limit: *l, name: l.Name(), returns: newRetryLimiter(l)}
 	if l.Rate > 0 {
 		m.rate = rate.NewLimiter(rate.Limit(l.Rate), max(1, int(l.Rate*burst)))
 	}
@@ -51,22 +51,22 @@ func (g *Gate) newMeter(l *Limit) *meter {
 	if l.Bytes > 0 {
 		m.bytes = rate.NewLimiter(rate.Limit(l.Bytes), max(1, int(float64(l.Bytes)*burst)))
 		if room == 0 {
-			room = underWay
+			room = byteLimitConcurrency
 		}
 	}
 	if room > 0 {
-		m.room = semaphore.NewWeighted(int64(room))
+		m.inFlight = semaphore.NewWeighted(int64(room))
 	}
 	m.op, _ = jute.OpcodeOf(l.Op)
-	m.clients = clientsOf(l, g.at)
+	m.clients = clientsOf(l, g.sharedAddress)
 	if l.Watches > 0 {
-		m.watches = &stock{most: l.Watches, count: func() int {
+		m.watches = &quota{limit: l.Watches, count: func() int {
 			_, watches := g.census(m.clients)
 			return watches
 		}}
 	}
 	if l.Sessions > 0 {
-		m.sessions = &stock{most: l.Sessions, count: func() int {
+		m.sessions = &quota{limit: l.Sessions, count: func() int {
 			sessions, _ := g.census(m.clients)
 			return sessions
 		}}
@@ -74,32 +74,32 @@ func (g *Gate) newMeter(l *Limit) *meter {
 	return m
 }
 
-// end lets go who waits for room for a watch, or a session: the limit is over.
-func (m *meter) end() {
-	for _, s := range []*stock{m.watches, m.sessions} {
+// retire releases the requests that wait for watch or session quota, after the limit was removed.
+func (m *meter) retire() {
+	for _, s := range []*quota{m.watches, m.sessions} {
 		if s != nil {
 			s.over.Store(true)
 		}
 	}
 }
 
-// places appends what needs room for a request that the limit concerns. That for a watch comes
-// first: who waits for it is in nobody's way.
-func (m *meter) places(to []place, r *Request) []place {
+// appendSlots appends the slots that a matching request must acquire. The watch slot comes first,
+// so that a request that waits for it holds no concurrency slot.
+func (m *meter) appendSlots(to []slot, r *Request) []slot {
 	if r.Op == jute.OpCreateSession {
-		return append(to, place{room: m.sessions, by: m})
+		return append(to, slot{slotPool: m.sessions, by: m})
 	}
 	if m.watches != nil && r.Arms {
-		to = append(to, place{room: m.watches, by: m})
+		to = append(to, slot{slotPool: m.watches, by: m})
 	}
-	if m.room != nil {
-		to = append(to, place{m.room, m, m.bytes})
+	if m.inFlight != nil {
+		to = append(to, slot{m.inFlight, m, m.bytes})
 	}
 	return to
 }
 
 func clientsOf(l *Limit, at func() netip.Addr) func(*Client) bool {
-	from, _ := network(l.Client) // Complete has checked it
+	from, _ := parseNetwork(l.Client) // already validated by Complete
 	return func(c *Client) bool {
 		return (l.Client == "" || from.Contains(c.Address) || from.Contains(at())) &&
 			(l.Session == "" || l.Session == sessionName(c.Session)) &&
@@ -108,15 +108,16 @@ func clientsOf(l *Limit, at func() netip.Addr) func(*Client) bool {
 	}
 }
 
-// concerns tells whether the limit is for a request of a client that it may concern.
-func (m *meter) concerns(r *Request, now time.Time) bool {
+// appliesTo reports whether the limit applies to a request from a client that matches its
+// selectors.
+func (m *meter) appliesTo(r *Request, now time.Time) bool {
 	l := &m.limit
 	switch {
 	case !l.Until.IsZero() && !now.Before(l.Until):
 		return false
 	case r.Op == jute.OpCreateSession:
 		return m.sessions != nil
-	case m.rate == nil && m.room == nil && (m.watches == nil || !r.Arms):
+	case m.rate == nil && m.inFlight == nil && (m.watches == nil || !r.Arms):
 		return false
 	case l.Path != "" && l.Path != "/" && r.Path != l.Path &&
 		!(strings.HasPrefix(r.Path, l.Path) && r.Path[len(l.Path)] == '/'):
@@ -127,21 +128,22 @@ func (m *meter) concerns(r *Request, now time.Time) bool {
 	return m.op == r.Op
 }
 
-// delay is how long the rates hold a request back. If that is longer than patience, the request
-// goes then, and does not count: else those behind it would wait for ever longer.
+// delay reserves tokens for a request and returns how long it must wait. If the wait exceeds
+// patience, no tokens are reserved, because the request will proceed early anyway and the backlog
+// would otherwise grow without bound.
 func (m *meter) delay(now time.Time, r *Request, patience time.Duration) time.Duration {
 	var d time.Duration
 	if r.Op == jute.OpCreateSession {
 		return d
 	}
 	if m.rate != nil {
-		d = after(m.rate, now, 1)
+		d = timeUntilTokens(m.rate, now, 1)
 		if d > patience {
 			return d
 		}
 	}
 	if m.bytes != nil {
-		d = max(d, after(m.bytes, now, 0))
+		d = max(d, timeUntilTokens(m.bytes, now, 0))
 		if d > patience {
 			return d
 		}
@@ -153,15 +155,15 @@ func (m *meter) delay(now time.Time, r *Request, patience time.Duration) time.Du
 	return d
 }
 
-// after is how long it takes until n tokens are there.
-func after(l *rate.Limiter, now time.Time, n float64) time.Duration {
+// timeUntilTokens returns how long it takes until the bucket holds n tokens.
+func timeUntilTokens(l *rate.Limiter, now time.Time, n float64) time.Duration {
 	missing := n - l.TokensAt(now)
 	return time.Duration(max(0, missing/float64(l.Limit())) * float64(time.Second))
 }
 
-// charge takes n tokens, whether they are there or not.
+// charge removes n tokens from the bucket, which may go into debt by up to maxDebt.
 func charge(l *rate.Limiter, now time.Time, n int) {
-	least := -float64(l.Limit()) * mostDebt.Seconds()
+	least := -float64(l.Limit()) * maxDebt.Seconds()
 	for n > 0 && l.TokensAt(now) > least {
 		some := min(n, l.Burst())
 		l.ReserveN(now, some)
@@ -169,7 +171,7 @@ func charge(l *rate.Limiter, now time.Time, n int) {
 	}
 }
 
-// count notes that a request was held back.
+// count records a throttled request and its delay.
 func (m *meter) count(who *Client, d time.Duration) {
 	m.held.Add(1)
 	m.heldFor.Add(int64(d))

@@ -10,33 +10,33 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// Trial finds out whom a limit would hold back, from requests that were answered without it. It has
-// one user at a time.
+// Trial is a dry run of a limit. It evaluates requests that were served without the limit and
+// reports which clients it would have throttled. It is not safe for concurrent use.
 type Trial struct {
 	meter    *meter
-	underWay ends
+	inFlight completionHeap
 	all      map[Asker]*Victim
 }
 
-// mostVictims bounds the clients that a Trial tells apart.
-const mostVictims = 10_000
+// maxTrialClients limits the number of clients that a Trial tracks.
+const maxTrialClients = 10_000
 
-// Asker is a client as a Trial tells it apart.
+// Asker identifies a client in the results of a Trial.
 type Asker struct {
-	Client   string `json:"client"` // its address
+	Client   string `json:"client"` // the client's IP address
 	Session  string `json:"session,omitempty"`
 	Identity string `json:"identity,omitempty"`
 	Tag      string `json:"tag,omitempty"`
 }
 
-// Victim is a client for whose requests the limit is.
+// Victim is the result of a Trial for one client whose requests match the limit.
 type Victim struct {
 	Asker
 	Requests int64 `json:"requests"`
-	Held     int64 `json:"held"` // of them: so many came too fast
+	Held     int64 `json:"held"` // requests that would have been throttled
 }
 
-// Trial returns a Trial of l, which g need not have. Errors: what is wrong with it.
+// Trial starts a dry run of l, which need not be set on g. It returns an error if l is invalid.
 func (g *Gate) Trial(l Limit) (*Trial, error) {
 	if err := l.Complete(); err != nil {
 		return nil, err
@@ -44,7 +44,7 @@ func (g *Gate) Trial(l Limit) (*Trial, error) {
 	return &Trial{meter: g.newMeter(&l), all: make(map[Asker]*Victim)}, nil
 }
 
-// Add looks at a request.
+// Add evaluates a request against the limit.
 func (t *Trial) Add(x *traffic.Request) {
 	op, _ := jute.OpcodeOf(x.Op)
 	who := Client{Address: x.Client.Addr(), Session: x.Session, Tag: x.Tag,
@@ -54,38 +54,38 @@ func (t *Trial) Add(x *traffic.Request) {
 	if comes {
 		r.Op = jute.OpCreateSession
 	}
-	if !comes && !Limited(op) || !t.meter.clients(&who) || !t.meter.concerns(&r, x.At) {
+	if !comes && !Limited(op) || !t.meter.clients(&who) || !t.meter.appliesTo(&r, x.At) {
 		return
 	}
 	key := Asker{Client: who.Address.String(), Identity: x.Identity, Tag: x.Tag}
-	if x.Session != 0 && !comes { // else each session is another one
+	if x.Session != 0 && !comes { // group a client's new sessions into one row
 		key.Session = sessionName(x.Session)
 	}
 	v := t.all[key]
 	if v == nil {
-		if len(t.all) >= mostVictims {
+		if len(t.all) >= maxTrialClients {
 			return
 		}
 		v = &Victim{Asker: key}
 		t.all[key] = v
 	}
 	v.Requests++
-	if t.holds(x) {
+	if t.wouldThrottle(x) {
 		v.Held++
 	}
 }
 
-// holds tells whether a request came too fast. It does not count those that did: with the limit,
-// they would have come later.
-func (t *Trial) holds(x *traffic.Request) bool {
+// wouldThrottle reports whether the limit would have delayed a request. Such a request consumes no
+// capacity, because with the limit it would have run later.
+func (t *Trial) wouldThrottle(x *traffic.Request) bool {
 	m := t.meter
 	if x.Op == traffic.OpConnect {
 		return m.sessions.exceeds()
 	}
-	for len(t.underWay) > 0 && !t.underWay[0].After(x.At) {
-		heap.Pop(&t.underWay)
+	for len(t.inFlight) > 0 && !t.inFlight[0].After(x.At) {
+		heap.Pop(&t.inFlight)
 	}
-	if n := m.limit.Concurrent; n > 0 && len(t.underWay) >= n ||
+	if n := m.limit.Concurrent; n > 0 && len(t.inFlight) >= n ||
 		m.bytes != nil && m.bytes.TokensAt(x.At) < 0 ||
 		m.rate != nil && !m.rate.AllowN(x.At, 1) ||
 		m.watches != nil && x.Watch && m.watches.exceeds() {
@@ -95,13 +95,12 @@ func (t *Trial) holds(x *traffic.Request) bool {
 		charge(m.bytes, x.At, x.In+x.Out)
 	}
 	if m.limit.Concurrent > 0 && x.Took > 0 {
-		heap.Push(&t.underWay, x.At.Add(x.Took))
+		heap.Push(&t.inFlight, x.At.Add(x.Took))
 	}
 	return false
 }
 
-// Victims returns the clients whose requests the limit is for: first those whom it would have held
-// back most.
+// Victims returns the clients that matched the limit, starting with the most throttled.
 func (t *Trial) Victims() []Victim {
 	all := make([]Victim, 0, len(t.all))
 	for _, v := range t.all {
@@ -114,18 +113,18 @@ func (t *Trial) Victims() []Victim {
 	return all
 }
 
-// ends are when requests were answered, the earliest first.
-type ends []time.Time
+// completionHeap is a min-heap of the times at which requests completed.
+type completionHeap []time.Time
 
-func (e ends) Len() int           { return len(e) }
-func (e ends) Less(i, j int) bool { return e[i].Before(e[j]) }
-func (e ends) Swap(i, j int)      { e[i], e[j] = e[j], e[i] }
+func (e completionHeap) Len() int           { return len(e) }
+func (e completionHeap) Less(i, j int) bool { return e[i].Before(e[j]) }
+func (e completionHeap) Swap(i, j int)      { e[i], e[j] = e[j], e[i] }
 
 // Push implements heap.Interface.
-func (e *ends) Push(x any) { *e = append(*e, x.(time.Time)) }
+func (e *completionHeap) Push(x any) { *e = append(*e, x.(time.Time)) }
 
 // Pop implements heap.Interface.
-func (e *ends) Pop() any {
+func (e *completionHeap) Pop() any {
 	last := len(*e) - 1
 	x := (*e)[last]
 	*e = (*e)[:last]

@@ -1,4 +1,4 @@
-// Package slowlog writes requests that take long to a log, with who asked and what for.
+// Package slowlog logs slow requests together with their client, identity and tag.
 package slowlog
 
 import (
@@ -11,23 +11,25 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// A log gets no more than so many requests a second, and at once: where one is slow, many are.
+// These constants are the rate and burst limits of the log, because slow requests tend to come in
+// floods.
 const perSecond, atOnce = 10, 50
 
-// Log writes requests to a log that took longer than a time, beside another Sink. Its methods may
-// be called concurrently.
+// Log is a traffic.Sink that logs slow requests and forwards all records to another Sink. It logs
+// at most 10 requests per second, with bursts of 50. Its methods may be called concurrently.
 type Log struct {
 	traffic.Sink
 
 	longer time.Duration
 	log    *slog.Logger
 	pace   *rate.Limiter
-	silent atomic.Int64 // requests that were left out since the last one was written
+	silent atomic.Int64 // slow requests omitted since the last log record
 }
 
 var _ traffic.Sink = (*Log)(nil)
 
-// Beside returns a Log that tells s what it is told.
+// Beside returns a Log that forwards all records to s, and logs the requests whose latency is at
+// least longer.
 func Beside(s traffic.Sink, longer time.Duration, log *slog.Logger) *Log {
 	return &Log{Sink: s, longer: longer, log: log, pace: rate.NewLimiter(perSecond, atOnce)}
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// readOp is what ZooKeeper calls a read, where it has it.
+// readOp returns the operation name of a query, using ZooKeeper's name where one exists.
 func readOp(q *tiers.Query) string {
 	switch q.Want {
 	case tiers.WantStat:
@@ -34,7 +34,7 @@ func readOp(q *tiers.Query) string {
 	return "sync"
 }
 
-// writeOp is what ZooKeeper calls a txn.
+// writeOp returns ZooKeeper's operation name for a transaction.
 func writeOp(txn *tiers.Txn) string {
 	if len(txn.Ops) == 1 {
 		return txn.Ops[0].Kind.String()
@@ -42,8 +42,8 @@ func writeOp(txn *tiers.Txn) string {
 	return "multi"
 }
 
-// names are those of errors, as tables of traffic have them for ZooKeeper clients. The first match
-// counts.
+// names maps errors to the names that traffic reports use for ZooKeeper clients. The first match
+// applies.
 var names = []struct {
 	err  error
 	name string
@@ -58,7 +58,7 @@ var names = []struct {
 	{tiers.ErrUnavailable, "Unavailable"}, {tiers.ErrClosed, "Closed"},
 }
 
-// nameOf is the name of an error; empty for none.
+// nameOf returns the name of err in traffic reports, or "" if err is nil.
 func nameOf(err error) string {
 	if err == nil {
 		return ""

@@ -8,38 +8,39 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// Stats are what a program's part in a cluster has done since it began.
+// Stats describes the activity of a node or agent since it was opened.
 type Stats struct {
-	// Reads are those that asked for something, from wherever the answer came; Writes are
+	// Reads counts queries, whether they were served locally or remotely. Writes counts
 	// transactions.
 	Reads, Writes Calls
-	// Retries is how often requests were sent again, as their member or its leader was lost.
+	// Retries counts the requests that were resent after the connection to a member or the leader
+	// was lost.
 	Retries int64
-	// Reconnects are connections to a member after the first one. A member has none.
+	// Reconnects counts the connections to a member after the first. It is always 0 for a member.
 	Reconnects int64
-	// Staleness is how old what is read from memory may be now; StalenessKnown is false if there is
-	// nothing, or it is not known yet.
+	// Staleness is an upper bound on the age of locally cached data. StalenessKnown is false if
+	// nothing is cached or the bound is not known yet.
 	Staleness      time.Duration
 	StalenessKnown bool
-	Sessions       int // that the program has now
-	Locks          int // that these hold
-	Watches        int // that are armed; at a member, those of its clients too
+	Sessions       int // sessions that the process currently has open
+	Locks          int // locks held by those sessions
+	Watches        int // active watches; at a member, this includes those of its clients
 }
 
-// Calls sum up requests of a kind.
+// Calls holds the counters and the latency histogram of reads or writes.
 type Calls struct {
-	Count  int64         // about, where there are more than a thousand a second
-	Errors int64         // of Count
-	Sum    time.Duration // that all together took
-	// Buckets count the requests by what they took: see Bound.
+	Count  int64         // number of requests; estimated above 1,000 per second
+	Errors int64         // number of requests that failed
+	Sum    time.Duration // total latency of all requests
+	// Buckets is a latency histogram. [Bound] returns the upper bound of each bucket.
 	Buckets [Buckets]int64
 }
 
-// Buckets is how many there are. The last one has what took longer than a minute.
+// Buckets is the number of histogram buckets. The last one counts requests that took over a minute.
 const Buckets = 54
 
-// Bound is the time below which are the requests of a bucket and of those before it. Each is half
-// as long again as the last one, or a third longer: 1µs, 1.5µs, 2µs, 3µs, 4µs and so on.
+// Bound returns the exclusive upper latency bound of a histogram bucket. The bounds double every
+// two buckets: 1µs, 1.5µs, 2µs, 3µs, 4µs and so on.
 func Bound(bucket int) time.Duration {
 	d := time.Microsecond << (bucket / 2)
 	if bucket%2 == 1 {
@@ -48,7 +49,7 @@ func Bound(bucket int) time.Duration {
 	return d
 }
 
-// bucketOf is the first bucket whose Bound is greater than d.
+// bucketOf returns the first bucket whose Bound is greater than d.
 func bucketOf(d time.Duration) int {
 	if d < time.Microsecond {
 		return 0
@@ -60,8 +61,8 @@ func bucketOf(d time.Duration) int {
 	return min(bucket, Buckets-1)
 }
 
-// Quantile is the time that a share of the requests did not exceed, rounded up to a Bound; 0: there
-// was none.
+// Quantile returns the latency at the given quantile, rounded up to a bucket's [Bound]. It returns
+// 0 if there were no requests.
 func (c *Calls) Quantile(share float64) time.Duration {
 	all := int64(0)
 	for _, n := range c.Buckets {
@@ -76,10 +77,10 @@ func (c *Calls) Quantile(share float64) time.Duration {
 	return 0
 }
 
-// Mean is what a request took on average; 0: there was none.
+// Mean returns the average latency, or 0 if there were no requests.
 func (c *Calls) Mean() time.Duration { return c.Sum / time.Duration(max(1, c.Count)) }
 
-// sums are the Stats as they grow.
+// sums holds the atomic counters from which Stats.Reads and Stats.Writes are read.
 type sums struct{ reads, writes calls }
 
 type calls struct {
@@ -108,7 +109,8 @@ func (c *calls) read() (x Calls) {
 	return x
 }
 
-// Stats returns what was asked so far, and leaves out all else; nothing without Config.Sums.
+// Stats returns a Stats with only Reads and Writes filled in. Both are zero unless Config.Sums is
+// set.
 func (m *Meter) Stats() (s Stats) {
 	if m.sums != nil {
 		s.Reads, s.Writes = m.sums.reads.read(), m.sums.writes.read()

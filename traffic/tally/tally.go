@@ -1,10 +1,11 @@
-// Package tally tells a traffic.Sink what a program asks of a tree, as a server does of ZooKeeper
-// clients, and adds it up for the program itself.
+// Package tally instruments a tiers.Tier. It reports the requests of Go clients to a traffic.Sink
+// and keeps client-side statistics. It is a low-level package: applications obtain [Stats] from the
+// Stats method of a coord.Node or agent.Agent.
 //
 //	m := tally.New(tally.Config{Tag: "shop-frontend", Sink: recorder})
 //	tier := m.Over(tier)
 //
-// Where there are more than a thousand requests a second, a part of them stands for all.
+// Above about 1,000 requests per second, the statistics are estimated from a sample.
 package tally
 
 import (
@@ -19,34 +20,34 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// Config says whose requests they are, and who is told.
+// Config describes the client whose requests a Meter measures, and where the results go.
 type Config struct {
-	// Tag is what the program is for, and Client where it is, unless a context says otherwise: see
+	// Tag and Client are the default tag and address of requests. A context can override them with
 	// traffic.WithCaller.
 	Tag    string
 	Client netip.AddrPort
-	// Sink is told of the requests. Nil: nobody is.
+	// Sink receives request records. If nil, requests are not reported.
 	Sink traffic.Sink
-	// Sums: what is asked is added up for Stats. That takes a kilobyte.
+	// Sums enables the counters behind [Meter.Stats], which use about a kilobyte.
 	Sums bool
-	// Tracer makes steps of traces of the requests. Nil: there are none.
+	// Tracer receives a span for each request. If nil, tracing is disabled.
 	Tracer traffic.Tracer
-	// Kind says whether the requests leave this process.
+	// Kind indicates whether requests are served within this process or sent to another.
 	Kind traffic.StepKind
-	// Mute is a tag that says nothing, as others have given it to the caller.
+	// Mute is a tag to ignore in reports, because the server assigned it rather than the client.
 	Mute string
 }
 
-// Meter counts the requests of one program. Its methods may be called concurrently.
+// Meter measures the requests of one client. Its methods may be called concurrently.
 type Meter struct {
 	cfg    Config
-	caller []tiers.Identity // the tag alone
-	number uint32           // for traffic.Sink.Sample
-	pace   traffic.Pace     // of those that are added up
-	sums   *sums            // nil: there are none
+	caller []tiers.Identity // the identity list that contains only Config.Tag
+	number uint32           // the connection identifier for traffic.Sink.Sample
+	pace   traffic.Pace     // samples the requests that are added to sums
+	sums   *sums            // nil unless Config.Sums is set
 }
 
-// New returns a Meter that has counted nothing.
+// New returns a Meter with zeroed counters.
 func New(cfg Config) *Meter {
 	m := &Meter{cfg: cfg, number: rand.Uint32()}
 	if cfg.Tag != "" {
@@ -68,8 +69,8 @@ func (m *Meter) Over(t tiers.Tier) tiers.Tier {
 	return x
 }
 
-// Below returns the tree that a Meter is in front of, or t if there is none: for a server that
-// tells of its clients itself.
+// Below returns the tier that [Meter.Over] wrapped, or t itself if it is not metered. Servers that
+// record their clients' requests themselves use it to avoid counting them twice.
 func Below(t tiers.Tier) tiers.Tier {
 	if x, ok := t.(interface{ uncounted() tiers.Tier }); ok {
 		return x.uncounted()
@@ -77,11 +78,11 @@ func Below(t tiers.Tier) tiers.Tier {
 	return t
 }
 
-// tier is a tree behind a Meter.
+// tier wraps a tiers.Tier and reports its requests to a Meter.
 type tier struct {
 	tiers.Tier
 	m     *Meter
-	below tiers.Tier // what Below returns
+	below tiers.Tier // the original tier, without metering or tracing
 }
 
 // Uncopied implements tiers.CacheBypasser.
@@ -95,7 +96,7 @@ func (t *tier) uncounted() tiers.Tier { return t.below }
 // Read implements tiers.Tier.
 func (t *tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	x := t.m.begin()
-	if !x.wanted && t.m.cfg.Kind == traffic.Inside { // nobody else asks for the tag of a read
+	if !x.wanted && t.m.cfg.Kind == traffic.Inside { // an unsampled local read needs no tag
 		return t.Tier.Read(ctx, q)
 	}
 	from := traffic.CallerOf(ctx)
@@ -131,7 +132,8 @@ func (t *tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	return t.submit(ctx, txn, x, from)
 }
 
-// follow is Follow for a request that is counted. What it takes for that is not made for others.
+// follow is the slow path of Follow for sampled requests. It is separate so that unsampled requests
+// avoid its allocations.
 func (t *tier) follow(
 	ctx context.Context, q tiers.Query, after *tiers.Pending, x sample, from traffic.Caller,
 ) *tiers.Pending {
@@ -141,7 +143,7 @@ func (t *tier) follow(
 	return p
 }
 
-// submit is Submit for a txn that is counted.
+// submit is the slow path of Submit for sampled transactions.
 func (t *tier) submit(
 	ctx context.Context, txn tiers.Txn, x sample, from traffic.Caller,
 ) *tiers.Pending {
@@ -159,12 +161,12 @@ func (t *tier) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
 	if x.wanted {
 		r := t.m.request(&x, &traffic.Caller{}, nil, "addWatch", path, err)
 		r.Watch = true
-		t.m.tell(&x, r, false)
+		t.m.record(&x, r, false)
 	}
 	return err
 }
 
-// callers are those of a request, with the tag that the program, or its context, gives.
+// callers returns a request's identities with the tag of the context or the Meter added.
 func (m *Meter) callers(tag string, given []tiers.Identity) []tiers.Identity {
 	if tag == "" {
 		if m.caller == nil {
@@ -175,7 +177,7 @@ func (m *Meter) callers(tag string, given []tiers.Identity) []tiers.Identity {
 	switch {
 	case len(given) == 0 && tag == m.cfg.Tag:
 		return m.caller
-	// Whoever is nobody else must stay so: it decides what he sees.
+	// Leave an explicitly anonymous caller unchanged, because that determines what it may read.
 	case tiers.IsAnyone(given), slices.ContainsFunc(given, isTag):
 		return given
 	}
@@ -186,25 +188,25 @@ func isTag(id tiers.Identity) bool { return id.Scheme == tagScheme }
 
 var tagScheme = tiers.Tag("").Scheme
 
-// sample is how a request is counted.
+// sample holds the sampling decision for one request.
 type sample struct {
 	at     time.Time
-	wanted bool // by the sink, or for the sums
-	sum    int  // for how many it stands in the sums
-	stands int  // and for the sink
+	wanted bool // whether the sink or the sums need the request
+	sum    int  // the request's weight in the sums
+	stands int  // the request's weight in the sink
 	whole  bool
-	tell   bool // the sink wants it
+	toSink bool // whether to report the request to the sink
 }
 
-// begin decides how the next request is counted.
+// begin makes the sampling decision for the next request.
 func (m *Meter) begin() (x sample) {
 	if m.sums != nil {
 		x.sum = m.pace.Next()
 	}
 	if m.cfg.Sink != nil {
-		x.stands, x.whole, x.tell = m.cfg.Sink.Sample(m.number)
+		x.stands, x.whole, x.toSink = m.cfg.Sink.Sample(m.number)
 	}
-	x.wanted = x.tell || x.sum > 0
+	x.wanted = x.toSink || x.sum > 0
 	return x
 }
 
@@ -217,16 +219,16 @@ func (m *Meter) read(
 		r.Out += 4 + len(name)
 	}
 	if q.Want == tiers.WantStat && r.Error == "NoNode" {
-		r.Error = "" // that is an answer
+		r.Error = "" // a missing znode is a normal result of exists
 	}
-	m.tell(x, r, false)
+	m.record(x, r, false)
 }
 
 func (m *Meter) wrote(
 	x *sample, from *traffic.Caller, txn *tiers.Txn, answer *tiers.Receipt, err error,
 ) {
 	if limited := (*tiers.LimitedError)(nil); txn.Waits && errors.As(err, &limited) {
-		return // it is sent again
+		return // the caller will retry, and that attempt is counted
 	}
 	first := &txn.Ops[0]
 	r := m.request(x, from, txn.Caller, writeOp(txn), first.Path, err)
@@ -241,10 +243,10 @@ func (m *Meter) wrote(
 	if x.whole {
 		r.Value = traffic.ValueOf(first.Data)
 	}
-	m.tell(x, r, true)
+	m.record(x, r, true)
 }
 
-// headerSize is about what a request or an answer takes besides its data, in bytes.
+// headerSize is the approximate protocol overhead of a request or response, in bytes.
 const headerSize = 50
 
 func (m *Meter) request(
@@ -255,7 +257,7 @@ func (m *Meter) request(
 		Tag: from.Tag, Whole: x.whole, In: headerSize + len(path), Out: headerSize,
 		Error: nameOf(err),
 	}
-	theirs := from.Client.IsValid() // the program asks for somebody else, who has another tag
+	theirs := from.Client.IsValid() // requests on behalf of another client keep that client's tag
 	if !theirs {
 		r.Client = m.cfg.Client
 	}
@@ -278,8 +280,8 @@ func (m *Meter) request(
 	return r
 }
 
-func (m *Meter) tell(x *sample, r *traffic.Request, writes bool) {
-	if x.tell {
+func (m *Meter) record(x *sample, r *traffic.Request, writes bool) {
+	if x.toSink {
 		m.cfg.Sink.Record(r)
 	}
 	if x.sum > 0 {

@@ -9,14 +9,14 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// traced is a tree whose requests are steps of traces.
+// traced wraps a tiers.Tier and creates a trace span for each request.
 type traced struct {
 	tiers.Tier
 	tracer traffic.Tracer
 	kind   traffic.StepKind
 }
 
-// begin begins the step of a request. What is asked in the context that it returns is below it.
+// begin starts the span of a request. Requests made with the returned context become its children.
 func (t *traced) begin(
 	ctx context.Context, op, path string,
 ) (context.Context, func(at time.Time, err error)) {

@@ -1,4 +1,5 @@
-// Package trafficotel has what a program's part in a cluster does as metrics of OpenTelemetry.
+// Package trafficotel exports the metrics and traces of a node or agent to OpenTelemetry. [Metrics]
+// registers the strata.client.* instruments, and [Tracer] creates spans for requests.
 //
 //	stop, err := trafficotel.Metrics(otel.GetMeterProvider(), node)
 package trafficotel
@@ -13,16 +14,16 @@ import (
 	"github.com/strata-coord/strata/traffic/tally"
 )
 
-// Source is a *coord.Node or an *agent.Agent.
+// Source provides client statistics. *coord.Node and *agent.Agent implement it.
 type Source interface{ Stats() tally.Stats }
 
-// scope names the instruments' library.
+// scope is the OpenTelemetry instrumentation scope.
 const scope = "github.com/strata-coord/strata"
 
-// quantiles are those of the durations.
+// quantiles are the latency quantiles that strata.client.duration reports.
 var quantiles = []float64{0.5, 0.95, 0.99}
 
-// instruments are those of one source.
+// instruments holds the OpenTelemetry instruments of one Source.
 type instruments struct {
 	requests, errors, retries, reconnects metric.Int64ObservableCounter
 	busy                                  metric.Float64ObservableCounter
@@ -30,8 +31,8 @@ type instruments struct {
 	sessions, locks, watches              metric.Int64ObservableGauge
 }
 
-// Metrics tells the instruments of a provider, whenever it reads them, what a source has done. That
-// costs its requests nothing. stop ends it.
+// Metrics registers asynchronous instruments with p that report the statistics of from. They are
+// read at collection time and add no cost to requests. Call stop to unregister them.
 func Metrics(p metric.MeterProvider, from Source) (stop func() error, err error) {
 	meter := p.Meter(scope)
 	var x instruments

@@ -13,14 +13,15 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// Tracer makes spans of requests, for agent.Config.Tracer and coord.Config.Tracer: at the program
-// that asks, the member that answers, and for writes at the leader and its disk. Each part of them
-// needs a Tracer where it runs. Whether there is a trace is up to the provider of the first one.
+// Tracer returns a tracer for agent.Config.Tracer and coord.Config.Tracer. A request has spans at
+// the client and at the member that serves it, and a write also has spans at the leader and for its
+// disk. Each process needs its own Tracer to contribute spans. The client's provider makes the
+// sampling decision.
 func Tracer(p trace.TracerProvider) traffic.Tracer { return tracer{p.Tracer(scope)} }
 
 type tracer struct{ trace.Tracer }
 
-// header is that of W3C Trace Context.
+// header is the W3C Trace Context header that carries a span's ID.
 const header = "traceparent"
 
 var kinds = map[traffic.StepKind]trace.SpanKind{

@@ -1,5 +1,6 @@
-// Package trafficprom has what clients ask as metrics for Prometheus. The number of series is
-// bounded, however many clients and paths there are.
+// Package trafficprom exports request statistics as Prometheus metrics. The number of series is
+// bounded regardless of the number of clients and paths. docs/reference/metrics.md lists the
+// metrics.
 package trafficprom
 
 import (
@@ -13,17 +14,17 @@ import (
 )
 
 const (
-	// busiest is how many paths and tags have a series.
-	busiest = 10
-	// span is the time whose requests these series tell of.
-	span = time.Minute
-	// longest bounds the value of a label, in bytes.
-	longest = 200
-	// mostHabits is more than there are.
-	mostHabits = 1000
+	// maxSeries is the number of busiest paths, and of busiest tags, that get their own series.
+	maxSeries = 10
+	// window is the period over which the path and tag request rates are computed.
+	window = time.Minute
+	// maxLabelLength is the maximum length of a label value, in bytes.
+	maxLabelLength = 200
+	// maxFindings is high enough to count all findings in practice.
+	maxFindings = 1000
 )
 
-// collector has no state.
+// collector computes its metrics from a Recorder and a Live at each scrape.
 type collector struct {
 	all    *book.Recorder
 	habits *advice.Live
@@ -31,7 +32,8 @@ type collector struct {
 	took, errors, in, out, paths, tags, advice *prometheus.Desc
 }
 
-// New returns the metrics of what a Recorder and a Live are told.
+// New returns a collector for the request statistics in all and the access patterns that habits
+// detects.
 func New(all *book.Recorder, habits *advice.Live) prometheus.Collector {
 	desc := func(name, help, label string) *prometheus.Desc {
 		return prometheus.NewDesc("strata_"+name, help, []string{label}, nil)
@@ -79,12 +81,12 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 			ch <- prometheus.MustNewConstMetric(x.desc, prometheus.CounterValue, float64(x.n), op)
 		}
 	}
-	r := c.all.Report(span, busiest)
-	length := max(span.Seconds(), r.Seconds()) // it may be some seconds longer
-	gauges(ch, c.paths, r.Paths, length)
-	gauges(ch, c.tags, r.Tags, length)
+	r := c.all.Report(window, maxSeries)
+	length := max(window.Seconds(), r.Seconds()) // a report may cover a few extra seconds
+	collectRates(ch, c.paths, r.Paths, length)
+	collectRates(ch, c.tags, r.Tags, length)
 	found := make(map[advice.Habit]int)
-	for _, f := range c.habits.Findings(span, mostHabits) {
+	for _, f := range c.habits.Findings(window, maxFindings) {
 		found[f.Habit]++
 	}
 	for habit, n := range found {
@@ -93,12 +95,13 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// gauges tells of rows by their names, whose requests came within so many seconds.
-func gauges(ch chan<- prometheus.Metric, desc *prometheus.Desc, rows []book.Row, seconds float64) {
-	rates := make(map[string]float64) // two names may look the same
+// collectRates exports the request rate of each row, labeled with the row's name. seconds is the
+// period that the rows cover.
+func collectRates(ch chan<- prometheus.Metric, desc *prometheus.Desc, rows []book.Row, seconds float64) {
+	rates := make(map[string]float64) // sums rows whose names are equal after truncation
 	for i := range rows {
 		name := rows[i].Name
-		name = strings.ToValidUTF8(name[:min(len(name), longest)], "?")
+		name = strings.ToValidUTF8(name[:min(len(name), maxLabelLength)], "?")
 		rates[name] += float64(rows[i].Requests) / seconds
 	}
 	for name, rate := range rates {

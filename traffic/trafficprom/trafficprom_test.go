@@ -80,7 +80,7 @@ func TestSeries(t *testing.T) {
 			Took: time.Duration(i) * time.Millisecond,
 			Op:   fmt.Sprint("opcode", i), Path: "/" + text, Tag: text, Error: "NoNode"})
 	}
-	if n := len(series(t, c)); n < 4*65 || n > 4*65+2*busiest+1 {
+	if n := len(series(t, c)); n < 4*65 || n > 4*65+2*maxSeries+1 {
 		t.Errorf("there are %d series", n)
 	}
 }

@@ -1,6 +1,11 @@
-// Package confighttp offers versions of configuration over HTTP, for programs in any language.
+// Package confighttp serves versioned configuration over HTTP, so that clients in any language can
+// read, write, compare and roll back values and releases.
 //
-// The admin listener of members and agents has it below /v1/config. openapi.yaml describes it.
+//	mux.Handle("/v1/config/", confighttp.New(confighttp.Config{Node: node}))
+//
+// The [Handler] does not authenticate requests, so the application must restrict access to it.
+// Members and agents serve it on their admin listener. GET /v1/config/openapi.yaml returns the API
+// specification.
 package confighttp
 
 import (
@@ -25,14 +30,15 @@ import (
 var description []byte
 
 const (
-	// patience is how long a request waits for the cluster, and that much longer for each MiB that
-	// it writes.
-	patience, patiencePerMiB = 5 * time.Second, time.Second
-	// mostValue bounds a value that is sent, in bytes. `strata set` sends larger ones.
-	mostValue = 64 << 20
+	// requestTimeout is how long a request waits for the cluster. A write gets an additional
+	// timeoutPerMiB for each MiB of data.
+	requestTimeout, timeoutPerMiB = 5 * time.Second, time.Second
+	// maxValueSize limits the size of an uploaded value, in bytes. "strata set" can write larger
+	// ones.
+	maxValueSize = 64 << 20
 )
 
-// Config says whose configuration is offered. Node is required.
+// Config configures a [Handler]. Node is required.
 type Config struct {
 	Node config.Node
 	// Caller returns the identities that a change is authorized and logged with, in addition to
@@ -40,13 +46,13 @@ type Config struct {
 	Caller func(*http.Request) []tiers.Identity
 }
 
-// Handler answers below /v1/config. Its methods may be called concurrently.
+// Handler serves the paths under /v1/config. Its methods may be called concurrently.
 type Handler struct {
 	cfg Config
 	mux *http.ServeMux
 }
 
-// New returns a Handler.
+// New returns a Handler that serves the configuration of cfg.Node.
 func New(cfg Config) *Handler {
 	h := &Handler{cfg: cfg, mux: http.NewServeMux()}
 	if cfg.Caller == nil {
@@ -58,18 +64,18 @@ func New(cfg Config) *Handler {
 	return h
 }
 
-// routes are the patterns that are answered, which openapi.yaml describes.
+// routes returns the handler for each URL pattern. openapi.yaml must describe the same routes.
 func (h *Handler) routes() map[string]http.HandlerFunc {
 	return map[string]http.HandlerFunc{
-		"GET /v1/config/log":      answering(h.log),
-		"GET /v1/config/value":    answering(h.value),
-		"PUT /v1/config/value":    answering(h.put),
-		"GET /v1/config/diff":     answering(h.diff),
-		"PUT /v1/config/rollback": answering(h.rollback),
-		"GET /v1/config/releases": answering(h.releases),
+		"GET /v1/config/log":      jsonHandler(h.log),
+		"GET /v1/config/value":    jsonHandler(h.value),
+		"PUT /v1/config/value":    jsonHandler(h.put),
+		"GET /v1/config/diff":     jsonHandler(h.diff),
+		"PUT /v1/config/rollback": jsonHandler(h.rollback),
+		"GET /v1/config/releases": jsonHandler(h.releases),
 
-		"GET /v1/config/releases/{name}":          answering(h.release),
-		"PUT /v1/config/releases/{name}/rollback": answering(h.rollbackRelease),
+		"GET /v1/config/releases/{name}":          jsonHandler(h.release),
+		"PUT /v1/config/releases/{name}/rollback": jsonHandler(h.rollbackRelease),
 		"GET /v1/config/openapi.yaml": func(w http.ResponseWriter, _ *http.Request) {
 			httpjson.Send(w, http.StatusOK, "application/yaml", description)
 		},
@@ -79,19 +85,19 @@ func (h *Handler) routes() map[string]http.HandlerFunc {
 // ServeHTTP implements http.Handler.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.mux.ServeHTTP(w, r) }
 
-// Version is a version of a path, in JSON. Fields may be added.
+// Version is the JSON form of the metadata of one version of a value. Fields may be added.
 type Version struct {
 	Version int64     `json:"version"`
 	Time    time.Time `json:"time"`
-	// Who are the identities of the writer, like "digest:joe" and "ip:10.0.0.7".
+	// Who lists the identities of the writer, such as "digest:joe" and "ip:10.0.0.7".
 	Who     []string `json:"who"`
-	Member  string   `json:"member,omitempty"` // that took the write
+	Member  string   `json:"member,omitempty"` // the member that received the write
 	Message string   `json:"message,omitempty"`
-	Size    int      `json:"size"` // bytes
+	Size    int      `json:"size"` // size of the value in bytes
 	Deleted bool     `json:"deleted,omitempty"`
 }
 
-// VersionOf returns r in JSON's form.
+// VersionOf converts a revision to its JSON form.
 func VersionOf(r *tiers.Revision) Version {
 	v := Version{
 		Version: r.Number, Time: r.Time.UTC(), Who: []string{}, Member: r.Member, Message: r.Note,
@@ -103,13 +109,13 @@ func VersionOf(r *tiers.Revision) Version {
 	return v
 }
 
-// Log is the history of a path.
+// Log is the version history of a path, as returned by GET /v1/config/log.
 type Log struct {
 	Path     string    `json:"path"`
-	Versions []Version `json:"versions"` // the newest first
+	Versions []Version `json:"versions"` // newest first
 }
 
-// LogOf returns a history in JSON's form.
+// LogOf converts the revisions of a path to their JSON form.
 func LogOf(path string, list []tiers.Revision) Log {
 	l := Log{Path: path, Versions: make([]Version, len(list))}
 	for i := range list {
@@ -118,15 +124,16 @@ func LogOf(path string, list []tiers.Revision) Log {
 	return l
 }
 
-// Value is one version with its data: either of the two fields.
+// Value is one version of a value with its data. The data is in Value if it is valid UTF-8, and
+// otherwise in ValueBase64. Neither is set if the version is a deletion.
 type Value struct {
 	Path string `json:"path"`
 	Version
 	Value       *string `json:"value,omitempty"`
-	ValueBase64 []byte  `json:"value_base64,omitempty"` // if it is not in UTF-8
+	ValueBase64 []byte  `json:"value_base64,omitempty"`
 }
 
-// ValueOf returns a version and its data in JSON's form.
+// ValueOf converts a revision and its data to their JSON form.
 func ValueOf(path string, r *tiers.Revision, data []byte) Value {
 	v := Value{Path: path, Version: VersionOf(r)}
 	if text := string(data); r.Deleted {
@@ -139,21 +146,21 @@ func ValueOf(path string, r *tiers.Revision, data []byte) Value {
 	return v
 }
 
-// Written is the answer to a change.
+// Written is the response to a write or a rollback.
 type Written struct {
 	Path    string `json:"path"`
-	Version int64  `json:"version"` // the new one
+	Version int64  `json:"version"` // the version that the change created
 }
 
 func (h *Handler) log(ctx context.Context, r *http.Request) (any, error) {
-	path := asked(r, "path")
+	path := queryParam(r, "path")
 	list, err := config.Log(ctx, h.cfg.Node, path)
 	return LogOf(path, list), err
 }
 
 func (h *Handler) value(ctx context.Context, r *http.Request) (any, error) {
-	path := asked(r, "path")
-	n, err := h.number(ctx, r, path, "version", 0)
+	path := queryParam(r, "path")
+	n, err := h.versionParam(ctx, r, path, "version", 0)
 	if err != nil {
 		return nil, err
 	}
@@ -161,21 +168,21 @@ func (h *Handler) value(ctx context.Context, r *http.Request) (any, error) {
 	return ValueOf(path, &x, data), err
 }
 
-// Difference is how two versions differ.
+// Difference is the response of GET /v1/config/diff.
 type Difference struct {
 	Path string `json:"path"`
 	From int64  `json:"from"`
 	To   int64  `json:"to"`
-	Diff string `json:"diff"` // a unified diff; of data that is no text, how much differs
+	Diff string `json:"diff"` // a unified diff, or a summary if the data is binary
 }
 
 func (h *Handler) diff(ctx context.Context, r *http.Request) (any, error) {
-	d := Difference{Path: asked(r, "path")}
+	d := Difference{Path: queryParam(r, "path")}
 	var err error
-	if d.From, err = h.number(ctx, r, d.Path, "from", 1); err != nil {
+	if d.From, err = h.versionParam(ctx, r, d.Path, "from", 1); err != nil {
 		return nil, err
 	}
-	if d.To, err = h.number(ctx, r, d.Path, "to", 0); err != nil {
+	if d.To, err = h.versionParam(ctx, r, d.Path, "to", 0); err != nil {
 		return nil, err
 	}
 	from, _, err := config.At(ctx, h.cfg.Node, d.Path, d.From)
@@ -187,12 +194,12 @@ func (h *Handler) diff(ctx context.Context, r *http.Request) (any, error) {
 	return d, err
 }
 
-// number reads the number of a version. If it is not said, it is that of a place in the log, of
-// which 0 is the present one.
-func (h *Handler) number(
+// versionParam parses the version number in the query parameter key. If the parameter is absent, it
+// returns the version at index place in the history, where 0 is the current version.
+func (h *Handler) versionParam(
 	ctx context.Context, r *http.Request, path, key string, place int,
 ) (int64, error) {
-	if text := asked(r, key); text != "" {
+	if text := queryParam(r, key); text != "" {
 		n, err := strconv.ParseInt(text, 10, 64)
 		if err != nil || n < 0 {
 			return 0, fmt.Errorf("%w: %s=%s: want a version number", tiers.ErrBadArguments,
@@ -211,21 +218,21 @@ func (h *Handler) number(
 }
 
 func (h *Handler) put(_ context.Context, r *http.Request) (any, error) {
-	path := asked(r, "path")
-	data, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, mostValue))
+	path := queryParam(r, "path")
+	data, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, maxValueSize))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
 	}
-	seen, known, err := seenBy(r)
+	seen, known, err := expectedVersion(r)
 	if err != nil {
 		return nil, err
 	}
-	// The time that it took to send the value does not count.
+	// Start a new timeout, so that the upload time does not count against it.
 	ctx, cancel := context.WithTimeout(r.Context(),
-		patience+time.Duration(len(data)>>20)*patiencePerMiB)
+		requestTimeout+time.Duration(len(data)>>20)*timeoutPerMiB)
 	defer cancel()
 	var stat tiers.Stat
-	if message, who := asked(r, "message"), h.cfg.Caller(r); known {
+	if message, who := queryParam(r, "message"), h.cfg.Caller(r); known {
 		stat, err = config.PutIf(ctx, h.cfg.Node, path, data, seen, message, who...)
 	} else {
 		stat, err = config.Put(ctx, h.cfg.Node, path, data, message, who...)
@@ -236,9 +243,9 @@ func (h *Handler) put(_ context.Context, r *http.Request) (any, error) {
 	return Written{Path: path, Version: NumberOf(ctx, h.cfg.Node, path, &stat)}, nil
 }
 
-// seenBy reads which version a change was made for, if the caller says that.
-func seenBy(r *http.Request) (version int64, known bool, err error) {
-	text := asked(r, "seen")
+// expectedVersion parses the optional "seen" parameter, which makes a write conditional.
+func expectedVersion(r *http.Request) (version int64, known bool, err error) {
+	text := queryParam(r, "seen")
 	if text == "" {
 		return 0, false, nil
 	}
@@ -250,7 +257,8 @@ func seenBy(r *http.Request) (version int64, known bool, err error) {
 	return version, true, err
 }
 
-// NumberOf returns the number of the version that a write has made, which left that Stat.
+// NumberOf returns the history's version number for the write that produced stat. If the history
+// does not contain that write, it returns stat.Version.
 func NumberOf(ctx context.Context, node config.Node, path string, stat *tiers.Stat) int64 {
 	list, err := config.Log(ctx, node, path)
 	if err == nil {
@@ -260,24 +268,24 @@ func NumberOf(ctx context.Context, node config.Node, path string, stat *tiers.St
 			}
 		}
 	}
-	return int64(stat.Version) // there is no history
+	return int64(stat.Version) // the route keeps no history
 }
 
 func (h *Handler) rollback(ctx context.Context, r *http.Request) (any, error) {
-	path := asked(r, "path")
-	if asked(r, "version") == "" {
+	path := queryParam(r, "path")
+	if queryParam(r, "version") == "" {
 		return nil, fmt.Errorf("%w: specify the version to roll back to with version=NUMBER",
 			tiers.ErrBadArguments)
 	}
-	n, err := h.number(ctx, r, path, "version", 0)
+	n, err := h.versionParam(ctx, r, path, "version", 0)
 	if err != nil {
 		return nil, err
 	}
-	seen, known, err := seenBy(r)
+	seen, known, err := expectedVersion(r)
 	if err != nil {
 		return nil, err
 	}
-	if message, who := asked(r, "message"), h.cfg.Caller(r); known {
+	if message, who := queryParam(r, "message"), h.cfg.Caller(r); known {
 		n, err = config.RollbackIf(ctx, h.cfg.Node, path, n, seen, message, who...)
 	} else {
 		n, err = config.Rollback(ctx, h.cfg.Node, path, n, message, who...)
@@ -285,13 +293,14 @@ func (h *Handler) rollback(ctx context.Context, r *http.Request) (any, error) {
 	return Written{Path: path, Version: n}, err
 }
 
-// asked is a parameter of a request. The body is never one.
-func asked(r *http.Request, key string) string { return r.URL.Query().Get(key) }
+// queryParam returns a URL query parameter. Unlike r.FormValue, it never reads the request body.
+func queryParam(r *http.Request, key string) string { return r.URL.Query().Get(key) }
 
-// answering makes a handler of a function that returns what is sent as JSON.
-func answering(f func(context.Context, *http.Request) (any, error)) http.HandlerFunc {
+// jsonHandler adapts f to an HTTP handler that applies the request timeout and sends f's result as
+// JSON.
+func jsonHandler(f func(context.Context, *http.Request) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), patience)
+		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 		defer cancel()
 		v, err := f(ctx, r)
 		if changed := (*release.ChangedError)(nil); errors.As(err, &changed) {

@@ -16,19 +16,20 @@ import (
 )
 
 const (
-	// defaultReleases is how many releases are listed, the latest first.
+	// defaultReleases is the default number of releases in a listing.
 	defaultReleases = 50
-	// shownDiffs is how many values of a release are compared, and longestDiff how much is told of
-	// each, in bytes.
-	shownDiffs, longestDiff = 100, 64 << 10
+	// A release's details include diffs for at most maxDiffs values, each truncated to maxDiffSize
+	// bytes.
+	maxDiffs, maxDiffSize = 100, 64 << 10
 )
 
-// Release is a release that was applied, in JSON. Fields may be added.
+// Release is the JSON form of an applied release. Fields may be added.
 type Release struct {
-	Name    string            `json:"name"`
-	Message string            `json:"message,omitempty"`
-	Undid   string            `json:"undid,omitempty"`  // the release that it has taken back
-	Undone  string            `json:"undone,omitempty"` // the latest release that has taken it back
+	Name    string `json:"name"`
+	Message string `json:"message,omitempty"`
+	Undid   string `json:"undid,omitempty"` // the release that this one rolled back
+	// the latest release that rolled this one back
+	Undone  string            `json:"undone,omitempty"`
 	Time    time.Time         `json:"time"`
 	Changes []release.Changed `json:"changes"`
 }
@@ -40,7 +41,7 @@ func releaseOf(r *release.Record) Release {
 
 func (h *Handler) releases(ctx context.Context, r *http.Request) (any, error) {
 	most := defaultReleases
-	if text := asked(r, "most"); text != "" {
+	if text := queryParam(r, "most"); text != "" {
 		var err error
 		if most, err = strconv.Atoi(text); err != nil || most < 1 {
 			return nil, fmt.Errorf("%w: most=%s: want a number", tiers.ErrBadArguments, text)
@@ -62,27 +63,27 @@ func (h *Handler) releases(ctx context.Context, r *http.Request) (any, error) {
 	}
 	staged, err := h.staged(ctx)
 	return struct {
-		Staged   []Staged  `json:"staged"` // those that not everybody has
+		Staged   []Staged  `json:"staged"` // rollouts that have not reached all hosts
 		Releases []Release `json:"releases"`
-		Count    int       `json:"count"` // of all that the cluster remembers
+		Count    int       `json:"count"` // total number of retained releases
 	}{staged, list, len(all)}, err
 }
 
-// ReleaseDetails are a release, what it has changed, and what has changed since.
+// ReleaseDetails describes a release, its changes and any later changes to the same values.
 type ReleaseDetails struct {
 	Release
-	Who   []string `json:"who"` // the identities of who applied it
+	Who   []string `json:"who"` // identities of the client that applied the release
 	Diffs []Diff   `json:"diffs"`
 	Since []Since  `json:"since"`
 }
 
-// Diff is what a release has changed in a path.
+// Diff is the change that a release made to one path, as a unified diff.
 type Diff struct {
 	Path string `json:"path"`
 	Diff string `json:"diff"`
 }
 
-// Since is a value that was changed after a release.
+// Since is the current version of a value that was modified after a release.
 type Since struct {
 	Path string `json:"path"`
 	Version
@@ -101,9 +102,9 @@ func (h *Handler) release(ctx context.Context, r *http.Request) (any, error) {
 	for i := range changed {
 		d.Since = append(d.Since, Since{changed[i].Path, VersionOf(&changed[i].Is)})
 	}
-	d.Diffs = make([]Diff, min(shownDiffs, len(x.Changes)))
+	d.Diffs = make([]Diff, min(maxDiffs, len(x.Changes)))
 	return d, steps.Each(len(d.Diffs), func(i int) error {
-		diff, who, err := h.changed(ctx, &x.Changes[i])
+		diff, who, err := h.diffChange(ctx, &x.Changes[i])
 		if i == 0 {
 			d.Who = who
 		}
@@ -112,8 +113,9 @@ func (h *Handler) release(ctx context.Context, r *http.Request) (any, error) {
 	})
 }
 
-// changed tells how a release has changed a path, as far as its versions are kept, and who did it.
-func (h *Handler) changed(
+// diffChange returns the diff of one change in a release and the identities of its writer. If the
+// versions are no longer retained, the diff is a message that says so.
+func (h *Handler) diffChange(
 	ctx context.Context, c *release.Changed,
 ) (diff string, who []string, err error) {
 	var was, is []byte
@@ -133,14 +135,14 @@ func (h *Handler) changed(
 		return "", who, err
 	}
 	diff = config.Diff(fmt.Sprint("version ", c.Before), fmt.Sprint("version ", c.After), was, is)
-	if len(diff) > longestDiff {
-		diff = strings.ToValidUTF8(diff[:longestDiff], "") + "\n...\n"
+	if len(diff) > maxDiffSize {
+		diff = strings.ToValidUTF8(diff[:maxDiffSize], "") + "\n...\n"
 	}
 	return diff, who, nil
 }
 
-// rollbackRelease answers with the release that takes another one back. A staged one that not
-// everybody has takes itself back.
+// rollbackRelease rolls back a release and returns the new release that does so. A staged release
+// that has not reached all hosts is withdrawn instead.
 func (h *Handler) rollbackRelease(ctx context.Context, r *http.Request) (any, error) {
 	if x, done, err := h.withdraw(ctx, r); done || err != nil {
 		return x, err

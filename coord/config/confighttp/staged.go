@@ -12,19 +12,19 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Staged is a release that some hosts have first, and that not everybody has yet, in JSON. Fields
-// may be added.
+// Staged is the JSON form of a staged release whose rollout has not reached all hosts. Fields may
+// be added.
 type Staged struct {
 	Name    string         `json:"name"`
 	Message string         `json:"message,omitempty"`
 	By      string         `json:"by,omitempty"`
 	State   rollout.State  `json:"state"`
-	Why     string         `json:"why"`    // it is in this state
-	Stages  []string       `json:"stages"` // one after another. Everybody follows the last
-	Stage   int            `json:"stage"`  // the present one; -1: none has begun
-	While   []string       `json:"while"`  // conditions on metrics, which must hold
+	Why     string         `json:"why"`    // the reason for the current state
+	Stages  []string       `json:"stages"` // in rollout order; all hosts follow the last stage
+	Stage   int            `json:"stage"`  // index of the current stage, or -1 before the first
+	While   []string       `json:"while"`  // health conditions on metrics that must hold
 	Paths   []string       `json:"paths"`
-	Time    time.Time      `json:"time"` // when it began
+	Time    time.Time      `json:"time"` // when the rollout started
 	Log     []rollout.Step `json:"log"`
 }
 
@@ -56,7 +56,8 @@ type callerTree struct{ tier tiers.Tier }
 
 func (t callerTree) Tier() tiers.Tier { return t.tier }
 
-// withdraw takes a staged release back that not everybody has. done is false if it is none.
+// withdraw rolls back a staged release that has not reached all hosts. done is false if the request
+// does not name such a release.
 func (h *Handler) withdraw(
 	ctx context.Context, r *http.Request,
 ) (x Release, done bool, err error) {

@@ -1,4 +1,7 @@
-// Package configprom tells Prometheus how far the configuration of a program can be trusted.
+// Package configprom exports Prometheus metrics on the freshness of an application's dynamic
+// configuration.
+//
+//	prometheus.MustRegister(configprom.New(group))
 package configprom
 
 import (
@@ -9,11 +12,11 @@ import (
 	"github.com/strata-coord/strata/coord/config"
 )
 
-// New returns a collector for the values of g, by path:
+// New returns a collector that exports these gauges for each value in g, labeled by path:
 //
-//	strata_config_age_seconds   how old the value may be; missing while it has never been read
-//	strata_config_problem       1 while Value.Err tells one, else 0
-//	strata_config_expired       1 while the value is older than its WithMaxAge allows, else 0
+//	strata_config_age_seconds   upper bound on the value's age; absent until it is first read
+//	strata_config_problem       1 if Value.Err returns an error, otherwise 0
+//	strata_config_expired       1 if the value is older than WithMaxAge allows, otherwise 0
 func New(g *config.Group) prometheus.Collector {
 	gauge := func(name, help string) *prometheus.Desc {
 		return prometheus.NewDesc("strata_config_"+name, help, []string{"path"}, nil)
@@ -46,7 +49,7 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 	}
 	seen := make(map[string]bool)
 	for _, s := range c.group.Status() {
-		if seen[s.Path] { // bound twice: Prometheus refuses a metric that comes twice
+		if seen[s.Path] { // a path may be bound twice, and Prometheus rejects duplicate series
 			continue
 		}
 		seen[s.Path] = true

@@ -17,13 +17,13 @@ func send(w http.ResponseWriter, kind string, body []byte) {
 	_ = write(w, body) // an error means that the client disconnected
 }
 
-// chunk is how much of an answer a client has to take within maxPause.
+// chunk is the number of response bytes that a client must read within maxPause.
 const chunk = 256 << 10
 
-// write sends a part of an answer at once. A client that takes nothing is not waited for.
+// write sends and flushes part of a response. It fails if the client stops reading.
 func write(w http.ResponseWriter, part []byte) error {
 	control := http.NewResponseController(w)
-	// Not every ResponseWriter has deadlines: then its server's count.
+	// If the ResponseWriter does not support deadlines, the server's own timeouts apply.
 	defer func() { _ = control.SetWriteDeadline(time.Time{}) }()
 	for len(part) > 0 {
 		_ = control.SetWriteDeadline(time.Now().Add(maxPause))
@@ -36,15 +36,15 @@ func write(w http.ResponseWriter, part []byte) error {
 	return control.Flush()
 }
 
-// encode writes v as JSON on one line.
+// encode returns v as one line of JSON.
 func encode(v any) []byte {
 	var b bytes.Buffer
 	encodeTo(&b)(v)
 	return b.Bytes()
 }
 
-// encodeTo returns what writes values to b, each on a line. They are of this package's types, so
-// that nothing can fail.
+// encodeTo returns a function that appends values to b as lines of JSON. Encoding cannot fail,
+// because the values have this package's own types.
 func encodeTo(b *bytes.Buffer) func(any) {
 	e := json.NewEncoder(b)
 	e.SetEscapeHTML(false)
@@ -53,8 +53,8 @@ func encodeTo(b *bytes.Buffer) func(any) {
 
 func sendJSON(w http.ResponseWriter, v any) { send(w, "application/json", encode(v)) }
 
-// encodeWhole writes a service with each instance on a line of its own, for people.
-func encodeWhole(s *Service) []byte {
+// encodeService encodes a complete service as JSON, with one instance per line for readability.
+func encodeService(s *Service) []byte {
 	var b bytes.Buffer
 	add := encodeTo(&b)
 	head := *s

@@ -13,23 +13,24 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// mostCounts bounds the services that are counted for one request: each is followed from then on.
-const mostCounts = 500
+// maxCounts limits the services that one request counts, because counting a service starts a
+// watcher for it.
+const maxCounts = 500
 
-// Count tells in short how a service is.
+// Count summarizes the health of a service.
 type Count struct {
 	Service   string `json:"service"`
 	Instances int    `json:"instances"`
-	Ready     int    `json:"ready"` // those that get calls
-	Rule      string `json:"rule"`  // as in Service
-	Index     uint64 `json:"index"` // likewise
+	Ready     int    `json:"ready"` // number of instances that are ready for requests
+	Rule      string `json:"rule"`  // see Service.Rule
+	Index     uint64 `json:"index"` // see Service.Index
 	Error     string `json:"error,omitempty"`
 }
 
-// names answers with the names of all services. With like=TEXT, with those alone whose name has the
-// text; with counts=true, also with how they are.
-func (h *Handler) names(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), patience)
+// listServices serves GET /v1/services. like=TEXT filters the names by a substring, and counts=true
+// adds a health summary of each service.
+func (h *Handler) listServices(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	names, err := h.directory.Names(ctx)
 	if err != nil {
@@ -49,7 +50,7 @@ func (h *Handler) names(w http.ResponseWriter, r *http.Request) {
 	}
 	answer.Hidden = h.countUnreadable(ctx, answer.Services)
 	if r.URL.Query().Get("counts") == "true" {
-		answer.Counts = h.count(ctx, answer.Services[:min(len(answer.Services), mostCounts)])
+		answer.Counts = h.count(ctx, answer.Services[:min(len(answer.Services), maxCounts)])
 	}
 	sendJSON(w, answer)
 }
@@ -75,7 +76,7 @@ func (h *Handler) count(ctx context.Context, names []string) []Count {
 	defer work.Wait()
 	for i, name := range names {
 		all[i].Service = name
-		work.Go(func() { // the first who asks for a service waits for the cluster
+		work.Go(func() { // in parallel, because the first use of a service waits for the cluster
 			watcher, release, err := h.directory.Use(ctx, name)
 			if err != nil {
 				all[i].Error = err.Error()

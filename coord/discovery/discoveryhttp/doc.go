@@ -1,5 +1,5 @@
-// Package discoveryhttp offers services over HTTP, for programs in any language: they ask who is
-// there, follow the changes, and register themselves. Prometheus finds its targets here.
+// Package discoveryhttp serves service discovery over HTTP, so that clients in any language can
+// look up, watch and register instances. It also provides Prometheus HTTP service discovery.
 //
 //	services, err := discoveryhttp.New(discoveryhttp.Config{Node: node})
 //	if err != nil {
@@ -8,9 +8,9 @@
 //	defer services.Close()
 //	mux.Handle("/v1/", services)
 //
-// node is a *coord.Node or an *agent.Agent. Whoever reaches the [Handler] may register and remove
-// instances: the program keeps others away from it. The strata command serves it at its admin
-// listener, by that listener's rules.
+// node is a *coord.Node or an *agent.Agent. The [Handler] does not authenticate requests: any
+// client that reaches it can register and remove instances, so the application must restrict
+// access. The strata command serves it on the admin listener, subject to that listener's roles.
 //
-// GET /v1/openapi.yaml describes the paths, and what they take and answer.
+// GET /v1/openapi.yaml returns the API specification.
 package discoveryhttp

@@ -27,13 +27,13 @@ const (
 func (h *Handler) Drain(ctx context.Context) {
 	g := h.registrar
 	g.finish()
-	services := make(map[string]map[string]*held)
+	services := make(map[string]map[string]*registration)
 	for at, x := range g.all { // constant after finish
 		if x.reg == nil || x.replaced() {
 			continue
 		}
 		if services[at.service] == nil {
-			services[at.service] = make(map[string]*held)
+			services[at.service] = make(map[string]*registration)
 		}
 		services[at.service][at.id] = x
 	}
@@ -45,7 +45,7 @@ func (h *Handler) Drain(ctx context.Context) {
 }
 
 // drainService drains the local instances of one service, given by ID.
-func (h *Handler) drainService(ctx context.Context, name string, local map[string]*held) {
+func (h *Handler) drainService(ctx context.Context, name string, local map[string]*registration) {
 	if h.registrar.store == nil {
 		updateAll(ctx, local, markStopping)
 		return
@@ -69,7 +69,7 @@ func (h *Handler) drainService(ctx context.Context, name string, local map[strin
 	}
 }
 
-func readyElsewhere(s *discovery.Set, local map[string]*held) bool {
+func readyElsewhere(s *discovery.Set, local map[string]*registration) bool {
 	for i := range s.All() {
 		if local[i.ID] == nil && i.State.TakesCalls() {
 			return true
@@ -86,19 +86,19 @@ func markStopping(_ *request, i *discovery.Instance) {
 
 func unmarkStopping(q *request, i *discovery.Instance) {
 	if i.By == "" && i.Why == stopReason {
-		q.tellState(i)
+		q.applyStateTo(i)
 	}
 }
 
 func updateAll(
-	ctx context.Context, all map[string]*held, change func(*request, *discovery.Instance),
+	ctx context.Context, all map[string]*registration, change func(*request, *discovery.Instance),
 ) {
 	var work sync.WaitGroup
 	defer work.Wait()
 	for _, x := range all {
 		work.Go(func() {
 			// If this fails, callers lose the instance when its session expires.
-			_ = x.reg.Update(ctx, func(i *discovery.Instance) { change(x.said, i) })
+			_ = x.reg.Update(ctx, func(i *discovery.Instance) { change(x.latest, i) })
 		})
 	}
 }

@@ -10,33 +10,34 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 )
 
-// Service is what is told of a service: all of it, or what has changed.
+// Service is the JSON form of a service. It is either a complete snapshot or an incremental update.
 type Service struct {
 	Name string `json:"service"`
 	// Index is a hash of the content, below 2⁵³. Members and agents with the same view agree on it.
 	// Compare it only for equality.
 	Index uint64 `json:"index"`
-	// Rule says what the service consists of: live, kept-lost or kept-cut. See discovery.Rule.
+	// Rule is "live" if the instances are the registered ones, or "kept-lost" or "kept-cut" if they
+	// are the last known ones. See discovery.Rule.
 	Rule      string    `json:"rule"`
 	RuleSince time.Time `json:"rule_since,omitzero"`
 	RuleWhy   string    `json:"rule_why,omitempty"`
 
-	// Instances are all that there are, sorted by id. Nil: Changed and Removed say what has
-	// changed.
+	// Instances lists all instances, sorted by ID. It is nil in an incremental update, which sets
+	// Changed and Removed instead.
 	Instances []Instance `json:"instances,omitzero"`
-	Changed   []Instance `json:"changed,omitempty"` // also those that are new
-	Removed   []string   `json:"removed,omitempty"` // their ids
+	Changed   []Instance `json:"changed,omitempty"` // added and updated instances
+	Removed   []string   `json:"removed,omitempty"` // IDs of removed instances
 }
 
-// Instance is one place where a service is offered. See discovery.Instance.
+// Instance is the JSON form of a service instance. See discovery.Instance.
 type Instance struct {
 	ID      string          `json:"id"`
 	Address string          `json:"address"` // host:port
 	State   discovery.State `json:"state"`
 	// Ready reports whether callers should send requests to the instance.
 	Ready    bool              `json:"ready"`
-	Since    time.Time         `json:"since,omitzero"` // when State began
-	By       string            `json:"by,omitempty"`   // who says so; empty: the instance's program
+	Since    time.Time         `json:"since,omitzero"` // when the instance entered State
+	By       string            `json:"by,omitempty"`   // who set State, if not the instance
 	Why      string            `json:"why,omitempty"`
 	Ports    map[string]int    `json:"ports,omitempty"`
 	Metadata map[string]string `json:"metadata,omitempty"`
@@ -44,7 +45,7 @@ type Instance struct {
 	Zone     string            `json:"zone,omitempty"`
 	Version  string            `json:"version,omitempty"`
 	Load     float64           `json:"load,omitempty"`
-	TTL      string            `json:"ttl,omitempty"` // to renew it within, like 30s
+	TTL      string            `json:"ttl,omitempty"` // the renewal deadline, like "30s"
 	// Retained reports whether only mass-loss protection keeps the instance in the service.
 	Retained bool `json:"retained,omitempty"`
 }
@@ -52,9 +53,9 @@ type Instance struct {
 var ruleNames = map[discovery.Rule]string{discovery.Live: "live", discovery.KeptLost: "kept-lost",
 	discovery.KeptCut: "kept-cut"}
 
-// Tell returns a service as a whole.
+// Tell returns a complete snapshot of the named service in its JSON form.
 func Tell(name string, s *discovery.Set) *Service {
-	t := headOf(name, s)
+	t := newServiceHeader(name, s)
 	t.Index = indexOf(s)
 	t.Instances = make([]Instance, 0, s.Len())
 	for i := range s.All() {
@@ -63,22 +64,22 @@ func Tell(name string, s *discovery.Set) *Service {
 	return t
 }
 
-// Follow yields a service as a whole, and then what changes: as [discovery.Watcher.Changes], until
-// ctx ends or w is closed. It comes as a whole again when the rule has changed, as that decides who
-// is ready.
+// Follow yields a complete snapshot of a service and then incremental updates, until ctx is done or
+// w is closed. It yields a new snapshot whenever the rule changes, because the rule determines
+// which instances are ready. See [discovery.Watcher.Changes].
 func Follow(ctx context.Context, name string, w *discovery.Watcher) iter.Seq[*Service] {
 	return func(yield func(*Service) bool) {
 		var last *Service
 		var lastSet *discovery.Set
 		for c := range w.Changes(ctx) {
-			t := headOf(name, c.Set)
+			t := newServiceHeader(name, c.Set)
 			switch {
 			case last == nil || last.Rule != t.Rule || !last.RuleSince.Equal(t.RuleSince):
 				t = Tell(name, c.Set)
 			case len(c.Added)+len(c.Updated)+len(c.Removed) == 0:
 				continue
 			default:
-				t.tell(&c)
+				t.addChanges(&c)
 				t.Index = updateIndex(last.Index, lastSet, &c)
 			}
 			if last, lastSet = t, c.Set; !yield(t) {
@@ -88,8 +89,8 @@ func Follow(ctx context.Context, name string, w *discovery.Watcher) iter.Seq[*Se
 	}
 }
 
-// headOf returns what is told of a service in any case.
-func headOf(name string, s *discovery.Set) *Service {
+// newServiceHeader returns a Service with the fields that snapshots and updates have in common.
+func newServiceHeader(name string, s *discovery.Set) *Service {
 	t := &Service{Name: name, Rule: ruleNames[s.Rule()],
 		RuleSince: s.Since().UTC()}
 	if err := s.Err(); err != nil {
@@ -98,8 +99,8 @@ func headOf(name string, s *discovery.Set) *Service {
 	return t
 }
 
-// tell adds what has changed.
-func (t *Service) tell(c *discovery.Change) {
+// addChanges fills in Changed and Removed from c.
+func (t *Service) addChanges(c *discovery.Change) {
 	for _, some := range [][]*discovery.Instance{c.Added, c.Updated} {
 		for _, i := range some {
 			t.Changed = append(t.Changed, instanceOf(i))
@@ -129,14 +130,14 @@ func callable(i *discovery.Instance) bool {
 	return i.Ready() && strings.ContainsAny(i.Addr, ":.")
 }
 
-// Names in discovery.Instance.Meta of what has a field of its own here.
+// These keys of discovery.Instance.Meta have their own fields in the JSON form.
 const (
 	metaZone    = "zone"
 	metaVersion = "version"
 	metaWeight  = "weight"
 )
 
-// metadataOf is Meta without what has a field of its own.
+// metadataOf returns the instance's Meta without the keys that have their own JSON fields.
 func metadataOf(i *discovery.Instance) map[string]string {
 	own := 0
 	for _, name := range []string{metaZone, metaVersion, metaWeight} {
@@ -150,7 +151,7 @@ func metadataOf(i *discovery.Instance) map[string]string {
 		}
 		return i.Meta
 	}
-	m := maps.Clone(i.Meta) // it is shared
+	m := maps.Clone(i.Meta) // other readers share the map
 	delete(m, metaZone)
 	delete(m, metaVersion)
 	delete(m, metaWeight)

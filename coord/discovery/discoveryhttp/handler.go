@@ -15,23 +15,24 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Node is what a Handler needs of a *coord.Node or an *agent.Agent.
+// Node provides access to the cluster. *coord.Node and *agent.Agent implement it.
 type Node interface {
 	discovery.Reader
 	NewSession(ctx context.Context, timeout time.Duration) (*session.Session, error)
 }
 
-// Config says which services are offered. Node is required.
+// Config configures a [Handler]. Node is required.
 type Config struct {
 	Node Node
-	// Dir is the znode below which the services are. Default /services.
+	// Dir is the parent znode of all services. The default is /services.
 	Dir string
-	// Options are those of discovery.Follow, for what is told of services: Confirm, for example.
+	// Options are passed to discovery.Follow when the Handler watches a service.
 	Options []discovery.Option
-	// MaxWaiting bounds the requests that wait for changes or follow them, each with a connection
-	// of its own. Default 512.
+	// MaxWaiting limits concurrent long polls and event streams, each of which occupies a
+	// connection. The default is 512.
 	MaxWaiting int
-	// Caller names who takes an instance out of use, for its callers. Nil: an operator.
+	// Caller returns the name that is recorded as the author of a drain. If nil, drains are
+	// attributed to an unnamed operator.
 	Caller func(*http.Request) string
 	// Storage keeps registrations across restarts. By default they are kept only in memory.
 	Storage Storage
@@ -41,35 +42,37 @@ type Config struct {
 }
 
 const (
-	// maxServices is how many services are followed at a time for those who ask.
+	// maxServices limits the number of services that a Handler watches at the same time.
 	maxServices = 4096
-	// patience is how long a request waits for the cluster.
-	patience = 5 * time.Second
-	// maxPause is how long a client may take for a piece of a request or an answer.
+	// requestTimeout is how long a request waits for the cluster.
+	requestTimeout = 5 * time.Second
+	// maxPause is how long a client may take to send a request body or to read a chunk of a
+	// response.
 	maxPause = 15 * time.Second
 )
 
-// Handler answers below /v1. Its methods may be called concurrently.
+// Handler serves the service discovery API under /v1. Its methods may be called concurrently.
 type Handler struct {
 	node      Node
 	dir       string
-	caller    func(*http.Request) string // nil: nobody is named
+	caller    func(*http.Request) string // may be nil; see Config.Caller
 	operator  func(*http.Request) []tiers.Identity
 	mux       *http.ServeMux
 	directory *discovery.Directory
 	registrar *registrar
-	waiting   chan struct{} // one for each request that waits for changes
+	waiting   chan struct{} // semaphore for long polls and event streams
 	bodies    bodies
 	indexes   indexCache
 
-	running context.Context // ends what waits
+	running context.Context // canceled by Close to end long polls and streams
 	stop    context.CancelFunc
 }
 
 //go:embed openapi.yaml
 var description []byte
 
-// New returns a Handler. Error: tiers.ErrBadArguments for a bad Config.
+// New returns a Handler, which the caller must close. It returns tiers.ErrBadArguments if cfg is
+// invalid.
 func New(cfg Config) (*Handler, error) {
 	if cfg.Dir == "" {
 		cfg.Dir = "/services"
@@ -101,10 +104,10 @@ func New(cfg Config) (*Handler, error) {
 	return h, nil
 }
 
-// routes are the patterns that are answered, which openapi.yaml describes.
+// routes returns the handler for each URL pattern. openapi.yaml must describe the same routes.
 func (h *Handler) routes() map[string]http.HandlerFunc {
 	return map[string]http.HandlerFunc{
-		"GET /v1/services":                   h.names,
+		"GET /v1/services":                   h.listServices,
 		"GET /v1/services/{service}":         h.service,
 		"GET /v1/services/{service}/{id}":    h.instance,
 		"PUT /v1/services/{service}/{id}":    h.put,
@@ -121,7 +124,7 @@ func (h *Handler) routes() map[string]http.HandlerFunc {
 	}
 }
 
-// unknown answers what has no answer.
+// unknown responds with 404 or 405 to a request that matches no route.
 func (h *Handler) unknown(w http.ResponseWriter, r *http.Request) {
 	var methods []string
 	for _, m := range []string{http.MethodGet, http.MethodPut, http.MethodDelete} {
@@ -145,9 +148,9 @@ func (h *Handler) unknown(w http.ResponseWriter, r *http.Request) {
 // ServeHTTP implements http.Handler.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.mux.ServeHTTP(w, r) }
 
-// Close answers those who wait, and refuses later requests. What was registered here stays for half
-// a minute: time enough for its programs to renew it elsewhere. It needs the node, which is closed
-// later.
+// Close ends long polls and streams, and rejects later requests. Instances that were registered
+// through the Handler remain for 30 seconds, so that their clients can renew them at another
+// server. Call Close before closing the node.
 func (h *Handler) Close() {
 	h.stop()
 	h.registrar.close()
@@ -158,15 +161,16 @@ func (h *Handler) describe(w http.ResponseWriter, _ *http.Request) {
 	send(w, "application/yaml", description)
 }
 
-// maxName bounds the names of services and instances, in bytes.
+// maxName is the maximum length of a service name or instance ID, in bytes.
 const maxName = 255
 
-// place is where an instance is, or where a service is, without an id.
-type place struct{ service, id string }
+// instanceKey identifies an instance, or an entire service if id is empty.
+type instanceKey struct{ service, id string }
 
-// placeOf reads a request's path. ok is false if the request was refused.
-func placeOf(w http.ResponseWriter, r *http.Request) (p place, ok bool) {
-	p = place{r.PathValue("service"), r.PathValue("id")}
+// parseKey extracts the service and instance ID from the URL. If they are invalid, it sends an
+// error response and returns false.
+func parseKey(w http.ResponseWriter, r *http.Request) (p instanceKey, ok bool) {
+	p = instanceKey{r.PathValue("service"), r.PathValue("id")}
 	path := "/" + p.service
 	if p.id != "" {
 		path += "/" + p.id
@@ -188,11 +192,12 @@ func placeOf(w http.ResponseWriter, r *http.Request) (p place, ok bool) {
 	return p, false
 }
 
-// use returns the watcher of a service. If that fails, the request is answered, and w is nil.
-func (h *Handler) use(
+// useWatcher returns the watcher of a service and a function that releases it. On failure, it sends
+// an error response and returns nil.
+func (h *Handler) useWatcher(
 	w http.ResponseWriter, r *http.Request, name string,
 ) (*discovery.Watcher, func()) {
-	ctx, cancel := context.WithTimeout(r.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	watcher, release, err := h.directory.Use(ctx, name)
 	if err != nil {
@@ -202,13 +207,13 @@ func (h *Handler) use(
 	return watcher, release
 }
 
-// instance answers with one instance.
+// instance serves GET /v1/services/{service}/{id}.
 func (h *Handler) instance(w http.ResponseWriter, r *http.Request) {
-	at, ok := placeOf(w, r)
+	at, ok := parseKey(w, r)
 	if !ok {
 		return
 	}
-	watcher, release := h.use(w, r, at.service)
+	watcher, release := h.useWatcher(w, r, at.service)
 	if watcher == nil {
 		return
 	}

@@ -16,7 +16,7 @@ const durableHeader = "Strata-Durable"
 
 // mark drains an instance on PUT and lifts the drain on DELETE. See [discovery.Mark].
 func (h *Handler) mark(w http.ResponseWriter, r *http.Request) {
-	at, ok := placeOf(w, r)
+	at, ok := parseKey(w, r)
 	if !ok {
 		return
 	}
@@ -25,7 +25,7 @@ func (h *Handler) mark(w http.ResponseWriter, r *http.Request) {
 		state, done = discovery.Passing,
 			"is no longer drained: callers use it if it is registered and healthy"
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	query := r.URL.Query()
 	opts := discovery.MarkOptions{Why: query.Get("why"), Force: query.Get("force") == "true"}
@@ -57,7 +57,7 @@ func (h *Handler) mark(w http.ResponseWriter, r *http.Request) {
 
 // lists reports whether this handler serves the instance. During a partition it can retain
 // instances that a new watcher would not find.
-func (h *Handler) lists(ctx context.Context, at place) bool {
+func (h *Handler) lists(ctx context.Context, at instanceKey) bool {
 	watcher, release, err := h.directory.Use(ctx, at.service)
 	if err != nil {
 		return false

@@ -201,7 +201,7 @@ paths:
       description: The service need not exist. Requires a quorum and the role change.
       operationId: setPolicy
       parameters:
-        - {name: policy, in: query, required: true, schema: {$ref: "#/components/schemas/Policy"}}
+        - {name: policy, in: query, required: true, description: Either fail-open or fail-closed., schema: {$ref: "#/components/schemas/Policy"}}
       responses:
         "200": {$ref: "#/components/responses/Done"}
         "400": {$ref: "#/components/responses/Bad"}

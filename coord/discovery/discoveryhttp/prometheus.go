@@ -16,22 +16,23 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// target is a target group as Prometheus' http_sd wants it.
+// target is a target group in the format of Prometheus HTTP service discovery.
 type target struct {
 	Targets []string          `json:"targets"`
 	Labels  map[string]string `json:"labels"`
 }
 
-// servicesAtOnce is how many services are opened together for one request.
+// servicesAtOnce limits how many services one request loads concurrently.
 const servicesAtOnce = 32
 
-// targets answers Prometheus: all instances, of the services that are asked for or of all, also
-// those that get no calls. With port=NAME, those that have such a port, at that. Unreadable
-// services are skipped and counted in a header, because Prometheus defines the body.
+// targets serves GET /v1/http_sd. It lists all instances of the selected services, including those
+// that are not ready. With port=NAME, it lists only the instances that have that named port, and
+// uses it in their addresses. Unreadable services are skipped and counted in a header, because
+// Prometheus defines the body.
 func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	names, port := q["service"], q.Get("port")
-	ctx, cancel := context.WithTimeout(r.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	var err error
 	if len(names) == 0 {
@@ -68,7 +69,7 @@ func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 	for _, err := range errs {
 		if errors.Is(err, tiers.ErrNoAuth) {
 			hidden++
-		} else if err != nil { // Prometheus keeps what it has
+		} else if err != nil { // after an error, Prometheus keeps its previous targets
 			fail(w, err)
 			return
 		}
@@ -81,8 +82,8 @@ func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 	sendJSON(w, all)
 }
 
-// odd is what a label's name can't have.
-var odd = regexp.MustCompile(`[^a-zA-Z0-9_]`)
+// invalidLabelChars matches the characters that Prometheus does not allow in label names.
+var invalidLabelChars = regexp.MustCompile(`[^a-zA-Z0-9_]`)
 
 func targetsOf(service, port string, s *discovery.Set) (all []target) {
 	for i := range s.All() {
@@ -93,7 +94,7 @@ func targetsOf(service, port string, s *discovery.Set) (all []target) {
 		t := target{[]string{addr}, make(map[string]string)}
 		label := func(name, value string) {
 			if value != "" {
-				t.Labels["__meta_strata_"+odd.ReplaceAllLiteralString(name, "_")] =
+				t.Labels["__meta_strata_"+invalidLabelChars.ReplaceAllLiteralString(name, "_")] =
 					strings.ToValidUTF8(value, "?")
 			}
 		}

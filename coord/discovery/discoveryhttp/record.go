@@ -22,13 +22,13 @@ type record struct {
 	Service string   `json:"service"`
 	Request *request `json:"request"`
 
-	remaining time.Duration // of the TTL when the file was read; not positive if it has expired
+	remaining time.Duration // the TTL left when the file was read; not positive if expired
 }
 
 // lease is the part of a stored registration that changes with each renewal.
 type lease struct {
 	Written   timestamp     `json:"written"`
-	Remaining time.Duration `json:"remaining"` // of the TTL, at Written
+	Remaining time.Duration `json:"remaining"` // the TTL left at the time Written
 	Load      float64       `json:"load,omitempty"`
 }
 
@@ -72,7 +72,7 @@ func decodeRecord(data []byte, now timestamp) (*record, error) {
 	return &r, r.Request.complete(r.Request.ID)
 }
 
-func (r *record) place() place { return place{r.Service, r.Request.ID} }
+func (r *record) key() instanceKey { return instanceKey{r.Service, r.Request.ID} }
 
 // encodeLine returns v as a checksummed line, padded with spaces to at least size bytes.
 func encodeLine(v any, size int) []byte {

@@ -17,13 +17,14 @@ import (
 )
 
 const (
-	// maxHeld is how many instances are kept registered at a time.
-	maxHeld = 10_000
-	// sessionTimeout is how long they stay when this process is gone.
+	// maxRegistrations limits the number of instances that one Handler keeps registered.
+	maxRegistrations = 10_000
+	// sessionTimeout is how long registrations outlive this process.
 	sessionTimeout = 30 * time.Second
 )
 
-// registrar keeps instances registered for programs that renew them. All belong to one session.
+// registrar keeps instances registered on behalf of HTTP clients for as long as they renew them. A
+// single session owns all their znodes.
 type registrar struct {
 	Node
 
@@ -31,30 +32,31 @@ type registrar struct {
 	store   *store // nil if registrations are kept only in memory
 	running context.Context
 	stop    context.CancelFunc
-	work    sync.WaitGroup // of what begin has let begin
+	work    sync.WaitGroup // counts the operations admitted by begin
 
 	opening sync.Mutex
 	session *session.Session // guarded by opening
 
 	mu   sync.Mutex
-	all  map[place]*held // guarded by mu
-	over bool            // guarded by mu
+	all  map[instanceKey]*registration // guarded by mu
+	over bool                          // guarded by mu
 }
 
-// held is an instance that is kept registered. All fields but turn belong to who has taken it.
-type held struct {
-	turn chan struct{} // capacity 1: full while somebody has it
-	gone bool          // it is not in registrar.all any more
+// registration is an instance that the registrar keeps registered. Its turn channel is a lock that
+// guards all other fields.
+type registration struct {
+	turn chan struct{} // has capacity 1, and is full while the registration is locked
+	gone bool          // the registration was removed from registrar.all
 	// reg is nil while a stored instance waits to be restored.
-	reg   *discovery.Registration
-	said  *request // the latest request; nil if the instance is not held
-	saved *request // the request in the store; nil if there is none
-	until time.Time
-	timer *time.Timer // calls lapse at until
+	reg    *discovery.Registration
+	latest *request // the latest request; nil if the instance is not registered
+	saved  *request // the request in the store; nil if there is none
+	until  time.Time
+	timer  *time.Timer // calls expire at until
 }
 
 func newRegistrar(node Node, dir string, storage Storage) *registrar {
-	g := &registrar{Node: node, dir: dir, store: newStore(storage), all: make(map[place]*held)}
+	g := &registrar{Node: node, dir: dir, store: newStore(storage), all: make(map[instanceKey]*registration)}
 	g.running, g.stop = context.WithCancel(context.Background())
 	if g.store != nil {
 		g.startStore()
@@ -66,16 +68,17 @@ func newRegistrar(node Node, dir string, storage Storage) *registrar {
 // an instance.
 func (g *registrar) Tier() tiers.Tier { return tiers.Uncopied(g.Node.Tier()) }
 
-func (g *registrar) pathOf(at place) string { return g.dir + "/" + at.service + "/" + at.id }
+func (g *registrar) pathOf(at instanceKey) string { return g.dir + "/" + at.service + "/" + at.id }
 
-// Session implements discovery.Node. It is a session of its own: it stays when the node closes.
+// Session implements discovery.Node. The registrar uses a dedicated session, so that registrations
+// survive when the node closes.
 func (g *registrar) Session(ctx context.Context) (*session.Session, error) {
 	g.opening.Lock()
 	defer g.opening.Unlock()
 	if g.session != nil && g.session.Context().Err() == nil {
 		return g.session, nil
 	}
-	// Instances never wait for limits: healthy ones would be missing.
+	// Bypass rate limits, because throttling would make healthy instances disappear.
 	s, err := g.NewSession(tiers.ForClient(ctx), sessionTimeout)
 	if err != nil {
 		return nil, err
@@ -86,7 +89,7 @@ func (g *registrar) Session(ctx context.Context) (*session.Session, error) {
 	return s, nil
 }
 
-// begin notes something that close waits for. It is false after close.
+// begin starts an operation that close must wait for. It returns false if the registrar is closing.
 func (g *registrar) begin() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -96,19 +99,20 @@ func (g *registrar) begin() bool {
 	return !g.over
 }
 
-// take returns an instance for the caller alone, until it calls give.
-func (g *registrar) take(ctx context.Context, at place) (*held, error) {
+// acquire locks and returns the registration for an instance, creating it if necessary. The caller
+// must call release.
+func (g *registrar) acquire(ctx context.Context, at instanceKey) (*registration, error) {
 	for {
 		g.mu.Lock()
 		x := g.all[at]
-		if x == nil && len(g.all) >= maxHeld {
+		if x == nil && len(g.all) >= maxRegistrations {
 			g.mu.Unlock()
 			return nil, refuse(http.StatusServiceUnavailable,
 				fmt.Sprintf("this server has reached its limit of %d HTTP registrations: use "+
-					"another member, or run an agent on each host", maxHeld))
+					"another member, or run an agent on each host", maxRegistrations))
 		}
 		if x == nil {
-			x = &held{turn: make(chan struct{}, 1)}
+			x = &registration{turn: make(chan struct{}, 1)}
 			g.all[at] = x
 		}
 		g.mu.Unlock()
@@ -126,8 +130,8 @@ func (g *registrar) take(ctx context.Context, at place) (*held, error) {
 	}
 }
 
-func (g *registrar) give(at place, x *held) {
-	if x.said == nil && !x.gone {
+func (g *registrar) release(at instanceKey, x *registration) {
+	if x.latest == nil && !x.gone {
 		if x.saved != nil {
 			g.forget(at, x)
 		}
@@ -139,14 +143,14 @@ func (g *registrar) give(at place, x *held) {
 	<-x.turn
 }
 
-// put answers PUT: it registers an instance, changes or renews it.
+// put serves PUT /v1/services/{service}/{id}, which registers, updates or renews an instance.
 func (h *Handler) put(w http.ResponseWriter, r *http.Request) {
 	q, err := readRequest(w, r)
 	if err != nil {
 		fail(w, err)
 		return
 	}
-	at, ok := placeOf(w, r)
+	at, ok := parseKey(w, r)
 	if !ok {
 		return
 	}
@@ -156,7 +160,7 @@ func (h *Handler) put(w http.ResponseWriter, r *http.Request) {
 	}
 	code, err := h.registrar.put(r.Context(), at, q)
 	if err == nil && code != http.StatusNoContent {
-		h.shown(r.Context(), at, q.isTold)
+		h.awaitVisible(r.Context(), at, q.isReflectedIn)
 	}
 	switch {
 	case err != nil:
@@ -172,51 +176,51 @@ func (h *Handler) put(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (g *registrar) put(ctx context.Context, at place, q *request) (code int, err error) {
+func (g *registrar) put(ctx context.Context, at instanceKey, q *request) (code int, err error) {
 	if !g.begin() {
 		return 0, errStopping
 	}
 	defer g.work.Done()
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	defer context.AfterFunc(g.running, cancel)()
-	x, err := g.take(ctx, at)
+	x, err := g.acquire(ctx, at)
 	if err != nil {
 		return 0, err
 	}
-	defer g.give(at, x)
+	defer g.release(at, x)
 	if x.replaced() {
-		x.end() // its program has gone to another process, and come back
+		x.end() // the client moved to another server and has now returned
 	}
-	if x.said != nil && x.said.Address != q.Address {
-		return 0, taken(at, x.said.Address, x.said.ttl)
+	if x.latest != nil && x.latest.Address != q.Address {
+		return 0, conflictError(at, x.latest.Address, x.latest.ttl)
 	}
 	defer g.persist(at, x)
-	if x.said == nil {
+	if x.latest == nil {
 		if err := g.register(ctx, at, x, q); err != nil {
 			return 0, err
 		}
-		x.said = q
+		x.latest = q
 		g.extend(at, x, q.ttl)
 		return http.StatusCreated, nil
 	}
 	g.extend(at, x, q.ttl)
 	if x.reg == nil { // not restored yet; the renewal counts even if the cluster is unreachable
-		x.said = q
+		x.latest = q
 		return http.StatusCreated, g.register(ctx, at, x, q)
 	}
 	code = http.StatusNoContent
-	if !q.same(x.said) {
+	if !q.same(x.latest) {
 		code = http.StatusOK
 		if err := x.reg.Update(ctx, func(i *discovery.Instance) {
-			q.tell(i)
-			if q.State != x.said.State || q.Why != x.said.Why {
-				q.tellState(i)
+			q.applyTo(i)
+			if q.State != x.latest.State || q.Why != x.latest.Why {
+				q.applyStateTo(i)
 			}
 		}); err != nil {
 			return 0, err
 		}
-		x.said = q
+		x.latest = q
 	}
 	if err := x.reg.Err(); err != nil {
 		return 0, fmt.Errorf("the TTL of %s was renewed, but the instance is currently not "+
@@ -225,8 +229,8 @@ func (g *registrar) put(ctx context.Context, at place, q *request) (code int, er
 	return code, nil
 }
 
-// taken refuses an instance that somebody else has.
-func taken(at place, address string, ttl time.Duration) error {
+// conflictError returns the 409 error for an instance ID that another client has registered.
+func conflictError(at instanceKey, address string, ttl time.Duration) error {
 	text := fmt.Sprintf("service %s already has an instance %s at %s", at.service, at.id, address)
 	if ttl > 0 {
 		text += fmt.Sprintf(
@@ -237,52 +241,52 @@ func taken(at place, address string, ttl time.Duration) error {
 	return refuse(http.StatusConflict, text)
 }
 
-// register registers an instance that is not known here. One that another process holds for the
-// same program is taken over.
-func (g *registrar) register(ctx context.Context, at place, x *held, q *request) error {
+// register creates the znode of an instance that this process does not hold yet. It takes over an
+// HTTP registration with the same address from another process.
+func (g *registrar) register(ctx context.Context, at instanceKey, x *registration, q *request) error {
 	dir := g.dir + "/" + at.service
 	other, err := discovery.Get(ctx, g, dir, at.id)
 	switch {
 	case err == nil && (other.TTL == 0 || other.Addr != q.Address):
-		return taken(at, other.Addr, other.TTL)
+		return conflictError(at, other.Addr, other.TTL)
 	case err != nil && !errors.Is(err, tiers.ErrNoNode):
 		return err
 	}
 	i := discovery.Instance{ID: at.id, Addr: q.Address}
-	q.tell(&i)
+	q.applyTo(&i)
 	switch {
 	case err == nil && other.By != "" && !other.State.TakesCalls() && q.state == discovery.Passing:
-		// An operator's word holds wherever the program renews its instance.
+		// Preserve a state that an operator set, even if the client renews at another server.
 		i.State, i.Since, i.By, i.Why = other.State, other.Since, other.By, other.Why
 	case q.State != "" || q.Why != "":
-		q.tellState(&i)
+		q.applyStateTo(&i)
 	}
 	x.reg, err = discovery.Register(ctx, g, dir, i)
 	return err
 }
 
 // extend makes an instance expire after ttl.
-func (g *registrar) extend(at place, x *held, ttl time.Duration) {
+func (g *registrar) extend(at instanceKey, x *registration, ttl time.Duration) {
 	x.until = time.Now().Add(ttl)
 	if x.timer == nil {
-		x.timer = time.AfterFunc(ttl, func() { g.lapse(at, x) })
+		x.timer = time.AfterFunc(ttl, func() { g.expire(at, x) })
 	} else {
 		x.timer.Reset(ttl)
 	}
 }
 
 // end stops holding the instance and leaves its znode as it is.
-func (x *held) end() {
+func (x *registration) end() {
 	x.timer.Stop()
 	if x.reg != nil {
 		x.reg.Abandon()
 	}
-	x.reg, x.said = nil, nil
+	x.reg, x.latest = nil, nil
 }
 
-// lapse removes an instance that was not renewed in time. To its callers it has vanished without a
-// word.
-func (g *registrar) lapse(at place, x *held) {
+// expire removes an instance whose TTL has passed. The instance disappears without being drained
+// first.
+func (g *registrar) expire(at instanceKey, x *registration) {
 	if !g.begin() {
 		return
 	}
@@ -292,30 +296,29 @@ func (g *registrar) lapse(at place, x *held) {
 	case <-g.running.Done():
 		return
 	}
-	if x.said != nil && !time.Now().Before(x.until) {
+	if x.latest != nil && !time.Now().Before(x.until) {
 		x.end()
 		g.remove(at)
 	}
-	g.give(at, x)
+	g.release(at, x)
 }
 
-// remove deletes the znode of an instance that nobody keeps registered, as soon as the cluster can
-// be reached.
-func (g *registrar) remove(at place) {
+// remove deletes the znode of an abandoned registration, retrying until the cluster is reachable.
+func (g *registrar) remove(at instanceKey) {
 	path := g.pathOf(at)
 	// An error means that the process is stopping, or that a retry cannot help.
 	_ = retry.Do(g.running, steps.Retryable, func() error { return g.removeOnce(path) })
 }
 
 func (g *registrar) removeOnce(path string) error {
-	ctx, cancel := context.WithTimeout(g.running, patience)
+	ctx, cancel := context.WithTimeout(g.running, requestTimeout)
 	defer cancel()
 	v, err := g.Tier().Read(ctx, tiers.Query{Path: path, Want: tiers.WantStat})
 	if err != nil {
 		return err
 	}
 	if !g.ownsSession(v.Stat.EphemeralOwner) {
-		return nil // it ends with its session, or is somebody else's
+		return nil // the znode belongs to another client, or will expire with its session
 	}
 	s, err := g.Session(ctx)
 	if err != nil {
@@ -336,9 +339,9 @@ func (g *registrar) ownsSession(id tiers.SessionID) bool {
 	return g.session != nil && g.session.ID() == id
 }
 
-// delete answers DELETE: it takes an instance out of its service.
+// delete serves DELETE /v1/services/{service}/{id}, which deregisters an instance.
 func (h *Handler) delete(w http.ResponseWriter, r *http.Request) {
-	at, ok := placeOf(w, r)
+	at, ok := parseKey(w, r)
 	if !ok {
 		return
 	}
@@ -346,20 +349,21 @@ func (h *Handler) delete(w http.ResponseWriter, r *http.Request) {
 		fail(w, err)
 		return
 	}
-	h.shown(r.Context(), at, func(i *discovery.Instance) bool { return i == nil })
+	h.awaitVisible(r.Context(), at, func(i *discovery.Instance) bool { return i == nil })
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// showTime is how long an answer waits for being true here, too.
-const showTime = time.Second
+// visibilityTimeout is how long a write waits for its result to become visible to local reads.
+const visibilityTimeout = time.Second
 
-// shown returns when those who ask here next see an instance as it is to be.
-func (h *Handler) shown(ctx context.Context, at place, right func(*discovery.Instance) bool) {
-	ctx, cancel := context.WithTimeout(ctx, showTime)
+// awaitVisible waits until the local view of an instance satisfies right, so that clients can read
+// their own writes.
+func (h *Handler) awaitVisible(ctx context.Context, at instanceKey, right func(*discovery.Instance) bool) {
+	ctx, cancel := context.WithTimeout(ctx, visibilityTimeout)
 	defer cancel()
 	watcher, release, err := h.directory.Use(ctx, at.service)
 	if err != nil {
-		return // the next one is told why
+		return // the write succeeded, and the next read will report this error
 	}
 	defer release()
 	for change := range watcher.Changes(ctx) {
@@ -369,19 +373,19 @@ func (h *Handler) shown(ctx context.Context, at place, right func(*discovery.Ins
 	}
 }
 
-func (g *registrar) delete(ctx context.Context, at place) error {
+func (g *registrar) delete(ctx context.Context, at instanceKey) error {
 	if !g.begin() {
 		return errStopping
 	}
 	defer g.work.Done()
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	defer context.AfterFunc(g.running, cancel)()
-	x, err := g.take(ctx, at)
+	x, err := g.acquire(ctx, at)
 	if err != nil {
 		return err
 	}
-	held := x.said != nil
+	held := x.latest != nil
 	if g.store != nil { // first, so that a crash cannot resurrect the instance
 		g.forget(at, x)
 		g.store.sync()
@@ -396,21 +400,21 @@ func (g *registrar) delete(ctx context.Context, at place) error {
 		err = g.deleteElsewhere(ctx, at, held)
 	}
 	if !steps.Retryable(err) || !g.begin() {
-		g.give(at, x)
+		g.release(at, x)
 		return err
 	}
-	go func() { // the next request for it waits for this
+	go func() { // keeps the lock, so later requests for this instance wait for the removal
 		defer g.work.Done()
-		defer g.give(at, x)
+		defer g.release(at, x)
 		g.remove(at)
 	}()
 	return fmt.Errorf("instance %s will be removed as soon as the cluster is reachable: %w",
 		at.id, err)
 }
 
-// deleteElsewhere removes an instance that another process holds for its program. held is whether
-// it was held here until now: then it is no mistake if there is none.
-func (g *registrar) deleteElsewhere(ctx context.Context, at place, held bool) error {
+// deleteElsewhere removes an instance that was registered through another process. If held is true,
+// this process held the instance until now, so a missing instance is not an error.
+func (g *registrar) deleteElsewhere(ctx context.Context, at instanceKey, held bool) error {
 	dir := g.dir + "/" + at.service
 	other, err := discovery.Get(ctx, g, dir, at.id)
 	switch {
@@ -435,12 +439,12 @@ func (g *registrar) deleteElsewhere(ctx context.Context, at place, held bool) er
 	if err != nil {
 		return err
 	}
-	// The other process has to see that it is somebody else's before it is gone: else it would
-	// register it again.
+	// Drain before deleting, so that the other process notices the takeover. Otherwise it would
+	// register the instance again.
 	return r.Drain(ctx, nil)
 }
 
-// finish refuses what is asked from now on, and waits for what is under way.
+// finish rejects new operations and waits for those in flight.
 func (g *registrar) finish() {
 	g.mu.Lock()
 	g.over = true
@@ -449,21 +453,21 @@ func (g *registrar) finish() {
 	g.work.Wait()
 }
 
-// close leaves all instances as they are, for as long as their session lives without this process.
+// close stops the registrar. Its instances remain registered until their session times out.
 func (g *registrar) close() {
 	g.finish()
 	if g.store != nil {
 		g.reconcile()
 		g.store.close()
 	}
-	for _, x := range g.all { // nobody changes it any more
-		if x.said != nil {
+	for _, x := range g.all { // constant after finish
+		if x.latest != nil {
 			x.end()
 		}
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 	if g.session != nil {
-		_ = g.session.Abandon(ctx, tiers.ErrClosed) // it ends by its timeout in any case
+		_ = g.session.Abandon(ctx, tiers.ErrClosed) // on failure, the session still times out
 	}
 }

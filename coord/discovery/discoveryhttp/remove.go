@@ -13,11 +13,11 @@ import (
 
 // removeService removes a service that has no registered instances. See [discovery.Remove].
 func (h *Handler) removeService(w http.ResponseWriter, r *http.Request) {
-	at, ok := placeOf(w, r)
+	at, ok := parseKey(w, r)
 	if !ok {
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	switch err := discovery.Remove(ctx, h.asOperator(r), h.dir+"/"+at.service, ""); {
 	case errors.Is(err, tiers.ErrNoNode):
@@ -34,12 +34,12 @@ func (h *Handler) removeService(w http.ResponseWriter, r *http.Request) {
 }
 
 // removeInstance deregisters an instance or, if it is dead and retained, makes callers drop it.
-func (h *Handler) removeInstance(ctx context.Context, at place) error {
+func (h *Handler) removeInstance(ctx context.Context, at instanceKey) error {
 	err := h.registrar.delete(ctx, at)
 	if statusOf(err) != http.StatusNotFound {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if !h.lists(ctx, at) {
 		return err

@@ -18,17 +18,17 @@ import (
 )
 
 const (
-	// maxBody bounds what a request says of an instance, in bytes.
+	// maxBody limits the size of a registration request, in bytes.
 	maxBody = 64 << 10
-	// defaultTTL is within which an instance is renewed that does not say it; the others are the
-	// bounds.
+	// defaultTTL applies to registrations that specify no TTL. Other TTLs must be between minTTL
+	// and maxTTL.
 	defaultTTL     = 30 * time.Second
 	minTTL, maxTTL = time.Second, 24 * time.Hour
-	// The bounds of a weight are those of discovery.Instance.
+	// These bounds match those of discovery.Instance.Weight.
 	minWeight, maxWeight = 0.001, 1000
 )
 
-// request is what a program says of its instance. The names are those of Instance.
+// request is the JSON body of a registration. Its field names match those of Instance.
 type request struct {
 	ID       string            `json:"id"`
 	Address  string            `json:"address"`
@@ -42,7 +42,8 @@ type request struct {
 	Load     float64           `json:"load"`
 	TTL      string            `json:"ttl"`
 
-	// What is told of an instance, and is not the program's to say: so an answer can be sent back.
+	// These output-only fields are accepted and ignored, so that a client can PUT an Instance that
+	// it received from GET.
 	Ready any `json:"ready"`
 	Since any `json:"since"`
 	By    any `json:"by"`
@@ -51,16 +52,16 @@ type request struct {
 	ttl   time.Duration
 }
 
-// example says what a request looks like.
+// example is appended to errors about malformed request bodies.
 const example = `want JSON like {"address": "10.0.0.5:9090", "zone": "b", "ttl": "30s"}`
 
 // readRequest reads the body of a PUT. It may be empty if the instance's id is its address.
 func readRequest(w http.ResponseWriter, r *http.Request) (*request, error) {
 	control := http.NewResponseController(w)
-	// Not every ResponseWriter has deadlines: then its server's count.
+	// If the ResponseWriter does not support deadlines, the server's own timeouts apply.
 	_ = control.SetReadDeadline(time.Now().Add(maxPause))
 	text, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
-	if err == nil { // else the server has to give up what is left of it
+	if err == nil { // on error, keep the deadline so that the server does not wait for the rest
 		_ = control.SetReadDeadline(time.Time{})
 	}
 	var large *http.MaxBytesError
@@ -92,7 +93,7 @@ func bad(format string, args ...any) error {
 	return refuse(http.StatusBadRequest, fmt.Sprintf(format, args...))
 }
 
-// explain says what is wrong with JSON without Go's words for it.
+// explain describes a JSON decoding error in terms of JSON types rather than Go types.
 func explain(err error) string {
 	var kind *json.UnmarshalTypeError
 	if !errors.As(err, &kind) {
@@ -122,7 +123,7 @@ func article(kind string) string {
 	return "a " + strings.Replace(kind, "bool", "boolean", 1)
 }
 
-// complete fills in what was left out, and refuses what can't be.
+// complete validates the request and fills in its defaults.
 func (q *request) complete(id string) error {
 	q.Ready, q.Since, q.By = nil, nil, nil
 	if q.ID != "" && q.ID != id {
@@ -162,10 +163,10 @@ func (q *request) complete(id string) error {
 	return nil
 }
 
-// tell sets what q says of an instance, but for its state.
-func (q *request) tell(i *discovery.Instance) {
+// applyTo copies the request's attributes, except for its state, to i.
+func (q *request) applyTo(i *discovery.Instance) {
 	i.Ports, i.Load, i.TTL = q.Ports, q.Load, q.ttl
-	// What has a field as well is taken from there.
+	// The dedicated fields take precedence over metadata with the same keys.
 	i.Meta = make(map[string]string, len(q.Metadata)+3)
 	maps.Copy(i.Meta, q.Metadata)
 	for name, value := range map[string]string{metaZone: q.Zone, metaVersion: q.Version} {
@@ -178,24 +179,24 @@ func (q *request) tell(i *discovery.Instance) {
 	}
 }
 
-// isTold tells whether callers see of an instance what q says. Somebody else may have said another
-// state.
-func (q *request) isTold(i *discovery.Instance) bool {
-	if i == nil || i.State == discovery.Unreachable { // what was kept may look the same
+// isReflectedIn reports whether i shows the result of the request. A different state is accepted if
+// an operator or observer set it.
+func (q *request) isReflectedIn(i *discovery.Instance) bool {
+	if i == nil || i.State == discovery.Unreachable { // a retained instance could otherwise match
 		return false
 	}
 	var want discovery.Instance
-	q.tell(&want)
+	q.applyTo(&want)
 	return (i.State == q.state || i.By != "") && i.Addr == q.Address && i.TTL == want.TTL &&
 		i.Load == want.Load && maps.Equal(i.Ports, want.Ports) && maps.Equal(i.Meta, want.Meta)
 }
 
-// tellState sets the state that q says.
-func (q *request) tellState(i *discovery.Instance) {
+// applyStateTo copies the request's state and reason to i.
+func (q *request) applyStateTo(i *discovery.Instance) {
 	i.State, i.Since, i.By, i.Why = q.state, time.Now(), "", q.Why
 }
 
-// same tells whether two requests say the same.
+// same reports whether two requests are identical.
 func (q *request) same(other *request) bool { return reflect.DeepEqual(q, other) }
 
 // sameExceptLoad reports whether two requests differ at most in Load.

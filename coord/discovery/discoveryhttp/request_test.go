@@ -34,8 +34,8 @@ func FuzzRequest(f *testing.F) {
 			return
 		}
 		i := discovery.Instance{ID: id, Addr: q.Address}
-		q.tell(&i)
-		q.tellState(&i)
+		q.applyTo(&i)
+		q.applyStateTo(&i)
 		if discovery.CheckAddr(i.Addr) != nil || i.TTL < minTTL || i.TTL > maxTTL || i.Load < 0 ||
 			len(i.Why) > maxBody {
 			t.Errorf("%q makes %+v", body, i)

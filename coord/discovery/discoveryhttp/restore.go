@@ -49,13 +49,13 @@ func (g *registrar) startStore() {
 func (g *registrar) load() {
 	g.mu.Lock() // excludes requests and timers until the records are in g.all
 	defer g.mu.Unlock()
-	pending := make(map[place]*held)
+	pending := make(map[instanceKey]*registration)
 	for _, r := range g.store.open() {
-		at := r.place()
+		at := r.key()
 		if g.all[at] != nil { // a request arrived before the store was open
 			continue
 		}
-		x := &held{turn: make(chan struct{}, 1), said: r.Request, saved: r.Request}
+		x := &registration{turn: make(chan struct{}, 1), latest: r.Request, saved: r.Request}
 		g.extend(at, x, r.remaining)
 		g.all[at], pending[at] = x, x
 	}
@@ -65,7 +65,7 @@ func (g *registrar) load() {
 }
 
 // restoreAll returns when each pending instance is registered, rejected, deleted or expired.
-func (g *registrar) restoreAll(pending map[place]*held) {
+func (g *registrar) restoreAll(pending map[instanceKey]*registration) {
 	var backoff retry.Backoff
 	for {
 		if g.connected() {
@@ -83,18 +83,18 @@ func (g *registrar) connected() bool {
 	if n, ok := g.Node.(interface{ DiscoveryErr() error }); ok && n.DiscoveryErr() != nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(g.running, patience)
+	ctx, cancel := context.WithTimeout(g.running, requestTimeout)
 	defer cancel()
 	_, err := g.Session(ctx)
 	return err == nil
 }
 
 // restoreRound tries each instance once and returns those that need another attempt.
-func (g *registrar) restoreRound(pending map[place]*held) map[place]*held {
+func (g *registrar) restoreRound(pending map[instanceKey]*registration) map[instanceKey]*registration {
 	var (
 		work   sync.WaitGroup
 		mu     sync.Mutex
-		failed = make(map[place]*held) // guarded by mu
+		failed = make(map[instanceKey]*registration) // guarded by mu
 		slots  = make(chan struct{}, maxConcurrentRestores)
 	)
 	for at, x := range pending {
@@ -113,22 +113,22 @@ func (g *registrar) restoreRound(pending map[place]*held) map[place]*held {
 }
 
 // restore registers a loaded instance. It returns false if it must be called again.
-func (g *registrar) restore(at place, x *held) (done bool) {
-	if g.running.Err() != nil || !x.tryTake() {
+func (g *registrar) restore(at instanceKey, x *registration) (done bool) {
+	if g.running.Err() != nil || !x.tryAcquire() {
 		return false
 	}
-	defer g.give(at, x)
-	if x.said == nil || x.reg != nil || !time.Now().Before(x.until) {
+	defer g.release(at, x)
+	if x.latest == nil || x.reg != nil || !time.Now().Before(x.until) {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(g.running, patience)
+	ctx, cancel := context.WithTimeout(g.running, requestTimeout)
 	defer cancel()
 	v, err := g.Tier().Read(ctx, tiers.Query{Path: g.pathOf(at), Want: tiers.WantStat})
 	switch {
 	case err == nil && !g.store.hasSession(v.Stat.EphemeralOwner):
 		err = errMoved
 	case err == nil, errors.Is(err, tiers.ErrNoNode):
-		err = g.register(ctx, at, x, x.said)
+		err = g.register(ctx, at, x, x.latest)
 	}
 	if errors.Is(err, errMoved) || err != nil && statusOf(err) != http.StatusServiceUnavailable {
 		g.store.Logger.Info("not restoring HTTP registration", "service", at.service, "id", at.id,
@@ -147,7 +147,7 @@ func (g *registrar) reconcile() {
 	g.mu.Unlock()
 	writable := true
 	for at, x := range all {
-		if !x.tryTake() {
+		if !x.tryAcquire() {
 			continue
 		}
 		switch {
@@ -156,35 +156,35 @@ func (g *registrar) reconcile() {
 		case x.saved == nil && writable:
 			writable = g.persist(at, x)
 		}
-		g.give(at, x)
+		g.release(at, x)
 	}
 	g.store.flush()
 }
 
-// persist stores the request and deadline of an instance that the caller has taken. It returns
+// persist stores the request and deadline of a registration that the caller has locked. It returns
 // false if the write failed.
-func (g *registrar) persist(at place, x *held) bool {
-	if g.store == nil || x.said == nil {
+func (g *registrar) persist(at instanceKey, x *registration) bool {
+	if g.store == nil || x.latest == nil {
 		return true
 	}
-	renewed := x.saved != nil && x.saved.sameExceptLoad(x.said) &&
-		g.store.renew(at, x.said, x.until) == nil
-	if !renewed && g.store.save(at, x.said, x.until) != nil {
+	renewed := x.saved != nil && x.saved.sameExceptLoad(x.latest) &&
+		g.store.renew(at, x.latest, x.until) == nil
+	if !renewed && g.store.save(at, x.latest, x.until) != nil {
 		x.saved = nil
 		return false
 	}
-	x.saved = x.said
+	x.saved = x.latest
 	return true
 }
 
-// forget removes the record of an instance that the caller has taken.
-func (g *registrar) forget(at place, x *held) {
+// forget removes the stored record of a registration that the caller has locked.
+func (g *registrar) forget(at instanceKey, x *registration) {
 	g.store.remove(at)
 	x.saved = nil
 }
 
-// tryTake is like registrar.take, but returns false instead of waiting.
-func (x *held) tryTake() bool {
+// tryAcquire is like registrar.acquire, but returns false instead of waiting.
+func (x *registration) tryAcquire() bool {
 	select {
 	case x.turn <- struct{}{}:
 		return true
@@ -193,6 +193,6 @@ func (x *held) tryTake() bool {
 	}
 }
 
-func (x *held) replaced() bool {
+func (x *registration) replaced() bool {
 	return x.reg != nil && errors.Is(x.reg.Err(), discovery.ErrReplaced)
 }

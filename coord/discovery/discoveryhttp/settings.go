@@ -44,11 +44,11 @@ func NewSettings(service string, s discovery.Settings) Settings {
 
 // getSettings returns the policy and the drains of a service.
 func (h *Handler) getSettings(w http.ResponseWriter, r *http.Request) {
-	at, ok := placeOf(w, r)
+	at, ok := parseKey(w, r)
 	if !ok {
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	s, err := discovery.GetSettings(ctx, h.node, h.dir+"/"+at.service)
 	if err != nil {
@@ -60,7 +60,7 @@ func (h *Handler) getSettings(w http.ResponseWriter, r *http.Request) {
 
 // setPolicy sets the policy of a service.
 func (h *Handler) setPolicy(w http.ResponseWriter, r *http.Request) {
-	at, ok := placeOf(w, r)
+	at, ok := parseKey(w, r)
 	if !ok {
 		return
 	}
@@ -71,7 +71,7 @@ func (h *Handler) setPolicy(w http.ResponseWriter, r *http.Request) {
 				"?policy=%s", policy, policyFailOpen, policyFailClosed))
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	if err := discovery.SetFailClosed(ctx, h.asOperator(r), h.dir+"/"+at.service,
 		policy == policyFailClosed); err != nil {

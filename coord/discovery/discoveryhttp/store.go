@@ -141,7 +141,7 @@ func (s *store) acquire() ([]fs.DirEntry, error) {
 	return os.ReadDir(s.Dir)
 }
 
-// loadSessions requires mu.
+// loadSessions reads the session IDs of previous processes. The caller must hold mu.
 func (s *store) loadSessions(path string) error {
 	data, err := readFile(path)
 	if err != nil {
@@ -161,7 +161,7 @@ func (s *store) loadRecord(path string) (*record, error) {
 		return nil, err
 	}
 	r, err := decodeRecord(data, s.now())
-	if err == nil && s.path(r.place()) != path {
+	if err == nil && s.path(r.key()) != path {
 		err = errors.New("file name does not match the instance")
 	}
 	return r, err
@@ -181,7 +181,7 @@ func replaceFile(path string, data []byte) error {
 }
 
 // path hashes the names, which may be too long for a file name or differ only in case.
-func (s *store) path(at place) string {
+func (s *store) path(at instanceKey) string {
 	sum := sha256.Sum256([]byte(at.service + "/" + at.id))
 	return filepath.Join(s.Dir, fmt.Sprintf("%x%s", sum[:16], recordSuffix))
 }
@@ -191,7 +191,7 @@ func (s *store) leaseLine(q *request, until time.Time) []byte {
 }
 
 // save atomically replaces a record. If that fails, it removes the outdated one.
-func (s *store) save(at place, q *request, until time.Time) error {
+func (s *store) save(at instanceKey, q *request, until time.Time) error {
 	if !s.isOpen.Load() {
 		return errStoreClosed
 	}
@@ -210,7 +210,7 @@ func (s *store) save(at place, q *request, until time.Time) error {
 
 // renew overwrites the lease of a saved record. It does not sync: losing the write in a power
 // failure only makes the registration expire earlier.
-func (s *store) renew(at place, q *request, until time.Time) error {
+func (s *store) renew(at instanceKey, q *request, until time.Time) error {
 	f, err := os.OpenFile(s.path(at), os.O_WRONLY, 0)
 	if err != nil {
 		return err
@@ -220,7 +220,7 @@ func (s *store) renew(at place, q *request, until time.Time) error {
 }
 
 // remove deletes a record. If that fails, flush retries it.
-func (s *store) remove(at place) {
+func (s *store) remove(at instanceKey) {
 	path := s.path(at)
 	if s.isOpen.Load() {
 		err := os.Remove(path)

@@ -11,7 +11,7 @@ import (
 
 func TestStoreRemovesAbandonedTemporaryFiles(t *testing.T) {
 	s := newStore(Storage{Dir: t.TempDir()})
-	record := s.path(place{service: "api", id: "one"})
+	record := s.path(instanceKey{service: "api", id: "one"})
 	for _, path := range []string{record, filepath.Join(s.Dir, sessionsName)} {
 		// Abort a replacement to learn the temporary name, and recreate that file.
 		var temp string

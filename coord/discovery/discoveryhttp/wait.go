@@ -14,42 +14,42 @@ import (
 )
 
 const (
-	// defaultWait is how long a request with an index waits that does not say for how long, and
-	// maxWait the longest.
+	// defaultWait and maxWait are the default and maximum durations of a long poll.
 	defaultWait = 30 * time.Second
 	maxWait     = 10 * time.Minute
 	// catchUpTime is how long a long poll with an unknown index waits for this process to reach
 	// that index. It also limits the request rate of a client that alternates between members with
 	// different views of the service, for example during a partition.
 	catchUpTime = 500 * time.Millisecond
-	// beatEvery is how often a stream without changes says that it lives.
-	beatEvery = 15 * time.Second
+	// keepAliveInterval is how often an idle event stream sends a keep-alive comment.
+	keepAliveInterval = 15 * time.Second
 )
 
-// wish is what a request for a service waits for.
-type wish struct {
+// waitOptions describes whether a GET request for a service is a plain read, a long poll or a
+// stream.
+type waitOptions struct {
 	stream bool
-	index  uint64        // wait for another one
-	wait   time.Duration // 0: answer at once
+	index  uint64        // a long poll waits until the service's index differs from this one
+	wait   time.Duration // the long poll's timeout, or 0 to respond immediately
 }
 
-func wishOf(r *http.Request) (wish, error) {
+func parseWaitOptions(r *http.Request) (waitOptions, error) {
 	q := r.URL.Query()
 	index, wait := q.Get("index"), q.Get("wait")
 	switch {
 	case r.Method == http.MethodHead:
-		return wish{}, nil
+		return waitOptions{}, nil
 	case strings.Contains(r.Header.Get("Accept"), "text/event-stream"):
-		return wish{stream: true}, nil
+		return waitOptions{stream: true}, nil
 	}
 	if index == "" {
 		if wait != "" {
-			return wish{}, refuse(http.StatusBadRequest,
+			return waitOptions{}, refuse(http.StatusBadRequest,
 				"the wait parameter requires index=N, the index from the previous response")
 		}
-		return wish{}, nil
+		return waitOptions{}, nil
 	}
-	x := wish{wait: defaultWait}
+	x := waitOptions{wait: defaultWait}
 	var err error
 	if x.index, err = strconv.ParseUint(index, 10, 64); err != nil {
 		return x, refuse(http.StatusBadRequest, fmt.Sprintf(
@@ -65,13 +65,13 @@ func wishOf(r *http.Request) (wish, error) {
 	return x, nil
 }
 
-// service answers with the instances of a service: now, when they have changed, or again and again.
+// service serves GET /v1/services/{service} as a plain read, a long poll or an event stream.
 func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
-	at, ok := placeOf(w, r)
+	at, ok := parseKey(w, r)
 	if !ok {
 		return
 	}
-	x, err := wishOf(r)
+	x, err := parseWaitOptions(r)
 	if err != nil {
 		fail(w, err)
 		return
@@ -87,7 +87,7 @@ func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	watcher, release := h.use(w, r, at.service)
+	watcher, release := h.useWatcher(w, r, at.service)
 	if watcher == nil {
 		return
 	}
@@ -103,7 +103,7 @@ func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
 	if x.wait > 0 {
 		set = h.poll(ctx, at.service, watcher, x)
 	}
-	body, done := h.bodies.of(at.service, set)
+	body, done := h.bodies.acquire(at.service, set)
 	defer done()
 	send(w, "application/json", body)
 }
@@ -111,7 +111,7 @@ func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
 // poll waits until the service's index differs from the client's, or the wait expires, and returns
 // the current set.
 func (h *Handler) poll(
-	ctx context.Context, service string, watcher *discovery.Watcher, x wish,
+	ctx context.Context, service string, watcher *discovery.Watcher, x waitOptions,
 ) *discovery.Set {
 	ctx, cancel := context.WithTimeout(ctx, x.wait)
 	defer cancel()
@@ -135,13 +135,13 @@ func (h *Handler) poll(
 	return watcher.Set()
 }
 
-// stream sends server-sent events: the service, and then what changes. Each event is one line of
-// JSON.
+// stream sends a snapshot of the service and then its changes as server-sent events. Each event is
+// one line of JSON.
 func stream(
 	ctx context.Context, w http.ResponseWriter, service string, watcher *discovery.Watcher,
 ) {
 	httpjson.SetHeaders(w, "text/event-stream")
-	w.Header().Set("X-Accel-Buffering", "no") // nginx would hold events back
+	w.Header().Set("X-Accel-Buffering", "no") // disables response buffering in nginx
 	ctx, cancel := context.WithCancel(ctx)
 	var work sync.WaitGroup
 	defer work.Wait()
@@ -157,7 +157,7 @@ func stream(
 			}
 		}
 	})
-	beat := time.NewTicker(beatEvery)
+	beat := time.NewTicker(keepAliveInterval)
 	defer beat.Stop()
 	for {
 		var part []byte
@@ -168,7 +168,7 @@ func stream(
 			}
 			part = fmt.Appendf(nil, "id: %d\ndata: %s\n", s.Index, encode(s))
 		case <-beat.C:
-			part = []byte(":\n\n") // a comment
+			part = []byte(":\n\n") // an SSE comment, which clients ignore
 		}
 		if write(w, part) != nil {
 			return
@@ -176,7 +176,8 @@ func stream(
 	}
 }
 
-// bodies are the answers under way, so that many who wait for the same change share one.
+// bodies shares encoded responses, so that a change that wakes many long polls is encoded only
+// once.
 type bodies struct {
 	mu  sync.Mutex
 	all map[*discovery.Set]*body // guarded by mu
@@ -187,12 +188,13 @@ type body struct {
 	users int // guarded by bodies.mu
 }
 
-// of returns the answer that tells a set, for until done is called.
-func (b *bodies) of(service string, s *discovery.Set) (text []byte, done func()) {
+// acquire returns the encoded response for a set of instances. It stays cached until every caller
+// has called done.
+func (b *bodies) acquire(service string, s *discovery.Set) (text []byte, done func()) {
 	b.mu.Lock()
 	x := b.all[s]
 	if x == nil {
-		x = &body{text: sync.OnceValue(func() []byte { return encodeWhole(Tell(service, s)) })}
+		x = &body{text: sync.OnceValue(func() []byte { return encodeService(Tell(service, s)) })}
 		if b.all == nil {
 			b.all = make(map[*discovery.Set]*body)
 		}

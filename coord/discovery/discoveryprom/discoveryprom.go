@@ -1,5 +1,6 @@
-// Package discoveryprom tells Prometheus of services, of the checks of their instances, and of what
-// is asked over DNS.
+// Package discoveryprom exports Prometheus metrics for services, instance health checks and DNS
+// queries. Register the result of [New], and connect its sources with [Metrics.SetServices],
+// [Metrics.SetDNS] and [Metrics.Check].
 package discoveryprom
 
 import (
@@ -18,24 +19,25 @@ import (
 )
 
 const (
-	// maxServices bounds the services that have series of their own: the first ones by name.
+	// maxServices limits the services that have their own series. The first ones by name are
+	// exported.
 	maxServices = 100
-	// firstRead is how long a scrape waits for services that are not known yet.
+	// firstRead is how long a scrape waits for services that have not been loaded yet.
 	firstRead = time.Second
 )
 
-// Metrics is a prometheus.Collector with these:
+// Metrics is a prometheus.Collector that exports these metrics:
 //
-//	strata_discovery_services                  how many there are
-//	strata_discovery_instances                 of a service, by state
-//	strata_discovery_changes_total             of a service, since it is followed
-//	strata_discovery_age_seconds               how old the service may be as it is known here
-//	strata_discovery_kept                      1 while callers go on with instances from before
-//	strata_discovery_check_duration_seconds    by result: passing, warning or critical
-//	strata_dns_answers_total                   by code, such as NOERROR
-//	strata_dns_limited_total                   answers that one client had too many of
+//	strata_discovery_services                number of services
+//	strata_discovery_instances               instances by service and state
+//	strata_discovery_changes_total           changes to a service since it was first watched
+//	strata_discovery_age_seconds             upper bound on the age of the local view of a service
+//	strata_discovery_kept                    1 while callers use a service's last known instances
+//	strata_discovery_check_duration_seconds  health check duration by result
+//	strata_dns_answers_total                 DNS responses by code, such as NOERROR
+//	strata_dns_limited_total                 DNS responses truncated by the per-client rate limit
 //
-// A hundred services have series of their own. Its methods may be called concurrently.
+// At most 100 services have their own series. The methods of Metrics may be called concurrently.
 type Metrics struct {
 	services, instances, changes, age, kept, answers, limited *prometheus.Desc
 
@@ -49,13 +51,13 @@ type source struct {
 	all      bool
 }
 
-// Answerer is a *discoverydns.Server.
+// Answerer provides DNS response counters. *discoverydns.Server implements it.
 type Answerer interface {
-	Answers() map[string]uint64 // by code
-	Limited() uint64            // without records, as one client had too many
+	Answers() map[string]uint64 // responses by response code
+	Limited() uint64            // responses sent without records because of the rate limit
 }
 
-// New returns Metrics that have nothing to tell yet.
+// New returns a Metrics without sources, which exports nothing until they are set.
 func New() *Metrics {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("strata_"+name, help, labels, nil)
@@ -84,16 +86,16 @@ func New() *Metrics {
 	}
 }
 
-// SetServices says which services to tell of: all, which follows them from the first scrape on, or
-// those that somebody asks the Catalog for.
+// SetServices sets the catalog whose services are exported. If all is true, the first scrape starts
+// watching all services. Otherwise only the services that the catalog is queried for are exported.
 func (m *Metrics) SetServices(services *catalog.Catalog, all bool) {
 	m.source.Store(&source{services, all})
 }
 
-// SetDNS says whose answers are counted.
+// SetDNS sets the DNS server whose responses are counted.
 func (m *Metrics) SetDNS(server Answerer) { m.dns.Store(&server) }
 
-// Check returns c with its probes measured, for an [discovery.Instance].
+// Check returns a copy of the health check c that records its duration and result in m.
 func (m *Metrics) Check(c discovery.Check) discovery.Check {
 	if probe := c.Probe; probe != nil {
 		c.Probe = func(ctx context.Context) error {
@@ -154,12 +156,12 @@ func (m *Metrics) Collect(to chan<- prometheus.Metric) {
 	all := s.followed(names)
 	for n, name := range slices.Sorted(maps.Keys(all)) {
 		if n < maxServices {
-			m.tell(to, name, all[name])
+			m.collectService(to, name, all[name])
 		}
 	}
 }
 
-// followed returns the services to tell of.
+// followed returns the watchers of the services to export.
 func (s *source) followed(names *catalog.Listing) map[string]*discovery.Watcher {
 	if s.all && names != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), firstRead)
@@ -167,16 +169,17 @@ func (s *source) followed(names *catalog.Listing) map[string]*discovery.Watcher 
 		now, end := context.WithCancel(ctx)
 		end()
 		first := names.Names[:min(len(names.Names), maxServices)]
-		for _, wait := range []context.Context{now, ctx} { // all are read at the same time
+		// start all loads, and then wait for them
+		for _, wait := range []context.Context{now, ctx} {
 			for _, name := range first {
-				_, _ = s.services.Service(wait, name) // what can't be read has no figures
+				_, _ = s.services.Service(wait, name) // an unreadable service has no metrics
 			}
 		}
 	}
 	return s.services.Followed()
 }
 
-func (m *Metrics) tell(to chan<- prometheus.Metric, name string, w *discovery.Watcher) {
+func (m *Metrics) collectService(to chan<- prometheus.Metric, name string, w *discovery.Watcher) {
 	name = strings.ToValidUTF8(name, "?")
 	gauge := func(d *prometheus.Desc, x float64, labels ...string) {
 		to <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, x,

@@ -11,51 +11,54 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// Gate has limits, and holds requests back by them: see [Follow].
+// Gate enforces rate limits within one process. [Follow] keeps it in sync with the cluster.
 type Gate = gate.Gate
 
-// Over returns t for a program at that address, where g holds back what can wait: see
-// tiers.Txn.Waits. What the cluster keeps for itself is not limited, so that a limit can always be
-// removed. mute is a tag that says nothing, as others have given it to the program. ids are what it
-// has proved when it connected. A nil g has no limits.
+// Over returns a view of t that applies the limits of g to a Go client at the address from. See
+// tiers.Txn.Waits for how throttled requests are handled. Strata's internal znodes are exempt, so a
+// limit can always be removed.
+//
+// ids are the identities that the client authenticated with when it connected. mute is a tag that
+// limits ignore, because the server assigned it rather than the client. If g is nil, Over returns
+// t.
 func Over(
 	t tiers.Tier, g *Gate, from netip.Addr, mute string, ids ...tiers.Identity,
 ) tiers.Tier {
 	if g == nil {
 		return t
 	}
-	p := &program{Tier: t, gate: g, mute: mute}
+	p := &limitedTier{Tier: t, gate: g, mute: mute}
 	p.self = p.clientOf(from.Unmap().WithZone(""), 0, ids)
-	p.lines.program, p.lines.of = p, make(map[tiers.SessionID]*line)
+	p.queues.program, p.queues.of = p, make(map[tiers.SessionID]*writeQueue)
 	return p
 }
 
-// program is a tree for one program that is no member.
-type program struct {
+// limitedTier applies rate limits to the requests of one remote Go client.
+type limitedTier struct {
 	tiers.Tier
-	gate  *Gate
-	self  gate.Client // as it has connected
-	mute  string
-	lines lines
-	last  atomic.Pointer[gate.Client] // as whom it has armed a watch last; nil: never
+	gate   *Gate
+	self   gate.Client // the client's address and identities at connection time
+	mute   string
+	queues writeQueues
+	last   atomic.Pointer[gate.Client] // the identity that last set a watch, or nil
 }
 
-// aboutHeader is about what a request or an answer takes besides its data, in bytes.
-const aboutHeader = 50
+// headerSize is the approximate protocol overhead of a request or response, in bytes.
+const headerSize = 50
 
 // Read implements tiers.Tier.
-func (p *program) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+func (p *limitedTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if !q.Waits || !p.gate.Any() || q.Want == tiers.WantNothing && !q.Fresh {
 		return p.Tier.Read(ctx, q)
 	}
 	ticket, no := p.admit(q.Caller, q.Session, &gate.Request{Op: readOp(q.Want), Path: q.Path,
-		Bytes: aboutHeader + len(q.Path), Arms: q.Watch != nil})
+		Bytes: headerSize + len(q.Path), Arms: q.Watch != nil})
 	if no != nil {
 		return tiers.View{}, &tiers.OpError{Op: "read", Path: q.Path, Err: no}
 	}
 	v, err := p.Tier.Read(ctx, q)
 	if ticket != nil {
-		size := aboutHeader + len(v.Data)
+		size := headerSize + len(v.Data)
 		for _, name := range v.Children {
 			size += 4 + len(name)
 		}
@@ -65,40 +68,41 @@ func (p *program) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 }
 
 // Feed implements tiers.Feeder. Opening a feed counts as one read of its path.
-func (p *program) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+func (p *limitedTier) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	ticket, no := p.admit(q.Caller, 0, &gate.Request{Op: jute.OpGetData, Path: q.Path,
-		Bytes: aboutHeader + len(q.Path)})
+		Bytes: headerSize + len(q.Path)})
 	if no != nil {
 		return nil, &tiers.OpError{Op: "feed", Path: q.Path, Err: no}
 	}
 	if ticket != nil {
-		ticket.Done(time.Now(), aboutHeader)
+		ticket.Done(time.Now(), headerSize)
 	}
 	return tiers.FeedOf(p.Tier, q)
 }
 
-// Follow implements tiers.Tier. It is for servers that hold back whom they serve, and does not
-// wait: what its session has sent before goes now.
-func (p *program) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
-	if p.lines.any.Load() {
+// Follow implements tiers.Tier. It is not throttled, because its callers are servers that throttle
+// their own clients. It first flushes the session's queued writes to preserve their order.
+func (p *limitedTier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
+	if p.queues.any.Load() {
 		p.LetGo(q.Session)
 	}
 	return p.Tier.Follow(ctx, q, after)
 }
 
 // Submit implements tiers.Tier.
-func (p *program) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
-	if len(txn.Ops) == 0 || !p.lines.any.Load() && (txn.Waited || !p.gate.Any()) {
+func (p *limitedTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	if len(txn.Ops) == 0 || !p.queues.any.Load() && (txn.Waited || !p.gate.Any()) {
 		return p.Tier.Submit(ctx, txn)
 	}
-	return p.lines.submit(ctx, txn)
+	return p.queues.submit(ctx, txn)
 }
 
-// send submits what limits have let through with that ticket; nil: none concerns it.
-func (p *program) send(ctx context.Context, txn tiers.Txn, t *gate.Ticket) *tiers.Pending {
+// send submits an admitted transaction and releases its ticket on completion. t is nil if no limit
+// applies.
+func (p *limitedTier) send(ctx context.Context, txn tiers.Txn, t *gate.Ticket) *tiers.Pending {
 	answer := p.Tier.Submit(ctx, txn)
 	if t != nil {
-		answer.Then(func(tiers.Receipt, error) { t.Done(time.Now(), aboutHeader*len(txn.Ops)) })
+		answer.Then(func(tiers.Receipt, error) { t.Done(time.Now(), headerSize*len(txn.Ops)) })
 	}
 	return answer
 }
@@ -106,12 +110,12 @@ func (p *program) send(ctx context.Context, txn tiers.Txn, t *gate.Ticket) *tier
 func requestOf(txn *tiers.Txn) gate.Request {
 	r := gate.Request{Op: writeOp(txn.Ops), Path: txn.Ops[0].Path}
 	for i := range txn.Ops {
-		r.Bytes += aboutHeader + len(txn.Ops[i].Path) + len(txn.Ops[i].Data)
+		r.Bytes += headerSize + len(txn.Ops[i].Path) + len(txn.Ops[i].Data)
 	}
 	return r
 }
 
-// failed is the answer to a txn of which nothing is done.
+// failed returns the result of a transaction that was rejected without being applied.
 func failed(txn *tiers.Txn, why error) (tiers.Receipt, error) {
 	err := &tiers.OpError{Op: txn.Ops[0].Kind.String(), Path: txn.Ops[0].Path, Err: why}
 	return tiers.Receipt{Results: tiers.FailedResults(len(txn.Ops), 0, err)}, err
@@ -121,8 +125,9 @@ func refused(txn *tiers.Txn, no *tiers.LimitedError) *tiers.Pending {
 	return tiers.Completed(failed(txn, no))
 }
 
-// admit lets a request through, with a ticket if a limit concerns it, or says when to come again.
-func (p *program) admit(
+// admit checks a request against the limits. It returns an error with a retry delay if the request
+// is throttled, and otherwise a ticket, which is nil if no limit applies.
+func (p *limitedTier) admit(
 	caller []tiers.Identity, session tiers.SessionID, r *gate.Request,
 ) (*gate.Ticket, *tiers.LimitedError) {
 	if tiers.AtOrBelow(r.Path, tiers.OwnPath) {
@@ -132,10 +137,10 @@ func (p *program) admit(
 	if r.Arms {
 		p.last.Store(&who)
 	}
-	return p.ask(who, r)
+	return p.admitClient(who, r)
 }
 
-func (p *program) ask(who gate.Client, r *gate.Request) (*gate.Ticket, *tiers.LimitedError) {
+func (p *limitedTier) admitClient(who gate.Client, r *gate.Request) (*gate.Ticket, *tiers.LimitedError) {
 	ticket, no := gate.NewPass(who).Admit(p.gate, r, time.Now())
 	if no != nil {
 		return nil, &tiers.LimitedError{Limit: no.Limit, After: no.After}
@@ -143,8 +148,8 @@ func (p *program) ask(who gate.Client, r *gate.Request) (*gate.Ticket, *tiers.Li
 	return ticket, nil
 }
 
-// clientOf is who asks, as limits know him, with these credentials.
-func (p *program) clientOf(
+// clientOf converts a request's address, session and identities to the form that limits match.
+func (p *limitedTier) clientOf(
 	from netip.Addr, session tiers.SessionID, caller []tiers.Identity,
 ) gate.Client {
 	who := gate.Client{Address: from, Session: int64(session)}
@@ -159,8 +164,8 @@ func (p *program) clientOf(
 }
 
 // Enter implements remote.Holder.
-func (p *program) Enter() (settled func(), err error) {
-	ticket, no := p.ask(p.self, &gate.Request{Op: jute.OpCreateSession})
+func (p *limitedTier) Enter() (settled func(), err error) {
+	ticket, no := p.admitClient(p.self, &gate.Request{Op: jute.OpCreateSession})
 	switch {
 	case no != nil:
 		return func() {}, no
@@ -170,7 +175,7 @@ func (p *program) Enter() (settled func(), err error) {
 	return func() { ticket.Done(time.Now(), 0) }, nil
 }
 
-// readOp is what ZooKeeper calls a read.
+// readOp returns the ZooKeeper opcode that corresponds to a read.
 func readOp(w tiers.Want) jute.Opcode {
 	switch w {
 	case tiers.WantStat:
@@ -189,7 +194,7 @@ func readOp(w tiers.Want) jute.Opcode {
 	return jute.OpGetData
 }
 
-// writeOp is what ZooKeeper calls a txn.
+// writeOp returns the ZooKeeper opcode that corresponds to a transaction.
 func writeOp(ops []tiers.Op) jute.Opcode {
 	if len(ops) > 1 {
 		return jute.OpMulti

@@ -54,12 +54,12 @@ func TestStock(t *testing.T) {
 			has.Add(1)
 			x.Done(time.Now(), 0)
 			if took := time.Since(begun); took < min(fires, time.Second) ||
-				took > min(fires+lookAgain, time.Second) {
+				took > min(fires+quotaPollInterval, time.Second) {
 				t.Errorf("it has waited for %v, and a watch fired after %v", took, fires)
 			}
 		}
 		if ticket, no := NewPass(noisy).Admit(g, &arm, time.Now()); ticket != nil || no == nil ||
-			no.After < lookAgain {
+			no.After < quotaPollInterval {
 			t.Errorf("a program is told %+v", no)
 		}
 
@@ -84,11 +84,11 @@ func TestStock(t *testing.T) {
 			}
 		})
 		x.Wait(context.Background())
-		if took := time.Since(begun); took > time.Second/2+lookAgain {
+		if took := time.Since(begun); took > time.Second/2+quotaPollInterval {
 			t.Errorf("the limit is over, and it has waited for %v", took)
 		}
 		stop()
-		time.Sleep(countAgain)
+		time.Sleep(maxCountAge)
 		if !ask(&arm).Try(time.Now()) {
 			t.Error("a server that has gone is counted")
 		}

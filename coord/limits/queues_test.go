@@ -18,7 +18,7 @@ func TestLines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tree, g := memtier.New(memtier.Options{}), new(Gate)
 		defer tree.Close()
-		p := Over(tree, g, netip.MustParseAddr("10.0.0.7"), "").(*program)
+		p := Over(tree, g, netip.MustParseAddr("10.0.0.7"), "").(*limitedTier)
 		if err := g.Set([]Limit{{Client: "10.0.0.7", Op: "create", Rate: 5}}); err != nil {
 			t.Fatal(err)
 		}
@@ -66,7 +66,7 @@ func TestLines(t *testing.T) {
 		inOrder(sent)
 
 		// There are bounds, and what is beyond them was not done.
-		sent = create(mostInLine + 10)
+		sent = create(maxQueued + 10)
 		refusals := 0
 		for _, x := range sent {
 			if _, err, done := x.Result(); done && err != nil {
@@ -86,8 +86,8 @@ func TestLines(t *testing.T) {
 				t.Error("it was done although the program has gone")
 			}
 		}
-		if p.lines.any.Load() || p.lines.txns != 0 || p.lines.bytes != 0 {
-			t.Errorf("%d txns of %d bytes are left", p.lines.txns, p.lines.bytes)
+		if p.queues.any.Load() || p.queues.txns != 0 || p.queues.bytes != 0 {
+			t.Errorf("%d txns of %d bytes are left", p.queues.txns, p.queues.bytes)
 		}
 
 		// Nobody waits for longer than five seconds for each, whatever the limit.

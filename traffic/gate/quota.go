@@ -1,0 +1,127 @@
+package gate
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Census counts the sessions and watches of a server's clients for which of returns true. Its cost
+// is linear in the number of clients.
+type Census func(of func(*Client) bool) (sessions, watches int)
+
+// Count adds a server's clients to the usage that session and watch limits count, until stop is
+// called.
+func (g *Gate) Count(c Census) (stop func()) {
+	mine := &c
+	change := func(to func(all []*Census) []*Census) {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		var all []*Census
+		if old := g.servers.Load(); old != nil {
+			all = slices.Clone(*old)
+		}
+		all = to(all)
+		g.servers.Store(&all)
+	}
+	change(func(all []*Census) []*Census { return append(all, mine) })
+	return func() {
+		change(func(all []*Census) []*Census {
+			return slices.DeleteFunc(all, func(c *Census) bool { return c == mine })
+		})
+	}
+}
+
+// census sums the sessions and watches of the matching clients over all registered servers.
+func (g *Gate) census(of func(*Client) bool) (sessions, watches int) {
+	if all := g.servers.Load(); all != nil {
+		for _, c := range *all {
+			s, w := (*c)(of)
+			sessions, watches = sessions+s, watches+w
+		}
+	}
+	return sessions, watches
+}
+
+const (
+	// maxCountAge is how long a usage count is cached.
+	maxCountAge = 100 * time.Millisecond
+	// quotaPollInterval is how often a waiting request rechecks a quota. It is long because
+	// thousands of requests may be waiting.
+	quotaPollInterval = 250 * time.Millisecond
+	// countShare limits recounting to 1/countShare of the elapsed time.
+	countShare = 50
+)
+
+// quota is a slotPool that limits the total watches or sessions of the matching clients.
+//
+// It polls the servers for the actual usage, so they need not report when a watch fires or a
+// session ends. Between polls, it assumes that every admitted request added one.
+type quota struct {
+	limit int
+	count func() int
+
+	known   atomic.Int64 // the last count plus the requests completed since then
+	pending atomic.Int64 // admitted requests that have not completed yet
+	over    atomic.Bool  // the limit was removed, so every request is admitted
+
+	mu   sync.Mutex
+	last time.Time     // time of the last count; guarded by mu
+	rest time.Duration // minimum interval until the next count; guarded by mu
+}
+
+// recount returns the current usage, and refreshes it if the last count is older than age. A slow
+// count postpones the next one.
+func (s *quota) recount(age time.Duration) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if begun := time.Now(); begun.Sub(s.last) >= max(age, s.rest) {
+		s.known.Store(int64(s.count()))
+		s.last = time.Now()
+		s.rest = countShare * s.last.Sub(begun)
+	}
+	return int(s.known.Load())
+}
+
+// exceeds adds one to the usage and reports whether it is now above the quota.
+func (s *quota) exceeds() bool {
+	s.recount(maxCountAge)
+	return int(s.known.Add(1)) > s.limit && s.recount(0) > s.limit
+}
+
+// TryAcquire implements slotPool.
+func (s *quota) TryAcquire(int64) bool {
+	s.pending.Add(1)
+	full := func() bool { return int(s.known.Load()+s.pending.Load()) > s.limit }
+	if s.recount(maxCountAge); full() {
+		s.recount(0)
+	}
+	if full() && !s.over.Load() {
+		s.pending.Add(-1)
+		return false
+	}
+	return true
+}
+
+// Acquire implements slotPool.
+func (s *quota) Acquire(ctx context.Context, n int64) error {
+	again := time.NewTicker(quotaPollInterval)
+	defer again.Stop()
+	for !s.TryAcquire(n) {
+		select {
+		case <-again.C:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// Release implements slotPool. The request has completed, so the next count includes its watch or
+// session.
+func (s *quota) Release(int64) {
+	s.known.Add(1)
+	s.pending.Add(-1)
+}
