@@ -109,7 +109,8 @@ func (h handler) restore(w http.ResponseWriter, r *http.Request) {
 		return
 	case r.Header.Get(confirmHeader) != "restore":
 		httpjson.Text(w, http.StatusBadRequest,
-			"a restore replaces the data of the entire cluster: confirm it with the header "+confirmHeader+": restore")
+			"a restore replaces the data of the entire cluster: confirm it with the header "+
+				confirmHeader+": restore")
 		return
 	}
 	done, err := h.cfg.Restore(r.Context(), r.Body)

@@ -74,7 +74,7 @@ func TestCommandsWithoutClients(t *testing.T) {
 	}
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/commands/mntr", nil))
-	if !strings.Contains(w.Body.String(), `"error" : "this member serves no ZooKeeper clients"`) {
+	if !strings.Contains(w.Body.String(), `"error" : "this server does not serve ZooKeeper clients"`) {
 		t.Error(w.Body.String())
 	}
 }

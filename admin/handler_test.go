@@ -206,7 +206,7 @@ func TestAgentsTellOnlyWhatTheyHave(t *testing.T) {
 	}
 	for _, path := range []string{"/v1/members", "/v1/routes", "/v1/backup", "/v1/outcome"} {
 		if code, body := get(t, s, path); code != http.StatusNotImplemented ||
-			!strings.Contains(body, "ask a member") {
+			!strings.Contains(body, "send the request to a member") {
 			t.Errorf("%s: %d %s", path, code, body)
 		}
 	}

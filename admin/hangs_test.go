@@ -72,13 +72,14 @@ func TestDoorOfAMemberThatHangs(t *testing.T) {
 		}
 		if took > time.Second || s.Ready || s.AsOf == nil || s.Member != "one" ||
 			len(s.Hangs) != 2 ||
-			!strings.HasPrefix(s.Hangs[0], "its data has not answered for 500ms: see "+
-				"goroutine ") ||
+			!strings.HasPrefix(s.Hangs[0],
+				"reading the member's status has been blocked for 500ms: see "+
+					"goroutine ") ||
 			!strings.HasPrefix(s.Hangs[1], "the vault is shut, for 3s: see goroutine ") {
 			t.Errorf("after %v: %+v", took, s)
 		}
 		for path, want := range map[string]string{
-			"/healthz": "ok", "/readyz": "this member hangs", "/metrics": "\nstrata_hangs 2\n",
+			"/healthz": "ok", "/readyz": "this member is stalled", "/metrics": "\nstrata_hangs 2\n",
 			"/v1/debug": "it goes wrong", "/debug/pprof/": "goroutine",
 			"/debug/pprof/goroutine?debug=1": "admin_test",
 		} {

@@ -15,7 +15,8 @@ type Leave func(ctx context.Context, force bool) error
 // that a misdirected request cannot remove the wrong one.
 func (h handler) leave(w http.ResponseWriter, r *http.Request) {
 	if h.cfg.Leave == nil {
-		h.notImplemented(w, "this member is embedded: only its application can make it leave the cluster")
+		h.notImplemented(w,
+			"this member is embedded: only its application can make it leave the cluster")
 		return
 	}
 	if want := "leave " + h.monitor.currentStatus().Member; r.Header.Get(confirmHeader) != want {

@@ -42,7 +42,8 @@ func (h handler) changeMember(w http.ResponseWriter, r *http.Request) {
 		return
 	case r.Header.Get(confirmHeader) != "members":
 		httpjson.Text(w, http.StatusBadRequest,
-			"this request changes the cluster membership: confirm it with the header "+confirmHeader+": members")
+			"this request changes the cluster membership: confirm it with the header "+
+				confirmHeader+": members")
 		return
 	}
 	q := r.URL.Query()

@@ -92,7 +92,8 @@ func newCollector(d *monitor) *collector {
 	gauge(&c.memberOnly, "raft_applied_index",
 		"Index of the last Raft log entry that this member has applied.",
 		func(s *sample) float64 { return float64(s.AppliedIndex) })
-	gauge(&c.memberOnly, "raft_has_leader", "1 if this member knows the current leader, otherwise 0.",
+	gauge(&c.memberOnly, "raft_has_leader",
+		"1 if this member knows the current leader, otherwise 0.",
 		func(s *sample) float64 { return boolToFloat(s.Leader != "") })
 	gauge(&c.memberOnly, "znodes",
 		"Number of znodes in the replicated tree (strong and readonly routes).",
@@ -101,14 +102,16 @@ func newCollector(d *monitor) *collector {
 		func(s *sample) float64 { return float64(s.Ephemerals) })
 	gauge(&c.memberOnly, "data_bytes", "Size of the data in the replicated tree.",
 		func(s *sample) float64 { return float64(s.DataBytes) })
-	gauge(&c.memberOnly, "version_bytes", "Approximate memory used by the version history of znodes.",
+	gauge(&c.memberOnly, "version_bytes",
+		"Approximate memory used by the version history of znodes.",
 		func(s *sample) float64 { return float64(s.VersionBytes) })
 	gauge(&c.memberOnly, "eventual_znodes", "Number of znodes on eventual routes at this member.",
 		func(s *sample) float64 { return float64(s.EventualZnodes) })
 	gauge(&c.memberOnly, "eventual_ephemerals",
 		"Number of ephemeral znodes on eventual routes at this member.",
 		func(s *sample) float64 { return float64(s.EventualEphemerals) })
-	gauge(&c.memberOnly, "eventual_data_bytes", "Size of the data on eventual routes at this member.",
+	gauge(&c.memberOnly, "eventual_data_bytes",
+		"Size of the data on eventual routes at this member.",
 		func(s *sample) float64 { return float64(s.EventualDataBytes) })
 	gauge(&c.memberOnly, "eventual_kept", "Number of ephemeral znodes on eventual routes that are "+
 		"retained because their member is unreachable and no quorum can confirm that their "+

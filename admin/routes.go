@@ -66,7 +66,8 @@ func (h handler) changeRoutes(w http.ResponseWriter, r *http.Request) {
 		return
 	case !c.Dry && r.Header.Get(confirmHeader) != "routes":
 		httpjson.Text(w, http.StatusBadRequest,
-			"a route change can hide znodes from clients: confirm it with the header "+confirmHeader+": routes")
+			"a route change can hide znodes from clients: confirm it with the header "+
+				confirmHeader+": routes")
 		return
 	}
 	a, err := h.cfg.ChangeRoutes(r.Context(), c)

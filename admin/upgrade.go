@@ -24,7 +24,8 @@ func (h handler) upgrade(w http.ResponseWriter, r *http.Request) {
 		return
 	case r.Header.Get(confirmHeader) != "upgrade":
 		httpjson.Text(w, http.StatusBadRequest, "after this upgrade, members that run earlier "+
-			"releases can no longer join the cluster: confirm it with the header "+confirmHeader+": upgrade")
+			"releases can no longer join the cluster: confirm it with the header "+
+			confirmHeader+": upgrade")
 		return
 	}
 	if err := h.cfg.Upgrade(r.Context()); err != nil {

@@ -20,7 +20,7 @@ func TestParseAdminUsers(t *testing.T) {
 		"alice: {role: read, token: secret-secret-secret}\n" +
 			"bob: {role: read, token: secret-secret-secret}": "line 2",
 		"a: {role: read, certificate: CN=a}\n" +
-			"b: {role: read, certificate: CN=a}": "certificate of a",
+			"b: {role: read, certificate: CN=a}": "same certificate as user a",
 	} {
 		if _, err := parseAdminUsers([]byte(text)); err == nil ||
 			!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {

@@ -86,6 +86,8 @@ function needs() {
 
 const column = (...inside) => h("div", {class: "column"}, inside);
 
+const lines = (first, second) => [first, h("br", {}), second];
+
 const tile = (id, name, text, note) =>
   h(
     "section",
@@ -130,7 +132,7 @@ export function view() {
         "clients",
         "Client connections",
         number(s.connections),
-        `${count(s.sessions, "session")}, ${count(s.watches, "watch", "watches")}`,
+        lines(count(s.sessions, "session"), count(s.watches, "watch", "watches")),
       ),
       !isAgent() &&
         tile(
@@ -145,7 +147,7 @@ export function view() {
           "disk",
           "Free disk space",
           bytes(disk.free_bytes),
-          `fsync ${few(disk.fsync_recent_ms)} ms, max ${few(disk.fsync_max_ms)} ms`,
+          lines(`fsync ${few(disk.fsync_recent_ms)} ms`, `max ${few(disk.fsync_max_ms)} ms`),
         ),
       s.certificates && expiry(s.certificates),
     ),

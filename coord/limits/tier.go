@@ -82,7 +82,9 @@ func (p *limitedTier) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 
 // Follow implements tiers.Tier. It is not throttled, because its callers are servers that throttle
 // their own clients. It first flushes the session's queued writes to preserve their order.
-func (p *limitedTier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
+func (p *limitedTier) Follow(
+	ctx context.Context, q tiers.Query, after *tiers.Pending,
+) *tiers.Pending {
 	if p.queues.any.Load() {
 		p.LetGo(q.Session)
 	}
@@ -140,7 +142,9 @@ func (p *limitedTier) admit(
 	return p.admitClient(who, r)
 }
 
-func (p *limitedTier) admitClient(who gate.Client, r *gate.Request) (*gate.Ticket, *tiers.LimitedError) {
+func (p *limitedTier) admitClient(
+	who gate.Client, r *gate.Request,
+) (*gate.Ticket, *tiers.LimitedError) {
 	ticket, no := gate.NewPass(who).Admit(p.gate, r, time.Now())
 	if no != nil {
 		return nil, &tiers.LimitedError{Limit: no.Limit, After: no.After}

@@ -10,7 +10,7 @@ import (
 
 func TestWrappersForwardCapabilities(t *testing.T) {
 	wrappertest.Check(t, wrappertest.Wrapper{
-		Type:          "program",
+		Type:          "limitedTier",
 		Wrap:          func(inner tiers.Tier) tiers.Tier { return Over(inner, new(Gate), netip.Addr{}, "") },
 		HidesUncopied: "a second view would overtake the throttled transactions of the first",
 	})

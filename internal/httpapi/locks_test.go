@@ -25,7 +25,7 @@ func TestLocksAtAnAgent(t *testing.T) {
 		_ = json.Unmarshal(w.Body.Bytes(), &list) // or it is an error
 		return w.Code, w.Body.String(), list
 	}
-	if code, body, _ := ask(""); code != 503 || !strings.Contains(body, "/readyz says why") {
+	if code, body, _ := ask(""); code != 503 || !strings.Contains(body, "see /readyz") {
 		t.Errorf("before there is a cluster: %d %s", code, body)
 	}
 	create := func(session tiers.SessionID, path, data string, acl []tiers.ACL) {
@@ -58,7 +58,7 @@ func TestLocksAtAnAgent(t *testing.T) {
 	code, body, list := ask("?like=a")
 	if code != 200 || list.Count != 1 || list.Locks[0].Path != "/locks/a" ||
 		list.Locks[0].Holders[0].Name != "nightly" || list.Locks[0].Waiting[0].Name != "import" ||
-		!strings.HasPrefix(list.Note, "An agent shows the locks below /locks. ") {
+		!strings.HasPrefix(list.Note, "This agent lists only the locks under /locks. ") {
 		t.Errorf("%d %s", code, body)
 	}
 	for like, want := range map[string]string{

@@ -47,7 +47,7 @@ func TestLimitsOverHTTP(t *testing.T) {
 				case w.Code == http.StatusOK && w.Body.String() == "answered":
 					answered++
 				case w.Code == http.StatusTooManyRequests && w.Header().Get("Retry-After") != "" &&
-					strings.Contains(w.Body.String(), "the limit for"):
+					strings.Contains(w.Body.String(), "rate limit for"):
 					refused++
 				default:
 					t.Fatalf("%s %s: %d %v %s", method, target, w.Code, w.Header(), w.Body)

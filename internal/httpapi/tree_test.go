@@ -60,7 +60,7 @@ func TestTreeOverHTTP(t *testing.T) {
 		{"DELETE", "?path=/a/x&version=1&below=true", "409 "},
 		{"DELETE", "?path=/a/x", "400 version="},
 		{"DELETE", "?path=/&version=0", "400 path="},
-		{"DELETE", "?path=/zookeeper/strata&version=0", "400 /zookeeper/strata is"},
+		{"DELETE", "?path=/zookeeper/strata&version=0", "400 cannot delete /zookeeper/strata:"},
 		{"GET", "/find?like=limits", `"count":2,"whole":true}`},
 		{"DELETE", "?path=/a/x&version=0&below=true", `{"deleted":"/a/x"}`},
 		{"GET", "?path=/a/x", "404 "},

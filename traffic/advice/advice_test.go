@@ -46,7 +46,7 @@ func TestHabits(t *testing.T) {
 				w.ask("10.0.0.1", "getData", "/config/app")
 			}
 		},
-		"10.0.0.1, like 2 others, reads /config/app 30 times in 9s, without a " +
+		"10.0.0.1 (and likewise 2 other clients) reads /config/app 30 times in 9s, without a " +
 			"watch": func(w *world) {
 			for range 30 {
 				for i := range 3 {
@@ -118,12 +118,12 @@ func TestHabits(t *testing.T) {
 				w.ask("10.0.0.1", "getData", "/b")
 			}
 		},
-		"10.0.0.1 fails with NoNode at delete of /a, 25 times in 2s": func(w *world) {
+		"10.0.0.1 gets error NoNode from delete on /a, 25 times in 2s": func(w *world) {
 			for range 25 {
 				w.ask("10.0.0.1", "delete", "/a", missing)
 			}
 		},
-		"10.0.0.1 writes to /a what is there already, 39 of 40 times": func(w *world) {
+		"10.0.0.1 rewrites /a with an unchanged value, 39 of 40 times": func(w *world) {
 			for range 40 {
 				w.ask("10.0.0.1", "setData", "/a", constant)
 			}
@@ -143,8 +143,8 @@ func TestHabits(t *testing.T) {
 				w.now = w.now.Add(time.Hour)
 			}
 		},
-		"10.0.0.1 wants to create the ephemeral /leader, which is there already, and does not " +
-			"look whose it is": func(w *world) {
+		"10.0.0.1 fails to create the ephemeral znode /leader because it already exists, and " +
+			"does not check its owner": func(w *world) {
 			w.ask("10.0.0.1", "create", "/leader", missing, ephemeral, func(r *traffic.Request) {
 				r.Error = "NodeExists"
 			})
@@ -152,7 +152,7 @@ func TestHabits(t *testing.T) {
 				w.ask("10.0.0.1", "exists", "/app", watched)
 			}
 		},
-		"10.0.0.0, like 9 others, waits for its turn at one lock, " +
+		"10.0.0.0 (and likewise 9 other clients) waits for the heavily contended lock " +
 			"/locks/all": func(w *world) {
 			for i := range 100 {
 				client := fmt.Sprintf("10.0.0.%d", i%10)
@@ -161,18 +161,19 @@ func TestHabits(t *testing.T) {
 				w.ask(client, "exists", fmt.Sprintf("/locks/all/lock-%010d", i), watched)
 			}
 		},
-		"10.0.0.1 reads /a, which has 1024 KiB, 50 times in 5s, together 50 MiB": func(w *world) {
+		"10.0.0.1 reads the large value /a (1024 KiB), 50 times in 5s, " +
+			"50 MiB in total": func(w *world) {
 			w.ask("10.0.0.2", "getData", "/a", large)
 			for range 50 {
 				w.ask("10.0.0.1", "getData", "/a", large)
 			}
 		},
-		"10.0.0.1 reads and writes /a, which has 1024 KiB, 2 times in a second, " +
-			"together 2048 KiB": func(w *world) {
+		"10.0.0.1 reads and writes the large value /a (1024 KiB), 2 times in a second, " +
+			"2048 KiB in total": func(w *world) {
 			w.ask("10.0.0.1", "getData", "/a", large)
 			w.ask("10.0.0.1", "setData", "/a", func(r *traffic.Request) { r.In = 1 << 20 })
 		},
-		"10.0.0.1 lists the children of /a, which take 1024 KiB, once": func(w *world) {
+		"10.0.0.1 lists the children of /a (1024 KiB per response), once": func(w *world) {
 			w.ask("10.0.0.1", "getChildren", "/a", large)
 		},
 	} {
@@ -199,7 +200,7 @@ func TestOpenSessions(t *testing.T) {
 		}
 		found := w.Findings(10) // that it connects all the time is one
 		if len(found) != want || !back && !slices.ContainsFunc(found, func(f Finding) bool {
-			return f.What == "10.0.0.1 leaves sessions open when it goes, 30 times in 3s"
+			return f.What == "10.0.0.1 disconnects without closing its session, 30 times in 3s"
 		}) {
 			t.Errorf("back: %v: %+v", back, found)
 		}

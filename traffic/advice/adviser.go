@@ -234,7 +234,8 @@ func (a *Adviser) Left(l *traffic.Left) {
 func (a *Adviser) trackClaims(at clientPath, r *traffic.Request) {
 	if c, ok := a.claims.Get(at.clientKey); ok {
 		switch {
-		case c.path == at.path || r.At.Sub(c.last) > maxMeanInterval: // checked, or a gap in the data
+		case c.path == at.path || r.At.Sub(c.last) > maxMeanInterval:
+			// The client checked the znode, or may have done so while it was not observed.
 			a.claims.Remove(at.clientKey)
 		case r.At.Sub(c.made) > blindFor:
 			getOrCreate(a.ignored, clientPath{at.clientKey, c.path}).add(c.made)

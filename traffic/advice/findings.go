@@ -30,7 +30,8 @@ func each[K comparable, V any](l *simplelru.LRU[K, *V], f func(K, *V)) {
 }
 
 func (a *Adviser) readFindings() (all []finding) {
-	whole := make(map[clientPath]*listing) // these clients are not also reported for polling each child
+	// A client that scans all children is not also reported for polling each of them.
+	whole := make(map[clientPath]*listing)
 	each(a.lists, func(at sessionPath, l *listing) {
 		x := *l
 		if x.endRound(); x.rounds == 0 {
@@ -139,14 +140,14 @@ func (a *Adviser) writeFindings() (all []finding) {
 
 func (a *Adviser) sizeFindings() (all []finding) {
 	each(a.large, func(at clientPath, s *transferStats) {
-		all = append(all, finding{LargeValues, at.path, &at.clientKey, s.lastSeen(), s.count, fmt.Sprintf(
-			"%s the large value %s (%d KiB), %s",
-			s.verb(), at.path, s.bytes>>10, s.text(a.partly))})
+		all = append(all, finding{LargeValues, at.path, &at.clientKey, s.lastSeen(), s.count,
+			fmt.Sprintf("%s the large value %s (%d KiB), %s",
+				s.verb(), at.path, s.bytes>>10, s.text(a.partly))})
 	})
 	each(a.wide, func(at clientPath, s *transferStats) {
-		all = append(all, finding{WideParents, at.path, &at.clientKey, s.lastSeen(), s.count, fmt.Sprintf(
-			"lists the children of %s (%d KiB per response), %s", at.path, s.bytes>>10,
-			s.text(a.partly))})
+		all = append(all, finding{WideParents, at.path, &at.clientKey, s.lastSeen(), s.count,
+			fmt.Sprintf("lists the children of %s (%d KiB per response), %s", at.path, s.bytes>>10,
+				s.text(a.partly))})
 	})
 	return all
 }

@@ -37,8 +37,8 @@ func Listen(ctx context.Context, device string, cfg Config) (Stats, error) {
 	if cfg.Listens != nil {
 		cfg.Listens()
 	}
-	return Follow(context.WithoutCancel(ctx), &liveSource{ctx: ctx, ring: ring}, layers.LinkTypeEthernet,
-		cfg)
+	return Follow(context.WithoutCancel(ctx), &liveSource{ctx: ctx, ring: ring},
+		layers.LinkTypeEthernet, cfg)
 }
 
 // liveSource returns the packets captured before ctx is done, and then io.EOF.

@@ -209,21 +209,21 @@ func TestWhoIsMeant(t *testing.T) {
 func TestWhatIsNoLimit(t *testing.T) {
 	long := strings.Repeat("x", maxSelectorLength+1)
 	for want, l := range map[string]Limit{
-		"say whom":          {Rate: 1},
-		"say how much":      {Client: "10.0.0.7"},
-		"want an address":   {Client: "example.org", Rate: 1},
-		"10.0.0.0/24":       {Client: "10.0.0.0/99", Rate: 1},
-		"want an id":        {Session: "seven", Rate: 1},
-		"SCHEME:ID":         {Identity: "alice", Rate: 1},
-		"a path like":       {Path: "config", Rate: 1},
-		"getData or create": {Op: "ping", Rate: 1},
-		"too many":          {Tag: long, Rate: 1},
-		"requests a second": {Tag: "x", Rate: -1},
-		"negative":          {Tag: "x", Rate: 1, Bytes: -1},
-		"can't be negative": {Tag: "x", Sessions: -1},
-		"by client: leave":  {Tag: "x", Path: "/a", Watches: 1},
-		"like x509:CN=web":  {Identity: "digest:alice", Sessions: 1},
-		"when it has one":   {Tag: "x", Sessions: 1},
+		"no selector":              {Rate: 1},
+		"no maximum":               {Client: "10.0.0.7"},
+		"want an address":          {Client: "example.org", Rate: 1},
+		"10.0.0.0/24":              {Client: "10.0.0.0/99", Rate: 1},
+		"want a session ID":        {Session: "seven", Rate: 1},
+		"SCHEME:ID":                {Identity: "alice", Rate: 1},
+		"a path like":              {Path: "config", Rate: 1},
+		"getData or create":        {Op: "ping", Rate: 1},
+		"too long":                 {Tag: long, Rate: 1},
+		"requests per second":      {Tag: "x", Rate: -1},
+		"negative":                 {Tag: "x", Rate: 1, Bytes: -1},
+		"must not be negative":     {Tag: "x", Sessions: -1},
+		"by client, not by path":   {Tag: "x", Path: "/a", Watches: 1},
+		"like x509:CN=web":         {Identity: "digest:alice", Sessions: 1},
+		"until the session exists": {Tag: "x", Sessions: 1},
 	} {
 		g := New()
 		if err := g.Set([]Limit{l}); err == nil || !strings.Contains(err.Error(), want) || g.Any() {

@@ -33,7 +33,7 @@ func TestSlowRequests(t *testing.T) {
 			t.Errorf("quick requests: %s", out.String())
 		}
 		ask(120 * time.Millisecond)
-		const want = `msg="a request took long" op=getData took=120ms path=/a tag=shop ` +
+		const want = `msg="slow request" op=getData took=120ms path=/a tag=shop ` +
 			"client=10.0.0.1:5000\n"
 		if !strings.HasSuffix(out.String(), want) {
 			t.Errorf("%s, want %s", out.String(), want)

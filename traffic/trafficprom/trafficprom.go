@@ -97,7 +97,9 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 
 // collectRates exports the request rate of each row, labeled with the row's name. seconds is the
 // period that the rows cover.
-func collectRates(ch chan<- prometheus.Metric, desc *prometheus.Desc, rows []book.Row, seconds float64) {
+func collectRates(
+	ch chan<- prometheus.Metric, desc *prometheus.Desc, rows []book.Row, seconds float64,
+) {
 	rates := make(map[string]float64) // sums rows whose names are equal after truncation
 	for i := range rows {
 		name := rows[i].Name

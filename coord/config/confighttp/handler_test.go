@@ -90,7 +90,7 @@ func TestHandler(t *testing.T) {
 		{409, `has changed since you looked`, "PUT", "rollback" + at + "&seen=2&version=0", ""},
 		{200, `"version":4}`, "PUT", "value" + at + "&seen=3", "c\n"},
 		{200, `"version":5}`, "PUT", "rollback" + at + "&seen=4&version=0", ""},
-		{400, "want the number of a version, or -1", "PUT", "value" + at + "&seen=x", ""},
+		{400, "want a version number, or -1", "PUT", "value" + at + "&seen=x", ""},
 		{200, `{"staged":[],"releases":[{"name":"sale","message":"more","time":`, "GET", "releases?most=1", ""},
 		{200, `"diff":"--- version 5\n+++ version 6\n@@ -1 +1 @@\n-a\n+z\n"}],"since":[]}`, "GET", "releases/sale", ""},
 		{200, `{"name":"sale-undone","message":"takes back sale","undid":"sale"`, "PUT", "releases/sale/rollback", ""},
@@ -105,7 +105,7 @@ func TestHandler(t *testing.T) {
 		{400, "want a number", "GET", "releases?most=x", ""},
 		{404, "this version is not kept", "GET", "value" + at + "&version=9", ""},
 		{404, "does not exist", "GET", "log?path=/none", ""},
-		{400, "want the number of a version", "GET", "value" + at + "&version=x", ""},
+		{400, "want a version number", "GET", "value" + at + "&version=x", ""},
 		{400, "version=NUMBER", "PUT", "rollback" + at, ""},
 		{400, "want a path like", "GET", "log", ""},
 	} {

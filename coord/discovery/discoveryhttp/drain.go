@@ -10,7 +10,7 @@ import (
 
 const (
 	// stopReason is Instance.Why of the instances that Drain has marked.
-	stopReason = "the agent of its host stops"
+	stopReason = "the agent on its host is stopping"
 	// drainRecheck is how long Drain waits for the marks of processes that stop at the same time.
 	drainRecheck = 250 * time.Millisecond
 )

@@ -70,14 +70,14 @@ func TestDrainOverHTTP(t *testing.T) {
 		f.wants(201, "", "PUT", api+"/a:1", "")
 		f.wants(201, "", "PUT", api+"/b:1", "")
 		f.wants(201, "", "PUT", "/v1/services/web/drain", `{"address": "c:1"}`)
-		f.wants(200, "callers begin no new calls", "PUT", api+"/a:1/drain?why=a+new+disk", "")
+		f.wants(200, "callers send it no new requests", "PUT", api+"/a:1/drain?why=a+new+disk", "")
 		pass(time.Second)
 		f.wants(200, `"ready":false,`, "GET", api+"/a:1", "")
 		f.wants(200, `"by":"ann","why":"a new disk"`, "GET", api+"/a:1", "")
 		f.wants(200, `{"service":"api","instances":2,"ready":1,"rule":"live"`, "GET",
 			"/v1/services?counts=true&like=AP", "")
 		f.wants(200, `{"services":["web"]}`, "GET", "/v1/services?like=web", "")
-		f.wants(200, "takes calls again", "DELETE", api+"/a:1/drain", "")
+		f.wants(200, "is no longer drained", "DELETE", api+"/a:1/drain", "")
 		pass(time.Second)
 		f.wants(200, `"state":"passing","ready":true,`, "GET", api+"/a:1", "")
 		f.wants(404, "api has no instance none", "PUT", api+"/none/drain", "")
@@ -141,11 +141,11 @@ func TestAnotherFront(t *testing.T) {
 		pass(time.Second)
 		gone = 0
 		stopFirst()
-		first.wants(503, "ask another one", "PUT", api+"/a", body)
+		first.wants(503, "retry at another member", "PUT", api+"/a", body)
 		pass(10 * time.Second)
 		second, stopSecond := c.front(t, discoveryhttp.Config{})
 		defer stopSecond()
-		second.wants(409, "at a:1, and its program renews it every 30s", "PUT", api+"/a", `{"address": "b:1"}`)
+		second.wants(409, "at a:1, registered with a TTL of 30s", "PUT", api+"/a", `{"address": "b:1"}`)
 		second.wants(201, "", "PUT", api+"/a", body)
 		pass(15 * time.Second)
 		// A program may also go back and forth, through a proxy for example.
@@ -180,7 +180,7 @@ func TestDrain(t *testing.T) {
 		}
 		other.wants(201, "", "PUT", api+"/c:1", "")
 		f.Drain(t.Context())
-		f.wants(503, "ask another one", "PUT", api+"/a:1", "")
+		f.wants(503, "retry at another member", "PUT", api+"/a:1", "")
 		synctest.Wait()
 		if s := other.get(api); told(&s) != "a:1=draining b:1=draining c:1" ||
 			s.Instances[0].Ready || s.Rule != "live" {
@@ -233,13 +233,13 @@ func TestTaken(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		f.wants(409, "at a:1, of a program with a session", "PUT", api+"/a:1", "")
+		f.wants(409, "at a:1, owned by a client session", "PUT", api+"/a:1", "")
 		f.wants(409, "strata services drain api a:1", "DELETE", api+"/a:1", "")
 		if err := r.Close(); err != nil {
 			t.Error(err)
 		}
 		f.wants(201, "", "PUT", api+"/a:1", "")
-		f.wants(409, "at a:1, and its program renews it every 30s", "PUT", api+"/a:1", `{"address": "a:2"}`)
+		f.wants(409, "at a:1, registered with a TTL of 30s", "PUT", api+"/a:1", `{"address": "a:2"}`)
 		// A program with a session takes it over, as always: the last one wins.
 		if r, err = discovery.Register(t.Context(), f, "/services/api",
 			discovery.Instance{Addr: "a:1"}); err != nil {
@@ -247,7 +247,7 @@ func TestTaken(t *testing.T) {
 		}
 		defer r.Close()
 		pass(time.Second)
-		f.wants(409, "at a:1, of a program with a session", "PUT", api+"/a:1", "")
+		f.wants(409, "at a:1, owned by a client session", "PUT", api+"/a:1", "")
 		pass(time.Minute)
 		if s := f.get(api); told(&s) != "a:1" {
 			t.Errorf("%+v", s)
@@ -275,33 +275,33 @@ func TestRefusals(t *testing.T) {
 			{400, "not a wildcard", "PUT", api + "/a", `{"address": "[::]:80"}`},
 			{400, "not a multicast", "PUT", api + "/224.0.0.1:80", ""},
 			{400, `unknown field "addr"`, "PUT", api + "/a", `{"addr": "a:1"}`},
-			{400, `"weight" is a string, and has to be a number`, "PUT", api + "/a", `{"weight": "1"}`},
-			{400, `"address" is a number, and has to be a string`, "PUT", api + "/a", `{"address": 1}`},
-			{400, `the body is an array, and has to be an object`, "PUT", api + "/a", `[]`},
-			{400, `has to be a whole number`, "PUT", api + "/a", `{"ports": {"a": 1.5}}`},
+			{400, `"weight" is a string, but must be a number`, "PUT", api + "/a", `{"weight": "1"}`},
+			{400, `"address" is a number, but must be a string`, "PUT", api + "/a", `{"address": 1}`},
+			{400, `the body is an array, but must be an object`, "PUT", api + "/a", `[]`},
+			{400, `must be a whole number`, "PUT", api + "/a", `{"ports": {"a": 1.5}}`},
 			{400, `want 1 to 65535`, "PUT", api + "/a:1", `{"ports": {"a": 70000}}`},
 			{400, `"state": "draining"`, "PUT", api + "/a:1", `{"weight": 0}`},
-			{400, `there are passing`, "PUT", api + "/a:1", `{"state": "fine"}`},
+			{400, `want passing`, "PUT", api + "/a:1", `{"state": "fine"}`},
 			{400, `from 1s to 24h`, "PUT", api + "/a:1", `{"ttl": "30"}`},
 			{400, `from 1s to 24h`, "PUT", api + "/a:1", `{"ttl": "1ms"}`},
-			{400, `0 is idle`, "PUT", api + "/a:1", `{"load": -1}`},
-			{400, `a:1 in the path`, "PUT", api + "/a:1", `{"id": "b"}`},
-			{400, `more follows`, "PUT", api + "/a:1", `{} {}`},
-			{400, `the body: `, "PUT", api + "/a:1", `address=a`},
+			{400, `0 (idle)`, "PUT", api + "/a:1", `{"load": -1}`},
+			{400, `a:1 in the URL`, "PUT", api + "/a:1", `{"id": "b"}`},
+			{400, `unexpected data after`, "PUT", api + "/a:1", `{} {}`},
+			{400, `invalid request body: `, "PUT", api + "/a:1", `address=a`},
 			{413, `65536 bytes`, "PUT", api + "/a:1", `{"why": "` + strings.Repeat("x", 64<<10) + `"}`},
 			{400, `longer than 255`, "PUT", api + "/" + long, ""},
 			{400, `longer than 255`, "GET", "/v1/services/" + long, ""},
-			{400, `has a slash`, "PUT", api + "/a%2Fb", ""},
+			{400, `must not contain a slash`, "PUT", api + "/a%2Fb", ""},
 			{400, `control characters`, "GET", "/v1/services/a%00", ""},
 			{400, `control characters`, "GET", "/v1/services/a%2F%2Fb", ""},
 			{400, `control characters`, "GET", "/v1/services/..%2Flocks", ""},
-			{400, `wait needs index`, "GET", api + "?wait=3s", ""},
-			{400, `want the number`, "GET", api + "?index=x", ""},
+			{400, `wait parameter requires index`, "GET", api + "?wait=3s", ""},
+			{400, `want the index`, "GET", api + "?index=x", ""},
 			{400, `at most 10m`, "GET", api + "?index=1&wait=30", ""},
 			{400, `at most 10m`, "GET", api + "?index=1&wait=1h", ""},
 			{404, `see /v1/openapi.yaml`, "GET", "/v1/services/a/b/c", ""},
-			{405, `takes GET, PUT, DELETE, and not POST`, "POST", api + "/a", ""},
-			{405, `takes GET, DELETE, and not PUT`, "PUT", api, ""},
+			{405, `does not support POST: use GET, PUT, DELETE`, "POST", api + "/a", ""},
+			{405, `does not support PUT: use GET, DELETE`, "PUT", api, ""},
 		} {
 			f.wants(x.code, x.words, x.method, x.path, x.body)
 		}
@@ -329,7 +329,7 @@ func TestOutOfReach(t *testing.T) {
 		f.wants(503, "not available now", "GET", "/v1/services", "")
 		f.wants(503, "not available now", "GET", "/v1/http_sd", "")
 		f.wants(503, "not available now", "PUT", "/v1/services/web/a:1", "")
-		f.wants(503, "as soon as the cluster can be reached", "DELETE", api+"/a:1", "")
+		f.wants(503, "as soon as the cluster is reachable", "DELETE", api+"/a:1", "")
 		if took := time.Since(began); took > 30*time.Second {
 			t.Errorf("five refusals took %v", took)
 		}

@@ -56,7 +56,8 @@ type registration struct {
 }
 
 func newRegistrar(node Node, dir string, storage Storage) *registrar {
-	g := &registrar{Node: node, dir: dir, store: newStore(storage), all: make(map[instanceKey]*registration)}
+	g := &registrar{Node: node, dir: dir, store: newStore(storage),
+		all: make(map[instanceKey]*registration)}
 	g.running, g.stop = context.WithCancel(context.Background())
 	if g.store != nil {
 		g.startStore()
@@ -243,7 +244,9 @@ func conflictError(at instanceKey, address string, ttl time.Duration) error {
 
 // register creates the znode of an instance that this process does not hold yet. It takes over an
 // HTTP registration with the same address from another process.
-func (g *registrar) register(ctx context.Context, at instanceKey, x *registration, q *request) error {
+func (g *registrar) register(
+	ctx context.Context, at instanceKey, x *registration, q *request,
+) error {
 	dir := g.dir + "/" + at.service
 	other, err := discovery.Get(ctx, g, dir, at.id)
 	switch {
@@ -358,7 +361,9 @@ const visibilityTimeout = time.Second
 
 // awaitVisible waits until the local view of an instance satisfies right, so that clients can read
 // their own writes.
-func (h *Handler) awaitVisible(ctx context.Context, at instanceKey, right func(*discovery.Instance) bool) {
+func (h *Handler) awaitVisible(
+	ctx context.Context, at instanceKey, right func(*discovery.Instance) bool,
+) {
 	ctx, cancel := context.WithTimeout(ctx, visibilityTimeout)
 	defer cancel()
 	watcher, release, err := h.directory.Use(ctx, at.service)

@@ -77,7 +77,7 @@ func TestBodyThatDoesNotCome(t *testing.T) {
 			took > maxPause {
 			t.Errorf("%+v, %v after %v", answer, err, took)
 		} else if text, err := io.ReadAll(answer.Body); err != nil ||
-			!strings.Contains(string(text), "did not arrive") {
+			!strings.Contains(string(text), "read the request body") {
 			t.Errorf("%s, %v", text, err)
 		}
 		l.conns <- nil

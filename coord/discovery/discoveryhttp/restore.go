@@ -90,7 +90,9 @@ func (g *registrar) connected() bool {
 }
 
 // restoreRound tries each instance once and returns those that need another attempt.
-func (g *registrar) restoreRound(pending map[instanceKey]*registration) map[instanceKey]*registration {
+func (g *registrar) restoreRound(
+	pending map[instanceKey]*registration,
+) map[instanceKey]*registration {
 	var (
 		work   sync.WaitGroup
 		mu     sync.Mutex

@@ -28,7 +28,7 @@ func withControlPlane(t *testing.T, cfg discoveryhttp.Config, test func(*testing
 func TestDrainSurvivesRenewals(t *testing.T) {
 	withControlPlane(t, discoveryhttp.Config{}, func(t *testing.T, f *front) {
 		f.wants(201, "", "PUT", api+"/a:1", "")
-		f.wants(200, "no new calls\n", "PUT", api+"/a:1/drain?why=disk", "")
+		f.wants(200, "no new requests\n", "PUT", api+"/a:1/drain?why=disk", "")
 		for _, state := range []string{"critical", "passing", "critical"} {
 			pass(time.Second)
 			f.wants(200, "", "PUT", api+"/a:1", `{"state":"`+state+`"}`)
@@ -88,7 +88,7 @@ func TestOperatorIdentities(t *testing.T) {
 		f.wants(200, "not durable", "PUT", api+"/a:1/drain", "") // the instance's ACL is open
 		identities = []tiers.Identity{owner}
 		f.wants(200, "", "PUT", api+"/-/policy?policy=fail-closed", "")
-		f.wants(200, "no new calls\n", "PUT", api+"/a:1/drain", "")
+		f.wants(200, "no new requests\n", "PUT", api+"/a:1/drain", "")
 		identities = nil
 		f.wants(403, "", "DELETE", api+"/a:1/drain", "")
 	})

@@ -37,7 +37,7 @@ func TestPoll(t *testing.T) {
 		poll("10m")
 		poll("10m")
 		pass(time.Second)
-		f.wants(503, "2 requests wait", "GET", api+"?index="+strconv.FormatUint(s.Index, 10), "")
+		f.wants(503, "limit of 2 long polls", "GET", api+"?index="+strconv.FormatUint(s.Index, 10), "")
 		f.wants(200, "", "GET", api, "")
 		began = time.Now()
 		f.wants(201, "", "PUT", api+"/b:1", "")
