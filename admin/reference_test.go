@@ -179,7 +179,7 @@ func (w *referenceWriter) writeOpenAPI(title, file string) {
 	fmt.Fprintf(w, "\n## %s\n\nThe [OpenAPI specification](../../%s) defines the JSON schemas.\n",
 		title, file)
 	if shared := doc.Components.Responses["Error"]; shared != nil {
-		fmt.Fprintf(w, "\nAll endpoints share this error response: %s\n", shared.Value.Description)
+		fmt.Fprintf(w, "\nAll endpoints share one error format. %s\n", *shared.Value.Description)
 	}
 	for _, target := range slices.Sorted(maps.Keys(doc.Paths.Map())) {
 		item := doc.Paths.Value(target)

@@ -184,8 +184,8 @@ func (p *Pass) Limited(g *Gate) bool {
 }
 
 // Ask reserves capacity for a request and returns a Ticket to wait on, or nil if no limit applies.
-// The Ticket never delays the request by more than patience.
-func (p *Pass) Ask(g *Gate, r *Request, now time.Time, patience time.Duration) *Ticket {
+// The Ticket never delays the request by more than maxDelay.
+func (p *Pass) Ask(g *Gate, r *Request, now time.Time, maxDelay time.Duration) *Ticket {
 	if !p.Limited(g) {
 		return nil
 	}
@@ -197,9 +197,9 @@ func (p *Pass) Ask(g *Gate, r *Request, now time.Time, patience time.Duration) *
 			continue
 		}
 		if t == nil {
-			t = &Ticket{client: &p.client, asked: now, due: now, late: now.Add(patience)}
+			t = &Ticket{client: &p.client, asked: now, due: now, late: now.Add(maxDelay)}
 		}
-		if due := now.Add(min(m.delay(now, r, patience), patience)); due.After(t.due) {
+		if due := now.Add(min(m.delay(now, r, maxDelay), maxDelay)); due.After(t.due) {
 			t.due, t.by = due, m
 		}
 		t.slots = m.appendSlots(t.slots, r)

@@ -129,22 +129,22 @@ func (m *meter) appliesTo(r *Request, now time.Time) bool {
 }
 
 // delay reserves tokens for a request and returns how long it must wait. If the wait exceeds
-// patience, no tokens are reserved, because the request will proceed early anyway and the backlog
+// maxDelay, no tokens are reserved, because the request will proceed early anyway and the backlog
 // would otherwise grow without bound.
-func (m *meter) delay(now time.Time, r *Request, patience time.Duration) time.Duration {
+func (m *meter) delay(now time.Time, r *Request, maxDelay time.Duration) time.Duration {
 	var d time.Duration
 	if r.Op == jute.OpCreateSession {
 		return d
 	}
 	if m.rate != nil {
 		d = timeUntilTokens(m.rate, now, 1)
-		if d > patience {
+		if d > maxDelay {
 			return d
 		}
 	}
 	if m.bytes != nil {
 		d = max(d, timeUntilTokens(m.bytes, now, 0))
-		if d > patience {
+		if d > maxDelay {
 			return d
 		}
 		charge(m.bytes, now, r.Bytes)

@@ -242,7 +242,7 @@ components:
               version: {type: integer, format: int64, description: The number of the new version.}
     Error:
       description: >-
-        The request failed, and the body explains why. 400: the request is invalid. 403: permission
+        The body explains the error. 400: the request is invalid. 403: permission
         was denied. 404: the znode, version or release does not exist. 409: the value was modified
         concurrently, or its route keeps no version history. 422: a validation rule rejected the
         value. 503: the cluster is unavailable.
