@@ -46,7 +46,7 @@ type shownZnode struct {
 	Value  string `json:"value,omitempty"`
 	Cut    bool   `json:"cut,omitempty"`
 	Binary bool   `json:"binary,omitempty"` // the data is not UTF-8
-	// Children are sorted, and at most 10,000 of ChildCount.
+	// Children holds the first 10,000 sorted child names, and ChildCount is their total number.
 	Children   []string `json:"children"`
 	ChildCount int      `json:"child_count"`
 }
