@@ -8,7 +8,7 @@ import (
 
 // Quorum is the availability of the voters, as seen from one member. Fields may be added.
 type Quorum struct {
-	Voters    int `json:"voters"`    // in the Raft configuration
+	Voters    int `json:"voters"`    // number of voters in the Raft configuration
 	Available int `json:"available"` // voters that count toward a quorum
 	// FailureTolerance is the number of additional voters that can fail without losing the quorum.
 	// It is also 0 if the quorum is already lost.
@@ -90,7 +90,7 @@ func (s *Status) warnings(now time.Time) (lines []string) {
 	}
 	if s.Role == RoleAgent && s.Ready && s.ReadOnly {
 		lines = append(lines,
-			fmt.Sprintf("member %s has no quorum: strong paths refuse requests", s.Member))
+			fmt.Sprintf("member %s has no quorum: requests to strong paths fail", s.Member))
 	}
 	for _, c := range s.Certificates {
 		if text := c.warning(now); text != "" {

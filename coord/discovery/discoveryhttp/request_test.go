@@ -34,8 +34,8 @@ func FuzzRequest(f *testing.F) {
 			return
 		}
 		i := discovery.Instance{ID: id, Addr: q.Address}
-		q.tell(&i)
-		q.tellState(&i)
+		q.applyTo(&i)
+		q.applyStateTo(&i)
 		if discovery.CheckAddr(i.Addr) != nil || i.TTL < minTTL || i.TTL > maxTTL || i.Load < 0 ||
 			len(i.Why) > maxBody {
 			t.Errorf("%q makes %+v", body, i)
@@ -77,7 +77,7 @@ func TestBodyThatDoesNotCome(t *testing.T) {
 			took > maxPause {
 			t.Errorf("%+v, %v after %v", answer, err, took)
 		} else if text, err := io.ReadAll(answer.Body); err != nil ||
-			!strings.Contains(string(text), "did not arrive") {
+			!strings.Contains(string(text), "read the request body") {
 			t.Errorf("%s, %v", text, err)
 		}
 		l.conns <- nil
