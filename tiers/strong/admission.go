@@ -18,11 +18,11 @@ import (
 type admission struct {
 	open atomic.Bool
 	// knocked has the name of the member that sent something last; capacity 1.
-	knocked chan string
+	lastSender chan string
 }
 
 func newAdmission(open bool) *admission {
-	a := &admission{knocked: make(chan string, 1)}
+	a := &admission{lastSender: make(chan string, 1)}
 	a.open.Store(open)
 	return a
 }
@@ -45,7 +45,7 @@ func (a *admission) admits(rpc raft.RPC) bool {
 	}
 	if c, ok := rpc.Command.(raft.WithRPCHeader); ok {
 		select {
-		case a.knocked <- string(c.GetRPCHeader().ID):
+		case a.lastSender <- string(c.GetRPCHeader().ID):
 		default:
 		}
 	}

@@ -15,7 +15,7 @@ import (
 // it for its readers; the rest of the info is made here. It waits while this member writes another
 // snapshot, and holds up the next one for a moment only: see spool. Errors: ctx's, w's.
 func (t *Tier) Backup(ctx context.Context, w io.Writer, cluster string) (_ BackupInfo, err error) {
-	s, err := t.snapshotter.soon(ctx)
+	s, err := t.snapshotter.snapshotWhenFree(ctx)
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("strong: take a backup: %w", err)
 	}
@@ -34,7 +34,7 @@ func (t *Tier) Backup(ctx context.Context, w io.Writer, cluster string) (_ Backu
 	}
 	kept := &spool{s: t.snapshotter, w: w}
 	defer func() { err = errors.Join(err, kept.end()) }()
-	out := &backupWriter{ctx, kept, counted{sum: sha256.New()}}
+	out := &backupWriter{ctx, kept, checksumWriter{sum: sha256.New()}}
 	head := binary.BigEndian.AppendUint32([]byte(backupMagic), uint32(len(header)))
 	if _, err = out.Write(append(head, header...)); err == nil {
 		_, err = s.WriteTo(out)
@@ -57,7 +57,7 @@ func (t *Tier) Backup(ctx context.Context, w io.Writer, cluster string) (_ Backu
 type backupWriter struct {
 	ctx context.Context
 	w   io.Writer
-	counted
+	checksumWriter
 }
 
 func (b *backupWriter) Write(p []byte) (int, error) {
@@ -65,7 +65,7 @@ func (b *backupWriter) Write(p []byte) (int, error) {
 		return 0, context.Cause(b.ctx)
 	}
 	n, err := b.w.Write(p)
-	if _, sumErr := b.counted.Write(p[:n]); err == nil {
+	if _, sumErr := b.checksumWriter.Write(p[:n]); err == nil {
 		err = sumErr
 	}
 	return n, err

@@ -54,7 +54,7 @@ func ReadBackup(r io.Reader) (BackupInfo, error) {
 // readBackup is ReadBackup, and returns the tree too.
 func readBackup(r io.Reader) (BackupInfo, *tree.Image, error) {
 	b := bufio.NewReaderSize(r, 1<<16)
-	sum := &counted{sum: sha256.New()}
+	sum := &checksumWriter{sum: sha256.New()}
 	summed := io.TeeReader(b, sum)
 	info, err := readBackupHeader(summed)
 	if err != nil {
@@ -123,12 +123,12 @@ func readBackupHeader(r io.Reader) (info BackupInfo, err error) {
 }
 
 // counted computes size and checksum of what is written to it.
-type counted struct {
+type checksumWriter struct {
 	sum hash.Hash
 	n   int64
 }
 
-func (c *counted) Write(b []byte) (int, error) {
+func (c *checksumWriter) Write(b []byte) (int, error) {
 	c.n += int64(len(b))
 	return c.sum.Write(b)
 }

@@ -93,12 +93,12 @@ type Config struct {
 	// Stores replaces the stores in Dir, for tests on fake time.
 	Stores func() (*Stores, error)
 	// sleeps tells for how long the machine has slept; nil: the system's.
-	sleeps *sleepclock.Clock
+	sleepClock *sleepclock.Clock
 	// tune, if set, changes raft's configuration: for tests of this package.
 	tune func(*raft.Config)
 	// old makes the member what release 0.1.0 is in a raised cluster: it reads nothing of a later
 	// level. For tests of this package.
-	old bool
+	firstRelease bool
 	// bugs is empty unless the package is built for the long test campaigns.
 	bugs bugInjector
 	// narrowBacklog queues writes as under heavy overload. For tests of this package.
@@ -142,8 +142,8 @@ func (c *Config) setDefaults() error {
 			return freespace.Of(c.Dir)
 		}
 	}
-	if c.sleeps == nil {
-		c.sleeps = sleepclock.System()
+	if c.sleepClock == nil {
+		c.sleepClock = sleepclock.System()
 	}
 	if c.Clock == nil {
 		c.Clock = time.Now

@@ -45,7 +45,7 @@ func oldMember(t *testing.T) string {
 			takeSnapshot(t, tier)
 		}
 	}
-	tier.reach.note()
+	tier.recorder.record()
 	copyFile := func(name string) {
 		t.Helper()
 		b, err := os.ReadFile(filepath.Join(running, name))

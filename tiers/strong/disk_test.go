@@ -129,7 +129,7 @@ func TestRestartFromDisk(t *testing.T) {
 // puts into the log once more, is not applied.
 func takeSnapshot(t *testing.T, leader *Tier) {
 	t.Helper()
-	if err := leader.members.restate(); err != nil {
+	if err := leader.members.recommitConfig(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := leader.Read(t.Context(), tiers.Query{Path: "/"}); err != nil {

@@ -29,11 +29,11 @@ import (
 type elections struct {
 	*engine
 	detector  *detector
-	space     *space
+	space     *spaceMonitor
 	transport *transport.Transport // set before raft starts
 }
 
-func newElections(e *engine, s *space) *elections {
+func newElections(e *engine, s *spaceMonitor) *elections {
 	d := newDetector(e.cfg.Heartbeat, e.cfg.MaxHeartbeat, time.Now())
 	return &elections{engine: e, detector: d, space: s}
 }
@@ -51,7 +51,7 @@ type preVote struct {
 
 // ahead orders by raft's rule of the more complete log. The name decides between equals, so that
 // all choose the same one.
-func ahead(a preVote, aName string, b preVote, bName string) bool {
+func betterCandidate(a preVote, aName string, b preVote, bName string) bool {
 	switch {
 	case a.LastTerm != b.LastTerm:
 		return a.LastTerm > b.LastTerm
@@ -63,7 +63,7 @@ func ahead(a preVote, aName string, b preVote, bName string) bool {
 
 // run watches over the leader until ctx ends.
 func (el *elections) run(ctx context.Context) {
-	tick := time.NewTicker(el.detector.every)
+	tick := time.NewTicker(el.detector.interval)
 	defer tick.Stop()
 	var busy atomic.Bool // a pre-vote is under way
 	var next time.Time   // no pre-vote before
@@ -76,7 +76,7 @@ func (el *elections) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			held = el.holdOn(held, broken)
+			held = el.startLongPoll(held, broken)
 		case <-broken:
 			held = epoch{} // and another one at the next tick: it may end at once
 		}
@@ -91,13 +91,13 @@ func (el *elections) run(ctx context.Context) {
 		default:
 		}
 		el.checkLeader()
-		el.stretchTimers()
+		el.adjustRaftTimeouts()
 		now := time.Now()
 		if el.raft.State() != raft.Follower || now.Before(next) || busy.Load() ||
 			el.disk.Unfit() != nil {
 			continue
 		}
-		gone, why := el.detector.gone(now)
+		gone, why := el.detector.leaderFailed(now)
 		others, self := el.voters()
 		if self && len(others) == 0 {
 			gone, why = true, "this is the only voter"
@@ -112,7 +112,7 @@ func (el *elections) run(ctx context.Context) {
 		busy.Store(true)
 		el.work.Go(func() {
 			defer busy.Store(false)
-			elected, err := el.preVotes(ctx, others, why)
+			elected, err := el.runPreVote(ctx, others, why)
 			if err != nil {
 				el.log.Debug("no election", "leader", el.epoch().leader, "why", why, "err", err)
 			}
@@ -127,15 +127,15 @@ func (el *elections) run(ctx context.Context) {
 // electionTime returns about how long an election takes. A member that has called for one waits so
 // long.
 func (el *elections) electionTime() time.Duration {
-	_, rtt := el.detector.measures()
+	_, rtt := el.detector.timings()
 	return min(max(el.cfg.Heartbeat/2, 5*rtt), el.cfg.MaxHeartbeat)
 }
 
 // stretchTimers keeps raft's own timers, the second line, behind the detector's bound. They grow
 // with the time without a leader, up to MaxHeartbeat: where an election takes longer than its
 // timeout, as disks or processors are slow, the next one would only begin it again.
-func (el *elections) stretchTimers() {
-	bound, _ := el.detector.measures()
+func (el *elections) adjustRaftTimeouts() {
+	bound, _ := el.detector.timings()
 	want := max(
 		el.cfg.Heartbeat*5/2, bound*5/3,
 		min(el.detector.leaderless(time.Now())/2, el.cfg.MaxHeartbeat),
@@ -154,23 +154,23 @@ func (el *elections) checkLeader() {
 	if el.raft.State() == raft.Leader || e.leader == el.cfg.Name {
 		e = epoch{el.cfg.Name, e.term}
 		el.detector.tick(e, sent)
-		el.detector.answered(e, e, sent, sent, true, false, nil)
+		el.detector.recordProbe(e, e, sent, sent, true, false, nil)
 		return
 	}
 	if !el.detector.tick(e, sent) {
 		return
 	}
-	el.askLeader(e, sent, func() {})
+	el.probeLeader(e, sent, func() {})
 }
 
 // askLeader asks the leader of e whether it leads, tells the detector, and then calls then.
-func (el *elections) askLeader(e epoch, sent time.Time, then func()) {
-	el.peers.Get(e.leader).Go(methodLeads, el.space.report(), func(b []byte, err error) {
+func (el *elections) probeLeader(e epoch, sent time.Time, then func()) {
+	el.peers.Get(e.leader).Go(methodProbe, el.space.report(), func(b []byte, err error) {
 		leads := len(b) >= 8 && binary.BigEndian.Uint64(b) == e.term
 		if leads {
-			el.space.told(string(b[8:]))
+			el.space.setRefusal(string(b[8:]))
 		}
-		el.detector.answered(
+		el.detector.recordProbe(
 			e, el.epoch(), sent, time.Now(), leads, errors.Is(err, syscall.ECONNREFUSED), err,
 		)
 		then()
@@ -179,12 +179,12 @@ func (el *elections) askLeader(e epoch, sent time.Time, then func()) {
 
 // holdOn leaves a call with the leader that is not answered while it leads. Its end is the fastest
 // sign that something is wrong: broken then gets a value. It returns whose call is left there.
-func (el *elections) holdOn(held epoch, broken notify.Signal) epoch {
+func (el *elections) startLongPoll(held epoch, broken notify.Signal) epoch {
 	e := el.epoch()
 	if e == held || e.leader == "" || e.leader == el.cfg.Name {
 		return held
 	}
-	el.peers.Get(e.leader).Go(methodHold, nil, func([]byte, error) {
+	el.peers.Get(e.leader).Go(methodLongPoll, nil, func([]byte, error) {
 		if e == el.epoch() {
 			broken.Set()
 		}
@@ -193,11 +193,11 @@ func (el *elections) holdOn(held epoch, broken notify.Signal) epoch {
 }
 
 // holdLimit bounds how long a call is held: its caller may be gone.
-const holdLimit = 10 * time.Second
+const longPollTimeout = 10 * time.Second
 
 // handleHold answers holdOn, by returning when this member does not lead any more.
-func (el *elections) handleHold(ctx context.Context, _ []byte) ([]byte, error) {
-	limit := time.NewTimer(holdLimit)
+func (el *elections) handleLongPoll(ctx context.Context, _ []byte) ([]byte, error) {
+	limit := time.NewTimer(longPollTimeout)
 	defer limit.Stop()
 	for {
 		moved := el.lead.changed()
@@ -216,24 +216,24 @@ func (el *elections) handleHold(ctx context.Context, _ []byte) ([]byte, error) {
 
 // handleLeads answers askLeader: the term in which this member leads, or 0, in 8 bytes; and why
 // clients are refused for want of room, in words.
-func (el *elections) handleLeads(report []byte) ([]byte, error) {
-	if err := el.space.hear(report); err != nil {
+func (el *elections) handleProbe(report []byte) ([]byte, error) {
+	if err := el.space.handleReport(report); err != nil {
 		return nil, err
 	}
 	var term uint64
 	if el.raft.State() == raft.Leader {
 		term = el.raft.CurrentTerm()
 	}
-	return append(binary.BigEndian.AppendUint64(nil, term), el.space.word()...), nil
+	return append(binary.BigEndian.AppendUint64(nil, term), el.space.refusalReason()...), nil
 }
 
 // preVotes asks the other voters but the leader, and has the best one campaign when a majority
 // finds the leader gone. elected: somebody campaigns.
-func (el *elections) preVotes(
+func (el *elections) runPreVote(
 	ctx context.Context, others []string, why string,
 ) (elected bool, err error) {
 	e := el.epoch()
-	mine := el.own(true)
+	mine := el.localPreVote(true)
 	type answer struct {
 		from string
 		preVote
@@ -276,7 +276,7 @@ func (el *elections) preVotes(
 				if have++; have == need { // wait for a better one, but not for long
 					late.Reset(el.electionTime() / 8)
 				}
-				if !a.Unfit && ahead(a.preVote, a.from, best, who) {
+				if !a.Unfit && betterCandidate(a.preVote, a.from, best, who) {
 					best, who = a.preVote, a.from
 				}
 			}
@@ -310,7 +310,7 @@ func (el *elections) preVotes(
 }
 
 // own returns this member's answer in a pre-vote.
-func (el *elections) own(gone bool) preVote {
+func (el *elections) localPreVote(gone bool) preVote {
 	state := el.raft.State()
 	c := preVote{
 		Term: el.raft.CurrentTerm(), Gone: gone && state != raft.Leader,
@@ -324,11 +324,11 @@ func (el *elections) own(gone bool) preVote {
 // handlePreVote answers another member's pre-vote. It asks the leader first: what the caller
 // knows may be seen from here by now.
 func (el *elections) handlePreVote(ctx context.Context, _ []byte) ([]byte, error) {
-	gone, _ := el.detector.gone(time.Now())
+	gone, _ := el.detector.leaderFailed(time.Now())
 	if e := el.epoch(); !gone && e.leader != "" && e.leader != el.cfg.Name &&
 		el.detector.tick(e, time.Now()) {
 		seen := make(chan struct{})
-		el.askLeader(e, time.Now(), func() { close(seen) })
+		el.probeLeader(e, time.Now(), func() { close(seen) })
 		timeout := time.NewTimer(el.electionTime() / 4)
 		defer timeout.Stop()
 		select {
@@ -337,9 +337,9 @@ func (el *elections) handlePreVote(ctx context.Context, _ []byte) ([]byte, error
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
-		gone, _ = el.detector.gone(time.Now())
+		gone, _ = el.detector.leaderFailed(time.Now())
 	}
-	b, err := wire.Marshal(el.own(gone))
+	b, err := wire.Marshal(el.localPreVote(gone))
 	if err != nil {
 		return nil, fmt.Errorf("strong: encode a pre-vote: %w", err)
 	}

@@ -180,7 +180,7 @@ func TestOneHungLeaderAfterAnother(t *testing.T) {
 			begin := time.Now()
 			written := writer.tier.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{set("/x", "v")}})
 			for !slices.ContainsFunc(
-				c.others(leader), func(m *member) bool { return m.tier.leads() != 0 },
+				c.others(leader), func(m *member) bool { return m.tier.leaderTerm() != 0 },
 			) {
 				if time.Since(begin) > time.Minute {
 					t.Fatalf("hung leader %d: none other", i)
@@ -202,7 +202,7 @@ func TestOneHungLeaderAfterAnother(t *testing.T) {
 			}
 			c.net.Thaw(leader.ip)
 			<-time.After(time.Duration(i%5) * 10 * time.Millisecond)
-			for leader.tier.leads() != 0 {
+			for leader.tier.leaderTerm() != 0 {
 				<-time.After(time.Millisecond)
 			}
 		}
@@ -227,7 +227,7 @@ func TestSuccessionAcrossSites(t *testing.T) {
 		if n := c.elections() - before; n != 0 {
 			t.Errorf("%d elections while nothing happened", n)
 		}
-		if bound, rtt := m.tier.elections.detector.measures(); rtt < 40*time.Millisecond ||
+		if bound, rtt := m.tier.elections.detector.timings(); rtt < 40*time.Millisecond ||
 			bound < 4*rtt || bound > 500*time.Millisecond {
 			t.Errorf("bound %v with round trips of at most %v", bound, rtt)
 		}
@@ -251,16 +251,16 @@ func TestDetector(t *testing.T) {
 	now := time.Now()
 	d := newDetector(200*ms, 2*time.Second, now)
 	e := epoch{"m1", 3}
-	gone := func() bool { g, _ := d.gone(now); return g }
+	gone := func() bool { g, _ := d.leaderFailed(now); return g }
 	pass := func(by time.Duration, answer func(sent time.Time)) {
 		for end := now.Add(by); now.Before(end); {
-			now = now.Add(d.every)
+			now = now.Add(d.interval)
 			if d.tick(e, now) && answer != nil {
 				answer(now)
 			}
 		}
 	}
-	yes := func(sent time.Time) { d.answered(e, e, sent, sent.Add(ms), true, false, nil) }
+	yes := func(sent time.Time) { d.recordProbe(e, e, sent, sent.Add(ms), true, false, nil) }
 	pass(time.Second, yes)
 	if gone() {
 		t.Error("a leader that answers is gone")
@@ -280,8 +280,8 @@ func TestDetector(t *testing.T) {
 	if gone() {
 		t.Error("gone because this process was paused")
 	}
-	d.answered(e, e, now.Add(-30*time.Second), now, true, false, nil)
-	if _, rtt := d.measures(); rtt != ms {
+	d.recordProbe(e, e, now.Add(-30*time.Second), now, true, false, nil)
+	if _, rtt := d.timings(); rtt != ms {
 		t.Errorf("round trip %v because this process was paused", rtt)
 	}
 	pass(100*ms, yes)
@@ -289,14 +289,14 @@ func TestDetector(t *testing.T) {
 	old := e
 	e = epoch{"m2", 4}
 	pass(20*ms, nil)
-	d.answered(old, e, now.Add(-time.Second), now, true, false, nil)
-	d.open++
+	d.recordProbe(old, e, now.Add(-time.Second), now, true, false, nil)
+	d.inFlight++
 	// No tick since there is another one.
-	d.answered(e, epoch{"m1", 5}, now.Add(-time.Second), now, true, false, nil)
-	if bound, rtt := d.measures(); bound != 300*ms || rtt != ms {
+	d.recordProbe(e, epoch{"m1", 5}, now.Add(-time.Second), now, true, false, nil)
+	if bound, rtt := d.timings(); bound != 300*ms || rtt != ms {
 		t.Errorf("bound %v, round trip %v after a late answer of an old leader", bound, rtt)
 	}
-	d.answered(e, e, now, now, false, true, errors.New("refused"))
+	d.recordProbe(e, e, now, now, false, true, errors.New("refused"))
 	if !gone() {
 		t.Error("a leader whose address refuses is not gone")
 	}
@@ -304,17 +304,17 @@ func TestDetector(t *testing.T) {
 	if gone() {
 		t.Error("still gone after an answer")
 	}
-	d.answered(e, e, now, now, false, false, nil)
+	d.recordProbe(e, e, now, now, false, false, nil)
 	if !gone() {
 		t.Error("a leader that says no is not gone")
 	}
 	// Long round trips stretch the bound, up to its own.
-	pass(20*ms, func(now time.Time) { d.answered(e, e, now.Add(-200*ms), now, true, false, nil) })
-	if bound, _ := d.measures(); bound != 800*ms {
+	pass(20*ms, func(now time.Time) { d.recordProbe(e, e, now.Add(-200*ms), now, true, false, nil) })
+	if bound, _ := d.timings(); bound != 800*ms {
 		t.Errorf("bound %v with round trips of 200 ms", bound)
 	}
 	pass(40*time.Second, yes)
-	if bound, _ := d.measures(); bound != 300*ms {
+	if bound, _ := d.timings(); bound != 300*ms {
 		t.Errorf("bound %v long after", bound)
 	}
 	e = epoch{"", 4}

@@ -14,7 +14,7 @@ import (
 
 // endings deletes the ephemerals of sessions that own too many for one entry: nobody else could
 // write while they go.
-type endings struct {
+type sessionCleaner struct {
 	*engine
 	tree   *tree.Tree
 	self   *registration
@@ -25,7 +25,7 @@ type endings struct {
 
 // look wakes run if a session has ended and left ephemerals behind. It is called after each entry
 // and snapshot.
-func (en *endings) look() {
+func (en *sessionCleaner) wakeIfPending() {
 	if len(en.tree.Ending()) > 0 {
 		en.wake.Set()
 	}
@@ -37,7 +37,7 @@ const fewSiblings = 16
 
 // run deletes, as the leader and through the log, what ended sessions have left. A new leader goes
 // on with it: its first entry wakes it.
-func (en *endings) run(ctx context.Context) {
+func (en *sessionCleaner) run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -45,11 +45,11 @@ func (en *endings) run(ctx context.Context) {
 		case <-en.wake:
 		}
 		for _, id := range en.tree.Ending() {
-			if en.leads() == 0 {
+			if en.leaderTerm() == 0 {
 				break
 			}
 			var due []tree.Reaping
-			for _, path := range fewFirst(en.tree.Owned(id)) {
+			for _, path := range smallGroupsFirst(en.tree.Owned(id)) {
 				due = append(due, tree.Reaping{Path: path})
 			}
 			n, err := en.reaper.propose(ctx, due)
@@ -61,7 +61,7 @@ func (en *endings) run(ctx context.Context) {
 				select { // the next entry wakes it too, but none may come
 				case <-ctx.Done():
 				case <-time.After(en.cfg.Heartbeat):
-					en.look()
+					en.wakeIfPending()
 				}
 			}
 		}
@@ -69,7 +69,7 @@ func (en *endings) run(ctx context.Context) {
 }
 
 // fewFirst moves the paths with few siblings among the others to the front.
-func fewFirst(paths []string) []string {
+func smallGroupsFirst(paths []string) []string {
 	parent := func(path string) string { return path[:strings.LastIndexByte(path, '/')+1] }
 	siblings := make(map[string]int)
 	for _, path := range paths {
@@ -87,20 +87,20 @@ func fewFirst(paths []string) []string {
 
 // closedAtOnce is how many ephemerals may go in the one entry that ends their session, and how many
 // are deleted by one txn before it.
-const closedAtOnce = 1024
+const maxEphemeralsPerClose = 1024
 
 // isBig reports whether txn ends a session of this member with more than closedAtOnce ephemerals.
-func (en *endings) isBig(txn *tiers.Txn) bool {
+func (en *sessionCleaner) isLargeClose(txn *tiers.Txn) bool {
 	if len(txn.Ops) != 1 || txn.Ops[0].Kind != tiers.OpCloseSession {
 		return false
 	}
 	info, _ := en.tree.Session(txn.Session)
-	return info.Ephemerals > closedAtOnce && info.Host == en.self.origin()
+	return info.Ephemerals > maxEphemeralsPerClose && info.Host == en.self.origin()
 }
 
 // close deletes most of the session's ephemerals, and then ends it. Its client does nothing else in
 // between, and is answered when all are gone.
-func (en *endings) close(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+func (en *sessionCleaner) close(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	p := new(tiers.Pending)
 	en.work.Go(func() {
 		err := en.deleteMost(ctx, txn.Session)
@@ -117,13 +117,13 @@ func (en *endings) close(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 
 // deleteMost deletes ephemerals until few are left. What others delete meanwhile makes it begin
 // again.
-func (en *endings) deleteMost(ctx context.Context, id tiers.SessionID) (err error) {
+func (en *sessionCleaner) deleteMost(ctx context.Context, id tiers.SessionID) (err error) {
 	for range 10 {
-		paths := fewFirst(en.tree.Owned(id))
-		if len(paths) <= closedAtOnce {
+		paths := smallGroupsFirst(en.tree.Owned(id))
+		if len(paths) <= maxEphemeralsPerClose {
 			return nil
 		}
-		for some := range slices.Chunk(paths[:len(paths)-closedAtOnce], closedAtOnce) {
+		for some := range slices.Chunk(paths[:len(paths)-maxEphemeralsPerClose], maxEphemeralsPerClose) {
 			txn := tiers.Txn{Session: id, Caller: []tiers.Identity{{Scheme: "super"}}}
 			for _, path := range some {
 				txn.Ops = append(

@@ -60,7 +60,7 @@ func TestFewFirst(t *testing.T) {
 		paths = append(paths, fmt.Sprintf("/hosts/%d", i))
 	}
 	paths = append(paths, "/locks/a", "/hosts/x", "/locks/b", "/c")
-	if got := fewFirst(paths)[:3]; !slices.Equal(got, []string{"/locks/a", "/locks/b", "/c"}) ||
+	if got := smallGroupsFirst(paths)[:3]; !slices.Equal(got, []string{"/locks/a", "/locks/b", "/c"}) ||
 		len(paths) != 104 {
 		t.Errorf("first are %q of %d", got, len(paths))
 	}
@@ -116,7 +116,7 @@ func TestClosesInPieces(t *testing.T) {
 		if s := m.tier.tree.Stats(); s.Ephemerals+s.Sessions != 0 {
 			t.Errorf("left: %+v", s)
 		}
-		if pieces := m.tier.tree.Zxid() - before; pieces < n/closedAtOnce {
+		if pieces := m.tier.tree.Zxid() - before; pieces < n/maxEphemeralsPerClose {
 			t.Errorf("all went in %d txns", pieces)
 		}
 	})
@@ -133,11 +133,11 @@ func TestExpiresMany(t *testing.T) {
 		for s := range tiers.SessionID(10) {
 			m.fill(t, s+1, time.Second, 1000)
 		}
-		index := m.tier.applied.now()
+		index := m.tier.applied.load()
 		for len(m.children(t, "/hosts"))+len(m.children(t, "/locks")) > 0 {
 			<-time.After(10 * time.Millisecond)
 		}
-		if entries := m.tier.applied.now() - index; entries < 2 {
+		if entries := m.tier.applied.load() - index; entries < 2 {
 			t.Errorf("10 sessions with 1000 ephemerals each ended in %d entry", entries)
 		}
 	})

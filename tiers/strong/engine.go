@@ -22,9 +22,9 @@ import (
 )
 
 var (
-	errNoLeader = errors.New("no leader")
-	errMoved    = errors.New("the leader has changed")
-	errClosed   = fmt.Errorf("strong tier: %w", tiers.ErrClosed)
+	errNoLeader      = errors.New("no leader")
+	errLeaderChanged = errors.New("the leader has changed")
+	errClosed        = fmt.Errorf("strong tier: %w", tiers.ErrClosed)
 )
 
 // engine is raft, as all parts of the tier use it: the leader, the voters, and entries for the log.
@@ -52,13 +52,13 @@ func newEngine(cfg Config) *engine {
 		cfg: cfg, log: cfg.Logger, lead: newLeadership(),
 		started: make(chan struct{}), ended: make(chan struct{}),
 	}
-	e.disk = disk.New(cfg.DiskDeadline, cfg.Logger, e.replaceable)
+	e.disk = disk.New(cfg.DiskDeadline, cfg.Logger, e.isReplaceableLeader)
 	e.peers = transport.NewPeers(e.dialPeer)
 	return e
 }
 
 // runs reports whether raft has started.
-func (e *engine) runs() bool {
+func (e *engine) isRunning() bool {
 	select {
 	case <-e.started:
 		return true
@@ -68,11 +68,11 @@ func (e *engine) runs() bool {
 }
 
 // isLeader reports whether raft leads here. It may be called before raft runs.
-func (e *engine) isLeader() bool { return e.runs() && e.raft.State() == raft.Leader }
+func (e *engine) isLeader() bool { return e.isRunning() && e.raft.State() == raft.Leader }
 
 // replaceable reports whether this member leads and another one could. It may be called before raft
 // runs.
-func (e *engine) replaceable() bool {
+func (e *engine) isReplaceableLeader() bool {
 	if !e.isLeader() {
 		return false
 	}
@@ -82,7 +82,7 @@ func (e *engine) replaceable() bool {
 
 // commitIndex returns raft's; 0 before raft runs.
 func (e *engine) commitIndex() uint64 {
-	if !e.runs() {
+	if !e.isRunning() {
 		return 0
 	}
 	return e.raft.CommitIndex()
@@ -104,7 +104,7 @@ func (e *engine) epoch() epoch {
 }
 
 // leads returns the term that this member leads and has started; 0: none.
-func (e *engine) leads() uint64 {
+func (e *engine) leaderTerm() uint64 {
 	term := e.lead.startedTerm.Load()
 	if term == 0 || e.raft.State() != raft.Leader || e.raft.CurrentTerm() != term {
 		return 0
@@ -152,7 +152,7 @@ func (e *engine) await(f raft.Future) error { return e.awaitFor(f, 0) }
 // awaitFor is await with a longer limit.
 func (e *engine) awaitFor(f raft.Future, longer time.Duration) error {
 	done := make(chan error, 1)
-	e.endsWithRaft(f)
+	e.bindToShutdown(f)
 	go func() { done <- f.Error() }() // a lost one stays until the end of raft
 	limit := time.NewTimer(2*e.cfg.Patience + longer)
 	defer limit.Stop()
@@ -176,7 +176,7 @@ func (e *engine) awaitFor(f raft.Future, longer time.Duration) error {
 // endsWithRaft makes a future end, at the latest, with raft. Raft forgets those of entries that are
 // committed and wait to be applied when it shuts down. Its futures have a channel for that, which
 // it sets for its own use only; where there is none, nothing is lost but a goroutine.
-func (e *engine) endsWithRaft(f raft.Future) {
+func (e *engine) bindToShutdown(f raft.Future) {
 	v := reflect.ValueOf(f)
 	if v.Kind() != reflect.Pointer || v.Elem().Kind() != reflect.Struct {
 		return
@@ -252,7 +252,7 @@ func (e *engine) unavailable() error {
 }
 
 // follows reports whether a member gets entries from this one as the leader of term.
-func (e *engine) follows(id raft.ServerID, term uint64) bool {
+func (e *engine) replicatesTo(id raft.ServerID, term uint64) bool {
 	<-e.started
 	if e.raft.State() != raft.Leader || e.raft.CurrentTerm() != term {
 		return false

@@ -34,12 +34,12 @@ type expiry struct {
 	times *sessionTimes
 	clock func() time.Time // a monotonic one
 	// ask adds to this member's knowledge that of a majority; see askHeard.
-	ask func(context.Context, []tree.SessionInfo) error
+	confirm func(context.Context, []tree.SessionInfo) error
 }
 
 func newExpiry(e *engine, t *tree.Tree, times *sessionTimes) *expiry {
 	x := &expiry{engine: e, tree: t, times: times, clock: time.Now}
-	x.ask = x.askHeard
+	x.confirm = x.queryVoters
 	return x
 }
 
@@ -52,19 +52,19 @@ func (x *expiry) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			for x.leads() != 0 && x.once(ctx) {
+			for x.leaderTerm() != 0 && x.expireBatch(ctx) {
 			}
 		}
 	}
 }
 
 // once expires what one entry may end. more: others may be due.
-func (x *expiry) once(ctx context.Context) (more bool) {
-	due, more := x.silent()
+func (x *expiry) expireBatch(ctx context.Context) (more bool) {
+	due, more := x.candidates()
 	if len(due) == 0 {
 		return false
 	}
-	if err := x.ask(ctx, due); err != nil {
+	if err := x.confirm(ctx, due); err != nil {
 		x.log.Warn(
 			"sessions are silent, but none is expired: too few voters say what they have heard",
 			"sessions", len(due), "err", err,
@@ -73,14 +73,14 @@ func (x *expiry) once(ctx context.Context) (more bool) {
 	}
 	var xs []tree.Expiry
 	for _, info := range due { // nobody else: only of these a majority was asked
-		if !x.times.condemn(info.ID, info.Timeout, x.clock()) {
+		if !x.times.markExpiring(info.ID, info.Timeout, x.clock()) {
 			continue
 		}
 		xs = append(xs, tree.Expiry{Session: info.ID, Since: info.Since})
 		x.log.Info(
 			"expires a session", "session", info.ID, "timeout", info.Timeout,
 			"ephemerals", info.Ephemerals,
-			"silent", time.Since(x.times.lastHeard(info.ID)).Round(time.Millisecond),
+			"silent", time.Since(x.times.lastSeen(info.ID)).Round(time.Millisecond),
 		)
 	}
 	if len(xs) == 0 {
@@ -89,9 +89,9 @@ func (x *expiry) once(ctx context.Context) (more bool) {
 	err := x.commit(&tree.Entry{Expire: xs})
 	switch {
 	case err == nil, errors.Is(err, raft.ErrEnqueueTimeout):
-		x.times.decided(xs, 0)
+		x.times.resolveExpiry(xs, 0)
 	default:
-		x.times.decided(xs, x.raft.CurrentTerm())
+		x.times.resolveExpiry(xs, x.raft.CurrentTerm())
 	}
 	if err != nil {
 		x.log.Debug("expiry was not committed", "err", err)
@@ -101,10 +101,10 @@ func (x *expiry) once(ctx context.Context) (more bool) {
 
 // silent returns sessions unheard of for their timeout, as far as this member knows: as many as one
 // entry may end.
-func (x *expiry) silent() (due []tree.SessionInfo, more bool) {
+func (x *expiry) candidates() (due []tree.SessionInfo, more bool) {
 	now, ephemerals := x.clock(), 0
 	x.tree.EachSession(func(s tree.SessionInfo) bool {
-		if now.Sub(x.times.lastHeard(s.ID)) > s.Timeout {
+		if now.Sub(x.times.lastSeen(s.ID)) > s.Timeout {
 			due = append(due, s)
 			ephemerals += s.Ephemerals
 		}
@@ -115,41 +115,41 @@ func (x *expiry) silent() (due []tree.SessionInfo, more bool) {
 }
 
 // heardReply tells how long ago a voter heard of each asked session, and in which term it is.
-type heardReply struct {
+type lastSeenReply struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Term     uint64
 	Ages     []int64 // milliseconds, rounded down: a session is never made older than it is
 }
 
 // hearing is what voters say of sessions.
-type hearing struct {
-	of   []tree.SessionInfo
-	need int           // a majority
-	said [][]time.Time // by session: when each voter has heard of it last
-	n    int           // of the voters that have answered
+type lastSeenTally struct {
+	sessions []tree.SessionInfo
+	need     int           // a majority
+	lastSeen [][]time.Time // by session: when each voter has heard of it last
+	n        int           // of the voters that have answered
 }
 
 // add adds a voter's answer.
-func (h *hearing) add(heard func(i int) time.Time) {
-	if h.said == nil {
-		h.said = make([][]time.Time, len(h.of))
+func (h *lastSeenTally) add(heard func(i int) time.Time) {
+	if h.lastSeen == nil {
+		h.lastSeen = make([][]time.Time, len(h.sessions))
 	}
-	for i := range h.of {
+	for i := range h.sessions {
 		at := heard(i)
-		j, _ := slices.BinarySearchFunc(h.said[i], at, time.Time.Compare)
-		h.said[i] = slices.Insert(h.said[i], j, at)
+		j, _ := slices.BinarySearchFunc(h.lastSeen[i], at, time.Time.Compare)
+		h.lastSeen[i] = slices.Insert(h.lastSeen[i], j, at)
 	}
 	h.n++
 }
 
 // since is the earliest moment since which a majority has not heard of a session. Who has only just
 // started may have heard of any before: the others can be enough.
-func (h *hearing) since(i int) time.Time { return h.said[i][h.need-1] }
+func (h *lastSeenTally) silentSince(i int) time.Time { return h.lastSeen[i][h.need-1] }
 
 // clear tells whether a majority agrees that each session may end.
-func (h *hearing) clear(now time.Time) bool {
-	for i := range h.of {
-		if h.n < h.need || now.Sub(h.since(i)) <= h.of[i].Timeout {
+func (h *lastSeenTally) allExpired(now time.Time) bool {
+	for i := range h.sessions {
+		if h.n < h.need || now.Sub(h.silentSince(i)) <= h.sessions[i].Timeout {
 			return false
 		}
 	}
@@ -158,8 +158,8 @@ func (h *hearing) clear(now time.Time) bool {
 
 // askHeard asks the voters when they have heard of the sessions, and notes since when a majority
 // has not.
-func (x *expiry) askHeard(ctx context.Context, of []tree.SessionInfo) error {
-	term := x.leads()
+func (x *expiry) queryVoters(ctx context.Context, of []tree.SessionInfo) error {
+	term := x.leaderTerm()
 	if term == 0 {
 		return errNoLeader
 	}
@@ -168,23 +168,23 @@ func (x *expiry) askHeard(ctx context.Context, of []tree.SessionInfo) error {
 		body = binary.BigEndian.AppendUint64(body, uint64(s.ID))
 	}
 	voters, self := x.voters()
-	h := &hearing{of: of, need: (len(voters)+boolInt(self))/2 + 1}
+	h := &lastSeenTally{sessions: of, need: (len(voters)+boolInt(self))/2 + 1}
 	if self {
-		h.add(func(i int) time.Time { return x.times.lastHeard(of[i].ID) })
+		h.add(func(i int) time.Time { return x.times.lastSeen(of[i].ID) })
 	}
 	replies := make(chan reply, len(voters))
 	for _, v := range voters {
-		x.peers.Get(v).Go(methodHeard, body, func(b []byte,
+		x.peers.Get(v).Go(methodLastSeen, body, func(b []byte,
 			err error) {
 			replies <- reply{v, b, err}
 		})
 	}
 	timeout := time.NewTimer(10 * x.cfg.Heartbeat)
 	defer timeout.Stop()
-	for left := len(voters); left > 0 && !h.clear(x.clock()); left-- {
+	for left := len(voters); left > 0 && !h.allExpired(x.clock()); left-- {
 		select {
 		case r := <-replies:
-			if x.listen(h, &r, term) && h.n == h.need {
+			if x.addReply(h, &r, term) && h.n == h.need {
 				timeout.Reset(x.cfg.Heartbeat) // others may know better, but not for long
 			}
 		case <-timeout.C:
@@ -198,18 +198,18 @@ func (x *expiry) askHeard(ctx context.Context, of []tree.SessionInfo) error {
 			len(voters)+boolInt(self), h.need)
 	}
 	for i := range of {
-		x.times.hear(of[i].ID, h.since(i))
+		x.times.observe(of[i].ID, h.silentSince(i))
 	}
 	return nil
 }
 
 // listen adds an answer of a voter that is still in that term, and tells whether it is one.
-func (x *expiry) listen(h *hearing, from *reply, term uint64) bool {
-	var r heardReply
+func (x *expiry) addReply(h *lastSeenTally, from *reply, term uint64) bool {
+	var r lastSeenReply
 	if from.err != nil {
 		return false
 	}
-	if err := wire.Unmarshal(from.body, &r); err != nil || len(r.Ages) != len(h.of) {
+	if err := wire.Unmarshal(from.body, &r); err != nil || len(r.Ages) != len(h.sessions) {
 		x.log.Error("malformed answer about sessions", "from", from.from, "err", err)
 		return false
 	}
@@ -222,14 +222,14 @@ func (x *expiry) listen(h *hearing, from *reply, term uint64) bool {
 }
 
 // handleHeard answers a leader's askHeard.
-func (x *expiry) handleHeard(body []byte) ([]byte, error) {
+func (x *expiry) handleLastSeen(body []byte) ([]byte, error) {
 	if len(body)%8 != 0 {
 		return nil, errors.New("malformed list of sessions")
 	}
-	r := heardReply{Term: x.raft.CurrentTerm()}
+	r := lastSeenReply{Term: x.raft.CurrentTerm()}
 	now := time.Now()
 	for ; len(body) > 0; body = body[8:] {
-		at := x.times.lastHeard(tiers.SessionID(binary.BigEndian.Uint64(body)))
+		at := x.times.lastSeen(tiers.SessionID(binary.BigEndian.Uint64(body)))
 		r.Ages = append(r.Ages, int64(now.Sub(at)/time.Millisecond))
 	}
 	b, err := wire.Marshal(&r)

@@ -48,7 +48,7 @@ func (c *faultCluster) images() (images [][]byte, apart error) {
 	var zxids []tiers.Zxid
 	for _, m := range c.members {
 		tier := m.now()
-		applied, zxids = append(applied, tier.applied.now()), append(zxids, tier.tree.Zxid())
+		applied, zxids = append(applied, tier.applied.load()), append(zxids, tier.tree.Zxid())
 	}
 	if slices.Max(applied) != slices.Min(applied) {
 		return nil, fmt.Errorf("the members stay apart: applied %v, zxids %v", applied, zxids)
@@ -166,7 +166,7 @@ func (c *faultCluster) sessions() string {
 			fmt.Fprintf(
 				&b, " %v of member %d since zxid %v, %d ephemerals, heard %v ago;", s.ID,
 				s.Host.Member, s.Since, s.Ephemerals,
-				time.Since(tier.heartbeats.times.lastHeard(s.ID)),
+				time.Since(tier.heartbeats.times.lastSeen(s.ID)),
 			)
 			return true
 		})

@@ -320,7 +320,7 @@ func (m *faultMember) open() (*Tier, error) {
 	}
 	cfg := Config{
 		Name: m.name, Identity: [16]byte{m.host[len(m.host)-1]}, Port: port, Resolve: m.c.addr,
-		Clock: m.clock.Now, old: m.c.releases.isOld(m.name),
+		Clock: m.clock.Now, firstRelease: m.c.releases.isOld(m.name),
 		Logger: m.c.logger().With("member", m.name),
 		Stores: func() (*Stores, error) {
 			log, stable, snapshots := m.disk.Open()

@@ -69,7 +69,7 @@ func (f flaw) plant(c *Config) {
 func (f flaw) change(t *Tier) {
 	switch f {
 	case flawNoRound:
-		t.readIndex.ofMajority = func(context.Context, <-chan struct{}, uint64) error { return nil }
+		t.readIndex.confirmTerm = func(context.Context, <-chan struct{}, uint64) error { return nil }
 	case flawNoWait:
 		t.rounds.applied = &watermark{level: math.MaxUint64}
 	case flawEarlyAck:
@@ -79,18 +79,18 @@ func (f flaw) change(t *Tier) {
 			return p
 		}
 	case flawExpireAlone:
-		t.expiry.ask = func(context.Context, []tree.SessionInfo) error { return nil }
+		t.expiry.confirm = func(context.Context, []tree.SessionInfo) error { return nil }
 	case flawLeaderHears:
-		t.heartbeats.remember = func(b []heartbeat, now time.Time, term uint64) []tiers.SessionID {
+		t.heartbeats.record = func(b []heartbeat, now time.Time, term uint64) []tiers.SessionID {
 			if term == 0 {
 				return nil
 			}
-			return t.heartbeats.times.hearAll(b, now, term)
+			return t.heartbeats.times.observeBatch(b, now, term)
 		}
 	case flawWallClock:
 		t.expiry.clock = t.cfg.Clock
 	case flawNeverExpire:
-		t.expiry.ask = func(context.Context, []tree.SessionInfo) error { return errNoLeader }
+		t.expiry.confirm = func(context.Context, []tree.SessionInfo) error { return errNoLeader }
 	case flawOvertake:
 		t.placeOf = func(*tiers.Pending, tiers.SessionID) (uint64, bool) { return 0, false }
 	case flawReorder:

@@ -11,39 +11,39 @@ import (
 
 // following places reads in the order of this member's txns, behind one that the outbox has, or
 // that is answered.
-type following struct {
+type readPlacer struct {
 	*engine
-	*steps
+	*hooks
 	tree    *tree.Tree
 	backlog *order.Backlog
 	outbox  *order.Outbox
 	placed  *placedReads
 	rounds  *readRounds
-	mode    *mode
+	mode    *readOnlyMode
 }
 
 // follow is Tier.Follow when nothing before it waits in the backlog.
-func (fo *following) follow(
+func (fo *readPlacer) follow(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
 	if q.Local && fo.mode.readOnly.Load() && !fo.removed.Load() {
-		return fo.readOnly(ctx, q, after)
+		return fo.followReadOnly(ctx, q, after)
 	}
 	now := time.Now()
-	if err := fo.mode.refuse(now); err != nil {
+	if err := fo.mode.checkAvailable(now); err != nil {
 		return tiers.Completed(
 			tiers.Receipt{Zxid: fo.tree.Zxid()}, &tiers.OpError{Op: "read", Path: q.Path, Err: err},
 		)
 	}
 	f := &order.Read{Query: q, QueuedAt: now}
 	f.After, _ = fo.placeOf(after, q.Session)
-	fo.fresh(f, now)
+	fo.placeLinearizable(f, now)
 	f.Pending.EndWith(ctx)
 	return &f.Pending
 }
 
 // fresh answers f at its place, at the latest when a read round that begins now is applied here.
-func (fo *following) fresh(f *order.Read, now time.Time) {
+func (fo *readPlacer) placeLinearizable(f *order.Read, now time.Time) {
 	if err := fo.outbox.FollowLinear(f); err != nil {
 		f.Pending.Complete(tiers.Receipt{}, err)
 		return
@@ -56,20 +56,20 @@ func (fo *following) fresh(f *order.Read, now time.Time) {
 
 // readOnly is follow of a query with Local in read-only mode: it waits for the txn before it, and
 // never for a majority.
-func (fo *following) readOnly(
+func (fo *readPlacer) followReadOnly(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
-	if err := fo.mode.beyondLocal(&q); err != nil {
+	if err := fo.mode.checkLocal(&q); err != nil {
 		return tiers.Completed(tiers.Receipt{Zxid: fo.tree.Zxid()}, err)
 	}
 	f := &order.Read{Query: q, QueuedAt: time.Now(), Shown: true}
 	f.After, _ = fo.outbox.PlaceOf(after, q.Session)
-	fo.behind(ctx, f)
+	fo.placeLocal(ctx, f)
 	return &f.Pending
 }
 
 // behind answers f once the txn before it is applied.
-func (fo *following) behind(ctx context.Context, f *order.Read) {
+func (fo *readPlacer) placeLocal(ctx context.Context, f *order.Read) {
 	switch waits, err := fo.outbox.FollowLocal(f); {
 	case err != nil:
 		f.Pending.Complete(tiers.Receipt{}, err)
@@ -80,7 +80,7 @@ func (fo *following) behind(ctx context.Context, f *order.Read) {
 }
 
 // local is to Tier.FollowLocal what follow is to Tier.Follow.
-func (fo *following) local(
+func (fo *readPlacer) followLocal(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
 	if v, ok, err := fo.readPlaced(q, after); ok {
@@ -90,16 +90,16 @@ func (fo *following) local(
 	number, behindRead := fo.outbox.PlaceOf(after, q.Session)
 	f.After = number
 	if behindRead {
-		fo.fresh(f, f.QueuedAt)
+		fo.placeLinearizable(f, f.QueuedAt)
 		f.Pending.EndWith(ctx)
 	} else {
-		fo.behind(ctx, f)
+		fo.placeLocal(ctx, f)
 	}
 	return &f.Pending
 }
 
 // readPlaced implements Tier.ReadPlaced.
-func (fo *following) readPlaced(
+func (fo *readPlacer) readPlaced(
 	q tiers.Query, after *tiers.Pending,
 ) (v tiers.View, ok bool, err error) {
 	if fo.backlog.Holds(q.Session) {

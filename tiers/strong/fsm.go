@@ -25,15 +25,15 @@ type fsm struct {
 	placed        *placedReads
 	notifier      *notifier
 	restores      *restores
-	endings       *endings
+	cleaner       *sessionCleaner
 	snapshotter   *snapshotter
 	metrics       *metrics
 	sequenceOf    func(n, last uint64, same bool) sequence
 
-	progress  progress
+	progress  applyProgress
 	installed atomic.Int32 // snapshots of the leader since the last entry was applied
 	// Why the newest snapshot could not be read; written only while raft starts.
-	unread error
+	restoreErr error
 }
 
 var (
@@ -60,8 +60,8 @@ func (f *fsm) ApplyBatch(ls []*raft.Log) []any {
 	}
 	defer f.progress.done()
 	for i, l := range ls {
-		if i%noteEvery == 0 {
-			f.progress.at(l.Index)
+		if i%progressInterval == 0 {
+			f.progress.record(l.Index)
 		}
 		if d := next(l); l.Type == raft.LogConfiguration {
 			f.StoreConfiguration(l.Index, raft.Configuration{})
@@ -96,7 +96,7 @@ func (f *fsm) Apply(l *raft.Log) any {
 func (f *fsm) applyDecoded(l *raft.Log, d decoded) {
 	<-f.started
 	f.installed.Store(0)
-	if f.cfg.old && d.err == nil && max(f.tree.Level(), d.e.Level) > tree.FirstLevel {
+	if f.cfg.firstRelease && d.err == nil && max(f.tree.Level(), d.e.Level) > tree.FirstLevel {
 		d.err = tree.ErrVersion
 	}
 	switch {
@@ -113,18 +113,18 @@ func (f *fsm) applyDecoded(l *raft.Log, d decoded) {
 		f.disk.Spoil(why, disk.StartEmpty)
 		return
 	}
-	f.committed(l) // first, so that all members apply it at the same time
+	f.announceCommit(l) // first, so that all members apply it at the same time
 	f.apply(l, d.e)
 	f.snapshotter.unsaved.add(d.e, len(l.Data))
 	f.publish(l.Index)
 	if d.e.TermStart != nil {
-		f.committed(l) // it did not lead before
+		f.announceCommit(l) // it did not lead before
 	}
 }
 
 // committed, at the leader, lets the next entry go and tells the followers of the commit.
-func (f *fsm) committed(l *raft.Log) {
-	if term := f.leads(); term != 0 {
+func (f *fsm) announceCommit(l *raft.Log) {
+	if term := f.leaderTerm(); term != 0 {
 		f.queue.Landed()
 		f.notifier.committed(l, term)
 	}
@@ -146,13 +146,13 @@ func (f *fsm) registered(n uint32) {
 }
 
 func (f *fsm) publish(index uint64) {
-	f.zxid.rise(uint64(f.tree.Zxid()))
-	f.applied.rise(index)
+	f.zxid.advance(uint64(f.tree.Zxid()))
+	f.applied.advance(index)
 }
 
 func (f *fsm) apply(l *raft.Log, e *tree.Entry) {
 	own := f.self.origin()
-	begin(f.tree, e)
+	applyPreamble(f.tree, e)
 	f.tree.Fetch(e)
 	for i := range e.Batches {
 		b := &e.Batches[i]
@@ -162,9 +162,9 @@ func (f *fsm) apply(l *raft.Log, e *tree.Entry) {
 			applyBatch(f.tree, e.At, b)
 		}
 	}
-	applyRest(f.tree, e)
+	applyCommands(f.tree, e)
 	if len(e.Settings) > 0 {
-		f.tellSettings()
+		f.notifySettings()
 	}
 	if r := e.Register; r != nil {
 		n := f.tree.Register(r.Name, r.Identity)
@@ -177,18 +177,18 @@ func (f *fsm) apply(l *raft.Log, e *tree.Entry) {
 	}
 	if e.TermStart != nil {
 		f.tree.StartTerm()
-		f.restores.tell(nil, stepDone{lost: true})
+		f.restores.notifyStep(nil, stepResult{lost: true})
 	}
 	if s := e.TermStart; s != nil && s.Member == f.cfg.Name {
 		f.lead.started(l.Term)
 		f.metrics.leads()
 		f.outbox.Signal()
 	}
-	f.endings.look()
+	f.cleaner.wakeIfPending()
 }
 
 // begin applies the parts of an entry that decide how the rest is applied.
-func begin(t *tree.Tree, e *tree.Entry) {
+func applyPreamble(t *tree.Tree, e *tree.Entry) {
 	if e.Level > tree.FirstLevel {
 		t.Raise(e.Level)
 	}
@@ -196,7 +196,7 @@ func begin(t *tree.Tree, e *tree.Entry) {
 }
 
 // applyRest applies everything but txns.
-func applyRest(t *tree.Tree, e *tree.Entry) {
+func applyCommands(t *tree.Tree, e *tree.Entry) {
 	if len(e.Settings) > 0 {
 		t.SetSettings(e.Settings)
 	}
@@ -289,15 +289,15 @@ func (f *fsm) applyOwn(at int64, b *tree.Batch) {
 }
 
 // whyNoStart adds to raft's error why no snapshot could be read, if that is it.
-func (f *fsm) whyNoStart(err error) error {
-	if f.unread == nil {
+func (f *fsm) explainStartError(err error) error {
+	if f.restoreErr == nil {
 		return err
 	}
-	return withRemedy(fmt.Errorf("%w: %w: %w", ErrCorrupt, err, f.unread))
+	return withRemedy(fmt.Errorf("%w: %w: %w", ErrCorrupt, err, f.restoreErr))
 }
 
 // tellSettings calls Config.OnSettings with the settings, if there are any.
-func (f *fsm) tellSettings() {
+func (f *fsm) notifySettings() {
 	if b := f.tree.Settings(); len(b) > 0 && f.cfg.OnSettings != nil {
 		f.cfg.OnSettings(b)
 	}

@@ -24,22 +24,22 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 			"strong: no snapshot is taken while a backup is being restored: later",
 		)
 	}
-	if err := f.snapshotter.hasRoom(); err != nil {
+	if err := f.snapshotter.checkSpace(); err != nil {
 		return nil, err
 	}
 	s, err := f.tree.Snapshot()
 	if err != nil {
-		f.snapshotter.backup.awaited()
+		f.snapshotter.backup.requestRelease()
 		return nil, fmt.Errorf("strong: take a snapshot: %w", err)
 	}
-	return &snapshot{f, s, f.tree.Zxid(), f.snapshotter.unsaved.now()}, nil
+	return &snapshot{f, s, f.tree.Zxid(), f.snapshotter.unsaved.total()}, nil
 }
 
 type snapshot struct {
 	t *fsm
 	s *tree.Snapshot
 	z tiers.Zxid
-	e effort // that it saves
+	e replayCost // that it saves
 }
 
 func (s *snapshot) Persist(sink raft.SnapshotSink) error {
@@ -47,7 +47,7 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 	disk.Own(sink)
 	// Each write is handed to a goroutine that may hang with the disk (see disk.Do): under load
 	// that takes its time, so there are few.
-	b := &growing{w: &pausing{w: sparing{sink, s.t.snapshotter.space}, hurry: s.t.disk.Closing()}}
+	b := &growingBuffer{w: &pacedWriter{w: spaceGuardWriter{sink, s.t.snapshotter.space}, hurry: s.t.disk.Closing()}}
 	_, err := s.s.WriteTo(b)
 	if err == nil {
 		err = b.flush()
@@ -58,7 +58,7 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 		)
 	}
 	if err = sink.Close(); err == nil {
-		s.t.snapshotter.unsaved.save(s.e)
+		s.t.snapshotter.unsaved.markSaved(s.e)
 		s.t.metrics.snapshotted(s.z, time.Since(begin))
 	}
 	return err
@@ -66,20 +66,20 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 
 // pausing writes a snapshot with a pause behind each piece, twice as long as that took: what serves
 // clients meanwhile keeps most of the processors.
-type pausing struct {
+type pacedWriter struct {
 	w      io.Writer
 	hurry  <-chan struct{} // closed when the member ends: no pauses any more
 	rested time.Time       // when the last pause ended; zero: there was none
 }
 
 // longestPause bounds the pause behind a write that has hung.
-const longestPause = 20 * time.Millisecond
+const maxWritePause = 20 * time.Millisecond
 
-func (p *pausing) Write(b []byte) (int, error) {
+func (p *pacedWriter) Write(b []byte) (int, error) {
 	n, err := p.w.Write(b)
 	if !p.rested.IsZero() {
 		select {
-		case <-time.After(min(longestPause, 2*time.Since(p.rested))):
+		case <-time.After(min(maxWritePause, 2*time.Since(p.rested))):
 		case <-p.hurry:
 		}
 	}
@@ -89,13 +89,13 @@ func (p *pausing) Write(b []byte) (int, error) {
 
 // growing buffers what is written, each time twice as much as before: a small snapshot is written
 // as it comes, a big one in pieces of 1 MiB.
-type growing struct {
+type growingBuffer struct {
 	w    io.Writer
 	buf  []byte
 	size int
 }
 
-func (g *growing) Write(b []byte) (int, error) {
+func (g *growingBuffer) Write(b []byte) (int, error) {
 	g.buf = append(g.buf, b...)
 	if len(g.buf) < g.size {
 		return len(b), nil
@@ -104,7 +104,7 @@ func (g *growing) Write(b []byte) (int, error) {
 	return len(b), g.flush()
 }
 
-func (g *growing) flush() error {
+func (g *growingBuffer) flush() error {
 	_, err := g.w.Write(g.buf)
 	g.buf = g.buf[:0]
 	return err
@@ -141,17 +141,17 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 			return err
 		}
 		f.snapshotter.store.Spoiled(meta.ID, err)
-		if f.unread == nil {
-			f.unread = err
+		if f.restoreErr == nil {
+			f.restoreErr = err
 		}
 		return err
 	}
 	if !starts {
 		f.snapshotter.store.Restored(meta.ID, true)
 	}
-	f.snapshotter.unsaved.save(f.snapshotter.unsaved.now())
-	f.tellSettings()
-	f.endings.look()
+	f.snapshotter.unsaved.markSaved(f.snapshotter.unsaved.total())
+	f.notifySettings()
+	f.cleaner.wakeIfPending()
 	for n, m := range f.tree.Members() {
 		if m.Name == f.cfg.Name && m.Identity == f.cfg.Identity {
 			f.registered(n)

@@ -35,7 +35,7 @@ func HangsOf(t *Tier) (list []Hang) {
 
 // ApplyingAt tells which entry the state machine is at, or is a few entries behind, and since when;
 // since is 0 while it has nothing to do. It takes no lock.
-func ApplyingAt(t *Tier) (entry uint64, since time.Duration) { return t.fsm.progress.now() }
+func ApplyingAt(t *Tier) (entry uint64, since time.Duration) { return t.fsm.progress.current() }
 
 // DiskRoom is how many bytes were free on the disk when that was last looked at; 0: it is not
 // known.
@@ -46,23 +46,23 @@ func DiskRoom(t *Tier) uint64 { return t.space.free.Now().Free }
 func DiskReserve(t *Tier) uint64 { return t.space.free.Now().Reserve }
 
 // progress is how far the state machine is with what it applies.
-type progress struct {
+type applyProgress struct {
 	begun time.Time // constant; when the member started
 	entry atomic.Uint64
 	since atomic.Int64 // nanoseconds after begun; 0: it has nothing to do
 }
 
 // noteEvery is after how many entries progress is noted again: one takes some microseconds.
-const noteEvery = 64
+const progressInterval = 64
 
-func (p *progress) at(entry uint64) {
+func (p *applyProgress) record(entry uint64) {
 	p.entry.Store(entry)
 	p.since.Store(max(1, int64(time.Since(p.begun))))
 }
 
-func (p *progress) done() { p.since.Store(0) }
+func (p *applyProgress) done() { p.since.Store(0) }
 
-func (p *progress) now() (entry uint64, since time.Duration) {
+func (p *applyProgress) current() (entry uint64, since time.Duration) {
 	if at := p.since.Load(); at != 0 {
 		return p.entry.Load(), time.Since(p.begun) - time.Duration(at)
 	}

@@ -17,24 +17,24 @@ type hcLog struct {
 	l     *slog.Logger
 	name  string
 	args  []any
-	heard *heard // shared by all that derive from one
+	dedup *logDeduper // shared by all that derive from one
 }
 
 func newHCLog(l *slog.Logger) hclog.Logger {
-	return &hcLog{l: l, heard: &heard{last: make(map[string]time.Time)}}
+	return &hcLog{l: l, dedup: &logDeduper{last: make(map[string]time.Time)}}
 }
 
 // heard is what was said lately: raft says the same many times a second while a member is away.
-type heard struct {
+type logDeduper struct {
 	mu   sync.Mutex
 	last map[string]time.Time // guarded by mu; by message and member
 }
 
 // sayAgain is how long the same is not said again; what differs only in its error counts as the
 // same.
-const sayAgain = 10 * time.Second
+const repeatInterval = 10 * time.Second
 
-func (h *heard) lately(msg string, args []any) bool {
+func (h *logDeduper) isRepeat(msg string, args []any) bool {
 	key := msg
 	for i := 0; i+1 < len(args); i += 2 {
 		switch args[i] {
@@ -45,11 +45,11 @@ func (h *heard) lately(msg string, args []any) bool {
 	now := time.Now()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if at, ok := h.last[key]; ok && now.Sub(at) < sayAgain {
+	if at, ok := h.last[key]; ok && now.Sub(at) < repeatInterval {
 		return true
 	}
 	for k, at := range h.last {
-		if now.Sub(at) >= sayAgain {
+		if now.Sub(at) >= repeatInterval {
 			delete(h.last, k)
 		}
 	}
@@ -74,7 +74,7 @@ func slogLevel(l hclog.Level) slog.Level {
 // What it repeats is detail too.
 func (h *hcLog) Log(level hclog.Level, msg string, args ...any) {
 	at := slogLevel(level) - 4
-	if at >= slog.LevelInfo && h.heard.lately(msg, args) {
+	if at >= slog.LevelInfo && h.dedup.isRepeat(msg, args) {
 		at = slog.LevelDebug
 	}
 	h.l.Log(context.Background(), at, h.prefix()+msg, args...)
@@ -106,7 +106,7 @@ func (h *hcLog) GetLevel() hclog.Level     { return hclog.Debug }
 
 func (h *hcLog) With(args ...any) hclog.Logger {
 	return &hcLog{
-		l: h.l.With(args...), name: h.name, heard: h.heard,
+		l: h.l.With(args...), name: h.name, dedup: h.dedup,
 		args: append(h.args[:len(h.args):len(h.args)], args...),
 	}
 }
@@ -119,7 +119,7 @@ func (h *hcLog) Named(name string) hclog.Logger {
 }
 
 func (h *hcLog) ResetNamed(name string) hclog.Logger {
-	return &hcLog{l: h.l, name: name, args: h.args, heard: h.heard}
+	return &hcLog{l: h.l, name: name, args: h.args, dedup: h.dedup}
 }
 
 func (h *hcLog) StandardLogger(*hclog.StandardLoggerOptions) *log.Logger {

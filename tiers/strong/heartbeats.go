@@ -36,11 +36,11 @@ type heartbeats struct {
 	self  *registration
 	tree  *tree.Tree
 	times *sessionTimes
-	now   notify.Signal // asks for a batch before its time; capacity 1
+	flush notify.Signal // asks for a batch before its time; capacity 1
 	// idle has the sessions that sent a heartbeat after a pause; see urgent.
 	idle chan tiers.SessionID
 	// remember notes a batch; see sessionTimes.hearAll.
-	remember func(batch []heartbeat, now time.Time, term uint64) (refused []tiers.SessionID)
+	record func(batch []heartbeat, now time.Time, term uint64) (refused []tiers.SessionID)
 }
 
 const (
@@ -53,19 +53,19 @@ const (
 func newHeartbeats(e *engine, r *registration, t *tree.Tree) *heartbeats {
 	times := newSessionTimes()
 	return &heartbeats{
-		engine: e, self: r, tree: t, times: times, now: notify.NewSignal(),
-		idle: make(chan tiers.SessionID, maxIdleQueue), remember: times.hearAll,
+		engine: e, self: r, tree: t, times: times, flush: notify.NewSignal(),
+		idle: make(chan tiers.SessionID, maxIdleQueue), record: times.observeBatch,
 	}
 }
 
 // sendNow has the next batch sent at once.
 func (h *heartbeats) sendNow() {
-	h.now.Set()
+	h.flush.Set()
 }
 
 // touch queues a heartbeat for the next batch.
 func (h *heartbeats) touch(id tiers.SessionID) {
-	if h.times.note(id, time.Now()) > h.cfg.TouchInterval {
+	if h.times.enqueue(id, time.Now()) > h.cfg.TouchInterval {
 		select {
 		case h.idle <- id:
 		default:
@@ -93,7 +93,7 @@ func (h *heartbeats) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-		case <-h.now:
+		case <-h.flush:
 		case <-resume:
 			idle = h.idle
 			continue
@@ -114,7 +114,7 @@ func (h *heartbeats) run(ctx context.Context) {
 // send sends the heartbeats that came since the last batch.
 func (h *heartbeats) send(ctx context.Context) {
 	origin := h.self.origin()
-	batch := h.times.takeFresh(func(id tiers.SessionID) bool {
+	batch := h.times.takeQueued(func(id tiers.SessionID) bool {
 		info, status := h.tree.Session(id)
 		return status == tree.SessionLive && info.Host == origin
 	})
@@ -126,7 +126,7 @@ func (h *heartbeats) send(ctx context.Context) {
 	for id, at := range batch {
 		lines = append(lines, heartbeat{Session: id, Age: now.Sub(at).Milliseconds()})
 	}
-	own := h.note(lines, now)
+	own := h.acknowledge(lines, now)
 	body, err := wire.Marshal(lines)
 	if err != nil {
 		h.log.Error("could not encode a batch of heartbeats", "err", err)
@@ -161,14 +161,14 @@ func (h *heartbeats) handle(body []byte) ([]byte, error) {
 	if err := wire.Unmarshal(body, &batch); err != nil {
 		return nil, fmt.Errorf("malformed heartbeats: %w", err)
 	}
-	r := h.note(batch, time.Now())
+	r := h.acknowledge(batch, time.Now())
 	return wire.Marshal(&r)
 }
 
 // note notes a batch, of this member or another one, and answers it.
-func (h *heartbeats) note(batch []heartbeat, now time.Time) heartbeatReply {
-	term := h.leads()
-	refused := h.remember(batch, now, term)
+func (h *heartbeats) acknowledge(batch []heartbeat, now time.Time) heartbeatReply {
+	term := h.leaderTerm()
+	refused := h.record(batch, now, term)
 	// Behind remember: a session that is being expired is refused there until the tree has its end,
 	// which the host may not have yet.
 	for _, x := range batch {
@@ -179,7 +179,7 @@ func (h *heartbeats) note(batch []heartbeat, now time.Time) heartbeatReply {
 	}
 	// The leader of a later term asks a voter about sessions only once that is in the term: so the
 	// term is read when all is noted.
-	if e := electorate(votersOf(h.configuration())); term != 0 && h.leads() == term {
+	if e := voterSetHash(votersOf(h.configuration())); term != 0 && h.leaderTerm() == term {
 		return heartbeatReply{Term: term, Leads: true, Refused: refused, Electorate: e}
 	}
 	return heartbeatReply{Term: h.raft.CurrentTerm()}
@@ -187,16 +187,16 @@ func (h *heartbeats) note(batch []heartbeat, now time.Time) heartbeatReply {
 
 // renewal collects the answers to a batch, which was sent to that electorate.
 type renewal struct {
-	need       int
-	electorate uint64
-	answers    []heartbeatReply
+	need     int
+	voterSet uint64
+	answers  []heartbeatReply
 }
 
 // add adds an answer. ok: the sessions are renewed, but for the refused ones.
 func (r *renewal) add(a heartbeatReply) (refused []tiers.SessionID, ok bool) {
 	r.answers = append(r.answers, a)
 	for _, leader := range r.answers {
-		if !leader.Leads || leader.Electorate != r.electorate {
+		if !leader.Leads || leader.Electorate != r.voterSet {
 			continue
 		}
 		same := 0
@@ -216,9 +216,9 @@ func (h *heartbeats) renew(
 ) (refused []tiers.SessionID, err error) {
 	moved := h.lead.changed()
 	voters, self := h.voters()
-	r := &renewal{need: (len(voters)+boolInt(self))/2 + 1, electorate: electorate(voters)}
+	r := &renewal{need: (len(voters)+boolInt(self))/2 + 1, voterSet: voterSetHash(voters)}
 	if self {
-		r.electorate = electorate(append(slices.Clone(voters), h.cfg.Name))
+		r.voterSet = voterSetHash(append(slices.Clone(voters), h.cfg.Name))
 		if refused, ok := r.add(own); ok {
 			return refused, nil
 		}
@@ -256,7 +256,7 @@ func (h *heartbeats) renew(
 				timeout.Reset(h.cfg.Heartbeat)
 			}
 		case <-moved:
-			return nil, errMoved
+			return nil, errLeaderChanged
 		case <-timeout.C:
 			return nil, fmt.Errorf(
 				"no leader and majority of one term answered in time: %w",

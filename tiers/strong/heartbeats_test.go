@@ -31,7 +31,7 @@ func TestSnapshotsAndVoters(t *testing.T) {
 			s := m.now().heartbeats.times
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			return s.electorate, s.since
+			return s.voterSet, s.since
 		}
 
 		// As of an entry that is not committed yet.
@@ -75,14 +75,14 @@ func TestSnapshotsAndVoters(t *testing.T) {
 		c.net.Heal()
 		until(
 			t, "it has caught up", time.Minute,
-			func() bool { return m.now().applied.now() == leader.now().applied.now() },
+			func() bool { return m.now().applied.load() == leader.now().applied.load() },
 		)
 		<-time.After(time.Second)
 		// 0: it has no entry yet.
 		if first, err := m.now().raftLog.FirstIndex(); err != nil || first != 0 && first <= last {
 			t.Errorf("its log begins at %d, %v: no snapshot was installed", first, err)
 		}
-		if e, _ := known(); e != electorate(votersOf(leader.now().configuration())) {
+		if e, _ := known(); e != voterSetHash(votersOf(leader.now().configuration())) {
 			t.Error("the voters of an installed snapshot are not known")
 		}
 	})

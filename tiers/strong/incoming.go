@@ -10,7 +10,7 @@ import (
 )
 
 // incoming filters raft's messages before raft gets them.
-type incoming struct {
+type rpcFilter struct {
 	*engine
 	raftLog    *disk.Log
 	snapshots  raft.SnapshotStore
@@ -32,7 +32,7 @@ type incoming struct {
 //     that are not applied.
 //
 // For a candidate's messages see electable.
-func (in *incoming) settled(rpc raft.RPC) (answered bool) {
+func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 	select {
 	case <-in.started:
 	default:
@@ -41,17 +41,17 @@ func (in *incoming) settled(rpc raft.RPC) (answered bool) {
 		}
 		return false
 	}
-	applied := in.applied.now()
+	applied := in.applied.load()
 	switch m := rpc.Command.(type) {
 	case *raft.RequestPreVoteRequest:
-		m.ID = in.electable(m.ID)
+		m.ID = in.candidateID(m.ID)
 	case *raft.RequestVoteRequest:
-		m.ID = in.electable(m.ID)
+		m.ID = in.candidateID(m.ID)
 	case *raft.InstallSnapshotRequest:
 		if m.Term < in.raft.CurrentTerm() {
 			return false
 		}
-		if m.LastLogIndex > applied && !in.holds(m.LastLogIndex, m.LastLogTerm) {
+		if m.LastLogIndex > applied && !in.hasEntry(m.LastLogIndex, m.LastLogTerm) {
 			in.configured(raft.DecodeConfiguration(m.Configuration))
 			return false
 		}
@@ -88,7 +88,7 @@ func (in *incoming) settled(rpc raft.RPC) (answered bool) {
 // while the candidate got its vote does not know of that, and where its own vote is needed for a
 // majority there would never be a leader again. A voter has to judge by terms and logs alone
 // (Ongaro's thesis, 4.1).
-func (in *incoming) electable(id []byte) []byte {
+func (in *rpcFilter) candidateID(id []byte) []byte {
 	voters := votersOf(in.configuration())
 	if len(voters) == 0 || slices.Contains(voters, string(id)) {
 		return id
@@ -98,13 +98,13 @@ func (in *incoming) electable(id []byte) []byte {
 
 // holds reports whether that entry is in the log: with the same term, so are the same ones before
 // it.
-func (in *incoming) holds(index, term uint64) bool {
+func (in *rpcFilter) hasEntry(index, term uint64) bool {
 	var x raft.Log
 	return in.raftLog.GetLog(index, &x) == nil && !disk.IsPlaceholder(&x) && x.Term == term
 }
 
 // termOf returns the term of an entry that is in the log, or is the last one of a snapshot.
-func (in *incoming) termOf(index uint64) (term uint64, ok bool) {
+func (in *rpcFilter) termOf(index uint64) (term uint64, ok bool) {
 	var x raft.Log
 	if in.raftLog.GetLog(index, &x) == nil && !disk.IsPlaceholder(&x) {
 		return x.Term, true

@@ -86,9 +86,9 @@ func TestOlderSnapshotIsNotInstalled(t *testing.T) {
 		// Nor does one that is newer than what is applied, and in the log: see settled.
 		tier := follower.now()
 		first := tier.raft.LastIndex()
-		if !tier.incoming.holds(first, leader.now().raft.CurrentTerm()) ||
-			tier.incoming.holds(first, 77) ||
-			tier.incoming.holds(first+1, leader.now().raft.CurrentTerm()) {
+		if !tier.rpcFilter.hasEntry(first, leader.now().raft.CurrentTerm()) ||
+			tier.rpcFilter.hasEntry(first, 77) ||
+			tier.rpcFilter.hasEntry(first+1, leader.now().raft.CurrentTerm()) {
 			t.Error("it does not know what its log holds")
 		}
 		log, _, _ := follower.disk.Open()
@@ -188,7 +188,7 @@ func TestSnapshotShorterThanADivergentLog(t *testing.T) {
 			t.Fatal(err)
 		}
 		leader := rest[0] // the old one may not know yet that it is none
-		if rest[1].now().leads() != 0 {
+		if rest[1].now().leaderTerm() != 0 {
 			leader = rest[1]
 		}
 		if err := leader.now().raft.Snapshot().Error(); err != nil {

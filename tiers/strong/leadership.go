@@ -18,12 +18,12 @@ type leadership struct {
 
 	mu sync.Mutex
 	// moved is closed, and replaced, whenever a leader is gained or lost. Guarded by mu.
-	moved chan struct{}
+	changedCh chan struct{}
 }
 
 func newLeadership() *leadership {
 	return &leadership{
-		notify: make(chan bool, 16), gained: make(chan bool, 1), moved: make(chan struct{}),
+		notify: make(chan bool, 16), gained: make(chan bool, 1), changedCh: make(chan struct{}),
 	}
 }
 
@@ -33,13 +33,13 @@ func (l *leadership) started(term uint64) { l.startedTerm.Store(term) }
 func (l *leadership) changed() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.moved
+	return l.changedCh
 }
 
-func (l *leadership) move() {
+func (l *leadership) broadcast() {
 	l.mu.Lock()
-	close(l.moved)
-	l.moved = make(chan struct{})
+	close(l.changedCh)
+	l.changedCh = make(chan struct{})
 	l.mu.Unlock()
 }
 

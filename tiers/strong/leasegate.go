@@ -73,14 +73,14 @@ func (g *leaseGate) commitRestore(ctx context.Context, last *tree.Stage) error {
 		return err
 	}
 	defer release()
-	term := e.leads()
+	term := e.leaderTerm()
 	if term == 0 {
 		return errNoLeader
 	}
 	g.times.suspendRenewals(true)
 	defer g.times.suspendRenewals(false)
 	if err := g.awaitLeases(ctx, term); err != nil {
-		if e.leads() == term {
+		if e.leaderTerm() == term {
 			// The requesting member may be down, and a staged restore prevents snapshots.
 			drop := &tree.Stage{ID: last.ID, Drop: true}
 			err = errors.Join(err, e.commit(&tree.Entry{Stage: drop}))
@@ -90,7 +90,7 @@ func (g *leaseGate) commitRestore(ctx context.Context, last *tree.Stage) error {
 	err = e.commit(&tree.Entry{Stage: last})
 	// After an error the step may still take effect. The gate stays closed until a later entry or
 	// the end of the term has decided that.
-	for undecided := err != nil; undecided && e.leads() == term; {
+	for undecided := err != nil; undecided && e.leaderTerm() == term; {
 		_ = retry.Sleep(context.WithoutCancel(ctx), e.cfg.Heartbeat) // cannot fail
 		undecided = e.commit(&tree.Entry{}) != nil
 	}
@@ -116,7 +116,7 @@ func (g *leaseGate) awaitLeases(ctx context.Context, term uint64) error {
 	}
 	tick := time.NewTicker(e.cfg.TouchInterval)
 	defer tick.Stop()
-	for e.leads() == term {
+	for e.leaderTerm() == term {
 		if wait, _ := g.longestLease(); !g.tree.Staging() || time.Since(closed) >= wait {
 			return nil
 		}

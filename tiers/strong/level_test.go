@@ -58,7 +58,7 @@ func TestLevelOfACluster(t *testing.T) {
 func TestAMemberBehindTheLevelStandsStill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old := true
-		c := tunedCluster(t, 3, func(cfg *Config) { cfg.old = old && cfg.Name == "m3" })
+		c := tunedCluster(t, 3, func(cfg *Config) { cfg.firstRelease = old && cfg.Name == "m3" })
 		c.form()
 		leader, m := c.leader(""), c.members[2]
 		if leader == m {

@@ -15,7 +15,7 @@ func TestLostFuturesEndWithRaft(t *testing.T) {
 		c.form()
 		tier := c.members[0].tier
 		f := tier.raft.Apply(nil, time.Second)
-		tier.endsWithRaft(f)
+		tier.bindToShutdown(f)
 		if reflect.ValueOf(f).Elem().FieldByName("ShutdownCh").IsNil() {
 			t.Error("this version of raft has no way to end a lost future")
 		}

@@ -71,7 +71,7 @@ func TestDeletesMakeRoom(t *testing.T) {
 	for ; count*value < size; count++ {
 		if err := do(
 			create(fmt.Sprintf("/n%d", count), string(make([]byte, value)), tiers.Persistent),
-			4*roomEvery,
+			4*reclaimInterval,
 		); err != nil {
 			if !errors.Is(err, tiers.ErrNoSpace) {
 				t.Fatal(err)

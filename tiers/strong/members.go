@@ -16,14 +16,14 @@ import (
 // status.
 type members struct {
 	*engine
-	restating chan struct{}           // capacity 1; held while the configuration is restated
-	restated  uint64                  // the term in which it was. Guarded by restating
-	confirm   func(raft.Server) error // puts the configuration into the log once more
+	recommitLock chan struct{}           // capacity 1; held while the configuration is restated
+	recommitTerm uint64                  // the term in which it was. Guarded by restating
+	confirm      func(raft.Server) error // puts the configuration into the log once more
 }
 
 func newMembers(e *engine) *members {
 	return &members{
-		engine: e, restating: make(chan struct{}, 1),
+		engine: e, recommitLock: make(chan struct{}, 1),
 		confirm: func(self raft.Server) error { // which keeps its vote by this
 			return e.await(e.raft.AddNonvoter(self.ID, self.Address, 0, e.cfg.Patience))
 		},
@@ -36,14 +36,14 @@ func newMembers(e *engine) *members {
 // When a leader can't write a change, raft goes by that all the same, and for ever: what was never
 // written is never cut off. Such a member's majorities still meet those of the others, but not
 // after the next change. A later configuration is what ends it.
-func (m *members) restate() error {
-	m.restating <- struct{}{}
-	defer func() { <-m.restating }()
-	term := m.leads()
+func (m *members) recommitConfig() error {
+	m.recommitLock <- struct{}{}
+	defer func() { <-m.recommitLock }()
+	term := m.leaderTerm()
 	switch term {
 	case 0:
 		return fmt.Errorf("strong: change the members: %w", raft.ErrNotLeader)
-	case m.restated:
+	case m.recommitTerm:
 		return nil
 	}
 	for _, s := range m.configuration().Servers {
@@ -53,15 +53,15 @@ func (m *members) restate() error {
 			}
 		}
 	}
-	m.restated = term
+	m.recommitTerm = term
 	return nil
 }
 
 // restateSoon calls restate, until it succeeds or the term ends.
-func (m *members) restateSoon(ctx context.Context) {
+func (m *members) retryRecommit(ctx context.Context) {
 	for {
-		err := m.restate()
-		if err == nil || m.leads() == 0 {
+		err := m.recommitConfig()
+		if err == nil || m.leaderTerm() == 0 {
 			return
 		}
 		m.log.Debug("trying again", "err", err)

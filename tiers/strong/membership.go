@@ -57,7 +57,7 @@ func (t *Tier) Add(ctx context.Context, s Server) error {
 			known = true
 		}
 	}
-	if err := t.members.restate(); err != nil {
+	if err := t.members.recommitConfig(); err != nil {
 		return err
 	}
 	if err := t.members.releaseAddress(s); err != nil {
@@ -90,7 +90,7 @@ func (t *Tier) Without(ctx context.Context, name string) (there, of int) {
 
 // Remove takes a member out of the cluster. Leaders only; see Without.
 func (t *Tier) Remove(name string) error {
-	if err := t.members.restate(); err != nil {
+	if err := t.members.recommitConfig(); err != nil {
 		return err
 	}
 	if err := t.await(t.raft.RemoveServer(raft.ServerID(name), 0, t.cfg.Patience)); err != nil {
@@ -101,7 +101,7 @@ func (t *Tier) Remove(name string) error {
 
 // Demote takes a voter's vote; it stays as a replica. Leaders only; see Without.
 func (t *Tier) Demote(name string) error {
-	if err := t.members.restate(); err != nil {
+	if err := t.members.recommitConfig(); err != nil {
 		return err
 	}
 	if err := t.await(t.raft.DemoteVoter(raft.ServerID(name), 0, t.cfg.Patience)); err != nil {
@@ -193,7 +193,7 @@ func (t *Tier) Leader() (name, addr string) {
 func (t *Tier) LeaderChanged() <-chan struct{} { return t.lead.changed() }
 
 // Leads reports whether this member is the leader and has started its term.
-func (t *Tier) Leads() bool { return t.leads() != 0 }
+func (t *Tier) Leads() bool { return t.leaderTerm() != 0 }
 
 // Progress returns how far those of the named members have applied the log that answer within a few
 // heartbeats.

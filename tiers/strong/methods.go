@@ -9,23 +9,23 @@ import (
 
 // What members ask each other, on peernet's protocol Strong: the question; the answer.
 const (
-	methodForward    byte = iota + 1 // a tree.Batch for the leader; nothing: it is queued
-	methodReadIndex                  // see readIndex.vouch; the commit index of a read round
-	methodTerm                       // nothing; the current term
-	methodHeartbeats                 // []heartbeat; a heartbeatReply
-	methodHeard                      // session ids; a heardReply
-	methodRegister                   // an introduction; nothing: it is in the leader's tree
-	methodStatus                     // nothing; a PeerStatus
-	methodCommitted                  // a notification; it is not answered
-	methodLeads                      // a room; see elections.handleLeads
-	methodHold                       // nothing; nothing, when the member does not lead any more
-	methodPreVote                    // nothing; a preVote
-	methodSeal                       // a sealing for the leader; nothing: it is applied there
-	methodGiven                      // nothing; see seals.handleGiven
-	methodCampaign                   // a term; nothing: the member campaigns, or has moved on
-	methodVouch                      // an introduction; nothing: the leader knows it
-	methodStage                      // an entry with a tree.Stage; nothing: it is committed
-	methodTrace                      // a tracedTxn for the leader; nothing
+	methodForward        byte = iota + 1 // a tree.Batch for the leader; nothing: it is queued
+	methodReadIndex                      // see readIndex.vouch; the commit index of a read round
+	methodTerm                           // nothing; the current term
+	methodHeartbeats                     // []heartbeat; a heartbeatReply
+	methodLastSeen                       // session ids; a heardReply
+	methodRegister                       // an introduction; nothing: it is in the leader's tree
+	methodStatus                         // nothing; a PeerStatus
+	methodCommitted                      // a notification; it is not answered
+	methodProbe                          // a room; see elections.handleLeads
+	methodLongPoll                       // nothing; nothing, when the member does not lead any more
+	methodPreVote                        // nothing; a preVote
+	methodSeal                           // a sealing for the leader; nothing: it is applied there
+	methodLastWrite                      // nothing; see seals.handleGiven
+	methodCampaign                       // a term; nothing: the member campaigns, or has moved on
+	methodVerifyIdentity                 // an introduction; nothing: the leader knows it
+	methodStage                          // an entry with a tree.Stage; nothing: it is committed
+	methodTrace                          // a tracedTxn for the leader; nothing
 )
 
 // PeerStatus is what a member tells others of itself.
@@ -42,17 +42,17 @@ type PeerStatus struct {
 }
 
 // accepting makes a handler of a function that answers with nothing, or an error.
-func accepting(f func(body []byte) error) peernet.Handler {
+func ackHandler(f func(body []byte) error) peernet.Handler {
 	return func(_ context.Context, _ net.Addr, body []byte) ([]byte, error) { return nil, f(body) }
 }
 
 // answering makes a handler of a function that answers at once.
-func answering(f func(body []byte) ([]byte, error)) peernet.Handler {
+func replyHandler(f func(body []byte) ([]byte, error)) peernet.Handler {
 	return func(_ context.Context, _ net.Addr, body []byte) ([]byte, error) { return f(body) }
 }
 
 // serving makes a handler of a function that may wait.
-func serving(f func(ctx context.Context, body []byte) ([]byte, error)) peernet.Handler {
+func blockingHandler(f func(ctx context.Context, body []byte) ([]byte, error)) peernet.Handler {
 	return func(ctx context.Context, _ net.Addr, body []byte) ([]byte, error) {
 		return f(ctx, body)
 	}

@@ -19,7 +19,7 @@ import (
 // It begins by silence and ends by the first round whose index is applied here: then writes find a
 // leader, and a linearizable read has no past to catch up with. It says what may be answered
 // without the majority: nothing is decided by it.
-type mode struct {
+type readOnlyMode struct {
 	*engine
 	tree   *tree.Tree
 	placed *placedReads
@@ -27,8 +27,8 @@ type mode struct {
 
 	readOnly atomic.Bool // written under mu
 
-	mu    sync.Mutex
-	heard bool // a read round was confirmed since the last tick of run; guarded by mu
+	mu             sync.Mutex
+	roundConfirmed bool // a read round was confirmed since the last tick of run; guarded by mu
 	// When the silence of the present mode began; zero: there is none. Guarded by mu.
 	since   time.Time
 	changed chan struct{} // closed, and replaced, when readOnly changes; guarded by mu
@@ -36,34 +36,34 @@ type mode struct {
 	leaderless time.Time
 }
 
-func newMode(e *engine, t *tree.Tree, p *placedReads, ended func()) *mode {
-	return &mode{
+func newMode(e *engine, t *tree.Tree, p *placedReads, ended func()) *readOnlyMode {
+	return &readOnlyMode{
 		engine: e, tree: t, placed: p, ended: ended,
 		changed: make(chan struct{}), leaderless: time.Now(),
 	}
 }
 
 // confirmed notes a read round.
-func (m *mode) confirmed() {
+func (m *readOnlyMode) confirmed() {
 	m.mu.Lock()
-	m.heard = true
+	m.roundConfirmed = true
 	m.mu.Unlock()
 }
 
-func (m *mode) takeHeard() bool {
+func (m *readOnlyMode) takeConfirmed() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	was := m.heard
-	m.heard = false
+	was := m.roundConfirmed
+	m.roundConfirmed = false
 	return was
 }
 
 // begin begins read-only mode and reports whether that is a change. Nothing begins when a round was
 // confirmed meanwhile.
-func (m *mode) begin(since time.Time) bool {
+func (m *readOnlyMode) begin(since time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.heard || m.readOnly.Load() {
+	if m.roundConfirmed || m.readOnly.Load() {
 		return false
 	}
 	m.change(true, since)
@@ -71,7 +71,7 @@ func (m *mode) begin(since time.Time) bool {
 }
 
 // end ends read-only mode and reports whether that is a change.
-func (m *mode) end() bool {
+func (m *readOnlyMode) end() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.readOnly.Load() {
@@ -82,7 +82,7 @@ func (m *mode) end() bool {
 }
 
 // change is for callers that hold mu.
-func (m *mode) change(readOnly bool, since time.Time) {
+func (m *readOnlyMode) change(readOnly bool, since time.Time) {
 	m.readOnly.Store(readOnly)
 	m.since = since
 	close(m.changed)
@@ -90,7 +90,7 @@ func (m *mode) change(readOnly bool, since time.Time) {
 }
 
 // silent returns since when there has been silence, in read-only mode; else zero.
-func (m *mode) silent() time.Time {
+func (m *readOnlyMode) silentSince() time.Time {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.since
@@ -98,14 +98,14 @@ func (m *mode) silent() time.Time {
 
 // quiet measures for how long nothing was heard. Time in which this process did not run, and could
 // not hear, does not count.
-type quiet struct {
+type silenceTimer struct {
 	every time.Duration // between two ticks
 	last  time.Time     // the last tick
 	sum   time.Duration
 }
 
 // tick is to be called every s.every; heard tells whether there was something since the last call.
-func (s *quiet) tick(now time.Time, heard bool) time.Duration {
+func (s *silenceTimer) tick(now time.Time, heard bool) time.Duration {
 	s.sum += min(now.Sub(s.last), 2*s.every)
 	s.last = now
 	if heard {
@@ -115,8 +115,8 @@ func (s *quiet) tick(now time.Time, heard bool) time.Duration {
 }
 
 // run begins the mode, until ctx ends.
-func (m *mode) run(ctx context.Context) {
-	s := quiet{every: m.cfg.ReadOnlyAfter / 8, last: time.Now()}
+func (m *readOnlyMode) run(ctx context.Context) {
+	s := silenceTimer{every: m.cfg.ReadOnlyAfter / 8, last: time.Now()}
 	tick := time.NewTicker(s.every)
 	defer tick.Stop()
 	for {
@@ -126,7 +126,7 @@ func (m *mode) run(ctx context.Context) {
 		case <-tick.C:
 		}
 		now := time.Now()
-		silent := s.tick(now, m.takeHeard() || m.placed.fresh.at.Load() == nil)
+		silent := s.tick(now, m.takeConfirmed() || m.placed.fresh.at.Load() == nil)
 		if silent >= m.cfg.ReadOnlyAfter && m.begin(now.Add(-silent)) {
 			m.log.Warn(
 				"read-only mode begins: no majority could be confirmed", "for",
@@ -138,7 +138,7 @@ func (m *mode) run(ctx context.Context) {
 }
 
 // caughtUp ends the mode: the index of a read round is applied here.
-func (m *mode) caughtUp() {
+func (m *readOnlyMode) caughtUp() {
 	if m.readOnly.Load() && m.end() {
 		m.log.Info(
 			"read-only mode ends: a majority is back, and this member has caught up",
@@ -149,9 +149,9 @@ func (m *mode) caughtUp() {
 }
 
 // releaseLocal answers the reads with Local that still wait for a read round.
-func (m *mode) releaseLocal() {
+func (m *readOnlyMode) releaseLocal() {
 	for _, f := range m.placed.outbox.Locals() {
-		if err := m.beyondLocal(&f.Query); err != nil {
+		if err := m.checkLocal(&f.Query); err != nil {
 			if m.placed.outbox.Take(f) {
 				f.Pending.Complete(tiers.Receipt{Zxid: m.tree.Zxid()}, err)
 			}
@@ -163,7 +163,7 @@ func (m *mode) releaseLocal() {
 }
 
 // beyondLocal returns why q, with Local, can't be answered in read-only mode; nil: it can.
-func (m *mode) beyondLocal(q *tiers.Query) error {
+func (m *readOnlyMode) checkLocal(q *tiers.Query) error {
 	switch {
 	case q.Fresh:
 		return &tiers.OpError{Op: "read", Path: q.Path, Err: m.unavailable()}
@@ -176,7 +176,7 @@ func (m *mode) beyondLocal(q *tiers.Query) error {
 
 // refuse returns an error at once when there has been no leader, or none with a majority, for
 // longer than Config.Patience, or when this member does not belong to the cluster.
-func (m *mode) refuse(now time.Time) error {
+func (m *readOnlyMode) checkAvailable(now time.Time) error {
 	if m.removed.Load() {
 		return m.unavailable()
 	}
@@ -191,7 +191,7 @@ func (m *mode) refuse(now time.Time) error {
 	since := m.leaderless
 	m.mu.Unlock()
 	if m.readOnly.Load() {
-		since = m.silent()
+		since = m.silentSince()
 	}
 	if !since.IsZero() && now.Sub(since) >= m.cfg.Patience {
 		return m.unavailable()
@@ -200,7 +200,7 @@ func (m *mode) refuse(now time.Time) error {
 }
 
 // led notes that there was a leader: the next call of refuse may find it gone.
-func (m *mode) led() {
+func (m *readOnlyMode) resetLeaderless() {
 	m.mu.Lock()
 	m.leaderless = time.Time{}
 	m.mu.Unlock()

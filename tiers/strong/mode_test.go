@@ -193,7 +193,7 @@ func TestElectionsAreNoReadOnlyMode(t *testing.T) {
 // A process that was stopped has not listened: that is no silence.
 func TestQuiet(t *testing.T) {
 	now := time.Now()
-	s := quiet{every: time.Second, last: now}
+	s := silenceTimer{every: time.Second, last: now}
 	for i, step := range []struct {
 		passed time.Duration
 		heard  bool
@@ -235,7 +235,7 @@ func TestSessionsAreTouchedWhenTheModeEnds(t *testing.T) {
 			t.Errorf("renewed at %v, touched at %v", got, touched)
 		}
 		other := c.leader("")
-		if got := other.tier.heartbeats.times.lastHeard(id).Sub(touched); got < -time.Second ||
+		if got := other.tier.heartbeats.times.lastSeen(id).Sub(touched); got < -time.Second ||
 			got > time.Second {
 			t.Errorf("the leader has heard of it %v after the touch", got)
 		}

@@ -111,7 +111,7 @@ func (n *notifier) handle(body []byte) error {
 	if err != nil {
 		return err
 	}
-	if n.stored.now() >= b.commitIndex {
+	if n.stored.load() >= b.commitIndex {
 		n.inject(b)
 		return nil
 	}
@@ -120,7 +120,7 @@ func (n *notifier) handle(body []byte) error {
 	n.early = b
 	n.mu.Unlock()
 	if !waits {
-		n.stored.then(b.commitIndex, n.entryStored)
+		n.stored.onReach(b.commitIndex, n.entryStored)
 	}
 	return nil
 }
@@ -129,14 +129,14 @@ func (n *notifier) handle(body []byte) error {
 func (n *notifier) entryStored() {
 	n.mu.Lock()
 	b := n.early
-	if n.stored.now() >= b.commitIndex {
+	if n.stored.load() >= b.commitIndex {
 		n.early = nil
 		n.mu.Unlock()
 		n.inject(b)
 		return
 	}
 	n.mu.Unlock()
-	n.stored.then(b.commitIndex, n.entryStored)
+	n.stored.onReach(b.commitIndex, n.entryStored)
 }
 
 // inject gives raft the notification as the message that it is. It does not wait.

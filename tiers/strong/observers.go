@@ -49,7 +49,7 @@ func observe(t *tree.Tree, times *sessionTimes) *observers {
 		}
 	})
 	t.OnSessionMove(func(s tree.SessionInfo) {
-		times.hear(s.ID, time.Now())
+		times.observe(s.ID, time.Now())
 		o.mu.Lock()
 		fs := o.onMove
 		o.mu.Unlock()

@@ -49,7 +49,7 @@ func Open(cfg Config) (*Tier, error) {
 	makeSessions(t)
 	makeReads(t)
 	makeWrites(t)
-	t.steps = steps{
+	t.hooks = hooks{
 		enqueue: t.outbox.Add, placeOf: t.outbox.PlaceOf, sequenceOf: sequenceOf,
 		configured: t.heartbeats.times.configured,
 		checkEntry: tree.CheckEntry, checkSnapshot: tree.Check,
@@ -70,8 +70,8 @@ func Open(cfg Config) (*Tier, error) {
 		t.self.run, t.self.seekAdmission,
 		t.backlog.Run, t.sender.run, t.proposer.run, t.timeouts.run,
 		t.rounds.run, t.rounds.stayFresh, t.mode.run,
-		t.heartbeats.run, t.expiry.run, t.endings.run, t.reaper.run,
-		t.watchDisk, t.space.run, t.reach.run, t.snapshotter.run,
+		t.heartbeats.run, t.expiry.run, t.cleaner.run, t.reaper.run,
+		t.watchDisk, t.space.run, t.recorder.run, t.snapshotter.run,
 	} {
 		t.work.Go(func() { run(ctx) })
 	}
@@ -86,7 +86,7 @@ func makeLeading(t *Tier) {
 		engine: t.engine, tree: t.tree, members: t.members,
 		changed: t.outbox.Signal, lost: t.queue.Drop,
 	}
-	t.tree.OnExcess((&quotas{engine: t.engine}).exceeded)
+	t.tree.OnExcess((&quotaLogger{engine: t.engine}).exceeded)
 }
 
 func makeSessions(t *Tier) {
@@ -94,7 +94,7 @@ func makeSessions(t *Tier) {
 	t.expiry = newExpiry(t.engine, t.tree, t.heartbeats.times)
 	t.observers = observe(t.tree, t.heartbeats.times)
 	t.reaper = &reaper{t.engine, t.tree}
-	t.endings = &endings{
+	t.cleaner = &sessionCleaner{
 		engine: t.engine, tree: t.tree, self: t.self, reaper: t.reaper, submit: t.submit,
 		wake: make(chan struct{}, 1),
 	}
@@ -104,16 +104,16 @@ func makeReads(t *Tier) {
 	t.fresh = new(freshness)
 	t.placed = &placedReads{tree: t.tree, outbox: t.outbox, fresh: t.fresh}
 	t.mode = newMode(t.engine, t.tree, t.placed, t.heartbeats.sendNow)
-	t.fresh.newer = t.mode.caughtUp
+	t.fresh.onAdvance = t.mode.caughtUp
 	t.rounds = newReadRounds(t.engine, t.tree, t.placed, t.mode, &t.applied)
 	t.readIndex = t.rounds.index
 	t.feeds = newFeeds(t)
 }
 
 func makeWrites(t *Tier) {
-	t.backlog = order.NewBacklog(t.outbox, t.cfg.Patience/2, t.rounds.near.get)
-	t.following = &following{
-		engine: t.engine, steps: &t.steps, tree: t.tree, backlog: t.backlog, outbox: t.outbox,
+	t.backlog = order.NewBacklog(t.outbox, t.cfg.Patience/2, t.rounds.rtt.get)
+	t.placer = &readPlacer{
+		engine: t.engine, hooks: &t.hooks, tree: t.tree, backlog: t.backlog, outbox: t.outbox,
 		placed: t.placed, rounds: t.rounds, mode: t.mode,
 	}
 	t.sender = &sender{engine: t.engine, self: t.self, outbox: t.outbox, queue: t.queue}
@@ -143,7 +143,7 @@ func startRaft(t *Tier) (err error) {
 		Ahead: func(xs []*raft.Log) { t.transport.SendAhead(xs) },
 		Stored: func(last uint64) {
 			t.traces.stored(last)
-			t.stored.rise(last)
+			t.stored.advance(last)
 		},
 		Took: func(d time.Duration) {
 			t.traces.wrote(d)
@@ -166,13 +166,13 @@ func startRaft(t *Tier) (err error) {
 		return err
 	}
 	snapshots, err := disk.NewSnapshots(disk.SnapshotsConfig{
-		Disk: t.disk, Store: t.stores.Snapshots, Log: t.raftLog, Logger: t.log, Running: t.runs,
+		Disk: t.disk, Store: t.stores.Snapshots, Log: t.raftLog, Logger: t.log, Running: t.isRunning,
 		Check: t.checkSnapshot,
 	})
 	if err != nil {
 		return fmt.Errorf("strong: look at log and snapshots in %s: %w", t.cfg.Dir, err)
 	}
-	t.reach = &reach{engine: t.engine, stable: stable, applied: &t.applied}
+	t.recorder = &indexRecorder{engine: t.engine, stable: stable, applied: &t.applied}
 	t.snapshotter = &snapshotter{
 		engine: t.engine, tree: t.tree, space: t.space, raftLog: t.raftLog, store: snapshots,
 	}
@@ -180,12 +180,12 @@ func startRaft(t *Tier) (err error) {
 		engine: t.engine, tree: t.tree, zxid: &t.zxid, applied: &t.applied, self: t.self,
 		backlog: t.backlog, outbox: t.outbox, queue: t.queue, placed: t.placed,
 		notifier: t.notifier,
-		restores: t.restores, endings: t.endings, snapshotter: t.snapshotter, metrics: t.metrics,
-		sequenceOf: t.sequenceOf, progress: progress{begun: time.Now()},
+		restores: t.restores, cleaner: t.cleaner, snapshotter: t.snapshotter, metrics: t.metrics,
+		sequenceOf: t.sequenceOf, progress: applyProgress{begun: time.Now()},
 	}
 	t.raft, err = raft.NewRaft(rc, t.fsm, t.raftLog, t.guard, snapshots, t.transport)
 	if err != nil {
-		return fmt.Errorf("strong: start raft from %s: %w", t.cfg.Dir, t.fsm.whyNoStart(err))
+		return fmt.Errorf("strong: start raft from %s: %w", t.cfg.Dir, t.fsm.explainStartError(err))
 	}
 	t.heartbeats.times.start(t.configuration())
 	close(t.started)
@@ -194,7 +194,7 @@ func startRaft(t *Tier) (err error) {
 
 // connect makes raft's transport, and gives it to the parts that use it.
 func connect(t *Tier, rc *raft.Config) {
-	t.incoming = &incoming{
+	t.rpcFilter = &rpcFilter{
 		engine: t.engine, raftLog: t.raftLog, snapshots: t.stores.Snapshots, applied: &t.applied,
 		configured: t.configured,
 	}
@@ -203,11 +203,11 @@ func connect(t *Tier, rc *raft.Config) {
 		Logger: rc.Logger.Named("transport"),
 		Pause:  t.cfg.Heartbeat, EntriesAtOnce: rc.MaxAppendEntries,
 		Log: t.raftLog, Gone: disk.IsPlaceholder,
-		Follows: t.follows, Unfit: t.disk.Unfit,
-		Admits: t.self.admission.admits, Settled: t.incoming.settled,
+		Follows: t.replicatesTo, Unfit: t.disk.Unfit,
+		Admits: t.self.admission.admits, Settled: t.rpcFilter.filter,
 		CommitIndex: t.commitIndex, LastIndex: t.lastIndex,
 	})
 	t.elections.transport = t.transport
 	t.notifier.transport = t.transport
-	t.incoming.transport = t.transport
+	t.rpcFilter.transport = t.transport
 }

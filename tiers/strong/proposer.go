@@ -21,7 +21,7 @@ type proposer struct {
 	*engine
 	queue   *order.Queue
 	metrics *metrics
-	space   *space
+	space   *spaceMonitor
 	traces  *traces
 	seals   *sealGate
 	leases  *leaseGate

@@ -10,7 +10,7 @@ import (
 )
 
 // ask calls method at one member. It gives up when moved is closed.
-func (e *engine) ask(
+func (e *engine) callPeer(
 	ctx context.Context, moved <-chan struct{}, name string, method byte, body []byte,
 ) ([]byte, error) {
 	replies := make(chan reply, 1)
@@ -23,7 +23,7 @@ func (e *engine) ask(
 	case <-timeout.C:
 		return nil, fmt.Errorf("%s does not answer", name)
 	case <-moved:
-		return nil, errMoved
+		return nil, errLeaderChanged
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
@@ -38,7 +38,7 @@ type reply struct {
 // majority calls method at every other voter and returns nil as soon as, with this member if it is
 // a voter, a majority of the voters has given an answer that ok accepts. ok runs in one goroutine
 // at a time. It gives up when moved is closed (nil: never).
-func (e *engine) majority(
+func (e *engine) callQuorum(
 	ctx context.Context, moved <-chan struct{}, method byte, body []byte,
 	ok func(from string, b []byte) bool,
 ) error {
@@ -74,7 +74,7 @@ func (e *engine) majority(
 				need,
 			)
 		case <-moved:
-			return errMoved
+			return errLeaderChanged
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -85,7 +85,7 @@ func (e *engine) majority(
 }
 
 // electorate returns a number that stands for a set of voters.
-func electorate(names []string) uint64 {
+func voterSetHash(names []string) uint64 {
 	h := fnv.New64a()
 	for _, name := range slices.Sorted(slices.Values(names)) {
 		h.Write([]byte(name + "\x00")) // never fails
@@ -94,6 +94,6 @@ func electorate(names []string) uint64 {
 }
 
 // term answers the read rounds of other members.
-func (e *engine) term([]byte) ([]byte, error) {
+func (e *engine) handleTerm([]byte) ([]byte, error) {
 	return binary.BigEndian.AppendUint64(nil, e.raft.CurrentTerm()), nil
 }

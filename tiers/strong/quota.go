@@ -13,15 +13,15 @@ const (
 )
 
 // quotas logs quotas that were exceeded.
-type quotas struct {
+type quotaLogger struct {
 	*engine
 	excesses map[tree.Excess]time.Time // when each was logged; owned by the goroutine that applies
 }
 
 // exceeded logs, at the leader, that a quota was exceeded and nothing was refused for it. It is
 // called by the goroutine that applies.
-func (q *quotas) exceeded(x tree.Excess) {
-	if q.leads() == 0 {
+func (q *quotaLogger) exceeded(x tree.Excess) {
+	if q.leaderTerm() == 0 {
 		return
 	}
 	now, key := time.Now(), x

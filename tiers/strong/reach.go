@@ -11,16 +11,16 @@ import (
 )
 
 // reach notes how far the log reaches, for the next start's check: see Stores.checkReach.
-type reach struct {
+type indexRecorder struct {
 	*engine
-	stable  disk.Stable
-	applied *watermark
-	noted   atomic.Uint64
+	stable   disk.Stable
+	applied  *watermark
+	recorded atomic.Uint64
 }
 
 // run notes it now and then, until ctx ends. The disk may hang: so nothing else waits
 // for it.
-func (r *reach) run(ctx context.Context) {
+func (r *indexRecorder) run(ctx context.Context) {
 	tick := time.NewTicker(r.cfg.Patience / 8)
 	defer tick.Stop()
 	for {
@@ -28,15 +28,15 @@ func (r *reach) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			r.note()
+			r.record()
 		}
 	}
 }
 
 // note notes it now, if it has changed.
-func (r *reach) note() {
-	reach := r.applied.now()
-	if reach == 0 || reach == r.noted.Swap(reach) {
+func (r *indexRecorder) record() {
+	reach := r.applied.load()
+	if reach == 0 || reach == r.recorded.Swap(reach) {
 		return
 	}
 	b := binary.BigEndian.AppendUint64(nil, reach)

@@ -47,9 +47,9 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 // Follow answers q behind `after` and all that was acknowledged before the call; see order.Outbox.
 func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
 	if t.backlog.Busy() {
-		return t.backlog.Follow(ctx, q, after, t.following.follow)
+		return t.backlog.Follow(ctx, q, after, t.placer.follow)
 	}
-	return t.following.follow(ctx, q, after)
+	return t.placer.follow(ctx, q, after)
 }
 
 // ReadLocal answers from this member's tree at once: a prefix of the commit order, of the age that
@@ -61,7 +61,7 @@ func (t *Tier) ReadLocal(q tiers.Query) (tiers.View, error) { return t.tree.Read
 func (t *Tier) ReadPlaced(
 	q tiers.Query, after *tiers.Pending,
 ) (v tiers.View, ok bool, err error) {
-	return t.following.readPlaced(q, after)
+	return t.placer.readPlaced(q, after)
 }
 
 // FollowLocal answers q from this member's tree once `after` is applied here, and before any later
@@ -70,9 +70,9 @@ func (t *Tier) FollowLocal(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
 	if t.backlog.Busy() {
-		return t.backlog.Follow(ctx, q, after, t.following.local)
+		return t.backlog.Follow(ctx, q, after, t.placer.followLocal)
 	}
-	return t.following.local(ctx, q, after)
+	return t.placer.followLocal(ctx, q, after)
 }
 
 // WaitZxid returns when this member has applied z.

@@ -31,20 +31,20 @@ type readIndex struct {
 	// join has f told the result of the next read round.
 	join func(deadline time.Time, f func(index uint64, err error))
 	// ofMajority returns when a majority of the voters still is in that term.
-	ofMajority func(ctx context.Context, moved <-chan struct{}, term uint64) error
+	confirmTerm func(ctx context.Context, moved <-chan struct{}, term uint64) error
 }
 
 func newReadIndex(
 	e *engine, join func(deadline time.Time, f func(index uint64, err error)),
 ) *readIndex {
 	x := &readIndex{engine: e, join: join}
-	x.ofMajority = x.askTerms
+	x.confirmTerm = x.pollTerms
 	return x
 }
 
 // find runs one read round, here or at the leader. It is given up when moved is closed, at the next
 // change of leader: one that has fallen silent is not waited for once there is another.
-func (x *readIndex) find(ctx context.Context, moved <-chan struct{}) (uint64, error) {
+func (x *readIndex) runRound(ctx context.Context, moved <-chan struct{}) (uint64, error) {
 	if x.raft.State() == raft.Leader {
 		return x.confirm(ctx, moved)
 	}
@@ -52,7 +52,7 @@ func (x *readIndex) find(ctx context.Context, moved <-chan struct{}) (uint64, er
 	if leader == "" || leader == x.cfg.Name {
 		return 0, errNoLeader
 	}
-	b, err := x.ask(ctx, moved, leader, methodReadIndex, x.vouch())
+	b, err := x.callPeer(ctx, moved, leader, methodReadIndex, x.requestBody())
 	if err != nil {
 		return 0, err
 	}
@@ -64,15 +64,15 @@ func (x *readIndex) find(ctx context.Context, moved <-chan struct{}) (uint64, er
 
 // vouch returns what a follower sends with the question: its term (8 bytes) and its name. Earlier
 // versions send nothing, and don't look at it.
-func (x *readIndex) vouch() []byte {
+func (x *readIndex) requestBody() []byte {
 	b := make([]byte, 0, 8+len(x.cfg.Name))
 	return append(binary.BigEndian.AppendUint64(b, x.raft.CurrentTerm()), x.cfg.Name...)
 }
 
 // vouched is the leader's part. ok is false when a read round is needed.
-func (x *readIndex) vouched(body []byte) (index uint64, ok bool) {
+func (x *readIndex) confirmByRequest(body []byte) (index uint64, ok bool) {
 	// The term first: an index from before its term-start may not cover all earlier terms.
-	if len(body) <= 8 || x.leads() != binary.BigEndian.Uint64(body) {
+	if len(body) <= 8 || x.leaderTerm() != binary.BigEndian.Uint64(body) {
 		return 0, false
 	}
 	index = x.raft.CommitIndex()
@@ -82,22 +82,22 @@ func (x *readIndex) vouched(body []byte) (index uint64, ok bool) {
 
 // confirm runs a read round at the leader.
 func (x *readIndex) confirm(ctx context.Context, moved <-chan struct{}) (uint64, error) {
-	term := x.leads()
+	term := x.leaderTerm()
 	if term == 0 {
 		return 0, errNoLeader
 	}
 	index := x.raft.CommitIndex()
-	if err := x.ofMajority(ctx, moved, term); err != nil {
+	if err := x.confirmTerm(ctx, moved, term); err != nil {
 		return 0, err
 	}
-	if x.leads() != term {
+	if x.leaderTerm() != term {
 		return 0, errNoLeader
 	}
 	return index, nil
 }
 
-func (x *readIndex) askTerms(ctx context.Context, moved <-chan struct{}, term uint64) error {
-	return x.majority(ctx, moved, methodTerm, nil, func(_ string, b []byte) bool {
+func (x *readIndex) pollTerms(ctx context.Context, moved <-chan struct{}, term uint64) error {
+	return x.callQuorum(ctx, moved, methodTerm, nil, func(_ string, b []byte) bool {
 		return len(b) >= 8 && binary.BigEndian.Uint64(b) == term
 	})
 }
@@ -105,10 +105,10 @@ func (x *readIndex) askTerms(ctx context.Context, moved <-chan struct{}, term ui
 // serve answers a follower's readers; see vouch. If it needs a read round, they share the
 // leader's next one.
 func (x *readIndex) serve(ctx context.Context, body []byte) ([]byte, error) {
-	if x.leads() == 0 {
+	if x.leaderTerm() == 0 {
 		return nil, errNoLeader
 	}
-	if index, ok := x.vouched(body); ok {
+	if index, ok := x.confirmByRequest(body); ok {
 		return binary.BigEndian.AppendUint64(nil, index), nil
 	}
 	type outcome struct {

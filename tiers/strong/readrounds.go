@@ -29,19 +29,19 @@ type readRounds struct {
 	tree    *tree.Tree
 	placed  *placedReads
 	fresh   *freshness
-	mode    *mode
+	mode    *readOnlyMode
 	applied *watermark
 
-	mu      sync.Mutex
-	waiting []roundWaiter // guarded by mu
-	next    *crowd        // the Reads that wait for the next round; nil: none. Guarded by mu
-	under   int           // rounds under way. Guarded by mu
-	several bool          // the last crowd was more than one Read. Guarded by mu
+	mu         sync.Mutex
+	waiting    []roundWaiter // guarded by mu
+	next       *readGroup    // the Reads that wait for the next round; nil: none. Guarded by mu
+	inFlight   int           // rounds under way. Guarded by mu
+	lastShared bool          // the last crowd was more than one Read. Guarded by mu
 	// behind are the crowds whose round is done, and its index not applied here. Guarded by mu.
-	behind map[*crowd]struct{}
-	closed bool // guarded by mu
+	awaitingApply map[*readGroup]struct{}
+	closed        bool // guarded by mu
 
-	near   nearest
+	rtt    quorumRTT
 	steady atomic.Bool // the last round was confirmed
 	wake   notify.Signal
 }
@@ -54,7 +54,7 @@ type roundWaiter struct {
 }
 
 // crowd is a number of Reads that share a read round.
-type crowd struct {
+type readGroup struct {
 	size int // guarded by readRounds.mu
 
 	// done is closed when this member has applied all that was acknowledged before the round began;
@@ -65,11 +65,11 @@ type crowd struct {
 }
 
 func newReadRounds(
-	e *engine, t *tree.Tree, p *placedReads, m *mode, applied *watermark,
+	e *engine, t *tree.Tree, p *placedReads, m *readOnlyMode, applied *watermark,
 ) *readRounds {
 	r := &readRounds{
 		engine: e, tree: t, placed: p, fresh: p.fresh, mode: m, applied: applied,
-		wake: notify.NewSignal(), behind: make(map[*crowd]struct{}),
+		wake: notify.NewSignal(), awaitingApply: make(map[*readGroup]struct{}),
 	}
 	r.index = newReadIndex(e, r.join)
 	return r
@@ -89,7 +89,7 @@ func (r *readRounds) add(w roundWaiter) {
 
 // enter is join for a Read. alone: nobody else waits, and the caller shall run the round, and then
 // leave.
-func (r *readRounds) enter() (c *crowd, alone bool, err error) {
+func (r *readRounds) enter() (c *readGroup, alone bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
@@ -99,9 +99,9 @@ func (r *readRounds) enter() (c *crowd, alone bool, err error) {
 		r.next.size++
 		return r.next, false, nil
 	}
-	c = &crowd{size: 1, done: make(chan struct{})}
-	if r.under == 0 && len(r.waiting) == 0 && !r.several && r.steady.Load() {
-		r.under++
+	c = &readGroup{size: 1, done: make(chan struct{})}
+	if r.inFlight == 0 && len(r.waiting) == 0 && !r.lastShared && r.steady.Load() {
+		r.inFlight++
 		return c, true, nil
 	}
 	r.next = c
@@ -111,7 +111,7 @@ func (r *readRounds) enter() (c *crowd, alone bool, err error) {
 
 func (r *readRounds) leave() {
 	r.mu.Lock()
-	r.under--
+	r.inFlight--
 	r.mu.Unlock()
 }
 
@@ -138,13 +138,13 @@ func (r *readRounds) gather() {
 }
 
 // take begins a round for all that wait; the caller leaves at its end.
-func (r *readRounds) take() (ws []roundWaiter, c *crowd) {
+func (r *readRounds) take() (ws []roundWaiter, c *readGroup) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	ws, c = r.waiting, r.next
 	r.waiting, r.next = nil, nil
-	r.several = c != nil && c.size > 1
-	r.under++
+	r.lastShared = c != nil && c.size > 1
+	r.inFlight++
 	return ws, c
 }
 
@@ -165,22 +165,22 @@ func (r *readRounds) putBack(ws []roundWaiter, now time.Time) (late []roundWaite
 }
 
 // waits notes that the read round of c is done, and c waits for its index to be applied.
-func (r *readRounds) waits(c *crowd, begun time.Time) {
+func (r *readRounds) markAwaitingApply(c *readGroup, begun time.Time) {
 	r.mu.Lock()
 	c.begun = begun
-	r.behind[c] = struct{}{}
+	r.awaitingApply[c] = struct{}{}
 	closed := r.closed
 	r.mu.Unlock()
 	if closed {
-		r.caughtUp(c, errClosed)
+		r.finishGroup(c, errClosed)
 	}
 }
 
 // caughtUp ends that wait, once.
-func (r *readRounds) caughtUp(c *crowd, err error) {
+func (r *readRounds) finishGroup(c *readGroup, err error) {
 	r.mu.Lock()
-	_, waits := r.behind[c]
-	delete(r.behind, c)
+	_, waits := r.awaitingApply[c]
+	delete(r.awaitingApply, c)
 	r.mu.Unlock()
 	if waits {
 		c.err = err
@@ -189,17 +189,17 @@ func (r *readRounds) caughtUp(c *crowd, err error) {
 }
 
 // giveUp ends the wait of those whose round began before t.
-func (r *readRounds) giveUp(t time.Time, why error) {
+func (r *readRounds) failOverdue(t time.Time, why error) {
 	r.mu.Lock()
-	var late []*crowd
-	for c := range r.behind {
+	var late []*readGroup
+	for c := range r.awaitingApply {
 		if c.begun.Before(t) {
 			late = append(late, c)
 		}
 	}
 	r.mu.Unlock()
 	for _, c := range late {
-		r.caughtUp(c, why)
+		r.finishGroup(c, why)
 	}
 }
 
@@ -209,14 +209,14 @@ func (r *readRounds) close() []roundWaiter {
 	r.closed = true
 	ws, c := r.waiting, r.next
 	r.waiting, r.next = nil, nil
-	behind := slices.Collect(maps.Keys(r.behind))
+	behind := slices.Collect(maps.Keys(r.awaitingApply))
 	r.mu.Unlock()
 	if c != nil {
 		c.err = errClosed
 		close(c.done)
 	}
 	for _, c := range behind {
-		r.caughtUp(c, errClosed)
+		r.finishGroup(c, errClosed)
 	}
 	return ws
 }
@@ -241,10 +241,10 @@ func (r *readRounds) run(ctx context.Context) {
 			continue
 		}
 		begun, moved := time.Now(), r.lead.changed()
-		index, err := r.index.find(ctx, moved)
+		index, err := r.index.runRound(ctx, moved)
 		r.leave()
 		if err == nil {
-			r.near.note(begun, time.Now())
+			r.rtt.observe(begun, time.Now())
 			r.confirmed(c, ws, index, begun)
 			continue
 		}
@@ -263,10 +263,10 @@ func (r *readRounds) run(ctx context.Context) {
 
 // confirmed passes on the outcome of a round: its reads are answered when the index is applied
 // here. c may be nil.
-func (r *readRounds) confirmed(c *crowd, ws []roundWaiter, index uint64, begun time.Time) {
+func (r *readRounds) confirmed(c *readGroup, ws []roundWaiter, index uint64, begun time.Time) {
 	r.mode.confirmed()
 	if !r.steady.Swap(true) {
-		r.mode.led()
+		r.mode.resetLeaderless()
 	}
 	var placed []*order.Read
 	for _, w := range ws {
@@ -277,19 +277,19 @@ func (r *readRounds) confirmed(c *crowd, ws []roundWaiter, index uint64, begun t
 		}
 	}
 	if c != nil {
-		r.waits(c, begun)
+		r.markAwaitingApply(c, begun)
 	}
-	r.applied.then(index, func() {
+	r.applied.onReach(index, func() {
 		r.fresh.caughtUp(begun)
 		if c != nil {
-			r.caughtUp(c, nil)
+			r.finishGroup(c, nil)
 		}
 		r.placed.run(placed)
 	})
 }
 
 // unconfirmed lets the Reads of c decide whether they have time for another round.
-func (r *readRounds) unconfirmed(c *crowd, begun time.Time, err error) {
+func (r *readRounds) unconfirmed(c *readGroup, begun time.Time, err error) {
 	r.steady.Store(false)
 	if c != nil {
 		c.begun, c.err = begun, err
@@ -313,7 +313,7 @@ func (r *readRounds) fail(w roundWaiter, err error) {
 // ErrUnavailable, ErrClosed, ErrUnknownOutcome with ctx's cause.
 func (r *readRounds) catchUp(ctx context.Context) error {
 	if !r.steady.Load() || r.removed.Load() {
-		if err := r.mode.refuse(time.Now()); err != nil {
+		if err := r.mode.checkAvailable(time.Now()); err != nil {
 			return err
 		}
 	}
@@ -323,7 +323,7 @@ func (r *readRounds) catchUp(ctx context.Context) error {
 			return err
 		}
 		if alone {
-			r.roundOf(ctx, c)
+			r.runInline(ctx, c)
 		}
 		select {
 		case <-c.done:
@@ -346,9 +346,9 @@ func (r *readRounds) catchUp(ctx context.Context) error {
 
 // roundOf runs the round of a single Read in its own goroutine, which spares it the way to another
 // one and back.
-func (r *readRounds) roundOf(ctx context.Context, c *crowd) {
+func (r *readRounds) runInline(ctx context.Context, c *readGroup) {
 	begun := time.Now()
-	index, err := r.index.find(ctx, r.lead.changed())
+	index, err := r.index.runRound(ctx, r.lead.changed())
 	r.leave()
 	switch {
 	case err == nil:
@@ -363,14 +363,14 @@ func (r *readRounds) roundOf(ctx context.Context, c *crowd) {
 func (r *readRounds) stayFresh(ctx context.Context) {
 	tick := time.NewTicker(r.cfg.FreshInterval)
 	defer tick.Stop()
-	slept := r.cfg.sleeps.Slept()
+	slept := r.cfg.sleepClock.Slept()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case now := <-tick.C:
-			if total := r.cfg.sleeps.Slept(); total > slept {
-				r.fresh.older(total - slept)
+			if total := r.cfg.sleepClock.Slept(); total > slept {
+				r.fresh.addSleep(total - slept)
 				slept = total
 			}
 			if age, known := r.fresh.age(); known && age < r.cfg.FreshInterval {

@@ -31,7 +31,7 @@ func TestFollowerVouches(t *testing.T) {
 		body := func(term uint64, name string) []byte {
 			return append(binary.BigEndian.AppendUint64(nil, term), name...)
 		}
-		if index, ok := leader.tier.readIndex.vouched(follower.tier.readIndex.vouch()); !ok ||
+		if index, ok := leader.tier.readIndex.confirmByRequest(follower.tier.readIndex.requestBody()); !ok ||
 			index != leader.tier.raft.CommitIndex() {
 			t.Errorf("the leader and a voter of its term: %d, %v", index, ok)
 		}
@@ -40,11 +40,11 @@ func TestFollowerVouches(t *testing.T) {
 			"another term": body(term+1, follower.name),
 			"no voter":     body(term, "x"), "the leader itself": body(term, leader.name),
 		} {
-			if _, ok := leader.tier.readIndex.vouched(b); ok {
+			if _, ok := leader.tier.readIndex.confirmByRequest(b); ok {
 				t.Errorf("%s was taken for a majority", what)
 			}
 		}
-		if _, ok := follower.tier.readIndex.vouched(body(term, third.name)); ok {
+		if _, ok := follower.tier.readIndex.confirmByRequest(body(term, third.name)); ok {
 			t.Error("a follower answers as if it were the leader")
 		}
 	})
@@ -156,7 +156,7 @@ func TestReadEnds(t *testing.T) {
 		}
 		synctest.Wait()
 		// One whose read round is done, and whose index is never applied here.
-		late := &crowd{done: make(chan struct{})}
+		late := &readGroup{done: make(chan struct{})}
 		tier.rounds.confirmed(late, nil, 1<<40, time.Now())
 		c.stop(m)
 		wg.Wait()
@@ -177,7 +177,7 @@ func TestReadOfWhatIsNeverApplied(t *testing.T) {
 		c := newCluster(t, 1)
 		c.form()
 		tier := c.members[0].tier
-		late, begun := &crowd{done: make(chan struct{})}, time.Now()
+		late, begun := &readGroup{done: make(chan struct{})}, time.Now()
 		tier.rounds.confirmed(late, nil, 1<<40, begun)
 		if <-late.done; !errors.Is(late.err, tiers.ErrUnavailable) ||
 			time.Since(begun) > tier.cfg.Patience*3/2 {

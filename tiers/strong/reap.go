@@ -38,15 +38,15 @@ func (r *reaper) run(ctx context.Context) {
 			if now.Sub(minute) >= time.Minute {
 				minute, left = now, reapedPerMinute
 			}
-			if r.leads() != 0 && left > 0 {
-				left -= r.once(ctx, left)
+			if r.leaderTerm() != 0 && left > 0 {
+				left -= r.reapBatch(ctx, left)
 			}
 		}
 	}
 }
 
 // once proposes at most limit deletions and returns how many were committed.
-func (r *reaper) once(ctx context.Context, limit int) (proposed int) {
+func (r *reaper) reapBatch(ctx context.Context, limit int) (proposed int) {
 	var due []tree.Reaping
 	for from, more := 0, true; more && len(due) < limit && ctx.Err() == nil; more = from != 0 {
 		var some []tree.Reaping
@@ -62,7 +62,7 @@ func (r *reaper) once(ctx context.Context, limit int) (proposed int) {
 
 // propose puts deletions into the log, some with each entry, and returns how many were committed.
 func (r *reaper) propose(ctx context.Context, due []tree.Reaping) (proposed int, err error) {
-	for len(due) > 0 && ctx.Err() == nil && r.leads() != 0 {
+	for len(due) > 0 && ctx.Err() == nil && r.leaderTerm() != 0 {
 		n, size := 0, 0
 		for n < min(len(due), reapLimit) && (n == 0 || size+len(due[n].Path) < reapBytes) {
 			size += len(due[n].Path) + 16

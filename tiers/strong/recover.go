@@ -65,7 +65,7 @@ func Recover(dir string, a Alone, dry bool) (_ Remains, zxid tiers.Zxid, err err
 	case err != nil:
 		return Remains{}, 0, fmt.Errorf("strong: read what is left in %s: %w", dir, err)
 	}
-	x := &remains{Remains: Remains{Term: left.Term, Damage: left.Damage}, tree: tree.New()}
+	x := &recovery{Remains: Remains{Term: left.Term, Damage: left.Damage}, tree: tree.New()}
 	if err := x.read(left); err != nil {
 		return Remains{}, 0, err
 	}
@@ -74,10 +74,10 @@ func Recover(dir string, a Alone, dry bool) (_ Remains, zxid tiers.Zxid, err err
 	}
 	incarnation := left.Incarnation
 	if incarnation == 0 {
-		incarnation = x.startsOf(a.Identity) + lostStarts
+		incarnation = x.lastIncarnation(a.Identity) + incarnationGap
 	}
-	incarnation += chance(lostStarts) // a copy of the directory may be recovered, too
-	if err := rebirth(x.tree, a); err != nil {
+	incarnation += randomBelow(incarnationGap) // a copy of the directory may be recovered, too
+	if err := resetCluster(x.tree, a); err != nil {
 		return Remains{}, 0, err
 	}
 	o := storage.Options{Logger: newHCLog(a.Logger)}
@@ -85,7 +85,7 @@ func Recover(dir string, a Alone, dry bool) (_ Remains, zxid tiers.Zxid, err err
 		starts := binary.BigEndian.AppendUint32(nil, incarnation)
 		return errors.Join(
 			s.Stable.Set(storage.IncarnationKey, starts),
-			plantAlone(s, x.tree, a, x.LastIndex, x.LastTerm, x.Term),
+			writeSingleMemberState(s, x.tree, a, x.LastIndex, x.LastTerm, x.Term),
 		)
 	})
 	if err != nil {
@@ -96,15 +96,15 @@ func Recover(dir string, a Alone, dry bool) (_ Remains, zxid tiers.Zxid, err err
 
 // lostStarts is more than a member starts without a trace in the tree. Session ids have the number
 // of the start in them, and are never given twice.
-const lostStarts = 4096
+const incarnationGap = 4096
 
 // remains is a Remains while it is read, with the tree.
-type remains struct {
+type recovery struct {
 	Remains
 	tree *tree.Tree
 }
 
-func (x *remains) read(left *storage.Remains) error {
+func (x *recovery) read(left *storage.Remains) error {
 	if err := x.readSnapshot(left); err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func (x *remains) read(left *storage.Remains) error {
 }
 
 // readSnapshot reads the newest snapshot that is whole.
-func (x *remains) readSnapshot(left *storage.Remains) error {
+func (x *recovery) readSnapshot(left *storage.Remains) error {
 	for _, s := range left.Snapshots {
 		r, err := s.Open()
 		if err == nil {
@@ -158,7 +158,7 @@ func (x *remains) readSnapshot(left *storage.Remains) error {
 }
 
 // readLog applies what follows the snapshot, up to the first entry that can't be read.
-func (x *remains) readLog(left *storage.Remains) error {
+func (x *recovery) readLog(left *storage.Remains) error {
 	for l, err := range left.Entries(x.LastIndex + 1) {
 		if err != nil {
 			x.Damage = append(x.Damage, err.Error())
@@ -190,7 +190,7 @@ func (x *remains) readLog(left *storage.Remains) error {
 }
 
 // startsOf returns the last start of a member that the tree knows of.
-func (x *remains) startsOf(identity [16]byte) (incarnation uint32) {
+func (x *recovery) lastIncarnation(identity [16]byte) (incarnation uint32) {
 	for n, m := range x.tree.Members() {
 		if m.Identity == identity {
 			last, _ := x.tree.Last(n)
@@ -202,11 +202,11 @@ func (x *remains) startsOf(identity [16]byte) (incarnation uint32) {
 
 // replay applies an entry to a tree that has no callers.
 func replay(t *tree.Tree, e *tree.Entry) {
-	begin(t, e)
+	applyPreamble(t, e)
 	for i := range e.Batches {
 		applyBatch(t, e.At, &e.Batches[i])
 	}
-	applyRest(t, e)
+	applyCommands(t, e)
 	if e.Stage != nil {
 		_ = t.Stage(e.At, e.Stage) // its member was told what was wrong with it
 	}
@@ -237,7 +237,7 @@ func ReadSeed(r io.Reader) (*Seed, error) {
 // only.
 func (s *Seed) Plant(dir string, a Alone) (_ Restored, err error) {
 	t := s.im.Tree()
-	if err := rebirth(t, a); err != nil {
+	if err := resetCluster(t, a); err != nil {
 		return Restored{}, err
 	}
 	stores, err := storage.Open(storage.Options{Dir: dir, Logger: newHCLog(a.Logger)})
@@ -245,14 +245,14 @@ func (s *Seed) Plant(dir string, a Alone) (_ Restored, err error) {
 		return Restored{}, fmt.Errorf("strong: %w", err)
 	}
 	defer func() { err = errors.Join(err, stores.Close()) }()
-	if err := plantAlone(stores, t, a, 1, 1, 1); err != nil {
+	if err := writeSingleMemberState(stores, t, a, 1, 1, 1); err != nil {
 		return Restored{}, fmt.Errorf("strong: begin a new cluster: %w", err)
 	}
 	return Restored{Backup: s.Info, Zxid: t.Zxid(), Ended: s.Info.Tree.Sessions}, nil
 }
 
 // rebirth makes t the tree of a new cluster, with a secret of its own.
-func rebirth(t *tree.Tree, a Alone) error {
+func resetCluster(t *tree.Tree, a Alone) error {
 	key := make([]byte, 32)
 	rand.Read(key)
 	if err := t.Rebirth(a.Time.UnixMilli(), key, a.Identity); err != nil {
@@ -263,7 +263,7 @@ func rebirth(t *tree.Tree, a Alone) error {
 
 // plantAlone writes t as the snapshot, up to index, of a cluster of one member, which has heard of
 // a term.
-func plantAlone(s *storage.Stores, t *tree.Tree, a Alone, index, last, term uint64) error {
+func writeSingleMemberState(s *storage.Stores, t *tree.Tree, a Alone, index, last, term uint64) error {
 	if err := s.Stable.SetUint64(disk.CurrentTermKey, term); err != nil {
 		return err
 	}

@@ -31,7 +31,7 @@ func newRegistration(e *engine, t *tree.Tree, incarnation uint32, a *admission) 
 }
 
 // introduction is how a member asks for its number, or whether it is the one of its name.
-type introduction struct {
+type memberIdentity struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Name     string
 	Identity [16]byte
@@ -54,7 +54,7 @@ func (r *registration) registered(n uint32) (first bool) {
 
 // run asks the leader for the number until it is there, or ctx ends.
 func (r *registration) run(ctx context.Context) {
-	body, err := wire.Marshal(&introduction{Name: r.cfg.Name, Identity: r.cfg.Identity})
+	body, err := wire.Marshal(&memberIdentity{Name: r.cfg.Name, Identity: r.cfg.Identity})
 	if err != nil {
 		r.log.Error("could not encode the registration", "err", err)
 		return
@@ -70,7 +70,7 @@ func (r *registration) run(ctx context.Context) {
 		}
 		var err error
 		switch leader := r.epoch().leader; {
-		case r.leads() != 0:
+		case r.leaderTerm() != 0:
 			err = r.commit(
 				&tree.Entry{
 					Register: &tree.Registration{Name: r.cfg.Name, Identity: r.cfg.Identity},
@@ -95,7 +95,7 @@ func (r *registration) run(ctx context.Context) {
 
 // seekAdmission asks the members that send something whether this member is meant.
 func (r *registration) seekAdmission(ctx context.Context) {
-	body, err := wire.Marshal(&introduction{Name: r.cfg.Name, Identity: r.cfg.Identity})
+	body, err := wire.Marshal(&memberIdentity{Name: r.cfg.Name, Identity: r.cfg.Identity})
 	if err != nil {
 		r.log.Error("could not encode who this member is", "err", err)
 		return
@@ -105,7 +105,7 @@ func (r *registration) seekAdmission(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case who = <-r.admission.knocked:
+		case who = <-r.admission.lastSender:
 		}
 		callCtx, cancel := context.WithTimeout(ctx, r.cfg.Patience)
 		err := r.requestAdmission(callCtx, who, body)
@@ -125,7 +125,7 @@ func (r *registration) seekAdmission(ctx context.Context) {
 
 // requestAdmission has the leader verify this member's identity, and records the join index.
 func (r *registration) requestAdmission(ctx context.Context, leader string, identity []byte) error {
-	if _, err := r.peers.Get(leader).Call(ctx, methodVouch, identity); err != nil {
+	if _, err := r.peers.Get(leader).Call(ctx, methodVerifyIdentity, identity); err != nil {
 		return err
 	}
 	status, err := r.statusOf(ctx, leader)
@@ -137,7 +137,7 @@ func (r *registration) requestAdmission(ctx context.Context, leader string, iden
 
 // handle registers another member. Leaders only. It returns when that is in this member's tree.
 func (r *registration) handle(body []byte) error {
-	var who introduction
+	var who memberIdentity
 	if err := wire.Unmarshal(body, &who); err != nil {
 		return fmt.Errorf("malformed registration: %w", err)
 	}
@@ -148,12 +148,12 @@ func (r *registration) handle(body []byte) error {
 
 // handleVouch answers whether a member is the one of its name. Leaders only: they have applied all
 // registrations.
-func (r *registration) handleVouch(body []byte) error {
-	var who introduction
+func (r *registration) handleVerifyIdentity(body []byte) error {
+	var who memberIdentity
 	if err := wire.Unmarshal(body, &who); err != nil {
 		return fmt.Errorf("malformed question about a member: %w", err)
 	}
-	if r.leads() == 0 {
+	if r.leaderTerm() == 0 {
 		return errNoLeader
 	}
 	known := false

@@ -77,7 +77,7 @@ func (t *Tier) MayConfigure(caller []tiers.Identity) bool { return t.tree.MayCon
 // answer here, so it ends as if the leader had been lost.
 func (t *Tier) SetRemoved(removed bool) {
 	if was := t.removed.Swap(removed); removed && !was {
-		t.timeouts.giveUp(time.Now())
+		t.timeouts.failOverdue(time.Now())
 		t.feeds.feeder.End(t.unavailable())
 	}
 }

@@ -82,7 +82,7 @@ func TestPromisesAreHeardInFull(t *testing.T) {
 			)
 			heard := 0
 			for _, m := range c.members {
-				if !m.now().heartbeats.times.lastHeard(id).Before(host.Renewed(id)) {
+				if !m.now().heartbeats.times.lastSeen(id).Before(host.Renewed(id)) {
 					heard++
 				}
 			}
@@ -217,16 +217,16 @@ func TestRenewalOutlivesItsVoters(t *testing.T) {
 // The leader's word is about its own voters: a host that has not heard yet that they are others
 // goes by the wrong majority.
 func TestRenewalIsCountedAmongTheLeadersVoters(t *testing.T) {
-	before, now := electorate([]string{"a", "b", "c"}), electorate([]string{"c", "d", "e"})
-	if before == now || before != electorate([]string{"c", "a", "b"}) {
+	before, now := voterSetHash([]string{"a", "b", "c"}), voterSetHash([]string{"c", "d", "e"})
+	if before == now || before != voterSetHash([]string{"c", "a", "b"}) {
 		t.Fatal("electorates are not told apart")
 	}
-	r := renewal{need: 2, electorate: before}
+	r := renewal{need: 2, voterSet: before}
 	r.add(heartbeatReply{Term: 3})
 	if _, ok := r.add(heartbeatReply{Term: 3, Leads: true, Electorate: now}); ok {
 		t.Error("renewed by a majority of the voters before")
 	}
-	r = renewal{need: 2, electorate: now}
+	r = renewal{need: 2, voterSet: now}
 	r.add(heartbeatReply{Term: 3})
 	if _, ok := r.add(heartbeatReply{Term: 3, Leads: true, Electorate: now}); !ok {
 		t.Error("not renewed")

@@ -36,7 +36,7 @@ func (t *Tier) RestoreStream(
 		return Restored{}, err
 	}
 	defer t.restores.end()
-	kept := &keeping{w: spool}
+	kept := &errWriter{w: spool}
 	info, err := ReadBackup(io.TeeReader(r, kept))
 	switch {
 	case kept.err != nil:

@@ -35,17 +35,17 @@ type restores struct {
 	tree   *tree.Tree
 	leases *leaseGate
 
-	mu  sync.Mutex
-	now *restoreSteps // guarded by mu; the one under way here; nil: none
+	mu     sync.Mutex
+	active *restoreSteps // guarded by mu; the one under way here; nil: none
 }
 
 // keeping is a writer that remembers its error.
-type keeping struct {
+type errWriter struct {
 	w   io.Writer
 	err error
 }
 
-func (k *keeping) Write(b []byte) (int, error) {
+func (k *errWriter) Write(b []byte) (int, error) {
 	n, err := k.w.Write(b)
 	k.err = err
 	return n, err
@@ -83,7 +83,7 @@ func (rs *restores) restore(
 		}
 		if err != nil {
 			return Restored{}, errors.Join(
-				fmt.Errorf("strong: restore a backup: %w", err), rs.giveUp(steps),
+				fmt.Errorf("strong: restore a backup: %w", err), rs.abort(steps),
 			)
 		}
 		s.Step++
@@ -92,7 +92,7 @@ func (rs *restores) restore(
 	live := rs.tree.Stats().Sessions // Holders may close their sessions when their leases run out.
 	done, err := rs.step(ctx, steps, &s)
 	if errors.Is(err, tiers.ErrUnknownOutcome) {
-		err = errors.Join(err, rs.giveUp(steps)) // The leader may still be waiting for leases.
+		err = errors.Join(err, rs.abort(steps)) // The leader may still be waiting for leases.
 	}
 	if err != nil {
 		return Restored{}, fmt.Errorf("strong: restore a backup: %w", err)
@@ -104,7 +104,7 @@ func (rs *restores) restore(
 // An error of the way to the leader is none if the step was taken.
 func (rs *restores) step(
 	ctx context.Context, steps *restoreSteps, s *tree.Stage,
-) (stepDone, error) {
+) (stepResult, error) {
 	timeout := 2 * rs.cfg.Patience
 	if s.Last {
 		lease, _ := rs.leases.longestLease()
@@ -136,14 +136,14 @@ func (rs *restores) step(
 			return d, nil
 		case why = <-failed:
 			if errors.Is(why, errNoLeader) {
-				return stepDone{}, fmt.Errorf("%w: %w", rs.unavailable(), ErrNotRestored)
+				return stepResult{}, fmt.Errorf("%w: %w", rs.unavailable(), ErrNotRestored)
 			}
 		case <-ctx.Done():
 			why = errors.Join(context.Cause(ctx), why)
 			if s.Last {
-				return stepDone{}, &tiers.UnknownOutcomeError{Cause: why}
+				return stepResult{}, &tiers.UnknownOutcomeError{Cause: why}
 			}
-			return stepDone{}, fmt.Errorf("%w: %w", why, ErrNotRestored)
+			return stepResult{}, fmt.Errorf("%w: %w", why, ErrNotRestored)
 		}
 	}
 }
@@ -153,7 +153,7 @@ func (rs *restores) sendStep(ctx context.Context, s *tree.Stage) error {
 	e := &tree.Entry{Stage: s}
 	leader := rs.epoch().leader
 	switch {
-	case rs.leads() != 0:
+	case rs.leaderTerm() != 0:
 		return rs.commitStep(ctx, s)
 	case leader == "" || leader == rs.cfg.Name:
 		return errNoLeader
@@ -185,7 +185,7 @@ func (rs *restores) commitStep(ctx context.Context, s *tree.Stage) error {
 }
 
 // giveUp has the members let go of what was staged, if there is a leader.
-func (rs *restores) giveUp(steps *restoreSteps) error {
+func (rs *restores) abort(steps *restoreSteps) error {
 	// What was staged last may not be applied yet, so only a beginning is sure to be taken: in its
 	// place.
 	drop := &tree.Stage{ID: steps.id, Drop: true}
@@ -200,11 +200,11 @@ func (rs *restores) giveUp(steps *restoreSteps) error {
 // restoreSteps hears of what this member has applied of one restore.
 type restoreSteps struct {
 	id   [16]byte
-	done chan stepDone
+	done chan stepResult
 }
 
 // stepDone is the outcome of a step.
-type stepDone struct {
+type stepResult struct {
 	step  uint64
 	err   error
 	lost  bool // what was staged was dropped, at the start of a term
@@ -215,30 +215,30 @@ type stepDone struct {
 func (rs *restores) begin() (*restoreSteps, error) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if rs.now != nil {
+	if rs.active != nil {
 		return nil, ErrRestoring
 	}
-	rs.now = &restoreSteps{done: make(chan stepDone, 16)}
-	rand.Read(rs.now.id[:])
-	return rs.now, nil
+	rs.active = &restoreSteps{done: make(chan stepResult, 16)}
+	rand.Read(rs.active.id[:])
+	return rs.active, nil
 }
 
 func (rs *restores) end() {
 	rs.mu.Lock()
-	rs.now = nil
+	rs.active = nil
 	rs.mu.Unlock()
 }
 
 // tell tells the restore under way here what was applied. It does not block: there are few steps
 // under way at once.
-func (rs *restores) tell(id *[16]byte, d stepDone) {
+func (rs *restores) notifyStep(id *[16]byte, d stepResult) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if rs.now == nil || id != nil && *id != rs.now.id {
+	if rs.active == nil || id != nil && *id != rs.active.id {
 		return
 	}
 	select {
-	case rs.now.done <- d:
+	case rs.active.done <- d:
 	default:
 	}
 }
@@ -247,7 +247,7 @@ func (rs *restores) tell(id *[16]byte, d stepDone) {
 func (rs *restores) apply(at int64, s *tree.Stage) {
 	live := rs.tree.Stats().Sessions
 	err := rs.tree.Stage(at, s)
-	d := stepDone{step: s.Step, err: err, zxid: rs.tree.Zxid()}
+	d := stepResult{step: s.Step, err: err, zxid: rs.tree.Zxid()}
 	if err == nil && s.Last {
 		d.ended = live
 		rs.log.Warn(
@@ -255,5 +255,5 @@ func (rs *restores) apply(at int64, s *tree.Stage) {
 			"zxid", d.zxid, "sessions", live,
 		)
 	}
-	rs.tell(&s.ID, d)
+	rs.notifyStep(&s.ID, d)
 }

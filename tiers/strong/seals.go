@@ -51,7 +51,7 @@ func (sl *seals) settle(
 				return fail(errNotSealed)
 			}
 			if s.Write != (tiers.WriteID{}) {
-				if err := sl.wasGiven(ctx, s.Write); err != nil {
+				if err := sl.checkIssued(ctx, s.Write); err != nil {
 					return fail(err)
 				}
 			}
@@ -65,7 +65,7 @@ func (sl *seals) settle(
 
 // wasGiven refuses ids that no write ever had, as far as the member that gives them can be asked: a
 // seal would hit a later write.
-func (sl *seals) wasGiven(ctx context.Context, id tiers.WriteID) error {
+func (sl *seals) checkIssued(ctx context.Context, id tiers.WriteID) error {
 	incarnation, last := sl.self.incarnation, sl.outbox.Given()
 	if id.Member != sl.self.number.Load() {
 		name, known := memberName(sl.tree, id.Member)
@@ -74,7 +74,7 @@ func (sl *seals) wasGiven(ctx context.Context, id tiers.WriteID) error {
 		}
 		callCtx, cancel := context.WithTimeout(ctx, 5*sl.cfg.Heartbeat)
 		defer cancel()
-		b, err := sl.peers.Get(name).Call(callCtx, methodGiven, nil)
+		b, err := sl.peers.Get(name).Call(callCtx, methodLastWrite, nil)
 		if err != nil || len(b) < 12 {
 			return nil
 		}
@@ -87,7 +87,7 @@ func (sl *seals) wasGiven(ctx context.Context, id tiers.WriteID) error {
 }
 
 // sealing is a tree.Sealing on its way to the leader.
-type sealing struct {
+type sealRequest struct {
 	_msgpack            struct{} `msgpack:",as_array"`
 	Member, Incarnation uint32
 	Number              uint64
@@ -99,7 +99,7 @@ type sealing struct {
 // there is no leader.
 func (sl *seals) commitSeal(ctx context.Context, s tree.Sealing) error {
 	body, err := wire.Marshal(
-		&sealing{
+		&sealRequest{
 			Member: s.Write.Member, Incarnation: s.Write.Incarnation, Number: s.Write.Number,
 			Session: int64(s.Session), Request: uint64(s.Request),
 		},
@@ -112,7 +112,7 @@ func (sl *seals) commitSeal(ctx context.Context, s tree.Sealing) error {
 	for {
 		moved := sl.lead.changed()
 		switch leader := sl.epoch().leader; {
-		case sl.leads() != 0:
+		case sl.leaderTerm() != 0:
 			err = sl.gate.commit(s)
 		case leader == "" || leader == sl.cfg.Name:
 			err = errNoLeader
@@ -133,7 +133,7 @@ func (sl *seals) commitSeal(ctx context.Context, s tree.Sealing) error {
 
 // handle commits a seal for another member. Leaders only.
 func (sl *seals) handle(body []byte) error {
-	var s sealing
+	var s sealRequest
 	if err := wire.Unmarshal(body, &s); err != nil {
 		return fmt.Errorf("malformed seal: %w", err)
 	}
@@ -147,7 +147,7 @@ func (sl *seals) handle(body []byte) error {
 }
 
 // handleGiven answers wasGiven: the number of this start in 4 bytes, of its last write in 8.
-func (sl *seals) handleGiven([]byte) ([]byte, error) {
+func (sl *seals) handleLastWrite([]byte) ([]byte, error) {
 	b := binary.BigEndian.AppendUint32(nil, sl.self.incarnation)
 	return binary.BigEndian.AppendUint64(b, sl.outbox.Given()), nil
 }

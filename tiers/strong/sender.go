@@ -14,23 +14,23 @@ const (
 	forwardsInFlight = 8
 	// silence is how long a sent txn may go without any answer before everything is sent again. A
 	// repeat is harmless.
-	silence = time.Second
+	resendTimeout = time.Second
 )
 
 // sender carries the outbox to the leader.
 type sender struct {
 	*engine
-	self    *registration
-	outbox  *order.Outbox
-	queue   *order.Queue // of this member, when it leads
-	resends atomic.Bool  // resendSoon was called, and its pause is not over
-	again   atomic.Int64 // how often it has begun again
+	self     *registration
+	outbox   *order.Outbox
+	queue    *order.Queue // of this member, when it leads
+	resends  atomic.Bool  // resendSoon was called, and its pause is not over
+	restarts atomic.Int64 // how often it has begun again
 }
 
 // run sends in order, until ctx ends. It begins again at the oldest unanswered txn whenever
 // something may have been lost: another leader, another term, a broken stream, or silence.
 func (s *sender) run(ctx context.Context) {
-	tick := time.NewTicker(silence / 4)
+	tick := time.NewTicker(resendTimeout / 4)
 	defer tick.Stop()
 	// Of this epoch: a leader that hangs must not hold up what goes to the next one.
 	var slots chan struct{}
@@ -42,7 +42,7 @@ func (s *sender) run(ctx context.Context) {
 			return
 		case <-s.outbox.Wake():
 		case now := <-tick.C:
-			if now.Sub(repeated) > silence && s.outbox.Unheard(now, silence) {
+			if now.Sub(repeated) > resendTimeout && s.outbox.Unheard(now, resendTimeout) {
 				repeated = now
 				s.outbox.Rewind()
 			}
@@ -50,7 +50,7 @@ func (s *sender) run(ctx context.Context) {
 		from := s.self.origin()
 		if e := s.epoch(); e != to {
 			if to, slots = e, make(chan struct{}, forwardsInFlight); e.leader != "" {
-				s.again.Add(1)
+				s.restarts.Add(1)
 			}
 			s.outbox.Rewind()
 		}
@@ -101,7 +101,7 @@ func (s *sender) resendSoon() {
 	if s.resends.CompareAndSwap(false, true) {
 		time.AfterFunc(s.cfg.Heartbeat/4, func() {
 			s.resends.Store(false)
-			s.again.Add(1)
+			s.restarts.Add(1)
 			s.outbox.Rewind()
 		})
 	}

@@ -62,7 +62,7 @@ func (t *Tier) Renewed(id tiers.SessionID) time.Time { return t.heartbeats.times
 // be quick and not call the tier.
 func (t *Tier) EachSession(f func(s Session, heard time.Time)) {
 	t.tree.EachSession(func(s tree.SessionInfo) bool {
-		f(sessionOf(&s), t.heartbeats.times.lastHeard(s.ID))
+		f(sessionOf(&s), t.heartbeats.times.lastSeen(s.ID))
 		return true
 	})
 }

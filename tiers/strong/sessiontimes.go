@@ -16,32 +16,32 @@ type sessionTimes struct {
 	// mu comes after the tree's lock: while it is held the tree must not be called.
 	mu sync.Mutex
 	// fresh has the heartbeats that came here since the last batch. Guarded by mu.
-	fresh map[tiers.SessionID]time.Time
+	queued map[tiers.SessionID]time.Time
 	// renewed is the latest heartbeat of a session hosted here that a majority has acknowledged.
 	// Guarded by mu.
 	renewed map[tiers.SessionID]time.Time
 	// heard is, at every member, the latest heartbeat that it was told of. Guarded by mu.
-	heard map[tiers.SessionID]time.Time
+	seen map[tiers.SessionID]time.Time
 	// ending are the sessions that this member has decided to expire, and the last term in which
 	// that entry may be: undecided while it is on its way. Guarded by mu.
-	ending map[tiers.SessionID]uint64
+	expiring map[tiers.SessionID]uint64
 	// since is when this member began to hear, or the voters changed: every session may have been
 	// heard then. Guarded by mu.
 	since time.Time
 	// electorate stands for the voters that this member has learnt of last; 0: of none yet. Guarded
 	// by mu.
-	electorate uint64
+	voterSet uint64
 	// suspended makes the leader refuse all renewals; see leaseGate. Guarded by mu.
 	suspended bool
 }
 
 func newSessionTimes() *sessionTimes {
 	return &sessionTimes{
-		fresh:   make(map[tiers.SessionID]time.Time),
-		renewed: make(map[tiers.SessionID]time.Time),
-		heard:   make(map[tiers.SessionID]time.Time),
-		ending:  make(map[tiers.SessionID]uint64),
-		since:   time.Now(),
+		queued:   make(map[tiers.SessionID]time.Time),
+		renewed:  make(map[tiers.SessionID]time.Time),
+		seen:     make(map[tiers.SessionID]time.Time),
+		expiring: make(map[tiers.SessionID]uint64),
+		since:    time.Now(),
 	}
 }
 
@@ -56,21 +56,21 @@ const undecided = math.MaxUint64
 
 // note notes a heartbeat that came here, for the next batch. For the session's first heartbeat in
 // that batch it returns the age of the latest renewal, and otherwise zero.
-func (s *sessionTimes) note(id tiers.SessionID, at time.Time) (unrenewed time.Duration) {
+func (s *sessionTimes) enqueue(id tiers.SessionID, at time.Time) (unrenewed time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, queued := s.fresh[id]; !queued {
+	if _, queued := s.queued[id]; !queued {
 		unrenewed = at.Sub(s.renewed[id])
 	}
-	s.fresh[id] = at
+	s.queued[id] = at
 	return unrenewed
 }
 
 // hear notes that a session was heard of somewhere at that time.
-func (s *sessionTimes) hear(id tiers.SessionID, at time.Time) {
+func (s *sessionTimes) observe(id tiers.SessionID, at time.Time) {
 	s.mu.Lock()
-	if at.After(s.heard[id]) {
-		s.heard[id] = at
+	if at.After(s.seen[id]) {
+		s.seen[id] = at
 	}
 	s.mu.Unlock()
 }
@@ -78,21 +78,21 @@ func (s *sessionTimes) hear(id tiers.SessionID, at time.Time) {
 // hearAll notes a batch, at the leader of a term or, with term 0, elsewhere. It returns the
 // sessions that are not renewed by it, because this leader has decided to expire them or has
 // suspended renewals.
-func (s *sessionTimes) hearAll(
+func (s *sessionTimes) observeBatch(
 	batch []heartbeat, now time.Time, term uint64,
 ) (refused []tiers.SessionID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, x := range batch {
-		if last, ending := s.ending[x.Session]; ending && last >= term && term > 0 {
+		if last, ending := s.expiring[x.Session]; ending && last >= term && term > 0 {
 			refused = append(refused, x.Session)
 			continue
 		}
 		if s.suspended && term > 0 {
 			refused = append(refused, x.Session) // It still counts as heard, so it does not expire.
 		}
-		if at := now.Add(-time.Duration(x.Age) * time.Millisecond); at.After(s.heard[x.Session]) {
-			s.heard[x.Session] = at
+		if at := now.Add(-time.Duration(x.Age) * time.Millisecond); at.After(s.seen[x.Session]) {
+			s.seen[x.Session] = at
 		}
 	}
 	return refused
@@ -106,41 +106,41 @@ func (s *sessionTimes) suspendRenewals(suspended bool) {
 }
 
 // condemn decides to expire a session, unless it was heard within its timeout.
-func (s *sessionTimes) condemn(id tiers.SessionID, timeout time.Duration, now time.Time) bool {
+func (s *sessionTimes) markExpiring(id tiers.SessionID, timeout time.Duration, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if now.Sub(s.last(id)) <= timeout {
+	if now.Sub(s.lastSeenLocked(id)) <= timeout {
 		return false
 	}
-	s.ending[id] = undecided
+	s.expiring[id] = undecided
 	return true
 }
 
 // decided notes that the entry of these expiries was applied or is dropped, but for one that may be
 // in the log, of the term last or an earlier one; 0: there is none.
-func (s *sessionTimes) decided(xs []tree.Expiry, last uint64) {
+func (s *sessionTimes) resolveExpiry(xs []tree.Expiry, last uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, x := range xs {
-		if _, ending := s.ending[x.Session]; ending && last > 0 {
-			s.ending[x.Session] = last
+		if _, ending := s.expiring[x.Session]; ending && last > 0 {
+			s.expiring[x.Session] = last
 		} else {
-			delete(s.ending, x.Session)
+			delete(s.expiring, x.Session)
 		}
 	}
 }
 
 // lastHeard returns the latest moment at which the session may have been heard, as far as this
 // member knows.
-func (s *sessionTimes) lastHeard(id tiers.SessionID) time.Time {
+func (s *sessionTimes) lastSeen(id tiers.SessionID) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.last(id)
+	return s.lastSeenLocked(id)
 }
 
 // last is lastHeard for callers that hold mu.
-func (s *sessionTimes) last(id tiers.SessionID) time.Time {
-	if at := s.heard[id]; at.After(s.since) {
+func (s *sessionTimes) lastSeenLocked(id tiers.SessionID) time.Time {
+	if at := s.seen[id]; at.After(s.since) {
 		return at
 	}
 	return s.since
@@ -151,8 +151,8 @@ func (s *sessionTimes) last(id tiers.SessionID) time.Time {
 func (s *sessionTimes) start(c raft.Configuration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.electorate == 0 {
-		s.electorate = electorate(votersOf(c))
+	if s.voterSet == 0 {
+		s.voterSet = voterSetHash(votersOf(c))
 	}
 }
 
@@ -160,30 +160,30 @@ func (s *sessionTimes) start(c raft.Configuration) {
 // second change after a renewal, a majority of the voters may be none that heard it; but their
 // leader has learnt of that change, which was made after the renewal.
 func (s *sessionTimes) configured(c raft.Configuration) {
-	e := electorate(votersOf(c))
+	e := voterSetHash(votersOf(c))
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e != s.electorate {
-		s.electorate, s.since = e, time.Now()
+	if e != s.voterSet {
+		s.voterSet, s.since = e, time.Now()
 	}
 }
 
 // forget drops all that is known of a session that has ended.
 func (s *sessionTimes) forget(id tiers.SessionID) {
 	s.mu.Lock()
-	delete(s.fresh, id)
+	delete(s.queued, id)
 	delete(s.renewed, id)
-	delete(s.heard, id)
-	delete(s.ending, id)
+	delete(s.seen, id)
+	delete(s.expiring, id)
 	s.mu.Unlock()
 }
 
 // takeFresh takes the next batch, but for sessions that are not hosted here. hosted is called
 // without the lock.
-func (s *sessionTimes) takeFresh(hosted func(tiers.SessionID) bool) map[tiers.SessionID]time.Time {
+func (s *sessionTimes) takeQueued(hosted func(tiers.SessionID) bool) map[tiers.SessionID]time.Time {
 	s.mu.Lock()
-	batch := s.fresh
-	s.fresh = make(map[tiers.SessionID]time.Time, len(batch))
+	batch := s.queued
+	s.queued = make(map[tiers.SessionID]time.Time, len(batch))
 	s.mu.Unlock()
 	for id := range batch {
 		if !hosted(id) {
@@ -198,8 +198,8 @@ func (s *sessionTimes) putBack(batch map[tiers.SessionID]time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, at := range batch {
-		if _, again := s.fresh[id]; !again {
-			s.fresh[id] = at
+		if _, again := s.queued[id]; !again {
+			s.queued[id] = at
 		}
 	}
 }

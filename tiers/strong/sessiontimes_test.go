@@ -13,10 +13,10 @@ import (
 func TestTakeFreshAsksTheTreeUnlocked(t *testing.T) {
 	s := newSessionTimes()
 	now := time.Now()
-	s.note(1, now)
-	s.note(2, now)
+	s.enqueue(1, now)
+	s.enqueue(2, now)
 	asked := 0
-	batch := s.takeFresh(func(id tiers.SessionID) bool {
+	batch := s.takeQueued(func(id tiers.SessionID) bool {
 		if !s.mu.TryLock() {
 			t.Fatal("the tree is asked under the lock")
 		}
@@ -27,7 +27,7 @@ func TestTakeFreshAsksTheTreeUnlocked(t *testing.T) {
 	if asked != 2 || len(batch) != 1 || !batch[1].Equal(now) {
 		t.Errorf("asked about %d sessions, took %v", asked, batch)
 	}
-	if again := s.takeFresh(func(tiers.SessionID) bool { return true }); len(again) != 0 {
+	if again := s.takeQueued(func(tiers.SessionID) bool { return true }); len(again) != 0 {
 		t.Errorf("took %v a second time", again)
 	}
 }
@@ -50,18 +50,18 @@ func TestDecidedExpiries(t *testing.T) {
 	} {
 		s, now := newSessionTimes(), time.Now()
 		s.since = now.Add(-timeout)
-		if s.condemn(id, timeout, now) {
+		if s.markExpiring(id, timeout, now) {
 			t.Fatal("a session is expired before its timeout is over")
 		}
 		now = now.Add(time.Second)
-		if !s.condemn(id, timeout, now) {
+		if !s.markExpiring(id, timeout, now) {
 			t.Fatal("a silent session is not expired")
 		}
-		if batch := []heartbeat{{Session: id}}; len(s.hearAll(batch, now, 3)) != 1 {
+		if batch := []heartbeat{{Session: id}}; len(s.observeBatch(batch, now, 3)) != 1 {
 			t.Error("a session is renewed while the entry that ends it is on its way")
 		}
-		s.decided(xs, test.last)
-		refused := s.hearAll([]heartbeat{{Session: id}}, now, test.term)
+		s.resolveExpiry(xs, test.last)
+		refused := s.observeBatch([]heartbeat{{Session: id}}, now, test.term)
 		if got := len(refused) == 1; got != test.refused {
 			t.Errorf("%s: refused is %v, want %v", name, got, test.refused)
 		}
@@ -72,12 +72,12 @@ func TestDecidedExpiries(t *testing.T) {
 func TestHeartbeatsGoAgain(t *testing.T) {
 	s, now := newSessionTimes(), time.Now()
 	all := func(tiers.SessionID) bool { return true }
-	s.note(1, now)
-	s.note(2, now)
-	batch := s.takeFresh(all)
-	s.note(2, now.Add(time.Second))
+	s.enqueue(1, now)
+	s.enqueue(2, now)
+	batch := s.takeQueued(all)
+	s.enqueue(2, now.Add(time.Second))
 	s.putBack(batch)
-	again := s.takeFresh(all)
+	again := s.takeQueued(all)
 	if len(again) != 2 || !again[1].Equal(now) || !again[2].Equal(now.Add(time.Second)) {
 		t.Errorf("the next batch is %v", again)
 	}

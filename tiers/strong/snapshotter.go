@@ -17,7 +17,7 @@ import (
 
 const (
 	// roomEvery is how long what was removed may take to become free.
-	roomEvery = time.Second
+	reclaimInterval = time.Second
 	// znodeBytes is about what a znode takes in a snapshot, besides its data.
 	znodeBytes = 128
 	// snapshotWait is how often a backup looks whether raft's own snapshot has ended: there is one
@@ -30,18 +30,18 @@ const (
 type snapshotter struct {
 	*engine
 	tree    *tree.Tree
-	space   *space
+	space   *spaceMonitor
 	raftLog *disk.Log
 	store   *disk.Snapshots
-	unsaved unsaved   // what no snapshot has
-	backup  streaming // the backup that holds the tree, if any
+	unsaved replayTracker // what no snapshot has
+	backup  backupState   // the backup that holds the tree, if any
 }
 
 // makeRoom frees what a nearly full disk has of the past: deletes free nothing before there is a
 // snapshot without what was deleted, and the log that holds it is cut. What is needed for that
 // comes first: the snapshot before the last one, and the log that led to the last one; a member
 // that lags gets that instead. left is what no snapshot has.
-func (s *snapshotter) makeRoom(left effort) {
+func (s *snapshotter) reclaimSpace(left replayCost) {
 	all, err := s.store.List()
 	if err != nil {
 		s.log.Warn("no room is made: the snapshots can't be listed", "dir", s.cfg.Dir, "err", err)
@@ -51,7 +51,7 @@ func (s *snapshotter) makeRoom(left effort) {
 		return
 	}
 	if len(all) > 0 {
-		if err := s.dropPast(all); err != nil {
+		if err := s.dropObsolete(all); err != nil {
 			s.log.Warn(
 				"could not remove what the last snapshot replaces", "dir", s.cfg.Dir, "err", err,
 			)
@@ -71,8 +71,8 @@ func (s *snapshotter) makeRoom(left effort) {
 		"past", past,
 	)
 	s.reload(func(rc *raft.ReloadableConfig) { rc.TrailingLogs = 1 })
-	s.space.making.Store(true)
-	defer s.space.making.Store(false)
+	s.space.reclaiming.Store(true)
+	defer s.space.reclaiming.Store(false)
 	if err := s.raft.Snapshot().Error(); err != nil {
 		s.log.Warn("no snapshot was taken to make room", "dir", s.cfg.Dir, "err", err)
 	}
@@ -83,9 +83,9 @@ func stateBytes(s tree.Stats) uint64 { return uint64(s.DataBytes) + znodeBytes*u
 
 // hasRoom returns why no snapshot may be taken; nil: one may. Only a snapshot that makes room may
 // use the reserve of the disk.
-func (s *snapshotter) hasRoom() error {
+func (s *snapshotter) checkSpace() error {
 	room, state := s.space.free.Now(), stateBytes(s.tree.Stats())
-	if room.Reserve == 0 || s.space.making.Load() || room.Free >= state+room.Reserve {
+	if room.Reserve == 0 || s.space.reclaiming.Load() || room.Free >= state+room.Reserve {
 		return nil
 	}
 	return fmt.Errorf(
@@ -95,12 +95,12 @@ func (s *snapshotter) hasRoom() error {
 }
 
 // sparing ends a snapshot that would take the last of the disk.
-type sparing struct {
+type spaceGuardWriter struct {
 	w     io.Writer
-	space *space
+	space *spaceMonitor
 }
 
-func (s sparing) Write(b []byte) (int, error) {
+func (s spaceGuardWriter) Write(b []byte) (int, error) {
 	if err := s.space.free.Measure(); err == nil {
 		if room := s.space.free.Now().Less(uint64(len(b))); room.Free < room.Reserve/16 {
 			return 0, fmt.Errorf("%w: there are %v", tiers.ErrNoSpace, room)
@@ -111,7 +111,7 @@ func (s sparing) Write(b []byte) (int, error) {
 
 // dropPast removes the log up to the newest snapshot, and the other snapshots, once it has read
 // that one.
-func (s *snapshotter) dropPast(all []*raft.SnapshotMeta) error {
+func (s *snapshotter) dropObsolete(all []*raft.SnapshotMeta) error {
 	newest := all[0]
 	first, err := s.raftLog.FirstIndex()
 	if err != nil {
@@ -138,7 +138,7 @@ func (s *snapshotter) dropPast(all []*raft.SnapshotMeta) error {
 }
 
 // soon takes a snapshot of the tree as soon as there is no other.
-func (s *snapshotter) soon(ctx context.Context) (*tree.Snapshot, error) {
+func (s *snapshotter) snapshotWhenFree(ctx context.Context) (*tree.Snapshot, error) {
 	for {
 		taken, err := s.tree.Snapshot()
 		if !errors.Is(err, tree.ErrSnapshotting) {
@@ -161,9 +161,9 @@ func (s *snapshotter) run(ctx context.Context) {
 		next     time.Time // not before
 		looked   time.Time // when room was made last
 		trailing uint64    // entries that the log keeps behind a snapshot
-		calm     rest
+		calm     idleDetector
 		// Members that rest together do not all begin at once.
-		restTime = restFor + restFor/4*time.Duration(turnOf(s.cfg.Name))
+		restTime = idlePeriod + idlePeriod/4*time.Duration(staggerSlot(s.cfg.Name))
 	)
 	for {
 		select {
@@ -171,25 +171,25 @@ func (s *snapshotter) run(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		now, left := time.Now(), s.unsaved.left()
-		if now.After(looked.Add(roomEvery)) && s.space.free.Now().Short() {
+		now, left := time.Now(), s.unsaved.sinceSnapshot()
+		if now.After(looked.Add(reclaimInterval)) && s.space.free.Now().Short() {
 			looked = now
-			s.makeRoom(left)
+			s.reclaimSpace(left)
 			continue
 		}
-		rests := calm.looked(now, s.unsaved.now().work, restTime)
+		rests := calm.observe(now, s.unsaved.total().work, restTime)
 		if now.Before(next) ||
 			!s.store.Needed() && !worthSnapshot(left, s.tree.Stats(), s.cfg.Name, rests) {
 			continue
 		}
-		if s.backup.awaited() {
+		if s.backup.requestRelease() {
 			continue
 		}
 		// For members that lag the log keeps as much again, but not what would be read at each
 		// start for nothing. A snapshot at rest has little behind it, and leaves what the one
 		// before has left.
 		if !rests || left.entries > trailing {
-			trailing = min(most, max(leastTrailing, left.entries))
+			trailing = min(most, max(minTrailing, left.entries))
 		}
 		s.reload(func(rc *raft.ReloadableConfig) { rc.TrailingLogs = trailing })
 		if err := s.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrRaftShutdown) {
@@ -202,13 +202,13 @@ func (s *snapshotter) run(ctx context.Context) {
 
 // streaming tracks the backup that reads the tree, if any: meanwhile the member can take no
 // snapshot of its own.
-type streaming struct {
+type backupState struct {
 	holds  atomic.Bool
 	wanted atomic.Bool // a snapshot is due: the backup shall let go of the tree
 }
 
 // awaited tells the backup under way that a snapshot is due; false: there is no backup.
-func (s *streaming) awaited() bool {
+func (s *backupState) requestRelease() bool {
 	if !s.holds.Load() {
 		return false
 	}
@@ -216,9 +216,9 @@ func (s *streaming) awaited() bool {
 	return true
 }
 
-func (s *streaming) begin() {
+func (s *backupState) begin() {
 	s.wanted.Store(false)
 	s.holds.Store(true)
 }
 
-func (s *streaming) end() { s.holds.Store(false) }
+func (s *backupState) end() { s.holds.Store(false) }

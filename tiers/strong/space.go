@@ -22,80 +22,80 @@ import (
 // sessions) or needs little (elections), go on. Each member tells the leader its room when it asks
 // for a sign of life, and hears in the answer whether clients are refused, and why. A leader that
 // is short of room itself hands over to a voter that is not.
-type space struct {
+type spaceMonitor struct {
 	*engine
-	metrics  *metrics
-	handover func(context.Context) error
-	free     freespace.Watch
-	again    notify.Signal // asks for a measurement now; capacity 1
+	metrics   *metrics
+	handover  func(context.Context) error
+	free      freespace.Watch
+	remeasure notify.Signal // asks for a measurement now; capacity 1
 	// making: a snapshot that makes room may take what is kept back.
-	making atomic.Bool
+	reclaiming atomic.Bool
 
 	mu  sync.Mutex
-	own room // guarded by mu
+	own diskSpace // guarded by mu
 	// Guarded by mu; what others told this member, most of it while it leads.
-	members map[string]roomReport
+	members map[string]spaceReport
 	written uint64 // guarded by mu; bytes proposed here since the last measurement
 	// Guarded by mu; why clients are refused, as the leader says it; empty: they are not.
 	refusal string
 }
 
-func newSpace(e *engine, m *metrics, holds func() uint64) *space {
+func newSpace(e *engine, m *metrics, holds func() uint64) *spaceMonitor {
 	cfg := &e.cfg
-	return &space{
+	return &spaceMonitor{
 		engine: e, metrics: m,
-		free:  freespace.Watch{Space: cfg.Space, Reserve: cfg.DiskReserve, Holds: holds},
-		again: notify.NewSignal(), members: make(map[string]roomReport),
+		free:      freespace.Watch{Space: cfg.Space, Reserve: cfg.DiskReserve, Holds: holds},
+		remeasure: notify.NewSignal(), members: make(map[string]spaceReport),
 	}
 }
 
 // room is what a member says of its disk.
-type room struct {
+type diskSpace struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Member   string
 	Free     uint64 // bytes
 	Reserve  uint64 // bytes; 0: Free is not known
 }
 
-func (r room) of() freespace.Room { return freespace.Room{Free: r.Free, Reserve: r.Reserve} }
+func (r diskSpace) of() freespace.Room { return freespace.Room{Free: r.Free, Reserve: r.Reserve} }
 
 // short reports whether no more than the reserve is free.
-func (r room) short() bool { return r.of().Short() }
+func (r diskSpace) short() bool { return r.of().Short() }
 
-func (r room) String() string { return r.Member + " has " + r.of().String() }
+func (r diskSpace) String() string { return r.Member + " has " + r.of().String() }
 
-type roomReport struct {
-	room
+type spaceReport struct {
+	diskSpace
 	at time.Time
 }
 
 // measure measures this member's disk.
-func (s *space) measure(member string) error {
+func (s *spaceMonitor) measure(member string) error {
 	if err := s.free.Measure(); err != nil {
 		return err
 	}
 	now := s.free.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.own = room{Member: member, Free: now.Free, Reserve: now.Reserve}
+	s.own = diskSpace{Member: member, Free: now.Free, Reserve: now.Reserve}
 	s.written = 0
 	return nil
 }
 
 // wrote notes that so many bytes go to the log: a good part of the reserve is not to be written
 // between two measurements.
-func (s *space) wrote(n int) {
+func (s *spaceMonitor) wrote(n int) {
 	s.mu.Lock()
 	s.written += uint64(n)
 	due := s.own.Reserve > 0 && s.written > s.own.Reserve/8
 	s.mu.Unlock()
 	if due {
-		s.again.Set()
+		s.remeasure.Set()
 	}
 }
 
 // report returns what this member tells the leader.
-func (s *space) report() []byte {
+func (s *spaceMonitor) report() []byte {
 	s.mu.Lock()
 	own := s.own
 	s.mu.Unlock()
@@ -107,8 +107,8 @@ func (s *space) report() []byte {
 }
 
 // hear notes the report of another member.
-func (s *space) hear(body []byte) error {
-	var r room
+func (s *spaceMonitor) handleReport(body []byte) error {
+	var r diskSpace
 	if len(body) == 0 {
 		return nil
 	}
@@ -116,13 +116,13 @@ func (s *space) hear(body []byte) error {
 		return fmt.Errorf("malformed report of room: %w", err)
 	}
 	s.mu.Lock()
-	s.members[r.Member] = roomReport{r, time.Now()}
+	s.members[r.Member] = spaceReport{r, time.Now()}
 	s.mu.Unlock()
 	return nil
 }
 
 // told notes what the leader says: why clients are refused, or nothing.
-func (s *space) told(refusal string) {
+func (s *spaceMonitor) setRefusal(refusal string) {
 	s.mu.Lock()
 	s.refusal = refusal
 	s.mu.Unlock()
@@ -130,7 +130,7 @@ func (s *space) told(refusal string) {
 
 // word returns why clients are refused; empty: they are not. It holds what a leader said last, also
 // while there is none.
-func (s *space) word() string {
+func (s *spaceMonitor) refusalReason() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.refusal
@@ -140,7 +140,7 @@ func (s *space) word() string {
 // heard of all that live; before, what the last leader said holds unless those that were heard
 // disprove it. roomier tells that it should rather not lead: its own disk is short, and not those
 // of a majority.
-func (s *space) judge(
+func (s *spaceMonitor) evaluate(
 	others []string, now time.Time, timeout time.Duration, settled bool,
 ) (refusal string, roomier bool) {
 	s.mu.Lock()
@@ -184,7 +184,7 @@ func (s *space) judge(
 }
 
 // run measures this member's room, and judges that of the cluster while this member leads.
-func (s *space) run(ctx context.Context) {
+func (s *spaceMonitor) run(ctx context.Context) {
 	tick := time.NewTicker(s.cfg.Heartbeat)
 	defer tick.Stop()
 	var next time.Time  // not handed over before
@@ -198,11 +198,11 @@ func (s *space) run(ctx context.Context) {
 			s.log.Debug("the room on the disk is not known", "dir", s.cfg.Dir, "err", err)
 		}
 		now := time.Now()
-		if s.leads() != 0 {
+		if s.leaderTerm() != 0 {
 			others, _ := s.voters()
 			settled := now.Sub(s.metrics.read().LeadsSince) > 10*s.cfg.Heartbeat
-			refusal, roomier := s.judge(others, now, 10*s.cfg.Heartbeat, settled)
-			s.told(refusal)
+			refusal, roomier := s.evaluate(others, now, 10*s.cfg.Heartbeat, settled)
+			s.setRefusal(refusal)
 			switch {
 			case !roomier:
 				hurry = time.Time{}
@@ -220,7 +220,7 @@ func (s *space) run(ctx context.Context) {
 				cancel()
 			}
 		}
-		switch word := s.word(); {
+		switch word := s.refusalReason(); {
 		case word != "" && refusing == "":
 			s.log.Error("clients' writes are refused: disks are nearly full", "why", word)
 			refusing = word
@@ -232,14 +232,14 @@ func (s *space) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-		case <-s.again:
+		case <-s.remeasure:
 		}
 	}
 }
 
 // refuses returns why txn is refused for want of disk space; nil: it is not.
-func (s *space) refuses(txn *tiers.Txn) error {
-	word := s.word()
+func (s *spaceMonitor) checkWrite(txn *tiers.Txn) error {
+	word := s.refusalReason()
 	if word == "" {
 		return nil
 	}
@@ -253,7 +253,7 @@ func (s *space) refuses(txn *tiers.Txn) error {
 }
 
 // shortOfRoom reports whether this member should not lead if another one can.
-func (s *space) shortOfRoom() string {
+func (s *spaceMonitor) lowSpaceWarning() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.own.short() {
@@ -263,9 +263,9 @@ func (s *space) shortOfRoom() string {
 }
 
 // trouble returns what is wrong with this member's disk, in words; empty for nothing.
-func (s *space) trouble() string {
+func (s *spaceMonitor) diskStatus() string {
 	if err := s.disk.Trouble(); err != nil {
 		return err.Error()
 	}
-	return s.shortOfRoom()
+	return s.lowSpaceWarning()
 }

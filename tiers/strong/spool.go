@@ -19,7 +19,7 @@ type spool struct {
 
 func (s *spool) Write(b []byte) (int, error) {
 	if s.f == nil && s.s.backup.wanted.Load() && s.s.cfg.Dir != "" &&
-		s.s.space.shortOfRoom() == "" {
+		s.s.space.lowSpaceWarning() == "" {
 		f, err := os.CreateTemp(s.s.cfg.Dir, "backup-*.spool")
 		if err != nil {
 			return 0, fmt.Errorf("keep the rest of a backup in a file: %w", err)
@@ -31,7 +31,7 @@ func (s *spool) Write(b []byte) (int, error) {
 	if s.f == nil {
 		return s.w.Write(b)
 	}
-	if why := s.s.space.shortOfRoom(); why != "" {
+	if why := s.s.space.lowSpaceWarning(); why != "" {
 		return 0, fmt.Errorf(
 			"the reader is too slow, and there is no room to keep the rest of a backup for it: %s",
 			why,

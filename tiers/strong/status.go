@@ -50,11 +50,11 @@ func (t *Tier) Status() Status {
 	number, incarnation, _ := t.Number()
 	s := Status{
 		State: t.raft.State().String(), Leader: leader, Term: t.raft.CurrentTerm(),
-		CommitIndex: t.raft.CommitIndex(), Applied: t.applied.now(), LastIndex: t.raft.LastIndex(),
+		CommitIndex: t.raft.CommitIndex(), Applied: t.applied.load(), LastIndex: t.raft.LastIndex(),
 		Zxid: t.tree.Zxid(), Number: number, Incarnation: incarnation, Servers: t.Servers(),
-		LastContact: t.raft.LastContact(), Disk: t.space.trouble(), Waiting: t.backlog.Waiting(),
+		LastContact: t.raft.LastContact(), Disk: t.space.diskStatus(), Waiting: t.backlog.Waiting(),
 	}
-	s.Patience, s.RoundTrip = t.elections.detector.measures()
+	s.Patience, s.RoundTrip = t.elections.detector.timings()
 	ts := t.tree.Stats()
 	s.Tree = treeStatus(ts)
 	s.Watches.Watchers, s.Watches.Paths, s.Watches.Watches = t.tree.Hub().Stats()
@@ -74,7 +74,7 @@ func (t *Tier) Metrics() Metrics { return t.metrics.read() }
 
 // Restarts is how often this member has begun again to send what the leader had not answered, as
 // that was another one, or refused.
-func Restarts(t *Tier) int64 { return max(0, t.sender.again.Load()-1) }
+func Restarts(t *Tier) int64 { return max(0, t.sender.restarts.Load()-1) }
 
 // Figures is Metrics.
 //

@@ -32,7 +32,7 @@ func openStores(c *Config) (*Stores, error) {
 }
 
 // whenCorrupt is the remedy for ErrCorrupt.
-const whenCorrupt = "put the directory back from a backup of this member, " +
+const corruptRemedy = "put the directory back from a backup of this member, " +
 	"or start it with an empty one under a new name and let the cluster fill it; " +
 	"if this member is all that is left, run strata recover, which goes on from what is whole"
 
@@ -42,7 +42,7 @@ func withRemedy(err error) error {
 	case errors.Is(err, tree.ErrVersion):
 		return fmt.Errorf("%w: start the version that has written it", err)
 	case errors.Is(err, ErrCorrupt):
-		return fmt.Errorf("%w: %s", err, whenCorrupt)
+		return fmt.Errorf("%w: %s", err, corruptRemedy)
 	}
 	return err
 }
@@ -63,14 +63,14 @@ func nextIncarnation(stable raft.StableStore) (uint32, error) {
 	if len(b) == 4 {
 		n = binary.BigEndian.Uint32(b)
 	} else {
-		n = chance(firstIncarnations)
+		n = randomBelow(firstIncarnations)
 	}
 	n++
 	return n, stable.Set(storage.IncarnationKey, binary.BigEndian.AppendUint32(nil, n))
 }
 
 // chance draws a number below most, a power of two.
-func chance(most uint32) uint32 {
+func randomBelow(most uint32) uint32 {
 	var b [4]byte
 	rand.Read(b[:])
 	return binary.BigEndian.Uint32(b[:]) % most
@@ -88,7 +88,7 @@ func (s *Stores) close() error {
 
 // begin checks the stores and counts this start.
 func (s *Stores) begin(dir string) error {
-	if err := s.checkReach(dir); err != nil {
+	if err := s.checkLogLength(dir); err != nil {
 		return err
 	}
 	if s.Incarnation != 0 {
@@ -104,7 +104,7 @@ func (s *Stores) begin(dir string) error {
 
 // checkReach refuses stores whose log ends before what was noted of it. A voter that forgot what it
 // had acknowledged could make the cluster lose it.
-func (s *Stores) checkReach(dir string) error {
+func (s *Stores) checkLogLength(dir string) error {
 	b, err := s.Stable.Get(storage.ReachKey)
 	if err != nil || len(b) != 8 {
 		return nil // never noted
@@ -122,7 +122,7 @@ func (s *Stores) checkReach(dir string) error {
 	}
 	if reach := binary.BigEndian.Uint64(b); last < reach {
 		return fmt.Errorf("%w: the log in %s ends at entry %d, and it has reached %d: %s",
-			ErrCorrupt, dir, last, reach, whenCorrupt)
+			ErrCorrupt, dir, last, reach, corruptRemedy)
 	}
 	return nil
 }

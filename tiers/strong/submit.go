@@ -14,8 +14,8 @@ import (
 // Errors besides those of its ops: ErrTooLarge, ErrUnavailable, ErrNoSpace, ErrUnknownOutcome,
 // ErrClosed.
 func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
-	if t.endings.isBig(&txn) {
-		return t.endings.close(ctx, txn)
+	if t.cleaner.isLargeClose(&txn) {
+		return t.cleaner.close(ctx, txn)
 	}
 	return t.submit(ctx, txn)
 }
@@ -36,10 +36,10 @@ func (t *Tier) submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 		return tiers.Completed(r, err)
 	}
 	now := time.Now()
-	if err := t.mode.refuse(now); err != nil {
+	if err := t.mode.checkAvailable(now); err != nil {
 		return t.refused(firstPath(&txn), err)
 	}
-	if err := t.space.refuses(&txn); err != nil {
+	if err := t.space.checkWrite(&txn); err != nil {
 		return t.refused(firstPath(&txn), err)
 	}
 	if r, err := t.tree.Refusal(t.self.origin(), &txn); err != nil {
@@ -56,7 +56,7 @@ func (t *Tier) enter(
 	ctx context.Context, txn tiers.Txn, size int, now time.Time,
 ) *tiers.Pending {
 	p := t.enqueue(txn, size, now, t.self.origin())
-	t.traces.follow(ctx, p)
+	t.traces.register(ctx, p)
 	p.EndWith(ctx)
 	return p
 }
@@ -106,7 +106,7 @@ func urgent(t *tree.Tree, txn *tiers.Txn) bool {
 		}
 		some = true
 	}
-	return some && data <= urgentBytes && len(txn.Ops) <= closedAtOnce
+	return some && data <= urgentBytes && len(txn.Ops) <= maxEphemeralsPerClose
 }
 
 func (t *Tier) refused(path string, why error) *tiers.Pending {

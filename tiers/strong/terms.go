@@ -40,7 +40,7 @@ func (ts *terms) watch(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-ch:
-			ts.lead.move()
+			ts.lead.broadcast()
 			ts.changed()
 		}
 	}
@@ -58,7 +58,7 @@ func (ts *terms) run(ctx context.Context) {
 			} else {
 				ts.lost()
 			}
-			ts.lead.move()
+			ts.lead.broadcast()
 			ts.changed()
 		}
 	}
@@ -80,7 +80,7 @@ func (ts *terms) start(ctx context.Context) {
 		err := ts.commit(e)
 		if err == nil {
 			ts.log.Info("leads", "term", ts.lead.startedTerm.Load(), "zxid", ts.tree.Zxid())
-			ts.work.Go(func() { ts.members.restateSoon(ctx) })
+			ts.work.Go(func() { ts.members.retryRecommit(ctx) })
 			return
 		}
 		if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost) ||

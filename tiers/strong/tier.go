@@ -35,7 +35,7 @@ type Tier struct {
 	fsm       *fsm                 // raft's
 	transport *transport.Transport // raft's
 	raftLog   *disk.Log
-	incoming  *incoming
+	rpcFilter *rpcFilter
 	notifier  *notifier
 
 	elections *elections
@@ -54,24 +54,24 @@ type Tier struct {
 	placed    *placedReads
 	rounds    *readRounds
 	readIndex *readIndex
-	mode      *mode
-	following *following
+	mode      *readOnlyMode
+	placer    *readPlacer
 
 	heartbeats *heartbeats
 	expiry     *expiry
-	endings    *endings
+	cleaner    *sessionCleaner
 	observers  *observers
 
 	reaper      *reaper
 	restores    *restores
 	seals       *seals
 	snapshotter *snapshotter
-	reach       *reach
-	space       *space
+	recorder    *indexRecorder
+	space       *spaceMonitor
 	metrics     *metrics
 	traces      *traces // nil: nobody is told
 
-	steps
+	hooks
 
 	*feeds
 
@@ -80,7 +80,7 @@ type Tier struct {
 }
 
 // steps are functions of the parts that tests replace: see bugInjector.
-type steps struct {
+type hooks struct {
 	enqueue       func(txn tiers.Txn, size int, now time.Time, from tree.Origin) *tiers.Pending
 	placeOf       func(p *tiers.Pending, session tiers.SessionID) (number uint64, read bool)
 	sequenceOf    func(n, last uint64, same bool) sequence
@@ -113,7 +113,7 @@ func (t *Tier) Close() error {
 		close(t.ended)
 		errs = append(errs, t.server.Close(), t.peers.Close(), t.transport.Close())
 		t.work.Wait()
-		t.reach.note()
+		t.recorder.record()
 		errs = append(
 			errs, t.disk.Do(disk.OfAll, true, func(*disk.Flight) error { return t.stores.close() }),
 		)

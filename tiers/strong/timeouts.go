@@ -27,13 +27,13 @@ func (to *timeouts) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case now := <-tick.C:
-			to.giveUp(now.Add(-to.cfg.Patience))
+			to.failOverdue(now.Add(-to.cfg.Patience))
 		}
 	}
 }
 
 // giveUp ends the requests that have waited since before.
-func (to *timeouts) giveUp(before time.Time) {
+func (to *timeouts) failOverdue(before time.Time) {
 	refused, unknown, reads, orphans := to.outbox.Overdue(before)
 	why := to.unavailable()
 	at := tiers.Receipt{Zxid: to.tree.Zxid()}
@@ -47,5 +47,5 @@ func (to *timeouts) giveUp(before time.Time) {
 		f.Pending.Complete(at, &tiers.OpError{Op: "read", Path: f.Query.Path, Err: why})
 	}
 	completeReads(orphans, to.placed.readAll(orphans))
-	to.rounds.giveUp(before, why)
+	to.rounds.failOverdue(before, why)
 }

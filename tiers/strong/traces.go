@@ -24,7 +24,7 @@ type TracedStep struct {
 }
 
 const (
-	mostTraced = 1000 // txns that a leader waits for
+	maxTraced  = 1000 // txns that a leader waits for
 	recentLogs = 256  // entries, and writes to the disk, that a leader remembers
 )
 
@@ -85,7 +85,7 @@ type tracedTxn struct {
 }
 
 // follow asks the leader to tell of a txn, if it is part of a trace.
-func (t *traces) follow(ctx context.Context, p *tiers.Pending) {
+func (t *traces) register(ctx context.Context, p *tiers.Pending) {
 	if t == nil || p.Write() == (tiers.WriteID{}) {
 		return
 	}
@@ -95,7 +95,7 @@ func (t *traces) follow(ctx context.Context, p *tiers.Pending) {
 	}
 	leader := t.epoch().leader
 	if leader == t.cfg.Name {
-		t.want(p.Write(), parent)
+		t.track(p.Write(), parent)
 		return
 	}
 	id := p.Write()
@@ -116,20 +116,20 @@ func (t *traces) handle(body []byte) error {
 	if err := wire.Unmarshal(body, &x); err != nil || t == nil || len(x.Parent) > maxParent {
 		return err
 	}
-	t.want(tiers.WriteID{Member: x.Member, Incarnation: x.Incarnation, Number: x.Number}, x.Parent)
+	t.track(tiers.WriteID{Member: x.Member, Incarnation: x.Incarnation, Number: x.Number}, x.Parent)
 	return nil
 }
 
 // want tells of a txn, now or when it is committed.
-func (t *traces) want(id tiers.WriteID, parent string) {
+func (t *traces) track(id tiers.WriteID, parent string) {
 	var told []func()
 	t.mu.Lock()
 	for i := range t.entries {
 		if e := &t.entries[i]; e.has(id) {
-			told = append(told, t.story(parent, e))
+			told = append(told, t.spanEmitter(parent, e))
 		}
 	}
-	if len(told) == 0 && len(t.wanted) < mostTraced {
+	if len(told) == 0 && len(t.wanted) < maxTraced {
 		t.wanted[id] = parent
 	}
 	t.mu.Unlock()
@@ -169,7 +169,7 @@ func (t *traces) committed(x *tree.Entry, f raft.IndexFuture, begin time.Time, e
 	t.entry = (t.entry + 1) % recentLogs
 	for id, parent := range t.wanted {
 		if e.has(id) {
-			told = append(told, t.story(parent, &e))
+			told = append(told, t.spanEmitter(parent, &e))
 		}
 		if e.has(id) || err != nil { // it may be sent to another leader
 			delete(t.wanted, id)
@@ -182,7 +182,7 @@ func (t *traces) committed(x *tree.Entry, f raft.IndexFuture, begin time.Time, e
 }
 
 // story returns what tells of an entry and of its way to the disk. Callers hold mu.
-func (t *traces) story(parent string, e *tracedEntry) (tell func()) {
+func (t *traces) spanEmitter(parent string, e *tracedEntry) (tell func()) {
 	s := TracedStep{Parent: parent, Name: "strata commit", Begin: e.begin, End: e.end,
 		Leader: t.cfg.Name, Entry: e.index, Txns: e.txns, Err: e.err}
 	var disk tracedWrite

@@ -20,21 +20,21 @@ func TestWorthSnapshot(t *testing.T) {
 		rests bool
 		want  bool
 	}{
-		{leastReplay, tree.Stats{}, false, false},
-		{leastReplay + 1, tree.Stats{}, false, true},
-		{leastReplay + 1, big, false, false},
+		{minReplayWork, tree.Stats{}, false, false},
+		{minReplayWork + 1, tree.Stats{}, false, true},
+		{minReplayWork + 1, big, false, false},
 		{600_000, big, false, false},
 		{900_000, big, false, true},
 		// A few big ones cost as much.
 		{900_000, tree.Stats{Znodes: 10, DataBytes: 1 << 30}, false, false},
 		{3_000_000, tree.Stats{Znodes: 10, DataBytes: 1 << 30}, false, true},
-		{leastAtRest, tree.Stats{}, true, false},
-		{leastAtRest + 1, tree.Stats{}, true, true},
+		{minIdleReplayWork, tree.Stats{}, true, false},
+		{minIdleReplayWork + 1, tree.Stats{}, true, true},
 		{80_000, big, true, false},
 		{110_000, big, true, true},
 	} {
 		if got := worthSnapshot(
-			effort{work: row.work}, row.state, "m1", row.rests,
+			replayCost{work: row.work}, row.state, "m1", row.rests,
 		); got != row.want {
 			t.Errorf("work %d, %+v, rests %v: %v", row.work, row.state, row.rests, got)
 		}
@@ -51,7 +51,7 @@ func TestALongReplayBringsASnapshot(t *testing.T) {
 		m := c.members[0]
 		m.write(t, "/x")
 		const each = 5000
-		for range leastReplay/each + 1 {
+		for range minReplayWork/each + 1 {
 			if n := m.now().Figures().Snapshot.Count; n != 0 {
 				t.Fatalf("%d snapshots already", n)
 			}
@@ -70,7 +70,7 @@ func TestALongReplayBringsASnapshot(t *testing.T) {
 			t, "a snapshot is taken", time.Second,
 			func() bool { return m.now().Figures().Snapshot.Count == 1 },
 		)
-		if left := m.now().snapshotter.unsaved.left(); left.work > 10*entryWork {
+		if left := m.now().snapshotter.unsaved.sinceSnapshot(); left.work > 10*entryWork {
 			t.Errorf("after it a start would still apply %+v", left)
 		}
 		<-time.After(time.Minute) // of the bubble's clock
@@ -100,13 +100,13 @@ func TestAtRestASnapshotIsTaken(t *testing.T) {
 		}
 		for range 90 {
 			load(300)
-			<-time.After(restFor / 2) // of the bubble's clock
+			<-time.After(idlePeriod / 2) // of the bubble's clock
 		}
 		if n := m.now().Figures().Snapshot.Count; n != 0 {
 			t.Errorf("%d snapshots while somebody writes", n)
 		}
 		until(
-			t, "a snapshot is taken", 4*restFor,
+			t, "a snapshot is taken", 4*idlePeriod,
 			func() bool { return m.now().Figures().Snapshot.Count == 1 },
 		)
 		load(300)

@@ -131,10 +131,10 @@ func TestSlowWayToAMember(t *testing.T) {
 				c.start(slow)
 				ctx, cancel := context.WithTimeout(t.Context(), 40*time.Second) // 30 are needed
 				defer cancel()
-				if err := slow.tier.applied.wait(ctx, l.tier.applied.now()); err != nil {
+				if err := slow.tier.applied.wait(ctx, l.tier.applied.load()); err != nil {
 					t.Errorf(
-						"it has applied %d of %d entries after %v", slow.tier.applied.now(),
-						l.tier.applied.now(), time.Since(begin),
+						"it has applied %d of %d entries after %v", slow.tier.applied.load(),
+						l.tier.applied.load(), time.Since(begin),
 					)
 				}
 			})

@@ -18,7 +18,7 @@ type levelWaiter struct {
 	f     func()
 }
 
-func (w *watermark) now() uint64 {
+func (w *watermark) load() uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.level
@@ -26,7 +26,7 @@ func (w *watermark) now() uint64 {
 
 // rise lifts the level and runs, in the caller, the functions that waited for it. A lower level
 // changes nothing.
-func (w *watermark) rise(to uint64) {
+func (w *watermark) advance(to uint64) {
 	w.mu.Lock()
 	if to <= w.level {
 		w.mu.Unlock()
@@ -52,7 +52,7 @@ func (w *watermark) rise(to uint64) {
 
 // then runs f once the level is reached: at once in the caller, or in the goroutine that raises it,
 // where f must not block.
-func (w *watermark) then(level uint64, f func()) {
+func (w *watermark) onReach(level uint64, f func()) {
 	w.mu.Lock()
 	if level > w.level {
 		w.waiters = append(w.waiters, levelWaiter{level, f})
@@ -65,11 +65,11 @@ func (w *watermark) then(level uint64, f func()) {
 
 // wait returns when the level is reached. Error: ctx's.
 func (w *watermark) wait(ctx context.Context, level uint64) error {
-	if w.now() >= level {
+	if w.load() >= level {
 		return nil
 	}
 	ch := make(chan struct{})
-	w.then(level, func() { close(ch) })
+	w.onReach(level, func() { close(ch) })
 	select {
 	case <-ch:
 		return nil

@@ -11,15 +11,15 @@ func TestWatermark(t *testing.T) {
 	var w watermark
 	var ran []uint64
 	for _, level := range []uint64{0, 3, 5, 4} {
-		w.then(level, func() { ran = append(ran, level) })
+		w.onReach(level, func() { ran = append(ran, level) })
 	}
 	if len(ran) != 1 {
 		t.Errorf("at level 0, %v have run", ran)
 	}
-	w.rise(4)
-	w.rise(2)
-	if len(ran) != 3 || w.now() != 4 {
-		t.Errorf("at level %d, %v have run", w.now(), ran)
+	w.advance(4)
+	w.advance(2)
+	if len(ran) != 3 || w.load() != 4 {
+		t.Errorf("at level %d, %v have run", w.load(), ran)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()

@@ -22,7 +22,7 @@ type List struct {
 }
 
 // short is up to how many entries a list is gone through for each check.
-const short = 8
+const maxLinearScan = 8
 
 // grant is what callers from some addresses may do.
 type grant struct {
@@ -33,7 +33,7 @@ type grant struct {
 // New makes the list of these entries, which must not change any more.
 func New(entries []tiers.ACL) *List {
 	a := &List{Entries: entries}
-	if len(entries) > short {
+	if len(entries) > maxLinearScan {
 		a.named = make(map[tiers.Identity]tiers.Perm, len(entries))
 	}
 	for _, e := range entries {
@@ -119,7 +119,7 @@ func (a *List) Redacted(caller []tiers.Identity) []tiers.ACL {
 // refuses them itself.
 func Storable(list []tiers.ACL, caller []tiers.Identity) (stored []tiers.ACL, ok bool) {
 	if len(list) == 1 && list[0].Who.Scheme != "auth" {
-		return list, nameable(list[0].Who)
+		return list, validIdentity(list[0].Who)
 	}
 	seen := make(map[tiers.ACL]struct{}, len(list))
 	for _, e := range list {
@@ -128,7 +128,7 @@ func Storable(list []tiers.ACL, caller []tiers.Identity) (stored []tiers.ACL, ok
 		}
 		seen[e] = struct{}{}
 		if e.Who.Scheme != "auth" {
-			if !nameable(e.Who) {
+			if !validIdentity(e.Who) {
 				return nil, false
 			}
 			stored = append(stored, e)
@@ -150,7 +150,7 @@ func Storable(list []tiers.ACL, caller []tiers.Identity) (stored []tiers.ACL, ok
 }
 
 // nameable tells whether an ACL may name who (zk-protocol 8.1).
-func nameable(who tiers.Identity) bool {
+func validIdentity(who tiers.Identity) bool {
 	switch who.Scheme {
 	case "world":
 		return who.ID == "anyone"

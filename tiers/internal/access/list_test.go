@@ -113,7 +113,7 @@ func TestLongACL(t *testing.T) {
 	}
 	granted := 0
 	for range 20_000 {
-		list := make([]tiers.ACL, 1+r.IntN(3*short))
+		list := make([]tiers.ACL, 1+r.IntN(3*maxLinearScan))
 		for i := range list {
 			list[i] = tiers.ACL{Perms: tiers.Perm(1 << r.IntN(5)), Who: someone()}
 		}

@@ -12,7 +12,7 @@ import (
 const batchBytes = 256 << 10
 
 // point is what a Complete batch says of the copy.
-type point struct {
+type checkpoint struct {
 	at    tiers.Position
 	sum   uint64
 	whole bool
@@ -20,7 +20,7 @@ type point struct {
 }
 
 // cut makes batches of changes, at least one. With an end, the last one is Complete.
-func cut(changes []tiers.Change, end *point) (bs []*tiers.Batch) {
+func splitBatches(changes []tiers.Change, end *checkpoint) (bs []*tiers.Batch) {
 	for {
 		n, size := 0, 0
 		for n < len(changes) && (n == 0 || size+sizeOf(&changes[n]) <= batchBytes) {
@@ -46,60 +46,60 @@ func sizeOf(c *tiers.Change) int { return len(c.Path) + len(c.Data) + 150 }
 // step leads a stream from one position to a later one. Only cuts changes.
 type step struct {
 	changes []tiers.Change
-	was, is []*class // of each change, before and after; nil: there was none
+	was, is []*aclClass // of each change, before and after; nil: there was none
 	at      uint64
-	end     point
+	end     checkpoint
 	size    int
 	// public: everybody sees all of the stream. Otherwise unseen sums up what some don't.
 	public bool
-	unseen map[*eyes]tally
+	hidden map[*viewer]tally
 
-	mu   sync.Mutex
-	cuts map[string][]*tiers.Batch // by what is seen; guarded by mu
+	mu    sync.Mutex
+	cache map[string][]*tiers.Batch // by what is seen; guarded by mu
 }
 
 // batches returns the step as e sees it; those who see the same get the same. None: there is
 // nothing to tell.
-func (st *step) batches(e *eyes) []*tiers.Batch {
+func (st *step) batches(e *viewer) []*tiers.Batch {
 	end, key := st.end, ""
 	end.whole = true
 	if !st.public {
-		unseen := st.unseen[e]
+		unseen := st.hidden[e]
 		end.sum, end.whole = end.sum-unseen.sum, unseen.znodes == 0
 		sights := binary.BigEndian.AppendUint64(make([]byte, 0, 16+len(st.is)), end.sum)
 		sights = binary.AppendVarint(sights, int64(unseen.znodes))
 		for i := range st.is {
-			sights = append(sights, byte(st.was[i].to(e.caller))<<4|byte(st.is[i].to(e.caller)))
+			sights = append(sights, byte(st.was[i].visibility(e.caller))<<4|byte(st.is[i].visibility(e.caller)))
 		}
 		key = string(sights)
 	}
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if bs, ok := st.cuts[key]; ok {
+	if bs, ok := st.cache[key]; ok {
 		return bs
 	}
-	if st.cuts == nil {
-		st.cuts = make(map[string][]*tiers.Batch)
+	if st.cache == nil {
+		st.cache = make(map[string][]*tiers.Batch)
 	}
 	changes := st.changes
 	if !st.public {
-		changes = st.seen(e)
+		changes = st.visibleChanges(e)
 	}
 	if len(changes) > 0 || len(st.changes) == 0 {
-		st.cuts[key] = cut(changes, &end)
+		st.cache[key] = splitBatches(changes, &end)
 	} else {
-		st.cuts[key] = nil
+		st.cache[key] = nil
 	}
-	return st.cuts[key]
+	return st.cache[key]
 }
 
 // seen returns the changes as e sees them: what it no longer sees has gone.
-func (st *step) seen(e *eyes) (changes []tiers.Change) {
+func (st *step) visibleChanges(e *viewer) (changes []tiers.Change) {
 	for i := range st.changes {
 		c := &st.changes[i]
-		if s := st.is[i].to(e.caller); s != hidden {
-			changes = append(changes, st.is[i].show(*c, s))
-		} else if st.was[i].to(e.caller) != hidden {
+		if s := st.is[i].visibility(e.caller); s != hidden {
+			changes = append(changes, st.is[i].redact(*c, s))
+		} else if st.was[i].visibility(e.caller) != hidden {
 			changes = append(changes, tiers.Change{Path: c.Path, Deleted: true})
 		}
 	}

@@ -9,79 +9,79 @@ import (
 )
 
 // class is what znodes with the same access control list have in common.
-type class struct {
+type aclClass struct {
 	acl    *access.List
 	key    string
 	public bool // everybody sees them, with the whole list
 	// veiled is the list for those who may read the znodes, and not administer them; nil: it has no
 	// secrets.
-	veiled []tiers.ACL
-	znodes int // in the streams. Guarded by Feeder.mu
+	redactedACL []tiers.ACL
+	znodes      int // in the streams. Guarded by Feeder.mu
 }
 
 // sight is how somebody sees a znode.
-type sight byte
+type visibility byte
 
 const (
-	hidden sight = iota
-	veiled
-	whole
+	hidden visibility = iota
+	redacted
+	full
 )
 
-func newClass(key string, list []tiers.ACL) *class {
-	c := &class{acl: access.New(list), key: key}
+func newClass(key string, list []tiers.ACL) *aclClass {
+	c := &aclClass{acl: access.New(list), key: key}
 	for _, e := range list {
 		if e.Who.Scheme == "digest" && !c.acl.Allows(tiers.PermAdmin, nil) {
-			c.veiled = c.acl.Redacted(nil)
+			c.redactedACL = c.acl.Redacted(nil)
 			break
 		}
 	}
-	c.public = c.veiled == nil && c.acl.Allows(tiers.PermRead, nil)
+	c.public = c.redactedACL == nil && c.acl.Allows(tiers.PermRead, nil)
 	return c
 }
 
 // to is how a caller sees the znodes. c may be nil: they are not there.
-func (c *class) to(caller []tiers.Identity) sight {
+func (c *aclClass) visibility(caller []tiers.Identity) visibility {
 	switch {
 	case c == nil:
 		return hidden
 	case c.public:
-		return whole
+		return full
 	case !c.acl.Allows(tiers.PermRead, caller):
 		return hidden
-	case c.veiled == nil || c.acl.Allows(tiers.PermAdmin, caller):
-		return whole
+	case c.redactedACL == nil || c.acl.Allows(tiers.PermAdmin, caller):
+		return full
 	}
-	return veiled
+	return redacted
 }
 
 // show returns a znode of the class as those see it who have that sight of it.
-func (c *class) show(z tiers.Change, s sight) tiers.Change {
-	if s == veiled {
-		z.ACL = c.veiled
+func (c *aclClass) redact(z tiers.Change, s visibility) tiers.Change {
+	if s == redacted {
+		z.ACL = c.redactedACL
 	}
 	return z
 }
 
 // classes has the class of each list that znodes of the streams have.
-type classes struct {
-	open *class
+type classTable struct {
+	open *aclClass
 
 	mu    sync.Mutex
-	byKey map[string]*class // guarded by mu
+	byKey map[string]*aclClass // guarded by mu
 }
 
-func newClasses() classes {
-	return classes{open: newClass("", tiers.OpenACL), byKey: make(map[string]*class)}
+func newClasses() classTable {
+	return classTable{open: newClass("", tiers.OpenACL), byKey: make(map[string]*aclClass)}
 }
 
 // of returns the class of a list. It is the same one as long as znodes of streams have it.
-func (cs *classes) of(list []tiers.ACL) *class { return cs.find(list, false) }
+func (cs *classTable) of(list []tiers.ACL) *aclClass { return cs.find(list, false) }
 
 // intern is of for a znode that is about to be counted. Callers hold Feeder.mu.
-func (cs *classes) intern(list []tiers.ACL) *class { return cs.find(list, true) }
+func (cs *classTable) intern(list []tiers.ACL) *aclClass { return cs.find(list, true) }
 
-func (cs *classes) find(list []tiers.ACL, keep bool) *class {
+func (cs *classTable) find(list []tiers.ACL, keep bool) *aclClass {
 	if len(list) == 0 || len(list) == 1 && list[0] == tiers.OpenACL[0] {
 		return cs.open
 	}
@@ -105,7 +105,7 @@ func (cs *classes) find(list []tiers.ACL, keep bool) *class {
 }
 
 // count counts a znode in (1) or out (-1). Callers hold Feeder.mu.
-func (cs *classes) count(c *class, by int) {
+func (cs *classTable) count(c *aclClass, by int) {
 	if c.znodes += by; c.znodes == 0 && c != cs.open {
 		cs.mu.Lock()
 		delete(cs.byKey, c.key)

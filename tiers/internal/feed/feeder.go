@@ -30,12 +30,12 @@ const (
 	tickInterval = 500 * time.Millisecond
 	// justTold is for how long a change says that as well: while changes follow each other, nothing
 	// comes in between that would hold them up.
-	justTold = tickInterval / 4
+	tickSuppression = tickInterval / 4
 	// lingers is for how many ticks a stream stays without readers: they may come back.
-	lingers = 120
+	idleTicks = 120
 	// After a step there is a pause, so that what changes meanwhile is told together: it keeps the
 	// costs within bounds for the tree, and for the processor, as each reader has to be woken.
-	stepPause, wakePause, longestPause = time.Millisecond, 10 * time.Microsecond, 50 * time.Millisecond
+	stepPause, wakePause, maxPause = time.Millisecond, 10 * time.Microsecond, 50 * time.Millisecond
 )
 
 var errClosed = fmt.Errorf("feed of changes: %w", tiers.ErrClosed)
@@ -72,7 +72,7 @@ type Feeder struct {
 	tree    Tree
 	fresh   func() (time.Time, bool)
 	order   func() uint64
-	classes classes
+	classes classTable
 	wake    chan struct{} // by the tree's History, while run runs
 	ctx     context.Context
 	stop    context.CancelFunc
@@ -82,7 +82,7 @@ type Feeder struct {
 	closed  bool
 	running bool                 // run runs
 	at      uint64               // the position of all streams. Guarded by mu, as all that follows
-	end     point                // likewise, without a sum
+	end     checkpoint           // likewise, without a sum
 	moved   chan struct{}        // closed when at rises; nil: nobody waits for that
 	streams map[string]*stream   // by path
 	above   paths.Index[*stream] // the same
@@ -139,8 +139,8 @@ func (f *Feeder) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 		s = f.open(path)
 	}
 	r := &reader{
-		f: f, s: s, eyes: s.look(q.Caller), from: q.From, have: q.Have, done: make(chan struct{}),
-		dirty: make(map[string]bool), most: heldAtOnce,
+		f: f, s: s, viewer: s.addReader(q.Caller), from: q.From, have: q.Have, done: make(chan struct{}),
+		dirty: make(map[string]bool), maxHeld: maxHeldZnodes,
 	}
 	r.stage = r.begin
 	return r, nil
@@ -188,7 +188,7 @@ func (f *Feeder) position() tiers.Position {
 }
 
 // place reads a position. ours: it is one of this order.
-func (f *Feeder) place(p tiers.Position) (at uint64, ours bool) {
+func (f *Feeder) parsePosition(p tiers.Position) (at uint64, ours bool) {
 	if len(p) != 16 || binary.BigEndian.Uint64(p) != f.order() {
 		return 0, false
 	}
@@ -212,7 +212,7 @@ func (f *Feeder) reached(at uint64) (moved <-chan struct{}) {
 }
 
 // remembers tells whether the tree knows what has changed since.
-func (f *Feeder) remembers(at uint64) (yes bool) {
+func (f *Feeder) historyCovers(at uint64) (yes bool) {
 	f.tree.View(func(m Moment) { yes = at >= m.History().floor })
 	return yes
 }
@@ -223,7 +223,7 @@ func (f *Feeder) advance(also func(Moment)) (readers int) {
 	fresh, _ := f.fresh() // first, so that it holds for what is read
 	now, known := uint64(0), false
 	f.tree.View(func(m Moment) {
-		now, known = m.History().at, f.look(m)
+		now, known = m.History().at, f.collectChanges(m)
 		if also != nil {
 			also(m)
 		}
@@ -233,31 +233,31 @@ func (f *Feeder) advance(also func(Moment)) (readers int) {
 		f.moved = nil
 	}
 	f.at = now
-	f.end = point{at: f.position(), fresh: fresh}
+	f.end = checkpoint{at: f.position(), fresh: fresh}
 	if !known {
 		f.endAll(errMissed)
 	}
 	for i := range f.found {
 		c := &f.found[i]
-		var is mark
+		var is znodeSum
 		if !c.Deleted {
-			is = mark{c.Sum(), f.classes.intern(c.ACL)}
+			is = znodeSum{c.Sum(), f.classes.intern(c.ACL)}
 		}
 		up := f.above.Above(c.Path)
 		for s, more := up.Next(); more; s, more = up.Next() {
-			if s.take(&f.classes, c, is) {
+			if s.applyChange(&f.classes, c, is) {
 				f.changed = append(f.changed, s)
 			}
 		}
 	}
 	for _, s := range f.changed {
-		s.tell(f.at, f.end)
+		s.publish(f.at, f.end)
 		readers += s.readers
 	}
 	clear(f.found)
 	clear(f.changed)
 	f.found, f.changed = f.found[:0], f.changed[:0]
-	if cap(f.found) > settleAtOnce {
+	if cap(f.found) > maxSyncZnodes {
 		f.found, f.seen = nil, make(map[string]struct{})
 	}
 	return readers
@@ -268,7 +268,7 @@ const few = 16
 
 // look collects what has changed in the streams since f.at. It returns false if that is not known.
 // Callers hold mu.
-func (f *Feeder) look(m Moment) (known bool) {
+func (f *Feeder) collectChanges(m Moment) (known bool) {
 	known = m.History().since(f.at, func(path string, _ *access.List) {
 		if _, read := f.above.Nearest(path); read && !f.has(path) {
 			f.found = append(f.found, tiers.Change{Path: path})

@@ -128,8 +128,8 @@ func (r *tester) next(ctx context.Context, f tiers.Feed) error {
 		if !tiers.AtOrBelow(path, r.path) {
 			continue
 		}
-		if class := newClass("", z.ACL); class.to(r.caller) != hidden {
-			want[path] = class.show(z, class.to(r.caller))
+		if class := newClass("", z.ACL); class.visibility(r.caller) != hidden {
+			want[path] = class.redact(z, class.visibility(r.caller))
 		} else {
 			whole = false
 		}

@@ -8,8 +8,8 @@ import (
 
 const (
 	// remembered and rememberedBytes bound a History: its entries, and the bytes of their paths.
-	remembered      = 1 << 16
-	rememberedBytes = 8 << 20
+	maxHistoryEntries = 1 << 16
+	maxHistoryBytes   = 8 << 20
 )
 
 // History is a tree's memory of which paths have changed, and when. It is a part of the tree, whose
@@ -42,8 +42,8 @@ func (h *History) Created(at uint64, path string) { h.Changed(at, path, nobody) 
 // Changed notes that a znode has changed or gone in the commit that leads to position at. was is
 // its access control list before; nil: the open one.
 func (h *History) Changed(at uint64, path string, was *access.List) {
-	for h.n == remembered || h.n > 0 && h.bytes+len(path) > rememberedBytes {
-		h.forget()
+	for h.n == maxHistoryEntries || h.n > 0 && h.bytes+len(path) > maxHistoryBytes {
+		h.dropOldest()
 	}
 	if h.n == len(h.entries) {
 		h.grow()
@@ -87,7 +87,7 @@ func (h *History) since(at uint64, f func(path string, was *access.List)) (ok bo
 }
 
 // forget drops the oldest entry.
-func (h *History) forget() {
+func (h *History) dropOldest() {
 	e := &h.entries[h.first]
 	h.floor = e.at
 	h.bytes -= len(e.path)

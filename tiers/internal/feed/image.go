@@ -11,7 +11,7 @@ const (
 	// imageAge is for how long readers that begin share an image.
 	imageAge = 5 * time.Second
 	// pieceZnodes is how many znodes are read while a tree does not change.
-	pieceZnodes = 128
+	chunkZnodes = 128
 	// digestShare is about how many znodes a part of a digest has.
 	digestShare = 16
 	// sharedBytes bounds the batches that an image keeps.
@@ -21,43 +21,43 @@ const (
 // image is the list of what a stream had at a position, in the order of the parts of a digest. It
 // never changes, but for shared.
 type image struct {
-	at     uint64
-	drawn  time.Time
-	znodes []drawn
-	digest tiers.Digest
-	begins []int // where each part begins in znodes, and the end of the last one
-	public bool
+	at      uint64
+	created time.Time
+	znodes  []imageZnode
+	digest  tiers.Digest
+	begins  []int // where each part begins in znodes, and the end of the last one
+	public  bool
 
 	// shared has the batches of each piece for those who begin with nothing, if public.
 	shared []atomic.Pointer[[]*tiers.Batch]
-	room   atomic.Int64 // what is left of sharedBytes
+	budget atomic.Int64 // what is left of sharedBytes
 }
 
 // drawn is a znode of an image.
-type drawn struct {
+type imageZnode struct {
 	path string
-	mark
+	znodeSum
 }
 
 // draw returns an image of s that is not old, and whose position the tree remembers.
-func (f *Feeder) draw(s *stream) *image {
-	s.drawing.Lock()
-	defer s.drawing.Unlock()
+func (f *Feeder) imageOf(s *stream) *image {
+	s.imageMu.Lock()
+	defer s.imageMu.Unlock()
 	f.mu.Lock()
 	im := s.image
-	if im != nil && time.Since(im.drawn) < imageAge && !im.outgrown(s) && f.remembers(im.at) {
+	if im != nil && time.Since(im.created) < imageAge && !im.sizeChanged(s) && f.historyCovers(im.at) {
 		f.mu.Unlock()
 		return im
 	}
-	im = &image{at: f.at, drawn: time.Now(), public: len(s.secret) == 0}
-	im.znodes = make([]drawn, 0, len(s.znodes))
+	im = &image{at: f.at, created: time.Now(), public: len(s.restricted) == 0}
+	im.znodes = make([]imageZnode, 0, len(s.znodes))
 	for path, m := range s.znodes {
-		im.znodes = append(im.znodes, drawn{path, m})
+		im.znodes = append(im.znodes, imageZnode{path, m})
 	}
 	f.mu.Unlock()
 	im.sort()
-	im.shared = make([]atomic.Pointer[[]*tiers.Batch], len(im.znodes)/pieceZnodes+1)
-	im.room.Store(sharedBytes)
+	im.shared = make([]atomic.Pointer[[]*tiers.Batch], len(im.znodes)/chunkZnodes+1)
+	im.budget.Store(sharedBytes)
 	f.mu.Lock()
 	s.image = im
 	f.mu.Unlock()
@@ -66,15 +66,15 @@ func (f *Feeder) draw(s *stream) *image {
 
 // outgrown tells that s has so many more znodes now, or fewer, that most parts differ by that
 // alone.
-func (im *image) outgrown(s *stream) bool {
+func (im *image) sizeChanged(s *stream) bool {
 	n := len(im.znodes) - len(s.znodes)
 	return max(n, -n) > digestShare+len(s.znodes)/(4*digestShare)
 }
 
 // lacks returns the paths from the one at index lo to that before hi.
-func (im *image) lacks(lo, hi int) []lack {
+func (im *image) paths(lo, hi int) []stalePath {
 	zs := im.znodes[lo:min(hi, len(im.znodes))]
-	paths := make([]lack, len(zs))
+	paths := make([]stalePath, len(zs))
 	for i := range zs {
 		paths[i].path = zs[i].path
 	}
@@ -82,14 +82,14 @@ func (im *image) lacks(lo, hi int) []lack {
 }
 
 // keep keeps the batches of a piece for others, if there is room.
-func (im *image) keep(piece int, bs []*tiers.Batch) {
+func (im *image) cacheChunk(piece int, bs []*tiers.Batch) {
 	size := 0
 	for _, b := range bs {
 		for i := range b.Changes {
 			size += sizeOf(&b.Changes[i])
 		}
 	}
-	if im.room.Add(-int64(size)) >= 0 {
+	if im.budget.Add(-int64(size)) >= 0 {
 		im.shared[piece].Store(&bs)
 	}
 }
@@ -108,7 +108,7 @@ func (im *image) sort() {
 	for i := range im.digest {
 		im.begins[i+1] += im.begins[i]
 	}
-	sorted, next := make([]drawn, len(im.znodes)), make([]int, len(im.digest))
+	sorted, next := make([]imageZnode, len(im.znodes)), make([]int, len(im.digest))
 	copy(next, im.begins)
 	for i, part := range parts {
 		sorted[next[part]] = im.znodes[i]
@@ -125,7 +125,7 @@ func (im *image) digestFor(caller []tiers.Identity) tiers.Digest {
 	d := make(tiers.Digest, len(im.digest))
 	for part := range d {
 		for _, z := range im.znodes[im.begins[part]:im.begins[part+1]] {
-			if z.class.to(caller) != hidden {
+			if z.class.visibility(caller) != hidden {
 				d[part] += z.sum
 			}
 		}
@@ -137,7 +137,7 @@ func (im *image) digestFor(caller []tiers.Identity) tiers.Digest {
 // belong there. all: they are so many that everything may as well begin anew.
 func (im *image) differing(
 	have tiers.Digest, caller []tiers.Identity,
-) (parts []uint32, paths []lack, all bool) {
+) (parts []uint32, paths []stalePath, all bool) {
 	is := im.digestFor(caller)
 	n := min(len(have), len(is))
 	differs := make([]bool, n)
@@ -156,7 +156,7 @@ func (im *image) differing(
 	for i := range is {
 		if differs[i&(n-1)] {
 			for _, z := range im.znodes[im.begins[i]:im.begins[i+1]] {
-				paths = append(paths, lack{path: z.path})
+				paths = append(paths, stalePath{path: z.path})
 			}
 		}
 	}

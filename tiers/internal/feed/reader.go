@@ -14,12 +14,12 @@ import (
 const (
 	// settleAtOnce is how many znodes are read at one position. If more have changed, they are read
 	// before, and then those that have changed meanwhile.
-	settleAtOnce = 1024
+	maxSyncZnodes = 1024
 	// heldAtOnce is how many are held like that. If more have changed, they are told before. The
 	// limit is then four times as high: so it comes to an end, however slow the reader is.
-	heldAtOnce = 1 << 15
+	maxHeldZnodes = 1 << 15
 	// reachWithin is how long a member that is behind its reader has to catch up.
-	reachWithin = 10 * time.Second
+	catchUpTimeout = 10 * time.Second
 )
 
 var (
@@ -32,11 +32,11 @@ var (
 // reader is a [tiers.Feed]. First it is given what it lacks, in pieces while the tree goes on, and
 // then what has changed since, up to one position. From there it follows the steps of its stream.
 type reader struct {
-	f    *Feeder
-	s    *stream
-	eyes *eyes
-	from tiers.Position
-	have tiers.Digest
+	f      *Feeder
+	s      *stream
+	viewer *viewer
+	from   tiers.Position
+	have   tiers.Digest
 
 	closing sync.Once
 	done    chan struct{} // closed by Close
@@ -48,21 +48,21 @@ type reader struct {
 	at    uint64 // all changes up to there are in ready, or told, or in dirty
 	next  uint64 // the step that follows
 
-	renew  []uint32 // parts of the reader's digest that are to be renewed
-	anew   bool     // all of them are
-	image  *image   // all of it is still to be told, from that piece on; nil: nothing
-	piece  int
-	lacks  []lack          // are still to be told
-	dirty  map[string]bool // have changed since; see lack
-	held   []tiers.Change  // what was read of those before, and has not changed since
-	most   int             // see heldAtOnce
-	missed bool            // something that the tree does not remember: this is the end
+	renew    []uint32 // parts of the reader's digest that are to be renewed
+	renewAll bool     // all of them are
+	image    *image   // all of it is still to be told, from that piece on; nil: nothing
+	chunk    int
+	stale    []stalePath     // are still to be told
+	dirty    map[string]bool // have changed since; see lack
+	held     []tiers.Change  // what was read of those before, and has not changed since
+	maxHeld  int             // see heldAtOnce
+	missed   bool            // something that the tree does not remember: this is the end
 }
 
 // lack is a path that a reader may have another state of. seen: it may have one at all.
-type lack struct {
-	path string
-	seen bool
+type stalePath struct {
+	path    string
+	mayHave bool
 }
 
 // Next waits for the next batch; see [tiers.Feed].
@@ -95,7 +95,7 @@ func (r *reader) Close() {
 	r.closing.Do(func() {
 		close(r.done)
 		r.f.mu.Lock()
-		r.s.leave(r.eyes)
+		r.s.removeReader(r.viewer)
 		r.f.mu.Unlock()
 	})
 }
@@ -125,18 +125,18 @@ func (r *reader) begin(ctx context.Context) error {
 	if err := r.wait(ctx, r.s.ready, 0); err != nil {
 		return err
 	}
-	if err := r.s.over(); err != nil {
+	if err := r.s.endErr(); err != nil {
 		return err
 	}
 	if _, known := r.f.fresh(); !known { // this member has only just started
 		return r.wait(ctx, nil, tickInterval/10)
 	}
-	if at, ours := r.f.place(r.from); ours {
-		if err := r.reach(ctx, at); err != nil {
+	if at, ours := r.f.parsePosition(r.from); ours {
+		if err := r.awaitPosition(ctx, at); err != nil {
 			return err
 		}
-		if r.f.remembers(at) {
-			r.at, r.stage = at, r.settle
+		if r.f.historyCovers(at) {
+			r.at, r.stage = at, r.synchronize
 			return nil
 		}
 	}
@@ -145,8 +145,8 @@ func (r *reader) begin(ctx context.Context) error {
 }
 
 // reach waits until the tree is at that position.
-func (r *reader) reach(ctx context.Context, at uint64) error {
-	for end := time.Now().Add(reachWithin); ; {
+func (r *reader) awaitPosition(ctx context.Context, at uint64) error {
+	for end := time.Now().Add(catchUpTimeout); ; {
 		moved := r.f.reached(at)
 		if moved == nil {
 			return nil
@@ -163,70 +163,70 @@ func (r *reader) reach(ctx context.Context, at uint64) error {
 
 // compare prepares what the reader lacks by its digest.
 func (r *reader) compare() {
-	im := r.f.draw(r.s)
+	im := r.f.imageOf(r.s)
 	r.at = im.at
-	if r.anew = len(r.have) == 0; !r.anew {
-		r.renew, r.lacks, r.anew = im.differing(r.have, r.eyes.caller)
+	if r.renewAll = len(r.have) == 0; !r.renewAll {
+		r.renew, r.stale, r.renewAll = im.differing(r.have, r.viewer.caller)
 	}
 	r.have = nil
-	if r.anew {
+	if r.renewAll {
 		r.renew, r.image = nil, im
 	}
 	r.stage = r.fill
-	if r.anew && len(im.znodes) <= settleAtOnce {
-		r.image, r.lacks = nil, im.lacks(0, len(im.znodes))
+	if r.renewAll && len(im.znodes) <= maxSyncZnodes {
+		r.image, r.stale = nil, im.paths(0, len(im.znodes))
 	}
-	if len(r.lacks) <= settleAtOnce && r.image == nil { // in one go
-		for _, x := range r.lacks {
-			r.dirty[x.path] = x.seen
+	if len(r.stale) <= maxSyncZnodes && r.image == nil { // in one go
+		for _, x := range r.stale {
+			r.dirty[x.path] = x.mayHave
 		}
-		r.lacks, r.stage = nil, r.settle
+		r.stale, r.stage = nil, r.synchronize
 	}
 }
 
 // fill tells a piece of what the reader lacks, as it is now.
 func (r *reader) fill(context.Context) error {
-	if r.anew || len(r.renew) > 0 {
-		r.ready = []*tiers.Batch{{Renewed: r.renew, RenewAll: r.anew}}
-		r.renew, r.anew = nil, false
+	if r.renewAll || len(r.renew) > 0 {
+		r.ready = []*tiers.Batch{{Renewed: r.renew, RenewAll: r.renewAll}}
+		r.renew, r.renewAll = nil, false
 		return nil
 	}
 	if im := r.image; im != nil {
-		if r.piece*pieceZnodes >= len(im.znodes) {
+		if r.chunk*chunkZnodes >= len(im.znodes) {
 			r.image = nil
 			return nil
 		}
-		n := r.piece
-		r.piece++
+		n := r.chunk
+		r.chunk++
 		if bs := im.shared[n].Load(); bs != nil {
 			r.ready = *bs
-			r.note()
+			r.scanHistory()
 			return nil
 		}
-		changes, public := r.read(im.lacks(n*pieceZnodes, (n+1)*pieceZnodes))
+		changes, public := r.read(im.paths(n*chunkZnodes, (n+1)*chunkZnodes))
 		if len(changes) > 0 {
-			r.ready = cut(changes, nil)
+			r.ready = splitBatches(changes, nil)
 		}
 		if public && im.public {
-			im.keep(n, r.ready)
+			im.cacheChunk(n, r.ready)
 		}
 		return nil
 	}
-	if len(r.lacks) == 0 {
-		r.stage = r.settle
+	if len(r.stale) == 0 {
+		r.stage = r.synchronize
 		return nil
 	}
-	n := min(pieceZnodes, len(r.lacks))
-	if changes, _ := r.read(r.lacks[:n]); len(changes) > 0 {
-		r.ready = cut(changes, nil)
+	n := min(chunkZnodes, len(r.stale))
+	if changes, _ := r.read(r.stale[:n]); len(changes) > 0 {
+		r.ready = splitBatches(changes, nil)
 	}
-	r.lacks = r.lacks[n:]
+	r.stale = r.stale[n:]
 	return nil
 }
 
 // read returns what the reader sees of some paths, and notes what else has changed. public: others
 // see the same.
-func (r *reader) read(paths []lack) (changes []tiers.Change, public bool) {
+func (r *reader) read(paths []stalePath) (changes []tiers.Change, public bool) {
 	found := make([]tiers.Change, len(paths))
 	r.f.tree.View(func(m Moment) {
 		r.scan(m.History())
@@ -235,18 +235,18 @@ func (r *reader) read(paths []lack) (changes []tiers.Change, public bool) {
 			found[i].Deleted = !m.Read(&found[i])
 		}
 	})
-	return r.seen(found, func(i int) bool { return paths[i].seen })
+	return r.filterVisible(found, func(i int) bool { return paths[i].mayHave })
 }
 
 // seen leaves out what the reader neither sees nor may have seen: see lack.
-func (r *reader) seen(found []tiers.Change, had func(int) bool) (cs []tiers.Change, public bool) {
+func (r *reader) filterVisible(found []tiers.Change, had func(int) bool) (cs []tiers.Change, public bool) {
 	cs, public = found[:0], true
 	for i, c := range found {
 		if !c.Deleted {
 			class := r.f.classes.of(c.ACL)
 			public = public && class.public
-			if s := class.to(r.eyes.caller); s != hidden {
-				cs = append(cs, class.show(c, s))
+			if s := class.visibility(r.viewer.caller); s != hidden {
+				cs = append(cs, class.redact(c, s))
 				continue
 			}
 		}
@@ -258,26 +258,26 @@ func (r *reader) seen(found []tiers.Change, had func(int) bool) (cs []tiers.Chan
 }
 
 // note looks for what has changed since r.at.
-func (r *reader) note() { r.f.tree.View(func(m Moment) { r.scan(m.History()) }) }
+func (r *reader) scanHistory() { r.f.tree.View(func(m Moment) { r.scan(m.History()) }) }
 
 // scan is note in a Moment.
 func (r *reader) scan(h *History) {
 	r.missed = !h.since(r.at, func(path string, was *access.List) {
 		if tiers.AtOrBelow(path, r.s.path) {
-			r.dirty[path] = r.dirty[path] || was == nil || was.Allows(tiers.PermRead, r.eyes.caller)
+			r.dirty[path] = r.dirty[path] || was == nil || was.Allows(tiers.PermRead, r.viewer.caller)
 		}
 	})
 	r.at = h.at
 }
 
 // settle tells all that has changed since r.at, and what is in r.dirty, at one position.
-func (r *reader) settle(context.Context) error {
+func (r *reader) synchronize(context.Context) error {
 	f, s := r.f, r.s
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var found []tiers.Change
 	f.advance(func(m Moment) {
-		if r.scan(m.History()); r.missed || len(r.dirty) > settleAtOnce {
+		if r.scan(m.History()); r.missed || len(r.dirty) > maxSyncZnodes {
 			return
 		}
 		found = make([]tiers.Change, 0, len(r.dirty))
@@ -287,49 +287,49 @@ func (r *reader) settle(context.Context) error {
 			found = append(found, c)
 		}
 	})
-	if err := s.over(); err != nil || r.missed {
+	if err := s.endErr(); err != nil || r.missed {
 		return err
 	}
-	if len(r.dirty) > settleAtOnce {
-		r.stage = r.hold
+	if len(r.dirty) > maxSyncZnodes {
+		r.stage = r.readAhead
 		return nil
 	}
-	r.outdate()
-	had := func(i int) bool { return !r.anew && r.dirty[found[i].Path] }
-	changes, _ := r.seen(found, had)
+	r.dropOutdated()
+	had := func(i int) bool { return !r.renewAll && r.dirty[found[i].Path] }
+	changes, _ := r.filterVisible(found, had)
 	end := f.end
-	end.sum, end.whole = s.sum-r.eyes.unseen.sum, r.eyes.unseen.znodes == 0
-	r.ready = cut(append(r.held, changes...), &end)
-	r.ready[0].Renewed, r.ready[0].RenewAll = r.renew, r.anew
-	r.renew, r.anew, r.held, r.most = nil, false, nil, heldAtOnce
+	end.sum, end.whole = s.sum-r.viewer.hidden.sum, r.viewer.hidden.znodes == 0
+	r.ready = splitBatches(append(r.held, changes...), &end)
+	r.ready[0].Renewed, r.ready[0].RenewAll = r.renew, r.renewAll
+	r.renew, r.renewAll, r.held, r.maxHeld = nil, false, nil, maxHeldZnodes
 	r.dirty = make(map[string]bool)
 	r.next, r.stage = s.latest(), r.follow
 	return nil
 }
 
 // hold reads what is in r.dirty, so that little is left to settle.
-func (r *reader) hold(context.Context) error {
-	r.outdate()
-	lacks := make([]lack, 0, len(r.dirty))
+func (r *reader) readAhead(context.Context) error {
+	r.dropOutdated()
+	lacks := make([]stalePath, 0, len(r.dirty))
 	for path, seen := range r.dirty {
-		lacks = append(lacks, lack{path, seen})
+		lacks = append(lacks, stalePath{path, seen})
 	}
 	r.dirty = make(map[string]bool)
-	if len(r.held)+len(lacks) > r.most {
-		r.lacks, r.stage = lacks, r.fill
-		r.most *= 4
+	if len(r.held)+len(lacks) > r.maxHeld {
+		r.stale, r.stage = lacks, r.fill
+		r.maxHeld *= 4
 		return nil
 	}
-	for ; len(lacks) > 0 && !r.missed; lacks = lacks[min(pieceZnodes, len(lacks)):] {
-		changes, _ := r.read(lacks[:min(pieceZnodes, len(lacks))])
+	for ; len(lacks) > 0 && !r.missed; lacks = lacks[min(chunkZnodes, len(lacks)):] {
+		changes, _ := r.read(lacks[:min(chunkZnodes, len(lacks))])
 		r.held = append(r.held, changes...)
 	}
-	r.stage = r.settle
+	r.stage = r.synchronize
 	return nil
 }
 
 // outdate drops what is held of paths that have changed again.
-func (r *reader) outdate() {
+func (r *reader) dropOutdated() {
 	r.held = slices.DeleteFunc(r.held, func(c tiers.Change) bool {
 		_, again := r.dirty[c.Path]
 		if again {
@@ -346,12 +346,12 @@ func (r *reader) follow(ctx context.Context) error {
 	case err != nil:
 		return err
 	case lost:
-		r.stage = r.settle
+		r.stage = r.synchronize
 		return nil
 	case st == nil:
 		return r.wait(ctx, more, 0)
 	}
 	r.next++
-	r.at, r.ready = st.at, st.batches(r.eyes)
+	r.at, r.ready = st.at, st.batches(r.viewer)
 	return nil
 }

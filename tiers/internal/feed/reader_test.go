@@ -117,7 +117,7 @@ func TestLeftBehind(t *testing.T) {
 			t.Fatal(err)
 		}
 		fs[0].mu.Lock() // it has no time to look
-		for i := range remembered + 1 {
+		for i := range maxHistoryEntries + 1 {
 			ms[0].commit(tiers.Change{Path: fmt.Sprint("/a/", i%2), Data: []byte("new")})
 		}
 		fs[0].mu.Unlock()
@@ -194,7 +194,7 @@ func TestNobodyReads(t *testing.T) {
 			if _, err := r.Next(t.Context()); !errors.Is(err, tiers.ErrClosed) {
 				t.Error(err)
 			}
-			time.Sleep((lingers + 2) * tickInterval)
+			time.Sleep((idleTicks + 2) * tickInterval)
 			synctest.Wait()
 			if ms[0].history.wake != nil || len(fs[0].streams) > 0 || fs[0].above.Len() > 0 {
 				t.Error("it still listens")

@@ -38,7 +38,7 @@ func (f *Feeder) run() {
 func (f *Feeder) step() (pause time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return min(stepPause+time.Duration(f.advance(nil))*wakePause, longestPause)
+	return min(stepPause+time.Duration(f.advance(nil))*wakePause, maxPause)
 }
 
 // tick tells all readers of the present position, and drops what nobody reads any more. It returns
@@ -50,15 +50,15 @@ func (f *Feeder) tick() bool {
 	for _, s := range f.streams {
 		if s.readers > 0 {
 			s.idle = 0
-		} else if s.idle++; s.idle > lingers {
+		} else if s.idle++; s.idle > idleTicks {
 			f.drop(s, errClosed)
 			continue
 		}
-		if s.image != nil && time.Since(s.image.drawn) > 2*imageAge {
+		if s.image != nil && time.Since(s.image.created) > 2*imageAge {
 			s.image = nil
 		}
-		if s.built && s.readers > 0 && time.Since(s.told) > justTold {
-			s.tell(f.at, f.end)
+		if s.built && s.readers > 0 && time.Since(s.publishedAt) > tickSuppression {
+			s.publish(f.at, f.end)
 		}
 	}
 	if len(f.streams) > 0 || f.closed {
@@ -79,17 +79,17 @@ type siblings struct {
 // in like for all streams.
 func (f *Feeder) build(s *stream) {
 	todo := []siblings{{names: []string{strings.TrimPrefix(s.path, "/")}}}
-	found := make([]tiers.Change, 0, pieceZnodes)
+	found := make([]tiers.Change, 0, chunkZnodes)
 	for len(todo) > 0 {
 		f.mu.Lock()
-		if s.over() != nil {
+		if s.endErr() != nil {
 			f.mu.Unlock()
 			return
 		}
 		f.tree.View(func(m Moment) { found, todo = visit(m, found[:0], todo) })
 		for i := range found {
 			c := &found[i]
-			is := mark{c.Sum(), f.classes.intern(c.ACL)}
+			is := znodeSum{c.Sum(), f.classes.intern(c.ACL)}
 			s.set(&f.classes, c.Path, s.znodes[c.Path], is)
 		}
 		f.mu.Unlock()
@@ -97,7 +97,7 @@ func (f *Feeder) build(s *stream) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.advance(nil)
-	if s.over() == nil {
+	if s.endErr() == nil {
 		s.built = true
 		close(s.ready)
 	}
@@ -105,7 +105,7 @@ func (f *Feeder) build(s *stream) {
 
 // visit reads a piece of what is to be visited.
 func visit(m Moment, found []tiers.Change, todo []siblings) ([]tiers.Change, []siblings) {
-	for range pieceZnodes {
+	for range chunkZnodes {
 		if len(todo) == 0 {
 			break
 		}

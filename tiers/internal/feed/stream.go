@@ -21,18 +21,18 @@ type stream struct {
 	path    string
 	readers int
 	// znodes has what stands at and below path, as of Feeder.at. It is not all of that until built.
-	znodes map[string]mark
-	built  bool
-	ready  chan struct{}    // closed when it is built, or has ended
-	sum    uint64           // of the znodes
-	secret map[*class]tally // those of classes that are not public
-	eyes   map[string]*eyes // by caller
-	next   *step            // that is being put together; nil: nothing has changed
-	told   time.Time        // when readers were given the last step
-	image  *image           // nil: none was needed of late
-	idle   int              // ticks without readers
+	znodes      map[string]znodeSum
+	built       bool
+	ready       chan struct{}       // closed when it is built, or has ended
+	sum         uint64              // of the znodes
+	restricted  map[*aclClass]tally // those of classes that are not public
+	viewers     map[string]*viewer  // by caller
+	next        *step               // that is being put together; nil: nothing has changed
+	publishedAt time.Time           // when readers were given the last step
+	image       *image              // nil: none was needed of late
+	idle        int                 // ticks without readers
 
-	drawing sync.Mutex // held while an image is made; taken before Feeder.mu
+	imageMu sync.Mutex // held while an image is made; taken before Feeder.mu
 
 	mu    sync.Mutex
 	steps []*step       // the latest ones; guarded by mu
@@ -43,9 +43,9 @@ type stream struct {
 }
 
 // mark is what a stream remembers of a znode; the zero mark is that of none.
-type mark struct {
+type znodeSum struct {
 	sum   uint64
-	class *class
+	class *aclClass
 }
 
 type tally struct {
@@ -56,36 +56,36 @@ type tally struct {
 func (t *tally) add(znodes int, sum uint64) { t.znodes, t.sum = t.znodes+znodes, t.sum+sum }
 
 // eyes are those of all readers of a stream with the same identities.
-type eyes struct {
+type viewer struct {
 	caller  []tiers.Identity
 	key     string
 	readers int   // guarded by Feeder.mu
-	unseen  tally // the znodes that they don't see; guarded by Feeder.mu
+	hidden  tally // the znodes that they don't see; guarded by Feeder.mu
 }
 
 func newStream(path string) *stream {
 	return &stream{
-		path: path, znodes: make(map[string]mark), secret: make(map[*class]tally),
-		eyes: make(map[string]*eyes), ready: make(chan struct{}), more: make(chan struct{}),
+		path: path, znodes: make(map[string]znodeSum), restricted: make(map[*aclClass]tally),
+		viewers: make(map[string]*viewer), ready: make(chan struct{}), more: make(chan struct{}),
 	}
 }
 
 // look adds a reader with that identity. Callers hold Feeder.mu.
-func (s *stream) look(caller []tiers.Identity) *eyes {
+func (s *stream) addReader(caller []tiers.Identity) *viewer {
 	var key []byte
 	for _, c := range caller {
 		key = append(binary.AppendUvarint(key, uint64(len(c.Scheme))), c.Scheme...)
 		key = append(binary.AppendUvarint(key, uint64(len(c.ID))), c.ID...)
 	}
-	e := s.eyes[string(key)]
+	e := s.viewers[string(key)]
 	if e == nil {
-		e = &eyes{caller: caller, key: string(key)}
-		for c, t := range s.secret {
-			if c.to(caller) == hidden {
-				e.unseen.add(t.znodes, t.sum)
+		e = &viewer{caller: caller, key: string(key)}
+		for c, t := range s.restricted {
+			if c.visibility(caller) == hidden {
+				e.hidden.add(t.znodes, t.sum)
 			}
 		}
-		s.eyes[e.key] = e
+		s.viewers[e.key] = e
 	}
 	e.readers++
 	s.readers++
@@ -93,15 +93,15 @@ func (s *stream) look(caller []tiers.Identity) *eyes {
 }
 
 // leave undoes look. Callers hold Feeder.mu.
-func (s *stream) leave(e *eyes) {
+func (s *stream) removeReader(e *viewer) {
 	s.readers--
 	if e.readers--; e.readers == 0 {
-		delete(s.eyes, e.key)
+		delete(s.viewers, e.key)
 	}
 }
 
 // set makes is what the stream remembers of a path. Callers hold Feeder.mu.
-func (s *stream) set(cs *classes, path string, was, is mark) {
+func (s *stream) set(cs *classTable, path string, was, is znodeSum) {
 	s.count(cs, was, -1)
 	s.count(cs, is, 1)
 	if is.class == nil {
@@ -112,7 +112,7 @@ func (s *stream) set(cs *classes, path string, was, is mark) {
 }
 
 // count counts a znode in (1) or out (-1). Callers hold Feeder.mu.
-func (s *stream) count(cs *classes, m mark, by int) {
+func (s *stream) count(cs *classTable, m znodeSum, by int) {
 	if m.class == nil {
 		return
 	}
@@ -122,28 +122,28 @@ func (s *stream) count(cs *classes, m mark, by int) {
 	if m.class.public {
 		return
 	}
-	t := s.secret[m.class]
+	t := s.restricted[m.class]
 	t.add(by, sum)
 	if t.znodes == 0 {
-		delete(s.secret, m.class)
+		delete(s.restricted, m.class)
 	} else {
-		s.secret[m.class] = t
+		s.restricted[m.class] = t
 	}
-	for _, e := range s.eyes {
-		if m.class.to(e.caller) == hidden {
-			e.unseen.add(by, sum)
+	for _, e := range s.viewers {
+		if m.class.visibility(e.caller) == hidden {
+			e.hidden.add(by, sum)
 		}
 	}
 }
 
 // take takes in what now stands at a path: a znode, or nothing. It tells whether this is the first
 // change of a step. Callers hold Feeder.mu.
-func (s *stream) take(cs *classes, c *tiers.Change, is mark) (first bool) {
+func (s *stream) applyChange(cs *classTable, c *tiers.Change, is znodeSum) (first bool) {
 	was := s.znodes[c.Path]
 	if was == is {
 		return false
 	}
-	secret := len(s.secret) > 0
+	secret := len(s.restricted) > 0
 	s.set(cs, c.Path, was, is)
 	if !s.built {
 		return false
@@ -152,7 +152,7 @@ func (s *stream) take(cs *classes, c *tiers.Change, is mark) (first bool) {
 		s.next = &step{public: !secret}
 	}
 	st := s.next
-	st.public = st.public && len(s.secret) == 0
+	st.public = st.public && len(s.restricted) == 0
 	st.changes = append(st.changes, *c)
 	st.was, st.is = append(st.was, was.class), append(st.is, is.class)
 	st.size += sizeOf(c)
@@ -161,17 +161,17 @@ func (s *stream) take(cs *classes, c *tiers.Change, is mark) (first bool) {
 
 // tell gives the readers a step: what was put together, or that nothing has changed. Callers hold
 // Feeder.mu.
-func (s *stream) tell(at uint64, end point) {
+func (s *stream) publish(at uint64, end checkpoint) {
 	st := s.next
 	if s.next = nil; st == nil {
-		st = &step{public: len(s.secret) == 0}
+		st = &step{public: len(s.restricted) == 0}
 	}
-	st.at, st.end, s.told = at, end, time.Now()
+	st.at, st.end, s.publishedAt = at, end, time.Now()
 	st.end.sum = s.sum
 	if !st.public {
-		st.unseen = make(map[*eyes]tally, len(s.eyes))
-		for _, e := range s.eyes {
-			st.unseen[e] = e.unseen
+		st.hidden = make(map[*viewer]tally, len(s.viewers))
+		for _, e := range s.viewers {
+			st.hidden[e] = e.hidden
 		}
 	}
 	s.mu.Lock()
@@ -203,7 +203,7 @@ func (s *stream) end(why error) {
 }
 
 // over returns why the stream has ended; nil: it has not.
-func (s *stream) over() error {
+func (s *stream) endErr() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.err

@@ -19,7 +19,7 @@ func (t *Tree) Apply(at int64, from Origin, n uint64, txn *tiers.Txn) (tiers.Rec
 	t.mu.Lock()
 	r, err := t.apply(at, from, n, txn, make([]tiers.Result, len(txn.Ops)))
 	t.mu.Unlock()
-	t.changes.reports.tell()
+	t.changes.callbacks.flush()
 	return r, err
 }
 
@@ -29,44 +29,44 @@ func (t *Tree) ApplyFor(at int64, from Origin, n uint64, txn *tiers.Txn) error {
 	clear(t.results)
 	t.results = slices.Grow(t.results[:0], len(txn.Ops))[:len(txn.Ops)]
 	_, err := t.apply(at, from, n, txn, t.results)
-	if cap(t.results) > many {
+	if cap(t.results) > maxRetainedCap {
 		t.results = nil
 	}
 	t.mu.Unlock()
-	t.changes.reports.tell()
+	t.changes.callbacks.flush()
 	return err
 }
 
 func (t *Tree) apply(
 	at int64, from Origin, n uint64, txn *tiers.Txn, results []tiers.Result,
 ) (tiers.Receipt, error) {
-	if err := t.writes.count(from, n, t.changes.bugs); err != nil {
+	if err := t.writes.advance(from, n, t.changes.bugs); err != nil {
 		return tiers.Receipt{Zxid: t.zxid}, err
 	}
-	a := applying{
+	a := txnApplier{
 		changes: &t.changes,
 		at:      t.clock(at), z: t.zxid + 1, from: from, txn: txn, results: results,
 	}
-	failed, err := a.all(n)
+	failed, err := a.applyOps(n)
 	var r tiers.Receipt
 	if err == nil {
-		t.succeed(a.z, from, txn)
+		t.commit(a.z, from, txn)
 		r = tiers.Receipt{Zxid: a.z, Results: a.results}
 	} else {
 		r, err = a.fail(failed, err)
 	}
 	r.Write = from.write(n)
-	t.writes.remember(t.at, from, n, txn, &r, failed, err)
+	t.writes.recordOutcome(t.at, from, n, txn, &r, failed, err)
 	return r, err
 }
 
 // all does the ops, up to the first that fails.
-func (a *applying) all(n uint64) (failed int, err error) {
-	if a.writes.barred(a.from, n, a.txn) {
+func (a *txnApplier) applyOps(n uint64) (failed int, err error) {
+	if a.writes.isBarred(a.from, n, a.txn) {
 		return 0, tiers.ErrSealed
 	}
 	if len(a.txn.Ops) == 0 {
-		return 0, a.admit()
+		return 0, a.checkSession()
 	}
 	if a.level >= Level2 {
 		if i, err := control.Authorize(controlState{a.content}, a.txn); err != nil {
@@ -74,7 +74,7 @@ func (a *applying) all(n uint64) (failed int, err error) {
 		}
 	}
 	for i := range a.txn.Ops {
-		if err := a.do(&a.txn.Ops[i], &a.results[i]); err != nil {
+		if err := a.applyOp(&a.txn.Ops[i], &a.results[i]); err != nil {
 			return i, err
 		}
 	}
@@ -82,21 +82,21 @@ func (a *applying) all(n uint64) (failed int, err error) {
 }
 
 // succeed makes what was changed the state of commit z. by is its txn; nil: there is none.
-func (t *Tree) succeed(z tiers.Zxid, from Origin, by *tiers.Txn) {
+func (t *Tree) commit(z tiers.Zxid, from Origin, by *tiers.Txn) {
 	t.zxid = z
-	t.note(z)
+	t.recordFeedChanges(z)
 	if by != nil {
 		t.losses.update(&t.changes, by)
 	}
-	t.changes.keep(from, by)
+	t.changes.recordVersions(from, by)
 	for _, ev := range t.changes.events {
 		t.hub.Fire(ev)
 	}
-	t.changes.forget()
+	t.changes.reset()
 }
 
 // applying is one txn on its way into the tree. Each op sees what those before it have changed.
-type applying struct {
+type txnApplier struct {
 	*changes
 	at       int64
 	z        tiers.Zxid // the commit that this will be
@@ -107,7 +107,7 @@ type applying struct {
 }
 
 // fail undoes what the ops before op i did.
-func (a *applying) fail(i int, err error) (tiers.Receipt, error) {
+func (a *txnApplier) fail(i int, err error) (tiers.Receipt, error) {
 	a.rollback()
 	for j := range a.results {
 		switch {
@@ -128,7 +128,7 @@ func (a *applying) fail(i int, err error) (tiers.Receipt, error) {
 
 // admit checks the txn's session: it must not have ended, and a member that it has left may not act
 // for it any more. A session that the tree does not know is none of its business.
-func (a *applying) admit() error {
+func (a *txnApplier) checkSession() error {
 	if a.admitted || a.txn.Session == 0 {
 		return nil
 	}
@@ -143,12 +143,12 @@ func (a *applying) admit() error {
 	return nil
 }
 
-func (a *applying) do(op *tiers.Op, r *tiers.Result) error {
+func (a *txnApplier) applyOp(op *tiers.Op, r *tiers.Result) error {
 	if op.Kind == tiers.OpOpenSession { // also of a session that another member has
 		a.admitted = false
 		return a.openSession(a.txn.Session, op, a.from, a.z)
 	}
-	if err := a.admit(); err != nil {
+	if err := a.checkSession(); err != nil {
 		return err
 	}
 	switch op.Kind {

@@ -14,9 +14,9 @@ import (
 // part is a chunk on its way through an assembly.
 type part struct {
 	payload bytes.Buffer
-	znodes  []found       // if it has nothing else
-	only    bool          // it has nothing else
-	decoded chan struct{} // gets one value when znodes and only are set
+	znodes  []decodedZnode // if it has nothing else
+	only    bool           // it has nothing else
+	decoded chan struct{}  // gets one value when znodes and only are set
 }
 
 // assembly makes a tree out of chunks: some goroutines decode znodes, the most of a snapshot, and
@@ -48,7 +48,7 @@ func (l *loader) assemble() *assembly {
 		d := &decoder{znodes: l.znodes}
 		a.all.Go(func() {
 			for p := range a.decode {
-				p.znodes, p.only = d.znodesOf(p.payload.Bytes(), p.znodes[:0])
+				p.znodes, p.only = d.decodeChunk(p.payload.Bytes(), p.znodes[:0])
 				p.decoded <- struct{}{}
 			}
 		})
@@ -57,7 +57,7 @@ func (l *loader) assemble() *assembly {
 		for p := range a.order {
 			<-p.decoded
 			if a.failed == nil {
-				a.failed = l.take(p)
+				a.failed = l.loadPart(p)
 			}
 			clear(p.znodes)
 			a.spare <- p
@@ -88,7 +88,7 @@ func (a *assembly) end() error {
 }
 
 // take puts a chunk into the state.
-func (l *loader) take(p *part) error {
+func (l *loader) loadPart(p *part) error {
 	if !p.only || !l.headed || l.done {
 		return l.chunk(p.payload.Bytes())
 	}
@@ -102,7 +102,7 @@ func (l *loader) take(p *part) error {
 
 // add takes a znode into the state, and into its parent's list, whether or not the parent is there
 // yet.
-func (l *loader) add(z *found) error {
+func (l *loader) add(z *decodedZnode) error {
 	if z.state == nil {
 		return fmt.Errorf("znode %q is none", z.path)
 	}
@@ -113,14 +113,14 @@ func (l *loader) add(z *found) error {
 	l.acls.acquire(l.acls.get(z.state.list()))
 	l.dataBytes += int64(z.state.size())
 	if strings.HasPrefix(z.path, quotaRoot) {
-		l.quotas.note(z.path, true)
+		l.quotas.update(z.path, true)
 	}
-	l.ruled.note(z.path, true)
+	l.ruled.update(z.path, true)
 	switch kind := z.state.kind(); {
 	case kind == ephemeral:
 		l.owned = append(l.owned, z.path)
-	case kind.mortal():
-		l.mortals.add(z.path)
+	case kind.reapable():
+		l.reapable.add(z.path)
 	}
 	if z.path == "/" {
 		return nil
@@ -137,7 +137,7 @@ func (l *loader) add(z *found) error {
 }
 
 // connect checks what the records say of each other, and builds what is left.
-func (l *loader) connect() error {
+func (l *loader) finish() error {
 	for _, path := range []string{"/", "/zookeeper", ConfigPath, "/zookeeper/quota"} {
 		if !l.exists(path) {
 			return fmt.Errorf("%w: it has no %s", ErrCorrupt, path)
@@ -151,7 +151,7 @@ func (l *loader) connect() error {
 	}
 	l.owned = nil
 	for path, kids := range l.lists {
-		kids.names.settle(0)
+		kids.names.rehash(0)
 		z := l.znode(path)
 		if z == nil || z.kind == ephemeral || z.kids == nil {
 			return fmt.Errorf("%w: %q has children, and may have none", ErrCorrupt, path)
@@ -167,7 +167,7 @@ func (l *loader) connect() error {
 	for kids, bytes := range own {
 		kids.count(kids.len(), bytes)
 	}
-	if err := l.story.connect(&l.content, l.own.isACL); err != nil {
+	if err := l.histories.finish(&l.content, l.own.isACL); err != nil {
 		return err
 	}
 	var err error

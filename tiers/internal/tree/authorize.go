@@ -50,7 +50,7 @@ func (s controlState) Lookup(path string) (control.Znode, bool) {
 
 func (s controlState) Children(path string) iter.Seq[string] {
 	var z state
-	s.tree.look(path, &z)
+	s.tree.lookup(path, &z)
 	return z.kids.all()
 }
 

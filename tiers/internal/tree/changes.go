@@ -9,13 +9,13 @@ import (
 // changes is the commit that is being made: its steps, which are in the content at once and can be
 // taken back, and its events. Owned by the applier, which holds Tree.mu meanwhile.
 type changes struct {
-	*content // that of the tree
-	undo     []change
-	events   []tiers.Event
-	steps    []step // those that make versions
-	reports  reports
-	bugs     bugInjector
-	enforce  bool // hard limits of quotas count
+	*content  // that of the tree
+	undo      []change
+	events    []tiers.Event
+	steps     []dataChange // those that make versions
+	callbacks callbacks
+	bugs      bugInjector
+	enforce   bool // hard limits of quotas count
 }
 
 // change is one step, to be taken back when a later one fails.
@@ -33,7 +33,7 @@ func (c *changes) edit(path string, now *state) {
 	old := c.set(path, now)
 	c.undo = append(c.undo, change{path: path, old: old})
 	if len(c.pasts.rules) > 0 {
-		c.step(path, old)
+		c.trackChange(path, old)
 	}
 }
 
@@ -58,7 +58,7 @@ func eventOf(e tiers.EventType, path string, z *state, zxid tiers.Zxid) tiers.Ev
 }
 
 // take deletes a childless znode in commit zxid.
-func (c *changes) take(path string, z *state, zxid tiers.Zxid) {
+func (c *changes) deleteZnode(path string, z *state, zxid tiers.Zxid) {
 	parentPath := tiers.ParentPath(path)
 	p := c.znode(parentPath)
 	p.pzxid = zxid
@@ -70,7 +70,7 @@ func (c *changes) take(path string, z *state, zxid tiers.Zxid) {
 }
 
 // takeAll deletes ephemerals in commit zxid. It is quick if siblings follow each other.
-func (c *changes) takeAll(paths []string, zxid tiers.Zxid) {
+func (c *changes) deleteEphemerals(paths []string, zxid tiers.Zxid) {
 	c.undo = slices.Grow(c.undo, len(paths)+1)
 	c.events = slices.Grow(c.events, 2*len(paths))
 	var p, z state
@@ -78,13 +78,13 @@ func (c *changes) takeAll(paths []string, zxid tiers.Zxid) {
 	for _, path := range paths {
 		if up := tiers.ParentPath(path); up != parent {
 			parent, p = up, state{}
-			c.look(parent, &p)
+			c.lookup(parent, &p)
 			p.pzxid = zxid
 			c.edit(parent, &p)
 		}
 		c.edit(path, nil)
 		z = state{}
-		c.open(path, c.undo[len(c.undo)-1].old, &z)
+		c.unpack(path, c.undo[len(c.undo)-1].old, &z)
 		c.account(path, -1, -len(z.data))
 		c.event(tiers.NodeDeleted, path, &z, zxid)
 		c.event(tiers.NodeChildrenChanged, parent, &p, zxid)
@@ -98,7 +98,7 @@ func (c *changes) rollback() {
 		if x := &c.undo[i]; x.session {
 			if now := c.sessions.put(x.id, x.was); x.was != nil && now == nil {
 				c.sessions.ended.remove(x.id)
-				delete(c.sessions.left, x.id)
+				delete(c.sessions.leftovers, x.id)
 			}
 		}
 	}
@@ -107,26 +107,26 @@ func (c *changes) rollback() {
 			c.put(x.path, x.old)
 		}
 	}
-	c.forget()
-	c.reports.drop()
+	c.reset()
+	c.callbacks.drop()
 }
 
 // many is for how much the room is kept: a giant txn shall not hold its memory for ever.
-const many = 4096
+const maxRetainedCap = 4096
 
 // forget lets go of the steps and the events, and so begins the next commit.
-func (c *changes) forget() {
+func (c *changes) reset() {
 	clear(c.undo)
 	clear(c.events)
 	clear(c.steps)
 	c.undo, c.events, c.steps = c.undo[:0], c.events[:0], c.steps[:0]
-	if cap(c.undo) > many {
+	if cap(c.undo) > maxRetainedCap {
 		c.undo = nil
 	}
-	if cap(c.events) > many {
+	if cap(c.events) > maxRetainedCap {
 		c.events = nil
 	}
-	if cap(c.steps) > many {
+	if cap(c.steps) > maxRetainedCap {
 		c.steps = nil
 	}
 }

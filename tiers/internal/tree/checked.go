@@ -14,10 +14,10 @@ import (
 
 // ruled has the prefixes that have a rule, each with the path of its znode. It follows from the
 // znodes, and is guarded by Tree.mu like them.
-type ruled struct{ by paths.Index[string] }
+type ruleIndex struct{ by paths.Index[string] }
 
 // note notes a rule that has come or gone, if path has one.
-func (r *ruled) note(path string, there bool) {
+func (r *ruleIndex) update(path string, there bool) {
 	if !strings.HasPrefix(path, tiers.RulesPath) {
 		return
 	}
@@ -69,7 +69,7 @@ var errUnchecked = fmt.Errorf("%w: this member did not know the latest rule for 
 // checked refuses a value of which its member did not know a rule. A rule only counts so once its
 // znode has had a child since it was written: by then members that are well know it, so that no
 // good value is refused.
-func (a *applying) checked(path string) error {
+func (a *txnApplier) checkRulesCurrent(path string) error {
 	if !a.hasRules(path) {
 		return nil
 	}
@@ -84,7 +84,7 @@ func (a *applying) checked(path string) error {
 
 // mayRule requires admin permission on a rule's prefix or its nearest existing ancestor. It applies
 // only at level 1, to match release 0.2.0. Package control supersedes it.
-func (a *applying) mayRule(path string) error {
+func (a *txnApplier) authorizeRuleV1(path string) error {
 	if a.level != 1 || !strings.HasPrefix(path, tiers.RulesPath) {
 		return nil
 	}
@@ -102,9 +102,9 @@ func (a *applying) mayRule(path string) error {
 }
 
 // mayWrite is checked and mayRule, for a value that is written.
-func (a *applying) mayWrite(path string) error {
-	if err := a.checked(path); err != nil {
+func (a *txnApplier) checkValueWrite(path string) error {
+	if err := a.checkRulesCurrent(path); err != nil {
 		return err
 	}
-	return a.mayRule(path)
+	return a.authorizeRuleV1(path)
 }

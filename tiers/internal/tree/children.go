@@ -25,10 +25,10 @@ type children struct {
 	sorted atomic.Pointer[[]string]
 
 	// mu is for the readers among themselves; the applier excludes them by Tree.mu.
-	mu    sync.Mutex
-	last  []string // the newest sorted form that was made
-	added []string // added after last; some of them may be in last too, or gone again
-	gone  bool     // a name of last was removed after it was made
+	mu      sync.Mutex
+	last    []string // the newest sorted form that was made
+	added   []string // added after last; some of them may be in last too, or gone again
+	removed bool     // a name of last was removed after it was made
 }
 
 func newChildren(up *children, seed maphash.Seed) *children {
@@ -58,7 +58,7 @@ func (c *children) add(name string, bytes int64) {
 	switch {
 	case c.last == nil:
 	case len(c.added) > len(c.last)/2+16:
-		c.last, c.added, c.gone = nil, nil, false // nobody reads: sort from nothing next time
+		c.last, c.added, c.removed = nil, nil, false // nobody reads: sort from nothing next time
 	default:
 		c.added = append(c.added, name)
 	}
@@ -68,7 +68,7 @@ func (c *children) remove(name string, bytes int64) {
 	c.names.drop(name)
 	c.count(-1, -bytes)
 	c.sorted.Store(nil)
-	c.gone = c.last != nil
+	c.removed = c.last != nil
 }
 
 func (c *children) has(name string) bool { return c != nil && c.names.has(name) }
@@ -108,7 +108,7 @@ func (c *children) list() []string {
 	} else {
 		l = c.merge()
 	}
-	c.last, c.added, c.gone = l, nil, false
+	c.last, c.added, c.removed = l, nil, false
 	c.sorted.Store(&l)
 	return l
 }
@@ -128,7 +128,7 @@ func (c *children) merge() []string {
 	old, added := c.last, c.added
 	for len(old) > 0 || len(added) > 0 {
 		if len(added) == 0 || (len(old) > 0 && old[0] <= added[0]) {
-			put(old[0], c.gone)
+			put(old[0], c.removed)
 			old = old[1:]
 		} else {
 			put(added[0], true)

@@ -50,7 +50,7 @@ func (t *Tree) Configure(at int64, servers []byte) {
 	t.changes.edit(ConfigPath, z)
 	t.changes.account(ConfigPath, 0, len(z.data)-was)
 	t.changes.event(tiers.NodeDataChanged, ConfigPath, z, zxid)
-	t.succeed(zxid, Origin{}, nil)
+	t.commit(zxid, Origin{}, nil)
 }
 
 // MayConfigure tells whether the caller may change the configuration: by the ACL of ConfigPath,

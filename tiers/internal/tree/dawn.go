@@ -17,21 +17,21 @@ import (
 // to chance alone: two restores are as far apart then as a day's worth, but which has the larger
 // zxids is open.
 const (
-	zxidsPerMilli = 1 << 12       // four million a second: exact in a float64 up to 2089
-	dawnOfZxids   = 1577836800000 // 2020-01-01, milliseconds since the Unix epoch
-	precisionMS   = 1000          // of clocks that are set by a network
-	dayMS         = 24 * 3600 * 1000
+	zxidsPerMilli  = 1 << 12       // four million a second: exact in a float64 up to 2089
+	zxidTimeOrigin = 1577836800000 // 2020-01-01, milliseconds since the Unix epoch
+	precisionMS    = 1000          // of clocks that are set by a network
+	dayMS          = 24 * 3600 * 1000
 )
 
 // zxidAt is the zxid of a time, in milliseconds since the Unix epoch.
 func zxidAt(ms int64) tiers.Zxid {
-	return tiers.Zxid(min(max(ms-dawnOfZxids, 0), centuryMS) * zxidsPerMilli)
+	return tiers.Zxid(min(max(ms-zxidTimeOrigin, 0), centuryMS) * zxidsPerMilli)
 }
 
 // dawn is where zxids go on when a saved state comes back, whose last entry was at since. present
 // is the last zxid of the cluster that it comes into; 0: a new one. chance is another one for each
 // restore.
-func dawn(saved, present tiers.Zxid, since, now int64, chance []byte) tiers.Zxid {
+func restoredZxid(saved, present tiers.Zxid, since, now int64, chance []byte) tiers.Zxid {
 	// What the cluster that was saved can have given away since.
 	gone := saved + zxidAt(max(now, since)) - zxidAt(since) + precisionMS*zxidsPerMilli
 	start, within := zxidAt(now), uint64(precisionMS*zxidsPerMilli)

@@ -10,7 +10,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-const noon = dawnOfZxids + 7*365*dayMS // of a day in 2026
+const noon = zxidTimeOrigin + 7*365*dayMS // of a day in 2026
 
 // born is the tree of a new cluster, made from a saved state.
 func born(t *testing.T, raw []byte, at int64, key string) *Tree {
@@ -74,7 +74,7 @@ func TestDawn(t *testing.T) {
 		seen := make(map[tiers.Zxid]bool)
 		for range 100 {
 			saved := zxidAt(noon) - tiers.Zxid(r.Int64N(1e6))
-			z := dawn(saved, 0, noon, now, binary.BigEndian.AppendUint64(nil, r.Uint64()))
+			z := restoredZxid(saved, 0, noon, now, binary.BigEndian.AppendUint64(nil, r.Uint64()))
 			if z <= saved || z > zxidAt(noon+2*dayMS) {
 				t.Fatalf("at %d: %v after %v", now, z, saved)
 			}
@@ -86,11 +86,11 @@ func TestDawn(t *testing.T) {
 	}
 	for range 1000 {
 		saved, present := tiers.Zxid(r.Int64N(maxZxid)), tiers.Zxid(r.Int64N(maxZxid))
-		if z := dawn(saved, present, r.Int64(), r.Int64(), []byte("x")); z <= saved || z <= present {
+		if z := restoredZxid(saved, present, r.Int64(), r.Int64(), []byte("x")); z <= saved || z <= present {
 			t.Fatalf("%v after %v and %v", z, saved, present)
 		}
 	}
-	if z := dawn(100, 0, noon, noon+1, nil); z >= 1<<53 {
+	if z := restoredZxid(100, 0, noon, noon+1, nil); z >= 1<<53 {
 		t.Errorf("%v is not exact in a float64", z)
 	}
 }

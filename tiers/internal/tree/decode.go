@@ -8,7 +8,7 @@ import (
 )
 
 // found is a znode out of a snapshot.
-type found struct {
+type decodedZnode struct {
 	path  string
 	state packed // nil: it is none
 	// What is known of it while its path is at hand.
@@ -26,7 +26,7 @@ type decoder struct {
 
 // znodesOf appends those of a chunk that has nothing else; ok is false when it has, or is damaged.
 // Their paths share one piece of memory, as they mostly live and end together.
-func (d *decoder) znodesOf(payload []byte, zs []found) (_ []found, ok bool) {
+func (d *decoder) decodeChunk(payload []byte, zs []decodedZnode) (_ []decodedZnode, ok bool) {
 	r := &reader{b: payload}
 	paths := d.paths[:0]
 	for range r.array(recordFields[recordZnode]) {
@@ -34,7 +34,7 @@ func (d *decoder) znodesOf(payload []byte, zs []found) (_ []found, ok bool) {
 			return zs, false
 		}
 		paths = append(paths, r.text()...)
-		zs = append(zs, found{state: r.bytes(), slash: len(paths)})
+		zs = append(zs, decodedZnode{state: r.bytes(), slash: len(paths)})
 	}
 	d.paths = paths
 	if r.end(); r.err != nil {
@@ -43,21 +43,21 @@ func (d *decoder) znodesOf(payload []byte, zs []found) (_ []found, ok bool) {
 	all, begin := string(paths), 0
 	for i := range zs {
 		end := zs[i].slash
-		zs[i] = d.look(all[begin:end], zs[i].state)
+		zs[i] = d.validate(all[begin:end], zs[i].state)
 		begin = end
 	}
 	return zs, true
 }
 
 // znodeOf reads the record of a znode, behind its kind.
-func (d *decoder) znodeOf(r *reader) found {
+func (d *decoder) znodeOf(r *reader) decodedZnode {
 	path := r.string()
-	return d.look(path, r.bytes())
+	return d.validate(path, r.bytes())
 }
 
 // oldZnodeOf is znodeOf for the record of format 1: path, data, acl, kind, owner, ttl in ms, czxid,
 // mzxid, pzxid, ctime, mtime, version, aversion, creates.
-func (d *decoder) oldZnodeOf(r *reader) found {
+func (d *decoder) oldZnodeOf(r *reader) decodedZnode {
 	path := r.string()
 	z := state{data: r.bytes()}
 	list, what := r.acl(), r.uint()
@@ -67,23 +67,23 @@ func (d *decoder) oldZnodeOf(r *reader) found {
 	z.ctime, z.mtime = r.int(), r.int()
 	z.version, z.aversion, z.creates = r.int32(), r.int32(), r.int32()
 	if r.err != nil || what >= uint64(kinds) {
-		return found{path: path}
+		return decodedZnode{path: path}
 	}
 	z.kind = kind(what)
 	key := ""
 	if !isOpen(list) {
 		key = string(appendACL(nil, list))
 	}
-	return d.look(path, z.pack(key))
+	return d.validate(path, z.pack(key))
 }
 
 // look makes a znode of a path and a state in a chunk.
-func (d *decoder) look(path string, p packed) found {
-	if !tiers.ValidPath(path) || !p.intact(d.isACL) {
-		return found{path: path}
+func (d *decoder) validate(path string, p packed) decodedZnode {
+	if !tiers.ValidPath(path) || !p.valid(d.isACL) {
+		return decodedZnode{path: path}
 	}
 	slash := strings.LastIndexByte(path, '/')
-	return found{
+	return decodedZnode{
 		path: path, state: bytes.Clone(p),
 		hash: hashString(path), mark: d.znodes.mark(path),
 		slash: slash, name: markOf(d.znodes.seed, path[slash+1:]),

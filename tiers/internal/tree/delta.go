@@ -18,10 +18,10 @@ import (
 // member must make the same bytes. Libraries don't promise that from one release, or from one
 // processor, to the next.
 const (
-	leastCopy = 4 // bytes: shorter ones are not worth a step
-	block     = 8 // bytes that are looked for at once
+	minCopy = 4 // bytes: shorter ones are not worth a step
+	block   = 8 // bytes that are looked for at once
 	// mostBlocks bounds the blocks of a source that are remembered.
-	mostBlocks = 1 << 14
+	maxBlocks = 1 << 14
 )
 
 // differ makes deltas. It has room that is used again.
@@ -44,7 +44,7 @@ func (d *differ) match(w *deltaWriter, source, target []byte, head int) {
 		return
 	}
 	blocks := len(source) - head - block + 1
-	stride := max(4, blocks/mostBlocks)
+	stride := max(4, blocks/maxBlocks)
 	shift := 64 - bits.Len(uint(blocks/stride))
 	size := 1 << (64 - shift)
 	if len(d.at) < size {
@@ -86,7 +86,7 @@ type deltaWriter struct {
 
 // copy says that n bytes at a place of the target are those at another place of the source.
 func (w *deltaWriter) copy(at, from, n int) {
-	if n < leastCopy {
+	if n < minCopy {
 		return // they go with the bytes around them
 	}
 	w.take(at)
@@ -111,7 +111,7 @@ func (w *deltaWriter) end() []byte {
 }
 
 // undelta makes the target. ok is false if the delta does not fit to the source.
-func undelta(delta, source []byte, size int) (target []byte, ok bool) {
+func applyDelta(delta, source []byte, size int) (target []byte, ok bool) {
 	target = make([]byte, 0, size)
 	n, ok := deltaSteps(delta, len(source), func(taken []byte, from, n int) {
 		if taken == nil {
@@ -128,7 +128,7 @@ func undelta(delta, source []byte, size int) (target []byte, ok bool) {
 func deltaSteps(
 	delta []byte, source int, f func(taken []byte, from, n int),
 ) (size int, ok bool) {
-	u, from := unsure{b: delta}, 0
+	u, from := checkedReader{b: delta}, 0
 	for len(u.b) > 0 {
 		x := u.number(2*maxChunkBytes + 1)
 		n := int(x >> 1)
@@ -155,7 +155,7 @@ func deltaSteps(
 }
 
 // standsAlone tells that a delta has the whole target in it, and needs no source.
-func standsAlone(delta []byte, size int) bool {
+func isSelfContained(delta []byte, size int) bool {
 	x, _ := binary.Uvarint(delta)
 	return size == 0 || x == uint64(size)<<1
 }

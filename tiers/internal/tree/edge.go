@@ -11,7 +11,7 @@ import (
 func wellFormed(op *tiers.Op, caller []tiers.Identity) (list []tiers.ACL, err error) {
 	switch op.Kind {
 	case tiers.OpCreate:
-		if !parented(op.Path) {
+		if !hasParent(op.Path) {
 			return nil, tiers.ErrBadArguments
 		}
 		list, ok := access.Storable(op.ACL, caller)
@@ -26,7 +26,7 @@ func wellFormed(op *tiers.Op, caller []tiers.Identity) (list []tiers.ACL, err er
 		return list, nil
 	case tiers.OpDelete:
 		switch {
-		case !parented(op.Path) || special(op.Path):
+		case !hasParent(op.Path) || isReserved(op.Path):
 			return nil, tiers.ErrBadArguments
 		case !tiers.ValidPath(tiers.ParentPath(op.Path)):
 			return nil, tiers.ErrNoNode
@@ -59,15 +59,15 @@ func (t *Tree) Refusal(from Origin, txn *tiers.Txn) (tiers.Receipt, error) {
 		return tiers.Receipt{}, nil
 	}
 	op := &txn.Ops[0]
-	wrong := outright(op, txn.Caller)
+	wrong := staticError(op, txn.Caller)
 	if wrong == nil {
 		return tiers.Receipt{}, nil // without a look at the tree, as for nearly all
 	}
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	a := applying{changes: &t.changes, from: from, txn: txn}
+	a := txnApplier{changes: &t.changes, from: from, txn: txn}
 	switch {
-	case a.admit() != nil:
+	case a.checkSession() != nil:
 		return tiers.Receipt{}, nil
 	case op.Kind == tiers.OpCreate && op.Mode.IsEphemeral() &&
 		a.sessions.get(txn.Session) == nil && checkMode(op) == nil:
@@ -78,7 +78,7 @@ func (t *Tree) Refusal(from Origin, txn *tiers.Txn) (tiers.Receipt, error) {
 }
 
 // outright is what is wrong with an op on a znode by itself.
-func outright(op *tiers.Op, caller []tiers.Identity) error {
+func staticError(op *tiers.Op, caller []tiers.Identity) error {
 	switch op.Kind {
 	case tiers.OpCreate:
 		if err := checkMode(op); err != nil {

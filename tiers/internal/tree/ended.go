@@ -22,7 +22,7 @@ func (e *endedSet) remove(id tiers.SessionID)   { e.ids.Remove(uint64(id)) }
 
 // now is the set of this moment, for one reader, while the original goes on: the two share memory
 // until a change.
-func (e *endedSet) now() *endedSet { return &endedSet{e.ids.Clone()} }
+func (e *endedSet) clone() *endedSet { return &endedSet{e.ids.Clone()} }
 
 // maxRun is the longest run that is written as one, so that a restore allocates in proportion to
 // what it reads.

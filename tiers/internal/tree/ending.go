@@ -13,16 +13,16 @@ import (
 // Until then they can be read, and don't stand in the way of a create.
 
 // endAtOnce is how many ephemerals one entry deletes at most.
-const endAtOnce = 2048
+const maxEphemeralsPerEnd = 2048
 
 // Ending are the sessions that have ended and left ephemerals behind, in order.
 func (t *Tree) Ending() []tiers.SessionID {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	if len(t.sessions.left) == 0 {
+	if len(t.sessions.leftovers) == 0 {
 		return nil
 	}
-	return slices.Sorted(maps.Keys(t.sessions.left))
+	return slices.Sorted(maps.Keys(t.sessions.leftovers))
 }
 
 // ownedScan is how many paths Owned takes while writes wait.
@@ -52,17 +52,17 @@ func (c *changes) endSession(id tiers.SessionID, z tiers.Zxid, all bool) {
 	}
 	c.editSession(id, nil) // first: nobody needs the owner's list any more
 	c.sessions.ended.add(id)
-	c.reports.ended = append(c.reports.ended, id)
+	c.callbacks.ended = append(c.callbacks.ended, id)
 	told := len(c.events)
 	switch {
 	case c.bugs.keepEphemerals():
-	case len(s.owned) <= endAtOnce:
-		c.takeAll(slices.Sorted(maps.Keys(s.owned)), z)
+	case len(s.owned) <= maxEphemeralsPerEnd:
+		c.deleteEphemerals(slices.Sorted(maps.Keys(s.owned)), z)
 	case all || c.level == FirstLevel:
 		// To sort them would take a third of the time.
-		c.takeAll(slices.Collect(maps.Keys(s.owned)), z)
+		c.deleteEphemerals(slices.Collect(maps.Keys(s.owned)), z)
 	default:
-		c.sessions.left[id] = s.owned
+		c.sessions.leftovers[id] = s.owned
 	}
 	if c.bugs.dropSessionEvents() {
 		c.events = c.events[:told]
@@ -71,9 +71,9 @@ func (c *changes) endSession(id tiers.SessionID, z tiers.Zxid, all bool) {
 
 // leftover tells whether there is a znode at path that its session has left behind.
 func (c *content) leftover(path string) bool {
-	if len(c.sessions.left) == 0 {
+	if len(c.sessions.leftovers) == 0 {
 		return false
 	}
 	z := c.znode(path)
-	return z != nil && z.kind == ephemeral && c.sessions.left[z.owner] != nil
+	return z != nil && z.kind == ephemeral && c.sessions.leftovers[z.owner] != nil
 }

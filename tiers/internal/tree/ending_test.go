@@ -18,7 +18,7 @@ func massive(t *testing.T, level Level) *driver {
 	d.must(0, mk("/locks", 0), mk("/hosts", 0))
 	d.must(1, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Second}, mk("/locks/first", tiers.Ephemeral))
 	var ops []tiers.Op
-	for i := range 3 * endAtOnce {
+	for i := range 3 * maxEphemeralsPerEnd {
 		ops = append(ops, mk(fmt.Sprintf("/hosts/%d", i), tiers.Ephemeral))
 	}
 	d.must(1, ops...)
@@ -41,7 +41,7 @@ func TestEndInPieces(t *testing.T) {
 	var w heard
 	d.Hub().Add("/", tiers.ScopeRecursive, &w)
 	d.must(1, closing)
-	if !slices.Equal(d.Ending(), []tiers.SessionID{1}) || d.Stats().Ephemerals != 3*endAtOnce+1 {
+	if !slices.Equal(d.Ending(), []tiers.SessionID{1}) || d.Stats().Ephemerals != 3*maxEphemeralsPerEnd+1 {
 		t.Fatalf("at the end: %v, %+v", d.Ending(), d.Stats())
 	}
 	if _, status := d.Session(1); status != SessionEnded {
@@ -66,7 +66,7 @@ func TestEndInPieces(t *testing.T) {
 		paths := d.Owned(1)
 		slices.Sort(paths)
 		var rs []Reaping
-		for _, path := range paths[:min(len(paths), endAtOnce)] {
+		for _, path := range paths[:min(len(paths), maxEphemeralsPerEnd)] {
 			rs = append(rs, Reaping{Path: path})
 		}
 		d.Reap(9, append(rs, rs...))
@@ -99,7 +99,7 @@ func TestEndInPieces(t *testing.T) {
 			gone[ev.Path]++
 		}
 	}
-	if len(gone) != 3*endAtOnce+1 || gone["/hosts/7"] != 1 {
+	if len(gone) != 3*maxEphemeralsPerEnd+1 || gone["/hosts/7"] != 1 {
 		t.Errorf("%d deletions were told", len(gone))
 	}
 }

@@ -72,7 +72,7 @@ const (
 
 // An entry has at least the fields up to Expire, and those up to the last one that is set.
 const (
-	leastFields = 6 + iota
+	minFields = 6 + iota
 	reapField
 	enforceField
 	standingsField
@@ -86,15 +86,15 @@ const (
 
 // The least bytes that one takes, encoded: no array is believed to be longer than its bytes allow.
 const (
-	leastBatch    = 5
-	leastTxn      = 5
-	leastOp       = 9
-	leastIdentity = 3
-	leastACL      = 4
-	leastExpiry   = 3
-	leastReaping  = 3
-	leastStanding = 3
-	leastSealing  = 6
+	minBatchSize    = 5
+	minTxnSize      = 5
+	minOpSize       = 9
+	minIdentitySize = 3
+	minACLSize      = 4
+	minExpirySize   = 3
+	minReapingSize  = 3
+	minStandingSize = 3
+	minSealingSize  = 6
 )
 
 var (
@@ -106,12 +106,12 @@ var (
 	ErrChecksum = errors.New("checksum does not match")
 )
 
-func seal(b []byte, start int) []byte {
+func addChecksum(b []byte, start int) []byte {
 	binary.BigEndian.PutUint32(b[start+1:], crc32.Checksum(b[start+headerSize:], castagnoli))
 	return b
 }
 
-func unseal(b []byte) (*reader, error) {
+func verifyChecksum(b []byte) (*reader, error) {
 	switch {
 	case len(b) < headerSize:
 		return nil, fmt.Errorf("%w: %d bytes", errMalformed, len(b))
@@ -126,7 +126,7 @@ func unseal(b []byte) (*reader, error) {
 // CheckEntry tells whether the bytes of an entry are those that were written. Error: ErrChecksum.
 // What this version can't read is not its to judge.
 func CheckEntry(b []byte) error {
-	if _, err := unseal(b); errors.Is(err, ErrChecksum) {
+	if _, err := verifyChecksum(b); errors.Is(err, ErrChecksum) {
 		return ErrChecksum
 	}
 	return nil
@@ -136,7 +136,7 @@ func CheckEntry(b []byte) error {
 func AppendEntry(b []byte, e *Entry) []byte {
 	start := len(b)
 	b = append(b, entryVersion, 0, 0, 0, 0)
-	fields := leastFields
+	fields := minFields
 	switch {
 	case e.History != nil:
 		fields = historyField
@@ -219,13 +219,13 @@ func AppendEntry(b []byte, e *Entry) []byte {
 	if fields >= historyField {
 		b = appendHistory(b, e.History)
 	}
-	return seal(b, start)
+	return addChecksum(b, start)
 }
 
 // DecodeEntry reads an entry. Its Data, Key, Config, Stage and Settings share b's memory: b must
 // not change while the entry is used. Errors: ErrVersion, ErrChecksum, malformed msgpack.
 func DecodeEntry(b []byte) (*Entry, error) {
-	r, err := unseal(b)
+	r, err := verifyChecksum(b)
 	if err != nil {
 		return nil, fmt.Errorf("tree: decode an entry: %w", err)
 	}
@@ -242,12 +242,12 @@ func DecodeEntry(b []byte) (*Entry, error) {
 // AppendBatch appends x, encoded for its way to the leader, to b.
 func AppendBatch(b []byte, x *Batch) []byte {
 	start := len(b)
-	return seal(appendBatch(append(b, entryVersion, 0, 0, 0, 0), x), start)
+	return addChecksum(appendBatch(append(b, entryVersion, 0, 0, 0, 0), x), start)
 }
 
 // DecodeBatch reads a batch; its bytes share b's memory. Errors as DecodeEntry.
 func DecodeBatch(b []byte) (*Batch, error) {
-	r, err := unseal(b)
+	r, err := verifyChecksum(b)
 	if err != nil {
 		return nil, fmt.Errorf("tree: decode a batch: %w", err)
 	}
@@ -267,11 +267,11 @@ func (r *reader) entry(e *Entry) {
 		r.err = fmt.Errorf("%w: it has %d fields, and this program knows %d",
 			ErrVersion, fields, historyField)
 		return
-	case fields < leastFields:
+	case fields < minFields:
 		r.fail("too few fields")
 	}
 	e.At = r.int()
-	if n := r.array(leastBatch); n > 0 {
+	if n := r.array(minBatchSize); n > 0 {
 		e.Batches = make([]Batch, n)
 		for i := range e.Batches {
 			r.batch(&e.Batches[i])
@@ -287,7 +287,7 @@ func (r *reader) entry(e *Entry) {
 		r.identity(&e.Register.Identity)
 	}
 	e.Key = r.bytes()
-	if n := r.array(leastExpiry); n > 0 {
+	if n := r.array(minExpirySize); n > 0 {
 		e.Expire = make([]Expiry, n)
 		for i := range e.Expire {
 			r.fields(2)
@@ -297,7 +297,7 @@ func (r *reader) entry(e *Entry) {
 	if fields < reapField {
 		return
 	}
-	if n := r.array(leastReaping); n > 0 {
+	if n := r.array(minReapingSize); n > 0 {
 		e.Reap = make([]Reaping, n)
 		for i := range e.Reap {
 			r.fields(2)
@@ -310,7 +310,7 @@ func (r *reader) entry(e *Entry) {
 	if fields < standingsField {
 		return
 	}
-	if n := r.array(leastStanding); n > 0 {
+	if n := r.array(minStandingSize); n > 0 {
 		e.Standings = make([]Standing, n)
 		for i := range e.Standings {
 			r.fields(2)
@@ -326,7 +326,7 @@ func (r *reader) entry(e *Entry) {
 	if fields < sealField {
 		return
 	}
-	if n := r.array(leastSealing); n > 0 {
+	if n := r.array(minSealingSize); n > 0 {
 		e.Seal = make([]Sealing, n)
 		for i := range e.Seal {
 			r.fields(5)
@@ -373,7 +373,7 @@ func (r *reader) batch(x *Batch) {
 	r.fields(4)
 	x.Origin = Origin{r.uint32(), r.uint32()}
 	x.First = r.uint()
-	if n := r.array(leastTxn); n > 0 {
+	if n := r.array(minTxnSize); n > 0 {
 		x.Txns = make([]tiers.Txn, n)
 		for i := range x.Txns {
 			r.txn(&x.Txns[i])

@@ -19,8 +19,8 @@ const (
 
 // victim returns the path that loses its oldest versions when histories exceed their budget. The
 // choice depends only on the state, so a member that loaded a snapshot makes the same one.
-func (s *pasts) victim(level Level) string {
-	switch largest := s.heaviest[0]; {
+func (s *historyStore) victim(level Level) string {
+	switch largest := s.bySize[0]; {
 	case level < Level2:
 		return largest.path
 	case s.deleted.bytes() > s.history.Room/deletedShare && s.deleted.bytes() > 0:
@@ -32,8 +32,8 @@ func (s *pasts) victim(level Level) string {
 }
 
 // usageOf returns the usageTree that accounts for p.
-func (s *pasts) usageOf(p *past) usageTree {
-	if p.now.gone {
+func (s *historyStore) usageOf(p *pathHistory) usageTree {
+	if p.current.deleted {
 		return s.deleted
 	}
 	return s.live
@@ -46,7 +46,7 @@ type usageTree map[string]*usageDir
 
 type usageDir struct {
 	weight
-	entries heaviest // paths and subdirectories
+	entries sizeHeap // paths and subdirectories
 }
 
 // usageParent returns the key of the directory that contains a path or another directory.

@@ -9,7 +9,7 @@ import (
 
 // note remembers which znodes commit z has changed, for those who are fed. It is all that a commit
 // does for them.
-func (t *Tree) note(z tiers.Zxid) {
+func (t *Tree) recordFeedChanges(z tiers.Zxid) {
 	for i := range t.changes.undo {
 		switch x := &t.changes.undo[i]; {
 		case x.session:
@@ -39,11 +39,11 @@ func (m moment) History() *feed.History { return &m.t.history }
 
 func (m moment) Read(to *tiers.Change) bool {
 	var z state
-	e := m.t.znodes.likely(to.Path)
+	e := m.t.znodes.probableEntry(to.Path)
 	if e != nil && e.key == to.Path {
 		to.Path = e.key // the tree's own
-		m.t.open(e.key, e.value, &z)
-	} else if m.t.look(to.Path, &z) == nil {
+		m.t.unpack(e.key, e.value, &z)
+	} else if m.t.lookup(to.Path, &z) == nil {
 		return false
 	}
 	to.Stat, to.Data, to.ACL = z.stat(), z.data, z.acl.Entries

@@ -3,13 +3,13 @@ package tree
 import "slices"
 
 // fetchFrom is how many znodes a tree has that caches don't hold.
-const fetchFrom = 1 << 16
+const prefetchThreshold = 1 << 16
 
 // Fetch makes the processor load the znodes that an entry will change, many at once: in a big tree,
 // Apply would wait for the memory of each. It changes nothing. For the applier, before it applies
 // the entry.
 func (t *Tree) Fetch(e *Entry) {
-	if t.znodes.size < fetchFrom {
+	if t.znodes.size < prefetchThreshold {
 		return
 	}
 	for i := range e.Batches {
@@ -17,7 +17,7 @@ func (t *Tree) Fetch(e *Entry) {
 			n := 0
 			for j := range txns {
 				if len(txns[j].Ops) > 0 {
-					t.fetched[n] = t.znodes.likely(txns[j].Ops[0].Path)
+					t.fetched[n] = t.znodes.probableEntry(txns[j].Ops[0].Path)
 					n++
 				}
 			}

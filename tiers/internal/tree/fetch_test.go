@@ -12,7 +12,7 @@ import (
 func TestFetch(t *testing.T) {
 	d := drive(t)
 	d.Fetch(&Entry{Batches: []Batch{{Txns: []tiers.Txn{{Ops: []tiers.Op{mk("/x", 0)}}}}}})
-	ops := make([]tiers.Op, fetchFrom)
+	ops := make([]tiers.Op, prefetchThreshold)
 	for i := range ops {
 		ops[i] = mk(fmt.Sprint("/", i), 0)
 	}

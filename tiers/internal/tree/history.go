@@ -33,12 +33,12 @@ func (t *Tree) SetHistory(h *History) {
 	defer t.mu.Unlock()
 	if t.level > FirstLevel {
 		t.pasts.setRules(h)
-		t.pasts.tend(t.at, t.level)
+		t.pasts.prune(t.at, t.level)
 	}
 }
 
 // setRules takes over rules, for later versions.
-func (s *pasts) setRules(h *History) {
+func (s *historyStore) setRules(h *History) {
 	s.history = h
 	s.rules = slices.Clone(h.Rules)
 	// Quotas and the configuration of the members change without versions.
@@ -61,7 +61,7 @@ func (s *pasts) setRules(h *History) {
 }
 
 // rule is that of a path; nil: it has no history.
-func (s *pasts) rule(path string) *HistoryRule { return ruleIn(s.rules, path) }
+func (s *historyStore) rule(path string) *HistoryRule { return ruleIn(s.rules, path) }
 
 func ruleIn(rules []HistoryRule, path string) *HistoryRule {
 	for i := range rules {
@@ -84,12 +84,12 @@ func appendHistory(b []byte, h *History) []byte {
 	return b
 }
 
-const leastRule = 4 // bytes that one takes, encoded
+const minRuleSize = 4 // bytes that one takes, encoded
 
 func (r *reader) history() *History {
 	r.fields(2)
 	h := &History{Room: r.int()}
-	if n := r.array(leastRule); n > 0 {
+	if n := r.array(minRuleSize); n > 0 {
 		h.Rules = make([]HistoryRule, n)
 		for i := range h.Rules {
 			r.fields(3)

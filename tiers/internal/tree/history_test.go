@@ -295,7 +295,7 @@ func TestDeltas(t *testing.T) {
 		}
 		now := []byte(strings.Join(lines, "\n"))
 		delta := d.delta(nil, now, old)
-		got, ok := undelta(delta, now, len(old))
+		got, ok := applyDelta(delta, now, len(old))
 		if !ok || !bytes.Equal(got, old) {
 			t.Fatalf("round %d: %q became %q", round, old, got)
 		}
@@ -312,11 +312,11 @@ func FuzzDelta(f *testing.F) {
 	f.Fuzz(func(t *testing.T, source, target []byte) {
 		var d differ
 		delta := d.delta(nil, source, target)
-		if got, ok := undelta(delta, source, len(target)); !ok || !bytes.Equal(got, target) {
+		if got, ok := applyDelta(delta, source, len(target)); !ok || !bytes.Equal(got, target) {
 			t.Errorf("%q became %q by %q", target, got, delta)
 		}
 		size, ok := deltaSteps(target, len(source), func([]byte, int, int) {}) // of a stranger
-		if got, same := undelta(target, source, min(size, 1<<20)); ok && size <= 1<<20 && (!same || len(got) != size) {
+		if got, same := applyDelta(target, source, min(size, 1<<20)); ok && size <= 1<<20 && (!same || len(got) != size) {
 			t.Errorf("%q gives %q", target, got)
 		}
 	})

@@ -15,7 +15,7 @@ func TestFirstLevelWritesFormat2(t *testing.T) {
 	if raw := snapshotOf(t, tr); raw[len(snapshotMagic)-1] != 2 || tr.Settings() != nil {
 		t.Errorf("format %d, settings %q", raw[len(snapshotMagic)-1], tr.Settings())
 	}
-	if few, full := len(AppendEntry(nil, &Entry{})), headerSize+leastFields+1; few != full {
+	if few, full := len(AppendEntry(nil, &Entry{})), headerSize+minFields+1; few != full {
 		t.Errorf("an empty entry takes %d bytes, and %d in 0.1.0", few, full)
 	}
 }
@@ -70,12 +70,12 @@ func TestLaterLevels(t *testing.T) {
 		t.Fatalf("an entry begins with %x", full[headerSize])
 	}
 	more := append(appendArray(bytes.Clone(full[:headerSize]), historyField+1), full[headerSize+1:]...)
-	if _, err = DecodeEntry(seal(appendNil(more), 0)); !errors.Is(err, ErrVersion) {
+	if _, err = DecodeEntry(addChecksum(appendNil(more), 0)); !errors.Is(err, ErrVersion) {
 		t.Errorf("an entry with one field more: %v", err)
 	}
 	staged := AppendEntry(nil, &Entry{Stage: &Stage{}})
 	staged[headerSize]++
-	if _, err = DecodeEntry(seal(appendNil(staged), 0)); !errors.Is(err, ErrVersion) {
+	if _, err = DecodeEntry(addChecksum(appendNil(staged), 0)); !errors.Is(err, ErrVersion) {
 		t.Errorf("an entry with a level that is not set: %v", err)
 	}
 }

@@ -19,7 +19,7 @@ type lossTracker struct {
 func (t *Tree) readLosses(q *tiers.Query) (tiers.View, error) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	path := reading(q.Path)
+	path := readPath(q.Path)
 	var acl *access.List
 	if z := t.znode(path); z != nil {
 		acl = z.acl.List
@@ -36,7 +36,7 @@ func (l *lossTracker) recordRemoved(c *changes) {
 	for i := range c.undo {
 		if x := &c.undo[i]; !x.session && x.old != nil && !c.exists(x.path) {
 			var z state
-			c.open(x.path, x.old, &z)
+			c.unpack(x.path, x.old, &z)
 			l.record(c.content, x.path, &z)
 		}
 	}

@@ -13,49 +13,49 @@ import (
 // become puts another state in the place of the tree's, and tells watchers and sessions of what
 // they have missed. What that is, is found out beforehand, as nobody but the applier writes the old
 // state: readers wait for the events only, and for what was armed in the last moment.
-func (t *Tree) become(now *content) {
+func (t *Tree) replaceContent(now *content) {
 	old := t.content
-	d := difference{old: &old, now: now}
-	d.look(t.hub.Survey())
+	d := stateDiff{old: &old, now: now}
+	d.compareArea(t.hub.Survey())
 	for range 3 {
 		more := t.hub.Surveyed(false)
 		if more.Empty() {
 			break
 		}
-		d.look(more)
+		d.compareArea(more)
 	}
-	t.changes.reports.missed(&old, now)
+	t.changes.callbacks.addSessionDiff(&old, now)
 	t.mu.Lock()
 	t.content = *now
 	t.history.Reset(uint64(now.zxid))
 	t.losses.recordMissed(&old, &t.content)
-	d.look(t.hub.Surveyed(true))
+	d.compareArea(t.hub.Surveyed(true))
 	if !t.changes.bugs.dropRestoreEvents() {
 		d.each(t.hub.Fire)
 	}
 	t.mu.Unlock()
-	t.changes.reports.tell()
+	t.changes.callbacks.flush()
 }
 
 // difference is the events that lead the watched paths from an old state to the present one. What
 // happened in between is not known, so they are the fewest that can have: a watcher hears of each
 // difference, not of each change.
-type difference struct {
+type stateDiff struct {
 	old, now *content
-	found    []missed // sorted by path, each path once
-	seen     int      // how many paths were looked at
-	room     [2]state // see at
+	found    []pathEvents // sorted by path, each path once
+	seen     int          // how many paths were looked at
+	scratch  [2]state     // see at
 }
 
 // missed is the events of one path.
-type missed struct {
+type pathEvents struct {
 	path       string
 	gone, rest []tiers.Event
 }
 
 // each calls f with the events: deletions first, children before their parents; then the rest,
 // parents before their children.
-func (d *difference) each(f func(tiers.Event)) {
+func (d *stateDiff) each(f func(tiers.Event)) {
 	for i := len(d.found) - 1; i >= 0; i-- {
 		for _, ev := range d.found[i].gone {
 			f(ev)
@@ -69,32 +69,32 @@ func (d *difference) each(f func(tiers.Event)) {
 }
 
 // look adds what differs in an area. It costs as much as the znodes in that.
-func (d *difference) look(a watch.Area) {
+func (d *stateDiff) compareArea(a watch.Area) {
 	was := len(d.found)
 	for _, path := range a.Paths {
-		d.at(path)
+		d.comparePath(path)
 	}
 	slices.Sort(a.Below)
 	var roots paths.Index[struct{}]
 	for _, root := range a.Below {
 		if _, covered := roots.Nearest(root); !covered {
 			roots.Set(root, struct{}{})
-			d.below(root)
+			d.compareSubtree(root)
 		}
 	}
 	if len(d.found) == was {
 		return
 	}
-	slices.SortStableFunc(d.found, func(a, b missed) int { return strings.Compare(a.path, b.path) })
-	d.found = slices.CompactFunc(d.found, func(a, b missed) bool { return a.path == b.path })
+	slices.SortStableFunc(d.found, func(a, b pathEvents) int { return strings.Compare(a.path, b.path) })
+	d.found = slices.CompactFunc(d.found, func(a, b pathEvents) bool { return a.path == b.path })
 }
 
 // below looks at a znode and all below it, in both states.
-func (d *difference) below(path string) {
+func (d *stateDiff) compareSubtree(path string) {
 	for todo := []string{path}; len(todo) > 0; {
 		path := todo[len(todo)-1]
 		todo = todo[:len(todo)-1]
-		before, now := d.at(path)
+		before, now := d.comparePath(path)
 		if path == "/" {
 			path = ""
 		}
@@ -114,23 +114,23 @@ func (d *difference) below(path string) {
 }
 
 // at looks at one path, and returns its states: until the next call.
-func (d *difference) at(path string) (before, now *state) {
+func (d *stateDiff) comparePath(path string) (before, now *state) {
 	d.seen++
-	d.room = [2]state{}
+	d.scratch = [2]state{}
 	p, _ := d.old.znodes.get(path)
 	q, _ := d.now.znodes.get(path)
 	if p != nil {
-		before = &d.room[0]
-		d.old.open(path, p, before)
+		before = &d.scratch[0]
+		d.old.unpack(path, p, before)
 	}
 	if q != nil {
-		now = &d.room[1]
-		d.now.open(path, q, now)
+		now = &d.scratch[1]
+		d.now.unpack(path, q, now)
 	}
 	if bytes.Equal(p, q) {
 		return before, now
 	}
-	m := missed{path: path}
+	m := pathEvents{path: path}
 	event := func(to *[]tiers.Event, e tiers.EventType, z *state) {
 		*to = append(*to, eventOf(e, path, z, d.now.zxid))
 	}

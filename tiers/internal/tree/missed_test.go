@@ -24,14 +24,14 @@ func TestDifferenceCostsWhatIsWatched(t *testing.T) {
 	for i := range watches {
 		hub.Add(fmt.Sprintf("/config/app-%d", i), tiers.ScopeRecursive, &heard{})
 	}
-	x := difference{old: &behind.content, now: &d.content}
-	x.look(hub.Survey())
+	x := stateDiff{old: &behind.content, now: &d.content}
+	x.compareArea(hub.Survey())
 	if x.seen != watches || len(x.found) != watches {
 		t.Errorf("%d recursive watches: looked at %d znodes, and %d differ", watches, x.seen, len(x.found))
 	}
 	hub.Add("/config", tiers.ScopeRecursive, &heard{})
-	x = difference{old: &behind.content, now: &d.content}
-	x.look(hub.Survey())
+	x = stateDiff{old: &behind.content, now: &d.content}
+	x.compareArea(hub.Survey())
 	if x.seen != znodes+1 || len(x.found) != znodes+1 {
 		t.Errorf("with one above them: looked at %d znodes, and %d differ; want %d", x.seen, len(x.found), znodes+1)
 	}

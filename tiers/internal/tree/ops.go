@@ -20,7 +20,7 @@ type creation struct {
 }
 
 // creatable checks a create. It changes nothing.
-func (a *applying) creatable(op *tiers.Op) (c creation, err error) {
+func (a *txnApplier) creatable(op *tiers.Op) (c creation, err error) {
 	if err := checkMode(op); err != nil {
 		return c, err
 	}
@@ -31,7 +31,7 @@ func (a *applying) creatable(op *tiers.Op) (c creation, err error) {
 		return c, err
 	}
 	c.path, c.parentPath = op.Path, tiers.ParentPath(op.Path)
-	there := a.look(c.parentPath, &c.parent) != nil
+	there := a.lookup(c.parentPath, &c.parent) != nil
 	switch {
 	case !there:
 		return c, tiers.ErrNoNode
@@ -56,20 +56,20 @@ func (a *applying) creatable(op *tiers.Op) (c creation, err error) {
 	return c, nil
 }
 
-func (a *applying) create(op *tiers.Op, r *tiers.Result) error {
+func (a *txnApplier) create(op *tiers.Op, r *tiers.Result) error {
 	c, err := a.creatable(op)
 	if err != nil {
 		return err
 	}
 	path, parentPath := c.path, c.parentPath
 	if a.leftover(path) {
-		a.take(path, a.znode(path), a.z)
+		a.deleteZnode(path, a.znode(path), a.z)
 		c.parent = *a.znode(parentPath)
 	}
 	if err := a.checkQuota(path, 1, len(op.Data)); err != nil {
 		return err
 	}
-	if err := a.mayWrite(path); err != nil {
+	if err := a.checkValueWrite(path); err != nil {
 		return err
 	}
 
@@ -122,7 +122,7 @@ func numbered(path string, n int32) string {
 }
 
 // deletable checks a delete. It changes nothing.
-func (a *applying) deletable(op *tiers.Op) (z state, err error) {
+func (a *txnApplier) deletable(op *tiers.Op) (z state, err error) {
 	if _, err := wellFormed(op, nil); err != nil {
 		return z, err
 	}
@@ -133,7 +133,7 @@ func (a *applying) deletable(op *tiers.Op) (z state, err error) {
 	case !parent.acl.Allows(tiers.PermDelete, a.txn.Caller):
 		return z, tiers.ErrNoAuth
 	}
-	there := a.look(op.Path, &z) != nil
+	there := a.lookup(op.Path, &z) != nil
 	switch {
 	case !there:
 		return z, tiers.ErrNoNode
@@ -145,22 +145,22 @@ func (a *applying) deletable(op *tiers.Op) (z state, err error) {
 	return z, nil
 }
 
-func (a *applying) delete(op *tiers.Op) error {
+func (a *txnApplier) delete(op *tiers.Op) error {
 	z, err := a.deletable(op)
 	if err != nil {
 		return err
 	}
-	if err := a.mayRule(op.Path); err != nil {
+	if err := a.authorizeRuleV1(op.Path); err != nil {
 		return err
 	}
-	a.take(op.Path, &z, a.z)
+	a.deleteZnode(op.Path, &z, a.z)
 	return nil
 }
 
 // target is the znode of a setData, setACL or check, for callers with the permission; list is the
 // one to store.
-func (a *applying) target(op *tiers.Op) (z state, list []tiers.ACL, err error) {
-	there := a.look(op.Path, &z) != nil
+func (a *txnApplier) target(op *tiers.Op) (z state, list []tiers.ACL, err error) {
+	there := a.lookup(op.Path, &z) != nil
 	if !there || op.Kind == tiers.OpSetACL { // else the path is well formed, as a znode has it
 		if list, err = wellFormed(op, a.txn.Caller); err != nil {
 			return z, nil, err
@@ -186,7 +186,7 @@ func (a *applying) target(op *tiers.Op) (z state, list []tiers.ACL, err error) {
 	return z, list, nil
 }
 
-func (a *applying) setData(op *tiers.Op, r *tiers.Result) error {
+func (a *txnApplier) setData(op *tiers.Op, r *tiers.Result) error {
 	z, _, err := a.target(op)
 	if err != nil {
 		return err
@@ -198,7 +198,7 @@ func (a *applying) setData(op *tiers.Op, r *tiers.Result) error {
 	if op.Version != tiers.AnyVersion && op.Version != z.version {
 		return tiers.ErrBadVersion
 	}
-	if err := a.mayWrite(op.Path); err != nil {
+	if err := a.checkValueWrite(op.Path); err != nil {
 		return err
 	}
 	z.data = op.Data
@@ -211,7 +211,7 @@ func (a *applying) setData(op *tiers.Op, r *tiers.Result) error {
 	return nil
 }
 
-func (a *applying) setACL(op *tiers.Op, r *tiers.Result) error {
+func (a *txnApplier) setACL(op *tiers.Op, r *tiers.Result) error {
 	z, list, err := a.target(op)
 	switch {
 	case err != nil:
@@ -226,7 +226,7 @@ func (a *applying) setACL(op *tiers.Op, r *tiers.Result) error {
 	return nil
 }
 
-func (a *applying) check(op *tiers.Op) error {
+func (a *txnApplier) check(op *tiers.Op) error {
 	z, _, err := a.target(op)
 	if err == nil && op.Version != tiers.AnyVersion && op.Version != z.version {
 		err = tiers.ErrBadVersion

@@ -91,11 +91,11 @@ func (p packed) unpack(z *state) (list []byte) {
 
 // intact tells whether a packed state is one that pack may have made. The tree reads it without
 // looking at lengths again. isACL does the same for its ACL.
-func (p packed) intact(isACL func([]byte) bool) bool {
+func (p packed) valid(isACL func([]byte) bool) bool {
 	if len(p) == 0 || p[0] > flagKind|flagNull|flagListed {
 		return false
 	}
-	u := unsure{b: p[1:]}
+	u := checkedReader{b: p[1:]}
 	size := u.number(math.MaxInt32)
 	if p[0]&flagListed != 0 {
 		n := u.number(uint64(len(u.b)))
@@ -121,13 +121,13 @@ func (p packed) intact(isACL func([]byte) bool) bool {
 }
 
 // unsure is a packed state whose varints may be none.
-type unsure struct {
+type checkedReader struct {
 	b   []byte
 	bad bool
 }
 
 // number takes one that is at most so much.
-func (u *unsure) number(most uint64) uint64 {
+func (u *checkedReader) number(most uint64) uint64 {
 	if b := u.b; len(b) > 0 && b[0] < 0x80 {
 		u.b = b[1:]
 		return uint64(b[0])

@@ -7,11 +7,11 @@ import (
 
 // past is what is kept of a path at one moment: its present version and the former ones. It never
 // changes, but for weight.
-type past struct {
-	now    revision
-	old    []former // the oldest first
-	bytes  int64    // that it takes, about
-	weight *weights // shared by all snapshots of the path's history
+type pathHistory struct {
+	current revision
+	old     []packedRevision // the oldest first
+	bytes   int64            // that it takes, about
+	weight  *weights         // shared by all snapshots of the path's history
 }
 
 const (
@@ -20,16 +20,16 @@ const (
 )
 
 // replaced is when another version took the place of old[i].
-func (p *past) replaced(i int) int64 {
+func (p *pathHistory) replaced(i int) int64 {
 	if i++; i < len(p.old) {
 		return p.old[i].at()
 	}
-	return p.now.at
+	return p.current.at
 }
 
 // overdue is how many former versions a rule does not keep any more at a time, in milliseconds
 // since the Unix epoch.
-func (p *past) overdue(r *HistoryRule, at int64) int {
+func (p *pathHistory) overdue(r *HistoryRule, at int64) int {
 	n := max(0, len(p.old)-r.Versions)
 	for r.Age > 0 && n < len(p.old) && p.replaced(n) < at-r.Age.Milliseconds() {
 		n++
@@ -38,13 +38,13 @@ func (p *past) overdue(r *HistoryRule, at int64) int {
 }
 
 // pasts has the pasts of paths. It is a part of content, and guarded by Tree.mu like that.
-type pasts struct {
+type historyStore struct {
 	history *History // as it was set; nil: never
 	rules   []HistoryRule
-	all     *table[string, *past]
+	all     *table[string, *pathHistory]
 
 	// What follows from the above.
-	heaviest heaviest
+	bySize   sizeHeap
 	live     usageTree // histories of existing znodes
 	deleted  usageTree // histories of deleted znodes
 	bytes    int64
@@ -52,25 +52,25 @@ type pasts struct {
 	differ   differ
 }
 
-func newPasts() pasts {
-	return pasts{all: newTable[string, *past](hashString), live: usageTree{}, deleted: usageTree{}}
+func newPasts() historyStore {
+	return historyStore{all: newTable[string, *pathHistory](hashString), live: usageTree{}, deleted: usageTree{}}
 }
 
 // put makes p the past of a path. p has its bytes.
-func (s *pasts) put(path string, p *past) {
+func (s *historyStore) put(path string, p *pathHistory) {
 	if old, had := s.all.put(path, p); had {
 		p.weight = old.weight
 		s.bytes -= old.bytes
 		s.versions -= len(old.old)
 		p.weight.global.bytes = p.bytes
-		heap.Fix(&s.heaviest, p.weight.global.at)
-		if old.now.gone != p.now.gone {
+		heap.Fix(&s.bySize, p.weight.global.at)
+		if old.current.deleted != p.current.deleted {
 			s.usageOf(old).resize(&p.weight.local, 0)
 			s.usageOf(p).insert(&p.weight.local)
 		}
 	} else {
 		p.weight = &weights{global: weight{path: path, bytes: p.bytes}, local: weight{path: path}}
-		heap.Push(&s.heaviest, &p.weight.global)
+		heap.Push(&s.bySize, &p.weight.global)
 		s.usageOf(p).insert(&p.weight.local)
 	}
 	s.usageOf(p).resize(&p.weight.local, p.bytes)
@@ -78,9 +78,9 @@ func (s *pasts) put(path string, p *past) {
 	s.versions += len(p.old)
 }
 
-func (s *pasts) remove(path string) {
+func (s *historyStore) remove(path string) {
 	if old, had := s.all.remove(path); had {
-		heap.Remove(&s.heaviest, old.weight.global.at)
+		heap.Remove(&s.bySize, old.weight.global.at)
 		s.usageOf(old).resize(&old.weight.local, 0)
 		s.bytes -= old.bytes
 		s.versions -= len(old.old)
@@ -89,12 +89,12 @@ func (s *pasts) remove(path string) {
 
 // shorten forgets the n oldest versions of a path, and all of it if nothing is left that could be
 // read.
-func (s *pasts) shorten(path string, p *past, n int) {
-	if n == len(p.old) && p.now.gone {
+func (s *historyStore) shorten(path string, p *pathHistory, n int) {
+	if n == len(p.old) && p.current.deleted {
 		s.remove(path)
 		return
 	}
-	q := &past{now: p.now, old: slices.Clone(p.old[n:]), bytes: p.bytes}
+	q := &pathHistory{current: p.current, old: slices.Clone(p.old[n:]), bytes: p.bytes}
 	for _, f := range p.old[:n] {
 		q.bytes -= int64(len(f)) + formerBytes
 	}
@@ -102,8 +102,8 @@ func (s *pasts) shorten(path string, p *past, n int) {
 }
 
 // fit evicts versions until the histories fit their budget.
-func (s *pasts) fit(level Level) {
-	for len(s.heaviest) > 0 && s.bytes > s.history.Room {
+func (s *historyStore) evict(level Level) {
+	for len(s.bySize) > 0 && s.bytes > s.history.Room {
 		path := s.victim(level)
 		if p, _ := s.all.get(path); len(p.old) == 0 {
 			s.remove(path)
@@ -114,21 +114,21 @@ func (s *pasts) fit(level Level) {
 }
 
 // tend forgets what the rules don't keep at a time.
-func (s *pasts) tend(at int64, level Level) {
+func (s *historyStore) prune(at int64, level Level) {
 	for i := range shards {
-		s.tendShard(i, at)
+		s.pruneShard(i, at)
 	}
-	s.fit(level)
+	s.evict(level)
 }
 
-func (s *pasts) tendShard(i int, at int64) {
+func (s *historyStore) pruneShard(i int, at int64) {
 	type due struct {
 		path string
-		past *past
+		past *pathHistory
 		n    int
 	}
 	var dues []due
-	s.all.in(i, func(path string, p *past) {
+	s.all.eachInShard(i, func(path string, p *pathHistory) {
 		r := s.rule(path)
 		if r == nil {
 			dues = append(dues, due{path, nil, 0})
@@ -147,13 +147,13 @@ func (s *pasts) tendShard(i int, at int64) {
 
 // tendEvery is the time after which the next shard is tended, in milliseconds: all of them in about
 // an hour.
-const tendEvery = 15_000
+const pruneInterval = 15_000
 
 // pass tends the shards whose turn comes between two times.
-func (s *pasts) pass(was, now int64) {
-	first, last := was/tendEvery+1, now/tendEvery
+func (s *historyStore) pruneDue(was, now int64) {
+	first, last := was/pruneInterval+1, now/pruneInterval
 	for i := max(first, last-shards+1); i <= last; i++ {
-		s.tendShard(int(i%shards), now)
+		s.pruneShard(int(i%shards), now)
 	}
 }
 
@@ -172,29 +172,29 @@ type weight struct {
 
 // heaviest is a heap with the past that takes the most at its top. Which that is follows from the
 // state alone.
-type heaviest []*weight
+type sizeHeap []*weight
 
-func (h heaviest) Len() int { return len(h) }
-func (h heaviest) Less(i, j int) bool {
+func (h sizeHeap) Len() int { return len(h) }
+func (h sizeHeap) Less(i, j int) bool {
 	if h[i].bytes != h[j].bytes {
 		return h[i].bytes > h[j].bytes
 	}
 	return h[i].path < h[j].path
 }
 
-func (h heaviest) Swap(i, j int) {
+func (h sizeHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
 	h[i].at, h[j].at = i, j
 }
 
 // Push is for package heap, as Pop is.
-func (h *heaviest) Push(x any) {
+func (h *sizeHeap) Push(x any) {
 	k := x.(*weight)
 	k.at = len(*h)
 	*h = append(*h, k)
 }
 
-func (h *heaviest) Pop() any {
+func (h *sizeHeap) Pop() any {
 	last := len(*h) - 1
 	k := (*h)[last]
 	(*h)[last] = nil

@@ -7,22 +7,22 @@ import (
 )
 
 // pastLoader reads the histories of a snapshot.
-type pastLoader struct {
+type historyLoader struct {
 	path    string
-	past    *past // the one that is being read; nil: none
-	missing int   // how many of its former versions are to come
-	ended   bool  // all were read
+	past    *pathHistory // the one that is being read; nil: none
+	missing int          // how many of its former versions are to come
+	ended   bool         // all were read
 }
 
 // record reads a record, behind its kind. ok is false for one that can't follow.
-func (l *pastLoader) record(s *pasts, kind uint64, r *reader) (ok bool) {
+func (l *historyLoader) record(s *historyStore, kind uint64, r *reader) (ok bool) {
 	if l.ended || (l.missing > 0) != (kind == recordFormer) {
 		return false
 	}
 	switch kind {
 	case recordPast:
 		path := r.string()
-		now, delta, whole := former(r.bytes()).revision("")
+		now, delta, whole := packedRevision(r.bytes()).revision("")
 		n := r.uint()
 		_, dup := s.all.get(path)
 		if r.err != nil || !whole || len(delta) > 0 || dup || s.rule(path) == nil ||
@@ -30,10 +30,10 @@ func (l *pastLoader) record(s *pasts, kind uint64, r *reader) (ok bool) {
 			return false
 		}
 		l.path = strings.Clone(path)
-		l.past = &past{now: now, bytes: pastBytes + int64(len(path))}
+		l.past = &pathHistory{current: now, bytes: pastBytes + int64(len(path))}
 		l.missing = int(n)
 	case recordFormer:
-		f := former(bytes.Clone(r.bytes()))
+		f := packedRevision(bytes.Clone(r.bytes()))
 		if r.err != nil {
 			return false
 		}
@@ -52,15 +52,15 @@ func (l *pastLoader) record(s *pasts, kind uint64, r *reader) (ok bool) {
 }
 
 // connect checks that versions can be read, so that nobody needs to look again.
-func (l *pastLoader) connect(c *content, isACL func([]byte) bool) error {
+func (l *historyLoader) finish(c *content, isACL func([]byte) bool) error {
 	if c.level > FirstLevel && !l.ended {
 		return fmt.Errorf("%w: it has no end of histories", ErrCorrupt)
 	}
 	var err error
-	c.pasts.all.each(func(path string, p *past) bool {
+	c.pasts.all.each(func(path string, p *pathHistory) bool {
 		z, there := c.znodes.get(path)
 		there = there && z.kind() != ephemeral
-		if there == p.now.gone || there && z.size() != p.now.size || !p.intact(isACL) {
+		if there == p.current.deleted || there && z.size() != p.current.size || !p.valid(isACL) {
 			err = fmt.Errorf("%w: the history of %q does not fit to it", ErrCorrupt, path)
 		}
 		return err == nil
@@ -69,11 +69,11 @@ func (l *pastLoader) connect(c *content, isACL func([]byte) bool) error {
 }
 
 // intact tells whether the data of each version can be made.
-func (p *past) intact(isACL func([]byte) bool) bool {
-	_, _, ok := authorOf(p.now.author)
+func (p *pathHistory) valid(isACL func([]byte) bool) bool {
+	_, _, ok := authorOf(p.current.author)
 	listed := func(r *revision) bool { return r.list == "" || isACL([]byte(r.list)) }
-	ok = ok && listed(&p.now)
-	next, size := p.now.author, p.now.size
+	ok = ok && listed(&p.current)
+	next, size := p.current.author, p.current.size
 	for i := len(p.old) - 1; i >= 0 && ok; i-- {
 		r, delta, whole := p.old[i].revision(next)
 		n, fits := deltaSteps(delta, size, func([]byte, int, int) {})

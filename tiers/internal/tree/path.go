@@ -4,12 +4,12 @@ import "strings"
 
 // parented is what the server demands of a path before it looks for the parent: a slash is enough,
 // wherever it stands.
-func parented(p string) bool {
+func hasParent(p string) bool {
 	return strings.IndexByte(p, '/') >= 0 && strings.IndexByte(p, 0) < 0
 }
 
 // special znodes cannot be deleted.
-func special(p string) bool {
+func isReserved(p string) bool {
 	switch p {
 	case "/", "/zookeeper", "/zookeeper/quota", ConfigPath:
 		return true

@@ -37,7 +37,7 @@ type Excess struct {
 // OnExcess has f called for each change that goes beyond a quota, as OnSessionEnd does. To be set
 // before the first Apply.
 func (t *Tree) OnExcess(f func(Excess)) {
-	r := &t.changes.reports
+	r := &t.changes.callbacks
 	r.onExcess = append(r.onExcess, f)
 }
 
@@ -49,7 +49,7 @@ func (t *Tree) EnforceQuota(on bool) { t.changes.enforce = on }
 type quotas struct{ limited paths.Index[string] }
 
 // note notes a limits znode that has come or gone, if path is one.
-func (q *quotas) note(path string, there bool) {
+func (q *quotas) update(path string, there bool) {
 	of, ok := quotaPath(path, limitsName)
 	switch {
 	case !ok:
@@ -105,7 +105,7 @@ func (c *changes) recount(path string) {
 
 // checkQuota refuses a change that goes beyond a hard limit, if those are enforced; beyond other
 // limits it is noted. What does not grow is never beyond a limit.
-func (a *applying) checkQuota(path string, count, bytes int) error {
+func (a *txnApplier) checkQuota(path string, count, bytes int) error {
 	of, ok := a.quotas.nearest(path)
 	if !ok || count <= 0 && bytes <= 0 {
 		return nil
@@ -117,28 +117,28 @@ func (a *applying) checkQuota(path string, count, bytes int) error {
 	limit, used := parseUsage(limits.data), parseUsage(stats.data)
 	if count > 0 {
 		n, hard := used.count+int64(count), limit.hard("countHardLimit")
-		if err := a.within(of, "count", n, hard, limit.count); err != nil {
+		if err := a.checkLimit(of, "count", n, hard, limit.count); err != nil {
 			return err
 		}
 	}
 	if bytes > 0 {
 		n, hard := used.bytes+int64(bytes), limit.hard("byteHardLimit")
-		return a.within(of, "bytes", n, hard, limit.bytes)
+		return a.checkLimit(of, "bytes", n, hard, limit.bytes)
 	}
 	return nil
 }
 
 // within holds a use against a hard and a soft limit; negative ones are none.
-func (a *applying) within(of, what string, used, hard, soft int64) error {
+func (a *txnApplier) checkLimit(of, what string, used, hard, soft int64) error {
 	switch {
 	case hard >= 0 && used > hard:
 		if a.enforce {
 			return fmt.Errorf("%w: %s of %s would be %d, and may be %d",
 				tiers.ErrQuotaExceeded, what, of, used, hard)
 		}
-		a.reports.excess = append(a.reports.excess, Excess{of, what, used, hard, true})
+		a.callbacks.excess = append(a.callbacks.excess, Excess{of, what, used, hard, true})
 	case soft >= 0 && used > soft:
-		a.reports.excess = append(a.reports.excess, Excess{of, what, used, soft, false})
+		a.callbacks.excess = append(a.callbacks.excess, Excess{of, what, used, soft, false})
 	}
 	return nil
 }

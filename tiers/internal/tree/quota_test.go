@@ -189,13 +189,13 @@ func TestUsage(t *testing.T) {
 	for text, want := range map[string]usage{
 		"":                {-1, -1, nil},
 		"count=5,bytes=6": {5, 6, nil},
-		"count=5,bytes=20=;byteHardLimit=30;countHardLimit=4":  {5, 20, []figure{{"byteHardLimit", 30}, {"countHardLimit", 4}}},
-		"countHardLimit=4;;,count=1;byteHardLimit=-1,,bytes=2": {1, 2, []figure{{"byteHardLimit", -1}, {"countHardLimit", 4}}},
-		"count=1,count=2,x=1,x=2":                              {2, -1, []figure{{"x", 2}}},
+		"count=5,bytes=20=;byteHardLimit=30;countHardLimit=4":  {5, 20, []usageField{{"byteHardLimit", 30}, {"countHardLimit", 4}}},
+		"countHardLimit=4;;,count=1;byteHardLimit=-1,,bytes=2": {1, 2, []usageField{{"byteHardLimit", -1}, {"countHardLimit", 4}}},
+		"count=1,count=2,x=1,x=2":                              {2, -1, []usageField{{"x", 2}}},
 		"count=,bytes":                                         {-1, -1, nil},
 		"count=1x,bytes= 1,a=99999999999999999999":             {-1, -1, nil},
 		"count==3,bytes=9223372036854775807":                   {-1, 1<<63 - 1, nil},
-		"\xff=1,=2":                                            {-1, -1, []figure{{"", 2}, {"\xff", 1}}},
+		"\xff=1,=2":                                            {-1, -1, []usageField{{"", 2}, {"\xff", 1}}},
 		"count=1" + strings.Repeat(",", maxUsage) + "bytes=1":  {1, -1, nil},
 	} {
 		if got := parseUsage([]byte(text)); !reflect.DeepEqual(got, want) {
@@ -204,7 +204,7 @@ func TestUsage(t *testing.T) {
 	}
 	for want, u := range map[string]usage{
 		"count=-1,bytes=3": {-1, 3, nil},
-		"count=5,bytes=20=;byteHardLimit=30;countHardLimit=4": {5, 20, []figure{{"byteHardLimit", 30}, {"countHardLimit", 4}}},
+		"count=5,bytes=20=;byteHardLimit=30;countHardLimit=4": {5, 20, []usageField{{"byteHardLimit", 30}, {"countHardLimit", 4}}},
 	} {
 		if got := string(u.append(nil)); got != want {
 			t.Errorf("%q, want %q", got, want)

@@ -27,10 +27,10 @@ func (t *Tree) Read(q tiers.Query) (tiers.View, error) {
 	defer t.mu.RUnlock()
 	v := tiers.View{Zxid: t.zxid}
 	if q.Want == tiers.WantNothing {
-		v.Armed = t.arm(reading(q.Path), nil, q.Watch)
+		v.Armed = t.arm(readPath(q.Path), nil, q.Watch)
 		return v, nil
 	}
-	path := reading(q.Path)
+	path := readPath(q.Path)
 	z := t.znode(path)
 	if err := readable(z, path, &q); err != nil {
 		if q.Want == tiers.WantStat && errors.Is(err, tiers.ErrNoNode) {
@@ -56,7 +56,7 @@ func (t *Tree) Read(q tiers.Query) (tiers.View, error) {
 
 // reading is the path that is meant by a read: the empty one is an alias of the root (zk-protocol
 // 6.1).
-func reading(path string) string {
+func readPath(path string) string {
 	if path == "" {
 		return "/"
 	}

@@ -15,12 +15,12 @@ type Reaping struct {
 
 // mortals are the paths of the containers and TTL znodes, in no order, so that a search for those
 // that are due need not walk the tree. It follows from the znodes.
-type mortals struct {
+type reapIndex struct {
 	paths []string
 	at    map[string]int // where in paths
 }
 
-func (m *mortals) add(path string) {
+func (m *reapIndex) add(path string) {
 	if m.at == nil {
 		m.at = make(map[string]int)
 	}
@@ -28,7 +28,7 @@ func (m *mortals) add(path string) {
 	m.paths = append(m.paths, path)
 }
 
-func (m *mortals) remove(path string) {
+func (m *reapIndex) remove(path string) {
 	i, last := m.at[path], len(m.paths)-1
 	m.paths[i] = m.paths[last]
 	m.at[m.paths[i]] = i
@@ -37,7 +37,7 @@ func (m *mortals) remove(path string) {
 	delete(m.at, path)
 }
 
-func (k kind) mortal() bool { return k == container || k == expiring }
+func (k kind) reapable() bool { return k == container || k == expiring }
 
 // due tells whether the znode's end has come (zk-protocol 6.9): it is childless, and a container
 // that had children, or an expiring one whose data has not changed for longer than its TTL. Callers
@@ -65,7 +65,7 @@ func (t *Tree) Due(at int64, from int) (due []Reaping, next int) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	at = max(at, t.at)
-	all := t.mortals.paths
+	all := t.reapable.paths
 	from = min(from, len(all))
 	next = min(from+reapScan, len(all))
 	for _, path := range all[from:next] {
@@ -96,13 +96,13 @@ func (t *Tree) Reap(at int64, rs []Reaping) {
 		if z == nil || z.czxid != r.Czxid || !z.due(at) {
 			continue
 		}
-		t.changes.take(r.Path, z, t.zxid+1)
-		t.succeed(t.zxid+1, Origin{}, nil)
+		t.changes.deleteZnode(r.Path, z, t.zxid+1)
+		t.commit(t.zxid+1, Origin{}, nil)
 	}
 	slices.Sort(left)
 	if left = slices.Compact(left); len(left) > 0 {
-		t.changes.takeAll(left, t.zxid+1)
+		t.changes.deleteEphemerals(left, t.zxid+1)
 		t.losses.recordRemoved(&t.changes)
-		t.succeed(t.zxid+1, Origin{}, nil)
+		t.commit(t.zxid+1, Origin{}, nil)
 	}
 }

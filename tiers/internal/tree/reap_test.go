@@ -99,8 +99,8 @@ func TestIndexOfMortals(t *testing.T) {
 		t.Error("the multi succeeds")
 	}
 	want := d.dueAt(0)
-	if len(want) != n/2 || len(d.mortals.paths) != n/2 || len(d.mortals.at) != n/2 {
-		t.Errorf("%d are due of %d", len(want), len(d.mortals.paths))
+	if len(want) != n/2 || len(d.reapable.paths) != n/2 || len(d.reapable.at) != n/2 {
+		t.Errorf("%d are due of %d", len(want), len(d.reapable.paths))
 	}
 	back := &driver{Tree: New(), t: t}
 	if err := back.Restore(bytes.NewReader(snapshotOf(t, d.Tree))); err != nil {

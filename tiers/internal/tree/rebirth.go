@@ -23,55 +23,55 @@ import (
 // time before can have gone. In a running cluster above FirstLevel, and in a new one, zxids leap in
 // another way: see dawn.
 const (
-	zxidEpoch   = 1 << 32
-	perMilli    = 1000
-	centuryMS   = 100 * 365 * 24 * 3600 * 1000
-	leastCreate = 1 << 16
-	mostCreate  = 1 << 26
-	leastMember = 16
-	mostMember  = 1024
-	lastMember  = 1<<15 - 1 // that fits into a session's id
+	zxidEpoch       = 1 << 32
+	perMilli        = 1000
+	centuryMS       = 100 * 365 * 24 * 3600 * 1000
+	minSequenceGap  = 1 << 16
+	maxSequenceGap  = 1 << 26
+	minMemberGap    = 16
+	maxMemberGap    = 1024
+	maxMemberNumber = 1<<15 - 1 // that fits into a session's id
 )
 
 // leap is how far counts go ahead of a saved state, by the milliseconds since its last entry.
-type leap struct{ ms int64 }
+type counterGap struct{ ms int64 }
 
-func leapFrom(since, now int64) leap { return leap{min(max(now-since, 0), centuryMS)} }
+func gapSince(since, now int64) counterGap { return counterGap{min(max(now-since, 0), centuryMS)} }
 
-func (l leap) zxid(from tiers.Zxid) tiers.Zxid {
+func (l counterGap) zxid(from tiers.Zxid) tiers.Zxid {
 	z := int64(from) + zxidEpoch + l.ms*perMilli
 	return tiers.Zxid((z + zxidEpoch - 1) / zxidEpoch * zxidEpoch)
 }
 
-func (l leap) creates(from int32) int32 {
-	n := int64(from) + min(leastCreate+l.ms/10, mostCreate)
+func (l counterGap) creates(from int32) int32 {
+	n := int64(from) + min(minSequenceGap+l.ms/10, maxSequenceGap)
 	if n > math.MaxInt32 {
 		return from // there is no room; a sequence ends there in any case
 	}
 	return int32(n)
 }
 
-func (l leap) member(from uint32) uint32 {
-	more := min(leastMember+uint32(l.ms/3_600_000), mostMember)
-	return max(from, min(from+more, lastMember-mostMember))
+func (l counterGap) member(from uint32) uint32 {
+	more := min(minMemberGap+uint32(l.ms/3_600_000), maxMemberGap)
+	return max(from, min(from+more, maxMemberNumber-maxMemberGap))
 }
 
 // endAll ends all sessions, with their ephemerals, in commit z. Nobody is told.
 func (c *changes) endAll(z tiers.Zxid) {
 	for _, id := range c.sessions.ids() {
 		c.endSession(id, z, true)
-		c.forget()
+		c.reset()
 	}
-	for _, id := range slices.Sorted(maps.Keys(c.sessions.left)) {
-		c.takeAll(slices.Collect(maps.Keys(c.sessions.left[id])), z)
-		c.forget()
+	for _, id := range slices.Sorted(maps.Keys(c.sessions.leftovers)) {
+		c.deleteEphemerals(slices.Collect(maps.Keys(c.sessions.leftovers[id])), z)
+		c.reset()
 	}
-	c.reports.ended, c.reports.excess = nil, nil
+	c.callbacks.ended, c.callbacks.excess = nil, nil
 }
 
 // ahead makes the sequence numbers of a znode leap, if it may have children. A container must not
 // look as if it had had any.
-func (z *state) ahead(l leap) {
+func (z *state) skipSequence(l counterGap) {
 	if z.kind != ephemeral && (z.kind != container || z.creates > 0) {
 		z.creates = l.creates(z.creates)
 	}
@@ -91,14 +91,14 @@ func (z *state) ahead(l leap) {
 //   - A znode that differs from old's of that path was changed in this commit, by its mzxid (or
 //     created, by its czxid), its version is above both's, and so are the sequence numbers of its
 //     children. A client that has seen either state sees that it has gone on.
-func (c *changes) follow(old *content, at int64, restore [16]byte) {
+func (c *changes) supersede(old *content, at int64, restore [16]byte) {
 	// Else it is of another cluster, whose session ids mean nothing here.
 	same := len(old.key) > 0 && bytes.Equal(c.key, old.key)
-	l := leapFrom(c.at, max(at, old.at))
+	l := gapSince(c.at, max(at, old.at))
 	if old.level == FirstLevel {
 		c.zxid = l.zxid(max(c.zxid, old.zxid))
 	} else {
-		c.zxid = dawn(c.zxid, old.zxid, c.at, max(at, old.at), restore[:])
+		c.zxid = restoredZxid(c.zxid, old.zxid, c.at, max(at, old.at), restore[:])
 	}
 	c.at = max(c.at, old.at, at)
 	c.endAll(c.zxid)
@@ -111,13 +111,13 @@ func (c *changes) follow(old *content, at int64, restore [16]byte) {
 		return true
 	})
 	c.level, c.settings = old.level, old.settings
-	c.key, c.members, c.writes = old.key, maps.Clone(old.members), old.writes.now()
+	c.key, c.members, c.writes = old.key, maps.Clone(old.members), old.writes.clone()
 	if c.level >= Level2 {
 		c.discardStagedValues()
 		c.inheritChunks(old)
 	}
-	c.alter(func(path string, z *state) { z.after(old.znode(path), c.zxid, l, same) })
-	c.inherit(old)
+	c.updateAll(func(path string, z *state) { z.supersede(old.znode(path), c.zxid, l, same) })
+	c.inheritHistories(old)
 	config := old.znode(ConfigPath)
 	config.acl = c.acls.intern(config.acl.Entries)
 	c.set(ConfigPath, config)
@@ -125,44 +125,44 @@ func (c *changes) follow(old *content, at int64, restore [16]byte) {
 
 // inherit gives c the histories of old, and makes versions of what differs from old's znodes. A
 // path of which old knows nothing keeps the history that c has.
-func (c *changes) inherit(old *content) {
+func (c *changes) inheritHistories(old *content) {
 	saved := c.pasts
 	c.pasts = newPasts()
 	if old.pasts.history == nil {
 		return
 	}
 	c.pasts.setRules(old.pasts.history)
-	take := func(path string, p *past) bool {
-		c.pasts.put(path, &past{now: p.now, old: p.old, bytes: p.bytes})
+	take := func(path string, p *pathHistory) bool {
+		c.pasts.put(path, &pathHistory{current: p.current, old: p.old, bytes: p.bytes})
 		return true
 	}
 	old.pasts.all.each(take)
-	saved.all.each(func(path string, p *past) bool {
+	saved.all.each(func(path string, p *pathHistory) bool {
 		if _, known := c.pasts.all.get(path); !known && !old.exists(path) {
 			take(path, p)
 		}
 		return true
 	})
 	old.znodes.each(func(path string, was packed) bool {
-		c.step(path, was)
+		c.trackChange(path, was)
 		return true
 	})
-	old.pasts.all.each(func(path string, _ *past) bool {
+	old.pasts.all.each(func(path string, _ *pathHistory) bool {
 		if !old.exists(path) && c.exists(path) {
-			c.step(path, nil)
+			c.trackChange(path, nil)
 		}
 		return true
 	})
-	c.keep(Origin{}, &tiers.Txn{Note: "restored from a backup"})
-	c.forget()
-	c.pasts.tend(c.at, c.level)
+	c.recordVersions(Origin{}, &tiers.Txn{Note: "restored from a backup"})
+	c.reset()
+	c.pasts.prune(c.at, c.level)
 }
 
 // alter has f change all znodes, but for their data, ACLs and kinds.
-func (c *content) alter(f func(path string, z *state)) {
+func (c *content) updateAll(f func(path string, z *state)) {
 	c.znodes.each(func(path string, p packed) bool {
 		var z state
-		c.open(path, p, &z)
+		c.unpack(path, p, &z)
 		f(path, &z)
 		c.znodes.put(path, z.pack(c.acls.keyOf(z.acl)))
 		return true
@@ -170,10 +170,10 @@ func (c *content) alter(f func(path string, z *state)) {
 }
 
 // after makes z the successor of w (nil: there is none) in commit zxid.
-func (z *state) after(w *state, zxid tiers.Zxid, l leap, same bool) {
+func (z *state) supersede(w *state, zxid tiers.Zxid, l counterGap, same bool) {
 	if w == nil {
 		z.czxid, z.mzxid, z.pzxid = zxid, zxid, zxid
-		z.ahead(l)
+		z.skipSequence(l)
 		return
 	}
 	acls := z.acl.key != w.acl.key || z.aversion != w.aversion
@@ -201,7 +201,7 @@ func (z *state) after(w *state, zxid tiers.Zxid, l leap, same bool) {
 	}
 	z.creates = max(z.creates, w.creates)
 	if !same {
-		z.ahead(l)
+		z.skipSequence(l)
 	}
 	// Those that come back are created once more, so the cversion does not go back.
 	if z.creates < math.MaxInt32-came {
@@ -217,12 +217,12 @@ func (z *state) after(w *state, zxid tiers.Zxid, l leap, same bool) {
 // for each rebirth. To be called before anyone reads. Error: there is no room for later zxids.
 func (t *Tree) Rebirth(at int64, key []byte, identity [16]byte) error {
 	if t.zxid < 0 || t.zxid > maxZxid {
-		return errNoRoom
+		return errZxidTooLarge
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	l := leapFrom(t.at, at)
-	t.zxid = dawn(t.zxid, 0, t.at, at, key)
+	l := gapSince(t.at, at)
+	t.zxid = restoredZxid(t.zxid, 0, t.at, at, key)
 	t.at = max(t.at, at)
 	t.changes.endAll(t.zxid)
 	if t.level >= Level2 { // state that release 0.2.0 saved must open unchanged
@@ -242,7 +242,7 @@ func (t *Tree) Rebirth(at int64, key []byte, identity [16]byte) error {
 	if n := l.member(last); n > last {
 		t.members[n] = Member{Rank: RankRemoved}
 	}
-	t.alter(func(_ string, z *state) { z.ahead(l) })
+	t.updateAll(func(_ string, z *state) { z.skipSequence(l) })
 	config := t.znode(ConfigPath)
 	config.data, config.mzxid = []byte{}, t.zxid
 	t.set(ConfigPath, config)

@@ -112,7 +112,7 @@ func TestStageGoesOnFromBothStates(t *testing.T) {
 		old := tr.content
 		inc, last := tr.Last(1)
 		var ended []tiers.SessionID
-		tr.changes.reports.onEnd = nil
+		tr.changes.callbacks.onEnd = nil
 		tr.OnSessionEnd(func(id tiers.SessionID) { ended = append(ended, id) })
 		restage(t, tr, 3000, raw)
 		goesOn(t, &tr.content, &old)
@@ -158,7 +158,7 @@ func TestStageOfAnotherClusterTakesNoSessions(t *testing.T) {
 	if mine.sessions.ended.has(9) || mine.znode("/q/n-0000000000") == nil || string(mine.Key()) != "mine" {
 		t.Error("sessions of another cluster mean nothing here, znodes do")
 	}
-	if q := mine.znode("/q"); q.creates < leastCreate {
+	if q := mine.znode("/q"); q.creates < minSequenceGap {
 		t.Errorf("sequence numbers go on at %d: that cluster may have gone further", q.creates)
 	}
 }
@@ -196,7 +196,7 @@ func TestStageRefuses(t *testing.T) {
 		{"another beginning", bad(0, func(s *Stage) { s.Data[0] ^= 1 }), ErrCorrupt},
 		{"another version", bad(0, func(s *Stage) { s.Data[7] = levelFormat + 1 }), ErrVersion},
 		{"something behind", bad(len(steps)-1, func(s *Stage) { s.Data = steps[1].Data }), ErrCorrupt},
-		{"no room", stages(t, snapshotOf(t, far)), errNoRoom},
+		{"no room", stages(t, snapshotOf(t, far)), errZxidTooLarge},
 		{"given up", bad(1, func(s *Stage) { s.Drop = true }), ErrNotStaged},
 	} {
 		tr := New()
@@ -251,14 +251,14 @@ func TestRebirth(t *testing.T) {
 		if string(tr.Key()) != "new" || len(tr.znode(ConfigPath).data) != 0 || tr.members[1].Rank != RankOwn || tr.members[2].Rank != RankRemoved {
 			t.Errorf("%s, %v", tr.Key(), tr.members)
 		}
-		if n := tr.Register("c", [16]byte{3}); n < 2+leastMember+1 {
+		if n := tr.Register("c", [16]byte{3}); n < 2+minMemberGap+1 {
 			t.Errorf("number %d may have been another's", n)
 		}
 		tr.znodes.each(func(path string, _ packed) bool {
 			z := tr.znode(path)
 			if was := old.znode(path); z.kind == container && was.creates == 0 && z.creates != 0 {
 				t.Errorf("container %s looks as if it had had a child", path)
-			} else if z.kind != container && z.creates < was.creates+leastCreate+hour/10 {
+			} else if z.kind != container && z.creates < was.creates+minSequenceGap+hour/10 {
 				t.Errorf("%s: sequence numbers go on at %d after %d", path, z.creates, was.creates)
 			}
 			return true

@@ -7,7 +7,7 @@ import (
 )
 
 // reports is what the tree's owner is told of besides events, and how. Owned by the applier.
-type reports struct {
+type callbacks struct {
 	onEnd    []func(tiers.SessionID) // as the others, set before the first Apply
 	onMove   []func(SessionInfo)
 	onExcess []func(Excess)
@@ -19,7 +19,7 @@ type reports struct {
 
 // tell reports the sessions that ended or moved, and excesses. Called without Tree.mu, as the
 // functions may read the tree.
-func (r *reports) tell() {
+func (r *callbacks) flush() {
 	if len(r.moved)+len(r.ended)+len(r.excess) == 0 {
 		return
 	}
@@ -42,12 +42,12 @@ func (r *reports) tell() {
 }
 
 // drop forgets what was not told yet.
-func (r *reports) drop() {
+func (r *callbacks) drop() {
 	r.ended, r.moved, r.excess = r.ended[:0], r.moved[:0], r.excess[:0]
 }
 
 // missed adds the sessions that ended, came or moved between two states.
-func (r *reports) missed(old, now *content) {
+func (r *callbacks) addSessionDiff(old, now *content) {
 	old.sessions.live.each(func(id tiers.SessionID, _ *session) bool {
 		if now.sessions.get(id) == nil {
 			r.ended = append(r.ended, id)

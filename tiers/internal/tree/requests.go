@@ -47,7 +47,7 @@ func (w *writes) outcomeOf(
 	default:
 		x.Fate = tiers.FateNever
 		for _, id := range s.ids {
-			if !ended && !w.sealed(promise{Session: session, Request: id}) {
+			if !ended && !w.sealed(sealKey{Session: session, Request: id}) {
 				x.Fate = tiers.FateOpen
 				missing = append(missing, Sealing{Session: session, Request: id})
 			}
@@ -109,8 +109,8 @@ func (w *writes) searchXid(
 	switch {
 	case s.match != nil:
 		// If a seal of the xid did not cover the match, it was meant for another write.
-		sealedOther := w.sealed(promise{Session: session, Request: xid}) &&
-			!w.sealed(promise{Session: session, Request: s.match.request})
+		sealedOther := w.sealed(sealKey{Session: session, Request: xid}) &&
+			!w.sealed(sealKey{Session: session, Request: s.match.request})
 		s.ambiguous = restarted || s.match.before(sent) || sealedOther
 	case restarted:
 		// The current connection has yet to use the xid, so a seal could hit an unrelated write.

@@ -32,21 +32,21 @@ func (t *Tree) Restore(r io.Reader) error {
 	t.staging.drop()
 	now := &fresh.l.content
 	t.changes.bugs.corruptRestore(&t.content, now)
-	t.become(now)
+	t.replaceContent(now)
 	return nil
 }
 
 // loader is the content of a tree that is being read from a snapshot. Nobody else sees it.
 type loader struct {
 	content
-	headed bool // the head was read
-	begun  bool // by feed: the magic was read
-	done   bool // the last record was read
-	tally  tally
-	buf    bytes.Buffer // of the chunk being read
-	owned  []string     // paths of the ephemerals
-	own    decoder      // of znodes that come among other records
-	story  pastLoader
+	headed    bool // the head was read
+	begun     bool // by feed: the magic was read
+	done      bool // the last record was read
+	tally     tally
+	buf       bytes.Buffer // of the chunk being read
+	owned     []string     // paths of the ephemerals
+	own       decoder      // of znodes that come among other records
+	histories historyLoader
 }
 
 func newLoader() *loader {
@@ -71,7 +71,7 @@ func (l *loader) load(r io.Reader) error {
 	if !l.done {
 		return fmt.Errorf("%w: its end is not the last of it", ErrCorrupt)
 	}
-	return l.connect()
+	return l.finish()
 }
 
 func readMagic(r io.Reader) ([]byte, error) {
@@ -179,7 +179,7 @@ func (l *loader) record(r *reader) (done bool, err error) {
 			l.pasts.setRules(h)
 		}
 	case recordPast, recordFormer, recordPasts:
-		ok = l.story.record(&l.pasts, kind, r)
+		ok = l.histories.record(&l.pasts, kind, r)
 	case recordMember:
 		n, m := r.uint32(), Member{Name: r.string()}
 		r.identity(&m.Identity)
@@ -213,7 +213,7 @@ func (l *loader) record(r *reader) (done bool, err error) {
 			(len(olds) == 0 || olds[len(olds)-1].incarnation < p.incarnation)
 		l.writes.starts[n] = append(olds, p)
 	case recordPromise:
-		p := promise{
+		p := sealKey{
 			Origin: Origin{r.uint32(), r.uint32()}, Number: r.uint(),
 			Session: tiers.SessionID(r.int()), Request: tiers.RequestID(r.uint()),
 		}

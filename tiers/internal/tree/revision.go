@@ -11,13 +11,13 @@ import (
 
 // revision is a version of a path's data, without the data.
 type revision struct {
-	number     int64
-	zxid       tiers.Zxid
-	at         int64 // of the commit, milliseconds since the Unix epoch
-	size       int
-	gone, null bool   // a deletion; ZooKeeper's null
-	author     string // see appendAuthor; empty: nobody
-	note       string
+	number        int64
+	zxid          tiers.Zxid
+	at            int64 // of the commit, milliseconds since the Unix epoch
+	size          int
+	deleted, null bool   // a deletion; ZooKeeper's null
+	author        string // see appendAuthor; empty: nobody
+	note          string
 	// list is the encoded ACL by which it may be read; empty: the open one. The present version of
 	// a znode has the znode's, and none here.
 	list string
@@ -29,7 +29,7 @@ type revision struct {
 //
 // Numbers and lengths are unsigned varints. The delta makes the data out of that of the next
 // version.
-type former []byte
+type packedRevision []byte
 
 const (
 	flagGone    = 1 << iota
@@ -42,7 +42,7 @@ const (
 )
 
 // pack appends r. next is the author of the next version.
-func (r *revision) pack(b []byte, next string) former {
+func (r *revision) pack(b []byte, next string) packedRevision {
 	flags, begin := byte(0), len(b)
 	b = append(b, 0)
 	b = binary.AppendUvarint(b, uint64(r.number))
@@ -62,7 +62,7 @@ func (r *revision) pack(b []byte, next string) former {
 	}
 	text(flagNote, r.note)
 	text(flagPrivate, r.list)
-	if r.gone {
+	if r.deleted {
 		flags |= flagGone
 	}
 	if r.null {
@@ -73,11 +73,11 @@ func (r *revision) pack(b []byte, next string) former {
 }
 
 // revision reads what pack has written. ok is false if that was not it.
-func (f former) revision(next string) (r revision, delta []byte, ok bool) {
+func (f packedRevision) revision(next string) (r revision, delta []byte, ok bool) {
 	if len(f) == 0 || f[0] >= revisionFlags {
 		return r, nil, false
 	}
-	u := unsure{b: f[1:]}
+	u := checkedReader{b: f[1:]}
 	r.number = int64(u.number(math.MaxInt64))
 	r.zxid, r.at = tiers.Zxid(u.number(math.MaxInt64)), int64(u.number(math.MaxInt64))
 	r.size = int(u.number(maxChunkBytes))
@@ -93,12 +93,12 @@ func (f former) revision(next string) (r revision, delta []byte, ok bool) {
 	if f[0]&flagPrivate != 0 {
 		r.list = string(u.text())
 	}
-	r.gone, r.null = f[0]&flagGone != 0, f[0]&flagNoData != 0
+	r.deleted, r.null = f[0]&flagGone != 0, f[0]&flagNoData != 0
 	return r, u.b, !u.bad
 }
 
 // at is when the version was made.
-func (f former) at() int64 {
+func (f packedRevision) at() int64 {
 	b := packed(f[1:])
 	varint(&b)
 	varint(&b)
@@ -106,7 +106,7 @@ func (f former) at() int64 {
 }
 
 // text takes bytes behind their length.
-func (u *unsure) text() (text []byte) {
+func (u *checkedReader) text() (text []byte) {
 	n := u.number(uint64(len(u.b)))
 	if u.bad || n > uint64(len(u.b)) {
 		u.bad = true
@@ -118,8 +118,8 @@ func (u *unsure) text() (text []byte) {
 
 // What is kept of an author: more would let clients fill the memory with their names.
 const (
-	mostIdentities = 8
-	mostName       = 256 // bytes
+	maxIdentities = 8
+	maxNameLen    = 256 // bytes
 )
 
 // appendAuthor appends who has made a commit: the name of the member that took the txn, as its
@@ -127,13 +127,13 @@ const (
 // without secrets.
 func appendAuthor(b []byte, member string, caller []tiers.Identity) []byte {
 	text := func(s string) {
-		s = s[:min(len(s), mostName)]
+		s = s[:min(len(s), maxNameLen)]
 		b = append(binary.AppendUvarint(b, uint64(len(s))), s...)
 	}
 	text(member)
 	n := 0
 	for _, c := range caller {
-		if c == tiers.Anyone || n == mostIdentities {
+		if c == tiers.Anyone || n == maxIdentities {
 			continue
 		}
 		n++
@@ -151,7 +151,7 @@ func authorOf(author string) (member string, who []tiers.Identity, ok bool) {
 	if author == "" {
 		return "", nil, true
 	}
-	u := unsure{b: []byte(author)}
+	u := checkedReader{b: []byte(author)}
 	member = string(u.text())
 	for len(u.b) > 0 && !u.bad {
 		who = append(who, tiers.Identity{Scheme: string(u.text()), ID: string(u.text())})
@@ -164,6 +164,6 @@ func (r *revision) public() tiers.Revision {
 	member, who, _ := authorOf(r.author)
 	return tiers.Revision{
 		Number: r.number, Zxid: r.zxid, Time: time.UnixMilli(r.at), Who: who,
-		Member: member, Note: r.note, Size: r.size, Deleted: r.gone,
+		Member: member, Note: r.note, Size: r.size, Deleted: r.deleted,
 	}
 }

@@ -6,11 +6,11 @@ import (
 )
 
 // story is a path's history at one moment, for one reader.
-type story struct {
+type historyView struct {
 	now    revision
 	data   []byte       // of now
 	acl    *access.List // that of the znode; nil: there is none
-	old    []former
+	old    []packedRevision
 	caller []tiers.Identity
 
 	list string       // the last one that was looked at
@@ -19,12 +19,12 @@ type story struct {
 
 // readHistory answers a WantHistory or a WantRevision.
 func (t *Tree) readHistory(q *tiers.Query) (tiers.View, error) {
-	s, v, err := t.story(q)
+	s, v, err := t.loadHistory(q)
 	if err == nil {
 		if q.Want == tiers.WantHistory {
-			err = s.tell(&v)
+			err = s.listVersions(&v)
 		} else {
-			err = s.recall(q.Revision, &v)
+			err = s.readVersion(q.Revision, &v)
 		}
 	}
 	if err != nil {
@@ -34,11 +34,11 @@ func (t *Tree) readHistory(q *tiers.Query) (tiers.View, error) {
 }
 
 // story gathers what is needed while the tree does not change. Nothing of it changes later.
-func (t *Tree) story(q *tiers.Query) (s *story, v tiers.View, err error) {
+func (t *Tree) loadHistory(q *tiers.Query) (s *historyView, v tiers.View, err error) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	v.Zxid = t.zxid
-	path := reading(q.Path)
+	path := readPath(q.Path)
 	z := t.znode(path)
 	p, known := t.pasts.all.get(path)
 	switch {
@@ -49,15 +49,15 @@ func (t *Tree) story(q *tiers.Query) (s *story, v tiers.View, err error) {
 	case !known && z.kind == ephemeral:
 		return nil, v, tiers.ErrNoHistory
 	}
-	s = &story{caller: q.Caller}
+	s = &historyView{caller: q.Caller}
 	if known {
-		s.now, s.old = p.now, p.old
+		s.now, s.old = p.current, p.old
 	} else { // it has not changed since there is a history
-		s.now = first(z)
+		s.now = initialRevision(z)
 	}
 	if z != nil {
 		v.Stat = z.stat()
-		if !s.now.gone {
+		if !s.now.deleted {
 			s.data, s.acl = z.data, z.acl.List
 		}
 		v.Armed = t.arm(path, z, q.Watch)
@@ -66,7 +66,7 @@ func (t *Tree) story(q *tiers.Query) (s *story, v tiers.View, err error) {
 }
 
 // listOf is the access control list of a version.
-func (s *story) listOf(r *revision, present bool) *access.List {
+func (s *historyView) listOf(r *revision, present bool) *access.List {
 	switch {
 	case present && s.acl != nil:
 		return s.acl
@@ -81,12 +81,12 @@ func (s *story) listOf(r *revision, present bool) *access.List {
 var openList = access.New(tiers.OpenACL)
 
 // mayRead tells whether the caller may read a version.
-func (s *story) mayRead(r *revision, present bool) bool {
+func (s *historyView) mayRead(r *revision, present bool) bool {
 	return s.listOf(r, present).Allows(tiers.PermRead, s.caller)
 }
 
 // tell lists the versions that the caller may read.
-func (s *story) tell(v *tiers.View) error {
+func (s *historyView) listVersions(v *tiers.View) error {
 	v.History = make([]tiers.Revision, 0, 1+len(s.old))
 	if s.mayRead(&s.now, true) {
 		v.History = append(v.History, s.now.public())
@@ -106,7 +106,7 @@ func (s *story) tell(v *tiers.View) error {
 }
 
 // recall reads one version.
-func (s *story) recall(number int64, v *tiers.View) error {
+func (s *historyView) readVersion(number int64, v *tiers.View) error {
 	found := func(r *revision, present bool) error {
 		if !s.mayRead(r, present) {
 			return tiers.ErrNoAuth
@@ -123,7 +123,7 @@ func (s *story) recall(number int64, v *tiers.View) error {
 	for i := len(s.old) - 1; i >= 0; i-- {
 		r, delta, _ := s.old[i].revision(next)
 		next = r.author
-		if standsAlone(delta, r.size) {
+		if isSelfContained(delta, r.size) {
 			whole = i
 		}
 		if r.number != number {
@@ -140,12 +140,12 @@ func (s *story) recall(number int64, v *tiers.View) error {
 
 // dataOf makes the data of a former version, beginning with that of another one behind it, or with
 // the present one.
-func (s *story) dataOf(i, from int) []byte {
+func (s *historyView) dataOf(i, from int) []byte {
 	data, null := s.data, false
 	for j := min(from, len(s.old)-1); j >= i; j-- {
 		r, delta, _ := s.old[j].revision("")
-		data, _ = undelta(delta, data, r.size)
-		null = r.null || r.gone
+		data, _ = applyDelta(delta, data, r.size)
+		null = r.null || r.deleted
 	}
 	if null {
 		return nil

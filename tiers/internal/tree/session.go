@@ -69,13 +69,13 @@ func (t *Tree) ephemeralsOf(id tiers.SessionID, prefix string) (v tiers.View) {
 // applied and its events are fired. f may read the tree and must not block. To be set before the
 // first Apply.
 func (t *Tree) OnSessionEnd(f func(tiers.SessionID)) {
-	r := &t.changes.reports
+	r := &t.changes.callbacks
 	r.onEnd = append(r.onEnd, f)
 }
 
 // OnSessionMove is likewise called whenever a session is opened or moved, with how it is then.
 func (t *Tree) OnSessionMove(f func(SessionInfo)) {
-	r := &t.changes.reports
+	r := &t.changes.callbacks
 	r.onMove = append(r.onMove, f)
 }
 
@@ -89,11 +89,11 @@ func (t *Tree) Expire(at int64, xs []Expiry) {
 			z := t.zxid + 1
 			t.changes.endSession(x.Session, z, false)
 			t.losses.recordRemoved(&t.changes)
-			t.succeed(z, Origin{}, nil)
+			t.commit(z, Origin{}, nil)
 		}
 	}
 	t.mu.Unlock()
-	t.changes.reports.tell()
+	t.changes.callbacks.flush()
 }
 
 // openSession makes a session known, or moves a known one to host, in commit z.
@@ -118,6 +118,6 @@ func (c *changes) openSession(
 	c.editSession(id, s)
 	info := s.info(id)
 	info.AsOf = op.AsOf
-	c.reports.moved = append(c.reports.moved, info)
+	c.callbacks.moved = append(c.callbacks.moved, info)
 	return nil
 }

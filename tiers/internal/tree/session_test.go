@@ -97,7 +97,7 @@ func TestSessionOpsInOneTxn(t *testing.T) {
 		t.Errorf("%+v %v", s, status)
 	}
 	fails := mk("/none/x", 0)
-	before, told := snapshotOf(t, d.Tree), d.writes.outcomes.now()
+	before, told := snapshotOf(t, d.Tree), d.writes.outcomes.clone()
 	for _, ops := range [][]tiers.Op{
 		{{Kind: tiers.OpOpenSession, Timeout: time.Hour}, mk("/e3", tiers.Ephemeral), fails},
 		{mk("/e3", tiers.Ephemeral), {Kind: tiers.OpCloseSession}, opening},
@@ -228,7 +228,7 @@ func TestEndedSet(t *testing.T) {
 	}
 	e.add(-1)
 	plain[-1] = true
-	then, size := e.now(), len(plain)
+	then, size := e.clone(), len(plain)
 	for range 3000 {
 		x := id()
 		if !plain[x] {

@@ -30,14 +30,14 @@ type sessions struct {
 	ended *endedSet
 	// left are the paths of the ephemerals that ended sessions have left behind: see Tree.Ending.
 	// They follow from the znodes.
-	left map[tiers.SessionID]map[string]struct{}
+	leftovers map[tiers.SessionID]map[string]struct{}
 }
 
 func newSessions() sessions {
 	return sessions{
-		live:  newTable[tiers.SessionID, *session](hashNumber),
-		ended: newEndedSet(),
-		left:  make(map[tiers.SessionID]map[string]struct{}),
+		live:      newTable[tiers.SessionID, *session](hashNumber),
+		ended:     newEndedSet(),
+		leftovers: make(map[tiers.SessionID]map[string]struct{}),
 	}
 }
 
@@ -72,7 +72,7 @@ func (s *sessions) owned(id tiers.SessionID) map[string]struct{} {
 	if x := s.get(id); x != nil {
 		return x.owned
 	}
-	return s.left[id]
+	return s.leftovers[id]
 }
 
 // own gives an ephemeral to its owner; false: it has none. At FirstLevel, the owner must be live.
@@ -84,7 +84,7 @@ func (s *sessions) own(path string, p packed, level Level) bool {
 			return false
 		}
 		paths = make(map[string]struct{})
-		s.left[owner] = paths
+		s.leftovers[owner] = paths
 	}
 	paths[path] = struct{}{}
 	return true
@@ -95,6 +95,6 @@ func (s *sessions) disown(path string, p packed) {
 	owner := p.owner()
 	paths := s.owned(owner)
 	if delete(paths, path); len(paths) == 0 {
-		delete(s.left, owner)
+		delete(s.leftovers, owner)
 	}
 }

@@ -60,7 +60,7 @@ func (s *shard[K, V]) collect(mark uint32, k K, v V) {
 }
 
 // settle gives what was collected its places, and keeps room for n entries.
-func (s *shard[K, V]) settle(n int) { s.resize(max(n, s.size)/7*8 + 8) }
+func (s *shard[K, V]) rehash(n int) { s.resize(max(n, s.size)/7*8 + 8) }
 
 func (s *shard[K, V]) resize(n int) {
 	old := *s

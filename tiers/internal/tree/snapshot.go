@@ -69,9 +69,9 @@ type tally struct{ members, origins, sessions, ended, znodes uint64 }
 
 // Snapshot is the tree at one moment, while it is streamed. Release must be called.
 type Snapshot struct {
-	t    *Tree
-	used atomic.Bool // written, or being written
-	gone atomic.Bool // released
+	t        *Tree
+	used     atomic.Bool // written, or being written
+	released atomic.Bool // released
 
 	zxid     tiers.Zxid
 	level    Level
@@ -80,10 +80,10 @@ type Snapshot struct {
 	tally    tally
 	znodes   *table[string, packed] // as t's at the beginning: a Restore gives t others
 	sessions *table[tiers.SessionID, *session]
-	pasts    *table[string, *past]
+	pasts    *table[string, *pathHistory]
 	ended    *endedSet
 	outcomes outcomes
-	seals    map[promise]struct{}
+	seals    map[sealKey]struct{}
 }
 
 // Snapshot takes the state of this moment, in the time that it takes to copy the lists of members
@@ -97,10 +97,10 @@ func (t *Tree) Snapshot() (*Snapshot, error) {
 	defer t.mu.Unlock()
 	s := &Snapshot{
 		t: t, zxid: t.zxid, level: t.level,
-		znodes: t.znodes, sessions: t.sessions.live, ended: t.sessions.ended.now(),
-		outcomes: t.writes.outcomes.now(), seals: maps.Clone(t.writes.seals), pasts: t.pasts.all,
+		znodes: t.znodes, sessions: t.sessions.live, ended: t.sessions.ended.clone(),
+		outcomes: t.writes.outcomes.clone(), seals: maps.Clone(t.writes.seals), pasts: t.pasts.all,
 	}
-	s.small(&t.content)
+	s.encodeHead(&t.content)
 	t.znodes.begin()
 	t.sessions.live.begin()
 	t.pasts.all.begin()
@@ -120,7 +120,7 @@ func magicOf(l Level) []byte {
 }
 
 // small encodes what is not walked.
-func (s *Snapshot) small(c *content) {
+func (s *Snapshot) encodeHead(c *content) {
 	b := appendUint(appendArray(nil, recordFields[recordHead]), recordHead)
 	b = appendBytes(appendInt(appendInt(b, int64(c.zxid)), c.at), c.key)
 	if c.level > FirstLevel {
@@ -163,7 +163,7 @@ func (s *Snapshot) small(c *content) {
 
 // Release ends the snapshot, streamed or not. Not while WriteTo runs. Again is nothing.
 func (s *Snapshot) Release() {
-	if s.gone.Swap(true) {
+	if s.released.Swap(true) {
 		return
 	}
 	s.used.Store(true)
@@ -184,7 +184,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	c := &chunker{w: w}
 	c.write(magicOf(s.level))
 	c.buf, c.records = append(c.buf, s.head...), s.heads
-	for _, x := range slices.SortedFunc(maps.Keys(s.seals), promise.compare) {
+	for _, x := range slices.SortedFunc(maps.Keys(s.seals), sealKey.compare) {
 		b := appendUint(appendArray(c.buf, recordFields[recordPromise]), recordPromise)
 		b = appendOrigin(b, x.Origin, x.Number)
 		c.buf = appendUint(appendInt(b, int64(x.Session)), uint64(x.Request))
@@ -252,10 +252,10 @@ func (s *Snapshot) writeOutcomes(c *chunker) {
 func (s *Snapshot) writePasts(c *chunker) {
 	var room []byte
 	all, formers := uint64(0), uint64(0)
-	untouched := func(*past) int { return 0 }
-	walk(s.t, s.pasts, c, untouched, func(path string, p *past) {
+	untouched := func(*pathHistory) int { return 0 }
+	walk(s.t, s.pasts, c, untouched, func(path string, p *pathHistory) {
 		all++
-		room = p.now.pack(room[:0], "")
+		room = p.current.pack(room[:0], "")
 		b := appendUint(appendArray(c.buf, recordFields[recordPast]), recordPast)
 		c.add(appendUint(appendBytes(appendString(b, path), room), uint64(len(p.old))))
 		for _, f := range p.old {

@@ -28,7 +28,7 @@ var (
 	// ErrNotStaged: the step is not the next one of what is being staged; nothing was done.
 	ErrNotStaged = errors.New("not the next step of what is being staged")
 	// errNoRoom: see maxZxid.
-	errNoRoom = errors.New("its zxid leaves no room for later ones")
+	errZxidTooLarge = errors.New("its zxid leaves no room for later ones")
 )
 
 // maxZxid is the last zxid that a state may have which others shall follow: a crafted one could
@@ -51,7 +51,7 @@ func (x *staging) drop() {
 
 // take takes a step. The last one returns the state, which is not staged any more; others nil. On
 // an error, what was staged under that ID is dropped. Errors: as Tree.Stage.
-func (x *staging) take(s *Stage) (*content, error) {
+func (x *staging) applyStep(s *Stage) (*content, error) {
 	if s.Step == 0 {
 		x.id, x.next, x.loader = s.ID, 0, newLoader()
 		x.on.Store(true)
@@ -93,13 +93,13 @@ func (t *Tree) StartTerm() { t.staging.drop() }
 // as it was, and what was staged under that ID is dropped. Errors: ErrNotStaged, ErrCorrupt (with
 // ErrChecksum if that is why), ErrVersion.
 func (t *Tree) Stage(at int64, s *Stage) error {
-	staged, err := t.staging.take(s)
+	staged, err := t.staging.applyStep(s)
 	if err != nil || staged == nil {
 		return err
 	}
 	fresh := changes{content: staged}
-	fresh.follow(&t.content, at, s.ID) // nobody else writes the old state
-	t.become(staged)
+	fresh.supersede(&t.content, at, s.ID) // nobody else writes the old state
+	t.replaceContent(staged)
 	return nil
 }
 
@@ -111,11 +111,11 @@ func (l *loader) step(s *Stage) error {
 	if !l.done {
 		return fmt.Errorf("%w: it ends too early", ErrCorrupt)
 	}
-	if err := l.connect(); err != nil {
+	if err := l.finish(); err != nil {
 		return err
 	}
 	if l.zxid < 0 || l.zxid > maxZxid {
-		return fmt.Errorf("%w: %w", ErrCorrupt, errNoRoom)
+		return fmt.Errorf("%w: %w", ErrCorrupt, errZxidTooLarge)
 	}
 	return nil
 }

@@ -24,7 +24,7 @@ type table[K cmp.Ordered, V any] struct {
 	// keys.
 	seed    maphash.Seed
 	live    [shards]shard[K, V]
-	undo    [shards]map[K]was[V] // only while walking: how changed entries were
+	undo    [shards]map[K]oldValue[V] // only while walking: how changed entries were
 	walking bool
 	bugs    bugInjector
 	next    int // the first shard that the walk has yet to reach
@@ -32,7 +32,7 @@ type table[K cmp.Ordered, V any] struct {
 }
 
 // was is an entry's value before a change.
-type was[V any] struct {
+type oldValue[V any] struct {
 	value V
 	there bool
 }
@@ -78,7 +78,7 @@ func (t *table[K, V]) load(hash, mark uint32, k K, v V) (fresh bool) {
 	i := int(hash % shards)
 	s := &t.live[i]
 	if s.size == 0 && i > 0 {
-		s.settle(t.live[i-1].size * 17 / 16)
+		s.rehash(t.live[i-1].size * 17 / 16)
 	}
 	at, found := s.find(mark, k)
 	if !found {
@@ -98,7 +98,7 @@ func (t *table[K, V]) get(k K) (v V, ok bool) {
 }
 
 // likely is the entry of k, or another one, or nil: it is found without a look at any key.
-func (t *table[K, V]) likely(k K) *entry[K, V] {
+func (t *table[K, V]) probableEntry(k K) *entry[K, V] {
 	s, mark := &t.live[t.shard(k)], t.mark(k)
 	if len(s.marks) == 0 {
 		return nil
@@ -123,7 +123,7 @@ func (t *table[K, V]) put(k K, v V) (old V, was bool) {
 		s.add(at, mark, k, v)
 		t.size++
 	}
-	t.keep(i, k, old, found)
+	t.saveOld(i, k, old, found)
 	return old, found
 }
 
@@ -137,20 +137,20 @@ func (t *table[K, V]) remove(k K) (old V, was bool) {
 		s.remove(at)
 		t.size--
 	}
-	t.keep(i, k, old, found)
+	t.saveOld(i, k, old, found)
 	return old, found
 }
 
 // keep keeps what an entry of shard i was before a change, if a walk will want it.
-func (t *table[K, V]) keep(i int, k K, old V, there bool) {
+func (t *table[K, V]) saveOld(i int, k K, old V, there bool) {
 	if !t.walking || i < t.next || t.bugs.leakIntoSnapshots() {
 		return
 	}
 	if t.undo[i] == nil {
-		t.undo[i] = make(map[K]was[V])
+		t.undo[i] = make(map[K]oldValue[V])
 	}
 	if _, kept := t.undo[i][k]; !kept {
-		t.undo[i][k] = was[V]{old, there}
+		t.undo[i][k] = oldValue[V]{old, there}
 	}
 }
 
@@ -193,7 +193,7 @@ func (t *table[K, V]) end() {
 }
 
 // in calls f with the entries of a shard, in no order. f must not change the table.
-func (t *table[K, V]) in(shard int, f func(K, V)) {
+func (t *table[K, V]) eachInShard(shard int, f func(K, V)) {
 	s := &t.live[shard]
 	for i, mark := range s.marks {
 		if mark != 0 {

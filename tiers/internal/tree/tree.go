@@ -63,14 +63,14 @@ type content struct {
 	sessions sessions
 	members  map[uint32]Member // small, copied when a snapshot begins
 	writes   writes
-	pasts    pasts // former versions; above FirstLevel
+	pasts    historyStore // former versions; above FirstLevel
 
 	// What follows from the above.
 	lists      map[string]*children // child lists by the paths of znodes that have or had children
 	acls       acls
-	mortals    mortals
+	reapable   reapIndex
 	quotas     quotas
-	ruled      ruled
+	ruled      ruleIndex
 	dataBytes  int64
 	ephemerals int
 }
@@ -202,7 +202,7 @@ func (c *content) stats() Stats {
 func (c *content) clock(at int64) int64 {
 	if at > c.at {
 		if c.pasts.all.size > 0 {
-			c.pasts.pass(c.at, at)
+			c.pasts.pruneDue(c.at, at)
 		}
 		c.at = at
 	}

@@ -37,7 +37,7 @@ func appendTxn(b []byte, t *tiers.Txn) []byte {
 }
 
 // opsAtOnce is for how many ops room is made at once.
-const opsAtOnce = 64
+const opsPerAlloc = 64
 
 func (r *reader) txn(t *tiers.Txn) {
 	fields := r.array(1)
@@ -47,9 +47,9 @@ func (r *reader) txn(t *tiers.Txn) {
 	t.Session = tiers.SessionID(r.int())
 	t.Request = tiers.RequestID(r.uint())
 	t.Caller = r.identities()
-	if n := r.array(leastOp); n > 0 {
+	if n := r.array(minOpSize); n > 0 {
 		if n > len(r.ops) {
-			r.ops = make([]tiers.Op, max(n, min(opsAtOnce, len(r.b)/leastOp)))
+			r.ops = make([]tiers.Op, max(n, min(opsPerAlloc, len(r.b)/minOpSize)))
 		}
 		t.Ops, r.ops = r.ops[:n:n], r.ops[n:]
 		for i := range t.Ops {
@@ -71,7 +71,7 @@ func (r *reader) identities() []tiers.Identity {
 		return r.caller
 	}
 	begin := r.b
-	n := r.array(leastIdentity)
+	n := r.array(minIdentitySize)
 	if n == 0 {
 		return nil
 	}
@@ -147,7 +147,7 @@ func (r *reader) acl() []tiers.ACL {
 		r.b = r.b[len(openKey):]
 		return tiers.OpenACL
 	}
-	n := r.array(leastACL)
+	n := r.array(minACLSize)
 	if n == 0 {
 		return nil
 	}

@@ -12,10 +12,10 @@ import (
 // `count=1,bytes=2=;byteHardLimit=3;countHardLimit=4`.
 type usage struct {
 	count, bytes int64
-	more         []figure // sorted by name; each name once
+	more         []usageField // sorted by name; each name once
 }
 
-type figure struct {
+type usageField struct {
 	name  string
 	value int64
 }
@@ -56,13 +56,13 @@ func parseUsage(text []byte) usage {
 func (u *usage) set(name string, n int64) {
 	i, found := u.find(name)
 	if !found {
-		u.more = slices.Insert(u.more, i, figure{name: name})
+		u.more = slices.Insert(u.more, i, usageField{name: name})
 	}
 	u.more[i].value = n
 }
 
 func (u *usage) find(name string) (int, bool) {
-	return slices.BinarySearchFunc(u.more, name, func(f figure, name string) int {
+	return slices.BinarySearchFunc(u.more, name, func(f usageField, name string) int {
 		return cmp.Compare(f.name, name)
 	})
 }

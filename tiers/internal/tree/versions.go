@@ -7,13 +7,13 @@ import (
 )
 
 // step is a change of the data of a path with history, in the commit that is being made.
-type step struct {
+type dataChange struct {
 	path     string
 	was, now packed // nil: there is none, or an ephemeral one
 }
 
 // step notes a change of a znode, which was another one before, if that makes a version.
-func (c *changes) step(path string, was packed) {
+func (c *changes) trackChange(path string, was packed) {
 	if c.pasts.rule(path) == nil {
 		return
 	}
@@ -27,12 +27,12 @@ func (c *changes) step(path string, was packed) {
 	if was == nil && now == nil || was != nil && now != nil && was.version() == now.version() {
 		return // others than the data have changed
 	}
-	c.steps = append(c.steps, step{path, was, now})
+	c.steps = append(c.steps, dataChange{path, was, now})
 }
 
 // keep makes versions of the steps, in the commit that the tree has now. by is its txn; nil: there
 // is none.
-func (c *changes) keep(from Origin, by *tiers.Txn) {
+func (c *changes) recordVersions(from Origin, by *tiers.Txn) {
 	if len(c.steps) == 0 {
 		return
 	}
@@ -41,25 +41,25 @@ func (c *changes) keep(from Origin, by *tiers.Txn) {
 		author, note = string(appendAuthor(nil, c.members[from.Member].Name, by.Caller)), by.Note
 	}
 	for i := range c.steps {
-		c.version(&c.steps[i], author, note)
+		c.addVersion(&c.steps[i], author, note)
 	}
-	c.pasts.fit(c.level)
+	c.pasts.evict(c.level)
 }
 
 // first is the present version of a znode that has not changed since there is a history.
-func first(z *state) revision {
+func initialRevision(z *state) revision {
 	return revision{
 		number: int64(max(0, z.version)), zxid: max(0, z.mzxid), at: max(0, z.mtime),
 		size: len(z.data), null: z.data == nil,
 	}
 }
 
-func (c *changes) version(x *step, author, note string) {
+func (c *changes) addVersion(x *dataChange, author, note string) {
 	var was, now state
 	if x.was != nil {
 		x.was.unpack(&was)
 	}
-	next := revision{zxid: c.zxid, at: c.at, author: author, note: note, gone: x.now == nil}
+	next := revision{zxid: c.zxid, at: c.at, author: author, note: note, deleted: x.now == nil}
 	if x.now != nil {
 		x.now.unpack(&now)
 		next.size, next.null = len(now.data), now.data == nil
@@ -68,19 +68,19 @@ func (c *changes) version(x *step, author, note string) {
 	if !known {
 		if x.was == nil {
 			next.number = int64(now.version)
-			c.pasts.put(x.path, &past{now: next, bytes: pastBytes + int64(len(x.path))})
+			c.pasts.put(x.path, &pathHistory{current: next, bytes: pastBytes + int64(len(x.path))})
 			return
 		}
-		p = &past{bytes: pastBytes + int64(len(x.path)), now: first(&was)}
+		p = &pathHistory{bytes: pastBytes + int64(len(x.path)), current: initialRevision(&was)}
 	}
-	next.number = p.now.number + 1
+	next.number = p.current.number + 1
 	if x.was != nil && x.now != nil { // a restore may take more than one
-		next.number = p.now.number + int64(max(1, now.version-was.version))
+		next.number = p.current.number + int64(max(1, now.version-was.version))
 	}
-	if next.author == p.now.author {
-		next.author = p.now.author // one piece of memory for both
+	if next.author == p.current.author {
+		next.author = p.current.author // one piece of memory for both
 	}
-	last := p.now
+	last := p.current
 	if x.was != nil {
 		last.list = string(x.was.list())
 		if x.now == nil {
@@ -88,8 +88,8 @@ func (c *changes) version(x *step, author, note string) {
 		}
 	}
 	var room [256]byte
-	f := former(bytes.Clone(c.pasts.differ.delta(last.pack(room[:0], author), now.data, was.data)))
-	q := &past{now: next, old: make([]former, 0, len(p.old)+1)}
+	f := packedRevision(bytes.Clone(c.pasts.differ.delta(last.pack(room[:0], author), now.data, was.data)))
+	q := &pathHistory{current: next, old: make([]packedRevision, 0, len(p.old)+1)}
 	q.old = append(append(q.old, p.old...), f)
 	q.bytes = p.bytes + int64(len(f)) + formerBytes
 	n := q.overdue(c.pasts.rule(x.path), c.at)

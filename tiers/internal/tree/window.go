@@ -81,7 +81,7 @@ func (w *outcomes) add(o outcome) {
 }
 
 // now is the window as it is: what is added later does not show.
-func (w *outcomes) now() outcomes {
+func (w *outcomes) clone() outcomes {
 	return outcomes{chunks: slices.Clone(w.chunks), base: w.base, whole: w.whole}
 }
 

@@ -19,7 +19,7 @@ const (
 type writes struct {
 	origins  map[uint32]position   // the last txn of each member; small, copied by snapshots
 	starts   map[uint32][]position // the last txns of its earlier starts, oldest first; likewise
-	seals    map[promise]struct{}  // likewise
+	seals    map[sealKey]struct{}  // likewise
 	outcomes outcomes
 }
 
@@ -31,14 +31,14 @@ type position struct {
 
 // promise says that a txn which had not been applied never will be. It names it by origin and
 // number, or by session and request.
-type promise struct {
+type sealKey struct {
 	Origin  Origin
 	Number  uint64
 	Session tiers.SessionID
 	Request tiers.RequestID
 }
 
-func (p promise) compare(q promise) int {
+func (p sealKey) compare(q sealKey) int {
 	return cmp.Or(
 		cmp.Compare(p.Origin.Member, q.Origin.Member),
 		cmp.Compare(p.Origin.Incarnation, q.Origin.Incarnation),
@@ -59,34 +59,34 @@ type Sealing struct {
 	Request tiers.RequestID
 }
 
-func (s Sealing) promise() promise {
+func (s Sealing) key() sealKey {
 	if s.Write != (tiers.WriteID{}) {
-		return promise{Origin: Origin{s.Write.Member, s.Write.Incarnation}, Number: s.Write.Number}
+		return sealKey{Origin: Origin{s.Write.Member, s.Write.Incarnation}, Number: s.Write.Number}
 	}
-	return promise{Session: s.Session, Request: s.Request}
+	return sealKey{Session: s.Session, Request: s.Request}
 }
 
 func newWrites() writes {
 	return writes{
 		origins: make(map[uint32]position),
 		starts:  make(map[uint32][]position),
-		seals:   make(map[promise]struct{}),
+		seals:   make(map[sealKey]struct{}),
 	}
 }
 
 // now is a copy that later txns do not change.
-func (w *writes) now() writes {
+func (w *writes) clone() writes {
 	return writes{
 		origins:  maps.Clone(w.origins),
 		starts:   maps.Clone(w.starts),
 		seals:    maps.Clone(w.seals),
-		outcomes: w.outcomes.now(),
+		outcomes: w.outcomes.clone(),
 	}
 }
 
 // count accepts number n of an origin if it is the next one. Errors: ErrRepeat, ErrGap,
 // ErrOldIncarnation.
-func (w *writes) count(from Origin, n uint64, bugs bugInjector) error {
+func (w *writes) advance(from Origin, n uint64, bugs bugInjector) error {
 	old := w.origins[from.Member]
 	p := old
 	switch {
@@ -159,7 +159,7 @@ func (w *writes) last(from Origin) (last uint64, state startState) {
 }
 
 // remember notes how txn n of an origin was decided at a time; failed is the op that was refused.
-func (w *writes) remember(
+func (w *writes) recordOutcome(
 	at int64, from Origin, n uint64, txn *tiers.Txn, r *tiers.Receipt, failed int, err error,
 ) {
 	o := outcome{
@@ -199,7 +199,7 @@ func (w *writes) outcome(id tiers.WriteID) tiers.Outcome {
 		})
 	case over == startForgotten:
 		x.Fate = tiers.FateForgotten
-	case over == startOver || w.sealed(promise{Origin: from, Number: id.Number}):
+	case over == startOver || w.sealed(sealKey{Origin: from, Number: id.Number}):
 		x.Fate = tiers.FateNever
 	}
 	return x
@@ -216,7 +216,7 @@ func (w *writes) seal(ss []Sealing, ended *endedSet) {
 		}
 	}
 	for _, x := range ss {
-		s := x.promise()
+		s := x.key()
 		last, over := w.last(s.Origin)
 		switch {
 		case len(w.seals) >= sealsKept:
@@ -228,23 +228,23 @@ func (w *writes) seal(ss []Sealing, ended *endedSet) {
 	}
 }
 
-func (w *writes) sealed(s promise) bool {
+func (w *writes) sealed(s sealKey) bool {
 	_, is := w.seals[s]
 	return is
 }
 
 // barred tells whether a txn that arrives was sealed.
-func (w *writes) barred(from Origin, n uint64, txn *tiers.Txn) bool {
+func (w *writes) isBarred(from Origin, n uint64, txn *tiers.Txn) bool {
 	if txn.Request == Withdrawn {
 		return true
 	}
 	if len(w.seals) == 0 {
 		return false
 	}
-	byWrite := promise{Origin: from, Number: n}
+	byWrite := sealKey{Origin: from, Number: n}
 	if w.sealed(byWrite) {
 		delete(w.seals, byWrite) // the window and the origin's position tell from now on
 		return true
 	}
-	return txn.Request != 0 && w.sealed(promise{Session: txn.Session, Request: txn.Request})
+	return txn.Request != 0 && w.sealed(sealKey{Session: txn.Session, Request: txn.Request})
 }

@@ -37,7 +37,7 @@ func (t *Tree) ExtendSeals(e *Entry) {
 		b := &e.Batches[i]
 		for j := range b.Txns {
 			xid, ok := continuedXid(b.Txns[j].Request)
-			if ok && t.writes.sealed(promise{Session: b.Txns[j].Session, Request: xid}) {
+			if ok && t.writes.sealed(sealKey{Session: b.Txns[j].Session, Request: xid}) {
 				b.Txns = slices.Clone(b.Txns) // the sender may still hold the slice
 				b.Txns[j].Request = xid
 			}

@@ -45,15 +45,15 @@ func (z *state) stat() tiers.Stat {
 }
 
 // znode is the one at path; nil: there is none. Callers hold mu at least shared.
-func (c *content) znode(path string) *state { return c.look(path, new(state)) }
+func (c *content) znode(path string) *state { return c.lookup(path, new(state)) }
 
 // look is znode for a state that is there: inlined, znode leaves it on the caller's stack.
-func (c *content) look(path string, z *state) *state {
+func (c *content) lookup(path string, z *state) *state {
 	p, ok := c.znodes.get(path)
 	if !ok {
 		return nil
 	}
-	c.open(path, p, z)
+	c.unpack(path, p, z)
 	return z
 }
 
@@ -64,9 +64,9 @@ func (c *content) exists(path string) bool {
 }
 
 // open unpacks what is at path.
-func (c *content) open(path string, p packed, z *state) {
+func (c *content) unpack(path string, p packed, z *state) {
 	z.acl = c.acls.get(p.unpack(z))
-	if z.creates > 0 || special(path) {
+	if z.creates > 0 || isReserved(path) {
 		z.kids = c.lists[path]
 	}
 }
@@ -95,9 +95,9 @@ func (c *content) put(path string, now packed) (old packed) {
 	}
 	switch {
 	case old == nil && now != nil:
-		c.came(path, now)
+		c.index(path, now)
 	case old != nil && now == nil:
-		c.left(path, old)
+		c.unindex(path, old)
 	case old != nil && path != "/":
 		if more := now.size() - old.size(); more != 0 {
 			c.siblings(path).count(0, int64(more))
@@ -107,37 +107,37 @@ func (c *content) put(path string, now packed) (old packed) {
 }
 
 // came notes a new znode in the indexes.
-func (c *content) came(path string, p packed) {
+func (c *content) index(path string, p packed) {
 	if path != "/" {
 		c.siblings(path).add(path[strings.LastIndexByte(path, '/')+1:], int64(p.size()))
 	}
 	if strings.HasPrefix(path, quotaRoot) {
-		c.quotas.note(path, true)
+		c.quotas.update(path, true)
 	}
-	c.ruled.note(path, true)
+	c.ruled.update(path, true)
 	switch kind := p.kind(); {
 	case kind == ephemeral:
 		c.ephemerals++
 		c.sessions.own(path, p, c.level)
-	case kind.mortal():
-		c.mortals.add(path)
+	case kind.reapable():
+		c.reapable.add(path)
 	}
 }
 
 // left undoes came. The znode is childless.
-func (c *content) left(path string, p packed) {
+func (c *content) unindex(path string, p packed) {
 	c.siblings(path).remove(path[strings.LastIndexByte(path, '/')+1:], int64(p.size()))
 	delete(c.lists, path)
 	if strings.HasPrefix(path, quotaRoot) {
-		c.quotas.note(path, false)
+		c.quotas.update(path, false)
 	}
-	c.ruled.note(path, false)
+	c.ruled.update(path, false)
 	switch kind := p.kind(); {
 	case kind == ephemeral:
 		c.ephemerals--
 		c.sessions.disown(path, p)
-	case kind.mortal():
-		c.mortals.remove(path)
+	case kind.reapable():
+		c.reapable.remove(path)
 	}
 }
 

@@ -8,7 +8,7 @@ import "github.com/strata-coord/strata/tiers"
 func (h *Hub) EachData(f func(w tiers.Watcher, path string)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for path, p := range h.places {
+	for path, p := range h.byPath {
 		for _, x := range p.watches {
 			if x.has&(data|persistent|recursive) != 0 {
 				f(x.owner.watcher, path)
@@ -21,7 +21,7 @@ func (h *Hub) EachData(f func(w tiers.Watcher, path string)) {
 func (h *Hub) Each(f func(w tiers.Watcher, path string)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for path, p := range h.places {
+	for path, p := range h.byPath {
 		for _, x := range p.watches {
 			f(x.owner.watcher, path)
 		}

@@ -18,11 +18,11 @@ import (
 // one. Watchers are map keys, usually pointers.
 type Hub struct {
 	mu     sync.Mutex
-	places map[string]*place        // guarded by mu
+	byPath map[string]*watchedPath  // guarded by mu
 	owners map[tiers.Watcher]*owner // guarded by mu
 	// roots are the places with recursive watches, which also see changes below them. Guarded by
 	// mu.
-	roots   paths.Index[*place]
+	roots   paths.Index[*watchedPath]
 	watches int    // guarded by mu
 	fires   uint64 // numbers the events; see owner.told. Guarded by mu
 	survey  survey // guarded by mu
@@ -31,11 +31,11 @@ type Hub struct {
 }
 
 // keptSpare is the longest list that is kept between two events.
-const keptSpare = 1 << 17
+const maxSpare = 1 << 17
 
 // New returns an empty hub.
 func New() *Hub {
-	return &Hub{places: make(map[string]*place), owners: make(map[tiers.Watcher]*owner)}
+	return &Hub{byPath: make(map[string]*watchedPath), owners: make(map[tiers.Watcher]*owner)}
 }
 
 // Add arms a watch of one scope. ScopeAny and unknown scopes arm nothing.
@@ -53,26 +53,26 @@ func (h *Hub) Add(path string, s tiers.Scope, w tiers.Watcher) {
 	}
 	x := o.find(path)
 	if x == nil {
-		p := h.places[path]
+		p := h.byPath[path]
 		if p == nil {
-			p = &place{path: path}
-			h.places[path] = p
+			p = &watchedPath{path: path}
+			h.byPath[path] = p
 		}
 		x = o.add(p)
 	}
 	h.set(x, x.has|add)
-	h.survey.note(path, add)
+	h.survey.record(path, add)
 }
 
 // Has reports whether w has a watch of that scope (ScopeAny: any) on exactly that path.
 func (h *Hub) Has(path string, s tiers.Scope, w tiers.Watcher) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.on(path, w)&scopesOf(s) != 0
+	return h.scopesOn(path, w)&scopesOf(s) != 0
 }
 
 // on returns the scopes that w has on exactly that path. Callers hold mu.
-func (h *Hub) on(path string, w tiers.Watcher) scopes {
+func (h *Hub) scopesOn(path string, w tiers.Watcher) scopes {
 	if x := h.owners[w].find(path); x != nil {
 		return x.has
 	}
@@ -117,7 +117,7 @@ func (h *Hub) Fire(ev tiers.Event) {
 	for _, w := range to {
 		w.Notify(ev)
 	}
-	if cap(to) < 2 || cap(to) > keptSpare {
+	if cap(to) < 2 || cap(to) > maxSpare {
 		return
 	}
 	clear(to) // not to keep watchers that are gone
@@ -136,22 +136,22 @@ func (h *Hub) match(ev tiers.Event) []tiers.Watcher {
 	}
 	h.fires++
 	var to []tiers.Watcher
-	if at := h.places[ev.Path]; at != nil {
-		to = h.here(h.reuse(nil, len(at.watches)), at, matching, oneShot)
+	if at := h.byPath[ev.Path]; at != nil {
+		to = h.matchExact(h.reuse(nil, len(at.watches)), at, matching, oneShot)
 	}
 	if matching&recursive != 0 && h.roots.Len() > 0 {
-		to = h.above(to, ev.Path)
+		to = h.matchRecursive(to, ev.Path)
 	}
 	return to
 }
 
 // here appends the watchers with a matching watch on the event's own path, and removes the one-shot
 // scopes. Callers hold mu.
-func (h *Hub) here(to []tiers.Watcher, p *place, matching, oneShot scopes) []tiers.Watcher {
+func (h *Hub) matchExact(to []tiers.Watcher, p *watchedPath, matching, oneShot scopes) []tiers.Watcher {
 	n := 0 // how many stay
 	for i, x := range p.watches {
 		if x.has&matching != 0 {
-			x.owner.told = h.fires
+			x.owner.lastEvent = h.fires
 			to = append(to, x.owner.watcher)
 		}
 		if x.has&oneShot != 0 {
@@ -170,20 +170,20 @@ func (h *Hub) here(to []tiers.Watcher, p *place, matching, oneShot scopes) []tie
 		p.watches = p.watches[:n]
 	}
 	if n == 0 {
-		delete(h.places, p.path)
+		delete(h.byPath, p.path)
 	}
 	return to
 }
 
 // above appends the watchers with a recursive watch at or above path. It leaves out those that are
 // told already: a watcher gets one event, however many of its watches match. Callers hold mu.
-func (h *Hub) above(to []tiers.Watcher, path string) []tiers.Watcher {
+func (h *Hub) matchRecursive(to []tiers.Watcher, path string) []tiers.Watcher {
 	up := h.roots.Above(path)
 	for p, ok := up.Next(); ok; p, ok = up.Next() {
 		to = h.reuse(to, p.recursive)
 		for _, x := range p.watches[:p.recursive] {
-			if x.owner.told != h.fires {
-				x.owner.told = h.fires
+			if x.owner.lastEvent != h.fires {
+				x.owner.lastEvent = h.fires
 				to = append(to, x.owner.watcher)
 			}
 		}
@@ -195,7 +195,7 @@ func (h *Hub) above(to []tiers.Watcher, path string) []tiers.Watcher {
 func (h *Hub) Stats() (watchers, paths, watches int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return len(h.owners), len(h.places), h.watches
+	return len(h.owners), len(h.byPath), h.watches
 }
 
 // Of counts the watches of w.
@@ -226,7 +226,7 @@ func (h *Hub) set(x *watch, to scopes) {
 	was, is := x.has&recursive != 0, to&recursive != 0
 	x.has = to
 	if p := x.at; was != is && strings.HasPrefix(p.path, "/") { // else nothing is below it
-		if p.lead(x, is); p.recursive == 0 {
+		if p.setRecursive(x, is); p.recursive == 0 {
 			h.roots.Remove(p.path)
 		} else if is && p.recursive == 1 {
 			h.roots.Set(p.path, p)
@@ -237,7 +237,7 @@ func (h *Hub) set(x *watch, to scopes) {
 // clear removes x from its place. Callers hold mu.
 func (h *Hub) clear(x *watch) {
 	if x.at.remove(x); len(x.at.watches) == 0 {
-		delete(h.places, x.at.path)
+		delete(h.byPath, x.at.path)
 	}
 }
 
@@ -260,10 +260,10 @@ func (h *Hub) Any() bool {
 func (h *Hub) Below(path string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.places[path] != nil {
+	if h.byPath[path] != nil {
 		return true
 	}
-	for watched := range h.places {
+	for watched := range h.byPath {
 		if tiers.AtOrBelow(watched, path) {
 			return true
 		}

@@ -119,7 +119,7 @@ func TestRemove(t *testing.T) {
 		t.Errorf("watched: %+v", a)
 	}
 	h.Remove("/a", tiers.ScopeAny, other)
-	if watchers, paths, watches := h.Stats(); watchers+paths+watches+len(h.owners)+len(h.places)+h.roots.Len() != 0 {
+	if watchers, paths, watches := h.Stats(); watchers+paths+watches+len(h.owners)+len(h.byPath)+h.roots.Len() != 0 {
 		t.Errorf("left: %d watchers, %d paths, %d watches", watchers, paths, watches)
 	}
 }

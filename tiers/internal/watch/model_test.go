@@ -56,7 +56,7 @@ func (m model) counts() (watchers, paths, watches int) {
 // the model.
 func TestModel(t *testing.T) {
 	paths := []string{"/", "/a", "/a/b", "/a/b/c", "/d"}
-	for i := range 2 * wide {
+	for i := range 2 * mapThreshold {
 		paths = append(paths, "/a/"+string(rune('p'+i)))
 	}
 	kinds := []tiers.Scope{tiers.ScopeData, tiers.ScopeData, tiers.ScopeChildren, tiers.ScopePersistent, tiers.ScopeRecursive}

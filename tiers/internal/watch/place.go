@@ -6,32 +6,32 @@ import "github.com/strata-coord/strata/tiers"
 // Hub.mu guards it.
 type watch struct {
 	owner *owner
-	at    *place // nil: it is in no list
-	index int    // in at.watches
+	at    *watchedPath // nil: it is in no list
+	index int          // in at.watches
 	has   scopes
 	// The other watches of the same watcher.
 	next, prev *watch
 }
 
 // place is a watched path. It exists while it has watches. Hub.mu guards it.
-type place struct {
+type watchedPath struct {
 	path      string
 	watches   []*watch // recursive ones first
 	recursive int      // how many are recursive
 }
 
 // wide is the number of watches from which an owner uses a map.
-const wide = 8
+const mapThreshold = 8
 
 // owner has the watches of one watcher. It exists while there are any. Hub.mu guards it.
 type owner struct {
-	one     watch // memory for a first watch: most watchers have no other
-	watcher tiers.Watcher
-	told    uint64 // the last event that it got; see Hub.fires
-	first   *watch
-	n       int               // of the paths
-	watches int               // one for each scope on a path
-	byPath  map[string]*watch // nil while there are few
+	one       watch // memory for a first watch: most watchers have no other
+	watcher   tiers.Watcher
+	lastEvent uint64 // the last event that it got; see Hub.fires
+	first     *watch
+	n         int               // of the paths
+	watches   int               // one for each scope on a path
+	byPath    map[string]*watch // nil while there are few
 }
 
 // find returns the watch on path; nil: there is none. o may be nil.
@@ -51,7 +51,7 @@ func (o *owner) find(path string) *watch {
 }
 
 // add creates a watch on p, where o has none.
-func (o *owner) add(p *place) *watch {
+func (o *owner) add(p *watchedPath) *watch {
 	x := &o.one
 	if x.at != nil {
 		x = new(watch)
@@ -66,8 +66,8 @@ func (o *owner) add(p *place) *watch {
 	switch {
 	case o.byPath != nil:
 		o.byPath[p.path] = x
-	case o.n == wide:
-		o.byPath = make(map[string]*watch, 2*wide)
+	case o.n == mapThreshold:
+		o.byPath = make(map[string]*watch, 2*mapThreshold)
 		for y := o.first; y != nil; y = y.next {
 			o.byPath[y.at.path] = y
 		}
@@ -92,14 +92,14 @@ func (o *owner) remove(x *watch) {
 }
 
 // remove removes x in constant time. x must not be recursive any more.
-func (p *place) remove(x *watch) {
+func (p *watchedPath) remove(x *watch) {
 	p.swap(x.index, len(p.watches)-1)
 	p.watches[len(p.watches)-1] = nil
 	p.watches = p.watches[:len(p.watches)-1]
 }
 
 // lead moves x into the recursive part of the list, or out of it.
-func (p *place) lead(x *watch, recursive bool) {
+func (p *watchedPath) setRecursive(x *watch, recursive bool) {
 	if recursive {
 		p.swap(x.index, p.recursive)
 		p.recursive++
@@ -109,7 +109,7 @@ func (p *place) lead(x *watch, recursive bool) {
 	}
 }
 
-func (p *place) swap(i, j int) {
+func (p *watchedPath) swap(i, j int) {
 	a, b := p.watches[i], p.watches[j]
 	p.watches[i], p.watches[j] = b, a
 	a.index, b.index = j, i

@@ -12,7 +12,7 @@ type survey struct {
 	new Area
 }
 
-func (s *survey) note(path string, has scopes) {
+func (s *survey) record(path string, has scopes) {
 	switch {
 	case !s.on:
 	case has&recursive != 0:
@@ -29,7 +29,7 @@ func (h *Hub) Survey() Area {
 	defer h.mu.Unlock()
 	h.survey = survey{on: true}
 	var a Area
-	for path, p := range h.places {
+	for path, p := range h.byPath {
 		if p.recursive > 0 {
 			a.Below = append(a.Below, path)
 		} else {

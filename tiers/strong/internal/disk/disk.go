@@ -18,9 +18,9 @@ import (
 // to before the next one (see Log). All other writes are waited for until Close: a follower's main
 // loop may hang, it holds up nobody; and nobody could lead in the place of the only voter.
 type Disk struct {
-	deadline time.Duration
-	log      *slog.Logger
-	leads    func() bool // raft is the leader here, and another member could be; must not block
+	deadline            time.Duration
+	log                 *slog.Logger
+	isReplaceableLeader func() bool // raft is the leader here, and another member could be; must not block
 	// Closed by Close: from now on nothing waits for longer than the deadline.
 	closing chan struct{}
 	once    sync.Once
@@ -50,8 +50,8 @@ type Flight struct {
 type flightState uint8
 
 const (
-	flying flightState = iota
-	landed
+	inFlight flightState = iota
+	completed
 	abandoned // its caller was told that it failed
 )
 
@@ -77,7 +77,7 @@ func (e *Error) Unwrap() error { return e.Err }
 // block.
 func New(deadline time.Duration, log *slog.Logger, leads func() bool) *Disk {
 	return &Disk{
-		deadline: deadline, log: log, leads: leads, closing: make(chan struct{}),
+		deadline: deadline, log: log, isReplaceableLeader: leads, closing: make(chan struct{}),
 		spoiled: make(chan struct{}), flights: make(map[*Flight]struct{}),
 	}
 }
@@ -105,7 +105,7 @@ func (d *Disk) DoSized(what string, size int, bounded bool, write func(f *Flight
 	go func() {
 		err := write(f)
 		d.Land(f)
-		d.ended(f, err)
+		d.finish(f, err)
 		done <- err
 	}()
 	timer := time.NewTimer(limit)
@@ -124,7 +124,7 @@ func (d *Disk) DoSized(what string, size int, bounded bool, write func(f *Flight
 		select {
 		case <-d.closing:
 		default:
-			if !bounded || !d.hangs(f) || !d.leads() {
+			if !bounded || !d.hangs(f) || !d.isReplaceableLeader() {
 				timer.Reset(d.deadline / 4)
 				continue
 			}
@@ -138,7 +138,7 @@ func (d *Disk) DoSized(what string, size int, bounded bool, write func(f *Flight
 
 // limit returns how long f may take by now. Callers hold mu.
 func (d *Disk) limit(f *Flight) time.Duration {
-	return d.deadline + extra(int(d.begun-f.after))
+	return d.deadline + extraTime(int(d.begun-f.after))
 }
 
 // hangs reports whether f takes longer than its size, and that of the writes beside it, explains.
@@ -159,27 +159,27 @@ func (d *Disk) Given(f *Flight) bool {
 func (d *Disk) Land(f *Flight) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if f.state == flying {
-		f.state = landed
+	if f.state == inFlight {
+		f.state = completed
 	}
-	return f.state == landed
+	return f.state == completed
 }
 
 func (d *Disk) abandon(f *Flight) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if f.state == flying {
+	if f.state == inFlight {
 		f.state = abandoned
 	}
 	return f.state == abandoned
 }
 
-func (d *Disk) ended(f *Flight, err error) {
+func (d *Disk) finish(f *Flight, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.flights, f)
 	d.done += f.size
-	if !f.counts() {
+	if !f.affectsHealth() {
 		return
 	}
 	d.failed = nil
@@ -199,7 +199,7 @@ const (
 
 // counts reports whether it matters when it hangs or fails: no acknowledgement rests on a snapshot,
 // and raft tries again.
-func (f *Flight) counts() bool { return f.what != OfSnapshot && f.what != OfRoom }
+func (f *Flight) affectsHealth() bool { return f.what != OfSnapshot && f.what != OfRoom }
 
 // errSkipped is the end of a write that was given up before it began.
 var errSkipped = errors.New("given up before it began")
@@ -235,7 +235,7 @@ func (d *Disk) Trouble() error {
 	now := time.Now()
 	var oldest *Flight
 	for f := range d.flights {
-		if f.counts() && now.Sub(f.begun) > d.limit(f) &&
+		if f.affectsHealth() && now.Sub(f.begun) > d.limit(f) &&
 			(oldest == nil || f.begun.Before(oldest.begun)) {
 			oldest = f
 		}
@@ -278,10 +278,10 @@ const (
 	smallBytes = 1 << 20
 	// slowDisk is how many bytes a second the slowest disk writes with which a cluster shall still
 	// work.
-	slowDisk = 8 << 20
+	minDiskRate = 8 << 20
 )
 
 // extra returns how much longer a write of that size may take than a small one.
-func extra(size int) time.Duration {
-	return time.Duration(max(0, size-smallBytes)) * time.Second / slowDisk
+func extraTime(size int) time.Duration {
+	return time.Duration(max(0, size-smallBytes)) * time.Second / minDiskRate
 }

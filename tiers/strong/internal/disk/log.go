@@ -29,11 +29,11 @@ type Log struct {
 
 	// writing is held by one write after the other, also by those that were given up; capacity 1.
 	// Taken before mu.
-	writing chan struct{}
-	torn    bool          // guarded by writing; the store below may be unusable
-	loose   bool          // guarded by writing; it may hold entries that raft does not know of
-	claimed atomic.Uint64 // what raft may take for its last entry
-	recent  recent        // of what was stored
+	writing         chan struct{}
+	needsReopen     bool          // guarded by writing; the store below may be unusable
+	hasStrayEntries bool          // guarded by writing; it may hold entries that raft does not know of
+	claimed         atomic.Uint64 // what raft may take for its last entry
+	cache           entryCache    // of what was stored
 
 	mu    sync.RWMutex  // held for writing while inner is replaced
 	inner raft.LogStore // guarded by mu
@@ -82,7 +82,7 @@ func NewLog(c LogConfig) (*Log, error) {
 }
 
 // now returns the store below, and a function that releases it.
-func (l *Log) now() (raft.LogStore, func()) {
+func (l *Log) acquire() (raft.LogStore, func()) {
 	l.mu.RLock()
 	return l.inner, l.mu.RUnlock
 }
@@ -92,13 +92,13 @@ func (l *Log) now() (raft.LogStore, func()) {
 func (l *Log) IsMonotonic() bool { return true }
 
 func (l *Log) FirstIndex() (uint64, error) {
-	s, free := l.now()
+	s, free := l.acquire()
 	defer free()
 	return s.FirstIndex()
 }
 
 func (l *Log) LastIndex() (uint64, error) {
-	s, free := l.now()
+	s, free := l.acquire()
 	defer free()
 	return s.LastIndex()
 }
@@ -140,7 +140,7 @@ func (l *Log) snapshotTerm(index uint64) uint64 {
 func (l *Log) GetLog(index uint64, to *raft.Log) error {
 	err := l.get(index, to)
 	if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
-		err = l.getAgain(index, to)
+		err = l.retryGet(index, to)
 	}
 	if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
 		l.c.Disk.Spoil(
@@ -154,10 +154,10 @@ func (l *Log) GetLog(index uint64, to *raft.Log) error {
 }
 
 func (l *Log) get(index uint64, to *raft.Log) error {
-	if l.recent.get(index, to) {
+	if l.cache.get(index, to) {
 		return nil
 	}
-	s, free := l.now()
+	s, free := l.acquire()
 	defer free()
 	err := s.GetLog(index, to)
 	if err == nil && to.Type == raft.LogCommand {
@@ -178,12 +178,12 @@ func (l *Log) get(index uint64, to *raft.Log) error {
 }
 
 // getAgain reads while no write is under way, and opens the store again first if it has failed.
-func (l *Log) getAgain(index uint64, to *raft.Log) error {
+func (l *Log) retryGet(index uint64, to *raft.Log) error {
 	timeout := time.NewTimer(l.c.Disk.deadline)
 	defer timeout.Stop()
 	select {
 	case l.writing <- struct{}{}:
-		err := l.mend()
+		err := l.reopenIfFailed()
 		<-l.writing
 		if err != nil {
 			return err
@@ -208,11 +208,11 @@ func (l *Log) StoreLogs(xs []*raft.Log) error {
 		size += len(x.Data)
 	}
 	err := l.write(size, true, func(s raft.LogStore) error {
-		if err := l.fit(s, xs[0].Index); err != nil {
+		if err := l.alignEnd(s, xs[0].Index); err != nil {
 			return err
 		}
 		err := s.StoreLogs(xs)
-		l.loose = l.loose && err != nil
+		l.hasStrayEntries = l.hasStrayEntries && err != nil
 		return err
 	})
 	l.c.Took(time.Since(begin))
@@ -224,10 +224,10 @@ func (l *Log) StoreLogs(xs []*raft.Log) error {
 	if err == nil {
 		last := xs[len(xs)-1].Index
 		l.claimed.Store(last)
-		l.recent.add(xs)
+		l.cache.add(xs)
 		l.c.Stored(last)
 	} else {
-		l.recent.forget()
+		l.cache.reset()
 	}
 	return err
 }
@@ -236,7 +236,7 @@ func (l *Log) StoreLogs(xs []*raft.Log) error {
 // looked, which not every store understands: the first entry is 1.
 func (l *Log) DeleteRange(from, to uint64) error {
 	from = max(from, 1)
-	l.recent.forget()
+	l.cache.reset()
 	return l.write(0, false, func(s raft.LogStore) error { return s.DeleteRange(from, to) })
 }
 
@@ -251,22 +251,22 @@ func (l *Log) write(size int, bounded bool, f func(raft.LogStore) error) error {
 		if err := l.c.Disk.Damage(); err != nil {
 			return err
 		}
-		if err := l.mend(); err != nil {
+		if err := l.reopenIfFailed(); err != nil {
 			return err
 		}
-		s, free := l.now()
+		s, free := l.acquire()
 		free() // only mend replaces it, whose callers hold writing
 		err := f(s)
 		if !l.c.Disk.Land(at) || err != nil {
-			l.torn, l.loose = true, true
+			l.needsReopen, l.hasStrayEntries = true, true
 		}
 		return err
 	})
 }
 
 // mend opens the store again if it has failed. Callers hold writing.
-func (l *Log) mend() error {
-	if !l.torn || l.c.Reopen == nil {
+func (l *Log) reopenIfFailed() error {
+	if !l.needsReopen || l.c.Reopen == nil {
 		return nil
 	}
 	next, err := l.c.Reopen()
@@ -276,18 +276,18 @@ func (l *Log) mend() error {
 	l.mu.Lock()
 	l.inner = next
 	l.mu.Unlock()
-	l.torn = false
+	l.needsReopen = false
 	return nil
 }
 
 // fit makes s end right before entry first, as raft expects. Callers hold
 // writing.
-func (l *Log) fit(s raft.LogStore, first uint64) error {
+func (l *Log) alignEnd(s raft.LogStore, first uint64) error {
 	last, err := s.LastIndex()
 	if err != nil {
 		return err
 	}
-	if last >= first && l.loose {
+	if last >= first && l.hasStrayEntries {
 		if err := s.DeleteRange(first, last); err != nil {
 			return fmt.Errorf("cut off what a failed write left: %w", err)
 		}

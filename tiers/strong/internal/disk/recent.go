@@ -9,7 +9,7 @@ import (
 // recent caches the last entries of the log: raft reads each entry back from its store,
 // once for each follower and once to apply it. It holds nothing that is not in the store, and
 // everything in it follows without gaps.
-type recent struct {
+type entryCache struct {
 	mu    sync.RWMutex
 	slots [recentEntries]raft.Log // guarded by mu; an entry is at its index modulo recentEntries
 	// Guarded by mu; the first and the last entry that is there, as all below.
@@ -23,7 +23,7 @@ const (
 	recentBytes   = 4 << 20
 )
 
-func (r *recent) get(index uint64, to *raft.Log) bool {
+func (r *entryCache) get(index uint64, to *raft.Log) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	if r.last == 0 || index < r.first || index > r.last {
@@ -35,7 +35,7 @@ func (r *recent) get(index uint64, to *raft.Log) bool {
 
 // add caches what was stored, in the place of what was there before. Data of entries does not
 // change any more.
-func (r *recent) add(xs []*raft.Log) {
+func (r *entryCache) add(xs []*raft.Log) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch begin := xs[0].Index; {
@@ -63,14 +63,14 @@ func (r *recent) add(xs []*raft.Log) {
 	}
 }
 
-func (r *recent) forget() {
+func (r *entryCache) reset() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.clear()
 }
 
 // clear is forget for callers that hold mu.
-func (r *recent) clear() {
+func (r *entryCache) clear() {
 	for ; r.last != 0 && r.first <= r.last; r.first++ {
 		r.drop(r.first)
 	}
@@ -78,7 +78,7 @@ func (r *recent) clear() {
 }
 
 // drop is for callers that hold mu.
-func (r *recent) drop(index uint64) {
+func (r *entryCache) drop(index uint64) {
 	slot := &r.slots[index%recentEntries]
 	r.bytes -= len(slot.Data)
 	*slot = raft.Log{}

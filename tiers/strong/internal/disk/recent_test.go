@@ -13,14 +13,14 @@ func TestRecentShowsWhatIsStored(t *testing.T) {
 	much := make([]byte, recentBytes)
 	for seed := range uint64(100) {
 		rng := rand.New(rand.NewPCG(seed, 1))
-		var r recent
+		var r entryCache
 		stored, last := map[uint64]raft.Log{}, uint64(0)
 		for step := range 200 {
 			switch k := rng.IntN(20); {
 			case k == 0:
-				r.forget()
+				r.reset()
 			case k == 1: // a snapshot was installed: a gap
-				r.forget()
+				r.reset()
 				clear(stored)
 				last += uint64(rng.IntN(1000))
 			default:

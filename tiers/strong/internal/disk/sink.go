@@ -14,18 +14,18 @@ type sink struct {
 	store *Snapshots
 	index uint64 // of its last entry
 	own   bool   // it is of this member's tree
-	check *inspection
+	check *verifier
 }
 
 // inspection checks what is written to it, in a goroutine that end waits for.
-type inspection struct {
+type verifier struct {
 	w      *io.PipeWriter
 	result chan error
 }
 
-func inspect(check func(io.Reader) error) *inspection {
+func newVerifier(check func(io.Reader) error) *verifier {
 	r, w := io.Pipe()
-	x := &inspection{w, make(chan error, 1)}
+	x := &verifier{w, make(chan error, 1)}
 	go func() {
 		err := check(r)
 		r.CloseWithError(err)
@@ -35,7 +35,7 @@ func inspect(check func(io.Reader) error) *inspection {
 }
 
 // end returns what was wrong. cause ends the stream; nil: it is complete.
-func (x *inspection) end(cause error) error {
+func (x *verifier) end(cause error) error {
 	if x == nil {
 		return nil
 	}
@@ -45,7 +45,7 @@ func (x *inspection) end(cause error) error {
 
 func (s *sink) Write(b []byte) (n int, err error) {
 	if !s.own && s.check == nil && s.store.c.Check != nil {
-		s.check = inspect(s.store.c.Check)
+		s.check = newVerifier(s.store.c.Check)
 	}
 	wrote := 0
 	err = s.store.c.Disk.DoSized(OfSnapshot, len(b), false, func(f *Flight) error {
@@ -93,7 +93,7 @@ func (s *sink) Close() error {
 		case s.own:
 			s.store.reap()
 		default:
-			s.store.received(s.ID())
+			s.store.setUnrestored(s.ID())
 		}
 		return nil
 	})

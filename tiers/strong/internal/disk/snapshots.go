@@ -21,12 +21,12 @@ const SnapshotsKept = 2
 // another one: see Needed.
 type Snapshots struct {
 	raft.SnapshotStore
-	c   SnapshotsConfig
-	cut map[string]bool // what cutOff has found, by ID; constant
+	c        SnapshotsConfig
+	unusable map[string]bool // what cutOff has found, by ID; constant
 
-	mu      sync.Mutex
-	damaged map[string]error // guarded by mu; what is wrong with a snapshot, by ID
-	came    string           // guarded by mu; the ID of one that was received, until it is restored
+	mu         sync.Mutex
+	damaged    map[string]error // guarded by mu; what is wrong with a snapshot, by ID
+	unrestored string           // guarded by mu; the ID of one that was received, until it is restored
 }
 
 // SnapshotsConfig is what Snapshots are made of.
@@ -45,11 +45,11 @@ type SnapshotsConfig struct {
 // NewSnapshots returns the snapshots that lead to the end of the log. Error: log or snapshots can't
 // be read.
 func NewSnapshots(c SnapshotsConfig) (*Snapshots, error) {
-	cut, err := cutOff(c.Store, c.Log)
+	cut, err := findDisconnected(c.Store, c.Log)
 	if err != nil {
 		return nil, err
 	}
-	return &Snapshots{SnapshotStore: c.Store, c: c, cut: cut}, nil
+	return &Snapshots{SnapshotStore: c.Store, c: c, unusable: cut}, nil
 }
 
 // remover is a store that can remove a single snapshot.
@@ -60,7 +60,7 @@ var _ remover = (*storage.Snapshots)(nil)
 // cutOff returns the snapshots from which the log does not lead to the newest one. When raft can't
 // read the newest at its start it takes the next; without what is between, a voter would forget
 // what it has acknowledged.
-func cutOff(snapshots raft.SnapshotStore, log raft.LogStore) (map[string]bool, error) {
+func findDisconnected(snapshots raft.SnapshotStore, log raft.LogStore) (map[string]bool, error) {
 	all, err := snapshots.List()
 	if err != nil || len(all) < 2 {
 		return nil, err
@@ -86,7 +86,7 @@ func cutOff(snapshots raft.SnapshotStore, log raft.LogStore) (map[string]bool, e
 func (s *Snapshots) List() ([]*raft.SnapshotMeta, error) {
 	all, err := s.SnapshotStore.List()
 	return slices.DeleteFunc(
-		slices.Clone(all), func(m *raft.SnapshotMeta) bool { return s.cut[m.ID] },
+		slices.Clone(all), func(m *raft.SnapshotMeta) bool { return s.unusable[m.ID] },
 	), err
 }
 
@@ -133,7 +133,7 @@ func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 // Check reads a snapshot to its end, unless it is known to be damaged, or was read as it came.
 func (s *Snapshots) Check(id string) error {
 	s.mu.Lock()
-	known, came := s.damaged[id], s.came == id
+	known, came := s.damaged[id], s.unrestored == id
 	s.mu.Unlock()
 	if known != nil || came || s.c.Check == nil {
 		return known
@@ -167,10 +167,10 @@ func (s *Snapshots) Spoiled(id string, why error) {
 func (s *Snapshots) Receives() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.came != ""
+	return s.unrestored != ""
 }
 
-func (s *Snapshots) isSpoiled(id string) bool {
+func (s *Snapshots) isCorrupt(id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.damaged[id] != nil
@@ -185,20 +185,20 @@ func (s *Snapshots) Needed() bool {
 		return false
 	}
 	all, err := s.List()
-	return err == nil && len(all) > 0 && s.isSpoiled(all[0].ID)
+	return err == nil && len(all) > 0 && s.isCorrupt(all[0].ID)
 }
 
 // received notes that a snapshot was received whole.
-func (s *Snapshots) received(id string) {
+func (s *Snapshots) setUnrestored(id string) {
 	s.mu.Lock()
-	s.came = id
+	s.unrestored = id
 	s.mu.Unlock()
 }
 
 // Restored notes that raft has restored a snapshot that was received, or could not. A snapshot that
 // could not be restored goes: what was there before still counts.
 func (s *Snapshots) Restored(id string, ok bool) {
-	s.received("")
+	s.setUnrestored("")
 	store, removes := s.SnapshotStore.(remover)
 	switch {
 	case ok:
@@ -223,7 +223,7 @@ func (s *Snapshots) Keep(n int) {
 	}
 	good := 0
 	for _, m := range all {
-		spoiled := s.isSpoiled(m.ID)
+		spoiled := s.isCorrupt(m.ID)
 		if !spoiled {
 			good++
 		}

@@ -15,23 +15,23 @@ import (
 const (
 	// ahead is for how long the log may have work from this member before other writes wait here.
 	// Urgent ones then wait for about as long, and the log is never idle.
-	ahead = 100 * time.Millisecond
+	targetDelay = 100 * time.Millisecond
 	// leastAhead is what may be under way in any case. As it is the same for all members, their
 	// parts become equal.
-	leastAhead = 256 << 10
+	minWindow = 256 << 10
 	// firstAhead may be under way until it is known how much is committed in a second.
-	firstAhead = 2 << 20
+	initialWindow = 2 << 20
 	// txnCost is what a txn takes of the log besides its bytes, as if it had so many more.
 	txnCost = 512
 	// turnCost is what a session may let go in a turn. What costs more takes several turns, so that
 	// little writes don't wait for large ones of all others.
-	turnCost = 16 << 10
+	quantum = 16 << 10
 	// leastShare of what is committed are writes that had to wait, however many urgent ones there
 	// are: one in so many.
-	leastShare = 5
+	minShare = 5
 
 	// mostWait is how long a txn waits here that can wait elsewhere: see tiers.Txn.Waits.
-	mostWait = time.Second
+	maxRetryableWait = time.Second
 )
 
 // costOf is what a txn of that size takes of the log.
@@ -46,28 +46,28 @@ type Backlog struct {
 	outbox *Outbox
 	// patience is how long nothing may be answered: then all go on, and are told why by the outbox.
 	// Constant, as is distance, the time to a majority and back.
-	patience time.Duration
-	distance func() time.Duration
-	narrow   bool // constant: see Narrow
-	wake     notify.Signal
+	stallTimeout time.Duration
+	quorumRTT    func() time.Duration
+	narrow       bool // constant: see Narrow
+	wake         notify.Signal
 
-	busy     atomic.Bool  // something waits. Written under mu
-	room     atomic.Int64 // the cost that may be under way. Written by Run
-	measures atomic.Bool  // there was enough to do when Run last looked. Likewise
+	busy      atomic.Bool  // something waits. Written under mu
+	window    atomic.Int64 // the cost that may be under way. Written by Run
+	saturated atomic.Bool  // there was enough to do when Run last looked. Likewise
 
 	mu     sync.Mutex
-	lines  map[tiers.SessionID]*line // of sessions; guarded by mu, as all below
-	turns  []*line                   // all lines; the next one first. Only Run takes any out
-	last   uint64                    // the number of the last call that had to wait
+	queues map[tiers.SessionID]*sessionQueue // of sessions; guarded by mu, as all below
+	turns  []*sessionQueue                   // all lines; the next one first. Only Run takes any out
+	last   uint64                            // the number of the last call that had to wait
 	count  Waiting
 	closed bool
 
-	answered int64     // the cost of all that had been answered when Run last looked
-	moved    time.Time // when that has grown last, or something began to wait
-	due      int64     // when so much is answered, the next txn may go in any case
-	rate     float64   // the cost that is committed in a second; 0: not known
-	since    time.Time // from when on it is measured; zero: it is not
-	from     int64     // what had been answered then
+	answered     int64     // the cost of all that had been answered when Run last looked
+	lastProgress time.Time // when that has grown last, or something began to wait
+	due          int64     // when so much is answered, the next txn may go in any case
+	rate         float64   // the cost that is committed in a second; 0: not known
+	since        time.Time // from when on it is measured; zero: it is not
+	from         int64     // what had been answered then
 }
 
 // Waiting counts the txns that wait for their turn now, and those that were refused since the start
@@ -80,10 +80,10 @@ type Waiting struct {
 // NewBacklog returns an empty one, in front of o.
 func NewBacklog(o *Outbox, patience time.Duration, distance func() time.Duration) *Backlog {
 	b := &Backlog{
-		outbox: o, patience: patience, distance: distance, wake: notify.NewSignal(),
-		lines: make(map[tiers.SessionID]*line),
+		outbox: o, stallTimeout: patience, quorumRTT: distance, wake: notify.NewSignal(),
+		queues: make(map[tiers.SessionID]*sessionQueue),
 	}
-	b.room.Store(firstAhead)
+	b.window.Store(initialWindow)
 	return b
 }
 
@@ -91,7 +91,7 @@ func NewBacklog(o *Outbox, patience time.Duration, distance func() time.Duration
 // while another one is in flight. It must be called before any transaction is submitted.
 func (b *Backlog) Narrow() {
 	b.narrow = true
-	b.room.Store(1)
+	b.window.Store(1)
 }
 
 // Pass tells whether a txn of that size may go now, whatever it is. If so, it is counted.
@@ -99,7 +99,7 @@ func (b *Backlog) Pass(size int) bool {
 	if b.busy.Load() {
 		return false
 	}
-	if b.Count(size) < b.room.Load() {
+	if b.Count(size) < b.window.Load() {
 		return true
 	}
 	b.outbox.given.Add(-costOf(size))
@@ -124,11 +124,11 @@ func (b *Backlog) Submit(
 ) *tiers.Pending {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	l := b.lines[txn.Session]
+	l := b.queues[txn.Session]
 	if b.closed || urgent && l == nil {
 		return nil
 	}
-	h := &held{backlog: b, run: run, refuse: refuse}
+	h := &heldCall{backlog: b, run: run, refuse: refuse}
 	if !urgent {
 		h.cost = costOf(size)
 		b.count.Writes++
@@ -136,17 +136,17 @@ func (b *Backlog) Submit(
 	if txn.Session == 0 {
 		most := tiers.MostHeld
 		if txn.Waits {
-			most = mostWait
+			most = maxRetryableWait
 		}
-		h.late = time.AfterFunc(most, func() { h.Withdraw(nil) })
+		h.timeout = time.AfterFunc(most, func() { h.Withdraw(nil) })
 	}
 	if l == nil {
-		l = &line{session: txn.Session}
+		l = &sessionQueue{session: txn.Session}
 		if l.session != 0 {
-			b.lines[l.session] = l
+			b.queues[l.session] = l
 		}
 		if len(b.turns) == 0 {
-			b.moved = time.Now()
+			b.lastProgress = time.Now()
 			b.busy.Store(true)
 			b.signal()
 		}
@@ -161,17 +161,17 @@ func (b *Backlog) Follow(
 	follow func(context.Context, tiers.Query, *tiers.Pending) *tiers.Pending,
 ) *tiers.Pending {
 	b.mu.Lock()
-	l := b.lines[q.Session]
+	l := b.queues[q.Session]
 	if after != nil {
-		if h, ok := after.Place().Order.(*held); ok && h.line != nil {
-			l = h.line
+		if h, ok := after.Place().Order.(*heldCall); ok && h.queue != nil {
+			l = h.queue
 		}
 	}
 	if l == nil {
 		b.mu.Unlock()
 		return follow(ctx, q, after)
 	}
-	p := b.hold(l, &held{
+	p := b.hold(l, &heldCall{
 		backlog: b, run: func() *tiers.Pending { return follow(ctx, q, after) },
 	})
 	b.mu.Unlock()
@@ -180,9 +180,9 @@ func (b *Backlog) Follow(
 }
 
 // hold adds a call to a line. Callers hold mu.
-func (b *Backlog) hold(l *line, h *held) *tiers.Pending {
+func (b *Backlog) hold(l *sessionQueue, h *heldCall) *tiers.Pending {
 	b.last++
-	h.line, h.number, h.answer = l, b.last, new(tiers.Pending)
+	h.queue, h.number, h.answer = l, b.last, new(tiers.Pending)
 	h.answer.SetPlace(tiers.Place{Order: h})
 	l.calls = append(l.calls, h)
 	return h.answer
@@ -195,7 +195,7 @@ func (b *Backlog) Holds(session tiers.SessionID) bool {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.lines[session] != nil
+	return b.queues[session] != nil
 }
 
 // Given returns the number of the last call that had to wait.
@@ -236,11 +236,11 @@ func (b *Backlog) Close() {
 func (b *Backlog) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		now := time.Now()
-		b.look(now, b.distance())
-		b.letGo(now)
+		b.updateWindow(now, b.quorumRTT())
+		b.release(now)
 		var again <-chan time.Time
 		if b.busy.Load() {
-			again = time.After(ahead)
+			again = time.After(targetDelay)
 		}
 		select {
 		case <-ctx.Done():
@@ -248,12 +248,12 @@ func (b *Backlog) Run(ctx context.Context) {
 		case <-again:
 		}
 	}
-	b.letGo(time.Now())
+	b.release(time.Now())
 }
 
 // Answered notes that txns were answered.
 func (b *Backlog) Answered() {
-	if b.measures.Load() || b.outbox.underWay() >= leastAhead {
+	if b.saturated.Load() || b.outbox.inFlightCost() >= minWindow {
 		b.signal()
 	}
 }
@@ -264,15 +264,15 @@ func (b *Backlog) signal() {
 
 // look finds out how much is committed in a second, while there is enough to do, and so how much
 // may be under way.
-func (b *Backlog) look(now time.Time, distance time.Duration) {
+func (b *Backlog) updateWindow(now time.Time, distance time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	enough := len(b.turns) > 0 || b.outbox.underWay() >= leastAhead
-	b.measures.Store(enough)
+	enough := len(b.turns) > 0 || b.outbox.inFlightCost() >= minWindow
+	b.saturated.Store(enough)
 	done := b.outbox.done.Load()
 	more := done != b.answered
 	if b.answered = done; more {
-		b.moved = now
+		b.lastProgress = now
 	}
 	switch took := now.Sub(b.since); {
 	case !enough: // the log may be idle
@@ -280,48 +280,48 @@ func (b *Backlog) look(now time.Time, distance time.Duration) {
 	case !more || b.narrow: // answers come many at a time: it is measured from some to others
 	case b.since.IsZero():
 		b.since, b.from = now, done
-	case took >= ahead:
+	case took >= targetDelay:
 		rate := float64(done-b.from) / took.Seconds()
 		if b.rate > 0 {
 			rate = (b.rate + rate) / 2
 		}
 		b.rate, b.since, b.from = rate, now, done
-		b.room.Store(leastAhead + int64(rate*(ahead+2*distance).Seconds()))
+		b.window.Store(minWindow + int64(rate*(targetDelay+2*distance).Seconds()))
 	}
 }
 
 // hasRoom tells whether the next txn that waits may go. Callers hold mu.
-func (b *Backlog) hasRoom(now time.Time) bool {
-	return b.closed || b.outbox.underWay() < b.room.Load() || b.outbox.done.Load() >= b.due ||
-		now.Sub(b.moved) > b.patience
+func (b *Backlog) canRelease(now time.Time) bool {
+	return b.closed || b.outbox.inFlightCost() < b.window.Load() || b.outbox.done.Load() >= b.due ||
+		now.Sub(b.lastProgress) > b.stallTimeout
 }
 
 // letGo lets go what may go now: the txns whose turn it is, each with what follows it and costs
 // nothing.
-func (b *Backlog) letGo(now time.Time) {
+func (b *Backlog) release(now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for len(b.turns) > 0 {
 		l := b.turns[0]
 		cost := l.calls[0].cost
-		if cost > 0 && !b.hasRoom(now) {
+		if cost > 0 && !b.canRelease(now) {
 			return
 		}
-		if l.saved += turnCost; l.saved < cost {
+		if l.credit += quantum; l.credit < cost {
 			b.turns = append(b.turns[1:], l)
 			continue
 		}
-		l.saved = 0
-		b.due = max(b.due, b.outbox.done.Load()+leastShare*cost)
-		b.next(l)
+		l.credit = 0
+		b.due = max(b.due, b.outbox.done.Load()+minShare*cost)
+		b.runFirst(l)
 		for len(l.calls) > 0 && l.calls[0].cost == 0 {
-			b.next(l)
+			b.runFirst(l)
 		}
 		b.turns[0], b.turns = nil, b.turns[1:]
 		if len(l.calls) > 0 {
 			b.turns = append(b.turns, l)
 		} else {
-			delete(b.lines, l.session)
+			delete(b.queues, l.session)
 		}
 	}
 	b.busy.Store(false)
@@ -329,60 +329,60 @@ func (b *Backlog) letGo(now time.Time) {
 
 // next makes the first call of a line. Callers hold mu, which is free meanwhile: what comes then
 // still waits behind that call.
-func (b *Backlog) next(l *line) {
+func (b *Backlog) runFirst(l *sessionQueue) {
 	h := l.calls[0]
 	if run := h.run; run != nil {
 		b.end(h)
 		b.mu.Unlock()
-		h.goOn(run())
+		h.forward(run())
 		b.mu.Lock()
 	}
-	h.line = nil
+	h.queue = nil
 	l.calls[0], l.calls = nil, l.calls[1:]
 }
 
 // end ends the wait of a call. Callers hold mu.
-func (b *Backlog) end(h *held) {
+func (b *Backlog) end(h *heldCall) {
 	if h.cost > 0 {
 		b.count.Writes--
 	}
-	if h.late != nil {
-		h.late.Stop()
+	if h.timeout != nil {
+		h.timeout.Stop()
 	}
 	h.run, h.refuse, h.cost = nil, nil, 0
 }
 
 // line has the calls of one session that wait, in their order; or a txn without a session, and what
 // follows it. It is never empty while it is one of Backlog.turns.
-type line struct {
+type sessionQueue struct {
 	session tiers.SessionID
-	calls   []*held // guarded by Backlog.mu
-	saved   int64   // of the cost of the first one, by turns that it had; likewise
+	calls   []*heldCall // guarded by Backlog.mu
+	credit  int64       // of the cost of the first one, by turns that it had; likewise
 }
 
 // held is a call that waits, or has waited.
-type held struct {
+type heldCall struct {
 	backlog *Backlog
 	number  uint64
 	answer  *tiers.Pending                // what the caller has
 	in      atomic.Pointer[tiers.Pending] // that of run or refuse; nil before
-	late    *time.Timer                   // refuses it; nil: it may wait for as long as it takes
+	timeout *time.Timer                   // refuses it; nil: it may wait for as long as it takes
 
 	// Guarded by Backlog.mu.
-	line   *line                          // nil: nothing needs to wait behind it
+	queue  *sessionQueue                  // nil: nothing needs to wait behind it
 	cost   int64                          // 0: it goes with the call before it
 	run    func() *tiers.Pending          // nil: it waits no more
 	refuse func(why error) *tiers.Pending // nil also for a read
 }
 
 // goOn passes the answer on when it comes.
-func (h *held) goOn(in *tiers.Pending) {
+func (h *heldCall) forward(in *tiers.Pending) {
 	h.in.Store(in)
 	in.Then(func(r tiers.Receipt, err error) { h.answer.Complete(r, err) })
 }
 
 // WriteID returns the id of a txn; zero: it still waits. A [tiers.Pending] asks for it.
-func (h *held) WriteID() (id tiers.WriteID) {
+func (h *heldCall) WriteID() (id tiers.WriteID) {
 	if in := h.in.Load(); in != nil {
 		id = in.Write()
 	}
@@ -391,7 +391,7 @@ func (h *held) WriteID() (id tiers.WriteID) {
 
 // Withdraw refuses a txn that still waits, as it is late, or as its caller waits no more: then
 // cause says why. It returns false for others. A [tiers.Pending] calls it.
-func (h *held) Withdraw(cause error) bool {
+func (h *heldCall) Withdraw(cause error) bool {
 	b := h.backlog
 	b.mu.Lock()
 	refuse := h.refuse
@@ -400,14 +400,14 @@ func (h *held) Withdraw(cause error) bool {
 		return false
 	}
 	b.end(h)
-	h.line = nil
+	h.queue = nil
 	b.count.Refused++
 	b.mu.Unlock()
 	// Not all at once shall come again.
-	why := error(&tiers.LimitedError{After: mostWait/2 + rand.N(mostWait)})
+	why := error(&tiers.LimitedError{After: maxRetryableWait/2 + rand.N(maxRetryableWait)})
 	if cause != nil {
 		why = fmt.Errorf("%w: %w", why, cause)
 	}
-	h.goOn(refuse(why))
+	h.forward(refuse(why))
 	return true
 }

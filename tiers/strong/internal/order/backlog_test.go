@@ -186,7 +186,7 @@ func TestBacklogWithoutAnswers(t *testing.T) {
 		for range 10 {
 			e.submit(t.Context(), 1, "/x", false)
 		}
-		time.Sleep(e.patience + time.Second)
+		time.Sleep(e.stallTimeout + time.Second)
 		if e.Busy() || e.outbox.Given() != 10 {
 			t.Errorf("%+v wait, %d are in the outbox", e.Waiting(), e.outbox.Given())
 		}
@@ -208,7 +208,7 @@ func TestBacklogIsNeverStarved(t *testing.T) {
 			synctest.Wait()
 		}
 		others := urgent - e.Waiting().Writes
-		if most := urgent / leastShare; others < most/2 || others > most+1 {
+		if most := urgent / minShare; others < most/2 || others > most+1 {
 			t.Errorf("%d others went beside %d urgent ones", others, urgent)
 		}
 	})

@@ -9,12 +9,12 @@ import "github.com/strata-coord/strata/tiers"
 func (o *Outbox) SwapLast() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	n := len(o.own)
-	if n < 2 || o.own[n-1].Txn.Session == 0 || o.own[n-1].Txn.Session != o.own[n-2].Txn.Session ||
-		!o.own[n-2].sentAt.IsZero() {
+	n := len(o.txns)
+	if n < 2 || o.txns[n-1].Txn.Session == 0 || o.txns[n-1].Txn.Session != o.txns[n-2].Txn.Session ||
+		!o.txns[n-2].sentAt.IsZero() {
 		return
 	}
-	a, b := &o.own[n-2], &o.own[n-1]
+	a, b := &o.txns[n-2], &o.txns[n-1]
 	*a, *b = *b, *a
 	a.number, b.number = b.number, a.number
 }
@@ -24,9 +24,9 @@ func (o *Outbox) SwapLast() {
 func (o *Outbox) Before(n uint64) (ps []*tiers.Pending) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for i := range o.own {
-		if o.own[i].number < n {
-			ps = append(ps, o.own[i].Pending)
+	for i := range o.txns {
+		if o.txns[i].number < n {
+			ps = append(ps, o.txns[i].Pending)
 		}
 	}
 	return ps

@@ -36,7 +36,7 @@ func entriesOf(g *groupCommit, now time.Time, entries int, after ...time.Duratio
 			}
 			now = until
 		}
-		g.goes(queued, now)
+		g.proposed(queued, now)
 		carried = append(carried, queued)
 		queued = 0
 		for ; next < len(after); next++ { // they come while it is in flight
@@ -44,10 +44,10 @@ func entriesOf(g *groupCommit, now time.Time, entries int, after ...time.Duratio
 				since = landed.Add(after[next])
 			}
 			queued++
-			g.missed(1)
+			g.arrivedLate(1)
 		}
 		now = now.Add(flightTime)
-		g.landed(now)
+		g.committed(now)
 	}
 	return carried
 }
@@ -67,9 +67,9 @@ func TestGroupCommit(t *testing.T) {
 			if w := g.wait(1, now, now); w != 0 {
 				t.Fatalf("waits %v", w)
 			}
-			g.goes(1, now)
+			g.proposed(1, now)
 			now = now.Add(flightTime)
-			g.landed(now)
+			g.committed(now)
 		}
 	})
 	t.Run("two that write together share an entry", func(t *testing.T) {
@@ -99,9 +99,9 @@ func TestGroupCommit(t *testing.T) {
 			} else if w > 0 {
 				waits++
 			}
-			g.goes(1, now)
+			g.proposed(1, now)
 			now = now.Add(flightTime)
-			g.landed(now)
+			g.committed(now)
 		}
 		if waits == 0 || waits > gatherMisses {
 			t.Errorf("waited %d times, want at most %d", waits, gatherMisses)
@@ -110,8 +110,8 @@ func TestGroupCommit(t *testing.T) {
 	t.Run("enough is enough", func(t *testing.T) {
 		var g groupCommit
 		now := time.Unix(1, 0)
-		g.goes(1000, now)
-		g.landed(now.Add(flightTime))
+		g.proposed(1000, now)
+		g.committed(now.Add(flightTime))
 		if w := g.wait(gatherTxns, now, now); w != 0 {
 			t.Errorf("%d txns wait %v for more", gatherTxns, w)
 		}

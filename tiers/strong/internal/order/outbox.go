@@ -20,8 +20,8 @@ const (
 // placed between them. Its methods may be called concurrently.
 type Outbox struct {
 	mu   sync.Mutex
-	own  []Txn  // guarded by mu; unanswered, ascending numbers without gaps
-	room []Txn  // guarded by mu; empty; all memory of own
+	txns []Txn  // guarded by mu; unanswered, ascending numbers without gaps
+	buf  []Txn  // guarded by mu; empty; all memory of own
 	next uint64 // guarded by mu; the number of the next txn
 	// Guarded by mu; the number of each session's last txn in own.
 	last     map[tiers.SessionID]uint64
@@ -29,7 +29,7 @@ type Outbox struct {
 	answered uint64 // guarded by mu; the last number applied here
 	closed   error  // guarded by mu; why nothing is accepted any more
 	// behind has the local reads that wait for the txn with that number. Guarded by mu.
-	behind map[uint64][]*Read
+	readsAfter map[uint64][]*Read
 	// linear has the linearizable reads that still wait for their round, in the order they came.
 	// Guarded by mu.
 	linear []*Read
@@ -61,7 +61,7 @@ type Txn struct {
 func NewOutbox() *Outbox {
 	return &Outbox{
 		next: 1, cursor: 1, last: make(map[tiers.SessionID]uint64),
-		behind: make(map[uint64][]*Read), wake: notify.NewSignal(),
+		readsAfter: make(map[uint64][]*Read), wake: notify.NewSignal(),
 	}
 }
 
@@ -99,21 +99,21 @@ func (o *Outbox) Add(txn tiers.Txn, size int, now time.Time, from tree.Origin) *
 // push appends to own, whose beginning moves on with the answers. At the end of its memory it goes
 // on in front, or in other memory if that has become too small or much too big. Callers hold mu.
 func (o *Outbox) push(x Txn) {
-	if n := len(o.own); n == cap(o.own) {
-		left := o.own
-		if size := cap(o.room); n > size/2 || n < size/64 {
-			o.room = make([]Txn, 0, 16+4*n)
-			o.own = append(o.room, left...)
+	if n := len(o.txns); n == cap(o.txns) {
+		left := o.txns
+		if size := cap(o.buf); n > size/2 || n < size/64 {
+			o.buf = make([]Txn, 0, 16+4*n)
+			o.txns = append(o.buf, left...)
 		} else {
-			o.own = append(o.room, left...)
+			o.txns = append(o.buf, left...)
 			clear(left)
 		}
 	}
-	o.own = append(o.own, x)
+	o.txns = append(o.txns, x)
 }
 
 // underWay is the cost of what has no answer yet.
-func (o *Outbox) underWay() int64 { return o.given.Load() - o.done.Load() }
+func (o *Outbox) inFlightCost() int64 { return o.given.Load() - o.done.Load() }
 
 // leave is called for each txn that leaves own. Callers hold mu.
 func (o *Outbox) leave(x *Txn) {
@@ -135,13 +135,13 @@ func (o *Outbox) Unanswered(id tiers.SessionID) bool {
 func (o *Outbox) Answer(n uint64) (p *tiers.Pending, reads []*Read) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for len(o.own) > 0 && o.own[0].number <= n {
-		if o.own[0].number == n {
-			p = o.own[0].Pending
+	for len(o.txns) > 0 && o.txns[0].number <= n {
+		if o.txns[0].number == n {
+			p = o.txns[0].Pending
 		}
-		o.leave(&o.own[0])
-		o.own[0] = Txn{}
-		o.own = o.own[1:]
+		o.leave(&o.txns[0])
+		o.txns[0] = Txn{}
+		o.txns = o.txns[1:]
 	}
 	if n > o.answered {
 		o.answered = n
@@ -158,7 +158,7 @@ func (o *Outbox) Answer(n uint64) (p *tiers.Pending, reads []*Read) {
 func (o *Outbox) Rewind() {
 	o.mu.Lock()
 	o.cursor = o.answered + 1
-	pending := len(o.own) > 0
+	pending := len(o.txns) > 0
 	o.mu.Unlock()
 	if pending {
 		o.Signal()
@@ -169,19 +169,19 @@ func (o *Outbox) Rewind() {
 func (o *Outbox) Next(from tree.Origin, now time.Time) (b *tree.Batch, size int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.own) == 0 {
+	if len(o.txns) == 0 {
 		return nil, 0
 	}
-	i := int(o.cursor - o.own[0].number)
-	if o.cursor < o.own[0].number {
+	i := int(o.cursor - o.txns[0].number)
+	if o.cursor < o.txns[0].number {
 		i = 0
 	}
-	if i == len(o.own) {
+	if i == len(o.txns) {
 		return nil, 0
 	}
-	b = &tree.Batch{Origin: from, Txns: make([]tiers.Txn, 0, min(len(o.own)-i, MaxBatchTxns))}
-	for ; i < len(o.own) && len(b.Txns) < MaxBatchTxns; i++ {
-		t := &o.own[i]
+	b = &tree.Batch{Origin: from, Txns: make([]tiers.Txn, 0, min(len(o.txns)-i, MaxBatchTxns))}
+	for ; i < len(o.txns) && len(b.Txns) < MaxBatchTxns; i++ {
+		t := &o.txns[i]
 		if size+t.size > MaxBatchBytes && len(b.Txns) > 0 {
 			break
 		}
@@ -201,17 +201,17 @@ func (o *Outbox) Next(from tree.Origin, now time.Time) (b *tree.Batch, size int)
 func (o *Outbox) Unheard(now time.Time, timeout time.Duration) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.own) == 0 || o.own[0].sentAt.IsZero() || now.Sub(o.own[0].sentAt) <= timeout {
+	if len(o.txns) == 0 || o.txns[0].sentAt.IsZero() || now.Sub(o.txns[0].sentAt) <= timeout {
 		return false
 	}
 	size := 0
-	for i := range o.own {
-		if o.own[i].sentAt.IsZero() {
+	for i := range o.txns {
+		if o.txns[i].sentAt.IsZero() {
 			break
 		}
-		size += o.own[i].size
+		size += o.txns[i].size
 	}
-	return now.Sub(o.own[0].sentAt) > timeout+Longer(size)
+	return now.Sub(o.txns[0].sentAt) > timeout+Longer(size)
 }
 
 // SkipTo moves past own txns whose answers were lost in a snapshot from the leader: they were
@@ -220,15 +220,15 @@ func (o *Outbox) Unheard(now time.Time, timeout time.Duration) bool {
 func (o *Outbox) SkipTo(n uint64) (unknown []*tiers.Pending, reads []*Read) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for len(o.own) > 0 && o.own[0].number <= n {
-		unknown = append(unknown, o.own[0].Pending)
-		o.leave(&o.own[0])
-		o.own[0] = Txn{}
-		o.own = o.own[1:]
+	for len(o.txns) > 0 && o.txns[0].number <= n {
+		unknown = append(unknown, o.txns[0].Pending)
+		o.leave(&o.txns[0])
+		o.txns[0] = Txn{}
+		o.txns = o.txns[1:]
 	}
 	o.answered = max(o.answered, n)
 	o.cursor = max(o.cursor, n+1)
-	for m := range o.behind {
+	for m := range o.readsAfter {
 		if m <= n {
 			reads = o.release(reads, m)
 		}
@@ -249,8 +249,8 @@ func (o *Outbox) Overdue(t time.Time) (
 ) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for i := range o.own {
-		x := &o.own[i]
+	for i := range o.txns {
+		x := &o.txns[i]
 		switch {
 		case x.queuedAt.Add(Longer(x.size)).After(t) || x.Txn.Request == tree.Withdrawn:
 			continue
@@ -287,8 +287,8 @@ func (x *Txn) withdraw() {
 // recount finds the last txn of each session again. Callers hold mu.
 func (o *Outbox) recount() {
 	clear(o.last)
-	for i := range o.own {
-		if x := &o.own[i]; x.Txn.Request != tree.Withdrawn {
+	for i := range o.txns {
+		if x := &o.txns[i]; x.Txn.Request != tree.Withdrawn {
 			o.last[x.Txn.Session] = x.number
 		}
 	}
@@ -299,10 +299,10 @@ func (o *Outbox) Close(why error) (txns []*tiers.Pending, reads []*Read) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.closed = why
-	for _, x := range o.own {
+	for _, x := range o.txns {
 		txns = append(txns, x.Pending)
 	}
-	for _, fs := range o.behind {
+	for _, fs := range o.readsAfter {
 		reads = append(reads, fs...)
 	}
 	for _, f := range o.linear {
@@ -311,7 +311,7 @@ func (o *Outbox) Close(why error) (txns []*tiers.Pending, reads []*Read) {
 			reads = append(reads, f)
 		}
 	}
-	o.own, o.behind, o.linear = nil, nil, nil
+	o.txns, o.readsAfter, o.linear = nil, nil, nil
 	clear(o.last)
 	return txns, reads
 }
@@ -327,5 +327,5 @@ func (o *Outbox) Given() uint64 {
 func (o *Outbox) Passed(n uint64) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return len(o.own) == 0 || o.own[0].number > n
+	return len(o.txns) == 0 || o.txns[0].number > n
 }

@@ -27,14 +27,14 @@ var ErrBusy = errors.New("the leader has too much queued")
 // Queue packs what all members sent to this leader into raft entries. Its methods may be called
 // concurrently.
 type Queue struct {
-	mu     sync.Mutex
-	queue  []queuedBatch // guarded by mu; in order of arrival
-	queued int           // guarded by mu; txns in queue
-	bytes  int           // guarded by mu; in queue, about
-	since  time.Time     // guarded by mu; when the oldest in queue came
-	flying bool          // guarded by mu; nothing was committed since the last entry went
-	group  groupCommit   // guarded by mu
-	wake   notify.Signal
+	mu       sync.Mutex
+	queue    []queuedBatch // guarded by mu; in order of arrival
+	queued   int           // guarded by mu; txns in queue
+	bytes    int           // guarded by mu; in queue, about
+	since    time.Time     // guarded by mu; when the oldest in queue came
+	inFlight bool          // guarded by mu; nothing was committed since the last entry went
+	group    groupCommit   // guarded by mu
+	wake     notify.Signal
 }
 
 type queuedBatch struct {
@@ -62,8 +62,8 @@ func (q *Queue) Add(b *tree.Batch) error {
 	q.queue = append(q.queue, queuedBatch{b, size})
 	q.queued += len(b.Txns)
 	q.bytes += size
-	if q.flying {
-		q.group.missed(len(b.Txns))
+	if q.inFlight {
+		q.group.arrivedLate(len(b.Txns))
 	}
 	q.mu.Unlock()
 	q.Signal()
@@ -81,9 +81,9 @@ func (q *Queue) Signal() {
 // Landed notes that an entry is committed, or lost: the next one may go.
 func (q *Queue) Landed() {
 	q.mu.Lock()
-	if q.flying {
-		q.flying = false
-		q.group.landed(time.Now())
+	if q.inFlight {
+		q.inFlight = false
+		q.group.committed(time.Now())
 	}
 	q.mu.Unlock()
 	q.Signal()
@@ -96,7 +96,7 @@ func (q *Queue) Hold(now time.Time) time.Duration {
 	if len(q.queue) == 0 || q.queued >= holdTxns {
 		return 0
 	}
-	if !q.flying {
+	if !q.inFlight {
 		return q.group.wait(q.queued, q.since, now)
 	}
 	return max(0, HoldTime-now.Sub(q.since))
@@ -132,7 +132,7 @@ func (q *Queue) Next() (e *tree.Entry, size int) {
 	}
 	q.queued -= txns
 	q.bytes -= size
-	q.flying = true
-	q.group.goes(txns, time.Now())
+	q.inFlight = true
+	q.group.proposed(txns, time.Now())
 	return e, size
 }

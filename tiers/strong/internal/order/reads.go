@@ -36,7 +36,7 @@ func (o *Outbox) PlaceOf(p *tiers.Pending, session tiers.SessionID) (number uint
 	if n == 0 {
 		return 0, false
 	}
-	if _, _, told := o.own[n-o.own[0].number].Pending.Result(); told {
+	if _, _, told := o.txns[n-o.txns[0].number].Pending.Result(); told {
 		return 0, false // that its outcome is unknown
 	}
 	return n, false
@@ -51,7 +51,7 @@ func (o *Outbox) Reached(p *tiers.Pending, session tiers.SessionID) (bool, error
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	// An answered p may be a txn whose outcome is unknown, and that is still under way.
-	return o.closed != nil || len(o.own) == 0 ||
+	return o.closed != nil || len(o.txns) == 0 ||
 		p == nil && (session == 0 || o.last[session] == 0), o.closed
 }
 
@@ -74,7 +74,7 @@ func (o *Outbox) find(p *tiers.Pending) (number uint64, read, found bool) {
 		return 0, false, false
 	}
 	at := p.Place()
-	if h, ok := at.Order.(*held); ok {
+	if h, ok := at.Order.(*heldCall); ok {
 		if p = h.in.Load(); p == nil {
 			return 0, false, false
 		}
@@ -89,8 +89,8 @@ func (o *Outbox) find(p *tiers.Pending) (number uint64, read, found bool) {
 		return 0, false, false
 	case kind == placeRound:
 		return number, true, true
-	case len(o.own) == 0 || number < o.own[0].number,
-		o.own[number-o.own[0].number].Txn.Request == tree.Withdrawn:
+	case len(o.txns) == 0 || number < o.txns[0].number,
+		o.txns[number-o.txns[0].number].Txn.Request == tree.Withdrawn:
 		return 0, false, false
 	}
 	return number, false, true
@@ -108,7 +108,7 @@ func (o *Outbox) FollowLocal(f *Read) (waits bool, err error) {
 		return false, nil
 	}
 	f.Pending.SetPlace(o.placeAt(f.After, placeLocal))
-	o.behind[f.After] = append(o.behind[f.After], f)
+	o.readsAfter[f.After] = append(o.readsAfter[f.After], f)
 	return true, nil
 }
 
@@ -141,7 +141,7 @@ func (o *Outbox) TakeDue(due, fs []*Read) []*Read {
 		switch {
 		case f.taken:
 		case f.After > o.answered:
-			o.behind[f.After] = append(o.behind[f.After], f)
+			o.readsAfter[f.After] = append(o.readsAfter[f.After], f)
 		default:
 			f.taken = true
 			due = append(due, f)
@@ -219,12 +219,12 @@ func (o *Outbox) PlacedBefore(n uint64) []*Read {
 
 // release claims the local reads behind own txn n. Callers hold mu.
 func (o *Outbox) release(to []*Read, n uint64) []*Read {
-	for _, f := range o.behind[n] {
+	for _, f := range o.readsAfter[n] {
 		if !f.taken {
 			f.taken = true
 			to = append(to, f)
 		}
 	}
-	delete(o.behind, n)
+	delete(o.readsAfter, n)
 	return to
 }

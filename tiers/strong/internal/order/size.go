@@ -14,12 +14,12 @@ const (
 	smallBytes = 1 << 20
 	// slowNetwork is how many bytes a second the slowest network carries with which a cluster shall
 	// still work.
-	slowNetwork = 1 << 20
+	minNetworkRate = 1 << 20
 )
 
 // Longer returns how much longer a request of that size may take than a small one.
 func Longer(size int) time.Duration {
-	return time.Duration(max(0, size-smallBytes)) * time.Second / slowNetwork
+	return time.Duration(max(0, size-smallBytes)) * time.Second / minNetworkRate
 }
 
 // Size returns about how many bytes txn takes in the log.

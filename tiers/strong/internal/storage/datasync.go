@@ -15,8 +15,8 @@ import (
 // segment, and into blocks that were written before.
 type dataFS struct {
 	types.VFS
-	removals *removals
-	marks    *marker
+	removals *remover
+	marks    *markWriter
 }
 
 var _ types.VFS = dataFS{}
@@ -44,7 +44,7 @@ func (d dataFS) segment(name string, f types.WritableFile, err error) (types.Wri
 	}
 	s := &segmentFile{WritableFile: f, flush: dataSync(f)}
 	if info, ok := segmentOf(name); ok {
-		s.note = func(end int64) { d.marks.flushed(info.ID, uint64(end)) }
+		s.onSync = func(end int64) { d.marks.flushed(info.ID, uint64(end)) }
 	}
 	if f, ok := f.(interface{ Stat() (os.FileInfo, error) }); ok {
 		info, err := f.Stat()
@@ -65,19 +65,19 @@ type segmentFile struct {
 	size    int64        // 0: not known
 	cleared int64        // the blocks before it were written; the writer's
 	end     int64        // of what was written; the writer's
-	note    func(end int64)
+	onSync  func(end int64)
 }
 
 // clearAhead is how much is written at once of what a segment will need. The first write to a block
 // of a file changes also what the file system notes about the file, and each flush would wait for
 // that too; PostgreSQL fills its log's segments with zeros for the same reason.
-const clearAhead = 64 << 10
+const zeroFillSize = 64 << 10
 
-var zeros [clearAhead]byte
+var zeros [zeroFillSize]byte
 
 func (f *segmentFile) WriteAt(b []byte, at int64) (int, error) {
 	if end := at + int64(len(b)); end > f.cleared {
-		cleared := min(f.size, (end/clearAhead+1)*clearAhead)
+		cleared := min(f.size, (end/zeroFillSize+1)*zeroFillSize)
 		if cleared > end {
 			if _, err := f.WritableFile.WriteAt(zeros[:cleared-end], end); err != nil {
 				return 0, fmt.Errorf("clear what follows in a segment: %w", err)
@@ -97,8 +97,8 @@ func (f *segmentFile) Sync() error {
 	}
 	err := flush()
 	f.flushed.Store(err == nil)
-	if err == nil && f.note != nil {
-		f.note(f.end)
+	if err == nil && f.onSync != nil {
+		f.onSync(f.end)
 	}
 	return err
 }

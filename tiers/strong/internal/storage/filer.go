@@ -37,7 +37,7 @@ func (f filer) Open(info types.SegmentInfo) (types.SegmentReader, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &frames{file, (&segmentIndex{info: info, file: file}).offset}, nil
+	return &frameReader{file, (&segmentIndex{info: info, file: file}).offset}, nil
 }
 
 // segmentIndex has the offsets of the entries of a full segment, which are in the file, in 4 bytes
@@ -95,13 +95,13 @@ func (f filer) tail(
 	if err != nil {
 		return nil, errors.Join(err, w.Close())
 	}
-	return tail{w, &frames{file, index.OffsetForFrame}}, nil
+	return tail{w, &frameReader{file, index.OffsetForFrame}}, nil
 }
 
 // tail is the segment that is written.
 type tail struct {
 	types.SegmentWriter
-	frames *frames
+	frames *frameReader
 }
 
 func (t tail) GetLog(entry uint64) (*types.PooledBuffer, error) { return t.frames.GetLog(entry) }
@@ -109,23 +109,23 @@ func (t tail) GetLog(entry uint64) (*types.PooledBuffer, error) { return t.frame
 func (t tail) Close() error { return errors.Join(t.SegmentWriter.Close(), t.frames.Close()) }
 
 // frames reads the entries of a segment. It may be used concurrently.
-type frames struct {
+type frameReader struct {
 	types.ReadableFile
 	// Of its frame; types.ErrNotFound: it is not in the segment.
 	offset func(entry uint64) (uint32, error)
 }
 
 // frameRoom is enough for most entries.
-const frameRoom = 1 << 10
+const frameBufferSize = 1 << 10
 
-var frameBuffers = sync.Pool{New: func() any { return new([frameRoom]byte) }}
+var frameBuffers = sync.Pool{New: func() any { return new([frameBufferSize]byte) }}
 
-func (f *frames) GetLog(entry uint64) (*types.PooledBuffer, error) {
+func (f *frameReader) GetLog(entry uint64) (*types.PooledBuffer, error) {
 	at, err := f.offset(entry)
 	if err != nil {
 		return nil, err
 	}
-	room := frameBuffers.Get().(*[frameRoom]byte)
+	room := frameBuffers.Get().(*[frameBufferSize]byte)
 	free := func() { frameBuffers.Put(room) }
 	n, err := f.ReadAt(room[:], int64(at))
 	if err != nil && !errors.Is(err, io.EOF) { // the last frame may end before the room does

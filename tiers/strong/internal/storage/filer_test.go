@@ -18,7 +18,7 @@ func TestEntriesOfAllSizes(t *testing.T) {
 	d := newDiskLog(t)
 	dice := rand.New(rand.NewPCG(1, 2))
 	sizes := []int{
-		0, 1, 3, frameRoom - 40, frameRoom - 8, frameRoom, frameRoom + 1, 40 << 10, 64 << 10,
+		0, 1, 3, frameBufferSize - 40, frameBufferSize - 8, frameBufferSize, frameBufferSize + 1, 40 << 10, 64 << 10,
 		70 << 10,
 	}
 	var all [][]byte // entry i+1

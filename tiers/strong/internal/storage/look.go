@@ -12,8 +12,8 @@ import (
 )
 
 // found is what a start finds in a directory.
-type found struct {
-	stable stableFacts
+type dirScan struct {
+	stable stableState
 	log    logScan
 }
 
@@ -22,7 +22,7 @@ type found struct {
 //
 // stable.db is made last. So where it is, the rest must be; and where it is not, either nothing was
 // ever stored, as the first start did not come so far, or it is lost.
-func look(o Options) (x found, err error) {
+func scanDir(o Options) (x dirScan, err error) {
 	stable, dir := filepath.Join(o.Dir, stableFile), filepath.Join(o.Dir, logDir)
 	began, err := exists(stable)
 	if err != nil {
@@ -48,7 +48,7 @@ func look(o Options) (x found, err error) {
 		return x, fmt.Errorf("%w: %s is gone, and this member has had state: "+
 			"there it keeps how it has voted and how often it has started", ErrCorrupt, stable)
 	}
-	end, err := x.follows(o, snapshots)
+	end, err := x.checkSnapshots(o, snapshots)
 	if err != nil {
 		return x, err
 	}
@@ -61,7 +61,7 @@ func look(o Options) (x found, err error) {
 
 // follows looks for the newest snapshot that is whole, from which the log leads on, and returns the
 // last entry of both.
-func (x *found) follows(o Options, snapshots []snapshotFile) (end uint64, err error) {
+func (x *dirScan) checkSnapshots(o Options, snapshots []snapshotFile) (end uint64, err error) {
 	end = x.log.last
 	var errs []error
 	for _, s := range snapshots {
@@ -109,7 +109,7 @@ func readMeta(dir string, began bool) (state types.PersistentState, err error) {
 	case !there:
 		return state, nil
 	}
-	err = intact(func() (err error) {
+	err = catchCorruption(func() (err error) {
 		meta := new(metadb.BoltMetaDB)
 		state, err = meta.Load(dir)
 		return errors.Join(err, meta.Close())

@@ -20,7 +20,7 @@ import (
 // it has written.
 //
 // The file has the segment's number, the end in bytes, and the CRC-32C of both.
-type mark struct {
+type syncMark struct {
 	segment uint64
 	end     uint64
 }
@@ -31,41 +31,41 @@ const (
 )
 
 // readMark reads the mark in a log's directory. One that is not there, or damaged, says nothing.
-func readMark(dir string) (m mark, ok bool) {
+func readMark(dir string) (m syncMark, ok bool) {
 	b, err := os.ReadFile(filepath.Join(dir, markFile))
 	if err != nil || len(b) != markSize {
-		return mark{}, false
+		return syncMark{}, false
 	}
 	if crc32.Checksum(b[:16], castagnoli) != binary.LittleEndian.Uint32(b[16:]) {
-		return mark{}, false
+		return syncMark{}, false
 	}
-	return mark{binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint64(b[8:])}, true
+	return syncMark{binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint64(b[8:])}, true
 }
 
 // marker writes the mark.
-type marker struct {
+type markWriter struct {
 	mu   sync.Mutex
 	file *os.File // guarded by mu; nil: no marks are written
-	last mark     // guarded by mu
+	last syncMark // guarded by mu
 }
 
 // openMarker opens the file for marks. Without one, as on a full disk, none are written.
-func openMarker(dir string) (*marker, error) {
+func openMarker(dir string) (*markWriter, error) {
 	f, err := os.OpenFile(filepath.Join(dir, markFile), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
-		return &marker{}, fmt.Errorf("note what is flushed: %w", err)
+		return &markWriter{}, fmt.Errorf("note what is flushed: %w", err)
 	}
-	return &marker{file: f}, nil
+	return &markWriter{file: f}, nil
 }
 
 // flushed notes that a segment is on the disk up to end. That it can't be noted harms nothing.
-func (m *marker) flushed(segment, end uint64) {
+func (m *markWriter) flushed(segment, end uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.file == nil || segment < m.last.segment || segment == m.last.segment && end <= m.last.end {
 		return
 	}
-	m.last = mark{segment, end}
+	m.last = syncMark{segment, end}
 	var b [markSize]byte
 	binary.LittleEndian.PutUint64(b[:], segment)
 	binary.LittleEndian.PutUint64(b[8:], end)
@@ -74,7 +74,7 @@ func (m *marker) flushed(segment, end uint64) {
 }
 
 // Close implements io.Closer.
-func (m *marker) Close() error {
+func (m *markWriter) Close() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.file == nil {

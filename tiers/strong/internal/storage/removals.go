@@ -17,7 +17,7 @@ import (
 // else. A file system may tell the disk at once what has become free, and flushes wait for that: 60
 // to 70 ms for a snapshot of a million znodes. So a file is made shorter piece by piece first. What
 // a crash leaves of them is removed at the next start.
-type removals struct {
+type remover struct {
 	log hclog.Logger // constant
 	// Files that open has opened: as long as there are any, none is made shorter.
 	reading atomic.Int32
@@ -25,16 +25,16 @@ type removals struct {
 
 	mu    sync.Mutex
 	queue []func()      // guarded by mu; one for each file that waits
-	none  chan struct{} // guarded by mu; closed when run ends; nil: it does not run
+	idle  chan struct{} // guarded by mu; closed when run ends; nil: it does not run
 }
 
 const (
-	removedAtOnce = 1 << 20 // bytes
-	removalPause  = 2 * time.Millisecond
+	truncateStep = 1 << 20 // bytes
+	removalPause = 2 * time.Millisecond
 )
 
 // remove removes the files in or at path, then calls last, which removes path itself.
-func (r *removals) remove(path string, last func() error) {
+func (r *remover) remove(path string, last func() error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.queue = append(r.queue, func() {
@@ -51,19 +51,19 @@ func (r *removals) remove(path string, last func() error) {
 			)
 		}
 	})
-	if r.none == nil {
-		r.none = make(chan struct{})
+	if r.idle == nil {
+		r.idle = make(chan struct{})
 		go r.run()
 	}
 }
 
 // run removes one after the other until nothing is left; wait waits for it.
-func (r *removals) run() {
+func (r *remover) run() {
 	for {
 		r.mu.Lock()
 		if len(r.queue) == 0 {
-			close(r.none)
-			r.none = nil
+			close(r.idle)
+			r.idle = nil
 			r.mu.Unlock()
 			return
 		}
@@ -75,13 +75,13 @@ func (r *removals) run() {
 }
 
 // shorten takes away all that a file holds, with pauses.
-func (r *removals) shorten(path string) error {
+func (r *remover) shorten(path string) error {
 	info, err := os.Stat(path)
 	if err != nil {
 		return err
 	}
 	for size := info.Size(); size > 0 && r.reading.Load() == 0 && !r.hurry.Load(); {
-		size = max(0, size-removedAtOnce)
+		size = max(0, size-truncateStep)
 		if err := os.Truncate(path, size); err != nil {
 			return err
 		}
@@ -91,7 +91,7 @@ func (r *removals) shorten(path string) error {
 }
 
 // open opens a file for reading that may be removed meanwhile. Its reader gets all of it.
-func (r *removals) open(path string) (io.ReadCloser, error) {
+func (r *remover) open(path string) (io.ReadCloser, error) {
 	r.reading.Add(1)
 	f, err := os.Open(path)
 	if err != nil {
@@ -103,7 +103,7 @@ func (r *removals) open(path string) (io.ReadCloser, error) {
 
 type readFile struct {
 	*os.File
-	removals *removals
+	removals *remover
 }
 
 func (f readFile) Close() error {
@@ -115,9 +115,9 @@ func (f readFile) Close() error {
 }
 
 // wait waits until nothing is being removed, and has it done without pauses.
-func (r *removals) wait() {
+func (r *remover) wait() {
 	r.mu.Lock()
-	none := r.none
+	none := r.idle
 	r.mu.Unlock()
 	if none != nil {
 		r.hurry.Store(true)
@@ -127,7 +127,7 @@ func (r *removals) wait() {
 }
 
 // Close implements io.Closer.
-func (r *removals) Close() error {
+func (r *remover) Close() error {
 	r.wait()
 	return nil
 }

@@ -15,11 +15,11 @@ import (
 func TestRemovals(t *testing.T) {
 	for _, read := range []bool{false, true} {
 		path := filepath.Join(t.TempDir(), "old")
-		const size = 5*removedAtOnce + 7
+		const size = 5*truncateStep + 7
 		if err := os.WriteFile(path, make([]byte, size), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		r := &removals{log: hclog.NewNullLogger()}
+		r := &remover{log: hclog.NewNullLogger()}
 		var reader io.ReadCloser
 		var err error
 		if read {

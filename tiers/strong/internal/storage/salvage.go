@@ -26,7 +26,7 @@ type Remains struct {
 	// Damage says what is damaged or gone, and names the files. What a crash leaves unfinished is
 	// none.
 	Damage   []string
-	segments []readable
+	segments []readableSegment
 	last     uint64 // entry that is known of
 }
 
@@ -40,7 +40,7 @@ type Snapshot struct {
 func (s *Snapshot) Open() (io.ReadCloser, error) { return os.Open(s.path) }
 
 // readable is what can be read of a segment: the entries first to last.
-type readable struct {
+type readableSegment struct {
 	path        string
 	base        uint64 // the first in the file
 	first, last uint64
@@ -145,7 +145,7 @@ func (x *Remains) addSegment(dir string, info types.SegmentInfo, tail bool) erro
 		last = min(last, info.MaxIndex)
 	}
 	if last >= info.MinIndex && s.entries > 0 {
-		x.segments = append(x.segments, readable{path, info.BaseIndex, info.MinIndex, last})
+		x.segments = append(x.segments, readableSegment{path, info.BaseIndex, info.MinIndex, last})
 		x.last = max(x.last, last)
 	}
 	return nil

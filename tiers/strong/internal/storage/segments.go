@@ -36,7 +36,7 @@ type segmentScan struct {
 	entries uint64 // committed
 	end     int    // of the last commit
 	index   uint64 // where the offsets begin, when the segment is full; 0: it is not
-	rest    bool   // there is something behind end: a write that was not finished
+	torn    bool   // there is something behind end: a write that was not finished
 }
 
 // scanSegment reads a whole segment. Error: something does not match its checksum, and is followed
@@ -51,11 +51,11 @@ func scanSegment(b []byte) (s segmentScan, err error) {
 	}
 	for _, x := range b[s.end:] {
 		if x != 0 {
-			s.rest = true
+			s.torn = true
 			break
 		}
 	}
-	if !s.rest {
+	if !s.torn {
 		return s, nil
 	}
 	for at := s.end; at+frameHeader <= len(b); at += frameHeader {
@@ -105,10 +105,10 @@ func scanBatch(b []byte, begin int) (entries, index uint64, end int) {
 // lastSegment is the end of a log, and what it needs before raft-wal can go on with it.
 type lastSegment struct {
 	segmentScan
-	info  types.SegmentInfo
-	path  string
-	b     []byte // what the file holds; nil: there is none yet, raft-wal makes it
-	known int    // it is on the disk up to here
+	info   types.SegmentInfo
+	path   string
+	b      []byte // what the file holds; nil: there is none yet, raft-wal makes it
+	synced int    // it is on the disk up to here
 }
 
 // logScan is what a log holds.
@@ -164,7 +164,7 @@ func scanLog(dir string, state types.PersistentState, all bool) (x logScan, err 
 		case !tail:
 			continue
 		}
-		if s.rest && s.end == 0 && len(b) >= 4 {
+		if s.torn && s.end == 0 && len(b) >= 4 {
 			// No unfinished write leaves another beginning than zeros or the format's.
 			if magic := binary.LittleEndian.Uint32(b); magic != 0 && magic != segmentMagic {
 				return x, fmt.Errorf("%w: %s does not begin as a segment does", ErrCorrupt, path)
@@ -173,7 +173,7 @@ func scanLog(dir string, state types.PersistentState, all bool) (x logScan, err 
 		if s.entries > 0 {
 			x.last = end
 		}
-		x.tail = lastSegment{segmentScan: s, info: info, path: path, b: b, known: known}
+		x.tail = lastSegment{segmentScan: s, info: info, path: path, b: b, synced: known}
 	}
 	if x.last < x.first {
 		x.first, x.last = 0, 0
@@ -189,16 +189,16 @@ func scanLog(dir string, state types.PersistentState, all bool) (x logScan, err 
 //   - An unfinished write at the end is removed. If it was to fill the segment, the same would
 //     follow.
 //   - What is whole, but was perhaps never flushed, is: raft tells others what it finds in its log.
-func (x *logScan) ready(w *walFile) error {
+func (x *logScan) repair(w *walFile) error {
 	t := &x.tail
 	if t.b == nil {
 		return nil
 	}
-	if t.rest {
+	if t.torn {
 		w.log.Warn("removes an unfinished write from the end of the log",
 			"segment", t.path, "after", t.end)
 	}
-	if err := t.settle(w.flush); err != nil {
+	if err := t.rewriteTail(w.flush); err != nil {
 		return fmt.Errorf("make the end of the log durable: %w", err)
 	}
 	w.marks.flushed(t.info.ID, uint64(t.end))
@@ -219,7 +219,7 @@ func (x *logScan) ready(w *walFile) error {
 // settle writes zeros over what is behind the end, which takes no room on the disk and frees none,
 // and flushes what is before it. That is written once more, as a flush that has failed before may
 // have left it in memory as if it were on the disk.
-func (t *lastSegment) settle(flush func(*os.File) error) error {
+func (t *lastSegment) rewriteTail(flush func(*os.File) error) error {
 	n := len(t.b)
 	for n > t.end && t.b[n-1] == 0 {
 		n--
@@ -231,8 +231,8 @@ func (t *lastSegment) settle(flush func(*os.File) error) error {
 	if n > t.end {
 		_, err = f.WriteAt(make([]byte, n-t.end), int64(t.end))
 	}
-	if err == nil && t.end > t.known {
-		_, err = f.WriteAt(t.b[t.known:t.end], int64(t.known))
+	if err == nil && t.end > t.synced {
+		_, err = f.WriteAt(t.b[t.synced:t.end], int64(t.synced))
 	}
 	dir, openErr := os.Open(filepath.Dir(t.path))
 	if openErr != nil {

@@ -155,7 +155,7 @@ func (d *diskLog) tail() (path string, b []byte, end int) {
 		d.t.Fatal(err)
 	}
 	s, err := scanSegment(b)
-	if err != nil || s.rest {
+	if err != nil || s.torn {
 		d.t.Fatalf("%+v, %v", s, err)
 	}
 	return path, b, s.end
@@ -394,7 +394,7 @@ func FuzzScanSegment(f *testing.F) {
 // opened again.
 func TestSegmentFlushes(t *testing.T) {
 	dir := t.TempDir()
-	vfs := dataFS{fs.New(), new(removals), new(marker)}
+	vfs := dataFS{fs.New(), new(remover), new(markWriter)}
 	f, err := vfs.Create(dir, "segment", 1<<16)
 	if err != nil {
 		t.Fatal(err)
@@ -434,9 +434,9 @@ func TestSegmentFlushes(t *testing.T) {
 // What is cleared ahead of the writer is never something that was written, nor behind the segment's
 // end; also when a segment is opened again.
 func TestSegmentIsClearedAhead(t *testing.T) {
-	const size = 5*clearAhead/2 + 77
+	const size = 5*zeroFillSize/2 + 77
 	dir := t.TempDir()
-	vfs := dataFS{fs.New(), new(removals), new(marker)}
+	vfs := dataFS{fs.New(), new(remover), new(markWriter)}
 	f, err := vfs.Create(dir, "segment", size)
 	if err != nil {
 		t.Fatal(err)
@@ -444,7 +444,7 @@ func TestSegmentIsClearedAhead(t *testing.T) {
 	want := make([]byte, size)
 	random := rand.New(rand.NewPCG(1, 2))
 	for at := 0; at < size; {
-		b := want[at:min(size, at+1+random.IntN(clearAhead/3))]
+		b := want[at:min(size, at+1+random.IntN(zeroFillSize/3))]
 		for i := range b {
 			b[i] = byte(1 + random.IntN(255))
 		}

@@ -33,11 +33,11 @@ const (
 type Snapshots struct {
 	*raft.FileSnapshotStore
 	dir      string
-	removals *removals
+	removals *remover
 }
 
 func newSnapshots(parent string, log hclog.Logger) (*Snapshots, error) {
-	s := &Snapshots{dir: filepath.Join(parent, snapshotsDir), removals: &removals{log: log}}
+	s := &Snapshots{dir: filepath.Join(parent, snapshotsDir), removals: &remover{log: log}}
 	// Raft's store would remove old ones at once, and before the new one is known to be good.
 	store, err := raft.NewFileSnapshotStoreWithLogger(parent, 4*snapshotsKept, log)
 	if err != nil {

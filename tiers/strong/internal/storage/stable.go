@@ -33,15 +33,15 @@ var (
 )
 
 // stableFacts is what the checks of a start need of the stable store.
-type stableFacts struct {
+type stableState struct {
 	term        uint64
 	incarnation uint32
 	reach       uint64
 }
 
 // readStable reads all that is kept in the file at path, and changes nothing.
-func readStable(path string) (x stableFacts, err error) {
-	err = intact(func() error {
+func readStable(path string) (x stableState, err error) {
+	err = catchCorruption(func() error {
 		s, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{
 			Timeout: time.Second, ReadOnly: true, PreLoadFreelist: true,
 		}})
@@ -81,7 +81,7 @@ func uintOf(b []byte) uint64 {
 // openStable opens the store for writing. A new one is there whole or not at all.
 func openStable(path string) (*raftboltdb.BoltStore, error) {
 	open := func(path string) (s *raftboltdb.BoltStore, err error) {
-		err = intact(func() error {
+		err = catchCorruption(func() error {
 			// The list of free pages is kept: without one, bbolt looks for them in a goroutine of
 			// its own, where a damaged file would end the process.
 			s, err = raftboltdb.New(raftboltdb.Options{
@@ -115,7 +115,7 @@ func openStable(path string) (*raftboltdb.BoltStore, error) {
 
 // intact runs open, which reads a file that may be damaged: bbolt checks its first pages only, may
 // panic on what others hold, and faults where its file is too short.
-func intact(open func() error) (err error) {
+func catchCorruption(open func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r := recover(); r != nil {

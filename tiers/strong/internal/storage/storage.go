@@ -61,7 +61,7 @@ type Stores struct {
 // Open opens the stores, or makes them in a directory that never had any. Where it refuses with
 // ErrCorrupt, it has changed nothing. Errors: ErrCorrupt, Check's, and those of the file system.
 func Open(o Options) (_ *Stores, err error) {
-	found, err := look(o)
+	found, err := scanDir(o)
 	if err != nil {
 		return nil, err
 	}

@@ -111,7 +111,7 @@ func TestReplace(t *testing.T) {
 	if err != nil || last() != 7 {
 		t.Fatalf("%v, last entry %d", err, last())
 	}
-	if err := os.Rename(dir, dir+next); err != nil {
+	if err := os.Rename(dir, dir+readySuffix); err != nil {
 		t.Fatal(err)
 	}
 	if err := Settle(dir); err != nil || last() != 7 {

@@ -24,15 +24,15 @@ type walFile struct {
 	flush func(*os.File) error // (*os.File).Sync
 
 	mu       sync.Mutex
-	now      *segments // guarded by mu
-	marks    *marker   // guarded by mu; nil before open
-	removals *removals // waited for by open, reopen and Close
+	current  *segments   // guarded by mu
+	marks    *markWriter // guarded by mu; nil before open
+	removals *remover    // waited for by open, reopen and Close
 }
 
 func newWALFile(dir string, log hclog.Logger) *walFile {
 	return &walFile{
 		dir: dir, meta: new(metadb.BoltMetaDB), log: log, size: segmentSize,
-		files: fs.New(), flush: (*os.File).Sync, removals: &removals{log: log},
+		files: fs.New(), flush: (*os.File).Sync, removals: &remover{log: log},
 	}
 }
 
@@ -40,13 +40,13 @@ func newWALFile(dir string, log hclog.Logger) *walFile {
 func (w *walFile) open(found logScan) (_ raft.LogStore, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if err := intact(func() error { _, err := w.meta.Load(w.dir); return err }); err != nil {
+	if err := catchCorruption(func() error { _, err := w.meta.Load(w.dir); return err }); err != nil {
 		return nil, err
 	}
 	if w.marks, err = openMarker(w.dir); err != nil {
 		w.log.Warn("a damaged last write will look like one that was cut short", "err", err)
 	}
-	log, err := w.use(found)
+	log, err := w.openWAL(found)
 	if err != nil {
 		return nil, errors.Join(err, w.marks.Close())
 	}
@@ -57,8 +57,8 @@ func (w *walFile) open(found logScan) (_ raft.LogStore, err error) {
 func (w *walFile) reopen() (raft.LogStore, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	old := w.now
-	old.rotated() // that must not go on beside the new log
+	old := w.current
+	old.awaitRotation() // that must not go on beside the new log
 	w.removals.wait()
 	state, err := w.meta.Load(w.dir)
 	if err != nil {
@@ -68,7 +68,7 @@ func (w *walFile) reopen() (raft.LogStore, error) {
 	if err != nil {
 		return nil, err
 	}
-	log, err := w.use(found)
+	log, err := w.openWAL(found)
 	if err != nil {
 		return nil, err
 	}
@@ -79,8 +79,8 @@ func (w *walFile) reopen() (raft.LogStore, error) {
 }
 
 // use opens the log with raft-wal. Callers hold mu.
-func (w *walFile) use(found logScan) (raft.LogStore, error) {
-	if err := found.ready(w); err != nil {
+func (w *walFile) openWAL(found logScan) (raft.LogStore, error) {
+	if err := found.repair(w); err != nil {
 		return nil, err
 	}
 	files := newFiler(w.dir, dataFS{w.files, w.removals, w.marks})
@@ -91,8 +91,8 @@ func (w *walFile) use(found logScan) (raft.LogStore, error) {
 	if err != nil {
 		return nil, err
 	}
-	w.now = &segments{next}
-	return w.now, nil
+	w.current = &segments{next}
+	return w.current, nil
 }
 
 // segments is raft-wal's log. Its writes and DeleteRange are for one goroutine at a time.
@@ -101,7 +101,7 @@ type segments struct{ *wal.WAL }
 // rotated returns when no next segment is being made any more. Raft-wal does that in the
 // background, behind the write that has filled the last one; it refuses a write out of order after
 // that has ended.
-func (s *segments) rotated() {
+func (s *segments) awaitRotation() {
 	if last, err := s.LastIndex(); err == nil && last > 0 {
 		_ = s.StoreLog(&raft.Log{Index: last + 2})
 	}
@@ -111,7 +111,7 @@ func (s *segments) rotated() {
 // there, and would then note the end of the full one at the one that follows the cut: no start
 // reads that log again.
 func (s *segments) DeleteRange(from, to uint64) error {
-	s.rotated()
+	s.awaitRotation()
 	return s.WAL.DeleteRange(from, to)
 }
 
@@ -120,5 +120,5 @@ func (w *walFile) Close() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	defer w.removals.wait()
-	return errors.Join(w.now.Close(), w.marks.Close())
+	return errors.Join(w.current.Close(), w.marks.Close())
 }

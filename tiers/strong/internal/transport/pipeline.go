@@ -23,17 +23,17 @@ import (
 // success. Its sender may be waiting, just then, for the transport to hand an answer to that
 // decoder: for ever, as nobody takes it. Here they are queued instead.
 type pipeline struct {
-	inner   raft.AppendPipeline
-	commit  func() uint64           // the commit index
-	check   func([]*raft.Log) error // refuses entries that must not be sent; nil: none
-	answers chan raft.AppendFuture  // to raft's decoder
+	inner     raft.AppendPipeline
+	commit    func() uint64           // the commit index
+	check     func([]*raft.Log) error // refuses entries that must not be sent; nil: none
+	responses chan raft.AppendFuture  // to raft's decoder
 	// Capacity 1: entries that the leader is writing; dropped while others wait.
 	ahead  chan []*raft.Log
 	more   notify.Signal // due may have changed
 	closed chan struct{}
 	once   sync.Once
 
-	order chan struct{} // capacity 1: held while a message is written; taken before mu
+	sendLock chan struct{} // capacity 1: held while a message is written; taken before mu
 	// Guarded by order; the index behind the last entry that was sent; 0: not known yet.
 	next uint64
 	term uint64                    // guarded by order; of the entry before next
@@ -42,9 +42,9 @@ type pipeline struct {
 	mu   sync.Mutex
 	sent []message // guarded by mu; whose answers are to come, in order
 	// Guarded by mu; raft's messages whose answers it has not taken, in order.
-	asked []*asked
-	has   uint64                     // guarded by mu; up to this entry the follower has all
-	last  raft.AppendEntriesResponse // guarded by mu; the last answer that counts
+	futures    []*appendFuture
+	matchIndex uint64                     // guarded by mu; up to this entry the follower has all
+	last       raft.AppendEntriesResponse // guarded by mu; the last answer that counts
 	// Guarded by mu; that was no success, or will not come: no other one counts.
 	failed bool
 }
@@ -56,11 +56,11 @@ const smallMessage = 2 << 10
 type message struct {
 	upTo uint64 // the last entry that the follower has if it says so
 	resp *raft.AppendEntriesResponse
-	from *asked // nil: it was sent ahead
+	from *appendFuture // nil: it was sent ahead
 }
 
 // asked is a message as raft has sent it, and the future that it gets.
-type asked struct {
+type appendFuture struct {
 	begun time.Time
 	req   *raft.AppendEntriesRequest
 	resp  *raft.AppendEntriesResponse
@@ -69,10 +69,10 @@ type asked struct {
 	answered bool // guarded by pipeline.mu; that answer is there
 }
 
-func (a *asked) Error() error                          { return nil }
-func (a *asked) Start() time.Time                      { return a.begun }
-func (a *asked) Request() *raft.AppendEntriesRequest   { return a.req }
-func (a *asked) Response() *raft.AppendEntriesResponse { return a.resp }
+func (a *appendFuture) Error() error                          { return nil }
+func (a *appendFuture) Start() time.Time                      { return a.begun }
+func (a *appendFuture) Request() *raft.AppendEntriesRequest   { return a.req }
+func (a *appendFuture) Response() *raft.AppendEntriesResponse { return a.resp }
 
 // AppendEntriesPipeline opens a pipeline to a follower.
 func (t *Transport) AppendEntriesPipeline(
@@ -86,7 +86,7 @@ func (t *Transport) AppendEntriesPipeline(
 	t.mu.Lock()
 	t.pipelines = append(t.pipelines, p)
 	t.mu.Unlock()
-	t.work.Go(p.pass)
+	t.work.Go(p.forwardResponses)
 	t.work.Go(func() {
 		p.sendAhead()
 		t.mu.Lock()
@@ -121,8 +121,8 @@ func newPipeline(
 ) *pipeline {
 	return &pipeline{
 		inner: inner, commit: commit, check: check,
-		answers: make(chan raft.AppendFuture), ahead: make(chan []*raft.Log, 1),
-		more: notify.NewSignal(), closed: make(chan struct{}), order: make(chan struct{}, 1),
+		responses: make(chan raft.AppendFuture), ahead: make(chan []*raft.Log, 1),
+		more: notify.NewSignal(), closed: make(chan struct{}), sendLock: make(chan struct{}, 1),
 	}
 }
 
@@ -135,17 +135,17 @@ func (p *pipeline) AppendEntries(
 			return nil, err
 		}
 	}
-	p.order <- struct{}{}
-	defer func() { <-p.order }()
+	p.sendLock <- struct{}{}
+	defer func() { <-p.sendLock }()
 	p.head = raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term}
 	p.head.Leader = req.Leader //nolint:staticcheck // older members read it
-	a, rest := &asked{begun: time.Now(), req: req, resp: resp}, req
+	a, rest := &appendFuture{begun: time.Now(), req: req, resp: resp}, req
 	if n := len(req.Entries); n > 0 && p.next > req.PrevLogEntry+1 {
 		there := min(int(p.next-req.PrevLogEntry)-1, n)
 		last := req.Entries[there-1]
 		if there == n {
 			a.ahead = last.Index
-			p.wait(message{}, a)
+			p.track(message{}, a)
 			return a, nil
 		}
 		short := *req
@@ -163,9 +163,9 @@ func (p *pipeline) sendAhead() {
 		case <-p.closed:
 			return
 		case xs := <-p.ahead:
-			p.order <- struct{}{}
+			p.sendLock <- struct{}{}
 			p.sendNext(xs)
-			<-p.order
+			<-p.sendLock
 		}
 	}
 }
@@ -182,11 +182,11 @@ func (p *pipeline) sendNow(xs []*raft.Log) bool {
 		return false
 	}
 	select {
-	case p.order <- struct{}{}:
+	case p.sendLock <- struct{}{}:
 	default:
 		return false
 	}
-	defer func() { <-p.order }()
+	defer func() { <-p.sendLock }()
 	p.mu.Lock()
 	idle := len(p.sent) == 0
 	p.mu.Unlock()
@@ -207,7 +207,7 @@ func (p *pipeline) sendNext(xs []*raft.Log) bool {
 
 // write sends a message, or several if it is large: from gets the answer to the last one. Callers
 // hold order.
-func (p *pipeline) write(req *raft.AppendEntriesRequest, from *asked) error {
+func (p *pipeline) write(req *raft.AppendEntriesRequest, from *appendFuture) error {
 	rest := *req
 	for n := chunk(rest.Entries); n < len(rest.Entries); n = chunk(rest.Entries) {
 		part := rest
@@ -220,7 +220,7 @@ func (p *pipeline) write(req *raft.AppendEntriesRequest, from *asked) error {
 	return p.writeOne(&rest, from)
 }
 
-func (p *pipeline) writeOne(req *raft.AppendEntriesRequest, from *asked) error {
+func (p *pipeline) writeOne(req *raft.AppendEntriesRequest, from *appendFuture) error {
 	upTo, term := req.PrevLogEntry, req.PrevLogTerm
 	if n := len(req.Entries); n > 0 {
 		upTo, term = req.Entries[n-1].Index, req.Entries[n-1].Term
@@ -229,7 +229,7 @@ func (p *pipeline) writeOne(req *raft.AppendEntriesRequest, from *asked) error {
 		p.next, p.term = upTo+1, term
 	}
 	m := message{upTo, new(raft.AppendEntriesResponse), from}
-	p.wait(m, from)
+	p.track(m, from)
 	_, err := p.inner.AppendEntries(req, m.resp)
 	if err != nil { // its answer will not come
 		p.mu.Lock()
@@ -240,13 +240,13 @@ func (p *pipeline) writeOne(req *raft.AppendEntriesRequest, from *asked) error {
 }
 
 // wait notes a message that is about to be written, if it has a resp, and one of raft's.
-func (p *pipeline) wait(m message, a *asked) {
+func (p *pipeline) track(m message, a *appendFuture) {
 	p.mu.Lock()
 	if m.resp != nil {
 		p.sent = append(p.sent, m)
 	}
 	if a != nil {
-		p.asked = append(p.asked, a)
+		p.futures = append(p.futures, a)
 	}
 	due := p.isDue()
 	p.mu.Unlock()
@@ -257,7 +257,7 @@ func (p *pipeline) wait(m message, a *asked) {
 }
 
 // answer notes the next answer.
-func (p *pipeline) answer() {
+func (p *pipeline) recordResponse() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	m := p.sent[0]
@@ -268,7 +268,7 @@ func (p *pipeline) answer() {
 	}
 	p.last, p.failed = *m.resp, !m.resp.Success
 	if !p.failed {
-		p.has = max(p.has, m.upTo)
+		p.matchIndex = max(p.matchIndex, m.upTo)
 	}
 	if m.from != nil {
 		m.from.answered = true
@@ -276,13 +276,13 @@ func (p *pipeline) answer() {
 }
 
 // due returns the next of raft's messages if its answer is there; else nil.
-func (p *pipeline) due() *asked {
+func (p *pipeline) due() *appendFuture {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.isDue() {
 		return nil
 	}
-	a := p.asked[0]
+	a := p.futures[0]
 	*a.resp = p.last
 	a.resp.Success = !p.failed
 	return a
@@ -290,29 +290,29 @@ func (p *pipeline) due() *asked {
 
 // isDue reports whether the answer to the next of raft's messages is there. Callers hold mu.
 func (p *pipeline) isDue() bool {
-	if len(p.asked) == 0 {
+	if len(p.futures) == 0 {
 		return false
 	}
-	a := p.asked[0]
-	return p.failed || a.answered || a.ahead != 0 && a.ahead <= p.has
+	a := p.futures[0]
+	return p.failed || a.answered || a.ahead != 0 && a.ahead <= p.matchIndex
 }
 
 // pass hands the answers to raft, until Close.
-func (p *pipeline) pass() {
+func (p *pipeline) forwardResponses() {
 	in := p.inner.Consumer()
 	for {
 		var out chan raft.AppendFuture
 		first := p.due()
 		if first != nil {
-			out = p.answers
+			out = p.responses
 		}
 		select {
 		case <-in:
-			p.answer()
+			p.recordResponse()
 		case out <- first:
 			p.mu.Lock()
-			p.asked[0] = nil
-			p.asked = p.asked[1:]
+			p.futures[0] = nil
+			p.futures = p.futures[1:]
 			p.mu.Unlock()
 		case <-p.more:
 		case <-p.closed:
@@ -322,7 +322,7 @@ func (p *pipeline) pass() {
 }
 
 // Consumer returns the channel from which raft takes the answers, in order.
-func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.answers }
+func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.responses }
 
 // Close drops the answers that nobody has taken.
 func (p *pipeline) Close() error {

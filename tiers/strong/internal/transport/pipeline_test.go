@@ -69,7 +69,7 @@ func TestPipelineWithoutADecoder(t *testing.T) {
 		}
 		go inner.answer()
 		p := newPipeline(inner, nil, nil)
-		go p.pass()
+		go p.forwardResponses()
 		const n = 5
 		for i := range uint64(n) { // in a bubble, waiting for ever fails
 			req := &raft.AppendEntriesRequest{PrevLogEntry: i}
@@ -114,7 +114,7 @@ func TestSentAhead(t *testing.T) {
 		inner := &script{answers: make(chan raft.AppendFuture)}
 		p := newPipeline(inner, func() uint64 { return 4 }, nil)
 		var work sync.WaitGroup
-		work.Go(p.pass)
+		work.Go(p.forwardResponses)
 		work.Go(p.sendAhead)
 		entry := func(i uint64) *raft.Log { return &raft.Log{Index: i, Term: 3} }
 		raftSends := func(prev uint64, xs ...*raft.Log) {
@@ -221,7 +221,7 @@ func TestSentAtOnce(t *testing.T) {
 		inner := &script{answers: make(chan raft.AppendFuture)}
 		p := newPipeline(inner, func() uint64 { return 4 }, nil)
 		var work sync.WaitGroup
-		work.Go(p.pass) // and nobody runs p.sendAhead
+		work.Go(p.forwardResponses) // and nobody runs p.sendAhead
 		data := []byte("x")
 		entry := func(i uint64) []*raft.Log { return []*raft.Log{{Index: i, Term: 3, Data: data}} }
 		now := func(i uint64, want bool) {

@@ -22,7 +22,7 @@ const (
 	// small one.
 	messageTimeout = 10 * time.Second
 	// pooled is how many idle connections to a member raft's transport keeps.
-	pooled = 3
+	maxPooledConns = 3
 )
 
 var (
@@ -88,7 +88,7 @@ var _ raft.Transport = (*Transport)(nil)
 func New(c Config) *Transport {
 	s := &streams{Listener: c.Port.Listener(peernet.Raft), port: c.Port, advertise: c.Advertise}
 	rc := &raft.NetworkTransportConfig{
-		Stream: s, MaxPool: pooled, Timeout: messageTimeout, Logger: c.Logger,
+		Stream: s, MaxPool: maxPooledConns, Timeout: messageTimeout, Logger: c.Logger,
 	}
 	t := &Transport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(rc), c: c, streams: s,
@@ -205,7 +205,7 @@ func (t *Transport) RequestVote(
 		return err
 	}
 	target = t.target(id, target)
-	return askAgain(func() error { return t.NetworkTransport.RequestVote(id, target, args, resp) })
+	return retryOnStaleConn(func() error { return t.NetworkTransport.RequestVote(id, target, args, resp) })
 }
 
 // RequestPreVote asks whether a member would vote for this one, if it could lead.
@@ -219,7 +219,7 @@ func (t *Transport) RequestPreVote(
 		return err
 	}
 	target = t.target(id, target)
-	return askAgain(
+	return retryOnStaleConn(
 		func() error { return t.NetworkTransport.RequestPreVote(id, target, args, resp) },
 	)
 }
@@ -232,15 +232,15 @@ func (t *Transport) TimeoutNow(
 	resp *raft.TimeoutNowResponse,
 ) error {
 	target = t.target(id, target)
-	return askAgain(func() error { return t.NetworkTransport.TimeoutNow(id, target, args, resp) })
+	return retryOnStaleConn(func() error { return t.NetworkTransport.TimeoutNow(id, target, args, resp) })
 }
 
 // askAgain repeats a question while connections turn out to have ended: those kept since the last
 // election may lead to a member that was started anew since, and raft itself would ask again only
 // after an election timeout. What is asked here may be asked twice.
-func askAgain(ask func() error) error {
+func retryOnStaleConn(ask func() error) error {
 	err := ask()
-	for range pooled {
+	for range maxPooledConns {
 		if !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) &&
 			!errors.Is(err, syscall.EPIPE) {
 			break

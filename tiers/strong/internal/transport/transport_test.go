@@ -99,7 +99,7 @@ func TestVotesOverOldConnections(t *testing.T) {
 		}
 		for what, ask := range questions {
 			// The first life leaves as many connections as are kept.
-			for life, times := range []int{pooled, 1} {
+			for life, times := range []int{maxPooledConns, 1} {
 				b, stop := open(t, n, "10.0.0.2")
 				answers := make(chan error)
 				for range times {
