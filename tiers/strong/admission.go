@@ -11,13 +11,14 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
 
-// admission keeps a member with an empty directory out of raft until it is sure to be no stand-in
-// for another: raft knows members by name alone, so one that has lost its disk would be taken for
-// the voter that it was, although it has forgotten its acknowledgements and its votes. It takes
-// part as soon as it forms a new cluster (Bootstrap, Admit), or a leader knows it by its identity.
+// admission keeps a member with an empty data directory out of Raft until it is known not to be
+// replacing a previous member of the same name. Raft identifies members only by name, so a member
+// that lost its disk would count as the voter that it used to be, although it has forgotten its
+// votes and the entries that it acknowledged. The member is admitted when it helps to form a new
+// cluster (Bootstrap, Admit) or when the leader has verified its identity.
 type admission struct {
 	open atomic.Bool
-	// knocked has the name of the member that sent something last; capacity 1.
+	// lastSender holds the name of a member that recently sent a rejected RPC. Its capacity is 1.
 	lastSender chan string
 }
 
@@ -38,7 +39,8 @@ func (a *admission) guard(h peernet.Handler) peernet.Handler {
 	}
 }
 
-// admits reports whether raft may get a message.
+// admits reports whether rpc may be delivered to Raft. If not, it records the sender so that
+// seekAdmission can ask that member for admission.
 func (a *admission) admits(rpc raft.RPC) bool {
 	if a.open.Load() {
 		return true

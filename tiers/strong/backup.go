@@ -11,9 +11,12 @@ import (
 	"sync"
 )
 
-// Backup writes the replicated tree as it is at one moment, while the tree goes on. cluster names
-// it for its readers; the rest of the info is made here. It waits while this member writes another
-// snapshot, and holds up the next one for a moment only: see spool. Errors: ctx's, w's.
+// Backup writes a point-in-time backup of the replicated tree to w without blocking writes. cluster
+// is the cluster name to record in the backup's header.
+//
+// If the member is writing a Raft snapshot, Backup waits for it to finish. If a Raft snapshot
+// becomes due during the backup, the rest of the backup is buffered in a temporary file, so that a
+// slow w delays the snapshot only briefly. Backup fails if ctx is canceled or w returns an error.
 func (t *Tier) Backup(ctx context.Context, w io.Writer, cluster string) (_ BackupInfo, err error) {
 	s, err := t.snapshotter.snapshotWhenFree(ctx)
 	if err != nil {
@@ -53,7 +56,8 @@ func (t *Tier) Backup(ctx context.Context, w io.Writer, cluster string) (_ Backu
 	return info, nil
 }
 
-// backupWriter writes until ctx ends, and computes size and checksum.
+// backupWriter forwards writes to w and computes their size and checksum. It fails once ctx is
+// canceled.
 type backupWriter struct {
 	ctx context.Context
 	w   io.Writer

@@ -16,42 +16,46 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// A backup is, without gaps:
+// A backup file consists of these fields, without padding:
 //
-//	magic (8 bytes, the last one the version of the format)
-//	length of the header (4 bytes, big-endian) | the header, JSON
-//	a snapshot of the tree (see its package)
-//	SHA-256 of all before it (32 bytes)
+//	magic (8 bytes; the last byte is the format version)
+//	header length (4 bytes, big-endian)
+//	header (JSON)
+//	snapshot of the tree (see package tree)
+//	SHA-256 of all preceding bytes (32 bytes)
 const (
 	backupMagic     = "stratab\x01"
 	maxBackupHeader = 1 << 16
 )
 
-// ErrBackup says that a file is not a whole backup that this version can read.
+// ErrBackup indicates that a backup is truncated, corrupt or in a format that this release cannot
+// read.
 var ErrBackup = errors.New("not a whole backup of Strata")
 
 // BackupInfo describes a backup.
 type BackupInfo struct {
-	Cluster string     `json:"cluster"` // names the replicated cluster
-	Member  string     `json:"member"`  // that wrote it
-	Zxid    tiers.Zxid `json:"zxid"`    // of the last txn in it
-	Time    time.Time  `json:"time"`    // when it was begun, by that member's clock
+	Cluster string     `json:"cluster"` // name of the cluster
+	Member  string     `json:"member"`  // name of the member that wrote the backup
+	Zxid    tiers.Zxid `json:"zxid"`    // zxid of the last transaction in the backup
+	Time    time.Time  `json:"time"`    // start of the backup, by the member's clock
 
-	Level Level      `json:"-"` // of the cluster then
-	Bytes int64      `json:"-"` // of the whole backup
+	Level Level      `json:"-"` // feature level of the cluster at the time
+	Bytes int64      `json:"-"` // size of the backup file
 	Tree  TreeStatus `json:"-"`
-	// LastEntry is the leader's time of the last change in it; zero for none.
+	// LastEntry is the leader's timestamp of the last change in the backup, or zero if there is
+	// none.
 	LastEntry time.Time `json:"-"`
 }
 
-// ReadBackup reads a whole backup and checks all of it. It takes as much memory as the tree in it.
-// Errors: ErrBackup, r's.
+// ReadBackup reads and verifies a complete backup and returns its description. It needs as much
+// memory as the tree in the backup. It returns ErrBackup if the backup is invalid, or an error from
+// r.
 func ReadBackup(r io.Reader) (BackupInfo, error) {
 	info, _, err := readBackup(r)
 	return info, err
 }
 
-// readBackup is ReadBackup, and returns the tree too.
+// readBackup is like ReadBackup but also returns the decoded tree.
 func readBackup(r io.Reader) (BackupInfo, *tree.Image, error) {
 	b := bufio.NewReaderSize(r, 1<<16)
 	sum := &checksumWriter{sum: sha256.New()}
@@ -93,7 +97,7 @@ func readBackup(r io.Reader) (BackupInfo, *tree.Image, error) {
 	return info, im, nil
 }
 
-// readBackupHeader reads everything before the tree.
+// readBackupHeader reads the magic and the JSON header, which precede the tree in a backup file.
 func readBackupHeader(r io.Reader) (info BackupInfo, err error) {
 	head := make([]byte, len(backupMagic)+4)
 	if _, err := io.ReadFull(r, head); err != nil {
@@ -122,7 +126,7 @@ func readBackupHeader(r io.Reader) (info BackupInfo, err error) {
 	return info, nil
 }
 
-// counted computes size and checksum of what is written to it.
+// checksumWriter computes the size and checksum of the data written to it.
 type checksumWriter struct {
 	sum hash.Hash
 	n   int64

@@ -42,7 +42,8 @@ func newCampaignGuard(e *engine, stable raft.StableStore) (*campaignGuard, error
 	return g, nil
 }
 
-// setJoinIndex must succeed before the member accepts its first log entry.
+// setJoinIndex persists the join index. It must succeed before the member accepts its first log
+// entry.
 func (g *campaignGuard) setJoinIndex(index uint64) error {
 	if err := g.Set(storage.JoinIndexKey, binary.BigEndian.AppendUint64(nil, index)); err != nil {
 		return fmt.Errorf("store the join index: %w", err)

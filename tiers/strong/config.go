@@ -14,90 +14,95 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
 
-// Config is what Open needs. Durations of zero take the default.
+// Config configures a member of the strong tier. Name, Port and either Dir or Stores are required.
+// A zero duration selects the default.
 type Config struct {
-	Name     string   // raft id of this member: unique in the cluster, the same at every start
-	Identity [16]byte // of the data directory: two members with one name differ in it
-	Dir      string   // where log, vote and snapshots live
-	// Established says that this member has had state in Dir: it was registered in a cluster, or
-	// has stored an entry. The caller knows that from a file outside of Dir. Where the
-	// state is gone then, Open refuses with ErrCorrupt and says what to do, instead of beginning
-	// anew.
+	Name     string   // Raft server ID; unique in the cluster and stable across restarts
+	Identity [16]byte // ID of the data directory; distinguishes members with the same name
+	Dir      string   // directory for the Raft log, the vote and the snapshots
+	// Established indicates that this member has stored state in Dir before: it was registered in a
+	// cluster or has stored a log entry. The caller must record that fact outside Dir. If
+	// Established is set and the state is missing, Open fails with ErrCorrupt instead of starting
+	// as a new member.
 	Established bool
 	Port        *peernet.Port
-	// Advertise is the address under which the other members reach Port.
+	// Advertise is the address at which other members reach Port. The default is Port's address.
 	Advertise string
-	// Resolve finds the address of a member now. It is asked at each dial; when it does not know,
-	// the address of the raft configuration is used.
+	// Resolve returns the current address of the named member. It is called for every dial. If it
+	// is nil or returns false, the address in the Raft configuration is used.
 	Resolve func(name string) (addr string, ok bool)
 	Logger  *slog.Logger
 
-	// Heartbeat sets the pace of failure detection: the leader is asked for a sign of life four
-	// times in it, and a leader that hangs is replaced after 3/2 of it, or later where round trips
-	// are long; one whose process has ended at once. Shorter fails over faster and tolerates less:
-	// it must exceed scheduling pauses. Default 200ms.
+	// Heartbeat controls failure detection. Followers probe the leader four times per Heartbeat and
+	// replace an unresponsive leader after 1.5 times Heartbeat, or later if round trips are slow. A
+	// leader whose process has exited is replaced immediately. A smaller value gives faster
+	// failover but must still exceed scheduling pauses. The default is 200ms.
 	Heartbeat time.Duration
-	// MaxHeartbeat bounds to what round trips may stretch the patience with a silent leader.
-	// Default ten Heartbeats.
+	// MaxHeartbeat limits how far slow round trips can extend the timeout for an unresponsive
+	// leader. The default is 10 times Heartbeat.
 	MaxHeartbeat time.Duration
-	// Patience is how long a request waits for a leader before it is refused with ErrUnavailable.
-	// Default 5s: an election is a pause.
+	// Patience is how long a request waits for a leader before it fails with ErrUnavailable. The
+	// default of 5s lets requests wait out an election.
 	Patience time.Duration
-	// TouchInterval is how often the heartbeats of sessions are reported to the voters, in one
-	// batch. Default 250ms.
+	// TouchInterval is how often this member sends its batch of session heartbeats to the voters.
+	// The default is 250ms.
 	TouchInterval time.Duration
-	// FreshInterval is how often a member that is asked for its staleness learns the commit index.
-	// Default 200ms.
+	// FreshInterval is how often this member fetches the leader's commit index to keep its
+	// staleness estimate current. The default is 200ms.
 	FreshInterval time.Duration
-	// ReadOnlyAfter is for how long no majority can be confirmed before read-only mode begins.
-	// Default ten Heartbeats: elections are shorter.
+	// ReadOnlyAfter is how long this member must fail to confirm a quorum before it enters
+	// read-only mode. The default is 10 times Heartbeat, which is longer than an election.
 	ReadOnlyAfter time.Duration
-	// ReapInterval is how often the leader looks for containers and TTL znodes whose end has come.
-	// Default 60s.
+	// ReapInterval is how often the leader scans for empty containers and expired TTL znodes. The
+	// default is 60s.
 	ReapInterval time.Duration
-	// EnforceQuota: while this member leads, writes beyond a hard limit of a quota are refused with
-	// ErrQuotaExceeded. Else they are logged only, as all are beyond soft limits.
+	// EnforceQuota makes writes that exceed a hard quota limit fail with ErrQuotaExceeded while
+	// this member is the leader. If it is false, such writes are only logged. Writes that exceed a
+	// soft limit are always only logged.
 	EnforceQuota bool
-	// OnSettings is told the cluster's settings whenever they have been set, and when a snapshot
-	// had them, at the start too. It is called by the goroutine that applies: all members learn of
-	// them at the same place of the commit order. It must not block.
+	// OnSettings, if not nil, is called with the cluster settings whenever they are set or loaded
+	// from a snapshot, including at startup. It runs on the goroutine that applies the log, so
+	// every member sees a change at the same position in the commit order. It must not block.
 	OnSettings func(settings []byte)
-	// MaxTxn bounds the encoded size of one txn in bytes. Default 4 MiB; more than MaxTxnLimit
-	// counts as that.
+	// MaxTxn is the maximum encoded size of a transaction in bytes. The default is 4 MiB. Larger
+	// values than MaxTxnLimit are reduced to MaxTxnLimit.
 	MaxTxn int
 
-	// DiskDeadline is how long a write to the log may take before a leader counts its disk as
-	// hanging, and lets another member lead. Default 5/2 of Heartbeat.
+	// DiskDeadline is how long a log write may take before the leader considers its disk stalled
+	// and steps down. The default is 2.5 times Heartbeat.
 	DiskDeadline time.Duration
 
-	// DiskReserve is how much of the disk is kept back, in bytes: see space. Default 64 MiB, or
-	// less on a small disk.
+	// DiskReserve is the number of bytes to keep free on the disk. Client writes are rejected
+	// unless a quorum has more free space than this. The default is 64 MiB, or less on a small
+	// disk.
 	DiskReserve uint64
-	// Space tells how much room the disk has, and its size, in bytes. Default: that of the file
-	// system of Dir; without Dir, it is not known.
+	// Space returns the free and total space of the disk in bytes. By default it queries the file
+	// system of Dir. If Dir is empty too, free space is not monitored.
 	Space func() (free, total uint64, err error)
 
-	// Guard keeps a member without state out of raft until Bootstrap, Admit, or a leader that knows
-	// its Identity; see admission. Without it, a member that has lost its disk can stand in for the
-	// voter that it was.
+	// Guard keeps a member without state out of Raft until Bootstrap or Admit is called, or until
+	// the leader has verified its Identity. Without Guard, a member that lost its disk could count
+	// as the voter that it used to be, and committed writes could be lost.
 	Guard bool
 
-	// Trace is told what this member took, while it leads, for txns that are part of a trace (see
-	// tiers.WithTrace). It returns the id of the step. Nil: nothing is noted.
+	// Trace receives the spans that this member records, as the leader, for traced transactions
+	// (see tiers.WithTrace). It returns the ID of the span. If Trace is nil, tracing is disabled.
 	Trace func(TracedStep) string
 
-	// Clock is the wall clock, default time.Now: what Stats tell, and what the ends of TTL znodes
-	// are counted by. Timers don't depend on it.
+	// Clock supplies the wall-clock time for znode timestamps and TTL expiry. Timers do not use it.
+	// The default is time.Now.
 	Clock func() time.Time
 
-	// Stores replaces the stores in Dir, for tests on fake time.
+	// Stores, if not nil, opens the stores to use instead of the files in Dir. It is intended for
+	// tests that run on fake time.
 	Stores func() (*Stores, error)
-	// sleeps tells for how long the machine has slept; nil: the system's.
+	// sleepClock reports how long the machine has been suspended. If nil, the system's clock is
+	// used.
 	sleepClock *sleepclock.Clock
-	// tune, if set, changes raft's configuration: for tests of this package.
+	// tune, if not nil, lets this package's tests modify the Raft configuration.
 	tune func(*raft.Config)
-	// old makes the member what release 0.1.0 is in a raised cluster: it reads nothing of a later
-	// level. For tests of this package.
+	// firstRelease makes the member behave like release 0.1.0, which cannot read log entries above
+	// feature level 0. It is used by this package's tests.
 	firstRelease bool
 	// bugs is empty unless the package is built for the long test campaigns.
 	bugs bugInjector
@@ -105,16 +110,16 @@ type Config struct {
 	narrowBacklog bool
 }
 
-// Stores are raft's three stores, and what closes them.
+// Stores holds Raft's log, stable and snapshot stores, and the closers that release them.
 type Stores struct {
 	Log       raft.LogStore
 	Stable    raft.StableStore
 	Snapshots raft.SnapshotStore
-	// Reopen, if set, opens the log again after a write to it failed; the new one replaces Log, and
-	// the old one stays readable until then. It is called by one goroutine at a time.
+	// Reopen, if not nil, reopens the log after a failed write. The result replaces Log, and the
+	// old log must stay readable until Reopen returns. Calls are never concurrent.
 	Reopen func() (raft.LogStore, error)
-	// Incarnation is this start's number: greater than any earlier start's of the same data. 0:
-	// Open counts in Stable.
+	// Incarnation identifies this start of the member. It must be greater than that of any earlier
+	// start with the same data. If it is 0, Open maintains a counter in Stable.
 	Incarnation uint32
 	Closers     []io.Closer
 }
@@ -179,11 +184,12 @@ func setDuration(d *time.Duration, otherwise time.Duration) {
 func (c *Config) raft() *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(c.Name)
-	// The second line behind elections. A leader without a majority steps down after the lease.
+	// Raft's own timers are only a fallback for the failure detector (see elections). A leader that
+	// cannot reach a quorum steps down when its lease times out.
 	rc.HeartbeatTimeout = c.Heartbeat * 5 / 2
 	rc.ElectionTimeout = rc.HeartbeatTimeout
 	rc.LeaderLeaseTimeout = rc.HeartbeatTimeout
-	rc.CommitTimeout = 250 * time.Millisecond // the last resort behind a commit notification
+	rc.CommitTimeout = 250 * time.Millisecond // fallback if a commit notification is lost
 	rc.MaxAppendEntries = transport.EntriesAtOnce(c.MaxTxn)
 	rc.SnapshotInterval = 30 * time.Second
 	rc.SnapshotThreshold = 16384

@@ -6,36 +6,39 @@ import (
 	"time"
 )
 
-// detector tells whether the leader that this member follows is gone. It only judges: see elections
-// for what follows from it.
+// detector decides whether the leader that this member follows has failed. It takes no action;
+// elections acts on its result.
 //
-// The leader is asked, every Heartbeat/4 and when the connection to it breaks, whether it leads. It
-// is gone when it says no, when its address refuses connections (its process has ended), and when
-// it has been silent for longer than a bound that adapts: 3/2 of Heartbeat, or 4 times the longest
-// round trip of the last half minute, at most MaxHeartbeat. Time in which this process did not run
-// does not count: it could not hear. A member without a leader finds it gone after a third of the
-// bound.
+// The member probes the leader every Heartbeat/4 and whenever the connection to it breaks. The
+// leader has failed if it replies that it is not the leader, if it refuses connections (its process
+// has exited), or if it has not replied within an adaptive timeout. The timeout is the larger of
+// 1.5 times Heartbeat and 4 times the longest round trip of the last 30 seconds, capped at
+// MaxHeartbeat. Time during which this process was paused does not count, because it could not
+// receive replies. If no leader is known, the detector reports a failure after a third of the
+// timeout.
 type detector struct {
-	interval   time.Duration // between two ticks
-	minTimeout time.Duration // the bounds of the bound
+	interval   time.Duration // time between two ticks
+	minTimeout time.Duration // lower limit of the adaptive timeout
 	maxTimeout time.Duration
 	mu         sync.Mutex
-	watched    epoch // guarded by mu, as all below
-	// When the last question was sent that was answered with a yes, or the watch began.
+	watched    epoch // the monitored leader; mu guards this and all following fields
+	// lastAck is the send time of the last probe that the leader confirmed, or the time at which
+	// monitoring of this leader began.
 	lastAck   time.Time
-	resumedAt time.Time // when this process last went on after a pause
-	// Since when there is no leader, through all terms without one; zero: there is one.
+	resumedAt time.Time // when this process last resumed after a pause
+	// leaderlessSince is when this member lost its last leader, however many terms have passed
+	// since. It is zero while a leader is known.
 	leaderlessSince time.Time
-	reason          string           // why the leader is gone before its silence says so; "" for not
-	inFlight        int              // questions without an answer
-	lastTick        time.Time        // the last tick
-	rtts            [2]time.Duration // the longest of this quarter minute and of the one before
-	windowStart     time.Time        // when rtts[0] began
+	reason          string           // why the last probe proves a failure, or ""
+	inFlight        int              // number of probes awaiting a reply
+	lastTick        time.Time        // time of the last tick
+	rtts            [2]time.Duration // longest round trip in the current and previous window
+	windowStart     time.Time        // start of the window of rtts[0]
 }
 
 const rttWindow = 15 * time.Second
 
-// maxOpen is how many questions may wait for an answer.
+// maxProbesInFlight limits the number of leader probes that await a reply.
 const maxProbesInFlight = 64
 
 func newDetector(heartbeat, high time.Duration, now time.Time) *detector {
@@ -45,8 +48,9 @@ func newDetector(heartbeat, high time.Duration, now time.Time) *detector {
 	}
 }
 
-// tick is called at least every d.every, with the leader that this member follows. ask: the caller
-// asks the leader once more.
+// tick advances the detector's clock and sets the leader to monitor. It must be called at least
+// once per d.interval. If it returns true, the caller must probe the leader and pass the result to
+// recordProbe.
 func (d *detector) tick(e epoch, now time.Time) (ask bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -73,17 +77,17 @@ func (d *detector) tick(e epoch, now time.Time) (ask bool) {
 	return true
 }
 
-// answered notes how a question about e, sent at that time, ended; current is what this member
-// follows by now. dead: the leader's address refused the connection. An err that is not dead says
-// nothing.
+// recordProbe records the result of a probe that was sent to the leader of e. current is the leader
+// that this member follows now, and dead means that the connection was refused. Any other error is
+// inconclusive and is ignored.
 func (d *detector) recordProbe(e, current epoch, sent, now time.Time, leads, dead bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.inFlight--
-	if e != d.watched || e != current { // the latter changes between two ticks
-		return // also its round trip says nothing: it may have hung until now
+	if e != d.watched || e != current { // the leader can change between ticks
+		return // ignore the round trip too: the old leader may have been stalled
 	}
-	// Else this process was paused meanwhile.
+	// Record the round trip only if this process was not paused during it.
 	if err == nil && sent.After(d.resumedAt) && now.Sub(d.lastTick) <= 2*d.interval {
 		d.rtts[0] = max(d.rtts[0], now.Sub(sent))
 	}
@@ -100,7 +104,7 @@ func (d *detector) recordProbe(e, current epoch, sent, now time.Time, leads, dea
 	}
 }
 
-// gone reports whether the leader is gone, and why, in words for the log.
+// leaderFailed reports whether the leader is considered failed, with a reason for the log.
 func (d *detector) leaderFailed(now time.Time) (gone bool, why string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -116,12 +120,12 @@ func (d *detector) leaderFailed(now time.Time) (gone bool, why string) {
 	}
 }
 
-// bound is for callers that hold mu.
+// timeout returns how long the leader may be unresponsive. The caller must hold d.mu.
 func (d *detector) timeout() time.Duration { return min(max(d.minTimeout, 4*d.maxRTT()), d.maxTimeout) }
 
 func (d *detector) maxRTT() time.Duration { return max(d.rtts[0], d.rtts[1]) }
 
-// leaderless returns for how long this member has known no leader; 0: it knows one.
+// leaderless returns how long this member has had no leader, or 0 if it has one.
 func (d *detector) leaderless(now time.Time) time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -131,7 +135,7 @@ func (d *detector) leaderless(now time.Time) time.Duration {
 	return now.Sub(d.leaderlessSince)
 }
 
-// measures returns the bound on silence, and the longest round trip of the last half minute.
+// timings returns the current leader timeout and the longest round trip of the last 30 seconds.
 func (d *detector) timings() (bound, rtt time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -6,15 +6,17 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/disk"
 )
 
-// DiskError describes trouble with a member's disk.
+// DiskError reports that a write to the member's disk has failed or is stalled. What names the
+// store, Hangs is the duration of a stalled write, and Err is the error of a failed write.
 type DiskError disk.Error
 
 func (e *DiskError) Error() string { return (*disk.Error)(e).Error() }
 
-// Unwrap returns what the last write failed with; nil while one hangs.
+// Unwrap returns the error of the failed write, or nil if the write is stalled.
 func (e *DiskError) Unwrap() error { return e.Err }
 
-// diskTrouble returns what is wrong with the disk now, as a DiskError where it is one.
+// diskTrouble returns the disk's current error, if any. It converts a *disk.Error to the exported
+// *DiskError.
 func diskTrouble(d *disk.Disk) error {
 	err := d.Trouble()
 	var of *disk.Error

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// watchDisk logs the beginning and the end of trouble, and stops raft when the disk has damage.
+// watchDisk logs when the disk becomes unhealthy and when it recovers. It shuts Raft down if the
+// member's data turns out to be corrupt or unreadable.
 func (e *engine) watchDisk(ctx context.Context) {
 	tick := time.NewTicker(e.disk.Deadline() / 2)
 	defer tick.Stop()

@@ -1,57 +1,64 @@
-// Package strong is the linearizable tier: a replicated tree whose commit order hashicorp/raft
-// decides.
+// Package strong implements Strata's linearizable tier: a ZooKeeper-style tree of znodes that is
+// replicated with hashicorp/raft.
 //
-// # The way of a write
+// Most applications use this tier through package coord, which also handles cluster formation,
+// membership and sessions. This package is the low-level interface to a single member. [Open]
+// starts the member from a [Config] and returns a [Tier], which implements [tiers.Tier]. One member
+// forms the cluster with [Tier.Bootstrap], and the leader adds the others with [Tier.Add].
+// [Tier.Backup] and [Tier.RestoreBackup] save and restore the tree, and [Recover] rebuilds a
+// cluster from one member's data directory after a permanent loss of quorum.
 //
-// Submit (submit.go) numbers the txn and queues it in this member's outbox; while the log has
-// enough to do, a txn that is not urgent waits for that in the backlog. The sender carries the
-// queue to the leader over one stream; the leader's proposer packs what all members sent into one
-// raft entry; every member applies the entry to its tree (fsm.go); and the outbox of the member
-// that was asked completes the Pending when its own tree has applied the txn. The answer comes out
-// of the log, never from the leader.
+// # Write path
 //
-// # Exactly once
+// [Tier.Submit] assigns the transaction a sequence number and queues it in the member's outbox.
+// Under overload, transactions that are not urgent first wait in a backlog. The sender streams the
+// outbox to the leader, whose proposer batches the transactions of all members into Raft log
+// entries. Every member applies committed entries to its own tree. The member that received the
+// transaction responds when it has applied the transaction itself, so the result always comes from
+// the log and never from a reply of the leader.
 //
-// Each member numbers its txns 1, 2, 3, ... under (member number, incarnation). After a change of
-// leader, a broken stream or a silence, the sender sends everything unanswered again, in order; the
-// tree skips the numbers that it has seen.
+// # Exactly-once writes
+//
+// Each member numbers its transactions 1, 2, 3, ... within an origin, which is the pair of its
+// member number and its incarnation (restart count). After a leader change, a broken connection or
+// a timeout, the sender resends all unanswered transactions in order. The tree skips the numbers
+// that it has already applied.
 //
 // # Linearizable reads
 //
-// See readIndex. hashicorp/raft's VerifyLeader is not a read barrier and is never used.
+// Reads use the ReadIndex protocol (section 6.4 of the Raft dissertation), and concurrent reads
+// share one ReadIndex round. hashicorp/raft's VerifyLeader is not a read barrier and is never used.
 //
-// # Parts
+// # Implementation
 //
-// The methods of Tier are in files named after what they do: submit.go, read.go, watch.go,
-// session.go, outcome.go, backup.go, restore.go, membership.go, registry.go, settings.go,
-// status.go. They are thin: a Tier holds parts, and Open connects them. Each part has the state of
-// one job, its own lock if it needs one, and a run method if it has a loop. All parts stand on the
-// engine, which is raft.
+// The methods of Tier are thin wrappers around components that Open wires together. Each component
+// has one job, its own lock if it needs one, and a run method if it has a background loop. Most
+// components embed engine, which wraps Raft.
 //
-//	elections, terms, members       who leads, the beginning of a term, changes of the members
-//	sender, proposer, timeouts      writes on their way into the log
-//	notifier, incoming              messages of raft, besides its own
-//	readIndex, readRounds,          reads
-//	placedReads, following,
-//	freshness, mode
-//	heartbeats, expiry, endings     sessions
-//	snapshotter, reach, space       the member's files
-//	restores, seals, reaper         entries of their own
+//	elections, terms, members               failure detection, term start, configuration changes
+//	sender, proposer, timeouts              the write path
+//	notifier, rpcFilter                     injecting and filtering Raft RPCs
+//	readIndex, readRounds, placedReads,     the read path
+//	readPlacer, freshness, readOnlyMode
+//	heartbeats, expiry, sessionCleaner      session renewal and expiry
+//	snapshotter, indexRecorder,             snapshots and disk space
+//	spaceMonitor
+//	restores, seals, reaper                 other kinds of log entries
 //
-// Below them are packages that know neither the tier nor, but for order, the tree: internal/order,
-// internal/transport, internal/disk, internal/storage.
+// The packages internal/order, internal/transport, internal/disk and internal/storage do not depend
+// on this package, and only internal/order depends on the tree.
 //
-// # Locks
+// # Lock order
 //
-// A goroutine that holds one of these takes only those further down:
+// A goroutine that holds one of these locks may acquire only locks that are listed after it:
 //
-//	members.restating               held while raft changes its configuration
-//	order.Outbox.Applying           held while a txn or placed reads run on the tree
-//	tree.Tree                       its callbacks must not call the tree
-//	sessionTimes, observers         called back by the tree
-//	order.Backlog, order.Outbox     look at tiers.Pending
-//	tiers.Pending                   its functions are called without it
+//	members.recommitLock            held while the Raft configuration is recommitted
+//	order.Outbox.Applying           held while a transaction or ordered reads run on the tree
+//	tree.Tree                       callbacks that run under it must not call the tree
+//	sessionTimes, observers         acquired in callbacks from the tree
+//	order.Backlog, order.Outbox     inspect tiers.Pending while locked
+//	tiers.Pending                   runs its callbacks unlocked
 //
-// All other locks are leaves: nothing else is taken, and no function of another part called, while
-// one is held. The packages below have the order of their own at the fields.
+// All other locks are leaves: their holder acquires no other lock and calls no other component. The
+// internal packages document their lock order on the struct fields.
 package strong

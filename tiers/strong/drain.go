@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// Drain returns when all txns that were submitted here before the call are applied, or never will
-// be. That includes those whose callers were told that the outcome is unknown. Error: ctx's.
+// Drain waits until every transaction that was submitted to this member before the call has been
+// applied or can no longer be applied. This includes transactions that already failed with an
+// unknown outcome. Drain returns an error only if ctx is canceled.
 func (t *Tier) Drain(ctx context.Context) error {
 	held := t.backlog.Given()
 	if err := poll(ctx, func() bool { return t.backlog.Passed(held) }); err != nil {
@@ -16,7 +17,7 @@ func (t *Tier) Drain(ctx context.Context) error {
 	return poll(ctx, func() bool { return t.outbox.Passed(last) })
 }
 
-// poll returns when met returns true. Error: ctx's.
+// poll calls met every 5 ms until it returns true or ctx is canceled.
 func poll(ctx context.Context, met func() bool) error {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()

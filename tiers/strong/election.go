@@ -17,20 +17,22 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
 
-// elections watches over the leader, and calls for an election when it is gone.
+// elections monitors the leader and starts an election when the leader fails.
 //
-// Raft's own timers wait for a silence that must be long enough never to be an accident, and then
-// draw lots. Here a member that finds the leader gone (see detector) holds a pre-vote: when a
-// majority of the voters, itself included, finds so too, the one of them with the most complete log
-// campaigns at once. A member that is alone in not hearing the leader deposes nobody, and two
-// rarely campaign at a time. The election itself is raft's: the candidate gets the message with
-// which a leader hands over. That message is safe at any time; it makes a member campaign, never
-// win. Raft's timers, at 5/2 of Heartbeat, stay behind as the second line.
+// Raft's own election timeout is slow, because it must rule out transient delays and is then
+// randomized. Here, a member whose detector reports a failure runs a pre-vote instead. If a quorum
+// of voters, including that member, agrees that the leader has failed, the voter among them with
+// the most up-to-date log campaigns immediately. A single member that cannot reach the leader
+// therefore cannot depose it, and split votes are rare.
+//
+// The election itself is Raft's. The chosen candidate receives TimeoutNow, the RPC of a leadership
+// transfer, which is safe at any time because it only starts a campaign. Raft's timers, set to 2.5
+// times Heartbeat, remain as a fallback.
 type elections struct {
 	*engine
 	detector  *detector
 	space     *spaceMonitor
-	transport *transport.Transport // set before raft starts
+	transport *transport.Transport // set before Raft starts
 }
 
 func newElections(e *engine, s *spaceMonitor) *elections {
@@ -38,19 +40,19 @@ func newElections(e *engine, s *spaceMonitor) *elections {
 	return &elections{engine: e, detector: d, space: s}
 }
 
-// preVote is a voter's answer in a pre-vote.
+// preVote is a voter's response to a pre-vote request.
 type preVote struct {
 	_msgpack  struct{} `msgpack:",as_array"`
 	Term      uint64
-	Gone      bool // it finds the leader gone as well
-	Campaigns bool // already
-	Unfit     bool // its disk is in trouble
+	Gone      bool // the voter also considers the leader failed
+	Campaigns bool // the voter is already a candidate
+	Unfit     bool // the voter's disk is unhealthy, so it must not lead
 	LastTerm  uint64
 	LastIndex uint64
 }
 
-// ahead orders by raft's rule of the more complete log. The name decides between equals, so that
-// all choose the same one.
+// betterCandidate reports whether a's log is more up to date than b's, as Raft defines it. Ties are
+// broken by name so that all members choose the same candidate.
 func betterCandidate(a preVote, aName string, b preVote, bName string) bool {
 	switch {
 	case a.LastTerm != b.LastTerm:
@@ -61,16 +63,16 @@ func betterCandidate(a preVote, aName string, b preVote, bName string) bool {
 	return aName < bName
 }
 
-// run watches over the leader until ctx ends.
+// run monitors the leader and starts pre-votes until ctx is canceled.
 func (el *elections) run(ctx context.Context) {
 	tick := time.NewTicker(el.detector.interval)
 	defer tick.Stop()
-	var busy atomic.Bool // a pre-vote is under way
-	var next time.Time   // no pre-vote before
+	var busy atomic.Bool // set while a pre-vote is in progress
+	var next time.Time   // earliest time for the next pre-vote
 	var failed int
 	outcome := make(chan bool, 1)
-	broken := notify.NewSignal() // the call that the leader holds has ended
-	var held epoch               // whose call that is
+	broken := notify.NewSignal() // set when the long poll to the leader returns
+	var held epoch               // the leader that has this member's long poll
 	for {
 		select {
 		case <-ctx.Done():
@@ -78,7 +80,7 @@ func (el *elections) run(ctx context.Context) {
 		case <-tick.C:
 			held = el.startLongPoll(held, broken)
 		case <-broken:
-			held = epoch{} // and another one at the next tick: it may end at once
+			held = epoch{} // poll again at the next tick, to avoid a busy loop
 		}
 		select {
 		case elected := <-outcome:
@@ -118,22 +120,22 @@ func (el *elections) run(ctx context.Context) {
 			}
 			select {
 			case outcome <- elected:
-			case <-ctx.Done(): // nobody takes it any more
+			case <-ctx.Done(): // run has returned and no longer receives the outcome
 			}
 		})
 	}
 }
 
-// electionTime returns about how long an election takes. A member that has called for one waits so
-// long.
+// electionTime estimates the duration of an election. A member that has triggered an election waits
+// this long before it tries again.
 func (el *elections) electionTime() time.Duration {
 	_, rtt := el.detector.timings()
 	return min(max(el.cfg.Heartbeat/2, 5*rtt), el.cfg.MaxHeartbeat)
 }
 
-// stretchTimers keeps raft's own timers, the second line, behind the detector's bound. They grow
-// with the time without a leader, up to MaxHeartbeat: where an election takes longer than its
-// timeout, as disks or processors are slow, the next one would only begin it again.
+// adjustRaftTimeouts keeps Raft's fallback timeouts longer than the detector's timeout. The
+// timeouts also grow with the time spent without a leader, up to MaxHeartbeat. Otherwise, on slow
+// disks or CPUs, every election could time out and restart before it completes.
 func (el *elections) adjustRaftTimeouts() {
 	bound, _ := el.detector.timings()
 	want := max(
@@ -148,7 +150,7 @@ func (el *elections) adjustRaftTimeouts() {
 	}
 }
 
-// checkLeader lets the detector tick, and asks the leader whether it leads if the detector says so.
+// checkLeader advances the failure detector and probes the leader if a probe is due.
 func (el *elections) checkLeader() {
 	e, sent := el.epoch(), time.Now()
 	if el.raft.State() == raft.Leader || e.leader == el.cfg.Name {
@@ -163,7 +165,8 @@ func (el *elections) checkLeader() {
 	el.probeLeader(e, sent, func() {})
 }
 
-// askLeader asks the leader of e whether it leads, tells the detector, and then calls then.
+// probeLeader asynchronously asks the leader of e whether it still leads. It records the result in
+// the detector and then calls the function then.
 func (el *elections) probeLeader(e epoch, sent time.Time, then func()) {
 	el.peers.Get(e.leader).Go(methodProbe, el.space.report(), func(b []byte, err error) {
 		leads := len(b) >= 8 && binary.BigEndian.Uint64(b) == e.term
@@ -177,8 +180,9 @@ func (el *elections) probeLeader(e epoch, sent time.Time, then func()) {
 	})
 }
 
-// holdOn leaves a call with the leader that is not answered while it leads. Its end is the fastest
-// sign that something is wrong: broken then gets a value. It returns whose call is left there.
+// startLongPoll sends the current leader a request that blocks for as long as it leads, unless held
+// shows that one is already pending. The return of that request is the earliest sign of a leader
+// failure, and sets broken. startLongPoll returns the leader that now has the request.
 func (el *elections) startLongPoll(held epoch, broken notify.Signal) epoch {
 	e := el.epoch()
 	if e == held || e.leader == "" || e.leader == el.cfg.Name {
@@ -192,10 +196,12 @@ func (el *elections) startLongPoll(held epoch, broken notify.Signal) epoch {
 	return e
 }
 
-// holdLimit bounds how long a call is held: its caller may be gone.
+// longPollTimeout limits how long the leader blocks a long poll, because the follower that sent it
+// may have failed.
 const longPollTimeout = 10 * time.Second
 
-// handleHold answers holdOn, by returning when this member does not lead any more.
+// handleLongPoll serves startLongPoll. It returns when this member is no longer the leader, or
+// after longPollTimeout.
 func (el *elections) handleLongPoll(ctx context.Context, _ []byte) ([]byte, error) {
 	limit := time.NewTimer(longPollTimeout)
 	defer limit.Stop()
@@ -214,8 +220,9 @@ func (el *elections) handleLongPoll(ctx context.Context, _ []byte) ([]byte, erro
 	}
 }
 
-// handleLeads answers askLeader: the term in which this member leads, or 0, in 8 bytes; and why
-// clients are refused for want of room, in words.
+// handleProbe serves probeLeader. The request is the follower's disk space report. The response is
+// the term in which this member leads, or 0, in 8 bytes, followed by the reason, if any, for which
+// writes are rejected for lack of disk space.
 func (el *elections) handleProbe(report []byte) ([]byte, error) {
 	if err := el.space.handleReport(report); err != nil {
 		return nil, err
@@ -227,8 +234,8 @@ func (el *elections) handleProbe(report []byte) ([]byte, error) {
 	return append(binary.BigEndian.AppendUint64(nil, term), el.space.refusalReason()...), nil
 }
 
-// preVotes asks the other voters but the leader, and has the best one campaign when a majority
-// finds the leader gone. elected: somebody campaigns.
+// runPreVote asks all other voters except the leader whether the leader has failed. If a quorum
+// agrees, it tells the best candidate to campaign. elected reports whether a member is campaigning.
 func (el *elections) runPreVote(
 	ctx context.Context, others []string, why string,
 ) (elected bool, err error) {
@@ -271,9 +278,10 @@ func (el *elections) runPreVote(
 			case !a.Gone && !a.Campaigns:
 				last = fmt.Errorf("%s hears the leader", a.from)
 			default:
-				// Also one that campaigns in vain: raft refuses its pre-votes where it has not
-				// missed the leader yet, as here.
-				if have++; have == need { // wait for a better one, but not for long
+				// A candidate counts as agreeing. Its own campaign may be stuck, because Raft
+				// rejects its pre-votes on members whose Raft timer has not fired yet, such as this
+				// one.
+				if have++; have == need { // wait briefly for a better candidate
 					late.Reset(el.electionTime() / 8)
 				}
 				if !a.Unfit && betterCandidate(a.preVote, a.from, best, who) {
@@ -309,7 +317,7 @@ func (el *elections) runPreVote(
 	return err == nil, err
 }
 
-// own returns this member's answer in a pre-vote.
+// localPreVote returns this member's own response to a pre-vote.
 func (el *elections) localPreVote(gone bool) preVote {
 	state := el.raft.State()
 	c := preVote{
@@ -321,8 +329,8 @@ func (el *elections) localPreVote(gone bool) preVote {
 	return c
 }
 
-// handlePreVote answers another member's pre-vote. It asks the leader first: what the caller
-// knows may be seen from here by now.
+// handlePreVote responds to another member's pre-vote. If the leader still appears healthy, it
+// probes the leader first, because the caller may have noticed the failure slightly earlier.
 func (el *elections) handlePreVote(ctx context.Context, _ []byte) ([]byte, error) {
 	gone, _ := el.detector.leaderFailed(time.Now())
 	if e := el.epoch(); !gone && e.leader != "" && e.leader != el.cfg.Name &&
@@ -346,7 +354,7 @@ func (el *elections) handlePreVote(ctx context.Context, _ []byte) ([]byte, error
 	return b, nil
 }
 
-// handleCampaign makes this member campaign, as the result of another's pre-vote.
+// handleCampaign starts a campaign because another member's pre-vote chose this member.
 func (el *elections) handleCampaign(ctx context.Context, body []byte) ([]byte, error) {
 	if len(body) < 8 {
 		return nil, errors.New("malformed call to campaign")
@@ -360,8 +368,9 @@ func (el *elections) handleCampaign(ctx context.Context, body []byte) ([]byte, e
 	return nil, el.campaign(ctx, binary.BigEndian.Uint64(body))
 }
 
-// campaign makes raft stand for election, if term still is this member's and it does not lead. A
-// candidate that is told so tries again without raft's own pre-vote.
+// campaign makes Raft start an election, provided that this member is not the leader and is still
+// in the given term. If it is already a candidate, it campaigns again and skips Raft's own
+// pre-vote.
 func (el *elections) campaign(ctx context.Context, term uint64) error {
 	if s := el.raft.State(); s != raft.Follower && s != raft.Candidate ||
 		el.raft.CurrentTerm() != term {

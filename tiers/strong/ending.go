@@ -12,31 +12,32 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// endings deletes the ephemerals of sessions that own too many for one entry: nobody else could
-// write while they go.
+// sessionCleaner deletes the ephemeral znodes of very large sessions in several log entries.
+// Deleting them all in one entry would block every other write for too long.
 type sessionCleaner struct {
 	*engine
 	tree   *tree.Tree
 	self   *registration
 	reaper *reaper
 	submit func(context.Context, tiers.Txn) *tiers.Pending
-	wake   notify.Signal // a session has ended and left ephemerals behind
+	wake   notify.Signal // set when an ended session has leftover ephemeral znodes
 }
 
-// look wakes run if a session has ended and left ephemerals behind. It is called after each entry
-// and snapshot.
+// wakeIfPending wakes run if an ended session has leftover ephemeral znodes. It is called after
+// each log entry is applied and after a snapshot is restored.
 func (en *sessionCleaner) wakeIfPending() {
 	if len(en.tree.Ending()) > 0 {
 		en.wake.Set()
 	}
 }
 
-// fewSiblings is how many ephemerals one session may have under a parent for them to go before all
-// others: contenders for locks have few, and somebody waits for those.
+// fewSiblings is the largest number of a session's ephemeral znodes under one parent for which
+// those znodes are deleted first. Such small groups are typically locks that other clients are
+// waiting for.
 const fewSiblings = 16
 
-// run deletes, as the leader and through the log, what ended sessions have left. A new leader goes
-// on with it: its first entry wakes it.
+// run proposes the deletion of the leftover ephemeral znodes of ended sessions while this member is
+// the leader. After a failover, the new leader's first entry wakes its run, which resumes the work.
 func (en *sessionCleaner) run(ctx context.Context) {
 	for {
 		select {
@@ -58,7 +59,7 @@ func (en *sessionCleaner) run(ctx context.Context) {
 				"err", err,
 			)
 			if err != nil {
-				select { // the next entry wakes it too, but none may come
+				select { // retry on a timer, because no further entry may arrive to wake the loop
 				case <-ctx.Done():
 				case <-time.After(en.cfg.Heartbeat):
 					en.wakeIfPending()
@@ -68,7 +69,8 @@ func (en *sessionCleaner) run(ctx context.Context) {
 	}
 }
 
-// fewFirst moves the paths with few siblings among the others to the front.
+// smallGroupsFirst reorders paths so that those with at most fewSiblings paths under the same
+// parent come first.
 func smallGroupsFirst(paths []string) []string {
 	parent := func(path string) string { return path[:strings.LastIndexByte(path, '/')+1] }
 	siblings := make(map[string]int)
@@ -85,11 +87,12 @@ func smallGroupsFirst(paths []string) []string {
 	return paths
 }
 
-// closedAtOnce is how many ephemerals may go in the one entry that ends their session, and how many
-// are deleted by one txn before it.
+// maxEphemeralsPerClose limits the ephemeral znodes that the transaction closing a session deletes.
+// Any others are deleted beforehand, in transactions of the same size.
 const maxEphemeralsPerClose = 1024
 
-// isBig reports whether txn ends a session of this member with more than closedAtOnce ephemerals.
+// isLargeClose reports whether txn closes a session that is attached to this member and owns more
+// than maxEphemeralsPerClose ephemeral znodes.
 func (en *sessionCleaner) isLargeClose(txn *tiers.Txn) bool {
 	if len(txn.Ops) != 1 || txn.Ops[0].Kind != tiers.OpCloseSession {
 		return false
@@ -98,8 +101,9 @@ func (en *sessionCleaner) isLargeClose(txn *tiers.Txn) bool {
 	return info.Ephemerals > maxEphemeralsPerClose && info.Host == en.self.origin()
 }
 
-// close deletes most of the session's ephemerals, and then ends it. Its client does nothing else in
-// between, and is answered when all are gone.
+// close deletes most of a session's ephemeral znodes and then submits txn, which closes the
+// session. The client sends nothing else in the meantime, and receives its response once all of the
+// znodes are deleted.
 func (en *sessionCleaner) close(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	p := new(tiers.Pending)
 	en.work.Go(func() {
@@ -115,8 +119,8 @@ func (en *sessionCleaner) close(ctx context.Context, txn tiers.Txn) *tiers.Pendi
 	return p
 }
 
-// deleteMost deletes ephemerals until few are left. What others delete meanwhile makes it begin
-// again.
+// deleteMost deletes a session's ephemeral znodes until at most maxEphemeralsPerClose remain. If
+// another client deletes one concurrently, it lists the znodes again and retries.
 func (en *sessionCleaner) deleteMost(ctx context.Context, id tiers.SessionID) (err error) {
 	for range 10 {
 		paths := smallGroupsFirst(en.tree.Owned(id))

@@ -27,24 +27,25 @@ var (
 	errClosed        = fmt.Errorf("strong tier: %w", tiers.ErrClosed)
 )
 
-// engine is raft, as all parts of the tier use it: the leader, the voters, and entries for the log.
-// It knows none of the parts. Its methods may be called concurrently.
+// engine wraps hashicorp/raft with the operations that all components of the tier share: querying
+// the leader and the voters, and committing entries. It does not depend on the components. It is
+// safe for concurrent use.
 type engine struct {
 	cfg     Config
 	log     *slog.Logger
 	raft    *raft.Raft    // set before started is closed
-	started chan struct{} // raft's apply goroutine waits for it
-	ended   chan struct{} // closed when raft has ended
+	started chan struct{} // closed once raft is set; the FSM waits for it
+	ended   chan struct{} // closed after Raft has shut down
 
 	disk  *disk.Disk
 	lead  *leadership
 	peers *transport.Peers
-	guard *campaignGuard // set before raft starts
+	guard *campaignGuard // set before Raft starts
 
-	removed   atomic.Bool // this member is no part of the cluster any more; see SetRemoved
-	reloading sync.Mutex  // held while raft's configuration is changed
+	removed   atomic.Bool // the member was removed from the cluster; see SetRemoved
+	reloading sync.Mutex  // serializes updates of Raft's reloadable configuration
 
-	work sync.WaitGroup // the goroutines of the tier; Close waits for them
+	work sync.WaitGroup // tracks the tier's goroutines, which Close waits for
 }
 
 func newEngine(cfg Config) *engine {
@@ -57,7 +58,7 @@ func newEngine(cfg Config) *engine {
 	return e
 }
 
-// runs reports whether raft has started.
+// isRunning reports whether Raft has started.
 func (e *engine) isRunning() bool {
 	select {
 	case <-e.started:
@@ -67,11 +68,11 @@ func (e *engine) isRunning() bool {
 	}
 }
 
-// isLeader reports whether raft leads here. It may be called before raft runs.
+// isLeader reports whether this member is the Raft leader. It may be called before Raft starts.
 func (e *engine) isLeader() bool { return e.isRunning() && e.raft.State() == raft.Leader }
 
-// replaceable reports whether this member leads and another one could. It may be called before raft
-// runs.
+// isReplaceableLeader reports whether this member is the leader and another voter exists that could
+// take over. It may be called before Raft starts.
 func (e *engine) isReplaceableLeader() bool {
 	if !e.isLeader() {
 		return false
@@ -80,7 +81,7 @@ func (e *engine) isReplaceableLeader() bool {
 	return len(others) > 0
 }
 
-// commitIndex returns raft's; 0 before raft runs.
+// commitIndex returns Raft's commit index, or 0 before Raft starts.
 func (e *engine) commitIndex() uint64 {
 	if !e.isRunning() {
 		return 0
@@ -88,7 +89,7 @@ func (e *engine) commitIndex() uint64 {
 	return e.raft.CommitIndex()
 }
 
-// lastIndex returns the index of raft's last entry; 0 before raft runs.
+// lastIndex returns the index of the last Raft log entry, or 0 before Raft starts.
 func (e *engine) lastIndex() uint64 {
 	select {
 	case <-e.started:
@@ -103,7 +104,8 @@ func (e *engine) epoch() epoch {
 	return epoch{string(id), e.raft.CurrentTerm()}
 }
 
-// leads returns the term that this member leads and has started; 0: none.
+// leaderTerm returns the current term if this member is the leader and has applied its term-start
+// entry. Otherwise it returns 0.
 func (e *engine) leaderTerm() uint64 {
 	term := e.lead.startedTerm.Load()
 	if term == 0 || e.raft.State() != raft.Leader || e.raft.CurrentTerm() != term {
@@ -112,7 +114,8 @@ func (e *engine) leaderTerm() uint64 {
 	return term
 }
 
-// configuration returns the latest one that raft goes by; an empty one before there is any.
+// configuration returns the latest Raft configuration, which is empty until the member belongs to a
+// cluster.
 func (e *engine) configuration() raft.Configuration {
 	f := e.raft.GetConfiguration()
 	if f.Error() != nil {
@@ -121,7 +124,7 @@ func (e *engine) configuration() raft.Configuration {
 	return f.Configuration()
 }
 
-// voters returns the names of the other voters, and whether this member is one.
+// voters returns the names of the other voters and reports whether this member is a voter.
 func (e *engine) voters() (others []string, self bool) {
 	for _, name := range votersOf(e.configuration()) {
 		if name == e.cfg.Name {
@@ -133,7 +136,8 @@ func (e *engine) voters() (others []string, self bool) {
 	return others, self
 }
 
-// commit puts a control entry into the log and waits until it is applied here. Leaders only.
+// commit appends x to the Raft log and waits until this member has applied it. It must be called on
+// the leader.
 func (e *engine) commit(x *tree.Entry) error {
 	x.At = e.cfg.Clock().UnixMilli()
 	b, err := encode(x, 0)
@@ -143,17 +147,17 @@ func (e *engine) commit(x *tree.Entry) error {
 	return e.await(e.raft.Apply(b, e.cfg.Patience))
 }
 
-// await returns the outcome of one of raft's futures. Raft bounds only how long a future waits to
-// be taken; one that is taken may be lost, at the end of a leadership or of raft, and then nobody
-// ever answers it. So this one waits for twice Config.Patience, and not beyond the end of raft:
-// ErrUnknownOutcome then, as the entry may still be committed.
+// await waits for a Raft future and returns its error. hashicorp/raft's timeout covers only
+// enqueueing, and a future can be lost when leadership changes or Raft shuts down. await therefore
+// returns ErrRaftShutdown after a shutdown, and ErrUnknownOutcome after twice Config.Patience,
+// because the entry may still be committed.
 func (e *engine) await(f raft.Future) error { return e.awaitFor(f, 0) }
 
-// awaitFor is await with a longer limit.
+// awaitFor is like await but extends the timeout by longer.
 func (e *engine) awaitFor(f raft.Future, longer time.Duration) error {
 	done := make(chan error, 1)
 	e.bindToShutdown(f)
-	go func() { done <- f.Error() }() // a lost one stays until the end of raft
+	go func() { done <- f.Error() }() // if f is lost, this blocks until shutdown
 	limit := time.NewTimer(2*e.cfg.Patience + longer)
 	defer limit.Stop()
 	select {
@@ -173,9 +177,10 @@ func (e *engine) awaitFor(f raft.Future, longer time.Duration) error {
 	}
 }
 
-// endsWithRaft makes a future end, at the latest, with raft. Raft forgets those of entries that are
-// committed and wait to be applied when it shuts down. Its futures have a channel for that, which
-// it sets for its own use only; where there is none, nothing is lost but a goroutine.
+// bindToShutdown makes f complete at the latest when Raft shuts down. At shutdown, hashicorp/raft
+// abandons the futures of entries that are committed but not yet applied. Futures have a ShutdownCh
+// field for this case, but the library sets it only for internal futures, so it is set here by
+// reflection. If the field is missing, the only consequence is a leaked goroutine.
 func (e *engine) bindToShutdown(f raft.Future) {
 	v := reflect.ValueOf(f)
 	if v.Kind() != reflect.Pointer || v.Elem().Kind() != reflect.Struct {
@@ -189,7 +194,7 @@ func (e *engine) bindToShutdown(f raft.Future) {
 	}
 }
 
-// reload changes raft's reloadable configuration.
+// reload applies change to Raft's reloadable configuration, and logs a failure.
 func (e *engine) reload(change func(*raft.ReloadableConfig)) {
 	e.reloading.Lock()
 	defer e.reloading.Unlock()
@@ -200,8 +205,8 @@ func (e *engine) reload(change func(*raft.ReloadableConfig)) {
 	}
 }
 
-// address returns where a member is now; its address in raft's configuration is only a fallback, so
-// that a cluster whose addresses all changed still finds itself.
+// address returns the current network address of a member. The address in the Raft configuration is
+// only a fallback, so that a cluster can reconnect even if all of its addresses have changed.
 func (e *engine) address(name string) (string, error) {
 	if a, ok := e.cfg.Resolve(name); ok {
 		return a, nil
@@ -224,7 +229,8 @@ func (e *engine) dialPeer(ctx context.Context, name string) (net.Conn, error) {
 	return e.cfg.Port.DialMember(ctx, peernet.Strong, name, addr)
 }
 
-// unavailable returns an ErrUnavailable that says why requests get no answer.
+// unavailable returns an error that wraps ErrUnavailable and explains why this member cannot serve
+// requests.
 func (e *engine) unavailable() error {
 	voters, self := e.voters()
 	switch leader := e.epoch().leader; {
@@ -251,7 +257,7 @@ func (e *engine) unavailable() error {
 	}
 }
 
-// follows reports whether a member gets entries from this one as the leader of term.
+// replicatesTo reports whether this member is the leader of term and id is in its configuration.
 func (e *engine) replicatesTo(id raft.ServerID, term uint64) bool {
 	<-e.started
 	if e.raft.State() != raft.Leader || e.raft.CurrentTerm() != term {

@@ -15,25 +15,26 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// One entry ends no more sessions, and none beyond so many ephemerals: nobody writes meanwhile.
+// One log entry expires at most expiryLimit sessions, and takes no further session once they own
+// expiryEphemerals ephemeral znodes. Applying the entry blocks all other writes.
 const (
 	expiryLimit      = 1024
 	expiryEphemerals = 4096
 )
 
-// expiry ends, as the leader and through the log, the sessions that nobody has heard of for their
-// timeout.
+// expiry runs on the leader and commits the expiry of sessions that have sent no heartbeat within
+// their timeout.
 //
-// A leader expires nobody on its own word: it asks the voters what they have heard of the
-// candidates, and goes on only with the answers of a majority that is still in its term. So a new
-// leader needs no grace for what it didn't hear, and a leader that is cut off, or slow, expires
-// nobody.
+// The leader never expires a session based only on its own records. It first asks the voters when
+// they last saw each candidate, and proceeds only with replies from a quorum that is still in its
+// term. A new leader therefore needs no grace period for heartbeats that it missed, and a
+// partitioned or slow leader cannot expire sessions.
 type expiry struct {
 	*engine
 	tree  *tree.Tree
 	times *sessionTimes
-	clock func() time.Time // a monotonic one
-	// ask adds to this member's knowledge that of a majority; see askHeard.
+	clock func() time.Time // must be monotonic
+	// confirm merges a quorum's heartbeat times into times. It is queryVoters except in tests.
 	confirm func(context.Context, []tree.SessionInfo) error
 }
 
@@ -43,7 +44,7 @@ func newExpiry(e *engine, t *tree.Tree, times *sessionTimes) *expiry {
 	return x
 }
 
-// run looks for silent sessions until ctx ends.
+// run periodically expires timed-out sessions until ctx is canceled.
 func (x *expiry) run(ctx context.Context) {
 	tick := time.NewTicker(x.cfg.TouchInterval)
 	defer tick.Stop()
@@ -58,7 +59,8 @@ func (x *expiry) run(ctx context.Context) {
 	}
 }
 
-// once expires what one entry may end. more: others may be due.
+// expireBatch expires as many timed-out sessions as fit in one log entry. It reports whether more
+// sessions may be due.
 func (x *expiry) expireBatch(ctx context.Context) (more bool) {
 	due, more := x.candidates()
 	if len(due) == 0 {
@@ -72,7 +74,7 @@ func (x *expiry) expireBatch(ctx context.Context) (more bool) {
 		return false
 	}
 	var xs []tree.Expiry
-	for _, info := range due { // nobody else: only of these a majority was asked
+	for _, info := range due { // only these sessions were confirmed with a quorum
 		if !x.times.markExpiring(info.ID, info.Timeout, x.clock()) {
 			continue
 		}
@@ -99,8 +101,8 @@ func (x *expiry) expireBatch(ctx context.Context) (more bool) {
 	return more && err == nil
 }
 
-// silent returns sessions unheard of for their timeout, as far as this member knows: as many as one
-// entry may end.
+// candidates returns sessions that have timed out according to this member's own records, up to the
+// limits of one log entry. more reports whether a limit was reached.
 func (x *expiry) candidates() (due []tree.SessionInfo, more bool) {
 	now, ephemerals := x.clock(), 0
 	x.tree.EachSession(func(s tree.SessionInfo) bool {
@@ -114,22 +116,23 @@ func (x *expiry) candidates() (due []tree.SessionInfo, more bool) {
 	return due, more
 }
 
-// heardReply tells how long ago a voter heard of each asked session, and in which term it is.
+// lastSeenReply holds a voter's current term and the age of its latest heartbeat for each queried
+// session.
 type lastSeenReply struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Term     uint64
-	Ages     []int64 // milliseconds, rounded down: a session is never made older than it is
+	Ages     []int64 // milliseconds, rounded down so that a session never expires early
 }
 
-// hearing is what voters say of sessions.
+// lastSeenTally collects the voters' last heartbeat times for a set of sessions.
 type lastSeenTally struct {
 	sessions []tree.SessionInfo
-	need     int           // a majority
-	lastSeen [][]time.Time // by session: when each voter has heard of it last
-	n        int           // of the voters that have answered
+	need     int           // size of a quorum
+	lastSeen [][]time.Time // for each session, the voters' heartbeat times in ascending order
+	n        int           // number of voters that have replied
 }
 
-// add adds a voter's answer.
+// add records one voter's reply. heard returns that voter's last heartbeat time for session i.
 func (h *lastSeenTally) add(heard func(i int) time.Time) {
 	if h.lastSeen == nil {
 		h.lastSeen = make([][]time.Time, len(h.sessions))
@@ -142,11 +145,12 @@ func (h *lastSeenTally) add(heard func(i int) time.Time) {
 	h.n++
 }
 
-// since is the earliest moment since which a majority has not heard of a session. Who has only just
-// started may have heard of any before: the others can be enough.
+// silentSince returns the earliest time after which a quorum of voters saw no heartbeat for session
+// i. A voter that just restarted reports its start time for every session, but it does not delay
+// expiry if the other voters form a quorum.
 func (h *lastSeenTally) silentSince(i int) time.Time { return h.lastSeen[i][h.need-1] }
 
-// clear tells whether a majority agrees that each session may end.
+// allExpired reports whether a quorum agrees that every session in the tally has timed out.
 func (h *lastSeenTally) allExpired(now time.Time) bool {
 	for i := range h.sessions {
 		if h.n < h.need || now.Sub(h.silentSince(i)) <= h.sessions[i].Timeout {
@@ -156,8 +160,9 @@ func (h *lastSeenTally) allExpired(now time.Time) bool {
 	return true
 }
 
-// askHeard asks the voters when they have heard of the sessions, and notes since when a majority
-// has not.
+// queryVoters asks the voters when they last saw each session, and records for each session the
+// time after which a quorum saw no heartbeat. It fails unless a quorum replies in the leader's
+// term.
 func (x *expiry) queryVoters(ctx context.Context, of []tree.SessionInfo) error {
 	term := x.leaderTerm()
 	if term == 0 {
@@ -185,7 +190,7 @@ func (x *expiry) queryVoters(ctx context.Context, of []tree.SessionInfo) error {
 		select {
 		case r := <-replies:
 			if x.addReply(h, &r, term) && h.n == h.need {
-				timeout.Reset(x.cfg.Heartbeat) // others may know better, but not for long
+				timeout.Reset(x.cfg.Heartbeat) // wait briefly for the remaining voters
 			}
 		case <-timeout.C:
 			left = 0
@@ -203,7 +208,8 @@ func (x *expiry) queryVoters(ctx context.Context, of []tree.SessionInfo) error {
 	return nil
 }
 
-// listen adds an answer of a voter that is still in that term, and tells whether it is one.
+// addReply adds a voter's reply to h if it is valid and from the given term, and reports whether it
+// did.
 func (x *expiry) addReply(h *lastSeenTally, from *reply, term uint64) bool {
 	var r lastSeenReply
 	if from.err != nil {
@@ -221,7 +227,7 @@ func (x *expiry) addReply(h *lastSeenTally, from *reply, term uint64) bool {
 	return true
 }
 
-// handleHeard answers a leader's askHeard.
+// handleLastSeen responds to the leader's queryVoters request.
 func (x *expiry) handleLastSeen(body []byte) ([]byte, error) {
 	if len(body)%8 != 0 {
 		return nil, errors.New("malformed list of sessions")

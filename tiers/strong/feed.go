@@ -11,14 +11,15 @@ import (
 
 var _ tiers.Feeder = (*Tier)(nil)
 
-// feeds feeds copies with the changes that this member applies.
+// feeds serves change feeds, from which agents update their caches.
 type feeds struct {
 	e      *engine
 	feeder *feed.Feeder
 }
 
-// Feed begins a feed of the changes that this member applies. Its positions are zxids, so it goes
-// on at any other member. A member that has not caught up since its start says nothing before.
+// Feed opens a feed of the changes that this member applies. Feed positions are zxids, so a reader
+// can resume at any other member. The feed delivers nothing until the member has caught up with the
+// leader after startup.
 func (f *feeds) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	if f.e.removed.Load() {
 		return nil, &tiers.OpError{Op: "feed", Path: q.Path, Err: f.e.unavailable()}
@@ -27,7 +28,7 @@ func (f *feeds) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 }
 
 func newFeeds(t *Tier) *feeds {
-	var order atomic.Uint64 // of the cluster's secret, which comes once
+	var order atomic.Uint64 // cached hash of the cluster's secret, which never changes
 	return &feeds{t.engine, feed.New(feed.Options{
 		Tree: t.tree, Fresh: t.CaughtUp, Order: func() uint64 {
 			if order.Load() == 0 {

@@ -9,8 +9,8 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
 )
 
-// following places reads in the order of this member's txns, behind one that the outbox has, or
-// that is answered.
+// readPlacer orders reads relative to this member's transactions. Each read runs after a given
+// transaction, which is either still in the outbox or already applied.
 type readPlacer struct {
 	*engine
 	*hooks
@@ -22,7 +22,7 @@ type readPlacer struct {
 	mode    *readOnlyMode
 }
 
-// follow is Tier.Follow when nothing before it waits in the backlog.
+// follow implements Tier.Follow for a read whose predecessors have left the backlog.
 func (fo *readPlacer) follow(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
@@ -42,20 +42,21 @@ func (fo *readPlacer) follow(
 	return &f.Pending
 }
 
-// fresh answers f at its place, at the latest when a read round that begins now is applied here.
+// placeLinearizable queues f as a linearizable read. It runs at its position among this member's
+// transactions, at the latest when this member has applied the index of the next ReadIndex round.
 func (fo *readPlacer) placeLinearizable(f *order.Read, now time.Time) {
 	if err := fo.outbox.FollowLinear(f); err != nil {
 		f.Pending.Complete(tiers.Receipt{}, err)
 		return
 	}
-	if f.Query.Local && fo.mode.readOnly.Load() { // it began before the read was placed
+	if f.Query.Local && fo.mode.readOnly.Load() { // read-only mode began while f was being queued
 		fo.mode.releaseLocal()
 	}
 	fo.rounds.add(roundWaiter{deadline: now.Add(fo.cfg.Patience), placed: f})
 }
 
-// readOnly is follow of a query with Local in read-only mode: it waits for the txn before it, and
-// never for a majority.
+// followReadOnly implements follow in read-only mode for a query with Local set. The read waits for
+// the preceding transaction but not for a quorum.
 func (fo *readPlacer) followReadOnly(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
@@ -68,7 +69,7 @@ func (fo *readPlacer) followReadOnly(
 	return &f.Pending
 }
 
-// behind answers f once the txn before it is applied.
+// placeLocal runs f on the local tree once the preceding transaction has been applied.
 func (fo *readPlacer) placeLocal(ctx context.Context, f *order.Read) {
 	switch waits, err := fo.outbox.FollowLocal(f); {
 	case err != nil:
@@ -79,7 +80,7 @@ func (fo *readPlacer) placeLocal(ctx context.Context, f *order.Read) {
 	f.Pending.EndWith(ctx)
 }
 
-// local is to Tier.FollowLocal what follow is to Tier.Follow.
+// followLocal implements Tier.FollowLocal for a read whose predecessors have left the backlog.
 func (fo *readPlacer) followLocal(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {

@@ -5,21 +5,24 @@ import (
 	"time"
 )
 
-// freshness tracks how old this member's state may be. Its methods may be called concurrently.
+// freshness tracks an upper bound on the staleness of this member's tree. It is safe for concurrent
+// use.
 type freshness struct {
-	// When the last read round began whose index is applied here; nil: none.
+	// at is the start time of the latest ReadIndex round whose index this member has applied, or
+	// nil if there is none.
 	at        atomic.Pointer[time.Time]
-	onAdvance func() // is called when at has moved on by a read round
+	onAdvance func() // called when a ReadIndex round advances at
 }
 
-// caughtUp notes that this member has applied the index of a read round that began then.
+// caughtUp records that this member has applied the index of a ReadIndex round that started at
+// begun.
 func (f *freshness) caughtUp(begun time.Time) {
 	for {
 		old := f.at.Load()
 		if old != nil && !begun.After(*old) {
 			return
 		}
-		at := begun // only what is kept is on the heap
+		at := begun // copy here so that the early return does not allocate
 		if f.at.CompareAndSwap(old, &at) {
 			f.onAdvance()
 			return
@@ -27,7 +30,8 @@ func (f *freshness) caughtUp(begun time.Time) {
 	}
 }
 
-// older makes the state older by what the machine has slept, which Go's clock does not count.
+// addSleep increases the staleness by the time for which the machine was suspended, which Go's
+// monotonic clock does not count.
 func (f *freshness) addSleep(by time.Duration) {
 	for old := f.at.Load(); old != nil; old = f.at.Load() {
 		at := old.Add(-by)
@@ -37,7 +41,8 @@ func (f *freshness) addSleep(by time.Duration) {
 	}
 }
 
-// age returns how old the state may be. known is false until the member has caught up once.
+// age returns the upper bound on the tree's staleness. known is false until the member has caught
+// up with the leader once.
 func (f *freshness) age() (age time.Duration, known bool) {
 	at := f.at.Load()
 	if at == nil {

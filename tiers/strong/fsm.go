@@ -12,8 +12,8 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
 )
 
-// fsm is the state machine that raft applies entries to. Its methods run on raft's one apply
-// goroutine, so they are the only writer of the tree.
+// fsm is the Raft state machine. Raft calls its methods from a single goroutine, which is therefore
+// the only writer of the tree.
 type fsm struct {
 	*engine
 	tree          *tree.Tree
@@ -31,8 +31,9 @@ type fsm struct {
 	sequenceOf    func(n, last uint64, same bool) sequence
 
 	progress  applyProgress
-	installed atomic.Int32 // snapshots of the leader since the last entry was applied
-	// Why the newest snapshot could not be read; written only while raft starts.
+	installed atomic.Int32 // snapshots installed since the last applied entry
+	// restoreErr is the reason why the newest snapshot could not be loaded. It is written only
+	// while Raft starts.
 	restoreErr error
 }
 
@@ -41,17 +42,17 @@ var (
 	_ raft.BatchingFSM        = (*fsm)(nil)
 )
 
-// decodeAhead is the number of entries from which on a goroutine of its own decodes them: a member
-// that replays its log, or catches up, gets hundreds at once.
+// decodeAhead is the batch size from which a separate goroutine decodes entries while they are
+// applied. A member that replays its log or catches up receives hundreds of entries per batch.
 const decodeAhead = 8
 
-// ApplyBatch applies committed entries. Its results are not used: callers are answered by the
-// outbox.
+// ApplyBatch applies committed entries. It returns only nil results, because clients receive their
+// results through the outbox.
 func (f *fsm) ApplyBatch(ls []*raft.Log) []any {
 	next := func(l *raft.Log) decoded { return decode(l) }
 	if len(ls) >= decodeAhead {
 		ahead := make(chan decoded, decodeAhead)
-		go func() { // it ends with the last entry, which is taken below
+		go func() { // exits after the last entry, which the loop below always receives
 			for _, l := range ls {
 				ahead <- decode(l)
 			}
@@ -72,7 +73,7 @@ func (f *fsm) ApplyBatch(ls []*raft.Log) []any {
 	return make([]any, len(ls))
 }
 
-// decoded is a decoded entry of the log, or why it could not be decoded.
+// decoded holds a decoded log entry or the error from decoding it.
 type decoded struct {
 	e   *tree.Entry
 	err error
@@ -85,14 +86,15 @@ func decode(l *raft.Log) (d decoded) {
 	return d
 }
 
-// Apply applies one entry.
+// Apply implements raft.FSM.
 func (f *fsm) Apply(l *raft.Log) any {
 	f.ApplyBatch([]*raft.Log{l})
 	return nil
 }
 
-// applyDecoded applies one entry. Behind one that it can't read it applies nothing any more:
-// another member may be able to, and the trees would differ.
+// applyDecoded applies one entry. If the entry cannot be decoded, the member halts and applies
+// nothing further: other members may be able to read the entry, so skipping it would make the
+// replicas diverge.
 func (f *fsm) applyDecoded(l *raft.Log, d decoded) {
 	<-f.started
 	f.installed.Store(0)
@@ -113,16 +115,17 @@ func (f *fsm) applyDecoded(l *raft.Log, d decoded) {
 		f.disk.Spoil(why, disk.StartEmpty)
 		return
 	}
-	f.announceCommit(l) // first, so that all members apply it at the same time
+	f.announceCommit(l) // first, so that followers apply the entry in parallel
 	f.apply(l, d.e)
 	f.snapshotter.unsaved.add(d.e, len(l.Data))
 	f.publish(l.Index)
 	if d.e.TermStart != nil {
-		f.announceCommit(l) // it did not lead before
+		f.announceCommit(l) // the first call did nothing before the term started
 	}
 }
 
-// committed, at the leader, lets the next entry go and tells the followers of the commit.
+// announceCommit lets the proposer send the next entry and notifies the followers that l is
+// committed. It does nothing unless this member is the leader.
 func (f *fsm) announceCommit(l *raft.Log) {
 	if term := f.leaderTerm(); term != 0 {
 		f.queue.Landed()
@@ -130,15 +133,16 @@ func (f *fsm) announceCommit(l *raft.Log) {
 	}
 }
 
-// StoreConfiguration lets the applied index reach configuration entries too: with it, every index
-// up to the commit index of a leader that has committed its term-start arrives here.
+// StoreConfiguration advances the applied index past a configuration entry. This ensures that the
+// applied index reaches every commit index that a ReadIndex round can return.
 func (f *fsm) StoreConfiguration(index uint64, _ raft.Configuration) {
 	if f.disk.Damage() == nil {
 		f.publish(index)
 	}
 }
 
-// registered notes the number of this member: from now on it can send.
+// registered records this member's number and wakes the sender, which cannot forward transactions
+// without it.
 func (f *fsm) registered(n uint32) {
 	if f.self.registered(n) {
 		f.outbox.Signal()
@@ -187,7 +191,8 @@ func (f *fsm) apply(l *raft.Log, e *tree.Entry) {
 	f.cleaner.wakeIfPending()
 }
 
-// begin applies the parts of an entry that decide how the rest is applied.
+// applyPreamble applies the feature level and the quota enforcement flag of e, which affect how the
+// rest of the entry is applied.
 func applyPreamble(t *tree.Tree, e *tree.Entry) {
 	if e.Level > tree.FirstLevel {
 		t.Raise(e.Level)
@@ -195,7 +200,8 @@ func applyPreamble(t *tree.Tree, e *tree.Entry) {
 	t.EnforceQuota(e.EnforceQuota)
 }
 
-// applyRest applies everything but txns.
+// applyCommands applies the administrative commands of e, such as settings, session expiries and
+// seals.
 func applyCommands(t *tree.Tree, e *tree.Entry) {
 	if len(e.Settings) > 0 {
 		t.SetSettings(e.Settings)
@@ -223,7 +229,7 @@ func applyCommands(t *tree.Tree, e *tree.Entry) {
 	}
 }
 
-// applyBatch applies another member's txns.
+// applyBatch applies a batch of transactions whose results no local client is waiting for.
 func applyBatch(t *tree.Tree, at int64, b *tree.Batch) {
 	for i := range b.Txns {
 		err := t.ApplyFor(at, b.Origin, b.First+uint64(i), &b.Txns[i])
@@ -233,17 +239,17 @@ func applyBatch(t *tree.Tree, at int64, b *tree.Batch) {
 	}
 }
 
-// sequence says whether a txn of this member is the next one.
+// sequence classifies a transaction number relative to the last applied number of its member.
 type sequence uint8
 
 const (
 	inOrder  sequence = iota
-	isRepeat          // a repeat
-	isGap             // a gap: what came before was lost with a leader
+	isRepeat          // the transaction was already applied
+	isGap             // earlier transactions were lost in a leader change
 )
 
-// sequenceOf returns that of txn n, where last is the last one that is applied. same: last is of
-// this start.
+// sequenceOf classifies transaction number n, given the last applied number. same reports whether
+// last belongs to the same incarnation as n.
 func sequenceOf(n, last uint64, same bool) sequence {
 	switch {
 	case n <= last && same:
@@ -254,7 +260,8 @@ func sequenceOf(n, last uint64, same bool) sequence {
 	return inOrder
 }
 
-// applyOwn applies this member's txns, runs the reads placed between them, and answers both.
+// applyOwn applies a batch of this member's own transactions, runs the reads that are ordered
+// between them, and delivers the results of both.
 func (f *fsm) applyOwn(at int64, b *tree.Batch) {
 	for i := range b.Txns {
 		n := b.First + uint64(i)
@@ -288,7 +295,8 @@ func (f *fsm) applyOwn(at int64, b *tree.Batch) {
 	f.backlog.Answered()
 }
 
-// whyNoStart adds to raft's error why no snapshot could be read, if that is it.
+// explainStartError adds the reason why no snapshot could be loaded, if there is one, to Raft's
+// startup error.
 func (f *fsm) explainStartError(err error) error {
 	if f.restoreErr == nil {
 		return err
@@ -296,7 +304,7 @@ func (f *fsm) explainStartError(err error) error {
 	return withRemedy(fmt.Errorf("%w: %w: %w", ErrCorrupt, err, f.restoreErr))
 }
 
-// tellSettings calls Config.OnSettings with the settings, if there are any.
+// notifySettings passes the cluster settings, if there are any, to Config.OnSettings.
 func (f *fsm) notifySettings() {
 	if b := f.tree.Settings(); len(b) > 0 && f.cfg.OnSettings != nil {
 		f.cfg.OnSettings(b)

@@ -13,11 +13,11 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/disk"
 )
 
-// Snapshot takes a snapshot in O(1): the tree goes on while Persist streams the state of this
-// moment.
+// Snapshot captures the tree in constant time. The tree continues to apply entries while Persist
+// streams the captured state.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if err := f.disk.Damage(); err != nil {
-		return nil, err // raft counts entries that were not applied
+		return nil, err // Raft would label the snapshot with entries that were never applied
 	}
 	if f.tree.Staging() {
 		return nil, errors.New(
@@ -39,14 +39,14 @@ type snapshot struct {
 	t *fsm
 	s *tree.Snapshot
 	z tiers.Zxid
-	e replayCost // that it saves
+	e replayCost // replay cost of the entries that the snapshot covers
 }
 
 func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 	begin := time.Now()
 	disk.Own(sink)
-	// Each write is handed to a goroutine that may hang with the disk (see disk.Do): under load
-	// that takes its time, so there are few.
+	// Buffer the output, because each write to the sink is handed to another goroutine (see
+	// disk.Disk.Do), which is slow under load.
 	b := &growingBuffer{w: &pacedWriter{w: spaceGuardWriter{sink, s.t.snapshotter.space}, hurry: s.t.disk.Closing()}}
 	_, err := s.s.WriteTo(b)
 	if err == nil {
@@ -64,15 +64,15 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 	return err
 }
 
-// pausing writes a snapshot with a pause behind each piece, twice as long as that took: what serves
-// clients meanwhile keeps most of the processors.
+// pacedWriter throttles snapshot writes. After each chunk it pauses for twice the time that the
+// chunk took, which leaves most of the CPU to client requests.
 type pacedWriter struct {
 	w      io.Writer
-	hurry  <-chan struct{} // closed when the member ends: no pauses any more
-	rested time.Time       // when the last pause ended; zero: there was none
+	hurry  <-chan struct{} // closed at shutdown, which disables the pauses
+	rested time.Time       // end of the last pause; zero before the first write
 }
 
-// longestPause bounds the pause behind a write that has hung.
+// maxWritePause limits the pause that follows a slow snapshot write.
 const maxWritePause = 20 * time.Millisecond
 
 func (p *pacedWriter) Write(b []byte) (int, error) {
@@ -87,8 +87,8 @@ func (p *pacedWriter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// growing buffers what is written, each time twice as much as before: a small snapshot is written
-// as it comes, a big one in pieces of 1 MiB.
+// growingBuffer buffers writes and doubles its flush threshold after each flush, up to 1 MiB. A
+// small snapshot is thus written promptly, and a large one in large chunks.
 type growingBuffer struct {
 	w    io.Writer
 	buf  []byte
@@ -112,7 +112,8 @@ func (g *growingBuffer) flush() error {
 
 func (s *snapshot) Release() { s.s.Release() }
 
-// Restore replaces the tree: at the start, and when this member was too far behind for the log.
+// Restore replaces the tree with a snapshot. Raft calls it at startup, and when this member lags so
+// far behind that the leader has compacted the entries that it needs.
 func (f *fsm) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	starts := false
@@ -127,7 +128,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 				n,
 			)
 		}
-	default: // the member's own
+	default: // Raft is starting and loads a local snapshot
 		starts = true
 	}
 	meta := disk.MetaOf(r)
@@ -171,6 +172,6 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 			completeReads(reads, f.placed.readAll(reads))
 		}
 	}
-	f.publish(meta.Index) // no entry may follow it for long, and readers wait for it
+	f.publish(meta.Index) // readers wait for this index, and no entry may follow soon
 	return nil
 }

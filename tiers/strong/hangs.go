@@ -7,18 +7,20 @@ import (
 	"time"
 )
 
-// Hang is a part of this member that does not get on.
+// Hang describes a component of this member that has stopped making progress.
 type Hang struct {
-	What string        // a sentence
-	For  time.Duration // since it did
-	// In is the function that does not return, as stacks name it; empty: it waits for the system.
+	What string        // description of the stall, as a sentence
+	For  time.Duration // duration of the stall
+	// In is the stuck function as it appears in stack traces. It is empty if the member is waiting
+	// for the operating system.
 	In string
 }
 
-// slowEntry is how long the state machine may be at a few entries before that is a Hang.
+// slowEntry is how long the state machine may go without progress before it is reported as a Hang.
 const slowEntry = time.Second
 
-// HangsOf tells what does not get on now. It waits for nothing that may hang.
+// HangsOf returns the member's current stalls. It does not wait for the disk or the state machine,
+// so it is safe to call while they are stuck.
 func HangsOf(t *Tier) (list []Hang) {
 	if entry, since := ApplyingAt(t); since > slowEntry {
 		list = append(list, Hang{
@@ -33,26 +35,27 @@ func HangsOf(t *Tier) (list []Hang) {
 	return list
 }
 
-// ApplyingAt tells which entry the state machine is at, or is a few entries behind, and since when;
-// since is 0 while it has nothing to do. It takes no lock.
+// ApplyingAt returns the index of the entry that the state machine is applying, to within a few
+// entries, and how long it has been there. since is 0 if the state machine is idle. ApplyingAt
+// takes no locks.
 func ApplyingAt(t *Tier) (entry uint64, since time.Duration) { return t.fsm.progress.current() }
 
-// DiskRoom is how many bytes were free on the disk when that was last looked at; 0: it is not
-// known.
+// DiskRoom returns the free disk space in bytes at the last measurement, or 0 if it is unknown.
 func DiskRoom(t *Tier) uint64 { return t.space.free.Now().Free }
 
 // DiskReserve returns the free space in bytes below which the member is short of space, or 0 if the
 // disk has not been measured.
 func DiskReserve(t *Tier) uint64 { return t.space.free.Now().Reserve }
 
-// progress is how far the state machine is with what it applies.
+// applyProgress tracks the position of the state machine for stall detection.
 type applyProgress struct {
-	begun time.Time // constant; when the member started
+	begun time.Time // start time of the member; constant
 	entry atomic.Uint64
-	since atomic.Int64 // nanoseconds after begun; 0: it has nothing to do
+	since atomic.Int64 // when entry was recorded, in nanoseconds after begun; 0 if idle
 }
 
-// noteEvery is after how many entries progress is noted again: one takes some microseconds.
+// progressInterval is the number of entries between two progress updates. Applying an entry takes
+// only microseconds, so recording every one would be wasteful.
 const progressInterval = 64
 
 func (p *applyProgress) record(entry uint64) {

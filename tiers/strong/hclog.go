@@ -12,26 +12,27 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// hcLog lets hashicorp's libraries log through slog.
+// hcLog adapts an slog.Logger to the hclog.Logger interface of HashiCorp's libraries.
 type hcLog struct {
 	l     *slog.Logger
 	name  string
 	args  []any
-	dedup *logDeduper // shared by all that derive from one
+	dedup *logDeduper // shared with all derived loggers
 }
 
 func newHCLog(l *slog.Logger) hclog.Logger {
 	return &hcLog{l: l, dedup: &logDeduper{last: make(map[string]time.Time)}}
 }
 
-// heard is what was said lately: raft says the same many times a second while a member is away.
+// logDeduper remembers recent log messages. While a member is unreachable, Raft logs the same
+// message many times per second.
 type logDeduper struct {
 	mu   sync.Mutex
-	last map[string]time.Time // guarded by mu; by message and member
+	last map[string]time.Time // last log time by message and peer; guarded by mu
 }
 
-// sayAgain is how long the same is not said again; what differs only in its error counts as the
-// same.
+// repeatInterval is how long repeats of a log message are demoted to debug level. Messages that
+// differ only in their error count as repeats.
 const repeatInterval = 10 * time.Second
 
 func (h *logDeduper) isRepeat(msg string, args []any) bool {
@@ -69,9 +70,9 @@ func slogLevel(l hclog.Level) slog.Level {
 	return slog.LevelInfo
 }
 
-// Log passes on what raft says, a level lower: what raft calls an error (a peer that does not
-// answer, say) is a warning to a cluster that goes on, and what it calls information is detail.
-// What it repeats is detail too.
+// Log forwards a Raft log message at the next lower level. Raft's errors, such as an unreachable
+// peer, are only warnings for a cluster that keeps working, and its info messages are debug detail.
+// Repeated messages are logged at debug level.
 func (h *hcLog) Log(level hclog.Level, msg string, args ...any) {
 	at := slogLevel(level) - 4
 	if at >= slog.LevelInfo && h.dedup.isRepeat(msg, args) {

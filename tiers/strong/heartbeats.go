@@ -13,33 +13,34 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// heartbeats tells the voters of which sessions their hosts have heard.
+// heartbeats replicates session heartbeats from the member that hosts the sessions to the voters.
 //
-// Every interval a host sends the heartbeats that came there, with their ages, to all voters: one
-// batch, whatever the number of sessions. What a majority of the voters has acknowledged in one
-// term, that term's leader among them, is a renewal:
+// Every TouchInterval, the host sends all voters one batch with the heartbeats that it received. A
+// session is renewed once a quorum of voters in the same term, including that term's leader, has
+// acknowledged the batch. No leader can then expire the session within its timeout:
 //
-//   - The leader of a later term must ask a majority before it expires anyone, and so meets at
-//     least one voter that heard of the session before it came to that term.
-//   - Majorities of two sets of voters need not meet if more than one change is between them. So a
-//     renewal is counted among the voters that its leader knows, and a member that learns of other
-//     voters takes all sessions as heard at that moment: see sessionTimes.configured.
-//   - The leader of the term itself has neither decided to expire the session nor seen its end, or
-//     it would have refused: the entry of a decided expiry may be on its way into the log for long,
-//     and then on its way to the host. Entries of earlier leaders are settled when a leader has
-//     started its term.
+//   - The leader of a later term must query a quorum before it expires a session. That quorum
+//     includes at least one voter that recorded the heartbeat before it entered the later term.
+//   - Quorums of two configurations need not intersect if more than one membership change
+//     separates them. A renewal is therefore counted against the leader's configuration, and a
+//     member that learns of a new set of voters treats all sessions as seen at that moment (see
+//     sessionTimes.configured).
+//   - The leader of the same term rejects the heartbeat if the session has ended or if it has
+//     decided to expire it. This matters because an expiry entry can take long to commit and to
+//     reach the host. Expiry entries of earlier leaders are committed or discarded by the time that
+//     the leader has applied its term-start entry.
 //
-// Ages instead of times make it independent of clocks; a receiver errs by the time on the way, in
-// the session's favour.
+// Batches carry ages instead of timestamps, so clocks need not be synchronized. Network delay makes
+// a heartbeat appear more recent than it is, which can only postpone expiry.
 type heartbeats struct {
 	*engine
 	self  *registration
 	tree  *tree.Tree
 	times *sessionTimes
-	flush notify.Signal // asks for a batch before its time; capacity 1
-	// idle has the sessions that sent a heartbeat after a pause; see urgent.
+	flush notify.Signal // requests an immediate batch
+	// idle receives the IDs of sessions that sent a heartbeat after a pause; see urgent.
 	idle chan tiers.SessionID
-	// remember notes a batch; see sessionTimes.hearAll.
+	// record stores a batch of heartbeats. It is sessionTimes.observeBatch except in tests.
 	record func(batch []heartbeat, now time.Time, term uint64) (refused []tiers.SessionID)
 }
 
@@ -58,7 +59,7 @@ func newHeartbeats(e *engine, r *registration, t *tree.Tree) *heartbeats {
 	}
 }
 
-// sendNow has the next batch sent at once.
+// sendNow sends the next batch of heartbeats without waiting for the interval.
 func (h *heartbeats) sendNow() {
 	h.flush.Set()
 }
@@ -82,11 +83,11 @@ func (h *heartbeats) urgent(id tiers.SessionID) bool {
 		time.Since(h.times.lastRenewed(id)) > info.Timeout/6
 }
 
-// run sends the batches until ctx ends.
+// run sends batches of heartbeats until ctx is canceled.
 func (h *heartbeats) run(ctx context.Context) {
 	tick := time.NewTicker(h.cfg.TouchInterval)
 	defer tick.Stop()
-	idle := h.idle // nil until resume fires
+	idle := h.idle // set to nil until resume fires, to limit the rate of checks
 	var resume <-chan time.Time
 	for {
 		select {
@@ -111,7 +112,8 @@ func (h *heartbeats) run(ctx context.Context) {
 	}
 }
 
-// send sends the heartbeats that came since the last batch.
+// send sends the heartbeats that arrived since the previous batch, and records which sessions were
+// renewed.
 func (h *heartbeats) send(ctx context.Context) {
 	origin := h.self.origin()
 	batch := h.times.takeQueued(func(id tiers.SessionID) bool {
@@ -135,7 +137,7 @@ func (h *heartbeats) send(ctx context.Context) {
 	refused, err := h.renew(ctx, body, own)
 	if err != nil {
 		h.log.Debug("heartbeats not acknowledged by a majority", "sessions", len(lines), "err", err)
-		// They go again, with their true ages.
+		// Requeue the heartbeats with their original times.
 		h.times.putBack(batch)
 		return
 	}
@@ -145,8 +147,9 @@ func (h *heartbeats) send(ctx context.Context) {
 	h.times.renew(batch)
 }
 
-// heartbeatReply answers a batch. The voter is in that term; if it leads it, it has decided to
-// expire the refused sessions, and goes by that electorate.
+// heartbeatReply is a voter's response to a batch of session heartbeats. Term is the voter's
+// current term. If the voter leads that term, Refused lists the sessions that it does not renew,
+// and Electorate is the hash of its set of voters.
 type heartbeatReply struct {
 	_msgpack   struct{} `msgpack:",as_array"`
 	Term       uint64
@@ -155,7 +158,7 @@ type heartbeatReply struct {
 	Electorate uint64
 }
 
-// handle notes the batch of another member.
+// handle records and acknowledges a batch of heartbeats from another member.
 func (h *heartbeats) handle(body []byte) ([]byte, error) {
 	var batch []heartbeat
 	if err := wire.Unmarshal(body, &batch); err != nil {
@@ -165,34 +168,38 @@ func (h *heartbeats) handle(body []byte) ([]byte, error) {
 	return wire.Marshal(&r)
 }
 
-// note notes a batch, of this member or another one, and answers it.
+// acknowledge records a batch of heartbeats from any member, including this one, and returns the
+// response.
 func (h *heartbeats) acknowledge(batch []heartbeat, now time.Time) heartbeatReply {
 	term := h.leaderTerm()
 	refused := h.record(batch, now, term)
-	// Behind remember: a session that is being expired is refused there until the tree has its end,
-	// which the host may not have yet.
+	// This check must come after record. A session that is being expired is rejected by record
+	// until this tree has applied the expiry, and by this check afterwards. The host may not have
+	// applied the expiry yet.
 	for _, x := range batch {
 		if _, status := h.tree.Session(x.Session); status == tree.SessionEnded {
 			h.times.forget(x.Session)
 			refused = append(refused, x.Session)
 		}
 	}
-	// The leader of a later term asks a voter about sessions only once that is in the term: so the
-	// term is read when all is noted.
+	// Read the term only after recording the batch. The leader of a later term accepts this voter's
+	// heartbeat times only once the voter is in that term, so they will include the batch.
 	if e := voterSetHash(votersOf(h.configuration())); term != 0 && h.leaderTerm() == term {
 		return heartbeatReply{Term: term, Leads: true, Refused: refused, Electorate: e}
 	}
 	return heartbeatReply{Term: h.raft.CurrentTerm()}
 }
 
-// renewal collects the answers to a batch, which was sent to that electorate.
+// renewal collects the voters' responses to one batch of heartbeats. voterSet is the hash of the
+// voters to which the batch was sent.
 type renewal struct {
 	need     int
 	voterSet uint64
 	answers  []heartbeatReply
 }
 
-// add adds an answer. ok: the sessions are renewed, but for the refused ones.
+// add records a response. ok is true once a quorum in one term, including its leader, has
+// responded. All sessions in the batch except the refused ones are then renewed.
 func (r *renewal) add(a heartbeatReply) (refused []tiers.SessionID, ok bool) {
 	r.answers = append(r.answers, a)
 	for _, leader := range r.answers {
@@ -210,7 +217,8 @@ func (r *renewal) add(a heartbeatReply) (refused []tiers.SessionID, ok bool) {
 	return nil, false
 }
 
-// renew sends a batch to the other voters. own is this member's answer.
+// renew sends a batch to the other voters and waits until a quorum that includes the leader has
+// acknowledged it. own is this member's response. It returns the sessions that the leader refused.
 func (h *heartbeats) renew(
 	ctx context.Context, body []byte, own heartbeatReply,
 ) (refused []tiers.SessionID, err error) {
@@ -251,8 +259,8 @@ func (h *heartbeats) renew(
 				return refused, nil
 			}
 			if len(r.answers) == r.need {
-				// Only the leader is missing. The next batch waits behind this one: so not for
-				// long.
+				// A quorum has responded, but not the leader. Shorten the timeout, because this
+				// batch delays the next one.
 				timeout.Reset(h.cfg.Heartbeat)
 			}
 		case <-moved:

@@ -7,20 +7,21 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/disk"
 )
 
-// Untouched reports whether this member has neither log nor vote nor snapshot. It answers from
-// memory: a disk that hangs does not hold it up. See Fresh.
+// Untouched reports whether this member has no log, vote or snapshot. Unlike Fresh, it uses only
+// in-memory state, so a stalled disk cannot block it.
 func (t *Tier) Untouched() bool { return t.raft.CurrentTerm() == 0 && t.raft.LastIndex() == 0 }
 
-// Registration returns a channel that is closed when this member has its number, and with it the
-// cluster's key.
+// Registration returns a channel that is closed once this member has been assigned its member
+// number. Key is valid from then on.
 func (t *Tier) Registration() <-chan struct{} { return t.self.done }
 
-// LoggedKey returns the cluster's key as this member's log has it, for callers that must know it
-// before a majority is there to say what is committed. Nil: the log does not prove that the key in
-// it was ever committed.
+// LoggedKey returns the cluster's secret from the local tree or log, for callers that need it
+// before a quorum is available to confirm the commit index. It returns nil unless the log proves
+// that the secret was committed.
 //
-// The proof is a txn that comes after a member's registration, which comes after the key: members
-// send txns once their registration is committed, and what is before that in the log is so, too.
+// The proof is a transaction that follows a member registration, which in turn follows the secret.
+// A member submits transactions only after its registration is committed, and every entry before a
+// committed entry is committed too.
 func (t *Tier) LoggedKey() (key []byte) {
 	if key := t.tree.Key(); len(key) > 0 {
 		return key

@@ -9,29 +9,33 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
 
-// incoming filters raft's messages before raft gets them.
+// rpcFilter inspects incoming Raft RPCs, and rewrites or answers some of them, before
+// hashicorp/raft receives them.
 type rpcFilter struct {
 	*engine
 	raftLog    *disk.Log
 	snapshots  raft.SnapshotStore
 	applied    *watermark
-	transport  *transport.Transport     // set before raft starts
-	configured func(raft.Configuration) // is told of the voters that a snapshot brings
+	transport  *transport.Transport     // set before Raft starts
+	configured func(raft.Configuration) // called with the configuration of a snapshot
 }
 
-// settled changes or answers messages about entries that this member has applied, which are
-// committed and so the same everywhere. Raft takes them at their word: it installs a snapshot that
-// is older than its state, goes back to that, and drops the entries behind it, which it has
-// acknowledged. A leader sends such a thing to a follower whose disk has refused its entries for a
-// while, as it tries ever older ones.
+// filter protects the entries that this member has applied, which are committed and therefore
+// identical on all members. It returns true if it has responded to rpc itself.
 //
-//   - A snapshot of what is applied, or in the log, is not needed: installing it would also remove
-//     what follows it in the log. True: it is answered.
-//   - One that will be installed tells of voters that this member may not know yet.
-//   - Of entries that begin before the log does, which raft would refuse, only those are passed on
-//     that are not applied.
+// hashicorp/raft installs a snapshot even if it is older than the follower's state. That rolls the
+// state back and discards later entries that the follower has acknowledged. A leader sends such a
+// snapshot when a follower's disk has rejected entries for a while, because it backs up further
+// after each failure. filter therefore applies these rules:
 //
-// For a candidate's messages see electable.
+//   - A snapshot whose last entry is already applied or in the log is acknowledged but not
+//     installed, because installing it would discard the entries that follow it.
+//   - For a snapshot that will be installed, its configuration is reported first, because it may
+//     contain voters that this member does not know yet.
+//   - An AppendEntries request that starts before the beginning of the log, which Raft would
+//     reject, is trimmed to the entries that are not yet applied.
+//
+// For vote requests, see candidateID.
 func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 	select {
 	case <-in.started:
@@ -81,13 +85,13 @@ func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 	return false
 }
 
-// electable returns the candidate's id, or that of another voter if this member does not know the
-// candidate as one.
+// candidateID returns id if this member's configuration lists it as a voter, and otherwise the ID
+// of another voter.
 //
-// Raft refuses such candidates, and looks at the id for nothing else. But a member that was away
-// while the candidate got its vote does not know of that, and where its own vote is needed for a
-// majority there would never be a leader again. A voter has to judge by terms and logs alone
-// (Ongaro's thesis, 4.1).
+// hashicorp/raft rejects candidates that are not voters in its configuration, and uses the ID for
+// nothing else. However, a member that was down while the candidate was promoted has an outdated
+// configuration. If its vote is needed for a quorum, no leader could ever be elected. Voters must
+// decide by term and log only (Raft dissertation, section 4.1).
 func (in *rpcFilter) candidateID(id []byte) []byte {
 	voters := votersOf(in.configuration())
 	if len(voters) == 0 || slices.Contains(voters, string(id)) {
@@ -96,14 +100,15 @@ func (in *rpcFilter) candidateID(id []byte) []byte {
 	return []byte(voters[0])
 }
 
-// holds reports whether that entry is in the log: with the same term, so are the same ones before
-// it.
+// hasEntry reports whether the log contains an entry with this index and term. By Raft's Log
+// Matching Property, all earlier entries then match too.
 func (in *rpcFilter) hasEntry(index, term uint64) bool {
 	var x raft.Log
 	return in.raftLog.GetLog(index, &x) == nil && !disk.IsPlaceholder(&x) && x.Term == term
 }
 
-// termOf returns the term of an entry that is in the log, or is the last one of a snapshot.
+// termOf returns the term of the entry at index, if that entry is in the log or is the last entry
+// of a snapshot.
 func (in *rpcFilter) termOf(index uint64) (term uint64, ok bool) {
 	var x raft.Log
 	if in.raftLog.GetLog(index, &x) == nil && !disk.IsPlaceholder(&x) {

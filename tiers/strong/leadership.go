@@ -6,18 +6,19 @@ import (
 	"sync/atomic"
 )
 
-// leadership is what this member knows of the leader.
+// leadership tracks leader changes and whether this member has started a term as the leader.
 type leadership struct {
-	// notify is raft's NotifyCh. Raft blocks on it: one goroutine drains it, and never calls raft.
+	// notify is Raft's NotifyCh. Raft blocks when it is full, so a dedicated goroutine that never
+	// calls Raft drains it.
 	notify chan bool
-	// gained has the latest word of notify; capacity 1.
+	// gained holds the latest value received from notify. Its capacity is 1.
 	gained chan bool
-	// startedTerm is the term whose term-start this member, as its leader, has committed and
-	// applied; 0 for none.
+	// startedTerm is the latest term in which this member, as the leader, committed and applied its
+	// term-start entry. It is 0 if there is none.
 	startedTerm atomic.Uint64
 
 	mu sync.Mutex
-	// moved is closed, and replaced, whenever a leader is gained or lost. Guarded by mu.
+	// changedCh is closed and replaced at every leader change. It is guarded by mu.
 	changedCh chan struct{}
 }
 
@@ -43,7 +44,7 @@ func (l *leadership) broadcast() {
 	l.mu.Unlock()
 }
 
-// drain passes on the last value of notify, until ctx ends.
+// drain forwards values from notify to gained, keeping only the latest, until ctx is canceled.
 func (l *leadership) drain(ctx context.Context) {
 	for {
 		select {
@@ -59,7 +60,8 @@ func (l *leadership) drain(ctx context.Context) {
 	}
 }
 
-// epoch identifies a leadership. When it changes, what was sent may be lost.
+// epoch identifies a leader and its term. When the epoch changes, transactions forwarded to the
+// previous leader may have been lost.
 type epoch struct {
 	leader string
 	term   uint64

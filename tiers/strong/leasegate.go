@@ -27,8 +27,8 @@ type leaseGate struct {
 	engine *engine
 	tree   *tree.Tree
 	times  *sessionTimes
-	// turn has capacity 1. It is held while the gate is closed, and while an entry that grants a
-	// lease is proposed.
+	// turn is a lock, implemented as a channel of capacity 1. It is held while the gate is closed,
+	// and while an entry that grants a lease is proposed.
 	turn chan struct{}
 }
 
@@ -101,7 +101,8 @@ func (g *leaseGate) commitRestore(ctx context.Context, last *tree.Stage) error {
 // early if the staged restore was dropped, because the last step then has no effect.
 func (g *leaseGate) awaitLeases(ctx context.Context, term uint64) error {
 	e, closed := g.engine, time.Now()
-	// Once an empty entry is applied, the tree has all owners that were admitted before.
+	// Commit an empty entry as a barrier. Once it is applied, the tree contains every session and
+	// ephemeral znode that passed the gate before it closed.
 	if err := e.commit(&tree.Entry{}); err != nil {
 		return fmt.Errorf("wait for pending writes: %w", err)
 	}

@@ -2,15 +2,16 @@ package strong
 
 import "github.com/strata-coord/strata/tiers/internal/tree"
 
-// Level says which kinds of log entries the cluster uses: that of release 0.1.0 is 0. It is
-// committed, and only rises.
+// Level is a cluster's feature level, which determines the kinds of log entries that the cluster
+// uses. Release 0.1.0 runs at level 0. The level is replicated and never decreases.
 type Level = tree.Level
 
-// History says of which paths former versions are kept; see tiers.Revision.
+// History and HistoryRule configure the paths for which previous versions are retained; see
+// tiers.Revision.
 type (
 	History     = tree.History
 	HistoryRule = tree.HistoryRule
 )
 
-// NewestLevel is the highest level that this program can follow.
+// NewestLevel is the highest feature level that this release supports.
 const NewestLevel = tree.NewestLevel

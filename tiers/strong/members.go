@@ -12,30 +12,31 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
 
-// members confirms raft's configuration before it is changed, and asks the other members for their
-// status.
+// members prepares the Raft configuration for membership changes and queries the status of other
+// members.
 type members struct {
 	*engine
-	recommitLock chan struct{}           // capacity 1; held while the configuration is restated
-	recommitTerm uint64                  // the term in which it was. Guarded by restating
-	confirm      func(raft.Server) error // puts the configuration into the log once more
+	recommitLock chan struct{}           // capacity 1; held during recommitConfig
+	recommitTerm uint64                  // term of the last recommit; guarded by recommitLock
+	confirm      func(raft.Server) error // appends the unchanged configuration to the log
 }
 
 func newMembers(e *engine) *members {
 	return &members{
 		engine: e, recommitLock: make(chan struct{}, 1),
-		confirm: func(self raft.Server) error { // which keeps its vote by this
+		confirm: func(self raft.Server) error { // AddNonvoter does not demote an existing voter
 			return e.await(e.raft.AddNonvoter(self.ID, self.Address, 0, e.cfg.Patience))
 		},
 	}
 }
 
-// restate puts the leader's configuration into the log once more, once in each term and before any
-// change of it.
+// recommitConfig appends the leader's current configuration to the log again. It does so once per
+// term, and must be called before any membership change.
 //
-// When a leader can't write a change, raft goes by that all the same, and for ever: what was never
-// written is never cut off. Such a member's majorities still meet those of the others, but not
-// after the next change. A later configuration is what ends it.
+// If a leader fails to write a configuration entry to its disk, hashicorp/raft keeps using that
+// configuration indefinitely, because an entry that was never stored is never truncated. That
+// member's quorums still intersect those of the others, but they might not after one more change.
+// Replicating a newer configuration entry replaces the phantom configuration.
 func (m *members) recommitConfig() error {
 	m.recommitLock <- struct{}{}
 	defer func() { <-m.recommitLock }()
@@ -57,7 +58,7 @@ func (m *members) recommitConfig() error {
 	return nil
 }
 
-// restateSoon calls restate, until it succeeds or the term ends.
+// retryRecommit calls recommitConfig until it succeeds or this member loses leadership.
 func (m *members) retryRecommit(ctx context.Context) {
 	for {
 		err := m.recommitConfig()
@@ -115,7 +116,7 @@ func (e *engine) statusOf(ctx context.Context, name string) (*PeerStatus, error)
 	return s, nil
 }
 
-// Server is one line of raft's configuration.
+// Server describes one member of the Raft configuration.
 type Server struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`

@@ -10,7 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Fresh reports whether this member has never belonged to a cluster: no log, no vote, no snapshot.
+// Fresh reports whether this member has never belonged to a cluster, which means that its stores
+// contain no log, vote or snapshot.
 func (t *Tier) Fresh() (bool, error) {
 	has, err := raft.HasExistingState(t.stores.Log, t.stores.Stable, t.stores.Snapshots)
 	if err != nil {
@@ -19,8 +20,9 @@ func (t *Tier) Fresh() (bool, error) {
 	return !has, nil
 }
 
-// Bootstrap forms the cluster of these voters, this one among them. It must be called at exactly
-// one of them, ever; the others learn of it by replication. Error: it has state already.
+// Bootstrap forms a new cluster of the given voters, which must include this member. It must be
+// called exactly once, on only one of the voters; the others receive the configuration by
+// replication. It fails if the member already has Raft state.
 func (t *Tier) Bootstrap(voters []Server) error {
 	var c raft.Configuration
 	for _, v := range voters {
@@ -39,14 +41,16 @@ func (t *Tier) Bootstrap(voters []Server) error {
 	return nil
 }
 
-// Servers is raft's latest configuration as this member knows it; empty before it belongs to a
-// cluster.
+// Servers returns the latest Raft configuration known to this member. It is empty until the member
+// belongs to a cluster.
 func (t *Tier) Servers() []Server { return serversOf(t.configuration()) }
 
-// Add makes a member part of the cluster, as a voter or as a replica (which gets the log and
-// answers reads, but has no vote). A new voter starts as a replica and gets its vote once it has
-// caught up, so that it never counts towards a majority that it would only hold up. Leaders only;
-// one change at a time. Errors: raft's, ctx's.
+// Add adds a member to the cluster as a voter or as a non-voter. A non-voter replicates the log and
+// serves reads but does not count toward a quorum. A new voter first joins as a non-voter and is
+// promoted once it has caught up, so that it cannot delay commits.
+//
+// Add must be called on the leader, and only one membership change may run at a time. It fails if
+// Raft rejects the change or ctx is canceled.
 func (t *Tier) Add(ctx context.Context, s Server) error {
 	known := false
 	for _, old := range t.Servers() {
@@ -81,14 +85,16 @@ func (t *Tier) Add(ctx context.Context, s Server) error {
 	return nil
 }
 
-// Without tells how many voters there are but that member, and how many of them answer. Before a
-// caller removes it or takes its vote, these must be a majority: else nothing can be committed.
+// Without returns how many voters other than the named member are reachable (there), and how many
+// exist (of). Before removing or demoting that member, the caller must check that the reachable
+// voters form a quorum; otherwise the cluster could not commit anything afterwards.
 func (t *Tier) Without(ctx context.Context, name string) (there, of int) {
 	rest := slices.DeleteFunc(votersOf(t.configuration()), func(v string) bool { return v == name })
 	return len(t.Reachable(ctx, rest)), len(rest)
 }
 
-// Remove takes a member out of the cluster. Leaders only; see Without.
+// Remove removes a member from the Raft configuration. It must be called on the leader. Use Without
+// first to check that a quorum remains.
 func (t *Tier) Remove(name string) error {
 	if err := t.members.recommitConfig(); err != nil {
 		return err
@@ -99,7 +105,8 @@ func (t *Tier) Remove(name string) error {
 	return nil
 }
 
-// Demote takes a voter's vote; it stays as a replica. Leaders only; see Without.
+// Demote turns a voter into a non-voter. It must be called on the leader. Use Without first to
+// check that a quorum remains.
 func (t *Tier) Demote(name string) error {
 	if err := t.members.recommitConfig(); err != nil {
 		return err
@@ -110,7 +117,8 @@ func (t *Tier) Demote(name string) error {
 	return nil
 }
 
-// Reachable returns those of the named members that answer within a few heartbeats; this one does.
+// Reachable returns the set of named members that respond within five heartbeats. This member
+// always counts as reachable.
 func (t *Tier) Reachable(ctx context.Context, names []string) map[string]bool {
 	ctx, cancel := context.WithTimeout(ctx, 5*t.cfg.Heartbeat)
 	defer cancel()
@@ -134,9 +142,10 @@ func (t *Tier) Reachable(ctx context.Context, names []string) map[string]bool {
 	return there
 }
 
-// Handover gives the leadership, if this member has it, to the voter that has the most of the log:
-// always to a named one, as a transfer to the first that answers can race a step-down. Errors: no
-// other voter answers, raft's, ctx's.
+// Handover transfers leadership to the reachable voter with a healthy disk and the longest log. It
+// does nothing if this member is not the leader or is the only voter. It always names the target,
+// because an untargeted transfer in hashicorp/raft can race with a step-down. It fails if no other
+// voter is eligible, the transfer fails or ctx is canceled.
 func (t *Tier) Handover(ctx context.Context) error {
 	voters, _ := t.voters()
 	if len(voters) == 0 {
@@ -145,7 +154,7 @@ func (t *Tier) Handover(ctx context.Context) error {
 	return t.HandoverTo(ctx, voters)
 }
 
-// HandoverTo is Handover to one of these other voters.
+// HandoverTo is like Handover but chooses the new leader from the given voters.
 func (t *Tier) HandoverTo(ctx context.Context, voters []string) error {
 	if t.raft.State() != raft.Leader {
 		return nil
@@ -183,7 +192,8 @@ func (t *Tier) HandoverTo(ctx context.Context, voters []string) error {
 	}
 }
 
-// Leader returns the leader as this member knows it; empty for none.
+// Leader returns the name and address of the current leader, or empty strings if this member knows
+// of none.
 func (t *Tier) Leader() (name, addr string) {
 	a, id := t.raft.LeaderWithID()
 	return string(id), string(a)
@@ -192,11 +202,11 @@ func (t *Tier) Leader() (name, addr string) {
 // LeaderChanged returns a channel that is closed at the next change of leader.
 func (t *Tier) LeaderChanged() <-chan struct{} { return t.lead.changed() }
 
-// Leads reports whether this member is the leader and has started its term.
+// Leads reports whether this member is the leader and has committed the first entry of its term.
 func (t *Tier) Leads() bool { return t.leaderTerm() != 0 }
 
-// Progress returns how far those of the named members have applied the log that answer within a few
-// heartbeats.
+// Progress returns the applied log index of each named member. Members that do not respond within
+// five heartbeats are omitted.
 func (t *Tier) Progress(ctx context.Context, names []string) map[string]uint64 {
 	ctx, cancel := context.WithTimeout(ctx, 5*t.cfg.Heartbeat)
 	defer cancel()
@@ -221,6 +231,6 @@ func (t *Tier) Progress(ctx context.Context, names []string) map[string]uint64 {
 	return applied
 }
 
-// Admit says that this member takes part in the forming of a new cluster, so it can't be taken for
-// another.
+// Admit lets a member without state take part in Raft despite Config.Guard. Call it only on members
+// that are forming a new cluster, which cannot be mistaken for a previous member.
 func (t *Tier) Admit() { t.self.admission.open.Store(true) }

@@ -7,51 +7,52 @@ import (
 	"github.com/strata-coord/strata/internal/peernet"
 )
 
-// What members ask each other, on peernet's protocol Strong: the question; the answer.
+// These are the RPC methods of the peernet.Strong protocol. Each comment gives the request and then
+// the response.
 const (
-	methodForward        byte = iota + 1 // a tree.Batch for the leader; nothing: it is queued
-	methodReadIndex                      // see readIndex.vouch; the commit index of a read round
-	methodTerm                           // nothing; the current term
-	methodHeartbeats                     // []heartbeat; a heartbeatReply
-	methodLastSeen                       // session ids; a heardReply
-	methodRegister                       // an introduction; nothing: it is in the leader's tree
-	methodStatus                         // nothing; a PeerStatus
-	methodCommitted                      // a notification; it is not answered
-	methodProbe                          // a room; see elections.handleLeads
-	methodLongPoll                       // nothing; nothing, when the member does not lead any more
-	methodPreVote                        // nothing; a preVote
-	methodSeal                           // a sealing for the leader; nothing: it is applied there
-	methodLastWrite                      // nothing; see seals.handleGiven
-	methodCampaign                       // a term; nothing: the member campaigns, or has moved on
-	methodVerifyIdentity                 // an introduction; nothing: the leader knows it
-	methodStage                          // an entry with a tree.Stage; nothing: it is committed
-	methodTrace                          // a tracedTxn for the leader; nothing
+	methodForward        byte = iota + 1 // tree.Batch → empty, once the leader has queued it
+	methodReadIndex                      // see readIndex.requestBody → confirmed commit index
+	methodTerm                           // empty → current term
+	methodHeartbeats                     // []heartbeat → heartbeatReply
+	methodLastSeen                       // session IDs → lastSeenReply
+	methodRegister                       // memberIdentity → empty, once the leader applied it
+	methodStatus                         // empty → PeerStatus
+	methodCommitted                      // notification → no response
+	methodProbe                          // diskSpace → see elections.handleProbe
+	methodLongPoll                       // empty → empty, once the member stops leading
+	methodPreVote                        // empty → preVote
+	methodSeal                           // sealRequest → empty, once the leader applied it
+	methodLastWrite                      // empty → see seals.handleLastWrite
+	methodCampaign                       // term → empty; campaigns if still in that term
+	methodVerifyIdentity                 // memberIdentity → empty, if the leader knows it
+	methodStage                          // entry with a tree.Stage → empty, once committed
+	methodTrace                          // tracedTxn → empty
 )
 
-// PeerStatus is what a member tells others of itself.
+// PeerStatus is the Raft and health status that a member reports to other members.
 type PeerStatus struct {
 	_msgpack  struct{} `msgpack:",as_array"`
 	Term      uint64
 	LastIndex uint64
 	Applied   uint64
-	Disk      string // why it should not lead: what is wrong with its disk; empty: nothing
+	Disk      string // disk problem that should keep the member from leading, or empty
 	// CertificateExpired is set if the member's certificate or CA has expired. Its open connections
 	// still work, but it cannot take part in an election that needs new ones.
 	// It travels as a second value, because release 0.1.0 rejects a longer record.
 	CertificateExpired bool `msgpack:"-"`
 }
 
-// accepting makes a handler of a function that answers with nothing, or an error.
+// ackHandler adapts a function that returns no response body to a peernet.Handler.
 func ackHandler(f func(body []byte) error) peernet.Handler {
 	return func(_ context.Context, _ net.Addr, body []byte) ([]byte, error) { return nil, f(body) }
 }
 
-// answering makes a handler of a function that answers at once.
+// replyHandler adapts a function that responds without blocking to a peernet.Handler.
 func replyHandler(f func(body []byte) ([]byte, error)) peernet.Handler {
 	return func(_ context.Context, _ net.Addr, body []byte) ([]byte, error) { return f(body) }
 }
 
-// serving makes a handler of a function that may wait.
+// blockingHandler adapts a function that may block, and so needs a context, to a peernet.Handler.
 func blockingHandler(f func(ctx context.Context, body []byte) ([]byte, error)) peernet.Handler {
 	return func(ctx context.Context, _ net.Addr, body []byte) ([]byte, error) {
 		return f(ctx, body)

@@ -8,27 +8,28 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// Measure sums up what was measured since the start.
+// Measure summarizes a series of durations recorded since the member started.
 type Measure = tiers.Measure
 
-// Figures is Metrics.
+// Figures is the previous name of Metrics.
 //
 // Deprecated: Use Metrics.
 type Figures = Metrics
 
-// Metrics are measures of this member's part, since its start.
+// Metrics holds the strong tier's metrics for this member since it started.
 type Metrics struct {
-	Fsync    Measure // of a batch of entries into the log, made durable
-	Snapshot Measure // of the writing of a snapshot
-	// What this member proposed as the leader, bytes of an entry; -1 before the first.
+	Fsync    Measure // time to write and sync a batch of log entries
+	Snapshot Measure // time to write a snapshot
+	// LastProposal, MinProposal and MaxProposal are the sizes in bytes of the entries that this
+	// member proposed as the leader. They are -1 before the first proposal.
 	LastProposal, MinProposal, MaxProposal int64
 
-	LeadsSince   time.Time  // when it last began to lead; zero: never
-	SnapshotZxid tiers.Zxid // of the newest snapshot of this start
-	SnapshotTime time.Time  // likewise; zero: there is none
+	LeadsSince   time.Time  // when this member last became the leader; zero if never
+	SnapshotZxid tiers.Zxid // zxid of the latest snapshot written since startup
+	SnapshotTime time.Time  // completion time of that snapshot; zero if none
 }
 
-// metrics has what this member measures. Its methods may be called concurrently.
+// metrics collects this member's Metrics. It is safe for concurrent use.
 type metrics struct {
 	mu     sync.Mutex
 	now    Metrics      // guarded by mu
@@ -45,7 +46,7 @@ func (m *metrics) read() Metrics {
 	return m.now
 }
 
-// fsynced notes how long a batch of entries took.
+// fsynced records the time taken to write and sync a batch of log entries.
 func (m *metrics) fsynced(took time.Duration) {
 	m.mu.Lock()
 	m.now.Fsync.Add(took)
@@ -53,14 +54,14 @@ func (m *metrics) fsynced(took time.Duration) {
 	m.mu.Unlock()
 }
 
-// leads notes the beginning of this member's leadership.
+// leads records that this member has become the leader.
 func (m *metrics) leads() {
 	m.mu.Lock()
 	m.now.LeadsSince = time.Now()
 	m.mu.Unlock()
 }
 
-// snapshotted notes a snapshot that is written.
+// snapshotted records the zxid and write duration of a completed snapshot.
 func (m *metrics) snapshotted(z tiers.Zxid, took time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -68,7 +69,7 @@ func (m *metrics) snapshotted(z tiers.Zxid, took time.Duration) {
 	m.now.SnapshotZxid, m.now.SnapshotTime = z, time.Now()
 }
 
-// proposed notes the size of an entry, in bytes.
+// proposed records the size in bytes of a proposed log entry.
 func (m *metrics) proposed(size int) {
 	n := int64(size)
 	m.mu.Lock()
@@ -79,13 +80,13 @@ func (m *metrics) proposed(size int) {
 	m.now.LastProposal, m.now.MaxProposal = n, max(m.now.MaxProposal, n)
 }
 
-// TreeStatus counts what the replicated tree holds.
+// TreeStatus holds size statistics of the replicated tree.
 type TreeStatus struct {
 	Znodes     int   `json:"znodes"`
 	Ephemerals int   `json:"ephemerals"`
 	Sessions   int   `json:"sessions"`
 	DataBytes  int64 `json:"data_bytes"`
-	// VersionBytes is what former versions take in memory, about.
+	// VersionBytes is the approximate memory used by retained previous versions of znodes.
 	VersionBytes int64 `json:"version_bytes,omitempty"`
 }
 

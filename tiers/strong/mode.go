@@ -12,27 +12,29 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
 )
 
-// mode is whether this member is in read-only mode: for Config.ReadOnlyAfter no read round has
-// shown it that a leader with a majority is there. readRounds.stayFresh sees to it that there is a
-// round several times a second, whichever member leads.
+// readOnlyMode tracks whether this member is in read-only mode. The member enters that mode when no
+// ReadIndex round has confirmed a leader with a quorum for Config.ReadOnlyAfter.
+// readRounds.stayFresh starts several rounds per second, on leaders and followers alike.
 //
-// It begins by silence and ends by the first round whose index is applied here: then writes find a
-// leader, and a linearizable read has no past to catch up with. It says what may be answered
-// without the majority: nothing is decided by it.
+// The member leaves the mode once it has applied the index of a successful round. At that point
+// writes can reach a leader, and linearizable reads have no backlog to wait for. The mode only
+// determines which reads may be served without a quorum; it never affects replicated state.
 type readOnlyMode struct {
 	*engine
 	tree   *tree.Tree
 	placed *placedReads
-	ended  func() // is told when read-only mode ends
+	ended  func() // called when read-only mode ends
 
 	readOnly atomic.Bool // written under mu
 
 	mu             sync.Mutex
-	roundConfirmed bool // a read round was confirmed since the last tick of run; guarded by mu
-	// When the silence of the present mode began; zero: there is none. Guarded by mu.
+	roundConfirmed bool // a round succeeded since run's last tick; guarded by mu
+	// since is when this member last confirmed a quorum before entering read-only mode. It is zero
+	// outside that mode, and is guarded by mu.
 	since   time.Time
-	changed chan struct{} // closed, and replaced, when readOnly changes; guarded by mu
-	// Since when there has been no leader; zero: there is one. Guarded by mu.
+	changed chan struct{} // closed and replaced when readOnly changes; guarded by mu
+	// leaderless is when this member was first seen to have no leader, or zero if it has one. It is
+	// guarded by mu.
 	leaderless time.Time
 }
 
@@ -43,7 +45,7 @@ func newMode(e *engine, t *tree.Tree, p *placedReads, ended func()) *readOnlyMod
 	}
 }
 
-// confirmed notes a read round.
+// confirmed records that a ReadIndex round has confirmed a quorum.
 func (m *readOnlyMode) confirmed() {
 	m.mu.Lock()
 	m.roundConfirmed = true
@@ -58,8 +60,8 @@ func (m *readOnlyMode) takeConfirmed() bool {
 	return was
 }
 
-// begin begins read-only mode and reports whether that is a change. Nothing begins when a round was
-// confirmed meanwhile.
+// begin enters read-only mode and reports whether the mode changed. It does nothing if a ReadIndex
+// round has succeeded since the last tick.
 func (m *readOnlyMode) begin(since time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -70,7 +72,7 @@ func (m *readOnlyMode) begin(since time.Time) bool {
 	return true
 }
 
-// end ends read-only mode and reports whether that is a change.
+// end leaves read-only mode and reports whether the mode changed.
 func (m *readOnlyMode) end() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -81,7 +83,7 @@ func (m *readOnlyMode) end() bool {
 	return true
 }
 
-// change is for callers that hold mu.
+// change sets the mode and wakes the goroutines that wait for a change. The caller must hold m.mu.
 func (m *readOnlyMode) change(readOnly bool, since time.Time) {
 	m.readOnly.Store(readOnly)
 	m.since = since
@@ -89,22 +91,24 @@ func (m *readOnlyMode) change(readOnly bool, since time.Time) {
 	m.changed = make(chan struct{})
 }
 
-// silent returns since when there has been silence, in read-only mode; else zero.
+// silentSince returns when this member lost contact with a quorum, or zero if it is not in
+// read-only mode.
 func (m *readOnlyMode) silentSince() time.Time {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.since
 }
 
-// quiet measures for how long nothing was heard. Time in which this process did not run, and could
-// not hear, does not count.
+// silenceTimer measures the time since a quorum was last confirmed. It excludes time during which
+// this process was paused and could not receive messages.
 type silenceTimer struct {
-	every time.Duration // between two ticks
-	last  time.Time     // the last tick
+	every time.Duration // expected time between two ticks
+	last  time.Time     // time of the last tick
 	sum   time.Duration
 }
 
-// tick is to be called every s.every; heard tells whether there was something since the last call.
+// tick returns the time since the last confirmation. It must be called once per s.every. heard
+// reports whether there was a confirmation since the previous call.
 func (s *silenceTimer) tick(now time.Time, heard bool) time.Duration {
 	s.sum += min(now.Sub(s.last), 2*s.every)
 	s.last = now
@@ -114,7 +118,8 @@ func (s *silenceTimer) tick(now time.Time, heard bool) time.Duration {
 	return s.sum
 }
 
-// run begins the mode, until ctx ends.
+// run enters read-only mode whenever no quorum has been confirmed for Config.ReadOnlyAfter. It
+// returns when ctx is canceled.
 func (m *readOnlyMode) run(ctx context.Context) {
 	s := silenceTimer{every: m.cfg.ReadOnlyAfter / 8, last: time.Now()}
 	tick := time.NewTicker(s.every)
@@ -137,7 +142,8 @@ func (m *readOnlyMode) run(ctx context.Context) {
 	}
 }
 
-// caughtUp ends the mode: the index of a read round is applied here.
+// caughtUp leaves read-only mode. It is called when this member has applied the index of a
+// ReadIndex round.
 func (m *readOnlyMode) caughtUp() {
 	if m.readOnly.Load() && m.end() {
 		m.log.Info(
@@ -148,7 +154,8 @@ func (m *readOnlyMode) caughtUp() {
 	}
 }
 
-// releaseLocal answers the reads with Local that still wait for a read round.
+// releaseLocal serves the reads with Query.Local set that are still waiting for a ReadIndex round,
+// using the local tree.
 func (m *readOnlyMode) releaseLocal() {
 	for _, f := range m.placed.outbox.Locals() {
 		if err := m.checkLocal(&f.Query); err != nil {
@@ -162,7 +169,8 @@ func (m *readOnlyMode) releaseLocal() {
 	}
 }
 
-// beyondLocal returns why q, with Local, can't be answered in read-only mode; nil: it can.
+// checkLocal returns an error if q, which has Local set, cannot be served in read-only mode because
+// it needs newer state than this member has.
 func (m *readOnlyMode) checkLocal(q *tiers.Query) error {
 	switch {
 	case q.Fresh:
@@ -174,8 +182,8 @@ func (m *readOnlyMode) checkLocal(q *tiers.Query) error {
 	return nil
 }
 
-// refuse returns an error at once when there has been no leader, or none with a majority, for
-// longer than Config.Patience, or when this member does not belong to the cluster.
+// checkAvailable lets requests fail fast. It returns ErrUnavailable if this member was removed from
+// the cluster, or has had no leader or no quorum for at least Config.Patience.
 func (m *readOnlyMode) checkAvailable(now time.Time) error {
 	if m.removed.Load() {
 		return m.unavailable()
@@ -199,7 +207,8 @@ func (m *readOnlyMode) checkAvailable(now time.Time) error {
 	return nil
 }
 
-// led notes that there was a leader: the next call of refuse may find it gone.
+// resetLeaderless records that a leader was reachable, so that checkAvailable times the next outage
+// from its beginning.
 func (m *readOnlyMode) resetLeaderless() {
 	m.mu.Lock()
 	m.leaderless = time.Time{}

@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// nearest is how far away the majority is: the shortest of the read rounds of the last half minute
-// in which there were any. Its methods may be called concurrently.
+// quorumRTT estimates the round-trip time to a quorum as the shortest ReadIndex round in the last
+// 30 seconds of activity. It is safe for concurrent use.
 type quorumRTT struct {
 	mu    sync.Mutex
-	took  [2]time.Duration // the shortest of this quarter minute and of the one before; 0: none
-	since time.Time        // when took[0] began
+	took  [2]time.Duration // minimum in the current and previous window; 0 if none
+	since time.Time        // start of the window of took[0]
 }
 
 func (n *quorumRTT) observe(begun, now time.Time) {
@@ -24,7 +24,7 @@ func (n *quorumRTT) observe(begun, now time.Time) {
 	}
 }
 
-// get returns it; 0: it is not known.
+// get returns the estimated round-trip time to a quorum, or 0 if it is unknown.
 func (n *quorumRTT) get() time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -13,43 +13,42 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
 
-// notifier tells the followers of commits.
+// notifier sends commit notifications from the leader to its followers.
 //
-// A follower answers its clients when it has applied their txns, but hashicorp/raft tells it of a
-// commit only with the next entry, or after CommitTimeout when there is none. A commit notification
-// closes that gap: as soon as an entry is committed the leader sends the followers an AppendEntries
-// without entries that carries the commit index. It is a message that Raft allows the leader to
-// send at any time: it names the last committed entry with its term, so a follower takes it only if
-// its log has that entry. Notifications are not answered, and one may be lost: the next one, or
-// CommitTimeout, makes up for it.
+// A follower responds to its clients only after it has applied their transactions. However,
+// hashicorp/raft sends a new commit index only with the next entry, or after CommitTimeout. To
+// avoid that delay, the leader sends the equivalent of an empty AppendEntries request as soon as an
+// entry commits. Raft allows such a request at any time. It names the index and term of the last
+// committed entry, so a follower accepts it only if its log contains that entry. Notifications are
+// not acknowledged. If one is lost, the next one or CommitTimeout makes up for it.
 type notifier struct {
 	*engine
-	stored    *watermark           // raft's index of what the log has
-	transport *transport.Transport // set before raft starts
+	stored    *watermark           // index of the last stored log entry
+	transport *transport.Transport // set before Raft starts
 	wake      notify.Signal
 	last      atomic.Pointer[notification]
 
 	mu    sync.Mutex
-	early *notification // guarded by mu; the newest one that has overtaken its entry; nil: none
+	early *notification // newest notification whose entry is not stored yet; guarded by mu
 }
 
 func newNotifier(e *engine, stored *watermark) *notifier {
 	return &notifier{engine: e, stored: stored, wake: notify.NewSignal()}
 }
 
-// notification tells followers of a commit.
+// notification announces a new commit index to the followers.
 type notification struct {
-	term        uint64 // of the leader
+	term        uint64 // the leader's term
 	commitIndex uint64
-	commitTerm  uint64 // of the entry at commitIndex
+	commitTerm  uint64 // term of the entry at commitIndex
 	leader      string
-	address     string // of the leader
+	address     string // the leader's address
 }
 
 const notificationNumbers = 3*8 + 2
 
-// append encodes: term, commit index and its term in 8 bytes each, the length of the leader's name
-// in 2, all big-endian, the name, the address.
+// append appends the encoded notification to b: term, commit index and commit term (8 bytes each),
+// the length of the leader's name (2 bytes), the name and the address. Integers are big-endian.
 func (x *notification) append(b []byte) []byte {
 	for _, n := range []uint64{x.term, x.commitIndex, x.commitTerm} {
 		b = binary.BigEndian.AppendUint64(b, n)
@@ -76,7 +75,7 @@ func decodeNotification(b []byte) (x *notification, err error) {
 	return x, nil
 }
 
-// committed tells the followers of an entry that is committed, if this member leads in that term.
+// committed schedules a notification that l is committed. This member must be the leader of term.
 func (n *notifier) committed(l *raft.Log, term uint64) {
 	n.last.Store(
 		&notification{
@@ -87,7 +86,7 @@ func (n *notifier) committed(l *raft.Log, term uint64) {
 	n.wake.Set()
 }
 
-// run sends the latest notification to the other members until ctx ends.
+// run sends the latest commit notification to all other members until ctx is canceled.
 func (n *notifier) run(ctx context.Context) {
 	for {
 		select {
@@ -104,8 +103,9 @@ func (n *notifier) run(ctx context.Context) {
 	}
 }
 
-// handle hands a notification to this member's raft. One that has overtaken its entry, as the other
-// members were a majority without this one, waits for that; of several only the newest does.
+// handle passes a commit notification to the local Raft instance. A notification can arrive before
+// its entry if the other members formed a quorum without this one. It is then held until the entry
+// is stored, and only the newest such notification is kept.
 func (n *notifier) handle(body []byte) error {
 	b, err := decodeNotification(body)
 	if err != nil {
@@ -125,7 +125,8 @@ func (n *notifier) handle(body []byte) error {
 	return nil
 }
 
-// entryStored is called, by raft, when the entry of a notification that waited is stored.
+// entryStored delivers a held notification. It runs on Raft's goroutine once the entry that the
+// notification waited for is stored.
 func (n *notifier) entryStored() {
 	n.mu.Lock()
 	b := n.early
@@ -139,7 +140,8 @@ func (n *notifier) entryStored() {
 	n.stored.onReach(b.commitIndex, n.entryStored)
 }
 
-// inject gives raft the notification as the message that it is. It does not wait.
+// inject delivers a commit notification to Raft as an empty AppendEntries request. It does not
+// block.
 func (n *notifier) inject(b *notification) {
 	if b.term != n.raft.CurrentTerm() || n.raft.State() != raft.Follower ||
 		b.commitIndex <= n.raft.CommitIndex() {

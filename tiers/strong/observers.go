@@ -8,20 +8,20 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// Session is a session of the replicated tree.
+// Session describes a session in the replicated tree.
 type Session struct {
 	ID          tiers.SessionID
 	Timeout     time.Duration
-	Host        uint32 // number of the member that it is attached to
-	Incarnation uint32 // of that member
+	Host        uint32 // number of the member that the session is attached to
+	Incarnation uint32 // incarnation of that member
 	Ephemerals  int
-	Since       tiers.Zxid // of the commit that opened or moved it last
-	AsOf        tiers.Zxid // that commit's tiers.Op.AsOf. Only OnSessionMove tells it
+	Since       tiers.Zxid // zxid of the commit that last opened or moved the session
+	AsOf        tiers.Zxid // tiers.Op.AsOf of that commit; set only for OnSessionMove
 	// Closed is set by Lookup if the session's client has closed it recently.
 	Closed bool
 }
 
-// sessionOf converts what the tree tells of a session.
+// sessionOf converts the tree's session information to the exported type.
 func sessionOf(s *tree.SessionInfo) Session {
 	return Session{
 		ID: s.ID, Timeout: s.Timeout, Ephemerals: s.Ephemerals,
@@ -29,14 +29,15 @@ func sessionOf(s *tree.SessionInfo) Session {
 	}
 }
 
-// observers has functions that the goroutine that applies calls with changes of sessions.
+// observers holds the session callbacks, which run on the goroutine that applies the log.
 type observers struct {
 	mu     sync.Mutex
 	onEnd  []func(tiers.SessionID) // guarded by mu
 	onMove []func(Session)         // guarded by mu
 }
 
-// observe returns the observers of a tree. times is told, too.
+// observe subscribes to the session changes of t. It keeps times up to date and forwards the
+// changes to the returned observers.
 func observe(t *tree.Tree, times *sessionTimes) *observers {
 	o := new(observers)
 	t.OnSessionEnd(func(id tiers.SessionID) {

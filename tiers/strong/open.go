@@ -16,8 +16,9 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
 
-// Open starts this member's part. A fresh one waits until it is bootstrapped or added by the
-// leader. Errors: bad Config, stores that can't be opened.
+// Open starts a member of the strong tier. A member without state stays idle until Bootstrap is
+// called or the leader adds it. Open fails if cfg is invalid or the stores cannot be opened, and
+// returns ErrCorrupt if stored data is corrupt or missing. The caller must call Close.
 func Open(cfg Config) (*Tier, error) {
 	if err := cfg.setDefaults(); err != nil {
 		return nil, err
@@ -135,7 +136,8 @@ func makeWrites(t *Tier) {
 	}
 }
 
-// startRaft starts raft with its stores and its transport. They are closed if it does not start.
+// startRaft creates the transport and starts Raft on the tier's stores. If Raft fails to start, it
+// closes the transport.
 func startRaft(t *Tier) (err error) {
 	t.raftLog, err = disk.NewLog(disk.LogConfig{
 		Disk: t.disk, Store: t.stores.Log, Reopen: t.stores.Reopen, Snapshots: t.stores.Snapshots,
@@ -192,7 +194,7 @@ func startRaft(t *Tier) (err error) {
 	return nil
 }
 
-// connect makes raft's transport, and gives it to the parts that use it.
+// connect creates the Raft transport and passes it to the components that use it.
 func connect(t *Tier, rc *raft.Config) {
 	t.rpcFilter = &rpcFilter{
 		engine: t.engine, raftLog: t.raftLog, snapshots: t.stores.Snapshots, applied: &t.applied,

@@ -9,20 +9,23 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// Outcome tells what became of a write, by a linearizable read of what the tree remembers. Without
-// settle the answer may be FateOpen. With it, a write that has not been applied is sealed: from
-// then on it never will be, wherever it still waits.
+// Outcome reports whether a write was applied, using a linearizable read of the tree's recent
+// outcomes. If settle is false, the result may be FateOpen, which means that the write could still
+// be applied. If settle is true, a write that has not been applied is sealed, which guarantees that
+// it never will be, even if it is still queued on some member.
 //
-// Errors: ErrBadArguments (no such write was ever given out), ErrUnavailable, ErrClosed, ctx's.
+// Outcome returns ErrBadArguments if id was never issued. It can also return ErrUnavailable,
+// ErrClosed or the error of ctx.
 func (t *Tier) Outcome(ctx context.Context, id tiers.WriteID, settle bool) (tiers.Outcome, error) {
 	return t.seals.settle(ctx, settle, func() (tiers.Outcome, []tree.Sealing) {
 		return t.tree.Outcome(id), []tree.Sealing{{Write: id}}
 	})
 }
 
-// OutcomeOf is Outcome for a caller that knows the session and the request. sent is a time before
-// which the write was not submitted, if the caller knows one: it helps to tell FateNever from
-// FateForgotten. The result is FateAmbiguous if the session may have reused the request ID.
+// OutcomeOf is like Outcome but identifies the write by session and request ID. If not zero, sent
+// is a lower bound on the time at which the write was submitted, which helps to distinguish
+// FateNever from FateForgotten. The result is FateAmbiguous if the session may have reused the
+// request ID.
 func (t *Tier) OutcomeOf(
 	ctx context.Context, session tiers.SessionID, request tiers.RequestID, sent time.Time,
 	settle bool,

@@ -7,7 +7,7 @@ import (
 	"github.com/strata-coord/strata/internal/wire"
 )
 
-// methods returns what this member answers to others.
+// methods returns the handlers for the RPCs that this member serves to other members.
 func (t *Tier) methods() map[byte]peernet.Method {
 	methods := map[byte]peernet.Method{
 		methodForward:        {Ordered: true, Idle: true, Handle: ackHandler(t.proposer.handle)},
@@ -31,7 +31,7 @@ func (t *Tier) methods() map[byte]peernet.Method {
 		m.Handle = t.self.admission.guard(m.Handle)
 		methods[id] = m
 	}
-	// The leader polls the status of a member that it is about to add.
+	// Status requests bypass admission, because the leader polls a member before adding it.
 	methods[methodStatus] = peernet.Method{Handle: replyHandler(t.handleStatus)}
 	return methods
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
 )
 
-// placedReads runs the reads of the outbox, each at its place in the order.
+// placedReads executes the reads queued in the outbox, each at its position among this member's
+// transactions.
 type placedReads struct {
 	tree   *tree.Tree
 	outbox *order.Outbox
@@ -27,7 +28,7 @@ func (p *placedReads) readAll(fs []*order.Read) []answer {
 	return p.readEach(make([]answer, 0, len(fs)), fs)
 }
 
-// readEach appends the answers to as.
+// readEach executes the reads in fs and appends their results to as.
 func (p *placedReads) readEach(as []answer, fs []*order.Read) []answer {
 	for _, f := range fs {
 		as = append(as, p.read(f))
@@ -40,7 +41,7 @@ func (p *placedReads) read(f *order.Read) (a answer) {
 		a.view, a.err = p.tree.Read(f.Query)
 		return a
 	}
-	age, _ := p.fresh.age() // before the read, so that it holds for what the read sees
+	age, _ := p.fresh.age() // measured first, so that the bound holds for the data read
 	a.view, a.err = p.tree.Read(f.Query)
 	a.view.Staleness = age
 	return a
@@ -56,11 +57,13 @@ func complete(f *order.Read, a answer) {
 	f.Pending.Complete(tiers.Receipt{Zxid: a.view.Zxid, View: a.view}, a.err)
 }
 
-// maxPlaced is how many reads are run at a time, while nothing is applied.
+// maxPlaced is the number of reads that run in one batch. No local transaction can be applied
+// during a batch.
 const maxPlaced = 64
 
-// run answers reads whose read round is done, unless they were answered before a later txn. A read
-// behind a txn that is not applied yet is answered with that.
+// run executes reads whose ReadIndex round has completed. It skips reads that have already run
+// because a later transaction was applied. A read that follows an unapplied transaction is deferred
+// until that transaction is applied.
 func (p *placedReads) run(fs []*order.Read) {
 	var due []*order.Read
 	var as []answer

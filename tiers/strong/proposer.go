@@ -12,11 +12,12 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
 )
 
-// entriesInFlight is how many entries may wait for their commit. Two to four keep the chain of
-// fsync, round trip and fsync busy where that takes long; more only makes smaller entries.
+// entriesInFlight limits the number of proposed but uncommitted entries. Two to four keep the disks
+// and the network busy when they are slow; a higher limit only produces smaller entries.
 const entriesInFlight = 3
 
-// proposer puts what the members have sent into the log, while this member leads.
+// proposer runs on the leader and proposes the transactions that members have forwarded as Raft log
+// entries.
 type proposer struct {
 	*engine
 	queue   *order.Queue
@@ -25,11 +26,11 @@ type proposer struct {
 	traces  *traces
 	seals   *sealGate
 	leases  *leaseGate
-	failed  func() // is told of entries that were not committed
+	failed  func() // called when an entry fails to commit
 }
 
-// run proposes until ctx ends. Entries in flight commit in order or, when the leadership is lost,
-// not at all from some point on.
+// run proposes queued transactions until ctx is canceled. Entries commit in order: if leadership is
+// lost and one entry fails, all later ones fail too.
 func (p *proposer) run(ctx context.Context) {
 	var flights sync.WaitGroup
 	defer flights.Wait()
@@ -68,7 +69,7 @@ func (p *proposer) run(ctx context.Context) {
 			}
 			e.At, e.EnforceQuota = p.cfg.Clock().UnixMilli(), p.cfg.EnforceQuota
 			b, err := encode(e, size)
-			if err != nil { // a member of 0.1.0 has sent it
+			if err != nil { // too large; only a 0.1.0 member forwards such a batch
 				release()
 				p.log.Error("an entry is not written: the log could not be read behind it",
 					"err", err)
@@ -88,7 +89,7 @@ func (p *proposer) run(ctx context.Context) {
 				p.queue.Landed()
 				switch {
 				case errors.Is(err, raft.ErrLeadershipTransferInProgress):
-					p.failed() // until that is over raft refuses all entries at once
+					p.failed() // Raft rejects all entries until the transfer ends
 				case err != nil && !errors.Is(err, raft.ErrRaftShutdown):
 					p.log.Debug("an entry was not committed; its members will send it again",
 						"err", err)
@@ -117,7 +118,8 @@ func (p *proposer) passGates(ctx context.Context, e *tree.Entry) (release func()
 	}, nil
 }
 
-// handle queues what another member has sent. Leaders only.
+// handle queues a batch of transactions that another member has forwarded. It fails unless this
+// member is the leader.
 func (p *proposer) handle(body []byte) error {
 	if p.raft.State() != raft.Leader {
 		return errNoLeader

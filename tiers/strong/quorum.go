@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// ask calls method at one member. It gives up when moved is closed.
+// callPeer calls method on the named member. It fails after ten heartbeats, or when moved is closed
+// to signal a leader change.
 func (e *engine) callPeer(
 	ctx context.Context, moved <-chan struct{}, name string, method byte, body []byte,
 ) ([]byte, error) {
@@ -35,9 +36,9 @@ type reply struct {
 	err  error
 }
 
-// majority calls method at every other voter and returns nil as soon as, with this member if it is
-// a voter, a majority of the voters has given an answer that ok accepts. ok runs in one goroutine
-// at a time. It gives up when moved is closed (nil: never).
+// callQuorum calls method on all other voters and returns nil as soon as ok has accepted responses
+// from a quorum. This member counts toward the quorum if it is a voter. Calls to ok are never
+// concurrent. callQuorum fails when moved, which may be nil, is closed to signal a leader change.
 func (e *engine) callQuorum(
 	ctx context.Context, moved <-chan struct{}, method byte, body []byte,
 	ok func(from string, b []byte) bool,
@@ -84,7 +85,7 @@ func (e *engine) callQuorum(
 	)
 }
 
-// electorate returns a number that stands for a set of voters.
+// voterSetHash returns a hash that identifies a set of voters regardless of their order.
 func voterSetHash(names []string) uint64 {
 	h := fnv.New64a()
 	for _, name := range slices.Sorted(slices.Values(names)) {
@@ -93,7 +94,7 @@ func voterSetHash(names []string) uint64 {
 	return h.Sum64()
 }
 
-// term answers the read rounds of other members.
+// handleTerm returns this member's current term, which the leader needs for a ReadIndex round.
 func (e *engine) handleTerm([]byte) ([]byte, error) {
 	return binary.BigEndian.AppendUint64(nil, e.raft.CurrentTerm()), nil
 }

@@ -7,19 +7,19 @@ import (
 )
 
 const (
-	// excessWindow is how often the same limit is logged.
+	// excessWindow is the minimum time between two warnings about the same quota limit.
 	excessWindow = time.Minute
 	maxExcesses  = 1024
 )
 
-// quotas logs quotas that were exceeded.
+// quotaLogger logs rate-limited warnings about exceeded quotas.
 type quotaLogger struct {
 	*engine
-	excesses map[tree.Excess]time.Time // when each was logged; owned by the goroutine that applies
+	excesses map[tree.Excess]time.Time // last warning times; used only by the FSM goroutine
 }
 
-// exceeded logs, at the leader, that a quota was exceeded and nothing was refused for it. It is
-// called by the goroutine that applies.
+// exceeded logs that a write exceeded a quota limit that is not enforced. Only the leader logs the
+// warning. It runs on the goroutine that applies the log.
 func (q *quotaLogger) exceeded(x tree.Excess) {
 	if q.leaderTerm() == 0 {
 		return

@@ -10,7 +10,8 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
 
-// reach notes how far the log reaches, for the next start's check: see Stores.checkReach.
+// indexRecorder saves the applied index in the stable store, so that the next startup can detect a
+// truncated log (see Stores.checkLogLength).
 type indexRecorder struct {
 	*engine
 	stable   disk.Stable
@@ -18,8 +19,8 @@ type indexRecorder struct {
 	recorded atomic.Uint64
 }
 
-// run notes it now and then, until ctx ends. The disk may hang: so nothing else waits
-// for it.
+// run periodically saves the applied index until ctx is canceled. It has its own goroutine so that
+// a stalled disk blocks nothing else.
 func (r *indexRecorder) run(ctx context.Context) {
 	tick := time.NewTicker(r.cfg.Patience / 8)
 	defer tick.Stop()
@@ -33,7 +34,7 @@ func (r *indexRecorder) run(ctx context.Context) {
 	}
 }
 
-// note notes it now, if it has changed.
+// record saves the applied index if it has changed since the last call.
 func (r *indexRecorder) record() {
 	reach := r.applied.load()
 	if reach == 0 || reach == r.recorded.Swap(reach) {

@@ -7,9 +7,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Read answers from this member's tree when it has caught up with all that was acknowledged before;
-// with Prefix, which takes any prefix of the commit order, at once. Behind unanswered txns of its
-// session it is a Follow.
+// Read performs a linearizable read: it waits until this member has applied every write that was
+// acknowledged before the call, and then reads the local tree. If q.Prefix is set, any prefix of
+// the commit order is acceptable and no quorum is needed. If the query's session has pending
+// transactions, the read is ordered after them, as with Follow.
 func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if q.AtLeast > 0 {
 		if err := t.WaitZxid(ctx, q.AtLeast); err != nil {
@@ -37,14 +38,16 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 		}
 		return t.tree.Read(q)
 	}
-	r, err := follow(context.WithoutCancel(ctx), q, nil).Wait(ctx) // which sees to ctx
+	r, err := follow(context.WithoutCancel(ctx), q, nil).Wait(ctx) // Wait handles cancellation
 	if r.View.Zxid == 0 {
 		r.View.Zxid = r.Zxid
 	}
 	return r.View, err
 }
 
-// Follow answers q behind `after` and all that was acknowledged before the call; see order.Outbox.
+// Follow starts a linearizable read that is ordered after the request after. The result reflects
+// that request and every write that was acknowledged before the call, but no transaction that this
+// member submits later.
 func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
 	if t.backlog.Busy() {
 		return t.backlog.Follow(ctx, q, after, t.placer.follow)
@@ -52,20 +55,20 @@ func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) 
 	return t.placer.follow(ctx, q, after)
 }
 
-// ReadLocal answers from this member's tree at once: a prefix of the commit order, of the age that
-// Freshness tells.
+// ReadLocal reads this member's tree immediately, without contacting a quorum. The result reflects
+// a prefix of the commit order, and Freshness bounds its staleness.
 func (t *Tier) ReadLocal(q tiers.Query) (tiers.View, error) { return t.tree.Read(q) }
 
-// ReadPlaced answers q from this member's tree if its place behind `after` is reached already; else
-// ok is false.
+// ReadPlaced is the non-blocking form of FollowLocal. If the read would have to wait for the
+// request after, it does nothing and ok is false.
 func (t *Tier) ReadPlaced(
 	q tiers.Query, after *tiers.Pending,
 ) (v tiers.View, ok bool, err error) {
 	return t.placer.readPlaced(q, after)
 }
 
-// FollowLocal answers q from this member's tree once `after` is applied here, and before any later
-// txn of this member.
+// FollowLocal starts a read of this member's tree that needs no quorum. The read runs once the
+// request after has been applied here, and before any transaction that this member submits later.
 func (t *Tier) FollowLocal(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
@@ -75,19 +78,21 @@ func (t *Tier) FollowLocal(
 	return t.placer.followLocal(ctx, q, after)
 }
 
-// WaitZxid returns when this member has applied z.
+// WaitZxid waits until this member has applied the transaction with zxid z, or ctx is canceled.
 func (t *Tier) WaitZxid(
 	ctx context.Context, z tiers.Zxid,
 ) error {
 	return t.zxid.wait(ctx, uint64(z))
 }
 
-// Freshness returns how old this member's state may be: it holds everything that was committed that
-// long ago. known is false until the member has caught up once.
+// Freshness returns an upper bound on the staleness of this member's tree: the tree contains every
+// write that was committed more than age ago. known is false until the member has caught up with
+// the leader once.
 func (t *Tier) Freshness() (age time.Duration, known bool) { return t.fresh.age() }
 
-// CaughtUp returns a moment of which this member's state holds everything that was committed
-// before. It is learnt from the read rounds, and by one of its own when those are too long ago.
+// CaughtUp returns a time such that this member's tree contains every write committed before it.
+// Every ReadIndex round advances this time, and an idle member runs a round every
+// Config.FreshInterval. known is false until the member has caught up with the leader once.
 func (t *Tier) CaughtUp() (at time.Time, known bool) {
 	if at := t.fresh.at.Load(); at != nil {
 		return *at, true
@@ -95,9 +100,10 @@ func (t *Tier) CaughtUp() (at time.Time, known bool) {
 	return time.Time{}, false
 }
 
-// ReadOnly reports whether this member has not been able to confirm a majority for
-// Config.ReadOnlyAfter. Queries with Local are then answered from its own tree. A member that has
-// not caught up since its start is not in read-only mode: it has nothing to show.
+// ReadOnly reports whether this member is in read-only mode, which it enters after failing to
+// confirm a quorum for Config.ReadOnlyAfter. In that mode, queries with Local set are served from
+// the local tree. A member that has never caught up since startup does not enter read-only mode,
+// because its state could be arbitrarily old.
 func (t *Tier) ReadOnly() bool { return t.mode.readOnly.Load() }
 
 // ReadOnlyChanged returns a channel that is closed at the next change of ReadOnly.

@@ -10,27 +10,27 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// readIndex finds a commit index that covers everything acknowledged before the question, by a read
-// round. That is shared by all reads that wait when it begins, costs no log entry and trusts no
-// clock:
+// readIndex implements Raft's ReadIndex protocol. A ReadIndex round yields a commit index that
+// covers every write acknowledged before the round began. All reads that are waiting when a round
+// begins share it. A round writes no log entry and does not rely on clocks. It is safe because:
 //
-//   - The leader serves read rounds only in a term whose term-start it has committed, so its commit
+//   - The leader serves rounds only after it has committed its term-start entry, so its commit
 //     index covers all earlier terms.
-//   - It takes the commit index, then asks the voters for their current term. A voter persists a
-//     higher term before it votes, and terms only grow: when a majority, the leader included, still
-//     is in the leader's own term after the question was sent, no later leader had been elected at
-//     that moment, and nothing beyond the index had been acknowledged by anyone else.
-//   - Only voters count, of the leader's latest configuration.
+//   - The leader records its commit index and then asks the voters for their current term. Terms
+//     only increase, and a voter persists a higher term before it votes. If a quorum, including
+//     the leader, is still in the leader's term, then no later leader had been elected when the
+//     requests were sent, so no other member can have acknowledged a write beyond that index.
+//   - Only the voters in the leader's latest configuration count toward the quorum.
 //
-// A follower asks the leader for the result of such a round, and answers from its own tree once it
-// has applied the index. It sends its own term with the question: that is as good as its answer to
-// the leader's question, as it was in that term after its reads had come. Where the two are a
-// majority, the leader asks nobody else (docs/adr/0017).
+// A follower requests the index from the leader and reads its own tree once it has applied that
+// index. The request carries the follower's term, which is equivalent to a term confirmation
+// because the follower was in that term after its reads arrived. If the leader and that follower
+// form a quorum, the leader contacts no other voter (ADR 17).
 type readIndex struct {
 	*engine
-	// join has f told the result of the next read round.
+	// join registers f to receive the result of the next ReadIndex round.
 	join func(deadline time.Time, f func(index uint64, err error))
-	// ofMajority returns when a majority of the voters still is in that term.
+	// confirmTerm returns nil once a quorum of voters has confirmed that it is still in term.
 	confirmTerm func(ctx context.Context, moved <-chan struct{}, term uint64) error
 }
 
@@ -42,8 +42,9 @@ func newReadIndex(
 	return x
 }
 
-// find runs one read round, here or at the leader. It is given up when moved is closed, at the next
-// change of leader: one that has fallen silent is not waited for once there is another.
+// runRound obtains a read index, either by confirming this member's leadership or from the leader.
+// It fails when moved is closed to signal a leader change, so that reads do not keep waiting for an
+// unresponsive previous leader.
 func (x *readIndex) runRound(ctx context.Context, moved <-chan struct{}) (uint64, error) {
 	if x.raft.State() == raft.Leader {
 		return x.confirm(ctx, moved)
@@ -56,22 +57,24 @@ func (x *readIndex) runRound(ctx context.Context, moved <-chan struct{}) (uint64
 	if err != nil {
 		return 0, err
 	}
-	if len(b) < 8 { // later versions may say more
+	if len(b) < 8 { // later releases may append fields
 		return 0, errors.New("malformed read index")
 	}
 	return binary.BigEndian.Uint64(b), nil
 }
 
-// vouch returns what a follower sends with the question: its term (8 bytes) and its name. Earlier
-// versions send nothing, and don't look at it.
+// requestBody encodes a follower's ReadIndex request: its term (8 bytes) and its name. Earlier
+// releases send an empty request and ignore the body.
 func (x *readIndex) requestBody() []byte {
 	b := make([]byte, 0, 8+len(x.cfg.Name))
 	return append(binary.BigEndian.AppendUint64(b, x.raft.CurrentTerm()), x.cfg.Name...)
 }
 
-// vouched is the leader's part. ok is false when a read round is needed.
+// confirmByRequest returns the commit index if the leader and the requesting follower are in the
+// same term and form a quorum by themselves. If ok is false, a full ReadIndex round is needed.
 func (x *readIndex) confirmByRequest(body []byte) (index uint64, ok bool) {
-	// The term first: an index from before its term-start may not cover all earlier terms.
+	// Check the term before reading the commit index. An index from before the term-start entry
+	// might not cover all earlier terms.
 	if len(body) <= 8 || x.leaderTerm() != binary.BigEndian.Uint64(body) {
 		return 0, false
 	}
@@ -80,7 +83,8 @@ func (x *readIndex) confirmByRequest(body []byte) (index uint64, ok bool) {
 	return index, self && len(voters) <= 2 && slices.Contains(voters, string(body[8:]))
 }
 
-// confirm runs a read round at the leader.
+// confirm runs the leader's side of a ReadIndex round: it records the commit index and then
+// confirms its term with a quorum.
 func (x *readIndex) confirm(ctx context.Context, moved <-chan struct{}) (uint64, error) {
 	term := x.leaderTerm()
 	if term == 0 {
@@ -102,8 +106,8 @@ func (x *readIndex) pollTerms(ctx context.Context, moved <-chan struct{}, term u
 	})
 }
 
-// serve answers a follower's readers; see vouch. If it needs a read round, they share the
-// leader's next one.
+// serve handles a follower's ReadIndex request (see requestBody). If the request needs a quorum
+// check, it shares the leader's next round.
 func (x *readIndex) serve(ctx context.Context, body []byte) ([]byte, error) {
 	if x.leaderTerm() == 0 {
 		return nil, errNoLeader

@@ -17,12 +17,13 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
 )
 
-// readRounds has the reads that wait for a read round that has yet to begin, and for what its
-// outcome says to be applied here. It runs one round after the other while there are any.
+// readRounds batches linearizable reads into ReadIndex rounds, and runs one round after another
+// while reads are waiting. A read needs a round that starts after the read arrived, and then waits
+// until this member has applied that round's index.
 //
-// A Read waits in a crowd: one wake-up for all, and each reads the tree itself. A single one runs
-// the round itself. A Follow waits in waiting, and so does a follower's question: the goroutine of
-// the rounds answers there.
+// Tier.Read calls wait in a readGroup, which wakes them all together so that each reads the tree on
+// its own goroutine. A lone Read runs the round itself. Tier.Follow calls and requests from
+// followers wait as roundWaiters, and are completed by callbacks.
 type readRounds struct {
 	*engine
 	index   *readIndex
@@ -34,33 +35,34 @@ type readRounds struct {
 
 	mu         sync.Mutex
 	waiting    []roundWaiter // guarded by mu
-	next       *readGroup    // the Reads that wait for the next round; nil: none. Guarded by mu
-	inFlight   int           // rounds under way. Guarded by mu
-	lastShared bool          // the last crowd was more than one Read. Guarded by mu
-	// behind are the crowds whose round is done, and its index not applied here. Guarded by mu.
+	next       *readGroup    // Read calls waiting for the next round, or nil; guarded by mu
+	inFlight   int           // number of rounds in progress; guarded by mu
+	lastShared bool          // the last group had more than one Read; guarded by mu
+	// awaitingApply holds the groups whose round has succeeded but whose index this member has not
+	// applied yet. It is guarded by mu.
 	awaitingApply map[*readGroup]struct{}
 	closed        bool // guarded by mu
 
 	rtt    quorumRTT
-	steady atomic.Bool // the last round was confirmed
+	steady atomic.Bool // the last round succeeded
 	wake   notify.Signal
 }
 
-// roundWaiter waits for a read round, with f or a placed read.
+// roundWaiter is a callback or an ordered read that is waiting for a ReadIndex round.
 type roundWaiter struct {
 	deadline time.Time
 	f        func(index uint64, err error) // must not block
 	placed   *order.Read
 }
 
-// crowd is a number of Reads that share a read round.
+// readGroup is a set of Tier.Read calls that share a ReadIndex round.
 type readGroup struct {
 	size int // guarded by readRounds.mu
 
-	// done is closed when this member has applied all that was acknowledged before the round began;
-	// or err says why not.
+	// done is closed when this member has applied every write that was acknowledged before the
+	// round began, or when the round has failed with err.
 	done  chan struct{}
-	begun time.Time // of the round
+	begun time.Time // start time of the round
 	err   error
 }
 
@@ -75,7 +77,7 @@ func newReadRounds(
 	return r
 }
 
-// join has w answered by a round that begins after this call.
+// join registers f to receive the result of a ReadIndex round that starts after this call.
 func (r *readRounds) join(deadline time.Time, f func(index uint64, err error)) {
 	r.add(roundWaiter{deadline: deadline, f: f})
 }
@@ -87,8 +89,8 @@ func (r *readRounds) add(w roundWaiter) {
 	r.signal()
 }
 
-// enter is join for a Read. alone: nobody else waits, and the caller shall run the round, and then
-// leave.
+// enter adds a Read call to the group for the next round. If alone is true, no other read is
+// waiting, and the caller must run the round itself and then call leave.
 func (r *readRounds) enter() (c *readGroup, alone bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -119,8 +121,8 @@ func (r *readRounds) signal() {
 	r.wake.Set()
 }
 
-// gather lets the callers come that the last round has woken, so that the next one is for all of
-// them.
+// gather yields the processor until no more reads arrive. This lets the clients that the previous
+// round woke issue their next reads, so that they all share the next round.
 func (r *readRounds) gather() {
 	for before := -1; ; {
 		r.mu.Lock()
@@ -137,7 +139,8 @@ func (r *readRounds) gather() {
 	}
 }
 
-// take begins a round for all that wait; the caller leaves at its end.
+// take removes and returns all waiting reads for a new round. The caller must call leave when the
+// round ends.
 func (r *readRounds) take() (ws []roundWaiter, c *readGroup) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -148,7 +151,8 @@ func (r *readRounds) take() (ws []roundWaiter, c *readGroup) {
 	return ws, c
 }
 
-// putBack keeps those that still have time, in front, and returns the others.
+// putBack requeues the waiters of a failed round whose deadline has not passed, ahead of newer
+// ones. It returns the expired waiters.
 func (r *readRounds) putBack(ws []roundWaiter, now time.Time) (late []roundWaiter) {
 	var keep []roundWaiter
 	for _, w := range ws {
@@ -164,7 +168,8 @@ func (r *readRounds) putBack(ws []roundWaiter, now time.Time) (late []roundWaite
 	return late
 }
 
-// waits notes that the read round of c is done, and c waits for its index to be applied.
+// markAwaitingApply records that the round of c has succeeded and that c now waits for this member
+// to apply its index.
 func (r *readRounds) markAwaitingApply(c *readGroup, begun time.Time) {
 	r.mu.Lock()
 	c.begun = begun
@@ -176,7 +181,8 @@ func (r *readRounds) markAwaitingApply(c *readGroup, begun time.Time) {
 	}
 }
 
-// caughtUp ends that wait, once.
+// finishGroup wakes a group that is waiting for its index to be applied, with err as the result.
+// Later calls for the same group do nothing.
 func (r *readRounds) finishGroup(c *readGroup, err error) {
 	r.mu.Lock()
 	_, waits := r.awaitingApply[c]
@@ -188,7 +194,8 @@ func (r *readRounds) finishGroup(c *readGroup, err error) {
 	}
 }
 
-// giveUp ends the wait of those whose round began before t.
+// failOverdue fails the groups that are still waiting for their index to be applied and whose round
+// began before t.
 func (r *readRounds) failOverdue(t time.Time, why error) {
 	r.mu.Lock()
 	var late []*readGroup
@@ -203,7 +210,8 @@ func (r *readRounds) failOverdue(t time.Time, why error) {
 	}
 }
 
-// close refuses all that come from now on, and returns those that wait for a round.
+// close fails all read groups and rejects new ones. It returns the remaining waiters, which the
+// caller must fail.
 func (r *readRounds) close() []roundWaiter {
 	r.mu.Lock()
 	r.closed = true
@@ -221,7 +229,7 @@ func (r *readRounds) close() []roundWaiter {
 	return ws
 }
 
-// run runs one read round after the other while somebody waits, until ctx ends.
+// run executes ReadIndex rounds back to back while reads are waiting, until ctx is canceled.
 func (r *readRounds) run(ctx context.Context) {
 	defer func() {
 		for _, w := range r.close() {
@@ -261,8 +269,8 @@ func (r *readRounds) run(ctx context.Context) {
 	}
 }
 
-// confirmed passes on the outcome of a round: its reads are answered when the index is applied
-// here. c may be nil.
+// confirmed handles a successful round. It passes index to the waiting callbacks, and schedules the
+// reads to complete once this member has applied index. c may be nil.
 func (r *readRounds) confirmed(c *readGroup, ws []roundWaiter, index uint64, begun time.Time) {
 	r.mode.confirmed()
 	if !r.steady.Swap(true) {
@@ -288,7 +296,8 @@ func (r *readRounds) confirmed(c *readGroup, ws []roundWaiter, index uint64, beg
 	})
 }
 
-// unconfirmed lets the Reads of c decide whether they have time for another round.
+// unconfirmed handles a failed round. It wakes the Read calls in c, each of which retries if its
+// deadline allows.
 func (r *readRounds) unconfirmed(c *readGroup, begun time.Time, err error) {
 	r.steady.Store(false)
 	if c != nil {
@@ -309,8 +318,9 @@ func (r *readRounds) fail(w roundWaiter, err error) {
 	}
 }
 
-// catchUp returns when this member has applied all that was acknowledged before the call. Errors:
-// ErrUnavailable, ErrClosed, ErrUnknownOutcome with ctx's cause.
+// catchUp waits until this member has applied every write that was acknowledged before the call. It
+// returns ErrUnavailable if no quorum responds in time, ErrClosed after Close, and
+// ErrUnknownOutcome if ctx is canceled.
 func (r *readRounds) catchUp(ctx context.Context) error {
 	if !r.steady.Load() || r.removed.Load() {
 		if err := r.mode.checkAvailable(time.Now()); err != nil {
@@ -344,8 +354,8 @@ func (r *readRounds) catchUp(ctx context.Context) error {
 	}
 }
 
-// roundOf runs the round of a single Read in its own goroutine, which spares it the way to another
-// one and back.
+// runInline runs the round for a lone Read on the caller's goroutine, which avoids two goroutine
+// handoffs.
 func (r *readRounds) runInline(ctx context.Context, c *readGroup) {
 	begun := time.Now()
 	index, err := r.index.runRound(ctx, r.lead.changed())
@@ -358,8 +368,9 @@ func (r *readRounds) runInline(ctx context.Context, c *readGroup) {
 	}
 }
 
-// stayFresh keeps the age small while there is a leader, by read rounds of its own. It looks for
-// sleep now and then, and not at each read, as a look at the clock costs as much as that.
+// stayFresh starts a ReadIndex round whenever the member's staleness exceeds Config.FreshInterval.
+// It also accounts for system suspend. That check happens here rather than on every read, because
+// reading the clock costs as much as a read.
 func (r *readRounds) stayFresh(ctx context.Context) {
 	tick := time.NewTicker(r.cfg.FreshInterval)
 	defer tick.Stop()

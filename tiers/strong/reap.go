@@ -8,28 +8,30 @@ import (
 )
 
 const (
-	// reapedPerMinute bounds the containers and TTL znodes that are deleted in a minute, as
-	// ZooKeeper does: each is a txn.
+	// reapedPerMinute limits the containers and TTL znodes that are deleted per minute, as in
+	// ZooKeeper, because each deletion is a separate commit.
 	reapedPerMinute = 10_000
-	// reapLimit and reapBytes bound what one entry may delete.
+	// reapLimit and reapBytes limit the number and total path length of the deletions in one log
+	// entry.
 	reapLimit = 1024
 	reapBytes = 1 << 20
 )
 
-// reaper deletes, as the leader and through the log, containers that have lost their last child,
-// and TTL znodes. What an entry proposes is looked at again when it is applied: by then a candidate
-// may have a child, or be another znode.
+// reaper runs on the leader and proposes the deletion of empty containers and expired TTL znodes.
+// The tree checks each candidate again when it applies the entry, because the znode may have gained
+// a child or been recreated in the meantime.
 type reaper struct {
 	*engine
 	tree *tree.Tree
 }
 
-// run looks for candidates until ctx ends.
+// run scans for empty containers and expired TTL znodes every Config.ReapInterval until ctx is
+// canceled.
 func (r *reaper) run(ctx context.Context) {
 	tick := time.NewTicker(r.cfg.ReapInterval)
 	defer tick.Stop()
-	var minute time.Time // when the present one began
-	left := 0            // what may still be deleted in it
+	var minute time.Time // start of the current rate limit window
+	left := 0            // deletions still allowed in that window
 	for {
 		select {
 		case <-ctx.Done():
@@ -45,7 +47,7 @@ func (r *reaper) run(ctx context.Context) {
 	}
 }
 
-// once proposes at most limit deletions and returns how many were committed.
+// reapBatch proposes up to limit deletions and returns the number that were committed.
 func (r *reaper) reapBatch(ctx context.Context, limit int) (proposed int) {
 	var due []tree.Reaping
 	for from, more := 0, true; more && len(due) < limit && ctx.Err() == nil; more = from != 0 {
@@ -60,7 +62,8 @@ func (r *reaper) reapBatch(ctx context.Context, limit int) (proposed int) {
 	return proposed
 }
 
-// propose puts deletions into the log, some with each entry, and returns how many were committed.
+// propose commits the deletions in due, in as many log entries as necessary, and returns the number
+// that were committed.
 func (r *reaper) propose(ctx context.Context, due []tree.Reaping) (proposed int, err error) {
 	for len(due) > 0 && ctx.Err() == nil && r.leaderTerm() != 0 {
 		n, size := 0, 0

@@ -19,41 +19,45 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
 
-// ErrNoState says that a directory has nothing to recover.
+// ErrNoState indicates that a data directory contains no log or snapshot to recover from.
 var ErrNoState = errors.New(
 	"strong: there is no log and no snapshot: this member never belonged to a cluster",
 )
 
-// Remains is what a member's directory has of its cluster.
+// Remains describes the cluster state that Recover found in a member's data directory.
 type Remains struct {
-	Servers   []Server  // of the latest configuration in it
-	LastIndex uint64    // of the log, as far as it can be read
-	LastTerm  uint64    // of its last entry
-	Term      uint64    // that the member has heard of
-	Snapshot  uint64    // index of the snapshot that the log goes on from; 0: there is none
-	LastEntry time.Time // the leader's time of the last change; zero: there is none
+	Servers   []Server  // members in the latest stored Raft configuration
+	LastIndex uint64    // index of the last readable log entry
+	LastTerm  uint64    // term of that entry
+	Term      uint64    // highest term that the member had seen
+	Snapshot  uint64    // last index of the snapshot used, or 0 if there is none
+	LastEntry time.Time // leader's timestamp of the last change; zero if none
 	Zxid      tiers.Zxid
 	Tree      TreeStatus
-	Unread    int      // entries that this version could not read
-	Damage    []string // what is damaged or gone, and what is lost by that
-	Kept      string   // where the files of before are kept, once it is recovered
+	Unread    int      // number of entries that this release could not decode
+	Damage    []string // descriptions of corrupt or missing files and lost entries
+	Kept      string   // directory holding the original files after recovery
 }
 
-// Alone is the only member that a cluster is to have.
+// Alone describes the only member of a cluster that is created by Recover or Seed.Plant.
 type Alone struct {
 	Name     string
 	Identity [16]byte
 	Address  string
-	Time     time.Time // now
+	Time     time.Time // the current time
 	Logger   *slog.Logger
 }
 
-// Recover reads what is left in dir, where no member runs, and makes of it, unless dry, a cluster
-// of this member alone, in which all is kept that can be read, as far as this member knows: it also
-// goes on from a directory that a start refuses. Sessions have ended, and counts go on ahead of
-// what may have been lost (see tree.Rebirth). zxid is where the tree goes on. The new files take
-// the place of the old ones at once, or on an error not at all. Errors: ErrNoState, ErrCorrupt,
-// tree.ErrVersion.
+// Recover turns the data directory dir into a new cluster whose only member is a. It keeps all of
+// the member's state that is still readable, and also accepts a directory that Open rejects as
+// corrupt. No member may be running in dir. If dry is true, Recover only reports what it found.
+//
+// All sessions are closed, and counters such as zxids and sequence numbers skip ahead of any values
+// that lost writes may have used. zxid is the zxid at which the new cluster starts. The directory
+// is replaced atomically, and is unchanged if Recover fails.
+//
+// Recover returns ErrNoState if there is nothing to recover, ErrCorrupt if no usable state remains,
+// and a version error if a newer release wrote the snapshot.
 func Recover(dir string, a Alone, dry bool) (_ Remains, zxid tiers.Zxid, err error) {
 	if err := storage.Settle(dir); err != nil {
 		return Remains{}, 0, fmt.Errorf("strong: %w", err)
@@ -76,7 +80,7 @@ func Recover(dir string, a Alone, dry bool) (_ Remains, zxid tiers.Zxid, err err
 	if incarnation == 0 {
 		incarnation = x.lastIncarnation(a.Identity) + incarnationGap
 	}
-	incarnation += randomBelow(incarnationGap) // a copy of the directory may be recovered, too
+	incarnation += randomBelow(incarnationGap) // a copy of the directory may be recovered too
 	if err := resetCluster(x.tree, a); err != nil {
 		return Remains{}, 0, err
 	}
@@ -94,11 +98,12 @@ func Recover(dir string, a Alone, dry bool) (_ Remains, zxid tiers.Zxid, err err
 	return x.Remains, x.tree.Zxid(), nil
 }
 
-// lostStarts is more than a member starts without a trace in the tree. Session ids have the number
-// of the start in them, and are never given twice.
+// incarnationGap exceeds the number of times that a member plausibly restarts without leaving a
+// trace in the tree. Recovery skips that many incarnations, because session IDs contain the
+// incarnation and must never be reused.
 const incarnationGap = 4096
 
-// remains is a Remains while it is read, with the tree.
+// recovery holds the tree and the report that Recover builds while it reads a data directory.
 type recovery struct {
 	Remains
 	tree *tree.Tree
@@ -127,7 +132,8 @@ func (x *recovery) read(left *storage.Remains) error {
 	return nil
 }
 
-// readSnapshot reads the newest snapshot that is whole.
+// readSnapshot loads the newest intact snapshot into the tree, and records the corrupt ones that it
+// skips.
 func (x *recovery) readSnapshot(left *storage.Remains) error {
 	for _, s := range left.Snapshots {
 		r, err := s.Open()
@@ -157,7 +163,7 @@ func (x *recovery) readSnapshot(left *storage.Remains) error {
 	return nil
 }
 
-// readLog applies what follows the snapshot, up to the first entry that can't be read.
+// readLog applies the log entries that follow the snapshot, and stops at the first corrupt entry.
 func (x *recovery) readLog(left *storage.Remains) error {
 	for l, err := range left.Entries(x.LastIndex + 1) {
 		if err != nil {
@@ -177,7 +183,7 @@ func (x *recovery) readLog(left *storage.Remains) error {
 		case l.Type == raft.LogConfiguration:
 			x.Servers = serversOf(raft.DecodeConfiguration(l.Data))
 		case err != nil:
-			x.Unread++ // the caller is told, and decides
+			x.Unread++ // reported to the caller, which decides whether to proceed
 		case e != nil:
 			replay(x.tree, e)
 		}
@@ -189,7 +195,8 @@ func (x *recovery) readLog(left *storage.Remains) error {
 	return nil
 }
 
-// startsOf returns the last start of a member that the tree knows of.
+// lastIncarnation returns the highest incarnation that the tree has recorded for the member with
+// this identity.
 func (x *recovery) lastIncarnation(identity [16]byte) (incarnation uint32) {
 	for n, m := range x.tree.Members() {
 		if m.Identity == identity {
@@ -200,7 +207,7 @@ func (x *recovery) lastIncarnation(identity [16]byte) (incarnation uint32) {
 	return incarnation
 }
 
-// replay applies an entry to a tree that has no callers.
+// replay applies a log entry to an offline tree, on which no client is waiting for results.
 func replay(t *tree.Tree, e *tree.Entry) {
 	applyPreamble(t, e)
 	for i := range e.Batches {
@@ -208,7 +215,7 @@ func replay(t *tree.Tree, e *tree.Entry) {
 	}
 	applyCommands(t, e)
 	if e.Stage != nil {
-		_ = t.Stage(e.At, e.Stage) // its member was told what was wrong with it
+		_ = t.Stage(e.At, e.Stage) // any error was reported when the entry was first applied
 	}
 	if e.TermStart != nil {
 		t.StartTerm()
@@ -218,13 +225,14 @@ func replay(t *tree.Tree, e *tree.Entry) {
 	}
 }
 
-// Seed is a backup that was read, and checked, to begin a new cluster with.
+// Seed is a verified backup, held in memory, from which a new cluster can be created.
 type Seed struct {
 	Info BackupInfo
 	im   *tree.Image
 }
 
-// ReadSeed reads a backup. Errors: ErrBackup, r's.
+// ReadSeed reads and verifies a backup. It returns ErrBackup if the backup is invalid, or an error
+// from r.
 func ReadSeed(r io.Reader) (*Seed, error) {
 	info, im, err := readBackup(r)
 	if err != nil {
@@ -233,8 +241,8 @@ func ReadSeed(r io.Reader) (*Seed, error) {
 	return &Seed{info, im}, nil
 }
 
-// Plant makes of the backup, in an empty directory, the state of a new cluster of one member. Once
-// only.
+// Plant initializes the empty directory dir with the backup's state, as a new cluster whose only
+// member is a. A Seed can be planted only once.
 func (s *Seed) Plant(dir string, a Alone) (_ Restored, err error) {
 	t := s.im.Tree()
 	if err := resetCluster(t, a); err != nil {
@@ -251,7 +259,7 @@ func (s *Seed) Plant(dir string, a Alone) (_ Restored, err error) {
 	return Restored{Backup: s.Info, Zxid: t.Zxid(), Ended: s.Info.Tree.Sessions}, nil
 }
 
-// rebirth makes t the tree of a new cluster, with a secret of its own.
+// resetCluster turns t into the initial tree of a new cluster, with a new random secret.
 func resetCluster(t *tree.Tree, a Alone) error {
 	key := make([]byte, 32)
 	rand.Read(key)
@@ -261,8 +269,8 @@ func resetCluster(t *tree.Tree, a Alone) error {
 	return nil
 }
 
-// plantAlone writes t as the snapshot, up to index, of a cluster of one member, which has heard of
-// a term.
+// writeSingleMemberState initializes the stores of a single-member cluster. It saves term as the
+// current term, and t as a snapshot that ends at the given index and at term last.
 func writeSingleMemberState(s *storage.Stores, t *tree.Tree, a Alone, index, last, term uint64) error {
 	if err := s.Stable.SetUint64(disk.CurrentTermKey, term); err != nil {
 		return err

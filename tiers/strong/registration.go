@@ -11,17 +11,17 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// registration makes this member known to the tree, which gives it a number for ever. Until then
-// nothing can be sent.
+// registration obtains this member's permanent member number from the replicated tree. The member
+// cannot forward transactions until it has a number.
 type registration struct {
 	*engine
 	tree        *tree.Tree
 	admission   *admission
-	incarnation uint32 // the number of this start
+	incarnation uint32 // identifies this start of the member
 
-	number atomic.Uint32 // of this member; 0 until it is registered
+	number atomic.Uint32 // member number; 0 until the member is registered
 	done   chan struct{} // closed when number is set
-	once   sync.Once     // of done
+	once   sync.Once     // guards closing done
 }
 
 func newRegistration(e *engine, t *tree.Tree, incarnation uint32, a *admission) *registration {
@@ -30,19 +30,22 @@ func newRegistration(e *engine, t *tree.Tree, incarnation uint32, a *admission) 
 	}
 }
 
-// introduction is how a member asks for its number, or whether it is the one of its name.
+// memberIdentity is the request with which a member registers or has its identity verified by the
+// leader.
 type memberIdentity struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Name     string
 	Identity [16]byte
 }
 
-// origin names this start of this member; its Member is 0 until it is registered.
+// origin returns this member's number and incarnation. The number is 0 until the member is
+// registered.
 func (r *registration) origin() tree.Origin {
 	return tree.Origin{Member: r.number.Load(), Incarnation: r.incarnation}
 }
 
-// registered notes the number that the tree has given to this member. true: it is news.
+// registered records the member number that the tree has assigned, and reports whether this is the
+// first call.
 func (r *registration) registered(n uint32) (first bool) {
 	r.once.Do(func() {
 		r.number.Store(n)
@@ -52,7 +55,8 @@ func (r *registration) registered(n uint32) (first bool) {
 	return first
 }
 
-// run asks the leader for the number until it is there, or ctx ends.
+// run asks the leader to register this member, and retries until it is registered or ctx is
+// canceled.
 func (r *registration) run(ctx context.Context) {
 	body, err := wire.Marshal(&memberIdentity{Name: r.cfg.Name, Identity: r.cfg.Identity})
 	if err != nil {
@@ -93,7 +97,8 @@ func (r *registration) run(ctx context.Context) {
 	}
 }
 
-// seekAdmission asks the members that send something whether this member is meant.
+// seekAdmission runs until this member is admitted to Raft (see admission). Whenever a member sends
+// it a Raft RPC, it asks that member, which is normally the leader, to verify its identity.
 func (r *registration) seekAdmission(ctx context.Context) {
 	body, err := wire.Marshal(&memberIdentity{Name: r.cfg.Name, Identity: r.cfg.Identity})
 	if err != nil {
@@ -135,7 +140,8 @@ func (r *registration) requestAdmission(ctx context.Context, leader string, iden
 	return r.guard.setJoinIndex(status.Applied)
 }
 
-// handle registers another member. Leaders only. It returns when that is in this member's tree.
+// handle registers another member and returns once the registration is applied locally. It succeeds
+// only on the leader.
 func (r *registration) handle(body []byte) error {
 	var who memberIdentity
 	if err := wire.Unmarshal(body, &who); err != nil {
@@ -146,8 +152,9 @@ func (r *registration) handle(body []byte) error {
 	)
 }
 
-// handleVouch answers whether a member is the one of its name. Leaders only: they have applied all
-// registrations.
+// handleVerifyIdentity returns nil if the requesting member's data directory is the one registered
+// under its name. Only the leader can decide this, because only the leader is known to have applied
+// all registrations.
 func (r *registration) handleVerifyIdentity(body []byte) error {
 	var who memberIdentity
 	if err := wire.Unmarshal(body, &who); err != nil {
@@ -175,11 +182,11 @@ func (r *registration) handleVerifyIdentity(body []byte) error {
 	return nil
 }
 
-// Rank is what a reconfiguration has decided about a member; it is replicated.
+// Rank is a replicated override of a member's role, set by a reconfiguration.
 type Rank = tree.Rank
 
 const (
-	RankOwn     = tree.RankOwn     // nothing: the member is what it asks to be
-	RankReplica = tree.RankReplica // it has no vote, whatever it asks for
-	RankRemoved = tree.RankRemoved // it is not to be taken in again
+	RankOwn     = tree.RankOwn     // no override: the member has the role that it requests
+	RankReplica = tree.RankReplica // the member is a non-voter, whatever role it requests
+	RankRemoved = tree.RankRemoved // the member was removed and may not rejoin
 )

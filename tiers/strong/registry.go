@@ -9,7 +9,8 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// Registered is a member that has a number, whether or not it is part of the cluster now.
+// Registered describes a member that has been assigned a member number. It may have left the
+// cluster since.
 type Registered struct {
 	Number   uint32
 	Name     string
@@ -17,8 +18,8 @@ type Registered struct {
 	Rank     Rank
 }
 
-// Registered returns all members that ever registered, as far as this one has applied, in the order
-// of their numbers.
+// Registered returns every member that has ever registered, according to the local tree, ordered by
+// member number.
 func (t *Tier) Registered() (rs []Registered) {
 	for n, m := range t.tree.Members() {
 		rs = append(rs, Registered{Number: n, Name: m.Name, Identity: m.Identity, Rank: m.Rank})
@@ -26,7 +27,8 @@ func (t *Tier) Registered() (rs []Registered) {
 	return rs
 }
 
-// Enroll gives a member its number before it asks for it. Leaders only. Errors: raft's.
+// Enroll assigns a member its number before that member requests one. It must be called on the
+// leader.
 func (t *Tier) Enroll(name string, identity [16]byte) error {
 	e := &tree.Entry{Register: &tree.Registration{Name: name, Identity: identity}}
 	if err := t.commit(e); err != nil {
@@ -35,7 +37,7 @@ func (t *Tier) Enroll(name string, identity [16]byte) error {
 	return nil
 }
 
-// SetRank ranks the member with that number. Leaders only. Errors: raft's.
+// SetRank commits a new rank for the member with the given number. It must be called on the leader.
 func (t *Tier) SetRank(number uint32, r Rank) error {
 	e := &tree.Entry{Standings: []tree.Standing{{Member: number, Rank: r}}}
 	if err := t.commit(e); err != nil {
@@ -44,9 +46,9 @@ func (t *Tier) SetRank(number uint32, r Rank) error {
 	return nil
 }
 
-// Configure makes ZooKeeper's configuration znode tell of the members. servers are its lines
-// without that of the version; a commit follows even if they are the same as before. Leaders only.
-// Errors: raft's.
+// Configure publishes the member list in the ZooKeeper configuration znode, /zookeeper/config.
+// servers holds the server lines without the version line. Every call commits a new version, even
+// if the lines are unchanged. Configure must be called on the leader.
 func (t *Tier) Configure(servers []byte) error {
 	if err := t.commit(&tree.Entry{Config: servers}); err != nil {
 		return fmt.Errorf("strong: publish the configuration: %w", err)
@@ -54,8 +56,9 @@ func (t *Tier) Configure(servers []byte) error {
 	return nil
 }
 
-// Configuration returns ZooKeeper's configuration znode as this member has it: its lines without
-// that of the version, and all of it. Both are empty in a cluster that never had a second member.
+// Configuration reads the ZooKeeper configuration znode from the local tree. It returns the server
+// lines without the version line, and the complete znode. The data is empty if the cluster has
+// never had a second member.
 func (t *Tier) Configuration() (servers []byte, v tiers.View, err error) {
 	v, err = t.tree.Read(
 		tiers.Query{
@@ -69,12 +72,13 @@ func (t *Tier) Configuration() (servers []byte, v tiers.View, err error) {
 	return servers, v, err
 }
 
-// MayConfigure reports whether the caller may change the configuration, by the ACL of its znode.
+// MayConfigure reports whether the ACL of the configuration znode allows caller to reconfigure the
+// cluster.
 func (t *Tier) MayConfigure(caller []tiers.Identity) bool { return t.tree.MayConfigure(caller) }
 
-// SetRemoved tells this member that it is no part of the cluster any more, or is again. While it is
-// not, what it is asked is refused at once with ErrUnavailable; what was asked before gets no
-// answer here, so it ends as if the leader had been lost.
+// SetRemoved marks this member as removed from the cluster, or clears that mark. While it is
+// marked, new requests fail immediately with ErrUnavailable, and pending requests fail as if the
+// leader had been lost.
 func (t *Tier) SetRemoved(removed bool) {
 	if was := t.removed.Swap(removed); removed && !was {
 		t.timeouts.failOverdue(time.Now())
@@ -82,6 +86,6 @@ func (t *Tier) SetRemoved(removed bool) {
 	}
 }
 
-// MemberName returns the name of the member with that number; false if this member's tree has not
-// heard of it.
+// MemberName returns the name of the member with the given number, or false if the local tree has
+// no such member.
 func (t *Tier) MemberName(number uint32) (string, bool) { return memberName(t.tree, number) }

@@ -6,13 +6,18 @@ import (
 	"io"
 )
 
-// RestoreBackup puts the tree of a backup in the place of the cluster's, at one place of the commit
-// order of all members: see tree.Stage. It may be asked of any member; without a majority nothing
-// is changed. r is read twice: first all of it is checked. All sessions that the tree knows end,
-// and all that is counted (zxids, versions, sequence numbers) goes on above what either tree had.
-// The last step waits until the leases of sessions that own ephemeral znodes have run out.
-// Errors: ErrBackup, ErrRestoring, ErrNotRestored, r's; an UnknownOutcomeError when the leader was
-// lost or ctx was canceled at the last step.
+// RestoreBackup replaces the cluster's tree with the tree in a backup. The backup is replicated
+// through the Raft log, so all members switch at the same position in the commit order.
+// RestoreBackup may be called on any member, and changes nothing without a quorum. It reads r
+// twice, and verifies the whole backup in the first pass.
+//
+// The restore closes all sessions, after waiting for the leases of sessions that own ephemeral
+// znodes to run out. Zxids, versions and sequence numbers continue above the values in both the old
+// and the restored tree.
+//
+// RestoreBackup returns ErrBackup, ErrRestoring, ErrNotRestored or an error from r if the tree is
+// unchanged. It returns a *tiers.UnknownOutcomeError if the leader was lost or ctx was canceled
+// during the final step.
 func (t *Tier) RestoreBackup(ctx context.Context, r io.ReadSeeker) (Restored, error) {
 	steps, err := t.restores.begin()
 	if err != nil {
@@ -26,8 +31,8 @@ func (t *Tier) RestoreBackup(ctx context.Context, r io.ReadSeeker) (Restored, er
 	return t.restores.restore(ctx, steps, info, r)
 }
 
-// RestoreStream is RestoreBackup of what can be read only once: it is checked as it comes, and kept
-// in spool meanwhile, which is empty.
+// RestoreStream is like RestoreBackup for a reader that cannot seek. It copies the backup to spool,
+// which must be empty, while verifying it.
 func (t *Tier) RestoreStream(
 	ctx context.Context, r io.Reader, spool io.ReadWriteSeeker,
 ) (Restored, error) {

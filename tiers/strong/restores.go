@@ -16,30 +16,33 @@ import (
 )
 
 var (
-	// ErrRestoring says that another restore is under way at this member.
+	// ErrRestoring indicates that another restore is already in progress on this member.
 	ErrRestoring = errors.New("another restore is under way at this member")
-	// ErrNotRestored says that a restore ended before its last step: the tree was not changed.
+	// ErrNotRestored indicates that a restore failed before its final step, so the tree is
+	// unchanged.
 	ErrNotRestored = errors.New("nothing was changed")
 )
 
-// Restored describes what a restore has done.
+// Restored describes a completed restore.
 type Restored struct {
 	Backup BackupInfo
-	Zxid   tiers.Zxid // of the tree since then
-	Ended  int        // sessions of the tree that it has ended
+	Zxid   tiers.Zxid // zxid of the tree after the restore
+	Ended  int        // number of sessions that the restore closed
 }
 
-// restores puts the tree of a backup in the place of the cluster's. A member brings one at a time.
+// restores replicates a backup through the Raft log in steps, the last of which replaces the tree
+// (see tree.Stage). A member runs one restore at a time.
 type restores struct {
 	*engine
 	tree   *tree.Tree
 	leases *leaseGate
 
 	mu     sync.Mutex
-	active *restoreSteps // guarded by mu; the one under way here; nil: none
+	active *restoreSteps // this member's restore in progress, or nil; guarded by mu
 }
 
-// keeping is a writer that remembers its error.
+// errWriter remembers the error of its last write, so that a write failure can be distinguished
+// from a read failure.
 type errWriter struct {
 	w   io.Writer
 	err error
@@ -51,7 +54,7 @@ func (k *errWriter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// restore restores a backup that was checked.
+// restore commits a verified backup chunk by chunk and then commits the final step.
 func (rs *restores) restore(
 	ctx context.Context, steps *restoreSteps, info BackupInfo, r io.ReadSeeker,
 ) (Restored, error) {
@@ -100,8 +103,9 @@ func (rs *restores) restore(
 	return Restored{Backup: info, Zxid: done.zxid, Ended: max(live, done.ended)}, nil
 }
 
-// step commits a step and waits until this member has applied it: what it says then holds at all.
-// An error of the way to the leader is none if the step was taken.
+// step commits one step of a restore and waits until this member has applied it. The result is
+// deterministic, so it holds for all members. A failure to reach the leader is ignored if the step
+// is applied anyway.
 func (rs *restores) step(
 	ctx context.Context, steps *restoreSteps, s *tree.Stage,
 ) (stepResult, error) {
@@ -114,7 +118,7 @@ func (rs *restores) step(
 	defer cancel()
 	failed := make(chan error, 1)
 	x := *s
-	x.Data = bytes.Clone(s.Data) // raft may hold on to it for longer than this call
+	x.Data = bytes.Clone(s.Data) // Raft may retain the data after this call returns
 	rs.work.Go(func() {
 		if err := rs.sendStep(ctx, &x); err != nil {
 			failed <- err
@@ -148,7 +152,8 @@ func (rs *restores) step(
 	}
 }
 
-// sendStep has the leader commit a step. errNoLeader: the step is in no log.
+// sendStep has the leader commit a step of a restore. If it returns errNoLeader, the step was not
+// appended to any log.
 func (rs *restores) sendStep(ctx context.Context, s *tree.Stage) error {
 	e := &tree.Entry{Stage: s}
 	leader := rs.epoch().leader
@@ -162,7 +167,8 @@ func (rs *restores) sendStep(ctx context.Context, s *tree.Stage) error {
 	return err
 }
 
-// handle commits a step for another member. Leaders only.
+// handle commits a restore step on behalf of another member. It fails unless this member is the
+// leader.
 func (rs *restores) handle(ctx context.Context, body []byte) ([]byte, error) {
 	e, err := tree.DecodeEntry(body)
 	switch {
@@ -184,10 +190,11 @@ func (rs *restores) commitStep(ctx context.Context, s *tree.Stage) error {
 	return rs.commit(&tree.Entry{Stage: s})
 }
 
-// giveUp has the members let go of what was staged, if there is a leader.
+// abort tells all members to discard the partially transferred backup. It does nothing if there is
+// no leader.
 func (rs *restores) abort(steps *restoreSteps) error {
-	// What was staged last may not be applied yet, so only a beginning is sure to be taken: in its
-	// place.
+	// The last step sent may not have been applied yet, so the next step number is unknown. Step 0
+	// is always accepted, and replaces whatever is staged.
 	drop := &tree.Stage{ID: steps.id, Drop: true}
 	ctx, cancel := context.WithTimeout(context.Background(), rs.cfg.Patience)
 	defer cancel()
@@ -197,17 +204,18 @@ func (rs *restores) abort(steps *restoreSteps) error {
 	return nil
 }
 
-// restoreSteps hears of what this member has applied of one restore.
+// restoreSteps identifies a restore and receives the results of its steps as this member applies
+// them.
 type restoreSteps struct {
 	id   [16]byte
 	done chan stepResult
 }
 
-// stepDone is the outcome of a step.
+// stepResult is the result of applying one step of a restore.
 type stepResult struct {
 	step  uint64
 	err   error
-	lost  bool // what was staged was dropped, at the start of a term
+	lost  bool // a new term began, which discarded the staged backup
 	zxid  tiers.Zxid
 	ended int
 }
@@ -229,8 +237,8 @@ func (rs *restores) end() {
 	rs.mu.Unlock()
 }
 
-// tell tells the restore under way here what was applied. It does not block: there are few steps
-// under way at once.
+// notifyStep delivers a step's result to this member's active restore. A nil id matches any
+// restore. It never blocks; the channel has room for the few steps that can be in flight.
 func (rs *restores) notifyStep(id *[16]byte, d stepResult) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -243,7 +251,7 @@ func (rs *restores) notifyStep(id *[16]byte, d stepResult) {
 	}
 }
 
-// apply takes a step of a restore. Called by the goroutine that applies.
+// apply applies one step of a restore to the tree. It runs on the goroutine that applies the log.
 func (rs *restores) apply(at int64, s *tree.Stage) {
 	live := rs.tree.Stats().Sessions
 	err := rs.tree.Stage(at, s)

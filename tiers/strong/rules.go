@@ -5,9 +5,10 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// Rule is a rule for values: see tiers.RulesPath.
+// Rule is a validation rule for znode data; see tiers.RulesPath.
 type Rule = tree.Rule
 
-// RulesOf returns those that the values of path must keep, as this member knows them, and the zxid
-// for Txn.Checked of who goes by them. There are none in clusters at level 0.
+// RulesOf returns the validation rules that apply to path according to the local tree. A caller
+// that validates a write against them must set Txn.Checked to at. Clusters at feature level 0 have
+// no rules.
 func RulesOf(t *Tier, path string) (rules []Rule, at tiers.Zxid) { return t.tree.Rules(path) }

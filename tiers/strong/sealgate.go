@@ -6,10 +6,11 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// sealGate makes a seal by xid cover connections that were unknown when it was committed. The
-// leader checks their writes before it proposes them, so the state machine needs no new rule.
+// sealGate extends a seal of a ZooKeeper xid to client connections that were unknown when the seal
+// was committed. (A seal guarantees that a write will never be applied.) The leader checks writes
+// from such connections before it proposes them, so the state machine needs no new rule.
 //
-// Invariant: such a write is checked against every seal that precedes it in the log.
+// Invariant: each such write is checked against every seal that precedes it in the log.
 type sealGate struct {
 	engine *engine
 	tree   *tree.Tree
@@ -43,7 +44,7 @@ func (g *sealGate) check(x *tree.Entry) (release func(), err error) {
 	}
 	g.turn <- struct{}{}
 	if term := g.engine.raft.CurrentTerm(); term != g.syncedTerm {
-		// Once an empty entry is applied, so are all seals before it.
+		// Commit an empty entry as a barrier. Once it is applied, so are all earlier seals.
 		if err := g.engine.commit(&tree.Entry{}); err != nil {
 			<-g.turn
 			return nil, fmt.Errorf("wait for pending seals: %w", err)

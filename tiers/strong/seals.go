@@ -16,14 +16,15 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
 )
 
-// seals finds out what became of writes, and seals those that have not been applied.
+// seals resolves writes whose outcome is unknown. It looks up whether a write was applied and, if
+// not, can commit a seal, which guarantees that the write never will be.
 type seals struct {
 	*engine
 	tree   *tree.Tree
 	gate   *sealGate
 	self   *registration
 	outbox *order.Outbox
-	sync   func(context.Context) error // returns when all that was acknowledged is applied here
+	sync   func(context.Context) error // waits until all acknowledged writes are applied locally
 }
 
 var errNotSealed = errors.New("it could not be sealed: too many are sealed already")
@@ -63,8 +64,8 @@ func (sl *seals) settle(
 	}
 }
 
-// wasGiven refuses ids that no write ever had, as far as the member that gives them can be asked: a
-// seal would hit a later write.
+// checkIssued rejects a write ID that has not been issued yet, because sealing it would block a
+// future write. The check is skipped if the member that issues the ID is unreachable.
 func (sl *seals) checkIssued(ctx context.Context, id tiers.WriteID) error {
 	incarnation, last := sl.self.incarnation, sl.outbox.Given()
 	if id.Member != sl.self.number.Load() {
@@ -86,7 +87,7 @@ func (sl *seals) checkIssued(ctx context.Context, id tiers.WriteID) error {
 	return nil
 }
 
-// sealing is a tree.Sealing on its way to the leader.
+// sealRequest is the wire form of a tree.Sealing that a follower sends to the leader.
 type sealRequest struct {
 	_msgpack            struct{} `msgpack:",as_array"`
 	Member, Incarnation uint32
@@ -95,8 +96,8 @@ type sealRequest struct {
 	Request             uint64
 }
 
-// commitSeal has the leader commit the seal. It tries again, while ctx lives and for Patience, when
-// there is no leader.
+// commitSeal has the leader commit a seal. It retries across leader changes until Config.Patience
+// has passed or ctx is canceled.
 func (sl *seals) commitSeal(ctx context.Context, s tree.Sealing) error {
 	body, err := wire.Marshal(
 		&sealRequest{
@@ -131,7 +132,7 @@ func (sl *seals) commitSeal(ctx context.Context, s tree.Sealing) error {
 	}
 }
 
-// handle commits a seal for another member. Leaders only.
+// handle commits a seal on behalf of another member. It fails unless this member is the leader.
 func (sl *seals) handle(body []byte) error {
 	var s sealRequest
 	if err := wire.Unmarshal(body, &s); err != nil {
@@ -146,7 +147,8 @@ func (sl *seals) handle(body []byte) error {
 	})
 }
 
-// handleGiven answers wasGiven: the number of this start in 4 bytes, of its last write in 8.
+// handleLastWrite serves checkIssued. It returns this member's incarnation (4 bytes) and the number
+// of its latest write (8 bytes).
 func (sl *seals) handleLastWrite([]byte) ([]byte, error) {
 	b := binary.BigEndian.AppendUint32(nil, sl.self.incarnation)
 	return binary.BigEndian.AppendUint64(b, sl.outbox.Given()), nil

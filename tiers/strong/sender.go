@@ -10,32 +10,34 @@ import (
 )
 
 const (
-	// forwardsInFlight bounds the batches that the leader has not acknowledged to have queued.
+	// forwardsInFlight limits the number of forwarded batches that the leader has not yet
+	// acknowledged.
 	forwardsInFlight = 8
-	// silence is how long a sent txn may go without any answer before everything is sent again. A
-	// repeat is harmless.
+	// resendTimeout is how long a forwarded transaction may remain unapplied before all pending
+	// transactions are resent. Duplicates are harmless, because the tree skips them.
 	resendTimeout = time.Second
 )
 
-// sender carries the outbox to the leader.
+// sender forwards the transactions in the outbox to the leader.
 type sender struct {
 	*engine
 	self     *registration
 	outbox   *order.Outbox
-	queue    *order.Queue // of this member, when it leads
-	resends  atomic.Bool  // resendSoon was called, and its pause is not over
-	restarts atomic.Int64 // how often it has begun again
+	queue    *order.Queue // the local proposal queue, used when this member is the leader
+	resends  atomic.Bool  // set while a resend is scheduled
+	restarts atomic.Int64 // number of times that sending has started or restarted
 }
 
-// run sends in order, until ctx ends. It begins again at the oldest unanswered txn whenever
-// something may have been lost: another leader, another term, a broken stream, or silence.
+// run forwards transactions in order until ctx is canceled. It restarts from the oldest pending
+// transaction whenever some may have been lost: after a change of leader or term, a broken
+// connection, or resendTimeout.
 func (s *sender) run(ctx context.Context) {
 	tick := time.NewTicker(resendTimeout / 4)
 	defer tick.Stop()
-	// Of this epoch: a leader that hangs must not hold up what goes to the next one.
+	// Each epoch gets new slots, so that a stalled leader cannot block forwarding to its successor.
 	var slots chan struct{}
 	var to epoch
-	var repeated time.Time // when the silence was last answered with a repeat
+	var repeated time.Time // time of the last resend after a timeout
 	for {
 		select {
 		case <-ctx.Done():
@@ -85,7 +87,7 @@ func (s *sender) run(ctx context.Context) {
 			body := tree.AppendBatch(make([]byte, 0, size+order.EncodingRoom), b)
 			s.peers.Bulk(to.leader).Go(methodForward, body, func(_ []byte, err error) {
 				<-taken
-				if err != nil && s.epoch() == sent { // else it has been sent to the next one
+				if err != nil && s.epoch() == sent { // a new epoch has already triggered a resend
 					s.log.Debug("could not forward to the leader; sending again",
 						"leader", sent.leader, "err", err)
 					s.resendSoon()
@@ -95,8 +97,8 @@ func (s *sender) run(ctx context.Context) {
 	}
 }
 
-// resendSoon begins again after a pause, once for all that failed, so that a leader that refuses is
-// not flooded.
+// resendSoon schedules a resend of all pending transactions after a short delay. Failures during
+// the delay share one resend, so that a leader that rejects batches is not flooded.
 func (s *sender) resendSoon() {
 	if s.resends.CompareAndSwap(false, true) {
 		time.AfterFunc(s.cfg.Heartbeat/4, func() {

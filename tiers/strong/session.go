@@ -7,17 +7,18 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// SessionState is what the replicated tree knows of a session.
+// SessionState is the state of a session in the replicated tree.
 type SessionState uint8
 
 const (
-	// Never opened in this tier, as far as this member has applied.
+	// SessionUnknown means that the local tree has no record of the session.
 	SessionUnknown SessionState = iota
 	SessionLive
-	SessionEnded // for ever
+	SessionEnded // the session was closed or has expired, and can never be reopened
 )
 
-// Lookup tells what this member's tree knows of a session; for the latest word, Sync first.
+// Lookup returns a session and its state from the local tree. For a linearizable result, call
+// tiers.Sync first.
 func (t *Tier) Lookup(id tiers.SessionID) (Session, SessionState) {
 	info, status := t.tree.Session(id)
 	s := sessionOf(&info)
@@ -32,34 +33,34 @@ func (t *Tier) Lookup(id tiers.SessionID) (Session, SessionState) {
 	return s, SessionUnknown
 }
 
-// OnSessionEnd calls f at the end of each session of the replicated tree, from the goroutine that
-// applies: it must not block.
+// OnSessionEnd registers f to be called whenever a replicated session is closed or expires. f runs
+// on the goroutine that applies the log and must not block.
 func (t *Tier) OnSessionEnd(f func(tiers.SessionID)) {
 	t.observers.mu.Lock()
 	t.observers.onEnd = append(t.observers.onEnd, f)
 	t.observers.mu.Unlock()
 }
 
-// OnSessionMove calls f when a session is opened in this tier or attached to another member, from
-// the goroutine that applies: it must not block.
+// OnSessionMove registers f to be called whenever a session is opened in this tier or moves to
+// another member. f runs on the goroutine that applies the log and must not block.
 func (t *Tier) OnSessionMove(f func(Session)) {
 	t.observers.mu.Lock()
 	t.observers.onMove = append(t.observers.onMove, f)
 	t.observers.mu.Unlock()
 }
 
-// Touch notes that the session was heard of; it travels with the next batch of heartbeats.
+// Touch records a heartbeat for the session. It is sent to the voters with the next batch.
 func (t *Tier) Touch(id tiers.SessionID) { t.heartbeats.touch(id) }
 
-// Renewed returns the latest heartbeat of a session hosted here that the leader and a majority of
-// the voters have acknowledged: the cluster will not expire the session before Renewed plus its
-// timeout. Zero when there is none yet.
+// Renewed returns the time of the latest heartbeat that the leader and a quorum have acknowledged
+// for a session attached to this member. The cluster will not expire the session before that time
+// plus its timeout. The result is zero if no heartbeat has been acknowledged yet.
 func (t *Tier) Renewed(id tiers.SessionID) time.Time { return t.heartbeats.times.lastRenewed(id) }
 
-// EachSession calls f with the live sessions of the replicated tree as this member has applied it,
-// and when this member last heard of each: of those hosted elsewhere that is a fraction of a second
-// behind, and at a member without a vote it may be long ago. f runs under the tree's lock: it must
-// be quick and not call the tier.
+// EachSession calls f with each live session in the local tree and the time of its last known
+// heartbeat. For sessions attached to other members, that time lags by a fraction of a second, and
+// on a non-voter it can be arbitrarily old. f runs under the tree's lock, so it must return quickly
+// and must not call the tier.
 func (t *Tier) EachSession(f func(s Session, heard time.Time)) {
 	t.tree.EachSession(func(s tree.SessionInfo) bool {
 		f(sessionOf(&s), t.heartbeats.times.lastSeen(s.ID))

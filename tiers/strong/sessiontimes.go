@@ -11,27 +11,27 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// sessionTimes tracks when sessions were heard of. Its methods may be called concurrently.
+// sessionTimes tracks the heartbeat and renewal times of sessions. It is safe for concurrent use.
 type sessionTimes struct {
-	// mu comes after the tree's lock: while it is held the tree must not be called.
+	// mu guards all following fields. It is acquired after the tree's lock, so its holder must not
+	// call the tree.
 	mu sync.Mutex
-	// fresh has the heartbeats that came here since the last batch. Guarded by mu.
+	// queued holds the heartbeats that local clients have sent since the last batch.
 	queued map[tiers.SessionID]time.Time
-	// renewed is the latest heartbeat of a session hosted here that a majority has acknowledged.
-	// Guarded by mu.
+	// renewed holds, for each locally attached session, the latest heartbeat that a quorum has
+	// acknowledged.
 	renewed map[tiers.SessionID]time.Time
-	// heard is, at every member, the latest heartbeat that it was told of. Guarded by mu.
+	// seen holds the latest known heartbeat of each session, wherever it is attached.
 	seen map[tiers.SessionID]time.Time
-	// ending are the sessions that this member has decided to expire, and the last term in which
-	// that entry may be: undecided while it is on its way. Guarded by mu.
+	// expiring holds the sessions that this member has decided to expire. The value is the last
+	// term in which the expiry entry can be in the log, or undecided while it is being proposed.
 	expiring map[tiers.SessionID]uint64
-	// since is when this member began to hear, or the voters changed: every session may have been
-	// heard then. Guarded by mu.
+	// since is when this member started or last learned of a change of voters. It may have missed
+	// earlier heartbeats, so every session counts as seen at that time.
 	since time.Time
-	// electorate stands for the voters that this member has learnt of last; 0: of none yet. Guarded
-	// by mu.
+	// voterSet is the hash of the latest known set of voters, or 0 if none is known.
 	voterSet uint64
-	// suspended makes the leader refuse all renewals; see leaseGate. Guarded by mu.
+	// suspended makes the leader reject all renewals; see leaseGate.
 	suspended bool
 }
 
@@ -45,17 +45,18 @@ func newSessionTimes() *sessionTimes {
 	}
 }
 
-// heartbeat is one session's line in a batch.
+// heartbeat is the entry for one session in a batch of heartbeats.
 type heartbeat struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Session  tiers.SessionID
-	Age      int64 // milliseconds, rounded down: as heardReply's
+	Age      int64 // milliseconds, rounded down so that a session never expires early
 }
 
 const undecided = math.MaxUint64
 
-// note notes a heartbeat that came here, for the next batch. For the session's first heartbeat in
-// that batch it returns the age of the latest renewal, and otherwise zero.
+// enqueue queues a heartbeat from a local client for the next batch. For the session's first
+// heartbeat in that batch, it returns the time since the session's last renewal. Otherwise it
+// returns zero.
 func (s *sessionTimes) enqueue(id tiers.SessionID, at time.Time) (unrenewed time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -66,7 +67,7 @@ func (s *sessionTimes) enqueue(id tiers.SessionID, at time.Time) (unrenewed time
 	return unrenewed
 }
 
-// hear notes that a session was heard of somewhere at that time.
+// observe records that some member received a heartbeat for the session at the given time.
 func (s *sessionTimes) observe(id tiers.SessionID, at time.Time) {
 	s.mu.Lock()
 	if at.After(s.seen[id]) {
@@ -75,9 +76,9 @@ func (s *sessionTimes) observe(id tiers.SessionID, at time.Time) {
 	s.mu.Unlock()
 }
 
-// hearAll notes a batch, at the leader of a term or, with term 0, elsewhere. It returns the
-// sessions that are not renewed by it, because this leader has decided to expire them or has
-// suspended renewals.
+// observeBatch records a batch of heartbeats. term is the current term on the leader and 0 on other
+// members. It returns the sessions that the leader refuses to renew, because it has decided to
+// expire them or has suspended renewals.
 func (s *sessionTimes) observeBatch(
 	batch []heartbeat, now time.Time, term uint64,
 ) (refused []tiers.SessionID) {
@@ -89,7 +90,7 @@ func (s *sessionTimes) observeBatch(
 			continue
 		}
 		if s.suspended && term > 0 {
-			refused = append(refused, x.Session) // It still counts as heard, so it does not expire.
+			refused = append(refused, x.Session) // still recorded below, so it does not expire
 		}
 		if at := now.Add(-time.Duration(x.Age) * time.Millisecond); at.After(s.seen[x.Session]) {
 			s.seen[x.Session] = at
@@ -105,7 +106,8 @@ func (s *sessionTimes) suspendRenewals(suspended bool) {
 	s.suspended = suspended
 }
 
-// condemn decides to expire a session, unless it was heard within its timeout.
+// markExpiring marks a session for expiry, so that the leader no longer renews it. It returns
+// false, and does nothing, if the session was seen within its timeout.
 func (s *sessionTimes) markExpiring(id tiers.SessionID, timeout time.Duration, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -116,8 +118,9 @@ func (s *sessionTimes) markExpiring(id tiers.SessionID, timeout time.Duration, n
 	return true
 }
 
-// decided notes that the entry of these expiries was applied or is dropped, but for one that may be
-// in the log, of the term last or an earlier one; 0: there is none.
+// resolveExpiry records the result of proposing the expiries xs. If last is 0, the entry was
+// applied or never appended, and the marks are cleared. Otherwise the entry may be in the log with
+// a term up to last, and renewals stay blocked through that term.
 func (s *sessionTimes) resolveExpiry(xs []tree.Expiry, last uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -130,15 +133,15 @@ func (s *sessionTimes) resolveExpiry(xs []tree.Expiry, last uint64) {
 	}
 }
 
-// lastHeard returns the latest moment at which the session may have been heard, as far as this
-// member knows.
+// lastSeen returns the latest time at which this member may have received a heartbeat for the
+// session.
 func (s *sessionTimes) lastSeen(id tiers.SessionID) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.lastSeenLocked(id)
 }
 
-// last is lastHeard for callers that hold mu.
+// lastSeenLocked is like lastSeen, but the caller must hold s.mu.
 func (s *sessionTimes) lastSeenLocked(id tiers.SessionID) time.Time {
 	if at := s.seen[id]; at.After(s.since) {
 		return at
@@ -146,8 +149,7 @@ func (s *sessionTimes) lastSeenLocked(id tiers.SessionID) time.Time {
 	return s.since
 }
 
-// start notes the configuration with which this member has started, unless it has learnt of a later
-// one already.
+// start records the Raft configuration at startup, unless a later one has already been recorded.
 func (s *sessionTimes) start(c raft.Configuration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -156,9 +158,10 @@ func (s *sessionTimes) start(c raft.Configuration) {
 	}
 }
 
-// configured notes each configuration before raft goes by it, in the order of the log. By the
-// second change after a renewal, a majority of the voters may be none that heard it; but their
-// leader has learnt of that change, which was made after the renewal.
+// configured must be called with every Raft configuration, in log order, before Raft uses it. If
+// the voters changed, all sessions count as seen now. Two membership changes after a renewal, a
+// quorum may contain no voter that recorded the renewal. But that quorum's leader has learned of
+// the second change, which happened after the renewal, so it cannot expire the session early.
 func (s *sessionTimes) configured(c raft.Configuration) {
 	e := voterSetHash(votersOf(c))
 	s.mu.Lock()
@@ -168,7 +171,7 @@ func (s *sessionTimes) configured(c raft.Configuration) {
 	}
 }
 
-// forget drops all that is known of a session that has ended.
+// forget deletes all records of a session that has ended.
 func (s *sessionTimes) forget(id tiers.SessionID) {
 	s.mu.Lock()
 	delete(s.queued, id)
@@ -178,8 +181,8 @@ func (s *sessionTimes) forget(id tiers.SessionID) {
 	s.mu.Unlock()
 }
 
-// takeFresh takes the next batch, but for sessions that are not hosted here. hosted is called
-// without the lock.
+// takeQueued removes and returns the queued heartbeats, omitting sessions for which hosted returns
+// false. hosted is called without s.mu held.
 func (s *sessionTimes) takeQueued(hosted func(tiers.SessionID) bool) map[tiers.SessionID]time.Time {
 	s.mu.Lock()
 	batch := s.queued
@@ -193,7 +196,8 @@ func (s *sessionTimes) takeQueued(hosted func(tiers.SessionID) bool) map[tiers.S
 	return batch
 }
 
-// putBack returns a batch that was not acknowledged, but for sessions heard of since.
+// putBack requeues a batch of heartbeats that was not acknowledged. It keeps any newer heartbeat
+// that is already queued.
 func (s *sessionTimes) putBack(batch map[tiers.SessionID]time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -204,7 +208,7 @@ func (s *sessionTimes) putBack(batch map[tiers.SessionID]time.Time) {
 	}
 }
 
-// renew notes that a majority has acknowledged a batch.
+// renew records that a quorum has acknowledged a batch of heartbeats.
 func (s *sessionTimes) renew(batch map[tiers.SessionID]time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -215,8 +219,8 @@ func (s *sessionTimes) renew(batch map[tiers.SessionID]time.Time) {
 	}
 }
 
-// lastRenewed returns the latest heartbeat of a session hosted here that was acknowledged; zero:
-// none.
+// lastRenewed returns the latest acknowledged heartbeat of a locally attached session, or zero if
+// there is none.
 func (s *sessionTimes) lastRenewed(id tiers.SessionID) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()

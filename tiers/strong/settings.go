@@ -6,20 +6,20 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// Level returns the cluster's level, as far as this member has applied the log.
+// Level returns the cluster's feature level according to the local tree.
 func (t *Tier) Level() Level { return t.tree.Level() }
 
-// BeginAt sets the level at which a cluster begins that this member forms, and the rules of its
-// histories until SetSettings brings others; nil: none. Call it before Bootstrap. All members to
-// come must know the level.
+// BeginAt sets the initial feature level and version history rules of a cluster that this member
+// forms. h may be nil, and applies until SetSettings replaces it. BeginAt must be called before
+// Bootstrap, and all future members must support the level.
 func (t *Tier) BeginAt(l Level, h *History) {
 	t.terms.firstHistory.Store(h)
 	t.terms.firstLevel.Store(uint32(l))
 }
 
-// RaiseLevel raises the cluster's level. Members that don't know it can't follow from then on, so
-// the caller makes sure that there are none. Leaders only. Errors: a level that this program does
-// not know; raft's.
+// RaiseLevel raises the cluster's feature level. Members that do not support the new level can no
+// longer apply the log, so the caller must ensure that there are none. RaiseLevel must be called on
+// the leader, and fails if to exceeds NewestLevel.
 func (t *Tier) RaiseLevel(to Level) error {
 	if to > NewestLevel {
 		return fmt.Errorf(
@@ -32,12 +32,12 @@ func (t *Tier) RaiseLevel(to Level) error {
 	return nil
 }
 
-// Settings returns what the members have agreed on, as far as this one has applied the log; nil:
-// there are none. The caller must not change them.
+// Settings returns the encoded cluster settings from the local tree, or nil if none have been set.
+// The caller must not modify the result.
 func (t *Tier) Settings() []byte { return t.tree.Settings() }
 
-// SetSettings replaces the settings on all members, and with them the rules of histories. They need
-// a level above 0. Leaders only. Errors: a level of 0; raft's.
+// SetSettings replaces the cluster settings and the version history rules on all members. It must
+// be called on the leader, and requires feature level 1 or higher.
 func (t *Tier) SetSettings(b []byte, h *History) error {
 	if t.Level() == tree.FirstLevel {
 		return fmt.Errorf("strong: the cluster's settings need level 1, and it is at %d", t.Level())

@@ -9,17 +9,17 @@ import (
 )
 
 const (
-	// maxEntry is how many bytes an entry of the log may have. raft-wal writes one of more than 64
-	// MiB, and never reads it back: it takes the log for damaged from then on. Some room is for
-	// what raft adds to an entry.
+	// maxEntry is the maximum size of a log entry in bytes. raft-wal writes entries larger than 64
+	// MiB but cannot read them back, and then treats the log as corrupt. The margin leaves space
+	// for Raft's own fields.
 	maxEntry = 64<<20 - 64<<10
-	// MaxTxnLimit bounds Config.MaxTxn: such a txn fits into an entry, into a message between
-	// members, and into a chunk of a snapshot.
+	// MaxTxnLimit is the upper limit for Config.MaxTxn. A transaction of this size fits in a log
+	// entry, in a message between members and in a snapshot chunk.
 	MaxTxnLimit = 63 << 20
 )
 
-// encode encodes an entry of the log, of about size bytes. One that the log could not read back is
-// refused.
+// encode encodes a log entry whose estimated size is size. It rejects entries larger than maxEntry,
+// which the log could not read back.
 func encode(e *tree.Entry, size int) ([]byte, error) {
 	b := tree.AppendEntry(make([]byte, 0, size+order.EncodingRoom), e)
 	if len(b) > maxEntry {
@@ -29,10 +29,11 @@ func encode(e *tree.Entry, size int) ([]byte, error) {
 	return b, nil
 }
 
-// tooLarge says why txn, of about size bytes, is not taken where limit is Config.MaxTxn; nil if it
-// is.
+// tooLarge returns a *tiers.TooLargeError if txn, whose estimated size is size, exceeds limit or
+// might not fit in a log entry.
 func tooLarge(txn *tiers.Txn, size, limit int) error {
-	// Its many small ops may take more than order.Size says.
+	// The estimate can be too low for many small ops, so check large transactions against the upper
+	// bound too.
 	if size <= limit && size > MaxTxnLimit/8 {
 		size, limit = order.MostSize(txn), MaxTxnLimit
 	}

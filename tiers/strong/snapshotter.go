@@ -16,31 +16,32 @@ import (
 )
 
 const (
-	// roomEvery is how long what was removed may take to become free.
+	// reclaimInterval is the minimum time between two attempts to reclaim disk space. Deleted files
+	// can take that long to show up as free space.
 	reclaimInterval = time.Second
-	// znodeBytes is about what a znode takes in a snapshot, besides its data.
+	// znodeBytes is the approximate size of a znode in a snapshot, excluding its data.
 	znodeBytes = 128
-	// snapshotWait is how often a backup looks whether raft's own snapshot has ended: there is one
-	// at a time.
+	// snapshotWait is how often a backup checks whether the current Raft snapshot has finished. The
+	// tree supports only one snapshot at a time.
 	snapshotWait = 50 * time.Millisecond
 )
 
-// snapshotter takes this member's snapshots: when a start would have much to apply again, and to
-// make room on a nearly full disk.
+// snapshotter triggers Raft snapshots. It takes one when replaying the log at startup would become
+// expensive, and to reclaim space on a nearly full disk.
 type snapshotter struct {
 	*engine
 	tree    *tree.Tree
 	space   *spaceMonitor
 	raftLog *disk.Log
 	store   *disk.Snapshots
-	unsaved replayTracker // what no snapshot has
-	backup  backupState   // the backup that holds the tree, if any
+	unsaved replayTracker // cost of the entries applied since the last snapshot
+	backup  backupState   // state of the backup in progress, if any
 }
 
-// makeRoom frees what a nearly full disk has of the past: deletes free nothing before there is a
-// snapshot without what was deleted, and the log that holds it is cut. What is needed for that
-// comes first: the snapshot before the last one, and the log that led to the last one; a member
-// that lags gets that instead. left is what no snapshot has.
+// reclaimSpace frees space on a nearly full disk. Deleting znodes frees nothing until a new
+// snapshot is written and the log is compacted. To make space for that snapshot, reclaimSpace first
+// removes older snapshots and the log entries that the latest snapshot covers; lagging members then
+// receive the snapshot instead. left describes the entries applied since the latest snapshot.
 func (s *snapshotter) reclaimSpace(left replayCost) {
 	all, err := s.store.List()
 	if err != nil {
@@ -64,7 +65,7 @@ func (s *snapshotter) reclaimSpace(left replayCost) {
 		past += uint64(all[0].Size)
 	}
 	if past < state+state/8+room.Reserve/4 || room.Free < state+state/16+room.Reserve/8 {
-		return // it would not be worth it, or there is no room for it yet
+		return // a new snapshot would free too little, or does not fit yet
 	}
 	s.log.Info(
 		"takes a snapshot to make room", "dir", s.cfg.Dir, "free", room.Free, "state", state,
@@ -78,11 +79,11 @@ func (s *snapshotter) reclaimSpace(left replayCost) {
 	}
 }
 
-// stateBytes returns about how many bytes a snapshot takes.
+// stateBytes estimates the size in bytes of a snapshot of the tree.
 func stateBytes(s tree.Stats) uint64 { return uint64(s.DataBytes) + znodeBytes*uint64(s.Znodes) }
 
-// hasRoom returns why no snapshot may be taken; nil: one may. Only a snapshot that makes room may
-// use the reserve of the disk.
+// checkSpace returns ErrNoSpace if a snapshot would use the disk reserve. Only a snapshot that is
+// taken to reclaim space may use the reserve.
 func (s *snapshotter) checkSpace() error {
 	room, state := s.space.free.Now(), stateBytes(s.tree.Stats())
 	if room.Reserve == 0 || s.space.reclaiming.Load() || room.Free >= state+room.Reserve {
@@ -94,7 +95,7 @@ func (s *snapshotter) checkSpace() error {
 	)
 }
 
-// sparing ends a snapshot that would take the last of the disk.
+// spaceGuardWriter aborts a snapshot write before it fills the disk completely.
 type spaceGuardWriter struct {
 	w     io.Writer
 	space *spaceMonitor
@@ -109,8 +110,8 @@ func (s spaceGuardWriter) Write(b []byte) (int, error) {
 	return s.w.Write(b)
 }
 
-// dropPast removes the log up to the newest snapshot, and the other snapshots, once it has read
-// that one.
+// dropObsolete verifies the newest snapshot and then removes all other snapshots and the log
+// entries that it covers.
 func (s *snapshotter) dropObsolete(all []*raft.SnapshotMeta) error {
 	newest := all[0]
 	first, err := s.raftLog.FirstIndex()
@@ -128,7 +129,7 @@ func (s *snapshotter) dropObsolete(all []*raft.SnapshotMeta) error {
 	if err != nil {
 		return err
 	}
-	// Raft has a last entry always.
+	// Keep the last entry, because Raft requires the log not to be empty.
 	if upTo := min(newest.Index, last-1); first > 0 && first <= upTo {
 		if err := s.raftLog.DeleteRange(first, upTo); err != nil {
 			return fmt.Errorf("cut the log: %w", err)
@@ -137,7 +138,8 @@ func (s *snapshotter) dropObsolete(all []*raft.SnapshotMeta) error {
 	return nil
 }
 
-// soon takes a snapshot of the tree as soon as there is no other.
+// snapshotWhenFree captures a snapshot of the tree, after waiting for any other snapshot to be
+// released.
 func (s *snapshotter) snapshotWhenFree(ctx context.Context) (*tree.Snapshot, error) {
 	for {
 		taken, err := s.tree.Snapshot()
@@ -152,17 +154,17 @@ func (s *snapshotter) snapshotWhenFree(ctx context.Context) (*tree.Snapshot, err
 	}
 }
 
-// run takes the snapshots, until ctx ends.
+// run takes snapshots as they become due, until ctx is canceled.
 func (s *snapshotter) run(ctx context.Context) {
 	most := s.raft.ReloadableConfig().TrailingLogs
 	tick := time.NewTicker(s.cfg.Heartbeat)
 	defer tick.Stop()
 	var (
-		next     time.Time // not before
-		looked   time.Time // when room was made last
-		trailing uint64    // entries that the log keeps behind a snapshot
+		next     time.Time // earliest retry after a failed snapshot
+		looked   time.Time // time of the last attempt to reclaim space
+		trailing uint64    // number of entries to retain before a snapshot
 		calm     idleDetector
-		// Members that rest together do not all begin at once.
+		// Stagger the idle period so that members do not all take snapshots at the same time.
 		restTime = idlePeriod + idlePeriod/4*time.Duration(staggerSlot(s.cfg.Name))
 	)
 	for {
@@ -185,9 +187,9 @@ func (s *snapshotter) run(ctx context.Context) {
 		if s.backup.requestRelease() {
 			continue
 		}
-		// For members that lag the log keeps as much again, but not what would be read at each
-		// start for nothing. A snapshot at rest has little behind it, and leaves what the one
-		// before has left.
+		// Retain as many entries for lagging members as were applied since the last snapshot, but
+		// no more, because startup reads all retained entries. An idle snapshot covers few entries,
+		// so it does not reduce the previous value.
 		if !rests || left.entries > trailing {
 			trailing = min(most, max(minTrailing, left.entries))
 		}
@@ -200,14 +202,15 @@ func (s *snapshotter) run(ctx context.Context) {
 	}
 }
 
-// streaming tracks the backup that reads the tree, if any: meanwhile the member can take no
-// snapshot of its own.
+// backupState tracks whether a backup holds the tree's snapshot. While it does, the member cannot
+// take a Raft snapshot.
 type backupState struct {
 	holds  atomic.Bool
-	wanted atomic.Bool // a snapshot is due: the backup shall let go of the tree
+	wanted atomic.Bool // a Raft snapshot is due, so the backup should finish quickly
 }
 
-// awaited tells the backup under way that a snapshot is due; false: there is no backup.
+// requestRelease tells a running backup that a Raft snapshot is due. It returns false if no backup
+// is running.
 func (s *backupState) requestRelease() bool {
 	if !s.holds.Load() {
 		return false

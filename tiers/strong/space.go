@@ -14,29 +14,32 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/disk"
 )
 
-// space is how much room the members' disks have.
+// spaceMonitor tracks the free disk space of the members and rejects writes before disks fill up.
 //
-// A full disk would end all writes at random places. So a part of each disk is kept back
-// (Config.DiskReserve): unless a majority of the voters, the leader among them, has more than that,
-// all members refuse what clients write. Reads, and what frees space (deletes, the ends of
-// sessions) or needs little (elections), go on. Each member tells the leader its room when it asks
-// for a sign of life, and hears in the answer whether clients are refused, and why. A leader that
-// is short of room itself hands over to a voter that is not.
+// A full disk would make writes fail at arbitrary points, so each member keeps Config.DiskReserve
+// free. Unless a quorum of voters, including the leader, has more free space than its reserve, all
+// members reject client writes. Reads, elections, deletes and session closes continue.
+//
+// Each follower reports its free space in its leader probes, and the response says whether and why
+// writes are rejected. A leader that is low on space transfers leadership to a voter that is not.
 type spaceMonitor struct {
 	*engine
 	metrics   *metrics
 	handover  func(context.Context) error
 	free      freespace.Watch
-	remeasure notify.Signal // asks for a measurement now; capacity 1
-	// making: a snapshot that makes room may take what is kept back.
+	remeasure notify.Signal // requests an immediate measurement
+	// reclaiming is set while a snapshot is taken to reclaim space. That snapshot may use the
+	// reserve.
 	reclaiming atomic.Bool
 
 	mu  sync.Mutex
 	own diskSpace // guarded by mu
-	// Guarded by mu; what others told this member, most of it while it leads.
+	// members holds the latest report from each member, mostly received while this member was the
+	// leader. It is guarded by mu.
 	members map[string]spaceReport
-	written uint64 // guarded by mu; bytes proposed here since the last measurement
-	// Guarded by mu; why clients are refused, as the leader says it; empty: they are not.
+	written uint64 // bytes proposed since the last measurement; guarded by mu
+	// refusal is the leader's reason for rejecting writes, or empty if writes are accepted. It is
+	// guarded by mu.
 	refusal string
 }
 
@@ -49,17 +52,17 @@ func newSpace(e *engine, m *metrics, holds func() uint64) *spaceMonitor {
 	}
 }
 
-// room is what a member says of its disk.
+// diskSpace is a member's report of its free disk space.
 type diskSpace struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Member   string
-	Free     uint64 // bytes
-	Reserve  uint64 // bytes; 0: Free is not known
+	Free     uint64 // in bytes
+	Reserve  uint64 // in bytes; 0 if Free is unknown
 }
 
 func (r diskSpace) of() freespace.Room { return freespace.Room{Free: r.Free, Reserve: r.Reserve} }
 
-// short reports whether no more than the reserve is free.
+// short reports whether free space has fallen to the reserve or below.
 func (r diskSpace) short() bool { return r.of().Short() }
 
 func (r diskSpace) String() string { return r.Member + " has " + r.of().String() }
@@ -69,7 +72,7 @@ type spaceReport struct {
 	at time.Time
 }
 
-// measure measures this member's disk.
+// measure updates the record of this member's free disk space.
 func (s *spaceMonitor) measure(member string) error {
 	if err := s.free.Measure(); err != nil {
 		return err
@@ -82,8 +85,9 @@ func (s *spaceMonitor) measure(member string) error {
 	return nil
 }
 
-// wrote notes that so many bytes go to the log: a good part of the reserve is not to be written
-// between two measurements.
+// wrote records that n bytes are being appended to the log. It triggers an early measurement once
+// an eighth of the reserve has been written, so that a burst of writes cannot exhaust the reserve
+// unnoticed.
 func (s *spaceMonitor) wrote(n int) {
 	s.mu.Lock()
 	s.written += uint64(n)
@@ -94,19 +98,19 @@ func (s *spaceMonitor) wrote(n int) {
 	}
 }
 
-// report returns what this member tells the leader.
+// report encodes this member's free disk space for a leader probe.
 func (s *spaceMonitor) report() []byte {
 	s.mu.Lock()
 	own := s.own
 	s.mu.Unlock()
 	b, err := wire.Marshal(&own)
-	if err != nil { // it can't be: there is nothing in it that fails
+	if err != nil { // encoding this struct cannot fail
 		return nil
 	}
 	return b
 }
 
-// hear notes the report of another member.
+// handleReport records the free disk space that another member has reported.
 func (s *spaceMonitor) handleReport(body []byte) error {
 	var r diskSpace
 	if len(body) == 0 {
@@ -121,25 +125,27 @@ func (s *spaceMonitor) handleReport(body []byte) error {
 	return nil
 }
 
-// told notes what the leader says: why clients are refused, or nothing.
+// setRefusal records the leader's reason for rejecting writes. An empty reason means that writes
+// are accepted.
 func (s *spaceMonitor) setRefusal(refusal string) {
 	s.mu.Lock()
 	s.refusal = refusal
 	s.mu.Unlock()
 }
 
-// word returns why clients are refused; empty: they are not. It holds what a leader said last, also
-// while there is none.
+// refusalReason returns why writes are rejected for lack of disk space, or "" if they are accepted.
+// While there is no leader, the previous leader's decision stands.
 func (s *spaceMonitor) refusalReason() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.refusal
 }
 
-// judge finds, for a leader, why clients are refused. settled: it has led for long enough to have
-// heard of all that live; before, what the last leader said holds unless those that were heard
-// disprove it. roomier tells that it should rather not lead: its own disk is short, and not those
-// of a majority.
+// evaluate decides on the leader whether to reject writes, and returns the reason if so. settled
+// means that this member has led for long enough to have reports from all live voters. Until then,
+// the previous leader's decision stands unless the available reports contradict it. roomier is true
+// if leadership should move, because the leader is low on space but a quorum of other voters is
+// not.
 func (s *spaceMonitor) evaluate(
 	others []string, now time.Time, timeout time.Duration, settled bool,
 ) (refusal string, roomier bool) {
@@ -183,12 +189,13 @@ func (s *spaceMonitor) evaluate(
 	), roomier
 }
 
-// run measures this member's room, and judges that of the cluster while this member leads.
+// run measures this member's free disk space every heartbeat. On the leader, it also decides
+// whether to reject writes or to transfer leadership.
 func (s *spaceMonitor) run(ctx context.Context) {
 	tick := time.NewTicker(s.cfg.Heartbeat)
 	defer tick.Stop()
-	var next time.Time  // not handed over before
-	var hurry time.Time // since when another one should lead; zero: it need not
+	var next time.Time  // earliest time for the next leadership transfer
+	var hurry time.Time // when a transfer became advisable; zero if it is not
 	var refusing string
 	for {
 		err := s.disk.Do(
@@ -237,7 +244,8 @@ func (s *spaceMonitor) run(ctx context.Context) {
 	}
 }
 
-// refuses returns why txn is refused for want of disk space; nil: it is not.
+// checkWrite returns ErrNoSpace if writes are being rejected for lack of disk space, unless txn
+// only deletes znodes, closes a session or checks versions.
 func (s *spaceMonitor) checkWrite(txn *tiers.Txn) error {
 	word := s.refusalReason()
 	if word == "" {
@@ -252,7 +260,8 @@ func (s *spaceMonitor) checkWrite(txn *tiers.Txn) error {
 	return nil
 }
 
-// shortOfRoom reports whether this member should not lead if another one can.
+// lowSpaceWarning describes this member's free space if it is at or below the reserve, and
+// otherwise returns "".
 func (s *spaceMonitor) lowSpaceWarning() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -262,7 +271,8 @@ func (s *spaceMonitor) lowSpaceWarning() string {
 	return ""
 }
 
-// trouble returns what is wrong with this member's disk, in words; empty for nothing.
+// diskStatus describes this member's disk problem, such as a failed write or low space. It returns
+// "" if the disk is healthy.
 func (s *spaceMonitor) diskStatus() string {
 	if err := s.disk.Trouble(); err != nil {
 		return err.Error()

@@ -8,13 +8,14 @@ import (
 	"os"
 )
 
-// spool is between a backup and its reader. Once a snapshot is due, the rest of the backup goes to
-// a file, at the pace of the disk, and from there to the reader, at the reader's own. The reserve
-// of the disk is not for that: without room the reader gets the rest directly, or not at all.
+// spool keeps a slow backup client from delaying Raft snapshots. It passes writes through to w
+// until a snapshot becomes due, and then diverts the rest of the backup to a temporary file, which
+// flush later copies to w. It never uses the disk reserve: if space is low it keeps writing to w,
+// and if space runs low while it is spooling, the backup fails.
 type spool struct {
 	s *snapshotter
 	w io.Writer
-	f *os.File // nil: nothing was kept
+	f *os.File // temporary file; nil until spooling starts
 }
 
 func (s *spool) Write(b []byte) (int, error) {
@@ -25,7 +26,8 @@ func (s *spool) Write(b []byte) (int, error) {
 			return 0, fmt.Errorf("keep the rest of a backup in a file: %w", err)
 		}
 		s.f = f
-		// It lives on until it is closed; elsewhere than on Unix, end removes it.
+		// On Unix, the unlinked file stays usable until it is closed. On other systems, end removes
+		// it.
 		_ = os.Remove(f.Name())
 	}
 	if s.f == nil {
@@ -40,7 +42,7 @@ func (s *spool) Write(b []byte) (int, error) {
 	return s.f.Write(b)
 }
 
-// flush gives the reader what was kept.
+// flush copies the spooled part of the backup, if any, to the client.
 func (s *spool) flush(ctx context.Context) error {
 	if s.f == nil {
 		return nil
@@ -57,7 +59,7 @@ func (s *spool) flush(ctx context.Context) error {
 	return err
 }
 
-// end removes the file.
+// end closes and removes the temporary file, if there is one.
 func (s *spool) end() error {
 	if s.f == nil {
 		return nil

@@ -8,13 +8,13 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
 )
 
-// Status describes this member's part, for people and metrics.
+// Status describes the state of this member's strong tier, for operators and monitoring.
 type Status struct {
-	State       string      `json:"state"` // raft's: Follower, Candidate, Leader, Shutdown
+	State       string      `json:"state"` // Follower, Candidate, Leader or Shutdown
 	Leader      string      `json:"leader"`
 	Term        uint64      `json:"term"`
 	CommitIndex uint64      `json:"commit_index"`
-	Applied     uint64      `json:"applied_index"` // by the tree
+	Applied     uint64      `json:"applied_index"` // last entry applied to the tree
 	LastIndex   uint64      `json:"last_index"`
 	Zxid        tiers.Zxid  `json:"zxid"`
 	Number      uint32      `json:"member_number"`
@@ -22,29 +22,29 @@ type Status struct {
 	Servers     []Server    `json:"servers"`
 	Tree        TreeStatus  `json:"tree"`
 	Watches     WatchStatus `json:"watches"`
-	LastContact time.Time   `json:"last_contact"` // with the leader; zero at the leader itself
-	// Disk is what is wrong with the disk of this member, in words; empty: nothing.
+	LastContact time.Time   `json:"last_contact"` // with the leader; zero on the leader
+	// Disk describes this member's disk problem. It is empty if the disk is healthy.
 	Disk string `json:"disk,omitempty"`
-	// Patience is for how long the leader may be silent before this member finds it gone, RoundTrip
-	// the longest way to it and back of the last half minute.
+	// Patience is how long the leader may be unresponsive before this member considers it failed.
+	// RoundTrip is the longest round trip to the leader in the last 30 seconds.
 	Patience  time.Duration `json:"leader_patience_ns"`
 	RoundTrip time.Duration `json:"leader_round_trip_ns"`
-	// Waiting is what this member keeps back, as the log has enough to do.
+	// Waiting counts the writes that this member has delayed or rejected because of overload.
 	Waiting Waiting `json:"waiting"`
 }
 
-// Waiting counts the txns that a member keeps back now, and those that it has refused since its
-// start, with a *tiers.LimitedError.
+// Waiting holds backpressure statistics. Writes is the number of transactions that are currently
+// delayed, and Refused is the number rejected with a *tiers.LimitedError since startup.
 type Waiting = order.Waiting
 
-// WatchStatus counts the watches armed at this member.
+// WatchStatus counts the watches registered on this member.
 type WatchStatus struct {
 	Watchers int `json:"watchers"`
 	Paths    int `json:"paths"`
 	Watches  int `json:"watches"`
 }
 
-// Status returns the current status. It may be called at any time, also after Close.
+// Status returns the member's current status. It may be called at any time, even after Close.
 func (t *Tier) Status() Status {
 	leader, _ := t.Leader()
 	number, incarnation, _ := t.Number()
@@ -72,15 +72,16 @@ func StatusOf(ctx context.Context, t *Tier, name string) (*PeerStatus, error) {
 // Metrics returns the current metrics. It may be called at any time.
 func (t *Tier) Metrics() Metrics { return t.metrics.read() }
 
-// Restarts is how often this member has begun again to send what the leader had not answered, as
-// that was another one, or refused.
+// Restarts returns how many times this member has restarted forwarding its pending transactions,
+// because the leader changed or rejected them.
 func Restarts(t *Tier) int64 { return max(0, t.sender.restarts.Load()-1) }
 
-// Figures is Metrics.
+// Figures returns the current metrics.
 //
 // Deprecated: Use Metrics.
 func (t *Tier) Figures() Metrics { return t.Metrics() }
 
-// DiskErr returns what is wrong with this member's disk now: nil, ErrCorrupt or tree.ErrVersion if
-// that is for good, or a *DiskError.
+// DiskErr returns nil if this member's disk is healthy, and a *DiskError if a write has failed or
+// is stalled. If the member has halted permanently, it returns ErrCorrupt or an error about data
+// from a newer release.
 func (t *Tier) DiskErr() error { return diskTrouble(t.disk) }

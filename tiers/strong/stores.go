@@ -14,10 +14,11 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
 
-// ErrCorrupt says that the stores have lost or changed data since the last stop.
+// ErrCorrupt indicates that the member's stored Raft data is corrupt or missing.
 var ErrCorrupt = storage.ErrCorrupt
 
-// openStores opens the stores in Dir. Where it refuses, it has changed nothing.
+// openStores opens the stores in c.Dir. If it rejects them as corrupt, it leaves the files
+// unchanged.
 func openStores(c *Config) (*Stores, error) {
 	s, err := storage.Open(storage.Options{
 		Dir: c.Dir, Logger: newHCLog(c.Logger), Established: c.Established, Check: tree.Check,
@@ -31,12 +32,12 @@ func openStores(c *Config) (*Stores, error) {
 	}, nil
 }
 
-// whenCorrupt is the remedy for ErrCorrupt.
+// corruptRemedy is the advice appended to ErrCorrupt errors.
 const corruptRemedy = "put the directory back from a backup of this member, " +
 	"or start it with an empty one under a new name and let the cluster fill it; " +
 	"if this member is all that is left, run strata recover, which goes on from what is whole"
 
-// withRemedy adds what to do about data that can't be used.
+// withRemedy appends recovery advice to errors about corrupt data or data from a newer release.
 func withRemedy(err error) error {
 	switch {
 	case errors.Is(err, tree.ErrVersion):
@@ -47,13 +48,13 @@ func withRemedy(err error) error {
 	return err
 }
 
-// firstIncarnations is the range from which the first start of a member draws its number: half of
-// those that fit into a session's id.
+// firstIncarnations is the range from which a new member picks its first incarnation at random. It
+// is half of the range that fits in a session ID.
 const firstIncarnations = 1 << 19
 
-// nextIncarnation counts this start, durably, before the member does anything under the new number.
-// The first one is left to chance: clusters that were made from one backup number their members
-// alike, and shall not give the same session ids.
+// nextIncarnation durably increments the member's incarnation. It must complete before the member
+// uses the new value. The first incarnation is random, because clusters created from the same
+// backup assign the same member numbers and must not issue the same session IDs.
 func nextIncarnation(stable raft.StableStore) (uint32, error) {
 	b, err := stable.Get(storage.IncarnationKey)
 	if err != nil && err.Error() != "not found" {
@@ -69,7 +70,7 @@ func nextIncarnation(stable raft.StableStore) (uint32, error) {
 	return n, stable.Set(storage.IncarnationKey, binary.BigEndian.AppendUint32(nil, n))
 }
 
-// chance draws a number below most, a power of two.
+// randomBelow returns a random number less than most, which must be a power of two.
 func randomBelow(most uint32) uint32 {
 	var b [4]byte
 	rand.Read(b[:])
@@ -86,7 +87,7 @@ func (s *Stores) close() error {
 	return errors.Join(errs...)
 }
 
-// begin checks the stores and counts this start.
+// begin checks that the log has not been truncated, and assigns the incarnation for this start.
 func (s *Stores) begin(dir string) error {
 	if err := s.checkLogLength(dir); err != nil {
 		return err
@@ -102,12 +103,13 @@ func (s *Stores) begin(dir string) error {
 	return nil
 }
 
-// checkReach refuses stores whose log ends before what was noted of it. A voter that forgot what it
-// had acknowledged could make the cluster lose it.
+// checkLogLength returns ErrCorrupt if the log and snapshots end before the applied index that
+// indexRecorder saved. A voter that has lost acknowledged entries could cause the cluster to lose
+// committed writes.
 func (s *Stores) checkLogLength(dir string) error {
 	b, err := s.Stable.Get(storage.ReachKey)
 	if err != nil || len(b) != 8 {
-		return nil // never noted
+		return nil // no index has been saved yet
 	}
 	last, err := s.Log.LastIndex()
 	if err != nil {

@@ -10,9 +10,10 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
 )
 
-// Submit queues txn. One that is wrong by itself is refused at once, and takes no place in the log.
-// Errors besides those of its ops: ErrTooLarge, ErrUnavailable, ErrNoSpace, ErrUnknownOutcome,
-// ErrClosed.
+// Submit queues txn for replication and returns a Pending for its result. A transaction that is
+// invalid regardless of the tree's state fails immediately and is not written to the log. Besides
+// the errors of its ops, a transaction can fail with ErrTooLarge, ErrUnavailable, ErrNoSpace,
+// ErrUnknownOutcome or ErrClosed.
 func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	if t.cleaner.isLargeClose(&txn) {
 		return t.cleaner.close(ctx, txn)
@@ -20,9 +21,9 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	return t.submit(ctx, txn)
 }
 
-// submit is Submit for a txn that fits into an entry.
+// submit implements Submit for a transaction that does not have to be split across log entries.
 func (t *Tier) submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
-	if t.Level() == tree.FirstLevel { // members of release 0.1.0 can't read it
+	if t.Level() == tree.FirstLevel { // release 0.1.0 cannot decode these fields
 		txn.Note, txn.Ops = "", withoutAsOf(txn.Ops)
 	}
 	if r, err := t.tree.Preauthorize(&txn); err != nil {
@@ -51,7 +52,7 @@ func (t *Tier) submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	return t.enter(ctx, txn, size, now)
 }
 
-// enter gives txn its place in the log's order.
+// enter adds txn to the outbox, which fixes its order among this member's transactions.
 func (t *Tier) enter(
 	ctx context.Context, txn tiers.Txn, size int, now time.Time,
 ) *tiers.Pending {
@@ -61,7 +62,8 @@ func (t *Tier) enter(
 	return p
 }
 
-// submitInTurn gives txn its place while the log has enough to do: see order.Backlog.
+// submitInTurn submits txn through the backlog, which delays it while the log is saturated (see
+// order.Backlog).
 func (t *Tier) submitInTurn(ctx context.Context, txn tiers.Txn, size int) *tiers.Pending {
 	enter := func() *tiers.Pending {
 		t.backlog.Count(size)
@@ -77,12 +79,12 @@ func (t *Tier) submitInTurn(ctx context.Context, txn tiers.Txn, size int) *tiers
 	return p
 }
 
-// urgentBytes is how much data an urgent txn may have.
+// urgentBytes is the maximum amount of data in a transaction that may bypass the backlog.
 const urgentBytes = 16 << 10
 
-// urgent tells whether txn goes ahead of others. It is about sessions and ephemerals alone, as are
-// those that take and release locks, or about Strata's own settings, as where an operator limits
-// who writes too much. It may check other znodes, too.
+// urgent reports whether txn may bypass the backlog under overload. Apart from version checks, it
+// must be small and affect only sessions, ephemeral znodes or Strata's own settings. This keeps
+// locks responsive and lets an operator set rate limits during an overload.
 func urgent(t *tree.Tree, txn *tiers.Txn) bool {
 	some, data := false, 0
 	for i := range txn.Ops {
@@ -115,10 +117,10 @@ func (t *Tier) refused(path string, why error) *tiers.Pending {
 	)
 }
 
-// Refusal returns why txn would be refused whatever the tree is like, with its receipt; nil: the
-// leader decides.
+// Refusal returns the receipt and error of a transaction that is invalid regardless of the tree's
+// state. It returns a nil error if the outcome depends on the state.
 //
-// Deprecated: Submit does this by itself.
+// Deprecated: Submit performs this check itself.
 func (t *Tier) Refusal(txn *tiers.Txn) (tiers.Receipt, error) {
 	return t.tree.Refusal(t.self.origin(), txn)
 }
@@ -130,7 +132,7 @@ func firstPath(txn *tiers.Txn) string {
 	return txn.Ops[0].Path
 }
 
-// withoutAsOf returns ops as members of release 0.1.0 can read them.
+// withoutAsOf returns ops with the AsOf fields cleared, because release 0.1.0 cannot decode them.
 func withoutAsOf(ops []tiers.Op) []tiers.Op {
 	at := slices.IndexFunc(ops, func(o tiers.Op) bool { return o.AsOf != 0 })
 	if at < 0 {

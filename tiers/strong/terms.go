@@ -12,18 +12,20 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// terms starts the terms in which this member leads, and tells of each change of leader.
+// terms commits the term-start entry whenever this member wins an election, and broadcasts leader
+// changes.
 type terms struct {
 	*engine
 	tree         *tree.Tree
 	members      *members
-	changed      func()                  // is told of each change of leader
-	lost         func()                  // is told when this member does not lead any more
-	firstLevel   atomic.Uint32           // see BeginAt
-	firstHistory atomic.Pointer[History] // likewise
+	changed      func()                  // called at every leader change
+	lost         func()                  // called when this member loses leadership
+	firstLevel   atomic.Uint32           // initial feature level; see BeginAt
+	firstHistory atomic.Pointer[History] // initial history rules; see BeginAt
 }
 
-// watch wakes what waits for a leader, until ctx ends.
+// watch broadcasts every change of leader or Raft state to waiting goroutines until ctx is
+// canceled.
 func (ts *terms) watch(ctx context.Context) {
 	ch := make(chan raft.Observation, 64)
 	obs := raft.NewObserver(ch, false, func(o *raft.Observation) bool {
@@ -46,7 +48,7 @@ func (ts *terms) watch(ctx context.Context) {
 	}
 }
 
-// run starts each term that this member wins, until ctx ends.
+// run handles this member's gains and losses of leadership until ctx is canceled.
 func (ts *terms) run(ctx context.Context) {
 	for {
 		select {
@@ -64,9 +66,10 @@ func (ts *terms) run(ctx context.Context) {
 	}
 }
 
-// start commits the term-start command. Only then are reads of this term served: all that earlier
-// leaders committed is below it. The first leader of all also draws the cluster's key, and sets its
-// level.
+// start commits the term-start entry, which corresponds to the no-op entry in the Raft paper. The
+// leader serves reads only afterwards, because only then does its commit index cover all entries of
+// earlier terms. The cluster's first leader also generates the cluster's secret and sets the
+// initial feature level.
 func (ts *terms) start(ctx context.Context) {
 	for ctx.Err() == nil && ts.raft.State() == raft.Leader {
 		e := &tree.Entry{TermStart: &tree.TermStart{Member: ts.cfg.Name}}

@@ -17,23 +17,20 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
 
-// Tier is one member's part of the strong tier. It implements tiers.Tier; its methods may be called
-// concurrently.
-//
-// It holds the parts, and Open connects them. Each part has its own state and, where it needs one,
-// its own lock; the package's documentation has the order of the locks.
+// Tier is one member of the strong tier. It implements tiers.Tier and is safe for concurrent use.
+// Create a Tier with Open, and release it with Close.
 type Tier struct {
 	*engine
 	stores *Stores
 	tree   *tree.Tree
-	server *peernet.Server // answers the other members
+	server *peernet.Server // serves RPCs from other members
 
-	stored  watermark // raft index of what the log has; it does not fall when entries are cut off
-	applied watermark // raft index of what the tree has
-	zxid    watermark // of the tree
+	stored  watermark // highest Raft index ever stored; truncation does not lower it
+	applied watermark // highest Raft index applied to the tree
+	zxid    watermark // the tree's latest zxid
 
-	fsm       *fsm                 // raft's
-	transport *transport.Transport // raft's
+	fsm       *fsm
+	transport *transport.Transport
 	raftLog   *disk.Log
 	rpcFilter *rpcFilter
 	notifier  *notifier
@@ -69,7 +66,7 @@ type Tier struct {
 	recorder    *indexRecorder
 	space       *spaceMonitor
 	metrics     *metrics
-	traces      *traces // nil: nobody is told
+	traces      *traces // nil if tracing is disabled
 
 	hooks
 
@@ -79,20 +76,21 @@ type Tier struct {
 	done sync.Once
 }
 
-// steps are functions of the parts that tests replace: see bugInjector.
+// hooks holds the functions that tests replace to inject bugs; see bugInjector.
 type hooks struct {
 	enqueue       func(txn tiers.Txn, size int, now time.Time, from tree.Origin) *tiers.Pending
 	placeOf       func(p *tiers.Pending, session tiers.SessionID) (number uint64, read bool)
 	sequenceOf    func(n, last uint64, same bool) sequence
-	configured    func(raft.Configuration) // is told of each configuration before raft goes by it
+	configured    func(raft.Configuration) // called before Raft uses a configuration
 	checkEntry    func(command []byte) error
 	checkSnapshot func(io.Reader) error
 }
 
 var _ tiers.Tier = (*Tier)(nil)
 
-// Close stops this member's part: what waits is answered with ErrClosed (its outcome is unknown if
-// it was sent). Leadership is not handed over: see Handover.
+// Close shuts the member down. Pending requests fail with ErrClosed, and writes that were already
+// forwarded have an unknown outcome. Close does not transfer leadership; call Handover first to
+// avoid an election delay.
 func (t *Tier) Close() error {
 	var errs []error
 	t.done.Do(func() {
@@ -108,7 +106,7 @@ func (t *Tier) Close() error {
 		t.stop()
 		t.disk.Close()
 		ended := t.raft.Shutdown()
-		t.transport.Disconnect() // raft waits for what it has under way
+		t.transport.Disconnect() // unblocks the RPCs that Shutdown waits for
 		errs = append(errs, ended.Error())
 		close(t.ended)
 		errs = append(errs, t.server.Close(), t.peers.Close(), t.transport.Close())
@@ -121,14 +119,14 @@ func (t *Tier) Close() error {
 	return errors.Join(errs...)
 }
 
-// Number returns this member's number in the cluster, for ever, and the number of this start. ok is
-// false until it is registered.
+// Number returns this member's permanent member number and its incarnation, which increases at
+// every start. ok is false until the member is registered.
 func (t *Tier) Number() (member, incarnation uint32, ok bool) {
 	n := t.self.number.Load()
 	return n, t.stores.Incarnation, n != 0
 }
 
-// Contract returns what the tier promises: the same for every path.
+// Contract returns the tier's guarantees, which are the same for every path.
 func (t *Tier) Contract(string) tiers.Contract {
 	return tiers.Contract{
 		Tier: "strong", Linearizable: true, Conditional: true, Multi: true, Sequential: true,
@@ -136,11 +134,12 @@ func (t *Tier) Contract(string) tiers.Contract {
 	}
 }
 
-// Key returns the cluster's secret, the same on every member for ever; nil until the first leader
-// has drawn it.
+// Key returns the cluster's secret, a random value that the first leader generates. It is the same
+// on all members and never changes. Key returns nil until this member has applied it.
 func (t *Tier) Key() []byte { return t.tree.Key() }
 
-// Wait returns when this member is registered and has applied what was committed when it asked.
+// Wait blocks until this member is registered and has caught up with the leader, or until ctx is
+// canceled.
 func (t *Tier) Wait(ctx context.Context) error {
 	select {
 	case <-t.self.done:

@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
 )
 
-// timeouts ends requests that have had no answer for Config.Patience.
+// timeouts fails requests that have been pending for longer than Config.Patience.
 type timeouts struct {
 	*engine
 	tree   *tree.Tree
@@ -18,7 +18,7 @@ type timeouts struct {
 	rounds *readRounds
 }
 
-// run looks for such requests until ctx ends.
+// run periodically fails overdue requests until ctx is canceled.
 func (to *timeouts) run(ctx context.Context) {
 	tick := time.NewTicker(to.cfg.Patience / 8)
 	defer tick.Stop()
@@ -32,7 +32,8 @@ func (to *timeouts) run(ctx context.Context) {
 	}
 }
 
-// giveUp ends the requests that have waited since before.
+// failOverdue fails the requests that were queued earlier than before. Transactions that were
+// already forwarded fail with an unknown outcome.
 func (to *timeouts) failOverdue(before time.Time) {
 	refused, unknown, reads, orphans := to.outbox.Overdue(before)
 	why := to.unavailable()

@@ -12,62 +12,63 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// TracedStep is what a leader or its disk took for a txn that is part of a trace.
+// TracedStep is a tracing span that the leader records for the commit or the disk write of a traced
+// transaction.
 type TracedStep struct {
-	Parent     string // the step above it: see tiers.WithTrace
+	Parent     string // parent span; see tiers.WithTrace
 	Name       string
 	Begin, End time.Time
 	Leader     string
-	Entry      uint64 // of the log
-	Txns       int    // in that entry
+	Entry      uint64 // index of the log entry that contains the transaction
+	Txns       int    // number of transactions in that entry
 	Err        error
 }
 
 const (
-	maxTraced  = 1000 // txns that a leader waits for
-	recentLogs = 256  // entries, and writes to the disk, that a leader remembers
+	maxTraced  = 1000 // limit on traced transactions awaiting commit
+	recentLogs = 256  // number of recent entries and disk writes that are remembered
 )
 
-// traces tell Config.Trace what the leader took for txns that are part of a trace. The member that
-// has such a txn tells the leader its id beside it: the log has nothing of that. A nil traces does
-// nothing.
+// traces reports the leader's spans for traced transactions to Config.Trace. Trace IDs are not
+// stored in the log; the member that submits a traced transaction sends its ID to the leader in a
+// separate RPC. A nil *traces disables tracing.
 type traces struct {
 	*engine
 
 	mu sync.Mutex
-	// wanted are the txns that have not been committed yet, with the steps above them. Guarded by
-	// mu.
+	// wanted maps traced transactions that are not yet committed to their parent spans. mu guards
+	// this and all following fields.
 	wanted  map[tiers.WriteID]string
-	entries [recentLogs]tracedEntry // guarded by mu; a ring
-	entry   int                     // guarded by mu; where the next one goes
-	writes  [recentLogs]tracedWrite // guarded by mu; a ring
-	write   int                     // guarded by mu
-	took    time.Duration           // guarded by mu; of the write that is being told of
+	entries [recentLogs]tracedEntry // ring buffer of recent entries
+	entry   int                     // next position in entries
+	writes  [recentLogs]tracedWrite // ring buffer of recent disk writes
+	write   int                     // next position in writes
+	took    time.Duration           // duration of the latest disk write
 }
 
-// tracedEntry is an entry of the log whose end the leader knows.
+// tracedEntry records the timing of a proposed log entry that has committed or failed.
 type tracedEntry struct {
-	index      uint64 // 0: there is none
+	index      uint64 // 0 if the entry failed
 	begin, end time.Time
 	err        error
 	batches    []tracedBatch
 	txns       int
 }
 
-// tracedBatch are the txns from first on that a member has sent together.
+// tracedBatch identifies count consecutive transactions of one origin, starting at number first.
 type tracedBatch struct {
 	from  tree.Origin
 	first uint64
 	count int
 }
 
-// tracedWrite is a write to the log, up to an index.
+// tracedWrite records the timing of a disk write that stored the log up to index last.
 type tracedWrite struct {
 	last       uint64
 	begin, end time.Time
 }
 
-// newTraces returns nil if nobody is told.
+// newTraces returns nil if tracing is disabled.
 func newTraces(e *engine) *traces {
 	if e.cfg.Trace == nil {
 		return nil
@@ -75,7 +76,7 @@ func newTraces(e *engine) *traces {
 	return &traces{engine: e, wanted: make(map[tiers.WriteID]string)}
 }
 
-// tracedTxn tells the leader that a txn is part of a trace.
+// tracedTxn is the request that asks the leader to record spans for a transaction.
 type tracedTxn struct {
 	_msgpack    struct{} `msgpack:",as_array"`
 	Member      uint32
@@ -84,7 +85,7 @@ type tracedTxn struct {
 	Parent      string
 }
 
-// follow asks the leader to tell of a txn, if it is part of a trace.
+// register asks the leader to record spans for the transaction p, if ctx carries a trace.
 func (t *traces) register(ctx context.Context, p *tiers.Pending) {
 	if t == nil || p.Write() == (tiers.WriteID{}) {
 		return
@@ -101,16 +102,17 @@ func (t *traces) register(ctx context.Context, p *tiers.Pending) {
 	id := p.Write()
 	body, err := wire.Marshal(&tracedTxn{Member: id.Member, Incarnation: id.Incarnation,
 		Number: id.Number, Parent: parent})
-	if err != nil || leader == "" { // nothing depends on it
+	if err != nil || leader == "" { // tracing is best effort
 		return
 	}
-	t.peers.Bulk(leader).Go(methodTrace, body, func([]byte, error) {}) // an older leader refuses it
+	t.peers.Bulk(leader).Go(methodTrace, body, func([]byte, error) {}) // older leaders reject this
 }
 
-// maxParent bounds what others may have a leader keep, in bytes. A traceparent has 55.
+// maxParent limits the length in bytes of a parent span ID that the leader stores. A W3C
+// traceparent has 55 bytes.
 const maxParent = 100
 
-// handle takes what another member asks for.
+// handle serves another member's request to trace a transaction.
 func (t *traces) handle(body []byte) error {
 	var x tracedTxn
 	if err := wire.Unmarshal(body, &x); err != nil || t == nil || len(x.Parent) > maxParent {
@@ -120,7 +122,8 @@ func (t *traces) handle(body []byte) error {
 	return nil
 }
 
-// want tells of a txn, now or when it is committed.
+// track emits the spans for a transaction, immediately if it was recently committed and otherwise
+// when it commits.
 func (t *traces) track(id tiers.WriteID, parent string) {
 	var told []func()
 	t.mu.Lock()
@@ -149,7 +152,8 @@ func (e *tracedEntry) has(id tiers.WriteID) bool {
 	return false
 }
 
-// committed notes the end of an entry that this member has proposed.
+// committed records that an entry proposed by this member has committed or failed, and emits the
+// spans of its traced transactions.
 func (t *traces) committed(x *tree.Entry, f raft.IndexFuture, begin time.Time, err error) {
 	if t == nil {
 		return
@@ -171,7 +175,7 @@ func (t *traces) committed(x *tree.Entry, f raft.IndexFuture, begin time.Time, e
 		if e.has(id) {
 			told = append(told, t.spanEmitter(parent, &e))
 		}
-		if e.has(id) || err != nil { // it may be sent to another leader
+		if e.has(id) || err != nil { // after a failure, the rest may go to another leader
 			delete(t.wanted, id)
 		}
 	}
@@ -181,7 +185,8 @@ func (t *traces) committed(x *tree.Entry, f raft.IndexFuture, begin time.Time, e
 	}
 }
 
-// story returns what tells of an entry and of its way to the disk. Callers hold mu.
+// spanEmitter returns a function that emits the commit span and the disk write span of e. The
+// caller must hold t.mu, and must call the function after releasing it.
 func (t *traces) spanEmitter(parent string, e *tracedEntry) (tell func()) {
 	s := TracedStep{Parent: parent, Name: "strata commit", Begin: e.begin, End: e.end,
 		Leader: t.cfg.Name, Entry: e.index, Txns: e.txns, Err: e.err}
@@ -201,7 +206,7 @@ func (t *traces) spanEmitter(parent string, e *tracedEntry) (tell func()) {
 	}
 }
 
-// wrote notes how long the write took of which stored tells next.
+// wrote records the duration of a log write for the following call to stored.
 func (t *traces) wrote(took time.Duration) {
 	if t != nil {
 		t.mu.Lock()
@@ -210,7 +215,7 @@ func (t *traces) wrote(took time.Duration) {
 	}
 }
 
-// stored notes that the log has all entries up to last.
+// stored records the timing of the disk write that stored the log up to index last.
 func (t *traces) stored(last uint64) {
 	if t == nil {
 		return

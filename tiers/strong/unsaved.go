@@ -8,39 +8,40 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// unsaved counts what a start would have to apply again: what was applied since the last snapshot.
-// Raft takes snapshots by the number of entries, and an entry may carry one txn or thousands; here
-// they are taken by what the replay would cost, held against what the snapshot does.
+// replayTracker estimates the cost of replaying the entries applied since the last snapshot.
+// hashicorp/raft triggers snapshots by entry count, but an entry can hold one transaction or
+// thousands. This package instead compares the replay cost with the cost of a snapshot.
 type replayTracker struct {
 	mu    sync.Mutex
-	all   replayCost // guarded by mu; of this start
-	saved replayCost // guarded by mu; how much of it is in a snapshot
+	all   replayCost // all entries applied since startup; guarded by mu
+	saved replayCost // the part of all that a snapshot covers; guarded by mu
 }
 
-// effort is the cost of applying entries, or of writing and reading a state.
+// replayCost measures the cost of applying a sequence of log entries.
 type replayCost struct {
 	entries uint64
-	bytes   uint64 // of the entries
-	// 1 for each op or znode, 1 for each workBytes of data, and entryWork for each entry.
+	bytes   uint64 // total size of the entries
+	// work counts one unit per op, one per workBytes of data, and entryWork per entry. One unit
+	// also approximates the cost of one znode in a snapshot.
 	work uint64
 }
 
 const (
 	workBytes = 256
-	entryWork = 5 // it is read from the log twice, and passes two of raft's goroutines
-	// leastReplay is not worth a snapshot: it is applied in less than half a second.
+	entryWork = 5 // replay reads an entry twice and passes it through two goroutines
+	// minReplayWork is the replay cost below which no snapshot is taken. It takes less than half a
+	// second to replay.
 	minReplayWork = 400_000
-	// leastAtRest is not worth a snapshot of a member at rest either.
+	// minIdleReplayWork is the replay cost below which even an idle member takes no snapshot.
 	minIdleReplayWork = 20_000
-	// restingWork is what a member at rest applies in restFor at most.
+	// maxIdleWork is the most work that a member may apply per idlePeriod and still count as idle.
 	maxIdleWork = 200
 	idlePeriod  = time.Second
-	// leastTrailing is how many entries a snapshot leaves in the log in any case, for members that
-	// lag.
+	// minTrailing is the minimum number of entries that log compaction retains for lagging members.
 	minTrailing = 64
 )
 
-// add counts an entry that was applied.
+// add adds the replay cost of an applied entry whose encoded size is size.
 func (r *replayTracker) add(e *tree.Entry, size int) {
 	work := entryWork + size/workBytes
 	for i := range e.Batches {
@@ -55,21 +56,22 @@ func (r *replayTracker) add(e *tree.Entry, size int) {
 	r.mu.Unlock()
 }
 
-// now returns all that was applied by this start.
+// total returns the cost of all entries applied since startup.
 func (r *replayTracker) total() replayCost {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.all
 }
 
-// save notes that a snapshot has what was applied then.
+// markSaved records that a snapshot covers all entries up to the point at which total returned
+// then.
 func (r *replayTracker) markSaved(then replayCost) {
 	r.mu.Lock()
 	r.saved = then
 	r.mu.Unlock()
 }
 
-// left returns what no snapshot has yet.
+// sinceSnapshot returns the cost of the entries that no snapshot covers yet.
 func (r *replayTracker) sinceSnapshot() replayCost {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -78,10 +80,10 @@ func (r *replayTracker) sinceSnapshot() replayCost {
 	}
 }
 
-// worthSnapshot reports whether a replay is worth a snapshot of a state: when it costs half of
-// that. At rest, when the cost of a snapshot holds up nobody, a sixteenth is enough: a start after
-// a bulk load applies none of it again. Members that all apply the same do not all begin at once:
-// the name adds up to a ninth.
+// worthSnapshot reports whether replaying the log would cost more than half as much as a snapshot.
+// If the member is idle (rests), a snapshot delays no clients, so the threshold is a sixteenth; a
+// restart after a bulk load then replays nothing. The threshold grows by up to a ninth depending on
+// the member's name, so that members do not all take snapshots at the same time.
 func worthSnapshot(replay replayCost, state tree.Stats, name string, rests bool) bool {
 	part, least := uint64(2), uint64(minReplayWork)
 	if rests {
@@ -93,16 +95,17 @@ func worthSnapshot(replay replayCost, state tree.Stats, name string, rests bool)
 	return replay.work > max(least, limit)
 }
 
-// turnOf spreads members by their names over eight turns.
+// staggerSlot hashes a member name to one of eight slots, which staggers the members' snapshots.
 func staggerSlot(name string) uint64 { return uint64(crc32.ChecksumIEEE([]byte(name)) % 8) }
 
-// rest finds out whether a member does next to nothing.
+// idleDetector detects when a member applies almost no writes.
 type idleDetector struct {
 	since time.Time
-	work  uint64 // that was done by then
+	work  uint64 // total work that had been applied at time since
 }
 
-// looked says what was done by now, and tells whether that was next to nothing for so long.
+// observe takes the total work applied so far, and reports whether the member has been idle for the
+// duration long. A true result starts a new period.
 func (r *idleDetector) observe(now time.Time, work uint64, long time.Duration) bool {
 	if r.since.IsZero() || work-r.work > maxIdleWork {
 		*r = idleDetector{now, work}

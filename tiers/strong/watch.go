@@ -2,28 +2,29 @@ package strong
 
 import "github.com/strata-coord/strata/tiers"
 
-// AddWatch arms a watch from now on.
+// AddWatch registers w to be notified of future changes at path within the given scope.
 func (t *Tier) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
 	t.tree.Hub().Add(path, scope, w)
 	return nil
 }
 
-// HasWatch reports whether w watches path so.
+// HasWatch reports whether w has a watch with the given scope on path.
 func (t *Tier) HasWatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 	return t.tree.Hub().Has(path, scope, w)
 }
 
-// Unwatch removes watches of w.
+// Unwatch removes the watches of w with the given scope on path, and reports whether there were
+// any.
 func (t *Tier) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 	return t.tree.Hub().Remove(path, scope, w)
 }
 
-// WatchesOf counts the watches of w.
+// WatchesOf returns the number of watches that w has on this member.
 func WatchesOf(t *Tier, w tiers.Watcher) int { return t.tree.Hub().Of(w) }
 
-// EachDataWatch calls f with the watches of data at this member; see the hub's EachData for what f
-// may do.
+// EachDataWatch calls f for each watch on this member that fires on data changes. f runs under a
+// lock, so it must return quickly and must not add or remove watches.
 func (t *Tier) EachDataWatch(f func(w tiers.Watcher, path string)) { t.tree.Hub().EachData(f) }
 
-// EachWatch is EachDataWatch for all watches.
+// EachWatch is like EachDataWatch but also includes child watches.
 func (t *Tier) EachWatch(f func(w tiers.Watcher, path string)) { t.tree.Hub().Each(f) }

@@ -5,12 +5,12 @@ import (
 	"sync"
 )
 
-// watermark is a number that only rises, with functions that wait for it. The zero value is 0.
-// Its methods may be called concurrently.
+// watermark is a monotonically increasing number for which callers can wait. The zero value is
+// ready to use, and it is safe for concurrent use.
 type watermark struct {
 	mu      sync.Mutex
 	level   uint64
-	waiters []levelWaiter // unordered; few
+	waiters []levelWaiter // unordered and usually short
 }
 
 type levelWaiter struct {
@@ -24,8 +24,8 @@ func (w *watermark) load() uint64 {
 	return w.level
 }
 
-// rise lifts the level and runs, in the caller, the functions that waited for it. A lower level
-// changes nothing.
+// advance raises the watermark and runs the callbacks that have become due on the calling
+// goroutine. It ignores values that do not exceed the current one.
 func (w *watermark) advance(to uint64) {
 	w.mu.Lock()
 	if to <= w.level {
@@ -50,8 +50,8 @@ func (w *watermark) advance(to uint64) {
 	}
 }
 
-// then runs f once the level is reached: at once in the caller, or in the goroutine that raises it,
-// where f must not block.
+// onReach calls f once the watermark reaches level. If it already has, f runs immediately.
+// Otherwise f runs on the goroutine that calls advance, and must not block.
 func (w *watermark) onReach(level uint64, f func()) {
 	w.mu.Lock()
 	if level > w.level {
@@ -63,7 +63,7 @@ func (w *watermark) onReach(level uint64, f func()) {
 	f()
 }
 
-// wait returns when the level is reached. Error: ctx's.
+// wait blocks until the watermark reaches level or ctx is canceled.
 func (w *watermark) wait(ctx context.Context, level uint64) error {
 	if w.load() >= level {
 		return nil
