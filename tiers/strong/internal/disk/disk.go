@@ -8,42 +8,45 @@ import (
 	"time"
 )
 
-// Disk tracks the writes of one member: all of raft's log, of its stable store and of snapshots
-// pass here. Its methods may be called concurrently.
+// Disk monitors all writes to a member's Raft log, stable store and snapshots. It is safe for
+// concurrent use.
 //
-// Raft writes from its main loop, and has no bound on it. A leader whose disk hangs would stay
-// leader for ever: its heartbeats come from other goroutines. So a leader's write to the log that
-// takes longer than the deadline fails for raft, which then steps down; the others elect another
-// one at once, as they ask the leader four times per Heartbeat. What became of that write is seen
-// to before the next one (see Log). All other writes are waited for until Close: a follower's main
-// loop may hang, it holds up nobody; and nobody could lead in the place of the only voter.
+// hashicorp/raft writes from its main loop without a timeout, but sends heartbeats from other
+// goroutines. A leader with a stalled disk would therefore stay leader indefinitely. Disk fails a
+// leader's log write that exceeds the deadline, which makes Raft step down, and the other members
+// elect a new leader at their next probe. Log cleans up after the abandoned write before the next
+// one starts.
+//
+// All other writes may block until Close. A stalled follower does not delay the cluster, and no
+// member could replace a sole voter.
 type Disk struct {
 	deadline            time.Duration
 	log                 *slog.Logger
-	isReplaceableLeader func() bool // raft is the leader here, and another member could be; must not block
-	// Closed by Close: from now on nothing waits for longer than the deadline.
+	isReplaceableLeader func() bool // another voter could take over; must not block
+	// closing is closed by Close. From then on, no write is awaited for longer than the deadline.
 	closing chan struct{}
 	once    sync.Once
 
 	mu sync.Mutex
-	// Guarded by mu; the writes under way, those that nobody waits for any more too.
+	// flights holds the writes in progress, including abandoned ones. mu guards this and all
+	// following fields.
 	flights map[*Flight]struct{}
-	begun   int64 // guarded by mu; bytes of all writes that have begun
-	done    int64 // guarded by mu; and of those that have ended
-	// Guarded by mu; what makes this member stand still for good: see Spoil.
+	begun   int64 // total bytes of all started writes
+	done    int64 // total bytes of all finished writes
+	// damage is the error that has permanently halted this member; see Spoil.
 	damage  error
 	spoiled chan struct{} // closed when damage is set
-	// Guarded by mu; what the last write that ended failed with, nil if it did not.
+	// failed is the error of the most recently finished write, or nil if it succeeded.
 	failed *Error
-	at     time.Time // guarded by mu; when it did
+	at     time.Time // when failed was set
 }
 
-// flight is one write under way.
+// Flight is a disk write in progress.
 type Flight struct {
 	what  string
-	size  int64 // bytes
+	size  int64 // in bytes
 	begun time.Time
-	after int64       // Disk.done when it began
+	after int64       // value of Disk.done when the write started
 	state flightState // guarded by Disk.mu
 }
 
@@ -52,14 +55,14 @@ type flightState uint8
 const (
 	inFlight flightState = iota
 	completed
-	abandoned // its caller was told that it failed
+	abandoned // the write timed out, and its caller has received an error
 )
 
-// Error describes trouble with a disk.
+// Error reports a failed or stalled disk write.
 type Error struct {
-	What  string        // what was written: "the log", ...
-	Hangs time.Duration // for how long a write has been hanging; 0: it failed
-	Err   error         // what it failed with; nil while it hangs
+	What  string        // the store that was written, such as "the log"
+	Hangs time.Duration // how long the write has been stalled; 0 if it failed
+	Err   error         // cause of the failure; nil if the write is stalled
 }
 
 func (e *Error) Error() string {
@@ -73,8 +76,8 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Err }
 
-// New returns a Disk. leads tells that this member leads raft and another one could; it must not
-// block.
+// New returns a Disk with the given write deadline. leads reports whether this member is the Raft
+// leader and another voter could take over. It must not block.
 func New(deadline time.Duration, log *slog.Logger, leads func() bool) *Disk {
 	return &Disk{
 		deadline: deadline, log: log, isReplaceableLeader: leads, closing: make(chan struct{}),
@@ -82,16 +85,18 @@ func New(deadline time.Duration, log *slog.Logger, leads func() bool) *Disk {
 	}
 }
 
-// Do runs write and waits for it. A bounded write is given up after the deadline while this member
-// leads, and every one once the disk is closing: then it returns an Error with Hangs, and write
-// goes on by itself. write calls Given before it begins, to see whether that has happened, and Land
-// when it is done: false says that its result is not used.
+// Do runs write on a separate goroutine and waits for it. If bounded is true and this member is a
+// replaceable leader, Do abandons the write after the deadline. After Close, it does so for every
+// write. It then returns an *Error with Hangs set, while write keeps running in the background.
+//
+// write can call Given before it starts, to skip work that was already abandoned, and Land when it
+// finishes, to learn whether its result will be used.
 func (d *Disk) Do(what string, bounded bool, write func(f *Flight) error) error {
 	return d.DoSized(what, 0, bounded, write)
 }
 
-// DoSized is Do for a write of so many bytes. The more are written, the later is the deadline of
-// this and of each other write: the system flushes one behind the other.
+// DoSized is like Do for a write of size bytes. A large write extends its own deadline and those of
+// concurrent writes, because the operating system flushes them one after another.
 func (d *Disk) DoSized(what string, size int, bounded bool, write func(f *Flight) error) error {
 	f := &Flight{what: what, size: int64(size), begun: time.Now()}
 	d.mu.Lock()
@@ -101,7 +106,7 @@ func (d *Disk) DoSized(what string, size int, bounded bool, write func(f *Flight
 	limit := d.limit(f)
 	d.mu.Unlock()
 	done := make(chan error, 1)
-	// It can't be waited for by anybody: the system does not let go of a write that hangs.
+	// This goroutine cannot be joined, because a stalled system call cannot be interrupted.
 	go func() {
 		err := write(f)
 		d.Land(f)
@@ -136,26 +141,28 @@ func (d *Disk) DoSized(what string, size int, bounded bool, write func(f *Flight
 	}
 }
 
-// limit returns how long f may take by now. Callers hold mu.
+// limit returns the current time limit of f, which grows with the bytes written concurrently. The
+// caller must hold d.mu.
 func (d *Disk) limit(f *Flight) time.Duration {
 	return d.deadline + extraTime(int(d.begun-f.after))
 }
 
-// hangs reports whether f takes longer than its size, and that of the writes beside it, explains.
+// hangs reports whether f has exceeded the time limit for its size and that of concurrent writes.
 func (d *Disk) hangs(f *Flight) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return time.Since(f.begun) >= d.limit(f)
 }
 
-// Given reports whether f was given up.
+// Given reports whether the write f has been abandoned after a timeout.
 func (d *Disk) Given(f *Flight) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return f.state == abandoned
 }
 
-// Land reports whether the result is used.
+// Land marks the write f as completed and reports whether its result will be used. It returns false
+// if f was already abandoned.
 func (d *Disk) Land(f *Flight) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -188,27 +195,30 @@ func (d *Disk) finish(f *Flight, err error) {
 	}
 }
 
-// What is written, for Do.
+// These are the write targets for Do. They appear in error messages.
 const (
 	OfLog      = "the log"
 	OfStable   = "the stable store"
 	OfSnapshot = "a snapshot"
-	OfRoom     = "nothing" // it is asked for its room
+	OfRoom     = "nothing" // a query of free space rather than a write
 	OfAll      = "the stores, to close them,"
 )
 
-// counts reports whether it matters when it hangs or fails: no acknowledgement rests on a snapshot,
-// and raft tries again.
+// affectsHealth reports whether a failure or stall of f makes the disk unhealthy. Snapshot writes
+// do not, because no acknowledgement depends on them and Raft retries them. Free space queries do
+// not either.
 func (f *Flight) affectsHealth() bool { return f.what != OfSnapshot && f.what != OfRoom }
 
-// errSkipped is the end of a write that was given up before it began.
+// errSkipped is the result of a write that was abandoned before it started.
 var errSkipped = errors.New("given up before it began")
 
-// StartEmpty is the remedy for data that the other members have.
+// StartEmpty is the advice for a member whose data is corrupt but can be replicated from the other
+// members.
 const StartEmpty = "stop it and start it with an empty directory, the cluster will fill it"
 
-// Spoil notes that this member can't have what was committed. It neither applies nor stores
-// anything from then on, so that it never differs from the others.
+// Spoil permanently halts this member because it cannot read or apply a committed entry. The member
+// applies and stores nothing afterwards, so its state can never diverge from the other replicas.
+// remedy is appended to the error as advice for the operator.
 func (d *Disk) Spoil(why error, remedy string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -218,14 +228,15 @@ func (d *Disk) Spoil(why error, remedy string) {
 	}
 }
 
-// Damage returns the error of Spoil; nil: there is no damage.
+// Damage returns the error that halted this member (see Spoil), or nil.
 func (d *Disk) Damage() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.damage
 }
 
-// Trouble returns what is wrong with the disk now: nil, the damage, or an *Error.
+// Trouble returns the disk's current problem: the error that halted the member, an *Error for a
+// stalled or failed write, or nil.
 func (d *Disk) Trouble() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -249,8 +260,9 @@ func (d *Disk) Trouble() error {
 	return nil
 }
 
-// Unfit returns why this member should not lead: trouble, but not for long after the last write
-// that failed, as a member that does not lead may have nothing to write.
+// Unfit returns an error if this member should not become the leader. It is like Trouble, except
+// that a failed write counts only for four deadlines, because a follower may have no further write
+// with which to clear the error.
 func (d *Disk) Unfit() error {
 	err := d.Trouble()
 	d.mu.Lock()
@@ -261,7 +273,8 @@ func (d *Disk) Unfit() error {
 	return err
 }
 
-// Close lets go of what waits, after the deadline.
+// Close limits the wait for all current and future writes to the deadline, so that a stalled disk
+// cannot block shutdown.
 func (d *Disk) Close() { d.once.Do(func() { close(d.closing) }) }
 
 // Closing returns a channel that is closed by Close.
@@ -274,14 +287,13 @@ func (d *Disk) Spoiled() <-chan struct{} { return d.spoiled }
 func (d *Disk) Deadline() time.Duration { return d.deadline }
 
 const (
-	// smallBytes are written in no time.
+	// smallBytes is the write size up to which the deadline is not extended.
 	smallBytes = 1 << 20
-	// slowDisk is how many bytes a second the slowest disk writes with which a cluster shall still
-	// work.
+	// minDiskRate is the lowest supported disk throughput in bytes per second.
 	minDiskRate = 8 << 20
 )
 
-// extra returns how much longer a write of that size may take than a small one.
+// extraTime returns the additional time allowed for a write of size bytes.
 func extraTime(size int) time.Duration {
 	return time.Duration(max(0, size-smallBytes)) * time.Second / minDiskRate
 }

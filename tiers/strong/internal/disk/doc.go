@@ -1,8 +1,9 @@
-// Package disk is what raft sees of a member's disk: stores over those of package storage that may
-// hang, fail, or give back damaged data.
+// Package disk wraps the Raft stores of package storage to handle disks that stall, fail or return
+// corrupt data.
 //
-// Raft waits for its writes without a bound, goes on after a failed one with what it knew before,
-// sends and installs snapshots without a look at them, and panics if it can't read an entry. Here
-// writes have a deadline where another member could lead, failed ones leave nothing behind, and
-// damaged data neither spreads nor stops the process: the member stands still, and says why.
+// hashicorp/raft waits for writes indefinitely, assumes that a failed write changed nothing, sends
+// and installs snapshots without verifying them, and panics if it cannot read a log entry. With
+// these wrappers, a leader's log writes have a deadline if another member could lead, and failed
+// writes are rolled back. Corrupt data is never replicated and does not crash the process; the
+// member halts and reports the cause instead.
 package disk

@@ -13,49 +13,49 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
 
-// Log is raft's log over one that may fail. Raft goes on after an error with what it knew before;
-// the store below may hold more by then, or be unusable. So here, before the next write:
+// Log is a raft.LogStore that recovers from failed writes. After an error, Raft assumes that the
+// log is unchanged, but the underlying store may hold extra entries or be unusable. Before the next
+// write, Log therefore:
 //
-//   - a store that has failed is opened again, where that is possible: raft-wal refuses every write
-//     after a failed one;
-//   - entries that raft does not know of, of a write that failed or was given up, are cut off;
-//   - entries in front of a gap, which the installation of a snapshot should have removed, are.
+//   - reopens the store if possible, because raft-wal rejects all writes after a failed one;
+//   - truncates entries from a failed or abandoned write, which Raft does not know about;
+//   - deletes the entries before a gap, which installing a snapshot should have removed.
 //
-// Nor does raft learn that its log is shorter when a write fails after entries of an old term were
-// cut off: it would look for them for ever. It is given what can't match, so that it cuts them off
-// once more: see GetLog.
+// If Raft truncates conflicting entries and the following write fails, Raft does not notice that
+// its log is shorter, and would look for the truncated entries forever. GetLog returns placeholders
+// for them that match no leader's entries, which makes Raft truncate them again.
 type Log struct {
 	c LogConfig
 
-	// writing is held by one write after the other, also by those that were given up; capacity 1.
-	// Taken before mu.
+	// writing serializes all writes, including abandoned ones. It is a lock implemented as a
+	// channel of capacity 1, and is acquired before mu.
 	writing         chan struct{}
-	needsReopen     bool          // guarded by writing; the store below may be unusable
-	hasStrayEntries bool          // guarded by writing; it may hold entries that raft does not know of
-	claimed         atomic.Uint64 // what raft may take for its last entry
-	cache           entryCache    // of what was stored
+	needsReopen     bool          // the store may be unusable; guarded by writing
+	hasStrayEntries bool          // the store may hold entries unknown to Raft; guarded by writing
+	claimed         atomic.Uint64 // the index that Raft may regard as its last entry
+	cache           entryCache    // recently stored entries
 
-	mu    sync.RWMutex  // held for writing while inner is replaced
+	mu    sync.RWMutex  // write-locked while inner is replaced
 	inner raft.LogStore // guarded by mu
 }
 
-// LogConfig is what a Log is made of. Its functions must not block; all but Leads may be nil.
+// LogConfig configures a Log. Its functions must not block, and all except Leads may be nil.
 type LogConfig struct {
 	Disk  *Disk
 	Store raft.LogStore
-	// Opens Store again, after a failed write; nil: it can't be.
+	// Reopen reopens Store after a failed write. If it is nil, the store is never reopened.
 	Reopen    func() (raft.LogStore, error)
 	Snapshots raft.SnapshotStore
-	Check     func(command []byte) error // finds damage in the data of a command
+	Check     func(command []byte) error // verifies the checksum of a command entry
 
-	Leads      func() bool              // raft is the leader here
-	Ahead      func([]*raft.Log)        // gets what a leader is about to write
-	Configured func(raft.Configuration) // is told of each configuration before raft goes by it
-	Stored     func(last uint64)        // is told how far the log reaches after each write
-	Took       func(time.Duration)      // is told how long each write took
+	Leads      func() bool              // reports whether this member is the Raft leader
+	Ahead      func([]*raft.Log)        // receives entries before the leader stores them
+	Configured func(raft.Configuration) // receives each configuration before Raft uses it
+	Stored     func(last uint64)        // receives the last index after each successful write
+	Took       func(time.Duration)      // receives the duration of each write
 }
 
-// NewLog returns a Log. Error: the store can't be read.
+// NewLog returns a Log that wraps c.Store. It fails if the store's last index cannot be read.
 func NewLog(c LogConfig) (*Log, error) {
 	if c.Check == nil {
 		c.Check = func([]byte) error { return nil }
@@ -81,14 +81,15 @@ func NewLog(c LogConfig) (*Log, error) {
 	return l, nil
 }
 
-// now returns the store below, and a function that releases it.
+// acquire returns the underlying store and a function that the caller must call when it has
+// finished with the store.
 func (l *Log) acquire() (raft.LogStore, func()) {
 	l.mu.RLock()
 	return l.inner, l.mu.RUnlock
 }
 
-// IsMonotonic lets raft remove the whole log when it installs a snapshot: no entry of an old term
-// is left behind it.
+// IsMonotonic makes Raft delete the whole log when it installs a snapshot, so that no entry from an
+// old term survives.
 func (l *Log) IsMonotonic() bool { return true }
 
 func (l *Log) FirstIndex() (uint64, error) {
@@ -103,14 +104,15 @@ func (l *Log) LastIndex() (uint64, error) {
 	return s.LastIndex()
 }
 
-// placeholderMark is in Log.Extensions of a placeholder.
+// placeholderMark is the value of raft.Log.Extensions that identifies a placeholder entry.
 var placeholderMark = []byte("strata/placeholder")
 
-// IsPlaceholder reports whether an entry only stands for one that is gone: it is never sent, nor
-// stored.
+// IsPlaceholder reports whether x is a stand-in that GetLog returned for a missing or unreadable
+// entry. Placeholders must never be sent or stored.
 func IsPlaceholder(x *raft.Log) bool { return bytes.Equal(x.Extensions, placeholderMark) }
 
-// snapshotTerm returns the term of the entry with which a snapshot ends; 0: none ends there.
+// snapshotTerm returns the term of the snapshot whose last entry is index, or 0 if there is no such
+// snapshot.
 func (l *Log) snapshotTerm(index uint64) uint64 {
 	metas, err := l.c.Snapshots.List()
 	if err != nil {
@@ -124,19 +126,17 @@ func (l *Log) snapshotTerm(index uint64) uint64 {
 	return 0
 }
 
-// GetLog reads an entry. For one that was cut off and that raft still counts it is a placeholder,
-// of term 0: it differs from whatever the leader has there.
+// GetLog reads the entry at index. In three cases it returns a placeholder instead of an error:
 //
-// The entry with which a snapshot ends, that was installed in place of the whole log, has the
-// leader's term: what follows the snapshot follows it, and raft, which believes in a longer log
-// than it has, would refuse that for ever. Nor would it find the end of the snapshot if what it has
-// behind it differs from the leader's; so it would after a snapshot of its own that ends behind the
-// installation of a newer one, as it then takes the older one for the last.
-//
-// What can't be read is a placeholder as well, as raft panics if it can't read what it is to apply.
-// The disk is spoiled then: nothing is applied, written or sent any more. So an entry that was
-// damaged since it was written does not spread: raft would send it as it is, and its receiver would
-// store it as good.
+//   - The entry was truncated, but Raft still counts it as part of the log. The placeholder has
+//     term 0, so it conflicts with whatever entry the leader has at that index.
+//   - The entry is the last one of an installed snapshot. The placeholder has the snapshot's term,
+//     so that Raft accepts the entries that follow the snapshot. Otherwise Raft would reject them
+//     forever if it assumes a longer log than it has, if its later entries conflict with the
+//     leader's, or if an older local snapshot finished after the installation.
+//   - The entry is corrupt. Raft panics if it cannot read an entry that it must apply, so GetLog
+//     halts the member instead (see Disk.Spoil). Nothing more is applied, written or sent, which
+//     also keeps followers from storing the corrupt entry as valid.
 func (l *Log) GetLog(index uint64, to *raft.Log) error {
 	err := l.get(index, to)
 	if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
@@ -177,7 +177,8 @@ func (l *Log) get(index uint64, to *raft.Log) error {
 	return err
 }
 
-// getAgain reads while no write is under way, and opens the store again first if it has failed.
+// retryGet reads an entry again after an error. It first waits, up to the disk deadline, for any
+// write to finish, and reopens the store if a write has failed.
 func (l *Log) retryGet(index uint64, to *raft.Log) error {
 	timeout := time.NewTimer(l.c.Disk.deadline)
 	defer timeout.Stop()
@@ -232,15 +233,16 @@ func (l *Log) StoreLogs(xs []*raft.Log) error {
 	return err
 }
 
-// DeleteRange implements raft.LogStore. Raft compacts from 0 on if the log was empty when it
-// looked, which not every store understands: the first entry is 1.
+// DeleteRange implements raft.LogStore. Raft passes 0 as from if the log was empty when it checked.
+// Not every store accepts that, so it is raised to 1, the first valid index.
 func (l *Log) DeleteRange(from, to uint64) error {
 	from = max(from, 1)
 	l.cache.reset()
 	return l.write(0, false, func(s raft.LogStore) error { return s.DeleteRange(from, to) })
 }
 
-// write runs f, which writes size bytes, on a store that works.
+// write runs f, which writes size bytes, with exclusive access to the store. It reopens the store
+// first if the previous write failed.
 func (l *Log) write(size int, bounded bool, f func(raft.LogStore) error) error {
 	return l.c.Disk.DoSized(OfLog, size, bounded, func(at *Flight) error {
 		l.writing <- struct{}{}
@@ -255,7 +257,7 @@ func (l *Log) write(size int, bounded bool, f func(raft.LogStore) error) error {
 			return err
 		}
 		s, free := l.acquire()
-		free() // only mend replaces it, whose callers hold writing
+		free() // safe: replacing the store requires the writing lock
 		err := f(s)
 		if !l.c.Disk.Land(at) || err != nil {
 			l.needsReopen, l.hasStrayEntries = true, true
@@ -264,7 +266,7 @@ func (l *Log) write(size int, bounded bool, f func(raft.LogStore) error) error {
 	})
 }
 
-// mend opens the store again if it has failed. Callers hold writing.
+// reopenIfFailed reopens the store if the last write failed. The caller must hold l.writing.
 func (l *Log) reopenIfFailed() error {
 	if !l.needsReopen || l.c.Reopen == nil {
 		return nil
@@ -280,8 +282,8 @@ func (l *Log) reopenIfFailed() error {
 	return nil
 }
 
-// fit makes s end right before entry first, as raft expects. Callers hold
-// writing.
+// alignEnd deletes entries so that the entry with index first can be appended to s, as Raft
+// expects. The caller must hold l.writing.
 func (l *Log) alignEnd(s raft.LogStore, first uint64) error {
 	last, err := s.LastIndex()
 	if err != nil {
@@ -298,7 +300,7 @@ func (l *Log) alignEnd(s raft.LogStore, first uint64) error {
 	if last+1 >= first {
 		return nil
 	}
-	// What is missing must be in a snapshot: else acknowledged entries are lost.
+	// A snapshot must cover the gap. Otherwise acknowledged entries have been lost.
 	snapshots, err := l.c.Snapshots.List()
 	if err != nil {
 		return fmt.Errorf("list the snapshots: %w", err)

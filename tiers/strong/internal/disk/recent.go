@@ -6,16 +6,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// recent caches the last entries of the log: raft reads each entry back from its store,
-// once for each follower and once to apply it. It holds nothing that is not in the store, and
-// everything in it follows without gaps.
+// entryCache caches the most recent log entries, because Raft reads each entry back once per
+// follower and once to apply it. The cached entries are contiguous, and all of them are also in the
+// store.
 type entryCache struct {
 	mu    sync.RWMutex
-	slots [recentEntries]raft.Log // guarded by mu; an entry is at its index modulo recentEntries
-	// Guarded by mu; the first and the last entry that is there, as all below.
+	slots [recentEntries]raft.Log // ring buffer, indexed by Raft index; guarded by mu
+	// first and last are the indexes of the cached range. mu guards these fields and bytes.
 	first uint64
-	last  uint64 // 0: none
-	bytes int    // of their data
+	last  uint64 // 0 if the cache is empty
+	bytes int    // total data size of the cached entries
 }
 
 const (
@@ -33,8 +33,8 @@ func (r *entryCache) get(index uint64, to *raft.Log) bool {
 	return true
 }
 
-// add caches what was stored, in the place of what was there before. Data of entries does not
-// change any more.
+// add caches entries that were just stored, replacing any cached entries from their first index on.
+// It retains their data, which is immutable.
 func (r *entryCache) add(xs []*raft.Log) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -43,7 +43,7 @@ func (r *entryCache) add(xs []*raft.Log) {
 		r.clear()
 		r.first = begin
 	default:
-		for r.last >= begin { // replaced
+		for r.last >= begin { // drop the overwritten entries
 			r.drop(r.last)
 			r.last--
 		}
@@ -69,7 +69,7 @@ func (r *entryCache) reset() {
 	r.clear()
 }
 
-// clear is forget for callers that hold mu.
+// clear empties the cache. The caller must hold r.mu.
 func (r *entryCache) clear() {
 	for ; r.last != 0 && r.first <= r.last; r.first++ {
 		r.drop(r.first)
@@ -77,7 +77,7 @@ func (r *entryCache) clear() {
 	r.first, r.last = 0, 0
 }
 
-// drop is for callers that hold mu.
+// drop evicts the entry at index. The caller must hold r.mu.
 func (r *entryCache) drop(index uint64) {
 	slot := &r.slots[index%recentEntries]
 	r.bytes -= len(slot.Data)

@@ -8,16 +8,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// sink writes one snapshot. One that a leader sends is checked as it comes.
+// sink is a raft.SnapshotSink whose writes are monitored. It verifies a snapshot from the leader
+// while it is being received.
 type sink struct {
 	raft.SnapshotSink
 	store *Snapshots
-	index uint64 // of its last entry
-	own   bool   // it is of this member's tree
+	index uint64 // index of the snapshot's last entry
+	own   bool   // the snapshot was taken locally and needs no verification
 	check *verifier
 }
 
-// inspection checks what is written to it, in a goroutine that end waits for.
+// verifier checks the snapshot data written to w on a separate goroutine, which end joins.
 type verifier struct {
 	w      *io.PipeWriter
 	result chan error
@@ -34,7 +35,8 @@ func newVerifier(check func(io.Reader) error) *verifier {
 	return x
 }
 
-// end returns what was wrong. cause ends the stream; nil: it is complete.
+// end closes the stream and returns the result of the verification. cause is nil if the stream is
+// complete, and otherwise the reason for aborting it.
 func (x *verifier) end(cause error) error {
 	if x == nil {
 		return nil
@@ -63,8 +65,8 @@ func (s *sink) Write(b []byte) (n int, err error) {
 	return wrote, err
 }
 
-// Close makes the snapshot valid, unless it is damaged, or a newer one was installed meanwhile:
-// raft would take the older one for the last.
+// Close commits the snapshot. It cancels the snapshot instead if it is corrupt, or if a newer
+// snapshot was installed in the meantime, because Raft would treat the older one as the latest.
 func (s *sink) Close() error {
 	check := s.check
 	s.check = nil
@@ -111,7 +113,7 @@ func (s *sink) Cancel() error {
 	)
 }
 
-// Own says that a snapshot, which Create has begun, is of this member's tree. It is not checked.
+// Own marks a sink returned by Snapshots.Create as a local snapshot, which needs no verification.
 func Own(s raft.SnapshotSink) {
 	if own, ok := s.(*sink); ok {
 		own.own = true

@@ -12,38 +12,37 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
 
-// SnapshotsKept is how many good snapshots are kept.
+// SnapshotsKept is the number of intact snapshots to retain.
 const SnapshotsKept = 2
 
-// Snapshots is raft's snapshot store. Its writes are tracked, and a damaged snapshot goes no
-// further: one that is received counts when it was read to its end, one that is sent was read
-// before, and the older ones stay until then. A member whose newest snapshot is damaged takes
-// another one: see Needed.
+// Snapshots is a raft.SnapshotStore that keeps corrupt snapshots from spreading. It verifies each
+// snapshot when it is received and before it is sent, and retains older snapshots until the new one
+// is verified. If the newest snapshot is corrupt, Needed tells the member to take another.
 type Snapshots struct {
 	raft.SnapshotStore
 	c        SnapshotsConfig
-	unusable map[string]bool // what cutOff has found, by ID; constant
+	unusable map[string]bool // IDs returned by findDisconnected; constant
 
 	mu         sync.Mutex
-	damaged    map[string]error // guarded by mu; what is wrong with a snapshot, by ID
-	unrestored string           // guarded by mu; the ID of one that was received, until it is restored
+	damaged    map[string]error // errors of corrupt snapshots by ID; guarded by mu
+	unrestored string           // ID of a received snapshot awaiting restore; guarded by mu
 }
 
-// SnapshotsConfig is what Snapshots are made of.
+// SnapshotsConfig configures a Snapshots store.
 type SnapshotsConfig struct {
 	Disk   *Disk
 	Store  raft.SnapshotStore
-	Log    raft.LogStore // of the member
+	Log    raft.LogStore // the member's Raft log
 	Logger *slog.Logger
-	// Running tells that raft has started. Before that, what is opened is checked as it is
-	// restored.
+	// Running reports whether Raft has started. During startup, Open skips verification because
+	// restoring the snapshot verifies it anyway.
 	Running func() bool
-	// Check reads a snapshot to its end and finds damage; nil: all are taken as they are.
+	// Check verifies a snapshot by reading it to the end. If it is nil, snapshots are not verified.
 	Check func(io.Reader) error
 }
 
-// NewSnapshots returns the snapshots that lead to the end of the log. Error: log or snapshots can't
-// be read.
+// NewSnapshots wraps c.Store, hiding older snapshots from which the log cannot reach the newest
+// one. It fails if the log or the snapshot list cannot be read.
 func NewSnapshots(c SnapshotsConfig) (*Snapshots, error) {
 	cut, err := findDisconnected(c.Store, c.Log)
 	if err != nil {
@@ -57,9 +56,9 @@ type remover interface{ Remove(id string) error }
 
 var _ remover = (*storage.Snapshots)(nil)
 
-// cutOff returns the snapshots from which the log does not lead to the newest one. When raft can't
-// read the newest at its start it takes the next; without what is between, a voter would forget
-// what it has acknowledged.
+// findDisconnected returns the IDs of older snapshots for which the log lacks entries up to the
+// newest snapshot. If Raft cannot read the newest snapshot at startup, it falls back to an older
+// one. Without the entries in between, a voter would lose entries that it has acknowledged.
 func findDisconnected(snapshots raft.SnapshotStore, log raft.LogStore) (map[string]bool, error) {
 	all, err := snapshots.List()
 	if err != nil || len(all) < 2 {
@@ -82,7 +81,7 @@ func findDisconnected(snapshots raft.SnapshotStore, log raft.LogStore) (map[stri
 	return cut, nil
 }
 
-// List returns the snapshots, but for those that are cut off.
+// List returns the snapshots, except those that the log does not connect to the newest one.
 func (s *Snapshots) List() ([]*raft.SnapshotMeta, error) {
 	all, err := s.SnapshotStore.List()
 	return slices.DeleteFunc(
@@ -90,7 +89,8 @@ func (s *Snapshots) List() ([]*raft.SnapshotMeta, error) {
 	), err
 }
 
-// Create begins a snapshot. Raft does so for its own, and for what a leader sends.
+// Create starts a new snapshot. Raft calls it both for local snapshots and for snapshots received
+// from the leader.
 func (s *Snapshots) Create(
 	v raft.SnapshotVersion,
 	index, term uint64,
@@ -116,7 +116,8 @@ func (s *Snapshots) Create(
 	return &sink{SnapshotSink: below, store: s, index: index}, nil
 }
 
-// Open reads a snapshot, to send it or to restore it.
+// Open opens a snapshot to send or restore it. Once Raft is running, it verifies the snapshot
+// first.
 func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if s.c.Running() {
 		if err := s.Check(id); err != nil {
@@ -130,7 +131,8 @@ func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return meta, snapshotReader{r, meta}, nil
 }
 
-// Check reads a snapshot to its end, unless it is known to be damaged, or was read as it came.
+// Check verifies a snapshot by reading it to the end. It skips the read if the snapshot is known to
+// be corrupt or was just verified on receipt.
 func (s *Snapshots) Check(id string) error {
 	s.mu.Lock()
 	known, came := s.damaged[id], s.unrestored == id
@@ -148,8 +150,8 @@ func (s *Snapshots) Check(id string) error {
 	return err
 }
 
-// Spoiled notes that a snapshot can't be read. It is never sent, and goes when there is a newer
-// one.
+// Spoiled marks a snapshot as corrupt. It is never sent to another member, and is deleted once a
+// newer snapshot exists.
 func (s *Snapshots) Spoiled(id string, why error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -163,7 +165,7 @@ func (s *Snapshots) Spoiled(id string, why error) {
 	}
 }
 
-// Receives reports whether a received snapshot is yet to be restored.
+// Receives reports whether a snapshot from the leader has been stored but not yet restored.
 func (s *Snapshots) Receives() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -176,7 +178,7 @@ func (s *Snapshots) isCorrupt(id string) bool {
 	return s.damaged[id] != nil
 }
 
-// Needed reports whether the newest snapshot is damaged: another one must be taken.
+// Needed reports whether the member must take a new snapshot because its newest one is corrupt.
 func (s *Snapshots) Needed() bool {
 	s.mu.Lock()
 	some := len(s.damaged) > 0
@@ -188,15 +190,16 @@ func (s *Snapshots) Needed() bool {
 	return err == nil && len(all) > 0 && s.isCorrupt(all[0].ID)
 }
 
-// received notes that a snapshot was received whole.
+// setUnrestored records the ID of a snapshot that was received completely and awaits its restore.
 func (s *Snapshots) setUnrestored(id string) {
 	s.mu.Lock()
 	s.unrestored = id
 	s.mu.Unlock()
 }
 
-// Restored notes that raft has restored a snapshot that was received, or could not. A snapshot that
-// could not be restored goes: what was there before still counts.
+// Restored records whether Raft succeeded in restoring a received snapshot. On success, old
+// snapshots are deleted. On failure, the received snapshot is deleted and the previous ones remain
+// valid.
 func (s *Snapshots) Restored(id string, ok bool) {
 	s.setUnrestored("")
 	store, removes := s.SnapshotStore.(remover)
@@ -211,15 +214,16 @@ func (s *Snapshots) Restored(id string, ok bool) {
 	}
 }
 
-// reap removes the snapshots beyond those that are kept.
+// reap deletes all but the newest SnapshotsKept intact snapshots.
 func (s *Snapshots) reap() { s.Keep(SnapshotsKept) }
 
-// Keep removes all but the newest n good snapshots, and the damaged ones that a newer one replaces.
+// Keep deletes all but the newest n intact snapshots, and any corrupt snapshot that is older than
+// an intact one.
 func (s *Snapshots) Keep(n int) {
 	store, ok := s.SnapshotStore.(remover)
 	all, err := s.SnapshotStore.List()
 	if err != nil || !ok {
-		return // the store removes them itself when there are more
+		return // the store applies its own retention limit
 	}
 	good := 0
 	for _, m := range all {
@@ -237,13 +241,14 @@ func (s *Snapshots) Keep(n int) {
 	}
 }
 
-// snapshotReader reads a snapshot, and has its metadata.
+// snapshotReader is an open snapshot together with its metadata.
 type snapshotReader struct {
 	io.ReadCloser
 	meta *raft.SnapshotMeta
 }
 
-// MetaOf returns the metadata of the snapshot that raft restores; nil: not known.
+// MetaOf returns the metadata of the snapshot that Raft passes to FSM.Restore as r, or nil if it is
+// unknown.
 func MetaOf(r io.ReadCloser) *raft.SnapshotMeta {
 	for {
 		switch x := r.(type) {

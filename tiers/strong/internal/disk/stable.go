@@ -7,24 +7,24 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// CurrentTermKey is where raft keeps its term.
+// CurrentTermKey is the stable store key under which Raft saves its current term.
 var CurrentTermKey = []byte("CurrentTerm")
 
-// Stable is raft's stable store over one that may fail or hang.
+// Stable is a raft.StableStore whose writes are monitored by Disk.
 type Stable struct {
 	raft.StableStore
 	Disk *Disk
 }
 
-// Set sets a value.
+// Set implements raft.StableStore.
 func (s Stable) Set(key, value []byte) error {
 	return s.Disk.Do(OfStable, false, func(*Flight) error { return s.StableStore.Set(key, value) })
 }
 
-// SetUint64 sets a number. Raft panics when it can't set its term, so that is tried until it
-// succeeds: a member that can't write takes part in no election. Once the disk is closed it returns
-// nil instead: of a term that is not noted no vote is noted either, and a vote that is not noted is
-// not given.
+// SetUint64 implements raft.StableStore. Raft panics if it cannot save its term, so that write is
+// retried until it succeeds, and the member takes no part in elections meanwhile. After Disk.Close,
+// SetUint64 gives up and returns nil. This is safe because a member that cannot save its term
+// cannot save a vote either, and Raft grants no vote that it has not saved.
 func (s Stable) SetUint64(key []byte, value uint64) error {
 	for {
 		err := s.Disk.Do(

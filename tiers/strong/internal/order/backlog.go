@@ -13,71 +13,78 @@ import (
 )
 
 const (
-	// ahead is for how long the log may have work from this member before other writes wait here.
-	// Urgent ones then wait for about as long, and the log is never idle.
+	// targetDelay is how much work, measured in commit time, this member may have in flight before
+	// further writes wait in the backlog. It keeps the log busy while limiting the delay of urgent
+	// writes to about the same time.
 	targetDelay = 100 * time.Millisecond
-	// leastAhead is what may be under way in any case. As it is the same for all members, their
-	// parts become equal.
+	// minWindow is the cost that may always be in flight. It is the same on all members, so their
+	// shares of the log converge.
 	minWindow = 256 << 10
-	// firstAhead may be under way until it is known how much is committed in a second.
+	// initialWindow is the window that applies until the commit rate has been measured.
 	initialWindow = 2 << 20
-	// txnCost is what a txn takes of the log besides its bytes, as if it had so many more.
+	// txnCost is the fixed overhead of a transaction, expressed in bytes.
 	txnCost = 512
-	// turnCost is what a session may let go in a turn. What costs more takes several turns, so that
-	// little writes don't wait for large ones of all others.
+	// quantum is the cost that a session earns per round-robin turn. A larger transaction needs
+	// several turns, so small writes do not wait behind the large writes of all other sessions.
 	quantum = 16 << 10
-	// leastShare of what is committed are writes that had to wait, however many urgent ones there
-	// are: one in so many.
+	// minShare prevents starvation by urgent writes: at least 1/minShare of the committed cost goes
+	// to writes from the backlog.
 	minShare = 5
 
-	// mostWait is how long a txn waits here that can wait elsewhere: see tiers.Txn.Waits.
+	// maxRetryableWait is how long a transaction stays in the backlog if its caller can wait and
+	// retry by itself; see tiers.Txn.Waits.
 	maxRetryableWait = time.Second
 )
 
-// costOf is what a txn of that size takes of the log.
+// costOf returns the cost of a transaction of size bytes, in the unit of the backlog's window.
 func costOf(size int) int64 { return int64(size) + txnCost }
 
-// Backlog keeps txns back while the log has enough to do, so that urgent ones need not wait behind
-// them: neither here nor at the leader. What waits here has no number yet.
+// Backlog applies backpressure. It delays transactions while the log is saturated, so that urgent
+// transactions do not queue behind them on this member or on the leader. Delayed transactions have
+// no sequence number yet.
 //
-// The order of a session stays: behind a txn that waits, all that its client asks waits too.
-// Sessions take turns, and so do txns without a session. Its methods may be called concurrently.
+// Order within a session is preserved: once one of its transactions is delayed, its later requests
+// wait too. Sessions are served round-robin, and each transaction without a session counts as its
+// own session. A Backlog is safe for concurrent use.
 type Backlog struct {
 	outbox *Outbox
-	// patience is how long nothing may be answered: then all go on, and are told why by the outbox.
-	// Constant, as is distance, the time to a majority and back.
+	// stallTimeout is how long the backlog waits without any transaction completing. It then
+	// releases everything to the outbox, which reports the outage. quorumRTT returns the round-trip
+	// time to a quorum. Both fields are constant.
 	stallTimeout time.Duration
 	quorumRTT    func() time.Duration
-	narrow       bool // constant: see Narrow
+	narrow       bool // constant; see Narrow
 	wake         notify.Signal
 
-	busy      atomic.Bool  // something waits. Written under mu
-	window    atomic.Int64 // the cost that may be under way. Written by Run
-	saturated atomic.Bool  // there was enough to do when Run last looked. Likewise
+	busy      atomic.Bool  // the backlog is not empty; written under mu
+	window    atomic.Int64 // cost that may be in flight; written by Run
+	saturated atomic.Bool  // the log was saturated at the last check; written by Run
 
 	mu     sync.Mutex
-	queues map[tiers.SessionID]*sessionQueue // of sessions; guarded by mu, as all below
-	turns  []*sessionQueue                   // all lines; the next one first. Only Run takes any out
-	last   uint64                            // the number of the last call that had to wait
+	queues map[tiers.SessionID]*sessionQueue // by session; mu guards this and all following fields
+	// all queues in round-robin order; only Run removes any
+	turns  []*sessionQueue
+	last   uint64 // sequence number of the last delayed call
 	count  Waiting
 	closed bool
 
-	answered     int64     // the cost of all that had been answered when Run last looked
-	lastProgress time.Time // when that has grown last, or something began to wait
-	due          int64     // when so much is answered, the next txn may go in any case
-	rate         float64   // the cost that is committed in a second; 0: not known
-	since        time.Time // from when on it is measured; zero: it is not
-	from         int64     // what had been answered then
+	answered     int64     // total completed cost at the last check
+	lastProgress time.Time // when answered last grew or the backlog became non-empty
+	due          int64     // value of answered at which a release is due despite the window
+	rate         float64   // committed cost per second; 0 if unknown
+	since        time.Time // start of the rate sample; zero if none is in progress
+	from         int64     // value of answered at the start of the sample
 }
 
-// Waiting counts the txns that wait for their turn now, and those that were refused since the start
-// as they have waited for too long.
+// Waiting holds backpressure statistics. Writes is the number of transactions that are currently
+// delayed, and Refused is the number rejected since startup because they waited too long.
 type Waiting struct {
 	Writes  int
 	Refused int64
 }
 
-// NewBacklog returns an empty one, in front of o.
+// NewBacklog returns an empty backlog that feeds o. patience is the stall timeout, and distance
+// returns the round-trip time to a quorum.
 func NewBacklog(o *Outbox, patience time.Duration, distance func() time.Duration) *Backlog {
 	b := &Backlog{
 		outbox: o, stallTimeout: patience, quorumRTT: distance, wake: notify.NewSignal(),
@@ -94,7 +101,8 @@ func (b *Backlog) Narrow() {
 	b.window.Store(1)
 }
 
-// Pass tells whether a txn of that size may go now, whatever it is. If so, it is counted.
+// Pass reports whether a transaction of size bytes may bypass the backlog, because the backlog is
+// empty and the window is open. If so, it counts the transaction as in flight.
 func (b *Backlog) Pass(size int) bool {
 	if b.busy.Load() {
 		return false
@@ -106,18 +114,19 @@ func (b *Backlog) Pass(size int) bool {
 	return false
 }
 
-// Count notes that a txn of that size goes into the outbox next. It returns the cost of all that
-// was under way.
+// Count counts a transaction of size bytes as in flight before it is added to the outbox. It
+// returns the cost that was in flight before.
 func (b *Backlog) Count(size int) int64 {
 	cost := costOf(size)
 	return b.outbox.given.Add(cost) - cost - b.outbox.done.Load()
 }
 
-// Busy tells whether anything waits.
+// Busy reports whether any request is waiting in the backlog.
 func (b *Backlog) Busy() bool { return b.busy.Load() }
 
-// Submit keeps a txn back, and calls run in its turn, or refuse. It returns nil if it may go at
-// once: the caller then does what run would.
+// Submit delays a transaction. The backlog later calls run when it is the transaction's turn, or
+// refuse if it has waited too long. Submit returns nil if the transaction need not wait, in which
+// case the caller must submit it directly.
 func (b *Backlog) Submit(
 	txn *tiers.Txn, size int, urgent bool,
 	run func() *tiers.Pending, refuse func(why error) *tiers.Pending,
@@ -155,7 +164,8 @@ func (b *Backlog) Submit(
 	return b.hold(l, h)
 }
 
-// Follow makes a tiers.Tier's Follow when what q comes behind has left the backlog.
+// Follow calls follow once the requests that precede the read q have left the backlog. It
+// implements the backlog's part of tiers.Tier.Follow.
 func (b *Backlog) Follow(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 	follow func(context.Context, tiers.Query, *tiers.Pending) *tiers.Pending,
@@ -179,7 +189,7 @@ func (b *Backlog) Follow(
 	return p
 }
 
-// hold adds a call to a line. Callers hold mu.
+// hold appends a call to a session's queue. The caller must hold b.mu.
 func (b *Backlog) hold(l *sessionQueue, h *heldCall) *tiers.Pending {
 	b.last++
 	h.queue, h.number, h.answer = l, b.last, new(tiers.Pending)
@@ -188,7 +198,7 @@ func (b *Backlog) hold(l *sessionQueue, h *heldCall) *tiers.Pending {
 	return h.answer
 }
 
-// Holds tells whether a txn of the session waits.
+// Holds reports whether the session has a transaction waiting in the backlog.
 func (b *Backlog) Holds(session tiers.SessionID) bool {
 	if !b.busy.Load() {
 		return false
@@ -198,14 +208,15 @@ func (b *Backlog) Holds(session tiers.SessionID) bool {
 	return b.queues[session] != nil
 }
 
-// Given returns the number of the last call that had to wait.
+// Given returns the sequence number of the most recent call that entered the backlog, for use with
+// Passed.
 func (b *Backlog) Given() uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.last
 }
 
-// Passed reports whether no call up to n waits any more.
+// Passed reports whether all calls with sequence numbers up to n have left the backlog.
 func (b *Backlog) Passed(n uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -217,22 +228,22 @@ func (b *Backlog) Passed(n uint64) bool {
 	return true
 }
 
-// Waiting tells what waits.
+// Waiting returns the current backpressure statistics.
 func (b *Backlog) Waiting() Waiting {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.count
 }
 
-// Close has all that waits go on: the outbox, which is closed, refuses it. Nothing waits any more.
-// To be called before Run's ctx ends.
+// Close disables the backlog and releases all delayed calls to the outbox, which must already be
+// closed and so rejects them. Close must be called before the context of Run is canceled.
 func (b *Backlog) Close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.closed = true
 }
 
-// Run lets go what waits, in turn, until ctx ends.
+// Run releases delayed calls in round-robin order as the window allows, until ctx is canceled.
 func (b *Backlog) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		now := time.Now()
@@ -251,7 +262,7 @@ func (b *Backlog) Run(ctx context.Context) {
 	b.release(time.Now())
 }
 
-// Answered notes that txns were answered.
+// Answered tells the backlog that transactions have completed, which may have opened the window.
 func (b *Backlog) Answered() {
 	if b.saturated.Load() || b.outbox.inFlightCost() >= minWindow {
 		b.signal()
@@ -262,8 +273,8 @@ func (b *Backlog) signal() {
 	b.wake.Set()
 }
 
-// look finds out how much is committed in a second, while there is enough to do, and so how much
-// may be under way.
+// updateWindow measures the commit rate while the log is saturated, and derives from it the cost
+// that may be in flight.
 func (b *Backlog) updateWindow(now time.Time, distance time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -275,9 +286,9 @@ func (b *Backlog) updateWindow(now time.Time, distance time.Duration) {
 		b.lastProgress = now
 	}
 	switch took := now.Sub(b.since); {
-	case !enough: // the log may be idle
+	case !enough: // the log may be idle, so the rate would be too low
 		b.since = time.Time{}
-	case !more || b.narrow: // answers come many at a time: it is measured from some to others
+	case !more || b.narrow: // results come in bursts, so sample from burst to burst
 	case b.since.IsZero():
 		b.since, b.from = now, done
 	case took >= targetDelay:
@@ -290,14 +301,15 @@ func (b *Backlog) updateWindow(now time.Time, distance time.Duration) {
 	}
 }
 
-// hasRoom tells whether the next txn that waits may go. Callers hold mu.
+// canRelease reports whether the next delayed transaction may enter the outbox. The caller must
+// hold b.mu.
 func (b *Backlog) canRelease(now time.Time) bool {
 	return b.closed || b.outbox.inFlightCost() < b.window.Load() || b.outbox.done.Load() >= b.due ||
 		now.Sub(b.lastProgress) > b.stallTimeout
 }
 
-// letGo lets go what may go now: the txns whose turn it is, each with what follows it and costs
-// nothing.
+// release submits delayed transactions in round-robin order while the window allows. Each one is
+// followed by the reads and urgent transactions that were queued directly behind it.
 func (b *Backlog) release(now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -327,8 +339,9 @@ func (b *Backlog) release(now time.Time) {
 	b.busy.Store(false)
 }
 
-// next makes the first call of a line. Callers hold mu, which is free meanwhile: what comes then
-// still waits behind that call.
+// runFirst runs and removes the first call in l. The caller must hold b.mu, which is released
+// during the call. The call stays in the queue until it returns, so that new requests of the
+// session cannot overtake it.
 func (b *Backlog) runFirst(l *sessionQueue) {
 	h := l.calls[0]
 	if run := h.run; run != nil {
@@ -341,7 +354,7 @@ func (b *Backlog) runFirst(l *sessionQueue) {
 	l.calls[0], l.calls = nil, l.calls[1:]
 }
 
-// end ends the wait of a call. Callers hold mu.
+// end marks a call as no longer waiting and stops its timeout. The caller must hold b.mu.
 func (b *Backlog) end(h *heldCall) {
 	if h.cost > 0 {
 		b.count.Writes--
@@ -352,36 +365,38 @@ func (b *Backlog) end(h *heldCall) {
 	h.run, h.refuse, h.cost = nil, nil, 0
 }
 
-// line has the calls of one session that wait, in their order; or a txn without a session, and what
-// follows it. It is never empty while it is one of Backlog.turns.
+// sessionQueue holds the delayed calls of one session in order. A transaction without a session
+// gets its own queue, together with the reads that follow it. A queue in Backlog.turns is never
+// empty.
 type sessionQueue struct {
 	session tiers.SessionID
 	calls   []*heldCall // guarded by Backlog.mu
-	credit  int64       // of the cost of the first one, by turns that it had; likewise
+	credit  int64       // cost earned so far toward the first call; guarded by Backlog.mu
 }
 
-// held is a call that waits, or has waited.
+// heldCall is a transaction or read that is, or was, delayed in the backlog.
 type heldCall struct {
 	backlog *Backlog
 	number  uint64
-	answer  *tiers.Pending                // what the caller has
-	in      atomic.Pointer[tiers.Pending] // that of run or refuse; nil before
-	timeout *time.Timer                   // refuses it; nil: it may wait for as long as it takes
+	answer  *tiers.Pending                // returned to the caller
+	in      atomic.Pointer[tiers.Pending] // result of run or refuse; nil until then
+	timeout *time.Timer                   // rejects the call; nil if it may wait indefinitely
 
-	// Guarded by Backlog.mu.
-	queue  *sessionQueue                  // nil: nothing needs to wait behind it
-	cost   int64                          // 0: it goes with the call before it
-	run    func() *tiers.Pending          // nil: it waits no more
-	refuse func(why error) *tiers.Pending // nil also for a read
+	// The following fields are guarded by Backlog.mu.
+	queue  *sessionQueue                  // nil once later calls need not wait for this one
+	cost   int64                          // 0 if it is released with the previous call
+	run    func() *tiers.Pending          // nil once the call is no longer waiting
+	refuse func(why error) *tiers.Pending // like run, but always nil for a read
 }
 
-// goOn passes the answer on when it comes.
+// forward completes the caller's Pending with the result of in once that is available.
 func (h *heldCall) forward(in *tiers.Pending) {
 	h.in.Store(in)
 	in.Then(func(r tiers.Receipt, err error) { h.answer.Complete(r, err) })
 }
 
-// WriteID returns the id of a txn; zero: it still waits. A [tiers.Pending] asks for it.
+// WriteID returns the ID of the transaction, or zero while it is still in the backlog. It is called
+// by [tiers.Pending].
 func (h *heldCall) WriteID() (id tiers.WriteID) {
 	if in := h.in.Load(); in != nil {
 		id = in.Write()
@@ -389,8 +404,9 @@ func (h *heldCall) WriteID() (id tiers.WriteID) {
 	return id
 }
 
-// Withdraw refuses a txn that still waits, as it is late, or as its caller waits no more: then
-// cause says why. It returns false for others. A [tiers.Pending] calls it.
+// Withdraw rejects a transaction that is still in the backlog, because it timed out or because its
+// caller canceled it with cause. It returns false for reads and for transactions that have been
+// released. It is called by [tiers.Pending].
 func (h *heldCall) Withdraw(cause error) bool {
 	b := h.backlog
 	b.mu.Lock()
@@ -403,7 +419,7 @@ func (h *heldCall) Withdraw(cause error) bool {
 	h.queue = nil
 	b.count.Refused++
 	b.mu.Unlock()
-	// Not all at once shall come again.
+	// Add jitter so that rejected clients do not all retry at the same time.
 	why := error(&tiers.LimitedError{After: maxRetryableWait/2 + rand.N(maxRetryableWait)})
 	if cause != nil {
 		why = fmt.Errorf("%w: %w", why, cause)

@@ -1,5 +1,6 @@
-// Package order keeps the order of what a member was asked, and of what a leader was sent.
+// Package order holds the queues that order requests on their way into the Raft log.
 //
-// The Outbox has a member's unanswered txns, numbered, and the reads placed between them. The Queue
-// has what all members have sent to their leader, and packs it into entries of the log.
+// On the member that receives a request, the Backlog delays transactions under overload, and the
+// Outbox numbers pending transactions and orders reads between them. On the leader, the Queue
+// collects the batches from all members and packs them into log entries.
 package order

@@ -3,33 +3,35 @@ package order
 import "time"
 
 const (
-	// gatherTxns share an entry well enough: more need not be waited for.
+	// gatherTxns is the batch size at which an entry stops waiting for more transactions.
 	gatherTxns = 64
-	// gatherTime is the longest that an entry waits for more while none is in flight.
+	// gatherTime is the longest that an entry waits for more transactions while no entry is in
+	// flight.
 	gatherTime = time.Millisecond
-	// gatherMisses in a row show that callers that wrote together do so no more.
+	// gatherMisses is the number of consecutive smaller entries after which a larger one is no
+	// longer expected.
 	gatherMisses = 5
 )
 
-// groupCommit decides how long an entry waits for txns that usually come together, though nothing
-// is in flight. Callers whose txns share an entry go on when it is committed: a lock's last holder
-// asks for it again while the next one, which has to look first, gives it back. If the first of
-// them had an entry of its own, the others would wait for that one, then for theirs; and an entry
-// costs every member about a millisecond of work. It is the queue's, under its lock.
+// groupCommit decides how long to delay an entry, while none is in flight, for transactions that
+// usually arrive together. Clients whose transactions shared an entry resume together when it
+// commits, and tend to write again at nearly the same time, as the contenders for a lock do. If the
+// first of them got its own entry, the others would wait for two commits, and each entry costs
+// every member about a millisecond of CPU time. It is guarded by Queue.mu.
 type groupCommit struct {
-	lastProposal time.Time // when the last entry went
-	// From then until an entry was committed, the last time; less than an entry takes where several
-	// are in flight.
+	lastProposal time.Time // when the last entry was proposed
+	// commitLatency is the most recent time from a proposal to the next commit. It underestimates
+	// the latency of an entry when several are in flight.
 	commitLatency time.Duration
-	round         int // txns of the last entry, and those that came while it was in flight
-	earlierRound  int // of an earlier round, that may come again; 0: none
-	misses        int // rounds since then that were smaller
+	round         int // transactions in the last entry, plus those that arrived during it
+	earlierRound  int // size of an earlier, larger round that may recur; 0 if none
+	misses        int // number of smaller rounds since earlierRound
 }
 
-// expected returns how many txns will probably come together.
+// expected returns how many transactions are likely to arrive together.
 func (g *groupCommit) expected() int { return max(g.round, g.earlierRound) }
 
-// goes notes that an entry with so many txns is proposed.
+// proposed records that an entry with txns transactions is being proposed.
 func (g *groupCommit) proposed(txns int, now time.Time) {
 	if e := g.expected(); txns < e && g.misses+1 < gatherMisses {
 		g.earlierRound = e
@@ -40,14 +42,14 @@ func (g *groupCommit) proposed(txns int, now time.Time) {
 	g.round, g.lastProposal = txns, now
 }
 
-// missed notes txns that came while an entry was in flight.
+// arrivedLate records transactions that arrived while an entry was in flight.
 func (g *groupCommit) arrivedLate(txns int) { g.round += txns }
 
-// landed notes that the entry in flight is committed.
+// committed records that the entry in flight has committed.
 func (g *groupCommit) committed(now time.Time) { g.commitLatency = now.Sub(g.lastProposal) }
 
-// wait returns how much longer the next entry waits, which has txns since then. That is never more
-// than an entry takes.
+// wait returns how much longer to delay the next entry, which has txns transactions, the oldest of
+// which arrived at since. The total delay never exceeds the commit latency.
 func (g *groupCommit) wait(txns int, since, now time.Time) time.Duration {
 	if txns >= min(g.expected(), gatherTxns) {
 		return 0

@@ -10,54 +10,57 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// What one batch to the leader, and one raft entry, may hold at most; a single txn may be larger.
+// MaxBatchTxns and MaxBatchBytes limit a batch that is forwarded to the leader, and are the target
+// size of a Raft entry. A single transaction may exceed MaxBatchBytes.
 const (
 	MaxBatchTxns  = 4096
 	MaxBatchBytes = 1 << 20
 )
 
-// Outbox keeps the order of what a member was asked: its unanswered txns, numbered, and the reads
-// placed between them. Its methods may be called concurrently.
+// Outbox holds a member's pending transactions, numbered in submission order, and the reads that
+// are ordered between them. It is safe for concurrent use.
 type Outbox struct {
 	mu   sync.Mutex
-	txns []Txn  // guarded by mu; unanswered, ascending numbers without gaps
-	buf  []Txn  // guarded by mu; empty; all memory of own
-	next uint64 // guarded by mu; the number of the next txn
-	// Guarded by mu; the number of each session's last txn in own.
+	txns []Txn  // pending transactions, numbered consecutively; guarded by mu
+	buf  []Txn  // empty slice over the backing array of txns; guarded by mu
+	next uint64 // number of the next transaction; guarded by mu
+	// last maps each session to the number of its last pending transaction. It is guarded by mu.
 	last     map[tiers.SessionID]uint64
-	cursor   uint64 // guarded by mu; the number from which the sender goes on
-	answered uint64 // guarded by mu; the last number applied here
-	closed   error  // guarded by mu; why nothing is accepted any more
-	// behind has the local reads that wait for the txn with that number. Guarded by mu.
+	cursor   uint64 // number of the next transaction to send; guarded by mu
+	answered uint64 // number of the last applied transaction; guarded by mu
+	closed   error  // the error passed to Close; guarded by mu
+	// readsAfter maps a transaction number to the reads that run once it is applied. It is guarded
+	// by mu.
 	readsAfter map[uint64][]*Read
-	// linear has the linearizable reads that still wait for their round, in the order they came.
-	// Guarded by mu.
+	// linear holds the linearizable reads that await a ReadIndex round, in arrival order. It is
+	// guarded by mu.
 	linear []*Read
 
-	// Applying is held while an own txn is applied with the reads placed right before it, and while
-	// reads that had their read round are run: so a placed read sees no txn that was submitted
-	// after it. Taken before mu.
+	// Applying ensures that a read never sees a transaction that this member submitted after it. It
+	// is held while a local transaction is applied together with the reads ordered just before it,
+	// and while reads run after their ReadIndex round. It is acquired before mu.
 	Applying sync.Mutex
 
-	// wake tells the sender that there is something to do; capacity 1.
+	// wake signals the sender that there may be transactions to send.
 	wake notify.Signal
 
-	// The costs of all txns that were given to it, and of those that have left it; see Backlog.
+	// given and done are the total cost of the transactions that have entered and left the outbox.
+	// Backlog uses the difference as the cost in flight.
 	given, done atomic.Int64
 }
 
-// Txn is a txn that waits for its answer.
+// Txn is a transaction in the outbox that has not been applied yet.
 type Txn struct {
 	number  uint64
-	size    int // about, in bytes
+	size    int // estimated size in bytes
 	Txn     tiers.Txn
 	Pending *tiers.Pending
 
 	queuedAt time.Time
-	sentAt   time.Time // zero: not yet
+	sentAt   time.Time // zero if it has never been sent
 }
 
-// NewOutbox returns an empty one.
+// NewOutbox returns an empty outbox whose first transaction gets number 1.
 func NewOutbox() *Outbox {
 	return &Outbox{
 		next: 1, cursor: 1, last: make(map[tiers.SessionID]uint64),
@@ -65,7 +68,7 @@ func NewOutbox() *Outbox {
 	}
 }
 
-// Wake gets a value when there may be something to send.
+// Wake returns a channel that receives a value when there may be transactions to send.
 func (o *Outbox) Wake() <-chan struct{} { return o.wake }
 
 // Signal wakes the sender.
@@ -73,7 +76,8 @@ func (o *Outbox) Signal() {
 	o.wake.Set()
 }
 
-// Add queues txn and returns its Pending, which is named after from if that has a number yet.
+// Add queues txn and returns a Pending for its result. The Pending has a write ID only if from has
+// a member number, which requires the member to be registered.
 func (o *Outbox) Add(txn tiers.Txn, size int, now time.Time, from tree.Origin) *tiers.Pending {
 	o.mu.Lock()
 	if o.closed != nil {
@@ -96,8 +100,9 @@ func (o *Outbox) Add(txn tiers.Txn, size int, now time.Time, from tree.Origin) *
 	return p
 }
 
-// push appends to own, whose beginning moves on with the answers. At the end of its memory it goes
-// on in front, or in other memory if that has become too small or much too big. Callers hold mu.
+// push appends x to o.txns, which slides through its backing array as transactions complete. When
+// it reaches the end, push moves it back to the front, or reallocates the array if that is too
+// small or far too large. The caller must hold o.mu.
 func (o *Outbox) push(x Txn) {
 	if n := len(o.txns); n == cap(o.txns) {
 		left := o.txns
@@ -112,10 +117,11 @@ func (o *Outbox) push(x Txn) {
 	o.txns = append(o.txns, x)
 }
 
-// underWay is the cost of what has no answer yet.
+// inFlightCost returns the total cost of the pending transactions.
 func (o *Outbox) inFlightCost() int64 { return o.given.Load() - o.done.Load() }
 
-// leave is called for each txn that leaves own. Callers hold mu.
+// leave updates the accounting for a transaction that is removed from the outbox. The caller must
+// hold o.mu.
 func (o *Outbox) leave(x *Txn) {
 	o.done.Add(costOf(x.size))
 	if o.last[x.Txn.Session] == x.number {
@@ -123,15 +129,16 @@ func (o *Outbox) leave(x *Txn) {
 	}
 }
 
-// Unanswered reports whether a txn of the session waits for its answer.
+// Unanswered reports whether the session has a pending transaction in the outbox.
 func (o *Outbox) Unanswered(id tiers.SessionID) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.last[id] != 0
 }
 
-// Answer removes own txn n and everything before it. It returns the Pending of n, if it still
-// waits, and the local reads placed behind it, claimed for the caller to run.
+// Answer removes transaction n, which has been applied, and all earlier ones. It returns the
+// Pending of n, or nil if n was no longer queued, and the reads that were waiting for n. The caller
+// must run those reads.
 func (o *Outbox) Answer(n uint64) (p *tiers.Pending, reads []*Read) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -154,7 +161,7 @@ func (o *Outbox) Answer(n uint64) (p *tiers.Pending, reads []*Read) {
 	return p, reads
 }
 
-// Rewind makes the sender begin again at the oldest unanswered txn.
+// Rewind makes the sender resend all pending transactions, starting with the oldest.
 func (o *Outbox) Rewind() {
 	o.mu.Lock()
 	o.cursor = o.answered + 1
@@ -165,7 +172,8 @@ func (o *Outbox) Rewind() {
 	}
 }
 
-// Next returns what is to be sent next, and about how many bytes that is; nil if there is nothing.
+// Next returns the next batch to send to the leader and its estimated size in bytes. It returns nil
+// if all pending transactions have been sent.
 func (o *Outbox) Next(from tree.Origin, now time.Time) (b *tree.Batch, size int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -196,8 +204,8 @@ func (o *Outbox) Next(from tree.Origin, now time.Time) (b *tree.Batch, size int)
 	return b, size
 }
 
-// Unheard reports whether what was sent has had no answer for longer than timeout and its size
-// allow.
+// Unheard reports whether the oldest pending transaction was sent more than timeout ago. The
+// timeout is extended according to the amount of data that was sent.
 func (o *Outbox) Unheard(now time.Time, timeout time.Duration) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -214,9 +222,9 @@ func (o *Outbox) Unheard(now time.Time, timeout time.Duration) bool {
 	return now.Sub(o.txns[0].sentAt) > timeout+Longer(size)
 }
 
-// SkipTo moves past own txns whose answers were lost in a snapshot from the leader: they were
-// decided, but how is not known here. reads waited for them: they are claimed for the caller to
-// run.
+// SkipTo removes the transactions up to n after a snapshot from the leader has covered them. They
+// were applied or rejected, but their results are unknown on this member. SkipTo returns their
+// Pendings and the reads that were waiting for them. The caller must run those reads.
 func (o *Outbox) SkipTo(n uint64) (unknown []*tiers.Pending, reads []*Read) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -236,14 +244,14 @@ func (o *Outbox) SkipTo(n uint64) (unknown []*tiers.Pending, reads []*Read) {
 	return unknown, reads
 }
 
-// Overdue returns what has waited since before t:
+// Overdue returns the requests that were queued before t, for the caller to complete:
 //
-//   - refused were never sent: they are withdrawn, and nothing ever happens to them;
-//   - unknown were sent, and keep their place;
-//   - reads are linearizable reads without an answer, claimed for the caller to fail;
-//   - orphans are local reads that waited for one of those txns, claimed for the caller to run: the
-//     order of answers is kept, and what a txn of unknown outcome will do is not known to them
-//     either.
+//   - refused are transactions that were never sent. They are withdrawn and will never be applied.
+//   - unknown are transactions that were sent. They stay in the outbox and may still be applied.
+//   - reads are linearizable reads, which the caller must fail.
+//   - orphans are local reads that were waiting for one of those transactions. The caller must run
+//     them after completing the transactions, to preserve the order of responses. They may or may
+//     not see a transaction whose outcome is unknown.
 func (o *Outbox) Overdue(t time.Time) (
 	refused []Txn, unknown []*tiers.Pending, reads, orphans []*Read,
 ) {
@@ -277,14 +285,14 @@ func (o *Outbox) Overdue(t time.Time) (
 	return refused, unknown, reads, orphans
 }
 
-// withdraw leaves the number of a txn that was never sent to one that does nothing: its caller was
-// told the number and may ask about it, so no other txn gets it.
+// withdraw replaces a transaction that was never sent with a no-op. Its number cannot be reused,
+// because the client already has the write ID and may query its outcome.
 func (x *Txn) withdraw() {
 	x.Txn, x.Pending = tiers.Txn{Request: tree.Withdrawn}, new(tiers.Pending)
 	x.size = Size(&tiers.Txn{})
 }
 
-// recount finds the last txn of each session again. Callers hold mu.
+// recount rebuilds o.last after transactions were withdrawn. The caller must hold o.mu.
 func (o *Outbox) recount() {
 	clear(o.last)
 	for i := range o.txns {
@@ -294,7 +302,8 @@ func (o *Outbox) recount() {
 	}
 }
 
-// Close refuses everything from now on, with why, and returns what was waiting.
+// Close makes all future requests fail with why. It returns the pending transactions and reads,
+// which the caller must complete.
 func (o *Outbox) Close(why error) (txns []*tiers.Pending, reads []*Read) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -316,14 +325,14 @@ func (o *Outbox) Close(why error) (txns []*tiers.Pending, reads []*Read) {
 	return txns, reads
 }
 
-// Given returns the last number that was given to a txn.
+// Given returns the number of the most recently added transaction.
 func (o *Outbox) Given() uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.next - 1
 }
 
-// Passed reports whether no txn up to n waits any more.
+// Passed reports whether all transactions numbered up to n have left the outbox.
 func (o *Outbox) Passed(n uint64) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -10,42 +10,43 @@ import (
 )
 
 const (
-	// HoldTime is how long a txn waits at most for others, while an entry is in flight. Each entry
-	// costs every member about a millisecond of work whatever is in it; so the next one goes when
-	// the one before is committed, when holdTxns wait, or after HoldTime.
+	// HoldTime is the longest that a transaction waits to be batched with others while an entry is
+	// in flight. Each entry costs every member about a millisecond of CPU time regardless of its
+	// size. The next entry is therefore proposed only when the previous one commits, when holdTxns
+	// transactions are queued, or after HoldTime.
 	HoldTime = 2 * time.Millisecond
 	holdTxns = 1024
-	// maxQueued bounds what a leader holds of txns that are not in its log yet; beyond it members
-	// are told to come again.
+	// maxQueued and maxQueuedBytes limit the transactions that the leader has accepted but not yet
+	// proposed. Beyond these limits, Add returns ErrBusy.
 	maxQueued      = 16 * MaxBatchTxns
 	maxQueuedBytes = 256 << 20
 )
 
-// ErrBusy says that a leader takes no more batches now: the member sends them again.
+// ErrBusy indicates that the leader's proposal queue is full. The member resends the batch later.
 var ErrBusy = errors.New("the leader has too much queued")
 
-// Queue packs what all members sent to this leader into raft entries. Its methods may be called
-// concurrently.
+// Queue collects the batches that members forward to the leader and packs them into Raft entries.
+// It is safe for concurrent use.
 type Queue struct {
 	mu       sync.Mutex
-	queue    []queuedBatch // guarded by mu; in order of arrival
-	queued   int           // guarded by mu; txns in queue
-	bytes    int           // guarded by mu; in queue, about
-	since    time.Time     // guarded by mu; when the oldest in queue came
-	inFlight bool          // guarded by mu; nothing was committed since the last entry went
-	group    groupCommit   // guarded by mu
+	queue    []queuedBatch // in arrival order; mu guards this and the following fields
+	queued   int           // number of transactions in queue
+	bytes    int           // estimated size of queue
+	since    time.Time     // arrival time of the oldest batch
+	inFlight bool          // no entry has committed since the last proposal
+	group    groupCommit
 	wake     notify.Signal
 }
 
 type queuedBatch struct {
 	*tree.Batch
-	size int // bytes, about
+	size int // estimated size in bytes
 }
 
-// NewQueue returns an empty one.
+// NewQueue returns an empty proposal queue.
 func NewQueue() *Queue { return &Queue{wake: notify.NewSignal()} }
 
-// Add takes a batch that a member has sent. Error: ErrBusy.
+// Add queues a batch that a member has forwarded. It returns ErrBusy if the queue is full.
 func (q *Queue) Add(b *tree.Batch) error {
 	size := 0
 	for i := range b.Txns {
@@ -70,7 +71,7 @@ func (q *Queue) Add(b *tree.Batch) error {
 	return nil
 }
 
-// Wake gets a value when there may be something to propose.
+// Wake returns a channel that receives a value when there may be an entry to propose.
 func (q *Queue) Wake() <-chan struct{} { return q.wake }
 
 // Signal wakes the proposer.
@@ -78,7 +79,7 @@ func (q *Queue) Signal() {
 	q.wake.Set()
 }
 
-// Landed notes that an entry is committed, or lost: the next one may go.
+// Landed records that an entry has committed or failed, which allows the next entry to be proposed.
 func (q *Queue) Landed() {
 	q.mu.Lock()
 	if q.inFlight {
@@ -89,7 +90,8 @@ func (q *Queue) Landed() {
 	q.Signal()
 }
 
-// Hold returns how long the next entry still waits for more txns; 0: it goes.
+// Hold returns how much longer the next entry should wait for more transactions, or 0 if it should
+// be proposed now.
 func (q *Queue) Hold(now time.Time) time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -102,15 +104,17 @@ func (q *Queue) Hold(now time.Time) time.Duration {
 	return max(0, HoldTime-now.Sub(q.since))
 }
 
-// Drop empties the queue when the leadership is lost: the members send it to the next leader.
+// Drop empties the queue when this member loses leadership. The members resend their transactions
+// to the next leader.
 func (q *Queue) Drop() {
 	q.mu.Lock()
 	q.queue, q.queued, q.bytes = nil, 0, 0
 	q.mu.Unlock()
 }
 
-// Next returns one entry's worth, of about size bytes: at most twice MaxBatchBytes, or a single
-// batch that is larger, as its txn is. nil: there is nothing.
+// Next removes batches from the queue and returns them as one entry, with its estimated size in
+// bytes. The size is at most twice MaxBatchBytes, unless a single transaction is larger. Next
+// returns nil if the queue is empty.
 func (q *Queue) Next() (e *tree.Entry, size int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -7,25 +7,26 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// Read is a linearizable or a local read that waits at its place between the own txns.
+// Read is a linearizable or local read that is ordered between this member's transactions. Exactly
+// one goroutine claims a Read, and must then complete it.
 type Read struct {
 	Query    tiers.Query
 	Pending  tiers.Pending
-	After    uint64 // own txn that must be applied first; set by the caller, from PlaceOf
+	After    uint64 // transaction that must be applied first; the caller sets it from PlaceOf
 	QueuedAt time.Time
 
-	// Shown: it is answered in read-only mode, and its View tells its age. Guarded by Outbox.mu
-	// until it is claimed.
+	// Shown means that the read is served in read-only mode, without a ReadIndex round, and reports
+	// its staleness. It is guarded by Outbox.mu until the read is claimed.
 	Shown bool
 
-	before uint64 // own txns with greater numbers must not be applied yet
-	taken  bool   // guarded by Outbox.mu; it is claimed
+	before uint64 // the read must not see transactions with higher numbers
+	taken  bool   // the read has been claimed; guarded by Outbox.mu
 }
 
-// PlaceOf returns what a Follow behind p for a session (0: nobody's) waits for: the number of the
-// own txn (0: nothing), and whether p is itself a read that still waits, which the new one must not
-// overtake. A p that was answered at once has no place of its own; then the new one is behind all
-// that the session has unanswered.
+// PlaceOf returns the number of the transaction that a new read must wait for in order to follow
+// the request p, or 0 if it need not wait. read is true if p is itself a pending linearizable read,
+// which the new read must not overtake. If p is nil or has already completed, the new read follows
+// the last pending transaction of session, unless session is 0.
 func (o *Outbox) PlaceOf(p *tiers.Pending, session tiers.SessionID) (number uint64, read bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -37,38 +38,39 @@ func (o *Outbox) PlaceOf(p *tiers.Pending, session tiers.SessionID) (number uint
 		return 0, false
 	}
 	if _, _, told := o.txns[n-o.txns[0].number].Pending.Result(); told {
-		return 0, false // that its outcome is unknown
+		return 0, false // it has already failed with an unknown outcome
 	}
 	return n, false
 }
 
-// Reached reports whether a local read behind p for a session can be answered at once; see PlaceOf.
-// Error: what Close was told.
+// Reached reports whether a local read that follows p in the given session can run immediately (see
+// PlaceOf). After Close, it returns the error that was passed to Close.
 func (o *Outbox) Reached(p *tiers.Pending, session tiers.SessionID) (bool, error) {
 	if p != nil && !p.Answered() {
 		return false, nil
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	// An answered p may be a txn whose outcome is unknown, and that is still under way.
+	// A completed p may have failed with an unknown outcome and still be pending in the outbox.
 	return o.closed != nil || len(o.txns) == 0 ||
 		p == nil && (session == 0 || o.last[session] == 0), o.closed
 }
 
-// What stands at a place of the outbox. The Number of a [tiers.Place] is that of an own txn, and
-// one of these.
+// These are the kinds of requests in the outbox. The Number of a [tiers.Place] encodes a
+// transaction number together with one of these kinds.
 const (
-	placeTxn   = iota // that txn
-	placeLocal        // a local read that waits for it
-	placeRound        // a linearizable read that waits for its round, and for that txn
-	placeKinds        // how many there are
+	placeTxn   = iota // the transaction itself
+	placeLocal        // a local read that waits for the transaction
+	placeRound        // a linearizable read that also waits for a ReadIndex round
+	placeKinds        // number of kinds
 )
 
 func (o *Outbox) placeAt(number, kind uint64) tiers.Place {
 	return tiers.Place{Order: o, Number: number*placeKinds + kind}
 }
 
-// find returns what a Follow behind p waits for: see PlaceOf. Callers hold mu.
+// find returns the position of p in the outbox, with the same results as PlaceOf. found is false if
+// p is not pending there. The caller must hold o.mu.
 func (o *Outbox) find(p *tiers.Pending) (number uint64, read, found bool) {
 	if p == nil {
 		return 0, false, false
@@ -96,8 +98,8 @@ func (o *Outbox) find(p *tiers.Pending) (number uint64, read, found bool) {
 	return number, false, true
 }
 
-// FollowLocal places a local read. waits is false when there is nothing to wait for: its caller
-// runs it.
+// FollowLocal queues a local read to run after transaction f.After. If that transaction is already
+// applied, waits is false and the caller must run the read itself.
 func (o *Outbox) FollowLocal(f *Read) (waits bool, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -112,7 +114,8 @@ func (o *Outbox) FollowLocal(f *Read) (waits bool, err error) {
 	return true, nil
 }
 
-// FollowLinear places a linearizable read, behind f.After and before all txns to come.
+// FollowLinear queues a linearizable read. It is ordered after transaction f.After and before all
+// transactions that are added later.
 func (o *Outbox) FollowLinear(f *Read) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -125,15 +128,17 @@ func (o *Outbox) FollowLinear(f *Read) error {
 	return nil
 }
 
-// Take claims a linearizable read for the caller to run or fail: only the first call gets true.
+// Take claims a linearizable read, which the caller must then run or fail. It returns false if the
+// read was already claimed.
 func (o *Outbox) Take(f *Read) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.claim(f)
 }
 
-// TakeDue claims those linearizable reads whose txn is applied, for the caller to run, and appends
-// them to due. The others are run with the answer to theirs.
+// TakeDue claims the reads in fs whose preceding transaction has been applied, and appends them to
+// due for the caller to run. The other unclaimed reads are deferred until Answer is called for
+// their transaction.
 func (o *Outbox) TakeDue(due, fs []*Read) []*Read {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -151,14 +156,15 @@ func (o *Outbox) TakeDue(due, fs []*Read) []*Read {
 	return due
 }
 
-// TakeUnlessShown is Take, but for a read that needs no read round any more.
+// TakeUnlessShown is like Take but does not claim a read that is being served in read-only mode,
+// which no longer depends on a ReadIndex round.
 func (o *Outbox) TakeUnlessShown(f *Read) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return !f.Shown && o.claim(f)
 }
 
-// claim is Take for callers that hold mu.
+// claim implements Take. The caller must hold o.mu.
 func (o *Outbox) claim(f *Read) bool {
 	if f.taken {
 		return false
@@ -168,7 +174,7 @@ func (o *Outbox) claim(f *Read) bool {
 	return true
 }
 
-// dropTaken forgets the claimed reads at the head. Callers hold mu.
+// dropTaken removes claimed reads from the front of o.linear. The caller must hold o.mu.
 func (o *Outbox) dropTaken() {
 	i := 0
 	for i < len(o.linear) && o.linear[i].taken {
@@ -178,7 +184,8 @@ func (o *Outbox) dropTaken() {
 	o.linear = o.linear[i:]
 }
 
-// Locals returns the linearizable reads with Local that still wait.
+// Locals returns the waiting linearizable reads that have Query.Local set and so may be served in
+// read-only mode.
 func (o *Outbox) Locals() (fs []*Read) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -190,16 +197,16 @@ func (o *Outbox) Locals() (fs []*Read) {
 	return fs
 }
 
-// Show has a read answered in read-only mode, unless it is claimed already.
+// Show marks a read to be served in read-only mode, unless it has already been claimed.
 func (o *Outbox) Show(f *Read) {
 	o.mu.Lock()
 	f.Shown = f.Shown || !f.taken
 	o.mu.Unlock()
 }
 
-// PlacedBefore claims the linearizable reads that came before own txn n was submitted. The log
-// itself proves them fresh: n was proposed after they came, so all that was acknowledged before
-// them is ordered before n.
+// PlacedBefore claims the linearizable reads that arrived before transaction n was submitted, for
+// the caller to run just before it applies n. These reads need no ReadIndex round: n was proposed
+// after they arrived, so every write acknowledged before them precedes n in the log.
 func (o *Outbox) PlacedBefore(n uint64) []*Read {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -217,7 +224,8 @@ func (o *Outbox) PlacedBefore(n uint64) []*Read {
 	return due
 }
 
-// release claims the local reads behind own txn n. Callers hold mu.
+// release claims the reads that are waiting for transaction n and appends them to the slice to. The
+// caller must hold o.mu.
 func (o *Outbox) release(to []*Read, n uint64) []*Read {
 	for _, f := range o.readsAfter[n] {
 		if !f.taken {

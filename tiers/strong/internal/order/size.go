@@ -6,29 +6,30 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// EncodingRoom is for what surrounds the txns of a batch or an entry, in bytes.
+// EncodingRoom is the number of bytes to allocate for the encoding overhead of a batch or an entry,
+// in addition to its transactions.
 const EncodingRoom = 128
 
 const (
-	// smallBytes are sent in no time.
+	// smallBytes is the request size up to which timeouts are not extended.
 	smallBytes = 1 << 20
-	// slowNetwork is how many bytes a second the slowest network carries with which a cluster shall
-	// still work.
+	// minNetworkRate is the lowest supported network throughput in bytes per second.
 	minNetworkRate = 1 << 20
 )
 
-// Longer returns how much longer a request of that size may take than a small one.
+// Longer returns the additional time allowed for replicating a request of size bytes.
 func Longer(size int) time.Duration {
 	return time.Duration(max(0, size-smallBytes)) * time.Second / minNetworkRate
 }
 
-// Size returns about how many bytes txn takes in the log.
+// Size estimates the encoded size of txn in bytes.
 func Size(txn *tiers.Txn) int { return sizeOf(txn, 24, 8) }
 
-// MostSize returns how many bytes txn takes in the log at most.
+// MostSize returns an upper bound on the encoded size of txn in bytes.
 func MostSize(txn *tiers.Txn) int { return sizeOf(txn, 56, 22) }
 
-// sizeOf counts so much for each op, and for each line of an ACL, besides their bytes.
+// sizeOf returns the size of the contents of txn, plus the given overheads for each op and each ACL
+// entry.
 func sizeOf(txn *tiers.Txn, perOp, perACL int) int {
 	n := 32 + len(txn.Note)
 	if txn.Checked != 0 {

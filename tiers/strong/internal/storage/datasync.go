@@ -11,8 +11,9 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// dataFS is raft-wal's file system, with cheaper flushes: without what is not needed to read a
-// segment, and into blocks that were written before.
+// dataFS wraps raft-wal's file system to make syncs cheaper. It uses fdatasync, which skips file
+// metadata that is not needed to read a segment, and it zero-fills blocks ahead of the write
+// position.
 type dataFS struct {
 	types.VFS
 	removals *remover
@@ -21,8 +22,9 @@ type dataFS struct {
 
 var _ types.VFS = dataFS{}
 
-// Delete returns before the segment is gone: raft-wal takes no entry meanwhile, and all members
-// remove segments at about the same time.
+// Delete removes a segment in the background. raft-wal blocks appends during a deletion, and all
+// members compact their logs at about the same time, so a synchronous deletion would stall the
+// cluster.
 func (d dataFS) Delete(dir, name string) error {
 	d.removals.remove(filepath.Join(dir, name), func() error { return d.VFS.Delete(dir, name) })
 	return nil
@@ -56,21 +58,21 @@ func (d dataFS) segment(name string, f types.WritableFile, err error) (types.Wri
 	return s, nil
 }
 
-// segmentFile is a segment that is written, from its beginning to its end. It has its length from
-// the start, so that a flush may leave out its time stamps.
+// segmentFile is a log segment that is written sequentially. The file is preallocated, so its size
+// never changes and a sync can skip the file's metadata.
 type segmentFile struct {
 	types.WritableFile
-	flush   func() error // without time stamps; nil: the system knows only whole flushes
-	flushed atomic.Bool  // as a whole, once, with its directory
-	size    int64        // 0: not known
-	cleared int64        // the blocks before it were written; the writer's
-	end     int64        // of what was written; the writer's
+	flush   func() error // fdatasync; nil if the system does not support it
+	flushed atomic.Bool  // a full sync, including the directory, has succeeded
+	size    int64        // preallocated file size; 0 if unknown
+	cleared int64        // end of the zero-filled range; used only by the writer
+	end     int64        // end of the written data; used only by the writer
 	onSync  func(end int64)
 }
 
-// clearAhead is how much is written at once of what a segment will need. The first write to a block
-// of a file changes also what the file system notes about the file, and each flush would wait for
-// that too; PostgreSQL fills its log's segments with zeros for the same reason.
+// zeroFillSize is the granularity at which a segment is zero-filled ahead of its writes. The first
+// write to a block also changes file system metadata, which every sync would otherwise have to wait
+// for. PostgreSQL zero-fills its WAL segments for the same reason.
 const zeroFillSize = 64 << 10
 
 var zeros [zeroFillSize]byte
@@ -89,7 +91,7 @@ func (f *segmentFile) WriteAt(b []byte, at int64) (int, error) {
 	return f.WritableFile.WriteAt(b, at)
 }
 
-// Sync returns when what was written is on the disk, and that is noted.
+// Sync makes the written data durable and then updates the sync mark.
 func (f *segmentFile) Sync() error {
 	flush := f.flush
 	if flush == nil || !f.flushed.Load() {
@@ -103,7 +105,7 @@ func (f *segmentFile) Sync() error {
 	return err
 }
 
-// segmentOf reads from a file's name which segment it is; not ok: it is none.
+// segmentOf parses the file name of a log segment. ok is false if name is not a segment name.
 func segmentOf(name string) (info types.SegmentInfo, ok bool) {
 	n, err := fmt.Sscanf(name, "%020d-%016x.wal", &info.BaseIndex, &info.ID)
 	return info, err == nil && n == 2 && segment.FileName(info) == name

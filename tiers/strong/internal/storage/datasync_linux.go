@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// dataSync returns what flushes f's data to the disk; nil: there is nothing better than Sync.
+// dataSync returns a function that calls fdatasync on f, or nil if f has no file descriptor.
 func dataSync(f types.WritableFile) func() error {
 	c, ok := f.(syscall.Conn)
 	if !ok {

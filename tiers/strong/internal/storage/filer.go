@@ -11,9 +11,9 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// filer is raft-wal's, with two differences. It also opens segments without an index: those whose
-// end was cut off before they were full. And an entry is read with what it takes, not with 64 KiB:
-// a start reads each one since the last snapshot twice, and that was most of its time.
+// filer wraps raft-wal's segment filer with two changes. It can open segments that have no index
+// because they were truncated before they were full. It also reads entries with a small buffer
+// instead of 64 KiB, which matters because startup reads every entry since the last snapshot twice.
 type filer struct {
 	*segment.Filer
 	dir string
@@ -40,16 +40,16 @@ func (f filer) Open(info types.SegmentInfo) (types.SegmentReader, error) {
 	return &frameReader{file, (&segmentIndex{info: info, file: file}).offset}, nil
 }
 
-// segmentIndex has the offsets of the entries of a full segment, which are in the file, in 4 bytes
-// each.
+// segmentIndex reads the index of a sealed segment, which stores a 4-byte file offset for each
+// entry.
 type segmentIndex struct {
 	info types.SegmentInfo
 	file types.ReadableFile
 
 	mu    sync.Mutex
-	part  [1 << 10]byte // guarded by mu; what was read last
-	first uint64        // guarded by mu; the entry whose offset is at the beginning of part
-	size  int           // guarded by mu; of part
+	part  [1 << 10]byte // cached part of the index; guarded by mu
+	first uint64        // entry whose offset is at the start of part; guarded by mu
+	size  int           // valid bytes in part; guarded by mu
 }
 
 func (x *segmentIndex) offset(entry uint64) (uint32, error) {
@@ -98,7 +98,7 @@ func (f filer) tail(
 	return tail{w, &frameReader{file, index.OffsetForFrame}}, nil
 }
 
-// tail is the segment that is written.
+// tail is the last segment of the log, to which entries are appended.
 type tail struct {
 	types.SegmentWriter
 	frames *frameReader
@@ -108,14 +108,15 @@ func (t tail) GetLog(entry uint64) (*types.PooledBuffer, error) { return t.frame
 
 func (t tail) Close() error { return errors.Join(t.SegmentWriter.Close(), t.frames.Close()) }
 
-// frames reads the entries of a segment. It may be used concurrently.
+// frameReader reads entries from a segment file. It is safe for concurrent use.
 type frameReader struct {
 	types.ReadableFile
-	// Of its frame; types.ErrNotFound: it is not in the segment.
+	// offset returns the file offset of an entry's frame, or types.ErrNotFound if the entry is not
+	// in this segment.
 	offset func(entry uint64) (uint32, error)
 }
 
-// frameRoom is enough for most entries.
+// frameBufferSize is the size of the pooled read buffers, which fit most log entries.
 const frameBufferSize = 1 << 10
 
 var frameBuffers = sync.Pool{New: func() any { return new([frameBufferSize]byte) }}
@@ -128,7 +129,7 @@ func (f *frameReader) GetLog(entry uint64) (*types.PooledBuffer, error) {
 	room := frameBuffers.Get().(*[frameBufferSize]byte)
 	free := func() { frameBuffers.Put(room) }
 	n, err := f.ReadAt(room[:], int64(at))
-	if err != nil && !errors.Is(err, io.EOF) { // the last frame may end before the room does
+	if err != nil && !errors.Is(err, io.EOF) { // the file may end before the buffer is full
 		free()
 		return nil, err
 	}

@@ -11,17 +11,18 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// found is what a start finds in a directory.
+// dirScan holds the result of scanning a data directory at startup.
 type dirScan struct {
 	stable stableState
 	log    logScan
 }
 
-// look reads a directory before a start, and changes nothing. It refuses one in which something is
-// damaged or missing: a voter that forgot what it had acknowledged could make the cluster lose it.
+// scanDir verifies a data directory at startup without modifying it. It returns ErrCorrupt if
+// anything is corrupt or missing, because a voter that has lost acknowledged entries could cause
+// the cluster to lose committed writes.
 //
-// stable.db is made last. So where it is, the rest must be; and where it is not, either nothing was
-// ever stored, as the first start did not come so far, or it is lost.
+// stable.db is created last. If it exists, all other files must exist too. If it does not, then
+// either the first startup never completed and nothing was stored, or the file was lost.
 func scanDir(o Options) (x dirScan, err error) {
 	stable, dir := filepath.Join(o.Dir, stableFile), filepath.Join(o.Dir, logDir)
 	began, err := exists(stable)
@@ -59,8 +60,8 @@ func scanDir(o Options) (x dirScan, err error) {
 	return x, nil
 }
 
-// follows looks for the newest snapshot that is whole, from which the log leads on, and returns the
-// last entry of both.
+// checkSnapshots verifies that the log is complete, either from its first entry or from an intact
+// snapshot. It returns the highest index in the log or the snapshots.
 func (x *dirScan) checkSnapshots(o Options, snapshots []snapshotFile) (end uint64, err error) {
 	end = x.log.last
 	var errs []error
@@ -87,13 +88,14 @@ func (x *dirScan) checkSnapshots(o Options, snapshots []snapshotFile) (end uint6
 	return end, nil
 }
 
-// Leads reports whether a log that has the entries first to last, 0 for none, has all behind from
-// up to to.
+// Leads reports whether a log with the entries first to last contains every entry after from, up to
+// and including to. For an empty log, first and last are 0.
 func Leads(first, last, from, to uint64) bool {
 	return from >= to || first > 0 && first <= from+1 && last >= to
 }
 
-// readMeta reads which segments belong to the log in dir; none if there is no log yet.
+// readMeta reads raft-wal's list of the segments in dir, which is empty if no log exists yet. If
+// began is true, the member has started before and the list must exist.
 func readMeta(dir string, began bool) (state types.PersistentState, err error) {
 	segments, err := filepath.Glob(filepath.Join(dir, "*.wal"))
 	if err != nil {
@@ -117,8 +119,8 @@ func readMeta(dir string, began bool) (state types.PersistentState, err error) {
 	if err != nil {
 		return state, fmt.Errorf("open %s: %w", path, err)
 	}
-	// Raft-wal removes the segments that it does not know. Those that it has dropped have lower
-	// numbers than the last one.
+	// raft-wal deletes segments that are not in its list. That is correct for compacted segments,
+	// whose IDs are lower than the last one's, but a higher ID means that the list is out of date.
 	var last uint64
 	if n := len(state.Segments); n > 0 {
 		last = state.Segments[n-1].ID

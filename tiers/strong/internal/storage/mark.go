@@ -9,17 +9,17 @@ import (
 	"sync"
 )
 
-// mark says how far the last segment is known to be on the disk. It tells a write that was cut
-// short, and that nobody was told of, from one that was flushed and then damaged: raft-wal takes
-// both for the first.
+// syncMark records how much of the last log segment is known to be durable. It distinguishes a torn
+// write, which was never acknowledged, from synced data that was corrupted later. raft-wal treats
+// both as torn writes and silently drops them.
 //
-// It is written after each flush of the segment, and before anybody is told of that, but is not
-// flushed itself: that costs a microsecond or two. So it is exact when the process ends in any way;
-// when the machine does, it may be an older one, which says less and nothing wrong. Segments have
-// numbers of their own for ever and only grow, so it holds also after a version that does not know
-// it has written.
+// The mark is written after each sync of the segment and before the entries are acknowledged. The
+// mark itself is not synced, so it costs only a microsecond or two. It is exact after a process
+// crash. After a power failure it may be outdated, which weakens the check but never causes a false
+// alarm. Segment IDs are never reused and segments only grow, so a mark also stays valid if a
+// release that ignores it writes to the log.
 //
-// The file has the segment's number, the end in bytes, and the CRC-32C of both.
+// The file contains the segment ID, the end offset in bytes, and the CRC-32C of both.
 type syncMark struct {
 	segment uint64
 	end     uint64
@@ -30,7 +30,7 @@ const (
 	markSize = 20
 )
 
-// readMark reads the mark in a log's directory. One that is not there, or damaged, says nothing.
+// readMark reads the sync mark in a log directory. ok is false if the mark is missing or corrupt.
 func readMark(dir string) (m syncMark, ok bool) {
 	b, err := os.ReadFile(filepath.Join(dir, markFile))
 	if err != nil || len(b) != markSize {
@@ -42,14 +42,15 @@ func readMark(dir string) (m syncMark, ok bool) {
 	return syncMark{binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint64(b[8:])}, true
 }
 
-// marker writes the mark.
+// markWriter updates the file that holds the syncMark.
 type markWriter struct {
 	mu   sync.Mutex
-	file *os.File // guarded by mu; nil: no marks are written
+	file *os.File // nil if marks are disabled; guarded by mu
 	last syncMark // guarded by mu
 }
 
-// openMarker opens the file for marks. Without one, as on a full disk, none are written.
+// openMarker opens the sync mark file in dir. If that fails, for example on a full disk, it returns
+// the error together with a writer that does nothing.
 func openMarker(dir string) (*markWriter, error) {
 	f, err := os.OpenFile(filepath.Join(dir, markFile), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -58,7 +59,8 @@ func openMarker(dir string) (*markWriter, error) {
 	return &markWriter{file: f}, nil
 }
 
-// flushed notes that a segment is on the disk up to end. That it can't be noted harms nothing.
+// flushed records that a segment is durable up to offset end. Write errors are ignored, because an
+// outdated mark is harmless.
 func (m *markWriter) flushed(segment, end uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

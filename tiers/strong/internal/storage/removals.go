@@ -13,27 +13,28 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// removals are big files that nobody needs any more, and that are being removed beside everything
-// else. A file system may tell the disk at once what has become free, and flushes wait for that: 60
-// to 70 ms for a snapshot of a million znodes. So a file is made shorter piece by piece first. What
-// a crash leaves of them is removed at the next start.
+// remover deletes large files in the background. A file system may discard freed blocks
+// synchronously, which stalls log syncs: deleting a snapshot of a million znodes takes 60 to 70 ms.
+// remover therefore truncates each file in small steps first. Files that a crash leaves behind are
+// deleted at the next startup.
 type remover struct {
 	log hclog.Logger // constant
-	// Files that open has opened: as long as there are any, none is made shorter.
+	// reading counts the files opened by open. No file is truncated while it is not zero.
 	reading atomic.Int32
-	hurry   atomic.Bool // somebody waits for the end
+	hurry   atomic.Bool // wait is blocked, so skip the gradual truncation
 
 	mu    sync.Mutex
-	queue []func()      // guarded by mu; one for each file that waits
-	idle  chan struct{} // guarded by mu; closed when run ends; nil: it does not run
+	queue []func()      // pending deletions; guarded by mu
+	idle  chan struct{} // closed when run exits; nil if it is not running; guarded by mu
 }
 
 const (
-	truncateStep = 1 << 20 // bytes
+	truncateStep = 1 << 20 // in bytes
 	removalPause = 2 * time.Millisecond
 )
 
-// remove removes the files in or at path, then calls last, which removes path itself.
+// remove schedules the files at or below path to be truncated gradually. It then calls last, which
+// must delete path itself.
 func (r *remover) remove(path string, last func() error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -57,7 +58,7 @@ func (r *remover) remove(path string, last func() error) {
 	}
 }
 
-// run removes one after the other until nothing is left; wait waits for it.
+// run performs the queued deletions in order and exits when none is left. wait joins it.
 func (r *remover) run() {
 	for {
 		r.mu.Lock()
@@ -74,7 +75,7 @@ func (r *remover) run() {
 	}
 }
 
-// shorten takes away all that a file holds, with pauses.
+// shorten truncates a file to zero length in small steps, pausing after each.
 func (r *remover) shorten(path string) error {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -90,7 +91,8 @@ func (r *remover) shorten(path string) error {
 	return nil
 }
 
-// open opens a file for reading that may be removed meanwhile. Its reader gets all of it.
+// open opens a file that may be deleted concurrently. Truncation is suspended until the file is
+// closed, so the reader sees all of its data.
 func (r *remover) open(path string) (io.ReadCloser, error) {
 	r.reading.Add(1)
 	f, err := os.Open(path)
@@ -114,7 +116,7 @@ func (f readFile) Close() error {
 	return err
 }
 
-// wait waits until nothing is being removed, and has it done without pauses.
+// wait completes all pending deletions without pauses, and returns when they are done.
 func (r *remover) wait() {
 	r.mu.Lock()
 	none := r.idle

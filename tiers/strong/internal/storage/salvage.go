@@ -18,36 +18,36 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// Remains is what can be read of a directory in which something may be damaged or gone.
+// Remains holds the readable parts of a data directory whose files may be corrupt or missing.
 type Remains struct {
-	Term        uint64 // that the member has heard of; 0: not known
-	Incarnation uint32 // of its last start; 0: not known
+	Term        uint64 // the member's last known term; 0 if unknown
+	Incarnation uint32 // incarnation of the member's last start; 0 if unknown
 	Snapshots   []Snapshot
-	// Damage says what is damaged or gone, and names the files. What a crash leaves unfinished is
-	// none.
+	// Damage describes each corrupt or missing file. A torn write from a crash does not count as
+	// damage.
 	Damage   []string
 	segments []readableSegment
-	last     uint64 // entry that is known of
+	last     uint64 // highest index that any file refers to
 }
 
-// Snapshot is one that may be damaged.
+// Snapshot is a salvaged snapshot whose contents have not been verified.
 type Snapshot struct {
 	raft.SnapshotMeta
-	path string // of its state
+	path string // path of the state file
 }
 
-// Open reads it, unchecked.
+// Open opens the snapshot's state file without verifying it.
 func (s *Snapshot) Open() (io.ReadCloser, error) { return os.Open(s.path) }
 
-// readable is what can be read of a segment: the entries first to last.
+// readableSegment describes the readable entries, first to last, of a log segment.
 type readableSegment struct {
 	path        string
-	base        uint64 // the first in the file
+	base        uint64 // index of the first entry in the file
 	first, last uint64
 }
 
-// Salvage reads a directory in which no member runs, and changes nothing. Errors: those of the file
-// system; fs.ErrNotExist if there is nothing at all.
+// Salvage finds the readable parts of the data directory of a stopped member, without modifying it.
+// It returns file system errors, including fs.ErrNotExist if dir does not exist.
 func Salvage(dir string) (*Remains, error) {
 	if _, err := os.Stat(dir); err != nil {
 		return nil, err
@@ -89,8 +89,8 @@ func Salvage(dir string) (*Remains, error) {
 	return x, nil
 }
 
-// guessMeta finds out from the files which segments belong to the log, when wal-meta.db does not
-// tell. Each one takes the place of what an earlier one had from its first entry on.
+// guessMeta reconstructs the list of log segments from their file names, for use when wal-meta.db
+// is unreadable. Each segment supersedes the entries of older segments from its first index on.
 func guessMeta(dir string) (state types.PersistentState, err error) {
 	names, err := filepath.Glob(filepath.Join(dir, "*.wal"))
 	if err != nil {
@@ -119,7 +119,7 @@ func guessMeta(dir string) (state types.PersistentState, err error) {
 	return state, nil
 }
 
-// addSegment notes which entries of a segment can be read.
+// addSegment records which entries of a segment are readable, and any damage to it.
 func (x *Remains) addSegment(dir string, info types.SegmentInfo, tail bool) error {
 	path := filepath.Join(dir, logDir, segment.FileName(info))
 	known := 0
@@ -151,7 +151,8 @@ func (x *Remains) addSegment(dir string, info types.SegmentInfo, tail bool) erro
 	return nil
 }
 
-// Entries reads the log from an entry on, as far as it goes without a gap. After an error it ends.
+// Entries iterates over the log from index from up to the first gap. It stops after yielding an
+// error.
 func (x *Remains) Entries(from uint64) iter.Seq2[*raft.Log, error] {
 	return func(yield func(*raft.Log, error) bool) {
 		for _, s := range x.segments {
@@ -187,7 +188,7 @@ func (x *Remains) Entries(from uint64) iter.Seq2[*raft.Log, error] {
 	}
 }
 
-// First returns the first entry of the log that can be read; 0: there is none.
+// First returns the index of the first readable log entry, or 0 if there is none.
 func (x *Remains) First() uint64 {
 	if len(x.segments) == 0 {
 		return 0
@@ -195,10 +196,11 @@ func (x *Remains) First() uint64 {
 	return x.segments[0].first
 }
 
-// Last returns the last entry that the directory knows of, whether or not it can be read.
+// Last returns the highest log index that the directory refers to, whether or not that entry is
+// readable.
 func (x *Remains) Last() uint64 { return x.last }
 
-// entriesOf returns the entries of a segment whose checksums match.
+// entriesOf iterates over the entries in the segment data b, up to the first checksum mismatch.
 func entriesOf(b []byte) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		s, _ := scanSegment(b)

@@ -14,11 +14,14 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// raft-wal 0.4.0 checks, when it opens a log, only the last batch of entries, and drops it if it is
-// damaged. So the segments are read first (scanLog), and what is needed is done to them (ready).
-// The format: a header of 32 bytes, then frames of 8 bytes and a payload padded to 8: entries, at
-// the end of a full segment an index of their offsets, and after each batch a commit with the
-// CRC-32C of everything since the one before.
+// When raft-wal 0.4.0 opens a log, it verifies only the last batch of entries, and drops that batch
+// if it is corrupt. This package therefore verifies all segments first (scanLog) and repairs the
+// tail (logScan.repair).
+//
+// A segment has a 32-byte header followed by frames. Each frame has an 8-byte header and a payload
+// padded to a multiple of 8 bytes. An entry frame holds a log entry. An index frame, at the end of
+// a full segment, holds the entries' offsets. A commit frame ends each batch with the CRC-32C of
+// all bytes since the previous commit frame.
 const (
 	segmentHeader = 32
 	segmentMagic  = 0x58eb6b0d
@@ -31,16 +34,16 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// segmentScan is what a segment holds.
+// segmentScan summarizes the valid contents of a segment file.
 type segmentScan struct {
-	entries uint64 // committed
-	end     int    // of the last commit
-	index   uint64 // where the offsets begin, when the segment is full; 0: it is not
-	torn    bool   // there is something behind end: a write that was not finished
+	entries uint64 // number of entries in complete batches
+	end     int    // offset just after the last commit frame
+	index   uint64 // offset of the index; 0 if the segment is not full
+	torn    bool   // data from an incomplete write follows end
 }
 
-// scanSegment reads a whole segment. Error: something does not match its checksum, and is followed
-// by what does: that is no unfinished write.
+// scanSegment verifies a whole segment. It returns ErrCorrupt if a batch with a bad checksum is
+// followed by a valid batch, which a torn write cannot explain.
 func scanSegment(b []byte) (s segmentScan, err error) {
 	for at := 0; ; at = s.end {
 		entries, index, end := scanBatch(b, at)
@@ -72,8 +75,9 @@ func scanSegment(b []byte) (s segmentScan, err error) {
 	return s, nil
 }
 
-// scanBatch reads the batch that begins at begin; at 0 the header belongs to it. end is 0 when
-// there is none, or when it does not match its checksum. index is 0 if the batch has none.
+// scanBatch verifies the batch that starts at offset begin. The batch at offset 0 includes the
+// segment header. end is 0 if there is no batch or its checksum does not match, and index is 0 if
+// the batch has no index frame.
 func scanBatch(b []byte, begin int) (entries, index uint64, end int) {
 	at := begin
 	if begin == 0 {
@@ -102,24 +106,26 @@ func scanBatch(b []byte, begin int) (entries, index uint64, end int) {
 	return 0, 0, 0
 }
 
-// lastSegment is the end of a log, and what it needs before raft-wal can go on with it.
+// lastSegment describes the tail segment of the log, which may need repair before raft-wal opens
+// it.
 type lastSegment struct {
 	segmentScan
 	info   types.SegmentInfo
 	path   string
-	b      []byte // what the file holds; nil: there is none yet, raft-wal makes it
-	synced int    // it is on the disk up to here
+	b      []byte // file contents; nil if raft-wal has yet to create the file
+	synced int    // offset up to which the file is known to be durable
 }
 
-// logScan is what a log holds.
+// logScan is the result of verifying the segments of a log.
 type logScan struct {
 	state       types.PersistentState
-	first, last uint64 // entries; 0: there are none
+	first, last uint64 // range of entry indexes; both 0 if the log is empty
 	tail        lastSegment
 }
 
-// scanLog checks the segments of the log in dir, all or the last one, and changes nothing. Errors:
-// ErrCorrupt, which names the segment; those of the file system.
+// scanLog verifies the log in dir without modifying it. It checks every segment if all is true, and
+// otherwise only the last. It returns file system errors, or ErrCorrupt with the name of the bad
+// segment.
 func scanLog(dir string, state types.PersistentState, all bool) (x logScan, err error) {
 	x.state = state
 	flushed, marked := readMark(dir)
@@ -165,7 +171,7 @@ func scanLog(dir string, state types.PersistentState, all bool) (x logScan, err 
 			continue
 		}
 		if s.torn && s.end == 0 && len(b) >= 4 {
-			// No unfinished write leaves another beginning than zeros or the format's.
+			// Even after a torn write, a segment starts with either zeros or the magic number.
 			if magic := binary.LittleEndian.Uint32(b); magic != 0 && magic != segmentMagic {
 				return x, fmt.Errorf("%w: %s does not begin as a segment does", ErrCorrupt, path)
 			}
@@ -181,14 +187,15 @@ func scanLog(dir string, state types.PersistentState, all bool) (x logScan, err 
 	return x, nil
 }
 
-// ready makes the log ready for raft-wal, which can't go on after two things that can happen to it,
-// and takes for flushed what it finds.
+// repair fixes the end of the log before raft-wal opens it. It handles three cases that raft-wal
+// does not:
 //
-//   - A segment that is full, while the next one is not in the metadata yet: a crash just then, or
-//     a full disk, would leave a log that takes no more entries. The next one is added.
-//   - An unfinished write at the end is removed. If it was to fill the segment, the same would
-//     follow.
-//   - What is whole, but was perhaps never flushed, is: raft tells others what it finds in its log.
+//   - The last segment is full, but a crash or a full disk kept its successor out of the metadata.
+//     raft-wal would accept no further entries, so repair adds the successor.
+//   - The log ends in a torn write, which repair erases. If that write was to fill the segment,
+//     raft-wal would likewise accept no further entries.
+//   - The log ends in valid entries that may never have been synced. repair syncs them, because
+//     Raft acknowledges every entry that it finds in its log.
 func (x *logScan) repair(w *walFile) error {
 	t := &x.tail
 	if t.b == nil {
@@ -216,9 +223,9 @@ func (x *logScan) repair(w *walFile) error {
 	return w.meta.CommitState(x.state)
 }
 
-// settle writes zeros over what is behind the end, which takes no room on the disk and frees none,
-// and flushes what is before it. That is written once more, as a flush that has failed before may
-// have left it in memory as if it were on the disk.
+// rewriteTail overwrites any torn write with zeros, which neither allocates nor frees disk space,
+// and syncs the segment. It first rewrites the valid data that is not known to be durable, because
+// after a failed fsync the page cache can hold data that is marked clean but is not on disk.
 func (t *lastSegment) rewriteTail(flush func(*os.File) error) error {
 	n := len(t.b)
 	for n > t.end && t.b[n-1] == 0 {

@@ -18,18 +18,19 @@ import (
 
 const (
 	snapshotsKept = 2
-	// unfinished is the end of the name of what is not written to its end, or is being removed.
+	// unfinished is the name suffix of files and directories that are still being written or are
+	// being deleted.
 	unfinished = ".tmp"
-	// stateFile and snapshotMeta are the files of a snapshot, in the directory that is named by its
-	// ID.
+	// stateFile and snapshotMeta are the two files of a snapshot. They are in a directory named
+	// after the snapshot's ID.
 	stateFile    = "state.bin"
 	snapshotMeta = "meta.json"
-	// flushEvery is how much of a snapshot is flushed at once. Raft's own flushes all of it in the
-	// end, and the log's flushes would wait for that.
+	// flushEvery is the number of snapshot bytes written between two syncs. Raft's own store syncs
+	// only once at the end, and that large sync would stall log writes.
 	flushEvery = 8 << 20
 )
 
-// Snapshots is raft's store of snapshots in files. Old ones are removed by Reap alone.
+// Snapshots is a file-based raft.SnapshotStore. The caller deletes old snapshots with Remove.
 type Snapshots struct {
 	*raft.FileSnapshotStore
 	dir      string
@@ -38,7 +39,8 @@ type Snapshots struct {
 
 func newSnapshots(parent string, log hclog.Logger) (*Snapshots, error) {
 	s := &Snapshots{dir: filepath.Join(parent, snapshotsDir), removals: &remover{log: log}}
-	// Raft's store would remove old ones at once, and before the new one is known to be good.
+	// Use a high retention count. Otherwise Raft's store would delete old snapshots synchronously,
+	// before the new one has been verified.
 	store, err := raft.NewFileSnapshotStoreWithLogger(parent, 4*snapshotsKept, log)
 	if err != nil {
 		return nil, err
@@ -47,7 +49,7 @@ func newSnapshots(parent string, log hclog.Logger) (*Snapshots, error) {
 	return s, removeUnfinished(s.dir)
 }
 
-// removeUnfinished removes what a crash left of snapshots.
+// removeUnfinished deletes the partial snapshots that a crash has left in dir.
 func removeUnfinished(dir string) error {
 	names, err := filepath.Glob(filepath.Join(dir, "*"+unfinished))
 	for _, name := range names {
@@ -68,8 +70,8 @@ func (s *Snapshots) Create(
 	return &sink{SnapshotSink: made, dir: filepath.Join(s.dir, made.ID()+unfinished)}, nil
 }
 
-// Open reads a snapshot, and does not check it: raft's own store reads the whole file for that
-// first.
+// Open opens a snapshot without verifying it. Raft's own store would read the whole file first to
+// check its CRC.
 func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	all, err := s.List()
 	if err != nil {
@@ -88,7 +90,8 @@ func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	return nil, nil, fmt.Errorf("open snapshot %s: %w", id, fs.ErrNotExist)
 }
 
-// Remove removes a snapshot, beside everything else. A start does not see what is left of it.
+// Remove deletes a snapshot in the background. It renames the snapshot first, so that a restart
+// never sees a partially deleted one.
 func (s *Snapshots) Remove(id string) error {
 	old := filepath.Join(s.dir, id)
 	if err := os.Rename(old, old+unfinished); err != nil {
@@ -98,11 +101,11 @@ func (s *Snapshots) Remove(id string) error {
 	return nil
 }
 
-// sink is one snapshot under way.
+// sink is a snapshot that is being written. It syncs the data incrementally.
 type sink struct {
 	raft.SnapshotSink
 	dir   string
-	dirty int // bytes that were written since the last flush
+	dirty int // bytes written since the last sync
 }
 
 func (s *sink) Write(b []byte) (int, error) {
@@ -111,7 +114,7 @@ func (s *sink) Write(b []byte) (int, error) {
 		return n, err
 	}
 	s.dirty = 0
-	// Raft has the file open, and does not tell it.
+	// Raft's sink does not expose its file, so open the file again to sync it.
 	f, err := os.OpenFile(filepath.Join(s.dir, stateFile), os.O_RDWR, 0)
 	if err != nil {
 		return n, fmt.Errorf("flush a snapshot: %w", err)
@@ -119,8 +122,8 @@ func (s *sink) Write(b []byte) (int, error) {
 	return n, errors.Join(f.Sync(), f.Close())
 }
 
-// Close makes the snapshot valid. Raft flushes its files, and that it has its name, but not its
-// directory.
+// Close commits the snapshot. It first syncs the snapshot's own directory, because Raft's sink
+// syncs only the files and the parent directory.
 func (s *sink) Close() error {
 	if err := syncDir(s.dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return errors.Join(err, s.Cancel())
@@ -128,8 +131,8 @@ func (s *sink) Close() error {
 	return s.SnapshotSink.Close()
 }
 
-// Cancel leaves nothing behind. Raft's own flushes first, and leaves the snapshot where it is if
-// that fails: on a full disk, that is.
+// Cancel deletes the partial snapshot. Raft's sink flushes before it deletes, and leaves the files
+// behind if the flush fails, as it does on a full disk.
 func (s *sink) Cancel() error {
 	if err := s.SnapshotSink.Cancel(); err != nil {
 		return os.RemoveAll(s.dir)
@@ -137,14 +140,14 @@ func (s *sink) Cancel() error {
 	return nil
 }
 
-// snapshotFile is a snapshot as it lies on the disk.
+// snapshotFile describes a snapshot directory found on disk.
 type snapshotFile struct {
-	path string // of its directory
+	path string // path of the directory
 	meta raft.SnapshotMeta
-	err  error // why it can't be used
+	err  error // why the snapshot is unusable, or nil
 }
 
-// listSnapshots reads which snapshots there are, newest first, and changes nothing.
+// listSnapshots returns the snapshots in dir, newest first, without modifying anything.
 func listSnapshots(dir string) (all []snapshotFile, err error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -161,7 +164,7 @@ func listSnapshots(dir string) (all []snapshotFile, err error) {
 		}
 		if err != nil {
 			s.err = fmt.Errorf("%w: %s: %w", ErrCorrupt, filepath.Join(s.path, snapshotMeta), err)
-			// Its name tells what it would have had.
+			// Recover the term and index from the directory name.
 			_, _ = fmt.Sscanf(e.Name(), "%d-%d-", &s.meta.Term, &s.meta.Index)
 		}
 		all = append(all, s)
@@ -170,14 +173,14 @@ func listSnapshots(dir string) (all []snapshotFile, err error) {
 	return all, nil
 }
 
-// compareSnapshots orders them as raft does.
+// compareSnapshots orders snapshots by term, index and ID, as Raft does.
 func compareSnapshots(a, b *raft.SnapshotMeta) int {
 	return cmp.Or(
 		cmp.Compare(a.Term, b.Term), cmp.Compare(a.Index, b.Index), cmp.Compare(a.ID, b.ID),
 	)
 }
 
-// check reads it to its end.
+// check verifies the snapshot's state file with the given function.
 func (s *snapshotFile) check(check func(io.Reader) error) error {
 	path := filepath.Join(s.path, stateFile)
 	f, err := os.Open(path)

@@ -16,30 +16,31 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 )
 
-// What is in the stable store besides raft's own.
+// These are Strata's own keys in the Raft stable store.
 var (
-	IncarnationKey = []byte("strata/incarnation") // how often the member has started, 4 bytes
-	ReachKey       = []byte("strata/reach")       // up to which entry the log has reached, 8 bytes
+	IncarnationKey = []byte("strata/incarnation") // counter of the member's starts, 4 bytes
+	ReachKey       = []byte("strata/reach")       // an index that the log has reached, 8 bytes
 	JoinIndexKey   = []byte("strata/joinindex")   // log index at which the member joined, 8 bytes
 )
 
 // LastVoteTermKey is the first key that Raft writes when it votes.
 const LastVoteTermKey = "LastVoteTerm"
 
-// raftKeys are raft's own.
+// These are the keys that hashicorp/raft uses in the stable store.
 var (
 	currentTermKey = []byte("CurrentTerm")
 	raftKeys       = [][]byte{currentTermKey, []byte(LastVoteTermKey), []byte("LastVoteCand")}
 )
 
-// stableFacts is what the checks of a start need of the stable store.
+// stableState holds the values from the stable store that the startup checks need.
 type stableState struct {
 	term        uint64
 	incarnation uint32
 	reach       uint64
 }
 
-// readStable reads all that is kept in the file at path, and changes nothing.
+// readStable opens the stable store at path read-only, and reads every known key to verify that the
+// file is intact.
 func readStable(path string) (x stableState, err error) {
 	err = catchCorruption(func() error {
 		s, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{
@@ -67,7 +68,7 @@ func readStable(path string) (x stableState, err error) {
 	return x, nil
 }
 
-// uintOf returns a number of 4 or 8 bytes; 0 if there is none.
+// uintOf decodes a big-endian integer of 4 or 8 bytes. It returns 0 for any other length.
 func uintOf(b []byte) uint64 {
 	switch len(b) {
 	case 4:
@@ -78,12 +79,13 @@ func uintOf(b []byte) uint64 {
 	return 0
 }
 
-// openStable opens the store for writing. A new one is there whole or not at all.
+// openStable opens the stable store for writing. If the file does not exist, it is created
+// atomically.
 func openStable(path string) (*raftboltdb.BoltStore, error) {
 	open := func(path string) (s *raftboltdb.BoltStore, err error) {
 		err = catchCorruption(func() error {
-			// The list of free pages is kept: without one, bbolt looks for them in a goroutine of
-			// its own, where a damaged file would end the process.
+			// Keep the freelist on disk, which is the default. Without it, bbolt scans for free
+			// pages on its own goroutine, where a panic on a corrupt file would crash the process.
 			s, err = raftboltdb.New(raftboltdb.Options{
 				Path: path, BoltOptions: &bbolt.Options{Timeout: time.Second},
 			})
@@ -113,8 +115,9 @@ func openStable(path string) (*raftboltdb.BoltStore, error) {
 	return open(path)
 }
 
-// intact runs open, which reads a file that may be damaged: bbolt checks its first pages only, may
-// panic on what others hold, and faults where its file is too short.
+// catchCorruption runs open, which reads a bbolt file, and converts panics, memory faults and
+// corruption errors to ErrCorrupt. bbolt verifies only its first pages, can panic on other corrupt
+// pages, and faults if the file is truncated.
 func catchCorruption(open func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {

@@ -1,13 +1,12 @@
-// Package storage keeps in a directory what raft must not lose. All that Strata knows of raft-wal,
-// bbolt and the files of raft's snapshots is here:
+// Package storage stores a member's durable Raft state in a directory. It contains all of Strata's
+// knowledge of raft-wal, bbolt and Raft's snapshot files. The directory holds:
 //
-//	log/            entries, in segments of raft-wal; log/wal-meta.db says which belong to it
-//	log/flushed     how far the last segment is known to be on the disk (see mark)
+//	log/            log entries in raft-wal segments, which log/wal-meta.db lists
+//	log/flushed     how much of the last segment is known to be durable (see syncMark)
 //	snapshots/ID/   state.bin and meta.json of each snapshot
-//	stable.db       raft's term and vote, and the count of starts
+//	stable.db       Raft's term and vote, and the member's incarnation
 //
-// A start looks at everything first (see look), and changes nothing until it is sure to go
-// through.
+// Open verifies the whole directory before it modifies anything (see scanDir).
 package storage
 
 import (
@@ -25,10 +24,10 @@ import (
 	_ "github.com/strata-coord/strata/internal/logguard" // raft-wal takes over the standard logger
 )
 
-// ErrCorrupt: the files do not hold what they held at the last stop.
+// ErrCorrupt indicates that stored data was changed or lost since the member last stopped.
 var ErrCorrupt = errors.New("data is corrupt")
 
-// The files in a directory.
+// These are the names of the files and subdirectories in a data directory.
 const (
 	logDir       = "log"
 	snapshotsDir = "snapshots"
@@ -38,28 +37,30 @@ const (
 
 const segmentSize = 16 << 20
 
-// Options say what to open.
+// Options configures Open.
 type Options struct {
 	Dir    string
 	Logger hclog.Logger
-	// Established says that the directory has had state: an empty one is refused.
+	// Established indicates that the member has stored state before, so that an empty directory is
+	// an error.
 	Established bool
-	// Check reads a snapshot to its end, and tells what is wrong with it.
+	// Check verifies a snapshot by reading it to the end. If it is nil, snapshots are not verified.
 	Check func(io.Reader) error
 }
 
-// Stores are raft's three stores on the disk.
+// Stores holds Raft's log, stable and snapshot stores on disk.
 type Stores struct {
 	Log       raft.LogStore
 	Stable    raft.StableStore
 	Snapshots *Snapshots
-	// Reopen opens the log again after a write to it has failed. The new one replaces Log.
+	// Reopen reopens the log after a failed write. The result replaces Log.
 	Reopen  func() (raft.LogStore, error)
 	closers []io.Closer
 }
 
-// Open opens the stores, or makes them in a directory that never had any. Where it refuses with
-// ErrCorrupt, it has changed nothing. Errors: ErrCorrupt, Check's, and those of the file system.
+// Open opens the stores in o.Dir, or creates them if the directory has never held any. It returns
+// ErrCorrupt, an error from o.Check or a file system error. If it returns ErrCorrupt, it has not
+// modified any file.
 func Open(o Options) (_ *Stores, err error) {
 	found, err := scanDir(o)
 	if err != nil {
@@ -77,7 +78,8 @@ func Open(o Options) (_ *Stores, err error) {
 		}
 	}
 	log := newWALFile(filepath.Join(o.Dir, logDir), o.Logger.Named("wal"))
-	// The log's Close leaves its metadata open, and locked; so it is ours to close, after the log.
+	// Closing the log leaves its metadata database open and locked, so close that separately after
+	// the log.
 	s.closers = append(s.closers, log.meta)
 	if s.Log, err = log.open(found.log); err != nil {
 		return nil, fmt.Errorf("open the log in %s: %w", log.dir, err)
@@ -90,7 +92,7 @@ func Open(o Options) (_ *Stores, err error) {
 	}
 	s.closers = append(s.closers, s.Snapshots.removals)
 
-	// It comes last: where it is, the others have been.
+	// Create the stable store last, so that its presence proves that the other stores were created.
 	stable, err := openStable(filepath.Join(o.Dir, stableFile))
 	if err != nil {
 		return nil, err
@@ -100,7 +102,7 @@ func Open(o Options) (_ *Stores, err error) {
 	return s, errors.Join(syncDir(o.Dir), syncDir(filepath.Dir(o.Dir)))
 }
 
-// Close closes the stores, in the opposite order.
+// Close closes the stores in the reverse order of opening.
 func (s *Stores) Close() error {
 	var errs []error
 	for i := len(s.closers) - 1; i >= 0; i-- {
@@ -111,7 +113,7 @@ func (s *Stores) Close() error {
 	return errors.Join(errs...)
 }
 
-// syncDir makes durable which files a directory has.
+// syncDir syncs a directory, which makes the creation, renaming and deletion of its files durable.
 func syncDir(dir string) error {
 	f, err := os.Open(dir)
 	if err != nil {

@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-// A directory is replaced as a whole: the new one is made beside it, under the name of half, gets
-// that of next once it is complete, and only then the old one makes room for it.
+// Replace swaps a directory atomically. It builds the new directory under partialSuffix, renames it
+// to readySuffix once it is complete, and only then moves the old directory aside.
 const (
 	partialSuffix = ".half"
 	readySuffix   = ".next"
 )
 
-// Replace has f make the stores of a new directory, and puts that in the place of dir. What was
-// there is kept under the name that is returned.
+// Replace creates new stores, lets f fill them, and then puts them in the place of dir. It returns
+// the path to which the old directory was moved.
 func Replace(dir string, o Options, f func(*Stores) error) (old string, err error) {
 	o.Dir, o.Established = dir+partialSuffix, false
 	if err := errors.Join(os.RemoveAll(dir+partialSuffix), os.RemoveAll(dir+readySuffix)); err != nil {
@@ -40,19 +40,19 @@ func Replace(dir string, o Options, f func(*Stores) error) (old string, err erro
 	return old, rename(dir+readySuffix, dir)
 }
 
-// Settle ends a Replace that was cut short at its last step.
+// Settle completes a Replace that was interrupted just before its final rename.
 func Settle(dir string) error {
 	_, err := os.Stat(dir)
 	if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	if _, err := os.Stat(dir + readySuffix); err != nil {
-		return nil // there was none
+		return nil // no Replace was interrupted
 	}
 	return rename(dir+readySuffix, dir)
 }
 
-// rename gives a directory another name, durably.
+// rename renames a directory and syncs its parent.
 func rename(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return fmt.Errorf("put new state in its place: %w", err)

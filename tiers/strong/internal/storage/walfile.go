@@ -13,20 +13,20 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// walFile is the log in a directory, which can be opened again in place: after a failed write
-// raft-wal takes no other.
+// walFile manages the raft-wal log in a directory. It can reopen the log in place, which is
+// necessary because raft-wal rejects all writes after a failed one.
 type walFile struct {
 	dir   string
-	meta  *metadb.BoltMetaDB // stays open
+	meta  *metadb.BoltMetaDB // stays open across reopen
 	log   hclog.Logger
-	size  int                  // of a segment, bytes
-	files types.VFS            // raft-wal's; tests look on, as at flush
-	flush func(*os.File) error // (*os.File).Sync
+	size  int                  // segment size in bytes
+	files types.VFS            // raft-wal's file system; tests replace it
+	flush func(*os.File) error // (*os.File).Sync; tests replace it
 
 	mu       sync.Mutex
 	current  *segments   // guarded by mu
-	marks    *markWriter // guarded by mu; nil before open
-	removals *remover    // waited for by open, reopen and Close
+	marks    *markWriter // nil before open; guarded by mu
+	removals *remover    // open, reopen and Close wait for its deletions
 }
 
 func newWALFile(dir string, log hclog.Logger) *walFile {
@@ -36,7 +36,7 @@ func newWALFile(dir string, log hclog.Logger) *walFile {
 	}
 }
 
-// open opens the log, as it was found.
+// open opens the log that scanLog has verified.
 func (w *walFile) open(found logScan) (_ raft.LogStore, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -53,12 +53,12 @@ func (w *walFile) open(found logScan) (_ raft.LogStore, err error) {
 	return log, nil
 }
 
-// reopen opens the log, and closes the one before.
+// reopen opens a new instance of the log and then closes the previous one.
 func (w *walFile) reopen() (raft.LogStore, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	old := w.current
-	old.awaitRotation() // that must not go on beside the new log
+	old.awaitRotation() // the old instance must not rotate while the new one opens
 	w.removals.wait()
 	state, err := w.meta.Load(w.dir)
 	if err != nil {
@@ -78,7 +78,7 @@ func (w *walFile) reopen() (raft.LogStore, error) {
 	return log, nil
 }
 
-// use opens the log with raft-wal. Callers hold mu.
+// openWAL repairs the log's tail and opens it with raft-wal. The caller must hold w.mu.
 func (w *walFile) openWAL(found logScan) (raft.LogStore, error) {
 	if err := found.repair(w); err != nil {
 		return nil, err
@@ -86,7 +86,7 @@ func (w *walFile) openWAL(found logScan) (raft.LogStore, error) {
 	files := newFiler(w.dir, dataFS{w.files, w.removals, w.marks})
 	next, err := wal.Open(w.dir, wal.WithLogger(w.log), wal.WithSegmentSize(w.size),
 		wal.WithMetaStore(w.meta), wal.WithSegmentFiler(files))
-	// Of segments that raft-wal does not know: it may give their names to new ones.
+	// Wait until orphaned segments are deleted, because raft-wal may reuse their names.
 	w.removals.wait()
 	if err != nil {
 		return nil, err
@@ -95,27 +95,27 @@ func (w *walFile) openWAL(found logScan) (raft.LogStore, error) {
 	return w.current, nil
 }
 
-// segments is raft-wal's log. Its writes and DeleteRange are for one goroutine at a time.
+// segments wraps a raft-wal log. Writes and DeleteRange must not be called concurrently.
 type segments struct{ *wal.WAL }
 
-// rotated returns when no next segment is being made any more. Raft-wal does that in the
-// background, behind the write that has filled the last one; it refuses a write out of order after
-// that has ended.
+// awaitRotation waits until raft-wal has finished creating the next segment, which it does in the
+// background after a write fills the current one. raft-wal has no API for this, but it waits for
+// the rotation before it rejects an out-of-order write.
 func (s *segments) awaitRotation() {
 	if last, err := s.LastIndex(); err == nil && last > 0 {
 		_ = s.StoreLog(&raft.Log{Index: last + 2})
 	}
 }
 
-// DeleteRange cuts the log at its beginning or its end. Raft-wal does not wait for the next segment
-// there, and would then note the end of the full one at the one that follows the cut: no start
-// reads that log again.
+// DeleteRange truncates the head or the tail of the log after waiting for any segment rotation.
+// raft-wal does not wait by itself. A concurrent rotation would then record the end of the full
+// segment in the wrong segment's metadata, and the log could never be opened again.
 func (s *segments) DeleteRange(from, to uint64) error {
 	s.awaitRotation()
 	return s.WAL.DeleteRange(from, to)
 }
 
-// Close closes the log that is open now.
+// Close closes the current instance of the log and waits for pending deletions.
 func (w *walFile) Close() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -9,8 +9,8 @@ import (
 	"github.com/strata-coord/strata/internal/retry"
 )
 
-// AppendEntries sends a message in chunks. In the end args has the entries that were answered: raft
-// goes on behind them.
+// AppendEntries sends a request in chunks of limited size. On return, args.Entries holds the
+// entries that the follower has acknowledged, so that Raft continues after them.
 func (t *Transport) AppendEntries(
 	id raft.ServerID,
 	target raft.ServerAddress,
@@ -28,7 +28,7 @@ func (t *Transport) AppendEntries(
 		part.Entries = rest.Entries[:n]
 		err := t.deliver(id, target, &part, &answer)
 		if done > 0 && (err != nil || !answer.Success && answer.Term <= args.Term) {
-			args.Entries = all[:done] // raft meets what is wrong with its next message
+			args.Entries = all[:done] // Raft will see the failure on its next request
 			return nil
 		}
 		*resp = answer
@@ -44,19 +44,19 @@ func (t *Transport) AppendEntries(
 	}
 }
 
-// deliver sends one message. One with entries is tried until it arrives, as long as this member
-// leads and the other one belongs to the cluster.
+// deliver sends one AppendEntries request. Unless it is a heartbeat, it is retried for as long as
+// this member is the leader and the target is in the configuration.
 //
-// Raft waits ever longer after each failure, up to 10 s, and can't be woken: a member that was away
-// for a minute would get nothing for seconds after its return, and the cluster would stand still if
-// another one left meanwhile. Here the pause is bounded.
+// hashicorp/raft's own backoff grows to 10 s and cannot be interrupted. A member that was down for
+// a minute would receive nothing for seconds after it returned, and the cluster would lose its
+// quorum if another member failed during that time. The backoff here is limited to Config.Pause.
 func (t *Transport) deliver(
 	id raft.ServerID,
 	target raft.ServerAddress,
 	args *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse,
 ) error {
-	// Raft sends heartbeats from another goroutine, with a bounded pause.
+	// Raft retries heartbeats itself, on a separate goroutine and with a short delay.
 	heartbeat := args.PrevLogEntry == 0 && len(args.Entries) == 0
 	backoff := retry.Backoff{Min: t.c.Pause / 16, Max: t.c.Pause, Jitter: retry.NoJitter}
 	for {
@@ -74,7 +74,8 @@ func (t *Transport) deliver(
 	}
 }
 
-// check refuses to send what only stands for an entry that is gone.
+// check returns an error if any of xs is a placeholder for a missing entry, which must never be
+// sent.
 func (t *Transport) check(xs []*raft.Log) error {
 	for _, x := range xs {
 		if t.c.Gone(x) {

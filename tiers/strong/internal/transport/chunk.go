@@ -2,24 +2,26 @@ package transport
 
 import "github.com/hashicorp/raft"
 
-// Raft puts a fixed number of entries into a message, whatever their size, and knows nothing of the
-// follower before all of it is answered. Over a slow network that would miss every deadline, and
-// begin again each time. So entries are sent in chunks, each with an answer of its own.
+// hashicorp/raft puts a fixed number of entries in a request regardless of their size, and records
+// no progress until the whole request is acknowledged. On a slow network, a large request could
+// time out and restart forever. Entries are therefore sent in chunks that are acknowledged
+// separately.
 const (
-	// chunkBytes is what a message has at most, or a single entry that is larger.
+	// chunkBytes limits the entry data in one request. A larger entry is sent by itself.
 	chunkBytes = 4 << 20
-	// chunkEntries is how many small entries a message may have.
+	// chunkEntries is the number of entries up to which fill extends a request.
 	chunkEntries = 256
-	// heldBytes is about how much of its log a member holds in memory for another one that lags, or
-	// to apply it.
+	// heldBytes is the approximate limit on log data that a member reads into memory at once, to
+	// send it to a lagging follower or to apply it.
 	heldBytes = 256 << 20
 )
 
-// EntriesAtOnce returns how many entries raft should read at once, where txns have up to maxTxn
-// bytes.
+// EntriesAtOnce returns the value for raft.Config.MaxAppendEntries that keeps memory use bounded
+// when transactions have up to maxTxn bytes.
 func EntriesAtOnce(maxTxn int) int { return min(max(8, heldBytes/max(maxTxn, 1)), 64) }
 
-// chunk returns how many of xs go with the next message: at least one, if there is one.
+// chunk returns how many of xs fit in the next request. The result is at least 1 unless xs is
+// empty.
 func chunk(xs []*raft.Log) int {
 	size := 0
 	for i, x := range xs {
@@ -30,7 +32,7 @@ func chunk(xs []*raft.Log) int {
 	return len(xs)
 }
 
-// restOf returns what is left of a message whose first n entries were sent.
+// restOf returns the request for the entries of req that follow the first n.
 func restOf(req *raft.AppendEntriesRequest, n int) raft.AppendEntriesRequest {
 	rest := *req
 	last := req.Entries[n-1]
@@ -38,7 +40,8 @@ func restOf(req *raft.AppendEntriesRequest, n int) raft.AppendEntriesRequest {
 	return rest
 }
 
-// fill adds entries of the log to a message of small ones that is as full as raft makes it.
+// fill appends more log entries to a request that has reached Raft's entry limit but is still
+// small, so that a lagging follower catches up faster.
 func (t *Transport) fill(req *raft.AppendEntriesRequest) {
 	n := len(req.Entries)
 	if n < t.c.EntriesAtOnce || t.c.Log == nil {
@@ -51,7 +54,7 @@ func (t *Transport) fill(req *raft.AppendEntriesRequest) {
 	next, last := req.Entries[n-1].Index+1, t.c.LastIndex()
 	for ; next <= last && n < chunkEntries && size < chunkBytes; next++ {
 		x := new(raft.Log)
-		// A later term's entry is of another leader: this one has been replaced.
+		// An entry from a later term means that this member is no longer the leader.
 		if t.c.Log.GetLog(next, x) != nil || t.c.Gone(x) || x.Term > req.Term {
 			return
 		}

@@ -1,12 +1,11 @@
-// Package transport carries Raft's messages between members, over the one port that each member
-// has. It is hashicorp/raft's network transport with what that lacks:
+// Package transport carries Raft RPCs between members over the member's peer port. It extends
+// hashicorp/raft's NetworkTransport as follows:
 //
-//   - Messages are cut by bytes, and each part has a deadline of its own: see chunk.go.
-//   - A follower that was away gets its next message at once, not after raft's growing pause: see
-//     append.go.
-//   - Entries are sent while the leader still writes them: see pipeline.go.
-//   - Connections and votes belong to a member, not to its address: see address.go.
-//   - A member can hand messages to its own raft that came by other streams.
+//   - Large requests are split into chunks, each with its own deadline (chunk.go).
+//   - A follower that returns after an outage is served without a long backoff (append.go).
+//   - The leader replicates entries while it is still writing them to its own disk (pipeline.go).
+//   - Connections and votes are tied to a member's name rather than its address (address.go).
+//   - A member can inject RPCs into its own Raft instance (transport.go).
 //
-// It also keeps the connections by which members ask each other all the rest: see peers.go.
+// The package also maintains the connections for the other RPCs between members (peers.go).
 package transport

@@ -9,9 +9,9 @@ import (
 	"github.com/strata-coord/strata/internal/peernet"
 )
 
-// Peers are the warm connections to the other members. Each member has two, so that signs of life,
-// and all that others wait for in the meantime, don't queue behind what clients write. Its methods
-// may be called concurrently.
+// Peers maintains persistent connections to the other members. There are two per member, so that
+// probes and other latency-sensitive RPCs do not queue behind forwarded writes. It is safe for
+// concurrent use.
 type Peers struct {
 	dial func(ctx context.Context, name string) (net.Conn, error)
 
@@ -20,21 +20,21 @@ type Peers struct {
 	closed  bool                     // guarded by mu
 }
 
-// lane is one connection to a member.
+// lane identifies one of the two connections to a member.
 type lane struct {
 	name string
-	bulk bool // for messages of any size
+	bulk bool // the connection for large messages
 }
 
-// NewPeers returns connections that are dialled, by the name of the member, when first used.
+// NewPeers returns a Peers that calls dial with a member's name when a connection is first needed.
 func NewPeers(dial func(ctx context.Context, name string) (net.Conn, error)) *Peers {
 	return &Peers{clients: make(map[lane]*peernet.Client), dial: dial}
 }
 
-// Get returns the client for small messages.
+// Get returns the client for small, latency-sensitive RPCs to the named member.
 func (p *Peers) Get(name string) *peernet.Client { return p.client(lane{name: name}) }
 
-// Bulk returns the client for messages of any size.
+// Bulk returns the client for RPCs of any size to the named member.
 func (p *Peers) Bulk(name string) *peernet.Client { return p.client(lane{name: name, bulk: true}) }
 
 func (p *Peers) client(l lane) *peernet.Client {
@@ -54,7 +54,7 @@ func (p *Peers) client(l lane) *peernet.Client {
 	return c
 }
 
-// Close ends all calls under way, and refuses those that come.
+// Close fails all calls in progress and all future calls.
 func (p *Peers) Close() error {
 	p.mu.Lock()
 	p.closed = true

@@ -10,63 +10,69 @@ import (
 	"github.com/strata-coord/strata/internal/notify"
 )
 
-// pipeline is one of raft's pipelines to a follower, with two differences.
+// pipeline wraps Raft's AppendEntries pipeline to one follower, with two changes.
 //
-// What the leader is about to write to its own log is sent ahead, so that both write it at the same
-// time (the Raft dissertation, 10.2.1): a commit takes one fsync and not two, one after the other.
-// hashicorp/raft sends an entry when its own disk has it. Then it gets here the answer to what was
-// sent before, and counts that follower only then; itself it counts, as ever, when its own write is
-// done. If that write fails, the leader steps down, and its followers have an entry that it lacks:
-// as if it had ended right after it had sent it.
+// First, it sends entries ahead, while the leader is still writing them to its own log (Raft
+// dissertation, section 10.2.1). A commit then waits for one fsync instead of two in sequence.
+// hashicorp/raft sends an entry only after storing it; the pipeline completes that request with the
+// response to the early copy. Raft therefore still counts the follower, and itself, only after its
+// own write has finished. If that write fails, the leader steps down and its followers hold an
+// entry that it lacks, which is equivalent to a crash just after sending.
 //
-// And answers are always taken. Raft's decoder of answers ends at the first one that is not a
-// success. Its sender may be waiting, just then, for the transport to hand an answer to that
-// decoder: for ever, as nobody takes it. Here they are queued instead.
+// Second, it always consumes responses and queues them. Raft's response decoder exits at the first
+// failure, and Raft's sender could otherwise block forever while the transport waits to deliver a
+// response to that decoder.
 type pipeline struct {
 	inner     raft.AppendPipeline
-	commit    func() uint64           // the commit index
-	check     func([]*raft.Log) error // refuses entries that must not be sent; nil: none
-	responses chan raft.AppendFuture  // to raft's decoder
-	// Capacity 1: entries that the leader is writing; dropped while others wait.
+	commit    func() uint64           // returns the leader's commit index
+	check     func([]*raft.Log) error // rejects entries that must not be sent; may be nil
+	responses chan raft.AppendFuture  // read by Raft's response decoder
+	// ahead holds one batch of entries to send ahead. Further batches are dropped while it is full,
+	// and Raft sends them normally.
 	ahead  chan []*raft.Log
-	more   notify.Signal // due may have changed
+	more   notify.Signal // set when a future may have become ready
 	closed chan struct{}
 	once   sync.Once
 
-	sendLock chan struct{} // capacity 1: held while a message is written; taken before mu
-	// Guarded by order; the index behind the last entry that was sent; 0: not known yet.
+	sendLock chan struct{} // capacity 1; held while sending; acquired before mu
+	// next is the index after the last entry sent, or 0 if it is unknown. It is guarded by
+	// sendLock.
 	next uint64
-	term uint64                    // guarded by order; of the entry before next
-	head raft.AppendEntriesRequest // guarded by order; what each message says of the leader
+	term uint64                    // term of the entry before next; guarded by sendLock
+	head raft.AppendEntriesRequest // header fields for requests; guarded by sendLock
 
 	mu   sync.Mutex
-	sent []message // guarded by mu; whose answers are to come, in order
-	// Guarded by mu; raft's messages whose answers it has not taken, in order.
-	futures    []*appendFuture
-	matchIndex uint64                     // guarded by mu; up to this entry the follower has all
-	last       raft.AppendEntriesResponse // guarded by mu; the last answer that counts
-	// Guarded by mu; that was no success, or will not come: no other one counts.
+	sent []message // requests awaiting a response, in order; guarded by mu
+	// futures holds Raft's requests whose responses Raft has not received yet, in order. It is
+	// guarded by mu.
+	futures []*appendFuture
+	// last index that the follower has confirmed; guarded by mu
+	matchIndex uint64
+	last       raft.AppendEntriesResponse // the last valid response; guarded by mu
+	// failed is set once a request has been rejected or could not be sent. All later responses are
+	// ignored. It is guarded by mu.
 	failed bool
 }
 
-// smallMessage is how much data, in bytes, a connection takes for sure when it is idle.
+// smallMessage is the number of bytes that can be written to an idle connection without blocking.
 const smallMessage = 2 << 10
 
-// message is one that was written.
+// message is an AppendEntries request that has been sent and awaits its response.
 type message struct {
-	upTo uint64 // the last entry that the follower has if it says so
+	upTo uint64 // the follower's last matching index if the request succeeds
 	resp *raft.AppendEntriesResponse
-	from *appendFuture // nil: it was sent ahead
+	from *appendFuture // nil if no Raft request depends on this response directly
 }
 
-// asked is a message as raft has sent it, and the future that it gets.
+// appendFuture is the raft.AppendFuture for a request that Raft has submitted to the pipeline.
 type appendFuture struct {
 	begun time.Time
 	req   *raft.AppendEntriesRequest
 	resp  *raft.AppendEntriesResponse
-	// What it asks for was sent ahead, up to this entry; 0: it has an answer of its own.
+	// ahead is the request's last index if all of its entries were sent ahead. It is 0 if the
+	// request was sent and gets its own response.
 	ahead    uint64
-	answered bool // guarded by pipeline.mu; that answer is there
+	answered bool // the request's own response has arrived; guarded by pipeline.mu
 }
 
 func (a *appendFuture) Error() error                          { return nil }
@@ -80,7 +86,7 @@ func (t *Transport) AppendEntriesPipeline(
 ) (raft.AppendPipeline, error) {
 	inner, err := t.NetworkTransport.AppendEntriesPipeline(id, t.target(id, target))
 	if err != nil {
-		return nil, err // raft tells them apart
+		return nil, err // not wrapped, because Raft compares this error
 	}
 	p := newPipeline(inner, t.c.CommitIndex, t.check)
 	t.mu.Lock()
@@ -96,9 +102,9 @@ func (t *Transport) AppendEntriesPipeline(
 	return p, nil
 }
 
-// SendAhead sends the followers what raft is about to write to the log. It does not wait. Changes
-// of the members are not sent ahead: they count from when they are known, so nobody may know one
-// that the leader may not have.
+// SendAhead sends all followers the entries that the leader is about to write to its log. It does
+// not block. Configuration entries are never sent ahead: they take effect as soon as they are
+// appended, so no follower may have one that the leader might fail to store.
 func (t *Transport) SendAhead(xs []*raft.Log) {
 	if slices.ContainsFunc(xs, func(x *raft.Log) bool { return x.Type == raft.LogConfiguration }) {
 		return
@@ -126,7 +132,7 @@ func newPipeline(
 	}
 }
 
-// AppendEntries sends what of req was not sent ahead.
+// AppendEntries sends those entries of req that have not already been sent ahead.
 func (p *pipeline) AppendEntries(
 	req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) (raft.AppendFuture, error) {
@@ -156,7 +162,7 @@ func (p *pipeline) AppendEntries(
 	return a, p.write(rest, a)
 }
 
-// sendAhead sends what the leader is writing, until Close.
+// sendAhead sends the entries that SendAhead has queued, until the pipeline is closed.
 func (p *pipeline) sendAhead() {
 	for {
 		select {
@@ -170,9 +176,9 @@ func (p *pipeline) sendAhead() {
 	}
 }
 
-// sendNow sends xs in the caller, where that can't block: they are small, and nothing else is on
-// its way. So a single write does not wait for another goroutine's turn, which may be long, as the
-// caller's processor is soon busy with the disk. False: they were not sent.
+// sendNow sends xs on the calling goroutine if that cannot block, because xs is small and the
+// connection is idle. This avoids waiting for another goroutine to be scheduled, which can take
+// long once the caller blocks in a disk write. It reports whether xs was sent.
 func (p *pipeline) sendNow(xs []*raft.Log) bool {
 	size := 0
 	for _, x := range xs {
@@ -193,7 +199,8 @@ func (p *pipeline) sendNow(xs []*raft.Log) bool {
 	return idle && p.sendNext(xs)
 }
 
-// sendNext sends xs if they are what follows, and tells whether they are. Callers hold order.
+// sendNext sends xs if it directly follows the last entry sent and is from the pipeline's term, and
+// reports whether it did. The caller must hold p.sendLock.
 func (p *pipeline) sendNext(xs []*raft.Log) bool {
 	if p.next != xs[0].Index || p.head.Term != xs[0].Term {
 		return false
@@ -201,12 +208,12 @@ func (p *pipeline) sendNext(xs []*raft.Log) bool {
 	req := p.head
 	req.PrevLogEntry, req.PrevLogTerm = p.next-1, p.term
 	req.Entries, req.LeaderCommitIndex = xs, p.commit()
-	_ = p.write(&req, nil) // raft notices with its next message
+	_ = p.write(&req, nil) // Raft sees any error on its next request
 	return true
 }
 
-// write sends a message, or several if it is large: from gets the answer to the last one. Callers
-// hold order.
+// write sends req, split into chunks if it is large. The response to the last chunk completes from,
+// which may be nil. The caller must hold p.sendLock.
 func (p *pipeline) write(req *raft.AppendEntriesRequest, from *appendFuture) error {
 	rest := *req
 	for n := chunk(rest.Entries); n < len(rest.Entries); n = chunk(rest.Entries) {
@@ -231,7 +238,7 @@ func (p *pipeline) writeOne(req *raft.AppendEntriesRequest, from *appendFuture) 
 	m := message{upTo, new(raft.AppendEntriesResponse), from}
 	p.track(m, from)
 	_, err := p.inner.AppendEntries(req, m.resp)
-	if err != nil { // its answer will not come
+	if err != nil { // no response will arrive
 		p.mu.Lock()
 		p.failed = true
 		p.mu.Unlock()
@@ -239,7 +246,8 @@ func (p *pipeline) writeOne(req *raft.AppendEntriesRequest, from *appendFuture) 
 	return err
 }
 
-// wait notes a message that is about to be written, if it has a resp, and one of raft's.
+// track queues m, a request that is about to be sent, and a, a future for Raft. It skips m if
+// m.resp is nil, and a if it is nil.
 func (p *pipeline) track(m message, a *appendFuture) {
 	p.mu.Lock()
 	if m.resp != nil {
@@ -256,14 +264,14 @@ func (p *pipeline) track(m message, a *appendFuture) {
 	p.more.Set()
 }
 
-// answer notes the next answer.
+// recordResponse processes the response to the oldest outstanding request.
 func (p *pipeline) recordResponse() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	m := p.sent[0]
 	p.sent[0] = message{}
 	p.sent = p.sent[1:]
-	if p.failed { // after a timeout the next answers may be those to earlier messages
+	if p.failed { // after a timeout, responses may belong to earlier requests
 		return
 	}
 	p.last, p.failed = *m.resp, !m.resp.Success
@@ -275,7 +283,7 @@ func (p *pipeline) recordResponse() {
 	}
 }
 
-// due returns the next of raft's messages if its answer is there; else nil.
+// due returns Raft's oldest outstanding future if its result is known, and otherwise nil.
 func (p *pipeline) due() *appendFuture {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -288,7 +296,8 @@ func (p *pipeline) due() *appendFuture {
 	return a
 }
 
-// isDue reports whether the answer to the next of raft's messages is there. Callers hold mu.
+// isDue reports whether the result of Raft's oldest outstanding future is known. The caller must
+// hold p.mu.
 func (p *pipeline) isDue() bool {
 	if len(p.futures) == 0 {
 		return false
@@ -297,7 +306,8 @@ func (p *pipeline) isDue() bool {
 	return p.failed || a.answered || a.ahead != 0 && a.ahead <= p.matchIndex
 }
 
-// pass hands the answers to raft, until Close.
+// forwardResponses consumes the follower's responses and delivers completed futures to Raft, until
+// the pipeline is closed.
 func (p *pipeline) forwardResponses() {
 	in := p.inner.Consumer()
 	for {
@@ -321,10 +331,10 @@ func (p *pipeline) forwardResponses() {
 	}
 }
 
-// Consumer returns the channel from which raft takes the answers, in order.
+// Consumer returns the channel on which Raft receives completed futures, in request order.
 func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.responses }
 
-// Close drops the answers that nobody has taken.
+// Close closes the pipeline and discards any responses that Raft has not received.
 func (p *pipeline) Close() error {
 	p.once.Do(func() { close(p.closed) })
 	return p.inner.Close()

@@ -11,8 +11,9 @@ import (
 	"github.com/strata-coord/strata/internal/peernet"
 )
 
-// streams carries raft's connections over the member's one port. It knows them all: raft's
-// transport closes neither those that it accepted nor every one that it dialled.
+// streams is the raft.StreamLayer on the member's peer port. It tracks every connection so that
+// Close can close them all; Raft's transport closes neither accepted connections nor all dialed
+// ones.
 type streams struct {
 	net.Listener
 	port      *peernet.Port
@@ -29,8 +30,8 @@ func (s *streams) Close() error {
 }
 
 func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	// A dial that began while the way was cut learns late that it is open again: try a new one
-	// soon.
+	// Use a short timeout. A dial that started during a partition is slow to notice that the
+	// network has recovered, so a new attempt succeeds sooner.
 	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, peernet.DialTimeout))
 	defer cancel()
 	name, addr := splitAddress(address)
@@ -44,7 +45,7 @@ func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.C
 	return s.conns.Add(peernet.Patient(c, messageTimeout), nil)
 }
 
-// Addr returns the address that raft tells others.
+// Addr returns the address that Raft advertises to other members.
 func (s *streams) Addr() net.Addr { return advertised(s.advertise) }
 
 type advertised string

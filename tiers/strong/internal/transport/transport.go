@@ -18,73 +18,78 @@ import (
 )
 
 const (
-	// messageTimeout is how long a member may take nothing of a message, or owe the answer to a
-	// small one.
+	// messageTimeout is how long a peer may make no progress in reading a request, or take to
+	// respond to a small one.
 	messageTimeout = 10 * time.Second
-	// pooled is how many idle connections to a member raft's transport keeps.
+	// maxPooledConns is the number of idle connections per member that Raft's transport keeps.
 	maxPooledConns = 3
 )
 
 var (
-	// ErrClosed says that the transport was closed meanwhile.
+	// ErrClosed indicates that the transport has been closed.
 	ErrClosed = errors.New("the transport is closed")
-	// ErrNotAdmitted is what a member answers that takes no part yet.
+	// ErrNotAdmitted is the response of a member without state whose identity the leader has not
+	// verified yet.
 	ErrNotAdmitted = errors.New(
 		"this member has no log, and no leader has said yet that it is the one of its name",
 	)
 )
 
-// Config is what a Transport needs of its member. Its functions are called by several goroutines,
-// and all but Follows must not block: raft may not run yet.
+// Config configures a Transport. Its functions are called concurrently, possibly before Raft has
+// started. All except Follows must not block.
 type Config struct {
 	Port      *peernet.Port
-	Advertise string // the address of Port that other members are told
-	// Resolve finds the address of a member now, by its name; false: raft's configuration tells.
+	Advertise string // address at which other members reach Port
+	// Resolve returns the current address of the named member. If ok is false, the address in the
+	// Raft configuration is used.
 	Resolve func(name string) (addr string, ok bool)
 	Logger  hclog.Logger
 
-	// Pause is the longest one between two attempts to reach a member.
+	// Pause is the maximum delay between two attempts to reach a member.
 	Pause time.Duration
-	// EntriesAtOnce is how many entries raft puts into a message.
+	// EntriesAtOnce is Raft's limit on the number of entries per request.
 	EntriesAtOnce int
-	// Log is the member's.
+	// Log is the member's Raft log.
 	Log raft.LogStore
-	// Gone tells that what Log has read only stands for an entry that is gone. It is never sent.
+	// Gone reports whether an entry read from Log is a placeholder for a missing entry, which must
+	// never be sent.
 	Gone func(*raft.Log) bool
 
-	// Follows tells whether a member is to get entries of this one as the leader of that term.
+	// Follows reports whether this member is the leader of term and replicates to the member id.
 	Follows func(id raft.ServerID, term uint64) bool
-	// Unfit says why this member can't stand for election; nil: it can.
+	// Unfit returns an error if this member must not campaign in an election.
 	Unfit func() error
-	// Admits tells whether raft may get a message at all; see ErrNotAdmitted.
+	// Admits reports whether an incoming RPC may be delivered to Raft; see ErrNotAdmitted.
 	Admits func(raft.RPC) bool
-	// Settled may change a message before raft gets it. True: it is answered, and raft does not.
+	// Settled may modify an incoming RPC before Raft receives it. If it returns true, it has
+	// responded to the RPC, and Raft does not receive it.
 	Settled func(raft.RPC) bool
-	// CommitIndex and LastIndex are raft's; 0 before it runs.
+	// CommitIndex and LastIndex return Raft's commit index and last log index, or 0 before Raft
+	// starts.
 	CommitIndex, LastIndex func() uint64
 }
 
-// Transport is raft's transport, with a way in for messages that came by other streams.
+// Transport is a raft.Transport that also lets the member filter incoming RPCs and inject its own.
 type Transport struct {
 	*raft.NetworkTransport
 	c       Config
 	streams *streams
 
 	injected chan raft.RPC
-	merged   chan raft.RPC            // what raft takes
-	offer    atomic.Pointer[raft.RPC] // the last one that was offered while raft was busy
-	offered  notify.Signal            // there is an offer; capacity 1
+	merged   chan raft.RPC            // RPCs from all sources, read by Raft
+	offer    atomic.Pointer[raft.RPC] // latest RPC passed to Offer while Raft was busy
+	offered  notify.Signal            // set when offer is stored
 	closed   chan struct{}
 	work     sync.WaitGroup
 	once     sync.Once
 
 	mu        sync.Mutex
-	pipelines []*pipeline // guarded by mu; that are open
+	pipelines []*pipeline // open pipelines; guarded by mu
 }
 
 var _ raft.Transport = (*Transport)(nil)
 
-// New returns a transport that listens. It ends with Close.
+// New returns a Transport that listens on c.Port. The caller must call Close.
 func New(c Config) *Transport {
 	s := &streams{Listener: c.Port.Listener(peernet.Raft), port: c.Port, advertise: c.Advertise}
 	rc := &raft.NetworkTransportConfig{
@@ -99,10 +104,11 @@ func New(c Config) *Transport {
 	return t
 }
 
-// Consumer returns the channel from which raft takes its messages.
+// Consumer returns the channel on which Raft receives incoming RPCs.
 func (t *Transport) Consumer() <-chan raft.RPC { return t.merged }
 
-// SetHeartbeatHandler sets where heartbeats go that need not wait behind other messages.
+// SetHeartbeatHandler sets Raft's fast path for heartbeats, which bypasses the queue of other RPCs.
+// The admission check still applies.
 func (t *Transport) SetHeartbeatHandler(f func(raft.RPC)) {
 	if f == nil {
 		t.NetworkTransport.SetHeartbeatHandler(nil)
@@ -117,7 +123,8 @@ func (t *Transport) SetHeartbeatHandler(f func(raft.RPC)) {
 	})
 }
 
-// merge hands raft the messages of all sources, one at a time.
+// merge filters the RPCs from the network and from local injection, and delivers them to Raft one
+// at a time.
 func (t *Transport) merge() {
 	for {
 		var rpc raft.RPC
@@ -134,8 +141,9 @@ func (t *Transport) merge() {
 			return
 		}
 		if a, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
-			// Raft commits up to the end of its log, which may differ from the leader's beyond what
-			// this message has proven.
+			// Limit the commit index to the last entry that this request proves to match, as the
+			// Raft paper requires. hashicorp/raft would commit up to the end of the follower's log,
+			// which may diverge from the leader's beyond that entry.
 			a.LeaderCommitIndex = min(a.LeaderCommitIndex, a.PrevLogEntry+uint64(len(a.Entries)))
 		}
 		if !t.c.Admits(rpc) {
@@ -154,7 +162,7 @@ func (t *Transport) merge() {
 	}
 }
 
-// Offer gives raft a message that only counts until the next one of its kind, without waiting.
+// Offer injects an RPC into Raft without blocking. If Raft is busy, a later Offer may replace it.
 func (t *Transport) Offer(rpc raft.RPC) {
 	select {
 	case t.merged <- rpc:
@@ -165,7 +173,8 @@ func (t *Transport) Offer(rpc raft.RPC) {
 	t.offered.Set()
 }
 
-// Tell gives raft a message and waits until it has been seen to. Errors: ErrClosed, ctx's.
+// Tell injects an RPC into Raft and waits until Raft has processed it. It returns ErrClosed if the
+// transport is closed, or the error of ctx.
 func (t *Transport) Tell(ctx context.Context, command any) error {
 	answered := make(chan raft.RPCResponse, 1)
 	select {
@@ -185,8 +194,8 @@ func (t *Transport) Tell(ctx context.Context, command any) error {
 	}
 }
 
-// Skip answers a message once what follows it on its stream, a snapshot, was read and dropped. It
-// does not wait for that.
+// Skip discards the snapshot data that follows an InstallSnapshot RPC and then responds with
+// answer. It does so in the background.
 func (t *Transport) Skip(rpc raft.RPC, answer any) {
 	t.work.Go(func() {
 		_, err := io.Copy(io.Discard, rpc.Reader)
@@ -194,7 +203,7 @@ func (t *Transport) Skip(rpc raft.RPC, answer any) {
 	})
 }
 
-// RequestVote asks for a vote, if this member could lead.
+// RequestVote implements raft.Transport. It fails without sending if this member is unfit to lead.
 func (t *Transport) RequestVote(
 	id raft.ServerID,
 	target raft.ServerAddress,
@@ -208,7 +217,8 @@ func (t *Transport) RequestVote(
 	return retryOnStaleConn(func() error { return t.NetworkTransport.RequestVote(id, target, args, resp) })
 }
 
-// RequestPreVote asks whether a member would vote for this one, if it could lead.
+// RequestPreVote implements raft.WithPreVote. It fails without sending if this member is unfit to
+// lead.
 func (t *Transport) RequestPreVote(
 	id raft.ServerID,
 	target raft.ServerAddress,
@@ -224,7 +234,7 @@ func (t *Transport) RequestPreVote(
 	)
 }
 
-// TimeoutNow has a member stand for election at once.
+// TimeoutNow tells a member to start an election immediately, as part of a leadership transfer.
 func (t *Transport) TimeoutNow(
 	id raft.ServerID,
 	target raft.ServerAddress,
@@ -235,9 +245,9 @@ func (t *Transport) TimeoutNow(
 	return retryOnStaleConn(func() error { return t.NetworkTransport.TimeoutNow(id, target, args, resp) })
 }
 
-// askAgain repeats a question while connections turn out to have ended: those kept since the last
-// election may lead to a member that was started anew since, and raft itself would ask again only
-// after an election timeout. What is asked here may be asked twice.
+// retryOnStaleConn repeats an idempotent RPC while it fails on closed connections. Pooled
+// connections may lead to a member that has since restarted, and Raft would retry only after an
+// election timeout.
 func retryOnStaleConn(ask func() error) error {
 	err := ask()
 	for range maxPooledConns {
@@ -250,10 +260,10 @@ func retryOnStaleConn(ask func() error) error {
 	return err
 }
 
-// Disconnect breaks all connections: raft, when it ends, waits for what it has under way.
+// Disconnect closes all connections, so that Raft's shutdown does not wait for RPCs in progress.
 func (t *Transport) Disconnect() { t.streams.conns.CloseAll() }
 
-// Close ends the transport, and waits for its goroutines.
+// Close shuts the transport down and waits for its goroutines to exit.
 func (t *Transport) Close() error {
 	var err error
 	t.once.Do(func() {
