@@ -7,14 +7,15 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/access"
 )
 
-// acl is an access control list as znodes share it: few lists, many znodes.
+// acl is an interned access control list. A tree usually has few distinct ACLs, each shared by many
+// znodes.
 type acl struct {
 	*access.List
-	key  string // List.Entries, encoded
-	refs int    // states in the tree that have it; guarded by Tree.mu
+	key  string // encoding of List.Entries
+	refs int    // number of znodes that use it; guarded by Tree.mu
 }
 
-// openKey is tiers.OpenACL, encoded.
+// openKey is the msgpack encoding of tiers.OpenACL.
 const openKey = "\x91\x93\x1f\xa5world\xa6anyone"
 
 func newACL(entries []tiers.ACL, key string) *acl {
@@ -23,19 +24,19 @@ func newACL(entries []tiers.ACL, key string) *acl {
 
 func isOpen(list []tiers.ACL) bool { return len(list) == 1 && list[0] == tiers.OpenACL[0] }
 
-// acls has the lists that znodes have. It follows from the znodes, and is guarded by Tree.mu like
-// them.
+// acls interns the ACLs that znodes currently use. It is derived from the znodes and guarded by
+// Tree.mu.
 type acls struct {
-	used    map[string]*acl // by key
-	open    *acl            // that of tiers.OpenACL, whether or not a znode has it
-	scratch []byte          // the applier's
+	used    map[string]*acl // by encoded ACL
+	open    *acl            // tiers.OpenACL; present even if no znode uses it
+	scratch []byte          // encoding buffer, used only by the apply goroutine
 }
 
 func newACLs() acls {
 	return acls{used: make(map[string]*acl), open: newACL(tiers.OpenACL, openKey)}
 }
 
-// intern returns the one acl of these entries. It is kept while a state in the tree has it.
+// intern returns the shared acl for entries. The acl stays interned while any znode uses it.
 func (s *acls) intern(entries []tiers.ACL) *acl {
 	if isOpen(entries) {
 		return s.open
@@ -49,7 +50,7 @@ func (s *acls) intern(entries []tiers.ACL) *acl {
 	return a
 }
 
-// keyOf is how a packed state names its acl.
+// keyOf returns the encoding of a as stored in a packed znode, which is empty for the open ACL.
 func (s *acls) keyOf(a *acl) string {
 	if a == s.open {
 		return ""
@@ -57,7 +58,7 @@ func (s *acls) keyOf(a *acl) string {
 	return a.key
 }
 
-// get returns the acl that a packed state names; nil: the open one.
+// get returns the acl for the encoding stored in a packed znode. A nil key means the open ACL.
 func (s *acls) get(key []byte) *acl {
 	if key == nil {
 		return s.open
@@ -65,18 +66,18 @@ func (s *acls) get(key []byte) *acl {
 	if a, ok := s.used[string(key)]; ok {
 		return a
 	}
-	// It was dropped by a step that is being taken back.
+	// The ACL was released by a change that is now being rolled back.
 	return newACL((&reader{b: key}).acl(), string(key))
 }
 
-// acquire counts one more state that has a.
+// acquire increments the reference count of a.
 func (s *acls) acquire(a *acl) {
 	if a.refs++; a.refs == 1 {
-		s.used[a.key] = a // it may have been dropped before: by a step that is being taken back
+		s.used[a.key] = a // a rollback can revive an ACL that was released
 	}
 }
 
-// release undoes acquire.
+// release decrements the reference count of a, and removes a when no znode uses it.
 func (s *acls) release(a *acl) {
 	if a.refs--; a.refs == 0 && s.used[a.key] == a {
 		delete(s.used, a.key)

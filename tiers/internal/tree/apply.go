@@ -8,13 +8,14 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/control"
 )
 
-// Apply applies txn number n of an origin, at the leader's time in milliseconds since the Unix
-// epoch. It takes the next zxid if it succeeds, and its events are fired before Apply returns.
+// Apply applies transaction number n of the origin from. at is the leader's timestamp in Unix
+// milliseconds. A successful transaction gets the next zxid, and its watch events fire before Apply
+// returns.
 //
-// A member's numbers begin at 1 with each of its incarnations, and no number is applied twice or
-// left out. Errors: ErrRepeat, ErrGap, ErrOldIncarnation (nothing was done, the number is not
-// used); else the *tiers.OpError of the op that failed, with all Results in the receipt: nothing
-// was done, but the number is used.
+// Each incarnation of a member numbers its transactions from 1, and Apply neither repeats nor skips
+// a number. It returns ErrRepeat, ErrGap or ErrOldIncarnation without consuming n. If an op fails,
+// Apply rolls the transaction back but consumes n, and returns that op's *tiers.OpError with all
+// results in the receipt.
 func (t *Tree) Apply(at int64, from Origin, n uint64, txn *tiers.Txn) (tiers.Receipt, error) {
 	t.mu.Lock()
 	r, err := t.apply(at, from, n, txn, make([]tiers.Result, len(txn.Ops)))
@@ -23,7 +24,8 @@ func (t *Tree) Apply(at int64, from Origin, n uint64, txn *tiers.Txn) (tiers.Rec
 	return r, err
 }
 
-// ApplyFor is Apply for a txn whose answer nobody here waits for.
+// ApplyFor is like Apply but does not allocate a receipt. It is for transactions whose result no
+// local client is waiting for.
 func (t *Tree) ApplyFor(at int64, from Origin, n uint64, txn *tiers.Txn) error {
 	t.mu.Lock()
 	clear(t.results)
@@ -60,7 +62,8 @@ func (t *Tree) apply(
 	return r, err
 }
 
-// all does the ops, up to the first that fails.
+// applyOps applies the transaction's ops in order, and returns the index and error of the first
+// that fails.
 func (a *txnApplier) applyOps(n uint64) (failed int, err error) {
 	if a.writes.isBarred(a.from, n, a.txn) {
 		return 0, tiers.ErrSealed
@@ -81,7 +84,8 @@ func (a *txnApplier) applyOps(n uint64) (failed int, err error) {
 	return 0, nil
 }
 
-// succeed makes what was changed the state of commit z. by is its txn; nil: there is none.
+// commit finalizes the pending changes with zxid z, records their versions and fires their watch
+// events. by is the transaction that made them, or nil if the tree made them itself.
 func (t *Tree) commit(z tiers.Zxid, from Origin, by *tiers.Txn) {
 	t.zxid = z
 	t.recordFeedChanges(z)
@@ -95,18 +99,18 @@ func (t *Tree) commit(z tiers.Zxid, from Origin, by *tiers.Txn) {
 	t.changes.reset()
 }
 
-// applying is one txn on its way into the tree. Each op sees what those before it have changed.
+// txnApplier applies one transaction. Each op sees the changes of the ops before it.
 type txnApplier struct {
 	*changes
 	at       int64
-	z        tiers.Zxid // the commit that this will be
+	z        tiers.Zxid // the zxid that the transaction gets if it succeeds
 	from     Origin
 	txn      *tiers.Txn
 	results  []tiers.Result
-	admitted bool // the session was looked at, and no op has changed it since
+	admitted bool // checkSession has passed, and no op has changed the session since
 }
 
-// fail undoes what the ops before op i did.
+// fail rolls back the transaction after op i has failed, and builds its receipt and error.
 func (a *txnApplier) fail(i int, err error) (tiers.Receipt, error) {
 	a.rollback()
 	for j := range a.results {
@@ -126,8 +130,9 @@ func (a *txnApplier) fail(i int, err error) (tiers.Receipt, error) {
 	return tiers.Receipt{Zxid: a.zxid, Results: a.results}, e
 }
 
-// admit checks the txn's session: it must not have ended, and a member that it has left may not act
-// for it any more. A session that the tree does not know is none of its business.
+// checkSession rejects a transaction whose session has ended or has moved to a different member. It
+// accepts sessions that the tree does not know, because sessions are replicated only when
+// necessary.
 func (a *txnApplier) checkSession() error {
 	if a.admitted || a.txn.Session == 0 {
 		return nil
@@ -144,7 +149,7 @@ func (a *txnApplier) checkSession() error {
 }
 
 func (a *txnApplier) applyOp(op *tiers.Op, r *tiers.Result) error {
-	if op.Kind == tiers.OpOpenSession { // also of a session that another member has
+	if op.Kind == tiers.OpOpenSession { // skips checkSession, so it can take over a session
 		a.admitted = false
 		return a.openSession(a.txn.Session, op, a.from, a.z)
 	}

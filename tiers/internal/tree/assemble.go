@@ -11,26 +11,27 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// part is a chunk on its way through an assembly.
+// part is a snapshot chunk that is passing through an assembly pipeline.
 type part struct {
 	payload bytes.Buffer
-	znodes  []decodedZnode // if it has nothing else
-	only    bool           // it has nothing else
-	decoded chan struct{}  // gets one value when znodes and only are set
+	znodes  []decodedZnode // the decoded znodes; valid if only is true
+	only    bool           // the chunk contains only znode records
+	decoded chan struct{}  // receives a value once znodes and only are set
 }
 
-// assembly makes a tree out of chunks: some goroutines decode znodes, the most of a snapshot, and
-// one puts everything together, in the order of the chunks. Until its end the loader's state is
-// that goroutine's.
+// assembly is the pipeline that loads a snapshot. Several goroutines decode znode records, which
+// make up most of a snapshot, and one goroutine inserts the results in chunk order. That goroutine
+// owns the loader until end returns.
 type assembly struct {
 	decode chan *part
 	order  chan *part
 	spare  chan *part
 	all    sync.WaitGroup
-	failed error // the first one of take
+	failed error // first error from loadPart
 }
 
-// decoders is how many goroutines decode: one that puts together keeps up with about three.
+// decoders returns the number of decoding goroutines. The single inserting goroutine can keep up
+// with about three.
 func decoders() int { return min(runtime.GOMAXPROCS(0), 3) }
 
 func (l *loader) assemble() *assembly {
@@ -66,7 +67,7 @@ func (l *loader) assemble() *assembly {
 	return a
 }
 
-// read takes the next chunk of r and tells whether it was the last one.
+// read reads the next chunk from r into the pipeline and reports whether it was the last one.
 func (a *assembly) read(r io.Reader) (last bool, err error) {
 	p := <-a.spare
 	payload, err := readChunk(r, &p.payload)
@@ -79,7 +80,7 @@ func (a *assembly) read(r io.Reader) (last bool, err error) {
 	return last, nil
 }
 
-// end waits until all is put together.
+// end waits until all chunks have been loaded and returns the first error.
 func (a *assembly) end() error {
 	close(a.decode)
 	close(a.order)
@@ -87,7 +88,7 @@ func (a *assembly) end() error {
 	return a.failed
 }
 
-// take puts a chunk into the state.
+// loadPart inserts the records of one chunk into the loader's content.
 func (l *loader) loadPart(p *part) error {
 	if !p.only || !l.headed || l.done {
 		return l.chunk(p.payload.Bytes())
@@ -100,7 +101,7 @@ func (l *loader) loadPart(p *part) error {
 	return nil
 }
 
-// add takes a znode into the state, and into its parent's list, whether or not the parent is there
+// add inserts a znode and adds it to its parent's child list. The parent need not have been loaded
 // yet.
 func (l *loader) add(z *decodedZnode) error {
 	if z.state == nil {
@@ -136,7 +137,8 @@ func (l *loader) add(z *decodedZnode) error {
 	return nil
 }
 
-// connect checks what the records say of each other, and builds what is left.
+// finish checks that the loaded records are consistent with each other, and builds the remaining
+// indexes.
 func (l *loader) finish() error {
 	for _, path := range []string{"/", "/zookeeper", ConfigPath, "/zookeeper/quota"} {
 		if !l.exists(path) {
@@ -160,7 +162,7 @@ func (l *loader) finish() error {
 			kids.up = l.siblings(path)
 		}
 	}
-	own := make(map[*children]int64, len(l.lists)) // of the children alone
+	own := make(map[*children]int64, len(l.lists)) // data size of the direct children only
 	for _, kids := range l.lists {
 		own[kids], kids.bytes = kids.bytes, 0
 	}

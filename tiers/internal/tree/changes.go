@@ -6,29 +6,30 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// changes is the commit that is being made: its steps, which are in the content at once and can be
-// taken back, and its events. Owned by the applier, which holds Tree.mu meanwhile.
+// changes holds the commit in progress. Changes modify the content immediately and are recorded in
+// an undo log, while watch events are buffered until the commit succeeds. Only the apply goroutine
+// uses it, with Tree.mu held.
 type changes struct {
-	*content  // that of the tree
+	*content  // the tree's content
 	undo      []change
 	events    []tiers.Event
-	steps     []dataChange // those that make versions
+	steps     []dataChange // changes that add a version to a history
 	callbacks callbacks
 	bugs      bugInjector
-	enforce   bool // hard limits of quotas count
+	enforce   bool // whether hard quota limits are enforced
 }
 
-// change is one step, to be taken back when a later one fails.
+// change is an undo log record, used to roll back a transaction when a later op fails.
 type change struct {
 	path string
-	old  packed // nil: there was none
+	old  packed // previous state; nil if the znode did not exist
 
-	session bool // a change of a session, not of a znode
+	session bool // the record is for a session rather than a znode
 	id      tiers.SessionID
 	was     *session
 }
 
-// edit is set, as a step.
+// edit sets the znode at path, or deletes it if now is nil, and records the change in the undo log.
 func (c *changes) edit(path string, now *state) {
 	old := c.set(path, now)
 	c.undo = append(c.undo, change{path: path, old: old})
@@ -37,18 +38,20 @@ func (c *changes) edit(path string, now *state) {
 	}
 }
 
-// editSession makes now the session of that id (nil: none), as a step.
+// editSession sets the session with the given ID, or removes it if now is nil, and records the
+// change in the undo log.
 func (c *changes) editSession(id tiers.SessionID, now *session) {
 	old := c.sessions.put(id, now)
 	c.undo = append(c.undo, change{session: true, id: id, was: old})
 }
 
-// event is to be fired if the commit succeeds.
+// event buffers a watch event, which fires only if the commit succeeds.
 func (c *changes) event(e tiers.EventType, path string, z *state, zxid tiers.Zxid) {
 	c.events = append(c.events, eventOf(e, path, z, zxid))
 }
 
-// eventOf is the event of a change that has left z (or, at a deletion, has ended it).
+// eventOf builds a watch event. z is the znode after the change, or its last state if it was
+// deleted.
 func eventOf(e tiers.EventType, path string, z *state, zxid tiers.Zxid) tiers.Event {
 	ev := tiers.Event{Type: e, Path: path, Zxid: zxid, ACL: z.acl.Entries}
 	if e == tiers.NodeCreated || e == tiers.NodeDataChanged {
@@ -57,7 +60,7 @@ func eventOf(e tiers.EventType, path string, z *state, zxid tiers.Zxid) tiers.Ev
 	return ev
 }
 
-// take deletes a childless znode in commit zxid.
+// deleteZnode deletes a childless znode as part of the commit with the given zxid.
 func (c *changes) deleteZnode(path string, z *state, zxid tiers.Zxid) {
 	parentPath := tiers.ParentPath(path)
 	p := c.znode(parentPath)
@@ -69,7 +72,8 @@ func (c *changes) deleteZnode(path string, z *state, zxid tiers.Zxid) {
 	c.event(tiers.NodeChildrenChanged, parentPath, p, zxid)
 }
 
-// takeAll deletes ephemerals in commit zxid. It is quick if siblings follow each other.
+// deleteEphemerals deletes ephemeral znodes as part of the commit with the given zxid. It is faster
+// if siblings are adjacent in paths.
 func (c *changes) deleteEphemerals(paths []string, zxid tiers.Zxid) {
 	c.undo = slices.Grow(c.undo, len(paths)+1)
 	c.events = slices.Grow(c.events, 2*len(paths))
@@ -91,9 +95,10 @@ func (c *changes) deleteEphemerals(paths []string, zxid tiers.Zxid) {
 	}
 }
 
-// rollback takes all steps back.
+// rollback undoes all changes of the commit in progress.
 func (c *changes) rollback() {
-	// Sessions first, and those newest first: an ephemeral that comes back needs its owner's list.
+	// Undo session changes first, newest first, because restoring an ephemeral znode requires its
+	// owner to exist.
 	for i := len(c.undo) - 1; i >= 0; i-- {
 		if x := &c.undo[i]; x.session {
 			if now := c.sessions.put(x.id, x.was); x.was != nil && now == nil {
@@ -111,10 +116,11 @@ func (c *changes) rollback() {
 	c.callbacks.drop()
 }
 
-// many is for how much the room is kept: a giant txn shall not hold its memory for ever.
+// maxRetainedCap is the largest buffer capacity that is reused between commits, so that one huge
+// transaction does not pin memory permanently.
 const maxRetainedCap = 4096
 
-// forget lets go of the steps and the events, and so begins the next commit.
+// reset clears the undo log and the buffered events for the next commit.
 func (c *changes) reset() {
 	clear(c.undo)
 	clear(c.events)

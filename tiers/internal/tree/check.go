@@ -7,8 +7,8 @@ import (
 	"io"
 )
 
-// Check reads a snapshot to its end and tells whether it is as it was written, without making a
-// tree of it. Errors: as Restore's.
+// Check verifies the framing and checksums of a snapshot without building a tree. It returns the
+// same errors as Restore.
 func Check(r io.Reader) error {
 	b := bufio.NewReaderSize(r, chunkBytes)
 	_, err := readMagic(b)

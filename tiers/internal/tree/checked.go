@@ -8,15 +8,17 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/paths"
 )
 
-// The members check values by rules, before they submit them: see tiers.RulesPath. The tree does
-// not know what a rule says. It only sees to it that nobody's values slip past a new one: a member
-// says in Txn.Checked which state of the rules it went by.
+// Members check values against validation rules before they submit them (see tiers.RulesPath). The
+// tree does not interpret the rules. It only ensures that no write bypasses a new rule: the member
+// sets Txn.Checked to the zxid of the rules that it used, and the tree rejects the write if they
+// are outdated.
 
-// ruled has the prefixes that have a rule, each with the path of its znode. It follows from the
-// znodes, and is guarded by Tree.mu like them.
+// ruleIndex maps each path prefix that has a validation rule to the znode that stores the rule. It
+// is derived from the znodes and guarded by Tree.mu.
 type ruleIndex struct{ by paths.Index[string] }
 
-// note notes a rule that has come or gone, if path has one.
+// update adjusts the index after the znode at path was created or deleted. It ignores znodes that
+// do not store a rule.
 func (r *ruleIndex) update(path string, there bool) {
 	if !strings.HasPrefix(path, tiers.RulesPath) {
 		return
@@ -31,22 +33,22 @@ func (r *ruleIndex) update(path string, there bool) {
 	}
 }
 
-// Rule is one that a value must keep.
+// Rule is a validation rule for the data of znodes at and below Prefix.
 type Rule struct {
 	Prefix string
-	Zxid   tiers.Zxid // of its last change
-	Text   []byte     // the caller must not change it
+	Zxid   tiers.Zxid // zxid of the rule's last modification
+	Text   []byte     // must not be modified
 }
 
-// hasRules tells whether a path may have any. What is ZooKeeper's and Strata's own has none: a rule
-// for everything would refuse the next one.
+// hasRules reports whether any validation rule could apply to path. Paths under /zookeeper are
+// exempt, because a rule for the root would otherwise reject writes of new rules.
 func (c *content) hasRules(path string) bool {
 	return c.ruled.by.Len() > 0 && c.level > FirstLevel && strings.HasPrefix(path, "/") &&
 		!tiers.AtOrBelow(path, "/zookeeper")
 }
 
-// Rules returns those for the values of path, and the zxid for Txn.Checked of who goes by them.
-// There are none at FirstLevel.
+// Rules returns the validation rules that apply to path. A caller that validates a write against
+// them must set Txn.Checked to at. There are no rules at FirstLevel.
 func (t *Tree) Rules(path string) (rules []Rule, at tiers.Zxid) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -62,13 +64,14 @@ func (t *Tree) Rules(path string) (rules []Rule, at tiers.Zxid) {
 	return rules, t.zxid
 }
 
-// errUnchecked: nothing was done, and the member has the rule by now.
+// errUnchecked rejects a write that was validated against outdated rules. A retry is safe, and the
+// member has the new rule by then.
 var errUnchecked = fmt.Errorf("%w: this member did not know the latest rule for the path: try again",
 	tiers.ErrUnavailable)
 
-// checked refuses a value of which its member did not know a rule. A rule only counts so once its
-// znode has had a child since it was written: by then members that are well know it, so that no
-// good value is refused.
+// checkRulesCurrent rejects a write that was validated before an applicable rule last changed. The
+// check starts only once the rule has been activated by creating a child under its znode. By then
+// all healthy members have the rule, so valid writes are not rejected.
 func (a *txnApplier) checkRulesCurrent(path string) error {
 	if !a.hasRules(path) {
 		return nil
@@ -82,8 +85,8 @@ func (a *txnApplier) checkRulesCurrent(path string) error {
 	return nil
 }
 
-// mayRule requires admin permission on a rule's prefix or its nearest existing ancestor. It applies
-// only at level 1, to match release 0.2.0. Package control supersedes it.
+// authorizeRuleV1 requires admin permission on a rule's prefix or its nearest existing ancestor. It
+// applies only at feature level 1, to match release 0.2.0. Package control supersedes it.
 func (a *txnApplier) authorizeRuleV1(path string) error {
 	if a.level != 1 || !strings.HasPrefix(path, tiers.RulesPath) {
 		return nil
@@ -101,7 +104,7 @@ func (a *txnApplier) authorizeRuleV1(path string) error {
 	return nil
 }
 
-// mayWrite is checked and mayRule, for a value that is written.
+// checkValueWrite runs the validation rule checks for a write of the data at path.
 func (a *txnApplier) checkValueWrite(path string) error {
 	if err := a.checkRulesCurrent(path); err != nil {
 		return err

@@ -8,34 +8,36 @@ import (
 	"sync/atomic"
 )
 
-// children is a znode's child list: a set, and its sorted form made when it is asked for. Adding to
-// a list of 100,000 costs no more than adding to a short one, and the next sorted form is merged
-// from the last one.
+// children is the set of a znode's child names, with a lazily built sorted list. Adding a child
+// takes constant time regardless of the set's size, and each sorted list is built by merging the
+// changes into the previous one.
 //
-// One children belongs to all states that a znode has in its life. It is not part of the moment
-// that a snapshot keeps: a restore builds it from the paths.
+// All successive states of a znode share one children value. Snapshots do not store it; a restore
+// rebuilds it from the paths.
 type children struct {
 	names names     // guarded by Tree.mu
-	up    *children // the list that its znode stands in; nil: the root's own. Never changes
-	below int       // znodes below its own, at any depth. Guarded by Tree.mu
-	bytes int64     // of their data. Guarded by Tree.mu
+	up    *children // the parent's child set, or nil for the root; constant
+	below int       // number of descendants at any depth; guarded by Tree.mu
+	bytes int64     // total data size of the descendants; guarded by Tree.mu
 
-	// sorted is the sorted form of names as they are; nil after a change. Readers set it, holding
-	// Tree.mu shared.
+	// sorted caches the sorted names, and is nil after a change. Readers set it while holding
+	// Tree.mu for reading.
 	sorted atomic.Pointer[[]string]
 
-	// mu is for the readers among themselves; the applier excludes them by Tree.mu.
+	// mu serializes readers that rebuild the sorted list. The apply goroutine excludes them by
+	// holding Tree.mu.
 	mu      sync.Mutex
-	last    []string // the newest sorted form that was made
-	added   []string // added after last; some of them may be in last too, or gone again
-	removed bool     // a name of last was removed after it was made
+	last    []string // the most recently built sorted list
+	added   []string // names added since last; may include duplicates and removed names
+	removed bool     // a name was removed since last was built
 }
 
 func newChildren(up *children, seed maphash.Seed) *children {
 	return &children{names: names{seed: seed}, up: up}
 }
 
-// count counts znodes and data that came (or, negative, left) into all lists from this one up.
+// count adds n znodes and the given data size, which may be negative, to the totals of c and all of
+// its ancestors.
 func (c *children) count(n int, bytes int64) {
 	for ; c != nil; c = c.up {
 		c.below += n
@@ -43,7 +45,7 @@ func (c *children) count(n int, bytes int64) {
 	}
 }
 
-// descendants is how many znodes are below the one whose list this is, and how much data they have.
+// descendants returns the number and total data size of the znode's descendants.
 func (c *children) descendants() (n int, bytes int64) {
 	if c == nil {
 		return 0, 0
@@ -58,7 +60,8 @@ func (c *children) add(name string, bytes int64) {
 	switch {
 	case c.last == nil:
 	case len(c.added) > len(c.last)/2+16:
-		c.last, c.added, c.removed = nil, nil, false // nobody reads: sort from nothing next time
+		// rarely listed, so sort from scratch next time
+		c.last, c.added, c.removed = nil, nil, false
 	default:
 		c.added = append(c.added, name)
 	}
@@ -73,7 +76,7 @@ func (c *children) remove(name string, bytes int64) {
 
 func (c *children) has(name string) bool { return c != nil && c.names.has(name) }
 
-// all are the names, in no order.
+// all iterates over the child names in no particular order.
 func (c *children) all() iter.Seq[string] {
 	if c == nil {
 		return func(func(string) bool) {}
@@ -88,7 +91,8 @@ func (c *children) len() int {
 	return c.names.size
 }
 
-// list is sorted and never changed afterwards. Callers hold Tree.mu at least shared.
+// list returns the sorted child names. The slice is immutable. The caller must hold Tree.mu at
+// least for reading.
 func (c *children) list() []string {
 	if c == nil {
 		return nil
@@ -113,7 +117,7 @@ func (c *children) list() []string {
 	return l
 }
 
-// merge makes the sorted form out of the last one and what was added and removed since.
+// merge builds the sorted list from the previous one and the names added and removed since.
 func (c *children) merge() []string {
 	slices.Sort(c.added)
 	l := make([]string, 0, c.names.size)

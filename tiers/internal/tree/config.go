@@ -6,25 +6,25 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Rank is what a reconfiguration has decided about a member. The values are written to the log and
-// to snapshots.
+// Rank is a replicated override of a member's role, set by a reconfiguration. Its values are stored
+// in the log and in snapshots and must not change.
 type Rank uint8
 
 const (
-	RankOwn     Rank = iota // nothing: the member is what it asks to be
-	RankReplica             // it has no vote, whatever it asks for
-	RankRemoved             // it is not to be taken in again
-	ranks                   // how many there are
+	RankOwn     Rank = iota // no override: the member has the role that it requests
+	RankReplica             // the member is a non-voter, whatever role it requests
+	RankRemoved             // the member was removed and may not rejoin
+	ranks                   // number of ranks
 )
 
-// Standing gives a member a rank.
+// Standing assigns a rank to the member with the given number.
 type Standing struct {
 	Member uint32
 	Rank   Rank
 }
 
-// SetStandings ranks registered members. Others, and ranks of later versions, are passed over, on
-// every member alike.
+// SetStandings sets the ranks of registered members. It deterministically ignores unknown members
+// and ranks that this release does not know.
 func (t *Tree) SetStandings(ss []Standing) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -36,8 +36,8 @@ func (t *Tree) SetStandings(ss []Standing) {
 	}
 }
 
-// Configure makes ConfigPath tell of the members, in a commit of its own, whose zxid is the version
-// in the last line (zk-protocol 10.5).
+// Configure writes the member list to ConfigPath in a separate commit. As in ZooKeeper, the last
+// line holds the configuration version, which is the zxid of that commit (zk-protocol 10.5).
 func (t *Tree) Configure(at int64, servers []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -53,8 +53,8 @@ func (t *Tree) Configure(at int64, servers []byte) {
 	t.commit(zxid, Origin{}, nil)
 }
 
-// MayConfigure tells whether the caller may change the configuration: by the ACL of ConfigPath,
-// only super may at first.
+// MayConfigure reports whether the ACL of ConfigPath allows caller to reconfigure the cluster. By
+// default only the superuser may.
 func (t *Tree) MayConfigure(caller []tiers.Identity) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()

@@ -7,32 +7,33 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// One backup may be restored again and again: into the running cluster, and into new ones that know
-// nothing of each other. Their zxids, of which fencing tokens are made, must grow from one to the
-// next, and none may be given twice. So they go on from the time of the restore, which counts zxids
-// faster than any cluster does. All that came before is below it, and all that is to come above.
-// Within the precision of clocks, chance keeps two restores apart.
+// The same backup can be restored repeatedly, into a running cluster or into new clusters that are
+// unaware of each other. Fencing tokens are derived from zxids, so zxids must increase from one
+// restore to the next and never repeat. After a restore, zxids therefore continue from a value
+// derived from the wall clock, at a rate higher than any cluster can commit. A random offset
+// separates restores that happen within the precision of the clocks.
 //
-// Where the clock does not tell more than the state does (it stands still, or is wrong), it is left
-// to chance alone: two restores are as far apart then as a day's worth, but which has the larger
-// zxids is open.
+// If the clock is not ahead of the saved state, because it is stopped or wrong, only a larger
+// random offset of up to a day's worth of zxids separates two restores. Their zxids are then
+// unlikely to collide, but their order is arbitrary.
 const (
-	zxidsPerMilli  = 1 << 12       // four million a second: exact in a float64 up to 2089
-	zxidTimeOrigin = 1577836800000 // 2020-01-01, milliseconds since the Unix epoch
-	precisionMS    = 1000          // of clocks that are set by a network
+	zxidsPerMilli  = 1 << 12       // four million per second; exact in a float64 until 2089
+	zxidTimeOrigin = 1577836800000 // 2020-01-01 in Unix milliseconds
+	precisionMS    = 1000          // assumed precision of synchronized clocks
 	dayMS          = 24 * 3600 * 1000
 )
 
-// zxidAt is the zxid of a time, in milliseconds since the Unix epoch.
+// zxidAt converts a time in Unix milliseconds to a zxid.
 func zxidAt(ms int64) tiers.Zxid {
 	return tiers.Zxid(min(max(ms-zxidTimeOrigin, 0), centuryMS) * zxidsPerMilli)
 }
 
-// dawn is where zxids go on when a saved state comes back, whose last entry was at since. present
-// is the last zxid of the cluster that it comes into; 0: a new one. chance is another one for each
-// restore.
+// restoredZxid returns the zxid at which a restored state continues. saved and since are the
+// state's last zxid and timestamp. present is the last zxid of the cluster that it is restored
+// into, or 0 for a new cluster. chance seeds the random offset and must differ for each restore.
 func restoredZxid(saved, present tiers.Zxid, since, now int64, chance []byte) tiers.Zxid {
-	// What the cluster that was saved can have given away since.
+	// This is an upper bound on the zxids that the original cluster can have issued since the state
+	// was saved.
 	gone := saved + zxidAt(max(now, since)) - zxidAt(since) + precisionMS*zxidsPerMilli
 	start, within := zxidAt(now), uint64(precisionMS*zxidsPerMilli)
 	if now <= since || start < gone {

@@ -7,25 +7,26 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// found is a znode out of a snapshot.
+// decodedZnode is a znode record decoded from a snapshot.
 type decodedZnode struct {
 	path  string
-	state packed // nil: it is none
-	// What is known of it while its path is at hand.
-	hash, mark uint32 // in the table
-	slash      int    // the last one
-	name       uint32 // the mark of its name
+	state packed // nil if the record is invalid
+	// The following fields are computed while the path is still in the CPU cache.
+	hash, mark uint32 // hashes of path for the znode table
+	slash      int    // index of the last slash in path
+	name       uint32 // hash of the base name for the parent's child set
 }
 
-// decoder decodes the znodes of a snapshot, for one goroutine.
+// decoder decodes the znode records of a snapshot. Each goroutine needs its own.
 type decoder struct {
-	znodes *table[string, packed] // that they will come into; only its hashes are used
-	list   []byte                 // the last ACL that was found intact, encoded
-	paths  []byte                 // room
+	znodes *table[string, packed] // the destination table, used only for its hash seed
+	list   []byte                 // encoding of the last ACL that passed validation
+	paths  []byte                 // reused buffer
 }
 
-// znodesOf appends those of a chunk that has nothing else; ok is false when it has, or is damaged.
-// Their paths share one piece of memory, as they mostly live and end together.
+// decodeChunk appends the znodes in a chunk to zs. ok is false if the chunk is malformed or
+// contains other kinds of records. The paths of a chunk share one allocation, because they usually
+// have similar lifetimes.
 func (d *decoder) decodeChunk(payload []byte, zs []decodedZnode) (_ []decodedZnode, ok bool) {
 	r := &reader{b: payload}
 	paths := d.paths[:0]
@@ -49,14 +50,14 @@ func (d *decoder) decodeChunk(payload []byte, zs []decodedZnode) (_ []decodedZno
 	return zs, true
 }
 
-// znodeOf reads the record of a znode, behind its kind.
+// znodeOf decodes a znode record whose kind has already been read.
 func (d *decoder) znodeOf(r *reader) decodedZnode {
 	path := r.string()
 	return d.validate(path, r.bytes())
 }
 
-// oldZnodeOf is znodeOf for the record of format 1: path, data, acl, kind, owner, ttl in ms, czxid,
-// mzxid, pzxid, ctime, mtime, version, aversion, creates.
+// oldZnodeOf is like znodeOf for snapshot format 1. The record's fields are path, data, acl, kind,
+// owner, ttl in ms, czxid, mzxid, pzxid, ctime, mtime, version, aversion and creates.
 func (d *decoder) oldZnodeOf(r *reader) decodedZnode {
 	path := r.string()
 	z := state{data: r.bytes()}
@@ -77,7 +78,8 @@ func (d *decoder) oldZnodeOf(r *reader) decodedZnode {
 	return d.validate(path, z.pack(key))
 }
 
-// look makes a znode of a path and a state in a chunk.
+// validate checks a path and a packed state from a snapshot, and returns them with their hashes.
+// The result has a nil state if either is invalid.
 func (d *decoder) validate(path string, p packed) decodedZnode {
 	if !tiers.ValidPath(path) || !p.valid(d.isACL) {
 		return decodedZnode{path: path}
@@ -90,8 +92,8 @@ func (d *decoder) validate(path string, p packed) decodedZnode {
 	}
 }
 
-// isACL tells whether an encoded ACL is one that a packed state may name. Most are like the one
-// before.
+// isACL reports whether list is the canonical encoding of an ACL other than the open one. It caches
+// the last valid list, because consecutive znodes usually share an ACL.
 func (d *decoder) isACL(list []byte) bool {
 	if len(list) > 0 && bytes.Equal(list, d.list) {
 		return true

@@ -5,26 +5,26 @@ import (
 	"math/bits"
 )
 
-// A delta makes the data of a version out of that of the next one, its source. It is a sequence of
-// steps:
+// A delta reconstructs the data of an older version (the target) from the data of the next newer
+// version (the source). It is a sequence of instructions:
 //
-//	2*n, n bytes     take these bytes
-//	2*n+1, where     copy n bytes from the source
+//	2*n, n bytes      insert these literal bytes
+//	2*n+1, offset     copy n bytes from the source
 //
-// Numbers are varints. `where` is signed, and counts from the place at which a copy is expected:
-// behind the last one, and as many bytes further as were taken since.
+// Numbers are varints. offset is signed and relative to the expected position, which is the end of
+// the previous copy plus the number of literal bytes since.
 //
-// The length of deltas decides what is forgotten, so they are a part of the replicated state: every
-// member must make the same bytes. Libraries don't promise that from one release, or from one
-// processor, to the next.
+// Delta sizes determine which versions are evicted, so they are part of the replicated state and
+// every member must produce identical bytes. Compression libraries do not guarantee that across
+// releases or CPU architectures, which is why this file has its own encoder.
 const (
-	minCopy = 4 // bytes: shorter ones are not worth a step
-	block   = 8 // bytes that are looked for at once
-	// mostBlocks bounds the blocks of a source that are remembered.
+	minCopy = 4 // shortest match, in bytes, that is worth a copy instruction
+	block   = 8 // number of bytes compared or hashed at once
+	// maxBlocks limits the number of source positions in the match table.
 	maxBlocks = 1 << 14
 )
 
-// differ makes deltas. It has room that is used again.
+// differ computes deltas. It reuses its hash table between calls.
 type differ struct{ at []int32 }
 
 // delta appends the delta from source to target to b.
@@ -38,7 +38,8 @@ func (d *differ) delta(b, source, target []byte) []byte {
 	return w.end()
 }
 
-// match finds what source and target have in common behind the head that is the same.
+// match emits copy instructions for the blocks that source and target share after their common
+// prefix of length head.
 func (d *differ) match(w *deltaWriter, source, target []byte, head int) {
 	if len(source)-head < 2*block || len(target)-head < 2*block {
 		return
@@ -65,7 +66,7 @@ func (d *differ) match(w *deltaWriter, source, target []byte, head int) {
 		}
 		if from < 0 || load(source[from:]) != x {
 			missed++
-			i += 1 + missed>>6 // what is not alike is not looked at byte by byte
+			i += 1 + missed>>6 // skip ahead faster in data that does not match
 			continue
 		}
 		missed = 0
@@ -76,18 +77,18 @@ func (d *differ) match(w *deltaWriter, source, target []byte, head int) {
 	}
 }
 
-// deltaWriter writes the steps that make a target.
+// deltaWriter encodes the instructions of a delta.
 type deltaWriter struct {
 	b      []byte
 	target []byte
-	done   int // how much of target has its steps
-	from   int // where a copy is expected to begin
+	done   int // length of the prefix of target that is already encoded
+	from   int // expected source offset of the next copy
 }
 
-// copy says that n bytes at a place of the target are those at another place of the source.
+// copy emits an instruction that copies n bytes from source offset from to target offset at.
 func (w *deltaWriter) copy(at, from, n int) {
 	if n < minCopy {
-		return // they go with the bytes around them
+		return // too short; the bytes become part of a literal
 	}
 	w.take(at)
 	w.b = binary.AppendUvarint(w.b, uint64(n)<<1|1)
@@ -95,7 +96,7 @@ func (w *deltaWriter) copy(at, from, n int) {
 	w.done, w.from = at+n, from+n
 }
 
-// take has the bytes of the target up to a place in the delta itself.
+// take emits the target bytes up to offset end as a literal.
 func (w *deltaWriter) take(end int) {
 	n := end - w.done
 	if n == 0 {
@@ -110,7 +111,8 @@ func (w *deltaWriter) end() []byte {
 	return w.b
 }
 
-// undelta makes the target. ok is false if the delta does not fit to the source.
+// applyDelta reconstructs a target of the given size from source. ok is false if the delta is
+// invalid for that source.
 func applyDelta(delta, source []byte, size int) (target []byte, ok bool) {
 	target = make([]byte, 0, size)
 	n, ok := deltaSteps(delta, len(source), func(taken []byte, from, n int) {
@@ -122,9 +124,9 @@ func applyDelta(delta, source []byte, size int) (target []byte, ok bool) {
 	return target, ok && n == size
 }
 
-// deltaSteps calls f with the steps: bytes that are taken, or else where in the source how many
-// are copied. It returns how long the target is; ok is false if that can't be made out of a source
-// of that length.
+// deltaSteps calls f for each instruction of a delta, with either the literal bytes or, if taken is
+// nil, the source offset and length to copy. It returns the size of the target. ok is false if the
+// delta is invalid for a source of the given length.
 func deltaSteps(
 	delta []byte, source int, f func(taken []byte, from, n int),
 ) (size int, ok bool) {
@@ -154,7 +156,8 @@ func deltaSteps(
 	return size, true
 }
 
-// standsAlone tells that a delta has the whole target in it, and needs no source.
+// isSelfContained reports whether a delta contains its whole target as a literal and so needs no
+// source.
 func isSelfContained(delta []byte, size int) bool {
 	x, _ := binary.Uvarint(delta)
 	return size == 0 || x == uint64(size)<<1
@@ -162,7 +165,7 @@ func isSelfContained(delta []byte, size int) bool {
 
 func load(b []byte) uint64 { return binary.LittleEndian.Uint64(b) }
 
-// commonHead is how many bytes a and b have in common at their beginnings.
+// commonHead returns the length of the common prefix of a and b.
 func commonHead(a, b []byte) (n int) {
 	most := min(len(a), len(b))
 	for n+block <= most {
@@ -177,7 +180,7 @@ func commonHead(a, b []byte) (n int) {
 	return n
 }
 
-// commonTail is how many bytes a and b have in common at their ends.
+// commonTail returns the length of the common suffix of a and b.
 func commonTail(a, b []byte) (n int) {
 	most := min(len(a), len(b))
 	for n+block <= most {

@@ -5,9 +5,9 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/access"
 )
 
-// wellFormed tells what is wrong with an op on a znode in every state of the tree, after its create
-// mode and its session; list is the ACL to store. That a path which can't be has no znode is among
-// it.
+// wellFormed checks the path and ACL of op, which do not depend on the tree's state, and returns
+// the ACL to store. In ZooKeeper's order of checks, this follows the create mode and the session.
+// An invalid parent path yields ErrNoNode, because no such znode can exist.
 func wellFormed(op *tiers.Op, caller []tiers.Identity) (list []tiers.ACL, err error) {
 	switch op.Kind {
 	case tiers.OpCreate:
@@ -47,13 +47,14 @@ func wellFormed(op *tiers.Op, caller []tiers.Identity) (list []tiers.ACL, err er
 	}
 }
 
-// Refusal is what Apply would answer to a txn of one op, where that is an error which follows from
-// the txn alone. No error: the log must decide. What this copy of the tree shows is no reason to
-// refuse: it may be behind, and its caller may have been told so by another client. It is not an
-// answer in advance of txns of the same session that are not applied yet.
+// Refusal returns the error that Apply would return for a single-op transaction, if that error does
+// not depend on the tree's state. A nil error means that the transaction must go through the log.
+// Refusal never rejects a transaction based on the local znodes, because this replica may lag
+// behind what the client has learned from other clients. Its result is therefore also independent
+// of the session's pending transactions.
 //
-// Nothing is refused that an earlier check could have refused otherwise: not for a session that is
-// not well here.
+// If the session is not valid on this member, Refusal returns nil, because Apply might report the
+// session error first.
 func (t *Tree) Refusal(from Origin, txn *tiers.Txn) (tiers.Receipt, error) {
 	if len(txn.Ops) != 1 {
 		return tiers.Receipt{}, nil
@@ -61,7 +62,7 @@ func (t *Tree) Refusal(from Origin, txn *tiers.Txn) (tiers.Receipt, error) {
 	op := &txn.Ops[0]
 	wrong := staticError(op, txn.Caller)
 	if wrong == nil {
-		return tiers.Receipt{}, nil // without a look at the tree, as for nearly all
+		return tiers.Receipt{}, nil // the common case, which takes no lock
 	}
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -71,13 +72,13 @@ func (t *Tree) Refusal(from Origin, txn *tiers.Txn) (tiers.Receipt, error) {
 		return tiers.Receipt{}, nil
 	case op.Kind == tiers.OpCreate && op.Mode.IsEphemeral() &&
 		a.sessions.get(txn.Session) == nil && checkMode(op) == nil:
-		return tiers.Receipt{}, nil // the session may be about to be opened
+		return tiers.Receipt{}, nil // the transaction that opens the session may be pending
 	}
 	r := tiers.Receipt{Zxid: t.zxid, Results: []tiers.Result{{Err: wrong}}}
 	return r, &tiers.OpError{Op: op.Kind.String(), Path: op.Path, Err: wrong}
 }
 
-// outright is what is wrong with an op on a znode by itself.
+// staticError returns the error that op causes regardless of the tree's state, or nil.
 func staticError(op *tiers.Op, caller []tiers.Identity) error {
 	switch op.Kind {
 	case tiers.OpCreate:

@@ -6,8 +6,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// endedSet is every session that was opened in the tree and has ended, for ever: ids that one start
-// of a member has handed out follow each other, so most cost a bit or less.
+// endedSet permanently records the ID of every replicated session that has ended. It is a
+// compressed bitmap, and one incarnation of a member issues consecutive IDs, so most IDs take a bit
+// or less.
 type endedSet struct{ ids *roaring64.Bitmap }
 
 func newEndedSet() *endedSet {
@@ -20,16 +21,14 @@ func (e *endedSet) has(id tiers.SessionID) bool { return e.ids.Contains(uint64(i
 func (e *endedSet) add(id tiers.SessionID)      { e.ids.Add(uint64(id)) }
 func (e *endedSet) remove(id tiers.SessionID)   { e.ids.Remove(uint64(id)) }
 
-// now is the set of this moment, for one reader, while the original goes on: the two share memory
-// until a change.
+// clone returns a copy-on-write copy of the set for use by one reader.
 func (e *endedSet) clone() *endedSet { return &endedSet{e.ids.Clone()} }
 
-// maxRun is the longest run that is written as one, so that a restore allocates in proportion to
-// what it reads.
+// maxRun limits the length of a run of IDs in a snapshot, so that the memory that a restore
+// allocates is proportional to its input.
 const maxRun = 1 << 16
 
-// runs calls f with the ids in order, as runs of n ids that follow each other, until it returns
-// false.
+// runs calls f for each run of n consecutive IDs, in ascending order, until f returns false.
 func (e *endedSet) runs(f func(first uint64, n uint64) bool) {
 	var first, n uint64
 	for it := e.ids.Iterator(); it.HasNext(); {
@@ -48,12 +47,13 @@ func (e *endedSet) runs(f func(first uint64, n uint64) bool) {
 	}
 }
 
-// addRun adds a run; it refuses one that runs did not make.
+// addRun adds n consecutive IDs. It returns false for a run that the method runs could not have
+// produced.
 func (e *endedSet) addRun(first, n uint64) bool {
 	if n == 0 || n > maxRun || first+(n-1) < first {
 		return false
 	}
-	// The last one by itself, as a range can't reach beyond the last number.
+	// Add the last ID separately, because a half-open range cannot include the maximum value.
 	e.ids.AddRange(first, first+(n-1))
 	e.ids.Add(first + (n - 1))
 	return true

@@ -7,15 +7,17 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// The end of a session deletes its ephemerals in the same commit, as clients expect, while nobody
-// else can write. So above FirstLevel one that has very many leaves them behind: from its end on
-// nobody can create in its name, and the leader has them deleted by Reap, some with each entry.
-// Until then they can be read, and don't stand in the way of a create.
+// Ending a session deletes its ephemeral znodes in the same commit, as ZooKeeper clients expect,
+// but that blocks all other writes. Above FirstLevel, a session with very many ephemeral znodes
+// therefore ends without deleting them. It can create no more, and the leader deletes these
+// leftovers in batches with Reap. Until then they remain readable, but a create at the same path
+// replaces them.
 
-// endAtOnce is how many ephemerals one entry deletes at most.
+// maxEphemeralsPerEnd is the largest number of ephemeral znodes that are deleted in the commit that
+// ends their session.
 const maxEphemeralsPerEnd = 2048
 
-// Ending are the sessions that have ended and left ephemerals behind, in order.
+// Ending returns the sorted IDs of ended sessions that still have leftover ephemeral znodes.
 func (t *Tree) Ending() []tiers.SessionID {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -25,15 +27,17 @@ func (t *Tree) Ending() []tiers.SessionID {
 	return slices.Sorted(maps.Keys(t.sessions.leftovers))
 }
 
-// ownedScan is how many paths Owned takes while writes wait.
+// ownedScan is the number of paths that Owned collects before it releases the lock to let writes
+// proceed.
 const ownedScan = 1024
 
-// Owned are the paths of a session's ephemerals, also of what it has left behind, in no order. What
-// comes or goes meanwhile may be among them or not.
+// Owned returns the paths of a session's ephemeral znodes, including leftovers of an ended session,
+// in no particular order. Znodes that are created or deleted during the call may or may not be
+// included.
 func (t *Tree) Owned(id tiers.SessionID) (paths []string) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	for path := range t.sessions.owned(id) { // a map may change between two steps
+	for path := range t.sessions.owned(id) { // Go allows a map to change during iteration
 		if paths = append(paths, path); len(paths)%ownedScan == 0 {
 			t.mu.RUnlock()
 			t.mu.RLock()
@@ -42,15 +46,15 @@ func (t *Tree) Owned(id tiers.SessionID) (paths []string) {
 	return paths
 }
 
-// endSession ends a session for ever in commit z, and deletes its ephemerals in the order of their
-// paths; see endAtOnce for very many, unless all must go. Nothing happens to one that is not live,
-// and nothing is remembered of it.
+// endSession permanently ends a session in the commit with zxid z, and deletes its ephemeral znodes
+// in path order. If there are more than maxEphemeralsPerEnd, they become leftovers, unless all is
+// true or the cluster is at FirstLevel. endSession does nothing if the session is not live.
 func (c *changes) endSession(id tiers.SessionID, z tiers.Zxid, all bool) {
 	s := c.sessions.get(id)
 	if s == nil {
 		return
 	}
-	c.editSession(id, nil) // first: nobody needs the owner's list any more
+	c.editSession(id, nil) // first, so that the deletions do not modify s.owned
 	c.sessions.ended.add(id)
 	c.callbacks.ended = append(c.callbacks.ended, id)
 	told := len(c.events)
@@ -59,7 +63,7 @@ func (c *changes) endSession(id tiers.SessionID, z tiers.Zxid, all bool) {
 	case len(s.owned) <= maxEphemeralsPerEnd:
 		c.deleteEphemerals(slices.Sorted(maps.Keys(s.owned)), z)
 	case all || c.level == FirstLevel:
-		// To sort them would take a third of the time.
+		// Skip sorting, which would take a third of the time.
 		c.deleteEphemerals(slices.Collect(maps.Keys(s.owned)), z)
 	default:
 		c.sessions.leftovers[id] = s.owned
@@ -69,7 +73,7 @@ func (c *changes) endSession(id tiers.SessionID, z tiers.Zxid, all bool) {
 	}
 }
 
-// leftover tells whether there is a znode at path that its session has left behind.
+// leftover reports whether path is an ephemeral znode whose session has already ended.
 func (c *content) leftover(path string) bool {
 	if len(c.sessions.leftovers) == 0 {
 		return false

@@ -9,68 +9,71 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Origin names one start of one member, under which it numbers its txns.
+// Origin identifies one incarnation (one start) of a member. Transactions are numbered per origin.
 type Origin struct{ Member, Incarnation uint32 }
 
-// write is the id of the origin's txn n.
+// write returns the write ID of the origin's transaction number n.
 func (o Origin) write(n uint64) tiers.WriteID {
 	return tiers.WriteID{Member: o.Member, Incarnation: o.Incarnation, Number: n}
 }
 
-// Entry is one entry of the raft log. What is not set is not done.
+// Entry is the payload of one Raft log entry. Each field is an optional command, which is skipped
+// if it has its zero value.
 type Entry struct {
-	At        int64   // the leader's clock, milliseconds since the Unix epoch
-	Batches   []Batch // txns of members, in this order
+	At        int64   // the leader's timestamp in Unix milliseconds
+	Batches   []Batch // client transactions, applied in this order
 	TermStart *TermStart
 	Register  *Registration
-	Key       []byte // the cluster's secret; the first one counts
+	Key       []byte // the cluster's secret; only the first one takes effect
 	Expire    []Expiry
 	Reap      []Reaping
-	// EnforceQuota: hard limits of quotas count for the txns of this entry.
+	// EnforceQuota enables hard quota limits for the transactions in this entry.
 	EnforceQuota bool
 	Standings    []Standing
-	Config       []byte // lines of the members for ConfigPath, without that of the version
+	Config       []byte // server lines for ConfigPath, without the version line
 	Seal         []Sealing
 	Stage        *Stage
-	// Level raises the cluster's, before anything else of the entry is applied; 0 does not.
+	// Level, if not 0, raises the cluster's feature level before the rest of the entry is applied.
 	Level Level
-	// Settings replace the cluster's; see Tree.Settings.
+	// Settings replaces the cluster settings; see Tree.Settings.
 	Settings []byte
-	History  *History // replaces the rules; see Tree.SetHistory
+	History  *History // replaces the history rules; see Tree.SetHistory
 }
 
-// Batch is txns of one origin: Txns[i] has the number First+i.
+// Batch is a run of consecutive transactions from one origin. Txns[i] has the number First+i.
 type Batch struct {
 	Origin Origin
 	First  uint64
 	Txns   []tiers.Txn
 }
 
-// Expiry ends a session unless it was opened or moved after Since.
+// Expiry is a command that expires a session, unless the session was reopened or moved after the
+// zxid Since.
 type Expiry struct {
 	Session tiers.SessionID
 	Since   tiers.Zxid
 }
 
-// Registration asks for a member number.
+// Registration is a command that assigns a member number to a name and data directory identity.
 type Registration struct {
 	Name     string
 	Identity [16]byte
 }
 
-// TermStart is the first command of a leader.
+// TermStart is the first command that a new leader commits. Member is the leader's name.
 type TermStart struct{ Member string }
 
-// An encoded entry or batch is: version (1 byte), CRC-32C of the rest (4 bytes, big-endian), and
-// one msgpack array, of arrays in the order of the fields of the types. What is not set is nil; an
-// entry's fields from Reap on are left out at the end if they are not set, as they are in entries
-// of versions that did not know them.
+// An encoded entry or batch consists of a version (1 byte), the CRC-32C of the remainder (4 bytes,
+// big-endian), and a msgpack array. Structs are encoded as arrays in field order, and unset fields
+// as nil. Trailing unset fields of an entry, from Reap on, are omitted, so that releases that
+// predate those fields can decode it.
 const (
 	entryVersion = 1
 	headerSize   = 5
 )
 
-// An entry has at least the fields up to Expire, and those up to the last one that is set.
+// These are the possible field counts of an encoded entry. An entry has all fields up to Expire,
+// and any further ones up to the last that is set.
 const (
 	minFields = 6 + iota
 	reapField
@@ -79,12 +82,13 @@ const (
 	configField
 	sealField
 	stageField
-	levelField // from level 1 on, as the next
+	levelField // this and the following fields require feature level 1
 	settingsField
-	historyField // the last one
+	historyField // the highest count
 )
 
-// The least bytes that one takes, encoded: no array is believed to be longer than its bytes allow.
+// These are the minimum encoded sizes of array elements. The decoder rejects an array length that
+// the remaining input could not hold.
 const (
 	minBatchSize    = 5
 	minTxnSize      = 5
@@ -100,9 +104,9 @@ const (
 var (
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-	// ErrVersion: written by a version that this one cannot read.
+	// ErrVersion indicates that data was written in a format that this release cannot read.
 	ErrVersion = errors.New("unknown version")
-	// ErrChecksum: the bytes are not those that were written.
+	// ErrChecksum indicates that data does not match its checksum.
 	ErrChecksum = errors.New("checksum does not match")
 )
 
@@ -123,8 +127,8 @@ func verifyChecksum(b []byte) (*reader, error) {
 	return &reader{b: b[headerSize:]}, nil
 }
 
-// CheckEntry tells whether the bytes of an entry are those that were written. Error: ErrChecksum.
-// What this version can't read is not its to judge.
+// CheckEntry returns ErrChecksum if an encoded entry is corrupt. It accepts entries in a format
+// that this release cannot read.
 func CheckEntry(b []byte) error {
 	if _, err := verifyChecksum(b); errors.Is(err, ErrChecksum) {
 		return ErrChecksum
@@ -132,7 +136,7 @@ func CheckEntry(b []byte) error {
 	return nil
 }
 
-// AppendEntry appends e, encoded, to b.
+// AppendEntry appends the encoding of e to b.
 func AppendEntry(b []byte, e *Entry) []byte {
 	start := len(b)
 	b = append(b, entryVersion, 0, 0, 0, 0)
@@ -222,8 +226,9 @@ func AppendEntry(b []byte, e *Entry) []byte {
 	return addChecksum(b, start)
 }
 
-// DecodeEntry reads an entry. Its Data, Key, Config, Stage and Settings share b's memory: b must
-// not change while the entry is used. Errors: ErrVersion, ErrChecksum, malformed msgpack.
+// DecodeEntry decodes a log entry. The byte slices in the result alias b, which must not be
+// modified while the entry is in use. It returns ErrVersion, ErrChecksum or an error for malformed
+// msgpack.
 func DecodeEntry(b []byte) (*Entry, error) {
 	r, err := verifyChecksum(b)
 	if err != nil {
@@ -239,13 +244,15 @@ func DecodeEntry(b []byte) (*Entry, error) {
 	return e, nil
 }
 
-// AppendBatch appends x, encoded for its way to the leader, to b.
+// AppendBatch appends the encoding of x to b, in the format in which a member forwards it to the
+// leader.
 func AppendBatch(b []byte, x *Batch) []byte {
 	start := len(b)
 	return addChecksum(appendBatch(append(b, entryVersion, 0, 0, 0, 0), x), start)
 }
 
-// DecodeBatch reads a batch; its bytes share b's memory. Errors as DecodeEntry.
+// DecodeBatch decodes a forwarded batch. Like DecodeEntry, it returns byte slices that alias b, and
+// the same errors.
 func DecodeBatch(b []byte) (*Batch, error) {
 	r, err := verifyChecksum(b)
 	if err != nil {
@@ -340,7 +347,7 @@ func (r *reader) entry(e *Entry) {
 		e.Stage = r.stage()
 	}
 	if fields >= levelField {
-		if r.err == nil && r.absent() { // this program writes a number, or no such field
+		if r.err == nil && r.absent() { // this release writes a number or omits the field
 			r.err = fmt.Errorf("%w: its level is not set", ErrVersion)
 			return
 		}

@@ -7,8 +7,8 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/feed"
 )
 
-// note remembers which znodes commit z has changed, for those who are fed. It is all that a commit
-// does for them.
+// recordFeedChanges adds the paths that commit z changed to the feed history. This is the only work
+// that change feeds add to a commit.
 func (t *Tree) recordFeedChanges(z tiers.Zxid) {
 	for i := range t.changes.undo {
 		switch x := &t.changes.undo[i]; {
@@ -24,15 +24,15 @@ func (t *Tree) recordFeedChanges(z tiers.Zxid) {
 	t.history.Commit(uint64(z))
 }
 
-// View calls f while the tree does not change, for feeds of changes: their positions are zxids. f
-// must be quick, and must not keep the Moment.
+// View calls f with a consistent view of the tree, for use by change feeds, whose positions are
+// zxids. f runs under the read lock, so it must return quickly, and it must not retain the Moment.
 func (t *Tree) View(f func(feed.Moment)) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	f(moment{t})
 }
 
-// moment is a tree while its mu is held.
+// moment implements feed.Moment. It is valid only while Tree.mu is held.
 type moment struct{ t *Tree }
 
 func (m moment) History() *feed.History { return &m.t.history }
@@ -41,7 +41,7 @@ func (m moment) Read(to *tiers.Change) bool {
 	var z state
 	e := m.t.znodes.probableEntry(to.Path)
 	if e != nil && e.key == to.Path {
-		to.Path = e.key // the tree's own
+		to.Path = e.key // share the tree's copy of the string
 		m.t.unpack(e.key, e.value, &z)
 	} else if m.t.lookup(to.Path, &z) == nil {
 		return false

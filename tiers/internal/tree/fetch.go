@@ -2,12 +2,12 @@ package tree
 
 import "slices"
 
-// fetchFrom is how many znodes a tree has that caches don't hold.
+// prefetchThreshold is the number of znodes above which a tree no longer fits in the CPU caches.
 const prefetchThreshold = 1 << 16
 
-// Fetch makes the processor load the znodes that an entry will change, many at once: in a big tree,
-// Apply would wait for the memory of each. It changes nothing. For the applier, before it applies
-// the entry.
+// Fetch prefetches the znodes that an entry will modify into the CPU cache. Loading many at once
+// overlaps the cache misses that Apply would otherwise take one by one in a large tree. Fetch does
+// not modify the tree, and must be called from the apply goroutine before the entry is applied.
 func (t *Tree) Fetch(e *Entry) {
 	if t.znodes.size < prefetchThreshold {
 		return

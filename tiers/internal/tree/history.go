@@ -8,26 +8,27 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// History says of which paths former versions are kept. It is one of the settings that all members
-// have alike, as versions are a part of the state.
+// History configures the paths for which previous versions are retained. It is replicated, because
+// the retained versions are part of the replicated state.
 type History struct {
-	// Room bounds what all former versions take together, in bytes of memory: see pasts.fit.
+	// Room is the memory budget in bytes for all retained versions; see historyStore.evict.
 	Room  int64
 	Rules []HistoryRule
 }
 
-// HistoryRule is for the paths at and below Prefix for which no longer prefix has a rule.
+// HistoryRule sets the version retention for the paths at and below Prefix. The rule with the
+// longest matching prefix applies.
 type HistoryRule struct {
 	Prefix   string
-	Versions int           // how many former ones a path keeps at most; 0: none
-	Age      time.Duration // for how long after they were replaced; 0: for ever
+	Versions int           // maximum number of previous versions per path; 0 disables history
+	Age      time.Duration // how long a version is retained once replaced; 0 for no limit
 }
 
-// ownRoot is where the cluster keeps what it needs for itself in znodes.
+// ownRoot is the root of the znodes in which Strata stores its own state.
 const ownRoot = "/zookeeper/strata"
 
-// SetHistory replaces the rules. What they don't cover any more is forgotten. Not at FirstLevel:
-// there it changes nothing.
+// SetHistory replaces the history rules and discards the versions that they no longer retain. It
+// does nothing at FirstLevel.
 func (t *Tree) SetHistory(h *History) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -37,11 +38,13 @@ func (t *Tree) SetHistory(h *History) {
 	}
 }
 
-// setRules takes over rules, for later versions.
+// setRules installs history rules, sorted by descending prefix length. It does not prune existing
+// versions.
 func (s *historyStore) setRules(h *History) {
 	s.history = h
 	s.rules = slices.Clone(h.Rules)
-	// Quotas and the configuration of the members change without versions.
+	// Quota and configuration znodes change without a version increment, so they cannot have a
+	// history.
 	s.rules = slices.DeleteFunc(s.rules, func(r HistoryRule) bool {
 		return tiers.AtOrBelow(r.Prefix, "/zookeeper") && !tiers.AtOrBelow(r.Prefix, ownRoot)
 	})
@@ -52,7 +55,7 @@ func (s *historyStore) setRules(h *History) {
 		}
 		return strings.Compare(a.Prefix, b.Prefix)
 	})
-	// A prefix without versions matters below one with some.
+	// A rule that disables history is needed only below a rule that enables it.
 	for i := len(s.rules) - 1; i >= 0; i-- {
 		if s.rules[i].Versions == 0 && ruleIn(s.rules[i+1:], s.rules[i].Prefix) == nil {
 			s.rules = slices.Delete(s.rules, i, i+1)
@@ -60,7 +63,7 @@ func (s *historyStore) setRules(h *History) {
 	}
 }
 
-// rule is that of a path; nil: it has no history.
+// rule returns the history rule for path, or nil if no versions of path are retained.
 func (s *historyStore) rule(path string) *HistoryRule { return ruleIn(s.rules, path) }
 
 func ruleIn(rules []HistoryRule, path string) *HistoryRule {
@@ -84,7 +87,7 @@ func appendHistory(b []byte, h *History) []byte {
 	return b
 }
 
-const minRuleSize = 4 // bytes that one takes, encoded
+const minRuleSize = 4 // minimum encoded size of a HistoryRule in bytes
 
 func (r *reader) history() *History {
 	r.fields(2)

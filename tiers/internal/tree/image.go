@@ -6,11 +6,11 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Image is a snapshot that was read and checked, and is not the state of a tree yet.
+// Image is a decoded and verified snapshot that has not been installed in a tree.
 type Image struct{ l *loader }
 
-// ReadImage reads a snapshot, chunk by chunk, and nothing that follows it in r. Errors: ErrCorrupt
-// (with ErrChecksum if that is why), ErrVersion, r's.
+// ReadImage decodes a snapshot from r and reads no further than its end. It returns ErrCorrupt,
+// which also wraps ErrChecksum after a checksum mismatch, ErrVersion, or an error from r.
 func ReadImage(r io.Reader) (*Image, error) {
 	l := newLoader()
 	if err := l.load(r); err != nil {
@@ -19,19 +19,21 @@ func ReadImage(r io.Reader) (*Image, error) {
 	return &Image{l}, nil
 }
 
-// Zxid is that of the last txn in the image.
+// Zxid returns the zxid of the last transaction in the image.
 func (im *Image) Zxid() tiers.Zxid { return im.l.zxid }
 
-// Level is that of the cluster whose state it was.
+// Level returns the feature level of the cluster at the time of the snapshot.
 func (im *Image) Level() Level { return im.l.level }
 
-// At is the time of the last entry in the image, milliseconds since the Unix epoch; 0 for none.
+// At returns the timestamp of the last entry in the image in Unix milliseconds, or 0 if there is
+// none.
 func (im *Image) At() int64 { return im.l.at }
 
-// Stats counts what the image holds.
+// Stats returns the size statistics of the image.
 func (im *Image) Stats() Stats { return im.l.stats() }
 
-// Tree is a tree with the image's state. The image is its: it can't be used any more.
+// Tree returns a new tree that takes ownership of the image's state. The image must not be used
+// afterwards.
 func (im *Image) Tree() *Tree {
 	t := New()
 	t.content = im.l.content

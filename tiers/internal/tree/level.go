@@ -5,47 +5,49 @@ import (
 	"fmt"
 )
 
-// Level says which kinds of log entries a cluster uses, and what old kinds do. All members of a
-// cluster are at the same level, as it is committed in the log: so members of neighbouring releases
-// apply each entry alike. It only rises, when every member can follow.
+// Level is a cluster's feature level. It determines which kinds of log entries the cluster uses and
+// how they are applied. The level is committed through the log, so members that run different
+// releases apply every entry identically. It never decreases, and is raised only when all members
+// support the new level.
 //
-// At a level the tree does exactly what the release that brought that level did. Whatever changes
-// the outcome of an entry, or what a snapshot holds, asks Tree.Level first.
+// At each level, the tree must behave exactly like the release that introduced that level. Any
+// change to the result of an entry or to the contents of a snapshot must be conditional on the
+// level.
 type Level uint32
 
 const (
-	// FirstLevel is what release 0.1.0 does. Its clusters have no level in their log.
+	// FirstLevel is the behavior of release 0.1.0, whose logs contain no feature level.
 	FirstLevel Level = 0
 	// Level2 adds the replicated behavior introduced after release 0.2.0, which runs at level 1.
 	// docs/upgrades.md lists it.
 	Level2 Level = 2
-	// NewestLevel is the highest one that this program can follow.
+	// NewestLevel is the highest feature level that this release supports.
 	NewestLevel Level = 2
 )
 
-// Level is the cluster's.
+// Level returns the cluster's feature level.
 func (t *Tree) Level() Level {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.level
 }
 
-// Raise raises the level. A lower one changes nothing.
+// Raise raises the feature level. It ignores a level that is lower than the current one.
 func (t *Tree) Raise(to Level) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.level = max(t.level, to)
 }
 
-// Settings are what all members of the cluster must agree on, encoded by their owner; nil before
-// SetSettings. The caller must not change them.
+// Settings returns the cluster settings, which are opaque to the tree, or nil if none have been
+// set. The caller must not modify the result.
 func (t *Tree) Settings() []byte {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.settings
 }
 
-// SetSettings replaces the settings. Not at FirstLevel: there it changes nothing.
+// SetSettings replaces the cluster settings. It does nothing at FirstLevel.
 func (t *Tree) SetSettings(b []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -54,7 +56,7 @@ func (t *Tree) SetSettings(b []byte) {
 	}
 }
 
-// known refuses a level that this program can't follow.
+// known returns ErrVersion if this release does not support the feature level.
 func (l Level) known() error {
 	if l > NewestLevel {
 		return fmt.Errorf("%w: level %d of the cluster; this program knows levels up to %d",

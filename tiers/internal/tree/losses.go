@@ -8,8 +8,8 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/loss"
 )
 
-// lossTracker distinguishes the ephemerals that a tree has lost from those that clients removed. It
-// is not replicated. Tree.mu guards it.
+// lossTracker records the ephemeral znodes that were lost to session expiry, as opposed to being
+// removed by clients. It is not replicated, and is guarded by Tree.mu.
 type lossTracker struct {
 	table  loss.Table
 	closed closedSessions
@@ -31,7 +31,7 @@ func (t *Tree) readLosses(q *tiers.Query) (tiers.View, error) {
 	return tiers.View{Zxid: t.zxid, Losses: losses}, nil
 }
 
-// recordRemoved records the ephemerals that the commit has removed as lost.
+// recordRemoved records every ephemeral znode that the current commit has deleted as lost.
 func (l *lossTracker) recordRemoved(c *changes) {
 	for i := range c.undo {
 		if x := &c.undo[i]; !x.session && x.old != nil && !c.exists(x.path) {
@@ -42,8 +42,9 @@ func (l *lossTracker) recordRemoved(c *changes) {
 	}
 }
 
-// recordMissed records the ephemerals of sessions that ended between old and now. A snapshot does
-// not distinguish closed sessions from expired ones.
+// recordMissed records as lost the ephemeral znodes of sessions that ended between the states old
+// and now. It includes closed sessions, because a snapshot does not distinguish them from expired
+// ones.
 func (l *lossTracker) recordMissed(old, now *content) {
 	budget := loss.MaxEntries
 	old.sessions.live.each(func(id tiers.SessionID, s *session) bool {
@@ -98,7 +99,8 @@ func (t *Tree) RecentlyClosed(id tiers.SessionID) bool {
 	return t.losses.closed.current[id] || t.losses.closed.previous[id]
 }
 
-// update records the removals that a client's txn explains, and its creates.
+// update adjusts the loss table for the znodes that a client's transaction has created or deleted,
+// and remembers a session that it has closed.
 func (l *lossTracker) update(c *changes, txn *tiers.Txn) {
 	if len(txn.Ops) == 1 && txn.Ops[0].Kind == tiers.OpCloseSession {
 		if txn.Ops[0].Expired { // never set in the log, which expires sessions with Expire

@@ -10,9 +10,10 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
-// become puts another state in the place of the tree's, and tells watchers and sessions of what
-// they have missed. What that is, is found out beforehand, as nobody but the applier writes the old
-// state: readers wait for the events only, and for what was armed in the last moment.
+// replaceContent replaces the tree's state, and then fires the watch events and session callbacks
+// for the differences. It computes most differences before taking the lock, which is safe because
+// only the apply goroutine writes the old state. Readers are blocked only while the events fire and
+// the most recently added watches are compared.
 func (t *Tree) replaceContent(now *content) {
 	old := t.content
 	d := stateDiff{old: &old, now: now}
@@ -37,24 +38,24 @@ func (t *Tree) replaceContent(now *content) {
 	t.changes.callbacks.flush()
 }
 
-// difference is the events that lead the watched paths from an old state to the present one. What
-// happened in between is not known, so they are the fewest that can have: a watcher hears of each
-// difference, not of each change.
+// stateDiff computes the watch events for replacing one state with another. The intermediate
+// changes are unknown, so it produces the fewest events that explain each watched path's
+// difference.
 type stateDiff struct {
 	old, now *content
-	found    []pathEvents // sorted by path, each path once
-	seen     int          // how many paths were looked at
-	scratch  [2]state     // see at
+	found    []pathEvents // sorted by path, without duplicates
+	seen     int          // number of paths compared
+	scratch  [2]state     // holds the results of comparePath
 }
 
-// missed is the events of one path.
+// pathEvents holds the watch events for one path, with deletions separate from other events.
 type pathEvents struct {
 	path       string
 	gone, rest []tiers.Event
 }
 
-// each calls f with the events: deletions first, children before their parents; then the rest,
-// parents before their children.
+// each calls f with every event. Deletions come first, children before parents, and the other
+// events follow, parents before children.
 func (d *stateDiff) each(f func(tiers.Event)) {
 	for i := len(d.found) - 1; i >= 0; i-- {
 		for _, ev := range d.found[i].gone {
@@ -68,7 +69,8 @@ func (d *stateDiff) each(f func(tiers.Event)) {
 	}
 }
 
-// look adds what differs in an area. It costs as much as the znodes in that.
+// compareArea adds the events for the watched paths in a. Its cost is proportional to the number of
+// znodes in a.
 func (d *stateDiff) compareArea(a watch.Area) {
 	was := len(d.found)
 	for _, path := range a.Paths {
@@ -89,7 +91,7 @@ func (d *stateDiff) compareArea(a watch.Area) {
 	d.found = slices.CompactFunc(d.found, func(a, b pathEvents) bool { return a.path == b.path })
 }
 
-// below looks at a znode and all below it, in both states.
+// compareSubtree compares path and all of its descendants in either state.
 func (d *stateDiff) compareSubtree(path string) {
 	for todo := []string{path}; len(todo) > 0; {
 		path := todo[len(todo)-1]
@@ -113,7 +115,8 @@ func (d *stateDiff) compareSubtree(path string) {
 	}
 }
 
-// at looks at one path, and returns its states: until the next call.
+// comparePath adds the events for one path and returns its old and new states, which are valid
+// until the next call.
 func (d *stateDiff) comparePath(path string) (before, now *state) {
 	d.seen++
 	d.scratch = [2]state{}
@@ -134,7 +137,7 @@ func (d *stateDiff) comparePath(path string) (before, now *state) {
 	event := func(to *[]tiers.Event, e tiers.EventType, z *state) {
 		*to = append(*to, eventOf(e, path, z, d.now.zxid))
 	}
-	again := before != nil && now != nil && before.czxid != now.czxid // deleted and created
+	again := before != nil && now != nil && before.czxid != now.czxid // deleted and recreated
 	if before != nil && (now == nil || again) {
 		event(&m.gone, tiers.NodeDeleted, before)
 	}

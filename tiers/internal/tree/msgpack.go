@@ -9,8 +9,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// The log is standard msgpack, written by appending and read in place: an entry of 4,000 txns is
-// decoded on every member, and reflection would cost more than applying it.
+// Log entries use standard msgpack, with a hand-written encoder and a zero-copy decoder. Every
+// member decodes entries of up to 4,000 transactions, and reflection would cost more than applying
+// them.
 
 func appendArray(b []byte, n int) []byte {
 	switch {
@@ -69,7 +70,7 @@ func appendString(b []byte, s string) []byte {
 
 func appendNil(b []byte) []byte { return append(b, 0xc0) }
 
-// appendBytes keeps nil (msgpack nil) and empty apart.
+// appendBytes encodes a byte slice. It preserves the difference between nil and empty.
 func appendBytes(b, v []byte) []byte {
 	if v == nil {
 		return appendNil(b)
@@ -87,16 +88,16 @@ func appendBytes(b, v []byte) []byte {
 
 var errMalformed = errors.New("malformed msgpack")
 
-// reader reads msgpack from b, in all the forms that msgpack has for what is asked for. The first
-// error sticks, and everything after it reads as zero; bytes share b's memory.
+// reader decodes msgpack from b, and accepts every valid encoding of the requested type. The first
+// error is sticky, and all later reads return zero values. Returned byte slices alias b.
 type reader struct {
 	b   []byte
 	err error
 
-	// Txns of a batch have much in common, which is allocated once: see txn.
-	ops    []tiers.Op       // room for those to come
-	caller []tiers.Identity // the last one that was read
-	raw    []byte           // encoded
+	// The following fields let the transactions of a batch share allocations; see reader.txn.
+	ops    []tiers.Op       // preallocated ops for the following transactions
+	caller []tiers.Identity // the most recently decoded caller
+	raw    []byte           // encoding of caller
 }
 
 func (r *reader) fail(what string) {
@@ -126,7 +127,7 @@ func (r *reader) byte() byte {
 	return c
 }
 
-// big reads a big-endian number of n bytes.
+// big reads a big-endian integer of n bytes.
 func (r *reader) big(n uint64) (v uint64) {
 	for _, c := range r.take(n) {
 		v = v<<8 | uint64(c)
@@ -134,9 +135,9 @@ func (r *reader) big(n uint64) (v uint64) {
 	return v
 }
 
-// array reads the length of an array whose elements take at least so many bytes each: a length
-// beyond what is left is refused before anything is allocated for it, so hostile bytes can't cost
-// more than a small multiple of themselves.
+// array reads the length of an array whose elements take at least least bytes each. It rejects a
+// length that the remaining input could not hold, so malicious input can allocate only a small
+// multiple of its own size.
 func (r *reader) array(least int) int {
 	c := r.byte()
 	var n uint64
@@ -158,14 +159,14 @@ func (r *reader) array(least int) int {
 	return int(n)
 }
 
-// fields reads the array of a record of a known number of fields.
+// fields reads an array header and fails unless the array has exactly want elements.
 func (r *reader) fields(want int) {
 	if n := r.array(1); r.err == nil && n != want {
 		r.fail("another number of fields")
 	}
 }
 
-// absent reads a nil, if one comes.
+// absent consumes the next value if it is nil, and reports whether it was.
 func (r *reader) absent() bool {
 	if len(r.b) > 0 && r.b[0] == 0xc0 {
 		r.b = r.b[1:]
@@ -174,7 +175,7 @@ func (r *reader) absent() bool {
 	return false
 }
 
-// end demands that nothing is left.
+// end fails if any input remains.
 func (r *reader) end() {
 	if r.err == nil && len(r.b) > 0 {
 		r.fail("bytes after the end")
@@ -227,7 +228,7 @@ func (r *reader) int32() int32 {
 	return int32(v)
 }
 
-// small reads a number below 256.
+// small reads an unsigned integer that must fit in a byte.
 func (r *reader) small() uint8 {
 	v := r.uint()
 	if v > math.MaxUint8 {
@@ -248,7 +249,7 @@ func (r *reader) uint32() uint32 {
 
 func (r *reader) string() string { return string(r.text()) }
 
-// text is a string in b's memory.
+// text reads a string as a byte slice that aliases the input.
 func (r *reader) text() []byte {
 	c := r.byte()
 	var n uint64
@@ -276,7 +277,7 @@ func (r *reader) bytes() []byte {
 	return nil
 }
 
-// identity reads bytes of exactly the length of id.
+// identity reads a byte string of exactly 16 bytes into id.
 func (r *reader) identity(id *[16]byte) {
 	if b := r.bytes(); len(b) == len(id) {
 		copy(id[:], b)

@@ -9,17 +9,17 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// The ops on znodes. Each checks in the order of zk-protocol 5.2: what is wrong first is what
-// clients expect to be told.
+// This file implements the operations on znodes. Each one performs its checks in ZooKeeper's order
+// (zk-protocol 5.2), because clients depend on which error is reported first.
 
-// creation is a create that can be done, but for quotas.
+// creation describes a create that has passed all checks except quotas and validation rules.
 type creation struct {
 	path, parentPath string
 	parent           state
 	list             []tiers.ACL
 }
 
-// creatable checks a create. It changes nothing.
+// creatable checks whether a create can succeed, without modifying the tree.
 func (a *txnApplier) creatable(op *tiers.Op) (c creation, err error) {
 	if err := checkMode(op); err != nil {
 		return c, err
@@ -111,7 +111,7 @@ func checkMode(op *tiers.Op) error {
 	return nil
 }
 
-// numbered is a path with a sequence number: at least ten digits.
+// numbered appends the sequence number n to path, zero-padded to ten digits.
 func numbered(path string, n int32) string {
 	b := make([]byte, 0, len(path)+10)
 	b = append(b, path...)
@@ -121,7 +121,7 @@ func numbered(path string, n int32) string {
 	return string(strconv.AppendInt(b, int64(n), 10))
 }
 
-// deletable checks a delete. It changes nothing.
+// deletable checks whether a delete can succeed, without modifying the tree.
 func (a *txnApplier) deletable(op *tiers.Op) (z state, err error) {
 	if _, err := wellFormed(op, nil); err != nil {
 		return z, err
@@ -157,11 +157,11 @@ func (a *txnApplier) delete(op *tiers.Op) error {
 	return nil
 }
 
-// target is the znode of a setData, setACL or check, for callers with the permission; list is the
-// one to store.
+// target returns the znode that a setData, setACL or check op addresses, after checking the
+// caller's permission. For setACL, list is the ACL to store.
 func (a *txnApplier) target(op *tiers.Op) (z state, list []tiers.ACL, err error) {
 	there := a.lookup(op.Path, &z) != nil
-	if !there || op.Kind == tiers.OpSetACL { // else the path is well formed, as a znode has it
+	if !there || op.Kind == tiers.OpSetACL { // the path of an existing znode is valid
 		if list, err = wellFormed(op, a.txn.Caller); err != nil {
 			return z, nil, err
 		}

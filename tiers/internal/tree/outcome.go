@@ -6,7 +6,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Last is the last txn of a member that was applied; zeros when there was none.
+// Last returns the incarnation and number of the member's last applied transaction, or zeros if
+// there is none.
 func (t *Tree) Last(member uint32) (incarnation uint32, number uint64) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -14,8 +15,8 @@ func (t *Tree) Last(member uint32) (incarnation uint32, number uint64) {
 	return p.incarnation, p.number
 }
 
-// Outcome is what became of a txn, as far as this tree has applied. FateOpen: it was not applied up
-// to now, and might be.
+// Outcome returns the outcome of a transaction according to this replica. FateOpen means that the
+// transaction has not been applied so far but still could be.
 func (t *Tree) Outcome(id tiers.WriteID) tiers.Outcome {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -41,8 +42,8 @@ func (t *Tree) FindRequest(
 	return t.writes.outcomeOf(session, request, sent, t.sessions.ended.has(session))
 }
 
-// Seal promises for each of these txns that, if it was not applied before, it never will be. A seal
-// beyond the number that is kept is not taken.
+// Seal guarantees that each of the given transactions will never be applied, unless it already has
+// been. Seals beyond the limit of sealsKept are ignored.
 func (t *Tree) Seal(ss []Sealing) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

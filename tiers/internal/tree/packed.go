@@ -8,24 +8,24 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// packed is a state as the tree's table holds it: one piece of memory without pointers, half of
-// what the struct and its data would take. It never changes, so readers, a snapshot and the undo of
-// a txn may keep it, and data that is read shares it.
+// packed is the compact encoding in which the tree stores a znode's state. It is a single
+// allocation without pointers, about half the size of the struct and its data. It is immutable, so
+// readers, snapshots and the undo log can retain it, and read results can alias it. The layout is:
 //
-//	flags (1 byte) | length of the data | length of the ACL, ACL, if flagListed | numbers | data
+//	flags (1 byte) | data length | ACL length and ACL, if flagListed | stat fields | data
 //
-// Lengths and numbers are unsigned varints, mostly of one byte: mzxid and pzxid count from czxid,
-// and mtime from ctime.
+// Lengths and stat fields are unsigned varints. To keep most of them to one byte, mzxid and pzxid
+// are stored relative to czxid, and mtime relative to ctime.
 type packed []byte
 
 const (
-	flagKind   = 3      // kind
-	flagNull   = 1 << 2 // the data is ZooKeeper's null
-	flagListed = 1 << 3 // it has another ACL than the open one
+	flagKind   = 3      // mask for the znode's kind
+	flagNull   = 1 << 2 // the data is null rather than empty
+	flagListed = 1 << 3 // the znode has an ACL other than the open one
 )
 
-// pack packs z with an encoded ACL; empty: the open one. z's data is a part of the result from then
-// on.
+// pack encodes z with the encoded ACL list, which is empty for the open ACL. Afterwards z.data
+// aliases the result.
 func (z *state) pack(list string) packed {
 	var room [128]byte
 	b := append(room[:0], byte(z.kind))
@@ -61,7 +61,8 @@ func (z *state) pack(list string) packed {
 	return p
 }
 
-// unpack reads all but acl and kids into z. list is the encoded ACL; nil: the open one.
+// unpack decodes all fields except acl and kids into z. It returns the encoded ACL, or nil for the
+// open ACL.
 func (p packed) unpack(z *state) (list []byte) {
 	z.kind = p.kind()
 	b := p[1:]
@@ -89,8 +90,8 @@ func (p packed) unpack(z *state) (list []byte) {
 	return list
 }
 
-// intact tells whether a packed state is one that pack may have made. The tree reads it without
-// looking at lengths again. isACL does the same for its ACL.
+// valid reports whether p is a well-formed packed state, using isACL to validate its ACL. Data from
+// a snapshot must pass this check, because the other methods do not check bounds.
 func (p packed) valid(isACL func([]byte) bool) bool {
 	if len(p) == 0 || p[0] > flagKind|flagNull|flagListed {
 		return false
@@ -104,7 +105,7 @@ func (p packed) valid(isACL func([]byte) bool) bool {
 		}
 		u.b = u.b[n:]
 	}
-	for range 5 { // zxids and times
+	for range 5 { // czxid, mzxid, pzxid, ctime and mtime
 		u.number(math.MaxUint64)
 	}
 	u.number(math.MaxUint32) // version
@@ -120,13 +121,13 @@ func (p packed) valid(isACL func([]byte) bool) bool {
 	return !u.bad && size == uint64(len(u.b)) && (p[0]&flagNull == 0 || size == 0)
 }
 
-// unsure is a packed state whose varints may be none.
+// checkedReader reads varints from untrusted input. It sets bad if the input is malformed.
 type checkedReader struct {
 	b   []byte
 	bad bool
 }
 
-// number takes one that is at most so much.
+// number reads an unsigned varint, and sets u.bad if it is malformed or exceeds most.
 func (u *checkedReader) number(most uint64) uint64 {
 	if b := u.b; len(b) > 0 && b[0] < 0x80 {
 		u.b = b[1:]
@@ -141,14 +142,14 @@ func (u *checkedReader) number(most uint64) uint64 {
 	return v
 }
 
-// owner is the session of an ephemeral.
+// owner returns the session that owns an ephemeral znode, or 0 for other znodes.
 func (p packed) owner() tiers.SessionID {
 	var z state
 	p.unpack(&z)
 	return z.owner
 }
 
-// version is that of the data.
+// version returns the znode's data version.
 func (p packed) version() int32 {
 	var z state
 	p.unpack(&z)
@@ -157,16 +158,16 @@ func (p packed) version() int32 {
 
 func (p packed) kind() kind { return kind(p[0] & flagKind) }
 
-// touch reads both ends, so that the processor loads what will be needed soon.
+// touch reads the first and last byte of p to prefetch it into the CPU cache.
 func (p packed) touch() int { return int(p[0]) + int(p[len(p)-1]) }
 
-// size is the length of the data.
+// size returns the length of the znode's data.
 func (p packed) size() int {
 	b := p[1:]
 	return int(varint(&b))
 }
 
-// list is the encoded ACL; nil: the open one.
+// list returns the encoded ACL, or nil for the open ACL.
 func (p packed) list() []byte {
 	if p[0]&flagListed == 0 {
 		return nil
@@ -177,7 +178,8 @@ func (p packed) list() []byte {
 	return b[:n]
 }
 
-// varint takes an unsigned varint, which is well formed: nobody but pack has written it.
+// varint consumes an unsigned varint from b without validation. The input must be known to be well
+// formed.
 func varint(b *packed) uint64 {
 	p := *b
 	if p[0] < 0x80 {

@@ -5,21 +5,21 @@ import (
 	"slices"
 )
 
-// past is what is kept of a path at one moment: its present version and the former ones. It never
-// changes, but for weight.
+// pathHistory holds the current and the retained previous versions of one path. It is immutable,
+// except for the value that weight points to.
 type pathHistory struct {
 	current revision
-	old     []packedRevision // the oldest first
-	bytes   int64            // that it takes, about
+	old     []packedRevision // previous versions, oldest first
+	bytes   int64            // approximate memory use
 	weight  *weights         // shared by all snapshots of the path's history
 }
 
 const (
-	pastBytes   = 300 // that a past takes besides what is counted
-	formerBytes = 32  // that a former version takes besides its own length
+	pastBytes   = 300 // fixed memory overhead of a pathHistory
+	formerBytes = 32  // fixed memory overhead of a previous version
 )
 
-// replaced is when another version took the place of old[i].
+// replaced returns the time at which version old[i] was replaced by the next one.
 func (p *pathHistory) replaced(i int) int64 {
 	if i++; i < len(p.old) {
 		return p.old[i].at()
@@ -27,8 +27,8 @@ func (p *pathHistory) replaced(i int) int64 {
 	return p.current.at
 }
 
-// overdue is how many former versions a rule does not keep any more at a time, in milliseconds
-// since the Unix epoch.
+// overdue returns how many of the oldest versions the rule r no longer retains at the time at, in
+// Unix milliseconds.
 func (p *pathHistory) overdue(r *HistoryRule, at int64) int {
 	n := max(0, len(p.old)-r.Versions)
 	for r.Age > 0 && n < len(p.old) && p.replaced(n) < at-r.Age.Milliseconds() {
@@ -37,18 +37,19 @@ func (p *pathHistory) overdue(r *HistoryRule, at int64) int {
 	return n
 }
 
-// pasts has the pasts of paths. It is a part of content, and guarded by Tree.mu like that.
+// historyStore holds the version histories of all paths. It is part of content and guarded by
+// Tree.mu.
 type historyStore struct {
-	history *History // as it was set; nil: never
+	history *History // the configuration as it was set; nil if it never was
 	rules   []HistoryRule
 	all     *table[string, *pathHistory]
 
-	// What follows from the above.
+	// The following fields are derived from the fields above.
 	bySize   sizeHeap
 	live     usageTree // histories of existing znodes
 	deleted  usageTree // histories of deleted znodes
 	bytes    int64
-	versions int // former ones
+	versions int // number of previous versions
 	differ   differ
 }
 
@@ -56,7 +57,7 @@ func newPasts() historyStore {
 	return historyStore{all: newTable[string, *pathHistory](hashString), live: usageTree{}, deleted: usageTree{}}
 }
 
-// put makes p the past of a path. p has its bytes.
+// put sets the history of path and updates the memory accounting. p.bytes must already be set.
 func (s *historyStore) put(path string, p *pathHistory) {
 	if old, had := s.all.put(path, p); had {
 		p.weight = old.weight
@@ -87,8 +88,8 @@ func (s *historyStore) remove(path string) {
 	}
 }
 
-// shorten forgets the n oldest versions of a path, and all of it if nothing is left that could be
-// read.
+// shorten discards the n oldest versions of a path. It removes the whole history if the znode is
+// deleted and no previous version remains.
 func (s *historyStore) shorten(path string, p *pathHistory, n int) {
 	if n == len(p.old) && p.current.deleted {
 		s.remove(path)
@@ -101,7 +102,7 @@ func (s *historyStore) shorten(path string, p *pathHistory, n int) {
 	s.put(path, q)
 }
 
-// fit evicts versions until the histories fit their budget.
+// evict discards versions until the histories fit their memory budget.
 func (s *historyStore) evict(level Level) {
 	for len(s.bySize) > 0 && s.bytes > s.history.Room {
 		path := s.victim(level)
@@ -113,7 +114,7 @@ func (s *historyStore) evict(level Level) {
 	}
 }
 
-// tend forgets what the rules don't keep at a time.
+// prune discards all versions that the rules or the memory budget do not allow at the time at.
 func (s *historyStore) prune(at int64, level Level) {
 	for i := range shards {
 		s.pruneShard(i, at)
@@ -145,11 +146,11 @@ func (s *historyStore) pruneShard(i int, at int64) {
 	}
 }
 
-// tendEvery is the time after which the next shard is tended, in milliseconds: all of them in about
-// an hour.
+// pruneInterval is the time in milliseconds between the pruning of two consecutive shards. A full
+// cycle takes about an hour.
 const pruneInterval = 15_000
 
-// pass tends the shards whose turn comes between two times.
+// pruneDue prunes the shards that become due as the tree's clock advances from was to now.
 func (s *historyStore) pruneDue(was, now int64) {
 	first, last := was/pruneInterval+1, now/pruneInterval
 	for i := max(first, last-shards+1); i <= last; i++ {
@@ -159,19 +160,19 @@ func (s *historyStore) pruneDue(was, now int64) {
 
 // weights holds the heap entries of one path.
 type weights struct {
-	global weight // in pasts.heaviest
-	local  weight // in its directory of a usageTree
+	global weight // entry in historyStore.bySize
+	local  weight // entry in its directory of a usageTree
 }
 
-// weight is the place of a past in heaviest.
+// weight is an element of a sizeHeap. at is its index in the heap.
 type weight struct {
 	path  string
 	bytes int64
 	at    int
 }
 
-// heaviest is a heap with the past that takes the most at its top. Which that is follows from the
-// state alone.
+// sizeHeap is a max-heap of histories by memory use. Ties are broken by path, so the top element is
+// the same on every member.
 type sizeHeap []*weight
 
 func (h sizeHeap) Len() int { return len(h) }
@@ -187,7 +188,7 @@ func (h sizeHeap) Swap(i, j int) {
 	h[i].at, h[j].at = i, j
 }
 
-// Push is for package heap, as Pop is.
+// Push implements heap.Interface.
 func (h *sizeHeap) Push(x any) {
 	k := x.(*weight)
 	k.at = len(*h)

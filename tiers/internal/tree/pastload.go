@@ -6,15 +6,16 @@ import (
 	"strings"
 )
 
-// pastLoader reads the histories of a snapshot.
+// historyLoader loads the version histories from a snapshot.
 type historyLoader struct {
 	path    string
-	past    *pathHistory // the one that is being read; nil: none
-	missing int          // how many of its former versions are to come
-	ended   bool         // all were read
+	past    *pathHistory // the history being loaded, or nil
+	missing int          // number of its previous versions that are still to be read
+	ended   bool         // the closing record has been read
 }
 
-// record reads a record, behind its kind. ok is false for one that can't follow.
+// record loads a history record whose kind has already been read. ok is false if the record is
+// invalid or out of order.
 func (l *historyLoader) record(s *historyStore, kind uint64, r *reader) (ok bool) {
 	if l.ended || (l.missing > 0) != (kind == recordFormer) {
 		return false
@@ -51,7 +52,8 @@ func (l *historyLoader) record(s *historyStore, kind uint64, r *reader) (ok bool
 	return true
 }
 
-// connect checks that versions can be read, so that nobody needs to look again.
+// finish verifies that every loaded history matches its znode and can be decoded, so that reads
+// need no further checks.
 func (l *historyLoader) finish(c *content, isACL func([]byte) bool) error {
 	if c.level > FirstLevel && !l.ended {
 		return fmt.Errorf("%w: it has no end of histories", ErrCorrupt)
@@ -68,7 +70,7 @@ func (l *historyLoader) finish(c *content, isACL func([]byte) bool) error {
 	return err
 }
 
-// intact tells whether the data of each version can be made.
+// valid reports whether every version in the history can be decoded and its data reconstructed.
 func (p *pathHistory) valid(isACL func([]byte) bool) bool {
 	_, _, ok := authorOf(p.current.author)
 	listed := func(r *revision) bool { return r.list == "" || isACL([]byte(r.list)) }

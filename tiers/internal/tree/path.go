@@ -2,13 +2,13 @@ package tree
 
 import "strings"
 
-// parented is what the server demands of a path before it looks for the parent: a slash is enough,
-// wherever it stands.
+// hasParent performs ZooKeeper's minimal check before it looks up a path's parent: the path must
+// contain a slash, at any position, and no NUL byte.
 func hasParent(p string) bool {
 	return strings.IndexByte(p, '/') >= 0 && strings.IndexByte(p, 0) < 0
 }
 
-// special znodes cannot be deleted.
+// isReserved reports whether p is one of the built-in znodes, which cannot be deleted.
 func isReserved(p string) bool {
 	switch p {
 	case "/", "/zookeeper", "/zookeeper/quota", ConfigPath:
@@ -17,6 +17,6 @@ func isReserved(p string) bool {
 	return false
 }
 
-// ConfigPath is ZooKeeper's configuration znode. It follows from the membership: Configure writes
-// it, clients do not.
+// ConfigPath is ZooKeeper's configuration znode, which lists the members. Only Configure writes its
+// data; clients cannot.
 const ConfigPath = "/zookeeper/config"

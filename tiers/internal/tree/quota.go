@@ -8,47 +8,52 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/paths"
 )
 
-// A quota on /qa (zk-protocol 6.8) is what two znodes say: /zookeeper/quota/qa/zookeeper_limits,
-// which clients write, and /zookeeper/quota/qa/zookeeper_stats, whose data the tree keeps up to
-// date without any other trace. The state is in the znodes alone: what clients write into the stats
-// is what is counted on from.
+// As in ZooKeeper (zk-protocol 6.8), a quota on /qa consists of two znodes. Clients write the
+// limits to /zookeeper/quota/qa/zookeeper_limits. The tree maintains the usage in
+// /zookeeper/quota/qa/zookeeper_stats, without changing its version or firing watches. There is no
+// other quota state, so if a client overwrites the usage, the tree continues counting from the new
+// value.
 const (
 	quotaRoot  = "/zookeeper/quota"
 	limitsName = "/zookeeper_limits"
 	statsName  = "/zookeeper_stats"
 )
 
-// quotaPath is the path that a limits or stats znode, by its name, is about. The root has no quota.
+// quotaPath returns the path to which a quota znode applies. name is limitsName or statsName, and
+// ok is false if path is not such a znode. The root cannot have a quota.
 func quotaPath(path, name string) (of string, ok bool) {
 	of, below := strings.CutPrefix(path, quotaRoot)
 	of, named := strings.CutSuffix(of, name)
 	return of, below && named && of != "" && of[0] == '/'
 }
 
-// Excess is a use beyond a limit that was not refused, as the limit is soft or is not enforced.
+// Excess describes a write that exceeded a quota limit but was accepted, because the limit is soft
+// or is not enforced.
 type Excess struct {
-	Path  string // of the quota
-	What  string // "count" (of znodes) or "bytes" (of data)
-	Used  int64  // with the change
+	Path  string // the path that has the quota
+	What  string // "count" for znodes or "bytes" for data
+	Used  int64  // usage including the write
 	Limit int64
 	Hard  bool
 }
 
-// OnExcess has f called for each change that goes beyond a quota, as OnSessionEnd does. To be set
-// before the first Apply.
+// OnExcess registers f to be called for each accepted write that exceeds a quota. The same rules
+// apply as for OnSessionEnd.
 func (t *Tree) OnExcess(f func(Excess)) {
 	r := &t.changes.callbacks
 	r.onExcess = append(r.onExcess, f)
 }
 
-// EnforceQuota says whether hard limits count in the Applies that follow. For the applier.
+// EnforceQuota sets whether subsequent calls to Apply enforce hard quota limits. It must be called
+// from the apply goroutine.
 func (t *Tree) EnforceQuota(on bool) { t.changes.enforce = on }
 
-// quotas has the paths that have limits, so that a write elsewhere need not look for a quota. It
-// follows from the znodes, and is guarded by Tree.mu like them.
+// quotas indexes the paths that have quota limits, so that writes to other paths can skip the quota
+// checks. It is derived from the znodes and guarded by Tree.mu.
 type quotas struct{ limited paths.Index[string] }
 
-// note notes a limits znode that has come or gone, if path is one.
+// update adjusts the index after the znode at path was created or deleted. It ignores znodes that
+// do not store quota limits.
 func (q *quotas) update(path string, there bool) {
 	of, ok := quotaPath(path, limitsName)
 	switch {
@@ -60,7 +65,7 @@ func (q *quotas) update(path string, there bool) {
 	}
 }
 
-// nearest is the longest path at or above path that has limits.
+// nearest returns path or its nearest ancestor that has quota limits.
 func (q *quotas) nearest(path string) (of string, ok bool) {
 	if q.limited.Len() == 0 {
 		return "", false
@@ -68,7 +73,8 @@ func (q *quotas) nearest(path string) (of string, ok bool) {
 	return q.limited.Nearest(path)
 }
 
-// account counts a change in the stats of the quota that it falls under, if any.
+// account adds a change in znode count and data size to the usage of the quota that covers path, if
+// there is one.
 func (c *changes) account(path string, count, bytes int) {
 	of, ok := c.quotas.nearest(path)
 	if !ok || count == 0 && bytes == 0 {
@@ -82,14 +88,15 @@ func (c *changes) account(path string, count, bytes int) {
 	}
 }
 
-// setStats changes the data of a stats znode and nothing else.
+// setStats writes u to a quota's stats znode without changing its version or timestamps.
 func (c *changes) setStats(of string, stats *state, u *usage) {
 	z := *stats
 	z.data = u.append(make([]byte, 0, len(stats.data)+4))
 	c.edit(quotaRoot+of+statsName, &z)
 }
 
-// recount fills in a stats znode that was just created: path, if it is one.
+// recount initializes a newly created stats znode with the subtree's current usage. It does nothing
+// if path is not a stats znode.
 func (c *changes) recount(path string) {
 	of, ok := quotaPath(path, statsName)
 	if !ok {
@@ -103,8 +110,8 @@ func (c *changes) recount(path string) {
 	c.setStats(of, c.znode(path), &u)
 }
 
-// checkQuota refuses a change that goes beyond a hard limit, if those are enforced; beyond other
-// limits it is noted. What does not grow is never beyond a limit.
+// checkQuota rejects a write that would exceed an enforced hard limit, and reports one that exceeds
+// any other limit. Writes that do not increase usage always pass.
 func (a *txnApplier) checkQuota(path string, count, bytes int) error {
 	of, ok := a.quotas.nearest(path)
 	if !ok || count <= 0 && bytes <= 0 {
@@ -128,7 +135,7 @@ func (a *txnApplier) checkQuota(path string, count, bytes int) error {
 	return nil
 }
 
-// within holds a use against a hard and a soft limit; negative ones are none.
+// checkLimit compares a usage with its hard and soft limits. A negative limit means no limit.
 func (a *txnApplier) checkLimit(of, what string, used, hard, soft int64) error {
 	switch {
 	case hard >= 0 && used > hard:

@@ -7,12 +7,12 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Read answers q from the state as it is, and arms its watch in the same step. q.Fresh and
-// q.AtLeast are the tiers' business.
+// Read serves q from the current state and atomically registers its watch. It ignores q.Fresh and
+// q.AtLeast, which the calling tier must handle.
 //
-// A read that fails arms nothing, but for a WantStat that finds no znode: its View says so in
-// Armed, beside the ErrNoNode. Errors: *tiers.OpError with ErrNoNode, ErrNoAuth, ErrBadArguments,
-// ErrNoHistory, ErrNoRevision; the View still tells the zxid.
+// A failed read registers no watch, except that a WantStat query for a missing znode does, and sets
+// View.Armed along with ErrNoNode. Errors are of type *tiers.OpError and wrap ErrNoNode, ErrNoAuth,
+// ErrBadArguments, ErrNoHistory or ErrNoRevision. View.Zxid is set even on error.
 func (t *Tree) Read(q tiers.Query) (tiers.View, error) {
 	switch q.Want {
 	case tiers.WantEphemerals:
@@ -54,8 +54,7 @@ func (t *Tree) Read(q tiers.Query) (tiers.View, error) {
 	return v, nil
 }
 
-// reading is the path that is meant by a read: the empty one is an alias of the root (zk-protocol
-// 6.1).
+// readPath maps the empty path to the root, as ZooKeeper does for reads (zk-protocol 6.1).
 func readPath(path string) string {
 	if path == "" {
 		return "/"
@@ -63,12 +62,12 @@ func readPath(path string) string {
 	return path
 }
 
-// readable tells what is wrong with reading z (nil: nothing is there), in the order of zk-protocol
-// 5.2.
+// readable returns the error for a read of z, which is nil if the znode does not exist. It checks
+// in ZooKeeper's order (zk-protocol 5.2).
 func readable(z *state, path string, q *tiers.Query) error {
 	perms := tiers.PermRead
 	if q.Want == tiers.WantACL {
-		perms |= tiers.PermAdmin // either will do
+		perms |= tiers.PermAdmin // either permission is sufficient
 	}
 	switch {
 	case q.Want > tiers.WantEphemerals, q.Want == tiers.WantStat && strings.IndexByte(path, 0) >= 0:
@@ -81,15 +80,16 @@ func readable(z *state, path string, q *tiers.Query) error {
 	return nil
 }
 
-// arm arms the watch of a read that found z (nil: nothing), unless it is to be armed again and its
-// client has missed an event of it (zk-protocol 7.4). It tells whether it did.
+// arm registers the watch of a read that found z, or nil if the znode does not exist, and reports
+// whether it did. A watch that is being restored after a reconnect is not registered if the client
+// has missed an event for it (zk-protocol 7.4).
 func (t *Tree) arm(path string, z *state, w *tiers.WatchSpec) bool {
 	if w == nil || w.Watcher == nil {
 		return false
 	}
 	if w.Rearm {
 		if (z == nil) != w.ExpectMissing {
-			return false // created or deleted meanwhile
+			return false // the znode was created or deleted in the meantime
 		}
 		if z != nil {
 			last := z.mzxid

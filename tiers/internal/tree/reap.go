@@ -6,18 +6,18 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Reaping deletes a container or a TTL znode whose end has come, if it is still the one that was
-// created in Czxid; or an ephemeral that its session has left behind.
+// Reaping is a command that deletes an empty container or an expired TTL znode, provided that its
+// creation zxid is still Czxid. It can also delete a leftover ephemeral znode of an ended session.
 type Reaping struct {
 	Path  string
 	Czxid tiers.Zxid
 }
 
-// mortals are the paths of the containers and TTL znodes, in no order, so that a search for those
-// that are due need not walk the tree. It follows from the znodes.
+// reapIndex holds the paths of all containers and TTL znodes in no particular order, so that Due
+// need not walk the whole tree. It is derived from the znodes.
 type reapIndex struct {
 	paths []string
-	at    map[string]int // where in paths
+	at    map[string]int // index of each path in paths
 }
 
 func (m *reapIndex) add(path string) {
@@ -39,9 +39,9 @@ func (m *reapIndex) remove(path string) {
 
 func (k kind) reapable() bool { return k == container || k == expiring }
 
-// due tells whether the znode's end has come (zk-protocol 6.9): it is childless, and a container
-// that had children, or an expiring one whose data has not changed for longer than its TTL. Callers
-// hold Tree.mu at least shared.
+// due reports whether the znode should be deleted at the time at (zk-protocol 6.9). It must have no
+// children, and be either a container that once had children or a TTL znode whose data is older
+// than its TTL. The caller must hold Tree.mu at least for reading.
 func (z *state) due(at int64) bool {
 	switch {
 	case z.kids.len() > 0:
@@ -54,13 +54,13 @@ func (z *state) due(at int64) bool {
 	return false
 }
 
-// reapScan is how many containers and TTL znodes Due looks at, so that writes wait for it a
-// fraction of a millisecond only.
+// reapScan is the number of znodes that one call to Due examines, which blocks writes for only a
+// fraction of a millisecond.
 const reapScan = 4096
 
-// Due looks for containers and TTL znodes whose end has come at a time in milliseconds since the
-// Unix epoch, in a part of the index. It begins at place from, 0 for the first; next is where to go
-// on, 0 at the end. What moves in the index meanwhile may be missed until the next time.
+// Due scans part of the index for containers and TTL znodes that should be deleted at the time at,
+// in Unix milliseconds. Pass 0 as from to start a scan, and then the returned next until it is 0. A
+// znode that moves within the index during a scan may be missed until the next scan.
 func (t *Tree) Due(at int64, from int) (due []Reaping, next int) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -79,9 +79,9 @@ func (t *Tree) Due(at int64, from int) (due []Reaping, next int) {
 	return due, next
 }
 
-// Reap deletes what its time has come for, by the time of the entry, each in a commit of its own,
-// and what sessions have left behind in one. What has changed since it was proposed, so that its
-// end has not come any more, stays.
+// Reap deletes the given containers and TTL znodes, each in its own commit, and any leftover
+// ephemeral znodes in one further commit. It checks each znode again at the entry's timestamp, and
+// skips those that are no longer due.
 func (t *Tree) Reap(at int64, rs []Reaping) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

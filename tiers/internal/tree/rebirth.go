@@ -9,19 +9,19 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A state that was saved comes back into a world that has gone on: txns were acknowledged after it
-// that it does not know. What those have given away must not be given again: zxids (a fencing token
-// is one), sequence numbers, session ids, member numbers. How many there were can't be known, but
-// it can be bounded by the time since the state's last entry, at rates that no cluster reaches. So
-// each count leaps:
+// A restored state lacks the transactions that were acknowledged after it was saved. The zxids
+// (which serve as fencing tokens), sequence numbers, session IDs and member numbers that those
+// transactions used must never be reused. Their exact number is unknown, but it can be bounded from
+// the time since the state's last entry, using rates that no cluster reaches. Each counter
+// therefore skips ahead:
 //
-//	zxid              by 2^32 and one for each microsecond, up to the next multiple of 2^32
-//	sequence numbers  by 2^16 and one hundred for each second, at most 2^26
-//	member numbers    by 16 and one for each hour, at most 1024
+//	zxid              by 2^32 plus one per microsecond, rounded up to a multiple of 2^32
+//	sequence numbers  by 2^16 plus 100 per second, at most 2^26
+//	member numbers    by 16 plus one per hour, at most 1024
 //
-// As time counts, the same state may come back again and again: each time it leaps further than the
-// time before can have gone. In a running cluster above FirstLevel, and in a new one, zxids leap in
-// another way: see dawn.
+// Because the gap grows with time, the same state can be restored repeatedly, and each restore
+// skips past the values used after the previous one. The zxid rule above applies only to a running
+// cluster at FirstLevel; see restoredZxid for all other cases.
 const (
 	zxidEpoch       = 1 << 32
 	perMilli        = 1000
@@ -30,10 +30,11 @@ const (
 	maxSequenceGap  = 1 << 26
 	minMemberGap    = 16
 	maxMemberGap    = 1024
-	maxMemberNumber = 1<<15 - 1 // that fits into a session's id
+	maxMemberNumber = 1<<15 - 1 // the largest that fits in a session ID
 )
 
-// leap is how far counts go ahead of a saved state, by the milliseconds since its last entry.
+// counterGap computes how far counters skip ahead after a restore. ms is the time in milliseconds
+// since the saved state's last entry.
 type counterGap struct{ ms int64 }
 
 func gapSince(since, now int64) counterGap { return counterGap{min(max(now-since, 0), centuryMS)} }
@@ -46,7 +47,7 @@ func (l counterGap) zxid(from tiers.Zxid) tiers.Zxid {
 func (l counterGap) creates(from int32) int32 {
 	n := int64(from) + min(minSequenceGap+l.ms/10, maxSequenceGap)
 	if n > math.MaxInt32 {
-		return from // there is no room; a sequence ends there in any case
+		return from // skipping would overflow, and the sequence is nearly exhausted
 	}
 	return int32(n)
 }
@@ -56,7 +57,8 @@ func (l counterGap) member(from uint32) uint32 {
 	return max(from, min(from+more, maxMemberNumber-maxMemberGap))
 }
 
-// endAll ends all sessions, with their ephemerals, in commit z. Nobody is told.
+// endAll ends all sessions and deletes their ephemeral znodes with zxid z. It fires no watches and
+// no callbacks.
 func (c *changes) endAll(z tiers.Zxid) {
 	for _, id := range c.sessions.ids() {
 		c.endSession(id, z, true)
@@ -69,30 +71,30 @@ func (c *changes) endAll(z tiers.Zxid) {
 	c.callbacks.ended, c.callbacks.excess = nil, nil
 }
 
-// ahead makes the sequence numbers of a znode leap, if it may have children. A container must not
-// look as if it had had any.
+// skipSequence advances the sequence counter of a znode that can have children. It skips containers
+// that have never had a child, because a nonzero counter would make them eligible for deletion.
 func (z *state) skipSequence(l counterGap) {
 	if z.kind != ephemeral && (z.kind != container || z.creates > 0) {
 		z.creates = l.creates(z.creates)
 	}
 }
 
-// follow makes c, which nobody sees yet, the successor of old in the same cluster, in a commit of
-// its own. restore names this one:
+// supersede prepares the restored content c, which is not visible yet, to replace old in a running
+// cluster as a single commit. restore is the unique ID of the restore. Afterwards:
 //
-//   - All sessions have ended, those of c and those of old, with their ephemerals.
-//   - Members, their numbers, what each has sent and what became of it, the cluster's secret and
-//     ConfigPath are those of old: they are of the running members.
-//   - The level and the settings are old's, too. What a later level adds to a state is dropped
-//     here.
-//   - zxid is greater than both's.
-//   - Histories go on from old's, with the changes that this commit makes. A path that old knows
-//     nothing of brings the one that was saved with it.
-//   - A znode that differs from old's of that path was changed in this commit, by its mzxid (or
-//     created, by its czxid), its version is above both's, and so are the sequence numbers of its
-//     children. A client that has seen either state sees that it has gone on.
+//   - All sessions of both states have ended, and their ephemeral znodes are deleted.
+//   - The member registry, the members' transaction numbers and outcomes, the cluster's secret and
+//     ConfigPath come from old, because they describe the running members.
+//   - The feature level and the settings come from old. State of a higher level is dropped.
+//   - The zxid is greater than that of both states.
+//   - Histories continue from old and include the changes made by this commit. A path that old
+//     does not know keeps the history from the backup.
+//   - A znode that differs from its counterpart in old has this commit as its mzxid or czxid, and
+//     its version and sequence counter are above those in both states. A client that has seen
+//     either state therefore observes only forward progress.
 func (c *changes) supersede(old *content, at int64, restore [16]byte) {
-	// Else it is of another cluster, whose session ids mean nothing here.
+	// A different secret means that the backup is from another cluster, whose session IDs are
+	// meaningless here.
 	same := len(old.key) > 0 && bytes.Equal(c.key, old.key)
 	l := gapSince(c.at, max(at, old.at))
 	if old.level == FirstLevel {
@@ -123,8 +125,8 @@ func (c *changes) supersede(old *content, at int64, restore [16]byte) {
 	c.set(ConfigPath, config)
 }
 
-// inherit gives c the histories of old, and makes versions of what differs from old's znodes. A
-// path of which old knows nothing keeps the history that c has.
+// inheritHistories gives c the histories of old, and adds a version for each znode that differs
+// between the two. A path that old does not know keeps its history from c.
 func (c *changes) inheritHistories(old *content) {
 	saved := c.pasts
 	c.pasts = newPasts()
@@ -158,7 +160,7 @@ func (c *changes) inheritHistories(old *content) {
 	c.pasts.prune(c.at, c.level)
 }
 
-// alter has f change all znodes, but for their data, ACLs and kinds.
+// updateAll lets f modify every znode. f must not change a znode's data, ACL or kind.
 func (c *content) updateAll(f func(path string, z *state)) {
 	c.znodes.each(func(path string, p packed) bool {
 		var z state
@@ -169,7 +171,9 @@ func (c *content) updateAll(f func(path string, z *state)) {
 	})
 }
 
-// after makes z the successor of w (nil: there is none) in commit zxid.
+// supersede adjusts the stat of the restored znode z so that it follows w, the znode that it
+// replaces, in the commit with the given zxid. w is nil if the path did not exist. same reports
+// whether the backup is from this cluster.
 func (z *state) supersede(w *state, zxid tiers.Zxid, l counterGap, same bool) {
 	if w == nil {
 		z.czxid, z.mzxid, z.pzxid = zxid, zxid, zxid
@@ -203,18 +207,20 @@ func (z *state) supersede(w *state, zxid tiers.Zxid, l counterGap, same bool) {
 	if !same {
 		z.skipSequence(l)
 	}
-	// Those that come back are created once more, so the cversion does not go back.
+	// Count restored children as new creations, so that cversion does not decrease.
 	if z.creates < math.MaxInt32-came {
 		z.creates += came
 	}
 }
 
-// Rebirth makes the tree the beginning of another cluster, of which the member with that identity
-// is the only one yet; it may have another name. All sessions have ended; zxids, sequence numbers
-// and member numbers leap ahead; the members of before are out of it, and so is what ConfigPath
-// told of them; key is the new cluster's secret, so that neither members nor sessions of the old
-// one are taken for its own. at is the time now, milliseconds since the Unix epoch; a key is drawn
-// for each rebirth. To be called before anyone reads. Error: there is no room for later zxids.
+// Rebirth turns the tree into the initial state of a new cluster whose only member has the given
+// identity, possibly under a new name. It ends all sessions, advances zxids, sequence numbers and
+// member numbers, marks all other members as removed, and clears ConfigPath.
+//
+// key becomes the cluster's secret, so that members and sessions of the old cluster are not
+// accepted, and must be newly generated for each call. at is the current time in Unix milliseconds.
+// Rebirth must be called before the tree is read. It fails if the tree's zxid is too large to
+// continue from.
 func (t *Tree) Rebirth(at int64, key []byte, identity [16]byte) error {
 	if t.zxid < 0 || t.zxid > maxZxid {
 		return errZxidTooLarge
@@ -238,7 +244,7 @@ func (t *Tree) Rebirth(at int64, key []byte, identity [16]byte) error {
 		t.members[n] = m
 		last = max(last, n)
 	}
-	// Nobody has the number below the next one: it only holds its place.
+	// Register a placeholder member, so that new member numbers start after the gap.
 	if n := l.member(last); n > last {
 		t.members[n] = Member{Rank: RankRemoved}
 	}

@@ -6,9 +6,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// reports is what the tree's owner is told of besides events, and how. Owned by the applier.
+// callbacks holds the session and quota callbacks of the tree's owner, and the notifications that
+// are pending for them. Only the apply goroutine uses it.
 type callbacks struct {
-	onEnd    []func(tiers.SessionID) // as the others, set before the first Apply
+	onEnd    []func(tiers.SessionID) // all callbacks are registered before the first Apply
 	onMove   []func(SessionInfo)
 	onExcess []func(Excess)
 
@@ -17,8 +18,8 @@ type callbacks struct {
 	excess []Excess
 }
 
-// tell reports the sessions that ended or moved, and excesses. Called without Tree.mu, as the
-// functions may read the tree.
+// flush delivers the pending quota and session notifications. It must be called without Tree.mu
+// held, because the callbacks may read the tree.
 func (r *callbacks) flush() {
 	if len(r.moved)+len(r.ended)+len(r.excess) == 0 {
 		return
@@ -41,12 +42,13 @@ func (r *callbacks) flush() {
 	r.moved, r.ended, r.excess = nil, nil, nil
 }
 
-// drop forgets what was not told yet.
+// drop discards the pending notifications.
 func (r *callbacks) drop() {
 	r.ended, r.moved, r.excess = r.ended[:0], r.moved[:0], r.excess[:0]
 }
 
-// missed adds the sessions that ended, came or moved between two states.
+// addSessionDiff queues notifications for the sessions that ended, were opened or moved between the
+// states old and now.
 func (r *callbacks) addSessionDiff(old, now *content) {
 	old.sessions.live.each(func(id tiers.SessionID, _ *session) bool {
 		if now.sessions.get(id) == nil {

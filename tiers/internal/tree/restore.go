@@ -13,13 +13,14 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// ErrCorrupt: the stream is not a whole snapshot.
+// ErrCorrupt indicates that a snapshot is truncated or invalid.
 var ErrCorrupt = errors.New("snapshot is corrupt")
 
-// Restore replaces the state by a snapshot, reading it chunk by chunk beside the old state. On an
-// error the old state is kept. Then the watches whose znodes differ are told, and the sessions that
-// ended or moved are reported. r must end where the snapshot does. Errors: ErrCorrupt (with
-// ErrChecksum if that is why), ErrVersion, r's.
+// Restore replaces the tree's state with the snapshot in r, which must contain nothing else. It
+// streams the snapshot into a new state, so the old state is unchanged on error. On success, it
+// fires the watches on znodes that differ and reports the sessions that ended or moved. It returns
+// ErrCorrupt, which also wraps ErrChecksum after a checksum mismatch, ErrVersion, or an error from
+// r.
 func (t *Tree) Restore(r io.Reader) error {
 	b := bufio.NewReaderSize(r, chunkBytes)
 	fresh, err := ReadImage(b)
@@ -36,16 +37,17 @@ func (t *Tree) Restore(r io.Reader) error {
 	return nil
 }
 
-// loader is the content of a tree that is being read from a snapshot. Nobody else sees it.
+// loader builds a tree's content from a snapshot. Readers cannot see the content until it is
+// complete.
 type loader struct {
 	content
-	headed    bool // the head was read
-	begun     bool // by feed: the magic was read
-	done      bool // the last record was read
+	headed    bool // the head record has been read
+	begun     bool // feed has read the magic
+	done      bool // the end record has been read
 	tally     tally
-	buf       bytes.Buffer // of the chunk being read
-	owned     []string     // paths of the ephemerals
-	own       decoder      // of znodes that come among other records
+	buf       bytes.Buffer // buffer for the current chunk
+	owned     []string     // paths of the ephemeral znodes
+	own       decoder      // decodes znodes in chunks with mixed records
 	histories historyLoader
 }
 
@@ -55,7 +57,7 @@ func newLoader() *loader {
 	return l
 }
 
-// load reads a whole snapshot.
+// load reads a complete snapshot and checks its consistency.
 func (l *loader) load(r io.Reader) error {
 	if _, err := readMagic(r); err != nil {
 		return err
@@ -89,7 +91,7 @@ func readMagic(r io.Reader) ([]byte, error) {
 	return magic, nil
 }
 
-// atEnd tells whether nothing follows.
+// atEnd returns ErrCorrupt unless r is at the end of its input.
 func atEnd(r *bufio.Reader) error {
 	_, err := r.ReadByte()
 	switch {
@@ -101,7 +103,7 @@ func atEnd(r *bufio.Reader) error {
 	return fmt.Errorf("%w: %w", ErrCorrupt, err)
 }
 
-// readChunk reads a payload into buf, whose memory it is.
+// readChunk reads one chunk and verifies its checksum. The returned payload aliases buf.
 func readChunk(r io.Reader, buf *bytes.Buffer) ([]byte, error) {
 	var head [8]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -111,7 +113,7 @@ func readChunk(r io.Reader, buf *bytes.Buffer) ([]byte, error) {
 	if size > maxChunkBytes {
 		return nil, fmt.Errorf("%w: a chunk of %d bytes", ErrCorrupt, size)
 	}
-	// The buffer grows with what is there, not with what the length claims.
+	// Grow the buffer as data arrives, so that a corrupt length cannot cause a large allocation.
 	buf.Reset()
 	if n, err := io.CopyN(buf, r, int64(size)); err != nil {
 		return nil, fmt.Errorf("%w: a chunk ends after %d of %d bytes: %w",
@@ -123,7 +125,7 @@ func readChunk(r io.Reader, buf *bytes.Buffer) ([]byte, error) {
 	return buf.Bytes(), nil
 }
 
-// chunk loads the records of a payload.
+// chunk loads all records in a chunk's payload.
 func (l *loader) chunk(payload []byte) (err error) {
 	r := &reader{b: payload}
 	n := r.array(2)
@@ -151,7 +153,7 @@ func (l *loader) chunk(payload []byte) (err error) {
 	return nil
 }
 
-// record loads one record and tells whether it was the last.
+// record loads one record and reports whether it was the end record.
 func (l *loader) record(r *reader) (done bool, err error) {
 	fields, kind := r.array(1), r.uint()
 	switch {
@@ -276,5 +278,5 @@ func (l *loader) outcome(r *reader) (ok bool) {
 	o.code, o.op = outcomeCode(code), uint16(op)
 	base := window.base
 	window.add(o)
-	return window.base == base // else there are more than a window holds
+	return window.base == base // fail if the snapshot has more outcomes than the window holds
 }

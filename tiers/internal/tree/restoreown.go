@@ -52,7 +52,7 @@ func (c *content) inheritChunks(old *content) {
 		}
 	}
 	// The backup may reference chunks that the collector has already decided to delete. Marking
-	// each fence as modified raises its version (see state.after), which fails those deletions.
+	// each fence as modified raises its version (see state.supersede), which fails those deletions.
 	for store := range c.lists[tiers.PiecesPath].all() {
 		path := tiers.PiecesPath + "/" + store + "/" + chunkFence
 		if fence := c.znode(path); fence != nil {

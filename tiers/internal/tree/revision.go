@@ -9,39 +9,40 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// revision is a version of a path's data, without the data.
+// revision holds the metadata of one version of a znode's data.
 type revision struct {
 	number        int64
 	zxid          tiers.Zxid
-	at            int64 // of the commit, milliseconds since the Unix epoch
+	at            int64 // commit time in Unix milliseconds
 	size          int
-	deleted, null bool   // a deletion; ZooKeeper's null
-	author        string // see appendAuthor; empty: nobody
+	deleted, null bool   // the version is a deletion; its data is null
+	author        string // encoded by appendAuthor; empty if unknown
 	note          string
-	// list is the encoded ACL by which it may be read; empty: the open one. The present version of
-	// a znode has the znode's, and none here.
+	// list is the encoded ACL that controls reads of this version, or empty for the open ACL. It is
+	// unused for the current version of an existing znode, to which the znode's own ACL applies.
 	list string
 }
 
-// former is a revision that another one has replaced, in one piece of memory that never changes:
+// packedRevision is the immutable encoding of a previous version:
 //
-//	flags (1 byte) | number | zxid | at | size | what flags say, each behind its length | delta
+//	flags (1 byte) | number | zxid | at | size | optional length-prefixed fields | delta
 //
-// Numbers and lengths are unsigned varints. The delta makes the data out of that of the next
-// version.
+// Numbers and lengths are unsigned varints, and the flags indicate which optional fields are
+// present. The delta reconstructs this version's data from that of the next newer version.
 type packedRevision []byte
 
 const (
 	flagGone    = 1 << iota
-	flagNoData  // null
-	flagSame    // the author is that of the next version
-	flagAuthor  // has an author
-	flagNote    // has a note
-	flagPrivate // has another ACL than the open one
+	flagNoData  // the data is null
+	flagSame    // the author is the same as in the next version
+	flagAuthor  // an author field is present
+	flagNote    // a note field is present
+	flagPrivate // an ACL field is present
 	revisionFlags
 )
 
-// pack appends r. next is the author of the next version.
+// pack appends the encoding of r, without a delta, to b. next is the author of the next newer
+// version.
 func (r *revision) pack(b []byte, next string) packedRevision {
 	flags, begin := byte(0), len(b)
 	b = append(b, 0)
@@ -72,7 +73,7 @@ func (r *revision) pack(b []byte, next string) packedRevision {
 	return b
 }
 
-// revision reads what pack has written. ok is false if that was not it.
+// revision decodes f. next is the author of the next newer version. ok is false if f is malformed.
 func (f packedRevision) revision(next string) (r revision, delta []byte, ok bool) {
 	if len(f) == 0 || f[0] >= revisionFlags {
 		return r, nil, false
@@ -97,7 +98,7 @@ func (f packedRevision) revision(next string) (r revision, delta []byte, ok bool
 	return r, u.b, !u.bad
 }
 
-// at is when the version was made.
+// at returns the version's commit time in Unix milliseconds.
 func (f packedRevision) at() int64 {
 	b := packed(f[1:])
 	varint(&b)
@@ -105,7 +106,7 @@ func (f packedRevision) at() int64 {
 	return int64(varint(&b))
 }
 
-// text takes bytes behind their length.
+// text reads a length-prefixed byte string.
 func (u *checkedReader) text() (text []byte) {
 	n := u.number(uint64(len(u.b)))
 	if u.bad || n > uint64(len(u.b)) {
@@ -116,15 +117,16 @@ func (u *checkedReader) text() (text []byte) {
 	return text
 }
 
-// What is kept of an author: more would let clients fill the memory with their names.
+// These limits on a recorded author keep clients from exhausting memory with many or long
+// identities.
 const (
 	maxIdentities = 8
-	maxNameLen    = 256 // bytes
+	maxNameLen    = 256 // in bytes
 )
 
-// appendAuthor appends who has made a commit: the name of the member that took the txn, as its
-// number is another one's behind a restore; then the scheme and the id of the caller's identities,
-// without secrets.
+// appendAuthor encodes the author of a commit: the name of the member that received the
+// transaction, followed by the scheme and ID of each of the caller's identities, without secrets.
+// It uses the member's name because member numbers can change in a restore.
 func appendAuthor(b []byte, member string, caller []tiers.Identity) []byte {
 	text := func(s string) {
 		s = s[:min(len(s), maxNameLen)]
@@ -137,7 +139,7 @@ func appendAuthor(b []byte, member string, caller []tiers.Identity) []byte {
 			continue
 		}
 		n++
-		if c.Scheme == "digest" { // what follows can be used as a password
+		if c.Scheme == "digest" { // omit the hash, which can be used as a password
 			c.ID, _, _ = strings.Cut(c.ID, ":")
 		}
 		text(c.Scheme)
@@ -146,7 +148,7 @@ func appendAuthor(b []byte, member string, caller []tiers.Identity) []byte {
 	return b
 }
 
-// authorOf reads what appendAuthor has written. ok is false if that was not it.
+// authorOf decodes the output of appendAuthor. ok is false if author is malformed.
 func authorOf(author string) (member string, who []tiers.Identity, ok bool) {
 	if author == "" {
 		return "", nil, true
@@ -159,7 +161,7 @@ func authorOf(author string) (member string, who []tiers.Identity, ok bool) {
 	return member, who, !u.bad
 }
 
-// public is what callers see.
+// public converts r to the exported type.
 func (r *revision) public() tiers.Revision {
 	member, who, _ := authorOf(r.author)
 	return tiers.Revision{

@@ -5,19 +5,19 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/access"
 )
 
-// story is a path's history at one moment, for one reader.
+// historyView is an immutable view of one path's history, used to serve a single read.
 type historyView struct {
 	now    revision
-	data   []byte       // of now
-	acl    *access.List // that of the znode; nil: there is none
+	data   []byte       // data of the current version
+	acl    *access.List // the znode's ACL; nil if the znode is deleted
 	old    []packedRevision
 	caller []tiers.Identity
 
-	list string       // the last one that was looked at
-	of   *access.List // by it
+	list string       // the most recently decoded ACL, in encoded form
+	of   *access.List // the decoded form of list
 }
 
-// readHistory answers a WantHistory or a WantRevision.
+// readHistory serves a WantHistory or WantRevision query.
 func (t *Tree) readHistory(q *tiers.Query) (tiers.View, error) {
 	s, v, err := t.loadHistory(q)
 	if err == nil {
@@ -33,7 +33,8 @@ func (t *Tree) readHistory(q *tiers.Query) (tiers.View, error) {
 	return v, nil
 }
 
-// story gathers what is needed while the tree does not change. Nothing of it changes later.
+// loadHistory captures a path's history under the read lock. The result is immutable, so the caller
+// can decode it without the lock.
 func (t *Tree) loadHistory(q *tiers.Query) (s *historyView, v tiers.View, err error) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -52,7 +53,7 @@ func (t *Tree) loadHistory(q *tiers.Query) (s *historyView, v tiers.View, err er
 	s = &historyView{caller: q.Caller}
 	if known {
 		s.now, s.old = p.current, p.old
-	} else { // it has not changed since there is a history
+	} else { // the znode has not changed since history was enabled
 		s.now = initialRevision(z)
 	}
 	if z != nil {
@@ -65,7 +66,7 @@ func (t *Tree) loadHistory(q *tiers.Query) (s *historyView, v tiers.View, err er
 	return s, v, nil
 }
 
-// listOf is the access control list of a version.
+// listOf returns the ACL that controls reads of version r. present is true for the current version.
 func (s *historyView) listOf(r *revision, present bool) *access.List {
 	switch {
 	case present && s.acl != nil:
@@ -80,12 +81,12 @@ func (s *historyView) listOf(r *revision, present bool) *access.List {
 
 var openList = access.New(tiers.OpenACL)
 
-// mayRead tells whether the caller may read a version.
+// mayRead reports whether the caller may read version r.
 func (s *historyView) mayRead(r *revision, present bool) bool {
 	return s.listOf(r, present).Allows(tiers.PermRead, s.caller)
 }
 
-// tell lists the versions that the caller may read.
+// listVersions fills v.History with the versions that the caller may read, newest first.
 func (s *historyView) listVersions(v *tiers.View) error {
 	v.History = make([]tiers.Revision, 0, 1+len(s.old))
 	if s.mayRead(&s.now, true) {
@@ -105,7 +106,7 @@ func (s *historyView) listVersions(v *tiers.View) error {
 	return nil
 }
 
-// recall reads one version.
+// readVersion fills v with the data and metadata of the version with the given number.
 func (s *historyView) readVersion(number int64, v *tiers.View) error {
 	found := func(r *revision, present bool) error {
 		if !s.mayRead(r, present) {
@@ -119,7 +120,7 @@ func (s *historyView) readVersion(number int64, v *tiers.View) error {
 		v.Data = s.data
 		return found(&s.now, true)
 	}
-	next, whole := s.now.author, len(s.old) // whole: the first version from which data can be made
+	next, whole := s.now.author, len(s.old) // whole is the nearest version that needs no source
 	for i := len(s.old) - 1; i >= 0; i-- {
 		r, delta, _ := s.old[i].revision(next)
 		next = r.author
@@ -138,8 +139,8 @@ func (s *historyView) readVersion(number int64, v *tiers.View) error {
 	return tiers.ErrNoRevision
 }
 
-// dataOf makes the data of a former version, beginning with that of another one behind it, or with
-// the present one.
+// dataOf reconstructs the data of previous version i by applying deltas backward. It starts at the
+// self-contained version from, or at the current data if from is len(s.old).
 func (s *historyView) dataOf(i, from int) []byte {
 	data, null := s.data, false
 	for j := min(from, len(s.old)-1); j >= i; j-- {

@@ -8,26 +8,26 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// SessionStatus is what the tree knows of a session.
+// SessionStatus is the state of a session in the tree.
 type SessionStatus uint8
 
 const (
-	SessionUnknown SessionStatus = iota // never opened here
+	SessionUnknown SessionStatus = iota // the session was never opened in this tree
 	SessionLive
-	SessionEnded // for ever
+	SessionEnded // the session has ended and can never be reopened
 )
 
-// SessionInfo is a live session.
+// SessionInfo describes a live session.
 type SessionInfo struct {
 	ID         tiers.SessionID
 	Timeout    time.Duration
-	Host       Origin     // where its client is attached: only from there it may write
-	Since      tiers.Zxid // of the last open or move
-	AsOf       tiers.Zxid // what that said of itself: see tiers.Op. Only OnSessionMove tells it
+	Host       Origin     // the member that it is attached to; only that member may write for it
+	Since      tiers.Zxid // zxid of the commit that last opened or moved it
+	AsOf       tiers.Zxid // tiers.Op.AsOf of that commit; set only for OnSessionMove
 	Ephemerals int
 }
 
-// Session tells what the tree knows of a session; the info is that of a live one.
+// Session returns the status of a session and, if it is live, its details.
 func (t *Tree) Session(id tiers.SessionID) (SessionInfo, SessionStatus) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -40,16 +40,16 @@ func (t *Tree) Session(id tiers.SessionID) (SessionInfo, SessionStatus) {
 	return SessionInfo{}, SessionUnknown
 }
 
-// EachSession calls f with the live sessions, in no order, until it returns false. f must not call
-// the tree.
+// EachSession calls f for each live session, in no particular order, until f returns false. f runs
+// under the read lock and must not call the tree.
 func (t *Tree) EachSession(f func(SessionInfo) bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	t.sessions.live.each(func(id tiers.SessionID, s *session) bool { return f(s.info(id)) })
 }
 
-// ephemeralsOf has the paths of a session's ephemerals that begin with prefix, sorted; nil if there
-// are none.
+// ephemeralsOf returns a view whose Children are the sorted paths of the session's ephemeral znodes
+// that start with prefix, or nil if there are none.
 func (t *Tree) ephemeralsOf(id tiers.SessionID, prefix string) (v tiers.View) {
 	t.mu.RLock()
 	v.Zxid = t.zxid
@@ -61,26 +61,27 @@ func (t *Tree) ephemeralsOf(id tiers.SessionID, prefix string) (v tiers.View) {
 		}
 	}
 	t.mu.RUnlock()
-	slices.Sort(v.Children) // writes need not wait for that
+	slices.Sort(v.Children) // after unlocking, so that writes are not blocked
 	return v
 }
 
-// OnSessionEnd has f called at each session's end, by the applier, when the txn that ended it is
-// applied and its events are fired. f may read the tree and must not block. To be set before the
-// first Apply.
+// OnSessionEnd registers f to be called whenever a session ends. f runs on the apply goroutine
+// after the commit's watch events have fired. It may read the tree but must not block. OnSessionEnd
+// must be called before the first Apply.
 func (t *Tree) OnSessionEnd(f func(tiers.SessionID)) {
 	r := &t.changes.callbacks
 	r.onEnd = append(r.onEnd, f)
 }
 
-// OnSessionMove is likewise called whenever a session is opened or moved, with how it is then.
+// OnSessionMove registers f to be called whenever a session is opened or moves to another member.
+// The same rules apply as for OnSessionEnd.
 func (t *Tree) OnSessionMove(f func(SessionInfo)) {
 	r := &t.changes.callbacks
 	r.onMove = append(r.onMove, f)
 }
 
-// Expire ends the sessions that were not opened or moved after what their Expiry says, each in a
-// commit of its own.
+// Expire ends the given sessions, each in its own commit. It skips a session that was reopened or
+// moved after the leader decided to expire it.
 func (t *Tree) Expire(at int64, xs []Expiry) {
 	t.mu.Lock()
 	t.clock(at)
@@ -96,7 +97,7 @@ func (t *Tree) Expire(at int64, xs []Expiry) {
 	t.changes.callbacks.flush()
 }
 
-// openSession makes a session known, or moves a known one to host, in commit z.
+// openSession creates a session, or moves an existing one to host, in the commit with zxid z.
 func (c *changes) openSession(
 	id tiers.SessionID, op *tiers.Op, host Origin, z tiers.Zxid,
 ) error {

@@ -7,13 +7,14 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// session is a live session at one moment. It is not changed once it is in the tree, but for owned.
+// session is the state of a live session. Once it is in the tree, it is immutable except for owned.
 type session struct {
 	timeout time.Duration
 	host    Origin
 	since   tiers.Zxid
-	// owned are the paths of its ephemerals. They follow from the znodes, and are those of now, not
-	// of this moment. Guarded by Tree.mu.
+	// owned holds the paths of the session's ephemeral znodes. It is derived from the znodes and
+	// always reflects the current state, even when reached through a snapshot. It is guarded by
+	// Tree.mu.
 	owned map[string]struct{}
 }
 
@@ -23,13 +24,13 @@ func (s *session) info(id tiers.SessionID) SessionInfo {
 	}
 }
 
-// sessions has the live sessions, the ids of those that have ended, and the ephemerals of both. It
-// is a part of content, and guarded by Tree.mu like that.
+// sessions holds the live sessions, the IDs of ended sessions, and the ephemeral znodes of both. It
+// is part of content and guarded by Tree.mu.
 type sessions struct {
 	live  *table[tiers.SessionID, *session]
 	ended *endedSet
-	// left are the paths of the ephemerals that ended sessions have left behind: see Tree.Ending.
-	// They follow from the znodes.
+	// leftovers holds the paths of ephemeral znodes that ended sessions still own (see
+	// Tree.Ending). It is derived from the znodes.
 	leftovers map[tiers.SessionID]map[string]struct{}
 }
 
@@ -41,13 +42,13 @@ func newSessions() sessions {
 	}
 }
 
-// get returns a live session; nil: it is none.
+// get returns the live session with the given ID, or nil.
 func (s *sessions) get(id tiers.SessionID) *session {
 	x, _ := s.live.get(id)
 	return x
 }
 
-// put makes x the session of that id (nil: none) and returns the one before.
+// put stores x under id, or removes the session if x is nil. It returns the previous session.
 func (s *sessions) put(id tiers.SessionID, x *session) (old *session) {
 	if x == nil {
 		old, _ = s.live.remove(id)
@@ -57,7 +58,7 @@ func (s *sessions) put(id tiers.SessionID, x *session) (old *session) {
 	return old
 }
 
-// ids are the live sessions, in order.
+// ids returns the IDs of the live sessions in ascending order.
 func (s *sessions) ids() (ids []tiers.SessionID) {
 	s.live.each(func(id tiers.SessionID, _ *session) bool {
 		ids = append(ids, id)
@@ -67,7 +68,8 @@ func (s *sessions) ids() (ids []tiers.SessionID) {
 	return ids
 }
 
-// owned are the paths of a session's ephemerals, also of what it has left behind; nil: it has none.
+// owned returns the paths of a session's ephemeral znodes, including leftovers if it has ended. It
+// returns nil for other sessions that are not live.
 func (s *sessions) owned(id tiers.SessionID) map[string]struct{} {
 	if x := s.get(id); x != nil {
 		return x.owned
@@ -75,7 +77,8 @@ func (s *sessions) owned(id tiers.SessionID) map[string]struct{} {
 	return s.leftovers[id]
 }
 
-// own gives an ephemeral to its owner; false: it has none. At FirstLevel, the owner must be live.
+// own adds an ephemeral znode to its owner's set, and returns false if the owner is unknown. At
+// FirstLevel, the owner must be live.
 func (s *sessions) own(path string, p packed, level Level) bool {
 	owner := p.owner()
 	paths := s.owned(owner)
@@ -90,7 +93,7 @@ func (s *sessions) own(path string, p packed, level Level) bool {
 	return true
 }
 
-// disown undoes own.
+// disown removes an ephemeral znode from its owner's set.
 func (s *sessions) disown(path string, p packed) {
 	owner := p.owner()
 	paths := s.owned(owner)

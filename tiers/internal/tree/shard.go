@@ -6,11 +6,12 @@ import (
 	"iter"
 )
 
-// shard is a hash map with linear probing. It is fuller than Go's own, which at some sizes has more
-// than half of its room free, and grows by a quarter: a million paths are worth it.
+// shard is an open-addressing hash map with linear probing. It uses less memory than Go's map,
+// which can be more than half empty, because it fills to 7/8 and grows by only a quarter. That
+// matters for trees with millions of paths.
 type shard[K cmp.Ordered, V any] struct {
-	// marks are parts of the keys' hashes, from which their places follow: see home. 0: the place
-	// is free.
+	// marks holds a partial hash of the key in each slot, or 0 if the slot is free. The mark
+	// determines the key's home slot.
 	marks   []uint32
 	entries []entry[K, V]
 	size    int
@@ -20,12 +21,12 @@ func markOf[K comparable](seed maphash.Seed, k K) uint32 {
 	return uint32(maphash.Comparable(seed, k)>>32) | 1
 }
 
-// home is the place from which a key with that mark is looked for.
+// home returns the slot at which probing starts for a key with the given mark.
 func (s *shard[K, V]) home(mark uint32) int {
 	return int(uint64(mark) * uint64(len(s.marks)) >> 32)
 }
 
-// find tells where k is, or else where it would come.
+// find returns the slot that holds k or, if k is absent, the slot in which it would be inserted.
 func (s *shard[K, V]) find(mark uint32, k K) (at int, found bool) {
 	if len(s.marks) == 0 {
 		return 0, false
@@ -43,7 +44,7 @@ func (s *shard[K, V]) find(mark uint32, k K) (at int, found bool) {
 	}
 }
 
-// add adds a key that is not there, where find has said.
+// add inserts a new key at the slot that find returned.
 func (s *shard[K, V]) add(at int, mark uint32, k K, v V) {
 	if s.size >= len(s.marks)/8*7 {
 		s.resize(len(s.marks) + len(s.marks)/4)
@@ -53,13 +54,14 @@ func (s *shard[K, V]) add(at int, mark uint32, k K, v V) {
 	s.size++
 }
 
-// collect adds a key that is not there, without a place: nothing is found until settle.
+// collect appends a new key without assigning it a slot, for bulk loading. Lookups do not work
+// until rehash is called.
 func (s *shard[K, V]) collect(mark uint32, k K, v V) {
 	s.marks, s.entries = append(s.marks, mark), append(s.entries, entry[K, V]{v, k})
 	s.size++
 }
 
-// settle gives what was collected its places, and keeps room for n entries.
+// rehash assigns slots to all entries and reserves capacity for at least n.
 func (s *shard[K, V]) rehash(n int) { s.resize(max(n, s.size)/7*8 + 8) }
 
 func (s *shard[K, V]) resize(n int) {
@@ -80,8 +82,8 @@ func (s *shard[K, V]) resize(n int) {
 	}
 }
 
-// remove frees a place, and closes the gap: what follows moves up, unless its home is behind the
-// gap.
+// remove frees the slot gap. It shifts later entries back to keep their probe sequences intact,
+// unless an entry's home slot lies after the gap.
 func (s *shard[K, V]) remove(gap int) {
 	n := len(s.marks)
 	for i := gap; ; {
@@ -100,7 +102,7 @@ func (s *shard[K, V]) remove(gap int) {
 	s.size--
 }
 
-// names is a set of names.
+// names is a hash set of child names.
 type names struct {
 	seed maphash.Seed
 	shard[string, struct{}]
@@ -124,7 +126,7 @@ func (n *names) drop(name string) {
 	}
 }
 
-// all are the names, in no order.
+// all iterates over the names in no particular order.
 func (n *names) all() iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for i, mark := range n.marks {

@@ -14,71 +14,73 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A snapshot is a magic (8 bytes, the last one the version of the format), then chunks:
+// A snapshot starts with an 8-byte magic, whose last byte is the format version, followed by
+// chunks:
 //
-//	length of the payload | CRC-32C of the payload | payload
+//	payload length (4 bytes) | CRC-32C of the payload (4 bytes) | payload
 //
-// The first two have 4 bytes, big-endian.
-//
-// A payload is msgpack: an array of records, each an array that begins with its kind. The head
-// comes first; after it members, origins, their earlier starts, promises, sessions, runs of ended
-// sessions, the window of outcomes, znodes and histories, each group in an order that follows from
-// its content, so that equal trees stream equal bytes. The last chunk has only the record of the
-// counts. Child lists and the like follow from the rest.
+// Integers are big-endian. A payload is a msgpack array of records, and each record is an array
+// that starts with its kind. The head record comes first. It is followed by members, origins, their
+// earlier incarnations, seals, sessions, runs of ended sessions, the outcome window, znodes and
+// histories. The order within each group depends only on the content, so equal trees produce
+// identical bytes. The last chunk contains only the end record. Child lists and other indexes are
+// rebuilt on load.
 const (
-	snapshotMagic = "strata\x00\x02" // that of FirstLevel, which 0.1.0 reads
-	oldestFormat  = 1                // that can still be read
-	levelFormat   = 3                // above FirstLevel: as format 2, with more records
-	chunkBytes    = 64 << 10         // a chunk is closed when it has as many
-	maxChunkBytes = 64 << 20         // beyond it, it is not one of ours
+	snapshotMagic = "strata\x00\x02" // format 2, used at FirstLevel so that 0.1.0 can read it
+	oldestFormat  = 1                // oldest format that can be read
+	levelFormat   = 3                // format 2 plus the records of higher feature levels
+	chunkBytes    = 64 << 10         // size at which a chunk is flushed
+	maxChunkBytes = 64 << 20         // larger chunks are rejected as corrupt
 )
 
-// The kinds of records, and the number of their fields with the kind.
+// These are the kinds of snapshot records. Each comment lists the fields that follow the kind.
 const (
 	recordHead     = iota // zxid, at, key
 	recordMember          // number, name, identity
 	recordOrigin          // member, incarnation, number
 	recordSession         // id, timeout in ms, host's member, host's incarnation, since
-	recordEnded           // first id, as unsigned; how many from there
-	recordOldZnode        // that of format 1: see oldZnodeOf
-	recordEnd             // members, origins, sessions, ended sessions, znodes
-	recordStanding        // member's number, rank; if it has one, right behind the member's
-	recordStart           // member, incarnation, number: an earlier start's last; oldest first
-	recordPromise         // member, incarnation, number, session, request
-	recordWindow          // how many txns came before it; 1 if that counts from the beginning
+	recordEnded           // first ID as an unsigned number, count
+	recordOldZnode        // a znode in format 1; see oldZnodeOf
+	recordEnd             // counts of members, origins, sessions, ended IDs, znodes
+	recordStanding        // member, rank; follows the member's record unless RankOwn
+	recordStart           // member, earlier incarnation, its last number; oldest first
+	recordPromise         // a seal: member, incarnation, number, session, request
+	recordWindow          // number of evicted outcomes, 1 if that number is exact
 	recordOutcome         // member, incarnation, number, session, request, zxid, at, path, code, op
-	recordZnode           // path, state as it is packed
-	recordLevel           // level, settings; right behind the head, if the level is not the first
-	recordHistory         // rules of histories, as in an entry; behind the level, if there are some
-	recordPast            // path, its present version as a former one is packed, how many follow
-	recordFormer          // a former version of the path before, as it is packed; oldest first
-	recordPasts           // how many recordPasts and recordFormers there were; behind them
+	recordZnode           // path, packed state
+	recordLevel           // level, settings; follows the head above FirstLevel
+	recordHistory         // history rules, if any, as in an entry; follows the level
+	recordPast            // path, packed current revision, number of previous versions
+	recordFormer          // a packed previous version of that path; oldest first
+	recordPasts           // counts of recordPast and recordFormer; follows them
 	recordKinds
 )
 
 var recordFields = [recordKinds]int{4, 4, 4, 6, 3, 15, 6, 3, 4, 6, 3, 11, 3, 3, 2, 4, 2, 3}
 
 var (
-	// ErrSnapshotting: an earlier snapshot of the tree is not released yet.
+	// ErrSnapshotting indicates that the previous snapshot has not been released yet.
 	ErrSnapshotting = errors.New("another snapshot is being streamed")
 	errWritten      = errors.New("snapshot was written or released before")
 )
 
-// tally counts the records of a snapshot; its last record says the same.
+// tally counts the records of a snapshot. The end record stores the counts so that a reader can
+// verify them.
 type tally struct{ members, origins, sessions, ended, znodes uint64 }
 
-// Snapshot is the tree at one moment, while it is streamed. Release must be called.
+// Snapshot is a point-in-time view of the tree that can be streamed once. The caller must call
+// Release.
 type Snapshot struct {
 	t        *Tree
-	used     atomic.Bool // written, or being written
-	released atomic.Bool // released
+	used     atomic.Bool // WriteTo or Release has been called
+	released atomic.Bool // Release has been called
 
 	zxid     tiers.Zxid
 	level    Level
-	head     []byte // records of the small tables, encoded when the snapshot was taken
+	head     []byte // records of the small tables, encoded by Tree.Snapshot
 	heads    int
 	tally    tally
-	znodes   *table[string, packed] // as t's at the beginning: a Restore gives t others
+	znodes   *table[string, packed] // retained here, because Restore replaces the tree's tables
 	sessions *table[tiers.SessionID, *session]
 	pasts    *table[string, *pathHistory]
 	ended    *endedSet
@@ -86,9 +88,10 @@ type Snapshot struct {
 	seals    map[sealKey]struct{}
 }
 
-// Snapshot takes the state of this moment, in the time that it takes to copy the lists of members
-// and seals. WriteTo streams it, while the tree goes on; any goroutine may call it. One at a time:
-// until the last one is released, another is refused with ErrSnapshotting.
+// Snapshot captures the current state. It copies only small tables, such as members and seals, so
+// its cost does not depend on the number of znodes. Any goroutine may then stream the snapshot with
+// WriteTo while the tree continues to change. Only one snapshot can exist at a time; Snapshot
+// returns ErrSnapshotting until the previous one is released.
 func (t *Tree) Snapshot() (*Snapshot, error) {
 	if !t.snapshotting.CompareAndSwap(false, true) {
 		return nil, fmt.Errorf("tree: take a snapshot: %w", ErrSnapshotting)
@@ -107,10 +110,10 @@ func (t *Tree) Snapshot() (*Snapshot, error) {
 	return s, nil
 }
 
-// Zxid is that of the snapshot's moment.
+// Zxid returns the zxid of the last transaction in the snapshot.
 func (s *Snapshot) Zxid() tiers.Zxid { return s.zxid }
 
-// magicOf is the magic of the format that a state of that level is written in.
+// magicOf returns the magic of the snapshot format for the given feature level.
 func magicOf(l Level) []byte {
 	magic := []byte(snapshotMagic)
 	if l > FirstLevel {
@@ -119,7 +122,7 @@ func magicOf(l Level) []byte {
 	return magic
 }
 
-// small encodes what is not walked.
+// encodeHead encodes the head record and the small tables, which are not copy-on-write.
 func (s *Snapshot) encodeHead(c *content) {
 	b := appendUint(appendArray(nil, recordFields[recordHead]), recordHead)
 	b = appendBytes(appendInt(appendInt(b, int64(c.zxid)), c.at), c.key)
@@ -161,7 +164,8 @@ func (s *Snapshot) encodeHead(c *content) {
 	s.head, s.heads = b, s.heads+1+len(c.writes.origins)
 }
 
-// Release ends the snapshot, streamed or not. Not while WriteTo runs. Again is nothing.
+// Release frees the snapshot, whether or not it was streamed. It must not be called while WriteTo
+// is running. Further calls do nothing.
 func (s *Snapshot) Release() {
 	if s.released.Swap(true) {
 		return
@@ -175,8 +179,8 @@ func (s *Snapshot) Release() {
 	s.t.snapshotting.Store(false)
 }
 
-// WriteTo streams the snapshot, once. It holds the tree, shared with its readers, only while it
-// gathers one of 256 pieces.
+// WriteTo streams the snapshot to w and can be called only once. It holds the tree's read lock only
+// while it collects each of the 256 shards of a table.
 func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	if s.used.Swap(true) {
 		return 0, fmt.Errorf("tree: write a snapshot: %w", errWritten)
@@ -227,7 +231,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	return c.n, nil
 }
 
-// writeOutcomes streams the window, oldest first.
+// writeOutcomes writes the window of recent transaction outcomes, oldest first.
 func (s *Snapshot) writeOutcomes(c *chunker) {
 	whole := uint64(0)
 	if s.outcomes.whole {
@@ -248,7 +252,7 @@ func (s *Snapshot) writeOutcomes(c *chunker) {
 	}
 }
 
-// writePasts streams the histories.
+// writePasts writes the version histories of all paths.
 func (s *Snapshot) writePasts(c *chunker) {
 	var room []byte
 	all, formers := uint64(0), uint64(0)
@@ -279,17 +283,17 @@ func appendZnode(b []byte, path string, p packed) []byte {
 	return appendBytes(appendString(b, path), p)
 }
 
-// walk encodes the entries of a table as they were when the snapshot began, in the order of their
-// hashes. They are gathered a shard at a time under the lock, so that the applier waits for
-// pointers only; values never change, so they are sorted and encoded without it.
+// walk encodes the entries of a table as they were when the snapshot was taken, in hash order. It
+// collects one shard at a time under the read lock, so writes wait only while pointers are copied.
+// Values are immutable, so they are sorted and encoded without the lock.
 //
-// Most of the time goes into waiting for memory. touch reads a little of a value: done for one
-// after the other, without anything in between, that makes the processor fetch many at once.
+// Most of the time is spent on cache misses. touch reads a few bytes of a value, and calling it in
+// a tight loop lets the CPU load many values in parallel.
 func walk[K cmp.Ordered, V any](
 	t *Tree, x *table[K, V], c *chunker, touch func(V) int, encode func(K, V),
 ) {
 	var es []entry[K, V]
-	var order []uint64 // hash, and index in es
+	var order []uint64 // hash in the high 32 bits, index into es in the low 32 bits
 	for more := true; more && c.err == nil; {
 		t.mu.RLock()
 		es, more = x.step(es[:0])
@@ -315,14 +319,14 @@ func walk[K cmp.Ordered, V any](
 	}
 }
 
-// chunker groups records into chunks. The first error sticks.
+// chunker groups snapshot records into checksummed chunks. Its first error is sticky.
 type chunker struct {
 	w       io.Writer
 	n       int64 // bytes written
 	err     error
-	buf     []byte // the records of the open chunk
+	buf     []byte // encoded records of the current chunk
 	records int
-	touched int // see walk
+	touched int // keeps the compiler from removing the prefetch in walk
 }
 
 func (c *chunker) write(b []byte) {
@@ -333,14 +337,15 @@ func (c *chunker) write(b []byte) {
 	}
 }
 
-// add takes the buffer with one record more.
+// add replaces c.buf with b, which must be c.buf with one more record appended, and flushes the
+// chunk if it is full.
 func (c *chunker) add(b []byte) {
 	c.buf = b
 	c.records++
 	c.flush(chunkBytes)
 }
 
-// flush closes the open chunk if it has some records, and at least as many bytes.
+// flush writes the current chunk if it is not empty and has at least least bytes.
 func (c *chunker) flush(least int) {
 	if c.records == 0 || len(c.buf) < least {
 		return

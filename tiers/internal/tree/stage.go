@@ -12,45 +12,49 @@ import (
 	"sync/atomic"
 )
 
-// Stage is one step of putting the state of a backup in the place of the tree's, through the log,
-// so that all members do it at the same place of the commit order. The steps bring a snapshot in
-// pieces, which are read beside the state; the last one swaps it in. What was staged is dropped by
-// another first step, by the start of a term, and by a Restore. It is in no snapshot: see Staging.
+// Stage is one step in restoring a backup through the Raft log, which makes all members switch
+// state at the same position in the commit order. The steps carry the chunks of a snapshot, which
+// are loaded into a separate staged state, and the last step swaps that state in. The staged state
+// is discarded by another step 0, by the start of a term and by Restore. Snapshots do not include
+// it; see Staging.
 type Stage struct {
-	ID   [16]byte // names all steps of one
-	Step uint64   // from 0 on, without gaps
-	Data []byte   // whole chunks, the first one with the magic: see Pieces
-	Last bool     // swap, behind all chunks
-	Drop bool     // give it up
+	ID   [16]byte // identifies the restore; the same in all of its steps
+	Step uint64   // consecutive, starting at 0
+	Data []byte   // whole chunks, preceded by the magic in step 0; see Pieces
+	Last bool     // swap in the staged state, which must be complete
+	Drop bool     // abort the restore
 }
 
 var (
-	// ErrNotStaged: the step is not the next one of what is being staged; nothing was done.
+	// ErrNotStaged indicates that a step does not continue the restore in progress, and was not
+	// applied.
 	ErrNotStaged = errors.New("not the next step of what is being staged")
-	// errNoRoom: see maxZxid.
+	// errZxidTooLarge indicates that a restored state's zxid exceeds maxZxid.
 	errZxidTooLarge = errors.New("its zxid leaves no room for later ones")
 )
 
-// maxZxid is the last zxid that a state may have which others shall follow: a crafted one could
-// leave none.
+// maxZxid is the highest zxid that a restored state may have. The limit keeps a crafted backup from
+// exhausting the zxid space.
 const maxZxid = math.MaxInt64 / 4
 
-// staging is a state on its way into the tree. Owned by the applier, but for on.
+// staging holds the state that a restore is loading. Only the apply goroutine uses it, except for
+// the field on.
 type staging struct {
-	on     atomic.Bool // there is one
+	on     atomic.Bool // a restore is in progress
 	id     [16]byte
 	next   uint64
-	loader *loader // nil: there is none
+	loader *loader // nil if no restore is in progress
 }
 
-// drop gives up what is being staged, if anything is.
+// drop discards the staged state, if there is one.
 func (x *staging) drop() {
 	x.loader = nil
 	x.on.Store(false)
 }
 
-// take takes a step. The last one returns the state, which is not staged any more; others nil. On
-// an error, what was staged under that ID is dropped. Errors: as Tree.Stage.
+// applyStep applies one step of a restore. It returns the complete state after the last step, and
+// nil after other steps. On error, it discards the state staged under the step's ID. It returns the
+// same errors as Tree.Stage.
 func (x *staging) applyStep(s *Stage) (*content, error) {
 	if s.Step == 0 {
 		x.id, x.next, x.loader = s.ID, 0, newLoader()
@@ -80,30 +84,33 @@ func (x *staging) applyStep(s *Stage) (*content, error) {
 	return &l.content, nil
 }
 
-// Staging tells whether a state is being staged: then no snapshot may be taken for the log, as it
-// would leave that out.
+// Staging reports whether a restore is in progress. No Raft snapshot may be taken during a restore,
+// because it would omit the staged state.
 func (t *Tree) Staging() bool { return t.staging.on.Load() }
 
-// StartTerm drops what is being staged: the member that brings it has lost the leader, and a step
-// may be lost with it.
+// StartTerm discards any staged restore when a new term begins, because the leader change may have
+// lost one of its steps.
 func (t *Tree) StartTerm() { t.staging.drop() }
 
-// Stage takes a step, in the leader's time. The last one swaps the states (see follow), in a commit
-// of its own, and tells watchers and sessions as Restore does. On an error the state of the tree is
-// as it was, and what was staged under that ID is dropped. Errors: ErrNotStaged, ErrCorrupt (with
-// ErrChecksum if that is why), ErrVersion.
+// Stage applies one step of a restore at the leader's timestamp at. The last step replaces the
+// tree's state in a single commit (see changes.supersede), and fires watches and session callbacks
+// as Restore does.
+//
+// On error, the tree is unchanged and the state staged under the step's ID is discarded. Stage
+// returns ErrNotStaged, ErrVersion, or ErrCorrupt, which also wraps ErrChecksum after a checksum
+// mismatch.
 func (t *Tree) Stage(at int64, s *Stage) error {
 	staged, err := t.staging.applyStep(s)
 	if err != nil || staged == nil {
 		return err
 	}
 	fresh := changes{content: staged}
-	fresh.supersede(&t.content, at, s.ID) // nobody else writes the old state
+	fresh.supersede(&t.content, at, s.ID) // no lock needed: only this goroutine writes t.content
 	t.replaceContent(staged)
 	return nil
 }
 
-// step loads what a step brings, and with the last one checks the whole.
+// step loads the chunks in s. After the last step, it also verifies the complete state.
 func (l *loader) step(s *Stage) error {
 	if err := l.feed(s.Data); err != nil || !s.Last {
 		return err
@@ -120,7 +127,7 @@ func (l *loader) step(s *Stage) error {
 	return nil
 }
 
-// feed loads some whole chunks.
+// feed loads data, which must consist of whole snapshot chunks.
 func (l *loader) feed(data []byte) error {
 	r := bytes.NewReader(data)
 	if !l.begun {
@@ -141,13 +148,13 @@ func (l *loader) feed(data []byte) error {
 	return nil
 }
 
-// pieceBytes is the least that Pieces puts together: far below what one entry of the log may have,
-// as many of them are sent at once to a member that lags.
+// pieceBytes is the size at which Pieces ends a piece. It is far below the limit for a log entry,
+// because a lagging member receives many entries per request.
 const pieceBytes = 128 << 10
 
-// Pieces cuts a snapshot into what the steps of a Stage carry. It reads nothing that follows the
-// snapshot. A piece must not be kept after the next one was asked for. After an error it ends.
-// Errors: ErrCorrupt, ErrVersion, r's.
+// Pieces splits the snapshot in r into the Data of consecutive Stage steps, and reads no further
+// than its end. Each piece is valid only until the next iteration. The sequence stops after
+// yielding an error, which is ErrCorrupt, ErrVersion or an error from r.
 func Pieces(r io.Reader) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		piece, err := readMagic(r)
@@ -176,7 +183,8 @@ func Pieces(r io.Reader) iter.Seq2[[]byte, error] {
 	}
 }
 
-// isLast tells whether a chunk is the one with the counts, which stands alone.
+// isLast reports whether payload is the final chunk of a snapshot, which contains only the end
+// record.
 func isLast(payload []byte) bool {
 	r := &reader{b: payload}
 	return r.array(2) == 1 && r.array(1) == recordFields[recordEnd] &&

@@ -6,40 +6,41 @@ import (
 	"slices"
 )
 
-// shards is how many pieces a walk goes in: at a million entries a piece is four thousand, gathered
-// in about 0.1 ms.
+// shards is the number of shards in a table. A snapshot collects one shard at a time under the
+// lock; with a million entries, a shard has about 4,000 and takes about 0.1 ms.
 const shards = 256
 
-// table is a map of immutable values whose state at one moment can be walked in pieces while it
-// goes on changing. While a walk is on, the first change of an entry in a shard that the walk has
-// yet to reach keeps the entry's old value aside; as values are never changed in place, that is a
-// slice or a pointer. Beginning a walk is O(1).
+// table is a sharded map of immutable values that supports a point-in-time walk while it is being
+// modified. During a walk, the first change to an entry in a shard that has not been visited saves
+// the entry's old value. That is cheap because values are slices or pointers that never change in
+// place. Starting a walk takes constant time.
 //
-// Callers synchronize: put and begin exclude everything; get, each and step may run beside each
-// other, but one step at a time.
+// The caller must synchronize access. put, remove, begin and end need exclusive access. get, each
+// and step may run concurrently, but only one step at a time.
 type table[K cmp.Ordered, V any] struct {
-	// hash gives the shard: the same on every member, so that equal trees stream equal snapshots.
+	// hash selects a key's shard. It is the same on every member, so that equal trees produce
+	// identical snapshots.
 	hash func(K) uint32
-	// seed is that of the places in a shard, which must not be known to clients: they choose the
-	// keys.
+	// seed randomizes the slots within a shard. It must be secret, because clients choose the keys
+	// and could otherwise force collisions.
 	seed    maphash.Seed
 	live    [shards]shard[K, V]
-	undo    [shards]map[K]oldValue[V] // only while walking: how changed entries were
+	undo    [shards]map[K]oldValue[V] // values from before the walk began, for changed entries
 	walking bool
 	bugs    bugInjector
-	next    int // the first shard that the walk has yet to reach
+	next    int // the next shard that the walk will visit
 	size    int
 }
 
-// was is an entry's value before a change.
+// oldValue is an entry's value when a walk began. there is false if the key did not exist.
 type oldValue[V any] struct {
 	value V
 	there bool
 }
 
-// entry is a value that a walk comes by.
+// entry is a key and its value.
 type entry[K cmp.Ordered, V any] struct {
-	value V // first: a last field without a size would take room
+	value V // first, because a zero-size last field would add padding
 	key   K
 }
 
@@ -47,7 +48,7 @@ func newTable[K cmp.Ordered, V any](hash func(K) uint32) *table[K, V] {
 	return &table[K, V]{hash: hash, seed: maphash.MakeSeed()}
 }
 
-// hashString mixes eight bytes at a time.
+// hashString is a deterministic string hash that processes eight bytes at a time.
 func hashString(s string) uint32 {
 	const k = 0x9e3779b97f4a7c15
 	h := uint64(len(s)) * k
@@ -65,15 +66,16 @@ func hashString(s string) uint32 {
 	return uint32(h >> 32)
 }
 
-// hashNumber spreads numbers that follow each other.
+// hashNumber is a deterministic hash that spreads consecutive integers evenly.
 func hashNumber[K ~int64](k K) uint32 { return uint32(uint64(k) * 0x9e3779b97f4a7c15 >> 32) }
 
 func (t *table[K, V]) shard(k K) int { return int(t.hash(k) % shards) }
 
 func (t *table[K, V]) mark(k K) uint32 { return markOf(t.seed, k) }
 
-// load puts a value for a key that may not be there yet, with its hashes. Best is a shard after the
-// other: then each has its room from the beginning.
+// load inserts a key with precomputed hashes during a restore, and returns false if the key already
+// exists. It is fastest if keys arrive in shard order, because each shard is presized from the
+// previous one.
 func (t *table[K, V]) load(hash, mark uint32, k K, v V) (fresh bool) {
 	i := int(hash % shards)
 	s := &t.live[i]
@@ -97,7 +99,8 @@ func (t *table[K, V]) get(k K) (v V, ok bool) {
 	return v, false
 }
 
-// likely is the entry of k, or another one, or nil: it is found without a look at any key.
+// probableEntry returns the first entry whose partial hash matches k, or nil. It does not compare
+// keys, so the entry may belong to a different key.
 func (t *table[K, V]) probableEntry(k K) *entry[K, V] {
 	s, mark := &t.live[t.shard(k)], t.mark(k)
 	if len(s.marks) == 0 {
@@ -111,7 +114,7 @@ func (t *table[K, V]) probableEntry(k K) *entry[K, V] {
 	return nil
 }
 
-// put makes v the value of k and returns the one before. v must not be changed any more.
+// put sets the value of k and returns the previous value. v must not be modified afterwards.
 func (t *table[K, V]) put(k K, v V) (old V, was bool) {
 	i, mark := t.shard(k), t.mark(k)
 	s := &t.live[i]
@@ -127,7 +130,7 @@ func (t *table[K, V]) put(k K, v V) (old V, was bool) {
 	return old, found
 }
 
-// remove takes k away and returns its value.
+// remove deletes k and returns its previous value.
 func (t *table[K, V]) remove(k K) (old V, was bool) {
 	i, mark := t.shard(k), t.mark(k)
 	s := &t.live[i]
@@ -141,7 +144,8 @@ func (t *table[K, V]) remove(k K) (old V, was bool) {
 	return old, found
 }
 
-// keep keeps what an entry of shard i was before a change, if a walk will want it.
+// saveOld saves the previous value of an entry in shard i if a walk in progress has yet to visit
+// that shard.
 func (t *table[K, V]) saveOld(i int, k K, old V, there bool) {
 	if !t.walking || i < t.next || t.bugs.leakIntoSnapshots() {
 		return
@@ -154,11 +158,11 @@ func (t *table[K, V]) saveOld(i int, k K, old V, there bool) {
 	}
 }
 
-// begin starts a walk. There is at most one.
+// begin starts a point-in-time walk. Only one walk can be in progress.
 func (t *table[K, V]) begin() { t.walking, t.next = true, 0 }
 
-// step appends the entries of the next shard, as they were at begin, in no order, and tells whether
-// there may be more.
+// step appends the entries of the next shard, as they were when begin was called, in no particular
+// order. It reports whether any shards remain.
 func (t *table[K, V]) step(to []entry[K, V]) (_ []entry[K, V], more bool) {
 	if !t.walking || t.next == shards {
 		return to, false
@@ -186,13 +190,14 @@ func (t *table[K, V]) step(to []entry[K, V]) (_ []entry[K, V], more bool) {
 	return to, t.next < shards
 }
 
-// end gives the walk up, or acknowledges its end. It excludes put, as begin does.
+// end finishes or abandons the walk. It needs exclusive access to the table.
 func (t *table[K, V]) end() {
 	t.walking = false
 	clear(t.undo[:])
 }
 
-// in calls f with the entries of a shard, in no order. f must not change the table.
+// eachInShard calls f for the entries of one shard in no particular order. f must not modify the
+// table.
 func (t *table[K, V]) eachInShard(shard int, f func(K, V)) {
 	s := &t.live[shard]
 	for i, mark := range s.marks {
@@ -202,8 +207,8 @@ func (t *table[K, V]) eachInShard(shard int, f func(K, V)) {
 	}
 }
 
-// each calls f with all entries, in no order, until it returns false. f may put another value for
-// the key that it has, and nothing else.
+// each calls f for all entries, in no particular order, until f returns false. f may replace the
+// value of the current key but must not otherwise modify the table.
 func (t *table[K, V]) each(f func(K, V) bool) {
 	for i := range t.live {
 		s := &t.live[i]

@@ -1,12 +1,12 @@
-// Package tree is the deterministic state machine of the replicated tiers: znodes, sessions, and
-// what became of each member's txns.
+// Package tree implements the deterministic state machine that Raft replicates. It holds the
+// znodes, the sessions and the outcomes of recent transactions.
 //
-// It has no clock, no randomness and no I/O: the same calls in the same order give the same state
-// on every member, and the same snapshot bytes. One goroutine, the applier, calls Apply, Expire,
-// Reap, Register, SetStandings, Configure, SetKey, Raise, SetSettings, SetHistory, Stage, StartTerm
-// and Restore; any number read,
-// and take snapshots. A change and the events it fires are one step for readers, so a watch armed
-// by a read sees every change after that read and none before it.
+// The state machine uses no clock, randomness or I/O, so the same sequence of calls produces the
+// same state and the same snapshot bytes on every member. A single goroutine, the apply goroutine,
+// calls the methods that modify the tree, such as Apply, Expire, Reap, Stage and Restore. Any
+// number of goroutines may read the tree and take snapshots. A change and its watch events are
+// atomic with respect to readers, so a watch registered by a read sees every change after that read
+// and none before it.
 package tree
 
 import (
@@ -23,50 +23,54 @@ import (
 )
 
 var (
-	// ErrRepeat: the number was applied before; nothing was done.
+	// ErrRepeat indicates that a transaction was skipped because its number has already been
+	// applied.
 	ErrRepeat = errors.New("txn number was applied before")
-	// ErrGap: numbers before this one are missing; nothing was done, and the origin must send from
-	// there.
+	// ErrGap indicates that a transaction was skipped because earlier numbers from its origin are
+	// missing. The member must resend from the first missing number.
 	ErrGap = errors.New("txn numbers are missing before this one")
-	// ErrOldIncarnation: the member has started again since; nothing was done.
+	// ErrOldIncarnation indicates that a transaction was skipped because its member has restarted
+	// since sending it.
 	ErrOldIncarnation = errors.New("txn of an earlier start of its member")
 )
 
-// Tree is the state of one member.
+// Tree is one member's replica of the replicated state.
 type Tree struct {
 	hub *watch.Hub
 
-	// mu is held by the applier for each txn, with the firing of its events, and shared by readers.
+	// mu is write-locked by the apply goroutine for each transaction, including the firing of its
+	// watch events, and read-locked by readers.
 	mu sync.RWMutex
 	content
 
-	changes changes                    // the commit that is being made
-	results []tiers.Result             // see ApplyFor; the applier's, as the next two
-	fetched [64]*entry[string, packed] // see Fetch
-	touched int                        // likewise
+	changes changes                    // the commit in progress
+	results []tiers.Result             // buffer for ApplyFor; apply goroutine only
+	fetched [64]*entry[string, packed] // buffer for Fetch; apply goroutine only
+	touched int                        // keeps the compiler from removing Fetch's loads
 
-	staging staging      // the state that is to take the place of this one
+	staging staging      // the restore in progress, if any
 	history feed.History // guarded by mu
 	losses  lossTracker  // guarded by mu
 
-	snapshotting atomic.Bool // a Snapshot is not released yet
+	snapshotting atomic.Bool // a Snapshot exists and has not been released
 }
 
-// content is what a snapshot holds, and what follows from it. Guarded by Tree.mu.
+// content holds the state that snapshots store, and the indexes derived from it. It is guarded by
+// Tree.mu.
 type content struct {
-	zxid     tiers.Zxid // of the last successful txn
-	at       int64      // latest time of an entry, ms since the Unix epoch: it never goes back
+	zxid     tiers.Zxid // zxid of the last successful commit
+	at       int64      // latest entry timestamp in Unix milliseconds; never decreases
 	key      []byte     // the cluster's secret
 	level    Level
 	settings []byte // see Settings
 	znodes   *table[string, packed]
 	sessions sessions
-	members  map[uint32]Member // small, copied when a snapshot begins
+	members  map[uint32]Member // small enough to copy for each snapshot
 	writes   writes
-	pasts    historyStore // former versions; above FirstLevel
+	pasts    historyStore // previous versions; used only above FirstLevel
 
-	// What follows from the above.
-	lists      map[string]*children // child lists by the paths of znodes that have or had children
+	// The following fields are derived from the fields above.
+	lists      map[string]*children // child sets by path, for znodes that have ever had children
 	acls       acls
 	reapable   reapIndex
 	quotas     quotas
@@ -75,7 +79,7 @@ type content struct {
 	ephemerals int
 }
 
-// Member is one registered member.
+// Member describes a member that is registered in the tree.
 type Member struct {
 	Name     string
 	Identity [16]byte
@@ -94,8 +98,8 @@ func newContent() content {
 	}
 }
 
-// New returns the tree that every cluster begins with: the root, and ZooKeeper's own znodes
-// (zk-protocol 6.5).
+// New returns the initial tree of a cluster, which contains the root and ZooKeeper's built-in
+// znodes (zk-protocol 6.5).
 func New() *Tree {
 	t := &Tree{hub: watch.New(), content: newContent()}
 	t.changes.content = &t.content
@@ -109,32 +113,31 @@ func New() *Tree {
 	return t
 }
 
-// Hub is where the watches of this tree are.
+// Hub returns the registry of the watches on this tree.
 func (t *Tree) Hub() *watch.Hub { return t.hub }
 
-// Zxid is that of the last successful txn.
+// Zxid returns the zxid of the last successful commit.
 func (t *Tree) Zxid() tiers.Zxid {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.zxid
 }
 
-// At is the latest time of an entry, milliseconds since the Unix epoch; 0 for none.
+// At returns the latest entry timestamp in Unix milliseconds, or 0 if no entry has been applied.
 func (t *Tree) At() int64 {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.at
 }
 
-// Key is the cluster's secret; nil before SetKey. The caller must not change it.
+// Key returns the cluster's secret, or nil before SetKey. The caller must not modify it.
 func (t *Tree) Key() []byte {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.key
 }
 
-// SetKey sets the cluster's secret, once: later calls change nothing, and neither does an empty
-// key.
+// SetKey sets the cluster's secret. Only the first call with a non-empty key has any effect.
 func (t *Tree) SetKey(key []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -143,8 +146,8 @@ func (t *Tree) SetKey(key []byte) {
 	}
 }
 
-// Register gives a member its number, from 1 on: always the same for one name and identity, and
-// never one that another had.
+// Register returns the member number for a name and identity, and assigns a new one if necessary.
+// Numbers start at 1 and are never reused.
 func (t *Tree) Register(name string, identity [16]byte) uint32 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -159,7 +162,7 @@ func (t *Tree) Register(name string, identity [16]byte) uint32 {
 	return last + 1
 }
 
-// Members are all members that ever registered, in the order of their numbers.
+// Members iterates over all members that have ever registered, ordered by member number.
 func (t *Tree) Members() iter.Seq2[uint32, Member] {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -173,17 +176,17 @@ func (t *Tree) Members() iter.Seq2[uint32, Member] {
 	}
 }
 
-// Stats counts what the tree holds.
+// Stats holds size statistics of a tree.
 type Stats struct {
 	Znodes     int
 	Ephemerals int
-	Sessions   int   // live ones
-	DataBytes  int64 // of the znodes' data
-	Versions   int   // former ones that are kept
-	PastBytes  int64 // that histories take in memory, about
+	Sessions   int   // live sessions
+	DataBytes  int64 // total size of the znodes' data
+	Versions   int   // number of retained previous versions
+	PastBytes  int64 // approximate memory used by version histories
 }
 
-// Stats may be called at any time; it costs nothing.
+// Stats returns the tree's size statistics in constant time.
 func (t *Tree) Stats() Stats {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -198,7 +201,8 @@ func (c *content) stats() Stats {
 	}
 }
 
-// clock makes the leaders' clocks one that never goes back.
+// clock advances the tree's time to the leader's timestamp at, and returns the tree's time. That
+// time never decreases, even if a new leader's clock is behind.
 func (c *content) clock(at int64) int64 {
 	if at > c.at {
 		if c.pasts.all.size > 0 {

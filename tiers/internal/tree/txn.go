@@ -7,8 +7,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Txns as they travel in entries and batches. Durations are whole milliseconds: what is finer is
-// cut off.
+// This file encodes the transactions in log entries and forwarded batches. Durations are truncated
+// to milliseconds.
 
 func appendTxn(b []byte, t *tiers.Txn) []byte {
 	fields := 4
@@ -36,7 +36,7 @@ func appendTxn(b []byte, t *tiers.Txn) []byte {
 	return b
 }
 
-// opsAtOnce is for how many ops room is made at once.
+// opsPerAlloc is the number of ops that the decoder allocates at once.
 const opsPerAlloc = 64
 
 func (r *reader) txn(t *tiers.Txn) {
@@ -64,7 +64,8 @@ func (r *reader) txn(t *tiers.Txn) {
 	}
 }
 
-// identities reads a caller: most often it is that of the txn before.
+// identities decodes a transaction's caller. It reuses the previous result if the encoding is the
+// same, which is the common case.
 func (r *reader) identities() []tiers.Identity {
 	if len(r.raw) > 0 && bytes.HasPrefix(r.b, r.raw) {
 		r.b = r.b[len(r.raw):]
@@ -86,7 +87,8 @@ func (r *reader) identities() []tiers.Identity {
 	return who
 }
 
-// An op has opFields fields, and one more, AsOf, if that is set: not in the log of FirstLevel.
+// opFields is the number of fields in an encoded op. An op with AsOf set has one more, which never
+// occurs at FirstLevel.
 const opFields = 8
 
 func appendOp(b []byte, o *tiers.Op) []byte {

@@ -7,12 +7,12 @@ import (
 	"strings"
 )
 
-// usage is the text of a limits or stats znode: `count=1,bytes=2`, and, in limits, behind an equals
-// sign that stops old parsers, further numbers:
+// usage is the parsed data of a quota's limits or stats znode, such as `count=1,bytes=2`. A limits
+// znode can have further fields after an equals sign that stops older parsers:
 // `count=1,bytes=2=;byteHardLimit=3;countHardLimit=4`.
 type usage struct {
 	count, bytes int64
-	more         []usageField // sorted by name; each name once
+	more         []usageField // further fields, sorted by name and without duplicates
 }
 
 type usageField struct {
@@ -20,12 +20,12 @@ type usageField struct {
 	value int64
 }
 
-// maxUsage is how much of a text is read. It is read with each write below the quota, and clients
-// may write anything into it.
+// maxUsage limits how many bytes of a quota znode are parsed. Every write under the quota parses
+// the data, and clients can store anything in it.
 const maxUsage = 4 << 10
 
-// parseUsage reads what there is to be read: a pair that makes no sense is none. What is missing is
-// -1, which is no limit.
+// parseUsage parses the data of a quota znode and ignores malformed fields. Missing fields are -1,
+// which means no limit.
 func parseUsage(text []byte) usage {
 	u := usage{count: -1, bytes: -1}
 	text = text[:min(len(text), maxUsage)]
@@ -67,7 +67,7 @@ func (u *usage) find(name string) (int, bool) {
 	})
 }
 
-// hard is a limit by its name; -1 if there is none.
+// hard returns the hard limit with the given name, or -1 if it is not set.
 func (u *usage) hard(name string) int64 {
 	if i, found := u.find(name); found {
 		return u.more[i].value

@@ -6,13 +6,14 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// step is a change of the data of a path with history, in the commit that is being made.
+// dataChange is a change, in the commit in progress, to the data of a path that has a history.
 type dataChange struct {
 	path     string
-	was, now packed // nil: there is none, or an ephemeral one
+	was, now packed // nil if the znode is absent or ephemeral
 }
 
-// step notes a change of a znode, which was another one before, if that makes a version.
+// trackChange records a change to the znode at path, whose previous state is was, if the change
+// should add a version to its history.
 func (c *changes) trackChange(path string, was packed) {
 	if c.pasts.rule(path) == nil {
 		return
@@ -25,13 +26,13 @@ func (c *changes) trackChange(path string, was packed) {
 		now = nil
 	}
 	if was == nil && now == nil || was != nil && now != nil && was.version() == now.version() {
-		return // others than the data have changed
+		return // the data did not change
 	}
 	c.steps = append(c.steps, dataChange{path, was, now})
 }
 
-// keep makes versions of the steps, in the commit that the tree has now. by is its txn; nil: there
-// is none.
+// recordVersions adds a history version for each tracked change of the current commit. by is the
+// transaction that made the changes, or nil.
 func (c *changes) recordVersions(from Origin, by *tiers.Txn) {
 	if len(c.steps) == 0 {
 		return
@@ -46,7 +47,8 @@ func (c *changes) recordVersions(from Origin, by *tiers.Txn) {
 	c.pasts.evict(c.level)
 }
 
-// first is the present version of a znode that has not changed since there is a history.
+// initialRevision returns the current revision of a znode that has not changed since history was
+// enabled for it.
 func initialRevision(z *state) revision {
 	return revision{
 		number: int64(max(0, z.version)), zxid: max(0, z.mzxid), at: max(0, z.mtime),
@@ -74,11 +76,11 @@ func (c *changes) addVersion(x *dataChange, author, note string) {
 		p = &pathHistory{bytes: pastBytes + int64(len(x.path)), current: initialRevision(&was)}
 	}
 	next.number = p.current.number + 1
-	if x.was != nil && x.now != nil { // a restore may take more than one
+	if x.was != nil && x.now != nil { // a restore can advance the version by more than one
 		next.number = p.current.number + int64(max(1, now.version-was.version))
 	}
 	if next.author == p.current.author {
-		next.author = p.current.author // one piece of memory for both
+		next.author = p.current.author // share the string's memory
 	}
 	last := p.current
 	if x.was != nil {
@@ -96,6 +98,6 @@ func (c *changes) addVersion(x *dataChange, author, note string) {
 	for _, f := range q.old[:n] {
 		q.bytes -= int64(len(f)) + formerBytes
 	}
-	q.old = q.old[n:] // the next version copies the rest
+	q.old = q.old[n:] // the dropped prefix is freed when the next version copies the slice
 	c.pasts.put(x.path, q)
 }

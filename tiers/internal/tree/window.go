@@ -9,37 +9,38 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// The tree remembers what became of the last txns, in the order of the log: at least outcomesKept,
-// in chunks that are dropped whole. A chunk begins at a multiple of its length in the count of all
-// txns ever, so that every member drops the same at the same entry.
+// The tree retains the outcomes of at least the last outcomesKept transactions, in log order. They
+// are stored in chunks, and the oldest chunk is evicted as a whole. Chunk boundaries depend only on
+// the total number of transactions, so every member evicts the same outcomes at the same entry.
 const (
 	outcomeChunk  = 1024
 	outcomesKept  = 64 * outcomeChunk
-	firstOutcomes = 64 // room in a fresh tree's first chunk
+	firstOutcomes = 64 // initial capacity of a new tree's first chunk
 )
 
-// outcome is a remembered txn.
+// outcome records the result of one transaction.
 type outcome struct {
 	origin  Origin
 	number  uint64
 	session tiers.SessionID
 	request tiers.RequestID
 	zxid    tiers.Zxid
-	at      int64 // milliseconds since the Unix epoch
+	at      int64 // commit time in Unix milliseconds
 	path    string
 	code    outcomeCode
-	op      uint16 // that failed
+	op      uint16 // index of the op that failed
 	version int32  // see tiers.Outcome.Version; not part of snapshots
 }
 
-// outcomes is the window. Entries never change.
+// outcomes is the sliding window of recent transaction outcomes. Its elements are immutable.
 type outcomes struct {
-	chunks [][]outcome // of outcomeChunk, but the last one
-	base   uint64      // how many txns came before the first one
-	whole  bool        // base counts from the tree's beginning
+	chunks [][]outcome // all but the last have outcomeChunk elements
+	base   uint64      // number of outcomes evicted from the window
+	whole  bool        // base counts all transactions since the tree was created
 }
 
-// outcomeCode is an error in the window and in snapshots; the numbers never change.
+// outcomeCode is an index into outcomeErrors. The codes are stored in snapshots and must not
+// change.
 type outcomeCode uint8
 
 var outcomeErrors = []error{
@@ -80,12 +81,12 @@ func (w *outcomes) add(o outcome) {
 	w.chunks[last] = append(w.chunks[last], o)
 }
 
-// now is the window as it is: what is added later does not show.
+// clone returns a view of the window that later additions do not affect.
 func (w *outcomes) clone() outcomes {
 	return outcomes{chunks: slices.Clone(w.chunks), base: w.base, whole: w.whole}
 }
 
-// oldest is the first that is remembered; nil for none.
+// oldest returns the oldest retained outcome, or nil if the window is empty.
 func (w *outcomes) oldest() *outcome {
 	if len(w.chunks) == 0 || len(w.chunks[0]) == 0 {
 		return nil
@@ -93,7 +94,7 @@ func (w *outcomes) oldest() *outcome {
 	return &w.chunks[0][0]
 }
 
-// each calls f for the newest first, until it returns false.
+// each calls f for each outcome, newest first, until f returns false.
 func (w *outcomes) each(f func(o *outcome) bool) {
 	for i := len(w.chunks) - 1; i >= 0; i-- {
 		for j := len(w.chunks[i]) - 1; j >= 0; j-- {
@@ -104,7 +105,7 @@ func (w *outcomes) each(f func(o *outcome) bool) {
 	}
 }
 
-// public is what it says to a caller.
+// public converts o to the exported type.
 func (o *outcome) public() tiers.Outcome {
 	_, request, _ := requestid.Split(o.request)
 	x := tiers.Outcome{

@@ -9,28 +9,28 @@ import (
 )
 
 const (
-	startsKept = 16      // ended incarnations of a member, of which the last number is remembered
-	sealsKept  = 1 << 16 // seals that are still of use
+	startsKept = 16      // earlier incarnations per member whose last number is retained
+	sealsKept  = 1 << 16 // limit on active seals
 )
 
-// writes has what is known of each member's txns: the last one that was applied, what became of the
-// latest ones, and which will never be applied. It is a part of content, and guarded by Tree.mu
-// like that.
+// writes holds the state for exactly-once writes: each member's last applied transaction number,
+// the outcomes of recent transactions, and the seals. It is part of content and guarded by Tree.mu.
+// Its maps are small enough to copy for each snapshot.
 type writes struct {
-	origins  map[uint32]position   // the last txn of each member; small, copied by snapshots
-	starts   map[uint32][]position // the last txns of its earlier starts, oldest first; likewise
-	seals    map[sealKey]struct{}  // likewise
+	origins  map[uint32]position   // last applied transaction of each member
+	starts   map[uint32][]position // last transactions of earlier incarnations, oldest first
+	seals    map[sealKey]struct{}  // transactions that must never be applied
 	outcomes outcomes
 }
 
-// position is the last txn of a member.
+// position identifies the last applied transaction of one incarnation of a member.
 type position struct {
 	incarnation uint32
 	number      uint64
 }
 
-// promise says that a txn which had not been applied never will be. It names it by origin and
-// number, or by session and request.
+// sealKey identifies a sealed transaction, which is guaranteed never to be applied. It specifies
+// either an origin and number, or a session and request ID.
 type sealKey struct {
 	Origin  Origin
 	Number  uint64
@@ -48,11 +48,12 @@ func (p sealKey) compare(q sealKey) int {
 	)
 }
 
-// Withdrawn is the request of a txn that its member has taken back before it was sent. It does
-// nothing and is remembered as one that never applied.
+// Withdrawn is the request ID of the no-op that replaces a transaction that timed out before it was
+// sent. Its outcome is recorded as never applied.
 const Withdrawn tiers.RequestID = 1<<64 - 1
 
-// Sealing asks for a seal, by the id of a write or by session and request.
+// Sealing is a command that seals a transaction so that it will never be applied. It identifies the
+// transaction either by write ID or by session and request ID.
 type Sealing struct {
 	Write   tiers.WriteID
 	Session tiers.SessionID
@@ -74,7 +75,7 @@ func newWrites() writes {
 	}
 }
 
-// now is a copy that later txns do not change.
+// clone returns a copy that later transactions do not affect.
 func (w *writes) clone() writes {
 	return writes{
 		origins:  maps.Clone(w.origins),
@@ -84,8 +85,8 @@ func (w *writes) clone() writes {
 	}
 }
 
-// count accepts number n of an origin if it is the next one. Errors: ErrRepeat, ErrGap,
-// ErrOldIncarnation.
+// advance consumes transaction number n of an origin if it is the next expected number. Otherwise
+// it returns ErrRepeat, ErrGap or ErrOldIncarnation.
 func (w *writes) advance(from Origin, n uint64, bugs bugInjector) error {
 	old := w.origins[from.Member]
 	p := old
@@ -109,7 +110,8 @@ func (w *writes) advance(from Origin, n uint64, bugs bugInjector) error {
 	return nil
 }
 
-// endStart remembers how far a member's start had come when the next one begins.
+// endStart records the last transaction of a member's previous incarnation when a new incarnation
+// appears, and drops the seals that this makes redundant.
 func (w *writes) endStart(member uint32, p position) {
 	if p.incarnation == 0 {
 		return
@@ -126,16 +128,16 @@ func (w *writes) endStart(member uint32, p position) {
 	}
 }
 
-// startState is what is known of a start of a member.
+// startState describes whether an incarnation of a member can still have transactions applied.
 type startState uint8
 
 const (
-	startNow       startState = iota // it goes on, or is still to come
-	startOver                        // it has ended: nothing more of it is applied
-	startForgotten                   // it has ended, and how far it came is not known any more
+	startNow       startState = iota // it is the current or a future incarnation
+	startOver                        // it has ended, so no more transactions are applied
+	startForgotten                   // it has ended, and its last number is no longer known
 )
 
-// last is the last number of an origin that was applied.
+// last returns the last applied transaction number of an origin and the state of its incarnation.
 func (w *writes) last(from Origin) (last uint64, state startState) {
 	p := w.origins[from.Member]
 	switch {
@@ -150,7 +152,8 @@ func (w *writes) last(from Origin) (last uint64, state startState) {
 			return old.number, startOver
 		}
 	}
-	// A start that never applied anything leaves no trace.
+	// An incarnation without applied transactions has no record. Its absence proves that only if no
+	// record from that time has been evicted.
 	if len(olds) > 0 && from.Incarnation > olds[0].incarnation ||
 		len(olds) < startsKept && w.outcomes.whole {
 		return 0, startOver
@@ -158,7 +161,8 @@ func (w *writes) last(from Origin) (last uint64, state startState) {
 	return 0, startForgotten
 }
 
-// remember notes how txn n of an origin was decided at a time; failed is the op that was refused.
+// recordOutcome adds the result of transaction n of an origin to the outcome window. If err is not
+// nil, failed is the index of the op that failed.
 func (w *writes) recordOutcome(
 	at int64, from Origin, n uint64, txn *tiers.Txn, r *tiers.Receipt, failed int, err error,
 ) {
@@ -182,7 +186,7 @@ func (w *writes) recordOutcome(
 	w.outcomes.add(o)
 }
 
-// outcome is what became of a txn; see Tree.Outcome.
+// outcome implements Tree.Outcome.
 func (w *writes) outcome(id tiers.WriteID) tiers.Outcome {
 	from := Origin{id.Member, id.Incarnation}
 	x := tiers.Outcome{Write: id}
@@ -205,8 +209,8 @@ func (w *writes) outcome(id tiers.WriteID) tiers.Outcome {
 	return x
 }
 
-// seal takes seals; see Tree.Seal. The end of a session alone keeps its txns out: where there are
-// too many seals, those of ended sessions are dropped.
+// seal implements Tree.Seal. When the limit on seals is reached, it first drops the seals of ended
+// sessions, whose transactions are rejected anyway.
 func (w *writes) seal(ss []Sealing, ended *endedSet) {
 	if len(w.seals)+len(ss) > sealsKept {
 		for s := range w.seals {
@@ -233,7 +237,7 @@ func (w *writes) sealed(s sealKey) bool {
 	return is
 }
 
-// barred tells whether a txn that arrives was sealed.
+// isBarred reports whether a transaction must be rejected because it was sealed or withdrawn.
 func (w *writes) isBarred(from Origin, n uint64, txn *tiers.Txn) bool {
 	if txn.Request == Withdrawn {
 		return true
@@ -243,7 +247,7 @@ func (w *writes) isBarred(from Origin, n uint64, txn *tiers.Txn) bool {
 	}
 	byWrite := sealKey{Origin: from, Number: n}
 	if w.sealed(byWrite) {
-		delete(w.seals, byWrite) // the window and the origin's position tell from now on
+		delete(w.seals, byWrite) // the number is now consumed, so the seal is redundant
 		return true
 	}
 	return txn.Request != 0 && w.sealed(sealKey{Session: txn.Session, Request: txn.Request})

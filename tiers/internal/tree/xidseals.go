@@ -7,10 +7,12 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// ByXid reports whether s seals a plain xid.
+// ByXid reports whether s identifies a write by a plain ZooKeeper xid, which is not qualified with
+// a connection.
 func (s Sealing) ByXid() bool { return requestid.IsXid(s.Request) }
 
-// continuedXid returns the xid of a qualified ID whose client has not restarted its xids.
+// continuedXid returns the ZooKeeper xid in a connection-qualified request ID. ok is false if the
+// ID is not qualified or the client has restarted its xids.
 func continuedXid(id tiers.RequestID) (xid tiers.RequestID, ok bool) {
 	epoch, xid, qualified := requestid.Split(id)
 	return xid, qualified && !epoch.Restarted()

@@ -7,7 +7,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// kind is what ends a znode besides a delete. The values are written to snapshots.
+// kind determines how a znode is deleted automatically, if at all. Its values are stored in
+// snapshots and must not change.
 type kind uint8
 
 const (
@@ -15,26 +16,26 @@ const (
 	ephemeral
 	container
 	expiring
-	kinds // how many there are
+	kinds // number of kinds
 )
 
-// state is a znode at one moment, out of the tree's table: see packed. What it points to is
-// immutable, but for kids.
+// state is the unpacked form of a znode (see packed). Everything that it points to is immutable,
+// except kids.
 type state struct {
-	data  []byte // nil is ZooKeeper's null
+	data  []byte // nil represents ZooKeeper's null data
 	acl   *acl
-	kids  *children // nil: never had one. Of now, not of this moment; guarded by Tree.mu
+	kids  *children // current children, or nil if there never were any; guarded by Tree.mu
 	owner tiers.SessionID
-	ttl   time.Duration // of an expiring one
+	ttl   time.Duration // set only for TTL znodes
 
 	czxid, mzxid, pzxid tiers.Zxid
 	ctime, mtime        int64
 	version, aversion   int32
-	creates             int32 // children ever created: the next sequence number
+	creates             int32 // number of children ever created; the next sequence number
 	kind                kind
 }
 
-// stat is what clients see. Callers hold Tree.mu at least shared.
+// stat returns the znode's ZooKeeper Stat. The caller must hold Tree.mu at least for reading.
 func (z *state) stat() tiers.Stat {
 	n := int32(z.kids.len())
 	return tiers.Stat{
@@ -44,10 +45,12 @@ func (z *state) stat() tiers.Stat {
 	}
 }
 
-// znode is the one at path; nil: there is none. Callers hold mu at least shared.
+// znode returns the znode at path, or nil if it does not exist. The caller must hold Tree.mu at
+// least for reading.
 func (c *content) znode(path string) *state { return c.lookup(path, new(state)) }
 
-// look is znode for a state that is there: inlined, znode leaves it on the caller's stack.
+// lookup unpacks the znode at path into z and returns z, or nil if it does not exist. It is
+// separate from znode so that znode can be inlined and its result can stay on the caller's stack.
 func (c *content) lookup(path string, z *state) *state {
 	p, ok := c.znodes.get(path)
 	if !ok {
@@ -57,13 +60,13 @@ func (c *content) lookup(path string, z *state) *state {
 	return z
 }
 
-// exists tells whether there is a znode.
+// exists reports whether there is a znode at path.
 func (c *content) exists(path string) bool {
 	_, there := c.znodes.get(path)
 	return there
 }
 
-// open unpacks what is at path.
+// unpack decodes p, the packed state of path, into z and resolves its ACL and children.
 func (c *content) unpack(path string, p packed, z *state) {
 	z.acl = c.acls.get(p.unpack(z))
 	if z.creates > 0 || isReserved(path) {
@@ -71,7 +74,8 @@ func (c *content) unpack(path string, p packed, z *state) {
 	}
 }
 
-// set makes now the state of path (nil: none). From then on, now.data is the tree's.
+// set stores the znode at path, or deletes it if now is nil, and returns the previous state.
+// Afterwards now.data aliases the tree's copy and must not be modified.
 func (c *content) set(path string, now *state) (old packed) {
 	if now == nil {
 		return c.put(path, nil)
@@ -79,8 +83,8 @@ func (c *content) set(path string, now *state) (old packed) {
 	return c.put(path, now.pack(c.acls.keyOf(now.acl)))
 }
 
-// put puts a packed state (nil: none) in the place of another, with everything that follows from
-// it: child list, owner's list, counts.
+// put stores a packed znode at path, or deletes the znode if now is nil. It updates all derived
+// state, such as child sets, session ownership and counters.
 func (c *content) put(path string, now packed) (old packed) {
 	if now != nil {
 		old, _ = c.znodes.put(path, now)
@@ -106,7 +110,7 @@ func (c *content) put(path string, now packed) (old packed) {
 	return old
 }
 
-// came notes a new znode in the indexes.
+// index adds a new znode to the derived indexes.
 func (c *content) index(path string, p packed) {
 	if path != "/" {
 		c.siblings(path).add(path[strings.LastIndexByte(path, '/')+1:], int64(p.size()))
@@ -124,7 +128,7 @@ func (c *content) index(path string, p packed) {
 	}
 }
 
-// left undoes came. The znode is childless.
+// unindex removes a deleted znode, which must have no children, from the derived indexes.
 func (c *content) unindex(path string, p packed) {
 	c.siblings(path).remove(path[strings.LastIndexByte(path, '/')+1:], int64(p.size()))
 	delete(c.lists, path)
@@ -141,7 +145,8 @@ func (c *content) unindex(path string, p packed) {
 	}
 }
 
-// siblings is the list that a znode stands in. Not for the root.
+// siblings returns the child set of the parent of path, and creates it if necessary. path must not
+// be the root.
 func (c *content) siblings(path string) *children {
 	parent := tiers.ParentPath(path)
 	l := c.lists[parent]
