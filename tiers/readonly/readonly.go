@@ -1,10 +1,13 @@
-// Package readonly is the tier of local reads. Every member answers at once from its own copy of
-// the replicated tree, and says how old that copy is. Writes, fresh reads and syncs go to the
-// strong tier.
+// Package readonly implements Strata's local-read tier. Each member serves reads immediately from
+// its own replica of the Raft-replicated tree, and reports the replica's staleness with each
+// result. Writes, fresh reads and syncs are forwarded to the strong tier.
 //
-// Answers always show a prefix of the one commit order. A member that has not caught up since its
-// start, or is further behind than the route allows, fails with [tiers.StaleError]. So it never
-// reports a znode as missing because it does not know it yet.
+// Reads always reflect a prefix of the commit order. If the member has not caught up since startup,
+// or its staleness exceeds [Options.MaxStaleness], reads fail with [tiers.StaleError]. A member
+// therefore never reports a znode as missing only because it has not loaded the tree yet.
+//
+// Most applications select this tier with a route in package coord. Use [New] only to assemble
+// tiers by hand.
 package readonly
 
 import (
@@ -14,36 +17,40 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Replica is this member's copy of the replicated tree.
+// Replica is a member's local replica of the replicated tree. The Tier of package strong implements
+// it.
 type Replica interface {
-	// ReadLocal answers from the copy as it is.
+	// ReadLocal reads the replica's current state immediately.
 	ReadLocal(q tiers.Query) (tiers.View, error)
-	// ReadPlaced is FollowLocal for a read that need not wait for its place. If it must, ok is
-	// false and nothing was done.
+	// ReadPlaced is the non-blocking form of FollowLocal. If the read would have to wait, it does
+	// nothing and ok is false.
 	ReadPlaced(q tiers.Query, after *tiers.Pending) (v tiers.View, ok bool, err error)
-	// FollowLocal answers from the copy once `after` is applied here, and before any txn that this
-	// member submits later.
+	// FollowLocal reads the replica once the request after has been applied, and before any
+	// transaction that this member submits later.
 	FollowLocal(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending
-	// CaughtUp returns a time of which the copy has everything that was committed before: the
-	// latest that is known. known is false until the member has caught up once.
+	// CaughtUp returns the latest known time such that the replica contains every write committed
+	// before it. known is false until the member has caught up once.
 	CaughtUp() (at time.Time, known bool)
-	// Refusal is not called: a copy that lags behind must not refuse writes.
+	// Refusal is never called, because a lagging replica must not reject writes.
 	//
-	// Deprecated: return nothing. Submit of the tier that keeps the tree refuses invalid txns.
+	// Deprecated: Implementations should return zero values. The Submit method of the tier that
+	// owns the tree rejects invalid transactions.
 	Refusal(txn *tiers.Txn) (tiers.Receipt, error)
-	// WaitZxid waits until the copy has reached z. Errors: ctx's, ErrClosed.
+	// WaitZxid waits until the replica has applied zxid z. It fails if ctx is canceled or the
+	// replica is closed.
 	WaitZxid(ctx context.Context, z tiers.Zxid) error
 }
 
-// Options of a [Tier].
+// Options configures a [Tier].
 type Options struct {
-	// MaxStaleness is the age beyond which reads fail; 0: never. A smaller value gives fresher
-	// reads, but they fail sooner in a minority.
+	// MaxStaleness is the staleness above which reads fail with [tiers.StaleError]. Zero means no
+	// limit. A smaller value guarantees fresher reads, but reads fail sooner on a member that is
+	// partitioned from the quorum.
 	MaxStaleness time.Duration
 }
 
-// Tier shows the tree of another tier from this member's copy. Its methods may be called
-// concurrently.
+// Tier serves reads from a local replica and forwards all other requests to the tier that owns the
+// tree. It implements [tiers.Tier] and is safe for concurrent use.
 type Tier struct {
 	replica Replica
 	writes  tiers.Tier
@@ -56,27 +63,29 @@ var (
 	_ tiers.Feeder     = (*Tier)(nil)
 )
 
-// New returns a tier that reads from replica. writes is the tier that keeps the tree.
+// New returns a tier that reads from replica and forwards writes to writes, the tier that owns the
+// replicated tree.
 func New(replica Replica, writes tiers.Tier, opts Options) *Tier {
 	return &Tier{replica: replica, writes: writes, opts: opts}
 }
 
-// TreeOf returns the tier that keeps the tree.
+// TreeOf returns the tier that owns the replicated tree.
 func (t *Tier) TreeOf() tiers.Tier { return t.writes }
 
-// Contract is that of the tier that keeps the tree, without the promises that local reads can't
-// keep.
+// Contract returns the guarantees of the underlying tier, except that reads are not linearizable
+// and may be up to MaxStaleness old.
 func (t *Tier) Contract(path string) tiers.Contract {
 	c := t.writes.Contract(path)
 	c.Tier, c.Linearizable, c.MaxStaleness = "readonly", false, t.opts.MaxStaleness
 	return c
 }
 
-// caughtUp returns the time that the copy shows, or an error if path must not be read from it.
+// caughtUp returns the time up to which the replica is known to be current. It returns a
+// *tiers.StaleError for path if the replica is too stale to read.
 func (t *Tier) caughtUp(path string) (time.Time, error) {
 	at, known := t.replica.CaughtUp()
 	if known && t.opts.MaxStaleness == 0 {
-		return at, nil // without a look at the clock, which costs as much as a small read
+		return at, nil // skip reading the clock, which costs as much as a small read
 	}
 	age := time.Since(at)
 	if !known {
@@ -93,7 +102,8 @@ func (t *Tier) caughtUp(path string) (time.Time, error) {
 	return at, nil
 }
 
-// Read answers from the copy; with q.Fresh it asks the tier that keeps the tree.
+// Read serves q from the local replica, after waiting for it to reach q.AtLeast. If q.Fresh is set,
+// Read performs a linearizable read through the underlying tier instead.
 func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if q.Fresh {
 		return t.writes.Read(ctx, q)
@@ -103,7 +113,7 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 			return tiers.View{}, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
 		}
 	}
-	at, err := t.caughtUp(q.Path) // before the read, so that it holds for what the read sees
+	at, err := t.caughtUp(q.Path) // read first, so that the bound holds for the data read
 	if w := q.Watch; w != nil && w.Rearm && q.Prefix {
 		// The watch reports later changes, so the replica's position matters instead of its age.
 		err = t.reached(q.Path, w.Since)
@@ -125,15 +135,15 @@ func (t *Tier) reached(path string, zxid tiers.Zxid) error {
 	return err
 }
 
-// Submit passes txn to the tier that keeps the tree. It never refuses a txn by the copy, which may
-// lag behind what the caller has heard from another client.
+// Submit forwards txn to the underlying tier. It never rejects a transaction based on the local
+// replica, which may lag behind what the caller has learned from other clients.
 func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	return t.writes.Submit(ctx, txn)
 }
 
-// Follow answers from the copy at q's place. With q.Fresh, or if the copy has not reached
-// q.AtLeast, it asks the tier that keeps the tree, whose answer is newer than anything the caller
-// has seen.
+// Follow serves q from the local replica, ordered after the request after. If q.Fresh is set or the
+// replica has not reached q.AtLeast, it performs a linearizable read through the underlying tier,
+// whose result is at least as new as anything that the caller has seen.
 func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
 	after = after.Below()
 	if q.Fresh {
@@ -160,8 +170,8 @@ func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) 
 	in.Then(func(r tiers.Receipt, err error) {
 		r.View.Staleness = time.Since(at)
 		if bound := t.opts.MaxStaleness; err == nil && bound > 0 && r.View.Staleness > bound {
-			// It waited for its place for so long that its age is no longer known to be within the
-			// bound.
+			// The read waited so long for the preceding request that its staleness may now exceed
+			// the limit.
 			err = &tiers.StaleError{
 				Path:      q.Path,
 				Staleness: r.View.Staleness,
@@ -174,23 +184,25 @@ func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) 
 	return p
 }
 
-// Feed begins a feed of the tree's changes at this member.
+// Feed opens a feed of the changes that this member applies to the tree.
 func (t *Tier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(t.writes, q) }
 
-// Touch goes to the tier that keeps the tree. So do watches: they are where the copy changes.
+// Touch forwards a session heartbeat to the underlying tier.
 func (t *Tier) Touch(id tiers.SessionID) { t.writes.Touch(id) }
 
-// AddWatch arms a watch from now on.
+// AddWatch registers w with the underlying tier, which notifies it of future changes as this member
+// applies them.
 func (t *Tier) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
 	return t.writes.AddWatch(path, scope, w)
 }
 
-// HasWatch reports whether w has that watch.
+// HasWatch reports whether w has a watch with the given scope on path.
 func (t *Tier) HasWatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 	return t.writes.HasWatch(w, path, scope)
 }
 
-// Unwatch removes watches of w.
+// Unwatch removes the watches of w with the given scope on path, and reports whether there were
+// any.
 func (t *Tier) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 	return t.writes.Unwatch(w, path, scope)
 }

@@ -1,5 +1,4 @@
-// Package access decides what callers may do to a znode, by its access control list (zk-protocol
-// 8).
+// Package access evaluates and validates ZooKeeper access control lists (zk-protocol 8).
 package access
 
 import (
@@ -10,27 +9,28 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// List is an access control list, made for checks. It is immutable.
+// List is an immutable access control list that is preprocessed for fast permission checks.
 type List struct {
 	Entries []tiers.ACL
-	world   tiers.Perm // what everyone may do
-	nets    []grant    // the ip entries, parsed
-	// Of a long list, what the others grant to whom, and those of the scheme sasl to its superuser:
-	// so a caller with many credentials costs no more than those.
+	world   tiers.Perm // permissions granted to everyone
+	nets    []grant    // the parsed entries of the ip scheme
+	// For a long list, named indexes the permissions of all non-ip entries by identity, and sasl
+	// holds the permissions of the SASL superuser. A check then costs one lookup per identity of
+	// the caller, regardless of the list's length.
 	named map[tiers.Identity]tiers.Perm
 	sasl  tiers.Perm
 }
 
-// short is up to how many entries a list is gone through for each check.
+// maxLinearScan is the longest list that is scanned for each check instead of being indexed.
 const maxLinearScan = 8
 
-// grant is what callers from some addresses may do.
+// grant holds the permissions granted to callers from one IP network.
 type grant struct {
 	perms tiers.Perm
 	from  netip.Prefix
 }
 
-// New makes the list of these entries, which must not change any more.
+// New returns a List for entries, which must not be modified afterwards.
 func New(entries []tiers.ACL) *List {
 	a := &List{Entries: entries}
 	if len(entries) > maxLinearScan {
@@ -55,8 +55,8 @@ func New(entries []tiers.ACL) *List {
 	return a
 }
 
-// Allows tells whether an entry grants one of perms to one of the caller's identities (zk-protocol
-// 8.2). An empty list is open, and super passes.
+// Allows reports whether the list grants any of perms to any of the caller's identities
+// (zk-protocol 8.2). An empty list allows everything, and the superuser is always allowed.
 func (a *List) Allows(perms tiers.Perm, caller []tiers.Identity) bool {
 	if len(a.Entries) == 0 || a.world&perms != 0 {
 		return true
@@ -64,7 +64,7 @@ func (a *List) Allows(perms tiers.Perm, caller []tiers.Identity) bool {
 	return a.admitsName(perms, caller) || a.admitsAddress(perms, caller) || tiers.IsSuper(caller)
 }
 
-// admitsName is Allows for all entries but those of addresses.
+// admitsName implements Allows for all entries except those of the ip scheme.
 func (a *List) admitsName(perms tiers.Perm, caller []tiers.Identity) bool {
 	if a.named == nil {
 		return slices.ContainsFunc(a.Entries, func(e tiers.ACL) bool {
@@ -76,10 +76,10 @@ func (a *List) admitsName(perms tiers.Perm, caller []tiers.Identity) bool {
 	})
 }
 
-// saslSuper is the superuser of one scheme: see tiers.Identity.Admits.
+// saslSuper is the identity that matches every sasl entry; see tiers.Identity.Admits.
 var saslSuper = tiers.Identity{Scheme: "sasl", ID: "super"}
 
-// admitsAddress is Allows for the ip entries, whose ids are parsed already.
+// admitsAddress implements Allows for the entries of the ip scheme.
 func (a *List) admitsAddress(perms tiers.Perm, caller []tiers.Identity) bool {
 	if len(a.nets) == 0 {
 		return false
@@ -98,7 +98,8 @@ func (a *List) admitsAddress(perms tiers.Perm, caller []tiers.Identity) bool {
 	return false
 }
 
-// Redacted hides the secrets of digest ids from callers who may not administer the znode.
+// Redacted returns the list's entries. Unless the caller has admin permission, the password hashes
+// of digest entries are masked.
 func (a *List) Redacted(caller []tiers.Identity) []tiers.ACL {
 	if a.Allows(tiers.PermAdmin, caller) {
 		return a.Entries
@@ -112,11 +113,12 @@ func (a *List) Redacted(caller []tiers.Identity) []tiers.ACL {
 	return out
 }
 
-// Storable returns the list of a create or setACL as it is stored (zk-protocol 8.3): duplicates
-// dropped, then `auth` replaced by the caller's own credentials, whether or not they are there by
-// name. ok is false for an invalid list. All members decide alike, so the schemes that a listener
-// offers or not, sasl and x509, may always be named here: a listener that has no such clients
-// refuses them itself.
+// Storable returns the ACL to store for a create or setACL op (zk-protocol 8.3). It removes
+// duplicates and then replaces each `auth` entry with the caller's authenticated identities, even
+// if they are already listed. ok is false if the list is invalid.
+//
+// All members must reach the same result, so the optional schemes sasl and x509 are always accepted
+// here. A listener that does not offer them rejects them itself.
 func Storable(list []tiers.ACL, caller []tiers.Identity) (stored []tiers.ACL, ok bool) {
 	if len(list) == 1 && list[0].Who.Scheme != "auth" {
 		return list, validIdentity(list[0].Who)
@@ -149,7 +151,7 @@ func Storable(list []tiers.ACL, caller []tiers.Identity) (stored []tiers.ACL, ok
 	return stored, len(stored) > 0
 }
 
-// nameable tells whether an ACL may name who (zk-protocol 8.1).
+// validIdentity reports whether who may appear in an ACL entry (zk-protocol 8.1).
 func validIdentity(who tiers.Identity) bool {
 	switch who.Scheme {
 	case "world":

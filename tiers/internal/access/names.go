@@ -7,26 +7,26 @@ import (
 	"strings"
 )
 
-// kerberosName tells whether s is an id of the scheme sasl. ZooKeeper checks them as names of
-// Kerberos: with a realm behind an @, what is before it is SERVICE or SERVICE/HOST; without one,
-// anything will do.
+// kerberosName reports whether s is a valid ID for the sasl scheme. ZooKeeper validates these IDs
+// as Kerberos principals: a name with an @REALM suffix must have the form SERVICE or SERVICE/HOST,
+// and any name without a realm is valid.
 func kerberosName(s string) bool {
 	principal, realm, ok := strings.Cut(s, "@")
 	return !ok || !strings.ContainsAny(realm, "/@") && strings.Count(principal, "/") <= 1
 }
 
-// attributeTypes are the names of attributes that Java's X500Principal reads.
+// attributeTypes holds the attribute names that Java's X500Principal accepts.
 var attributeTypes = map[string]bool{
 	"CN": true, "C": true, "L": true, "S": true, "ST": true, "O": true, "OU": true, "T": true, "IP": true, "STREET": true, "DC": true,
 	"DNQ": true, "DNQUALIFIER": true, "SURNAME": true, "GIVENNAME": true, "INITIALS": true, "GENERATION": true, "EMAIL": true,
 	"EMAILADDRESS": true, "UID": true, "SERIALNUMBER": true,
 }
 
-// distinguishedName tells whether s is an id of the scheme x509: a name in the form of RFC 2253,
-// with the older separators and spaces that Java reads too.
+// distinguishedName reports whether s is a valid ID for the x509 scheme. That is an RFC 2253
+// distinguished name, optionally with the legacy separators and spaces that Java accepts.
 func distinguishedName(s string) bool {
 	if s == "" {
-		return true // the name of nobody, which Java takes
+		return true // Java accepts the empty name
 	}
 	for {
 		key, rest, ok := strings.Cut(s, "=")
@@ -52,15 +52,16 @@ func attributeType(s string) bool {
 		if p == "" || strings.Trim(p, "0123456789") != "" || len(p) > 64 {
 			return false
 		}
-		arcs[i], _ = new(big.Int).SetString(p, 10) // digits always are a number
+		arcs[i], _ = new(big.Int).SetString(p, 10) // cannot fail, because p contains only digits
 	}
 	return len(arcs) >= 2 && arcs[0].Cmp(big.NewInt(2)) <= 0 && (arcs[0].Cmp(big.NewInt(2)) == 0 || arcs[1].Cmp(big.NewInt(40)) < 0)
 }
 
-// skipValue skips an attribute's value and the separator behind it, which is 0 at the end.
+// skipValue skips an attribute value and the separator that follows it. separator is 0 at the end
+// of the input.
 func skipValue(s string) (separator byte, rest string, ok bool) {
 	s = strings.TrimLeft(s, " \n")
-	var n int // bytes of the value
+	var n int // length of the value in bytes
 	switch {
 	case strings.HasPrefix(s, "#"):
 		if n = strings.IndexAny(s, ",;+"); n < 0 {
@@ -92,7 +93,7 @@ func derHex(s string) bool {
 	return err == nil && len(rest) == 0
 }
 
-// quoted is the length of a quoted value.
+// quoted returns the length of the quoted attribute value at the start of s.
 func quoted(s string) (n int, ok bool) {
 	for n = 1; n < len(s); n++ {
 		switch s[n] {
@@ -109,7 +110,8 @@ func quoted(s string) (n int, ok bool) {
 	return n, false
 }
 
-// unquoted is the length of a value up to a separator.
+// unquoted returns the length of the unquoted attribute value at the start of s, up to the next
+// separator.
 func unquoted(s string) (n int, ok bool) {
 	for n = 0; n < len(s); n++ {
 		switch s[n] {
@@ -128,8 +130,8 @@ func unquoted(s string) (n int, ok bool) {
 	return n, true
 }
 
-// escaped is the length of what stands behind a backslash: one special character, or two
-// hexadecimal digits.
+// escaped returns the length of the escape sequence at the start of s, which follows a backslash.
+// It is either one special character or two hexadecimal digits.
 func escaped(s string) (n int, ok bool) {
 	if s != "" && strings.IndexByte(`,=+<>#;"\ `, s[0]) >= 0 {
 		return 1, true

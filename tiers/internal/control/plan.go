@@ -43,8 +43,8 @@ func (r *request) storedPlan() map[string]planEntry {
 	return r.plan
 }
 
-// authorizePlan covers the plan, which all staged releases share. The caller needs permission for
-// each entry that it adds, modifies, reorders or removes.
+// authorizePlan authorizes a write to the rollout plan, which all staged releases share. The caller
+// needs permission for each entry that it adds, modifies, reorders or removes.
 func (r *request) authorizePlan(op *tiers.Op) error {
 	// The comparison is meaningful only against the version that op replaces.
 	z, ok := r.state.Lookup(planPath)

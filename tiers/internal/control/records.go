@@ -67,8 +67,9 @@ func (r *request) loadRecord(dir, name string) *record {
 	return rec
 }
 
-// authorizeRelease covers releases/NAME. A record is immutable and is created only by the
-// transaction that makes its changes, which the ACLs of the changed paths authorize.
+// authorizeRelease authorizes changes to the release record releases/NAME. A record is immutable.
+// It may be created only by the transaction that makes the release's changes, which the ACLs of the
+// changed paths authorize.
 func (r *request) authorizeRelease(op *tiers.Op, name string) error {
 	switch {
 	case op.Kind == tiers.OpDelete && r.isExpired(op.Path, retainedReleases):
@@ -99,12 +100,12 @@ func (r *request) authorizeRelease(op *tiers.Op, name string) error {
 		}
 	}
 	if r.loadRecord(rolloutsPath, name) != nil {
-		return r.requireRollout(name) // taking the name would make its promotion fail
+		return r.requireRollout(name) // reusing the name would make the rollout's promotion fail
 	}
 	return nil
 }
 
-// authorizeRollout covers rollouts/NAME, the record of a staged release.
+// authorizeRollout authorizes changes to rollouts/NAME, the record of a staged release.
 func (r *request) authorizeRollout(op *tiers.Op, name string) error {
 	switch {
 	case op.Kind == tiers.OpDelete:
@@ -150,8 +151,9 @@ func (r *request) requireRollout(name string) error {
 	return nil
 }
 
-// authorizeStaged covers staged/NAME, its values, and reports/NAME. They are created together with
-// the rollout record and never modified, so the promoted values are the ones that hosts tested.
+// authorizeStaged authorizes changes to staged/NAME, its values, and reports/NAME. They are created
+// together with the rollout record and never modified, so the promoted values are the ones that
+// hosts tested.
 func (r *request) authorizeStaged(op *tiers.Op, name, value string) error {
 	if err := r.requireRollout(name); err != nil {
 		return err

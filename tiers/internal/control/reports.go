@@ -17,8 +17,8 @@ const maxReportBytes = 64 << 10
 //
 // Digest identities are excluded. Any client can invent one, and the ACL of a report is public.
 type sender struct {
-	subject string // of its certificate or token
-	address string // empty behind a relay
+	subject string // subject of the sender's certificate or token
+	address string // IP address; empty if the sender connects through a relay
 }
 
 func (s *sender) add(id tiers.Identity) {
@@ -58,7 +58,8 @@ func (s sender) reportACL() []tiers.ACL {
 	return acl
 }
 
-// is reports whether both are the same sender. An authenticated sender may change its address.
+// is reports whether s and other are the same sender. An authenticated sender may change its
+// address.
 func (s sender) is(other sender) bool {
 	return s == other || s.subject != "" && s.subject == other.subject
 }
@@ -82,8 +83,9 @@ func RecordSender(txn *tiers.Txn) []tiers.Op {
 	return ops
 }
 
-// authorizeReport covers reports/RELEASE/HOST[,MARK]. Only the sender may update a report. Only
-// the rollout controller deletes reports, because a deletion could conceal a failed canary.
+// authorizeReport authorizes changes to the health report reports/RELEASE/HOST[,MARK]. Only the
+// original sender may update a report. Only the rollout controller deletes reports, because a
+// deletion could conceal a failed canary.
 func (r *request) authorizeReport(op *tiers.Op, release, name string) error {
 	from := senderOf(r.caller)
 	previous, exists := r.state.Lookup(op.Path)
@@ -136,7 +138,8 @@ func (r *request) mayRead(c change) bool {
 	return !exists || z.ACL.Allows(tiers.PermRead, r.caller)
 }
 
-// requireHost checks the host name of a new report. The report without a mark claims the name.
+// requireHost checks that the sender may use the host name of a new health report. The report named
+// just HOST, without a ",MARK" suffix, claims that name for its sender.
 func (r *request) requireHost(from sender, release, name string) error {
 	host, _, _ := strings.Cut(name, ",")
 	path := reportsPath + "/" + release + "/" + host

@@ -7,7 +7,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// authorizeRule covers rules/NAME and the transient child that activates a rule.
+// authorizeRule authorizes changes to the validation rule rules/NAME and to the transient child
+// that activates it.
 func (r *request) authorizeRule(op *tiers.Op, name, child string) error {
 	prefix, ok := tiers.RulePrefix(tiers.RulesPath + "/" + name)
 	switch {

@@ -9,8 +9,8 @@ import (
 
 const maxServiceSettingsBytes = 256 << 10
 
-// authorizeServiceSettings covers services/NAME, the policy and drains of the service whose escaped
-// path is NAME.
+// authorizeServiceSettings authorizes changes to services/NAME, which holds the policy and drains
+// of the service whose escaped path is NAME.
 //
 // Most services are on an eventual route, whose ACLs are not part of the replicated state. The
 // receiving member therefore checks the ACL of the service or its nearest ancestor, on any route.

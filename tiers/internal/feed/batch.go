@@ -8,10 +8,11 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// batchBytes is about how much a batch has; a znode that is larger has one of its own.
+// batchBytes is the approximate size limit of a batch. A larger znode is sent in a batch by itself.
 const batchBytes = 256 << 10
 
-// point is what a Complete batch says of the copy.
+// checkpoint holds the position, checksum and freshness that a Complete batch reports for the
+// reader's cache.
 type checkpoint struct {
 	at    tiers.Position
 	sum   uint64
@@ -19,7 +20,8 @@ type checkpoint struct {
 	fresh time.Time
 }
 
-// cut makes batches of changes, at least one. With an end, the last one is Complete.
+// splitBatches splits changes into one or more batches of limited size. If end is not nil, the last
+// batch is marked Complete and carries it.
 func splitBatches(changes []tiers.Change, end *checkpoint) (bs []*tiers.Batch) {
 	for {
 		n, size := 0, 0
@@ -40,26 +42,28 @@ func splitBatches(changes []tiers.Change, end *checkpoint) (bs []*tiers.Batch) {
 	}
 }
 
-// sizeOf is about how much memory a change takes.
+// sizeOf estimates the memory used by a change.
 func sizeOf(c *tiers.Change) int { return len(c.Path) + len(c.Data) + 150 }
 
-// step leads a stream from one position to a later one. Only cuts changes.
+// step holds the changes that advance a stream from one position to a later one. Once published, it
+// is immutable except for its cache.
 type step struct {
 	changes []tiers.Change
-	was, is []*aclClass // of each change, before and after; nil: there was none
+	was, is []*aclClass // ACL class before and after each change; nil if absent
 	at      uint64
 	end     checkpoint
 	size    int
-	// public: everybody sees all of the stream. Otherwise unseen sums up what some don't.
+	// public is true if every znode in the stream is visible to all readers. Otherwise hidden
+	// holds, for each viewer, the count and checksum of the znodes that it cannot see.
 	public bool
 	hidden map[*viewer]tally
 
 	mu    sync.Mutex
-	cache map[string][]*tiers.Batch // by what is seen; guarded by mu
+	cache map[string][]*tiers.Batch // batches by visibility pattern; guarded by mu
 }
 
-// batches returns the step as e sees it; those who see the same get the same. None: there is
-// nothing to tell.
+// batches returns the step's batches as filtered for the viewer e. Viewers with the same visibility
+// share the result. It returns nil if e can see none of the step's changes.
 func (st *step) batches(e *viewer) []*tiers.Batch {
 	end, key := st.end, ""
 	end.whole = true
@@ -93,7 +97,8 @@ func (st *step) batches(e *viewer) []*tiers.Batch {
 	return st.cache[key]
 }
 
-// seen returns the changes as e sees them: what it no longer sees has gone.
+// visibleChanges returns the step's changes that e may see. A znode that is no longer visible to e
+// is reported as deleted.
 func (st *step) visibleChanges(e *viewer) (changes []tiers.Change) {
 	for i := range st.changes {
 		c := &st.changes[i]

@@ -8,18 +8,19 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/access"
 )
 
-// class is what znodes with the same access control list have in common.
+// aclClass groups the znodes that have the same ACL, so that visibility is evaluated once per ACL.
 type aclClass struct {
 	acl    *access.List
 	key    string
-	public bool // everybody sees them, with the whole list
-	// veiled is the list for those who may read the znodes, and not administer them; nil: it has no
-	// secrets.
+	public bool // everyone may read the znodes and their unredacted ACL
+	// redactedACL is the ACL shown to callers with read but not admin permission. It is nil if the
+	// ACL has no secrets to hide.
 	redactedACL []tiers.ACL
-	znodes      int // in the streams. Guarded by Feeder.mu
+	znodes      int // number of such znodes in all streams; guarded by Feeder.mu
 }
 
-// sight is how somebody sees a znode.
+// visibility is how much of a znode a caller may see: nothing, the znode with a redacted ACL, or
+// everything.
 type visibility byte
 
 const (
@@ -40,7 +41,8 @@ func newClass(key string, list []tiers.ACL) *aclClass {
 	return c
 }
 
-// to is how a caller sees the znodes. c may be nil: they are not there.
+// visibility returns how much of the class's znodes the caller may see. A nil c represents a
+// missing znode, which is hidden.
 func (c *aclClass) visibility(caller []tiers.Identity) visibility {
 	switch {
 	case c == nil:
@@ -55,7 +57,7 @@ func (c *aclClass) visibility(caller []tiers.Identity) visibility {
 	return redacted
 }
 
-// show returns a znode of the class as those see it who have that sight of it.
+// redact returns z as it appears to a caller with visibility s.
 func (c *aclClass) redact(z tiers.Change, s visibility) tiers.Change {
 	if s == redacted {
 		z.ACL = c.redactedACL
@@ -63,7 +65,7 @@ func (c *aclClass) redact(z tiers.Change, s visibility) tiers.Change {
 	return z
 }
 
-// classes has the class of each list that znodes of the streams have.
+// classTable interns an aclClass for each ACL that a znode in any stream uses.
 type classTable struct {
 	open *aclClass
 
@@ -75,10 +77,12 @@ func newClasses() classTable {
 	return classTable{open: newClass("", tiers.OpenACL), byKey: make(map[string]*aclClass)}
 }
 
-// of returns the class of a list. It is the same one as long as znodes of streams have it.
+// of returns the class for an ACL. The result is the same pointer for as long as any znode in a
+// stream uses that ACL.
 func (cs *classTable) of(list []tiers.ACL) *aclClass { return cs.find(list, false) }
 
-// intern is of for a znode that is about to be counted. Callers hold Feeder.mu.
+// intern is like of but adds a new class to the table, for a znode that the caller is about to
+// count. The caller must hold Feeder.mu.
 func (cs *classTable) intern(list []tiers.ACL) *aclClass { return cs.find(list, true) }
 
 func (cs *classTable) find(list []tiers.ACL, keep bool) *aclClass {
@@ -104,7 +108,8 @@ func (cs *classTable) find(list []tiers.ACL, keep bool) *aclClass {
 	return c
 }
 
-// count counts a znode in (1) or out (-1). Callers hold Feeder.mu.
+// count adjusts the number of znodes in class c by 1 or -1, and removes the class when it is
+// unused. The caller must hold Feeder.mu.
 func (cs *classTable) count(c *aclClass, by int) {
 	if c.znodes += by; c.znodes == 0 && c != cs.open {
 		cs.mu.Lock()

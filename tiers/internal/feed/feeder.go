@@ -1,14 +1,15 @@
-// Package feed tells readers every change below a path of a tree, in the order of commits, as
-// [tiers.Feeder] promises.
+// Package feed implements [tiers.Feeder]: it streams the changes to a subtree to its readers in
+// commit order.
 //
-// A tree notes which paths change in a [History]. That is all it does for its readers: a [Feeder]
-// reads the latest states of these paths from it, all at one position, and so never a part of a
-// commit. For each path that is read it has a stream, which remembers a sum of each znode. So it
-// knows what has really changed, what readers may see of it, and what their copies sum up to. Each
-// step of a stream is made once for all who see the same.
+// A tree only records which paths change, in a [History]. A [Feeder] reads the latest states of
+// those paths, all at the same position, so readers never see a partial commit. For each subscribed
+// path, the Feeder maintains a stream with a checksum of every znode below it. The stream
+// determines what has actually changed, what each reader may see, and the checksum that a reader's
+// cache should have. Readers with the same visibility share the same batches.
 //
-// A reader that is behind is told the latest states of what has changed since its position, as far
-// back as the History goes. Otherwise its digest is compared with an image of the stream.
+// A reader that is behind receives the latest state of each path that changed since its position.
+// If the History does not reach back that far, the Feeder compares the reader's digest with an
+// image of the stream to find the differences.
 package feed
 
 import (
@@ -26,68 +27,72 @@ import (
 )
 
 const (
-	// tickInterval is how often readers hear that nothing has changed.
+	// tickInterval is how often idle readers receive an empty batch that confirms their position.
 	tickInterval = 500 * time.Millisecond
-	// justTold is for how long a change says that as well: while changes follow each other, nothing
-	// comes in between that would hold them up.
+	// tickSuppression is how long after a change the periodic empty batch is skipped, so that it
+	// does not delay a burst of changes.
 	tickSuppression = tickInterval / 4
-	// lingers is for how many ticks a stream stays without readers: they may come back.
+	// idleTicks is the number of ticks for which a stream without readers is kept, in case they
+	// reconnect.
 	idleTicks = 120
-	// After a step there is a pause, so that what changes meanwhile is told together: it keeps the
-	// costs within bounds for the tree, and for the processor, as each reader has to be woken.
+	// After each step, the feeder pauses for stepPause plus wakePause per woken reader, up to
+	// maxPause. Changes during the pause are coalesced, which bounds the load on the tree and the
+	// CPU.
 	stepPause, wakePause, maxPause = time.Millisecond, 10 * time.Microsecond, 50 * time.Millisecond
 )
 
 var errClosed = fmt.Errorf("feed of changes: %w", tiers.ErrClosed)
 
-// Tree is a tree at one member, as feeds need it.
+// Tree is the interface through which a Feeder reads a member's tree.
 type Tree interface {
-	// View calls f while the tree does not change. f is quick, and does not keep the Moment.
+	// View calls f with a consistent view of the tree. f must return quickly and must not retain
+	// the Moment.
 	View(f func(Moment))
 }
 
-// Moment is a tree while it does not change.
+// Moment is a consistent view of a tree that is valid only during a call to Tree.View.
 type Moment interface {
 	History() *History
-	// Read fills in the znode at z.Path; the rest of z is zero. It may replace the Path by an equal
-	// string that the tree keeps anyway. False: there is none, and z is as before.
+	// Read fills in z, of which only Path is set, from the znode at that path. It may replace Path
+	// with the tree's own copy of the string. If the znode does not exist, Read returns false and
+	// leaves z unchanged.
 	Read(z *tiers.Change) bool
-	// Children are the names of a znode's children, in no order.
+	// Children iterates over the names of a znode's children in no particular order.
 	Children(path string) iter.Seq[string]
 }
 
-// Options of a [Feeder].
+// Options configures a [Feeder].
 type Options struct {
 	Tree Tree
-	// Fresh returns a time before which all that was acknowledged is in the tree; false: it is not
-	// known yet.
+	// Fresh returns a time such that the tree contains every write acknowledged before it. known is
+	// false if there is no such time yet.
 	Fresh func() (at time.Time, known bool)
-	// Order names the order of commits that positions belong to. Trees of the same order are the
-	// same at the same position.
+	// Order identifies the commit history to which positions refer. Two trees with the same Order
+	// have the same state at the same position.
 	Order func() uint64
 }
 
-// Feeder feeds the readers of one tree. Its methods may be called concurrently.
+// Feeder serves the change feeds of one tree. It is safe for concurrent use.
 type Feeder struct {
 	tree    Tree
 	fresh   func() (time.Time, bool)
 	order   func() uint64
 	classes classTable
-	wake    chan struct{} // by the tree's History, while run runs
+	wake    chan struct{} // signaled by the tree's History while run is active
 	ctx     context.Context
 	stop    context.CancelFunc
 	work    sync.WaitGroup
 
-	mu      sync.Mutex // taken before the tree's lock
+	mu      sync.Mutex // acquired before the tree's lock
 	closed  bool
-	running bool                 // run runs
-	at      uint64               // the position of all streams. Guarded by mu, as all that follows
-	end     checkpoint           // likewise, without a sum
-	moved   chan struct{}        // closed when at rises; nil: nobody waits for that
-	streams map[string]*stream   // by path
-	above   paths.Index[*stream] // the same
+	running bool                 // the run goroutine is active
+	at      uint64               // position of all streams; mu guards all following fields
+	end     checkpoint           // checkpoint at that position, without a checksum
+	moved   chan struct{}        // closed when at advances; nil if nothing waits
+	streams map[string]*stream   // by subscribed path
+	above   paths.Index[*stream] // the same streams, for lookups by ancestor
 
-	found   []tiers.Change // what has changed, while the streams advance
+	found   []tiers.Change // buffer for the changes found by advance
 	seen    map[string]struct{}
 	changed []*stream
 }
@@ -103,7 +108,7 @@ func New(o Options) *Feeder {
 	return f
 }
 
-// Close ends all feeds with ErrClosed.
+// Close terminates all feeds with ErrClosed and waits for the Feeder's goroutines.
 func (f *Feeder) Close() {
 	f.mu.Lock()
 	f.closed = true
@@ -113,14 +118,14 @@ func (f *Feeder) Close() {
 	f.work.Wait()
 }
 
-// End ends all feeds that there are.
+// End terminates all current feeds with the error why. New feeds can still be opened.
 func (f *Feeder) End(why error) {
 	f.mu.Lock()
 	f.endAll(why)
 	f.mu.Unlock()
 }
 
-// Feed begins a feed; see [tiers.Feeder].
+// Feed opens a change feed; see [tiers.Feeder].
 func (f *Feeder) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	path := q.Path
 	if path == "" {
@@ -146,7 +151,8 @@ func (f *Feeder) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	return r, nil
 }
 
-// open begins a stream. Callers hold mu.
+// open creates the stream for path and starts to build it in the background. The caller must hold
+// f.mu.
 func (f *Feeder) open(path string) *stream {
 	f.tree.View(func(m Moment) {
 		h := m.History()
@@ -166,7 +172,7 @@ func (f *Feeder) open(path string) *stream {
 	return s
 }
 
-// drop ends a stream. Callers hold mu.
+// drop terminates a stream with the error why and removes it. The caller must hold f.mu.
 func (f *Feeder) drop(s *stream, why error) {
 	s.end(why)
 	for _, m := range s.znodes {
@@ -182,12 +188,13 @@ func (f *Feeder) endAll(why error) {
 	}
 }
 
-// position returns the one that readers get. Callers hold mu.
+// position encodes the current position for readers. The caller must hold f.mu.
 func (f *Feeder) position() tiers.Position {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, f.order()), f.at)
 }
 
-// place reads a position. ours: it is one of this order.
+// parsePosition decodes a reader's position. ours is false if the position is malformed or belongs
+// to a different commit history.
 func (f *Feeder) parsePosition(p tiers.Position) (at uint64, ours bool) {
 	if len(p) != 16 || binary.BigEndian.Uint64(p) != f.order() {
 		return 0, false
@@ -195,7 +202,8 @@ func (f *Feeder) parsePosition(p tiers.Position) (at uint64, ours bool) {
 	return binary.BigEndian.Uint64(p[8:]), true
 }
 
-// reached returns nil if the tree has reached a position, or else what is closed when it has moved.
+// reached returns nil if the tree has reached the position at. Otherwise it returns a channel that
+// is closed when the tree next advances.
 func (f *Feeder) reached(at uint64) (moved <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -211,16 +219,17 @@ func (f *Feeder) reached(at uint64) (moved <-chan struct{}) {
 	return f.moved
 }
 
-// remembers tells whether the tree knows what has changed since.
+// historyCovers reports whether the tree's History contains all changes after the position at.
 func (f *Feeder) historyCovers(at uint64) (yes bool) {
 	f.tree.View(func(m Moment) { yes = at >= m.History().floor })
 	return yes
 }
 
-// advance brings all streams to the present position, and tells how many readers have news. also,
-// if not nil, is called in the same Moment. Callers hold mu.
+// advance brings all streams up to the tree's current position and returns the number of readers
+// that have new changes. If also is not nil, it is called with the same view of the tree. The
+// caller must hold f.mu.
 func (f *Feeder) advance(also func(Moment)) (readers int) {
-	fresh, _ := f.fresh() // first, so that it holds for what is read
+	fresh, _ := f.fresh() // read first, so that the bound holds for the data read
 	now, known := uint64(0), false
 	f.tree.View(func(m Moment) {
 		now, known = m.History().at, f.collectChanges(m)
@@ -263,11 +272,12 @@ func (f *Feeder) advance(also func(Moment)) (readers int) {
 	return readers
 }
 
-// few is up to how many changes are compared one by one.
+// few is the number of changes up to which duplicates are found by a linear search instead of a
+// map.
 const few = 16
 
-// look collects what has changed in the streams since f.at. It returns false if that is not known.
-// Callers hold mu.
+// collectChanges reads the subscribed paths that have changed since f.at into f.found. It returns
+// false if the History no longer reaches back that far. The caller must hold f.mu.
 func (f *Feeder) collectChanges(m Moment) (known bool) {
 	known = m.History().since(f.at, func(path string, _ *access.List) {
 		if _, read := f.above.Nearest(path); read && !f.has(path) {
@@ -281,7 +291,7 @@ func (f *Feeder) collectChanges(m Moment) (known bool) {
 	return known
 }
 
-// has tells whether a path was found already.
+// has reports whether path is already in f.found.
 func (f *Feeder) has(path string) bool {
 	if len(f.found) < few {
 		return slices.ContainsFunc(f.found, func(c tiers.Change) bool { return c.Path == path })

@@ -7,40 +7,43 @@ import (
 )
 
 const (
-	// remembered and rememberedBytes bound a History: its entries, and the bytes of their paths.
+	// maxHistoryEntries and maxHistoryBytes limit the number of entries in a History and the total
+	// length of their paths.
 	maxHistoryEntries = 1 << 16
 	maxHistoryBytes   = 8 << 20
 )
 
-// History is a tree's memory of which paths have changed, and when. It is a part of the tree, whose
-// lock guards it: the tree writes it while it changes, and a [Moment] reads it.
+// History is a bounded log of which paths changed at which positions. It belongs to a tree and is
+// guarded by the tree's lock: the tree writes it during commits, and a Feeder reads it through a
+// [Moment].
 //
-// Its positions only grow. The zero History is that of an empty tree.
+// Positions never decrease. The zero History is valid for an empty tree.
 type History struct {
-	at      uint64  // the position of the tree
-	floor   uint64  // what has changed after it is in entries
-	entries []entry // a ring, whose length is a power of two
-	first   int     // the oldest one
+	at      uint64  // the tree's current position
+	floor   uint64  // entries contains all changes after this position
+	entries []entry // ring buffer whose length is a power of two
+	first   int     // index of the oldest entry
 	n       int
-	bytes   int           // of the paths
-	wake    notify.Signal // nil: nobody reads
+	bytes   int           // total length of the entries' paths
+	wake    notify.Signal // signaled at each commit; nil if there are no feeds
 }
 
-// entry is one change of a path.
+// entry records that path changed in the commit at position at.
 type entry struct {
 	path string
 	at   uint64
-	was  *access.List // who could see the znode before; nil: everybody
+	was  *access.List // the znode's previous ACL; nil for the open ACL
 }
 
-// nobody sees what is not there.
+// nobody is an ACL that grants no permissions. It serves as the previous ACL of a newly created
+// znode.
 var nobody = access.New([]tiers.ACL{{}})
 
-// Created notes that a znode was created in the commit that leads to position at.
+// Created records that the commit at position at created the znode at path.
 func (h *History) Created(at uint64, path string) { h.Changed(at, path, nobody) }
 
-// Changed notes that a znode has changed or gone in the commit that leads to position at. was is
-// its access control list before; nil: the open one.
+// Changed records that the commit at position at modified or deleted the znode at path. was is the
+// znode's previous ACL, or nil for the open ACL.
 func (h *History) Changed(at uint64, path string, was *access.List) {
 	for h.n == maxHistoryEntries || h.n > 0 && h.bytes+len(path) > maxHistoryBytes {
 		h.dropOldest()
@@ -53,7 +56,7 @@ func (h *History) Changed(at uint64, path string, was *access.List) {
 	h.bytes += len(path)
 }
 
-// Commit ends a commit: the tree is now at that position.
+// Commit records that the tree has reached the position at, and wakes the Feeder.
 func (h *History) Commit(at uint64) {
 	h.at = at
 	if h.wake != nil {
@@ -61,17 +64,18 @@ func (h *History) Commit(at uint64) {
 	}
 }
 
-// Reset notes that the tree has another state, at that position, and nobody knows what has changed.
+// Reset discards all entries after the tree's state was replaced, for example by a snapshot, and
+// sets the position to at.
 func (h *History) Reset(at uint64) {
 	h.floor, h.entries, h.first, h.n, h.bytes = at, nil, 0, 0, 0
 	h.Commit(at)
 }
 
-// At returns the position of the tree.
+// At returns the tree's current position.
 func (h *History) At() uint64 { return h.at }
 
-// since calls f with the changes after a position, the latest first. ok is false if they are not
-// all known.
+// since calls f for each change after the position at, newest first. ok is false if some of those
+// changes have been evicted.
 func (h *History) since(at uint64, f func(path string, was *access.List)) (ok bool) {
 	if at < h.floor {
 		return false
@@ -86,7 +90,7 @@ func (h *History) since(at uint64, f func(path string, was *access.List)) (ok bo
 	return true
 }
 
-// forget drops the oldest entry.
+// dropOldest evicts the oldest entry.
 func (h *History) dropOldest() {
 	e := &h.entries[h.first]
 	h.floor = e.at

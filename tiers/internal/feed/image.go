@@ -8,38 +8,40 @@ import (
 )
 
 const (
-	// imageAge is for how long readers that begin share an image.
+	// imageAge is how long new readers share the same image of a stream.
 	imageAge = 5 * time.Second
-	// pieceZnodes is how many znodes are read while a tree does not change.
+	// chunkZnodes is the number of znodes that are read under one acquisition of the tree's lock.
 	chunkZnodes = 128
-	// digestShare is about how many znodes a part of a digest has.
+	// digestShare is the approximate number of znodes in each part of a digest.
 	digestShare = 16
-	// sharedBytes bounds the batches that an image keeps.
+	// sharedBytes limits the size of the batches that an image caches for new readers.
 	sharedBytes = 32 << 20
 )
 
-// image is the list of what a stream had at a position, in the order of the parts of a digest. It
-// never changes, but for shared.
+// image lists the paths and checksums of a stream's znodes at one position, grouped by digest part.
+// It is used to synchronize new readers, and is immutable except for its cache of batches.
 type image struct {
 	at      uint64
 	created time.Time
 	znodes  []imageZnode
 	digest  tiers.Digest
-	begins  []int // where each part begins in znodes, and the end of the last one
+	begins  []int // start of each digest part in znodes, followed by len(znodes)
 	public  bool
 
-	// shared has the batches of each piece for those who begin with nothing, if public.
+	// shared caches the batches of each chunk for readers that start with an empty cache. It is
+	// used only if the image is public.
 	shared []atomic.Pointer[[]*tiers.Batch]
-	budget atomic.Int64 // what is left of sharedBytes
+	budget atomic.Int64 // the unused part of sharedBytes
 }
 
-// drawn is a znode of an image.
+// imageZnode is the path and checksum of one znode in an image.
 type imageZnode struct {
 	path string
 	znodeSum
 }
 
-// draw returns an image of s that is not old, and whose position the tree remembers.
+// imageOf returns a recent image of s whose position the tree's History still covers. It builds a
+// new image if necessary.
 func (f *Feeder) imageOf(s *stream) *image {
 	s.imageMu.Lock()
 	defer s.imageMu.Unlock()
@@ -64,14 +66,14 @@ func (f *Feeder) imageOf(s *stream) *image {
 	return im
 }
 
-// outgrown tells that s has so many more znodes now, or fewer, that most parts differ by that
-// alone.
+// sizeChanged reports whether so many znodes were added to or removed from s since the image was
+// built that most digest parts would differ.
 func (im *image) sizeChanged(s *stream) bool {
 	n := len(im.znodes) - len(s.znodes)
 	return max(n, -n) > digestShare+len(s.znodes)/(4*digestShare)
 }
 
-// lacks returns the paths from the one at index lo to that before hi.
+// paths returns the paths of the image's znodes with indexes from lo up to, but not including, hi.
 func (im *image) paths(lo, hi int) []stalePath {
 	zs := im.znodes[lo:min(hi, len(im.znodes))]
 	paths := make([]stalePath, len(zs))
@@ -81,7 +83,7 @@ func (im *image) paths(lo, hi int) []stalePath {
 	return paths
 }
 
-// keep keeps the batches of a piece for others, if there is room.
+// cacheChunk caches the batches of a chunk for other readers, if the image's budget allows.
 func (im *image) cacheChunk(piece int, bs []*tiers.Batch) {
 	size := 0
 	for _, b := range bs {
@@ -94,7 +96,7 @@ func (im *image) cacheChunk(piece int, bs []*tiers.Batch) {
 	}
 }
 
-// sort brings the znodes into the order of parts, and sums them up.
+// sort groups the image's znodes by digest part and computes the digest.
 func (im *image) sort() {
 	im.digest = tiers.NewDigest(len(im.znodes))
 	im.begins = make([]int, len(im.digest)+1)
@@ -117,7 +119,7 @@ func (im *image) sort() {
 	im.znodes = sorted
 }
 
-// digestFor sums up what a caller sees.
+// digestFor returns the digest of the znodes that caller may see.
 func (im *image) digestFor(caller []tiers.Identity) tiers.Digest {
 	if im.public {
 		return im.digest
@@ -133,8 +135,9 @@ func (im *image) digestFor(caller []tiers.Identity) tiers.Digest {
 	return d
 }
 
-// differing returns the parts of have that differ from what a caller sees, and the paths that
-// belong there. all: they are so many that everything may as well begin anew.
+// differing compares a reader's digest with the znodes that caller may see. It returns the parts
+// that differ and the paths in those parts. If all is true, more than half of the parts differ and
+// the reader should reload everything.
 func (im *image) differing(
 	have tiers.Digest, caller []tiers.Identity,
 ) (parts []uint32, paths []stalePath, all bool) {

@@ -12,13 +12,16 @@ import (
 )
 
 const (
-	// settleAtOnce is how many znodes are read at one position. If more have changed, they are read
-	// before, and then those that have changed meanwhile.
+	// maxSyncZnodes is the number of znodes that synchronize reads under one lock. If more have
+	// changed, they are read ahead in chunks, and only those that change again are read under the
+	// lock.
 	maxSyncZnodes = 1024
-	// heldAtOnce is how many are held like that. If more have changed, they are told before. The
-	// limit is then four times as high: so it comes to an end, however slow the reader is.
+	// maxHeldZnodes is the initial limit on znodes that are read ahead and buffered. Beyond the
+	// limit they are sent as incomplete batches and the limit is quadrupled, so that even a slow
+	// reader eventually catches up.
 	maxHeldZnodes = 1 << 15
-	// reachWithin is how long a member that is behind its reader has to catch up.
+	// catchUpTimeout is how long a feed waits for this member to reach the reader's position if the
+	// member is behind.
 	catchUpTimeout = 10 * time.Second
 )
 
@@ -29,8 +32,9 @@ var (
 		"one", tiers.ErrUnavailable)
 )
 
-// reader is a [tiers.Feed]. First it is given what it lacks, in pieces while the tree goes on, and
-// then what has changed since, up to one position. From there it follows the steps of its stream.
+// reader implements [tiers.Feed]. It first sends the znodes that the client is missing, in chunks
+// and without blocking the tree. It then sends the changes made in the meantime, up to one
+// consistent position, and from there follows the steps of its stream.
 type reader struct {
 	f      *Feeder
 	s      *stream
@@ -41,25 +45,26 @@ type reader struct {
 	closing sync.Once
 	done    chan struct{} // closed by Close
 
-	// What follows belongs to the goroutine that calls Next.
+	// The following fields are used only by the goroutine that calls Next.
 
-	stage func(context.Context) error // fills ready, or prepares the next stage
+	stage func(context.Context) error // fills ready or selects the next stage
 	ready []*tiers.Batch
-	at    uint64 // all changes up to there are in ready, or told, or in dirty
-	next  uint64 // the step that follows
+	at    uint64 // all changes up to here were sent or are in ready or dirty
+	next  uint64 // number of the next step of the stream
 
-	renew    []uint32 // parts of the reader's digest that are to be renewed
-	renewAll bool     // all of them are
-	image    *image   // all of it is still to be told, from that piece on; nil: nothing
+	renew    []uint32 // digest parts that the client must replace
+	renewAll bool     // the client must replace its whole cache
+	image    *image   // image to send, starting at chunk; nil if none
 	chunk    int
-	stale    []stalePath     // are still to be told
-	dirty    map[string]bool // have changed since; see lack
-	held     []tiers.Change  // what was read of those before, and has not changed since
-	maxHeld  int             // see heldAtOnce
-	missed   bool            // something that the tree does not remember: this is the end
+	stale    []stalePath     // paths that remain to be sent
+	dirty    map[string]bool // paths changed since; values as in stalePath.mayHave
+	held     []tiers.Change  // changes that were read ahead and are still current
+	maxHeld  int             // current limit on held; see maxHeldZnodes
+	missed   bool            // the History lost needed changes, so the feed must fail
 }
 
-// lack is a path that a reader may have another state of. seen: it may have one at all.
+// stalePath is a path whose state in the client's cache may be outdated. mayHave is true if the
+// client may have the znode cached, and so must be notified if it is deleted or hidden.
 type stalePath struct {
 	path    string
 	mayHave bool
@@ -68,7 +73,7 @@ type stalePath struct {
 // Next waits for the next batch; see [tiers.Feed].
 func (r *reader) Next(ctx context.Context) (*tiers.Batch, error) {
 	for {
-		select { // alone, as that costs far less than with others
+		select { // a single-case select is much cheaper than a combined one
 		case <-r.done:
 			return nil, errClosed
 		default:
@@ -81,7 +86,7 @@ func (r *reader) Next(ctx context.Context) (*tiers.Batch, error) {
 		}
 		if len(r.ready) > 0 {
 			b := r.ready[0]
-			r.ready = r.ready[1:] // which others may share
+			r.ready = r.ready[1:] // do not clear the element: other readers may share the slice
 			return b, nil
 		}
 		if err := r.stage(ctx); err != nil {
@@ -90,7 +95,7 @@ func (r *reader) Next(ctx context.Context) (*tiers.Batch, error) {
 	}
 }
 
-// Close ends the feed.
+// Close terminates the feed and unblocks Next.
 func (r *reader) Close() {
 	r.closing.Do(func() {
 		close(r.done)
@@ -100,7 +105,8 @@ func (r *reader) Close() {
 	})
 }
 
-// wait waits for c, for that long at most; 0: for ever. Errors: ErrClosed, ctx's.
+// wait blocks until c is ready or limit has passed. A limit of 0 means no timeout. It returns an
+// error only if the feed is closed or ctx is canceled.
 func (r *reader) wait(ctx context.Context, c <-chan struct{}, limit time.Duration) error {
 	var late <-chan time.Time
 	if limit > 0 {
@@ -120,7 +126,8 @@ func (r *reader) wait(ctx context.Context, c <-chan struct{}, limit time.Duratio
 	}
 }
 
-// begin finds out what the reader lacks.
+// begin is the first stage of a feed. It determines what the client is missing, from its position
+// if possible and otherwise from its digest.
 func (r *reader) begin(ctx context.Context) error {
 	if err := r.wait(ctx, r.s.ready, 0); err != nil {
 		return err
@@ -128,7 +135,7 @@ func (r *reader) begin(ctx context.Context) error {
 	if err := r.s.endErr(); err != nil {
 		return err
 	}
-	if _, known := r.f.fresh(); !known { // this member has only just started
+	if _, known := r.f.fresh(); !known { // the member has not caught up since startup
 		return r.wait(ctx, nil, tickInterval/10)
 	}
 	if at, ours := r.f.parsePosition(r.from); ours {
@@ -144,7 +151,7 @@ func (r *reader) begin(ctx context.Context) error {
 	return nil
 }
 
-// reach waits until the tree is at that position.
+// awaitPosition waits until the tree has reached the position at, and fails after catchUpTimeout.
 func (r *reader) awaitPosition(ctx context.Context, at uint64) error {
 	for end := time.Now().Add(catchUpTimeout); ; {
 		moved := r.f.reached(at)
@@ -161,7 +168,8 @@ func (r *reader) awaitPosition(ctx context.Context, at uint64) error {
 	}
 }
 
-// compare prepares what the reader lacks by its digest.
+// compare determines the paths to send by comparing the client's digest with an image of the
+// stream.
 func (r *reader) compare() {
 	im := r.f.imageOf(r.s)
 	r.at = im.at
@@ -176,7 +184,7 @@ func (r *reader) compare() {
 	if r.renewAll && len(im.znodes) <= maxSyncZnodes {
 		r.image, r.stale = nil, im.paths(0, len(im.znodes))
 	}
-	if len(r.stale) <= maxSyncZnodes && r.image == nil { // in one go
+	if len(r.stale) <= maxSyncZnodes && r.image == nil { // few enough to send in one step
 		for _, x := range r.stale {
 			r.dirty[x.path] = x.mayHave
 		}
@@ -184,7 +192,7 @@ func (r *reader) compare() {
 	}
 }
 
-// fill tells a piece of what the reader lacks, as it is now.
+// fill is the stage that sends the current state of the next chunk of missing znodes.
 func (r *reader) fill(context.Context) error {
 	if r.renewAll || len(r.renew) > 0 {
 		r.ready = []*tiers.Batch{{Renewed: r.renew, RenewAll: r.renewAll}}
@@ -224,8 +232,8 @@ func (r *reader) fill(context.Context) error {
 	return nil
 }
 
-// read returns what the reader sees of some paths, and notes what else has changed. public: others
-// see the same.
+// read returns the current state of paths as visible to this reader, and adds any other changed
+// paths to r.dirty. public is true if all readers would get the same result.
 func (r *reader) read(paths []stalePath) (changes []tiers.Change, public bool) {
 	found := make([]tiers.Change, len(paths))
 	r.f.tree.View(func(m Moment) {
@@ -238,7 +246,8 @@ func (r *reader) read(paths []stalePath) (changes []tiers.Change, public bool) {
 	return r.filterVisible(found, func(i int) bool { return paths[i].mayHave })
 }
 
-// seen leaves out what the reader neither sees nor may have seen: see lack.
+// filterVisible removes the znodes that the reader may not see. A deleted or hidden znode is
+// reported as deleted only if had reports that the client may have it cached.
 func (r *reader) filterVisible(found []tiers.Change, had func(int) bool) (cs []tiers.Change, public bool) {
 	cs, public = found[:0], true
 	for i, c := range found {
@@ -257,10 +266,10 @@ func (r *reader) filterVisible(found []tiers.Change, had func(int) bool) (cs []t
 	return cs, public
 }
 
-// note looks for what has changed since r.at.
+// scanHistory adds the paths that have changed since r.at to r.dirty.
 func (r *reader) scanHistory() { r.f.tree.View(func(m Moment) { r.scan(m.History()) }) }
 
-// scan is note in a Moment.
+// scan is like scanHistory for a caller that already has a view of the tree.
 func (r *reader) scan(h *History) {
 	r.missed = !h.since(r.at, func(path string, was *access.List) {
 		if tiers.AtOrBelow(path, r.s.path) {
@@ -270,7 +279,8 @@ func (r *reader) scan(h *History) {
 	r.at = h.at
 }
 
-// settle tells all that has changed since r.at, and what is in r.dirty, at one position.
+// synchronize is the stage that brings the client to a consistent position. It sends every path in
+// r.dirty and every change since r.at, all read from one view of the tree.
 func (r *reader) synchronize(context.Context) error {
 	f, s := r.f, r.s
 	f.mu.Lock()
@@ -307,7 +317,8 @@ func (r *reader) synchronize(context.Context) error {
 	return nil
 }
 
-// hold reads what is in r.dirty, so that little is left to settle.
+// readAhead is the stage that reads the paths in r.dirty in chunks, so that synchronize has few
+// left to read under the lock.
 func (r *reader) readAhead(context.Context) error {
 	r.dropOutdated()
 	lacks := make([]stalePath, 0, len(r.dirty))
@@ -328,18 +339,18 @@ func (r *reader) readAhead(context.Context) error {
 	return nil
 }
 
-// outdate drops what is held of paths that have changed again.
+// dropOutdated discards the read-ahead states of paths that have changed again.
 func (r *reader) dropOutdated() {
 	r.held = slices.DeleteFunc(r.held, func(c tiers.Change) bool {
 		_, again := r.dirty[c.Path]
 		if again {
-			r.dirty[c.Path] = true // the reader may have what it replaced, or removed
+			r.dirty[c.Path] = true // the client may still have an older state
 		}
 		return again
 	})
 }
 
-// follow tells the next step of the stream.
+// follow is the final stage of a feed. It sends the stream's next step, or waits for one.
 func (r *reader) follow(ctx context.Context) error {
 	st, lost, more, err := r.s.after(r.next)
 	switch {

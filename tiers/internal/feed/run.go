@@ -8,8 +8,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// run tells readers of changes as they come, and now and then that there are none. It ends when
-// there has been no reader for a while.
+// run publishes changes as they are committed, and periodically confirms the position to idle
+// readers. It exits once no stream is left.
 func (f *Feeder) run() {
 	tick := time.NewTicker(tickInterval)
 	defer tick.Stop()
@@ -34,15 +34,16 @@ func (f *Feeder) run() {
 	}
 }
 
-// step brings all streams to the present position. It returns the pause that follows.
+// step brings all streams up to the tree's current position and returns how long to pause before
+// the next step.
 func (f *Feeder) step() (pause time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return min(stepPause+time.Duration(f.advance(nil))*wakePause, maxPause)
 }
 
-// tick tells all readers of the present position, and drops what nobody reads any more. It returns
-// false when there is nothing left.
+// tick confirms the current position to all readers and drops streams that have been idle for too
+// long. It returns false if no stream is left.
 func (f *Feeder) tick() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -69,14 +70,14 @@ func (f *Feeder) tick() bool {
 	return false
 }
 
-// siblings are names below a znode that a build has yet to visit.
+// siblings holds the children of one znode that build has yet to visit.
 type siblings struct {
 	parent string
 	names  []string
 }
 
-// build fills a stream, in pieces between which the tree goes on. What changes meanwhile is taken
-// in like for all streams.
+// build loads the checksums of a new stream's subtree in chunks, without blocking the tree in
+// between. Concurrent changes are applied by advance, as for any other stream.
 func (f *Feeder) build(s *stream) {
 	todo := []siblings{{names: []string{strings.TrimPrefix(s.path, "/")}}}
 	found := make([]tiers.Change, 0, chunkZnodes)
@@ -103,7 +104,8 @@ func (f *Feeder) build(s *stream) {
 	}
 }
 
-// visit reads a piece of what is to be visited.
+// visit reads up to chunkZnodes znodes from the traversal stack todo and pushes their children onto
+// it.
 func visit(m Moment, found []tiers.Change, todo []siblings) ([]tiers.Change, []siblings) {
 	for range chunkZnodes {
 		if len(todo) == 0 {

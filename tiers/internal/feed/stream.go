@@ -9,40 +9,42 @@ import (
 )
 
 const (
-	// keptSteps and keptBytes bound the steps that a stream keeps for readers that are a little
-	// behind.
+	// keptSteps and keptBytes limit the recent steps that a stream retains for readers that are
+	// slightly behind.
 	keptSteps = 64
 	keptBytes = 1 << 20
 )
 
-// stream is what happens at and below one path, for all who read that. Feeder.mu guards it, but for
-// the last fields.
+// stream tracks the changes at and below one path for all readers of that path. It is guarded by
+// Feeder.mu, except where noted.
 type stream struct {
 	path    string
 	readers int
-	// znodes has what stands at and below path, as of Feeder.at. It is not all of that until built.
+	// znodes holds the checksums of the subtree at position Feeder.at. It is incomplete until built
+	// is true.
 	znodes      map[string]znodeSum
 	built       bool
-	ready       chan struct{}       // closed when it is built, or has ended
-	sum         uint64              // of the znodes
-	restricted  map[*aclClass]tally // those of classes that are not public
-	viewers     map[string]*viewer  // by caller
-	next        *step               // that is being put together; nil: nothing has changed
-	publishedAt time.Time           // when readers were given the last step
-	image       *image              // nil: none was needed of late
-	idle        int                 // ticks without readers
+	ready       chan struct{}       // closed when the stream is built or has ended
+	sum         uint64              // sum of the znodes' checksums
+	restricted  map[*aclClass]tally // totals for each ACL class that is not public
+	viewers     map[string]*viewer  // by encoded caller identities
+	next        *step               // the step being assembled; nil if nothing has changed
+	publishedAt time.Time           // when the last step was published
+	image       *image              // nil if no reader has needed an image recently
+	idle        int                 // number of ticks without readers
 
-	imageMu sync.Mutex // held while an image is made; taken before Feeder.mu
+	imageMu sync.Mutex // held while an image is built; acquired before Feeder.mu
 
 	mu    sync.Mutex
-	steps []*step       // the latest ones; guarded by mu
-	first uint64        // the number of steps[0]; guarded by mu
-	bytes int           // of steps; guarded by mu
-	more  chan struct{} // closed and replaced with each step, closed at the end; guarded by mu
-	err   error         // why it has ended; guarded by mu
+	steps []*step       // the most recent steps; guarded by mu
+	first uint64        // sequence number of steps[0]; guarded by mu
+	bytes int           // total size of steps; guarded by mu
+	more  chan struct{} // closed at each new step and at the end; guarded by mu
+	err   error         // why the stream has ended; guarded by mu
 }
 
-// mark is what a stream remembers of a znode; the zero mark is that of none.
+// znodeSum is the checksum and ACL class that a stream stores for a znode. The zero value
+// represents a missing znode.
 type znodeSum struct {
 	sum   uint64
 	class *aclClass
@@ -55,12 +57,13 @@ type tally struct {
 
 func (t *tally) add(znodes int, sum uint64) { t.znodes, t.sum = t.znodes+znodes, t.sum+sum }
 
-// eyes are those of all readers of a stream with the same identities.
+// viewer represents all readers of a stream that have the same identities and so see the same
+// znodes.
 type viewer struct {
 	caller  []tiers.Identity
 	key     string
 	readers int   // guarded by Feeder.mu
-	hidden  tally // the znodes that they don't see; guarded by Feeder.mu
+	hidden  tally // totals of the znodes that they may not see; guarded by Feeder.mu
 }
 
 func newStream(path string) *stream {
@@ -70,7 +73,8 @@ func newStream(path string) *stream {
 	}
 }
 
-// look adds a reader with that identity. Callers hold Feeder.mu.
+// addReader registers a reader with the given identities and returns its viewer. The caller must
+// hold Feeder.mu.
 func (s *stream) addReader(caller []tiers.Identity) *viewer {
 	var key []byte
 	for _, c := range caller {
@@ -92,7 +96,7 @@ func (s *stream) addReader(caller []tiers.Identity) *viewer {
 	return e
 }
 
-// leave undoes look. Callers hold Feeder.mu.
+// removeReader unregisters a reader of the viewer e. The caller must hold Feeder.mu.
 func (s *stream) removeReader(e *viewer) {
 	s.readers--
 	if e.readers--; e.readers == 0 {
@@ -100,7 +104,7 @@ func (s *stream) removeReader(e *viewer) {
 	}
 }
 
-// set makes is what the stream remembers of a path. Callers hold Feeder.mu.
+// set replaces the stream's record for path, was, with is. The caller must hold Feeder.mu.
 func (s *stream) set(cs *classTable, path string, was, is znodeSum) {
 	s.count(cs, was, -1)
 	s.count(cs, is, 1)
@@ -111,7 +115,8 @@ func (s *stream) set(cs *classTable, path string, was, is znodeSum) {
 	}
 }
 
-// count counts a znode in (1) or out (-1). Callers hold Feeder.mu.
+// count adds a znode to the stream's totals if by is 1, or subtracts it if by is -1. The caller
+// must hold Feeder.mu.
 func (s *stream) count(cs *classTable, m znodeSum, by int) {
 	if m.class == nil {
 		return
@@ -136,8 +141,8 @@ func (s *stream) count(cs *classTable, m znodeSum, by int) {
 	}
 }
 
-// take takes in what now stands at a path: a znode, or nothing. It tells whether this is the first
-// change of a step. Callers hold Feeder.mu.
+// applyChange records the new state of a path and, if it differs, adds the change to the next step.
+// It reports whether this is the step's first change. The caller must hold Feeder.mu.
 func (s *stream) applyChange(cs *classTable, c *tiers.Change, is znodeSum) (first bool) {
 	was := s.znodes[c.Path]
 	if was == is {
@@ -159,8 +164,8 @@ func (s *stream) applyChange(cs *classTable, c *tiers.Change, is znodeSum) (firs
 	return first
 }
 
-// tell gives the readers a step: what was put together, or that nothing has changed. Callers hold
-// Feeder.mu.
+// publish makes the assembled step available to readers, or an empty step if nothing has changed.
+// The caller must hold Feeder.mu.
 func (s *stream) publish(at uint64, end checkpoint) {
 	st := s.next
 	if s.next = nil; st == nil {
@@ -188,7 +193,8 @@ func (s *stream) publish(at uint64, end checkpoint) {
 	s.more = make(chan struct{})
 }
 
-// end ends the stream, once. Callers hold Feeder.mu.
+// end terminates the stream with the error why, unless it has already ended. The caller must hold
+// Feeder.mu.
 func (s *stream) end(why error) {
 	s.mu.Lock()
 	if s.err == nil {
@@ -202,15 +208,15 @@ func (s *stream) end(why error) {
 	}
 }
 
-// over returns why the stream has ended; nil: it has not.
+// endErr returns the error that terminated the stream, or nil if it is still active.
 func (s *stream) endErr() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.err
 }
 
-// after returns the step of that number. lost: it is not kept any more. Neither: it is yet to come,
-// and more is closed then.
+// after returns step number n. lost is true if that step has been evicted. If the step has not been
+// published yet, st is nil and more is closed when there is a new step.
 func (s *stream) after(n uint64) (st *step, lost bool, more <-chan struct{}, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -225,7 +231,7 @@ func (s *stream) after(n uint64) (st *step, lost bool, more <-chan struct{}, err
 	return st, lost, s.more, err
 }
 
-// latest is the number of the step that comes next.
+// latest returns the number of the next step to be published.
 func (s *stream) latest() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

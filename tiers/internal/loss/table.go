@@ -14,8 +14,8 @@ const (
 	// MaxEntries and maxBytes limit a Table. The oldest losses are evicted first.
 	MaxEntries = 1 << 15
 	maxBytes   = 16 << 20
-	// window is how far a parent's losses reach back from its latest one. It exceeds the time for
-	// which discovery retains instances beside live ones.
+	// window is how long before its latest loss a parent's earlier losses are retained. It exceeds
+	// the time for which discovery retains lost instances while others are live.
 	window = 11 * time.Minute
 )
 
@@ -29,7 +29,7 @@ type Table struct {
 
 type parent struct {
 	path    string
-	acl     *access.List // as of the latest loss
+	acl     *access.List // the parent's ACL at the time of its latest loss
 	entries []*entry     // oldest first; never empty
 	byName  map[string]*entry
 }
@@ -83,7 +83,8 @@ func (t *Table) Created(path string, siblings int) {
 	}
 }
 
-// Deleted records that a client removed path. This explains its absence and that of its children.
+// Deleted records that a client deleted path. Neither path nor its children count as lost
+// afterwards.
 func (t *Table) Deleted(path string) {
 	t.Created(path, 0)
 	for p := t.parents[path]; p != nil && len(p.entries) > 0; {

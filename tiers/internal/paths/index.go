@@ -1,27 +1,27 @@
-// Package paths looks up what is stored for a path, and for those above it.
+// Package paths provides a trie that looks up the values stored for a znode path and its ancestors.
 package paths
 
 import "strings"
 
-// Index stores values by path. Lookups walk down from the root, one component at a time, only as
-// far as there are values, so they cost at most what the path is long. The zero Index is empty.
-// Callers synchronize.
+// Index maps znode paths to values. A lookup descends from the root one component at a time and
+// stops when no values remain below, so its cost is at most linear in the path's length. The zero
+// Index is empty. It is not safe for concurrent use.
 type Index[V any] struct {
 	root node[V]
 	size int
 }
 
-// node is one component. It exists while it, or a node below it, has a value.
+// node is one path component in the trie. It exists only while it or a descendant has a value.
 type node[V any] struct {
 	value V
 	set   bool
 	below map[string]*node[V]
 }
 
-// Len returns how many paths have a value.
+// Len returns the number of paths that have a value.
 func (x *Index[V]) Len() int { return x.size }
 
-// Set stores v for a path that begins with a slash.
+// Set stores v for path, which must begin with a slash.
 func (x *Index[V]) Set(path string, v V) {
 	n := &x.root
 	for rest, more := begin(path); more; {
@@ -45,7 +45,7 @@ func (x *Index[V]) Set(path string, v V) {
 
 // Remove removes the path's value, if it has one.
 func (x *Index[V]) Remove(path string) {
-	n, top, cut := &x.root, &x.root, "" // below top, the name cut leads to nothing but n
+	n, top, cut := &x.root, &x.root, "" // top.below[cut] is the branch that leads only to n
 	for rest, more := begin(path); more; {
 		var name string
 		name, rest, more = strings.Cut(rest, "/")
@@ -67,14 +67,14 @@ func (x *Index[V]) Remove(path string) {
 	}
 }
 
-// Above returns a cursor over the values of path, which begins with a slash, and of the paths above
-// it.
+// Above returns a cursor over the values of path and its ancestors, starting at the root. path must
+// begin with a slash.
 func (x *Index[V]) Above(path string) Cursor[V] {
 	rest, more := begin(path)
 	return Cursor[V]{&x.root, rest, more}
 }
 
-// Nearest returns the value of path, or else that of the nearest path above it.
+// Nearest returns the value of path or of its nearest ancestor that has one.
 func (x *Index[V]) Nearest(path string) (v V, ok bool) {
 	c := x.Above(path)
 	for next, more := c.Next(); more; next, more = c.Next() {
@@ -83,7 +83,8 @@ func (x *Index[V]) Nearest(path string) (v V, ok bool) {
 	return v, ok
 }
 
-// Cursor goes down from the root. The index must not change meanwhile.
+// Cursor iterates over the values along a path, from the root downward. The index must not be
+// modified while a cursor is in use.
 type Cursor[V any] struct {
 	at   *node[V]
 	rest string

@@ -2,9 +2,9 @@ package watch
 
 import "github.com/strata-coord/strata/tiers"
 
-// EachData calls f with every watch that sees changes of a znode's data, once for each watcher and
-// path, in no order. ZooKeeper's words wchs, wchc and wchp list these. f runs under the hub's lock:
-// it must be quick, and must not call the hub.
+// EachData calls f once for each watcher and path with a watch that fires on data changes, in no
+// particular order. ZooKeeper's commands wchs, wchc and wchp list these watches. f runs under the
+// hub's lock, so it must return quickly and must not call the hub.
 func (h *Hub) EachData(f func(w tiers.Watcher, path string)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -17,7 +17,7 @@ func (h *Hub) EachData(f func(w tiers.Watcher, path string)) {
 	}
 }
 
-// Each is like EachData, for all watches.
+// Each is like EachData but also includes child watches.
 func (h *Hub) Each(f func(w tiers.Watcher, path string)) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -1,4 +1,4 @@
-// Package watch keeps the watches on one tree, and tells their watchers of changes.
+// Package watch stores the watches on a tree and delivers change events to their watchers.
 package watch
 
 import (
@@ -9,28 +9,28 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/paths"
 )
 
-// Hub has the watches on one tree at one member. Its methods may be called concurrently. If a tree
-// calls Fire under its lock for writes, and Add under its lock for reads, a watch is armed
-// atomically with a read.
+// Hub is the registry of the watches on one member's tree. It is safe for concurrent use. If the
+// tree calls Fire under its write lock and Add under its read lock, each watch is registered
+// atomically with its read.
 //
-// A watch is a (path, scope, watcher); arming it twice is the same as once. As in ZooKeeper 3.9,
-// the scopes of a watcher on a path are independent: a one-shot watch never removes a persistent
-// one. Watchers are map keys, usually pointers.
+// A watch is identified by its path, scope and watcher, and registering it twice has no further
+// effect. As in ZooKeeper 3.9, a watcher's scopes on a path are independent: firing a one-shot
+// watch never removes a persistent one. Watchers must be comparable, and are usually pointers.
 type Hub struct {
 	mu     sync.Mutex
 	byPath map[string]*watchedPath  // guarded by mu
 	owners map[tiers.Watcher]*owner // guarded by mu
-	// roots are the places with recursive watches, which also see changes below them. Guarded by
-	// mu.
+	// roots indexes the paths that have recursive watches, which also fire for changes to
+	// descendants. It is guarded by mu.
 	roots   paths.Index[*watchedPath]
 	watches int    // guarded by mu
-	fires   uint64 // numbers the events; see owner.told. Guarded by mu
+	fires   uint64 // counts events; see owner.lastEvent; guarded by mu
 	survey  survey // guarded by mu
-	// spare is an empty list that the next Fire reuses. Guarded by mu.
+	// spare is an empty slice that the next Fire reuses. It is guarded by mu.
 	spare []tiers.Watcher
 }
 
-// keptSpare is the longest list that is kept between two events.
+// maxSpare is the largest capacity of a watcher slice that is reused between events.
 const maxSpare = 1 << 17
 
 // New returns an empty hub.
@@ -38,7 +38,7 @@ func New() *Hub {
 	return &Hub{byPath: make(map[string]*watchedPath), owners: make(map[tiers.Watcher]*owner)}
 }
 
-// Add arms a watch of one scope. ScopeAny and unknown scopes arm nothing.
+// Add registers a watch with one scope. It ignores ScopeAny and unknown scopes.
 func (h *Hub) Add(path string, s tiers.Scope, w tiers.Watcher) {
 	add := scopesOf(s)
 	if add == 0 || add == all {
@@ -64,14 +64,15 @@ func (h *Hub) Add(path string, s tiers.Scope, w tiers.Watcher) {
 	h.survey.record(path, add)
 }
 
-// Has reports whether w has a watch of that scope (ScopeAny: any) on exactly that path.
+// Has reports whether w has a watch with scope s on exactly this path. ScopeAny matches every
+// scope.
 func (h *Hub) Has(path string, s tiers.Scope, w tiers.Watcher) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.scopesOn(path, w)&scopesOf(s) != 0
 }
 
-// on returns the scopes that w has on exactly that path. Callers hold mu.
+// scopesOn returns the scopes that w has on exactly this path. The caller must hold h.mu.
 func (h *Hub) scopesOn(path string, w tiers.Watcher) scopes {
 	if x := h.owners[w].find(path); x != nil {
 		return x.has
@@ -79,9 +80,9 @@ func (h *Hub) scopesOn(path string, w tiers.Watcher) scopes {
 	return 0
 }
 
-// Remove removes w's watches of that scope (ScopeAny: any) on exactly that path, and reports
-// whether there were any. An empty path with ScopeAny removes all watches of w. An event that is
-// fired at the same time may still reach w.
+// Remove removes the watches of w with scope s on exactly this path, and reports whether there were
+// any. ScopeAny matches every scope, and with an empty path it removes all watches of w. An event
+// that is fired concurrently may still reach w.
 func (h *Hub) Remove(path string, s tiers.Scope, w tiers.Watcher) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -109,9 +110,9 @@ func (h *Hub) Remove(path string, s tiers.Scope, w tiers.Watcher) bool {
 	return true
 }
 
-// Fire tells every watcher with a matching watch of the change, each once. It removes the one-shot
-// watches that match; a deletion removes the data and the child watch of the znode. Watchers are
-// called in no particular order, without locks of the hub. Calls of Fire must not overlap.
+// Fire delivers ev once to each watcher with a matching watch, and removes the matching one-shot
+// watches. A deletion removes both the data watch and the child watch of the znode. Watchers are
+// called in no particular order and without the hub's lock. Calls to Fire must not be concurrent.
 func (h *Hub) Fire(ev tiers.Event) {
 	to := h.match(ev)
 	for _, w := range to {
@@ -120,13 +121,13 @@ func (h *Hub) Fire(ev tiers.Event) {
 	if cap(to) < 2 || cap(to) > maxSpare {
 		return
 	}
-	clear(to) // not to keep watchers that are gone
+	clear(to) // do not keep removed watchers alive
 	h.mu.Lock()
 	h.spare = to[:0]
 	h.mu.Unlock()
 }
 
-// match returns the watchers of an event, and removes their one-shot watches.
+// match returns the watchers that must receive ev, and removes their matching one-shot watches.
 func (h *Hub) match(ev tiers.Event) []tiers.Watcher {
 	oneShot, matching := matched(ev.Type)
 	h.mu.Lock()
@@ -145,10 +146,10 @@ func (h *Hub) match(ev tiers.Event) []tiers.Watcher {
 	return to
 }
 
-// here appends the watchers with a matching watch on the event's own path, and removes the one-shot
-// scopes. Callers hold mu.
+// matchExact appends the watchers with a matching watch on the event's own path, and removes their
+// one-shot scopes. The caller must hold h.mu.
 func (h *Hub) matchExact(to []tiers.Watcher, p *watchedPath, matching, oneShot scopes) []tiers.Watcher {
-	n := 0 // how many stay
+	n := 0 // number of watches that remain
 	for i, x := range p.watches {
 		if x.has&matching != 0 {
 			x.owner.lastEvent = h.fires
@@ -175,8 +176,9 @@ func (h *Hub) matchExact(to []tiers.Watcher, p *watchedPath, matching, oneShot s
 	return to
 }
 
-// above appends the watchers with a recursive watch at or above path. It leaves out those that are
-// told already: a watcher gets one event, however many of its watches match. Callers hold mu.
+// matchRecursive appends the watchers with a recursive watch on path or an ancestor. It skips
+// watchers that have already matched, because a watcher receives each event only once. The caller
+// must hold h.mu.
 func (h *Hub) matchRecursive(to []tiers.Watcher, path string) []tiers.Watcher {
 	up := h.roots.Above(path)
 	for p, ok := up.Next(); ok; p, ok = up.Next() {
@@ -191,14 +193,14 @@ func (h *Hub) matchRecursive(to []tiers.Watcher, path string) []tiers.Watcher {
 	return to
 }
 
-// Stats counts watchers, watched paths and watches.
+// Stats returns the numbers of watchers, watched paths and watches.
 func (h *Hub) Stats() (watchers, paths, watches int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.owners), len(h.byPath), h.watches
 }
 
-// Of counts the watches of w.
+// Of returns the number of watches that w has.
 func (h *Hub) Of(w tiers.Watcher) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -208,7 +210,8 @@ func (h *Hub) Of(w tiers.Watcher) int {
 	return 0
 }
 
-// reuse moves to into the memory of an earlier list if more watchers follow. Callers hold mu.
+// reuse moves the slice to into the spare buffer if that avoids an allocation when more watchers
+// are appended. The caller must hold h.mu.
 func (h *Hub) reuse(to []tiers.Watcher, more int) []tiers.Watcher {
 	if more < 2 || len(to)+more <= cap(to) || cap(h.spare) <= cap(to) {
 		return to
@@ -218,14 +221,15 @@ func (h *Hub) reuse(to []tiers.Watcher, more int) []tiers.Watcher {
 	return to
 }
 
-// set replaces the scopes of x, and updates all that depends on them. Callers hold mu.
+// set replaces the scopes of x and updates the counters and the index of recursive watches. The
+// caller must hold h.mu.
 func (h *Hub) set(x *watch, to scopes) {
 	more := to.len() - x.has.len()
 	h.watches += more
 	x.owner.watches += more
 	was, is := x.has&recursive != 0, to&recursive != 0
 	x.has = to
-	if p := x.at; was != is && strings.HasPrefix(p.path, "/") { // else nothing is below it
+	if p := x.at; was != is && strings.HasPrefix(p.path, "/") { // other paths have no descendants
 		if p.setRecursive(x, is); p.recursive == 0 {
 			h.roots.Remove(p.path)
 		} else if is && p.recursive == 1 {
@@ -234,29 +238,29 @@ func (h *Hub) set(x *watch, to scopes) {
 	}
 }
 
-// clear removes x from its place. Callers hold mu.
+// clear removes x from the list of its watched path. The caller must hold h.mu.
 func (h *Hub) clear(x *watch) {
 	if x.at.remove(x); len(x.at.watches) == 0 {
 		delete(h.byPath, x.at.path)
 	}
 }
 
-// disown removes x from its owner. Callers hold mu.
+// disown removes x from the list of its watcher. The caller must hold h.mu.
 func (h *Hub) disown(x *watch) {
 	if x.owner.remove(x); x.owner.n == 0 {
 		delete(h.owners, x.owner.watcher)
 	}
 }
 
-// Any reports whether there are watches.
+// Any reports whether the hub has any watches.
 func (h *Hub) Any() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.watches > 0
 }
 
-// Below reports whether there are watches at path or below it. It takes as long as there are
-// watched paths.
+// Below reports whether there is a watch on path or any descendant. It takes time proportional to
+// the number of watched paths.
 func (h *Hub) Below(path string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -2,39 +2,42 @@ package watch
 
 import "github.com/strata-coord/strata/tiers"
 
-// watch is what one watcher has on one path. It is in two lists: its place's and its owner's.
-// Hub.mu guards it.
+// watch holds the scopes that one watcher has on one path. It is linked into the lists of both its
+// watchedPath and its owner, and is guarded by Hub.mu.
 type watch struct {
 	owner *owner
-	at    *watchedPath // nil: it is in no list
-	index int          // in at.watches
+	at    *watchedPath // nil if the watch is unused
+	index int          // position in at.watches
 	has   scopes
-	// The other watches of the same watcher.
+	// next and prev link the watches of the same watcher.
 	next, prev *watch
 }
 
-// place is a watched path. It exists while it has watches. Hub.mu guards it.
+// watchedPath holds the watches on one path, and exists only while there are any. It is guarded by
+// Hub.mu.
 type watchedPath struct {
 	path      string
-	watches   []*watch // recursive ones first
-	recursive int      // how many are recursive
+	watches   []*watch // recursive watches come first
+	recursive int      // number of recursive watches
 }
 
-// wide is the number of watches from which an owner uses a map.
+// mapThreshold is the number of watched paths at which an owner starts to index its watches with a
+// map.
 const mapThreshold = 8
 
-// owner has the watches of one watcher. It exists while there are any. Hub.mu guards it.
+// owner holds the watches of one watcher, and exists only while there are any. It is guarded by
+// Hub.mu.
 type owner struct {
-	one       watch // memory for a first watch: most watchers have no other
+	one       watch // storage for the first watch; most watchers have only one
 	watcher   tiers.Watcher
-	lastEvent uint64 // the last event that it got; see Hub.fires
+	lastEvent uint64 // number of the last event that it matched; see Hub.fires
 	first     *watch
-	n         int               // of the paths
-	watches   int               // one for each scope on a path
-	byPath    map[string]*watch // nil while there are few
+	n         int               // number of watched paths
+	watches   int               // number of watches, counting each scope separately
+	byPath    map[string]*watch // nil until there are mapThreshold paths
 }
 
-// find returns the watch on path; nil: there is none. o may be nil.
+// find returns the owner's watch on path, or nil if there is none. o may be nil.
 func (o *owner) find(path string) *watch {
 	if o == nil {
 		return nil
@@ -50,7 +53,7 @@ func (o *owner) find(path string) *watch {
 	return nil
 }
 
-// add creates a watch on p, where o has none.
+// add creates a watch on p, on which o must not have one yet.
 func (o *owner) add(p *watchedPath) *watch {
 	x := &o.one
 	if x.at != nil {
@@ -91,14 +94,14 @@ func (o *owner) remove(x *watch) {
 	x.at = nil
 }
 
-// remove removes x in constant time. x must not be recursive any more.
+// remove removes x from the path's watches in constant time. x must no longer be recursive.
 func (p *watchedPath) remove(x *watch) {
 	p.swap(x.index, len(p.watches)-1)
 	p.watches[len(p.watches)-1] = nil
 	p.watches = p.watches[:len(p.watches)-1]
 }
 
-// lead moves x into the recursive part of the list, or out of it.
+// setRecursive moves x into or out of the recursive prefix of p.watches.
 func (p *watchedPath) setRecursive(x *watch, recursive bool) {
 	if recursive {
 		p.swap(x.index, p.recursive)

@@ -6,7 +6,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// scopes are the scopes that a watcher has on a path, one bit each.
+// scopes is a bit set of the watch scopes that a watcher has on a path.
 type scopes uint8
 
 const (
@@ -19,7 +19,7 @@ const (
 
 func (s scopes) len() int { return bits.OnesCount8(uint8(s)) }
 
-// scopesOf returns the scopes that s stands for; none for an unknown one.
+// scopesOf converts s to a bit set, which is empty for an unknown scope.
 func scopesOf(s tiers.Scope) scopes {
 	switch s {
 	case tiers.ScopeAny:
@@ -30,9 +30,9 @@ func scopesOf(s tiers.Scope) scopes {
 	return 0
 }
 
-// matched returns the scopes that see an event on exactly their path (zk-protocol 7.2), and those
-// of them that it ends. A child watch sees the deletion of its znode; a recursive one never sees
-// NodeChildrenChanged.
+// matched returns the scopes that fire for an event of type t on their own path (zk-protocol 7.2),
+// and the one-shot scopes among them. A child watch fires when its znode is deleted, and a
+// recursive watch never fires for NodeChildrenChanged.
 func matched(t tiers.EventType) (oneShot, matching scopes) {
 	switch t {
 	case tiers.NodeCreated, tiers.NodeDataChanged:

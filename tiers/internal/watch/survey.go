@@ -1,12 +1,13 @@
 package watch
 
-// Area is a set of watched paths. For those in Below, everything below them is watched too.
+// Area is a set of watched paths. The paths in Below are watched together with all of their
+// descendants.
 type Area struct{ Paths, Below []string }
 
-// Empty reports whether nothing is watched.
+// Empty reports whether the area contains no paths.
 func (a *Area) Empty() bool { return len(a.Paths)+len(a.Below) == 0 }
 
-// survey notes watches that are armed while a caller goes through the watched paths.
+// survey records the watches that are added while a caller processes the result of Hub.Survey.
 type survey struct {
 	on  bool
 	new Area
@@ -22,8 +23,8 @@ func (s *survey) record(path string, has scopes) {
 	}
 }
 
-// Survey returns the watched paths, each once, in no order. From then on, new watches are noted for
-// Surveyed. There can be one survey at a time.
+// Survey returns all watched paths, without duplicates and in no particular order, and starts to
+// record new watches for Surveyed. Only one survey can be active at a time.
 func (h *Hub) Survey() Area {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -39,8 +40,8 @@ func (h *Hub) Survey() Area {
 	return a
 }
 
-// Surveyed returns the paths that were armed since Survey, or since the last call. end ends the
-// survey.
+// Surveyed returns the paths on which watches were added since Survey or the previous call. If end
+// is true, it stops the recording.
 func (h *Hub) Surveyed(end bool) Area {
 	h.mu.Lock()
 	defer h.mu.Unlock()
