@@ -33,7 +33,7 @@ func (t *Tier) Backup(ctx context.Context, w io.Writer, cluster string) (_ Backu
 	}
 	header, err := json.Marshal(&info)
 	if err != nil {
-		return BackupInfo{}, fmt.Errorf("strong: encode a backup's header: %w", err)
+		return BackupInfo{}, fmt.Errorf("strong: encode backup header: %w", err)
 	}
 	kept := &spool{s: t.snapshotter, w: w}
 	defer func() { err = errors.Join(err, kept.end()) }()

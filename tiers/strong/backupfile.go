@@ -30,7 +30,7 @@ const (
 
 // ErrBackup indicates that a backup is truncated, corrupt or in a format that this release cannot
 // read.
-var ErrBackup = errors.New("not a whole backup of Strata")
+var ErrBackup = errors.New("not a valid Strata backup")
 
 // BackupInfo describes a backup.
 type BackupInfo struct {
@@ -71,21 +71,21 @@ func readBackup(r io.Reader) (BackupInfo, *tree.Image, error) {
 	want := sum.sum.Sum(nil)
 	got := make([]byte, sha256.Size)
 	if _, err := io.ReadFull(b, got); err != nil {
-		return BackupInfo{}, nil, fmt.Errorf("%w: it ends too early: %w", ErrBackup, err)
+		return BackupInfo{}, nil, fmt.Errorf("%w: file is truncated: %w", ErrBackup, err)
 	}
 	_, end := b.ReadByte()
 	switch {
 	case !bytes.Equal(got, want):
 		return BackupInfo{}, nil, fmt.Errorf(
-			"%w: its checksum does not match: it was changed or damaged", ErrBackup,
+			"%w: checksum mismatch: the file is corrupt or was modified", ErrBackup,
 		)
 	case end == nil:
-		return BackupInfo{}, nil, fmt.Errorf("%w: something follows its end", ErrBackup)
+		return BackupInfo{}, nil, fmt.Errorf("%w: unexpected data after the checksum", ErrBackup)
 	case !errors.Is(end, io.EOF):
 		return BackupInfo{}, nil, fmt.Errorf("strong: read a backup: %w", end)
 	case im.Zxid() != info.Zxid:
 		return BackupInfo{}, nil, fmt.Errorf(
-			"%w: its header says zxid %v, its tree %v", ErrBackup, info.Zxid, im.Zxid(),
+			"%w: header has zxid %v, but the tree has zxid %v", ErrBackup, info.Zxid, im.Zxid(),
 		)
 	}
 	info.Level, info.Bytes = im.Level(), sum.n+sha256.Size
@@ -101,27 +101,27 @@ func readBackup(r io.Reader) (BackupInfo, *tree.Image, error) {
 func readBackupHeader(r io.Reader) (info BackupInfo, err error) {
 	head := make([]byte, len(backupMagic)+4)
 	if _, err := io.ReadFull(r, head); err != nil {
-		return info, fmt.Errorf("%w: it ends too early: %w", ErrBackup, err)
+		return info, fmt.Errorf("%w: file is truncated: %w", ErrBackup, err)
 	}
 	version := len(backupMagic) - 1
 	size := binary.BigEndian.Uint32(head[version+1:])
 	switch {
 	case string(head[:version]) != backupMagic[:version]:
-		return info, fmt.Errorf("%w: it does not begin like one", ErrBackup)
+		return info, fmt.Errorf("%w: file does not start with the backup signature", ErrBackup)
 	case head[version] != backupMagic[version]:
 		return info, fmt.Errorf(
-			"%w: format %d is not known to this version: was it written by a newer one?", ErrBackup,
+			"%w: unsupported format version %d, possibly from a newer release", ErrBackup,
 			head[version],
 		)
 	case size > maxBackupHeader:
-		return info, fmt.Errorf("%w: a header of %d bytes", ErrBackup, size)
+		return info, fmt.Errorf("%w: header size of %d bytes exceeds the limit", ErrBackup, size)
 	}
 	header := make([]byte, size)
 	if _, err := io.ReadFull(r, header); err != nil {
-		return info, fmt.Errorf("%w: it ends too early: %w", ErrBackup, err)
+		return info, fmt.Errorf("%w: file is truncated: %w", ErrBackup, err)
 	}
 	if err := json.Unmarshal(header, &info); err != nil {
-		return info, fmt.Errorf("%w: its header: %w", ErrBackup, err)
+		return info, fmt.Errorf("%w: invalid header: %w", ErrBackup, err)
 	}
 	return info, nil
 }

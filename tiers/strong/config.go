@@ -127,11 +127,11 @@ type Stores struct {
 func (c *Config) setDefaults() error {
 	switch {
 	case c.Name == "":
-		return errors.New("strong: Config.Name is empty: give the member a name")
+		return errors.New("strong: Config.Name is empty: a member name is required")
 	case c.Port == nil:
 		return errors.New("strong: Config.Port is missing")
 	case c.Dir == "" && c.Stores == nil:
-		return errors.New("strong: Config.Dir is empty: say where the log shall live")
+		return errors.New("strong: Config.Dir is empty: a directory for the Raft log is required")
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
@@ -168,7 +168,7 @@ func (c *Config) setDefaults() error {
 		c.MaxTxn = 4 << 20
 	}
 	if c.MaxTxn > MaxTxnLimit {
-		c.Logger.Warn("MaxTxn is more than the log can hold; its limit counts",
+		c.Logger.Warn("MaxTxn exceeds the maximum log entry size; using the limit instead",
 			"maxTxn", c.MaxTxn, "limit", MaxTxnLimit)
 		c.MaxTxn = MaxTxnLimit
 	}

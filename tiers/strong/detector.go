@@ -43,7 +43,8 @@ const maxProbesInFlight = 64
 
 func newDetector(heartbeat, high time.Duration, now time.Time) *detector {
 	return &detector{
-		interval: heartbeat / 4, minTimeout: heartbeat * 3 / 2, maxTimeout: high, lastAck: now, lastTick: now,
+		interval: heartbeat / 4, minTimeout: heartbeat * 3 / 2, maxTimeout: high,
+		lastAck: now, lastTick: now,
 		windowStart: now,
 	}
 }
@@ -93,9 +94,9 @@ func (d *detector) recordProbe(e, current epoch, sent, now time.Time, leads, dea
 	}
 	switch {
 	case dead:
-		d.reason = "refuses connections"
+		d.reason = "leader refuses connections"
 	case err == nil && !leads:
-		d.reason = "says that it does not lead"
+		d.reason = "leader has stepped down"
 	case err == nil:
 		d.reason = ""
 		if sent.After(d.lastAck) {
@@ -115,13 +116,15 @@ func (d *detector) leaderFailed(now time.Time) (gone bool, why string) {
 	case d.reason != "":
 		return true, d.reason
 	default:
-		why = fmt.Sprint("has been silent for ", silence.Round(time.Millisecond))
+		why = fmt.Sprint("leader has not responded for ", silence.Round(time.Millisecond))
 		return silence > d.timeout(), why
 	}
 }
 
 // timeout returns how long the leader may be unresponsive. The caller must hold d.mu.
-func (d *detector) timeout() time.Duration { return min(max(d.minTimeout, 4*d.maxRTT()), d.maxTimeout) }
+func (d *detector) timeout() time.Duration {
+	return min(max(d.minTimeout, 4*d.maxRTT()), d.maxTimeout)
+}
 
 func (d *detector) maxRTT() time.Duration { return max(d.rtts[0], d.rtts[1]) }
 

@@ -17,11 +17,11 @@ func (e *engine) watchDisk(ctx context.Context) {
 			return
 		case <-e.disk.Spoiled():
 			e.log.Error(
-				"this member has ended its part in the cluster", "why", e.disk.Damage(),
+				"stopping Raft: this member cannot read its data", "why", e.disk.Damage(),
 				"dir", e.cfg.Dir,
 			)
 			if err := e.raft.Shutdown().Error(); err != nil {
-				e.log.Warn("raft did not end well", "err", err)
+				e.log.Warn("Raft shutdown failed", "err", err)
 			}
 			return
 		case <-tick.C:
@@ -31,11 +31,11 @@ func (e *engine) watchDisk(ctx context.Context) {
 		case err != nil && since.IsZero():
 			since = time.Now()
 			e.log.Error(
-				"the disk is in trouble: this member does not lead until that is over", "why", err,
+				"disk is unhealthy; this member will not lead until it recovers", "why", err,
 				"dir", e.cfg.Dir,
 			)
 		case err == nil && !since.IsZero():
-			e.log.Info("the disk is back", "after", time.Since(since).Round(time.Millisecond))
+			e.log.Info("disk has recovered", "after", time.Since(since).Round(time.Millisecond))
 			since = time.Time{}
 		}
 	}

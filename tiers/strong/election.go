@@ -116,7 +116,8 @@ func (el *elections) run(ctx context.Context) {
 			defer busy.Store(false)
 			elected, err := el.runPreVote(ctx, others, why)
 			if err != nil {
-				el.log.Debug("no election", "leader", el.epoch().leader, "why", why, "err", err)
+				el.log.Debug("pre-vote did not start an election",
+					"leader", el.epoch().leader, "why", why, "err", err)
 			}
 			select {
 			case outcome <- elected:
@@ -272,11 +273,11 @@ func (el *elections) runPreVote(
 			case a.err != nil:
 				last = fmt.Errorf("%s: %w", a.from, a.err)
 			case a.Term > mine.Term:
-				return false, fmt.Errorf("%s is in term %d already", a.from, a.Term)
+				return false, fmt.Errorf("%s is already in term %d", a.from, a.Term)
 			case a.Campaigns && e.leader == "":
-				return true, fmt.Errorf("%s campaigns already", a.from)
+				return true, fmt.Errorf("%s is already a candidate", a.from)
 			case !a.Gone && !a.Campaigns:
-				last = fmt.Errorf("%s hears the leader", a.from)
+				last = fmt.Errorf("%s can still reach the leader", a.from)
 			default:
 				// A candidate counts as agreeing. Its own campaign may be stuck, because Raft
 				// rejects its pre-votes on members whose Raft timer has not fired yet, such as this
@@ -290,7 +291,7 @@ func (el *elections) runPreVote(
 			}
 		case <-late.C:
 			asked = 0
-			last = errors.New("the others do not answer")
+			last = errors.New("timed out waiting for the other voters")
 		case <-ctx.Done():
 			return false, context.Cause(ctx)
 		}
@@ -300,11 +301,12 @@ func (el *elections) runPreVote(
 	}
 	if have < need {
 		return false, fmt.Errorf(
-			"%d of %d voters agree, %d are needed: %w", have, len(others)+1, need, last,
+			"%d of %d voters consider the leader failed, but a quorum is %d: %w",
+			have, len(others)+1, need, last,
 		)
 	}
 	el.log.Info(
-		"calls for an election", "leader", e.leader, "term", e.term, "why", why, "agree", have,
+		"starting a leader election", "leader", e.leader, "term", e.term, "why", why, "agree", have,
 		"voters", len(others)+1, "candidate", who,
 	)
 	if who == el.cfg.Name {
@@ -357,10 +359,10 @@ func (el *elections) handlePreVote(ctx context.Context, _ []byte) ([]byte, error
 // handleCampaign starts a campaign because another member's pre-vote chose this member.
 func (el *elections) handleCampaign(ctx context.Context, body []byte) ([]byte, error) {
 	if len(body) < 8 {
-		return nil, errors.New("malformed call to campaign")
+		return nil, errors.New("malformed campaign request")
 	}
 	if _, self := el.voters(); !self {
-		return nil, errors.New("no voter")
+		return nil, errors.New("cannot campaign: this member is not a voter")
 	}
 	if err := el.disk.Unfit(); err != nil {
 		return nil, err

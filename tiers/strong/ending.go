@@ -55,7 +55,8 @@ func (en *sessionCleaner) run(ctx context.Context) {
 			}
 			n, err := en.reaper.propose(ctx, due)
 			en.log.Debug(
-				"deleted ephemerals of an ended session", "session", id, "left", len(due)-n,
+				"deleted leftover ephemeral znodes of an ended session",
+				"session", id, "left", len(due)-n,
 				"err", err,
 			)
 			if err != nil {
@@ -110,7 +111,8 @@ func (en *sessionCleaner) close(ctx context.Context, txn tiers.Txn) *tiers.Pendi
 		err := en.deleteMost(ctx, txn.Session)
 		if err != nil {
 			en.log.Debug(
-				"the ephemerals of a session are left to its end", "session", txn.Session,
+				"failed to delete ephemeral znodes before closing their session",
+				"session", txn.Session,
 				"err", err,
 			)
 		}
@@ -127,7 +129,8 @@ func (en *sessionCleaner) deleteMost(ctx context.Context, id tiers.SessionID) (e
 		if len(paths) <= maxEphemeralsPerClose {
 			return nil
 		}
-		for some := range slices.Chunk(paths[:len(paths)-maxEphemeralsPerClose], maxEphemeralsPerClose) {
+		excess := paths[:len(paths)-maxEphemeralsPerClose]
+		for some := range slices.Chunk(excess, maxEphemeralsPerClose) {
 			txn := tiers.Txn{Session: id, Caller: []tiers.Identity{{Scheme: "super"}}}
 			for _, path := range some {
 				txn.Ops = append(

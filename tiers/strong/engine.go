@@ -172,7 +172,8 @@ func (e *engine) awaitFor(f raft.Future, longer time.Duration) error {
 		}
 	case <-limit.C:
 		return fmt.Errorf(
-			"strong: raft does not answer: %w", &tiers.UnknownOutcomeError{Cause: e.unavailable()},
+			"strong: timed out waiting for Raft: %w",
+			&tiers.UnknownOutcomeError{Cause: e.unavailable()},
 		)
 	}
 }
@@ -201,7 +202,7 @@ func (e *engine) reload(change func(*raft.ReloadableConfig)) {
 	rc := e.raft.ReloadableConfig()
 	change(&rc)
 	if err := e.raft.ReloadConfig(rc); err != nil {
-		e.log.Warn("raft keeps its configuration", "err", err)
+		e.log.Warn("failed to update Raft's runtime settings", "err", err)
 	}
 }
 
@@ -236,7 +237,8 @@ func (e *engine) unavailable() error {
 	switch leader := e.epoch().leader; {
 	case e.removed.Load():
 		return fmt.Errorf(
-			"%w: this member was removed from the cluster: ask another one", tiers.ErrUnavailable,
+			"%w: this member was removed from the cluster; use another member",
+			tiers.ErrUnavailable,
 		)
 	case len(voters) == 0 && !self:
 		return fmt.Errorf("%w: this member does not belong to a cluster yet", tiers.ErrUnavailable)
@@ -244,16 +246,16 @@ func (e *engine) unavailable() error {
 		return fmt.Errorf("%w: %w", tiers.ErrUnavailable, e.disk.Damage())
 	case diskTrouble(e.disk) != nil:
 		return fmt.Errorf(
-			"%w: the disk of this member is in trouble: %w: ask another one", tiers.ErrUnavailable,
+			"%w: this member's disk is unhealthy: %w; use another member", tiers.ErrUnavailable,
 			diskTrouble(e.disk),
 		)
 	case leader == "":
 		return fmt.Errorf(
-			"%w: no leader: a majority of the %d voters must reach each other",
+			"%w: no leader: a majority of the %d voters must be reachable",
 			tiers.ErrUnavailable, len(voters)+boolInt(self),
 		)
 	default:
-		return fmt.Errorf("%w: leader %s does not answer", tiers.ErrUnavailable, leader)
+		return fmt.Errorf("%w: leader %s is not responding", tiers.ErrUnavailable, leader)
 	}
 }
 

@@ -68,7 +68,7 @@ func (x *expiry) expireBatch(ctx context.Context) (more bool) {
 	}
 	if err := x.confirm(ctx, due); err != nil {
 		x.log.Warn(
-			"sessions are silent, but none is expired: too few voters say what they have heard",
+			"cannot expire timed-out sessions: no quorum confirmed their last heartbeats",
 			"sessions", len(due), "err", err,
 		)
 		return false
@@ -80,7 +80,7 @@ func (x *expiry) expireBatch(ctx context.Context) (more bool) {
 		}
 		xs = append(xs, tree.Expiry{Session: info.ID, Since: info.Since})
 		x.log.Info(
-			"expires a session", "session", info.ID, "timeout", info.Timeout,
+			"expiring session", "session", info.ID, "timeout", info.Timeout,
 			"ephemerals", info.Ephemerals,
 			"silent", time.Since(x.times.lastSeen(info.ID)).Round(time.Millisecond),
 		)
@@ -96,7 +96,7 @@ func (x *expiry) expireBatch(ctx context.Context) (more bool) {
 		x.times.resolveExpiry(xs, x.raft.CurrentTerm())
 	}
 	if err != nil {
-		x.log.Debug("expiry was not committed", "err", err)
+		x.log.Debug("session expiry was not committed", "err", err)
 	}
 	return more && err == nil
 }
@@ -199,7 +199,7 @@ func (x *expiry) queryVoters(ctx context.Context, of []tree.SessionInfo) error {
 		}
 	}
 	if h.n < h.need {
-		return fmt.Errorf("%w: %d of %d voters answered, %d are needed", errNoLeader, h.n,
+		return fmt.Errorf("%w: %d of %d voters responded, but a quorum is %d", errNoLeader, h.n,
 			len(voters)+boolInt(self), h.need)
 	}
 	for i := range of {
@@ -216,7 +216,8 @@ func (x *expiry) addReply(h *lastSeenTally, from *reply, term uint64) bool {
 		return false
 	}
 	if err := wire.Unmarshal(from.body, &r); err != nil || len(r.Ages) != len(h.sessions) {
-		x.log.Error("malformed answer about sessions", "from", from.from, "err", err)
+		x.log.Error("malformed response to a session heartbeat query",
+			"from", from.from, "err", err)
 		return false
 	}
 	if r.Term != term {
@@ -240,7 +241,7 @@ func (x *expiry) handleLastSeen(body []byte) ([]byte, error) {
 	}
 	b, err := wire.Marshal(&r)
 	if err != nil {
-		return nil, fmt.Errorf("strong: encode what was heard: %w", err)
+		return nil, fmt.Errorf("strong: encode session heartbeat times: %w", err)
 	}
 	return b, nil
 }

@@ -106,12 +106,12 @@ func (f *fsm) applyDecoded(l *raft.Log, d decoded) {
 		return
 	case errors.Is(d.err, tree.ErrVersion):
 		why := fmt.Errorf(
-			"entry %d of the log is of a newer version than this program: %w", l.Index, d.err,
+			"log entry %d was written by a newer version of Strata: %w", l.Index, d.err,
 		)
-		f.disk.Spoil(why, "start the version that the others run")
+		f.disk.Spoil(why, "upgrade it to the version that the other members run")
 		return
 	case d.err != nil:
-		why := fmt.Errorf("%w: entry %d of the log: %w", ErrCorrupt, l.Index, d.err)
+		why := fmt.Errorf("%w: log entry %d: %w", ErrCorrupt, l.Index, d.err)
 		f.disk.Spoil(why, disk.StartEmpty)
 		return
 	}

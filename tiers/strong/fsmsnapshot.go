@@ -21,7 +21,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	}
 	if f.tree.Staging() {
 		return nil, errors.New(
-			"strong: no snapshot is taken while a backup is being restored: later",
+			"strong: cannot take a snapshot while a backup is being restored",
 		)
 	}
 	if err := f.snapshotter.checkSpace(); err != nil {
@@ -47,7 +47,9 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 	disk.Own(sink)
 	// Buffer the output, because each write to the sink is handed to another goroutine (see
 	// disk.Disk.Do), which is slow under load.
-	b := &growingBuffer{w: &pacedWriter{w: spaceGuardWriter{sink, s.t.snapshotter.space}, hurry: s.t.disk.Closing()}}
+	b := &growingBuffer{w: &pacedWriter{
+		w: spaceGuardWriter{sink, s.t.snapshotter.space}, hurry: s.t.disk.Closing(),
+	}}
 	_, err := s.s.WriteTo(b)
 	if err == nil {
 		err = b.flush()
@@ -121,9 +123,9 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	case <-f.started:
 		if n := f.installed.Add(1); n > 1 {
 			f.log.Error(
-				"the leader sends one snapshot after the other, and no entry follows: compare "+
-					"the logs of both members, and start this one with an empty directory if it "+
-					"goes on",
+				"received repeated snapshots from the leader without progress; check "+
+					"the logs of both members, and restart this one with an empty data "+
+					"directory if the problem persists",
 				"snapshots",
 				n,
 			)
@@ -165,7 +167,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 				p.Complete(
 					tiers.Receipt{},
 					p.Unknown(
-						errors.New("the answer was lost when this member caught up by a snapshot"),
+						errors.New("the result was lost when this member installed a snapshot"),
 					),
 				)
 			}

@@ -24,13 +24,13 @@ const slowEntry = time.Second
 func HangsOf(t *Tier) (list []Hang) {
 	if entry, since := ApplyingAt(t); since > slowEntry {
 		list = append(list, Hang{
-			fmt.Sprintf("the state machine does not get beyond entry %d of the log", entry), since,
+			fmt.Sprintf("the state machine is stuck at log entry %d", entry), since,
 			"strong.(*fsm).ApplyBatch",
 		})
 	}
 	var disk *DiskError
 	if errors.As(t.DiskErr(), &disk) && disk.Hangs > 0 {
-		list = append(list, Hang{What: "a write to " + disk.What + " hangs", For: disk.Hangs})
+		list = append(list, Hang{What: "a write to " + disk.What + " is stalled", For: disk.Hangs})
 	}
 	return list
 }

@@ -136,7 +136,7 @@ func (h *heartbeats) send(ctx context.Context) {
 	}
 	refused, err := h.renew(ctx, body, own)
 	if err != nil {
-		h.log.Debug("heartbeats not acknowledged by a majority", "sessions", len(lines), "err", err)
+		h.log.Debug("no quorum acknowledged session heartbeats", "sessions", len(lines), "err", err)
 		// Requeue the heartbeats with their original times.
 		h.times.putBack(batch)
 		return
@@ -267,12 +267,13 @@ func (h *heartbeats) renew(
 			return nil, errLeaderChanged
 		case <-timeout.C:
 			return nil, fmt.Errorf(
-				"no leader and majority of one term answered in time: %w",
+				"timed out waiting for the leader and a quorum in the same term: %w",
 				errors.Join(errNoLeader, last),
 			)
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
 	}
-	return nil, fmt.Errorf("no leader and majority of one term: %w", errors.Join(errNoLeader, last))
+	return nil, fmt.Errorf("not acknowledged by a leader and quorum: %w",
+		errors.Join(errNoLeader, last))
 }

@@ -59,7 +59,7 @@ func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 			in.configured(raft.DecodeConfiguration(m.Configuration))
 			return false
 		}
-		in.log.Info("keeps its state: the leader sends a snapshot of what is here",
+		in.log.Info("skipping a snapshot from the leader: this member already has its entries",
 			"index", m.LastLogIndex, "applied", applied)
 		in.transport.Skip(rpc, &raft.InstallSnapshotResponse{
 			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},

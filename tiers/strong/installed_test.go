@@ -67,7 +67,7 @@ func TestAlarmOfSnapshotsWithoutProgress(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		alarms := func() int { return log.count("one snapshot after the other") }
+		alarms := func() int { return log.count("repeated snapshots from the leader") }
 		for i, want := range []int{0, 1, 2} {
 			if restore(); alarms() != want {
 				t.Errorf("%d alarms after %d snapshots in a row", alarms(), i+1)

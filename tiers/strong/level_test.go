@@ -77,7 +77,7 @@ func TestAMemberBehindTheLevelStandsStill(t *testing.T) {
 		}
 		if why := m.tier.disk.Damage().Error(); !strings.Contains(why, "newer version") ||
 			!strings.Contains(
-				why, "start the version that the others run",
+				why, "upgrade it to the version that the other members run",
 			) {
 			t.Error(why)
 		}

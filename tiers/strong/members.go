@@ -43,14 +43,14 @@ func (m *members) recommitConfig() error {
 	term := m.leaderTerm()
 	switch term {
 	case 0:
-		return fmt.Errorf("strong: change the members: %w", raft.ErrNotLeader)
+		return fmt.Errorf("strong: change membership: %w", raft.ErrNotLeader)
 	case m.recommitTerm:
 		return nil
 	}
 	for _, s := range m.configuration().Servers {
 		if string(s.ID) == m.cfg.Name {
 			if err := m.confirm(s); err != nil {
-				return fmt.Errorf("strong: confirm who the members are: %w", err)
+				return fmt.Errorf("strong: recommit the Raft configuration: %w", err)
 			}
 		}
 	}
@@ -65,7 +65,7 @@ func (m *members) retryRecommit(ctx context.Context) {
 		if err == nil || m.leaderTerm() == 0 {
 			return
 		}
-		m.log.Debug("trying again", "err", err)
+		m.log.Debug("failed to recommit the Raft configuration; retrying", "err", err)
 		select {
 		case <-ctx.Done():
 			return
@@ -83,7 +83,8 @@ func (m *members) releaseAddress(s Server) error {
 		}
 		addr := transport.Qualify(string(old.ID), s.Address)
 		if err := m.await(m.raft.AddNonvoter(old.ID, addr, 0, m.cfg.Patience)); err != nil {
-			return fmt.Errorf("strong: reassign %s from %s to %s: %w", s.Address, old.ID, s.Name, err)
+			return fmt.Errorf("strong: reassign %s from %s to %s: %w",
+				s.Address, old.ID, s.Name, err)
 		}
 	}
 	return nil

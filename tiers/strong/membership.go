@@ -15,7 +15,7 @@ import (
 func (t *Tier) Fresh() (bool, error) {
 	has, err := raft.HasExistingState(t.stores.Log, t.stores.Stable, t.stores.Snapshots)
 	if err != nil {
-		return false, fmt.Errorf("strong: look for existing state: %w", err)
+		return false, fmt.Errorf("strong: check for existing Raft state: %w", err)
 	}
 	return !has, nil
 }
@@ -36,7 +36,7 @@ func (t *Tier) Bootstrap(voters []Server) error {
 	}
 	t.Admit()
 	if err := t.await(t.raft.BootstrapCluster(c)); err != nil {
-		return fmt.Errorf("strong: form the cluster of %d voters: %w", len(voters), err)
+		return fmt.Errorf("strong: bootstrap a cluster of %d voters: %w", len(voters), err)
 	}
 	return nil
 }
@@ -77,10 +77,11 @@ func (t *Tier) Add(ctx context.Context, s Server) error {
 		return nil
 	}
 	if err := t.members.awaitCaughtUp(ctx, s.Name); err != nil {
-		return fmt.Errorf("strong: %s has not caught up, so it gets no vote yet: %w", s.Name, err)
+		return fmt.Errorf("strong: cannot promote %s to voter: it has not caught up: %w",
+			s.Name, err)
 	}
 	if err := t.await(t.raft.AddVoter(id, addr, 0, t.cfg.Patience)); err != nil {
-		return fmt.Errorf("strong: give %s its vote: %w", s.Name, err)
+		return fmt.Errorf("strong: promote %s to voter: %w", s.Name, err)
 	}
 	return nil
 }
@@ -112,7 +113,7 @@ func (t *Tier) Demote(name string) error {
 		return err
 	}
 	if err := t.await(t.raft.DemoteVoter(raft.ServerID(name), 0, t.cfg.Patience)); err != nil {
-		return fmt.Errorf("strong: take the vote of %s: %w", name, err)
+		return fmt.Errorf("strong: demote %s to non-voter: %w", name, err)
 	}
 	return nil
 }
@@ -171,7 +172,7 @@ func (t *Tier) HandoverTo(ctx context.Context, voters []string) error {
 	}
 	if best == "" {
 		return errors.New(
-			"strong: no other voter answers, so the leadership stays here until this member stops",
+			"strong: cannot transfer leadership: no other healthy voter is reachable",
 		)
 	}
 	addr, err := t.address(best)
@@ -184,11 +185,11 @@ func (t *Tier) HandoverTo(ctx context.Context, voters []string) error {
 	select {
 	case err = <-moved:
 		if err != nil {
-			return fmt.Errorf("strong: hand the leadership to %s: %w", best, err)
+			return fmt.Errorf("strong: transfer leadership to %s: %w", best, err)
 		}
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("strong: hand the leadership to %s: %w", best, context.Cause(ctx))
+		return fmt.Errorf("strong: transfer leadership to %s: %w", best, context.Cause(ctx))
 	}
 }
 

@@ -134,7 +134,7 @@ func (m *readOnlyMode) run(ctx context.Context) {
 		silent := s.tick(now, m.takeConfirmed() || m.placed.fresh.at.Load() == nil)
 		if silent >= m.cfg.ReadOnlyAfter && m.begin(now.Add(-silent)) {
 			m.log.Warn(
-				"read-only mode begins: no majority could be confirmed", "for",
+				"entering read-only mode: cannot reach a quorum", "for",
 				silent.Round(time.Millisecond), "why", m.unavailable(), "zxid", m.tree.Zxid(),
 			)
 			m.releaseLocal()
@@ -147,7 +147,7 @@ func (m *readOnlyMode) run(ctx context.Context) {
 func (m *readOnlyMode) caughtUp() {
 	if m.readOnly.Load() && m.end() {
 		m.log.Info(
-			"read-only mode ends: a majority is back, and this member has caught up",
+			"leaving read-only mode: quorum restored and this member has caught up",
 			"zxid", m.tree.Zxid(),
 		)
 		m.ended()
@@ -176,7 +176,8 @@ func (m *readOnlyMode) checkLocal(q *tiers.Query) error {
 	case q.Fresh:
 		return &tiers.OpError{Op: "read", Path: q.Path, Err: m.unavailable()}
 	case q.AtLeast > m.tree.Zxid():
-		err := fmt.Errorf("%w: at %v, not %v", m.unavailable(), m.tree.Zxid(), q.AtLeast)
+		err := fmt.Errorf("%w: this member is at zxid %v, need %v",
+			m.unavailable(), m.tree.Zxid(), q.AtLeast)
 		return &tiers.OpError{Op: "read", Path: q.Path, Err: err}
 	}
 	return nil

@@ -168,11 +168,12 @@ func startRaft(t *Tier) (err error) {
 		return err
 	}
 	snapshots, err := disk.NewSnapshots(disk.SnapshotsConfig{
-		Disk: t.disk, Store: t.stores.Snapshots, Log: t.raftLog, Logger: t.log, Running: t.isRunning,
-		Check: t.checkSnapshot,
+		Disk: t.disk, Store: t.stores.Snapshots, Log: t.raftLog, Logger: t.log,
+		Running: t.isRunning,
+		Check:   t.checkSnapshot,
 	})
 	if err != nil {
-		return fmt.Errorf("strong: look at log and snapshots in %s: %w", t.cfg.Dir, err)
+		return fmt.Errorf("strong: read the log and snapshots in %s: %w", t.cfg.Dir, err)
 	}
 	t.recorder = &indexRecorder{engine: t.engine, stable: stable, applied: &t.applied}
 	t.snapshotter = &snapshotter{

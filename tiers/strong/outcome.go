@@ -33,7 +33,7 @@ func (t *Tier) OutcomeOf(
 	if session == 0 || request == 0 {
 		return tiers.Outcome{}, &tiers.OpError{
 			Op:  "outcome",
-			Err: fmt.Errorf("%w: a session and a request are needed", tiers.ErrBadArguments),
+			Err: fmt.Errorf("%w: session and request IDs are required", tiers.ErrBadArguments),
 		}
 	}
 	return t.seals.settle(ctx, settle, func() (tiers.Outcome, []tree.Sealing) {

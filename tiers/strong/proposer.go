@@ -71,7 +71,7 @@ func (p *proposer) run(ctx context.Context) {
 			b, err := encode(e, size)
 			if err != nil { // too large; only a 0.1.0 member forwards such a batch
 				release()
-				p.log.Error("an entry is not written: the log could not be read behind it",
+				p.log.Error("dropping a proposed entry that is too large for the Raft log",
 					"err", err)
 				<-slots
 				p.queue.Landed()
@@ -91,7 +91,7 @@ func (p *proposer) run(ctx context.Context) {
 				case errors.Is(err, raft.ErrLeadershipTransferInProgress):
 					p.failed() // Raft rejects all entries until the transfer ends
 				case err != nil && !errors.Is(err, raft.ErrRaftShutdown):
-					p.log.Debug("an entry was not committed; its members will send it again",
+					p.log.Debug("log entry was not committed; members will resend its writes",
 						"err", err)
 					p.failed()
 				}

@@ -22,7 +22,7 @@ func (e *engine) callPeer(
 	case r := <-replies:
 		return r.body, r.err
 	case <-timeout.C:
-		return nil, fmt.Errorf("%s does not answer", name)
+		return nil, fmt.Errorf("request to member %s timed out", name)
 	case <-moved:
 		return nil, errLeaderChanged
 	case <-ctx.Done():
@@ -67,11 +67,12 @@ func (e *engine) callQuorum(
 					return nil
 				}
 			default:
-				last = fmt.Errorf("%s has moved on to another term", r.from)
+				last = fmt.Errorf("%s is in a different term", r.from)
 			}
 		case <-timeout.C:
 			return fmt.Errorf(
-				"%d of %d voters answered in time, %d are needed", have, len(voters)+boolInt(self),
+				"%d of %d voters responded in time, but a quorum is %d",
+				have, len(voters)+boolInt(self),
 				need,
 			)
 		case <-moved:
@@ -81,7 +82,7 @@ func (e *engine) callQuorum(
 		}
 	}
 	return fmt.Errorf(
-		"%d of %d voters confirmed, %d are needed: %w", have, len(voters)+boolInt(self), need, last,
+		"%d of %d voters confirmed, quorum is %d: %w", have, len(voters)+boolInt(self), need, last,
 	)
 }
 

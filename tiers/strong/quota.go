@@ -33,10 +33,10 @@ func (q *quotaLogger) exceeded(x tree.Excess) {
 		q.excesses = make(map[tree.Excess]time.Time)
 	}
 	q.excesses[key] = now
-	kind, change := "soft", "delete what is not needed, or raise the limit"
+	kind, change := "soft", "delete unneeded znodes or raise the limit"
 	if x.Hard {
 		kind = "hard"
-		change = "start the members with --enforce-quota to have it refused, or raise the limit"
+		change = "start the members with --enforce-quota to reject such writes, or raise the limit"
 	}
 	q.log.Warn(
 		"a quota is exceeded", "path", x.Path, "of", x.What, "used", x.Used, "limit", x.Limit,

@@ -42,6 +42,6 @@ func (r *indexRecorder) record() {
 	}
 	b := binary.BigEndian.AppendUint64(nil, reach)
 	if err := r.stable.Set(storage.ReachKey, b); err != nil {
-		r.log.Warn("could not note how far the log reaches", "err", err)
+		r.log.Warn("failed to save the applied log index", "err", err)
 	}
 }

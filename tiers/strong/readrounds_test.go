@@ -37,8 +37,8 @@ func TestFollowerVouches(t *testing.T) {
 		}
 		for what, b := range map[string][]byte{
 			"an older member, which asks without": nil, "the term alone": body(term, ""),
-			"another term": body(term+1, follower.name),
-			"no voter":     body(term, "x"), "the leader itself": body(term, leader.name),
+			"a different term": body(term+1, follower.name),
+			"no voter":         body(term, "x"), "the leader itself": body(term, leader.name),
 		} {
 			if _, ok := leader.tier.readIndex.confirmByRequest(b); ok {
 				t.Errorf("%s was taken for a majority", what)

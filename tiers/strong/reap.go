@@ -57,7 +57,7 @@ func (r *reaper) reapBatch(ctx context.Context, limit int) (proposed int) {
 	}
 	proposed, err := r.propose(ctx, due[:min(len(due), limit)])
 	if err != nil {
-		r.log.Debug("the deletion of containers and TTL znodes was not committed", "err", err)
+		r.log.Debug("failed to commit the deletion of containers and TTL znodes", "err", err)
 	}
 	return proposed
 }
@@ -75,7 +75,7 @@ func (r *reaper) propose(ctx context.Context, due []tree.Reaping) (proposed int,
 			return proposed, err
 		}
 		r.log.Debug(
-			"deleted containers, TTL znodes and leftovers whose end had come", "candidates", n,
+			"deleted expired container, TTL or ephemeral znodes", "candidates", n,
 		)
 		proposed += n
 		due = due[n:]

@@ -21,7 +21,7 @@ import (
 
 // ErrNoState indicates that a data directory contains no log or snapshot to recover from.
 var ErrNoState = errors.New(
-	"strong: there is no log and no snapshot: this member never belonged to a cluster",
+	"strong: no Raft log or snapshot found: this member never belonged to a cluster",
 )
 
 // Remains describes the cluster state that Recover found in a member's data directory.
@@ -67,7 +67,7 @@ func Recover(dir string, a Alone, dry bool) (_ Remains, zxid tiers.Zxid, err err
 	case errors.Is(err, fs.ErrNotExist):
 		return Remains{}, 0, fmt.Errorf("%w (%w)", ErrNoState, err)
 	case err != nil:
-		return Remains{}, 0, fmt.Errorf("strong: read what is left in %s: %w", dir, err)
+		return Remains{}, 0, fmt.Errorf("strong: read the remaining state in %s: %w", dir, err)
 	}
 	x := &recovery{Remains: Remains{Term: left.Term, Damage: left.Damage}, tree: tree.New()}
 	if err := x.read(left); err != nil {
@@ -93,7 +93,7 @@ func Recover(dir string, a Alone, dry bool) (_ Remains, zxid tiers.Zxid, err err
 		)
 	})
 	if err != nil {
-		return Remains{}, 0, fmt.Errorf("strong: begin a new cluster: %w", err)
+		return Remains{}, 0, fmt.Errorf("strong: initialize a new cluster: %w", err)
 	}
 	return x.Remains, x.tree.Zxid(), nil
 }
@@ -118,7 +118,7 @@ func (x *recovery) read(left *storage.Remains) error {
 	}
 	if len(x.Servers) == 0 {
 		if len(x.Damage) > 0 {
-			return fmt.Errorf("%w: nothing is left to go on from: %s",
+			return fmt.Errorf("%w: no usable state remains: %s",
 				ErrCorrupt, strings.Join(x.Damage, "; "))
 		}
 		return ErrNoState
@@ -143,7 +143,7 @@ func (x *recovery) readSnapshot(left *storage.Remains) error {
 		switch {
 		case errors.Is(err, tree.ErrVersion):
 			return fmt.Errorf(
-				"strong: snapshot %s: %w: use the version that has written it", s.ID, err,
+				"strong: snapshot %s: %w: use the Strata version that wrote it", s.ID, err,
 			)
 		case err != nil:
 			x.Damage = append(x.Damage, fmt.Sprintf("snapshot %s: %v", s.ID, err))
@@ -156,7 +156,7 @@ func (x *recovery) readSnapshot(left *storage.Remains) error {
 	}
 	if first := left.First(); first > 1 {
 		return fmt.Errorf(
-			"%w: there is no snapshot that can be read, and the log begins at entry %d: %s",
+			"%w: no snapshot is readable, and the log starts only at entry %d: %s",
 			ErrCorrupt, first, strings.Join(x.Damage, "; "),
 		)
 	}
@@ -175,7 +175,7 @@ func (x *recovery) readLog(left *storage.Remains) error {
 			e, err = tree.DecodeEntry(l.Data)
 		}
 		if errors.Is(err, tree.ErrChecksum) {
-			x.Damage = append(x.Damage, fmt.Sprintf("entry %d of the log: %v", l.Index, err))
+			x.Damage = append(x.Damage, fmt.Sprintf("log entry %d: %v", l.Index, err))
 			break
 		}
 		x.LastIndex, x.LastTerm = l.Index, l.Term
@@ -190,7 +190,7 @@ func (x *recovery) readLog(left *storage.Remains) error {
 	}
 	if last := left.Last(); last > x.LastIndex {
 		x.Damage = append(x.Damage,
-			fmt.Sprintf("what entries %d to %d had changed is lost", x.LastIndex+1, last))
+			fmt.Sprintf("the changes in log entries %d to %d are lost", x.LastIndex+1, last))
 	}
 	return nil
 }
@@ -254,7 +254,7 @@ func (s *Seed) Plant(dir string, a Alone) (_ Restored, err error) {
 	}
 	defer func() { err = errors.Join(err, stores.Close()) }()
 	if err := writeSingleMemberState(stores, t, a, 1, 1, 1); err != nil {
-		return Restored{}, fmt.Errorf("strong: begin a new cluster: %w", err)
+		return Restored{}, fmt.Errorf("strong: initialize a new cluster: %w", err)
 	}
 	return Restored{Backup: s.Info, Zxid: t.Zxid(), Ended: s.Info.Tree.Sessions}, nil
 }
@@ -264,14 +264,16 @@ func resetCluster(t *tree.Tree, a Alone) error {
 	key := make([]byte, 32)
 	rand.Read(key)
 	if err := t.Rebirth(a.Time.UnixMilli(), key, a.Identity); err != nil {
-		return fmt.Errorf("strong: begin a new cluster: %w", err)
+		return fmt.Errorf("strong: initialize a new cluster: %w", err)
 	}
 	return nil
 }
 
 // writeSingleMemberState initializes the stores of a single-member cluster. It saves term as the
 // current term, and t as a snapshot that ends at the given index and at term last.
-func writeSingleMemberState(s *storage.Stores, t *tree.Tree, a Alone, index, last, term uint64) error {
+func writeSingleMemberState(
+	s *storage.Stores, t *tree.Tree, a Alone, index, last, term uint64,
+) error {
 	if err := s.Stable.SetUint64(disk.CurrentTermKey, term); err != nil {
 		return err
 	}

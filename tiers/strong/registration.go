@@ -86,7 +86,7 @@ func (r *registration) run(ctx context.Context) {
 			cancel()
 		}
 		if err != nil {
-			r.log.Debug("not registered yet", "err", err)
+			r.log.Debug("member registration failed; retrying", "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -102,7 +102,7 @@ func (r *registration) run(ctx context.Context) {
 func (r *registration) seekAdmission(ctx context.Context) {
 	body, err := wire.Marshal(&memberIdentity{Name: r.cfg.Name, Identity: r.cfg.Identity})
 	if err != nil {
-		r.log.Error("could not encode who this member is", "err", err)
+		r.log.Error("could not encode this member's identity", "err", err)
 		return
 	}
 	for !r.admission.open.Load() {
@@ -119,7 +119,7 @@ func (r *registration) seekAdmission(ctx context.Context) {
 			r.admission.open.Store(true)
 			return
 		}
-		r.log.Info("takes no part in the cluster yet", "asked", who, "answer", err)
+		r.log.Info("waiting to be admitted to the cluster", "asked", who, "answer", err)
 		select {
 		case <-ctx.Done():
 			return
@@ -158,7 +158,7 @@ func (r *registration) handle(body []byte) error {
 func (r *registration) handleVerifyIdentity(body []byte) error {
 	var who memberIdentity
 	if err := wire.Unmarshal(body, &who); err != nil {
-		return fmt.Errorf("malformed question about a member: %w", err)
+		return fmt.Errorf("malformed identity verification request: %w", err)
 	}
 	if r.leaderTerm() == 0 {
 		return errNoLeader
@@ -169,7 +169,7 @@ func (r *registration) handleVerifyIdentity(body []byte) error {
 		case m.Name != who.Name || m.Rank == RankRemoved:
 		case m.Identity != who.Identity:
 			return fmt.Errorf(
-				"member %q has another data directory, number %d: it must be taken out first",
+				"member %q exists with a different data directory (number %d); remove it first",
 				who.Name, n,
 			)
 		default:
@@ -177,7 +177,7 @@ func (r *registration) handleVerifyIdentity(body []byte) error {
 		}
 	}
 	if !known {
-		return fmt.Errorf("member %q is not known with that data directory yet", who.Name)
+		return fmt.Errorf("member %q is not yet registered with this data directory", who.Name)
 	}
 	return nil
 }

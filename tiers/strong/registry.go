@@ -41,7 +41,7 @@ func (t *Tier) Enroll(name string, identity [16]byte) error {
 func (t *Tier) SetRank(number uint32, r Rank) error {
 	e := &tree.Entry{Standings: []tree.Standing{{Member: number, Rank: r}}}
 	if err := t.commit(e); err != nil {
-		return fmt.Errorf("strong: rank member %d: %w", number, err)
+		return fmt.Errorf("strong: set the role of member %d: %w", number, err)
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func (t *Tier) RestoreStream(
 	switch {
 	case kept.err != nil:
 		return Restored{}, fmt.Errorf(
-			"strong: keep the backup until all of it is checked: %w: %w", kept.err, ErrNotRestored,
+			"strong: buffer the backup for verification: %w: %w", kept.err, ErrNotRestored,
 		)
 	case err != nil:
 		return Restored{}, err

@@ -17,7 +17,7 @@ import (
 
 var (
 	// ErrRestoring indicates that another restore is already in progress on this member.
-	ErrRestoring = errors.New("another restore is under way at this member")
+	ErrRestoring = errors.New("another restore is in progress on this member")
 	// ErrNotRestored indicates that a restore failed before its final step, so the tree is
 	// unchanged.
 	ErrNotRestored = errors.New("nothing was changed")
@@ -63,19 +63,19 @@ func (rs *restores) restore(
 		_, err = readBackupHeader(r)
 	}
 	if err != nil {
-		return Restored{}, fmt.Errorf("strong: read the backup again: %w", err)
+		return Restored{}, fmt.Errorf("strong: reread the backup: %w", err)
 	}
 	if level := rs.tree.Level(); info.Level > level {
 		return Restored{}, fmt.Errorf(
-			"%w: it is of a cluster at level %d, and this one is at level %d, where a member of "+
-				"an earlier release could not read it: raise this cluster's level first",
+			"%w: the backup has feature level %d, but this cluster is at level %d and may have "+
+				"members that cannot read it; raise this cluster's level first",
 			ErrNotRestored,
 			info.Level,
 			level,
 		)
 	}
 	rs.log.Warn(
-		"restores a backup", "zxid", info.Zxid, "taken", info.Time, "by", info.Member,
+		"restoring a backup", "zxid", info.Zxid, "taken", info.Time, "by", info.Member,
 		"bytes", info.Bytes,
 	)
 	s := tree.Stage{ID: steps.id}
@@ -130,7 +130,8 @@ func (rs *restores) step(
 		case d := <-steps.done:
 			switch {
 			case d.lost:
-				return d, fmt.Errorf("the leader was lost meanwhile: %w: try again", ErrNotRestored)
+				return d, fmt.Errorf("the leader changed during the restore: %w; retry",
+					ErrNotRestored)
 			case d.step != s.Step:
 				continue
 			}
@@ -175,7 +176,7 @@ func (rs *restores) handle(ctx context.Context, body []byte) ([]byte, error) {
 	case err != nil:
 		return nil, err
 	case e.Stage == nil:
-		return nil, errors.New("malformed step of a restore")
+		return nil, errors.New("malformed restore step")
 	case rs.raft.State() != raft.Leader:
 		return nil, errNoLeader
 	}
@@ -199,7 +200,7 @@ func (rs *restores) abort(steps *restoreSteps) error {
 	ctx, cancel := context.WithTimeout(context.Background(), rs.cfg.Patience)
 	defer cancel()
 	if err := rs.sendStep(ctx, drop); err != nil && !errors.Is(err, errNoLeader) {
-		return fmt.Errorf("what was sent of it is dropped at the next election: %w", err)
+		return fmt.Errorf("the partial restore will be discarded at the next election: %w", err)
 	}
 	return nil
 }
@@ -259,7 +260,7 @@ func (rs *restores) apply(at int64, s *tree.Stage) {
 	if err == nil && s.Last {
 		d.ended = live
 		rs.log.Warn(
-			"the tree is that of a backup now: all sessions that owned anything in it have ended",
+			"backup restored; all replicated sessions have been closed",
 			"zxid", d.zxid, "sessions", live,
 		)
 	}

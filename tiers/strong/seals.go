@@ -27,7 +27,7 @@ type seals struct {
 	sync   func(context.Context) error // waits until all acknowledged writes are applied locally
 }
 
-var errNotSealed = errors.New("it could not be sealed: too many are sealed already")
+var errNotSealed = errors.New("cannot seal the write: too many writes are already sealed")
 
 // settle implements Outcome and OutcomeOf. lookup returns the recorded outcome and, if that is
 // FateOpen, the seals that would make it final.
@@ -82,7 +82,7 @@ func (sl *seals) checkIssued(ctx context.Context, id tiers.WriteID) error {
 		incarnation, last = binary.BigEndian.Uint32(b), binary.BigEndian.Uint64(b[4:])
 	}
 	if id.Incarnation > incarnation || id.Incarnation == incarnation && id.Number > last {
-		return fmt.Errorf("%w: write %v was never given out", tiers.ErrBadArguments, id)
+		return fmt.Errorf("%w: write %v was never issued", tiers.ErrBadArguments, id)
 	}
 	return nil
 }

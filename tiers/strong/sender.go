@@ -88,7 +88,7 @@ func (s *sender) run(ctx context.Context) {
 			s.peers.Bulk(to.leader).Go(methodForward, body, func(_ []byte, err error) {
 				<-taken
 				if err != nil && s.epoch() == sent { // a new epoch has already triggered a resend
-					s.log.Debug("could not forward to the leader; sending again",
+					s.log.Debug("failed to forward writes to the leader; retrying",
 						"leader", sent.leader, "err", err)
 					s.resendSoon()
 				}

@@ -23,11 +23,11 @@ func (t *Tier) BeginAt(l Level, h *History) {
 func (t *Tier) RaiseLevel(to Level) error {
 	if to > NewestLevel {
 		return fmt.Errorf(
-			"strong: level %d is not known to this program, which knows up to %d", to, NewestLevel,
+			"strong: unsupported feature level %d: this release supports up to %d", to, NewestLevel,
 		)
 	}
 	if err := t.commit(&tree.Entry{Level: to}); err != nil {
-		return fmt.Errorf("strong: raise the level to %d: %w", to, err)
+		return fmt.Errorf("strong: raise the feature level to %d: %w", to, err)
 	}
 	return nil
 }
@@ -40,7 +40,7 @@ func (t *Tier) Settings() []byte { return t.tree.Settings() }
 // be called on the leader, and requires feature level 1 or higher.
 func (t *Tier) SetSettings(b []byte, h *History) error {
 	if t.Level() == tree.FirstLevel {
-		return fmt.Errorf("strong: the cluster's settings need level 1, and it is at %d", t.Level())
+		return fmt.Errorf("strong: cluster settings require feature level 1, have %d", t.Level())
 	}
 	if err := t.commit(&tree.Entry{Settings: b, History: h}); err != nil {
 		return fmt.Errorf("strong: replace the cluster's settings: %w", err)

@@ -23,7 +23,7 @@ const (
 func encode(e *tree.Entry, size int) ([]byte, error) {
 	b := tree.AppendEntry(make([]byte, 0, size+order.EncodingRoom), e)
 	if len(b) > maxEntry {
-		return nil, fmt.Errorf("strong: an entry of the log: %w",
+		return nil, fmt.Errorf("strong: encode a log entry: %w",
 			&tiers.TooLargeError{Size: len(b), Limit: maxEntry})
 	}
 	return b, nil

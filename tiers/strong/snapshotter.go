@@ -45,7 +45,8 @@ type snapshotter struct {
 func (s *snapshotter) reclaimSpace(left replayCost) {
 	all, err := s.store.List()
 	if err != nil {
-		s.log.Warn("no room is made: the snapshots can't be listed", "dir", s.cfg.Dir, "err", err)
+		s.log.Warn("cannot reclaim disk space: failed to list snapshots",
+			"dir", s.cfg.Dir, "err", err)
 		return
 	}
 	if s.store.Receives() {
@@ -54,7 +55,7 @@ func (s *snapshotter) reclaimSpace(left replayCost) {
 	if len(all) > 0 {
 		if err := s.dropObsolete(all); err != nil {
 			s.log.Warn(
-				"could not remove what the last snapshot replaces", "dir", s.cfg.Dir, "err", err,
+				"failed to remove old snapshots and log entries", "dir", s.cfg.Dir, "err", err,
 			)
 			return
 		}
@@ -68,14 +69,15 @@ func (s *snapshotter) reclaimSpace(left replayCost) {
 		return // a new snapshot would free too little, or does not fit yet
 	}
 	s.log.Info(
-		"takes a snapshot to make room", "dir", s.cfg.Dir, "free", room.Free, "state", state,
+		"taking a snapshot to reclaim disk space",
+		"dir", s.cfg.Dir, "free", room.Free, "state", state,
 		"past", past,
 	)
 	s.reload(func(rc *raft.ReloadableConfig) { rc.TrailingLogs = 1 })
 	s.space.reclaiming.Store(true)
 	defer s.space.reclaiming.Store(false)
 	if err := s.raft.Snapshot().Error(); err != nil {
-		s.log.Warn("no snapshot was taken to make room", "dir", s.cfg.Dir, "err", err)
+		s.log.Warn("failed to take a snapshot to reclaim space", "dir", s.cfg.Dir, "err", err)
 	}
 }
 
@@ -90,7 +92,7 @@ func (s *snapshotter) checkSpace() error {
 		return nil
 	}
 	return fmt.Errorf(
-		"strong: take a snapshot: %w: it takes about %d MiB, and there are %v", tiers.ErrNoSpace,
+		"strong: take a snapshot: %w: need about %d MiB, have %v", tiers.ErrNoSpace,
 		state>>20, room,
 	)
 }
@@ -104,7 +106,7 @@ type spaceGuardWriter struct {
 func (s spaceGuardWriter) Write(b []byte) (int, error) {
 	if err := s.space.free.Measure(); err == nil {
 		if room := s.space.free.Now().Less(uint64(len(b))); room.Free < room.Reserve/16 {
-			return 0, fmt.Errorf("%w: there are %v", tiers.ErrNoSpace, room)
+			return 0, fmt.Errorf("%w: the disk has %v", tiers.ErrNoSpace, room)
 		}
 	}
 	return s.w.Write(b)
@@ -132,7 +134,7 @@ func (s *snapshotter) dropObsolete(all []*raft.SnapshotMeta) error {
 	// Keep the last entry, because Raft requires the log not to be empty.
 	if upTo := min(newest.Index, last-1); first > 0 && first <= upTo {
 		if err := s.raftLog.DeleteRange(first, upTo); err != nil {
-			return fmt.Errorf("cut the log: %w", err)
+			return fmt.Errorf("compact the log: %w", err)
 		}
 	}
 	return nil
@@ -196,7 +198,7 @@ func (s *snapshotter) run(ctx context.Context) {
 		s.reload(func(rc *raft.ReloadableConfig) { rc.TrailingLogs = trailing })
 		if err := s.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrRaftShutdown) {
 			next = time.Now().Add(s.raft.ReloadableConfig().SnapshotInterval)
-			s.log.Warn("no snapshot was taken: a start would take longer", "err", err)
+			s.log.Warn("snapshot failed; the next startup will take longer", "err", err)
 			continue
 		}
 	}

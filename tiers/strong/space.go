@@ -117,7 +117,7 @@ func (s *spaceMonitor) handleReport(body []byte) error {
 		return nil
 	}
 	if err := wire.Unmarshal(body, &r); err != nil {
-		return fmt.Errorf("malformed report of room: %w", err)
+		return fmt.Errorf("malformed disk space report: %w", err)
 	}
 	s.mu.Lock()
 	s.members[r.Member] = spaceReport{r, time.Now()}
@@ -169,7 +169,7 @@ func (s *spaceMonitor) evaluate(
 			short = true
 			names += ", " + r.String()
 		case settled:
-			names += ", " + name + " does not answer"
+			names += ", " + name + " is unreachable"
 		}
 	}
 	roomier = s.own.short() && enough >= need
@@ -180,11 +180,11 @@ func (s *spaceMonitor) evaluate(
 		return "", roomier
 	}
 	if roomier {
-		return s.own.String() + ", and leads: another member takes over", true
+		return s.own.String() + "; it is transferring leadership", true
 	}
 	return fmt.Sprintf(
-		"%d of %d voters have room on their disks, %d are needed (%s): "+
-			"make room there, deletes are taken",
+		"%d of %d voters have enough disk space, but a quorum is %d (%s): "+
+			"free disk space on those members; deletes are still accepted",
 		enough, len(others)+1, need, names[2:],
 	), roomier
 }
@@ -202,7 +202,7 @@ func (s *spaceMonitor) run(ctx context.Context) {
 			disk.OfRoom, false, func(*disk.Flight) error { return s.measure(s.cfg.Name) },
 		)
 		if err != nil {
-			s.log.Debug("the room on the disk is not known", "dir", s.cfg.Dir, "err", err)
+			s.log.Debug("failed to measure free disk space", "dir", s.cfg.Dir, "err", err)
 		}
 		now := time.Now()
 		if s.leaderTerm() != 0 {
@@ -219,20 +219,20 @@ func (s *spaceMonitor) run(ctx context.Context) {
 			if waits := now.Sub(hurry); roomier && now.After(next) &&
 				(waits > 5*s.cfg.Heartbeat || waits > 2*s.cfg.Heartbeat && refusal != "") {
 				next = now.Add(s.cfg.Patience)
-				s.log.Warn("the disk is nearly full: another member shall lead", "dir", s.cfg.Dir)
+				s.log.Warn("disk is nearly full; transferring leadership", "dir", s.cfg.Dir)
 				callCtx, cancel := context.WithTimeout(ctx, s.cfg.Patience)
 				if err := s.handover(callCtx); err != nil {
-					s.log.Warn("no other member leads", "err", err)
+					s.log.Warn("leadership transfer failed", "err", err)
 				}
 				cancel()
 			}
 		}
 		switch word := s.refusalReason(); {
 		case word != "" && refusing == "":
-			s.log.Error("clients' writes are refused: disks are nearly full", "why", word)
+			s.log.Error("rejecting client writes: disks are nearly full", "why", word)
 			refusing = word
 		case word == "" && refusing != "":
-			s.log.Info("clients' writes are taken again")
+			s.log.Info("accepting client writes again: disk space is available")
 			refusing = ""
 		}
 		select {

@@ -48,7 +48,7 @@ func TestAMemberThatCannotReadStandsStill(t *testing.T) {
 			x.Data = bytes.Clone(x.Data)
 			x.Data[0]++
 			return nil
-		}, tree.ErrVersion, "start the version that the others run"},
+		}, tree.ErrVersion, "upgrade it to the version that the other members run"},
 		{"the disk fails", func(*raft.Log) error { return errBad }, errBad, "empty directory"},
 	} {
 		t.Run(test.name, func(t *testing.T) {

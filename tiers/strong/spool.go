@@ -23,7 +23,7 @@ func (s *spool) Write(b []byte) (int, error) {
 		s.s.space.lowSpaceWarning() == "" {
 		f, err := os.CreateTemp(s.s.cfg.Dir, "backup-*.spool")
 		if err != nil {
-			return 0, fmt.Errorf("keep the rest of a backup in a file: %w", err)
+			return 0, fmt.Errorf("create a temporary file for the backup: %w", err)
 		}
 		s.f = f
 		// On Unix, the unlinked file stays usable until it is closed. On other systems, end removes
@@ -35,7 +35,7 @@ func (s *spool) Write(b []byte) (int, error) {
 	}
 	if why := s.s.space.lowSpaceWarning(); why != "" {
 		return 0, fmt.Errorf(
-			"the reader is too slow, and there is no room to keep the rest of a backup for it: %s",
+			"the client reads too slowly, and there is no disk space to buffer the backup: %s",
 			why,
 		)
 	}

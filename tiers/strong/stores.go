@@ -33,15 +33,15 @@ func openStores(c *Config) (*Stores, error) {
 }
 
 // corruptRemedy is the advice appended to ErrCorrupt errors.
-const corruptRemedy = "put the directory back from a backup of this member, " +
-	"or start it with an empty one under a new name and let the cluster fill it; " +
-	"if this member is all that is left, run strata recover, which goes on from what is whole"
+const corruptRemedy = "restore this member's data directory from a copy, " +
+	"or start it with an empty directory and a new name to replicate from the cluster; " +
+	"if no other member survives, run strata recover to salvage the intact data"
 
 // withRemedy appends recovery advice to errors about corrupt data or data from a newer release.
 func withRemedy(err error) error {
 	switch {
 	case errors.Is(err, tree.ErrVersion):
-		return fmt.Errorf("%w: start the version that has written it", err)
+		return fmt.Errorf("%w: start the Strata version that wrote this data", err)
 	case errors.Is(err, ErrCorrupt):
 		return fmt.Errorf("%w: %s", err, corruptRemedy)
 	}
@@ -97,7 +97,7 @@ func (s *Stores) begin(dir string) error {
 	}
 	n, err := nextIncarnation(s.Stable)
 	if err != nil {
-		return fmt.Errorf("strong: count this start in %s: %w", dir, err)
+		return fmt.Errorf("strong: update the restart counter in %s: %w", dir, err)
 	}
 	s.Incarnation = n
 	return nil
@@ -123,7 +123,7 @@ func (s *Stores) checkLogLength(dir string) error {
 		last = max(last, snapshots[0].Index)
 	}
 	if reach := binary.BigEndian.Uint64(b); last < reach {
-		return fmt.Errorf("%w: the log in %s ends at entry %d, and it has reached %d: %s",
+		return fmt.Errorf("%w: the log in %s ends at entry %d, but previously reached %d: %s",
 			ErrCorrupt, dir, last, reach, corruptRemedy)
 	}
 	return nil

@@ -82,7 +82,8 @@ func (ts *terms) start(ctx context.Context) {
 		}
 		err := ts.commit(e)
 		if err == nil {
-			ts.log.Info("leads", "term", ts.lead.startedTerm.Load(), "zxid", ts.tree.Zxid())
+			ts.log.Info("became the leader",
+				"term", ts.lead.startedTerm.Load(), "zxid", ts.tree.Zxid())
 			ts.work.Go(func() { ts.members.retryRecommit(ctx) })
 			return
 		}
@@ -90,7 +91,7 @@ func (ts *terms) start(ctx context.Context) {
 			errors.Is(err, raft.ErrRaftShutdown) {
 			return
 		}
-		ts.log.Warn("could not start the term; trying again", "err", err)
+		ts.log.Warn("failed to commit the first entry of the leader's term; retrying", "err", err)
 		select {
 		case <-ctx.Done():
 		case <-time.After(ts.cfg.Heartbeat):

@@ -102,7 +102,7 @@ func TestLeaderWithHungDisk(t *testing.T) {
 					t.Fatal("the member with the hung disk leads")
 				}
 				if s := old.now().Status(); !strings.Contains(
-					s.Disk, "a write to the log has been hanging for",
+					s.Disk, "a write to the log has been stalled for",
 				) {
 					t.Errorf("it says of its disk: %q", s.Disk)
 				}

@@ -17,8 +17,10 @@ func kerberosName(s string) bool {
 
 // attributeTypes holds the attribute names that Java's X500Principal accepts.
 var attributeTypes = map[string]bool{
-	"CN": true, "C": true, "L": true, "S": true, "ST": true, "O": true, "OU": true, "T": true, "IP": true, "STREET": true, "DC": true,
-	"DNQ": true, "DNQUALIFIER": true, "SURNAME": true, "GIVENNAME": true, "INITIALS": true, "GENERATION": true, "EMAIL": true,
+	"CN": true, "C": true, "L": true, "S": true, "ST": true, "O": true, "OU": true, "T": true,
+	"IP": true, "STREET": true, "DC": true,
+	"DNQ": true, "DNQUALIFIER": true, "SURNAME": true, "GIVENNAME": true,
+	"INITIALS": true, "GENERATION": true, "EMAIL": true,
 	"EMAILADDRESS": true, "UID": true, "SERIALNUMBER": true,
 }
 
@@ -54,7 +56,8 @@ func attributeType(s string) bool {
 		}
 		arcs[i], _ = new(big.Int).SetString(p, 10) // cannot fail, because p contains only digits
 	}
-	return len(arcs) >= 2 && arcs[0].Cmp(big.NewInt(2)) <= 0 && (arcs[0].Cmp(big.NewInt(2)) == 0 || arcs[1].Cmp(big.NewInt(40)) < 0)
+	return len(arcs) >= 2 && arcs[0].Cmp(big.NewInt(2)) <= 0 &&
+		(arcs[0].Cmp(big.NewInt(2)) == 0 || arcs[1].Cmp(big.NewInt(40)) < 0)
 }
 
 // skipValue skips an attribute value and the separator that follows it. separator is 0 at the end

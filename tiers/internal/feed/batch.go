@@ -73,7 +73,8 @@ func (st *step) batches(e *viewer) []*tiers.Batch {
 		sights := binary.BigEndian.AppendUint64(make([]byte, 0, 16+len(st.is)), end.sum)
 		sights = binary.AppendVarint(sights, int64(unseen.znodes))
 		for i := range st.is {
-			sights = append(sights, byte(st.was[i].visibility(e.caller))<<4|byte(st.is[i].visibility(e.caller)))
+			sights = append(sights,
+				byte(st.was[i].visibility(e.caller))<<4|byte(st.is[i].visibility(e.caller)))
 		}
 		key = string(sights)
 	}

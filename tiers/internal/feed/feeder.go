@@ -41,7 +41,7 @@ const (
 	stepPause, wakePause, maxPause = time.Millisecond, 10 * time.Microsecond, 50 * time.Millisecond
 )
 
-var errClosed = fmt.Errorf("feed of changes: %w", tiers.ErrClosed)
+var errClosed = fmt.Errorf("change feed: %w", tiers.ErrClosed)
 
 // Tree is the interface through which a Feeder reads a member's tree.
 type Tree interface {
@@ -144,7 +144,8 @@ func (f *Feeder) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 		s = f.open(path)
 	}
 	r := &reader{
-		f: f, s: s, viewer: s.addReader(q.Caller), from: q.From, have: q.Have, done: make(chan struct{}),
+		f: f, s: s, viewer: s.addReader(q.Caller), from: q.From, have: q.Have,
+		done:  make(chan struct{}),
 		dirty: make(map[string]bool), maxHeld: maxHeldZnodes,
 	}
 	r.stage = r.begin

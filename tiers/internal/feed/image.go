@@ -47,7 +47,8 @@ func (f *Feeder) imageOf(s *stream) *image {
 	defer s.imageMu.Unlock()
 	f.mu.Lock()
 	im := s.image
-	if im != nil && time.Since(im.created) < imageAge && !im.sizeChanged(s) && f.historyCovers(im.at) {
+	if im != nil && time.Since(im.created) < imageAge && !im.sizeChanged(s) &&
+		f.historyCovers(im.at) {
 		f.mu.Unlock()
 		return im
 	}

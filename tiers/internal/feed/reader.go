@@ -26,10 +26,10 @@ const (
 )
 
 var (
-	errMissed = fmt.Errorf("%w: the tree does not remember all that this reader of changes has "+
-		"missed: a new feed finds out", tiers.ErrUnavailable)
-	errBehind = fmt.Errorf("%w: this member is behind what the reader of changes has: ask another "+
-		"one", tiers.ErrUnavailable)
+	errMissed = fmt.Errorf("%w: the change feed fell too far behind the member's history; "+
+		"open a new feed to resynchronize", tiers.ErrUnavailable)
+	errBehind = fmt.Errorf("%w: this member is behind the change feed's position; use another "+
+		"member", tiers.ErrUnavailable)
 )
 
 // reader implements [tiers.Feed]. It first sends the znodes that the client is missing, in chunks
@@ -248,7 +248,9 @@ func (r *reader) read(paths []stalePath) (changes []tiers.Change, public bool) {
 
 // filterVisible removes the znodes that the reader may not see. A deleted or hidden znode is
 // reported as deleted only if had reports that the client may have it cached.
-func (r *reader) filterVisible(found []tiers.Change, had func(int) bool) (cs []tiers.Change, public bool) {
+func (r *reader) filterVisible(
+	found []tiers.Change, had func(int) bool,
+) (cs []tiers.Change, public bool) {
 	cs, public = found[:0], true
 	for i, c := range found {
 		if !c.Deleted {
@@ -273,7 +275,8 @@ func (r *reader) scanHistory() { r.f.tree.View(func(m Moment) { r.scan(m.History
 func (r *reader) scan(h *History) {
 	r.missed = !h.since(r.at, func(path string, was *access.List) {
 		if tiers.AtOrBelow(path, r.s.path) {
-			r.dirty[path] = r.dirty[path] || was == nil || was.Allows(tiers.PermRead, r.viewer.caller)
+			r.dirty[path] = r.dirty[path] || was == nil ||
+				was.Allows(tiers.PermRead, r.viewer.caller)
 		}
 	})
 	r.at = h.at

@@ -105,10 +105,10 @@ func (l *loader) loadPart(p *part) error {
 // yet.
 func (l *loader) add(z *decodedZnode) error {
 	if z.state == nil {
-		return fmt.Errorf("znode %q is none", z.path)
+		return fmt.Errorf("znode %q is invalid", z.path)
 	}
 	if !l.znodes.load(z.hash, z.mark, z.path, z.state) {
-		return fmt.Errorf("znode %q comes twice", z.path)
+		return fmt.Errorf("duplicate znode %q", z.path)
 	}
 	l.tally.znodes++
 	l.acls.acquire(l.acls.get(z.state.list()))
@@ -142,13 +142,13 @@ func (l *loader) add(z *decodedZnode) error {
 func (l *loader) finish() error {
 	for _, path := range []string{"/", "/zookeeper", ConfigPath, "/zookeeper/quota"} {
 		if !l.exists(path) {
-			return fmt.Errorf("%w: it has no %s", ErrCorrupt, path)
+			return fmt.Errorf("%w: znode %s is missing", ErrCorrupt, path)
 		}
 	}
 	for _, path := range l.owned {
 		l.ephemerals++
 		if p, _ := l.znodes.get(path); !l.sessions.own(path, p, l.level) {
-			return fmt.Errorf("%w: the owner of %q does not live", ErrCorrupt, path)
+			return fmt.Errorf("%w: the session that owns %q does not exist", ErrCorrupt, path)
 		}
 	}
 	l.owned = nil
@@ -156,7 +156,8 @@ func (l *loader) finish() error {
 		kids.names.rehash(0)
 		z := l.znode(path)
 		if z == nil || z.kind == ephemeral || z.kids == nil {
-			return fmt.Errorf("%w: %q has children, and may have none", ErrCorrupt, path)
+			return fmt.Errorf("%w: %q has children but is missing or cannot have any",
+				ErrCorrupt, path)
 		}
 		if path != "/" {
 			kids.up = l.siblings(path)
@@ -175,7 +176,7 @@ func (l *loader) finish() error {
 	var err error
 	l.sessions.live.each(func(id tiers.SessionID, _ *session) bool {
 		if l.sessions.ended.has(id) {
-			err = fmt.Errorf("%w: session %v lives, and has ended", ErrCorrupt, id)
+			err = fmt.Errorf("%w: session %v is recorded as both live and ended", ErrCorrupt, id)
 		}
 		return err == nil
 	})

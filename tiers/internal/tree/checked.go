@@ -66,7 +66,7 @@ func (t *Tree) Rules(path string) (rules []Rule, at tiers.Zxid) {
 
 // errUnchecked rejects a write that was validated against outdated rules. A retry is safe, and the
 // member has the new rule by then.
-var errUnchecked = fmt.Errorf("%w: this member did not know the latest rule for the path: try again",
+var errUnchecked = fmt.Errorf("%w: the path's validation rule changed during the write; retry",
 	tiers.ErrUnavailable)
 
 // checkRulesCurrent rejects a write that was validated before an applicable rule last changed. The
@@ -95,7 +95,7 @@ func (a *txnApplier) authorizeRuleV1(path string) error {
 	for ok {
 		if z := a.znode(of); z != nil {
 			if !z.acl.Allows(tiers.PermAdmin, a.txn.Caller) {
-				return fmt.Errorf("%w: a rule needs that to administer %s", tiers.ErrNoAuth, of)
+				return fmt.Errorf("%w: a rule requires admin permission on %s", tiers.ErrNoAuth, of)
 			}
 			return nil
 		}

@@ -105,7 +105,7 @@ var (
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 	// ErrVersion indicates that data was written in a format that this release cannot read.
-	ErrVersion = errors.New("unknown version")
+	ErrVersion = errors.New("unsupported format version")
 	// ErrChecksum indicates that data does not match its checksum.
 	ErrChecksum = errors.New("checksum does not match")
 )
@@ -271,7 +271,7 @@ func (r *reader) entry(e *Entry) {
 	switch {
 	case r.err != nil:
 	case fields > historyField:
-		r.err = fmt.Errorf("%w: it has %d fields, and this program knows %d",
+		r.err = fmt.Errorf("%w: entry has %d fields, but this release supports %d",
 			ErrVersion, fields, historyField)
 		return
 	case fields < minFields:
@@ -348,7 +348,7 @@ func (r *reader) entry(e *Entry) {
 	}
 	if fields >= levelField {
 		if r.err == nil && r.absent() { // this release writes a number or omits the field
-			r.err = fmt.Errorf("%w: its level is not set", ErrVersion)
+			r.err = fmt.Errorf("%w: entry has an empty feature level", ErrVersion)
 			return
 		}
 		e.Level = Level(r.uint32())

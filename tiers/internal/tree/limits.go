@@ -14,7 +14,7 @@ import (
 // valid and all releases apply an entry identically.
 func (t *Tree) OverLimit(txn *tiers.Txn) (tiers.Receipt, error) {
 	if n := len(txn.Note); n > tiers.MaxNote {
-		err := fmt.Errorf("%w: the note has %d bytes, and %d is the limit",
+		err := fmt.Errorf("%w: the note has %d bytes; the limit is %d",
 			tiers.ErrBadArguments, n, tiers.MaxNote)
 		r := tiers.Receipt{Zxid: t.Zxid(), Results: tiers.FailedResults(len(txn.Ops), 0, err)}
 		return r, &tiers.OpError{Op: "txn", Err: err}
@@ -50,7 +50,7 @@ func overLimit(op *tiers.Op, caller []tiers.Identity) error {
 		return nil
 	}
 	if list, _ := access.Storable(op.ACL, caller); len(list) > tiers.MaxACL {
-		return fmt.Errorf("%w: it has more than %d entries", tiers.ErrInvalidACL, tiers.MaxACL)
+		return fmt.Errorf("%w: the ACL has more than %d entries", tiers.ErrInvalidACL, tiers.MaxACL)
 	}
 	return nil
 }

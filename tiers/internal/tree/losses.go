@@ -26,7 +26,8 @@ func (t *Tree) readLosses(q *tiers.Query) (tiers.View, error) {
 	}
 	losses, ok := t.losses.table.List(path, acl, q.Caller)
 	if !ok {
-		return tiers.View{Zxid: t.zxid}, &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoAuth}
+		return tiers.View{Zxid: t.zxid},
+			&tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoAuth}
 	}
 	return tiers.View{Zxid: t.zxid, Losses: losses}, nil
 }

@@ -87,7 +87,8 @@ func (d *stateDiff) compareArea(a watch.Area) {
 	if len(d.found) == was {
 		return
 	}
-	slices.SortStableFunc(d.found, func(a, b pathEvents) int { return strings.Compare(a.path, b.path) })
+	slices.SortStableFunc(d.found,
+		func(a, b pathEvents) int { return strings.Compare(a.path, b.path) })
 	d.found = slices.CompactFunc(d.found, func(a, b pathEvents) bool { return a.path == b.path })
 }
 

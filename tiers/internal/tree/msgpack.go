@@ -109,7 +109,7 @@ func (r *reader) fail(what string) {
 
 func (r *reader) take(n uint64) []byte {
 	if n > uint64(len(r.b)) {
-		r.fail("cut short")
+		r.fail("unexpected end of input")
 		return nil
 	}
 	v := r.b[:n:n]
@@ -119,7 +119,7 @@ func (r *reader) take(n uint64) []byte {
 
 func (r *reader) byte() byte {
 	if len(r.b) == 0 {
-		r.fail("cut short")
+		r.fail("unexpected end of input")
 		return 0
 	}
 	c := r.b[0]
@@ -149,11 +149,11 @@ func (r *reader) array(least int) int {
 	case c == 0xdd:
 		n = r.big(4)
 	default:
-		r.fail("no array")
+		r.fail("expected an array")
 		return 0
 	}
 	if n > uint64(len(r.b)/least) {
-		r.fail("array longer than its bytes")
+		r.fail("array length exceeds the input")
 		return 0
 	}
 	return int(n)
@@ -162,7 +162,7 @@ func (r *reader) array(least int) int {
 // fields reads an array header and fails unless the array has exactly want elements.
 func (r *reader) fields(want int) {
 	if n := r.array(1); r.err == nil && n != want {
-		r.fail("another number of fields")
+		r.fail("wrong number of fields")
 	}
 }
 
@@ -178,7 +178,7 @@ func (r *reader) absent() bool {
 // end fails if any input remains.
 func (r *reader) end() {
 	if r.err == nil && len(r.b) > 0 {
-		r.fail("bytes after the end")
+		r.fail("unexpected trailing data")
 	}
 }
 
@@ -189,7 +189,7 @@ func (r *reader) uint() uint64 {
 	case c >= 0xcc && c <= 0xcf:
 		return r.big(1 << (c - 0xcc))
 	}
-	r.fail("no unsigned number")
+	r.fail("expected an unsigned integer")
 	return 0
 }
 
@@ -215,7 +215,7 @@ func (r *reader) int() int64 {
 	case c == 0xd3:
 		return int64(r.big(8))
 	}
-	r.fail("no number")
+	r.fail("expected an integer")
 	return 0
 }
 
@@ -259,7 +259,7 @@ func (r *reader) text() []byte {
 	case c >= 0xd9 && c <= 0xdb:
 		n = r.big(1 << (c - 0xd9))
 	default:
-		r.fail("no string")
+		r.fail("expected a string")
 		return nil
 	}
 	return r.take(n)
@@ -273,7 +273,7 @@ func (r *reader) bytes() []byte {
 	case c >= 0xc4 && c <= 0xc6:
 		return r.take(r.big(1 << (c - 0xc4)))
 	}
-	r.fail("no bytes")
+	r.fail("expected a byte string")
 	return nil
 }
 
@@ -282,6 +282,6 @@ func (r *reader) identity(id *[16]byte) {
 	if b := r.bytes(); len(b) == len(id) {
 		copy(id[:], b)
 	} else {
-		r.fail("no identity")
+		r.fail("expected a 16-byte ID")
 	}
 }

@@ -40,7 +40,7 @@ func (a *txnApplier) creatable(op *tiers.Op) (c creation, err error) {
 	}
 	if op.Mode.IsSequential() {
 		if c.parent.creates == math.MaxInt32 {
-			return c, fmt.Errorf("%w: the parent's sequence numbers are used up",
+			return c, fmt.Errorf("%w: the parent's sequence numbers are exhausted",
 				tiers.ErrNodeExists)
 		}
 		c.path = numbered(op.Path, c.parent.creates)
@@ -106,7 +106,7 @@ func checkMode(op *tiers.Op) error {
 	}
 	if op.Mode.IsTTL() != (op.TTL != 0) ||
 		op.TTL < 0 || op.TTL > tiers.MaxTTL || op.TTL%time.Millisecond != 0 {
-		return fmt.Errorf("%w: a TTL of %v", tiers.ErrBadArguments, op.TTL)
+		return fmt.Errorf("%w: invalid TTL %v for this create mode", tiers.ErrBadArguments, op.TTL)
 	}
 	return nil
 }
@@ -180,7 +180,7 @@ func (a *txnApplier) target(op *tiers.Op) (z state, list []tiers.ACL, err error)
 	case !z.acl.Allows(perm, a.txn.Caller):
 		return z, nil, tiers.ErrNoAuth
 	case op.Kind == tiers.OpSetData && op.Path == ConfigPath:
-		return z, nil, fmt.Errorf("%w: the configuration changes with the membership",
+		return z, nil, fmt.Errorf("%w: only a membership change can write this znode",
 			tiers.ErrNoAuth)
 	}
 	return z, list, nil

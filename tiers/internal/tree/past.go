@@ -54,7 +54,9 @@ type historyStore struct {
 }
 
 func newPasts() historyStore {
-	return historyStore{all: newTable[string, *pathHistory](hashString), live: usageTree{}, deleted: usageTree{}}
+	return historyStore{
+		all: newTable[string, *pathHistory](hashString), live: usageTree{}, deleted: usageTree{},
+	}
 }
 
 // put sets the history of path and updates the memory accounting. p.bytes must already be set.

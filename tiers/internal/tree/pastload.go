@@ -56,14 +56,15 @@ func (l *historyLoader) record(s *historyStore, kind uint64, r *reader) (ok bool
 // need no further checks.
 func (l *historyLoader) finish(c *content, isACL func([]byte) bool) error {
 	if c.level > FirstLevel && !l.ended {
-		return fmt.Errorf("%w: it has no end of histories", ErrCorrupt)
+		return fmt.Errorf("%w: the end record of the version histories is missing", ErrCorrupt)
 	}
 	var err error
 	c.pasts.all.each(func(path string, p *pathHistory) bool {
 		z, there := c.znodes.get(path)
 		there = there && z.kind() != ephemeral
 		if there == p.current.deleted || there && z.size() != p.current.size || !p.valid(isACL) {
-			err = fmt.Errorf("%w: the history of %q does not fit to it", ErrCorrupt, path)
+			err = fmt.Errorf("%w: the version history of %q does not match the znode",
+				ErrCorrupt, path)
 		}
 		return err == nil
 	})

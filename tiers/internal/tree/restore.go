@@ -71,7 +71,7 @@ func (l *loader) load(r io.Reader) error {
 		return err
 	}
 	if !l.done {
-		return fmt.Errorf("%w: its end is not the last of it", ErrCorrupt)
+		return fmt.Errorf("%w: the end record is missing", ErrCorrupt)
 	}
 	return l.finish()
 }
@@ -84,9 +84,9 @@ func readMagic(r io.Reader) ([]byte, error) {
 	last := len(magic) - 1
 	switch {
 	case string(magic[:last]) != snapshotMagic[:last]:
-		return nil, fmt.Errorf("%w: it does not begin like one", ErrCorrupt)
+		return nil, fmt.Errorf("%w: invalid snapshot signature", ErrCorrupt)
 	case magic[last] < oldestFormat || magic[last] > levelFormat:
-		return nil, fmt.Errorf("%w: %d of a snapshot", ErrVersion, magic[last])
+		return nil, fmt.Errorf("%w: snapshot format %d", ErrVersion, magic[last])
 	}
 	return magic, nil
 }
@@ -98,7 +98,7 @@ func atEnd(r *bufio.Reader) error {
 	case errors.Is(err, io.EOF):
 		return nil
 	case err == nil:
-		err = errors.New("something follows its end")
+		err = errors.New("unexpected data after the end record")
 	}
 	return fmt.Errorf("%w: %w", ErrCorrupt, err)
 }
@@ -107,11 +107,11 @@ func atEnd(r *bufio.Reader) error {
 func readChunk(r io.Reader, buf *bytes.Buffer) ([]byte, error) {
 	var head [8]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return nil, fmt.Errorf("%w: it ends too early: %w", ErrCorrupt, err)
+		return nil, fmt.Errorf("%w: unexpected end of data: %w", ErrCorrupt, err)
 	}
 	size := binary.BigEndian.Uint32(head[:])
 	if size > maxChunkBytes {
-		return nil, fmt.Errorf("%w: a chunk of %d bytes", ErrCorrupt, size)
+		return nil, fmt.Errorf("%w: chunk size %d exceeds the limit", ErrCorrupt, size)
 	}
 	// Grow the buffer as data arrives, so that a corrupt length cannot cause a large allocation.
 	buf.Reset()
@@ -134,7 +134,7 @@ func (l *loader) chunk(payload []byte) (err error) {
 	}
 	for range n {
 		if l.done {
-			return fmt.Errorf("%w: records after the last one", ErrCorrupt)
+			return fmt.Errorf("%w: unexpected records after the end record", ErrCorrupt)
 		}
 		l.done, err = l.record(r)
 		if r.err != nil {
@@ -160,9 +160,9 @@ func (l *loader) record(r *reader) (done bool, err error) {
 	case r.err != nil:
 		return false, nil
 	case kind >= recordKinds || recordFields[kind] != fields:
-		return false, fmt.Errorf("a record of kind %d with %d fields", kind, fields)
+		return false, fmt.Errorf("invalid record of kind %d with %d fields", kind, fields)
 	case l.headed == (kind == recordHead):
-		return false, errors.New("no head, or a second one")
+		return false, errors.New("missing or duplicate head record")
 	}
 	ok := true
 	switch kind {
@@ -243,12 +243,12 @@ func (l *loader) record(r *reader) (done bool, err error) {
 			ended: r.uint(), znodes: r.uint(),
 		}
 		if said != l.tally && r.err == nil {
-			return false, fmt.Errorf("it has %+v, and says %+v", l.tally, said)
+			return false, fmt.Errorf("record counts are %+v, expected %+v", l.tally, said)
 		}
 		return true, nil
 	}
 	if !ok && r.err == nil {
-		err = fmt.Errorf("a bad or repeated record of kind %d", kind)
+		err = fmt.Errorf("invalid or duplicate record of kind %d", kind)
 	}
 	return false, err
 }

@@ -61,7 +61,7 @@ var recordFields = [recordKinds]int{4, 4, 4, 6, 3, 15, 6, 3, 4, 6, 3, 11, 3, 3, 
 var (
 	// ErrSnapshotting indicates that the previous snapshot has not been released yet.
 	ErrSnapshotting = errors.New("another snapshot is being streamed")
-	errWritten      = errors.New("snapshot was written or released before")
+	errWritten      = errors.New("snapshot was already written or released")
 )
 
 // tally counts the records of a snapshot. The end record stores the counts so that a reader can
@@ -355,7 +355,7 @@ func (c *chunker) flush(least int) {
 	head := room[:8+len(array)]
 	size := len(array) + len(c.buf)
 	if size > maxChunkBytes && c.err == nil {
-		c.err = fmt.Errorf("a chunk of %d bytes", size)
+		c.err = fmt.Errorf("chunk size %d exceeds the limit", size)
 	}
 	binary.BigEndian.PutUint32(head, uint32(size))
 	sum := crc32.Update(crc32.Checksum(array, castagnoli), castagnoli, c.buf)

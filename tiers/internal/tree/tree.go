@@ -25,13 +25,13 @@ import (
 var (
 	// ErrRepeat indicates that a transaction was skipped because its number has already been
 	// applied.
-	ErrRepeat = errors.New("txn number was applied before")
+	ErrRepeat = errors.New("transaction number was already applied")
 	// ErrGap indicates that a transaction was skipped because earlier numbers from its origin are
 	// missing. The member must resend from the first missing number.
-	ErrGap = errors.New("txn numbers are missing before this one")
+	ErrGap = errors.New("earlier transaction numbers are missing")
 	// ErrOldIncarnation indicates that a transaction was skipped because its member has restarted
 	// since sending it.
-	ErrOldIncarnation = errors.New("txn of an earlier start of its member")
+	ErrOldIncarnation = errors.New("transaction was sent before its member restarted")
 )
 
 // Tree is one member's replica of the replicated state.

@@ -42,7 +42,7 @@ const opsPerAlloc = 64
 func (r *reader) txn(t *tiers.Txn) {
 	fields := r.array(1)
 	if r.err == nil && (fields < 4 || fields > 6) {
-		r.fail("another number of fields")
+		r.fail("wrong number of fields")
 	}
 	t.Session = tiers.SessionID(r.int())
 	t.Request = tiers.RequestID(r.uint())
@@ -110,7 +110,7 @@ func appendOp(b []byte, o *tiers.Op) []byte {
 func (r *reader) op(o *tiers.Op) {
 	fields := r.array(1)
 	if r.err == nil && fields != opFields && fields != opFields+1 {
-		r.fail("another number of fields")
+		r.fail("wrong number of fields")
 	}
 	o.Kind = tiers.OpKind(r.small())
 	o.Path = r.string()

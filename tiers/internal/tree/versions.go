@@ -90,7 +90,8 @@ func (c *changes) addVersion(x *dataChange, author, note string) {
 		}
 	}
 	var room [256]byte
-	f := packedRevision(bytes.Clone(c.pasts.differ.delta(last.pack(room[:0], author), now.data, was.data)))
+	f := packedRevision(bytes.Clone(
+		c.pasts.differ.delta(last.pack(room[:0], author), now.data, was.data)))
 	q := &pathHistory{current: next, old: make([]packedRevision, 0, len(p.old)+1)}
 	q.old = append(append(q.old, p.old...), f)
 	q.bytes = p.bytes + int64(len(f)) + formerBytes

@@ -148,7 +148,9 @@ func (h *Hub) match(ev tiers.Event) []tiers.Watcher {
 
 // matchExact appends the watchers with a matching watch on the event's own path, and removes their
 // one-shot scopes. The caller must hold h.mu.
-func (h *Hub) matchExact(to []tiers.Watcher, p *watchedPath, matching, oneShot scopes) []tiers.Watcher {
+func (h *Hub) matchExact(
+	to []tiers.Watcher, p *watchedPath, matching, oneShot scopes,
+) []tiers.Watcher {
 	n := 0 // number of watches that remain
 	for i, x := range p.watches {
 		if x.has&matching != 0 {

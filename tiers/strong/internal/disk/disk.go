@@ -70,7 +70,7 @@ func (e *Error) Error() string {
 		return fmt.Sprintf("the last write to %s failed: %v", e.What, e.Err)
 	}
 	return fmt.Sprintf(
-		"a write to %s has been hanging for %v", e.What, e.Hangs.Round(time.Millisecond),
+		"a write to %s has been stalled for %v", e.What, e.Hangs.Round(time.Millisecond),
 	)
 }
 
@@ -201,7 +201,7 @@ const (
 	OfStable   = "the stable store"
 	OfSnapshot = "a snapshot"
 	OfRoom     = "nothing" // a query of free space rather than a write
-	OfAll      = "the stores, to close them,"
+	OfAll      = "the stores during shutdown"
 )
 
 // affectsHealth reports whether a failure or stall of f makes the disk unhealthy. Snapshot writes
@@ -210,11 +210,11 @@ const (
 func (f *Flight) affectsHealth() bool { return f.what != OfSnapshot && f.what != OfRoom }
 
 // errSkipped is the result of a write that was abandoned before it started.
-var errSkipped = errors.New("given up before it began")
+var errSkipped = errors.New("write timed out before it started")
 
 // StartEmpty is the advice for a member whose data is corrupt but can be replicated from the other
 // members.
-const StartEmpty = "stop it and start it with an empty directory, the cluster will fill it"
+const StartEmpty = "restart it with an empty directory to replicate from the cluster"
 
 // Spoil permanently halts this member because it cannot read or apply a committed entry. The member
 // applies and stores nothing afterwards, so its state can never diverge from the other replicas.
@@ -223,7 +223,7 @@ func (d *Disk) Spoil(why error, remedy string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.damage == nil {
-		d.damage = fmt.Errorf("%w: this member stands still: %s", why, remedy)
+		d.damage = fmt.Errorf("%w: this member has halted: %s", why, remedy)
 		close(d.spoiled)
 	}
 }

@@ -144,7 +144,7 @@ func (l *Log) GetLog(index uint64, to *raft.Log) error {
 	}
 	if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
 		l.c.Disk.Spoil(
-			fmt.Errorf("%w: entry %d of the log can't be read: %w", storage.ErrCorrupt, index, err),
+			fmt.Errorf("%w: cannot read log entry %d: %w", storage.ErrCorrupt, index, err),
 			StartEmpty,
 		)
 		*to = raft.Log{Index: index, Extensions: placeholderMark}
@@ -273,7 +273,7 @@ func (l *Log) reopenIfFailed() error {
 	}
 	next, err := l.c.Reopen()
 	if err != nil {
-		return fmt.Errorf("open the log again: %w", err)
+		return fmt.Errorf("reopen the log: %w", err)
 	}
 	l.mu.Lock()
 	l.inner = next
@@ -291,7 +291,7 @@ func (l *Log) alignEnd(s raft.LogStore, first uint64) error {
 	}
 	if last >= first && l.hasStrayEntries {
 		if err := s.DeleteRange(first, last); err != nil {
-			return fmt.Errorf("cut off what a failed write left: %w", err)
+			return fmt.Errorf("truncate the entries of a failed write: %w", err)
 		}
 		if last, err = s.LastIndex(); err != nil {
 			return err
@@ -307,8 +307,8 @@ func (l *Log) alignEnd(s raft.LogStore, first uint64) error {
 	}
 	if len(snapshots) == 0 || snapshots[0].Index+1 < first {
 		return fmt.Errorf(
-			"%w: the log ends at entry %d, and entry %d is to follow: stop this member and start "+
-				"it with an empty directory, the cluster will fill it",
+			"%w: the log ends at entry %d, but the next entry is %d: restart this member "+
+				"with an empty directory to replicate from the cluster",
 			storage.ErrCorrupt,
 			last,
 			first,

@@ -59,7 +59,7 @@ func (s *sink) Write(b []byte) (n int, err error) {
 	})
 	if err == nil && s.check != nil {
 		if _, err := s.check.w.Write(b); err != nil {
-			return 0, fmt.Errorf("strong: the leader sends a damaged snapshot: %w", err)
+			return 0, fmt.Errorf("strong: corrupt snapshot from the leader: %w", err)
 		}
 	}
 	return wrote, err
@@ -72,7 +72,7 @@ func (s *sink) Close() error {
 	s.check = nil
 	if err := check.end(nil); err != nil {
 		return errors.Join(
-			fmt.Errorf("strong: the leader sends a damaged snapshot: %w", err), s.Cancel(),
+			fmt.Errorf("strong: corrupt snapshot from the leader: %w", err), s.Cancel(),
 		)
 	}
 	metas, err := s.store.List()
@@ -82,7 +82,7 @@ func (s *sink) Close() error {
 	for _, m := range metas {
 		if m.Index > s.index {
 			return errors.Join(
-				fmt.Errorf("strong: snapshot %s is there, and newer than %s", m.ID, s.ID()),
+				fmt.Errorf("strong: existing snapshot %s is newer than %s", m.ID, s.ID()),
 				s.Cancel(),
 			)
 		}
@@ -101,7 +101,7 @@ func (s *sink) Close() error {
 	})
 }
 
-var errCancelled = errors.New("the snapshot was given up")
+var errCancelled = errors.New("snapshot was canceled")
 
 // Cancel removes the unfinished snapshot.
 func (s *sink) Cancel() error {

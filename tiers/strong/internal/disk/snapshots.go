@@ -160,7 +160,8 @@ func (s *Snapshots) Spoiled(id string, why error) {
 	}
 	if s.damaged[id] == nil {
 		s.damaged[id] = why
-		s.c.Logger.Error("a snapshot is damaged: it is sent to nobody, and another one is taken",
+		s.c.Logger.Error(
+			"snapshot is corrupt; it will not be sent to other members and will be replaced",
 			"snapshot", id, "why", why)
 	}
 }
@@ -208,7 +209,7 @@ func (s *Snapshots) Restored(id string, ok bool) {
 		s.reap()
 	case removes && s.c.Check != nil:
 		if err := store.Remove(id); err != nil {
-			s.c.Logger.Error("a snapshot that can't be restored could not be removed",
+			s.c.Logger.Error("failed to remove a snapshot that could not be restored",
 				"snapshot", id, "err", err)
 		}
 	}
@@ -234,7 +235,7 @@ func (s *Snapshots) Keep(n int) {
 		if good > n || spoiled && good > 0 {
 			if err := store.Remove(m.ID); err != nil {
 				s.c.Logger.Warn(
-					"an old snapshot could not be removed; the next one tries again", "err", err,
+					"failed to remove an old snapshot; will retry after the next one", "err", err,
 				)
 			}
 		}

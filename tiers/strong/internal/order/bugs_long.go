@@ -10,7 +10,8 @@ func (o *Outbox) SwapLast() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	n := len(o.txns)
-	if n < 2 || o.txns[n-1].Txn.Session == 0 || o.txns[n-1].Txn.Session != o.txns[n-2].Txn.Session ||
+	if n < 2 || o.txns[n-1].Txn.Session == 0 ||
+		o.txns[n-1].Txn.Session != o.txns[n-2].Txn.Session ||
 		!o.txns[n-2].sentAt.IsZero() {
 		return
 	}

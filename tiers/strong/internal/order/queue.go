@@ -23,7 +23,7 @@ const (
 )
 
 // ErrBusy indicates that the leader's proposal queue is full. The member resends the batch later.
-var ErrBusy = errors.New("the leader has too much queued")
+var ErrBusy = errors.New("the leader's proposal queue is full")
 
 // Queue collects the batches that members forward to the leader and packs them into Raft entries.
 // It is safe for concurrent use.

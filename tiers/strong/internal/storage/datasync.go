@@ -82,7 +82,7 @@ func (f *segmentFile) WriteAt(b []byte, at int64) (int, error) {
 		cleared := min(f.size, (end/zeroFillSize+1)*zeroFillSize)
 		if cleared > end {
 			if _, err := f.WritableFile.WriteAt(zeros[:cleared-end], end); err != nil {
-				return 0, fmt.Errorf("clear what follows in a segment: %w", err)
+				return 0, fmt.Errorf("zero-fill a log segment: %w", err)
 			}
 		}
 		f.cleared = cleared

@@ -135,20 +135,20 @@ func (f *frameReader) GetLog(entry uint64) (*types.PooledBuffer, error) {
 	}
 	if n < frameHeader || room[0] != frameEntry {
 		free()
-		return nil, fmt.Errorf("%w: no entry at %d", types.ErrCorrupt, at)
+		return nil, fmt.Errorf("%w: no log entry at offset %d", types.ErrCorrupt, at)
 	}
 	size := binary.LittleEndian.Uint32(room[4:])
 	switch {
 	case size > segment.MaxEntrySize:
 		free()
-		return nil, fmt.Errorf("%w: an entry of %d bytes at %d", types.ErrCorrupt, size, at)
+		return nil, fmt.Errorf("%w: invalid entry size %d at offset %d", types.ErrCorrupt, size, at)
 	case frameHeader+int(size) <= n:
 		return &types.PooledBuffer{Bs: room[frameHeader : frameHeader+size], CloseFn: free}, nil
 	}
 	free()
 	b := make([]byte, size)
 	if n, err := f.ReadAt(b, int64(at)+frameHeader); n < len(b) {
-		return nil, fmt.Errorf("%w: an entry at %d ends early: %w", types.ErrCorrupt, at, err)
+		return nil, fmt.Errorf("%w: truncated entry at offset %d: %w", types.ErrCorrupt, at, err)
 	}
 	return &types.PooledBuffer{Bs: b}, nil
 }

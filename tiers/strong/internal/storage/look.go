@@ -46,15 +46,15 @@ func scanDir(o Options) (x dirScan, err error) {
 		return x, err
 	}
 	if !began && (o.Established || x.log.last > 0 || len(snapshots) > 0) {
-		return x, fmt.Errorf("%w: %s is gone, and this member has had state: "+
-			"there it keeps how it has voted and how often it has started", ErrCorrupt, stable)
+		return x, fmt.Errorf("%w: %s is missing although this member has stored data; "+
+			"the file holds its Raft vote and restart counter", ErrCorrupt, stable)
 	}
 	end, err := x.checkSnapshots(o, snapshots)
 	if err != nil {
 		return x, err
 	}
 	if end < x.stable.reach {
-		return x, fmt.Errorf("%w: the log in %s ends at entry %d, and it has reached %d",
+		return x, fmt.Errorf("%w: the log in %s ends at entry %d, but previously reached %d",
 			ErrCorrupt, dir, end, x.stable.reach)
 	}
 	return x, nil
@@ -82,7 +82,7 @@ func (x *dirScan) checkSnapshots(o Options, snapshots []snapshotFile) (end uint6
 		return end, fmt.Errorf("%w: no snapshot can be used: %w", ErrCorrupt, errors.Join(errs...))
 	case x.log.first > 1:
 		return end, fmt.Errorf("%w: the log in %s begins at entry %d, "+
-			"and the snapshot with those before is gone from %s", ErrCorrupt,
+			"but the snapshot of the earlier entries is missing from %s", ErrCorrupt,
 			filepath.Join(o.Dir, logDir), x.log.first, filepath.Join(o.Dir, snapshotsDir))
 	}
 	return end, nil
@@ -106,7 +106,7 @@ func readMeta(dir string, began bool) (state types.PersistentState, err error) {
 	case err != nil:
 		return state, err
 	case !there && (began || len(segments) > 0):
-		return state, fmt.Errorf("%w: %s is gone: there the log keeps which files belong to it",
+		return state, fmt.Errorf("%w: %s, which lists the log's segments, is missing",
 			ErrCorrupt, path)
 	case !there:
 		return state, nil
@@ -128,8 +128,8 @@ func readMeta(dir string, began bool) (state types.PersistentState, err error) {
 	for _, s := range segments {
 		info, ok := segmentOf(filepath.Base(s))
 		if !ok || info.ID > last || len(state.Segments) == 0 {
-			return state, fmt.Errorf("%w: %s does not know %s, which is newer: "+
-				"it was put back from an older copy, or is another log's", ErrCorrupt, path, s)
+			return state, fmt.Errorf("%w: %s does not list the newer segment %s: "+
+				"it is an outdated copy or belongs to another log", ErrCorrupt, path, s)
 		}
 	}
 	return state, nil

@@ -47,7 +47,7 @@ func (r *remover) remove(path string, last func() error) {
 		})
 		if err = errors.Join(err, last()); err != nil {
 			r.log.Warn(
-				"could not remove an old file; the next start tries again", "path", path, "err",
+				"failed to remove an old file; will retry at the next startup", "path", path, "err",
 				err,
 			)
 		}

@@ -56,7 +56,7 @@ func Salvage(dir string) (*Remains, error) {
 	facts, err := readStable(filepath.Join(dir, stableFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		x.Damage = append(x.Damage, filepath.Join(dir, stableFile)+" is gone")
+		x.Damage = append(x.Damage, filepath.Join(dir, stableFile)+" is missing")
 	case err != nil:
 		x.Damage = append(x.Damage, err.Error())
 	}
@@ -131,7 +131,7 @@ func (x *Remains) addSegment(dir string, info types.SegmentInfo, tail bool) erro
 	case errors.Is(err, fs.ErrNotExist) && tail && known == 0:
 		return nil
 	case errors.Is(err, fs.ErrNotExist):
-		x.Damage = append(x.Damage, path+" is gone")
+		x.Damage = append(x.Damage, path+" is missing")
 		return nil
 	case err != nil:
 		return err
@@ -139,7 +139,7 @@ func (x *Remains) addSegment(dir string, info types.SegmentInfo, tail bool) erro
 	s, err := scanSegment(b)
 	last := info.BaseIndex + s.entries - 1
 	if err != nil || s.end < known || info.MaxIndex > last {
-		x.Damage = append(x.Damage, fmt.Sprintf("%s is damaged behind entry %d", path, last))
+		x.Damage = append(x.Damage, fmt.Sprintf("%s is corrupt after entry %d", path, last))
 	}
 	if info.MaxIndex > 0 {
 		last = min(last, info.MaxIndex)

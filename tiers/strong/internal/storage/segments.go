@@ -67,7 +67,7 @@ func scanSegment(b []byte) (s segmentScan, err error) {
 		}
 		if _, _, end := scanBatch(b, at+frameHeader); end != 0 {
 			return s, fmt.Errorf(
-				"%w: the bytes from %d on do not match their checksum, and those from %d to %d do",
+				"%w: checksum mismatch at offset %d, followed by valid data from %d to %d",
 				ErrCorrupt, s.end, at, end,
 			)
 		}
@@ -137,7 +137,7 @@ func scanLog(dir string, state types.PersistentState, all bool) (x logScan, err 
 		x.last = max(x.last, info.MaxIndex)
 		path := filepath.Join(dir, segment.FileName(info))
 		if tail && !last {
-			return x, fmt.Errorf("%w: %s does not say where %s ends",
+			return x, fmt.Errorf("%w: %s has no end index for segment %s",
 				ErrCorrupt, filepath.Join(dir, metaFile), path)
 		}
 		if !all && !last {
@@ -162,10 +162,10 @@ func scanLog(dir string, state types.PersistentState, all bool) (x logScan, err 
 		end := info.BaseIndex + s.entries - 1
 		switch {
 		case s.end < known:
-			return x, fmt.Errorf("%w: %s does not match its checksum behind entry %d, "+
-				"and was written up to byte %d, not %d", ErrCorrupt, path, end, known, s.end)
+			return x, fmt.Errorf("%w: %s has a checksum mismatch after entry %d: "+
+				"%d bytes were synced, but only %d are valid", ErrCorrupt, path, end, known, s.end)
 		case !tail && end < info.MaxIndex:
-			return x, fmt.Errorf("%w: %s ends at entry %d, not at %d",
+			return x, fmt.Errorf("%w: %s ends at entry %d, expected %d",
 				ErrCorrupt, path, end, info.MaxIndex)
 		case !tail:
 			continue
@@ -173,7 +173,7 @@ func scanLog(dir string, state types.PersistentState, all bool) (x logScan, err 
 		if s.torn && s.end == 0 && len(b) >= 4 {
 			// Even after a torn write, a segment starts with either zeros or the magic number.
 			if magic := binary.LittleEndian.Uint32(b); magic != 0 && magic != segmentMagic {
-				return x, fmt.Errorf("%w: %s does not begin as a segment does", ErrCorrupt, path)
+				return x, fmt.Errorf("%w: %s has an invalid segment header", ErrCorrupt, path)
 			}
 		}
 		if s.entries > 0 {
@@ -202,7 +202,7 @@ func (x *logScan) repair(w *walFile) error {
 		return nil
 	}
 	if t.torn {
-		w.log.Warn("removes an unfinished write from the end of the log",
+		w.log.Warn("removing an incomplete write from the end of the log",
 			"segment", t.path, "after", t.end)
 	}
 	if err := t.rewriteTail(w.flush); err != nil {

@@ -151,7 +151,7 @@ type snapshotFile struct {
 func listSnapshots(dir string) (all []snapshotFile, err error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("look for snapshots: %w", err)
+		return nil, fmt.Errorf("list snapshots: %w", err)
 	}
 	for _, e := range entries {
 		if !e.IsDir() || strings.HasSuffix(e.Name(), unfinished) {

@@ -110,7 +110,7 @@ func openStable(path string) (*raftboltdb.BoltStore, error) {
 	if err := errors.Join(
 		s.Close(), os.Rename(half, path), syncDir(filepath.Dir(path)),
 	); err != nil {
-		return nil, fmt.Errorf("make %s: %w", path, err)
+		return nil, fmt.Errorf("create %s: %w", path, err)
 	}
 	return open(path)
 }

@@ -74,7 +74,7 @@ func Open(o Options) (_ *Stores, err error) {
 	}()
 	for _, name := range []string{"", logDir, snapshotsDir} {
 		if err := os.MkdirAll(filepath.Join(o.Dir, name), 0o700); err != nil {
-			return nil, fmt.Errorf("make a directory for the state: %w", err)
+			return nil, fmt.Errorf("create the data directory: %w", err)
 		}
 	}
 	log := newWALFile(filepath.Join(o.Dir, logDir), o.Logger.Named("wal"))

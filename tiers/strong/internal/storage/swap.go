@@ -20,8 +20,10 @@ const (
 // the path to which the old directory was moved.
 func Replace(dir string, o Options, f func(*Stores) error) (old string, err error) {
 	o.Dir, o.Established = dir+partialSuffix, false
-	if err := errors.Join(os.RemoveAll(dir+partialSuffix), os.RemoveAll(dir+readySuffix)); err != nil {
-		return "", fmt.Errorf("make room for new state: %w", err)
+	if err := errors.Join(
+		os.RemoveAll(dir+partialSuffix), os.RemoveAll(dir+readySuffix),
+	); err != nil {
+		return "", fmt.Errorf("remove temporary state directories: %w", err)
 	}
 	s, err := Open(o)
 	if err != nil {
@@ -55,7 +57,7 @@ func Settle(dir string) error {
 // rename renames a directory and syncs its parent.
 func rename(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
-		return fmt.Errorf("put new state in its place: %w", err)
+		return fmt.Errorf("rename the state directory: %w", err)
 	}
 	return syncDir(filepath.Dir(to))
 }

@@ -40,11 +40,14 @@ func newWALFile(dir string, log hclog.Logger) *walFile {
 func (w *walFile) open(found logScan) (_ raft.LogStore, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if err := catchCorruption(func() error { _, err := w.meta.Load(w.dir); return err }); err != nil {
+	if err := catchCorruption(func() error {
+		_, err := w.meta.Load(w.dir)
+		return err
+	}); err != nil {
 		return nil, err
 	}
 	if w.marks, err = openMarker(w.dir); err != nil {
-		w.log.Warn("a damaged last write will look like one that was cut short", "err", err)
+		w.log.Warn("corruption of the last log write will not be detected", "err", err)
 	}
 	log, err := w.openWAL(found)
 	if err != nil {
@@ -73,7 +76,7 @@ func (w *walFile) reopen() (raft.LogStore, error) {
 		return nil, err
 	}
 	if err := old.Close(); err != nil {
-		w.log.Warn("could not close the log that failed", "err", err)
+		w.log.Warn("failed to close the previous log after reopening it", "err", err)
 	}
 	return log, nil
 }

@@ -79,7 +79,7 @@ func (t *Transport) deliver(
 func (t *Transport) check(xs []*raft.Log) error {
 	for _, x := range xs {
 		if t.c.Gone(x) {
-			return fmt.Errorf("strong: entry %d is gone", x.Index)
+			return fmt.Errorf("strong: log entry %d is no longer available", x.Index)
 		}
 	}
 	return nil

@@ -31,7 +31,7 @@ var (
 	// ErrNotAdmitted is the response of a member without state whose identity the leader has not
 	// verified yet.
 	ErrNotAdmitted = errors.New(
-		"this member has no log, and no leader has said yet that it is the one of its name",
+		"this member has no log, and the leader has not verified its identity yet",
 	)
 )
 
@@ -214,7 +214,9 @@ func (t *Transport) RequestVote(
 		return err
 	}
 	target = t.target(id, target)
-	return retryOnStaleConn(func() error { return t.NetworkTransport.RequestVote(id, target, args, resp) })
+	return retryOnStaleConn(func() error {
+		return t.NetworkTransport.RequestVote(id, target, args, resp)
+	})
 }
 
 // RequestPreVote implements raft.WithPreVote. It fails without sending if this member is unfit to
@@ -242,7 +244,9 @@ func (t *Transport) TimeoutNow(
 	resp *raft.TimeoutNowResponse,
 ) error {
 	target = t.target(id, target)
-	return retryOnStaleConn(func() error { return t.NetworkTransport.TimeoutNow(id, target, args, resp) })
+	return retryOnStaleConn(func() error {
+		return t.NetworkTransport.TimeoutNow(id, target, args, resp)
+	})
 }
 
 // retryOnStaleConn repeats an idempotent RPC while it fails on closed connections. Pooled
