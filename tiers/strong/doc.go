@@ -1,12 +1,14 @@
 // Package strong implements Strata's linearizable tier: a ZooKeeper-style tree of znodes that is
 // replicated with hashicorp/raft.
 //
-// Most applications use this tier through package coord, which also handles cluster formation,
-// membership and sessions. This package is the low-level interface to a single member. [Open]
-// starts the member from a [Config] and returns a [Tier], which implements [tiers.Tier]. One member
-// forms the cluster with [Tier.Bootstrap], and the leader adds the others with [Tier.Add].
-// [Tier.Backup] and [Tier.RestoreBackup] save and restore the tree, and [Recover] rebuilds a
-// cluster from one member's data directory after a permanent loss of quorum.
+// This is a low-level package. Applications use the tier through package coord, which also handles
+// cluster formation, membership and sessions, and which supplies the internal network port that
+// [Config] requires.
+//
+// [Open] starts one member and returns a [Tier], which implements [tiers.Tier]. One member forms
+// the cluster with [Tier.Bootstrap], and the leader adds the others with [Tier.Add]. [Tier.Backup]
+// and [Tier.RestoreBackup] save and restore the tree, and [ReadBackup] verifies a backup offline.
+// [Recover] rebuilds a cluster from one member's data directory after a permanent loss of quorum.
 //
 // # Write path
 //
