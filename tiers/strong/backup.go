@@ -11,11 +11,14 @@ import (
 	"sync"
 )
 
-// Backup writes the replicated tree as it is at one moment, while the tree goes on. cluster names
-// it for its readers; the rest of the info is made here. It waits while this member writes another
-// snapshot, and holds up the next one for a moment only: see spool. Errors: ctx's, w's.
+// Backup writes a point-in-time backup of the replicated tree to w without blocking writes. cluster
+// is the cluster name to record in the backup's header.
+//
+// If the member is writing a Raft snapshot, Backup waits for it to finish. If a Raft snapshot
+// becomes due during the backup, the rest of the backup is buffered in a temporary file, so that a
+// slow w delays the snapshot only briefly. Backup fails if ctx is canceled or w returns an error.
 func (t *Tier) Backup(ctx context.Context, w io.Writer, cluster string) (_ BackupInfo, err error) {
-	s, err := t.snapshotter.soon(ctx)
+	s, err := t.snapshotter.snapshotWhenFree(ctx)
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("strong: take a backup: %w", err)
 	}
@@ -30,11 +33,11 @@ func (t *Tier) Backup(ctx context.Context, w io.Writer, cluster string) (_ Backu
 	}
 	header, err := json.Marshal(&info)
 	if err != nil {
-		return BackupInfo{}, fmt.Errorf("strong: encode a backup's header: %w", err)
+		return BackupInfo{}, fmt.Errorf("strong: encode backup header: %w", err)
 	}
 	kept := &spool{s: t.snapshotter, w: w}
 	defer func() { err = errors.Join(err, kept.end()) }()
-	out := &backupWriter{ctx, kept, counted{sum: sha256.New()}}
+	out := &backupWriter{ctx, kept, checksumWriter{sum: sha256.New()}}
 	head := binary.BigEndian.AppendUint32([]byte(backupMagic), uint32(len(header)))
 	if _, err = out.Write(append(head, header...)); err == nil {
 		_, err = s.WriteTo(out)
@@ -53,11 +56,12 @@ func (t *Tier) Backup(ctx context.Context, w io.Writer, cluster string) (_ Backu
 	return info, nil
 }
 
-// backupWriter writes until ctx ends, and computes size and checksum.
+// backupWriter forwards writes to w and computes their size and checksum. It fails once ctx is
+// canceled.
 type backupWriter struct {
 	ctx context.Context
 	w   io.Writer
-	counted
+	checksumWriter
 }
 
 func (b *backupWriter) Write(p []byte) (int, error) {
@@ -65,7 +69,7 @@ func (b *backupWriter) Write(p []byte) (int, error) {
 		return 0, context.Cause(b.ctx)
 	}
 	n, err := b.w.Write(p)
-	if _, sumErr := b.counted.Write(p[:n]); err == nil {
+	if _, sumErr := b.checksumWriter.Write(p[:n]); err == nil {
 		err = sumErr
 	}
 	return n, err

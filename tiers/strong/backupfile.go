@@ -16,45 +16,49 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// A backup is, without gaps:
+// A backup file consists of these fields, without padding:
 //
-//	magic (8 bytes, the last one the version of the format)
-//	length of the header (4 bytes, big-endian) | the header, JSON
-//	a snapshot of the tree (see its package)
-//	SHA-256 of all before it (32 bytes)
+//	magic (8 bytes; the last byte is the format version)
+//	header length (4 bytes, big-endian)
+//	header (JSON)
+//	snapshot of the tree (see package tree)
+//	SHA-256 of all preceding bytes (32 bytes)
 const (
 	backupMagic     = "stratab\x01"
 	maxBackupHeader = 1 << 16
 )
 
-// ErrBackup says that a file is not a whole backup that this version can read.
-var ErrBackup = errors.New("not a whole backup of Strata")
+// ErrBackup indicates that a backup is truncated, corrupt or in a format that this release cannot
+// read.
+var ErrBackup = errors.New("not a valid Strata backup")
 
 // BackupInfo describes a backup.
 type BackupInfo struct {
-	Cluster string     `json:"cluster"` // names the replicated cluster
-	Member  string     `json:"member"`  // that wrote it
-	Zxid    tiers.Zxid `json:"zxid"`    // of the last txn in it
-	Time    time.Time  `json:"time"`    // when it was begun, by that member's clock
+	Cluster string     `json:"cluster"` // name of the cluster
+	Member  string     `json:"member"`  // name of the member that wrote the backup
+	Zxid    tiers.Zxid `json:"zxid"`    // zxid of the last transaction in the backup
+	Time    time.Time  `json:"time"`    // start of the backup, by the member's clock
 
-	Level Level      `json:"-"` // of the cluster then
-	Bytes int64      `json:"-"` // of the whole backup
+	Level Level      `json:"-"` // feature level of the cluster at the time
+	Bytes int64      `json:"-"` // size of the backup file
 	Tree  TreeStatus `json:"-"`
-	// LastEntry is the leader's time of the last change in it; zero for none.
+	// LastEntry is the leader's timestamp of the last change in the backup, or zero if there is
+	// none.
 	LastEntry time.Time `json:"-"`
 }
 
-// ReadBackup reads a whole backup and checks all of it. It takes as much memory as the tree in it.
-// Errors: ErrBackup, r's.
+// ReadBackup reads and verifies a complete backup and returns its description. It needs as much
+// memory as the tree in the backup. It returns ErrBackup if the backup is invalid, or an error from
+// r.
 func ReadBackup(r io.Reader) (BackupInfo, error) {
 	info, _, err := readBackup(r)
 	return info, err
 }
 
-// readBackup is ReadBackup, and returns the tree too.
+// readBackup is like ReadBackup but also returns the decoded tree.
 func readBackup(r io.Reader) (BackupInfo, *tree.Image, error) {
 	b := bufio.NewReaderSize(r, 1<<16)
-	sum := &counted{sum: sha256.New()}
+	sum := &checksumWriter{sum: sha256.New()}
 	summed := io.TeeReader(b, sum)
 	info, err := readBackupHeader(summed)
 	if err != nil {
@@ -67,21 +71,21 @@ func readBackup(r io.Reader) (BackupInfo, *tree.Image, error) {
 	want := sum.sum.Sum(nil)
 	got := make([]byte, sha256.Size)
 	if _, err := io.ReadFull(b, got); err != nil {
-		return BackupInfo{}, nil, fmt.Errorf("%w: it ends too early: %w", ErrBackup, err)
+		return BackupInfo{}, nil, fmt.Errorf("%w: file is truncated: %w", ErrBackup, err)
 	}
 	_, end := b.ReadByte()
 	switch {
 	case !bytes.Equal(got, want):
 		return BackupInfo{}, nil, fmt.Errorf(
-			"%w: its checksum does not match: it was changed or damaged", ErrBackup,
+			"%w: checksum mismatch: the file is corrupt or was modified", ErrBackup,
 		)
 	case end == nil:
-		return BackupInfo{}, nil, fmt.Errorf("%w: something follows its end", ErrBackup)
+		return BackupInfo{}, nil, fmt.Errorf("%w: unexpected data after the checksum", ErrBackup)
 	case !errors.Is(end, io.EOF):
 		return BackupInfo{}, nil, fmt.Errorf("strong: read a backup: %w", end)
 	case im.Zxid() != info.Zxid:
 		return BackupInfo{}, nil, fmt.Errorf(
-			"%w: its header says zxid %v, its tree %v", ErrBackup, info.Zxid, im.Zxid(),
+			"%w: header has zxid %v, but the tree has zxid %v", ErrBackup, info.Zxid, im.Zxid(),
 		)
 	}
 	info.Level, info.Bytes = im.Level(), sum.n+sha256.Size
@@ -93,42 +97,42 @@ func readBackup(r io.Reader) (BackupInfo, *tree.Image, error) {
 	return info, im, nil
 }
 
-// readBackupHeader reads everything before the tree.
+// readBackupHeader reads the magic and the JSON header, which precede the tree in a backup file.
 func readBackupHeader(r io.Reader) (info BackupInfo, err error) {
 	head := make([]byte, len(backupMagic)+4)
 	if _, err := io.ReadFull(r, head); err != nil {
-		return info, fmt.Errorf("%w: it ends too early: %w", ErrBackup, err)
+		return info, fmt.Errorf("%w: file is truncated: %w", ErrBackup, err)
 	}
 	version := len(backupMagic) - 1
 	size := binary.BigEndian.Uint32(head[version+1:])
 	switch {
 	case string(head[:version]) != backupMagic[:version]:
-		return info, fmt.Errorf("%w: it does not begin like one", ErrBackup)
+		return info, fmt.Errorf("%w: file does not start with the backup signature", ErrBackup)
 	case head[version] != backupMagic[version]:
 		return info, fmt.Errorf(
-			"%w: format %d is not known to this version: was it written by a newer one?", ErrBackup,
+			"%w: unsupported format version %d, possibly from a newer release", ErrBackup,
 			head[version],
 		)
 	case size > maxBackupHeader:
-		return info, fmt.Errorf("%w: a header of %d bytes", ErrBackup, size)
+		return info, fmt.Errorf("%w: header size of %d bytes exceeds the limit", ErrBackup, size)
 	}
 	header := make([]byte, size)
 	if _, err := io.ReadFull(r, header); err != nil {
-		return info, fmt.Errorf("%w: it ends too early: %w", ErrBackup, err)
+		return info, fmt.Errorf("%w: file is truncated: %w", ErrBackup, err)
 	}
 	if err := json.Unmarshal(header, &info); err != nil {
-		return info, fmt.Errorf("%w: its header: %w", ErrBackup, err)
+		return info, fmt.Errorf("%w: invalid header: %w", ErrBackup, err)
 	}
 	return info, nil
 }
 
-// counted computes size and checksum of what is written to it.
-type counted struct {
+// checksumWriter computes the size and checksum of the data written to it.
+type checksumWriter struct {
 	sum hash.Hash
 	n   int64
 }
 
-func (c *counted) Write(b []byte) (int, error) {
+func (c *checksumWriter) Write(b []byte) (int, error) {
 	c.n += int64(len(b))
 	return c.sum.Write(b)
 }

@@ -22,29 +22,30 @@ import (
 )
 
 var (
-	errNoLeader = errors.New("no leader")
-	errMoved    = errors.New("the leader has changed")
-	errClosed   = fmt.Errorf("strong tier: %w", tiers.ErrClosed)
+	errNoLeader      = errors.New("no leader")
+	errLeaderChanged = errors.New("the leader has changed")
+	errClosed        = fmt.Errorf("strong tier: %w", tiers.ErrClosed)
 )
 
-// engine is raft, as all parts of the tier use it: the leader, the voters, and entries for the log.
-// It knows none of the parts. Its methods may be called concurrently.
+// engine wraps hashicorp/raft with the operations that all components of the tier share: querying
+// the leader and the voters, and committing entries. It does not depend on the components. It is
+// safe for concurrent use.
 type engine struct {
 	cfg     Config
 	log     *slog.Logger
 	raft    *raft.Raft    // set before started is closed
-	started chan struct{} // raft's apply goroutine waits for it
-	ended   chan struct{} // closed when raft has ended
+	started chan struct{} // closed once raft is set; the FSM waits for it
+	ended   chan struct{} // closed after Raft has shut down
 
 	disk  *disk.Disk
 	lead  *leadership
 	peers *transport.Peers
-	guard *campaignGuard // set before raft starts
+	guard *campaignGuard // set before Raft starts
 
-	removed   atomic.Bool // this member is no part of the cluster any more; see SetRemoved
-	reloading sync.Mutex  // held while raft's configuration is changed
+	removed   atomic.Bool // the member was removed from the cluster; see SetRemoved
+	reloading sync.Mutex  // serializes updates of Raft's reloadable configuration
 
-	work sync.WaitGroup // the goroutines of the tier; Close waits for them
+	work sync.WaitGroup // tracks the tier's goroutines, which Close waits for
 }
 
 func newEngine(cfg Config) *engine {
@@ -52,13 +53,13 @@ func newEngine(cfg Config) *engine {
 		cfg: cfg, log: cfg.Logger, lead: newLeadership(),
 		started: make(chan struct{}), ended: make(chan struct{}),
 	}
-	e.disk = disk.New(cfg.DiskDeadline, cfg.Logger, e.replaceable)
+	e.disk = disk.New(cfg.DiskDeadline, cfg.Logger, e.isReplaceableLeader)
 	e.peers = transport.NewPeers(e.dialPeer)
 	return e
 }
 
-// runs reports whether raft has started.
-func (e *engine) runs() bool {
+// isRunning reports whether Raft has started.
+func (e *engine) isRunning() bool {
 	select {
 	case <-e.started:
 		return true
@@ -67,12 +68,12 @@ func (e *engine) runs() bool {
 	}
 }
 
-// isLeader reports whether raft leads here. It may be called before raft runs.
-func (e *engine) isLeader() bool { return e.runs() && e.raft.State() == raft.Leader }
+// isLeader reports whether this member is the Raft leader. It may be called before Raft starts.
+func (e *engine) isLeader() bool { return e.isRunning() && e.raft.State() == raft.Leader }
 
-// replaceable reports whether this member leads and another one could. It may be called before raft
-// runs.
-func (e *engine) replaceable() bool {
+// isReplaceableLeader reports whether this member is the leader and another voter exists that could
+// take over. It may be called before Raft starts.
+func (e *engine) isReplaceableLeader() bool {
 	if !e.isLeader() {
 		return false
 	}
@@ -80,15 +81,15 @@ func (e *engine) replaceable() bool {
 	return len(others) > 0
 }
 
-// commitIndex returns raft's; 0 before raft runs.
+// commitIndex returns Raft's commit index, or 0 before Raft starts.
 func (e *engine) commitIndex() uint64 {
-	if !e.runs() {
+	if !e.isRunning() {
 		return 0
 	}
 	return e.raft.CommitIndex()
 }
 
-// lastIndex returns the index of raft's last entry; 0 before raft runs.
+// lastIndex returns the index of the last Raft log entry, or 0 before Raft starts.
 func (e *engine) lastIndex() uint64 {
 	select {
 	case <-e.started:
@@ -103,8 +104,9 @@ func (e *engine) epoch() epoch {
 	return epoch{string(id), e.raft.CurrentTerm()}
 }
 
-// leads returns the term that this member leads and has started; 0: none.
-func (e *engine) leads() uint64 {
+// leaderTerm returns the current term if this member is the leader and has applied its term-start
+// entry. Otherwise it returns 0.
+func (e *engine) leaderTerm() uint64 {
 	term := e.lead.startedTerm.Load()
 	if term == 0 || e.raft.State() != raft.Leader || e.raft.CurrentTerm() != term {
 		return 0
@@ -112,7 +114,8 @@ func (e *engine) leads() uint64 {
 	return term
 }
 
-// configuration returns the latest one that raft goes by; an empty one before there is any.
+// configuration returns the latest Raft configuration, which is empty until the member belongs to a
+// cluster.
 func (e *engine) configuration() raft.Configuration {
 	f := e.raft.GetConfiguration()
 	if f.Error() != nil {
@@ -121,7 +124,7 @@ func (e *engine) configuration() raft.Configuration {
 	return f.Configuration()
 }
 
-// voters returns the names of the other voters, and whether this member is one.
+// voters returns the names of the other voters and reports whether this member is a voter.
 func (e *engine) voters() (others []string, self bool) {
 	for _, name := range votersOf(e.configuration()) {
 		if name == e.cfg.Name {
@@ -133,7 +136,8 @@ func (e *engine) voters() (others []string, self bool) {
 	return others, self
 }
 
-// commit puts a control entry into the log and waits until it is applied here. Leaders only.
+// commit appends x to the Raft log and waits until this member has applied it. It must be called on
+// the leader.
 func (e *engine) commit(x *tree.Entry) error {
 	x.At = e.cfg.Clock().UnixMilli()
 	b, err := encode(x, 0)
@@ -143,17 +147,17 @@ func (e *engine) commit(x *tree.Entry) error {
 	return e.await(e.raft.Apply(b, e.cfg.Patience))
 }
 
-// await returns the outcome of one of raft's futures. Raft bounds only how long a future waits to
-// be taken; one that is taken may be lost, at the end of a leadership or of raft, and then nobody
-// ever answers it. So this one waits for twice Config.Patience, and not beyond the end of raft:
-// ErrUnknownOutcome then, as the entry may still be committed.
+// await waits for a Raft future and returns its error. hashicorp/raft's timeout covers only
+// enqueueing, and a future can be lost when leadership changes or Raft shuts down. await therefore
+// returns ErrRaftShutdown after a shutdown, and ErrUnknownOutcome after twice Config.Patience,
+// because the entry may still be committed.
 func (e *engine) await(f raft.Future) error { return e.awaitFor(f, 0) }
 
-// awaitFor is await with a longer limit.
+// awaitFor is like await but extends the timeout by longer.
 func (e *engine) awaitFor(f raft.Future, longer time.Duration) error {
 	done := make(chan error, 1)
-	e.endsWithRaft(f)
-	go func() { done <- f.Error() }() // a lost one stays until the end of raft
+	e.bindToShutdown(f)
+	go func() { done <- f.Error() }() // if f is lost, this blocks until shutdown
 	limit := time.NewTimer(2*e.cfg.Patience + longer)
 	defer limit.Stop()
 	select {
@@ -168,15 +172,17 @@ func (e *engine) awaitFor(f raft.Future, longer time.Duration) error {
 		}
 	case <-limit.C:
 		return fmt.Errorf(
-			"strong: raft does not answer: %w", &tiers.UnknownOutcomeError{Cause: e.unavailable()},
+			"strong: timed out waiting for Raft: %w",
+			&tiers.UnknownOutcomeError{Cause: e.unavailable()},
 		)
 	}
 }
 
-// endsWithRaft makes a future end, at the latest, with raft. Raft forgets those of entries that are
-// committed and wait to be applied when it shuts down. Its futures have a channel for that, which
-// it sets for its own use only; where there is none, nothing is lost but a goroutine.
-func (e *engine) endsWithRaft(f raft.Future) {
+// bindToShutdown makes f complete at the latest when Raft shuts down. At shutdown, hashicorp/raft
+// abandons the futures of entries that are committed but not yet applied. Futures have a ShutdownCh
+// field for this case, but the library sets it only for internal futures, so it is set here by
+// reflection. If the field is missing, the only consequence is a leaked goroutine.
+func (e *engine) bindToShutdown(f raft.Future) {
 	v := reflect.ValueOf(f)
 	if v.Kind() != reflect.Pointer || v.Elem().Kind() != reflect.Struct {
 		return
@@ -189,19 +195,19 @@ func (e *engine) endsWithRaft(f raft.Future) {
 	}
 }
 
-// reload changes raft's reloadable configuration.
+// reload applies change to Raft's reloadable configuration, and logs a failure.
 func (e *engine) reload(change func(*raft.ReloadableConfig)) {
 	e.reloading.Lock()
 	defer e.reloading.Unlock()
 	rc := e.raft.ReloadableConfig()
 	change(&rc)
 	if err := e.raft.ReloadConfig(rc); err != nil {
-		e.log.Warn("raft keeps its configuration", "err", err)
+		e.log.Warn("failed to update Raft's runtime settings", "err", err)
 	}
 }
 
-// address returns where a member is now; its address in raft's configuration is only a fallback, so
-// that a cluster whose addresses all changed still finds itself.
+// address returns the current network address of a member. The address in the Raft configuration is
+// only a fallback, so that a cluster can reconnect even if all of its addresses have changed.
 func (e *engine) address(name string) (string, error) {
 	if a, ok := e.cfg.Resolve(name); ok {
 		return a, nil
@@ -224,13 +230,15 @@ func (e *engine) dialPeer(ctx context.Context, name string) (net.Conn, error) {
 	return e.cfg.Port.DialMember(ctx, peernet.Strong, name, addr)
 }
 
-// unavailable returns an ErrUnavailable that says why requests get no answer.
+// unavailable returns an error that wraps ErrUnavailable and explains why this member cannot serve
+// requests.
 func (e *engine) unavailable() error {
 	voters, self := e.voters()
 	switch leader := e.epoch().leader; {
 	case e.removed.Load():
 		return fmt.Errorf(
-			"%w: this member was removed from the cluster: ask another one", tiers.ErrUnavailable,
+			"%w: this member was removed from the cluster; use another member",
+			tiers.ErrUnavailable,
 		)
 	case len(voters) == 0 && !self:
 		return fmt.Errorf("%w: this member does not belong to a cluster yet", tiers.ErrUnavailable)
@@ -238,21 +246,21 @@ func (e *engine) unavailable() error {
 		return fmt.Errorf("%w: %w", tiers.ErrUnavailable, e.disk.Damage())
 	case diskTrouble(e.disk) != nil:
 		return fmt.Errorf(
-			"%w: the disk of this member is in trouble: %w: ask another one", tiers.ErrUnavailable,
+			"%w: this member's disk is unhealthy: %w; use another member", tiers.ErrUnavailable,
 			diskTrouble(e.disk),
 		)
 	case leader == "":
 		return fmt.Errorf(
-			"%w: no leader: a majority of the %d voters must reach each other",
+			"%w: no leader: a majority of the %d voters must be reachable",
 			tiers.ErrUnavailable, len(voters)+boolInt(self),
 		)
 	default:
-		return fmt.Errorf("%w: leader %s does not answer", tiers.ErrUnavailable, leader)
+		return fmt.Errorf("%w: leader %s is not responding", tiers.ErrUnavailable, leader)
 	}
 }
 
-// follows reports whether a member gets entries from this one as the leader of term.
-func (e *engine) follows(id raft.ServerID, term uint64) bool {
+// replicatesTo reports whether this member is the leader of term and id is in its configuration.
+func (e *engine) replicatesTo(id raft.ServerID, term uint64) bool {
 	<-e.started
 	if e.raft.State() != raft.Leader || e.raft.CurrentTerm() != term {
 		return false

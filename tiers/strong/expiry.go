@@ -15,35 +15,36 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// One entry ends no more sessions, and none beyond so many ephemerals: nobody writes meanwhile.
+// One log entry expires at most expiryLimit sessions, and takes no further session once they own
+// expiryEphemerals ephemeral znodes. Applying the entry blocks all other writes.
 const (
 	expiryLimit      = 1024
 	expiryEphemerals = 4096
 )
 
-// expiry ends, as the leader and through the log, the sessions that nobody has heard of for their
-// timeout.
+// expiry runs on the leader and commits the expiry of sessions that have sent no heartbeat within
+// their timeout.
 //
-// A leader expires nobody on its own word: it asks the voters what they have heard of the
-// candidates, and goes on only with the answers of a majority that is still in its term. So a new
-// leader needs no grace for what it didn't hear, and a leader that is cut off, or slow, expires
-// nobody.
+// The leader never expires a session based only on its own records. It first asks the voters when
+// they last saw each candidate, and proceeds only with replies from a quorum that is still in its
+// term. A new leader therefore needs no grace period for heartbeats that it missed, and a
+// partitioned or slow leader cannot expire sessions.
 type expiry struct {
 	*engine
 	tree  *tree.Tree
 	times *sessionTimes
-	clock func() time.Time // a monotonic one
-	// ask adds to this member's knowledge that of a majority; see askHeard.
-	ask func(context.Context, []tree.SessionInfo) error
+	clock func() time.Time // must be monotonic
+	// confirm merges a quorum's heartbeat times into times. It is queryVoters except in tests.
+	confirm func(context.Context, []tree.SessionInfo) error
 }
 
 func newExpiry(e *engine, t *tree.Tree, times *sessionTimes) *expiry {
 	x := &expiry{engine: e, tree: t, times: times, clock: time.Now}
-	x.ask = x.askHeard
+	x.confirm = x.queryVoters
 	return x
 }
 
-// run looks for silent sessions until ctx ends.
+// run periodically expires timed-out sessions until ctx is canceled.
 func (x *expiry) run(ctx context.Context) {
 	tick := time.NewTicker(x.cfg.TouchInterval)
 	defer tick.Stop()
@@ -52,35 +53,36 @@ func (x *expiry) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			for x.leads() != 0 && x.once(ctx) {
+			for x.leaderTerm() != 0 && x.expireBatch(ctx) {
 			}
 		}
 	}
 }
 
-// once expires what one entry may end. more: others may be due.
-func (x *expiry) once(ctx context.Context) (more bool) {
-	due, more := x.silent()
+// expireBatch expires as many timed-out sessions as fit in one log entry. It reports whether more
+// sessions may be due.
+func (x *expiry) expireBatch(ctx context.Context) (more bool) {
+	due, more := x.candidates()
 	if len(due) == 0 {
 		return false
 	}
-	if err := x.ask(ctx, due); err != nil {
+	if err := x.confirm(ctx, due); err != nil {
 		x.log.Warn(
-			"sessions are silent, but none is expired: too few voters say what they have heard",
+			"cannot expire timed-out sessions: no quorum confirmed their last heartbeats",
 			"sessions", len(due), "err", err,
 		)
 		return false
 	}
 	var xs []tree.Expiry
-	for _, info := range due { // nobody else: only of these a majority was asked
-		if !x.times.condemn(info.ID, info.Timeout, x.clock()) {
+	for _, info := range due { // only these sessions were confirmed with a quorum
+		if !x.times.markExpiring(info.ID, info.Timeout, x.clock()) {
 			continue
 		}
 		xs = append(xs, tree.Expiry{Session: info.ID, Since: info.Since})
 		x.log.Info(
-			"expires a session", "session", info.ID, "timeout", info.Timeout,
+			"expiring session", "session", info.ID, "timeout", info.Timeout,
 			"ephemerals", info.Ephemerals,
-			"silent", time.Since(x.times.lastHeard(info.ID)).Round(time.Millisecond),
+			"silent", time.Since(x.times.lastSeen(info.ID)).Round(time.Millisecond),
 		)
 	}
 	if len(xs) == 0 {
@@ -89,22 +91,22 @@ func (x *expiry) once(ctx context.Context) (more bool) {
 	err := x.commit(&tree.Entry{Expire: xs})
 	switch {
 	case err == nil, errors.Is(err, raft.ErrEnqueueTimeout):
-		x.times.decided(xs, 0)
+		x.times.resolveExpiry(xs, 0)
 	default:
-		x.times.decided(xs, x.raft.CurrentTerm())
+		x.times.resolveExpiry(xs, x.raft.CurrentTerm())
 	}
 	if err != nil {
-		x.log.Debug("expiry was not committed", "err", err)
+		x.log.Debug("session expiry was not committed", "err", err)
 	}
 	return more && err == nil
 }
 
-// silent returns sessions unheard of for their timeout, as far as this member knows: as many as one
-// entry may end.
-func (x *expiry) silent() (due []tree.SessionInfo, more bool) {
+// candidates returns sessions that have timed out according to this member's own records, up to the
+// limits of one log entry. more reports whether a limit was reached.
+func (x *expiry) candidates() (due []tree.SessionInfo, more bool) {
 	now, ephemerals := x.clock(), 0
 	x.tree.EachSession(func(s tree.SessionInfo) bool {
-		if now.Sub(x.times.lastHeard(s.ID)) > s.Timeout {
+		if now.Sub(x.times.lastSeen(s.ID)) > s.Timeout {
 			due = append(due, s)
 			ephemerals += s.Ephemerals
 		}
@@ -114,52 +116,55 @@ func (x *expiry) silent() (due []tree.SessionInfo, more bool) {
 	return due, more
 }
 
-// heardReply tells how long ago a voter heard of each asked session, and in which term it is.
-type heardReply struct {
+// lastSeenReply holds a voter's current term and the age of its latest heartbeat for each queried
+// session.
+type lastSeenReply struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Term     uint64
-	Ages     []int64 // milliseconds, rounded down: a session is never made older than it is
+	Ages     []int64 // milliseconds, rounded down so that a session never expires early
 }
 
-// hearing is what voters say of sessions.
-type hearing struct {
-	of   []tree.SessionInfo
-	need int           // a majority
-	said [][]time.Time // by session: when each voter has heard of it last
-	n    int           // of the voters that have answered
+// lastSeenTally collects the voters' last heartbeat times for a set of sessions.
+type lastSeenTally struct {
+	sessions []tree.SessionInfo
+	need     int           // size of a quorum
+	lastSeen [][]time.Time // for each session, the voters' heartbeat times in ascending order
+	n        int           // number of voters that have replied
 }
 
-// add adds a voter's answer.
-func (h *hearing) add(heard func(i int) time.Time) {
-	if h.said == nil {
-		h.said = make([][]time.Time, len(h.of))
+// add records one voter's reply. heard returns that voter's last heartbeat time for session i.
+func (h *lastSeenTally) add(heard func(i int) time.Time) {
+	if h.lastSeen == nil {
+		h.lastSeen = make([][]time.Time, len(h.sessions))
 	}
-	for i := range h.of {
+	for i := range h.sessions {
 		at := heard(i)
-		j, _ := slices.BinarySearchFunc(h.said[i], at, time.Time.Compare)
-		h.said[i] = slices.Insert(h.said[i], j, at)
+		j, _ := slices.BinarySearchFunc(h.lastSeen[i], at, time.Time.Compare)
+		h.lastSeen[i] = slices.Insert(h.lastSeen[i], j, at)
 	}
 	h.n++
 }
 
-// since is the earliest moment since which a majority has not heard of a session. Who has only just
-// started may have heard of any before: the others can be enough.
-func (h *hearing) since(i int) time.Time { return h.said[i][h.need-1] }
+// silentSince returns the earliest time after which a quorum of voters saw no heartbeat for session
+// i. A voter that just restarted reports its start time for every session, but it does not delay
+// expiry if the other voters form a quorum.
+func (h *lastSeenTally) silentSince(i int) time.Time { return h.lastSeen[i][h.need-1] }
 
-// clear tells whether a majority agrees that each session may end.
-func (h *hearing) clear(now time.Time) bool {
-	for i := range h.of {
-		if h.n < h.need || now.Sub(h.since(i)) <= h.of[i].Timeout {
+// allExpired reports whether a quorum agrees that every session in the tally has timed out.
+func (h *lastSeenTally) allExpired(now time.Time) bool {
+	for i := range h.sessions {
+		if h.n < h.need || now.Sub(h.silentSince(i)) <= h.sessions[i].Timeout {
 			return false
 		}
 	}
 	return true
 }
 
-// askHeard asks the voters when they have heard of the sessions, and notes since when a majority
-// has not.
-func (x *expiry) askHeard(ctx context.Context, of []tree.SessionInfo) error {
-	term := x.leads()
+// queryVoters asks the voters when they last saw each session, and records for each session the
+// time after which a quorum saw no heartbeat. It fails unless a quorum replies in the leader's
+// term.
+func (x *expiry) queryVoters(ctx context.Context, of []tree.SessionInfo) error {
+	term := x.leaderTerm()
 	if term == 0 {
 		return errNoLeader
 	}
@@ -168,24 +173,24 @@ func (x *expiry) askHeard(ctx context.Context, of []tree.SessionInfo) error {
 		body = binary.BigEndian.AppendUint64(body, uint64(s.ID))
 	}
 	voters, self := x.voters()
-	h := &hearing{of: of, need: (len(voters)+boolInt(self))/2 + 1}
+	h := &lastSeenTally{sessions: of, need: (len(voters)+boolInt(self))/2 + 1}
 	if self {
-		h.add(func(i int) time.Time { return x.times.lastHeard(of[i].ID) })
+		h.add(func(i int) time.Time { return x.times.lastSeen(of[i].ID) })
 	}
 	replies := make(chan reply, len(voters))
 	for _, v := range voters {
-		x.peers.Get(v).Go(methodHeard, body, func(b []byte,
+		x.peers.Get(v).Go(methodLastSeen, body, func(b []byte,
 			err error) {
 			replies <- reply{v, b, err}
 		})
 	}
 	timeout := time.NewTimer(10 * x.cfg.Heartbeat)
 	defer timeout.Stop()
-	for left := len(voters); left > 0 && !h.clear(x.clock()); left-- {
+	for left := len(voters); left > 0 && !h.allExpired(x.clock()); left-- {
 		select {
 		case r := <-replies:
-			if x.listen(h, &r, term) && h.n == h.need {
-				timeout.Reset(x.cfg.Heartbeat) // others may know better, but not for long
+			if x.addReply(h, &r, term) && h.n == h.need {
+				timeout.Reset(x.cfg.Heartbeat) // wait briefly for the remaining voters
 			}
 		case <-timeout.C:
 			left = 0
@@ -194,23 +199,25 @@ func (x *expiry) askHeard(ctx context.Context, of []tree.SessionInfo) error {
 		}
 	}
 	if h.n < h.need {
-		return fmt.Errorf("%w: %d of %d voters answered, %d are needed", errNoLeader, h.n,
+		return fmt.Errorf("%w: %d of %d voters responded, but a quorum is %d", errNoLeader, h.n,
 			len(voters)+boolInt(self), h.need)
 	}
 	for i := range of {
-		x.times.hear(of[i].ID, h.since(i))
+		x.times.observe(of[i].ID, h.silentSince(i))
 	}
 	return nil
 }
 
-// listen adds an answer of a voter that is still in that term, and tells whether it is one.
-func (x *expiry) listen(h *hearing, from *reply, term uint64) bool {
-	var r heardReply
+// addReply adds a voter's reply to h if it is valid and from the given term, and reports whether it
+// did.
+func (x *expiry) addReply(h *lastSeenTally, from *reply, term uint64) bool {
+	var r lastSeenReply
 	if from.err != nil {
 		return false
 	}
-	if err := wire.Unmarshal(from.body, &r); err != nil || len(r.Ages) != len(h.of) {
-		x.log.Error("malformed answer about sessions", "from", from.from, "err", err)
+	if err := wire.Unmarshal(from.body, &r); err != nil || len(r.Ages) != len(h.sessions) {
+		x.log.Error("malformed response to a session heartbeat query",
+			"from", from.from, "err", err)
 		return false
 	}
 	if r.Term != term {
@@ -221,20 +228,20 @@ func (x *expiry) listen(h *hearing, from *reply, term uint64) bool {
 	return true
 }
 
-// handleHeard answers a leader's askHeard.
-func (x *expiry) handleHeard(body []byte) ([]byte, error) {
+// handleLastSeen responds to the leader's queryVoters request.
+func (x *expiry) handleLastSeen(body []byte) ([]byte, error) {
 	if len(body)%8 != 0 {
 		return nil, errors.New("malformed list of sessions")
 	}
-	r := heardReply{Term: x.raft.CurrentTerm()}
+	r := lastSeenReply{Term: x.raft.CurrentTerm()}
 	now := time.Now()
 	for ; len(body) > 0; body = body[8:] {
-		at := x.times.lastHeard(tiers.SessionID(binary.BigEndian.Uint64(body)))
+		at := x.times.lastSeen(tiers.SessionID(binary.BigEndian.Uint64(body)))
 		r.Ages = append(r.Ages, int64(now.Sub(at)/time.Millisecond))
 	}
 	b, err := wire.Marshal(&r)
 	if err != nil {
-		return nil, fmt.Errorf("strong: encode what was heard: %w", err)
+		return nil, fmt.Errorf("strong: encode session heartbeat times: %w", err)
 	}
 	return b, nil
 }

@@ -13,41 +13,43 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/disk"
 )
 
-// Snapshot takes a snapshot in O(1): the tree goes on while Persist streams the state of this
-// moment.
+// Snapshot captures the tree in constant time. The tree continues to apply entries while Persist
+// streams the captured state.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if err := f.disk.Damage(); err != nil {
-		return nil, err // raft counts entries that were not applied
+		return nil, err // Raft would label the snapshot with entries that were never applied
 	}
 	if f.tree.Staging() {
 		return nil, errors.New(
-			"strong: no snapshot is taken while a backup is being restored: later",
+			"strong: cannot take a snapshot while a backup is being restored",
 		)
 	}
-	if err := f.snapshotter.hasRoom(); err != nil {
+	if err := f.snapshotter.checkSpace(); err != nil {
 		return nil, err
 	}
 	s, err := f.tree.Snapshot()
 	if err != nil {
-		f.snapshotter.backup.awaited()
+		f.snapshotter.backup.requestRelease()
 		return nil, fmt.Errorf("strong: take a snapshot: %w", err)
 	}
-	return &snapshot{f, s, f.tree.Zxid(), f.snapshotter.unsaved.now()}, nil
+	return &snapshot{f, s, f.tree.Zxid(), f.snapshotter.unsaved.total()}, nil
 }
 
 type snapshot struct {
 	t *fsm
 	s *tree.Snapshot
 	z tiers.Zxid
-	e effort // that it saves
+	e replayCost // replay cost of the entries that the snapshot covers
 }
 
 func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 	begin := time.Now()
 	disk.Own(sink)
-	// Each write is handed to a goroutine that may hang with the disk (see disk.Do): under load
-	// that takes its time, so there are few.
-	b := &growing{w: &pausing{w: sparing{sink, s.t.snapshotter.space}, hurry: s.t.disk.Closing()}}
+	// Buffer the output, because each write to the sink is handed to another goroutine (see
+	// disk.Disk.Do), which is slow under load.
+	b := &growingBuffer{w: &pacedWriter{
+		w: spaceGuardWriter{sink, s.t.snapshotter.space}, hurry: s.t.disk.Closing(),
+	}}
 	_, err := s.s.WriteTo(b)
 	if err == nil {
 		err = b.flush()
@@ -58,28 +60,28 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 		)
 	}
 	if err = sink.Close(); err == nil {
-		s.t.snapshotter.unsaved.save(s.e)
+		s.t.snapshotter.unsaved.markSaved(s.e)
 		s.t.metrics.snapshotted(s.z, time.Since(begin))
 	}
 	return err
 }
 
-// pausing writes a snapshot with a pause behind each piece, twice as long as that took: what serves
-// clients meanwhile keeps most of the processors.
-type pausing struct {
+// pacedWriter throttles snapshot writes. After each chunk it pauses for twice the time that the
+// chunk took, which leaves most of the CPU to client requests.
+type pacedWriter struct {
 	w      io.Writer
-	hurry  <-chan struct{} // closed when the member ends: no pauses any more
-	rested time.Time       // when the last pause ended; zero: there was none
+	hurry  <-chan struct{} // closed at shutdown, which disables the pauses
+	rested time.Time       // end of the last pause; zero before the first write
 }
 
-// longestPause bounds the pause behind a write that has hung.
-const longestPause = 20 * time.Millisecond
+// maxWritePause limits the pause that follows a slow snapshot write.
+const maxWritePause = 20 * time.Millisecond
 
-func (p *pausing) Write(b []byte) (int, error) {
+func (p *pacedWriter) Write(b []byte) (int, error) {
 	n, err := p.w.Write(b)
 	if !p.rested.IsZero() {
 		select {
-		case <-time.After(min(longestPause, 2*time.Since(p.rested))):
+		case <-time.After(min(maxWritePause, 2*time.Since(p.rested))):
 		case <-p.hurry:
 		}
 	}
@@ -87,15 +89,15 @@ func (p *pausing) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// growing buffers what is written, each time twice as much as before: a small snapshot is written
-// as it comes, a big one in pieces of 1 MiB.
-type growing struct {
+// growingBuffer buffers writes and doubles its flush threshold after each flush, up to 1 MiB. A
+// small snapshot is thus written promptly, and a large one in large chunks.
+type growingBuffer struct {
 	w    io.Writer
 	buf  []byte
 	size int
 }
 
-func (g *growing) Write(b []byte) (int, error) {
+func (g *growingBuffer) Write(b []byte) (int, error) {
 	g.buf = append(g.buf, b...)
 	if len(g.buf) < g.size {
 		return len(b), nil
@@ -104,7 +106,7 @@ func (g *growing) Write(b []byte) (int, error) {
 	return len(b), g.flush()
 }
 
-func (g *growing) flush() error {
+func (g *growingBuffer) flush() error {
 	_, err := g.w.Write(g.buf)
 	g.buf = g.buf[:0]
 	return err
@@ -112,7 +114,8 @@ func (g *growing) flush() error {
 
 func (s *snapshot) Release() { s.s.Release() }
 
-// Restore replaces the tree: at the start, and when this member was too far behind for the log.
+// Restore replaces the tree with a snapshot. Raft calls it at startup, and when this member lags so
+// far behind that the leader has compacted the entries that it needs.
 func (f *fsm) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	starts := false
@@ -120,14 +123,14 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	case <-f.started:
 		if n := f.installed.Add(1); n > 1 {
 			f.log.Error(
-				"the leader sends one snapshot after the other, and no entry follows: compare "+
-					"the logs of both members, and start this one with an empty directory if it "+
-					"goes on",
+				"received repeated snapshots from the leader without progress; check "+
+					"the logs of both members, and restart this one with an empty data "+
+					"directory if the problem persists",
 				"snapshots",
 				n,
 			)
 		}
-	default: // the member's own
+	default: // Raft is starting and loads a local snapshot
 		starts = true
 	}
 	meta := disk.MetaOf(r)
@@ -141,17 +144,17 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 			return err
 		}
 		f.snapshotter.store.Spoiled(meta.ID, err)
-		if f.unread == nil {
-			f.unread = err
+		if f.restoreErr == nil {
+			f.restoreErr = err
 		}
 		return err
 	}
 	if !starts {
 		f.snapshotter.store.Restored(meta.ID, true)
 	}
-	f.snapshotter.unsaved.save(f.snapshotter.unsaved.now())
-	f.tellSettings()
-	f.endings.look()
+	f.snapshotter.unsaved.markSaved(f.snapshotter.unsaved.total())
+	f.notifySettings()
+	f.cleaner.wakeIfPending()
 	for n, m := range f.tree.Members() {
 		if m.Name == f.cfg.Name && m.Identity == f.cfg.Identity {
 			f.registered(n)
@@ -164,13 +167,13 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 				p.Complete(
 					tiers.Receipt{},
 					p.Unknown(
-						errors.New("the answer was lost when this member caught up by a snapshot"),
+						errors.New("the result was lost when this member installed a snapshot"),
 					),
 				)
 			}
 			completeReads(reads, f.placed.readAll(reads))
 		}
 	}
-	f.publish(meta.Index) // no entry may follow it for long, and readers wait for it
+	f.publish(meta.Index) // readers wait for this index, and no entry may follow soon
 	return nil
 }

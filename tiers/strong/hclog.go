@@ -12,29 +12,30 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// hcLog lets hashicorp's libraries log through slog.
+// hcLog adapts an slog.Logger to the hclog.Logger interface of HashiCorp's libraries.
 type hcLog struct {
 	l     *slog.Logger
 	name  string
 	args  []any
-	heard *heard // shared by all that derive from one
+	dedup *logDeduper // shared with all derived loggers
 }
 
 func newHCLog(l *slog.Logger) hclog.Logger {
-	return &hcLog{l: l, heard: &heard{last: make(map[string]time.Time)}}
+	return &hcLog{l: l, dedup: &logDeduper{last: make(map[string]time.Time)}}
 }
 
-// heard is what was said lately: raft says the same many times a second while a member is away.
-type heard struct {
+// logDeduper remembers recent log messages. While a member is unreachable, Raft logs the same
+// message many times per second.
+type logDeduper struct {
 	mu   sync.Mutex
-	last map[string]time.Time // guarded by mu; by message and member
+	last map[string]time.Time // last log time by message and peer; guarded by mu
 }
 
-// sayAgain is how long the same is not said again; what differs only in its error counts as the
-// same.
-const sayAgain = 10 * time.Second
+// repeatInterval is how long repeats of a log message are demoted to debug level. Messages that
+// differ only in their error count as repeats.
+const repeatInterval = 10 * time.Second
 
-func (h *heard) lately(msg string, args []any) bool {
+func (h *logDeduper) isRepeat(msg string, args []any) bool {
 	key := msg
 	for i := 0; i+1 < len(args); i += 2 {
 		switch args[i] {
@@ -45,11 +46,11 @@ func (h *heard) lately(msg string, args []any) bool {
 	now := time.Now()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if at, ok := h.last[key]; ok && now.Sub(at) < sayAgain {
+	if at, ok := h.last[key]; ok && now.Sub(at) < repeatInterval {
 		return true
 	}
 	for k, at := range h.last {
-		if now.Sub(at) >= sayAgain {
+		if now.Sub(at) >= repeatInterval {
 			delete(h.last, k)
 		}
 	}
@@ -69,12 +70,12 @@ func slogLevel(l hclog.Level) slog.Level {
 	return slog.LevelInfo
 }
 
-// Log passes on what raft says, a level lower: what raft calls an error (a peer that does not
-// answer, say) is a warning to a cluster that goes on, and what it calls information is detail.
-// What it repeats is detail too.
+// Log forwards a Raft log message at the next lower level. Raft's errors, such as an unreachable
+// peer, are only warnings for a cluster that keeps working, and its info messages are debug detail.
+// Repeated messages are logged at debug level.
 func (h *hcLog) Log(level hclog.Level, msg string, args ...any) {
 	at := slogLevel(level) - 4
-	if at >= slog.LevelInfo && h.heard.lately(msg, args) {
+	if at >= slog.LevelInfo && h.dedup.isRepeat(msg, args) {
 		at = slog.LevelDebug
 	}
 	h.l.Log(context.Background(), at, h.prefix()+msg, args...)
@@ -106,7 +107,7 @@ func (h *hcLog) GetLevel() hclog.Level     { return hclog.Debug }
 
 func (h *hcLog) With(args ...any) hclog.Logger {
 	return &hcLog{
-		l: h.l.With(args...), name: h.name, heard: h.heard,
+		l: h.l.With(args...), name: h.name, dedup: h.dedup,
 		args: append(h.args[:len(h.args):len(h.args)], args...),
 	}
 }
@@ -119,7 +120,7 @@ func (h *hcLog) Named(name string) hclog.Logger {
 }
 
 func (h *hcLog) ResetNamed(name string) hclog.Logger {
-	return &hcLog{l: h.l, name: name, args: h.args, heard: h.heard}
+	return &hcLog{l: h.l, name: name, args: h.args, dedup: h.dedup}
 }
 
 func (h *hcLog) StandardLogger(*hclog.StandardLoggerOptions) *log.Logger {

@@ -6,24 +6,25 @@ import (
 	"sync/atomic"
 )
 
-// leadership is what this member knows of the leader.
+// leadership tracks leader changes and whether this member has started a term as the leader.
 type leadership struct {
-	// notify is raft's NotifyCh. Raft blocks on it: one goroutine drains it, and never calls raft.
+	// notify is Raft's NotifyCh. Raft blocks when it is full, so a dedicated goroutine that never
+	// calls Raft drains it.
 	notify chan bool
-	// gained has the latest word of notify; capacity 1.
+	// gained holds the latest value received from notify. Its capacity is 1.
 	gained chan bool
-	// startedTerm is the term whose term-start this member, as its leader, has committed and
-	// applied; 0 for none.
+	// startedTerm is the latest term in which this member, as the leader, committed and applied its
+	// term-start entry. It is 0 if there is none.
 	startedTerm atomic.Uint64
 
 	mu sync.Mutex
-	// moved is closed, and replaced, whenever a leader is gained or lost. Guarded by mu.
-	moved chan struct{}
+	// changedCh is closed and replaced at every leader change. It is guarded by mu.
+	changedCh chan struct{}
 }
 
 func newLeadership() *leadership {
 	return &leadership{
-		notify: make(chan bool, 16), gained: make(chan bool, 1), moved: make(chan struct{}),
+		notify: make(chan bool, 16), gained: make(chan bool, 1), changedCh: make(chan struct{}),
 	}
 }
 
@@ -33,17 +34,17 @@ func (l *leadership) started(term uint64) { l.startedTerm.Store(term) }
 func (l *leadership) changed() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.moved
+	return l.changedCh
 }
 
-func (l *leadership) move() {
+func (l *leadership) broadcast() {
 	l.mu.Lock()
-	close(l.moved)
-	l.moved = make(chan struct{})
+	close(l.changedCh)
+	l.changedCh = make(chan struct{})
 	l.mu.Unlock()
 }
 
-// drain passes on the last value of notify, until ctx ends.
+// drain forwards values from notify to gained, keeping only the latest, until ctx is canceled.
 func (l *leadership) drain(ctx context.Context) {
 	for {
 		select {
@@ -59,7 +60,8 @@ func (l *leadership) drain(ctx context.Context) {
 	}
 }
 
-// epoch identifies a leadership. When it changes, what was sent may be lost.
+// epoch identifies a leader and its term. When the epoch changes, transactions forwarded to the
+// previous leader may have been lost.
 type epoch struct {
 	leader string
 	term   uint64

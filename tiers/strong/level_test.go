@@ -58,7 +58,7 @@ func TestLevelOfACluster(t *testing.T) {
 func TestAMemberBehindTheLevelStandsStill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old := true
-		c := tunedCluster(t, 3, func(cfg *Config) { cfg.old = old && cfg.Name == "m3" })
+		c := tunedCluster(t, 3, func(cfg *Config) { cfg.firstRelease = old && cfg.Name == "m3" })
 		c.form()
 		leader, m := c.leader(""), c.members[2]
 		if leader == m {
@@ -77,7 +77,7 @@ func TestAMemberBehindTheLevelStandsStill(t *testing.T) {
 		}
 		if why := m.tier.disk.Damage().Error(); !strings.Contains(why, "newer version") ||
 			!strings.Contains(
-				why, "start the version that the others run",
+				why, "upgrade it to the version that the other members run",
 			) {
 			t.Error(why)
 		}

@@ -12,59 +12,60 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
 
-// members confirms raft's configuration before it is changed, and asks the other members for their
-// status.
+// members prepares the Raft configuration for membership changes and queries the status of other
+// members.
 type members struct {
 	*engine
-	restating chan struct{}           // capacity 1; held while the configuration is restated
-	restated  uint64                  // the term in which it was. Guarded by restating
-	confirm   func(raft.Server) error // puts the configuration into the log once more
+	recommitLock chan struct{}           // capacity 1; held during recommitConfig
+	recommitTerm uint64                  // term of the last recommit; guarded by recommitLock
+	confirm      func(raft.Server) error // appends the unchanged configuration to the log
 }
 
 func newMembers(e *engine) *members {
 	return &members{
-		engine: e, restating: make(chan struct{}, 1),
-		confirm: func(self raft.Server) error { // which keeps its vote by this
+		engine: e, recommitLock: make(chan struct{}, 1),
+		confirm: func(self raft.Server) error { // AddNonvoter does not demote an existing voter
 			return e.await(e.raft.AddNonvoter(self.ID, self.Address, 0, e.cfg.Patience))
 		},
 	}
 }
 
-// restate puts the leader's configuration into the log once more, once in each term and before any
-// change of it.
+// recommitConfig appends the leader's current configuration to the log again. It does so once per
+// term, and must be called before any membership change.
 //
-// When a leader can't write a change, raft goes by that all the same, and for ever: what was never
-// written is never cut off. Such a member's majorities still meet those of the others, but not
-// after the next change. A later configuration is what ends it.
-func (m *members) restate() error {
-	m.restating <- struct{}{}
-	defer func() { <-m.restating }()
-	term := m.leads()
+// If a leader fails to write a configuration entry to its disk, hashicorp/raft keeps using that
+// configuration indefinitely, because an entry that was never stored is never truncated. That
+// member's quorums still intersect those of the others, but they might not after one more change.
+// Replicating a newer configuration entry replaces the phantom configuration.
+func (m *members) recommitConfig() error {
+	m.recommitLock <- struct{}{}
+	defer func() { <-m.recommitLock }()
+	term := m.leaderTerm()
 	switch term {
 	case 0:
-		return fmt.Errorf("strong: change the members: %w", raft.ErrNotLeader)
-	case m.restated:
+		return fmt.Errorf("strong: change membership: %w", raft.ErrNotLeader)
+	case m.recommitTerm:
 		return nil
 	}
 	for _, s := range m.configuration().Servers {
 		if string(s.ID) == m.cfg.Name {
 			if err := m.confirm(s); err != nil {
-				return fmt.Errorf("strong: confirm who the members are: %w", err)
+				return fmt.Errorf("strong: recommit the Raft configuration: %w", err)
 			}
 		}
 	}
-	m.restated = term
+	m.recommitTerm = term
 	return nil
 }
 
-// restateSoon calls restate, until it succeeds or the term ends.
-func (m *members) restateSoon(ctx context.Context) {
+// retryRecommit calls recommitConfig until it succeeds or this member loses leadership.
+func (m *members) retryRecommit(ctx context.Context) {
 	for {
-		err := m.restate()
-		if err == nil || m.leads() == 0 {
+		err := m.recommitConfig()
+		if err == nil || m.leaderTerm() == 0 {
 			return
 		}
-		m.log.Debug("trying again", "err", err)
+		m.log.Debug("failed to recommit the Raft configuration; retrying", "err", err)
 		select {
 		case <-ctx.Done():
 			return
@@ -82,7 +83,8 @@ func (m *members) releaseAddress(s Server) error {
 		}
 		addr := transport.Qualify(string(old.ID), s.Address)
 		if err := m.await(m.raft.AddNonvoter(old.ID, addr, 0, m.cfg.Patience)); err != nil {
-			return fmt.Errorf("strong: reassign %s from %s to %s: %w", s.Address, old.ID, s.Name, err)
+			return fmt.Errorf("strong: reassign %s from %s to %s: %w",
+				s.Address, old.ID, s.Name, err)
 		}
 	}
 	return nil
@@ -115,7 +117,7 @@ func (e *engine) statusOf(ctx context.Context, name string) (*PeerStatus, error)
 	return s, nil
 }
 
-// Server is one line of raft's configuration.
+// Server describes one member of the Raft configuration.
 type Server struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`

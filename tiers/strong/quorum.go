@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// ask calls method at one member. It gives up when moved is closed.
-func (e *engine) ask(
+// callPeer calls method on the named member. It fails after ten heartbeats, or when moved is closed
+// to signal a leader change.
+func (e *engine) callPeer(
 	ctx context.Context, moved <-chan struct{}, name string, method byte, body []byte,
 ) ([]byte, error) {
 	replies := make(chan reply, 1)
@@ -21,9 +22,9 @@ func (e *engine) ask(
 	case r := <-replies:
 		return r.body, r.err
 	case <-timeout.C:
-		return nil, fmt.Errorf("%s does not answer", name)
+		return nil, fmt.Errorf("request to member %s timed out", name)
 	case <-moved:
-		return nil, errMoved
+		return nil, errLeaderChanged
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
@@ -35,10 +36,10 @@ type reply struct {
 	err  error
 }
 
-// majority calls method at every other voter and returns nil as soon as, with this member if it is
-// a voter, a majority of the voters has given an answer that ok accepts. ok runs in one goroutine
-// at a time. It gives up when moved is closed (nil: never).
-func (e *engine) majority(
+// callQuorum calls method on all other voters and returns nil as soon as ok has accepted responses
+// from a quorum. This member counts toward the quorum if it is a voter. Calls to ok are never
+// concurrent. callQuorum fails when moved, which may be nil, is closed to signal a leader change.
+func (e *engine) callQuorum(
 	ctx context.Context, moved <-chan struct{}, method byte, body []byte,
 	ok func(from string, b []byte) bool,
 ) error {
@@ -66,26 +67,27 @@ func (e *engine) majority(
 					return nil
 				}
 			default:
-				last = fmt.Errorf("%s has moved on to another term", r.from)
+				last = fmt.Errorf("%s is in a different term", r.from)
 			}
 		case <-timeout.C:
 			return fmt.Errorf(
-				"%d of %d voters answered in time, %d are needed", have, len(voters)+boolInt(self),
+				"%d of %d voters responded in time, but a quorum is %d",
+				have, len(voters)+boolInt(self),
 				need,
 			)
 		case <-moved:
-			return errMoved
+			return errLeaderChanged
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
 	return fmt.Errorf(
-		"%d of %d voters confirmed, %d are needed: %w", have, len(voters)+boolInt(self), need, last,
+		"%d of %d voters confirmed, quorum is %d: %w", have, len(voters)+boolInt(self), need, last,
 	)
 }
 
-// electorate returns a number that stands for a set of voters.
-func electorate(names []string) uint64 {
+// voterSetHash returns a hash that identifies a set of voters regardless of their order.
+func voterSetHash(names []string) uint64 {
 	h := fnv.New64a()
 	for _, name := range slices.Sorted(slices.Values(names)) {
 		h.Write([]byte(name + "\x00")) // never fails
@@ -93,7 +95,7 @@ func electorate(names []string) uint64 {
 	return h.Sum64()
 }
 
-// term answers the read rounds of other members.
-func (e *engine) term([]byte) ([]byte, error) {
+// handleTerm returns this member's current term, which the leader needs for a ReadIndex round.
+func (e *engine) handleTerm([]byte) ([]byte, error) {
 	return binary.BigEndian.AppendUint64(nil, e.raft.CurrentTerm()), nil
 }

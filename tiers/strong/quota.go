@@ -7,21 +7,21 @@ import (
 )
 
 const (
-	// excessWindow is how often the same limit is logged.
+	// excessWindow is the minimum time between two warnings about the same quota limit.
 	excessWindow = time.Minute
 	maxExcesses  = 1024
 )
 
-// quotas logs quotas that were exceeded.
-type quotas struct {
+// quotaLogger logs rate-limited warnings about exceeded quotas.
+type quotaLogger struct {
 	*engine
-	excesses map[tree.Excess]time.Time // when each was logged; owned by the goroutine that applies
+	excesses map[tree.Excess]time.Time // last warning times; used only by the FSM goroutine
 }
 
-// exceeded logs, at the leader, that a quota was exceeded and nothing was refused for it. It is
-// called by the goroutine that applies.
-func (q *quotas) exceeded(x tree.Excess) {
-	if q.leads() == 0 {
+// exceeded logs that a write exceeded a quota limit that is not enforced. Only the leader logs the
+// warning. It runs on the goroutine that applies the log.
+func (q *quotaLogger) exceeded(x tree.Excess) {
+	if q.leaderTerm() == 0 {
 		return
 	}
 	now, key := time.Now(), x
@@ -33,10 +33,10 @@ func (q *quotas) exceeded(x tree.Excess) {
 		q.excesses = make(map[tree.Excess]time.Time)
 	}
 	q.excesses[key] = now
-	kind, change := "soft", "delete what is not needed, or raise the limit"
+	kind, change := "soft", "delete unneeded znodes or raise the limit"
 	if x.Hard {
 		kind = "hard"
-		change = "start the members with --enforce-quota to have it refused, or raise the limit"
+		change = "start the members with --enforce-quota to reject such writes, or raise the limit"
 	}
 	q.log.Warn(
 		"a quota is exceeded", "path", x.Path, "of", x.What, "used", x.Used, "limit", x.Limit,

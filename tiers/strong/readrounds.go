@@ -17,65 +17,67 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
 )
 
-// readRounds has the reads that wait for a read round that has yet to begin, and for what its
-// outcome says to be applied here. It runs one round after the other while there are any.
+// readRounds batches linearizable reads into ReadIndex rounds, and runs one round after another
+// while reads are waiting. A read needs a round that starts after the read arrived, and then waits
+// until this member has applied that round's index.
 //
-// A Read waits in a crowd: one wake-up for all, and each reads the tree itself. A single one runs
-// the round itself. A Follow waits in waiting, and so does a follower's question: the goroutine of
-// the rounds answers there.
+// Tier.Read calls wait in a readGroup, which wakes them all together so that each reads the tree on
+// its own goroutine. A lone Read runs the round itself. Tier.Follow calls and requests from
+// followers wait as roundWaiters, and are completed by callbacks.
 type readRounds struct {
 	*engine
 	index   *readIndex
 	tree    *tree.Tree
 	placed  *placedReads
 	fresh   *freshness
-	mode    *mode
+	mode    *readOnlyMode
 	applied *watermark
 
-	mu      sync.Mutex
-	waiting []roundWaiter // guarded by mu
-	next    *crowd        // the Reads that wait for the next round; nil: none. Guarded by mu
-	under   int           // rounds under way. Guarded by mu
-	several bool          // the last crowd was more than one Read. Guarded by mu
-	// behind are the crowds whose round is done, and its index not applied here. Guarded by mu.
-	behind map[*crowd]struct{}
-	closed bool // guarded by mu
+	mu         sync.Mutex
+	waiting    []roundWaiter // guarded by mu
+	next       *readGroup    // Read calls waiting for the next round, or nil; guarded by mu
+	inFlight   int           // number of rounds in progress; guarded by mu
+	lastShared bool          // the last group had more than one Read; guarded by mu
+	// awaitingApply holds the groups whose round has succeeded but whose index this member has not
+	// applied yet. It is guarded by mu.
+	awaitingApply map[*readGroup]struct{}
+	closed        bool // guarded by mu
 
-	near   nearest
-	steady atomic.Bool // the last round was confirmed
+	rtt    quorumRTT
+	steady atomic.Bool // the last round succeeded
 	wake   notify.Signal
 }
 
-// roundWaiter waits for a read round, with f or a placed read.
+// roundWaiter is a callback or an ordered read that is waiting for a ReadIndex round.
 type roundWaiter struct {
 	deadline time.Time
 	f        func(index uint64, err error) // must not block
 	placed   *order.Read
 }
 
-// crowd is a number of Reads that share a read round.
-type crowd struct {
+// readGroup is a set of Tier.Read calls that share a ReadIndex round.
+type readGroup struct {
 	size int // guarded by readRounds.mu
 
-	// done is closed when this member has applied all that was acknowledged before the round began;
-	// or err says why not.
+	// done is closed when this member has applied every write that was acknowledged before the
+	// round began, or when the round has failed with err.
 	done  chan struct{}
-	begun time.Time // of the round
+	begun time.Time // start time of the round
 	err   error
 }
 
 func newReadRounds(
-	e *engine, t *tree.Tree, p *placedReads, m *mode, applied *watermark,
+	e *engine, t *tree.Tree, p *placedReads, m *readOnlyMode, applied *watermark,
 ) *readRounds {
 	r := &readRounds{
 		engine: e, tree: t, placed: p, fresh: p.fresh, mode: m, applied: applied,
-		wake: notify.NewSignal(), behind: make(map[*crowd]struct{}),
+		wake: notify.NewSignal(), awaitingApply: make(map[*readGroup]struct{}),
 	}
 	r.index = newReadIndex(e, r.join)
 	return r
 }
 
-// join has w answered by a round that begins after this call.
+// join registers f to receive the result of a ReadIndex round that starts after this call.
 func (r *readRounds) join(deadline time.Time, f func(index uint64, err error)) {
 	r.add(roundWaiter{deadline: deadline, f: f})
 }
@@ -87,9 +89,9 @@ func (r *readRounds) add(w roundWaiter) {
 	r.signal()
 }
 
-// enter is join for a Read. alone: nobody else waits, and the caller shall run the round, and then
-// leave.
-func (r *readRounds) enter() (c *crowd, alone bool, err error) {
+// enter adds a Read call to the group for the next round. If alone is true, no other read is
+// waiting, and the caller must run the round itself and then call leave.
+func (r *readRounds) enter() (c *readGroup, alone bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
@@ -99,9 +101,9 @@ func (r *readRounds) enter() (c *crowd, alone bool, err error) {
 		r.next.size++
 		return r.next, false, nil
 	}
-	c = &crowd{size: 1, done: make(chan struct{})}
-	if r.under == 0 && len(r.waiting) == 0 && !r.several && r.steady.Load() {
-		r.under++
+	c = &readGroup{size: 1, done: make(chan struct{})}
+	if r.inFlight == 0 && len(r.waiting) == 0 && !r.lastShared && r.steady.Load() {
+		r.inFlight++
 		return c, true, nil
 	}
 	r.next = c
@@ -111,7 +113,7 @@ func (r *readRounds) enter() (c *crowd, alone bool, err error) {
 
 func (r *readRounds) leave() {
 	r.mu.Lock()
-	r.under--
+	r.inFlight--
 	r.mu.Unlock()
 }
 
@@ -119,8 +121,8 @@ func (r *readRounds) signal() {
 	r.wake.Set()
 }
 
-// gather lets the callers come that the last round has woken, so that the next one is for all of
-// them.
+// gather yields the processor until no more reads arrive. This lets the clients that the previous
+// round woke issue their next reads, so that they all share the next round.
 func (r *readRounds) gather() {
 	for before := -1; ; {
 		r.mu.Lock()
@@ -137,18 +139,20 @@ func (r *readRounds) gather() {
 	}
 }
 
-// take begins a round for all that wait; the caller leaves at its end.
-func (r *readRounds) take() (ws []roundWaiter, c *crowd) {
+// take removes and returns all waiting reads for a new round. The caller must call leave when the
+// round ends.
+func (r *readRounds) take() (ws []roundWaiter, c *readGroup) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	ws, c = r.waiting, r.next
 	r.waiting, r.next = nil, nil
-	r.several = c != nil && c.size > 1
-	r.under++
+	r.lastShared = c != nil && c.size > 1
+	r.inFlight++
 	return ws, c
 }
 
-// putBack keeps those that still have time, in front, and returns the others.
+// putBack requeues the waiters of a failed round whose deadline has not passed, ahead of newer
+// ones. It returns the expired waiters.
 func (r *readRounds) putBack(ws []roundWaiter, now time.Time) (late []roundWaiter) {
 	var keep []roundWaiter
 	for _, w := range ws {
@@ -164,23 +168,25 @@ func (r *readRounds) putBack(ws []roundWaiter, now time.Time) (late []roundWaite
 	return late
 }
 
-// waits notes that the read round of c is done, and c waits for its index to be applied.
-func (r *readRounds) waits(c *crowd, begun time.Time) {
+// markAwaitingApply records that the round of c has succeeded and that c now waits for this member
+// to apply its index.
+func (r *readRounds) markAwaitingApply(c *readGroup, begun time.Time) {
 	r.mu.Lock()
 	c.begun = begun
-	r.behind[c] = struct{}{}
+	r.awaitingApply[c] = struct{}{}
 	closed := r.closed
 	r.mu.Unlock()
 	if closed {
-		r.caughtUp(c, errClosed)
+		r.finishGroup(c, errClosed)
 	}
 }
 
-// caughtUp ends that wait, once.
-func (r *readRounds) caughtUp(c *crowd, err error) {
+// finishGroup wakes a group that is waiting for its index to be applied, with err as the result.
+// Later calls for the same group do nothing.
+func (r *readRounds) finishGroup(c *readGroup, err error) {
 	r.mu.Lock()
-	_, waits := r.behind[c]
-	delete(r.behind, c)
+	_, waits := r.awaitingApply[c]
+	delete(r.awaitingApply, c)
 	r.mu.Unlock()
 	if waits {
 		c.err = err
@@ -188,40 +194,42 @@ func (r *readRounds) caughtUp(c *crowd, err error) {
 	}
 }
 
-// giveUp ends the wait of those whose round began before t.
-func (r *readRounds) giveUp(t time.Time, why error) {
+// failOverdue fails the groups that are still waiting for their index to be applied and whose round
+// began before t.
+func (r *readRounds) failOverdue(t time.Time, why error) {
 	r.mu.Lock()
-	var late []*crowd
-	for c := range r.behind {
+	var late []*readGroup
+	for c := range r.awaitingApply {
 		if c.begun.Before(t) {
 			late = append(late, c)
 		}
 	}
 	r.mu.Unlock()
 	for _, c := range late {
-		r.caughtUp(c, why)
+		r.finishGroup(c, why)
 	}
 }
 
-// close refuses all that come from now on, and returns those that wait for a round.
+// close fails all read groups and rejects new ones. It returns the remaining waiters, which the
+// caller must fail.
 func (r *readRounds) close() []roundWaiter {
 	r.mu.Lock()
 	r.closed = true
 	ws, c := r.waiting, r.next
 	r.waiting, r.next = nil, nil
-	behind := slices.Collect(maps.Keys(r.behind))
+	behind := slices.Collect(maps.Keys(r.awaitingApply))
 	r.mu.Unlock()
 	if c != nil {
 		c.err = errClosed
 		close(c.done)
 	}
 	for _, c := range behind {
-		r.caughtUp(c, errClosed)
+		r.finishGroup(c, errClosed)
 	}
 	return ws
 }
 
-// run runs one read round after the other while somebody waits, until ctx ends.
+// run executes ReadIndex rounds back to back while reads are waiting, until ctx is canceled.
 func (r *readRounds) run(ctx context.Context) {
 	defer func() {
 		for _, w := range r.close() {
@@ -241,10 +249,10 @@ func (r *readRounds) run(ctx context.Context) {
 			continue
 		}
 		begun, moved := time.Now(), r.lead.changed()
-		index, err := r.index.find(ctx, moved)
+		index, err := r.index.runRound(ctx, moved)
 		r.leave()
 		if err == nil {
-			r.near.note(begun, time.Now())
+			r.rtt.observe(begun, time.Now())
 			r.confirmed(c, ws, index, begun)
 			continue
 		}
@@ -261,12 +269,12 @@ func (r *readRounds) run(ctx context.Context) {
 	}
 }
 
-// confirmed passes on the outcome of a round: its reads are answered when the index is applied
-// here. c may be nil.
-func (r *readRounds) confirmed(c *crowd, ws []roundWaiter, index uint64, begun time.Time) {
+// confirmed handles a successful round. It passes index to the waiting callbacks, and schedules the
+// reads to complete once this member has applied index. c may be nil.
+func (r *readRounds) confirmed(c *readGroup, ws []roundWaiter, index uint64, begun time.Time) {
 	r.mode.confirmed()
 	if !r.steady.Swap(true) {
-		r.mode.led()
+		r.mode.resetLeaderless()
 	}
 	var placed []*order.Read
 	for _, w := range ws {
@@ -277,19 +285,20 @@ func (r *readRounds) confirmed(c *crowd, ws []roundWaiter, index uint64, begun t
 		}
 	}
 	if c != nil {
-		r.waits(c, begun)
+		r.markAwaitingApply(c, begun)
 	}
-	r.applied.then(index, func() {
+	r.applied.onReach(index, func() {
 		r.fresh.caughtUp(begun)
 		if c != nil {
-			r.caughtUp(c, nil)
+			r.finishGroup(c, nil)
 		}
 		r.placed.run(placed)
 	})
 }
 
-// unconfirmed lets the Reads of c decide whether they have time for another round.
-func (r *readRounds) unconfirmed(c *crowd, begun time.Time, err error) {
+// unconfirmed handles a failed round. It wakes the Read calls in c, each of which retries if its
+// deadline allows.
+func (r *readRounds) unconfirmed(c *readGroup, begun time.Time, err error) {
 	r.steady.Store(false)
 	if c != nil {
 		c.begun, c.err = begun, err
@@ -309,11 +318,12 @@ func (r *readRounds) fail(w roundWaiter, err error) {
 	}
 }
 
-// catchUp returns when this member has applied all that was acknowledged before the call. Errors:
-// ErrUnavailable, ErrClosed, ErrUnknownOutcome with ctx's cause.
+// catchUp waits until this member has applied every write that was acknowledged before the call. It
+// returns ErrUnavailable if no quorum responds in time, ErrClosed after Close, and
+// ErrUnknownOutcome if ctx is canceled.
 func (r *readRounds) catchUp(ctx context.Context) error {
 	if !r.steady.Load() || r.removed.Load() {
-		if err := r.mode.refuse(time.Now()); err != nil {
+		if err := r.mode.checkAvailable(time.Now()); err != nil {
 			return err
 		}
 	}
@@ -323,7 +333,7 @@ func (r *readRounds) catchUp(ctx context.Context) error {
 			return err
 		}
 		if alone {
-			r.roundOf(ctx, c)
+			r.runInline(ctx, c)
 		}
 		select {
 		case <-c.done:
@@ -344,11 +354,11 @@ func (r *readRounds) catchUp(ctx context.Context) error {
 	}
 }
 
-// roundOf runs the round of a single Read in its own goroutine, which spares it the way to another
-// one and back.
-func (r *readRounds) roundOf(ctx context.Context, c *crowd) {
+// runInline runs the round for a lone Read on the caller's goroutine, which avoids two goroutine
+// handoffs.
+func (r *readRounds) runInline(ctx context.Context, c *readGroup) {
 	begun := time.Now()
-	index, err := r.index.find(ctx, r.lead.changed())
+	index, err := r.index.runRound(ctx, r.lead.changed())
 	r.leave()
 	switch {
 	case err == nil:
@@ -358,19 +368,20 @@ func (r *readRounds) roundOf(ctx context.Context, c *crowd) {
 	}
 }
 
-// stayFresh keeps the age small while there is a leader, by read rounds of its own. It looks for
-// sleep now and then, and not at each read, as a look at the clock costs as much as that.
+// stayFresh starts a ReadIndex round whenever the member's staleness exceeds Config.FreshInterval.
+// It also accounts for system suspend. That check happens here rather than on every read, because
+// reading the clock costs as much as a read.
 func (r *readRounds) stayFresh(ctx context.Context) {
 	tick := time.NewTicker(r.cfg.FreshInterval)
 	defer tick.Stop()
-	slept := r.cfg.sleeps.Slept()
+	slept := r.cfg.sleepClock.Slept()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case now := <-tick.C:
-			if total := r.cfg.sleeps.Slept(); total > slept {
-				r.fresh.older(total - slept)
+			if total := r.cfg.sleepClock.Slept(); total > slept {
+				r.fresh.addSleep(total - slept)
 				slept = total
 			}
 			if age, known := r.fresh.age(); known && age < r.cfg.FreshInterval {

@@ -19,41 +19,45 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
 
-// ErrNoState says that a directory has nothing to recover.
+// ErrNoState indicates that a data directory contains no log or snapshot to recover from.
 var ErrNoState = errors.New(
-	"strong: there is no log and no snapshot: this member never belonged to a cluster",
+	"strong: no Raft log or snapshot found: this member never belonged to a cluster",
 )
 
-// Remains is what a member's directory has of its cluster.
+// Remains describes the cluster state that Recover found in a member's data directory.
 type Remains struct {
-	Servers   []Server  // of the latest configuration in it
-	LastIndex uint64    // of the log, as far as it can be read
-	LastTerm  uint64    // of its last entry
-	Term      uint64    // that the member has heard of
-	Snapshot  uint64    // index of the snapshot that the log goes on from; 0: there is none
-	LastEntry time.Time // the leader's time of the last change; zero: there is none
+	Servers   []Server  // members in the latest stored Raft configuration
+	LastIndex uint64    // index of the last readable log entry
+	LastTerm  uint64    // term of that entry
+	Term      uint64    // highest term that the member had seen
+	Snapshot  uint64    // last index of the snapshot used, or 0 if there is none
+	LastEntry time.Time // leader's timestamp of the last change; zero if none
 	Zxid      tiers.Zxid
 	Tree      TreeStatus
-	Unread    int      // entries that this version could not read
-	Damage    []string // what is damaged or gone, and what is lost by that
-	Kept      string   // where the files of before are kept, once it is recovered
+	Unread    int      // number of entries that this release could not decode
+	Damage    []string // descriptions of corrupt or missing files and lost entries
+	Kept      string   // directory holding the original files after recovery
 }
 
-// Alone is the only member that a cluster is to have.
+// Alone describes the only member of a cluster that is created by Recover or Seed.Plant.
 type Alone struct {
 	Name     string
 	Identity [16]byte
 	Address  string
-	Time     time.Time // now
+	Time     time.Time // the current time
 	Logger   *slog.Logger
 }
 
-// Recover reads what is left in dir, where no member runs, and makes of it, unless dry, a cluster
-// of this member alone, in which all is kept that can be read, as far as this member knows: it also
-// goes on from a directory that a start refuses. Sessions have ended, and counts go on ahead of
-// what may have been lost (see tree.Rebirth). zxid is where the tree goes on. The new files take
-// the place of the old ones at once, or on an error not at all. Errors: ErrNoState, ErrCorrupt,
-// tree.ErrVersion.
+// Recover turns the data directory dir into a new cluster whose only member is a. It keeps all of
+// the member's state that is still readable, and also accepts a directory that Open rejects as
+// corrupt. No member may be running in dir. If dry is true, Recover only reports what it found.
+//
+// All sessions are closed, and counters such as zxids and sequence numbers skip ahead of any values
+// that lost writes may have used. zxid is the zxid at which the new cluster starts. The directory
+// is replaced atomically, and is unchanged if Recover fails.
+//
+// Recover returns ErrNoState if there is nothing to recover, ErrCorrupt if no usable state remains,
+// and a version error if a newer release wrote the snapshot.
 func Recover(dir string, a Alone, dry bool) (_ Remains, zxid tiers.Zxid, err error) {
 	if err := storage.Settle(dir); err != nil {
 		return Remains{}, 0, fmt.Errorf("strong: %w", err)
@@ -63,9 +67,9 @@ func Recover(dir string, a Alone, dry bool) (_ Remains, zxid tiers.Zxid, err err
 	case errors.Is(err, fs.ErrNotExist):
 		return Remains{}, 0, fmt.Errorf("%w (%w)", ErrNoState, err)
 	case err != nil:
-		return Remains{}, 0, fmt.Errorf("strong: read what is left in %s: %w", dir, err)
+		return Remains{}, 0, fmt.Errorf("strong: read the remaining state in %s: %w", dir, err)
 	}
-	x := &remains{Remains: Remains{Term: left.Term, Damage: left.Damage}, tree: tree.New()}
+	x := &recovery{Remains: Remains{Term: left.Term, Damage: left.Damage}, tree: tree.New()}
 	if err := x.read(left); err != nil {
 		return Remains{}, 0, err
 	}
@@ -74,10 +78,10 @@ func Recover(dir string, a Alone, dry bool) (_ Remains, zxid tiers.Zxid, err err
 	}
 	incarnation := left.Incarnation
 	if incarnation == 0 {
-		incarnation = x.startsOf(a.Identity) + lostStarts
+		incarnation = x.lastIncarnation(a.Identity) + incarnationGap
 	}
-	incarnation += chance(lostStarts) // a copy of the directory may be recovered, too
-	if err := rebirth(x.tree, a); err != nil {
+	incarnation += randomBelow(incarnationGap) // a copy of the directory may be recovered too
+	if err := resetCluster(x.tree, a); err != nil {
 		return Remains{}, 0, err
 	}
 	o := storage.Options{Logger: newHCLog(a.Logger)}
@@ -85,26 +89,27 @@ func Recover(dir string, a Alone, dry bool) (_ Remains, zxid tiers.Zxid, err err
 		starts := binary.BigEndian.AppendUint32(nil, incarnation)
 		return errors.Join(
 			s.Stable.Set(storage.IncarnationKey, starts),
-			plantAlone(s, x.tree, a, x.LastIndex, x.LastTerm, x.Term),
+			writeSingleMemberState(s, x.tree, a, x.LastIndex, x.LastTerm, x.Term),
 		)
 	})
 	if err != nil {
-		return Remains{}, 0, fmt.Errorf("strong: begin a new cluster: %w", err)
+		return Remains{}, 0, fmt.Errorf("strong: initialize a new cluster: %w", err)
 	}
 	return x.Remains, x.tree.Zxid(), nil
 }
 
-// lostStarts is more than a member starts without a trace in the tree. Session ids have the number
-// of the start in them, and are never given twice.
-const lostStarts = 4096
+// incarnationGap exceeds the number of times that a member plausibly restarts without leaving a
+// trace in the tree. Recovery skips that many incarnations, because session IDs contain the
+// incarnation and must never be reused.
+const incarnationGap = 4096
 
-// remains is a Remains while it is read, with the tree.
-type remains struct {
+// recovery holds the tree and the report that Recover builds while it reads a data directory.
+type recovery struct {
 	Remains
 	tree *tree.Tree
 }
 
-func (x *remains) read(left *storage.Remains) error {
+func (x *recovery) read(left *storage.Remains) error {
 	if err := x.readSnapshot(left); err != nil {
 		return err
 	}
@@ -113,7 +118,7 @@ func (x *remains) read(left *storage.Remains) error {
 	}
 	if len(x.Servers) == 0 {
 		if len(x.Damage) > 0 {
-			return fmt.Errorf("%w: nothing is left to go on from: %s",
+			return fmt.Errorf("%w: no usable state remains: %s",
 				ErrCorrupt, strings.Join(x.Damage, "; "))
 		}
 		return ErrNoState
@@ -127,8 +132,9 @@ func (x *remains) read(left *storage.Remains) error {
 	return nil
 }
 
-// readSnapshot reads the newest snapshot that is whole.
-func (x *remains) readSnapshot(left *storage.Remains) error {
+// readSnapshot loads the newest intact snapshot into the tree, and records the corrupt ones that it
+// skips.
+func (x *recovery) readSnapshot(left *storage.Remains) error {
 	for _, s := range left.Snapshots {
 		r, err := s.Open()
 		if err == nil {
@@ -137,7 +143,7 @@ func (x *remains) readSnapshot(left *storage.Remains) error {
 		switch {
 		case errors.Is(err, tree.ErrVersion):
 			return fmt.Errorf(
-				"strong: snapshot %s: %w: use the version that has written it", s.ID, err,
+				"strong: snapshot %s: %w: use the Strata version that wrote it", s.ID, err,
 			)
 		case err != nil:
 			x.Damage = append(x.Damage, fmt.Sprintf("snapshot %s: %v", s.ID, err))
@@ -150,15 +156,15 @@ func (x *remains) readSnapshot(left *storage.Remains) error {
 	}
 	if first := left.First(); first > 1 {
 		return fmt.Errorf(
-			"%w: there is no snapshot that can be read, and the log begins at entry %d: %s",
+			"%w: no snapshot is readable, and the log starts only at entry %d: %s",
 			ErrCorrupt, first, strings.Join(x.Damage, "; "),
 		)
 	}
 	return nil
 }
 
-// readLog applies what follows the snapshot, up to the first entry that can't be read.
-func (x *remains) readLog(left *storage.Remains) error {
+// readLog applies the log entries that follow the snapshot, and stops at the first corrupt entry.
+func (x *recovery) readLog(left *storage.Remains) error {
 	for l, err := range left.Entries(x.LastIndex + 1) {
 		if err != nil {
 			x.Damage = append(x.Damage, err.Error())
@@ -169,7 +175,7 @@ func (x *remains) readLog(left *storage.Remains) error {
 			e, err = tree.DecodeEntry(l.Data)
 		}
 		if errors.Is(err, tree.ErrChecksum) {
-			x.Damage = append(x.Damage, fmt.Sprintf("entry %d of the log: %v", l.Index, err))
+			x.Damage = append(x.Damage, fmt.Sprintf("log entry %d: %v", l.Index, err))
 			break
 		}
 		x.LastIndex, x.LastTerm = l.Index, l.Term
@@ -177,20 +183,21 @@ func (x *remains) readLog(left *storage.Remains) error {
 		case l.Type == raft.LogConfiguration:
 			x.Servers = serversOf(raft.DecodeConfiguration(l.Data))
 		case err != nil:
-			x.Unread++ // the caller is told, and decides
+			x.Unread++ // reported to the caller, which decides whether to proceed
 		case e != nil:
 			replay(x.tree, e)
 		}
 	}
 	if last := left.Last(); last > x.LastIndex {
 		x.Damage = append(x.Damage,
-			fmt.Sprintf("what entries %d to %d had changed is lost", x.LastIndex+1, last))
+			fmt.Sprintf("the changes in log entries %d to %d are lost", x.LastIndex+1, last))
 	}
 	return nil
 }
 
-// startsOf returns the last start of a member that the tree knows of.
-func (x *remains) startsOf(identity [16]byte) (incarnation uint32) {
+// lastIncarnation returns the highest incarnation that the tree has recorded for the member with
+// this identity.
+func (x *recovery) lastIncarnation(identity [16]byte) (incarnation uint32) {
 	for n, m := range x.tree.Members() {
 		if m.Identity == identity {
 			last, _ := x.tree.Last(n)
@@ -200,15 +207,15 @@ func (x *remains) startsOf(identity [16]byte) (incarnation uint32) {
 	return incarnation
 }
 
-// replay applies an entry to a tree that has no callers.
+// replay applies a log entry to an offline tree, on which no client is waiting for results.
 func replay(t *tree.Tree, e *tree.Entry) {
-	begin(t, e)
+	applyPreamble(t, e)
 	for i := range e.Batches {
 		applyBatch(t, e.At, &e.Batches[i])
 	}
-	applyRest(t, e)
+	applyCommands(t, e)
 	if e.Stage != nil {
-		_ = t.Stage(e.At, e.Stage) // its member was told what was wrong with it
+		_ = t.Stage(e.At, e.Stage) // any error was reported when the entry was first applied
 	}
 	if e.TermStart != nil {
 		t.StartTerm()
@@ -218,13 +225,14 @@ func replay(t *tree.Tree, e *tree.Entry) {
 	}
 }
 
-// Seed is a backup that was read, and checked, to begin a new cluster with.
+// Seed is a verified backup, held in memory, from which a new cluster can be created.
 type Seed struct {
 	Info BackupInfo
 	im   *tree.Image
 }
 
-// ReadSeed reads a backup. Errors: ErrBackup, r's.
+// ReadSeed reads and verifies a backup. It returns ErrBackup if the backup is invalid, or an error
+// from r.
 func ReadSeed(r io.Reader) (*Seed, error) {
 	info, im, err := readBackup(r)
 	if err != nil {
@@ -233,11 +241,11 @@ func ReadSeed(r io.Reader) (*Seed, error) {
 	return &Seed{info, im}, nil
 }
 
-// Plant makes of the backup, in an empty directory, the state of a new cluster of one member. Once
-// only.
+// Plant initializes the empty directory dir with the backup's state, as a new cluster whose only
+// member is a. A Seed can be planted only once.
 func (s *Seed) Plant(dir string, a Alone) (_ Restored, err error) {
 	t := s.im.Tree()
-	if err := rebirth(t, a); err != nil {
+	if err := resetCluster(t, a); err != nil {
 		return Restored{}, err
 	}
 	stores, err := storage.Open(storage.Options{Dir: dir, Logger: newHCLog(a.Logger)})
@@ -245,25 +253,27 @@ func (s *Seed) Plant(dir string, a Alone) (_ Restored, err error) {
 		return Restored{}, fmt.Errorf("strong: %w", err)
 	}
 	defer func() { err = errors.Join(err, stores.Close()) }()
-	if err := plantAlone(stores, t, a, 1, 1, 1); err != nil {
-		return Restored{}, fmt.Errorf("strong: begin a new cluster: %w", err)
+	if err := writeSingleMemberState(stores, t, a, 1, 1, 1); err != nil {
+		return Restored{}, fmt.Errorf("strong: initialize a new cluster: %w", err)
 	}
 	return Restored{Backup: s.Info, Zxid: t.Zxid(), Ended: s.Info.Tree.Sessions}, nil
 }
 
-// rebirth makes t the tree of a new cluster, with a secret of its own.
-func rebirth(t *tree.Tree, a Alone) error {
+// resetCluster turns t into the initial tree of a new cluster, with a new random secret.
+func resetCluster(t *tree.Tree, a Alone) error {
 	key := make([]byte, 32)
 	rand.Read(key)
 	if err := t.Rebirth(a.Time.UnixMilli(), key, a.Identity); err != nil {
-		return fmt.Errorf("strong: begin a new cluster: %w", err)
+		return fmt.Errorf("strong: initialize a new cluster: %w", err)
 	}
 	return nil
 }
 
-// plantAlone writes t as the snapshot, up to index, of a cluster of one member, which has heard of
-// a term.
-func plantAlone(s *storage.Stores, t *tree.Tree, a Alone, index, last, term uint64) error {
+// writeSingleMemberState initializes the stores of a single-member cluster. It saves term as the
+// current term, and t as a snapshot that ends at the given index and at term last.
+func writeSingleMemberState(
+	s *storage.Stores, t *tree.Tree, a Alone, index, last, term uint64,
+) error {
 	if err := s.Stable.SetUint64(disk.CurrentTermKey, term); err != nil {
 		return err
 	}

@@ -11,17 +11,17 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// registration makes this member known to the tree, which gives it a number for ever. Until then
-// nothing can be sent.
+// registration obtains this member's permanent member number from the replicated tree. The member
+// cannot forward transactions until it has a number.
 type registration struct {
 	*engine
 	tree        *tree.Tree
 	admission   *admission
-	incarnation uint32 // the number of this start
+	incarnation uint32 // identifies this start of the member
 
-	number atomic.Uint32 // of this member; 0 until it is registered
+	number atomic.Uint32 // member number; 0 until the member is registered
 	done   chan struct{} // closed when number is set
-	once   sync.Once     // of done
+	once   sync.Once     // guards closing done
 }
 
 func newRegistration(e *engine, t *tree.Tree, incarnation uint32, a *admission) *registration {
@@ -30,19 +30,22 @@ func newRegistration(e *engine, t *tree.Tree, incarnation uint32, a *admission) 
 	}
 }
 
-// introduction is how a member asks for its number, or whether it is the one of its name.
-type introduction struct {
+// memberIdentity is the request with which a member registers or has its identity verified by the
+// leader.
+type memberIdentity struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Name     string
 	Identity [16]byte
 }
 
-// origin names this start of this member; its Member is 0 until it is registered.
+// origin returns this member's number and incarnation. The number is 0 until the member is
+// registered.
 func (r *registration) origin() tree.Origin {
 	return tree.Origin{Member: r.number.Load(), Incarnation: r.incarnation}
 }
 
-// registered notes the number that the tree has given to this member. true: it is news.
+// registered records the member number that the tree has assigned, and reports whether this is the
+// first call.
 func (r *registration) registered(n uint32) (first bool) {
 	r.once.Do(func() {
 		r.number.Store(n)
@@ -52,9 +55,10 @@ func (r *registration) registered(n uint32) (first bool) {
 	return first
 }
 
-// run asks the leader for the number until it is there, or ctx ends.
+// run asks the leader to register this member, and retries until it is registered or ctx is
+// canceled.
 func (r *registration) run(ctx context.Context) {
-	body, err := wire.Marshal(&introduction{Name: r.cfg.Name, Identity: r.cfg.Identity})
+	body, err := wire.Marshal(&memberIdentity{Name: r.cfg.Name, Identity: r.cfg.Identity})
 	if err != nil {
 		r.log.Error("could not encode the registration", "err", err)
 		return
@@ -70,7 +74,7 @@ func (r *registration) run(ctx context.Context) {
 		}
 		var err error
 		switch leader := r.epoch().leader; {
-		case r.leads() != 0:
+		case r.leaderTerm() != 0:
 			err = r.commit(
 				&tree.Entry{
 					Register: &tree.Registration{Name: r.cfg.Name, Identity: r.cfg.Identity},
@@ -82,7 +86,7 @@ func (r *registration) run(ctx context.Context) {
 			cancel()
 		}
 		if err != nil {
-			r.log.Debug("not registered yet", "err", err)
+			r.log.Debug("member registration failed; retrying", "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -93,11 +97,12 @@ func (r *registration) run(ctx context.Context) {
 	}
 }
 
-// seekAdmission asks the members that send something whether this member is meant.
+// seekAdmission runs until this member is admitted to Raft (see admission). Whenever a member sends
+// it a Raft RPC, it asks that member, which is normally the leader, to verify its identity.
 func (r *registration) seekAdmission(ctx context.Context) {
-	body, err := wire.Marshal(&introduction{Name: r.cfg.Name, Identity: r.cfg.Identity})
+	body, err := wire.Marshal(&memberIdentity{Name: r.cfg.Name, Identity: r.cfg.Identity})
 	if err != nil {
-		r.log.Error("could not encode who this member is", "err", err)
+		r.log.Error("could not encode this member's identity", "err", err)
 		return
 	}
 	for !r.admission.open.Load() {
@@ -105,7 +110,7 @@ func (r *registration) seekAdmission(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case who = <-r.admission.knocked:
+		case who = <-r.admission.lastSender:
 		}
 		callCtx, cancel := context.WithTimeout(ctx, r.cfg.Patience)
 		err := r.requestAdmission(callCtx, who, body)
@@ -114,7 +119,7 @@ func (r *registration) seekAdmission(ctx context.Context) {
 			r.admission.open.Store(true)
 			return
 		}
-		r.log.Info("takes no part in the cluster yet", "asked", who, "answer", err)
+		r.log.Info("waiting to be admitted to the cluster", "asked", who, "answer", err)
 		select {
 		case <-ctx.Done():
 			return
@@ -125,7 +130,7 @@ func (r *registration) seekAdmission(ctx context.Context) {
 
 // requestAdmission has the leader verify this member's identity, and records the join index.
 func (r *registration) requestAdmission(ctx context.Context, leader string, identity []byte) error {
-	if _, err := r.peers.Get(leader).Call(ctx, methodVouch, identity); err != nil {
+	if _, err := r.peers.Get(leader).Call(ctx, methodVerifyIdentity, identity); err != nil {
 		return err
 	}
 	status, err := r.statusOf(ctx, leader)
@@ -135,9 +140,10 @@ func (r *registration) requestAdmission(ctx context.Context, leader string, iden
 	return r.guard.setJoinIndex(status.Applied)
 }
 
-// handle registers another member. Leaders only. It returns when that is in this member's tree.
+// handle registers another member and returns once the registration is applied locally. It succeeds
+// only on the leader.
 func (r *registration) handle(body []byte) error {
-	var who introduction
+	var who memberIdentity
 	if err := wire.Unmarshal(body, &who); err != nil {
 		return fmt.Errorf("malformed registration: %w", err)
 	}
@@ -146,14 +152,15 @@ func (r *registration) handle(body []byte) error {
 	)
 }
 
-// handleVouch answers whether a member is the one of its name. Leaders only: they have applied all
-// registrations.
-func (r *registration) handleVouch(body []byte) error {
-	var who introduction
+// handleVerifyIdentity returns nil if the requesting member's data directory is the one registered
+// under its name. Only the leader can decide this, because only the leader is known to have applied
+// all registrations.
+func (r *registration) handleVerifyIdentity(body []byte) error {
+	var who memberIdentity
 	if err := wire.Unmarshal(body, &who); err != nil {
-		return fmt.Errorf("malformed question about a member: %w", err)
+		return fmt.Errorf("malformed identity verification request: %w", err)
 	}
-	if r.leads() == 0 {
+	if r.leaderTerm() == 0 {
 		return errNoLeader
 	}
 	known := false
@@ -162,7 +169,7 @@ func (r *registration) handleVouch(body []byte) error {
 		case m.Name != who.Name || m.Rank == RankRemoved:
 		case m.Identity != who.Identity:
 			return fmt.Errorf(
-				"member %q has another data directory, number %d: it must be taken out first",
+				"member %q exists with a different data directory (number %d); remove it first",
 				who.Name, n,
 			)
 		default:
@@ -170,16 +177,16 @@ func (r *registration) handleVouch(body []byte) error {
 		}
 	}
 	if !known {
-		return fmt.Errorf("member %q is not known with that data directory yet", who.Name)
+		return fmt.Errorf("member %q is not yet registered with this data directory", who.Name)
 	}
 	return nil
 }
 
-// Rank is what a reconfiguration has decided about a member; it is replicated.
+// Rank is a replicated override of a member's role, set by a reconfiguration.
 type Rank = tree.Rank
 
 const (
-	RankOwn     = tree.RankOwn     // nothing: the member is what it asks to be
-	RankReplica = tree.RankReplica // it has no vote, whatever it asks for
-	RankRemoved = tree.RankRemoved // it is not to be taken in again
+	RankOwn     = tree.RankOwn     // no override: the member has the role that it requests
+	RankReplica = tree.RankReplica // the member is a non-voter, whatever role it requests
+	RankRemoved = tree.RankRemoved // the member was removed and may not rejoin
 )

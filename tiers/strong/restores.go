@@ -16,42 +16,45 @@ import (
 )
 
 var (
-	// ErrRestoring says that another restore is under way at this member.
-	ErrRestoring = errors.New("another restore is under way at this member")
-	// ErrNotRestored says that a restore ended before its last step: the tree was not changed.
+	// ErrRestoring indicates that another restore is already in progress on this member.
+	ErrRestoring = errors.New("another restore is in progress on this member")
+	// ErrNotRestored indicates that a restore failed before its final step, so the tree is
+	// unchanged.
 	ErrNotRestored = errors.New("nothing was changed")
 )
 
-// Restored describes what a restore has done.
+// Restored describes a completed restore.
 type Restored struct {
 	Backup BackupInfo
-	Zxid   tiers.Zxid // of the tree since then
-	Ended  int        // sessions of the tree that it has ended
+	Zxid   tiers.Zxid // zxid of the tree after the restore
+	Ended  int        // number of sessions that the restore closed
 }
 
-// restores puts the tree of a backup in the place of the cluster's. A member brings one at a time.
+// restores replicates a backup through the Raft log in steps, the last of which replaces the tree
+// (see tree.Stage). A member runs one restore at a time.
 type restores struct {
 	*engine
 	tree   *tree.Tree
 	leases *leaseGate
 
-	mu  sync.Mutex
-	now *restoreSteps // guarded by mu; the one under way here; nil: none
+	mu     sync.Mutex
+	active *restoreSteps // this member's restore in progress, or nil; guarded by mu
 }
 
-// keeping is a writer that remembers its error.
-type keeping struct {
+// errWriter remembers the error of its last write, so that a write failure can be distinguished
+// from a read failure.
+type errWriter struct {
 	w   io.Writer
 	err error
 }
 
-func (k *keeping) Write(b []byte) (int, error) {
+func (k *errWriter) Write(b []byte) (int, error) {
 	n, err := k.w.Write(b)
 	k.err = err
 	return n, err
 }
 
-// restore restores a backup that was checked.
+// restore commits a verified backup chunk by chunk and then commits the final step.
 func (rs *restores) restore(
 	ctx context.Context, steps *restoreSteps, info BackupInfo, r io.ReadSeeker,
 ) (Restored, error) {
@@ -60,19 +63,19 @@ func (rs *restores) restore(
 		_, err = readBackupHeader(r)
 	}
 	if err != nil {
-		return Restored{}, fmt.Errorf("strong: read the backup again: %w", err)
+		return Restored{}, fmt.Errorf("strong: reread the backup: %w", err)
 	}
 	if level := rs.tree.Level(); info.Level > level {
 		return Restored{}, fmt.Errorf(
-			"%w: it is of a cluster at level %d, and this one is at level %d, where a member of "+
-				"an earlier release could not read it: raise this cluster's level first",
+			"%w: the backup has feature level %d, but this cluster is at level %d and may have "+
+				"members that cannot read it; raise this cluster's level first",
 			ErrNotRestored,
 			info.Level,
 			level,
 		)
 	}
 	rs.log.Warn(
-		"restores a backup", "zxid", info.Zxid, "taken", info.Time, "by", info.Member,
+		"restoring a backup", "zxid", info.Zxid, "taken", info.Time, "by", info.Member,
 		"bytes", info.Bytes,
 	)
 	s := tree.Stage{ID: steps.id}
@@ -83,7 +86,7 @@ func (rs *restores) restore(
 		}
 		if err != nil {
 			return Restored{}, errors.Join(
-				fmt.Errorf("strong: restore a backup: %w", err), rs.giveUp(steps),
+				fmt.Errorf("strong: restore a backup: %w", err), rs.abort(steps),
 			)
 		}
 		s.Step++
@@ -92,7 +95,7 @@ func (rs *restores) restore(
 	live := rs.tree.Stats().Sessions // Holders may close their sessions when their leases run out.
 	done, err := rs.step(ctx, steps, &s)
 	if errors.Is(err, tiers.ErrUnknownOutcome) {
-		err = errors.Join(err, rs.giveUp(steps)) // The leader may still be waiting for leases.
+		err = errors.Join(err, rs.abort(steps)) // The leader may still be waiting for leases.
 	}
 	if err != nil {
 		return Restored{}, fmt.Errorf("strong: restore a backup: %w", err)
@@ -100,11 +103,12 @@ func (rs *restores) restore(
 	return Restored{Backup: info, Zxid: done.zxid, Ended: max(live, done.ended)}, nil
 }
 
-// step commits a step and waits until this member has applied it: what it says then holds at all.
-// An error of the way to the leader is none if the step was taken.
+// step commits one step of a restore and waits until this member has applied it. The result is
+// deterministic, so it holds for all members. A failure to reach the leader is ignored if the step
+// is applied anyway.
 func (rs *restores) step(
 	ctx context.Context, steps *restoreSteps, s *tree.Stage,
-) (stepDone, error) {
+) (stepResult, error) {
 	timeout := 2 * rs.cfg.Patience
 	if s.Last {
 		lease, _ := rs.leases.longestLease()
@@ -114,7 +118,7 @@ func (rs *restores) step(
 	defer cancel()
 	failed := make(chan error, 1)
 	x := *s
-	x.Data = bytes.Clone(s.Data) // raft may hold on to it for longer than this call
+	x.Data = bytes.Clone(s.Data) // Raft may retain the data after this call returns
 	rs.work.Go(func() {
 		if err := rs.sendStep(ctx, &x); err != nil {
 			failed <- err
@@ -126,7 +130,8 @@ func (rs *restores) step(
 		case d := <-steps.done:
 			switch {
 			case d.lost:
-				return d, fmt.Errorf("the leader was lost meanwhile: %w: try again", ErrNotRestored)
+				return d, fmt.Errorf("the leader changed during the restore: %w; retry",
+					ErrNotRestored)
 			case d.step != s.Step:
 				continue
 			}
@@ -136,24 +141,25 @@ func (rs *restores) step(
 			return d, nil
 		case why = <-failed:
 			if errors.Is(why, errNoLeader) {
-				return stepDone{}, fmt.Errorf("%w: %w", rs.unavailable(), ErrNotRestored)
+				return stepResult{}, fmt.Errorf("%w: %w", rs.unavailable(), ErrNotRestored)
 			}
 		case <-ctx.Done():
 			why = errors.Join(context.Cause(ctx), why)
 			if s.Last {
-				return stepDone{}, &tiers.UnknownOutcomeError{Cause: why}
+				return stepResult{}, &tiers.UnknownOutcomeError{Cause: why}
 			}
-			return stepDone{}, fmt.Errorf("%w: %w", why, ErrNotRestored)
+			return stepResult{}, fmt.Errorf("%w: %w", why, ErrNotRestored)
 		}
 	}
 }
 
-// sendStep has the leader commit a step. errNoLeader: the step is in no log.
+// sendStep has the leader commit a step of a restore. If it returns errNoLeader, the step was not
+// appended to any log.
 func (rs *restores) sendStep(ctx context.Context, s *tree.Stage) error {
 	e := &tree.Entry{Stage: s}
 	leader := rs.epoch().leader
 	switch {
-	case rs.leads() != 0:
+	case rs.leaderTerm() != 0:
 		return rs.commitStep(ctx, s)
 	case leader == "" || leader == rs.cfg.Name:
 		return errNoLeader
@@ -162,14 +168,15 @@ func (rs *restores) sendStep(ctx context.Context, s *tree.Stage) error {
 	return err
 }
 
-// handle commits a step for another member. Leaders only.
+// handle commits a restore step on behalf of another member. It fails unless this member is the
+// leader.
 func (rs *restores) handle(ctx context.Context, body []byte) ([]byte, error) {
 	e, err := tree.DecodeEntry(body)
 	switch {
 	case err != nil:
 		return nil, err
 	case e.Stage == nil:
-		return nil, errors.New("malformed step of a restore")
+		return nil, errors.New("malformed restore step")
 	case rs.raft.State() != raft.Leader:
 		return nil, errNoLeader
 	}
@@ -184,30 +191,32 @@ func (rs *restores) commitStep(ctx context.Context, s *tree.Stage) error {
 	return rs.commit(&tree.Entry{Stage: s})
 }
 
-// giveUp has the members let go of what was staged, if there is a leader.
-func (rs *restores) giveUp(steps *restoreSteps) error {
-	// What was staged last may not be applied yet, so only a beginning is sure to be taken: in its
-	// place.
+// abort tells all members to discard the partially transferred backup. It does nothing if there is
+// no leader.
+func (rs *restores) abort(steps *restoreSteps) error {
+	// The last step sent may not have been applied yet, so the next step number is unknown. Step 0
+	// is always accepted, and replaces whatever is staged.
 	drop := &tree.Stage{ID: steps.id, Drop: true}
 	ctx, cancel := context.WithTimeout(context.Background(), rs.cfg.Patience)
 	defer cancel()
 	if err := rs.sendStep(ctx, drop); err != nil && !errors.Is(err, errNoLeader) {
-		return fmt.Errorf("what was sent of it is dropped at the next election: %w", err)
+		return fmt.Errorf("the partial restore will be discarded at the next election: %w", err)
 	}
 	return nil
 }
 
-// restoreSteps hears of what this member has applied of one restore.
+// restoreSteps identifies a restore and receives the results of its steps as this member applies
+// them.
 type restoreSteps struct {
 	id   [16]byte
-	done chan stepDone
+	done chan stepResult
 }
 
-// stepDone is the outcome of a step.
-type stepDone struct {
+// stepResult is the result of applying one step of a restore.
+type stepResult struct {
 	step  uint64
 	err   error
-	lost  bool // what was staged was dropped, at the start of a term
+	lost  bool // a new term began, which discarded the staged backup
 	zxid  tiers.Zxid
 	ended int
 }
@@ -215,45 +224,45 @@ type stepDone struct {
 func (rs *restores) begin() (*restoreSteps, error) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if rs.now != nil {
+	if rs.active != nil {
 		return nil, ErrRestoring
 	}
-	rs.now = &restoreSteps{done: make(chan stepDone, 16)}
-	rand.Read(rs.now.id[:])
-	return rs.now, nil
+	rs.active = &restoreSteps{done: make(chan stepResult, 16)}
+	rand.Read(rs.active.id[:])
+	return rs.active, nil
 }
 
 func (rs *restores) end() {
 	rs.mu.Lock()
-	rs.now = nil
+	rs.active = nil
 	rs.mu.Unlock()
 }
 
-// tell tells the restore under way here what was applied. It does not block: there are few steps
-// under way at once.
-func (rs *restores) tell(id *[16]byte, d stepDone) {
+// notifyStep delivers a step's result to this member's active restore. A nil id matches any
+// restore. It never blocks; the channel has room for the few steps that can be in flight.
+func (rs *restores) notifyStep(id *[16]byte, d stepResult) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if rs.now == nil || id != nil && *id != rs.now.id {
+	if rs.active == nil || id != nil && *id != rs.active.id {
 		return
 	}
 	select {
-	case rs.now.done <- d:
+	case rs.active.done <- d:
 	default:
 	}
 }
 
-// apply takes a step of a restore. Called by the goroutine that applies.
+// apply applies one step of a restore to the tree. It runs on the goroutine that applies the log.
 func (rs *restores) apply(at int64, s *tree.Stage) {
 	live := rs.tree.Stats().Sessions
 	err := rs.tree.Stage(at, s)
-	d := stepDone{step: s.Step, err: err, zxid: rs.tree.Zxid()}
+	d := stepResult{step: s.Step, err: err, zxid: rs.tree.Zxid()}
 	if err == nil && s.Last {
 		d.ended = live
 		rs.log.Warn(
-			"the tree is that of a backup now: all sessions that owned anything in it have ended",
+			"backup restored; all replicated sessions have been closed",
 			"zxid", d.zxid, "sessions", live,
 		)
 	}
-	rs.tell(&s.ID, d)
+	rs.notifyStep(&s.ID, d)
 }

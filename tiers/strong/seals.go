@@ -16,17 +16,18 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
 )
 
-// seals finds out what became of writes, and seals those that have not been applied.
+// seals resolves writes whose outcome is unknown. It looks up whether a write was applied and, if
+// not, can commit a seal, which guarantees that the write never will be.
 type seals struct {
 	*engine
 	tree   *tree.Tree
 	gate   *sealGate
 	self   *registration
 	outbox *order.Outbox
-	sync   func(context.Context) error // returns when all that was acknowledged is applied here
+	sync   func(context.Context) error // waits until all acknowledged writes are applied locally
 }
 
-var errNotSealed = errors.New("it could not be sealed: too many are sealed already")
+var errNotSealed = errors.New("cannot seal the write: too many writes are already sealed")
 
 // settle implements Outcome and OutcomeOf. lookup returns the recorded outcome and, if that is
 // FateOpen, the seals that would make it final.
@@ -51,7 +52,7 @@ func (sl *seals) settle(
 				return fail(errNotSealed)
 			}
 			if s.Write != (tiers.WriteID{}) {
-				if err := sl.wasGiven(ctx, s.Write); err != nil {
+				if err := sl.checkIssued(ctx, s.Write); err != nil {
 					return fail(err)
 				}
 			}
@@ -63,9 +64,9 @@ func (sl *seals) settle(
 	}
 }
 
-// wasGiven refuses ids that no write ever had, as far as the member that gives them can be asked: a
-// seal would hit a later write.
-func (sl *seals) wasGiven(ctx context.Context, id tiers.WriteID) error {
+// checkIssued rejects a write ID that has not been issued yet, because sealing it would block a
+// future write. The check is skipped if the member that issues the ID is unreachable.
+func (sl *seals) checkIssued(ctx context.Context, id tiers.WriteID) error {
 	incarnation, last := sl.self.incarnation, sl.outbox.Given()
 	if id.Member != sl.self.number.Load() {
 		name, known := memberName(sl.tree, id.Member)
@@ -74,20 +75,20 @@ func (sl *seals) wasGiven(ctx context.Context, id tiers.WriteID) error {
 		}
 		callCtx, cancel := context.WithTimeout(ctx, 5*sl.cfg.Heartbeat)
 		defer cancel()
-		b, err := sl.peers.Get(name).Call(callCtx, methodGiven, nil)
+		b, err := sl.peers.Get(name).Call(callCtx, methodLastWrite, nil)
 		if err != nil || len(b) < 12 {
 			return nil
 		}
 		incarnation, last = binary.BigEndian.Uint32(b), binary.BigEndian.Uint64(b[4:])
 	}
 	if id.Incarnation > incarnation || id.Incarnation == incarnation && id.Number > last {
-		return fmt.Errorf("%w: write %v was never given out", tiers.ErrBadArguments, id)
+		return fmt.Errorf("%w: write %v was never issued", tiers.ErrBadArguments, id)
 	}
 	return nil
 }
 
-// sealing is a tree.Sealing on its way to the leader.
-type sealing struct {
+// sealRequest is the wire form of a tree.Sealing that a follower sends to the leader.
+type sealRequest struct {
 	_msgpack            struct{} `msgpack:",as_array"`
 	Member, Incarnation uint32
 	Number              uint64
@@ -95,11 +96,11 @@ type sealing struct {
 	Request             uint64
 }
 
-// commitSeal has the leader commit the seal. It tries again, while ctx lives and for Patience, when
-// there is no leader.
+// commitSeal has the leader commit a seal. It retries across leader changes until Config.Patience
+// has passed or ctx is canceled.
 func (sl *seals) commitSeal(ctx context.Context, s tree.Sealing) error {
 	body, err := wire.Marshal(
-		&sealing{
+		&sealRequest{
 			Member: s.Write.Member, Incarnation: s.Write.Incarnation, Number: s.Write.Number,
 			Session: int64(s.Session), Request: uint64(s.Request),
 		},
@@ -112,7 +113,7 @@ func (sl *seals) commitSeal(ctx context.Context, s tree.Sealing) error {
 	for {
 		moved := sl.lead.changed()
 		switch leader := sl.epoch().leader; {
-		case sl.leads() != 0:
+		case sl.leaderTerm() != 0:
 			err = sl.gate.commit(s)
 		case leader == "" || leader == sl.cfg.Name:
 			err = errNoLeader
@@ -131,9 +132,9 @@ func (sl *seals) commitSeal(ctx context.Context, s tree.Sealing) error {
 	}
 }
 
-// handle commits a seal for another member. Leaders only.
+// handle commits a seal on behalf of another member. It fails unless this member is the leader.
 func (sl *seals) handle(body []byte) error {
-	var s sealing
+	var s sealRequest
 	if err := wire.Unmarshal(body, &s); err != nil {
 		return fmt.Errorf("malformed seal: %w", err)
 	}
@@ -146,8 +147,9 @@ func (sl *seals) handle(body []byte) error {
 	})
 }
 
-// handleGiven answers wasGiven: the number of this start in 4 bytes, of its last write in 8.
-func (sl *seals) handleGiven([]byte) ([]byte, error) {
+// handleLastWrite serves checkIssued. It returns this member's incarnation (4 bytes) and the number
+// of its latest write (8 bytes).
+func (sl *seals) handleLastWrite([]byte) ([]byte, error) {
 	b := binary.BigEndian.AppendUint32(nil, sl.self.incarnation)
 	return binary.BigEndian.AppendUint64(b, sl.outbox.Given()), nil
 }

@@ -16,44 +16,46 @@ import (
 )
 
 const (
-	// roomEvery is how long what was removed may take to become free.
-	roomEvery = time.Second
-	// znodeBytes is about what a znode takes in a snapshot, besides its data.
+	// reclaimInterval is the minimum time between two attempts to reclaim disk space. Deleted files
+	// can take that long to show up as free space.
+	reclaimInterval = time.Second
+	// znodeBytes is the approximate size of a znode in a snapshot, excluding its data.
 	znodeBytes = 128
-	// snapshotWait is how often a backup looks whether raft's own snapshot has ended: there is one
-	// at a time.
+	// snapshotWait is how often a backup checks whether the current Raft snapshot has finished. The
+	// tree supports only one snapshot at a time.
 	snapshotWait = 50 * time.Millisecond
 )
 
-// snapshotter takes this member's snapshots: when a start would have much to apply again, and to
-// make room on a nearly full disk.
+// snapshotter triggers Raft snapshots. It takes one when replaying the log at startup would become
+// expensive, and to reclaim space on a nearly full disk.
 type snapshotter struct {
 	*engine
 	tree    *tree.Tree
-	space   *space
+	space   *spaceMonitor
 	raftLog *disk.Log
 	store   *disk.Snapshots
-	unsaved unsaved   // what no snapshot has
-	backup  streaming // the backup that holds the tree, if any
+	unsaved replayTracker // cost of the entries applied since the last snapshot
+	backup  backupState   // state of the backup in progress, if any
 }
 
-// makeRoom frees what a nearly full disk has of the past: deletes free nothing before there is a
-// snapshot without what was deleted, and the log that holds it is cut. What is needed for that
-// comes first: the snapshot before the last one, and the log that led to the last one; a member
-// that lags gets that instead. left is what no snapshot has.
-func (s *snapshotter) makeRoom(left effort) {
+// reclaimSpace frees space on a nearly full disk. Deleting znodes frees nothing until a new
+// snapshot is written and the log is compacted. To make space for that snapshot, reclaimSpace first
+// removes older snapshots and the log entries that the latest snapshot covers; lagging members then
+// receive the snapshot instead. left describes the entries applied since the latest snapshot.
+func (s *snapshotter) reclaimSpace(left replayCost) {
 	all, err := s.store.List()
 	if err != nil {
-		s.log.Warn("no room is made: the snapshots can't be listed", "dir", s.cfg.Dir, "err", err)
+		s.log.Warn("cannot reclaim disk space: failed to list snapshots",
+			"dir", s.cfg.Dir, "err", err)
 		return
 	}
 	if s.store.Receives() {
 		return
 	}
 	if len(all) > 0 {
-		if err := s.dropPast(all); err != nil {
+		if err := s.dropObsolete(all); err != nil {
 			s.log.Warn(
-				"could not remove what the last snapshot replaces", "dir", s.cfg.Dir, "err", err,
+				"failed to remove old snapshots and log entries", "dir", s.cfg.Dir, "err", err,
 			)
 			return
 		}
@@ -64,54 +66,55 @@ func (s *snapshotter) makeRoom(left effort) {
 		past += uint64(all[0].Size)
 	}
 	if past < state+state/8+room.Reserve/4 || room.Free < state+state/16+room.Reserve/8 {
-		return // it would not be worth it, or there is no room for it yet
+		return // a new snapshot would free too little, or does not fit yet
 	}
 	s.log.Info(
-		"takes a snapshot to make room", "dir", s.cfg.Dir, "free", room.Free, "state", state,
+		"taking a snapshot to reclaim disk space",
+		"dir", s.cfg.Dir, "free", room.Free, "state", state,
 		"past", past,
 	)
 	s.reload(func(rc *raft.ReloadableConfig) { rc.TrailingLogs = 1 })
-	s.space.making.Store(true)
-	defer s.space.making.Store(false)
+	s.space.reclaiming.Store(true)
+	defer s.space.reclaiming.Store(false)
 	if err := s.raft.Snapshot().Error(); err != nil {
-		s.log.Warn("no snapshot was taken to make room", "dir", s.cfg.Dir, "err", err)
+		s.log.Warn("failed to take a snapshot to reclaim space", "dir", s.cfg.Dir, "err", err)
 	}
 }
 
-// stateBytes returns about how many bytes a snapshot takes.
+// stateBytes estimates the size in bytes of a snapshot of the tree.
 func stateBytes(s tree.Stats) uint64 { return uint64(s.DataBytes) + znodeBytes*uint64(s.Znodes) }
 
-// hasRoom returns why no snapshot may be taken; nil: one may. Only a snapshot that makes room may
-// use the reserve of the disk.
-func (s *snapshotter) hasRoom() error {
+// checkSpace returns ErrNoSpace if a snapshot would use the disk reserve. Only a snapshot that is
+// taken to reclaim space may use the reserve.
+func (s *snapshotter) checkSpace() error {
 	room, state := s.space.free.Now(), stateBytes(s.tree.Stats())
-	if room.Reserve == 0 || s.space.making.Load() || room.Free >= state+room.Reserve {
+	if room.Reserve == 0 || s.space.reclaiming.Load() || room.Free >= state+room.Reserve {
 		return nil
 	}
 	return fmt.Errorf(
-		"strong: take a snapshot: %w: it takes about %d MiB, and there are %v", tiers.ErrNoSpace,
+		"strong: take a snapshot: %w: need about %d MiB, have %v", tiers.ErrNoSpace,
 		state>>20, room,
 	)
 }
 
-// sparing ends a snapshot that would take the last of the disk.
-type sparing struct {
+// spaceGuardWriter aborts a snapshot write before it fills the disk completely.
+type spaceGuardWriter struct {
 	w     io.Writer
-	space *space
+	space *spaceMonitor
 }
 
-func (s sparing) Write(b []byte) (int, error) {
+func (s spaceGuardWriter) Write(b []byte) (int, error) {
 	if err := s.space.free.Measure(); err == nil {
 		if room := s.space.free.Now().Less(uint64(len(b))); room.Free < room.Reserve/16 {
-			return 0, fmt.Errorf("%w: there are %v", tiers.ErrNoSpace, room)
+			return 0, fmt.Errorf("%w: the disk has %v", tiers.ErrNoSpace, room)
 		}
 	}
 	return s.w.Write(b)
 }
 
-// dropPast removes the log up to the newest snapshot, and the other snapshots, once it has read
-// that one.
-func (s *snapshotter) dropPast(all []*raft.SnapshotMeta) error {
+// dropObsolete verifies the newest snapshot and then removes all other snapshots and the log
+// entries that it covers.
+func (s *snapshotter) dropObsolete(all []*raft.SnapshotMeta) error {
 	newest := all[0]
 	first, err := s.raftLog.FirstIndex()
 	if err != nil {
@@ -128,17 +131,18 @@ func (s *snapshotter) dropPast(all []*raft.SnapshotMeta) error {
 	if err != nil {
 		return err
 	}
-	// Raft has a last entry always.
+	// Keep the last entry, because Raft requires the log not to be empty.
 	if upTo := min(newest.Index, last-1); first > 0 && first <= upTo {
 		if err := s.raftLog.DeleteRange(first, upTo); err != nil {
-			return fmt.Errorf("cut the log: %w", err)
+			return fmt.Errorf("compact the log: %w", err)
 		}
 	}
 	return nil
 }
 
-// soon takes a snapshot of the tree as soon as there is no other.
-func (s *snapshotter) soon(ctx context.Context) (*tree.Snapshot, error) {
+// snapshotWhenFree captures a snapshot of the tree, after waiting for any other snapshot to be
+// released.
+func (s *snapshotter) snapshotWhenFree(ctx context.Context) (*tree.Snapshot, error) {
 	for {
 		taken, err := s.tree.Snapshot()
 		if !errors.Is(err, tree.ErrSnapshotting) {
@@ -152,18 +156,18 @@ func (s *snapshotter) soon(ctx context.Context) (*tree.Snapshot, error) {
 	}
 }
 
-// run takes the snapshots, until ctx ends.
+// run takes snapshots as they become due, until ctx is canceled.
 func (s *snapshotter) run(ctx context.Context) {
 	most := s.raft.ReloadableConfig().TrailingLogs
 	tick := time.NewTicker(s.cfg.Heartbeat)
 	defer tick.Stop()
 	var (
-		next     time.Time // not before
-		looked   time.Time // when room was made last
-		trailing uint64    // entries that the log keeps behind a snapshot
-		calm     rest
-		// Members that rest together do not all begin at once.
-		restTime = restFor + restFor/4*time.Duration(turnOf(s.cfg.Name))
+		next     time.Time // earliest retry after a failed snapshot
+		looked   time.Time // time of the last attempt to reclaim space
+		trailing uint64    // number of entries to retain before a snapshot
+		calm     idleDetector
+		// Stagger the idle period so that members do not all take snapshots at the same time.
+		restTime = idlePeriod + idlePeriod/4*time.Duration(staggerSlot(s.cfg.Name))
 	)
 	for {
 		select {
@@ -171,44 +175,45 @@ func (s *snapshotter) run(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		now, left := time.Now(), s.unsaved.left()
-		if now.After(looked.Add(roomEvery)) && s.space.free.Now().Short() {
+		now, left := time.Now(), s.unsaved.sinceSnapshot()
+		if now.After(looked.Add(reclaimInterval)) && s.space.free.Now().Short() {
 			looked = now
-			s.makeRoom(left)
+			s.reclaimSpace(left)
 			continue
 		}
-		rests := calm.looked(now, s.unsaved.now().work, restTime)
+		rests := calm.observe(now, s.unsaved.total().work, restTime)
 		if now.Before(next) ||
 			!s.store.Needed() && !worthSnapshot(left, s.tree.Stats(), s.cfg.Name, rests) {
 			continue
 		}
-		if s.backup.awaited() {
+		if s.backup.requestRelease() {
 			continue
 		}
-		// For members that lag the log keeps as much again, but not what would be read at each
-		// start for nothing. A snapshot at rest has little behind it, and leaves what the one
-		// before has left.
+		// Retain as many entries for lagging members as were applied since the last snapshot, but
+		// no more, because startup reads all retained entries. An idle snapshot covers few entries,
+		// so it does not reduce the previous value.
 		if !rests || left.entries > trailing {
-			trailing = min(most, max(leastTrailing, left.entries))
+			trailing = min(most, max(minTrailing, left.entries))
 		}
 		s.reload(func(rc *raft.ReloadableConfig) { rc.TrailingLogs = trailing })
 		if err := s.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrRaftShutdown) {
 			next = time.Now().Add(s.raft.ReloadableConfig().SnapshotInterval)
-			s.log.Warn("no snapshot was taken: a start would take longer", "err", err)
+			s.log.Warn("snapshot failed; the next startup will take longer", "err", err)
 			continue
 		}
 	}
 }
 
-// streaming tracks the backup that reads the tree, if any: meanwhile the member can take no
-// snapshot of its own.
-type streaming struct {
+// backupState tracks whether a backup holds the tree's snapshot. While it does, the member cannot
+// take a Raft snapshot.
+type backupState struct {
 	holds  atomic.Bool
-	wanted atomic.Bool // a snapshot is due: the backup shall let go of the tree
+	wanted atomic.Bool // a Raft snapshot is due, so the backup should finish quickly
 }
 
-// awaited tells the backup under way that a snapshot is due; false: there is no backup.
-func (s *streaming) awaited() bool {
+// requestRelease tells a running backup that a Raft snapshot is due. It returns false if no backup
+// is running.
+func (s *backupState) requestRelease() bool {
 	if !s.holds.Load() {
 		return false
 	}
@@ -216,9 +221,9 @@ func (s *streaming) awaited() bool {
 	return true
 }
 
-func (s *streaming) begin() {
+func (s *backupState) begin() {
 	s.wanted.Store(false)
 	s.holds.Store(true)
 }
 
-func (s *streaming) end() { s.holds.Store(false) }
+func (s *backupState) end() { s.holds.Store(false) }

@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
 )
 
-// timeouts ends requests that have had no answer for Config.Patience.
+// timeouts fails requests that have been pending for longer than Config.Patience.
 type timeouts struct {
 	*engine
 	tree   *tree.Tree
@@ -18,7 +18,7 @@ type timeouts struct {
 	rounds *readRounds
 }
 
-// run looks for such requests until ctx ends.
+// run periodically fails overdue requests until ctx is canceled.
 func (to *timeouts) run(ctx context.Context) {
 	tick := time.NewTicker(to.cfg.Patience / 8)
 	defer tick.Stop()
@@ -27,13 +27,14 @@ func (to *timeouts) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case now := <-tick.C:
-			to.giveUp(now.Add(-to.cfg.Patience))
+			to.failOverdue(now.Add(-to.cfg.Patience))
 		}
 	}
 }
 
-// giveUp ends the requests that have waited since before.
-func (to *timeouts) giveUp(before time.Time) {
+// failOverdue fails the requests that were queued earlier than before. Transactions that were
+// already forwarded fail with an unknown outcome.
+func (to *timeouts) failOverdue(before time.Time) {
 	refused, unknown, reads, orphans := to.outbox.Overdue(before)
 	why := to.unavailable()
 	at := tiers.Receipt{Zxid: to.tree.Zxid()}
@@ -47,5 +48,5 @@ func (to *timeouts) giveUp(before time.Time) {
 		f.Pending.Complete(at, &tiers.OpError{Op: "read", Path: f.Query.Path, Err: why})
 	}
 	completeReads(orphans, to.placed.readAll(orphans))
-	to.rounds.giveUp(before, why)
+	to.rounds.failOverdue(before, why)
 }

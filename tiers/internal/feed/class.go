@@ -8,80 +8,84 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/access"
 )
 
-// class is what znodes with the same access control list have in common.
-type class struct {
+// aclClass groups the znodes that have the same ACL, so that visibility is evaluated once per ACL.
+type aclClass struct {
 	acl    *access.List
 	key    string
-	public bool // everybody sees them, with the whole list
-	// veiled is the list for those who may read the znodes, and not administer them; nil: it has no
-	// secrets.
-	veiled []tiers.ACL
-	znodes int // in the streams. Guarded by Feeder.mu
+	public bool // everyone may read the znodes and their unredacted ACL
+	// redactedACL is the ACL shown to callers with read but not admin permission. It is nil if the
+	// ACL has no secrets to hide.
+	redactedACL []tiers.ACL
+	znodes      int // number of such znodes in all streams; guarded by Feeder.mu
 }
 
-// sight is how somebody sees a znode.
-type sight byte
+// visibility is how much of a znode a caller may see: nothing, the znode with a redacted ACL, or
+// everything.
+type visibility byte
 
 const (
-	hidden sight = iota
-	veiled
-	whole
+	hidden visibility = iota
+	redacted
+	full
 )
 
-func newClass(key string, list []tiers.ACL) *class {
-	c := &class{acl: access.New(list), key: key}
+func newClass(key string, list []tiers.ACL) *aclClass {
+	c := &aclClass{acl: access.New(list), key: key}
 	for _, e := range list {
 		if e.Who.Scheme == "digest" && !c.acl.Allows(tiers.PermAdmin, nil) {
-			c.veiled = c.acl.Redacted(nil)
+			c.redactedACL = c.acl.Redacted(nil)
 			break
 		}
 	}
-	c.public = c.veiled == nil && c.acl.Allows(tiers.PermRead, nil)
+	c.public = c.redactedACL == nil && c.acl.Allows(tiers.PermRead, nil)
 	return c
 }
 
-// to is how a caller sees the znodes. c may be nil: they are not there.
-func (c *class) to(caller []tiers.Identity) sight {
+// visibility returns how much of the class's znodes the caller may see. A nil c represents a
+// missing znode, which is hidden.
+func (c *aclClass) visibility(caller []tiers.Identity) visibility {
 	switch {
 	case c == nil:
 		return hidden
 	case c.public:
-		return whole
+		return full
 	case !c.acl.Allows(tiers.PermRead, caller):
 		return hidden
-	case c.veiled == nil || c.acl.Allows(tiers.PermAdmin, caller):
-		return whole
+	case c.redactedACL == nil || c.acl.Allows(tiers.PermAdmin, caller):
+		return full
 	}
-	return veiled
+	return redacted
 }
 
-// show returns a znode of the class as those see it who have that sight of it.
-func (c *class) show(z tiers.Change, s sight) tiers.Change {
-	if s == veiled {
-		z.ACL = c.veiled
+// redact returns z as it appears to a caller with visibility s.
+func (c *aclClass) redact(z tiers.Change, s visibility) tiers.Change {
+	if s == redacted {
+		z.ACL = c.redactedACL
 	}
 	return z
 }
 
-// classes has the class of each list that znodes of the streams have.
-type classes struct {
-	open *class
+// classTable interns an aclClass for each ACL that a znode in any stream uses.
+type classTable struct {
+	open *aclClass
 
 	mu    sync.Mutex
-	byKey map[string]*class // guarded by mu
+	byKey map[string]*aclClass // guarded by mu
 }
 
-func newClasses() classes {
-	return classes{open: newClass("", tiers.OpenACL), byKey: make(map[string]*class)}
+func newClasses() classTable {
+	return classTable{open: newClass("", tiers.OpenACL), byKey: make(map[string]*aclClass)}
 }
 
-// of returns the class of a list. It is the same one as long as znodes of streams have it.
-func (cs *classes) of(list []tiers.ACL) *class { return cs.find(list, false) }
+// of returns the class for an ACL. The result is the same pointer for as long as any znode in a
+// stream uses that ACL.
+func (cs *classTable) of(list []tiers.ACL) *aclClass { return cs.find(list, false) }
 
-// intern is of for a znode that is about to be counted. Callers hold Feeder.mu.
-func (cs *classes) intern(list []tiers.ACL) *class { return cs.find(list, true) }
+// intern is like of but adds a new class to the table, for a znode that the caller is about to
+// count. The caller must hold Feeder.mu.
+func (cs *classTable) intern(list []tiers.ACL) *aclClass { return cs.find(list, true) }
 
-func (cs *classes) find(list []tiers.ACL, keep bool) *class {
+func (cs *classTable) find(list []tiers.ACL, keep bool) *aclClass {
 	if len(list) == 0 || len(list) == 1 && list[0] == tiers.OpenACL[0] {
 		return cs.open
 	}
@@ -104,8 +108,9 @@ func (cs *classes) find(list []tiers.ACL, keep bool) *class {
 	return c
 }
 
-// count counts a znode in (1) or out (-1). Callers hold Feeder.mu.
-func (cs *classes) count(c *class, by int) {
+// count adjusts the number of znodes in class c by 1 or -1, and removes the class when it is
+// unused. The caller must hold Feeder.mu.
+func (cs *classTable) count(c *aclClass, by int) {
 	if c.znodes += by; c.znodes == 0 && c != cs.open {
 		cs.mu.Lock()
 		delete(cs.byKey, c.key)

@@ -12,63 +12,68 @@ import (
 )
 
 const (
-	// settleAtOnce is how many znodes are read at one position. If more have changed, they are read
-	// before, and then those that have changed meanwhile.
-	settleAtOnce = 1024
-	// heldAtOnce is how many are held like that. If more have changed, they are told before. The
-	// limit is then four times as high: so it comes to an end, however slow the reader is.
-	heldAtOnce = 1 << 15
-	// reachWithin is how long a member that is behind its reader has to catch up.
-	reachWithin = 10 * time.Second
+	// maxSyncZnodes is the number of znodes that synchronize reads under one lock. If more have
+	// changed, they are read ahead in chunks, and only those that change again are read under the
+	// lock.
+	maxSyncZnodes = 1024
+	// maxHeldZnodes is the initial limit on znodes that are read ahead and buffered. Beyond the
+	// limit they are sent as incomplete batches and the limit is quadrupled, so that even a slow
+	// reader eventually catches up.
+	maxHeldZnodes = 1 << 15
+	// catchUpTimeout is how long a feed waits for this member to reach the reader's position if the
+	// member is behind.
+	catchUpTimeout = 10 * time.Second
 )
 
 var (
-	errMissed = fmt.Errorf("%w: the tree does not remember all that this reader of changes has "+
-		"missed: a new feed finds out", tiers.ErrUnavailable)
-	errBehind = fmt.Errorf("%w: this member is behind what the reader of changes has: ask another "+
-		"one", tiers.ErrUnavailable)
+	errMissed = fmt.Errorf("%w: the change feed fell too far behind the member's history; "+
+		"open a new feed to resynchronize", tiers.ErrUnavailable)
+	errBehind = fmt.Errorf("%w: this member is behind the change feed's position; use another "+
+		"member", tiers.ErrUnavailable)
 )
 
-// reader is a [tiers.Feed]. First it is given what it lacks, in pieces while the tree goes on, and
-// then what has changed since, up to one position. From there it follows the steps of its stream.
+// reader implements [tiers.Feed]. It first sends the znodes that the client is missing, in chunks
+// and without blocking the tree. It then sends the changes made in the meantime, up to one
+// consistent position, and from there follows the steps of its stream.
 type reader struct {
-	f    *Feeder
-	s    *stream
-	eyes *eyes
-	from tiers.Position
-	have tiers.Digest
+	f      *Feeder
+	s      *stream
+	viewer *viewer
+	from   tiers.Position
+	have   tiers.Digest
 
 	closing sync.Once
 	done    chan struct{} // closed by Close
 
-	// What follows belongs to the goroutine that calls Next.
+	// The following fields are used only by the goroutine that calls Next.
 
-	stage func(context.Context) error // fills ready, or prepares the next stage
+	stage func(context.Context) error // fills ready or selects the next stage
 	ready []*tiers.Batch
-	at    uint64 // all changes up to there are in ready, or told, or in dirty
-	next  uint64 // the step that follows
+	at    uint64 // all changes up to here were sent or are in ready or dirty
+	next  uint64 // number of the next step of the stream
 
-	renew  []uint32 // parts of the reader's digest that are to be renewed
-	anew   bool     // all of them are
-	image  *image   // all of it is still to be told, from that piece on; nil: nothing
-	piece  int
-	lacks  []lack          // are still to be told
-	dirty  map[string]bool // have changed since; see lack
-	held   []tiers.Change  // what was read of those before, and has not changed since
-	most   int             // see heldAtOnce
-	missed bool            // something that the tree does not remember: this is the end
+	renew    []uint32 // digest parts that the client must replace
+	renewAll bool     // the client must replace its whole cache
+	image    *image   // image to send, starting at chunk; nil if none
+	chunk    int
+	stale    []stalePath     // paths that remain to be sent
+	dirty    map[string]bool // paths changed since; values as in stalePath.mayHave
+	held     []tiers.Change  // changes that were read ahead and are still current
+	maxHeld  int             // current limit on held; see maxHeldZnodes
+	missed   bool            // the History lost needed changes, so the feed must fail
 }
 
-// lack is a path that a reader may have another state of. seen: it may have one at all.
-type lack struct {
-	path string
-	seen bool
+// stalePath is a path whose state in the client's cache may be outdated. mayHave is true if the
+// client may have the znode cached, and so must be notified if it is deleted or hidden.
+type stalePath struct {
+	path    string
+	mayHave bool
 }
 
 // Next waits for the next batch; see [tiers.Feed].
 func (r *reader) Next(ctx context.Context) (*tiers.Batch, error) {
 	for {
-		select { // alone, as that costs far less than with others
+		select { // a single-case select is much cheaper than a combined one
 		case <-r.done:
 			return nil, errClosed
 		default:
@@ -81,7 +86,7 @@ func (r *reader) Next(ctx context.Context) (*tiers.Batch, error) {
 		}
 		if len(r.ready) > 0 {
 			b := r.ready[0]
-			r.ready = r.ready[1:] // which others may share
+			r.ready = r.ready[1:] // do not clear the element: other readers may share the slice
 			return b, nil
 		}
 		if err := r.stage(ctx); err != nil {
@@ -90,17 +95,18 @@ func (r *reader) Next(ctx context.Context) (*tiers.Batch, error) {
 	}
 }
 
-// Close ends the feed.
+// Close terminates the feed and unblocks Next.
 func (r *reader) Close() {
 	r.closing.Do(func() {
 		close(r.done)
 		r.f.mu.Lock()
-		r.s.leave(r.eyes)
+		r.s.removeReader(r.viewer)
 		r.f.mu.Unlock()
 	})
 }
 
-// wait waits for c, for that long at most; 0: for ever. Errors: ErrClosed, ctx's.
+// wait blocks until c is ready or limit has passed. A limit of 0 means no timeout. It returns an
+// error only if the feed is closed or ctx is canceled.
 func (r *reader) wait(ctx context.Context, c <-chan struct{}, limit time.Duration) error {
 	var late <-chan time.Time
 	if limit > 0 {
@@ -120,23 +126,24 @@ func (r *reader) wait(ctx context.Context, c <-chan struct{}, limit time.Duratio
 	}
 }
 
-// begin finds out what the reader lacks.
+// begin is the first stage of a feed. It determines what the client is missing, from its position
+// if possible and otherwise from its digest.
 func (r *reader) begin(ctx context.Context) error {
 	if err := r.wait(ctx, r.s.ready, 0); err != nil {
 		return err
 	}
-	if err := r.s.over(); err != nil {
+	if err := r.s.endErr(); err != nil {
 		return err
 	}
-	if _, known := r.f.fresh(); !known { // this member has only just started
+	if _, known := r.f.fresh(); !known { // the member has not caught up since startup
 		return r.wait(ctx, nil, tickInterval/10)
 	}
-	if at, ours := r.f.place(r.from); ours {
-		if err := r.reach(ctx, at); err != nil {
+	if at, ours := r.f.parsePosition(r.from); ours {
+		if err := r.awaitPosition(ctx, at); err != nil {
 			return err
 		}
-		if r.f.remembers(at) {
-			r.at, r.stage = at, r.settle
+		if r.f.historyCovers(at) {
+			r.at, r.stage = at, r.synchronize
 			return nil
 		}
 	}
@@ -144,9 +151,9 @@ func (r *reader) begin(ctx context.Context) error {
 	return nil
 }
 
-// reach waits until the tree is at that position.
-func (r *reader) reach(ctx context.Context, at uint64) error {
-	for end := time.Now().Add(reachWithin); ; {
+// awaitPosition waits until the tree has reached the position at, and fails after catchUpTimeout.
+func (r *reader) awaitPosition(ctx context.Context, at uint64) error {
+	for end := time.Now().Add(catchUpTimeout); ; {
 		moved := r.f.reached(at)
 		if moved == nil {
 			return nil
@@ -161,72 +168,73 @@ func (r *reader) reach(ctx context.Context, at uint64) error {
 	}
 }
 
-// compare prepares what the reader lacks by its digest.
+// compare determines the paths to send by comparing the client's digest with an image of the
+// stream.
 func (r *reader) compare() {
-	im := r.f.draw(r.s)
+	im := r.f.imageOf(r.s)
 	r.at = im.at
-	if r.anew = len(r.have) == 0; !r.anew {
-		r.renew, r.lacks, r.anew = im.differing(r.have, r.eyes.caller)
+	if r.renewAll = len(r.have) == 0; !r.renewAll {
+		r.renew, r.stale, r.renewAll = im.differing(r.have, r.viewer.caller)
 	}
 	r.have = nil
-	if r.anew {
+	if r.renewAll {
 		r.renew, r.image = nil, im
 	}
 	r.stage = r.fill
-	if r.anew && len(im.znodes) <= settleAtOnce {
-		r.image, r.lacks = nil, im.lacks(0, len(im.znodes))
+	if r.renewAll && len(im.znodes) <= maxSyncZnodes {
+		r.image, r.stale = nil, im.paths(0, len(im.znodes))
 	}
-	if len(r.lacks) <= settleAtOnce && r.image == nil { // in one go
-		for _, x := range r.lacks {
-			r.dirty[x.path] = x.seen
+	if len(r.stale) <= maxSyncZnodes && r.image == nil { // few enough to send in one step
+		for _, x := range r.stale {
+			r.dirty[x.path] = x.mayHave
 		}
-		r.lacks, r.stage = nil, r.settle
+		r.stale, r.stage = nil, r.synchronize
 	}
 }
 
-// fill tells a piece of what the reader lacks, as it is now.
+// fill is the stage that sends the current state of the next chunk of missing znodes.
 func (r *reader) fill(context.Context) error {
-	if r.anew || len(r.renew) > 0 {
-		r.ready = []*tiers.Batch{{Renewed: r.renew, RenewAll: r.anew}}
-		r.renew, r.anew = nil, false
+	if r.renewAll || len(r.renew) > 0 {
+		r.ready = []*tiers.Batch{{Renewed: r.renew, RenewAll: r.renewAll}}
+		r.renew, r.renewAll = nil, false
 		return nil
 	}
 	if im := r.image; im != nil {
-		if r.piece*pieceZnodes >= len(im.znodes) {
+		if r.chunk*chunkZnodes >= len(im.znodes) {
 			r.image = nil
 			return nil
 		}
-		n := r.piece
-		r.piece++
+		n := r.chunk
+		r.chunk++
 		if bs := im.shared[n].Load(); bs != nil {
 			r.ready = *bs
-			r.note()
+			r.scanHistory()
 			return nil
 		}
-		changes, public := r.read(im.lacks(n*pieceZnodes, (n+1)*pieceZnodes))
+		changes, public := r.read(im.paths(n*chunkZnodes, (n+1)*chunkZnodes))
 		if len(changes) > 0 {
-			r.ready = cut(changes, nil)
+			r.ready = splitBatches(changes, nil)
 		}
 		if public && im.public {
-			im.keep(n, r.ready)
+			im.cacheChunk(n, r.ready)
 		}
 		return nil
 	}
-	if len(r.lacks) == 0 {
-		r.stage = r.settle
+	if len(r.stale) == 0 {
+		r.stage = r.synchronize
 		return nil
 	}
-	n := min(pieceZnodes, len(r.lacks))
-	if changes, _ := r.read(r.lacks[:n]); len(changes) > 0 {
-		r.ready = cut(changes, nil)
+	n := min(chunkZnodes, len(r.stale))
+	if changes, _ := r.read(r.stale[:n]); len(changes) > 0 {
+		r.ready = splitBatches(changes, nil)
 	}
-	r.lacks = r.lacks[n:]
+	r.stale = r.stale[n:]
 	return nil
 }
 
-// read returns what the reader sees of some paths, and notes what else has changed. public: others
-// see the same.
-func (r *reader) read(paths []lack) (changes []tiers.Change, public bool) {
+// read returns the current state of paths as visible to this reader, and adds any other changed
+// paths to r.dirty. public is true if all readers would get the same result.
+func (r *reader) read(paths []stalePath) (changes []tiers.Change, public bool) {
 	found := make([]tiers.Change, len(paths))
 	r.f.tree.View(func(m Moment) {
 		r.scan(m.History())
@@ -235,18 +243,21 @@ func (r *reader) read(paths []lack) (changes []tiers.Change, public bool) {
 			found[i].Deleted = !m.Read(&found[i])
 		}
 	})
-	return r.seen(found, func(i int) bool { return paths[i].seen })
+	return r.filterVisible(found, func(i int) bool { return paths[i].mayHave })
 }
 
-// seen leaves out what the reader neither sees nor may have seen: see lack.
-func (r *reader) seen(found []tiers.Change, had func(int) bool) (cs []tiers.Change, public bool) {
+// filterVisible removes the znodes that the reader may not see. A deleted or hidden znode is
+// reported as deleted only if had reports that the client may have it cached.
+func (r *reader) filterVisible(
+	found []tiers.Change, had func(int) bool,
+) (cs []tiers.Change, public bool) {
 	cs, public = found[:0], true
 	for i, c := range found {
 		if !c.Deleted {
 			class := r.f.classes.of(c.ACL)
 			public = public && class.public
-			if s := class.to(r.eyes.caller); s != hidden {
-				cs = append(cs, class.show(c, s))
+			if s := class.visibility(r.viewer.caller); s != hidden {
+				cs = append(cs, class.redact(c, s))
 				continue
 			}
 		}
@@ -257,27 +268,29 @@ func (r *reader) seen(found []tiers.Change, had func(int) bool) (cs []tiers.Chan
 	return cs, public
 }
 
-// note looks for what has changed since r.at.
-func (r *reader) note() { r.f.tree.View(func(m Moment) { r.scan(m.History()) }) }
+// scanHistory adds the paths that have changed since r.at to r.dirty.
+func (r *reader) scanHistory() { r.f.tree.View(func(m Moment) { r.scan(m.History()) }) }
 
-// scan is note in a Moment.
+// scan is like scanHistory for a caller that already has a view of the tree.
 func (r *reader) scan(h *History) {
 	r.missed = !h.since(r.at, func(path string, was *access.List) {
 		if tiers.AtOrBelow(path, r.s.path) {
-			r.dirty[path] = r.dirty[path] || was == nil || was.Allows(tiers.PermRead, r.eyes.caller)
+			r.dirty[path] = r.dirty[path] || was == nil ||
+				was.Allows(tiers.PermRead, r.viewer.caller)
 		}
 	})
 	r.at = h.at
 }
 
-// settle tells all that has changed since r.at, and what is in r.dirty, at one position.
-func (r *reader) settle(context.Context) error {
+// synchronize is the stage that brings the client to a consistent position. It sends every path in
+// r.dirty and every change since r.at, all read from one view of the tree.
+func (r *reader) synchronize(context.Context) error {
 	f, s := r.f, r.s
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var found []tiers.Change
 	f.advance(func(m Moment) {
-		if r.scan(m.History()); r.missed || len(r.dirty) > settleAtOnce {
+		if r.scan(m.History()); r.missed || len(r.dirty) > maxSyncZnodes {
 			return
 		}
 		found = make([]tiers.Change, 0, len(r.dirty))
@@ -287,71 +300,72 @@ func (r *reader) settle(context.Context) error {
 			found = append(found, c)
 		}
 	})
-	if err := s.over(); err != nil || r.missed {
+	if err := s.endErr(); err != nil || r.missed {
 		return err
 	}
-	if len(r.dirty) > settleAtOnce {
-		r.stage = r.hold
+	if len(r.dirty) > maxSyncZnodes {
+		r.stage = r.readAhead
 		return nil
 	}
-	r.outdate()
-	had := func(i int) bool { return !r.anew && r.dirty[found[i].Path] }
-	changes, _ := r.seen(found, had)
+	r.dropOutdated()
+	had := func(i int) bool { return !r.renewAll && r.dirty[found[i].Path] }
+	changes, _ := r.filterVisible(found, had)
 	end := f.end
-	end.sum, end.whole = s.sum-r.eyes.unseen.sum, r.eyes.unseen.znodes == 0
-	r.ready = cut(append(r.held, changes...), &end)
-	r.ready[0].Renewed, r.ready[0].RenewAll = r.renew, r.anew
-	r.renew, r.anew, r.held, r.most = nil, false, nil, heldAtOnce
+	end.sum, end.whole = s.sum-r.viewer.hidden.sum, r.viewer.hidden.znodes == 0
+	r.ready = splitBatches(append(r.held, changes...), &end)
+	r.ready[0].Renewed, r.ready[0].RenewAll = r.renew, r.renewAll
+	r.renew, r.renewAll, r.held, r.maxHeld = nil, false, nil, maxHeldZnodes
 	r.dirty = make(map[string]bool)
 	r.next, r.stage = s.latest(), r.follow
 	return nil
 }
 
-// hold reads what is in r.dirty, so that little is left to settle.
-func (r *reader) hold(context.Context) error {
-	r.outdate()
-	lacks := make([]lack, 0, len(r.dirty))
+// readAhead is the stage that reads the paths in r.dirty in chunks, so that synchronize has few
+// left to read under the lock.
+func (r *reader) readAhead(context.Context) error {
+	r.dropOutdated()
+	lacks := make([]stalePath, 0, len(r.dirty))
 	for path, seen := range r.dirty {
-		lacks = append(lacks, lack{path, seen})
+		lacks = append(lacks, stalePath{path, seen})
 	}
 	r.dirty = make(map[string]bool)
-	if len(r.held)+len(lacks) > r.most {
-		r.lacks, r.stage = lacks, r.fill
-		r.most *= 4
+	if len(r.held)+len(lacks) > r.maxHeld {
+		r.stale, r.stage = lacks, r.fill
+		r.maxHeld *= 4
 		return nil
 	}
-	for ; len(lacks) > 0 && !r.missed; lacks = lacks[min(pieceZnodes, len(lacks)):] {
-		changes, _ := r.read(lacks[:min(pieceZnodes, len(lacks))])
+	for ; len(lacks) > 0 && !r.missed; lacks = lacks[min(chunkZnodes, len(lacks)):] {
+		changes, _ := r.read(lacks[:min(chunkZnodes, len(lacks))])
 		r.held = append(r.held, changes...)
 	}
-	r.stage = r.settle
+	r.stage = r.synchronize
 	return nil
 }
 
-// outdate drops what is held of paths that have changed again.
-func (r *reader) outdate() {
+// dropOutdated discards the read-ahead states of paths that have changed again.
+func (r *reader) dropOutdated() {
 	r.held = slices.DeleteFunc(r.held, func(c tiers.Change) bool {
 		_, again := r.dirty[c.Path]
 		if again {
-			r.dirty[c.Path] = true // the reader may have what it replaced, or removed
+			r.dirty[c.Path] = true // the client may still have an older state
 		}
 		return again
 	})
 }
 
-// follow tells the next step of the stream.
+// follow is the final stage of a feed. It sends the stream's next step, or waits for one.
 func (r *reader) follow(ctx context.Context) error {
 	st, lost, more, err := r.s.after(r.next)
 	switch {
 	case err != nil:
 		return err
 	case lost:
-		r.stage = r.settle
+		r.stage = r.synchronize
 		return nil
 	case st == nil:
 		return r.wait(ctx, more, 0)
 	}
 	r.next++
-	r.at, r.ready = st.at, st.batches(r.eyes)
+	r.at, r.ready = st.at, st.batches(r.viewer)
 	return nil
 }

@@ -9,43 +9,45 @@ import (
 )
 
 const (
-	// keptSteps and keptBytes bound the steps that a stream keeps for readers that are a little
-	// behind.
+	// keptSteps and keptBytes limit the recent steps that a stream retains for readers that are
+	// slightly behind.
 	keptSteps = 64
 	keptBytes = 1 << 20
 )
 
-// stream is what happens at and below one path, for all who read that. Feeder.mu guards it, but for
-// the last fields.
+// stream tracks the changes at and below one path for all readers of that path. It is guarded by
+// Feeder.mu, except where noted.
 type stream struct {
 	path    string
 	readers int
-	// znodes has what stands at and below path, as of Feeder.at. It is not all of that until built.
-	znodes map[string]mark
-	built  bool
-	ready  chan struct{}    // closed when it is built, or has ended
-	sum    uint64           // of the znodes
-	secret map[*class]tally // those of classes that are not public
-	eyes   map[string]*eyes // by caller
-	next   *step            // that is being put together; nil: nothing has changed
-	told   time.Time        // when readers were given the last step
-	image  *image           // nil: none was needed of late
-	idle   int              // ticks without readers
+	// znodes holds the checksums of the subtree at position Feeder.at. It is incomplete until built
+	// is true.
+	znodes      map[string]znodeSum
+	built       bool
+	ready       chan struct{}       // closed when the stream is built or has ended
+	sum         uint64              // sum of the znodes' checksums
+	restricted  map[*aclClass]tally // totals for each ACL class that is not public
+	viewers     map[string]*viewer  // by encoded caller identities
+	next        *step               // the step being assembled; nil if nothing has changed
+	publishedAt time.Time           // when the last step was published
+	image       *image              // nil if no reader has needed an image recently
+	idle        int                 // number of ticks without readers
 
-	drawing sync.Mutex // held while an image is made; taken before Feeder.mu
+	imageMu sync.Mutex // held while an image is built; acquired before Feeder.mu
 
 	mu    sync.Mutex
-	steps []*step       // the latest ones; guarded by mu
-	first uint64        // the number of steps[0]; guarded by mu
-	bytes int           // of steps; guarded by mu
-	more  chan struct{} // closed and replaced with each step, closed at the end; guarded by mu
-	err   error         // why it has ended; guarded by mu
+	steps []*step       // the most recent steps; guarded by mu
+	first uint64        // sequence number of steps[0]; guarded by mu
+	bytes int           // total size of steps; guarded by mu
+	more  chan struct{} // closed at each new step and at the end; guarded by mu
+	err   error         // why the stream has ended; guarded by mu
 }
 
-// mark is what a stream remembers of a znode; the zero mark is that of none.
-type mark struct {
+// znodeSum is the checksum and ACL class that a stream stores for a znode. The zero value
+// represents a missing znode.
+type znodeSum struct {
 	sum   uint64
-	class *class
+	class *aclClass
 }
 
 type tally struct {
@@ -55,53 +57,55 @@ type tally struct {
 
 func (t *tally) add(znodes int, sum uint64) { t.znodes, t.sum = t.znodes+znodes, t.sum+sum }
 
-// eyes are those of all readers of a stream with the same identities.
-type eyes struct {
+// viewer represents all readers of a stream that have the same identities and so see the same
+// znodes.
+type viewer struct {
 	caller  []tiers.Identity
 	key     string
 	readers int   // guarded by Feeder.mu
-	unseen  tally // the znodes that they don't see; guarded by Feeder.mu
+	hidden  tally // totals of the znodes that they may not see; guarded by Feeder.mu
 }
 
 func newStream(path string) *stream {
 	return &stream{
-		path: path, znodes: make(map[string]mark), secret: make(map[*class]tally),
-		eyes: make(map[string]*eyes), ready: make(chan struct{}), more: make(chan struct{}),
+		path: path, znodes: make(map[string]znodeSum), restricted: make(map[*aclClass]tally),
+		viewers: make(map[string]*viewer), ready: make(chan struct{}), more: make(chan struct{}),
 	}
 }
 
-// look adds a reader with that identity. Callers hold Feeder.mu.
-func (s *stream) look(caller []tiers.Identity) *eyes {
+// addReader registers a reader with the given identities and returns its viewer. The caller must
+// hold Feeder.mu.
+func (s *stream) addReader(caller []tiers.Identity) *viewer {
 	var key []byte
 	for _, c := range caller {
 		key = append(binary.AppendUvarint(key, uint64(len(c.Scheme))), c.Scheme...)
 		key = append(binary.AppendUvarint(key, uint64(len(c.ID))), c.ID...)
 	}
-	e := s.eyes[string(key)]
+	e := s.viewers[string(key)]
 	if e == nil {
-		e = &eyes{caller: caller, key: string(key)}
-		for c, t := range s.secret {
-			if c.to(caller) == hidden {
-				e.unseen.add(t.znodes, t.sum)
+		e = &viewer{caller: caller, key: string(key)}
+		for c, t := range s.restricted {
+			if c.visibility(caller) == hidden {
+				e.hidden.add(t.znodes, t.sum)
 			}
 		}
-		s.eyes[e.key] = e
+		s.viewers[e.key] = e
 	}
 	e.readers++
 	s.readers++
 	return e
 }
 
-// leave undoes look. Callers hold Feeder.mu.
-func (s *stream) leave(e *eyes) {
+// removeReader unregisters a reader of the viewer e. The caller must hold Feeder.mu.
+func (s *stream) removeReader(e *viewer) {
 	s.readers--
 	if e.readers--; e.readers == 0 {
-		delete(s.eyes, e.key)
+		delete(s.viewers, e.key)
 	}
 }
 
-// set makes is what the stream remembers of a path. Callers hold Feeder.mu.
-func (s *stream) set(cs *classes, path string, was, is mark) {
+// set replaces the stream's record for path, was, with is. The caller must hold Feeder.mu.
+func (s *stream) set(cs *classTable, path string, was, is znodeSum) {
 	s.count(cs, was, -1)
 	s.count(cs, is, 1)
 	if is.class == nil {
@@ -111,8 +115,9 @@ func (s *stream) set(cs *classes, path string, was, is mark) {
 	}
 }
 
-// count counts a znode in (1) or out (-1). Callers hold Feeder.mu.
-func (s *stream) count(cs *classes, m mark, by int) {
+// count adds a znode to the stream's totals if by is 1, or subtracts it if by is -1. The caller
+// must hold Feeder.mu.
+func (s *stream) count(cs *classTable, m znodeSum, by int) {
 	if m.class == nil {
 		return
 	}
@@ -122,28 +127,28 @@ func (s *stream) count(cs *classes, m mark, by int) {
 	if m.class.public {
 		return
 	}
-	t := s.secret[m.class]
+	t := s.restricted[m.class]
 	t.add(by, sum)
 	if t.znodes == 0 {
-		delete(s.secret, m.class)
+		delete(s.restricted, m.class)
 	} else {
-		s.secret[m.class] = t
+		s.restricted[m.class] = t
 	}
-	for _, e := range s.eyes {
-		if m.class.to(e.caller) == hidden {
-			e.unseen.add(by, sum)
+	for _, e := range s.viewers {
+		if m.class.visibility(e.caller) == hidden {
+			e.hidden.add(by, sum)
 		}
 	}
 }
 
-// take takes in what now stands at a path: a znode, or nothing. It tells whether this is the first
-// change of a step. Callers hold Feeder.mu.
-func (s *stream) take(cs *classes, c *tiers.Change, is mark) (first bool) {
+// applyChange records the new state of a path and, if it differs, adds the change to the next step.
+// It reports whether this is the step's first change. The caller must hold Feeder.mu.
+func (s *stream) applyChange(cs *classTable, c *tiers.Change, is znodeSum) (first bool) {
 	was := s.znodes[c.Path]
 	if was == is {
 		return false
 	}
-	secret := len(s.secret) > 0
+	secret := len(s.restricted) > 0
 	s.set(cs, c.Path, was, is)
 	if !s.built {
 		return false
@@ -152,26 +157,26 @@ func (s *stream) take(cs *classes, c *tiers.Change, is mark) (first bool) {
 		s.next = &step{public: !secret}
 	}
 	st := s.next
-	st.public = st.public && len(s.secret) == 0
+	st.public = st.public && len(s.restricted) == 0
 	st.changes = append(st.changes, *c)
 	st.was, st.is = append(st.was, was.class), append(st.is, is.class)
 	st.size += sizeOf(c)
 	return first
 }
 
-// tell gives the readers a step: what was put together, or that nothing has changed. Callers hold
-// Feeder.mu.
-func (s *stream) tell(at uint64, end point) {
+// publish makes the assembled step available to readers, or an empty step if nothing has changed.
+// The caller must hold Feeder.mu.
+func (s *stream) publish(at uint64, end checkpoint) {
 	st := s.next
 	if s.next = nil; st == nil {
-		st = &step{public: len(s.secret) == 0}
+		st = &step{public: len(s.restricted) == 0}
 	}
-	st.at, st.end, s.told = at, end, time.Now()
+	st.at, st.end, s.publishedAt = at, end, time.Now()
 	st.end.sum = s.sum
 	if !st.public {
-		st.unseen = make(map[*eyes]tally, len(s.eyes))
-		for _, e := range s.eyes {
-			st.unseen[e] = e.unseen
+		st.hidden = make(map[*viewer]tally, len(s.viewers))
+		for _, e := range s.viewers {
+			st.hidden[e] = e.hidden
 		}
 	}
 	s.mu.Lock()
@@ -188,7 +193,8 @@ func (s *stream) tell(at uint64, end point) {
 	s.more = make(chan struct{})
 }
 
-// end ends the stream, once. Callers hold Feeder.mu.
+// end terminates the stream with the error why, unless it has already ended. The caller must hold
+// Feeder.mu.
 func (s *stream) end(why error) {
 	s.mu.Lock()
 	if s.err == nil {
@@ -202,15 +208,15 @@ func (s *stream) end(why error) {
 	}
 }
 
-// over returns why the stream has ended; nil: it has not.
-func (s *stream) over() error {
+// endErr returns the error that terminated the stream, or nil if it is still active.
+func (s *stream) endErr() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.err
 }
 
-// after returns the step of that number. lost: it is not kept any more. Neither: it is yet to come,
-// and more is closed then.
+// after returns step number n. lost is true if that step has been evicted. If the step has not been
+// published yet, st is nil and more is closed when there is a new step.
 func (s *stream) after(n uint64) (st *step, lost bool, more <-chan struct{}, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -225,7 +231,7 @@ func (s *stream) after(n uint64) (st *step, lost bool, more <-chan struct{}, err
 	return st, lost, s.more, err
 }
 
-// latest is the number of the step that comes next.
+// latest returns the number of the next step to be published.
 func (s *stream) latest() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -8,65 +8,68 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/control"
 )
 
-// Apply applies txn number n of an origin, at the leader's time in milliseconds since the Unix
-// epoch. It takes the next zxid if it succeeds, and its events are fired before Apply returns.
+// Apply applies transaction number n of the origin from. at is the leader's timestamp in Unix
+// milliseconds. A successful transaction gets the next zxid, and its watch events fire before Apply
+// returns.
 //
-// A member's numbers begin at 1 with each of its incarnations, and no number is applied twice or
-// left out. Errors: ErrRepeat, ErrGap, ErrOldIncarnation (nothing was done, the number is not
-// used); else the *tiers.OpError of the op that failed, with all Results in the receipt: nothing
-// was done, but the number is used.
+// Each incarnation of a member numbers its transactions from 1, and Apply neither repeats nor skips
+// a number. It returns ErrRepeat, ErrGap or ErrOldIncarnation without consuming n. If an op fails,
+// Apply rolls the transaction back but consumes n, and returns that op's *tiers.OpError with all
+// results in the receipt.
 func (t *Tree) Apply(at int64, from Origin, n uint64, txn *tiers.Txn) (tiers.Receipt, error) {
 	t.mu.Lock()
 	r, err := t.apply(at, from, n, txn, make([]tiers.Result, len(txn.Ops)))
 	t.mu.Unlock()
-	t.changes.reports.tell()
+	t.changes.callbacks.flush()
 	return r, err
 }
 
-// ApplyFor is Apply for a txn whose answer nobody here waits for.
+// ApplyFor is like Apply but does not allocate a receipt. It is for transactions whose result no
+// local client is waiting for.
 func (t *Tree) ApplyFor(at int64, from Origin, n uint64, txn *tiers.Txn) error {
 	t.mu.Lock()
 	clear(t.results)
 	t.results = slices.Grow(t.results[:0], len(txn.Ops))[:len(txn.Ops)]
 	_, err := t.apply(at, from, n, txn, t.results)
-	if cap(t.results) > many {
+	if cap(t.results) > maxRetainedCap {
 		t.results = nil
 	}
 	t.mu.Unlock()
-	t.changes.reports.tell()
+	t.changes.callbacks.flush()
 	return err
 }
 
 func (t *Tree) apply(
 	at int64, from Origin, n uint64, txn *tiers.Txn, results []tiers.Result,
 ) (tiers.Receipt, error) {
-	if err := t.writes.count(from, n, t.changes.bugs); err != nil {
+	if err := t.writes.advance(from, n, t.changes.bugs); err != nil {
 		return tiers.Receipt{Zxid: t.zxid}, err
 	}
-	a := applying{
+	a := txnApplier{
 		changes: &t.changes,
 		at:      t.clock(at), z: t.zxid + 1, from: from, txn: txn, results: results,
 	}
-	failed, err := a.all(n)
+	failed, err := a.applyOps(n)
 	var r tiers.Receipt
 	if err == nil {
-		t.succeed(a.z, from, txn)
+		t.commit(a.z, from, txn)
 		r = tiers.Receipt{Zxid: a.z, Results: a.results}
 	} else {
 		r, err = a.fail(failed, err)
 	}
 	r.Write = from.write(n)
-	t.writes.remember(t.at, from, n, txn, &r, failed, err)
+	t.writes.recordOutcome(t.at, from, n, txn, &r, failed, err)
 	return r, err
 }
 
-// all does the ops, up to the first that fails.
-func (a *applying) all(n uint64) (failed int, err error) {
-	if a.writes.barred(a.from, n, a.txn) {
+// applyOps applies the transaction's ops in order, and returns the index and error of the first
+// that fails.
+func (a *txnApplier) applyOps(n uint64) (failed int, err error) {
+	if a.writes.isBarred(a.from, n, a.txn) {
 		return 0, tiers.ErrSealed
 	}
 	if len(a.txn.Ops) == 0 {
-		return 0, a.admit()
+		return 0, a.checkSession()
 	}
 	if a.level >= Level2 {
 		if i, err := control.Authorize(controlState{a.content}, a.txn); err != nil {
@@ -74,40 +77,41 @@ func (a *applying) all(n uint64) (failed int, err error) {
 		}
 	}
 	for i := range a.txn.Ops {
-		if err := a.do(&a.txn.Ops[i], &a.results[i]); err != nil {
+		if err := a.applyOp(&a.txn.Ops[i], &a.results[i]); err != nil {
 			return i, err
 		}
 	}
 	return 0, nil
 }
 
-// succeed makes what was changed the state of commit z. by is its txn; nil: there is none.
-func (t *Tree) succeed(z tiers.Zxid, from Origin, by *tiers.Txn) {
+// commit finalizes the pending changes with zxid z, records their versions and fires their watch
+// events. by is the transaction that made them, or nil if the tree made them itself.
+func (t *Tree) commit(z tiers.Zxid, from Origin, by *tiers.Txn) {
 	t.zxid = z
-	t.note(z)
+	t.recordFeedChanges(z)
 	if by != nil {
 		t.losses.update(&t.changes, by)
 	}
-	t.changes.keep(from, by)
+	t.changes.recordVersions(from, by)
 	for _, ev := range t.changes.events {
 		t.hub.Fire(ev)
 	}
-	t.changes.forget()
+	t.changes.reset()
 }
 
-// applying is one txn on its way into the tree. Each op sees what those before it have changed.
-type applying struct {
+// txnApplier applies one transaction. Each op sees the changes of the ops before it.
+type txnApplier struct {
 	*changes
 	at       int64
-	z        tiers.Zxid // the commit that this will be
+	z        tiers.Zxid // the zxid that the transaction gets if it succeeds
 	from     Origin
 	txn      *tiers.Txn
 	results  []tiers.Result
-	admitted bool // the session was looked at, and no op has changed it since
+	admitted bool // checkSession has passed, and no op has changed the session since
 }
 
-// fail undoes what the ops before op i did.
-func (a *applying) fail(i int, err error) (tiers.Receipt, error) {
+// fail rolls back the transaction after op i has failed, and builds its receipt and error.
+func (a *txnApplier) fail(i int, err error) (tiers.Receipt, error) {
 	a.rollback()
 	for j := range a.results {
 		switch {
@@ -126,9 +130,10 @@ func (a *applying) fail(i int, err error) (tiers.Receipt, error) {
 	return tiers.Receipt{Zxid: a.zxid, Results: a.results}, e
 }
 
-// admit checks the txn's session: it must not have ended, and a member that it has left may not act
-// for it any more. A session that the tree does not know is none of its business.
-func (a *applying) admit() error {
+// checkSession rejects a transaction whose session has ended or has moved to a different member. It
+// accepts sessions that the tree does not know, because sessions are replicated only when
+// necessary.
+func (a *txnApplier) checkSession() error {
 	if a.admitted || a.txn.Session == 0 {
 		return nil
 	}
@@ -143,12 +148,12 @@ func (a *applying) admit() error {
 	return nil
 }
 
-func (a *applying) do(op *tiers.Op, r *tiers.Result) error {
-	if op.Kind == tiers.OpOpenSession { // also of a session that another member has
+func (a *txnApplier) applyOp(op *tiers.Op, r *tiers.Result) error {
+	if op.Kind == tiers.OpOpenSession { // skips checkSession, so it can take over a session
 		a.admitted = false
 		return a.openSession(a.txn.Session, op, a.from, a.z)
 	}
-	if err := a.admit(); err != nil {
+	if err := a.checkSession(); err != nil {
 		return err
 	}
 	switch op.Kind {

@@ -11,26 +11,27 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// part is a chunk on its way through an assembly.
+// part is a snapshot chunk that is passing through an assembly pipeline.
 type part struct {
 	payload bytes.Buffer
-	znodes  []found       // if it has nothing else
-	only    bool          // it has nothing else
-	decoded chan struct{} // gets one value when znodes and only are set
+	znodes  []decodedZnode // the decoded znodes; valid if only is true
+	only    bool           // the chunk contains only znode records
+	decoded chan struct{}  // receives a value once znodes and only are set
 }
 
-// assembly makes a tree out of chunks: some goroutines decode znodes, the most of a snapshot, and
-// one puts everything together, in the order of the chunks. Until its end the loader's state is
-// that goroutine's.
+// assembly is the pipeline that loads a snapshot. Several goroutines decode znode records, which
+// make up most of a snapshot, and one goroutine inserts the results in chunk order. That goroutine
+// owns the loader until end returns.
 type assembly struct {
 	decode chan *part
 	order  chan *part
 	spare  chan *part
 	all    sync.WaitGroup
-	failed error // the first one of take
+	failed error // first error from loadPart
 }
 
-// decoders is how many goroutines decode: one that puts together keeps up with about three.
+// decoders returns the number of decoding goroutines. The single inserting goroutine can keep up
+// with about three.
 func decoders() int { return min(runtime.GOMAXPROCS(0), 3) }
 
 func (l *loader) assemble() *assembly {
@@ -48,7 +49,7 @@ func (l *loader) assemble() *assembly {
 		d := &decoder{znodes: l.znodes}
 		a.all.Go(func() {
 			for p := range a.decode {
-				p.znodes, p.only = d.znodesOf(p.payload.Bytes(), p.znodes[:0])
+				p.znodes, p.only = d.decodeChunk(p.payload.Bytes(), p.znodes[:0])
 				p.decoded <- struct{}{}
 			}
 		})
@@ -57,7 +58,7 @@ func (l *loader) assemble() *assembly {
 		for p := range a.order {
 			<-p.decoded
 			if a.failed == nil {
-				a.failed = l.take(p)
+				a.failed = l.loadPart(p)
 			}
 			clear(p.znodes)
 			a.spare <- p
@@ -66,7 +67,7 @@ func (l *loader) assemble() *assembly {
 	return a
 }
 
-// read takes the next chunk of r and tells whether it was the last one.
+// read reads the next chunk from r into the pipeline and reports whether it was the last one.
 func (a *assembly) read(r io.Reader) (last bool, err error) {
 	p := <-a.spare
 	payload, err := readChunk(r, &p.payload)
@@ -79,7 +80,7 @@ func (a *assembly) read(r io.Reader) (last bool, err error) {
 	return last, nil
 }
 
-// end waits until all is put together.
+// end waits until all chunks have been loaded and returns the first error.
 func (a *assembly) end() error {
 	close(a.decode)
 	close(a.order)
@@ -87,8 +88,8 @@ func (a *assembly) end() error {
 	return a.failed
 }
 
-// take puts a chunk into the state.
-func (l *loader) take(p *part) error {
+// loadPart inserts the records of one chunk into the loader's content.
+func (l *loader) loadPart(p *part) error {
 	if !p.only || !l.headed || l.done {
 		return l.chunk(p.payload.Bytes())
 	}
@@ -100,27 +101,27 @@ func (l *loader) take(p *part) error {
 	return nil
 }
 
-// add takes a znode into the state, and into its parent's list, whether or not the parent is there
+// add inserts a znode and adds it to its parent's child list. The parent need not have been loaded
 // yet.
-func (l *loader) add(z *found) error {
+func (l *loader) add(z *decodedZnode) error {
 	if z.state == nil {
-		return fmt.Errorf("znode %q is none", z.path)
+		return fmt.Errorf("znode %q is invalid", z.path)
 	}
 	if !l.znodes.load(z.hash, z.mark, z.path, z.state) {
-		return fmt.Errorf("znode %q comes twice", z.path)
+		return fmt.Errorf("duplicate znode %q", z.path)
 	}
 	l.tally.znodes++
 	l.acls.acquire(l.acls.get(z.state.list()))
 	l.dataBytes += int64(z.state.size())
 	if strings.HasPrefix(z.path, quotaRoot) {
-		l.quotas.note(z.path, true)
+		l.quotas.update(z.path, true)
 	}
-	l.ruled.note(z.path, true)
+	l.ruled.update(z.path, true)
 	switch kind := z.state.kind(); {
 	case kind == ephemeral:
 		l.owned = append(l.owned, z.path)
-	case kind.mortal():
-		l.mortals.add(z.path)
+	case kind.reapable():
+		l.reapable.add(z.path)
 	}
 	if z.path == "/" {
 		return nil
@@ -136,44 +137,46 @@ func (l *loader) add(z *found) error {
 	return nil
 }
 
-// connect checks what the records say of each other, and builds what is left.
-func (l *loader) connect() error {
+// finish checks that the loaded records are consistent with each other, and builds the remaining
+// indexes.
+func (l *loader) finish() error {
 	for _, path := range []string{"/", "/zookeeper", ConfigPath, "/zookeeper/quota"} {
 		if !l.exists(path) {
-			return fmt.Errorf("%w: it has no %s", ErrCorrupt, path)
+			return fmt.Errorf("%w: znode %s is missing", ErrCorrupt, path)
 		}
 	}
 	for _, path := range l.owned {
 		l.ephemerals++
 		if p, _ := l.znodes.get(path); !l.sessions.own(path, p, l.level) {
-			return fmt.Errorf("%w: the owner of %q does not live", ErrCorrupt, path)
+			return fmt.Errorf("%w: the session that owns %q does not exist", ErrCorrupt, path)
 		}
 	}
 	l.owned = nil
 	for path, kids := range l.lists {
-		kids.names.settle(0)
+		kids.names.rehash(0)
 		z := l.znode(path)
 		if z == nil || z.kind == ephemeral || z.kids == nil {
-			return fmt.Errorf("%w: %q has children, and may have none", ErrCorrupt, path)
+			return fmt.Errorf("%w: %q has children but is missing or cannot have any",
+				ErrCorrupt, path)
 		}
 		if path != "/" {
 			kids.up = l.siblings(path)
 		}
 	}
-	own := make(map[*children]int64, len(l.lists)) // of the children alone
+	own := make(map[*children]int64, len(l.lists)) // data size of the direct children only
 	for _, kids := range l.lists {
 		own[kids], kids.bytes = kids.bytes, 0
 	}
 	for kids, bytes := range own {
 		kids.count(kids.len(), bytes)
 	}
-	if err := l.story.connect(&l.content, l.own.isACL); err != nil {
+	if err := l.histories.finish(&l.content, l.own.isACL); err != nil {
 		return err
 	}
 	var err error
 	l.sessions.live.each(func(id tiers.SessionID, _ *session) bool {
 		if l.sessions.ended.has(id) {
-			err = fmt.Errorf("%w: session %v lives, and has ended", ErrCorrupt, id)
+			err = fmt.Errorf("%w: session %v is recorded as both live and ended", ErrCorrupt, id)
 		}
 		return err == nil
 	})

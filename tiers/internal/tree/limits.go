@@ -8,13 +8,13 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/access"
 )
 
-// OverLimit refuses a txn that would create a znode below tiers.MaxDepth levels, or give one more
-// than tiers.MaxACL entries of access control; or has too long a note. It is asked where a txn
-// comes in, and not by Apply: what was there before there were limits stays, and all members apply
-// an entry alike.
+// OverLimit rejects a transaction that would create a znode deeper than tiers.MaxDepth, set an ACL
+// with more than tiers.MaxACL entries, or attach a note longer than tiers.MaxNote. The member that
+// receives the transaction calls it. Apply does not, so that data from before these limits stays
+// valid and all releases apply an entry identically.
 func (t *Tree) OverLimit(txn *tiers.Txn) (tiers.Receipt, error) {
 	if n := len(txn.Note); n > tiers.MaxNote {
-		err := fmt.Errorf("%w: the note has %d bytes, and %d is the limit",
+		err := fmt.Errorf("%w: the note has %d bytes; the limit is %d",
 			tiers.ErrBadArguments, n, tiers.MaxNote)
 		r := tiers.Receipt{Zxid: t.Zxid(), Results: tiers.FailedResults(len(txn.Ops), 0, err)}
 		return r, &tiers.OpError{Op: "txn", Err: err}
@@ -50,7 +50,7 @@ func overLimit(op *tiers.Op, caller []tiers.Identity) error {
 		return nil
 	}
 	if list, _ := access.Storable(op.ACL, caller); len(list) > tiers.MaxACL {
-		return fmt.Errorf("%w: it has more than %d entries", tiers.ErrInvalidACL, tiers.MaxACL)
+		return fmt.Errorf("%w: the ACL has more than %d entries", tiers.ErrInvalidACL, tiers.MaxACL)
 	}
 	return nil
 }

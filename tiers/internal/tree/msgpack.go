@@ -9,8 +9,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// The log is standard msgpack, written by appending and read in place: an entry of 4,000 txns is
-// decoded on every member, and reflection would cost more than applying it.
+// Log entries use standard msgpack, with a hand-written encoder and a zero-copy decoder. Every
+// member decodes entries of up to 4,000 transactions, and reflection would cost more than applying
+// them.
 
 func appendArray(b []byte, n int) []byte {
 	switch {
@@ -69,7 +70,7 @@ func appendString(b []byte, s string) []byte {
 
 func appendNil(b []byte) []byte { return append(b, 0xc0) }
 
-// appendBytes keeps nil (msgpack nil) and empty apart.
+// appendBytes encodes a byte slice. It preserves the difference between nil and empty.
 func appendBytes(b, v []byte) []byte {
 	if v == nil {
 		return appendNil(b)
@@ -87,16 +88,16 @@ func appendBytes(b, v []byte) []byte {
 
 var errMalformed = errors.New("malformed msgpack")
 
-// reader reads msgpack from b, in all the forms that msgpack has for what is asked for. The first
-// error sticks, and everything after it reads as zero; bytes share b's memory.
+// reader decodes msgpack from b, and accepts every valid encoding of the requested type. The first
+// error is sticky, and all later reads return zero values. Returned byte slices alias b.
 type reader struct {
 	b   []byte
 	err error
 
-	// Txns of a batch have much in common, which is allocated once: see txn.
-	ops    []tiers.Op       // room for those to come
-	caller []tiers.Identity // the last one that was read
-	raw    []byte           // encoded
+	// The following fields let the transactions of a batch share allocations; see reader.txn.
+	ops    []tiers.Op       // preallocated ops for the following transactions
+	caller []tiers.Identity // the most recently decoded caller
+	raw    []byte           // encoding of caller
 }
 
 func (r *reader) fail(what string) {
@@ -108,7 +109,7 @@ func (r *reader) fail(what string) {
 
 func (r *reader) take(n uint64) []byte {
 	if n > uint64(len(r.b)) {
-		r.fail("cut short")
+		r.fail("unexpected end of input")
 		return nil
 	}
 	v := r.b[:n:n]
@@ -118,7 +119,7 @@ func (r *reader) take(n uint64) []byte {
 
 func (r *reader) byte() byte {
 	if len(r.b) == 0 {
-		r.fail("cut short")
+		r.fail("unexpected end of input")
 		return 0
 	}
 	c := r.b[0]
@@ -126,7 +127,7 @@ func (r *reader) byte() byte {
 	return c
 }
 
-// big reads a big-endian number of n bytes.
+// big reads a big-endian integer of n bytes.
 func (r *reader) big(n uint64) (v uint64) {
 	for _, c := range r.take(n) {
 		v = v<<8 | uint64(c)
@@ -134,9 +135,9 @@ func (r *reader) big(n uint64) (v uint64) {
 	return v
 }
 
-// array reads the length of an array whose elements take at least so many bytes each: a length
-// beyond what is left is refused before anything is allocated for it, so hostile bytes can't cost
-// more than a small multiple of themselves.
+// array reads the length of an array whose elements take at least least bytes each. It rejects a
+// length that the remaining input could not hold, so malicious input can allocate only a small
+// multiple of its own size.
 func (r *reader) array(least int) int {
 	c := r.byte()
 	var n uint64
@@ -148,24 +149,24 @@ func (r *reader) array(least int) int {
 	case c == 0xdd:
 		n = r.big(4)
 	default:
-		r.fail("no array")
+		r.fail("expected an array")
 		return 0
 	}
 	if n > uint64(len(r.b)/least) {
-		r.fail("array longer than its bytes")
+		r.fail("array length exceeds the input")
 		return 0
 	}
 	return int(n)
 }
 
-// fields reads the array of a record of a known number of fields.
+// fields reads an array header and fails unless the array has exactly want elements.
 func (r *reader) fields(want int) {
 	if n := r.array(1); r.err == nil && n != want {
-		r.fail("another number of fields")
+		r.fail("wrong number of fields")
 	}
 }
 
-// absent reads a nil, if one comes.
+// absent consumes the next value if it is nil, and reports whether it was.
 func (r *reader) absent() bool {
 	if len(r.b) > 0 && r.b[0] == 0xc0 {
 		r.b = r.b[1:]
@@ -174,10 +175,10 @@ func (r *reader) absent() bool {
 	return false
 }
 
-// end demands that nothing is left.
+// end fails if any input remains.
 func (r *reader) end() {
 	if r.err == nil && len(r.b) > 0 {
-		r.fail("bytes after the end")
+		r.fail("unexpected trailing data")
 	}
 }
 
@@ -188,7 +189,7 @@ func (r *reader) uint() uint64 {
 	case c >= 0xcc && c <= 0xcf:
 		return r.big(1 << (c - 0xcc))
 	}
-	r.fail("no unsigned number")
+	r.fail("expected an unsigned integer")
 	return 0
 }
 
@@ -214,7 +215,7 @@ func (r *reader) int() int64 {
 	case c == 0xd3:
 		return int64(r.big(8))
 	}
-	r.fail("no number")
+	r.fail("expected an integer")
 	return 0
 }
 
@@ -227,7 +228,7 @@ func (r *reader) int32() int32 {
 	return int32(v)
 }
 
-// small reads a number below 256.
+// small reads an unsigned integer that must fit in a byte.
 func (r *reader) small() uint8 {
 	v := r.uint()
 	if v > math.MaxUint8 {
@@ -248,7 +249,7 @@ func (r *reader) uint32() uint32 {
 
 func (r *reader) string() string { return string(r.text()) }
 
-// text is a string in b's memory.
+// text reads a string as a byte slice that aliases the input.
 func (r *reader) text() []byte {
 	c := r.byte()
 	var n uint64
@@ -258,7 +259,7 @@ func (r *reader) text() []byte {
 	case c >= 0xd9 && c <= 0xdb:
 		n = r.big(1 << (c - 0xd9))
 	default:
-		r.fail("no string")
+		r.fail("expected a string")
 		return nil
 	}
 	return r.take(n)
@@ -272,15 +273,15 @@ func (r *reader) bytes() []byte {
 	case c >= 0xc4 && c <= 0xc6:
 		return r.take(r.big(1 << (c - 0xc4)))
 	}
-	r.fail("no bytes")
+	r.fail("expected a byte string")
 	return nil
 }
 
-// identity reads bytes of exactly the length of id.
+// identity reads a byte string of exactly 16 bytes into id.
 func (r *reader) identity(id *[16]byte) {
 	if b := r.bytes(); len(b) == len(id) {
 		copy(id[:], b)
 	} else {
-		r.fail("no identity")
+		r.fail("expected a 16-byte ID")
 	}
 }

@@ -9,18 +9,18 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// The ops on znodes. Each checks in the order of zk-protocol 5.2: what is wrong first is what
-// clients expect to be told.
+// This file implements the operations on znodes. Each one performs its checks in ZooKeeper's order
+// (zk-protocol 5.2), because clients depend on which error is reported first.
 
-// creation is a create that can be done, but for quotas.
+// creation describes a create that has passed all checks except quotas and validation rules.
 type creation struct {
 	path, parentPath string
 	parent           state
 	list             []tiers.ACL
 }
 
-// creatable checks a create. It changes nothing.
-func (a *applying) creatable(op *tiers.Op) (c creation, err error) {
+// creatable checks whether a create can succeed, without modifying the tree.
+func (a *txnApplier) creatable(op *tiers.Op) (c creation, err error) {
 	if err := checkMode(op); err != nil {
 		return c, err
 	}
@@ -31,7 +31,7 @@ func (a *applying) creatable(op *tiers.Op) (c creation, err error) {
 		return c, err
 	}
 	c.path, c.parentPath = op.Path, tiers.ParentPath(op.Path)
-	there := a.look(c.parentPath, &c.parent) != nil
+	there := a.lookup(c.parentPath, &c.parent) != nil
 	switch {
 	case !there:
 		return c, tiers.ErrNoNode
@@ -40,7 +40,7 @@ func (a *applying) creatable(op *tiers.Op) (c creation, err error) {
 	}
 	if op.Mode.IsSequential() {
 		if c.parent.creates == math.MaxInt32 {
-			return c, fmt.Errorf("%w: the parent's sequence numbers are used up",
+			return c, fmt.Errorf("%w: the parent's sequence numbers are exhausted",
 				tiers.ErrNodeExists)
 		}
 		c.path = numbered(op.Path, c.parent.creates)
@@ -56,20 +56,20 @@ func (a *applying) creatable(op *tiers.Op) (c creation, err error) {
 	return c, nil
 }
 
-func (a *applying) create(op *tiers.Op, r *tiers.Result) error {
+func (a *txnApplier) create(op *tiers.Op, r *tiers.Result) error {
 	c, err := a.creatable(op)
 	if err != nil {
 		return err
 	}
 	path, parentPath := c.path, c.parentPath
 	if a.leftover(path) {
-		a.take(path, a.znode(path), a.z)
+		a.deleteZnode(path, a.znode(path), a.z)
 		c.parent = *a.znode(parentPath)
 	}
 	if err := a.checkQuota(path, 1, len(op.Data)); err != nil {
 		return err
 	}
-	if err := a.mayWrite(path); err != nil {
+	if err := a.checkValueWrite(path); err != nil {
 		return err
 	}
 
@@ -106,12 +106,12 @@ func checkMode(op *tiers.Op) error {
 	}
 	if op.Mode.IsTTL() != (op.TTL != 0) ||
 		op.TTL < 0 || op.TTL > tiers.MaxTTL || op.TTL%time.Millisecond != 0 {
-		return fmt.Errorf("%w: a TTL of %v", tiers.ErrBadArguments, op.TTL)
+		return fmt.Errorf("%w: invalid TTL %v for this create mode", tiers.ErrBadArguments, op.TTL)
 	}
 	return nil
 }
 
-// numbered is a path with a sequence number: at least ten digits.
+// numbered appends the sequence number n to path, zero-padded to ten digits.
 func numbered(path string, n int32) string {
 	b := make([]byte, 0, len(path)+10)
 	b = append(b, path...)
@@ -121,8 +121,8 @@ func numbered(path string, n int32) string {
 	return string(strconv.AppendInt(b, int64(n), 10))
 }
 
-// deletable checks a delete. It changes nothing.
-func (a *applying) deletable(op *tiers.Op) (z state, err error) {
+// deletable checks whether a delete can succeed, without modifying the tree.
+func (a *txnApplier) deletable(op *tiers.Op) (z state, err error) {
 	if _, err := wellFormed(op, nil); err != nil {
 		return z, err
 	}
@@ -133,7 +133,7 @@ func (a *applying) deletable(op *tiers.Op) (z state, err error) {
 	case !parent.acl.Allows(tiers.PermDelete, a.txn.Caller):
 		return z, tiers.ErrNoAuth
 	}
-	there := a.look(op.Path, &z) != nil
+	there := a.lookup(op.Path, &z) != nil
 	switch {
 	case !there:
 		return z, tiers.ErrNoNode
@@ -145,23 +145,23 @@ func (a *applying) deletable(op *tiers.Op) (z state, err error) {
 	return z, nil
 }
 
-func (a *applying) delete(op *tiers.Op) error {
+func (a *txnApplier) delete(op *tiers.Op) error {
 	z, err := a.deletable(op)
 	if err != nil {
 		return err
 	}
-	if err := a.mayRule(op.Path); err != nil {
+	if err := a.authorizeRuleV1(op.Path); err != nil {
 		return err
 	}
-	a.take(op.Path, &z, a.z)
+	a.deleteZnode(op.Path, &z, a.z)
 	return nil
 }
 
-// target is the znode of a setData, setACL or check, for callers with the permission; list is the
-// one to store.
-func (a *applying) target(op *tiers.Op) (z state, list []tiers.ACL, err error) {
-	there := a.look(op.Path, &z) != nil
-	if !there || op.Kind == tiers.OpSetACL { // else the path is well formed, as a znode has it
+// target returns the znode that a setData, setACL or check op addresses, after checking the
+// caller's permission. For setACL, list is the ACL to store.
+func (a *txnApplier) target(op *tiers.Op) (z state, list []tiers.ACL, err error) {
+	there := a.lookup(op.Path, &z) != nil
+	if !there || op.Kind == tiers.OpSetACL { // the path of an existing znode is valid
 		if list, err = wellFormed(op, a.txn.Caller); err != nil {
 			return z, nil, err
 		}
@@ -180,13 +180,13 @@ func (a *applying) target(op *tiers.Op) (z state, list []tiers.ACL, err error) {
 	case !z.acl.Allows(perm, a.txn.Caller):
 		return z, nil, tiers.ErrNoAuth
 	case op.Kind == tiers.OpSetData && op.Path == ConfigPath:
-		return z, nil, fmt.Errorf("%w: the configuration changes with the membership",
+		return z, nil, fmt.Errorf("%w: only a membership change can write this znode",
 			tiers.ErrNoAuth)
 	}
 	return z, list, nil
 }
 
-func (a *applying) setData(op *tiers.Op, r *tiers.Result) error {
+func (a *txnApplier) setData(op *tiers.Op, r *tiers.Result) error {
 	z, _, err := a.target(op)
 	if err != nil {
 		return err
@@ -198,7 +198,7 @@ func (a *applying) setData(op *tiers.Op, r *tiers.Result) error {
 	if op.Version != tiers.AnyVersion && op.Version != z.version {
 		return tiers.ErrBadVersion
 	}
-	if err := a.mayWrite(op.Path); err != nil {
+	if err := a.checkValueWrite(op.Path); err != nil {
 		return err
 	}
 	z.data = op.Data
@@ -211,7 +211,7 @@ func (a *applying) setData(op *tiers.Op, r *tiers.Result) error {
 	return nil
 }
 
-func (a *applying) setACL(op *tiers.Op, r *tiers.Result) error {
+func (a *txnApplier) setACL(op *tiers.Op, r *tiers.Result) error {
 	z, list, err := a.target(op)
 	switch {
 	case err != nil:
@@ -226,7 +226,7 @@ func (a *applying) setACL(op *tiers.Op, r *tiers.Result) error {
 	return nil
 }
 
-func (a *applying) check(op *tiers.Op) error {
+func (a *txnApplier) check(op *tiers.Op) error {
 	z, _, err := a.target(op)
 	if err == nil && op.Version != tiers.AnyVersion && op.Version != z.version {
 		err = tiers.ErrBadVersion

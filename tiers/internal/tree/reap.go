@@ -6,21 +6,21 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Reaping deletes a container or a TTL znode whose end has come, if it is still the one that was
-// created in Czxid; or an ephemeral that its session has left behind.
+// Reaping is a command that deletes an empty container or an expired TTL znode, provided that its
+// creation zxid is still Czxid. It can also delete a leftover ephemeral znode of an ended session.
 type Reaping struct {
 	Path  string
 	Czxid tiers.Zxid
 }
 
-// mortals are the paths of the containers and TTL znodes, in no order, so that a search for those
-// that are due need not walk the tree. It follows from the znodes.
-type mortals struct {
+// reapIndex holds the paths of all containers and TTL znodes in no particular order, so that Due
+// need not walk the whole tree. It is derived from the znodes.
+type reapIndex struct {
 	paths []string
-	at    map[string]int // where in paths
+	at    map[string]int // index of each path in paths
 }
 
-func (m *mortals) add(path string) {
+func (m *reapIndex) add(path string) {
 	if m.at == nil {
 		m.at = make(map[string]int)
 	}
@@ -28,7 +28,7 @@ func (m *mortals) add(path string) {
 	m.paths = append(m.paths, path)
 }
 
-func (m *mortals) remove(path string) {
+func (m *reapIndex) remove(path string) {
 	i, last := m.at[path], len(m.paths)-1
 	m.paths[i] = m.paths[last]
 	m.at[m.paths[i]] = i
@@ -37,11 +37,11 @@ func (m *mortals) remove(path string) {
 	delete(m.at, path)
 }
 
-func (k kind) mortal() bool { return k == container || k == expiring }
+func (k kind) reapable() bool { return k == container || k == expiring }
 
-// due tells whether the znode's end has come (zk-protocol 6.9): it is childless, and a container
-// that had children, or an expiring one whose data has not changed for longer than its TTL. Callers
-// hold Tree.mu at least shared.
+// due reports whether the znode should be deleted at the time at (zk-protocol 6.9). It must have no
+// children, and be either a container that once had children or a TTL znode whose data is older
+// than its TTL. The caller must hold Tree.mu at least for reading.
 func (z *state) due(at int64) bool {
 	switch {
 	case z.kids.len() > 0:
@@ -54,18 +54,18 @@ func (z *state) due(at int64) bool {
 	return false
 }
 
-// reapScan is how many containers and TTL znodes Due looks at, so that writes wait for it a
-// fraction of a millisecond only.
+// reapScan is the number of znodes that one call to Due examines, which blocks writes for only a
+// fraction of a millisecond.
 const reapScan = 4096
 
-// Due looks for containers and TTL znodes whose end has come at a time in milliseconds since the
-// Unix epoch, in a part of the index. It begins at place from, 0 for the first; next is where to go
-// on, 0 at the end. What moves in the index meanwhile may be missed until the next time.
+// Due scans part of the index for containers and TTL znodes that should be deleted at the time at,
+// in Unix milliseconds. Pass 0 as from to start a scan, and then the returned next until it is 0. A
+// znode that moves within the index during a scan may be missed until the next scan.
 func (t *Tree) Due(at int64, from int) (due []Reaping, next int) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	at = max(at, t.at)
-	all := t.mortals.paths
+	all := t.reapable.paths
 	from = min(from, len(all))
 	next = min(from+reapScan, len(all))
 	for _, path := range all[from:next] {
@@ -79,9 +79,9 @@ func (t *Tree) Due(at int64, from int) (due []Reaping, next int) {
 	return due, next
 }
 
-// Reap deletes what its time has come for, by the time of the entry, each in a commit of its own,
-// and what sessions have left behind in one. What has changed since it was proposed, so that its
-// end has not come any more, stays.
+// Reap deletes the given containers and TTL znodes, each in its own commit, and any leftover
+// ephemeral znodes in one further commit. It checks each znode again at the entry's timestamp, and
+// skips those that are no longer due.
 func (t *Tree) Reap(at int64, rs []Reaping) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -96,13 +96,13 @@ func (t *Tree) Reap(at int64, rs []Reaping) {
 		if z == nil || z.czxid != r.Czxid || !z.due(at) {
 			continue
 		}
-		t.changes.take(r.Path, z, t.zxid+1)
-		t.succeed(t.zxid+1, Origin{}, nil)
+		t.changes.deleteZnode(r.Path, z, t.zxid+1)
+		t.commit(t.zxid+1, Origin{}, nil)
 	}
 	slices.Sort(left)
 	if left = slices.Compact(left); len(left) > 0 {
-		t.changes.takeAll(left, t.zxid+1)
+		t.changes.deleteEphemerals(left, t.zxid+1)
 		t.losses.recordRemoved(&t.changes)
-		t.succeed(t.zxid+1, Origin{}, nil)
+		t.commit(t.zxid+1, Origin{}, nil)
 	}
 }

@@ -13,13 +13,14 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// ErrCorrupt: the stream is not a whole snapshot.
+// ErrCorrupt indicates that a snapshot is truncated or invalid.
 var ErrCorrupt = errors.New("snapshot is corrupt")
 
-// Restore replaces the state by a snapshot, reading it chunk by chunk beside the old state. On an
-// error the old state is kept. Then the watches whose znodes differ are told, and the sessions that
-// ended or moved are reported. r must end where the snapshot does. Errors: ErrCorrupt (with
-// ErrChecksum if that is why), ErrVersion, r's.
+// Restore replaces the tree's state with the snapshot in r, which must contain nothing else. It
+// streams the snapshot into a new state, so the old state is unchanged on error. On success, it
+// fires the watches on znodes that differ and reports the sessions that ended or moved. It returns
+// ErrCorrupt, which also wraps ErrChecksum after a checksum mismatch, ErrVersion, or an error from
+// r.
 func (t *Tree) Restore(r io.Reader) error {
 	b := bufio.NewReaderSize(r, chunkBytes)
 	fresh, err := ReadImage(b)
@@ -32,21 +33,22 @@ func (t *Tree) Restore(r io.Reader) error {
 	t.staging.drop()
 	now := &fresh.l.content
 	t.changes.bugs.corruptRestore(&t.content, now)
-	t.become(now)
+	t.replaceContent(now)
 	return nil
 }
 
-// loader is the content of a tree that is being read from a snapshot. Nobody else sees it.
+// loader builds a tree's content from a snapshot. Readers cannot see the content until it is
+// complete.
 type loader struct {
 	content
-	headed bool // the head was read
-	begun  bool // by feed: the magic was read
-	done   bool // the last record was read
-	tally  tally
-	buf    bytes.Buffer // of the chunk being read
-	owned  []string     // paths of the ephemerals
-	own    decoder      // of znodes that come among other records
-	story  pastLoader
+	headed    bool // the head record has been read
+	begun     bool // feed has read the magic
+	done      bool // the end record has been read
+	tally     tally
+	buf       bytes.Buffer // buffer for the current chunk
+	owned     []string     // paths of the ephemeral znodes
+	own       decoder      // decodes znodes in chunks with mixed records
+	histories historyLoader
 }
 
 func newLoader() *loader {
@@ -55,7 +57,7 @@ func newLoader() *loader {
 	return l
 }
 
-// load reads a whole snapshot.
+// load reads a complete snapshot and checks its consistency.
 func (l *loader) load(r io.Reader) error {
 	if _, err := readMagic(r); err != nil {
 		return err
@@ -69,9 +71,9 @@ func (l *loader) load(r io.Reader) error {
 		return err
 	}
 	if !l.done {
-		return fmt.Errorf("%w: its end is not the last of it", ErrCorrupt)
+		return fmt.Errorf("%w: the end record is missing", ErrCorrupt)
 	}
-	return l.connect()
+	return l.finish()
 }
 
 func readMagic(r io.Reader) ([]byte, error) {
@@ -82,36 +84,36 @@ func readMagic(r io.Reader) ([]byte, error) {
 	last := len(magic) - 1
 	switch {
 	case string(magic[:last]) != snapshotMagic[:last]:
-		return nil, fmt.Errorf("%w: it does not begin like one", ErrCorrupt)
+		return nil, fmt.Errorf("%w: invalid snapshot signature", ErrCorrupt)
 	case magic[last] < oldestFormat || magic[last] > levelFormat:
-		return nil, fmt.Errorf("%w: %d of a snapshot", ErrVersion, magic[last])
+		return nil, fmt.Errorf("%w: snapshot format %d", ErrVersion, magic[last])
 	}
 	return magic, nil
 }
 
-// atEnd tells whether nothing follows.
+// atEnd returns ErrCorrupt unless r is at the end of its input.
 func atEnd(r *bufio.Reader) error {
 	_, err := r.ReadByte()
 	switch {
 	case errors.Is(err, io.EOF):
 		return nil
 	case err == nil:
-		err = errors.New("something follows its end")
+		err = errors.New("unexpected data after the end record")
 	}
 	return fmt.Errorf("%w: %w", ErrCorrupt, err)
 }
 
-// readChunk reads a payload into buf, whose memory it is.
+// readChunk reads one chunk and verifies its checksum. The returned payload aliases buf.
 func readChunk(r io.Reader, buf *bytes.Buffer) ([]byte, error) {
 	var head [8]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return nil, fmt.Errorf("%w: it ends too early: %w", ErrCorrupt, err)
+		return nil, fmt.Errorf("%w: unexpected end of data: %w", ErrCorrupt, err)
 	}
 	size := binary.BigEndian.Uint32(head[:])
 	if size > maxChunkBytes {
-		return nil, fmt.Errorf("%w: a chunk of %d bytes", ErrCorrupt, size)
+		return nil, fmt.Errorf("%w: chunk size %d exceeds the limit", ErrCorrupt, size)
 	}
-	// The buffer grows with what is there, not with what the length claims.
+	// Grow the buffer as data arrives, so that a corrupt length cannot cause a large allocation.
 	buf.Reset()
 	if n, err := io.CopyN(buf, r, int64(size)); err != nil {
 		return nil, fmt.Errorf("%w: a chunk ends after %d of %d bytes: %w",
@@ -123,7 +125,7 @@ func readChunk(r io.Reader, buf *bytes.Buffer) ([]byte, error) {
 	return buf.Bytes(), nil
 }
 
-// chunk loads the records of a payload.
+// chunk loads all records in a chunk's payload.
 func (l *loader) chunk(payload []byte) (err error) {
 	r := &reader{b: payload}
 	n := r.array(2)
@@ -132,7 +134,7 @@ func (l *loader) chunk(payload []byte) (err error) {
 	}
 	for range n {
 		if l.done {
-			return fmt.Errorf("%w: records after the last one", ErrCorrupt)
+			return fmt.Errorf("%w: unexpected records after the end record", ErrCorrupt)
 		}
 		l.done, err = l.record(r)
 		if r.err != nil {
@@ -151,16 +153,16 @@ func (l *loader) chunk(payload []byte) (err error) {
 	return nil
 }
 
-// record loads one record and tells whether it was the last.
+// record loads one record and reports whether it was the end record.
 func (l *loader) record(r *reader) (done bool, err error) {
 	fields, kind := r.array(1), r.uint()
 	switch {
 	case r.err != nil:
 		return false, nil
 	case kind >= recordKinds || recordFields[kind] != fields:
-		return false, fmt.Errorf("a record of kind %d with %d fields", kind, fields)
+		return false, fmt.Errorf("invalid record of kind %d with %d fields", kind, fields)
 	case l.headed == (kind == recordHead):
-		return false, errors.New("no head, or a second one")
+		return false, errors.New("missing or duplicate head record")
 	}
 	ok := true
 	switch kind {
@@ -179,7 +181,7 @@ func (l *loader) record(r *reader) (done bool, err error) {
 			l.pasts.setRules(h)
 		}
 	case recordPast, recordFormer, recordPasts:
-		ok = l.story.record(&l.pasts, kind, r)
+		ok = l.histories.record(&l.pasts, kind, r)
 	case recordMember:
 		n, m := r.uint32(), Member{Name: r.string()}
 		r.identity(&m.Identity)
@@ -213,7 +215,7 @@ func (l *loader) record(r *reader) (done bool, err error) {
 			(len(olds) == 0 || olds[len(olds)-1].incarnation < p.incarnation)
 		l.writes.starts[n] = append(olds, p)
 	case recordPromise:
-		p := promise{
+		p := sealKey{
 			Origin: Origin{r.uint32(), r.uint32()}, Number: r.uint(),
 			Session: tiers.SessionID(r.int()), Request: tiers.RequestID(r.uint()),
 		}
@@ -241,12 +243,12 @@ func (l *loader) record(r *reader) (done bool, err error) {
 			ended: r.uint(), znodes: r.uint(),
 		}
 		if said != l.tally && r.err == nil {
-			return false, fmt.Errorf("it has %+v, and says %+v", l.tally, said)
+			return false, fmt.Errorf("record counts are %+v, expected %+v", l.tally, said)
 		}
 		return true, nil
 	}
 	if !ok && r.err == nil {
-		err = fmt.Errorf("a bad or repeated record of kind %d", kind)
+		err = fmt.Errorf("invalid or duplicate record of kind %d", kind)
 	}
 	return false, err
 }
@@ -276,5 +278,5 @@ func (l *loader) outcome(r *reader) (ok bool) {
 	o.code, o.op = outcomeCode(code), uint16(op)
 	base := window.base
 	window.add(o)
-	return window.base == base // else there are more than a window holds
+	return window.base == base // fail if the snapshot has more outcomes than the window holds
 }

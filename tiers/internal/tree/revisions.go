@@ -5,26 +5,26 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/access"
 )
 
-// story is a path's history at one moment, for one reader.
-type story struct {
+// historyView is an immutable view of one path's history, used to serve a single read.
+type historyView struct {
 	now    revision
-	data   []byte       // of now
-	acl    *access.List // that of the znode; nil: there is none
-	old    []former
+	data   []byte       // data of the current version
+	acl    *access.List // the znode's ACL; nil if the znode is deleted
+	old    []packedRevision
 	caller []tiers.Identity
 
-	list string       // the last one that was looked at
-	of   *access.List // by it
+	list string       // the most recently decoded ACL, in encoded form
+	of   *access.List // the decoded form of list
 }
 
-// readHistory answers a WantHistory or a WantRevision.
+// readHistory serves a WantHistory or WantRevision query.
 func (t *Tree) readHistory(q *tiers.Query) (tiers.View, error) {
-	s, v, err := t.story(q)
+	s, v, err := t.loadHistory(q)
 	if err == nil {
 		if q.Want == tiers.WantHistory {
-			err = s.tell(&v)
+			err = s.listVersions(&v)
 		} else {
-			err = s.recall(q.Revision, &v)
+			err = s.readVersion(q.Revision, &v)
 		}
 	}
 	if err != nil {
@@ -33,12 +33,13 @@ func (t *Tree) readHistory(q *tiers.Query) (tiers.View, error) {
 	return v, nil
 }
 
-// story gathers what is needed while the tree does not change. Nothing of it changes later.
-func (t *Tree) story(q *tiers.Query) (s *story, v tiers.View, err error) {
+// loadHistory captures a path's history under the read lock. The result is immutable, so the caller
+// can decode it without the lock.
+func (t *Tree) loadHistory(q *tiers.Query) (s *historyView, v tiers.View, err error) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	v.Zxid = t.zxid
-	path := reading(q.Path)
+	path := readPath(q.Path)
 	z := t.znode(path)
 	p, known := t.pasts.all.get(path)
 	switch {
@@ -49,15 +50,15 @@ func (t *Tree) story(q *tiers.Query) (s *story, v tiers.View, err error) {
 	case !known && z.kind == ephemeral:
 		return nil, v, tiers.ErrNoHistory
 	}
-	s = &story{caller: q.Caller}
+	s = &historyView{caller: q.Caller}
 	if known {
-		s.now, s.old = p.now, p.old
-	} else { // it has not changed since there is a history
-		s.now = first(z)
+		s.now, s.old = p.current, p.old
+	} else { // the znode has not changed since history was enabled
+		s.now = initialRevision(z)
 	}
 	if z != nil {
 		v.Stat = z.stat()
-		if !s.now.gone {
+		if !s.now.deleted {
 			s.data, s.acl = z.data, z.acl.List
 		}
 		v.Armed = t.arm(path, z, q.Watch)
@@ -65,8 +66,8 @@ func (t *Tree) story(q *tiers.Query) (s *story, v tiers.View, err error) {
 	return s, v, nil
 }
 
-// listOf is the access control list of a version.
-func (s *story) listOf(r *revision, present bool) *access.List {
+// listOf returns the ACL that controls reads of version r. present is true for the current version.
+func (s *historyView) listOf(r *revision, present bool) *access.List {
 	switch {
 	case present && s.acl != nil:
 		return s.acl
@@ -80,13 +81,13 @@ func (s *story) listOf(r *revision, present bool) *access.List {
 
 var openList = access.New(tiers.OpenACL)
 
-// mayRead tells whether the caller may read a version.
-func (s *story) mayRead(r *revision, present bool) bool {
+// mayRead reports whether the caller may read version r.
+func (s *historyView) mayRead(r *revision, present bool) bool {
 	return s.listOf(r, present).Allows(tiers.PermRead, s.caller)
 }
 
-// tell lists the versions that the caller may read.
-func (s *story) tell(v *tiers.View) error {
+// listVersions fills v.History with the versions that the caller may read, newest first.
+func (s *historyView) listVersions(v *tiers.View) error {
 	v.History = make([]tiers.Revision, 0, 1+len(s.old))
 	if s.mayRead(&s.now, true) {
 		v.History = append(v.History, s.now.public())
@@ -105,8 +106,8 @@ func (s *story) tell(v *tiers.View) error {
 	return nil
 }
 
-// recall reads one version.
-func (s *story) recall(number int64, v *tiers.View) error {
+// readVersion fills v with the data and metadata of the version with the given number.
+func (s *historyView) readVersion(number int64, v *tiers.View) error {
 	found := func(r *revision, present bool) error {
 		if !s.mayRead(r, present) {
 			return tiers.ErrNoAuth
@@ -119,11 +120,11 @@ func (s *story) recall(number int64, v *tiers.View) error {
 		v.Data = s.data
 		return found(&s.now, true)
 	}
-	next, whole := s.now.author, len(s.old) // whole: the first version from which data can be made
+	next, whole := s.now.author, len(s.old) // whole is the nearest version that needs no source
 	for i := len(s.old) - 1; i >= 0; i-- {
 		r, delta, _ := s.old[i].revision(next)
 		next = r.author
-		if standsAlone(delta, r.size) {
+		if isSelfContained(delta, r.size) {
 			whole = i
 		}
 		if r.number != number {
@@ -138,14 +139,14 @@ func (s *story) recall(number int64, v *tiers.View) error {
 	return tiers.ErrNoRevision
 }
 
-// dataOf makes the data of a former version, beginning with that of another one behind it, or with
-// the present one.
-func (s *story) dataOf(i, from int) []byte {
+// dataOf reconstructs the data of previous version i by applying deltas backward. It starts at the
+// self-contained version from, or at the current data if from is len(s.old).
+func (s *historyView) dataOf(i, from int) []byte {
 	data, null := s.data, false
 	for j := min(from, len(s.old)-1); j >= i; j-- {
 		r, delta, _ := s.old[j].revision("")
-		data, _ = undelta(delta, data, r.size)
-		null = r.null || r.gone
+		data, _ = applyDelta(delta, data, r.size)
+		null = r.null || r.deleted
 	}
 	if null {
 		return nil

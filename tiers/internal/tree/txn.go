@@ -7,8 +7,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Txns as they travel in entries and batches. Durations are whole milliseconds: what is finer is
-// cut off.
+// This file encodes the transactions in log entries and forwarded batches. Durations are truncated
+// to milliseconds.
 
 func appendTxn(b []byte, t *tiers.Txn) []byte {
 	fields := 4
@@ -36,20 +36,20 @@ func appendTxn(b []byte, t *tiers.Txn) []byte {
 	return b
 }
 
-// opsAtOnce is for how many ops room is made at once.
-const opsAtOnce = 64
+// opsPerAlloc is the number of ops that the decoder allocates at once.
+const opsPerAlloc = 64
 
 func (r *reader) txn(t *tiers.Txn) {
 	fields := r.array(1)
 	if r.err == nil && (fields < 4 || fields > 6) {
-		r.fail("another number of fields")
+		r.fail("wrong number of fields")
 	}
 	t.Session = tiers.SessionID(r.int())
 	t.Request = tiers.RequestID(r.uint())
 	t.Caller = r.identities()
-	if n := r.array(leastOp); n > 0 {
+	if n := r.array(minOpSize); n > 0 {
 		if n > len(r.ops) {
-			r.ops = make([]tiers.Op, max(n, min(opsAtOnce, len(r.b)/leastOp)))
+			r.ops = make([]tiers.Op, max(n, min(opsPerAlloc, len(r.b)/minOpSize)))
 		}
 		t.Ops, r.ops = r.ops[:n:n], r.ops[n:]
 		for i := range t.Ops {
@@ -64,14 +64,15 @@ func (r *reader) txn(t *tiers.Txn) {
 	}
 }
 
-// identities reads a caller: most often it is that of the txn before.
+// identities decodes a transaction's caller. It reuses the previous result if the encoding is the
+// same, which is the common case.
 func (r *reader) identities() []tiers.Identity {
 	if len(r.raw) > 0 && bytes.HasPrefix(r.b, r.raw) {
 		r.b = r.b[len(r.raw):]
 		return r.caller
 	}
 	begin := r.b
-	n := r.array(leastIdentity)
+	n := r.array(minIdentitySize)
 	if n == 0 {
 		return nil
 	}
@@ -86,7 +87,8 @@ func (r *reader) identities() []tiers.Identity {
 	return who
 }
 
-// An op has opFields fields, and one more, AsOf, if that is set: not in the log of FirstLevel.
+// opFields is the number of fields in an encoded op. An op with AsOf set has one more, which never
+// occurs at FirstLevel.
 const opFields = 8
 
 func appendOp(b []byte, o *tiers.Op) []byte {
@@ -108,7 +110,7 @@ func appendOp(b []byte, o *tiers.Op) []byte {
 func (r *reader) op(o *tiers.Op) {
 	fields := r.array(1)
 	if r.err == nil && fields != opFields && fields != opFields+1 {
-		r.fail("another number of fields")
+		r.fail("wrong number of fields")
 	}
 	o.Kind = tiers.OpKind(r.small())
 	o.Path = r.string()
@@ -147,7 +149,7 @@ func (r *reader) acl() []tiers.ACL {
 		r.b = r.b[len(openKey):]
 		return tiers.OpenACL
 	}
-	n := r.array(leastACL)
+	n := r.array(minACLSize)
 	if n == 0 {
 		return nil
 	}

@@ -7,10 +7,12 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// ByXid reports whether s seals a plain xid.
+// ByXid reports whether s identifies a write by a plain ZooKeeper xid, which is not qualified with
+// a connection.
 func (s Sealing) ByXid() bool { return requestid.IsXid(s.Request) }
 
-// continuedXid returns the xid of a qualified ID whose client has not restarted its xids.
+// continuedXid returns the ZooKeeper xid in a connection-qualified request ID. ok is false if the
+// ID is not qualified or the client has restarted its xids.
 func continuedXid(id tiers.RequestID) (xid tiers.RequestID, ok bool) {
 	epoch, xid, qualified := requestid.Split(id)
 	return xid, qualified && !epoch.Restarted()
@@ -37,7 +39,7 @@ func (t *Tree) ExtendSeals(e *Entry) {
 		b := &e.Batches[i]
 		for j := range b.Txns {
 			xid, ok := continuedXid(b.Txns[j].Request)
-			if ok && t.writes.sealed(promise{Session: b.Txns[j].Session, Request: xid}) {
+			if ok && t.writes.sealed(sealKey{Session: b.Txns[j].Session, Request: xid}) {
 				b.Txns = slices.Clone(b.Txns) // the sender may still hold the slice
 				b.Txns[j].Request = xid
 			}

@@ -7,7 +7,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// kind is what ends a znode besides a delete. The values are written to snapshots.
+// kind determines how a znode is deleted automatically, if at all. Its values are stored in
+// snapshots and must not change.
 type kind uint8
 
 const (
@@ -15,26 +16,26 @@ const (
 	ephemeral
 	container
 	expiring
-	kinds // how many there are
+	kinds // number of kinds
 )
 
-// state is a znode at one moment, out of the tree's table: see packed. What it points to is
-// immutable, but for kids.
+// state is the unpacked form of a znode (see packed). Everything that it points to is immutable,
+// except kids.
 type state struct {
-	data  []byte // nil is ZooKeeper's null
+	data  []byte // nil represents ZooKeeper's null data
 	acl   *acl
-	kids  *children // nil: never had one. Of now, not of this moment; guarded by Tree.mu
+	kids  *children // current children, or nil if there never were any; guarded by Tree.mu
 	owner tiers.SessionID
-	ttl   time.Duration // of an expiring one
+	ttl   time.Duration // set only for TTL znodes
 
 	czxid, mzxid, pzxid tiers.Zxid
 	ctime, mtime        int64
 	version, aversion   int32
-	creates             int32 // children ever created: the next sequence number
+	creates             int32 // number of children ever created; the next sequence number
 	kind                kind
 }
 
-// stat is what clients see. Callers hold Tree.mu at least shared.
+// stat returns the znode's ZooKeeper Stat. The caller must hold Tree.mu at least for reading.
 func (z *state) stat() tiers.Stat {
 	n := int32(z.kids.len())
 	return tiers.Stat{
@@ -44,34 +45,37 @@ func (z *state) stat() tiers.Stat {
 	}
 }
 
-// znode is the one at path; nil: there is none. Callers hold mu at least shared.
-func (c *content) znode(path string) *state { return c.look(path, new(state)) }
+// znode returns the znode at path, or nil if it does not exist. The caller must hold Tree.mu at
+// least for reading.
+func (c *content) znode(path string) *state { return c.lookup(path, new(state)) }
 
-// look is znode for a state that is there: inlined, znode leaves it on the caller's stack.
-func (c *content) look(path string, z *state) *state {
+// lookup unpacks the znode at path into z and returns z, or nil if it does not exist. It is
+// separate from znode so that znode can be inlined and its result can stay on the caller's stack.
+func (c *content) lookup(path string, z *state) *state {
 	p, ok := c.znodes.get(path)
 	if !ok {
 		return nil
 	}
-	c.open(path, p, z)
+	c.unpack(path, p, z)
 	return z
 }
 
-// exists tells whether there is a znode.
+// exists reports whether there is a znode at path.
 func (c *content) exists(path string) bool {
 	_, there := c.znodes.get(path)
 	return there
 }
 
-// open unpacks what is at path.
-func (c *content) open(path string, p packed, z *state) {
+// unpack decodes p, the packed state of path, into z and resolves its ACL and children.
+func (c *content) unpack(path string, p packed, z *state) {
 	z.acl = c.acls.get(p.unpack(z))
-	if z.creates > 0 || special(path) {
+	if z.creates > 0 || isReserved(path) {
 		z.kids = c.lists[path]
 	}
 }
 
-// set makes now the state of path (nil: none). From then on, now.data is the tree's.
+// set stores the znode at path, or deletes it if now is nil, and returns the previous state.
+// Afterwards now.data aliases the tree's copy and must not be modified.
 func (c *content) set(path string, now *state) (old packed) {
 	if now == nil {
 		return c.put(path, nil)
@@ -79,8 +83,8 @@ func (c *content) set(path string, now *state) (old packed) {
 	return c.put(path, now.pack(c.acls.keyOf(now.acl)))
 }
 
-// put puts a packed state (nil: none) in the place of another, with everything that follows from
-// it: child list, owner's list, counts.
+// put stores a packed znode at path, or deletes the znode if now is nil. It updates all derived
+// state, such as child sets, session ownership and counters.
 func (c *content) put(path string, now packed) (old packed) {
 	if now != nil {
 		old, _ = c.znodes.put(path, now)
@@ -95,9 +99,9 @@ func (c *content) put(path string, now packed) (old packed) {
 	}
 	switch {
 	case old == nil && now != nil:
-		c.came(path, now)
+		c.index(path, now)
 	case old != nil && now == nil:
-		c.left(path, old)
+		c.unindex(path, old)
 	case old != nil && path != "/":
 		if more := now.size() - old.size(); more != 0 {
 			c.siblings(path).count(0, int64(more))
@@ -106,42 +110,43 @@ func (c *content) put(path string, now packed) (old packed) {
 	return old
 }
 
-// came notes a new znode in the indexes.
-func (c *content) came(path string, p packed) {
+// index adds a new znode to the derived indexes.
+func (c *content) index(path string, p packed) {
 	if path != "/" {
 		c.siblings(path).add(path[strings.LastIndexByte(path, '/')+1:], int64(p.size()))
 	}
 	if strings.HasPrefix(path, quotaRoot) {
-		c.quotas.note(path, true)
+		c.quotas.update(path, true)
 	}
-	c.ruled.note(path, true)
+	c.ruled.update(path, true)
 	switch kind := p.kind(); {
 	case kind == ephemeral:
 		c.ephemerals++
 		c.sessions.own(path, p, c.level)
-	case kind.mortal():
-		c.mortals.add(path)
+	case kind.reapable():
+		c.reapable.add(path)
 	}
 }
 
-// left undoes came. The znode is childless.
-func (c *content) left(path string, p packed) {
+// unindex removes a deleted znode, which must have no children, from the derived indexes.
+func (c *content) unindex(path string, p packed) {
 	c.siblings(path).remove(path[strings.LastIndexByte(path, '/')+1:], int64(p.size()))
 	delete(c.lists, path)
 	if strings.HasPrefix(path, quotaRoot) {
-		c.quotas.note(path, false)
+		c.quotas.update(path, false)
 	}
-	c.ruled.note(path, false)
+	c.ruled.update(path, false)
 	switch kind := p.kind(); {
 	case kind == ephemeral:
 		c.ephemerals--
 		c.sessions.disown(path, p)
-	case kind.mortal():
-		c.mortals.remove(path)
+	case kind.reapable():
+		c.reapable.remove(path)
 	}
 }
 
-// siblings is the list that a znode stands in. Not for the root.
+// siblings returns the child set of the parent of path, and creates it if necessary. path must not
+// be the root.
 func (c *content) siblings(path string) *children {
 	parent := tiers.ParentPath(path)
 	l := c.lists[parent]

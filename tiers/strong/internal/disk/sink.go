@@ -8,24 +8,25 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// sink writes one snapshot. One that a leader sends is checked as it comes.
+// sink is a raft.SnapshotSink whose writes are monitored. It verifies a snapshot from the leader
+// while it is being received.
 type sink struct {
 	raft.SnapshotSink
 	store *Snapshots
-	index uint64 // of its last entry
-	own   bool   // it is of this member's tree
-	check *inspection
+	index uint64 // index of the snapshot's last entry
+	own   bool   // the snapshot was taken locally and needs no verification
+	check *verifier
 }
 
-// inspection checks what is written to it, in a goroutine that end waits for.
-type inspection struct {
+// verifier checks the snapshot data written to w on a separate goroutine, which end joins.
+type verifier struct {
 	w      *io.PipeWriter
 	result chan error
 }
 
-func inspect(check func(io.Reader) error) *inspection {
+func newVerifier(check func(io.Reader) error) *verifier {
 	r, w := io.Pipe()
-	x := &inspection{w, make(chan error, 1)}
+	x := &verifier{w, make(chan error, 1)}
 	go func() {
 		err := check(r)
 		r.CloseWithError(err)
@@ -34,8 +35,9 @@ func inspect(check func(io.Reader) error) *inspection {
 	return x
 }
 
-// end returns what was wrong. cause ends the stream; nil: it is complete.
-func (x *inspection) end(cause error) error {
+// end closes the stream and returns the result of the verification. cause is nil if the stream is
+// complete, and otherwise the reason for aborting it.
+func (x *verifier) end(cause error) error {
 	if x == nil {
 		return nil
 	}
@@ -45,7 +47,7 @@ func (x *inspection) end(cause error) error {
 
 func (s *sink) Write(b []byte) (n int, err error) {
 	if !s.own && s.check == nil && s.store.c.Check != nil {
-		s.check = inspect(s.store.c.Check)
+		s.check = newVerifier(s.store.c.Check)
 	}
 	wrote := 0
 	err = s.store.c.Disk.DoSized(OfSnapshot, len(b), false, func(f *Flight) error {
@@ -57,20 +59,20 @@ func (s *sink) Write(b []byte) (n int, err error) {
 	})
 	if err == nil && s.check != nil {
 		if _, err := s.check.w.Write(b); err != nil {
-			return 0, fmt.Errorf("strong: the leader sends a damaged snapshot: %w", err)
+			return 0, fmt.Errorf("strong: corrupt snapshot from the leader: %w", err)
 		}
 	}
 	return wrote, err
 }
 
-// Close makes the snapshot valid, unless it is damaged, or a newer one was installed meanwhile:
-// raft would take the older one for the last.
+// Close commits the snapshot. It cancels the snapshot instead if it is corrupt, or if a newer
+// snapshot was installed in the meantime, because Raft would treat the older one as the latest.
 func (s *sink) Close() error {
 	check := s.check
 	s.check = nil
 	if err := check.end(nil); err != nil {
 		return errors.Join(
-			fmt.Errorf("strong: the leader sends a damaged snapshot: %w", err), s.Cancel(),
+			fmt.Errorf("strong: corrupt snapshot from the leader: %w", err), s.Cancel(),
 		)
 	}
 	metas, err := s.store.List()
@@ -80,7 +82,7 @@ func (s *sink) Close() error {
 	for _, m := range metas {
 		if m.Index > s.index {
 			return errors.Join(
-				fmt.Errorf("strong: snapshot %s is there, and newer than %s", m.ID, s.ID()),
+				fmt.Errorf("strong: existing snapshot %s is newer than %s", m.ID, s.ID()),
 				s.Cancel(),
 			)
 		}
@@ -93,13 +95,13 @@ func (s *sink) Close() error {
 		case s.own:
 			s.store.reap()
 		default:
-			s.store.received(s.ID())
+			s.store.setUnrestored(s.ID())
 		}
 		return nil
 	})
 }
 
-var errCancelled = errors.New("the snapshot was given up")
+var errCancelled = errors.New("snapshot was canceled")
 
 // Cancel removes the unfinished snapshot.
 func (s *sink) Cancel() error {
@@ -111,7 +113,7 @@ func (s *sink) Cancel() error {
 	)
 }
 
-// Own says that a snapshot, which Create has begun, is of this member's tree. It is not checked.
+// Own marks a sink returned by Snapshots.Create as a local snapshot, which needs no verification.
 func Own(s raft.SnapshotSink) {
 	if own, ok := s.(*sink); ok {
 		own.own = true

@@ -13,28 +13,29 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// removals are big files that nobody needs any more, and that are being removed beside everything
-// else. A file system may tell the disk at once what has become free, and flushes wait for that: 60
-// to 70 ms for a snapshot of a million znodes. So a file is made shorter piece by piece first. What
-// a crash leaves of them is removed at the next start.
-type removals struct {
+// remover deletes large files in the background. A file system may discard freed blocks
+// synchronously, which stalls log syncs: deleting a snapshot of a million znodes takes 60 to 70 ms.
+// remover therefore truncates each file in small steps first. Files that a crash leaves behind are
+// deleted at the next startup.
+type remover struct {
 	log hclog.Logger // constant
-	// Files that open has opened: as long as there are any, none is made shorter.
+	// reading counts the files opened by open. No file is truncated while it is not zero.
 	reading atomic.Int32
-	hurry   atomic.Bool // somebody waits for the end
+	hurry   atomic.Bool // wait is blocked, so skip the gradual truncation
 
 	mu    sync.Mutex
-	queue []func()      // guarded by mu; one for each file that waits
-	none  chan struct{} // guarded by mu; closed when run ends; nil: it does not run
+	queue []func()      // pending deletions; guarded by mu
+	idle  chan struct{} // closed when run exits; nil if it is not running; guarded by mu
 }
 
 const (
-	removedAtOnce = 1 << 20 // bytes
-	removalPause  = 2 * time.Millisecond
+	truncateStep = 1 << 20 // in bytes
+	removalPause = 2 * time.Millisecond
 )
 
-// remove removes the files in or at path, then calls last, which removes path itself.
-func (r *removals) remove(path string, last func() error) {
+// remove schedules the files at or below path to be truncated gradually. It then calls last, which
+// must delete path itself.
+func (r *remover) remove(path string, last func() error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.queue = append(r.queue, func() {
@@ -46,24 +47,24 @@ func (r *removals) remove(path string, last func() error) {
 		})
 		if err = errors.Join(err, last()); err != nil {
 			r.log.Warn(
-				"could not remove an old file; the next start tries again", "path", path, "err",
+				"failed to remove an old file; will retry at the next startup", "path", path, "err",
 				err,
 			)
 		}
 	})
-	if r.none == nil {
-		r.none = make(chan struct{})
+	if r.idle == nil {
+		r.idle = make(chan struct{})
 		go r.run()
 	}
 }
 
-// run removes one after the other until nothing is left; wait waits for it.
-func (r *removals) run() {
+// run performs the queued deletions in order and exits when none is left. wait joins it.
+func (r *remover) run() {
 	for {
 		r.mu.Lock()
 		if len(r.queue) == 0 {
-			close(r.none)
-			r.none = nil
+			close(r.idle)
+			r.idle = nil
 			r.mu.Unlock()
 			return
 		}
@@ -74,14 +75,14 @@ func (r *removals) run() {
 	}
 }
 
-// shorten takes away all that a file holds, with pauses.
-func (r *removals) shorten(path string) error {
+// shorten truncates a file to zero length in small steps, pausing after each.
+func (r *remover) shorten(path string) error {
 	info, err := os.Stat(path)
 	if err != nil {
 		return err
 	}
 	for size := info.Size(); size > 0 && r.reading.Load() == 0 && !r.hurry.Load(); {
-		size = max(0, size-removedAtOnce)
+		size = max(0, size-truncateStep)
 		if err := os.Truncate(path, size); err != nil {
 			return err
 		}
@@ -90,8 +91,9 @@ func (r *removals) shorten(path string) error {
 	return nil
 }
 
-// open opens a file for reading that may be removed meanwhile. Its reader gets all of it.
-func (r *removals) open(path string) (io.ReadCloser, error) {
+// open opens a file that may be deleted concurrently. Truncation is suspended until the file is
+// closed, so the reader sees all of its data.
+func (r *remover) open(path string) (io.ReadCloser, error) {
 	r.reading.Add(1)
 	f, err := os.Open(path)
 	if err != nil {
@@ -103,7 +105,7 @@ func (r *removals) open(path string) (io.ReadCloser, error) {
 
 type readFile struct {
 	*os.File
-	removals *removals
+	removals *remover
 }
 
 func (f readFile) Close() error {
@@ -114,10 +116,10 @@ func (f readFile) Close() error {
 	return err
 }
 
-// wait waits until nothing is being removed, and has it done without pauses.
-func (r *removals) wait() {
+// wait completes all pending deletions without pauses, and returns when they are done.
+func (r *remover) wait() {
 	r.mu.Lock()
-	none := r.none
+	none := r.idle
 	r.mu.Unlock()
 	if none != nil {
 		r.hurry.Store(true)
@@ -127,7 +129,7 @@ func (r *removals) wait() {
 }
 
 // Close implements io.Closer.
-func (r *removals) Close() error {
+func (r *remover) Close() error {
 	r.wait()
 	return nil
 }

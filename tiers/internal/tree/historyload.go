@@ -1,0 +1,88 @@
+package tree
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+)
+
+// historyLoader loads the version histories from a snapshot.
+type historyLoader struct {
+	path    string
+	past    *pathHistory // the history being loaded, or nil
+	missing int          // number of its previous versions that are still to be read
+	ended   bool         // the closing record has been read
+}
+
+// record loads a history record whose kind has already been read. ok is false if the record is
+// invalid or out of order.
+func (l *historyLoader) record(s *historyStore, kind uint64, r *reader) (ok bool) {
+	if l.ended || (l.missing > 0) != (kind == recordFormer) {
+		return false
+	}
+	switch kind {
+	case recordPast:
+		path := r.string()
+		now, delta, whole := packedRevision(r.bytes()).revision("")
+		n := r.uint()
+		_, dup := s.all.get(path)
+		if r.err != nil || !whole || len(delta) > 0 || dup || s.rule(path) == nil ||
+			n > uint64(s.rule(path).Versions) {
+			return false
+		}
+		l.path = strings.Clone(path)
+		l.past = &pathHistory{current: now, bytes: pastBytes + int64(len(path))}
+		l.missing = int(n)
+	case recordFormer:
+		f := packedRevision(bytes.Clone(r.bytes()))
+		if r.err != nil {
+			return false
+		}
+		l.past.old = append(l.past.old, f)
+		l.past.bytes += int64(len(f)) + formerBytes
+		l.missing--
+	case recordPasts:
+		l.ended = true
+		return r.uint() == uint64(s.all.size) && r.uint() == uint64(s.versions)
+	}
+	if l.missing == 0 {
+		s.put(l.path, l.past)
+		l.past = nil
+	}
+	return true
+}
+
+// finish verifies that every loaded history matches its znode and can be decoded, so that reads
+// need no further checks.
+func (l *historyLoader) finish(c *content, isACL func([]byte) bool) error {
+	if c.level > FirstLevel && !l.ended {
+		return fmt.Errorf("%w: the end record of the version histories is missing", ErrCorrupt)
+	}
+	var err error
+	c.pasts.all.each(func(path string, p *pathHistory) bool {
+		z, there := c.znodes.get(path)
+		there = there && z.kind() != ephemeral
+		if there == p.current.deleted || there && z.size() != p.current.size || !p.valid(isACL) {
+			err = fmt.Errorf("%w: the version history of %q does not match the znode",
+				ErrCorrupt, path)
+		}
+		return err == nil
+	})
+	return err
+}
+
+// valid reports whether every version in the history can be decoded and its data reconstructed.
+func (p *pathHistory) valid(isACL func([]byte) bool) bool {
+	_, _, ok := authorOf(p.current.author)
+	listed := func(r *revision) bool { return r.list == "" || isACL([]byte(r.list)) }
+	ok = ok && listed(&p.current)
+	next, size := p.current.author, p.current.size
+	for i := len(p.old) - 1; i >= 0 && ok; i-- {
+		r, delta, whole := p.old[i].revision(next)
+		n, fits := deltaSteps(delta, size, func([]byte, int, int) {})
+		_, _, named := authorOf(r.author)
+		ok = whole && fits && n == r.size && named && listed(&r)
+		next, size = r.author, r.size
+	}
+	return ok
+}

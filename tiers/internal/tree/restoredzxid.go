@@ -1,0 +1,44 @@
+package tree
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// The same backup can be restored repeatedly, into a running cluster or into new clusters that are
+// unaware of each other. Fencing tokens are derived from zxids, so zxids must increase from one
+// restore to the next and never repeat. After a restore, zxids therefore continue from a value
+// derived from the wall clock, at a rate higher than any cluster can commit. A random offset
+// separates restores that happen within the precision of the clocks.
+//
+// If the clock is not ahead of the saved state, because it is stopped or wrong, only a larger
+// random offset of up to a day's worth of zxids separates two restores. Their zxids are then
+// unlikely to collide, but their order is arbitrary.
+const (
+	zxidsPerMilli  = 1 << 12       // four million per second; exact in a float64 until 2089
+	zxidTimeOrigin = 1577836800000 // 2020-01-01 in Unix milliseconds
+	precisionMS    = 1000          // assumed precision of synchronized clocks
+	dayMS          = 24 * 3600 * 1000
+)
+
+// zxidAt converts a time in Unix milliseconds to a zxid.
+func zxidAt(ms int64) tiers.Zxid {
+	return tiers.Zxid(min(max(ms-zxidTimeOrigin, 0), centuryMS) * zxidsPerMilli)
+}
+
+// restoredZxid returns the zxid at which a restored state continues. saved and since are the
+// state's last zxid and timestamp. present is the last zxid of the cluster that it is restored
+// into, or 0 for a new cluster. chance seeds the random offset and must differ for each restore.
+func restoredZxid(saved, present tiers.Zxid, since, now int64, chance []byte) tiers.Zxid {
+	// This is an upper bound on the zxids that the original cluster can have issued since the state
+	// was saved.
+	gone := saved + zxidAt(max(now, since)) - zxidAt(since) + precisionMS*zxidsPerMilli
+	start, within := zxidAt(now), uint64(precisionMS*zxidsPerMilli)
+	if now <= since || start < gone {
+		start, within = max(zxidAt(since), gone), dayMS*zxidsPerMilli
+	}
+	sum := sha256.Sum256(chance)
+	return max(start, present) + 1 + tiers.Zxid(binary.BigEndian.Uint64(sum[:])%within)
+}

@@ -1,0 +1,217 @@
+package strong
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/tree"
+	"github.com/strata-coord/strata/tiers/strong/internal/order"
+)
+
+// readOnlyMode tracks whether this member is in read-only mode. The member enters that mode when no
+// ReadIndex round has confirmed a leader with a quorum for Config.ReadOnlyAfter.
+// readRounds.stayFresh starts several rounds per second, on leaders and followers alike.
+//
+// The member leaves the mode once it has applied the index of a successful round. At that point
+// writes can reach a leader, and linearizable reads have no backlog to wait for. The mode only
+// determines which reads may be served without a quorum; it never affects replicated state.
+type readOnlyMode struct {
+	*engine
+	tree   *tree.Tree
+	placed *placedReads
+	ended  func() // called when read-only mode ends
+
+	readOnly atomic.Bool // written under mu
+
+	mu             sync.Mutex
+	roundConfirmed bool // a round succeeded since run's last tick; guarded by mu
+	// since is when this member last confirmed a quorum before entering read-only mode. It is zero
+	// outside that mode, and is guarded by mu.
+	since   time.Time
+	changed chan struct{} // closed and replaced when readOnly changes; guarded by mu
+	// leaderless is when this member was first seen to have no leader, or zero if it has one. It is
+	// guarded by mu.
+	leaderless time.Time
+}
+
+func newMode(e *engine, t *tree.Tree, p *placedReads, ended func()) *readOnlyMode {
+	return &readOnlyMode{
+		engine: e, tree: t, placed: p, ended: ended,
+		changed: make(chan struct{}), leaderless: time.Now(),
+	}
+}
+
+// confirmed records that a ReadIndex round has confirmed a quorum.
+func (m *readOnlyMode) confirmed() {
+	m.mu.Lock()
+	m.roundConfirmed = true
+	m.mu.Unlock()
+}
+
+func (m *readOnlyMode) takeConfirmed() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	was := m.roundConfirmed
+	m.roundConfirmed = false
+	return was
+}
+
+// begin enters read-only mode and reports whether the mode changed. It does nothing if a ReadIndex
+// round has succeeded since the last tick.
+func (m *readOnlyMode) begin(since time.Time) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.roundConfirmed || m.readOnly.Load() {
+		return false
+	}
+	m.change(true, since)
+	return true
+}
+
+// end leaves read-only mode and reports whether the mode changed.
+func (m *readOnlyMode) end() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.readOnly.Load() {
+		return false
+	}
+	m.change(false, time.Time{})
+	return true
+}
+
+// change sets the mode and wakes the goroutines that wait for a change. The caller must hold m.mu.
+func (m *readOnlyMode) change(readOnly bool, since time.Time) {
+	m.readOnly.Store(readOnly)
+	m.since = since
+	close(m.changed)
+	m.changed = make(chan struct{})
+}
+
+// silentSince returns when this member lost contact with a quorum, or zero if it is not in
+// read-only mode.
+func (m *readOnlyMode) silentSince() time.Time {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.since
+}
+
+// silenceTimer measures the time since a quorum was last confirmed. It excludes time during which
+// this process was paused and could not receive messages.
+type silenceTimer struct {
+	every time.Duration // expected time between two ticks
+	last  time.Time     // time of the last tick
+	sum   time.Duration
+}
+
+// tick returns the time since the last confirmation. It must be called once per s.every. heard
+// reports whether there was a confirmation since the previous call.
+func (s *silenceTimer) tick(now time.Time, heard bool) time.Duration {
+	s.sum += min(now.Sub(s.last), 2*s.every)
+	s.last = now
+	if heard {
+		s.sum = 0
+	}
+	return s.sum
+}
+
+// run enters read-only mode whenever no quorum has been confirmed for Config.ReadOnlyAfter. It
+// returns when ctx is canceled.
+func (m *readOnlyMode) run(ctx context.Context) {
+	s := silenceTimer{every: m.cfg.ReadOnlyAfter / 8, last: time.Now()}
+	tick := time.NewTicker(s.every)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		now := time.Now()
+		silent := s.tick(now, m.takeConfirmed() || m.placed.fresh.at.Load() == nil)
+		if silent >= m.cfg.ReadOnlyAfter && m.begin(now.Add(-silent)) {
+			m.log.Warn(
+				"entering read-only mode: cannot reach a quorum", "for",
+				silent.Round(time.Millisecond), "why", m.unavailable(), "zxid", m.tree.Zxid(),
+			)
+			m.releaseLocal()
+		}
+	}
+}
+
+// caughtUp leaves read-only mode. It is called when this member has applied the index of a
+// ReadIndex round.
+func (m *readOnlyMode) caughtUp() {
+	if m.readOnly.Load() && m.end() {
+		m.log.Info(
+			"leaving read-only mode: quorum restored and this member has caught up",
+			"zxid", m.tree.Zxid(),
+		)
+		m.ended()
+	}
+}
+
+// releaseLocal serves the reads with Query.Local set that are still waiting for a ReadIndex round,
+// using the local tree.
+func (m *readOnlyMode) releaseLocal() {
+	for _, f := range m.placed.outbox.Locals() {
+		if err := m.checkLocal(&f.Query); err != nil {
+			if m.placed.outbox.Take(f) {
+				f.Pending.Complete(tiers.Receipt{Zxid: m.tree.Zxid()}, err)
+			}
+			continue
+		}
+		m.placed.outbox.Show(f)
+		m.placed.run([]*order.Read{f})
+	}
+}
+
+// checkLocal returns an error if q, which has Local set, cannot be served in read-only mode because
+// it needs newer state than this member has.
+func (m *readOnlyMode) checkLocal(q *tiers.Query) error {
+	switch {
+	case q.Fresh:
+		return &tiers.OpError{Op: "read", Path: q.Path, Err: m.unavailable()}
+	case q.AtLeast > m.tree.Zxid():
+		err := fmt.Errorf("%w: this member is at zxid %v, need %v",
+			m.unavailable(), m.tree.Zxid(), q.AtLeast)
+		return &tiers.OpError{Op: "read", Path: q.Path, Err: err}
+	}
+	return nil
+}
+
+// checkAvailable lets requests fail fast. It returns ErrUnavailable if this member was removed from
+// the cluster, or has had no leader or no quorum for at least Config.Patience.
+func (m *readOnlyMode) checkAvailable(now time.Time) error {
+	if m.removed.Load() {
+		return m.unavailable()
+	}
+	leader := m.epoch().leader
+	m.mu.Lock()
+	switch {
+	case leader != "":
+		m.leaderless = time.Time{}
+	case m.leaderless.IsZero():
+		m.leaderless = now
+	}
+	since := m.leaderless
+	m.mu.Unlock()
+	if m.readOnly.Load() {
+		since = m.silentSince()
+	}
+	if !since.IsZero() && now.Sub(since) >= m.cfg.Patience {
+		return m.unavailable()
+	}
+	return nil
+}
+
+// resetLeaderless records that a leader was reachable, so that checkAvailable times the next outage
+// from its beginning.
+func (m *readOnlyMode) resetLeaderless() {
+	m.mu.Lock()
+	m.leaderless = time.Time{}
+	m.mu.Unlock()
+}

@@ -1,0 +1,127 @@
+package strong
+
+import (
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/strata-coord/strata/tiers/strong/internal/disk"
+	"github.com/strata-coord/strata/tiers/strong/internal/transport"
+)
+
+// rpcFilter inspects incoming Raft RPCs, and rewrites or answers some of them, before
+// hashicorp/raft receives them.
+type rpcFilter struct {
+	*engine
+	raftLog    *disk.Log
+	snapshots  raft.SnapshotStore
+	applied    *watermark
+	transport  *transport.Transport     // set before Raft starts
+	configured func(raft.Configuration) // called with the configuration of a snapshot
+}
+
+// filter protects the entries that this member has applied, which are committed and therefore
+// identical on all members. It returns true if it has responded to rpc itself.
+//
+// hashicorp/raft installs a snapshot even if it is older than the follower's state. That rolls the
+// state back and discards later entries that the follower has acknowledged. A leader sends such a
+// snapshot when a follower's disk has rejected entries for a while, because it backs up further
+// after each failure. filter therefore applies these rules:
+//
+//   - A snapshot whose last entry is already applied or in the log is acknowledged but not
+//     installed, because installing it would discard the entries that follow it.
+//   - For a snapshot that will be installed, its configuration is reported first, because it may
+//     contain voters that this member does not know yet.
+//   - An AppendEntries request that starts before the beginning of the log, which Raft would
+//     reject, is trimmed to the entries that are not yet applied.
+//
+// For vote requests, see candidateID.
+func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
+	select {
+	case <-in.started:
+	default:
+		if m, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok {
+			in.configured(raft.DecodeConfiguration(m.Configuration))
+		}
+		return false
+	}
+	applied := in.applied.load()
+	switch m := rpc.Command.(type) {
+	case *raft.RequestPreVoteRequest:
+		m.ID = in.candidateID(m.ID)
+	case *raft.RequestVoteRequest:
+		m.ID = in.candidateID(m.ID)
+	case *raft.InstallSnapshotRequest:
+		if m.Term < in.raft.CurrentTerm() {
+			return false
+		}
+		if m.LastLogIndex > applied && !in.hasEntry(m.LastLogIndex, m.LastLogTerm) {
+			in.configured(raft.DecodeConfiguration(m.Configuration))
+			return false
+		}
+		in.log.Info("skipping a snapshot from the leader: this member already has its entries",
+			"index", m.LastLogIndex, "applied", applied)
+		in.transport.Skip(rpc, &raft.InstallSnapshotResponse{
+			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
+			Term:      m.Term, Success: true,
+		})
+		return true
+	case *raft.AppendEntriesRequest:
+		first, err := in.raftLog.FirstIndex()
+		heartbeat := m.PrevLogEntry == 0 && len(m.Entries) == 0
+		inLog := first > 0 && m.PrevLogEntry >= first
+		if err != nil || heartbeat || inLog || m.PrevLogEntry >= applied ||
+			m.Term < in.raft.CurrentTerm() {
+			return false
+		}
+		if n := applied - m.PrevLogEntry; n <= uint64(len(m.Entries)) {
+			m.PrevLogEntry, m.PrevLogTerm, m.Entries = applied, m.Entries[n-1].Term, m.Entries[n:]
+			return false
+		}
+		if term, ok := in.termOf(applied); ok {
+			m.PrevLogEntry, m.PrevLogTerm, m.Entries = applied, term, nil
+		}
+	}
+	return false
+}
+
+// candidateID returns id if this member's configuration lists it as a voter, and otherwise the ID
+// of another voter.
+//
+// hashicorp/raft rejects candidates that are not voters in its configuration, and uses the ID for
+// nothing else. However, a member that was down while the candidate was promoted has an outdated
+// configuration. If its vote is needed for a quorum, no leader could ever be elected. Voters must
+// decide by term and log only (Raft dissertation, section 4.1).
+func (in *rpcFilter) candidateID(id []byte) []byte {
+	voters := votersOf(in.configuration())
+	if len(voters) == 0 || slices.Contains(voters, string(id)) {
+		return id
+	}
+	return []byte(voters[0])
+}
+
+// hasEntry reports whether the log contains an entry with this index and term. By Raft's Log
+// Matching Property, all earlier entries then match too.
+func (in *rpcFilter) hasEntry(index, term uint64) bool {
+	var x raft.Log
+	return in.raftLog.GetLog(index, &x) == nil && !disk.IsPlaceholder(&x) && x.Term == term
+}
+
+// termOf returns the term of the entry at index, if that entry is in the log or is the last entry
+// of a snapshot.
+func (in *rpcFilter) termOf(index uint64) (term uint64, ok bool) {
+	var x raft.Log
+	if in.raftLog.GetLog(index, &x) == nil && !disk.IsPlaceholder(&x) {
+		return x.Term, true
+	}
+	snapshots, err := in.snapshots.List()
+	if err != nil {
+		return 0, false
+	}
+	for _, s := range snapshots {
+		if s.Index == index {
+			return s.Term, true
+		}
+	}
+	return 0, false
+}

@@ -1,0 +1,149 @@
+package strong
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/tree"
+)
+
+// sessionCleaner deletes the ephemeral znodes of very large sessions in several log entries.
+// Deleting them all in one entry would block every other write for too long.
+type sessionCleaner struct {
+	*engine
+	tree   *tree.Tree
+	self   *registration
+	reaper *reaper
+	submit func(context.Context, tiers.Txn) *tiers.Pending
+	wake   notify.Signal // set when an ended session has leftover ephemeral znodes
+}
+
+// wakeIfPending wakes run if an ended session has leftover ephemeral znodes. It is called after
+// each log entry is applied and after a snapshot is restored.
+func (en *sessionCleaner) wakeIfPending() {
+	if len(en.tree.Ending()) > 0 {
+		en.wake.Set()
+	}
+}
+
+// fewSiblings is the largest number of a session's ephemeral znodes under one parent for which
+// those znodes are deleted first. Such small groups are typically locks that other clients are
+// waiting for.
+const fewSiblings = 16
+
+// run proposes the deletion of the leftover ephemeral znodes of ended sessions while this member is
+// the leader. After a failover, the new leader's first entry wakes its run, which resumes the work.
+func (en *sessionCleaner) run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-en.wake:
+		}
+		for _, id := range en.tree.Ending() {
+			if en.leaderTerm() == 0 {
+				break
+			}
+			var due []tree.Reaping
+			for _, path := range smallGroupsFirst(en.tree.Owned(id)) {
+				due = append(due, tree.Reaping{Path: path})
+			}
+			n, err := en.reaper.propose(ctx, due)
+			en.log.Debug(
+				"deleted leftover ephemeral znodes of an ended session",
+				"session", id, "left", len(due)-n,
+				"err", err,
+			)
+			if err != nil {
+				select { // retry on a timer, because no further entry may arrive to wake the loop
+				case <-ctx.Done():
+				case <-time.After(en.cfg.Heartbeat):
+					en.wakeIfPending()
+				}
+			}
+		}
+	}
+}
+
+// smallGroupsFirst reorders paths so that those with at most fewSiblings paths under the same
+// parent come first.
+func smallGroupsFirst(paths []string) []string {
+	parent := func(path string) string { return path[:strings.LastIndexByte(path, '/')+1] }
+	siblings := make(map[string]int)
+	for _, path := range paths {
+		siblings[parent(path)]++
+	}
+	few := 0
+	for i, path := range paths {
+		if siblings[parent(path)] <= fewSiblings {
+			paths[few], paths[i] = path, paths[few]
+			few++
+		}
+	}
+	return paths
+}
+
+// maxEphemeralsPerClose limits the ephemeral znodes that the transaction closing a session deletes.
+// Any others are deleted beforehand, in transactions of the same size.
+const maxEphemeralsPerClose = 1024
+
+// isLargeClose reports whether txn closes a session that is attached to this member and owns more
+// than maxEphemeralsPerClose ephemeral znodes.
+func (en *sessionCleaner) isLargeClose(txn *tiers.Txn) bool {
+	if len(txn.Ops) != 1 || txn.Ops[0].Kind != tiers.OpCloseSession {
+		return false
+	}
+	info, _ := en.tree.Session(txn.Session)
+	return info.Ephemerals > maxEphemeralsPerClose && info.Host == en.self.origin()
+}
+
+// close deletes most of a session's ephemeral znodes and then submits txn, which closes the
+// session. The client sends nothing else in the meantime, and receives its response once all of the
+// znodes are deleted.
+func (en *sessionCleaner) close(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	p := new(tiers.Pending)
+	en.work.Go(func() {
+		err := en.deleteMost(ctx, txn.Session)
+		if err != nil {
+			en.log.Debug(
+				"failed to delete ephemeral znodes before closing their session",
+				"session", txn.Session,
+				"err", err,
+			)
+		}
+		en.submit(ctx, txn).Then(func(r tiers.Receipt, err error) { p.Complete(r, err) })
+	})
+	return p
+}
+
+// deleteMost deletes a session's ephemeral znodes until at most maxEphemeralsPerClose remain. If
+// another client deletes one concurrently, it lists the znodes again and retries.
+func (en *sessionCleaner) deleteMost(ctx context.Context, id tiers.SessionID) (err error) {
+	for range 10 {
+		paths := smallGroupsFirst(en.tree.Owned(id))
+		if len(paths) <= maxEphemeralsPerClose {
+			return nil
+		}
+		excess := paths[:len(paths)-maxEphemeralsPerClose]
+		for some := range slices.Chunk(excess, maxEphemeralsPerClose) {
+			txn := tiers.Txn{Session: id, Caller: []tiers.Identity{{Scheme: "super"}}}
+			for _, path := range some {
+				txn.Ops = append(
+					txn.Ops, tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion},
+				)
+			}
+			if _, err = en.submit(ctx, txn).Wait(ctx); err != nil {
+				break
+			}
+		}
+		if err != nil && !errors.Is(err, tiers.ErrNoNode) {
+			return err
+		}
+	}
+	return err
+}
