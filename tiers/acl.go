@@ -6,12 +6,13 @@ import (
 	"strings"
 )
 
-// MaxACL is the most entries of a znode's ACL, after each "auth" entry is replaced by the caller's
-// credentials. Every check of a caller looks at all of them.
+// MaxACL is the maximum number of entries in a znode's ACL, counted after each "auth" entry has
+// been replaced by the caller's identities. The limit bounds the cost of a permission check, which
+// scans all entries.
 const MaxACL = 1000
 
-// Admits reports whether an ACL entry for who applies to one of the caller's identities. [IsSuper]
-// callers pass without any entry.
+// Admits reports whether an ACL entry that names who applies to any of the caller's identities. It
+// does not consider superusers, who need no entry; see [IsSuper].
 func (who Identity) Admits(caller []Identity) bool {
 	if who.Scheme == "world" {
 		return who.ID == "anyone"
@@ -21,7 +22,7 @@ func (who Identity) Admits(caller []Identity) bool {
 		case c.Scheme != who.Scheme:
 		case c.ID == who.ID:
 			return true
-		case who.Scheme == "sasl" && c.ID == "super": // ZooKeeper's superuser of this one scheme
+		case who.Scheme == "sasl" && c.ID == "super": // ZooKeeper's SASL superuser
 			return true
 		case who.Scheme == "ip":
 			if n, ok := ParseNetwork(who.ID); ok && n.Contains(ParseAddress(c.ID)) {
@@ -32,18 +33,19 @@ func (who Identity) Admits(caller []Identity) bool {
 	return false
 }
 
-// Tag names who acts, for those who read the history of a znode. It gives no rights, and anybody
-// can take any.
+// Tag returns an identity that labels the caller, for example as the author in a znode's version
+// history. A tag grants no permissions and is not authenticated: any caller can claim any tag.
 func Tag(name string) Identity { return Identity{Scheme: "tag", ID: name} }
 
-// Anyone is who has no rights of his own. A caller who is Anyone and nobody else only sees what
-// everybody may read, also through a program that may read more, as an agent may.
+// Anyone is the anonymous identity, world:anyone. A caller whose only identity is Anyone sees only
+// world-readable znodes, even when its request passes through a more privileged process such as an
+// agent.
 var Anyone = Identity{Scheme: "world", ID: "anyone"}
 
-// IsAnyone reports whether the caller is [Anyone] and nobody else.
+// IsAnyone reports whether [Anyone] is the caller's only identity.
 func IsAnyone(caller []Identity) bool { return len(caller) == 1 && caller[0] == Anyone }
 
-// IsSuper reports whether one of the identities passes every check.
+// IsSuper reports whether the caller has the superuser identity, which passes every ACL check.
 func IsSuper(caller []Identity) bool {
 	for _, c := range caller {
 		if c.Scheme == "super" && c.ID == "" {
@@ -53,9 +55,10 @@ func IsSuper(caller []Identity) bool {
 	return false
 }
 
-// ParseNetwork parses the id of an ip entry: an IPv4 or IPv6 address, or a network as ADDRESS/BITS.
-// Address bits beyond the prefix are ignored, and IPv4-mapped IPv6 counts as IPv4. As in ZooKeeper,
-// the numbers of IPv4 are decimal, even with leading zeros.
+// ParseNetwork parses the ID of an ACL entry in the "ip" scheme: an IPv4 or IPv6 address, or a
+// network written as ADDRESS/BITS. Address bits beyond the prefix are ignored, and IPv4-mapped IPv6
+// addresses are treated as IPv4. As in ZooKeeper, IPv4 octets are decimal even if they have leading
+// zeros.
 func ParseNetwork(id string) (n netip.Prefix, ok bool) {
 	addr, bits, prefixed := strings.Cut(id, "/")
 	a := parseIPv4(addr)
@@ -90,7 +93,7 @@ func ParseAddress(id string) netip.Addr {
 	return a.Unmap().WithZone("")
 }
 
-// parseIPv4 returns the zero Addr unless s is four numbers below 256.
+// parseIPv4 parses four dot-separated decimal octets. It returns the zero Addr if s is malformed.
 func parseIPv4(s string) netip.Addr {
 	var b [4]byte
 	for i := range b {

@@ -11,30 +11,30 @@ func As(t Tier, ids ...Identity) Tier {
 	if len(ids) == 0 {
 		return t
 	}
-	return &as{t, ids}
+	return &identityTier{t, ids}
 }
 
-type as struct {
+type identityTier struct {
 	Tier
-	ids []Identity // constant
+	ids []Identity // immutable
 }
 
 // Uncopied implements [CacheBypasser].
-func (a *as) Uncopied() Tier {
+func (a *identityTier) Uncopied() Tier {
 	if c, ok := a.Tier.(CacheBypasser); ok {
-		return &as{c.Uncopied(), a.ids}
+		return &identityTier{c.Uncopied(), a.ids}
 	}
 	return a
 }
 
 // Feed implements [Feeder].
-func (a *as) Feed(q FeedQuery) (Feed, error) {
+func (a *identityTier) Feed(q FeedQuery) (Feed, error) {
 	q.Caller = a.callers(q.Caller)
 	return FeedOf(a.Tier, q)
 }
 
 // WatchesOf implements [WatchCounter].
-func (a *as) WatchesOf(w Watcher) int {
+func (a *identityTier) WatchesOf(w Watcher) int {
 	if c, ok := a.Tier.(WatchCounter); ok {
 		return c.WatchesOf(a.watcher(w))
 	}
@@ -42,21 +42,22 @@ func (a *as) WatchesOf(w Watcher) int {
 }
 
 // EachWatch implements [WatchLister].
-func (a *as) EachWatch(f func(Watcher, string)) {
+func (a *identityTier) EachWatch(f func(Watcher, string)) {
 	if l, ok := a.Tier.(WatchLister); ok {
 		l.EachWatch(func(w Watcher, path string) { f(a.original(w), path) })
 	}
 }
 
 // EachDataWatch implements [DataWatchLister].
-func (a *as) EachDataWatch(f func(Watcher, string)) {
+func (a *identityTier) EachDataWatch(f func(Watcher, string)) {
 	if l, ok := a.Tier.(DataWatchLister); ok {
 		l.EachDataWatch(func(w Watcher, path string) { f(a.original(w), path) })
 	}
 }
 
-// original is the inverse of watcher. It returns other views' watchers unchanged.
-func (a *as) original(w Watcher) Watcher {
+// original unwraps a watcher that this view has wrapped with its identities. Any other watcher is
+// returned unchanged.
+func (a *identityTier) original(w Watcher) Watcher {
 	if i, ok := w.(identified); ok && i.as == a {
 		return i.Watcher
 	}
@@ -66,7 +67,7 @@ func (a *as) original(w Watcher) Watcher {
 	return w
 }
 
-func (a *as) callers(more []Identity) []Identity {
+func (a *identityTier) callers(more []Identity) []Identity {
 	all := slices.Clip(a.ids)
 	for _, id := range more {
 		if !slices.Contains(all, id) {
@@ -76,15 +77,15 @@ func (a *as) callers(more []Identity) []Identity {
 	return all
 }
 
-func (a *as) Read(ctx context.Context, q Query) (View, error) {
+func (a *identityTier) Read(ctx context.Context, q Query) (View, error) {
 	return a.Tier.Read(ctx, a.query(q))
 }
 
-func (a *as) Follow(ctx context.Context, q Query, after *Pending) *Pending {
+func (a *identityTier) Follow(ctx context.Context, q Query, after *Pending) *Pending {
 	return a.Tier.Follow(ctx, a.query(q), after)
 }
 
-func (a *as) query(q Query) Query {
+func (a *identityTier) query(q Query) Query {
 	q.Caller = a.callers(q.Caller)
 	if q.Watch != nil && q.Watch.Watcher != nil {
 		w := *q.Watch
@@ -94,25 +95,26 @@ func (a *as) query(q Query) Query {
 	return q
 }
 
-func (a *as) Submit(ctx context.Context, txn Txn) *Pending {
+func (a *identityTier) Submit(ctx context.Context, txn Txn) *Pending {
 	txn.Caller = a.callers(txn.Caller)
 	return a.Tier.Submit(ctx, txn)
 }
 
-func (a *as) AddWatch(path string, scope Scope, w Watcher) error {
+func (a *identityTier) AddWatch(path string, scope Scope, w Watcher) error {
 	return a.Tier.AddWatch(path, scope, a.watcher(w))
 }
 
-func (a *as) HasWatch(w Watcher, path string, scope Scope) bool {
+func (a *identityTier) HasWatch(w Watcher, path string, scope Scope) bool {
 	return a.Tier.HasWatch(a.watcher(w), path, scope)
 }
 
-func (a *as) Unwatch(w Watcher, path string, scope Scope) bool {
+func (a *identityTier) Unwatch(w Watcher, path string, scope Scope) bool {
 	return a.Tier.Unwatch(a.watcher(w), path, scope)
 }
 
-// watcher adds the identities to w. The result is a SessionWatcher if w is.
-func (a *as) watcher(w Watcher) Watcher {
+// watcher wraps w so that it carries this view's identities. If w is a SessionWatcher, so is the
+// result.
+func (a *identityTier) watcher(w Watcher) Watcher {
 	if s, ok := w.(SessionWatcher); ok {
 		return identifiedSession{s, a}
 	}
@@ -121,16 +123,17 @@ func (a *as) watcher(w Watcher) Watcher {
 
 type identifiedSession struct {
 	SessionWatcher
-	as *as
+	as *identityTier
 }
 
 // Identities implements [IdentifiedWatcher].
 func (i identifiedSession) Identities() []Identity { return i.as.ids }
 
-// identified is a watcher for whom an as watches. Two of the same are equal.
+// identified attaches the identities of an identityTier to a Watcher. Wrapping the same watcher
+// twice yields equal values, so HasWatch and Unwatch can find the watch again.
 type identified struct {
 	Watcher
-	as *as
+	as *identityTier
 }
 
 // Identities implements [IdentifiedWatcher].

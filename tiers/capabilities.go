@@ -9,10 +9,11 @@ package tiers
 // Since a wrapper has these methods even if the wrapped tier does not, callers use [FeedOf] and
 // [Uncopied] rather than a type assertion.
 
-// Provider gives access to a tree. *coord.Node and *agent.Agent implement it.
+// Provider supplies the [Tier] on which a recipe, such as a lock, operates. *coord.Node and
+// *agent.Agent implement it.
 type Provider interface{ Tier() Tier }
 
-// QuorumReporter is an optional capability of a [Provider].
+// QuorumReporter is implemented by a [Provider] that can detect the loss of quorum.
 type QuorumReporter interface {
 	// Alone reports whether the node is known to have no contact with a quorum.
 	Alone() bool
@@ -40,19 +41,20 @@ func Uncopied(t Tier) Tier {
 	return t
 }
 
-// WatchCounter is an optional capability of a tier that a member routes to. Watch limits use it.
+// WatchCounter is an optional capability of a tier that can count a watcher's watches. Members use
+// it to enforce watch limits.
 type WatchCounter interface {
 	// WatchesOf returns the number of watches that w has.
 	WatchesOf(w Watcher) int
 }
 
-// WatchLister is an optional capability of a tier that a member routes to.
+// WatchLister is an optional capability of a tier that can enumerate its watches.
 type WatchLister interface {
 	// EachWatch calls f for every watch. It may hold a lock, so f must not call the tier.
 	EachWatch(f func(w Watcher, path string))
 }
 
-// DataWatchLister is an optional capability of a tier that a member routes to.
+// DataWatchLister is an optional capability of a tier that can enumerate its data watches.
 type DataWatchLister interface {
 	// EachDataWatch calls f for every data watch. It may hold a lock, so f must not call the tier.
 	EachDataWatch(f func(w Watcher, path string))

@@ -5,38 +5,41 @@ import (
 	"time"
 )
 
-// Contract is what a tier promises for a path, and which ops it accepts. The conformance suite
-// tests what it says.
+// Contract describes the guarantees that a tier gives for a path and the operations that it
+// supports there. The conformance suite in package tiertest verifies a tier against its Contract.
 type Contract struct {
-	Tier         string // the tier's name: "strong", "readonly", "eventual"
-	Linearizable bool   // every read sees every write that was acknowledged before it
-	// MaxStaleness is the age beyond which reads fail with a StaleError; 0: never.
+	Tier         string // the tier's name, such as "strong", "readonly" or "eventual"
+	Linearizable bool   // every read observes all writes acknowledged before it began
+	// MaxStaleness is the maximum age of the state that a read may return. Reads of older state
+	// fail with a [StaleError]. Zero means no limit.
 	MaxStaleness time.Duration
-	Conditional  bool // ops with a version, and check
-	Multi        bool // txns of several ops
-	Sequential   bool // sequential creates, numbered by a counter of their parent
-	// SequentialPerMember: sequential creates whose numbers are unique, but only increase among
-	// those of one member. Sequential is false then.
+	Conditional  bool // version-checked writes and OpCheck are supported
+	Multi        bool // transactions may contain more than one operation
+	Sequential   bool // sequential znodes are supported, numbered by a counter in their parent
+	// SequentialPerMember means that sequential znodes are supported and get unique numbers, but
+	// the numbers increase only among znodes created through the same member. If it is set,
+	// Sequential is false.
 	SequentialPerMember bool
 	Ephemeral           bool
-	Expiring            bool // container and TTL creates
-	ACLs                bool // ACLs other than open ones are kept and checked
-	// ReplicatedZxids: zxids compare across members, and with View.Zxid. Otherwise those in Stats
-	// only compare with each other.
+	Expiring            bool // container and TTL znodes are supported
+	ACLs                bool // ACLs other than OpenACL are stored and enforced
+	// ReplicatedZxids means that zxids are comparable across members and with View.Zxid. If it is
+	// false, the zxids in this tier's Stats are comparable only with each other.
 	ReplicatedZxids  bool
-	MinorityWritable bool // accepts writes without a majority
-	// MergedEvents: watchers are told of the latest state. Changes that follow each other fast may
-	// be one event. Otherwise each change has its own.
+	MinorityWritable bool // writes are accepted without a quorum
+	// MergedEvents means that changes in quick succession may be coalesced into one watch event for
+	// the latest state. If it is false, every change produces its own event.
 	MergedEvents bool
-	// Histories: former versions can be read, where the route keeps them.
+	// Histories means that previous versions of a znode can be read, provided that its route is
+	// configured to retain them.
 	Histories bool
 	// Generation increases when an agent adopts a rebuilt cluster. Zxids and versions of different
 	// generations are not comparable. It is local to the process, and always 0 on a member.
 	Generation uint32 `json:"-" msgpack:"-"`
 }
 
-// unread refuses a read that c does not offer; nil: it offers it.
-func (c *Contract) unread(q *Query) error {
+// checkQuery returns a ContractError if q reads version history and the tier does not support it.
+func (c *Contract) checkQuery(q *Query) error {
 	if q.Want != WantHistory && q.Want != WantRevision || c.Histories {
 		return nil
 	}
@@ -46,8 +49,8 @@ func (c *Contract) unread(q *Query) error {
 	}
 }
 
-// Refusal returns the index of the first op in txn that c does not offer, and a [ContractError]; a
-// nil error if c offers all of them.
+// Refusal checks txn against the contract. It returns the index of the first unsupported operation
+// and a [ContractError], or a nil error if all operations are supported.
 func (c *Contract) Refusal(txn *Txn) (op int, err error) {
 	refuse := func(i int, what string) (int, error) {
 		return i, &ContractError{
@@ -61,15 +64,16 @@ func (c *Contract) Refusal(txn *Txn) (op int, err error) {
 		return refuse(1, "a txn of several ops")
 	}
 	for i := range txn.Ops {
-		if what := c.beyond(&txn.Ops[i]); what != "" {
+		if what := c.unsupportedFeature(&txn.Ops[i]); what != "" {
 			return refuse(i, what)
 		}
 	}
 	return 0, nil
 }
 
-// beyond describes what op needs and c does not offer; empty: nothing.
-func (c *Contract) beyond(op *Op) string {
+// unsupportedFeature names the feature that op requires and the contract lacks. It returns "" if op
+// is supported.
+func (c *Contract) unsupportedFeature(op *Op) string {
 	switch op.Kind {
 	case OpCreate:
 		switch {

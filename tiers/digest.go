@@ -3,40 +3,44 @@ package tiers
 import "math/bits"
 
 const (
-	digestShare = 16      // znodes for each part of a digest
-	maxDigest   = 1 << 16 // parts
+	znodesPerBucket  = 16      // target number of znodes in each bucket of a Digest
+	maxDigestBuckets = 1 << 16 // maximum length of a Digest
 )
 
-// Digest sums up a copy of a part of a tree, so that two copies find out in which parts they differ
-// without an exchange of all that they have. A znode belongs to a part by its path. The length is a
-// power of two; an empty Digest is that of an empty copy.
+// Digest holds checksums of a subtree, so that a cache and its source can find their differences
+// without exchanging all znodes. Each znode is assigned to a bucket (a "part") by the hash of its
+// path, and each element is the checksum of one bucket. The length is a power of two. A Digest of
+// length zero represents an empty subtree.
 type Digest []uint64
 
-// NewDigest returns an empty digest that suits a copy of so many znodes.
+// NewDigest returns a zeroed digest with a suitable number of buckets for the given number of
+// znodes.
 func NewDigest(znodes int) Digest {
-	parts := min(max(znodes, 1)/digestShare+1, maxDigest)
+	parts := min(max(znodes, 1)/znodesPerBucket+1, maxDigestBuckets)
 	return make(Digest, 1<<bits.Len(uint(parts-1)))
 }
 
-// Valid tells whether others can compare themselves with d: its length comes from outside.
-func (d Digest) Valid() bool { return len(d) <= maxDigest && len(d)&(len(d)-1) == 0 }
+// Valid reports whether the length of d is zero or a power of two of at most 65,536. Call it before
+// using a digest received from another process.
+func (d Digest) Valid() bool { return len(d) <= maxDigestBuckets && len(d)&(len(d)-1) == 0 }
 
-// Part is the index of the part that a path belongs to.
+// Part returns the index of the bucket that path belongs to.
 func (d Digest) Part(path string) uint32 {
-	h := uint32(2166136261) // FNV-1a, without the memory that package hash/fnv takes
+	h := uint32(2166136261) // FNV-1a, inlined because hash/fnv would allocate
 	for i := range len(path) {
 		h = (h ^ uint32(path[i])) * 16777619
 	}
 	return h & uint32(len(d)-1)
 }
 
-// Add takes a znode into the sums.
+// Add adds a znode to the checksum of its bucket.
 func (d Digest) Add(c *Change) { d[d.Part(c.Path)] += c.Sum() }
 
-// Remove takes a znode out of the sums; c is what was added.
+// Remove subtracts a znode from the checksum of its bucket. c must equal the Change that was added.
 func (d Digest) Remove(c *Change) { d[d.Part(c.Path)] -= c.Sum() }
 
-// Folded returns the sums in fewer parts: a power of two.
+// Folded returns the digest reduced to the given number of buckets, which must be a power of two.
+// It returns d itself if d has no more buckets than that.
 func (d Digest) Folded(parts int) Digest {
 	if parts >= len(d) {
 		return d
@@ -48,7 +52,7 @@ func (d Digest) Folded(parts int) Digest {
 	return to
 }
 
-// Sum is the same for all copies with the same content, however many parts they have.
+// Sum returns the checksum of the whole subtree. It does not depend on the number of buckets.
 func (d Digest) Sum() (sum uint64) {
 	for _, s := range d {
 		sum += s
@@ -56,7 +60,8 @@ func (d Digest) Sum() (sum uint64) {
 	return sum
 }
 
-// Differing returns the parts that differ from those of another digest of the same length.
+// Differing returns the indexes of the buckets in which d and from differ. Both digests must have
+// the same length.
 func (d Digest) Differing(from Digest) (parts []uint32) {
 	for i, s := range d {
 		if s != from[i] {
@@ -66,11 +71,11 @@ func (d Digest) Differing(from Digest) (parts []uint32) {
 	return parts
 }
 
-// Sum is a number that differs, in all likelihood, for another state of the znode or another path.
-// The zxids and versions of the Stat stand for data and ACL.
+// Sum returns a 64-bit hash of the znode's path and Stat. Data and ACL are not hashed, because any
+// change to them also changes the zxids or versions in the Stat.
 func (c *Change) Sum() uint64 {
 	const prime = 1099511628211
-	h := uint64(14695981039346656037) // FNV-1a, of whole numbers behind the path
+	h := uint64(14695981039346656037) // FNV-1a over the path's bytes, then over 64-bit words
 	for i := range len(c.Path) {
 		h = (h ^ uint64(c.Path[i])) * prime
 	}

@@ -9,11 +9,11 @@ import (
 func TestDigest(t *testing.T) {
 	for _, n := range []int{0, 1, 100, 5000, 1 << 30} {
 		d := NewDigest(n)
-		if !d.Valid() || len(d) < min(n/digestShare, maxDigest) || len(d) > 2*(n/digestShare+1) {
+		if !d.Valid() || len(d) < min(n/znodesPerBucket, maxDigestBuckets) || len(d) > 2*(n/znodesPerBucket+1) {
 			t.Errorf("%d parts for %d znodes", len(d), n)
 		}
 	}
-	if make(Digest, 3).Valid() || make(Digest, 2*maxDigest).Valid() || !Digest(nil).Valid() {
+	if make(Digest, 3).Valid() || make(Digest, 2*maxDigestBuckets).Valid() || !Digest(nil).Valid() {
 		t.Error("lengths")
 	}
 	a, b, coarse := NewDigest(1000), NewDigest(1000), NewDigest(1)

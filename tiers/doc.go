@@ -1,35 +1,53 @@
-// Package tiers is the contract between the packages of Strata.
+// Package tiers defines Strata's core API: the [Tier] interface for reading, writing and watching a
+// tree of znodes, together with its request types and errors.
 //
-// A [Tier] is a tree of znodes kept under one consistency contract. The strong, readonly and
-// eventual tiers implement it, and so does [Router], which joins them by path prefix. Everything
-// above (coord, zkcompat, the recipes) speaks only this vocabulary; everything below (Raft, gossip)
-// is hidden by it. The package imports the standard library only.
+// A znode is a node in a ZooKeeper-style tree. It has a slash-separated path, data, an access
+// control list (ACL) and metadata ([Stat]). A tier stores znodes under one set of consistency
+// guarantees, which its [Contract] describes. Strata has three built-in tiers: strong
+// (linearizable, replicated by Raft), readonly (written through Raft, read from local memory) and
+// eventual (replicated by gossip). A [Router] combines tiers into one tree by path prefix and is
+// itself a Tier. The "replicated tree" is the Raft-replicated tree that the strong and readonly
+// tiers share.
 //
-// # Order
+// Applications get a Tier from the Tier method of a coord.Node or an agent.Agent. They read with
+// [Tier.Read] and a [Query], write with [Do] and a [Txn], and receive changes through a [Watcher].
+// Most applications use the higher-level packages coord/lock, coord/discovery, coord/config and
+// coord/data instead, which are built on this interface. This package imports only the standard
+// library.
 //
-// Submit takes the txns of one session in order and applies them in that order. [Tier.Follow]
-// places a read into the same order: after the txn it follows, before any txn submitted later.
-// Events of one tier reach a [Watcher] in commit order, and the events of a txn are notified before
-// its [Pending] completes. A watch armed by a read sees every change after that read and none
-// before it.
+// # Errors
+//
+// Test errors with [errors.Is] against sentinels such as [ErrNoNode] and [ErrBadVersion]. Two of
+// them matter for retries. After [ErrUnavailable], the request had no effect and can be retried.
+// After [ErrUnknownOutcome], a write may or may not have been applied.
+//
+// # Ordering
+//
+// The transactions of one session are applied in the order in which they were passed to
+// [Tier.Submit]. [Tier.Follow] inserts a read into that order: the read runs after a given
+// transaction and before any transaction submitted later. A tier delivers events to a Watcher in
+// commit order, and delivers the events of a transaction before its [Pending] completes. A watch
+// set by a read reports every change after that read and none before it.
 //
 // # Sessions
 //
-// A session is opened in a tier by a txn with [OpOpenSession] before it may own ephemeral znodes
-// there, and ended by [OpCloseSession]. [Sessions] is the table that hands sessions to clients and
-// does both when they are needed.
+// Before a session can own ephemeral znodes in a tier, it must be opened there with
+// [OpOpenSession]. [OpCloseSession] closes it and deletes those znodes. Applications do not submit
+// these operations: the session table, [Sessions], issues sessions to clients and submits both when
+// needed.
 //
-// # A tier of your own
+// # Implementing a tier
 //
-// Package tiers/simple makes a tier out of a store with three methods. To implement [Tier] itself,
-// begin with Read, Submit and Contract, and leave out of the Contract what you don't offer:
-// [Contract.Refusal] refuses it. Where Submit answers at once, [FollowAnswered] is Follow. Go
-// programs need little more. What only clients of ZooKeeper ask for, through package zkcompat:
+// Package tiers/simple builds a tier from a store with three methods. To implement Tier directly,
+// start with Read, Submit and Contract. Leave unsupported features unset in the Contract, and call
+// [Contract.Refusal] to reject transactions that use them. If Submit completes synchronously,
+// implement Follow with [FollowAnswered]. That covers most Go applications. The following features
+// are used only by ZooKeeper clients, through package zkcompat:
 //
-//   - [Tier.HasWatch], and watches that a client had before it reconnected ([WatchSpec].Rearm):
-//     embed simple.Watches;
-//   - [WantACL], [WantDescendants] and [WantEphemerals]: a tier without ACLs answers [OpenACL], one
-//     without ephemerals an empty View.
+//   - [Tier.HasWatch], and restoring watches after a reconnect (Rearm in [WatchSpec]). Embed
+//     simple.Watches to get both.
+//   - [WantACL], [WantDescendants] and [WantEphemerals]. A tier without ACLs returns [OpenACL], and
+//     a tier without ephemeral znodes returns an empty [View].
 //
-// Package tiers/tiertest holds a tier to its Contract.
+// Package tiers/tiertest tests that a tier conforms to its Contract.
 package tiers

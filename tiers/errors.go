@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// Errors of ops. Test with errors.Is; an [OpError] around them has the op and the path.
+// Errors returned by reads and transactions. They are usually wrapped in an [OpError], which adds
+// the operation and the path, so test for them with [errors.Is].
 var (
 	ErrNoNode        = errors.New("znode does not exist")
 	ErrNodeExists    = errors.New("znode exists already")
@@ -18,7 +19,7 @@ var (
 	ErrBadArguments  = errors.New("bad arguments")
 	ErrQuotaExceeded = errors.New("quota exceeded")
 	ErrTooLarge      = errors.New("txn is too large")
-	// ErrBadValue: a rule of the path refuses the value. See [ValueError].
+	// ErrBadValue means that a validation rule for the path rejected the data. See [ValueError].
 	ErrBadValue  = errors.New("bad value")
 	ErrNoWatcher = errors.New("no such watch")
 
@@ -29,30 +30,32 @@ var (
 	ErrRolledBack = errors.New("undone: a later op of the txn failed")
 	ErrNotTried   = errors.New("not tried: an earlier op of the txn failed")
 
-	// ErrUnavailable: the tier can't answer now, as there is no majority, for example. Nothing was
-	// done, and trying again later may work.
+	// ErrUnavailable means that the tier cannot serve the request at the moment, for example
+	// because there is no quorum. The request had no effect and can be retried.
 	ErrUnavailable = errors.New("not available now")
-	// ErrNoSpace: the disks of a majority are nearly full. Reads, and writes that free space, still
-	// work. It comes with ErrUnavailable: nothing was done.
+	// ErrNoSpace means that a write was rejected because the disks of a majority of the voters are
+	// nearly full. Reads, and writes that free space, still work. The error also matches
+	// ErrUnavailable: the write had no effect.
 	ErrNoSpace = errors.New("no space left on disk")
-	// ErrUnknownOutcome: no answer came in time, and the txn may or may not apply. See
-	// [UnknownOutcomeError].
+	// ErrUnknownOutcome means that no result arrived in time, so the transaction may or may not be
+	// applied. See [UnknownOutcomeError].
 	ErrUnknownOutcome = errors.New("outcome unknown")
-	// ErrStale: this member's state is older than the route allows, or of unknown age. See
-	// [StaleError].
+	// ErrStale means that the member's local state is older than the route's staleness limit, or
+	// that its age is unknown. See [StaleError].
 	ErrStale = errors.New("state is too old")
-	// ErrContract: the path's tier does not offer this op. See [ContractError].
+	// ErrContract means that the tier that serves the path does not support the operation. See
+	// [ContractError].
 	ErrContract = errors.New("not offered by this tier")
 	ErrClosed   = errors.New("closed")
-	// ErrNoHistory: the route of the path keeps no former versions.
+	// ErrNoHistory means that the path's route is not configured to retain previous versions.
 	ErrNoHistory = errors.New("no former versions are kept here")
-	// ErrNoRevision: there was no such version, or it is not kept any more.
+	// ErrNoRevision means that the requested version never existed or is no longer retained.
 	ErrNoRevision = errors.New("this version is not kept")
 )
 
-// OpError adds the op and the path to an error.
+// OpError wraps an error with the operation that failed and the path of its znode.
 type OpError struct {
-	Op   string // as OpKind.String, or "read", "session", ...
+	Op   string // an OpKind's String, or another name such as "read" or "session"
 	Path string
 	Err  error
 }
@@ -65,9 +68,10 @@ func (e *OpError) Error() string {
 }
 func (e *OpError) Unwrap() error { return e.Err }
 
-// TooLargeError is an ErrTooLarge with the sizes. An [OpError] around it has the path.
+// TooLargeError reports the size of a transaction that exceeds the size limit. It matches
+// [ErrTooLarge]. The enclosing [OpError] has the path.
 type TooLargeError struct {
-	Size, Limit int // bytes, in the form that is stored
+	Size, Limit int // the transaction's encoded size and the maximum, in bytes
 }
 
 func (e *TooLargeError) Error() string {
@@ -75,12 +79,13 @@ func (e *TooLargeError) Error() string {
 }
 func (e *TooLargeError) Unwrap() error { return ErrTooLarge }
 
-// ValueError is an ErrBadValue that says where the value is wrong. An [OpError] around it has the
-// path.
+// ValueError describes where and why a value failed validation. It matches [ErrBadValue]. The
+// enclosing [OpError] has the path.
 type ValueError struct {
-	Rule   string // the prefix whose rule refuses it; empty: a function of the member's program
-	Line   int    // from 1; 0: not known
-	Key    string // like limits.max or servers[2].port; empty: no key is to blame
+	// path prefix of the validation rule; empty for a validator function in the member
+	Rule   string
+	Line   int    // line of the error, starting at 1; 0 if unknown
+	Key    string // the invalid key, such as limits.max or servers[2].port; may be empty
 	Reason string
 }
 
@@ -100,12 +105,13 @@ func (e *ValueError) Error() string {
 }
 func (e *ValueError) Unwrap() error { return ErrBadValue }
 
-// ContractError is an ErrContract that says what was asked of which tier, and what to change.
+// ContractError describes an operation that a tier does not support and suggests a remedy. It
+// matches [ErrContract].
 type ContractError struct {
-	Tier string // the tier of the path; "router" for a txn across tiers
+	Tier string // name of the path's tier, or "router" for a transaction that spans tiers
 	Path string
-	What string // what was asked, e.g. "a conditional setData"
-	Hint string // what to change, e.g. "route the path to the strong tier"
+	What string // the unsupported operation, such as "a conditional setData"
+	Hint string // the remedy, such as "route the path to the strong tier"
 }
 
 func (e *ContractError) Error() string {
@@ -113,8 +119,9 @@ func (e *ContractError) Error() string {
 }
 func (e *ContractError) Unwrap() error { return ErrContract }
 
-// StaleError is an ErrStale with the ages. Known is false if the member has not learnt yet how old
-// its state is.
+// StaleError reports that a read was rejected because the local state is too old. It matches
+// [ErrStale]. Staleness is the age of the state, and Bound is the route's limit. Known is false if
+// the member has not yet caught up with the cluster and therefore cannot determine the age.
 type StaleError struct {
 	Path      string
 	Staleness time.Duration
@@ -132,11 +139,11 @@ func (e *StaleError) Error() string {
 }
 func (e *StaleError) Unwrap() error { return ErrStale }
 
-// UnknownOutcomeError is an ErrUnknownOutcome with its cause. With Write, any member can tell the
-// outcome.
+// UnknownOutcomeError reports why the result of a transaction is unknown. It matches
+// [ErrUnknownOutcome] and Cause. If Write is set, any member can look up the outcome by that ID.
 type UnknownOutcomeError struct {
 	Cause error
-	Write WriteID // zero: not known
+	Write WriteID // ID of the transaction; zero if unknown
 }
 
 func (e *UnknownOutcomeError) Error() string {

@@ -10,8 +10,8 @@ import (
 // can follow a subtree. A wrapper's Feed returns ErrContract if the wrapped tier has no feeds. Its
 // methods may be called concurrently.
 type Feeder interface {
-	// Feed returns at once. Reading the feed gives first what q's reader lacks, then the changes as
-	// they come.
+	// Feed opens a change feed without blocking. The feed first delivers the znodes that the
+	// reader's cache is missing, and then each change as it happens.
 	Feed(q FeedQuery) (Feed, error)
 }
 
@@ -26,69 +26,78 @@ func FeedOf(t Tier, q FeedQuery) (Feed, error) {
 	}
 }
 
-// FeedQuery says which part of a tree a reader wants, and what it has of it.
+// FeedQuery selects the subtree for a change feed and describes what the reader has already cached.
 type FeedQuery struct {
-	Path   string     // the znode and all below it
-	Caller []Identity // znodes that none of these may read are left out
-	// From is the Batch.At of the last Complete batch that the reader has taken. The feed continues
-	// there if this tree can tell what has changed since.
+	Path   string     // root of the subtree
+	Caller []Identity // the feed omits znodes that none of these identities may read
+	// From is the Batch.At of the last complete batch that the reader applied. The feed resumes
+	// from that position if the tree can still determine what has changed since then.
 	From Position
-	// Have sums up what the reader has. If From does not help, only the parts that differ are sent.
-	// Empty: it has nothing.
+	// Have is the digest of the reader's cache. If the feed cannot resume at From, it sends only
+	// the digest buckets that differ. An empty digest means that the cache is empty.
 	Have Digest
 }
 
-// Position is a place in the order of one tree's changes. Only the tree can read it, perhaps at one
-// member only.
+// Position is an opaque position in a tree's sequence of changes. Only the tree that issued it can
+// interpret it, and possibly only on the same member.
 type Position []byte
 
-// Feed is what one reader is told. One goroutine reads it; Close may be called by any.
+// Feed is a stream of changes to a subtree. Only one goroutine may call Next, but any goroutine may
+// call Close.
 type Feed interface {
-	// Next waits for the next batch. A reader that is slow misses steps in between, never the
-	// latest state of a path, and holds up nobody. Errors: ErrUnavailable if the feed can't go on:
-	// another one continues from the last position; ErrClosed; ctx's.
+	// Next blocks until the next batch is available. A slow reader never blocks writers or other
+	// readers: it skips intermediate states but always receives the latest state of each path.
+	//
+	// Next returns ErrUnavailable if the feed cannot continue, in which case the reader should open
+	// a new feed from its last position. It can also return ErrClosed or the context's error.
 	Next(ctx context.Context) (*Batch, error)
-	// Close ends the feed, and a Next that waits.
+	// Close closes the feed and unblocks any pending call to Next.
 	Close()
 }
 
-// Batch is a part of what a [Feed] tells. The batches up to a Complete one belong together: with
-// all of them taken, a copy is what the tree was at At, and nothing in between.
+// Batch is a group of changes delivered by a [Feed]. All batches up to and including the next one
+// with Complete set form one atomic update. Once the reader has applied them all, its cache equals
+// the subtree at position At. The intermediate states are not consistent.
 type Batch struct {
-	// Renewed are the parts of the reader's [Digest] that begin anew: what the reader has there
-	// goes, unless Changes up to the Complete batch bring it. RenewAll stands for all parts.
+	// Renewed lists the buckets of the reader's [Digest] that the feed resends in full. The reader
+	// must drop every znode in those buckets that does not appear in Changes by the end of this
+	// update. RenewAll means that all buckets are resent.
 	Renewed  []uint32
 	RenewAll bool
-	// Changes has each path once, in no order: the latest state as of At. It is shared: nobody may
-	// change it.
+	// Changes holds the latest state of each changed path as of At. Each path appears once, in no
+	// particular order. The slice is shared and must not be modified.
 	Changes  []Change
 	Complete bool
-	At       Position // of a Complete batch
-	// Sum is the [Digest.Sum] of what the reader then has, if Complete. With another one, its copy
-	// is damaged: it begins again, with From nil.
+	At       Position // the position from which to resume; set only if Complete
+	// Sum is the [Digest.Sum] that the reader's cache must have after a complete batch. A mismatch
+	// means that the cache is corrupt, and the reader must open a new feed with a nil From.
 	Sum uint64
-	// Whole tells that no znode below the path is hidden from the reader, if Complete.
+	// Whole reports that ACLs hide no znode of the subtree from the reader. It is set only in
+	// complete batches.
 	Whole bool
-	// Fresh is a time before which all that was acknowledged is in the copy, if Complete. It is on
-	// this process's monotonic clock. Batches without changes come to move it on.
+	// Fresh is set in complete batches: the cache then contains every write that was acknowledged
+	// before this time, which is on this process's monotonic clock. The feed sends empty batches to
+	// advance it.
 	Fresh time.Time
 
 	encoding sync.Once
-	encoded  []byte // by the one encoding
+	encoded  []byte // cached result of Encoded
 }
 
-// Encoded returns what encode makes of b, except for Fresh, which ages. Readers of the same may get
-// the same Batch: it is encoded once for all of them, so encode must always be the same function.
+// Encoded returns encode(b) and caches the result, because readers of the same subtree may share
+// one Batch. Every caller must therefore pass the same function. The encoding must omit Fresh,
+// whose age changes between sends.
 func (b *Batch) Encoded(encode func(*Batch) []byte) []byte {
 	b.encoding.Do(func() { b.encoded = encode(b) })
 	return b.encoded
 }
 
-// Change is a znode as it is now, or that it is gone, of which the reader may never have heard.
+// Change is the current state of a znode, or its deletion. A feed may report the deletion of a
+// znode that the reader has never seen.
 type Change struct {
 	Path    string
-	Deleted bool // the rest is empty
+	Deleted bool // if true, the fields below are zero
 	Stat    Stat
 	Data    []byte
-	ACL     []ACL // as a WantACL shows it: secrets are hidden from callers without PermAdmin
+	ACL     []ACL // as returned by WantACL: secrets are redacted for callers without PermAdmin
 }

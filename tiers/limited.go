@@ -7,13 +7,14 @@ import (
 	"time"
 )
 
-// LimitedError is an ErrUnavailable: a limit for clients holds the request back, or the cluster is
-// given more writes than it can commit. Nothing was done. An [OpError] around it has the path.
+// LimitedError reports that a request was throttled, either by a client rate limit or because the
+// cluster is receiving more writes than it can commit. The request had no effect. The error matches
+// [ErrUnavailable], and the enclosing [OpError] has the path.
 type LimitedError struct {
-	// Limit says whom or what the limit is for: tag=report path=/config. Empty: there are too many
-	// writes.
+	// Limit is the selector of the rate limit, such as "tag=report path=/config". It is empty if
+	// the cluster is overloaded with writes.
 	Limit string
-	After time.Duration // when to come again
+	After time.Duration // how long to wait before retrying
 }
 
 func (e *LimitedError) Error() string {
@@ -26,14 +27,19 @@ func (e *LimitedError) Error() string {
 }
 func (e *LimitedError) Unwrap() error { return ErrUnavailable }
 
-// MostHeld is how long a request may be held back that [Query.Waits] or [Txn.Waits], and a new
-// session.
+// MostHeld is the maximum time for which throttling delays a new session, or a request that sets
+// [Query.Waits] or [Txn.Waits].
 const MostHeld = 5 * time.Second
 
-// AskAgain waits after the error of a request, if that is a *LimitedError. If it returns nil, the
-// request is to be sent again. Otherwise it returns what the caller gets: err, or a *LimitedError
-// with the cause of ctx, which has ended. left begins as [MostHeld], and shrinks; at 0 the request
-// does not wait any more. Those who call Submit with [Txn.Waits] need it.
+// AskAgain implements the retry delay for throttled requests. Callers that submit transactions with
+// [Txn.Waits] use it; [Do] calls it itself.
+//
+// If err is a *[LimitedError], AskAgain sleeps for the suggested time and returns nil, and the
+// caller should resend the request. If ctx is done during the sleep, it returns a *LimitedError
+// joined with the context's cause. Any other err is returned unchanged.
+//
+// *left is the request's remaining wait budget. Initialize it to [MostHeld]. AskAgain subtracts
+// each delay, and returns err without sleeping once the budget is exhausted.
 func AskAgain(ctx context.Context, err error, left *time.Duration) error {
 	var l *LimitedError
 	if !errors.As(err, &l) || *left <= 0 {
@@ -59,12 +65,12 @@ func AskAgain(ctx context.Context, err error, left *time.Duration) error {
 
 type forClientKey struct{}
 
-// ForClient returns a context for Sessions.Open and Attach by a server that holds its clients back
-// itself. Where the session belongs to one of these, limits neither count it for the server nor let
-// that wait.
+// ForClient marks a context for Sessions.Open and Sessions.Attach calls that a server makes on
+// behalf of a client whose rate limits the server enforces itself. Such a session is not charged to
+// the server's own rate limits, and opening it is not delayed by them.
 func ForClient(ctx context.Context) context.Context {
 	return context.WithValue(ctx, forClientKey{}, true)
 }
 
-// IsForClient tells whether ctx comes from ForClient.
+// IsForClient reports whether ctx was derived from [ForClient].
 func IsForClient(ctx context.Context) bool { return ctx.Value(forClientKey{}) != nil }

@@ -2,13 +2,14 @@ package tiers
 
 import "time"
 
-// Measure sums up durations. Callers synchronize.
+// Measure accumulates the count, sum, minimum and maximum of a series of durations. It is not safe
+// for concurrent use.
 type Measure struct {
 	Count         int64
-	Sum, Min, Max time.Duration // zero while Count is
+	Sum, Min, Max time.Duration // all zero if Count is zero
 }
 
-// Add counts d.
+// Add records one duration.
 func (m *Measure) Add(d time.Duration) {
 	if m.Count == 0 || d < m.Min {
 		m.Min = d
@@ -16,7 +17,7 @@ func (m *Measure) Add(d time.Duration) {
 	m.Count, m.Sum, m.Max = m.Count+1, m.Sum+d, max(m.Max, d)
 }
 
-// Mean returns the mean; zero while Count is.
+// Mean returns the mean of the recorded durations, or zero if there are none.
 func (m Measure) Mean() time.Duration {
 	if m.Count == 0 {
 		return 0

@@ -5,22 +5,24 @@ import (
 	"sync"
 )
 
-// order keeps each session's order across the trees of a [Router]. What the router knows of an
-// unanswered request is in its Pending: see route.
+// order preserves each session's request order across the trees of a [Router]. A read that follows
+// a request to a different tree must wait for that request to complete, and the session's later
+// writes to the read's tree must not overtake the read. Such requests are queued in a lane. The
+// routing state of each in-flight request is stored in its Pending; see route.
 type order struct {
 	mu sync.Mutex
-	// lanes hold the requests that wait for answers of other trees. An empty lane is removed.
-	// Guarded by mu.
+	// lanes holds the queues of requests that are waiting for results from other trees. A lane is
+	// removed when it becomes empty. Guarded by mu.
 	lanes map[laneKey]*lane
 }
 
-// route is how a router forwarded an unanswered request. Guarded by Pending.mu.
+// route records where a router forwarded an in-flight request. Guarded by Pending.mu.
 type route struct {
-	tier    Tier      // the tier that knows its Place; nil while the request waits in a lane
-	session SessionID // whose order it belongs to; 0: nobody's
+	tier    Tier      // the tier that issued the request's Place; nil while queued in a lane
+	session SessionID // the session whose order the request is part of; 0 if none
 }
 
-// track stores how p was forwarded.
+// track records where the request was forwarded, unless it has already completed.
 func (p *Pending) track(by route) {
 	p.mu.Lock()
 	if !p.done {
@@ -29,13 +31,14 @@ func (p *Pending) track(by route) {
 	p.mu.Unlock()
 }
 
-// behind returns the Pending to give to t when a Follow comes behind p, or nil if t does not know
-// p's place. It also returns the session that p belongs to. Tiers of one tree know each other's
-// Places. Without a Place, t only knows the Pendings that it returned itself, and those of the tier
-// that keeps its tree.
-func (p *Pending) behind(t Tier) (in *Pending, session SessionID) {
+// predecessorFor returns the Pending to pass to t.Follow for a read that must follow p, or nil if t
+// cannot order a read after p. It also returns p's session.
+//
+// Tiers that share a tree understand each other's Places. If p has no explicit Place, t recognizes
+// it only if p was returned by t itself or by the tier that stores t's tree.
+func (p *Pending) predecessorFor(t Tier) (in *Pending, session SessionID) {
 	p.mu.Lock()
-	by, at := p.route, p.placed()
+	by, at := p.route, p.placeLocked()
 	p.mu.Unlock()
 	address, ok := at.Order.(*Pending)
 	switch {
@@ -48,20 +51,20 @@ func (p *Pending) behind(t Tier) (in *Pending, session SessionID) {
 	return in, by.session
 }
 
-// laneKey identifies a lane: one session's requests to one tree, of which the first follows an
-// answer of another tree.
+// laneKey identifies a lane: the queue of one session's requests to one tree, whose first request
+// is waiting for a result from another tree.
 type laneKey struct {
 	session SessionID
 	tree    Tier
 }
 
 type lane struct {
-	steps   []*step // in order; guarded by order.mu
-	running bool    // a goroutine runs its steps; guarded by order.mu
+	steps   []*step // queued requests, oldest first; guarded by order.mu
+	running bool    // a goroutine is running the steps; guarded by order.mu
 }
 
 type step struct {
-	ready bool // the answer that it follows has arrived; guarded by order.mu
+	ready bool // the request that this step follows has completed; guarded by order.mu
 	run   func()
 }
 
@@ -69,8 +72,9 @@ func (o *order) init() {
 	o.lanes = make(map[laneKey]*lane)
 }
 
-// submit passes txn to t, behind the requests in the session's lane. by is the table that routed
-// it, and counts it until t has it.
+// submit forwards txn to t. If the session has requests queued in a lane for t's tree, txn is
+// queued after them. by is the routing table that chose t; its inFlight count is decremented once t
+// has received txn.
 func (o *order) submit(ctx context.Context, t Tier, txn Txn, by *table) *Pending {
 	if txn.Session != 0 {
 		key := laneKey{txn.Session, treeOf(t)}
@@ -80,8 +84,8 @@ func (o *order) submit(ctx context.Context, t Tier, txn Txn, by *table) *Pending
 			p.track(route{session: txn.Session})
 			l.steps = append(l.steps, &step{ready: true, run: func() {
 				in := t.Submit(ctx, txn)
-				by.busy.Add(-1)
-				p.enter(route{key.tree, txn.Session}, in, nil)
+				by.inFlight.Add(-1)
+				p.chainTo(route{key.tree, txn.Session}, in, nil)
 			}})
 			o.mu.Unlock()
 			p.EndWith(ctx)
@@ -91,13 +95,15 @@ func (o *order) submit(ctx context.Context, t Tier, txn Txn, by *table) *Pending
 		o.mu.Unlock()
 	}
 	p := t.Submit(ctx, txn)
-	by.busy.Add(-1)
-	p.track(route{treeOf(t), txn.Session}) // whose Pending it is: see SharedTree
+	by.inFlight.Add(-1)
+	// the Pending comes from the tier that stores the tree; see SharedTree
+	p.track(route{treeOf(t), txn.Session})
 	return p
 }
 
-// enter connects p, which the caller has already returned, to in, the Pending of the tier.
-func (p *Pending) enter(by route, in *Pending, merge func(*View)) {
+// chainTo links p, which the router has already returned to its caller, to in, the Pending that the
+// tier returned. p takes over the Place of in and completes with its result.
+func (p *Pending) chainTo(by route, in *Pending, merge func(*View)) {
 	at := in.Place()
 	p.mu.Lock()
 	if !p.done {
@@ -112,18 +118,19 @@ func (p *Pending) enter(by route, in *Pending, merge func(*View)) {
 	})
 }
 
-// follow places q behind after. merge, if not nil, completes the view.
+// follow orders the read q after the request after. If merge is not nil, it is applied to the
+// resulting view.
 func (o *order) follow(
 	ctx context.Context, t Tier, q Query, after *Pending, merge func(*View),
 ) *Pending {
 	by := route{t, q.Session}
 	if after != nil && !after.Answered() {
-		in, session := after.behind(t)
+		in, session := after.predecessorFor(t)
 		if session != 0 {
 			by.session = session
 		}
 		if in == nil {
-			return o.wait(ctx, by, q, after, merge)
+			return o.followWhenComplete(ctx, by, q, after, merge)
 		}
 		after = in
 	}
@@ -133,18 +140,19 @@ func (o *order) follow(
 		return in
 	}
 	p := new(Pending)
-	p.enter(by, in, merge)
+	p.chainTo(by, in, merge)
 	return p
 }
 
-// wait places q behind an answer that the tier does not know: it waits for that answer first.
-func (o *order) wait(
+// followWhenComplete orders q after a request that the target tier cannot order itself, by delaying
+// q until that request has completed.
+func (o *order) followWhenComplete(
 	ctx context.Context, by route, q Query, after *Pending, merge func(*View),
 ) *Pending {
 	p := new(Pending)
 	p.track(route{session: by.session})
 	p.EndWith(ctx)
-	run := func() { p.enter(by, by.tier.Follow(ctx, q, nil), merge) }
+	run := func() { p.chainTo(by, by.tier.Follow(ctx, q, nil), merge) }
 	if by.session == 0 {
 		after.Then(func(Receipt, error) { run() })
 		return p
@@ -168,8 +176,8 @@ func (o *order) wait(
 	return p
 }
 
-// advance runs the steps at the front that are ready, in order. It removes the lane after its last
-// step has run, so nothing can overtake that.
+// advance runs the ready steps at the front of a lane, in order. It removes the lane only after the
+// last step has run, so that a new request cannot overtake that step.
 func (o *order) advance(key laneKey, l *lane) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

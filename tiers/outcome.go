@@ -8,26 +8,28 @@ import (
 	"time"
 )
 
-// WriteID identifies a txn of the replicated tree, for ever and at every member: by the member that
-// took it, the start of that member, and its number there. It is zero for a txn that was refused
-// before it got a number, and for tiers that need none because they answer at once.
+// WriteID uniquely and permanently identifies a transaction of the replicated tree across the
+// cluster. It consists of the number of the member that received the transaction, that member's
+// incarnation (which changes at each restart), and a sequence number. It is zero for a transaction
+// that was rejected before it was numbered, and in tiers that complete writes synchronously.
 type WriteID struct {
 	Member      uint32
 	Incarnation uint32
 	Number      uint64
 }
 
-// String returns MEMBER-INCARNATION-NUMBER in decimal.
+// String formats the ID as MEMBER-INCARNATION-NUMBER, in decimal.
 func (w WriteID) String() string {
 	return fmt.Sprintf("%d-%d-%d", w.Member, w.Incarnation, w.Number)
 }
 
-// ErrWriteID says that a text does not come from WriteID.String.
+// ErrWriteID is returned by [ParseWriteID] for malformed input.
 var ErrWriteID = errors.New(
 	"malformed id of a write: want MEMBER-INCARNATION-NUMBER, like 1-3-4711",
 )
 
-// ParseWriteID parses the result of WriteID.String. Error: ErrWriteID.
+// ParseWriteID parses the format produced by [WriteID.String]. It returns an error that matches
+// [ErrWriteID] if s is malformed.
 func ParseWriteID(s string) (WriteID, error) {
 	parts := strings.Split(s, "-")
 	if len(parts) != 3 {
@@ -43,16 +45,16 @@ func ParseWriteID(s string) (WriteID, error) {
 	return WriteID{uint32(n[0]), uint32(n[1]), n[2]}, nil
 }
 
-// Fate says what became of a txn.
+// Fate classifies the outcome of a transaction.
 type Fate uint8
 
 const (
-	// FateOpen: it is not applied yet, but may be on its way.
+	// FateOpen means that the transaction has not been applied yet but may still be in flight.
 	FateOpen Fate = iota
 	FateApplied
-	FateFailed    // decided, and nothing was changed: Outcome.Err says why
-	FateNever     // not applied, and never will be
-	FateForgotten // older than what members remember
+	FateFailed    // the transaction failed and changed nothing; see Outcome.Err
+	FateNever     // the transaction was not applied and never will be
+	FateForgotten // the transaction is older than the outcomes that members retain
 	// FateAmbiguous means that the session may have used the request ID for more than one write.
 	// Outcome.Write identifies the latest recorded candidate, if any. Nothing was sealed.
 	FateAmbiguous
@@ -76,25 +78,28 @@ func (f Fate) String() string {
 	return "unknown fate"
 }
 
-// Outcome says what became of a txn. Every member remembers it.
+// Outcome is the recorded result of a transaction. Every member retains the outcomes of recent
+// transactions, so that a client can look one up after [ErrUnknownOutcome].
 type Outcome struct {
 	Fate    Fate
-	Write   WriteID // zero: not known
+	Write   WriteID // zero if unknown
 	Session SessionID
 	Request RequestID
-	// Zxid is the txn's own; of a failed txn, what was applied when it was decided.
+	// Zxid is the zxid of the transaction. For a failed transaction, it is the last zxid that had
+	// been applied when the transaction failed.
 	Zxid Zxid
-	Time time.Time // when it was decided, by the leader's clock
-	// Path is that of the first znode that was created, with its sequence number, or of the op that
-	// failed.
+	Time time.Time // when the transaction was decided, by the leader's clock
+	// Path is the path of the first znode that the transaction created, including any sequence
+	// number. For a failed transaction, it is the path of the operation that failed.
 	Path string
-	Op   int   // the index of the op that failed
-	Err  error // of FateFailed: an error of this package
+	Op   int   // index of the operation that failed
+	Err  error // for FateFailed, the cause: one of this package's errors
 	// Version is the data version that the first setData op produced. It is 0 if there was none, or
 	// if the member learned of the txn from a snapshot.
 	Version int32
 }
 
-// ErrSealed says that a caller had asked for the txn's outcome before it arrived, and it was then
-// declared never to apply.
+// ErrSealed means that a transaction was rejected because an outcome lookup had already reported it
+// as never applied. The lookup seals the transaction so that this result stays true if the
+// transaction arrives late.
 var ErrSealed = errors.New("declared never to apply before it arrived")

@@ -2,17 +2,17 @@ package tiers
 
 import "strings"
 
-// OwnPath has the znodes that Strata keeps for itself, below ZooKeeper's own. They are made when
-// they are first needed. From level 1 on it has a readonly route by itself, which is not among
-// those that users configure, so members and agents read it from local memory.
+// OwnPath is the root of the znodes that Strata uses internally. They are created on first use.
+// From feature level 1, OwnPath has an implicit readonly route, which is not listed among the
+// configured routes, so members and agents read these znodes from local memory.
 const OwnPath = "/zookeeper/strata"
 
-// PiecesPath has the pieces of values that are too large for one txn. What is read there never
-// changes while it exists, and says nothing to who has not read the value's own znode.
+// PiecesPath is the root of the chunks of values that are too large for one transaction. A chunk is
+// immutable, and reveals nothing to a caller that has not read the znode of the value itself.
 const PiecesPath = OwnPath + "/pieces"
 
-// IsPiece tells whether q reads something that may be remembered under its path, and that a relay
-// may pass on.
+// IsPiece reports whether q is a plain read of a chunk below [PiecesPath]. Because chunks are
+// immutable, the result may be cached by path, and a relay may serve it to other agents.
 func (q *Query) IsPiece() bool {
 	return q.Want == WantData && !q.Fresh && q.Watch == nil &&
 		strings.HasPrefix(q.Path, PiecesPath+"/")

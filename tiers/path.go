@@ -7,9 +7,9 @@ import (
 	"unicode/utf8"
 )
 
-// ValidPath reports whether a znode may have that path, by ZooKeeper's rules (zk-protocol 6.1).
-// ZooKeeper tests for forbidden characters by UTF-16 units, so everything beyond U+FFEF is invalid,
-// and so is invalid UTF-8 (which reads as U+FFFD).
+// ValidPath reports whether p is a valid znode path under ZooKeeper's rules (zk-protocol 6.1).
+// ZooKeeper checks for forbidden characters in UTF-16 code units, so all code points above U+FFEF
+// are invalid. Invalid UTF-8 decodes as U+FFFD and is therefore rejected too.
 func ValidPath(p string) bool {
 	if p == "/" {
 		return true
@@ -20,7 +20,7 @@ func ValidPath(p string) bool {
 	ascii := true
 	for i := range len(p) {
 		if p[i]-'0' < 0x7f-'0' {
-			continue // most of them
+			continue // fast path for letters, digits and most other printable ASCII
 		}
 		switch c := p[i]; {
 		case c < 0x20 || c == 0x7f:
@@ -42,7 +42,7 @@ func ValidPath(p string) bool {
 	return true
 }
 
-// validName reports whether the name at the start of rest has no special meaning.
+// validName reports whether the first path component of rest is not empty, "." or "..".
 func validName(rest string) bool {
 	switch {
 	case rest == "" || rest[0] == '/' || rest == "." || rest == "..":
@@ -53,7 +53,7 @@ func validName(rest string) bool {
 	return true
 }
 
-// CheckPrefix returns why p can't be the prefix of a [Route]; nil if it can.
+// CheckPrefix returns an error if p is not a valid prefix for a [Route].
 func CheckPrefix(p string) error {
 	switch {
 	case p == "":
@@ -61,7 +61,7 @@ func CheckPrefix(p string) error {
 	case p[0] != '/':
 		return errors.New("the prefix does not begin with a slash")
 	case p == "/":
-		return nil // NewRouter says that it is given twice
+		return nil // NewRouter rejects "/" itself, as a duplicate of the root route
 	case p[len(p)-1] == '/':
 		return errors.New("the prefix ends with a slash")
 	}
@@ -73,13 +73,13 @@ func CheckPrefix(p string) error {
 	return nil
 }
 
-// ParentPath returns the path one level up; the root is its own parent.
+// ParentPath returns the path of the parent znode. The parent of "/" is "/".
 func ParentPath(path string) string {
 	parent, _ := SplitPath(path)
 	return parent
 }
 
-// SplitPath returns the parent's path, and the name below it.
+// SplitPath splits path into the path of its parent and its last component.
 func SplitPath(path string) (parent, name string) {
 	i := strings.LastIndexByte(path, '/')
 	if i <= 0 {
@@ -88,7 +88,7 @@ func SplitPath(path string) (parent, name string) {
 	return path[:i], path[i+1:]
 }
 
-// AtOrBelow reports whether path is top or below it. Both must be clean.
+// AtOrBelow reports whether path is top or a descendant of top. Both must be clean absolute paths.
 func AtOrBelow(path, top string) bool {
 	n := len(top)
 	return len(path) >= n && (len(path) == n || path[n] == '/' || n == 1) && path[:n] == top

@@ -5,58 +5,63 @@ import (
 	"sync"
 )
 
-// Pending is an answer that may still be missing. It completes exactly once. Its methods may be
-// called concurrently.
+// Pending is a future for the result of [Tier.Submit] or [Tier.Follow]. It completes exactly once.
+// Its methods are safe for concurrent use.
 type Pending struct {
-	write WriteID // constant
+	write WriteID // immutable
 
 	mu      sync.Mutex
 	done    bool
 	receipt Receipt
 	err     error
-	first   func(Receipt, error)   // called at completion; most have no other callback
-	then    []func(Receipt, error) // called after first, in order
-	ch      chan struct{}          // made by the first Done, closed at completion
-	place   Place                  // guarded by mu once p is given out
-	route   route                  // set by the last router that returned it
+	first   func(Receipt, error)   // first completion callback; avoids a slice in the common case
+	then    []func(Receipt, error) // further completion callbacks, called in order
+	ch      chan struct{}          // created by the first call to Done; closed on completion
+	place   Place                  // guarded by mu once the Pending is shared
+	route   route                  // set by the last router that returned this Pending
 }
 
-// Completed returns a Pending that has its answer.
+// Completed returns a Pending that has already completed with the given result.
 func Completed(r Receipt, err error) *Pending {
 	return &Pending{done: true, receipt: r, err: err}
 }
 
-// NewPending returns a Pending for the txn with that id. Only tiers need it.
+// NewPending returns an incomplete Pending for the transaction with ID w. It is intended for tier
+// implementations.
 func NewPending(w WriteID) *Pending { return &Pending{write: w} }
 
-// held is the Order in the Place of a txn that waits at its member, or has waited there.
-type held interface {
-	WriteID() WriteID          // of the txn; zero while it waits
-	Withdraw(cause error) bool // refuses the txn if it still waits: nothing is ever done
+// queuedTxn is implemented by the Place.Order of a transaction that is, or was, queued on its
+// member by throttling.
+type queuedTxn interface {
+	WriteID() WriteID          // returns the transaction's ID, or zero while it is queued
+	Withdraw(cause error) bool // rejects the transaction if it is still queued, so it never applies
 }
 
-// Write returns the id of the txn; see [WriteID].
+// Write returns the ID of the transaction, or zero if it has none yet. See [WriteID].
 func (p *Pending) Write() WriteID {
 	if p.write == (WriteID{}) {
-		if h, ok := p.Place().Order.(held); ok {
+		if h, ok := p.Place().Order.(queuedTxn); ok {
 			return h.WriteID()
 		}
 	}
 	return p.write
 }
 
-// withdraw refuses the txn, whose caller waits no more, if it still waits at its member.
+// withdraw cancels a transaction whose caller has stopped waiting, provided that it is still queued
+// on its member. It reports whether the transaction was canceled.
 func (p *Pending) withdraw(cause error) bool {
-	h, ok := p.Place().Order.(held)
+	h, ok := p.Place().Order.(queuedTxn)
 	return ok && h.Withdraw(cause)
 }
 
-// Unknown returns the error for a caller that stops waiting. It includes the txn's id.
+// Unknown returns the *[UnknownOutcomeError] to report when a caller stops waiting for p. The error
+// includes the transaction's ID.
 func (p *Pending) Unknown(cause error) error {
 	return &UnknownOutcomeError{Cause: cause, Write: p.Write()}
 }
 
-// Complete sets the answer. Only tiers call it. Later calls change nothing and return false.
+// Complete sets the result and runs the completion callbacks. If p has already completed, it does
+// nothing and returns false. It is intended for tier implementations.
 func (p *Pending) Complete(r Receipt, err error) bool {
 	p.mu.Lock()
 	if p.done {
@@ -79,8 +84,9 @@ func (p *Pending) Complete(r Receipt, err error) bool {
 	return true
 }
 
-// EndWith completes p with ErrUnknownOutcome if ctx ends before the answer arrives; with a
-// *[LimitedError] if the txn has not left its member by then, and never will. Only tiers need it.
+// EndWith arranges for p to complete with [ErrUnknownOutcome] if ctx is done before the result
+// arrives. If the transaction is still queued on its member at that time, it is canceled instead
+// and p completes with a *[LimitedError]. EndWith is intended for tier implementations.
 func (p *Pending) EndWith(ctx context.Context) {
 	if ctx.Done() == nil || p.Answered() {
 		return
@@ -98,8 +104,8 @@ func (p *Pending) EndWith(ctx context.Context) {
 	p.Then(func(Receipt, error) { stop() })
 }
 
-// Then calls f with the answer: at once if it has arrived, otherwise from the goroutine that
-// completes p. f must not block.
+// Then registers f to be called with the result. If p has already completed, f is called
+// immediately; otherwise it is called by the goroutine that completes p. f must not block.
 func (p *Pending) Then(f func(Receipt, error)) {
 	p.mu.Lock()
 	switch {
@@ -115,7 +121,7 @@ func (p *Pending) Then(f func(Receipt, error)) {
 	p.mu.Unlock()
 }
 
-// Done returns a channel that is closed when the answer has arrived.
+// Done returns a channel that is closed when p completes.
 func (p *Pending) Done() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -128,7 +134,8 @@ func (p *Pending) Done() <-chan struct{} {
 	return p.ch
 }
 
-// Wait returns the answer, or ErrUnknownOutcome with ctx's cause if ctx ends first.
+// Wait blocks until p completes and returns its result. If ctx is done first, Wait returns an error
+// that matches [ErrUnknownOutcome] and the context's cause.
 func (p *Pending) Wait(ctx context.Context) (Receipt, error) {
 	select {
 	case <-p.Done():
@@ -138,14 +145,14 @@ func (p *Pending) Wait(ctx context.Context) (Receipt, error) {
 	}
 }
 
-// Result returns the answer if it has arrived.
+// Result returns the result without blocking. done is false if p has not completed yet.
 func (p *Pending) Result() (r Receipt, err error, done bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.receipt, p.err, p.done
 }
 
-// Answered reports whether the answer has arrived.
+// Answered reports whether p has completed.
 func (p *Pending) Answered() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -1,41 +1,44 @@
 package tiers
 
-// Place is the position of a [Pending] in the order of a tier. The tier sets it, and reads it when
-// a [Tier.Follow] comes behind that Pending. Other tiers that pass the answer on copy the Place:
-// see [Relay]. Tiers that answer at once need none.
+// Place is the position of an in-flight request in a tier's request order. A tier stores it in the
+// request's [Pending] and reads it back when [Tier.Follow] must order a read after that request. A
+// tier that wraps another tier's Pending copies the Place; see [Relay]. Tiers that complete
+// requests synchronously do not need Places.
 type Place struct {
-	// Order identifies the order that Number belongs to: a pointer of the tier. Other tiers don't
-	// interpret it.
+	// Order identifies the sequence that Number refers to. It is a pointer owned by the tier and is
+	// opaque to other tiers.
 	Order any
-	// Number has a meaning for that order only.
+	// Number is the request's position within Order.
 	Number uint64
 }
 
-// SetPlace sets p's place. Only the tier that made p may call it, before p is shared.
+// SetPlace sets the position of the request. Only the tier that created p may call it, and only
+// before p is shared.
 func (p *Pending) SetPlace(at Place) { p.place = at }
 
-// Place returns what SetPlace has set. If nothing was set, p is its own Order: a tier can only know
-// it by its address.
+// Place returns the position set by SetPlace. If none was set, the returned Order is p itself, so a
+// tier can recognize the request only by pointer identity.
 func (p *Pending) Place() Place {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.placed()
+	return p.placeLocked()
 }
 
-// placed is Place for callers that hold mu.
-func (p *Pending) placed() Place {
+// placeLocked implements Place. The caller must hold p.mu.
+func (p *Pending) placeLocked() Place {
 	if p.place.Order == nil {
 		return Place{Order: p}
 	}
 	return p.place
 }
 
-// Relay returns a new Pending with the place of in, for a tier that passes on in's answer with
-// changes. The caller completes it.
+// Relay returns a new Pending with the same Place and write ID as in. It is intended for a tier
+// that wraps another tier and modifies its results. The caller must complete the new Pending.
 func Relay(in *Pending) *Pending { return &Pending{write: in.Write(), place: in.Place()} }
 
-// Below returns the Pending that a tier passes down when a Follow comes behind p: p itself, or the
-// one that p relays if that has no Place. For nil it returns nil.
+// Below returns the Pending that a wrapping tier must pass to the underlying tier's Follow to order
+// a read after p. If p was created by [Relay] from a Pending without an explicit Place, Below
+// returns that Pending; otherwise it returns p. If p is nil, it returns nil.
 func (p *Pending) Below() *Pending {
 	if p == nil {
 		return nil

@@ -2,27 +2,28 @@ package tiers
 
 import "errors"
 
-// Reconfig asks for a change of the cluster's membership, in the terms of ZooKeeper's reconfig
-// (zk-protocol 10.5).
+// Reconfig is a request to change the cluster's membership, expressed like ZooKeeper's reconfig
+// operation (zk-protocol 10.5).
 type Reconfig struct {
-	Session SessionID  // the caller's; 0: none
-	Caller  []Identity // needs the permission to write /zookeeper/config
+	Session SessionID  // the caller's session, or 0 if it has none
+	Caller  []Identity // must have write permission on /zookeeper/config
 
-	// Joining has server specs and Leaving member numbers, separated by commas. They change the
-	// present configuration. If Whole is set, they are ignored, and Members lists all servers of
-	// the new one.
+	// Joining is a comma-separated list of server specifications to add to the current
+	// configuration, and Leaving is a comma-separated list of member numbers to remove. If Whole is
+	// set, both are ignored and Members lists all servers of the new configuration.
 	Joining, Leaving string
 	Whole            bool
 	Members          string
-	// Version is that of the configuration to change, from its last line; AnyConfig for any.
+	// Version is the expected version of the current configuration, as shown in the last line of
+	// /zookeeper/config. [AnyConfig] skips the check.
 	Version int64
 }
 
-// AnyConfig as Reconfig.Version matches any configuration.
+// AnyConfig is the Reconfig.Version that matches every configuration version.
 const AnyConfig int64 = -1
 
-// Errors of a Reconfig, besides ErrSessionExpired, ErrBadVersion, ErrBadArguments, ErrNoAuth,
-// ErrUnavailable and ErrUnknownOutcome.
+// Errors specific to a [Reconfig] request. A request can also fail with ErrSessionExpired,
+// ErrBadVersion, ErrBadArguments, ErrNoAuth, ErrUnavailable or ErrUnknownOutcome.
 var (
 	ErrStandalone         = errors.New("the cluster never had more than one member")
 	ErrReconfigInProgress = errors.New("another reconfiguration is under way")

@@ -2,24 +2,26 @@ package tiers
 
 import "time"
 
-// MaxNote is the greatest length of a [Txn.Note], in bytes.
+// MaxNote is the maximum length of [Txn.Note], in bytes.
 const MaxNote = 1 << 10
 
-// Revision is one version of what a path had for data. Where a route has a history, each change of
-// the data makes one, whoever made it, and so does the deletion of a znode. Ephemerals have none.
+// Revision describes one version in the history of a path. On a route that retains history, every
+// change to a znode's data creates a revision, regardless of the client that made it, and so does
+// the deletion of a znode. Ephemeral znodes have no history.
 type Revision struct {
-	// Number names this version of the path, and no other one. It is the znode's Stat.Version, from
-	// 0 on. A deletion has the next number; if the znode is created again, its Stat.Version begins
-	// at 0, and Number goes on counting. Numbers begin anew when everything is forgotten that was
-	// kept of a deleted znode.
+	// Number identifies the revision within the path's history. It starts at 0 and equals the
+	// znode's Stat.Version until the znode is deleted. A deletion takes the next number. If the
+	// znode is then recreated, Stat.Version restarts at 0 while Number keeps increasing. Numbering
+	// restarts only after the entire history of a deleted znode has been discarded.
 	Number int64
-	Zxid   Zxid      // of the commit that made it
-	Time   time.Time // of that commit
-	// Who made it: the caller's identities, without secrets. Digests have the user's name alone.
-	// Empty if it was nobody's wish (a TTL was over), or if there was no history yet.
+	Zxid   Zxid      // zxid of the commit that created the revision
+	Time   time.Time // time of that commit
+	// Who lists the writer's identities without secrets; digest identities contain only the user
+	// name. It is empty if no client requested the change, as when a TTL expires, or if the change
+	// predates the route's history.
 	Who     []Identity
-	Member  string // that took the write
-	Note    string // that of the txn
-	Size    int    // of the data, in bytes
-	Deleted bool   // the znode was deleted, and has no data
+	Member  string // name of the member that received the write
+	Note    string // the transaction's Txn.Note
+	Size    int    // length of the data, in bytes
+	Deleted bool   // the revision records a deletion and has no data
 }

@@ -14,36 +14,39 @@ type Route struct {
 	Tier   Tier
 }
 
-// SharedTree is implemented by a tier that shows another tier's tree under another contract. A
-// [Router] treats both as one tree: a mount of such a tier is an ordinary znode, and a txn may use
-// both. Its Submit must return the Pending of the other tier, and its Follow only Pendings with
-// Places of that tier, or without any: see [Relay].
+// SharedTree is implemented by a tier that exposes another tier's tree under a different contract,
+// as the readonly tier does for the strong tier. A [Router] treats both tiers as one tree: the
+// prefix of such a route is an ordinary znode, and a transaction may span both tiers.
+//
+// Submit must return the underlying tier's Pending. Follow must return Pendings that have either a
+// Place of the underlying tier or no Place; see [Relay].
 type SharedTree interface{ TreeOf() Tier }
 
-// TreeOf returns the tier that keeps the tree which t shows: t itself, unless it is a [SharedTree].
+// TreeOf returns the tier that stores the tree that t exposes. That is t itself, unless t is a
+// [SharedTree].
 func TreeOf(t Tier) Tier { return treeOf(t) }
 
-// Router joins tiers into one tree. It is a [Tier] itself. The longest prefix that matches whole
-// path components decides.
+// Router combines several tiers into one tree and is itself a [Tier]. Each path is served by the
+// route with the longest prefix that matches whole path components.
 //
-// Where a tier with another tree is mounted, the parent's children include the mount's name, and a
-// znode of that name in the parent's tree is hidden.
+// A route to a different tree acts as a mount point: its name is listed among the children of its
+// parent, and it hides any znode of that name in the parent's tree.
 //
-// Order holds per tree, and across trees for a Follow: one behind an answer of another tree waits
-// for that answer, and what its session submits meanwhile to the tree of the Follow stays behind
-// it.
+// Requests are ordered within each tree. Across trees, only Follow imposes an order: a read that
+// follows a request to another tree waits for that request to complete, and transactions that the
+// session meanwhile submits to the read's tree are queued after the read.
 type Router struct {
-	table atomic.Pointer[table] // replaced by Reroute
+	table atomic.Pointer[table] // the current routes; replaced by Reroute
 	order order
 
-	mu   sync.Mutex
-	past []*table // earlier tables that Settle waits for. Guarded by mu
+	mu            sync.Mutex
+	retiredTables []*table // replaced tables that Settle waits for; guarded by mu
 }
 
 var _ Tier = (*Router)(nil)
 
-// NewRouter routes "/" to root, and each prefix to its tier. Errors: a missing tier, a prefix that
-// is no clean path or occurs twice.
+// NewRouter returns a router that maps "/" to root and each route's prefix to its tier. It returns
+// an error if a tier is nil or not comparable, or if a prefix is invalid or duplicated.
 func NewRouter(root Tier, routes ...Route) (*Router, error) {
 	t, err := newTable(root, routes)
 	if err != nil {
@@ -55,8 +58,9 @@ func NewRouter(root Tier, routes ...Route) (*Router, error) {
 	return r, nil
 }
 
-// Reroute replaces the routes for all later requests. Each session's order is kept. Watches stay in
-// the trees where they were armed. On an error, which is one of NewRouter's, nothing changes.
+// Reroute replaces the routes for all subsequent requests. Each session's request order is
+// preserved. Existing watches remain in the trees in which they were set. Reroute validates its
+// arguments like [NewRouter], and changes nothing if it returns an error.
 func (r *Router) Reroute(root Tier, routes ...Route) error {
 	t, err := newTable(root, routes)
 	if err != nil {
@@ -65,22 +69,22 @@ func (r *Router) Reroute(root Tier, routes ...Route) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	old := r.table.Load()
-	t.former = old.former
+	t.previousTrees = old.previousTrees
 	for _, tree := range old.trees {
-		if !slices.Contains(t.trees, tree) && !slices.Contains(t.former, tree) {
-			t.former = append(slices.Clip(t.former), tree)
+		if !slices.Contains(t.trees, tree) && !slices.Contains(t.previousTrees, tree) {
+			t.previousTrees = append(slices.Clip(t.previousTrees), tree)
 		}
 	}
 	r.table.Store(t)
-	r.past = append(slices.DeleteFunc(r.past, (*table).idle), old)
+	r.retiredTables = append(slices.DeleteFunc(r.retiredTables, (*table).idle), old)
 	return nil
 }
 
-// Settle waits until all txns that were routed before the last Reroute have reached their tiers.
-// Error: ctx's.
+// Settle blocks until every transaction that was routed before the last Reroute has reached its
+// tier. If ctx is done first, it returns the context's cause.
 func (r *Router) Settle(ctx context.Context) error {
 	r.mu.Lock()
-	past := slices.Clone(r.past)
+	past := slices.Clone(r.retiredTables)
 	r.mu.Unlock()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
@@ -96,90 +100,95 @@ func (r *Router) Settle(ctx context.Context) error {
 	}
 }
 
-// Route returns the prefix that decides about path, and its tier.
+// Route returns the prefix and the tier of the route that serves path.
 func (r *Router) Route(path string) (prefix string, t Tier) { return r.table.Load().route(path) }
 
-// Contract returns that of path's tier.
+// Contract returns the contract of the tier that serves path.
 func (r *Router) Contract(path string) Contract {
 	_, t := r.Route(path)
 	return t.Contract(path)
 }
 
-// Touch tells every tree.
+// Touch forwards a session heartbeat to every tree.
 func (r *Router) Touch(id SessionID) {
 	for _, t := range r.table.Load().trees {
 		t.Touch(id)
 	}
 }
 
-// Read asks path's tier. If q is about several trees, it asks all of them.
+// Read forwards q to the tier that serves q.Path. If q spans several trees, Read queries each of
+// them and combines the results.
 func (r *Router) Read(ctx context.Context, q Query) (View, error) {
 	at := r.table.Load()
-	if ps := at.parts(&q); ps != nil {
+	if ps := at.subqueries(&q); ps != nil {
 		return readAll(ctx, ps)
 	}
 	_, t := at.route(q.Path)
-	if err := historyless(t, &q); err != nil {
+	if err := checkHistorySupport(t, &q); err != nil {
 		return View{}, err
 	}
 	v, err := t.Read(ctx, q)
 	if err == nil {
-		at.merge(&q, &v)
+		at.addMounts(&q, &v)
 	}
 	return v, err
 }
 
-// historyless refuses a read of a history from a tier that has none.
-func historyless(t Tier, q *Query) error {
-	if q.Want < WantHistory { // nearly every read
+// checkHistorySupport returns an error if q reads version history and t does not support it.
+func checkHistorySupport(t Tier, q *Query) error {
+	if q.Want < WantHistory { // fast path for ordinary reads
 		return nil
 	}
 	c := t.Contract(q.Path)
-	return c.unread(q)
+	return c.checkQuery(q)
 }
 
-// enter returns the present table, and counts a txn there until it has reached its tier.
-func (r *Router) enter() *table {
+// acquireTable returns the current routing table and increments its inFlight count. The caller must
+// decrement the count once the transaction has reached its tier.
+func (r *Router) acquireTable() *table {
 	for {
 		at := r.table.Load()
-		at.busy.Add(1)
+		at.inFlight.Add(1)
 		if r.table.Load() == at {
 			return at
 		}
-		at.busy.Add(-1) // Settle may not have waited for it
+		at.inFlight.Add(-1) // the table was replaced, and Settle may have missed the increment
 	}
 }
 
-// Submit passes txn to the one tier of its paths.
+// Submit forwards txn to the tier that serves its paths. A transaction that spans several trees
+// fails with [ErrContract].
 func (r *Router) Submit(ctx context.Context, txn Txn) *Pending {
-	at := r.enter()
+	at := r.acquireTable()
 	t, refused := at.tierOf(&txn)
 	if refused != nil {
-		at.busy.Add(-1)
+		at.inFlight.Add(-1)
 		return refused
 	}
 	return r.order.submit(ctx, t, txn, at)
 }
 
-// Follow places q behind after in the tier of q.Path, or in each tree that q is about.
+// Follow implements [Tier.Follow] using the tier that serves q.Path. If q spans several trees, the
+// read is ordered in each of them.
 func (r *Router) Follow(ctx context.Context, q Query, after *Pending) *Pending {
 	at := r.table.Load()
-	if ps := at.parts(&q); ps != nil {
+	if ps := at.subqueries(&q); ps != nil {
 		return r.order.followAll(ctx, q.Session, ps, after)
 	}
 	_, t := at.route(q.Path)
-	if err := historyless(t, &q); err != nil {
+	if err := checkHistorySupport(t, &q); err != nil {
 		return Completed(Receipt{}, err)
 	}
 	if len(at.mounts(q.Path)) == 0 {
 		return r.order.follow(ctx, t, q, after, nil)
 	}
-	return r.order.follow(ctx, t, q, after, func(v *View) { at.merge(&q, v) })
+	return r.order.follow(ctx, t, q, after, func(v *View) { at.addMounts(&q, v) })
 }
 
-// AddWatch arms the watch in path's tier; a recursive one also in the trees mounted below path.
+// AddWatch sets a watch in the tier that serves path. A recursive watch is also set in every tree
+// that is mounted below path.
 func (r *Router) AddWatch(path string, scope Scope, w Watcher) error {
-	armed := r.table.Load().watched(path, scope)
+	armed := r.table.Load().tiersToWatch(path, scope)
 	for i, t := range armed {
 		if err := t.AddWatch(path, scope, w); err != nil {
 			for _, u := range armed[:i] {
@@ -201,7 +210,7 @@ func (r *Router) HasWatch(w Watcher, path string, scope Scope) bool {
 func (r *Router) Unwatch(w Watcher, path string, scope Scope) bool {
 	had := false
 	at := r.table.Load()
-	for _, ts := range [][]Tier{at.tiers, at.former} {
+	for _, ts := range [][]Tier{at.tiers, at.previousTrees} {
 		for _, t := range ts {
 			had = t.Unwatch(w, path, scope) || had
 		}

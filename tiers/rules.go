@@ -2,8 +2,8 @@ package tiers
 
 import "strings"
 
-// RulesPath has the rules that say which values are good: one znode for each prefix that has a
-// rule, with the name that [RulePath] gives it. Package coord/config/rules reads and writes them.
+// RulesPath is the parent of the znodes that store validation rules. Each path prefix that has a
+// rule has one znode, named by [RulePath]. Package coord/config/rules reads and writes them.
 const RulesPath = OwnPath + "/rules"
 
 var (
@@ -11,10 +11,11 @@ var (
 	fromRuleName = strings.NewReplacer("%25", "%", "%2F", "/")
 )
 
-// RulePath is the znode with the rule for the values at prefix and below.
+// RulePath returns the path of the znode that stores the validation rule for prefix and its
+// descendants.
 func RulePath(prefix string) string { return RulesPath + "/" + toRuleName.Replace(prefix) }
 
-// RulePrefix undoes RulePath. ok is false for a znode that has no rule.
+// RulePrefix is the inverse of [RulePath]. ok is false if path is not the path of a rule znode.
 func RulePrefix(path string) (prefix string, ok bool) {
 	name, ok := strings.CutPrefix(path, RulesPath+"/")
 	if !ok || strings.Contains(name, "/") {

@@ -5,81 +5,91 @@ import (
 	"time"
 )
 
-// Lease is a session as its holder knows it.
+// Lease is a client's handle to a session. The client that currently has the session attached is
+// called its holder.
 type Lease struct {
 	ID SessionID
-	// Password proves the holder's identity to any member. It does not prove that the session
-	// lives.
+	// Password authenticates the holder to any member. A valid password does not imply that the
+	// session is still alive.
 	Password [16]byte
-	Timeout  time.Duration // negotiated
-	Grip     uint64        // the attachment generation: changes when the session is attached again
+	Timeout  time.Duration // the negotiated session timeout
+	// the attachment generation, which changes each time the session is attached
+	Grip uint64
 }
 
-// Sessions is a member's session table, as listeners and recipes use it. Its methods may be called
-// concurrently.
+// Sessions is the session table of a member or agent, as used by protocol servers and by recipes
+// such as locks. Its methods are safe for concurrent use.
 //
-// A session starts locally and costs no quorum write. It is opened in a tier before its first
-// ephemeral create there; its client does not notice.
+// Opening a session is a local operation that needs no quorum write. The table transparently opens
+// the session in a tier before the session creates its first ephemeral znode there.
 //
-// The holder's cut function is called once, when the holder has lost the session: with
-// ErrSessionExpired if it has expired or another holder closed it, with ErrSessionMoved if another
-// connection or member took it over. It is called without locks held, and not from within Open or
-// Attach. It must not block. It is not called after the holder's own Close or Detach.
+// Open and Attach take a callback, cut, that is called once when the holder loses the session. Its
+// argument is ErrSessionExpired if the session expired or another holder closed it, or
+// ErrSessionMoved if another connection or member took it over. The callback must not block. It is
+// called without locks held, never from within Open or Attach, and never after the holder's own
+// Close or Detach.
 type Sessions interface {
-	// Open starts a session at this member. The timeout is limited to the configured range. Errors:
-	// ErrUnavailable, ErrClosed. In a program that is no member, limits for clients may let it wait
-	// for [MostHeld]; the error is then a *[LimitedError].
+	// Open starts a session on this member. The timeout is clamped to the configured range. Open
+	// can fail with ErrUnavailable or ErrClosed. On an agent, rate limits can delay it by up to
+	// [MostHeld], after which it fails with a *[LimitedError].
 	Open(ctx context.Context, timeout time.Duration, cut func(error)) (Lease, error)
 
-	// Attach gives the session to a new holder. If the password is right, the holder at this member
-	// is cut first. Errors: ErrBadPassword, ErrSessionExpired, ErrClosed, and ErrUnavailable if it
-	// can't be known now whether the session lives: then another member may know.
+	// Attach transfers an existing session to a new holder. If the password is correct, the cut
+	// callback of any current holder on this member is called first. Attach can fail with
+	// ErrBadPassword, ErrSessionExpired or ErrClosed. It returns ErrUnavailable if this member
+	// cannot currently determine whether the session is alive; the client should then try another
+	// member.
 	Attach(ctx context.Context, id SessionID, password []byte, timeout time.Duration,
 		cut func(error)) (Lease, error)
 
-	// Touch notes that the session's client was heard from. It is cheap enough to call for every
-	// frame.
+	// Touch records activity from the session's client, which postpones expiry. It is cheap enough
+	// to call for every frame received.
 	Touch(id SessionID)
 
-	// Detach says that the holder has gone without closing. The session lives on until its timeout.
-	// It does nothing if another holder has attached since.
+	// Detach records that the holder has disconnected without closing the session. The session
+	// stays alive until its timeout elapses. Detach does nothing if another holder has attached
+	// since.
 	Detach(l Lease)
 
-	// Close ends the session. It completes when the session's ephemerals are gone in every tier.
-	// Errors: ErrSessionMoved if another holder has attached since, ErrUnavailable, ErrClosed.
+	// Close closes the session. The result completes once the session's ephemeral znodes have been
+	// deleted from every tier. It fails with ErrSessionMoved if another holder has attached since,
+	// and can also fail with ErrUnavailable or ErrClosed.
 	Close(ctx context.Context, l Lease) *Pending
 }
 
-// SafeSessions is a session table that knows how long a session is safe: holders of locks must stop
-// before others can be granted what they hold. Package session needs such a table.
+// SafeSessions is a session table that can report the earliest time at which a session could
+// expire. A lock holder needs this to stop work before its lock can be granted to another client.
+// Package session requires this interface.
 type SafeSessions interface {
 	Sessions
 
-	// SafeUntil returns the time before which the session will not end unless its holder ends it,
-	// on this process's monotonic clock: its timeout after the sending of the last renewal that has
-	// counted. Zero while the session owns nothing that others could be granted. If the table
-	// cannot determine what the session owns, or does not hold it, the time is in the distant past.
+	// SafeUntil returns the time, on this process's monotonic clock, before which the session is
+	// guaranteed not to expire. It is the send time of the last acknowledged renewal plus the
+	// session timeout. The result is zero while the session owns nothing that could be granted to
+	// another client. If the table cannot determine what the session owns, or does not hold the
+	// session, the result is in the distant past.
 	SafeUntil(id SessionID) time.Time
 }
 
 // ReadOnlySessions is implemented by session tables whose member may be in read-only mode (see
 // [Query.Local]).
 type ReadOnlySessions interface {
-	// AttachReadOnly is for a holder that accepts read-only mode, after Attach has returned
-	// ErrUnavailable. It takes over a session that only a majority could move. When the majority is
-	// back, the session is moved, or the holder is cut because it has ended or has another holder.
-	// Errors: those of Attach.
+	// AttachReadOnly attaches a client that accepts read-only mode, after Attach has returned
+	// ErrUnavailable. It provisionally takes over a session that could normally be moved only by a
+	// quorum. When quorum is restored, the move is committed, unless the session has expired or has
+	// another holder, in which case cut is called. It returns the same errors as Attach.
 	AttachReadOnly(ctx context.Context, id SessionID, password []byte, timeout time.Duration,
 		cut func(error)) (Lease, error)
 }
 
-// SeenSessions is implemented by session tables whose member may be cut off from the others, and
-// then does not know what sessions own there.
+// SeenSessions is implemented by session tables whose member can be partitioned from the cluster,
+// and may then be unaware of sessions that were opened on the other side.
 type SeenSessions interface {
-	// AttachSeen is Attach for a holder that has seen the replicated tree up to that zxid, at
-	// whatever member. If this one is cut off, has seen less, and does not know the session, the
-	// error is ErrUnavailable: others may be in the holder's reach. Once the holder has come in
-	// vain for its timeout, nobody keeps the session any more: the error is ErrSessionExpired.
+	// AttachSeen is like Attach for a client that has observed the replicated tree up to zxid seen,
+	// on any member. If this member is partitioned, is behind that zxid and does not know the
+	// session, it returns ErrUnavailable so that the client tries other members. Once the client
+	// has been retrying for a whole session timeout, the session cannot still be alive anywhere,
+	// and AttachSeen returns ErrSessionExpired.
 	AttachSeen(ctx context.Context, seen Zxid, id SessionID, password []byte,
 		timeout time.Duration, cut func(error)) (Lease, error)
 }

@@ -9,29 +9,29 @@ import (
 	"sync/atomic"
 )
 
-// table is one version of the routes. Only busy changes.
+// table is one version of a Router's routes. It is immutable except for inFlight.
 type table struct {
-	busy   atomic.Int64    // txns that it has routed and that have not reached their tier
-	routes map[string]Tier // by prefix; the root is "/"
-	root   Tier            // of "/"
-	// search has the prefixes below the root, longest first. Comparing a few prefixes is faster
-	// than hashing the path at each level.
-	search []Route
-	tiers  []Tier // each once
-	trees  []Tier // the tiers that keep the trees, each once
-	former []Tier // earlier trees, which may still have watches
-	// virtual has the names to add to the children of a path, sorted.
-	virtual map[string][]string
-	deepest int // length of the longest path in virtual
+	inFlight atomic.Int64    // routed transactions that have not yet reached their tier
+	routes   map[string]Tier // tiers by prefix, including the root "/"
+	root     Tier            // the tier of "/"
+	// longestFirst lists the routes other than the root, by descending prefix length. Comparing a
+	// few prefixes is faster than a map lookup for each ancestor of a path.
+	longestFirst  []Route
+	tiers         []Tier // the distinct tiers
+	trees         []Tier // the distinct tiers that store a tree (see TreeOf)
+	previousTrees []Tier // trees of earlier tables, which may still have watches
+	// mountNames maps a parent path to the sorted names of the mount points directly below it.
+	mountNames        map[string][]string
+	maxMountParentLen int // length of the longest key in mountNames
 }
 
-func (r *table) idle() bool { return r.busy.Load() == 0 }
+func (r *table) idle() bool { return r.inFlight.Load() == 0 }
 
 func newTable(root Tier, routes []Route) (*table, error) {
 	if err := checkTier(root); err != nil {
 		return nil, fmt.Errorf("router: route %q: %w: every path needs a tier", "/", err)
 	}
-	r := &table{root: root, routes: map[string]Tier{"/": root}, virtual: make(map[string][]string)}
+	r := &table{root: root, routes: map[string]Tier{"/": root}, mountNames: make(map[string][]string)}
 	r.add(root)
 	for _, route := range routes {
 		if err := CheckPrefix(route.Prefix); err != nil {
@@ -46,7 +46,7 @@ func newTable(root Tier, routes []Route) (*table, error) {
 		r.routes[route.Prefix] = route.Tier
 		r.add(route.Tier)
 	}
-	r.search = slices.SortedFunc(slices.Values(routes),
+	r.longestFirst = slices.SortedFunc(slices.Values(routes),
 		func(a, b Route) int { return len(b.Prefix) - len(a.Prefix) })
 	for prefix, t := range r.routes {
 		if prefix == "/" {
@@ -54,11 +54,11 @@ func newTable(root Tier, routes []Route) (*table, error) {
 		}
 		parent, name := SplitPath(prefix)
 		if _, above := r.route(parent); !sameTree(above, t) {
-			r.virtual[parent] = append(r.virtual[parent], name)
+			r.mountNames[parent] = append(r.mountNames[parent], name)
 		}
 	}
-	for parent, names := range r.virtual {
-		r.deepest = max(r.deepest, len(parent))
+	for parent, names := range r.mountNames {
+		r.maxMountParentLen = max(r.maxMountParentLen, len(parent))
 		slices.Sort(names)
 	}
 	return r, nil
@@ -95,18 +95,18 @@ func treeOf(t Tier) Tier {
 
 func sameTree(a, b Tier) bool { return treeOf(a) == treeOf(b) }
 
-// route returns the prefix that decides about path, and its tier.
+// route returns the prefix and the tier of the route that serves path.
 func (r *table) route(path string) (prefix string, t Tier) {
-	for i := range r.search {
-		if x := &r.search[i]; AtOrBelow(path, x.Prefix) {
+	for i := range r.longestFirst {
+		if x := &r.longestFirst[i]; AtOrBelow(path, x.Prefix) {
 			return x.Prefix, x.Tier
 		}
 	}
 	return "/", r.root
 }
 
-// merge adds the mounts below q.Path to the tier's answer.
-func (r *table) merge(q *Query, v *View) {
+// addMounts adds the mount points directly below q.Path to the child list and child count in v.
+func (r *table) addMounts(q *Query, v *View) {
 	names := r.mounts(q.Path)
 	if len(names) == 0 || q.Want == WantNothing || q.Want == WantEphemerals ||
 		q.Want == WantLosses {
@@ -123,19 +123,20 @@ func (r *table) merge(q *Query, v *View) {
 	v.Stat.NumChildren = int32(len(v.Children))
 }
 
-// mounts returns the names to add to path's children.
+// mounts returns the names of the mount points directly below path.
 func (r *table) mounts(path string) []string {
 	switch {
-	case len(path) > r.deepest: // nearly every read
+	case len(path) > r.maxMountParentLen: // fast path that avoids the map lookup for most reads
 		return nil
 	case path == "":
 		path = "/"
 	}
-	return r.virtual[path]
+	return r.mountNames[path]
 }
 
-// tierOf returns the one tier for all ops, or a refusal. For tiers of one tree, that is the one
-// that keeps it.
+// tierOf returns the single tier that serves all operations of txn, or an already failed Pending if
+// txn spans trees or deletes the parent of a mount point. If the operations use several tiers that
+// share a tree, it returns the tier that stores the tree.
 func (r *table) tierOf(txn *Txn) (t Tier, refused *Pending) {
 	_, t = r.route(firstPath(txn))
 	for i := range txn.Ops {
@@ -146,14 +147,14 @@ func (r *table) tierOf(txn *Txn) (t Tier, refused *Pending) {
 		case sameTree(t, u):
 			t = treeOf(t)
 		default:
-			return nil, refusal(txn, i, &ContractError{
+			return nil, rejectTxn(txn, i, &ContractError{
 				Tier: "router", Path: op.Path,
 				What: fmt.Sprintf("a txn together with %s", txn.Ops[0].Path),
 				Hint: "keep the paths of one txn in one tier, or route them to the same one",
 			})
 		}
-		if op.Kind == OpDelete && op.Path != "/" && len(r.virtual[op.Path]) > 0 {
-			return nil, refusal(txn, i,
+		if op.Kind == OpDelete && op.Path != "/" && len(r.mountNames[op.Path]) > 0 {
+			return nil, rejectTxn(txn, i,
 				&OpError{Op: op.Kind.String(), Path: op.Path, Err: ErrNotEmpty})
 		}
 	}
@@ -167,13 +168,14 @@ func firstPath(txn *Txn) string {
 	return txn.Ops[0].Path
 }
 
-// refusal returns the answer to a txn whose op at index i is wrong.
-func refusal(txn *Txn, i int, err error) *Pending {
+// rejectTxn returns a completed Pending that reports err for the operation at index i.
+func rejectTxn(txn *Txn, i int, err error) *Pending {
 	return Completed(Receipt{Results: FailedResults(len(txn.Ops), i, err)}, err)
 }
 
-// watched returns the tiers whose events a watch of that scope on path needs: one per tree.
-func (r *table) watched(path string, scope Scope) []Tier {
+// tiersToWatch returns the tiers in which a watch with the given path and scope must be set, one
+// for each tree that it covers.
+func (r *table) tiersToWatch(path string, scope Scope) []Tier {
 	_, t := r.route(path)
 	ts := []Tier{t}
 	if scope != ScopeRecursive {

@@ -4,63 +4,76 @@ import (
 	"context"
 )
 
-// Tier is a tree of znodes under one consistency contract. Its methods may be called concurrently.
+// Tier is a tree of znodes with the consistency guarantees described by its [Contract]. Its methods
+// are safe for concurrent use.
 //
-// Its errors are those of errors.go. An [OpError] around them has the op and the path; test with
-// errors.Is.
+// Methods return this package's errors, usually wrapped in an [OpError] that adds the operation and
+// the path. Test for them with [errors.Is].
 type Tier interface {
-	// Read answers q under the contract of q.Path. It may block: for the quorum, or for q.AtLeast.
-	// Errors: ErrNoNode, ErrNoAuth, ErrUnavailable, *StaleError, ErrClosed, ctx's.
+	// Read executes q with the guarantees of the contract for q.Path. It may block while it waits
+	// for a quorum or for q.AtLeast to be applied. It can fail with ErrNoNode, ErrNoAuth,
+	// ErrUnavailable, a *StaleError, ErrClosed or the context's error.
 	Read(ctx context.Context, q Query) (View, error)
 
-	// Submit queues txn and returns at once. Txns of one session apply in the order of their
-	// Submits. If ctx ends before the answer, the Pending completes with ErrUnknownOutcome, and the
-	// txn may still apply, at its place; or with a *[LimitedError], and it never will. A txn that
-	// can only fail may be refused at once, before earlier ones are answered. A failed txn changes
-	// nothing. It completes with the *OpError of the op that failed, and Receipt.Results has all
-	// ops.
+	// Submit queues txn and returns without blocking. The transactions of a session are applied in
+	// the order in which they were submitted. A transaction that cannot succeed may be rejected
+	// immediately, before earlier ones complete.
+	//
+	// A failed transaction changes nothing. Its Pending completes with the *OpError of the
+	// operation that failed, and Receipt.Results has an entry for every operation.
+	//
+	// If ctx is done before the result arrives, the Pending completes either with
+	// ErrUnknownOutcome, in which case txn may still be applied in its original order, or with a
+	// *[LimitedError], in which case it never will be.
 	Submit(ctx context.Context, txn Txn) *Pending
 
-	// Follow answers q at its place in a session's order: after the txn behind `after` is applied,
-	// and before any txn that this member submits to this tier later. Only while the txn waits as
-	// there are too many, later ones of others may go before both. If `after` is nil or answered,
-	// and q.Session is set, q is placed behind all unanswered txns of the session in this tier.
-	// Follow returns at once. The answer is in Receipt.View.
+	// Follow starts a read that is ordered with a session's writes, and returns without blocking.
+	// The result is in Receipt.View.
+	//
+	// The read executes after the request represented by after has been applied, and before any
+	// transaction that this member later submits to this tier. The one exception is backpressure:
+	// while the preceding transaction is throttled, later transactions of other sessions may
+	// overtake both. If after is nil or already complete, and q.Session is set, the read is ordered
+	// after all in-flight transactions of that session in this tier.
 	Follow(ctx context.Context, q Query, after *Pending) *Pending
 
-	// Touch notes a heartbeat of the session. It costs no I/O: heartbeats travel in batches.
+	// Touch records a heartbeat for the session. It performs no I/O, because heartbeats are sent in
+	// batches.
 	Touch(id SessionID)
 
-	// AddWatch arms a watch on path from now on. The znode need not exist.
+	// AddWatch sets a watch that reports subsequent changes to path. The znode does not have to
+	// exist.
 	AddWatch(path string, scope Scope, w Watcher) error
 
-	// HasWatch reports whether w has a watch of that scope on exactly that path. Only clients of
-	// ZooKeeper need it.
+	// HasWatch reports whether w has a watch with the given scope on exactly this path. It is used
+	// only to serve ZooKeeper clients.
 	HasWatch(w Watcher, path string, scope Scope) bool
 
-	// Unwatch removes w's watches of that scope on exactly that path, and reports whether there
-	// were any. An empty path with ScopeAny removes all watches of w.
+	// Unwatch removes the watches that w has with the given scope on exactly this path, and reports
+	// whether there were any. An empty path with ScopeAny removes all watches of w.
 	Unwatch(w Watcher, path string, scope Scope) bool
 
-	// Contract returns what is promised for path, and which ops are accepted there. It takes no
-	// lock, so it may be called from anywhere.
+	// Contract returns the guarantees and the supported operations for path. It takes no locks, so
+	// it may be called from any context, including Watcher.Notify.
 	Contract(path string) Contract
 }
 
-// Sync waits until later Reads of path at this member see every commit that was acknowledged before
-// the call.
+// Sync blocks until subsequent reads of path through t are guaranteed to observe every write that
+// was acknowledged before the call. It corresponds to ZooKeeper's sync operation.
 func Sync(ctx context.Context, t Tier, path string) error {
 	_, err := t.Read(ctx, Query{Path: path, Want: WantNothing, Fresh: true})
 	return err
 }
 
-// Do submits txn and waits for its answer. If a limit for clients holds it back until ctx ends, the
-// error is a *[LimitedError].
+// Do submits txn and waits for its result. It retries a throttled transaction for up to [MostHeld].
+// If ctx is done while the transaction is still throttled, Do returns a *[LimitedError] and the
+// transaction is never applied.
 func Do(ctx context.Context, t Tier, txn Txn) (Receipt, error) {
-	if ctx.Err() != nil { // it may be the reason why nobody wants it any more
+	if ctx.Err() != nil { // let the tier see that the caller has already given up
 		return t.Submit(ctx, txn).Wait(ctx)
 	}
-	// Wait sees to ctx: to watch it twice costs more than all else here
+	// Submit gets a context without cancellation because Wait already observes ctx. Registering for
+	// cancellation twice would cost more than the rest of this function.
 	for left := MostHeld; ; {
 		txn.Waits, txn.Waited = left > 0, left <= 0
 		p := t.Submit(context.WithoutCancel(ctx), txn)
@@ -77,8 +90,8 @@ func Do(ctx context.Context, t Tier, txn Txn) (Receipt, error) {
 	}
 }
 
-// FollowAnswered implements [Tier.Follow] for a tier whose Submit answers at once: it reads when
-// after is answered.
+// FollowAnswered implements [Tier.Follow] for a tier whose Submit completes synchronously. It
+// performs the read as soon as after has completed.
 func FollowAnswered(ctx context.Context, t Tier, q Query, after *Pending) *Pending {
 	read := func() (Receipt, error) {
 		v, err := t.Read(ctx, q)

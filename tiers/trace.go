@@ -4,13 +4,14 @@ import "context"
 
 type traceKey struct{}
 
-// WithTrace returns a context for requests that are steps of a trace. parent names the step above
-// them, as the header traceparent of W3C Trace Context does, also in other processes.
+// WithTrace returns a context that makes requests part of a distributed trace. parent identifies
+// the parent span, which may be in another process, in the format of the W3C Trace Context
+// traceparent header.
 func WithTrace(ctx context.Context, parent string) context.Context {
 	return context.WithValue(ctx, traceKey{}, parent)
 }
 
-// TraceOf returns the parent that a context has; empty: nobody wants to know.
+// TraceOf returns the traceparent value set by [WithTrace], or "" if the request is not traced.
 func TraceOf(ctx context.Context) string {
 	parent, _ := ctx.Value(traceKey{}).(string)
 	return parent

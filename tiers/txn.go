@@ -2,7 +2,7 @@ package tiers
 
 import "time"
 
-// OpKind says what an [Op] does.
+// OpKind is the type of an [Op].
 type OpKind uint8
 
 const (
@@ -11,10 +11,11 @@ const (
 	OpSetData
 	OpSetACL
 	OpCheck // checks the znode's version and changes nothing
-	// OpOpenSession makes Txn.Session known here, with Op.Timeout, hosted by the submitting member.
-	// A live session moves there, unless Op.AsOf speaks against it.
+	// OpOpenSession registers Txn.Session in this tier, with the timeout Op.Timeout, and attaches
+	// it to the submitting member. If the session is already open, it moves to that member, subject
+	// to Op.AsOf.
 	OpOpenSession
-	OpCloseSession // ends Txn.Session and deletes its ephemerals
+	OpCloseSession // closes Txn.Session and deletes its ephemeral znodes
 )
 
 func (k OpKind) String() string {
@@ -37,25 +38,25 @@ func (k OpKind) String() string {
 	return "unknown op"
 }
 
-// AnyVersion as Op.Version matches every version.
+// AnyVersion is the Op.Version that matches every version, which makes a write unconditional.
 const AnyVersion int32 = -1
 
-// Op is one step of a [Txn]. Kind decides which fields are used.
+// Op is one operation in a [Txn]. Kind determines which of the other fields are used.
 type Op struct {
 	Kind OpKind
 	Path string
-	Data []byte        // create, setData; nil is ZooKeeper's null, distinct from empty
-	Mode CreateMode    // create
-	TTL  time.Duration // create with a TTL mode: whole milliseconds, 1ms to MaxTTL
-	ACL  []ACL         // create, setACL
-	// Version is the expected version: that of the data for delete, setData and check, that of the
-	// ACL for setACL.
+	Data []byte        // for create and setData; nil is ZooKeeper's null, which differs from empty
+	Mode CreateMode    // for create
+	TTL  time.Duration // for create with a TTL mode: whole milliseconds, from 1ms to MaxTTL
+	ACL  []ACL         // for create and setACL
+	// Version is the expected data version for delete, setData and check, and the expected ACL
+	// version for setACL. Zero is a real version; use [AnyVersion] to skip the check.
 	Version int32
-	Timeout time.Duration // openSession: the session's timeout
-	// AsOf is for openSession: the state of the tree when the session's client came to the
-	// submitting member. If the session was opened elsewhere, or moved, after that commit, the op
-	// fails with ErrSessionMoved: it comes late. 0: the session moves in any case. Only the
-	// replicated tree looks at it, in clusters above level 0.
+	Timeout time.Duration // for openSession: the session timeout
+	// AsOf protects openSession against delayed requests. It is the zxid of the tree at the time
+	// when the client connected to the submitting member. If the session was opened elsewhere or
+	// moved after that zxid, the operation fails with ErrSessionMoved. Zero moves the session
+	// unconditionally. Only the replicated tree checks AsOf, from feature level 1.
 	AsOf Zxid
 	// Expired is for closeSession: the session timed out, as opposed to being closed by its client.
 	// The session table sets it for trees other than the replicated one. See [WantLosses].
@@ -68,41 +69,46 @@ type Op struct {
 // them; larger values must never be reused.
 type RequestID uint64
 
-// Txn is a list of ops that apply together or not at all. The tier keeps it: the caller must not
-// change it after Submit.
+// Txn is a transaction: a list of operations that are applied atomically. The tier retains it, so
+// the caller must not modify it after Submit.
 type Txn struct {
-	Session SessionID  // the session that it belongs to; 0: none, and no ephemerals
-	Request RequestID  // see [RequestID]
-	Caller  []Identity // checked against ACLs; {"super", ""} passes every check
+	Session SessionID  // the submitting session; if 0, ephemeral znodes cannot be created
+	Request RequestID  // optional ID for looking up the outcome later
+	Caller  []Identity // identities checked against ACLs; {"super", ""} passes every check
 	Ops     []Op
-	// Note is a message of the writer, of at most MaxNote bytes. It is kept with the versions that
-	// the txn makes, where there is a history: see [Revision]. Elsewhere, and in clusters at level
-	// 0, it is ignored.
+	// Note is an optional comment from the writer, like a commit message, of at most [MaxNote]
+	// bytes. On routes that retain history, it is stored with each [Revision] that the transaction
+	// creates. It is ignored on other routes and at feature level 0.
 	Note string
-	// Checked is set by the member that takes the txn: it has checked the values by the rules as
-	// they were at that zxid. See [RulesPath].
+	// Checked is set by the member that receives the transaction. It is the zxid of the validation
+	// rules against which that member checked the values. See [RulesPath].
 	Checked Zxid
-	// Waits lets limits for clients, and a cluster with too much to write, refuse the txn soon with
-	// a *[LimitedError]: the caller then waits, and sends it again. [Do] sets it. Without it, the
-	// txn waits at the member, and so do later ones of its session; it is refused only if there are
-	// too many. In sessions, limits hold back nothing that creates no znode: others may wait for
-	// what it deletes or renews.
+	// Waits declares that the caller handles throttling itself. A rate limit or an overloaded
+	// cluster then rejects the transaction promptly with a *[LimitedError], and the caller waits
+	// and resubmits it. [Do] sets this field.
+	//
+	// If Waits is false, a throttled transaction is queued on the member, along with later
+	// transactions of its session, and is rejected only if the queue is full. Rate limits never
+	// delay a session's transaction that creates no znode, because other clients may be waiting for
+	// the znodes that it deletes or renews.
 	Waits bool
-	// Waited txns are not held back, and those before them in their session no longer: [Do] has
-	// waited, or a server that has limits of its own for whom it serves.
+	// Waited exempts the transaction from throttling, and releases any throttled transactions that
+	// precede it in its session. It is set by [Do] once its wait budget is exhausted, and by
+	// servers that enforce rate limits on their own clients.
 	Waited bool
 }
 
-// Result is the outcome of one op.
+// Result is the result of one operation in a transaction.
 type Result struct {
-	Path string // create: the full name, with its sequence number
-	Stat Stat   // create, setData, setACL: the znode after this op
-	// Err is set in a failed txn: to the op's error, to [ErrRolledBack] before the op that failed,
-	// and to [ErrNotTried] after it.
+	Path string // for create: the path of the new znode, including any sequence number
+	Stat Stat   // for create, setData and setACL: the znode's metadata after the operation
+	// Err is set for every operation of a failed transaction. The operation that failed has its own
+	// error, earlier operations have [ErrRolledBack], and later ones have [ErrNotTried].
 	Err error
 }
 
-// FailedResults returns the results of a txn of n ops of which the one at index i failed with err.
+// FailedResults returns the results for a transaction of n operations in which the operation at
+// index i failed with err.
 func FailedResults(n, i int, err error) []Result {
 	rs := make([]Result, n)
 	for j := range rs {
@@ -118,37 +124,38 @@ func FailedResults(n, i int, err error) []Result {
 	return rs
 }
 
-// Receipt is the answer to a txn or to a [Tier.Follow].
+// Receipt is the result of a transaction or of [Tier.Follow].
 type Receipt struct {
-	Zxid    Zxid // the txn's; of a failed txn or a read, what was applied when it was decided
+	Zxid    Zxid // the transaction's zxid; for a failure or a read, the last applied zxid
 	Results []Result
-	Write   WriteID // zero where the tier needs none
-	View    View    // of a Follow
+	Write   WriteID // the transaction's ID; zero in tiers that assign none
+	View    View    // the result of the read, for Follow
 }
 
-// Want says what a [Query] asks for.
+// Want selects the information that a [Query] returns.
 type Want uint8
 
 const (
-	WantStat     Want = iota // ZooKeeper's exists
-	WantData                 // and the Stat
-	WantChildren             // and the Stat
-	WantACL                  // and the Stat; digest ids are redacted for callers without PermAdmin
-	WantNothing              // only freshness: ZooKeeper's sync
-	// WantDescendants counts the znodes below Query.Path, at any depth: View.Count.
+	WantStat     Want = iota // reads the Stat only, like ZooKeeper's exists
+	WantData                 // reads the data and the Stat
+	WantChildren             // reads the child names and the Stat
+	// reads the ACL and the Stat; digest IDs are redacted for callers without PermAdmin
+	WantACL
+	WantNothing // reads nothing; used to wait for freshness, like ZooKeeper's sync
+	// WantDescendants returns the number of znodes below Query.Path, at any depth, in View.Count.
 	WantDescendants
-	// WantEphemerals lists the ephemerals of Query.Session: View.Children has their full paths.
-	// Query.Path is a plain string prefix of those paths, which need not end at a component; empty
-	// for all. No permission is needed.
+	// WantEphemerals returns the full paths of the ephemeral znodes of Query.Session in
+	// View.Children. Query.Path filters them as a plain string prefix, which need not end at a
+	// component boundary; an empty prefix matches all. No permission is required.
 	WantEphemerals
-	// WantHistory lists the versions of the znode's data that are kept, also of a znode that is
-	// deleted: View.History, the newest first, with those that Query.Caller may read. View.Stat is
-	// that of the znode, if it exists. Errors: [ErrNoHistory]; [ErrContract] where the tier has no
-	// histories.
+	// WantHistory returns the retained versions of the znode's data in View.History, newest first,
+	// even if the znode has been deleted. Versions that Query.Caller may not read are omitted.
+	// View.Stat is set if the znode exists. The read fails with [ErrNoHistory] if the route retains
+	// no history, and with [ErrContract] if the tier does not support history.
 	WantHistory
-	// WantRevision reads one version: that with the number Query.Revision. View.Data has the data,
-	// View.ACL the list that it had, as of a WantACL, and View.History this version alone. Errors:
-	// those of WantHistory, and [ErrNoRevision].
+	// WantRevision reads the version numbered Query.Revision. View.Data is its data, View.ACL is
+	// the ACL at that time (redacted as for WantACL), and View.History contains only that version.
+	// The read fails like WantHistory, or with [ErrNoRevision].
 	WantRevision
 	// WantLosses lists the ephemeral children of the znode that were recently lost to session
 	// expiry, as opposed to deleted or closed by a client: View.Losses. The znode need not exist.
@@ -157,62 +164,69 @@ const (
 	WantLosses
 )
 
-// Query is a read.
+// Query is a read request.
 type Query struct {
 	Path    string
 	Want    Want
-	Session SessionID // the reader's; WantEphemerals needs it
+	Session SessionID // the reader's session; required for WantEphemerals
 	Caller  []Identity
-	// Watch is armed atomically with the read if the read succeeds, or is a WantStat that finds no
-	// znode.
+	// Watch, if not nil, is set atomically with the read. It is set if the read succeeds, and also
+	// if a WantStat read finds that the znode does not exist.
 	Watch *WatchSpec
-	Fresh bool // as new as a strong read, even on a route that answers from local memory
-	// Local lets a member in read-only mode (without a majority for a while) answer from what it
-	// has applied: a prefix of the commit order whose age is View.Staleness. That includes reads
-	// that wait for the majority when the mode begins. Reads that can't be answered so, because of
-	// Fresh or AtLeast, then fail at once with ErrUnavailable. Local changes nothing with a
-	// majority, or where none is needed. All reads of a session set it alike.
+	Fresh bool // return state as recent as a strong read's, even on a route that reads locally
+	// Local permits stale reads from a member in read-only mode, which a member enters after it has
+	// had no quorum for a while. The member then returns its locally applied state, a prefix of the
+	// commit order, and reports its age in View.Staleness. This also applies to reads that are
+	// already waiting for a quorum when the mode begins. Reads that local state cannot satisfy,
+	// because of Fresh or AtLeast, fail immediately with ErrUnavailable.
+	//
+	// Local has no effect while there is a quorum, or on routes that need none. All reads of a
+	// session must use the same value.
 	Local bool
-	// AtLeast delays the answer until this zxid is applied here, at most until the context's
-	// deadline.
+	// AtLeast delays the read until this zxid has been applied locally, or until the context is
+	// done.
 	AtLeast Zxid
-	// Prefix accepts any prefix of the commit order that includes AtLeast, even where reads are
-	// linearizable. A Read then need not ask the leader. It is for callers that know which commit
-	// they need. A tier may ignore it.
+	// Prefix allows the read to return any prefix of the commit order that includes AtLeast, even
+	// on a linearizable route, which saves the round trip to the leader. It is for callers that
+	// know which commit they need to observe. A tier may ignore it.
 	Prefix bool
-	// Revision is a [Revision.Number], for WantRevision.
+	// Revision is the [Revision.Number] of the version to read with WantRevision.
 	Revision int64
-	// Waits is as in [Txn]. A program's connection to a member sets it.
+	// Waits declares that the caller retries after a *[LimitedError]; see [Txn.Waits]. An agent's
+	// connection to its member sets it.
 	Waits bool
 }
 
-// WatchSpec describes the watch that a read arms.
+// WatchSpec describes a watch that is set atomically with a read.
 type WatchSpec struct {
 	Watcher Watcher
-	// Scope is ScopeData (for WantStat and WantData) or ScopeChildren (for WantChildren). With
-	// WantNothing, which finds any path, it is ScopePersistent or ScopeRecursive: then it is an
-	// AddWatch at the read's place, in the tree of the path alone.
+	// Scope must be ScopeData for WantStat and WantData, and ScopeChildren for WantChildren. With
+	// WantNothing, which succeeds for any path, it must be ScopePersistent or ScopeRecursive. The
+	// read then acts as an AddWatch that is ordered like a read, and covers only the tree that
+	// serves the path.
 	Scope Scope
-	// Rearm makes the watch conditional. It is for clients of ZooKeeper that had the watch before
-	// they reconnected, and last saw Since: the watch is armed only if it would not have fired
-	// after Since, and View.Armed reports that. A tier that can't know does not arm it. With
-	// ExpectMissing, the client knew the znode as missing, and Since is ignored.
+	// Rearm restores a watch that a ZooKeeper client had before it reconnected. Since is the last
+	// zxid that the client saw. The watch is set only if it would not have fired after Since, and
+	// View.Armed reports whether it was set. A tier that cannot determine this does not set the
+	// watch. ExpectMissing means that the client last saw the znode as nonexistent; Since is then
+	// ignored.
 	Rearm         bool
 	Since         Zxid
 	ExpectMissing bool
 }
 
-// View is the answer to a [Query].
+// View is the result of a [Query]. Query.Want determines which fields are set.
 type View struct {
-	Zxid      Zxid          // what this member has applied of the replicated tree
-	Staleness time.Duration // at most how old this state is; 0 for a linearizable read
-	Data      []byte        // shared: the caller must not change it
-	// Children has sorted names; for WantEphemerals, paths. The caller must not change it.
+	Zxid      Zxid          // the last zxid of the replicated tree that the member has applied
+	Staleness time.Duration // upper bound on the age of the returned state; 0 if linearizable
+	Data      []byte        // the znode's data; shared, so it must not be modified
+	// Children holds the sorted child names, or full paths for WantEphemerals. It is shared and
+	// must not be modified.
 	Children []string
-	Count    int32 // WantDescendants
+	Count    int32 // the number of descendants, for WantDescendants
 	ACL      []ACL
 	Stat     Stat
-	Armed    bool       // the watch was armed
-	History  []Revision // WantHistory and WantRevision
-	Losses   []Loss     // WantLosses: oldest first, and not nil
+	Armed    bool       // the watch in Query.Watch was set
+	History  []Revision // for WantHistory and WantRevision
+	Losses   []Loss     // for WantLosses: oldest first, and non-nil if supported
 }

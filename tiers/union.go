@@ -8,25 +8,23 @@ import (
 	"sync"
 )
 
-// Some reads are about paths of several trees: how many znodes are below a path that trees are
-// mounted below, and the ephemerals that a session has anywhere. A Router asks each tree and puts
-// the answers together. The trees are not asked at one moment, as there is none that they share.
+// Two kinds of read can span several trees: counting the descendants of a path that has mount
+// points below it, and listing a session's ephemeral znodes. A Router queries each tree and
+// combines the results. The combined result is not an atomic snapshot, because the trees share no
+// commit order.
 
-// Some reads are about paths of several trees: the number of znodes below a path that has mounts
-// below it, and the ephemerals that a session has anywhere. A Router asks each tree and combines
-// the answers. They are not from one moment, as the trees share none.
-//
-// part is the question to one tree.
-type part struct {
+// subquery is the part of a multi-tree read that is sent to one tree.
+type subquery struct {
 	tier Tier
 	q    Query
 	add  func(to *View, answer View)
-	// lenient: a missing znode counts as nothing.
-	lenient bool
+	// ignoreMissing treats ErrNoNode from this tree as an empty result.
+	ignoreMissing bool
 }
 
-// parts returns the questions that answer q; nil if the tier of its path can answer alone.
-func (r *table) parts(q *Query) []part {
+// subqueries splits q into one or more reads per tree. It returns nil if the tier that serves
+// q.Path can execute q by itself.
+func (r *table) subqueries(q *Query) []subquery {
 	switch q.Want {
 	case WantDescendants:
 		return r.descendants(q)
@@ -37,9 +35,10 @@ func (r *table) parts(q *Query) []part {
 	}
 }
 
-// descendants counts the znodes below q.Path in its own tree, adds those of the mounts below it,
-// and subtracts those that the mounts hide.
-func (r *table) descendants(q *Query) (ps []part) {
+// descendants returns the subqueries that count the znodes below q.Path. They count the descendants
+// in the path's own tree, add those in the trees mounted below it, and subtract the znodes that the
+// mount points hide.
+func (r *table) descendants(q *Query) (ps []subquery) {
 	path := q.Path
 	if path == "" {
 		path = "/"
@@ -50,27 +49,27 @@ func (r *table) descendants(q *Query) (ps []part) {
 		parent, _ := SplitPath(prefix)
 		_, hidden := r.route(parent)
 		below := *q
-		// it is q.Path's ACL that counts
+		// Only the ACL of q.Path is checked, so the mounted trees are read as the superuser.
 		below.Path, below.Caller = prefix, []Identity{{Scheme: "super"}}
 		plus := func(to *View, v View) { to.Count += v.Count }
 		minus := func(to *View, v View) { to.Count -= v.Count + 1 }
-		ps = append(ps, part{tier: r.routes[prefix], q: below, lenient: true, add: plus},
-			part{tier: hidden, q: below, lenient: true, add: minus})
+		ps = append(ps, subquery{tier: r.routes[prefix], q: below, ignoreMissing: true, add: plus},
+			subquery{tier: hidden, q: below, ignoreMissing: true, add: minus})
 		mounts++
 	}
 	if mounts == 0 {
 		return nil
 	}
-	return append([]part{{tier: own, q: *q, add: func(to *View, v View) {
+	return append([]subquery{{tier: own, q: *q, add: func(to *View, v View) {
 		*to = v
 		to.Count += int32(mounts)
 	}}}, ps...)
 }
 
-// mountsBelow returns the prefixes below path where another tree than the parent's is mounted.
+// mountsBelow returns the sorted paths of all mount points below path, at any depth.
 func (r *table) mountsBelow(path string) (prefixes []string) {
 	top := strings.TrimSuffix(path, "/") + "/"
-	for parent, names := range r.virtual {
+	for parent, names := range r.mountNames {
 		for _, name := range names {
 			prefix := strings.TrimSuffix(parent, "/") + "/" + name
 			if strings.HasPrefix(prefix, top) {
@@ -82,11 +81,11 @@ func (r *table) mountsBelow(path string) (prefixes []string) {
 	return prefixes
 }
 
-// ephemerals asks every tree that can have paths beginning with q.Path, and leaves out those that
-// mounts hide.
-func (r *table) ephemerals(q *Query) (ps []part) {
-	// What begins with the prefix is in its last whole component's tier, or in one mounted at or
-	// below a longer path.
+// ephemerals returns the subqueries that list a session's ephemeral znodes in every tree that can
+// contain paths starting with q.Path. Znodes hidden by a mount point are omitted.
+func (r *table) ephemerals(q *Query) (ps []subquery) {
+	// A path that starts with the string q.Path is served either by the tier of the last complete
+	// component of q.Path, or by a route whose prefix itself starts with q.Path.
 	_, t := r.route(q.Path[:max(strings.LastIndexByte(q.Path, '/'), 0)])
 	ts := []Tier{t}
 	for prefix, t := range r.routes {
@@ -98,11 +97,12 @@ func (r *table) ephemerals(q *Query) (ps []part) {
 		case i < 0:
 			ts = append(ts, t)
 		case ts[i] != t:
-			ts[i] = treeOf(t) // under two contracts: the one that keeps it promises the most
+			// two tiers share this tree; the one that stores it has the stronger contract
+			ts[i] = treeOf(t)
 		}
 	}
 	for _, t := range ts {
-		ps = append(ps, part{tier: t, q: *q, add: func(to *View, v View) {
+		ps = append(ps, subquery{tier: t, q: *q, add: func(to *View, v View) {
 			for _, path := range v.Children {
 				if _, shown := r.route(path); sameTree(shown, t) {
 					to.Children = append(to.Children, path)
@@ -114,14 +114,15 @@ func (r *table) ephemerals(q *Query) (ps []part) {
 	return ps
 }
 
-// answer is the answer of one part.
-type answer struct {
+// subqueryResult is one tree's result for a subquery.
+type subqueryResult struct {
 	view View
 	err  error
 }
 
-// put combines the answers, in the order of the parts.
-func put(ps []part, as []answer) (v View, err error) {
+// combineResults merges the results of the subqueries, in order, into one view. The view has the
+// highest zxid and the highest staleness of any result.
+func combineResults(ps []subquery, as []subqueryResult) (v View, err error) {
 	var zxid Zxid
 	for i, a := range as {
 		zxid = max(zxid, a.view.Zxid)
@@ -130,7 +131,7 @@ func put(ps []part, as []answer) (v View, err error) {
 			staleness := max(v.Staleness, a.view.Staleness)
 			ps[i].add(&v, a.view)
 			v.Staleness = staleness
-		case ps[i].lenient && errors.Is(a.err, ErrNoNode):
+		case ps[i].ignoreMissing && errors.Is(a.err, ErrNoNode):
 		default:
 			return View{Zxid: zxid}, a.err
 		}
@@ -139,33 +140,34 @@ func put(ps []part, as []answer) (v View, err error) {
 	return v, nil
 }
 
-// readAll is Read for several parts.
-func readAll(ctx context.Context, ps []part) (View, error) {
-	as := make([]answer, len(ps))
+// readAll executes the subqueries with Read and combines their results.
+func readAll(ctx context.Context, ps []subquery) (View, error) {
+	as := make([]subqueryResult, len(ps))
 	for i := range ps {
 		as[i].view, as[i].err = ps[i].tier.Read(ctx, ps[i].q)
 	}
-	return put(ps, as)
+	return combineResults(ps, as)
 }
 
-// followAll is Follow for several parts. Each takes its place in its own tree.
+// followAll executes the subqueries with Follow, so that each is ordered within its own tree, and
+// combines their results.
 func (o *order) followAll(
-	ctx context.Context, session SessionID, ps []part, after *Pending,
+	ctx context.Context, session SessionID, ps []subquery, after *Pending,
 ) *Pending {
 	p := new(Pending)
 	p.track(route{session: session})
 	var mu sync.Mutex
-	as, left := make([]answer, len(ps)), len(ps) // guarded by mu
+	as, left := make([]subqueryResult, len(ps)), len(ps) // guarded by mu
 	for i := range ps {
 		o.follow(ctx, ps[i].tier, ps[i].q, after, nil).Then(func(r Receipt, err error) {
 			r.View.Zxid = max(r.View.Zxid, r.Zxid)
 			mu.Lock()
-			as[i] = answer{r.View, err}
+			as[i] = subqueryResult{r.View, err}
 			left--
 			last := left == 0
 			mu.Unlock()
 			if last {
-				v, err := put(ps, as)
+				v, err := combineResults(ps, as)
 				p.Complete(Receipt{Zxid: v.Zxid, View: v}, err)
 			}
 		})

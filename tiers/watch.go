@@ -1,6 +1,6 @@
 package tiers
 
-// EventType says what happened to a znode. The values are ZooKeeper's.
+// EventType is the kind of change that an [Event] reports. The numeric values match ZooKeeper's.
 type EventType int32
 
 const (
@@ -24,38 +24,43 @@ func (t EventType) String() string {
 	return "unknown event"
 }
 
-// Event is one change of one znode.
+// Event reports a change to one znode.
 type Event struct {
 	Type EventType
 	Path string
 	Zxid Zxid
-	ACL  []ACL // of the znode, before a deletion: only clients that may read it are told
-	// Data is what NodeCreated and NodeDataChanged have left in the znode; nil for other events. It
-	// is shared: nobody may change it.
+	ACL  []ACL // the znode's ACL (its last, if deleted); only clients that may read it are notified
+	// Data is the znode's new data for NodeCreated and NodeDataChanged, and nil for other events.
+	// It is shared and must not be modified.
 	Data []byte
 }
 
-// Scope says what a watch covers.
+// Scope selects the changes that a watch reports, and whether it fires once or repeatedly.
 type Scope uint8
 
 const (
-	ScopeData       Scope = iota + 1 // one event: the znode is created, deleted or its data set
-	ScopeChildren                    // one event: the znode's child list changes or it is deleted
-	ScopePersistent                  // data and children of the znode, until removed
-	// ScopeRecursive covers the znode and all below it until removed, without NodeChildrenChanged.
+	// fires once, when the znode is created or deleted or its data is set
+	ScopeData Scope = iota + 1
+	// fires once, when the znode's children change or it is deleted
+	ScopeChildren
+	// reports changes to the znode's data and children until removed
+	ScopePersistent
+	// ScopeRecursive reports changes to the znode and all its descendants until the watch is
+	// removed. It does not report NodeChildrenChanged.
 	ScopeRecursive
-	ScopeAny // for Unwatch: every scope
+	ScopeAny // matches every scope; valid only for Unwatch
 )
 
-// Watcher receives events.
+// Watcher receives watch events.
 //
-// Notify is called in commit order, one call at a time per tier, by the goroutine that applies
-// changes. It must not block, and must not call a Tier, except for its Contract. If a change
-// matches several watches of a Watcher, it is notified once.
+// Each tier calls Notify in commit order, one call at a time, from the goroutine that applies
+// changes. Notify must not block and must not call any Tier method except Contract. A change that
+// matches several watches of the same Watcher is delivered once.
 type Watcher interface{ Notify(Event) }
 
-// IdentifiedWatcher is implemented by watchers that say for whom they watch. A tier at the far end
-// of a connection asks: the other side only tells it what these may read.
+// IdentifiedWatcher is a Watcher that carries the identities of the client that it watches for. A
+// remote tier sends them to the member, which then delivers only events for znodes that those
+// identities may read.
 type IdentifiedWatcher interface {
 	Watcher
 	Identities() []Identity

@@ -6,31 +6,33 @@ import (
 	"time"
 )
 
-// Zxid is a position in the commit order of the replicated tree. It grows by one with each
-// successful txn and never goes back, not even after restarts and restores. Zero is the empty tree.
+// Zxid is a transaction ID: a position in the commit order of the replicated tree. It increases by
+// one with each successful transaction and never decreases, even across restarts and restores. Zero
+// denotes the empty tree.
 type Zxid int64
 
 func (z Zxid) String() string { return fmt.Sprintf("0x%x", uint64(z)) }
 
-// SessionID identifies a session for ever, across members and restarts. Zero means no session. The
-// 15 bits after the sign bit are the number of the member that opened it (see [SessionID.Home]).
+// SessionID uniquely identifies a session across all members and restarts. Zero means no session.
+// The 15 bits after the sign bit hold the number of the member that opened the session (see
+// [SessionID.Home]).
 type SessionID int64
 
 func (id SessionID) String() string { return fmt.Sprintf("0x%x", uint64(id)) }
 
-// The layout of a SessionID, from the top: a zero sign bit, the member's number, its
-// incarnation, a counter.
+// From the most significant bit, a SessionID consists of a zero sign bit, the member's number, the
+// member's incarnation and a counter.
 const (
 	sessionIncarnationBits = 20
 	sessionCounterBits     = 28
 )
 
-// MaxDepth is the greatest depth at which a znode of the replicated tree can be created. Each level
-// costs as much as its path is long.
+// MaxDepth is the maximum depth of a znode in the replicated tree. Depth is limited because each
+// level adds a cost proportional to the length of its path.
 const MaxDepth = 1000
 
-// NewSessionID returns the id of the session with that counter, opened by that incarnation of a
-// member. ok is false if a part does not fit.
+// NewSessionID builds a session ID from a member's number, its incarnation and a counter. ok is
+// false if member is zero or if a value exceeds its bit field.
 func NewSessionID(member, incarnation, counter uint32) (id SessionID, ok bool) {
 	if member == 0 || member >= 1<<15 || incarnation >= 1<<sessionIncarnationBits ||
 		counter >= 1<<sessionCounterBits {
@@ -49,17 +51,17 @@ func (id SessionID) Home() (member, incarnation uint32) {
 
 // Stat is the metadata of a znode (zk-protocol 4.2). Times are milliseconds since the Unix epoch.
 type Stat struct {
-	Czxid          Zxid      // txn that created it
-	Mzxid          Zxid      // txn that last set its data
-	Ctime          int64     // when created
-	Mtime          int64     // when its data was last set
-	Version        int32     // changes of the data
-	Cversion       int32     // changes of the child list
-	Aversion       int32     // changes of the ACL
-	EphemeralOwner SessionID // owner of an ephemeral, else 0
-	DataLength     int32     // bytes
+	Czxid          Zxid      // zxid of the transaction that created the znode
+	Mzxid          Zxid      // zxid of the transaction that last set the data
+	Ctime          int64     // creation time
+	Mtime          int64     // time at which the data was last set
+	Version        int32     // number of changes to the data
+	Cversion       int32     // number of changes to the list of children
+	Aversion       int32     // number of changes to the ACL
+	EphemeralOwner SessionID // the session that owns an ephemeral znode; otherwise 0
+	DataLength     int32     // length of the data, in bytes
 	NumChildren    int32
-	Pzxid          Zxid // txn that last created or deleted a child
+	Pzxid          Zxid // zxid of the transaction that last created or deleted a child
 }
 
 // Perm is a set of permissions in an ACL entry.
@@ -74,12 +76,12 @@ const (
 	PermAll = PermRead | PermWrite | PermCreate | PermDelete | PermAdmin
 )
 
-// Identity is a credential of a caller, or what an ACL entry admits: an id in a scheme such as
-// "world", "ip", "digest", "auth" or "super".
+// Identity identifies a caller, or the callers that an ACL entry applies to. It is an ID within an
+// authentication scheme such as "world", "ip", "digest", "auth" or "super".
 type Identity struct{ Scheme, ID string }
 
-// Name is the identity as tables and logs have it, without secrets: digest:alice. Addresses and
-// tags have none.
+// Name returns the identity without secrets, for use in logs and reports, for example
+// "digest:alice". It returns "" for the "ip", "world" and "tag" schemes.
 func (id Identity) Name() string {
 	switch id.Scheme {
 	case "ip", "world", "tag":
@@ -97,10 +99,11 @@ type ACL struct {
 	Who   Identity
 }
 
-// OpenACL grants everyone all permissions: ZooKeeper's OPEN_ACL_UNSAFE.
+// OpenACL grants all permissions to everyone, like ZooKeeper's OPEN_ACL_UNSAFE.
 var OpenACL = []ACL{{Perms: PermAll, Who: Identity{Scheme: "world", ID: "anyone"}}}
 
-// CreateMode is the kind of znode that a create makes. The values are ZooKeeper's flags.
+// CreateMode is the type of znode that OpCreate creates. The numeric values match ZooKeeper's
+// create flags.
 type CreateMode int32
 
 const (
@@ -111,26 +114,28 @@ const (
 	Container
 	PersistentTTL
 	PersistentSequentialTTL
-	// ContainerSequential has no flag in ZooKeeper: createContainer with a sequential flag makes
-	// it.
+	// ContainerSequential has no create flag of its own in ZooKeeper. It results from a
+	// createContainer request with a sequential flag.
 	ContainerSequential
 )
 
-// IsEphemeral reports whether the znode belongs to its session and ends with it.
+// IsEphemeral reports whether the znode is owned by a session and is deleted when that session
+// ends.
 func (m CreateMode) IsEphemeral() bool { return m == Ephemeral || m == EphemeralSequential }
 
-// IsSequential reports whether a counter of the parent is appended to the name.
+// IsSequential reports whether a sequence number, taken from a counter in the parent, is appended
+// to the znode's name.
 func (m CreateMode) IsSequential() bool {
 	return m == PersistentSequential || m == EphemeralSequential || m == PersistentSequentialTTL ||
 		m == ContainerSequential
 }
 
-// IsContainer reports whether the znode is deleted after it has lost its last child.
+// IsContainer reports whether the znode is deleted automatically after its last child is deleted.
 func (m CreateMode) IsContainer() bool { return m == Container || m == ContainerSequential }
 
-// IsTTL reports whether the znode is deleted when it has no children and was not changed for its
-// TTL.
+// IsTTL reports whether the znode is deleted automatically once it has no children and has not been
+// modified for its time to live (TTL).
 func (m CreateMode) IsTTL() bool { return m == PersistentTTL || m == PersistentSequentialTTL }
 
-// MaxTTL is the longest TTL of a znode (40 bits of milliseconds).
+// MaxTTL is the maximum TTL of a znode. TTLs are stored as 40 bits of milliseconds.
 const MaxTTL = (1<<40 - 1) * time.Millisecond
