@@ -133,7 +133,7 @@ func TestListsOfAMemberThatJoins(t *testing.T) {
 func (m *member) ahead(d time.Duration) {
 	m.tier.view.mu.Lock()
 	defer m.tier.view.mu.Unlock()
-	m.tier.view.records.Tick(clock(time.Now().Add(d).UnixMilli()))
+	m.tier.view.records.Tick(millisToClock(time.Now().Add(d).UnixMilli()))
 }
 
 // A crash takes the last write from a member's disk, and others have it. What that member writes
@@ -213,8 +213,8 @@ func TestCountsAreKept(t *testing.T) {
 			Seq: 1, Session: int64(id), Whole: true, ListChange: 1}
 		gone := lives
 		gone.Origin.Name, gone.Epoch, gone.Deleted = "y", 8, true
-		a.tier.spread.take([]*crdt.Record{&lives}, nil)
-		a.tier.spread.take([]*crdt.Record{&gone}, nil)
+		a.tier.replicator.mergeAndLearn([]*crdt.Record{&lives}, nil)
+		a.tier.replicator.mergeAndLearn([]*crdt.Record{&gone}, nil)
 		before := a.stat(t, "/services")
 		<-time.After(time.Second)
 		c.stop(a)

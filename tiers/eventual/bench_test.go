@@ -35,7 +35,7 @@ func single(b testing.TB) *Tier {
 
 // instances are as another member has registered them, by sessions of their own.
 func instances(n int) (rs []*crdt.Record) {
-	now, host := clock(time.Now().UnixMilli()), crdt.Origin{Name: "m2", Incarnation: 1}
+	now, host := millisToClock(time.Now().UnixMilli()), crdt.Origin{Name: "m2", Incarnation: 1}
 	for i := range n {
 		c := now + uint64(i)
 		rs = append(rs, &crdt.Record{Path: fmt.Sprintf("/services/s%d/10.0.%d.%d:80", i%100, i>>8, i&255),
@@ -49,7 +49,7 @@ func instances(n int) (rs []*crdt.Record) {
 // BenchmarkRead is a client's look-up of one instance, and of a service's list.
 func BenchmarkRead(b *testing.B) {
 	t := single(b)
-	t.spread.take(instances(10_000), nil)
+	t.replicator.mergeAndLearn(instances(10_000), nil)
 	for name, q := range map[string]tiers.Query{
 		"instance": {Path: "/services/s1/10.0.0.1:80", Want: tiers.WantData},
 		"list":     {Path: "/services/s1", Want: tiers.WantChildren},
@@ -77,7 +77,7 @@ func BenchmarkTake(b *testing.B) {
 	rs := instances(b.N)
 	b.ResetTimer()
 	for i := range rs {
-		t.spread.take(rs[i:i+1], nil)
+		t.replicator.mergeAndLearn(rs[i:i+1], nil)
 	}
 	b.StopTimer()
 	b.ReportMetric(float64(heap()-before)/float64(b.N), "B/record")
@@ -88,7 +88,7 @@ func BenchmarkTake(b *testing.B) {
 func BenchmarkSend(b *testing.B) {
 	for _, peers := range []int{30, 300} {
 		b.Run(fmt.Sprint(peers, " peers"), func(b *testing.B) {
-			s := &spread{t: single(b), peers: make(map[string]*peer), news: make(chan struct{}, 1)}
+			s := &replicator{t: single(b), peers: make(map[string]*peer), outboxGrew: make(chan struct{}, 1)}
 			for i := range peers {
 				s.peers[fmt.Sprint(i)] = &peer{s: s}
 			}

@@ -18,8 +18,8 @@ func refuse(txn *tiers.Txn, what, hint string) error {
 	return &tiers.ContractError{Tier: "eventual", Path: path, What: what, Hint: hint}
 }
 
-// check holds txn against the contract, and returns the access control list that it is to store;
-// nil: the open one.
+// check validates txn against the tier's contract. It returns the ACL to store, or nil for the open
+// ACL.
 func (w *writer) check(txn *tiers.Txn) (acl []tiers.ACL, err error) {
 	if len(txn.Ops) == 0 {
 		return nil, nil
@@ -56,7 +56,7 @@ func (w *writer) check(txn *tiers.Txn) (acl []tiers.ACL, err error) {
 	return nil, nil
 }
 
-// checkMode holds a create's mode against its TTL.
+// checkMode validates the mode and the TTL of a create operation.
 func checkMode(op *tiers.Op) error {
 	switch {
 	case op.Mode < tiers.Persistent || op.Mode > tiers.ContainerSequential:
@@ -78,7 +78,7 @@ func (w *writer) checkACL(txn *tiers.Txn) ([]tiers.ACL, error) {
 	case len(list) == 1 && list[0] == tiers.OpenACL[0]:
 		return nil, nil
 	}
-	if old := w.t.spread.oldPeer(); old != "" {
+	if old := w.t.replicator.legacyPeer(); old != "" {
 		return nil, refuse(txn, "an access control list beside member "+old+" of release 0.1.0",
 			"exchange that member, or "+strongHint)
 	}

@@ -7,22 +7,23 @@ import (
 )
 
 const (
-	// maxAhead is how far clocks of members may be ahead of this one's. What is further ahead is
-	// taken in, and counts on its path alone.
+	// maxAhead is the maximum clock skew that this member follows. A record whose clock is further
+	// ahead is still merged, but it advances the hybrid clock only for its own path.
 	maxAhead = time.Minute
-	// warnEvery is how often a clock that is ahead is warned of.
+	// warnEvery is the minimum interval between clock skew warnings about the same member.
 	warnEvery = time.Hour
 )
 
-// clock is the scale of hybrid clocks: milliseconds with room for 65,536 writes in each.
-func clock(millis int64) uint64 { return uint64(millis) << 16 }
+// millisToClock converts Unix milliseconds to a hybrid logical clock value. The low 16 bits order
+// the writes within one millisecond.
+func millisToClock(millis int64) uint64 { return uint64(millis) << 16 }
 
-// clocks is a member's time, for what it takes in.
+// clocks provides the local time values that a member uses to stamp and merge records.
 type clocks struct {
-	clock   func() time.Time     // Config.Clock; nil: time.Now
-	started time.Time            // on the process's clock
-	first   time.Time            // what the machine's clock showed then
-	warned  map[string]time.Time // by member; guarded by the view's mu
+	clock   func() time.Time     // Config.Clock; if nil, time.Now is used
+	started time.Time            // start time on the process's monotonic clock
+	first   time.Time            // wall-clock time at the start
+	warned  map[string]time.Time // time of the last skew warning, by member; guarded by view.mu
 }
 
 func newClocks(started time.Time, clock func() time.Time) *clocks {
@@ -31,7 +32,7 @@ func newClocks(started time.Time, clock func() time.Time) *clocks {
 	return c
 }
 
-// wall is what the machine's clock shows now.
+// wall returns the current wall-clock time: Config.Clock's if it is set, and now otherwise.
 func (c *clocks) wall(now time.Time) time.Time {
 	if c == nil || c.clock == nil {
 		return now
@@ -39,15 +40,16 @@ func (c *clocks) wall(now time.Time) time.Time {
 	return c.clock()
 }
 
-// at is now, on the scale that tombstones are aged by: it does not leap when the machine's clock is
-// set.
-func (c *clocks) at() uint64 { return clock(c.first.Add(time.Since(c.started)).UnixMilli()) }
+// at returns the current time as a hybrid clock value, for measuring the age of tombstones. It is
+// derived from the monotonic clock, so it does not jump when the system clock is changed.
+func (c *clocks) at() uint64 { return millisToClock(c.first.Add(time.Since(c.started)).UnixMilli()) }
 
-// limit is the greatest clock that this member follows.
-func (c *clocks) limit() uint64 { return clock(c.wall(time.Now()).Add(maxAhead).UnixMilli()) }
+// limit returns the highest remote clock value that may advance this member's hybrid clock.
+func (c *clocks) limit() uint64 { return millisToClock(c.wall(time.Now()).Add(maxAhead).UnixMilli()) }
 
-// look warns of a member whose clock is ahead. Callers hold the view's mu.
-func (t *Tier) look(r *crdt.Record, limit uint64) {
+// warnIfClockAhead logs a warning if r was written by a member whose clock is beyond limit. The
+// caller must hold view.mu.
+func (t *Tier) warnIfClockAhead(r *crdt.Record, limit uint64) {
 	if r.Clock <= limit || r.Origin.Name == t.cfg.Name {
 		return
 	}

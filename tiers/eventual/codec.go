@@ -10,8 +10,8 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// Records travel, and are kept, as msgpack arrays. version leads every message, so that a later
-// format can be told from this one.
+// version is the format version at the start of every message, which lets a reader detect a newer
+// format. Records are encoded as msgpack arrays, both on the network and on disk.
 const version = 1
 
 var errVersion = errors.New("unknown version of eventual records")
@@ -44,8 +44,8 @@ type wireKnown struct {
 	Seq      uint64
 }
 
-// wireExtra is what a record has beyond release 0.1.0. Clocks are told by how far they are behind
-// the record's.
+// wireExtra holds the record fields that were added after release 0.1.0. Created and Changed are
+// encoded as offsets back from the record's clock.
 type wireExtra struct {
 	_msgpack   struct{} `msgpack:",as_array"`
 	Whole      bool
@@ -53,7 +53,7 @@ type wireExtra struct {
 	Created    uint64
 	Changed    uint64
 	ListChange uint32
-	TTL        int64 // -1: a container
+	TTL        int64 // -1 marks a container znode
 	ACL        []wireACL
 	Aversion   int32
 	Cause      uint8
@@ -65,21 +65,21 @@ type wireACL struct {
 	Scheme, ID string
 }
 
-// wireMore is a value of its own behind the parcel: members of release 0.1.0 pass over it, and
-// don't send it.
-type wireMore struct {
+// wireTrailer is a separate msgpack value that follows the wireMessage. Members of release 0.1.0
+// ignore it and do not send it.
+type wireTrailer struct {
 	_msgpack struct{}    `msgpack:",as_array"`
-	Format   uint32      // moreFormat, or that of a newer program, which has more fields
-	Extras   []wireExtra // of the parcel's records, in their order
+	Format   uint32      // trailerFormat, or higher if a newer release has added fields
+	Extras   []wireExtra // one for each record of the message, in the same order
 	Relayed  []wireKnown
-	Time     int64 // in the journal: when it was written, in milliseconds since the Unix epoch
+	Time     int64 // in the journal only: the write time, in Unix milliseconds
 	Limit    uint32
 	Away     bool
 }
 
-const moreFormat = 1
+const trailerFormat = 1
 
-type wireParcel struct {
+type wireMessage struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Version  int
 	Label    string
@@ -89,27 +89,30 @@ type wireParcel struct {
 	More     bool
 }
 
-// parcel is one message between members.
-type parcel struct {
-	label   string // of the sender's cluster
-	from    string // the sender
+// message is a decoded replication message between members, or the content of a journal frame.
+type message struct {
+	label   string // the sender's cluster label
+	from    string // the sender's name
 	records []*crdt.Record
-	// known is, in a question, what the asker knows; with records, what the receiver knows once it
-	// has merged them.
+	// known is a version vector. In a sync request, it is the requester's vector. In a message with
+	// records, it is the vector that the receiver may adopt once it has merged them.
 	known crdt.Vector
-	// relayed is known for what came by way of release 0.1.0; see [crdt.Map.Relayed].
+	// relayed is like known, for records received through members of release 0.1.0; see
+	// [crdt.Map.Relayed].
 	relayed crdt.Vector
-	more    bool // the answer goes on: ask again
-	old     bool // it is from a member of release 0.1.0
+	more    bool // the response is truncated, and the requester must ask for the rest
+	legacy  bool // the sender runs release 0.1.0
 	time    int64
-	// limit is, in a question, how many bytes of records are wanted; 0: chunk.
+	// limit is the maximum number of record bytes to return for a sync request. Zero means
+	// maxBatchBytes.
 	limit uint32
-	// away: the sender has been away, and may have what was deleted. See spread.away.
-	away bool
+	// longAbsent means that the sender was down for so long that it may still hold records that
+	// were deleted. See replicator.longAbsent.
+	longAbsent bool
 }
 
-// maxNumber bounds clocks and sequence numbers from elsewhere, so that counting on from them can't
-// overflow.
+// maxNumber is the maximum clock value or sequence number accepted from another member, so that
+// incrementing it cannot overflow.
 const maxNumber = 1 << 62
 
 func toWire(r *crdt.Record) (wireRecord, wireExtra) {
@@ -136,7 +139,8 @@ func toWireOrigin(o crdt.Origin) wireOrigin {
 	return wireOrigin{Name: o.Name, Incarnation: o.Incarnation}
 }
 
-// origin shares its name with all others of that member: there are two in each record.
+// origin converts o to a crdt.Origin. The member name is interned to save memory, because every
+// record contains two origins.
 func (o wireOrigin) origin() crdt.Origin {
 	return crdt.Origin{Name: unique.Make(o.Name).Value(), Incarnation: o.Incarnation}
 }
@@ -165,17 +169,17 @@ func fromWire(w *wireRecord, x *wireExtra) (*crdt.Record, error) {
 	return r, nil
 }
 
-func encode(p *parcel) ([]byte, error) {
-	m := wireParcel{Version: version, Label: p.label, From: p.from, More: p.more,
+func encode(p *message) ([]byte, error) {
+	m := wireMessage{Version: version, Label: p.label, From: p.from, More: p.more,
 		Records: make([]wireRecord, len(p.records))}
-	more := wireMore{Format: moreFormat, Extras: make([]wireExtra, len(p.records)), Time: p.time,
-		Limit: p.limit, Away: p.away}
+	more := wireTrailer{Format: trailerFormat, Extras: make([]wireExtra, len(p.records)), Time: p.time,
+		Limit: p.limit, Away: p.longAbsent}
 	for i, r := range p.records {
 		m.Records[i], more.Extras[i] = toWire(r)
 	}
 	m.Known, more.Relayed = toWireVector(p.known), toWireVector(p.relayed)
 	values := []any{&m, &more}
-	if p.old {
+	if p.legacy {
 		values = values[:1]
 	}
 	b, err := wire.Marshal(values...)
@@ -203,20 +207,20 @@ func fromWireVector(known []wireKnown) (crdt.Vector, error) {
 	return v, nil
 }
 
-// decode reads a message; it is refused whole if any of it is malformed.
-func decode(b []byte) (*parcel, error) {
-	var m wireParcel
-	var more wireMore
+// decode parses a message. It rejects the whole message if any part of it is malformed.
+func decode(b []byte) (*message, error) {
+	var m wireMessage
+	var more wireTrailer
 	if err := wire.Unmarshal(b, &m, &more); err != nil {
 		return nil, fmt.Errorf("malformed records: %w", err)
 	}
 	if m.Version != version {
 		return nil, fmt.Errorf("%w: %d", errVersion, m.Version)
 	}
-	p := &parcel{label: m.Label, from: m.From, more: m.More, old: more.Format == 0, time: more.Time,
-		limit: more.Limit, away: more.Away,
+	p := &message{label: m.Label, from: m.From, more: m.More, legacy: more.Format == 0, time: more.Time,
+		limit: more.Limit, longAbsent: more.Away,
 		records: make([]*crdt.Record, len(m.Records))}
-	if p.old {
+	if p.legacy {
 		more.Extras = make([]wireExtra, len(m.Records))
 	}
 	if len(more.Extras) != len(m.Records) {

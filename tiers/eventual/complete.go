@@ -6,32 +6,33 @@ import (
 )
 
 const (
-	// lookFor is how long a member that starts looks for others, at most, before it counts as
-	// alone.
-	lookFor = 5 * time.Second
-	// completeAfter is how long it waits for each of them, once it has the records of one.
+	// discoveryTimeout is how long a starting member searches for other members before it concludes
+	// that it is the only one.
+	discoveryTimeout = 5 * time.Second
+	// completeAfter is how long a starting member waits to sync with all reachable members. After
+	// that, a sync with any one member is enough.
 	completeAfter = 10 * time.Second
 )
 
-// completeness is whether a member has had the others' records since its start.
+// completeness tracks whether this member has finished its initial sync with the other members.
 type completeness struct {
-	looked atomic.Bool // all known addresses were tried once
-	done   atomic.Bool
+	triedAll atomic.Bool // every known address has been tried once
+	done     atomic.Bool
 }
 
-// Complete tells that this member has had, at one moment since its start, all records that the
-// other members then had. Once it is true, it stays true. A member alone is complete; one that has
-// only just started first looks for others.
+// Complete reports whether this member has finished its initial sync: at some point since it
+// started, it has held all records that the other members had. Once true, the result stays true. A
+// member that finds no other members is complete after it has tried all known addresses.
 func (t *Tier) Complete() bool {
 	if t.complete.done.Load() {
 		return true
 	}
 	age := t.clock.Now().Sub(t.awake)
 	others := t.gossip.reachable()
-	had, missing := t.spread.progress(others)
+	had, missing := t.replicator.progress(others)
 	done := missing == 0 || had > 0 && age > completeAfter
 	if len(others) == 0 {
-		done = t.complete.looked.Load() || age > lookFor
+		done = t.complete.triedAll.Load() || age > discoveryTimeout
 	}
 	if done {
 		t.complete.done.Store(true)
@@ -39,9 +40,9 @@ func (t *Tier) Complete() bool {
 	return done
 }
 
-// progress counts the members whose records this one has fetched, including members that have
-// since left, and the given members whose records it has not fetched.
-func (s *spread) progress(of []Member) (had, missing int) {
+// progress returns the number of members that this member has synced with, including any that have
+// since left, and the number of the given members that it has not synced with.
+func (s *replicator) progress(of []Member) (had, missing int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, m := range of {

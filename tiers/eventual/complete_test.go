@@ -37,7 +37,7 @@ func TestComplete(t *testing.T) {
 		begun := time.Now()
 		c.start(a)
 		c.until("one alone is complete", a.tier.Complete)
-		if took := time.Since(begun); took > lookFor {
+		if took := time.Since(begun); took > discoveryTimeout {
 			t.Errorf("after %v", took)
 		}
 	})

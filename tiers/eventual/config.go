@@ -1,38 +1,45 @@
-// Package eventual is the tier for discovery: a write is applied in the memory of the member that
-// is asked, and spreads from there. It works alone, in a program that starts neither Raft nor a
-// server: see the example. Members of Strata run it for their eventual routes.
+// Package eventual implements the eventually consistent tier, which Strata uses for service
+// discovery. A write is applied in the memory of the member that receives it and is then replicated
+// asynchronously, so the tier stays writable without a quorum.
 //
-// # Records
+// Strata members run this tier for their eventual routes, and most applications use it through
+// package coord. It also works standalone, without Raft or a server: call [Open] with a [Config] in
+// each process and use the resulting [Tier], as the example shows.
 //
-// The tree is a view of a mergeable map (package crdt). A write is acknowledged when it is in this
-// member's map. It is sent to all reachable members at once, over warm streams. About every second
-// each member compares what it knows with a few others and gets exactly what it lacks
-// (anti-entropy), so nothing depends on those messages arriving. Both sides of a partition stay
-// writable, and converge when it heals.
+// # Replication
 //
-// A path has a candidate for each owner: a session, or nobody for what is not ephemeral. The one
-// that was created last is shown. The end of a session ends its own candidates, and the next one
-// appears. A client's deletion ends all that its member knows.
+// The znode tree is a view of a conflict-free replicated map (package crdt). A write is
+// acknowledged as soon as it is in the local map, and is pushed to all reachable members over
+// persistent connections. Those pushes may be lost. About once a second, anti-entropy compares
+// version vectors with a few other members and transfers exactly the missing records. Both sides of
+// a partition accept writes, and they converge when it heals.
 //
-// The Stat fields that clients compare follow from the records, so they are the same at all
-// members.
+// A path can have one record, called a candidate, for each owner. The owner of an ephemeral znode
+// is its session, and all other znodes share the owner 0. Clients see the most recently created
+// candidate. When a session ends, its candidates are deleted and the next candidate becomes
+// visible. A client's delete removes all candidates that its member knows of.
+//
+// The Stat fields that clients compare are derived from the records, so members with the same
+// records report the same values.
 //
 // # Membership
 //
-// hashicorp/memberlist tells who is alive, and nothing else: records do not ride on it. It forgets
-// members that were away for long, so this package keeps trying those that it ever knew.
+// hashicorp/memberlist provides failure detection only; records are not piggybacked on its gossip.
+// Because memberlist forgets members that have been unreachable for a long time, this package keeps
+// trying to rejoin the members that it has known.
 //
-// # Ephemerals
+// # Ephemeral znodes
 //
-// An ephemeral belongs to a session and to its host, the member that the session is attached to.
-// When the host is away, the others show its ephemerals until the session has ended. A Register
-// decides that (see Config); without one, a majority of the members that gossip knows does (of an
-// even number also the half with the first by name), after the session's timeout. So a client can
-// come back by another member, which takes its ephemerals over.
+// An ephemeral znode belongs to a session and has a host: the member to which that session is
+// attached. When the host becomes unreachable, the other members keep the znode visible until the
+// session has ended. This lets the client reconnect to another member, which takes over its znodes.
+// The [Register] in the Config decides when a session has ended. Without a Register, the znodes are
+// hidden after the session timeout by members that can reach a majority of the known members. In an
+// even split, the half that contains the first member by name counts as the majority.
 //
-// Which host has a session is decided by when it was attached, on the hybrid clock: a former host,
-// on the other side of a partition say, can't take away what the new one holds, and what it still
-// held goes to the new one.
+// If two members both claim a session, the later attachment wins, by hybrid logical clock. A
+// previous host, for example on the other side of a partition, therefore cannot delete the new
+// host's znodes, and the new host takes over any znodes that the previous one still had.
 package eventual
 
 import (
@@ -48,70 +55,77 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Config is what Open needs: a Name, and Bind or Port. What is zero takes its default.
+// Config configures a [Tier]. Name and either Bind or Port are required. Other fields use their
+// defaults if zero.
 type Config struct {
-	Name string // unique in the cluster, the same at every start
-	// Bind is the address to listen on for other members, TCP and UDP: "HOST:PORT". Whoever reaches
-	// it can write, unless there are Keys.
+	Name string // the member's name; must be unique in the cluster and stable across restarts
+	// Bind is the HOST:PORT on which to listen for other members, over TCP and UDP. Unless Keys is
+	// set, anyone who can reach this address can write to the tier.
 	Bind string
-	// Port is used instead of Bind by a program of this module that has other uses for it.
+	// Port is an already open peer port to use instead of Bind. It lets packages in this module
+	// share one port between several protocols.
 	Port      *peernet.Port
-	Advertise string   // the address under which the others reach this member. Default: Bind
-	Seeds     []string // addresses of other members: one that runs is enough
-	Dir       string   // where records and the known members are kept; empty: nowhere
-	// Keys, of 16, 24 or 32 bytes each, are the cluster's secrets: members that have none of them
-	// are neither heard nor understood. The first is used for sending. Empty: plain. With Port,
-	// records are protected by that one's keys, which have to be the same.
+	Advertise string   // the address at which other members reach this one; the default is Bind
+	Seeds     []string // addresses of members to join; one running member is enough
+	Dir       string   // directory for records and known members; if empty, nothing is persisted
+	// Keys are the cluster keys, each 16, 24 or 32 bytes long. They encrypt and authenticate
+	// traffic, so a member that has none of them cannot take part. The first key is used for
+	// sending. If Keys is empty, traffic is unencrypted. If Port is set, its keys protect the
+	// record streams and must be the same as these.
 	Keys   peernet.Keys
-	Label  string // members of another label are not heard
+	Label  string // the cluster label; members with a different label are ignored
 	Logger *slog.Logger
 
-	// Expire makes the tier itself end the sessions hosted here that are not touched for their
-	// timeout. Leave it off where a session table does that: touches then cost nothing.
+	// Expire makes the tier expire local sessions that have not been touched within their timeout.
+	// Leave it false if a session table handles expiry; Touch is then a no-op.
 	Expire bool
-	// Register, if set, decides when sessions have ended whose members are gone. Nil: gossip does,
-	// by the majority of the members that it knows.
+	// Register decides when the sessions of unreachable members have ended. If nil, each member
+	// decides for itself, provided that it can reach a majority of the members that it knows.
 	Register Register
-	// Number is this member's number in the cluster, never another's, from 1; false before it is
-	// known. Nil: sequential creates are refused, as nothing makes their names unique.
+	// Number returns this member's unique number in the cluster, starting at 1, or false if none
+	// has been assigned yet. The number makes sequential znode names unique. If Number is nil,
+	// sequential creates are rejected.
 	Number func() (uint32, bool)
 
-	// Mounts are the paths that always exist here and can't be deleted: where a router mounts this
-	// tree. Default: "/".
+	// Mounts lists the paths at which a router mounts this tier. They always exist and cannot be
+	// deleted. The default is "/".
 	Mounts   []string
-	Identity [16]byte // of the member's data: two members with one name differ in it
-	Meta     []byte   // what the others shall see of this member; at most 256 bytes
-	// Zxid is what this member has applied of a replicated tree beside this one. Default: 0.
+	Identity [16]byte // identifies the member's data, to distinguish members with the same name
+	Meta     []byte   // metadata to publish to other members; at most 256 bytes
+	// Zxid returns the last zxid that this member has applied to the Raft-replicated tree, for use
+	// in results and events. By default the zxid is 0.
 	Zxid func() tiers.Zxid
-	// Vet, if set, is asked before this member joins the one at addr: a seed, or where a member
-	// was. With an error it is not joined, and asked again later; ErrStranger: it is not sent
-	// anything either. It is called concurrently.
+	// Vet, if set, is called before this member joins the member at addr, which is a seed or a
+	// previously known address. If Vet returns an error, the join is skipped and retried later. If
+	// the error is [ErrStranger], all gossip packets for that address are dropped too. Vet may be
+	// called concurrently.
 	Vet func(ctx context.Context, addr string) error
-	// Accept, if set, is asked about each member that gossip tells of, whenever it tells something
-	// new. With an error the member is kept out: it is not shown, and nothing is sent to it. Accept
-	// must neither block nor call the Tier.
+	// Accept, if set, is called whenever gossip delivers new information about a member. If it
+	// returns an error, that member is excluded: it is not listed, and nothing is sent to it.
+	// Accept must not block or call the Tier.
 	Accept func(Member) error
 
-	// Clock is the machine's clock, which stamps what is written. Timeouts don't follow it. Default:
-	// time.Now.
+	// Clock returns the wall-clock time used to timestamp writes. It does not affect timeouts. The
+	// default is time.Now.
 	Clock func() time.Time
 
-	// DiskReserve is how much of the disk under Dir is kept back, in bytes: with less room, writes
-	// with much data are refused with ErrNoSpace. Default: by the size of the disk.
+	// DiskReserve is the free space to maintain on the disk that holds Dir, in bytes. With less
+	// free space, large writes fail with ErrNoSpace. The default depends on the size of the disk.
 	DiskReserve uint64
-	// Space tells how much room the disk has, and its size, in bytes. Default: that of the file
-	// system of Dir.
+	// Space returns the free and total space of the disk, in bytes. By default, the file system
+	// that holds Dir is queried.
 	Space func() (free, total uint64, err error)
 
-	ProbeInterval time.Duration // how often memberlist probes another member. Default 500ms
-	ProbeTimeout  time.Duration // Default 200ms
-	SyncInterval  time.Duration // how often records are compared with another member. Default 1s
-	JoinInterval  time.Duration // how often members that are away are tried. Default 2s
-	// ReapInterval is how often containers without children and TTL znodes whose time is over are
-	// ended. Default 1m.
+	ProbeInterval time.Duration // interval between memberlist probes; default 500ms
+	ProbeTimeout  time.Duration // timeout of a memberlist probe; default 200ms
+	SyncInterval  time.Duration // interval between anti-entropy rounds; default 1s
+	JoinInterval  time.Duration // interval between attempts to rejoin members; default 2s
+	// ReapInterval is the interval at which empty container znodes and expired TTL znodes are
+	// deleted. The default is 1m.
 	ReapInterval time.Duration
-	// TombstoneAge is how long deletions, and members that are away, are remembered. A member that
-	// was away for longer compares all that it has when it comes back. Default 24h.
+	// TombstoneAge is how long tombstones and unreachable members are remembered. A member that has
+	// been absent for longer performs a full reconciliation when it returns, so that deleted znodes
+	// do not reappear. The default is 24h.
 	TombstoneAge time.Duration
 }
 

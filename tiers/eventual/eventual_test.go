@@ -172,7 +172,7 @@ func TestRestart(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		frame, err := appendFrame(nil, &parcel{records: []*crdt.Record{{Path: "/services/late", Clock: 1, Origin: first, Seq: 99}}})
+		frame, err := appendFrame(nil, &message{records: []*crdt.Record{{Path: "/services/late", Clock: 1, Origin: first, Seq: 99}}})
 		if err != nil {
 			t.Fatal(err)
 		}

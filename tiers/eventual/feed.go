@@ -12,10 +12,10 @@ import (
 
 var _ tiers.Feeder = (*Tier)(nil)
 
-// Feed begins a feed of changes as this member sees them. A position counts the changes of this
-// start of this member: elsewhere, the reader's digest tells what it lacks. Fresh follows from
-// [tiers.View.Staleness]. A member that has only just started says nothing before it has the
-// others' records.
+// Feed opens a change feed of this member's local state. Feed positions are valid only for this
+// incarnation of this member; a reader that moves to another member resynchronizes by digest.
+// Batch.Fresh is derived from [tiers.View.Staleness]. The feed delivers nothing until the member
+// has finished its initial sync (see [Tier.Complete]).
 func (t *Tier) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	v := t.view
 	v.mu.Lock()
@@ -27,23 +27,23 @@ func (t *Tier) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	return t.feeds.Feed(q)
 }
 
-// newFeeder returns what serves the feeds of this member.
+// newFeeder creates the server for this member's change feeds.
 func newFeeder(t *Tier) *feed.Feeder {
 	h := fnv.New64a()
-	_, _ = h.Write([]byte(t.origin.Name)) // never fails
+	_, _ = h.Write([]byte(t.origin.Name)) // hash writes never fail
 	order := h.Sum64() + t.origin.Incarnation
 	return feed.New(feed.Options{
 		Tree: t.view, Order: func() uint64 { return order },
 		Fresh: func() (time.Time, bool) {
-			at := time.Now().Add(-time.Duration(t.spread.stale.Load()))
+			at := time.Now().Add(-time.Duration(t.replicator.stale.Load()))
 			return at, t.Complete()
 		},
 	})
 }
 
-// changes notes that a znode is about to change, or to go; z is nil if it is about to come. Callers
-// hold mu.
-func (v *view) changes(path string, z *znode) {
+// recordFeedChange records in the feed history that the znode at path is about to be created (z is
+// nil), modified or deleted. The caller must hold v.mu.
+func (v *view) recordFeedChange(path string, z *znode) {
 	h := v.history
 	if h == nil {
 		return
@@ -52,7 +52,7 @@ func (v *view) changes(path string, z *znode) {
 	if z == nil {
 		h.Created(at, path)
 	} else {
-		h.Changed(at, path, z.rest().acl)
+		h.Changed(at, path, z.extra().acl)
 	}
 	h.Commit(at)
 }
@@ -61,15 +61,15 @@ func (v *view) changes(path string, z *znode) {
 func (v *view) View(f func(feed.Moment)) {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
-	f(moment{v})
+	f(lockedView{v})
 }
 
-// moment is a view while its mu is held.
-type moment struct{ v *view }
+// lockedView implements feed.Moment. It is valid only while view.mu is held.
+type lockedView struct{ v *view }
 
-func (m moment) History() *feed.History { return m.v.history }
+func (m lockedView) History() *feed.History { return m.v.history }
 
-func (m moment) Read(to *tiers.Change) bool {
+func (m lockedView) Read(to *tiers.Change) bool {
 	z := m.v.znodes[to.Path]
 	if z == nil {
 		return false
@@ -77,11 +77,11 @@ func (m moment) Read(to *tiers.Change) bool {
 	if z.record != nil {
 		to.Path = z.record.Path
 	}
-	z.tell(&to.Stat)
+	z.fillStat(&to.Stat)
 	to.Data, to.ACL = z.data(), z.list().Entries
 	return true
 }
 
-func (m moment) Children(path string) iter.Seq[string] {
-	return maps.Keys(m.v.znodes[path].rest().kids)
+func (m lockedView) Children(path string) iter.Seq[string] {
+	return maps.Keys(m.v.znodes[path].extra().kids)
 }

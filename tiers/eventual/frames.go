@@ -17,10 +17,10 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// magic begins each frame: after damage, it tells whether whole frames follow.
+// magic starts every journal frame, so that intact frames can be found after a corrupt one.
 var magic = []byte{0xe7, 'S', 'E', 1}
 
-// wholeFrameAfter tells whether b, which does not begin with a whole frame, has one further on.
+// wholeFrameAfter reports whether an intact frame follows the corrupt data at the start of b.
 func wholeFrameAfter(b []byte) bool {
 	for at := 1; at < len(b); at++ {
 		i := bytes.Index(b[at:], magic)
@@ -35,9 +35,9 @@ func wholeFrameAfter(b []byte) bool {
 	return false
 }
 
-// noise tells whether b, a whole file, begins with something that nobody writes there. What a crash
-// keeps from the disk is missing, or zero.
-func noise(b []byte) bool {
+// hasGarbagePrefix reports whether the journal file b starts with bytes that a crash cannot
+// explain. A torn write leaves the magic bytes missing or zero, never different.
+func hasGarbagePrefix(b []byte) bool {
 	for i, x := range b[:min(len(b), len(magic))] {
 		if x != magic[i] && x != 0 {
 			return true
@@ -46,8 +46,8 @@ func noise(b []byte) bool {
 	return false
 }
 
-// readFrame reads the first frame of b, n bytes.
-func readFrame(b []byte) (p *parcel, n int, err error) {
+// readFrame decodes the first journal frame in b, and returns its length in bytes as n.
+func readFrame(b []byte) (p *message, n int, err error) {
 	if len(b) < frameHead {
 		return nil, 0, errors.New("the frame is cut off")
 	}
@@ -71,7 +71,7 @@ func readFrame(b []byte) (p *parcel, n int, err error) {
 	return p, n, nil
 }
 
-func appendFrame(b []byte, p *parcel) ([]byte, error) {
+func appendFrame(b []byte, p *message) ([]byte, error) {
 	body, err := encode(p)
 	if err != nil {
 		return b, err
@@ -82,16 +82,16 @@ func appendFrame(b []byte, p *parcel) ([]byte, error) {
 	return append(b, body...), nil
 }
 
-// frames encodes records into frames about as long as a message may be. The last one has what is
-// known with them; nil: nothing is said of that.
-func frames(rs []*crdt.Record, known *parcel) (fs [][]byte, err error) {
+// frames encodes records into journal frames of at most about maxBatchBytes each. If known is not
+// nil, its version vectors are stored in the last frame.
+func frames(rs []*crdt.Record, known *message) (fs [][]byte, err error) {
 	for len(rs) > 0 || known != nil {
 		n, size := 0, 0
-		for n < len(rs) && (n == 0 || size+rs[n].Size() <= chunk) {
+		for n < len(rs) && (n == 0 || size+rs[n].Size() <= maxBatchBytes) {
 			size += rs[n].Size()
 			n++
 		}
-		p := new(parcel)
+		p := new(message)
 		if n == len(rs) && known != nil {
 			*p, known = *known, nil
 		}

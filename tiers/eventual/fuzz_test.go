@@ -9,9 +9,9 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-func sample() *parcel {
+func sample() *message {
 	o := crdt.Origin{Name: "m", Incarnation: 1}
-	return &parcel{label: "l", from: "m", more: true, known: crdt.Vector{o: 4}, relayed: crdt.Vector{o: 5}, records: []*crdt.Record{
+	return &message{label: "l", from: "m", more: true, known: crdt.Vector{o: 4}, relayed: crdt.Vector{o: 5}, records: []*crdt.Record{
 		{Path: "/a", Clock: 1, Origin: o, Seq: 1, Data: []byte("x"), Ctime: 1, Mtime: 2, Version: 3},
 		{Path: "/a/b", Epoch: 2, Clock: 2, Origin: o, Seq: 2, Data: []byte{}, Session: 5, Timeout: 1000, Host: o, Attached: 2},
 		{Path: "/", Clock: 3, Origin: o, Seq: 3, Deleted: true},

@@ -18,37 +18,39 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// State is what gossip knows of a member.
+// State is a member's liveness according to gossip.
 type State uint8
 
 const (
-	Alive State = iota + 1 // or silent for so short that it may still answer
-	Dead                   // silent for too long
-	Left                   // it said goodbye
+	Alive State = iota + 1 // responding, or silent too briefly to be declared dead
+	Dead                   // failed to respond for too long
+	Left                   // left the cluster deliberately
 )
 
 func (s State) String() string {
 	return [...]string{"unknown", "alive", "dead", "left"}[min(s, Left)]
 }
 
-// Member is one member as this one sees it.
+// Member describes a cluster member as seen by the local member's gossip.
 type Member struct {
 	Name        string
 	Addr        string
 	Identity    [16]byte
 	Incarnation uint64
-	Meta        []byte // Config.Meta of that member
+	Meta        []byte // the member's Config.Meta
 	State       State
-	// LastAlive is when it was last known to be alive: now for one that is.
+	// LastAlive is the last time at which the member was known to be alive. For a live member, it
+	// is the current time.
 	LastAlive time.Time
-	// Since is since when it has been seen in this incarnation.
+	// Since is the time at which the member's current incarnation was first seen.
 	Since time.Time
 }
 
-// maxMeta bounds Config.Meta, so that all of wireMeta fits memberlist's 512 bytes.
+// maxMeta is the maximum size of Config.Meta. It ensures that an encoded wireMeta fits in
+// memberlist's 512-byte metadata limit.
 const maxMeta = 256
 
-// wireMeta is what memberlist carries of a member.
+// wireMeta is the per-member metadata that memberlist distributes.
 type wireMeta struct {
 	_msgpack    struct{} `msgpack:",as_array"`
 	Identity    [16]byte
@@ -56,33 +58,35 @@ type wireMeta struct {
 	User        []byte
 }
 
-// gossip is memberlist, and what it has ever told. Its methods as a delegate only note: memberlist
-// must not be called from there.
+// gossip wraps memberlist and remembers every member that it has reported. gossip is also
+// memberlist's delegate. The delegate methods only record state, because calling memberlist from a
+// delegate deadlocks.
 type gossip struct {
 	t         *Tier
 	list      *memberlist.Memberlist
 	transport *transport
-	changes   atomic.Uint64 // counts those of known
-	changed   notify.Signal // capacity 1; for the outside
-	moved     notify.Signal // capacity 1; for followMembers
+	changes   atomic.Uint64 // incremented whenever known changes
+	changed   notify.Signal // signals membership changes to callers of Tier.Changed
+	moved     notify.Signal // signals membership changes to followMembers
 
 	mu    sync.Mutex
-	known map[string]Member // guarded by mu; all members ever heard of, this one included
-	meta  []byte            // guarded by mu; of this member, encoded
-	dirty bool              // guarded by mu; known is to be written
-	// goodbyes are the starts of members that said that they leave, by name. Guarded by mu.
-	goodbyes map[string]uint64
-	// tried is when a seed last answered whose address is not that of a known member, as it is a
-	// name, say. Guarded by mu.
+	known map[string]Member // every member seen, including this one; guarded by mu
+	meta  []byte            // this member's encoded wireMeta; guarded by mu
+	dirty bool              // known has unsaved changes; guarded by mu
+	// departed maps the name of each member that announced its departure to the incarnation that
+	// left. Guarded by mu.
+	departed map[string]uint64
+	// tried records the last successful join for each address. It limits how often a seed is
+	// rejoined when its address, such as a DNS name, matches no known member. Guarded by mu.
 	tried   map[string]time.Time
-	leaving bool // guarded by mu; this member said goodbye
+	leaving bool // this member is leaving the cluster; guarded by mu
 	closed  bool // guarded by mu
 }
 
-// newGossip reads what was known at the last stop.
+// newGossip creates the gossip state and loads the members that were known before the restart.
 func newGossip(t *Tier) (*gossip, error) {
 	g := &gossip{t: t, changed: notify.NewSignal(), moved: notify.NewSignal(),
-		known: make(map[string]Member), goodbyes: make(map[string]uint64), tried: make(map[string]time.Time)}
+		known: make(map[string]Member), departed: make(map[string]uint64), tried: make(map[string]time.Time)}
 	if err := g.setMeta(t.cfg.Meta); err != nil {
 		return nil, err
 	}
@@ -104,13 +108,14 @@ func (g *gossip) start() (err error) {
 		if c.Keyring, err = memberlist.NewKeyring(keys, keys[0]); err != nil {
 			return errors.Join(fmt.Errorf("eventual: Config.Keys: %w", err), g.transport.Shutdown())
 		}
-		// What is not encrypted is not heard: memberlist's defaults, which all depends on.
+		// Reject unencrypted gossip. These are memberlist's defaults, but security depends on them,
+		// so they are set explicitly.
 		c.GossipVerifyIncoming, c.GossipVerifyOutgoing = true, true
 	}
 	c.Delegate, c.Events, c.Conflict, c.Alive = g, g, g, g
 	c.EnableCompression = false
 	c.ProbeInterval, c.ProbeTimeout = t.cfg.ProbeInterval, t.cfg.ProbeTimeout
-	// In a small cluster, dead after 3 to 6 probe intervals of silence.
+	// In a small cluster, these values declare a member dead after 3 to 6 silent probe intervals.
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult = 3, 2
 	c.GossipInterval = min(t.cfg.ProbeInterval/5, 100*time.Millisecond)
 	c.PushPullInterval = 10 * time.Second
@@ -135,7 +140,7 @@ func (g *gossip) setMeta(user []byte) error {
 	return nil
 }
 
-// NodeMeta is asked by memberlist.
+// NodeMeta implements memberlist.Delegate. It returns this member's encoded metadata.
 func (g *gossip) NodeMeta(limit int) []byte {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -150,16 +155,16 @@ func (g *gossip) GetBroadcasts(int, int) [][]byte { return nil }
 func (g *gossip) LocalState(bool) []byte          { return nil }
 func (g *gossip) MergeRemoteState([]byte, bool)   {}
 
-func (g *gossip) NotifyJoin(n *memberlist.Node)   { g.note(n, Alive) }
-func (g *gossip) NotifyUpdate(n *memberlist.Node) { g.note(n, Alive) }
+func (g *gossip) NotifyJoin(n *memberlist.Node)   { g.updateMember(n, Alive) }
+func (g *gossip) NotifyUpdate(n *memberlist.Node) { g.updateMember(n, Alive) }
 
-// NotifyLeave is told of members that left and of those that died, and does not say which: see
-// goodbye.
-func (g *gossip) NotifyLeave(n *memberlist.Node) { g.note(n, Dead) }
+// NotifyLeave implements memberlist.EventDelegate. memberlist does not distinguish members that
+// left from members that failed, so deliberate departures are announced separately; see markLeft.
+func (g *gossip) NotifyLeave(n *memberlist.Node) { g.updateMember(n, Dead) }
 
-// NotifyAlive is asked about each member that is said to be alive, by whomever, before memberlist
-// believes it. memberlist can't be told to drop one that it knows: who is kept out later is not
-// sent anything, and is dead to memberlist soon.
+// NotifyAlive implements memberlist.AliveDelegate. It applies Config.Accept to every alive message
+// before memberlist processes it. memberlist has no way to evict a member that it already knows, so
+// a member that is rejected later has its address blocked, and memberlist soon declares it dead.
 func (g *gossip) NotifyAlive(n *memberlist.Node) error {
 	if g.t.cfg.Accept == nil || n.Name == g.t.cfg.Name {
 		return nil
@@ -171,20 +176,21 @@ func (g *gossip) NotifyAlive(n *memberlist.Node) error {
 	m := Member{Name: n.Name, Addr: n.Address(), State: Alive,
 		Identity: w.Identity, Incarnation: w.Incarnation, Meta: w.User}
 	if err = g.t.cfg.Accept(m); err == nil {
-		g.transport.shun(n.Address(), false)
+		g.transport.setBlocked(n.Address(), false)
 		return nil
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if old, ok := g.known[n.Name]; ok && old.Identity == m.Identity {
 		delete(g.known, n.Name)
-		g.transport.shun(n.Address(), true)
-		g.tell()
+		g.transport.setBlocked(n.Address(), true)
+		g.notifyChanged()
 	}
 	return err
 }
 
-// NotifyConflict is told of a second address for a name that is alive.
+// NotifyConflict implements memberlist.ConflictDelegate. It is called when a live member's name
+// appears with a second address.
 func (g *gossip) NotifyConflict(existing, other *memberlist.Node) {
 	log := g.t.log.With("member", existing.Name,
 		"first", existing.Address(), "second", other.Address())
@@ -207,14 +213,14 @@ func decodeMeta(b []byte) (w wireMeta, err error) {
 	return w, nil
 }
 
-func (g *gossip) note(n *memberlist.Node, s State) {
+func (g *gossip) updateMember(n *memberlist.Node, s State) {
 	now := time.Now()
 	w, err := decodeMeta(n.Meta)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	old, was := g.known[n.Name]
-	if s == Dead && !was && g.transport.shuns(n.Address()) {
-		return // it was kept out
+	if s == Dead && !was && g.transport.isBlocked(n.Address()) {
+		return // Config.Accept has excluded this member
 	}
 	m := Member{Name: n.Name, Addr: n.Address(), State: s, LastAlive: now, Since: now,
 		Identity: old.Identity, Incarnation: old.Incarnation, Meta: old.Meta}
@@ -224,44 +230,44 @@ func (g *gossip) note(n *memberlist.Node, s State) {
 	if was && old.Incarnation == m.Incarnation && !old.Since.IsZero() {
 		m.Since = old.Since
 	}
-	switch left, said := g.goodbyes[n.Name]; {
+	switch left, said := g.departed[n.Name]; {
 	case said && left != m.Incarnation:
-		delete(g.goodbyes, n.Name)
+		delete(g.departed, n.Name)
 	case said:
 		m.State = Left
 	}
 	g.known[n.Name] = m
-	g.tell()
+	g.notifyChanged()
 }
 
-// goodbye marks an incarnation as Left. It does not wait for memberlist, whose broadcast may reach
+// markLeft marks an incarnation as Left. It does not wait for memberlist, whose broadcast may reach
 // no live member when many leave together.
-func (g *gossip) goodbye(o crdt.Origin) {
+func (g *gossip) markLeft(o crdt.Origin) {
 	if g == nil || o.Name == g.t.cfg.Name {
 		return
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.goodbyes[o.Name] = o.Incarnation
+	g.departed[o.Name] = o.Incarnation
 	if m, ok := g.known[o.Name]; ok && m.Incarnation == o.Incarnation {
 		if m.State == Alive {
 			m.LastAlive = time.Now()
 		}
 		m.State = Left
 		g.known[o.Name] = m
-		g.tell()
+		g.notifyChanged()
 	}
 }
 
-// tell says that known has changed. Callers hold mu.
-func (g *gossip) tell() {
+// notifyChanged signals that the set of known members has changed. The caller must hold g.mu.
+func (g *gossip) notifyChanged() {
 	g.dirty = true
 	g.changes.Add(1)
 	g.changed.Set()
 	g.moved.Set()
 }
 
-// forget drops a member that is not alive; it tells whether it did.
+// forget removes a member from the known set unless it is alive, and reports whether it did so.
 func (g *gossip) forget(name string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -269,12 +275,12 @@ func (g *gossip) forget(name string) bool {
 		return false
 	}
 	delete(g.known, name)
-	delete(g.goodbyes, name)
-	g.tell()
+	delete(g.departed, name)
+	g.notifyChanged()
 	return true
 }
 
-// members are all members ever heard of, by name.
+// members returns all known members, sorted by name.
 func (g *gossip) members() []Member {
 	now := time.Now()
 	g.mu.Lock()
@@ -290,7 +296,7 @@ func (g *gossip) members() []Member {
 	return ms
 }
 
-// address is where a member was last known to be.
+// address returns the last known address of the named member.
 func (g *gossip) address(name string) (string, bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -298,7 +304,7 @@ func (g *gossip) address(name string) (string, bool) {
 	return addr, addr != ""
 }
 
-// reachable are the other members that are alive.
+// reachable returns the live members other than this one.
 func (g *gossip) reachable() (alive []Member) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -328,8 +334,8 @@ func (g *gossip) leave(ctx context.Context) error {
 	return nil
 }
 
-// interrupt ends what joins are under way.
-func (g *gossip) interrupt() { g.transport.hangUp() }
+// interrupt aborts any joins that are in progress.
+func (g *gossip) interrupt() { g.transport.closeStreams() }
 
 func (g *gossip) close() error {
 	g.mu.Lock()
@@ -339,17 +345,19 @@ func (g *gossip) close() error {
 	return errors.Join(err, g.transport.Shutdown(), g.save())
 }
 
-// Members are all members that this one has ever heard of, by name.
+// Members returns all known members, including this one and those that are dead or have left,
+// sorted by name.
 func (t *Tier) Members() []Member { return t.gossip.members() }
 
-// Address is where the member of that name was last known to be; false: it is not known.
+// Address returns the last known address of the named member, or false if the member is unknown.
 func (t *Tier) Address(name string) (string, bool) { return t.gossip.address(name) }
 
-// Changed gets a value when the membership has changed; several changes may be one value.
+// Changed returns a channel that receives a value when the membership changes. Several changes may
+// be coalesced into one notification.
 func (t *Tier) Changed() <-chan struct{} { return t.gossip.changed }
 
-// SetMeta changes what the others see of this member. It returns when memberlist has taken it on;
-// it spreads from there.
+// SetMeta replaces the metadata that this member publishes, which is limited to 256 bytes. It
+// returns once memberlist has accepted the update; other members receive it asynchronously.
 func (t *Tier) SetMeta(meta []byte) error {
 	if len(meta) > maxMeta {
 		return fmt.Errorf("eventual: metadata of %d bytes: at most %d fit", len(meta), maxMeta)

@@ -142,13 +142,13 @@ func TestForgetMembers(t *testing.T) {
 		c.stop(c.members[0])
 		c.stop(c.members[1])
 		c.until("they are dead", func() bool { return a.sees("m1").State == Dead && a.sees("m2").State == Dead })
-		if a.tier.hosts().majority {
+		if a.tier.membership().majority {
 			t.Error("two of four, without the first, are a majority")
 		}
 		if a.tier.Forget("m2"); a.sees("m2").Name != "" {
 			t.Error("not forgotten")
 		}
-		if !a.tier.hosts().majority {
+		if !a.tier.membership().majority {
 			t.Error("two of three are no majority")
 		}
 		<-time.After(age + 5*time.Minute)
@@ -244,16 +244,16 @@ func TestLostOnTheWay(t *testing.T) {
 func TestLabels(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		s := c.members[0].tier.spread
+		s := c.members[0].tier.replicator
 		x := sample()
 		b, err := encode(x)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.handle(s.delta)(t.Context(), c.members[0].port.Addr(), b); err == nil || !strings.Contains(err.Error(), "label") {
+		if _, err := s.handle(s.handleDelta)(t.Context(), c.members[0].port.Addr(), b); err == nil || !strings.Contains(err.Error(), "label") {
 			t.Errorf("records of label %q: %v", x.label, err)
 		}
-		if _, err := s.handle(s.delta)(t.Context(), c.members[0].port.Addr(), []byte("x")); err == nil {
+		if _, err := s.handle(s.handleDelta)(t.Context(), c.members[0].port.Addr(), []byte("x")); err == nil {
 			t.Error("took what is no message")
 		}
 		if n := c.members[0].tier.Stats().Records; n != 0 {
@@ -411,7 +411,7 @@ func TestNothingGoesAndComesBack(t *testing.T) {
 			Origin: now.Origin,
 			Seq:    1, Deleted: true, Whole: true, Ended: now.Session, ListChange: 1}
 		now.Clock, now.Seq, now.ListChange = now.Clock+2, 2, 0
-		b.tier.spread.take([]*crdt.Record{&left, &now}, crdt.Vector{now.Origin: 2})
+		b.tier.replicator.mergeAndLearn([]*crdt.Record{&left, &now}, crdt.Vector{now.Origin: 2})
 		if r := b.record("/services/e"); r.Origin != now.Origin {
 			t.Errorf("b has %+v", r)
 		}

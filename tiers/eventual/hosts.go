@@ -8,45 +8,49 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// Life is what the cluster has decided about a session.
+// Life is the state of a session according to the [Register].
 type Life uint8
 
 const (
-	LifeUnknown Life = iota // nothing: it was never listed
-	LifeLive                // at another member
-	LifeHere                // it lives, and is attached to this start of this member
-	LifeEnded               // for ever
+	LifeUnknown Life = iota // the session has never been listed in the Register
+	LifeLive                // the session is alive and attached to another member
+	LifeHere                // the session is alive and attached to this incarnation of this member
+	LifeEnded               // the session has ended permanently
 )
 
-// Register is the cluster's word on sessions, given by a majority. Its methods may be called at any
-// time, and must not block or call the Tier.
+// Register is the authority on which sessions are alive. Its decisions are made by a quorum. Its
+// methods may be called at any time, and must not block or call the Tier.
 type Register interface {
-	// Life tells what this member knows of the decision.
+	// Life returns the state of the session as currently known to this member.
 	Life(id tiers.SessionID) Life
-	// Heard tells when the session's client was last heard at this member; zero: it is not here.
+	// Heard returns the time of the last activity from the session's client on this member, or zero
+	// if the client is not connected to this member.
 	Heard(id tiers.SessionID) time.Time
-	// Decides tells that this member is in touch with a majority.
+	// Decides reports whether this member is in contact with a quorum.
 	Decides() bool
-	// List has a session decided about that was never listed: it ends when nobody hears of it. It
-	// is called again until the session is known.
+	// List asks the quorum to start tracking a session that it does not know, so that the session
+	// expires if it receives no heartbeats. The tier repeats the call until Life knows the session.
 	List(id tiers.SessionID, timeout time.Duration)
 }
 
 const (
-	// hostsInterval is how often the hosts of ephemerals are looked after.
+	// hostsInterval is the interval between checks for ephemeral znodes on unreachable hosts.
 	hostsInterval = 250 * time.Millisecond
-	// lookCost is how long after a look at the sessions of a host that is away the next one comes,
-	// for each: so many of them take a small part of a core.
-	lookCost = 20 * time.Microsecond
-	// turnInterval is how long a member leaves to another one what any of them could do.
-	turnInterval = 2 * time.Second
-	// buryAfter is how long after its sessions' timeouts a host's ephemerals are ended, and not
-	// just hidden; maxBuried is about how many at a time.
-	buryAfter = time.Minute
-	maxBuried = 1000
+	// scanCostPerSession is the delay, per session, before an unreachable host's sessions are
+	// scanned again. It keeps scans to a small fraction of a CPU core however many sessions there
+	// are.
+	scanCostPerSession = 20 * time.Microsecond
+	// rankDelay staggers cleanup work that any member could do. Each member waits rankDelay times
+	// its rank, so that normally only the first member does the work.
+	rankDelay = 2 * time.Second
+	// tombstoneAfter is how long after their session timeout the hidden ephemeral znodes of an
+	// unreachable host are deleted. maxTombstonesPerScan is the approximate limit on deletions in
+	// one scan.
+	tombstoneAfter       = time.Minute
+	maxTombstonesPerScan = 1000
 )
 
-// watchHosts looks after the ephemerals of hosts that are away: see lookAfter.
+// watchHosts periodically updates the staleness estimate and runs checkAbsentHosts.
 func (t *Tier) watchHosts(ctx context.Context) {
 	tick := time.NewTicker(hostsInterval)
 	defer tick.Stop()
@@ -55,33 +59,34 @@ func (t *Tier) watchHosts(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case now := <-tick.C:
-			t.spread.mu.Lock()
-			t.spread.age()
-			t.spread.mu.Unlock()
-			t.lookAfter(now)
+			t.replicator.mu.Lock()
+			t.replicator.updateStaleness()
+			t.replicator.mu.Unlock()
+			t.checkAbsentHosts(now)
 		}
 	}
 }
 
-// hosts is what gossip knows. It never changes.
-type hosts struct {
-	changes  uint64 // the gossip's, as of which it is
+// membership is an immutable snapshot of the gossip membership.
+type membership struct {
+	changes  uint64 // the value of gossip.changes when the snapshot was taken
 	byName   map[string]Member
 	self     crdt.Origin
 	started  time.Time
-	majority bool // of the members that have not left is reachable, or the half with the first by name
-	rank     int  // of this member among those that are alive
+	majority bool // most members that have not left are alive, or half including the first by name
+	rank     int  // this member's position, by name, among the live members
 }
 
-// hosts is made anew when gossip has told something.
-func (t *Tier) hosts() *hosts {
+// membership returns the current membership snapshot, rebuilding it if gossip has reported a
+// change.
+func (t *Tier) membership() *membership {
 	changes := t.gossip.changes.Load()
 	if h := t.seen.Load(); h != nil && h.changes == changes {
 		return h
 	}
-	h := &hosts{changes: changes, byName: make(map[string]Member), self: t.origin, started: t.started}
+	h := &membership{changes: changes, byName: make(map[string]Member), self: t.origin, started: t.started}
 	all, alive, firstAlive := 0, 0, false
-	for _, m := range t.gossip.members() { // by name
+	for _, m := range t.gossip.members() { // sorted by name
 		h.byName[m.Name] = m
 		if m.State != Left {
 			if all++; all == 1 {
@@ -100,42 +105,43 @@ func (t *Tier) hosts() *hosts {
 	return h
 }
 
-// away is for how long a host has been gone; 0: it is there.
-func (h *hosts) away(host crdt.Origin, now time.Time) time.Duration {
+// absentFor returns how long the given incarnation of a member has been unreachable, or 0 if it is
+// alive.
+func (h *membership) absentFor(host crdt.Origin, now time.Time) time.Duration {
 	if host == h.self {
 		return 0
 	}
 	m, known := h.byName[host.Name]
-	since := h.started // nothing is known of it: count from this member's own start
+	since := h.started // if the host has never been seen, count from this member's start
 	switch {
 	case host.Name == h.self.Name:
 	case !known, m.LastAlive.IsZero():
 	case m.State == Alive && m.Incarnation == host.Incarnation:
 		return 0
 	case m.State == Alive:
-		since = m.Since // it has started again
+		since = m.Since // the host has restarted with a new incarnation
 	default:
 		since = m.LastAlive
 	}
 	return max(now.Sub(since), 1)
 }
 
-// lookAfter decides about the ephemerals of hosts that are away.
+// checkAbsentHosts hides, restores or deletes the ephemeral znodes whose host is unreachable.
 //
-// With a Register, they are shown until that has ended their session. One that it does not know, as
-// its host had no majority or runs release 0.1.0, is listed when the host has been away for the
-// session's timeout. Without a Register, a majority of the members that gossip knows hides them
-// after that time, until the host is back.
-func (t *Tier) lookAfter(now time.Time) {
-	h := t.hosts()
+// With a Register, the znodes stay visible until the Register ends their session. The Register may
+// not know a session, because its host had no quorum or runs release 0.1.0. Such a session is
+// listed once the host has been absent for the session timeout. Without a Register, a member that
+// can reach a majority hides the znodes after that timeout, until the host returns.
+func (t *Tier) checkAbsentHosts(now time.Time) {
+	h := t.membership()
 	v := t.view
 	v.mu.Lock()
 	var wrote []*crdt.Record
 	list := make(map[int64]time.Duration)
 	for host, sessions := range v.hosted {
-		away := h.away(host, now)
+		away := h.absentFor(host, now)
 		if away == 0 && len(v.hidden[host]) == 0 ||
-			t.cfg.Register == nil && away > 0 && away < buryAfter &&
+			t.cfg.Register == nil && away > 0 && away < tombstoneAfter &&
 				len(v.hidden[host]) == len(sessions) {
 			continue
 		}
@@ -143,16 +149,16 @@ func (t *Tier) lookAfter(now time.Time) {
 			if now.Before(v.due[host]) {
 				continue
 			}
-			v.due[host] = now.Add(time.Duration(len(sessions)) * lookCost)
+			v.due[host] = now.Add(time.Duration(len(sessions)) * scanCostPerSession)
 		}
 		for session := range sessions {
 			if t.cfg.Register == nil {
-				if len(wrote) < maxBuried {
-					wrote = append(wrote, t.lookAfterSession(host, session, away, h, now)...)
+				if len(wrote) < maxTombstonesPerScan {
+					wrote = append(wrote, t.checkAbsentSession(host, session, away, h, now)...)
 				}
 				continue
 			}
-			rs, timeout := t.heedRegister(host, session, away, h.rank, now)
+			rs, timeout := t.applyRegisterState(host, session, away, h.rank, now)
 			wrote = append(wrote, rs...)
 			if timeout > 0 {
 				list[session] = timeout
@@ -160,31 +166,32 @@ func (t *Tier) lookAfter(now time.Time) {
 		}
 	}
 	wrote = append(wrote, t.writer.expire(now)...)
-	wrote = append(wrote, t.writer.tellChanges(h.rank, now)...)
+	wrote = append(wrote, t.writer.publishListChanges(h.rank, now)...)
 	for _, r := range wrote {
 		t.writer.commit(r)
 	}
-	t.out(wrote)
+	t.publish(wrote)
 	v.mu.Unlock()
 	for session, timeout := range list {
 		t.cfg.Register.List(tiers.SessionID(session), timeout)
 	}
 }
 
-// heedRegister shows or hides a host's ephemerals of one session, by the Register's word. It
-// returns the tombstones of those whose session has ended, and the timeout of a session that is to
-// be listed; each is one member's turn. Callers hold the view's mu.
-func (t *Tier) heedRegister(
+// applyRegisterState hides or shows the ephemeral znodes that a session has on host, according to
+// the Register. If the session has ended, it returns tombstones for them. If the session must be
+// listed in the Register, it returns the session's timeout as list. Both actions are staggered by
+// rank, so that normally one member performs them. The caller must hold view.mu.
+func (t *Tier) applyRegisterState(
 	host crdt.Origin, session int64, away time.Duration, rank int, now time.Time,
 ) (wrote []*crdt.Record, list time.Duration) {
 	v, id := t.view, tiers.SessionID(session)
 	life := t.cfg.Register.Life(id)
 	if hide := life == LifeEnded; hide != v.hidden[host][session] {
-		t.give(host, session, hide)
+		t.setHidden(host, session, hide)
 		t.log.Debug("a member's ephemerals are given up or back",
 			"member", host.Name, "session", id, "shown", !hide, "away", away)
 	}
-	switch turn := time.Duration(rank) * turnInterval; {
+	switch turn := time.Duration(rank) * rankDelay; {
 	case away == 0:
 	case life == LifeEnded && away > turn:
 		for _, r := range v.ephemerals(session) {
@@ -198,39 +205,41 @@ func (t *Tier) heedRegister(
 			if away > timeout+turn {
 				list = timeout
 			}
-			break // all of a session's records have its timeout
+			break // all records of a session have the same timeout
 		}
 	}
 	return wrote, list
 }
 
-// give hides a host's ephemerals of a session, or shows them. Callers hold the view's mu.
-func (t *Tier) give(host crdt.Origin, session int64, hide bool) {
+// setHidden hides or shows the ephemeral znodes that a session has on host, and fires the resulting
+// watch events. The caller must hold view.mu.
+func (t *Tier) setHidden(host crdt.Origin, session int64, hide bool) {
 	v := t.view
 	v.hide(host, session, hide)
 	for _, r := range v.ephemerals(session) {
 		if r.Host == host {
-			v.show(r.Path)
+			v.refresh(r.Path)
 		}
 	}
 	v.fire()
 }
 
-// hideEnded hides what sessions have left here that ended while this member did not run.
+// hideEnded hides the ephemeral znodes of sessions that ended while this member was stopped.
 func (t *Tier) hideEnded() {
 	v := t.view
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for host, sessions := range v.hosted {
 		for session := range sessions {
-			if t.over(session) {
-				t.give(host, session, true)
+			if t.sessionEnded(session) {
+				t.setHidden(host, session, true)
 			}
 		}
 	}
 }
 
-// life is what the Register says of a session.
+// life returns the session's state according to the Register, or LifeUnknown if there is no
+// Register.
 func (t *Tier) life(id tiers.SessionID) Life {
 	if id == 0 || t.cfg.Register == nil {
 		return LifeUnknown
@@ -238,58 +247,62 @@ func (t *Tier) life(id tiers.SessionID) Life {
 	return t.cfg.Register.Life(id)
 }
 
-// decidedLive tells that a session lives by the word of a majority, which will end it.
+// decidedLive reports whether a reachable quorum tracks the session as alive. If so, only the
+// quorum may expire it.
 func (t *Tier) decidedLive(id tiers.SessionID) bool {
 	life := t.life(id)
 	return (life == LifeLive || life == LifeHere) && t.cfg.Register.Decides()
 }
 
-// attachedHere tells that a session's client is at this member.
+// attachedHere reports whether the session's client is connected to this member.
 func (t *Tier) attachedHere(id tiers.SessionID) bool {
 	return t.cfg.Register != nil && !t.cfg.Register.Heard(id).IsZero()
 }
 
-// over tells that the Register has ended a session.
-func (t *Tier) over(session int64) bool { return t.life(tiers.SessionID(session)) == LifeEnded }
+// sessionEnded reports whether the Register has ended the session.
+func (t *Tier) sessionEnded(session int64) bool { return t.life(tiers.SessionID(session)) == LifeEnded }
 
-// admit is called before a record is taken in: that of an ended session is never shown. Callers
-// hold the view's mu.
-func (t *Tier) admit(r *crdt.Record) {
-	if !r.Deleted && t.over(r.Session) {
+// hideIfEnded is called before a record is merged. It ensures that a record of an ended session
+// never becomes visible. The caller must hold view.mu.
+func (t *Tier) hideIfEnded(r *crdt.Record) {
+	if !r.Deleted && t.sessionEnded(r.Session) {
 		t.view.hide(r.Host, r.Session, true)
 	}
 }
 
-// yield hides what an ended session has left on a path, before anybody is refused because of it.
-// Callers hold the view's mu.
-func (t *Tier) yield(path string) {
+// hideEndedAt hides the ephemeral znode at path if its session has ended, so that it does not cause
+// a create to fail. The caller must hold view.mu.
+func (t *Tier) hideEndedAt(path string) {
 	z := t.view.znodes[path]
-	if z != nil && z.record != nil && t.over(z.record.Session) {
-		t.give(z.record.Host, z.record.Session, true)
+	if z != nil && z.record != nil && t.sessionEnded(z.record.Session) {
+		t.setHidden(z.record.Host, z.record.Session, true)
 	}
 }
 
-// lookAfterSession hides or shows a host's ephemerals of one session, without a Register. It
-// returns the tombstones of those that nobody may come back for: of this member's earlier starts,
-// and of a host that has been away for so long that others, when they start, need not wait for it
-// again. If it comes back all the same, it says again what is its own. Callers hold the view's mu.
-func (t *Tier) lookAfterSession(
-	host crdt.Origin, session int64, away time.Duration, h *hosts, now time.Time,
+// checkAbsentSession hides or shows the ephemeral znodes that a session has on host, when there is
+// no Register.
+//
+// It returns tombstones for hidden znodes that are no longer expected to be reclaimed: those of
+// this member's previous incarnations, and those of a host that has been absent for a long time.
+// Deleting them saves newly started members from waiting for that host again. If the host does
+// return, it rewrites its records. The caller must hold view.mu.
+func (t *Tier) checkAbsentSession(
+	host crdt.Origin, session int64, away time.Duration, h *membership, now time.Time,
 ) (wrote []*crdt.Record) {
 	v := t.view
 	hidden := v.hidden[host][session]
 	var timeout time.Duration
 	for path := range v.owned.by(session) {
 		timeout = time.Duration(v.records.Of(path, session).Timeout) * time.Millisecond
-		break // all of a session's records have it
+		break // all records of a session have the same timeout
 	}
 	if hide := away > 0 && (hidden || away > timeout && h.majority); hide != hidden {
-		t.give(host, session, hide)
+		t.setHidden(host, session, hide)
 		t.log.Debug("a member's ephemerals are given up or back",
 			"member", host.Name, "session", tiers.SessionID(session), "shown", !hide, "away", away)
 		hidden = hide
 	}
-	turn := buryAfter + time.Duration(h.rank)*turnInterval
+	turn := tombstoneAfter + time.Duration(h.rank)*rankDelay
 	if !hidden || host.Name != t.cfg.Name && (away < timeout+turn || !h.majority) {
 		return nil
 	}

@@ -20,67 +20,75 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// ErrCorrupt: a file of the eventual tier is not what was written.
+// ErrCorrupt means that one of the files in Config.Dir is corrupt.
 var ErrCorrupt = errors.New("eventual: file is corrupt")
 
 const (
 	journalFile     = "records.journal"
 	incarnationFile = "incarnation"
-	// flushOwn is how long after a write of this member its disk has it, and flushEvery how long
-	// after one of another member, whose disk has it too.
+	// flushOwn is the maximum delay before a local write is flushed to disk. flushEvery is the
+	// maximum delay for records from other members, which can be longer because their writer also
+	// stores them.
 	flushOwn   = 50 * time.Millisecond
 	flushEvery = time.Second
-	// A journal is rewritten when it is longer than minRewrite and than rewriteAt times its length
-	// after the last time.
+	// The journal is compacted when it is larger than both minRewrite bytes and rewriteAt times its
+	// size after the previous compaction.
 	minRewrite = 16 << 20
 	rewriteAt  = 4
-	// retryDisk is how long after a failure the disk is tried again.
+	// retryDisk is the delay before a failed journal write is retried.
 	retryDisk = time.Second
-	// noteEvery is how often what is known is written, if anything was.
-	noteEvery = 10 * time.Second
+	// saveVectorEvery is the interval at which the version vector is saved, if records have been
+	// written since the last save.
+	saveVectorEvery = 10 * time.Second
 )
 
-// journal keeps the records across restarts: ephemerals too, as their clients' sessions may outlive
-// the member's stop. A frame is: magic, length and CRC-32C of what follows (4 bytes each,
-// big-endian), a message. Writes are flushed in the background: what a crash takes from the last
-// moments comes back from the other members. Each frame is durable before the next is written, so
-// only the last one can be torn. What is superseded goes at each start, and when it is most of the
-// file, where there is room for both files at once.
+// journal is an append-only file that persists records across restarts. It includes ephemeral
+// records, because their sessions can outlive a restart of the member.
 //
-// Every now and then, and at a stop, a frame also has the version vector: so the others need to
-// send only what has changed since.
+// Each frame consists of the magic bytes, the length and the CRC-32C of the body (4 bytes each,
+// big-endian), and the body, an encoded message. Writes are flushed in the background; records lost
+// in a crash are recovered from the other members. Each frame is synced before the next is written,
+// so only the last frame can be torn. Superseded records are compacted away at startup and whenever
+// they make up most of the file, provided that the disk has space for both the old and the new
+// file.
+//
+// The version vector is saved periodically and at shutdown, so that after a restart the other
+// members need to send only newer records.
 type journal struct {
 	path        string
 	log         *slog.Logger
-	clocks      *clocks // nil: time.Now
+	clocks      *clocks // if nil, time.Now is used
 	incarnation uint64
 	stop        chan struct{}
 	done        chan struct{}
-	own         notify.Signal // capacity 1; a write of this member was queued
+	own         notify.Signal // signals that a local write has been queued
 	space       *freespace.Watch
-	// all is everything that is to be kept, and known the version vector; set by start. The vector
-	// is asked for first: what it covers has been appended then, or is in all.
+	// all returns every record to persist, and known returns the version vectors. Both are set by
+	// start. known must be called first, so that every record it covers is either already queued or
+	// included in the result of all.
 	all   func() []*crdt.Record
-	known func() *parcel
-	last  time.Time // when the last start was known to run; zero: there was none
+	known func() *message
+	last  time.Time // the last time the previous incarnation is known to have run; zero if none
 
-	// The file is its opener's until start, then the goroutine's.
+	// file and the following fields are owned by the caller of openJournal until start, and then by
+	// the background goroutine.
 	file *os.File
-	size int64 // of the whole frames
-	base int64 // size after the last rewrite
-	// failed is when a write failed; then what was queued is dropped, and all is rewritten after a
-	// while.
-	failed time.Time
-	looked time.Time // when a rewrite was last found to be not worth it, or not possible
-	noted  time.Time // when the vector was last written
-	fresh  bool      // records were written since
+	size int64 // total size of the complete frames
+	base int64 // size after the last compaction
+	// failed is the time of the last failed write, or zero if the journal is healthy. After a
+	// failure, queued records are discarded and the whole file is rewritten after a delay.
+	failed           time.Time
+	rewriteCheckedAt time.Time // when compaction was last skipped or failed
+	vectorSavedAt    time.Time // when the version vector was last saved
+	dirty            bool      // records have been written since vectorSavedAt
 
 	mu    sync.Mutex
-	queue []*crdt.Record // guarded by mu
-	bytes uint64         // guarded by mu; that were queued, and are not in what space has measured
+	queue []*crdt.Record // records waiting to be written; guarded by mu
+	bytes uint64         // bytes queued since free space was last measured; guarded by mu
 }
 
-// openJournal reads what is there; start has to follow, or close.
+// openJournal replays the journal in dir into the given map and advances the incarnation. The
+// caller must then call start or close.
 func openJournal(
 	dir string, into *crdt.Map, space *freespace.Watch, clocks *clocks, log *slog.Logger,
 ) (*journal, error) {
@@ -101,13 +109,13 @@ func openJournal(
 	}
 	rs := recordsOf(into)
 	if size == 0 || fits(sizeOf(rs), j.space.Now()) {
-		known := &parcel{known: into.Known(), relayed: into.Relayed(), time: j.last.UnixMilli()}
+		known := &message{known: into.Known(), relayed: into.Relayed(), time: j.last.UnixMilli()}
 		if err = j.rewrite(rs, known); err == nil || size == 0 {
 			return j, err
 		}
 		log.Warn("the journal stays as long as it was", "file", j.path, "err", err)
 	}
-	return j, j.goOn(size, sizeOf(rs))
+	return j, j.openForAppend(size, sizeOf(rs))
 }
 
 func recordsOf(m *crdt.Map) (rs []*crdt.Record) {
@@ -118,15 +126,16 @@ func recordsOf(m *crdt.Map) (rs []*crdt.Record) {
 	return rs
 }
 
-// start begins to write in the background.
-func (j *journal) start(all func() []*crdt.Record, known func() *parcel) {
+// start launches the goroutine that flushes queued records.
+func (j *journal) start(all func() []*crdt.Record, known func() *message) {
 	if j != nil {
 		j.all, j.known = all, known
 		go j.run()
 	}
 }
 
-// Check tells whether Open would find the files in dir whole. It changes nothing.
+// Check verifies the tier's files in dir without modifying them. It returns an error if they are
+// corrupt or unreadable, so that [Open] would fail.
 func Check(dir string, log *slog.Logger) error {
 	if _, err := lastIncarnation(filepath.Join(dir, incarnationFile)); err != nil {
 		return err
@@ -142,7 +151,8 @@ func Check(dir string, log *slog.Logger) error {
 	return err
 }
 
-// lastIncarnation is that of the start before; 0 if there was none.
+// lastIncarnation reads the incarnation of the previous run. It returns 0 if the file does not
+// exist.
 func lastIncarnation(path string) (uint64, error) {
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -159,8 +169,9 @@ func lastIncarnation(path string) (uint64, error) {
 	return n, nil
 }
 
-// nextIncarnation counts this start, durably. It is not behind the clock, so that a directory that
-// was put back from a backup does not repeat what the others have seen.
+// nextIncarnation chooses and durably stores the incarnation for this run. It is at least the
+// current time in milliseconds, so that a directory restored from a backup does not reuse an
+// incarnation that other members have already seen.
 func nextIncarnation(path string, now time.Time) (uint64, error) {
 	n, err := lastIncarnation(path)
 	if err != nil {
@@ -178,7 +189,8 @@ func replaceFile(path string, b []byte) error {
 	return nil
 }
 
-// replay reads the file, and tells how long it is without a last write that was torn.
+// replay merges all frames of the journal into the given map. It returns the size of the file,
+// excluding a torn final frame.
 func (j *journal) replay(into *crdt.Map) (size int64, err error) {
 	b, err := os.ReadFile(j.path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -189,7 +201,7 @@ func (j *journal) replay(into *crdt.Map) (size int64, err error) {
 	}
 	at := 0
 	now := j.clocks.wall(time.Now())
-	into.Limit(clock(now.Add(maxAhead).UnixMilli()))
+	into.Limit(millisToClock(now.Add(maxAhead).UnixMilli()))
 	for at < len(b) {
 		p, n, err := readFrame(b[at:])
 		if errors.Is(err, errVersion) {
@@ -197,7 +209,7 @@ func (j *journal) replay(into *crdt.Map) (size int64, err error) {
 				j.path, at, err)
 		}
 		if err != nil {
-			if wholeFrameAfter(b[at:]) || at == 0 && noise(b) {
+			if wholeFrameAfter(b[at:]) || at == 0 && hasGarbagePrefix(b) {
 				return 0, fmt.Errorf("%w: %s at byte %d: %w: move the file away to start without it; the "+
 					"other members still have what it held", ErrCorrupt, j.path, at, err)
 			}
@@ -211,12 +223,13 @@ func (j *journal) replay(into *crdt.Map) (size int64, err error) {
 	return int64(at), nil
 }
 
-// merge takes in what a frame has. Tombstones count from when they were written, if that is past.
-func (j *journal) merge(into *crdt.Map, p *parcel, now time.Time) {
+// merge merges one journal frame into the map. Tombstones are aged from the time at which they were
+// written, or from now if that time is in the future.
+func (j *journal) merge(into *crdt.Map, p *message, now time.Time) {
 	last := p.time
 	for _, r := range p.records {
-		into.At(min(r.Clock, clock(now.UnixMilli())))
-		if p.old {
+		into.At(min(r.Clock, millisToClock(now.UnixMilli())))
+		if p.legacy {
 			into.MergeRelayed(r)
 			last = max(last, r.Mtime)
 		} else {
@@ -230,8 +243,9 @@ func (j *journal) merge(into *crdt.Map, p *parcel, now time.Time) {
 	}
 }
 
-// rewrite makes the file hold rs, and what is known with them, and nothing else.
-func (j *journal) rewrite(rs []*crdt.Record, known *parcel) error {
+// rewrite atomically replaces the journal with one that contains only rs and the version vectors in
+// known.
+func (j *journal) rewrite(rs []*crdt.Record, known *message) error {
 	fs, err := frames(rs, known)
 	if err != nil {
 		return fmt.Errorf("eventual: write %s: %w", j.path, err)
@@ -254,7 +268,8 @@ func (j *journal) rewrite(rs []*crdt.Record, known *parcel) error {
 	return nil
 }
 
-// append queues what is to be kept; own: this member wrote it. It does no I/O.
+// append queues records to be written in the background, and performs no I/O. own marks local
+// writes, which are flushed sooner.
 func (j *journal) append(rs []*crdt.Record, own bool) {
 	if j == nil || len(rs) == 0 {
 		return
@@ -296,20 +311,20 @@ func (j *journal) run() {
 	}
 }
 
-// flush writes what is queued. What was not written whole does not count: the next frame overwrites
-// it.
+// flush writes the queued records. A partially written frame does not advance the file size, so the
+// next frame overwrites it.
 func (j *journal) flush(stopping bool) (err error) {
 	j.measure()
-	var known *parcel
-	if j.known != nil && (stopping || j.fresh && time.Since(j.noted) > noteEvery) {
+	var known *message
+	if j.known != nil && (stopping || j.dirty && time.Since(j.vectorSavedAt) > saveVectorEvery) {
 		known = j.known()
 	}
 	j.mu.Lock()
 	rs := j.queue
 	j.queue = nil
 	j.mu.Unlock()
-	// What was queued is in the map already, so a rewrite that begins now has it.
-	switch due := stopping || time.Since(j.looked) >= retryDisk; {
+	// Queued records are already in the map, so a rewrite that starts now includes them.
+	switch due := stopping || time.Since(j.rewriteCheckedAt) >= retryDisk; {
 	case !j.failed.IsZero() && !due:
 		return nil
 	case !j.failed.IsZero():
@@ -324,19 +339,19 @@ func (j *journal) flush(stopping bool) (err error) {
 	}
 	j.failed = time.Time{}
 	if err != nil {
-		j.failed, j.looked = time.Now(), time.Now()
+		j.failed, j.rewriteCheckedAt = time.Now(), time.Now()
 	}
 	return err
 }
 
-func (j *journal) write(rs []*crdt.Record, known *parcel) error {
+func (j *journal) write(rs []*crdt.Record, known *message) error {
 	fs, err := frames(rs, known)
 	if err != nil {
 		return err
 	}
-	j.fresh = j.fresh || len(rs) > 0
+	j.dirty = j.dirty || len(rs) > 0
 	if known != nil {
-		j.fresh, j.noted = false, time.Now()
+		j.dirty, j.vectorSavedAt = false, time.Now()
 	}
 	for _, f := range fs {
 		if _, err := j.file.WriteAt(f, j.size); err != nil {

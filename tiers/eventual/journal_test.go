@@ -111,7 +111,7 @@ func TestJournalIsRewritten(t *testing.T) {
 		j.start(s.all, nil)
 		for i := range 40 {
 			r := record("/a", uint64(i+1))
-			r.Data = make([]byte, chunk)
+			r.Data = make([]byte, maxBatchBytes)
 			s.put(j, r)
 		}
 		if err := j.close(); err != nil {
@@ -119,7 +119,7 @@ func TestJournalIsRewritten(t *testing.T) {
 		}
 	})
 	info, err := os.Stat(filepath.Join(dir, journalFile))
-	if err != nil || info.Size() > minRewrite+2*chunk {
+	if err != nil || info.Size() > minRewrite+2*maxBatchBytes {
 		t.Errorf("%d bytes, %v", info.Size(), err)
 	}
 	if r := load(t, dir).Get("/a"); r == nil || r.Seq != 40 {
@@ -136,7 +136,7 @@ func TestTornOrCorrupt(t *testing.T) {
 	var ends []int
 	for i := range 3 {
 		var err error
-		if whole, err = appendFrame(whole, &parcel{records: []*crdt.Record{record(fmt.Sprintf("/%d", i), uint64(i+1))}}); err != nil {
+		if whole, err = appendFrame(whole, &message{records: []*crdt.Record{record(fmt.Sprintf("/%d", i), uint64(i+1))}}); err != nil {
 			t.Fatal(err)
 		}
 		ends = append(ends, len(whole))
@@ -168,7 +168,7 @@ func TestTornOrCorrupt(t *testing.T) {
 func TestJournalOfANewerProgram(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, journalFile)
-	b, err := appendFrame(nil, &parcel{records: []*crdt.Record{record("/a", 1)}})
+	b, err := appendFrame(nil, &message{records: []*crdt.Record{record("/a", 1)}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,37 +10,38 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// Kept counts the ephemerals of a member that is away which are shown only because no majority can
-// say whether their sessions live.
+// Kept counts the ephemeral znodes of an unreachable member that remain visible only because there
+// is no quorum to decide whether their sessions have expired.
 type Kept struct {
 	Member string
 	Znodes int
-	// Since is when that member was last alive, as far as this one knows. It may be this one's
-	// start.
+	// Since is the last time at which that member was known to be alive. If the local member has
+	// never seen it, Since is the local member's start time.
 	Since time.Time
 }
 
 const (
-	// keptAge is how old an answer of Tier.Kept may be; keptCost is how many times longer than a
-	// count takes the next one is put off.
+	// keptAge is the minimum time for which the result of Tier.Kept is cached. If counting is slow,
+	// the result is instead cached for keptCost times the duration of the count.
 	keptAge  = 250 * time.Millisecond
 	keptCost = 50
-	// keptBatch is how many sessions are looked at without letting others write.
+	// keptBatch is the number of sessions to count before releasing the view's lock to writers.
 	keptBatch = 500
 )
 
-// keepers has the last count of what is kept. Its mu is taken before the view's.
-type keepers struct {
+// keptCache caches the result of Tier.Kept. Its mutex must be acquired before view.mu.
+type keptCache struct {
 	mu    sync.Mutex
-	list  []Kept    // guarded by mu; never changed
-	until time.Time // guarded by mu; when to count again
+	list  []Kept    // the cached result, which is never modified; guarded by mu
+	until time.Time // when the cached result expires; guarded by mu
 }
 
-// Kept lists what is kept for want of a majority, by the names of the members that are away; nil
-// with a majority. It takes time in proportion to their sessions, so of many it may tell what was
-// some seconds ago. The list must not be changed.
+// Kept reports, for each unreachable member, the ephemeral znodes that remain visible because there
+// is no quorum to expire their sessions. The result is sorted by member name, is nil while there is
+// a quorum, and must not be modified. Counting takes time proportional to the number of sessions,
+// so the result is cached and can be several seconds old.
 func (t *Tier) Kept() []Kept {
-	h := t.hosts()
+	h := t.membership()
 	if t.decided(h) {
 		return nil
 	}
@@ -54,27 +55,27 @@ func (t *Tier) Kept() []Kept {
 	return k.list
 }
 
-// decided tells whether there is a majority to say which sessions live.
-func (t *Tier) decided(h *hosts) bool {
+// decided reports whether a majority is reachable that can decide which sessions are alive.
+func (t *Tier) decided(h *membership) bool {
 	if t.cfg.Register != nil {
 		return t.cfg.Register.Decides()
 	}
 	return h.majority
 }
 
-func (t *Tier) countKept(h *hosts, now time.Time) (list []Kept) {
-	away := make(map[crdt.Origin][]int64) // sessions
+func (t *Tier) countKept(h *membership, now time.Time) (list []Kept) {
+	away := make(map[crdt.Origin][]int64) // the sessions of each unreachable host
 	v := t.view
 	v.mu.RLock()
 	for host, sessions := range v.hosted {
-		if h.away(host, now) > 0 {
+		if h.absentFor(host, now) > 0 {
 			away[host] = slices.Collect(maps.Keys(sessions))
 		}
 	}
 	v.mu.RUnlock()
 	byName := make(map[string]Kept)
 	for host, sessions := range away {
-		d, n := h.away(host, now), 0
+		d, n := h.absentFor(host, now), 0
 		for batch := range slices.Chunk(sessions, keptBatch) {
 			v.mu.RLock()
 			for _, session := range batch {
@@ -86,7 +87,7 @@ func (t *Tier) countKept(h *hosts, now time.Time) (list []Kept) {
 			continue
 		}
 		since := now.Add(-d)
-		if k, more := byName[host.Name]; more { // of another start
+		if k, more := byName[host.Name]; more { // another incarnation of the same member
 			n += k.Znodes
 			if k.Since.Before(since) {
 				since = k.Since
@@ -98,8 +99,8 @@ func (t *Tier) countKept(h *hosts, now time.Time) (list []Kept) {
 		func(a, b Kept) int { return cmp.Compare(a.Member, b.Member) })
 }
 
-// kept counts what is shown of a session at a host that has been away for longer than the session's
-// timeout. Callers hold mu.
+// kept counts the visible ephemeral znodes that a session has on host. It returns 0 unless the host
+// has been absent for longer than the session timeout. The caller must hold v.mu.
 func (v *view) kept(host crdt.Origin, session int64, away time.Duration) (n int) {
 	if v.hidden[host][session] {
 		return 0
@@ -107,7 +108,7 @@ func (v *view) kept(host crdt.Origin, session int64, away time.Duration) (n int)
 	for path := range v.owned.by(session) {
 		r := v.records.Of(path, session)
 		if away <= time.Duration(r.Timeout)*time.Millisecond {
-			return 0 // all of a session's records have its timeout
+			return 0 // all records of a session have the same timeout
 		}
 		if z := v.znodes[path]; r.Host == host && z != nil && z.record == r {
 			n++

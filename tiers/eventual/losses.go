@@ -10,7 +10,8 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/access"
 )
 
-// maxTombstoneData limits the data that the tombstone of a lost ephemeral keeps.
+// maxTombstoneData is the maximum size of the data that is kept in the tombstone of a lost
+// ephemeral znode.
 const maxTombstoneData = 2 << 10
 
 // closeReporter is an optional interface of a [Register].
@@ -34,10 +35,10 @@ func setCause(tombstones []*crdt.Record, cause crdt.Cause) {
 	}
 }
 
-// recordLoss is called when the ephemeral record r stops being shown and nothing replaces it,
-// before its znode is pruned. Either the tombstone or the Register may be first to report that the
-// session was closed. If neither has yet, put clears the loss when the tombstone arrives. Callers
-// hold mu.
+// recordLoss records the loss of the ephemeral znode r, unless a client removed it deliberately. It
+// is called when r stops being visible and no other candidate replaces it, before the znode is
+// pruned. Either the tombstone or the Register may be first to report that the session was closed.
+// If neither has yet, put clears the loss when the tombstone arrives. The caller must hold v.mu.
 func (v *view) recordLoss(r *crdt.Record) {
 	if now := v.records.Of(r.Path, r.Session); now == nil || deliberate(now) {
 		return
@@ -48,7 +49,7 @@ func (v *view) recordLoss(r *crdt.Record) {
 	dir, name := tiers.SplitPath(r.Path)
 	parent := v.znodes[dir]
 	l := tiers.Loss{
-		Name: name, Time: time.Now(), Data: r.Data, Siblings: len(parent.rest().kids) - 1,
+		Name: name, Time: time.Now(), Data: r.Data, Siblings: len(parent.extra().kids) - 1,
 	}
 	if l.Data == nil {
 		l.Data = []byte{}
@@ -56,8 +57,9 @@ func (v *view) recordLoss(r *crdt.Record) {
 	v.losses.Add(dir, l, aclOf(r), parent.list())
 }
 
-// restoreLosses rebuilds the losses from the tombstones in the journal, so that a restart does not
-// make them look like deletions. Callers hold mu.
+// restoreLosses rebuilds the table of lost ephemeral znodes from the journal's tombstones, so that
+// after a restart expired znodes are not mistaken for deliberately deleted ones. The caller must
+// hold v.mu.
 func (v *view) restoreLosses() {
 	var tombstones []*crdt.Record
 	v.records.All(func(r *crdt.Record) bool {
@@ -67,8 +69,9 @@ func (v *view) restoreLosses() {
 		return true
 	})
 	slices.SortFunc(tombstones, func(a, b *crdt.Record) int { return cmp.Compare(a.Clock, b.Clock) })
-	// Every ephemeral that was removed later counts as a sibling. That may overstate their number,
-	// which errs toward not retaining an instance.
+	// Every ephemeral znode that was removed later counts as a sibling. This may overstate the
+	// number of siblings, which makes discovery's mass-loss protection less likely to retain an
+	// instance.
 	later := make(map[string]int)
 	for _, r := range tombstones {
 		if r.Owner() != 0 {
@@ -89,7 +92,7 @@ func (v *view) restoreLosses() {
 		}
 		v.losses.Add(dir, tiers.Loss{
 			Name: name, Time: time.UnixMilli(int64(r.Clock >> 16)), Data: r.Data,
-			Siblings: len(parent.rest().kids) + later[dir],
+			Siblings: len(parent.extra().kids) + later[dir],
 		}, aclOf(r), parent.list())
 	}
 }

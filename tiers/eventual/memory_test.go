@@ -116,20 +116,20 @@ func TestAClockAhead(t *testing.T) {
 		c := newCluster(t, 2, func(c *Config) { c.TombstoneAge = 10 * time.Minute })
 		a, b := c.members[0], c.members[1]
 		a.tier.log = slog.New(slog.NewTextHandler(&logged, nil))
-		ahead := clock(time.Now().AddDate(5, 0, 0).UnixMilli())
+		ahead := millisToClock(time.Now().AddDate(5, 0, 0).UnixMilli())
 		wrong := crdt.Origin{Name: "wrong", Incarnation: 1}
 		var rs []*crdt.Record
 		for i := range 3 {
 			rs = append(rs, &crdt.Record{Path: fmt.Sprint("/services/", i), Clock: ahead, Epoch: ahead,
 				Origin: wrong, Seq: uint64(i + 1), Whole: true, Created: ahead, Changed: ahead})
 		}
-		a.tier.spread.take(rs, nil)
+		a.tier.replicator.mergeAndLearn(rs, nil)
 		if n := strings.Count(logged.String(), "member=wrong"); n != 1 {
 			t.Errorf("%d warnings: %s", n, &logged)
 		}
-		b.tier.spread.take(rs, nil)
+		b.tier.replicator.mergeAndLearn(rs, nil)
 		a.do(t, 0, create("/services/mine", tiers.Persistent))
-		if r := a.record("/services/mine"); r.Clock > clock(time.Now().Add(time.Hour).UnixMilli()) {
+		if r := a.record("/services/mine"); r.Clock > millisToClock(time.Now().Add(time.Hour).UnixMilli()) {
 			t.Errorf("a follows it, to %v", time.UnixMilli(int64(r.Clock>>16)))
 		}
 		a.do(t, 0, set("/services/0", "x"))

@@ -113,7 +113,7 @@ func TestSequencesGoOn(t *testing.T) {
 		}
 		s := m.tier.writer.sequences
 		m.tier.view.mu.Lock()
-		s.next["/services/q"], s.mark["/services/q"] = maxCount, maxCount+1
+		s.next["/services/q"], s.reserved["/services/q"] = maxCount, maxCount+1
 		m.tier.view.mu.Unlock()
 		if last, again := next(), next(); last != "2147482001" || again != fmt.Sprintf("%010d", numberSpan+1) {
 			t.Errorf("after the last number, %s, comes %s", last, again) // the first one is in use

@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// SetMounts replaces Config.Mounts: the paths that always exist here and can't be deleted. What
-// is below a former one stays, and so does that one as long as there is anything. Errors: a path
-// that is not clean, with nothing changed.
+// SetMounts replaces Config.Mounts, the paths that always exist and cannot be deleted. Znodes below
+// a removed mount point are kept, and the mount point itself remains as long as it has children. If
+// a path is not clean and absolute, SetMounts returns an error and changes nothing.
 func (t *Tier) SetMounts(mounts []string) error {
 	if err := checkMounts(mounts); err != nil {
 		return err
@@ -20,13 +20,13 @@ func (t *Tier) SetMounts(mounts []string) error {
 	v.mounts = make(map[string]bool)
 	for _, m := range mounts {
 		v.mounts[m] = true
-		v.appear(m, []byte{})
+		v.ensureZnode(m, []byte{})
 	}
 	for m := range was {
-		v.changes(m, v.znodes[m])
+		v.recordFeedChange(m, v.znodes[m])
 		v.prune(m)
 	}
-	clear(v.told)
+	clear(v.precounted)
 	v.fire()
 	return nil
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// do returns the records that a txn of one op makes; acl is the list to store. Callers hold the
-// view's mu.
-func (w *writer) do(txn *tiers.Txn, acl []tiers.ACL, res *tiers.Result) ([]*crdt.Record, error) {
+// applyOp validates the single operation of txn against the tree and returns the records that
+// implement it. acl is the ACL to store. The caller must hold view.mu and commit the records.
+func (w *writer) applyOp(txn *tiers.Txn, acl []tiers.ACL, res *tiers.Result) ([]*crdt.Record, error) {
 	session, op, now := txn.Session, &txn.Ops[0], time.Now()
 	if op.Kind == tiers.OpCloseSession {
 		rs := w.end(session, now)
@@ -19,7 +19,7 @@ func (w *writer) do(txn *tiers.Txn, acl []tiers.ACL, res *tiers.Result) ([]*crdt
 		}
 		return rs, nil
 	}
-	if w.refuses(session) {
+	if w.rejectsSession(session) {
 		return nil, tiers.ErrSessionExpired
 	}
 	if op.Kind == tiers.OpOpenSession {
@@ -31,7 +31,7 @@ func (w *writer) do(txn *tiers.Txn, acl []tiers.ACL, res *tiers.Result) ([]*crdt
 	if len(op.Data) > maxData {
 		return nil, &tiers.TooLargeError{Size: len(op.Data), Limit: maxData}
 	}
-	if err := w.t.noRoom(op); err != nil {
+	if err := w.t.checkDiskSpace(op); err != nil {
 		return nil, err
 	}
 	path := op.Path
@@ -51,7 +51,7 @@ func (w *writer) do(txn *tiers.Txn, acl []tiers.ACL, res *tiers.Result) ([]*crdt
 	}
 }
 
-// set changes a znode's data or its access control list.
+// set returns the record for a setData or setACL operation.
 func (w *writer) set(txn *tiers.Txn, acl []tiers.ACL, now time.Time) ([]*crdt.Record, error) {
 	op := &txn.Ops[0]
 	z := w.t.view.znodes[op.Path]
@@ -97,13 +97,14 @@ func (w *writer) delete(txn *tiers.Txn, now time.Time) ([]*crdt.Record, error) {
 		return nil, tiers.ErrNoAuth
 	case z == nil:
 		return nil, tiers.ErrNoNode
-	case len(z.rest().kids) > 0:
+	case len(z.extra().kids) > 0:
 		return nil, tiers.ErrNotEmpty
 	}
 	return w.endAll(path, now), nil
 }
 
-// endAll ends all candidates of a path, the one that is shown last: so none appears for a moment.
+// endAll returns tombstones for all candidates of path. The visible candidate comes last, so that
+// no other candidate becomes visible while they are committed.
 func (w *writer) endAll(path string, now time.Time) (rs []*crdt.Record) {
 	shown := w.t.view.znodes[path].record
 	end := func(old *crdt.Record) {
@@ -125,7 +126,8 @@ func (w *writer) endAll(path string, now time.Time) (rs []*crdt.Record) {
 	return rs
 }
 
-// create makes the znode of a create; path is the op's, with some number if it is sequential.
+// create returns the record for a create operation. For a sequential create, path ends in a
+// placeholder number, which create replaces.
 func (w *writer) create(
 	txn *tiers.Txn, acl []tiers.ACL, path string, now time.Time, res *tiers.Result,
 ) ([]*crdt.Record, error) {
@@ -136,7 +138,7 @@ func (w *writer) create(
 	if path == "/" {
 		return nil, tiers.ErrNodeExists
 	}
-	w.t.yield(path)
+	w.t.hideEndedAt(path)
 	parentPath := tiers.ParentPath(path)
 	parent := w.t.view.znodes[parentPath]
 	switch {

@@ -8,20 +8,20 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// gather is how long after a message the next one waits for more records, so that many writes don't
-// cost a message each.
-const gather = time.Millisecond
+// batchDelay is the minimum interval between broadcasts. It lets a burst of writes share one
+// message.
+const batchDelay = time.Millisecond
 
-// letter is a part of the outbox, encoded once for all peers that are to have it.
-type letter struct {
-	from, to uint64 // the numbers in the outbox; to is behind the last one
-	full     bool   // there is no room for more records
+// outboxBatch is a range of outbox records that is encoded once and sent to several peers.
+type outboxBatch struct {
+	from, to uint64 // the half-open range of outbox positions
+	full     bool   // the batch reached the size limit
 	encoded  func() ([]byte, error)
 }
 
-// send gives this member's new records to the peers. The caller holds the view's lock: so they go
-// in the order of their numbers.
-func (s *spread) send(rs []*crdt.Record) {
+// send appends locally written records to the outbox, for delivery to all peers. The caller must
+// hold view.mu, which keeps the records in sequence number order.
+func (s *replicator) send(rs []*crdt.Record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.peers) == 0 {
@@ -35,14 +35,14 @@ func (s *spread) send(rs []*crdt.Record) {
 	for s.bytes > maxOutbox && len(s.outbox) > 1 {
 		s.drop(1)
 	}
-	s.news.Set()
+	s.outboxGrew.Set()
 }
 
-// end is the number of the next record. Callers hold mu.
-func (s *spread) end() uint64 { return s.first + uint64(len(s.outbox)) }
+// end returns the outbox position of the next record to be appended. The caller must hold s.mu.
+func (s *replicator) end() uint64 { return s.first + uint64(len(s.outbox)) }
 
-// drop forgets the first n records of the outbox. Callers hold mu.
-func (s *spread) drop(n int) {
+// drop removes the oldest n records from the outbox. The caller must hold s.mu.
+func (s *replicator) drop(n int) {
 	for i, r := range s.outbox[:n] {
 		s.bytes -= r.Size()
 		s.outbox[i] = nil
@@ -51,40 +51,42 @@ func (s *spread) drop(n int) {
 	s.first += uint64(n)
 }
 
-// trim forgets what all peers have sent. Callers hold mu.
-func (s *spread) trim() {
+// trim removes the outbox records that have been sent to every peer. The caller must hold s.mu.
+func (s *replicator) trim() {
 	all := s.end()
 	for _, q := range s.peers {
 		all = min(all, max(q.sent, s.first))
 	}
 	s.drop(int(all - s.first))
-	if s.letter != nil && s.letter.to <= s.first {
-		s.letter = nil
+	if s.lastBatch != nil && s.lastBatch.to <= s.first {
+		s.lastBatch = nil
 	}
 }
 
-// write returns the letter that begins with that record of the outbox. Callers hold mu.
-func (s *spread) write(from uint64) *letter {
-	if l := s.letter; l != nil && l.from == from && (l.full || l.to == s.end()) {
+// batchFrom returns a batch that starts at the given outbox position, reusing the previous batch if
+// possible. The caller must hold s.mu.
+func (s *replicator) batchFrom(from uint64) *outboxBatch {
+	if l := s.lastBatch; l != nil && l.from == from && (l.full || l.to == s.end()) {
 		return l
 	}
-	l, size := &letter{from: from, to: from}, 0
+	l, size := &outboxBatch{from: from, to: from}, 0
 	for _, r := range s.outbox[from-s.first:] {
-		if size += r.Size(); size > chunk && l.to > from {
+		if size += r.Size(); size > maxBatchBytes && l.to > from {
 			l.full = true
 			break
 		}
 		l.to++
 	}
 	rs := slices.Clone(s.outbox[from-s.first : l.to-s.first])
-	l.encoded = sync.OnceValues(func() ([]byte, error) { return s.encode(&parcel{records: rs}) })
-	s.letter = l
+	l.encoded = sync.OnceValues(func() ([]byte, error) { return s.encode(&message{records: rs}) })
+	s.lastBatch = l
 	return l
 }
 
-// next is what p has to send by itself; lost: some of it is no longer in the outbox. With nothing
-// to send, p is up to date: tell sends it what comes.
-func (s *spread) next(p *peer) (l *letter, lost bool) {
+// next returns the next batch for p's own goroutine to send. lost reports that records that p still
+// needs have been dropped from the outbox. If nothing is left to send, next marks p as up to date,
+// and broadcastLoop sends it further records.
+func (s *replicator) next(p *peer) (l *outboxBatch, lost bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -94,44 +96,46 @@ func (s *spread) next(p *peer) (l *letter, lost bool) {
 		p.upToDate = true
 		return nil, false
 	}
-	l = s.write(p.sent)
+	l = s.batchFrom(p.sent)
 	p.sent = l.to
 	return l, false
 }
 
-// skip leaves what is in the outbox to a comparison.
-func (s *spread) skip(p *peer) {
+// skip advances p past the records that are currently in the outbox, because an anti-entropy sync
+// will deliver them.
+func (s *replicator) skip(p *peer) {
 	s.mu.Lock()
 	p.sent, p.upToDate = s.end(), false
 	s.mu.Unlock()
 }
 
-// tell sends what this member writes to the peers that are up to date, without waiting for answers:
-// a registration costs as little as can be. A peer that does not take it sends by itself; one that
-// loses its connection compares.
-func (s *spread) tell() {
+// broadcastLoop sends new local records to all up-to-date peers without waiting for
+// acknowledgments, which keeps the cost of a write low. If a peer's connection cannot accept a
+// batch immediately, that peer's goroutine takes over sending. If the connection is lost, the
+// goroutine runs an anti-entropy sync.
+func (s *replicator) broadcastLoop() {
 	var last time.Time
 	for {
 		select {
-		case <-s.news:
+		case <-s.outboxGrew:
 		case <-s.ctx.Done():
 			return
 		}
-		if d := gather - time.Since(last); d > 0 {
+		if d := batchDelay - time.Since(last); d > 0 {
 			select {
 			case <-time.After(d):
 			case <-s.ctx.Done():
 				return
 			}
 		}
-		s.tellAll()
+		s.broadcast()
 		last = time.Now()
 	}
 }
 
-func (s *spread) tellAll() {
+func (s *replicator) broadcast() {
 	type delivery struct {
-		*letter
+		*outboxBatch
 		to   *peer
 		done bool
 	}
@@ -140,10 +144,10 @@ func (s *spread) tellAll() {
 	for _, p := range s.peers {
 		switch {
 		case !p.upToDate || p.sent == s.end():
-		case p.sent < s.first: // much was written at once
+		case p.sent < s.first: // a burst of writes overflowed the outbox
 			p.fallBehind()
 		default:
-			out = append(out, delivery{letter: s.write(p.sent), to: p})
+			out = append(out, delivery{outboxBatch: s.batchFrom(p.sent), to: p})
 		}
 	}
 	s.mu.Unlock()
@@ -158,10 +162,10 @@ func (s *spread) tellAll() {
 	for _, d := range out {
 		p := d.to
 		if !p.upToDate {
-			continue // it compares
+			continue // the peer has started an anti-entropy sync meanwhile
 		}
 		if d.done {
-			p.sent = max(p.sent, d.letter.to)
+			p.sent = max(p.sent, d.outboxBatch.to)
 		}
 		if !d.done || d.full {
 			p.fallBehind()
@@ -169,7 +173,8 @@ func (s *spread) tellAll() {
 	}
 }
 
-// fallBehind leaves it to p to send what there is. Callers hold s.mu.
+// fallBehind hands the sending of outbox records back to p's own goroutine. The caller must hold
+// replicator.mu.
 func (p *peer) fallBehind() {
 	p.upToDate = false
 	p.behind.Set()

@@ -4,7 +4,7 @@ import "testing"
 
 // Who is up to date, and misses more than the outbox holds, compares at once.
 func TestMoreThanTheOutboxHolds(t *testing.T) {
-	s := &spread{t: single(t), peers: make(map[string]*peer), news: make(chan struct{}, 1)}
+	s := &replicator{t: single(t), peers: make(map[string]*peer), outboxGrew: make(chan struct{}, 1)}
 	p := &peer{s: s, behind: make(chan struct{}, 1)}
 	s.peers["m2"] = p
 	if l, lost := s.next(p); l != nil || lost || !p.upToDate {
@@ -18,7 +18,7 @@ func TestMoreThanTheOutboxHolds(t *testing.T) {
 	if s.bytes > maxOutbox {
 		t.Errorf("the outbox has %d bytes", s.bytes)
 	}
-	s.tellAll()
+	s.broadcast()
 	select {
 	case <-p.behind:
 	default:

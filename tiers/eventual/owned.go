@@ -6,18 +6,18 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// owned has the paths of each session's live ephemerals. Most sessions own one, which takes little
-// memory.
+// owned indexes the paths of live ephemeral znodes by session. Most sessions own exactly one znode,
+// so that case is stored without a per-session map.
 type owned struct {
-	one  map[int64]*crdt.Record        // the sessions that own one
-	many map[int64]map[string]struct{} // those that have owned several at once
+	one  map[int64]*crdt.Record        // sessions that own a single znode
+	many map[int64]map[string]struct{} // sessions that have owned several znodes at the same time
 }
 
 func newOwned() owned {
 	return owned{one: make(map[int64]*crdt.Record), many: make(map[int64]map[string]struct{})}
 }
 
-// add adds the path of an ephemeral's record to those of its session.
+// add indexes the path of an ephemeral record under its session.
 func (o *owned) add(r *crdt.Record) {
 	many, one := o.many[r.Session], o.one[r.Session]
 	switch {
@@ -31,7 +31,7 @@ func (o *owned) add(r *crdt.Record) {
 	}
 }
 
-// remove undoes add.
+// remove deletes the path of an ephemeral record from its session's index.
 func (o *owned) remove(r *crdt.Record) {
 	if one := o.one[r.Session]; one != nil && one.Path == r.Path {
 		delete(o.one, r.Session)
@@ -43,10 +43,10 @@ func (o *owned) remove(r *crdt.Record) {
 	}
 }
 
-// len counts the sessions.
+// len returns the number of sessions that own ephemeral znodes.
 func (o *owned) len() int { return len(o.one) + len(o.many) }
 
-// by has the paths of a session, in no order.
+// by iterates over the paths that a session owns, in unspecified order.
 func (o *owned) by(session int64) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		if r := o.one[session]; r != nil {
@@ -61,7 +61,7 @@ func (o *owned) by(session int64) iter.Seq[string] {
 	}
 }
 
-// sessions are all that own something, in no order.
+// sessions iterates over the sessions that own ephemeral znodes, in unspecified order.
 func (o *owned) sessions() iter.Seq[int64] {
 	return func(yield func(int64) bool) {
 		for id := range o.one {

@@ -14,56 +14,59 @@ import (
 )
 
 const (
-	// callTimeout bounds one message and its answer. A connection that is slower is given up: after
-	// a partition TCP may take minutes to notice that it heals.
+	// callTimeout is the timeout for one request to a peer. A connection that exceeds it is closed,
+	// because TCP can take minutes to recover after a partition heals.
 	callTimeout = 3 * time.Second
-	// retryAfter is the mean pause after a failure, and between looks at a member that fetches
-	// much.
+	// retryAfter is the mean delay after a failed request, and between syncs with a peer that is
+	// still catching up.
 	retryAfter = 500 * time.Millisecond
-	// leaveFor is how long a member that lacks much is left to fetch it by itself.
-	leaveFor = 10 * time.Second
-	// firstAnswer is how many bytes of records are asked for before it is this peer's turn.
-	firstAnswer = 32 << 10
+	// selfFetchGrace is how long a peer that is far behind is given to pull the missing records
+	// itself before this member starts pushing them.
+	selfFetchGrace = 10 * time.Second
+	// firstResponseBytes limits the records in the first response of a pull. A longer pull must
+	// wait for replicator.fetching.
+	firstResponseBytes = 32 << 10
 )
 
-// peer is the way to one member that is alive, over one warm connection. Its goroutine compares
-// when it is told to or when anything may have been missed, and sends what this member writes while
-// spread.tell can't.
+// peer replicates to one live member over a persistent connection. Its goroutine runs an
+// anti-entropy sync on request and whenever records may have been lost. It also sends outbox
+// records while the peer is too far behind for replicator.broadcastLoop.
 type peer struct {
-	s           *spread
+	s           *replicator
 	name, addr  string
 	incarnation uint64
 	ctx         context.Context
 	stop        context.CancelFunc
-	client      atomic.Pointer[peernet.Client] // replaced by the goroutine after a failure
-	compareNow  notify.Signal                  // capacity 1
+	client      atomic.Pointer[peernet.Client] // replaced by the peer's goroutine after a failure
+	syncNow     notify.Signal                  // requests an anti-entropy sync
 
-	// old: it is of release 0.1.0, by its last answer. Written by the goroutine.
-	old atomic.Bool
-	// broken: client has lost its connection.
+	// legacy records that the peer's last response came from release 0.1.0. Only the peer's
+	// goroutine writes it.
+	legacy atomic.Bool
+	// broken records that client has lost its connection.
 	broken atomic.Bool
-	// lacks is since when it lacks more than a message has, on Tier.clock; zero: it doesn't. Owned
-	// by the goroutine.
-	lacks time.Time
+	// laggingSince is the time, on Tier.clock, since which the peer has been missing more records
+	// than fit in one message. It is zero otherwise. Only the peer's goroutine uses it.
+	laggingSince time.Time
 
-	sent uint64 // guarded by s.mu; the number of the outbox's record that is to be sent next
-	// upToDate: all that was in the outbox was sent, and spread.tell sends what comes. Guarded by
-	// s.mu.
+	sent uint64 // outbox position of the next record to send; guarded by s.mu
+	// upToDate means that the whole outbox has been sent, so replicator.broadcastLoop sends new
+	// records. Guarded by s.mu.
 	upToDate bool
-	behind   notify.Signal // capacity 1; there is something to send, and nobody else does it
+	behind   notify.Signal // signals that the peer's goroutine must send outbox records
 }
 
-func newPeer(s *spread, m Member) *peer {
+func newPeer(s *replicator, m Member) *peer {
 	p := &peer{s: s, name: m.Name, addr: m.Addr, incarnation: m.Incarnation,
-		compareNow: notify.NewSignal(), behind: notify.NewSignal()}
+		syncNow: notify.NewSignal(), behind: notify.NewSignal()}
 	p.ctx, p.stop = context.WithCancel(s.ctx)
 	p.dial()
 	return p
 }
 
-// dial takes a new client, which connects at its first call, and no second time: each connection
-// begins with a comparison, which brings what was lost with the last one. So what this member
-// writes arrives in order.
+// dial installs a new client, which connects on its first call and never reconnects. Every
+// connection therefore starts with an anti-entropy sync that recovers any records lost with the
+// previous one, which ensures that this member's records arrive in order.
 func (p *peer) dial() {
 	var dialed atomic.Bool
 	c := peernet.NewClient(func(ctx context.Context) (net.Conn, error) {
@@ -74,21 +77,21 @@ func (p *peer) dial() {
 	})
 	c.Lost = func() {
 		p.broken.Store(true)
-		p.compareSoon()
+		p.requestSync()
 	}
 	p.broken.Store(false)
 	p.client.Store(c)
 }
 
-func (p *peer) compareSoon() { p.compareNow.Set() }
+func (p *peer) requestSync() { p.syncNow.Set() }
 
 func (p *peer) run() {
 	defer p.stop()
 	defer func() { p.client.Load().Close() }()
 	for behind := true; p.ctx.Err() == nil; {
 		if behind {
-			select { // this comparison is the one that was asked for
-			case <-p.compareNow:
+			select { // this sync satisfies any pending request for one
+			case <-p.syncNow:
 			default:
 			}
 			if p.broken.Load() {
@@ -96,15 +99,16 @@ func (p *peer) run() {
 				p.dial()
 			}
 			p.s.skip(p)
-			behind = !p.try("compare records", p.compare)
-			if !behind && !p.lacks.IsZero() { // what is new comes after what it lacks
+			behind = !p.try("compare records", p.syncRecords)
+			// new records must wait until the peer has caught up
+			if !behind && !p.laggingSince.IsZero() {
 				p.pause()
 				behind = true
 			}
 			continue
 		}
 		select {
-		case <-p.compareNow:
+		case <-p.syncNow:
 			behind = true
 			continue
 		default:
@@ -119,14 +123,15 @@ func (p *peer) run() {
 			select {
 			case <-p.ctx.Done():
 			case <-p.behind:
-			case <-p.compareNow:
+			case <-p.syncNow:
 				behind = true
 			}
 		}
 	}
 }
 
-// try does f; if it fails, the connection is given up, and a while passes.
+// try runs f and reports whether it succeeded. On failure, it replaces the connection and backs
+// off.
 func (p *peer) try(what string, f func() error) bool {
 	err := f()
 	if err == nil {
@@ -143,7 +148,7 @@ func (p *peer) try(what string, f func() error) bool {
 	return false
 }
 
-// pause lasts for about retryAfter.
+// pause sleeps for retryAfter, with jitter.
 func (p *peer) pause() {
 	timer := time.NewTimer(retryAfter/2 + rand.N(retryAfter))
 	defer timer.Stop()
@@ -153,7 +158,7 @@ func (p *peer) pause() {
 	}
 }
 
-func (p *peer) call(method byte, x *parcel) ([]byte, error) {
+func (p *peer) call(method byte, x *message) ([]byte, error) {
 	body, err := p.s.encode(x)
 	if err != nil {
 		return nil, err
@@ -167,12 +172,12 @@ func (p *peer) callWith(method byte, body []byte) ([]byte, error) {
 	return p.client.Load().Call(ctx, method, body)
 }
 
-func (p *peer) send(x *parcel) error {
+func (p *peer) send(x *message) error {
 	_, err := p.call(methodDelta, x)
 	return err
 }
 
-func (p *peer) deliver(l *letter) error {
+func (p *peer) deliver(l *outboxBatch) error {
 	body, err := l.encoded()
 	if err == nil {
 		_, err = p.callWith(methodDelta, body)
@@ -180,36 +185,40 @@ func (p *peer) deliver(l *letter) error {
 	return err
 }
 
-// compare brings this member all that the other knows, and the other what it lacks of this one's.
-func (p *peer) compare() error {
+// syncRecords runs one anti-entropy exchange: it pulls the records that this member is missing, and
+// then pushes those that the peer is missing.
+func (p *peer) syncRecords() error {
 	began := p.s.t.clock.Now()
 	theirs, err := p.pull(nil)
 	if err != nil {
 		return err
 	}
-	if !theirs.old && p.s.apart(p, began) {
+	if !theirs.legacy && p.s.needsReconcile(p, began) {
 		if err := p.reconcile(theirs); err != nil {
 			return err
 		}
 	}
-	p.s.compared(p, began)
+	p.s.recordSync(p, began)
 	return p.push(theirs)
 }
 
-// stamp names a record.
-type stamp struct {
+// recordID identifies a record by its origin and sequence number.
+type recordID struct {
 	origin crdt.Origin
 	seq    uint64
 }
 
-// pull returns the last answer, with what the other knows. If there is given, all is asked for that
-// the other has, and noted. A member that joins gets most records once: one pull at a time goes
-// beyond a first answer, which is short.
-func (p *peer) pull(there map[stamp]bool) (*parcel, error) {
+// pull fetches missing records from the peer and returns the last response, which has the peer's
+// version vector. If there is not nil, pull fetches all of the peer's records and adds their IDs to
+// it.
+//
+// Only one pull at a time may continue beyond its short first response. A joining member therefore
+// downloads most records once rather than from every peer.
+func (p *peer) pull(there map[recordID]bool) (*message, error) {
 	cursor, relayed := p.begin(there == nil)
-	limit := uint32(firstAnswer)
+	limit := uint32(firstResponseBytes)
 	for {
-		b, err := p.call(methodSync, &parcel{known: cursor.At(), relayed: relayed, limit: limit})
+		b, err := p.call(methodSync, &message{known: cursor.At(), relayed: relayed, limit: limit})
 		if err != nil {
 			return nil, err
 		}
@@ -217,10 +226,10 @@ func (p *peer) pull(there map[stamp]bool) (*parcel, error) {
 		if err != nil {
 			return nil, err
 		}
-		p.old.Store(x.old)
+		p.legacy.Store(x.legacy)
 		for _, r := range x.records {
 			if there != nil {
-				there[stamp{r.Origin, r.Seq}] = true
+				there[recordID{r.Origin, r.Seq}] = true
 			}
 		}
 		p.s.receive(x, cursor.Pass(x.records, x.known))
@@ -240,13 +249,14 @@ func (p *peer) pull(there map[stamp]bool) (*parcel, error) {
 		case <-p.ctx.Done():
 			return nil, p.ctx.Err()
 		}
-		if there == nil { // others have brought some of it meanwhile
+		if there == nil { // other pulls have fetched some of the records meanwhile
 			cursor, relayed = p.begin(true)
 		}
 	}
 }
 
-// begin is where a pull begins: behind what this member knows, or at nothing.
+// begin returns the starting cursor for a pull: after this member's version vector if behind is
+// true, or at the very beginning otherwise.
 func (p *peer) begin(behind bool) (c *crdt.Cursor, relayed crdt.Vector) {
 	if !behind {
 		return crdt.NewCursor(nil), nil
@@ -255,35 +265,37 @@ func (p *peer) begin(behind bool) (c *crdt.Cursor, relayed crdt.Vector) {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
 	known, relayed := v.records.Known(), v.records.Relayed()
-	if p.old.Load() {
+	if p.legacy.Load() {
 		known = known.Join(relayed)
 	}
 	return crdt.NewCursor(known), relayed
 }
 
-// reconcile ends what the other has deleted and forgotten: what it knew of when it gave that
-// answer, and does not have.
-func (p *peer) reconcile(theirs *parcel) error {
-	there := make(map[stamp]bool)
+// reconcile deletes the local records that the peer has deleted and whose tombstones it has since
+// discarded. These are the records that the version vector in theirs covers but that the peer no
+// longer has.
+func (p *peer) reconcile(theirs *message) error {
+	there := make(map[recordID]bool)
 	if _, err := p.pull(there); err != nil {
 		return err
 	}
 	n := p.s.t.writer.endForgotten(theirs.known, there)
 	p.s.t.log.Info("a member was out of touch for longer than deletions are remembered; "+
 		"all was compared with it", "with", p.name, "ended", n)
-	p.s.reconciled(theirs.away)
+	p.s.reconciled(theirs.longAbsent)
 	return nil
 }
 
-// push sends the other what it lacks. If that is much, it is left to the other, who asks one member
-// for it after the other; unless that does not come about.
-func (p *peer) push(theirs *parcel) error {
+// push sends the peer the records that it is missing. If they do not fit in one message, push first
+// gives the peer selfFetchGrace to pull them itself, so that it does not receive them from every
+// member at once.
+func (p *peer) push(theirs *message) error {
 	v := p.s.t.view
 	cursor := crdt.NewCursor(theirs.known)
 	for {
-		x := new(parcel)
+		x := new(message)
 		v.mu.RLock()
-		rs, upTo, more := v.records.DeltaRelayed(cursor.At(), theirs.relayed, chunk)
+		rs, upTo, more := v.records.DeltaRelayed(cursor.At(), theirs.relayed, maxBatchBytes)
 		if !more {
 			x.relayed = v.records.Relayed()
 		}
@@ -291,11 +303,11 @@ func (p *peer) push(theirs *parcel) error {
 		now := p.s.t.clock.Now()
 		switch {
 		case !more:
-			p.lacks = time.Time{}
-		case p.lacks.IsZero():
-			p.lacks = now
+			p.laggingSince = time.Time{}
+		case p.laggingSince.IsZero():
+			p.laggingSince = now
 			return nil
-		case now.Sub(p.lacks) < leaveFor:
+		case now.Sub(p.laggingSince) < selfFetchGrace:
 			return nil
 		}
 		if x.records, x.known = rs, cursor.Pass(rs, upTo); len(rs) == 0 {

@@ -7,11 +7,11 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// maxReaped is how many containers and TTL znodes are ended at a time.
+// maxReaped is the maximum number of container and TTL znodes deleted in one pass.
 const maxReaped = 1000
 
-// reapForever ends containers and TTL znodes whose time has come.
-func (t *Tier) reapForever(ctx context.Context) {
+// reapLoop calls reap every ReapInterval until ctx is done.
+func (t *Tier) reapLoop(ctx context.Context) {
 	tick := time.NewTicker(t.cfg.ReapInterval)
 	defer tick.Stop()
 	for {
@@ -24,21 +24,21 @@ func (t *Tier) reapForever(ctx context.Context) {
 	}
 }
 
-// reap ends what is due: a container that had children and has none, and a childless znode whose
-// data has not changed for its TTL. Each member leaves it to those before it for a while. What gets
-// a child elsewhere at the same time stays, as its parent.
+// reap deletes containers that have lost their last child, and childless TTL znodes whose data has
+// not changed for their TTL. The work is staggered by member rank. If another member concurrently
+// creates a child, the znode remains visible as that child's implicit parent.
 func (t *Tier) reap(now time.Time) {
-	turn := time.Duration(t.hosts().rank) * t.cfg.ReapInterval
+	turn := time.Duration(t.membership().rank) * t.cfg.ReapInterval
 	v := t.view
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	var wrote []*crdt.Record
 	wall := t.clocks.wall(now)
-	for path, since := range v.mortal {
+	for path, since := range v.reapable {
 		z := v.znodes[path]
 		idle := wall.Sub(since) - turn
 		switch {
-		case len(z.rest().kids) > 0 || idle < 0, z.record.Container && z.rest().changes == 0:
+		case len(z.extra().kids) > 0 || idle < 0, z.record.Container && z.extra().changes == 0:
 		case z.record.Container || idle > time.Duration(z.record.TTL)*time.Millisecond:
 			wrote = append(wrote, t.writer.endAll(path, now)...)
 		}
@@ -50,23 +50,24 @@ func (t *Tier) reap(now time.Time) {
 	for _, r := range wrote {
 		t.writer.commit(r)
 	}
-	t.out(wrote)
+	t.publish(wrote)
 }
 
-// age notes that a znode has changed, if it is one that ends by itself: its data, or for a
-// container its list of children. Callers hold mu.
-func (v *view) age(path string) {
+// trackReapable records the last modification time of a container or TTL znode. For a container,
+// changes to the child list count as modifications. The caller must hold v.mu.
+func (v *view) trackReapable(path string) {
 	z := v.znodes[path]
 	if z == nil || z.record == nil || !z.record.Container && z.record.TTL == 0 {
-		delete(v.mortal, path)
+		delete(v.reapable, path)
 		return
 	}
 	_, at := z.clocks()
 	if z.record.Container {
-		at = max(at, z.rest().listClock)
+		at = max(at, z.extra().listClock)
 	}
-	v.mortal[path] = time.UnixMilli(int64(at >> 16))
-	if now := v.clocks.wall(time.Now()); now.Before(v.mortal[path]) { // of a member whose clock is ahead
-		v.mortal[path] = now
+	v.reapable[path] = time.UnixMilli(int64(at >> 16))
+	// the writer's clock is ahead
+	if now := v.clocks.wall(time.Now()); now.Before(v.reapable[path]) {
+		v.reapable[path] = now
 	}
 }

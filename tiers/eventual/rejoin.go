@@ -14,9 +14,10 @@ import (
 	"time"
 )
 
-// rejoinForever keeps trying the members that are not alive: memberlist gives up on who was away
-// for long, and two sides of a long partition would never find each other again.
-func (t *Tier) rejoinForever(ctx context.Context) {
+// rejoinLoop periodically tries to join the seeds and the known members that are not alive.
+// memberlist gives up on members that stay unreachable, so without this loop the two sides of a
+// long partition would never merge.
+func (t *Tier) rejoinLoop(ctx context.Context) {
 	for first := true; ; first = false {
 		if !first {
 			select {
@@ -26,33 +27,33 @@ func (t *Tier) rejoinForever(ctx context.Context) {
 			}
 		}
 		var joins sync.WaitGroup // concurrent, so that timeouts do not delay a reachable member
-		for _, addr := range t.gossip.away() {
+		for _, addr := range t.gossip.joinCandidates() {
 			joins.Go(func() {
 				if err := t.gossip.join(ctx, addr); err != nil {
 					t.log.Debug("failed to join a member", "address", addr, "err", err)
 					return
 				}
-				t.gossip.answered(addr)
+				t.gossip.recordJoin(addr)
 			})
 		}
 		joins.Wait()
 		if ctx.Err() != nil {
 			return
 		}
-		t.complete.looked.Store(true)
+		t.complete.triedAll.Store(true)
 		if err := t.gossip.save(); err != nil {
 			t.log.Warn("the members that are known now may be forgotten at a restart", "err", err)
 		}
 	}
 }
 
-// join makes this member and the one at addr know each other.
+// join vets the member at addr and exchanges membership state with it.
 func (g *gossip) join(ctx context.Context, addr string) error {
 	if vet := g.t.cfg.Vet; vet != nil {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
 		err := vet(ctx, addr)
-		if g.transport.shun(addr, errors.Is(err, ErrStranger)); err != nil {
+		if g.transport.setBlocked(addr, errors.Is(err, ErrStranger)); err != nil {
 			return err
 		}
 	}
@@ -64,15 +65,16 @@ func (g *gossip) join(ctx context.Context, addr string) error {
 }
 
 const (
-	// maxTries bounds the addresses that are tried in one JoinInterval.
+	// maxTries is the maximum number of addresses tried in one JoinInterval.
 	maxTries = 8
-	// seedInterval is how often a seed is tried again that answers but is no known member's
-	// address: it may be a name of several.
+	// seedInterval is how often a responsive seed is rejoined if its address matches no known
+	// member. Such a seed may be a DNS name that resolves to several members.
 	seedInterval = 30 * time.Second
 )
 
-// away are some of the addresses of seeds and known members where nobody is known to be alive.
-func (g *gossip) away() (addrs []string) {
+// joinCandidates returns a random sample of the seed and member addresses at which no member is
+// known to be alive.
+func (g *gossip) joinCandidates() (addrs []string) {
 	now := time.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -106,8 +108,8 @@ func (g *gossip) away() (addrs []string) {
 	return addrs[:min(len(addrs), maxTries)]
 }
 
-// answered notes that a join succeeded.
-func (g *gossip) answered(addr string) {
+// recordJoin records the time of a successful join with addr.
+func (g *gossip) recordJoin(addr string) {
 	g.mu.Lock()
 	g.tried[addr] = time.Now()
 	g.mu.Unlock()
@@ -115,7 +117,8 @@ func (g *gossip) answered(addr string) {
 
 const membersFile = "members.json"
 
-// load takes in the members known at the last stop: addresses to try.
+// load reads the members that were known before the restart, and marks them dead so that rejoinLoop
+// tries them.
 func (g *gossip) load() error {
 	if g.t.cfg.Dir == "" {
 		return nil
@@ -132,7 +135,8 @@ func (g *gossip) load() error {
 	return nil
 }
 
-// readMembers reads the addresses of the known members by name; none if they were never written.
+// readMembers reads the saved map of member names to addresses. It returns nil if the file does not
+// exist.
 func readMembers(dir string) (known map[string]string, err error) {
 	path := filepath.Join(dir, membersFile)
 	b, err := os.ReadFile(path)

@@ -17,32 +17,33 @@ import (
 
 const (
 	sequencesFile = "sequences.json"
-	// A sequence number is a count of this member's, times numberSpan, plus the member's number:
-	// ten digits that fit into 31 bits, as clients of ZooKeeper parse them.
+	// A sequence number is this member's counter times numberSpan, plus the member's number. It
+	// must fit in 31 bits, because ZooKeeper clients parse the ten-digit suffix as a signed
+	// integer.
 	numberSpan = 1000
 	maxCount   = (1<<31-1)/numberSpan - 1
-	// countBlock is how many numbers are promised to the disk at once.
+	// countBlock is the number of counter values reserved by one disk write.
 	countBlock = 1000
 )
 
-// sequences counts the sequential creates of this member below each parent. A count is never given
-// twice, also after a crash: what a start may give is on disk before, in blocks, so a start begins
-// with the block after those that the last one may have used. Two things begin it again: a parent
-// that was created anew, and the end of the numbers, after 2,147,482 creates. The view's mu guards
-// it.
+// sequences holds this member's counters for sequential creates, one per parent. A value is never
+// issued twice, even after a crash: values are reserved on disk in blocks before they are used, and
+// a restart skips the rest of the reserved block. A counter resets only when its parent is
+// recreated, or when it is exhausted after 2,147,482 creates. All fields are guarded by view.mu.
 type sequences struct {
-	// path is that of the file. Empty: nothing is kept, as a member without a directory is a new
-	// one at each start.
-	path string
-	next map[string]uint32 // by parent: the count to give next
-	mark map[string]uint32 // by parent: counts below are promised to the disk
-	born map[string]uint64 // by parent: the clock of its creation, since this start
+	// path is the file that stores the reservations. If it is empty, nothing is persisted, because
+	// a member without a directory is a new member after each restart.
+	path          string
+	next          map[string]uint32 // the next counter value, by parent
+	reserved      map[string]uint32 // the end of the block reserved on disk, by parent
+	parentCreated map[string]uint64 // creation clock of each parent used since startup
 }
 
-// openSequences reads what was promised; live tells which parents are still worth it.
+// openSequences loads the reserved counter values from dir. It discards the counters of parents for
+// which live returns false.
 func openSequences(dir string, live func(parent string) bool) (*sequences, error) {
-	s := &sequences{next: make(map[string]uint32), mark: make(map[string]uint32),
-		born: make(map[string]uint64)}
+	s := &sequences{next: make(map[string]uint32), reserved: make(map[string]uint32),
+		parentCreated: make(map[string]uint64)}
 	if dir == "" {
 		return s, nil
 	}
@@ -53,13 +54,14 @@ func openSequences(dir string, live func(parent string) bool) (*sequences, error
 	}
 	for parent, m := range marks {
 		if live(parent) {
-			s.next[parent], s.mark[parent] = m, m
+			s.next[parent], s.reserved[parent] = m, m
 		}
 	}
 	return s, nil
 }
 
-// readSequences reads the marks of a file; none if it was never written.
+// readSequences reads the reserved counter values by parent. It returns nil if the file does not
+// exist.
 func readSequences(path string) (marks map[string]uint32, err error) {
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -75,19 +77,20 @@ func readSequences(path string) (marks map[string]uint32, err error) {
 	return marks, nil
 }
 
-// take is the next count below parent, which was created at that clock. Errors: ErrUnavailable when
-// the disk fails.
+// take returns the next counter value for parent. born is the parent's creation clock, which
+// reveals whether it has been recreated. take fails with ErrUnavailable if a new block cannot be
+// reserved on disk.
 func (s *sequences) take(parent string, born uint64) (uint32, error) {
-	if last, ok := s.born[parent]; ok && last != born || s.next[parent] > maxCount {
-		s.next[parent], s.mark[parent] = 0, 0
+	if last, ok := s.parentCreated[parent]; ok && last != born || s.next[parent] > maxCount {
+		s.next[parent], s.reserved[parent] = 0, 0
 	}
-	s.born[parent] = born
+	s.parentCreated[parent] = born
 	n := s.next[parent]
-	if n >= s.mark[parent] {
-		old := s.mark[parent]
-		s.mark[parent] = n + countBlock
+	if n >= s.reserved[parent] {
+		old := s.reserved[parent]
+		s.reserved[parent] = n + countBlock
 		if err := s.save(); err != nil {
-			s.mark[parent] = old
+			s.reserved[parent] = old
 			return 0, fmt.Errorf("%w: a sequence number could not be reserved: %w",
 				tiers.ErrUnavailable, err)
 		}
@@ -100,23 +103,23 @@ func (s *sequences) save() error {
 	if s.path == "" {
 		return nil
 	}
-	b, err := json.Marshal(s.mark)
+	b, err := json.Marshal(s.reserved)
 	if err != nil {
 		return fmt.Errorf("eventual: encode %s: %w", s.path, err)
 	}
 	return replaceFile(s.path, append(b, '\n'))
 }
 
-// numbered is a sequential create's path with a number in the place of the sequence.
+// numbered returns path with the ten-digit sequence number for count and member appended.
 func numbered(path string, count, member uint32) string {
 	digits := strconv.FormatUint(uint64(count)*numberSpan+uint64(member), 10)
 	const zeros = "0000000000"
 	return path + zeros[len(digits):] + digits
 }
 
-// numberedFor gives a sequential create below parent its path. Callers hold the view's mu. Errors:
-// those of take, ErrUnavailable before this member has a number, ErrContract if that is too great
-// for a sequence.
+// numberedFor allocates the full path for a sequential create below parent. It fails with
+// ErrUnavailable if this member has no number yet or the disk fails, and with ErrContract if the
+// member's number is too large for a sequence number. The caller must hold view.mu.
 func (w *writer) numberedFor(parent string, op *tiers.Op) (string, error) {
 	member, ok := w.t.cfg.Number()
 	switch {
@@ -133,15 +136,16 @@ func (w *writer) numberedFor(parent string, op *tiers.Op) (string, error) {
 	w.warnOfRecipe(op.Path)
 	z := w.t.view.znodes[parent]
 	born, _ := z.clocks()
-	if len(z.rest().kids) > 0 { // it may have been created at two members at once
-		born = cmp.Or(w.sequences.born[parent], born)
+	// keep the counter: two members may have created the parent concurrently
+	if len(z.extra().kids) > 0 {
+		born = cmp.Or(w.sequences.parentCreated[parent], born)
 	}
 	for range maxCount + 1 {
 		count, err := w.sequences.take(parent, born)
 		if err != nil {
 			return "", err
 		}
-		// Somebody may have created one of that name.
+		// A client may have created a znode with this name explicitly.
 		if path := numbered(op.Path, count, member); w.t.view.znodes[path] == nil {
 			return path, nil
 		}
@@ -149,10 +153,12 @@ func (w *writer) numberedFor(parent string, op *tiers.Op) (string, error) {
 	return "", fmt.Errorf("%w: this member's sequence numbers are all in use", tiers.ErrNodeExists)
 }
 
-// recipes are how Curator and kazoo name the znodes of locks, elections and semaphores.
+// recipes lists the name suffixes that Curator and kazoo use for lock, election and semaphore
+// znodes.
 var recipes = []string{"lock-", "latch-", "lease-", "__READ__", "__WRIT__", "__lock__", "__rlock__"}
 
-// warnOfRecipe warns once of a lock below a path of this tier. Callers hold the view's mu.
+// warnOfRecipe logs a warning, once, if path looks like a lock znode, because this tier cannot
+// provide mutual exclusion. The caller must hold view.mu.
 func (w *writer) warnOfRecipe(path string) {
 	like := func(end string) bool { return strings.HasSuffix(path, end) }
 	if w.warned || !slices.ContainsFunc(recipes, like) {

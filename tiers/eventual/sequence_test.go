@@ -127,8 +127,8 @@ func TestSequencesOfADamagedFile(t *testing.T) {
 	}
 	for _, live := range []bool{true, false} {
 		again, err := openSequences(dir, func(string) bool { return live })
-		if want := map[bool]int{true: 1, false: 0}[live]; err != nil || len(again.mark) != want {
-			t.Errorf("%d marks are back, want %d; %v", len(again.mark), want, err)
+		if want := map[bool]int{true: 1, false: 0}[live]; err != nil || len(again.reserved) != want {
+			t.Errorf("%d marks are back, want %d; %v", len(again.reserved), want, err)
 		}
 	}
 	if err := os.WriteFile(filepath.Join(dir, sequencesFile), []byte(`{"/q":`), 0o600); err != nil {

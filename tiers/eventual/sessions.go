@@ -8,8 +8,9 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// open attaches a session to this member, also again, and takes its records over from the member
-// that had it: across a cut, it may have been elsewhere meanwhile. Callers hold mu.
+// open attaches a session to this member and returns records that take over its ephemeral znodes,
+// including suspended ones. It does so even if the session is already attached here, because the
+// session may have been attached elsewhere during a partition. The caller must hold view.mu.
 func (w *writer) open(
 	id tiers.SessionID,
 	timeout time.Duration,
@@ -35,10 +36,11 @@ func (w *writer) open(
 	return rs
 }
 
-// attach is the clock of an attachment that begins now: above all that the session's records say,
-// also those of a member whose clock is ahead. Callers hold mu.
+// attach returns the hybrid clock value for a new attachment of the session. It exceeds the clocks
+// of all the session's records, even those written by a member whose clock is ahead. The caller
+// must hold view.mu.
 func (w *writer) attach(id tiers.SessionID, now time.Time) uint64 {
-	at := w.t.view.records.Tick(clock(w.t.clocks.wall(now).UnixMilli()))
+	at := w.t.view.records.Tick(millisToClock(w.t.clocks.wall(now).UnixMilli()))
 	for path := range w.t.view.owned.by(int64(id)) {
 		at = max(at, w.t.view.records.Of(path, int64(id)).Clock+1)
 	}
@@ -50,24 +52,25 @@ func (w *writer) attach(id tiers.SessionID, now time.Time) uint64 {
 	return at
 }
 
-// hear notes that a session was heard of here. One that seems to have moved away, by the clock of
-// another member, is back after a while in which its last words may have been under way. Callers
-// hold mu, and commit what it returns.
-func (w *writer) hear(id tiers.SessionID, now time.Time) []*crdt.Record {
+// touch records a heartbeat for the session. If another member's records indicated that the session
+// had moved, a heartbeat reattaches it here, but only after moveGracePeriod, because earlier
+// heartbeats may have been in flight during the move. The caller must hold view.mu and commit the
+// returned records.
+func (w *writer) touch(id tiers.SessionID, now time.Time) []*crdt.Record {
 	if s := w.sessions[id]; s != nil {
 		s.touched = now
 		return nil
 	}
 	left, ok := w.moved[id]
 	timeout := w.timeoutOf(id)
-	if !ok || now.Sub(left) < lastWords || timeout == 0 {
+	if !ok || now.Sub(left) < moveGracePeriod || timeout == 0 {
 		return nil
 	}
 	return w.open(id, timeout, now)
 }
 
-// timeoutOf is what the records of a session say, also the suspended ones; 0: there are none.
-// Callers hold mu.
+// timeoutOf returns the session timeout stored in the session's live or suspended records, or 0 if
+// it has none. The caller must hold view.mu.
 func (w *writer) timeoutOf(id tiers.SessionID) time.Duration {
 	var r *crdt.Record
 	for path := range w.t.view.owned.by(int64(id)) {
@@ -83,9 +86,10 @@ func (w *writer) timeoutOf(id tiers.SessionID) time.Duration {
 	return time.Duration(r.Timeout) * time.Millisecond
 }
 
-// insist takes the records over that another member has of sessions that are here. Callers hold mu,
-// and commit what it returns.
-func (w *writer) insist(now time.Time) (rs []*crdt.Record) {
+// reclaimContested takes back the records that other members have claimed for sessions that,
+// according to the Register, are attached here. The caller must hold view.mu and commit the
+// returned records.
+func (w *writer) reclaimContested(now time.Time) (rs []*crdt.Record) {
 	for id := range w.contested {
 		if s := w.sessions[id]; s != nil && w.t.life(id) == LifeHere {
 			rs = append(rs, w.open(id, s.timeout, now)...)
@@ -95,21 +99,23 @@ func (w *writer) insist(now time.Time) (rs []*crdt.Record) {
 	return rs
 }
 
-// refuses tells whether a session can do nothing here, as it has ended. Callers hold mu.
-func (w *writer) refuses(id tiers.SessionID) bool {
+// rejectsSession reports whether the session has ended, so that its operations must be rejected.
+// The caller must hold view.mu.
+func (w *writer) rejectsSession(id tiers.SessionID) bool {
 	if w.t.cfg.Register != nil {
-		return w.t.over(int64(id))
+		return w.t.sessionEnded(int64(id))
 	}
 	_, ended := w.ended[id]
 	return ended
 }
 
-// A tombstone is suspended that this tier has written without the word of the Register, as no
-// majority was there to give it. It keeps what the znode was: if the session comes back, the znode
-// does, too.
+// suspended reports whether r is a suspended tombstone: one that was written without a decision
+// from the Register, because no quorum was reachable. It retains the znode's content, so that the
+// znode can be restored if the session turns out to be alive.
 func suspended(r *crdt.Record) bool { return r.Deleted && r.Session != 0 && r.Ctime != 0 }
 
-// endRecord ends a session's record, or suspends it if the session may live. Callers hold mu.
+// endRecord returns a tombstone for an ephemeral record. The tombstone is suspended if the session
+// may still be alive. The caller must hold view.mu.
 func (w *writer) endRecord(old *crdt.Record, now time.Time) *crdt.Record {
 	r := w.tombstone(old, now)
 	register, life := w.t.cfg.Register, w.t.life(tiers.SessionID(old.Session))
@@ -117,12 +123,13 @@ func (w *writer) endRecord(old *crdt.Record, now time.Time) *crdt.Record {
 		return r
 	}
 	r.Data, r.Ctime, r.Mtime, r.Version = old.Data, old.Ctime, old.Mtime, old.Version
-	w.note(r)
+	w.trackSuspended(r)
 	return r
 }
 
-// note remembers a suspended record by its session. Callers hold mu.
-func (w *writer) note(r *crdt.Record) {
+// trackSuspended indexes r under its session if it is a suspended tombstone. The caller must hold
+// view.mu.
+func (w *writer) trackSuspended(r *crdt.Record) {
 	if !suspended(r) {
 		return
 	}
@@ -133,12 +140,13 @@ func (w *writer) note(r *crdt.Record) {
 	w.suspended[id][r.Path] = struct{}{}
 }
 
-// forgetSuspended drops what nobody can come back for. Callers hold mu.
+// forgetSuspended removes the index entries of suspended tombstones that can no longer be restored.
+// The caller must hold view.mu.
 func (w *writer) forgetSuspended() {
 	for id, paths := range w.suspended {
 		for path := range paths {
 			if r := w.t.view.records.Of(path, int64(id)); r == nil || !suspended(r) ||
-				w.t.over(int64(id)) {
+				w.t.sessionEnded(int64(id)) {
 				delete(paths, path)
 			}
 		}
@@ -148,8 +156,9 @@ func (w *writer) forgetSuspended() {
 	}
 }
 
-// end ends a session here: its records that are hosted here go. What it has elsewhere is that
-// member's to end, and hidden if the Register says that the session is over. Callers hold mu.
+// end closes a session on this member and returns tombstones for the ephemeral znodes hosted here.
+// Znodes hosted elsewhere are left for their host to delete, but are hidden if the Register has
+// ended the session. The caller must hold view.mu.
 func (w *writer) end(id tiers.SessionID, now time.Time) (rs []*crdt.Record) {
 	if id == 0 {
 		return nil
@@ -158,12 +167,12 @@ func (w *writer) end(id tiers.SessionID, now time.Time) (rs []*crdt.Record) {
 	if s := w.sessions[id]; s != nil {
 		e.attached = s.attached
 	}
-	over := w.t.over(int64(id))
+	over := w.t.sessionEnded(int64(id))
 	for _, old := range w.t.view.ephemerals(int64(id)) {
 		if old.Host == w.t.origin {
 			rs = append(rs, w.endRecord(old, now))
 		} else if over && !w.t.view.hidden[old.Host][old.Session] {
-			w.t.give(old.Host, old.Session, true)
+			w.t.setHidden(old.Host, old.Session, true)
 		}
 	}
 	if w.sessions[id] != nil || len(rs) > 0 {
@@ -174,23 +183,29 @@ func (w *writer) end(id tiers.SessionID, now time.Time) (rs []*crdt.Record) {
 	return rs
 }
 
-// heed is what this member has to say to another one's record r, that has just replaced old (nil:
-// none): it takes over what a session that it hosts left elsewhere, ends what a session that ended
-// here left, says again what others gave up, and notes when a session has moved away. Callers hold
-// mu, and commit what it returns.
-func (w *writer) heed(old, r *crdt.Record, now time.Time) *crdt.Record {
+// resolveSession handles session ownership after a remote record r has replaced old, which may be
+// nil. It returns a record to write in response, or nil. Depending on the state of r's session, it:
+//   - takes over a znode that a locally attached session left on another member;
+//   - deletes a znode of a session that ended here;
+//   - restores a znode that another member deleted because it considered this member dead; or
+//   - records that the session has moved to another member.
+//
+// The caller must hold view.mu and commit the returned record.
+func (w *writer) resolveSession(old, r *crdt.Record, now time.Time) *crdt.Record {
 	if r.Session == 0 {
 		return nil
 	}
-	w.note(r)
+	w.trackSuspended(r)
 	id := tiers.SessionID(r.Session)
 	s := w.sessions[id]
 	_, gone := w.moved[id]
 	switch {
 	case s == nil && w.t.decidedLive(id):
-		return nil // nobody's silence is its end
+		return nil // only the quorum may end this session
 	case s == nil && !gone && !r.Deleted && r.Host == w.t.origin:
-		// It was set when the session had just ended, or was away until its end was forgotten.
+		// The record names this member as its host, but the session is not here. Either the znode
+		// was updated just as the session ended, or the record arrived after the session's end was
+		// forgotten.
 		return w.endRecord(r, now)
 	case r.Origin == w.t.origin:
 		return nil
@@ -202,10 +217,11 @@ func (w *writer) heed(old, r *crdt.Record, now time.Time) *crdt.Record {
 			x := w.endRecord(r, now)
 			x.Epoch = max(x.Epoch, e.attached)
 			x.Clock = max(x.Clock, x.Epoch)
-			// So the former host sees that the session had left it.
+			// Name this member as the host, so that the previous host learns that the session had
+			// moved.
 			x.Host, x.Attached = w.t.origin, e.attached
 			return x
-		default: // it has been attached elsewhere since
+		default: // the session was attached elsewhere after it ended here
 			delete(w.ended, id)
 		}
 		return nil
@@ -213,22 +229,22 @@ func (w *writer) heed(old, r *crdt.Record, now time.Time) *crdt.Record {
 	later := r.Attached > s.attached || (r.Attached == s.attached && r.Host.Compare(w.t.origin) > 0)
 	switch life := w.t.life(id); {
 	case r.Deleted && life == LifeEnded:
-		// The session is about to end here, too.
+		// The Register has ended the session, so it is about to be closed here too.
 	case suspended(r) && w.t.attachedHere(id):
-		// It was silent there, across a cut: its client is here.
+		// Another member suspended the znode during a partition, but the client is connected here.
 		s.attached = w.attach(id, now)
 		return w.claim(r, s, now)
 	case life == LifeHere && w.t.cfg.Register.Decides() &&
 		(later && r.Host != w.t.origin || suspended(r)):
-		// It was elsewhere for a while, across a cut. Both sides may believe for a moment that they
-		// have it: so this is not the moment to answer.
+		// The session was attached elsewhere during a partition. Both members may briefly consider
+		// it theirs, so leave the takeover to reclaimContested instead of responding immediately.
 		w.contested[id] = struct{}{}
 	case later && r.Host != w.t.origin:
 		delete(w.sessions, id)
 		w.moved[id] = now
 	case r.Deleted && old != nil && !old.Deleted && old.Session == r.Session &&
 		old.Host == w.t.origin:
-		// Others thought that this member was gone for good.
+		// Another member deleted the znode because it considered this member permanently dead.
 		s.attached = w.attach(id, now)
 		return w.claim(old, s, now)
 	case !r.Deleted && r.Host != w.t.origin:
@@ -237,13 +253,17 @@ func (w *writer) heed(old, r *crdt.Record, now time.Time) *crdt.Record {
 	return nil
 }
 
-// amend says a record r again that has come from elsewhere, and whose writer did not know all that
-// this member knows, across a cut: a later change of the data, which would be lost; that the znode
-// was shown with a later clock, before; or that it had been given up here, so that the list of
-// children has changed once more. old is what r has replaced; nil: nothing. Callers hold mu, and
-// commit what it returns.
-func (w *writer) amend(old, r *crdt.Record, before uint64, now time.Time) *crdt.Record {
-	if r.Deleted && !suspended(r) || !r.Whole || w.t.over(r.Session) {
+// repair returns a corrected version of the remote record r if its writer, because of a partition,
+// was missing information that this member has. It returns nil if no correction is needed. There
+// are three cases:
+//   - r would overwrite a more recent change to the data;
+//   - r would lower the znode's visible modification clock, which was before; or
+//   - r revives a znode that this member had deleted, which is one more child list change.
+//
+// old is the record that r replaced, or nil. The caller must hold view.mu and commit the returned
+// record.
+func (w *writer) repair(old, r *crdt.Record, before uint64, now time.Time) *crdt.Record {
+	if r.Deleted && !suspended(r) || !r.Whole || w.t.sessionEnded(r.Session) {
 		return nil
 	}
 	falls := !r.Deleted && w.t.view.changed(r.Path) < before
@@ -271,9 +291,9 @@ func (w *writer) amend(old, r *crdt.Record, before uint64, now time.Time) *crdt.
 	return x
 }
 
-// expire ends the sessions that this member has not heard of for their timeout, if that is its
-// business, and what moved ones left here and nobody has taken over. Callers hold mu, and commit
-// what it returns.
+// expire performs periodic session cleanup. If Config.Expire is set, it ends the local sessions
+// that have timed out. It also deletes the znodes that moved sessions left here and that no member
+// has taken over. The caller must hold view.mu and commit the returned records.
 func (w *writer) expire(now time.Time) (rs []*crdt.Record) {
 	if w.t.cfg.Expire {
 		for id, s := range w.sessions {
@@ -288,8 +308,8 @@ func (w *writer) expire(now time.Time) (rs []*crdt.Record) {
 		}
 	}
 	for id, at := range w.moved {
-		if r := w.t.cfg.Register; r != nil && r.Heard(id).Sub(at) >= lastWords {
-			rs = append(rs, w.hear(id, now)...)
+		if r := w.t.cfg.Register; r != nil && r.Heard(id).Sub(at) >= moveGracePeriod {
+			rs = append(rs, w.touch(id, now)...)
 			continue
 		}
 		if w.t.view.hosted[w.t.origin][int64(id)] == 0 {
@@ -299,7 +319,7 @@ func (w *writer) expire(now time.Time) (rs []*crdt.Record) {
 			continue
 		}
 		if life := w.t.life(id); life == LifeLive || life == LifeHere {
-			continue // whoever has it now takes them over
+			continue // the session's new host will take over its znodes
 		}
 		for _, r := range w.t.view.ephemerals(int64(id)) {
 			if r.Host == w.t.origin && now.Sub(at) > time.Duration(r.Timeout)*time.Millisecond {
@@ -308,5 +328,5 @@ func (w *writer) expire(now time.Time) (rs []*crdt.Record) {
 		}
 	}
 	w.forgetSuspended()
-	return append(rs, w.insist(now)...)
+	return append(rs, w.reclaimContested(now)...)
 }

@@ -156,7 +156,7 @@ func TestHostComesBack(t *testing.T) {
 		r := a.record("/services/e")
 		buried := &crdt.Record{Path: r.Path, Epoch: r.Epoch, Clock: r.Clock + 1<<40, Origin: crdt.Origin{Name: "gone", Incarnation: 1}, Seq: 1,
 			Deleted: true, Session: r.Session, Host: r.Host, Attached: r.Attached}
-		x.tier.spread.take([]*crdt.Record{buried}, nil)
+		x.tier.replicator.mergeAndLearn([]*crdt.Record{buried}, nil)
 		if x.has(t, "/services/e") {
 			t.Fatal("not buried")
 		}
@@ -236,7 +236,7 @@ func TestMoveBetweenClocks(t *testing.T) {
 		a, b := c.members[0], c.members[1]
 		c.net.Partition([]string{a.ip}, []string{b.ip, c.members[2].ip})
 		a.tier.view.mu.Lock()
-		a.tier.view.records.Tick(clock(time.Now().Add(20 * time.Second).UnixMilli()))
+		a.tier.view.records.Tick(millisToClock(time.Now().Add(20 * time.Second).UnixMilli()))
 		a.tier.view.mu.Unlock()
 		a.do(t, id, open(15*time.Second))
 		a.do(t, id, create("/services/e", tiers.Ephemeral))

@@ -18,38 +18,40 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/feed"
 )
 
-// Tier is one member's part of the eventual tier. It implements tiers.Tier; its methods may be
-// called concurrently.
+// Tier is one member's replica of the eventual tier. It implements [tiers.Tier], and its methods
+// are safe for concurrent use.
 type Tier struct {
-	cfg    Config
-	log    *slog.Logger
-	origin crdt.Origin
-	view   *view
-	writer *writer
-	disk   *journal // nil without a directory
-	spread *spread
-	gossip *gossip
-	feeds  *feed.Feeder
-	seen   atomic.Pointer[hosts] // the last that hosts made
-	kept   keepers               // see Kept
-	port   *peernet.Port         // to be closed; nil: it is somebody else's
+	cfg        Config
+	log        *slog.Logger
+	origin     crdt.Origin
+	view       *view
+	writer     *writer
+	disk       *journal // nil if Config.Dir is empty
+	replicator *replicator
+	gossip     *gossip
+	feeds      *feed.Feeder
+	seen       atomic.Pointer[membership] // the cached result of membership
+	kept       keptCache                  // the cached result of Kept
+	// the port that Close must close; nil if the caller owns it
+	port *peernet.Port
 
 	clocks   *clocks
 	complete completeness
 
 	started time.Time
 	clock   *sleepclock.Clock
-	awake   time.Time // started, on clock
+	awake   time.Time // the start time on clock, which counts system sleep
 	stop    context.CancelFunc
 	work    sync.WaitGroup
 	once    sync.Once
-	err     error // of the stop; set by once
+	err     error // the result of Close; set by once
 }
 
 var _ tiers.Tier = (*Tier)(nil)
 
-// Open starts this member's part. It does not wait for other members. Errors: bad Config, an
-// address that is taken, a directory that can't be read or is corrupt.
+// Open starts a replica and returns without waiting for other members. It fails if the
+// configuration is invalid, the address is in use, or the directory is unreadable or corrupt
+// ([ErrCorrupt]). The caller must call [Tier.Close].
 func Open(cfg Config) (*Tier, error) {
 	if err := cfg.setDefaults(); err != nil {
 		return nil, err
@@ -98,24 +100,24 @@ func start(cfg Config) (_ *Tier, err error) {
 	if t.gossip, err = newGossip(t); err != nil {
 		return nil, errors.Join(err, t.disk.close())
 	}
-	t.spread = newSpread(t)
+	t.replicator = newReplicator(t)
 	t.feeds = newFeeder(t)
 	if err := t.gossip.start(); err != nil {
-		return nil, errors.Join(err, t.spread.close(), t.disk.close())
+		return nil, errors.Join(err, t.replicator.close(), t.disk.close())
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	t.stop = cancel
 	for _, f := range []func(context.Context){
-		t.followMembers, t.compareForever, t.rejoinForever, t.watchHosts, t.reapForever,
+		t.followMembers, t.antiEntropyLoop, t.rejoinLoop, t.watchHosts, t.reapLoop,
 	} {
 		t.work.Go(func() { f(ctx) })
 	}
 	return t, nil
 }
 
-// Leave tells the others that this member goes on purpose: they don't count it any more when they
-// look for a majority. Close is still to be called. Ephemerals hosted here stay for their sessions'
-// timeouts, so that their clients can move.
+// Leave announces that this member is leaving deliberately, so that the others stop counting it
+// toward a majority. The caller must still call Close. Ephemeral znodes hosted here remain for
+// their session timeout, so that their clients can move to another member.
 func (t *Tier) Leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -123,18 +125,18 @@ func (t *Tier) Leave(ctx context.Context) error {
 	deadline, _ := ctx.Deadline()
 	direct, cancelDirect := context.WithTimeout(ctx, time.Until(deadline)/3)
 	defer cancelDirect()
-	t.spread.farewell(direct)
+	t.replicator.announceLeave(direct)
 	return t.gossip.leave(ctx)
 }
 
-// Close stops this member's part. Later calls return the same error.
+// Close stops the replica and flushes its journal. Subsequent calls return the same result.
 func (t *Tier) Close() error {
 	t.once.Do(func() {
 		t.stop()
 		t.gossip.interrupt()
 		t.feeds.Close()
 		t.work.Wait()
-		t.err = errors.Join(t.gossip.close(), t.spread.close(), t.disk.close())
+		t.err = errors.Join(t.gossip.close(), t.replicator.close(), t.disk.close())
 		if t.port != nil {
 			t.err = errors.Join(t.err, t.port.Close())
 		}
@@ -142,77 +144,80 @@ func (t *Tier) Close() error {
 	return t.err
 }
 
-// Addr is the address under which the others reach this member.
+// Addr returns the address at which other members reach this one.
 func (t *Tier) Addr() string { return t.cfg.Advertise }
 
-// Contract is the same for every path.
+// Contract returns the eventual tier's contract, which is the same for every path.
 func (t *Tier) Contract(string) tiers.Contract {
 	return tiers.Contract{Tier: "eventual", Ephemeral: true, Expiring: true, ACLs: true,
 		MinorityWritable: true, SequentialPerMember: t.cfg.Number != nil}
 }
 
-// Read answers from this member's memory, at once: neither q.Fresh nor q.AtLeast can hold it, as
-// others' writes may be behind a partition. View.Staleness is the time since the last comparison
-// with the member for which that is longest, of those that are alive; 0 for a member alone. It is
-// reckoned four times a second, for the end of that time.
+// Read serves q from local memory and never blocks. It ignores q.Fresh and q.AtLeast, because
+// writes on other members may be cut off by a partition.
+//
+// View.Staleness is the longest time since an anti-entropy sync with any live member, or 0 if no
+// other member is alive. It is recomputed four times a second and rounded up to the end of that
+// interval.
 func (t *Tier) Read(_ context.Context, q tiers.Query) (v tiers.View, err error) {
-	v.Staleness = time.Duration(t.spread.stale.Load())
+	v.Staleness = time.Duration(t.replicator.stale.Load())
 	err = t.view.read(&q, &v)
 	return v, err
 }
 
-// Submit applies txn at once, or refuses it. Errors: ErrContract, ErrSessionExpired and those of
-// its op.
+// Submit applies or rejects txn synchronously, so the returned Pending is already complete. Besides
+// the errors of the operation itself, it can fail with ErrContract or ErrSessionExpired.
 func (t *Tier) Submit(_ context.Context, txn tiers.Txn) *tiers.Pending {
 	r, err := t.writer.write(&txn)
 	return tiers.Completed(r, err)
 }
 
-// Follow answers q once after is answered.
+// Follow implements [tiers.Tier]. It reads as soon as after has completed.
 func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
 	return tiers.FollowAnswered(ctx, t, q, after)
 }
 
-// Touch notes that a session hosted here was heard of; only Config.Expire needs it.
+// Touch records a heartbeat for a session attached to this member. It does nothing unless
+// Config.Expire is set.
 func (t *Tier) Touch(id tiers.SessionID) {
 	if !t.cfg.Expire {
 		return
 	}
 	t.view.mu.Lock()
 	defer t.view.mu.Unlock()
-	wrote := t.writer.hear(id, time.Now())
+	wrote := t.writer.touch(id, time.Now())
 	for _, r := range wrote {
 		t.writer.commit(r)
 	}
-	t.out(wrote)
+	t.publish(wrote)
 }
 
-// AddWatch arms a watch from now on.
+// AddWatch sets a watch that reports subsequent changes to path.
 func (t *Tier) AddWatch(path string, s tiers.Scope, w tiers.Watcher) error {
 	t.view.hub.Add(path, s, w)
 	return nil
 }
 
-// HasWatch tells whether w watches path so.
+// HasWatch reports whether w has a watch with scope s on path.
 func (t *Tier) HasWatch(w tiers.Watcher, path string, s tiers.Scope) bool {
 	return t.view.hub.Has(path, s, w)
 }
 
-// Unwatch removes watches of w.
+// Unwatch removes the watches that w has with scope s on path, and reports whether there were any.
 func (t *Tier) Unwatch(w tiers.Watcher, path string, s tiers.Scope) bool {
 	return t.view.hub.Remove(path, s, w)
 }
 
-// Stats counts what this member holds.
+// Stats describes the size of this member's replica.
 type Stats struct {
 	Znodes     int   `json:"znodes"`
-	Records    int   `json:"records"` // tombstones included
+	Records    int   `json:"records"` // including tombstones
 	Watches    int   `json:"watches"`
 	Ephemerals int   `json:"ephemerals"`
-	DataBytes  int64 `json:"data_bytes"` // of the znodes' data
+	DataBytes  int64 `json:"data_bytes"` // total size of the znodes' data
 }
 
-// Stats may be called at any time.
+// Stats returns the current size of this member's replica.
 func (t *Tier) Stats() Stats {
 	_, _, watches := t.view.hub.Stats()
 	t.view.mu.RLock()
@@ -221,25 +226,25 @@ func (t *Tier) Stats() Stats {
 		Ephemerals: t.view.totals.ephemerals, DataBytes: t.view.totals.bytes}
 }
 
-// durable are the records that are kept on disk.
+// durable returns all records, for writing to the journal.
 func (t *Tier) durable() (rs []*crdt.Record) {
 	t.view.mu.RLock()
 	defer t.view.mu.RUnlock()
 	return recordsOf(t.view.records)
 }
 
-// known is what this member knows, for its disk.
-func (t *Tier) known() *parcel {
+// known returns the current version vectors and time, for writing to the journal.
+func (t *Tier) known() *message {
 	t.view.mu.RLock()
 	defer t.view.mu.RUnlock()
 	r := t.view.records
-	return &parcel{known: r.Known(), relayed: r.Relayed(), time: t.clocks.wall(time.Now()).UnixMilli()}
+	return &message{known: r.Known(), relayed: r.Relayed(), time: t.clocks.wall(time.Now()).UnixMilli()}
 }
 
-// followMembers keeps a peer for each member that is alive.
+// followMembers keeps the replicator's peers in step with the live members until ctx is done.
 func (t *Tier) followMembers(ctx context.Context) {
 	for {
-		t.spread.follow(t.gossip.reachable())
+		t.replicator.updatePeers(t.gossip.reachable())
 		select {
 		case <-ctx.Done():
 			return
@@ -248,8 +253,9 @@ func (t *Tier) followMembers(ctx context.Context) {
 	}
 }
 
-// compareForever has what is known compared about every SyncInterval, and drops old tombstones.
-func (t *Tier) compareForever(ctx context.Context) {
+// antiEntropyLoop triggers anti-entropy about every SyncInterval and periodically discards old
+// tombstones.
+func (t *Tier) antiEntropyLoop(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	forgotten := t.started
@@ -258,7 +264,7 @@ func (t *Tier) compareForever(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case now := <-timer.C:
-			t.spread.compareNext()
+			t.replicator.syncNextPeers()
 			if now.Sub(forgotten) > min(time.Minute, t.cfg.TombstoneAge/10) {
 				forgotten = now
 				t.forget(now)
@@ -268,13 +274,13 @@ func (t *Tier) compareForever(ctx context.Context) {
 	}
 }
 
-// forget drops what is older than TombstoneAge: tombstones, and members that nobody has heard of
-// since.
+// forget discards tombstones older than TombstoneAge, and members that have been unreachable for
+// that long.
 func (t *Tier) forget(now time.Time) {
 	before := now.Add(-t.cfg.TombstoneAge)
 	v := t.view
 	v.mu.Lock()
-	came := t.clocks.at() - clock(t.cfg.TombstoneAge.Milliseconds())
+	came := t.clocks.at() - millisToClock(t.cfg.TombstoneAge.Milliseconds())
 	v.records.ForgetHidden(came, func(path string) (*crdt.Record, bool) {
 		z := v.znodes[path]
 		if z == nil {
@@ -283,7 +289,7 @@ func (t *Tier) forget(now time.Time) {
 		return z.record, true
 	})
 	v.mu.Unlock()
-	t.spread.prune(t.clock.Now().Add(-100 * t.cfg.TombstoneAge))
+	t.replicator.prune(t.clock.Now().Add(-100 * t.cfg.TombstoneAge))
 	for _, m := range t.Members() {
 		last := m.LastAlive
 		if last.IsZero() {
@@ -295,11 +301,12 @@ func (t *Tier) forget(now time.Time) {
 	}
 }
 
-// remembered is for how long others can be relied on to tell of a deletion.
-func (t *Tier) remembered() time.Duration { return t.cfg.TombstoneAge / 10 * 9 }
+// tombstoneHorizon returns how long other members can be relied on to retain a tombstone:
+// TombstoneAge less a 10% margin.
+func (t *Tier) tombstoneHorizon() time.Duration { return t.cfg.TombstoneAge / 10 * 9 }
 
-// Join makes this member and the one at addr know each other, with all that they know. It returns
-// when they have spoken.
+// Join contacts the member at addr and exchanges membership lists with it. It returns when that
+// exchange is complete; records are synchronized afterwards.
 func (t *Tier) Join(addr string) error {
 	if err := t.gossip.join(context.Background(), addr); err != nil {
 		return fmt.Errorf("eventual: join %s: %w", addr, err)
@@ -307,8 +314,8 @@ func (t *Tier) Join(addr string) error {
 	return nil
 }
 
-// Forget drops what this member knows of one that is gone for good: it is no longer tried, and does
-// not count when a majority is looked for. A member that is alive is not forgotten.
+// Forget discards a member that is permanently gone, so that this member stops trying to rejoin it
+// and no longer counts it toward a majority. It does nothing if the member is alive.
 func (t *Tier) Forget(name string) {
 	t.gossip.forget(name)
 }

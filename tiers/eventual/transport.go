@@ -14,7 +14,7 @@ import (
 	"github.com/strata-coord/strata/internal/peernet"
 )
 
-// transport carries memberlist over the member's one port.
+// transport implements memberlist's transport on the member's shared peer port.
 type transport struct {
 	port      *peernet.Port
 	advertise string
@@ -23,49 +23,50 @@ type transport struct {
 	streamCh  chan net.Conn
 	conns     peernet.Conns
 	done      chan struct{}
-	ctx       context.Context // of dials
+	ctx       context.Context // canceled to abort dials in progress
 	cancel    context.CancelFunc
 	once      sync.Once
 	work      sync.WaitGroup
 
 	mu sync.RWMutex
-	// shunned are the addresses of strangers: packets neither go there nor are taken from there.
-	// Streams are Config.Port's matter. Guarded by mu.
-	shunned map[string]bool
+	// blocked holds the addresses of foreign or excluded members. Packets to and from them are
+	// dropped. Streams are verified separately by Config.Port. Guarded by mu.
+	blocked map[string]bool
 }
 
-// maxShunned bounds the addresses of strangers; beyond it they are learnt again.
-const maxShunned = 1024
+// maxBlocked is the maximum number of blocked addresses. When it is reached, the set is cleared and
+// rebuilt as addresses are rejected again.
+const maxBlocked = 1024
 
 func newTransport(port *peernet.Port, advertise string) *transport {
 	t := &transport{port: port, advertise: advertise, streams: port.Listener(peernet.Gossip),
 		packetCh: make(chan *memberlist.Packet, 1024), streamCh: make(chan net.Conn), done: make(chan struct{}),
-		shunned: make(map[string]bool)}
+		blocked: make(map[string]bool)}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.work.Go(t.readPackets)
 	t.work.Go(t.acceptStreams)
 	return t
 }
 
-// shun says whether a stranger is at that address.
-func (t *transport) shun(addr string, stranger bool) {
-	if t.shuns(addr) == stranger {
+// setBlocked blocks or unblocks gossip packets to and from addr.
+func (t *transport) setBlocked(addr string, stranger bool) {
+	if t.isBlocked(addr) == stranger {
 		return
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.shunned) >= maxShunned {
-		clear(t.shunned)
+	if len(t.blocked) >= maxBlocked {
+		clear(t.blocked)
 	}
-	if t.shunned[addr] = true; !stranger {
-		delete(t.shunned, addr)
+	if t.blocked[addr] = true; !stranger {
+		delete(t.blocked, addr)
 	}
 }
 
-func (t *transport) shuns(addr string) bool {
+func (t *transport) isBlocked(addr string) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return t.shunned[addr]
+	return t.blocked[addr]
 }
 
 func (t *transport) readPackets() {
@@ -81,8 +82,8 @@ func (t *transport) readPackets() {
 			if errors.Is(err, net.ErrClosed) {
 				return
 			}
-			// A packet that could not be sent, most likely; if it goes on, it shall not cost all of
-			// a processor.
+			// The error most likely reports an earlier undeliverable packet. Pause briefly, so that
+			// a persistent error does not cause a busy loop.
 			select {
 			case <-time.After(time.Millisecond):
 			case <-t.done:
@@ -90,13 +91,13 @@ func (t *transport) readPackets() {
 			}
 			continue
 		}
-		if t.shuns(from.String()) {
+		if t.isBlocked(from.String()) {
 			continue
 		}
 		p := &memberlist.Packet{Buf: append([]byte(nil), buf[:n]...), From: from, Timestamp: time.Now()}
 		select {
 		case t.packetCh <- p:
-		default: // as a full socket would
+		default: // drop the packet, as a full socket buffer would
 		}
 	}
 }
@@ -135,15 +136,16 @@ func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	return ips[0], p, nil
 }
 
-// packetAddr is an address as text: no resolver is asked for each packet.
+// packetAddr is a textual net.Addr, which avoids a resolver call for each packet.
 type packetAddr string
 
 func (packetAddr) Network() string  { return "udp" }
 func (a packetAddr) String() string { return string(a) }
 
 func (t *transport) WriteTo(b []byte, addr string) (time.Time, error) {
-	if t.shuns(addr) {
-		// As if it were lost: memberlist finds dead who does not answer, not who can't be sent to.
+	if t.isBlocked(addr) {
+		// Drop the packet silently. memberlist declares a member dead when probes go unanswered,
+		// but not when sending fails.
 		return time.Now(), nil
 	}
 	var to net.Addr = packetAddr(addr)
@@ -183,25 +185,25 @@ func (t *transport) dialMember(
 ) (net.Conn, error) {
 	c, err := t.port.DialMember(ctx, proto, name, addr)
 	if foreign := errors.Is(err, ErrStranger); foreign || err == nil {
-		t.shun(addr, foreign)
+		t.setBlocked(addr, foreign)
 	}
 	return c, err
 }
 
-// hangUp ends the streams, also those that are being dialled: for a tier that closes.
-func (t *transport) hangUp() {
+// closeStreams closes all streams and aborts dials in progress. It is called when the tier closes.
+func (t *transport) closeStreams() {
 	t.cancel()
 	t.conns.CloseAll()
 }
 
-// Shutdown stops the transport. The port's packet side stays open, it is not ours: the reader is
-// woken by a deadline.
+// Shutdown stops the transport. The packet connection belongs to the shared port and stays open, so
+// the reader goroutine is woken with a read deadline instead.
 func (t *transport) Shutdown() error {
 	var err error
 	t.once.Do(func() {
 		close(t.done)
 		err = t.streams.Close()
-		t.hangUp()
+		t.closeStreams()
 		past := time.Unix(1, 0)
 		err = errors.Join(err, t.port.Packets().SetReadDeadline(past))
 		t.work.Wait()

@@ -13,45 +13,45 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
-// view is the map as a tree of znodes.
+// view presents the replicated map as a tree of znodes.
 //
-// A znode is there if a record says so, or if something below it is: a record can arrive before its
-// parent's, and outlive it.
+// A znode exists if it has a visible record or any descendant. Parents can be implicit because a
+// record may arrive before its parent's record, or outlive it.
 type view struct {
 	hub    *watch.Hub
-	zxid   func() tiers.Zxid // what this member has applied of the replicated tree
-	clocks *clocks           // nil: records have all the time there is
+	zxid   func() tiers.Zxid // returns the last applied zxid of the Raft-replicated tree
+	clocks *clocks           // if nil, record clocks are not limited
 	closer closeReporter     // may be nil
 
-	// mu is held for each change with the firing of its events, and shared by readers: so a watch
-	// armed by a read sees every change after it.
+	// mu is held exclusively while a change is made and its events are fired, and is shared by
+	// readers. This guarantees that a watch set by a read sees every later change.
 	mu      sync.RWMutex
 	records *crdt.Map         // guarded by mu
-	znodes  map[string]*znode // guarded by mu; those that are there
+	znodes  map[string]*znode // the visible znodes, by path; guarded by mu
 	mounts  map[string]bool   // guarded by mu; see SetMounts
-	// hosted counts the live ephemerals of each host by session, and hidden are those of them that
-	// are not shown, as their host has been away too long. Guarded by mu.
+	// hosted counts the live ephemeral records by host and session. hidden marks the sessions whose
+	// records are not visible, because the session has ended or its host has been unreachable for
+	// too long. Guarded by mu.
 	hosted map[crdt.Origin]map[int64]int
 	hidden map[crdt.Origin]map[int64]bool
 	owned  owned // guarded by mu
-	// due is when to look again after the ephemerals of each host that is away. Guarded by mu.
+	// due holds the time of the next scan of each unreachable host's sessions. Guarded by mu.
 	due map[crdt.Origin]time.Time
-	// mortal has the containers and TTL znodes, with when they were last seen to change. Guarded by
-	// mu.
-	mortal  map[string]time.Time
-	totals  totals        // guarded by mu
-	events  []tiers.Event // of the change being made. Guarded by mu.
-	history *feed.History // nil: nobody has read a feed yet. Guarded by mu
-	losses  loss.Table    // guarded by mu
-	// told counts, by parent, the changes of lists that records have told of since mu was taken,
-	// and that are still to be seen. Guarded by mu.
-	told map[string]uint32
-	// untold has the lists that have changed more often than records tell, and since when. Guarded
-	// by mu.
-	untold map[string]time.Time
+	// reapable holds the last modification time of each container and TTL znode. Guarded by mu.
+	reapable map[string]time.Time
+	totals   totals        // guarded by mu
+	events   []tiers.Event // unfired events of the current change; guarded by mu
+	history  *feed.History // nil until the first feed is opened; guarded by mu
+	losses   loss.Table    // guarded by mu
+	// precounted holds, by parent, the number of child list changes that records have accounted for
+	// since mu was acquired but that have not been applied to the tree yet. Guarded by mu.
+	precounted map[string]uint32
+	// unpublished holds the parents whose child lists have changed more often than their records
+	// account for, and the time at which that began. Guarded by mu.
+	unpublished map[string]time.Time
 }
 
-// totals count what is shown: znodes of sessions, and bytes of data.
+// totals counts the visible ephemeral znodes and the bytes of visible data.
 type totals struct {
 	ephemerals int
 	bytes      int64
@@ -61,48 +61,49 @@ func newView(records *crdt.Map, mounts []string, zxid func() tiers.Zxid) *view {
 	v := &view{hub: watch.New(), zxid: zxid, records: records, znodes: make(map[string]*znode),
 		mounts: make(map[string]bool), hosted: make(map[crdt.Origin]map[int64]int),
 		hidden: make(map[crdt.Origin]map[int64]bool), owned: newOwned(),
-		due:    make(map[crdt.Origin]time.Time),
-		mortal: make(map[string]time.Time), told: make(map[string]uint32),
-		untold: make(map[string]time.Time)}
+		due:      make(map[crdt.Origin]time.Time),
+		reapable: make(map[string]time.Time), precounted: make(map[string]uint32),
+		unpublished: make(map[string]time.Time)}
 	for _, m := range mounts {
 		v.mounts[m] = true
 	}
 	for _, m := range mounts {
-		v.appear(m, []byte{})
+		v.ensureZnode(m, []byte{})
 	}
 	records.All(func(r *crdt.Record) bool {
 		if v.records.Of(r.Path, r.Owner()) == r {
 			v.index(r, 1)
-			v.show(r.Path)
+			v.refresh(r.Path)
 		}
 		return true
 	})
 	for path, z := range v.znodes {
-		if z.more != nil {
+		if z.ext != nil {
 			now := records.Children(path)
-			z.more.changes, z.more.mark, z.more.uncounted = now.Count, now.Mark, 0
+			z.ext.changes, z.ext.mark, z.ext.uncounted = now.Count, now.Mark, 0
 		}
 	}
-	for path, z := range v.znodes { // what release 0.1.0 created counts once
+	for path, z := range v.znodes { // count each child written by release 0.1.0 as one change
 		if parent := v.znodes[tiers.ParentPath(path)]; z.record != nil && !z.record.Whole && parent != z {
-			parent.grow().uncounted++
+			parent.ensureExtra().uncounted++
 		}
 	}
 	v.restoreLosses()
 	v.events = nil
-	clear(v.told)
-	clear(v.untold)
+	clear(v.precounted)
+	clear(v.unpublished)
 	return v
 }
 
-// isHidden tells whether a record is not shown, as its host has been away too long. Callers hold
-// mu.
+// isHidden reports whether r is an ephemeral record that is currently hidden from clients. The
+// caller must hold v.mu.
 func (v *view) isHidden(r *crdt.Record) bool {
 	return r.Session != 0 && v.hidden[r.Host][r.Session]
 }
 
-// put takes a record in, shows what follows, and tells what it replaced and whether it is the last
-// word of its owner. relayed: see [crdt.Map.MergeRelayed]. Callers hold mu.
+// put merges a record, updates the tree and fires the resulting events. It returns the owner's
+// previous record for the path, and whether r has replaced it. For relayed, see
+// [crdt.Map.MergeRelayed]. The caller must hold v.mu.
 func (v *view) put(r *crdt.Record, relayed bool) (old *crdt.Record, is bool) {
 	old = v.records.Of(r.Path, r.Owner())
 	for _, x := range v.records.Cleared(r) {
@@ -120,7 +121,7 @@ func (v *view) put(r *crdt.Record, relayed bool) (old *crdt.Record, is bool) {
 	if r.ListChange > 0 {
 		up := tiers.ParentPath(r.Path)
 		if parent := v.znodes[up]; parent != nil {
-			v.changes(up, parent)
+			v.recordFeedChange(up, parent)
 			v.recount(up, parent)
 		}
 	}
@@ -132,10 +133,10 @@ func (v *view) put(r *crdt.Record, relayed bool) (old *crdt.Record, is bool) {
 		v.index(old, -1)
 	}
 	v.index(r, 1)
-	if hidden && !r.Deleted { // also if old was all that was
+	if hidden && !r.Deleted { // unindexing old may have cleared the session's hidden flag
 		v.hide(r.Host, r.Session, true)
 	}
-	v.show(r.Path)
+	v.refresh(r.Path)
 	if deliberate(r) && v.znodes[r.Path] == nil {
 		v.losses.Deleted(r.Path)
 	}
@@ -143,7 +144,8 @@ func (v *view) put(r *crdt.Record, relayed bool) (old *crdt.Record, is bool) {
 	return old, true
 }
 
-// index counts a record in (1) or out (-1) of hosted and owned. Callers hold mu.
+// index adds a live ephemeral record to hosted and owned (by is 1), or removes it (by is -1). The
+// caller must hold v.mu.
 func (v *view) index(r *crdt.Record, by int) {
 	if r.Deleted || r.Session == 0 {
 		return
@@ -169,8 +171,8 @@ func (v *view) index(r *crdt.Record, by int) {
 	v.owned.remove(r)
 }
 
-// hide notes whether a host's ephemerals of a session are shown. Callers hold mu, and show the
-// paths.
+// hide marks the ephemeral records that a session has on host as hidden or visible. The caller must
+// hold v.mu and then refresh the affected paths.
 func (v *view) hide(host crdt.Origin, session int64, hide bool) {
 	of := v.hidden[host]
 	if !hide {
@@ -193,14 +195,14 @@ func (v *view) fire() {
 	v.events = v.events[:0]
 }
 
-// event notes what happened to z, for fire.
+// event queues a watch event for z, to be delivered by fire.
 func (v *view) event(t tiers.EventType, path string, z *znode, data []byte) {
 	v.events = append(v.events, tiers.Event{
 		Type: t, Path: path, Zxid: v.zxid(), ACL: z.list().Entries, Data: data,
 	})
 }
 
-// ephemerals are the live records of a session, in the order of paths. Callers hold mu.
+// ephemerals returns the live records of a session, sorted by path. The caller must hold v.mu.
 func (v *view) ephemerals(session int64) (rs []*crdt.Record) {
 	for _, path := range slices.Sorted(v.owned.by(session)) {
 		rs = append(rs, v.records.Of(path, session))
@@ -208,8 +210,8 @@ func (v *view) ephemerals(session int64) (rs []*crdt.Record) {
 	return rs
 }
 
-// ephemeralPaths are those that are shown of a session's ephemerals, if they begin with prefix,
-// sorted. Callers hold mu.
+// ephemeralPaths returns the sorted paths of a session's visible ephemeral znodes that start with
+// prefix. The caller must hold v.mu.
 func (v *view) ephemeralPaths(session int64, prefix string) (paths []string) {
 	for path := range v.owned.by(session) {
 		if !strings.HasPrefix(path, prefix) {
@@ -223,17 +225,17 @@ func (v *view) ephemeralPaths(session int64, prefix string) (paths []string) {
 	return paths
 }
 
-// descendants counts the znodes below z. Callers hold mu.
+// descendants counts the znodes below z, at any depth. The caller must hold v.mu.
 func (v *view) descendants(path string, z *znode) (n int) {
-	for name := range z.rest().kids {
+	for name := range z.extra().kids {
 		below := strings.TrimSuffix(path, "/") + "/" + name
 		n += 1 + v.descendants(below, v.znodes[below])
 	}
 	return n
 }
 
-// changed is the clock of the last change of what is shown of a path; 0: nothing is. Callers hold
-// mu.
+// changed returns the hybrid clock of the last data change of the znode at path, or 0 if it does
+// not exist. The caller must hold v.mu.
 func (v *view) changed(path string) uint64 {
 	z := v.znodes[path]
 	if z == nil {
@@ -243,24 +245,25 @@ func (v *view) changed(path string) uint64 {
 	return changed
 }
 
-// show makes the tree agree with a path's records. Callers hold mu.
-func (v *view) show(path string) {
+// refresh updates the znode at path to match its records, and queues the resulting events. The
+// caller must hold v.mu.
+func (v *view) refresh(path string) {
 	now := v.records.Shown(path, v.isHidden)
 	z := v.znodes[path]
 	switch {
 	case now.Record != nil && z == nil:
-		v.appear(path, now.Record.Data)
+		v.ensureZnode(path, now.Record.Data)
 	case z != nil:
 		was := z.record
 		_, last := z.clocks()
 		changed := last != now.Changed
-		v.changes(path, z)
-		v.stand(z, now)
+		v.recordFeedChange(path, z)
+		v.setRecord(z, now)
 		if changed {
-			v.age(path)
+			v.trackReapable(path)
 		}
 		if now.Record == nil {
-			if was != nil && was.Session != 0 && len(z.rest().kids) == 0 {
+			if was != nil && was.Session != 0 && len(z.extra().kids) == 0 {
 				v.recordLoss(was)
 			}
 			v.prune(path)
@@ -271,48 +274,49 @@ func (v *view) show(path string) {
 	}
 }
 
-// differ tells whether a client can tell by a znode's data that s stands where r stood; changed:
-// the clock of its last change differs.
+// differ reports whether replacing the visible record r with s is a data change from a client's
+// point of view. changed reports whether the znode's modification clock has changed.
 func differ(r, s *crdt.Record, changed bool) bool {
 	switch {
 	case r == nil && s == nil:
 		return false
 	case r == nil || s == nil || r.Owner() != s.Owner():
 		return true
-	case !s.Whole: // its clock also rises when a session moves
+	case !s.Whole: // a release 0.1.0 record's clock also advances when its session moves
 		return r.Mtime != s.Mtime || r.Version != s.Version || string(r.Data) != string(s.Data)
 	}
 	return changed
 }
 
-// appear makes a znode with that data, and its parents if need be.
-func (v *view) appear(path string, data []byte) *znode {
+// ensureZnode returns the znode at path, creating it and any missing parents if necessary. data is
+// used for the NodeCreated event.
+func (v *view) ensureZnode(path string, data []byte) *znode {
 	z := v.znodes[path]
 	if z != nil {
 		return z
 	}
 	now := v.records.Shown(path, v.isHidden)
-	v.changes(path, nil)
+	v.recordFeedChange(path, nil)
 	z = new(znode)
-	v.stand(z, now)
+	v.setRecord(z, now)
 	v.recount(path, z)
 	v.znodes[path] = z
-	v.age(path)
+	v.trackReapable(path)
 	if path == "/" {
 		return z
 	}
 	up, name := tiers.SplitPath(path)
-	parent := v.appear(up, []byte{})
-	v.changes(up, parent)
-	if kids := parent.grow().kids; kids == nil {
-		parent.more.kids = map[string]struct{}{name: {}}
+	parent := v.ensureZnode(up, []byte{})
+	v.recordFeedChange(up, parent)
+	if kids := parent.ensureExtra().kids; kids == nil {
+		parent.ext.kids = map[string]struct{}{name: {}}
 	} else {
 		kids[name] = struct{}{}
 	}
 	v.listChanged(up, parent, now.Record)
 	siblings := 0
 	if now.Record != nil && now.Record.Session != 0 {
-		siblings = len(parent.more.kids)
+		siblings = len(parent.ext.kids)
 	}
 	v.losses.Created(path, siblings)
 	v.event(tiers.NodeCreated, path, z, data)
@@ -320,30 +324,32 @@ func (v *view) appear(path string, data []byte) *znode {
 	return z
 }
 
-// prune removes a znode that nothing holds any more, and then its parents. Callers have called
-// changes for it.
+// prune removes the znode at path if it has no record and no children and is not a mount point, and
+// then does the same for its ancestors. The caller must already have called recordFeedChange for
+// path.
 func (v *view) prune(path string) {
 	z := v.znodes[path]
-	if z == nil || z.record != nil || len(z.rest().kids) > 0 || v.mounts[path] || path == "/" {
+	if z == nil || z.record != nil || len(z.extra().kids) > 0 || v.mounts[path] || path == "/" {
 		return
 	}
 	delete(v.znodes, path)
-	delete(v.mortal, path)
-	delete(v.untold, path)
+	delete(v.reapable, path)
+	delete(v.unpublished, path)
 	up, name := tiers.SplitPath(path)
 	parent := v.znodes[up]
-	v.changes(up, parent)
-	delete(parent.more.kids, name)
+	v.recordFeedChange(up, parent)
+	delete(parent.ext.kids, name)
 	v.listChanged(up, parent, v.records.Get(path))
 	if parent.record != nil && parent.record.Container {
-		v.age(up)
+		v.trackReapable(up)
 	}
 	v.event(tiers.NodeDeleted, path, z, nil)
 	v.event(tiers.NodeChildrenChanged, up, parent, nil)
 	v.prune(up)
 }
 
-// count adds a record that is shown, or takes it away (-1). Callers hold mu.
+// count adds a visible record to the totals (by is 1), or subtracts it (by is -1). The caller must
+// hold v.mu.
 func (v *view) count(r *crdt.Record, by int) {
 	if r == nil {
 		return
@@ -354,19 +360,20 @@ func (v *view) count(r *crdt.Record, by int) {
 	}
 }
 
-// stand makes z what stands for its path now. Callers hold mu.
-func (v *view) stand(z *znode, now crdt.Shown) {
+// setRecord makes now the visible state of z and updates the totals. The caller must hold v.mu.
+func (v *view) setRecord(z *znode, now crdt.Shown) {
 	v.count(z.record, -1)
 	v.count(now.Record, 1)
-	z.stand(now)
+	z.setRecord(now)
 }
 
-// read answers q in a, which is zero, and arms its watch in one step. A re-armed watch on a znode
-// that is there always counts as missed: what the client has last seen is a zxid of the replicated
-// tree. Look-ups of services come here: it neither copies answers nor asks for the time.
+// read executes q and sets its watch atomically, storing the result in a, which must be zero. A
+// request to restore (Rearm) a watch on an existing znode is always treated as a missed event,
+// because the client's last zxid refers to the replicated tree and says nothing about this tier.
+// This is the hot path of service lookups, so it neither copies results nor reads the clock.
 func (v *view) read(q *tiers.Query, a *tiers.View) error {
 	v.mu.RLock()
-	err := v.answer(q, a)
+	err := v.readLocked(q, a)
 	v.mu.RUnlock()
 	if err != nil {
 		return &tiers.OpError{Op: "read", Path: q.Path, Err: err}
@@ -374,8 +381,8 @@ func (v *view) read(q *tiers.Query, a *tiers.View) error {
 	return nil
 }
 
-// answer is read without its lock.
-func (v *view) answer(q *tiers.Query, a *tiers.View) error {
+// readLocked implements read. The caller must hold v.mu.
+func (v *view) readLocked(q *tiers.Query, a *tiers.View) error {
 	a.Zxid = v.zxid()
 	path, w := q.Path, q.Watch
 	if path == "" {
@@ -402,12 +409,12 @@ func (v *view) answer(q *tiers.Query, a *tiers.View) error {
 	}
 	perms := tiers.PermRead
 	if q.Want == tiers.WantACL {
-		perms |= tiers.PermAdmin // either will do
+		perms |= tiers.PermAdmin // either permission is sufficient
 	}
 	if !z.allows(perms, q.Caller) {
 		return tiers.ErrNoAuth
 	}
-	z.tell(&a.Stat)
+	z.fillStat(&a.Stat)
 	switch q.Want {
 	case tiers.WantData:
 		a.Data = z.data()
@@ -424,7 +431,7 @@ func (v *view) answer(q *tiers.Query, a *tiers.View) error {
 	return nil
 }
 
-// arm arms the watch of a read, if it has one.
+// arm sets the watch that a read requested, if any.
 func (v *view) arm(path string, w *tiers.WatchSpec, a *tiers.View) {
 	if w != nil {
 		v.hub.Add(path, w.Scope, w.Watcher)

@@ -96,7 +96,7 @@ func TestHiddenHosts(t *testing.T) {
 	}
 	w.hide(host, 9, true)
 	w.events = nil
-	w.show("/services/e")
+	w.refresh("/services/e")
 	w.fire()
 	if len(w.events) != 1 || w.events[0].Type != tiers.NodeDeleted {
 		t.Errorf("hidden: %v", w.events)

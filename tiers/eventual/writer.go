@@ -8,25 +8,25 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// writer is what this member itself writes, and the sessions it hosts. Its state is guarded by the
-// view's mu.
+// writer creates this member's records and tracks the sessions attached to this member. All its
+// fields are guarded by view.mu.
 type writer struct {
 	t        *Tier
-	salt     uint16 // of this member's name; below 1<<15
+	salt     uint16 // hash of this member's name, below 1<<15
 	seq      uint64
 	sessions map[tiers.SessionID]*hosted
-	// ended are the sessions that ended here: they don't come back for as long as anybody might
-	// try.
+	// ended holds the sessions that ended on this member. They are remembered for endedKept, so
+	// that a late request or record cannot revive them.
 	ended map[tiers.SessionID]ended
-	// moved is when sessions were seen to have gone to another member: what they leave here, it
-	// takes over, or it goes after a while.
+	// moved holds the time at which each session was seen to move to another member. The new host
+	// takes over the znodes that the session left here; otherwise they are deleted after a timeout.
 	moved     map[tiers.SessionID]time.Time
 	sequences *sequences
-	warned    bool // of a lock; see warnOfRecipe
-	// suspended has the paths of sessions' suspended records.
+	warned    bool // warnOfRecipe has logged its warning
+	// suspended holds the paths of each session's suspended tombstones.
 	suspended map[tiers.SessionID]map[string]struct{}
-	// contested are the sessions that are here by the word of the Register, and elsewhere by
-	// others' records.
+	// contested holds the sessions that are attached here according to the Register, but elsewhere
+	// according to other members' records.
 	contested map[tiers.SessionID]struct{}
 }
 
@@ -34,30 +34,34 @@ type writer struct {
 type hosted struct {
 	timeout  time.Duration
 	touched  time.Time
-	attached uint64 // the clock at which it was; see crdt.Record
+	attached uint64 // hybrid clock of the attachment; see crdt.Record.Attached
 }
 
-// ended is the end of a session that was attached here; attached is 0 if it was not.
+// ended records when a session ended on this member. attached is the clock of its last attachment
+// here, or 0 if it had none.
 type ended struct {
 	at       time.Time
 	attached uint64
 }
 
 const (
-	// endedKept is how long the end of a session is remembered.
+	// endedKept is how long ended and moved sessions are remembered.
 	endedKept = time.Hour
-	// lastWords is how long after a session has moved its former host may still hear of it.
-	lastWords = 2 * time.Second
-	// maxTimeout bounds a session's timeout, in milliseconds: a year.
+	// moveGracePeriod is how long after a session has moved its previous host may still receive
+	// delayed heartbeats.
+	moveGracePeriod = 2 * time.Second
+	// maxTimeout is the maximum session timeout, in milliseconds: one year.
 	maxTimeout = 365 * 24 * 3600 * 1000
-	// maxData bounds a znode's data.
+	// maxData is the maximum size of a znode's data, in bytes.
 	maxData = 4 << 20
-	// lanes is how many members are told apart by their clocks; 65,536 divided by it is how many
-	// writes a millisecond has.
+	// lanes is the number of residue classes into which hybrid clock values are divided, so that
+	// different members rarely issue the same value. Each member can issue 65,536/lanes values per
+	// millisecond.
 	lanes = 256
-	// lostTime is by how many milliseconds a start is later than all that the disk has: a crash
-	// takes what was written last, and others may have it.
-	lostTime = 1000
+	// restartClockSkip is how far the hybrid clock skips ahead at startup, in milliseconds. A crash
+	// can lose the last writes from the journal although other members have received them, and new
+	// writes must supersede those.
+	restartClockSkip = 1000
 )
 
 func newWriter(t *Tier) (*writer, error) {
@@ -69,9 +73,9 @@ func newWriter(t *Tier) (*writer, error) {
 	w.seq = t.view.records.Known()[t.origin]
 	rs := t.view.records
 	rs.Lane(uint64(w.salt), lanes)
-	rs.Tick(rs.Tick(0) + clock(lostTime))
+	rs.Tick(rs.Tick(0) + millisToClock(restartClockSkip))
 	t.view.records.All(func(r *crdt.Record) bool {
-		w.note(r)
+		w.trackSuspended(r)
 		return true
 	})
 	var err error
@@ -89,13 +93,14 @@ func (w *writer) write(txn *tiers.Txn) (tiers.Receipt, error) {
 	r := tiers.Receipt{Results: make([]tiers.Result, len(txn.Ops))}
 	var wrote []*crdt.Record
 	if err == nil && len(txn.Ops) > 0 {
-		wrote, err = w.do(txn, acl, &r.Results[0])
+		wrote, err = w.applyOp(txn, acl, &r.Results[0])
 	}
 	for _, x := range wrote {
 		w.commit(x)
 	}
-	w.t.out(wrote)
-	// Not before the events were stamped: an answer is not older than what it caused.
+	w.t.publish(wrote)
+	// Read the zxid after the events were stamped, so that the result is never older than its
+	// events.
 	r.Zxid = v.zxid()
 	if err == nil && len(txn.Ops) > 0 && txn.Ops[0].Kind != tiers.OpDelete {
 		path := txn.Ops[0].Path
@@ -119,13 +124,14 @@ func (w *writer) write(txn *tiers.Txn) (tiers.Receipt, error) {
 	return r, e
 }
 
-// commit merges a record of this member's own and fires its events. Its ListChange is how many
-// changes it tells of, if that is not to be found out here. Callers hold mu, and pass the record to
-// Tier.out.
+// commit merges a locally written record and fires its events. On entry, r.ListChange is the number
+// of child list changes that r accounts for, or 0 to let commit determine it; commit converts it to
+// this member's running total. The caller must hold view.mu and pass the record to Tier.publish.
 func (w *writer) commit(r *crdt.Record) {
 	v := w.t.view
 	z, old := v.znodes[r.Path], v.records.Of(r.Path, r.Owner())
-	// What is hidden has left the list at each member, and nothing has counted that yet.
+	// Deleting a hidden znode counts as a change too: every member has removed it from the child
+	// list, but no record has accounted for that yet.
 	ends := r.Deleted && old != nil && !old.Deleted &&
 		(v.isHidden(old) || z != nil && z.record == old)
 	if r.ListChange == 0 && (ends || !r.Deleted && z == nil) {
@@ -134,22 +140,24 @@ func (w *writer) commit(r *crdt.Record) {
 	if r.ListChange > 0 {
 		if last := v.records.LastChange(tiers.ParentPath(r.Path), r.Origin.Name); last != nil {
 			r.ListChange += last.ListChange
-			// Also if this machine's clock was set back.
+			// Keep the clock increasing even if the system clock was set back.
 			r.Clock = max(r.Clock, v.records.After(last.Clock+1))
 		}
 	}
 	v.put(r, false)
 }
 
-// next is a record of this member for path, that wins over all it knows. Callers hold mu.
+// next returns a new local record for path that supersedes all known records of that path. The
+// caller must hold view.mu.
 func (w *writer) next(path string, now time.Time) *crdt.Record {
 	w.seq++
 	v, millis := w.t.view, w.t.clocks.wall(now).UnixMilli()
 	r := &crdt.Record{Path: path, Clock: v.records.Tick(w.clock(millis)), Origin: w.t.origin,
 		Seq: w.seq, Mtime: millis, Whole: true}
 	if top := v.records.Get(path); top != nil {
-		// What stood there has clocks of its own, which others may see a few steps further on; and
-		// it may be of a member whose clock is ahead.
+		// Exceed the clocks of the path's existing records, which may come from a member whose
+		// clock is ahead. The margin of 256 covers other members, where the visible clock may be a
+		// few steps higher.
 		r.Epoch = top.Epoch
 		r.Clock = v.records.After(
 			max(r.Clock, top.Clock+1, v.records.Shown(path, v.isHidden).Changed+256))
@@ -158,9 +166,9 @@ func (w *writer) next(path string, now time.Time) *crdt.Record {
 	return r
 }
 
-// replace is the next record of old's owner, with what stays the same. It wins over old, and not
-// over what stands above it for release 0.1.0, where the greatest record of a path is all that
-// counts. Callers hold mu.
+// replace returns a successor to old with the same owner and metadata. It supersedes old but not
+// another owner's greater live record, because release 0.1.0 keeps only the greatest record of each
+// path. The caller must hold view.mu.
 func (w *writer) replace(old *crdt.Record, now time.Time) *crdt.Record {
 	r := w.next(old.Path, now)
 	if top := w.t.view.records.Get(old.Path); top != old && !top.Deleted {
@@ -176,7 +184,8 @@ func (w *writer) replace(old *crdt.Record, now time.Time) *crdt.Record {
 	return r
 }
 
-// tombstone ends a session's record. It keeps small data for restoreLosses. Callers hold mu.
+// tombstone returns a record that deletes old. Small data is retained for restoreLosses. The caller
+// must hold view.mu.
 func (w *writer) tombstone(old *crdt.Record, now time.Time) *crdt.Record {
 	r := w.replace(old, now)
 	r.Deleted = true
@@ -186,7 +195,8 @@ func (w *writer) tombstone(old *crdt.Record, now time.Time) *crdt.Record {
 	return r
 }
 
-// claim says again what a session's record holds, as one of this member's. Callers hold mu.
+// claim returns a copy of a session's record that names this member as its host. The caller must
+// hold view.mu.
 func (w *writer) claim(old *crdt.Record, s *hosted, now time.Time) *crdt.Record {
 	r := w.replace(old, now)
 	r.Epoch = max(r.Epoch, s.attached)
@@ -196,20 +206,21 @@ func (w *writer) claim(old *crdt.Record, s *hosted, now time.Time) *crdt.Record 
 	return r
 }
 
-// clock is that time on this member's clock: two members that write in one millisecond are told
-// apart.
-func (w *writer) clock(millis int64) uint64 { return clock(millis) + uint64(w.salt) }
+// clock converts Unix milliseconds to a hybrid clock value, offset by this member's salt so that
+// members writing in the same millisecond get different values.
+func (w *writer) clock(millis int64) uint64 { return millisToClock(millis) + uint64(w.salt) }
 
-// endForgotten ends the records that somebody knows and does not have, and so has deleted and
-// forgotten. What a session holds that lives here is said again instead. It returns how many have
-// ended.
-func (w *writer) endForgotten(known crdt.Vector, there map[stamp]bool) (n int) {
+// endForgotten deletes the local records that a peer's version vector, known, covers but that are
+// missing from its record set, there. The peer must have deleted them and discarded the tombstones.
+// Records of sessions that are attached here are rewritten instead. It returns the number of
+// records deleted.
+func (w *writer) endForgotten(known crdt.Vector, there map[recordID]bool) (n int) {
 	v, now := w.t.view, time.Now()
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	var wrote []*crdt.Record
 	for _, r := range recordsOf(v.records) {
-		if r.Deleted || there[stamp{r.Origin, r.Seq}] || !known.Covers(r.Origin, r.Seq) {
+		if r.Deleted || there[recordID{r.Origin, r.Seq}] || !known.Covers(r.Origin, r.Seq) {
 			continue
 		}
 		if s := w.sessions[tiers.SessionID(r.Session)]; s != nil {
@@ -224,17 +235,17 @@ func (w *writer) endForgotten(known crdt.Vector, there map[stamp]bool) (n int) {
 	for _, r := range wrote {
 		w.commit(r)
 	}
-	w.t.out(wrote)
+	w.t.publish(wrote)
 	return n
 }
 
-// out makes what was written durable, in the background, and sends it to the others. Callers hold
-// the view's mu.
-func (t *Tier) out(rs []*crdt.Record) {
-	clear(t.view.told)
+// publish queues locally written records for the journal and for replication to the peers. The
+// caller must hold view.mu.
+func (t *Tier) publish(rs []*crdt.Record) {
+	clear(t.view.precounted)
 	if len(rs) == 0 {
 		return
 	}
 	t.disk.append(rs, true)
-	t.spread.send(rs)
+	t.replicator.send(rs)
 }

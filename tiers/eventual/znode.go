@@ -11,61 +11,63 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/access"
 )
 
-// znode is what is shown of a path. Most are instances of services, so it has only what those need.
+// znode is the visible state of a path. Most znodes are service instances without children or ACLs,
+// so rarely used fields are kept in a separate znodeExtra to save memory.
 type znode struct {
-	record *crdt.Record // nil: implied by what is below, or a mount
-	more   *more        // nil: all zero; see rest and grow
+	record *crdt.Record // nil for an implicit parent or a mount point
+	ext    *znodeExtra  // nil if all its fields are zero; see extra and ensureExtra
 }
 
-// more is what few znodes have: a list of children, say.
-type more struct {
-	// See crdt.Shown; zeros: they are the record's own.
+// znodeExtra holds the fields that few znodes need, such as the child list.
+type znodeExtra struct {
+	// created and changed override the record's clocks if they are not zero; see crdt.Shown.
 	created, changed uint64
 
-	acl    *access.List // nil: everyone may do everything
+	acl    *access.List // nil means the open ACL
 	kids   map[string]struct{}
-	sorted atomic.Pointer[[]string] // kids, made at the first read after a change
+	sorted atomic.Pointer[[]string] // cached sorted child names; rebuilt on demand
 
-	// changes is how often the list of children has changed: what crdt.Map.Children tells, or more
-	// as long as records are still to come that tell of changes seen here.
+	// changes is the number of changes to the child list. It equals the count from
+	// crdt.Map.Children, or exceeds it while records for locally observed changes are outstanding.
 	changes   uint32
-	uncounted uint32 // changes by records of release 0.1.0, which don't count them
+	uncounted uint32 // changes caused by release 0.1.0 records, which carry no count
 	listClock uint64
-	mark      uint8 // see crdt.Changes; 0: records are still to come
+	mark      uint8 // see crdt.Changes.Mark; 0 while records are outstanding
 }
 
 var (
 	openList = access.New(tiers.OpenACL)
-	// none is the more of znodes that have none. It never changes.
-	none more
+	// noExtra is the shared zero value that extra returns. It must not be modified.
+	noExtra znodeExtra
 )
 
-// rest is z's more, for reading.
-func (z *znode) rest() *more {
-	if z.more == nil {
-		return &none
+// extra returns the rarely used fields of z, for reading only.
+func (z *znode) extra() *znodeExtra {
+	if z.ext == nil {
+		return &noExtra
 	}
-	return z.more
+	return z.ext
 }
 
-// grow is z's more, for writing.
-func (z *znode) grow() *more {
-	if z.more == nil {
-		z.more = new(more)
+// ensureExtra returns the rarely used fields of z for writing, and allocates them if necessary.
+func (z *znode) ensureExtra() *znodeExtra {
+	if z.ext == nil {
+		z.ext = new(znodeExtra)
 	}
-	return z.more
+	return z.ext
 }
 
-// clocks are those of z's creation and of the last change of its data; see crdt.Shown.
+// clocks returns the hybrid clocks of the znode's creation and of its last data change; see
+// crdt.Shown.
 func (z *znode) clocks() (created, changed uint64) {
-	if m := z.rest(); m.changed != 0 || z.record == nil {
+	if m := z.extra(); m.changed != 0 || z.record == nil {
 		return m.created, m.changed
 	}
 	return z.record.Clocks()
 }
 
-// stand makes z what stands for its path now.
-func (z *znode) stand(now crdt.Shown) {
+// setRecord makes now the visible record and clocks of z, and updates its ACL.
+func (z *znode) setRecord(now crdt.Shown) {
 	old := z.record
 	z.record = now.Record
 	if r := now.Record; r != nil {
@@ -73,33 +75,33 @@ func (z *znode) stand(now crdt.Shown) {
 			now.Created, now.Changed = 0, 0
 		}
 	}
-	if z.more != nil || now.Changed != 0 {
-		z.grow().created, z.more.changed = now.Created, now.Changed
+	if z.ext != nil || now.Changed != 0 {
+		z.ensureExtra().created, z.ext.changed = now.Created, now.Changed
 	}
 	switch r := now.Record; {
 	case r == nil || r.ACL == nil:
-		if z.more != nil {
-			z.more.acl = nil
+		if z.ext != nil {
+			z.ext.acl = nil
 		}
 	case old == nil || !slices.Equal(old.ACL, r.ACL):
-		z.grow().acl = access.New(r.ACL)
+		z.ensureExtra().acl = access.New(r.ACL)
 	}
 }
 
 func (z *znode) list() *access.List {
-	if acl := z.rest().acl; acl != nil {
+	if acl := z.extra().acl; acl != nil {
 		return acl
 	}
 	return openList
 }
 
-// allows tells whether a caller has one of perms.
+// allows reports whether the ACL of z grants the caller any of perms.
 func (z *znode) allows(perms tiers.Perm, caller []tiers.Identity) bool {
-	acl := z.rest().acl
+	acl := z.extra().acl
 	return acl == nil || acl.Allows(perms, caller)
 }
 
-// data is never changed.
+// data returns the znode's data, which must not be modified.
 func (z *znode) data() []byte {
 	if z.record == nil {
 		return []byte{}
@@ -108,7 +110,7 @@ func (z *znode) data() []byte {
 }
 
 func (z *znode) children() []string {
-	m := z.rest()
+	m := z.extra()
 	if len(m.kids) == 0 {
 		return nil
 	}
@@ -121,14 +123,14 @@ func (z *znode) children() []string {
 }
 
 func (z *znode) stat() (s tiers.Stat) {
-	z.tell(&s)
+	z.fillStat(&s)
 	return s
 }
 
-// tell fills in s, which is zero. It tells clocks as zxids: they compare with each other, at all
-// members, and with nothing else.
-func (z *znode) tell(s *tiers.Stat) {
-	m := z.rest()
+// fillStat fills in s, which must be zero. It reports hybrid clocks as zxids. They are comparable
+// with each other across members, but not with the zxids of other tiers.
+func (z *znode) fillStat(s *tiers.Stat) {
+	m := z.extra()
 	changes := m.changes + m.uncounted
 	created, changed := z.clocks()
 	s.Czxid, s.Mzxid = tiers.Zxid(created), tiers.Zxid(changed)

@@ -151,7 +151,7 @@ func TestChildrenAreCounted(t *testing.T) {
 	a.m.All(func(r *Record) bool { read.Merge(r); return true })
 	check("after a restart", read)
 	a.m.ForgetHidden(1000, func(string) (*Record, bool) { return nil, false })
-	if c := a.m.Children("/s"); c.Count != 0 || len(a.m.written[a.origin].entries) != a.m.written[a.origin].gone {
+	if c := a.m.Children("/s"); c.Count != 0 || len(a.m.written[a.origin].entries) != a.m.written[a.origin].vacant {
 		t.Errorf("%+v is kept for a parent that is gone", c)
 	}
 }

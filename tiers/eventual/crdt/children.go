@@ -6,28 +6,28 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// children counts the changes of a parent's list of children: each member counts its own, and what
-// is shown is their sum. So it rises with each change that a member hears of, however late, and is
-// the same for all who have heard of the same.
+// children is a grow-only counter of the changes to one parent's child list. Each member counts its
+// own changes, and the value is their sum. It therefore increases with every change that arrives,
+// however late, and is equal on all members that have received the same changes.
 type children struct {
 	changes uint32
-	sum     uint32    // of the marks of last
-	clock   uint64    // the greatest of a change
-	at      uint64    // when the last one came; see Map.At
-	last    []*Record // the greatest ListChange of each member
+	sum     uint32    // sum of the marks of the records in last
+	clock   uint64    // highest clock of the records in last
+	at      uint64    // arrival time of the latest change; see Map.At
+	last    []*Record // each member's record with the highest ListChange
 }
 
-// Changes is what is known of the changes of a list of children.
+// Changes summarizes the known changes to a znode's child list.
 type Changes struct {
 	Count uint32
-	Clock uint64 // the greatest of a change
-	// Mark tells apart what members know that have heard of as many changes, but not of the same.
-	// It is not 0 if there are any.
+	Clock uint64 // highest hybrid clock of any change
+	// Mark is a hash that distinguishes members that have received the same number of changes but
+	// not the same changes. It is nonzero if there have been any.
 	Mark uint8
 }
 
-// Children tells of the changes of the list of a znode's children; zeros for a znode that never had
-// any.
+// Children returns the summary of changes to the child list of path. It is zero for a znode that
+// has never had children.
 func (m *Map) Children(path string) Changes {
 	if c := m.children[path]; c != nil {
 		return Changes{Count: c.changes, Clock: c.clock, Mark: uint8(1 + c.sum>>16%255)}
@@ -35,7 +35,7 @@ func (m *Map) Children(path string) Changes {
 	return Changes{}
 }
 
-// mark spreads what r says of its member's changes over all bits: the same for all members.
+// mark hashes the origin name and the ListChange of r. The result is the same on every member.
 func (r *Record) mark() uint32 {
 	h := crc32.ChecksumIEEE([]byte(r.Origin.Name)) ^ r.ListChange*0x9e3779b1
 	h ^= h >> 16
@@ -45,8 +45,8 @@ func (r *Record) mark() uint32 {
 	return h ^ h>>16
 }
 
-// LastChange returns the record of that member with the greatest ListChange for a parent; nil:
-// none.
+// LastChange returns the given member's record with the highest ListChange for parent, or nil if
+// there is none.
 func (m *Map) LastChange(parent, member string) *Record {
 	if last := m.lastChange(parent, member); last != nil {
 		return *last
@@ -54,8 +54,8 @@ func (m *Map) LastChange(parent, member string) *Record {
 	return nil
 }
 
-// Counts tells whether r has the greatest ListChange of its member for its parent: it is kept for
-// that, also if it is not the last word of its owner.
+// Counts reports whether r holds its member's highest ListChange for its parent. Such a record must
+// be retained for the count even if it has been superseded.
 func (m *Map) Counts(r *Record) bool {
 	if r.ListChange == 0 {
 		return false
@@ -75,7 +75,8 @@ func (m *Map) lastChange(parent, member string) **Record {
 	return nil
 }
 
-// count takes note of r's ListChange. It returns the record that had the one before, if any.
+// count adds r.ListChange to the parent's change counter. It returns the record that held that
+// member's previous count, if r replaces one.
 func (m *Map) count(r *Record) (before *Record) {
 	if r.ListChange == 0 {
 		return nil
@@ -104,6 +105,6 @@ func (m *Map) count(r *Record) (before *Record) {
 	for _, r := range c.last {
 		c.clock = max(c.clock, r.Clock)
 	}
-	c.at = m.at(r)
+	c.at = m.arrivalTime(r)
 	return before
 }

@@ -2,18 +2,19 @@ package crdt
 
 import "maps"
 
-// Cursor walks through what one map has and another lacks, in deltas of bounded size. The map
-// walked over may have gaps, records of an origin without all those before them, and may change
-// meanwhile: so what was passed on need not be all up to its last number.
+// Cursor pages through the records that one map has and another is missing, in deltas of bounded
+// size. The source map may have gaps in an origin's sequence numbers, and may change between
+// deltas. Having transferred a sequence number therefore does not imply that the receiver has all
+// lower ones, and the cursor tracks the two separately.
 type Cursor struct {
-	known  Vector // what the receiver knows for certain
-	passed Vector // the greatest numbers that were passed to it
+	known  Vector // the sequence numbers up to which the receiver has every record
+	passed Vector // the highest sequence numbers transferred so far
 }
 
-// NewCursor begins for a receiver that knows v.
+// NewCursor returns a cursor for a receiver whose version vector is v.
 func NewCursor(v Vector) *Cursor { return &Cursor{known: v.Join(nil), passed: make(Vector)} }
 
-// At is the vector for the next [Map.Delta].
+// At returns the vector to pass to the next call of [Map.Delta].
 func (c *Cursor) At() Vector {
 	v := maps.Clone(c.known)
 	for o, n := range c.passed {
@@ -22,8 +23,8 @@ func (c *Cursor) At() Vector {
 	return v
 }
 
-// Pass takes note of the delta of At, and is what the receiver may [Map.Learn] once it has merged
-// it: not what lies beyond a gap.
+// Pass advances the cursor past a delta that was computed for At. It returns the vector that the
+// receiver may pass to [Map.Learn] after merging the delta, which excludes origins with a gap.
 func (c *Cursor) Pass(rs []*Record, upTo Vector) Vector {
 	learn := make(Vector, len(upTo))
 	for o, n := range upTo {

@@ -1,16 +1,17 @@
 package crdt
 
-// Forget drops the tombstones that came before a time (see [Map.At]), and the numbers of starts
-// that nothing is left of. A member that was away for longer may bring what was deleted back.
+// Forget discards the tombstones that arrived before the given time (see [Map.At]), and the version
+// vector entries of incarnations that have no records left. It returns the paths of the discarded
+// tombstones. A member that has been absent since before that time may reintroduce deleted records.
 func (m *Map) Forget(before uint64) (dropped []string) {
 	return m.ForgetHidden(before, func(string) (*Record, bool) { return nil, false })
 }
 
-// ForgetHidden is Forget, but for what still counts as long as a path is there: the tombstones of
-// what stood there before, and the changes of its list of children. shown tells whether a path is
-// there, and which record stands for it.
+// ForgetHidden is like Forget, but retains the state that determines the Stat of an existing znode:
+// the tombstones of its predecessors and its child list change counter. shown reports whether a
+// path exists and returns its visible record, if it has one.
 func (m *Map) ForgetHidden(before uint64, shown func(string) (*Record, bool)) (dropped []string) {
-	for r, at := range m.buried {
+	for r, at := range m.tombstones {
 		if at >= before {
 			continue
 		}
@@ -18,7 +19,7 @@ func (m *Map) ForgetHidden(before uint64, shown func(string) (*Record, bool)) (d
 			continue
 		}
 		m.remove(r)
-		m.settle(r)
+		m.reindex(r)
 		dropped = append(dropped, r.Path)
 	}
 	for parent, c := range m.children {
@@ -27,26 +28,27 @@ func (m *Map) ForgetHidden(before uint64, shown func(string) (*Record, bool)) (d
 		}
 		delete(m.children, parent)
 		for _, r := range c.last {
-			m.settle(r)
+			m.reindex(r)
 		}
 	}
-	m.forgetStarts(before)
+	m.forgetIncarnations(before)
 	return dropped
 }
 
-// start is the newest one of a member.
-type start struct {
+// latestIncarnation is the most recent known incarnation of a member.
+type latestIncarnation struct {
 	incarnation uint64
 	at          uint64 // when it was first seen; see Map.At
 }
 
-// forgetStarts drops the numbers of starts that nothing is left of, if a later one of the same
-// member was seen before that time: until then, that member may still bring what it had not sent.
-func (m *Map) forgetStarts(before uint64) {
+// forgetIncarnations removes the version vector entries of incarnations that have no records left,
+// provided that a newer incarnation of the same member was seen before the given time. Until then,
+// that member may still deliver records that it had not sent before it restarted.
+func (m *Map) forgetIncarnations(before uint64) {
 	for _, v := range []Vector{m.known, m.relayed} {
 		for o := range v {
 			if o.Incarnation > m.newest[o.Name].incarnation {
-				m.newest[o.Name] = start{o.Incarnation, m.now}
+				m.newest[o.Name] = latestIncarnation{o.Incarnation, m.now}
 			}
 		}
 	}
@@ -56,7 +58,7 @@ func (m *Map) forgetStarts(before uint64) {
 			if o.Incarnation == 0 || o.Incarnation == newest.incarnation || newest.at >= before {
 				continue
 			}
-			if j != nil && len(j.entries) > j.gone {
+			if j != nil && len(j.entries) > j.vacant {
 				continue
 			}
 			delete(v, o)

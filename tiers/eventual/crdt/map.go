@@ -1,16 +1,17 @@
-// Package crdt is the mergeable map behind the eventual tier. It is pure: no clock, no randomness,
-// no I/O.
+// Package crdt implements the conflict-free replicated map that stores the eventual tier's data. It
+// is a low-level package; applications use package eventual or coord instead. It is deterministic
+// and uses no clock, randomness or I/O.
 //
-// A [Map] holds the last [Record] of each owner on each path: the greatest ever seen, by (Epoch,
-// Clock, Origin, Seq). Taking the greatest is commutative, associative and idempotent, so members
-// that have seen the same records hold the same map, in whatever order and however often they came.
-// A deletion is a record too: a tombstone.
+// A [Map] holds one [Record] for each path and owner: the greatest that it has seen, ordered by
+// (Epoch, Clock, Origin, Seq). Taking the maximum is commutative, associative and idempotent, so
+// members that have received the same records hold the same map, regardless of order or
+// duplication. A deletion is also a record, called a tombstone.
 //
-// The records of a path that are not tombstones are its candidates. [Map.Shown] is the one that was
-// created last. When its owner ends, the next one appears.
+// The records of a path that are not tombstones are its candidates. [Map.Shown] selects the most
+// recently created one as the visible znode. When that one is deleted, the next becomes visible.
 //
-// Each origin numbers what it writes; a [Vector] of those numbers says what a member knows, and
-// [Map.Delta] is what it lacks.
+// Each [Origin] numbers its records sequentially. A [Vector] of those numbers summarizes the
+// records that a member has received, and [Map.Delta] returns the records that it is missing.
 package crdt
 
 import (
@@ -20,12 +21,13 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Vector says, for each origin, up to which number everything is known. The incarnation 0 of a
-// member has no records: its number is the last of the starts that are known whole, although they
-// are not listed, as nothing is left of them.
+// Vector is a version vector: for each origin, the sequence number up to which all records have
+// been received. The entry for a member's incarnation 0 is special. Its value is an incarnation
+// number, and means that unlisted incarnations up to that one were fully received and have no
+// records left.
 type Vector map[Origin]uint64
 
-// Covers tells whether a record of that origin with that number is known.
+// Covers reports whether the vector includes the record with the given origin and sequence number.
 func (v Vector) Covers(o Origin, seq uint64) bool {
 	n, listed := v[o]
 	return seq <= n || !listed && o.Incarnation <= v[Origin{Name: o.Name}]
@@ -37,38 +39,42 @@ func (v Vector) learn(w Vector) {
 	}
 }
 
-// Map is the records and what is known. It is not safe for concurrent use.
+// Map holds the replicated records and their version vector. It is not safe for concurrent use.
 type Map struct {
-	// records has the greatest record of each path, and others those of its other owners.
-	records map[string]*Record
-	others  map[string][]*Record
-	many    int // records in others
+	// records holds the greatest record of each path, and others holds the records of the path's
+	// other owners.
+	records   map[string]*Record
+	others    map[string][]*Record
+	numOthers int // total number of records in others
 
-	children map[string]*children // by parent
-	buried   map[*Record]uint64   // when each tombstone came; see At
-	known    Vector
-	relayed  Vector // what is known by way of release 0.1.0; see MergeRelayed
-	written  map[Origin]*journal
-	newest   map[string]start // by member, as of the last Forget
-	clock    uint64           // the greatest seen that was not beyond limit
-	limit    uint64           // see Limit; 0: none
-	now      uint64           // the greatest that Tick was told, or what At said last
-	timed    bool             // At was called
-	lane     uint64           // see Lane
-	lanes    uint64           // see Lane; 0: there are none
+	children   map[string]*children // child list change counters, by parent path
+	tombstones map[*Record]uint64   // arrival time of each tombstone; see At
+	known      Vector
+	relayed    Vector // version vector of records relayed by release 0.1.0; see MergeRelayed
+	written    map[Origin]*journal
+	newest     map[string]latestIncarnation // by member name, as of the last Forget
+	clock      uint64                       // highest clock seen, ignoring those beyond limit
+	limit      uint64                       // see Limit; 0 means no limit
+	// the last time passed to At, or else the highest passed to Tick
+	now   uint64
+	timed bool   // At has been called
+	lane  uint64 // see Lane
+	lanes uint64 // see Lane; 0 means that lanes are not used
 }
 
 // New returns an empty map.
 func New() *Map {
 	return &Map{records: make(map[string]*Record), others: make(map[string][]*Record),
-		children: make(map[string]*children), buried: make(map[*Record]uint64), known: make(Vector),
-		relayed: make(Vector), written: make(map[Origin]*journal), newest: make(map[string]start)}
+		children: make(map[string]*children), tombstones: make(map[*Record]uint64), known: make(Vector),
+		relayed: make(Vector), written: make(map[Origin]*journal), newest: make(map[string]latestIncarnation)}
 }
 
-// Get returns the greatest record of a path, which must not be changed; nil if there is none.
+// Get returns the greatest record of a path, or nil if there is none. The record must not be
+// modified.
 func (m *Map) Get(path string) *Record { return m.records[path] }
 
-// Of returns the record of one owner on a path, which must not be changed; nil if there is none.
+// Of returns the given owner's record for a path, or nil if there is none. The record must not be
+// modified.
 func (m *Map) Of(path string, owner int64) *Record {
 	r := m.records[path]
 	if r == nil || r.Owner() == owner {
@@ -82,7 +88,7 @@ func (m *Map) Of(path string, owner int64) *Record {
 	return nil
 }
 
-// On returns all records of a path, in no order.
+// On returns the records of all owners for a path, in unspecified order.
 func (m *Map) On(path string) (rs []*Record) {
 	if r := m.records[path]; r != nil {
 		rs = append(append(rs, r), m.others[path]...)
@@ -90,10 +96,11 @@ func (m *Map) On(path string) (rs []*Record) {
 	return rs
 }
 
-// Len counts the records, tombstones included.
-func (m *Map) Len() int { return len(m.records) + m.many }
+// Len returns the number of records, including tombstones.
+func (m *Map) Len() int { return len(m.records) + m.numOthers }
 
-// All calls f with every record, also with those of which only the count of a list is left.
+// All calls f for every record until f returns false. It includes superseded records that are
+// retained only for their child list change count.
 func (m *Map) All(f func(*Record) bool) {
 	for path, r := range m.records {
 		if !f(r) {
@@ -114,8 +121,8 @@ func (m *Map) All(f func(*Record) bool) {
 	}
 }
 
-// Tick returns a clock value for a new record: greater than all seen, and not behind now (any scale
-// that all members share).
+// Tick returns the hybrid clock value for a new record. It is greater than every clock seen so far
+// and at least now. All members must use the same time scale for now.
 func (m *Map) Tick(now uint64) uint64 {
 	if !m.timed {
 		m.now = max(m.now, now)
@@ -124,12 +131,13 @@ func (m *Map) Tick(now uint64) uint64 {
 	return m.clock
 }
 
-// Lane makes this map give only clock values with that remainder, divided by lanes. Two members
-// that know the same, and write at the same time, would else give the same one while the clock is
-// ahead of time: so nobody could tell by it that something else stands on a path.
+// Lane restricts the clock values that this map issues to those congruent to lane modulo lanes.
+// Without lanes, two members with the same state that write concurrently while the hybrid clock is
+// ahead of wall time would issue the same value, and clients could not tell from it that a znode
+// had been replaced.
 func (m *Map) Lane(lane, lanes uint64) { m.lane, m.lanes = lane%lanes, lanes }
 
-// After is the first value not below c that this map may give.
+// After returns the smallest clock value in this map's lane that is at least c.
 func (m *Map) After(c uint64) uint64 {
 	if m.lanes == 0 {
 		return c
@@ -137,8 +145,9 @@ func (m *Map) After(c uint64) uint64 {
 	return c + (m.lane+m.lanes-c%m.lanes)%m.lanes
 }
 
-// Limit sets the greatest clock that moves the map's own. A record beyond it is taken in all the
-// same, but what is written on other paths does not follow a clock that is wrong.
+// Limit sets the highest record clock that may advance the map's own clock. Records beyond the
+// limit are still merged, but a member with a wrong clock then does not affect writes to other
+// paths.
 func (m *Map) Limit(clock uint64) {
 	m.limit = clock
 	if m.clock > clock {
@@ -146,22 +155,23 @@ func (m *Map) Limit(clock uint64) {
 	}
 }
 
-// At says that what is merged from now on comes at that time, on the scale of [Map.Forget]. Without
-// it, that is the greatest that Tick was told.
+// At sets the arrival time of subsequently merged records, which [Map.Forget] compares with its
+// argument. If At is never called, the highest time passed to Tick is used.
 func (m *Map) At(now uint64) { m.now, m.timed = now, true }
 
-// at is when r came: now, or when it was written if no time was ever told.
-func (m *Map) at(r *Record) uint64 {
+// arrivalTime returns the time to record as the arrival of r: the current time, or the record's own
+// clock if no time has been set.
+func (m *Map) arrivalTime(r *Record) uint64 {
 	if m.now == 0 {
 		return r.Clock
 	}
 	return m.now
 }
 
-// Merge takes a record and tells whether it is the new last word of its owner on its path; the map
-// keeps r then. What is known grows only when r is the origin's next number: a gap is filled by
-// Learn. A record that is known and not there has been superseded or forgotten: it does not come
-// back.
+// Merge merges a record and reports whether it became its owner's current record for the path, in
+// which case the map retains r. The version vector advances only if r has its origin's next
+// sequence number; [Map.Learn] closes gaps. A record that the vector already covers is ignored, so
+// superseded or forgotten records cannot reappear.
 func (m *Map) Merge(r *Record) bool {
 	if m.known.Covers(r.Origin, r.Seq) {
 		return false
@@ -169,16 +179,17 @@ func (m *Map) Merge(r *Record) bool {
 	if r.Seq == m.known[r.Origin]+1 {
 		m.known[r.Origin] = r.Seq
 	}
-	return m.take(r)
+	return m.mergeRecord(r)
 }
 
-// MergeRelayed is Merge for a record that a member of release 0.1.0 passed on, who keeps one record
-// for each path and not all fields: the record is not known by it, only to members of that release.
+// MergeRelayed is like Merge for a record received from a member of release 0.1.0. That release
+// keeps only one record per path and drops newer fields, so the record does not advance the main
+// version vector, and its complete form will still be fetched from newer members.
 func (m *Map) MergeRelayed(r *Record) bool {
-	return !m.known.Covers(r.Origin, r.Seq) && m.take(r)
+	return !m.known.Covers(r.Origin, r.Seq) && m.mergeRecord(r)
 }
 
-func (m *Map) take(r *Record) bool {
+func (m *Map) mergeRecord(r *Record) bool {
 	if m.limit == 0 || r.Clock <= m.limit {
 		m.clock = max(m.clock, r.Clock)
 	}
@@ -191,24 +202,25 @@ func (m *Map) take(r *Record) bool {
 	if wins {
 		for _, x := range m.Cleared(r) {
 			m.remove(x)
-			defer m.settle(x)
+			defer m.reindex(x)
 		}
 		m.place(r, old)
-		m.settle(r)
+		m.reindex(r)
 		if old != nil {
-			m.settle(old)
+			m.reindex(old)
 		}
 	} else if r.ListChange > 0 {
-		m.settle(r)
+		m.reindex(r)
 	}
 	if counted != nil {
-		m.settle(counted)
+		m.reindex(counted)
 	}
 	return wins
 }
 
-// Cleared returns the records of other owners that go when r is merged: those below a client's
-// deletion by release 0.1.0, which knows one record for each path.
+// Cleared returns the records of other owners that merging r would remove. This applies only to a
+// client's delete written by release 0.1.0, which keeps one record per path and therefore deletes
+// all lesser records.
 func (m *Map) Cleared(r *Record) (rs []*Record) {
 	if old := m.Of(r.Path, 0); !r.clearsPath() || old != nil && r.Compare(old) <= 0 {
 		return nil
@@ -221,27 +233,28 @@ func (m *Map) Cleared(r *Record) (rs []*Record) {
 	return rs
 }
 
-// place puts r in the place of old, the record of its owner, or beside the others.
+// place stores r in place of old, the same owner's previous record, or adds it to the path's
+// records if old is nil.
 func (m *Map) place(r, old *Record) {
 	if r.Deleted {
-		m.buried[r] = m.at(r)
+		m.tombstones[r] = m.arrivalTime(r)
 	}
-	delete(m.buried, old)
+	delete(m.tombstones, old)
 	top, others := m.records[r.Path], m.others[r.Path]
 	switch {
 	case top == old:
 		m.records[r.Path] = r
 	case old == nil:
 		m.others[r.Path] = append(others, r)
-		m.many++
+		m.numOthers++
 	default:
 		others[slices.Index(others, old)] = r
 	}
-	m.lead(r.Path)
+	m.promoteGreatest(r.Path)
 }
 
-// lead puts the greatest record of a path into records.
-func (m *Map) lead(path string) {
+// promoteGreatest restores the invariant that m.records holds the greatest record of the path.
+func (m *Map) promoteGreatest(path string) {
 	others := m.others[path]
 	for i, r := range others {
 		if top := m.records[path]; r.Compare(top) > 0 {
@@ -250,9 +263,9 @@ func (m *Map) lead(path string) {
 	}
 }
 
-// remove drops a record from its place.
+// remove deletes r from the records of its path.
 func (m *Map) remove(r *Record) {
-	delete(m.buried, r)
+	delete(m.tombstones, r)
 	others := m.others[r.Path]
 	if m.records[r.Path] == r {
 		if len(others) == 0 {
@@ -262,19 +275,19 @@ func (m *Map) remove(r *Record) {
 		m.records[r.Path] = others[0]
 		r = others[0]
 	}
-	m.many--
+	m.numOthers--
 	i := slices.Index(others, r)
 	if others = slices.Delete(others, i, i+1); len(others) > 0 {
 		m.others[r.Path] = others
-		m.lead(r.Path)
+		m.promoteGreatest(r.Path)
 	} else {
 		delete(m.others, r.Path)
 	}
 }
 
-// settle makes the numbers of r's origin agree with what is left of r: all of it, the count of a
-// list, or nothing.
-func (m *Map) settle(r *Record) {
+// reindex updates the sequence number index of r's origin to point to whatever remains of r: the
+// whole record, a remnant that carries only its child list change count, or nothing.
+func (m *Map) reindex(r *Record) {
 	held := m.Of(r.Path, r.Owner())
 	if held == nil || !held.same(r) {
 		held = nil
@@ -294,14 +307,14 @@ func (m *Map) settle(r *Record) {
 	j.set(r.Seq, held)
 }
 
-// Known is a copy of what is known: a digest for another member.
+// Known returns a copy of the version vector, to send to another member.
 func (m *Map) Known() Vector { return maps.Clone(m.known) }
 
-// Relayed is a copy of what is known by way of release 0.1.0: on each path up to there, the
-// greatest record that such members had, or a greater one.
+// Relayed returns a copy of the version vector for records received through release 0.1.0. Up to
+// that vector, the map has, for each path, a record at least as great as the one those members had.
 func (m *Map) Relayed() Vector { return maps.Clone(m.relayed) }
 
-// Join returns the greater number of each origin.
+// Join returns a new vector with the higher sequence number of v and w for each origin.
 func (v Vector) Join(w Vector) Vector {
 	u := maps.Clone(v)
 	if u == nil {
@@ -311,22 +324,23 @@ func (v Vector) Join(w Vector) Vector {
 	return u
 }
 
-// Learn notes that all records of the vector that still count have been merged: after a Delta of
-// its owner was merged whole.
+// Learn adds v to the version vector. Call it only after merging all current records that v covers,
+// such as a complete Delta from the member that sent v.
 func (m *Map) Learn(v Vector) { m.known.learn(v) }
 
-// LearnRelayed is Learn for what is known by way of release 0.1.0.
+// LearnRelayed is like Learn for the vector of records received through release 0.1.0.
 func (m *Map) LearnRelayed(v Vector) { m.relayed.learn(v) }
 
-// Delta is the records that somebody who knows v may lack, in the order of origins and their
-// numbers, up to about limit bytes and at least one. Who knows all of v and has merged them knows
-// all of upTo. more: there are others; [Cursor] walks through them.
+// Delta returns the records that a member with version vector v may be missing, ordered by origin
+// and sequence number. It returns up to about limit bytes of records, and at least one if any is
+// missing. After merging them, that member may learn upTo. more reports that the result was
+// truncated; use a [Cursor] to fetch the rest.
 func (m *Map) Delta(v Vector, limit int) (rs []*Record, upTo Vector, more bool) {
 	return m.DeltaRelayed(v, nil, limit)
 }
 
-// DeltaRelayed is Delta for somebody who also knows that much by way of release 0.1.0: nothing that
-// such members had whole is missing there.
+// DeltaRelayed is like Delta for a member that has also received the vector relayed through release
+// 0.1.0. It omits the records in the 0.1.0 format that relayed covers.
 func (m *Map) DeltaRelayed(v, relayed Vector, limit int) (rs []*Record, upTo Vector, more bool) {
 	upTo = m.Known()
 	origins := slices.SortedFunc(maps.Keys(m.written), Origin.Compare)

@@ -7,7 +7,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Origin is one start of one member: it numbers the records that it writes 1, 2, 3, ...
+// Origin identifies one incarnation of a member, that is, one run between restarts. Each origin
+// numbers its records 1, 2, 3 and so on.
 type Origin struct {
 	Name        string
 	Incarnation uint64
@@ -28,59 +29,62 @@ const (
 	Reaped                  // a member removed an empty container or an expired TTL znode
 )
 
-// Record is the last word of one owner on one path: what it has there, or that it no longer has
-// anything. Owners are sessions, and nobody, who owns all that is not ephemeral.
+// Record is the state of one path for one owner: either a znode or a tombstone. The owner of an
+// ephemeral znode is its session, and all other znodes have the owner 0.
 type Record struct {
 	Path string
-	// Epoch is the greatest Attached that was ever seen on this path. It leads the order: the
-	// member that took a session over has the last word over a former host that does not know of
-	// it, whatever that one writes.
+	// Epoch is the highest Attached value seen on this path. It is the most significant key in the
+	// record order, so the member that took over a session wins over any write by a previous host
+	// that is unaware of the takeover.
 	Epoch  uint64
-	Clock  uint64 // hybrid logical: greater than that of everything its writer had seen
-	Origin Origin // who wrote it
-	Seq    uint64 // its number among the origin's records
+	Clock  uint64 // hybrid logical clock, greater than any that the writer had seen
+	Origin Origin // the incarnation that wrote the record
+	Seq    uint64 // sequence number among the origin's records
 
-	// Whole tells that Container, Aversion, ListChange and the fields from Ended on count. Release
-	// 0.1.0 neither writes them nor passes them on. Small fields stand together: there are many records.
+	// Deleted marks a tombstone. Whole means that Container, Aversion, ListChange and the fields
+	// from Ended onward are valid; release 0.1.0 neither writes nor forwards them. The small fields
+	// are adjacent to minimize padding, because there are many records.
 	Deleted, Whole bool
-	// Container and TTL tell that it ends by itself when it has no children.
+	// Container marks a container znode. Like a znode with a TTL, it is deleted automatically when
+	// it has no children.
 	Container bool
-	Cause     Cause // of a tombstone
-	Version   int32 // changes of the data since the creation, also in the tombstone
-	Aversion  int32 // changes of ACL
-	// ListChange counts how often Origin.Name has changed the parent's list of children, with this
-	// record; 0: not by this one.
+	Cause     Cause // why a tombstone was written
+	Version   int32 // number of data changes since creation; kept in tombstones
+	Aversion  int32 // number of ACL changes
+	// ListChange is the total number of changes that the member Origin.Name has made to the
+	// parent's child list, including this record. It is 0 if this record did not change the list.
 	ListChange uint32
 
-	Data  []byte // nil is null
-	Ctime int64  // milliseconds since the Unix epoch
+	Data  []byte // nil is ZooKeeper's null, which differs from empty
+	Ctime int64  // creation time, in milliseconds since the Unix epoch
 	Mtime int64
 
-	// Of an ephemeral, and of a tombstone that the end of a session or of a host left; Session is 0
-	// for all others.
+	// Session and the next three fields are set in ephemeral znodes, and in the tombstones written
+	// when their session ends or their host is lost. Session is 0 in all other records.
 	Session  int64
-	Timeout  int64  // of the session, milliseconds
-	Host     Origin // the member that the session is attached to
-	Attached uint64 // the clock at which it was
+	Timeout  int64  // the session timeout, in milliseconds
+	Host     Origin // the member to which the session is attached
+	Attached uint64 // hybrid clock of that attachment
 
-	// Ended is the session whose ephemeral a client deleted. Session is 0 then: so hosts do not
-	// take it for the word of somebody who thought them dead.
+	// Ended is set in the tombstone of an ephemeral znode that a client deleted, and names the
+	// session that owned it. Session is then 0, so that the host does not mistake the tombstone for
+	// a wrong expiry and restore the znode.
 	Ended int64
-	// Created is the clock of the creation, also in the tombstone that ends what was created. It is
-	// the rank among the candidates of a path.
+	// Created is the hybrid clock of the znode's creation, and is kept in its tombstone. It
+	// determines which candidate of a path is visible.
 	Created uint64
-	Changed uint64      // the clock of the last change of the data
-	TTL     int64       // milliseconds; 0: none
-	ACL     []tiers.ACL // nil: everyone may do everything
+	Changed uint64      // hybrid clock of the last data change
+	TTL     int64       // time to live in milliseconds; 0 means none
+	ACL     []tiers.ACL // nil means the open ACL
 }
 
-// Compare orders records of one path and owner: the greater one wins.
+// Compare orders two records of the same path and owner. The greater record wins a merge.
 func (r *Record) Compare(s *Record) int {
 	return cmp.Or(cmp.Compare(r.Epoch, s.Epoch), cmp.Compare(r.Clock, s.Clock),
 		r.Origin.Compare(s.Origin), cmp.Compare(r.Seq, s.Seq))
 }
 
-// Size is about how many bytes the record takes in a message.
+// Size estimates the encoded size of the record, in bytes.
 func (r *Record) Size() int {
 	n := len(r.Path) + len(r.Data) + len(r.Origin.Name) + len(r.Host.Name) + 125
 	for _, a := range r.ACL {
@@ -89,15 +93,15 @@ func (r *Record) Size() int {
 	return n
 }
 
-// Owner is the session whose last word this is; 0 is nobody's.
+// Owner returns the session that the record belongs to, or 0 if the znode is not ephemeral.
 func (r *Record) Owner() int64 { return cmp.Or(r.Session, r.Ended) }
 
-// Outranks tells whether r is shown rather than s if both are there.
+// Outranks reports whether r takes precedence over s as the visible candidate of their path.
 func (r *Record) Outranks(s *Record) bool {
 	return cmp.Or(cmp.Compare(r.created(), s.created()), cmp.Compare(r.Owner(), s.Owner())) > 0
 }
 
-// Clocks returns those of the creation and of the last change of the data.
+// Clocks returns the hybrid clocks of the znode's creation and of its last data change.
 func (r *Record) Clocks() (created, changed uint64) { return r.created(), r.changed() }
 
 func (r *Record) created() uint64 {
@@ -114,8 +118,8 @@ func (r *Record) changed() uint64 {
 	return r.Clock
 }
 
-// steps counts what has happened to what r is about: its creation, the changes of its data, its
-// end.
+// steps returns the number of events in the life of r's znode: its creation, each data change and,
+// for a tombstone, its deletion.
 func (r *Record) steps() uint64 {
 	if r.Deleted {
 		return uint64(r.Version) + 2
@@ -123,14 +127,17 @@ func (r *Record) steps() uint64 {
 	return uint64(r.Version) + 1
 }
 
-// same tells whether two records are one: r may have been stripped, or passed on incompletely.
+// same reports whether r and s are versions of the same write. Their contents can differ if one was
+// stripped, or relayed by release 0.1.0.
 func (r *Record) same(s *Record) bool { return r.Seq == s.Seq && r.Origin == s.Origin }
 
-// clearsPath tells whether r is a client's deletion of release 0.1.0, which ends whatever is less.
+// clearsPath reports whether r is a client's delete written by release 0.1.0, which removes all
+// lesser records of the path regardless of their owner.
 func (r *Record) clearsPath() bool { return r.Deleted && !r.Whole && r.Session == 0 }
 
-// stripped is what is left of a record that has been superseded or forgotten, for the sake of its
-// ListChange. To those who don't have what superseded it, it is an old tombstone.
+// stripped returns the remnant of a superseded or forgotten record that is retained only for its
+// ListChange. To a member that lacks the superseding record, the remnant looks like an old
+// tombstone.
 func (r *Record) stripped() *Record {
 	return &Record{Path: r.Path, Epoch: r.Epoch, Clock: r.Clock, Origin: r.Origin, Seq: r.Seq,
 		Deleted: true, Whole: true, Ended: r.Owner(), Created: r.Created, Changed: r.Changed,

@@ -2,16 +2,17 @@ package crdt
 
 import "slices"
 
-// Shown is what stands for a path.
+// Shown is the visible state of a path.
 type Shown struct {
-	Record *Record // nil: nothing
-	// Created and Changed are the clocks of its creation and of the last change of its data, but
-	// above those of what stood there before: so they only grow, also if another candidate went, or
-	// had a clock that is ahead. Without a Record they are above all that ever stood there.
+	Record *Record // the visible record; nil if there is none
+	// Created and Changed are the hybrid clocks of the record's creation and last data change,
+	// raised above those of any record that was visible before. They therefore never decrease, even
+	// if another candidate was deleted or had a clock that was ahead. If Record is nil, they exceed
+	// the clocks of all earlier records of the path.
 	Created, Changed uint64
 }
 
-// Shown returns the candidate of a path that was created last among those that are not hidden.
+// Shown returns the most recently created candidate of path for which hidden returns false.
 func (m *Map) Shown(path string, hidden func(*Record) bool) (s Shown) {
 	top, others := m.records[path], m.others[path]
 	if top == nil {
@@ -32,8 +33,9 @@ func (m *Map) Shown(path string, hidden func(*Record) bool) (s Shown) {
 	if s.Record != nil && !m.preceded(s.Record) {
 		return Shown{s.Record, s.Record.created(), s.Record.changed()}
 	}
-	// What outranks it has gone, or had a clock that is ahead. The steps that all have made tell
-	// apart what is shown because of the same end.
+	// A higher-ranked candidate was deleted or had a later clock, so the visible clocks must be
+	// raised above it. Adding the steps of all records distinguishes the different states that can
+	// follow the same deletion.
 	last, steps := uint64(0), uint64(0)
 	look := func(r *Record) {
 		steps += r.steps()
@@ -42,7 +44,8 @@ func (m *Map) Shown(path string, hidden func(*Record) bool) (s Shown) {
 		case s.Record == nil || r.Outranks(s.Record):
 			last = max(last, r.changed())
 		default:
-			last = max(last, r.Changed) // its own end does not matter
+			// the deletion of a lower-ranked candidate was never visible
+			last = max(last, r.Changed)
 		}
 	}
 	look(top)
@@ -57,8 +60,8 @@ func (m *Map) Shown(path string, hidden func(*Record) bool) (s Shown) {
 	return s
 }
 
-// preceded tells whether something stood on r's path before that has a later clock: a candidate
-// that outranks r, or data.
+// preceded reports whether r's path has another record that outranks r or whose data changed at the
+// same clock or later.
 func (m *Map) preceded(r *Record) bool {
 	before := func(x *Record) bool {
 		return x != r && (x.Outranks(r) || x.Changed >= r.changed())

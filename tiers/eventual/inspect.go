@@ -2,17 +2,19 @@ package eventual
 
 import "github.com/strata-coord/strata/tiers"
 
-// EachDataWatch calls f with the watches of data at this member; see the hub's EachData for what f
-// may do.
+// EachDataWatch calls f for every data watch on this member. It may hold a lock, so f must not call
+// the tier.
 func (t *Tier) EachDataWatch(f func(w tiers.Watcher, path string)) { t.view.hub.EachData(f) }
 
-// EachWatch is EachDataWatch for all watches.
+// EachWatch calls f for every watch on this member. It may hold a lock, so f must not call the
+// tier.
 func (t *Tier) EachWatch(f func(w tiers.Watcher, path string)) { t.view.hub.Each(f) }
 
-// WatchesOf counts the watches of w.
+// WatchesOf returns the number of watches that w has.
 func (t *Tier) WatchesOf(w tiers.Watcher) int { return t.view.hub.Of(w) }
 
-// Owners are the sessions that own ephemerals here, of all members, in no order.
+// Owners returns the sessions, on any member, that own ephemeral znodes in this tier. The order is
+// unspecified.
 func (t *Tier) Owners() (ids []tiers.SessionID) {
 	t.view.mu.RLock()
 	defer t.view.mu.RUnlock()

@@ -11,12 +11,13 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// smallData is how much data a write may have that is taken while the disk is nearly full: services
-// go on being found. Some hundred thousand of them fit into what is kept back.
+// smallData is the maximum data size of a write that is still accepted when the disk is nearly
+// full, so that services can keep registering. The disk reserve holds several hundred thousand such
+// writes.
 const smallData = 1 << 10
 
-// noRoom says why op is refused for want of room on this member's disk; nil if it isn't.
-func (t *Tier) noRoom(op *tiers.Op) error {
+// checkDiskSpace returns an error if op must be rejected because this member's disk is nearly full.
+func (t *Tier) checkDiskSpace(op *tiers.Op) error {
 	if t.disk == nil || op.Kind != tiers.OpCreate && op.Kind != tiers.OpSetData {
 		return nil
 	}
@@ -28,14 +29,15 @@ func (t *Tier) noRoom(op *tiers.Op) error {
 		tiers.ErrUnavailable, tiers.ErrNoSpace, t.cfg.Name, room)
 }
 
-// room is what is left when all that is queued is written.
+// room returns the disk space that will remain once all queued records have been written.
 func (j *journal) room() freespace.Room {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.space.Now().Less(j.bytes)
 }
 
-// measure asks for the room. Where it can't be told there is enough.
+// measure refreshes the free space measurement. If free space cannot be determined, it is assumed
+// to be sufficient.
 func (j *journal) measure() {
 	if err := j.space.Measure(); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		j.log.Debug("the room on the disk is not known", "file", j.path, "err", err)
@@ -45,7 +47,7 @@ func (j *journal) measure() {
 	j.mu.Unlock()
 }
 
-// sizeOf is about what records take in the file.
+// sizeOf estimates the size of records in the journal, in bytes.
 func sizeOf(rs []*crdt.Record) (n uint64) {
 	for _, r := range rs {
 		n += uint64(r.Size())
@@ -53,32 +55,33 @@ func sizeOf(rs []*crdt.Record) (n uint64) {
 	return n
 }
 
-// fits tells whether there is room for a file of that size beside the present one, which goes then:
-// that may take nearly all that is left.
+// fits reports whether the disk can hold a compacted journal of the given size alongside the
+// current one. This may use nearly all of the reserve, because the current file is deleted
+// afterwards.
 func fits(size uint64, room freespace.Room) bool {
 	return room.Reserve == 0 || room.Free >= size+room.Reserve/16
 }
 
-// rewriteIfItFits makes the file shorter if much in it is superseded; on a nearly full disk, if
-// that gives back a part of what is to be kept free. must: in any case, as the file is not to be
-// trusted.
+// rewriteIfItFits compacts the journal if it mostly holds superseded records or, on a nearly full
+// disk, if compaction would free a useful part of the reserve. must forces a rewrite, which is
+// needed after a failed write has left the file incomplete.
 func (j *journal) rewriteIfItFits(must bool) error {
 	room := j.space.Now()
 	if !must && j.size <= max(minRewrite, rewriteAt*j.base) && !room.Short() {
 		return nil
 	}
-	var known *parcel
+	var known *message
 	if j.known != nil {
 		known = j.known()
 	}
 	rs := j.all()
 	size := sizeOf(rs)
-	j.looked = time.Now()
+	j.rewriteCheckedAt = time.Now()
 	switch {
 	case !must && room.Short() && uint64(j.size) < size+size/4+room.Reserve/8:
 		return nil
 	case fits(size, room):
-		j.looked = time.Time{}
+		j.rewriteCheckedAt = time.Time{}
 		return j.rewrite(rs, known)
 	case must:
 		return fmt.Errorf("eventual: write %s: %w: it takes %d MiB, and there are %v",
@@ -87,8 +90,9 @@ func (j *journal) rewriteIfItFits(must bool) error {
 	return nil
 }
 
-// goOn writes behind what the file has, size bytes, of which so many are live.
-func (j *journal) goOn(size int64, live uint64) error {
+// openForAppend opens the existing journal without compacting it, and truncates it to size bytes.
+// live is the estimated size of its current records.
+func (j *journal) openForAppend(size int64, live uint64) error {
 	f, err := os.OpenFile(j.path, os.O_WRONLY, 0)
 	if err != nil {
 		return fmt.Errorf("eventual: open %s: %w", j.path, err)

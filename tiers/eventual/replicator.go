@@ -1,0 +1,369 @@
+package eventual
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/tiers/eventual/crdt"
+)
+
+const (
+	// methodDelta pushes records, with the version vector that the receiver may adopt after merging
+	// them. The response is empty.
+	methodDelta byte = 1
+	// methodSync sends the requester's version vector. The response has the records that the
+	// requester is missing, and the vector that it may adopt after merging them.
+	methodSync byte = 2
+	// methodGoodbye announces that the origin in the message's version vector is leaving. The
+	// response is empty.
+	methodGoodbye byte = 3
+
+	// maxBatchBytes limits the size of the records in one message. A larger record is sent in a
+	// message of its own.
+	maxBatchBytes = 1 << 20
+	// maxOutbox limits the size of the records waiting to be sent, in bytes. A peer that falls
+	// further behind catches up through anti-entropy.
+	maxOutbox = 16 << 20
+	// syncFanout is the number of peers with which anti-entropy runs in each SyncInterval.
+	syncFanout = 4
+)
+
+var errClosed = errors.New("eventual tier is closed")
+
+// replicator pushes this member's records to its peers and runs anti-entropy with them. Its mutex
+// may be acquired while view.mu is held, but never the other way round.
+type replicator struct {
+	t      *Tier
+	server *peernet.Server
+	ctx    context.Context // parent context of the peers' goroutines
+	stop   context.CancelFunc
+	work   sync.WaitGroup // tracks the peers' goroutines
+
+	mu    sync.Mutex
+	peers map[string]*peer // the other live members, by name; guarded by mu
+	// outbox holds the local records that some peer may still need to be sent. first is the
+	// position of its oldest record, and bytes is its total size. Guarded by mu.
+	outbox     []*crdt.Record
+	first      uint64
+	bytes      int
+	lastBatch  *outboxBatch  // the most recently built batch, for reuse; guarded by mu
+	outboxGrew notify.Signal // signals broadcastLoop that the outbox has new records
+	// synced holds the start time, on Tier.clock, of the last successful sync with each member,
+	// including members that are now unreachable. Guarded by mu.
+	synced map[string]time.Time
+	// stale is the staleness that reads report, in nanoseconds; see updateStaleness. It is written
+	// with mu held.
+	stale atomic.Int64
+	// longAbsent means that this member was stopped for longer than tombstones are retained, and
+	// has not yet reconciled its records with a member that stayed up. Guarded by mu.
+	longAbsent bool
+	fetching   chan struct{} // semaphore that allows one large pull at a time
+	round      []string      // members not yet synced in the current round; guarded by mu
+}
+
+func newReplicator(t *Tier) *replicator {
+	s := &replicator{t: t, peers: make(map[string]*peer), outboxGrew: notify.NewSignal(),
+		synced: make(map[string]time.Time), fetching: make(chan struct{}, 1)}
+	if t.disk != nil && !t.disk.last.IsZero() {
+		s.longAbsent = t.clocks.first.Sub(t.disk.last) > t.tombstoneHorizon()
+	}
+	s.ctx, s.stop = context.WithCancel(context.Background())
+	s.server = peernet.Serve(t.cfg.Port.Listener(peernet.Records), map[byte]peernet.Method{
+		methodDelta:   {Ordered: true, Handle: s.handle(s.handleDelta)},
+		methodSync:    {Handle: s.handle(s.handleSync)},
+		methodGoodbye: {Handle: s.handle(s.handleGoodbye)},
+	}, t.log)
+	s.work.Go(s.broadcastLoop)
+	return s
+}
+
+func (s *replicator) close() error {
+	s.stop()
+	s.work.Wait()
+	return s.server.Close()
+}
+
+func (s *replicator) handle(f func(*message) ([]byte, error)) peernet.Handler {
+	return func(_ context.Context, from net.Addr, body []byte) ([]byte, error) {
+		p, err := decode(body)
+		if err == nil && p.label != s.t.cfg.Label {
+			err = fmt.Errorf("records of member %s of label %q are not for members of label %q",
+				p.from, p.label, s.t.cfg.Label)
+		}
+		if err != nil {
+			s.t.log.Warn("refused records", "from", from, "err", err)
+			return nil, err
+		}
+		return f(p)
+	}
+}
+
+func (s *replicator) handleDelta(p *message) ([]byte, error) {
+	s.receive(p, p.known)
+	return nil, nil
+}
+
+// handleSync serves an anti-entropy request. It returns the records that the requester's version
+// vector does not cover.
+func (s *replicator) handleSync(p *message) ([]byte, error) {
+	v := s.t.view
+	a := new(message)
+	v.mu.RLock()
+	limit := maxBatchBytes
+	if p.limit > 0 {
+		limit = min(limit, int(p.limit))
+	}
+	a.records, a.known, a.more = v.records.DeltaRelayed(p.known, p.relayed, limit)
+	if !a.more {
+		a.relayed = v.records.Relayed()
+	}
+	v.mu.RUnlock()
+	if p.legacy {
+		a.known = a.known.Join(a.relayed)
+	}
+	s.mu.Lock()
+	a.longAbsent = s.longAbsent
+	s.mu.Unlock()
+	return s.encode(a)
+}
+
+func (s *replicator) handleGoodbye(p *message) ([]byte, error) {
+	for o := range p.known {
+		s.t.gossip.markLeft(o)
+	}
+	return nil, nil
+}
+
+// encode stamps p with this member's name and cluster label, and encodes it.
+func (s *replicator) encode(p *message) ([]byte, error) {
+	p.label, p.from = s.t.cfg.Label, s.t.cfg.Name
+	return encode(p)
+}
+
+// receive merges a message from a peer. learn is the version vector that this member may adopt
+// afterwards.
+func (s *replicator) receive(p *message, learn crdt.Vector) {
+	if !p.legacy {
+		s.mergeAndLearn(p.records, learn)
+		if learn = p.relayed; len(learn) == 0 {
+			return
+		}
+	}
+	v := s.t.view
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if p.legacy {
+		s.merge(p.records, true)
+	}
+	v.records.LearnRelayed(learn)
+}
+
+// mergeAndLearn merges records from a peer and then adds learn to the local version vector.
+func (s *replicator) mergeAndLearn(rs []*crdt.Record, learn crdt.Vector) {
+	v := s.t.view
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	// without a vector, records must stay in sequence order to be counted as known
+	if len(learn) > 0 {
+		rs = tombstonesLast(rs)
+	}
+	s.merge(rs, false)
+	v.records.Learn(learn)
+}
+
+// tombstonesLast reorders records so that tombstones follow live records. The remnant of a
+// superseded record looks like a tombstone, and merging it first would make the znode disappear
+// briefly.
+func tombstonesLast(rs []*crdt.Record) []*crdt.Record {
+	ordered := make([]*crdt.Record, 0, len(rs))
+	for _, deleted := range []bool{false, true} {
+		for _, r := range rs {
+			if r.Deleted == deleted {
+				ordered = append(ordered, r)
+			}
+		}
+	}
+	return ordered
+}
+
+// merge merges remote records, and commits and publishes any records that this member must write in
+// response. relayed means that the records came from a member of release 0.1.0. The caller must
+// hold view.mu.
+func (s *replicator) merge(rs []*crdt.Record, relayed bool) {
+	now, limit := time.Now(), s.t.clocks.limit()
+	var news, wrote []*crdt.Record
+	for _, r := range rs {
+		s.t.warnIfClockAhead(r, limit)
+		s.t.hideIfEnded(r)
+		before := s.t.view.changed(r.Path)
+		old, is := s.t.view.put(r, relayed)
+		if !is {
+			if s.t.view.records.Counts(r) {
+				news = append(news, r)
+			}
+			continue
+		}
+		news = append(news, r)
+		if x := s.t.writer.resolveSession(old, r, now); x != nil {
+			s.t.writer.commit(x)
+			wrote = append(wrote, x)
+			r = x
+		}
+		if x := s.t.writer.repair(old, r, before, now); x != nil {
+			s.t.writer.commit(x)
+			wrote = append(wrote, x)
+		}
+	}
+	s.t.disk.append(news, false)
+	s.t.publish(wrote)
+}
+
+// updatePeers starts a peer for each of the given live members and stops all other peers.
+func (s *replicator) updatePeers(alive []Member) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ctx.Err() != nil {
+		return
+	}
+	there := make(map[string]bool)
+	for _, m := range alive {
+		there[m.Name] = true
+		if p := s.peers[m.Name]; p != nil {
+			if p.addr == m.Addr && p.incarnation == m.Incarnation {
+				continue
+			}
+			p.stop()
+		}
+		p := newPeer(s, m)
+		p.sent = s.first + uint64(len(s.outbox))
+		s.peers[m.Name] = p
+		s.work.Go(p.run)
+	}
+	for name, p := range s.peers {
+		if !there[name] {
+			p.stop()
+			delete(s.peers, name)
+		}
+	}
+	s.updateStaleness()
+}
+
+// syncNextPeers triggers anti-entropy with the next few peers. Each peer is chosen once per round,
+// in random order.
+func (s *replicator) syncNextPeers() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.trim()
+	for range min(syncFanout, len(s.peers)) {
+		if len(s.round) == 0 {
+			for name := range s.peers {
+				s.round = append(s.round, name)
+			}
+			rand.Shuffle(len(s.round), func(i, j int) {
+				s.round[i], s.round[j] = s.round[j], s.round[i]
+			})
+		}
+		p := s.peers[s.round[0]]
+		s.round = s.round[1:]
+		if p != nil {
+			p.requestSync()
+		}
+	}
+}
+
+// recordSync records that a sync with p, started at began, has fetched all of that peer's records.
+func (s *replicator) recordSync(p *peer, began time.Time) {
+	s.mu.Lock()
+	s.synced[p.name] = began
+	s.updateStaleness()
+	s.mu.Unlock()
+}
+
+// needsReconcile reports whether this member and p have been out of contact for so long that either
+// may have discarded tombstones that the other never received.
+func (s *replicator) needsReconcile(p *peer, now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if last, ok := s.synced[p.name]; ok {
+		return now.Sub(last) > s.t.tombstoneHorizon()
+	}
+	return s.longAbsent
+}
+
+// reconciled records a full reconciliation with a peer. away reports that the peer had also been
+// absent for a long time, in which case this member must still reconcile with others.
+func (s *replicator) reconciled(away bool) {
+	s.mu.Lock()
+	s.longAbsent = s.longAbsent && away
+	s.mu.Unlock()
+}
+
+// legacyPeer returns the name of a peer that runs release 0.1.0, or "" if there is none.
+func (s *replicator) legacyPeer() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for name, p := range s.peers {
+		if p.legacy.Load() {
+			return name
+		}
+	}
+	return ""
+}
+
+// prune discards the sync times of unreachable members that were last synced before the given time.
+func (s *replicator) prune(before time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.synced, func(name string, at time.Time) bool {
+		return s.peers[name] == nil && at.Before(before)
+	})
+}
+
+// updateStaleness recomputes the staleness bound that reads report until the next call,
+// hostsInterval later. This member has every write that a live peer acknowledged earlier than that
+// bound. With no live peers, the bound is 0, because no known member can be ahead. The caller must
+// hold s.mu.
+func (s *replicator) updateStaleness() {
+	now, stale := s.t.clock.Now(), time.Duration(0)
+	for name := range s.peers {
+		last := s.synced[name]
+		if last.Before(s.t.awake) {
+			last = s.t.awake
+		}
+		stale = max(stale, now.Sub(last)+hostsInterval)
+	}
+	s.stale.Store(int64(stale))
+}
+
+// announceLeave notifies all peers that this member is leaving the cluster.
+func (s *replicator) announceLeave(ctx context.Context) {
+	s.mu.Lock()
+	peers := make([]*peer, 0, len(s.peers))
+	for _, p := range s.peers {
+		peers = append(peers, p)
+	}
+	s.mu.Unlock()
+	body, err := s.encode(&message{known: crdt.Vector{s.t.origin: 0}})
+	if err != nil {
+		s.t.log.Error("could not encode a goodbye", "err", err)
+		return
+	}
+	var calls sync.WaitGroup
+	for _, p := range peers {
+		calls.Go(func() {
+			if _, err := p.client.Load().Call(ctx, methodGoodbye, body); err != nil {
+				s.t.log.Debug("could not say goodbye", "to", p.name, "err", err)
+			}
+		})
+	}
+	calls.Wait()
+}
