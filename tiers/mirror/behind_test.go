@@ -94,7 +94,7 @@ func TestSourceThatLags(t *testing.T) {
 						t.Fatalf("back before %v (replicated: %v)", last, replicated)
 					}
 				}
-				<-time.After(readPatience)
+				<-time.After(readBarrierTimeout)
 				if age, _ := x.Fresh(); (sum() == want) != replicated || !replicated &&
 					age < time.Hour {
 					t.Errorf("what it shows while the source stays behind: %v (replicated: %v), "+

@@ -3,22 +3,25 @@ package mirror
 import "github.com/strata-coord/strata/tiers"
 
 const (
-	// maxCopies bounds the copies that are started on demand. It is well below the 4,096 feeds that
-	// a member grants a connection, so that every copy gets its feed back after a failover.
+	// maxCopies is the maximum number of subtrees that are cached on demand. It is well below the
+	// 4,096 feeds that a member allows per connection, so that every cached subtree can reopen its
+	// feed after a failover.
 	maxCopies = 3072
-	// coalesceAt is the number of copies below one route from which further names share a single
-	// copy, and feed, of the whole route.
+	// coalesceAt is the number of cached subtrees below one route at which the whole route is
+	// cached instead, so that further paths share a single feed.
 	coalesceAt = 64
-	// coalescedShare limits such a copy to this fraction (1/n) of Config.Room when it is loaded.
+	// coalescedShare limits the initial size of a whole-route cache to Config.Room divided by this
+	// value.
 	coalescedShare = 4
-	// maxPrefetched is the number of copies from which pipelined reads start no more of them.
+	// maxPrefetched is the number of cached subtrees above which pipelined reads no longer start
+	// caching new ones.
 	maxPrefetched = 256
 )
 
-// coalesce starts a copy of path's whole route if many names below it are cached. The copy is
-// rejected when it loads if the route is too large.
+// coalesce starts caching the whole route of path if many subtrees below that route are already
+// cached. If the route turns out to be too large, the new cache is dropped while it loads.
 func (t *Tier) coalesce(path string) {
-	if t.offline() || t.mirror.Find(path) != nil || len(t.tops(path)) == 0 {
+	if t.offline() || t.mirror.Find(path) != nil || len(t.candidateRoots(path)) == 0 {
 		return
 	}
 	for _, route := range t.up.Prefixes() {
@@ -58,14 +61,16 @@ func (t *Tier) prefetch(path string) {
 	}
 }
 
-// mayHide reports whether c lacks path and cannot determine if it is missing or unreadable.
+// mayHide reports whether path is absent from the cache and the cache cannot determine whether the
+// znode does not exist or is hidden by an ACL.
 func (c *Copy) mayHide(path string) bool {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return c.nodes[path] == nil && !c.lacks(path)
+	return c.nodes[path] == nil && !c.provesMissing(path)
 }
 
-// noteWanted records that path needs a copy of its own if c is coalesced and gets rejected.
+// noteWanted records that path was requested while the whole-route cache c was loading, so that
+// path can be cached separately if c turns out to be too large.
 func (c *Copy) noteWanted(path string) {
 	if !c.coalesced || c.isReady() {
 		return
@@ -77,7 +82,8 @@ func (c *Copy) noteWanted(path string) {
 	}
 }
 
-// handleEviction takes over the watches and the wanted paths of a copy that was dropped.
+// handleEviction moves the watches of an evicted subtree to the member, and separately caches the
+// paths that were requested while it was loading.
 func (t *Tier) handleEviction(c *Copy) {
 	if c.isReady() {
 		t.moveWatches(c)
@@ -90,7 +96,8 @@ func (t *Tier) handleEviction(c *Copy) {
 	}
 }
 
-// spansRoutes reports whether another route begins below path. Members do not feed such a subtree.
+// spansRoutes reports whether another route begins below path. Members provide no change feed for
+// such a subtree.
 func (t *Tier) spansRoutes(path string) bool {
 	for _, prefix := range t.up.Prefixes() {
 		if prefix != path && tiers.AtOrBelow(prefix, path) {

@@ -15,60 +15,64 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/feed"
 )
 
-// Copy is a copy of a znode and all below it. Its methods may be called concurrently.
+// Copy is an in-memory cache of one subtree, kept up to date by a change feed. Its methods are safe
+// for concurrent use.
 type Copy struct {
-	m     *Mirror
-	path  string
-	ctx   context.Context
-	stop  context.CancelFunc
-	ready chan struct{} // closed when there is a state
-	tried chan struct{} // closed when the first feed has ended, or there is a state
-	begun chan struct{} // closed when the disk was asked for a state
-	kept  atomic.Bool   // it stays, used or not
-	used  atomic.Bool   // since tidy looked last
-	// coalesced: it replaces many small copies, and was not requested itself. Constant.
+	m          *Mirror
+	path       string
+	ctx        context.Context
+	stop       context.CancelFunc
+	ready      chan struct{} // closed once the cache has been loaded
+	tried      chan struct{} // closed once the cache is loaded or its first feed has failed
+	diskLoaded chan struct{} // closed once the attempt to load from disk has finished
+	kept       atomic.Bool   // pinned by Keep: never evicted
+	used       atomic.Bool   // accessed since the last idle eviction pass
+	// coalesced marks a whole-route cache that was started to replace many small ones, rather than
+	// on request. It is immutable.
 	coalesced bool
 
-	// doubts is how often in a row the copy was damaged. Owned by run.
-	doubts int
+	// mismatches counts consecutive checksum mismatches with the source. Only run uses it.
+	mismatches int
 
-	// turn is held by run while it takes a state, and by whoever else reads what run owns. It is
-	// taken before all other locks.
-	turn sync.Mutex
-	// from is where the feed continues, and home whose state the nodes are. Written by run with
-	// turn.
+	// updateMu is held by run while it applies an update, and by other goroutines that read the
+	// fields that run owns. It must be acquired before all other locks.
+	updateMu sync.Mutex
+	// from is the position at which the feed resumes, and home identifies the cluster and identity
+	// that the cached data came from. run writes them with updateMu held.
 	from    tiers.Position
 	home    home
-	unsaved bool // the disk does not have this state; guarded by turn
+	unsaved bool // the cache has changed since it was last saved; guarded by updateMu
 
-	// mu is held while the next state is taken, with its events, and shared by readers. Only run
-	// takes states, so it reads what mu guards without it.
+	// mu is held exclusively while an update is applied and its events are fired, and is shared by
+	// readers. Only run applies updates, so it may read the guarded fields without locking.
 	mu sync.RWMutex
-	// replicated: zxids are those of the replicated tree. Guarded by mu.
+	// replicated means that the subtree's zxids belong to the Raft-replicated tree. Guarded by mu.
 	replicated bool
-	whole      bool             // nothing there is hidden from this program; guarded by mu
-	nodes      map[string]*node // by path; guarded by mu
-	lists      map[string]*list // children, by the path of their parent; guarded by mu
-	sum        uint64           // of all nodes, as in tiers.Digest; guarded by mu
-	bytes      int64            // about what they take; guarded by mu
-	state      uint64           // the number of this state; 0: none yet. Guarded by mu
-	kind       kind             // of this state; guarded by mu
-	zxid       tiers.Zxid       // everything up to it is in the copy, if replicated; guarded by mu
-	// fresh is a time before which all that was acknowledged is in the copy, on the clock that goes
-	// on while the machine sleeps. Guarded by mu.
-	fresh   time.Time
-	changed time.Time // when this state was taken; guarded by mu
-	facts   []*fact   // that the copy does not show yet; guarded by mu
-	// owners are the sessions of ephemerals, with their number. Guarded by mu.
+	// ACLs hide no znode of the subtree from this process; guarded by mu
+	whole bool
+	nodes map[string]*node // by path; guarded by mu
+	lists map[string]*list // child lists, by parent path; guarded by mu
+	sum   uint64           // checksum of all znodes, as in tiers.Digest; guarded by mu
+	bytes int64            // estimated memory use; guarded by mu
+	state uint64           // incremented by each update; 0 until loaded; guarded by mu
+	kind  kind             // where the current contents came from; guarded by mu
+	zxid  tiers.Zxid       // if replicated, all commits up to this are cached; guarded by mu
+	// fresh is a time such that the cache contains every write acknowledged before it. It is on the
+	// clock that keeps running during system sleep. Guarded by mu.
+	fresh    time.Time
+	changed  time.Time  // when the contents last changed; guarded by mu
+	barriers []*barrier // changes that the cache has yet to reflect; guarded by mu
+	// owners counts the cached ephemeral znodes by session. Guarded by mu.
 	owners map[tiers.SessionID]int
-	// wanted are the paths that were requested while a coalesced copy loaded. Guarded by mu.
+	// wanted lists the paths that were requested while a whole-route cache was loading. Guarded by
+	// mu.
 	wanted []string
 	// staleRead is nil unless a fallback read awaits confirmation. Guarded by mu.
 	staleRead *staleRead
 
-	readers atomic.Int64  // feeds from here
-	feeder  *feed.Feeder  // nil: there was no feed yet. Guarded by mu
-	history *feed.History // nil with feeder; guarded by mu
+	readers atomic.Int64  // number of open downstream feeds
+	feeder  *feed.Feeder  // serves downstream feeds; nil until the first; guarded by mu
+	history *feed.History // change history for feeder; nil until the first feed; guarded by mu
 
 	generation uint32 // Mirror.generation of the contents; written by run under mu
 }
@@ -79,18 +83,18 @@ const stableFeed = time.Second
 func newCopy(m *Mirror, path string) *Copy {
 	c := &Copy{
 		m: m, path: path, ready: make(chan struct{}), tried: make(chan struct{}),
-		begun: make(chan struct{}), nodes: make(map[string]*node), lists: make(map[string]*list),
+		diskLoaded: make(chan struct{}), nodes: make(map[string]*node), lists: make(map[string]*list),
 		owners: make(map[tiers.SessionID]int),
 	}
 	c.ctx, c.stop = context.WithCancel(m.ctx)
 	return c
 }
 
-// Path is the znode at the top of the copy.
+// Path returns the root of the cached subtree.
 func (c *Copy) Path() string { return c.path }
 
-// Wait returns when the copy has a state: it can be read from then on. It returns false if ctx, or
-// the copy, has ended before.
+// Wait blocks until the subtree has been loaded, and reports whether it can be read. It returns
+// false if the first attempt to load it fails, or if ctx is done or the Copy is dropped first.
 func (c *Copy) Wait(ctx context.Context) bool {
 	select {
 	case <-c.tried:
@@ -100,7 +104,7 @@ func (c *Copy) Wait(ctx context.Context) bool {
 	return c.isReady()
 }
 
-// isReady tells whether the copy has a state.
+// isReady reports whether the subtree has been loaded.
 func (c *Copy) isReady() bool {
 	select {
 	case <-c.ready:
@@ -110,14 +114,15 @@ func (c *Copy) isReady() bool {
 	}
 }
 
-// Size is about what the copy takes, in bytes.
+// Size returns the estimated memory use of the cached subtree, in bytes.
 func (c *Copy) Size() int64 {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return c.bytes
 }
 
-// Fresh returns how old the copy is at most; known is false while it has no state.
+// Fresh returns an upper bound on the staleness of the cached data. known is false until the
+// subtree has been loaded.
 func (c *Copy) Fresh() (age time.Duration, known bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -125,42 +130,42 @@ func (c *Copy) Fresh() (age time.Duration, known bool) {
 }
 
 var (
-	// errDamaged: the copy is not what its source has.
-	errDamaged = errors.New("the copy differs from its source")
-	// errLarge: the copy would take more than there is room for.
-	errLarge = errors.New("there is no room")
+	// errChecksum means that the cache's checksum differs from its source's.
+	errChecksum = errors.New("the copy differs from its source")
+	// errTooLarge means that the subtree does not fit in the cache size limit.
+	errTooLarge = errors.New("there is no room")
 )
 
-// run follows the source until the copy ends.
+// run keeps the cache up to date, reopening its feed after errors, until the Copy is dropped.
 func (c *Copy) run() {
 	defer c.release()
-	c.remember()
+	c.loadFromDisk()
 	trying := sync.OnceFunc(func() { close(c.tried) })
 	backoff := retry.Backoff{Jitter: c.m.cfg.Pause}
 	for c.ctx.Err() == nil {
 		begun := time.Now()
 		err := c.follow(trying)
-		c.recall()
+		c.activateDiskState()
 		trying()
 		switch {
 		case c.ctx.Err() != nil:
 			return
-		case errors.Is(err, errLarge) && c.coalesced:
+		case errors.Is(err, errTooLarge) && c.coalesced:
 			c.m.log.Info("route cannot be cached whole; caching its names separately",
 				"route", c.path)
 			c.m.refuse(c)
 			return
-		case errors.Is(err, errLarge):
+		case errors.Is(err, errTooLarge):
 			c.m.log.Warn("a prefix is too large for a copy: its reads go to a member",
 				"path", c.path)
 			c.m.refuse(c)
 			return
-		case errors.Is(err, errDamaged):
+		case errors.Is(err, errChecksum):
 			c.m.log.Warn("a copy was damaged, and is replaced", "path", c.path)
-			c.turn.Lock()
+			c.updateMu.Lock()
 			c.from = nil
-			c.turn.Unlock()
-			c.doubts++
+			c.updateMu.Unlock()
+			c.mismatches++
 		case errors.Is(err, errMoved):
 			c.m.log.Warn("the members are another cluster's than before: a copy is replaced",
 				"path",
@@ -180,19 +185,22 @@ func (c *Copy) run() {
 	}
 }
 
-// draft is what a feed has told and the copy has not taken yet.
-type draft struct {
-	of      tiers.Digest     // what the source was told of the copy
-	all     bool             // all that is not in nodes is deleted
-	parts   map[uint32]bool  // the same for parts of the digest
-	nodes   map[string]*node // nil: deleted
-	newFeed bool             // no state of this feed was taken yet
-	home    home             // whose state it is; known with the first batch of a new feed
-	doubted time.Time        // when it first may have been older than what was shown; zero: never
-	bytes   int64            // that the nodes take
+// pendingUpdate accumulates feed batches until they form a complete update that can be applied
+// atomically.
+type pendingUpdate struct {
+	of  tiers.Digest // the digest of the cache that was sent to the source
+	all bool         // delete every cached znode that is not in nodes
+	// digest buckets in which to delete the znodes that are not in nodes
+	parts   map[uint32]bool
+	nodes   map[string]*node // new znode states by path; nil marks a deletion
+	newFeed bool             // no update from this feed has been applied yet
+	home    home             // the source's cluster and identity; set on a feed's first batch
+	// when the update was first deferred as possibly stale; zero if never
+	suspectSince time.Time
+	bytes        int64 // estimated memory use of nodes
 }
 
-func (d *draft) add(b *tiers.Batch) {
+func (d *pendingUpdate) add(b *tiers.Batch) {
 	if b.RenewAll {
 		d.all = true
 		clear(d.nodes)
@@ -219,12 +227,12 @@ func (d *draft) add(b *tiers.Batch) {
 	}
 }
 
-// follow reads one feed until it ends, and returns why.
+// follow opens a change feed and applies its updates until it fails. It returns the cause.
 func (c *Copy) follow(tried func()) error {
 	q := tiers.FeedQuery{Path: c.path, Caller: c.m.cfg.Caller, From: c.from}
 	if c.kind == foreign {
 		q.From = nil
-	} else if c.doubts < 2 {
+	} else if c.mismatches < 2 {
 		q.Have = c.digest()
 	}
 	f, err := c.m.cfg.Source.Feed(q)
@@ -232,36 +240,36 @@ func (c *Copy) follow(tried func()) error {
 		return err
 	}
 	defer f.Close()
-	d := &draft{of: q.Have, all: len(q.Have) == 0, nodes: make(map[string]*node), newFeed: true}
+	d := &pendingUpdate{of: q.Have, all: len(q.Have) == 0, nodes: make(map[string]*node), newFeed: true}
 	for {
 		b, err := f.Next(c.ctx)
 		if err != nil {
 			return err
 		}
-		if d.newFeed { // the source is known by now
-			if d.home, err = c.belong(); err != nil {
+		if d.newFeed { // after the first batch, the source's cluster is known
+			if d.home, err = c.checkOrigin(); err != nil {
 				return err
 			}
 		}
-		if d.add(b); d.bytes > c.room() {
-			return errLarge
+		if d.add(b); d.bytes > c.maxUpdateBytes() {
+			return errTooLarge
 		}
 		if !b.Complete {
 			continue
 		}
-		switch took, err := c.take(d, b); {
+		switch took, err := c.applyUpdate(d, b); {
 		case err != nil:
 			return err
 		case took:
 			tried()
-			c.doubts = 0
-			d = &draft{of: q.Have, nodes: make(map[string]*node)}
+			c.mismatches = 0
+			d = &pendingUpdate{of: q.Have, nodes: make(map[string]*node)}
 		}
 	}
 }
 
-// room is how many bytes a draft may take.
-func (c *Copy) room() int64 {
+// maxUpdateBytes returns the size limit for a pending update of this subtree.
+func (c *Copy) maxUpdateBytes() int64 {
 	if c.m.cfg.Room == 0 || c.kept.Load() {
 		return math.MaxInt64
 	}
@@ -271,7 +279,7 @@ func (c *Copy) room() int64 {
 	return c.m.cfg.Room
 }
 
-// digest sums up the copy, for a source.
+// digest computes the cache's digest, which lets the source send only the differences.
 func (c *Copy) digest() tiers.Digest {
 	if len(c.nodes) == 0 {
 		return nil
@@ -283,8 +291,8 @@ func (c *Copy) digest() tiers.Digest {
 	return d
 }
 
-// steps are the differences between the copy and the draft, by path.
-func (c *Copy) steps(d *draft) (steps []step) {
+// steps returns the differences between the cache and the pending update, sorted by path.
+func (c *Copy) steps(d *pendingUpdate) (steps []step) {
 	for path, now := range d.nodes {
 		old := c.nodes[path]
 		if old == nil && now == nil || old != nil && now != nil && old.sum == now.sum &&
@@ -304,9 +312,10 @@ func (c *Copy) steps(d *draft) (steps []step) {
 	return steps
 }
 
-// take makes the draft the state of the copy. It returns false if it may be older than the present
-// one: then the feed has to go on. Error: errDamaged.
-func (c *Copy) take(d *draft, b *tiers.Batch) (bool, error) {
+// applyUpdate applies a complete update and fires its events. If the update may be older than the
+// cached data, it returns false without applying it, and the caller must keep reading the feed. It
+// returns errChecksum if the result would not match the source's checksum.
+func (c *Copy) applyUpdate(d *pendingUpdate, b *tiers.Batch) (bool, error) {
 	steps, sum := c.steps(d), c.sum
 	last := tiers.Zxid(0)
 	for i := range steps {
@@ -319,21 +328,21 @@ func (c *Copy) take(d *draft, b *tiers.Batch) (bool, error) {
 		}
 	}
 	if sum != b.Sum {
-		return false, errDamaged
+		return false, errChecksum
 	}
 	older := d.newFeed && c.state > 0 && c.isAhead(c.path, steps, b.Fresh)
-	if older && c.waits(d) {
+	if older && c.mustDefer(d) {
 		return false, nil
 	}
 	if !b.Whole {
 		c.endFeeds()
 	}
-	c.turn.Lock()
-	defer c.turn.Unlock()
+	c.updateMu.Lock()
+	defer c.updateMu.Unlock()
 	c.m.firing.Lock()
-	own, before := c.share(steps)
+	own, before := c.ownSteps(steps)
 	if before != nil {
-		if own = c.since(before, steps); before.isAhead(c.path, own, b.Fresh) && c.waits(d) {
+		if own = c.since(before, steps); before.isAhead(c.path, own, b.Fresh) && c.mustDefer(d) {
 			c.m.firing.Unlock()
 			return false, nil
 		}
@@ -344,20 +353,20 @@ func (c *Copy) take(d *draft, b *tiers.Batch) (bool, error) {
 		c.home = d.home
 	}
 	if d.newFeed || c.unsaved {
-		c.m.saver.tell()
+		c.m.saver.notify()
 	}
 	c.mu.Lock()
 	anew := c.kind == foreign
 	if older {
-		c.fresh = time.Time{} // it is as old as the source says
+		c.fresh = time.Time{} // the cache is going back in time, so use the source's freshness
 	}
-	c.become(steps, sum, last, b.Fresh)
+	c.commitState(steps, sum, last, b.Fresh)
 	c.whole = b.Whole
 	for _, e := range c.events(own, anew) {
 		c.m.hub.Fire(e.Event)
 	}
 	c.resolveStaleRead(len(steps) > 0)
-	tell := c.settle(false)
+	tell := c.releaseBarriers(false)
 	c.mu.Unlock()
 	c.m.firing.Unlock()
 	for _, f := range tell {
@@ -366,25 +375,28 @@ func (c *Copy) take(d *draft, b *tiers.Batch) (bool, error) {
 	return true, nil
 }
 
-// isAhead tells whether a state that has what was acknowledged before fresh may be older than that
-// of the copy, at and below path. The steps lead there. Callers are run, or hold firing.
+// isAhead reports whether the cached subtree at path may be newer than the state that steps lead
+// to, which is known to contain the writes acknowledged before fresh. The caller must be run or
+// hold Mirror.firing.
 func (c *Copy) isAhead(path string, steps []step, fresh time.Time) bool {
-	return c.kind != foreign && !fresh.After(c.changed) && !leadOn(steps) &&
-		(len(steps) > 0 || c.nodes[path] == nil) // that there is nothing may be so again and again
+	return c.kind != foreign && !fresh.After(c.changed) && !advances(steps) &&
+		// two states in which path is missing cannot be ordered
+		(len(steps) > 0 || c.nodes[path] == nil)
 }
 
-// waits tells whether a feed has to go on whose state may be older than what was shown. Where a
-// part of the members can go on alone, it has to for readPatience at most: they may never learn the
-// rest.
-func (c *Copy) waits(d *draft) bool {
-	if d.doubted.IsZero() {
-		d.doubted = time.Now()
+// mustDefer reports whether an update that may be older than the cached data must wait for further
+// batches. For the replicated tree it always must. For the eventual tier it waits at most
+// readBarrierTimeout, because a partitioned member may never receive the newer writes.
+func (c *Copy) mustDefer(d *pendingUpdate) bool {
+	if d.suspectSince.IsZero() {
+		d.suspectSince = time.Now()
 	}
-	return c.replicated || time.Since(d.doubted) < readPatience
+	return c.replicated || time.Since(d.suspectSince) < readBarrierTimeout
 }
 
-// become makes the next state of the copy. Callers hold mu.
-func (c *Copy) become(steps []step, sum uint64, last tiers.Zxid, fresh time.Time) {
+// commitState applies steps to the cache and advances its checksum, zxid and freshness. The caller
+// must hold c.mu.
+func (c *Copy) commitState(steps []step, sum uint64, last tiers.Zxid, fresh time.Time) {
 	first := c.state == 0
 	if first {
 		close(c.ready)
@@ -398,7 +410,7 @@ func (c *Copy) become(steps []step, sum uint64, last tiers.Zxid, fresh time.Time
 		c.set(&steps[i])
 	}
 	c.sum, c.kind = sum, live
-	if first && len(steps) > 0 { // what the disk had may have been ahead of this source
+	if first && len(steps) > 0 { // the data loaded from disk may have been newer than this source
 		c.zxid, c.fresh = 0, time.Time{}
 		for _, n := range c.nodes {
 			last = max(last, newest(&n.Stat))
@@ -415,8 +427,8 @@ func (c *Copy) become(steps []step, sum uint64, last tiers.Zxid, fresh time.Time
 	}
 }
 
-// own counts an ephemeral in (1) or out (-1). Callers hold mu.
-func (c *Copy) own(n *node, by int) {
+// countOwner adjusts the ephemeral count of n's session by 1 or -1. The caller must hold c.mu.
+func (c *Copy) countOwner(n *node, by int) {
 	if id := n.Stat.EphemeralOwner; id != 0 {
 		if c.owners[id] += by; c.owners[id] == 0 {
 			delete(c.owners, id)
@@ -424,18 +436,18 @@ func (c *Copy) own(n *node, by int) {
 	}
 }
 
-// set takes one step. Callers hold mu.
+// set applies the change of one znode. The caller must hold c.mu.
 func (c *Copy) set(s *step) {
 	path := s.path()
 	c.record(s)
 	if s.old != nil {
 		c.bytes -= s.old.size()
-		c.own(s.old, -1)
+		c.countOwner(s.old, -1)
 		delete(c.nodes, path)
 	}
 	if s.now != nil {
 		c.bytes += s.now.size()
-		c.own(s.now, 1)
+		c.countOwner(s.now, 1)
 		c.nodes[path] = s.now
 	}
 	if path == c.path || (s.old == nil) == (s.now == nil) {

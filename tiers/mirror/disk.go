@@ -9,28 +9,30 @@ import (
 	"github.com/strata-coord/strata/tiers/mirror/disk"
 )
 
-// kind says what the state of a copy is worth.
+// kind records where the contents of a cached subtree came from, which determines whether they may
+// be served.
 type kind uint8
 
 const (
-	live     kind = iota // its source has told it
-	recalled             // it comes from the disk, and only counts while no source can be reached
-	foreign              // it is another cluster's, and does not count
+	live     kind = iota // received from the source
+	fromDisk             // loaded from disk; served only while the source is unreachable
+	foreign              // belongs to a different cluster; never served
 )
 
-// home says whose state a copy has: of which cluster, and as whom it was read there.
+// home identifies the cluster that cached data came from and the identity with which it was read.
 type home struct{ cluster, who string }
 
-// errMoved: the source is another cluster's than the copy.
+// errMoved means that the source belongs to a different cluster than the cached data.
 var errMoved = errors.New("it is another cluster")
 
-// belong finds out whose state a new feed tells. The copy begins anew if that is another cluster:
-// sums compare in one cluster only. Error: errMoved.
-func (c *Copy) belong() (home, error) {
-	generation := c.m.generation.Load() // before Home, which changes first
+// checkOrigin returns the cluster and identity behind a new feed. If the cluster differs from that
+// of the cached data, it invalidates the cache and returns errMoved, because checksums are
+// comparable only within one cluster.
+func (c *Copy) checkOrigin() (home, error) {
+	generation := c.m.generation.Load() // read before Home, which changes first
 	is, replicated := c.m.cfg.Home(), c.m.cfg.Replicated(c.path)
-	c.turn.Lock()
-	defer c.turn.Unlock()
+	c.updateMu.Lock()
+	defer c.updateMu.Unlock()
 	moved := is.Name != "" && c.home.cluster != "" && is.Name != c.home.cluster
 	moved = moved || c.state > 0 && generation != c.generation
 	if !moved && replicated == c.replicated && generation == c.generation {
@@ -50,14 +52,15 @@ func (c *Copy) belong() (home, error) {
 	return home{is.Name, is.Who}, nil
 }
 
-// reset invalidates every copy after the source has adopted a rebuilt cluster. A copy serves
-// neither reads nor feeds until its next feed has replaced its contents.
+// reset invalidates every cached subtree after the source has adopted a rebuilt cluster. A subtree
+// serves neither reads nor feeds until its next feed has replaced its contents.
 func (m *Mirror) reset() {
 	m.generation.Add(1)
 	m.move(m.cfg.Home().Name)
 }
 
-// move forgets what was seen of another cluster.
+// move records that the source now belongs to the given cluster, and discards the zxids observed in
+// the previous one.
 func (m *Mirror) move(cluster string) {
 	m.moving.Lock()
 	defer m.moving.Unlock()
@@ -71,16 +74,16 @@ func (m *Mirror) move(cluster string) {
 	}
 }
 
-// remember begins with what the disk has, to ask the source for what has changed since. It is no
-// state yet: see recall.
-func (c *Copy) remember() {
-	defer close(c.begun)
-	f := c.m.cfg.Disk.Load(c.path, c.room())
+// loadFromDisk fills the cache from the disk, so that the source needs to send only later changes.
+// The data is not served yet; see activateDiskState.
+func (c *Copy) loadFromDisk() {
+	defer close(c.diskLoaded)
+	f := c.m.cfg.Disk.Load(c.path, c.maxUpdateBytes())
 	if f == nil {
 		return
 	}
-	c.turn.Lock()
-	defer c.turn.Unlock()
+	c.updateMu.Lock()
+	defer c.updateMu.Unlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, z := range f.Znodes {
@@ -93,9 +96,10 @@ func (c *Copy) remember() {
 	c.from, c.home = f.From, home{f.Cluster, f.Who}
 }
 
-// recall makes what the disk had the state of the copy, if no source can be reached, and no copy
-// around it has told more.
-func (c *Copy) recall() {
+// activateDiskState starts serving the data that was loaded from disk, provided that the source is
+// unreachable, the data belongs to the expected cluster, and no enclosing subtree is already being
+// served.
+func (c *Copy) activateDiskState() {
 	if c.state > 0 || c.home.cluster == "" || !c.m.cfg.Cut() {
 		return
 	}
@@ -104,43 +108,45 @@ func (c *Copy) recall() {
 		(now != "" || !c.m.cfg.Disk.Vouches(c.home.cluster)) {
 		return
 	}
-	c.turn.Lock()
-	defer c.turn.Unlock()
+	c.updateMu.Lock()
+	defer c.updateMu.Unlock()
 	c.m.firing.Lock()
 	defer c.m.firing.Unlock()
-	if _, before := c.share(nil); before != nil {
+	if _, before := c.ownSteps(nil); before != nil {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.state, c.kind, c.changed, c.generation = 1, recalled, time.Now(), generation
+	c.state, c.kind, c.changed, c.generation = 1, fromDisk, time.Now(), generation
 	close(c.ready)
 }
 
-// remembers waits until it is known whether the disk has a state of the copy.
-func (c *Copy) remembers(ctx context.Context) bool {
+// hasDiskState waits until loadFromDisk has finished, and reports whether it found data.
+func (c *Copy) hasDiskState(ctx context.Context) bool {
 	select {
-	case <-c.begun:
+	case <-c.diskLoaded:
 	case <-ctx.Done():
 		return false
 	}
-	c.turn.Lock()
-	defer c.turn.Unlock()
+	c.updateMu.Lock()
+	defer c.updateMu.Unlock()
 	return c.home.cluster != ""
 }
 
-// counts tells whether the copy may answer reads. Callers hold mu.
-func (c *Copy) counts() bool {
+// canServe reports whether the cached data may be used for reads. The caller must hold c.mu.
+func (c *Copy) canServe() bool {
 	return c.state > 0 && c.generation == c.m.generation.Load() &&
-		(c.kind == live || c.kind == recalled && c.m.cfg.Cut())
+		(c.kind == live || c.kind == fromDisk && c.m.cfg.Cut())
 }
 
-// stored returns how far the copy has come, and all of it if the disk has another state. ok is
-// false if it is not the state of that cluster. unsaved tells that the disk lacks it.
+// stored returns the cache's current checkpoint and, if it has unsaved changes, its full contents.
+// ok is false if the cache holds no live data of the cluster at. In that case, unsaved reports that
+// changes remain to be saved.
 func (c *Copy) stored(at *disk.Cluster) (p disk.Point, all *disk.Copy, ok, unsaved bool) {
-	c.turn.Lock()
-	defer c.turn.Unlock()
-	if c.state > 0 && c.kind == live && c.home.cluster == "" { // its member did not know it yet
+	c.updateMu.Lock()
+	defer c.updateMu.Unlock()
+	// the member had not reported its cluster ID yet
+	if c.state > 0 && c.kind == live && c.home.cluster == "" {
 		c.home = home{at.Name, at.Who}
 	}
 	if c.state == 0 || c.kind != live || c.home != (home{at.Name, at.Who}) {
@@ -162,9 +168,9 @@ func (c *Copy) stored(at *disk.Cluster) (p disk.Point, all *disk.Copy, ok, unsav
 	return p, all, true, false
 }
 
-// save has the disk take the copy again: it has failed to.
-func (c *Copy) save() {
-	c.turn.Lock()
+// markUnsaved schedules the subtree to be saved again after a failed write.
+func (c *Copy) markUnsaved() {
+	c.updateMu.Lock()
 	c.unsaved = true
-	c.turn.Unlock()
+	c.updateMu.Unlock()
 }

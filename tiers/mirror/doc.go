@@ -1,22 +1,24 @@
-// Package mirror keeps copies of parts of a tree in memory, for programs that are not members.
+// Package mirror implements the in-memory cache that agents and relays use to serve reads locally.
+// It is a low-level package; applications use package agent or coord instead.
 //
-// A [Mirror] has a [Copy] for each prefix that is kept. A [tiers.Feeder] keeps it up to date: the
-// tree itself at a member, the far end of a connection elsewhere. Batches of a feed are taken
-// whole, so a copy is always what the tree was at one moment, and never goes back in time, also
-// when its source changes.
+// A [Mirror] holds a set of cached subtrees, each represented by a [Copy] and kept up to date by a
+// change feed from a [tiers.Feeder]. Updates are applied atomically, so a Copy always equals its
+// subtree at some point in time. It does not go back in time when its source changes, except on
+// eventual routes, where the new source may be partitioned from newer writes.
 //
-// A copy answers reads from memory and says how old it is. What it can't answer with certainty it
-// leaves to the tree: for example, whether a znode is missing or only not shown to this program.
-// Watches are armed in the same step as the read that asks for them, and hear of each difference
-// between two states, in the order of the tree's commits. Changes that follow each other faster
-// than the feed tells them are one difference.
+// A Copy serves reads from memory and reports their staleness. A read that it cannot answer with
+// certainty is left to the source, for example if a znode may be either missing or hidden by an
+// ACL. A watch is set atomically with its read, and reports the differences between successive
+// cached states in commit order. Changes that occur faster than the feed delivers them are
+// coalesced.
 //
-// [Over] puts copies in front of a whole tree: readonly and eventual paths that programs use are
-// read and watched here, and all else goes to the tree. A session sees its own writes, and never an
-// earlier state than before, wherever the answers come from. Watches that need an order across
-// copies, one-shot watches and those of a [tiers.SessionWatcher], are armed at the member.
+// [Over] puts a cache in front of a remote tree. Reads and watches on readonly and eventual routes
+// are served from the cache, and all other requests go to the member. Either way, a session reads
+// its own writes and never observes an older state than it has already seen. Watches that must be
+// ordered across subtrees, namely one-shot watches and those of a [tiers.SessionWatcher], are set
+// on the member.
 //
-// A Mirror is a [tiers.Feeder] itself, so mirrors form trees. Everybody who listens to the same
-// path with the same identity gets the same batches, and who is slow gets the latest state of each
-// path.
+// A Mirror is itself a [tiers.Feeder], so caches can be chained, as relays do. Readers with the
+// same path and identity share the same batches, and a slow reader skips to the latest state of
+// each path.
 package mirror

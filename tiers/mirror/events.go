@@ -8,21 +8,21 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// noted is an event with its place among those of one step from state to state: by zxid, and in one
-// txn as a tree tells them.
-type noted struct {
+// rankedEvent is an event with a sort key. The events of one update are ordered by zxid, and within
+// a transaction by rank, which reproduces the order in which a member emits them.
+type rankedEvent struct {
 	tiers.Event
 
 	rank int8
 }
 
 const (
-	rankDeleted  int8 = iota // children before their parents
-	rankChanged              // parents before their children
-	rankChildren             // behind what has happened to the children
+	rankDeleted  int8 = iota // deletions, with children before their parents
+	rankChanged              // creations and data changes, with parents before their children
+	rankChildren             // child list changes, after the events of the children themselves
 )
 
-func (a *noted) compare(b *noted) int {
+func (a *rankedEvent) compare(b *rankedEvent) int {
 	byPath := strings.Compare(a.Path, b.Path)
 	if a.rank == rankDeleted {
 		byPath = -byPath
@@ -30,15 +30,15 @@ func (a *noted) compare(b *noted) int {
 	return cmp.Or(cmp.Compare(a.Zxid, b.Zxid), cmp.Compare(a.rank, b.rank), byPath)
 }
 
-// events are the differences between two states as watchers are told of them, in the order of
-// commits. The steps are taken into c already. anew: versions say nothing, as the old state was
-// another cluster's. Callers hold mu.
-func (c *Copy) events(steps []step, anew bool) (all []noted) {
+// events derives watch events, in commit order, from steps that have already been applied to c.
+// anew means that the previous contents came from another cluster, so that versions are not
+// comparable and every znode counts as changed. The caller must hold c.mu.
+func (c *Copy) events(steps []step, anew bool) (all []rankedEvent) {
 	if !c.m.hub.Any() {
 		return nil
 	}
 	add := func(rank int8, t tiers.EventType, n *node, z tiers.Zxid) {
-		e := noted{rank: rank, Event: tiers.Event{Type: t, Path: n.Path, Zxid: z, ACL: n.ACL}}
+		e := rankedEvent{rank: rank, Event: tiers.Event{Type: t, Path: n.Path, Zxid: z, ACL: n.ACL}}
 		if rank == rankChanged {
 			e.Data = n.Data
 		}
@@ -49,7 +49,7 @@ func (c *Copy) events(steps []step, anew bool) (all []noted) {
 	}
 	for i := range steps {
 		old, now := steps[i].old, steps[i].now
-		// A znode of gossip has another czxid when it has another owner.
+		// In the eventual tier, a different Czxid means a new owner rather than a recreated znode.
 		again := old != nil && now != nil && old.Stat.Czxid != now.Stat.Czxid && c.replicated
 		if now == nil {
 			add(rankDeleted, tiers.NodeDeleted, old, c.deletion(old))
@@ -73,13 +73,14 @@ func (c *Copy) events(steps []step, anew bool) (all []noted) {
 			add(rankChildren, tiers.NodeChildrenChanged, now, now.Stat.Pzxid)
 		}
 	}
-	slices.SortFunc(all, func(a, b noted) int { return a.compare(&b) })
+	slices.SortFunc(all, func(a, b rankedEvent) int { return a.compare(&b) })
 	return all
 }
 
-// deletion is when n was deleted at the latest: when the list of the nearest znode above it that is
-// left last changed. If n was below an earlier znode of the same path as one of these, that was
-// deleted with it, and it is when the later one was created.
+// deletion returns an upper bound on the zxid at which n was deleted, because feeds do not report
+// it. The bound is the last child list change of n's nearest surviving ancestor. If an ancestor was
+// recreated after n was created, n must have been deleted before that, so the bound is that
+// ancestor's creation zxid.
 func (c *Copy) deletion(n *node) (at tiers.Zxid) {
 	for path := n.Path; path != c.path; {
 		path = tiers.ParentPath(path)

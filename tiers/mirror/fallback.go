@@ -6,17 +6,19 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A fallback read is served from a copy because no member can serve it. It may lack changes that
-// precede the reader's last zxid or its persistent watches, and no member sends events for those.
+// A fallback read is served from the cache because no member can serve it. It may lack changes that
+// precede the reader's last zxid or its persistent watches, and no member sends events for those
+// changes.
 
-// staleRead is the latest fallback read of a copy whose state has not been confirmed since.
+// staleRead records the latest fallback read of a cached subtree that the source has not confirmed
+// as current since.
 type staleRead struct {
 	at         time.Time // comparable with Copy.fresh
-	invalidate func()    // makes the persistent watchers of that time reread
+	invalidate func()    // makes the persistent watchers that existed at that time reread
 }
 
-// readFallback serves q from a copy. If that state proves outdated, persistent watches at the
-// member are notified.
+// readFallback serves q from the cache when no member can. If the cached data later proves
+// outdated, the persistent watches that were set on the member are notified.
 func (t *Tier) readFallback(q *tiers.Query, need Need) (v tiers.View, ok bool, err error) {
 	c := t.mirror.Find(q.Path)
 	if c == nil {
@@ -44,7 +46,8 @@ func (t *Tier) readFallback(q *tiers.Query, need Need) (v tiers.View, ok bool, e
 	return v, true, err
 }
 
-// resolveStaleRead is called after c was updated or dropped. Callers hold mu.
+// resolveStaleRead settles the pending fallback read after c was updated or dropped, and notifies
+// watchers if that read was outdated. The caller must hold c.mu.
 func (c *Copy) resolveStaleRead(outdated bool) {
 	if r := c.staleRead; r != nil && (outdated || c.fresh.After(r.at)) {
 		if c.staleRead = nil; outdated {

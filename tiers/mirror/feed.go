@@ -15,15 +15,17 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/feed"
 )
 
-// Feed implements [tiers.Feeder]: it feeds from the copy that has the path, and begins one if there
-// is none. Others may be allowed to see what is hidden from this program: so copies that are not
-// Whole feed nobody. Error: ErrUnavailable if there is no room for a copy.
+// Feed implements [tiers.Feeder]. It serves a change feed from the cached subtree that contains
+// q.Path, and starts caching that path if necessary. A subtree that is not [Copy.Whole] serves no
+// feeds, because the reader may be entitled to znodes that are hidden from this process. Feed
+// returns ErrUnavailable if the cache is full.
 func (m *Mirror) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	if !tiers.ValidPath(q.Path) || !q.Have.Valid() {
 		return nil, &tiers.OpError{Op: "feed", Path: q.Path, Err: tiers.ErrBadArguments}
 	}
-	// Where secrets are hidden, an ACL names people by their names: that proves nobody.
-	q.Caller = slices.DeleteFunc(slices.Clone(q.Caller), isVeiled)
+	// Cached ACLs may have redacted digest IDs, which contain only a user name. Drop such
+	// identities from the caller, so that they cannot match those ACLs without a password.
+	q.Caller = slices.DeleteFunc(slices.Clone(q.Caller), isRedacted)
 	for m.Use(q.Path) != nil {
 		m.mu.RLock()
 		c, ok := m.copies.Nearest(q.Path)
@@ -39,19 +41,21 @@ func (m *Mirror) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 		"%w: there is no room for a copy of it", tiers.ErrUnavailable)}
 }
 
-// isVeiled tells whether an identity is what [tiers.WantACL] shows in place of a secret.
-func isVeiled(who tiers.Identity) bool {
+// isRedacted reports whether who is the placeholder that [tiers.WantACL] returns for a digest
+// identity whose secret is hidden.
+func isRedacted(who tiers.Identity) bool {
 	return who.Scheme == "digest" && strings.HasSuffix(who.ID, ":x")
 }
 
-// reader is a feed of a copy, which begins when the copy has a state.
+// reader is a downstream change feed served from a cached subtree. It starts once the subtree has
+// been loaded.
 type reader struct {
 	c    *Copy
 	q    tiers.FeedQuery
 	over chan struct{} // closed by Close, under mu
 
 	mu   sync.Mutex
-	feed tiers.Feed // nil: it has not begun. Guarded by mu
+	feed tiers.Feed // nil until the subtree has been loaded; guarded by mu
 }
 
 // Close ends the feed.
@@ -118,7 +122,7 @@ func (r *reader) begin() (tiers.Feed, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !r.c.Whole() { // since serve
+		if !r.c.Whole() { // may have changed since the call to serve
 			f.Close()
 			return nil, r.failure(errHidden)
 		}
@@ -130,16 +134,16 @@ func (r *reader) begin() (tiers.Feed, error) {
 var errHidden = fmt.Errorf("%w: the copy lacks znodes that are hidden from this program",
 	tiers.ErrUnavailable)
 
-// Whole tells whether the copy has all that there is: nothing is hidden from this program. What
-// comes from the disk counts while no source can be reached.
+// Whole reports whether the Copy can serve its entire subtree, with no znodes hidden from this
+// process by ACLs. Data loaded from disk qualifies only while the source is unreachable.
 func (c *Copy) Whole() bool {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return c.whole && c.counts()
+	return c.whole && c.canServe()
 }
 
-// endFeeds ends all feeds of the copy, and has it feed nobody until it is whole. To be called
-// before it takes a state that they must not be told.
+// endFeeds terminates all downstream feeds and rejects new ones until the subtree is whole again.
+// It must be called before applying an update that downstream readers must not receive.
 func (c *Copy) endFeeds() {
 	c.mu.Lock()
 	was, feeder := c.whole, c.feeder
@@ -150,14 +154,15 @@ func (c *Copy) endFeeds() {
 	}
 }
 
-// serve returns what feeds others from the copy; nil if the copy has ended.
+// serve returns the feeder for downstream feeds, creating it on first use. It returns nil if the
+// Copy has been dropped.
 func (c *Copy) serve() *feed.Feeder {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.feeder == nil && c.ctx.Err() == nil {
 		c.history = new(feed.History)
 		c.history.Reset(c.state)
-		order := rand.Uint64() // other copies, and earlier ones, have other states
+		order := rand.Uint64() // makes positions from any other Copy invalid here
 		c.feeder = feed.New(feed.Options{
 			Tree: c, Fresh: c.freshNow, Order: func() uint64 { return order },
 		})
@@ -165,14 +170,15 @@ func (c *Copy) serve() *feed.Feeder {
 	return c.feeder
 }
 
-// freshNow is fresh on the monotonic clock.
+// freshNow returns c.fresh converted to the monotonic clock.
 func (c *Copy) freshNow() (at time.Time, known bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return c.fresh.Add(-c.m.clock.Slept()), true
 }
 
-// record notes a step for those who are fed. Callers hold mu.
+// record adds a change to the history from which downstream feeds are served. The caller must hold
+// c.mu.
 func (c *Copy) record(s *step) {
 	switch {
 	case c.history == nil:
@@ -187,15 +193,15 @@ func (c *Copy) record(s *step) {
 func (c *Copy) View(f func(feed.Moment)) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	f(moment{c})
+	f(lockedCopy{c})
 }
 
-// moment is a copy while its mu is held.
-type moment struct{ c *Copy }
+// lockedCopy implements feed.Moment. It is valid only while Copy.mu is held.
+type lockedCopy struct{ c *Copy }
 
-func (m moment) History() *feed.History { return m.c.history }
+func (m lockedCopy) History() *feed.History { return m.c.history }
 
-func (m moment) Read(to *tiers.Change) bool {
+func (m lockedCopy) Read(to *tiers.Change) bool {
 	n := m.c.nodes[to.Path]
 	if n != nil {
 		*to = n.Change
@@ -203,7 +209,7 @@ func (m moment) Read(to *tiers.Change) bool {
 	return n != nil
 }
 
-func (m moment) Children(path string) iter.Seq[string] {
+func (m lockedCopy) Children(path string) iter.Seq[string] {
 	l := m.c.lists[path]
 	if l == nil {
 		return slices.Values([]string(nil))

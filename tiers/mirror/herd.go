@@ -9,15 +9,18 @@ import (
 )
 
 const (
-	// herdTimeout bounds how long parked reads wait for the first read of their herd.
+	// herdTimeout is the maximum time for which parked reads wait for the one read that was sent to
+	// the member on their behalf.
 	herdTimeout = time.Second
-	// herdCatchUp bounds how long they then wait for the copy to show its result.
+	// herdCatchUp is the maximum time for which parked reads then wait for the cache to reflect
+	// that read's result.
 	herdCatchUp = 100 * time.Millisecond
 )
 
-// herds keeps the clients that reread a znode after one event from all going to the member. The
-// first read goes there and arms the watch. The others are parked until the copy shows its result,
-// and then proceed like new reads: normally from the copy, joining that watch.
+// herds prevents a thundering herd when many clients reread a znode after the same event. Only the
+// first read goes to the member and sets the watch. The others are parked until the cache reflects
+// its result, and then proceed like new reads: normally they are served from the cache and share
+// that watch.
 type herds struct {
 	mu     sync.Mutex
 	active map[herdKey]*herd               // guarded by mu
@@ -35,7 +38,8 @@ type herd struct {
 	reads []*parkedRead // guarded by herds.mu
 }
 
-// parkedRead is a Follow that has not started. It is the Order in the Place of its result.
+// parkedRead is a Follow that is waiting for another client's identical read. It is the Order in
+// the Place of its result.
 type parkedRead struct {
 	session tiers.SessionID
 	result  *tiers.Pending
@@ -74,7 +78,8 @@ func (hs *herds) resolve(p *tiers.Pending) *tiers.Pending {
 	return p
 }
 
-// followInHerd serves a Follow that missed the cache and has no earlier request to wait for.
+// followInHerd serves a Follow that missed the cache and has no earlier request to wait for. If an
+// identical read is already in flight, it parks this one.
 func (t *Tier) followInHerd(ctx context.Context, q tiers.Query) *tiers.Pending {
 	c, hs := t.mirror.Find(q.Path), &t.herds
 	if c == nil || t.stream == nil || q.Session == 0 || q.Fresh || ctx.Done() != nil {

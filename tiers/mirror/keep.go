@@ -6,11 +6,11 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// refusal is how long a prefix that was too large is not tried again.
-const refusal = 10 * time.Minute
+// rejectionPeriod is how long to wait before trying again to cache a subtree that was too large.
+const rejectionPeriod = 10 * time.Minute
 
-// Keep returns the copy that has path and all below it, and begins one if there is none. It stays
-// until Close, which is when Keep begins to return nil.
+// Keep returns the cached subtree that contains path, starts caching path if there is none, and
+// pins the subtree so that it is never evicted. After Close, Keep returns nil.
 func (m *Mirror) Keep(path string) *Copy {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -25,8 +25,8 @@ func (m *Mirror) Keep(path string) *Copy {
 	return c
 }
 
-// Use is Keep for a copy that goes when nobody uses it any more. It returns nil if there is no
-// room.
+// Use is like Keep, but the subtree is evicted when it becomes idle. It returns nil if the cache is
+// full.
 func (m *Mirror) Use(path string) *Copy {
 	m.mu.RLock()
 	c, ok := m.copies.Nearest(path)
@@ -43,10 +43,11 @@ func (m *Mirror) Use(path string) *Copy {
 	return c
 }
 
-// Split is Use, but begins a copy of its own for path if the one that has it has no state yet.
+// Split is like Use, but caches path separately if the enclosing subtree has not been loaded yet.
 func (m *Mirror) Split(path string) *Copy { return m.split(path, false) }
 
-// split implements Split. With force, it starts the copy even inside one that has a state.
+// split implements Split. If force is set, it caches path separately even if the enclosing subtree
+// has been loaded.
 func (m *Mirror) split(path string, force bool) *Copy {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -57,7 +58,7 @@ func (m *Mirror) split(path string, force bool) *Copy {
 	return c
 }
 
-// hasRoom tells whether another copy may begin. Callers hold mu.
+// hasRoom reports whether the cache limits allow path to be cached. The caller must hold m.mu.
 func (m *Mirror) hasRoom(path string) bool {
 	if m.ctx.Err() != nil || len(m.all) >= maxCopies || time.Now().Before(m.refused[path]) {
 		return false
@@ -75,10 +76,10 @@ func (m *Mirror) hasRoom(path string) bool {
 	return taken < m.cfg.Room
 }
 
-// begin makes a copy, and follows its source. Callers hold mu.
+// begin starts caching the subtree at path. The caller must hold m.mu.
 func (m *Mirror) begin(path string) *Copy { return m.start(newCopy(m, path)) }
 
-// start registers c and follows its source. Callers hold mu.
+// start registers c and launches the goroutine that keeps it up to date. The caller must hold m.mu.
 func (m *Mirror) start(c *Copy) *Copy {
 	path := c.path
 	c.used.Store(true)
@@ -89,7 +90,7 @@ func (m *Mirror) start(c *Copy) *Copy {
 	return c
 }
 
-// drop ends a copy. Callers hold mu.
+// drop removes a cached subtree and stops its feed. The caller must hold m.mu.
 func (m *Mirror) drop(c *Copy) {
 	if m.all[c.path] == c {
 		m.copies.Remove(c.path)
@@ -98,10 +99,11 @@ func (m *Mirror) drop(c *Copy) {
 	c.stop()
 }
 
-// refuse evicts a copy that cannot be maintained, and does not cache its prefix for a while.
+// refuse evicts a subtree that cannot be cached, and does not cache its path again for
+// rejectionPeriod.
 func (m *Mirror) refuse(c *Copy) {
 	m.mu.Lock()
-	m.refused[c.path] = time.Now().Add(refusal)
+	m.refused[c.path] = time.Now().Add(rejectionPeriod)
 	m.drop(c)
 	m.mu.Unlock()
 	if m.evicted != nil {
@@ -109,8 +111,9 @@ func (m *Mirror) refuse(c *Copy) {
 	}
 }
 
-// tidy drops the copies that nobody uses.
-func (m *Mirror) tidy() {
+// evictIdleLoop periodically evicts the subtrees that have no recent reads, watches or downstream
+// feeds.
+func (m *Mirror) evictIdleLoop() {
 	every := time.NewTicker(m.cfg.Idle)
 	defer every.Stop()
 	for {
@@ -122,7 +125,7 @@ func (m *Mirror) tidy() {
 		m.mu.Lock()
 		if m.watchedUpstream != nil {
 			for _, path := range m.watchedUpstream() {
-				if c, ok := m.copies.Nearest(reading(path)); ok {
+				if c, ok := m.copies.Nearest(readPath(path)); ok {
 					c.used.Store(true)
 				}
 			}
@@ -132,10 +135,10 @@ func (m *Mirror) tidy() {
 				continue
 			}
 			if age, known := c.Fresh(); known && age > m.cfg.Idle {
-				continue // nobody could tell it again now
+				continue // the source seems unreachable, so the data could not be reloaded
 			}
 			if m.nested && m.isInside(c) {
-				continue // whose watchers it tells, too
+				continue // it delivers events to watchers of the enclosing subtree
 			}
 			m.drop(c)
 		}
@@ -148,23 +151,23 @@ func (m *Mirror) tidy() {
 	}
 }
 
-// Find returns the copy that path is in; nil if there is none.
+// Find returns the innermost cached subtree that contains path, or nil if there is none.
 func (m *Mirror) Find(path string) *Copy {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	c, _ := m.copies.Nearest(reading(path))
+	c, _ := m.copies.Nearest(readPath(path))
 	return c
 }
 
-// reading is the path that is meant by a read: the empty one is the root.
-func reading(path string) string {
+// readPath normalizes the path of a read: an empty path means the root.
+func readPath(path string) string {
 	if path == "" {
 		return "/"
 	}
 	return path
 }
 
-// Copies returns all copies, in no order.
+// Copies returns all cached subtrees, in unspecified order.
 func (m *Mirror) Copies() []*Copy {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -175,15 +178,16 @@ func (m *Mirror) Copies() []*Copy {
 	return all
 }
 
-// AddWatch arms a watch from now on. It returns false if there is no copy of the path that is
-// Whole: the watcher may be allowed to hear of what is hidden from this program.
+// AddWatch sets a watch in the cache. It returns false unless path is in a subtree that is
+// [Copy.Whole], because the watcher may be entitled to events for znodes that are hidden from this
+// process.
 func (m *Mirror) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	c, ok := m.copies.Nearest(reading(path))
+	c, ok := m.copies.Nearest(readPath(path))
 	if !ok {
 		return false
 	}
 	c.used.Store(true)
-	return c.addWatch(reading(path), scope, w)
+	return c.addWatch(readPath(path), scope, w)
 }

@@ -8,19 +8,21 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// marks remember which state of the replicated tree each session has seen, so that it is shown no
-// earlier one, and how many of its txns are not answered.
+// marks provides monotonic reads. For each session, it tracks the highest zxid that the session has
+// seen, so that the cache never serves it an older state, and the number of its transactions in
+// flight.
 type marks struct {
-	// all is what anybody has seen here, and free what callers without a session have: these count
-	// for everybody.
+	// all is the highest zxid that any caller has seen. free is the highest seen by callers without
+	// a session, and is a lower bound for every session.
 	all, free atomic.Int64
 	allFresh  atomic.Pointer[freshness] // applies to all sessions; written under mu
 
 	mu     sync.Mutex
 	recent map[tiers.SessionID]mark // guarded by mu
-	older  map[tiers.SessionID]mark // from the generation before; guarded by mu
-	turned time.Time                // when it began; guarded by mu
-	// anyFresh is the latest freshness of any session, for those without a mark. Guarded by mu.
+	older  map[tiers.SessionID]mark // marks from the previous generation; guarded by mu
+	turned time.Time                // when the current generation began; guarded by mu
+	// anyFresh is the strictest freshness requirement of any session. It applies to sessions that
+	// have no mark. Guarded by mu.
 	anyFresh freshness
 }
 
@@ -30,7 +32,8 @@ type mark struct {
 	fresh freshness
 }
 
-// freshness holds the times after which a copy must have been confirmed to serve a session.
+// freshness holds the times after which the source must have confirmed a cached subtree as current
+// before it may serve a session.
 type freshness struct{ replicated, other time.Time }
 
 func (f *freshness) raise(now time.Time, replicated bool) {
@@ -39,8 +42,9 @@ func (f *freshness) raise(now time.Time, replicated bool) {
 	}
 }
 
-// requireFresh keeps a session, or all sessions if id is zero, from reading copies that may lack a
-// change made before now. Copies of the replicated tree are only affected if replicated is set.
+// requireFresh prevents a session, or all sessions if id is zero, from reading cached data that may
+// lack a change made before now. Caches of the replicated tree are affected only if replicated is
+// set.
 func (m *marks) requireFresh(id tiers.SessionID, replicated bool) {
 	m.change(id, func(x *mark) {
 		now := time.Now()
@@ -72,8 +76,8 @@ func (m *marks) freshAfter(id tiers.SessionID, replicated bool) (at time.Time) {
 	return at
 }
 
-// generation is how long an unused mark is kept at least. Without one, a session counts as if it
-// had seen all that anybody has.
+// generation is the minimum time for which an idle session's mark is retained. A session without a
+// mark is assumed to have seen the highest zxid that any caller has seen.
 const generation = time.Minute
 
 func raise(to *atomic.Int64, z tiers.Zxid) {
@@ -85,7 +89,7 @@ func raise(to *atomic.Int64, z tiers.Zxid) {
 	}
 }
 
-// forget begins anew, for another tree.
+// forget resets all observed zxids, after the source has changed to a different cluster.
 func (m *marks) forget() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -99,7 +103,7 @@ func (m *marks) forget() {
 	}
 }
 
-// of returns what a session has seen, and whether it has txns without an answer.
+// of returns the highest zxid that a session has seen, and whether it has transactions in flight.
 func (m *marks) of(id tiers.SessionID) (seen tiers.Zxid, open bool) {
 	if id == 0 {
 		return tiers.Zxid(m.all.Load()), false
@@ -108,8 +112,8 @@ func (m *marks) of(id tiers.SessionID) (seen tiers.Zxid, open bool) {
 	return max(x.zxid, tiers.Zxid(m.free.Load())), x.open > 0
 }
 
-// note raises what a session has seen.
-func (m *marks) note(id tiers.SessionID, z tiers.Zxid) {
+// observe records that a session has seen zxid z.
+func (m *marks) observe(id tiers.SessionID, z tiers.Zxid) {
 	raise(&m.all, z)
 	if id == 0 {
 		raise(&m.free, z)
@@ -118,7 +122,7 @@ func (m *marks) note(id tiers.SessionID, z tiers.Zxid) {
 	m.change(id, func(x *mark) { x.zxid = max(x.zxid, z) })
 }
 
-// count counts a txn in (1) or out (-1).
+// count adjusts the number of a session's in-flight transactions by 1 or -1.
 func (m *marks) count(id tiers.SessionID, by int) {
 	if id != 0 {
 		m.change(id, func(x *mark) { x.open += by })
@@ -131,7 +135,7 @@ func (m *marks) change(id tiers.SessionID, f func(*mark)) mark {
 	x, ok := m.recent[id]
 	if !ok {
 		if now := time.Now(); m.recent == nil || now.Sub(m.turned) > generation {
-			m.turn(now)
+			m.rotate(now)
 		}
 		if x, ok = m.older[id]; !ok {
 			x.zxid, x.fresh = tiers.Zxid(m.all.Load()), m.anyFresh
@@ -142,8 +146,9 @@ func (m *marks) change(id tiers.SessionID, f func(*mark)) mark {
 	return x
 }
 
-// turn begins a generation. Callers hold mu.
-func (m *marks) turn(now time.Time) {
+// rotate starts a new generation. It discards the marks that have been idle for a whole generation,
+// unless they have transactions in flight. The caller must hold m.mu.
+func (m *marks) rotate(now time.Time) {
 	last := m.older
 	m.older, m.recent, m.turned = m.recent, make(map[tiers.SessionID]mark), now
 	for id, x := range last {

@@ -11,33 +11,35 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
-// Copies advance independently, so a watch in a copy is only ordered with respect to that copy.
-// Watches that need more are armed at the member, whose connection orders all events and responses.
-// Two rules extend that order to cached reads:
+// Cached subtrees are updated independently, so a watch in the cache is ordered only with respect
+// to its own subtree. Watches that need a global order are set on the member, whose connection
+// orders all events and responses. Two rules extend that order to cached reads:
 //
 //   - The cache is never ahead of the events. The feeds of a watch.Stream ensure that.
-//   - A session does not read from a copy that is behind its events. See observeEvent.
+//   - A session does not read from a cache that is behind its events. See observeEvent.
 
 // offlinePoll is how often a read that waits for a member checks whether the cache can take over.
 const offlinePoll = 100 * time.Millisecond
 
 var errOffline = fmt.Errorf("%w: the connection to the member is down", tiers.ErrUnavailable)
 
-// needsMember reports whether a watch must be armed at the member instead of in a copy.
+// needsMember reports whether a watch must be set on the member instead of in the cache.
 func (t *Tier) needsMember(
 	w tiers.Watcher, path string, scope tiers.Scope, caller []tiers.Identity,
 ) bool {
 	if t.stream == nil {
 		return t.up.HasWatch(w, path, scope)
 	}
-	// A digest may grant access to znodes that are hidden from the agent, and so from its copies.
+	// A digest identity may grant access to znodes that are hidden from the agent, and so are
+	// missing from its cache.
 	isDigest := func(id tiers.Identity) bool { return id.Scheme == "digest" }
-	// A watcher stays with one source where possible: two would report each change twice.
+	// Keep a watcher's watches either all in the cache or all on the member where possible, because
+	// otherwise it would be notified of a change twice.
 	return t.stream.Ordered(w) || slices.ContainsFunc(caller, isDigest) ||
 		watch.OneShot(scope) && t.mirror.WatchesOf(w) == 0 || t.up.HasWatch(w, path, scope)
 }
 
-// armsAtMember reports whether q has a watch for which needsMember holds.
+// armsAtMember reports whether q has a watch that must be set on the member.
 func (t *Tier) armsAtMember(q *tiers.Query) bool {
 	w := q.Watch
 	return w != nil && w.Watcher != nil && t.needsMember(w.Watcher, q.Path, w.Scope, q.Caller)
@@ -65,7 +67,8 @@ func identitiesOf(w tiers.Watcher) []tiers.Identity {
 	return nil
 }
 
-// observeEvent makes the reads that follow an event from the member show its change.
+// observeEvent is called for each event from the member. It ensures that the watcher's subsequent
+// cached reads reflect that change.
 func (t *Tier) observeEvent(w tiers.Watcher, ev tiers.Event, resync bool) {
 	if _, ok := w.(tiers.SessionWatcher); !ok {
 		if resync {
@@ -77,14 +80,15 @@ func (t *Tier) observeEvent(w tiers.Watcher, ev tiers.Event, resync bool) {
 	}
 	if t.up.Contract(ev.Path).ReplicatedZxids {
 		t.mirror.Shown(ev.Zxid)
-		t.marks.note(sessionOf(w), ev.Zxid)
+		t.marks.observe(sessionOf(w), ev.Zxid)
 	} else {
 		t.marks.requireFresh(sessionOf(w), false)
 	}
 }
 
-// observeArmed makes the reads that follow a new persistent watch at the member show all earlier
-// changes, for which the watch gets no events.
+// observeArmed is called when a persistent watch has been set on the member. It ensures that the
+// watcher's subsequent cached reads reflect all earlier changes, for which the watch gets no
+// events.
 func (t *Tier) observeArmed(w tiers.Watcher, path string, scope tiers.Scope) {
 	if scope == tiers.ScopeRecursive || !t.up.Contract(path).Linearizable {
 		t.marks.requireFresh(sessionOf(w), true)
@@ -92,10 +96,10 @@ func (t *Tier) observeArmed(w tiers.Watcher, path string, scope tiers.Scope) {
 }
 
 // offline reports whether reads that prefer a member should use the cache.
-func (t *Tier) offline() bool { return t.stream != nil && t.stream.Offline() || t.adrift() }
+func (t *Tier) offline() bool { return t.stream != nil && t.stream.Offline() || t.noMemberReachable() }
 
-// readAndJoin serves q from a copy if its watch can join one that the member has armed on the same
-// version of the znode.
+// readAndJoin serves q from the cache if its one-shot watch can share a watch that the member has
+// already set on the same version of the znode.
 func (t *Tier) readAndJoin(q *tiers.Query, need Need) (tiers.View, bool, error) {
 	v, ok, err := t.mirror.read(q, need, time.Time{}, false)
 	ok = ok && err == nil && v.Armed && t.stream != nil && watch.OneShot(q.Watch.Scope) &&
@@ -103,7 +107,8 @@ func (t *Tier) readAndJoin(q *tiers.Query, need Need) (tiers.View, bool, error) 
 	return v, ok, err
 }
 
-// readAndResume serves q from a copy and leaves its watch to the next reachable member.
+// readAndResume serves q from the cache, and registers its watch to be set on the next member that
+// becomes reachable.
 func (t *Tier) readAndResume(q *tiers.Query, need Need) (tiers.View, bool, error) {
 	v, ok, err := t.mirror.read(q, need, time.Time{}, false)
 	if ok && v.Armed && t.stream != nil {
@@ -132,7 +137,7 @@ func (t *Tier) cancelWhenOffline(q *tiers.Query, done <-chan struct{}, cancel fu
 	})
 }
 
-// servesOffline reports whether the connection is down and a copy can serve q.
+// servesOffline reports whether the connection is down and the cache can serve q.
 func (t *Tier) servesOffline(q *tiers.Query) bool {
 	if !t.offline() {
 		return false
@@ -143,7 +148,8 @@ func (t *Tier) servesOffline(q *tiers.Query) bool {
 	return ok && !writing
 }
 
-// readUpstream reads at the member. It fails early with ErrUnavailable if servesOffline holds.
+// readUpstream reads from the member. If the connection is lost and the cache can serve q, it fails
+// early with ErrUnavailable.
 func (t *Tier) readUpstream(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if t.stream == nil || t.up.Contract(q.Path).Linearizable {
 		return t.up.Read(ctx, q)
@@ -177,8 +183,8 @@ func (t *Tier) followUpstream(
 	return p
 }
 
-// moveWatches moves the watches that depended on an evicted copy to the member. It runs in the
-// copy's goroutine, after the copy was dropped.
+// moveWatches moves the watches that depended on an evicted subtree to the member. It runs in the
+// subtree's goroutine, after the subtree was dropped.
 func (t *Tier) moveWatches(c *Copy) {
 	var candidates []watch.Resumption
 	t.mirror.hub.Each(func(w tiers.Watcher, path string) {
@@ -188,7 +194,7 @@ func (t *Tier) moveWatches(c *Copy) {
 	})
 	for _, r := range candidates {
 		if x := t.mirror.Find(r.Path); x != nil && len(x.path) > len(c.path) && x.isReady() {
-			continue // a nested copy serves it
+			continue // a nested cached subtree still serves this watch
 		}
 		c.mu.RLock()
 		r.Since, r.Missing = c.zxid, c.nodes[r.Path] == nil
@@ -212,7 +218,8 @@ func (t *Tier) moveWatch(r watch.Resumption) {
 		t.stream.Resume(r)
 		return
 	}
-	// Other upstreams cannot determine what was missed, so the watcher has to reread.
+	// An upstream without a watch stream cannot determine which changes were missed, so make the
+	// watcher reread.
 	if !watch.OneShot(r.Scope) {
 		if err := t.up.AddWatch(r.Path, r.Scope, r.Watcher); err != nil {
 			t.mirror.log.Error("cannot move a watch out of the cache", "path", r.Path, "err", err)

@@ -15,40 +15,44 @@ import (
 	"github.com/strata-coord/strata/tiers/mirror/disk"
 )
 
-// Config is what a Mirror needs. Source is required.
+// Config configures a [Mirror]. Only Source is required.
 type Config struct {
 	Source tiers.Feeder
-	// Caller is as whom the source is read: znodes that it may not read are not in the copies.
+	// Caller is the identity with which the source is read. Znodes that it may not read are not
+	// cached.
 	Caller []tiers.Identity
-	// Own tells that whoever reads here has the rights of Caller, besides his own. Else the copies
-	// only answer who may read a znode himself.
+	// Own grants every local reader the permissions of Caller in addition to its own. If false, the
+	// cache serves a znode only to readers that its ACL admits.
 	Own bool
-	// Replicated tells whether the zxids at a path are those of the replicated tree; nil: all are.
+	// Replicated reports whether the zxids at a path belong to the Raft-replicated tree. If nil,
+	// all paths are assumed to.
 	Replicated func(path string) bool
-	// Zxid is the latest state of the replicated tree that this program has seen. It is what reads
-	// of copies without zxids of that tree tell.
+	// Zxid returns the highest zxid of the replicated tree that this process has seen. Reads of
+	// subtrees outside the replicated tree report it as View.Zxid.
 	Zxid func() tiers.Zxid
-	// Room bounds what the copies take that were begun by Use, in bytes; 0: nothing does.
+	// Room limits the total size of the subtrees cached by Use, in bytes. Zero means no limit.
 	Room int64
-	// Idle is how long these stay when nobody uses them; 0: for ever.
+	// Idle is how long an unused subtree cached by Use is retained. Zero means indefinitely.
 	Idle time.Duration
-	// Disk keeps the copies for the next start. Nil: they end with the Mirror. All that follows is
-	// for it.
+	// Disk persists the cache across restarts. If nil, the cache is held in memory only. Home, Cut
+	// and Moved support the disk cache.
 	Disk *disk.Disk
-	// Home tells of which cluster the source is, and as whom it is read. Nil: that is not known.
+	// Home returns the source's cluster and the identity with which it is read. If nil, they are
+	// unknown.
 	Home func() disk.Cluster
-	// Cut tells that the source can't be reached: then what the disk had counts. Nil: it always
-	// can.
+	// Cut reports whether the source is unreachable, in which case data loaded from disk is served.
+	// If nil, the source is always considered reachable.
 	Cut func() bool
-	// Moved is called when the source is another cluster's than before.
+	// Moved is called when the source turns out to belong to a different cluster than before.
 	Moved func()
-	// Pause chooses how long a copy waits before it asks the source again, below most. Nil: by
-	// chance, so that those who have lost the same source do not come together.
+	// Pause returns the delay before a failed feed is reopened, which must be less than most. If
+	// nil, the delay is random, so that caches that lost the same source do not all reconnect at
+	// once.
 	Pause  func(most time.Duration) time.Duration
 	Logger *slog.Logger
 }
 
-// Mirror keeps copies of parts of a tree. Its methods may be called concurrently.
+// Mirror is a set of cached subtrees of one source. Its methods are safe for concurrent use.
 type Mirror struct {
 	cfg   Config
 	log   *slog.Logger
@@ -60,33 +64,34 @@ type Mirror struct {
 	stop  context.CancelFunc
 	work  sync.WaitGroup
 
-	// A Tier sets these before it starts the first copy. They are nil without a Tier.
-	evicted     func(*Copy) // takes over the watches of a dropped copy
+	// The following hooks are set by a Tier before it caches the first subtree. They are nil
+	// without a Tier.
+	evicted     func(*Copy) // takes over the watches of an evicted subtree
 	spansRoutes func(path string) bool
 	// watchedUpstream returns the paths of the watches at the member. It is guarded by mu.
 	watchedUpstream func() []string
 
-	// firing is held while events are told: a watcher hears of one at a time. It is taken before
-	// the mu of a Copy.
+	// firing serializes event delivery, so that a watcher receives one event at a time. It must be
+	// acquired before Copy.mu.
 	firing sync.Mutex
 
-	// mu is held to begin and to drop copies, and shared by all who use one. It is taken before all
-	// other locks, but for firing.
+	// mu is held exclusively to add and remove cached subtrees, and is shared by their readers. It
+	// must be acquired after firing and before Copy.mu.
 	mu      sync.RWMutex
-	copies  paths.Index[*Copy]   // by prefix; guarded by mu
-	all     map[string]*Copy     // the same; guarded by mu
-	refused map[string]time.Time // until when there is no room for a prefix; guarded by mu
-	nested  bool                 // a copy has begun inside another one, or above it; guarded by mu
+	copies  paths.Index[*Copy]   // cached subtrees, indexed for prefix lookups; guarded by mu
+	all     map[string]*Copy     // the same subtrees, by root path; guarded by mu
+	refused map[string]time.Time // when each rejected path may be cached again; guarded by mu
+	nested  bool                 // some cached subtrees have overlapped; guarded by mu
 
 	moving  sync.Mutex
-	cluster string // that the source has moved to last; guarded by moving
+	cluster string // the cluster that the source last changed to; guarded by moving
 
 	generation atomic.Uint32 // counts calls of reset
 }
 
 var _ tiers.Feeder = (*Mirror)(nil)
 
-// New returns a Mirror without copies.
+// New returns an empty Mirror. The caller must call [Mirror.Close].
 func New(cfg Config) *Mirror {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
@@ -113,12 +118,13 @@ func New(cfg Config) *Mirror {
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	m.saver = newSaver(m)
 	if cfg.Idle > 0 {
-		m.work.Go(m.tidy)
+		m.work.Go(m.evictIdleLoop)
 	}
 	return m
 }
 
-// Close ends all copies and feeds, and saves the copies if there is a disk.
+// Close saves the cache to disk, if one is configured, and then drops all subtrees and closes their
+// feeds.
 func (m *Mirror) Close() {
 	m.saver.close()
 	m.stop()
@@ -130,42 +136,43 @@ func (m *Mirror) Close() {
 	m.work.Wait()
 }
 
-// Watched tells whether there are watches at path or below it. It looks at all of them.
+// Watched reports whether the cache has a watch at or below path. It scans all watches.
 func (m *Mirror) Watched(path string) bool { return m.hub.Below(path) }
 
-// HasWatch reports whether w has a watch of that scope on exactly that path here.
+// HasWatch reports whether w has a watch in the cache with the given scope on exactly this path.
 func (m *Mirror) HasWatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 	return m.hub.Has(path, scope, w)
 }
 
-// WatchesOf counts the watches that w has here.
+// WatchesOf returns the number of watches that w has in the cache.
 func (m *Mirror) WatchesOf(w tiers.Watcher) int { return m.hub.Of(w) }
 
-// Unwatch removes watches that w has here: see [tiers.Tier].
+// Unwatch removes watches that w has in the cache, as described in [tiers.Tier].
 func (m *Mirror) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 	return m.hub.Remove(path, scope, w)
 }
 
-// Shown notes that somebody has just been shown state z of the replicated tree. A copy that has
-// everything from after this moment is at least as new as z, even if nothing in it has changed
-// since.
+// Shown records that this process has just observed zxid z of the replicated tree. Any subtree that
+// the source later confirms as current is then known to include z, even if nothing in that subtree
+// has changed.
 func (m *Mirror) Shown(z tiers.Zxid) { m.shown.note(time.Now(), z) }
 
-// timeline remembers when states of the replicated tree were first known to exist.
+// timeline records the times by which zxids of the replicated tree were known to be committed.
 type timeline struct {
 	mu      sync.Mutex
-	moments []instant // in order, of zxids too; guarded by mu
+	moments []instant // ascending by time and by zxid; guarded by mu
 }
 
 type instant struct {
 	begun, at time.Time
-	zxid      tiers.Zxid // it existed at at
+	zxid      tiers.Zxid // known to be committed by the time at
 }
 
 const (
-	// grain is the time that one moment stands for.
+	// grain is the timeline's resolution: observations within this interval share one entry.
 	grain = 10 * time.Millisecond
-	// maxMoments bounds a timeline. What is forgotten makes copies look older than they are.
+	// maxMoments is the maximum number of timeline entries. Dropping old entries is safe: it only
+	// makes cached data appear older than it is.
 	maxMoments = 1024
 )
 
@@ -185,14 +192,14 @@ func (t *timeline) note(now time.Time, z tiers.Zxid) {
 	}
 }
 
-// forget begins anew, for another tree.
+// forget clears the timeline, after the source has changed to a different cluster.
 func (t *timeline) forget() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.moments = nil
 }
 
-// by is the latest state that is known to have existed before that time.
+// by returns the highest zxid that is known to have been committed before the given time.
 func (t *timeline) by(at time.Time) tiers.Zxid {
 	t.mu.Lock()
 	defer t.mu.Unlock()

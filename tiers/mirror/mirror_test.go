@@ -319,7 +319,7 @@ func TestSeen(t *testing.T) {
 			t.Fatal(err)
 		}
 		shown, begun := make(chan struct{}), time.Now()
-		expect(m.Copies(), wrote(&txn, &r, nil), false, func() { close(shown) })
+		addBarriers(m.Copies(), reflectsWrite(&txn, &r, nil), false, func() { close(shown) })
 		if <-shown; time.Since(begun) > 100*time.Millisecond {
 			t.Errorf("an own write is in the copy after %v", time.Since(begun))
 		}

@@ -10,21 +10,22 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/access"
 )
 
-// node is a znode in one state. It never changes: the next state is another node.
+// node is one immutable version of a cached znode. An update replaces it with a new node.
 type node struct {
 	tiers.Change
 
-	acl *access.List // nil: everybody may do everything
-	sum uint64       // Change.Sum
+	acl *access.List // nil means the open ACL
+	sum uint64       // the cached result of Change.Sum
 }
 
-// nodeSize is about what a node takes besides its path and its data, in bytes.
+// nodeSize is the estimated memory overhead of a cached znode, excluding its path and data, in
+// bytes.
 const nodeSize = 300
 
 func newNode(c *tiers.Change) *node {
 	n := &node{Change: *c, sum: c.Sum()}
 	if len(c.ACL) == 0 || slices.Equal(c.ACL, tiers.OpenACL) {
-		n.ACL = tiers.OpenACL // one for all
+		n.ACL = tiers.OpenACL // share one slice to save memory
 	} else {
 		n.acl = access.New(c.ACL)
 	}
@@ -33,40 +34,40 @@ func newNode(c *tiers.Change) *node {
 
 func (n *node) size() int64 { return int64(nodeSize + len(n.Path) + len(n.Data)) }
 
-// shows tells whether the caller may read n, which may be nil.
-func (n *node) shows(caller []tiers.Identity) bool {
+// readableBy reports whether the caller may read n. It returns false if n is nil.
+func (n *node) readableBy(caller []tiers.Identity) bool {
 	return n != nil && (n.acl == nil || n.acl.Allows(tiers.PermRead, caller))
 }
 
-// list has the names of a znode's children that are in the copy. The lock of the copy guards it,
-// but for what mu guards.
+// list holds the names of a znode's cached children. It is guarded by Copy.mu; readers that share
+// that lock also take list.mu.
 type list struct {
 	count int
 
-	// mu is for readers, who bring names up to date.
-	mu    sync.Mutex
-	names []string        // sorted, and shared with callers: replaced, never changed
-	news  map[string]bool // what has come and gone since names was made
+	// mu serializes the readers that merge pending into names.
+	mu      sync.Mutex
+	names   []string        // sorted; shared with callers, so it is replaced rather than modified
+	pending map[string]bool // names added (true) or removed (false) since names was built
 }
 
 func (l *list) note(name string, there bool) {
 	if l.count--; there {
 		l.count += 2
 	}
-	if l.news == nil {
-		l.news = make(map[string]bool)
+	if l.pending == nil {
+		l.pending = make(map[string]bool)
 	}
-	l.news[name] = there
+	l.pending[name] = there
 }
 
 func (l *list) sorted() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.news) == 0 {
+	if len(l.pending) == 0 {
 		return l.names
 	}
-	come := make([]string, 0, len(l.news))
-	for name, there := range l.news {
+	come := make([]string, 0, len(l.pending))
+	for name, there := range l.pending {
 		if there {
 			come = append(come, name)
 		}
@@ -77,15 +78,16 @@ func (l *list) sorted() []string {
 		for len(come) > 0 && come[0] < name {
 			all, come = append(all, come[0]), come[1:]
 		}
-		if _, changed := l.news[name]; !changed {
+		if _, changed := l.pending[name]; !changed {
 			all = append(all, name)
 		}
 	}
-	l.names, l.news = append(all, come...), nil
+	l.names, l.pending = append(all, come...), nil
 	return l.names
 }
 
-// step is what happened to a znode between two states of a copy. One of the two may be nil.
+// step is the change to one znode in an update. old is nil for a creation, and now is nil for a
+// deletion.
 type step struct{ old, now *node }
 
 func (s *step) path() string {
@@ -97,9 +99,9 @@ func (s *step) path() string {
 
 func (s *step) compare(t *step) int { return strings.Compare(s.path(), t.path()) }
 
-// leadOn tells whether steps surely lead to a later state. That shows by the znodes that both have:
-// what has only come, or gone, may do so again.
-func leadOn(steps []step) (on bool) {
+// advances reports whether steps certainly lead to a later state. Only znodes that exist in both
+// states are evidence, because a creation or deletion alone does not show which state came first.
+func advances(steps []step) (on bool) {
 	for i := range steps {
 		old, now := steps[i].old, steps[i].now
 		if old == nil || now == nil {

@@ -6,10 +6,12 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A copy may begin above another one, or inside one that has no state yet. Watchers are told of a
-// change once: by the copy with a state that is nearest to its path.
+// Cached subtrees can overlap: one may be started above another, or inside one that is still
+// loading. Each change is reported to watchers only once, by the innermost loaded subtree that
+// contains its path.
 
-// overlaps tells whether path is inside a copy, or has one below it. Callers hold mu.
+// overlaps reports whether path is inside a cached subtree or has one below it. The caller must
+// hold m.mu.
 func (m *Mirror) overlaps(path string) bool {
 	for at := range m.all {
 		if tiers.AtOrBelow(at, path) || tiers.AtOrBelow(path, at) {
@@ -19,16 +21,16 @@ func (m *Mirror) overlaps(path string) bool {
 	return false
 }
 
-// isInside tells whether there is a copy above c. Callers hold mu.
+// isInside reports whether c is nested in another cached subtree. The caller must hold m.mu.
 func (m *Mirror) isInside(c *Copy) bool {
 	up := m.copies.Above(c.path)
 	x, _ := up.Next()
 	return x != c
 }
 
-// around returns the nearest copy with a state that c is inside; nil: there is none. Callers hold
-// mu.
-func (m *Mirror) around(c *Copy) (x *Copy) {
+// enclosing returns the innermost loaded subtree that contains c, or nil if there is none. The
+// caller must hold m.mu.
+func (m *Mirror) enclosing(c *Copy) (x *Copy) {
 	up := m.copies.Above(c.path)
 	for next, more := up.Next(); more; next, more = up.Next() {
 		if next != c && next.isReady() {
@@ -38,23 +40,25 @@ func (m *Mirror) around(c *Copy) (x *Copy) {
 	return x
 }
 
-// answering returns the copy that answers reads in c: another one around it, as long as c has no
-// state, and no news that the other one may lack. Callers hold mu.
-func (m *Mirror) answering(c *Copy) *Copy {
+// servingCopy returns the subtree that serves reads for paths in c. While c is loading, that is the
+// enclosing subtree, unless c has barriers for changes that the enclosing one may lack. The caller
+// must hold m.mu.
+func (m *Mirror) servingCopy(c *Copy) *Copy {
 	if !m.nested || c.isReady() {
 		return c
 	}
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	if x := m.around(c); x != nil && len(c.facts) == 0 {
+	if x := m.enclosing(c); x != nil && len(c.barriers) == 0 {
 		return x
 	}
 	return c
 }
 
-// share returns the steps that are c's to tell. If it had no state until now, before is the copy
-// that has told of its paths; nil: none has. Callers hold firing.
-func (c *Copy) share(steps []step) (own []step, before *Copy) {
+// ownSteps returns the steps whose events c must deliver, leaving out those that belong to nested
+// subtrees. If this is the first load of c, before is the enclosing subtree that has delivered
+// those events until now, or nil. The caller must hold Mirror.firing.
+func (c *Copy) ownSteps(steps []step) (own []step, before *Copy) {
 	m := c.m
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -71,7 +75,7 @@ func (c *Copy) share(steps []step) (own []step, before *Copy) {
 		return x
 	}
 	if !c.isReady() {
-		before = m.around(c)
+		before = m.enclosing(c)
 	}
 	for i := range steps {
 		if nearest(steps[i].path()) == c {
@@ -81,8 +85,8 @@ func (c *Copy) share(steps []step) (own []step, before *Copy) {
 	return own, before
 }
 
-// since are the steps from what another copy shows of c's paths to what c is about to show, by its
-// own steps. Callers hold firing.
+// since returns the differences between what the enclosing subtree, before, holds for the paths of
+// c and what c will hold after applying own. The caller must hold Mirror.firing.
 func (c *Copy) since(before *Copy, own []step) (steps []step) {
 	after := maps.Clone(c.nodes)
 	for i := range own {

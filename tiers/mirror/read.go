@@ -7,24 +7,26 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Need is what an answer must keep to.
+// Need specifies how recent cached data must be to serve a read.
 type Need struct {
-	Zxid tiers.Zxid    // the reader has seen this state of the replicated tree
-	Age  time.Duration // how old it may be at most; 0: it does not matter
+	Zxid tiers.Zxid    // the highest zxid of the replicated tree that the reader has seen
+	Age  time.Duration // the maximum staleness; zero means no limit
 }
 
-// Read answers q from a copy, and arms its watch in the same step. If ok is false, only the tree
-// itself can answer, and nothing was done. Error: tiers.ErrNoNode.
+// Read serves q from the cache and sets its watch atomically. If ok is false, the cache cannot
+// serve q, nothing has changed, and the caller must read from the source. If ok is true, err can be
+// ErrNoNode, or ErrNoAuth for an anonymous caller.
 func (m *Mirror) Read(q *tiers.Query, need Need) (v tiers.View, ok bool, err error) {
 	return m.read(q, need, time.Time{}, true)
 }
 
-// read implements Read. Unless freshAfter is zero, the copy must have been confirmed after it. If
-// arm is false, View.Armed only reports that the watch is due to be armed.
+// read implements Read. Unless freshAfter is zero, the source must have confirmed the cached data
+// as current after that time. If arm is false, the watch is not set, and View.Armed only reports
+// that it should be.
 func (m *Mirror) read(
 	q *tiers.Query, need Need, freshAfter time.Time, arm bool,
 ) (v tiers.View, ok bool, err error) {
-	path := reading(q.Path)
+	path := readPath(q.Path)
 	if q.Want > tiers.WantNothing || q.Want == tiers.WantACL || q.Fresh || path[0] != '/' {
 		return v, false, nil
 	}
@@ -37,11 +39,11 @@ func (m *Mirror) read(
 	if !c.used.Load() {
 		c.used.Store(true)
 	}
-	c = m.answering(c)
+	c = m.servingCopy(c)
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	at := c.zxidNow()
-	if !c.counts() || len(c.facts) > 0 || c.replicated && at < max(q.AtLeast, need.Zxid) {
+	if !c.canServe() || len(c.barriers) > 0 || c.replicated && at < max(q.AtLeast, need.Zxid) {
 		return v, false, nil
 	}
 	v.Zxid, v.Staleness = at, max(m.clock.Now().Sub(c.fresh), 1)
@@ -57,7 +59,7 @@ func (m *Mirror) read(
 	return v, ok, err
 }
 
-// zxidNow is what reads tell as View.Zxid. Callers hold mu.
+// zxidNow returns the zxid that cached reads report in View.Zxid. The caller must hold c.mu.
 func (c *Copy) zxidNow() tiers.Zxid {
 	if c.replicated {
 		return c.zxid
@@ -65,14 +67,15 @@ func (c *Copy) zxidNow() tiers.Zxid {
 	return c.m.cfg.Zxid()
 }
 
-// answer fills in v. Callers hold mu.
+// answer executes q against the cached subtree and fills in v. ok is false if the cache cannot
+// answer with certainty. The caller must hold c.mu.
 func (c *Copy) answer(q *tiers.Query, path string, v *tiers.View) (ok bool, err error) {
 	if q.Want == tiers.WantNothing {
 		return c.checkWatch(q.Watch, path, nil, v), nil
 	}
 	n := c.nodes[path]
 	if n == nil {
-		if !c.lacks(path) || strings.IndexByte(path, 0) >= 0 {
+		if !c.provesMissing(path) || strings.IndexByte(path, 0) >= 0 {
 			return false, nil
 		}
 		if q.Want == tiers.WantStat && !c.checkWatch(q.Watch, path, nil, v) {
@@ -80,11 +83,11 @@ func (c *Copy) answer(q *tiers.Query, path string, v *tiers.View) (ok bool, err 
 		}
 		return true, &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoNode}
 	}
-	if tiers.IsAnyone(q.Caller) && q.Want != tiers.WantStat && !n.shows(q.Caller) {
+	if tiers.IsAnyone(q.Caller) && q.Want != tiers.WantStat && !n.readableBy(q.Caller) {
 		return true, &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoAuth}
 	}
-	if !c.m.cfg.Own && !n.shows(q.Caller) {
-		return false, nil // the tree may know more of the caller
+	if !c.m.cfg.Own && !n.readableBy(q.Caller) {
+		return false, nil // the member may know further identities of the caller
 	}
 	v.Stat = n.Stat
 	switch q.Want {
@@ -94,15 +97,15 @@ func (c *Copy) answer(q *tiers.Query, path string, v *tiers.View) (ok bool, err 
 		if l := c.lists[path]; l != nil {
 			v.Children = l.sorted()
 		}
-		if len(v.Children) != int(n.Stat.NumChildren) { // some are not for this program
+		if len(v.Children) != int(n.Stat.NumChildren) { // ACLs hide some children from this process
 			return false, nil
 		}
 	}
 	return c.checkWatch(q.Watch, path, n, v), nil
 }
 
-// checkWatch sets v.Armed if the read that found n has a watch to arm. It returns false if the copy
-// cannot determine whether the watch would have fired. Callers hold mu.
+// checkWatch sets v.Armed if the read that found n has a watch to set. It returns false if the
+// cache cannot determine whether a restored watch would have fired. The caller must hold c.mu.
 func (c *Copy) checkWatch(w *tiers.WatchSpec, path string, n *node, v *tiers.View) bool {
 	if w == nil || w.Watcher == nil {
 		return true
@@ -129,9 +132,9 @@ func lastChange(n *node, s tiers.Scope) tiers.Zxid {
 	return n.Stat.Mzxid
 }
 
-// lacks tells whether the tree has no znode at path, which the copy does not have: it could be one
-// that this program may not read. Callers hold mu.
-func (c *Copy) lacks(path string) bool {
+// provesMissing reports whether a path that is absent from the cache certainly does not exist, as
+// opposed to being hidden from this process by an ACL. The caller must hold c.mu.
+func (c *Copy) provesMissing(path string) bool {
 	if c.whole {
 		return true
 	}
@@ -148,7 +151,8 @@ func (c *Copy) lacks(path string) bool {
 	return false
 }
 
-// addWatch arms a watch from now on. It returns false while the copy has no state, or is not whole.
+// addWatch sets a watch in the cache. It returns false if the subtree has not been loaded or has
+// hidden znodes.
 func (c *Copy) addWatch(path string, scope tiers.Scope, w tiers.Watcher) bool {
 	c.mu.RLock()
 	defer c.mu.RUnlock()

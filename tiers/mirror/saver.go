@@ -11,26 +11,26 @@ import (
 )
 
 const (
-	// gather is how long changes are gathered before they go to the disk.
-	gather = time.Second
-	// leastPause is the shortest time between two rounds of writes, and pace bounds what they write
-	// on average, in bytes a second: large copies that change all the time are saved less often.
-	leastPause = 5 * time.Second
-	pace       = 1 << 20
+	// saveDelay is how long changes are batched before they are written to disk.
+	saveDelay = time.Second
+	// minSaveInterval is the minimum time between two saves, and saveBytesPerSecond limits the
+	// average write rate. A large subtree that changes constantly is therefore saved less often.
+	minSaveInterval    = 5 * time.Second
+	saveBytesPerSecond = 1 << 20
 )
 
-// saver keeps the copies of a Mirror on disk. Nothing is written while nothing changes. A nil saver
-// does nothing.
+// saver writes a Mirror's cached subtrees to disk in the background. It writes only after changes.
+// The methods of a nil saver do nothing.
 type saver struct {
 	m    *Mirror
 	disk *disk.Disk
 	log  *slog.Logger
-	wake notify.Signal // something may have changed; capacity 1
+	wake notify.Signal // signals that the cache may have changed
 	stop chan struct{} // closed by close
-	done chan struct{} // closed when run has ended
-	once sync.Once     // of close
+	done chan struct{} // closed when run has returned
+	once sync.Once     // guards the closing of stop
 
-	failed bool // the last round has, which was logged. Owned by run
+	failed bool // the last save failed and was logged; used only by run
 }
 
 func newSaver(m *Mirror) *saver {
@@ -45,15 +45,16 @@ func newSaver(m *Mirror) *saver {
 	return s
 }
 
-// tell says that something may have changed.
-func (s *saver) tell() {
+// notify schedules a save because the cache may have changed.
+func (s *saver) notify() {
 	if s == nil {
 		return
 	}
 	s.wake.Set()
 }
 
-// close saves what has changed, and how recent all is: before the copies end.
+// close performs a final save, including the current freshness of every subtree, and stops the
+// saver. It must be called before the subtrees are dropped.
 func (s *saver) close() {
 	if s != nil {
 		s.once.Do(func() { close(s.stop) })
@@ -70,22 +71,22 @@ func (s *saver) run() {
 			s.round(true)
 			return
 		}
-		if !s.sleep(gather) {
+		if !s.sleep(saveDelay) {
 			s.round(true)
 			return
 		}
 		written, left := s.round(false)
 		if left {
-			s.tell()
+			s.notify()
 		}
-		if !s.sleep(max(leastPause, time.Duration(written)*time.Second/pace)) {
+		if !s.sleep(max(minSaveInterval, time.Duration(written)*time.Second/saveBytesPerSecond)) {
 			s.round(true)
 			return
 		}
 	}
 }
 
-// sleep returns false if the saver is to stop.
+// sleep waits for d. It returns false if the saver is stopped first.
 func (s *saver) sleep(d time.Duration) bool {
 	select {
 	case <-time.After(d):
@@ -95,10 +96,11 @@ func (s *saver) sleep(d time.Duration) bool {
 	}
 }
 
-// round saves what has changed. left tells that something could not be saved yet.
+// round saves the subtrees that have changed. left reports that some changes could not be saved
+// yet.
 func (s *saver) round(last bool) (written int64, left bool) {
 	at := s.m.cfg.Home()
-	if at.Name == "" { // no member has said yet which cluster it is
+	if at.Name == "" { // no member has reported the cluster ID yet
 		return 0, true
 	}
 	news, err := s.disk.Meet(&at)
@@ -128,7 +130,7 @@ func (s *saver) copies(at *disk.Cluster, news, last bool) (written int64, left b
 		n, err := s.disk.Save(all)
 		written, news = written+n, true
 		if err != nil {
-			c.save()
+			c.markUnsaved()
 			return written, true, err
 		}
 	}

@@ -14,70 +14,73 @@ import (
 	"github.com/strata-coord/strata/tiers/mirror/disk"
 )
 
-// Upstream is a whole tree at the far end of a connection: a *remote.Client.
+// Upstream is the remote tree that a [Tier] caches. *remote.Client implements it.
 type Upstream interface {
 	tiers.Tier
 	tiers.Feeder
 
-	Zxid() tiers.Zxid // the latest state of the replicated tree that was seen
-	// Prefixes are the paths whose contracts may differ, longest first; none while they are not
-	// known.
+	Zxid() tiers.Zxid // returns the highest zxid of the replicated tree seen so far
+	// Prefixes returns the prefixes of the cluster's routes, longest first. It returns none while
+	// the routes are unknown.
 	Prefixes() []string
-	// Whereabouts returns the name of the cluster, and addresses of its members, as far as they are
+	// Whereabouts returns the cluster's ID and the addresses of its members, as far as they are
 	// known.
 	Whereabouts() (cluster string, members []string)
-	// Cut tells that no member can be reached, so that requests fail at once.
+	// Cut reports whether no member is reachable, so that requests fail immediately.
 	Cut() bool
-	// FeedsOnly tells that no member can be reached, but somebody who feeds this program from his
-	// memory: of what it reads there must be a copy.
+	// FeedsOnly reports whether no member is reachable but a relay still serves change feeds from
+	// its cache. Paths can then be read only by caching them.
 	FeedsOnly() bool
 }
 
-// Options of a Tier.
+// Options configures a [Tier].
 type Options struct {
-	// Keep are prefixes that are always copied.
+	// Keep lists the subtrees that are always cached.
 	Keep []string
-	// Room bounds what other copies take, in bytes. They are made of what programs use. 0: 64 MiB;
-	// negative: there are none.
+	// Room limits the size of the other subtrees, which are cached on demand, in bytes. Zero means
+	// 64 MiB, and a negative value disables on-demand caching.
 	Room int64
-	// Serves tells that others are fed from here. Then pieces of large values are remembered for
-	// them, up to Room; else only as many as programs here may read at about the same time.
+	// Serves marks a relay, which serves other agents. A relay caches up to Room bytes of chunks of
+	// large values; otherwise at most 8 MiB are cached.
 	Serves bool
-	// Own tells that the tree above only shows what this program may read by its own identity: then
-	// copies answer all who read here.
+	// Own declares that the upstream returns only znodes that this process may read under its own
+	// identity. The cache then serves every local reader without checking ACLs.
 	Own bool
-	// Disk keeps the copies for the next start; nil: nothing does. The Tier closes it.
+	// Disk persists the cache across restarts, and is closed by [Tier.Close]. If nil, the cache is
+	// held in memory only.
 	Disk   *disk.Disk
 	Logger *slog.Logger
 }
 
 const (
 	defaultRoom = 64 << 20
-	// idleTime is how long a copy stays that nobody uses.
+	// idleTime is how long an unused subtree stays cached.
 	idleTime = 5 * time.Minute
-	// firstState is how long a new watch waits for the copy that it belongs to.
-	firstState = 2 * time.Second
+	// initialLoadTimeout is how long a new watch or an offline read waits for its subtree to be
+	// loaded.
+	initialLoadTimeout = 2 * time.Second
 )
 
-// Tier answers from copies where the contract allows it: reads and watches of readonly and eventual
-// paths. All else goes to the tree above. A session never sees an earlier state than before, and
-// its own writes. Its methods may be called concurrently.
+// Tier is a caching [tiers.Tier]. It serves reads and watches on readonly and eventual routes from
+// the cache, and forwards all other requests upstream. A session reads its own writes and never
+// observes an older state than it has already seen. Its methods are safe for concurrent use.
 type Tier struct {
 	up     Upstream
-	stream watch.Stream // of up; nil if it has none
+	stream watch.Stream // the upstream's watch stream; nil if it has none
 	mirror *Mirror
 	room   int64
-	copies bool // there may be some
+	copies bool // caching is enabled
 	marks  marks
 	disk   *disk.Disk // may be nil
-	pieces pieces
+	chunks chunkCache
 	herds  herds
 
-	// moving is held while a watch moves from a copy to the member, and shared by Unwatch.
+	// moving is held exclusively while a watch moves from the cache to the member, and is shared by
+	// Unwatch.
 	moving sync.RWMutex
 
-	mu    sync.Mutex
-	asked map[string]time.Time // what was read once lately; guarded by mu
+	mu           sync.Mutex
+	recentMisses map[string]time.Time // time of the last cache miss, by subtree; guarded by mu
 }
 
 var (
@@ -85,14 +88,14 @@ var (
 	_ tiers.Feeder = (*Tier)(nil)
 )
 
-// Over returns a Tier in front of up. Callers must call Close.
+// Over returns a Tier that caches up. The caller must call [Tier.Close].
 func Over(up Upstream, o Options) *Tier {
 	if o.Room == 0 {
 		o.Room = defaultRoom
 	}
 	t := &Tier{
 		up: up, room: o.Room, copies: o.Room > 0 || len(o.Keep) > 0, disk: o.Disk,
-		asked: make(map[string]time.Time),
+		recentMisses: make(map[string]time.Time),
 	}
 	t.herds.active = make(map[herdKey]*herd)
 	t.herds.parked = make(map[tiers.SessionID]*parkedRead)
@@ -114,51 +117,54 @@ func Over(up Upstream, o Options) *Tier {
 		t.mirror.watchedUpstream = t.stream.Paths
 		t.mirror.mu.Unlock()
 	}
-	pieceRoom := min(o.Room, ownPieces)
+	pieceRoom := min(o.Room, localChunkBytes)
 	if o.Serves {
 		pieceRoom = o.Room
 	}
-	t.pieces.init(up, pieceRoom, t.mirror)
+	t.chunks.init(up, pieceRoom, t.mirror)
 	for _, prefix := range o.Keep {
 		t.mirror.Keep(prefix)
 	}
 	return t
 }
 
-// Close ends the copies. With a disk, it returns when that has their last states.
+// Close drops the cache. If a disk is configured, Close first saves the cache to it.
 func (t *Tier) Close() error {
-	t.pieces.close()
+	t.chunks.close()
 	t.mirror.Close()
 	return t.disk.Close()
 }
 
-// Mirror has the copies. It feeds others.
+// Mirror returns the underlying cache, which can serve change feeds to other agents.
 func (t *Tier) Mirror() *Mirror { return t.mirror }
 
-// Feed is that of the tree above, which has all paths. Mirror feeds from the copies.
+// Feed opens a change feed directly from the upstream. To serve a feed from the cache, use
+// [Tier.Mirror].
 func (t *Tier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return t.up.Feed(q) }
 
-// Contract is that of the tree above.
+// Contract returns the upstream's contract for path, with MergedEvents set if the path may be
+// cached.
 func (t *Tier) Contract(path string) tiers.Contract {
 	c := t.up.Contract(path)
 	c.MergedEvents = c.MergedEvents || t.copies && !c.Linearizable
 	return c
 }
 
-// Touch goes up.
+// Touch forwards a session heartbeat upstream.
 func (t *Tier) Touch(id tiers.SessionID) { t.up.Touch(id) }
 
-// Read answers from a copy if there is one that will do.
+// Read serves q from the cache if the cached data is recent enough, and from the member otherwise.
 func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if q.IsPiece() {
-		return t.pieces.read(ctx, q.Path)
+		return t.chunks.read(ctx, q.Path)
 	}
-	t.pieces.doubt(&q)
+	t.chunks.invalidateOnFreshRead(&q)
 	c := t.up.Contract(q.Path)
 	seen, _ := t.marks.of(q.Session)
 	v, ok, err := t.read(&q, &c, seen)
 	if !ok && !c.Linearizable && (q.Watch != nil && !t.armsAtMember(&q) || t.up.FeedsOnly()) {
-		// With some watches here and some above, one change would be two events.
+		// Load the subtree so that the watch is set in the cache. A watcher with watches both in
+		// the cache and on the member would be notified of a change twice.
 		if t.prepare(ctx, q.Path) {
 			v, ok, err = t.read(&q, &c, seen)
 		}
@@ -166,33 +172,35 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if ok {
 		return v, err
 	}
-	if c.ReplicatedZxids && !c.Linearizable { // the copy may have come from another member
+	// the session may have seen newer data from another member
+	if c.ReplicatedZxids && !c.Linearizable {
 		q.AtLeast = max(q.AtLeast, seen)
 	}
 	keep := t.keepsWatch(&q)
 	v, err = t.readUpstream(ctx, q)
 	heard := time.Now()
-	if t.mayRecall(&q, err) {
-		if v, ok, err := t.recall(ctx, &q); ok {
+	if t.mayReadOffline(&q, err) {
+		if v, ok, err := t.readOffline(ctx, &q); ok {
 			return v, err
 		}
 	}
 	shown := make(chan error, 1)
-	t.told(&q, &c, &v, err, func(err error) { shown <- err })
-	if len(shown) > 0 { // ctx may be why there is no answer, which err says
-		return v, t.waited(&q, &c, &v, <-shown, heard, keep)
+	t.observeRead(&q, &c, &v, err, func(err error) { shown <- err })
+	if len(shown) > 0 { // prefer the available result, whose error is more specific than ctx's
+		return v, t.finishRead(&q, &c, &v, <-shown, heard, keep)
 	}
 	select {
 	case err = <-shown:
 	case <-ctx.Done():
 		err = &tiers.OpError{Op: "read", Path: q.Path, Err: context.Cause(ctx)}
 	}
-	return v, t.waited(&q, &c, &v, err, heard, keep)
+	return v, t.finishRead(&q, &c, &v, err, heard, keep)
 }
 
-// waited adds to the age of an answer the time that it has waited since it was heard. Errors: err;
-// ErrStale if it is now older than its route allows.
-func (t *Tier) waited(
+// finishRead adds the time that a result has waited since it was received, at heard, to its
+// staleness. It returns err, or a StaleError if the result is now older than its route allows. If
+// the read fails, its watch is removed unless keepWatch is set.
+func (t *Tier) finishRead(
 	q *tiers.Query, c *tiers.Contract, v *tiers.View, err error, heard time.Time, keepWatch bool,
 ) error {
 	answered := err == nil || errors.Is(err, tiers.ErrNoNode)
@@ -219,7 +227,7 @@ func (t *Tier) waited(
 	return err
 }
 
-// read serves q from a copy, unless it should go to the member.
+// read tries to serve q from the cache. It returns false if q must go to the member.
 func (t *Tier) read(q *tiers.Query, c *tiers.Contract, seen tiers.Zxid) (tiers.View, bool, error) {
 	if c.Linearizable {
 		return tiers.View{}, false, nil
@@ -229,17 +237,17 @@ func (t *Tier) read(q *tiers.Query, c *tiers.Contract, seen tiers.Zxid) (tiers.V
 		v, ok, err = t.readCopy(q, c, seen, true)
 	}
 	if !ok {
-		t.want(q.Path, q.Watch != nil)
+		t.recordMiss(q.Path, q.Watch != nil)
 	}
 	return v, ok, err
 }
 
-// readCopy serves q from a copy. fallback indicates that no member can serve it.
+// readCopy serves q from the cache. fallback indicates that no member can serve it.
 func (t *Tier) readCopy(
 	q *tiers.Query, c *tiers.Contract, seen tiers.Zxid, fallback bool,
 ) (v tiers.View, ok bool, err error) {
 	need := Need{Zxid: seen, Age: c.MaxStaleness}
-	if fallback && t.adrift() {
+	if fallback && t.noMemberReachable() {
 		need.Zxid = 0
 	}
 	switch {
@@ -255,18 +263,19 @@ func (t *Tier) readCopy(
 	}
 	if c.ReplicatedZxids && err == nil {
 		if z := newest(&v.Stat); z > seen {
-			t.marks.note(q.Session, z)
+			t.marks.observe(q.Session, z)
 		}
 	}
 	return v, true, err
 }
 
-// newest is the state in which a znode became what it is.
+// newest returns the zxid of the last change to a znode's data or children, or of its creation.
 func newest(s *tiers.Stat) tiers.Zxid { return max(s.Czxid, s.Mzxid, s.Pzxid) }
 
-// told notes what a read of the tree above has shown, and calls done with its error: behind the
-// events of what it has shown, where there are watches here. If they don't come, the read fails.
-func (t *Tier) told(
+// observeRead records the result of a read from the member, so that later cached reads are not
+// older. It calls done with the read's error once the cache has delivered the events for the
+// changes that the result shows. If those events do not arrive in time, the read fails.
+func (t *Tier) observeRead(
 	q *tiers.Query, c *tiers.Contract, v *tiers.View, err error, done func(error),
 ) {
 	t.mirror.Shown(t.up.Zxid())
@@ -274,7 +283,8 @@ func (t *Tier) told(
 		if !watch.OneShot(w.Scope) {
 			t.observeArmed(w.Watcher, q.Path, w.Scope)
 		}
-		// The same watch in a copy still owes the events of the changes that this read shows.
+		// The same watch exists in the cache, which has yet to deliver the events for the changes
+		// that this read shows. Remove it only afterwards.
 		if path, next := q.Path, done; t.mirror.HasWatch(w.Watcher, path, w.Scope) {
 			done = func(err error) {
 				if err == nil || errors.Is(err, tiers.ErrNoNode) {
@@ -294,29 +304,30 @@ func (t *Tier) told(
 		if missing || q.Fresh || q.Want >= tiers.WantNothing {
 			z = v.Zxid
 		}
-		t.marks.note(q.Session, z)
+		t.marks.observe(q.Session, z)
 	}
 	x := t.mirror.Find(q.Path)
 	if x == nil || c.Linearizable || !missing && q.Want >= tiers.WantNothing {
 		done(err)
 		return
 	}
-	f := &fact{known: time.Now(), shown: read(reading(q.Path), v, err)}
+	f := &barrier{known: time.Now(), satisfied: reflectsRead(readPath(q.Path), v, err)}
 	// A session whose watches are at the member has already received its events.
 	if !t.mirror.hub.Any() || t.stream != nil && q.Watch != nil && sessionOf(q.Watch.Watcher) != 0 {
-		x.expect(f)
+		x.addBarrier(f)
 		done(err)
 		return
 	}
-	f.tell = func() { done(err) }
-	f.late = func() {
+	f.notify = func() { done(err) }
+	f.onTimeout = func() {
 		done(&tiers.OpError{Op: "read", Path: q.Path, Err: fmt.Errorf(
 			"%w: it has changed, and those who watch it could not be told yet", tiers.ErrUnavailable)})
 	}
-	x.expect(f)
+	x.addBarrier(f)
 }
 
-// Follow answers from a copy if nothing is to be waited for.
+// Follow serves q from the cache if the session has no earlier request in flight, and from the
+// member otherwise.
 func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
 	c := t.up.Contract(q.Path)
 	after = t.herds.resolve(after)
@@ -349,17 +360,17 @@ func (t *Tier) followMember(
 	in.Then(func(r tiers.Receipt, err error) {
 		heard := time.Now()
 		tell := func() {
-			t.told(&q, &c, &r.View, err, func(err error) {
-				err = t.waited(&q, &c, &r.View, err, heard, keep)
+			t.observeRead(&q, &c, &r.View, err, func(err error) {
+				err = t.finishRead(&q, &c, &r.View, err, heard, keep)
 				p.Complete(r, err)
 			})
 		}
-		if !t.mayRecall(&q, err) {
+		if !t.mayReadOffline(&q, err) {
 			tell()
 			return
 		}
-		t.mirror.work.Go(func() { // as it may wait for the disk
-			if v, ok, err := t.recall(t.mirror.ctx, &q); ok {
+		t.mirror.work.Go(func() { // in a goroutine, because it may wait for the disk
+			if v, ok, err := t.readOffline(t.mirror.ctx, &q); ok {
 				p.Complete(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
 			} else {
 				tell()
@@ -369,7 +380,8 @@ func (t *Tier) followMember(
 	return p
 }
 
-// Submit sends txn up. Where programs watch copies, its answer comes behind its events.
+// Submit forwards txn upstream. If the cache has watches, the result is delayed until the
+// transaction's events have been delivered.
 func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	t.herds.flush(txn.Session)
 	t.marks.count(txn.Session, 1)
@@ -379,18 +391,18 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 		t.marks.count(txn.Session, -1)
 		t.mirror.Shown(t.up.Zxid())
 		if len(txn.Ops) > 0 && t.up.Contract(txn.Ops[0].Path).ReplicatedZxids {
-			t.marks.note(txn.Session, r.Zxid)
+			t.marks.observe(txn.Session, r.Zxid)
 		}
 		if errors.Is(err, tiers.ErrUnknownOutcome) {
 			p.Complete(r, err)
 			return
 		}
-		t.behindEvents(t.copiesOf(&txn), wrote(&txn, &r, err), false, func() { p.Complete(r, err) })
+		t.afterEvents(t.copiesOf(&txn), reflectsWrite(&txn, &r, err), false, func() { p.Complete(r, err) })
 	})
 	return p
 }
 
-// copiesOf returns the copies that a txn is about.
+// copiesOf returns the cached subtrees that contain the paths of txn.
 func (t *Tier) copiesOf(txn *tiers.Txn) (all []*Copy) {
 	for i := range txn.Ops {
 		if c := t.mirror.Find(txn.Ops[i].Path); c != nil && !slices.Contains(all, c) {
@@ -400,13 +412,14 @@ func (t *Tier) copiesOf(txn *tiers.Txn) (all []*Copy) {
 	return all
 }
 
-// behindEvents calls f behind the events of what this program was told of, as far as there are
-// watches here. Reads wait for the copies in any case.
-func (t *Tier) behindEvents(all []*Copy, shown func(*Copy) bool, last bool, f func()) {
+// afterEvents adds a barrier to the given subtrees, which blocks their reads until they reflect a
+// change. If the cache has watches, f is called once the change's events have been delivered;
+// otherwise it is called immediately.
+func (t *Tier) afterEvents(all []*Copy, shown func(*Copy) bool, last bool, f func()) {
 	if t.mirror.hub.Any() {
-		expect(all, shown, last, f)
+		addBarriers(all, shown, last, f)
 		return
 	}
-	expect(all, shown, last, func() {})
+	addBarriers(all, shown, last, func() {})
 	f()
 }

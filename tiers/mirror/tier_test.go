@@ -123,9 +123,9 @@ func TestReadBehindTheEvent(t *testing.T) {
 			q := tiers.Query{Path: "/a", Want: tiers.WantData, AtLeast: do(set("/a", "new"))}
 			v, err := tier.Read(t.Context(), q)
 			switch told := heard.take(); {
-			case by < readPatience && (err != nil || string(v.Data) != "new" || len(told) != 1):
+			case by < readBarrierTimeout && (err != nil || string(v.Data) != "new" || len(told) != 1):
 				t.Errorf("read %q, %v, behind the events %q", v.Data, err, told)
-			case by > readPatience && (!errors.Is(err, tiers.ErrUnavailable) || v.Data != nil):
+			case by > readBarrierTimeout && (!errors.Is(err, tiers.ErrUnavailable) || v.Data != nil):
 				t.Errorf("read %q, %v, without an event", v.Data, err)
 			}
 		})

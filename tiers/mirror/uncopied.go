@@ -6,11 +6,13 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Uncopied returns the same tree for a program that looks after single znodes among many: what it
-// reads and watches begins no copy, and comes from the tree above, in its order.
+// Uncopied returns a view of the same tree that bypasses the cache. Its reads and watches go to the
+// member, in the member's order, and do not cause subtrees to be cached. It suits clients that use
+// a few znodes in a large directory.
 func (t *Tier) Uncopied() tiers.Tier { return uncopied{t} }
 
-// uncopied writes by its Tier, so that reads of copies see these writes too.
+// uncopied reads from the upstream but writes through the Tier, so that cached reads reflect its
+// writes.
 type uncopied struct{ *Tier }
 
 func (u uncopied) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {

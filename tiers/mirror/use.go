@@ -8,15 +8,16 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// maxAsked bounds what is remembered of reads that had no copy.
-const maxAsked = 1024
+// maxRecentMisses is the maximum number of cache misses that are remembered.
+const maxRecentMisses = 1024
 
-// tops returns what a copy for path may begin at, the widest first: what is directly below the
-// route comes first, such as the directory of a service. None: the path is not copied unless it is
-// asked for. With a disk, a route itself is copied when that is read. From another's memory there
-// is a copy of the path alone: that one may have no more. Pieces of large values are remembered one
-// by one.
-func (t *Tier) tops(path string) (all []string) {
+// candidateRoots returns the roots at which path could be cached on demand, widest first. The first
+// is the ancestor directly below the route's prefix, such as a service's directory. It returns none
+// if path is not cached on demand, which includes chunks, because they have their own cache.
+//
+// With a disk cache, a read of a route's prefix caches the whole route. If only a relay is
+// reachable, the only candidate is path itself, because the relay may have nothing wider.
+func (t *Tier) candidateRoots(path string) (all []string) {
 	if t.room < 0 || t.up.Contract(path).Linearizable || tiers.AtOrBelow(path, tiers.PiecesPath) {
 		return nil
 	}
@@ -44,25 +45,28 @@ func (t *Tier) tops(path string) (all []string) {
 	return all
 }
 
-// stored returns where the copy begins by which the disk knows path best; false: it does not.
+// stored returns the root of the most recent subtree on disk that contains path. ok is false if
+// there is none.
 func (t *Tier) stored(path string) (top string, ok bool) {
-	tops := t.tops(path)
+	tops := t.candidateRoots(path)
 	if len(tops) == 0 || t.disk == nil {
 		return "", false
 	}
-	for top := tops[0]; top != "/"; tops = append(tops, top) { // more may have been asked for
+	// a wider subtree may have been cached explicitly
+	for top := tops[0]; top != "/"; tops = append(tops, top) {
 		top = tiers.ParentPath(top)
 	}
 	return t.disk.Latest(tops)
 }
 
-// use returns the copy that has path, and begins one if that is possible.
+// use returns the cached subtree that contains path, and starts caching one if possible. It returns
+// nil if path cannot be cached.
 func (t *Tier) use(path string) *Copy {
 	t.coalesce(path)
 	if c := t.mirror.Find(path); c != nil {
 		return c
 	}
-	tops := t.tops(path)
+	tops := t.candidateRoots(path)
 	if top, ok := t.stored(path); ok {
 		tops = []string{top}
 	}
@@ -74,25 +78,26 @@ func (t *Tier) use(path string) *Copy {
 	return nil
 }
 
-// want notes a read that no copy has answered. Who reads again, or watches, gets a copy; with a
-// disk, everybody does: the next start may need what was read once.
-func (t *Tier) want(path string, watches bool) {
+// recordMiss handles a read that the cache could not serve. A subtree starts being cached on its
+// second recent miss, or on the first if the read sets a watch. With a disk cache, it is always
+// cached on the first miss, because the process may need it after a restart.
+func (t *Tier) recordMiss(path string, watches bool) {
 	if c := t.mirror.Find(path); c != nil {
 		c.noteWanted(path)
 		return
 	}
-	tops := t.tops(path)
+	tops := t.candidateRoots(path)
 	if len(tops) == 0 {
 		return
 	}
 	if !watches && t.disk == nil {
 		now := time.Now()
 		t.mu.Lock()
-		last, again := t.asked[tops[0]]
-		if len(t.asked) >= maxAsked {
-			clear(t.asked)
+		last, again := t.recentMisses[tops[0]]
+		if len(t.recentMisses) >= maxRecentMisses {
+			clear(t.recentMisses)
 		}
-		t.asked[tops[0]] = now
+		t.recentMisses[tops[0]] = now
 		t.mu.Unlock()
 		if !again || now.Sub(last) > idleTime {
 			return
@@ -103,14 +108,15 @@ func (t *Tier) want(path string, watches bool) {
 	}
 }
 
-// prepare returns when there is a copy of path that shows all that this program was told. It
-// returns false if there is none in time.
+// prepare waits until path is cached and the cache reflects all changes that this process has
+// already observed. It returns false if that takes longer than initialLoadTimeout or path cannot be
+// cached.
 func (t *Tier) prepare(ctx context.Context, path string) bool {
 	c := t.use(path)
 	if c == nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, firstState)
+	ctx, cancel := context.WithTimeout(ctx, initialLoadTimeout)
 	defer cancel()
 	if !c.Wait(ctx) {
 		if !c.coalesced && !t.up.FeedsOnly() || c.path == path {
@@ -120,7 +126,7 @@ func (t *Tier) prepare(ctx context.Context, path string) bool {
 			return false
 		}
 	} else if c.coalesced && c.mayHide(path) && !t.offline() {
-		// A copy of only path can prove that it is missing.
+		// A separate cache of path alone can prove that the znode is missing rather than hidden.
 		if c = t.mirror.split(path, true); c == nil || !c.Wait(ctx) {
 			return false
 		}
@@ -128,15 +134,15 @@ func (t *Tier) prepare(ctx context.Context, path string) bool {
 	return c.catchUp(ctx)
 }
 
-// AddWatch arms the watch in a copy if one covers it and provides the order and the access rights
-// that the watcher needs. Otherwise it arms the watch at the member.
+// AddWatch sets the watch in the cache if the cache covers it and provides the ordering and the
+// permissions that the watcher needs. Otherwise it sets the watch on the member.
 func (t *Tier) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
-	if t.holds(path, scope) && !t.needsMember(w, path, scope, identitiesOf(w)) {
+	if t.coversWatch(path, scope) && !t.needsMember(w, path, scope, identitiesOf(w)) {
 		if t.prepare(context.Background(), path) && t.mirror.AddWatch(path, scope, w) {
 			return nil
 		}
-	} else if t.holds(path, scope) {
-		t.want(path, true) // watched znodes stay readable offline
+	} else if t.coversWatch(path, scope) {
+		t.recordMiss(path, true) // cache the path anyway, so that it stays readable offline
 	}
 	err := t.up.AddWatch(path, scope, w)
 	if err == nil {
@@ -145,23 +151,23 @@ func (t *Tier) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
 	return err
 }
 
-// holds tells whether copies have all that a watch is about.
-func (t *Tier) holds(path string, scope tiers.Scope) bool {
+// coversWatch reports whether all paths that a watch covers can be cached.
+func (t *Tier) coversWatch(path string, scope tiers.Scope) bool {
 	if t.up.Contract(path).Linearizable || !tiers.ValidPath(path) {
 		return false
 	}
 	return scope != tiers.ScopeRecursive || !t.spansRoutes(path)
 }
 
-// HasWatch reports whether w has that watch.
+// HasWatch reports whether w has the given watch, either in the cache or on the member.
 func (t *Tier) HasWatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 	return t.mirror.HasWatch(w, path, scope) || t.up.HasWatch(w, path, scope)
 }
 
-// WatchesOf counts the watches that w has in copies.
+// WatchesOf returns the number of watches that w has in the cache.
 func (t *Tier) WatchesOf(w tiers.Watcher) int { return t.mirror.WatchesOf(w) }
 
-// Unwatch removes watches of w.
+// Unwatch removes matching watches of w from both the cache and the member.
 func (t *Tier) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 	t.moving.RLock()
 	defer t.moving.RUnlock()
@@ -169,7 +175,8 @@ func (t *Tier) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 	return t.up.Unwatch(w, path, scope) || here
 }
 
-// Sessions returns the session table of the tree above, as it goes with t.
+// Sessions wraps the upstream's session table, so that cached reads after a session is closed do
+// not show its ephemeral znodes.
 func (t *Tier) Sessions(above tiers.SafeSessions) tiers.SafeSessions {
 	s := &sessions{above, t}
 	if seen, ok := above.(tiers.SeenSessions); ok {
@@ -187,7 +194,7 @@ type sessions struct {
 	t *Tier
 }
 
-// Close ends a session. Later reads here do not show what it owned.
+// Close closes a session. Subsequent cached reads do not show its ephemeral znodes.
 func (s *sessions) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 	in := s.SafeSessions.Close(ctx, l)
 	p := tiers.Relay(in)
@@ -196,7 +203,7 @@ func (s *sessions) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 			p.Complete(r, err)
 			return
 		}
-		s.t.behindEvents(s.t.mirror.Copies(), ended(l.ID), true, func() { p.Complete(r, err) })
+		s.t.afterEvents(s.t.mirror.Copies(), reflectsSessionEnd(l.ID), true, func() { p.Complete(r, err) })
 	})
 	return p
 }

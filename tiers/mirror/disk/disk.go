@@ -22,29 +22,30 @@ import (
 )
 
 const (
-	// Folder is what is made in Config.Dir.
+	// Folder is the name of the cache directory that is created in Config.Dir.
 	Folder = "mirror"
 
 	indexFile  = "index"
 	copyFile   = "copy-"
 	lockFile   = "lock"
-	asideDir   = "aside" // has what was damaged, or another's, until the next such case
-	unfinished = ".next" // suffix of temporary files
+	asideDir   = "aside" // subdirectory for corrupt files and those of a previous cluster
+	tempSuffix = ".next" // suffix of temporary files
 )
 
-// Config is what a Disk needs. Dir and Who are required.
+// Config configures a [Disk]. Dir and Who are required.
 type Config struct {
 	Dir string
-	// Who tells as whom the program is known to the cluster.
+	// Who returns the identity under which this process is known to the cluster.
 	Who func() string
-	// Members are addresses of the cluster. Without any of those that it had, what is in Dir is not
-	// taken for its state before a member says so.
+	// Members are the configured addresses of the cluster. The stored data is served before a
+	// member has been reached only if it was saved with at least one of these addresses.
 	Members []string
 	Logger  *slog.Logger
 }
 
-// Disk is a folder with copies. Its methods may be called concurrently, but for those that write:
-// Meet, Save, Index, Prune and Close. A nil Disk has nothing, and takes nothing.
+// Disk is a directory of cached subtrees. Its methods are safe for concurrent use, except that
+// Meet, Save, Index, Prune and Close must not run concurrently with each other. A nil Disk is an
+// empty cache.
 type Disk struct {
 	cfg  Config
 	dir  string
@@ -52,53 +53,54 @@ type Disk struct {
 	lock *flock.Flock
 	now  func() moment
 
-	// trusted: without a member, this is the cluster's state. Constant.
+	// trusted means that the stored data matches the configuration, so it may be served before a
+	// member has been reached. It does not change after Open.
 	trusted bool
-	pin     origin // as found by Open; constant
+	pin     origin // the cluster pin found by Open; immutable
 
-	mu     sync.Mutex
-	origin origin              // of the index; guarded by mu
-	notes  map[string]note     // of the index, by path; guarded by mu
-	files  map[string]fileInfo // of copies, by name; guarded by mu
-	pieces *Pieces             // made at its first use; guarded by mu
+	mu          sync.Mutex
+	origin      origin                // the cluster and identity of the stored data; guarded by mu
+	checkpoints map[string]checkpoint // the index's checkpoints, by path; guarded by mu
+	files       map[string]fileInfo   // the subtree files, by file name; guarded by mu
+	pieces      *Pieces               // created on first use; guarded by mu
 }
 
 type fileInfo struct {
 	size int64
-	at   int64 // when it was written: nanoseconds since the Unix epoch
+	at   int64 // modification time, in nanoseconds since the Unix epoch
 }
 
-// Copy is a part of a tree, as a file has it.
+// Copy is a cached subtree as stored in a file.
 type Copy struct {
 	Cluster    string
 	Who        string
-	Replicated bool // as mirror.Config.Replicated tells
-	Whole      bool // nothing there was hidden from the program
+	Replicated bool // the zxids belong to the Raft-replicated tree
+	Whole      bool // ACLs hid no znode of the subtree from the process that saved it
 	Znodes     []*tiers.Change
 	Point
 }
 
-// Point says how far a copy has come.
+// Point is the checkpoint of a cached subtree: its checksum, feed position, zxid and age.
 type Point struct {
 	Path string
-	Sum  uint64 // of the znodes, as tiers.Digest has it
+	Sum  uint64 // checksum of the znodes, as in tiers.Digest
 	From tiers.Position
 	Zxid tiers.Zxid
-	Age  time.Duration // at most
+	Age  time.Duration // upper bound on the staleness of the data
 }
 
-// Open opens the folder in cfg.Dir, and makes it if there is none. What is wrong with its files is
-// logged, and no error.
+// Open opens the cache directory in cfg.Dir, creating it if necessary. Unusable files are logged
+// and ignored rather than reported as errors.
 func Open(cfg Config) (*Disk, error) {
 	dir := filepath.Join(cfg.Dir, Folder)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("make the folder for what is kept on disk: %w", err)
 	}
 	d := &Disk{
-		cfg: cfg, dir: dir, log: cfg.Logger, now: present, files: make(map[string]fileInfo),
+		cfg: cfg, dir: dir, log: cfg.Logger, now: currentMoment, files: make(map[string]fileInfo),
 		lock: flock.New(filepath.Join(dir, lockFile), flock.SetPermissions(0o600)),
 	}
-	if !d.writes() {
+	if !d.canWrite() {
 		d.log.Warn("another process keeps its state here: this one reads it, and keeps its own "+
 			"when that one has ended", "dir", dir)
 	}
@@ -107,7 +109,7 @@ func Open(cfg Config) (*Disk, error) {
 		return nil, errors.Join(fmt.Errorf("look at what is kept on disk: %w", err), d.Close())
 	}
 	for _, e := range entries {
-		if strings.HasSuffix(e.Name(), unfinished) {
+		if strings.HasSuffix(e.Name(), tempSuffix) {
 			if d.lock.Locked() { // otherwise another process may be writing it
 				_ = os.Remove(filepath.Join(dir, e.Name())) // left by a crash; best effort
 			}
@@ -131,8 +133,9 @@ func Open(cfg Config) (*Disk, error) {
 	return d, nil
 }
 
-// writes tells whether this process may write, and tries to take over.
-func (d *Disk) writes() bool {
+// canWrite reports whether this process holds the directory's write lock, and tries to acquire it
+// if not.
+func (d *Disk) canWrite() bool {
 	if d.lock.Locked() {
 		return true
 	}
@@ -140,7 +143,7 @@ func (d *Disk) writes() bool {
 	return err == nil && locked
 }
 
-// Close lets others write.
+// Close releases the write lock, so that another process can take over the directory.
 func (d *Disk) Close() error {
 	if d == nil {
 		return nil
@@ -148,7 +151,7 @@ func (d *Disk) Close() error {
 	return d.lock.Close()
 }
 
-// Who is as whom the program is known now.
+// Who returns the identity under which this process is currently known to the cluster.
 func (d *Disk) Who() string {
 	if d == nil {
 		return ""
@@ -156,21 +159,22 @@ func (d *Disk) Who() string {
 	return d.cfg.Who()
 }
 
-// readIndex reads the index. Without one, the latest copy says whose state there is.
+// readIndex loads the index. If it is missing or corrupt, the cluster and identity are taken from
+// the newest subtree file.
 func (d *Disk) readIndex() {
-	var notes []note
+	var notes []checkpoint
 	o, err := d.readOrigin(indexFile, func(r *reader) error {
 		return cmp.Or(r.block(&notes), r.end())
 	})
 	if err == nil {
-		d.origin, d.notes = *o, make(map[string]note, len(notes))
+		d.origin, d.checkpoints = *o, make(map[string]checkpoint, len(notes))
 		for _, n := range notes {
-			d.notes[n.Path] = n
+			d.checkpoints[n.Path] = n
 		}
 		return
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
-		d.putAside(indexFile, err)
+		d.quarantine(indexFile, err)
 	}
 	names := slices.SortedFunc(maps.Keys(d.files), func(a, b string) int {
 		return cmp.Compare(d.files[b].at, d.files[a].at)
@@ -193,10 +197,10 @@ func (d *Disk) readOrigin(name string, then func(*reader) error) (*origin, error
 	return o, cmp.Or(r.block(o), then(r))
 }
 
-// putAside keeps a file that can't be used from being read again.
-func (d *Disk) putAside(name string, why error) {
+// quarantine moves an unusable file to asideDir, so that it is not read again.
+func (d *Disk) quarantine(name string, why error) {
 	aside, err := filepath.Join(d.dir, asideDir), error(nil)
-	if d.writes() {
+	if d.canWrite() {
 		if err = os.MkdirAll(aside, 0o700); err == nil {
 			err = os.Rename(filepath.Join(d.dir, name), filepath.Join(aside, name))
 		}
@@ -208,8 +212,8 @@ func (d *Disk) putAside(name string, why error) {
 		"file", name, "why", why, "err", err)
 }
 
-// Contracts are those that the cluster's paths had, by prefix. None: without a member, nothing can
-// be served.
+// Contracts returns the stored contracts of the cluster's routes, by prefix. It returns none if the
+// stored data may not be served before a member has been reached.
 func (d *Disk) Contracts() map[string]tiers.Contract {
 	if d == nil {
 		return nil
@@ -226,7 +230,7 @@ func (d *Disk) Contracts() map[string]tiers.Contract {
 	return all
 }
 
-// Vouches tells whether state of a cluster is that of the cluster to use, before any member was
+// Vouches reports whether stored data of the given cluster may be served before any member has been
 // reached.
 func (d *Disk) Vouches(cluster string) bool {
 	d.mu.Lock()
@@ -234,7 +238,8 @@ func (d *Disk) Vouches(cluster string) bool {
 	return d.trusted && cluster == d.origin.Cluster
 }
 
-// Cluster names the cluster whose state this is, if that counts before any member was reached.
+// Cluster returns the ID of the cluster that the stored data belongs to, or "" if that data may not
+// be served before a member has been reached.
 func (d *Disk) Cluster() string {
 	if d == nil {
 		return ""
@@ -247,13 +252,15 @@ func (d *Disk) Cluster() string {
 	return d.origin.Cluster
 }
 
-// nameOf is the name of the file of a copy: paths may be longer than names.
+// nameOf returns the file name for a subtree. It is a hash, because a znode path can exceed the
+// file name limit.
 func nameOf(path string) string {
 	sum := sha256.Sum256([]byte(path))
 	return copyFile + hex.EncodeToString(sum[:16])
 }
 
-// Latest returns the one of the paths whose copy was up to date last; false: there is none.
+// Latest returns the path, among those given, whose stored subtree is the most recent. ok is false
+// if none is stored.
 func (d *Disk) Latest(paths []string) (latest string, ok bool) {
 	if d == nil {
 		return "", false
@@ -263,15 +270,15 @@ func (d *Disk) Latest(paths []string) (latest string, ok bool) {
 	at := int64(0)
 	for _, path := range paths {
 		f, there := d.files[nameOf(path)]
-		if now := max(f.at, d.notes[path].Fresh.Wall); there && now > at {
+		if now := max(f.at, d.checkpoints[path].Fresh.Wall); there && now > at {
 			latest, at, ok = path, now, true
 		}
 	}
 	return latest, ok
 }
 
-// Load returns the copy of a path; nil if there is none, or if its file is longer than most, in
-// bytes.
+// Load reads the stored subtree at path. It returns nil if there is no usable file, or if the file
+// is larger than most bytes.
 func (d *Disk) Load(path string, most int64) *Copy {
 	if d == nil {
 		return nil
@@ -279,7 +286,7 @@ func (d *Disk) Load(path string, most int64) *Copy {
 	name := nameOf(path)
 	d.mu.Lock()
 	info, ok := d.files[name]
-	noted, known := d.notes[path]
+	noted, known := d.checkpoints[path]
 	d.mu.Unlock()
 	if !ok || info.size > most {
 		return nil
@@ -289,7 +296,7 @@ func (d *Disk) Load(path string, most int64) *Copy {
 	case errors.Is(err, fs.ErrNotExist): // another process has removed it
 		return nil
 	case err != nil:
-		d.putAside(name, err)
+		d.quarantine(name, err)
 		return nil
 	case c.Who != d.cfg.Who():
 		return nil
@@ -300,14 +307,14 @@ func (d *Disk) Load(path string, most int64) *Copy {
 	return c
 }
 
-func (n *note) point(now moment) Point {
+func (n *checkpoint) point(now moment) Point {
 	return Point{
 		Path: n.Path, Sum: n.Sum, From: n.From, Zxid: tiers.Zxid(n.Zxid), Age: now.since(n.Fresh),
 	}
 }
 
-func noteOf(p *Point, now moment) note {
-	return note{
+func checkpointOf(p *Point, now moment) checkpoint {
+	return checkpoint{
 		Path: p.Path, Sum: p.Sum, From: p.From, Zxid: int64(p.Zxid), Fresh: now.before(p.Age),
 	}
 }
@@ -327,7 +334,7 @@ func (d *Disk) load(name, path string) (*Copy, error) {
 		return nil, err
 	}
 	if h.Note.Path != path {
-		return nil, fmt.Errorf("%w: it has %s", errDamaged, h.Note.Path)
+		return nil, fmt.Errorf("%w: it has %s", errCorrupt, h.Note.Path)
 	}
 	c := &Copy{
 		Cluster: o.Cluster, Who: o.Who, Replicated: h.Replicated, Whole: h.Whole,
@@ -339,7 +346,7 @@ func (d *Disk) load(name, path string) (*Copy, error) {
 			return nil, err
 		}
 		if len(some) == 0 {
-			return nil, errDamaged
+			return nil, errCorrupt
 		}
 		for i := range some {
 			z := some[i].change()

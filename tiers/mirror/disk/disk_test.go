@@ -228,7 +228,7 @@ func TestClockThatJumped(t *testing.T) {
 			t.Errorf("from %+v to %+v: %v, want %v", tt.then, tt.now, got, tt.want)
 		}
 	}
-	now := present()
+	now := currentMoment()
 	if now.Wall == 0 || now.since(now.before(time.Hour)) != time.Hour {
 		t.Errorf("%+v", now)
 	}
@@ -238,7 +238,7 @@ func TestClockThatJumped(t *testing.T) {
 func TestOpenRemovesAbandonedTemporaryFiles(t *testing.T) {
 	dir := t.TempDir()
 	owner, _ := start(t, dir, "web", "a:1")
-	temp := filepath.Join(dir, Folder, nameOf("/config")+".123"+unfinished)
+	temp := filepath.Join(dir, Folder, nameOf("/config")+".123"+tempSuffix)
 	if err := os.WriteFile(temp, []byte("partial"), 0o600); err != nil {
 		t.Fatal(err)
 	}

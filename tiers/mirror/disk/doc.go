@@ -1,10 +1,11 @@
-// Package disk keeps copies of parts of a tree in files, for the next start of a program.
+// Package disk persists an agent's cache, so that the agent can serve reads after a restart even if
+// no member is reachable. It is a low-level package; applications set Dir in agent.Config instead.
 //
-// A [Disk] is a folder with a file for each copy, and an index. Files are replaced whole, and have
-// checksums: after a crash there is the last state or the one before. Each says of which cluster it
-// is, and as whom the program was known there. State of another identity is never returned; that of
-// another cluster only serves to be compared.
+// A [Disk] is a directory with an index and one file for each cached subtree. Files are checksummed
+// and replaced atomically, so after a crash each holds either the new or the previous version. Each
+// file records its cluster and the identity with which it was read. Data of another identity is
+// never returned, and data of another cluster must not be served.
 //
-// One process at a time writes into a folder. Others read it, and take over when that one ends: so
-// an old and a new start of a program may overlap.
+// Only one process at a time writes to a directory. Others can read it, and take over when the
+// writer exits, so the old and new processes of a restart may overlap.
 package disk

@@ -14,47 +14,49 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A file begins with a line that has the number of the format. Blocks follow:
+// format is the first line of every file, and contains the format version. It is followed by
+// blocks:
 //
-//	length  4 bytes, big endian: of the records
-//	sum     4 bytes, big endian: CRC-32C of all blocks up to here, without their sums
-//	records of internal/wire
+//	length  4 bytes, big-endian: the length of the records
+//	sum     4 bytes, big-endian: CRC-32C of all blocks so far, excluding their sums
+//	records encoded by internal/wire
 //
-// The first block is an origin. In the file of a copy, its header and then its znodes follow; in
-// the index, its notes.
+// The first block is an origin. In a subtree file, a header and the znodes follow. In the index,
+// the checkpoints follow.
 const format = "strata mirror 1\n"
 
 var (
-	errDamaged = errors.New("it is damaged")
+	errCorrupt = errors.New("it is damaged")
 	errFormat  = errors.New("it has another format: another version has written it")
 )
 
-// origin tells whose state a file has, and how it is to be read without a member.
+// origin identifies the cluster and identity that a file's data came from. It includes the routes,
+// which are needed to serve the data without a member.
 type origin struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Cluster  string
 	Who      string
-	Members  []string // addresses
+	Members  []string // the members' addresses
 	Routes   []route
 }
 
 type route struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Prefix   string
-	Contract tiers.Contract // by the names of its fields
+	Contract tiers.Contract // encoded as a map keyed by field name
 }
 
-// header is of a copy.
+// header describes the subtree in a file.
 type header struct {
 	_msgpack   struct{} `msgpack:",as_array"`
-	Note       note
+	Note       checkpoint
 	Replicated bool
 	Whole      bool
 	Znodes     int
 }
 
-// note says how far a copy had come.
-type note struct {
+// checkpoint is the stored form of a Point.
+type checkpoint struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Path     string
 	Sum      uint64
@@ -67,7 +69,7 @@ type znode struct {
 	_msgpack                          struct{} `msgpack:",as_array"`
 	Path                              string
 	Data                              []byte
-	ACL                               []grant // empty: the open one
+	ACL                               []grant // empty means the open ACL
 	Czxid, Mzxid, Pzxid, Ctime, Mtime int64
 	Version, Cversion, Aversion       int32
 	Owner                             int64
@@ -116,11 +118,11 @@ func (z *znode) change() tiers.Change {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// writer writes a file. After an error it does nothing.
+// writer writes checksummed blocks to a file. After the first error, it ignores further writes.
 type writer struct {
 	to  *bufio.Writer
 	sum uint32
-	n   int64 // bytes
+	n   int64 // bytes written
 	err error
 }
 
@@ -148,15 +150,16 @@ func (w *writer) block(records ...any) {
 	w.n += int64(len(head) + len(body))
 }
 
-// reader reads a file.
+// reader reads and verifies the blocks of a file.
 type reader struct {
 	file *os.File
 	from *bufio.Reader
 	sum  uint32
-	left int64 // bytes that the file has
+	left int64 // bytes remaining in the file
 }
 
-// open opens a file, and reads up to its first block. Errors: errFormat, errDamaged, the file's.
+// open opens a cache file and checks its format line. It returns errFormat, errCorrupt or an I/O
+// error on failure.
 func open(path string) (*reader, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -178,7 +181,7 @@ func (r *reader) begin() error {
 	line := make([]byte, len(format))
 	switch _, err := io.ReadFull(r.from, line); {
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return errDamaged
+		return errCorrupt
 	case err != nil:
 		return err
 	case string(line) != format:
@@ -191,7 +194,7 @@ func (r *reader) begin() error {
 func (r *reader) block(first any, more ...any) error {
 	var head [8]byte
 	if r.left < int64(len(head)) {
-		return errDamaged
+		return errCorrupt
 	}
 	if _, err := io.ReadFull(r.from, head[:]); err != nil {
 		return err
@@ -199,7 +202,7 @@ func (r *reader) block(first any, more ...any) error {
 	r.left -= int64(len(head))
 	n := int64(binary.BigEndian.Uint32(head[:]))
 	if n > r.left {
-		return errDamaged
+		return errCorrupt
 	}
 	body := make([]byte, n)
 	if _, err := io.ReadFull(r.from, body); err != nil {
@@ -208,18 +211,18 @@ func (r *reader) block(first any, more ...any) error {
 	r.left -= n
 	r.sum = crc32.Update(crc32.Update(r.sum, castagnoli, head[:4]), castagnoli, body)
 	if r.sum != binary.BigEndian.Uint32(head[4:]) {
-		return errDamaged
+		return errCorrupt
 	}
 	if err := wire.Unmarshal(body, first, more...); err != nil {
-		return fmt.Errorf("%w: %w", errDamaged, err)
+		return fmt.Errorf("%w: %w", errCorrupt, err)
 	}
 	return nil
 }
 
-// end is an error if the file has more.
+// end returns errCorrupt if the file has trailing data.
 func (r *reader) end() error {
 	if r.left > 0 {
-		return errDamaged
+		return errCorrupt
 	}
 	return nil
 }

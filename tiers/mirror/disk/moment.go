@@ -6,32 +6,32 @@ import (
 	"github.com/strata-coord/strata/internal/sleepclock"
 )
 
-// moment is a time that a later process can compare with its own.
+// moment is a timestamp that remains comparable across process restarts.
 type moment struct {
 	_msgpack struct{} `msgpack:",as_array"`
-	Wall     int64    // by the machine's clock, which may be set: nanoseconds since the Unix epoch
-	Boot     string   // which start of the machine; empty: not known
-	Up       int64    // nanoseconds since then, with sleep
+	Wall     int64    // wall-clock time, in Unix nanoseconds; may jump if the clock is set
+	Boot     string   // ID of the machine's current boot; empty if unknown
+	Up       int64    // nanoseconds since boot, including system sleep
 }
 
-func present() moment {
+func currentMoment() moment {
 	boot, up := sleepclock.Boot()
 	return moment{Wall: time.Now().UnixNano(), Boot: boot, Up: int64(up)}
 }
 
-// before is the moment that was so long ago.
+// before returns the timestamp that is age earlier than m.
 func (m moment) before(age time.Duration) moment {
 	m.Wall -= int64(age)
 	m.Up -= int64(age)
 	return m
 }
 
-// Unknown is how old a state counts as if the clock was set back since, and nobody knows by how
-// much.
+// Unknown is the age reported for stored data whose real age cannot be determined, because the
+// system clock was set back after it was saved.
 const Unknown = 100 * 365 * 24 * time.Hour
 
-// since is the age that a state of then has at least now. Where clocks differ, it is the greater
-// one.
+// since returns the time elapsed from then to m. If the wall clock and the uptime disagree, it
+// returns the larger value, so that staleness is not understated.
 func (m moment) since(then moment) time.Duration {
 	age := time.Duration(m.Wall - then.Wall)
 	switch {

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// Paths yields the paths of the stored copies, reading each file's header on demand. It skips
-// unreadable files.
+// Paths yields the root paths of the stored subtrees, reading each file's header on demand. It
+// skips unreadable files.
 func (d *Disk) Paths() iter.Seq[string] {
 	return func(yield func(string) bool) {
 		if d == nil {

@@ -19,50 +19,53 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Pieces of large values are kept for the next start, so that it need not fetch them again. Below
-// piecesDir each znode's values have a folder, with the last list that was read and its pieces: a
-// file for each, by the name that it has in the cluster. None ever changes. A file has
+// The chunks of large values are stored so that they need not be fetched again after a restart.
+// Each large znode has a directory below piecesDir, which holds the last manifest that was read and
+// the chunks that it lists. Each is an immutable file, named like its znode in the cluster, that
+// contains:
 //
-//	a line with the number of the format
-//	sum   4 bytes, big endian: CRC-32C of the rest
-//	data  of the znode
+//	a line with the format version
+//	sum   4 bytes, big-endian: CRC-32C of the data
+//	data  the znode's data
 //
-// Nothing waits for the disk: what a crash spoils is fetched again. Who reads a value holds its
-// pieces against their names, which are hashes, wherever they come from.
+// Files are not synced: a chunk that a crash corrupts is fetched again. Readers also verify every
+// chunk against its name, which is its hash.
 const (
 	piecesDir   = "pieces"
 	pieceFormat = "strata piece 1\n"
-	// mostPieces bounds them, in bytes. Beyond it, the values go whose lists were not read for the
-	// longest time.
-	mostPieces = 1 << 30
-	// leftFree is what is left to others, in bytes: or a tenth of the disk, if that is less.
-	leftFree = 4 << 30
+	// maxChunkBytes limits the total size of the stored chunks. Beyond it, the values whose
+	// manifests were least recently read are evicted.
+	maxChunkBytes = 1 << 30
+	// minFreeBytes is the free disk space below which no more chunks are stored. On a small disk,
+	// the threshold is a tenth of its size instead.
+	minFreeBytes = 4 << 30
 )
 
-// Pieces are those that a Disk has. Their methods may be called concurrently. Nil has none.
+// Pieces is the on-disk store for chunks of large values. Its methods are safe for concurrent use.
+// A nil Pieces is an empty store.
 type Pieces struct {
-	dir  string
-	log  *slog.Logger
-	disk *Disk
-	most int64 // mostPieces, but for tests
-	// space tells how much of the disk is free, and its size: freespace.Of, but for tests
+	dir      string
+	log      *slog.Logger
+	disk     *Disk
+	maxBytes int64 // maxChunkBytes, unless a test overrides it
+	// space returns the free and total disk space. It is freespace.Of, unless a test overrides it.
 	space func(dir string) (free, total uint64, err error)
 
 	mu     sync.Mutex
-	values map[string]*value // by the name of their store; guarded by mu
-	size   int64             // of all files, in bytes; guarded by mu
-	failed bool              // the last write has, which was logged. Guarded by mu
+	values map[string]*value // the stored values, by directory name; guarded by mu
+	size   int64             // total size of all files, in bytes; guarded by mu
+	failed bool              // the last write failed and was logged; guarded by mu
 }
 
-// value is what there is of the large values of one znode.
+// value tracks the stored manifest and chunks of one large znode.
 type value struct {
-	list  string           // the name of the last list that was read; empty: none is known
-	read  time.Time        // when that was
-	needs map[string]bool  // the names of its pieces
-	files map[string]int64 // lengths by name
+	list  string           // file name of the last manifest read; empty if none
+	read  time.Time        // when that manifest was read
+	needs map[string]bool  // names of the chunks that the manifest lists
+	files map[string]int64 // sizes of the stored files, by name
 }
 
-// Pieces returns those that the folder has.
+// Pieces returns the chunk store in the cache directory.
 func (d *Disk) Pieces() *Pieces {
 	if d == nil {
 		return nil
@@ -71,16 +74,17 @@ func (d *Disk) Pieces() *Pieces {
 	defer d.mu.Unlock()
 	if d.pieces == nil {
 		d.pieces = &Pieces{dir: filepath.Join(d.dir, piecesDir), log: d.log, disk: d,
-			most: mostPieces, space: freespace.Of}
-		d.pieces.look()
+			maxBytes: maxChunkBytes, space: freespace.Of}
+		d.pieces.scan()
 	}
 	return d.pieces
 }
 
-// look finds out what there is. Only the owner uses p yet.
-func (p *Pieces) look() {
+// scan builds the in-memory index from the stored files, and removes those that no valid manifest
+// lists. It runs before p is shared.
+func (p *Pieces) scan() {
 	p.values = make(map[string]*value)
-	stores, _ := os.ReadDir(p.dir) // without it, there is nothing
+	stores, _ := os.ReadDir(p.dir) // an unreadable directory is treated as empty
 	for _, s := range stores {
 		v := &value{files: make(map[string]int64)}
 		files, _ := os.ReadDir(filepath.Join(p.dir, s.Name()))
@@ -99,16 +103,17 @@ func (p *Pieces) look() {
 		p.values[s.Name()] = v
 	}
 	for store, v := range p.values {
-		if data, err := p.load(store, v.list); err != nil || !v.need(data) {
+		if data, err := p.load(store, v.list); err != nil || !v.setManifest(data) {
 			p.drop(store)
 		} else {
-			p.tidy(store, v)
+			p.removeUnlisted(store, v)
 		}
 	}
 }
 
-// need takes the list of the pieces that are needed from now on.
-func (v *value) need(list []byte) bool {
+// setManifest parses a manifest and records the chunks that it lists. It returns false if the
+// manifest is malformed.
+func (v *value) setManifest(list []byte) bool {
 	pieces, err := manifest.ReadList(list)
 	if err != nil {
 		return false
@@ -120,7 +125,8 @@ func (v *value) need(list []byte) bool {
 	return true
 }
 
-// pieceOf tells the folder and the file for a path; false: it is for none.
+// pieceOf maps the path of a chunk or manifest znode to its directory and file name. ok is false
+// for any other path.
 func pieceOf(path string) (store, name string, ok bool) {
 	rest, ok := strings.CutPrefix(path, tiers.PiecesPath+"/")
 	store, name, both := strings.Cut(rest, "/")
@@ -132,7 +138,7 @@ func pieceOf(path string) (store, name string, ok bool) {
 	return store, name, ok
 }
 
-// Get returns the data of the znode at path; false: it is not there.
+// Get returns the stored data of the chunk or manifest at path, or false if it is not stored.
 func (p *Pieces) Get(path string) ([]byte, bool) {
 	store, name, ok := pieceOf(path)
 	if p == nil || !ok {
@@ -151,7 +157,7 @@ func (p *Pieces) Get(path string) ([]byte, bool) {
 		return nil, false
 	}
 	if strings.HasPrefix(name, manifest.ListPrefix) {
-		p.Keep(path, data) // it was read last
+		p.Keep(path, data) // mark this manifest as the most recently read
 	}
 	return data, true
 }
@@ -164,16 +170,16 @@ func (p *Pieces) load(store, name string) ([]byte, error) {
 	head := len(pieceFormat) + 4
 	if len(b) < head || string(b[:len(pieceFormat)]) != pieceFormat ||
 		binary.BigEndian.Uint32(b[head-4:]) != crc32.Checksum(b[head:], castagnoli) {
-		return nil, errDamaged
+		return nil, errCorrupt
 	}
 	return b[head:], nil
 }
 
-// Keep stores the data of the znode at path, unless the last list that was read does not need it,
-// or there is no room.
+// Keep stores the data of the chunk or manifest at path. A chunk is skipped if the value's current
+// manifest does not list it, or if there is no space.
 func (p *Pieces) Keep(path string, data []byte) {
 	store, name, ok := pieceOf(path)
-	if p == nil || !ok || !p.disk.writes() {
+	if p == nil || !ok || !p.disk.canWrite() {
 		return
 	}
 	p.mu.Lock()
@@ -183,12 +189,12 @@ func (p *Pieces) Keep(path string, data []byte) {
 		v = &value{files: make(map[string]int64)}
 	}
 	if strings.HasPrefix(name, manifest.ListPrefix) {
-		if !v.need(data) {
+		if !v.setManifest(data) {
 			return
 		}
 		v.list, v.read = name, time.Now()
 		p.values[store] = v
-		p.tidy(store, v)
+		p.removeUnlisted(store, v)
 	} else if !v.needs[name] {
 		return
 	}
@@ -200,20 +206,20 @@ func (p *Pieces) Keep(path string, data []byte) {
 	p.failed = err != nil
 }
 
-var errShort = errors.New("the disk is nearly full")
+var errDiskFull = errors.New("the disk is nearly full")
 
-// write writes a file. Callers hold mu.
+// write stores one chunk or manifest file. The caller must hold p.mu.
 func (p *Pieces) write(store, name string, v *value, data []byte) error {
 	path := filepath.Join(p.dir, store, name)
-	if v.files[name] > 0 { // of a list, the time counts
+	if v.files[name] > 0 { // already stored; a manifest's mtime records its last read
 		return os.Chtimes(path, time.Time{}, v.read)
 	}
 	n := int64(len(pieceFormat) + 4 + len(data))
 	if !p.makeRoom(store, n) {
 		return nil
 	}
-	if free, total, err := p.space(p.disk.dir); err == nil && free < min(total/10, leftFree) {
-		return errShort
+	if free, total, err := p.space(p.disk.dir); err == nil && free < min(total/10, minFreeBytes) {
+		return errDiskFull
 	}
 	b := binary.BigEndian.AppendUint32(append(make([]byte, 0, n), pieceFormat...),
 		crc32.Checksum(data, castagnoli))
@@ -231,9 +237,10 @@ func (p *Pieces) write(store, name string, v *value, data []byte) error {
 	return nil
 }
 
-// makeRoom makes room for n bytes of one value, at the cost of others. Callers hold mu.
+// makeRoom evicts other values until n more bytes of the given value fit, and reports whether it
+// succeeded. The caller must hold p.mu.
 func (p *Pieces) makeRoom(store string, n int64) bool {
-	for p.size+n > p.most {
+	for p.size+n > p.maxBytes {
 		oldest := ""
 		for name, v := range p.values {
 			if name != store && (oldest == "" || v.read.Before(p.values[oldest].read)) {
@@ -248,8 +255,9 @@ func (p *Pieces) makeRoom(store string, n int64) bool {
 	return true
 }
 
-// tidy removes what the last list does not need. Callers hold mu.
-func (p *Pieces) tidy(store string, v *value) {
+// removeUnlisted deletes the files of a value that its current manifest does not list. The caller
+// must hold p.mu.
+func (p *Pieces) removeUnlisted(store string, v *value) {
 	for name := range v.files {
 		if name != v.list && !v.needs[name] {
 			p.remove(store, name, v)
@@ -258,26 +266,27 @@ func (p *Pieces) tidy(store string, v *value) {
 }
 
 func (p *Pieces) remove(store, name string, v *value) {
-	if p.disk.writes() {
-		_ = os.Remove(filepath.Join(p.dir, store, name)) // else the next start does
+	if p.disk.canWrite() {
+		// on failure, the next startup scan removes it
+		_ = os.Remove(filepath.Join(p.dir, store, name))
 	}
 	p.size -= v.files[name]
 	delete(v.files, name)
 }
 
-// drop removes all of one value. Callers hold mu.
+// drop deletes all files of one value. The caller must hold p.mu.
 func (p *Pieces) drop(store string) {
 	v := p.values[store]
 	for name := range v.files {
 		p.remove(store, name, v)
 	}
-	if p.disk.writes() {
+	if p.disk.canWrite() {
 		_ = os.Remove(filepath.Join(p.dir, store))
 	}
 	delete(p.values, store)
 }
 
-// Forget removes what is kept of the znode at path: it is wrong.
+// Forget deletes the stored chunk or manifest at path, for example because it is corrupt.
 func (p *Pieces) Forget(path string) {
 	store, name, ok := pieceOf(path)
 	if p == nil || !ok {
@@ -290,7 +299,7 @@ func (p *Pieces) Forget(path string) {
 	}
 }
 
-// Lists returns the path of a list for each value that there is something of, the oldest first.
+// Lists returns the manifest path of every stored value, least recently read first.
 func (p *Pieces) Lists() (paths []string) {
 	if p == nil {
 		return nil
@@ -308,7 +317,8 @@ func (p *Pieces) Lists() (paths []string) {
 	return paths
 }
 
-// Drop removes the value that had a list: the cluster has collected it.
+// Drop deletes the stored value whose current manifest has the path list. Call it when the cluster
+// has garbage-collected that manifest.
 func (p *Pieces) Drop(list string) {
 	store, name, ok := pieceOf(list)
 	if p == nil || !ok {
@@ -321,7 +331,7 @@ func (p *Pieces) Drop(list string) {
 	}
 }
 
-// clear removes all: it is of another cluster.
+// clear deletes all stored chunks, because they belong to a different cluster.
 func (p *Pieces) clear() {
 	if p == nil {
 		return

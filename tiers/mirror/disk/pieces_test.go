@@ -108,7 +108,7 @@ func TestPieces(t *testing.T) {
 	a.has(t, p, 2, 3, 6)
 
 	// The value goes that was not read for the longest time.
-	p.most = p.size + 500
+	p.maxBytes = p.size + 500
 	(&largeValue{3, 1, []byte{7}}).keep(p)
 	b.has(t, p)
 	a.has(t, p, 2, 3, 6)

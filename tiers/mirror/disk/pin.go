@@ -18,7 +18,7 @@ func (d *Disk) readPin() {
 	o, err := d.readOrigin(pinFile, func(r *reader) error { return r.block(&seeds) })
 	if err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
-			d.putAside(pinFile, err)
+			d.quarantine(pinFile, err)
 		}
 		o, seeds = &d.origin, nil // 0.2.0 recorded its cluster only in the cache
 	}

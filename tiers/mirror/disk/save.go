@@ -13,27 +13,28 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// blockSize is about what a block of znodes has, in bytes.
+// blockSize is the approximate size of a block of znodes in a subtree file, in bytes.
 const blockSize = 256 << 10
 
-// Cluster is what is known of the cluster that copies are of.
+// Cluster describes the cluster that cached data comes from.
 type Cluster struct {
 	Name      string
-	Who       string   // as Config.Who tells
-	Members   []string // addresses
+	Who       string   // this process's identity, as returned by Config.Who
+	Members   []string // the members' addresses
 	Contracts map[string]tiers.Contract
 }
 
-// ErrBusy: another process writes into the folder.
+// ErrBusy means that another process holds the write lock of the cache directory.
 var ErrBusy = errors.New("another process keeps its state there")
 
-// Meet notes which cluster there is now. What the folder has of another one, or of another
-// identity, is set aside. It tells whether there is anything new to be noted by Index.
+// Meet records the cluster that the process is connected to. If the stored data belongs to a
+// different cluster or identity, it is moved aside. news reports that the cluster's description has
+// changed and must be written with Index.
 func (d *Disk) Meet(c *Cluster) (news bool, err error) {
-	if !d.writes() {
+	if !d.canWrite() {
 		return false, ErrBusy
 	}
-	// Where the program begins may be a relay, which is not among the members.
+	// Include the configured addresses, which may belong to relays rather than members.
 	is := origin{Cluster: c.Name, Who: c.Who, Members: slices.Clone(c.Members)}
 	for _, addr := range d.cfg.Members {
 		if !slices.Contains(is.Members, addr) {
@@ -50,7 +51,7 @@ func (d *Disk) Meet(c *Cluster) (news bool, err error) {
 	if !other && was.Cluster != "" && slices.Equal(was.Routes, is.Routes) &&
 		!slices.ContainsFunc(is.Members, func(addr string) bool {
 			return !slices.Contains(was.Members, addr)
-		}) { // members that are away for now are no news
+		}) { // the temporary absence of a member is not worth a write
 		return false, nil
 	}
 	if other {
@@ -62,7 +63,8 @@ func (d *Disk) Meet(c *Cluster) (news bool, err error) {
 	return true, err
 }
 
-// clear sets all aside: it is another cluster's, or another identity's.
+// clear moves all stored subtrees to asideDir, because they belong to a different cluster or
+// identity.
 func (d *Disk) clear() error {
 	d.log.Warn("what was kept on disk is of another cluster or identity, and is set aside", "dir",
 		d.dir)
@@ -75,12 +77,12 @@ func (d *Disk) clear() error {
 		err = errors.Join(err, os.Rename(filepath.Join(d.dir, name), filepath.Join(aside, name)))
 	}
 	clear(d.files)
-	d.notes = nil
+	d.checkpoints = nil
 	return err
 }
 
-// Save makes c what the folder has of its path, durably, whole or not at all. It returns how many
-// bytes were written.
+// Save atomically and durably replaces the stored subtree at c.Path. It returns the number of bytes
+// written.
 func (d *Disk) Save(c *Copy) (int64, error) {
 	name := nameOf(c.Path)
 	d.mu.Lock()
@@ -91,7 +93,7 @@ func (d *Disk) Save(c *Copy) (int64, error) {
 	}
 	n, err := d.write(name, &o, func(w *writer) {
 		w.block(&header{
-			Note: noteOf(&c.Point, d.now()), Replicated: c.Replicated, Whole: c.Whole,
+			Note: checkpointOf(&c.Point, d.now()), Replicated: c.Replicated, Whole: c.Whole,
 			Znodes: len(c.Znodes),
 		})
 		var some []znode
@@ -113,22 +115,22 @@ func (d *Disk) Save(c *Copy) (int64, error) {
 	return n, nil
 }
 
-// Index notes how far copies have come whose files have not changed. It returns how many bytes were
-// written.
+// Index writes the current checkpoints of subtrees, which refreshes their age without rewriting
+// their files. It returns the number of bytes written.
 func (d *Disk) Index(points []Point) (int64, error) {
 	d.mu.Lock()
 	o, now := d.origin, d.now()
-	if d.notes == nil {
-		d.notes = make(map[string]note, len(points))
+	if d.checkpoints == nil {
+		d.checkpoints = make(map[string]checkpoint, len(points))
 	}
 	for i := range points {
-		d.notes[points[i].Path] = noteOf(&points[i], now)
+		d.checkpoints[points[i].Path] = checkpointOf(&points[i], now)
 	}
-	maps.DeleteFunc(d.notes, func(path string, _ note) bool {
+	maps.DeleteFunc(d.checkpoints, func(path string, _ checkpoint) bool {
 		_, ok := d.files[nameOf(path)]
 		return !ok
 	})
-	notes := slices.Collect(maps.Values(d.notes))
+	notes := slices.Collect(maps.Values(d.checkpoints))
 	d.mu.Unlock()
 	n, err := d.write(indexFile, &o, func(w *writer) { w.block(notes) })
 	if err != nil {
@@ -139,10 +141,10 @@ func (d *Disk) Index(points []Point) (int64, error) {
 
 // write atomically replaces a file and returns the number of bytes written.
 func (d *Disk) write(name string, o *origin, fill func(*writer)) (int64, error) {
-	if !d.writes() {
+	if !d.canWrite() {
 		return 0, ErrBusy
 	}
-	f, err := atomicfile.Create(filepath.Join(d.dir, name), name+".*"+unfinished)
+	f, err := atomicfile.Create(filepath.Join(d.dir, name), name+".*"+tempSuffix)
 	if err != nil {
 		return 0, err
 	}
@@ -158,10 +160,10 @@ func (d *Disk) write(name string, o *origin, fill func(*writer)) (int64, error) 
 	return w.n, atomicfile.IgnoreDirSync(f.Commit())
 }
 
-// Prune removes the oldest files of copies that nobody uses, as far as these take more than most
-// bytes together. Of two that are as old, the larger one goes first.
+// Prune deletes the oldest files of subtrees that are not listed in used, until the unused files
+// total at most most bytes. Of two equally old files, the larger is deleted first.
 func (d *Disk) Prune(used []string, most int64) (err error) {
-	if !d.writes() {
+	if !d.canWrite() {
 		return nil
 	}
 	d.mu.Lock()

@@ -1,3 +1,4 @@
-// Package schedules has no code of its own, only tests: small trees of mirrors meet thousands of
-// random schedules of faults, on fake time. What they show is held against all that was committed.
+// Package schedules contains only tests. They run small chains of caches through thousands of
+// random fault schedules on fake time, and check everything that the caches serve against the
+// committed history.
 package schedules

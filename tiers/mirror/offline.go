@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/tiers/mirror/disk"
 )
 
-// homeOf tells whose state up shows.
+// homeOf describes the cluster that up is connected to, for storing with the disk cache.
 func homeOf(up Upstream, d *disk.Disk) (at disk.Cluster) {
 	at.Name, at.Members = up.Whereabouts()
 	at.Who = d.Who()
@@ -21,11 +21,12 @@ func homeOf(up Upstream, d *disk.Disk) (at disk.Cluster) {
 	return at
 }
 
-// Staleness is the age of the oldest copy that answers reads now; known is false if none does.
+// Staleness returns the age of the oldest cached subtree that can currently serve reads. known is
+// false if there is none.
 func (t *Tier) Staleness() (age time.Duration, known bool) {
 	for _, c := range t.mirror.Copies() {
 		c.mu.RLock()
-		if c.counts() {
+		if c.canServe() {
 			age, known = max(age, c.m.clock.Now().Sub(c.fresh)), true
 		}
 		c.mu.RUnlock()
@@ -33,14 +34,15 @@ func (t *Tier) Staleness() (age time.Duration, known bool) {
 	return age, known
 }
 
-// adrift tells that no member can be reached. Then a copy answers also where another one, or an
-// answer from before, has shown a later state: copies are up to half a second behind each other,
-// and what a program has written last elsewhere must not keep it from all that it has in memory.
-func (t *Tier) adrift() bool { return t.up.Cut() || t.up.FeedsOnly() }
+// noMemberReachable reports whether no member can be reached. In that case a subtree serves reads
+// even if the session has already seen a later zxid elsewhere. Subtrees lag each other by up to
+// half a second, so otherwise a client's last write could make the whole cache unreadable during an
+// outage.
+func (t *Tier) noMemberReachable() bool { return t.up.Cut() || t.up.FeedsOnly() }
 
-// mayRecall reports whether a cache may serve a read that failed upstream with err. That includes
-// reads which only went to the member to arm a watch.
-func (t *Tier) mayRecall(q *tiers.Query, err error) bool {
+// mayReadOffline reports whether the cache may serve a read that failed upstream with err. That
+// includes reads that went to the member only to set a watch.
+func (t *Tier) mayReadOffline(q *tiers.Query, err error) bool {
 	if !errors.Is(err, tiers.ErrUnavailable) && !errors.Is(err, tiers.ErrStale) {
 		return false
 	}
@@ -50,12 +52,12 @@ func (t *Tier) mayRecall(q *tiers.Query, err error) bool {
 			t.armsAtMember(q))
 }
 
-// recall answers a read from a copy that counts now, from the memory of who feeds this program, or
-// else from what the disk has. If ok is false, that is nothing.
-func (t *Tier) recall(ctx context.Context, q *tiers.Query) (v tiers.View, ok bool, err error) {
-	c := t.up.Contract(q.Path) // it may not have been known before
+// readOffline serves a read from the in-memory cache, falling back to the relay and then the disk
+// cache. ok is false if none of them can serve it.
+func (t *Tier) readOffline(ctx context.Context, q *tiers.Query) (v tiers.View, ok bool, err error) {
+	c := t.up.Contract(q.Path) // the contract may not have been known when the read began
 	seen, _ := t.marks.of(q.Session)
-	if v, ok, err = t.readCopy(q, &c, seen, true); ok || !t.adrift() {
+	if v, ok, err = t.readCopy(q, &c, seen, true); ok || !t.noMemberReachable() {
 		return v, ok, err
 	}
 	if t.up.FeedsOnly() && t.prepare(ctx, q.Path) {
@@ -76,9 +78,9 @@ func (t *Tier) recall(ctx context.Context, q *tiers.Query) (v tiers.View, ok boo
 			return v, false, nil
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, firstState)
+	ctx, cancel := context.WithTimeout(ctx, initialLoadTimeout)
 	defer cancel()
-	if !x.remembers(ctx) {
+	if !x.hasDiskState(ctx) {
 		return v, false, nil
 	}
 	select {
@@ -89,8 +91,9 @@ func (t *Tier) recall(ctx context.Context, q *tiers.Query) (v tiers.View, ok boo
 	return t.read(q, &c, seen)
 }
 
-// Memory returns the copy that has path, for others who are fed from it, and begins one if there is
-// none. While no member can be reached, that is one that the disk has. Nil: there is no room.
+// Memory returns the cached subtree from which a relay can serve a feed of path, and starts caching
+// it if necessary. While no member is reachable, it prefers a subtree that is stored on disk. It
+// returns nil if the cache is full.
 func (t *Tier) Memory(path string) *Copy {
 	if t.up.Cut() && t.mirror.Find(path) == nil {
 		if top, ok := t.stored(path); ok {
@@ -100,7 +103,8 @@ func (t *Tier) Memory(path string) *Copy {
 	t.coalesce(path)
 	c := t.mirror.Use(path)
 	if c != nil && c.path != path && !t.offline() {
-		// A wider copy that is incomplete feeds nobody, but a copy of only path may be complete.
+		// An enclosing subtree with hidden znodes cannot serve feeds, but the subtree at path alone
+		// may have none.
 		if c.coalesced && !c.isReady() || c.isReady() && !c.Whole() {
 			return t.mirror.split(path, true)
 		}

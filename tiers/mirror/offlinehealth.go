@@ -8,13 +8,13 @@ import (
 )
 
 // ServesOffline reports whether application data can be read without a member: from memory, from
-// the disk cache or through a relay. It loads copies from disk until it finds such data or ctx is
+// the disk cache or through a relay. It loads subtrees from disk until it finds such data or ctx is
 // done.
 func (t *Tier) ServesOffline(ctx context.Context) bool {
 	if t.up.FeedsOnly() || slices.ContainsFunc(t.mirror.Copies(), t.hasApplicationData) {
 		return true
 	}
-	if !t.up.Cut() { // copies from disk are not served yet
+	if !t.up.Cut() { // data from disk is served only once the upstream is known to be unreachable
 		return false
 	}
 	for path := range t.disk.Paths() {
@@ -38,7 +38,7 @@ func (t *Tier) hasApplicationData(c *Copy) bool {
 	routes, maxAge := t.up.Prefixes(), t.up.Contract(c.path).MaxStaleness
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	if !c.counts() || maxAge > 0 && c.m.clock.Now().Sub(c.fresh) > maxAge {
+	if !c.canServe() || maxAge > 0 && c.m.clock.Now().Sub(c.fresh) > maxAge {
 		return false
 	}
 	for path, n := range c.nodes {

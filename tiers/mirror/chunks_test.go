@@ -32,7 +32,7 @@ func TestPieces(t *testing.T) {
 		s := new(store)
 		m := New(Config{})
 		defer m.Close()
-		var p pieces
+		var p chunkCache
 		p.init(s, 20_000, m)
 		defer p.close()
 		reads := func(want int, paths ...int) {
@@ -67,7 +67,7 @@ func TestPieces(t *testing.T) {
 		if bytes, _ := size(); bytes > 20_000 || bytes < 10_000 {
 			t.Errorf("%d bytes", bytes)
 		}
-		<-time.After(2 * pieceTime)
+		<-time.After(2 * chunkIdleTime)
 		if bytes, answers := size(); bytes != 0 || answers != 0 {
 			t.Errorf("%d bytes stay for ever", bytes)
 		}
