@@ -1,7 +1,15 @@
-// Package strata is only this page; programs import the folders below.
+// Package strata is the root of Strata, an embeddable coordination service that provides locks,
+// leader election, service discovery and dynamic configuration. Each path prefix has its own
+// consistency tier. This package contains only documentation; import the following packages
+// instead:
 //
-// Strata is a coordination service in a library: each path prefix has a consistency tier of its own. Open a member with
-// [github.com/strata-coord/strata/coord]; its locks, discovery and configuration are in coord/lock, coord/discovery and
-// coord/config. What tiers promise is said in [github.com/strata-coord/strata/tiers], and cmd/strata is the standalone server
-// that ZooKeeper clients connect to. ARCHITECTURE.md tells how it hangs together.
+//   - [github.com/strata-coord/strata/coord] runs a cluster member inside an application.
+//   - [github.com/strata-coord/strata/agent] connects an application to an existing cluster.
+//   - [github.com/strata-coord/strata/coord/lock] provides locks and leader election.
+//   - [github.com/strata-coord/strata/coord/discovery] provides service discovery.
+//   - [github.com/strata-coord/strata/coord/config] provides dynamic configuration.
+//   - [github.com/strata-coord/strata/tiers] defines the znode API and the tiers' guarantees.
+//
+// The standalone server, which also accepts ZooKeeper clients, is in cmd/strata. ARCHITECTURE.md
+// describes how the packages fit together.
 package strata

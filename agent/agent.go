@@ -1,6 +1,7 @@
-// Package agent connects a program to a cluster without making it a member of it: there is no port
-// to open, no data directory, no vote, and no limit to their number. Recipes take an [Agent] as
-// they take a coord.Node:
+// Package agent connects an application to a Strata cluster as a client. Unlike a member, an agent
+// needs no listening port or data directory and does not vote, so a cluster can serve many of them.
+// Recipes such as locks, discovery and configuration accept an [Agent] wherever they accept a
+// coord.Node:
 //
 //	c, err := agent.Open(ctx, agent.Config{Members: []string{"10.0.0.1:7400", "10.0.0.2:7400"}})
 //	if err != nil {
@@ -9,13 +10,18 @@
 //	defer c.Close()
 //	held, err := lock.New(c, "/locks/db").Acquire(ctx)
 //
-// What a program reads or watches on readonly and eventual routes is kept in memory: see
-// Config.Mirror. Reads there take no longer than at a member, and go on without one, with their age
-// in tiers.View.Staleness.
+// # Caching
 //
-// An agent has one connection, to one member. When that is gone, it goes on at another one within a
-// fraction of a second: with its sessions, what they own, its watches, and its unanswered writes.
-// Callers only notice a pause. While it reads large values, it has a second connection for these.
+// The agent caches the znodes that the application reads or watches on readonly and eventual
+// routes; see Mirror in [Config]. Cached reads are as fast as reads on a member, and keep working
+// while no member is reachable. Their age is reported in tiers.View.Staleness.
+//
+// # Failover
+//
+// An agent is connected to one member at a time, and opens a second connection only while it reads
+// large values. If its member fails, the agent fails over to another within a fraction of a second.
+// Its sessions, ephemeral znodes, watches and in-flight writes are preserved, so callers notice
+// only a pause.
 //
 // An agent pins the cluster that it first connects to and rejects peers of any other. It adopts a
 // rebuilt cluster only after that has taken over most of the previous cluster's addresses. Its
@@ -23,14 +29,14 @@
 //
 // # Relays
 //
-// An agent with Config.Listen serves others. A change reaches any number of programs through these
-// relays, and members tell it to the relays alone.
+// An agent with Config.Listen set is a relay, which serves other agents. Members send each change
+// only to the relays, which fan it out to any number of agents.
 //
-// A relay needs little trust, as it has two parts. It passes on the connection of each agent to a
-// member, unopened: so the member sees the agent's own certificate or token, and writes, sessions
-// and strong reads are nobody else's business. And it feeds agents from its memory, on a second
-// connection. That costs members a connection for each agent, but no agent has to speak for
-// another, and there is nothing that a relay would have to be allowed beyond its own rights.
+// A relay needs no permissions beyond its own. It forwards each agent's connection to a member
+// without decrypting it, so the member authenticates the agent by its own certificate or token, and
+// the relay cannot see its writes, sessions or strong reads. On a second connection, the relay
+// serves change feeds from its cache. The cost of this design is that members still have one
+// connection for each agent.
 package agent
 
 import (
@@ -52,53 +58,58 @@ import (
 	"github.com/strata-coord/strata/traffic/tally"
 )
 
-// Config says which cluster an agent uses. Members is required.
+// Config configures an [Agent]. Only Members is required.
 type Config struct {
-	// Members are the addresses of members, "host:port": those that they give each other, which are
-	// the --bind of strata serve. Some suffice: the others are learnt. Or they are those of agents
-	// that serve others; members are then asked only while none of these can be reached.
+	// Members lists the "host:port" addresses of cluster members: the addresses that members use
+	// for each other, as given to "strata serve --bind". A subset is enough, because the agent
+	// discovers the rest. Members may instead list relays. The agent then connects to members
+	// directly only while no relay is reachable.
 	Members []string
-	// TLS proves who the agent is, and encrypts all that it says. Empty is for members that other
-	// machines can't reach: they have neither keys nor certificates.
+	// TLS authenticates the agent and encrypts its connections. Leave it empty only for members
+	// that have no cluster key or certificates and are not reachable from other machines.
 	TLS TLS
-	// SessionTimeout is that of Session. Default 10s.
+	// SessionTimeout is the timeout of the session returned by [Agent.Session]. The default is 10s.
 	SessionTimeout time.Duration
-	// Patience is how long requests wait while no member can be reached; later ones fail at once,
-	// with tiers.ErrUnavailable, until one can. Default 10s.
+	// Patience is how long requests wait while no member is reachable. After that, they fail
+	// immediately with tiers.ErrUnavailable until the agent reconnects. The default is 10s.
 	Patience time.Duration
-	// Mirror are paths whose znodes, with all below them, are kept in memory from the start.
-	// Without any, the agent keeps what is used: the directory or the value below a readonly or
-	// eventual route that is watched, or read twice. Reads of strong routes go to a member.
+	// Mirror lists subtrees that are cached from startup and never evicted. Other subtrees are
+	// cached on demand: a directory or value directly below a readonly or eventual route is cached
+	// once it is watched or has been read twice. Reads on strong routes always go to a member.
 	Mirror []string
-	// MirrorBytes bounds the memory for what is kept because it is used. What is too large for it
-	// is read at a member. Default 64 MiB; negative: nothing is kept but for Mirror.
+	// MirrorBytes limits the memory used by subtrees that are cached on demand. A subtree that is
+	// too large is read from a member instead. The default is 64 MiB. If it is negative, only the
+	// subtrees in Mirror are cached.
 	MirrorBytes int64
-	// Listen is where other agents connect, "host:port", which have it in their Members; port 0
-	// takes a free one. Empty: nowhere. If other machines can reach it, it needs a TLS.Cert, which
-	// is good for the host that they connect to: "strata ca --agent NAME=HOST" makes one.
+	// Listen makes the agent a relay. It is the "host:port" on which other agents connect, which
+	// they list in their Members. Port 0 selects a free port. If other machines can reach the
+	// address, TLS.Cert must be valid for the host name that they connect to; "strata ca --agent
+	// NAME=HOST" creates such a certificate. If Listen is empty, the agent does not listen.
 	Listen string
-	// Dir keeps what is in memory for the next start. If no member can be reached then, Open
-	// returns after a second at most, and the agent serves what Dir has, with its age. Then all
-	// that is read once is kept, as the next start may need it. It is made if missing; each program
-	// needs one of its own. Empty: nothing is kept.
+	// Dir is a directory in which the cache is persisted across restarts. If no member is reachable
+	// at startup, Open returns within a second and the agent serves the stored data, reporting its
+	// age. With Dir set, a subtree is cached after a single read, because it may be needed after a
+	// restart. The directory is created if necessary, and each process needs its own. If Dir is
+	// empty, the cache is held in memory only.
 	Dir string
-	// Tag says what this program is for: shop-frontend. Tables of traffic, logs and the versions of
-	// values have it. traffic.WithTag gives another one to single requests.
+	// Tag names the application, such as "shop-frontend". It appears in traffic reports, logs and
+	// version histories. Use traffic.WithTag to override it for individual requests.
 	Tag string
-	// Traffic is told what the program asks, also where the answer comes from memory. Nil: nobody
-	// is. The member that serves the agent counts what it is asked itself.
+	// Traffic receives records of the application's requests, including those served from the
+	// cache. If nil, requests are not reported locally. The member counts the requests that reach
+	// it in either case.
 	Traffic traffic.Sink
-	// Tracer takes requests into traces. Package trafficotel has one. Nil: there are no traces, and
-	// nothing is spent on them.
+	// Tracer records requests as spans in distributed traces. Package trafficotel provides one for
+	// OpenTelemetry. If nil, tracing is disabled and has no overhead.
 	Tracer traffic.Tracer
 	Logger *slog.Logger
-	// Network replaces the operating system's, for tests.
+	// Network replaces the operating system's network, for tests.
 	Network peernet.Network
 }
 
 const (
 	defaultSessionTimeout = 10 * time.Second
-	// closeTimeout bounds how long Close tries to end the sessions in the cluster.
+	// closeTimeout is how long Close waits for the cluster to close the agent's sessions.
 	closeTimeout = 2 * time.Second
 )
 
@@ -106,7 +117,7 @@ const (
 // for now, for example because its cluster is still forming. The error text has the reason.
 var ErrNotServing = remote.ErrNotServing
 
-// Agent is a program's connection to a cluster. Its methods may be called concurrently.
+// Agent is an application's connection to a cluster. Its methods are safe for concurrent use.
 type Agent struct {
 	cfg   Config
 	certs *certs.Source // nil without TLS
@@ -117,10 +128,14 @@ type Agent struct {
 	relay *relay // nil without Config.Listen
 }
 
-// Open connects to a cluster. It returns when a member serves the agent; or if none can be reached,
-// when a relay does so from its memory, or Config.Dir. Errors: tiers.ErrBadArguments for a bad
-// Config; ErrCertificateFile; ErrListen; ErrRefused; the system's if it can't listen, or make
-// Config.Dir; ctx's, with the reasons why no member can be reached.
+// Open connects to a cluster and returns once a member serves the agent. If no member is reachable,
+// it also succeeds if a relay's cache or Config.Dir can serve reads. The caller must call
+// [Agent.Close].
+//
+// Open fails with tiers.ErrBadArguments for an invalid Config, with [ErrCertificateFile],
+// [ErrListen] or [ErrRefused], or with a system error if it cannot listen or create Config.Dir. If
+// ctx is done first, the error includes the context's error and the reasons why no member could be
+// reached.
 func Open(ctx context.Context, cfg Config) (*Agent, error) {
 	for _, addr := range cfg.Members {
 		if _, _, err := net.SplitHostPort(addr); err != nil {
@@ -195,48 +210,53 @@ func Open(ctx context.Context, cfg Config) (*Agent, error) {
 	return a, nil
 }
 
-// Tier is the cluster's whole tree.
+// Tier returns the cluster's tree, covering all routes.
 func (a *Agent) Tier() tiers.Tier { return a.front }
 
-// Sessions is the cluster's session table, as listeners need it.
+// Sessions returns the session table, for servers that manage sessions on behalf of their own
+// clients. Applications use [Agent.Session] instead.
 func (a *Agent) Sessions() tiers.SafeSessions { return a.conn.Sessions() }
 
-// Session is the agent's own session, for recipes. It is opened at first use, and again when it was
-// lost.
+// Session returns the agent's shared session, which recipes such as locks use. It is opened on
+// first use, and reopened if it has ended.
 func (a *Agent) Session(ctx context.Context) (*session.Session, error) {
 	return a.own.Shared(ctx, a.cfg.SessionTimeout)
 }
 
-// NewSession opens another session of this program. It ends with its Close, or with the agent's.
+// NewSession opens an additional session with its own timeout. The session lasts until it or the
+// agent is closed.
 func (a *Agent) NewSession(
 	ctx context.Context, timeout time.Duration,
 ) (*session.Session, error) {
 	return a.own.Open(ctx, timeout)
 }
 
-// Member is the name of the member that serves the agent; empty while none does.
+// Member returns the name of the connected member, or "" while the agent is disconnected.
 func (a *Agent) Member() string { return a.conn.Client.Member() }
 
-// From returns the address by which members know the agent, as in "strata top": that of its host,
-// or of the relay that it uses. It is invalid while no member has told it.
+// From returns the agent's source address as members see it, and as "strata top" shows it: the
+// address of its host or of its relay. It is invalid until a member has reported it.
 func (a *Agent) From() netip.Addr { return remote.HostOf(a.conn.Client) }
 
-// Ready returns when a member serves the agent. Error: ctx's, with why none does.
+// Ready blocks until a member serves the agent. If ctx is done first, the error includes the reason
+// why the agent is not connected.
 func (a *Agent) Ready(ctx context.Context) error { return a.conn.Client.Ready(ctx) }
 
 // ReadyErr returns nil if a member serves the agent. Otherwise it returns an error that matches
 // tiers.ErrUnavailable and gives the cause, such as a cluster ID mismatch. It does not block.
 func (a *Agent) ReadyErr() error { return a.conn.Client.ReadyErr() }
 
-// Alone tells that the member that serves the agent has no majority in reach: it may not know how
-// the others are, nor what is registered there. Without any member, it is as that one has said
-// last.
+// Alone reports whether the connected member has no quorum, in which case its view of the other
+// members and their service registrations may be out of date. While the agent is disconnected,
+// Alone returns the last reported state.
 func (a *Agent) Alone() bool { return a.conn.Client.Alone() }
 
-// Staleness is how old what is in memory may be now; known is false if there is nothing.
+// Staleness returns an upper bound on the age of the cached data. known is false if nothing is
+// cached.
 func (a *Agent) Staleness() (age time.Duration, known bool) { return a.conn.Tier.Staleness() }
 
-// Stats tells what this program has asked since Open, and has now.
+// Stats returns the application's request counts since Open, and its current numbers of sessions,
+// locks and watches.
 func (a *Agent) Stats() tally.Stats {
 	s := a.meter.Stats()
 	s.Sessions, s.Locks = a.own.Count()
@@ -244,7 +264,7 @@ func (a *Agent) Stats() tally.Stats {
 	return s
 }
 
-// WatchesOf counts the watches that w has, in memory and at the member.
+// WatchesOf returns the number of watches that w has, both in the cache and on the member.
 func (a *Agent) WatchesOf(w tiers.Watcher) int {
 	return a.conn.Tier.WatchesOf(w) + remote.WatchesOf(a.conn.Client, w)
 }
@@ -255,11 +275,11 @@ func (a *Agent) EachDataWatch(f func(w tiers.Watcher, path string)) {
 	a.conn.Tier.EachDataWatch(f)
 }
 
-// Zxid is the latest state of the replicated tree that the agent has seen.
+// Zxid returns the highest zxid of the replicated tree that the agent has seen.
 func (a *Agent) Zxid() tiers.Zxid { return a.conn.Client.Zxid() }
 
-// Close ends the sessions of this program and the connection. It takes two seconds at most, and
-// what Config.Dir takes to store the last changes.
+// Close closes the agent's sessions, which deletes their ephemeral znodes, and disconnects. It
+// takes at most two seconds, plus the time to save the cache to Config.Dir.
 func (a *Agent) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()

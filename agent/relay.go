@@ -15,27 +15,27 @@ import (
 	"github.com/strata-coord/strata/tiers/remote"
 )
 
-// ErrListen: Config.Listen is open to other machines, and they could not know whom they talk to,
-// nor keep what they say to themselves.
+// ErrListen is returned by [Open] if Config.Listen is reachable from other machines but TLS is not
+// configured, so that connections could be neither authenticated nor encrypted.
 var ErrListen = errors.New("other machines can connect there, and it has no TLS")
 
-// ErrCutOff is among the reasons of an Open that has found relays alone, which reach no member now,
-// and know nothing that they could answer from.
+// ErrCutOff matches an error of [Open] if the agent reached only relays that cannot reach a member
+// and have no cached data to serve.
 var ErrCutOff = peernet.ErrNoWayUp
 
-// maxChildren bounds the agents that are fed at once.
-const maxChildren = 10_000
+// maxRelayedAgents is the maximum number of agents to which a relay serves feeds at the same time.
+const maxRelayedAgents = 10_000
 
-// relay serves other agents at Config.Listen. It feeds those who show it a certificate with what
-// access control lists let them read. Where something is hidden from the relay itself, it can't
-// tell what others may see: there it feeds nobody, and members do.
+// relay serves other agents on Config.Listen. It authenticates them by certificate and serves
+// change feeds of the znodes that ACLs let them read. If a subtree contains znodes that the relay
+// itself may not read, it rejects feeds of that subtree, and agents get them from a member.
 type relay struct {
 	port  *peernet.Relay
 	feeds *remote.Server
 }
 
-// checkListen refuses an address where agents can't be served with what this one has. Errors:
-// ErrListen; ErrCertificateFile; tiers.ErrBadArguments.
+// checkListen verifies that the agent's TLS configuration allows it to serve other agents on
+// Config.Listen. It fails with ErrListen, ErrCertificateFile or tiers.ErrBadArguments.
 func (cfg *Config) checkListen(own *certs.Source) error {
 	if cfg.Listen == "" {
 		return nil
@@ -55,17 +55,17 @@ func (cfg *Config) checkListen(own *certs.Source) error {
 	return nil
 }
 
-var errCut = fmt.Errorf("%w: no member can be reached", tiers.ErrUnavailable)
+var errNoMember = fmt.Errorf("%w: no member can be reached", tiers.ErrUnavailable)
 
-// serve starts the relay. It feeds other agents from the cache, which uses the disk until a member
-// is reachable, and forwards their other streams to members.
+// serve starts the relay. It serves change feeds to other agents from the cache, which uses the
+// disk until a member is reachable, and forwards their other streams to members.
 func (a *Agent) serve() error {
 	client := a.conn.Client
 	port, err := peernet.OpenRelay(a.cfg.Network, a.cfg.Listen, peernet.RelayOptions{
 		Certificates: a.certs, Logger: a.cfg.Logger,
 		Up: func(ctx context.Context) (net.Conn, error) {
 			if client.Cut() {
-				return nil, errCut
+				return nil, errNoMember
 			}
 			if err := client.Ready(ctx); err != nil {
 				return nil, err
@@ -81,14 +81,14 @@ func (a *Agent) serve() error {
 		return fmt.Errorf("agent: Config.Listen: %w", err)
 	}
 	a.relay = &relay{port, remote.Serve(port.Feeds(), remote.Host{
-		Member: "relay", FeedsOnly: true, Feeder: copies{a.conn.Tier}, Tier: client,
+		Member: "relay", FeedsOnly: true, Feeder: cacheFeeder{a.conn.Tier}, Tier: client,
 		Upstream: client,
 		Cluster: func() string {
 			cluster, _ := client.Whereabouts()
 			return cmp.Or(cluster, a.conn.Disk.Cluster())
 		},
 		Routes: client.Prefixes, Changed: client.Rerouted, Alone: client.Alone,
-		Ready: func() error { return nil }, Who: whoIsChild, Most: maxChildren,
+		Ready: func() error { return nil }, Who: authenticateAgent, Most: maxRelayedAgents,
 		Logger: a.cfg.Logger,
 		Piece: func(ctx context.Context, path string) (tiers.View, error) {
 			return a.conn.Tier.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData})
@@ -97,7 +97,7 @@ func (a *Agent) serve() error {
 	return nil
 }
 
-// close sends the agents elsewhere. r may be nil.
+// close stops the relay and disconnects its agents, which then fail over. r may be nil.
 func (r *relay) close() error {
 	if r == nil {
 		return nil
@@ -105,7 +105,8 @@ func (r *relay) close() error {
 	return errors.Join(r.port.Close(), r.feeds.Close())
 }
 
-// Agents is the number of agents that are connected to this one.
+// Agents returns the number of agents connected through this relay, or 0 if the agent is not a
+// relay.
 func (a *Agent) Agents() int {
 	if a.relay == nil {
 		return 0
@@ -113,7 +114,7 @@ func (a *Agent) Agents() int {
 	return a.relay.port.Passed()
 }
 
-// Addr is where this agent serves others; nil: it does not.
+// Addr returns the address on which the relay listens, or nil if the agent is not a relay.
 func (a *Agent) Addr() net.Addr {
 	if a.relay == nil {
 		return nil
@@ -121,8 +122,9 @@ func (a *Agent) Addr() net.Addr {
 	return a.relay.port.Addr()
 }
 
-// whoIsChild finds out who has connected. Addresses prove nothing here: members would see others.
-func whoIsChild(c net.Conn) (remote.Agent, error) {
+// authenticateAgent identifies an agent that has connected to the relay by its certificate. It
+// grants no "ip" identity, because members see the relay's address instead of the agent's.
+func authenticateAgent(c net.Conn) (remote.Agent, error) {
 	subject, anybody, err := peernet.AgentOf(c)
 	if err != nil || anybody {
 		return remote.Agent{Trusted: anybody}, err
@@ -132,27 +134,30 @@ func whoIsChild(c net.Conn) (remote.Agent, error) {
 	return a, err
 }
 
-// copies feed others from what an agent keeps in memory.
-type copies struct{ t *mirror.Tier }
+// cacheFeeder serves change feeds to other agents from a relay's cache.
+type cacheFeeder struct{ t *mirror.Tier }
 
-// firstState is how long a feed waits for the copy that it comes from.
-const firstState = 2 * time.Second
+// cacheLoadTimeout is how long a feed request waits for its subtree to be loaded into the relay's
+// cache.
+const cacheLoadTimeout = 2 * time.Second
 
-var errNoCopy = fmt.Errorf("%w: this relay has no whole copy of it", tiers.ErrUnavailable)
+var errNotCached = fmt.Errorf("%w: this relay has no whole copy of it", tiers.ErrUnavailable)
 
-// maxCopies bounds the copies that are made for others: a member feeds an agent 4,096.
+// maxCopies is the maximum number of subtrees that a relay caches on behalf of other agents. It
+// stays well below the 4,096 feeds that a member allows per connection.
 const maxCopies = 2048
 
-// Feed begins a feed of a copy that has everything. Error: errNoCopy.
-func (x copies) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+// Feed opens a change feed from the cache. It returns errNotCached unless the relay has the whole
+// subtree.
+func (x cacheFeeder) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	refuse := func() (tiers.Feed, error) {
-		return nil, &tiers.OpError{Op: "feed", Path: q.Path, Err: errNoCopy}
+		return nil, &tiers.OpError{Op: "feed", Path: q.Path, Err: errNotCached}
 	}
 	m := x.t.Mirror()
 	if !tiers.ValidPath(q.Path) || m.Find(q.Path) == nil && len(m.Copies()) >= maxCopies {
 		return refuse()
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), firstState)
+	ctx, cancel := context.WithTimeout(context.Background(), cacheLoadTimeout)
 	defer cancel()
 	if c := x.t.Memory(q.Path); c == nil || !c.Wait(ctx) || !c.Whole() {
 		return refuse()

@@ -15,29 +15,32 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// TLS names the files by which an agent and the members know each other; "strata ca" makes them.
-// They are followed: changed ones count for new connections, within a second. The zero value stands
-// for no TLS.
+// TLS names the files with which an agent and the members authenticate each other. "strata ca"
+// creates them. The files are reloaded when they change, and apply to new connections within a
+// second. The zero value disables TLS.
 type TLS struct {
-	// Cert is the agent's certificate, and Key its private key, in PEM form. Its subject is the
-	// agent's identity in ACLs, of the scheme x509.
+	// Cert and Key are the paths of the agent's PEM-encoded certificate and private key. The
+	// certificate's subject is the agent's identity in ACLs, in the x509 scheme.
 	Cert, Key string
-	// Token is a file with a token that the members know, in place of Cert and Key.
+	// Token is the path of a file with a token that the members accept. It is an alternative to
+	// Cert and Key.
 	Token string
-	// CA signs the certificates of all members, in PEM form. A relay also enforces the revocations
-	// in this file ("strata ca --revoke").
+	// CA is the path of the PEM-encoded certificate authority that signs the members' certificates.
+	// A relay also enforces the revocations in this file ("strata ca --revoke").
 	CA string
 }
 
 var (
-	// ErrRefused: all members refuse the agent, for what it has shown. Waiting does not help.
+	// ErrRefused means that all configured members rejected the agent's credentials. Retrying with
+	// the same credentials does not help.
 	ErrRefused = errors.New("the members refuse this agent")
-	// ErrCertificateFile: a file of Config.TLS can't be read, is open to other users, or has what
-	// members would not believe.
+	// ErrCertificateFile means that a file in Config.TLS is unreadable, is accessible to other
+	// users, or contains credentials that members would not accept.
 	ErrCertificateFile = certs.ErrFile
 )
 
-// open reads the files; nil: there are none. Errors: tiers.ErrBadArguments, ErrCertificateFile.
+// open loads the TLS files and watches them for changes. It returns nil if TLS is disabled, and
+// fails with tiers.ErrBadArguments or ErrCertificateFile.
 func (t *TLS) open(log *slog.Logger) (*certs.Source, error) {
 	pair := t.Cert != "" && t.Key != ""
 	switch {
@@ -62,7 +65,7 @@ type memberDialer struct {
 	own          *certs.Source // nil without TLS
 	log          *slog.Logger
 	members      map[string]struct{} // Config.Members
-	onAllRefused context.CancelFunc  // called when all of members refuse the agent
+	onAllRefused context.CancelFunc  // called when every configured member has rejected the agent
 
 	mu       sync.Mutex       // guards the fields below
 	refusals map[string]error // the latest refusal by address
@@ -70,7 +73,7 @@ type memberDialer struct {
 	warned   time.Time
 }
 
-// warnEvery is how often refusals are logged.
+// warnEvery is the minimum interval between warnings that a member has rejected the agent.
 const warnEvery = time.Minute
 
 func (d *memberDialer) dial(ctx context.Context, addr string) (net.Conn, error) {
@@ -100,8 +103,8 @@ func (d *memberDialer) dial(ctx context.Context, addr string) (net.Conn, error) 
 	return c, err
 }
 
-// dialRelay returns the function that dials a relay's own feed. It returns nil for an agent with a
-// token, which relays must not see.
+// dialRelay returns the function that dials a relay's feed connection. It returns nil for an agent
+// that authenticates with a token, because a relay must not see the token.
 func (d *memberDialer) dialRelay(t *TLS) func(context.Context, string) (net.Conn, error) {
 	if t.Token != "" {
 		return nil

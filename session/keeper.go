@@ -13,23 +13,24 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Keeper has the sessions of one program with one session table, and ends them together. Its
-// methods may be called concurrently.
+// Keeper manages the sessions that one process opens in a session table, and closes them together.
+// Its methods are safe for concurrent use.
 type Keeper struct {
-	host  string // what the program is connected to, for errors
+	host  string // the kind of node, such as "agent", for error messages
 	tier  tiers.Tier
 	table tiers.SafeSessions
 	log   *slog.Logger
 
-	opening chan struct{} // has a value while shared is opened or looked at; capacity 1
-	shared  *Session      // of Shared. Guarded by opening
+	opening chan struct{} // semaphore that guards shared and can be awaited with a context
+	shared  *Session      // the session returned by Shared; guarded by opening
 
 	mu      sync.Mutex
-	held    map[*Session]struct{} // those that have not ended; guarded by mu
-	closing bool                  // no more of them are opened; guarded by mu
+	held    map[*Session]struct{} // the sessions that have not ended; guarded by mu
+	closing bool                  // Close has been called; guarded by mu
 }
 
-// NewKeeper returns a Keeper without sessions. host is named in errors.
+// NewKeeper returns a Keeper that opens sessions in table for use with t. host names the node in
+// error messages.
 func NewKeeper(
 	host string, t tiers.Tier, table tiers.SafeSessions, log *slog.Logger,
 ) *Keeper {
@@ -39,9 +40,9 @@ func NewKeeper(
 	}
 }
 
-// Shared returns one session for all who ask. It is opened at first use, with that timeout, and
-// again when it was lost. Errors: Open's; why ctx has ended, if that was while another caller
-// opened it.
+// Shared returns a session that all callers share. It is opened with the given timeout on first
+// use, and reopened if it has ended. Shared fails like [Keeper.Open], or with the context's cause
+// if ctx is done while another caller is opening the session.
 func (k *Keeper) Shared(ctx context.Context, timeout time.Duration) (*Session, error) {
 	select {
 	case k.opening <- struct{}{}:
@@ -64,8 +65,8 @@ func (k *Keeper) Shared(ctx context.Context, timeout time.Duration) (*Session, e
 	return s, nil
 }
 
-// Open opens another session. It ends with its Close, or with the Keeper's. Errors: those of the
-// package's Open; tiers.ErrClosed after Close.
+// Open opens an additional session, which lasts until it or the Keeper is closed. It fails like the
+// package-level [Open], or with tiers.ErrClosed after [Keeper.Close].
 func (k *Keeper) Open(ctx context.Context, timeout time.Duration) (*Session, error) {
 	s, err := Open(ctx, k.tier, k.table, timeout)
 	if err != nil {
@@ -90,7 +91,7 @@ func (k *Keeper) Open(ctx context.Context, timeout time.Duration) (*Session, err
 	return s, nil
 }
 
-// Count tells how many sessions there are, and how many locks they hold together.
+// Count returns the number of open sessions and the total number of locks that they hold.
 func (k *Keeper) Count() (sessions, locks int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -100,8 +101,9 @@ func (k *Keeper) Count() (sessions, locks int) {
 	return len(k.held), locks
 }
 
-// Close ends all sessions: holders learn it before it returns. Orderly: in the cluster too, so that
-// nobody has to wait for what they own.
+// Close ends all sessions, and cancels their contexts before it returns. If orderly is set, it also
+// closes them in the cluster, so that their locks are released immediately rather than after the
+// session timeout.
 func (k *Keeper) Close(ctx context.Context, orderly bool) {
 	k.mu.Lock()
 	k.closing = true

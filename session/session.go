@@ -1,14 +1,20 @@
-// Package session keeps a session alive for a program, and tells it how sure it can be of it. The
-// recipes in coord/lock and coord/discovery need no more than that and a tiers.Tier, so a program
-// can use them without being a member:
+// Package session keeps a client session alive with heartbeats, and notifies the application before
+// the session can expire.
+//
+// A session owns ephemeral znodes, such as locks and service registrations, which the cluster
+// deletes when the session ends. [Session.Context] is canceled before that can happen, so work that
+// depends on a lock should use it. [Session.Standing] and [Session.Observe] give earlier warning
+// when renewals are late.
+//
+// Most applications get a session from the Session or NewSession method of a coord.Node or an
+// agent.Agent. To use the recipes in coord/lock and coord/discovery with another tier and session
+// table, open one directly:
 //
 //	s, err := session.Open(ctx, tier, table, 10*time.Second)
 //	if err != nil {
 //		return err
 //	}
 //	defer s.Close(ctx)
-//
-// A program that is a member gets its sessions from coord.Node.
 package session
 
 import (
@@ -24,46 +30,46 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Session is a session that this program holds: what it creates as ephemeral lives as long as the
-// session does. Its methods may be called concurrently.
+// Session is a session held by this process. Ephemeral znodes created in it exist until the session
+// ends. Its methods are safe for concurrent use.
 type Session struct {
 	lease    tiers.Lease
 	tier     tiers.Tier
 	sessions tiers.SafeSessions
 
 	ctx context.Context
-	end context.CancelCauseFunc // called by finish
+	end context.CancelCauseFunc // cancels ctx; called by finish
 
-	watching  sync.Mutex             // held while observers are called
-	standing  Standing               // guarded by watching
-	tracker   lease.Tracker          // guarded by watching
-	observers map[int]func(Standing) // guarded by watching
-	observed  int                    // number of the last observer. Guarded by watching
+	standingMu     sync.Mutex             // held while observers are called
+	standing       Standing               // guarded by standingMu
+	tracker        lease.Tracker          // guarded by standingMu
+	observers      map[int]func(Standing) // guarded by standingMu
+	lastObserverID int                    // guarded by standingMu
 
-	locks  atomic.Int32   // that it holds now: see Holds
-	mu     sync.Mutex     // orders Go before Close's wait
+	locks  atomic.Int32   // number of locks currently held; see Holds
+	mu     sync.Mutex     // ensures that Go adds to work before Close waits for it
 	closed bool           // guarded by mu
-	work   sync.WaitGroup // keepAlive, and what Go runs
+	work   sync.WaitGroup // tracks keepAlive and the goroutines started by Go
 }
 
-// Open opens a session in sessions, for use with t, and keeps it alive until Close. Errors: those
-// of sessions.Open.
+// Open opens a session in the given session table, for use with t, and sends heartbeats until the
+// session is closed. It returns any error from sessions.Open.
 func Open(
 	ctx context.Context, t tiers.Tier, sessions tiers.SafeSessions, timeout time.Duration,
 ) (*Session, error) {
 	return openOn(ctx, t, sessions, timeout, sleepclock.System())
 }
 
-// openOn is Open with a clock of its own.
+// openOn is like Open, but uses the given clock.
 func openOn(
 	ctx context.Context, t tiers.Tier, sessions tiers.SafeSessions, timeout time.Duration,
 	clock *sleepclock.Clock,
 ) (*Session, error) {
 	s := &Session{tier: t, sessions: sessions, tracker: lease.NewTracker(clock, time.Time{})}
 	s.ctx, s.end = context.WithCancelCause(context.Background())
-	granted, err := sessions.Open(ctx, timeout, s.over)
+	granted, err := sessions.Open(ctx, timeout, s.terminate)
 	if err != nil {
-		s.over(err)
+		s.terminate(err)
 		return nil, fmt.Errorf("open a session: %w", err)
 	}
 	s.lease = granted
@@ -71,9 +77,9 @@ func openOn(
 	return s, nil
 }
 
-// keepAlive sends the heartbeats of the session until it ends, and ends its context before the
-// cluster could end the session: the time counts from the sending of the last renewal, on this
-// process's monotonic clock, less a margin.
+// keepAlive sends heartbeats until the session ends. It cancels the session's context before the
+// cluster could expire the session. That deadline is the send time of the last acknowledged renewal
+// plus the timeout, less a safety margin, on this process's monotonic clock.
 func (s *Session) keepAlive() {
 	every := min(s.lease.Timeout/6, s.margin()/2)
 	timer := time.NewTimer(every)
@@ -83,10 +89,10 @@ func (s *Session) keepAlive() {
 		s.sessions.Touch(s.lease.ID)
 		next := every
 		switch {
-		case now.Until.IsZero(): // it owns nothing, so that it only has to live
-			next = s.lease.Timeout / 4 // see Standing.Late
+		case now.Until.IsZero(): // the session has no lease, so it needs heartbeats less often
+			next = s.lease.Timeout / 4 // stay below the threshold of Standing.Late
 		case now.Late:
-			next = every / 4 // waiters hear of the end of that soon
+			next = every / 4 // poll faster, so that observers learn of a recovery quickly
 		}
 		if !now.Until.IsZero() {
 			next = min(next, time.Until(now.Until))
@@ -102,24 +108,25 @@ func (s *Session) keepAlive() {
 	}
 }
 
-// ID names the session.
+// ID returns the session's ID.
 func (s *Session) ID() tiers.SessionID { return s.lease.ID }
 
-// Tier is the tree that the session is used with.
+// Tier returns the tree that the session was opened for.
 func (s *Session) Tier() tiers.Tier { return s.tier }
 
-// Context ends with the session: before anyone else could be granted what it owns. Its cause says
-// why.
+// Context returns a context that is canceled when the session ends, and before any lock that it
+// holds could be granted to another client. [context.Cause] returns the reason.
 func (s *Session) Context() context.Context { return s.ctx }
 
-// Holds counts a lock that the session holds until ctx ends, for Keeper.Count.
+// Holds records that the session holds a lock until ctx is done. Lock implementations call it. The
+// lock is included in [Keeper.Count].
 func (s *Session) Holds(ctx context.Context) {
 	s.locks.Add(1)
 	context.AfterFunc(ctx, func() { s.locks.Add(-1) })
 }
 
-// Go runs f, with the session's context, in a goroutine that Close waits for. After Close it does
-// nothing.
+// Go calls f with the session's context in a new goroutine, which Close waits for. After Close, it
+// does nothing.
 func (s *Session) Go(f func(context.Context)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -128,25 +135,26 @@ func (s *Session) Go(f func(context.Context)) {
 	}
 }
 
-// Close ends the session and what it owns, once all that Go runs has returned. When ctx ends first,
-// it says so, and the session ends by its timeout. Later calls do nothing.
+// Close cancels the session's context, waits for the goroutines started by [Session.Go], and then
+// closes the session in the cluster, which deletes its ephemeral znodes. If ctx is done first,
+// Close returns an error and the session expires after its timeout. Subsequent calls do nothing.
 func (s *Session) Close(ctx context.Context) error {
-	return s.finally(ctx, &tiers.OpError{Op: "session", Err: tiers.ErrClosed}, func() error {
+	return s.shutdown(ctx, &tiers.OpError{Op: "session", Err: tiers.ErrClosed}, func() error {
 		_, err := s.sessions.Close(ctx, s.lease).Wait(ctx)
 		return err
 	})
 }
 
-// Abandon ends the session for this program only, with why as the cause of its Context: in the
-// cluster, it and what it owns last until its timeout. It waits as Close does. Later calls, of
-// Close too, do nothing.
+// Abandon ends the session locally without closing it in the cluster, where the session and its
+// ephemeral znodes remain until the timeout. why becomes the cause of the session's context.
+// Abandon waits for goroutines like Close. Subsequent calls to Abandon or Close do nothing.
 func (s *Session) Abandon(ctx context.Context, why error) error {
-	return s.finally(ctx, why, func() error { return nil })
+	return s.shutdown(ctx, why, func() error { return nil })
 }
 
-// finally ends the session for its holder, waits for what runs in it, and then calls last, all that
-// for as long as ctx lasts.
-func (s *Session) finally(ctx context.Context, why error, last func() error) error {
+// shutdown cancels the session's context, waits for its goroutines, and then calls last. It stops
+// waiting when ctx is done.
+func (s *Session) shutdown(ctx context.Context, why error, last func() error) error {
 	s.mu.Lock()
 	first := !s.closed
 	s.closed = true
@@ -155,10 +163,10 @@ func (s *Session) finally(ctx context.Context, why error, last func() error) err
 		return nil
 	}
 	done := make(chan error, 1)
-	// it stays for as long as the program does not return from what it runs in the session, or
-	// observes it with
+	// This goroutine outlives the call if one of the application's goroutines or observers does not
+	// return.
 	go func() {
-		s.over(why)
+		s.terminate(why)
 		s.work.Wait()
 		if ctx.Err() == nil {
 			done <- last()

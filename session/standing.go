@@ -8,44 +8,49 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// ErrNotRenewed is why a session ends that nobody has ended: it might be ended any moment.
+// ErrNotRenewed is the cause of a session's context being canceled because no quorum acknowledged a
+// renewal for nearly the session timeout. The cluster may not have expired the session yet, but
+// could at any moment. It matches [tiers.ErrSessionExpired].
 var ErrNotRenewed = fmt.Errorf("%w, or could end any moment: no majority has heard of it for "+
 	"nearly its timeout", tiers.ErrSessionExpired)
 
-// Standing is how sure the holder of a session can be that it goes on.
+// Standing describes the state of a session's lease: when it was last renewed and how long it
+// remains valid.
 type Standing struct {
-	// Renewed is when the last renewal was sent that a majority has heard. Zero while the session
-	// owns nothing that others could be granted: then nothing is at stake.
+	// Renewed is the send time of the last renewal that a quorum acknowledged. It is zero while the
+	// session has no lease, because it owns nothing that could be granted to another client.
 	Renewed time.Time
-	// Until is when the session's Context ends if no later renewal is heard. Zero when Renewed is.
+	// Until is the time at which the session's context will be canceled unless another renewal is
+	// acknowledged. It is zero if Renewed is zero.
 	Until time.Time
-	// Late says that the renewals are not heard as they should be: Renewed is more than a third of
-	// the timeout ago.
+	// Late reports that renewals are overdue: more than a third of the session timeout has passed
+	// since Renewed.
 	Late bool
-	// Ended is why the session has ended; nil while it lives.
+	// Ended is the reason why the session ended, or nil while it is alive.
 	Ended error
 }
 
-// margin is the time between the end of the session's context and the moment when the cluster could
-// end the session: for the way to all who react.
+// margin returns how long before the earliest possible expiry the session's context is canceled. It
+// gives the application time to stop its work.
 func (s *Session) margin() time.Duration { return lease.Margin(s.lease.Timeout) }
 
-// Standing tells how the session stands now. When its time has run out unnoticed, as while this
-// process was stopped or the machine slept, it ends here.
+// Standing returns the current state of the session's lease. If the lease has run out unnoticed,
+// for example while the process was stopped or the machine was asleep, Standing ends the session
+// immediately.
 func (s *Session) Standing() Standing {
-	s.watching.Lock()
-	defer s.watching.Unlock()
-	s.review()
+	s.standingMu.Lock()
+	defer s.standingMu.Unlock()
+	s.refreshStanding()
 	return s.standing
 }
 
-// Observe calls f at once, whenever Standing.Late changes, and at the end, before Context ends. The
-// calls come one at a time. f must not block, nor call Standing, Observe or stop. After stop has
-// returned, f is not called.
+// Observe calls f immediately, whenever Standing.Late changes, and when the session ends, before
+// its context is canceled. Calls do not overlap. f must not block, and must not call Standing,
+// Observe or stop. Once stop has returned, f is not called again.
 func (s *Session) Observe(f func(Standing)) (stop func()) {
-	s.watching.Lock()
-	defer s.watching.Unlock()
-	s.review()
+	s.standingMu.Lock()
+	defer s.standingMu.Unlock()
+	s.refreshStanding()
 	f(s.standing)
 	if s.standing.Ended != nil {
 		return func() {}
@@ -53,18 +58,19 @@ func (s *Session) Observe(f func(Standing)) (stop func()) {
 	if s.observers == nil {
 		s.observers = make(map[int]func(Standing))
 	}
-	s.observed++
-	n := s.observed
+	s.lastObserverID++
+	n := s.lastObserverID
 	s.observers[n] = f
 	return func() {
-		s.watching.Lock()
+		s.standingMu.Lock()
 		delete(s.observers, n)
-		s.watching.Unlock()
+		s.standingMu.Unlock()
 	}
 }
 
-// review brings the standing up to date. Callers hold watching.
-func (s *Session) review() {
+// refreshStanding recomputes the lease state, and ends the session if the lease has run out. The
+// caller must hold s.standingMu.
+func (s *Session) refreshStanding() {
 	if s.standing.Ended != nil {
 		return
 	}
@@ -85,32 +91,33 @@ func (s *Session) review() {
 	if !safe.IsZero() && time.Until(s.standing.Until) <= 0 {
 		s.finish(ErrNotRenewed)
 	} else if s.standing.Late != was.Late {
-		s.tell()
+		s.notifyObservers()
 	}
 }
 
-// tell tells the observers. Callers hold watching.
-func (s *Session) tell() {
+// notifyObservers calls each observer with the current lease state. The caller must hold
+// s.standingMu.
+func (s *Session) notifyObservers() {
 	for _, f := range s.observers {
 		f(s.standing)
 	}
 }
 
-// finish ends the session for its holder: first for those who observe it. Callers hold watching.
-// Later calls do nothing.
+// finish ends the session locally. It notifies the observers and then cancels the context.
+// Subsequent calls do nothing. The caller must hold s.standingMu.
 func (s *Session) finish(why error) {
 	if s.standing.Ended != nil {
 		return
 	}
 	s.standing.Ended = why
-	s.tell()
+	s.notifyObservers()
 	s.observers = nil
 	s.end(why)
 }
 
-// over is finish for those who don't hold watching.
-func (s *Session) over(why error) {
-	s.watching.Lock()
-	defer s.watching.Unlock()
+// terminate acquires s.standingMu and calls finish.
+func (s *Session) terminate(why error) {
+	s.standingMu.Lock()
+	defer s.standingMu.Unlock()
 	s.finish(why)
 }

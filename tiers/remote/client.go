@@ -22,17 +22,18 @@ type Config struct {
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// DialRelay connects to the relay at addr itself. If nil, relays only forward connections.
 	DialRelay func(ctx context.Context, addr string) (net.Conn, error)
-	// CutOff is the error that Dial returns for a relay that reaches no member, but may still have
-	// cached data. It may be nil.
+	// CutOff is the error that Dial returns for a relay that cannot reach a member but may still
+	// have cached data. It may be nil.
 	CutOff error
 	// Release is the version that the client reports to members.
 	Release string
 	// Timeout is how long requests wait while no member is reachable. After that, they fail
 	// immediately until one is. The default is 10 seconds.
 	Timeout time.Duration
-	// Contracts are the contracts, by prefix, to assume until a member reports its routes.
+	// Contracts are the contracts, by route prefix, to assume until a member reports its routes.
 	Contracts map[string]tiers.Contract
-	// Pins persists the pinned cluster. If nil, the pin lasts until Close.
+	// Pins persists the ID of the cluster to which the client is pinned, so that it rejects other
+	// clusters after a restart too. If nil, the pin lasts until Close.
 	Pins PinStore
 	// Logger receives connection events. If nil, logging is disabled.
 	Logger *slog.Logger
@@ -55,7 +56,8 @@ var (
 	_ tiers.Feeder = (*Client)(nil)
 )
 
-// impl converts the pointer, which costs neither an allocation nor a memory access.
+// impl returns the internal client. The pointer conversion costs neither an allocation nor a memory
+// access.
 func (c *Client) impl() *client.Client { return (*client.Client)(c) }
 
 // Open returns a client that connects in the background; see [Client.Ready]. It returns
@@ -110,7 +112,7 @@ func (c *Client) Contract(path string) tiers.Contract { return c.impl().Contract
 // next connection.
 func (c *Client) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return c.impl().Feed(q) }
 
-// Sessions returns the session table.
+// Sessions returns the session table, which opens and attaches sessions on the connected member.
 func (c *Client) Sessions() tiers.SafeSessions { return c.impl().Sessions() }
 
 // OutcomeOf queries a member for the outcome of a transaction. See coord.Node.OutcomeOf.
@@ -147,14 +149,15 @@ func (c *Client) Member() string { return c.impl().Member() }
 // there is none.
 func (c *Client) Address() (string, error) { return c.impl().Address() }
 
-// Cut reports whether requests fail immediately because no member is reachable.
+// Cut reports whether the client is disconnected and fails requests immediately, because no member
+// has been reachable.
 func (c *Client) Cut() bool { return c.impl().Cut() }
 
 // FeedsOnly reports whether the client has no member, but a relay serves feeds from its cache.
 func (c *Client) FeedsOnly() bool { return c.impl().FeedsOnly() }
 
-// Alone reports whether the current or last member, or the member that feeds the relay, last
-// reported that it has no quorum.
+// Alone reports whether the cluster was last reported to have no quorum, either by the most
+// recently connected member or through the relay.
 func (c *Client) Alone() bool { return c.impl().Alone() }
 
 // Whereabouts returns the last known cluster ID and member addresses. The caller must not modify
@@ -164,14 +167,16 @@ func (c *Client) Whereabouts() (cluster string, members []string) { return c.imp
 // Prefixes returns the route prefixes, longest first, or nil if they are not known yet.
 func (c *Client) Prefixes() []string { return c.impl().Prefixes() }
 
-// Rerouted returns a channel that is closed at the next change of contracts.
+// Rerouted returns a channel that is closed when the cluster's routes or their contracts next
+// change.
 func (c *Client) Rerouted() <-chan struct{} { return c.impl().Rerouted() }
 
 // OnClusterChange registers f to be called when the client adopts a rebuilt cluster, after its
 // sessions have expired and before it reconnects. f must not block.
 func (c *Client) OnClusterChange(f func()) { c.impl().OnClusterChange(f) }
 
-// WatchStream connects package mirror to the client's watches.
+// WatchStream returns the interface through which the cache in package mirror coordinates with the
+// client's watches.
 func (c *Client) WatchStream() watch.Stream { return c.impl().WatchStream() }
 
 // Stats holds the counters of a Client.

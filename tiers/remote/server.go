@@ -19,12 +19,14 @@ type Host struct {
 	Cluster  func() string
 	Tier     tiers.Tier
 	Sessions tiers.SafeSessions
-	// TierFor returns the view of Tier for the agent at an address. The result may implement
-	// [Holder]. If TierFor is nil, all agents use Tier.
+	// TierFor returns the Tier with which to serve the agent at an address, for example to apply
+	// rate limits. The result may implement [Holder]. If TierFor is nil, all agents use Tier.
 	TierFor func(net.Addr, *Agent) tiers.Tier
-	// Feeder serves feeds, and may block briefly to open one. If nil, feeds are refused.
+	// Feeder serves change feeds, and may block briefly to open one. If nil, feed requests are
+	// rejected.
 	Feeder tiers.Feeder
-	// FeedsOnly is for relays. Only feeds and chunks are served, and Tier only supplies contracts.
+	// FeedsOnly marks a relay. It serves only change feeds and chunks of large values, and uses
+	// Tier only for its contracts.
 	FeedsOnly bool
 	// Upstream is the client of a relay, and nil on a member. When it adopts a rebuilt cluster, the
 	// relay disconnects its agents so that they verify the cluster again.
@@ -54,7 +56,8 @@ type Host struct {
 	// when that changes.
 	Alone        func() bool
 	AloneChanged func() <-chan struct{}
-	// Leads reports whether the member is the leader. Agents prefer followers for chunks.
+	// Leads reports whether the member is the Raft leader. Agents prefer to read chunks of large
+	// values from followers.
 	Leads func() bool
 	// Most limits the number of connected agents. If 0, there is no limit.
 	Most int
@@ -73,16 +76,17 @@ type Holder server.Throttler
 type Agent struct {
 	// Identities are added to the callers of each request.
 	Identities []tiers.Identity
-	// Trusted agents may assert any identity and use any session, like a member. Other agents may
-	// assert only digests, which are password hashes that are shown to no other agent. They receive
-	// events only for znodes that they or those digests may read, and use only the sessions that
-	// they have attached.
+	// Trusted agents may assert any identity and use any session, like a member. An untrusted agent
+	// may assert only digest identities, whose password hashes are never revealed to other agents.
+	// It receives events only for znodes that it or those identities may read, and may use only the
+	// sessions that it has attached.
 	Trusted bool
 	// Relayed is set if the connection passes through a relay.
 	Relayed bool
 	// From is the source address. Quotas apply to each combination of From and Identities.
 	From string
-	// Name is recorded in histories for callers without an identity. It may be empty.
+	// Name is recorded in version histories as the author of writes that have no identity. It may
+	// be empty.
 	Name string
 }
 
@@ -128,10 +132,12 @@ func (s *Server) EachAgent(f func(t tiers.Tier, sessions, watches int)) {
 // Close closes the listener and all connections. The agents' sessions stay alive.
 func (s *Server) Close() error { return (*server.Server)(s).Close() }
 
-// Redirect sends agents the member addresses from an address that has no member.
+// Redirect is a server for an address at which no member runs. It redirects agents by sending them
+// the members' addresses.
 type Redirect server.Redirect
 
-// SendOn responds to the agents that connect to l with the member addresses, until Close.
+// SendOn starts a [Redirect] server on l. It responds to each agent with the addresses returned by
+// members, until it is closed.
 func SendOn(l net.Listener, members func() []string) *Redirect {
 	return (*Redirect)(server.ServeRedirect(l, members))
 }

@@ -1,16 +1,17 @@
-// Package simple makes a tier out of anything that keeps values by name: a map, a folder, a table.
+// Package simple builds a custom tier from any key-value store, such as a map, a directory or a
+// database table.
 //
-// A [Store] has three methods; [New] adds what every tier owes its callers: the rules for paths,
-// versions, sequential names, watches, order. Programs use the [Tier] as any other, alone or behind
-// a prefix of a [tiers.Router], and package zkcompat serves it to clients of ZooKeeper. Package
-// tiertest holds it to its contract: run that on your own.
+// Implement the three methods of [Store] and pass it to [New]. The resulting [Tier] adds path
+// validation, versions, sequential names, watches and ordering. Use it like any other tier, either
+// standalone or mounted in a [tiers.Router]; package zkcompat can serve it to ZooKeeper clients.
+// Test your store with the conformance suite in package tiertest.
 //
-// Each create and delete stores the parent again, with the names of all its children. So it is for
-// thousands of children per znode, not for millions.
+// Every create and delete rewrites the parent znode, including the names of all its children, so
+// the tier suits thousands of children per znode but not millions.
 //
-// It has no ephemerals, ACLs or txns of several ops, and belongs to one process: members of a
-// cluster that mount one each have separate trees. For more, implement [tiers.Tier], and embed
-// [Watches].
+// The tier does not support ephemeral znodes, ACLs or multi-operation transactions. It is not
+// replicated: if several members of a cluster mount one, each has a separate tree. For more
+// features, implement [tiers.Tier] directly and embed [Watches].
 package simple
 
 import (
@@ -23,43 +24,48 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Store keeps znodes by path. All paths are valid (see [tiers.ValidPath]): they begin with a slash,
-// and no component is "." or "..".
+// Store is the storage backend of a [Tier]. It stores znodes by path. All paths are valid according
+// to [tiers.ValidPath]: they start with a slash and have no "." or ".." components.
 //
-// Calls of Get may be concurrent; Set and Delete are called alone. Callers of the tier wait
-// meanwhile, so a Store must not hang. Only the Tier may change what is stored.
+// Get may be called concurrently with itself. Set and Delete are never called concurrently with any
+// other method. The tier's callers wait for these calls, so they must not block indefinitely. Only
+// the Tier may modify the stored data.
 type Store interface {
-	// Get returns what Set has stored. Error: [tiers.ErrNoNode] if there is nothing, or any other.
+	// Get returns the znode stored at path, or [tiers.ErrNoNode] if there is none. Other errors are
+	// passed on to the tier's caller.
 	Get(path string) (Znode, error)
-	// Set stores z in place of what was there.
+	// Set stores z at path, replacing any existing znode.
 	Set(path string, z Znode) error
-	// Delete removes what Set has stored.
+	// Delete removes the znode stored at path.
 	Delete(path string) error
 }
 
-// Znode is a complete znode. The slices in it must not be changed after it was passed or returned.
+// Znode is the stored form of a znode. Its slices must not be modified after it has been passed to
+// or returned from a [Store].
 type Znode struct {
 	Data     []byte // nil is ZooKeeper's null, distinct from empty
 	Stat     tiers.Stat
-	Children []string // names, sorted
+	Children []string // the names of the children, sorted
 }
 
-// Tier is a tree in a [Store].
+// Tier is a [tiers.Tier] backed by a [Store]. Its methods are safe for concurrent use.
 type Tier struct {
 	Watches
 	name, prefix string
 
-	// mu is held while znodes change and watchers are told, and for reading while a watch is armed.
+	// mu is held exclusively while a write is applied and its events are delivered, and is shared
+	// by reads while they set watches.
 	mu    sync.RWMutex
 	store Store      // guarded by mu
-	last  tiers.Zxid // the greatest zxid since the start; guarded by mu
+	last  tiers.Zxid // the highest zxid issued since startup; guarded by mu
 }
 
 var _ tiers.Tier = (*Tier)(nil)
 
-// New returns a tier for the paths at and below prefix; "/" if it is used alone. Errors mention
-// name. The znodes down to prefix are created, and can't be deleted. Errors: those of store, and a
-// prefix that is no clean path.
+// New returns a tier that serves prefix and the paths below it from store. Use "/" as the prefix
+// for a standalone tier. name identifies the tier in its contract and in errors. New creates prefix
+// and its ancestors if necessary, and they cannot be deleted. It fails if prefix is not a valid
+// path or if store returns an error.
 func New(name, prefix string, store Store) (*Tier, error) {
 	if !tiers.ValidPath(prefix) {
 		return nil, fmt.Errorf("simple: tier %s: the prefix %q is no clean path", name, prefix)
@@ -71,7 +77,7 @@ func New(name, prefix string, store Store) (*Tier, error) {
 	return t, nil
 }
 
-// mount creates path and what is missing above it.
+// mount creates path and any missing ancestors.
 func (t *Tier) mount(path string) error {
 	switch _, err := t.store.Get(path); {
 	case !errors.Is(err, tiers.ErrNoNode):
@@ -85,7 +91,7 @@ func (t *Tier) mount(path string) error {
 	return t.create(&tiers.Op{Path: path}, new(tiers.Result))
 }
 
-// Contract is the same for every path.
+// Contract returns the tier's contract, which is the same for every path.
 func (t *Tier) Contract(string) tiers.Contract {
 	return tiers.Contract{
 		Tier: t.name, Linearizable: true, Conditional: true, Sequential: true,
@@ -93,10 +99,11 @@ func (t *Tier) Contract(string) tiers.Contract {
 	}
 }
 
-// Touch does nothing, as sessions own nothing here.
+// Touch does nothing, because this tier has no ephemeral znodes.
 func (t *Tier) Touch(tiers.SessionID) {}
 
-// Read answers q at once. There is no commit order to wait for, so it ignores q.AtLeast.
+// Read executes q against the store. It ignores q.AtLeast, because the tier has no replicated
+// commit order to wait for.
 func (t *Tier) Read(_ context.Context, q tiers.Query) (tiers.View, error) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -164,12 +171,13 @@ func join(parent, name string) string {
 	return parent + "/" + name
 }
 
-// Follow answers q once after is answered. Answers of this tier always are.
+// Follow implements [tiers.Tier]. It reads as soon as after has completed, which is immediately if
+// after came from this tier.
 func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
 	return tiers.FollowAnswered(ctx, t, q, after)
 }
 
-// Submit applies txn at once, or refuses it.
+// Submit applies or rejects txn synchronously, so the returned Pending is already complete.
 func (t *Tier) Submit(_ context.Context, txn tiers.Txn) *tiers.Pending {
 	c := t.Contract("")
 	if i, err := c.Refusal(&txn); err != nil {
@@ -191,7 +199,7 @@ func (t *Tier) Submit(_ context.Context, txn tiers.Txn) *tiers.Pending {
 	return tiers.Completed(r, err)
 }
 
-// MaxData is the most data of a znode in bytes.
+// MaxData is the maximum size of a znode's data, in bytes.
 const MaxData = 4 << 20
 
 func (t *Tier) apply(op *tiers.Op, res *tiers.Result) error {
@@ -210,7 +218,7 @@ func (t *Tier) apply(op *tiers.Op, res *tiers.Result) error {
 	case tiers.OpSetData:
 		return t.setData(op, res)
 	case tiers.OpCheck:
-		_, err := t.expect(op)
+		_, err := t.getChecked(op)
 		return err
 	}
 	return fmt.Errorf("%w: op %d", tiers.ErrBadArguments, op.Kind)

@@ -7,49 +7,50 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
-// Watches keeps the watches on one tree. A tier that embeds it has AddWatch, HasWatch and Unwatch.
-// Its reads call [Watches.Arm], and its writes [Watches.Fire], under the tier's lock, so that no
-// change comes between a read and its watch.
+// Watches is a watch table for custom tiers. Embedding it provides the AddWatch, HasWatch and
+// Unwatch methods of [tiers.Tier]. The tier must call [Watches.Arm] from its reads and
+// [Watches.Fire] from its writes while it holds its own lock, so that no change can occur between a
+// read and the setting of its watch.
 type Watches struct{ hub *watch.Hub }
 
-// NewWatches returns an empty table.
+// NewWatches returns an empty watch table.
 func NewWatches() Watches { return Watches{watch.New()} }
 
-// AddWatch arms a watch from now on.
+// AddWatch sets a watch that reports subsequent changes to path.
 func (w Watches) AddWatch(path string, scope tiers.Scope, to tiers.Watcher) error {
 	w.hub.Add(path, scope, to)
 	return nil
 }
 
-// HasWatch reports whether by has a watch of that scope on exactly that path.
+// HasWatch reports whether the watcher has a watch with the given scope on exactly this path.
 func (w Watches) HasWatch(by tiers.Watcher, path string, scope tiers.Scope) bool {
 	return w.hub.Has(path, scope, by)
 }
 
-// Unwatch removes watches; see [tiers.Tier].
+// Unwatch removes the watcher's matching watches, as described in [tiers.Tier].
 func (w Watches) Unwatch(by tiers.Watcher, path string, scope tiers.Scope) bool {
 	return w.hub.Remove(path, scope, by)
 }
 
-// EachWatch calls f with all watches, and EachDataWatch with those that see changes of data, once
-// for each watcher and path. A member needs them when its routes change, and for ZooKeeper's words
-// wchs, wchc and wchp. f must be quick, and must not call w.
+// EachWatch calls f once for each watcher and watched path. A member uses it when its routes
+// change, and for the ZooKeeper commands wchs, wchc and wchp. f must return quickly and must not
+// call w.
 func (w Watches) EachWatch(f func(by tiers.Watcher, path string)) { w.hub.Each(f) }
 
-// EachDataWatch is like EachWatch.
+// EachDataWatch is like EachWatch, but includes only watches that report data changes.
 func (w Watches) EachDataWatch(f func(by tiers.Watcher, path string)) { w.hub.EachData(f) }
 
-// Fire tells the watchers of a change. Calls must not overlap, and must return before the txn is
-// answered.
+// Fire delivers an event to the matching watchers. Calls must not overlap, and must return before
+// the transaction's Pending completes.
 func (w Watches) Fire(ev tiers.Event) { w.hub.Fire(ev) }
 
-// Arm arms the watch of q, if it has one, after a read that ended with v and err, and says so in
-// v.Armed.
+// Arm sets the watch that q requests, if any, and records that in v.Armed. v and err are the result
+// of the read.
 //
-// A client of ZooKeeper that has reconnected asks for the watches that it had before (see
-// [tiers.WatchSpec.Rearm]). Each is armed if v.Stat and v.Zxid show that the client has missed
-// nothing; else the client is told that there was a change. A tier whose zxids mean nothing
-// elsewhere leaves v.Zxid zero: then all that is there counts as changed.
+// After reconnecting, a ZooKeeper client asks to restore its previous watches (see Rearm in
+// [tiers.WatchSpec]). Arm restores a watch only if v.Stat and v.Zxid show that the client has
+// missed no change; otherwise the client receives a change event. A tier whose zxids are not those
+// of the replicated tree should leave v.Zxid zero, so that every existing znode counts as changed.
 func (w Watches) Arm(q *tiers.Query, v *tiers.View, err error) {
 	spec, missing := q.Watch, errors.Is(err, tiers.ErrNoNode)
 	switch {
@@ -67,7 +68,8 @@ func (w Watches) Arm(q *tiers.Query, v *tiers.View, err error) {
 	v.Armed = true
 }
 
-// changed reports whether a watch may have fired since its client last heard of the znode.
+// changed reports whether a restored watch may have missed a change since the last zxid that its
+// client saw.
 func changed(spec *tiers.WatchSpec, v *tiers.View) bool {
 	last := v.Stat.Mzxid
 	if spec.Scope == tiers.ScopeChildren {
@@ -76,5 +78,6 @@ func changed(spec *tiers.WatchSpec, v *tiers.View) bool {
 	return last == 0 || last > min(spec.Since, v.Zxid)
 }
 
-// WatchesOf counts the watches of by, for limits.
+// WatchesOf returns the number of watches that the watcher has. Members use it to enforce watch
+// limits.
 func (w Watches) WatchesOf(by tiers.Watcher) int { return w.hub.Of(by) }

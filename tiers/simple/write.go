@@ -8,9 +8,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A change of the child list takes two calls of the store. A create stores the child first, a
-// delete takes it from the parent first: so a crash in between leaves no name without a znode, but
-// perhaps a znode that its parent doesn't list. To create it again replaces it.
+// Creating or deleting a znode takes two store calls. A create stores the child before updating the
+// parent, and a delete updates the parent first. A crash in between therefore never leaves a listed
+// child without a znode. It can leave an orphaned znode, which a later create overwrites.
 
 func (t *Tier) create(op *tiers.Op, res *tiers.Result) error {
 	path := op.Path
@@ -20,7 +20,8 @@ func (t *Tier) create(op *tiers.Op, res *tiers.Result) error {
 	up, name := tiers.SplitPath(path)
 	parent, err := t.get(up)
 	if err == nil && op.Mode.IsSequential() {
-		// A create and a delete count one each in Cversion: this is how many creates there were.
+		// Each create and each delete adds one to Cversion, so this is the number of creates so
+		// far.
 		name += fmt.Sprintf("%010d", (parent.Stat.Cversion+parent.Stat.NumChildren)/2)
 		path = join(up, name)
 	}
@@ -47,7 +48,7 @@ func (t *Tier) create(op *tiers.Op, res *tiers.Result) error {
 		return err
 	}
 	parent.Children = slices.Insert(slices.Clip(parent.Children), at, name)
-	if err := t.relist(up, parent, zxid); err != nil {
+	if err := t.storeParent(up, parent, zxid); err != nil {
 		return err
 	}
 	*res = tiers.Result{Path: path, Stat: z.Stat}
@@ -60,7 +61,7 @@ func (t *Tier) delete(op *tiers.Op) error {
 	if tiers.AtOrBelow(t.prefix, op.Path) {
 		return fmt.Errorf("%w: the tier is mounted there", tiers.ErrBadArguments)
 	}
-	z, err := t.expect(op)
+	z, err := t.getChecked(op)
 	switch {
 	case err != nil:
 		return err
@@ -75,7 +76,7 @@ func (t *Tier) delete(op *tiers.Op) error {
 	if at, found := slices.BinarySearch(parent.Children, name); found {
 		parent.Children = slices.Delete(slices.Clone(parent.Children), at, at+1)
 		_, zxid := t.now()
-		if err := t.relist(up, parent, zxid); err != nil {
+		if err := t.storeParent(up, parent, zxid); err != nil {
 			return err
 		}
 	}
@@ -88,7 +89,7 @@ func (t *Tier) delete(op *tiers.Op) error {
 }
 
 func (t *Tier) setData(op *tiers.Op, res *tiers.Result) error {
-	z, err := t.expect(op)
+	z, err := t.getChecked(op)
 	if err != nil {
 		return err
 	}
@@ -106,8 +107,9 @@ func (t *Tier) setData(op *tiers.Op, res *tiers.Result) error {
 	return nil
 }
 
-// expect returns the znode that op is about, if it has the version that op wants.
-func (t *Tier) expect(op *tiers.Op) (Znode, error) {
+// getChecked returns the znode at op.Path, or ErrBadVersion if it does not have the version that op
+// expects.
+func (t *Tier) getChecked(op *tiers.Op) (Znode, error) {
 	if !tiers.ValidPath(op.Path) {
 		return Znode{}, tiers.ErrBadArguments
 	}
@@ -118,16 +120,16 @@ func (t *Tier) expect(op *tiers.Op) (Znode, error) {
 	return z, err
 }
 
-// relist stores a parent whose list of children has changed.
-func (t *Tier) relist(path string, z Znode, zxid tiers.Zxid) error {
+// storeParent updates the Stat of a parent whose child list has changed, and stores it.
+func (t *Tier) storeParent(path string, z Znode, zxid tiers.Zxid) error {
 	z.Stat.Pzxid = zxid
 	z.Stat.Cversion++
 	z.Stat.NumChildren = int32(len(z.Children))
 	return t.store.Set(path, z)
 }
 
-// now returns the time of a change, and a number for it that is greater than any before, also after
-// a restart.
+// now returns the timestamp and the zxid for a change. Zxids are derived from the clock, so that
+// they keep increasing across restarts.
 func (t *Tier) now() (millis int64, zxid tiers.Zxid) {
 	now := time.Now()
 	t.last = max(t.last+1, tiers.Zxid(now.UnixMicro()))

@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// adoptionDelay is how long a cluster must satisfy findSuccessor before it is adopted.
+	// adoptionDelay is how long a rebuilt cluster must continuously occupy the pinned cluster's
+	// addresses before the client switches to it.
 	adoptionDelay = 5 * time.Second
 	// mismatchLogInterval rate-limits warnings about peers of another cluster.
 	mismatchLogInterval = time.Minute
@@ -23,18 +24,19 @@ const (
 var errClusterReplaced = fmt.Errorf("%w: the cluster was replaced by a rebuilt one",
 	tiers.ErrUnavailable)
 
-// adoption is the state of replacing the pinned cluster with a rebuilt one. See ADR 36.
+// adoption tracks the client's switch from its pinned cluster to a rebuilt cluster with a new ID.
+// See ADR 36.
 type adoption struct {
-	c          *Client       // constant
+	c          *Client       // immutable
 	generation atomic.Uint32 // see tiers.Contract.Generation
 
 	mu    sync.Mutex
 	hooks []func() // guarded by mu
 
-	// Owned by Client.run:
+	// The following fields are used only by Client.run.
 	candidate string    // the successor found by the last dial round
-	since     time.Time // when the unbroken series of such rounds began
-	logged    time.Time // of the last mismatch warning
+	since     time.Time // when consecutive dial rounds first found candidate
+	logged    time.Time // time of the last cluster mismatch warning
 }
 
 // OnClusterChange registers f to be called when the client adopts a rebuilt cluster, after its
@@ -48,15 +50,15 @@ func (c *Client) OnClusterChange(f func()) {
 // PreviousCluster returns the cluster that was pinned before the last adoption, if any.
 func (c *Client) PreviousCluster() string { return c.pin.predecessor() }
 
-// findSuccessor applies the adoption rule to a round in which every known address was dialed. It
-// returns a welcome of the cluster that has replaced pinned, or nil. members are the addresses of
-// the pinned cluster, and seeds the configured ones.
+// findSuccessor decides whether a rebuilt cluster has replaced the pinned one, given a round in
+// which every known address was dialed. It returns a Welcome from that cluster, or nil. members are
+// the addresses of the pinned cluster, and seeds are the configured addresses.
 func findSuccessor(round []dialResult, pinned string, members, seeds []string) *protocol.Welcome {
 	byCluster := make(map[string][]dialResult)
 	for _, d := range round {
 		switch w := d.welcome; {
 		case w == nil || w.Cluster == "":
-		case w.Cluster == pinned: // it still exists, even if it cannot serve
+		case w.Cluster == pinned: // the pinned cluster still exists, even if it cannot serve
 			return nil
 		case !w.Alone && w.Err.Decode() == nil:
 			byCluster[w.Cluster] = append(byCluster[w.Cluster], d)
@@ -81,7 +83,7 @@ func hasTakenOver(peers []dialResult, pinned string, members, seeds []string) bo
 	var addrs, names []string
 	for _, d := range peers {
 		w := d.welcome
-		// Members may be reachable only through the relay, so its evidence has to suffice.
+		// The members may be reachable only through this relay, so its report alone must be enough.
 		if w.Relayed && slices.Contains(seeds, d.addr) &&
 			(w.Replaced == pinned || coversMajority(w.Members, members)) {
 			return true
@@ -118,8 +120,9 @@ func (a *adoption) consider(round []dialResult) bool {
 	return false
 }
 
-// queryRelays fills in Replaced for welcomes that came through a relay. These were written by a
-// member, and only the relay knows which cluster it used before.
+// queryRelays asks each relay that led to a different cluster which cluster it used before, and
+// stores the result in Welcome.Replaced. The forwarded Welcome lacks that field because a member
+// wrote it.
 func (a *adoption) queryRelays(round []dialResult) {
 	c := a.c
 	var work sync.WaitGroup
@@ -169,11 +172,12 @@ func (a *adoption) adopt(w *protocol.Welcome) {
 	for _, f := range hooks {
 		f()
 	}
-	// Last, so that a caller that sees the new generation cannot read from an old cache.
+	// Advance the generation last, so that a caller that sees it cannot read from the old cache.
 	a.generation.Add(1)
 }
 
-// logMismatch warns if d reached another cluster. It is called by run.
+// logMismatch logs a rate-limited warning if the dial reached a different cluster. It is called by
+// Client.run.
 func (a *adoption) logMismatch(d *dialResult) {
 	if errors.Is(d.err, errWrongCluster) && d.welcome.Cluster != "" &&
 		time.Since(a.logged) >= mismatchLogInterval {

@@ -56,7 +56,7 @@ type Client struct {
 
 	routes       routeTable
 	seen         atomic.Int64 // highest zxid received from a member
-	floor        atomic.Int64 // value of seen when the connection started
+	floor        atomic.Int64 // value of seen when the current connection was established
 	txnLimit     atomic.Int64 // maximum data size of a replicated transaction
 	observedAddr atomic.Pointer[netip.Addr]
 
@@ -233,12 +233,12 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 // errSilent closes a connection on which nothing arrives. The peer's host may be down.
 var errSilent = errors.New("the member is silent")
 
-// pingInterval is how long a client with outstanding requests tolerates silence before it pings the
-// member, and how long it then waits.
+// pingInterval is how long a client with outstanding requests waits for any frame before it pings
+// the member, and how long it then waits for the reply.
 const pingInterval = time.Second
 
 // monitor closes l if the member stops responding. Without outstanding requests it pings less
-// often, because session heartbeats produce responses.
+// often, because the responses to session heartbeats already show that the member is alive.
 func (c *Client) monitor(l *protocol.Link) {
 	heard, since := uint64(0), time.Now() // frame count, and when it last changed
 	asked := false
@@ -312,7 +312,7 @@ func (c *Client) receive(l *protocol.Link) error {
 			if err := c.routes.applyUpdate(f.Body); err != nil {
 				return err
 			}
-		default: // sent by a later release
+		default: // ignore frame kinds from newer releases
 		}
 	}
 }

@@ -15,12 +15,13 @@ import (
 // deferredPoll is the interval between checks of whether a member has caught up.
 const deferredPoll = 250 * time.Millisecond
 
-// deferredWatches holds the one-shot watches on the replicated tree that the member could not rearm
-// because it is behind the state that their watchers have seen. Such a member may lack a quorum
-// indefinitely, and the agent still needs it for eventual routes.
+// deferredWatches holds the one-shot watches on the replicated tree that a new member could not
+// restore, because it is behind the state that their watchers have seen. The agent cannot simply
+// wait or leave: such a member may lack a quorum indefinitely, and is still needed for eventual
+// routes.
 //
-// A deferred watch owes no event until the agent shows a later state, so everything that shows one
-// calls resolve first. The inbox goroutine owns all fields.
+// A deferred watch needs no event until the agent exposes a later zxid, so every code path that
+// exposes one calls resolve first. Only the inbox goroutine uses these fields.
 type deferredWatches struct {
 	link    *protocol.Link
 	pending []*deferredWatch
@@ -35,7 +36,8 @@ type deferredWatch struct {
 	err    error
 }
 
-// undetermined reports whether err means that the member could not compare a watch with its znode.
+// undetermined reports whether err means that the member could not determine whether a restored
+// watch has missed a change.
 func undetermined(err error) bool {
 	return errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, tiers.ErrStale)
 }
@@ -77,8 +79,8 @@ func (d *deferredWatches) poll(c *Client) {
 	})
 }
 
-// resolve rearms or fires the watches whose watchers have not seen zxid. It blocks the inbox for a
-// round trip, so that nothing overtakes their events.
+// resolve restores or fires the deferred watches whose watchers have not seen zxid. It blocks the
+// inbox for a round trip, so that no response overtakes their events.
 func (d *deferredWatches) resolve(c *Client, zxid int64) {
 	if len(d.pending) == 0 || zxid <= d.oldest {
 		return

@@ -26,12 +26,13 @@ const (
 type dialResult struct {
 	addr    string
 	link    *protocol.Link
-	welcome *protocol.Welcome // also set if the member declined; nil if none arrived
+	welcome *protocol.Welcome // set even if the member declined; nil if no Welcome arrived
 	err     error
 }
 
-// dialAny connects to a member. It accepts a member without a quorum, or the leader for a chunk
-// client, only if no other responds.
+// dialAny dials the known addresses and returns a connection to one member. It settles for a member
+// without a quorum, or for the leader in the case of a chunk client, only if no better member
+// responds.
 func (cn *connector) dialAny() (*protocol.Link, *protocol.Welcome, error) {
 	c := cn.c
 	ctx, cancel := context.WithCancel(c.ctx)

@@ -21,21 +21,21 @@ import (
 //
 // Lock order: mu precedes sessionTable.mu and the mutex of a link.
 type dispatcher struct {
-	c *Client // constant
+	c *Client // immutable
 
 	mu sync.Mutex // guards the remaining fields
 
 	last       uint64            // number of the latest request
-	requests   requestid.Counter // IDs of writes without an xid
+	requests   requestid.Counter // generates request IDs for writes that have no ZooKeeper xid
 	calls      map[uint64]*call  // unanswered requests, by number
-	ownSession tiers.SessionID   // session for writes that have none; 0 if it is not open
+	ownSession tiers.SessionID   // used for writes without a session; 0 if not open
 
-	link         *protocol.Link // accepts requests; nil while disconnected or recovering
+	link         *protocol.Link // the active connection; nil while disconnected or recovering
 	member       string         // name of the member on link
-	memberTime   time.Time      // the member's clock in its welcome
+	memberTime   time.Time      // the member's wall-clock time, from its Welcome
 	qualifyXids  bool           // the member can look up qualified write IDs
 	relay        *feedTable     // feeds of the connected relay, or nil
-	dialingRelay bool           // the relay is being dialed, and requests that it may answer wait
+	dialingRelay bool           // the relay is being dialed, so relayable requests are held
 
 	refused error         // if set, requests fail immediately with it
 	lastErr error         // why the last connection or attempt failed
@@ -45,7 +45,7 @@ type dispatcher struct {
 	lostAt time.Time
 
 	connections int64 // number of member connections so far
-	resent      int64 // see Stats
+	resent      int64 // number of requests resent after a lost connection
 }
 
 func (d *dispatcher) init(c *Client) {
@@ -63,10 +63,10 @@ type call struct {
 	link      *protocol.Link // if set, the request is valid only on this connection
 	relayable bool           // a relay may answer instead of the member
 	write     *write
-	pending   *tiers.Pending // if set, receives the request number as its place
+	pending   *tiers.Pending // if set, its Place is set to the request number
 	number    uint64         // set by start
 	sent      time.Time      // time of the latest transmission; zero if none
-	resent    bool           // it was also sent on an earlier connection
+	resent    bool           // the request was also sent on an earlier connection
 }
 
 // abandon fails a call that will get no response. A write that was sent has an unknown outcome.
@@ -181,8 +181,8 @@ func (d *dispatcher) hasCallsOn(l *protocol.Link) bool {
 	return false
 }
 
-// cancel cancels a read. Without a connection the read fails immediately, so that it does not arm
-// its watch at the next member.
+// cancel cancels the read with request number n. If the client is disconnected, the read fails
+// immediately, so that it does not set its watch on the next member.
 func (d *dispatcher) cancel(n uint64) {
 	d.mu.Lock()
 	x := d.calls[n]
@@ -261,8 +261,8 @@ func (d *dispatcher) failAll(err error) {
 	}
 }
 
-// await waits until is, which is called with mu held, returns true. If ctx is done first, the error
-// includes the last connection failure.
+// await blocks until the condition is returns true. The condition is called with d.mu held. If ctx
+// is done first, the error includes the last connection failure.
 func (d *dispatcher) await(ctx context.Context, is func() bool) error {
 	for {
 		d.mu.Lock()
@@ -292,7 +292,7 @@ func (d *dispatcher) connError() error {
 	return errNotConnected
 }
 
-// detachRelay fails the feeds and requests of a relay.
+// detachRelay fails the feeds and requests that were using a relay connection that has closed.
 func (d *dispatcher) detachRelay(s *feedTable) {
 	d.mu.Lock()
 	d.relay, d.dialingRelay = nil, d.link != nil // the member connection is about to close too

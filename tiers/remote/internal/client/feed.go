@@ -28,8 +28,8 @@ type feedTable struct {
 
 	mu   sync.Mutex
 	open map[uint64]*feed // by request number; guarded by mu
-	// sent and now are a clock sample: the peer's clock showed now at sent or later. sent includes
-	// the time that the host was suspended. Guarded by mu.
+	// sent and now are a sample of the peer's clock: it read now at local time sent or later. sent
+	// includes the time for which this host was suspended. Guarded by mu.
 	sent time.Time
 	now  int64
 }
@@ -50,7 +50,7 @@ type feed struct {
 	unacked int              // bytes consumed and not acknowledged; owned by Next
 
 	barrier feedBarrier  // owned by Next
-	held    *tiers.Batch // waits at the barrier; owned by Next
+	held    *tiers.Batch // a complete batch that is waiting at the barrier; owned by Next
 }
 
 var _ tiers.Feeder = (*Client)(nil)
@@ -83,8 +83,8 @@ func (f *feed) register(s *feedTable, number uint64) {
 	s.mu.Unlock()
 }
 
-// end ends the feed once. It returns the request number if the peer may still be sending, and
-// otherwise 0.
+// end terminates the feed with the given cause, unless it has already ended. It returns the feed's
+// request number if the peer may still be sending, and 0 otherwise.
 func (f *feed) end(why error) (number uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -181,7 +181,8 @@ func (f *feed) decode(x *protocol.Frame) (*tiers.Batch, error) {
 	return b, nil
 }
 
-// recordClock records that the peer's clock showed now after a request was sent.
+// recordClock records a sample of the peer's clock: now is the value in its response to a request
+// that was sent at local time sent.
 func (s *feedTable) recordClock(sent time.Time, now int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -269,15 +270,16 @@ func (s *feedTable) syncClock(c *Client, l *protocol.Link) {
 	}
 }
 
-// hasDigests reports whether caller contains client digests, which are never sent to a relay.
+// hasDigests reports whether caller contains digest credentials, which must never be sent to a
+// relay.
 func hasDigests(caller []tiers.Identity) bool {
 	return slices.ContainsFunc(caller, func(who tiers.Identity) bool {
 		return who.Scheme == "digest"
 	})
 }
 
-// request opens the feed at the relay if shared is set and there is one, and otherwise at the
-// member.
+// request opens the feed. It uses the relay if shared is set and a relay is connected, and the
+// member otherwise.
 func (f *feed) request(q *protocol.FeedQuery, shared bool) {
 	x := &call{kind: protocol.KindFeed, urgent: true, relayable: shared, record: q}
 	x.done = func(body []byte, err error) {

@@ -10,20 +10,22 @@ import (
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
 
-// barrierTimeout bounds how long a change from a relay waits for the member's events.
+// barrierTimeout is how long a change that arrived from a relay waits for the member to deliver the
+// corresponding watch events.
 const barrierTimeout = 5 * time.Second
 
-// feedBarrier keeps a feed behind the event stream, so that a cache never shows a change before
-// ordered watchers have received its events. It is owned by feed.Next.
+// feedBarrier delays a feed until the corresponding watch events have been delivered, so that the
+// cache never shows a change before ordered watchers have been notified of it. Only feed.Next uses
+// it.
 type feedBarrier struct {
-	update bool // the reader already has a state, which further changes modify
+	update bool // the feed is updating a loaded cache rather than loading it
 	// covered counts the queued batches that arrived before the last round trip to the member.
 	covered int
 
-	// These describe the batches since the last complete one:
+	// The following fields summarize the batches received since the last complete one.
 	changed     bool
-	zxid        tiers.Zxid // of the latest change
-	rootDeleted bool       // no Stat carries the zxid of this change
+	zxid        tiers.Zxid // the highest zxid among the changes
+	rootDeleted bool       // the subtree's root was deleted, so no Stat has that zxid
 }
 
 // add records the changes in a batch of the feed of root.
@@ -37,7 +39,8 @@ func (x *feedBarrier) add(root string, b *tiers.Batch) {
 	}
 }
 
-// wait blocks until the recorded changes may be shown. It fails if ctx is done or f has ended.
+// wait blocks until the recorded changes may be applied to the cache. It fails if ctx is done or f
+// has ended.
 func (x *feedBarrier) wait(ctx context.Context, f *feed) error {
 	c := f.c
 	if x.changed && c.watches.ordered.Load() > 0 {
@@ -69,8 +72,8 @@ func (x *feedBarrier) wait(ctx context.Context, f *feed) error {
 	return nil
 }
 
-// syncMember waits until the member has sent the events of changes that came from a relay, on
-// another connection. It returns false if events may be outstanding.
+// syncMember waits until the member has sent the watch events for changes that arrived over the
+// separate relay connection. It returns false if events may still be outstanding.
 func (x *feedBarrier) syncMember(ctx context.Context, f *feed) bool {
 	c := f.c
 	q := tiers.Query{Path: f.path, Want: tiers.WantNothing}

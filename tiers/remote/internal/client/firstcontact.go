@@ -11,7 +11,8 @@ import (
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
 
-// surveyTimeout limits how long a client without a pin waits for its other configured addresses.
+// surveyTimeout is how long a client that is not yet pinned to a cluster waits for responses from
+// its other configured addresses before it chooses one.
 const surveyTimeout = 500 * time.Millisecond
 
 // connect returns a connection to a member of the pinned cluster, and pins one if necessary.
@@ -29,7 +30,7 @@ func (cn *connector) connect() (*protocol.Link, *protocol.Welcome, error) {
 		}
 		if err == nil && chosen.Cluster != w.Cluster {
 			l.Fail(errWrongCluster)
-			return cn.connect() // now pinned
+			return cn.connect() // retry, now that the chosen cluster is pinned
 		}
 	}
 	if err == nil {
@@ -42,9 +43,9 @@ func (cn *connector) connect() (*protocol.Link, *protocol.Welcome, error) {
 	return l, w, nil
 }
 
-// chooseCluster returns a welcome of the cluster that accounts for the most configured addresses,
-// by responding there or advertising them. first is the welcome already received from addr. A tie
-// is an error.
+// chooseCluster picks the cluster to pin on first contact: the one that accounts for the most
+// configured addresses, by responding at them or advertising them. first is the Welcome already
+// received from addr. A tie is an error.
 func (cn *connector) chooseCluster(
 	addr string, first *protocol.Welcome,
 ) (*protocol.Welcome, error) {

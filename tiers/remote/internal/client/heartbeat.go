@@ -8,7 +8,7 @@ import (
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
 
-// Touch queues a heartbeat.
+// Touch queues a heartbeat for the session, to be sent with the next batch.
 func (t *sessionTable) Touch(id tiers.SessionID) {
 	t.mu.Lock()
 	t.touched[id] = true
@@ -21,7 +21,7 @@ func (t *sessionTable) wakeSender() {
 	t.wake.Set()
 }
 
-// run sends the heartbeats of holders and of the client's own session until the client is closed.
+// run sends batched heartbeats for all locally held sessions until the client is closed.
 func (t *sessionTable) run() {
 	const every = ownSessionTimeout / 4
 	own, last := time.NewTimer(every), time.Now() // for the client's own session
@@ -38,7 +38,7 @@ func (t *sessionTable) run() {
 		case <-t.c.ctx.Done():
 			return
 		}
-		// Renew early along with other heartbeats, to save a request.
+		// Renew the client's own session early, together with other heartbeats, to save a request.
 		if time.Since(last) >= every/2 {
 			t.touchOwn()
 			last = time.Now()
@@ -68,8 +68,8 @@ func (t *sessionTable) touchOwn() {
 	}
 }
 
-// flush sends the queued heartbeats. Without a connection only those of owners are retried, because
-// attaching at the next member counts as a heartbeat.
+// flush sends the queued heartbeats. While disconnected, it retains only those of sessions with a
+// running lease, because attaching to the next member counts as a heartbeat.
 func (t *sessionTable) flush() {
 	t.c.rpc.mu.Lock()
 	l := t.c.rpc.link

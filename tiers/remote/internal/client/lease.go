@@ -12,14 +12,15 @@ import (
 // leaseState is an agent's knowledge of one session's lease. It outlives connections to members.
 // sessionTable.mu guards it.
 type leaseState struct {
-	deadline time.Time // see package lease
-	// provisional is set if deadline was assumed for a create that no member has reported on yet.
+	deadline time.Time // the session cannot expire before this time; see package lease
+	// provisional means that deadline was assumed when an ephemeral create was sent, and that no
+	// member has confirmed it yet.
 	provisional bool
-	// claimed is when the latest evidence of ownership arose. Only the response to a later request
-	// can lift the lease.
+	// claimed is the time of the latest evidence that the session owns an ephemeral znode. Only the
+	// response to a request sent after that time can clear the lease.
 	claimed   time.Time
 	answered  time.Time // when the latest answered request was sent
-	heartbeat time.Time // when the holder's latest heartbeat was first due to be sent
+	heartbeat time.Time // when the holder's latest heartbeat was first due, ignoring retries
 	verifying bool      // verifyReleased is in flight
 }
 
@@ -42,8 +43,8 @@ func (t *sessionTable) SafeUntil(id tiers.SessionID) time.Time {
 	return lease.Unknown()
 }
 
-// applyReport applies a member's report on a session, from the response to a request sent at that
-// time.
+// applyReport updates a session's lease from a member's report. sent is the time at which the
+// corresponding request was sent.
 func (t *sessionTable) applyReport(id tiers.SessionID, sent time.Time, s protocol.LeaseReport) {
 	t.mu.Lock()
 	h := t.byID[id]
@@ -54,7 +55,8 @@ func (t *sessionTable) applyReport(id tiers.SessionID, sent time.Time, s protoco
 	}
 }
 
-// apply merges a member's report. It returns true if the caller must call verifyReleased.
+// apply merges a member's lease report into l. It returns true if the caller must call
+// verifyReleased.
 func (l *leaseState) apply(sent time.Time, s protocol.LeaseReport) (verify bool) {
 	if sent.After(l.answered) {
 		l.answered = sent
@@ -76,7 +78,8 @@ func (l *leaseState) apply(sent time.Time, s protocol.LeaseReport) (verify bool)
 	return false
 }
 
-// verifyReleased checks a 0.2.0 member's report that a session owns nothing, using a read that
+// verifyReleased confirms a report from a member of release 0.2.0 that a session owns no ephemeral
+// znodes. Such a member also reports that when it lacks information, so the check uses a read that
 // needs a quorum.
 func (t *sessionTable) verifyReleased(h *heldSession) {
 	sent, p := time.Now(), new(tiers.Pending)
@@ -113,8 +116,9 @@ func (t *sessionTable) claim(txn *tiers.Txn) {
 	}
 }
 
-// retryUnconfirmed queues the heartbeats of owners again if no quorum has confirmed them and the
-// lease is still running. A ZooKeeper client sends no further ping while it awaits a response.
+// retryUnconfirmed requeues the heartbeats that no quorum has confirmed, for sessions whose lease
+// is still running. The agent must retry them itself, because a ZooKeeper client sends no further
+// ping while it awaits a response.
 func (t *sessionTable) retryUnconfirmed(ids []int64) {
 	now := time.Now()
 	t.mu.Lock()

@@ -32,8 +32,9 @@ func (ws *watchTable) covers(w tiers.Watcher, at watchKey) bool {
 	return o != nil && o.live[at] != nil && !o.live[at].partial
 }
 
-// retirePartial prepares for a to replace a partial watch, if there is one. The caller calls done
-// after the member's response. The partial watch still receives the events that preceded it.
+// retirePartial prepares for the watch a to replace a partial recursive watch, if there is one. The
+// caller must call done after the member has responded. Until then, the partial watch still
+// receives the earlier events.
 func (ws *watchTable) retirePartial(a *watchEntry) (done func()) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()

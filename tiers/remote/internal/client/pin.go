@@ -17,7 +17,7 @@ type PinStore interface {
 	// LoadPin returns the cluster ID and member addresses, or an empty ID if none is stored. It is
 	// called for every connection until the client is pinned.
 	LoadPin() (cluster string, members []string)
-	// SavePin stores them. Calls do not overlap.
+	// SavePin stores the cluster ID and member addresses. It is never called concurrently.
 	SavePin(cluster string, members []string) error
 }
 
@@ -25,7 +25,8 @@ const pinRetryInterval = 5 * time.Second
 
 var errWrongCluster = fmt.Errorf("%w: cluster ID mismatch", tiers.ErrUnavailable)
 
-// clusterPin is the only cluster that a client may use. It is safe for concurrent use.
+// clusterPin records the one cluster that a client may use, so that it never fails over to a member
+// of another. It is safe for concurrent use.
 type clusterPin struct {
 	store PinStore      // may be nil
 	dirty notify.Signal // signals unsaved changes; capacity 1
@@ -72,21 +73,21 @@ func (p *clusterPin) accept(cluster string, members []string) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.cluster != "" && p.cluster != cluster { // pinned since verify
+	if p.cluster != "" && p.cluster != cluster { // another goroutine pinned a cluster after verify
 		return errWrongCluster
 	}
 	members = union(members)
 	if p.cluster == "" || countCommon(members, p.members) < len(members) {
 		p.markDirty()
 	}
-	// Peers advertise only live members. The list must not shrink during an outage, or a single
-	// address could become a majority of it.
+	// Peers advertise only live members. Keep the address list from shrinking during an outage, or
+	// a foreign cluster at a single address could hold a majority of it and be adopted.
 	all := union(members, p.members)
 	p.cluster, p.members = cluster, all[:min(len(all), max(len(members), len(p.members)))]
 	return nil
 }
 
-// replace pins another cluster.
+// replace pins a different cluster and remembers the previous one.
 func (p *clusterPin) replace(cluster string, members []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -54,16 +54,17 @@ func (rc *recovery) rearm(ctx context.Context) error {
 	}
 }
 
-// rearmLate arms a watch that rearm did not include. It uses KindFollow, which the member handles
-// before later requests.
+// rearmLate restores a watch that was registered too late for recovery.rearm. It uses KindFollow,
+// which the member handles before later requests.
 func (ws *watchTable) rearmLate(l *protocol.Link, a *watchEntry) {
 	if l != nil && l.Err() == nil {
 		rearmer{c: ws.c, link: l, kind: protocol.KindFollow, done: func() {}}.arm(a)
 	}
 }
 
-// repeatReports repeats rearm's events for persistent watches once l takes requests. It is needed
-// if the client was offline: the rereads that those events caused may have hit a stale cache.
+// repeatReports delivers the missed-change events of persistent watches a second time, once l
+// accepts requests. This is needed if the client was offline, because the rereads that the first
+// events triggered may have been served from a stale cache.
 func (ws *watchTable) repeatReports(l *protocol.Link) {
 	ws.mu.Lock()
 	repeat := maps.Clone(ws.repeat)
@@ -78,7 +79,7 @@ func (ws *watchTable) repeatReports(l *protocol.Link) {
 type rearmer struct {
 	c    *Client
 	link *protocol.Link
-	kind protocol.Kind // of the reads that detect missed changes
+	kind protocol.Kind // the request kind of the reads that detect missed changes
 	done func()        // called once for each watch
 }
 
@@ -113,7 +114,7 @@ func (r rearmer) arm(a *watchEntry) {
 	case a.once():
 		q.Watch.Rearm, q.Watch.Since, q.Watch.ExpectMissing = true, since, missing
 		r.armOneShot(a, &q)
-	case isSession: // members keep no event log to replay
+	case isSession: // members keep no event log, so missed events cannot be replayed
 		c.inbox.put(func() {
 			c.watches.abandonWatches(w)
 			r.done()
@@ -197,8 +198,9 @@ func changeEvent(scope tiers.Scope, wasMissing bool) tiers.EventType {
 	return tiers.NodeDataChanged
 }
 
-// armPersistent arms a persistent or recursive watch and reports the current state of its znode if
-// anything may have changed. For a recursive watch, that event stands for the whole subtree.
+// armPersistent restores a persistent or recursive watch, and sends the watcher an event for its
+// znode if anything may have changed. For a recursive watch, that one event stands for the whole
+// subtree.
 func (r rearmer) armPersistent(a *watchEntry, q *protocol.Query, since int64) {
 	c := r.c
 	c.rpc.start(&call{kind: protocol.KindAddWatch, link: r.link, record: q,

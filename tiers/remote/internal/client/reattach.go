@@ -18,13 +18,14 @@ const (
 	unresolvedRetry = 500 * time.Millisecond
 )
 
-// reattachAll attaches all sessions at a new member and notifies the holders of those that have
-// ended. If the member has no quorum (alone), sessions that it does not know remain unresolved.
+// reattachAll attaches all sessions to a new member and notifies the holders of sessions that have
+// ended. If the member has no quorum (alone is set), sessions that it does not know are marked as
+// unresolved and retried later.
 func (t *sessionTable) reattachAll(ctx context.Context, rc *recovery, alone bool) error {
 	begun := time.Now()
 	t.mu.Lock()
 	all := make([]*heldSession, 0, len(t.byGrip))
-	var replaced []*heldSession // superseded by a newer local holder
+	var replaced []*heldSession // entries superseded by a newer local holder of the same session
 	for _, h := range t.byGrip {
 		if t.byID[h.lease.ID] != h {
 			replaced = append(replaced, h)
@@ -89,8 +90,9 @@ func (t *sessionTable) reattach(l *protocol.Link, h *heldSession, then func(erro
 	t.c.rpc.start(x)
 }
 
-// recordLostAttempt records an attach request that got no response. It matters for one session
-// timeout: by then, a member that executed it has released the session for lack of heartbeats.
+// recordLostAttempt records an attach request that got no response. A member may still execute it
+// later and thereby take the session away from the current connection. The record expires after one
+// session timeout, by which time such a member has released the session for lack of heartbeats.
 func (h *heldSession) recordLostAttempt() {
 	if time.Now().After(h.lateEnds) {
 		h.late = 0
@@ -99,15 +101,16 @@ func (h *heldSession) recordLostAttempt() {
 	h.lateEnds = time.Now().Add(h.lease.Timeout)
 }
 
-// movedByOwnAttempt reports whether such a lost attempt may be what took the session from h, rather
-// than a new local holder or a much later attach. Callers hold mu.
+// movedByOwnAttempt reports whether the session may have been moved by one of this client's own
+// delayed attach requests, rather than by a new holder. The caller must hold t.mu.
 func (t *sessionTable) movedByOwnAttempt(h *heldSession) bool {
 	return h.late > 0 && time.Now().Before(h.lateEnds) && t.byID[h.lease.ID] == h &&
 		t.attaching[h.lease.ID] == 0
 }
 
-// reclaim attaches a session again that is unresolved, or that a lost attempt has moved. For
-// example, a member executes old requests after a partition heals.
+// reclaim reattaches a session that is unresolved, or that one of this client's delayed attach
+// requests has moved. The latter happens, for example, when a member executes old requests after a
+// partition heals.
 func (t *sessionTable) reclaim(h *heldSession) {
 	t.c.rpc.mu.Lock()
 	l := t.c.rpc.link
@@ -147,7 +150,8 @@ func (t *sessionTable) retryUnresolved() {
 	}
 }
 
-// reattachRound tries each session once, and returns those that the member cannot decide yet.
+// reattachRound tries once to attach each session, and returns the sessions for which the member
+// returned ErrUnavailable.
 func (t *sessionTable) reattachRound(
 	ctx context.Context, rc *recovery, all []*heldSession,
 ) ([]*heldSession, error) {

@@ -22,13 +22,14 @@ type write struct {
 	// session and request identify the latest transmission, and after is a lower bound of its time
 	// on the members' clocks. Guarded by dispatcher.mu.
 	session  tiers.SessionID
-	password []byte // of session
+	password []byte // the password of session
 	request  tiers.RequestID
 	after    time.Time
 	// maybeApplied is set if an earlier attempt may have been applied in a tree that records no
 	// outcomes.
 	maybeApplied bool
-	// sealed is set once an attempt that carried the caller's request ID has been sealed.
+	// sealed is set once an attempt that carried the caller's request ID has been sealed, which
+	// means that the cluster guarantees never to apply that attempt.
 	sealed bool
 }
 
@@ -43,7 +44,8 @@ func (w *write) prepare(d *dispatcher) *protocol.Txn {
 		r.Session = int64(d.ownSession)
 	}
 	r.Request = uint64(w.nextID(d, tiers.SessionID(r.Session)))
-	// A resent write must not be throttled: that error would claim that nothing was done.
+	// A resent write must not be throttled, because a throttling error promises that the write had
+	// no effect, and an earlier attempt may have had one.
 	if w.maybeApplied || w.sealed {
 		r.Waits, r.Lines = false, false
 	}
@@ -55,7 +57,8 @@ func (w *write) prepare(d *dispatcher) *protocol.Txn {
 	return &r
 }
 
-// recovery transfers the client's state to a new connection before that accepts requests.
+// recovery restores the client's sessions, watches and in-flight writes on a new connection, before
+// that connection accepts requests.
 type recovery struct {
 	c     *Client
 	link  *protocol.Link
@@ -68,8 +71,8 @@ func (rc *recovery) progress() { rc.stall.Reset(stallTimeout) }
 // errStalled aborts a recovery, so that the client tries another member.
 var errStalled = fmt.Errorf("nothing has happened for %v", stallTimeout)
 
-// run transfers sessions, then watches, and then settles unanswered writes. It first drains the
-// inbox, so that sessions granted by the previous member are included.
+// run reattaches sessions, restores watches, and then determines the outcome of unanswered writes.
+// It first drains the inbox, so that sessions granted by the previous member are included.
 func (rc *recovery) run(w *protocol.Welcome) error {
 	c, l := rc.c, rc.link
 	ctx, cancel := context.WithCancelCause(c.ctx)
@@ -85,7 +88,8 @@ func (rc *recovery) run(w *protocol.Welcome) error {
 		return fmt.Errorf("attach the sessions: %w", err)
 	}
 	c.sessions.openOwn(ctx, l)
-	if err := l.Err(); err != nil { // without that session, writes could not be settled
+	// the client's own session is needed to look up write outcomes later
+	if err := l.Err(); err != nil {
 		return err
 	}
 	if err := rc.rearm(ctx); err != nil {
@@ -133,9 +137,10 @@ func (rc *recovery) settle(ctx context.Context) error {
 	})
 }
 
-// settleSession settles one session's writes from last to first. They apply in order, so a write in
-// flight cannot overtake one that has been sealed. Once a write is found decided, all earlier ones
-// are too, and they are queried concurrently.
+// settleSession determines the outcomes of one session's unanswered writes, from last to first.
+// Writes apply in order, so this prevents a later write that is still in flight from being applied
+// after an earlier one has been sealed. Once a write is found to have been applied or to have
+// failed, all earlier ones are final too, and they are queried concurrently.
 func (rc *recovery) settleSession(
 	ctx context.Context, numbers []uint64, reads map[sessionRead][]uint64,
 ) error {
@@ -182,8 +187,8 @@ func (w *write) sequential() bool {
 	})
 }
 
-// settleOne settles write n. It returns true if the tree had decided it, and false if it is now
-// sealed and must be resent.
+// settleOne looks up the outcome of the write with request number n. It returns true if the write
+// has a final result, and false if it was never applied and must be resent.
 func (rc *recovery) settleOne(
 	ctx context.Context, n uint64, reads map[sessionRead][]uint64,
 ) (bool, error) {
@@ -218,7 +223,8 @@ func (rc *recovery) settleOne(
 	}
 	fate := tiers.Fate(o.Fate)
 	if fate == tiers.FateNever || errors.Is(o.Why.Decode(), tiers.ErrSessionMoved) {
-		// ErrSessionMoved means that the old member submitted it after the session had moved here.
+		// ErrSessionMoved means that the previous member submitted the write after the session had
+		// moved here, so it had no effect.
 		c.rpc.mu.Lock()
 		x.sent = time.Time{}
 		w.sealed = w.txn.Request != 0
@@ -261,8 +267,8 @@ type sessionRead struct {
 	path    string
 }
 
-// failOvertakenReads fails the session's reads that preceded write n, and would show its effects if
-// they were resent.
+// failOvertakenReads fails the unanswered reads that the session issued before write n on the same
+// paths. If resent, they would wrongly observe that later write.
 func (rc *recovery) failOvertakenReads(w *write, n uint64, reads map[sessionRead][]uint64) {
 	c := rc.c
 	var over []*call
@@ -288,8 +294,8 @@ func (rc *recovery) failOvertakenReads(w *write, n uint64, reads map[sessionRead
 	}
 }
 
-// errSettleInterrupted means that the connection was lost while settling. The next recovery starts
-// over.
+// errSettleInterrupted means that the connection was lost while write outcomes were being looked
+// up. The next recovery starts over.
 var errSettleInterrupted = errors.New("the connection is lost")
 
 // rebuildResults reconstructs the results of an applied transaction whose response was lost. It
@@ -301,7 +307,7 @@ func (rc *recovery) rebuildResults(
 ) ([]tiers.Result, error) {
 	c, l := rc.c, rc.link
 	rs := make([]tiers.Result, len(w.txn.Ops))
-	first := true // of the creates
+	first := true // no create has been seen yet
 	recorded := o.Version
 	for i := range w.txn.Ops {
 		op := &w.txn.Ops[i]
@@ -376,8 +382,9 @@ func (w *write) rebuildStat(i int, z tiers.Zxid, now tiers.Stat) tiers.Stat {
 	return s
 }
 
-// confirmResent completes a transaction that failed after being resent to a tree that records no
-// outcomes. It reports success if the failure is the effect of the first attempt.
+// confirmResent handles the failure of a transaction that was resent to a tier that records no
+// outcomes. It reports success instead if the first attempt explains the failure: a delete finds no
+// znode, or a create finds a znode with the same owner and data.
 func (c *Client) confirmResent(w *write, r tiers.Receipt, err error) {
 	op := &w.txn.Ops[0]
 	switch {

@@ -19,7 +19,8 @@ import (
 // there first. The client trusts a relay only for feeds and chunks, and for routes if it knows none
 // and no member is reachable; see relayfallback.go.
 
-// relayProbeInterval is the mean interval at which a client that bypasses its relays probes them.
+// relayProbeInterval is the mean interval at which a client that has fallen back to a direct member
+// connection checks whether its relays are reachable again.
 const relayProbeInterval = time.Minute
 
 var (
@@ -29,10 +30,10 @@ var (
 
 // connector selects and dials members, and maintains the connection to a relay.
 type connector struct {
-	c         *Client // constant
+	c         *Client // immutable
 	hasRelays bool    // Config.Members are relays; guarded by dispatcher.mu
 
-	// Owned by Client.run:
+	// The following fields are used only by Client.run.
 	partitioned []string       // relays that reached no member in the last round
 	fallback    *relayFallback // nil until first used
 }
@@ -49,9 +50,9 @@ func (cn *connector) relayed() bool {
 	return cn.hasRelays || cn.c.rpc.relay != nil || cn.c.rpc.dialingRelay
 }
 
-// useRelay reads feeds from the relay that l passes through. When either connection closes, it
-// closes the other. Requests that a relay may answer wait until it is connected. ctx must end with
-// l.
+// useRelay opens a second connection to the relay that l passes through, and reads feeds from it.
+// When either connection closes, it closes the other. Requests that a relay may answer wait until
+// it is connected. ctx must be canceled when l closes.
 func (cn *connector) useRelay(ctx context.Context, l *protocol.Link, w *protocol.Welcome) {
 	c := cn.c
 	d := cn.dial(ctx, l.Addr, c.cfg.DialRelay)
@@ -121,11 +122,11 @@ func (cn *connector) receiveFromRelay(s *feedTable) error {
 				return err
 			}
 			s.noQuorum.Store(w.Cut)
-		case protocol.KindRoutes: // not applied, but they must match the member's
+		case protocol.KindRoutes: // a relay's routes are only checked against the member's
 			if _, err := c.routes.decodeUpdate(f.Body); err != nil {
 				return err
 			}
-		default: // sent by a later release
+		default: // ignore frame kinds from newer releases
 		}
 	}
 }

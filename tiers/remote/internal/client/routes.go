@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
 
-// route is the contract of a prefix and of all paths below it that no longer prefix matches.
+// route is a path prefix and the contract that applies below it.
 type route struct {
 	prefix   string
 	contract tiers.Contract
@@ -48,9 +48,9 @@ func contractAt(paths []route, at string) tiers.Contract {
 	return tiers.Contract{}
 }
 
-// sameTrees reports whether every path shows the same znodes under a and b. They may differ in the
-// route of tiers.OwnPath, which appears when a cluster first stores its settings, and shows the
-// replicated tree that already held those znodes.
+// sameTrees reports whether the route sets a and b expose the same znodes at every path. They may
+// differ in the route of tiers.OwnPath. That route appears when a cluster first stores its
+// settings, but exposes the replicated tree that already held those znodes.
 func sameTrees(a, b []route) bool {
 	others := func(all []route) []route {
 		return slices.DeleteFunc(slices.Clone(all), func(p route) bool {
@@ -102,8 +102,8 @@ func (r *routeTable) replace(paths []route) {
 	r.changed = make(chan struct{})
 }
 
-// decodeUpdate decodes a route update. It returns protocol.ErrReconnect if paths may now show other
-// znodes.
+// decodeUpdate decodes a route update. It returns protocol.ErrReconnect if the new routes may map a
+// path to a different tree.
 func (r *routeTable) decodeUpdate(body []byte) ([]route, error) {
 	var all []protocol.Contract
 	if err := wire.Unmarshal(body, &all); err != nil {

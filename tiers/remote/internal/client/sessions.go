@@ -18,17 +18,19 @@ const (
 	// these bounds.
 	heartbeatDivisor                     = 100
 	minHeartbeatDelay, maxHeartbeatDelay = 20 * time.Millisecond, 100 * time.Millisecond
-	// ownSessionTimeout is the timeout of the session for writes that have none.
+	// ownSessionTimeout is the timeout of the client's own session, which it uses for writes that
+	// have no session.
 	ownSessionTimeout = 30 * time.Second
 	// retryDelay is the delay before repeating a request that the member cannot decide yet.
 	retryDelay = 50 * time.Millisecond
 )
 
-// maxMoved limits the size of sessionTable.taken. The holders of these sessions have been notified.
+// maxMoved is the maximum number of moved sessions that sessionTable.taken remembers. Forgetting
+// them is acceptable, because their holders have already been notified.
 const maxMoved = 4096
 
-// sessionTable implements tiers.SafeSessions. It tracks the sessions that local holders have at the
-// member.
+// sessionTable implements tiers.SafeSessions for an agent. It tracks the sessions that the agent's
+// local clients, called holders, have attached on the member.
 type sessionTable struct {
 	c    *Client
 	wake notify.Signal // signals queued heartbeats to run; capacity 1
@@ -39,22 +41,23 @@ type sessionTable struct {
 	byID         map[tiers.SessionID]*heldSession // latest holder of each; guarded by mu
 	// touched has the heartbeats to send: true for a new one, false for a retry. Guarded by mu.
 	touched map[tiers.SessionID]bool
-	// taken holds sessions that moved to another agent. If that agent uses the same member, the
-	// member would accept this client's writes as the new holder's. Guarded by mu.
+	// taken holds the sessions that moved to another agent, so that their writes are rejected
+	// locally. If that agent uses the same member, the member would otherwise accept them as the
+	// new holder's. Guarded by mu.
 	taken map[tiers.SessionID]struct{}
 	// attaching counts the attach requests in flight for each session. Guarded by mu.
 	attaching map[tiers.SessionID]int
-	// timeouts counts holders by session timeout, of which there are few. Guarded by mu.
+	// timeouts counts the holders of each session timeout value, for minTimeout. Guarded by mu.
 	timeouts map[time.Duration]int
 }
 
 // heldSession is a session and its local holder. sessionTable.mu guards its fields.
 type heldSession struct {
-	lease      tiers.Lease // constant
-	attachment uint64      // at the current member
-	cut        func(error) // constant
-	holder     bool        // constant; false for the client's own session
-	counts     bool        // constant; it counts toward limits
+	lease      tiers.Lease // immutable
+	attachment uint64      // ID of the attachment on the current member
+	cut        func(error) // notifies the holder that it lost the session; immutable
+	holder     bool        // false for the client's own session; immutable
+	counts     bool        // the session is subject to rate limits; immutable
 	leaseState
 	// tried is set while a reattach request is unanswered. late counts earlier such requests, which
 	// may still execute until lateEnds and take the session from this holder.
@@ -102,7 +105,8 @@ func (t *sessionTable) Attach(
 
 var _ tiers.SeenSessions = (*sessionTable)(nil)
 
-// AttachSeen implements tiers.SeenSessions. Every holder is assumed to have seen the client's zxid.
+// AttachSeen implements tiers.SeenSessions. It assumes that the holder has seen at least the
+// highest zxid that this client has received.
 func (t *sessionTable) AttachSeen(
 	ctx context.Context, seen tiers.Zxid, id tiers.SessionID, password []byte,
 	timeout time.Duration, cut func(error),
@@ -176,7 +180,7 @@ func (t *sessionTable) attach(
 			if r.err == nil {
 				t.Detach(r.lease)
 			}
-		default: // the session will expire
+		default: // no response yet; any session that was opened will time out
 		}
 	})
 	return tiers.Lease{}, sessionError(why)
@@ -338,8 +342,9 @@ func (t *sessionTable) minTimeout() time.Duration {
 	return least
 }
 
-// openOwn opens the session for writes that have none, which lets the next member determine their
-// outcome. Nothing else needs it, so a failure is only logged.
+// openOwn opens the client's own session. Writes without a session are sent in it, so that the next
+// member can look up their outcome after a failover. Nothing else needs it, so a failure is only
+// logged.
 func (t *sessionTable) openOwn(ctx context.Context, l *protocol.Link) {
 	t.c.rpc.mu.Lock()
 	has := t.c.rpc.ownSession != 0 || t.c.chunksOnly

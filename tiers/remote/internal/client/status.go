@@ -58,7 +58,8 @@ func (c *Client) Member() string {
 	return c.rpc.member
 }
 
-// Cut reports whether requests fail immediately because no member is reachable.
+// Cut reports whether the client is disconnected and fails requests immediately, because no member
+// has been reachable.
 func (c *Client) Cut() bool {
 	c.rpc.mu.Lock()
 	defer c.rpc.mu.Unlock()

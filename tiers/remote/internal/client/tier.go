@@ -83,7 +83,8 @@ func (c *Client) sendQuery(
 	record := protocol.EncodeQuery(q)
 	record.After, record.Trace = after, trace
 	if at := c.Contract(q.Path); at.ReplicatedZxids && !at.Linearizable {
-		// This member may lag behind the previous one.
+		// This member may lag behind the previous one, so require the zxid seen before the
+		// failover.
 		record.AtLeast = max(record.AtLeast, c.floor.Load())
 	}
 	var a *watchEntry
@@ -115,13 +116,14 @@ func (c *Client) sendQuery(
 			c.advanceZxid(got.View.Zxid)
 		}
 		r, err := got.Decode()
-		if q.Watch != nil && a == nil { // it was already armed
+		if q.Watch != nil && a == nil { // the watch was already set
 			r.View.Armed = err == nil
 		}
 		missing := errors.Is(err, tiers.ErrNoNode)
 		err = c.addTransitTime(q, x.sent, &r.View, err)
 		stale := errors.Is(err, tiers.ErrStale)
-		// A failed read adds no watch, but the member has already dropped the one that it replaces.
+		// A read that fails as stale must not add a watch. If it replaced an existing watch, keep
+		// the new one anyway, because the member has already dropped the old one.
 		c.watches.confirm(a, r.View.Armed && (!stale || record.Watch.Replaces != 0), missing)
 		c.watches.share(a, &r.View.Stat)
 		if stale {

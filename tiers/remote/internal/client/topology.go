@@ -53,8 +53,8 @@ func (c *Client) Whereabouts() (cluster string, members []string) {
 	return c.topology.cluster, c.topology.members
 }
 
-// Alone reports whether the current or last member, or the member that feeds the relay, last
-// reported that it has no quorum.
+// Alone reports whether the cluster was last reported to have no quorum, either by the most
+// recently connected member or through the relay.
 func (c *Client) Alone() bool {
 	c.rpc.mu.Lock()
 	near := c.rpc.relay

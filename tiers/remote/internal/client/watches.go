@@ -13,10 +13,10 @@ import (
 
 // watchTable holds the client's watches that have not fired.
 type watchTable struct {
-	c        *Client                          // constant
-	contract func(path string) tiers.Contract // constant
+	c        *Client                          // immutable
+	contract func(path string) tiers.Contract // immutable
 	observer atomic.Pointer[func(tiers.Watcher, tiers.Event, bool)]
-	ordered  atomic.Int64 // number of ordered owners; written under mu
+	ordered  atomic.Int64 // number of watchers that need ordered events; written under mu
 	deferred deferredWatches
 
 	mu       sync.Mutex
@@ -47,8 +47,9 @@ type watchKey struct {
 	scope tiers.Scope
 }
 
-// deliveredChange is an event of a transaction, which may contain several identical ones. If the
-// same watch reports it again, that is the next such change.
+// deliveredChange records an event that was delivered to a watcher, for deduplication. A
+// transaction may contain several identical changes, so a second report from the same watch counts
+// as a new change.
 type deliveredChange struct {
 	path  string
 	what  tiers.EventType
@@ -56,8 +57,9 @@ type deliveredChange struct {
 	first uint64   // watchOwner.events when it was delivered
 }
 
-// maxRecentChanges bounds watchOwner.recent. Duplicates of an event arrive close together, while
-// the zxid may stay the same for any number of changes outside the replicated tree.
+// maxRecentChanges limits the length of watchOwner.recent. A limit is needed because, outside the
+// replicated tree, any number of changes can share a zxid. A small one suffices because duplicates
+// arrive close together.
 const maxRecentChanges = 64
 
 // isNew records that watch a has received ev, and reports whether ev is a new change instead of a
@@ -94,8 +96,8 @@ type watchEntry struct {
 
 	number  uint64
 	owner   *watchOwner
-	caller  []tiers.Identity // of the read that armed it
-	missing bool             // the znode did not exist then; guarded by watchTable.mu
+	caller  []tiers.Identity // identities of the read that set the watch
+	missing bool             // the znode did not exist when set; guarded by watchTable.mu
 	armedAt uint64           // watchOwner.events at confirmation; guarded by watchTable.mu
 	resumed *baseline        // non-nil if it relies on cached state; guarded by watchTable.mu
 	group   *watchGroup      // nil if it is not shared; guarded by watchTable.mu
@@ -108,7 +110,8 @@ type watchEntry struct {
 	partial bool
 }
 
-// baseline is the state from which a resumed watch must report changes.
+// baseline is the cluster and zxid after which a watch that was set from cached data must report
+// changes.
 type baseline struct {
 	cluster string
 	zxid    int64
@@ -158,8 +161,8 @@ func (ws *watchTable) arm(q *tiers.Query, to *protocol.WatchSpec) *watchEntry {
 	return a
 }
 
-// confirm records the member's response to a, which may be nil. It returns the connection on which
-// the other watches were last rearmed.
+// confirm records the member's response to the request that set the watch a, which may be nil. It
+// returns the connection on which the other watches were last restored.
 func (ws *watchTable) confirm(a *watchEntry, ok, missing bool) *protocol.Link {
 	if a == nil {
 		return nil
@@ -192,8 +195,9 @@ func (ws *watchTable) pruneOwner(o *watchOwner) {
 	}
 }
 
-// match returns the watchers to notify of ev, each once, and the watch numbers that are no longer
-// known. Synthetic events (synthetic) are not deduplicated.
+// match returns the watchers to notify of ev, each once, and the event's watch numbers that the
+// client no longer knows. If synthetic is set, the client generated the event itself, and it is not
+// deduplicated.
 func (ws *watchTable) match(
 	ev *protocol.Event, synthetic bool,
 ) (to []tiers.Watcher, unknown []uint64) {
@@ -272,7 +276,7 @@ func (ws *watchTable) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) 
 		} else {
 			err = got.Err.Decode()
 			if current := ws.confirm(a, err == nil, false); current != l {
-				ws.rearmLate(current, a) // a failover has overtaken this goroutine
+				ws.rearmLate(current, a) // a failover happened while waiting, so restore the watch
 			} else if !a.once() {
 				ws.share(a, nil)
 			}
@@ -333,13 +337,13 @@ func (ws *watchTable) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) b
 	return len(gone) > 0
 }
 
-// attach returns the live watches, which the caller must arm on l. Watches that are resumed later
-// arm themselves.
+// attach switches the table to the connection l and returns the existing watches, which the caller
+// must restore on it. Watches that are added later restore themselves.
 func (ws *watchTable) attach(l *protocol.Link) (as []*watchEntry) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	ws.link, ws.repeat = l, make(map[*watchEntry]int64)
-	// Persistent groups end with their connection.
+	// Groups of persistent watches cannot be joined after their connection has closed.
 	maps.DeleteFunc(ws.joinable, func(key groupKey, _ *watchGroup) bool { return !key.once() })
 	for _, o := range ws.watchers {
 		for _, a := range o.live {

@@ -16,12 +16,13 @@ import (
 // was created and deleted again consumes the member's watch without an event or a new version.
 type watchGroup struct {
 	key     groupKey
-	number  uint64 // of the watch at the member
+	number  uint64 // the number of the shared watch on the member
 	entries map[*watchEntry]struct{}
 	rearmed *protocol.Link // the last connection on which it was rearmed
 }
 
-// groupKey is equal for watches that receive the same events.
+// groupKey identifies watches that receive the same events and can therefore share one watch on the
+// member.
 type groupKey struct {
 	watchKey
 
@@ -118,7 +119,8 @@ func (ws *watchTable) claimRearm(a *watchEntry, l *protocol.Link) (number uint64
 	return a.number, ws.byNumber[a.number] == a
 }
 
-// served appends the watches that the member's watch of that number serves. Callers hold mu.
+// served appends to as the local watches that the member's watch with the given number serves. The
+// caller must hold ws.mu.
 func (ws *watchTable) served(as []*watchEntry, number uint64) []*watchEntry {
 	if g := ws.groups[number]; g != nil {
 		for a := range g.entries {

@@ -11,7 +11,8 @@ import (
 // failoverGrace is how long reads wait for the next member before the cache may serve them.
 const failoverGrace = 250 * time.Millisecond
 
-// WatchStream connects package mirror to the client's watches. Applications do not need it.
+// WatchStream returns the interface through which the cache in package mirror coordinates with the
+// client's watches. Applications do not need it.
 func (c *Client) WatchStream() watch.Stream { return watchStream{c} }
 
 // watchStream implements [watch.Stream].
@@ -68,8 +69,9 @@ func (s watchStream) Invalidator(root string, since tiers.Zxid) func() {
 	}
 }
 
-// invalidateWatches reports the changes after from to the persistent watches that overlap the
-// subtree at root and are numbered up to last. It runs in the inbox goroutine.
+// invalidateWatches notifies persistent watches that they may have missed changes after from,
+// because a read of the subtree at root was served from an outdated cache. It affects the watches
+// that overlap that subtree and are numbered up to last. It runs in the inbox goroutine.
 func (ws *watchTable) invalidateWatches(root string, last uint64, from *baseline) {
 	var affected []*watchEntry
 	ws.mu.Lock()

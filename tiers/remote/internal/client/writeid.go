@@ -15,8 +15,10 @@ func (w *write) nextID(d *dispatcher, session tiers.SessionID) tiers.RequestID {
 	case w.request != 0:
 		id = requestid.Retry(w.request)
 	case requestid.IsXid(id):
-		// Members of 0.2.0 cannot find a qualified ID by its xid. In epoch 0 no earlier write has
-		// used the xid, so they get it unchanged and "strata outcome --xid" keeps working there.
+		// An xid is normally qualified with the session's epoch to make it unique, but members of
+		// release 0.2.0 cannot find a qualified ID by its xid. In epoch 0, no earlier write has
+		// used the xid, so send it to them unchanged. That keeps "strata outcome --xid" working
+		// there.
 		if epoch := d.c.sessions.observeXid(session, id); epoch != 0 || d.qualifyXids {
 			id = epoch.Qualify(id)
 		}
@@ -27,7 +29,8 @@ func (w *write) nextID(d *dispatcher, session tiers.SessionID) tiers.RequestID {
 	return id
 }
 
-// observeXid records an xid of a session and returns its epoch.
+// observeXid records a ZooKeeper xid that a session has used, and returns the session's epoch,
+// which advances when its xids restart.
 func (t *sessionTable) observeXid(id tiers.SessionID, xid tiers.RequestID) requestid.Epoch {
 	t.mu.Lock()
 	defer t.mu.Unlock()

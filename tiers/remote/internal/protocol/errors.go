@@ -12,7 +12,7 @@ type Failure struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Is       []int32  // indexes of the matching sentinels
 	Text     string   // the message, without Op and Path
-	Op, Path string   // from a *tiers.OpError
+	Op, Path string   // the operation and path of a *tiers.OpError
 	Detail   uint8    // the error type that the remaining fields describe
 	Texts    []string
 	Numbers  []int64
@@ -29,7 +29,8 @@ const (
 	detailLimited  uint8 = 6 // limit; after
 )
 
-// sentinels maps wire numbers to the errors that keep their identity. The numbers never change.
+// sentinels lists, by wire number, the errors that still match errors.Is after crossing the
+// connection. The numbers must never change.
 var sentinels = []error{
 	0: nil, 1: tiers.ErrNoNode, 2: tiers.ErrNodeExists, 3: tiers.ErrNotEmpty,
 	4: tiers.ErrBadVersion, 5: tiers.ErrNoAuth, 6: tiers.ErrInvalidACL, 7: tiers.ErrEphemeral,

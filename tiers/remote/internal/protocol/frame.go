@@ -16,28 +16,29 @@ const (
 	KindRead      Kind = 2
 	KindFollow    Kind = 3
 	KindSubmit    Kind = 4
-	KindCancel    Kind = 5 // cancels the read with this number; no response
+	KindCancel    Kind = 5 // cancels the read with this request number; has no response
 	KindAddWatch  Kind = 6
-	KindUnwatch   Kind = 7 // no response
+	KindUnwatch   Kind = 7 // removes a watch; has no response
 	KindOpen      Kind = 8
 	KindAttach    Kind = 9
 	KindTouch     Kind = 10
-	KindDetach    Kind = 11 // no response
+	KindDetach    Kind = 11 // detaches a session; has no response
 	KindClose     Kind = 12
 	KindOutcome   Kind = 13
-	KindPing      Kind = 14 // answered immediately
+	KindPing      Kind = 14 // liveness probe; answered immediately
 	KindFeed      Kind = 15
-	KindFeedClose Kind = 16 // no response
+	KindFeedClose Kind = 16 // closes a feed; has no response
 	KindFeedAck   Kind = 17 // acknowledges a number of bytes of a feed; no response
 	KindClock     Kind = 18
 
 	KindResponse    Kind = 64
 	KindEvent       Kind = 65
 	KindSessionLost Kind = 66
-	// KindBatch and KindFeedEnded follow the response to KindFeed, and carry its number.
+	// KindBatch and KindFeedEnded are sent after the response to a KindFeed request, and carry that
+	// request's number.
 	KindBatch     Kind = 67
 	KindFeedEnded Kind = 68
-	// KindTopology carries a Topology.
+	// KindTopology announces a change of the member addresses, the cluster ID or the quorum state.
 	KindTopology Kind = 69
 	// KindRoutes carries the contracts of all routes, like Welcome.Paths.
 	KindRoutes Kind = 70

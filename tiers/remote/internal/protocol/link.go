@@ -198,7 +198,8 @@ func (l *Link) Flush(b []byte) error {
 	if len(b) == 0 {
 		return nil
 	}
-	// Setting a deadline costs about as much as encoding an answer.
+	// Setting a deadline costs about as much as encoding a response, so extend it only
+	// occasionally.
 	if now := time.Now(); l.writeDeadline.Sub(now) < writeTimeout/2 {
 		l.writeDeadline = now.Add(writeTimeout)
 		if err := l.conn.SetWriteDeadline(l.writeDeadline); err != nil {

@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	// ServerBuffer and ClientBuffer are the idle read buffer sizes. A member has many mostly idle
-	// connections, so its buffer only fits a heartbeat or a short request. An agent has few, and
-	// they carry changes.
+	// ServerBuffer and ClientBuffer are the sizes of the read buffer of an idle connection. A
+	// member has many mostly idle connections, so its buffer fits only a heartbeat or a short
+	// request. An agent has few connections, which carry change feeds, so its buffer is larger.
 	ServerBuffer, ClientBuffer = 128, 4 << 10
 	// busyBuffer is the size of the pooled buffer that is used during a burst.
 	busyBuffer = 16 << 10
@@ -21,7 +21,7 @@ var busyBuffers = sync.Pool{New: func() any { return new([busyBuffer]byte) }}
 // not safe for concurrent use.
 type reader struct {
 	from io.Reader
-	idle []byte            // constant
+	idle []byte            // the small buffer used while the connection is idle
 	busy *[busyBuffer]byte // nil while idle is in use
 	left []byte            // unconsumed bytes of the current buffer
 	full bool              // the last read filled the buffer, so more data is likely

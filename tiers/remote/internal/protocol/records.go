@@ -34,7 +34,8 @@ type Query struct {
 	Waits    bool
 }
 
-// WatchSpec arms a watch. The agent chooses its number, which events refer to.
+// WatchSpec asks the member to set a watch. The agent chooses the watch's number, which identifies
+// it in events.
 type WatchSpec struct {
 	_msgpack      struct{} `msgpack:",as_array"`
 	Number        uint64   // 0 if the request arms no watch
@@ -56,7 +57,7 @@ type Txn struct {
 	Note     string
 	Trace    string // see tiers.WithTrace
 	Waits    bool
-	Lines    bool // the server may queue it: neither tiers.Txn.Waits nor Waited is set
+	Lines    bool // the member may queue it if throttled: neither Waits nor Waited is set
 }
 
 // Op is the wire form of tiers.Op.
@@ -138,8 +139,8 @@ type Response struct {
 // member. The agent counts from the time it sent the request, and so errs early.
 type LeaseReport struct {
 	_msgpack  struct{} `msgpack:",as_array"`
-	Owns      bool     // the session owns znodes that others could be granted
-	For       int64    // nanoseconds; may be negative
+	Owns      bool     // the session owns ephemeral znodes, such as locks, that need a lease
+	For       int64    // time until the lease ends, in nanoseconds; may be negative
 	Certainty Certainty
 }
 
@@ -181,7 +182,7 @@ type Welcome struct {
 	Replaced string // sent by a relay: the cluster that it used before it adopted Cluster
 }
 
-// Contract is the contract of Prefix and of all paths below it that no longer prefix matches.
+// Contract is the wire form of the tiers.Contract of the route at Prefix.
 type Contract struct {
 	_msgpack            struct{} `msgpack:",as_array"`
 	Prefix              string
@@ -206,8 +207,8 @@ type Attach struct {
 	Session  int64
 	Password []byte
 	Timeout  int64 // nanoseconds
-	Seen     int64 // latest zxid that the holder has seen; 0 if unknown
-	Counts   bool  // limits apply; the agent retries a throttled open
+	Seen     int64 // the highest zxid that the session's client has seen; 0 if unknown
+	Counts   bool  // the session is subject to rate limits; the agent retries if throttled
 }
 
 // CloseSession closes a session. If the member does not know the attachment, it first attaches the
@@ -241,7 +242,7 @@ type OutcomeQuery struct {
 	Request  uint64
 	Sent     int64 // lower bound of the send time, in Unix milliseconds by a member's clock
 	Settle   bool
-	Password []byte // of the session
+	Password []byte // the session's password, which proves ownership
 }
 
 // Outcome is the response to an OutcomeQuery.
@@ -257,7 +258,8 @@ type Outcome struct {
 	Version  int32   // see tiers.Outcome.Version; not sent by 0.2.0
 }
 
-// Certainty qualifies LeaseReport.Owns. The values are part of the wire format.
+// Certainty states whether the member is sure of LeaseReport.Owns. The values are part of the wire
+// format.
 type Certainty uint8
 
 const (
@@ -268,8 +270,9 @@ const (
 	CertaintyUnknown Certainty = 2
 )
 
-// Topology carries the member addresses and cluster ID whenever they change. The addresses in the
-// Welcome may all be obsolete by the time the agent fails over.
+// Topology carries the member addresses and the cluster ID. The member sends it whenever they
+// change, because the addresses in the Welcome may all be obsolete by the time the agent fails
+// over.
 type Topology struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Members  []string

@@ -26,14 +26,15 @@ type agentConn struct {
 	feeds  feedTable
 
 	mu sync.Mutex
-	// pending holds unanswered transactions and Follows, and cancels the cancel functions of reads,
-	// by request number. Both are allocated on first use. Guarded by mu.
+	// pending holds the in-flight transactions and Follows, and cancels holds the cancel functions
+	// of in-flight reads. Both are keyed by request number and allocated on first use. Guarded by
+	// mu.
 	pending map[uint64]*tiers.Pending
 	cancels map[uint64]context.CancelFunc
 	watches map[uint64]*agentWatch     // by number; guarded by mu
-	live    int                        // confirmed watches; guarded by mu
+	live    int                        // number of confirmed watches; guarded by mu
 	leases  map[uint64]attachment      // by attachment; guarded by mu
-	counted int                        // leases that count toward limits; guarded by mu
+	counted int                        // number of sessions subject to rate limits; guarded by mu
 	held    map[tiers.SessionID]uint64 // the latest attachment of a session; guarded by mu
 }
 
@@ -128,7 +129,8 @@ func (ac *agentConn) handle(f protocol.Frame, arrival time.Time) error {
 	case protocol.KindPing:
 		ac.link.Send(protocol.Message{Kind: protocol.KindResponse, Number: f.Number})
 	default:
-		// The agent runs a later release, and learns from the response.
+		// The request comes from a newer agent. The error tells it that this member lacks the
+		// feature.
 		ac.respondError(f.Number, fmt.Errorf("%w: this member does not know the request",
 			errors.ErrUnsupported))
 	}
@@ -176,7 +178,7 @@ func (ac *agentConn) admit(f *protocol.Frame) error {
 	return nil
 }
 
-// finish returns the quota that admit took.
+// finish releases the quota that admit acquired for the request.
 func (ac *agentConn) finish(f *protocol.Frame) { ac.quota.release(len(f.Body)) }
 
 func (ac *agentConn) read(f protocol.Frame) error {
@@ -292,7 +294,8 @@ func (ac *agentConn) submit(f protocol.Frame, arrival time.Time) error {
 		asked.Caller = []tiers.Identity{tiers.Tag(ac.auth.agent.Name)}
 	}
 	if len(who) == 0 && len(t.Caller) > 0 {
-		// The agent dropped its identities. An empty caller would pass for an in-process one.
+		// The agent made this request anonymously. Mark it as Anyone, because an empty caller would
+		// be mistaken for in-process code.
 		asked.Caller = append(asked.Caller, tiers.Anyone)
 	}
 	if err == nil {
@@ -378,9 +381,10 @@ func (ac *agentConn) outcome(f protocol.Frame) error {
 	return nil
 }
 
-// mayBeEarlierWrite protects agents of 0.2.0, which settle a ZooKeeper client's write by its plain
-// xid. If the agent had seen the zxid of o before it failed over, o may be the outcome of a write
-// that was acknowledged on the client's previous connection.
+// mayBeEarlierWrite reports whether the outcome o may belong to an earlier write with the same xid.
+// This protects agents of release 0.2.0, which look up a ZooKeeper client's write by its plain xid.
+// If the agent had seen the zxid of o before it failed over, o may be the outcome of a write that
+// was acknowledged on the client's previous connection.
 func (ac *agentConn) mayBeEarlierWrite(q *protocol.OutcomeQuery, o *tiers.Outcome) bool {
 	decided := o.Fate == tiers.FateApplied || o.Fate == tiers.FateFailed
 	if !decided || !requestid.IsXid(tiers.RequestID(q.Request)) {

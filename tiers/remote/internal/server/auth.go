@@ -13,13 +13,15 @@ import (
 const (
 	// maxCallers limits the identities of one request.
 	maxCallers = 1 << 10
-	// maxClaimed bounds the digests that are recorded for a connection. See authorizer.mayOmit.
+	// maxClaimed is the maximum number of digest identities recorded for one connection. See
+	// authorizer.mayOmit.
 	maxClaimed = 1 << 16
 )
 
-// authorizer decides what one agent may see and do. It is safe for concurrent use.
+// authorizer restricts the identities that one agent may assert and the watch events that it may
+// receive. It is safe for concurrent use.
 type authorizer struct {
-	agent Agent // constant
+	agent Agent // immutable
 
 	mu sync.Mutex
 	// claimed holds the digests that an untrusted agent has presented. Guarded by mu.
@@ -72,8 +74,8 @@ func (r *authorizer) callers(
 	return slices.Concat(r.agent.Identities, clients, tags), clients, nil
 }
 
-// expandAuthACLs replaces the "auth" scheme in the ACLs of ops. It stands for the client's
-// credentials if there are any, rather than the agent's, which all its clients share.
+// expandAuthACLs replaces "auth" entries in the ACLs of ops with concrete identities. It uses the
+// client's credentials if there are any, rather than the agent's, which all its clients share.
 func (r *authorizer) expandAuthACLs(ops []tiers.Op, all, clients []tiers.Identity) {
 	if len(clients) == 0 {
 		clients = all
@@ -102,9 +104,9 @@ func (r *authorizer) expandAuthACLs(ops []tiers.Op, all, clients []tiers.Identit
 	}
 }
 
-// visibleACL returns the entries of list that let the agent's clients read a znode, or nil if all
-// of them may. It returns false if none may. Other digests must stay secret, because knowing a
-// digest suffices to assert it.
+// visibleACL filters a watch event's ACL for an agent. It returns the entries that let the agent's
+// clients read the znode, nil if all clients may read it, or false if none may. Digests that the
+// agent has not presented must stay secret, because knowing a digest suffices to assert it.
 func (r *authorizer) visibleACL(list []tiers.ACL) ([]tiers.ACL, bool) {
 	if r.agent.Trusted || len(list) == 0 {
 		return list, true

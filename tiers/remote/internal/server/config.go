@@ -49,8 +49,8 @@ type Upstream interface {
 // Throttler is an optional capability of the tier that Config.TierFor returns for one agent: it
 // delays transactions and new sessions according to rate limits.
 type Throttler interface {
-	// Enter admits a new session or returns a *tiers.LimitedError. The caller calls settled once
-	// the session has been opened or has failed to open.
+	// Enter admits a new session or returns a *tiers.LimitedError. The caller must call settled
+	// once the session has been opened or has failed to open.
 	Enter() (settled func(), err error)
 	// LetGo submits the delayed transactions of a session that is closing or detaching.
 	LetGo(tiers.SessionID)

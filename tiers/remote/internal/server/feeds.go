@@ -174,7 +174,8 @@ func (ac *agentConn) streamFeed(
 				return []any{ac.feeds.toFeedClock(b.Fresh)}
 			},
 		}
-		if begun && protocol.IsQuiet(b) { // idle feeds tick together, so coalesce them
+		// idle feeds send keepalives together, so batch them into one write
+		if begun && protocol.IsQuiet(b) {
 			ac.link.SendSoon(m)
 		} else {
 			ac.link.SendInline(m)
@@ -195,7 +196,7 @@ func (x *feedSender) ack(n int) {
 	x.acked.Set()
 }
 
-// wait blocks until the window has capacity or ctx is done.
+// wait blocks until the feed's flow control window has capacity or ctx is done.
 func (x *feedSender) wait(ctx context.Context) error {
 	for {
 		x.mu.Lock()

@@ -12,7 +12,7 @@ import (
 // Limits for one agent, across all its connections. They are far above the needs of one host.
 const (
 	maxConns        = 1 << 10
-	maxRequests     = 1 << 14 // in flight; further requests wait
+	maxRequests     = 1 << 14 // requests in flight; further requests wait
 	maxRequestBytes = 128 << 20
 	maxWatches      = 1 << 19
 	maxSessions     = 1 << 17 // including detached sessions until they expire
@@ -25,15 +25,15 @@ type quota struct {
 	requests int           // guarded by mu
 	bytes    int           // size of the requests in flight; guarded by mu
 	watches  int           // guarded by mu
-	sessions int           // attached or being attached; guarded by mu
+	sessions int           // sessions that are attached or being attached; guarded by mu
 	freed    chan struct{} // closed when a request ends; nil if none waits. Guarded by mu
 	// idle maps detached sessions to their latest expiry time. Guarded by mu.
 	idle   map[tiers.SessionID]time.Time
 	pruned time.Time // when idle was last pruned; guarded by mu
 }
 
-// acquire waits for capacity for a request of n bytes. It returns false if done is closed first. A
-// sole request is admitted regardless of its size.
+// acquire waits until the quota can admit a request of n bytes. It returns false if done is closed
+// first. If no other request is in flight, it admits a request of any size.
 func (a *quota) acquire(n int, done <-chan struct{}) bool {
 	for {
 		a.mu.Lock()
@@ -56,7 +56,7 @@ func (a *quota) acquire(n int, done <-chan struct{}) bool {
 	}
 }
 
-// release ends a request of n bytes.
+// release returns the quota that a finished request of n bytes had acquired.
 func (a *quota) release(n int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -108,7 +108,8 @@ func (a *quota) removeSession() {
 	a.mu.Unlock()
 }
 
-// detachSession keeps counting a detached session until its timeout.
+// detachSession records that a session was detached. It counts toward the quota until its timeout
+// elapses.
 func (a *quota) detachSession(l tiers.Lease) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

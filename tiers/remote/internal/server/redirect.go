@@ -13,7 +13,8 @@ import (
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
 
-// Redirect sends agents the member addresses from an address that has no member.
+// Redirect is a server for an address at which no member runs. It redirects agents by sending them
+// the members' addresses.
 type Redirect struct {
 	l       net.Listener
 	members func() []string
@@ -61,7 +62,7 @@ func (r *Redirect) serve(c net.Conn) {
 		Kind: protocol.KindResponse, Number: f.Number, Body: func() []any { return []any{w} },
 	})
 	if err == nil && l.Flush(b) == nil {
-		_, _ = l.Read() // wait for the agent to read it and disconnect
+		_, _ = l.Read() // wait for the agent to read the response and disconnect
 	}
 }
 

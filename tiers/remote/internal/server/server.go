@@ -94,8 +94,8 @@ func (s *Server) accept() {
 	}
 }
 
-// watchHost broadcasts route changes. When the member loses its quorum, it disconnects all agents
-// once, because another member may have one.
+// watchHost broadcasts route changes to the agents. When the member loses quorum, it disconnects
+// all agents once, so that they can look for a member that still has one.
 func (s *Server) watchHost(changed, alone <-chan struct{}) {
 	for {
 		select {
@@ -104,7 +104,8 @@ func (s *Server) watchHost(changed, alone <-chan struct{}) {
 		case <-changed:
 			changed = changeSignal(s.cfg.Changed)
 			s.broadcast(protocol.Message{Kind: protocol.KindRoutes, Size: 100, Body: func() []any {
-				return []any{s.contracts()} // evaluated at write time, as in a Welcome
+				// computed at write time, so it is never older than the Welcome
+				return []any{s.contracts()}
 			}})
 		case <-alone:
 			alone = changeSignal(s.cfg.AloneChanged)

@@ -18,7 +18,8 @@ const (
 	minRenewalCheck, maxRenewalCheck = 5 * time.Millisecond, 50 * time.Millisecond
 )
 
-// leaseReport returns how long the session is safe, counted from arrival.
+// leaseReport returns how long the session is guaranteed not to expire, counted from the request's
+// arrival.
 func (ac *agentConn) leaseReport(id tiers.SessionID, arrival time.Time) protocol.LeaseReport {
 	if id == 0 {
 		return protocol.LeaseReport{}
@@ -70,7 +71,8 @@ func (ac *agentConn) attach(f protocol.Frame, arrival time.Time) error {
 	ac.work.Go(func() {
 		defer ac.finish(&f)
 		number := f.Number // the callbacks must not retain f
-		// The loss of an attachment must be sent after the response that creates it.
+		// If the session is lost before the attach response has been queued, delay the loss
+		// notification so that it does not overtake that response.
 		var begun bool  // guarded by mu
 		var early error // guarded by mu
 		notifyLost := func(why error) {
@@ -221,7 +223,8 @@ func (ac *agentConn) touch(f protocol.Frame, arrival time.Time) error {
 			ac.cfg.Sessions.Touch(tiers.SessionID(id))
 		}
 	}
-	if t, renewed := ac.leaseReports(ids, arrival); renewed { // no confirmation is outstanding
+	// every lease is already confirmed, so respond immediately
+	if t, renewed := ac.leaseReports(ids, arrival); renewed {
 		ac.respond(f.Number, 20*len(ids), func() any { return t })
 		return nil
 	}
@@ -247,7 +250,8 @@ func (ac *agentConn) touch(f protocol.Frame, arrival time.Time) error {
 	return nil
 }
 
-// leaseReports returns a report for each session, and whether all were renewed since arrival.
+// leaseReports returns a lease report for each session, and whether a quorum has renewed all the
+// leases since the request arrived.
 func (ac *agentConn) leaseReports(
 	ids []int64, arrival time.Time,
 ) (t *protocol.TouchResponse, renewed bool) {

@@ -12,7 +12,7 @@ import (
 type agentWatch struct {
 	conn   *agentConn
 	number uint64
-	once   bool // it is a one-shot watch
+	once   bool // the watch fires only once
 	live   bool // the agent was sent a confirmation; guarded by agentConn.mu
 }
 
