@@ -13,7 +13,7 @@ var (
 	anyone = tiers.Identity{Scheme: "world", ID: "anyone"}
 )
 
-// forBob admits bob to perms and everyone to others.
+// forBob returns an ACL that grants perms to the user bob and others to everyone.
 func forBob(perms, others tiers.Perm) []tiers.ACL {
 	acl := []tiers.ACL{{Perms: perms, Who: bob[1]}}
 	if others != 0 {
@@ -38,7 +38,7 @@ var acls = []test{
 			e.failsFor(tiers.Txn{Ops: one(setACL(e.path("a"), forBob(tiers.PermAll, 0), anyVersion))}, tiers.ErrContract)
 			return
 		}
-		// Every op on a znode where one permission alone is granted to bob.
+		// For each permission, grant only that permission to bob and try every operation.
 		for name, perm := range map[string]tiers.Perm{
 			"read": tiers.PermRead, "write": tiers.PermWrite, "create": tiers.PermCreate, "delete": tiers.PermDelete, "admin": tiers.PermAdmin,
 		} {
@@ -90,14 +90,17 @@ var acls = []test{
 		e.createACL(p, tiers.OpenACL)
 		e.do(create(p+"/b", nil, tiers.Persistent))
 		e.do(setACL(p, forBob(tiers.PermAll, tiers.PermRead), anyVersion))
-		e.fails(one(create(p+"/b", nil, tiers.Persistent)), tiers.ErrNoAuth) // before NodeExists
-		e.fails(one(remove(p+"/none", anyVersion)), tiers.ErrNoAuth)         // before NoNode
+		// ErrNoAuth takes precedence over ErrNodeExists
+		e.fails(one(create(p+"/b", nil, tiers.Persistent)), tiers.ErrNoAuth)
+		e.fails(one(remove(p+"/none", anyVersion)), tiers.ErrNoAuth) // and over ErrNoNode
 		if e.contract.Conditional {
-			e.fails(one(set(p, "", 99)), tiers.ErrNoAuth) // before BadVersion
+			// ErrNoAuth takes precedence over ErrBadVersion
+			e.fails(one(set(p, "", 99)), tiers.ErrNoAuth)
 			e.fails(one(setACL(p, tiers.OpenACL, 99)), tiers.ErrNoAuth)
 		}
-		e.fails(one(setACL(p, nil, anyVersion)), tiers.ErrInvalidACL) // before NoAuth
-		e.do(set(p+"/b", "", anyVersion))                             // nothing is inherited
+		// takes precedence over ErrNoAuth
+		e.fails(one(setACL(p, nil, anyVersion)), tiers.ErrInvalidACL)
+		e.do(set(p+"/b", "", anyVersion)) // ACLs are not inherited
 	}},
 	{name: "ACLsAreKept", run: func(e *env) {
 		if !e.contract.ACLs {
@@ -105,10 +108,10 @@ var acls = []test{
 		}
 		p := e.path("a")
 		acl := append(forBob(tiers.PermAll, tiers.PermRead), tiers.ACL{Perms: tiers.PermWrite, Who: tiers.Identity{Scheme: "ip", ID: "10.0.0.0/8"}})
-		e.createACL(p, append(slices.Clone(acl), acl...)) // duplicates collapse
+		e.createACL(p, append(slices.Clone(acl), acl...)) // duplicate ACL entries are merged
 		get := func(caller []tiers.Identity) []tiers.ACL {
 			e.Helper()
-			return e.see(tiers.Query{Path: p, Want: tiers.WantACL, Caller: caller}).ACL
+			return e.mustRead(tiers.Query{Path: p, Want: tiers.WantACL, Caller: caller}).ACL
 		}
 		if got := get(bob); !slices.Equal(got, acl) {
 			e.Errorf("kept %v, want %v", got, acl)

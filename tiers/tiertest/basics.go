@@ -40,7 +40,7 @@ var basics = []test{
 			p := e.path(name)
 			e.do(create(p, data, tiers.Persistent))
 			check := func(how string) {
-				v := e.see(tiers.Query{Path: p, Want: tiers.WantData})
+				v := e.mustRead(tiers.Query{Path: p, Want: tiers.WantData})
 				if !bytes.Equal(v.Data, data) || (v.Data == nil) != (data == nil) || int(v.Stat.DataLength) != len(data) {
 					e.Errorf("%s %s: %#v, length %d", name, how, v.Data, v.Stat.DataLength)
 				}
@@ -72,7 +72,7 @@ var basics = []test{
 		e.do(create(p, []byte("data"), tiers.Persistent))
 		e.do(create(p+"/c", nil, tiers.Persistent))
 		for _, want := range []tiers.Want{tiers.WantStat, tiers.WantData, tiers.WantChildren, tiers.WantACL} {
-			v := e.see(tiers.Query{Path: p, Want: want})
+			v := e.mustRead(tiers.Query{Path: p, Want: want})
 			if (v.Data != nil) != (want == tiers.WantData) || (v.Children != nil) != (want == tiers.WantChildren) || (v.ACL != nil) != (want == tiers.WantACL) {
 				e.Errorf("want %d: %+v", want, v)
 			}
@@ -83,7 +83,7 @@ var basics = []test{
 				e.Errorf("want %d: a watch out of nothing", want)
 			}
 		}
-		if v := e.see(tiers.Query{Path: p, Want: tiers.WantACL}); len(v.ACL) != 1 || v.ACL[0] != tiers.OpenACL[0] {
+		if v := e.mustRead(tiers.Query{Path: p, Want: tiers.WantACL}); len(v.ACL) != 1 || v.ACL[0] != tiers.OpenACL[0] {
 			e.Errorf("the ACL is %v", v.ACL)
 		}
 		for _, path := range []string{p, e.path("none"), "/none/at/all"} {
@@ -99,12 +99,12 @@ var basics = []test{
 		p := e.path("a")
 		data := []byte("1234")
 		e.do(create(p, data, tiers.Persistent))
-		v := e.see(tiers.Query{Path: p, Want: tiers.WantData})
+		v := e.mustRead(tiers.Query{Path: p, Want: tiers.WantData})
 		e.do(set(p, "5678", anyVersion))
 		if string(v.Data) != "1234" {
 			e.Errorf("an old view has changed to %q", v.Data)
 		}
-		old := e.see(tiers.Query{Path: e.base, Want: tiers.WantChildren}).Children
+		old := e.mustRead(tiers.Query{Path: e.base, Want: tiers.WantChildren}).Children
 		e.do(create(e.path("b"), nil, tiers.Persistent))
 		if len(old) != 1 || old[0] != "a" {
 			e.Errorf("an old list has changed to %q", old)

@@ -9,24 +9,24 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Copy is the plainest reader of a [tiers.Feed]: others are compared with it. It is not safe for
-// concurrent use.
+// Copy is a minimal reference implementation of a [tiers.Feed] reader. Tests use it to check feeds
+// and to compare other caches against. It is not safe for concurrent use.
 type Copy struct {
-	Znodes map[string]tiers.Change // by path, as of At
+	Znodes map[string]tiers.Change // the cached znodes by path, as of position At
 	At     tiers.Position
 	Fresh  time.Time
-	Told   int             // changes that were taken in, ever
-	Bytes  int             // of these: paths, data, and 100 for the rest of each
-	Paths  map[string]bool // of these; who wants to know makes it
+	Told   int             // total number of changes received
+	Bytes  int             // their estimated size: paths, data and 100 bytes each
+	Paths  map[string]bool // their paths; recorded only if the caller allocates the map
 
-	parts  int                     // of the digest that the feed was given
-	staged map[string]tiers.Change // what comes with the next Complete batch; nil: nothing yet
+	parts  int                     // number of buckets in the digest that was sent with the query
+	staged map[string]tiers.Change // state as of the next complete batch; nil if none is pending
 }
 
-// Query asks for a feed that continues where the copy is. compare: it gives no position, and so is
-// told what differs by its digest.
+// Query returns a feed query that resumes at the copy's position. If compare is set, the query
+// omits the position, so that the feed has to resynchronize by digest.
 func (c *Copy) Query(path string, caller []tiers.Identity, compare bool) tiers.FeedQuery {
-	c.staged = nil // what was not completed does not count
+	c.staged = nil // discard any incomplete update
 	q := tiers.FeedQuery{Path: path, Caller: caller, From: c.At}
 	if len(c.Znodes) > 0 {
 		q.Have = c.Digest()
@@ -38,7 +38,7 @@ func (c *Copy) Query(path string, caller []tiers.Identity, compare bool) tiers.F
 	return q
 }
 
-// Digest sums up the copy.
+// Digest returns the digest of the cached znodes.
 func (c *Copy) Digest() tiers.Digest {
 	d := tiers.NewDigest(len(c.Znodes))
 	for _, z := range c.Znodes {
@@ -47,7 +47,7 @@ func (c *Copy) Digest() tiers.Digest {
 	return d
 }
 
-// Take takes in a batch. Error: the feed breaks a promise that one batch shows.
+// Take applies a batch. It returns an error if the batch violates the guarantees of a feed.
 func (c *Copy) Take(b *tiers.Batch) error {
 	if c.staged == nil {
 		c.staged = maps.Clone(c.Znodes)
@@ -95,8 +95,8 @@ func (c *Copy) renew(parts []uint32) {
 	maps.DeleteFunc(c.staged, func(path string, _ tiers.Change) bool { return renewed[d.Part(path)] })
 }
 
-// Follow takes in batches up to the first Complete one after which enough is true. Errors: those of
-// the feed, and of Take.
+// Follow applies batches from f until enough returns true after a complete batch. It returns any
+// error from the feed or from Take.
 func (c *Copy) Follow(ctx context.Context, f tiers.Feed, enough func() bool) error {
 	for {
 		b, err := f.Next(ctx)

@@ -14,16 +14,16 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// env is the environment of one test: a new cluster, and a path of its own.
+// env is the fixture of one conformance test: a new cluster and a base path to work under.
 type env struct {
 	*testing.T
 	*Cluster
 	h        Harness
-	tier     tiers.Tier // of the first member
+	tier     tiers.Tier // the first member's tier
 	base     string
 	contract tiers.Contract
 	ctx      context.Context
-	last     uint32 // counter of session ids
+	last     uint32 // counter for generating session IDs
 }
 
 func newEnv(t *testing.T, h Harness, n int) *env {
@@ -45,7 +45,7 @@ func newEnv(t *testing.T, h Harness, n int) *env {
 	return e
 }
 
-// path returns a path below the test's own.
+// path returns the path of name below the test's base path.
 func (e *env) path(name string) string { return e.base + "/" + name }
 
 func create(path string, data []byte, mode tiers.CreateMode) tiers.Op {
@@ -70,7 +70,7 @@ func setACL(path string, acl []tiers.ACL, version int32) tiers.Op {
 
 const anyVersion = tiers.AnyVersion
 
-// try submits txn at the first member and waits for the answer.
+// try submits txn to the first member and waits for the result.
 func (e *env) try(txn tiers.Txn) (tiers.Receipt, error) {
 	e.Helper()
 	return e.tryAt(0, txn)
@@ -85,7 +85,7 @@ func (e *env) tryAt(member int, txn tiers.Txn) (tiers.Receipt, error) {
 	return r, err
 }
 
-// do is try for ops that must succeed.
+// do submits ops to the first member and fails the test on error.
 func (e *env) do(ops ...tiers.Op) tiers.Receipt {
 	e.Helper()
 	return e.doAt(0, 0, ops...)
@@ -104,7 +104,7 @@ func (e *env) doAt(member int, s tiers.SessionID, ops ...tiers.Op) tiers.Receipt
 	return r
 }
 
-// fails expects ops to fail with one of the errors.
+// fails checks that a transaction of ops fails with one of the wanted errors.
 func (e *env) fails(ops []tiers.Op, want ...error) {
 	e.Helper()
 	e.failsFor(tiers.Txn{Ops: ops}, want...)
@@ -116,7 +116,8 @@ func (e *env) failsFor(txn tiers.Txn, want ...error) {
 	e.wantError(txnString(&txn), err, want...)
 }
 
-// wantError expects one of the errors, with the types that package tiers promises.
+// wantError checks that err matches one of the wanted errors and has the error type that package
+// tiers documents.
 func (e *env) wantError(what string, err error, want ...error) {
 	e.Helper()
 	if !slices.ContainsFunc(want, func(w error) bool { return errors.Is(err, w) }) {
@@ -136,7 +137,8 @@ func (e *env) wantError(what string, err error, want ...error) {
 	}
 }
 
-// offered returns feature. If that is false, it expects txn to be refused with a ContractError.
+// offered returns feature, which says whether the contract supports a feature. If it does not,
+// offered first checks that txn is rejected with a ContractError.
 func (e *env) offered(feature bool, txn tiers.Txn) bool {
 	e.Helper()
 	if !feature {
@@ -164,8 +166,8 @@ func (e *env) readAt(member int, q tiers.Query) (tiers.View, error) {
 	return v, err
 }
 
-// see is read for a znode that must exist.
-func (e *env) see(q tiers.Query) tiers.View {
+// mustRead executes q and fails the test on error.
+func (e *env) mustRead(q tiers.Query) tiers.View {
 	e.Helper()
 	v, err := e.read(q)
 	if err != nil {
@@ -176,12 +178,12 @@ func (e *env) see(q tiers.Query) tiers.View {
 
 func (e *env) data(path string) string {
 	e.Helper()
-	return string(e.see(tiers.Query{Path: path, Want: tiers.WantData}).Data)
+	return string(e.mustRead(tiers.Query{Path: path, Want: tiers.WantData}).Data)
 }
 
 func (e *env) stat(path string) tiers.Stat {
 	e.Helper()
-	return e.see(tiers.Query{Path: path, Want: tiers.WantStat}).Stat
+	return e.mustRead(tiers.Query{Path: path, Want: tiers.WantStat}).Stat
 }
 
 func (e *env) exists(path string) bool {
@@ -195,18 +197,18 @@ func (e *env) exists(path string) bool {
 
 func (e *env) children(path string, want ...string) {
 	e.Helper()
-	v := e.see(tiers.Query{Path: path, Want: tiers.WantChildren})
+	v := e.mustRead(tiers.Query{Path: path, Want: tiers.WantChildren})
 	if !slices.Equal(v.Children, want) || int(v.Stat.NumChildren) != len(want) {
 		e.Errorf("children of %s: %v (the stat says %d), want %v", path, v.Children, v.Stat.NumChildren, want)
 	}
 }
 
-// eventually reads at a member until ok returns true, again after every change there.
+// eventually repeats a read on a member after every change, until ok returns true.
 func (e *env) eventually(member int, q tiers.Query, ok func(tiers.View, error) bool) {
 	e.Helper()
 	tier := e.Members[member].Tier
 	w := newRecorder()
-	// The watch lies on the parent too, so that it sees q.Path come and go whatever the scope.
+	// Watch the parent too, so that the creation and deletion of q.Path are always noticed.
 	parent := q.Path[:max(strings.LastIndexByte(q.Path, '/'), 1)]
 	for _, p := range []string{parent, q.Path} {
 		if err := tier.AddWatch(p, tiers.ScopePersistent, w); err != nil {
@@ -220,7 +222,7 @@ func (e *env) eventually(member int, q tiers.Query, ok func(tiers.View, error) b
 			return
 		}
 		if isOne(err, tiers.ErrUnavailable, tiers.ErrStale, tiers.ErrNoHistory) {
-			// Nothing fires when a member becomes able to answer: it is asked again.
+			// No event signals that a member has become available, so poll.
 			select {
 			case <-time.After(10 * time.Millisecond):
 				continue
@@ -235,7 +237,7 @@ func (e *env) eventually(member int, q tiers.Query, ok func(tiers.View, error) b
 	}
 }
 
-// recorder is a Watcher that keeps its events.
+// recorder is a Watcher that stores the events it receives.
 type recorder struct {
 	mu     sync.Mutex
 	events []tiers.Event // guarded by mu
@@ -259,8 +261,8 @@ func (r *recorder) take() []tiers.Event {
 	return evs
 }
 
-// wants compares the events so far with want, written as "NodeCreated name".
-func (e *env) wants(r *recorder, after string, want ...string) []tiers.Event {
+// expectEvents checks that the recorded events match want, each written like "NodeCreated name".
+func (e *env) expectEvents(r *recorder, after string, want ...string) []tiers.Event {
 	e.Helper()
 	evs := r.take()
 	if got := e.names(evs); !slices.Equal(got, want) {

@@ -14,7 +14,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// feeder returns what a member feeds copies from; nil: it does not.
+// feeder returns a member's Feeder, or nil if it does not support change feeds.
 func (e *env) feeder(member int) tiers.Feeder {
 	if m := e.Members[member]; m.Feeder != nil {
 		return m.Feeder
@@ -34,7 +34,7 @@ func (e *env) feeder(member int) tiers.Feeder {
 	return f
 }
 
-// feed begins a feed at a member, which ends with the test.
+// feed opens a change feed on a member, and closes it when the test ends.
 func (e *env) feed(member int, q tiers.FeedQuery) tiers.Feed {
 	e.Helper()
 	f, err := e.feeder(member).Feed(q)
@@ -45,14 +45,14 @@ func (e *env) feed(member int, q tiers.FeedQuery) tiers.Feed {
 	return f
 }
 
-// state is what a caller may read at and below path at a member.
+// state returns the znodes at and below path that the caller may read on a member.
 func (e *env) state(member int, path string, caller []tiers.Identity) map[string]tiers.Change {
 	e.Helper()
 	all := make(map[string]tiers.Change)
 	for todo := []string{path}; len(todo) > 0; {
 		path := todo[0]
 		todo = todo[1:]
-		// Fresh, so that it is not older than what the test has written.
+		// Use a fresh read, so that the result includes the test's own writes.
 		q := tiers.Query{Path: path, Want: tiers.WantChildren, Caller: super, Fresh: true}
 		list, err := e.readAt(member, q)
 		if err != nil {
@@ -76,8 +76,9 @@ func sameZnode(a, b tiers.Change) bool {
 		slices.Equal(a.ACL, b.ACL)
 }
 
-// comesTo takes in what f tells until the copy is as the member is read.
-func (e *env) comesTo(c *Copy, f tiers.Feed, member int, path string, caller []tiers.Identity) {
+// awaitConvergence applies batches from f until the copy matches the result of reading the member
+// directly.
+func (e *env) awaitConvergence(c *Copy, f tiers.Feed, member int, path string, caller []tiers.Identity) {
 	e.Helper()
 	var want map[string]tiers.Change
 	err := c.Follow(e.ctx, f, func() bool {
@@ -89,7 +90,7 @@ func (e *env) comesTo(c *Copy, f tiers.Feed, member int, path string, caller []t
 	}
 }
 
-// number is a znode's data in a copy; -1: it is not there.
+// number returns the data of a cached znode as an integer, or -1 if the znode is not in the copy.
 func (c *Copy) number(path string) int {
 	z, ok := c.Znodes[path]
 	if !ok {
@@ -99,9 +100,9 @@ func (c *Copy) number(path string) int {
 	return n
 }
 
-// meanwhile reads a feed at a member until the copy has said that it is enough, while write writes.
-// Each Complete state is held against check.
-func (e *env) meanwhile(write func(), enough func(*Copy) bool, check func(*Copy) error) {
+// checkFeedDuringWrites follows a feed while write runs concurrently, until enough returns true. It
+// calls check after each complete batch.
+func (e *env) checkFeedDuringWrites(write func(), enough func(*Copy) bool, check func(*Copy) error) {
 	e.Helper()
 	var c Copy
 	f := e.feed(0, c.Query(e.base, nil, false))
@@ -122,8 +123,8 @@ func (e *env) meanwhile(write func(), enough func(*Copy) bool, check func(*Copy)
 	reading.Wait()
 }
 
-// grow creates so many znodes below path, and path.
-func (e *env) grow(path string, znodes int) {
+// populate creates path and the given number of znodes below it.
+func (e *env) populate(path string, znodes int) {
 	e.Helper()
 	e.do(create(path, nil, tiers.Persistent))
 	for i := range znodes {
@@ -131,8 +132,8 @@ func (e *env) grow(path string, znodes int) {
 	}
 }
 
-// fed leaves a test out for tiers that feed nobody.
-func fed(run func(*env)) func(*env) {
+// requireFeeder wraps a test so that it is skipped for tiers without change feeds.
+func requireFeeder(run func(*env)) func(*env) {
 	return func(e *env) {
 		if e.feeder(0) != nil {
 			run(e)
@@ -141,20 +142,20 @@ func fed(run func(*env)) func(*env) {
 }
 
 var feeds = []test{
-	{name: "FeedOfFirstState", run: fed(func(e *env) {
-		e.grow(e.path("a"), 3)
-		e.grow(e.path("a/1/b"), 2)
+	{name: "FeedOfFirstState", run: requireFeeder(func(e *env) {
+		e.populate(e.path("a"), 3)
+		e.populate(e.path("a/1/b"), 2)
 		for _, p := range []string{e.base, e.path("a"), e.path("a/1/b/0"), e.path("nothing")} {
 			var c Copy
-			e.comesTo(&c, e.feed(0, c.Query(p, nil, false)), 0, p, nil)
+			e.awaitConvergence(&c, e.feed(0, c.Query(p, nil, false)), 0, p, nil)
 		}
 	})},
-	{name: "FeedTellsInOrder", run: fed(func(e *env) {
+	{name: "FeedTellsInOrder", run: requireFeeder(func(e *env) {
 		const writes = 100
 		a, b := e.path("a"), e.path("b")
 		e.do(create(a, []byte("0"), tiers.Persistent))
 		e.do(create(b, []byte("0"), tiers.Persistent))
-		e.meanwhile(func() {
+		e.checkFeedDuringWrites(func() {
 			for i := range writes {
 				e.do(set(a, strconv.Itoa(i+1), anyVersion))
 				e.do(set(b, strconv.Itoa(i+1), anyVersion))
@@ -166,14 +167,14 @@ var feeds = []test{
 			return nil
 		})
 	})},
-	{name: "FeedTellsWholeTxns", run: fed(func(e *env) {
+	{name: "FeedTellsWholeTxns", run: requireFeeder(func(e *env) {
 		if !e.contract.Multi {
 			return
 		}
 		const txns = 100
 		a, b, odd := e.path("a"), e.path("b"), e.path("odd")
 		e.do(create(a, []byte("0"), tiers.Persistent), create(b, []byte("0"), tiers.Persistent))
-		e.meanwhile(func() {
+		e.checkFeedDuringWrites(func() {
 			for i := 1; i <= txns; i++ {
 				third := create(odd, nil, tiers.Persistent)
 				if i%2 == 0 {
@@ -188,24 +189,24 @@ var feeds = []test{
 			return nil
 		})
 	})},
-	{name: "FeedOfDeletions", run: fed(func(e *env) {
-		e.grow(e.path("a"), 3)
-		e.grow(e.path("b"), 1)
+	{name: "FeedOfDeletions", run: requireFeeder(func(e *env) {
+		e.populate(e.path("a"), 3)
+		e.populate(e.path("b"), 1)
 		var c Copy
 		f := e.feed(0, c.Query(e.base, nil, false))
-		e.comesTo(&c, f, 0, e.base, nil)
+		e.awaitConvergence(&c, f, 0, e.base, nil)
 		for i := range 3 {
 			e.do(remove(fmt.Sprint(e.path("a"), "/", i), anyVersion))
 		}
 		e.do(remove(e.path("a"), anyVersion))
-		e.comesTo(&c, f, 0, e.base, nil)
+		e.awaitConvergence(&c, f, 0, e.base, nil)
 		f.Close()
 		e.do(remove(e.path("b/0"), anyVersion))
 		e.do(remove(e.path("b"), anyVersion))
 		e.do(create(e.path("b"), []byte("another"), tiers.Persistent))
-		e.comesTo(&c, e.feed(0, c.Query(e.base, nil, false)), 0, e.base, nil)
+		e.awaitConvergence(&c, e.feed(0, c.Query(e.base, nil, false)), 0, e.base, nil)
 	})},
-	{name: "FeedOfEphemerals", run: fed(func(e *env) {
+	{name: "FeedOfEphemerals", run: requireFeeder(func(e *env) {
 		if !e.contract.Ephemeral {
 			return
 		}
@@ -213,17 +214,17 @@ var feeds = []test{
 		s.do(create(e.path("e"), []byte("1"), tiers.Ephemeral))
 		var c Copy
 		f := e.feed(0, c.Query(e.base, nil, false))
-		e.comesTo(&c, f, 0, e.base, nil)
+		e.awaitConvergence(&c, f, 0, e.base, nil)
 		s.close()
-		if e.comesTo(&c, f, 0, e.base, nil); len(c.Znodes) != 1 {
+		if e.awaitConvergence(&c, f, 0, e.base, nil); len(c.Znodes) != 1 {
 			e.Errorf("the session has left %v", c.Znodes)
 		}
 	})},
-	{name: "FeedShowsWhatMayBeRead", run: fed(func(e *env) {
+	{name: "FeedShowsWhatMayBeRead", run: requireFeeder(func(e *env) {
 		if !e.contract.ACLs {
 			return
 		}
-		e.grow(e.path("a"), 3)
+		e.populate(e.path("a"), 3)
 		callers := [][]tiers.Identity{nil, bob, eve, super}
 		cs, fs := make([]Copy, len(callers)), make([]tiers.Feed, len(callers))
 		for i, caller := range callers {
@@ -232,9 +233,9 @@ var feeds = []test{
 		all := func() {
 			e.Helper()
 			for i, caller := range callers {
-				e.comesTo(&cs[i], fs[i], 0, e.base, caller)
+				e.awaitConvergence(&cs[i], fs[i], 0, e.base, caller)
 				var late Copy
-				e.comesTo(&late, e.feed(0, late.Query(e.base, caller, false)), 0, e.base, caller)
+				e.awaitConvergence(&late, e.feed(0, late.Query(e.base, caller, false)), 0, e.base, caller)
 			}
 		}
 		all()
@@ -251,11 +252,11 @@ var feeds = []test{
 			}
 		}
 	})},
-	{name: "FeedContinues", run: fed(func(e *env) {
-		e.grow(e.path("a"), 200)
+	{name: "FeedContinues", run: requireFeeder(func(e *env) {
+		e.populate(e.path("a"), 200)
 		var c Copy
 		f := e.feed(0, c.Query(e.base, nil, false))
-		e.comesTo(&c, f, 0, e.base, nil)
+		e.awaitConvergence(&c, f, 0, e.base, nil)
 		for range 3 {
 			f.Close()
 			e.do(set(e.path("a/7"), "new", anyVersion))
@@ -263,18 +264,18 @@ var feeds = []test{
 			e.do(create(e.path("a/8"), nil, tiers.Persistent))
 			c.Told, c.Paths = 0, make(map[string]bool)
 			f = e.feed(0, c.Query(e.base, nil, false))
-			// These two and their parent, which changes twice. A copy of a copy may be behind, and tell
-			// each step.
-			if e.comesTo(&c, f, 0, e.base, nil); len(c.Paths) > 3 || c.Told > 5 {
+			// Expect the two znodes and their parent, which changes twice. A chained cache may lag
+			// and report each step separately.
+			if e.awaitConvergence(&c, f, 0, e.base, nil); len(c.Paths) > 3 || c.Told > 5 {
 				e.Errorf("%v were told, in %d changes", c.Paths, c.Told)
 			}
 		}
 	})},
-	{name: "FeedComparesCopies", run: fed(func(e *env) {
+	{name: "FeedComparesCopies", run: requireFeeder(func(e *env) {
 		const znodes = 500
-		e.grow(e.path("a"), znodes)
+		e.populate(e.path("a"), znodes)
 		var c Copy
-		e.comesTo(&c, e.feed(0, c.Query(e.base, nil, false)), 0, e.base, nil)
+		e.awaitConvergence(&c, e.feed(0, c.Query(e.base, nil, false)), 0, e.base, nil)
 		for i, harm := range []func(){
 			func() {},
 			func() { delete(c.Znodes, e.path("a/3")) },
@@ -291,31 +292,32 @@ var feeds = []test{
 				most = znodes + 2
 			}
 			c.Told = 0
-			e.comesTo(&c, e.feed(0, c.Query(e.base, nil, true)), 0, e.base, nil)
+			e.awaitConvergence(&c, e.feed(0, c.Query(e.base, nil, true)), 0, e.base, nil)
 			if c.Told > most {
 				e.Errorf("%d znodes were told to cure harm %d", c.Told, i)
 			}
 		}
 	})},
-	{name: "FeedForSlowReader", run: fed(func(e *env) {
+	{name: "FeedForSlowReader", run: requireFeeder(func(e *env) {
 		const writes, znodes = 2000, 5
-		e.grow(e.path("a"), znodes)
+		e.populate(e.path("a"), znodes)
 		var c Copy
 		f := e.feed(0, c.Query(e.base, nil, false))
-		e.comesTo(&c, f, 0, e.base, nil)
+		e.awaitConvergence(&c, f, 0, e.base, nil)
 		c.Told = 0
 		for i := range writes {
 			e.do(set(fmt.Sprint(e.path("a"), "/", i%znodes), strconv.Itoa(i), anyVersion))
 		}
-		if e.comesTo(&c, f, 0, e.base, nil); c.Told > writes/2 {
+		if e.awaitConvergence(&c, f, 0, e.base, nil); c.Told > writes/2 {
 			e.Errorf("after %d writes to %d znodes the reader was told %d times", writes, znodes, c.Told)
 		}
 	})},
-	{name: "FeedEnds", run: fed(func(e *env) {
+	{name: "FeedEnds", run: requireFeeder(func(e *env) {
 		f := e.feed(0, tiers.FeedQuery{Path: e.base})
 		ctx, cancel := context.WithCancel(e.ctx)
 		cancel()
-		for err := error(nil); !errors.Is(err, context.Canceled); { // behind what is there already
+		// drain the batches that are already available
+		for err := error(nil); !errors.Is(err, context.Canceled); {
 			if _, err = f.Next(ctx); err != nil && !errors.Is(err, context.Canceled) {
 				e.Fatalf("with a context that has ended: %v", err)
 			}
@@ -330,7 +332,7 @@ var feeds = []test{
 			{Path: "a"}, {Path: e.base + "/"}, {Path: e.base, Have: make(tiers.Digest, 3)},
 		} {
 			f, err := e.feeder(0).Feed(q)
-			if err == nil { // it may be somebody else who finds out
+			if err == nil { // the error may be reported by Next rather than by Feed
 				_, err = f.Next(e.ctx)
 				f.Close()
 			}
@@ -339,19 +341,19 @@ var feeds = []test{
 			}
 		}
 	})},
-	{name: "FeedContinuesElsewhere", members: 3, run: fed(func(e *env) {
+	{name: "FeedContinuesElsewhere", members: 3, run: requireFeeder(func(e *env) {
 		const znodes = 300
-		e.grow(e.path("a"), znodes)
+		e.populate(e.path("a"), znodes)
 		var c Copy
-		e.everywhere(e.path("a/299"), "0")
-		e.comesTo(&c, e.feed(0, c.Query(e.base, nil, false)), 0, e.base, nil)
+		e.expectOnAllMembers(e.path("a/299"), "0")
+		e.awaitConvergence(&c, e.feed(0, c.Query(e.base, nil, false)), 0, e.base, nil)
 		for i := range 6 {
 			p, data := fmt.Sprint(e.path("a"), "/", i), fmt.Sprint("by ", i)
 			e.doAt(i%3, 0, set(p, data, anyVersion))
-			e.everywhere(p, data)
+			e.expectOnAllMembers(p, data)
 			c.Told = 0
 			at := (i + 1) % 3
-			e.comesTo(&c, e.feed(at, c.Query(e.base, nil, false)), at, e.base, nil)
+			e.awaitConvergence(&c, e.feed(at, c.Query(e.base, nil, false)), at, e.base, nil)
 			most := znodes / 4
 			if e.contract.ReplicatedZxids {
 				most = 1
@@ -361,20 +363,20 @@ var feeds = []test{
 			}
 		}
 	})},
-	{name: "FeedIsAsFreshAsItSays", members: 3, run: fed(func(e *env) {
+	{name: "FeedIsAsFreshAsItSays", members: 3, run: requireFeeder(func(e *env) {
 		p := e.path("a")
 		e.do(create(p, []byte("0"), tiers.Persistent))
-		e.everywhere(p, "0")
+		e.expectOnAllMembers(p, "0")
 		var mu sync.Mutex
-		var acknowledged []time.Time // of each write; guarded by mu
+		var acknowledged []time.Time // acknowledgment time of each write; guarded by mu
 		const writes = 50
-		e.meanwhile(func() {
+		e.checkFeedDuringWrites(func() {
 			for i := range writes {
 				e.doAt(i%3, 0, set(p, strconv.Itoa(i+1), anyVersion))
 				mu.Lock()
 				acknowledged = append(acknowledged, time.Now())
 				mu.Unlock()
-				e.everywhere(p, strconv.Itoa(i+1))
+				e.expectOnAllMembers(p, strconv.Itoa(i+1))
 			}
 		}, func(c *Copy) bool { return c.number(p) == writes }, func(c *Copy) error {
 			mu.Lock()

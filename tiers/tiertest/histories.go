@@ -7,8 +7,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// kept are the numbers of the versions of a path that a member tells.
-func (e *env) kept(member int, path string) (numbers []int64, list []tiers.Revision) {
+// retainedVersions returns the version history of path on a member, along with the version numbers.
+func (e *env) retainedVersions(member int, path string) (numbers []int64, list []tiers.Revision) {
 	e.Helper()
 	v, err := e.readAt(member, tiers.Query{Path: path, Want: tiers.WantHistory, Fresh: true})
 	if err != nil {
@@ -25,7 +25,8 @@ var histories = []test{
 	{name: "HistoryIsTheSameAtAllMembers", members: 3, run: keepsVersions},
 }
 
-// keepsVersions changes a znode in all ways, at all members.
+// keepsVersions modifies a znode in every possible way, through all members, and checks its version
+// history.
 func keepsVersions(e *env) {
 	e.eventually(0, tiers.Query{Path: e.base, Want: tiers.WantHistory},
 		func(_ tiers.View, err error) bool { return err == nil })
@@ -45,7 +46,7 @@ func keepsVersions(e *env) {
 	e.fails(one(set(p, "5", 99)), tiers.ErrBadVersion)
 	e.do(setACL(p, tiers.OpenACL, anyVersion))
 	for i := range e.Members {
-		numbers, list := e.kept(i, p)
+		numbers, list := e.retainedVersions(i, p)
 		if !slices.Equal(numbers, []int64{4, 3, 2, 1, 0}) {
 			e.Fatalf("member %d has the versions %v", i, numbers)
 		}

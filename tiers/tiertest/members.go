@@ -9,9 +9,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// everywhere holds that every member comes to read data at path: at once where the contract
-// promises it.
-func (e *env) everywhere(path, data string) {
+// expectOnAllMembers checks that every member returns data for path: immediately if the contract
+// promises that, and eventually otherwise.
+func (e *env) expectOnAllMembers(path, data string) {
 	e.Helper()
 	for i := range e.Members {
 		q := tiers.Query{Path: path, Want: tiers.WantData}
@@ -36,11 +36,11 @@ var members = []test{
 		for i := range e.Members {
 			p := e.path(fmt.Sprint(i))
 			e.doAt(i, 0, create(p, []byte("created"), tiers.Persistent))
-			e.everywhere(p, "created")
+			e.expectOnAllMembers(p, "created")
 			for j := range e.Members {
 				data := fmt.Sprintf("%d by %d", i, j)
 				e.doAt(j, 0, set(p, data, anyVersion))
-				e.everywhere(p, data)
+				e.expectOnAllMembers(p, data)
 			}
 		}
 		for i := range e.Members {
@@ -86,13 +86,13 @@ var members = []test{
 			}
 		}
 		e.doAt(1, 0, create(p, nil, tiers.Persistent))
-		e.everywhere(p, "")
+		e.expectOnAllMembers(p, "")
 		e.doAt(2, 0, set(p, "1", anyVersion))
-		e.everywhere(p, "1")
+		e.expectOnAllMembers(p, "1")
 		e.doAt(0, 0, remove(p, anyVersion))
 		for i := range e.Members {
 			e.eventually(i, tiers.Query{Path: p}, func(_ tiers.View, err error) bool { return errors.Is(err, tiers.ErrNoNode) })
-			e.wants(recorders[i], fmt.Sprintf("a life as member %d saw it", i), "NodeCreated a", "NodeDataChanged a", "NodeDeleted a")
+			e.expectEvents(recorders[i], fmt.Sprintf("a life as member %d saw it", i), "NodeCreated a", "NodeDataChanged a", "NodeDeleted a")
 		}
 	}},
 	{name: "EphemeralsEndEverywhere", members: 3, run: func(e *env) {
@@ -102,7 +102,7 @@ var members = []test{
 		p := e.path("e")
 		s := e.session(1)
 		s.do(create(p, []byte("1"), tiers.Ephemeral))
-		e.everywhere(p, "1")
+		e.expectOnAllMembers(p, "1")
 		for i := range e.Members {
 			e.eventually(i, tiers.Query{Path: p}, func(v tiers.View, err error) bool { return err == nil && v.Stat.EphemeralOwner == s.id })
 		}
@@ -118,7 +118,7 @@ var members = []test{
 		p := e.path("e")
 		s := e.session(0)
 		s.do(create(p, []byte("1"), tiers.Ephemeral))
-		e.everywhere(p, "1")
+		e.expectOnAllMembers(p, "1")
 
 		moved := &session{e: e, member: 1, id: s.id, cut: make(chan error, 2)}
 		if table := e.Members[1].Sessions; table != nil {
@@ -126,7 +126,7 @@ var members = []test{
 			if moved.lease, err = table.Attach(e.ctx, s.id, s.lease.Password[:], time.Minute, func(err error) { moved.cut <- err }); err != nil {
 				e.Fatal(err)
 			}
-			e.cutWith(s, tiers.ErrSessionMoved)
+			e.expectSessionLoss(s, tiers.ErrSessionMoved)
 		} else {
 			moved.open(time.Minute)
 		}
@@ -138,7 +138,7 @@ var members = []test{
 			e.Errorf("its ephemeral after the move: %+v, %v", v.Stat, err)
 		}
 		moved.do(create(e.path("f"), []byte("2"), tiers.Ephemeral))
-		e.everywhere(e.path("f"), "2")
+		e.expectOnAllMembers(e.path("f"), "2")
 		moved.close()
 		for i := range e.Members {
 			for _, path := range []string{p, e.path("f")} {
@@ -148,7 +148,7 @@ var members = []test{
 	}},
 	{name: "AllWriteAtOnce", members: 3, run: func(e *env) {
 		const each = 20
-		e.together(len(e.Members), func(i int) error {
+		e.concurrently(len(e.Members), func(i int) error {
 			for j := range each {
 				if _, err := tiers.Do(e.ctx, e.Members[i].Tier, tiers.Txn{Ops: one(create(e.path(fmt.Sprintf("%d-%02d", i, j)), nil, tiers.Persistent))}); err != nil {
 					return err
@@ -168,12 +168,13 @@ var members = []test{
 		}
 		p, q := e.path("a"), e.path("b")
 		e.do(create(p, []byte("before"), tiers.Persistent))
-		e.everywhere(p, "before")
+		e.expectOnAllMembers(p, "before")
 		e.Partition()
 		if e.contract.MinorityWritable {
 			e.doAt(0, 0, create(q, []byte("minority"), tiers.Persistent))
 		} else {
-			// The members find out at their own pace; nothing is acknowledged meanwhile.
+			// Members detect the partition at different times, but no write may be acknowledged
+			// meanwhile.
 			_, err := e.tryAt(0, tiers.Txn{Ops: one(set(p, "lost", anyVersion))})
 			e.wantError("a write without a majority", err, tiers.ErrUnavailable, tiers.ErrUnknownOutcome)
 		}
@@ -201,22 +202,22 @@ var members = []test{
 		p := e.path("a")
 		q := tiers.Query{Path: p, Want: tiers.WantData, Local: true}
 		e.do(create(p, []byte("before"), tiers.Persistent))
-		e.everywhere(p, "before")
-		if v := e.see(q); string(v.Data) != "before" || e.contract.Linearizable && v.Staleness != 0 {
+		e.expectOnAllMembers(p, "before")
+		if v := e.mustRead(q); string(v.Data) != "before" || e.contract.Linearizable && v.Staleness != 0 {
 			e.Errorf("a local read with a majority: %q, %v old", v.Data, v.Staleness)
 		}
 		e.Partition()
 		e.doAt(1, 0, set(p, "after", anyVersion))
-		// It waits at most until the member knows that it has no majority; from then on nothing
-		// waits.
+		// A local read may block until the member detects that it has no quorum, but not
+		// afterwards.
 		w := newRecorder()
 		q.Watch = &tiers.WatchSpec{Watcher: w, Scope: tiers.ScopeData}
-		v := e.see(q)
+		v := e.mustRead(q)
 		if string(v.Data) != "before" || v.Staleness <= 0 || !v.Armed {
 			e.Errorf("a local read without a majority: %q, %v old, armed: %v", v.Data, v.Staleness, v.Armed)
 		}
 		q.Watch = nil
-		if again := e.see(q); again.Zxid < v.Zxid || string(again.Data) != "before" {
+		if again := e.mustRead(q); again.Zxid < v.Zxid || string(again.Data) != "before" {
 			e.Errorf("the next one: %q of %v after %v", again.Data, again.Zxid, v.Zxid)
 		}
 		ahead := q
@@ -227,7 +228,7 @@ var members = []test{
 		}
 		e.Heal()
 		e.eventually(0, q, func(v tiers.View, err error) bool { return err == nil && string(v.Data) == "after" })
-		e.wants(w, "the heal", "NodeDataChanged a")
+		e.expectEvents(w, "the heal", "NodeDataChanged a")
 		e.do(set(p, "again", anyVersion))
 	}},
 	{name: "AMemberDies", members: 3, run: func(e *env) {
@@ -236,10 +237,10 @@ var members = []test{
 		}
 		p := e.path("e")
 		e.do(create(e.path("a"), []byte("kept"), tiers.Persistent))
-		e.everywhere(e.path("a"), "kept")
+		e.expectOnAllMembers(e.path("a"), "kept")
 		s := e.sessionFor(2, e.h.SessionTimeout)
 		s.do(create(p, []byte("1"), tiers.Ephemeral))
-		e.everywhere(p, "1")
+		e.expectOnAllMembers(p, "1")
 		e.Kill(2)
 		for i := range e.Members[:2] {
 			e.eventually(i, tiers.Query{Path: p}, func(_ tiers.View, err error) bool { return errors.Is(err, tiers.ErrNoNode) })

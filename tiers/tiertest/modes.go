@@ -8,14 +8,15 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// ttl is a create that expires.
+// ttl returns an operation that creates a znode with the given TTL.
 func ttl(path string, mode tiers.CreateMode, d time.Duration) tiers.Op {
 	op := create(path, nil, mode)
 	op.TTL = d
 	return op
 }
 
-// sequencesPerMember: numbers of ten digits are unique everywhere, and increase at each member.
+// sequencesPerMember checks that ten-digit sequence numbers are unique across members and increase
+// on each member.
 func sequencesPerMember(e *env, p string) {
 	e.Helper()
 	last := ""
@@ -53,13 +54,14 @@ var modes = []test{
 			}
 		}
 		next("s-", tiers.PersistentSequential, "s-0000000000")
-		next("t-", tiers.PersistentSequential, "t-0000000001") // one series for all prefixes
-		next("plain", tiers.Persistent, "plain")               // counts too
+		// all name prefixes share one counter
+		next("t-", tiers.PersistentSequential, "t-0000000001")
+		next("plain", tiers.Persistent, "plain") // a plain create also increments it
 		next("s-", tiers.PersistentSequential, "s-0000000003")
-		e.do(remove(p+"/s-0000000003", anyVersion)) // does not count
+		e.do(remove(p+"/s-0000000003", anyVersion)) // a delete does not increment the counter
 		e.fails(one(create(p+"/plain", nil, tiers.Persistent)), tiers.ErrNodeExists)
 		next("s-", tiers.PersistentSequential, "s-0000000004")
-		next("", tiers.PersistentSequential, "0000000005") // a name may be all number
+		next("", tiers.PersistentSequential, "0000000005") // the name prefix may be empty
 		s := e.stat(p)
 		if n := (s.Cversion + s.NumChildren) / 2; n != 6 {
 			e.Errorf("%d creates by the stat %+v", n, s)
@@ -158,7 +160,7 @@ var versions = []test{
 		}
 		e.do(remove(p, 6))
 		e.do(create(p, nil, tiers.Persistent))
-		e.do(set(p, "", 0)) // a new znode begins anew
+		e.do(set(p, "", 0)) // a recreated znode starts at version 0
 	}},
 	{name: "CompareAndSet", run: func(e *env) {
 		if !e.contract.Conditional {
@@ -166,7 +168,7 @@ var versions = []test{
 		}
 		p := e.path("counter")
 		e.do(create(p, []byte("0"), tiers.Persistent))
-		e.together(4, func(int) error {
+		e.concurrently(4, func(int) error {
 			for range 10 {
 				for {
 					v, err := e.tier.Read(e.ctx, tiers.Query{Path: p, Want: tiers.WantData, Fresh: true})

@@ -22,7 +22,7 @@ var multis = []test{
 				e.Fatal(err)
 			}
 		}
-		// Each op sees what those before it did.
+		// Each operation sees the effects of the preceding ones.
 		r := e.do(create(p, []byte("1"), tiers.Persistent), create(p+"/b", nil, tiers.Persistent), set(p, "2", anyVersion),
 			checkOp(p, 1), remove(p+"/b", anyVersion), create(p+"/c", nil, tiers.Persistent))
 		all := []string{
@@ -34,7 +34,7 @@ var multis = []test{
 		if !slices.Equal(got, all) && !(e.contract.MergedEvents && slices.Equal(got, merged)) {
 			e.Errorf("after the txn: events %q, want %q", got, all)
 		}
-		v := e.see(tiers.Query{Path: p, Want: tiers.WantData})
+		v := e.mustRead(tiers.Query{Path: p, Want: tiers.WantData})
 		if string(v.Data) != "2" || v.Stat.Version != 1 {
 			e.Errorf("read %q, %+v", v.Data, v.Stat)
 		}
@@ -86,7 +86,7 @@ var multis = []test{
 		if e.exists(p+"/b") || e.data(p) != "1" {
 			e.Error("a part of it was applied")
 		}
-		e.wants(w, "a failed txn")
+		e.expectEvents(w, "a failed txn")
 		if e.contract.Sequential {
 			e.fails([]tiers.Op{create(p+"/s-", nil, tiers.PersistentSequential), checkOp(p, 99)}, tiers.ErrBadVersion)
 			if r := e.do(create(p+"/s-", nil, tiers.PersistentSequential)); r.Results[0].Path != p+"/s-0000000000" {

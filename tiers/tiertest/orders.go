@@ -15,8 +15,8 @@ func isOne(err error, of ...error) bool {
 	return slices.ContainsFunc(of, func(x error) bool { return errors.Is(err, x) })
 }
 
-// together runs f n times at once and reports the errors.
-func (e *env) together(n int, f func(i int) error) {
+// concurrently runs n concurrent calls of f and reports their errors.
+func (e *env) concurrently(n int, f func(i int) error) {
 	e.Helper()
 	var wg sync.WaitGroup
 	for i := range n {
@@ -41,7 +41,7 @@ var orders = []test{
 			last = e.tier.Submit(e.ctx, tiers.Txn{Session: s.id, Ops: one(set(p, fmt.Sprint(i), anyVersion))})
 			last = e.tier.Follow(e.ctx, tiers.Query{Path: p, Want: tiers.WantData}, last)
 			reads = append(reads, last)
-			// behind a read
+			// a Follow can also be ordered after another read
 			last = e.tier.Follow(e.ctx, tiers.Query{Path: p, Want: tiers.WantData}, last)
 			reads = append(reads, last)
 		}
@@ -75,7 +75,7 @@ var orders = []test{
 		p := e.path("a")
 		e.do(create(p, nil, tiers.Persistent))
 		ss := []*session{e.session(0), e.session(0), e.session(0)}
-		e.together(len(ss), func(i int) error {
+		e.concurrently(len(ss), func(i int) error {
 			s := ss[i]
 			path := fmt.Sprintf("%s/%d", p, i)
 			ps := []*tiers.Pending{e.tier.Submit(e.ctx, tiers.Txn{Session: s.id, Ops: one(create(path, nil, tiers.Persistent))})}
@@ -103,7 +103,7 @@ var orders = []test{
 		w := newRecorder()
 		e.watch(p, tiers.ScopeRecursive, w)
 		const workers, each = 8, 25
-		e.together(workers, func(i int) error {
+		e.concurrently(workers, func(i int) error {
 			own := newRecorder()
 			for j := range each {
 				path := fmt.Sprintf("%s/%d-%d", p, i, j)
@@ -128,7 +128,7 @@ var orders = []test{
 			}
 			return nil
 		})
-		if n := len(e.see(tiers.Query{Path: p, Want: tiers.WantChildren}).Children); n != workers*(each/2) {
+		if n := len(e.mustRead(tiers.Query{Path: p, Want: tiers.WantChildren}).Children); n != workers*(each/2) {
 			e.Errorf("%d children, want %d", n, workers*(each/2))
 		}
 		if n := len(w.take()); n != workers*(each*2+(each+1)/2) {
@@ -145,7 +145,8 @@ var orders = []test{
 			if err != nil && !errors.Is(err, tiers.ErrUnknownOutcome) && !errors.Is(err, tiers.ErrUnavailable) {
 				e.Errorf("it completes with %v", err)
 			}
-			// It has applied by now, or never will: a later txn of the session has its answer.
+			// Once a later transaction of the session has completed, the earlier one has been
+			// applied or never will be.
 			e.doAt(0, s.id, create(e.path(fmt.Sprintf("%d-later", i)), nil, tiers.Persistent))
 			there := e.exists(p)
 			if err == nil && !there {
@@ -166,14 +167,14 @@ var orders = []test{
 		for i := range 20 {
 			value := fmt.Sprint(i)
 			z := e.do(set(p, value, anyVersion)).Zxid
-			v := e.see(tiers.Query{Path: p, Want: tiers.WantData, AtLeast: z, Prefix: true})
-			if v.Zxid < z || string(v.Data) != value && e.alone() {
+			v := e.mustRead(tiers.Query{Path: p, Want: tiers.WantData, AtLeast: z, Prefix: true})
+			if v.Zxid < z || string(v.Data) != value && e.soleWriter() {
 				e.Errorf("a read of a prefix of at least %v: %q of %v", z, v.Data, v.Zxid)
 			}
 		}
 		short, cancel := context.WithTimeout(e.ctx, 50*time.Millisecond)
 		defer cancel()
-		_, err := e.tier.Read(short, tiers.Query{Path: p, AtLeast: e.see(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid + 1000, Prefix: true})
+		_, err := e.tier.Read(short, tiers.Query{Path: p, AtLeast: e.mustRead(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid + 1000, Prefix: true})
 		if !errors.Is(err, context.DeadlineExceeded) {
 			e.Errorf("a prefix of what is not yet: %v", err)
 		}
@@ -184,7 +185,7 @@ var orders = []test{
 		}
 		p := e.path("a")
 		z := e.do(create(p, []byte("old"), tiers.Persistent)).Zxid
-		if v := e.see(tiers.Query{Path: p, Want: tiers.WantData, AtLeast: z}); v.Zxid < z {
+		if v := e.mustRead(tiers.Query{Path: p, Want: tiers.WantData, AtLeast: z}); v.Zxid < z {
 			e.Errorf("a read of at least %v is of %v", z, v.Zxid)
 		}
 		short, cancel := context.WithTimeout(e.ctx, 50*time.Millisecond)
@@ -193,14 +194,14 @@ var orders = []test{
 		if !errors.Is(err, context.DeadlineExceeded) {
 			e.Errorf("a read of what is not yet: %v", err)
 		}
-		next := e.see(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid + 1
-		e.together(3, func(i int) error {
+		next := e.mustRead(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid + 1
+		e.concurrently(3, func(i int) error {
 			if i == 0 {
 				_, err := tiers.Do(e.ctx, e.tier, tiers.Txn{Ops: one(set(p, "new", anyVersion))})
 				return err
 			}
 			v, err := e.tier.Read(e.ctx, tiers.Query{Path: p, Want: tiers.WantData, AtLeast: next})
-			if err == nil && (string(v.Data) != "new" || v.Zxid < next) && e.alone() {
+			if err == nil && (string(v.Data) != "new" || v.Zxid < next) && e.soleWriter() {
 				return fmt.Errorf("%q of %v", v.Data, v.Zxid)
 			}
 			return err

@@ -6,18 +6,18 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// overviews are reads of more than one znode.
+// overviews tests the reads that cover more than one znode.
 var overviews = []test{
 	{name: "Descendants", run: func(e *env) {
 		count := func(path string, want int32) {
 			e.Helper()
-			v := e.see(tiers.Query{Path: path, Want: tiers.WantDescendants})
+			v := e.mustRead(tiers.Query{Path: path, Want: tiers.WantDescendants})
 			if v.Count != want || v.Data != nil || v.Children != nil {
 				e.Errorf("%d znodes below %s, want %d: %+v", v.Count, path, want, v)
 			}
 		}
 		p := e.path("a")
-		all := e.see(tiers.Query{Path: "/", Want: tiers.WantDescendants}).Count
+		all := e.mustRead(tiers.Query{Path: "/", Want: tiers.WantDescendants}).Count
 		e.do(create(p, []byte("data"), tiers.Persistent))
 		count(p, 0)
 		for _, name := range []string{"/b", "/b/c", "/b/c/d", "/bb", "/b/e"} {
@@ -65,7 +65,7 @@ var overviews = []test{
 			for i := range want {
 				want[i] = e.path(want[i])
 			}
-			if v := e.see(tiers.Query{Path: prefix, Want: tiers.WantEphemerals, Session: s.id}); !slices.Equal(v.Children, want) {
+			if v := e.mustRead(tiers.Query{Path: prefix, Want: tiers.WantEphemerals, Session: s.id}); !slices.Equal(v.Children, want) {
 				e.Errorf("ephemerals of %v that begin with %q: %q, want %q", s.id, prefix, v.Children, want)
 			}
 		}
@@ -79,7 +79,7 @@ var overviews = []test{
 		list(s, "", "p/a", "p/b", "pa", "q")
 		list(s, "/", "p/a", "p/b", "pa", "q")
 		list(s, e.base, "p/a", "p/b", "pa", "q")
-		list(s, e.path("p"), "p/a", "p/b", "pa") // the prefix of a string, not of a path
+		list(s, e.path("p"), "p/a", "p/b", "pa") // a string prefix, not a path prefix
 		list(s, e.path("p/"), "p/a", "p/b")
 		list(s, e.path("q"), "q")
 		list(s, e.path("none"))

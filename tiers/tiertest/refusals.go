@@ -4,7 +4,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// one is a txn of one op.
+// one returns a list containing a single operation.
 func one(op tiers.Op) []tiers.Op { return []tiers.Op{op} }
 
 var refusals = []test{
@@ -39,9 +39,10 @@ var refusals = []test{
 		if e.contract.ACLs {
 			e.fails(one(op), tiers.ErrInvalidACL)
 			op.Path = e.path("none/x")
-			e.fails(one(op), tiers.ErrInvalidACL) // before the parent
+			// the ACL is checked before the parent's existence
+			e.fails(one(op), tiers.ErrInvalidACL)
 			op.Mode = 99
-			e.fails(one(op), tiers.ErrBadArguments) // before the ACL
+			e.fails(one(op), tiers.ErrBadArguments) // the mode is checked before the ACL
 		} else {
 			e.fails(one(op), tiers.ErrInvalidACL, tiers.ErrContract)
 		}
@@ -61,7 +62,7 @@ var refusals = []test{
 			e.fails(one(remove(e.h.Base, anyVersion)), tiers.ErrBadArguments, tiers.ErrNotEmpty)
 		}
 		if e.contract.Conditional {
-			e.fails(one(remove(p, 5)), tiers.ErrBadVersion) // before NotEmpty
+			e.fails(one(remove(p, 5)), tiers.ErrBadVersion) // takes precedence over ErrNotEmpty
 			e.fails(one(remove(p+"/b", 5)), tiers.ErrBadVersion)
 			e.fails(one(remove(p+"/b", -2)), tiers.ErrBadVersion)
 		}
@@ -91,7 +92,7 @@ var refusals = []test{
 				e.Fatal(err)
 			}
 		}
-		before, z := e.stat(p), e.see(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid
+		before, z := e.stat(p), e.mustRead(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid
 		for _, op := range []tiers.Op{
 			create(p, nil, tiers.Persistent), create(p+"/none/x", nil, tiers.Persistent), remove(p, anyVersion), set(p+"/none", "", anyVersion),
 		} {
@@ -106,12 +107,13 @@ var refusals = []test{
 		if after := e.stat(p); after != before {
 			e.Errorf("before %+v, after %+v", before, after)
 		}
-		if after := e.see(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid; e.contract.ReplicatedZxids && e.alone() && after != z {
+		if after := e.mustRead(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid; e.contract.ReplicatedZxids && e.soleWriter() && after != z {
 			e.Errorf("zxid %v became %v", z, after)
 		}
-		e.wants(w, "refusals")
+		e.expectEvents(w, "refusals")
 	}},
 }
 
-// alone reports whether nothing but the test writes: sessions and members come and go by txns too.
-func (e *env) alone() bool { return len(e.Members) == 1 && e.Members[0].Sessions == nil }
+// soleWriter reports whether the test is the only source of transactions. Session tables and
+// membership changes also submit transactions.
+func (e *env) soleWriter() bool { return len(e.Members) == 1 && e.Members[0].Sessions == nil }

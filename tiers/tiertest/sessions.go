@@ -8,16 +8,17 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// session is one that may own ephemerals.
+// session is a test session that may own ephemeral znodes.
 type session struct {
 	e      *env
 	member int
 	id     tiers.SessionID
 	lease  tiers.Lease
-	cut    chan error // what its holder was told; capacity 2, as it may be told once
+	cut    chan error // receives the cause of session loss; capacity 2, to detect duplicates
 }
 
-// session opens a session at a member: in its table if it has one, else by an op.
+// session opens a session on a member, through its session table if it has one and with
+// OpOpenSession otherwise.
 func (e *env) session(member int) *session { return e.sessionFor(member, time.Minute) }
 
 func (e *env) sessionFor(member int, timeout time.Duration) *session {
@@ -54,7 +55,7 @@ func (s *session) open(timeout time.Duration) {
 	}
 }
 
-// close ends the session where it is.
+// close closes the session on the member to which it is attached.
 func (s *session) close() {
 	s.e.Helper()
 	var err error
@@ -77,7 +78,7 @@ func (s *session) touch() {
 	}
 }
 
-// do submits ops of the session where it is.
+// do submits ops in the session, on the member to which it is attached.
 func (s *session) do(ops ...tiers.Op) tiers.Receipt {
 	s.e.Helper()
 	return s.e.doAt(s.member, s.id, ops...)
@@ -112,7 +113,7 @@ var sessions = []test{
 		e.children(p, "g", "persistent")
 		evs := w.take()
 		names := e.names(evs)
-		slices.Sort(names) // in any order
+		slices.Sort(names) // the events may arrive in any order
 		if !slices.Equal(names, []string{"NodeDeleted a/e", "NodeDeleted a/f"}) {
 			e.Errorf("events of the end of a session: %v", names)
 		}
@@ -124,7 +125,7 @@ var sessions = []test{
 		}
 		e.failsFor(tiers.Txn{Session: s.id, Ops: one(create(p+"/h", nil, tiers.Ephemeral))}, tiers.ErrSessionExpired)
 		e.failsFor(tiers.Txn{Session: s.id, Ops: one(create(p+"/h", nil, tiers.Persistent))}, tiers.ErrSessionExpired)
-		other.do(create(p+"/e", nil, tiers.Ephemeral)) // the name is free again
+		other.do(create(p+"/e", nil, tiers.Ephemeral)) // the name can be reused
 		other.do(remove(p+"/e", anyVersion))
 		other.close()
 		e.children(p, "persistent")
@@ -183,8 +184,8 @@ var sessions = []test{
 		e.watch(e.base, tiers.ScopeRecursive, w)
 		silent.do(create(e.path("silent"), nil, tiers.Ephemeral))
 		touched.do(create(e.path("touched"), nil, tiers.Ephemeral))
-		e.wants(w, "two creates", "NodeCreated silent", "NodeCreated touched")
-		<-w.more // of the creates
+		e.expectEvents(w, "two creates", "NodeCreated silent", "NodeCreated touched")
+		<-w.more // consume the notification for the creates
 
 		touch := time.NewTicker(timeout / 8)
 		defer touch.Stop()
@@ -195,7 +196,7 @@ var sessions = []test{
 				touched.touch()
 			case <-w.more:
 				gone = time.Since(begin)
-				e.wants(w, "silence", "NodeDeleted silent")
+				e.expectEvents(w, "silence", "NodeDeleted silent")
 			case <-e.ctx.Done():
 				e.Fatal("a silent session does not expire")
 			}
@@ -207,7 +208,7 @@ var sessions = []test{
 			e.Error("a session that was touched has expired")
 		}
 		if e.Members[0].Sessions != nil {
-			e.cutWith(silent, tiers.ErrSessionExpired)
+			e.expectSessionLoss(silent, tiers.ErrSessionExpired)
 			if len(touched.cut) != 0 {
 				e.Errorf("the holder of a live session is cut: %v", <-touched.cut)
 			}
@@ -240,7 +241,7 @@ var sessions = []test{
 		if again.lease.ID != s.id || again.lease.Password != s.lease.Password || again.lease.Grip == s.lease.Grip {
 			e.Errorf("attached as %+v, before %+v", again.lease, s.lease)
 		}
-		e.cutWith(s, tiers.ErrSessionMoved)
+		e.expectSessionLoss(s, tiers.ErrSessionMoved)
 		table.Detach(s.lease)
 		if _, err := table.Close(e.ctx, s.lease).Wait(e.ctx); !errors.Is(err, tiers.ErrSessionMoved) {
 			e.Errorf("a former holder closes the session: %v", err)
@@ -290,8 +291,8 @@ var sessions = []test{
 	}},
 }
 
-// cutWith waits until the session's holder is told.
-func (e *env) cutWith(s *session, want error) {
+// expectSessionLoss waits until the session's holder is notified, and checks the cause.
+func (e *env) expectSessionLoss(s *session, want error) {
 	e.Helper()
 	select {
 	case err := <-s.cut:

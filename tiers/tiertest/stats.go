@@ -58,7 +58,7 @@ var stats = []test{
 			z = r.Zxid
 			got := e.stat(p)
 			change(&want, z)
-			want.Mtime = got.Mtime // of the leader's clock
+			want.Mtime = got.Mtime // Mtime comes from the leader's clock
 			if got != want {
 				e.Errorf("after %s: %+v, want %+v", what, got, want)
 			}
@@ -80,7 +80,7 @@ var stats = []test{
 		var last, written tiers.Zxid
 		for range 20 {
 			r := e.do(set(p, "x", anyVersion))
-			v := e.see(tiers.Query{Path: p, Want: tiers.WantData})
+			v := e.mustRead(tiers.Query{Path: p, Want: tiers.WantData})
 			if r.Zxid < last || v.Zxid < last || v.Zxid < r.Zxid {
 				e.Fatalf("a write at %v and a read at %v after %v", r.Zxid, v.Zxid, last)
 			}
@@ -90,7 +90,7 @@ var stats = []test{
 			if e.contract.ReplicatedZxids && v.Stat.Mzxid > v.Zxid {
 				e.Fatalf("a read at %v tells of a write at %v", v.Zxid, v.Stat.Mzxid)
 			}
-			if v.Stat.Mzxid <= written { // clients tell versions of the data by it
+			if v.Stat.Mzxid <= written { // clients use Mzxid to order versions of the data
 				e.Fatalf("a write at %v after one at %v", v.Stat.Mzxid, written)
 			}
 			last, written = v.Zxid, v.Stat.Mzxid

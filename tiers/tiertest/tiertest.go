@@ -1,9 +1,11 @@
-// Package tiertest is the conformance suite of package tiers. Every tier and the router must pass
-// it.
+// Package tiertest is the conformance test suite for implementations of [tiers.Tier]. Every tier
+// and the router must pass it. To test your own tier, call [Run] from a test with a [Harness] that
+// creates it.
 //
-// A tier's [tiers.Contract] selects what is tested: what it offers must work as in ZooKeeper, and
-// everything else must be refused with a [tiers.ContractError]. The suite never sleeps, but waits
-// for answers and events. So it works inside and outside of testing/synctest bubbles.
+// The tier's [tiers.Contract] determines what is tested: supported features must behave as in
+// ZooKeeper, and all others must be rejected with a [tiers.ContractError]. The suite waits for
+// results and events rather than for fixed times, so it works both inside and outside
+// testing/synctest bubbles.
 package tiertest
 
 import (
@@ -14,60 +16,62 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Harness creates the clusters that the suite runs on.
+// Harness describes how to create the clusters that the suite runs against.
 type Harness struct {
-	// New returns a new cluster of n members that are ready, and cleans up with t. Each subtest
-	// creates one.
+	// New returns a new, ready cluster of n members, and registers its cleanup with t. Each subtest
+	// calls it once.
 	New func(t *testing.T, n int) *Cluster
-	// Members is the size of the largest cluster that New can create; 0 means 1. Tests that need
-	// more members are left out.
+	// Members is the size of the largest cluster that New can create. Zero means 1. Tests that need
+	// more members are skipped.
 	Members int
-	// Base is an existing path to work under; empty for the root. Its contract is tested.
+	// Base is an existing path under which the tests run, and whose contract is tested. If it is
+	// empty, the root is used.
 	Base string
-	// Histories tells that znodes below Base keep at least ten former versions, perhaps from a
-	// moment after New on: tests those.
+	// Histories enables the version history tests. Znodes below Base must then retain at least ten
+	// previous versions, although retention may start shortly after New returns.
 	Histories bool
-	// Bubble runs a subtest; nil: it is called directly. Use synctest.Test for fake time.
+	// Bubble runs each subtest. Set it to synctest.Test to use fake time. If nil, subtests are
+	// called directly.
 	Bubble func(*testing.T, func(*testing.T))
-	// SessionTimeout is the timeout of sessions that are to expire; 0 means two seconds.
+	// SessionTimeout is the timeout of the sessions that tests let expire. Zero means two seconds.
 	SessionTimeout time.Duration
-	// Timeout limits each wait; 0 means a minute.
+	// Timeout limits each wait in a test. Zero means one minute.
 	Timeout time.Duration
-	// Patience is Timeout.
+	// Patience is the former name of Timeout.
 	//
 	// Deprecated: Use Timeout.
 	Patience time.Duration
 }
 
-// Cluster is what Harness.New made.
+// Cluster is a set of members created by Harness.New.
 type Cluster struct {
 	Members []Member
-	// Partition cuts the first member off from the others, and Heal ends that. Nil: not possible,
-	// and tests that need it are left out.
+	// Partition isolates the first member from the others, and Heal reconnects it. If they are nil,
+	// tests that need a partition are skipped.
 	Partition, Heal func()
-	// Kill ends a member without notice. Nil: not possible.
+	// Kill stops a member abruptly. If nil, tests that need it are skipped.
 	Kill func(member int)
 }
 
 // Member is one member of a cluster.
 type Member struct {
 	Tier tiers.Tier
-	// Sessions is the member's session table if Tier opens its sessions by itself; nil: the suite
-	// opens them by ops.
+	// Sessions is the member's session table, if Tier opens sessions automatically. If nil, the
+	// suite opens them with tiers.OpOpenSession.
 	Sessions tiers.Sessions
-	// Feeder tells of the changes that Tier makes; nil: Tier itself, if it can. Without any, tests
-	// of feeds are left out.
+	// Feeder serves change feeds of Tier. If nil, Tier itself is used if it supports feeds;
+	// otherwise the feed tests are skipped.
 	Feeder tiers.Feeder
 }
 
-// test is one subtest.
+// test is one subtest of the conformance suite.
 type test struct {
 	name    string
-	members int // how many it needs
+	members int // the number of members that the test needs
 	run     func(*env)
 }
 
-// Run runs the suite.
+// Run runs the conformance suite as subtests of t.
 func Run(t *testing.T, h Harness) {
 	h.Members = max(h.Members, 1)
 	if h.SessionTimeout == 0 {

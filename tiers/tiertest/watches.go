@@ -8,7 +8,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// arm reads with a watch and tells whether it was armed.
+// arm reads path with a watch, and reports whether the watch was set.
 func (e *env) arm(path string, want tiers.Want, w tiers.Watcher) bool {
 	e.Helper()
 	scope := tiers.ScopeData
@@ -32,7 +32,8 @@ func (e *env) watch(path string, scope tiers.Scope, w tiers.Watcher) {
 	}
 }
 
-// Throughout, events must be there when the answer to the txn is: they come first.
+// watches tests watch behavior. Every test requires a transaction's events to be delivered before
+// its result.
 var watches = []test{
 	{name: "DataWatches", run: func(e *env) {
 		p, w := e.path("a"), newRecorder()
@@ -40,7 +41,7 @@ var watches = []test{
 			e.Error("a stat of what is missing arms")
 		}
 		r := e.do(create(p, nil, tiers.Persistent))
-		evs := e.wants(w, "create", "NodeCreated a")
+		evs := e.expectEvents(w, "create", "NodeCreated a")
 		if len(evs) == 1 && e.contract.ReplicatedZxids && evs[0].Zxid != r.Zxid {
 			e.Errorf("the event is of %v, the txn of %v", evs[0].Zxid, r.Zxid)
 		}
@@ -48,7 +49,7 @@ var watches = []test{
 			e.Errorf("the event's ACL: %v", evs[0].ACL)
 		}
 		e.do(set(p, "1", anyVersion))
-		e.wants(w, "a change that nobody waits for")
+		e.expectEvents(w, "a change that nobody waits for")
 		for _, want := range []tiers.Want{tiers.WantStat, tiers.WantData} {
 			for range 2 {
 				if !e.arm(p, want, w) {
@@ -57,7 +58,7 @@ var watches = []test{
 			}
 			e.do(set(p, "2", anyVersion))
 			e.do(set(p, "3", anyVersion))
-			e.wants(w, "two changes", "NodeDataChanged a")
+			e.expectEvents(w, "two changes", "NodeDataChanged a")
 			if e.tier.HasWatch(w, p, tiers.ScopeAny) {
 				e.Error("a watch that fired is gone")
 			}
@@ -66,16 +67,16 @@ var watches = []test{
 		e.do(create(p+"/child", nil, tiers.Persistent))
 		e.do(set(p+"/child", "", anyVersion))
 		e.do(remove(p+"/child", anyVersion))
-		e.wants(w, "a child's life")
+		e.expectEvents(w, "a child's life")
 		e.do(remove(p, anyVersion))
-		e.wants(w, "delete", "NodeDeleted a")
+		e.expectEvents(w, "delete", "NodeDeleted a")
 		for _, want := range []tiers.Want{tiers.WantData, tiers.WantChildren} {
 			if e.arm(p, want, w) {
 				e.Error("a failed read arms")
 			}
 		}
 		e.do(create(p, nil, tiers.Persistent))
-		e.wants(w, "create")
+		e.expectEvents(w, "create")
 	}},
 	{name: "EventsBringTheData", run: func(e *env) {
 		p, w := e.path("a"), newRecorder()
@@ -85,7 +86,7 @@ var watches = []test{
 		e.do(create(p+"/b", []byte("333"), tiers.Persistent))
 		e.do(remove(p+"/b", anyVersion))
 		e.do(remove(p, anyVersion))
-		evs := e.wants(w, "what happens to it", "NodeCreated a", "NodeDataChanged a", "NodeChildrenChanged a", "NodeChildrenChanged a", "NodeDeleted a")
+		evs := e.expectEvents(w, "what happens to it", "NodeCreated a", "NodeDataChanged a", "NodeChildrenChanged a", "NodeChildrenChanged a", "NodeDeleted a")
 		for i, want := range []string{"1", "22", "", "", ""} {
 			if len(evs) == 5 && string(evs[i].Data) != want {
 				e.Errorf("%v brings %q, want %q", evs[i].Type, evs[i].Data, want)
@@ -97,23 +98,23 @@ var watches = []test{
 		e.do(create(p, nil, tiers.Persistent))
 		e.arm(p, tiers.WantChildren, w)
 		e.do(set(p, "1", anyVersion))
-		e.wants(w, "own data")
+		e.expectEvents(w, "own data")
 		e.do(create(p+"/b", nil, tiers.Persistent))
 		e.do(create(p+"/c", nil, tiers.Persistent))
-		e.wants(w, "two children", "NodeChildrenChanged a")
+		e.expectEvents(w, "two children", "NodeChildrenChanged a")
 		e.arm(p, tiers.WantChildren, w)
 		e.do(set(p+"/b", "1", anyVersion))
 		e.do(create(p+"/b/d", nil, tiers.Persistent))
-		e.wants(w, "what children do")
+		e.expectEvents(w, "what children do")
 		e.do(remove(p+"/c", anyVersion))
-		e.wants(w, "one child less", "NodeChildrenChanged a")
+		e.expectEvents(w, "one child less", "NodeChildrenChanged a")
 
 		q := p + "/b/d"
 		e.arm(q, tiers.WantChildren, w)
 		e.arm(q, tiers.WantData, w)
 		e.arm(p+"/b", tiers.WantChildren, w)
 		e.do(remove(q, anyVersion))
-		e.wants(w, "delete under three watches", "NodeDeleted a/b/d", "NodeChildrenChanged a/b")
+		e.expectEvents(w, "delete under three watches", "NodeDeleted a/b/d", "NodeChildrenChanged a/b")
 		if e.tier.HasWatch(w, q, tiers.ScopeAny) {
 			e.Error("a deletion consumes both kinds")
 		}
@@ -134,7 +135,7 @@ var watches = []test{
 			if r, _, _ := armed.Result(); !r.View.Armed || !e.tier.HasWatch(w, p, scope) {
 				e.Errorf("%v is not armed: %+v", scope, r)
 			}
-			e.wants(w, "what came after it", "NodeDataChanged a")
+			e.expectEvents(w, "what came after it", "NodeDataChanged a")
 			e.tier.Unwatch(w, "", tiers.ScopeAny)
 			e.do(remove(p, anyVersion))
 		}
@@ -150,7 +151,7 @@ var watches = []test{
 			e.do(set(p+"/b", "1", anyVersion))
 			e.do(remove(p+"/b", anyVersion))
 			e.do(remove(p, anyVersion))
-			e.wants(w, "a life", "NodeCreated a", "NodeDataChanged a", "NodeDataChanged a", "NodeChildrenChanged a", "NodeChildrenChanged a", "NodeDeleted a")
+			e.expectEvents(w, "a life", "NodeCreated a", "NodeDataChanged a", "NodeDataChanged a", "NodeChildrenChanged a", "NodeChildrenChanged a", "NodeDeleted a")
 		}
 	}},
 	{name: "RecursiveWatches", run: func(e *env) {
@@ -159,10 +160,11 @@ var watches = []test{
 		e.do(create(p, nil, tiers.Persistent))
 		e.do(create(p+"/b", nil, tiers.Persistent))
 		e.do(create(p+"/b/c", nil, tiers.Persistent))
-		e.do(create(p+"b", nil, tiers.Persistent)) // begins alike, and is elsewhere
+		// shares a string prefix, but is outside the subtree
+		e.do(create(p+"b", nil, tiers.Persistent))
 		e.do(set(p+"/b/c", "1", anyVersion))
 		e.do(remove(p+"/b/c", anyVersion))
-		e.wants(w, "a life below", "NodeCreated a", "NodeCreated a/b", "NodeCreated a/b/c", "NodeDataChanged a/b/c", "NodeDeleted a/b/c")
+		e.expectEvents(w, "a life below", "NodeCreated a", "NodeCreated a/b", "NodeCreated a/b/c", "NodeDataChanged a/b/c", "NodeDeleted a/b/c")
 	}},
 	{name: "OneEventPerChange", run: func(e *env) {
 		p, w, other := e.path("a"), newRecorder(), newRecorder()
@@ -174,19 +176,19 @@ var watches = []test{
 		e.arm(p, tiers.WantData, w)
 		e.watch(p, tiers.ScopePersistent, other)
 		e.do(set(p, "1", anyVersion))
-		e.wants(w, "a change under many watches", "NodeDataChanged a")
-		e.wants(other, "a change under another's watches", "NodeDataChanged a")
+		e.expectEvents(w, "a change under many watches", "NodeDataChanged a")
+		e.expectEvents(other, "a change under another's watches", "NodeDataChanged a")
 		e.do(create(p+"/b", nil, tiers.Persistent))
-		e.wants(w, "a change below many watches", "NodeCreated a/b", "NodeChildrenChanged a")
+		e.expectEvents(w, "a change below many watches", "NodeCreated a/b", "NodeChildrenChanged a")
 		e.do(remove(p+"/b", anyVersion))
 		w.take()
 		e.do(remove(p, anyVersion))
-		e.wants(w, "a deletion", "NodeDeleted a")
+		e.expectEvents(w, "a deletion", "NodeDeleted a")
 		if e.contract.ACLs {
 			e.do(create(p, nil, tiers.Persistent))
 			w.take()
 			e.do(setACL(p, tiers.OpenACL, anyVersion))
-			e.wants(w, "setACL")
+			e.expectEvents(w, "setACL")
 		}
 	}},
 	{name: "Unwatch", run: func(e *env) {
@@ -221,8 +223,8 @@ var watches = []test{
 			e.Error("all of a watcher's watches are not removed once")
 		}
 		e.do(remove(p, anyVersion))
-		e.wants(w, "a deletion that nobody watches")
-		e.wants(other, "a deletion", "NodeDeleted a")
+		e.expectEvents(w, "a deletion that nobody watches")
+		e.expectEvents(other, "a deletion", "NodeDeleted a")
 	}},
 	{name: "Rearm", run: func(e *env) {
 		if !e.contract.ReplicatedZxids {
@@ -230,7 +232,7 @@ var watches = []test{
 		}
 		p, w := e.path("a"), newRecorder()
 		e.do(create(p, nil, tiers.Persistent))
-		seen := e.see(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid
+		seen := e.mustRead(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid
 		rearm := func(what string, want tiers.Want, scope tiers.Scope, path string, missing, armed bool) {
 			e.Helper()
 			v, _ := e.read(tiers.Query{Path: path, Want: want, Watch: &tiers.WatchSpec{
@@ -252,15 +254,15 @@ var watches = []test{
 		rearm("children, when only data changed", tiers.WantChildren, tiers.ScopeChildren, p, false, true)
 		e.do(create(p+"/b", nil, tiers.Persistent))
 		rearm("changed children", tiers.WantChildren, tiers.ScopeChildren, p, false, false)
-		seen = e.see(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid
+		seen = e.mustRead(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid
 		rearm("data seen since", tiers.WantStat, tiers.ScopeData, p, false, true)
-		e.wants(w, "rearming")
+		e.expectEvents(w, "rearming")
 	}},
 	{name: "EventsComeFirst", run: func(e *env) {
 		p := e.path("a")
 		e.do(create(p, nil, tiers.Persistent))
 		var mu sync.Mutex
-		events, latest := 0, -1 // how many there were, and which change was the last
+		events, latest := 0, -1 // the number of events, and the last change reported
 		watcher := watcherFunc(func(ev tiers.Event) {
 			mu.Lock()
 			defer mu.Unlock()
@@ -318,7 +320,7 @@ var watches = []test{
 			if err != nil {
 				e.Fatal(err)
 			}
-			evs := e.wants(a.w, "the write behind the watch", "NodeDataChanged a")
+			evs := e.expectEvents(a.w, "the write behind the watch", "NodeDataChanged a")
 			later := e.contract.MergedEvents && len(evs) == 1 && evs[0].Zxid > r.Zxid
 			if len(evs) == 1 && e.contract.ReplicatedZxids && evs[0].Zxid != r.Zxid && !later {
 				e.Errorf("watch %d was told of %v instead of %v", i, evs[0].Zxid, r.Zxid)
@@ -327,7 +329,8 @@ var watches = []test{
 	}},
 }
 
-// watcherFunc is a function as a Watcher; each is a watcher of its own.
+// notifier adapts a function to a Watcher. It is used by pointer, so that each one is a distinct
+// watcher.
 type notifier struct{ f func(tiers.Event) }
 
 func watcherFunc(f func(tiers.Event)) *notifier { return &notifier{f} }

@@ -8,7 +8,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// checkAnswers: each read and each refusal follows from the facts up to its zxid.
+// checkAnswers verifies that every read result and every failed transaction is consistent with the
+// known changes up to its zxid.
 func (h *history) checkAnswers() error {
 	for _, o := range h.ops {
 		var err error
@@ -46,7 +47,7 @@ func (h *history) checkAnswers() error {
 	return nil
 }
 
-func whose(o *Op) string {
+func describeSource(o *Op) string {
 	if o == nil {
 		return "the tree at the end shows"
 	}
@@ -70,7 +71,7 @@ func (h *history) checkView(
 	switch {
 	case stat.Mzxid > z || stat.Czxid > z:
 		return h.violation("commit order", h.doneOf(o), ops(o), "%s %s of %v in state of %v",
-			whose(o), path, stat.Mzxid, z)
+			describeSource(o), path, stat.Mzxid, z)
 	case f == nil || f.zxid != stat.Mzxid || f.change == deleted:
 		var zxid tiers.Zxid
 		var by *Op
@@ -78,12 +79,12 @@ func (h *history) checkView(
 			zxid, by = f.zxid, f.op
 		}
 		return h.violation("stale or lost", h.doneOf(o), ops(by, o),
-			"%s %s as of %v in state of %v, but it was changed as %v", whose(o), path, stat.Mzxid,
+			"%s %s as of %v in state of %v, but it was changed as %v", describeSource(o), path, stat.Mzxid,
 			z, zxid)
 	case f.version != stat.Version || f.czxid != stat.Czxid ||
 		known && f.known && f.data != string(data):
 		return h.violation("commit order", h.doneOf(o), ops(f.op, o),
-			"%s %s as %.24q v%d, but as of %v it is %.24q v%d", whose(o), path, data, stat.Version,
+			"%s %s as %.24q v%d, but as of %v it is %.24q v%d", describeSource(o), path, data, stat.Version,
 			f.zxid, f.data, f.version)
 	}
 	return nil
@@ -96,7 +97,7 @@ func (h *history) checkMissing(o *Op, path string, z tiers.Zxid) error {
 		return nil
 	}
 	return h.violation("stale or lost", h.doneOf(o), ops(f.op, o),
-		"%s no %s in state of %v, which exists as of %v", whose(o), path, z, f.zxid)
+		"%s no %s in state of %v, which exists as of %v", describeSource(o), path, z, f.zxid)
 }
 
 func (h *history) checkRefusal(o *Op, op *tiers.Op) error {
@@ -113,7 +114,7 @@ func (h *history) checkRefusal(o *Op, op *tiers.Op) error {
 	case errors.Is(o.err, tiers.ErrNoNode) && op.Kind != tiers.OpCreate:
 		return h.checkMissing(o, op.Path, o.zxid)
 	case errors.Is(o.err, tiers.ErrBadVersion) && there &&
-		(op.Kind == tiers.OpSetData || op.Kind == tiers.OpDelete) && hit(op.Version, f.version) &&
+		(op.Kind == tiers.OpSetData || op.Kind == tiers.OpDelete) && versionMatches(op.Version, f.version) &&
 		h.mayHave(tiers.OpSetData, op.Path, before) == 0 &&
 		h.mayHave(tiers.OpDelete, op.Path, before) == 0:
 		return h.violation("wrong refusal", o.done, ops(f.op, o),
@@ -122,7 +123,8 @@ func (h *history) checkRefusal(o *Op, op *tiers.Op) error {
 	return nil
 }
 
-// checkConditions: a txn that applied found what its checks ask for.
+// checkConditions verifies that the check operations of an applied transaction held in the state
+// just before it.
 func (h *history) checkConditions(o *Op) error {
 	for i := range o.txn.Ops {
 		op := &o.txn.Ops[i]
@@ -133,8 +135,8 @@ func (h *history) checkConditions(o *Op) error {
 		}
 		f := h.at(op.Path, o.zxid-1)
 		switch {
-		case len(h.doubtful[op.Path]) > 0:
-		case f == nil || f.change == deleted, !hit(op.Version, f.version):
+		case len(h.indeterminate[op.Path]) > 0:
+		case f == nil || f.change == deleted, !versionMatches(op.Version, f.version):
 			return h.violation("wrong check", o.done, ops(o),
 				"a txn applied as %v, and %s had not version %d", o.zxid, op.Path, op.Version)
 		}

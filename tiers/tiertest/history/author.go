@@ -6,16 +6,17 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// checkAuthors: a change that is only known from reads comes from a txn without an answer that was
-// called before. So refused txns have no effect, and nothing changes by itself.
+// checkAuthors verifies that every change known only from reads can be attributed to an earlier
+// transaction with an unknown outcome. This detects rejected transactions that had an effect, and
+// spontaneous changes.
 func (h *history) checkAuthors() error {
 	for path, fs := range h.facts {
-		if !h.ours(path) {
+		if !h.isTracked(path) {
 			continue
 		}
 		for i := range fs {
 			f := &fs[i]
-			if !f.learnt || h.authorOf(path, f) {
+			if !f.inferred || h.authorOf(path, f) {
 				continue
 			}
 			what := "created"
@@ -29,11 +30,11 @@ func (h *history) checkAuthors() error {
 	return nil
 }
 
-// ours reports whether recorded txns name the path. Others may change the rest, or it is older than
-// this history.
-func (h *history) ours(path string) bool { return h.named[path] || h.named[sequence(path)] }
+// isTracked reports whether a recorded transaction names the path. Other paths may predate the
+// history or be modified by unrecorded clients.
+func (h *history) isTracked(path string) bool { return h.named[path] || h.named[sequence(path)] }
 
-// authorOf reports whether a txn whose answer was lost may have made that fact.
+// authorOf reports whether a transaction with an unknown outcome may have caused the change f.
 func (h *history) authorOf(path string, f *fact) bool {
 	may := func(o *Op, path string) bool {
 		for i := range o.txn.Ops {
@@ -47,10 +48,10 @@ func (h *history) authorOf(path string, f *fact) bool {
 		}
 		return false
 	}
-	if slices.ContainsFunc(h.doubtful[path], func(o *Op) bool { return may(o, path) }) {
+	if slices.ContainsFunc(h.indeterminate[path], func(o *Op) bool { return may(o, path) }) {
 		return true
 	}
 	asked := sequence(path)
 	return f.change == created &&
-		slices.ContainsFunc(h.doubtful[asked], func(o *Op) bool { return may(o, asked) })
+		slices.ContainsFunc(h.indeterminate[asked], func(o *Op) bool { return may(o, asked) })
 }

@@ -8,70 +8,70 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Options say what a history must satisfy.
+// Options configures the checks performed by [Recorder.Check].
 type Options struct {
-	// UniqueData: no two txns have the same data, except for empty data. Then data that is found in
-	// two places was applied twice.
+	// UniqueData declares that no two transactions write the same non-empty data. Data that is
+	// found in two places then proves that a write was applied twice.
 	UniqueData bool
-	// Final is the whole tree at the end, and FinalZxid its zxid; nil: not known. It counts as a
-	// read of everything.
+	// Final is the whole tree at the end of the test, and FinalZxid is its zxid. If Final is not
+	// nil, it is checked like a read of every znode.
 	Final     map[string]Znode
 	FinalZxid tiers.Zxid
-	// ExpiryBound is how long a session may live after its last heartbeat and its timeout; 0: for
-	// ever. Faults that stop a cluster from ending sessions require a longer one.
+	// ExpiryBound is how long a session may outlive its timeout, counted from its last heartbeat.
+	// Zero means no limit. Tests whose faults delay session expiry need a larger value.
 	ExpiryBound time.Duration
-	// SearchTime limits porcupine's search for each znode, in real time. Default: 20 s. A search
-	// that takes longer is a violation.
+	// SearchTime limits the linearizability search for each znode, in real time. A search that
+	// times out is reported as a violation. The default is 20s.
 	SearchTime time.Duration
 }
 
-// Znode is one of Options.Final.
+// Znode is the state of one znode in Options.Final.
 type Znode struct {
 	Data []byte
 	Stat tiers.Stat
 }
 
-// history is a recorder's content while it is checked. Nothing is added meanwhile.
+// history is a snapshot of a Recorder, with the indexes that the checks need.
 type history struct {
 	options  Options
 	end      stamp
 	ops      []*Op
-	events   []*seen
+	events   []*receivedEvent
 	arms     []*arm
 	grants   []*grant
 	notes    []note
 	sessions map[tiers.SessionID]*sessionLog
 
-	facts    map[string][]fact // by path, in the order of their zxids
-	doubtful map[string][]*Op  // by path: txns that may have changed it, or still may
-	// ephemeral: paths of ephemerals, which end without a client's txn
+	facts         map[string][]fact // known changes by path, in zxid order
+	indeterminate map[string][]*Op  // transactions with unknown outcomes, by path
+	// ephemeral holds the paths of znodes that can be deleted without a client's transaction.
 	ephemeral map[string]bool
-	newest    tiers.Zxid                     // of all known
-	named     map[string]bool                // paths that txns name
-	alive     map[tiers.SessionID]tiers.Zxid // the last txn of each session
+	newest    tiers.Zxid                     // the highest zxid of any known change
+	named     map[string]bool                // paths that recorded transactions name
+	alive     map[tiers.SessionID]tiers.Zxid // zxid of each session's last successful transaction
 }
 
-// Check returns nil if nothing contradicts the history, otherwise a *Violation. Calls without an
-// answer yet count as unknown.
+// Check verifies the recorded history. It returns a *[Violation] for the first inconsistency found,
+// or nil. Calls that have not completed are treated as having an unknown outcome.
 func (r *Recorder) Check(options Options) error {
 	if options.SearchTime == 0 {
 		options.SearchTime = 20 * time.Second
 	}
 	r.mu.Lock()
 	h := &history{
-		options:   options,
-		end:       r.now(),
-		ops:       slices.Clone(r.ops),
-		events:    slices.Clone(r.events),
-		grants:    slices.Clone(r.grants),
-		notes:     slices.Clone(r.notes),
-		sessions:  maps.Clone(r.sessions),
-		arms:      slices.Clone(r.arms),
-		facts:     make(map[string][]fact),
-		doubtful:  make(map[string][]*Op),
-		ephemeral: make(map[string]bool),
-		named:     make(map[string]bool),
-		alive:     make(map[tiers.SessionID]tiers.Zxid),
+		options:       options,
+		end:           r.now(),
+		ops:           slices.Clone(r.ops),
+		events:        slices.Clone(r.events),
+		grants:        slices.Clone(r.grants),
+		notes:         slices.Clone(r.notes),
+		sessions:      maps.Clone(r.sessions),
+		arms:          slices.Clone(r.arms),
+		facts:         make(map[string][]fact),
+		indeterminate: make(map[string][]*Op),
+		ephemeral:     make(map[string]bool),
+		named:         make(map[string]bool),
+		alive:         make(map[tiers.SessionID]tiers.Zxid),
 	}
 	defer r.mu.Unlock()
 	sortByCall(h.ops)
@@ -86,13 +86,14 @@ func (r *Recorder) Check(options Options) error {
 	return nil
 }
 
-// Cut forgets all calls, events and grants, and keeps the sessions. It is for long runs: what
-// follows is a history of its own, whose txns must use other znodes. No call may be open.
+// Cut discards all recorded calls, events and lock grants, but keeps the sessions. It bounds memory
+// use in long runs. What follows is a separate history, whose transactions must use different
+// znodes. No call may be in flight.
 func (r *Recorder) Cut() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, a := range r.arms {
-		// what it is told from now on may be due to a watch that is forgotten
+		// This watcher's later events may come from a watch that is being discarded.
 		a.observer.lasting = true
 	}
 	r.ops, r.events, r.arms, r.grants, r.notes = nil, nil, nil, nil, nil

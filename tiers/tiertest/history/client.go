@@ -7,8 +7,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Client records the calls of one caller to one member's tier, and the answers. It is a tiers.Tier
-// itself. A caller that moves to another member needs a new Client there, with the same session.
+// Client is a [tiers.Tier] that records one caller's requests to one member, and their results. A
+// caller that moves to another member needs a new Client for it, and can keep its session.
 type Client struct {
 	tiers.Tier
 	rec    *Recorder
@@ -19,7 +19,8 @@ type Client struct {
 	watchers map[tiers.Watcher]*observer // guarded by mu
 }
 
-// Client returns the tier of a member for a caller. The names are for the reports.
+// Client returns a recording wrapper for a member's tier t. The caller's and the member's names
+// appear in violation reports.
 func (r *Recorder) Client(name, member string, t tiers.Tier) *Client {
 	return &Client{
 		Tier:     t,
@@ -30,8 +31,8 @@ func (r *Recorder) Client(name, member string, t tiers.Tier) *Client {
 	}
 }
 
-// Leave says that the member is gone, or that the client has left it: its watches need not fire
-// from now on.
+// Leave records that the member has failed or that the client has disconnected from it. The
+// client's watches are no longer required to fire.
 func (c *Client) Leave() {
 	c.rec.mu.Lock()
 	defer c.rec.mu.Unlock()
@@ -64,7 +65,7 @@ func (o *Op) answer(zxid tiers.Zxid, results []tiers.Result, view tiers.View, er
 	o.done, o.outcome, o.err = o.client.rec.now(), outcomeOf(err), err
 	o.zxid, o.results, o.view = zxid, results, view
 	if o.query != nil && o.outcome == Unknown {
-		o.outcome = Refused // a read changes nothing
+		o.outcome = Refused // an unanswered read cannot have had an effect
 	}
 	if o.view.ACL = nil; o.query == nil || o.query.Want != tiers.WantChildren {
 		o.view.Children = nil
@@ -108,7 +109,7 @@ func (c *Client) local(q *tiers.Query) bool {
 // AddWatch implements tiers.Tier.
 func (c *Client) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
 	e := c.observer(w)
-	e.lasts(scope)
+	e.recordScope(scope)
 	return c.Tier.AddWatch(path, scope, e)
 }
 
@@ -117,7 +118,7 @@ func (c *Client) HasWatch(w tiers.Watcher, path string, scope tiers.Scope) bool 
 	return c.Tier.HasWatch(c.observer(w), path, scope)
 }
 
-// Unwatch implements tiers.Tier. The watches that it removes need not fire from now on.
+// Unwatch implements tiers.Tier. The watches that it removes are no longer required to fire.
 func (c *Client) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 	e := c.observer(w)
 	c.rec.mu.Lock()

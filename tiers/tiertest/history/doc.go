@@ -1,15 +1,16 @@
-// Package history records what the callers of a tier see, and checks it.
+// Package history records the requests and results that clients of a tier observe, and checks them
+// for consistency violations. It is intended for fault-injection tests.
 //
 //	rec := history.New()
 //	tier := rec.Client("c1", "member", member.Tier) // a tiers.Tier that records calls
 //	...
 //	err := rec.Check(history.Options{}) // nil, or a *Violation with the calls around it
 //
-// The checks know nothing of how a tier works. They rely on one claim of it, the zxid of each
-// answer. Zxids claim an order of all changes, and a claimed order can be checked in one pass
-// (commit order, sessions, watches). For txns and linearizable reads of single paths there is an
-// independent check that ignores zxids: porcupine searches for any order that explains the answers
+// The checks treat the tier as a black box. Most of them use the zxid of each result: zxids claim a
+// total order of all changes, and a claimed order can be verified in one pass, for commits,
+// sessions and watches. Transactions and linearizable reads of single paths also get an independent
+// check that ignores zxids, in which porcupine searches for any order that explains the results
 // (Horn and Kroening, Faster linearizability checking via P-compositionality, 2015).
 //
-// A recorder works in synctest bubbles: it reads the clock, and never blocks.
+// A Recorder works in testing/synctest bubbles, because it only reads the clock and never waits.
 package history

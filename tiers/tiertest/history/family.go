@@ -8,13 +8,14 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// digits is how many digits a sequential create appends.
+// digits is the length of the number that a sequential create appends.
 const digits = 10
 
-// sequence returns the path that a sequential create has asked for if it got that path.
+// sequence strips the sequence number from path, giving the path that a sequential create would
+// have requested.
 func sequence(path string) string { return path[:max(0, len(path)-digits)] }
 
-// children returns the known paths below each path.
+// children returns the known child paths of each path.
 func (h *history) children() map[string][]string {
 	of := make(map[string][]string)
 	for path := range h.facts {
@@ -25,14 +26,15 @@ func (h *history) children() map[string][]string {
 	return of
 }
 
-// mayHaveMade is mayHave for a create, which may have been sequential.
+// mayHaveMade reports whether a create with an unknown outcome, possibly a sequential one, may have
+// created path.
 func (h *history) mayHaveMade(path string, before int64) bool {
 	return h.mayHave(tiers.OpCreate, path, before) > 0 ||
 		h.mayHave(tiers.OpCreate, sequence(path), before) > 0
 }
 
-// checkChildren: a list of children has exactly what exists as of its zxid. Ephemerals may have
-// gone with their sessions.
+// checkChildren verifies that every child list contains exactly the znodes that exist at its zxid.
+// It allows for ephemeral znodes that were deleted with their sessions.
 func (h *history) checkChildren() error {
 	family := h.children()
 	for _, o := range h.ops {
@@ -44,7 +46,7 @@ func (h *history) checkChildren() error {
 			_, listed := slices.BinarySearch(names, path[strings.LastIndexByte(path, '/')+1:])
 			f := h.at(path, o.zxid)
 			if f == nil && h.facts[path][0].change != created {
-				continue // it is older than this history
+				continue // the znode predates this history
 			}
 			there := f != nil && f.change != deleted
 			switch {
@@ -63,13 +65,14 @@ func (h *history) checkChildren() error {
 	return nil
 }
 
-// livesAt reports whether the session was alive at that zxid, as it did something then or later.
+// livesAt reports whether the session was certainly alive at zxid z, because it committed a
+// transaction then or later.
 func (h *history) livesAt(id tiers.SessionID, z tiers.Zxid) bool {
 	return id != 0 && h.alive[id] >= z
 }
 
-// checkEphemerals: an ephemeral exists while its session is known to live, and is gone once the
-// session was closed.
+// checkEphemerals verifies that an ephemeral znode exists while its session is known to be alive,
+// and does not exist after the session was closed.
 func (h *history) checkEphemerals() error {
 	closed := make(map[tiers.SessionID]tiers.Zxid)
 	for _, o := range h.ops {
@@ -107,10 +110,10 @@ func (h *history) checkEphemerals() error {
 	return nil
 }
 
-// checkSequences: the numbers of sequential creates below a znode grow in the order of their zxids.
+// checkSequences verifies that the sequence numbers below a parent increase in zxid order.
 func (h *history) checkSequences() error {
 	type child struct {
-		number string // of a fixed length
+		number string // fixed width, so it compares as a string
 		step   int
 		op     *Op
 	}
@@ -137,7 +140,7 @@ func (h *history) checkSequences() error {
 		})
 		for i := 1; i < len(cs); i++ {
 			if a, b := cs[i-1], cs[i]; b.number <= a.number &&
-				!h.remade(path, a.op.zxid, b.op.zxid) {
+				!h.mayBeRecreated(path, a.op.zxid, b.op.zxid) {
 				return h.violation("sequence", b.op.done, ops(a.op, b.op),
 					"below %s number %s was given as %v, and %s before as %v", path, b.number,
 					b.op.zxid, a.number, a.op.zxid)
@@ -147,9 +150,9 @@ func (h *history) checkSequences() error {
 	return nil
 }
 
-// remade reports whether path may have been deleted and created again between two zxids: then its
-// numbers start again.
-func (h *history) remade(path string, from, to tiers.Zxid) bool {
+// mayBeRecreated reports whether path may have been deleted and recreated between two zxids, which
+// would restart its sequence numbers.
+func (h *history) mayBeRecreated(path string, from, to tiers.Zxid) bool {
 	if h.mayHave(tiers.OpDelete, path, never) > 0 {
 		return true
 	}

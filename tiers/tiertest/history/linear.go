@@ -23,12 +23,13 @@ type part struct {
 	path string
 }
 
-// checkLinearizable searches for an order of the calls, for each znode that a txn names or returns,
-// that agrees with real time and explains all answers. It leaves out ephemerals, and ignores zxids.
+// checkLinearizable searches, for each znode that a transaction wrote, for an order of the calls
+// that agrees with real time and explains all results. It skips ephemeral znodes and ignores zxids.
 func (h *history) checkLinearizable() error {
 	parts := make(map[string][]porcupine.Operation)
 	clients := make(map[*Client]int)
-	// requested paths of sequential creates without an answer: their names are not known
+	// unheard holds the requested paths of sequential creates with unknown outcomes, whose
+	// resulting names are unknown.
 	unheard := make(map[string]bool)
 	for _, o := range h.ops {
 		if o.txn == nil || o.outcome != Unknown && o.outcome != Open {
@@ -95,8 +96,8 @@ func about(ops []porcupine.Operation) (os []*Op) {
 	return os
 }
 
-// pathOf returns the path of the op at index i, with its number if it is a sequential create that
-// was answered.
+// pathOf returns the path of the operation at index i. For a successful sequential create, it
+// includes the sequence number.
 func (o *Op) pathOf(i int) string {
 	if op := &o.txn.Ops[i]; o.outcome != OK || op.Kind != tiers.OpCreate {
 		return op.Path
@@ -104,8 +105,7 @@ func (o *Op) pathOf(i int) string {
 	return o.results[i].Path
 }
 
-// linearPaths returns the znodes about which the call tells or changes something that the model
-// knows.
+// linearPaths returns the paths whose state in the linearizability model the call reads or changes.
 func (o *Op) linearPaths() (paths []string) {
 	if o.query != nil {
 		if o.query.Want == tiers.WantStat || o.query.Want == tiers.WantData {
@@ -130,7 +130,7 @@ func (o *Op) linearPaths() (paths []string) {
 	return paths
 }
 
-// step reports whether the answer is right in state s, and returns the state after it.
+// step reports whether the call's result is valid in state s, and returns the state after the call.
 func (p part) step(s register) (bool, register) {
 	if p.op.query != nil {
 		return p.read(s), s
@@ -148,12 +148,12 @@ func (p part) step(s register) (bool, register) {
 				next = register{exists: true, data: string(op.Data)}
 			}
 		case tiers.OpSetData:
-			if ok = next.exists && hit(op.Version, next.version); ok {
+			if ok = next.exists && versionMatches(op.Version, next.version); ok {
 				next.version, next.data = next.version+1, string(op.Data)
 				ok = p.op.outcome != OK || p.op.results[i].Stat.Version == next.version
 			}
 		case tiers.OpDelete:
-			if ok = next.exists && hit(op.Version, next.version); ok {
+			if ok = next.exists && versionMatches(op.Version, next.version); ok {
 				next = register{}
 			}
 		default:
@@ -163,7 +163,7 @@ func (p part) step(s register) (bool, register) {
 		case p.op.outcome == Failed:
 			return p.refused(op, s), s
 		case p.op.outcome != OK && !ok:
-			return true, s // it had no effect
+			return true, s // its outcome is unknown, so assume that it had no effect
 		case !ok:
 			return false, s
 		}
@@ -180,7 +180,7 @@ func (p part) read(s register) bool {
 			(p.op.query.Want != tiers.WantData || s.data == string(p.op.view.Data))
 }
 
-// refused reports whether the op could fail as it did.
+// refused reports whether the operation's error is valid in state s.
 func (p part) refused(op *tiers.Op, s register) bool {
 	switch {
 	case errors.Is(p.op.err, tiers.ErrNodeExists):
@@ -190,7 +190,7 @@ func (p part) refused(op *tiers.Op, s register) bool {
 	case errors.Is(p.op.err, tiers.ErrNotEmpty):
 		return s.exists
 	case errors.Is(p.op.err, tiers.ErrBadVersion):
-		return s.exists && !hit(op.Version, s.version)
+		return s.exists && !versionMatches(op.Version, s.version)
 	}
 	return true
 }

@@ -6,12 +6,12 @@ import (
 	"slices"
 )
 
-// grant is a lock while a client holds it.
+// grant records the interval during which a client holds a lock.
 type grant struct {
 	lock, client string
 	token        int64
 	shared       bool
-	weight, of   int // of a semaphore's capacity
+	weight, of   int // the acquired weight, and the semaphore's total capacity
 	from, until  stamp
 	rec          *Recorder
 }
@@ -30,12 +30,12 @@ func (r *Recorder) Grant(lock, client string, token int64) (over func()) {
 	return r.grant(&grant{lock: lock, client: client, token: token, weight: 1, of: 1})
 }
 
-// GrantShared is Grant for a reader. Readers hold a lock together.
+// GrantShared is like Grant for a read lock, which several clients may hold at the same time.
 func (r *Recorder) GrantShared(lock, client string, token int64) (over func()) {
 	return r.grant(&grant{lock: lock, client: client, token: token, shared: true, weight: 1, of: 1})
 }
 
-// GrantPart is Grant for weight out of a semaphore's capacity.
+// GrantPart is like Grant for a semaphore, of whose capacity the client holds weight.
 func (r *Recorder) GrantPart(lock, client string, token int64, weight, capacity int) (over func()) {
 	return r.grant(&grant{lock: lock, client: client, token: token, weight: weight, of: capacity})
 }
@@ -54,9 +54,9 @@ func (r *Recorder) grant(g *grant) func() {
 	}
 }
 
-// checkLocks: no two clients hold a lock at the same time, except for readers and the parts of a
-// semaphore. No token is given twice. The token of an exclusive grant is higher than all before and
-// lower than all after it.
+// checkLocks verifies mutual exclusion, allowing for read locks and semaphore capacity. It also
+// verifies that fencing tokens are unique, and that the token of an exclusive grant is higher than
+// all earlier tokens and lower than all later ones.
 func (h *history) checkLocks() error {
 	byLock := make(map[string][]*grant)
 	for _, g := range h.grants {
@@ -64,7 +64,7 @@ func (h *history) checkLocks() error {
 	}
 	for lock, gs := range byLock {
 		tokens := make(map[int64]*grant)
-		// of those before: that with the highest token, and the last exclusive one
+		// Track the earlier grant with the highest token, and the last exclusive grant.
 		var highest, exclusive *grant
 		for i, g := range gs {
 			if other := tokens[g.token]; other != nil {
@@ -72,8 +72,8 @@ func (h *history) checkLocks() error {
 					other.client, g.client, g.token)
 			}
 			tokens[g.token] = g
-			// Readers may be let in in any order, but not across a writer, nor the writer across
-			// them.
+			// The tokens of shared grants may be in any order among themselves, but must be ordered
+			// relative to exclusive grants.
 			before := exclusive
 			if g.exclusive() {
 				before = highest

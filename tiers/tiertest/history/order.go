@@ -16,23 +16,24 @@ const (
 	deleted
 )
 
-// fact is a known change of a znode: from the answer to its txn or, if that was lost, from a read.
+// fact is a known change to a znode, taken from the result of its transaction or, if that was lost,
+// inferred from a read.
 type fact struct {
 	change
-	zxid    tiers.Zxid
-	step    int        // within the txn
-	czxid   tiers.Zxid // not for deleted
-	version int32      // for deleted, the version that was asked for
-	data    string
-	known   bool // data is known
-	op      *Op  // the call that told of it; nil: the tree at the end
-	learnt  bool // it is known from a read, not from its txn
-	owner   tiers.SessionID
+	zxid     tiers.Zxid
+	step     int        // index of the operation within its transaction
+	czxid    tiers.Zxid // creation zxid; unset for a deletion
+	version  int32      // the new version; for a deletion, the expected version
+	data     string
+	known    bool // data is valid
+	op       *Op  // the call that revealed the change; nil for Options.Final
+	inferred bool // inferred from a read rather than from its transaction
+	owner    tiers.SessionID
 }
 
-// checkCommitOrder assumes that zxids are right: each is the place of one txn in one order for all,
-// which agrees with real time. Then every answer must follow from that order. All writers to a
-// znode that a recorded txn names must be recorded too.
+// checkCommitOrder verifies that zxids form one total order of transactions that agrees with real
+// time, and that every result is consistent with that order. It requires all writers of the tracked
+// znodes to be recorded.
 func (h *history) checkCommitOrder() error {
 	for _, check := range []func() error{
 		h.checkZxids, h.collectTxns, h.collectReads, h.checkOnce, h.checkAuthors, h.checkChains,
@@ -45,8 +46,8 @@ func (h *history) checkCommitOrder() error {
 	return nil
 }
 
-// checkZxids: a zxid belongs to one txn, and a call that begins after another has ended has no
-// lower one.
+// checkZxids verifies that no two transactions share a zxid, and that a call that starts after
+// another has completed does not get a lower zxid.
 func (h *history) checkZxids() error {
 	txns := make(map[tiers.Zxid]*Op)
 	answered := make([]*Op, 0, len(h.ops))
@@ -63,13 +64,13 @@ func (h *history) checkZxids() error {
 		}
 	}
 	slices.SortFunc(answered, func(a, b *Op) int { return cmp.Compare(a.done.seq, b.done.seq) })
-	var newest *Op // of those that had ended
+	var newest *Op // the completed call with the highest zxid
 	i := 0
 	for _, o := range h.ops {
 		for ; i < len(answered) && answered[i].done.seq < o.called.seq; i++ {
 			a := answered[i]
-			// What a local read or a failed txn saw was committed, but whether a later linearizable
-			// read shows it is the same question: it must.
+			// State seen by a local read or a failed transaction was committed too, so a later
+			// linearizable read must also reflect it.
 			if newest == nil || a.zxid > newest.zxid {
 				newest = a
 			}
@@ -90,17 +91,18 @@ func (h *history) checkZxids() error {
 	return nil
 }
 
-// doubt notes that o may change its paths.
-func (h *history) doubt(o *Op) {
+// markIndeterminate records that the transaction o has an unknown outcome and may change its paths.
+func (h *history) markIndeterminate(o *Op) {
 	for i := range o.txn.Ops {
 		op := &o.txn.Ops[i]
-		h.doubtful[op.Path] = append(h.doubtful[op.Path], o)
+		h.indeterminate[op.Path] = append(h.indeterminate[op.Path], o)
 	}
 }
 
-// mayHave counts the doubtful txns, called before a moment, that may have done that to path.
+// mayHave counts the operations of the given kind on path that have an unknown outcome and were
+// called before the given sequence stamp.
 func (h *history) mayHave(kind tiers.OpKind, path string, before int64) (n int) {
-	for _, o := range h.doubtful[path] {
+	for _, o := range h.indeterminate[path] {
 		for i := range o.txn.Ops {
 			if op := &o.txn.Ops[i]; op.Kind == kind && op.Path == path && o.called.seq < before {
 				n++
@@ -117,7 +119,7 @@ func (h *history) collectTxns() error {
 		}
 		for i := range o.txn.Ops {
 			op := &o.txn.Ops[i]
-			if op.Path != "" { // those of a session have none
+			if op.Path != "" { // session operations have no path
 				h.named[op.Path] = true
 			}
 			if op.Kind == tiers.OpCreate && op.Mode != tiers.Persistent &&
@@ -127,7 +129,7 @@ func (h *history) collectTxns() error {
 		}
 		switch o.outcome {
 		case Unknown, Open:
-			h.doubt(o)
+			h.markIndeterminate(o)
 			continue
 		case OK:
 		default:
@@ -190,7 +192,7 @@ func (h *history) sortFacts() {
 	}
 }
 
-// at returns the last fact of path up to z; nil: there is none.
+// at returns the last known change to path at or before zxid z, or nil if there is none.
 func (h *history) at(path string, z tiers.Zxid) *fact {
 	fs := h.facts[path]
 	i, _ := slices.BinarySearchFunc(fs, z, func(f fact, z tiers.Zxid) int {
@@ -205,7 +207,7 @@ func (h *history) at(path string, z tiers.Zxid) *fact {
 	return &fs[i-1]
 }
 
-// firstChange returns the zxid of the first known change of path after z; 0: there is none.
+// firstChange returns the zxid of the first known change to path after z, or 0 if there is none.
 func (h *history) firstChange(path string, z tiers.Zxid) tiers.Zxid {
 	for _, f := range h.facts[path] {
 		if f.zxid > z {
@@ -215,7 +217,8 @@ func (h *history) firstChange(path string, z tiers.Zxid) tiers.Zxid {
 	return 0
 }
 
-// collectReads adds what only reads have shown: effects of txns whose answers were lost.
+// collectReads adds the changes that only reads have revealed, which are the effects of
+// transactions whose results were lost.
 func (h *history) collectReads() error {
 	type key struct {
 		path string
@@ -231,7 +234,7 @@ func (h *history) collectReads() error {
 		if k := (key{path, stat.Czxid}); !have[k] && stat.Czxid > 0 {
 			have[k] = true
 			h.facts[path] = append(h.facts[path], fact{
-				change: created, zxid: stat.Czxid, czxid: stat.Czxid, op: o, learnt: true,
+				change: created, zxid: stat.Czxid, czxid: stat.Czxid, op: o, inferred: true,
 				owner: stat.EphemeralOwner, data: string(data),
 				known: known && stat.Mzxid == stat.Czxid,
 			})
@@ -240,7 +243,7 @@ func (h *history) collectReads() error {
 			have[k] = true
 			h.facts[path] = append(h.facts[path], fact{
 				change: written, zxid: stat.Mzxid, czxid: stat.Czxid, version: stat.Version, op: o,
-				learnt: true, owner: stat.EphemeralOwner, data: string(data), known: known,
+				inferred: true, owner: stat.EphemeralOwner, data: string(data), known: known,
 			})
 		}
 		if stat.EphemeralOwner != 0 {
@@ -248,7 +251,7 @@ func (h *history) collectReads() error {
 		}
 	}
 	for _, o := range h.ops {
-		if o.txn != nil && o.outcome == OK { // a write tells when its znode was created
+		if o.txn != nil && o.outcome == OK { // a setData result reveals the znode's creation zxid
 			for i := range o.txn.Ops {
 				if o.txn.Ops[i].Kind == tiers.OpSetData {
 					of := &o.results[i].Stat
@@ -268,10 +271,10 @@ func (h *history) collectReads() error {
 	return nil
 }
 
-// checkChains: the facts of each znode follow from each other.
+// checkChains verifies that each known change to a znode is a valid successor of the previous one.
 func (h *history) checkChains() error {
 	for path, fs := range h.facts {
-		if !h.ours(path) {
+		if !h.isTracked(path) {
 			continue
 		}
 		var last *fact
@@ -303,8 +306,8 @@ func (h *history) checkChains() error {
 					f.zxid, last.version)
 			case f.change == written && there && last.czxid == f.czxid:
 				missing := int(f.version - last.version - 1)
-				if spare -= missing; f.learnt {
-					spare-- // it is one of them
+				if spare -= missing; f.inferred {
+					spare-- // this write is itself one of those with an unknown outcome
 				}
 				if missing < 0 || spare < 0 {
 					return h.violation("lost or repeated write", when, ops(last.op, f.op),
@@ -332,7 +335,8 @@ func ops(os ...*Op) (known []*Op) {
 	return known
 }
 
-// checkOnce: the data of one txn is found in one place only.
+// checkOnce verifies that no transaction was applied twice, by checking that its data appears in
+// only one place.
 func (h *history) checkOnce() error {
 	if !h.options.UniqueData {
 		return nil

@@ -9,27 +9,27 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Recorder collects one history. Its methods may be called concurrently.
+// Recorder collects the history of one test. Its methods are safe for concurrent use.
 type Recorder struct {
 	begin time.Time
 
 	mu       sync.Mutex
-	last     int64    // the last stamp. Guarded by mu, as are all fields below
-	ops      []*Op    // in the order of their calls
-	events   []*seen  // in the order in which they were told
-	arms     []*arm   // in the order of their calls
-	grants   []*grant // in the order in which they were reported
-	notes    []note   // in their order
+	last     int64            // the last sequence stamp; guarded by mu, like all fields below
+	ops      []*Op            // in call order
+	events   []*receivedEvent // in delivery order
+	arms     []*arm           // in call order
+	grants   []*grant         // in the order in which they were reported
+	notes    []note           // in recording order
 	sessions map[tiers.SessionID]*sessionLog
 }
 
-// stamp is a moment. seq orders all moments of a history; at is for reports.
+// stamp is a point in a history. seq gives a total order, and at is the elapsed time, for reports.
 type stamp struct {
 	seq int64
-	at  time.Duration // since the begin
+	at  time.Duration // time since the recorder was created
 }
 
-// never is later than every moment.
+// never is a sequence stamp that is later than every real one.
 const never = int64(1<<63 - 1)
 
 type note struct {
@@ -37,18 +37,18 @@ type note struct {
 	text string
 }
 
-// New begins a history.
+// New returns an empty Recorder.
 func New() *Recorder {
 	return &Recorder{begin: time.Now(), sessions: make(map[tiers.SessionID]*sessionLog)}
 }
 
-// now returns the next stamp. Callers hold mu.
+// now returns the next stamp. The caller must hold r.mu.
 func (r *Recorder) now() stamp {
 	r.last++
 	return stamp{r.last, time.Since(r.begin)}
 }
 
-// Note records an event in the cluster, for reports.
+// Note records a cluster event, such as an injected fault, to be shown in violation reports.
 func (r *Recorder) Note(format string, args ...any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -62,16 +62,17 @@ func (r *Recorder) Len() int {
 	return len(r.ops)
 }
 
-// Outcome says what is known of a call.
+// Outcome classifies the result of a recorded call.
 type Outcome uint8
 
 const (
-	Open Outcome = iota // no answer yet
-	OK                  // applied, or read
-	// Failed: decided at its zxid without a change: a version did not match, for example
+	Open Outcome = iota // the call has not completed
+	OK                  // the transaction was applied, or the read succeeded
+	// Failed means that the call was evaluated at its zxid and failed without an effect, for
+	// example on a version mismatch.
 	Failed
-	Refused // it had no effect, and never will
-	Unknown // it may have had an effect, or may have one later
+	Refused // the call was rejected and will never have an effect
+	Unknown // the call may have had an effect, or may have one later
 )
 
 func (o Outcome) String() string {
@@ -97,23 +98,24 @@ func outcomeOf(err error) Outcome {
 	return Refused
 }
 
-// Op is one call and its answer.
+// Op is one recorded call and its result.
 type Op struct {
 	client  *Client
 	txn     *tiers.Txn   // nil for a read
-	query   *tiers.Query // nil for a txn
+	query   *tiers.Query // nil for a transaction
 	called  stamp
-	done    stamp // seq is never while there is no answer
+	done    stamp // its seq is never until the call completes
 	outcome Outcome
 	err     error
-	zxid    tiers.Zxid // of the answer
+	zxid    tiers.Zxid // the zxid in the result
 	results []tiers.Result
-	view    tiers.View // without the ACL; with children only if they were asked for
+	view    tiers.View // without the ACL; has children only if they were requested
 	local   bool       // a read that need not be linearizable
 }
 
-// hit reports whether an op with version want matches a znode of that version.
-func hit(want, version int32) bool { return want == tiers.AnyVersion || want == version }
+// versionMatches reports whether an operation that expects version want may apply to a znode with
+// the given version.
+func versionMatches(want, version int32) bool { return want == tiers.AnyVersion || want == version }
 
 func (o *Op) session() tiers.SessionID {
 	if o.txn != nil {
@@ -122,7 +124,7 @@ func (o *Op) session() tiers.SessionID {
 	return o.query.Session
 }
 
-// what describes the op.
+// what describes the request, for reports.
 func (o *Op) what() string {
 	if o.query != nil {
 		wants := [...]string{"exists", "get", "children", "acl", "sync", "count", "ephemerals"}

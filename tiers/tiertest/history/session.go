@@ -8,20 +8,22 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// sessionLog is what is known of the life of one session.
+// sessionLog records the lifecycle of one session.
 type sessionLog struct {
 	timeout time.Duration
 	touched stamp // the last heartbeat
-	// renewed: the latest confirmed renewal, since the start of the history; negative: none
+	// renewed is the time of the latest confirmed renewal, relative to the start of the history. It
+	// is negative if there was none.
 	renewed time.Duration
-	ended   []stamp // when members reported its end
+	ended   []stamp // the times at which members reported the session's end
 	closed  bool
-	// early: how much too early it ended, by its last renewal; 0: not too early
+	// early is how long before the end of its lease the session expired, or 0 if it did not expire
+	// early.
 	early time.Duration
-	late  time.Duration // how long it lived after its last heartbeat and its timeout
+	late  time.Duration // how long the session outlived its last heartbeat plus its timeout
 }
 
-// log returns the session's log. Callers hold mu.
+// log returns the session's log, creating it if necessary. The caller must hold r.mu.
 func (r *Recorder) log(id tiers.SessionID) *sessionLog {
 	s := r.sessions[id]
 	if s == nil {
@@ -45,8 +47,8 @@ func (r *Recorder) touched(id tiers.SessionID) {
 	r.log(id).touched = r.now()
 }
 
-// SessionRenewed records a promise to the session's host: the session lives until at plus its
-// timeout.
+// SessionRenewed records a confirmed renewal, which guarantees that the session stays alive until
+// at plus its timeout.
 func (r *Recorder) SessionRenewed(id tiers.SessionID, at time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -77,9 +79,9 @@ func (r *Recorder) SessionEnded(id tiers.SessionID) {
 	s.late = at.at - s.touched.at - s.timeout
 }
 
-// checkExpiry: a session that its client did not close lives at least as long as its host was
-// promised. If there is a bound, it lives no longer than that after its last heartbeat and its
-// timeout.
+// checkExpiry verifies that no session expired before its lease ended, unless its client closed it.
+// If Options.ExpiryBound is set, it also verifies that no session outlived its timeout by more than
+// that.
 func (h *history) checkExpiry() error {
 	for id, s := range h.sessions {
 		switch {
@@ -102,8 +104,8 @@ func (h *history) checkExpiry() error {
 	return nil
 }
 
-// checkSessions: txns that a session submits at one member apply in that order, its reads see its
-// own writes, and never an older state than before.
+// checkSessions verifies the session guarantees: the transactions that a session submits to one
+// member apply in order, and its reads see its own writes and never go back in time.
 func (h *history) checkSessions() error {
 	bySession := make(map[tiers.SessionID][]*Op)
 	for _, o := range h.ops {
@@ -113,15 +115,15 @@ func (h *history) checkSessions() error {
 	}
 	for id, calls := range bySession {
 		sortByCall(calls)
-		var last *Op // the txn of the session that applied last, of one client
+		var last *Op // the last applied transaction from the same client
 		byClient := make(map[*Client]*Op)
 		for _, o := range calls {
 			if o.outcome != OK {
 				continue
 			}
 			last = byClient[o.client]
-			if o.query != nil { // behind all that was submitted before it, answered or not
-				// else: back in time, below
+			if o.query != nil { // a read must reflect all earlier writes, even those in flight
+				// Writes that completed before the read started are checked in the second loop.
 				if last != nil && o.zxid < last.zxid && o.called.seq < last.done.seq {
 					return h.violation("overtaken write", o.done, ops(last, o),
 						"session %v reads state of %v behind its own txn, which applied as %v", id,
@@ -136,7 +138,8 @@ func (h *history) checkSessions() error {
 			}
 			byClient[o.client] = o
 		}
-		// Answers in their order: a read that was called after an answer is not older than that.
+		// A read that starts after a call has completed must not return an older zxid than that
+		// call.
 		answers := slices.Clone(calls)
 		slices.SortFunc(answers, func(a, b *Op) int { return cmp.Compare(a.done.seq, b.done.seq) })
 		var newest *Op

@@ -8,20 +8,21 @@ import (
 	"time"
 )
 
-// Violation is the result of a failed check.
+// Violation is the error that describes a failed consistency check.
 type Violation struct {
-	Check string // the check's name
+	Check string // the name of the check that failed
 	What  string
-	// Story has the recorded lines around it, in order. Calls are listed at their start.
+	// Story lists the recorded calls and events around the violation, in order. Calls are listed by
+	// their start time.
 	Story string
 }
 
 func (v *Violation) Error() string { return fmt.Sprintf("%s: %s\n%s", v.Check, v.What, v.Story) }
 
-// storyLines is how many lines a report has.
-const storyLines = 60
+// reportLines is the number of history lines that a violation report shows.
+const reportLines = 60
 
-// violation returns a Violation with the lines up to shortly after when.
+// violation builds a Violation whose report shows the history up to shortly after when.
 func (h *history) violation(check string, when stamp, about []*Op, what string, args ...any) error {
 	type line struct {
 		when stamp
@@ -50,8 +51,8 @@ func (h *history) violation(check string, when stamp, about []*Op, what string, 
 	for _, o := range about {
 		fmt.Fprintf(&b, "  about %12v  %v\n", o.called.at.Round(time.Microsecond), o)
 	}
-	// Notes are few and matter: those before the window are told too.
-	from := max(0, end-storyLines)
+	// Notes describe faults, which are rare and important, so include those before the window too.
+	from := max(0, end-reportLines)
 	for _, l := range lines[:from] {
 		if strings.HasPrefix(l.text, "*** ") {
 			fmt.Fprintf(&b, "  %12v  %s\n", l.when.at.Round(time.Microsecond), l.text)

@@ -7,32 +7,32 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// observer is a watcher that records its events.
+// observer wraps a watcher and records its events.
 type observer struct {
 	client *Client
 	to     tiers.Watcher
-	// lasting: it has, or had, watches that are not one-shot, or older than this history. Guarded
-	// by the recorder's mu.
+	// lasting means that the watcher has had a persistent watch, or one that predates this history,
+	// so that its events cannot be matched to one-shot watches. Guarded by Recorder.mu.
 	lasting bool
 }
 
-// seen is an event that a watcher received.
-type seen struct {
+// receivedEvent is an event that a watcher received.
+type receivedEvent struct {
 	observer *observer
 	when     stamp
 	event    tiers.Event
 }
 
-// arm is a watch that a read has armed.
+// arm records a watch that a read requested.
 type arm struct {
 	client   *Client
 	observer *observer
 	path     string
 	scope    tiers.Scope
 	called   stamp
-	from     stamp      // when it was known to be armed; seq 0: not yet
-	zxid     tiers.Zxid // of the state that the read showed
-	until    stamp      // from here on it need not fire
+	from     stamp      // when the read confirmed the watch; seq is 0 if it has not
+	zxid     tiers.Zxid // the zxid of the state that the read returned
+	until    stamp      // when the watch stopped being required to fire
 	exists   bool       // the read found the znode
 }
 
@@ -47,8 +47,8 @@ func (c *Client) observer(w tiers.Watcher) *observer {
 	return e
 }
 
-// lasts notes that e gets a watch of that scope.
-func (e *observer) lasts(s tiers.Scope) {
+// recordScope marks the observer as lasting if s is a persistent scope.
+func (e *observer) recordScope(s tiers.Scope) {
 	if s == tiers.ScopeData || s == tiers.ScopeChildren {
 		return
 	}
@@ -61,12 +61,12 @@ func (e *observer) lasts(s tiers.Scope) {
 func (e *observer) Notify(ev tiers.Event) {
 	r := e.client.rec
 	r.mu.Lock()
-	r.events = append(r.events, &seen{observer: e, when: r.now(), event: ev})
+	r.events = append(r.events, &receivedEvent{observer: e, when: r.now(), event: ev})
 	r.mu.Unlock()
 	e.to.Notify(ev)
 }
 
-// arm replaces the query's watcher by one that records.
+// arm records the query's watch and replaces its watcher with a recording one.
 func (c *Client) arm(_ *Op, q *tiers.Query) *arm {
 	if q.Watch == nil {
 		return nil
@@ -75,7 +75,7 @@ func (c *Client) arm(_ *Op, q *tiers.Query) *arm {
 	e := c.observer(spec.Watcher)
 	spec.Watcher = e
 	q.Watch = &spec
-	e.lasts(spec.Scope)
+	e.recordScope(spec.Scope)
 	a := &arm{client: c, observer: e, path: q.Path, scope: spec.Scope, until: stamp{seq: never}}
 	c.rec.mu.Lock()
 	a.called = c.rec.now()
@@ -98,10 +98,11 @@ func (a *arm) armed(o *Op) {
 	}
 }
 
-// owed reports whether a member that shows state z must have told of the change. A znode that was
-// missing may have come and gone while the member was away. If the member caught up by a snapshot,
-// it has nothing to tell.
-func (h *history) owed(a *arm, change, z tiers.Zxid) bool {
+// mustHaveNotified reports whether a member that exposes zxid z must already have fired the watch
+// for the change at zxid change. There is one exception: a missing znode may be created and deleted
+// again while the member is behind, and a member that catches up from a snapshot then has no change
+// to report.
+func (h *history) mustHaveNotified(a *arm, change, z tiers.Zxid) bool {
 	if z < change || a.exists || a.scope != tiers.ScopeData {
 		return z >= change
 	}
@@ -110,14 +111,14 @@ func (h *history) owed(a *arm, change, z tiers.Zxid) bool {
 		(!h.ephemeral[a.path] || h.livesAt(f.owner, z))
 }
 
-// shown reports whether the watch's member had shown state from change on before it sent the event
-// (nil: at any time). If not, it may have caught up by a snapshot over both at once: then watchers
-// hear of the difference, at the zxid of the snapshot.
-func (h *history) shown(a *arm, change tiers.Zxid, event *seen) bool {
+// exposedBefore reports whether the watch's member exposed state that includes change before it
+// sent the event, or at any time if event is nil. If not, the member may have skipped over the
+// change by installing a snapshot, in which case the event rightly carries the snapshot's zxid.
+func (h *history) exposedBefore(a *arm, change tiers.Zxid, event *receivedEvent) bool {
 	between := func(member string, z tiers.Zxid, when int64) bool {
 		return member == a.client.member && when > a.from.seq &&
 			(event == nil || z < event.event.Zxid && when < event.when.seq) &&
-			h.owed(a, change, z)
+			h.mustHaveNotified(a, change, z)
 	}
 	for _, o := range h.ops {
 		if o.done.seq != never && between(o.client.member, o.zxid, o.done.seq) {
@@ -132,10 +133,10 @@ func (h *history) shown(a *arm, change tiers.Zxid, event *seen) bool {
 	return false
 }
 
-// oneShot reports whether one event ends the watch.
+// oneShot reports whether the watch fires only once.
 func (a *arm) oneShot() bool { return a.scope == tiers.ScopeData || a.scope == tiers.ScopeChildren }
 
-// wants reports whether the watch is for such an event.
+// wants reports whether ev would fire the watch.
 func (a *arm) wants(ev *tiers.Event) bool {
 	if ev.Path != a.path || ev.Zxid <= a.zxid {
 		return false
@@ -144,8 +145,9 @@ func (a *arm) wants(ev *tiers.Event) bool {
 		(ev.Type == tiers.NodeChildrenChanged) == (a.scope == tiers.ScopeChildren)
 }
 
-// due returns the zxid of the first known change that the watch must report; 0: there is none.
-func (h *history) due(a *arm, family map[string][]string) tiers.Zxid {
+// firstWatchedChange returns the zxid of the first known change that must fire the watch, or 0 if
+// there is none.
+func (h *history) firstWatchedChange(a *arm, family map[string][]string) tiers.Zxid {
 	if a.scope == tiers.ScopeData {
 		return h.firstChange(a.path, a.zxid)
 	}
@@ -166,8 +168,8 @@ func (h *history) due(a *arm, family map[string][]string) tiers.Zxid {
 	return first
 }
 
-// untold reports whether the tree at the end shows a change that the watch is for.
-func (h *history) untold(a *arm) bool {
+// finalShowsChange reports whether the final tree shows a change that should have fired the watch.
+func (h *history) finalShowsChange(a *arm) bool {
 	if h.options.Final == nil || !a.exists {
 		return false
 	}
@@ -176,11 +178,11 @@ func (h *history) untold(a *arm) bool {
 		a.scope == tiers.ScopeChildren && z.Stat.Pzxid > a.zxid
 }
 
-// checkWatches: a one-shot watch reports the first change after the state that its client saw, and
-// does so before the client can read that change or a later one. A watcher's events come in commit
-// order. A watch fires once.
+// checkWatches verifies that a one-shot watch fires exactly once, for the first change after its
+// read, and before its client can read that change or a later one. It also verifies that each
+// watcher receives events in commit order.
 func (h *history) checkWatches() error {
-	told := make(map[*observer][]*seen)
+	told := make(map[*observer][]*receivedEvent)
 	for _, s := range h.events {
 		if before := told[s.observer]; len(before) > 0 &&
 			before[len(before)-1].event.Zxid > s.event.Zxid {
@@ -189,7 +191,7 @@ func (h *history) checkWatches() error {
 		}
 		told[s.observer] = append(told[s.observer], s)
 	}
-	reads := make(map[*Client][]*Op) // those that were answered, in the order of the answers
+	reads := make(map[*Client][]*Op) // completed reads, in order of completion
 	for _, o := range h.ops {
 		if o.query != nil && o.done.seq != never && o.zxid > 0 {
 			reads[o.client] = append(reads[o.client], o)
@@ -203,15 +205,15 @@ func (h *history) checkWatches() error {
 		if a.from.seq == 0 || !a.oneShot() {
 			continue
 		}
-		change := h.due(a, family)
-		var event *seen
+		change := h.firstWatchedChange(a, family)
+		var event *receivedEvent
 		for _, s := range told[a.observer] {
 			if a.wants(&s.event) {
 				event = s
 				break
 			}
 		}
-		if change == 0 && event == nil && a.until.seq == never && h.untold(a) {
+		if change == 0 && event == nil && a.until.seq == never && h.finalShowsChange(a) {
 			return h.violation("lost watch", a.from, nil,
 				"%s watches %s as of %v, which is not the same at the end, and it was never told",
 				a.client.name, a.path, a.zxid)
@@ -219,13 +221,13 @@ func (h *history) checkWatches() error {
 		if change == 0 {
 			continue
 		}
-		if event != nil && event.event.Zxid > change && h.shown(a, change, event) {
+		if event != nil && event.event.Zxid > change && h.exposedBefore(a, change, event) {
 			return h.violation("lost watch", event.when, nil,
 				"%s watches %s as of %v, which was changed by %v, and it was told of %v first",
 				a.client.name, a.path, a.zxid, change, event.event.Zxid)
 		}
 		if event == nil && a.until.seq == never &&
-			(h.owed(a, change, h.newest) || h.shown(a, change, nil)) {
+			(h.mustHaveNotified(a, change, h.newest) || h.exposedBefore(a, change, nil)) {
 			return h.violation("lost watch", a.from, nil,
 				"%s watches %s as of %v, which was changed by %v, and it was never told",
 				a.client.name, a.path, a.zxid, change)
@@ -234,7 +236,7 @@ func (h *history) checkWatches() error {
 			if o.done.seq > a.until.seq || event != nil && o.done.seq > event.when.seq {
 				break
 			}
-			if o.done.seq > a.from.seq && h.owed(a, change, o.zxid) {
+			if o.done.seq > a.from.seq && h.mustHaveNotified(a, change, o.zxid) {
 				return h.violation("late watch", o.done, nil, "%s watches %s as of %v, which was "+
 					"changed by %v, and it read state of %v before it was told",
 					a.client.name, a.path, a.zxid, change, o.zxid)
@@ -244,8 +246,8 @@ func (h *history) checkWatches() error {
 	return h.checkOneShots()
 }
 
-// checkOneShots: a client that only has one-shot watches hears of nothing that it does not watch,
-// and of nothing after its watch has fired.
+// checkOneShots verifies that a watcher with only one-shot watches receives no event without a
+// matching watch that has not fired yet.
 func (h *history) checkOneShots() error {
 	type spot struct {
 		observer *observer
@@ -260,7 +262,7 @@ func (h *history) checkOneShots() error {
 			continue
 		}
 		var rest []*arm
-		var doubtful *arm // its read failed, so it may be there or not, as of any zxid
+		var doubtful *arm // a watch whose read failed, so it may or may not be set
 		ended := 0
 		for _, a := range open[spot{s.observer, s.event.Path}] {
 			switch {

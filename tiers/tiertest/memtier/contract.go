@@ -2,8 +2,9 @@ package memtier
 
 import "github.com/strata-coord/strata/tiers"
 
-// offered tells which op of txn the contract refuses, and how.
-func (t *Tier) offered(txn *tiers.Txn) (int, error) {
+// checkSupported returns the index of the first operation of txn that the tier rejects, and the
+// error.
+func (t *Tier) checkSupported(txn *tiers.Txn) (int, error) {
 	if i, err := t.contract.Refusal(txn); err != nil {
 		return i, err
 	}

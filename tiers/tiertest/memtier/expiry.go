@@ -8,22 +8,22 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// timers is when each session was last heard of, as time.AfterFunc timers.
+// timers holds one expiry timer for each session.
 type timers struct {
-	expired func(tiers.SessionID) // called from a goroutine of its own
+	expired func(tiers.SessionID) // called in its own goroutine when a session times out
 	mu      sync.Mutex
 	of      map[tiers.SessionID]*timer // guarded by mu
 	closed  bool                       // guarded by mu
-	running sync.WaitGroup             // calls of expired, and what run was given
+	running sync.WaitGroup             // tracks calls of expired and the goroutines started by run
 }
 
 type timer struct {
 	*time.Timer
 	timeout time.Duration
-	until   time.Time // it does not fire before
+	until   time.Time // the earliest time at which the timer fires
 }
 
-// start begins a session's timeout, or begins it anew with another.
+// start starts or restarts a session's expiry timer with the given timeout.
 func (ts *timers) start(id tiers.SessionID, timeout time.Duration) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
@@ -53,7 +53,7 @@ func (ts *timers) start(id tiers.SessionID, timeout time.Duration) {
 	ts.of[id] = tm
 }
 
-// run calls f in a goroutine of its own, which close waits for; after close it does nothing.
+// run calls f in a new goroutine, which close waits for. After close, it does nothing.
 func (ts *timers) run(f func()) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
@@ -62,7 +62,7 @@ func (ts *timers) run(f func()) {
 	}
 }
 
-// touch begins the session's timeout again, if it runs.
+// touch restarts the session's expiry timer, if it has one.
 func (ts *timers) touch(id tiers.SessionID) {
 	ts.mu.Lock()
 	tm := ts.of[id]
@@ -72,7 +72,7 @@ func (ts *timers) touch(id tiers.SessionID) {
 	}
 }
 
-// until returns the time before which the session's timeout does not end; zero if it doesn't run.
+// until returns the earliest time at which the session can expire, or zero if it has no timer.
 func (ts *timers) until(id tiers.SessionID) time.Time {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
@@ -91,7 +91,7 @@ func (ts *timers) stop(id tiers.SessionID) {
 	}
 }
 
-// close stops all timers and waits for what they have begun.
+// close stops all timers and waits for running callbacks.
 func (ts *timers) close() {
 	ts.mu.Lock()
 	ts.closed = true
@@ -103,11 +103,11 @@ func (ts *timers) close() {
 	ts.running.Wait()
 }
 
-// Touch begins the session's timeout again.
+// Touch records a heartbeat, which restarts the session's timeout.
 func (t *Tier) Touch(id tiers.SessionID) { t.timers.touch(id) }
 
-// OnSessionEnd calls f at the end of each session of the tree, while the tree changes: it must not
-// block nor call the tier.
+// OnSessionEnd registers f to be called whenever a session ends. f is called while the tree is
+// being modified, so it must not block or call the tier.
 func (t *Tier) OnSessionEnd(f func(tiers.SessionID)) {
 	t.endMu.Lock()
 	t.endings = append(t.endings, f)
@@ -124,8 +124,8 @@ func (t *Tier) sessionEnded(id tiers.SessionID) {
 	}
 }
 
-// expire ends a session as the leader of a cluster would. A refusing tier expires nobody until it
-// is available again.
+// expire expires a session, as a cluster's leader would. While the tier is unavailable, it
+// postpones the expiry.
 func (t *Tier) expire(id tiers.SessionID) {
 	t.mu.Lock()
 	defer t.unlock()

@@ -8,7 +8,7 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/feed"
 )
 
-// Feed implements [tiers.Feeder]. While the tree refuses everything, feeds end.
+// Feed implements [tiers.Feeder]. Feeds fail while the tier is unavailable or closed.
 func (t *Tier) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	f, err := t.feeds.Feed(q)
 	if err != nil {
@@ -24,7 +24,7 @@ func newFeeder(t *Tier) *feed.Feeder {
 	})
 }
 
-// refusing is a feed that ends when the tree refuses everything.
+// refusing wraps a feed so that it fails while the tier is unavailable or closed.
 type refusing struct {
 	tiers.Feed
 	t    *Tier

@@ -6,8 +6,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Tier is the tier below, which opens a session of this table where it is about to create its first
-// ephemeral.
+// Tier returns a wrapper of the table's tier that opens a session in a tree just before the session
+// creates its first ephemeral znode there.
 func (s *Sessions) Tier() tiers.Tier { return &lazy{s.tier, s} }
 
 type lazy struct {
@@ -15,7 +15,8 @@ type lazy struct {
 	sessions *Sessions
 }
 
-// Submit refuses the txns of sessions that have ended, and opens those that need it.
+// Submit rejects the transactions of sessions that have ended, and opens the session in the target
+// tree if txn creates an ephemeral znode.
 func (l *lazy) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	x, ended := l.sessions.find(txn.Session)
 	if ended {
@@ -35,8 +36,8 @@ func (l *lazy) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	return l.Tier.Submit(ctx, txn)
 }
 
-// find is the live session; ended tells that this table had it. Sessions that others opened are
-// neither.
+// find returns the live session with the given ID, or nil. ended reports that this table issued the
+// ID and the session has since ended. For a session opened elsewhere, it returns nil and false.
 func (s *Sessions) find(id tiers.SessionID) (x *session, ended bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -48,7 +49,8 @@ func (s *Sessions) find(id tiers.SessionID) (x *session, ended bool) {
 	return nil, member == origin.Member && incarnation == origin.Incarnation && id <= past
 }
 
-// open opens x in the tree of path unless it is. Callers hold x.order.
+// open opens x in the tree that serves path, unless it is already open there. The caller must hold
+// x.order.
 func (s *Sessions) open(ctx context.Context, x *session, path string) {
 	t := s.tierOf(path)
 	s.mu.Lock()
@@ -59,8 +61,8 @@ func (s *Sessions) open(ctx context.Context, x *session, path string) {
 	if known {
 		return
 	}
-	// Nobody waits for the answer: txns of a session apply in order, so what follows finds it open,
-	// or fails and says why.
+	// There is no need to wait for the result. A session's transactions apply in order, so the next
+	// one either finds the session open or fails.
 	t.Submit(ctx, openSession(x.id, path, timeout)).Then(func(_ tiers.Receipt, err error) {
 		if err != nil {
 			s.mu.Lock()
@@ -70,7 +72,8 @@ func (s *Sessions) open(ctx context.Context, x *session, path string) {
 	})
 }
 
-// tierOf is the tier of path below a router, or the one tier.
+// tierOf returns the tier that serves path: the route's tier if the table's tier is a Router, and
+// that tier itself otherwise.
 func (s *Sessions) tierOf(path string) tiers.Tier {
 	if r, ok := s.tier.(*tiers.Router); ok {
 		_, t := r.Route(path)

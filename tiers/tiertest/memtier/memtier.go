@@ -1,10 +1,9 @@
-// Package memtier is a cluster of one member in memory: a [tiers.Tier] and a [tiers.Sessions] over
-// the real state machine, without log, disk or network. Listeners, recipes and the conformance
-// suite are tested with it.
+// Package memtier provides an in-memory [tiers.Tier] and [tiers.Sessions] for tests. It behaves
+// like a single-member cluster and uses the real state machine, but has no log, disk or network.
+// Use [New] and [NewSessions] to test code that depends on a tier.
 //
-// Submit applies txns at once, so the answer is there when it returns, unless [Tier.Hold] delays
-// it. Sessions expire by the clock of package time, so everything works in testing/synctest
-// bubbles. Close stops all timers.
+// Submit applies transactions synchronously, unless [Tier.Hold] delays them. Sessions expire by
+// ordinary timers, so the package works in testing/synctest bubbles. [Tier.Close] stops all timers.
 package memtier
 
 import (
@@ -18,20 +17,22 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// Options of a [Tier].
+// Options configures a [Tier]. The zero value gives a tier that supports every operation.
 type Options struct {
-	// Contract is what the tier promises; everything else is refused. Zero: it offers everything.
+	// Contract lists the features that the tier supports; it rejects all others. The zero value
+	// means [Full].
 	Contract tiers.Contract
-	// Mounts are znodes that exist from the start and can't be deleted, like the mount points of a
-	// tier with its own tree.
+	// Mounts lists znodes that exist from the start and cannot be deleted, like the mount points of
+	// a tier that has its own tree.
 	Mounts []string
-	// EnforceQuota refuses writes beyond the hard limit of a quota.
+	// EnforceQuota makes the tier reject writes that exceed the hard limit of a ZooKeeper quota.
 	EnforceQuota bool
-	// Histories is how many former versions each znode keeps; 0: none.
+	// Histories is the number of previous versions that each znode retains. Zero disables version
+	// history.
 	Histories int
 }
 
-// Full is the contract of a tier that offers everything.
+// Full is the contract of a tier that supports every operation.
 var Full = tiers.Contract{
 	Tier:             "memory",
 	Linearizable:     true,
@@ -45,27 +46,27 @@ var Full = tiers.Contract{
 	MinorityWritable: true,
 }
 
-// origin is the one member, in its one incarnation.
+// origin identifies the tier's only member and incarnation.
 var origin = tree.Origin{Member: 1, Incarnation: 1}
 
 var errForeign = fmt.Errorf("%w: a Follow behind a Pending of another tier", tiers.ErrBadArguments)
 
-// Tier is one tree in memory.
+// Tier is an in-memory znode tree. Its methods are safe for concurrent use.
 type Tier struct {
 	contract tiers.Contract
 	mounts   map[string]bool
 	tree     *tree.Tree
 
-	mu       sync.Mutex    // held while the tree changes, and while a read is placed
-	number   uint64        // of the last txn; guarded by mu
-	closed   bool          // guarded by mu
-	down     error         // why everything is refused; nil: it is not. Guarded by mu
-	readOnly time.Time     // since when only Local reads are answered; zero: all is. Guarded by mu
-	held     int           // holds that are not released yet; guarded by mu
-	waiting  []func()      // requests that are held, in order; guarded by mu
-	answers  []func()      // completions due once mu is released; guarded by mu
-	advanced chan struct{} // closed and replaced when the zxid rises; guarded by mu
-	feeds    *feed.Feeder
+	mu          sync.Mutex    // serializes writes and reads
+	number      uint64        // number of the last transaction; guarded by mu
+	closed      bool          // guarded by mu
+	down        error         // the error set by SetUnavailable, or nil; guarded by mu
+	readOnly    time.Time     // when read-only mode began, or zero; guarded by mu
+	held        int           // number of unreleased calls of Hold; guarded by mu
+	waiting     []func()      // requests delayed by Hold, in order; guarded by mu
+	completions []func()      // completions to run once mu is released; guarded by mu
+	advanced    chan struct{} // closed and replaced when the zxid rises; guarded by mu
+	feeds       *feed.Feeder
 
 	timers  timers
 	endMu   sync.Mutex
@@ -74,7 +75,7 @@ type Tier struct {
 
 var _ tiers.Tier = (*Tier)(nil)
 
-// New returns an empty tree.
+// New returns a tier with an empty tree. The caller must call [Tier.Close].
 func New(o Options) *Tier {
 	if o.Contract == (tiers.Contract{}) {
 		o.Contract = Full
@@ -104,18 +105,19 @@ func New(o Options) *Tier {
 	return t
 }
 
-// mount creates path and everything above it.
+// mount creates path and any missing ancestors.
 func (t *Tier) mount(path string) {
 	for i := 1; i <= len(path); i++ {
 		if i == len(path) || path[i] == '/' {
-			// The parents may exist already: nothing else can be wrong.
+			// The only possible error is that an ancestor already exists.
 			op := tiers.Op{Kind: tiers.OpCreate, Path: path[:i], ACL: tiers.OpenACL}
 			_, _ = t.apply(&tiers.Txn{Ops: []tiers.Op{op}})
 		}
 	}
 }
 
-// Close makes the tier refuse everything with ErrClosed, and stops the timers. Sessions do not end.
+// Close stops the expiry timers and makes all requests fail with ErrClosed. It does not end
+// sessions.
 func (t *Tier) Close() {
 	t.timers.close()
 	t.feeds.Close()
@@ -129,15 +131,15 @@ func (t *Tier) Close() {
 	t.unlock()
 }
 
-// SetUnavailable makes reads and txns fail with err, as at a member without a majority, until it is
-// called with nil.
+// SetUnavailable makes reads and transactions fail with err, which simulates a member without a
+// quorum. Call it with nil to restore service.
 func (t *Tier) SetUnavailable(err error) {
 	t.mu.Lock()
 	t.down = err
 	t.mu.Unlock()
 }
 
-// SetReadOnly makes the tree answer like a member in read-only mode, or ends that.
+// SetReadOnly enables or disables read-only mode, in which only reads with Query.Local succeed.
 func (t *Tier) SetReadOnly(on bool) {
 	t.mu.Lock()
 	t.readOnly = time.Time{}
@@ -156,7 +158,7 @@ func (t *Tier) ReadOnly() bool {
 
 var errReadOnly = fmt.Errorf("%w: read-only mode", tiers.ErrUnavailable)
 
-// Hold delays all later requests of Submit and Follow, in order, until release is called.
+// Hold queues all subsequent Submit and Follow requests, in order, until release is called.
 func (t *Tier) Hold() (release func()) {
 	t.mu.Lock()
 	t.held++
@@ -175,25 +177,25 @@ func (t *Tier) Hold() (release func()) {
 	})
 }
 
-// unlock releases mu, and then completes the answers that were decided under it: their callbacks
-// may call the tier.
+// unlock releases t.mu and then completes the requests that finished while it was held, because
+// their callbacks may call the tier.
 func (t *Tier) unlock() {
-	answers := t.answers
-	t.answers = nil
+	answers := t.completions
+	t.completions = nil
 	t.mu.Unlock()
 	for _, f := range answers {
 		f()
 	}
 }
 
-// answer returns a Pending that completes with the result of f, which runs under mu: now, or when
-// all holds are released.
-func (t *Tier) answer(ctx context.Context, f func() (tiers.Receipt, error)) *tiers.Pending {
+// enqueue returns a Pending that completes with the result of f. f runs with t.mu held, either
+// immediately or when the last Hold is released.
+func (t *Tier) enqueue(ctx context.Context, f func() (tiers.Receipt, error)) *tiers.Pending {
 	p := new(tiers.Pending)
 	p.SetPlace(tiers.Place{Order: t})
 	step := func() {
 		r, err := f()
-		t.answers = append(t.answers, func() { p.Complete(r, err) })
+		t.completions = append(t.completions, func() { p.Complete(r, err) })
 	}
 	t.mu.Lock()
 	if t.held > 0 && !t.closed {
@@ -206,7 +208,8 @@ func (t *Tier) answer(ctx context.Context, f func() (tiers.Receipt, error)) *tie
 	return p
 }
 
-// refusal returns why everything is refused; nil: it is not. Callers hold mu.
+// refusal returns the error with which all requests currently fail, or nil. The caller must hold
+// t.mu.
 func (t *Tier) refusal() error {
 	if t.closed {
 		return tiers.ErrClosed
@@ -214,12 +217,12 @@ func (t *Tier) refusal() error {
 	return t.down
 }
 
-// Submit applies txn.
+// Submit applies txn, synchronously unless [Tier.Hold] is in effect.
 func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
-	return t.answer(ctx, func() (tiers.Receipt, error) { return t.submit(&txn) })
+	return t.enqueue(ctx, func() (tiers.Receipt, error) { return t.submit(&txn) })
 }
 
-// submit is Submit under mu.
+// submit implements Submit. The caller must hold t.mu.
 func (t *Tier) submit(txn *tiers.Txn) (tiers.Receipt, error) {
 	err := t.refusal()
 	if err == nil && !t.readOnly.IsZero() {
@@ -232,7 +235,7 @@ func (t *Tier) submit(txn *tiers.Txn) (tiers.Receipt, error) {
 		}
 		return tiers.Receipt{Zxid: t.tree.Zxid()}, &op
 	}
-	if i, err := t.offered(txn); err != nil {
+	if i, err := t.checkSupported(txn); err != nil {
 		return tiers.Receipt{
 			Zxid:    t.tree.Zxid(),
 			Results: tiers.FailedResults(len(txn.Ops), i, err),
@@ -241,12 +244,13 @@ func (t *Tier) submit(txn *tiers.Txn) (tiers.Receipt, error) {
 	return t.apply(txn)
 }
 
-// Refusal is why txn is refused whatever the tree is like; nil when the tree must decide.
+// Refusal returns the error with which txn fails regardless of the tree's contents, or nil if the
+// result depends on the tree.
 //
-// Deprecated: a copy refuses no writes.
+// Deprecated: Caches no longer reject writes locally, so nothing needs this check.
 func (t *Tier) Refusal(txn *tiers.Txn) (tiers.Receipt, error) { return t.tree.Refusal(origin, txn) }
 
-// apply gives txn its number. Callers hold mu (or are New).
+// apply numbers txn and applies it to the tree. The caller must hold t.mu, unless it is New.
 func (t *Tier) apply(txn *tiers.Txn) (tiers.Receipt, error) {
 	t.number++
 	r, err := t.tree.Apply(time.Now().UnixMilli(), origin, t.number, txn)
@@ -256,13 +260,13 @@ func (t *Tier) apply(txn *tiers.Txn) (tiers.Receipt, error) {
 	return r, err
 }
 
-// advance wakes reads that wait for a zxid. Callers hold mu (or are New).
+// advance wakes the reads that are waiting for a zxid. The caller must hold t.mu, unless it is New.
 func (t *Tier) advance() {
 	close(t.advanced)
 	t.advanced = make(chan struct{})
 }
 
-// Read answers q once AtLeast is applied.
+// Read executes q, after waiting until q.AtLeast has been applied.
 func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	for {
 		t.mu.Lock()
@@ -281,7 +285,7 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	}
 }
 
-// read is Read under mu.
+// read implements Read. The caller must hold t.mu.
 func (t *Tier) read(q tiers.Query) (tiers.View, error) {
 	if err := t.refusal(); err != nil {
 		return tiers.View{Zxid: t.tree.Zxid()}, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
@@ -298,20 +302,20 @@ func (t *Tier) read(q tiers.Query) (tiers.View, error) {
 	return v, err
 }
 
-// Follow answers q behind all earlier requests to this tier. It refuses to follow an unanswered
-// Pending of another tier, whose place it can't know.
+// Follow executes q after all earlier requests to this tier. It fails if after is an incomplete
+// request of another tier, which it cannot order.
 func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
 	if after != nil && after.Place().Order != t && !after.Answered() {
 		return tiers.Completed(tiers.Receipt{},
 			&tiers.OpError{Op: "read", Path: q.Path, Err: errForeign})
 	}
-	return t.answer(ctx, func() (tiers.Receipt, error) {
+	return t.enqueue(ctx, func() (tiers.Receipt, error) {
 		v, err := t.read(q)
 		return tiers.Receipt{Zxid: v.Zxid, View: v}, err
 	})
 }
 
-// AddWatch arms a watch from now on.
+// AddWatch sets a watch that reports subsequent changes to path.
 func (t *Tier) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -322,38 +326,38 @@ func (t *Tier) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
 	return nil
 }
 
-// HasWatch reports whether w has that watch.
+// HasWatch reports whether w has a watch with the given scope on path.
 func (t *Tier) HasWatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 	return t.tree.Hub().Has(path, scope, w)
 }
 
-// Unwatch removes watches of w.
+// Unwatch removes the matching watches of w, and reports whether there were any.
 func (t *Tier) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 	return t.tree.Hub().Remove(path, scope, w)
 }
 
-// Contract is the same for every path.
+// Contract returns the tier's contract, which is the same for every path.
 func (t *Tier) Contract(string) tiers.Contract { return t.contract }
 
 // Stats returns the tree's metrics.
 func (t *Tier) Stats() tree.Stats { return t.tree.Stats() }
 
-// OutcomeOf tells what became of a txn: see coord.Node.OutcomeOf. Nothing is ever under way here,
-// so nothing needs to be sealed.
+// OutcomeOf returns the outcome of a transaction; see coord.Node.OutcomeOf. Transactions apply
+// synchronously here, so none ever needs to be sealed.
 func (t *Tier) OutcomeOf(
 	session tiers.SessionID, request tiers.RequestID, sent time.Time,
 ) tiers.Outcome {
 	return t.tree.OutcomeOf(session, request, sent)
 }
 
-// Zxid returns the zxid of the last successful txn.
+// Zxid returns the zxid of the last successful transaction.
 func (t *Tier) Zxid() tiers.Zxid { return t.tree.Zxid() }
 
-// EachDataWatch calls f with the watches of data; see the hub's EachData for what f may do.
+// EachDataWatch calls f for every data watch. It may hold a lock, so f must not call the tier.
 func (t *Tier) EachDataWatch(f func(w tiers.Watcher, path string)) { t.tree.Hub().EachData(f) }
 
-// WatchesOf counts the watches of w.
+// WatchesOf returns the number of watches that w has.
 func (t *Tier) WatchesOf(w tiers.Watcher) int { return t.tree.Hub().Of(w) }
 
-// WatchStats counts watchers, watched paths and watches.
+// WatchStats returns the numbers of watchers, watched paths and watches.
 func (t *Tier) WatchStats() (watchers, paths, watches int) { return t.tree.Hub().Stats() }

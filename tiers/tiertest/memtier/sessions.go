@@ -12,12 +12,12 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Sessions is the session table of a cluster of one member, over any [tiers.Tier]: a [Tier], or a
-// Router over several.
+// Sessions is the session table of a single-member cluster. It works with any [tiers.Tier], such as
+// a [Tier] or a Router over several.
 //
-// A session is local until its first ephemeral create through [Sessions.Tier], which opens it in
-// the tree of that path. When a session expires, the table closes it in every tree where it was
-// opened.
+// A session exists only in the table until its first ephemeral create through [Sessions.Tier],
+// which opens it in the tree that serves that path. When a session expires, the table closes it in
+// every tree in which it was opened.
 type Sessions struct {
 	tier     tiers.Tier
 	min, max time.Duration
@@ -25,7 +25,7 @@ type Sessions struct {
 
 	mu     sync.Mutex
 	live   map[tiers.SessionID]*session // guarded by mu
-	last   uint32                       // counter of the last id; guarded by mu
+	last   uint32                       // counter of the last session ID issued; guarded by mu
 	closed bool                         // guarded by mu
 }
 
@@ -35,19 +35,19 @@ type session struct {
 	password   [16]byte
 	timeout    time.Duration
 	generation uint64
-	cut        func(error) // nil while nobody is attached
-	// opened has the trees that know the session, with a path in each.
+	cut        func(error) // notifies the holder of session loss; nil while detached
+	// opened maps each tree in which the session is open to a path in that tree.
 	opened map[tiers.Tier]string
 
-	// order is held while the session is opened in a tree, so that no ephemeral create overtakes
-	// that. Taken before Sessions.mu.
+	// order is held while the session is being opened in a tree, so that no ephemeral create
+	// overtakes the open. It must be acquired before Sessions.mu.
 	order sync.Mutex
 }
 
 var _ tiers.SafeSessions = (*Sessions)(nil)
 
-// NewSessions returns an empty table. Timeouts are limited to minTimeout..maxTimeout. Callers must
-// call Stop.
+// NewSessions returns an empty session table for t. Session timeouts are clamped to the range from
+// minTimeout to maxTimeout. The caller must call [Sessions.Stop].
 func NewSessions(t tiers.Tier, minTimeout, maxTimeout time.Duration) *Sessions {
 	s := &Sessions{
 		tier: t,
@@ -60,10 +60,11 @@ func NewSessions(t tiers.Tier, minTimeout, maxTimeout time.Duration) *Sessions {
 	return s
 }
 
-// watchEnds notices sessions that the tree has ended by itself, if it reports them.
+// watchEnds removes sessions that the tier ends by itself, if the tier reports them.
 func (s *Sessions) watchEnds(t tiers.Tier) {
 	if t, ok := t.(interface{ OnSessionEnd(func(tiers.SessionID)) }); ok {
-		// The callback comes from within the change of the tree: cut may not be called there.
+		// The callback runs while the tree is being modified, so cut must be called from another
+		// goroutine.
 		t.OnSessionEnd(func(id tiers.SessionID) {
 			s.mu.Lock()
 			x := s.live[id]
@@ -76,8 +77,8 @@ func (s *Sessions) watchEnds(t tiers.Tier) {
 	}
 }
 
-// Stop stops the timers and refuses everything from now on. Sessions do not end, and no holder is
-// cut.
+// Stop stops the expiry timers and makes later requests fail with ErrClosed. It neither ends
+// sessions nor notifies their holders.
 func (s *Sessions) Stop() {
 	s.mu.Lock()
 	s.closed = true
@@ -118,7 +119,8 @@ func (x *session) lease() tiers.Lease {
 
 func (s *Sessions) clamp(d time.Duration) time.Duration { return min(max(d, s.min), s.max) }
 
-// Attach gives the session to a new holder and cuts the old one.
+// Attach transfers the session to a new holder, and notifies the previous holder with
+// ErrSessionMoved.
 func (s *Sessions) Attach(
 	ctx context.Context, id tiers.SessionID, password []byte, timeout time.Duration,
 	cut func(error),
@@ -148,7 +150,7 @@ func (s *Sessions) Attach(
 	if old != nil {
 		s.timers.run(func() { old(tiers.ErrSessionMoved) })
 	}
-	for t, path := range opened { // the trees learn the new timeout
+	for t, path := range opened { // update the session's timeout in each tree
 		if _, err := tiers.Do(ctx, t, openSession(id, path, lease.Timeout)); err != nil {
 			s.Detach(lease)
 			return tiers.Lease{}, err
@@ -164,13 +166,14 @@ func openSession(id tiers.SessionID, path string, timeout time.Duration) tiers.T
 	}
 }
 
-// Touch restarts the session's timeout, here and in the trees that know the session.
+// Touch restarts the session's timeout, in the table and in the trees where it is open.
 func (s *Sessions) Touch(id tiers.SessionID) {
 	s.timers.touch(id)
 	s.tier.Touch(id)
 }
 
-// SafeUntil returns when the session's timeout ends, if it is open in a linearizable tree.
+// SafeUntil returns the earliest time at which the session can expire, or zero unless it is open in
+// a linearizable tree.
 func (s *Sessions) SafeUntil(id tiers.SessionID) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -184,7 +187,7 @@ func (s *Sessions) SafeUntil(id tiers.SessionID) time.Time {
 	return time.Time{}
 }
 
-// Detach leaves the session without a holder, until its timeout.
+// Detach removes the session's holder. The session stays alive until its timeout.
 func (s *Sessions) Detach(l tiers.Lease) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -193,7 +196,7 @@ func (s *Sessions) Detach(l tiers.Lease) {
 	}
 }
 
-// Close ends the session in every tree that knows it.
+// Close closes the session in every tree in which it is open.
 func (s *Sessions) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 	s.mu.Lock()
 	x := s.live[l.ID]
@@ -217,7 +220,8 @@ func (s *Sessions) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 	return s.closeIn(ctx, x, false)
 }
 
-// forget takes x (which may be nil) out of the table. Callers hold mu.
+// forget removes x, which may be nil, from the table, and returns its holder's callback. The caller
+// must hold s.mu.
 func (s *Sessions) forget(x *session) (cut func(error)) {
 	if x == nil {
 		return nil
@@ -226,12 +230,12 @@ func (s *Sessions) forget(x *session) (cut func(error)) {
 	return x.cut
 }
 
-// closeIn ends a session that is no longer in the table, in the trees that know it.
+// closeIn closes a session that has been removed from the table, in every tree in which it is open.
 func (s *Sessions) closeIn(ctx context.Context, x *session, expired bool) *tiers.Pending {
 	var last *tiers.Pending
 	switch {
 	case len(x.opened) == 0:
-		// Nobody knows it but us; the answer carries the position of the tree all the same.
+		// No tree knows the session, but the result must still carry the current zxid.
 		return s.tier.Follow(ctx, tiers.Query{Path: "/", Want: tiers.WantNothing, Local: true}, nil)
 	case len(x.opened) == 1:
 		for t, path := range x.opened {
@@ -270,10 +274,10 @@ func closeSession(id tiers.SessionID, path string, expired bool) tiers.Txn {
 	return tiers.Txn{Session: id, Ops: []tiers.Op{op}}
 }
 
-// expire ends a session that was silent for its timeout.
+// expire ends a session that has received no heartbeat for its timeout.
 func (s *Sessions) expire(id tiers.SessionID) { s.end(id) }
 
-// End ends a session as its expiry would, now.
+// End expires a session immediately, as if it had timed out.
 func (s *Sessions) End(id tiers.SessionID) {
 	s.timers.stop(id)
 	s.end(id)
