@@ -10,8 +10,8 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual"
 )
 
-// Two programs find each other's instances, without any server. On several machines, Bind is an
-// address that the others reach, and there are Keys.
+// Two replicas share a service registration without a server. Across machines, set Bind to an
+// address that the other members can reach, and set Keys.
 func Example() {
 	ctx := context.Background()
 	first, err := eventual.Open(eventual.Config{Name: "first", Bind: "127.0.0.1:0", Expire: true})
@@ -26,15 +26,15 @@ func Example() {
 	}
 	defer second.Close()
 
-	// An instance is there as long as its session is: until Touch is no longer called.
+	// The registration lasts as long as its session, which expires unless Touch is called.
 	const session = 1
 	do(ctx, first, session, tiers.Op{Kind: tiers.OpOpenSession, Timeout: 10 * time.Second})
 	do(ctx, first, 0, tiers.Op{Kind: tiers.OpCreate, Path: "/api", ACL: tiers.OpenACL})
 	do(ctx, first, session, tiers.Op{Kind: tiers.OpCreate, Path: "/api/one", Data: []byte("10.0.0.1:80"),
 		Mode: tiers.Ephemeral, ACL: tiers.OpenACL})
 
-	news := make(watcher, 100)
-	if err := second.AddWatch("/api", tiers.ScopeRecursive, news); err != nil {
+	events := make(watcher, 100)
+	if err := second.AddWatch("/api", tiers.ScopeRecursive, events); err != nil {
 		log.Fatal(err)
 	}
 	for {
@@ -43,7 +43,7 @@ func Example() {
 			fmt.Printf("%s\n", v.Data)
 			return
 		}
-		<-news
+		<-events
 	}
 	// Output: 10.0.0.1:80
 }
