@@ -144,11 +144,12 @@ func Open(ctx context.Context, cfg Config) (*Agent, error) {
 		}
 	}
 	if len(cfg.Members) == 0 {
-		return nil, fmt.Errorf("agent: Config.Members is empty: %w: give the address of a member",
+		return nil, fmt.Errorf("agent: Config.Members is empty: %w: list at least one member "+
+			"address",
 			tiers.ErrBadArguments)
 	}
 	if len(cfg.Tag) > traffic.MaxTag {
-		return nil, fmt.Errorf("agent: Config.Tag: %w: it has %d bytes, and may have %d",
+		return nil, fmt.Errorf("agent: Config.Tag: %w: %d bytes exceeds the limit of %d",
 			tiers.ErrBadArguments, len(cfg.Tag), traffic.MaxTag)
 	}
 	for _, path := range cfg.Mirror {

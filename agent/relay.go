@@ -17,7 +17,8 @@ import (
 
 // ErrListen is returned by [Open] if Config.Listen is reachable from other machines but TLS is not
 // configured, so that connections could be neither authenticated nor encrypted.
-var ErrListen = errors.New("other machines can connect there, and it has no TLS")
+var ErrListen = errors.New("the address is reachable from other machines, but TLS is not " +
+	"configured")
 
 // ErrCutOff matches an error of [Open] if the agent reached only relays that cannot reach a member
 // and have no cached data to serve.
@@ -141,7 +142,8 @@ type cacheFeeder struct{ t *mirror.Tier }
 // cache.
 const cacheLoadTimeout = 2 * time.Second
 
-var errNotCached = fmt.Errorf("%w: this relay has no whole copy of it", tiers.ErrUnavailable)
+var errNotCached = fmt.Errorf("%w: the relay's cache does not have the whole subtree",
+	tiers.ErrUnavailable)
 
 // maxCopies is the maximum number of subtrees that a relay caches on behalf of other agents. It
 // stays well below the 4,096 feeds that a member allows per connection.

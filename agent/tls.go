@@ -33,7 +33,7 @@ type TLS struct {
 var (
 	// ErrRefused means that all configured members rejected the agent's credentials. Retrying with
 	// the same credentials does not help.
-	ErrRefused = errors.New("the members refuse this agent")
+	ErrRefused = errors.New("all members rejected this agent's credentials")
 	// ErrCertificateFile means that a file in Config.TLS is unreadable, is accessible to other
 	// users, or contains credentials that members would not accept.
 	ErrCertificateFile = certs.ErrFile
@@ -98,7 +98,7 @@ func (d *memberDialer) dial(ctx context.Context, addr string) (net.Conn, error) 
 	}
 	if now := time.Now(); now.Sub(d.warned) > warnEvery {
 		d.warned = now
-		d.log.Warn("a member refuses this agent", "err", err)
+		d.log.Warn("a member rejected this agent's credentials", "err", err)
 	}
 	return c, err
 }

@@ -117,7 +117,7 @@ func (k *Keeper) Close(ctx context.Context, orderly bool) {
 				end = func(ctx context.Context) error { return s.Abandon(ctx, tiers.ErrClosed) }
 			}
 			if err := end(ctx); err != nil {
-				k.log.Warn("could not end a session of this program", "session", s.ID(), "err", err)
+				k.log.Warn("failed to close a session", "session", s.ID(), "err", err)
 			}
 		})
 	}

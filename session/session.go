@@ -186,7 +186,8 @@ func (s *Session) shutdown(ctx context.Context, why error, last func() error) er
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
-		return fmt.Errorf("close session %v: it ends by its timeout, %v: %w", s.lease.ID,
+		return fmt.Errorf("close session %v: it will expire after its timeout of %v: %w",
+			s.lease.ID,
 			s.lease.Timeout, err)
 	}
 	return fmt.Errorf("close session %v: %w", s.lease.ID, err)

@@ -159,7 +159,7 @@ func TestSessionCloseIsBounded(t *testing.T) {
 		err := s.Close(ctx)
 		if took := time.Since(begin); took != time.Second ||
 			!errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(),
-			"by its timeout") {
+			"after its timeout") {
 			t.Errorf("after %v: %v", took, err)
 		}
 		if s.Context().Err() == nil {

@@ -44,7 +44,7 @@ func (c *Contract) checkQuery(q *Query) error {
 		return nil
 	}
 	return &ContractError{
-		Tier: c.Tier, Path: q.Path, What: "a history",
+		Tier: c.Tier, Path: q.Path, What: "reading version history",
 		Hint: "route the path to the strong or the readonly tier",
 	}
 }
@@ -57,11 +57,11 @@ func (c *Contract) Refusal(txn *Txn) (op int, err error) {
 			Tier: c.Tier,
 			Path: txn.Ops[i].Path,
 			What: what,
-			Hint: "route the path to a tier that offers it",
+			Hint: "route the path to a tier that supports it",
 		}
 	}
 	if len(txn.Ops) > 1 && !c.Multi {
-		return refuse(1, "a txn of several ops")
+		return refuse(1, "a multi-operation transaction")
 	}
 	for i := range txn.Ops {
 		if what := c.unsupportedFeature(&txn.Ops[i]); what != "" {
@@ -82,9 +82,9 @@ func (c *Contract) unsupportedFeature(op *Op) string {
 		case op.Mode.IsEphemeral() && !c.Ephemeral:
 			return "an ephemeral create"
 		case (op.Mode.IsTTL() || op.Mode.IsContainer()) && !c.Expiring:
-			return "a create that expires"
+			return "a container or TTL create"
 		case !c.ACLs && !slices.Equal(op.ACL, OpenACL):
-			return "an ACL other than the open one"
+			return "a restrictive ACL"
 		}
 	case OpDelete, OpSetData:
 		if op.Version != AnyVersion && !c.Conditional {
@@ -96,7 +96,7 @@ func (c *Contract) unsupportedFeature(op *Op) string {
 		}
 	case OpCheck:
 		if !c.Conditional {
-			return "a check"
+			return "a version check"
 		}
 	case OpOpenSession, OpCloseSession:
 		if !c.Ephemeral {

@@ -75,7 +75,7 @@ type TooLargeError struct {
 }
 
 func (e *TooLargeError) Error() string {
-	return fmt.Sprintf("%v: it takes %d bytes, and %d is the limit", ErrTooLarge, e.Size, e.Limit)
+	return fmt.Sprintf("%v: %d bytes exceeds the limit of %d", ErrTooLarge, e.Size, e.Limit)
 }
 func (e *TooLargeError) Unwrap() error { return ErrTooLarge }
 
@@ -134,7 +134,8 @@ func (e *StaleError) Error() string {
 		return fmt.Sprintf("read %s: %v: this member has not caught up with the cluster yet",
 			e.Path, ErrStale)
 	}
-	return fmt.Sprintf("read %s: %v: %v behind, the route allows %v", e.Path, ErrStale, e.Staleness,
+	return fmt.Sprintf("read %s: %v: staleness %v exceeds the route's limit of %v", e.Path,
+		ErrStale, e.Staleness,
 		e.Bound)
 }
 func (e *StaleError) Unwrap() error { return ErrStale }

@@ -21,8 +21,8 @@ func FeedOf(t Tier, q FeedQuery) (Feed, error) {
 		return f.Feed(q)
 	}
 	return nil, &ContractError{
-		Tier: t.Contract(q.Path).Tier, Path: q.Path, What: "a feed of changes",
-		Hint: "read it, and watch it",
+		Tier: t.Contract(q.Path).Tier, Path: q.Path, What: "a change feed",
+		Hint: "use reads and watches instead",
 	}
 }
 

@@ -19,10 +19,10 @@ type LimitedError struct {
 
 func (e *LimitedError) Error() string {
 	if e.Limit == "" {
-		return fmt.Sprintf("%v: the cluster has more to write than it can: come again in %v",
+		return fmt.Sprintf("%v: cluster overloaded: retry after %v",
 			ErrUnavailable, e.After.Round(time.Millisecond))
 	}
-	return fmt.Sprintf("%v: the limit for %s holds the request back: come again in %v",
+	return fmt.Sprintf("%v: rate limit for %s exceeded: retry after %v",
 		ErrUnavailable, e.Limit, e.After.Round(time.Millisecond))
 }
 func (e *LimitedError) Unwrap() error { return ErrUnavailable }

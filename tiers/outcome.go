@@ -25,7 +25,7 @@ func (w WriteID) String() string {
 
 // ErrWriteID is returned by [ParseWriteID] for malformed input.
 var ErrWriteID = errors.New(
-	"malformed id of a write: want MEMBER-INCARNATION-NUMBER, like 1-3-4711",
+	"invalid write ID: want MEMBER-INCARNATION-NUMBER, such as 1-3-4711",
 )
 
 // ParseWriteID parses the format produced by [WriteID.String]. It returns an error that matches

@@ -67,7 +67,7 @@ func CheckPrefix(p string) error {
 	}
 	for name := range strings.SplitSeq(p[1:], "/") {
 		if !validName(name) || strings.IndexByte(name, 0) >= 0 {
-			return fmt.Errorf("the prefix has a component %q", name)
+			return fmt.Errorf("the prefix has an invalid component %q", name)
 		}
 	}
 	return nil

@@ -25,8 +25,8 @@ const AnyConfig int64 = -1
 // Errors specific to a [Reconfig] request. A request can also fail with ErrSessionExpired,
 // ErrBadVersion, ErrBadArguments, ErrNoAuth, ErrUnavailable or ErrUnknownOutcome.
 var (
-	ErrStandalone         = errors.New("the cluster never had more than one member")
-	ErrReconfigInProgress = errors.New("another reconfiguration is under way")
+	ErrStandalone         = errors.New("reconfiguration is not supported on a standalone member")
+	ErrReconfigInProgress = errors.New("another reconfiguration is in progress")
 	ErrNewConfigNoQuorum  = errors.New(
 		"too few voters of the new configuration are reachable and up to date",
 	)

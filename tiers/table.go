@@ -31,7 +31,8 @@ func newTable(root Tier, routes []Route) (*table, error) {
 	if err := checkTier(root); err != nil {
 		return nil, fmt.Errorf("router: route %q: %w: every path needs a tier", "/", err)
 	}
-	r := &table{root: root, routes: map[string]Tier{"/": root}, mountNames: make(map[string][]string)}
+	r := &table{root: root, routes: map[string]Tier{"/": root},
+		mountNames: make(map[string][]string)}
 	r.add(root)
 	for _, route := range routes {
 		if err := CheckPrefix(route.Prefix); err != nil {
@@ -69,7 +70,7 @@ func checkTier(t Tier) error {
 	case !v.IsValid(), v.Kind() == reflect.Pointer && v.IsNil():
 		return errors.New("no tier")
 	case !v.Comparable():
-		return fmt.Errorf("a %v cannot be told from other tiers: use a pointer", v.Type())
+		return fmt.Errorf("tier type %v is not comparable: use a pointer", v.Type())
 	}
 	return nil
 }
@@ -149,8 +150,8 @@ func (r *table) tierOf(txn *Txn) (t Tier, refused *Pending) {
 		default:
 			return nil, rejectTxn(txn, i, &ContractError{
 				Tier: "router", Path: op.Path,
-				What: fmt.Sprintf("a txn together with %s", txn.Ops[0].Path),
-				Hint: "keep the paths of one txn in one tier, or route them to the same one",
+				What: fmt.Sprintf("a transaction that also includes %s", txn.Ops[0].Path),
+				Hint: "split the transaction, or route its paths to the same tier",
 			})
 		}
 		if op.Kind == OpDelete && op.Path != "/" && len(r.mountNames[op.Path]) > 0 {

@@ -25,8 +25,8 @@ func (w *writer) check(txn *tiers.Txn) (acl []tiers.ACL, err error) {
 		return nil, nil
 	}
 	if len(txn.Ops) > 1 {
-		return nil, refuse(txn, fmt.Sprintf("a txn of %d ops", len(txn.Ops)),
-			"send the ops one by one, or "+strongHint)
+		return nil, refuse(txn, fmt.Sprintf("a transaction with %d operations", len(txn.Ops)),
+			"submit the operations separately, or "+strongHint)
 	}
 	op := &txn.Ops[0]
 	switch op.Kind {
@@ -36,7 +36,7 @@ func (w *writer) check(txn *tiers.Txn) (acl []tiers.ACL, err error) {
 		}
 		if op.Mode.IsSequential() && w.t.cfg.Number == nil {
 			return nil, refuse(txn, "a sequential create",
-				"name the znode by something unique, or "+strongHint)
+				"give the znode a unique name, or "+strongHint)
 		}
 		return w.checkACL(txn)
 	case tiers.OpDelete, tiers.OpSetData, tiers.OpSetACL:
@@ -48,10 +48,10 @@ func (w *writer) check(txn *tiers.Txn) (acl []tiers.ACL, err error) {
 			return w.checkACL(txn)
 		}
 	case tiers.OpCheck:
-		return nil, refuse(txn, "a check", strongHint)
+		return nil, refuse(txn, "a version check", strongHint)
 	case tiers.OpOpenSession, tiers.OpCloseSession:
 	default:
-		return nil, fmt.Errorf("%w: op %d", tiers.ErrBadArguments, op.Kind)
+		return nil, fmt.Errorf("%w: unknown operation %d", tiers.ErrBadArguments, op.Kind)
 	}
 	return nil, nil
 }
@@ -60,10 +60,10 @@ func (w *writer) check(txn *tiers.Txn) (acl []tiers.ACL, err error) {
 func checkMode(op *tiers.Op) error {
 	switch {
 	case op.Mode < tiers.Persistent || op.Mode > tiers.ContainerSequential:
-		return fmt.Errorf("%w: create mode %d", tiers.ErrBadArguments, op.Mode)
+		return fmt.Errorf("%w: unknown create mode %d", tiers.ErrBadArguments, op.Mode)
 	case op.Mode.IsTTL() && (op.TTL < time.Millisecond || op.TTL > tiers.MaxTTL),
 		!op.Mode.IsTTL() && op.TTL != 0:
-		return fmt.Errorf("%w: a TTL of %v", tiers.ErrBadArguments, op.TTL)
+		return fmt.Errorf("%w: invalid TTL %v for this create mode", tiers.ErrBadArguments, op.TTL)
 	}
 	return nil
 }
@@ -74,13 +74,13 @@ func (w *writer) checkACL(txn *tiers.Txn) ([]tiers.ACL, error) {
 	case !ok:
 		return nil, tiers.ErrInvalidACL
 	case len(list) > tiers.MaxACL:
-		return nil, fmt.Errorf("%w: it has more than %d entries", tiers.ErrInvalidACL, tiers.MaxACL)
+		return nil, fmt.Errorf("%w: more than %d entries", tiers.ErrInvalidACL, tiers.MaxACL)
 	case len(list) == 1 && list[0] == tiers.OpenACL[0]:
 		return nil, nil
 	}
 	if old := w.t.replicator.legacyPeer(); old != "" {
-		return nil, refuse(txn, "an access control list beside member "+old+" of release 0.1.0",
-			"exchange that member, or "+strongHint)
+		return nil, refuse(txn, "a restrictive ACL while member "+old+" runs release 0.1.0",
+			"upgrade that member, or "+strongHint)
 	}
 	return list, nil
 }

@@ -42,10 +42,14 @@ func (c *clocks) wall(now time.Time) time.Time {
 
 // at returns the current time as a hybrid clock value, for measuring the age of tombstones. It is
 // derived from the monotonic clock, so it does not jump when the system clock is changed.
-func (c *clocks) at() uint64 { return millisToClock(c.first.Add(time.Since(c.started)).UnixMilli()) }
+func (c *clocks) at() uint64 {
+	return millisToClock(c.first.Add(time.Since(c.started)).UnixMilli())
+}
 
 // limit returns the highest remote clock value that may advance this member's hybrid clock.
-func (c *clocks) limit() uint64 { return millisToClock(c.wall(time.Now()).Add(maxAhead).UnixMilli()) }
+func (c *clocks) limit() uint64 {
+	return millisToClock(c.wall(time.Now()).Add(maxAhead).UnixMilli())
+}
 
 // warnIfClockAhead logs a warning if r was written by a member whose clock is beyond limit. The
 // caller must hold view.mu.
@@ -58,7 +62,7 @@ func (t *Tier) warnIfClockAhead(r *crdt.Record, limit uint64) {
 		return
 	}
 	t.clocks.warned[r.Origin.Name] = now
-	t.log.Warn("the clock of a member is ahead: set it right. Its registrations are taken, and win over those "+
-		"of others under the same name", "member", r.Origin.Name,
+	t.log.Warn("a member's clock is ahead, so its writes override other members' writes to the "+
+		"same path; correct its clock", "member", r.Origin.Name,
 		"ahead", time.Duration(r.Clock>>16)*time.Millisecond-time.Duration(t.clocks.wall(now).UnixMilli())*time.Millisecond)
 }

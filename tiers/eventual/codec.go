@@ -14,7 +14,7 @@ import (
 // format. Records are encoded as msgpack arrays, both on the network and on disk.
 const version = 1
 
-var errVersion = errors.New("unknown version of eventual records")
+var errVersion = errors.New("unsupported eventual record format version")
 
 type wireOrigin struct {
 	_msgpack    struct{} `msgpack:",as_array"`
@@ -172,7 +172,8 @@ func fromWire(w *wireRecord, x *wireExtra) (*crdt.Record, error) {
 func encode(p *message) ([]byte, error) {
 	m := wireMessage{Version: version, Label: p.label, From: p.from, More: p.more,
 		Records: make([]wireRecord, len(p.records))}
-	more := wireTrailer{Format: trailerFormat, Extras: make([]wireExtra, len(p.records)), Time: p.time,
+	more := wireTrailer{Format: trailerFormat, Extras: make([]wireExtra, len(p.records)),
+		Time:  p.time,
 		Limit: p.limit, Away: p.longAbsent}
 	for i, r := range p.records {
 		m.Records[i], more.Extras[i] = toWire(r)
@@ -200,7 +201,7 @@ func fromWireVector(known []wireKnown) (crdt.Vector, error) {
 	v := make(crdt.Vector, len(known))
 	for _, k := range known {
 		if k.Origin.Name == "" || k.Seq > maxNumber {
-			return nil, fmt.Errorf("malformed numbers of %q", k.Origin.Name)
+			return nil, fmt.Errorf("malformed version vector entry for member %q", k.Origin.Name)
 		}
 		v[k.Origin.origin()] = k.Seq
 	}
@@ -217,14 +218,17 @@ func decode(b []byte) (*message, error) {
 	if m.Version != version {
 		return nil, fmt.Errorf("%w: %d", errVersion, m.Version)
 	}
-	p := &message{label: m.Label, from: m.From, more: m.More, legacy: more.Format == 0, time: more.Time,
+	p := &message{label: m.Label, from: m.From, more: m.More, legacy: more.Format == 0,
+		time:  more.Time,
 		limit: more.Limit, longAbsent: more.Away,
 		records: make([]*crdt.Record, len(m.Records))}
 	if p.legacy {
 		more.Extras = make([]wireExtra, len(m.Records))
 	}
 	if len(more.Extras) != len(m.Records) {
-		return nil, fmt.Errorf("malformed records: %d, and %d extras", len(m.Records), len(more.Extras))
+		return nil,
+			fmt.Errorf("malformed message: %d records but %d record extensions", len(m.Records),
+				len(more.Extras))
 	}
 	for i := range m.Records {
 		r, err := fromWire(&m.Records[i], &more.Extras[i])

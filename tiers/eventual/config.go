@@ -136,11 +136,11 @@ var ErrStranger = errors.New("eventual: not a member of this cluster")
 func (c *Config) setDefaults() error {
 	switch {
 	case c.Name == "":
-		return errors.New("eventual: Config.Name is empty: give the member a name")
+		return errors.New("eventual: Config.Name is empty: set a unique member name")
 	case c.Port == nil && c.Bind == "":
-		return errors.New("eventual: Config.Bind is missing: give an address to listen on")
+		return errors.New("eventual: Config.Bind is missing: set an address to listen on")
 	case len(c.Meta) > maxMeta:
-		return fmt.Errorf("eventual: Config.Meta has %d bytes: at most %d fit",
+		return fmt.Errorf("eventual: Config.Meta has %d bytes, but the limit is %d",
 			len(c.Meta), maxMeta)
 	}
 	if err := checkMounts(c.Mounts); err != nil {

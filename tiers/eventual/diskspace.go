@@ -25,7 +25,8 @@ func (t *Tier) checkDiskSpace(op *tiers.Op) error {
 	if !room.Short() || len(op.Data) <= smallData && !room.Starved() {
 		return nil
 	}
-	return fmt.Errorf("%w: %w: %s has %v: make room there, or write at another member; deletes are taken",
+	return fmt.Errorf("%w: %w: member %s has %v: free disk space there, or write to another "+
+		"member; deletes are still accepted",
 		tiers.ErrUnavailable, tiers.ErrNoSpace, t.cfg.Name, room)
 }
 
@@ -40,7 +41,7 @@ func (j *journal) room() freespace.Room {
 // to be sufficient.
 func (j *journal) measure() {
 	if err := j.space.Measure(); err != nil && !errors.Is(err, errors.ErrUnsupported) {
-		j.log.Debug("the room on the disk is not known", "file", j.path, "err", err)
+		j.log.Debug("failed to measure free disk space", "file", j.path, "err", err)
 	}
 	j.mu.Lock()
 	j.bytes = sizeOf(j.queue)
@@ -84,7 +85,7 @@ func (j *journal) rewriteIfItFits(must bool) error {
 		j.rewriteCheckedAt = time.Time{}
 		return j.rewrite(rs, known)
 	case must:
-		return fmt.Errorf("eventual: write %s: %w: it takes %d MiB, and there are %v",
+		return fmt.Errorf("eventual: write %s: %w: need %d MiB, but the disk has %v",
 			j.path, tiers.ErrNoSpace, size>>20, room)
 	}
 	return nil
@@ -98,7 +99,7 @@ func (j *journal) openForAppend(size int64, live uint64) error {
 		return fmt.Errorf("eventual: open %s: %w", j.path, err)
 	}
 	if err := f.Truncate(size); err != nil {
-		return errors.Join(fmt.Errorf("eventual: cut off the end of %s: %w", j.path, err), f.Close())
+		return errors.Join(fmt.Errorf("eventual: truncate %s: %w", j.path, err), f.Close())
 	}
 	j.file, j.size, j.base = f, size, int64(live)
 	return nil

@@ -86,7 +86,8 @@ type gossip struct {
 // newGossip creates the gossip state and loads the members that were known before the restart.
 func newGossip(t *Tier) (*gossip, error) {
 	g := &gossip{t: t, changed: notify.NewSignal(), moved: notify.NewSignal(),
-		known: make(map[string]Member), departed: make(map[string]uint64), tried: make(map[string]time.Time)}
+		known: make(map[string]Member), departed: make(map[string]uint64),
+		tried: make(map[string]time.Time)}
 	if err := g.setMeta(t.cfg.Meta); err != nil {
 		return nil, err
 	}
@@ -197,10 +198,11 @@ func (g *gossip) NotifyConflict(existing, other *memberlist.Node) {
 	a, errA := decodeMeta(existing.Meta)
 	b, errB := decodeMeta(other.Meta)
 	if errA == nil && errB == nil && a.Identity == b.Identity {
-		log.Info("a member has a new address; it counts when the old one is found dead")
+		log.Info("a member has a new address, which takes effect once the old address is " +
+			"declared dead")
 		return
 	}
-	log.Error("two members have one name: stop one of them and give it another name")
+	log.Error("duplicate member name: stop one of the two members and rename it")
 }
 
 func decodeMeta(b []byte) (w wireMeta, err error) {
@@ -360,13 +362,14 @@ func (t *Tier) Changed() <-chan struct{} { return t.gossip.changed }
 // returns once memberlist has accepted the update; other members receive it asynchronously.
 func (t *Tier) SetMeta(meta []byte) error {
 	if len(meta) > maxMeta {
-		return fmt.Errorf("eventual: metadata of %d bytes: at most %d fit", len(meta), maxMeta)
+		return fmt.Errorf("eventual: member metadata has %d bytes, but the limit is %d", len(meta),
+			maxMeta)
 	}
 	if err := t.gossip.setMeta(meta); err != nil {
 		return err
 	}
 	if err := t.gossip.list.UpdateNode(time.Second); err != nil {
-		return fmt.Errorf("eventual: tell the others about this member: %w", err)
+		return fmt.Errorf("eventual: publish member metadata: %w", err)
 	}
 	return nil
 }

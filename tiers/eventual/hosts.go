@@ -84,7 +84,8 @@ func (t *Tier) membership() *membership {
 	if h := t.seen.Load(); h != nil && h.changes == changes {
 		return h
 	}
-	h := &membership{changes: changes, byName: make(map[string]Member), self: t.origin, started: t.started}
+	h := &membership{changes: changes, byName: make(map[string]Member), self: t.origin,
+		started: t.started}
 	all, alive, firstAlive := 0, 0, false
 	for _, m := range t.gossip.members() { // sorted by name
 		h.byName[m.Name] = m
@@ -188,7 +189,7 @@ func (t *Tier) applyRegisterState(
 	life := t.cfg.Register.Life(id)
 	if hide := life == LifeEnded; hide != v.hidden[host][session] {
 		t.setHidden(host, session, hide)
-		t.log.Debug("a member's ephemerals are given up or back",
+		t.log.Debug("ephemeral znode visibility changed",
 			"member", host.Name, "session", id, "shown", !hide, "away", away)
 	}
 	switch turn := time.Duration(rank) * rankDelay; {
@@ -260,7 +261,9 @@ func (t *Tier) attachedHere(id tiers.SessionID) bool {
 }
 
 // sessionEnded reports whether the Register has ended the session.
-func (t *Tier) sessionEnded(session int64) bool { return t.life(tiers.SessionID(session)) == LifeEnded }
+func (t *Tier) sessionEnded(session int64) bool {
+	return t.life(tiers.SessionID(session)) == LifeEnded
+}
 
 // hideIfEnded is called before a record is merged. It ensures that a record of an ended session
 // never becomes visible. The caller must hold view.mu.
@@ -298,7 +301,7 @@ func (t *Tier) checkAbsentSession(
 	}
 	if hide := away > 0 && (hidden || away > timeout && h.majority); hide != hidden {
 		t.setHidden(host, session, hide)
-		t.log.Debug("a member's ephemerals are given up or back",
+		t.log.Debug("ephemeral znode visibility changed",
 			"member", host.Name, "session", tiers.SessionID(session), "shown", !hide, "away", away)
 		hidden = hide
 	}

@@ -113,7 +113,7 @@ func openJournal(
 		if err = j.rewrite(rs, known); err == nil || size == 0 {
 			return j, err
 		}
-		log.Warn("the journal stays as long as it was", "file", j.path, "err", err)
+		log.Warn("failed to compact the eventual tier's journal", "file", j.path, "err", err)
 	}
 	return j, j.openForAppend(size, sizeOf(rs))
 }
@@ -163,8 +163,8 @@ func lastIncarnation(path string) (uint64, error) {
 	}
 	n, err := strconv.ParseUint(strings.TrimSpace(string(b)), 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("%w: %s: it is not a number: put the file back from a backup, or start with "+
-			"an empty directory and let the cluster fill it", ErrCorrupt, path)
+		return 0, fmt.Errorf("%w: %s: not a number: restore the file from a backup, or start "+
+			"with an empty directory to resync from the cluster", ErrCorrupt, path)
 	}
 	return n, nil
 }
@@ -205,15 +205,16 @@ func (j *journal) replay(into *crdt.Map) (size int64, err error) {
 	for at < len(b) {
 		p, n, err := readFrame(b[at:])
 		if errors.Is(err, errVersion) {
-			return 0, fmt.Errorf("eventual: %s at byte %d: %w: a newer program has written it: start that one",
+			return 0, fmt.Errorf("eventual: %s at byte %d: %w: written by a newer release: start "+
+				"that release instead",
 				j.path, at, err)
 		}
 		if err != nil {
 			if wholeFrameAfter(b[at:]) || at == 0 && hasGarbagePrefix(b) {
-				return 0, fmt.Errorf("%w: %s at byte %d: %w: move the file away to start without it; the "+
-					"other members still have what it held", ErrCorrupt, j.path, at, err)
+				return 0, fmt.Errorf("%w: %s at byte %d: %w: move the file away and restart to "+
+					"resync its records from the other members", ErrCorrupt, j.path, at, err)
 			}
-			j.log.Warn("the last write before the member stopped is not whole; it is dropped",
+			j.log.Warn("discarding an incomplete last write in the eventual tier's journal",
 				"file", j.path, "bytes", len(b)-at, "err", err)
 			break
 		}
@@ -305,8 +306,8 @@ func (j *journal) run() {
 		was := j.failed
 		err := j.flush(stopping)
 		if err != nil && was.IsZero() {
-			j.log.Error("records of the eventual tier are not kept on disk, which is tried again; the "+
-				"other members still have them", "file", j.path, "err", err)
+			j.log.Error("failed to write eventual tier records to disk; retrying (other members "+
+				"still have them)", "file", j.path, "err", err)
 		}
 	}
 }
@@ -330,7 +331,7 @@ func (j *journal) flush(stopping bool) (err error) {
 	case !j.failed.IsZero():
 		err = j.rewriteIfItFits(true)
 	case len(rs) > 0 && !j.space.Now().Fits(sizeOf(rs)):
-		err = fmt.Errorf("eventual: write %s: %w: there are %v",
+		err = fmt.Errorf("eventual: write %s: %w: the disk has %v",
 			j.path, tiers.ErrNoSpace, j.space.Now())
 	default:
 		if err = j.write(rs, known); err == nil && due {

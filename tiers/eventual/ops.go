@@ -10,7 +10,9 @@ import (
 
 // applyOp validates the single operation of txn against the tree and returns the records that
 // implement it. acl is the ACL to store. The caller must hold view.mu and commit the records.
-func (w *writer) applyOp(txn *tiers.Txn, acl []tiers.ACL, res *tiers.Result) ([]*crdt.Record, error) {
+func (w *writer) applyOp(
+	txn *tiers.Txn, acl []tiers.ACL, res *tiers.Result,
+) ([]*crdt.Record, error) {
 	session, op, now := txn.Session, &txn.Ops[0], time.Now()
 	if op.Kind == tiers.OpCloseSession {
 		rs := w.end(session, now)

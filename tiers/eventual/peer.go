@@ -71,7 +71,7 @@ func (p *peer) dial() {
 	var dialed atomic.Bool
 	c := peernet.NewClient(func(ctx context.Context) (net.Conn, error) {
 		if dialed.Swap(true) {
-			return nil, errors.New("the connection was lost")
+			return nil, errors.New("peer connection lost")
 		}
 		return p.s.t.gossip.transport.dialMember(ctx, peernet.Records, p.name, p.addr)
 	})
@@ -99,7 +99,7 @@ func (p *peer) run() {
 				p.dial()
 			}
 			p.s.skip(p)
-			behind = !p.try("compare records", p.syncRecords)
+			behind = !p.try("sync records", p.syncRecords)
 			// new records must wait until the peer has caught up
 			if !behind && !p.laggingSince.IsZero() {
 				p.pause()
@@ -118,7 +118,7 @@ func (p *peer) run() {
 		case lost:
 			behind = true
 		case l != nil:
-			behind = !p.try("send records", func() error { return p.deliver(l) })
+			behind = !p.try("exchange records", func() error { return p.deliver(l) })
 		default:
 			select {
 			case <-p.ctx.Done():
@@ -141,7 +141,7 @@ func (p *peer) try(what string, f func() error) bool {
 	if p.ctx.Err() != nil {
 		return false
 	}
-	p.s.t.log.Debug("could not "+what+"; it is tried again",
+	p.s.t.log.Debug("failed to "+what+" with a peer; retrying",
 		"with", p.name, "address", p.addr, "err", err)
 	p.dial()
 	p.pause()
@@ -237,7 +237,7 @@ func (p *peer) pull(there map[recordID]bool) (*message, error) {
 		case !x.more:
 			return x, nil
 		case len(x.records) == 0:
-			return nil, errors.New("the answer is to go on, but brings nothing")
+			return nil, errors.New("truncated sync response contains no records")
 		}
 		if limit == 0 {
 			continue
@@ -280,8 +280,8 @@ func (p *peer) reconcile(theirs *message) error {
 		return err
 	}
 	n := p.s.t.writer.endForgotten(theirs.known, there)
-	p.s.t.log.Info("a member was out of touch for longer than deletions are remembered; "+
-		"all was compared with it", "with", p.name, "ended", n)
+	p.s.t.log.Info("reconciled all records with a member that was out of contact for longer than "+
+		"tombstones are retained", "with", p.name, "ended", n)
 	p.s.reconciled(theirs.longAbsent)
 	return nil
 }

@@ -42,7 +42,8 @@ func (t *Tier) rejoinLoop(ctx context.Context) {
 		}
 		t.complete.triedAll.Store(true)
 		if err := t.gossip.save(); err != nil {
-			t.log.Warn("the members that are known now may be forgotten at a restart", "err", err)
+			t.log.Warn("failed to save the list of known members; it may be lost on restart", "err",
+				err)
 		}
 	}
 }
@@ -147,8 +148,8 @@ func readMembers(dir string) (known map[string]string, err error) {
 		return nil, fmt.Errorf("eventual: read %s: %w", path, err)
 	}
 	if err := json.Unmarshal(b, &known); err != nil {
-		return nil, fmt.Errorf("%w: %s: %w: it can be deleted, if this member is told by --join where "+
-			"another one is", ErrCorrupt, path, err)
+		return nil, fmt.Errorf("%w: %s: %w: delete the file and restart with --join set to "+
+			"another member's address", ErrCorrupt, path, err)
 	}
 	return known, nil
 }

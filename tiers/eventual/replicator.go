@@ -96,11 +96,12 @@ func (s *replicator) handle(f func(*message) ([]byte, error)) peernet.Handler {
 	return func(_ context.Context, from net.Addr, body []byte) ([]byte, error) {
 		p, err := decode(body)
 		if err == nil && p.label != s.t.cfg.Label {
-			err = fmt.Errorf("records of member %s of label %q are not for members of label %q",
+			err = fmt.Errorf("cluster label mismatch: member %s has label %q, but this member "+
+				"has %q",
 				p.from, p.label, s.t.cfg.Label)
 		}
 		if err != nil {
-			s.t.log.Warn("refused records", "from", from, "err", err)
+			s.t.log.Warn("rejected eventual tier records from a peer", "from", from, "err", err)
 			return nil, err
 		}
 		return f(p)
@@ -354,14 +355,15 @@ func (s *replicator) announceLeave(ctx context.Context) {
 	s.mu.Unlock()
 	body, err := s.encode(&message{known: crdt.Vector{s.t.origin: 0}})
 	if err != nil {
-		s.t.log.Error("could not encode a goodbye", "err", err)
+		s.t.log.Error("failed to encode the leave announcement", "err", err)
 		return
 	}
 	var calls sync.WaitGroup
 	for _, p := range peers {
 		calls.Go(func() {
 			if _, err := p.client.Load().Call(ctx, methodGoodbye, body); err != nil {
-				s.t.log.Debug("could not say goodbye", "to", p.name, "err", err)
+				s.t.log.Debug("failed to notify a peer that this member is leaving", "to", p.name,
+					"err", err)
 			}
 		})
 	}

@@ -71,8 +71,8 @@ func readSequences(path string) (marks map[string]uint32, err error) {
 		return nil, fmt.Errorf("eventual: read %s: %w", path, err)
 	}
 	if err := json.Unmarshal(b, &marks); err != nil {
-		return nil, fmt.Errorf("%w: %s: %w: put the file back from a backup, or give the member a new "+
-			"name and an empty directory", ErrCorrupt, path, err)
+		return nil, fmt.Errorf("%w: %s: %w: restore the file from a backup, or restart the "+
+			"member with a new name and an empty directory", ErrCorrupt, path, err)
 	}
 	return marks, nil
 }
@@ -124,13 +124,14 @@ func (w *writer) numberedFor(parent string, op *tiers.Op) (string, error) {
 	member, ok := w.t.cfg.Number()
 	switch {
 	case !ok:
-		return "", fmt.Errorf("%w: this member has no number yet: the majority gives it one when it "+
-			"joins the cluster", tiers.ErrUnavailable)
+		return "", fmt.Errorf("%w: sequential creates need a member number, which a quorum "+
+			"assigns when this member joins the cluster", tiers.ErrUnavailable)
 	case member >= numberSpan:
 		return "", &tiers.ContractError{
 			Tier: "eventual", Path: op.Path, What: "a sequential create",
-			Hint: fmt.Sprintf("this is member number %d of the cluster, and only those below %d give "+
-				"sequence numbers here: use another member, or %s", member, numberSpan, strongHint),
+			Hint: fmt.Sprintf("this member's number is %d, but only members numbered below %d "+
+				"can issue sequence numbers: use another member, or %s", member, numberSpan,
+				strongHint),
 		}
 	}
 	w.warnOfRecipe(op.Path)
@@ -165,6 +166,7 @@ func (w *writer) warnOfRecipe(path string) {
 		return
 	}
 	w.warned = true
-	w.t.log.Warn("a lock or an election seems to be kept where two can hold it at once: "+strongHint,
+	w.t.log.Warn("a lock or election appears to use the eventual tier, which cannot provide "+
+		"mutual exclusion: "+strongHint,
 		"path", path)
 }

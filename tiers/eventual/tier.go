@@ -238,7 +238,8 @@ func (t *Tier) known() *message {
 	t.view.mu.RLock()
 	defer t.view.mu.RUnlock()
 	r := t.view.records
-	return &message{known: r.Known(), relayed: r.Relayed(), time: t.clocks.wall(time.Now()).UnixMilli()}
+	return &message{known: r.Known(), relayed: r.Relayed(),
+		time: t.clocks.wall(time.Now()).UnixMilli()}
 }
 
 // followMembers keeps the replicator's peers in step with the live members until ctx is done.

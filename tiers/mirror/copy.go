@@ -83,7 +83,8 @@ const stableFeed = time.Second
 func newCopy(m *Mirror, path string) *Copy {
 	c := &Copy{
 		m: m, path: path, ready: make(chan struct{}), tried: make(chan struct{}),
-		diskLoaded: make(chan struct{}), nodes: make(map[string]*node), lists: make(map[string]*list),
+		diskLoaded: make(chan struct{}), nodes: make(map[string]*node),
+		lists:  make(map[string]*list),
 		owners: make(map[tiers.SessionID]int),
 	}
 	c.ctx, c.stop = context.WithCancel(m.ctx)
@@ -131,9 +132,9 @@ func (c *Copy) Fresh() (age time.Duration, known bool) {
 
 var (
 	// errChecksum means that the cache's checksum differs from its source's.
-	errChecksum = errors.New("the copy differs from its source")
+	errChecksum = errors.New("cache checksum does not match its source")
 	// errTooLarge means that the subtree does not fit in the cache size limit.
-	errTooLarge = errors.New("there is no room")
+	errTooLarge = errors.New("subtree exceeds the cache size limit")
 )
 
 // run keeps the cache up to date, reopening its feed after errors, until the Copy is dropped.
@@ -151,23 +152,23 @@ func (c *Copy) run() {
 		case c.ctx.Err() != nil:
 			return
 		case errors.Is(err, errTooLarge) && c.coalesced:
-			c.m.log.Info("route cannot be cached whole; caching its names separately",
+			c.m.log.Info("route is too large to cache; caching its subtrees separately",
 				"route", c.path)
 			c.m.refuse(c)
 			return
 		case errors.Is(err, errTooLarge):
-			c.m.log.Warn("a prefix is too large for a copy: its reads go to a member",
+			c.m.log.Warn("subtree is too large to cache; its reads go to a member",
 				"path", c.path)
 			c.m.refuse(c)
 			return
 		case errors.Is(err, errChecksum):
-			c.m.log.Warn("a copy was damaged, and is replaced", "path", c.path)
+			c.m.log.Warn("cached subtree failed its checksum; reloading it", "path", c.path)
 			c.updateMu.Lock()
 			c.from = nil
 			c.updateMu.Unlock()
 			c.mismatches++
 		case errors.Is(err, errMoved):
-			c.m.log.Warn("the members are another cluster's than before: a copy is replaced",
+			c.m.log.Warn("cluster ID changed; reloading a cached subtree",
 				"path",
 				c.path)
 		case c.isReady() && c.m.spansRoutes != nil && c.m.spansRoutes(c.path) &&
@@ -176,7 +177,7 @@ func (c *Copy) run() {
 			c.m.refuse(c)
 			return
 		default:
-			c.m.log.Debug("a feed has ended", "path", c.path, "err", err)
+			c.m.log.Debug("change feed ended; reconnecting", "path", c.path, "err", err)
 		}
 		if time.Since(begun) > stableFeed {
 			backoff.Reset()
@@ -240,7 +241,8 @@ func (c *Copy) follow(tried func()) error {
 		return err
 	}
 	defer f.Close()
-	d := &pendingUpdate{of: q.Have, all: len(q.Have) == 0, nodes: make(map[string]*node), newFeed: true}
+	d := &pendingUpdate{of: q.Have, all: len(q.Have) == 0, nodes: make(map[string]*node),
+		newFeed: true}
 	for {
 		b, err := f.Next(c.ctx)
 		if err != nil {

@@ -23,7 +23,7 @@ const (
 type home struct{ cluster, who string }
 
 // errMoved means that the source belongs to a different cluster than the cached data.
-var errMoved = errors.New("it is another cluster")
+var errMoved = errors.New("cached data belongs to a different cluster")
 
 // checkOrigin returns the cluster and identity behind a new feed. If the cluster differs from that
 // of the cached data, it invalidates the cache and returns errMoved, because checksums are

@@ -38,7 +38,7 @@ func (m *Mirror) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 		}
 	}
 	return nil, &tiers.OpError{Op: "feed", Path: q.Path, Err: fmt.Errorf(
-		"%w: there is no room for a copy of it", tiers.ErrUnavailable)}
+		"%w: the cache is full", tiers.ErrUnavailable)}
 }
 
 // isRedacted reports whether who is the placeholder that [tiers.WantACL] returns for a digest
@@ -101,7 +101,7 @@ func (r *reader) Next(ctx context.Context) (*tiers.Batch, error) {
 	return b, err
 }
 
-var errDropped = fmt.Errorf("%w: the copy has been dropped", tiers.ErrUnavailable)
+var errDropped = fmt.Errorf("%w: the subtree was evicted from the cache", tiers.ErrUnavailable)
 
 func (r *reader) failure(err error) error {
 	return &tiers.OpError{Op: "feed", Path: r.q.Path, Err: err}
@@ -131,7 +131,8 @@ func (r *reader) begin() (tiers.Feed, error) {
 	return r.feed, nil
 }
 
-var errHidden = fmt.Errorf("%w: the copy lacks znodes that are hidden from this program",
+var errHidden = fmt.Errorf("%w: the cached subtree is incomplete because ACLs hide znodes from "+
+	"this agent",
 	tiers.ErrUnavailable)
 
 // Whole reports whether the Copy can serve its entire subtree, with no znodes hidden from this

@@ -96,7 +96,9 @@ func (t *Tier) observeArmed(w tiers.Watcher, path string, scope tiers.Scope) {
 }
 
 // offline reports whether reads that prefer a member should use the cache.
-func (t *Tier) offline() bool { return t.stream != nil && t.stream.Offline() || t.noMemberReachable() }
+func (t *Tier) offline() bool {
+	return t.stream != nil && t.stream.Offline() || t.noMemberReachable()
+}
 
 // readAndJoin serves q from the cache if its one-shot watch can share a watch that the member has
 // already set on the same version of the znode.

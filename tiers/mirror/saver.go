@@ -108,7 +108,7 @@ func (s *saver) round(last bool) (written int64, left bool) {
 		written, left, err = s.copies(&at, news, last)
 	}
 	if err != nil && !s.failed && !errors.Is(err, disk.ErrBusy) {
-		s.log.Warn("the state of this agent can't be kept on disk", "err", err)
+		s.log.Warn("failed to save the agent's cache to disk", "err", err)
 	}
 	s.failed = err != nil
 	return written, left || s.failed

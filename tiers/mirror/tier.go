@@ -321,7 +321,8 @@ func (t *Tier) observeRead(
 	f.notify = func() { done(err) }
 	f.onTimeout = func() {
 		done(&tiers.OpError{Op: "read", Path: q.Path, Err: fmt.Errorf(
-			"%w: it has changed, and those who watch it could not be told yet", tiers.ErrUnavailable)})
+			"%w: timed out waiting for the znode's pending watch events to be delivered",
+			tiers.ErrUnavailable)})
 	}
 	x.addBarrier(f)
 }
@@ -397,7 +398,8 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 			p.Complete(r, err)
 			return
 		}
-		t.afterEvents(t.copiesOf(&txn), reflectsWrite(&txn, &r, err), false, func() { p.Complete(r, err) })
+		t.afterEvents(t.copiesOf(&txn), reflectsWrite(&txn, &r, err), false,
+			func() { p.Complete(r, err) })
 	})
 	return p
 }

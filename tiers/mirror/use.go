@@ -203,7 +203,8 @@ func (s *sessions) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 			p.Complete(r, err)
 			return
 		}
-		s.t.afterEvents(s.t.mirror.Copies(), reflectsSessionEnd(l.ID), true, func() { p.Complete(r, err) })
+		s.t.afterEvents(s.t.mirror.Copies(), reflectsSessionEnd(l.ID), true,
+			func() { p.Complete(r, err) })
 	})
 	return p
 }

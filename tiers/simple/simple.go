@@ -68,7 +68,7 @@ var _ tiers.Tier = (*Tier)(nil)
 // path or if store returns an error.
 func New(name, prefix string, store Store) (*Tier, error) {
 	if !tiers.ValidPath(prefix) {
-		return nil, fmt.Errorf("simple: tier %s: the prefix %q is no clean path", name, prefix)
+		return nil, fmt.Errorf("simple: tier %s: prefix %q is not a valid path", name, prefix)
 	}
 	t := &Tier{Watches: NewWatches(), name: name, prefix: prefix, store: store}
 	if err := t.mount(prefix); err != nil {
@@ -221,5 +221,5 @@ func (t *Tier) apply(op *tiers.Op, res *tiers.Result) error {
 		_, err := t.getChecked(op)
 		return err
 	}
-	return fmt.Errorf("%w: op %d", tiers.ErrBadArguments, op.Kind)
+	return fmt.Errorf("%w: unknown operation %d", tiers.ErrBadArguments, op.Kind)
 }

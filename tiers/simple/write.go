@@ -15,7 +15,7 @@ import (
 func (t *Tier) create(op *tiers.Op, res *tiers.Result) error {
 	path := op.Path
 	if op.Mode < tiers.Persistent || op.Mode > tiers.ContainerSequential {
-		return fmt.Errorf("%w: create mode %d", tiers.ErrBadArguments, op.Mode)
+		return fmt.Errorf("%w: unknown create mode %d", tiers.ErrBadArguments, op.Mode)
 	}
 	up, name := tiers.SplitPath(path)
 	parent, err := t.get(up)
@@ -59,7 +59,8 @@ func (t *Tier) create(op *tiers.Op, res *tiers.Result) error {
 
 func (t *Tier) delete(op *tiers.Op) error {
 	if tiers.AtOrBelow(t.prefix, op.Path) {
-		return fmt.Errorf("%w: the tier is mounted there", tiers.ErrBadArguments)
+		return fmt.Errorf("%w: cannot delete the tier's mount point or its ancestors",
+			tiers.ErrBadArguments)
 	}
 	z, err := t.getChecked(op)
 	switch {

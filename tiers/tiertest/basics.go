@@ -83,7 +83,8 @@ var basics = []test{
 				e.Errorf("want %d: a watch out of nothing", want)
 			}
 		}
-		if v := e.mustRead(tiers.Query{Path: p, Want: tiers.WantACL}); len(v.ACL) != 1 || v.ACL[0] != tiers.OpenACL[0] {
+		if v := e.mustRead(tiers.Query{Path: p, Want: tiers.WantACL}); len(v.ACL) != 1 ||
+			v.ACL[0] != tiers.OpenACL[0] {
 			e.Errorf("the ACL is %v", v.ACL)
 		}
 		for _, path := range []string{p, e.path("none"), "/none/at/all"} {

@@ -78,7 +78,9 @@ func sameZnode(a, b tiers.Change) bool {
 
 // awaitConvergence applies batches from f until the copy matches the result of reading the member
 // directly.
-func (e *env) awaitConvergence(c *Copy, f tiers.Feed, member int, path string, caller []tiers.Identity) {
+func (e *env) awaitConvergence(
+	c *Copy, f tiers.Feed, member int, path string, caller []tiers.Identity,
+) {
 	e.Helper()
 	var want map[string]tiers.Change
 	err := c.Follow(e.ctx, f, func() bool {
@@ -102,7 +104,9 @@ func (c *Copy) number(path string) int {
 
 // checkFeedDuringWrites follows a feed while write runs concurrently, until enough returns true. It
 // calls check after each complete batch.
-func (e *env) checkFeedDuringWrites(write func(), enough func(*Copy) bool, check func(*Copy) error) {
+func (e *env) checkFeedDuringWrites(
+	write func(), enough func(*Copy) bool, check func(*Copy) error,
+) {
 	e.Helper()
 	var c Copy
 	f := e.feed(0, c.Query(e.base, nil, false))
@@ -235,7 +239,8 @@ var feeds = []test{
 			for i, caller := range callers {
 				e.awaitConvergence(&cs[i], fs[i], 0, e.base, caller)
 				var late Copy
-				e.awaitConvergence(&late, e.feed(0, late.Query(e.base, caller, false)), 0, e.base, caller)
+				e.awaitConvergence(&late, e.feed(0, late.Query(e.base, caller, false)), 0, e.base,
+					caller)
 			}
 		}
 		all()

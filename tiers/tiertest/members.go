@@ -92,7 +92,8 @@ var members = []test{
 		e.doAt(0, 0, remove(p, anyVersion))
 		for i := range e.Members {
 			e.eventually(i, tiers.Query{Path: p}, func(_ tiers.View, err error) bool { return errors.Is(err, tiers.ErrNoNode) })
-			e.expectEvents(recorders[i], fmt.Sprintf("a life as member %d saw it", i), "NodeCreated a", "NodeDataChanged a", "NodeDeleted a")
+			e.expectEvents(recorders[i], fmt.Sprintf("a life as member %d saw it", i),
+				"NodeCreated a", "NodeDataChanged a", "NodeDeleted a")
 		}
 	}},
 	{name: "EphemeralsEndEverywhere", members: 3, run: func(e *env) {
@@ -203,7 +204,8 @@ var members = []test{
 		q := tiers.Query{Path: p, Want: tiers.WantData, Local: true}
 		e.do(create(p, []byte("before"), tiers.Persistent))
 		e.expectOnAllMembers(p, "before")
-		if v := e.mustRead(q); string(v.Data) != "before" || e.contract.Linearizable && v.Staleness != 0 {
+		if v := e.mustRead(q); string(v.Data) != "before" || e.contract.Linearizable &&
+			v.Staleness != 0 {
 			e.Errorf("a local read with a majority: %q, %v old", v.Data, v.Staleness)
 		}
 		e.Partition()

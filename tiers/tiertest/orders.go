@@ -174,7 +174,10 @@ var orders = []test{
 		}
 		short, cancel := context.WithTimeout(e.ctx, 50*time.Millisecond)
 		defer cancel()
-		_, err := e.tier.Read(short, tiers.Query{Path: p, AtLeast: e.mustRead(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid + 1000, Prefix: true})
+		_, err := e.tier.Read(short,
+			tiers.Query{Path: p,
+				AtLeast: e.mustRead(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid + 1000,
+				Prefix:  true})
 		if !errors.Is(err, context.DeadlineExceeded) {
 			e.Errorf("a prefix of what is not yet: %v", err)
 		}

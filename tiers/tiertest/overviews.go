@@ -65,7 +65,8 @@ var overviews = []test{
 			for i := range want {
 				want[i] = e.path(want[i])
 			}
-			if v := e.mustRead(tiers.Query{Path: prefix, Want: tiers.WantEphemerals, Session: s.id}); !slices.Equal(v.Children, want) {
+			if v := e.mustRead(tiers.Query{Path: prefix, Want: tiers.WantEphemerals,
+				Session: s.id}); !slices.Equal(v.Children, want) {
 				e.Errorf("ephemerals of %v that begin with %q: %q, want %q", s.id, prefix, v.Children, want)
 			}
 		}

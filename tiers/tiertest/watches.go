@@ -86,7 +86,8 @@ var watches = []test{
 		e.do(create(p+"/b", []byte("333"), tiers.Persistent))
 		e.do(remove(p+"/b", anyVersion))
 		e.do(remove(p, anyVersion))
-		evs := e.expectEvents(w, "what happens to it", "NodeCreated a", "NodeDataChanged a", "NodeChildrenChanged a", "NodeChildrenChanged a", "NodeDeleted a")
+		evs := e.expectEvents(w, "what happens to it", "NodeCreated a", "NodeDataChanged a",
+			"NodeChildrenChanged a", "NodeChildrenChanged a", "NodeDeleted a")
 		for i, want := range []string{"1", "22", "", "", ""} {
 			if len(evs) == 5 && string(evs[i].Data) != want {
 				e.Errorf("%v brings %q, want %q", evs[i].Type, evs[i].Data, want)
@@ -114,7 +115,8 @@ var watches = []test{
 		e.arm(q, tiers.WantData, w)
 		e.arm(p+"/b", tiers.WantChildren, w)
 		e.do(remove(q, anyVersion))
-		e.expectEvents(w, "delete under three watches", "NodeDeleted a/b/d", "NodeChildrenChanged a/b")
+		e.expectEvents(w, "delete under three watches", "NodeDeleted a/b/d",
+			"NodeChildrenChanged a/b")
 		if e.tier.HasWatch(w, q, tiers.ScopeAny) {
 			e.Error("a deletion consumes both kinds")
 		}
@@ -151,7 +153,8 @@ var watches = []test{
 			e.do(set(p+"/b", "1", anyVersion))
 			e.do(remove(p+"/b", anyVersion))
 			e.do(remove(p, anyVersion))
-			e.expectEvents(w, "a life", "NodeCreated a", "NodeDataChanged a", "NodeDataChanged a", "NodeChildrenChanged a", "NodeChildrenChanged a", "NodeDeleted a")
+			e.expectEvents(w, "a life", "NodeCreated a", "NodeDataChanged a", "NodeDataChanged a",
+				"NodeChildrenChanged a", "NodeChildrenChanged a", "NodeDeleted a")
 		}
 	}},
 	{name: "RecursiveWatches", run: func(e *env) {
@@ -164,7 +167,8 @@ var watches = []test{
 		e.do(create(p+"b", nil, tiers.Persistent))
 		e.do(set(p+"/b/c", "1", anyVersion))
 		e.do(remove(p+"/b/c", anyVersion))
-		e.expectEvents(w, "a life below", "NodeCreated a", "NodeCreated a/b", "NodeCreated a/b/c", "NodeDataChanged a/b/c", "NodeDeleted a/b/c")
+		e.expectEvents(w, "a life below", "NodeCreated a", "NodeCreated a/b", "NodeCreated a/b/c",
+			"NodeDataChanged a/b/c", "NodeDeleted a/b/c")
 	}},
 	{name: "OneEventPerChange", run: func(e *env) {
 		p, w, other := e.path("a"), newRecorder(), newRecorder()

@@ -65,8 +65,10 @@ type Map struct {
 // New returns an empty map.
 func New() *Map {
 	return &Map{records: make(map[string]*Record), others: make(map[string][]*Record),
-		children: make(map[string]*children), tombstones: make(map[*Record]uint64), known: make(Vector),
-		relayed: make(Vector), written: make(map[Origin]*journal), newest: make(map[string]latestIncarnation)}
+		children: make(map[string]*children), tombstones: make(map[*Record]uint64),
+		known:   make(Vector),
+		relayed: make(Vector), written: make(map[Origin]*journal),
+		newest: make(map[string]latestIncarnation)}
 }
 
 // Get returns the greatest record of a path, or nil if there is none. The record must not be

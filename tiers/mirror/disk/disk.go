@@ -94,19 +94,19 @@ type Point struct {
 func Open(cfg Config) (*Disk, error) {
 	dir := filepath.Join(cfg.Dir, Folder)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("make the folder for what is kept on disk: %w", err)
+		return nil, fmt.Errorf("create the disk cache directory: %w", err)
 	}
 	d := &Disk{
 		cfg: cfg, dir: dir, log: cfg.Logger, now: currentMoment, files: make(map[string]fileInfo),
 		lock: flock.New(filepath.Join(dir, lockFile), flock.SetPermissions(0o600)),
 	}
 	if !d.canWrite() {
-		d.log.Warn("another process keeps its state here: this one reads it, and keeps its own "+
-			"when that one has ended", "dir", dir)
+		d.log.Warn("disk cache is locked by another process; using it read-only until that "+
+			"process exits", "dir", dir)
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("look at what is kept on disk: %w", err), d.Close())
+		return nil, errors.Join(fmt.Errorf("read the disk cache directory: %w", err), d.Close())
 	}
 	for _, e := range entries {
 		if strings.HasSuffix(e.Name(), tempSuffix) {
@@ -122,7 +122,7 @@ func Open(cfg Config) (*Disk, error) {
 	switch {
 	case d.origin.Cluster == "":
 	case d.origin.Who != who:
-		d.log.Warn("what is kept on disk belongs to another identity, and is not used", "dir", dir,
+		d.log.Warn("ignoring the disk cache because it belongs to another identity", "dir", dir,
 			"is", who, "was", d.origin.Who)
 	default:
 		d.trusted = slices.ContainsFunc(cfg.Members, func(addr string) bool {
@@ -208,7 +208,7 @@ func (d *Disk) quarantine(name string, why error) {
 	d.mu.Lock()
 	delete(d.files, name)
 	d.mu.Unlock()
-	d.log.Warn("a file of what is kept on disk can't be used, and is set aside", "dir", d.dir,
+	d.log.Warn("an unusable disk cache file was set aside", "dir", d.dir,
 		"file", name, "why", why, "err", err)
 }
 
@@ -334,7 +334,7 @@ func (d *Disk) load(name, path string) (*Copy, error) {
 		return nil, err
 	}
 	if h.Note.Path != path {
-		return nil, fmt.Errorf("%w: it has %s", errCorrupt, h.Note.Path)
+		return nil, fmt.Errorf("%w: it contains the wrong subtree %s", errCorrupt, h.Note.Path)
 	}
 	c := &Copy{
 		Cluster: o.Cluster, Who: o.Who, Replicated: h.Replicated, Whole: h.Whole,

@@ -26,8 +26,8 @@ import (
 const format = "strata mirror 1\n"
 
 var (
-	errCorrupt = errors.New("it is damaged")
-	errFormat  = errors.New("it has another format: another version has written it")
+	errCorrupt = errors.New("cache file is corrupt")
+	errFormat  = errors.New("cache file has an unsupported format, written by another release")
 )
 
 // origin identifies the cluster and identity that a file's data came from. It includes the routes,

@@ -25,7 +25,7 @@ type Cluster struct {
 }
 
 // ErrBusy means that another process holds the write lock of the cache directory.
-var ErrBusy = errors.New("another process keeps its state there")
+var ErrBusy = errors.New("disk cache is locked by another process")
 
 // Meet records the cluster that the process is connected to. If the stored data belongs to a
 // different cluster or identity, it is moved aside. news reports that the cluster's description has
@@ -66,7 +66,8 @@ func (d *Disk) Meet(c *Cluster) (news bool, err error) {
 // clear moves all stored subtrees to asideDir, because they belong to a different cluster or
 // identity.
 func (d *Disk) clear() error {
-	d.log.Warn("what was kept on disk is of another cluster or identity, and is set aside", "dir",
+	d.log.Warn("the disk cache was set aside because it belongs to another cluster or identity",
+		"dir",
 		d.dir)
 	d.Pieces().clear()
 	aside := filepath.Join(d.dir, asideDir)

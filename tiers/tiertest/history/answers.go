@@ -79,12 +79,14 @@ func (h *history) checkView(
 			zxid, by = f.zxid, f.op
 		}
 		return h.violation("stale or lost", h.doneOf(o), ops(by, o),
-			"%s %s as of %v in state of %v, but it was changed as %v", describeSource(o), path, stat.Mzxid,
+			"%s %s as of %v in state of %v, but it was changed as %v", describeSource(o), path,
+			stat.Mzxid,
 			z, zxid)
 	case f.version != stat.Version || f.czxid != stat.Czxid ||
 		known && f.known && f.data != string(data):
 		return h.violation("commit order", h.doneOf(o), ops(f.op, o),
-			"%s %s as %.24q v%d, but as of %v it is %.24q v%d", describeSource(o), path, data, stat.Version,
+			"%s %s as %.24q v%d, but as of %v it is %.24q v%d", describeSource(o), path, data,
+			stat.Version,
 			f.zxid, f.data, f.version)
 	}
 	return nil
@@ -109,16 +111,18 @@ func (h *history) checkRefusal(o *Op, op *tiers.Op) error {
 		return nil
 	case errors.Is(o.err, tiers.ErrNodeExists) && op.Kind == tiers.OpCreate && !there &&
 		h.mayHave(tiers.OpCreate, op.Path, before) == 0:
-		return h.violation("wrong refusal", o.done, ops(o), "%s exists, it says, as of %v", op.Path,
+		return h.violation("wrong refusal", o.done, ops(o), "ErrNodeExists for %s, which did not "+
+			"exist at %v", op.Path,
 			o.zxid)
 	case errors.Is(o.err, tiers.ErrNoNode) && op.Kind != tiers.OpCreate:
 		return h.checkMissing(o, op.Path, o.zxid)
 	case errors.Is(o.err, tiers.ErrBadVersion) && there &&
-		(op.Kind == tiers.OpSetData || op.Kind == tiers.OpDelete) && versionMatches(op.Version, f.version) &&
+		(op.Kind == tiers.OpSetData || op.Kind == tiers.OpDelete) &&
+		versionMatches(op.Version, f.version) &&
 		h.mayHave(tiers.OpSetData, op.Path, before) == 0 &&
 		h.mayHave(tiers.OpDelete, op.Path, before) == 0:
 		return h.violation("wrong refusal", o.done, ops(f.op, o),
-			"%s has not version %d, it says, as of %v", op.Path, op.Version, o.zxid)
+			"ErrBadVersion for %s, which had version %d at %v", op.Path, op.Version, o.zxid)
 	}
 	return nil
 }
@@ -138,7 +142,8 @@ func (h *history) checkConditions(o *Op) error {
 		case len(h.indeterminate[op.Path]) > 0:
 		case f == nil || f.change == deleted, !versionMatches(op.Version, f.version):
 			return h.violation("wrong check", o.done, ops(o),
-				"a txn applied as %v, and %s had not version %d", o.zxid, op.Path, op.Version)
+				"a transaction applied at %v, although %s did not have version %d", o.zxid, op.Path,
+				op.Version)
 		}
 	}
 	return nil

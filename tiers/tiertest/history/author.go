@@ -24,7 +24,8 @@ func (h *history) checkAuthors() error {
 				what = "written"
 			}
 			return h.violation("out of nothing", h.doneOf(f.op), ops(f.op),
-				"%s was %s as %v (%.24q), and nobody did it", path, what, f.zxid, f.data)
+				"%s was %s at %v (%.24q), but no transaction explains it", path, what, f.zxid,
+				f.data)
 		}
 	}
 	return nil

@@ -49,7 +49,8 @@ var Full = tiers.Contract{
 // origin identifies the tier's only member and incarnation.
 var origin = tree.Origin{Member: 1, Incarnation: 1}
 
-var errForeign = fmt.Errorf("%w: a Follow behind a Pending of another tier", tiers.ErrBadArguments)
+var errForeign = fmt.Errorf("%w: cannot order a Follow after another tier's request",
+	tiers.ErrBadArguments)
 
 // Tier is an in-memory znode tree. Its methods are safe for concurrent use.
 type Tier struct {

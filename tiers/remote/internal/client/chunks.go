@@ -51,7 +51,7 @@ func (p *chunkReader) source(c *Client) *Client {
 	}
 	from, err := open(Config{
 		Members: c.cfg.Members, Dial: c.cfg.Dial, Release: c.cfg.Release, Timeout: chunkTimeout,
-		Logger: c.log.With("for", "pieces of large values"),
+		Logger: c.log.With("for", "chunks of large values"),
 		Find: func() []string {
 			_, members := c.Whereabouts()
 			return members

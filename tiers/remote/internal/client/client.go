@@ -166,7 +166,7 @@ func (c *Client) run() {
 			if err = c.serve(l, w); c.ctx.Err() != nil {
 				return
 			}
-			c.log.Info("the connection to the member has ended", "member", w.Member, "err", err)
+			c.log.Info("disconnected from member", "member", w.Member, "err", err)
 		}
 		c.rpc.mu.Lock()
 		c.rpc.lastErr = err
@@ -210,7 +210,7 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 	reading.Go(func() { c.feeds.syncClock(c, l) })
 	rc := recovery{c: c, link: l}
 	if err := rc.run(w); err != nil {
-		return fmt.Errorf("member %s does not take over: %w", w.Member, err)
+		return fmt.Errorf("failover to member %s failed: %w", w.Member, err)
 	}
 	wasCut := c.Cut()
 	c.rpc.activate(l, w)
@@ -231,7 +231,7 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 }
 
 // errSilent closes a connection on which nothing arrives. The peer's host may be down.
-var errSilent = errors.New("the member is silent")
+var errSilent = errors.New("the member is not responding")
 
 // pingInterval is how long a client with outstanding requests waits for any frame before it pings
 // the member, and how long it then waits for the reply.

@@ -126,7 +126,7 @@ func (cn *connector) dialAny() (*protocol.Link, *protocol.Welcome, error) {
 // example because its cluster is still forming.
 var ErrNotServing = errors.New("the member is not serving agents")
 
-var errUnused = errors.New("another member was faster")
+var errUnused = errors.New("connection no longer needed")
 
 // dial connects to addr using open and performs the handshake. Every connection of a client is made
 // here, and fails unless the peer belongs to the pinned cluster.
@@ -174,7 +174,7 @@ func handshake(l *protocol.Link, h protocol.Hello) (*protocol.Welcome, error) {
 	}
 	f, err := l.Read()
 	if err != nil {
-		return nil, fmt.Errorf("the member says nothing: %w", err)
+		return nil, fmt.Errorf("no handshake response from the member: %w", err)
 	}
 	w := new(protocol.Welcome)
 	return w, wire.Unmarshal(f.Body, w)

@@ -69,7 +69,7 @@ type recovery struct {
 func (rc *recovery) progress() { rc.stall.Reset(stallTimeout) }
 
 // errStalled aborts a recovery, so that the client tries another member.
-var errStalled = fmt.Errorf("nothing has happened for %v", stallTimeout)
+var errStalled = fmt.Errorf("no progress for %v", stallTimeout)
 
 // run reattaches sessions, restores watches, and then determines the outcome of unanswered writes.
 // It first drains the inbox, so that sessions granted by the previous member are included.
@@ -80,12 +80,12 @@ func (rc *recovery) run(w *protocol.Welcome) error {
 	rc.stall = time.AfterFunc(stallTimeout, func() { cancel(errStalled) })
 	defer rc.stall.Stop()
 	if err := c.inbox.flush(ctx); err != nil {
-		return fmt.Errorf("handle what the last member has said: %w", err)
+		return fmt.Errorf("process responses from the previous member: %w", err)
 	}
 	c.topology.setCluster(w.Cluster)
 	c.floor.Store(c.seen.Load())
 	if err := c.sessions.reattachAll(ctx, rc, w.Alone); err != nil {
-		return fmt.Errorf("attach the sessions: %w", err)
+		return fmt.Errorf("reattach sessions: %w", err)
 	}
 	c.sessions.openOwn(ctx, l)
 	// the client's own session is needed to look up write outcomes later
@@ -93,10 +93,10 @@ func (rc *recovery) run(w *protocol.Welcome) error {
 		return err
 	}
 	if err := rc.rearm(ctx); err != nil {
-		return fmt.Errorf("arm the watches: %w", err)
+		return fmt.Errorf("restore watches: %w", err)
 	}
 	if err := rc.settle(ctx); err != nil {
-		return fmt.Errorf("ask what became of writes: %w", err)
+		return fmt.Errorf("look up the outcomes of unanswered writes: %w", err)
 	}
 	return nil
 }
@@ -247,7 +247,7 @@ func (rc *recovery) settleOne(
 		r.Results = tiers.FailedResults(len(w.txn.Ops), i, err)
 	default:
 		err = &tiers.UnknownOutcomeError{
-			Cause: fmt.Errorf("%w; what became of the write: %v", errConnLost, fate),
+			Cause: fmt.Errorf("%w; the write's outcome is %v", errConnLost, fate),
 			Write: r.Write,
 		}
 	}
@@ -317,7 +317,8 @@ func (rc *recovery) rebuildResults(
 				path = o.Path
 			} else if op.Mode.IsSequential() {
 				return nil, &tiers.UnknownOutcomeError{
-					Cause: errors.New("applied, but the names are not remembered"),
+					Cause: errors.New("applied, but the names of its sequential znodes were not " +
+						"recorded"),
 					Write: o.Write.Decode(),
 				}
 			}

@@ -24,8 +24,9 @@ import (
 const relayProbeInterval = time.Minute
 
 var (
-	errRoutes    = fmt.Errorf("%w: it knows other routes than the members", tiers.ErrUnavailable)
-	errRelayBack = errors.New("a relay can be reached again")
+	errRoutes = fmt.Errorf("%w: the relay's routes differ from the members'",
+		tiers.ErrUnavailable)
+	errRelayBack = errors.New("switching back to a relay that is reachable again")
 )
 
 // connector selects and dials members, and maintains the connection to a relay.
@@ -58,7 +59,7 @@ func (cn *connector) useRelay(ctx context.Context, l *protocol.Link, w *protocol
 	d := cn.dial(ctx, l.Addr, c.cfg.DialRelay)
 	if d.err != nil {
 		if ctx.Err() == nil {
-			c.log.Warn("the relay does not feed this agent from its memory: members do", "relay",
+			c.log.Warn("cannot open change feeds on the relay; using the member instead", "relay",
 				l.Addr, "err", d.err)
 		}
 		c.rpc.setRelay(nil)
@@ -70,7 +71,7 @@ func (cn *connector) useRelay(ctx context.Context, l *protocol.Link, w *protocol
 	}
 	d.link.Fail(err)
 	d.link.Wait()
-	l.Fail(fmt.Errorf("the relay: %w", err))
+	l.Fail(fmt.Errorf("relay connection: %w", err))
 }
 
 // serveRelay uses a relay connection until it closes or ctx is done, and returns the cause.
@@ -105,7 +106,8 @@ func (cn *connector) receiveFromRelay(s *feedTable) error {
 			x := c.rpc.calls[f.Number]
 			if x != nil && x.link != s.relayLink {
 				c.rpc.mu.Unlock()
-				return fmt.Errorf("%w: the relay answers for a member", protocol.ErrFrame)
+				return fmt.Errorf("%w: the relay responded to a request that was sent to a member",
+					protocol.ErrFrame)
 			}
 			delete(c.rpc.calls, f.Number)
 			c.rpc.mu.Unlock()

@@ -16,7 +16,8 @@ type relayFallback struct {
 	done   chan struct{} // closed when the goroutine exits
 }
 
-var errRelayUninitialized = fmt.Errorf("%w: it has not reached a member yet", tiers.ErrUnavailable)
+var errRelayUninitialized = fmt.Errorf("%w: the relay has not reached a member yet",
+	tiers.ErrUnavailable)
 
 // startFallback connects to one of the relays that reached no member in the last round, unless a
 // fallback is running. Only Client.run calls it and stopFallback.
@@ -58,16 +59,16 @@ func (cn *connector) runFallback(ctx context.Context, addr string) {
 	c := cn.c
 	d := cn.dial(ctx, addr, c.cfg.DialRelay)
 	if d.err != nil {
-		c.log.Debug("a relay without a member does not feed this agent", "relay", addr, "err",
+		c.log.Debug("cannot read from the cache of a disconnected relay", "relay", addr, "err",
 			d.err)
 		return
 	}
 	err := cn.acceptRelay(d.welcome)
 	if err == nil {
-		c.log.Warn("no member can be reached: a relay answers from its memory", "relay", addr)
+		c.log.Warn("no member can be reached; serving reads from a relay's cache", "relay", addr)
 		err = cn.serveRelay(ctx, &d)
 	}
-	c.log.Debug("a relay without a member feeds this agent no more", "relay", addr, "err", err)
+	c.log.Debug("stopped reading from the cache of a disconnected relay", "relay", addr, "err", err)
 	d.link.Fail(err)
 	d.link.Wait()
 }

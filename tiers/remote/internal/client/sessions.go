@@ -357,7 +357,7 @@ func (t *sessionTable) openOwn(ctx context.Context, l *protocol.Link) {
 		protocol.Attach{Timeout: int64(ownSessionTimeout)},
 		func(error) { t.forgetOwn(id) })
 	if err != nil {
-		t.c.log.Debug("no session for the client's own writes", "err", err)
+		t.c.log.Debug("failed to open the agent's session for writes that have none", "err", err)
 		return
 	}
 	t.c.rpc.mu.Lock()

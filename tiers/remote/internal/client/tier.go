@@ -194,7 +194,7 @@ func (c *Client) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	most := int(c.txnLimit.Load())
 	switch {
 	case ctx.Err() != nil:
-		return refuse(fmt.Errorf("%w: nothing was sent: %w", tiers.ErrUnavailable,
+		return refuse(fmt.Errorf("%w: the write was not sent: %w", tiers.ErrUnavailable,
 			context.Cause(ctx)))
 	case size > maxTxn:
 		return refuse(&tiers.TooLargeError{Size: size, Limit: maxTxn})
@@ -235,8 +235,8 @@ func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 			return
 		}
 		if isSessionLost(err) && c.sessions.isUnresolved(w.txn.Session) {
-			err = fmt.Errorf("%w: nothing was done: this member does not know the session, "+
-				"and has no majority to ask", tiers.ErrUnavailable)
+			err = fmt.Errorf("%w: the write was not applied: this member does not know the "+
+				"session and has no quorum", tiers.ErrUnavailable)
 			r.Results = tiers.FailedResults(len(w.txn.Ops), 0, err)
 		}
 		c.sessions.applyReport(w.txn.Session, x.sent, got.Safe)

@@ -143,6 +143,8 @@ func (f *Failure) decodeCause() error {
 			e.is = append(e.is, sentinels[n])
 		}
 	}
+	// A bare sentinel is recognized by its text. If that differs between releases, the result still
+	// matches errors.Is, but no longer ==.
 	if len(e.is) == 1 && e.text == e.is[0].Error() {
 		return e.is[0]
 	}
@@ -150,4 +152,4 @@ func (f *Failure) decodeCause() error {
 }
 
 // ErrReconnect closes a connection so that the agent selects a member again.
-var ErrReconnect = errors.New("the member's routes or its majority have changed: connect again")
+var ErrReconnect = errors.New("the member's routes or quorum state changed: reconnect")

@@ -32,7 +32,7 @@ const (
 var (
 	// ErrFrame reports a protocol violation. It closes the connection.
 	ErrFrame = errors.New("malformed frame")
-	errSlow  = errors.New("the other side reads too slowly")
+	errSlow  = errors.New("send queue full: the peer reads too slowly")
 )
 
 // Link is a framed connection with a send queue. Its methods are safe for concurrent use, except
@@ -218,7 +218,7 @@ func (l *Link) Read() (Frame, error) {
 	}
 	n := binary.BigEndian.Uint32(head)
 	if n < HeaderSize || n > MaxFrame {
-		return Frame{}, fmt.Errorf("%w: a length of %d", ErrFrame, n)
+		return Frame{}, fmt.Errorf("%w: invalid length %d", ErrFrame, n)
 	}
 	f := Frame{Kind: Kind(head[4]), Number: binary.BigEndian.Uint64(head[5:])}
 	if size := int(n) - HeaderSize; size <= l.MaxBody {

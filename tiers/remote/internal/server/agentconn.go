@@ -131,13 +131,14 @@ func (ac *agentConn) handle(f protocol.Frame, arrival time.Time) error {
 	default:
 		// The request comes from a newer agent. The error tells it that this member lacks the
 		// feature.
-		ac.respondError(f.Number, fmt.Errorf("%w: this member does not know the request",
+		ac.respondError(f.Number, fmt.Errorf("%w: this member does not support the request type",
 			errors.ErrUnsupported))
 	}
 	return nil
 }
 
-var errFeedsOnly = fmt.Errorf("%w: a relay has feeds alone: ask a member", errors.ErrUnsupported)
+var errFeedsOnly = fmt.Errorf("%w: a relay serves only change feeds: send the request to a member",
+	errors.ErrUnsupported)
 
 // respond queues the response to a request. record is called when the response is written.
 func (ac *agentConn) respond(call uint64, bytes int, record func() any) {
@@ -163,7 +164,7 @@ func (ac *agentConn) reject(call uint64, err error) error {
 // rejectOversize handles a frame whose body was discarded. Only a transaction may be that large.
 func (ac *agentConn) rejectOversize(f protocol.Frame) error {
 	if f.Kind != protocol.KindSubmit {
-		return fmt.Errorf("%w: a length of %d", protocol.ErrFrame, f.Oversize)
+		return fmt.Errorf("%w: invalid length %d", protocol.ErrFrame, f.Oversize)
 	}
 	ac.respondError(f.Number, &tiers.TooLargeError{Size: f.Oversize, Limit: ac.link.MaxBody})
 	return nil

@@ -33,7 +33,7 @@ type authorizer struct {
 var errTooManyDigests = fmt.Errorf("cannot filter watch events: the agent has presented more "+
 	"than %d digest credentials on this connection and must reconnect", maxClaimed)
 
-var errCallers = fmt.Errorf("%w: a request has at most %d identities", tiers.ErrBadArguments,
+var errCallers = fmt.Errorf("%w: a request may have at most %d identities", tiers.ErrBadArguments,
 	maxCallers)
 
 // callers returns the identities of a request. all holds those of the agent, the client identities

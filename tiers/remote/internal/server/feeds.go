@@ -108,7 +108,7 @@ func (ac *agentConn) startFeed(f protocol.Frame) error {
 	}
 	if !ac.feeds.add(f.Number, x) {
 		cancel()
-		answer(fmt.Errorf("%w: %d feeds are open: an agent may have no more", tiers.ErrUnavailable,
+		answer(fmt.Errorf("%w: change feed limit reached for this agent (%d)", tiers.ErrUnavailable,
 			maxFeeds))
 		return nil
 	}
@@ -137,7 +137,7 @@ func (ac *agentConn) startFeed(f protocol.Frame) error {
 func (ac *agentConn) openFeed(q *protocol.FeedQuery) (tiers.Feed, error) {
 	if ac.cfg.Feeder == nil {
 		return nil, &tiers.OpError{Op: "feed", Path: q.Path, Err: fmt.Errorf(
-			"%w: this member has no feed of changes", tiers.ErrUnavailable)}
+			"%w: this member does not serve change feeds", tiers.ErrUnavailable)}
 	}
 	who, _, err := ac.auth.callers(q.Caller)
 	if err != nil {

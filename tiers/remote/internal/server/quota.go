@@ -69,7 +69,8 @@ func (a *quota) release(n int) {
 }
 
 func tooMany(most int, what string) error {
-	return fmt.Errorf("%w: this agent has %d %s here: it may have no more", tiers.ErrUnavailable,
+	return fmt.Errorf("%w: this agent has reached its limit of %d %s on this member",
+		tiers.ErrUnavailable,
 		most,
 		what)
 }

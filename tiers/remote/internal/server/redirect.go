@@ -24,7 +24,7 @@ type Redirect struct {
 }
 
 // errRedirect is the error in a redirecting Welcome.
-var errRedirect = fmt.Errorf("%w: there is no member here", tiers.ErrUnavailable)
+var errRedirect = fmt.Errorf("%w: no member runs at this address", tiers.ErrUnavailable)
 
 // ServeRedirect responds to the agents that connect to l with the member addresses, until Close.
 func ServeRedirect(l net.Listener, members func() []string) *Redirect {

@@ -88,7 +88,7 @@ func (s *Server) accept() {
 		}
 		s.work.Go(func() {
 			if err := s.serve(c); err != nil {
-				s.log.Debug("an agent's connection has ended", "from", c.RemoteAddr(), "err", err)
+				s.log.Debug("agent connection closed", "from", c.RemoteAddr(), "err", err)
 			}
 		})
 	}
@@ -174,7 +174,7 @@ func (s *Server) serve(c net.Conn) error {
 		return err
 	}
 	if most := s.cfg.Most; full == nil && most > 0 && s.Agents() >= most {
-		full = fmt.Errorf("%w: this member serves as many agents as it may: %d",
+		full = fmt.Errorf("%w: this member has reached its agent limit (%d)",
 			tiers.ErrUnavailable,
 			most)
 	}

@@ -179,7 +179,7 @@ func (ac *agentConn) addAttachment(attachment uint64, l attachment) bool {
 	ac.mu.Lock()
 	defer ac.mu.Unlock()
 	if _, taken := ac.leases[attachment]; taken {
-		ac.link.Fail(fmt.Errorf("%w: attachment %d is there already", protocol.ErrFrame,
+		ac.link.Fail(fmt.Errorf("%w: duplicate session attachment %d", protocol.ErrFrame,
 			attachment))
 		return false
 	}
@@ -216,7 +216,8 @@ func (ac *agentConn) touch(f protocol.Frame, arrival time.Time) error {
 		return err
 	}
 	if len(ids) > maxSessions {
-		return fmt.Errorf("%w: heartbeats of %d sessions", protocol.ErrFrame, len(ids))
+		return fmt.Errorf("%w: too many sessions in one heartbeat (%d)", protocol.ErrFrame,
+			len(ids))
 	}
 	for _, id := range ids {
 		if ac.checkSession(tiers.SessionID(id)) == nil {

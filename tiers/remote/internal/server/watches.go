@@ -56,7 +56,7 @@ func (ac *agentConn) registerWatch(s *protocol.WatchSpec) (*agentWatch, error) {
 	defer ac.mu.Unlock()
 	if _, taken := ac.watches[w.number]; taken {
 		_ = ac.quota.addWatches(-1)
-		return nil, fmt.Errorf("%w: watch %d is there already", protocol.ErrFrame, w.number)
+		return nil, fmt.Errorf("%w: duplicate watch number %d", protocol.ErrFrame, w.number)
 	}
 	if ac.watches == nil {
 		return w, ac.quota.addWatches(-1)
