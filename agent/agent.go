@@ -102,6 +102,7 @@ type Config struct {
 	// Tracer records requests as spans in distributed traces. Package trafficotel provides one for
 	// OpenTelemetry. If nil, tracing is disabled and has no overhead.
 	Tracer traffic.Tracer
+	// Logger receives connection and cache events. If nil, logging is disabled.
 	Logger *slog.Logger
 	// Network replaces the operating system's network, for tests.
 	Network peernet.Network

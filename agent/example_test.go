@@ -48,10 +48,11 @@ func ExampleConfig_mirror() {
 	}
 	defer a.Close()
 
-	create := tiers.Op{
-		Kind: tiers.OpCreate, Path: "/config/greeting", Data: []byte("hello"), ACL: tiers.OpenACL,
-	}
-	if _, err := tiers.Do(ctx, a.Tier(), tiers.Txn{Ops: []tiers.Op{create}}); err != nil {
+	create := tiers.Txn{Ops: []tiers.Op{
+		{Kind: tiers.OpCreate, Path: "/config", ACL: tiers.OpenACL},
+		{Kind: tiers.OpCreate, Path: "/config/greeting", Data: []byte("hello"), ACL: tiers.OpenACL},
+	}}
+	if _, err := tiers.Do(ctx, a.Tier(), create); err != nil {
 		log.Fatal(err)
 	}
 	v, err := a.Tier().Read(ctx, tiers.Query{Path: "/config/greeting", Want: tiers.WantData})

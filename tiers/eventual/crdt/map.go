@@ -66,8 +66,7 @@ type Map struct {
 func New() *Map {
 	return &Map{records: make(map[string]*Record), others: make(map[string][]*Record),
 		children: make(map[string]*children), tombstones: make(map[*Record]uint64),
-		known:   make(Vector),
-		relayed: make(Vector), written: make(map[Origin]*journal),
+		known: make(Vector), relayed: make(Vector), written: make(map[Origin]*journal),
 		newest: make(map[string]latestIncarnation)}
 }
 

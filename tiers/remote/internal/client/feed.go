@@ -22,7 +22,7 @@ const clockInterval = 5 * time.Second
 // feedTable holds the feeds from one peer: the current member, or a relay.
 type feedTable struct {
 	clock     *sleepclock.Clock
-	relayLink *protocol.Link // constant; nil for the member's feeds
+	relayLink *protocol.Link // immutable; nil for the member's feeds
 	// noQuorum is set if the member that feeds the relay has no quorum.
 	noQuorum atomic.Bool
 
@@ -43,7 +43,7 @@ type feed struct {
 	more notify.Signal // signals a new frame or the end; capacity 1
 
 	mu      sync.Mutex
-	source  *feedTable       // constant once the request is answered
+	source  *feedTable       // the peer's table; set once the request is answered
 	number  uint64           // request number; 0 until it is answered. Guarded by mu
 	queue   []protocol.Frame // guarded by mu
 	err     error            // why the feed ended; guarded by mu
