@@ -81,7 +81,7 @@ func TestDiskFails(t *testing.T) {
 		j.file.Close()
 		put(record("/lost", 2))
 		put(record("/lost-too", 3))
-		if n := bytes.Count(logged.Bytes(), []byte("not kept on disk")); n != 1 {
+		if n := bytes.Count(logged.Bytes(), []byte("records to disk")); n != 1 {
 			t.Errorf("%d complaints: %s", n, &logged)
 		}
 		<-time.After(2 * retryDisk)

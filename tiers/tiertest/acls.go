@@ -61,15 +61,15 @@ var acls = []test{
 				if needs != perm {
 					e.failsFor(tiers.Txn{Caller: bob, Ops: one(op)}, tiers.ErrNoAuth)
 				} else if _, err := e.try(tiers.Txn{Caller: bob, Ops: one(op)}); err != nil {
-					e.Errorf("%v for who may: %v", op.Kind, err)
+					e.Errorf("%v failed for an authorized caller: %v", op.Kind, err)
 				}
 			}
 			for _, want := range []tiers.Want{tiers.WantStat, tiers.WantData, tiers.WantChildren, tiers.WantACL} {
 				_, err := e.read(tiers.Query{Path: p, Want: want, Caller: eve})
-				e.wantError("a read by who may not", err, tiers.ErrNoAuth)
+				e.wantError("a read by an unauthorized caller", err, tiers.ErrNoAuth)
 				_, err = e.read(tiers.Query{Path: p, Want: want, Caller: bob})
 				if may := perm == tiers.PermRead || (want == tiers.WantACL && perm == tiers.PermAdmin); may && err != nil {
-					e.Errorf("want %d for who may: %v", want, err)
+					e.Errorf("read with Want %d failed for an authorized caller: %v", want, err)
 				} else if !may {
 					e.wantError("a read by who may only "+name, err, tiers.ErrNoAuth)
 				}

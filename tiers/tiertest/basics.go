@@ -28,7 +28,7 @@ var basics = []test{
 		}
 		e.do(remove(p, anyVersion))
 		if e.exists(p) {
-			e.Error("deleted, and still there")
+			e.Error("the znode still exists after its deletion")
 		}
 		e.do(create(p, []byte("4"), tiers.Persistent))
 		if got := e.data(p); got != "4" {
@@ -80,7 +80,7 @@ var basics = []test{
 				e.Errorf("want %d: stat %+v", want, v.Stat)
 			}
 			if v.Armed {
-				e.Errorf("want %d: a watch out of nothing", want)
+				e.Errorf("read with Want %d set a watch that was not requested", want)
 			}
 		}
 		if v := e.mustRead(tiers.Query{Path: p, Want: tiers.WantACL}); len(v.ACL) != 1 ||
@@ -89,7 +89,7 @@ var basics = []test{
 		}
 		for _, path := range []string{p, e.path("none"), "/none/at/all"} {
 			if _, err := e.read(tiers.Query{Path: path, Want: tiers.WantNothing}); err != nil {
-				e.Errorf("wanting nothing of %s: %v", path, err)
+				e.Errorf("WantNothing read of %s: %v", path, err)
 			}
 			if err := tiers.Sync(e.ctx, e.tier, path); err != nil {
 				e.Errorf("sync %s: %v", path, err)

@@ -77,7 +77,7 @@ func (c *Copy) Take(b *tiers.Batch) error {
 	c.Znodes, c.staged = c.staged, nil
 	c.At, c.Fresh = b.At, b.Fresh
 	if sum := c.Digest().Sum(); sum != b.Sum {
-		return fmt.Errorf("the copy of %d znodes sums up to %x, and should to %x",
+		return fmt.Errorf("the copy of %d znodes has checksum %x, want %x",
 			len(c.Znodes), sum, b.Sum)
 	}
 	return nil

@@ -80,7 +80,7 @@ func (e *env) tryAt(member int, txn tiers.Txn) (tiers.Receipt, error) {
 	e.Helper()
 	r, err := tiers.Do(e.ctx, e.Members[member].Tier, txn)
 	if e.ctx.Err() != nil {
-		e.Fatalf("no answer to %s", txnString(&txn))
+		e.Fatalf("timed out waiting for %s", txnString(&txn))
 	}
 	return r, err
 }
@@ -133,7 +133,7 @@ func (e *env) wantError(what string, err error, want ...error) {
 		e.Errorf("%s: %v names neither op nor path", what, err)
 	}
 	if errors.As(err, &contract) && (contract.Tier == "" || contract.What == "" || contract.Hint == "") {
-		e.Errorf("%s: the refusal does not say who, what and what to change: %+v", what, contract)
+		e.Errorf("%s: the ContractError lacks a tier, an operation or a hint: %+v", what, contract)
 	}
 }
 
@@ -161,7 +161,7 @@ func (e *env) readAt(member int, q tiers.Query) (tiers.View, error) {
 	e.Helper()
 	v, err := e.Members[member].Tier.Read(e.ctx, q)
 	if e.ctx.Err() != nil {
-		e.Fatalf("no answer to a read of %s: %v", q.Path, err)
+		e.Fatalf("timed out waiting for a read of %s: %v", q.Path, err)
 	}
 	return v, err
 }

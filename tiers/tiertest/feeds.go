@@ -166,7 +166,7 @@ var feeds = []test{
 			}
 		}, func(c *Copy) bool { return c.number(b) == writes }, func(c *Copy) error {
 			if ahead := c.number(a) - c.number(b); ahead < 0 || ahead > 1 {
-				return fmt.Errorf("the copy has %d, and %d that was written later", c.number(a), c.number(b))
+				return fmt.Errorf("the feed is inconsistent: the copy has %d together with the later write %d", c.number(a), c.number(b))
 			}
 			return nil
 		})
@@ -272,7 +272,7 @@ var feeds = []test{
 			// Expect the two znodes and their parent, which changes twice. A chained cache may lag
 			// and report each step separately.
 			if e.awaitConvergence(&c, f, 0, e.base, nil); len(c.Paths) > 3 || c.Told > 5 {
-				e.Errorf("%v were told, in %d changes", c.Paths, c.Told)
+				e.Errorf("the feed reported %v in %d changes", c.Paths, c.Told)
 			}
 		}
 	})},
@@ -299,7 +299,7 @@ var feeds = []test{
 			c.Told = 0
 			e.awaitConvergence(&c, e.feed(0, c.Query(e.base, nil, true)), 0, e.base, nil)
 			if c.Told > most {
-				e.Errorf("%d znodes were told to cure harm %d", c.Told, i)
+				e.Errorf("the feed resent %d znodes to repair corruption case %d", c.Told, i)
 			}
 		}
 	})},
@@ -314,7 +314,7 @@ var feeds = []test{
 			e.do(set(fmt.Sprint(e.path("a"), "/", i%znodes), strconv.Itoa(i), anyVersion))
 		}
 		if e.awaitConvergence(&c, f, 0, e.base, nil); c.Told > writes/2 {
-			e.Errorf("after %d writes to %d znodes the reader was told %d times", writes, znodes, c.Told)
+			e.Errorf("after %d writes to %d znodes, the feed delivered %d changes", writes, znodes, c.Told)
 		}
 	})},
 	{name: "FeedEnds", run: requireFeeder(func(e *env) {
@@ -364,7 +364,7 @@ var feeds = []test{
 				most = 1
 			}
 			if c.Told > most {
-				e.Errorf("%d znodes were told at another member after one change", c.Told)
+				e.Errorf("another member's feed resent %d znodes after one change", c.Told)
 			}
 		}
 	})},
@@ -387,7 +387,7 @@ var feeds = []test{
 			mu.Lock()
 			defer mu.Unlock()
 			if n := c.number(p); n < len(acknowledged) && acknowledged[n].Before(c.Fresh) {
-				return fmt.Errorf("the copy lacks write %d, of %v before it says that it has all", n+1,
+				return fmt.Errorf("the copy lacks write %d, acknowledged %v before the batch's Fresh time", n+1,
 					c.Fresh.Sub(acknowledged[n]))
 			}
 			return nil

@@ -63,8 +63,8 @@ func keepsVersions(e *env) {
 			}
 		}
 		_, err := e.readAt(i, tiers.Query{Path: p, Want: tiers.WantRevision, Revision: 9})
-		e.wantError("a version that never was", err, tiers.ErrNoRevision)
+		e.wantError("a version that never existed", err, tiers.ErrNoRevision)
 		_, err = e.readAt(i, tiers.Query{Path: e.path("none"), Want: tiers.WantHistory})
-		e.wantError("the history of nothing", err, tiers.ErrNoNode)
+		e.wantError("the history of a path that never existed", err, tiers.ErrNoNode)
 	}
 }

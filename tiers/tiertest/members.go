@@ -133,7 +133,7 @@ var members = []test{
 		}
 		if e.contract.ReplicatedZxids {
 			_, err := e.tryAt(0, tiers.Txn{Session: s.id, Ops: one(create(e.path("late"), nil, tiers.Persistent))})
-			e.wantError("a txn where the session was", err, tiers.ErrSessionMoved)
+			e.wantError("a transaction on the session's previous member", err, tiers.ErrSessionMoved)
 		}
 		if v, err := e.readAt(1, tiers.Query{Path: p}); err != nil || v.Stat.EphemeralOwner != s.id {
 			e.Errorf("its ephemeral after the move: %+v, %v", v.Stat, err)
@@ -206,7 +206,7 @@ var members = []test{
 		e.expectOnAllMembers(p, "before")
 		if v := e.mustRead(q); string(v.Data) != "before" || e.contract.Linearizable &&
 			v.Staleness != 0 {
-			e.Errorf("a local read with a majority: %q, %v old", v.Data, v.Staleness)
+			e.Errorf("local read with a quorum: data %q, staleness %v", v.Data, v.Staleness)
 		}
 		e.Partition()
 		e.doAt(1, 0, set(p, "after", anyVersion))

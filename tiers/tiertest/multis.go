@@ -84,7 +84,7 @@ var multis = []test{
 			e.Errorf("undone: %+v, before %+v", after, whole)
 		}
 		if e.exists(p+"/b") || e.data(p) != "1" {
-			e.Error("a part of it was applied")
+			e.Error("a failed transaction was partially applied")
 		}
 		e.expectEvents(w, "a failed txn")
 		if e.contract.Sequential {

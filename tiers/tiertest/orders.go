@@ -63,12 +63,12 @@ var orders = []test{
 		bad := e.tier.Submit(e.ctx, tiers.Txn{Session: s.id, Ops: one(remove(p, anyVersion))})
 		read := e.tier.Follow(e.ctx, tiers.Query{Path: p}, bad)
 		_, err := read.Wait(e.ctx)
-		e.wantError("a Follow of what is not there", err, tiers.ErrNoNode)
+		e.wantError("Follow of a missing znode", err, tiers.ErrNoNode)
 		if _, err := e.tier.Follow(e.ctx, tiers.Query{Path: e.base}, read).Wait(e.ctx); err != nil {
-			e.Errorf("a Follow behind a failed one: %v", err)
+			e.Errorf("Follow after a failed request: %v", err)
 		}
 		if _, err := e.tier.Follow(e.ctx, tiers.Query{Path: e.base}, nil).Wait(e.ctx); err != nil {
-			e.Errorf("a Follow behind nothing: %v", err)
+			e.Errorf("Follow without a preceding request: %v", err)
 		}
 	}},
 	{name: "SubmitsApplyInOrder", run: func(e *env) {
@@ -150,7 +150,7 @@ var orders = []test{
 			e.doAt(0, s.id, create(e.path(fmt.Sprintf("%d-later", i)), nil, tiers.Persistent))
 			there := e.exists(p)
 			if err == nil && !there {
-				e.Error("acknowledged, and not there")
+				e.Error("an acknowledged write is missing")
 			}
 			e.doAt(0, s.id, create(e.path(fmt.Sprintf("%d-last", i)), nil, tiers.Persistent))
 			if e.exists(p) != there {
@@ -179,7 +179,7 @@ var orders = []test{
 				AtLeast: e.mustRead(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid + 1000,
 				Prefix:  true})
 		if !errors.Is(err, context.DeadlineExceeded) {
-			e.Errorf("a prefix of what is not yet: %v", err)
+			e.Errorf("prefix read at a future zxid: %v", err)
 		}
 	}},
 	{name: "AtLeast", run: func(e *env) {
@@ -195,7 +195,7 @@ var orders = []test{
 		defer cancel()
 		_, err := e.tier.Read(short, tiers.Query{Path: p, AtLeast: z + 1000})
 		if !errors.Is(err, context.DeadlineExceeded) {
-			e.Errorf("a read of what is not yet: %v", err)
+			e.Errorf("read at a future zxid: %v", err)
 		}
 		next := e.mustRead(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid + 1
 		e.concurrently(3, func(i int) error {

@@ -154,7 +154,7 @@ var sessions = []test{
 		e.do(create(p, nil, tiers.Persistent))
 		s.close()
 		if !e.exists(p) {
-			e.Error("the end of a session takes what is no longer its own")
+			e.Error("closing a session deleted a znode that it no longer owns")
 		}
 	}},
 	{name: "SessionsReopen", run: func(e *env) {
@@ -210,7 +210,7 @@ var sessions = []test{
 		if e.Members[0].Sessions != nil {
 			e.expectSessionLoss(silent, tiers.ErrSessionExpired)
 			if len(touched.cut) != 0 {
-				e.Errorf("the holder of a live session is cut: %v", <-touched.cut)
+				e.Errorf("the holder of a live session was notified of its loss: %v", <-touched.cut)
 			}
 		}
 	}},
@@ -244,7 +244,7 @@ var sessions = []test{
 		e.expectSessionLoss(s, tiers.ErrSessionMoved)
 		table.Detach(s.lease)
 		if _, err := table.Close(e.ctx, s.lease).Wait(e.ctx); !errors.Is(err, tiers.ErrSessionMoved) {
-			e.Errorf("a former holder closes the session: %v", err)
+			e.Errorf("Close by a previous holder of the session: %v", err)
 		}
 		again.do(create(e.path("b"), nil, tiers.Persistent))
 		again.close()
@@ -254,7 +254,7 @@ var sessions = []test{
 			e.Errorf("a session that was closed: %v", err)
 		}
 		if len(s.cut)+len(again.cut) != 0 {
-			e.Error("a holder is cut twice, or after its own Close")
+			e.Error("the cut callback was called twice, or after the holder's own Close")
 		}
 	}},
 	{name: "DetachedSessionsWait", run: func(e *env) {
@@ -297,9 +297,9 @@ func (e *env) expectSessionLoss(s *session, want error) {
 	select {
 	case err := <-s.cut:
 		if !errors.Is(err, want) {
-			e.Errorf("the holder of %v is cut with %v, want %v", s.id, err, want)
+			e.Errorf("the holder of %v lost the session with %v, want %v", s.id, err, want)
 		}
 	case <-e.ctx.Done():
-		e.Fatalf("the holder of %v is not cut", s.id)
+		e.Fatalf("the holder of %v was not notified that it lost the session", s.id)
 	}
 }

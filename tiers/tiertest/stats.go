@@ -10,7 +10,7 @@ var stats = []test{
 		made := e.do(create(p, []byte("123"), tiers.Persistent))
 		s := e.stat(p)
 		if s != made.Results[0].Stat {
-			e.Errorf("create tells %+v, a read %+v", made.Results[0].Stat, s)
+			e.Errorf("create returned %+v, but a read returned %+v", made.Results[0].Stat, s)
 		}
 		if s.Version != 0 || s.Aversion != 0 || s.DataLength != 3 || s.NumChildren != 0 || s.EphemeralOwner != 0 || s.Ctime == 0 || s.Mtime != s.Ctime {
 			e.Errorf("created: %+v", s)
@@ -18,7 +18,7 @@ var stats = []test{
 		wrote := e.do(set(p, "1234", anyVersion))
 		v := e.stat(p)
 		if v != wrote.Results[0].Stat {
-			e.Errorf("setData tells %+v, a read %+v", wrote.Results[0].Stat, v)
+			e.Errorf("setData returned %+v, but a read returned %+v", wrote.Results[0].Stat, v)
 		}
 		if v.Version <= s.Version || v.DataLength != 4 || v.Ctime != s.Ctime || v.Mtime < s.Mtime || v.Czxid != s.Czxid {
 			e.Errorf("set: %+v, before %+v", v, s)
@@ -88,7 +88,7 @@ var stats = []test{
 				e.Fatalf("a write at %v after %v: %+v", r.Zxid, last, v.Stat)
 			}
 			if e.contract.ReplicatedZxids && v.Stat.Mzxid > v.Zxid {
-				e.Fatalf("a read at %v tells of a write at %v", v.Zxid, v.Stat.Mzxid)
+				e.Fatalf("a read at zxid %v shows a write at zxid %v", v.Zxid, v.Stat.Mzxid)
 			}
 			if v.Stat.Mzxid <= written { // clients use Mzxid to order versions of the data
 				e.Fatalf("a write at %v after one at %v", v.Stat.Mzxid, written)

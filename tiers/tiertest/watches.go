@@ -17,7 +17,7 @@ func (e *env) arm(path string, want tiers.Want, w tiers.Watcher) bool {
 	}
 	v, _ := e.read(tiers.Query{Path: path, Want: want, Watch: &tiers.WatchSpec{Watcher: w, Scope: scope}})
 	if has := e.tier.HasWatch(w, path, scope); has != v.Armed {
-		e.Errorf("a read of %s tells armed %v, HasWatch %v", path, v.Armed, has)
+		e.Errorf("read of %s: View.Armed is %v, but HasWatch is %v", path, v.Armed, has)
 	}
 	return v.Armed
 }
@@ -72,7 +72,7 @@ var watches = []test{
 		e.expectEvents(w, "delete", "NodeDeleted a")
 		for _, want := range []tiers.Want{tiers.WantData, tiers.WantChildren} {
 			if e.arm(p, want, w) {
-				e.Error("a failed read arms")
+				e.Error("a failed read set a watch")
 			}
 		}
 		e.do(create(p, nil, tiers.Persistent))
@@ -90,7 +90,7 @@ var watches = []test{
 			"NodeChildrenChanged a", "NodeChildrenChanged a", "NodeDeleted a")
 		for i, want := range []string{"1", "22", "", "", ""} {
 			if len(evs) == 5 && string(evs[i].Data) != want {
-				e.Errorf("%v brings %q, want %q", evs[i].Type, evs[i].Data, want)
+				e.Errorf("%v carries data %q, want %q", evs[i].Type, evs[i].Data, want)
 			}
 		}
 	}},
@@ -285,7 +285,7 @@ var watches = []test{
 				mu.Lock()
 				defer mu.Unlock()
 				if latest < i {
-					e.Errorf("answer %d came before its event: the last one was of change %d", i, latest)
+					e.Errorf("result %d arrived before its event; the last event was for change %d", i, latest)
 				}
 			})
 		}
@@ -327,7 +327,7 @@ var watches = []test{
 			evs := e.expectEvents(a.w, "the write behind the watch", "NodeDataChanged a")
 			later := e.contract.MergedEvents && len(evs) == 1 && evs[0].Zxid > r.Zxid
 			if len(evs) == 1 && e.contract.ReplicatedZxids && evs[0].Zxid != r.Zxid && !later {
-				e.Errorf("watch %d was told of %v instead of %v", i, evs[0].Zxid, r.Zxid)
+				e.Errorf("watch %d received %v, want %v", i, evs[0].Zxid, r.Zxid)
 			}
 		}
 	}},
