@@ -28,7 +28,7 @@ var basics = []test{
 		}
 		e.do(remove(p, anyVersion))
 		if e.exists(p) {
-			e.Error("deleted, and still there")
+			e.Error("the znode still exists after its deletion")
 		}
 		e.do(create(p, []byte("4"), tiers.Persistent))
 		if got := e.data(p); got != "4" {
@@ -40,7 +40,7 @@ var basics = []test{
 			p := e.path(name)
 			e.do(create(p, data, tiers.Persistent))
 			check := func(how string) {
-				v := e.see(tiers.Query{Path: p, Want: tiers.WantData})
+				v := e.mustRead(tiers.Query{Path: p, Want: tiers.WantData})
 				if !bytes.Equal(v.Data, data) || (v.Data == nil) != (data == nil) || int(v.Stat.DataLength) != len(data) {
 					e.Errorf("%s %s: %#v, length %d", name, how, v.Data, v.Stat.DataLength)
 				}
@@ -72,7 +72,7 @@ var basics = []test{
 		e.do(create(p, []byte("data"), tiers.Persistent))
 		e.do(create(p+"/c", nil, tiers.Persistent))
 		for _, want := range []tiers.Want{tiers.WantStat, tiers.WantData, tiers.WantChildren, tiers.WantACL} {
-			v := e.see(tiers.Query{Path: p, Want: want})
+			v := e.mustRead(tiers.Query{Path: p, Want: want})
 			if (v.Data != nil) != (want == tiers.WantData) || (v.Children != nil) != (want == tiers.WantChildren) || (v.ACL != nil) != (want == tiers.WantACL) {
 				e.Errorf("want %d: %+v", want, v)
 			}
@@ -80,15 +80,16 @@ var basics = []test{
 				e.Errorf("want %d: stat %+v", want, v.Stat)
 			}
 			if v.Armed {
-				e.Errorf("want %d: a watch out of nothing", want)
+				e.Errorf("read with Want %d set a watch that was not requested", want)
 			}
 		}
-		if v := e.see(tiers.Query{Path: p, Want: tiers.WantACL}); len(v.ACL) != 1 || v.ACL[0] != tiers.OpenACL[0] {
+		if v := e.mustRead(tiers.Query{Path: p, Want: tiers.WantACL}); len(v.ACL) != 1 ||
+			v.ACL[0] != tiers.OpenACL[0] {
 			e.Errorf("the ACL is %v", v.ACL)
 		}
 		for _, path := range []string{p, e.path("none"), "/none/at/all"} {
 			if _, err := e.read(tiers.Query{Path: path, Want: tiers.WantNothing}); err != nil {
-				e.Errorf("wanting nothing of %s: %v", path, err)
+				e.Errorf("WantNothing read of %s: %v", path, err)
 			}
 			if err := tiers.Sync(e.ctx, e.tier, path); err != nil {
 				e.Errorf("sync %s: %v", path, err)
@@ -99,12 +100,12 @@ var basics = []test{
 		p := e.path("a")
 		data := []byte("1234")
 		e.do(create(p, data, tiers.Persistent))
-		v := e.see(tiers.Query{Path: p, Want: tiers.WantData})
+		v := e.mustRead(tiers.Query{Path: p, Want: tiers.WantData})
 		e.do(set(p, "5678", anyVersion))
 		if string(v.Data) != "1234" {
 			e.Errorf("an old view has changed to %q", v.Data)
 		}
-		old := e.see(tiers.Query{Path: e.base, Want: tiers.WantChildren}).Children
+		old := e.mustRead(tiers.Query{Path: e.base, Want: tiers.WantChildren}).Children
 		e.do(create(e.path("b"), nil, tiers.Persistent))
 		if len(old) != 1 || old[0] != "a" {
 			e.Errorf("an old list has changed to %q", old)

@@ -26,12 +26,13 @@ const (
 type dialResult struct {
 	addr    string
 	link    *protocol.Link
-	welcome *protocol.Welcome // also set if the member declined; nil if none arrived
+	welcome *protocol.Welcome // set even if the member declined; nil if no Welcome arrived
 	err     error
 }
 
-// dialAny connects to a member. It accepts a member without a quorum, or the leader for a chunk
-// client, only if no other responds.
+// dialAny dials the known addresses and returns a connection to one member. It settles for a member
+// without a quorum, or for the leader in the case of a chunk client, only if no better member
+// responds.
 func (cn *connector) dialAny() (*protocol.Link, *protocol.Welcome, error) {
 	c := cn.c
 	ctx, cancel := context.WithCancel(c.ctx)
@@ -125,7 +126,7 @@ func (cn *connector) dialAny() (*protocol.Link, *protocol.Welcome, error) {
 // example because its cluster is still forming.
 var ErrNotServing = errors.New("the member is not serving agents")
 
-var errUnused = errors.New("another member was faster")
+var errUnused = errors.New("connection no longer needed")
 
 // dial connects to addr using open and performs the handshake. Every connection of a client is made
 // here, and fails unless the peer belongs to the pinned cluster.
@@ -173,7 +174,7 @@ func handshake(l *protocol.Link, h protocol.Hello) (*protocol.Welcome, error) {
 	}
 	f, err := l.Read()
 	if err != nil {
-		return nil, fmt.Errorf("the member says nothing: %w", err)
+		return nil, fmt.Errorf("no handshake response from the member: %w", err)
 	}
 	w := new(protocol.Welcome)
 	return w, wire.Unmarshal(f.Body, w)

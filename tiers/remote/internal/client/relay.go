@@ -19,20 +19,22 @@ import (
 // there first. The client trusts a relay only for feeds and chunks, and for routes if it knows none
 // and no member is reachable; see relayfallback.go.
 
-// relayProbeInterval is the mean interval at which a client that bypasses its relays probes them.
+// relayProbeInterval is the mean interval at which a client that has fallen back to a direct member
+// connection checks whether its relays are reachable again.
 const relayProbeInterval = time.Minute
 
 var (
-	errRoutes    = fmt.Errorf("%w: it knows other routes than the members", tiers.ErrUnavailable)
-	errRelayBack = errors.New("a relay can be reached again")
+	errRoutes = fmt.Errorf("%w: the relay's routes differ from the members'",
+		tiers.ErrUnavailable)
+	errRelayBack = errors.New("switching back to a relay that is reachable again")
 )
 
 // connector selects and dials members, and maintains the connection to a relay.
 type connector struct {
-	c         *Client // constant
+	c         *Client // immutable
 	hasRelays bool    // Config.Members are relays; guarded by dispatcher.mu
 
-	// Owned by Client.run:
+	// The following fields are used only by Client.run.
 	partitioned []string       // relays that reached no member in the last round
 	fallback    *relayFallback // nil until first used
 }
@@ -49,15 +51,15 @@ func (cn *connector) relayed() bool {
 	return cn.hasRelays || cn.c.rpc.relay != nil || cn.c.rpc.dialingRelay
 }
 
-// useRelay reads feeds from the relay that l passes through. When either connection closes, it
-// closes the other. Requests that a relay may answer wait until it is connected. ctx must end with
-// l.
+// useRelay opens a second connection to the relay that l passes through, and reads feeds from it.
+// When either connection closes, it closes the other. Requests that a relay may answer wait until
+// it is connected. ctx must be canceled when l closes.
 func (cn *connector) useRelay(ctx context.Context, l *protocol.Link, w *protocol.Welcome) {
 	c := cn.c
 	d := cn.dial(ctx, l.Addr, c.cfg.DialRelay)
 	if d.err != nil {
 		if ctx.Err() == nil {
-			c.log.Warn("the relay does not feed this agent from its memory: members do", "relay",
+			c.log.Warn("cannot open change feeds on the relay; using the member instead", "relay",
 				l.Addr, "err", d.err)
 		}
 		c.rpc.setRelay(nil)
@@ -69,7 +71,7 @@ func (cn *connector) useRelay(ctx context.Context, l *protocol.Link, w *protocol
 	}
 	d.link.Fail(err)
 	d.link.Wait()
-	l.Fail(fmt.Errorf("the relay: %w", err))
+	l.Fail(fmt.Errorf("relay connection: %w", err))
 }
 
 // serveRelay uses a relay connection until it closes or ctx is done, and returns the cause.
@@ -104,7 +106,8 @@ func (cn *connector) receiveFromRelay(s *feedTable) error {
 			x := c.rpc.calls[f.Number]
 			if x != nil && x.link != s.relayLink {
 				c.rpc.mu.Unlock()
-				return fmt.Errorf("%w: the relay answers for a member", protocol.ErrFrame)
+				return fmt.Errorf("%w: the relay responded to a request that was sent to a member",
+					protocol.ErrFrame)
 			}
 			delete(c.rpc.calls, f.Number)
 			c.rpc.mu.Unlock()
@@ -121,11 +124,11 @@ func (cn *connector) receiveFromRelay(s *feedTable) error {
 				return err
 			}
 			s.noQuorum.Store(w.Cut)
-		case protocol.KindRoutes: // not applied, but they must match the member's
+		case protocol.KindRoutes: // a relay's routes are only checked against the member's
 			if _, err := c.routes.decodeUpdate(f.Body); err != nil {
 				return err
 			}
-		default: // sent by a later release
+		default: // ignore frame kinds from newer releases
 		}
 	}
 }

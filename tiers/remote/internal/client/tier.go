@@ -83,7 +83,8 @@ func (c *Client) sendQuery(
 	record := protocol.EncodeQuery(q)
 	record.After, record.Trace = after, trace
 	if at := c.Contract(q.Path); at.ReplicatedZxids && !at.Linearizable {
-		// This member may lag behind the previous one.
+		// This member may lag behind the previous one, so require the zxid seen before the
+		// failover.
 		record.AtLeast = max(record.AtLeast, c.floor.Load())
 	}
 	var a *watchEntry
@@ -115,13 +116,14 @@ func (c *Client) sendQuery(
 			c.advanceZxid(got.View.Zxid)
 		}
 		r, err := got.Decode()
-		if q.Watch != nil && a == nil { // it was already armed
+		if q.Watch != nil && a == nil { // the watch was already set
 			r.View.Armed = err == nil
 		}
 		missing := errors.Is(err, tiers.ErrNoNode)
 		err = c.addTransitTime(q, x.sent, &r.View, err)
 		stale := errors.Is(err, tiers.ErrStale)
-		// A failed read adds no watch, but the member has already dropped the one that it replaces.
+		// A read that fails as stale must not add a watch. If it replaced an existing watch, keep
+		// the new one anyway, because the member has already dropped the old one.
 		c.watches.confirm(a, r.View.Armed && (!stale || record.Watch.Replaces != 0), missing)
 		c.watches.share(a, &r.View.Stat)
 		if stale {
@@ -192,7 +194,7 @@ func (c *Client) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	most := int(c.txnLimit.Load())
 	switch {
 	case ctx.Err() != nil:
-		return refuse(fmt.Errorf("%w: nothing was sent: %w", tiers.ErrUnavailable,
+		return refuse(fmt.Errorf("%w: the write was not sent: %w", tiers.ErrUnavailable,
 			context.Cause(ctx)))
 	case size > maxTxn:
 		return refuse(&tiers.TooLargeError{Size: size, Limit: maxTxn})
@@ -233,8 +235,8 @@ func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 			return
 		}
 		if isSessionLost(err) && c.sessions.isUnresolved(w.txn.Session) {
-			err = fmt.Errorf("%w: nothing was done: this member does not know the session, "+
-				"and has no majority to ask", tiers.ErrUnavailable)
+			err = fmt.Errorf("%w: the write was not applied: this member does not know the "+
+				"session and has no quorum", tiers.ErrUnavailable)
 			r.Results = tiers.FailedResults(len(w.txn.Ops), 0, err)
 		}
 		c.sessions.applyReport(w.txn.Session, x.sent, got.Safe)

@@ -32,7 +32,7 @@ const (
 var (
 	// ErrFrame reports a protocol violation. It closes the connection.
 	ErrFrame = errors.New("malformed frame")
-	errSlow  = errors.New("the other side reads too slowly")
+	errSlow  = errors.New("send queue full: the peer reads too slowly")
 )
 
 // Link is a framed connection with a send queue. Its methods are safe for concurrent use, except
@@ -198,7 +198,8 @@ func (l *Link) Flush(b []byte) error {
 	if len(b) == 0 {
 		return nil
 	}
-	// Setting a deadline costs about as much as encoding an answer.
+	// Setting a deadline costs about as much as encoding a response, so extend it only
+	// occasionally.
 	if now := time.Now(); l.writeDeadline.Sub(now) < writeTimeout/2 {
 		l.writeDeadline = now.Add(writeTimeout)
 		if err := l.conn.SetWriteDeadline(l.writeDeadline); err != nil {
@@ -217,7 +218,7 @@ func (l *Link) Read() (Frame, error) {
 	}
 	n := binary.BigEndian.Uint32(head)
 	if n < HeaderSize || n > MaxFrame {
-		return Frame{}, fmt.Errorf("%w: a length of %d", ErrFrame, n)
+		return Frame{}, fmt.Errorf("%w: invalid length %d", ErrFrame, n)
 	}
 	f := Frame{Kind: Kind(head[4]), Number: binary.BigEndian.Uint64(head[5:])}
 	if size := int(n) - HeaderSize; size <= l.MaxBody {

@@ -108,7 +108,7 @@ func (ac *agentConn) startFeed(f protocol.Frame) error {
 	}
 	if !ac.feeds.add(f.Number, x) {
 		cancel()
-		answer(fmt.Errorf("%w: %d feeds are open: an agent may have no more", tiers.ErrUnavailable,
+		answer(fmt.Errorf("%w: change feed limit reached for this agent (%d)", tiers.ErrUnavailable,
 			maxFeeds))
 		return nil
 	}
@@ -137,7 +137,7 @@ func (ac *agentConn) startFeed(f protocol.Frame) error {
 func (ac *agentConn) openFeed(q *protocol.FeedQuery) (tiers.Feed, error) {
 	if ac.cfg.Feeder == nil {
 		return nil, &tiers.OpError{Op: "feed", Path: q.Path, Err: fmt.Errorf(
-			"%w: this member has no feed of changes", tiers.ErrUnavailable)}
+			"%w: this member does not serve change feeds", tiers.ErrUnavailable)}
 	}
 	who, _, err := ac.auth.callers(q.Caller)
 	if err != nil {
@@ -174,7 +174,8 @@ func (ac *agentConn) streamFeed(
 				return []any{ac.feeds.toFeedClock(b.Fresh)}
 			},
 		}
-		if begun && protocol.IsQuiet(b) { // idle feeds tick together, so coalesce them
+		// idle feeds send keepalives together, so batch them into one write
+		if begun && protocol.IsQuiet(b) {
 			ac.link.SendSoon(m)
 		} else {
 			ac.link.SendInline(m)
@@ -195,7 +196,7 @@ func (x *feedSender) ack(n int) {
 	x.acked.Set()
 }
 
-// wait blocks until the window has capacity or ctx is done.
+// wait blocks until the feed's flow control window has capacity or ctx is done.
 func (x *feedSender) wait(ctx context.Context) error {
 	for {
 		x.mu.Lock()

@@ -18,7 +18,8 @@ const (
 	minRenewalCheck, maxRenewalCheck = 5 * time.Millisecond, 50 * time.Millisecond
 )
 
-// leaseReport returns how long the session is safe, counted from arrival.
+// leaseReport returns how long the session is guaranteed not to expire, counted from the request's
+// arrival.
 func (ac *agentConn) leaseReport(id tiers.SessionID, arrival time.Time) protocol.LeaseReport {
 	if id == 0 {
 		return protocol.LeaseReport{}
@@ -70,7 +71,8 @@ func (ac *agentConn) attach(f protocol.Frame, arrival time.Time) error {
 	ac.work.Go(func() {
 		defer ac.finish(&f)
 		number := f.Number // the callbacks must not retain f
-		// The loss of an attachment must be sent after the response that creates it.
+		// If the session is lost before the attach response has been queued, delay the loss
+		// notification so that it does not overtake that response.
 		var begun bool  // guarded by mu
 		var early error // guarded by mu
 		notifyLost := func(why error) {
@@ -177,7 +179,7 @@ func (ac *agentConn) addAttachment(attachment uint64, l attachment) bool {
 	ac.mu.Lock()
 	defer ac.mu.Unlock()
 	if _, taken := ac.leases[attachment]; taken {
-		ac.link.Fail(fmt.Errorf("%w: attachment %d is there already", protocol.ErrFrame,
+		ac.link.Fail(fmt.Errorf("%w: duplicate session attachment %d", protocol.ErrFrame,
 			attachment))
 		return false
 	}
@@ -214,14 +216,16 @@ func (ac *agentConn) touch(f protocol.Frame, arrival time.Time) error {
 		return err
 	}
 	if len(ids) > maxSessions {
-		return fmt.Errorf("%w: heartbeats of %d sessions", protocol.ErrFrame, len(ids))
+		return fmt.Errorf("%w: too many sessions in one heartbeat (%d)", protocol.ErrFrame,
+			len(ids))
 	}
 	for _, id := range ids {
 		if ac.checkSession(tiers.SessionID(id)) == nil {
 			ac.cfg.Sessions.Touch(tiers.SessionID(id))
 		}
 	}
-	if t, renewed := ac.leaseReports(ids, arrival); renewed { // no confirmation is outstanding
+	// every lease is already confirmed, so respond immediately
+	if t, renewed := ac.leaseReports(ids, arrival); renewed {
 		ac.respond(f.Number, 20*len(ids), func() any { return t })
 		return nil
 	}
@@ -247,7 +251,8 @@ func (ac *agentConn) touch(f protocol.Frame, arrival time.Time) error {
 	return nil
 }
 
-// leaseReports returns a report for each session, and whether all were renewed since arrival.
+// leaseReports returns a lease report for each session, and whether a quorum has renewed all the
+// leases since the request arrived.
 func (ac *agentConn) leaseReports(
 	ids []int64, arrival time.Time,
 ) (t *protocol.TouchResponse, renewed bool) {
