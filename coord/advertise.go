@@ -8,8 +8,9 @@ import (
 	"strings"
 )
 
-// ParseAddresses reads addresses of members, "HOST:PORT". An item may hold several, with commas;
-// spaces and empty ones are passed over. Error: what is wrong with which.
+// ParseAddresses validates member addresses of the form "HOST:PORT" and returns them as a flat
+// list. An item may contain several addresses separated by commas. Surrounding spaces and empty
+// entries are ignored. The error identifies the first invalid address.
 func ParseAddresses(items []string) (addrs []string, err error) {
 	for _, item := range items {
 		for a := range strings.SplitSeq(item, ",") {
@@ -35,16 +36,17 @@ func ParseAddresses(items []string) (addrs []string, err error) {
 	return addrs, nil
 }
 
-// clientAddress returns the address that clients are given for a listener at addr, of a member that
-// the others reach at advertise. It is addr, unless that is for all addresses.
+// clientAddress returns the address to publish to clients for a listener bound to addr. A specific
+// address is returned unchanged. A wildcard host is replaced by the host of the member's advertise
+// address or, if that is a loopback address, by a routable address of this machine.
 func clientAddress(addr, advertise string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil || host != "" && !isUnspecified(host) {
-		return addr // or empty: there is none
+		return addr // addr is empty if the member has no client listener
 	}
 	mine, _, err := net.SplitHostPort(advertise)
 	if ip := net.ParseIP(mine); err == nil && ip != nil && ip.IsLoopback() {
-		if a, err := advertised(addr); err == nil {
+		if a, err := defaultAdvertiseAddress(addr); err == nil {
 			return a
 		}
 	}
@@ -56,12 +58,13 @@ func isUnspecified(host string) bool {
 	return ip != nil && ip.IsUnspecified()
 }
 
-// advertised is the address that the others are told, when it is not configured: what was bound, or
-// for a bind to all addresses the host's first one that others may reach. Error: there is none.
-func advertised(bound string) (string, error) {
+// defaultAdvertiseAddress returns the address to advertise when none is configured: the bound
+// address or, for a wildcard bind, the host's first global unicast address, preferring IPv4. It
+// returns an error if the host has no such address.
+func defaultAdvertiseAddress(bound string) (string, error) {
 	host, port, err := net.SplitHostPort(bound)
 	if err != nil {
-		return bound, nil // a network of tests, or none
+		return bound, nil // simulated networks do not use HOST:PORT addresses
 	}
 	if host != "" && !isUnspecified(host) {
 		return bound, nil

@@ -10,10 +10,10 @@ import (
 )
 
 func TestAdvertised(t *testing.T) {
-	if a, err := advertised("127.0.0.1:7400"); err != nil || a != "127.0.0.1:7400" {
+	if a, err := defaultAdvertiseAddress("127.0.0.1:7400"); err != nil || a != "127.0.0.1:7400" {
 		t.Errorf("a chosen address became %q, %v", a, err)
 	}
-	a, err := advertised("[::]:7400")
+	a, err := defaultAdvertiseAddress("[::]:7400")
 	if err != nil {
 		t.Logf("this host is alone: %v", err)
 		return

@@ -15,19 +15,21 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// agentNode is a node that is not a member. It uses the cluster through a connection to one.
+// agentNode implements a node with Role Agent. It holds no replica, and sends its requests over a
+// connection to a member.
 type agentNode struct {
 	cfg    *Config
 	dialer *peernet.Port
 	conn   *agentconn.Conn // nil until connect has succeeded
 
-	cancel context.CancelFunc // stops waiting for the first member
+	cancel context.CancelFunc // cancels the wait for the first connection to a member
 	work   sync.WaitGroup
 }
 
-var _ part = (*agentNode)(nil)
+var _ backend = (*agentNode)(nil)
 
-// openAgentNode completes cfg and starts connecting. Even on error, the caller must shut the node.
+// openAgentNode applies defaults to cfg and starts connecting. The caller must call shutdown on the
+// result even if there is an error.
 func openAgentNode(cfg *Config) (*agentNode, error) {
 	a := &agentNode{cfg: cfg}
 	if err := cfg.complete(); err != nil {
@@ -107,7 +109,7 @@ func (a *agentNode) settings() ClusterSettings {
 		MaxSessionTimeout: a.cfg.MaxSessionTimeout,
 	}
 	for _, prefix := range a.conn.Client.Prefixes() {
-		if prefix == tiers.OwnPath { // an implicit route
+		if prefix == tiers.OwnPath { // this route is implicit, so it is not listed
 			continue
 		}
 		c := a.conn.Client.Contract(prefix)
@@ -129,7 +131,7 @@ func (a *agentNode) configuration() string {
 	defer cancel()
 	v, err := a.conn.Client.Read(ctx, tiers.Query{Path: configNodePath, Want: tiers.WantData})
 	if err != nil {
-		return "" // unknown
+		return "" // the configuration is unknown
 	}
 	return string(v.Data)
 }
@@ -153,13 +155,13 @@ func (a *agentNode) status() Status {
 
 func (a *agentNode) addStats(s *Stats) { a.conn.AddStats(s) }
 
-func (a *agentNode) shut(_ context.Context, s *steps, _ bool) error {
+func (a *agentNode) shutdown(_ context.Context, s *shutdownSteps, _ bool) error {
 	a.disconnect(s)
 	return s.wait()
 }
 
 // disconnect runs the shutdown step that closes the connection, if there is one.
-func (a *agentNode) disconnect(s *steps) {
+func (a *agentNode) disconnect(s *shutdownSteps) {
 	if a.conn == nil {
 		return
 	}

@@ -17,48 +17,51 @@ import (
 
 const defaultMaxAgents = 10_000
 
-// serveAgents serves programs that are not members, on the members' address.
+// serveAgents starts the server that accepts agent connections on the member's peer port.
 func serveAgents(m *member) *remote.Server {
 	h := remote.Host{
 		Member: m.cfg.Name, Cluster: m.clusterName, Tier: m.tier, Sessions: m.sessions,
-		Outcome: m.outcomeOf, Proves: m.sessions.Proves, Feeder: &feeds{m},
+		Outcome: m.outcomeOf, Proves: m.sessions.Proves, Feeder: &agentFeeder{m},
 		Routes: func() []string {
 			s := m.agreement.Current()
 			return s.Prefixes()
 		},
-		Changed: m.rerouted, Ready: m.discoveryErr, Who: whoIsAgent,
+		Changed: m.rerouted, Ready: m.discoveryErr, Who: identifyAgent,
 		Members: m.roster.LiveAddresses, Alone: m.alone, AloneChanged: m.readOnlyChanged,
 		Leads: m.strong.Leads,
 		Most:  cmp.Or(m.cfg.MaxAgents, defaultMaxAgents), MaxTxn: m.cfg.MaxTxn,
 		Logger: m.log.With("for", "agents"),
 	}
 	if m.cfg.Traffic != nil || m.cfg.Tracer != nil || m.cfg.Limits != nil {
-		h.TierFor = m.forAgent
+		h.TierFor = m.tierForAgent
 	}
 	return remote.Serve(m.port.Listener(peernet.Agents), h)
 }
 
-// forAgent is the tree for one agent: Config.Limits hold its requests back, and Config.Traffic is
-// told of those that are answered.
-func (m *member) forAgent(from net.Addr, who *remote.Agent) tiers.Tier {
+// tierForAgent wraps the member's tier for one agent connection. The wrapper throttles the agent's
+// requests according to Config.Limits, and reports completed requests to Config.Traffic.
+func (m *member) tierForAgent(from net.Addr, who *remote.Agent) tiers.Tier {
 	c := tally.Config{Sink: m.cfg.Traffic, Mute: who.Name, Tracer: m.cfg.Tracer,
 		Kind: traffic.Serves}
-	c.Client, _ = netip.ParseAddrPort(from.String()) // or it is unknown
+	// the zero value means that the client address is unknown
+	c.Client, _ = netip.ParseAddrPort(from.String())
 	return limits.Over(tally.New(c).Over(m.tier), m.cfg.Limits, c.Client.Addr(), who.Name,
 		who.Identities...)
 }
 
-// clusterName is that of the member's cluster; a new one has it in its log before it is noted.
+// clusterName returns the cluster ID. In a newly bootstrapped cluster, the ID is derived from the
+// Raft log until it has been saved in the data directory.
 func (m *member) clusterName() string {
 	return cmp.Or(m.affiliation.ClusterID(), datadir.ClusterID(m.strong.Key()))
 }
 
-// feeds tell agents of the changes of a member's trees.
-type feeds struct{ m *member }
+// agentFeeder opens the change feeds that keep agents' caches up to date.
+type agentFeeder struct{ m *member }
 
-// Feed begins a feed of the tree that has q.Path. Where other trees are mounted below it there is
-// none: agents then read at the member.
-func (f *feeds) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+// Feed opens a change feed on the tree that serves q.Path. It fails if that tree does not support
+// feeds, or if another route is mounted below q.Path. The agent then reads from the member instead
+// of caching.
+func (f *agentFeeder) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	_, t := f.m.table.Router.Route(q.Path)
 	feeder, ok := tiers.TreeOf(t).(tiers.Feeder)
 	for _, r := range f.m.settings().Routes {
@@ -71,9 +74,9 @@ func (f *feeds) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	return feeder.Feed(q)
 }
 
-// whoIsAgent finds out who has connected. Plain streams are only taken from agents where everybody
-// who reaches the members' address is believed to be a member.
-func whoIsAgent(c net.Conn) (remote.Agent, error) {
+// identifyAgent returns the identity of the agent on connection c. Unauthenticated agent
+// connections are accepted only in clusters that trust every host that can reach the peer port.
+func identifyAgent(c net.Conn) (remote.Agent, error) {
 	subject, anybody, err := peernet.AgentOf(c)
 	if err != nil || anybody {
 		a := remote.Agent{Trusted: anybody, Relayed: peernet.Relayed(c)}
@@ -86,7 +89,7 @@ func whoIsAgent(c net.Conn) (remote.Agent, error) {
 		Identities: []tiers.Identity{{Scheme: "x509", ID: subject}}, Relayed: peernet.Relayed(c),
 	}
 	a.From, _, err = net.SplitHostPort(c.RemoteAddr().String())
-	if err == nil && !a.Relayed { // else it is the relay's
+	if err == nil && !a.Relayed { // a relayed connection has the relay's IP address
 		a.Identities = append(a.Identities, tiers.Identity{Scheme: "ip", ID: a.From})
 	}
 	return a, err

@@ -25,9 +25,10 @@ type autoNode struct {
 	instance *fleet.Instance // nil if openAutoNode failed before creating it
 }
 
-var _ part = (*autoNode)(nil)
+var _ backend = (*autoNode)(nil)
 
-// openAutoNode completes cfg and starts an instance. Even on error, the caller must shut the node.
+// openAutoNode applies defaults to cfg and starts an instance. The caller must call shutdown on the
+// result even if there is an error.
 func openAutoNode(ctx context.Context, cfg *Config) (*autoNode, error) {
 	a := &autoNode{agentNode: &agentNode{cfg: cfg}}
 	// Members get the original Config, because they distinguish explicit settings from defaults.
@@ -89,7 +90,7 @@ func (a *autoNode) readyErr() error {
 	return err
 }
 
-// status returns the member's status while the instance has a vote.
+// status returns the member's status while the instance is a voter, and the agent's otherwise.
 func (a *autoNode) status() Status {
 	if m := a.member(); m != nil {
 		return m.status()
@@ -102,8 +103,9 @@ func (a *autoNode) status() Status {
 	return s
 }
 
-// shut stops the instance. An orderly shutdown first hands the vote over.
-func (a *autoNode) shut(ctx context.Context, s *steps, orderly bool) error {
+// shutdown stops the instance. In a graceful shutdown, a voter first hands its vote over to another
+// instance.
+func (a *autoNode) shutdown(ctx context.Context, s *shutdownSteps, orderly bool) error {
 	a.disconnect(s)
 	if a.instance == nil {
 		return errors.Join(s.wait(), a.dir.Close())
@@ -117,7 +119,7 @@ func (a *autoNode) shut(ctx context.Context, s *steps, orderly bool) error {
 	s.run("the address of the instance", a.instance.CloseListener)
 	var err error
 	if m, ok := a.instance.StopAutopilot().(fleetMember); ok {
-		err = m.shut(ctx, s, orderly)
+		err = m.shutdown(ctx, s, orderly)
 	} else {
 		err = s.wait()
 	}

@@ -12,18 +12,22 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// BackupInfo tells what is in a backup.
+// BackupInfo describes the contents of a backup.
 type BackupInfo = strong.BackupInfo
 
-// ErrBackup: a file is not a whole backup that this version can read.
+// ErrBackup indicates that a backup is truncated, corrupt, or in a format that this release cannot
+// read.
 var ErrBackup = strong.ErrBackup
 
-// Backup writes the replicated tree as it is at one moment to w, with everything that was
-// acknowledged anywhere before the call; it needs the majority for that. With stale, it writes what
-// this member has, without asking anyone. The cluster goes on meanwhile. What is in the eventual
-// tier is not in it: its members announce that again by themselves. A backup holds the cluster's
-// secret and all digests in ACLs: keep it as private as the data directory. Errors: ErrUnavailable
-// without a majority, ctx's, w's.
+// Backup writes a point-in-time copy of the replicated tree to w, while the cluster continues to
+// serve requests. The backup contains every write that any member acknowledged before the call,
+// which requires a quorum. If stale is true, Backup instead writes this member's local state
+// without contacting other members.
+//
+// Data on eventual routes is not included, because its owners register it again. A backup contains
+// the cluster's secret and the password digests in ACLs, so protect it like the data directory.
+//
+// Backup returns [tiers.ErrUnavailable] if there is no quorum, or the error of ctx or w.
 func (n *Node) Backup(ctx context.Context, w io.Writer, stale bool) (BackupInfo, error) {
 	m, err := n.asMember("back up the tree")
 	if err != nil {
@@ -55,31 +59,34 @@ func checkLogReplayed(t *strong.Tier) error {
 		s.LastIndex-s.Applied)
 }
 
-// ReadBackup reads a whole backup and checks all of it; it takes as much memory as the tree in it.
-// Errors: ErrBackup, r's.
+// ReadBackup reads and verifies an entire backup, and describes its contents. It needs enough
+// memory to hold the backed-up tree. It returns [ErrBackup] for an invalid backup, or the error of
+// r.
 func ReadBackup(r io.Reader) (BackupInfo, error) { return strong.ReadBackup(r) }
 
-// Restored is what a restore has done.
+// Restored describes the result of a restore.
 type Restored = strong.Restored
 
-// What can go wrong with a restore, besides ErrBackup and tiers.ErrUnknownOutcome.
+// Errors of [Node.Restore]. ErrRestoring indicates that another restore is in progress, and
+// ErrNotRestored that the restore failed and left the tree unchanged.
 var (
 	ErrRestoring   = strong.ErrRestoring
 	ErrNotRestored = strong.ErrNotRestored
 )
 
-// Restore puts the tree of a backup in the place of the cluster's, on all members at one place of
-// the commit order; it may be asked of any member. All of r is read first and checked as it comes,
-// into a file in the data directory; a damaged one changes nothing. What that does:
+// Restore replaces the cluster's replicated tree with the backup read from r. It may be called on
+// any member, and all members switch at the same position in the commit order. The backup is first
+// verified and copied to a temporary file in the data directory, so a corrupt backup changes
+// nothing. A restore has these effects:
 //
-//   - All sessions that the replicated tree knew, then or now, end. Lock holders learn of that
-//     first: Restore waits for leases of up to one minute, and writes may stall meanwhile.
-//   - Zxids, and so fencing tokens, versions and sequence numbers go on above what either tree had;
-//     watches fire for what differs.
-//   - The members, their numbers and the cluster's secret stay.
+//   - Every session in the current or the restored tree ends. So that lock holders stop first,
+//     Restore waits up to one minute for their leases to expire. Writes may stall during the wait.
+//   - Zxids, and therefore fencing tokens, as well as versions and sequence numbers, continue above
+//     the highest values in either tree. Watches fire for the znodes that differ.
+//   - The membership, the member numbers and the cluster's secret do not change.
 //
-// Errors: ErrBackup, ErrRestoring, ErrNotRestored with the reason; tiers.ErrUnknownOutcome when the
-// leader was lost or ctx was canceled at the last step.
+// Restore returns [ErrBackup], [ErrRestoring], or [ErrNotRestored] with the cause. It returns
+// [tiers.ErrUnknownOutcome] if the leader failed or ctx was canceled during the final step.
 func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error) {
 	m, err := n.asMember("restore a backup")
 	if err != nil {

@@ -10,39 +10,44 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// RouteChange is what shall become of the cluster's routes.
+// RouteChange describes a change to the cluster's routes. See [Node.ChangeRoutes].
 type RouteChange struct {
-	// added, or in the place of those with the same prefix
+	// Set lists the routes to add. Each replaces any existing route with the same prefix.
 	Set    []Route  `json:"set,omitempty"`
-	Remove []string `json:"remove,omitempty"` // prefixes
-	// Hide lets paths go to another tree although there are znodes that stay behind, out of sight.
+	Remove []string `json:"remove,omitempty"` // prefixes of the routes to remove
+	// Hide allows a prefix to move to another tree even if it has znodes. Those znodes stay in the
+	// old tree and become inaccessible.
 	Hide bool `json:"hide,omitempty"`
-	// Dry changes nothing, and tells what would be done.
+	// Dry requests a dry run, which returns the plan without changing anything.
 	Dry bool `json:"dry,omitempty"`
 }
 
-// RoutePlan is what a change of routes does.
+// RoutePlan describes the result of a route change.
 type RoutePlan struct {
-	Routes []Route `json:"-"` // afterwards
-	// Effects are those on paths that go to another tree; none: all paths show the znodes that
-	// they did.
+	Routes []Route `json:"-"` // the routes after the change
+	// Effects has an entry for each prefix that moves to another tree. If it is empty, every path
+	// exposes the same znodes as before.
 	Effects []RouteEffect `json:"effects"`
 }
 
-// ChangeRoutes changes the routes of the cluster; any member may be asked. All members change at
-// one place of the commit order.
+// ChangeRoutes changes the cluster's routes. It may be called on any member, and all members switch
+// at the same position in the commit order.
 //
-// Where only the way of reading changes, between strong and readonly, nothing else happens. Paths
-// that go to another tree are closed first: until every member has confirmed that it shows them
-// to nobody, also after a restart, the other tree is not opened, so nobody ever sees two.
-// Requests there are refused with tiers.ErrUnavailable meanwhile, for some tens of milliseconds.
-// Znodes are not moved. Watchers there hear that the znodes are deleted, and clients connect again.
+// Switching a prefix between strong and readonly only changes how reads are served. A prefix that
+// moves to another tree is closed first. The new route takes effect only after every member has
+// durably confirmed that it no longer serves the prefix, so clients never see both trees at once.
+// Requests for a closed prefix fail with [tiers.ErrUnavailable], typically for tens of
+// milliseconds. Znodes are not migrated: watchers receive deletion events, and clients reconnect.
 //
-// Errors, with nothing changed: tiers.ErrBadArguments: a route that can't be; the cluster is at
-// level 0; there are ephemerals in the replicated tree, or, without Hide, other znodes that would
-// go out of sight; tiers.ErrUnavailable: a member or the leader does not answer;
-// tiers.ErrReconfigInProgress. tiers.ErrUnknownOutcome: the leader was lost meanwhile: look, and
-// ask again.
+// After the following errors, the routes are unchanged:
+//
+//   - [tiers.ErrBadArguments]: a route is invalid, the cluster is at feature level 0, or the change
+//     would hide ephemeral znodes of the replicated tree or, unless Hide is set, any other znodes.
+//   - [tiers.ErrUnavailable]: a member or the leader did not respond.
+//   - [tiers.ErrReconfigInProgress]: another configuration change is in progress.
+//
+// [tiers.ErrUnknownOutcome] means that the leader failed during the change. Check the current
+// routes, and retry if necessary.
 func (n *Node) ChangeRoutes(ctx context.Context, c RouteChange) (RoutePlan, error) {
 	fail := func(err error) (RoutePlan, error) {
 		return RoutePlan{}, fmt.Errorf("coord: change the routes: %w", err)
@@ -74,8 +79,8 @@ func (n *Node) ChangeRoutes(ctx context.Context, c RouteChange) (RoutePlan, erro
 	return RoutePlan{Routes: publicRoutes(t.Settings.Routes), Effects: effects}, nil
 }
 
-// catchUp waits until this member has applied what the leader has just done, unless that takes
-// long.
+// catchUp waits briefly until this member has applied the entries that the leader has committed, so
+// that the caller sees its own change. A timeout is only logged.
 func (m *member) catchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, peerrpc.NoLeaderTimeout)
 	defer cancel()
@@ -84,17 +89,17 @@ func (m *member) catchUp(ctx context.Context) {
 	}
 }
 
-// RouteEffect is what a change of routes does to the paths at and below a prefix, but for those
-// that have a longer one.
+// RouteEffect describes how a route change affects the paths at and below Prefix, excluding paths
+// that match a longer prefix.
 type RouteEffect struct {
 	Prefix string `json:"prefix"`
-	From   string `json:"from"` // tier
+	From   string `json:"from"` // From and To name the old and the new tier
 	To     string `json:"to"`
-	// Hidden znodes stay in the tree that the paths leave, and are not shown any more; Ephemerals
-	// of them belong to Sessions.
+	// Hidden is the number of znodes that stay in the old tree and become inaccessible. Ephemerals
+	// is how many of them are ephemeral, and Sessions lists their owners.
 	Hidden     int               `json:"hidden"`
 	Ephemerals int               `json:"ephemerals"`
 	Sessions   []tiers.SessionID `json:"sessions,omitempty"`
-	// Appear are znodes that are there already in the tree that the paths go to.
+	// Appear is the number of znodes that already exist in the new tree and become visible.
 	Appear int `json:"appear"`
 }

@@ -21,19 +21,20 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-// Role is what a node does in its cluster.
+// Role determines how a node takes part in its cluster.
 type Role string
 
 const (
-	// Voter keeps the tree, and counts towards majorities.
+	// Voter is a member that stores a replica of the tree and counts toward the quorum.
 	Voter Role = "voter"
-	// Replica keeps the tree and serves clients, without a vote.
+	// Replica is a non-voting member. It stores a replica of the tree and serves clients.
 	Replica Role = "replica"
-	// Agent uses the cluster over one connection to a member, as package agent does. It needs
-	// nothing but Join, and no port; and where the members have a key or certificates, KeyFile or
-	// TLS.
+	// Agent is not a member: like package agent, it uses the cluster over one connection to a
+	// member. It opens no port and requires only Config.Join, plus KeyFile or TLS if the members
+	// use a cluster key or certificates.
 	Agent Role = "agent"
-	// Auto is for a service of which many instances run alike, with the same Config: see Voters.
+	// Auto is for services that run many instances with the same Config. A few instances become
+	// voters automatically, and the rest run as agents. See Config.Voters.
 	Auto Role = "auto"
 )
 
@@ -43,164 +44,182 @@ const (
 	defaultReplaceAfter = 30 * time.Second
 )
 
-// Config says what a Node is. A member needs Name, Dir and Bind; an agent needs Join.
+// Config configures a [Node]. A member requires Name, Dir and Bind. An agent requires only Join.
 type Config struct {
-	// Name of the member: unique in the cluster, the same at every start.
+	// Name identifies the member. It must be unique in the cluster and must not change between
+	// restarts.
 	Name string
-	// Dir keeps the log, snapshots and identity of this member. It is made if missing; it is
-	// refused if it holds anything else. An agent needs none; if it has one, it keeps there what
-	// its program reads, as agent.Config.Dir says.
+	// Dir is the data directory, which holds the member's Raft log, snapshots and identity. Open
+	// creates it if necessary, and rejects a directory that contains unrelated files. For an agent,
+	// Dir is optional and holds a disk cache, as described for agent.Config.Dir.
 	Dir string
-	// Bind is where the other members reach this one, TCP and UDP, "host:port"; port 0 takes a free
-	// one.
+	// Bind is the "host:port" on which the member listens for other members, on both TCP and UDP.
+	// Port 0 selects a free port.
 	Bind string
-	// Advertise is the address that the other members are told, if it is not Bind's.
+	// Advertise is the address that other members use to reach this one. By default it is derived
+	// from Bind.
 	Advertise string
-	// ClientAddress is where this member's listener for ZooKeeper clients is, "host:port"; empty:
-	// it has none. Clients learn it from the znode /zookeeper/config, so they must reach it. A host
-	// that stands for all addresses is replaced by one of this machine's.
+	// ClientAddress is the "host:port" of this member's ZooKeeper listener, or empty if it has
+	// none. The address is published in /zookeeper/config, so it must be reachable by clients. A
+	// wildcard host is replaced by one of this machine's addresses.
 	ClientAddress string
 	// Join lists addresses of members, and may include this one. One reachable address suffices to
 	// join an existing cluster. A new cluster is bootstrapped only when every address responds.
 	Join []string
-	// BootstrapExpect counts at the first start only: the cluster is formed when so many voters are
-	// there. With 0 or 1, a member that has nobody to join forms a cluster of its own, and one that
-	// has never does: it waits to be added.
+	// BootstrapExpect is the number of voters that must be present to bootstrap a new cluster. It
+	// applies only to the first start. If it is 0 or 1, a member with no other Join addresses
+	// bootstraps a single-member cluster, and a member with Join addresses waits to be added to an
+	// existing cluster.
 	BootstrapExpect int
-	// Role of this node; default Voter.
+	// Role is the node's role. The default is Voter.
 	Role Role
-	// Voters is for Role Auto: how many of the instances have a vote, 3 by default. The others are
-	// agents, and take over a vote when the leader asks them to. Each instance makes up its Name,
-	// which begins with this one's if there is any, and keeps it in Dir. Its Bind is open all the
-	// time, so that it can be asked.
+	// Voters is the number of voting instances with Role Auto: an odd number up to 9, and 3 by
+	// default. The other instances run as agents until the leader promotes them. Each instance
+	// generates a unique name, prefixed with Name if that is set, and saves it in Dir. Every
+	// instance listens on Bind at all times, so that the leader can reach it.
 	//
-	// Join is the same for all, and has the addresses of some instances, or of all. More than half
-	// of them must be there, with their directories, to make the first cluster, so there is never
-	// a second one. Where a name in it stands for many instances, BootstrapExpect says how many
-	// there are at least at first. Every name must resolve before a cluster is bootstrapped.
+	// All instances use the same Join list, which contains the addresses of some or all of them.
+	// Bootstrapping requires a majority of the listed instances, with their data directories, which
+	// prevents a second cluster from forming. If a DNS name in Join resolves to many instances, set
+	// BootstrapExpect to the minimum number of instances in the initial deployment. Every name must
+	// resolve before a cluster is bootstrapped.
 	Voters int
-	// Zone is where an instance with Role Auto runs: votes are spread over the zones. Empty: all
-	// are in one.
+	// Zone is the failure domain of an instance with Role Auto. The leader spreads voters across
+	// zones. Instances with an empty Zone count as one zone.
 	Zone string
-	// ReplaceAfter is how long a voter with Role Auto may be away before its vote goes to another
-	// instance. It can be short: who comes back without a vote is an agent. Default 30s, at least
-	// 1s. It is the leader's that counts.
+	// ReplaceAfter is how long a voter with Role Auto may be unreachable before another instance
+	// replaces it. A short time is safe, because a replaced voter that returns becomes an agent.
+	// The default is 30s and the minimum is 1s. The leader's value applies.
 	ReplaceAfter time.Duration
-	// Routes of the cluster; none: whatever it has. A member whose routes would show other znodes
-	// than the cluster's does not start. "/" is strong unless a route says otherwise.
+	// Routes assigns path prefixes to tiers. If it is empty, the member adopts the cluster's
+	// routes. A member refuses to start if its routes would expose different znodes than the
+	// cluster's. The root "/" is on the strong tier unless a route overrides it.
 	Routes []Route
-	// Tiers are the program's own, by the names that Routes call them. All members need the tiers
-	// that the cluster's routes name: Open refuses a member that lacks one, with ErrNoTier. What
-	// they keep is theirs: backups leave it out, and only they carry it from member to member.
+	// Tiers holds the application's custom tiers, keyed by the names used in Routes. Every member
+	// needs each tier that the cluster's routes name; otherwise Open returns ErrNoTier. Strata
+	// neither replicates nor backs up the data of a custom tier.
 	//
-	// A tier is given whole paths, and shows a znode at its prefix. Sessions own ephemerals in it
-	// if its Contract of "/" says so: then it is told of their heartbeats and ends, and ends those
-	// itself that it has not heard of for their timeout, as members may die. The program closes it,
-	// after the Node.
+	// A custom tier receives absolute paths and must expose a znode at its prefix. If its Contract
+	// for "/" declares support for ephemeral znodes, the tier is notified of session heartbeats and
+	// session ends. Because members can crash, it must also expire any session that has sent no
+	// heartbeat for its timeout. The application closes the tier after closing the Node.
 	Tiers map[string]tiers.Tier
-	// InitialRoutes are those of a cluster that this member forms, if no member of it has Routes.
-	// Default: DefaultRoutes.
+	// InitialRoutes are the routes of a cluster that this member bootstraps, unless one of the
+	// bootstrapping members sets Routes. The default is DefaultRoutes.
 	InitialRoutes []Route
 
-	// Tick is the unit of session timeouts. Default 2s. Tick and the timeouts are the cluster's,
-	// too: those that it has count, until all members are told the same new ones.
+	// Tick is the granularity of session timeouts. The default is 2s. Tick and the timeout bounds
+	// are cluster-wide settings: the stored values stay in effect until all members are configured
+	// with the same new values.
 	Tick time.Duration
-	// MinSessionTimeout and MaxSessionTimeout clamp what clients ask for. Default 2 and 20 ticks.
+	// MinSessionTimeout and MaxSessionTimeout bound the session timeout that a client may request.
+	// The defaults are 2 and 20 times Tick.
 	MinSessionTimeout, MaxSessionTimeout time.Duration
 
-	// Heartbeat sets the pace at which a leader that hangs is noticed: it is replaced after 3/2 of
-	// it, or after 4 round trips where those take longer, up to MaxHeartbeat. A leader whose
-	// process has ended is replaced at once. Shorter tolerates less: scheduling pauses must not
-	// exceed it. Default 200ms, and ten Heartbeats. Give all members the same.
+	// Heartbeat determines how quickly an unresponsive leader is detected. The leader is replaced
+	// after 1.5 times Heartbeat or after four network round trips, whichever is longer, subject to
+	// the limit MaxHeartbeat. A leader whose process has exited is replaced immediately. Heartbeat
+	// must exceed the longest scheduling pause. The default is 200ms, and MaxHeartbeat defaults to
+	// ten times Heartbeat. Use the same values on all members.
 	Heartbeat, MaxHeartbeat time.Duration
 
-	// DiskDeadline is how long a write to the log may take before a leader lets another member
-	// lead. Default 5/2 of Heartbeat; at least Heartbeat.
+	// DiskDeadline is how long a write to the Raft log may take before the leader transfers
+	// leadership to another member. The default is 2.5 times Heartbeat, and the minimum is
+	// Heartbeat.
 	DiskDeadline time.Duration
-	// DiskReserve is how much of the disk under Dir is kept back, in bytes: while the disks of a
-	// majority have less room, writes fail with tiers.ErrNoSpace, but for deletes and the ends of
-	// sessions. Default 64 MiB, down to 40 on a small disk. An eighth of the tree is kept back
-	// besides.
+	// DiskReserve is the space in bytes to keep free on the file system of Dir. While a majority of
+	// the voters have less free space, writes fail with tiers.ErrNoSpace, except for deletes and
+	// session closes. The default is 64 MiB, or as little as 40 MiB on a small disk. One eighth of
+	// the tree's size is reserved in addition.
 	DiskReserve uint64
 
-	// ContainerCheckInterval is how often the leader looks for containers without children and TTL
-	// znodes whose time is over, down to tens of milliseconds. Default 60s. It is the leader's that
-	// counts: give all members the same.
+	// ContainerCheckInterval is how often the leader deletes empty container znodes and expired TTL
+	// znodes. It can be as short as tens of milliseconds, and the default is 60s. The leader's
+	// value applies, so use the same value on all members.
 	ContainerCheckInterval time.Duration
 
-	// EnforceQuota: writes beyond a hard limit of a quota in /zookeeper/quota are refused. Else
-	// they are only logged, as all are beyond soft limits. It is the leader's that counts: give all
-	// members the same.
+	// EnforceQuota rejects writes that exceed a hard quota in /zookeeper/quota. Otherwise such
+	// writes are only logged, like writes that exceed a soft quota. The leader's value applies, so
+	// use the same value on all members.
 	EnforceQuota bool
 
-	// CheckValues are the program's own checks of values, by the prefix that they are for: a member
-	// refuses a txn with a value for which one returns an error, with a tiers.ValueError. They see
-	// what is written by way of this member alone, so give all members the same; rules that the
-	// cluster keeps (package coord/config/rules) hold at every member. They run while the writer
-	// waits, one or more at a time, and must not use the Node.
+	// CheckValues maps path prefixes to the application's validation functions. If a function
+	// returns an error for a value, the member rejects the transaction with a tiers.ValueError. The
+	// functions see only writes submitted through this member, so configure the same ones on all
+	// members. By contrast, the rules of package coord/config/rules are stored in the cluster and
+	// enforced by every member. The functions block the write, may be called concurrently, and must
+	// not call the Node.
 	CheckValues map[string]func(path string, value []byte) error
 
-	// MaxTxn bounds a replicated txn, encoded, in bytes. Default, and least, 4 MiB; at most 63 MiB,
-	// which is what the log can hold: more counts as that, with a warning in the log.
+	// MaxTxn is the maximum encoded size in bytes of a replicated transaction. The default and
+	// minimum is 4 MiB. A value above 63 MiB, the most that a log entry can hold, is reduced to
+	// that limit with a warning.
 	MaxTxn int
 
-	// MaxAgents bounds the programs that are connected to this member by package agent. Each takes
-	// a file descriptor. Default 10,000.
+	// MaxAgents is the maximum number of agents connected to this member. Each connection uses one
+	// file descriptor. The default is 10,000.
 	MaxAgents int
 
-	// AutoUpgrade: the cluster's level is raised by itself as soon as all members can follow, as
-	// Node.Upgrade does; then none of them can go back to an earlier release. It is the leader's
-	// that counts: give all members the same.
+	// AutoUpgrade raises the cluster's feature level, like Node.Upgrade, as soon as all members
+	// support the new level. After that, no member can be downgraded to an earlier release. The
+	// leader's value applies, so use the same value on all members.
 	AutoUpgrade bool
 
-	// KeyFile has the cluster's keys, one a line in base64, as NewKey makes them. The first is sent
-	// with, all are taken, so that a cluster changes its key by three rounds of restarts: add the
-	// new one below, swap the two, drop the old one. Empty: members believe everybody who reaches
-	// Bind, so Open refuses a Bind that other machines can reach.
+	// KeyFile names a file of cluster keys, one base64 key per line, as generated by NewKey. A
+	// member sends with the first key and accepts all of them. To rotate the key, use three rolling
+	// restarts: append the new key, swap the two, and remove the old key. Without KeyFile, members
+	// trust every host that can reach Bind, so Open rejects a Bind that other machines can reach.
 	KeyFile string
-	// InsecureMembers allows such a Bind without KeyFile, in a network where nobody else is.
+	// InsecureMembers allows a Bind that other machines can reach without a KeyFile. Use it only on
+	// a fully trusted network.
 	InsecureMembers bool
-	// AgentByToken, if set, tells the name of the agent that has a token, or false. So agents
-	// without certificates can prove who they are: in ACLs, that is the identity x509:CN=NAME, as
-	// for one with a certificate. It needs TLS, and may be called concurrently.
+	// AgentByToken, if not nil, authenticates agents that present a token instead of a certificate.
+	// It returns the agent's name, or false if the token is invalid. In ACLs, the agent has the
+	// identity x509:CN=NAME, as if it had a certificate. AgentByToken requires TLS, and may be
+	// called concurrently.
 	//
 	// It is called again every second for each open connection, so it must not block. The
 	// connection is closed if the token is no longer valid or maps to another name.
 	AgentByToken func(token string) (name string, ok bool)
-	// TLS encrypts the streams between members, and lets agents in where there are keys. Packets of
-	// gossip are encrypted by the key. Empty: streams are plain.
+	// TLS encrypts TCP connections between members, and lets agents authenticate to a cluster that
+	// has a cluster key. Gossip packets are encrypted with the cluster key instead. If TLS is the
+	// zero value, TCP connections are not encrypted.
 	TLS TLS
 
-	// Tag says what this program is for: shop-frontend. Tables of traffic, logs and the versions of
-	// values have it. traffic.WithTag gives another one to single requests.
+	// Tag identifies the application, for example "shop-frontend". It appears in traffic reports,
+	// logs and the version history of values. Use traffic.WithTag to override it for individual
+	// requests.
 	Tag string
-	// Traffic is told what this program asks through Node.Tier, and what agents ask of this member.
-	// Nil: nobody is.
+	// Traffic receives a record of each request that the application makes through Node.Tier, and
+	// of each request that agents send to this member. If nil, requests are not reported.
 	Traffic traffic.Sink
-	// Tracer takes requests into traces: what this program asks, what agents ask of this member,
-	// and what the leader and its disk take for writes, while this member leads. Package
-	// trafficotel has one. Nil: there are no traces, and nothing is spent on them.
+	// Tracer records trace spans for the application's requests, for agents' requests to this
+	// member and, while this member is the leader, for the commit and disk stages of writes.
+	// Package trafficotel provides an OpenTelemetry implementation. If nil, tracing is disabled and
+	// has no overhead.
 	Tracer traffic.Tracer
-	// Limits hold back what agents ask of this member: see limits.Follow. Nil: nothing does.
+	// Limits applies rate limits to the requests that agents send to this member; see
+	// limits.Follow. If nil, agents are not throttled.
 	Limits *limits.Gate
 
 	Logger *slog.Logger
-	// Network replaces the operating system's, for tests.
+	// Network replaces the operating system's network in tests.
 	Network peernet.Network
-	// strongParts, gossipParts and sessionParts replace what those parts are made of: for tests.
+	// strongParts, gossipParts and sessionParts let tests modify the configurations of the strong
+	// tier, the eventual tier and the session table.
 	strongParts  func(*strong.Config)
 	gossipParts  func(*eventual.Config)
 	sessionParts func(*sessions.Config)
-	// fleet is set for the member of an instance with Role Auto.
+	// fleet is set if the member belongs to an instance with Role Auto.
 	fleet *fleet.MemberConfig
-	// pretended is told to the others in the place of this program's release: for tests.
-	pretended *membership.Release
+	// releaseOverride lets tests advertise a different release to other members.
+	releaseOverride *membership.Release
 }
 
-// minHeartbeat leaves room for Go's scheduler.
+// minHeartbeat is the smallest Config.Heartbeat. It allows for Go scheduler delays.
 const minHeartbeat = 20 * time.Millisecond
 
-// complete fills in what is left out, and tells what is wrong.
+// complete applies defaults to c and validates it.
 func (c *Config) complete() error {
 	if c.Role == "" {
 		c.Role = Voter
@@ -243,7 +262,7 @@ func (c *Config) complete() error {
 	return c.completeRoutes()
 }
 
-// completeAuto is for an instance of a fleet.
+// completeAuto applies the defaults for Role Auto and validates the result.
 func (c *Config) completeAuto() error {
 	c.Name = cmp.Or(c.Name, string(Auto))
 	c.Voters, c.ReplaceAfter = cmp.Or(c.Voters, defaultVoters), cmp.Or(c.ReplaceAfter,
@@ -267,7 +286,7 @@ func (c *Config) completeAuto() error {
 	return c.checkMember()
 }
 
-// checkMember tells what a member can't be.
+// checkMember validates the settings that only members use.
 func (c *Config) checkMember() error {
 	switch {
 	case c.Name == "":
@@ -297,9 +316,9 @@ func (c *Config) checkMember() error {
 	case c.MaxHeartbeat < 0 || c.MaxHeartbeat > 0 && c.MaxHeartbeat < c.Heartbeat:
 		return fmt.Errorf("coord: Config.MaxHeartbeat is %v: want at least Heartbeat, %v, or 0 "+
 			"for the default", c.MaxHeartbeat, c.Heartbeat)
-	case c.badCheck() != "":
+	case c.invalidCheckPrefix() != "":
 		return fmt.Errorf("coord: Config.CheckValues[%q]: want a function, for a path like /config",
-			c.badCheck())
+			c.invalidCheckPrefix())
 	case c.ContainerCheckInterval < 0:
 		return fmt.Errorf("coord: Config.ContainerCheckInterval %v can't be negative",
 			c.ContainerCheckInterval)

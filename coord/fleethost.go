@@ -14,10 +14,12 @@ import (
 	"github.com/strata-coord/strata/tiers/remote"
 )
 
-// instanceHost implements fleet.Host. It opens the same port for the listener and for each member.
+// instanceHost implements fleet.Host for a node with Role Auto. The instance uses the same port
+// whether it runs a member or only the non-voter's listener.
 type instanceHost struct {
 	mu sync.Mutex // guards the fields below
-	// template is the Config for members. bind fixes its Bind and Advertise.
+	// template is the Config for the members that the instance starts. The bind method sets its
+	// Bind and Advertise fields to the address in use.
 	template Config
 	addr     net.Addr
 }
@@ -50,7 +52,7 @@ func (h *instanceHost) bind(addr net.Addr) error {
 		h.template.Bind = net.JoinHostPort(host, taken)
 	}
 	if h.template.Advertise == "" {
-		h.template.Advertise, err = advertised(addr.String())
+		h.template.Advertise, err = defaultAdvertiseAddress(addr.String())
 	}
 	return err
 }
@@ -93,7 +95,7 @@ func (h *instanceHost) StartMember(
 		err = h.bind(m.port.Addr())
 	}
 	if err != nil {
-		return nil, errors.Join(err, m.shut(ctx, new(steps), false))
+		return nil, errors.Join(err, m.shutdown(ctx, new(shutdownSteps), false))
 	}
 	return fleetMember{m}, nil
 }
@@ -121,4 +123,6 @@ func (m fleetMember) Removed() bool                { return m.removal.Err() != n
 func (m fleetMember) Started() time.Time           { return m.opened }
 func (m fleetMember) JoinGossip(addr string) error { return m.eventual.Join(addr) }
 
-func (m fleetMember) Close(ctx context.Context) error { return m.shut(ctx, new(steps), true) }
+func (m fleetMember) Close(ctx context.Context) error {
+	return m.shutdown(ctx, new(shutdownSteps), true)
+}

@@ -141,7 +141,7 @@ func (s *fleetSim) oneCluster() {
 	s.t.Helper()
 	known := make(map[string][]int)
 	for _, i := range s.running() {
-		if c := s.node(i).part.(*autoNode).instance.Status().Cluster; c != "" {
+		if c := s.node(i).backend.(*autoNode).instance.Status().Cluster; c != "" {
 			known[c] = append(known[c], i)
 		}
 	}

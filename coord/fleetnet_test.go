@@ -131,7 +131,7 @@ func (s *fleetSim) stopStaggered(instances []int, gap time.Duration) {
 func (s *fleetSim) boot(n int) []int {
 	s.t.Helper()
 	s.each(upTo(n), s.start)
-	s.rests(min(n, s.node(0).part.(*autoNode).cfg.Voters))
+	s.rests(min(n, s.node(0).backend.(*autoNode).cfg.Voters))
 	if _, err := s.node(0).Put(s.t.Context(), "/kept", []byte("yes")); err != nil {
 		s.t.Fatal(err)
 	}

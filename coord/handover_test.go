@@ -186,7 +186,7 @@ func TestHandoverSuccessorExits(t *testing.T) {
 					result := make(chan error, 1)
 					go func() { result <- s.shutdown(0, 20*time.Second) }()
 					until(t, "instance 1 accepts the vote", func() bool {
-						return s.node(1).part.(*autoNode).dir.State().Votes
+						return s.node(1).backend.(*autoNode).dir.State().Votes
 					})
 					if <-time.After(delay); crash {
 						s.kill(1)

@@ -6,20 +6,20 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// Hang is a part of a member that does not get on.
+// Hang describes a component of a member that has stopped making progress.
 type Hang = strong.Hang
 
-// Hangs tells what does not get on in this member now: its state machine, or its disk. Other than
-// Status, it waits for nothing that may hang.
+// Hangs reports whether the member's state machine or disk is currently stalled. Unlike
+// [Node.Status], it never blocks on a stalled component.
 func (n *Node) Hangs() []Hang {
-	return of(n, func(m *member) []Hang { return strong.HangsOf(m.strong) })
+	return fromMember(n, func(m *member) []Hang { return strong.HangsOf(m.strong) })
 }
 
-// DiskStatus is what a member knows of its disk.
+// DiskStatus describes the disk that holds a member's data directory.
 type DiskStatus struct {
 	Dir     string
-	Trouble string // what is wrong with it; empty: nothing
-	Free    uint64 // bytes, a moment ago; 0: not known
+	Trouble string // the current disk problem, or empty if the disk is healthy
+	Free    uint64 // free bytes at the last measurement, or 0 if unknown
 	// Reserve is the free space in bytes that the member keeps for itself. If it is not 0, Free has
 	// been measured.
 	Reserve uint64
@@ -35,9 +35,10 @@ func (n *Node) FsyncLatency() (recent time.Duration, histogram map[float64]uint6
 	return 0, nil
 }
 
-// Disk tells of the member's disk. It waits for no write. A node that is no member has none.
+// Disk returns the status of the member's disk without waiting for pending writes. On an agent, it
+// returns the zero value.
 func (n *Node) Disk() DiskStatus {
-	return of(n, func(m *member) DiskStatus {
+	return fromMember(n, func(m *member) DiskStatus {
 		d := DiskStatus{
 			Dir: m.cfg.Dir, Free: strong.DiskRoom(m.strong), Fsync: m.strong.Metrics().Fsync,
 			Reserve: strong.DiskReserve(m.strong),

@@ -9,18 +9,21 @@ import (
 )
 
 var (
-	// ErrNoKey: other machines can reach Config.Bind, and there is no key by which members know
-	// each other.
+	// ErrNoKey indicates that other machines can reach Config.Bind, but no cluster key is
+	// configured to authenticate members.
 	ErrNoKey = errors.New("other machines can reach this address, and without a key members " +
 		"believe whoever speaks to it")
-	// ErrKeyFile: Config.KeyFile can't be read, has no keys, or is open to other users.
+	// ErrKeyFile indicates that Config.KeyFile is unreadable, contains no keys, or is accessible to
+	// other users.
 	ErrKeyFile = peernet.ErrKeyFile
 )
 
-// NewKey makes a random key, as a line of Config.KeyFile.
+// NewKey generates a random cluster key, encoded as a line for Config.KeyFile.
 func NewKey() string { return peernet.NewKey() }
 
-// keys reads the keys. Errors: ErrKeyFile; ErrNoKey, of which a simulated network is free.
+// keys loads the cluster keys from KeyFile, or returns ErrKeyFile. Without a KeyFile, it returns
+// ErrNoKey if other machines can reach Bind, unless InsecureMembers is set or the network is
+// simulated.
 func (c *Config) keys() (peernet.Keys, error) {
 	if c.KeyFile != "" {
 		keys, err := peernet.ReadKeys(c.KeyFile)
@@ -41,8 +44,8 @@ func (c *Config) keys() (peernet.Keys, error) {
 	return nil, nil
 }
 
-// CheckKey returns what [Open] would refuse about the settings of these names. Errors: ErrKeyFile,
-// ErrNoKey.
+// CheckKey validates Config.Bind, Config.KeyFile and Config.InsecureMembers as [Open] would,
+// without starting a node. It returns [ErrKeyFile] or [ErrNoKey].
 func CheckKey(bind, keyFile string, insecureMembers bool) error {
 	c := Config{Bind: bind, KeyFile: keyFile, InsecureMembers: insecureMembers,
 		Network: peernet.System(), Logger: slog.New(slog.DiscardHandler)}

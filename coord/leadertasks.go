@@ -13,14 +13,15 @@ import (
 )
 
 const (
-	// collectEvery is how often a leader looks for pieces of large values that are not needed.
-	collectEvery = time.Minute
-	// steerEvery is how often it looks after staged releases.
-	steerEvery = time.Second
+	// collectInterval is how often the leader deletes unreferenced chunks of large values.
+	collectInterval = time.Minute
+	// rolloutInterval is how often the leader evaluates rollouts in progress.
+	rolloutInterval = time.Second
 )
 
-// whileLeading calls step again and again while this member leads, and the cluster has what came
-// after release 0.1.0. Otherwise it calls forget: another leader goes on.
+// whileLeading runs until ctx is canceled. At each interval, it calls step if this member is the
+// leader and the feature level is at least 1. Otherwise it calls forget to discard the task's
+// state, because another leader may continue the task.
 func (m *member) whileLeading(
 	ctx context.Context, every time.Duration, step func(context.Context), forget func(),
 ) {
@@ -40,10 +41,11 @@ func (m *member) whileLeading(
 	}
 }
 
-// collectPieces deletes pieces of large values that are not needed.
-func (m *member) collectPieces(ctx context.Context) {
+// collectChunks garbage-collects unreferenced chunks of large values while this member is the
+// leader.
+func (m *member) collectChunks(ctx context.Context) {
 	c := large.NewCollector(m.strong)
-	m.whileLeading(ctx, collectEvery, func(ctx context.Context) {
+	m.whileLeading(ctx, collectInterval, func(ctx context.Context) {
 		switch n, err := c.Collect(ctx); {
 		case err != nil && ctx.Err() == nil:
 			m.log.Warn("pieces of old values are not deleted; trying again", "err", err)
@@ -53,12 +55,13 @@ func (m *member) collectPieces(ctx context.Context) {
 	}, c.Forget)
 }
 
-// cleanServices deletes the empty services that registrations have created.
+// cleanServices deletes empty service znodes that were created implicitly by registrations. It acts
+// only while this member is the leader.
 func (m *member) cleanServices(ctx context.Context) {
 	c := servicedir.Cleaner{
 		Tier: tiers.As(m.tier, tiers.Identity{Scheme: "super"}),
 		InUse: func(ctx context.Context, dir string) (bool, error) {
-			w, err := discovery.Follow(ctx, ownTree{m}, dir)
+			w, err := discovery.Follow(ctx, localClient{m}, dir)
 			if err != nil {
 				return false, err
 			}
@@ -66,7 +69,7 @@ func (m *member) cleanServices(ctx context.Context) {
 			return w.Set().Len() > 0 || w.Set().Rule() != discovery.Live, nil
 		},
 	}
-	interval := cmp.Or(m.cfg.ContainerCheckInterval, collectEvery)
+	interval := cmp.Or(m.cfg.ContainerCheckInterval, collectInterval)
 	m.whileLeading(ctx, interval, func(ctx context.Context) {
 		if err := c.Clean(ctx); err != nil && ctx.Err() == nil {
 			m.log.Debug("failed to delete empty services; will retry", "err", err)
@@ -74,21 +77,22 @@ func (m *member) cleanServices(ctx context.Context) {
 	}, c.Reset)
 }
 
-// steerRollouts has staged releases go on or back.
-func (m *member) steerRollouts(ctx context.Context) {
-	s := rollout.NewSteerer(ownTree{m})
+// driveRollouts advances or rolls back staged rollouts while this member is the leader.
+func (m *member) driveRollouts(ctx context.Context) {
+	s := rollout.NewSteerer(localClient{m})
 	defer s.Forget()
-	m.whileLeading(ctx, steerEvery, func(ctx context.Context) {
+	m.whileLeading(ctx, rolloutInterval, func(ctx context.Context) {
 		if err := s.Step(ctx); err != nil && ctx.Err() == nil {
 			m.log.Warn("a staged release does not go on; trying again", "err", err)
 		}
 	}, s.Forget)
 }
 
-// ownTree is the tree of a member for its own use.
-type ownTree struct{ m *member }
+// localClient gives the member's background tasks access to its tier through the client libraries.
+type localClient struct{ m *member }
 
-func (t ownTree) Tier() tiers.Tier { return t.m.tier }
+func (t localClient) Tier() tiers.Tier { return t.m.tier }
 
-// Alone tells package discovery that the member may not know how the others are.
-func (t ownTree) Alone() bool { return t.m.alone() }
+// Alone reports whether the member has no quorum, in which case package discovery treats its view
+// of other members' instances as possibly outdated.
+func (t localClient) Alone() bool { return t.m.alone() }

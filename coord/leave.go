@@ -10,26 +10,35 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// leaveCluster removes a member although it is alive. Only that member requests it.
+// leaveCluster is the membership change that removes a running member. A member requests it only
+// for itself.
 const leaveCluster = MemberChange(membership.LeaveCluster)
 
-// Leave takes this member out of its cluster for good, and marks its directory, so that Open
-// refuses it from now on. If it leads, it hands over first. Then close it: until then it still
-// serves what needs no majority. The sessions of this program end with Close, and their
-// registrations with them; those of clients live on, and move to other members. force does not ask
-// whether a majority of the others answers: for others that only answer slowly. If they are gone,
-// the strong tier stands still until they are back. Errors, with nothing changed:
-// tiers.ErrNewConfigNoQuorum: without its vote no majority answers; tiers.ErrBadArguments: it is
-// the last voter, or has Role Auto; tiers.ErrReconfigInProgress; tiers.ErrUnavailable without a
-// leader.
-// tiers.ErrUnknownOutcome: the leader was lost meanwhile: ask again, which does no harm. Another
-// one: it has left, and the directory could not be marked.
+// Leave permanently removes this member from its cluster and marks its data directory, so that
+// [Open] rejects the directory from then on. A leader first transfers leadership.
+//
+// Call Close afterwards. Until then, the node continues to serve requests that need no quorum.
+// Close ends the application's sessions and their service registrations. The sessions of connected
+// clients survive and fail over to other members.
+//
+// If force is true, Leave does not verify that a majority of the remaining voters respond. Use it
+// only if they are slow: if they are down, the strong tier is unavailable until they return.
+//
+// After the following errors, the membership is unchanged:
+//
+//   - [tiers.ErrNewConfigNoQuorum]: the remaining voters would have no quorum.
+//   - [tiers.ErrBadArguments]: the member is the last voter, or has Role Auto.
+//   - [tiers.ErrReconfigInProgress]: another configuration change is in progress.
+//   - [tiers.ErrUnavailable]: the cluster has no leader.
+//
+// [tiers.ErrUnknownOutcome] means that the leader failed during the change; it is safe to retry.
+// Leave also returns an error if the member has left but its directory could not be marked.
 func (n *Node) Leave(ctx context.Context, force bool) error {
 	m, err := n.asMember("leave the cluster")
 	if err != nil {
 		return err
 	}
-	if _, auto := n.part.(*autoNode); auto { // the autopilot would give it its vote back
+	if _, auto := n.backend.(*autoNode); auto { // the autopilot would promote it again
 		return fmt.Errorf("coord: leave the cluster: %w: an instance with Role Auto hands over its "+
 			"vote when it shuts down, so stop it instead", tiers.ErrBadArguments)
 	}

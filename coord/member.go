@@ -39,7 +39,7 @@ type member struct {
 	peers    *sessions.Network
 	sessions *sessions.Manager
 	owners   *sessions.Checkpoint
-	tier     tiers.Tier // the whole tree, with sessions
+	tier     tiers.Tier // routes requests to all tiers, and tracks sessions
 
 	// The member's view of its cluster.
 	affiliation *membership.Affiliation
@@ -49,25 +49,26 @@ type member struct {
 	removal     *membership.Removal
 
 	// The components that serve requests and change the cluster.
-	table        *routing.Table
-	bootstrapper *membership.Bootstrapper
-	membership   *membership.Manager
-	changeLock   *membership.ChangeLock
-	committer    *routing.Committer
-	rerouter     *routing.Rerouter
-	upgrader     *membership.Upgrader
-	leader       *peerrpc.LeaderClient
-	agents       *remote.Server
-	uncounted    func() // stops Config.Limits from counting the watches of agents
+	table               *routing.Table
+	bootstrapper        *membership.Bootstrapper
+	membership          *membership.Manager
+	changeLock          *membership.ChangeLock
+	committer           *routing.Committer
+	rerouter            *routing.Rerouter
+	upgrader            *membership.Upgrader
+	leader              *peerrpc.LeaderClient
+	agents              *remote.Server
+	stopCountingWatches func() // unregisters the agents' watches from Config.Limits
 
 	running context.Context // canceled when the shutdown begins
 	stop    context.CancelFunc
 	work    sync.WaitGroup
 }
 
-var _ part = (*member)(nil)
+var _ backend = (*member)(nil)
 
-// openMember completes cfg and starts a member. Even on error, the caller must shut the member.
+// openMember applies defaults to cfg and starts a member. The caller must call shutdown on the
+// result even if there is an error.
 func openMember(ctx context.Context, cfg *Config) (*member, error) {
 	m := &member{opened: time.Now()}
 	explicit, err := cfg.explicitSettings()
@@ -128,9 +129,9 @@ func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err er
 	m.affiliation = membership.NewAffiliation(m.dir, m.log)
 	m.roster = membership.NewRoster(m.cfg.Name, m.log)
 	release := membership.CurrentRelease()
-	release.TLS = m.cfg.TLS.use()
-	if m.cfg.pretended != nil {
-		release = *m.cfg.pretended
+	release.TLS = m.cfg.TLS.mode()
+	if m.cfg.releaseOverride != nil {
+		release = *m.cfg.releaseOverride
 	}
 	m.greeter = membership.NewGreeter(membership.GreeterConfig{
 		Name: m.cfg.Name, Release: release, HasKeys: len(keys) > 0, Affiliation: m.affiliation,
@@ -145,7 +146,7 @@ func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err er
 		return fmt.Errorf("coord: %w", err)
 	}
 	if m.cfg.Advertise == "" {
-		if m.cfg.Advertise, err = advertised(m.port.Addr().String()); err != nil {
+		if m.cfg.Advertise, err = defaultAdvertiseAddress(m.port.Addr().String()); err != nil {
 			return err
 		}
 	}
@@ -158,8 +159,9 @@ func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err er
 	return nil
 }
 
-// preflight checks with the Join addresses that the member can start, before its directory is
-// modified. It returns their greetings by address, and their settings.
+// preflight contacts the Join addresses to verify that the member can start, before its data
+// directory is modified. It returns each peer's handshake by address, and the peers' cluster
+// settings.
 func (m *member) preflight(
 	ctx context.Context,
 ) (map[string]membership.Greeting, routing.Offers, error) {
@@ -199,7 +201,8 @@ func (m *member) openTiers(
 		return err
 	}
 	m.affiliation.RecordJoinGreetings(greetings)
-	if !m.strong.Untouched() { // release 0.1.0 did not record that in the directory
+	// release 0.1.0 did not record established membership in the directory
+	if !m.strong.Untouched() {
 		m.agreement.MarkEstablished()
 	}
 	if err := m.agreement.Start(offers); err != nil {
@@ -210,7 +213,7 @@ func (m *member) openTiers(
 	if err != nil {
 		return err
 	}
-	register := &register{tier: m.replicated()}
+	register := &sessionRegistry{tier: m.replicated()}
 	gossip := eventual.Config{
 		Name: m.cfg.Name, Identity: m.affiliation.Identity(), Port: m.port,
 		Advertise: m.cfg.Advertise, Seeds: m.cfg.Join, Dir: eventualDir,
@@ -246,7 +249,7 @@ func (m *member) openTiers(
 	register.table.Store(m.sessions)
 	m.table.SetSessions(m.sessions)
 	m.peers.Serve(m.sessions)
-	m.tier = newChecked(m.sessions.Tier(), m.strong, m.cfg.CheckValues)
+	m.tier = newValidatingTier(m.sessions.Tier(), m.strong, m.cfg.CheckValues)
 	return m.agreement.Activate(m.table.Apply, m.table.RejectAll)
 }
 
@@ -256,7 +259,7 @@ func (m *member) tableConfig() routing.TableConfig {
 		Custom: make(map[string]routing.CustomTier),
 	}
 	for name, t := range m.cfg.Tiers {
-		c.Custom[name] = &programTier{Tier: t, name: name, zxid: c.Zxid}
+		c.Custom[name] = &customTier{Tier: t, name: name, zxid: c.Zxid}
 	}
 	return c
 }
@@ -324,10 +327,10 @@ func (m *member) start() {
 	}
 	m.greeter.Serve(methods)
 	m.agents = serveAgents(m)
-	m.uncounted = limits.Count(m.cfg.Limits, m.agents.EachAgent)
+	m.stopCountingWatches = limits.Count(m.cfg.Limits, m.agents.EachAgent)
 	for _, run := range []func(context.Context){
 		m.bootstrapper.Run, m.membership.Run, m.committer.Run, m.upgrader.Run,
-		m.recordLiveness, m.trackCluster, m.collectPieces, m.steerRollouts,
+		m.recordLiveness, m.trackCluster, m.collectChunks, m.driveRollouts,
 		m.greeter.ReverifyPeers,
 		func(ctx context.Context) { m.greeter.AnnounceCluster(ctx, m.removal) },
 		m.cleanServices,

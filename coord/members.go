@@ -19,28 +19,29 @@ var (
 	ErrExpelled = membership.ErrExpelled
 )
 
-// MemberChange is what shall become of a member.
+// MemberChange is a membership operation for [Node.ChangeMember].
 type MemberChange string
 
 const (
-	RemoveMember  MemberChange = "remove"  // out of the cluster, for good
-	PromoteMember MemberChange = "promote" // a vote, once it has caught up
-	DemoteMember  MemberChange = "demote"  // no vote any more; it stays as a replica
+	RemoveMember  MemberChange = "remove"  // removes the member permanently
+	PromoteMember MemberChange = "promote" // makes the member a voter once it has caught up
+	DemoteMember  MemberChange = "demote"  // makes the member a non-voting replica
 )
 
-// MemberProgress is a member with how far it has come.
+// MemberProgress describes a member and its replication progress.
 type MemberProgress struct {
 	Member
 	Leads bool
-	// Applied is the log index that its tree has applied; Known is false if it did not answer.
+	// Applied is the index of the last log entry that the member has applied. Known is false if the
+	// member did not respond.
 	Applied uint64
 	Known   bool
 }
 
-// MemberList asks all members how far they have come; those that don't answer within a few
-// heartbeats are listed without.
+// MemberList queries all members for their replication progress. A member that does not respond
+// within a few heartbeats is listed with Known set to false.
 func (n *Node) MemberList(ctx context.Context) (list []MemberProgress) {
-	return of(n, func(m *member) []MemberProgress { return m.progress(ctx) })
+	return fromMember(n, func(m *member) []MemberProgress { return m.progress(ctx) })
 }
 
 func (m *member) progress(ctx context.Context) (list []MemberProgress) {
@@ -59,11 +60,19 @@ func (m *member) progress(ctx context.Context) (list []MemberProgress) {
 	return list
 }
 
-// ChangeMember changes one member for good; any member may be asked. Unless forced, a live member
-// is not removed, and nobody loses a vote without whom no majority answers. The last voter stays in
-// any case. Errors: tiers.ErrBadArguments: no such member, or it is alive, or the last voter;
-// tiers.ErrNewConfigNoQuorum; tiers.ErrReconfigInProgress; tiers.ErrUnavailable without a leader;
-// tiers.ErrUnknownOutcome: the leader was lost meanwhile: look, and ask again.
+// ChangeMember removes, promotes or demotes a member. It may be called on any member, and the
+// change persists across restarts. Unless force is true, it refuses to remove a running member, or
+// to remove or demote a voter that is needed for a quorum. The last voter can never be removed or
+// demoted.
+//
+// It returns these errors:
+//
+//   - [tiers.ErrBadArguments]: the member is unknown, still running, or the last voter.
+//   - [tiers.ErrNewConfigNoQuorum]: the remaining voters would have no quorum.
+//   - [tiers.ErrReconfigInProgress]: another configuration change is in progress.
+//   - [tiers.ErrUnavailable]: the cluster has no leader.
+//   - [tiers.ErrUnknownOutcome]: the leader failed during the change. Check the member list, and
+//     retry if necessary.
 func (n *Node) ChangeMember(
 	ctx context.Context, name string, change MemberChange, force bool,
 ) error {
@@ -79,7 +88,7 @@ func (n *Node) ChangeMember(
 		change, name, tiers.ErrBadArguments, change)
 }
 
-// changeMember has the leader do it.
+// changeMember sends a membership change to the leader and waits for the result.
 func (m *member) changeMember(
 	ctx context.Context, name string, change MemberChange, force bool,
 ) error {
@@ -101,5 +110,5 @@ func (m *member) changeMember(
 // Expelled returns ErrExpelled while this member is removed from its cluster and serves no clients.
 // It returns nil again if the member is added back.
 func (n *Node) Expelled() error {
-	return of(n, func(m *member) error { return m.removal.Err() })
+	return fromMember(n, func(m *member) error { return m.removal.Err() })
 }

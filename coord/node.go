@@ -14,33 +14,36 @@ import (
 	"github.com/strata-coord/strata/traffic/tally"
 )
 
-// Node is this program's part in a cluster. Its methods may be called concurrently.
+// Node is the application's handle on a cluster: a member or an agent, depending on Config.Role. It
+// is safe for concurrent use.
 //
-// Every node has the whole tree and sessions, so all recipes take it. What only a member can do, an
-// agent refuses with ErrNotMember; and where a method returns no error, it tells nothing.
+// Every node provides the whole tree and sessions, so the lock, discovery and configuration
+// packages accept any Node. On an agent, methods that require a member return [ErrNotMember], or
+// the zero value if they have no error result.
 type Node struct {
-	name string
-	log  *slog.Logger
-	part part // constant
+	name    string
+	log     *slog.Logger
+	backend backend // immutable after Open
 
 	meter    *tally.Meter
-	tier     tiers.Tier // the whole tree, with sessions, behind meter
+	tier     tiers.Tier // serves all routes; wrapped by meter if requests are counted
 	sessions tiers.SafeSessions
-	own      *session.Keeper // the sessions of this program
+	own      *session.Keeper // holds the application's own sessions
 
-	running  context.Context // ends when the stop begins
+	running  context.Context // canceled during shutdown
 	stop     context.CancelFunc
-	stopping stopping
+	stopping shutdownState
 }
 
-// part is what a node does in its cluster, by its role.
-type part interface {
-	// access returns the tree and the session table that the program uses. Both are constant.
+// backend is the role-specific implementation of a Node: a member, an agentNode or an autoNode.
+type backend interface {
+	// access returns the tier and the session table that the application uses. They do not change
+	// during the node's lifetime.
 	access() (tiers.Tier, tiers.SafeSessions)
 	ready(ctx context.Context) error
 	readyErr() error
 	alone() bool
-	addr() net.Addr // where the others reach it; nil: nowhere
+	addr() net.Addr // the peer listener's address, or nil if there is none
 	zxid() tiers.Zxid
 	settings() ClusterSettings
 	configuration() string
@@ -49,54 +52,57 @@ type part interface {
 	status() Status
 	// addStats fills in the fields of Node.Stats that depend on the role.
 	addStats(*Stats)
-	// member is the one that runs in this node now; nil: there is none.
+	// member returns the member that currently runs in this node, or nil if there is none.
 	member() *member
-	// shut stops what was started, in steps, and returns when all are over; orderly: with a
-	// farewell, for as long as ctx lasts.
-	shut(ctx context.Context, s *steps, orderly bool) error
+	// shutdown stops the backend's components as steps of s, and returns when all steps have
+	// finished. If graceful is true, it also notifies other members until ctx is done.
+	shutdown(ctx context.Context, s *shutdownSteps, orderly bool) error
 }
 
-// ErrNotMember: the node is an agent, and was asked for what only a member can do.
+// ErrNotMember indicates that an operation that requires a member was called on an agent.
 var ErrNotMember = errors.New("this node is not a member of the cluster: ask one")
 
-// Open starts this program's part in a cluster: by Config.Role a member or an agent.
+// Open starts a node with the role given in cfg.Role. The caller must close the node.
 //
-// A member is returned when it serves what needs no majority; Ready tells when the rest is there.
-// Errors: bad Config, ErrForeignDir, ErrZooKeeperData, ErrCorruptDir, ErrLostState, ErrDirInUse,
-// ErrOtherName, ErrLeft, ErrNameTaken, ErrOldProgram, ErrNoTier, ErrKeyFile, ErrNoKey,
-// ErrCertificateFile, a taken address.
+// For a member, Open returns as soon as the member can serve requests that need no quorum. Use
+// [Node.Ready] to wait until it has joined the cluster. Open fails if cfg is invalid or the address
+// is in use, or with [ErrForeignDir], [ErrZooKeeperData], [ErrCorruptDir], [ErrLostState],
+// [ErrDirInUse], [ErrOtherName], [ErrLeft], [ErrNameTaken], [ErrOldProgram], [ErrNoTier],
+// [ErrKeyFile], [ErrNoKey] or [ErrCertificateFile].
 //
-// An agent is returned at once. Errors: bad Config, ErrKeyFile, ErrCertificateFile.
+// For an agent, Open returns immediately and connects in the background. It fails if cfg is
+// invalid, or with [ErrKeyFile] or [ErrCertificateFile].
 func Open(ctx context.Context, cfg Config) (*Node, error) {
-	n := &Node{stopping: stopping{over: make(chan struct{})}}
+	n := &Node{stopping: shutdownState{done: make(chan struct{})}}
 	n.running, n.stop = context.WithCancel(context.Background())
 	var err error
 	switch cfg.Role {
 	case Agent:
-		n.part, err = openAgentNode(&cfg)
+		n.backend, err = openAgentNode(&cfg)
 	case Auto:
-		n.part, err = openAutoNode(ctx, &cfg)
+		n.backend, err = openAutoNode(ctx, &cfg)
 	default:
-		n.part, err = openMember(ctx, &cfg)
+		n.backend, err = openMember(ctx, &cfg)
 	}
 	n.name, n.log = cfg.Name, cfg.Logger
 	if err != nil {
 		return nil, errors.Join(err, n.Abort())
 	}
 	n.meter = tally.New(tally.Config{Tag: cfg.Tag, Sink: cfg.Traffic, Sums: true,
-		Tracer: cfg.Tracer, Kind: kindOf(cfg.Role)})
-	n.tier, n.sessions = n.part.access()
-	if cfg.counts() {
+		Tracer: cfg.Tracer, Kind: spanKindOf(cfg.Role)})
+	n.tier, n.sessions = n.backend.access()
+	if cfg.countsRequests() {
 		n.tier = n.meter.Over(n.tier)
 	}
 	n.own = session.NewKeeper("node "+n.name, n.tier, n.sessions, n.log)
 	return n, nil
 }
 
-// member is the one that runs in this node; nil: there is none.
-func (n *Node) member() *member { return n.part.member() }
+// member returns the member that runs in this node, or nil if there is none.
+func (n *Node) member() *member { return n.backend.member() }
 
-// asMember is member for what only that can do. Error: ErrNotMember.
+// asMember returns the node's member. If there is none, it returns ErrNotMember, prefixed with the
+// operation named by what.
 func (n *Node) asMember(what string) (*member, error) {
 	if m := n.member(); m != nil {
 		return m, nil
@@ -104,63 +110,67 @@ func (n *Node) asMember(what string) (*member, error) {
 	return nil, fmt.Errorf("coord: %s: %w", what, ErrNotMember)
 }
 
-// of returns what the member that runs in a node tells; nothing if there is none.
-func of[T any](n *Node, tell func(*member) T) (none T) {
+// fromMember returns the result of get for the node's member, or the zero value if the node runs no
+// member.
+func fromMember[T any](n *Node, tell func(*member) T) (none T) {
 	if m := n.member(); m != nil {
 		return tell(m)
 	}
 	return none
 }
 
-// Name is the node's name.
+// Name returns the node's name.
 func (n *Node) Name() string { return n.name }
 
-// Addr is the address that was taken for the other members. An agent has none.
-func (n *Node) Addr() net.Addr { return n.part.addr() }
+// Addr returns the address on which the node listens for other members. It returns nil on an agent.
+func (n *Node) Addr() net.Addr { return n.backend.addr() }
 
-// Tier is the whole tree, by the cluster's routes.
+// Tier returns the low-level interface to the whole tree. It dispatches each request to the tier
+// that the cluster's routes assign to its path.
 func (n *Node) Tier() tiers.Tier { return n.tier }
 
-// Sessions is the node's session table.
+// Sessions returns the node's session table. Most applications use [Node.Session] instead.
 func (n *Node) Sessions() tiers.Sessions { return n.sessions }
 
-// Zxid is what this member has applied of the replicated tree; at an agent, the latest state that
-// it has seen.
-func (n *Node) Zxid() tiers.Zxid { return n.part.zxid() }
+// Zxid returns the last transaction ID of the replicated tree that this member has applied. On an
+// agent, it returns the highest one that the agent has seen.
+func (n *Node) Zxid() tiers.Zxid { return n.backend.zxid() }
 
-// Settings are what this member runs with of the settings that all members of its cluster have
-// alike. An agent knows the routes; its timeouts are those of its Config.
-func (n *Node) Settings() ClusterSettings { return n.part.settings() }
+// Settings returns the cluster-wide settings in effect on this node. On an agent, the routes are
+// the cluster's, but the timeouts come from the agent's own Config.
+func (n *Node) Settings() ClusterSettings { return n.backend.settings() }
 
-// Membership is the text of /zookeeper/config as this node sees it; empty in a cluster that never
-// had a second member.
-func (n *Node) Membership() string { return n.part.configuration() }
+// Membership returns the contents of /zookeeper/config, ZooKeeper's list of servers, as this node
+// sees it. It is empty if the cluster has never had more than one member.
+func (n *Node) Membership() string { return n.backend.configuration() }
 
-// kindOf says whether the requests of a program leave it.
-func kindOf(r Role) traffic.StepKind {
+// spanKindOf returns the kind of trace span for the application's requests: a remote call on an
+// agent, or an in-process call on a member.
+func spanKindOf(r Role) traffic.StepKind {
 	if r == Agent || r == Auto {
 		return traffic.Asks
 	}
 	return traffic.Inside
 }
 
-// Stats are what this program's part in the cluster has done since Open.
+// Stats holds a node's client-side statistics, such as its requests since Open.
 type Stats = tally.Stats
 
-// counts tells whether the program's requests are counted. A member reads from its own memory,
-// which takes little longer than counting that, so there somebody has to want it.
-func (c *Config) counts() bool {
-	return kindOf(c.Role) == traffic.Asks || c.Tag != "" || c.Traffic != nil || c.Tracer != nil
+// countsRequests reports whether the application's requests are counted. Agents always count them.
+// On a member, counting costs almost as much as a local read, so it is enabled only by Tag, Traffic
+// or Tracer.
+func (c *Config) countsRequests() bool {
+	return spanKindOf(c.Role) == traffic.Asks || c.Tag != "" || c.Traffic != nil || c.Tracer != nil
 }
 
-// Stats tells what this program has asked and has now. A member only knows the requests if its
-// Config has a Tag, Traffic or a Tracer.
+// Stats returns the application's request counts and its current sessions, locks and watches. A
+// member counts requests only if Config.Tag, Config.Traffic or Config.Tracer is set.
 func (n *Node) Stats() Stats {
 	s := n.meter.Stats()
 	s.Sessions, s.Locks = n.own.Count()
-	n.part.addStats(&s)
+	n.backend.addStats(&s)
 	return s
 }
 
-// Status is a picture of this node; it may be taken at any time before Close.
-func (n *Node) Status() Status { return n.part.status() }
+// Status returns a snapshot of the node's state. It may be called at any time before Close.
+func (n *Node) Status() Status { return n.backend.status() }

@@ -8,38 +8,43 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Outcome tells what became of a write to the replicated tree whose answer was lost: applied (zxid,
-// first created path), failed, never, or forgotten, which is older than the last 65,536 writes of
-// the cluster. id is in the *tiers.UnknownOutcomeError; any member can be asked, also after
-// elections and after the restart of the member that took the write. The answer is final: a write
-// that has not been applied up to now is sealed, and never will be, wherever it still waits. Writes
-// to the eventual tier need no id: they are answered at once.
+// Outcome determines the result of a write to the replicated tree whose response was lost. The id
+// comes from the [tiers.UnknownOutcomeError] that the write returned. The write was applied (the
+// outcome has its zxid and first created path), failed, was never applied, or is forgotten because
+// it is older than the cluster's last 65,536 writes.
 //
-// Errors: tiers.ErrBadArguments (no such write was given out), tiers.ErrUnavailable without a
-// majority, tiers.ErrClosed, ctx's.
+// The result is final: Outcome seals a write that has not been applied yet, so that it never will
+// be, even if it is still queued somewhere. Outcome may be called on any member, even after an
+// election or a restart of the member that accepted the write. Writes to the eventual tier complete
+// immediately and have no ID.
+//
+// Outcome returns [tiers.ErrBadArguments] if id was never issued, [tiers.ErrUnavailable] if there
+// is no quorum, [tiers.ErrClosed], or the error of ctx.
 func (n *Node) Outcome(ctx context.Context, id tiers.WriteID) (tiers.Outcome, error) {
 	return n.outcome(ctx, id, true)
 }
 
-// LookOutcome is Outcome, but seals nothing: the answer may be tiers.FateOpen.
+// LookOutcome is like [Node.Outcome], but does not prevent a pending write from being applied. It
+// reports such a write as [tiers.FateOpen].
 func (n *Node) LookOutcome(ctx context.Context, id tiers.WriteID) (tiers.Outcome, error) {
 	return n.outcome(ctx, id, false)
 }
 
-// OutcomeOf is Outcome for callers that know the session and the request of a txn: of a ZooKeeper
-// client, its xid. sent is a time, by the members' clocks, before which the write was not sent;
-// zero if none is known. Without it, and without an earlier write of the session among those that
-// are remembered, a write that is not found counts as forgotten. settle: as Outcome does, else as
-// LookOutcome.
+// OutcomeOf is like [Node.Outcome], but identifies the write by its session and request ID, which
+// is the xid for a ZooKeeper client. If settle is false, it behaves like [Node.LookOutcome].
 //
-// The result is tiers.FateAmbiguous if the session may have used request for more than one write
-// since sent, as clients do that restart their xids on every connection. A restart is known only
+// sent is a lower bound on when the write was sent, by the members' clocks, or zero if unknown. A
+// write that is not found is reported as forgotten, unless sent or an earlier write of the same
+// session shows that it would still be in the cluster's history.
+//
+// The result is [tiers.FateAmbiguous] if the session may have used request for more than one write
+// since sent, as clients do that restart their xids on every connection. A restart is detected only
 // once a write of the new connection is decided. Until then the result describes the previous
 // connections, unless sent excludes them.
 func (n *Node) OutcomeOf(ctx context.Context, session tiers.SessionID, request tiers.RequestID,
 	sent time.Time, settle bool) (tiers.Outcome, error) {
-	o, err := n.part.outcomeOf(ctx, session, request, sent, settle)
-	return told(o, err)
+	o, err := n.backend.outcomeOf(ctx, session, request, sent, settle)
+	return wrapOutcomeError(o, err)
 }
 
 func (n *Node) outcome(ctx context.Context, id tiers.WriteID, settle bool) (tiers.Outcome, error) {
@@ -47,10 +52,10 @@ func (n *Node) outcome(ctx context.Context, id tiers.WriteID, settle bool) (tier
 	if err != nil {
 		return tiers.Outcome{}, err
 	}
-	return told(m.strong.Outcome(ctx, id, settle))
+	return wrapOutcomeError(m.strong.Outcome(ctx, id, settle))
 }
 
-func told(o tiers.Outcome, err error) (tiers.Outcome, error) {
+func wrapOutcomeError(o tiers.Outcome, err error) (tiers.Outcome, error) {
 	if err != nil {
 		return tiers.Outcome{}, fmt.Errorf("coord: %w", err)
 	}

@@ -10,24 +10,24 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// SessionInfo is a session as a member knows it.
+// SessionInfo describes a session from one member's point of view.
 type SessionInfo struct {
 	ID      tiers.SessionID
-	Timeout time.Duration // 0: not known here
-	// Heard is when its client was last heard, as far as this member knows: of sessions hosted
-	// elsewhere, that may be a moment ago. Zero: not known here.
+	Timeout time.Duration // 0 if this member does not know the timeout
+	// Heard is the time of the client's last known heartbeat, or zero if unknown. It may lag
+	// slightly for sessions on other members.
 	Heard      time.Time
-	Ephemerals []string // in all tiers, sorted
-	Local      bool     // it owns nothing in the replicated tree, which does not know it
-	// Member is the name of the member that its client is connected to, or was last. Empty: not
-	// known here.
+	Ephemerals []string // sorted paths of its ephemeral znodes in all tiers
+	Local      bool     // true if the session is not registered in the replicated tree
+	// Member names the member to which the client is, or was last, connected. It is empty if
+	// unknown.
 	Member string
 }
 
-// SessionList is the sessions of the replicated tree, those that this member hosts, and those that
-// own ephemerals in the eventual tier, in the order of their ids. It costs time in proportion to
-// them: it is for people, not for programs.
-func (n *Node) SessionList() []SessionInfo { return of(n, (*member).sessionList) }
+// SessionList returns, sorted by ID, the sessions that are registered in the replicated tree,
+// hosted by this member, or own ephemeral znodes in the eventual tier. Its cost grows with the
+// number of sessions, so use it for diagnostics only.
+func (n *Node) SessionList() []SessionInfo { return fromMember(n, (*member).sessionList) }
 
 func (m *member) sessionList() []SessionInfo {
 	known := make(map[tiers.SessionID]*SessionInfo)
@@ -63,7 +63,8 @@ func (m *member) sessionList() []SessionInfo {
 	for id, x := range known {
 		q := tiers.Query{Want: tiers.WantEphemerals, Session: id}
 		for _, t := range m.table.Trees() {
-			if v, err := t.Read(q); err == nil { // a program's tier that can't tell is left out
+			// skip custom tiers that cannot list ephemeral znodes
+			if v, err := t.Read(q); err == nil {
 				x.Ephemerals = append(x.Ephemerals, v.Children...)
 			}
 		}
@@ -74,46 +75,48 @@ func (m *member) sessionList() []SessionInfo {
 	return list
 }
 
-// EachDataWatch calls f with every watch at this member that sees changes of a znode's data, once
-// for each watcher and path of a tree. f must be quick and not call the node: nobody can arm a
-// watch meanwhile.
+// EachDataWatch calls f for each watch on this member that fires when a znode's data changes, once
+// per watcher, path and tree. New watches are blocked during the call, so f must return quickly and
+// must not call the node.
 func (n *Node) EachDataWatch(f func(w tiers.Watcher, path string)) {
-	for _, t := range of(n, func(m *member) []*routing.Tree { return m.table.Trees() }) {
+	for _, t := range fromMember(n, func(m *member) []*routing.Tree { return m.table.Trees() }) {
 		t.Tier.EachDataWatch(f)
 	}
 }
 
-// WatchesOf counts the watches that w has at this member.
+// WatchesOf returns the number of watches that w has set on this member.
 func (n *Node) WatchesOf(w tiers.Watcher) (count int) {
-	for _, t := range of(n, func(m *member) []*routing.Tree { return m.table.Trees() }) {
+	for _, t := range fromMember(n, func(m *member) []*routing.Tree { return m.table.Trees() }) {
 		count += t.WatchesOf(w)
 	}
 	return count
 }
 
-// Measure sums up what was measured since the start.
+// Measure summarizes the durations of an operation since the member started.
 type Measure = tiers.Measure
 
-// Metrics are measures of this member's part in the replicated tree, since its start.
+// Metrics holds this member's Raft metrics since it started.
 type Metrics struct {
-	Fsync    Measure // of a batch of entries into the log, made durable
-	Snapshot Measure // of the writing of a snapshot
-	// What it proposed as the leader: bytes of a log entry, which carries many txns; -1 before the
-	// first.
+	Fsync    Measure // time to durably append a batch of entries to the log
+	Snapshot Measure // time to write a snapshot
+	// LastProposal, MinProposal and MaxProposal are the sizes in bytes of the log entries that this
+	// member proposed as leader. An entry holds a batch of transactions. All three are -1 until the
+	// first proposal.
 	LastProposal, MinProposal, MaxProposal int64
 
-	LeadsSince   time.Time  // when it last began to lead; zero: never
-	SnapshotZxid tiers.Zxid // of the newest snapshot of this start
-	SnapshotTime time.Time  // likewise; zero: there is none
+	LeadsSince   time.Time  // when the member last became leader; zero if never
+	SnapshotZxid tiers.Zxid // zxid of the latest snapshot taken since startup
+	SnapshotTime time.Time  // time of that snapshot; zero if none was taken
 }
 
-// Number is the number of a member in the cluster, by which ZooKeeper's configuration names it; 0
-// if it is not known.
+// Number returns the named member's number, which is its server ID in ZooKeeper's configuration. It
+// returns 0 if the member is unknown.
 func (n *Node) Number(name string) (number int64) {
-	registered := of(n, func(m *member) []strong.Registered { return m.strong.Registered() })
+	registered := fromMember(n, func(m *member) []strong.Registered { return m.strong.Registered() })
 	for _, r := range registered {
 		if r.Name == name {
-			// the last one counts: a fresh directory under the old name is a new member
+			// Use the last match: a member that reuses a name with a new data directory gets a new
+			// number.
 			number = int64(r.Number)
 		}
 	}
@@ -123,23 +126,24 @@ func (n *Node) Number(name string) (number int64) {
 func (m *member) configuration() string {
 	_, v, err := m.strong.Configuration()
 	if err != nil {
-		return "" // it can't be read by nobody: it reads memory, as super
+		return "" // unreachable: the superuser's read from memory cannot fail
 	}
 	return string(v.Data)
 }
 
-// Figures is the former name of Metrics.
+// Figures is the previous name of Metrics.
 //
 // Deprecated: use Metrics.
 type Figures = Metrics
 
-// Figures returns what Metrics does.
+// Figures is the previous name of [Node.Metrics].
 //
 // Deprecated: use Metrics.
 func (n *Node) Figures() Figures { return n.Metrics() }
 
-// Metrics may be called at any time before Close.
-func (n *Node) Metrics() Metrics { return of(n, (*member).metrics) }
+// Metrics returns the member's Raft metrics, or the zero value on an agent. It may be called at any
+// time before Close.
+func (n *Node) Metrics() Metrics { return fromMember(n, (*member).metrics) }
 
 func (m *member) metrics() Metrics {
 	f := m.strong.Metrics()

@@ -12,7 +12,8 @@ import (
 // ownershipFile holds the sessions.Checkpoint in a member's data directory.
 const ownershipFile = "ownership"
 
-// openCheckpoint loads the ownership checkpoint. A member can run without it.
+// openCheckpoint loads the record of which sessions own ephemeral znodes. A failure is only logged,
+// because the member needs the record only to resume sessions without a quorum.
 func openCheckpoint(m *member) *sessions.Checkpoint {
 	c, err := sessions.OpenCheckpoint(filepath.Join(m.dir.Path(), ownershipFile), m.replicated())
 	if err != nil {

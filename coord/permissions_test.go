@@ -87,7 +87,7 @@ func onLockedCluster(t *testing.T, f func(*testing.T, *lockedCluster)) {
 				binary.Newest = level
 				c.lifeCluster = newLifeCluster(t, 1, 1, disks, func(cfg *Config) {
 					secure(cfg)
-					cfg.pretended = &binary
+					cfg.releaseOverride = &binary
 				})
 				t.Cleanup(c.close)
 				c.node = c.members[0].now()

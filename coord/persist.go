@@ -25,8 +25,8 @@ func (m *member) number() (uint32, bool) {
 	return m.affiliation.Number()
 }
 
-// recordLiveness periodically persists the state that lets sessions survive a restart, and once
-// more when ctx is canceled.
+// recordLiveness saves the state that lets sessions survive a restart of this member. It does so
+// periodically, and a final time when ctx is canceled.
 func (m *member) recordLiveness(ctx context.Context) {
 	tick := time.NewTicker(datadir.AliveInterval)
 	defer tick.Stop()
@@ -79,7 +79,7 @@ func (m *member) trackCluster(ctx context.Context) {
 func (m *member) persistIdentity() (again <-chan time.Time) {
 	number, _, ok := m.strong.Number()
 	if !ok {
-		return nil // registration triggers another call
+		return nil // trackCluster calls persistIdentity again once the member is registered
 	}
 	now := m.agreement.Current()
 	settings, err := json.Marshal(now)

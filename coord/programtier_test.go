@@ -22,7 +22,7 @@ func ownTier(t *testing.T, mounts ...string) *memtier.Tier {
 func TestProgramTierConforms(t *testing.T) {
 	tiertest.Run(t, tiertest.Harness{Bubble: synctest.Test,
 		New: func(t *testing.T, _ int) *tiertest.Cluster {
-			own := &programTier{Tier: ownTier(t), name: "own",
+			own := &customTier{Tier: ownTier(t), name: "own",
 				zxid: func() tiers.Zxid { return 1 << 40 }}
 			return &tiertest.Cluster{Members: []tiertest.Member{{Tier: own}}}
 		}})

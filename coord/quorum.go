@@ -30,7 +30,7 @@ type VoterStatus struct {
 // It returns nil on a node that is not part of a cluster's configuration: an agent, a Role: Auto
 // instance without a vote, or a member that has not joined yet or was removed.
 func (n *Node) Voters(ctx context.Context) []VoterStatus {
-	return of(n, func(m *member) []VoterStatus { return m.probeVoters(ctx) })
+	return fromMember(n, func(m *member) []VoterStatus { return m.probeVoters(ctx) })
 }
 
 func (m *member) probeVoters(ctx context.Context) []VoterStatus {
@@ -108,7 +108,7 @@ func (n *Node) QuorumErr() error {
 }
 
 func (m *member) quorumErr() error {
-	// The program of a Role: Auto instance may be ready through another member.
+	// A Role: Auto instance can be ready through another member, so check its own member too.
 	if err := m.readyErr(); err != nil {
 		return err
 	}

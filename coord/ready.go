@@ -11,42 +11,47 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// Ready returns when the member belongs to a cluster, has caught up, and can open sessions; at an
-// agent, when a member serves it. Errors: ctx's, with what is awaited.
-func (n *Node) Ready(ctx context.Context) error { return n.part.ready(ctx) }
+// Ready blocks until the member has joined a cluster, has caught up, and can open sessions. On an
+// agent, it blocks until a member serves the agent. If ctx is done first, Ready returns ctx's error
+// together with the reason why the node is not ready.
+func (n *Node) Ready(ctx context.Context) error { return n.backend.ready(ctx) }
 
-// ReadyErr says why the node is not ready now; nil if it is. A member that was ready and cannot
-// reach a majority is ready: its eventual and readonly routes are served.
-func (n *Node) ReadyErr() error { return n.part.readyErr() }
+// ReadyErr returns the reason why the node is not ready, or nil if it is. A member stays ready
+// after losing its quorum, because it still serves eventual and readonly routes. See also
+// [Node.QuorumErr].
+func (n *Node) ReadyErr() error { return n.backend.readyErr() }
 
-// DiscoveryErr says why eventual routes are not served now; nil if they are. A member that starts
-// without a majority is not ready, and serves them from its disk after about two seconds: old and
-// new clients, and what they write.
+// DiscoveryErr returns the reason why the node does not serve eventual routes, or nil if it does. A
+// member that restarts without a quorum is not ready, but after about two seconds it serves reads
+// and writes on eventual routes from its saved state, to both existing and new clients.
 func (n *Node) DiscoveryErr() error {
 	if m := n.member(); m != nil {
 		return m.discoveryErr()
 	}
-	return n.part.readyErr()
+	return n.backend.readyErr()
 }
 
-// Alone tells that no majority is in reach with which this member could catch up; at an agent, that
-// this is so at the member that serves it, or did so last. Other than in read-only mode, a member
-// may have found none since its start; then it shows nothing of strong routes.
-func (n *Node) Alone() bool { return n.part.alone() }
+// Alone reports whether this member is unable to reach a quorum. On an agent, it reports the state
+// of the member to which the agent is, or was last, connected. Unlike [Node.ReadOnly], it is also
+// true for a member that has not reached a quorum since it started. Such a member serves no data on
+// strong routes.
+func (n *Node) Alone() bool { return n.backend.alone() }
 
-// ReadOnly tells that the member has been without a majority for about two seconds, longer than an
-// election takes: strong routes can't be written, and are shown to readers that ask for it
-// (tiers.Query.Local) as they were.
-func (n *Node) ReadOnly() bool { return of(n, (*member).readOnly) }
+// ReadOnly reports whether the member lost its quorum more than about two seconds ago, which is
+// longer than an election takes. In read-only mode, writes to strong routes fail, and reads that
+// set tiers.Query.Local return the last known state.
+func (n *Node) ReadOnly() bool { return fromMember(n, (*member).readOnly) }
 
-// ReadOnlyChanged is closed at the next change of ReadOnly.
-func (n *Node) ReadOnlyChanged() <-chan struct{} { return of(n, (*member).readOnlyChanged) }
+// ReadOnlyChanged returns a channel that is closed the next time that [Node.ReadOnly] changes.
+func (n *Node) ReadOnlyChanged() <-chan struct{} { return fromMember(n, (*member).readOnlyChanged) }
 
-// completeEvery is the interval at which ready checks whether the other members' records are there.
-const completeEvery = 20 * time.Millisecond
+// syncPollInterval is how often ready checks whether the eventual tier has received the other
+// members' records.
+const syncPollInterval = 20 * time.Millisecond
 
-// standstill is how long the state machine may be at an entry while the member is ready.
-const standstill = 5 * time.Second
+// maxApplyStall is how long the state machine may spend on one log entry before the member reports
+// that it is not ready.
+const maxApplyStall = 5 * time.Second
 
 func (m *member) ready(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -61,7 +66,7 @@ func (m *member) ready(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			err = context.Cause(ctx)
-		case <-time.After(completeEvery):
+		case <-time.After(syncPollInterval):
 		}
 	}
 	if err == nil {
@@ -85,27 +90,27 @@ func (m *member) readyErr() error {
 	case conflict != nil:
 		return conflict
 	case len(m.strong.Servers()) == 0 && awaited > 0:
-		return m.unjoined(fmt.Sprintf("waiting for %d more of %d voters to form the cluster",
+		return m.notJoinedError(fmt.Sprintf("waiting for %d more of %d voters to form the cluster",
 			awaited, m.cfg.BootstrapExpect))
 	case len(m.strong.Servers()) == 0:
 		if reason := m.bootstrapper.BlockedBy(); reason != "" && (m.cfg.BootstrapExpect > 1 ||
 			len(m.cfg.Join) == 0) {
-			return m.unjoined("waiting to be taken into a cluster; " + reason)
+			return m.notJoinedError("waiting to be taken into a cluster; " + reason)
 		}
-		return m.unjoined("waiting to be taken into a cluster; " +
+		return m.notJoinedError("waiting to be taken into a cluster; " +
 			"a new one is formed by members that all have the same bootstrap-expect")
 	default:
 		if leader, _ := m.strong.Leader(); leader == "" {
-			return m.unjoined("waiting for a leader: a majority of the voters must reach " +
+			return m.notJoinedError("waiting for a leader: a majority of the voters must reach " +
 				"each other")
 		}
 		return errors.New("waiting to be registered by the leader")
 	}
 	var disk *strong.DiskError
 	if errors.As(m.strong.DiskErr(), &disk) && disk.Hangs > 0 {
-		return disk // what clients write here is not answered
+		return disk // the disk is stalled, so writes through this member get no response
 	}
-	if entry, since := strong.ApplyingAt(m.strong); since > standstill {
+	if entry, since := strong.ApplyingAt(m.strong); since > maxApplyStall {
 		return fmt.Errorf("the state machine does not get beyond entry %d of the log, for %v: "+
 			"what clients write here is not answered", entry, since.Round(time.Second))
 	}
@@ -135,8 +140,9 @@ func (m *member) discoveryErr() error {
 	return err
 }
 
-// unjoined returns what is awaited, with the reasons why members can't be joined.
-func (m *member) unjoined(awaited string) error {
+// notJoinedError returns an error that states what the member is waiting for, followed by any known
+// reasons why it cannot join its peers.
+func (m *member) notJoinedError(awaited string) error {
 	return errors.New(strings.Join(append([]string{awaited}, m.greeter.Notices.List(false)...),
 		"; "))
 }

@@ -12,14 +12,16 @@ import (
 
 const configNodePath = "/zookeeper/config"
 
-// Reconfig changes the members of the cluster for good, and returns the new content of
-// /zookeeper/config with its Stat. It may be asked of any member, and of a member that it removes.
-// The steps are taken one at a time, voters first; if it fails, those that were taken stay, and the
-// znode tells what the members are now.
+// Reconfig changes the cluster's membership like ZooKeeper's reconfig operation, and returns the
+// new contents and Stat of /zookeeper/config. It may be called on any member, including one that it
+// removes. Members are changed one at a time, voters first. If a step fails, earlier steps are not
+// rolled back, and /zookeeper/config shows the resulting membership.
 //
-// Errors: *tiers.OpError with tiers.ErrSessionExpired, ErrStandalone, ErrReconfigInProgress,
-// ErrBadVersion, ErrBadArguments, ErrNewConfigNoQuorum, ErrNoAuth, in this order; ErrUnavailable;
-// ErrUnknownOutcome: the leader was lost meanwhile, and the next one may go on.
+// Errors are of type [*tiers.OpError]. In order of precedence, a rejected request wraps
+// tiers.ErrSessionExpired, ErrStandalone, ErrReconfigInProgress, ErrBadVersion, ErrBadArguments,
+// ErrNewConfigNoQuorum or ErrNoAuth. ErrUnavailable means that there is no leader.
+// ErrUnknownOutcome means that the leader failed during the change, which the next leader may
+// complete.
 func (n *Node) Reconfig(ctx context.Context, r tiers.Reconfig) (tiers.View, error) {
 	fail := func(err error) (tiers.View, error) {
 		return tiers.View{}, &tiers.OpError{Op: "reconfig", Path: configNodePath, Err: err}
@@ -44,7 +46,8 @@ func (n *Node) Reconfig(ctx context.Context, r tiers.Reconfig) (tiers.View, erro
 	if err != nil {
 		return fail(err)
 	}
-	// Watchers at this member are told before the answer is, unless it is slow.
+	// Wait briefly for this member to apply the change, so that its watchers are notified before
+	// the caller gets the response.
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	if err := m.strong.WaitZxid(ctx, a.Zxid); err != nil {

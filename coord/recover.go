@@ -15,18 +15,22 @@ import (
 )
 
 var (
-	// ErrNotEmpty: the data directory has something in it already.
+	// ErrNotEmpty indicates that [RestoreDir] was given a data directory that is not empty.
 	ErrNotEmpty = errors.New("data directory is not empty")
-	// ErrNoState: the data directory has nothing to recover.
+	// ErrNoState indicates that the data directory contains no state to recover.
 	ErrNoState = strong.ErrNoState
 )
 
-// RestoreDir makes of a backup, in the empty directory cfg.Dir, the first member of a new cluster:
-// cfg.Name, reached at cfg.Bind. Others join it with empty directories. As the new cluster has a
-// secret of its own, members and sessions of the old one are not taken for its own; and zxids,
-// fencing tokens, sequence numbers and member numbers go on as far above the backup's as the
-// cluster can have come since. Of a damaged backup nothing is written. Errors: bad Config,
-// ErrBackup, ErrNotEmpty, ErrDirInUse, r's.
+// RestoreDir initializes the empty directory cfg.Dir from the backup in r, as the first member of a
+// new cluster, with name cfg.Name and address cfg.Bind. Other members then join with empty
+// directories.
+//
+// The new cluster has its own secret, so it rejects the members and sessions of the original
+// cluster. Zxids, fencing tokens, sequence numbers and member numbers skip past any value that the
+// original cluster could have reached since the backup.
+//
+// If the backup is corrupt, nothing is written. RestoreDir fails if cfg is invalid, or with
+// [ErrBackup], [ErrNotEmpty], [ErrDirInUse] or the error of r.
 func RestoreDir(_ context.Context, r io.Reader, cfg Config) (_ Restored, err error) {
 	cfg.Role = Voter
 	if err := cfg.complete(); err != nil {
@@ -57,37 +61,42 @@ func RestoreDir(_ context.Context, r io.Reader, cfg Config) (_ Restored, err err
 	if err != nil {
 		return Restored{}, fmt.Errorf("coord: %w", err)
 	}
-	// Only now it is a member's: one that was begun and not ended could start as an empty cluster.
+	// Mark the directory as a member's only after the restore is complete. Otherwise, an
+	// interrupted restore could later start as an empty cluster.
 	return done, d.Save()
 }
 
-// Remains is what a member's directory has of its cluster.
+// Remains describes the cluster state that [Recover] found in a data directory.
 type Remains struct {
-	Member   string    // whose it is
-	Members  []Member  // of the cluster, as far as this one knows; Role tells who has a vote
-	Index    uint64    // of the last entry of the log
-	LogTerm  uint64    // of that entry
-	Term     uint64    // that the member has heard of
-	Snapshot uint64    // index of the snapshot that the log goes on from; 0: there is none
-	Changed  time.Time // the leader's time of the last change; zero: there was none
+	Member   string    // name of the member that owns the directory
+	Members  []Member  // last known membership; Role identifies the voters
+	Index    uint64    // index of the last log entry
+	LogTerm  uint64    // term of the last log entry
+	Term     uint64    // highest Raft term that the member has seen
+	Snapshot uint64    // index of the snapshot that precedes the log, or 0 if none
+	Changed  time.Time // leader's timestamp of the last change, or zero if none
 	Zxid     tiers.Zxid
 	Tree     TreeStatus
-	Unread   int // entries of the log that this version can't read
-	// Damage is what is damaged or gone in the directory, and what is lost by that.
+	Unread   int // number of log entries that this release cannot decode
+	// Damage lists the corrupt or missing files, and the data that is lost as a result.
 	Damage []string
-	// Kept is where the replaced files are, once it is recovered. Nothing needs them any more.
+	// Kept is the location of the files that recovery replaced. They are no longer needed.
 	Kept string
 }
 
-// Recover makes, of the data directory of a member that is not running, the first member of a
-// cluster that goes on from it, for when the majority is lost for ever, or its files are damaged
-// and there is no other one. What the lost members had committed without this one is lost too, and
-// so is what can't be read: Damage tells. All sessions have ended; zxids, fencing tokens, sequence
-// numbers and member numbers go on as far ahead as the cluster can have come since this member's
-// last entry. Other members join with empty directories, also those that survived; the lost ones
-// must never run again. With dry, it only tells what is there. zxid is where the tree goes on.
-// Errors, with nothing changed: ErrDirInUse, ErrForeignDir, ErrCorruptDir, ErrNoState,
-// ErrLostState.
+// Recover rewrites the data directory of a stopped member so that it starts as the only member of a
+// new cluster with the same data. Use it when the quorum is permanently lost, or when the only
+// member's files are corrupt. It returns the state that it found and the zxid at which the tree
+// continues. If dry is true, it only inspects the directory.
+//
+// Writes that were committed without this member are lost, as is any unreadable data, which
+// Remains.Damage lists. All sessions end. Zxids, fencing tokens, sequence numbers and member
+// numbers skip past any value that the cluster could have reached since this member's last log
+// entry. All other members, including survivors, must join with empty directories. The lost members
+// must never run again.
+//
+// If Recover returns [ErrDirInUse], [ErrForeignDir], [ErrCorruptDir], [ErrNoState] or
+// [ErrLostState], the directory is unchanged.
 func Recover(dir string, dry bool, log *slog.Logger) (_ Remains, zxid tiers.Zxid, err error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -109,11 +118,11 @@ func Recover(dir string, dry bool, log *slog.Logger) (_ Remains, zxid tiers.Zxid
 			}
 		}
 		if a.Address == "" {
-			a.Address = a.Name // it was a member no more; its address is found by its name
+			a.Address = a.Name // the member had been removed; its address is resolved by name
 		}
 		r, zxid, err = strong.Recover(filepath.Join(dir, datadir.StrongDir), a, false)
 		if err == nil && d.Cluster() != nil {
-			// It is a cluster of its own now; its next start learns which.
+			// Clear the old cluster identity. The member saves the new one at its next start.
 			err = d.SaveIdentity(&datadir.ClusterIdentity{Settings: d.Cluster().Settings})
 		}
 	}

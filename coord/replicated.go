@@ -13,19 +13,20 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// replicated is the strong tier as the session table sees it.
+// replicated adapts the strong tier to the sessions.Replicated interface.
 type replicated struct {
 	*strong.Tier
 	// affiliation has this member's number and the cluster's key from the previous run, before a
 	// quorum has confirmed them. It may be nil if they are not needed.
 	affiliation *membership.Affiliation
-	opened      time.Time // when this member started; zero: alone is not needed
+	opened      time.Time // when this member started; if zero, alone returns false
 }
 
-// aloneAfter is the time after which a starting member without a majority counts as alone.
+// aloneAfter is how long a starting member waits for a quorum before it operates without one.
 const aloneAfter = 2 * time.Second
 
-// alone tells that this member has found no majority since its start, and there is no leader.
+// alone reports whether the member has not reached a quorum since it started, at least aloneAfter
+// ago, and knows of no leader.
 func (r replicated) alone() bool {
 	if _, known := r.Freshness(); known || r.opened.IsZero() || time.Since(r.opened) < aloneAfter {
 		return false
@@ -34,13 +35,15 @@ func (r replicated) alone() bool {
 	return leader == ""
 }
 
-// ReadOnly is the strong tier's, or alone: nothing can be decided.
+// ReadOnly reports whether the member cannot commit log entries, because it has either lost its
+// quorum or never reached one.
 func (r replicated) ReadOnly() bool { return r.Tier.ReadOnly() || r.alone() }
 
-var _ eventual.Register = (*register)(nil)
+var _ eventual.Register = (*sessionRegistry)(nil)
 
-// Number is this member's, and that of its start, which only grows: so sessions can be opened
-// before the leader has heard of the start.
+// Number returns this member's number and its incarnation, which increases with every restart. It
+// falls back to the number saved on disk, so that sessions can be opened before the leader has
+// registered the restart.
 func (r replicated) Number() (member, incarnation uint32, ok bool) {
 	member, incarnation, ok = r.Tier.Number()
 	if !ok && r.affiliation != nil {
@@ -57,16 +60,17 @@ func (r replicated) Key() []byte {
 	return key
 }
 
-// RefusesLate is so in clusters above the level of release 0.1.0.
+// RefusesLate reports whether the replicated tree rejects outdated session moves, which it does
+// from feature level 1.
 func (r replicated) RefusesLate() bool { return r.Level() > 0 }
 
-// TreeOf is the strong tier, by which routes lead to the same tree.
+// TreeOf returns the underlying strong tier, which identifies the routes that share its tree.
 func (r replicated) TreeOf() tiers.Tier { return r.Tier }
 
 func (r replicated) Zxid() tiers.Zxid {
 	v, err := r.ReadLocal(tiers.Query{Want: tiers.WantNothing})
 	if err != nil {
-		return 0 // it reads nothing, so nothing can be wrong
+		return 0 // unreachable: a query that requests nothing cannot fail
 	}
 	return v.Zxid
 }
@@ -87,8 +91,9 @@ func (r replicated) SessionState(id tiers.SessionID) (sessions.State, bool) {
 	return sessions.Unknown, false
 }
 
-// OnSessionMove leaves out what was before this start: a session that has come here since, without
-// a majority, has not moved away by that.
+// OnSessionMove registers f for session moves. While the member replays its log after a restart,
+// moves to other members are ignored. They predate the restart, and must not evict a session that
+// has since attached here without a quorum.
 func (r replicated) OnSessionMove(f func(sessions.Move)) {
 	r.Tier.OnSessionMove(func(s strong.Session) {
 		hosted := r.hosted(s)
@@ -103,24 +108,26 @@ func (r replicated) Owns(id tiers.SessionID) bool {
 	return state == strong.SessionLive && s.Ephemerals > 0
 }
 
-// register is the replicated tree as the eventual tier sees it: it decides when sessions end.
-type register struct {
+// sessionRegistry implements eventual.Register. It lets the eventual tier consult the replicated
+// tree, which decides when sessions end.
+type sessionRegistry struct {
 	tier replicated
-	// table is this member's; nil before there is one.
+	// table is this member's session table. It is nil until the table has been created.
 	table atomic.Pointer[sessions.Manager]
-	// asked are the sessions whose listing is under way.
-	asked sync.Map
+	// registering holds the IDs of the sessions for which a List transaction is in flight.
+	registering sync.Map
 }
 
-var _ eventual.Register = (*register)(nil)
+var _ eventual.Register = (*sessionRegistry)(nil)
 
-func (r *register) Life(id tiers.SessionID) eventual.Life {
+func (r *sessionRegistry) Life(id tiers.SessionID) eventual.Life {
 	heard, closed := r.heard(id)
 	switch state, hosted := r.tier.SessionState(id); {
 	case closed:
 		return eventual.LifeEnded
 	case hosted && (r.table.Load() == nil || !heard.IsZero()):
-		return eventual.LifeHere // not if its client has gone to a member without a majority
+		// requires a client here: it may have moved to a member without a quorum
+		return eventual.LifeHere
 	case state == sessions.Live:
 		return eventual.LifeLive
 	case state == sessions.Ended:
@@ -129,12 +136,12 @@ func (r *register) Life(id tiers.SessionID) eventual.Life {
 	return eventual.LifeUnknown
 }
 
-func (r *register) Heard(id tiers.SessionID) time.Time {
+func (r *sessionRegistry) Heard(id tiers.SessionID) time.Time {
 	at, _ := r.heard(id)
 	return at
 }
 
-func (r *register) heard(id tiers.SessionID) (at time.Time, closed bool) {
+func (r *sessionRegistry) heard(id tiers.SessionID) (at time.Time, closed bool) {
 	if table := r.table.Load(); table != nil {
 		return table.Heard(id)
 	}
@@ -143,22 +150,23 @@ func (r *register) heard(id tiers.SessionID) (at time.Time, closed bool) {
 
 // Closed lets the eventual tier distinguish a closed session from an expired one before gossip
 // delivers its tombstones.
-func (r *register) Closed(id tiers.SessionID) bool {
+func (r *sessionRegistry) Closed(id tiers.SessionID) bool {
 	s, _ := r.tier.Lookup(id)
 	return s.Closed
 }
 
-func (r *register) Decides() bool { return !r.tier.ReadOnly() }
+func (r *sessionRegistry) Decides() bool { return !r.tier.ReadOnly() }
 
-// List opens the session at this member, which never hears of its client: so it ends after its
-// timeout, unless the client comes back and is attached somewhere.
-func (r *register) List(id tiers.SessionID, timeout time.Duration) {
-	if _, asked := r.asked.LoadOrStore(id, true); asked {
+// List registers a session in the replicated tree with this member as its host. This member
+// receives no heartbeats for it, so the session expires after its timeout unless its client
+// reattaches to some member.
+func (r *sessionRegistry) List(id tiers.SessionID, timeout time.Duration) {
+	if _, asked := r.registering.LoadOrStore(id, true); asked {
 		return
 	}
 	open := tiers.Op{
 		Kind: tiers.OpOpenSession, Timeout: timeout, AsOf: r.tier.Zxid(),
 	}
 	r.tier.Submit(context.Background(), tiers.Txn{Session: id, Ops: []tiers.Op{open}}).
-		Then(func(tiers.Receipt, error) { r.asked.Delete(id) })
+		Then(func(tiers.Receipt, error) { r.registering.Delete(id) })
 }

@@ -14,7 +14,7 @@ const (
 	TierEventual = routing.TierEventual // "eventual"
 )
 
-// MostHistory is the greatest Route.History: 10,000.
+// MostHistory is the maximum value of Route.History: 10,000.
 const MostHistory = routing.MaxHistory
 
 // LeastStaleness, 500 ms, is the smallest Route.MaxStaleness that a healthy cluster always meets.
@@ -25,19 +25,22 @@ const LeastStaleness = routing.MinStaleness
 // ErrNoTier indicates that a route of the cluster names a tier that is missing from Config.Tiers.
 var ErrNoTier = routing.ErrNoTier
 
-// Route gives the paths at and below Prefix to a tier; the longest prefix wins. All members of a
-// cluster have the same: see ClusterSettings.
+// Route assigns the paths at and below Prefix to a tier. If several routes match a path, the
+// longest prefix wins. All members of a cluster use the same routes; see [ClusterSettings].
 type Route struct {
 	Prefix string
 	Tier   string // TierStrong, TierReadonly, TierEventual, or a name in Config.Tiers
-	// MaxStaleness is the age beyond which a readonly route refuses reads; 0: it never refuses
-	// for age. A bound below LeastStaleness is accepted with a warning.
+	// MaxStaleness makes a readonly route reject reads when the local replica may be older than
+	// this. If it is 0, staleness is unlimited. A value below LeastStaleness is accepted with a
+	// warning.
 	MaxStaleness time.Duration
-	// History is how many former versions a znode keeps: see tiers.Revision. Strong and readonly
-	// routes can have one, in clusters above level 0. 0: none; at most MostHistory. In a
-	// RouteChange, 0 leaves it as it is, and a negative number ends it: then the versions go.
+	// History is the number of previous versions to keep for each znode, up to MostHistory; see
+	// tiers.Revision. It applies to strong and readonly routes, from feature level 1. If it is 0,
+	// no versions are kept. In a RouteChange, 0 keeps the current setting, and a negative value
+	// disables the history and deletes the stored versions.
 	History int
-	// HistoryAge is for how long after it was replaced a version is kept; 0: for ever.
+	// HistoryAge is how long a version is kept after it was replaced. If it is 0, there is no age
+	// limit.
 	HistoryAge time.Duration
 }
 
@@ -51,11 +54,13 @@ func DefaultRoutes() []Route { return publicRoutes(routing.Defaults()) }
 // with different guarantees. The routes must be complete, like those of [Node.Settings].
 func SameTrees(a, b []Route) bool { return routing.SameTrees(internalRoutes(a), internalRoutes(b)) }
 
-// RoutesError refuses a member whose routes would show other znodes than those of its cluster.
+// RoutesError indicates that a member cannot start because its configured routes would expose
+// different znodes than the cluster's routes.
 type RoutesError struct {
-	// Told are the routes of its Config, Cluster those of the cluster.
+	// Told holds the routes in the member's Config, and Cluster holds the cluster's routes.
 	Told, Cluster []Route
-	// By is the member that told of the cluster's; empty: this member's own data directory did.
+	// By names the member that reported the cluster's routes. It is empty if they were read from
+	// this member's data directory.
 	By string
 }
 
@@ -66,8 +71,8 @@ func (e *RoutesError) Error() string {
 	return mismatch.Error()
 }
 
-// ConflictError prevents members from forming a cluster: their configured routes expose different
-// znodes.
+// DisputeError indicates that two members cannot bootstrap a cluster because their configured
+// routes would expose different znodes.
 type DisputeError struct {
 	Members [2]string
 	Routes  [2][]Route // configured on each of the Members
@@ -120,9 +125,9 @@ func convertAll[From, To any](in []From, convert func(From) To) []To {
 	return out
 }
 
-// Rerouted is closed the next time that the routes of this member change. Listeners that serve
-// clients over connections, and find no SameTrees, let them connect again, so that they read anew,
-// and arm their watches there.
-func (n *Node) Rerouted() <-chan struct{} { return of(n, (*member).rerouted) }
+// Rerouted returns a channel that is closed the next time that this member's routes change. If
+// [SameTrees] is false for the old and new routes, a server should disconnect its clients, so that
+// they reread their data and set their watches on the new tree.
+func (n *Node) Rerouted() <-chan struct{} { return fromMember(n, (*member).rerouted) }
 
 func (m *member) rerouted() <-chan struct{} { return m.table.Changed() }

@@ -9,31 +9,33 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Session is a session that this program holds. Its methods are in package session.
+// Session is a session that the application holds. Its methods are documented in package session.
 type Session = session.Session
 
-// Standing is how sure the holder of a session can be that it goes on.
+// Standing describes how certain a session's holder can be that the session is still alive.
 type Standing = session.Standing
 
-// ErrNotRenewed is why a session ends that nobody has ended: the cluster could end it any moment.
+// ErrNotRenewed indicates that a session was ended locally because its lease was not renewed in
+// time, so the cluster could expire it at any moment.
 var ErrNotRenewed = session.ErrNotRenewed
 
-// Session is the node's own session, for recipes. It is opened at first use, and again when it was
-// lost.
+// Session returns the node's shared session, which locks and service registrations use by default.
+// The session is opened on first use, and replaced by a new one if it has been lost.
 func (n *Node) Session(ctx context.Context) (*Session, error) {
-	c := n.part.settings()
+	c := n.backend.settings()
 	timeout := min(max(5*c.Tick, c.MinSessionTimeout), c.MaxSessionTimeout)
 	return n.own.Shared(ctx, timeout)
 }
 
-// NewSession opens another session of this program. It ends with its Close, or with the node's.
+// NewSession opens an additional session with the given timeout. The session ends when it or the
+// node is closed.
 func (n *Node) NewSession(ctx context.Context, timeout time.Duration) (*Session, error) {
 	return n.own.Open(ctx, timeout)
 }
 
-// NewSession is session.Open for a table whose type doesn't tell whether it is a
-// tiers.SafeSessions, as that of Node.Sessions. Any other table is refused with
-// tiers.ErrBadArguments.
+// NewSession is like [session.Open], but accepts a [tiers.Sessions], such as the result of
+// [Node.Sessions]. It returns [tiers.ErrBadArguments] if sessions does not also implement
+// [tiers.SafeSessions].
 func NewSession(
 	ctx context.Context, t tiers.Tier, sessions tiers.Sessions, timeout time.Duration,
 ) (*Session, error) {

@@ -6,21 +6,23 @@ import (
 	"github.com/strata-coord/strata/coord/internal/routing"
 )
 
-// ClusterSettings are what all members of a cluster have alike: what a path shows, and how long a
-// session lives, must not depend on the member that is asked. The cluster keeps them, and a
-// member that is told others follows it, or refuses to start: see RoutesError.
+// ClusterSettings holds the settings that must be the same on all members, so that the contents of
+// a path and the lifetime of a session do not depend on which member serves a request. The cluster
+// stores them. A member that is configured differently either adopts the stored settings or refuses
+// to start; see [RoutesError].
 type ClusterSettings struct {
-	// Routes are complete, and sorted by prefix.
+	// Routes is the complete list of routes, sorted by prefix.
 	Routes []Route
-	// Tick, MinSessionTimeout and MaxSessionTimeout are as in Config.
+	// Tick, MinSessionTimeout and MaxSessionTimeout have the same meaning as in Config.
 	Tick, MinSessionTimeout, MaxSessionTimeout time.Duration
-	// Revision counts the cluster's decisions; 0: there was none yet, and each member has what it
-	// was told.
+	// Revision increases each time that the cluster commits new settings. It is 0 before the first
+	// commit, when each member uses its own configuration.
 	Revision uint64
-	// Since is when the routes were decided, by the clock of the member that led; zero: not yet.
+	// Since is when the routes were committed, by the leader's clock. It is zero before the first
+	// commit.
 	Since time.Time
-	// Closed are prefixes that no member shows for a moment, as they go to another tree: see
-	// Node.ChangeRoutes.
+	// Closed lists the prefixes that are temporarily unavailable while they move to another tree;
+	// see Node.ChangeRoutes.
 	Closed []string
 }
 

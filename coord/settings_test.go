@@ -111,7 +111,7 @@ func testRestartWithOtherRoutes(t *testing.T, w *world) {
 // had.
 func TestRestartWithOtherRoutesAtTheFirstLevel(t *testing.T) {
 	cfg := Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0", Routes: lockless,
-		pretended: &membership.Release{Version: "0.1.1"}}
+		releaseOverride: &membership.Release{Version: "0.1.1"}}
 	n := openNode(t, cfg)
 	ready(t, n)
 	until(t, "the routes are noted", func() bool {

@@ -7,34 +7,34 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// Status is a picture of a member, for people and metrics.
+// Status is a snapshot of a node's state, for status pages and metrics.
 type Status struct {
 	Member  string `json:"member"`
 	Role    Role   `json:"role"`
-	Address string `json:"address"` // under which the other members reach it
+	Address string `json:"address"` // the address advertised to other members
 	Ready   bool   `json:"ready"`
-	Reason  string `json:"reason,omitempty"` // why it is not ready
-	// ReadOnly: see Node.ReadOnly.
+	Reason  string `json:"reason,omitempty"` // why the node is not ready, if Ready is false
+	// ReadOnly is true if the member has lost its quorum; see Node.ReadOnly.
 	ReadOnly bool `json:"read_only"`
-	// Disk is what is wrong with the member's disk; empty: nothing.
+	// Disk describes a problem with the member's disk. It is empty if the disk is healthy.
 	Disk string `json:"disk,omitempty"`
-	// Notices are what does not pass by itself and keeps this member from others: an address to
-	// join that is another cluster's, say.
+	// Notices lists problems that need an operator and prevent this member from connecting to
+	// peers, such as a Join address that belongs to another cluster.
 	Notices []string `json:"notices,omitempty"`
 	// CertificateExpiry and CAExpiry are when the loaded certificates of Config.TLS expire. They
 	// are zero without TLS.
 	CertificateExpiry time.Time `json:"certificate_expiry,omitzero"`
 	CAExpiry          time.Time `json:"ca_expiry,omitzero"`
 
-	RaftState     string `json:"raft_state"`     // leader, follower, candidate, shutdown
-	Leader        string `json:"leader"`         // name; empty: none is known
-	LeaderAddress string `json:"leader_address"` // member to member
+	RaftState     string `json:"raft_state"`     // leader, follower, candidate or shutdown
+	Leader        string `json:"leader"`         // the leader's name, or empty if unknown
+	LeaderAddress string `json:"leader_address"` // the leader's peer address
 	Term          uint64 `json:"term"`
 	CommitIndex   uint64 `json:"commit_index"`
-	AppliedIndex  uint64 `json:"applied_index"` // by the tree of this member
-	Zxid          int64  `json:"zxid"`          // of the replicated tree at this member
-	// Staleness is how old a readonly answer of this member may be now; StalenessKnown is false
-	// until it has caught up once.
+	AppliedIndex  uint64 `json:"applied_index"` // last log index applied by this member
+	Zxid          int64  `json:"zxid"`          // last transaction ID applied by this member
+	// Staleness is an upper bound on the age of the data that readonly routes return on this
+	// member. StalenessKnown is false until the member has caught up for the first time.
 	Staleness      time.Duration `json:"staleness_ns"`
 	StalenessKnown bool          `json:"staleness_known"`
 
@@ -42,69 +42,76 @@ type Status struct {
 	Members  []Member       `json:"members"`
 	Routes   []Route        `json:"routes"`
 	Sessions SessionsStatus `json:"sessions"`
-	// Agents are the programs that are connected to this member by package agent.
+	// Agents is the number of agents connected to this member.
 	Agents int `json:"agents"`
-	// armed at this member; one that reaches into several trees counts in each
+	// Watches is the number of watches set on this member. A watch that spans several trees is
+	// counted once per tree.
 	Watches int        `json:"watches"`
 	Tree    TreeStatus `json:"tree"`
-	// Writes are those that this member keeps back, as the cluster has enough to write.
+	// Writes counts the writes that this member has delayed or rejected because the cluster is
+	// overloaded.
 	Writes WritesStatus `json:"writes"`
-	// Discovery is what this member has on eventual routes; its Sessions are 0.
+	// Discovery counts the data on this member's eventual routes. Its Sessions field is always 0.
 	Discovery TreeStatus `json:"discovery"`
-	// Kept is what this member shows of others on eventual routes only because no majority can say
-	// whether its owners live. Empty with a majority.
+	// Kept counts other members' ephemeral znodes on eventual routes that this member retains
+	// because it cannot determine, without a quorum, whether their sessions have expired. It is
+	// empty while there is a quorum.
 	Kept []Kept `json:"kept,omitempty"`
 }
 
-// Kept counts the ephemeral znodes of a member that is gone, or out of reach: their sessions would
-// have ended by now, unless their clients had gone elsewhere.
+// Kept counts the ephemeral znodes that are retained for a member that is down or unreachable.
+// Their sessions would have expired by now, unless the clients failed over to another member.
 type Kept struct {
 	Member string `json:"member"`
 	Znodes int    `json:"znodes"`
-	// Since is when that member was last heard of; if it never was, when this one started.
+	// Since is the time of the last contact with that member or, if there was none, the time when
+	// this member started.
 	Since time.Time `json:"since"`
 }
 
-// Member is one member of the cluster as another sees it.
+// Member describes a cluster member from another member's point of view.
 type Member struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`
-	// Client is where its clients connect; empty: nowhere, or gossip has not heard of it.
+	// Client is the member's ZooKeeper client address. It is empty if the member has none, or if
+	// gossip has not reported it yet.
 	Client string `json:"client,omitempty"`
-	Role   string `json:"role,omitempty"` // in the raft configuration; empty: not in it
-	// alive, suspect, dead or left; empty: gossip has not heard of it
+	Role   string `json:"role,omitempty"` // role in the Raft configuration, or empty if not in it
+	// State is the member's gossip state: alive, suspect, dead or left. It is empty if gossip has
+	// not reported the member yet.
 	State string `json:"state,omitempty"`
-	// Version is that of its program, Newest the highest level that it can follow (see Upgrade).
-	// An empty Version: not known.
+	// Version is the member's Strata version, or empty if unknown. Newest is the highest feature
+	// level that it supports; see Upgrade.
 	Version string `json:"version,omitempty"`
 	Newest  int    `json:"newest_level"`
-	// TLS is "required", or "optional" if it also speaks with members that have no certificates.
-	// Empty: it has no certificate itself, or gossip has not heard of it.
+	// TLS is "required", or "optional" if the member also accepts peers without certificates. It is
+	// empty if the member has no certificate, or if gossip has not reported it yet.
 	TLS string `json:"tls,omitempty"`
 }
 
-// SessionsStatus counts the sessions that are attached to this member or wait here for their
-// client.
+// SessionsStatus counts the sessions that this member hosts, including those whose clients are
+// disconnected.
 type SessionsStatus struct {
 	Hosted int `json:"hosted"`
-	// of them, those that own nothing in the replicated tree and cost it nothing
+	// Local is the number of hosted sessions that exist only on this member and need no Raft
+	// writes.
 	Local  int `json:"local"`
-	Opened int `json:"opened"` // of them, those that the replicated tree knows
+	Opened int `json:"opened"` // hosted sessions that are registered in the replicated tree
 }
 
-// WritesStatus counts writes that wait at a member.
+// WritesStatus counts the writes that a member has queued or rejected because of backpressure.
 type WritesStatus struct {
 	Waiting int   `json:"waiting"`
-	Refused int64 `json:"refused"` // since the start, with a *tiers.LimitedError
+	Refused int64 `json:"refused"` // total rejected with a *tiers.LimitedError since startup
 }
 
-// TreeStatus counts what a tree holds.
+// TreeStatus describes the size of a tree.
 type TreeStatus struct {
 	Znodes     int   `json:"znodes"`
 	Ephemerals int   `json:"ephemerals"`
 	Sessions   int   `json:"sessions"`
 	DataBytes  int64 `json:"data_bytes"`
-	// VersionBytes is what former versions take in memory, about.
+	// VersionBytes is the approximate memory used by previous versions of znodes.
 	VersionBytes int64 `json:"version_bytes,omitempty"`
 }
 
@@ -136,7 +143,7 @@ func (m *member) status() Status {
 			Sessions: r.Tree.Sessions, DataBytes: r.Tree.DataBytes,
 			VersionBytes: r.Tree.VersionBytes},
 		Writes: WritesStatus{r.Waiting.Writes, r.Waiting.Refused},
-		// but for the root
+		// The root znode is not counted.
 		Discovery: TreeStatus{Znodes: gossip.Znodes - 1, Ephemerals: gossip.Ephemerals,
 			DataBytes: gossip.DataBytes},
 	}

@@ -12,19 +12,21 @@ import (
 )
 
 const (
-	// closeTimeout bounds Close and Abort, whatever hangs.
+	// closeTimeout is the longest that Close and Abort wait, even if a component hangs.
 	closeTimeout = 15 * time.Second
-	// handoverTimeout bounds how long a stop tries to end the sessions of this program, and then to
-	// hand the leadership over.
+	// handoverTimeout limits each of two shutdown steps: closing the application's sessions, and
+	// transferring leadership.
 	handoverTimeout = 2 * time.Second
-	// farewellTimeout bounds how long others are told where their sessions are.
-	farewellTimeout = 500 * time.Millisecond
-	// stepTimeout is how long each other step of a stop is waited for before the next one begins.
+	// sessionReportTimeout limits the shutdown step that reports hosted sessions to the members
+	// that opened them.
+	sessionReportTimeout = 500 * time.Millisecond
+	// stepTimeout is how long the shutdown waits for a step before it starts the next one.
 	stepTimeout = 3 * time.Second
 )
 
-// ErrStillStopping: something did not let go of the node in time. The rest of it has stopped, or
-// is about to; its data directory stays locked until all has, or the process ends.
+// ErrStillStopping indicates that a component did not stop before the deadline. The shutdown
+// continues in the background, and the data directory stays locked until it finishes or the process
+// exits.
 var ErrStillStopping = errors.New("the member has not stopped yet")
 
 // Close calls Shutdown with a deadline of 15 seconds. With Role Auto, use Shutdown if copying the
@@ -35,35 +37,38 @@ func (n *Node) Close() error {
 	return n.Shutdown(ctx)
 }
 
-// Shutdown stops the node: it ends the sessions of this program. A member hands the leadership
-// over, keeps the sessions of clients (they move to other members), and leaves. When ctx ends
-// first, ErrStillStopping says what hangs: a disk, a peer, or what the program runs in a session;
-// the stop goes on. Later calls wait for the same stop.
+// Shutdown stops the node gracefully and closes the application's sessions. A member transfers
+// leadership and notifies its peers. The sessions of connected clients stay alive, so that they can
+// fail over to other members.
+//
+// If ctx is done first, Shutdown returns [ErrStillStopping] with the name of the step that is
+// blocked, for example by a disk, a peer, or application code that runs in a session. The shutdown
+// continues in the background, and later calls wait for that same shutdown.
 //
 // A voter with Role Auto first hands its vote to an instance that is not stopping, which may have
 // to copy all data. The handover may last until shortly before ctx's deadline. Without a deadline
 // it is limited to five minutes, or ten seconds without a leader. If it fails, the node still stops
-// and the error matches ErrHandoverFailed. If the whole fleet is stopping, the last voters keep
+// and the error matches [ErrHandoverFailed]. If the whole fleet is stopping, the last voters keep
 // their votes and Shutdown returns nil.
 func (n *Node) Shutdown(ctx context.Context) error {
-	err := n.stopping.end(ctx, n.name, func() error { return n.shut(ctx, true) })
-	a, ok := n.part.(*autoNode)
+	err := n.stopping.run(ctx, n.name, func() error { return n.shutdown(ctx, true) })
+	a, ok := n.backend.(*autoNode)
 	if ok && errors.Is(err, ErrStillStopping) && a.instance.HandoverPending() {
 		return a.instance.HandoverError(err)
 	}
 	return err
 }
 
-// Abort stops the node at once, as a crash would: nothing is handed over and nobody is told. It
-// is bounded as Close is.
+// Abort stops the node immediately, as a crash would: it does not transfer leadership or notify
+// other members. Like Close, it waits at most 15 seconds.
 func (n *Node) Abort() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
-	return n.stopping.end(ctx, n.name, func() error { return n.shut(ctx, false) })
+	return n.stopping.run(ctx, n.name, func() error { return n.shutdown(ctx, false) })
 }
 
-// shut ends the sessions of this program, and then what Open has started.
-func (n *Node) shut(ctx context.Context, orderly bool) error {
+// shutdown closes the application's sessions, and then stops the components that Open started.
+func (n *Node) shutdown(ctx context.Context, orderly bool) error {
 	s := &n.stopping.steps
 	if n.own != nil {
 		s.run("the sessions of this program", func() error {
@@ -74,32 +79,33 @@ func (n *Node) shut(ctx context.Context, orderly bool) error {
 		})
 	}
 	n.stop()
-	return n.part.shut(ctx, s, orderly)
+	return n.backend.shutdown(ctx, s, orderly)
 }
 
-// stopping is the one stop of a node.
-type stopping struct {
+// shutdownState ensures that a node shuts down only once, and holds the result.
+type shutdownState struct {
 	once  sync.Once
-	over  chan struct{} // closed when it is over
-	err   error         // set before over is closed
-	steps steps
+	done  chan struct{} // closed when the shutdown has finished
+	err   error         // set before done is closed
+	steps shutdownSteps
 }
 
-// end has the first caller's shut stop the member, and waits for that until ctx ends.
-func (s *stopping) end(ctx context.Context, member string, shut func() error) error {
+// run starts shut in the background on the first call. Every call waits until shut has returned or
+// ctx is done.
+func (s *shutdownState) run(ctx context.Context, member string, shut func() error) error {
 	s.once.Do(func() {
-		go func() { // nobody can wait for what hangs for ever
-			defer close(s.over)
+		go func() { // not joined if ctx is done first, because a step may hang indefinitely
+			defer close(s.done)
 			s.err = shut()
 		}()
 	})
 	select {
-	case <-s.over:
+	case <-s.done:
 		return s.err
 	default:
 	}
 	select {
-	case <-s.over:
+	case <-s.done:
 		return s.err
 	case <-ctx.Done():
 		return fmt.Errorf("coord: stop member %s: %w: %s: %w", member, ErrStillStopping,
@@ -107,30 +113,30 @@ func (s *stopping) end(ctx context.Context, member string, shut func() error) er
 	}
 }
 
-// steps are those of a stop, and what it waits for.
-type steps struct {
+// shutdownSteps runs the steps of a shutdown and tracks which of them are still running.
+type shutdownSteps struct {
 	all  sync.WaitGroup
 	mu   sync.Mutex
-	open []string // guarded by mu; what is under way
-	last string   // guarded by mu; what began last
+	open []string // names of the running steps; guarded by mu
+	last string   // name of the most recently started step; guarded by mu
 	errs []error  // guarded by mu
 }
 
-func (s *steps) String() string {
+func (s *shutdownSteps) String() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.open) == 0 { // between two steps
+	if len(s.open) == 0 { // the shutdown is between two steps
 		return "it waits for " + cmp.Or(s.last, "its first step")
 	}
 	return "it waits for " + strings.Join(s.open, ", ")
 }
 
-// run runs f, and waits for it, but not for ever: the next step must come, or a member with a hung
-// disk would go on as one.
-func (s *steps) run(what string, f func() error) { s.runFor(what, stepTimeout, f) }
+// run starts f as the step named what, and waits at most stepTimeout for it. The later steps must
+// run even if f hangs; otherwise a member with a stalled disk would stay active in the cluster.
+func (s *shutdownSteps) run(what string, f func() error) { s.runFor(what, stepTimeout, f) }
 
-// runFor is run with a time of its own.
-func (s *steps) runFor(what string, most time.Duration, f func() error) {
+// runFor is like run, but with a custom timeout.
+func (s *shutdownSteps) runFor(what string, most time.Duration, f func() error) {
 	s.mu.Lock()
 	s.open, s.last = append(s.open, what), what
 	s.mu.Unlock()
@@ -151,19 +157,19 @@ func (s *steps) runFor(what string, most time.Duration, f func() error) {
 	}
 }
 
-// wait returns when all steps are over, with their errors.
-func (s *steps) wait() error {
+// wait blocks until all steps have finished, and returns their joined errors.
+func (s *shutdownSteps) wait() error {
 	s.all.Wait()
 	return errors.Join(s.errs...)
 }
 
-// shut stops what openMember has started, in reverse.
-func (m *member) shut(ctx context.Context, s *steps, orderly bool) error {
+// shutdown stops the components that openMember started, in reverse order.
+func (m *member) shutdown(ctx context.Context, s *shutdownSteps, orderly bool) error {
 	step := s.run
 	quiet := func(f func()) func() error { return func() error { f(); return nil } }
-	if m.agents != nil { // they go on at other members
+	if m.agents != nil { // the agents fail over to other members
 		step("the agents", m.agents.Close)
-		m.uncounted()
+		m.stopCountingWatches()
 	}
 	if orderly {
 		step("a new leader", quiet(func() {
@@ -179,10 +185,10 @@ func (m *member) shut(ctx context.Context, s *steps, orderly bool) error {
 	}
 	step("the disk, to note the state of the member", quiet(m.work.Wait))
 	if orderly {
-		// the next start may be of another program
+		// Save the feature level, because the member may be restarted with a different release.
 		step("the disk, to note the level", quiet(m.upgrader.RecordLevel))
 		step("members who opened sessions that are here", quiet(func() {
-			ctx, cancel := context.WithTimeout(ctx, farewellTimeout)
+			ctx, cancel := context.WithTimeout(ctx, sessionReportTimeout)
 			defer cancel()
 			m.peers.Farewell(ctx, m.sessions)
 		}))
@@ -193,8 +199,8 @@ func (m *member) shut(ctx context.Context, s *steps, orderly bool) error {
 	if m.peers != nil {
 		step("sessions that move", m.peers.Close)
 	}
-	// A member that gets no greeting back asks for nothing else, so greetings end after the
-	// sessions.
+	// Peers send no requests to a member that does not answer their handshake, so the greeter must
+	// outlive the session handovers.
 	if m.greeter != nil {
 		step("calls of other members", m.greeter.Close)
 	}
@@ -217,7 +223,7 @@ func (m *member) shut(ctx context.Context, s *steps, orderly bool) error {
 		step("the members' port", m.port.Close)
 	}
 	err := s.wait()
-	if m.dir != nil { // not before: what hangs may still write there
+	if m.dir != nil { // unlock the directory last, because a stalled step may still write to it
 		err = errors.Join(err, m.dir.Close())
 	}
 	return err

@@ -8,28 +8,31 @@ import (
 	"github.com/strata-coord/strata/internal/certs"
 )
 
-// ErrCertificateFile: a file of Config.TLS can't be read, is open to other users, or has what the
-// other members would not believe.
+// ErrCertificateFile indicates that a file named in Config.TLS is unreadable, is accessible to
+// other users, or contains a certificate that other members would reject.
 var ErrCertificateFile = certs.ErrFile
 
-// TLS names PEM files, which "strata ca" makes. They are followed: changed ones count for new
-// streams, within a second. The zero value stands for no TLS.
+// TLS names the PEM files for mutual TLS, which "strata ca" can generate. Changed files are
+// reloaded within a second and apply to new connections. The zero value disables TLS.
 type TLS struct {
-	// Cert is this member's certificate, and those between it and the CA. It is issued for the DNS
-	// name member.strata.internal; without that name it would be an agent's.
+	// Cert is the file with this node's certificate and any intermediate certificates. A member's
+	// certificate must include the DNS name member.strata.internal. A certificate without that name
+	// identifies an agent.
 	Cert string
-	// Key is the private key of Cert.
+	// Key is the file with the private key for Cert.
 	Key string
-	// CA signs the certificates of all members and agents, and of nobody else. The file also
-	// lists revoked certificates ("strata ca --revoke"), whose open connections are closed.
+	// CA is the file with the certificate authority, which must sign only this cluster's members
+	// and agents. The file also lists revoked certificates ("strata ca --revoke"), whose open
+	// connections are closed.
 	CA string
-	// Optional also lets members without certificates take part, while a cluster gets its first
-	// ones. With a key, nobody between two members can keep them from TLS.
+	// Optional also accepts members without certificates, so that a running cluster can migrate to
+	// TLS. If a cluster key is configured, it prevents downgrade attacks between members that both
+	// have certificates.
 	Optional bool
 }
 
-// use is Member.TLS.
-func (t *TLS) use() string {
+// mode returns the value to advertise in Member.TLS.
+func (t *TLS) mode() string {
 	switch {
 	case t.Cert == "":
 		return ""
@@ -39,7 +42,8 @@ func (t *TLS) use() string {
 	return "required"
 }
 
-// open reads the files, of a member or an agent; nil: there are none. Error: ErrCertificateFile.
+// open loads the certificate files of a member or an agent, and watches them for changes. It
+// returns nil if TLS is disabled, and ErrCertificateFile if a file is unusable.
 func (t *TLS) open(member bool, log *slog.Logger) (*certs.Source, error) {
 	switch {
 	case t.Cert == "" && t.Key == "" && t.CA == "" && !t.Optional:
@@ -54,7 +58,8 @@ func (t *TLS) open(member bool, log *slog.Logger) (*certs.Source, error) {
 	return source, nil
 }
 
-// CheckTLS returns what [Open] would refuse about Config.TLS. Errors: ErrCertificateFile.
+// CheckTLS validates a member's TLS files as [Open] would, without starting a node. It returns
+// [ErrCertificateFile] if a file is unusable.
 func CheckTLS(t TLS) error {
 	_, err := t.open(true, slog.New(slog.DiscardHandler))
 	return err

@@ -183,7 +183,7 @@ func TestMoveToTLS(t *testing.T) {
 				for _, m := range r.get(i + 1).Status().Members {
 					want := map[bool]string{true: "", false: "optional"}[optional]
 					if slices.Index(names, m.Name) <= i {
-						want = files.use()
+						want = files.mode()
 					}
 					if m.TLS != want {
 						t.Errorf("%s is back: %s has TLS %q, want %q", names[i], m.Name, m.TLS, want)

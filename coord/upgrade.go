@@ -12,29 +12,32 @@ import (
 // raise the cluster to.
 var ErrCantFollow = peerrpc.ErrCantFollow
 
-// Upgrade is where the cluster stands between two releases.
+// Upgrade describes a cluster's progress through a rolling upgrade.
 //
-// A cluster does what all its members understand: that is its level, of which release 0.1.0 knows
-// the first, 0. What a later release brings begins when the level is raised, and from then on no
-// member can go back to an earlier release.
+// The feature level determines which features a cluster uses, and all members must support it.
+// Release 0.1.0 supports only level 0. The features of a later release are enabled when the level
+// is raised, after which no member can be downgraded to an earlier release.
 type Upgrade struct {
-	Level int `json:"level"` // of the cluster, as far as this member has applied
-	// Newest is the highest level that a member knows.
+	Level int `json:"level"` // the cluster's feature level, as applied by this member
+	// Newest is the highest feature level that any member supports.
 	Newest int `json:"newest"`
-	// Waits says of each member that keeps the cluster from Newest why it does.
+	// Waits has one entry for each member that blocks the upgrade to Newest, with the reason.
 	Waits []string `json:"waits,omitempty"`
 }
 
-// Outlook tells the cluster's level, and whether it can be raised, as far as this member knows.
-func (n *Node) Outlook() Upgrade { return of(n, (*member).outlook) }
+// Outlook returns the cluster's feature level and whether it can be raised, based on this member's
+// local state.
+func (n *Node) Outlook() Upgrade { return fromMember(n, (*member).outlook) }
 
 func (m *member) outlook() Upgrade { return Upgrade(m.upgrader.Outlook()) }
 
-// Upgrade raises the cluster to the newest level that its members know. There is no way back: from
-// then on members of earlier releases can't take part. It may be asked of any member. If all is
-// done already, it changes nothing. Errors: ErrCantFollow, with the members and what to do;
-// tiers.ErrReconfigInProgress; tiers.ErrUnavailable without a leader; tiers.ErrUnknownOutcome: the
-// leader was lost meanwhile: ask again, which does no harm.
+// Upgrade raises the cluster's feature level to the newest that its members support. The change is
+// irreversible: members that run earlier releases can no longer take part. Upgrade may be called on
+// any member, and does nothing if the cluster is already at that level.
+//
+// It returns [ErrCantFollow] with the blocking members and the remedy,
+// [tiers.ErrReconfigInProgress], or [tiers.ErrUnavailable] if there is no leader.
+// [tiers.ErrUnknownOutcome] means that the leader failed during the change; it is safe to retry.
 func (n *Node) Upgrade(ctx context.Context) (Upgrade, error) {
 	m, err := n.asMember("upgrade the cluster")
 	if err != nil {
@@ -43,7 +46,7 @@ func (n *Node) Upgrade(ctx context.Context) (Upgrade, error) {
 	_, err = m.leader.Do(ctx, &peerrpc.LeaderCall{
 		Method: peerrpc.MethodUpgrade, Request: &membership.UpgradeRequest{},
 		Local: func(ctx context.Context) *peerrpc.Reply { return m.upgrader.Raise(ctx, nil) },
-		Before: func() error { // a leader of 0.1.0 would not understand the question
+		Before: func() error { // a 0.1.0 leader does not support this request
 			if u := m.upgrader.Outlook(); len(u.Waits) > 0 {
 				return membership.BlockedError(u)
 			}

@@ -24,7 +24,7 @@ func (w *world) as(
 	n, err := Open(w.t.Context(), Config{
 		Name: name, Dir: dir, Bind: ip + ":7400", Join: join, BootstrapExpect: expect,
 		Network: w.network.Host(ip),
-		Logger:  testLogger(name + "@" + ip), pretended: r,
+		Logger:  testLogger(name + "@" + ip), releaseOverride: r,
 	})
 	if err == nil {
 		w.t.Cleanup(func() { n.Close() })

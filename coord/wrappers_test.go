@@ -10,12 +10,12 @@ import (
 func TestWrappersForwardCapabilities(t *testing.T) {
 	wrappertest.Check(t, wrappertest.Wrapper{
 		Type:          "checked",
-		Wrap:          func(inner tiers.Tier) tiers.Tier { return &checked{Tier: inner} },
+		Wrap:          func(inner tiers.Tier) tiers.Tier { return &validatingTier{Tier: inner} },
 		HidesFeed:     "it wraps only a member's router, which has no feeds",
 		HidesUncopied: "it wraps only a member's router, which has no cache",
 	}, wrappertest.Wrapper{
 		Type:          "programTier",
-		Wrap:          func(inner tiers.Tier) tiers.Tier { return &programTier{Tier: inner} },
+		Wrap:          func(inner tiers.Tier) tiers.Tier { return &customTier{Tier: inner} },
 		Routable:      true,
 		HidesFeed:     "agents would cache a tree whose zxids differ between members",
 		HidesUncopied: "the router identifies a tree by one Tier value",

@@ -1,5 +1,9 @@
-// Package ensemble reads and writes the servers of a cluster as ZooKeeper's configuration files and
-// its /zookeeper/config do.
+// Package ensemble parses and formats ZooKeeper server specifications, the "server.N=..." lines in
+// zoo.cfg and in the /zookeeper/config znode. Use [Parse] or [ParseList] to read them, and
+// [Server.String] or [Format] to write them.
+//
+// This is a low-level package for tools that work with ZooKeeper configurations. Most applications
+// do not need it.
 package ensemble
 
 import (
@@ -11,30 +15,31 @@ import (
 	"strings"
 )
 
-// Server is a member as ZooKeeper's configuration writes it (zk-protocol 10.5):
+// Server describes a cluster member in ZooKeeper's configuration syntax:
 //
 //	server.ID=HOST:PORT:PORT[:participant|:observer][;[HOST:]PORT]
 //
-// where the first part may be several of its kind, joined by |.
+// The part before the semicolon may list several peer addresses, separated by "|".
 type Server struct {
 	ID       int64
-	Peers    []Peer // at least one
+	Peers    []Peer // the peer addresses; there is at least one
 	Observer bool
-	Client   string // host:port, the host may be empty; empty: not said
+	Client   string // the client address as host:port, or empty; the host may be omitted
 }
 
-// Peer is where the other members reach one. Strata has one port for both purposes.
+// Peer is an address at which a server accepts connections from other servers. ZooKeeper has
+// separate quorum and election ports, whereas Strata uses only the quorum port.
 type Peer struct {
 	Host             string
-	Quorum, Election string // ports, decimal
+	Quorum, Election string // decimal port numbers
 }
 
-// Addr is what a member of Strata dials.
+// Addr returns the host and quorum port, which is the address that Strata members dial.
 func (p Peer) Addr() string { return net.JoinHostPort(p.Host, p.Quorum) }
 
-// ElectionPort is what a member's configuration has for its second port. Nobody listens there: it
-// differs from the first because ZooKeeper's own reader, which Curator and zkCli.sh use, refuses a
-// server with two equal ports.
+// ElectionPort returns a placeholder election port for the given quorum port. Strata does not
+// listen on it. It differs from the quorum port because ZooKeeper's parser, which Curator and
+// zkCli.sh use, rejects a server whose two ports are equal.
 func ElectionPort(port string) string {
 	n, err := strconv.ParseUint(port, 10, 16)
 	switch {
@@ -46,7 +51,7 @@ func ElectionPort(port string) string {
 	return strconv.FormatUint(n+1, 10)
 }
 
-// Parse reads one server.
+// Parse parses one server specification in the syntax described for [Server].
 func Parse(text string) (s Server, err error) {
 	key, value, ok := strings.Cut(text, "=")
 	number, isServer := strings.CutPrefix(strings.TrimSpace(key), "server.")
@@ -71,7 +76,7 @@ func Parse(text string) (s Server, err error) {
 	return s, nil
 }
 
-// ParseID reads the number of a member: decimal, not negative.
+// ParseID parses a server ID, which is a non-negative decimal number.
 func ParseID(text string) (int64, error) {
 	id, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
 	if err != nil || id < 0 {
@@ -80,7 +85,8 @@ func ParseID(text string) (int64, error) {
 	return id, nil
 }
 
-// addPeer reads HOST:PORT:PORT with or without a role; the last role counts.
+// addPeer parses HOST:PORT:PORT with an optional role, and appends it to s.Peers. If several peer
+// addresses specify a role, the last one wins.
 func (s *Server) addPeer(text string) error {
 	host, rest, ok := cutHost(text)
 	parts := strings.Split(rest, ":")
@@ -101,7 +107,7 @@ func (s *Server) addPeer(text string) error {
 	return nil
 }
 
-// parseClient reads [HOST:]PORT.
+// parseClient parses a client address of the form [HOST:]PORT.
 func parseClient(text string) (string, error) {
 	host, port := "", text
 	if strings.Contains(text, ":") {
@@ -116,7 +122,7 @@ func parseClient(text string) (string, error) {
 	return net.JoinHostPort(host, port), nil
 }
 
-// cutHost cuts a host, in brackets if it has colons, from what follows its colon.
+// cutHost splits text at the colon that follows the host. An IPv6 host must be in brackets.
 func cutHost(text string) (host, rest string, ok bool) {
 	if inner, bracket := strings.CutPrefix(text, "["); bracket {
 		host, rest, ok = strings.Cut(inner, "]:")
@@ -126,7 +132,8 @@ func cutHost(text string) (host, rest string, ok bool) {
 	return host, rest, ok && IsHost(host)
 }
 
-// IsHost tells whether a host can stand in a configuration: nothing in it may end a part of a line.
+// IsHost reports whether host can appear in a server specification: it must be non-empty and
+// contain no spaces, control characters or separators.
 func IsHost(host string) bool {
 	return host != "" && !strings.ContainsFunc(host, func(r rune) bool {
 		return r <= ' ' ||
@@ -139,7 +146,7 @@ func IsPort(text string) bool {
 	return err == nil && n > 0 && text[0] != '0'
 }
 
-// String writes the spec as Parse reads it, always with a role.
+// String formats s in the syntax that [Parse] accepts. The result always includes the role.
 func (s Server) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "server.%d=", s.ID)
@@ -160,8 +167,8 @@ func (s Server) String() string {
 	return b.String()
 }
 
-// ParseList reads a list of servers, separated by commas or lines. Empty lines, comments and that
-// of the version are passed over.
+// ParseList parses server specifications separated by commas or newlines. It skips empty lines,
+// comments and the "version=" line, and rejects duplicate server IDs.
 func ParseList(text string) (ss []Server, err error) {
 	for line := range strings.FieldsFuncSeq(text, func(r rune) bool {
 		return r == ',' ||
@@ -183,7 +190,8 @@ func ParseList(text string) (ss []Server, err error) {
 	return ss, nil
 }
 
-// Format writes servers as lines in the order of their numbers, without an end of the last one.
+// Format sorts ss in place by server ID and returns one line per server, without a trailing
+// newline.
 func Format(ss []Server) string {
 	slices.SortFunc(ss, func(a, b Server) int { return cmp.Compare(a.ID, b.ID) })
 	lines := make([]string, len(ss))

@@ -11,46 +11,48 @@ import (
 )
 
 const (
-	// freshTimeout bounds how long an attach waits for the latest word of the replicated tree.
-	freshTimeout = time.Second
-	// askTimeout bounds how long it waits for the other members.
-	askTimeout = time.Second
+	// catchUpTimeout limits how long an attach initially waits for this member's replica to catch
+	// up with the leader.
+	catchUpTimeout = time.Second
+	// takeTimeout limits how long an attach waits for the other members to respond to Peers.Take.
+	takeTimeout = time.Second
 )
 
-// claim is a client's, for a session that its password has proven to be its own.
-type claim struct {
+// attachRequest is a client's request to attach to a session whose password has been verified.
+type attachRequest struct {
 	id       tiers.SessionID
 	password [16]byte
 	timeout  time.Duration
 	cut      func(error)
-	came     time.Time
+	arrived  time.Time
 	seen     tiers.Zxid // the latest zxid that the client has seen
-	// asOf is the state of the replicated tree then, or a later one that it has seen; 0: this
-	// member had not caught up.
+	// asOf is the zxid that this member had applied when the client arrived, or seen if that is
+	// higher. It is 0 if the member had not caught up. See moves.go.
 	asOf tiers.Zxid
 }
 
-func (m *Manager) claim(
+func (m *Manager) authenticate(
 	id tiers.SessionID, password []byte, timeout time.Duration, cut func(error),
-) (claim, error) {
+) (attachRequest, error) {
 	want, err := m.password(id)
 	if err == nil && subtle.ConstantTimeCompare(want[:], password) != 1 {
 		err = tiers.ErrBadPassword
 	}
-	return claim{
-		id: id, password: want, timeout: m.clamp(timeout), cut: cut, came: time.Now(),
-		asOf: stateOf(m.cfg.Replicated),
+	return attachRequest{
+		id: id, password: want, timeout: m.clamp(timeout), cut: cut, arrived: time.Now(),
+		asOf: caughtUpZxid(m.cfg.Replicated),
 	}, err
 }
 
-// Proves tells whether a password is that of a session, which may have ended. Errors:
-// tiers.ErrBadPassword; tiers.ErrUnavailable before the cluster is formed.
+// Proves verifies the password of a session, whether or not the session is still alive. It returns
+// tiers.ErrBadPassword on a mismatch, and tiers.ErrUnavailable before the cluster is bootstrapped.
 func (m *Manager) Proves(id tiers.SessionID, password []byte) error {
-	_, err := m.claim(id, password, 0, nil)
+	_, err := m.authenticate(id, password, 0, nil)
 	return err
 }
 
-// Attach takes a session over. See the package's documentation for what proves that it lives.
+// Attach resumes an existing session on this member, and disconnects its previous holder. The
+// package documentation explains how the member determines that the session is still alive.
 func (m *Manager) Attach(
 	ctx context.Context,
 	id tiers.SessionID,
@@ -58,18 +60,19 @@ func (m *Manager) Attach(
 	timeout time.Duration,
 	cut func(error),
 ) (tiers.Lease, error) {
-	return m.attachBy(ctx, m.fetch, 0, id, password, timeout, cut)
+	return m.attachWith(ctx, m.fetch, 0, id, password, timeout, cut)
 }
 
-// fetcher attaches a session that is not kept here.
-type fetcher func(context.Context, *claim) (tiers.Lease, error)
+// A fetcher attaches a session that is not in this member's table.
+type fetcher func(context.Context, *attachRequest) (tiers.Lease, error)
 
-// attachBy is Attach with a way to fetch the session, for a client that has seen that state.
-func (m *Manager) attachBy(
+// attachWith implements Attach, using fetch if the session is not in this member's table. seen is
+// the highest zxid that the client has seen, or 0 if unknown.
+func (m *Manager) attachWith(
 	ctx context.Context, fetch fetcher, seen tiers.Zxid,
 	id tiers.SessionID, password []byte, timeout time.Duration, cut func(error),
 ) (tiers.Lease, error) {
-	c, err := m.claim(id, password, timeout, cut)
+	c, err := m.authenticate(id, password, timeout, cut)
 	if c.seen = seen; c.asOf != 0 {
 		c.asOf = max(c.asOf, seen)
 	}
@@ -83,18 +86,19 @@ func (m *Manager) attachBy(
 	return l, nil
 }
 
-// attach has fetch attach a session that is not kept here, for one client at a time.
+// attach attaches a session from this member's table, or calls fetch to obtain it. At most one
+// fetch runs per session; concurrent callers wait for it and then check the table again.
 func (m *Manager) attach(
-	ctx context.Context, c *claim, fetch fetcher,
+	ctx context.Context, c *attachRequest, fetch fetcher,
 ) (tiers.Lease, error) {
 	var over chan struct{}
 	for over == nil {
-		l, busy, err := m.attachHere(c)
+		l, busy, err := m.attachLocal(c)
 		switch {
 		case err != nil, busy == nil && l.ID != 0:
 			return l, err
 		case busy == nil:
-			over = m.begin(c.id)
+			over = m.beginFetch(c.id)
 		default:
 			select {
 			case <-busy:
@@ -103,15 +107,16 @@ func (m *Manager) attach(
 			}
 		}
 	}
-	defer m.finish(c.id, over)
+	defer m.finishFetch(c.id, over)
 	return fetch(ctx, c)
 }
 
-// begin says that the session is being fetched; nil if somebody else is at it.
-func (m *Manager) begin(id tiers.SessionID) chan struct{} {
+// beginFetch marks the session as being fetched, and returns the channel that finishFetch closes.
+// It returns nil if another caller is fetching the session or has already added it to the table.
+func (m *Manager) beginFetch(id tiers.SessionID) chan struct{} {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.attaching[id] != nil || m.sessions[id] != nil && !m.sessions[id].ending {
+	if m.attaching[id] != nil || m.sessions[id] != nil && !m.sessions[id].closing {
 		return nil
 	}
 	over := make(chan struct{})
@@ -119,55 +124,59 @@ func (m *Manager) begin(id tiers.SessionID) chan struct{} {
 	return over
 }
 
-func (m *Manager) finish(id tiers.SessionID, over chan struct{}) {
+func (m *Manager) finishFetch(id tiers.SessionID, over chan struct{}) {
 	m.mu.Lock()
 	delete(m.attaching, id)
 	m.mu.Unlock()
 	close(over)
 }
 
-// fetch attaches a session that is not kept here.
-func (m *Manager) fetch(ctx context.Context, c *claim) (tiers.Lease, error) {
-	freshCtx, cancel := context.WithTimeout(ctx, freshTimeout)
+// fetch attaches a session that is not in this member's table. A session that is registered in the
+// replicated tree moves through the Raft log. Any other session is requested from the other
+// members.
+func (m *Manager) fetch(ctx context.Context, c *attachRequest) (tiers.Lease, error) {
+	freshCtx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	fresh := m.catchUp(freshCtx) == nil
 	cancel()
-	if fresh && time.Since(c.came) < hasty {
-		c.asOf = max(c.asOf, stateOf(m.cfg.Replicated))
+	if fresh && time.Since(c.arrived) < minClientWait {
+		c.asOf = max(c.asOf, caughtUpZxid(m.cfg.Replicated))
 	}
 	switch state, _ := m.cfg.Replicated.SessionState(c.id); state {
 	case Ended:
 		return tiers.Lease{}, tiers.ErrSessionExpired
 	case Live:
-		// Only the log can move it. What is submitted without a majority would hold up the
-		// session, should it become an unlisted one here.
+		// Only a log entry can move a registered session. Catch up before submitting one: without a
+		// quorum, the entry would stay pending and block the session's later requests if the
+		// session were then attached provisionally.
 		if !fresh {
 			err := m.catchUp(ctx)
 			if err != nil && m.cfg.Replicated.ReadOnly() && !m.cfg.Replicated.Owns(c.id) {
-				return m.takeUnlisted(ctx, c) // what it owns needs no majority
+				return m.takeProvisionally(ctx, c) // its ephemeral znodes do not need a quorum
 			}
 			if err != nil {
 				return tiers.Lease{}, fmt.Errorf("%w: the session is another member's: %w",
 					tiers.ErrUnavailable, err)
 			}
 		}
-		return m.attachLogged(ctx, c)
+		return m.attachThroughLog(ctx, c)
 	}
-	switch err := m.prove(ctx, c, fresh); {
-	case errors.Is(err, errLogged):
-		return m.attachLogged(ctx, c)
+	switch err := m.takeUnregistered(ctx, c, fresh); {
+	case errors.Is(err, errRegistered):
+		return m.attachThroughLog(ctx, c)
 	case err != nil:
 		if !fresh && !errors.Is(err, tiers.ErrSessionExpired) {
 			return tiers.Lease{}, fmt.Errorf("%w: %w", tiers.ErrUnavailable, err)
 		}
 		return tiers.Lease{}, err
 	}
-	return m.enter(ctx, c, arrival{unlisted: !fresh, doubted: !fresh})
+	return m.install(ctx, c, arrival{needsRegistration: !fresh, uncertain: !fresh})
 }
 
-// attachHere attaches a session that is kept here to a new holder, and cuts the earlier one. If it
-// returns neither a lease nor an error, the session is not here; busy is then closed when another
-// caller has fetched it, or nil.
-func (m *Manager) attachHere(c *claim) (l tiers.Lease, busy <-chan struct{}, err error) {
+// attachLocal attaches a new holder to a session in this member's table, and disconnects the
+// previous holder. If the session is not in the table, it returns a zero lease and a nil error. In
+// that case busy is non-nil if another caller is fetching the session, and is closed when that
+// fetch ends.
+func (m *Manager) attachLocal(c *attachRequest) (l tiers.Lease, busy <-chan struct{}, err error) {
 	id, timeout, refusesLate := c.id, c.timeout, m.cfg.Replicated.RefusesLate()
 	m.mu.Lock()
 	s := m.sessions[id]
@@ -175,10 +184,10 @@ func (m *Manager) attachHere(c *claim) (l tiers.Lease, busy <-chan struct{}, err
 	case m.closed:
 		m.mu.Unlock()
 		return l, nil, tiers.ErrClosed
-	case s != nil && s.owed:
+	case s != nil && s.closePending:
 		m.mu.Unlock()
 		return l, nil, tiers.ErrSessionExpired
-	case s == nil || s.ending:
+	case s == nil || s.closing:
 		busy = m.attaching[id]
 		m.mu.Unlock()
 		return l, busy, nil
@@ -187,12 +196,13 @@ func (m *Manager) attachHere(c *claim) (l tiers.Lease, busy <-chan struct{}, err
 	if changed && s.opened.has(replicated) {
 		s.loggedTimeout = s.leaseTimeout()
 	}
-	m.admit(id, timeout, c.cut)
-	s.attached, s.seen = c.came, max(s.seen, c.seen)
+	m.setHolder(id, timeout, c.cut)
+	s.attached, s.seen = c.arrived, max(s.seen, c.seen)
 	s.asOf = max(s.asOf, c.asOf)
-	// It may have been elsewhere, across a cut: then what others are late to say of it must find
-	// that it came back, and others may have taken over what it owns.
-	s.unlisted = s.unlisted || s.opened.has(replicated) && (changed || refusesLate)
+	// Register the session again, because its client may have used another member during a
+	// partition. The new registration makes the log reject that member's delayed claims. That
+	// member may also have taken over the session's ephemeral znodes, which are reclaimed below.
+	s.needsRegistration = s.needsRegistration || s.opened.has(replicated) && (changed || refusesLate)
 	l = tiers.Lease{ID: id, Password: c.password, Timeout: timeout, Grip: s.generation}
 	opened := s.opened
 	m.mu.Unlock()
@@ -200,12 +210,12 @@ func (m *Manager) attachHere(c *claim) (l tiers.Lease, busy <-chan struct{}, err
 	if !changed {
 		opened &= m.required
 	}
-	// The trees are told, after an opening that is being submitted. This is not waited for: a tree
-	// that can't be told keeps the old timeout.
+	// Reopen the session in its trees. Holding s.order puts this after any open that is being
+	// submitted. The results are not awaited: a tree that misses the update keeps the old timeout.
 	s.order.Lock()
 	defer s.order.Unlock()
 	if !m.cfg.Replicated.ReadOnly() {
-		m.submitListing(s)
+		m.submitRegistration(s)
 	}
 	for t := range m.others(opened) {
 		t.Tier.Submit(context.Background(), openTxn(id, t.timeout(timeout), 0))
@@ -213,18 +223,19 @@ func (m *Manager) attachHere(c *claim) (l tiers.Lease, busy <-chan struct{}, err
 	return l, nil, nil
 }
 
-// takeUnlisted attaches a session without the log, and has other members on this side let go of it.
-func (m *Manager) takeUnlisted(ctx context.Context, c *claim) (tiers.Lease, error) {
+// takeProvisionally attaches a registered session without a quorum, after asking the reachable
+// members to release it.
+func (m *Manager) takeProvisionally(ctx context.Context, c *attachRequest) (tiers.Lease, error) {
 	if m.cfg.Peers != nil {
-		askCtx, cancel := context.WithTimeout(ctx, askTimeout)
-		m.cfg.Peers.Take(askCtx, c.id, c.asOf, c.late(m))
+		askCtx, cancel := context.WithTimeout(ctx, takeTimeout)
+		m.cfg.Peers.Take(askCtx, c.id, c.asOf, c.lateHandler(m))
 		cancel()
 	}
-	return m.fetchUnlisted(ctx, c)
+	return m.attachProvisionally(ctx, c)
 }
 
-// catchUp returns when this member's tree has the latest word. Without a majority it waits until
-// read-only mode begins.
+// catchUp blocks until this member has applied all committed log entries. Without a quorum, it
+// fails once the member enters read-only mode.
 func (m *Manager) catchUp(ctx context.Context) error {
 	if m.cfg.Replicated.ReadOnly() {
 		return fmt.Errorf("%w: there is no majority", tiers.ErrUnavailable)
@@ -234,43 +245,46 @@ func (m *Manager) catchUp(ctx context.Context) error {
 	return err
 }
 
-// arrival is how a session comes here from elsewhere.
+// arrival describes how a session moved to this member.
 type arrival struct {
-	// logged is when its move in the replicated tree was sent; zero: it was not moved there.
-	logged   time.Time
-	since    tiers.Zxid // that move
-	unlisted bool       // see register.go
-	doubted  bool       // whether that tree has it is not known here
+	// logged is when the log entry that moved the session was submitted. It is zero if the session
+	// did not move through the log.
+	logged            time.Time
+	since             tiers.Zxid // the zxid of that log entry
+	needsRegistration bool       // the move still has to be registered; see register.go
+	uncertain         bool       // it is unknown whether the replicated tree has the session
 }
 
-// enter enters a session that came from elsewhere, and takes it over in the other trees.
-func (m *Manager) enter(ctx context.Context, c *claim, how arrival) (tiers.Lease, error) {
+// install adds a session that moved from another member to the table, and takes over its ephemeral
+// znodes in the non-replicated trees.
+func (m *Manager) install(ctx context.Context, c *attachRequest, how arrival) (tiers.Lease, error) {
 	moved := !how.logged.IsZero()
 	m.mu.Lock()
 	if m.closed {
 		m.mu.Unlock()
 		return tiers.Lease{}, tiers.ErrClosed
 	}
-	if old := m.sessions[c.id]; old != nil && old.ending {
-		// Its Close did not reach the tree, which has just said that the session lives.
+	if old := m.sessions[c.id]; old != nil && old.closing {
+		// An earlier Close never reached the replicated tree, where the session is still alive.
+		// Replace the stale entry.
 		delete(m.sessions, c.id)
 	}
-	s := m.admit(c.id, c.timeout, c.cut)
-	s.attached, s.seen = c.came, max(s.seen, c.seen)
+	s := m.setHolder(c.id, c.timeout, c.cut)
+	s.attached, s.seen = c.arrived, max(s.seen, c.seen)
 	s.asOf = max(s.asOf, c.asOf)
-	// All is said of it before anybody else can see it: the client may come again, by another
-	// connection, before this returns.
+	// Initialize the entry completely before releasing mu, because the client may attach again on
+	// another connection before this call returns.
 	switch {
 	case moved:
 		s.opened |= replicated
 		s.loggedAt, s.owns = how.logged, m.cfg.Replicated.Owns(c.id)
 		s.attached, s.inherited = time.Time{}, false
 		s.since, s.asOf = how.since, how.since
-	case how.unlisted:
-		s.opened |= replicated // its end there is the log's business
-		s.unlisted = true
-		if how.doubted {
-			s.doubted = time.Now()
+	case how.needsRegistration:
+		s.opened |= replicated // only the log may end the session in the replicated tree
+		s.needsRegistration = true
+		if how.uncertain {
+			s.uncertainSince = time.Now()
 		}
 	}
 	s.opened |= m.all
@@ -281,7 +295,8 @@ func (m *Manager) enter(ctx context.Context, c *claim, how arrival) (tiers.Lease
 	}
 	err := m.adopt(ctx, s, c.timeout)
 	if err == nil && moved {
-		// What the tree told before the session was entered went unheard.
+		// The log may have ended or moved the session before it was in the table. Those
+		// notifications were missed, so check its state now.
 		switch state, hosted := m.cfg.Replicated.SessionState(c.id); {
 		case state == Ended:
 			err = tiers.ErrSessionExpired
@@ -291,21 +306,22 @@ func (m *Manager) enter(ctx context.Context, c *claim, how arrival) (tiers.Lease
 		}
 	}
 	if err == nil {
-		if !moved && m.ownsElsewhere(ctx, c.id) {
+		if !moved && m.ownsUnreplicated(ctx, c.id) {
 			s.order.Lock()
-			m.list(s)
+			m.register(s)
 			s.order.Unlock()
 		}
 		return l, nil
 	}
 	if moved && errors.Is(err, tiers.ErrSessionExpired) {
-		// What it owned elsewhere has gone, without a majority: so the rest goes, too.
+		// The session's ephemeral znodes in a required tree expired while there was no quorum. A
+		// session must end in all trees together, so close it in the replicated tree too.
 		m.cfg.Replicated.Submit(context.WithoutCancel(ctx), closeTxn(c.id))
 	}
 	m.mu.Lock()
 	if m.sessions[c.id] == s {
 		if s.generation == l.Grip {
-			s.cut = nil // the error tells
+			s.cut = nil // the caller receives the error, so skip the disconnect callback
 		}
 		if errors.Is(err, tiers.ErrSessionExpired) {
 			m.end(s)
@@ -317,8 +333,8 @@ func (m *Manager) enter(ctx context.Context, c *claim, how arrival) (tiers.Lease
 	return tiers.Lease{}, err
 }
 
-// adopt opens a session that came from elsewhere in all trees but the replicated one, where it may
-// own ephemerals. Error: that of a Required one, the only ones that are waited for.
+// adopt opens a session that moved to this member in every non-replicated tree, since it may own
+// ephemeral znodes there. It waits only for Required trees, and returns their first error.
 func (m *Manager) adopt(ctx context.Context, s *session, timeout time.Duration) error {
 	for t := range m.others(m.all) {
 		if t.Required {
@@ -335,29 +351,30 @@ func (m *Manager) adopt(ctx context.Context, s *session, timeout time.Duration) 
 				m.log.Warn("a tier has not taken over a session that came to this member",
 					"tier", t.Name, "session", s.id, "err", err)
 				m.mu.Lock()
-				s.unsure |= t.bit
+				s.needsReopen |= t.bit
 				m.mu.Unlock()
 			})
 	}
 	return nil
 }
 
-// errLogged: another member has the session, and has opened it in the replicated tree or is doing
-// so. Only the log can move it.
-var errLogged = errors.New("the session is being opened in the replicated tree")
+// errRegistered indicates that another member holds the session and has registered it, or is
+// registering it, in the replicated tree. The session can then move only through the log.
+var errRegistered = errors.New("the session is being opened in the replicated tree")
 
-// prove finds out whether a session that the replicated tree does not know lives. A member that
-// held it has handed it over.
+// takeUnregistered asks all members about a session that the replicated tree does not contain. It
+// returns nil if the session may continue here: either its host handed it over, or no member knows
+// that it ended and its last host is not merely slow to respond.
 //
-// fresh: the replicated tree is up to date here, and so knows all members.
-func (m *Manager) prove(ctx context.Context, c *claim, fresh bool) error {
+// fresh indicates that this member's replica is up to date, and therefore lists every member.
+func (m *Manager) takeUnregistered(ctx context.Context, c *attachRequest, fresh bool) error {
 	id := c.id
 	answers := map[string]Answer{}
 	self := ""
 	if m.cfg.Peers != nil {
 		self = m.cfg.Peers.Self()
-		askCtx, cancel := context.WithTimeout(ctx, askTimeout)
-		answers = m.cfg.Peers.Take(askCtx, id, c.asOf, c.late(m))
+		askCtx, cancel := context.WithTimeout(ctx, takeTimeout)
+		answers = m.cfg.Peers.Take(askCtx, id, c.asOf, c.lateHandler(m))
 		cancel()
 	}
 	own, err := m.Give(id, self, 0)
@@ -371,20 +388,21 @@ func (m *Manager) prove(ctx context.Context, c *claim, fresh bool) error {
 		case a.Held:
 			return nil
 		case a.Logged:
-			return errLogged
+			return errRegistered
 		}
 		ended = ended || a.Ended
 	}
 	if ended {
 		return tiers.ErrSessionExpired
 	}
-	// Nobody who answers holds it, or knows of its end. Who held it last?
+	// No responding member holds the session or knows that it ended. Follow the forwarding records
+	// from the member that opened it to its last known host.
 	if m.cfg.Peers == nil {
 		return nil
 	}
 	number, _ := id.Home()
 	holder, known := m.cfg.Peers.NameOf(number)
-	for range answers { // a chain of notes is no longer than there are members
+	for range answers { // a forwarding chain cannot be longer than the number of members
 		a, answered := answers[holder]
 		if !answered || a.MovedTo == "" {
 			break
@@ -392,7 +410,7 @@ func (m *Manager) prove(ctx context.Context, c *claim, fresh bool) error {
 		holder = a.MovedTo
 	}
 	if !known && fresh {
-		return tiers.ErrSessionExpired // no member has opened it
+		return tiers.ErrSessionExpired // the session ID names a member that never existed
 	}
 	_, answered := answers[holder]
 	if absent, known := m.cfg.Peers.Absence(holder); known && absent == 0 && !answered {

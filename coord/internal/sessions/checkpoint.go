@@ -18,14 +18,14 @@ const maxCheckpointEnded = 4096
 type Checkpoint struct {
 	path string
 	log  Replicated
-	// previous was saved by the previous run. It is constant.
+	// previous is the checkpoint that was saved before the last restart. It is immutable.
 	previous checkpointRecord
-	// saved, floor and ended are owned by the caller of Save.
+	// saved, floor and ended are accessed only by Save, whose calls do not overlap.
 	saved, floor tiers.Zxid
 	ended        []endedSession // oldest first
 
 	mu        sync.Mutex
-	justEnded []tiers.SessionID // since the last Save; guarded by mu
+	justEnded []tiers.SessionID // sessions that ended since the last Save; guarded by mu
 }
 
 type endedSession struct {
@@ -33,12 +33,13 @@ type endedSession struct {
 	by tiers.Zxid // the session ended at or before this zxid
 }
 
-// checkpointRecord covers the clients whose last seen zxid is between Floor and Zxid.
+// checkpointRecord is the on-disk form of a Checkpoint. It is valid only for clients whose last
+// seen zxid is between Floor and Zxid.
 type checkpointRecord struct {
 	_msgpack    struct{} `msgpack:",as_array"`
 	Floor, Zxid tiers.Zxid
-	Owners      []tiers.SessionID // sorted
-	Ended       []tiers.SessionID // since Floor; sorted. Their clients may have held locks
+	Owners      []tiers.SessionID // sessions that own ephemeral znodes; sorted
+	Ended       []tiers.SessionID // sessions that ended since Floor and may have held locks; sorted
 }
 
 // OpenCheckpoint loads the checkpoint at path. If that fails, it returns an empty, usable
@@ -46,7 +47,8 @@ type checkpointRecord struct {
 func OpenCheckpoint(path string, log Replicated) (*Checkpoint, error) {
 	previous, err := lease.Load[checkpointRecord](path)
 	c := &Checkpoint{path: path, log: log, previous: previous, floor: previous.Floor}
-	// The log may have replayed these ends before the callback below is registered.
+	// Carry over the previous checkpoint's ended sessions, because the log may have replayed their
+	// ends before the callback below is registered.
 	for _, id := range previous.Ended {
 		c.ended = append(c.ended, endedSession{id, previous.Zxid})
 	}
@@ -55,7 +57,8 @@ func OpenCheckpoint(path string, log Replicated) (*Checkpoint, error) {
 		defer c.mu.Unlock()
 		c.justEnded = append(c.justEnded, id)
 	})
-	if zxid := log.Zxid(); zxid > previous.Zxid { // Later ends may have been missed too.
+	// Sessions that ended up to zxid may have been missed too.
+	if zxid := log.Zxid(); zxid > previous.Zxid {
 		c.floor = zxid
 	}
 	return c, err
@@ -64,11 +67,12 @@ func OpenCheckpoint(path string, log Replicated) (*Checkpoint, error) {
 // Save writes the checkpoint if the tree has changed. The owners function lists the sessions that
 // currently own ephemeral znodes. Calls must not overlap.
 func (c *Checkpoint) Save(owners func() []tiers.SessionID) error {
-	zxid := stateOf(c.log)
+	zxid := caughtUpZxid(c.log)
 	if zxid == 0 || zxid == c.saved {
 		return nil
 	}
-	// Owners are read before ends, so an owner that expires in between is in one of the lists.
+	// Read the owners before the ended sessions, so that an owner that expires in between appears
+	// in at least one of the lists.
 	r := checkpointRecord{Zxid: zxid, Owners: owners()}
 	c.mu.Lock()
 	ids := c.justEnded
@@ -98,7 +102,7 @@ func (c *Checkpoint) Save(owners func() []tiers.SessionID) error {
 // deadline returns the lease deadline that the previous run's checkpoint implies for a client that
 // has seen the given zxid. The checkpoint is obsolete once the member has caught up. c may be nil.
 func (c *Checkpoint) deadline(id tiers.SessionID, seen tiers.Zxid) time.Time {
-	if c == nil || stateOf(c.log) != 0 {
+	if c == nil || caughtUpZxid(c.log) != 0 {
 		return lease.Unknown()
 	}
 	r := &c.previous

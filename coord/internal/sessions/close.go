@@ -7,9 +7,12 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Close ends the session, in every tier where it was opened. What ended before, or is ending, needs
-// no Close. In read-only mode it is not waited for the replicated tree, which learns of it when the
-// majority is back; if this member stops before, the session ends there by its timeout.
+// Close ends the session in every tree in which it was opened. It succeeds immediately if the
+// session has already ended or is closing.
+//
+// Close waits for the replicated tree only if the session owns ephemeral znodes there and the
+// member has a quorum. In read-only mode, the close is submitted when the quorum returns. If this
+// member stops before then, the session expires after its timeout.
 func (m *Manager) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 	m.mu.Lock()
 	s := m.sessions[l.ID]
@@ -20,7 +23,7 @@ func (m *Manager) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 		err = tiers.ErrClosed
 	case s == nil && moved, s != nil && s.generation != l.Grip:
 		err = tiers.ErrSessionMoved
-	case s == nil || s.ending:
+	case s == nil || s.closing:
 		m.mu.Unlock()
 		return tiers.Completed(tiers.Receipt{Zxid: m.cfg.Replicated.Zxid()}, nil)
 	}
@@ -29,14 +32,14 @@ func (m *Manager) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 		return tiers.Completed(tiers.Receipt{Zxid: m.cfg.Replicated.Zxid()},
 			&tiers.OpError{Op: "closeSession", Err: err})
 	}
-	s.cut, s.ending = nil, true
+	s.cut, s.closing = nil, true
 	m.mu.Unlock()
-	// Behind an opening that is just being submitted.
+	// Take s.order so that the close follows any open that is being submitted.
 	s.order.Lock()
 	defer s.order.Unlock()
 	m.mu.Lock()
 	opened, owns := s.opened, s.owns
-	m.over.note(l.ID, !m.opened(l.ID))
+	m.ended.record(l.ID, !m.openedHere(l.ID))
 	m.mu.Unlock()
 	m.endIn(closeTxn(l.ID), opened)
 	if !opened.has(replicated) {
@@ -45,10 +48,10 @@ func (m *Manager) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 	}
 	if readOnly := m.cfg.Replicated.ReadOnly(); readOnly || !owns {
 		m.mu.Lock()
-		s.owed = true
+		s.closePending = true
 		m.mu.Unlock()
 		if !readOnly {
-			m.settleOne(s)
+			m.submitClose(s)
 		}
 		return tiers.Completed(tiers.Receipt{Zxid: m.cfg.Replicated.Zxid()}, nil)
 	}
@@ -56,7 +59,7 @@ func (m *Manager) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 	m.cfg.Replicated.Submit(ctx, closeTxn(l.ID)).Then(func(r tiers.Receipt, err error) {
 		m.forget(s)
 		if errors.Is(err, tiers.ErrSessionExpired) {
-			err = nil // it is gone, and what it owned
+			err = nil // the session and its ephemeral znodes are already deleted
 		}
 		p.Complete(r, err)
 	})
@@ -67,37 +70,38 @@ func closeTxn(id tiers.SessionID) tiers.Txn {
 	return tiers.Txn{Session: id, Ops: []tiers.Op{{Kind: tiers.OpCloseSession}}}
 }
 
-// settle tells the replicated tree, once there is a majority again, of the sessions that were
-// closed in read-only mode, and of those that came to this member.
-func (m *Manager) settle() {
+// submitPending submits the session closes and registrations that the replicated tree has not
+// confirmed yet. It does nothing while the member has no quorum.
+func (m *Manager) submitPending() {
 	if m.cfg.Replicated.ReadOnly() {
 		return
 	}
 	m.mu.Lock()
 	var due []*session
 	for _, s := range m.sessions {
-		if s.owed && !s.telling {
+		if s.closePending && !s.submitting {
 			due = append(due, s)
 		}
 	}
 	m.mu.Unlock()
 	for _, s := range due {
-		m.settleOne(s)
+		m.submitClose(s)
 	}
-	m.listAll()
+	m.registerPending()
 }
 
-// settleOne tells the replicated tree that a session was closed, unless it is being told.
-func (m *Manager) settleOne(s *session) {
+// submitClose submits the close of s to the replicated tree, unless a close or registration is
+// already in flight.
+func (m *Manager) submitClose(s *session) {
 	m.mu.Lock()
-	if s.telling {
+	if s.submitting {
 		m.mu.Unlock()
 		return
 	}
-	s.telling = true
-	unlisted, asOf := s.unlisted, s.here(m.cfg.Replicated)
+	s.submitting = true
+	unlisted, asOf := s.needsRegistration, s.arrivalZxid(m.cfg.Replicated)
 	m.mu.Unlock()
-	if unlisted { // only its host may close a session
+	if unlisted { // register the session here first, because only its host may close it
 		m.cfg.Replicated.Submit(context.Background(), openTxn(s.id, m.timeouts.Load().max, asOf))
 	}
 	m.cfg.Replicated.Submit(context.Background(), closeTxn(s.id)).Then(
@@ -107,18 +111,19 @@ func (m *Manager) settleOne(s *session) {
 				return
 			}
 			m.mu.Lock()
-			s.telling = false
+			s.submitting = false
 			m.mu.Unlock()
 		},
 	)
 }
 
-// expireTxn ends a session that its client has not closed.
+// expireTxn returns a transaction that ends a session as expired, rather than closed by its client.
 func expireTxn(id tiers.SessionID) tiers.Txn {
 	return tiers.Txn{Session: id, Ops: []tiers.Op{{Kind: tiers.OpCloseSession, Expired: true}}}
 }
 
-// endIn submits a closeSession txn to the trees besides the replicated one.
+// endIn submits txn, which ends a session, to each non-replicated tree in the given set. Failures
+// are only logged.
 func (m *Manager) endIn(txn tiers.Txn, in trees) {
 	for t := range m.others(in) {
 		t.Tier.Submit(context.Background(), txn).Then(

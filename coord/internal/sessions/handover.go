@@ -8,48 +8,52 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// repeatable is for how long a session is handed over again to the member that has it already. That
-// member asks again when the answer was lost with a connection.
-const repeatable = 2 * askTimeout
+// handoverRetryWindow is how long a member repeats its "held" response to the member that it handed
+// a session to. That member retries if a broken connection loses the first response.
+const handoverRetryWindow = 2 * takeTimeout
 
-// Peers is how the members ask each other about local sessions.
+// Peers lets a member request unregistered sessions from the other members.
 type Peers interface {
-	// Self is this member's name.
+	// Self returns this member's name.
 	Self() string
-	// Take asks all reachable members for the session at once. The member that holds it hands it
-	// over and forgets it. Take returns the answers by member; members that do not answer in time
-	// are missing. If the session is handed over after Take has returned, late is called. For asOf
-	// see Give.
+	// Take requests the session from all reachable members concurrently. The member that holds it
+	// hands it over and removes it from its table. Take returns the responses by member name,
+	// omitting members that did not respond in time. If the session is handed over after Take has
+	// returned, late is called. Manager.Give describes asOf.
 	Take(
 		ctx context.Context, id tiers.SessionID, asOf tiers.Zxid, late func(Answer),
 	) map[string]Answer
-	// NameOf is the name of the member with that number.
+	// NameOf returns the name of the member with the given number.
 	NameOf(number uint32) (name string, known bool)
-	// Absence returns how long a member has not been reachable; 0: it is reachable. known is false
-	// if nothing is known of it.
+	// Absence returns how long a member has been unreachable, or 0 if it is reachable. known is
+	// false if there is no information about the member.
 	Absence(name string) (absent time.Duration, known bool)
 }
 
-// Answer is what a member says of a session.
+// Answer is a member's response to a request to hand over a session.
 type Answer struct {
 	_msgpack struct{}      `msgpack:",as_array"`
-	Held     bool          // it was here, and is the asker's now
-	Timeout  time.Duration // of a held one
-	MovedTo  string        // it was handed to that member before
-	Logged   bool          // it is here, and opened in the replicated tree: move it there
-	// Away is how long ago the answering member stopped, if the session was there before its last
-	// start; else 0. Members of release 0.1.0 decide by it.
+	Held     bool          // the responder held the session and has handed it to the requester
+	Timeout  time.Duration // the session's timeout, if Held is set
+	MovedTo  string        // the member to which the session moved earlier, if known
+	Logged   bool          // the responder holds the session, but it must move through the log
+	// Away is the time since the responder's previous incarnation stopped, if that incarnation
+	// hosted the session, and 0 otherwise. Members of release 0.1.0 use it to decide whether the
+	// session has expired.
 	Away time.Duration
-	// Ended: the member knows that the session has ended. Release 0.1.0 does not tell.
+	// Ended is set if the responder knows that the session has ended. Release 0.1.0 never sets it.
 	Ended bool
-	// Gone: the member's machine refuses connections, so the member does not run. It is not sent.
+	// Gone is set by the requester if the connection was refused, which shows that the member is
+	// not running. It is not serialized.
 	Gone bool `msgpack:"-"`
 }
 
-// Give answers another member's Take: a local session that is kept here is handed over, and its
-// holder cut. asOf is the state of the tree as of which its client came there; 0: not known.
-// Errors: ErrClosed; ErrUnavailable, when this member cannot say, as it does not yet know which
-// sessions it has, or the question is late: the client came here since.
+// Give handles a Take request from the member named to. If this member holds the session and may
+// move it without the log, Give hands it over and disconnects its holder. asOf is the zxid that the
+// requester had applied when the client arrived there, or 0 if unknown.
+//
+// Give returns ErrClosed after Stop. It returns ErrUnavailable if this member does not know its own
+// number yet, or if the request is outdated because the client has attached here since.
 func (m *Manager) Give(id tiers.SessionID, to string, asOf tiers.Zxid) (Answer, error) {
 	member, incarnation, ok := m.cfg.Replicated.Number()
 	m.mu.Lock()
@@ -61,12 +65,13 @@ func (m *Manager) Give(id tiers.SessionID, to string, asOf tiers.Zxid) (Answer, 
 		return Answer{}, tiers.ErrUnavailable
 	case s == nil:
 		was := m.moved[id]
-		if to != "" && was.to == to && !was.told && time.Since(was.at) < repeatable {
+		if to != "" && was.to == to && !was.reported && time.Since(was.at) < handoverRetryWindow {
 			return Answer{Held: true, Timeout: was.timeout}, nil
 		}
-		_, over := m.over[id]
+		_, over := m.ended[id]
 		home, start := id.Home()
-		// A start that has not come yet has opened nothing.
+		// A session ID from this member's current incarnation has ended if there is no record of a
+		// move. An ID from a future incarnation was never issued.
 		a := Answer{
 			MovedTo: was.to,
 			Ended:   over || was.at.IsZero() && home == member && start >= incarnation,
@@ -76,46 +81,47 @@ func (m *Manager) Give(id tiers.SessionID, to string, asOf tiers.Zxid) (Answer, 
 			a.Away = max(time.Since(m.cfg.LastAlive), 1)
 		}
 		return a, nil
-	case s.ending:
+	case s.closing:
 		return Answer{Ended: true}, nil
 	case s.cut != nil && asOf != 0 && asOf < s.asOf:
 		return Answer{}, tiers.ErrUnavailable
-	case s.opened.has(replicated) && (s.doubted.IsZero() || s.telling) &&
+	case s.opened.has(replicated) && (s.uncertainSince.IsZero() || s.submitting) &&
 		(!m.cfg.Replicated.ReadOnly() || s.owns):
-		s.asked = true
+		s.requestedByPeer = true
 		return Answer{Logged: true}, nil
 	default:
-		m.moved[id] = note{to: to, at: time.Now(), timeout: s.timeout}
+		m.moved[id] = forwardingRecord{to: to, at: time.Now(), timeout: s.timeout}
 		m.drop(s, tiers.ErrSessionMoved)
 		return Answer{Held: true, Timeout: s.timeout}, nil
 	}
 }
 
-// late takes what comes for m after the client has stopped waiting.
-func (c *claim) late(m *Manager) func(Answer) {
+// lateHandler returns the callback for a handover that arrives after the client's attach has
+// stopped waiting.
+func (c *attachRequest) lateHandler(m *Manager) func(Answer) {
 	id, asOf := c.id, c.asOf
-	return func(a Answer) { m.enterLate(id, a.Timeout, asOf) }
+	return func(a Answer) { m.installLate(id, a.Timeout, asOf) }
 }
 
-// enterLate keeps a session that was handed over after its client had stopped waiting: the client
-// will try again.
-func (m *Manager) enterLate(id tiers.SessionID, timeout time.Duration, asOf tiers.Zxid) {
+// installLate adds a session to the table that was handed over after its client's attach timed out.
+// The previous host has dropped the session, so this member must keep it for the client's retry.
+func (m *Manager) installLate(id tiers.SessionID, timeout time.Duration, asOf tiers.Zxid) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.closed || m.sessions[id] != nil {
 		return
 	}
-	s := m.admit(id, m.clamp(timeout), nil)
+	s := m.setHolder(id, m.clamp(timeout), nil)
 	s.asOf = asOf
 	s.opened |= m.all | replicated
-	s.unlisted, s.doubted = true, time.Now()
-	m.later(func() {
+	s.needsRegistration, s.uncertainSince = true, time.Now()
+	m.enqueue(func() {
 		if err := m.adopt(context.Background(), s, timeout); err != nil {
 			m.log.Warn("the records of a session that was handed over cannot be taken over",
 				"session", id, "err", err)
-		} else if m.ownsElsewhere(context.Background(), id) {
+		} else if m.ownsUnreplicated(context.Background(), id) {
 			s.order.Lock()
-			m.list(s)
+			m.register(s)
 			s.order.Unlock()
 		}
 	})

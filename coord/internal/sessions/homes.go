@@ -14,27 +14,30 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// To find a local session that no member holds, the member that opened it is asked where it went. A
-// member that has stopped since does not know: so whoever keeps the session meanwhile tells it.
-// Without that, a session would be given up when its second member stops, too.
+// A session's home is the member that opened it. When no member holds an unregistered session, an
+// attaching member asks the home where the session moved. The home loses that record when it
+// restarts, so each member periodically reports the sessions that it hosts to their homes. Without
+// these reports, a session would be lost if its second host stopped too.
 
 const (
-	// tellEvery is how often the members are told that opened what is kept here, if that has
-	// changed; if not, each tellAgain, as they may have started again.
-	tellEvery = time.Second
-	tellAgain = 5 * time.Second
+	// reportInterval is how often a member reports its hosted sessions to their homes if the set
+	// has changed. An unchanged set is resent every reportRepeatInterval, because a home may have
+	// restarted.
+	reportInterval       = time.Second
+	reportRepeatInterval = 5 * time.Second
 )
 
-// kept says where local sessions are.
-type kept struct {
+// hostedReport lists the unregistered sessions that the member named Keeper hosts.
+type hostedReport struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Keeper   string
 	Sessions []tiers.SessionID
 }
 
-// tellHomes runs until ctx ends.
-func (n *Network) tellHomes(ctx context.Context, m *Manager) {
-	tick := time.NewTicker(tellEvery)
+// runReports periodically reports the sessions that this member hosts to the members that opened
+// them, until ctx is canceled.
+func (n *Network) runReports(ctx context.Context, m *Manager) {
+	tick := time.NewTicker(reportInterval)
 	defer tick.Stop()
 	var told []tiers.SessionID
 	var last time.Time
@@ -44,26 +47,27 @@ func (n *Network) tellHomes(ctx context.Context, m *Manager) {
 			return
 		case now := <-tick.C:
 			guests := m.Guests()
-			if len(guests) == 0 || slices.Equal(guests, told) && now.Sub(last) < tellAgain {
+			if len(guests) == 0 || slices.Equal(guests, told) && now.Sub(last) < reportRepeatInterval {
 				continue
 			}
 			told, last = guests, now
 		}
-		n.tell(told)
+		n.reportToHomes(told)
 	}
 }
 
-// Farewell tells them a last time, before this member lets go of its sessions, and waits until they
-// know, or until ctx ends.
+// Farewell reports the hosted sessions to the members that opened them one last time before
+// shutdown. It waits until those members have responded or ctx is done.
 func (n *Network) Farewell(ctx context.Context, m *Manager) {
 	select {
-	case <-n.tell(m.Guests()):
+	case <-n.reportToHomes(m.Guests()):
 	case <-ctx.Done():
 	}
 }
 
-// tell returns what is closed when all have answered.
-func (n *Network) tell(guests []tiers.SessionID) <-chan struct{} {
+// reportToHomes reports each session in guests to the member that opened it. The returned channel
+// is closed when all reports have completed or failed.
+func (n *Network) reportToHomes(guests []tiers.SessionID) <-chan struct{} {
 	homes := make(map[string][]tiers.SessionID)
 	for _, id := range guests {
 		number, _ := id.Home()
@@ -81,7 +85,7 @@ func (n *Network) tell(guests []tiers.SessionID) <-chan struct{} {
 	var left atomic.Int32
 	left.Store(int32(len(members)))
 	for _, x := range members {
-		n.tellHome(x, homes[x.Name], func() {
+		n.sendReport(x, homes[x.Name], func() {
 			if left.Add(-1) == 0 {
 				close(all)
 			}
@@ -90,15 +94,16 @@ func (n *Network) tell(guests []tiers.SessionID) <-chan struct{} {
 	return all
 }
 
-// tellHome calls done when there is an answer, or will be none. Members of 0.1.0 refuse the call.
-func (n *Network) tellHome(x Member, ids []tiers.SessionID, done func()) {
-	body, err := wire.Marshal(&kept{Keeper: n.self, Sessions: ids})
+// sendReport reports to member x that this member hosts the sessions in ids. It calls done when the
+// call completes or fails. Members of release 0.1.0 reject the call.
+func (n *Network) sendReport(x Member, ids []tiers.SessionID, done func()) {
+	body, err := wire.Marshal(&hostedReport{Keeper: n.self, Sessions: ids})
 	if err != nil {
 		n.log.Error("could not encode which sessions are kept here", "err", err)
 		done()
 		return
 	}
-	n.client(x).Go(methodKept, body, func(_ []byte, err error) {
+	n.client(x).Go(methodReportHosted, body, func(_ []byte, err error) {
 		defer done()
 		if err != nil && !errors.Is(err, peernet.ErrClientClosed) {
 			n.log.Debug("a member was not told where its sessions are",
@@ -107,20 +112,21 @@ func (n *Network) tellHome(x Member, ids []tiers.SessionID, done func()) {
 	})
 }
 
-// handleKept answers tellHome.
-func handleKept(m *Manager) peernet.Handler {
+// handleHostedReport returns the handler for the reports that sendReport sends.
+func handleHostedReport(m *Manager) peernet.Handler {
 	return func(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {
-		var k kept
+		var k hostedReport
 		if err := wire.Unmarshal(body, &k); err != nil {
 			return nil, fmt.Errorf("malformed list of kept sessions: %w", err)
 		}
-		m.noteKept(k.Keeper, k.Sessions)
+		m.recordHost(k.Keeper, k.Sessions)
 		return nil, nil
 	}
 }
 
-// noteKept notes that sessions which are not here are with another member.
-func (m *Manager) noteKept(keeper string, ids []tiers.SessionID) {
+// recordHost records that the member named keeper hosts the given sessions. Sessions in this
+// member's own table are skipped.
+func (m *Manager) recordHost(keeper string, ids []tiers.SessionID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()
@@ -128,6 +134,6 @@ func (m *Manager) noteKept(keeper string, ids []tiers.SessionID) {
 		if m.closed || m.sessions[id] != nil {
 			continue
 		}
-		m.moved[id] = note{to: keeper, at: now, told: true}
+		m.moved[id] = forwardingRecord{to: keeper, at: now, reported: true}
 	}
 }

@@ -11,7 +11,8 @@ import (
 // ownership tracks whether a session owns ephemeral znodes in the replicated tree. Manager.mu
 // guards it.
 type ownership struct {
-	// owns is set if the session has such a znode, or a create may still give it one.
+	// owns is set if the session owns an ephemeral znode in the replicated tree, or has a pending
+	// create that may produce one.
 	owns bool
 	// inherited is set if the znodes were created through another member and the log has not moved
 	// the session here yet. This member then knows of no confirmed renewal.
@@ -77,9 +78,10 @@ func (s *session) verifyOwnership(log Replicated) bool {
 	if !s.owns && log.Owns(s.id) {
 		s.owns, s.inherited = true, true
 		s.opened |= replicated
-		s.unlisted = true
+		s.needsRegistration = true
 	}
-	// An expired session owns nothing, but its client has not been notified yet.
+	// An expired session owns no znodes, but its client has not been notified yet and may still act
+	// as a lock holder. The result is therefore inconclusive.
 	if state, _ := log.SessionState(s.id); !current || state == Ended {
 		return false
 	}

@@ -1,32 +1,41 @@
-// Package sessions is the session table of one member: who is attached here, who may attach, and
-// when a session ends.
+// Package sessions implements a member's session table. It tracks which clients are attached to the
+// member, decides whether a client may resume a session, and expires sessions.
 //
-// # Local first
+// # Terms
 //
-// A session is an entry in the table of the member that opened it, and costs no quorum write. It is
-// opened in a tier (by a txn with tiers.OpOpenSession that travels ahead of the create) before its
-// first ephemeral there. Once it is opened in the replicated tree, an entry of the log ends it; in
-// the other trees (see Tree) this table does. A session that is local only ends when this member
-// has not heard of it for its timeout, and was in touch with the others all that time.
+//   - The host of a session is the member whose table contains it. Its home is the member that
+//     opened it, whose number and incarnation are part of the session ID.
+//   - The holder is the connection that is attached to the session. It supplies a callback, named
+//     cut, that disconnects it.
+//   - A session is registered if the replicated tree contains it, and local otherwise.
 //
-// # One life
+// # Local sessions
 //
-// A session that owns something, on whatever route, is listed in the replicated tree, in the
-// background: see register.go. Its end is an entry of the log, for all that it owns.
+// Opening a session only adds an entry to the member's table, and needs no Raft write. The session
+// is opened in a tier, by a tiers.OpOpenSession transaction, just before its first ephemeral create
+// there. A local session expires only if its host received no heartbeat for the whole timeout and
+// had a quorum throughout. Otherwise its client might have moved to another member unnoticed.
 //
-// # Moving
+// # Registered sessions
 //
-// The password is an HMAC of the id under the cluster's key: every member can check it. It proves
-// who, not that the session lives. The replicated tree knows that of all sessions that own
-// something. Of another one, a member says that it holds it, and hands it over, or that it has
-// ended there. If nobody knows of an end, as members have started again, the session goes on.
+// A session that owns an ephemeral znode on any route is registered in the background; see
+// register.go. From then on only a log entry ends it, so that all its ephemeral znodes are deleted
+// together. The table propagates that end to the non-replicated trees; see Tree.
+//
+// # Failover
+//
+// A session's password is an HMAC of its ID under the cluster's secret, so any member can verify
+// it. The password authenticates the client, but does not prove that the session is alive. For a
+// registered session, the replicated tree records that. For a local session, the new member asks
+// all others: the host hands the session over, or a member reports that it has ended. If no member
+// knows that it ended, for example because members have restarted, the session continues.
 //
 // # Concurrency
 //
-// Manager.mu guards the table and is never held while a tier, a peer or a holder's cut is called.
-// Holders are cut, and sessions closed in the other trees, by the one goroutine that runs the
-// tasks, in the order in which they came up: so neither the goroutine that applies the log nor an
-// Attach ever waits for a holder or for a disk.
+// Manager.mu guards the table. It is never held while submitting to a tier, calling a peer or
+// disconnecting a holder. One task goroutine disconnects holders and expires sessions in the
+// non-replicated trees, in FIFO order. Neither the Raft apply goroutine nor Attach therefore waits
+// for a holder or a disk.
 package sessions
 
 import (
@@ -49,7 +58,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// State is what the replicated tree knows of a session.
+// State is the state of a session in the replicated tree.
 type State uint8
 
 const (
@@ -58,157 +67,168 @@ const (
 	Ended
 )
 
-// Replicated is what the manager needs of the replicated tree, which is that of the cluster's log.
+// Replicated is the interface through which the Manager uses the Raft-replicated tree.
 type Replicated interface {
 	tiers.Tier
-	// Number is this member's number and incarnation; ok is false until it is registered.
+	// Number returns this member's number and incarnation. ok is false until the member is
+	// registered with the cluster.
 	Number() (member, incarnation uint32, ok bool)
-	// Key is the cluster's secret; nil until there is one.
+	// Key returns the cluster's secret, or nil before the cluster is bootstrapped.
 	Key() []byte
-	// SessionState is what this member's tree knows; hosted tells whether the session is attached
-	// to this start of this member.
+	// SessionState returns the session's state in the local replica. hosted reports whether the
+	// replica lists the current incarnation of this member as the session's host.
 	SessionState(id tiers.SessionID) (s State, hosted bool)
-	// Owns tells whether the session has ephemerals in the replicated tree, as far as this member's
-	// copy knows.
+	// Owns reports whether the session owns ephemeral znodes in the local replica.
 	Owns(id tiers.SessionID) bool
-	// Zxid is what this member has applied.
+	// Zxid returns the last zxid that this member has applied.
 	Zxid() tiers.Zxid
-	// Freshness is how old what this member knows may be; known is false until it has caught up
-	// once since its start.
+	// Freshness returns an upper bound on the staleness of the local replica. known is false until
+	// the member has caught up for the first time since it started.
 	Freshness() (age time.Duration, known bool)
-	// Renewed is the latest touch that a majority has heard of.
+	// Renewed returns the time of the session's latest heartbeat that a quorum has confirmed.
 	Renewed(id tiers.SessionID) time.Time
-	// ReadOnly tells that there has been no majority for longer than an election takes.
+	// ReadOnly reports whether the member has had no quorum for longer than an election takes.
 	ReadOnly() bool
-	// ReadOnlyChanged is closed at the next change of ReadOnly.
+	// ReadOnlyChanged returns a channel that is closed the next time that ReadOnly changes.
 	ReadOnlyChanged() <-chan struct{}
-	// RefusesLate tells that the log looks at tiers.Op.AsOf.
+	// RefusesLate reports whether the replicated tree uses tiers.Op.AsOf to reject outdated session
+	// moves.
 	RefusesLate() bool
-	// OnSessionEnd and OnSessionMove call f from the goroutine that applies.
+	// OnSessionEnd and OnSessionMove register callbacks that run on the Raft apply goroutine when a
+	// log entry ends or moves a session.
 	OnSessionEnd(f func(tiers.SessionID))
 	OnSessionMove(f func(Move))
 }
 
-// Config is what New needs.
+// Config configures a Manager.
 type Config struct {
 	Replicated Replicated
-	Trees      []Tree // the others in which sessions own ephemerals; at most MaxTrees
-	Router     Router // what clients use: every txn goes to it
-	Peers      Peers  // nil for a member alone
+	Trees      []Tree // non-replicated trees that support ephemeral znodes; at most MaxTrees
+	Router     Router // dispatches every client transaction to its tier
+	Peers      Peers  // nil for a standalone member
 	Logger     *slog.Logger
-	// LastAlive is when this member's previous start was last known to run; zero if it is not
-	// known. Local sessions of that start can still be attached within their timeout.
+	// LastAlive is the last time that this member's previous incarnation was known to be running,
+	// or zero if unknown. Clients can resume the local sessions of that incarnation within their
+	// timeout.
 	LastAlive time.Time
-	// Guests are the local sessions that the previous start kept though it had not opened them:
-	// what its Guests returned last.
+	// Guests lists the local sessions that the previous incarnation hosted but had not opened. It
+	// is the last saved result of Manager.Guests.
 	Guests []tiers.SessionID
-	// Checkpoint identifies owners until the member has caught up. If nil, ownership is unknown
-	// until then.
+	// Checkpoint identifies the sessions that own ephemeral znodes until the member has caught up.
+	// If nil, ownership is unknown until then.
 	Checkpoint *Checkpoint
-	// Tick is the grain of expiry. Timeouts are clamped to Min..Max, until SetTimeouts.
+	// Tick is the interval between expiry checks. Min and Max are the initial bounds on session
+	// timeouts; see SetTimeouts.
 	Tick, Min, Max time.Duration
 }
 
 var _ tiers.SafeSessions = (*Manager)(nil)
 
-// Manager implements tiers.SafeSessions; Tier wraps the router. Its methods may be called
-// concurrently.
+// Manager is a member's session table. It implements tiers.SafeSessions, and is safe for concurrent
+// use. Clients must submit transactions through Manager.Tier.
 type Manager struct {
 	cfg        Config
 	log        *slog.Logger
-	knownTrees // constant
+	knownTrees // immutable
 	timeouts   atomic.Pointer[timeouts]
 
 	mu       sync.Mutex
-	sessions map[tiers.SessionID]*session // guarded by mu; those attached or kept here
-	// moved are the sessions that went from here to another member. Guarded by mu.
-	moved  map[tiers.SessionID]note
-	over   endings // guarded by mu
-	strays strays  // guarded by mu
-	// attaching are those that are being fetched from elsewhere; each is closed when that is over.
-	// Guarded by mu.
+	sessions map[tiers.SessionID]*session // hosted sessions, attached or not; guarded by mu
+	// moved holds forwarding records for the sessions that left this member. It is guarded by mu.
+	moved  map[tiers.SessionID]forwardingRecord
+	ended  endedSessions // guarded by mu
+	strays strays        // guarded by mu
+	// attaching has an entry for each session that is being fetched from another member. The
+	// channel is closed when the fetch ends. The map is guarded by mu.
 	attaching  map[tiers.SessionID]chan struct{}
-	counter    uint32    // guarded by mu; of ids
-	generation uint64    // guarded by mu; of the latest attachment
-	ticked     time.Time // guarded by mu; the last tick
-	away       time.Time // guarded by mu; until when the others may have done without this member
-	tasks      []func()  // guarded by mu; run in order, without locks
-	closed     bool      // guarded by mu
+	counter    uint32    // counter part of the last session ID issued; guarded by mu
+	generation uint64    // generation of the most recent attachment; guarded by mu
+	ticked     time.Time // time of the last expiry check; guarded by mu
+	// isolatedUntil is the end of the last pause or loss of quorum. A client whose last heartbeat
+	// is older may have moved to another member unnoticed. It is guarded by mu.
+	isolatedUntil time.Time
+	tasks         []func() // callbacks to run in order without locks held; guarded by mu
+	closed        bool     // guarded by mu
 
-	seal sync.Mutex
-	key  []byte                 // the cluster's; nil until it is known. Guarded by seal
-	mac  hash.Hash              // under key. Guarded by seal
-	room [sha256.Size + 40]byte // for what mac takes and gives. Guarded by seal
+	macMu  sync.Mutex
+	key    []byte                 // the cluster's secret, or nil until known; guarded by macMu
+	mac    hash.Hash              // HMAC keyed with key; guarded by macMu
+	macBuf [sha256.Size + 40]byte // buffer for the input and output of mac; guarded by macMu
 
-	wake notify.Signal // tells run of tasks; capacity 1
+	wake notify.Signal // wakes the run goroutine when a task is queued
 	stop context.CancelFunc
-	work sync.WaitGroup // run
+	work sync.WaitGroup // tracks the run goroutine
 }
 
-// session is one entry. Its fields are guarded by Manager.mu, but for latest and order.
+// session is an entry in the session table. Manager.mu guards all its fields except latest and
+// order.
 type session struct {
 	id         tiers.SessionID
 	timeout    time.Duration
 	touched    time.Time
-	generation uint64      // of the attachment
-	cut        func(error) // of the holder; nil: detached
-	// opened are the trees in which the session was opened, or is being opened; none for most
-	// sessions.
+	generation uint64      // identifies the current attachment
+	cut        func(error) // disconnects the holder; nil if no client is attached
+	// opened is the set of trees in which the session has been opened or is being opened. It is
+	// empty for most sessions.
 	opened trees
-	// unsure are those of opened that have not taken the session over: it is opened there again
-	// before its next ephemeral.
-	unsure trees
-	// loggedAt is when the opening in the replicated tree was sent: the log cannot end the session
-	// before loggedAt plus timeout.
+	// needsReopen is the subset of opened that failed to take over the session after a move. The
+	// session is opened there again before its next ephemeral create.
+	needsReopen trees
+	// loggedAt is when the session's registration was submitted to the replicated tree. The log
+	// cannot expire the session before loggedAt plus its timeout.
 	loggedAt time.Time
-	// ending: Close was called; nothing more is accepted.
-	ending bool
-	// owed: it was closed in read-only mode, and the replicated tree has not confirmed that yet;
-	// telling: it is being told.
-	owed, telling bool
-	// unlisted: the replicated tree is still to be told that the session is here. See register.go.
-	unlisted bool
-	// doubted is when it came here, if this member could not know then whether the replicated tree
-	// has it, and it owned nothing; else zero.
-	doubted time.Time
+	// closing is set once Close has been called. The session then accepts no more requests.
+	closing bool
+	// closePending is set if Close has returned but the replicated tree has not confirmed the
+	// close. submitting is set while a close or registration is in flight.
+	closePending, submitting bool
+	// needsRegistration is set until the replicated tree has recorded this member as the session's
+	// host. See register.go.
+	needsRegistration bool
+	// uncertainSince is when the session arrived, if it owned no ephemeral znodes and this member
+	// could not determine whether it was registered. Otherwise it is zero.
+	uncertainSince time.Time
 	ownership
-	// asOf is the state of the replicated tree as of which its client is here, 0: not known; since
-	// is the last commit that has said so, 0: none. See moves.go.
-	asOf, since tiers.Zxid
-	asked       bool // another member has asked for it since, as its client came there
-	// latest is the session's last write; nil once it is known to be answered. Not guarded.
+	// asOf is the latest zxid at which the client is known to have been attached here, or 0 if
+	// unknown. since is the zxid of the last log entry that recorded this member as the host, or 0
+	// if there is none. See moves.go.
+	asOf, since     tiers.Zxid
+	requestedByPeer bool // the client has since tried to attach at another member
+	// latest is the session's most recent write, or nil once that is known to have completed.
 	latest atomic.Pointer[tiers.Pending]
 
-	// order is held from looking at opened until the opening is submitted, so that no ephemeral
-	// create overtakes it, and by Close. Taken before Manager.mu.
+	// order ensures that neither an ephemeral create nor Close overtakes the transaction that opens
+	// the session in a tree. It is held from checking opened until that transaction is submitted.
+	// Acquire it before Manager.mu.
 	order sync.Mutex
 }
 
-// note says where a session went.
-type note struct {
-	to      string // member name; empty: the log moved it, and knows
-	at      time.Time
-	timeout time.Duration // of the session, if it was given to that member
-	told    bool          // it was not given: that member said that it keeps it
+// forwardingRecord records where a session moved after it left this member.
+type forwardingRecord struct {
+	to       string // the new host's name; empty if the log moved it or the host is unknown
+	at       time.Time
+	timeout  time.Duration // the session's timeout, if this member handed it over
+	reported bool          // the record comes from the host's report, not from a handover
 }
 
-// New starts the table.
+// New creates a session table and starts its task goroutine. The caller must call Stop.
 func New(c Config) *Manager {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	m := &Manager{
 		cfg: c, log: c.Logger, sessions: make(map[tiers.SessionID]*session),
-		moved:     make(map[tiers.SessionID]note),
-		over:      make(endings),
+		moved:     make(map[tiers.SessionID]forwardingRecord),
+		ended:     make(endedSessions),
 		strays:    make(strays),
 		attaching: make(map[tiers.SessionID]chan struct{}),
 		ticked:    time.Now(), wake: notify.NewSignal(),
 	}
-	m.knownTrees = know(c.Replicated, c.Trees)
+	m.knownTrees = newKnownTrees(c.Replicated, c.Trees)
 	m.SetTimeouts(c.Min, c.Max)
-	// The ids of a start follow each other from anywhere in the first half: clusters that were made
-	// from one backup, or from copies of one directory, shall not give the same.
+	// Start the session ID counter at a random point in the lower half of its range. Otherwise,
+	// clusters created from the same backup, or from copies of one data directory, would issue the
+	// same IDs.
 	var chance [4]byte
 	rand.Read(chance[:])
 	m.counter = binary.BigEndian.Uint32(chance[:]) >> 5
@@ -220,7 +240,7 @@ func New(c Config) *Manager {
 	return m
 }
 
-// run runs the tasks and the ticks until ctx ends. Stop waits for it.
+// run executes queued tasks and periodic expiry checks until ctx is canceled.
 func (m *Manager) run(ctx context.Context) {
 	tick := time.NewTicker(m.cfg.Tick)
 	defer tick.Stop()
@@ -230,11 +250,11 @@ func (m *Manager) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-changed:
-			m.settle()
+			m.submitPending()
 		case <-m.wake:
 		case <-tick.C:
 			m.expire(time.Now())
-			m.settle()
+			m.submitPending()
 		}
 		m.runTasks()
 	}
@@ -258,13 +278,14 @@ func (m *Manager) runTasks() {
 	}
 }
 
-// later has f run by the goroutine of the tasks. Callers hold mu.
-func (m *Manager) later(f func()) {
+// enqueue schedules f to run on the task goroutine. Callers hold mu.
+func (m *Manager) enqueue(f func()) {
 	m.tasks = append(m.tasks, f)
 	m.wake.Set()
 }
 
-// Stop lets go of all sessions without ending them; holders are not told.
+// Stop clears the table and waits for the task goroutine to exit. It neither ends the sessions nor
+// disconnects their holders, so clients can resume them on other members.
 func (m *Manager) Stop() {
 	m.mu.Lock()
 	m.closed = true
@@ -274,11 +295,11 @@ func (m *Manager) Stop() {
 	m.work.Wait()
 }
 
-// timeouts are the shortest and the longest that a session may have.
+// timeouts holds the minimum and maximum session timeout.
 type timeouts struct{ min, max time.Duration }
 
-// SetTimeouts changes what the timeouts of new sessions are clamped to, and of those that are
-// attached again.
+// SetTimeouts changes the bounds on session timeouts. They apply to sessions that are opened or
+// attached afterwards.
 func (m *Manager) SetTimeouts(shortest, longest time.Duration) {
 	m.timeouts.Store(&timeouts{shortest, longest})
 }
@@ -288,10 +309,10 @@ func (m *Manager) clamp(d time.Duration) time.Duration {
 	return min(max(d, t.min), t.max)
 }
 
-// password proves a session id to any member of the cluster.
+// password derives a session's password, an HMAC of its ID that every member can verify.
 func (m *Manager) password(id tiers.SessionID) (p [16]byte, err error) {
-	m.seal.Lock()
-	defer m.seal.Unlock()
+	m.macMu.Lock()
+	defer m.macMu.Unlock()
 	switch key := m.cfg.Replicated.Key(); {
 	case len(key) == 0:
 		return p, fmt.Errorf("%w: the cluster has not been formed yet", tiers.ErrUnavailable)
@@ -299,13 +320,13 @@ func (m *Manager) password(id tiers.SessionID) (p [16]byte, err error) {
 		m.key, m.mac = key, hmac.New(sha256.New, key)
 	}
 	m.mac.Reset()
-	b := strconv.AppendInt(append(m.room[:0], "strata session "...), int64(id), 10)
-	_, _ = m.mac.Write(b) // never fails: hash.Hash's doc
+	b := strconv.AppendInt(append(m.macBuf[:0], "strata session "...), int64(id), 10)
+	_, _ = m.mac.Write(b) // hash.Hash.Write never returns an error
 	copy(p[:], m.mac.Sum(b[:0]))
 	return p, nil
 }
 
-// newID draws an id that no session ever had. Callers hold mu.
+// newID returns a session ID that has never been used in the cluster. Callers hold mu.
 func (m *Manager) newID() (tiers.SessionID, error) {
 	member, incarnation, ok := m.cfg.Replicated.Number()
 	if !ok {
@@ -325,7 +346,8 @@ func (m *Manager) newID() (tiers.SessionID, error) {
 
 var errStopped = &tiers.OpError{Op: "session", Err: tiers.ErrClosed}
 
-// Open starts a session here.
+// Open creates a local session on this member. cut is called to disconnect the holder if the
+// session expires or moves.
 func (m *Manager) Open(
 	_ context.Context, timeout time.Duration, cut func(error),
 ) (tiers.Lease, error) {
@@ -343,35 +365,37 @@ func (m *Manager) Open(
 	if err != nil {
 		return tiers.Lease{}, &tiers.OpError{Op: "session", Err: err}
 	}
-	asOf := stateOf(m.cfg.Replicated)
+	asOf := caughtUpZxid(m.cfg.Replicated)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.closed {
 		return tiers.Lease{}, errStopped
 	}
-	s := m.admit(id, m.clamp(timeout), cut)
+	s := m.setHolder(id, m.clamp(timeout), cut)
 	s.asOf = asOf
 	return tiers.Lease{ID: id, Password: p, Timeout: s.timeout, Grip: s.generation}, nil
 }
 
-// admit enters a session with its holder; an earlier holder is cut. Callers hold mu.
-func (m *Manager) admit(id tiers.SessionID, timeout time.Duration, cut func(error)) *session {
+// setHolder adds the session to the table if necessary, and makes cut its holder's disconnect
+// callback. Any previous holder is disconnected. Callers hold mu.
+func (m *Manager) setHolder(id tiers.SessionID, timeout time.Duration, cut func(error)) *session {
 	s := m.sessions[id]
 	if s == nil {
 		s = &session{id: id}
 		m.sessions[id] = s
 	} else if old := s.cut; old != nil {
-		m.later(func() { old(tiers.ErrSessionMoved) })
+		m.enqueue(func() { old(tiers.ErrSessionMoved) })
 	}
 	m.generation++
 	s.timeout, s.touched, s.generation, s.cut = timeout, time.Now(), m.generation, cut
-	s.asked = false
+	s.requestedByPeer = false
 	delete(m.moved, id)
-	delete(m.over, id)
+	delete(m.ended, id)
 	return s
 }
 
-// Touch notes that the session's client was heard of.
+// Touch records a heartbeat for the session, and forwards it to the trees in which the session is
+// open.
 func (m *Manager) Touch(id tiers.SessionID) {
 	m.mu.Lock()
 	s := m.sessions[id]
@@ -386,7 +410,8 @@ func (m *Manager) Touch(id tiers.SessionID) {
 	m.touch(id, opened)
 }
 
-// Detach lets the session live on without a holder.
+// Detach removes the holder identified by l. The session stays alive until its timeout, so that the
+// client can reconnect.
 func (m *Manager) Detach(l tiers.Lease) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -395,9 +420,10 @@ func (m *Manager) Detach(l tiers.Lease) {
 	}
 }
 
-// Heard tells when the session's holder here was last heard of. Zero: it has none. It may be kept
-// here for a while after its client has gone, to another member perhaps. closed: the client has
-// closed it here, and the replicated tree may not know that yet.
+// Heard returns the time of the last heartbeat from the session's holder on this member. It returns
+// the zero time if no holder is attached, even if the session is still in the table, because the
+// client may have moved to another member. closed reports that the client has closed the session
+// here, which the replicated tree may not reflect yet.
 func (m *Manager) Heard(id tiers.SessionID) (at time.Time, closed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -408,10 +434,11 @@ func (m *Manager) Heard(id tiers.SessionID) (at time.Time, closed bool) {
 	if s.cut != nil {
 		at = s.touched
 	}
-	return at, s.ending
+	return at, s.closing
 }
 
-// Stats counts the sessions kept here, and those of them that were opened in the replicated tree.
+// Stats returns the number of hosted sessions, and how many of them are registered in the
+// replicated tree.
 func (m *Manager) Stats() (sessions, opened int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -423,8 +450,8 @@ func (m *Manager) Stats() (sessions, opened int) {
 	return len(m.sessions), opened
 }
 
-// Each calls f with the sessions kept here, and when their clients were last heard. f runs under
-// the manager's lock: it must be quick and not call the manager.
+// Each calls f with each hosted session and the time of its last heartbeat. f runs with the
+// Manager's lock held, so it must return quickly and must not call the Manager.
 func (m *Manager) Each(f func(id tiers.SessionID, timeout time.Duration, heard time.Time)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -433,12 +460,12 @@ func (m *Manager) Each(f func(id tiers.SessionID, timeout time.Duration, heard t
 	}
 }
 
-// Guests are the local sessions kept here that this start has not opened: they came from elsewhere,
-// or from before. Sorted.
+// Guests returns the sorted IDs of the hosted sessions that were opened by another member or an
+// earlier incarnation, and whose location the replicated tree does not record.
 func (m *Manager) Guests() (ids []tiers.SessionID) {
 	m.mu.Lock()
 	for id, s := range m.sessions {
-		if !m.opened(id) && (!s.opened.has(replicated) || s.unlisted) && !s.ending {
+		if !m.openedHere(id) && (!s.opened.has(replicated) || s.needsRegistration) && !s.closing {
 			ids = append(ids, id)
 		}
 	}

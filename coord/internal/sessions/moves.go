@@ -9,59 +9,63 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// What the log is told of where a session is can come late: a member that was cut off passes on
-// what it was asked before, when the client has long gone on elsewhere. So it always says as of
-// which state of the tree the client came here (tiers.Op.AsOf). The log refuses it if the session
-// has moved since. And a member that still has the client does not believe what is older than that.
+// A request to move a session can reach the log late. For example, a partitioned member may forward
+// it after the partition heals, when the client has long since attached elsewhere. Each request
+// therefore carries the zxid at which the client arrived (tiers.Op.AsOf), and two rules apply. The
+// replicated tree rejects the request if the session has moved since that zxid. A member to which
+// the client is still attached ignores a move that predates the client's arrival, and registers the
+// session again.
 
-// Move is what the log says of where a session is.
+// Move describes a log entry that sets the host of a session.
 type Move struct {
 	ID     tiers.SessionID
-	Hosted bool       // here
-	Since  tiers.Zxid // the commit that says it
-	AsOf   tiers.Zxid // see tiers.Op; 0: not known
+	Hosted bool       // true if the new host is this member
+	Since  tiers.Zxid // the zxid of the log entry
+	AsOf   tiers.Zxid // the zxid at which the client arrived at the new host, or 0 if unknown
 }
 
-// hasty is for how long a client surely waits, and has not gone elsewhere meanwhile.
-const hasty = 200 * time.Millisecond
+// minClientWait is how long a client is assumed to wait for an attach before it tries another
+// member. Within this time, an attach may safely advance its asOf zxid.
+const minClientWait = 200 * time.Millisecond
 
 func openTxn(id tiers.SessionID, timeout time.Duration, asOf tiers.Zxid) tiers.Txn {
 	op := tiers.Op{Kind: tiers.OpOpenSession, Timeout: timeout, AsOf: asOf}
 	return tiers.Txn{Session: id, Ops: []tiers.Op{op}}
 }
 
-// stateOf is the state of the tree as this member knows it; 0: it has not caught up since its
-// start.
-func stateOf(r Replicated) tiers.Zxid {
+// caughtUpZxid returns the last zxid that this member has applied, or 0 if it has not caught up
+// since it started.
+func caughtUpZxid(r Replicated) tiers.Zxid {
 	if _, known := r.Freshness(); !known {
 		return 0
 	}
 	return r.Zxid()
 }
 
-// here is as of which state the log is told that s is here. Who came before this member had caught
-// up is here as of the moment when it is told. Callers hold Manager.mu.
-func (s *session) here(r Replicated) tiers.Zxid {
+// arrivalZxid returns the AsOf value for registering s on this member. If the client arrived before
+// the member had caught up, the current zxid is used and saved. Callers hold Manager.mu.
+func (s *session) arrivalZxid(r Replicated) tiers.Zxid {
 	if s.asOf == 0 {
-		s.asOf = stateOf(r)
+		s.asOf = caughtUpZxid(r)
 	}
 	return s.asOf
 }
 
-// attachLogged moves a session of the replicated tree here, through the log: from then on its old
-// host's txns are refused.
-func (m *Manager) attachLogged(ctx context.Context, c *claim) (tiers.Lease, error) {
+// attachThroughLog moves a registered session to this member by committing a log entry. After that
+// entry, the replicated tree rejects the session's transactions from its previous host.
+func (m *Manager) attachThroughLog(ctx context.Context, c *attachRequest) (tiers.Lease, error) {
 	if c.asOf == 0 {
-		c.asOf = stateOf(m.cfg.Replicated)
+		c.asOf = caughtUpZxid(m.cfg.Replicated)
 	}
 	for {
 		sent := time.Now()
 		r, err := tiers.Do(ctx, m.cfg.Replicated, openTxn(c.id, c.timeout, c.asOf))
 		switch {
 		case err == nil:
-			return m.enter(ctx, c, arrival{logged: sent, since: r.Zxid})
-		case errors.Is(err, tiers.ErrSessionMoved) && time.Since(c.came) < hasty:
-			c.asOf = stateOf(m.cfg.Replicated) // this member was a little behind
+			return m.install(ctx, c, arrival{logged: sent, since: r.Zxid})
+		case errors.Is(err, tiers.ErrSessionMoved) && time.Since(c.arrived) < minClientWait:
+			// the local replica lagged behind the last move; retry
+			c.asOf = caughtUpZxid(m.cfg.Replicated)
 			continue
 		case errors.Is(err, tiers.ErrUnknownOutcome), errors.Is(err, tiers.ErrSessionMoved):
 			err = fmt.Errorf("%w: %w", tiers.ErrUnavailable, err)
@@ -70,7 +74,7 @@ func (m *Manager) attachLogged(ctx context.Context, c *claim) (tiers.Lease, erro
 	}
 }
 
-// movedInLog is called by the applier when a session is opened in the log, or moved by it.
+// movedInLog is called on the Raft apply goroutine when a log entry registers or moves a session.
 func (m *Manager) movedInLog(to Move) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -78,21 +82,23 @@ func (m *Manager) movedInLog(to Move) {
 	switch {
 	case s == nil || m.closed:
 	case to.Hosted:
-		s.opened |= replicated // also when the opening itself was left without an answer
+		s.opened |= replicated // set it here too, in case the registration's response was lost
 		s.since, s.asOf = to.Since, to.Since
-	case s.cut != nil && !s.ending && !s.asked && to.AsOf != 0 &&
+	case s.cut != nil && !s.closing && !s.requestedByPeer && to.AsOf != 0 &&
 		(to.AsOf < s.asOf || s.since == 0 && to.AsOf == s.asOf):
-		// Its client came here later than it went there.
+		// The move is outdated, because the client attached here after it visited the other member.
+		// Register the session here again.
 		s.opened |= replicated
-		s.unlisted, s.asOf = true, to.Since
-		m.later(func() { m.listNow(s) })
+		s.needsRegistration, s.asOf = true, to.Since
+		m.enqueue(func() { m.registerNow(s) })
 	default:
-		leave(m, s)
+		dropMoved(m, s)
 	}
 }
 
-// leave forgets a session that the log has elsewhere. Callers hold m.mu.
-func leave(m *Manager, s *session) {
-	m.moved[s.id] = note{at: time.Now()}
+// dropMoved removes a session that the log has moved to another member, and disconnects its holder.
+// Callers hold m.mu.
+func dropMoved(m *Manager, s *session) {
+	m.moved[s.id] = forwardingRecord{at: time.Now()}
 	m.drop(s, tiers.ErrSessionMoved)
 }

@@ -18,31 +18,31 @@ import (
 )
 
 const (
-	methodTake byte = 1 // a question; an Answer
-	methodKept byte = 2 // a kept; the answer is empty
+	methodTake         byte = 1 // the request is a takeRequest, and the response an Answer
+	methodReportHosted byte = 2 // the request is a hostedReport, and the response is empty
 )
 
-type question struct {
+type takeRequest struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Session  tiers.SessionID
 	Asker    string
 }
 
-// moment goes behind a question. Members of 0.1.0 neither send nor read it.
-type moment struct {
+// takeExtension is encoded after a takeRequest. Members of release 0.1.0 neither send nor read it.
+type takeExtension struct {
 	_msgpack struct{}   `msgpack:",as_array"`
 	AsOf     tiers.Zxid // see Manager.Give
 }
 
-// Member is one line of the membership.
+// Member describes a cluster member and its reachability.
 type Member struct {
 	Name      string
 	Addr      string
 	Alive     bool
-	LastAlive time.Time // of one that is not alive; zero if it is not known
+	LastAlive time.Time // when an unreachable member was last alive, or zero if unknown
 }
 
-// Network asks the other members over peernet. It implements Peers.
+// Network implements Peers with RPCs over peernet.
 type Network struct {
 	self    string
 	port    *peernet.Port
@@ -50,16 +50,16 @@ type Network struct {
 	nameOf  func(uint32) (string, bool)
 	log     *slog.Logger
 	server  *peernet.Server
-	stop    context.CancelFunc // of telling; nil before Serve
-	work    sync.WaitGroup     // likewise
+	stop    context.CancelFunc // stops runReports; nil before Serve
+	work    sync.WaitGroup     // tracks runReports
 
 	mu      sync.Mutex
 	clients map[endpoint]*peernet.Client // guarded by mu
 	closed  bool                         // guarded by mu
 }
 
-// NewNetwork asks the members that members tells of, from the member called self. Serve makes this
-// one answer.
+// NewNetwork returns a Network for the member named self. The members function lists the cluster's
+// members, and nameOf maps member numbers to names. Call Serve to handle incoming requests.
 func NewNetwork(
 	self string,
 	port *peernet.Port,
@@ -77,12 +77,13 @@ func NewNetwork(
 	}
 }
 
-// Serve answers the other members with m's sessions until Close.
+// Serve starts handling other members' requests for the sessions in m, and reporting hosted
+// sessions to their homes. Both continue until Close.
 func (n *Network) Serve(m *Manager) {
 	n.server = peernet.Serve(n.port.Listener(peernet.Sessions), map[byte]peernet.Method{
 		methodTake: {Handle: func(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {
-			var q question
-			var at moment
+			var q takeRequest
+			var at takeExtension
 			if err := wire.Unmarshal(body, &q, &at); err != nil {
 				return nil, fmt.Errorf("malformed question about a session: %w", err)
 			}
@@ -92,20 +93,20 @@ func (n *Network) Serve(m *Manager) {
 			}
 			return wire.Marshal(&a)
 		}},
-		methodKept: {Handle: handleKept(m)},
+		methodReportHosted: {Handle: handleHostedReport(m)},
 	}, n.log)
 	ctx, cancel := context.WithCancel(context.Background())
 	n.stop = cancel
-	n.work.Go(func() { n.tellHomes(ctx, m) })
+	n.work.Go(func() { n.runReports(ctx, m) })
 }
 
-// Self is this member's name.
+// Self implements Peers.
 func (n *Network) Self() string { return n.self }
 
-// NameOf is the name of a member by its number.
+// NameOf implements Peers.
 func (n *Network) NameOf(number uint32) (string, bool) { return n.nameOf(number) }
 
-// Absence is for how long a member has not been reachable.
+// Absence implements Peers.
 func (n *Network) Absence(name string) (absent time.Duration, known bool) {
 	for _, x := range n.members() {
 		if x.Name == name {
@@ -121,13 +122,13 @@ func (n *Network) Absence(name string) (absent time.Duration, known bool) {
 	return 0, false
 }
 
-// Take asks all other reachable members at once; one whose connection breaks meanwhile a second
-// time, over a new one: its machine may say by then that it does not run.
+// Take implements Peers. If the connection to a member breaks, Take retries once on a new
+// connection, where a refusal shows that the member is no longer running.
 func (n *Network) Take(
 	ctx context.Context, id tiers.SessionID, asOf tiers.Zxid, late func(Answer),
 ) map[string]Answer {
 	answers := make(map[string]Answer)
-	body, err := wire.Marshal(&question{Session: id, Asker: n.self}, &moment{AsOf: asOf})
+	body, err := wire.Marshal(&takeRequest{Session: id, Asker: n.self}, &takeExtension{AsOf: asOf})
 	if err != nil {
 		n.log.Error("could not encode a question about a session", "err", err)
 		return answers
@@ -146,7 +147,7 @@ func (n *Network) Take(
 			!errors.Is(err, peernet.ErrClientClosed)
 		mu.Lock()
 		if broken && !again && !over {
-			mu.Unlock() // the answer may come before ask returns
+			mu.Unlock() // unlock first, because send may invoke this callback before it returns
 			ask(x, true)
 			return
 		}
@@ -196,7 +197,8 @@ func (n *Network) Take(
 	return answers
 }
 
-// endpoint identifies a connection. The address is not enough, because members reuse addresses.
+// endpoint is the key of a cached peer connection. It includes the member's name because another
+// member may reuse the address.
 type endpoint struct{ name, addr string }
 
 func (n *Network) client(m Member) *peernet.Client {
@@ -217,7 +219,7 @@ func (n *Network) client(m Member) *peernet.Client {
 	return c
 }
 
-// Close stops asking and answering.
+// Close stops the reports and the server, and closes all peer connections.
 func (n *Network) Close() error {
 	if n.stop != nil {
 		n.stop()

@@ -9,19 +9,20 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// The replicated tree is the register of sessions. A session that owns something, on whatever
-// route, is listed there, in the background: no create waits for it. From then on the log alone
-// decides when it ends, for all that it owns and at every member. What a member does not know, or
-// nobody answers, ends nothing.
+// A session that owns an ephemeral znode on any route is registered in the replicated tree. The
+// registration runs in the background, so no create waits for it. From then on, only a log entry
+// ends the session, on every member and for all its znodes. Missing information or an unresponsive
+// member never ends a registered session.
 //
-// A session that is here and not yet listed as being here is unlisted: it is new there, or came
-// without a majority, when the log can't move it. It may do what needs no majority. When the
-// majority is back, the log is asked, ahead of the first txn that the session submits. The session
-// ends here if it has ended there, or has gone to another member meanwhile.
+// A session has needsRegistration set while the log does not yet record this member as its host.
+// Either the session is being registered for the first time, or it was attached provisionally,
+// without a quorum. It may make requests that need no quorum. When the quorum returns, the
+// registration is submitted ahead of the session's next transaction. If the log responds that the
+// session has ended or has since moved to another member, this member drops it.
 //
-// A member that starts without a majority does not know yet what the log says. Who comes then is
-// unlisted, and doubted: if it turns out that the log has never heard of the session, and it owns
-// nothing, it stays local.
+// A member that starts without a quorum cannot tell whether an arriving session is registered, so
+// it also sets uncertainSince. If the member catches up and finds that the session was never
+// registered and owns no znodes, the session stays local.
 
 var _ tiers.ReadOnlySessions = (*Manager)(nil)
 
@@ -33,11 +34,12 @@ func (m *Manager) AttachReadOnly(
 	timeout time.Duration,
 	cut func(error),
 ) (tiers.Lease, error) {
-	return m.attachBy(ctx, m.fetchUnlisted, 0, id, password, timeout, cut)
+	return m.attachWith(ctx, m.attachProvisionally, 0, id, password, timeout, cut)
 }
 
-// fetchUnlisted attaches a session that only the log could move, without the log.
-func (m *Manager) fetchUnlisted(ctx context.Context, c *claim) (tiers.Lease, error) {
+// attachProvisionally attaches a registered session while the member has no quorum. The move is
+// recorded in the log when the quorum returns.
+func (m *Manager) attachProvisionally(ctx context.Context, c *attachRequest) (tiers.Lease, error) {
 	switch state, _ := m.cfg.Replicated.SessionState(c.id); {
 	case state == Ended:
 		return tiers.Lease{}, tiers.ErrSessionExpired
@@ -47,11 +49,12 @@ func (m *Manager) fetchUnlisted(ctx context.Context, c *claim) (tiers.Lease, err
 			tiers.ErrUnavailable,
 		)
 	}
-	return m.enter(ctx, c, arrival{unlisted: true})
+	return m.install(ctx, c, arrival{needsRegistration: true})
 }
 
-// ownsElsewhere tells whether a session has ephemerals outside of the replicated tree.
-func (m *Manager) ownsElsewhere(ctx context.Context, id tiers.SessionID) bool {
+// ownsUnreplicated reports whether the session owns ephemeral znodes in a Required non-replicated
+// tree.
+func (m *Manager) ownsUnreplicated(ctx context.Context, id tiers.SessionID) bool {
 	for t := range m.others(m.required) {
 		q := tiers.Query{Path: "/", Want: tiers.WantEphemerals, Session: id}
 		if v, err := t.Tier.Read(ctx, q); err == nil && len(v.Children) > 0 {
@@ -61,94 +64,95 @@ func (m *Manager) ownsElsewhere(ctx context.Context, id tiers.SessionID) bool {
 	return false
 }
 
-// list has the replicated tree know a session that owns something elsewhere. Nobody waits for it.
-// Callers hold s.order.
-func (m *Manager) list(s *session) {
+// register starts registering a session that owns ephemeral znodes in a non-replicated tree, unless
+// it is already registered. It does not wait for the result. Callers hold s.order.
+func (m *Manager) register(s *session) {
 	m.mu.Lock()
-	s.doubted = time.Time{}
+	s.uncertainSince = time.Time{}
 	known := s.opened.has(replicated)
 	if !known {
 		s.opened |= replicated
-		s.unlisted = true
+		s.needsRegistration = true
 	}
 	m.mu.Unlock()
 	if !known && !m.cfg.Replicated.ReadOnly() {
-		m.submitListing(s)
+		m.submitRegistration(s)
 	}
 }
 
-// listAll lists the unlisted sessions; also those whose clients have left again, as their records
-// are here.
-func (m *Manager) listAll() {
+// registerPending submits all outstanding registrations. That includes sessions whose clients have
+// disconnected, because this member still holds their records in the eventual tier.
+func (m *Manager) registerPending() {
 	m.mu.Lock()
 	var due []*session
 	age, known := m.cfg.Replicated.Freshness()
 	for _, s := range m.sessions {
-		if s.unlisted && (s.doubted.IsZero() || known && age < time.Since(s.doubted)) {
+		if s.needsRegistration && (s.uncertainSince.IsZero() || known && age < time.Since(s.uncertainSince)) {
 			due = append(due, s)
 		}
 	}
 	m.mu.Unlock()
 	for _, s := range due {
-		m.listNow(s)
+		m.registerNow(s)
 	}
 }
 
-// listNow submits the listing of a session, unless that is done or under way, or there is no
-// majority. What the session submits afterwards stays behind it.
-func (m *Manager) listNow(s *session) {
+// registerNow submits the session's registration, unless none is needed, one is in flight, or there
+// is no quorum. The session's later transactions are ordered after the registration.
+func (m *Manager) registerNow(s *session) {
 	m.mu.Lock()
-	unlisted := s.unlisted
+	unlisted := s.needsRegistration
 	m.mu.Unlock()
 	if !unlisted || m.cfg.Replicated.ReadOnly() {
 		return
 	}
 	s.order.Lock()
 	defer s.order.Unlock()
-	m.submitListing(s)
+	m.submitRegistration(s)
 }
 
-// submitListing is listNow for callers that hold s.order.
-func (m *Manager) submitListing(s *session) {
+// submitRegistration is like registerNow, for callers that already hold s.order.
+func (m *Manager) submitRegistration(s *session) {
 	m.mu.Lock()
-	if !s.unlisted || s.telling || s.ending || m.sessions[s.id] != s {
+	if !s.needsRegistration || s.submitting || s.closing || m.sessions[s.id] != s {
 		m.mu.Unlock()
 		return
 	}
-	if !s.doubted.IsZero() {
+	if !s.uncertainSince.IsZero() {
 		age, known := m.cfg.Replicated.Freshness()
 		state, _ := m.cfg.Replicated.SessionState(s.id)
-		if state == Unknown && known && age < time.Since(s.doubted) {
+		if state == Unknown && known && age < time.Since(s.uncertainSince) {
 			s.opened &^= replicated
-			s.unlisted, s.doubted = false, time.Time{}
+			s.needsRegistration, s.uncertainSince = false, time.Time{}
 			m.mu.Unlock()
 			return
 		}
 	}
-	s.telling = true
-	timeout, sent, asOf, attachment := s.timeout, time.Now(), s.here(m.cfg.Replicated), s.generation
+	s.submitting = true
+	timeout, sent, asOf, attachment := s.timeout, time.Now(), s.arrivalZxid(m.cfg.Replicated), s.generation
 	m.mu.Unlock()
 	m.cfg.Replicated.Submit(context.Background(), openTxn(s.id, timeout, asOf)).Then(
 		func(_ tiers.Receipt, err error) {
 			owns := err == nil && m.cfg.Replicated.Owns(s.id)
 			m.mu.Lock()
 			defer m.mu.Unlock()
-			s.telling = false
+			s.submitting = false
 			switch {
 			case m.sessions[s.id] != s:
 			case err == nil:
-				s.doubted, s.loggedAt = time.Time{}, sent
+				s.uncertainSince, s.loggedAt = time.Time{}, sent
 				s.owns, s.inherited = s.owns || owns, false
 				if s.loggedTimeout = timeout; s.generation == attachment {
 					s.attached, s.loggedTimeout = time.Time{}, 0
 				}
-				if s.unlisted = s.generation != attachment; s.unlisted { // it was away meanwhile
-					m.later(func() { m.listNow(s) })
+				// the client reattached meanwhile
+				if s.needsRegistration = s.generation != attachment; s.needsRegistration {
+					m.enqueue(func() { m.registerNow(s) })
 				}
 			case errors.Is(err, tiers.ErrSessionMoved) && s.asOf > asOf:
-				m.later(func() { m.listNow(s) })
+				m.enqueue(func() { m.registerNow(s) })
 			case errors.Is(err, tiers.ErrSessionMoved):
-				leave(m, s)
+				dropMoved(m, s)
 			case errors.Is(err, tiers.ErrSessionExpired):
 				m.end(s)
 			default:

@@ -8,20 +8,22 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A client may come from the other side of a partition, where it was served after this member was
-// cut off, with a session that this member has never heard of. It would have its session here, and
-// not what it owns. So it is sent away, as others may be in its reach. If it comes again and again,
-// nobody else has heard of it since: after its timeout the majority has ended its session, and it
-// begins a new one here.
+// A member without a quorum may be contacted by a stray client: one that has seen a newer zxid on
+// the other side of the partition, and whose session this member does not know. Accepting it would
+// resume the session without its ephemeral znodes, so the member rejects it, and the client tries
+// other members. If the client keeps returning for a whole session timeout without having seen a
+// newer zxid, it has reached no other member. The majority has then expired its session, so this
+// member reports the expiry, and the client opens a new session.
 //
-// A session that is known here is taken in. Its client may have seen more than this member only
-// because the others have died in the middle of a write.
+// A session that this member knows is always accepted. Its client may have seen a newer zxid only
+// because the other members crashed in the middle of a write.
 
-// strays are the clients that were sent away.
+// strays tracks the clients that were rejected because this member has no quorum and does not know
+// their sessions.
 type strays map[tiers.SessionID]stray
 
 type stray struct {
-	since, last time.Time // the first time and the last
+	since, last time.Time // times of the first and the latest rejection
 	seen        tiers.Zxid
 }
 
@@ -32,26 +34,28 @@ func (m *Manager) AttachSeen(
 	ctx context.Context, seen tiers.Zxid,
 	id tiers.SessionID, password []byte, timeout time.Duration, cut func(error),
 ) (tiers.Lease, error) {
-	c, err := m.claim(id, password, timeout, cut)
+	c, err := m.authenticate(id, password, timeout, cut)
 	log := m.cfg.Replicated
 	if _, known := log.Freshness(); err == nil && known && log.ReadOnly() && seen > log.Zxid() {
 		state, _ := log.SessionState(id)
-		if state == Unknown && !m.ownsElsewhere(ctx, id) {
+		if state == Unknown && !m.ownsUnreplicated(ctx, id) {
 			m.mu.Lock()
-			err = m.strays.sendAway(&c, seen, time.Now())
+			err = m.strays.reject(&c, seen, time.Now())
 			m.mu.Unlock()
 		}
 	}
 	if err != nil {
 		return tiers.Lease{}, &tiers.OpError{Op: "session", Err: err}
 	}
-	return m.attachBy(ctx, m.fetch, seen, id, password, timeout, cut)
+	return m.attachWith(ctx, m.fetch, seen, id, password, timeout, cut)
 }
 
-// sendAway returns what the client is told.
-func (x strays) sendAway(c *claim, seen tiers.Zxid, now time.Time) error {
+// reject records an attach attempt by a stray client, and returns the error for it: ErrUnavailable
+// at first, and ErrSessionExpired once the attempts have lasted longer than the session timeout.
+func (x strays) reject(c *attachRequest, seen tiers.Zxid, now time.Time) error {
 	s := x[c.id]
-	if s.since.IsZero() || seen > s.seen { // it was elsewhere meanwhile
+	// a newer zxid shows that the client reached another member
+	if s.since.IsZero() || seen > s.seen {
 		s = stray{since: now, seen: seen}
 	}
 	s.last = now

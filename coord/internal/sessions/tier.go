@@ -8,34 +8,35 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Tier is the router as sessions use it: it opens a session in a tier ahead of its first ephemeral
-// create there.
+// Tier wraps the router. It opens a session in a tree before the session's first ephemeral create
+// there.
 type Tier struct {
 	tiers.Tier
 	m *Manager
 }
 
-// Tier wraps the router.
+// Tier returns the session-aware wrapper of Config.Router.
 func (m *Manager) Tier() *Tier { return &Tier{Tier: m.cfg.Router, m: m} }
 
-// Submit is the router's, with a session opened first where txn needs it. The open is not waited
-// for: it is ahead of txn in the session's order, and if it fails, the create says so. A session
-// that is not kept here does nothing.
+// Submit forwards txn to the router, first opening the session in each tree where txn creates an
+// ephemeral znode. It does not wait for the open: the session's transactions are applied in order,
+// so a failed open makes the create fail. Submit rejects transactions of sessions that this member
+// does not host.
 func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	if txn.Session == 0 {
 		return t.Tier.Submit(ctx, txn)
 	}
-	s, err := t.m.kept(txn.Session)
+	s, err := t.m.activeSession(txn.Session)
 	if err != nil {
-		return t.m.refused(&txn, err)
+		return t.m.rejectTxn(&txn, err)
 	}
-	t.m.listNow(s)
-	var creates int32 // of ephemeral znodes in the replicated tree
+	t.m.registerNow(s)
+	var creates int32 // the number of ephemeral creates in the replicated tree
 	for i := range txn.Ops {
 		if op := &txn.Ops[i]; op.Kind == tiers.OpCreate && op.Mode.IsEphemeral() {
 			if err := t.m.openIn(ctx, s, op.Path, &creates); err != nil {
 				t.finishCreates(s, creates, nil)
-				return t.m.refused(&txn, err)
+				return t.m.rejectTxn(&txn, err)
 			}
 		}
 	}
@@ -47,8 +48,9 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	return p
 }
 
-// kept is a session that may act here, or why it may not.
-func (m *Manager) kept(id tiers.SessionID) (*session, error) {
+// activeSession returns the hosted session with the given ID, or an error if it has moved, has
+// ended or is closing.
+func (m *Manager) activeSession(id tiers.SessionID) (*session, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := m.sessions[id]
@@ -58,14 +60,15 @@ func (m *Manager) kept(id tiers.SessionID) (*session, error) {
 		return nil, tiers.ErrClosed
 	case s == nil && moved:
 		return nil, tiers.ErrSessionMoved
-	case s == nil || s.ending:
+	case s == nil || s.closing:
 		return nil, tiers.ErrSessionExpired
 	}
 	return s, nil
 }
 
-// refused answers a txn of which nothing is done.
-func (m *Manager) refused(txn *tiers.Txn, err error) *tiers.Pending {
+// rejectTxn returns a completed Pending that fails txn with err without attempting any of its
+// operations.
+func (m *Manager) rejectTxn(txn *tiers.Txn, err error) *tiers.Pending {
 	e := &tiers.OpError{Op: "txn", Err: err}
 	r := tiers.Receipt{Zxid: m.cfg.Replicated.Zxid(), Results: make([]tiers.Result, len(txn.Ops))}
 	for i := range r.Results {
@@ -78,40 +81,42 @@ func (m *Manager) refused(txn *tiers.Txn, err error) *tiers.Pending {
 	return tiers.Completed(r, e)
 }
 
-// Touch goes through the table, which knows whose business the session's end is.
+// Touch records a heartbeat in the session table, which forwards it to the trees in which the
+// session is open.
 func (t *Tier) Touch(id tiers.SessionID) { t.m.Touch(id) }
 
-// openIn submits the session's opening to the tree of path, once. Callers for the same session wait
-// until it is submitted. It increments creates if the caller must call finishCreates.
+// openIn submits a transaction that opens the session in the tree that serves path, unless it is
+// already open there. Concurrent callers for the same session block until it has been submitted.
+// openIn increments creates if the caller must call finishCreates.
 func (m *Manager) openIn(ctx context.Context, s *session, path string, creates *int32) error {
 	_, at := m.cfg.Router.Route(path)
 	bit := m.bitOf(at)
 	if bit == 0 || !at.Contract(path).Ephemeral {
-		return nil // the tier itself refuses
+		return nil // the tier rejects ephemeral creates itself
 	}
 	s.order.Lock()
 	defer s.order.Unlock()
-	if now, err := m.kept(s.id); err != nil {
+	if now, err := m.activeSession(s.id); err != nil {
 		return err
 	} else if now != s {
-		return tiers.ErrSessionMoved // it went away and came back, to another holder
+		return tiers.ErrSessionMoved // the session left and returned with a different holder
 	}
 	m.mu.Lock()
 	listed, before := bit == replicated, s.loggedAt
 	if listed {
-		s.verifyOwnership(m.cfg.Replicated) // before owns hides that znodes are inherited
+		s.verifyOwnership(m.cfg.Replicated) // must precede setting owns, to detect inherited znodes
 		s.owns = true
 		s.creating++
 		*creates++
 	}
-	if s.opened.has(bit) && !s.unsure.has(bit) && (!listed || !before.IsZero()) {
+	if s.opened.has(bit) && !s.needsReopen.has(bit) && (!listed || !before.IsZero()) {
 		m.mu.Unlock()
-		m.list(s) // it may have come here without owning anything
+		m.register(s) // a session that arrived without znodes may still be unregistered
 		return nil
 	}
 	s.opened |= bit
-	s.unsure &^= bit
-	timeout, asOf := s.timeout, s.here(m.cfg.Replicated)
+	s.needsReopen &^= bit
+	timeout, asOf := s.timeout, s.arrivalZxid(m.cfg.Replicated)
 	if listed {
 		s.loggedAt = time.Now()
 	} else {
@@ -132,17 +137,17 @@ func (m *Manager) openIn(ctx context.Context, s *session, path string, creates *
 			return
 		}
 		s.loggedAt = before
-		if s.unlisted = s.opened != replicated || s.inherited; !s.unlisted && before.IsZero() {
+		if s.needsRegistration = s.opened != replicated || s.inherited; !s.needsRegistration && before.IsZero() {
 			s.opened = 0
 		}
 	})
 	if listed {
 		m.cfg.Replicated.Touch(s.id)
 	} else {
-		m.list(s)
+		m.register(s)
 	}
-	// What is refused at once is not worth a create that could only fail in its turn, for a reason
-	// that misleads.
+	// If the open has already failed, return its error. The create would fail too, but with a
+	// misleading error.
 	_, err, _ := p.Result()
 	return err
 }

@@ -8,28 +8,30 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// MaxTrees is how many trees a table can know besides the replicated one.
+// MaxTrees is the maximum number of non-replicated trees that a Manager supports.
 const MaxTrees = 63
 
-// Tree is a tree, other than the replicated one, in which sessions own ephemerals.
+// Tree describes a non-replicated tree in which sessions can own ephemeral znodes, such as the
+// eventual tier or a custom tier.
 //
-// A session is opened there (tiers.OpOpenSession) before its first ephemeral, and again at each
-// member that it comes to. Its heartbeats are passed on by Tier.Touch, and its end by
-// tiers.OpCloseSession.
+// A session is opened in the tree with tiers.OpOpenSession before its first ephemeral create, and
+// again on each member that it moves to. The tree receives the session's heartbeats through
+// Tier.Touch, and its end through tiers.OpCloseSession.
 type Tree struct {
-	Name string // for people
-	// Tier keeps the tree. Routes may lead to it by other tiers that show the same tree.
+	Name string // used in log messages
+	// Tier stores the tree. Routes may also reach the tree through other tiers that wrap this one.
 	Tier tiers.Tier
-	// Required: a session comes to this member only once the tier has taken it over, which costs no
-	// more than local work. Another tier is not waited for, so that its troubles are not those of
-	// the other trees. Such a tier must end sessions by itself when a member ends that can't close
-	// them; it is told twice their timeout, so that it is never the first to end one.
+	// Required makes an attach wait until the tier has taken over the session, which must involve
+	// only local work. Other tiers are not awaited, so that their failures do not affect the
+	// remaining trees. A tier that is not Required must expire sessions itself, in case their
+	// member crashes. It is given twice the session timeout, so that it never expires a session
+	// before the cluster does.
 	Required bool
 
 	bit trees
 }
 
-// timeout is what the tier is told of a session's timeout.
+// timeout returns the timeout to pass to the tier for a session whose timeout is d.
 func (t *Tree) timeout(d time.Duration) time.Duration {
 	if t.Required {
 		return d
@@ -37,35 +39,34 @@ func (t *Tree) timeout(d time.Duration) time.Duration {
 	return 2 * d
 }
 
-// trees is a set of trees. A tree's bit is its index in knownTrees.trees, where the replicated one has
-// none, plus one.
+// trees is a bit set of trees. Bit 0 is the replicated tree, and bit i+1 is knownTrees.trees[i].
 type trees uint64
 
-// replicated is the tree of the cluster's log.
+// replicated is the bit of the Raft-replicated tree.
 const replicated trees = 1
 
 func (s trees) has(t trees) bool { return s&t != 0 }
 
-// index is that of a tree's bit in knownTrees.trees.
+// index returns the position in knownTrees.trees of the lowest tree in s.
 func (s trees) index() int { return bits.TrailingZeros64(uint64(s)) - 1 }
 
-// Router is what the table needs of tiers.Router.
+// Router is the subset of tiers.Router that the session table uses.
 type Router interface {
 	tiers.Tier
-	// Route is the prefix that decides about path, and its tier.
+	// Route returns the longest route prefix that matches path, and that route's tier.
 	Route(path string) (prefix string, t tiers.Tier)
 }
 
-// knownTrees are the trees in which a session may own something. They never change.
+// knownTrees is the immutable set of trees in which sessions can own ephemeral znodes.
 type knownTrees struct {
 	log      Replicated
-	trees    []*Tree // those of Config
-	all      trees   // the set of them
-	required trees   // those of them that are Required
+	trees    []*Tree // the non-replicated trees from Config.Trees
+	all      trees   // the bits of all non-replicated trees
+	required trees   // the bits of the Required trees
 }
 
-// know takes the trees of Config over.
-func know(log Replicated, ts []Tree) knownTrees {
+// newKnownTrees assigns a bit to each of the first MaxTrees trees in ts.
+func newKnownTrees(log Replicated, ts []Tree) knownTrees {
 	k := knownTrees{log: log}
 	for i, t := range ts[:min(len(ts), MaxTrees)] {
 		t.Tier = tiers.TreeOf(t.Tier)
@@ -79,7 +80,7 @@ func know(log Replicated, ts []Tree) knownTrees {
 	return k
 }
 
-// bitOf is the tree that a tier shows; 0: the table does not know it.
+// bitOf returns the bit of the tree that t serves, or 0 if the tree is unknown.
 func (k *knownTrees) bitOf(t tiers.Tier) trees {
 	t = tiers.TreeOf(t)
 	if t == tiers.TreeOf(k.log) {
@@ -93,7 +94,7 @@ func (k *knownTrees) bitOf(t tiers.Tier) trees {
 	return 0
 }
 
-// others are those of the trees that are not the replicated one.
+// others iterates over the non-replicated trees in the given set.
 func (k *knownTrees) others(in trees) iter.Seq[*Tree] {
 	return func(yield func(*Tree) bool) {
 		for rest := in &^ replicated; rest != 0; rest &= rest - 1 {
@@ -104,7 +105,7 @@ func (k *knownTrees) others(in trees) iter.Seq[*Tree] {
 	}
 }
 
-// touch passes a heartbeat on to the trees where the session was opened.
+// touch forwards a session's heartbeat to the trees in which the session is open.
 func (k *knownTrees) touch(id tiers.SessionID, opened trees) {
 	if opened.has(replicated) {
 		k.log.Touch(id)

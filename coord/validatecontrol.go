@@ -12,7 +12,7 @@ import (
 
 // checkControlData validates the data of a write below tiers.OwnPath. The replicated tree decides
 // whether the caller may make the write.
-func (c *checked) checkControlData(op *tiers.Op) error {
+func (c *validatingTier) checkControlData(op *tiers.Op) error {
 	if prefix, ok := tiers.RulePrefix(op.Path); ok {
 		return c.checkRule(prefix, op.Data)
 	}
@@ -33,7 +33,7 @@ func (c *checked) checkControlData(op *tiers.Op) error {
 	}); err != nil {
 		write.Kind = tiers.OpCreate
 	}
-	_, err := c.check(&write)
+	_, err := c.validate(&write)
 	return err
 }
 

@@ -23,7 +23,7 @@ const (
 // authorizeServiceSettings checks that the caller has write permission on the service whose
 // settings op changes. The replicated tree cannot do that, because it does not know the ACLs of
 // other tiers (ADR 48).
-func (c *checked) authorizeServiceSettings(
+func (c *validatingTier) authorizeServiceSettings(
 	ctx context.Context, op *tiers.Op, caller []tiers.Identity,
 ) error {
 	name, ok := strings.CutPrefix(op.Path, serviceSettingsPath+"/")
@@ -38,7 +38,7 @@ func (c *checked) authorizeServiceSettings(
 	if err != nil || !tiers.ValidPath(service) {
 		return fmt.Errorf("%w: the name is not the escaped path of a service", tiers.ErrNoAuth)
 	}
-	if len(service) > maxServicePath { // bounds the search for an ancestor
+	if len(service) > maxServicePath { // this limit bounds the search in nearestACL
 		return fmt.Errorf("%w: the service path exceeds %d bytes", tiers.ErrBadArguments,
 			maxServicePath)
 	}
@@ -56,7 +56,7 @@ func (c *checked) authorizeServiceSettings(
 }
 
 // nearestACL returns the ACL of target or its nearest existing ancestor, from this member's state.
-func (c *checked) nearestACL(ctx context.Context, target string) (string, []tiers.ACL, error) {
+func (c *validatingTier) nearestACL(ctx context.Context, target string) (string, []tiers.ACL, error) {
 	ctx, cancel := context.WithTimeout(ctx, aclReadTimeout)
 	defer cancel()
 	for path := target; ; path = tiers.ParentPath(path) {

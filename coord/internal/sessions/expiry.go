@@ -1,0 +1,185 @@
+package sessions
+
+import (
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// backlogDrainTime is the longest that a member needs, after a pause or partition, to read the
+// requests that queued up meanwhile. Those requests do not prove that their clients are still
+// connected.
+const backlogDrainTime = time.Second
+
+// forget removes s from the table, unless a newer entry has replaced it.
+func (m *Manager) forget(s *session) {
+	m.mu.Lock()
+	if m.sessions[s.id] == s {
+		delete(m.sessions, s.id)
+	}
+	m.mu.Unlock()
+}
+
+// drop removes s from the table and disconnects its holder with the error why. Callers hold mu.
+func (m *Manager) drop(s *session, why error) {
+	delete(m.sessions, s.id)
+	disconnectHolder(m, s, why)
+}
+
+// disconnectHolder schedules the disconnect callback of the session's holder, if it has one.
+// Callers hold m.mu.
+func disconnectHolder(m *Manager, s *session, why error) {
+	if cut := s.cut; cut != nil {
+		s.cut = nil
+		m.enqueue(func() { cut(why) })
+	}
+}
+
+// hasPendingWrite reports whether the session's latest write is still in flight.
+func (s *session) hasPendingWrite() bool {
+	p := s.latest.Load()
+	if p == nil || !p.Answered() {
+		return p != nil
+	}
+	s.latest.CompareAndSwap(p, nil) // release the completed write and its response
+	return false
+}
+
+// end removes an expired session from the table, and expires it in the non-replicated trees.
+// Callers hold mu.
+func (m *Manager) end(s *session) {
+	if others := s.opened &^ replicated; others != 0 {
+		m.enqueue(func() { m.endIn(expireTxn(s.id), others) })
+	}
+	m.ended.record(s.id, !m.openedHere(s.id))
+	m.drop(s, tiers.ErrSessionExpired)
+}
+
+// suspend removes a timed-out session from this member without recording it as ended, because its
+// client may be attached to another member or may return. The session's ephemeral znodes in the
+// non-replicated trees are released. Callers hold mu.
+func (m *Manager) suspend(s *session) {
+	if others := s.opened &^ replicated; others != 0 {
+		m.enqueue(func() { m.endIn(expireTxn(s.id), others) })
+	}
+	m.moved[s.id] = forwardingRecord{at: time.Now()}
+	m.drop(s, tiers.ErrSessionMoved)
+}
+
+// endedSessions records when foreign sessions ended on this member. A session is foreign if another
+// member, or an earlier incarnation of this one, opened it. The record is needed because the member
+// that opened the session may no longer know about it.
+type endedSessions map[tiers.SessionID]time.Time
+
+// record stores the current time as the session's end, if the session is foreign.
+func (e endedSessions) record(id tiers.SessionID, foreign bool) {
+	if foreign {
+		e[id] = time.Now()
+	}
+}
+
+// openedHere reports whether this incarnation of this member opened the session, and therefore
+// knows its complete history.
+func (m *Manager) openedHere(id tiers.SessionID) bool {
+	member, incarnation, _ := m.cfg.Replicated.Number()
+	home, start := id.Home()
+	return home == member && start == incarnation
+}
+
+// endedInLog is called on the Raft apply goroutine of every member when a log entry ends a session.
+// It also ends the session in the non-replicated trees.
+func (m *Manager) endedInLog(id tiers.SessionID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch s := m.sessions[id]; {
+	case m.closed:
+	case s == nil:
+		m.enqueue(func() { m.endIn(expireTxn(id), m.required) })
+	case !s.closing:
+		m.end(s)
+	}
+}
+
+// expire runs once per tick. It expires or suspends the sessions that have had no heartbeat for
+// their timeout, and prunes old records of moved, rejected and ended sessions.
+func (m *Manager) expire(now time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.compensateForPause(now)
+	readOnly := m.cfg.Replicated.ReadOnly()
+	if readOnly {
+		m.isolatedUntil = now.Add(m.cfg.Tick + backlogDrainTime)
+	}
+	for id, s := range m.sessions {
+		s.releaseOwnership(m.cfg.Replicated)
+		writes := s.hasPendingWrite()
+		if s.closing || now.Sub(s.touched) < s.timeout {
+			continue
+		}
+		// Only the log may end a registered session, and without a quorum no session can be ended
+		// safely. In read-only mode, suspend the session instead: it releases its ephemeral znodes
+		// on this side of the partition, and regains them if its client returns.
+		if readOnly {
+			m.log.Info("a session is silent, without a majority to end it", "session", id)
+			m.suspend(s)
+			continue
+		}
+		if state, _ := m.cfg.Replicated.SessionState(id); s.opened.has(replicated) &&
+			state == Live {
+			continue
+		}
+		if s.touched.Before(m.isolatedUntil) && (s.needsRegistration || !s.opened.has(replicated)) {
+			m.log.Info("a session is silent here, and may be at another member", "session", id)
+			m.suspend(s)
+			continue
+		}
+		if writes && s.opened == 0 {
+			// Disconnect the client, but expire the session only after its pending writes complete,
+			// which is the order that the log would impose. The delay blocks no other client,
+			// because the session owns no ephemeral znodes.
+			disconnectHolder(m, s, tiers.ErrSessionMoved)
+			continue
+		}
+		m.log.Info("a session has expired",
+			"session", id, "timeout", s.timeout, "attached", s.cut != nil)
+		m.end(s)
+	}
+	for id, n := range m.moved {
+		if now.Sub(n.at) > 2*m.timeouts.Load().max {
+			delete(m.moved, id)
+		}
+	}
+	for id, s := range m.strays {
+		if now.Sub(s.last) > 2*m.timeouts.Load().max {
+			delete(m.strays, id)
+		}
+	}
+	for id, at := range m.ended {
+		if now.Sub(at) > 2*m.timeouts.Load().max {
+			delete(m.ended, id)
+		}
+	}
+}
+
+// compensateForPause detects that the process was paused, and extends every session's deadline by
+// the length of the pause, during which no heartbeats could be received. Callers hold mu.
+func (m *Manager) compensateForPause(now time.Time) {
+	stopped := now.Sub(m.ticked) - m.cfg.Tick
+	m.ticked = now
+	if stopped < m.cfg.Tick {
+		return
+	}
+	m.log.Warn(
+		"this process was stopped for a while; the clients of local sessions get that much more time",
+		"stopped", stopped)
+	for _, s := range m.sessions {
+		if s.touched = s.touched.Add(stopped); s.touched.After(now) {
+			s.touched = now
+		}
+	}
+	// Clients abandon an unresponsive member after two thirds of their timeout, so after a pause
+	// this long they may have moved to other members.
+	if stopped > m.timeouts.Load().min/2 {
+		m.isolatedUntil = now.Add(backlogDrainTime)
+	}
+}

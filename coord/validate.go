@@ -1,0 +1,226 @@
+package coord
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/coord/config/rules"
+	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+// validatingTier wraps a member's tier and validates values before it submits them, against both
+// the cluster's validation rules and Config.CheckValues. Every write through this member passes
+// through it, so no client can bypass validation.
+type validatingTier struct {
+	tiers.Tier
+	strong *strong.Tier
+	custom []customCheck // from Config.CheckValues, sorted by prefix; immutable
+
+	mu sync.Mutex
+	// compiled caches the compiled validation rules by prefix. It is guarded by mu.
+	compiled map[string]*compiledRule
+}
+
+type customCheck struct {
+	prefix string
+	check  func(path string, value []byte) error
+}
+
+// compiledRule is the compiled form of one version of a validation rule.
+type compiledRule struct {
+	zxid tiers.Zxid // identifies the version of the rule; immutable
+	once sync.Once  // initializes Checker and err
+	*rules.Checker
+	err error
+}
+
+// maxCompiledRules limits the cache of compiled validation rules. The cache is cleared when it is
+// full.
+const maxCompiledRules = 1000
+
+func newValidatingTier(
+	t tiers.Tier, s *strong.Tier, own map[string]func(path string, value []byte) error,
+) *validatingTier {
+	c := &validatingTier{Tier: t, strong: s, compiled: make(map[string]*compiledRule)}
+	for prefix, f := range own {
+		c.custom = append(c.custom, customCheck{prefix, f})
+	}
+	slices.SortFunc(c.custom, func(a, b customCheck) int { return cmp.Compare(a.prefix, b.prefix) })
+	return c
+}
+
+// invalidCheckPrefix returns a key of CheckValues that is not a valid path or has a nil function.
+// It returns "" if all entries are valid.
+func (c *Config) invalidCheckPrefix() string {
+	for prefix, f := range c.CheckValues {
+		if f == nil || !tiers.ValidPath(prefix) {
+			return cmp.Or(prefix, " ")
+		}
+	}
+	return ""
+}
+
+// Submit rejects a transaction immediately if any of its values is invalid, so no part of it
+// reaches the Raft log.
+func (c *validatingTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	txn.Checked = 0
+	for i := range txn.Ops {
+		op := &txn.Ops[i]
+		var known tiers.Zxid
+		err := c.authorizeServiceSettings(ctx, op, txn.Caller)
+		if err == nil && (op.Kind == tiers.OpSetData || op.Kind == tiers.OpCreate) {
+			known, err = c.validate(op)
+		}
+		if err != nil {
+			err = &tiers.OpError{Op: op.Kind.String(), Path: op.Path, Err: err}
+			return tiers.Completed(tiers.Receipt{
+				Zxid: replicated{Tier: c.strong}.Zxid(), Results: tiers.FailedResults(len(txn.Ops), i, err),
+			}, err)
+		}
+		if known > 0 && (txn.Checked == 0 || known < txn.Checked) {
+			txn.Checked = known
+		}
+	}
+	return c.Tier.Submit(ctx, txn)
+}
+
+// validate returns an error if the value that op writes is invalid. known is the zxid of the rule
+// set that was applied, or 0 if no rule covers the path.
+func (c *validatingTier) validate(op *tiers.Op) (known tiers.Zxid, err error) {
+	if tiers.AtOrBelow(op.Path, tiers.OwnPath) {
+		return 0, c.checkControlData(op)
+	}
+	found, at := strong.RulesOf(c.strong, op.Path)
+	if len(found) == 0 && len(c.custom) == 0 {
+		return 0, nil
+	}
+	if found = c.applicableRules(found, op.Path); len(found) > 0 {
+		known = at
+	}
+	own := c.customChecksFor(op.Path)
+	// parent znodes are created without a value
+	if len(found)+len(own) == 0 || op.Kind == tiers.OpCreate && len(op.Data) == 0 {
+		return known, nil
+	}
+	if size, is := large.Size(op.Path, op.Data); is {
+		if len(found) > 0 && size > rules.MaxValue { // reject the value without reading its chunks
+			return 0, rules.TooLarge(found[0].Prefix, size)
+		}
+		if op, err = c.withLargeValue(op); err != nil {
+			return 0, err
+		}
+	}
+	for i := range found {
+		if err := c.applyRule(&found[i], op); err != nil {
+			return 0, err
+		}
+	}
+	for _, check := range own {
+		if err := check.check(op.Path, op.Data); err != nil {
+			return 0, valueError(err)
+		}
+	}
+	return known, nil
+}
+
+// applicableRules returns the validation rules to enforce for path. Rules apply only on routes that
+// store values in the replicated tree.
+func (c *validatingTier) applicableRules(found []strong.Rule, path string) []strong.Rule {
+	if len(found) == 0 || !c.Contract(path).ReplicatedZxids {
+		return nil
+	}
+	return found
+}
+
+// customChecksFor returns the functions of Config.CheckValues that apply to path.
+func (c *validatingTier) customChecksFor(path string) (checks []customCheck) {
+	for _, own := range c.custom {
+		if tiers.AtOrBelow(path, own.prefix) {
+			checks = append(checks, own)
+		}
+	}
+	return checks
+}
+
+// largeValueReadTimeout limits the time to read the chunks of a large value from memory.
+const largeValueReadTimeout = 10 * time.Second
+
+// withLargeValue returns a copy of op in which the manifest of a large value is replaced by the
+// reassembled value.
+func (c *validatingTier) withLargeValue(op *tiers.Op) (*tiers.Op, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), largeValueReadTimeout)
+	defer cancel()
+	value, err := large.Read(ctx, c.Tier, op.Path, op.Data, nil)
+	if err != nil {
+		return nil, valueError(fmt.Errorf("it can't be checked: %w", err))
+	}
+	w := *op
+	w.Data = value
+	return &w, nil
+}
+
+func valueError(err error) error {
+	if e := (*tiers.ValueError)(nil); errors.As(err, &e) {
+		return e
+	}
+	return &tiers.ValueError{Reason: err.Error()}
+}
+
+// applyRule validates the value of op against one rule, compiling the rule on first use.
+func (c *validatingTier) applyRule(rule *strong.Rule, op *tiers.Op) error {
+	c.mu.Lock()
+	r := c.compiled[rule.Prefix]
+	if r == nil || r.zxid != rule.Zxid {
+		if len(c.compiled) >= maxCompiledRules {
+			clear(c.compiled)
+		}
+		r = &compiledRule{zxid: rule.Zxid}
+		c.compiled[rule.Prefix] = r
+	}
+	c.mu.Unlock()
+	r.once.Do(func() { r.Checker, r.err = compile(rule.Prefix, rule.Text) })
+	if r.err != nil {
+		return &tiers.ValueError{Rule: rule.Prefix, Reason: "this member does not understand the rule: " +
+			r.err.Error()}
+	}
+	return r.Check(op.Path, op.Data)
+}
+
+func compile(prefix string, text []byte) (*rules.Checker, error) {
+	r, err := rules.Decode(text)
+	if err != nil {
+		return nil, err
+	}
+	return rules.Compile(prefix, r)
+}
+
+// checkRule returns an error if text is not a valid validation rule for prefix, or if the cluster's
+// feature level or the route does not support the rule.
+func (c *validatingTier) checkRule(prefix string, text []byte) error {
+	contract := c.Contract(prefix)
+	switch {
+	case c.strong.Level() == 0:
+		return &tiers.ContractError{Tier: "cluster at level 0", Path: prefix, What: "a rule for values",
+			Hint: "members of release 0.1.0 would not check them: upgrade all members, then run " +
+				"\"strata upgrade\""}
+	case !contract.ReplicatedZxids:
+		return &tiers.ContractError{Tier: contract.Tier, Path: prefix, What: "a rule for values",
+			Hint: "route the path to the readonly or the strong tier"}
+	}
+	if r, err := rules.Decode(text); err == nil && r.Format == "dotenv" && c.strong.Level() < 2 {
+		return &tiers.ContractError{Tier: "cluster at level 1", Path: prefix,
+			What: "a rule with the format dotenv",
+			Hint: `members of release 0.2.0 cannot check it: run "strata upgrade"`}
+	}
+	if _, err := compile(prefix, text); err != nil {
+		return valueError(fmt.Errorf("no rule: %w", err))
+	}
+	return nil
+}
