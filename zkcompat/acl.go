@@ -16,18 +16,18 @@ func mayRead(acl []tiers.ACL, caller []tiers.Identity) bool {
 	return tiers.IsSuper(caller)
 }
 
-// longACL is the number of entries from which output.mayRead remembers its result.
+// longACL is the minimum number of ACL entries for which output.mayRead caches its result.
 const longACL = 16
 
-// mayRead reports whether the client may read a znode with that ACL. Znodes share their ACLs, which
-// never change, so the result for a long one is kept: checking it for each event would hold up the
-// goroutine that applies the log. Callers hold mu.
+// mayRead reports whether the client may read a znode with the given ACL. ACLs are immutable and
+// shared between znodes, so the result for the last long ACL is cached. Checking it for every event
+// would delay the Raft apply goroutine. Callers hold mu.
 func (o *output) mayRead(acl []tiers.ACL) bool {
 	if len(acl) < longACL {
 		return mayRead(acl, o.caller)
 	}
-	if o.judged != &acl[0] {
-		o.judged, o.admitted = &acl[0], mayRead(acl, o.caller)
+	if o.cachedACL != &acl[0] {
+		o.cachedACL, o.cachedMayRead = &acl[0], mayRead(acl, o.caller)
 	}
-	return o.admitted
+	return o.cachedMayRead
 }

@@ -13,31 +13,33 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// SASL configures authentication by DIGEST-MD5. It gives clients an identity in the ACL scheme
-// sasl.
+// SASL configures DIGEST-MD5 authentication. An authenticated client has its user name as an
+// identity in the ACL scheme "sasl".
 type SASL struct {
-	// Users returns a user's password. Many connections call it at once, once for each
-	// authentication.
+	// Users returns a user's password, or false if the user is unknown. It is called once per
+	// authentication, and must be safe for concurrent use.
 	Users func(user string) (password string, ok bool)
-	// SuperUser passes every ACL check; empty: no such user. As in ZooKeeper, the user "super" also
-	// passes as every id of this scheme.
+	// SuperUser names a user that bypasses all ACL checks. If it is empty, no user does. As in
+	// ZooKeeper, a user named "super" also matches every ACL entry of the sasl scheme.
 	SuperUser string
 }
 
 const (
-	// maxIdentities bounds the credentials of a connection.
+	// maxIdentities is the maximum number of credentials per connection.
 	maxIdentities = 256
-	// maxTag bounds a client's tag, in bytes.
+	// maxTag is the maximum length of a client's tag in bytes.
 	maxTag = 256
 )
 
-// allowsInACL reports whether ACLs may name the scheme. Tiers check everything else about it.
+// allowsInACL reports whether this server accepts ACL entries with the given scheme. The tiers
+// perform all other ACL validation.
 func (c *Config) allowsInACL(scheme string) bool {
-	return c.offers(scheme) || scheme == "x509" && c.AllowX509ACLs
+	return c.supportsScheme(scheme) || scheme == "x509" && c.AllowX509ACLs
 }
 
-// offers returns false for the optional authentication schemes that are not configured.
-func (c *Config) offers(scheme string) bool {
+// supportsScheme returns false for an optional authentication scheme that is not configured, and
+// true for any other scheme.
+func (c *Config) supportsScheme(scheme string) bool {
 	switch scheme {
 	case "sasl":
 		return c.SASL != nil
@@ -47,14 +49,14 @@ func (c *Config) offers(scheme string) bool {
 	return true
 }
 
-// checkEnforced returns what is wrong with EnforceAuth.
+// checkEnforced validates Config.EnforceAuth.
 func (c *Config) checkEnforced() error {
 	for _, scheme := range c.EnforceAuth {
 		switch {
 		case scheme != "digest" && scheme != "sasl" && scheme != "x509":
 			return fmt.Errorf("zkcompat: clients can't be made to authenticate by %q: there are "+
 				"digest, sasl and x509", scheme)
-		case !c.offers(scheme):
+		case !c.supportsScheme(scheme):
 			return fmt.Errorf("zkcompat: clients have to authenticate by %s, which is not offered",
 				scheme)
 		}
@@ -62,24 +64,26 @@ func (c *Config) checkEnforced() error {
 	return nil
 }
 
-// known reports whether a client with these credentials has authenticated as EnforceAuth wants.
-func (c *Config) known(caller []tiers.Identity) bool {
+// satisfiesEnforceAuth reports whether a client with the given credentials meets the requirement of
+// Config.EnforceAuth.
+func (c *Config) satisfiesEnforceAuth(caller []tiers.Identity) bool {
 	return len(c.EnforceAuth) == 0 ||
 		slices.ContainsFunc(caller,
 			func(id tiers.Identity) bool { return slices.Contains(c.EnforceAuth, id.Scheme) })
 }
 
-// login handles the requests by which a client authenticates. What it has proved is in the output.
+// login handles a connection's authentication requests. The resulting identities are stored in
+// output.caller.
 type login struct {
-	exchange *digestmd5.Exchange // of SASL; nil before the first token
+	exchange *digestmd5.Exchange // the SASL exchange; nil until the client's first token
 }
 
-// auth adds a credential for later requests.
+// auth handles an addauth request, which adds a credential for the connection's later requests.
 func (l *login) auth(s *slot, d *jute.Decoder) error {
 	c := s.conn
 	var q jute.AuthRequest
 	if err := q.Decode(d); err != nil {
-		return garbledAuth(err)
+		return malformedAuthError(err)
 	}
 	ok := false
 	switch q.Scheme {
@@ -91,13 +95,13 @@ func (l *login) auth(s *slot, d *jute.Decoder) error {
 				ok = c.out.identify(tiers.Identity{Scheme: "super"}) && ok
 			}
 		}
-	case "tag": // what the client says of itself: it gives no rights
+	case "tag": // a label that the client chooses; it grants no permissions
 		if tag := string(q.Auth); tag != "" && len(tag) <= maxTag && utf8.ValidString(tag) {
 			ok = c.out.identify(tiers.Tag(tag))
 		}
-	case "ip": // the address is an identity already
+	case "ip": // every connection already has its IP address as an identity
 		ok = true
-	case "x509": // so is the certificate's subject, if there is one
+	case "x509": // the TLS handshake has added the certificate's subject, if any
 		ok = slices.ContainsFunc(c.out.caller,
 			func(id tiers.Identity) bool { return id.Scheme == "x509" })
 	}
@@ -112,16 +116,16 @@ func (l *login) auth(s *slot, d *jute.Decoder) error {
 	return c.reply(s, jute.CodeOK)
 }
 
-// sasl handles a DIGEST-MD5 token. The first token of a connection, whatever its content, asks for
-// a challenge; the second answers it.
+// sasl handles a DIGEST-MD5 token. The connection's first token, whatever its content, requests a
+// challenge. The second token is the client's response to that challenge.
 func (l *login) sasl(s *slot, d *jute.Decoder) error {
 	c := s.conn
 	token := d.Buffer()
 	switch {
 	case d.Err() != nil:
-		return garbledAuth(d.Err())
+		return malformedAuthError(d.Err())
 	case token == nil:
-		return garbledAuth(jute.ErrNull)
+		return malformedAuthError(jute.ErrNull)
 	}
 	cfg := c.srv.cfg.SASL
 	failed := jute.CodeAuthFailed
@@ -152,38 +156,38 @@ func (l *login) sasl(s *slot, d *jute.Decoder) error {
 	return c.reply(s, jute.CodeOK)
 }
 
-// garbledAuth ends the connection after a credential that can't be decoded. As in ZooKeeper, that
-// request gets no answer.
-func garbledAuth(err error) error {
-	return fmt.Errorf("%w: a garbled credential: %w", errOrderly, err)
+// malformedAuthError returns the error that closes a connection after an undecodable authentication
+// request. As in ZooKeeper, that request gets no reply.
+func malformedAuthError(err error) error {
+	return fmt.Errorf("%w: a garbled credential: %w", errGracefulClose, err)
 }
 
-// refuseUnknown answers a request of a client that must authenticate first, and ends the
-// connection.
-func (l *login) refuseUnknown(s *slot) error {
+// refuseUnauthenticated rejects a request from a client that has not authenticated as
+// Config.EnforceAuth requires, and closes the connection.
+func (l *login) refuseUnauthenticated(s *slot) error {
 	return l.refuse(s, jute.CodeRequireAuth, "", "the client has to authenticate before its "+
 		"first request, by one of these schemes: "+strings.Join(s.conn.srv.cfg.EnforceAuth, ", "))
 }
 
-// refuse answers a failed or missing authentication, and ends the connection.
+// refuse logs an authentication failure, replies with code, and closes the connection.
 func (l *login) refuse(s *slot, code jute.Code, scheme, why string) error {
 	c := s.conn
 	c.srv.totals.authFailures.Add(1)
 	if len(scheme) > 32 {
 		scheme = scheme[:32]
 	}
-	if c.srv.notes.due("auth", scheme+" "+c.remote.String()) {
+	if c.srv.logLimiter.allow("auth", scheme+" "+c.remote.String()) {
 		c.srv.cfg.Logger.Warn("audit: authentication failed",
-			"scheme", scheme, "why", why, "client", c.who(), "session", c.session().String())
+			"scheme", scheme, "why", why, "client", c.logName(), "session", c.session().String())
 	}
 	s.zxid = zxidNone
 	if err := c.reply(s, code); err != nil {
 		return err
 	}
-	return errOrderly
+	return errGracefulClose
 }
 
-// CheckSuperDigest returns what is wrong with a [Config.SuperDigest].
+// CheckSuperDigest returns an error if s is not a valid [Config.SuperDigest].
 func CheckSuperDigest(s string) error {
 	sum, ok := strings.CutPrefix(s, "super:")
 	if b, err := base64.StdEncoding.DecodeString(sum); !ok || err != nil || len(b) != sha1.Size {
@@ -193,7 +197,7 @@ func CheckSuperDigest(s string) error {
 	return nil
 }
 
-// digestOf returns the identity that "user:password" proves in the scheme digest.
+// digestOf returns the identity in the digest scheme for a "user:password" credential.
 func digestOf(credential []byte) tiers.Identity {
 	user, _, _ := strings.Cut(string(credential), ":")
 	sum := sha1.Sum(credential)

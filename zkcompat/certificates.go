@@ -13,41 +13,43 @@ import (
 	"github.com/strata-coord/strata/internal/reload"
 )
 
-// CertificateFiles names the PEM files of a server.
+// CertificateFiles names the PEM files for a TLS listener.
 type CertificateFiles struct {
-	Cert string // the server's certificate, then those that lead to a CA that clients know
-	Key  string // its private key
-	// CA: the CA certificates for clients' certificates; empty: clients are not asked for any
+	Cert string // the server's certificate, followed by any intermediate certificates
+	Key  string // the private key for Cert
+	// CA contains the certificate authorities that verify client certificates. If it is empty,
+	// client certificates are not requested.
 	CA string
-	// ClientAuth says whether clients must show a certificate. It is ignored without a CA.
+	// ClientAuth determines whether clients must present a certificate. It is ignored if CA is
+	// empty.
 	ClientAuth ClientAuth
 }
 
-// ClientAuth is ZooKeeper's ssl.clientAuth.
+// ClientAuth is the policy for client certificates. It corresponds to ZooKeeper's ssl.clientAuth.
 type ClientAuth int
 
 const (
-	NeedCertificate ClientAuth = iota // a client without a certificate of the CA is refused
-	WantCertificate                   // a certificate is verified if the client has one
-	NoCertificate                     // clients are not asked for certificates
+	NeedCertificate ClientAuth = iota // require a certificate signed by the CA
+	WantCertificate                   // verify a certificate if the client has one
+	NoCertificate                     // do not request a client certificate
 )
 
-// Certificates loads a server's TLS files, and again when they have changed. Open connections keep
-// what they began with, but see TLS.Reverify.
+// Certificates holds a server's TLS certificates and reloads them when their files change. A reload
+// affects only new connections, unless [TLS.Reverify] is set.
 type Certificates struct {
 	value *reload.Value[*loadedTLS]
 }
 
-// loadedTLS is one version of the files.
+// loadedTLS is the result of loading the TLS files once.
 type loadedTLS struct {
 	*tls.Config
 
 	certExpiry, caExpiry time.Time
 }
 
-// LoadCertificates reads the files. Later handshakes check for changes, at most once a second. If
-// changed files can't be loaded, that is logged and the old certificates stay in use. A nil log is
-// slog.Default().
+// LoadCertificates reads the TLS files. Subsequent handshakes check the files for changes, at most
+// once per second. If changed files cannot be loaded, the error is logged and the previous
+// certificates stay in use. If log is nil, slog.Default() is used.
 func LoadCertificates(f CertificateFiles, log *slog.Logger) (*Certificates, error) {
 	if log == nil {
 		log = slog.Default()
@@ -66,7 +68,7 @@ func LoadCertificates(f CertificateFiles, log *slog.Logger) (*Certificates, erro
 // Config returns a configuration for [TLS] whose handshakes use the current files. Its
 // VerifyConnection rejects the certificates that the CA file currently lists as revoked.
 func (c *Certificates) Config() *tls.Config {
-	config := c.value.Get().Clone() // what is asked of clients can be seen in it
+	config := c.value.Get().Clone() // the clone exposes ClientAuth, which TLS.verifies reads
 	config.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		return c.value.Get().Config, nil
 	}
@@ -119,7 +121,8 @@ func (f *CertificateFiles) load() (*loadedTLS, error) {
 	if f.ClientAuth == WantCertificate {
 		config.ClientAuth = tls.VerifyClientCertIfGiven
 	}
-	// A ticket from before a change of the CA would admit clients that no longer may connect.
+	// Disable session resumption, because a ticket issued before a CA change would admit a client
+	// that the new CA rejects.
 	config.SessionTicketsDisabled = true
 	return config, nil
 }

@@ -12,22 +12,23 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// clients has the connections of a server, and limits how many there are.
+// clients tracks a server's open connections and enforces the connection limits.
 type clients struct {
 	srv *Server // constant
 
 	mu    sync.Mutex
 	conns map[*conn]struct{}     // guarded by mu
 	from  map[netip.Addr]*origin // guarded by mu
-	// secondFDs counts the second descriptors of connections: see secondFD. Guarded by mu.
+	// secondFDs counts the duplicate file descriptors in use for slow clients; see the secondFD
+	// method. It is guarded by mu.
 	secondFDs int
-	closed    bool // no more connections are added. Guarded by mu
+	closed    bool // new connections are rejected; guarded by mu
 }
 
-// origin is a client address with connections. clients.mu guards n.
+// origin counts the connections from one IP address. clients.mu guards n.
 type origin struct {
 	n      int
-	caller []tiers.Identity // the credentials of all clients there; never changed
+	caller []tiers.Identity // the ip identity that those connections share; immutable
 }
 
 func (a *clients) init(s *Server) {
@@ -42,7 +43,7 @@ func (a *clients) count() int {
 	return len(a.conns)
 }
 
-// leave ends all connections in order, and returns how many there are.
+// leave starts a graceful close of all connections, and returns their number.
 func (a *clients) leave() int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -52,8 +53,8 @@ func (a *clients) leave() int {
 	return len(a.conns)
 }
 
-// close refuses new connections and ends all others in order. again reports that it was called
-// before.
+// close rejects new connections and starts a graceful close of the existing ones. again reports
+// whether close had already been called.
 func (a *clients) close() (again bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -64,7 +65,7 @@ func (a *clients) close() (again bool) {
 	return again
 }
 
-// errFull refuses connections from any address.
+// errFull indicates that the server has reached Config.MaxConnections.
 var errFull = errors.New("no more connections")
 
 // list returns the open connections.
@@ -81,8 +82,8 @@ func (a *clients) all() []*conn {
 	return cs
 }
 
-// add registers a new connection, and gives it the credentials of its address. It returns an error
-// if there are too many.
+// add registers a new connection and gives it the identity of its IP address. It returns an error
+// if a connection limit is reached or the server is closing.
 func (a *clients) add(c *conn) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -106,21 +107,21 @@ func (a *clients) add(c *conn) error {
 	a.conns[c] = struct{}{}
 	c.out.caller = o.caller
 	if c.stream == nil {
-		a.srv.work.Add(1) // until it is removed: no goroutine stands for it
+		a.srv.work.Add(1) // no goroutine tracks this connection; remove calls Done
 	}
 	return nil
 }
 
-// remove forgets a connection that has ended.
+// remove unregisters a closed connection and releases its memory account.
 func (a *clients) remove(c *conn) {
-	a.srv.memory.settle(c)
+	a.srv.memory.closeAccount(c)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if c.stream == nil {
 		defer a.srv.work.Done()
 	}
 	if _, there := a.conns[c]; !there {
-		return // it was replaced
+		return // the connection was replaced by a stream
 	}
 	delete(a.conns, c)
 	if o := a.from[c.remote]; o.n == 1 {
@@ -130,9 +131,9 @@ func (a *clients) remove(c *conn) {
 	}
 }
 
-// secondFD reserves a second descriptor for a connection whose client is slow. Beyond
-// MaxConnections, one connection in secondFDShare can have one: other parts of the process need
-// descriptors too.
+// secondFD reserves a duplicate file descriptor for blocking writes to a slow client. Connections
+// and duplicates together may exceed MaxConnections by at most 1/secondFDShare, which leaves
+// descriptors for the rest of the process.
 func (a *clients) secondFD() (release func(), err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -163,8 +164,9 @@ func (a *clients) replace(old, c *conn) bool {
 	return true
 }
 
-// notSentOn returns the connections from before that moment whose sessions are not in sent.
-func (a *clients) notSentOn(before time.Time, sent map[tiers.SessionID]struct{}) (due []*conn) {
+// dueForFailover returns the connections that were established before the given time, do not accept
+// read-only mode, and whose sessions are not in sent.
+func (a *clients) dueForFailover(before time.Time, sent map[tiers.SessionID]struct{}) (due []*conn) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for c := range a.conns {

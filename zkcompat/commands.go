@@ -9,10 +9,10 @@ import (
 	"strings"
 )
 
-// errNoCommand says that ZooKeeper has no such command, or that it has no meaning here.
+// errNoCommand indicates that an AdminServer command is unknown or does not apply to Strata.
 var errNoCommand = errors.New("not offered here")
 
-// commands are those of ZooKeeper's AdminServer, by canonical name.
+// commands maps the canonical names of ZooKeeper's AdminServer commands to their implementations.
 var commands = map[string]func(o *console, arg func(string) string) (Fields, error){
 	"configuration":         fields((*console).confFields),
 	"connection_stat_reset": fields(func(o *console) Fields { o.crst(nil); return nil }),
@@ -24,7 +24,7 @@ var commands = map[string]func(o *console, arg func(string) string) (Fields, err
 		func(o *console) Fields { return Fields{{"tracemask", o.trace.Load()}} },
 	),
 	"hash": fields(func(*console) Fields { return Fields{{"digests", []any{}}} }),
-	// it may have secrets
+	// The configuration is withheld because it may contain secrets.
 	"initial_configuration": fields(
 		func(*console) Fields { return Fields{{"initial_configuration", nil}} },
 	),
@@ -34,7 +34,7 @@ var commands = map[string]func(o *console, arg func(string) string) (Fields, err
 	"last_snapshot": fields((*console).lastSnapshot),
 	"leader":        (*console).leader,
 	"monitor":       fields((*console).monitor),
-	// members have no such figures of each other
+	// Members keep no connection statistics about observers, so there is nothing to reset.
 	"observer_connection_stat_reset": fields(func(*console) Fields { return nil }),
 	"observers":                      fields((*console).observers),
 	"restore": refused(
@@ -66,9 +66,9 @@ var commands = map[string]func(o *console, arg func(string) string) (Fields, err
 	"zabstate": fields((*console).zabState),
 }
 
-// Command runs a command of ZooKeeper's AdminServer, by its canonical name. arg returns the
-// arguments, empty if missing. It may be called concurrently. Errors say what is wrong with the
-// arguments, or that there is no such command.
+// Command runs the ZooKeeper AdminServer command with the given canonical name. The arg function
+// returns the value of a named argument, or "" if it is missing. Command returns an error if the
+// command is unsupported or its arguments are invalid. It is safe for concurrent use.
 func (s *Server) Command(name string, arg func(string) string) (Fields, error) {
 	f := commands[name]
 	if f == nil {
@@ -119,13 +119,13 @@ func (o *console) connectionFields() Fields {
 	return Fields{{"connections", plain}, {"secure_connections", secure}}
 }
 
-// connectionOf describes a connection for the command connections.
+// connectionOf describes one connection for the "connections" command.
 func connectionOf(c *conn) Fields {
 	c.out.mu.Lock()
 	f, queued := c.out.metrics, len(c.out.slots)
 	c.out.mu.Unlock()
 	fs := Fields{
-		{"remote_socket_address", c.from()}, {"interest_ops", 1}, {"outstanding_requests", queued},
+		{"remote_socket_address", c.remoteAddr()}, {"interest_ops", 1}, {"outstanding_requests", queued},
 		{"packets_received", f.received}, {"packets_sent", f.sent},
 	}
 	l := c.lease.Load()
@@ -220,12 +220,13 @@ func (o *console) leader(func(string) string) (Fields, error) {
 	}, nil
 }
 
-// observers returns the members that follow this one, as the configuration has them.
+// observers implements the "observers" command. On the leader, it lists the non-voters in the
+// cluster configuration.
 func (o *console) observers() Fields {
 	i := o.srv.cfg.Server()
 	list := []Fields{}
 	if i.Mode == "leader" {
-		for _, v := range view(i.Membership) {
+		for _, v := range parseServerLines(i.Membership) {
 			if v.kind == "observer" {
 				list = append(list, Fields{{"id", v.id}, {"address", v.peer}})
 			}
@@ -234,11 +235,11 @@ func (o *console) observers() Fields {
 	return Fields{{"synced_observers", i.SyncedObservers}, {"observers", list}}
 }
 
-// viewed is a line of the configuration.
-type viewed struct{ id, peer, election, kind, client string }
+// serverLine is a parsed "server.N=..." line of /zookeeper/config.
+type serverLine struct{ id, peer, election, kind, client string }
 
-// view parses the text of /zookeeper/config.
-func view(membership string) (vs []viewed) {
+// parseServerLines parses the contents of /zookeeper/config.
+func parseServerLines(membership string) (vs []serverLine) {
 	for line := range strings.Lines(membership) {
 		id, rest, ok := strings.Cut(strings.TrimPrefix(strings.TrimSpace(line), "server."), "=")
 		if !ok || !strings.HasPrefix(line, "server.") {
@@ -249,7 +250,7 @@ func view(membership string) (vs []viewed) {
 		if n := len(parts); n >= 4 {
 			host := strings.Join(parts[:n-3], ":")
 			vs = append(vs,
-				viewed{id, host + ":" + parts[n-3], host + ":" + parts[n-2], parts[n-1], client})
+				serverLine{id, host + ":" + parts[n-3], host + ":" + parts[n-2], parts[n-1], client})
 		}
 	}
 	return vs
@@ -257,7 +258,7 @@ func view(membership string) (vs []viewed) {
 
 func (o *console) votingView() Fields {
 	current := Fields{}
-	for _, v := range view(o.srv.cfg.Server().Membership) {
+	for _, v := range parseServerLines(o.srv.cfg.Server().Membership) {
 		if v.kind != "participant" {
 			continue
 		}
@@ -271,8 +272,8 @@ func (o *console) votingView() Fields {
 	return Fields{{"current_config", current}}
 }
 
-// zabState describes Raft's state in ZooKeeper's terms: the epoch is the term, and the counter the
-// part of the zxid that changes within one.
+// zabState reports Raft's state in the terms of ZooKeeper's Zab protocol. The Raft term serves as
+// the epoch, and the zxid as the counter.
 func (o *console) zabState() Fields {
 	i := o.srv.cfg.Server()
 	state := ""
@@ -297,10 +298,11 @@ func (o *console) traceMaskCommand(arg func(string) string) (Fields, error) {
 	return Fields{{"tracemask", mask}}, nil
 }
 
-// environment has the keys of the original; those about its runtime describe Go's.
+// environment returns the same keys as ZooKeeper's "environment" command. The keys for the Java
+// runtime describe the Go runtime instead.
 func (o *console) environment() (fs Fields) {
 	i := o.srv.cfg.Server()
-	host, _ := os.Hostname() // unknown is empty
+	host, _ := os.Hostname() // an unknown host name is reported as empty
 	dir, _ := os.Getwd()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
@@ -325,7 +327,7 @@ func (o *console) environment() (fs Fields) {
 	return fs
 }
 
-// systemProperties has the Java properties that make sense without Java.
+// systemProperties returns the Java system properties that have an equivalent in Go.
 func systemProperties(*console) Fields {
 	return Fields{
 		{"java.version", runtime.Version()},

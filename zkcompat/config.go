@@ -15,158 +15,167 @@ import (
 	counted "github.com/strata-coord/strata/traffic/tally"
 )
 
-// Config says what a [Server] serves, and where.
+// Config configures a [Server]. Tier, Sessions and at least one listener are required.
 type Config struct {
-	Listen   net.Listener // owned by the Server from Listen on; nil if TLS has one
+	Listen   net.Listener // the plaintext listener, which the Server closes; may be nil with TLS
 	Tier     tiers.Tier
 	Sessions tiers.Sessions
-	// SessionsWait says that Sessions.Open may take a while, as it does where sessions are opened
-	// by another process. Clients that connect then hold up no others. The server then acts as an
-	// agent, and expires the session of a client whose last zxid the cluster has never issued.
+	// SessionsWait indicates that Sessions.Open may block, as it does on an agent, where a member
+	// opens the session. Handshakes then run on worker goroutines, so that they do not delay other
+	// clients. The server also acts as an agent, and expires the session of a client whose last
+	// zxid the cluster has never issued.
 	SessionsWait bool
 	// OwnershipFile is where a server in front of an agent records which sessions own ephemeral
 	// znodes in the replicated tree, so that the others can be resumed after a restart without a
 	// quorum. If empty, the record is not persisted. Members do not need it.
 	OwnershipFile string
 
-	// Server returns facts about the member for four-letter words and commands. Nil: they report
-	// nothing.
+	// Server returns the member's state for four-letter words and AdminServer commands. If nil,
+	// they report a standalone server with zero values.
 	Server func() ServerInfo
-	// Applied returns the zxid that the member has applied. It must be quick: every handshake calls
-	// it. Nil: the Zxid of Server.
+	// Applied returns the last zxid that the member has applied. It is called for every handshake,
+	// so it must be fast. If nil, the Zxid field of Server's result is used.
 	Applied func() tiers.Zxid
-	// Ready returns why clients can't be served now. They are then disconnected at the handshake,
-	// so that they try another member. Nil: always ready.
+	// Ready returns an error if the server cannot serve clients yet. Clients are then disconnected
+	// during the handshake, so that they try another member. If nil, the server is always ready.
 	Ready func() error
 
-	// ReadOnly reports whether the member is in read-only mode, as it has been without a majority
-	// for longer than an election takes. It must be cheap: every request that may write calls it.
-	// Nil: never.
+	// ReadOnly reports whether the member is in read-only mode because it has had no quorum for
+	// longer than an election takes. It is called for write requests, so it must be fast. If nil,
+	// the server is never read-only.
 	ReadOnly func() bool
-	// Alone reports that this member can't catch up now, as no majority is in reach. Clients that
-	// have seen more than it has are then served by the routes that need no majority. Nil: the
-	// same as ReadOnly.
+	// Alone reports whether the member is unable to catch up because it cannot reach a quorum. A
+	// client that has seen a newer zxid than the member is then accepted, and served on the routes
+	// that need no quorum. If nil, ReadOnly is used.
 	Alone func() bool
-	// MajorityOnly says that no route answers without a majority. In read-only mode, clients that
-	// did not ask for read-only service are then disconnected, so that they try another member;
-	// otherwise they stay, for the routes that still work.
+	// MajorityOnly indicates that every route requires a quorum. In read-only mode, clients that
+	// did not request read-only service are then disconnected, so that they try another member. If
+	// it is false, they stay connected and can use the routes that still work.
 	MajorityOnly bool
 
-	// SendOnAfter is how long a client stays at a member in read-only mode. Then its connection is
-	// closed, once, so that it looks for a member with a majority. If it comes back, it is served,
-	// unless it owns ephemeral znodes in the replicated tree.
-	// Clients that asked for read-only service stay. Zero: 3 s.
+	// SendOnAfter is how long a client stays connected to a member in read-only mode before it is
+	// disconnected, once per outage, so that it looks for a member with a quorum. A client that
+	// reconnects is served unless it owns ephemeral znodes in the replicated tree. Clients that
+	// requested read-only service are not disconnected. The default is 3s.
 	SendOnAfter time.Duration
 
-	// Reconfig changes the cluster's membership, and returns the new content of /zookeeper/config
-	// with its Stat. It may take a minute, and must end with its context. Clients are told the
-	// kinds of its errors (tiers.ErrStandalone and those beside it). Nil: disabled, like ZooKeeper
-	// without reconfigEnabled.
+	// Reconfig changes the cluster's membership, and returns the new contents and Stat of
+	// /zookeeper/config. It may take up to a minute, and must return when its context is canceled.
+	// Errors such as tiers.ErrStandalone are mapped to ZooKeeper error codes. If nil,
+	// reconfiguration is disabled, as in ZooKeeper without reconfigEnabled.
 	Reconfig func(context.Context, tiers.Reconfig) (tiers.View, error)
-	// Gone returns why this member serves nobody any more. Its connections then end within a
-	// fraction of a second, so that clients look for another member. It must be cheap: every
-	// request calls it. Nil: never.
+	// Gone returns an error once the member has stopped serving clients, for example because it was
+	// removed from the cluster. All connections are then closed within a fraction of a second, so
+	// that clients fail over. It is called for every request, so it must be fast. If nil, the
+	// server keeps serving.
 	Gone func() error
 
-	// Tick and the bounds of session timeouts are only reported, by the word conf. Sessions
-	// negotiates the timeouts. Zero: 2 s, 2 ticks and 20 ticks.
+	// Tick, MinTimeout and MaxTimeout are only reported, for example by the four-letter word
+	// "conf"; Sessions negotiates the actual session timeouts. The defaults are 2s, 2 ticks and 20
+	// ticks.
 	Tick, MinTimeout, MaxTimeout time.Duration
 
-	// MaxFrame is the longest request in bytes, without its length field (ZooKeeper's
-	// jute.maxbuffer). Zero: 1048575. setWatches and setWatches2 may be [WatchesFactor] times as
-	// long.
+	// MaxFrame is the maximum request size in bytes, excluding the length prefix, like ZooKeeper's
+	// jute.maxbuffer. The default is 1048575. The limit for setWatches and setWatches2 requests is
+	// [WatchesFactor] times as high.
 	MaxFrame int
 
-	// MaxPerAddress limits the connections from one address; 0: no limit (ZooKeeper's
-	// maxClientCnxns).
+	// MaxPerAddress is the maximum number of connections from one IP address, like ZooKeeper's
+	// maxClientCnxns. Zero means no limit.
 	MaxPerAddress int
-	// MaxConnections limits the connected clients; 0: no limit (ZooKeeper's maxCnxns). Each takes a
-	// file descriptor, and one in eight may take a second one for a while. Leave enough for the
-	// log, or writes stop.
+	// MaxConnections is the maximum total number of connections, like ZooKeeper's maxCnxns. Zero
+	// means no limit. Each connection uses one file descriptor, and slow clients may temporarily
+	// use one eighth more. Leave enough descriptors for the Raft log, or writes will fail.
 	MaxConnections int
 
-	// MaxMemory limits the bytes for incomplete requests, requests in progress and replies that are
-	// not taken, of all clients together, besides 64 KiB for each connection. Beyond it, the
-	// connections that have made no progress for longest are closed. Zero: 256 MiB.
+	// MaxMemory limits the total bytes used for partially received requests, requests in flight and
+	// unsent replies, not counting the first 64 KiB of each connection. When the limit is reached,
+	// the connections that have been stalled longest are closed. The default is 256 MiB.
 	MaxMemory int
 
-	// FourLetterWords are the words that are answered; srvr always is. Nil: all but stmk, wchc and
-	// wchp. "*": all.
+	// FourLetterWords lists the enabled four-letter words; "*" enables all of them, and srvr is
+	// always enabled. If nil, all are enabled except stmk, wchc and wchp.
 	FourLetterWords []string
-	// SessionList returns the sessions that this member knows, sorted by id, for the word dump.
-	// Nil: none.
+	// SessionList returns the member's known sessions, sorted by ID, for the four-letter word
+	// "dump". It may be nil.
 	SessionList func() []SessionInfo
-	// EachDataWatch calls its argument for every watch at this member that sees changes of data,
-	// once for each watcher and path. Nil: there are none.
+	// EachDataWatch calls its argument once per watcher and path for every data watch on this
+	// member. The four-letter words wchs, wchc and wchp use it. If nil, they report no watches.
 	EachDataWatch func(func(w tiers.Watcher, path string))
-	// WatchesOf counts the watches of a watcher, for the limits in Gate. It must be quick. Nil: no
-	// limit of watches holds anybody back.
+	// WatchesOf returns the number of watches that a watcher has set, for the watch limits in Gate.
+	// It must be fast. If nil, watch limits are not enforced.
 	WatchesOf func(tiers.Watcher) int
 
-	// SuperDigest is "super:<base64 of SHA-1>". Clients that authenticate with it pass every ACL
-	// check. Empty: no such client.
+	// SuperDigest is the superuser's credential, in the form "super:<base64 of SHA-1>". A client
+	// that authenticates with it bypasses all ACL checks. If it is empty, there is no digest
+	// superuser.
 	SuperDigest string
 
-	TLS  *TLS  // nil: without encryption only
-	SASL *SASL // nil: not offered
-	// EnforceAuth names schemes (digest, sasl, x509). A client without an identity in one of them
-	// gets the error -124 for its first request that does not authenticate, and is disconnected.
-	// Empty: anyone is served.
+	TLS  *TLS  // if nil, only plaintext connections are accepted
+	SASL *SASL // if nil, SASL authentication is disabled
+	// EnforceAuth requires clients to authenticate with one of the listed schemes: digest, sasl or
+	// x509. Any other request from an unauthenticated client fails with error -124, and its
+	// connection is closed. If it is empty, authentication is optional.
 	EnforceAuth []string
 	// AllowX509ACLs lets ACLs name x509 identities even if TLS does not verify client certificates.
 	// Set it if other users of the tree, such as agents, have those identities.
 	AllowX509ACLs bool
 
-	// Traffic is told what clients ask, besides pings, and of their events. Nil: nobody is. What
-	// these ask of Tier is then not counted there once more.
+	// Traffic receives records of client requests, except pings, and of watch events. The requests
+	// are then excluded from Tier's own traffic counts, so that they are not counted twice. If nil,
+	// traffic is not reported.
 	Traffic traffic.Sink
-	// Gate has the limits that hold clients' requests back. Nil: there are none.
+	// Gate applies rate limits to client requests. If nil, clients are not throttled.
 	Gate *gate.Gate
 
-	Logger *slog.Logger // nil: slog.Default()
+	Logger *slog.Logger // if nil, slog.Default() is used
 
-	// HandshakeTimeout limits the time until a connection has a session: TLS, the connect request
-	// and its answer. Zero: 10 s.
+	// HandshakeTimeout limits the time from accepting a connection to establishing its session,
+	// including the TLS handshake. The default is 10s.
 	HandshakeTimeout time.Duration
 }
 
-// ServerInfo describes a member for the four-letter words, which report zero values as zero.
+// ServerInfo is the member state that four-letter words and AdminServer commands report. Unset
+// fields are reported as zero.
 type ServerInfo struct {
-	Mode string // leader, follower, observer, standalone; empty: not serving
-	// ReadOnly: the member is in read-only mode; Mode is its role otherwise.
+	Mode string // leader, follower, observer or standalone; empty if not serving
+	// ReadOnly is true in read-only mode, which is then reported instead of Mode.
 	ReadOnly bool
-	// Version: of the program, as it shows itself to operators: digits, letters, dots, dashes
+	// Version is the Strata version. Characters other than digits, letters, dots and dashes are
+	// reported as dashes.
 	Version string
 	Built   time.Time
-	ID      int64 // the member's number
+	ID      int64 // the member's number, which is its ZooKeeper server ID
 	Started time.Time
 
-	Zxid       tiers.Zxid // applied here
-	Term       uint64     // raft's
+	Zxid       tiers.Zxid // the last zxid that this member has applied
+	Term       uint64     // the current Raft term
 	Znodes     int
 	Ephemerals int
 	DataBytes  int64
 
-	Sessions      int // of the whole cluster that own something in the replicated tree, or did
-	LocalSessions int // others, at this member
-	Watches       int // at this member
+	Sessions      int // sessions registered in the replicated tree, cluster-wide
+	LocalSessions int // sessions that exist only on this member
+	Watches       int // watches set on this member
 
-	LeadsSince time.Time // zero: it does not lead
-	// Voters: of the cluster, itself included
+	LeadsSince time.Time // when this member became leader; zero if it is not the leader
+	// Voters is the number of voters in the cluster, including this member.
 	Voters int
-	// Followers, SyncedFollowers, Observers, SyncedObservers: besides itself; synced are those that
-	// answer
+	// Followers and Observers count the other voters and non-voters. SyncedFollowers and
+	// SyncedObservers count the responsive ones.
 	Followers, SyncedFollowers, Observers, SyncedObservers int
 	LeaderID                                               int64
-	LeaderAddress                                          string // empty: there is none
-	// Membership: the text of /zookeeper/config; empty for a member that was always alone
+	LeaderAddress                                          string // empty if no leader is known
+	// Membership is the contents of /zookeeper/config. It is empty if the cluster has never had
+	// more than one member.
 	Membership string
 
 	Fsync, Snapshot Measure
-	// LastProposal, MinProposal, MaxProposal: bytes of what it proposed as the leader; -1 before
-	// the first
+	// LastProposal, MinProposal and MaxProposal are the sizes in bytes of the log entries that this
+	// member proposed as leader. They are -1 until the first proposal.
 	LastProposal, MinProposal, MaxProposal int64
-	// SnapshotZxid and SnapshotTime are those of the newest snapshot; a zero time for none.
+	// SnapshotZxid and SnapshotTime describe the latest snapshot. SnapshotTime is zero if there is
+	// none.
 	SnapshotZxid tiers.Zxid
 	SnapshotTime time.Time
 
@@ -174,8 +183,9 @@ type ServerInfo struct {
 	DataDirSize, LogDirSize int64 // bytes
 }
 
-// WatchesFactor is by how much a setWatches may exceed Config.MaxFrame. A client that reconnects
-// sends all its watches in one request, and must not be refused for having many.
+// WatchesFactor is the multiple of Config.MaxFrame that a setWatches request may reach. A
+// reconnecting client sends all its watches in one request, which must not be rejected for its
+// size.
 const WatchesFactor = 16
 
 func (c *Config) setDefaults() error {

@@ -14,64 +14,67 @@ import (
 )
 
 const (
-	// smallFrame is the longest body that stays in the reader's buffer.
+	// smallFrame is the largest request body that is decoded in place in the read buffer.
 	smallFrame = 1 << 10
-	// largeFrame is the longest body that is read without waiting for memory.
+	// largeFrame is the largest request body that is read without first reserving memory.
 	largeFrame = 64 << 10
-	// lingerTimeout is how long the last replies may take when a connection ends in order, and
-	// hangUpTimeout how long the client may take to hang up after that.
+	// During a graceful close, lingerTimeout limits the time to send the remaining replies, and
+	// hangUpTimeout limits the subsequent wait for the client to close its side.
 	lingerTimeout = 10 * time.Second
 	hangUpTimeout = time.Second
 )
 
-// conn is one client's connection. Either a goroutine reads it (stream.go), or an event loop
-// (eventconn_linux.go). The reader owns it, and all fields without a remark.
+// conn is one client connection. Its reader is either a dedicated goroutine (stream.go) or an event
+// loop (eventconn_linux.go). Only the reader accesses the fields, unless their comments state
+// otherwise.
 type conn struct {
-	srv    *Server
-	remote netip.Addr // constant, as is port
-	port   uint16     // 0: the stream knows the client's address
-	asked  uint32     // the latest period in which srv.shares has counted it
-	since  time.Time  // constant
-	stream *stream    // nil: an event loop reads the connection. Constant once there is a session
-	event  eventConn  // unused if there is a stream
+	srv          *Server
+	remote       netip.Addr // the client's IP address; immutable, like port
+	port         uint16     // 0 if only the stream has the client's port
+	activePeriod uint32     // the last period in which srv.shares counted this connection
+	since        time.Time  // when the connection was accepted; immutable
+	stream       *stream    // nil if an event loop is the reader; immutable after the handshake
+	event        eventConn  // unused if there is a stream
 
 	out  output
-	seen int64 // the greatest zxid in a reply. Owned by the sender
+	seen int64 // the highest zxid sent in a reply; accessed only by the sender
 
-	last    *tiers.Pending // the newest request to a tier; the next read follows it
-	login   login
-	heard   time.Time // when the current requests arrived
-	toll    *toll     // nil: no limit was set since it came. Written under out.mu
-	account *account  // guarded by srv.memory.mu; nil: there is none
+	last       *tiers.Pending // the latest tier request; the next read is ordered after it
+	login      login
+	receivedAt time.Time // when the current batch of requests arrived
+	throttle   *throttle // rate-limiting state; nil until a limit exists; written under out.mu
+	account    *account  // nil until the connection holds memory; guarded by srv.memory.mu
 
 	lease atomic.Pointer[attachment] // nil before the handshake
 
-	stored   int32 // bytes that srv.memory holds for a request that arrives; negative: see protect
-	borrowed bool  // the current body is in a buffer that will be reused
-	// weighed: a request was opened that takes more memory than its bytes: see output.spare
+	stored   int32 // bytes reserved in srv.memory for an incoming request; negated by protect
+	borrowed bool  // the current request body is in a buffer that will be reused
+	// weighed is set after a request with extra memory weight has been queued, so that the reader
+	// rechecks output.spare.
 	weighed bool
-	// readOnly: the client accepts read-only mode, as it said at the handshake. Constant from then
-	// on.
+	// readOnly is set if the client's handshake accepted read-only mode. It is immutable
+	// afterwards.
 	readOnly bool
-	ended    bool // the session was closed, or has another holder
+	ended    bool // the client has closed its session, so there is nothing to detach
 
-	encrypted atomic.Bool // the connection uses TLS; for goroutines that don't own it
-	// leaving: the server closes. To be set before the reader is woken.
+	encrypted atomic.Bool // the connection uses TLS; readable from any goroutine
+	// leaving is set when the server starts closing the connection gracefully. It must be set
+	// before the reader is woken.
 	leaving atomic.Bool
 }
 
 var _ tiers.Watcher = (*conn)(nil)
 
-// who returns the client's address and its tag, for logs. Callers don't hold out.mu.
-func (c *conn) who() string {
+// logName returns the client's address and tag for log messages. Callers must not hold out.mu.
+func (c *conn) logName() string {
 	if _, tag := namesOf(c.Identities()); tag != "" {
-		return c.from() + " (" + tag + ")"
+		return c.remoteAddr() + " (" + tag + ")"
 	}
-	return c.from()
+	return c.remoteAddr()
 }
 
-// from returns the client's address.
-func (c *conn) from() string {
+// remoteAddr returns the client's address as host:port.
+func (c *conn) remoteAddr() string {
 	if c.port != 0 {
 		return netip.AddrPortFrom(c.remote, c.port).String()
 	}
@@ -87,44 +90,45 @@ func (c *conn) session() tiers.SessionID {
 
 func newConn(s *Server, remote netip.Addr) *conn {
 	c := &conn{srv: s, remote: remote, since: time.Now()}
-	c.out.init(c, nil) // see add
+	c.out.init(c, nil) // clients.add sets the credentials
 	c.event.conn = c
 	return c
 }
 
-// serve runs a stream until it ends. For other connections it does what may block, until the event
-// loop has them again.
+// serve runs on a worker goroutine. It reads a stream connection until the connection closes. For
+// an event-loop connection, it performs the pending blocking work and returns the connection to its
+// loop.
 func (c *conn) serve() {
 	if c.stream == nil {
-		c.event.attend()
+		c.event.runBlocking()
 		return
 	}
-	c.ends(c.stream.serve())
+	c.logClose(c.stream.serve())
 	c.srv.clients.remove(c)
 }
 
-// ends logs why a connection has ended.
-func (c *conn) ends(err error) {
+// logClose logs the reason why the connection closed, at debug level.
+func (c *conn) logClose(err error) {
 	if !c.srv.cfg.Logger.Enabled(context.Background(), slog.LevelDebug) {
-		return // what follows costs more than it seems
+		return // avoid the cost of formatting the attributes
 	}
 	if err == nil {
-		err = c.out.deadWith()
+		err = c.out.closeReason()
 	}
-	c.srv.cfg.Logger.Debug("connection ends", "client", c.who(), "session", c.session().String(),
+	c.srv.cfg.Logger.Debug("connection ends", "client", c.logName(), "session", c.session().String(),
 		"why", err)
 }
 
-// over returns why the connection must end; nil: it goes on.
-func (c *conn) over() error {
+// closeReason returns the reason why the connection must close, or nil if it may continue.
+func (c *conn) closeReason() error {
 	if c.leaving.Load() {
 		return errLeaving
 	}
-	return c.out.deadWith()
+	return c.out.closeReason()
 }
 
-// retire removes the connection's watches and detaches its session. Reads that are answered later
-// remove theirs: see answered.
+// retire removes a closed connection's watches and detaches its session. Watches set by reads that
+// complete later are removed by conn.complete.
 func (c *conn) retire() {
 	c.dropTicket()
 	guardOf(c).stop()
@@ -132,7 +136,7 @@ func (c *conn) retire() {
 	if l := c.lease.Load(); l != nil && !c.ended {
 		c.srv.leases.ledger.record(c)
 		c.srv.cfg.Sessions.Detach(l.Lease)
-		c.tellLeft()
+		c.reportDisconnect()
 	} else if l != nil {
 		c.srv.leases.ledger.forget(l.ID)
 	}
@@ -142,24 +146,27 @@ func (c *conn) retire() {
 	c.out.mu.Unlock()
 }
 
-// errOrderly ends the reader after the last request. Earlier requests are still answered.
-var errOrderly = errors.New("the last request was read")
+// errGracefulClose stops the reader after the connection's last request. Replies to earlier
+// requests are still sent.
+var errGracefulClose = errors.New("the last request was read")
 
-// weigh notes that the request in s has that many parts, which take more memory than their bytes.
+// weigh charges extra memory to a request with many operations, because their decoded form is
+// larger than their encoding.
 func (c *conn) weigh(s *slot, parts, each int) {
 	if parts > lightParts {
 		s.weight, c.weighed = parts*each, true
 	}
 }
 
-// The approximate memory of one part of a request. Up to lightParts parts are not counted.
+// writeWeight and readWeight are the approximate memory in bytes for one operation of a multi or
+// multiRead. Requests with at most lightParts operations are not charged.
 const (
 	lightParts  = 64
 	writeWeight = 300
 	readWeight  = 1000
 )
 
-// keep returns a copy of b if its buffer will be reused.
+// keep returns b, or a copy of b if it is part of a read buffer that will be reused.
 func (c *conn) keep(b []byte) []byte {
 	if c.borrowed && b != nil {
 		return append([]byte{}, b...)
@@ -167,59 +174,62 @@ func (c *conn) keep(b []byte) []byte {
 	return b
 }
 
-// wake makes the reader check whether the connection has ended.
+// wake interrupts the reader, so that it checks whether the connection must close.
 func (c *conn) wake() {
 	if c.stream == nil {
 		c.event.resume()
 		return
 	}
-	// fails only on a closed connection: that wakes it too
+	// This fails only if the connection is closed, which also wakes the reader.
 	_ = c.stream.nc.SetReadDeadline(time.Unix(1, 0))
 }
 
-// abort ends the connection. Any goroutine may call it; it does not block.
+// abort closes the connection without sending pending replies. It does not block, and may be called
+// from any goroutine.
 func (c *conn) abort(why error) {
 	c.out.kill(why)
 	c.wake()
 }
 
-// Notify sends an event. It implements [tiers.Watcher].
+// Notify queues a watch event for the client, and closes the connection if too many events are
+// unsent. It implements [tiers.Watcher].
 func (c *conn) Notify(ev tiers.Event) {
 	if c.out.notify(ev) {
 		c.srv.cfg.Logger.Warn("closing a connection whose client does not take its events: it "+
-			"will re-read what it watches", "client", c.who(), "backlog_bytes", maxEventBytes)
-		c.abort(errTakenTooSlow)
+			"will re-read what it watches", "client", c.logName(), "backlog_bytes", maxEventBytes)
+		c.abort(errEventOverflow)
 	}
 }
 
-// Identities are the client's credentials. It implements [tiers.IdentifiedWatcher].
+// Identities returns the client's credentials. It implements [tiers.IdentifiedWatcher].
 func (c *conn) Identities() []tiers.Identity {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
 	return c.out.caller
 }
 
-// cut ends the connection because it has lost its session.
+// cut closes the connection because its session has expired or moved.
 func (c *conn) cut(why error) {
 	c.abort(why)
 }
 
-// leave ends the connection in order: the requests that have arrived are answered. Any goroutine
-// may call it.
+// leave starts a graceful close: requests in flight still get their replies, but no new requests
+// are accepted. It may be called from any goroutine.
 func (c *conn) leave() {
 	c.leaving.Store(true)
 	c.out.leave()
 	c.wake()
 }
 
-// wind sends what is due and, if the connection ends in order, the replies to all requests. Nothing
-// is sent afterwards. polite reports that the client should get a moment to hang up: closing a
-// socket with unread input could destroy the last replies.
-func (c *conn) wind(err error) (polite bool) {
-	if c.out.settle() {
-		c.send() // also before a request that ends the connection
+// drain sends the output that is ready and, in a graceful close, waits for the remaining replies.
+// Nothing is sent afterwards. If polite is true, the caller should wait briefly for the client to
+// close first, because closing a socket with unread input resets it and can discard the last
+// replies.
+func (c *conn) drain(err error) (polite bool) {
+	if c.out.tryClaim() {
+		c.send() // flush ready replies even if the last request was fatal
 	}
-	if errors.Is(err, errOrderly) || c.leaving.Load() && c.out.deadWith() == nil {
+	if errors.Is(err, errGracefulClose) || c.leaving.Load() && c.out.closeReason() == nil {
 		limit := lingerTimeout
 		if c.leaving.Load() {
 			limit = hangUpTimeout
@@ -230,7 +240,7 @@ func (c *conn) wind(err error) (polite bool) {
 	return polite
 }
 
-// submit passes a txn to the tier. The answer fills s.
+// submit submits a transaction to the tier without waiting. Its result fills the slot s.
 func (c *conn) submit(s *slot, ops ...tiers.Op) error {
 	c.srv.leases.guardCreates(c, ops)
 	if !c.open(s) {
@@ -248,7 +258,7 @@ func (c *conn) submit(s *slot, ops ...tiers.Op) error {
 // client has restarted its xids, the ID is qualified so that earlier seals do not match it.
 func requestID(epoch requestid.Epoch, xid int32) tiers.RequestID {
 	if xid <= 0 {
-		return 0 // those that the protocol has taken
+		return 0 // the protocol reserves xids that are not positive
 	}
 	if epoch.Restarted() {
 		return epoch.Qualify(tiers.RequestID(xid))
@@ -256,30 +266,31 @@ func requestID(epoch requestid.Epoch, xid int32) tiers.RequestID {
 	return tiers.RequestID(xid)
 }
 
-// follow places a read behind the connection's earlier requests.
+// follow submits a read that is ordered after the connection's earlier requests, and calls then
+// with the result.
 func (c *conn) follow(q tiers.Query, then func(tiers.Receipt, error)) {
 	after := c.last
-	if !c.waits() {
+	if !c.hasPendingRequest() {
 		after = nil
 	}
 	q.Caller, q.Session, q.Local = c.out.caller, c.session(), c.readOnly
-	q.AtLeast = c.out.least()
+	q.AtLeast = c.out.minReadZxid()
 	c.last = c.srv.cfg.Tier.Follow(context.Background(), q, after)
 	c.last.Then(then)
 }
 
-// waits reports whether the newest request to a tier is still unanswered.
-func (c *conn) waits() bool {
+// hasPendingRequest reports whether the connection's latest tier request is still in flight.
+func (c *conn) hasPendingRequest() bool {
 	if c.last == nil {
 		return false
 	}
 	return !c.last.Answered()
 }
 
-// open gives s its place in the order of replies. It returns false if the connection has ended.
+// open appends s to the connection's reply queue. It returns false if the connection is closed.
 func (c *conn) open(s *slot) bool {
-	s.at = c.heard
-	c.srv.shares.ask(c)
+	s.at = c.receivedAt
+	c.srv.shares.markActive(c)
 	c.srv.totals.outstanding.Add(1)
 	if !c.out.open(s) {
 		c.srv.totals.outstanding.Add(-1)
@@ -291,17 +302,18 @@ func (c *conn) open(s *slot) bool {
 	return true
 }
 
-// answered fills s. The caller must not use s afterwards.
-func (c *conn) answered(s *slot, r tiers.Receipt, err error) {
+// complete stores a request's result in s and marks its reply as ready. The caller must not use s
+// afterwards.
+func (c *conn) complete(s *slot, r tiers.Receipt, err error) {
 	why := s.refuseLarge(r.View.Data, err)
-	alive := c.out.fill(s, func() { s.receipt, s.err, s.fatal = r, why, moved(why) })
+	alive := c.out.fill(s, func() { s.receipt, s.err, s.fatal = r, why, isSessionMoved(why) })
 	if !alive && s.arm.scope != 0 {
-		// it was armed after the connection was taken down
+		// The read set a watch after the connection's watches were removed, so remove them again.
 		c.srv.cfg.Tier.Unwatch(c, "", tiers.ScopeAny)
 	}
 }
 
-// reply answers a request that needs no tier.
+// reply queues a reply with the given code for a request that does not involve a tier.
 func (c *conn) reply(s *slot, code jute.Code) error {
 	if !c.open(s) {
 		return errGone

@@ -7,7 +7,8 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// dispatch handles one request. It returns errOrderly if that was the last one.
+// dispatch decodes and handles one request. It returns errGracefulClose if the connection must
+// close after the reply.
 func (c *conn) dispatch(body []byte) error {
 	d := jute.NewDecoder(body)
 	var h jute.RequestHeader
@@ -25,8 +26,8 @@ func (c *conn) dispatch(body []byte) error {
 		return c.login.auth(s, d)
 	case h.Op == jute.OpSASL:
 		return c.login.sasl(s, d)
-	case !c.srv.cfg.known(c.out.caller):
-		return c.login.refuseUnknown(s)
+	case !c.srv.cfg.satisfiesEnforceAuth(c.out.caller):
+		return c.login.refuseUnauthenticated(s)
 	}
 	if c.srv.cfg.Traffic != nil && h.Op != jute.OpPing {
 		s.sample(*d)
@@ -37,10 +38,10 @@ func (c *conn) dispatch(body []byte) error {
 		return nil
 	case jute.OpCreate, jute.OpCreate2, jute.OpCreateContainer, jute.OpCreateTTL, jute.OpDelete,
 		jute.OpSetData, jute.OpSetACL, jute.OpCheck:
-		return c.change(s, d)
+		return c.handleWrite(s, d)
 	case jute.OpExists, jute.OpGetData, jute.OpGetChildren, jute.OpGetChildren2, jute.OpGetACL,
 		jute.OpGetAllChildrenNumber:
-		return c.look(s, d)
+		return c.handleRead(s, d)
 	case jute.OpGetEphemerals:
 		return c.ephemerals(s, d)
 	case jute.OpMulti:
@@ -60,25 +61,26 @@ func (c *conn) dispatch(body []byte) error {
 		return c.reply(s, jute.CodeOK)
 	case jute.OpCloseSession:
 		return c.closeSession(s)
-	case jute.OpCreateSession: // only ever sent between servers
+	case jute.OpCreateSession: // ZooKeeper uses this opcode only between servers
 		return c.reply(s, jute.CodeMarshallingError)
-	case jute.OpDeleteContainer: // likewise
+	case jute.OpDeleteContainer: // also used only between servers
 		return c.reply(s, jute.CodeBadArguments)
 	case jute.OpReconfig:
 		return c.reconfig(s, d)
 	}
-	c.srv.notes.unserved(h.Op, c.who(), c.session())
+	c.srv.logLimiter.unsupportedOp(h.Op, c.logName(), c.session())
 	s.zxid = zxidUnknown
 	if err := c.reply(s, jute.CodeUnimplemented); err != nil {
 		return err
 	}
-	return errOrderly
+	return errGracefulClose
 }
 
-// garbled answers a request whose record can't be decoded.
-func (c *conn) garbled(s *slot) error { return c.reply(s, jute.CodeMarshallingError) }
+// replyMalformed replies with a marshalling error to a request that cannot be decoded.
+func (c *conn) replyMalformed(s *slot) error { return c.reply(s, jute.CodeMarshallingError) }
 
-// closeSession ends the session when all earlier requests are answered. Nothing is read meanwhile.
+// closeSession closes the session after the replies to all earlier requests have been sent. No
+// further requests are read meanwhile.
 func (c *conn) closeSession(s *slot) error {
 	if !c.open(s) {
 		return errGone
@@ -87,13 +89,13 @@ func (c *conn) closeSession(s *slot) error {
 	c.out.waitTurn(s)
 	p := c.srv.cfg.Sessions.Close(c.srv.ctx, c.lease.Load().Lease)
 	if !p.Answered() && c.stream == nil {
-		return c.event.postpone(func() error { return c.closed(s, p) })
+		return c.event.postpone(func() error { return c.finishCloseSession(s, p) })
 	}
-	return c.closed(s, p)
+	return c.finishCloseSession(s, p)
 }
 
-// closed waits for the end of the session and answers the request.
-func (c *conn) closed(s *slot, p *tiers.Pending) error {
+// finishCloseSession waits for the session to close, and replies to the closeSession request.
+func (c *conn) finishCloseSession(s *slot, p *tiers.Pending) error {
 	r, err, done := p.Result()
 	if !done {
 		ctx, cancel := context.WithTimeout(c.srv.ctx, lingerTimeout)
@@ -101,7 +103,7 @@ func (c *conn) closed(s *slot, p *tiers.Pending) error {
 		r, err = p.Wait(ctx)
 	}
 	c.ended = err == nil
-	c.out.attend()
-	c.answered(s, r, err)
-	return errOrderly
+	c.out.markReaderActive()
+	c.complete(s, r, err)
+	return errGracefulClose
 }

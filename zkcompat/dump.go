@@ -13,18 +13,19 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// SessionInfo is a session for the word dump.
+// SessionInfo describes a session for the four-letter word "dump".
 type SessionInfo struct {
 	ID         tiers.SessionID
-	Timeout    time.Duration // 0: not known, as is Heard
-	Heard      time.Time     // when its client was last heard
-	Ephemerals []string      // paths, sorted
+	Timeout    time.Duration // 0 if unknown
+	Heard      time.Time     // time of the client's last heartbeat; zero if unknown
+	Ephemerals []string      // sorted paths of the session's ephemeral znodes
 }
 
-// lists lists the sessions, connections and watches of a server, for words and commands.
+// lists formats a server's sessions, connections and watches for four-letter words and AdminServer
+// commands.
 type lists struct{ srv *Server }
 
-// ephemeralsTimeout bounds how long dump waits for the ephemerals of remote sessions.
+// ephemeralsTimeout limits how long "dump" on an agent waits for the lists of ephemeral znodes.
 const ephemeralsTimeout = 2 * time.Second
 
 // sessions returns the sessions for dump. If another process keeps them, as for an agent, it lists
@@ -54,11 +55,12 @@ func (l lists) sessions() []SessionInfo {
 	return list
 }
 
-// buckets has ids by when they expire: the next tick after their timeouts, in milliseconds since
-// the Unix epoch.
+// buckets groups session IDs by expiry time, which is the first tick after the timeout, in Unix
+// milliseconds.
 type buckets map[int64][]tiers.SessionID
 
-// expiry returns the tick at which a session ends if its client stays silent.
+// expiry returns the time, in Unix milliseconds, at which the session expires unless its client
+// sends a heartbeat.
 func (l lists) expiry(x *SessionInfo) int64 {
 	tick := ms(l.srv.cfg.Tick)
 	return (x.Heard.Add(x.Timeout).UnixMilli()/tick + 1) * tick
@@ -82,12 +84,13 @@ func (b buckets) count() (n int) {
 	return n
 }
 
-// javaDate formats a date as Java does.
+// javaDate formats a time in Unix milliseconds like Java's Date.toString.
 func javaDate(millis int64) string {
 	return time.UnixMilli(millis).UTC().Format("Mon Jan 02 15:04:05 MST 2006")
 }
 
-// dump lists sessions, their ephemerals, and connections.
+// dump implements the four-letter word "dump", which lists sessions, ephemeral znodes and
+// connections.
 func (l lists) dump() string {
 	list := l.sessions()
 	var b strings.Builder
@@ -112,8 +115,8 @@ func (l lists) dump() string {
 	return b.String()
 }
 
-// dumpConnections lists when connections time out: those with a session at its end, others at the
-// end of their handshake.
+// dumpConnections lists connections by timeout: the session's expiry time, or the handshake
+// deadline for a connection without a session.
 func (l lists) dumpConnections(b *strings.Builder, list []SessionInfo) {
 	expires := make(map[tiers.SessionID]int64)
 	for i := range list {
@@ -132,13 +135,13 @@ func (l lists) dumpConnections(b *strings.Builder, list []SessionInfo) {
 	for _, at := range slices.Sorted(maps.Keys(sets)) {
 		fmt.Fprintf(b, "%d expire at %s:\n", len(sets[at]), javaDate(at))
 		for _, c := range sets[at] {
-			fmt.Fprintf(b, "\tip: /%s sessionId: 0x%x\n", c.from(), uint64(c.session()))
+			fmt.Fprintf(b, "\tip: /%s sessionId: 0x%x\n", c.remoteAddr(), uint64(c.session()))
 		}
 	}
 	b.WriteByte('\n')
 }
 
-// dumpFields is dump for a command.
+// dumpFields implements the AdminServer command "dump".
 func (l lists) dumpFields() Fields {
 	list := l.sessions()
 	expiry, owners := Fields{}, Fields{}
@@ -154,21 +157,21 @@ func (l lists) dumpFields() Fields {
 	return Fields{{"expiry_time_to_session_ids", expiry}, {"session_id_to_ephemeral_paths", owners}}
 }
 
-// watched is a data watch of one of the server's connections.
-type watched struct {
+// dataWatch identifies a data watch by its session and path.
+type dataWatch struct {
 	session tiers.SessionID
 	path    string
 }
 
-// watches returns the data watches of this server's connections, the only ones that ZooKeeper lists
-// here.
-func (l lists) watches() (ws []watched) {
+// watches returns the data watches of this server's connections, sorted by session and path.
+// ZooKeeper's watch listings omit child watches too.
+func (l lists) watches() (ws []dataWatch) {
 	l.srv.cfg.EachDataWatch(func(w tiers.Watcher, path string) {
 		if c, ok := w.(*conn); ok && c.srv == l.srv {
-			ws = append(ws, watched{c.session(), path})
+			ws = append(ws, dataWatch{c.session(), path})
 		}
 	})
-	slices.SortFunc(ws, func(a, b watched) int {
+	slices.SortFunc(ws, func(a, b dataWatch) int {
 		return cmp.Or(cmp.Compare(a.session, b.session), strings.Compare(a.path, b.path))
 	})
 	return ws
@@ -182,7 +185,8 @@ func (l lists) countWatches() (n int) {
 	return n
 }
 
-// watchSummary counts sessions, paths and watches.
+// watchSummary returns the number of data watches, and of the distinct sessions and paths that have
+// them.
 func (l lists) watchSummary() (sessions, paths, watches int) {
 	bySession, byPath := make(map[tiers.SessionID]bool), make(map[string]bool)
 	ws := l.watches()
@@ -198,7 +202,7 @@ func (l lists) wchs() string {
 		watches)
 }
 
-// wchc lists the paths of each session.
+// wchc implements the four-letter word "wchc", which lists watched paths by session.
 func (l lists) wchc() string {
 	var b strings.Builder
 	last := tiers.SessionID(0)
@@ -212,10 +216,10 @@ func (l lists) wchc() string {
 	return b.String() + "\n"
 }
 
-// wchp lists the sessions of each path.
+// wchp implements the four-letter word "wchp", which lists watching sessions by path.
 func (l lists) wchp() string {
 	ws := l.watches()
-	slices.SortStableFunc(ws, func(a, b watched) int { return strings.Compare(a.path, b.path) })
+	slices.SortStableFunc(ws, func(a, b dataWatch) int { return strings.Compare(a.path, b.path) })
 	var b strings.Builder
 	for i, w := range ws {
 		if i == 0 || w.path != ws[i-1].path {
@@ -226,7 +230,7 @@ func (l lists) wchp() string {
 	return b.String() + "\n"
 }
 
-// pathsBySession is wchc for a command, and sessionsByPath is wchp.
+// pathsBySession implements the AdminServer command "watches", the equivalent of "wchc".
 func (l lists) pathsBySession() (fs Fields) {
 	fs = Fields{}
 	for _, w := range l.watches() {
@@ -242,7 +246,7 @@ func (l lists) pathsBySession() (fs Fields) {
 
 func (l lists) sessionsByPath() Fields {
 	ws := l.watches()
-	slices.SortStableFunc(ws, func(a, b watched) int { return strings.Compare(a.path, b.path) })
+	slices.SortStableFunc(ws, func(a, b dataWatch) int { return strings.Compare(a.path, b.path) })
 	fs := Fields{}
 	for _, w := range ws {
 		if n := len(fs); n == 0 || fs[n-1].Name != w.path {

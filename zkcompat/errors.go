@@ -11,22 +11,22 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// Why a connection ends. They only appear in logs.
+// Reasons for closing a connection. They are logged, but never sent to the client.
 var (
-	errGone         = errors.New("the client is gone")
-	errFrame        = errors.New("a frame of an impossible length")
-	errTakenTooSlow = errors.New("the client does not take its events")
-	errTooSlow      = errors.New("too many clients, this one included, do not take their replies")
-	errLeaving      = errors.New("the server lets its clients go")
-	errSent         = errors.New("everything is sent")
-	errLingered     = errors.New("the last replies were not taken in time")
+	errGone          = errors.New("the client is gone")
+	errFrame         = errors.New("a frame of an impossible length")
+	errEventOverflow = errors.New("the client does not take its events")
+	errTooSlow       = errors.New("too many clients, this one included, do not take their replies")
+	errLeaving       = errors.New("the server lets its clients go")
+	errSent          = errors.New("everything is sent")
+	errLingered      = errors.New("the last replies were not taken in time")
 )
 
-// errReply is reported to the client.
-var errReply = errors.New("the reply is too long")
+// errReplyTooLarge replaces a reply that exceeds MaxReply. The client receives BadArguments.
+var errReplyTooLarge = errors.New("the reply is too long")
 
-// codes maps errors to what clients are told. The first match counts, as an unknown outcome may
-// wrap anything.
+// codes maps errors to ZooKeeper error codes. The first match wins, so ErrUnknownOutcome comes
+// first: it may wrap any other error.
 var codes = []struct {
 	err  error
 	code jute.Code
@@ -49,7 +49,7 @@ var codes = []struct {
 	{tiers.ErrInvalidACL, jute.CodeInvalidACL},
 	{tiers.ErrEphemeral, jute.CodeNoChildrenForEphemerals},
 	{tiers.ErrBadArguments, jute.CodeBadArguments},
-	{errReply, jute.CodeBadArguments},
+	{errReplyTooLarge, jute.CodeBadArguments},
 	{tiers.ErrTooLarge, jute.CodeBadArguments},
 	{tiers.ErrBadValue, jute.CodeBadArguments},
 	{tiers.ErrQuotaExceeded, jute.CodeQuotaExceeded},
@@ -73,14 +73,15 @@ func codeOf(err error) jute.Code {
 	return jute.CodeSystemError
 }
 
-// moved reports whether another connection has the session now. Then this one must not answer.
-func moved(err error) bool {
+// isSessionMoved reports whether err means that another connection now holds the session. This
+// connection must then close without a reply.
+func isSessionMoved(err error) bool {
 	return errors.Is(err, tiers.ErrSessionMoved) && !errors.Is(err, tiers.ErrUnknownOutcome)
 }
 
-// ofWhole reports whether a multi with that code failed as a whole: the reply's header has the
-// code, and there are no results.
-func ofWhole(c jute.Code) bool {
+// failsWholeMulti reports whether code c fails a multi as a whole. The code then goes in the reply
+// header, and the reply has no per-operation results.
+func failsWholeMulti(c jute.Code) bool {
 	switch c {
 	case jute.CodeConnectionLoss, jute.CodeUnimplemented, jute.CodeSessionExpired,
 		jute.CodeSystemError:
@@ -89,85 +90,89 @@ func ofWhole(c jute.Code) bool {
 	return false
 }
 
-// notes logs messages that could come with every request, each at most once a minute.
-type notes struct {
+// logLimiter rate-limits log messages that clients can trigger with every request. Each distinct
+// message is logged at most once per minute.
+type logLimiter struct {
 	log *slog.Logger
 	mu  sync.Mutex
-	// last is when each was logged. It is emptied when it has maxNotes, but not twice in a minute:
-	// until then nothing new is logged. Guarded by mu.
-	last    map[note]time.Time
+	// last records when each message was last logged. It is cleared when it reaches maxLogKeys
+	// entries, but at most once per minute; while it is full, new messages are suppressed. It is
+	// guarded by mu.
+	last    map[logKey]time.Time
 	emptied time.Time // guarded by mu
 }
 
-type note struct{ what, path string }
+type logKey struct{ what, path string }
 
 const (
-	maxNotes   = 256
-	noteWindow = time.Minute
+	maxLogKeys  = 256
+	logInterval = time.Minute
 )
 
-func (n *notes) due(what, path string) bool {
+func (n *logLimiter) allow(what, path string) bool {
 	now := time.Now()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	key := note{what, path}
-	if at, ok := n.last[key]; ok && now.Sub(at) < noteWindow {
+	key := logKey{what, path}
+	if at, ok := n.last[key]; ok && now.Sub(at) < logInterval {
 		return false
 	}
-	if n.last == nil || len(n.last) >= maxNotes {
-		if now.Sub(n.emptied) < noteWindow {
+	if n.last == nil || len(n.last) >= maxLogKeys {
+		if now.Sub(n.emptied) < logInterval {
 			return false
 		}
-		n.last, n.emptied = make(map[note]time.Time), now
+		n.last, n.emptied = make(map[logKey]time.Time), now
 	}
 	n.last[key] = now
 	return true
 }
 
-// failure logs errors that the client alone can't solve.
-func (n *notes) failure(op jute.Opcode, err error, from string, session tiers.SessionID) {
+// failure logs a failed request if the cause needs an operator's attention or is not evident from
+// the ZooKeeper error code.
+func (n *logLimiter) failure(op jute.Opcode, err error, from string, session tiers.SessionID) {
 	var contract *tiers.ContractError
 	var value *tiers.ValueError
 	switch {
 	case err == nil:
 	case errors.Is(err, tiers.ErrNoSpace):
-		if n.due("no space", "") {
+		if n.allow("no space", "") {
 			n.log.Warn("refused for want of room on the disks",
 				"request", op.String(), "err", err, "client", from, "session", session.String())
 		}
-	case errors.As(err, &value): // the client is only told that it is bad
+	case errors.As(err, &value): // the client receives only BadArguments, without the reason
 		path := ""
 		if e := (*tiers.OpError)(nil); errors.As(err, &e) {
 			path = e.Path
 		}
-		if n.due("bad value", path) {
+		if n.allow("bad value", path) {
 			n.log.Warn("refused a bad value", "path", path, "err", value,
 				"client", from, "session", session.String())
 		}
 	case errors.As(err, &contract):
-		// A recipe may ask for the same of many znodes, in turn.
-		if n.due(contract.What, tiers.ParentPath(contract.Path)) {
+		// Key the rate limit by parent path, because a client recipe may repeat the request on many
+		// sibling znodes.
+		if n.allow(contract.What, tiers.ParentPath(contract.Path)) {
 			n.log.Warn("refused what the tier of this path does not offer",
 				"request", op.String(), "path", contract.Path, "tier", contract.Tier,
 				"asked", contract.What, "change", contract.Hint,
 				"client", from, "session", session.String())
 		}
-	case errors.Is(err, errReply):
-		if n.due("reply", "") {
+	case errors.Is(err, errReplyTooLarge):
+		if n.allow("reply", "") {
 			n.log.Warn("refused a request for its reply",
 				"request", op.String(), "err", err, "client", from, "session", session.String())
 		}
-	case codeOf(err) == jute.CodeSystemError && !moved(err):
-		if n.due(err.Error(), "") {
+	case codeOf(err) == jute.CodeSystemError && !isSessionMoved(err):
+		if n.allow(err.Error(), "") {
 			n.log.Error("a request failed in a way that has no code",
 				"request", op.String(), "err", err, "client", from, "session", session.String())
 		}
 	}
 }
 
-// unserved logs an opcode that is not supported.
-func (n *notes) unserved(op jute.Opcode, from string, session tiers.SessionID) {
-	if n.due(op.String(), "") {
+// unsupportedOp logs a request with an unsupported opcode.
+func (n *logLimiter) unsupportedOp(op jute.Opcode, from string, session tiers.SessionID) {
+	if n.allow(op.String(), "") {
 		n.log.Warn("closing the connection after a request that is not served, as ZooKeeper does: "+
 			"use a client feature that is in docs/zk-compat.md",
 			"request", op.String(), "opcode", int32(op),

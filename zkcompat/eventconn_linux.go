@@ -14,74 +14,76 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// eventConn is the state of a connection that an event loop reads.
+// eventConn is the state of a connection that is read by an epoll event loop.
 //
-// Between events the connection is parked: nobody owns it, or what its owner would own. Whoever
-// unsets parked becomes the owner: the loop, while nothing can block; a worker otherwise, which
-// parks it again when done; or a goroutine that wants it to end, which gives it to a worker.
+// Between events the connection is parked and has no reader. The goroutine that clears the parked
+// flag becomes the reader, and has exclusive access to the reader's fields. The loop keeps the
+// connection for non-blocking work. It passes blocking work to a worker, which parks the connection
+// again afterwards. A goroutine that wants to close a parked connection also passes it to a worker.
 type eventConn struct {
-	conn   *conn // constant, like loop and fd
+	conn   *conn // immutable, like loop and fd
 	loop   *loop
-	fd     int // the owner closes it when nobody sends any more
+	fd     int // closed by the reader once no sender is active
 	parked atomic.Bool
-	late   atomic.Bool // the handshake, or hanging up, took too long
-	hungUp atomic.Bool // the client has; what it sent before may still be there
+	late   atomic.Bool // the handshake or the wait for the client's close timed out
+	hungUp atomic.Bool // the client has closed its side; unread input may remain
 
 	stage stage
-	// in: input that is not handled yet: requests that must wait, or the start of one
+	// in holds unprocessed input: requests that had to wait, or an incomplete request.
 	in        []byte
-	postponed func() error // the rest of a request that may block
-	why       error        // why the connection must end
+	postponed func() error // the blocking remainder of a request, for a worker to run
+	why       error        // the reason why the connection must close
 
-	// The place in a list of limits, whose mu guards these.
-	limit      *limits // nil: in no list
+	// These fields link the connection into a timeoutList, whose mu guards them.
+	limit      *timeoutList // nil if the connection is not in a list
 	prev, next *eventConn
 	until      time.Time
 }
 
-// stage is how far a connection has come.
+// stage is the phase of a connection's lifecycle.
 type stage uint8
 
 const (
 	handshaking stage = iota
 	inSession
-	hangingUp // everything is sent, and the client should hang up
+	hangingUp // all output is sent; waiting for the client to close
 )
 
 var (
 	errLate = errors.New("the client took too long")
-	// errPostponed says that the rest of a request may block.
+	// errPostponed indicates that the rest of a request may block, and must run on a worker.
 	errPostponed = errors.New("postponed")
 )
 
-// begin gives a new connection to its loop.
+// begin registers a new connection with its event loop and starts the handshake timeout.
 func (e *eventConn) begin() {
 	c := e.conn
 	e.loop.all.handshakes.add(e)
 	e.parked.Store(true)
 	if err := e.loop.add(e); err != nil {
 		c.abort(err)
-	} else if c.leaving.Load() { // said before it was parked
+	} else if c.leaving.Load() { // leave was called before the connection was parked
 		e.resume()
 	}
 }
 
-// resume gives a parked connection to a worker, and leaves others alone. It does not block.
+// resume passes the connection to a worker if it is parked, and otherwise does nothing. It does not
+// block.
 func (e *eventConn) resume() {
 	if e.parked.CompareAndSwap(true, false) {
-		e.conn.srv.give(e.conn)
+		e.conn.srv.runOnWorker(e.conn)
 	}
 }
 
-// park gives the connection back to its loop. It returns false if the connection must end; then the
-// caller still owns it. missed: the loop may have ignored an event meanwhile, so it has to look
-// again.
+// park returns the connection to its event loop. It returns false if the connection must close, in
+// which case the caller remains its reader. Set missed if the loop may have ignored an event while
+// the connection was not parked; epoll then reports the socket again.
 func (e *eventConn) park(missed bool) bool {
 	c := e.conn
 	if c.last != nil && c.last.Answered() {
-		c.last = nil // with its answer
+		c.last = nil // release the completed request and its result
 	}
-	ending := c.over
+	ending := c.closeReason
 	if e.stage == hangingUp {
 		ending = func() error {
 			if c.leaving.Load() {
@@ -91,16 +93,18 @@ func (e *eventConn) park(missed bool) bool {
 		}
 	}
 	e.parked.Store(true)
-	// From here on it may get another owner at any time. A goroutine that wants it to end sets the
-	// reason first, and then tries to get it.
-	if missed && e.loop.look(e.fd) != nil || e.late.Load() || ending() != nil {
+	// Another goroutine may now become the reader at any time. A goroutine that closes the
+	// connection sets the reason before it tries to unpark it, so either it succeeds or the check
+	// below sees the reason.
+	if missed && e.loop.rearm(e.fd) != nil || e.late.Load() || ending() != nil {
 		return !e.parked.CompareAndSwap(true, false)
 	}
 	return true
 }
 
-// called handles an event in the loop: there is input, or the client has hung up behind it (ends).
-func (e *eventConn) called(ends bool) {
+// handleEvent processes an epoll event on the loop's goroutine. ends is true if the client has
+// closed its side.
+func (e *eventConn) handleEvent(ends bool) {
 	c := e.conn
 	if ends {
 		e.hungUp.Store(true)
@@ -108,41 +112,42 @@ func (e *eventConn) called(ends bool) {
 	if !e.parked.CompareAndSwap(true, false) {
 		return
 	}
-	waits, err := e.take(ends)
+	waits, err := e.readRequests(ends)
 	if !waits && err == nil && e.park(false) {
 		return
 	}
 	if err == nil && !waits {
-		if err = c.over(); err == nil {
+		if err = c.closeReason(); err == nil {
 			err = errLate
 		}
 	}
 	e.why = err
-	if waits || e.stage != hangingUp && !c.out.stop(err) {
-		c.srv.give(c)
+	if waits || e.stage != hangingUp && !c.out.killIfIdle(err) {
+		c.srv.runOnWorker(c)
 		return
 	}
-	e.takeDown(err, errors.Is(err, errOrderly), ends)
+	e.tearDown(err, errors.Is(err, errGracefulClose), ends)
 }
 
-// attend does the part of a connection's work that may block. A worker calls it.
-func (e *eventConn) attend() {
+// runBlocking performs the connection's blocking work on a worker goroutine, and then parks or
+// closes the connection.
+func (e *eventConn) runBlocking() {
 	c := e.conn
 	if e.stage == hangingUp {
 		e.end()
 		return
 	}
 	if e.why == nil {
-		e.why = c.over()
+		e.why = c.closeReason()
 	}
 	if e.why == nil && e.late.Load() {
 		e.why = errLate
 	}
 	if e.why == nil {
-		e.why = e.goOn()
+		e.why = e.processBlocked()
 	}
 	if e.why == nil {
-		if c.out.settle() {
+		if c.out.tryClaim() {
 			c.send()
 		}
 		if e.park(true) {
@@ -152,48 +157,49 @@ func (e *eventConn) attend() {
 	e.end()
 }
 
-// goOn does what had to wait, and handles what has arrived.
-func (e *eventConn) goOn() error {
+// processBlocked runs any postponed work and handles the buffered requests, blocking if necessary.
+func (e *eventConn) processBlocked() error {
 	c := e.conn
-	defer reassured(c)()
-	if c.stored == 0 && e.postponed == nil && e.long() && len(e.in) < whole(e.in) {
-		if err := c.srv.memory.makeRoom(c, whole(e.in)); err != nil {
+	defer startKeepalive(c)()
+	if c.stored == 0 && e.postponed == nil && e.hasLargeRequest() && len(e.in) < frameLen(e.in) {
+		if err := c.srv.memory.reserve(c, frameLen(e.in)); err != nil {
 			return err
 		}
 	}
-	_, err := e.act(e.in, true)
+	_, err := e.processFrames(e.in, true)
 	return err
 }
 
-// end ends the connection. It may block for as long as the client takes.
+// end flushes the output and closes the connection. It may block on a slow client.
 func (e *eventConn) end() {
 	c := e.conn
 	err, polite := e.why, false
 	if err == nil {
-		err = c.over()
+		err = c.closeReason()
 	}
 	if e.stage != hangingUp {
-		polite = c.wind(err)
+		polite = c.drain(err)
 		if !c.out.idle() {
-			// no write may wait for the client; it fails if that is gone
+			// Unblock any pending write. The call fails only if the client has already
+			// disconnected.
 			_ = syscall.Shutdown(e.fd, syscall.SHUT_RDWR)
 		}
-		c.out.quiet()
+		c.out.awaitSender()
 	}
-	e.takeDown(err, polite, true)
+	e.tearDown(err, polite, true)
 }
 
-// takeDown closes a connection on which nothing is sent any more. If polite, the client gets a
-// moment to hang up first. missed: see park.
-func (e *eventConn) takeDown(err error, polite, missed bool) {
+// tearDown closes a connection whose output has finished. If polite is true, it only closes the
+// sending side, and waits briefly for the client to close. missed is passed to park.
+func (e *eventConn) tearDown(err error, polite, missed bool) {
 	c := e.conn
 	if e.stage != hangingUp {
 		if c.lease.Load() != nil {
 			c.retire()
 		}
-		c.ends(err)
+		c.logClose(err)
 		if polite && syscall.Shutdown(e.fd, syscall.SHUT_WR) == nil {
-			e.part()
+			e.awaitHangUp()
 			if e.park(missed) {
 				return
 			}
@@ -209,8 +215,8 @@ func (e *eventConn) takeDown(err error, polite, missed bool) {
 	c.srv.clients.remove(c)
 }
 
-// part begins the time in which the client should hang up.
-func (e *eventConn) part() {
+// awaitHangUp starts the timeout within which the client should close its side.
+func (e *eventConn) awaitHangUp() {
 	if e.stage == handshaking {
 		e.loop.all.handshakes.remove(e)
 	}
@@ -218,15 +224,15 @@ func (e *eventConn) part() {
 	e.loop.all.hangUps.add(e)
 }
 
-// take reads and handles what has arrived. waits reports that a worker must go on, as something may
-// block.
-func (e *eventConn) take(ends bool) (waits bool, err error) {
+// readRequests reads and handles the available input without blocking. waits is true if a worker
+// must continue, because the next step may block.
+func (e *eventConn) readRequests(ends bool) (waits bool, err error) {
 	c := e.conn
 	if e.stage == hangingUp {
-		return false, e.forgo()
+		return false, e.discardInput()
 	}
 	for more := true; more; {
-		if c.stored == 0 && e.long() && !e.reserve() {
+		if c.stored == 0 && e.hasLargeRequest() && !e.reserve() {
 			return true, nil
 		}
 		var b []byte
@@ -237,20 +243,20 @@ func (e *eventConn) take(ends bool) (waits bool, err error) {
 			break
 		}
 		more = more || ends
-		if waits, err = e.act(b, false); waits || err != nil {
+		if waits, err = e.processFrames(b, false); waits || err != nil {
 			break
 		}
 	}
-	if c.out.settle() {
+	if c.out.tryClaim() {
 		c.send()
 	}
 	return waits, err
 }
 
-// reserve gets memory for the request that begins in e.in, if it is available now.
+// reserve tries, without blocking, to reserve memory for the incomplete request in e.in.
 func (e *eventConn) reserve() bool {
 	c := e.conn
-	n := whole(e.in)
+	n := frameLen(e.in)
 	if !c.srv.memory.admit(c, n) {
 		return false
 	}
@@ -258,8 +264,9 @@ func (e *eventConn) reserve() bool {
 	return true
 }
 
-// forgo drops late input. It returns an error when the client has hung up.
-func (e *eventConn) forgo() error {
+// discardInput reads and discards the input of a closing connection. It returns an error once the
+// client has closed its side.
+func (e *eventConn) discardInput() error {
 	for {
 		if _, err := readNow(uintptr(e.fd), e.loop.buf); err != nil {
 			if errors.Is(err, errAgain) {
@@ -270,11 +277,11 @@ func (e *eventConn) forgo() error {
 	}
 }
 
-// receive reads what has arrived and returns it behind the input that was there. more: there may be
-// more to read.
+// receive reads from the socket and returns the buffered input followed by the new input. more is
+// true if the socket may have further data.
 func (e *eventConn) receive() (b []byte, more bool, err error) {
 	buf := e.loop.buf
-	if n := whole(e.in); n > len(buf) { // there is room for it: see reserve
+	if n := frameLen(e.in); n > len(buf) { // reserve has already accounted for this memory
 		e.in = slices.Grow(e.in, n-len(e.in))
 		m, err := readNow(uintptr(e.fd), e.in[len(e.in):min(cap(e.in), n)])
 		e.in = e.in[:len(e.in)+m]
@@ -286,27 +293,28 @@ func (e *eventConn) receive() (b []byte, more bool, err error) {
 	return buf[:k+m], k+m == len(buf), err
 }
 
-// whole returns the length of the frame that b begins, with its length field; 0 if that is
-// incomplete.
-func whole(b []byte) int {
+// frameLen returns the length, including the length prefix, of the frame at the start of b. It
+// returns 0 if the prefix is incomplete.
+func frameLen(b []byte) int {
 	if len(b) < 4 {
 		return 0
 	}
 	return 4 + int(int32(binary.BigEndian.Uint32(b)))
 }
 
-// act handles the complete frames in b and keeps the rest. Unless wait is set, it stops before
-// anything that may block, leaves that in e.in and e.postponed, and returns true.
-func (e *eventConn) act(b []byte, wait bool) (waits bool, err error) {
+// processFrames handles the complete frames in b and buffers the rest. If wait is false, it stops
+// before any step that may block, saves the remaining work in e.in and e.postponed, and returns
+// true.
+func (e *eventConn) processFrames(b []byte, wait bool) (waits bool, err error) {
 	if f := e.postponed; f != nil {
 		e.postponed = nil
 		if err := f(); err != nil {
 			return false, err
 		}
-		b = e.in // what came behind it
+		b = e.in // continue with the input after the postponed request
 	}
 	if e.stage == handshaking {
-		if b, waits, err = e.meet(b, wait); waits || err != nil || e.stage == handshaking {
+		if b, waits, err = e.handshake(b, wait); waits || err != nil || e.stage == handshaking {
 			e.retain(b)
 			return waits, err
 		}
@@ -315,14 +323,15 @@ func (e *eventConn) act(b []byte, wait bool) (waits bool, err error) {
 	e.retain(b)
 	if errors.Is(err, errPostponed) {
 		if wait {
-			return e.act(nil, true)
+			return e.processFrames(nil, true)
 		}
 		return true, nil
 	}
 	return waits, err
 }
 
-// retain keeps b, which may be in the loop's buffer.
+// retain saves b as the unprocessed input, copying it if it may be part of the loop's shared
+// buffer.
 func (e *eventConn) retain(b []byte) {
 	switch {
 	case len(b) == 0:
@@ -330,25 +339,26 @@ func (e *eventConn) retain(b []byte) {
 	case len(e.in) != len(b) || &e.in[0] != &b[0]:
 		e.in = slices.Clone(b)
 	}
-	if !e.long() {
+	if !e.hasLargeRequest() {
 		e.conn.srv.memory.progress(e.conn, true)
 	}
 }
 
-// long reports whether the incomplete request is one that needs memory of its own.
-func (e *eventConn) long() bool { return whole(e.in) > loopBuffer }
+// hasLargeRequest reports whether the incomplete request exceeds the loop's buffer, and therefore
+// needs a memory reservation.
+func (e *eventConn) hasLargeRequest() bool { return frameLen(e.in) > loopBuffer }
 
 // requests handles the complete requests in b and returns the rest.
 func (e *eventConn) requests(b []byte, wait bool) (rest []byte, waits bool, err error) {
 	c := e.conn
-	count, bytes := 0, 0 // of the requests that can be handled without blocking
+	count, bytes := 0, 0 // remaining capacity for requests that will not block
 	heard := false
 	for len(b) >= 4 {
-		n := whole(b)
-		if len(b) < 4+jute.RequestHeaderLen && c.srv.doubtful(n-4) {
+		n := frameLen(b)
+		if len(b) < 4+jute.RequestHeaderLen && c.srv.sizeDependsOnOp(n-4) {
 			break
 		}
-		if err := c.srv.bounds(b[:min(len(b), 4+jute.RequestHeaderLen)]); err != nil {
+		if err := c.srv.checkFrameSize(b[:min(len(b), 4+jute.RequestHeaderLen)]); err != nil {
 			return nil, false, err
 		}
 		if len(b) < n {
@@ -365,22 +375,23 @@ func (e *eventConn) requests(b []byte, wait bool) (rest []byte, waits bool, err 
 			}
 			count--
 			bytes -= n
-		} else if err := c.srv.memory.relieved(c, n); err != nil {
+		} else if err := c.srv.memory.awaitCapacity(c, n); err != nil {
 			return nil, false, err
 		}
 		if err := c.unservable(); err != nil {
 			return nil, false, err
 		}
-		if ok, err := c.admitted(b[4:n], wait); !ok || err != nil {
+		if ok, err := c.passRateLimits(b[4:n], wait); !ok || err != nil {
 			return b, err == nil, err
 		}
 		if !heard {
-			c.heard = time.Now()
+			c.receivedAt = time.Now()
 		}
 		c.lease.Load().touch(c, !heard)
 		heard = true
 		c.srv.totals.received.Add(1)
-		// the loop's, or it would keep more than itself
+		// Handlers must copy the body if it is in the loop's buffer, or if retaining it would pin a
+		// much larger buffer.
 		c.borrowed = len(e.in) == 0 || &b[0] != &e.in[0] || n < len(e.in)/2
 		err := c.dispatch(b[4:n])
 		c.srv.memory.unprotect(c)
@@ -394,23 +405,24 @@ func (e *eventConn) requests(b []byte, wait bool) (rest []byte, waits bool, err 
 	return b, false, nil
 }
 
-// busy sends what is due, and reports whether answers are still missing.
+// busy sends the output that is ready, and reports whether any replies are still outstanding.
 func (e *eventConn) busy() bool {
 	c := e.conn
-	if c.out.settle() {
+	if c.out.tryClaim() {
 		c.send()
 	}
 	return !c.out.idle()
 }
 
-// postpone leaves the rest of a request to a worker.
+// postpone defers f, the blocking remainder of a request, to a worker.
 func (e *eventConn) postpone(f func() error) error {
 	e.postponed = f
 	return errPostponed
 }
 
-// meet handles the first frame and returns what follows it.
-func (e *eventConn) meet(b []byte, wait bool) (rest []byte, waits bool, err error) {
+// handshake handles the connection's first frame and returns the remaining input. TLS connections
+// and four-letter words are passed to a stream.
+func (e *eventConn) handshake(b []byte, wait bool) (rest []byte, waits bool, err error) {
 	c := e.conn
 	tls := len(b) > 0 && b[0] == handshakeByte && c.srv.cfg.TLS != nil && c.srv.cfg.TLS.Unify
 	switch {
@@ -419,7 +431,7 @@ func (e *eventConn) meet(b []byte, wait bool) (rest []byte, waits bool, err erro
 	case len(b) < 4:
 		return b, false, nil
 	}
-	n := whole(b)
+	n := frameLen(b)
 	if n < 4 || n-4 > c.srv.cfg.MaxFrame {
 		return nil, false, fmt.Errorf("%w: %d", errFrame, n-4)
 	}
@@ -430,27 +442,28 @@ func (e *eventConn) meet(b []byte, wait bool) (rest []byte, waits bool, err erro
 	if err := q.Decode(jute.NewDecoder(b[4:n])); err != nil {
 		return nil, false, fmt.Errorf("connect request: %w", err)
 	}
-	if !wait && c.srv.mayWait(&q) {
+	if !wait && c.srv.connectMayBlock(&q) {
 		return b, true, nil
 	}
-	var room [64]byte // a response is shorter
-	answer, err := c.enter(&q, room[:0], wait)
+	var room [64]byte // large enough for any connect response
+	answer, err := c.handleConnect(&q, room[:0], wait)
 	if answer == nil {
 		return nil, false, err
 	}
-	// the first bytes of a connection: there is room
+	// The write cannot block, because the socket's send buffer is still empty.
 	if m, werr := syscall.Write(e.fd, answer); m < len(answer) {
 		return nil, false, fmt.Errorf("%w: %w", errGone, errors.Join(werr, err))
 	}
 	if err != nil {
-		return nil, false, fmt.Errorf("%w: %w", errOrderly, err)
+		return nil, false, fmt.Errorf("%w: %w", errGracefulClose, err)
 	}
 	e.loop.all.handshakes.remove(e)
 	e.stage = inSession
 	return b[n:], false, nil
 }
 
-// becomeStream replaces the connection by one with a goroutine. b is what was read.
+// becomeStream replaces this connection with one that has a dedicated reader goroutine. b is the
+// input that has already been read.
 func (e *eventConn) becomeStream(b []byte) error {
 	c := e.conn
 	dup, err := syscall.Dup(e.fd)
@@ -474,9 +487,10 @@ func (e *eventConn) becomeStream(b []byte) error {
 		nc.Close()
 		return errLeaving
 	}
-	// which closing e.fd does not do now; it can't fail on what is there
+	// Remove the descriptor from epoll explicitly, because closing it does not do so while the
+	// duplicate is open. The call cannot fail for a registered descriptor.
 	_ = e.loop.control(syscall.EPOLL_CTL_DEL, e.fd, 0)
-	c.srv.give(s)
+	c.srv.runOnWorker(s)
 	return errReplaced
 }
 

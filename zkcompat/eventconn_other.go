@@ -9,7 +9,8 @@ import (
 	"sync/atomic"
 )
 
-// On this platform all connections are streams. eventconn_linux.go has the alternative.
+// These stubs stand in for the epoll event loops, which exist only on Linux. On other platforms,
+// every connection has a reader goroutine.
 type (
 	loops     struct{}
 	eventConn struct {
@@ -23,8 +24,8 @@ func (s *Server) startLoops(net.Listener) (*loops, error) { return nil, nil }
 
 func (ls *loops) close() {}
 
-func (e *eventConn) resume() {}
-func (e *eventConn) attend() {}
+func (e *eventConn) resume()      {}
+func (e *eventConn) runBlocking() {}
 
-func (e *eventConn) postpone(f func() error) error    { return f() }
-func (e *eventConn) patient() (io.WriteCloser, error) { return nil, errors.ErrUnsupported }
+func (e *eventConn) postpone(f func() error) error           { return f() }
+func (e *eventConn) blockingWriter() (io.WriteCloser, error) { return nil, errors.ErrUnsupported }

@@ -9,16 +9,16 @@ import (
 	"time"
 )
 
-// Fields is the ordered result of a word or a command. As JSON it is an object.
+// Fields is the ordered result of an AdminServer command. It is encoded as a JSON object.
 type Fields []Field
 
-// Field is a named value that JSON can encode, such as another Fields.
+// Field is one named value in Fields. Value must be encodable as JSON, and may be a nested Fields.
 type Field struct {
 	Name  string
 	Value any
 }
 
-// MarshalJSON keeps the order.
+// MarshalJSON encodes the fields as a JSON object, preserving their order.
 func (fs Fields) MarshalJSON() ([]byte, error) {
 	var b bytes.Buffer
 	b.WriteByte('{')
@@ -45,11 +45,10 @@ func (fs Fields) MarshalJSON() ([]byte, error) {
 // add appends a field.
 func (fs *Fields) add(name string, value any) { *fs = append(*fs, Field{name, value}) }
 
-// ms returns whole milliseconds, as ZooKeeper reports latencies.
+// ms returns d in whole milliseconds, the unit in which ZooKeeper reports durations.
 func ms(d time.Duration) int64 { return d.Milliseconds() }
 
-// decimal returns an average in milliseconds as a JSON number, always with a fraction of one to
-// four digits.
+// decimal formats d in milliseconds as a JSON number with one to four decimal places.
 func decimal(d time.Duration) json.Number {
 	t := strings.TrimRight(strconv.FormatFloat(float64(d)/float64(time.Millisecond), 'f', 4, 64),
 		"0")

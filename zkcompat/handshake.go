@@ -13,21 +13,21 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// catchUp is how long a member tries to reach the zxid that a client has seen. Then the client is
-// disconnected, so that it tries another member.
-const catchUp = 2 * time.Second
+// catchUpTimeout is how long a member waits to reach the last zxid that a connecting client has
+// seen. After that, the client is disconnected so that it tries another member.
+const catchUpTimeout = 2 * time.Second
 
-// greet does what comes before the first request: it answers a four-letter word, or gives the
-// client its session. reader reports whether requests may follow.
-func (s *stream) greet() (reader bool, err error) {
+// handshake handles the start of a connection: it either answers a four-letter word, or establishes
+// the client's session. reader is true if requests may follow.
+func (s *stream) handshake() (reader bool, err error) {
 	c := s.conn
 	if err := s.nc.SetDeadline(c.since.Add(c.srv.cfg.HandshakeTimeout)); err != nil {
 		return false, err
 	}
-	if c.leaving.Load() { // said before the deadline was set
+	if c.leaving.Load() { // leave's wake-up may have been overwritten by SetDeadline
 		return false, errLeaving
 	}
-	if err := s.wrap(); err != nil {
+	if err := s.startTLS(); err != nil {
 		return false, err
 	}
 	var head [4]byte
@@ -51,7 +51,7 @@ func (s *stream) greet() (reader bool, err error) {
 	if err := q.Decode(jute.NewDecoder(body)); err != nil {
 		return false, fmt.Errorf("connect request: %w", err)
 	}
-	answer, err := c.enter(&q, nil, true)
+	answer, err := c.handleConnect(&q, nil, true)
 	if answer == nil {
 		return false, err
 	}
@@ -63,10 +63,10 @@ func (s *stream) greet() (reader bool, err error) {
 	if werr == nil {
 		werr = s.nc.SetDeadline(time.Time{})
 	}
-	// Whatever ends the connection sets the reason before it wakes the reader, so clearing the
-	// deadline loses nothing.
+	// A goroutine that closes the connection sets the reason before it wakes the reader. Checking
+	// the reason here therefore catches a wake-up that clearing the deadline has undone.
 	if werr == nil {
-		werr = c.over()
+		werr = c.closeReason()
 	}
 	if werr != nil {
 		c.retire()
@@ -75,14 +75,15 @@ func (s *stream) greet() (reader bool, err error) {
 	return true, nil
 }
 
-// enter gives the client its session, and returns the response, appended to b. If there is an error
-// too, the connection ends after the response; if there is no response, it ends at once. Without
-// wait, mayWait must be false.
-func (c *conn) enter(q *jute.ConnectRequest, b []byte, wait bool) (answer []byte, err error) {
+// handleConnect processes a connect request, and returns the response appended to b. If it returns
+// both a response and an error, the caller sends the response and then closes the connection. If
+// the response is nil, the caller closes it immediately. wait may be false only if connectMayBlock
+// is false.
+func (c *conn) handleConnect(q *jute.ConnectRequest, b []byte, wait bool) (answer []byte, err error) {
 	c.readOnly = q.ReadOnly
 	begun := time.Now()
-	c.heard = begun
-	lease, err := c.admit(q, wait)
+	c.receivedAt = begun
+	lease, err := c.establishSession(q, wait)
 	if err != nil && !errors.Is(err, tiers.ErrBadPassword) &&
 		!errors.Is(err, tiers.ErrSessionExpired) {
 		return nil, err
@@ -96,19 +97,19 @@ func (c *conn) enter(q *jute.ConnectRequest, b []byte, wait bool) (answer []byte
 	c.srv.totals.received.Add(1)
 	c.srv.totals.sent.Add(1)
 	answer = jute.EndFrame(r.Append(jute.BeginFrame(b)), 0)
-	c.tellCame(q, begun, len(answer), err)
+	c.reportConnect(q, begun, len(answer), err)
 	return answer, err
 }
 
-// mayWait tells whether it may take a while to give a client its session.
-func (s *Server) mayWait(q *jute.ConnectRequest) bool {
+// connectMayBlock reports whether establishing the session for q may block.
+func (s *Server) connectMayBlock(q *jute.ConnectRequest) bool {
 	return s.cfg.SessionsWait || q.SessionID != 0 || s.cfg.Gate.Any() ||
 		q.LastZxidSeen > int64(s.cfg.Applied())
 }
 
-// admit opens or attaches the session. Sessions that there are already are not limited: they must
-// not be lost.
-func (c *conn) admit(q *jute.ConnectRequest, wait bool) (*tiers.Lease, error) {
+// establishSession opens a new session or resumes an existing one. Session limits apply only to new
+// sessions, so that a limit never causes an existing session to expire.
+func (c *conn) establishSession(q *jute.ConnectRequest, wait bool) (*tiers.Lease, error) {
 	if err := c.srv.cfg.Ready(); err != nil {
 		return nil, fmt.Errorf("not ready: %w", err)
 	}
@@ -116,7 +117,7 @@ func (c *conn) admit(q *jute.ConnectRequest, wait bool) (*tiers.Lease, error) {
 		return nil, err
 	}
 	ctx := c.srv.ctx
-	// else nothing is waited for
+	// A deadline is needed only to resume a session or to catch up with the client.
 	if q.SessionID != 0 || q.LastZxidSeen > int64(c.srv.cfg.Applied()) {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, c.since.Add(c.srv.cfg.HandshakeTimeout))
@@ -129,7 +130,7 @@ func (c *conn) admit(q *jute.ConnectRequest, wait bool) (*tiers.Lease, error) {
 		}
 		q.LastZxidSeen = 0 // some clients keep it after their session has expired
 	}
-	applied, err := c.srv.reached(ctx, tiers.Zxid(q.LastZxidSeen), c.readOnly)
+	applied, err := c.srv.awaitZxid(ctx, tiers.Zxid(q.LastZxidSeen), c.readOnly)
 	if err != nil {
 		return nil, fmt.Errorf("the client has seen more than this member: %w", err)
 	}
@@ -144,7 +145,7 @@ func (c *conn) admit(q *jute.ConnectRequest, wait bool) (*tiers.Lease, error) {
 		if ticket != nil {
 			defer func() { ticket.Done(time.Now(), 0) }()
 			if ticket.Held() > 0 {
-				c.heard = time.Now()
+				c.receivedAt = time.Now()
 			}
 		}
 	}
@@ -179,17 +180,17 @@ func (s *Server) isForeignZxid(ctx context.Context, z tiers.Zxid) bool {
 	if !s.cfg.SessionsWait || z <= s.cfg.Applied() || s.cfg.Alone() {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, catchUp/2)
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout/2)
 	defer cancel()
 	v, err := s.cfg.Tier.Read(ctx, tiers.Query{Path: "/", Want: tiers.WantNothing, Fresh: true})
 	return err == nil && v.Zxid < z && s.cfg.Tier.Contract("/").ReplicatedZxids
 }
 
-// reached waits until this server has applied z, and returns the lowest zxid the client may read.
+// awaitZxid waits until this server has applied z, and returns the lowest zxid the client may read.
 // A server without a quorum cannot catch up, so it accepts the client and leaves the check to each
 // read. The exception is a read-only client of a member, which is refused as in ZooKeeper. An agent
 // cannot decide that here: each of its caches has its own zxid, and Applied is reset by a restart.
-func (s *Server) reached(ctx context.Context, z tiers.Zxid, readOnly bool) (tiers.Zxid, error) {
+func (s *Server) awaitZxid(ctx context.Context, z tiers.Zxid, readOnly bool) (tiers.Zxid, error) {
 	applied := s.cfg.Applied()
 	if applied >= z {
 		return applied, nil
@@ -197,7 +198,7 @@ func (s *Server) reached(ctx context.Context, z tiers.Zxid, readOnly bool) (tier
 	if s.cfg.Alone() && (!readOnly || s.cfg.SessionsWait) {
 		return z, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, catchUp)
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	v, err := s.cfg.Tier.Read(ctx, tiers.Query{Path: "/", Want: tiers.WantNothing, AtLeast: z})
 	if err == nil && v.Zxid < z {
@@ -206,8 +207,8 @@ func (s *Server) reached(ctx context.Context, z tiers.Zxid, readOnly bool) (tier
 	return v.Zxid, err
 }
 
-// hangUp closes the connection so that everything that was written arrives, although there may be
-// unread input.
+// hangUp closes the sending side and briefly discards input. Closing a socket with unread input
+// would reset it, and the client could lose the last replies.
 func (s *stream) hangUp() {
 	if s.closeWrite() == nil && s.nc.SetReadDeadline(time.Now().Add(hangUpTimeout)) == nil {
 		s.discard()

@@ -32,8 +32,8 @@ type leaseGuard struct {
 	readOnly bool
 	stopped  bool
 	timer    *time.Timer
-	overdue  time.Time // when the lease was first found too short; zero while it suffices
-	blocked  time.Time // the latest attempt to send since overdue
+	overdue  time.Time // when the remaining lease first became too short; otherwise zero
+	blocked  time.Time // the last attempt to send while the lease was too short
 }
 
 // coversReadTimeout reports whether a client that receives a frame now times out by the deadline.
@@ -55,7 +55,8 @@ func guardOf(c *conn) *leaseGuard {
 	return nil
 }
 
-// deadline returns the deadline in force. g may be nil.
+// deadline returns the session's current lease deadline, or the zero time if it needs no lease. g
+// may be nil.
 func (g *leaseGuard) deadline() time.Time {
 	if g == nil {
 		return time.Time{}
@@ -104,14 +105,14 @@ func (g *leaseGuard) hold() bool {
 	exempt := g.readOnly || g.stopped
 	g.mu.Unlock()
 	c := g.conn
-	if sufficient || exempt || c.out.deadWith() != nil {
+	if sufficient || exempt || c.out.closeReason() != nil {
 		g.holding.Store(false)
 		return false
 	}
 	// A client that accepts read-only mode keeps reading in that mode until it is disconnected.
 	held := !c.restricted()
 	if g.holding.Store(held); held {
-		c.out.release() // before the timer starts, which cannot restart a claimed output
+		c.out.release() // release before starting the timer, which cannot restart a claimed output
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -134,9 +135,9 @@ func (g *leaseGuard) poll() {
 	c := g.conn
 	switch waiting, lapsed := g.check(); {
 	case lapsed:
-		if c.srv.notes.due("lease", "") {
+		if c.srv.logLimiter.allow("lease", "") {
 			c.srv.cfg.Logger.Warn("disconnecting a client that owns ephemeral znodes: no quorum "+
-				"confirmed its session in time", "client", c.who(), "session", c.session().String())
+				"confirmed its session in time", "client", c.logName(), "session", c.session().String())
 		}
 		c.abort(errLeaseUnconfirmed)
 	case !waiting || c.restricted():
@@ -156,7 +157,9 @@ func (g *leaseGuard) check() (waiting, lapsed bool) {
 	if sufficient {
 		return false, false
 	}
-	// A client that breaks its silence within the margin may use the margin for the renewal.
+	// The connection normally closes a safety margin before the deadline. If the lease became
+	// overdue only within that margin, because the client was idle, allow the renewal until the
+	// deadline itself.
 	if early := cutoff.Add(-lease.Margin(g.session.Timeout)); g.overdue.Before(early) {
 		cutoff = early
 	}

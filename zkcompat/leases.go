@@ -120,7 +120,7 @@ func (l *leases) awaitConfirmation(ctx context.Context, g *leaseGuard) (time.Tim
 		if coversReadTimeout(deadline, a.Timeout) {
 			return deadline, true
 		}
-		if l.srv.cfg.Alone() || waited >= min(confirmTimeout, a.Timeout/3) || g.conn.over() != nil {
+		if l.srv.cfg.Alone() || waited >= min(confirmTimeout, a.Timeout/3) || g.conn.closeReason() != nil {
 			return deadline, false
 		}
 		l.table.Touch(a.ID)
@@ -132,8 +132,8 @@ func (l *leases) awaitConfirmation(ctx context.Context, g *leaseGuard) (time.Tim
 	}
 }
 
-// trackRefusal records whether an attempt was refused because ownership is unknown, and returns for
-// how long that has been happening.
+// trackRefusal records whether an attempt to resume a session was refused because its ownership of
+// ephemeral znodes is unknown. It returns how long that attempt has been refused continuously.
 func (l *leases) trackRefusal(attempt resumeAttempt, refused bool) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -32,7 +32,7 @@ type ledgerEntry struct {
 type ledgerRecord struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Session  tiers.SessionID
-	Zxid     tiers.Zxid // the latest that was sent to the client
+	Zxid     tiers.Zxid // the highest zxid sent to the client
 	Owns     bool
 }
 
@@ -128,7 +128,7 @@ func (l *ledger) update() {
 		l.mu.Lock()
 		l.dirty = true
 		l.mu.Unlock()
-		if l.srv.notes.due("ledger", "") {
+		if l.srv.logLimiter.allow("ledger", "") {
 			cfg.Logger.Warn("after a restart, clients will need a quorum to resume their sessions",
 				"err", err)
 		}

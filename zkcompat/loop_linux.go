@@ -11,50 +11,54 @@ import (
 	"syscall"
 )
 
-// loops read plain TCP connections without a goroutine and a buffer for each. A loop waits for all
-// its sockets at once, reads from one after the other, and handles the requests. So only a few
-// goroutines are runnable, however many clients send at a time, and the rest of the process gets
-// its turn. With a goroutine for each client, a Raft leader could miss its heartbeats.
+// loops is the set of epoll event loops that read plaintext TCP connections without a goroutine and
+// a buffer for each. A loop waits on all its sockets, and handles their requests one socket at a
+// time. Only a few goroutines are therefore runnable, however many clients are active. With a
+// goroutine per client, a Raft leader could be starved of CPU and miss its heartbeats.
 //
-// Go's runtime does not know the sockets. It knows each loop's epoll set and wakes the loop when
-// something in it is ready, so no thread blocks in a system call.
+// The sockets are not registered with Go's network poller. Each loop's epoll descriptor is, so the
+// runtime wakes the loop when a socket is ready and no thread blocks in a system call.
 type loops struct {
 	srv         *Server
 	listener    net.Listener
-	rawListener syscall.RawConn // of listener
-	fd          int             // of listener
+	rawListener syscall.RawConn // the listener's raw connection
+	fd          int             // the listener's file descriptor
 	all         []*loop
-	// next: index of the loop for the next connection. Owned by the first loop, which accepts
+	// next is the index of the loop that gets the next connection. Only the first loop, which
+	// accepts connections, uses it.
 	next int
 
-	// handshakes: time limits of connections without a session, and of clients that should hang up
-	handshakes, hangUps *limits
+	// handshakes times out connections that have no session yet. hangUps times out closing
+	// connections whose clients have not closed their side.
+	handshakes, hangUps *timeoutList
 }
 
 // loop is an epoll set and the goroutine that serves it.
 type loop struct {
 	all   *loops
 	epoll *os.File
-	raw   syscall.RawConn // of epoll
-	fd    int             // of epoll, which stays open while there are connections
-	work  sync.WaitGroup  // run
-	buf   []byte          // input until it is handled. Owned by run
+	raw   syscall.RawConn // the raw connection of epoll
+	fd    int             // the epoll descriptor, which stays open while there are connections
+	work  sync.WaitGroup  // tracks the run goroutine
+	buf   []byte          // read buffer shared by the loop's connections; used only by run
 
 	mu sync.Mutex
-	// at has the connections by file descriptor. Guarded by mu. An event may be about the former
-	// owner of a descriptor; looking at the new one then does no harm.
-	at []*eventConn
+	// byFD indexes the loop's connections by file descriptor, and is guarded by mu. An event may
+	// refer to a closed connection whose descriptor has been reused, which causes only a harmless
+	// extra read.
+	byFD []*eventConn
 }
 
 const (
 	loopBuffer = 64 << 10
-	mostLoops  = 16
-	// acceptedAtOnce is how many connections are accepted before others get their turn.
-	acceptedAtOnce = 64
+	maxLoops   = 16
+	// acceptBatch is how many connections a loop accepts before it serves its existing connections
+	// again.
+	acceptBatch = 64
 )
 
-// startLoops starts event loops for l; it returns nil if l is no plain TCP listener. close ends
-// them, once l is closed.
+// startLoops starts the event loops for l. It returns nil if l is not a plain TCP listener. After
+// closing l, call close to stop the loops.
 func (s *Server) startLoops(l net.Listener) (*loops, error) {
 	tcp, ok := l.(*net.TCPListener)
 	if !ok {
@@ -63,14 +67,14 @@ func (s *Server) startLoops(l net.Listener) (*loops, error) {
 	ls := &loops{
 		srv:        s,
 		listener:   l,
-		handshakes: newLimits(s.cfg.HandshakeTimeout),
-		hangUps:    newLimits(hangUpTimeout),
+		handshakes: newTimeoutList(s.cfg.HandshakeTimeout),
+		hangUps:    newTimeoutList(hangUpTimeout),
 	}
 	var err error
 	if ls.rawListener, err = tcp.SyscallConn(); err != nil {
 		return nil, fmt.Errorf("the listener: %w", err)
 	}
-	for range min(runtime.GOMAXPROCS(0), mostLoops) {
+	for range min(runtime.GOMAXPROCS(0), maxLoops) {
 		x, err := ls.newLoop()
 		if err != nil {
 			ls.close()
@@ -78,7 +82,7 @@ func (s *Server) startLoops(l net.Listener) (*loops, error) {
 		}
 		ls.all = append(ls.all, x)
 	}
-	// What is accepted inherits these.
+	// Accepted sockets inherit these options from the listener.
 	outer := ls.rawListener.Control(func(fd uintptr) {
 		ls.fd = int(fd)
 		err = errors.Join(
@@ -102,7 +106,7 @@ func (ls *loops) newLoop() (*loop, error) {
 	if err != nil {
 		return nil, fmt.Errorf("epoll: %w", err)
 	}
-	if err := syscall.SetNonblock(fd, true); err != nil { // so that the runtime takes it
+	if err := syscall.SetNonblock(fd, true); err != nil { // required for Go's network poller
 		syscall.Close(fd)
 		return nil, fmt.Errorf("epoll: %w", err)
 	}
@@ -119,33 +123,33 @@ func (ls *loops) newLoop() (*loop, error) {
 	return l, nil
 }
 
-// control changes what epoll watches of fd. The caller keeps fd open meanwhile.
+// control calls epoll_ctl for fd. The caller must keep fd open during the call.
 func (l *loop) control(op, fd int, events uint32) error {
 	return syscall.EpollCtl(l.fd, op, fd, &syscall.EpollEvent{Events: events, Fd: int32(fd)})
 }
 
-// readable are the events that a loop wants of a connection. They are edge-triggered: one for what
-// has arrived since the last.
+// readable is the epoll event mask for a connection. It is edge-triggered, so epoll reports only
+// input that arrived since the previous event.
 const readable = syscall.EPOLLIN | syscall.EPOLLRDHUP | -syscall.EPOLLET
 
 func (l *loop) add(e *eventConn) error {
 	l.mu.Lock()
-	for e.fd >= len(l.at) {
-		l.at = append(l.at, nil)
+	for e.fd >= len(l.byFD) {
+		l.byFD = append(l.byFD, nil)
 	}
-	l.at[e.fd] = e
+	l.byFD[e.fd] = e
 	l.mu.Unlock()
 	return l.control(syscall.EPOLL_CTL_ADD, e.fd, readable)
 }
 
-// look makes epoll report fd again if there is something to read.
-func (l *loop) look(fd int) error { return l.control(syscall.EPOLL_CTL_MOD, fd, readable) }
+// rearm makes epoll report fd again if it has unread input.
+func (l *loop) rearm(fd int) error { return l.control(syscall.EPOLL_CTL_MOD, fd, readable) }
 
-// forget removes e. Closing its socket removes it from epoll.
+// forget removes e from the loop's index. Closing its socket removes it from the epoll set.
 func (l *loop) forget(e *eventConn) {
 	l.mu.Lock()
-	if l.at[e.fd] == e {
-		l.at[e.fd] = nil
+	if l.byFD[e.fd] == e {
+		l.byFD[e.fd] = nil
 	}
 	l.mu.Unlock()
 }
@@ -155,7 +159,7 @@ func (l *loop) run(accepts bool) {
 	var events [128]syscall.EpollEvent
 	var n int
 	var failed error
-	var calls []call
+	var calls []readyEvent
 	wait := func(fd uintptr) bool {
 		for {
 			n, failed = syscall.EpollWait(int(fd), events[:], 0)
@@ -171,16 +175,16 @@ func (l *loop) run(accepts bool) {
 			switch fd := int(e.Fd); {
 			case accepts && fd == l.all.fd:
 				accept = true
-			case fd < len(l.at) && l.at[fd] != nil:
+			case fd < len(l.byFD) && l.byFD[fd] != nil:
 				const hungUp = syscall.EPOLLRDHUP | syscall.EPOLLHUP | syscall.EPOLLERR
-				calls = append(calls, call{l.at[fd], e.Events&hungUp != 0})
+				calls = append(calls, readyEvent{l.byFD[fd], e.Events&hungUp != 0})
 			}
 		}
 		l.mu.Unlock()
 		for _, x := range calls {
-			x.conn.called(x.ends)
+			x.conn.handleEvent(x.ends)
 		}
-		runtime.Gosched() // others get their turn, and what comes in meanwhile is answered together
+		runtime.Gosched() // yield the CPU, which also lets requests accumulate into larger batches
 		clear(calls)
 		calls = calls[:0]
 		if accept {
@@ -189,13 +193,14 @@ func (l *loop) run(accepts bool) {
 	}
 }
 
-// call is an event of a connection.
-type call struct {
+// readyEvent is an epoll event for one connection.
+type readyEvent struct {
 	conn *eventConn
-	ends bool // its client has hung up
+	ends bool // the client has closed its side
 }
 
-// listen arms the event for new connections, including those that wait already.
+// listen rearms the listener's one-shot epoll event, which also reports connections that are
+// already waiting.
 func (ls *loops) listen() error {
 	var err error
 	outer := ls.rawListener.Control(func(fd uintptr) {
@@ -205,7 +210,7 @@ func (ls *loops) listen() error {
 	return errors.Join(outer, err)
 }
 
-// accept takes new connections.
+// accept accepts up to acceptBatch connections, and then rearms the listener.
 func (ls *loops) accept() {
 	var fd int
 	var from syscall.Sockaddr
@@ -214,20 +219,20 @@ func (ls *loops) accept() {
 		fd, from, err = syscall.Accept4(int(rawListener),
 			syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC)
 	}
-	for range acceptedAtOnce {
+	for range acceptBatch {
 		if ls.rawListener.Control(one) != nil {
-			return // closed
+			return // the listener is closed
 		}
 		switch {
 		case err == nil:
-			ls.take(fd, from)
+			ls.assign(fd, from)
 			continue
 		case errors.Is(err, syscall.EINTR), errors.Is(err, syscall.ECONNABORTED):
 			continue
 		case !errors.Is(err, syscall.EAGAIN):
 			why := err
 			ls.all[0].work.Go(func() {
-				if !ls.srv.cannotAccept(ls.listener, why) {
+				if !ls.srv.handleAcceptError(ls.listener, why) {
 					_ = ls.listen() // it fails only when the listener is closed
 				}
 			})
@@ -235,11 +240,11 @@ func (ls *loops) accept() {
 		}
 		break
 	}
-	_ = ls.listen() // likewise
+	_ = ls.listen() // it fails only when the listener is closed
 }
 
-// take gives a new connection to one of the loops.
-func (ls *loops) take(fd int, from syscall.Sockaddr) {
+// assign registers an accepted socket and assigns it to an event loop in round-robin order.
+func (ls *loops) assign(fd int, from syscall.Sockaddr) {
 	s := ls.srv
 	var peer netip.AddrPort
 	switch a := from.(type) {
@@ -250,7 +255,7 @@ func (ls *loops) take(fd int, from syscall.Sockaddr) {
 	}
 	c := newConn(s, peer.Addr())
 	c.port, c.event.fd = peer.Port(), fd
-	if !s.welcome(c) {
+	if !s.registerConn(c) {
 		syscall.Close(fd)
 		return
 	}
@@ -259,7 +264,7 @@ func (ls *loops) take(fd int, from syscall.Sockaddr) {
 	c.event.begin()
 }
 
-// close ends the loops. No connection may be left.
+// close stops the event loops. All connections must already be closed.
 func (ls *loops) close() {
 	ls.handshakes.stop()
 	ls.hangUps.stop()

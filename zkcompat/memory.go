@@ -7,116 +7,122 @@ import (
 	"time"
 )
 
-// memory limits the memory that all clients use together: for incomplete requests, for requests
-// without a reply, and for replies that are not taken.
+// memory enforces Config.MaxMemory, the total memory for partially received requests, requests in
+// flight and unsent replies.
 //
-// A long request is only read when there is space for it. If clients hold memory without making
-// progress, the connection that has stalled for longest is closed, so that the others are served.
-// While requests that wait for an answer use more than a sixteenth of the limit, no long request is
-// added, and no connection may have more than uncounted bytes in progress: small requests must not
-// wait behind seconds of other clients' work.
+// A large request is read only once its memory is reserved. If memory runs out, the connection that
+// has been stalled longest is closed, so that other clients can proceed. While requests in flight
+// use more than a sixteenth of the limit, the server applies backpressure: it accepts no large
+// request, and limits each connection to freeBytes in flight. This keeps small requests from
+// queueing behind seconds of other clients' work.
 //
-// Up to uncounted bytes of each connection are not counted, so most connections have no account.
+// The first freeBytes of each connection are not counted, so most connections need no account.
 type memory struct {
-	most    int
-	drop    func([]*conn) // closes connections without blocking. Called with locks held
-	stall   atomic.Int64  // stallTime, as a Duration; tests on busy machines allow more
-	pressed atomic.Bool   // unanswered is beyond a sixteenth of most. Written under mu
+	limit   int
+	drop    func([]*conn) // closes connections; called with locks held, so it must not block
+	stall   atomic.Int64  // stallTime as a Duration; tests on busy machines increase it
+	pressed atomic.Bool   // unanswered exceeds a sixteenth of limit; written under mu
 
 	mu sync.Mutex
-	// spent: all that is counted. Guarded by mu, as are all fields below and in accounts
-	spent      int
-	unanswered int // the part of spent for requests that wait for an answer
-	// first: accounts that hold something; the one without progress for longest is first
+	// used is the total number of bytes accounted for. mu guards it, the fields below, and all
+	// accounts.
+	used       int
+	unanswered int // the part of used that belongs to requests in flight
+	// first and last delimit the list of accounts that hold memory, ordered with the longest
+	// stalled first.
 	first, last *account
 }
 
-// account is the memory of one connection.
+// account tracks the memory that one connection holds while the server waits for its client.
 type account struct {
 	conn       *conn
-	held       int       // what its client must act on: requests to complete, replies to take
+	held       int       // bytes of partially received requests and unsent replies
 	at         time.Time // when the client last made progress
-	closed     bool      // the connection has ended, or is about to: it holds nothing
+	closed     bool      // the connection is closed or closing, and holds no memory
 	prev, next *account
 }
 
 const (
-	// uncounted is how many bytes a connection may use without an account.
-	uncounted = 64 << 10
-	// stallTime is how long a client may make no progress while others wait for memory.
+	// freeBytes is how much memory a connection may use before it counts toward the limit.
+	freeBytes = 64 << 10
+	// stallTime is how long a client may make no progress before it is disconnected to free memory
+	// for other clients.
 	stallTime = 500 * time.Millisecond
-	// roomTimeout is how long a request waits for memory.
-	roomTimeout = 10 * time.Second
+	// reserveTimeout is the longest that a request waits for memory.
+	reserveTimeout = 10 * time.Second
 )
 
-// errNoMemory ends connections that need memory when there is none left.
+// errNoMemory closes a connection because the clients have exhausted Config.MaxMemory.
 var errNoMemory = errors.New("clients take too much memory together")
 
-// hold adds n bytes (or frees them, if n is negative) that c's client must act on. Any call, even
-// with 0, counts as progress.
+// hold charges n bytes to c's account, or releases them if n is negative. Every call counts as
+// progress by the client, even if n is 0.
 func (p *memory) hold(c *conn, n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.add(c, n)
-	p.evict(-p.most/8, 0) // admitted requests never need that much more
+	p.evict(-p.limit/8, 0) // admitted requests alone never exceed the limit by an eighth
 }
 
-// admit is hold for a new request: it returns false if there is no space. It closes stalled
-// connections to make space.
+// admit reserves n bytes for a new request on c, closing stalled connections if necessary. It
+// returns false if there is still not enough memory.
 func (p *memory) admit(c *conn, n int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.evict(n, time.Duration(p.stall.Load()))
-	if p.spent+n > p.most && p.spent > 0 {
+	if p.used+n > p.limit && p.used > 0 {
 		return false
 	}
 	p.add(c, n)
 	return true
 }
 
-// addUnanswered adds n bytes (or frees them) of requests that wait for an answer of this server.
+// addUnanswered adds n bytes to the memory of requests in flight. A negative n releases memory.
 func (p *memory) addUnanswered(n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.answer(n)
+	p.addUnansweredLocked(n)
 }
 
-// answer is addUnanswered for callers that hold mu.
-func (p *memory) answer(n int) {
+// addUnansweredLocked is like addUnanswered, for callers that hold mu.
+func (p *memory) addUnansweredLocked(n int) {
 	p.unanswered += n
-	p.spent += n
-	if pressed := p.unanswered > p.most/16; pressed != p.pressed.Load() {
+	p.used += n
+	if pressed := p.unanswered > p.limit/16; pressed != p.pressed.Load() {
 		p.pressed.Store(pressed)
 	}
 }
 
-// keep adds n bytes (or frees them) that no client and no answer can free.
-func (p *memory) keep(n int) {
+// pin accounts for n bytes that neither a client's progress nor a reply can free. A negative n
+// releases them.
+func (p *memory) pin(n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.spent += n
+	p.used += n
 }
 
-// accept is addUnanswered for the request that has just arrived on c, in place of what was held for
-// it. In two steps, another request could be admitted in between, and a client dropped for it.
+// accept atomically replaces the reservation for the request just received on c with n bytes of
+// in-flight memory. If this took two steps, another request could be admitted in between, and a
+// client could be disconnected as a result.
 func (p *memory) accept(c *conn, n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.release(c)
-	p.answer(n)
+	p.addUnansweredLocked(n)
 }
 
-// protect keeps the n bytes of the request that has arrived on c, which waits for others: its
-// client is not to blame for that.
+// protect moves the n bytes of a fully received request out of c's account while the request waits
+// for backpressure to ease. The client is not causing that delay, so it must not be evicted as
+// stalled.
 func (p *memory) protect(c *conn, n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.release(c)
 	c.stored = -int32(n)
-	p.spent += n
+	p.used += n
 }
 
-// unprotect frees what protect keeps, if accept has not.
+// unprotect releases the bytes that protect set aside, unless accept already has.
 func (p *memory) unprotect(c *conn) {
 	if c.stored < 0 {
 		p.mu.Lock()
@@ -125,18 +131,18 @@ func (p *memory) unprotect(c *conn) {
 	}
 }
 
-// release frees what is held for the request that arrives on c. Callers hold mu.
+// release frees the reservation for the request being received on c. Callers hold mu.
 func (p *memory) release(c *conn) {
 	if c.stored > 0 {
 		p.add(c, -int(c.stored))
 	} else {
-		p.spent += int(c.stored)
+		p.used += int(c.stored)
 	}
 	c.stored = 0
 }
 
-// settle closes the account of a connection that has ended.
-func (p *memory) settle(c *conn) {
+// closeAccount releases all memory in the account of a closed connection.
+func (p *memory) closeAccount(c *conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c.account != nil {
@@ -144,7 +150,8 @@ func (p *memory) settle(c *conn) {
 	}
 }
 
-// add changes what c's account holds. Callers hold mu.
+// add changes the balance of c's account by n bytes, and records the client's progress. Callers
+// hold mu.
 func (p *memory) add(c *conn, n int) {
 	a := c.account
 	if a == nil {
@@ -156,17 +163,17 @@ func (p *memory) add(c *conn, n int) {
 	}
 	p.unlink(a)
 	a.held, a.at = a.held+n, time.Now()
-	p.spent += n
+	p.used += n
 	if a.held > 0 {
 		p.append(a)
 	}
 }
 
-// evict closes connections that made no progress for that long, until there is space for n bytes.
-// Callers hold mu.
+// evict closes connections that have been stalled for longer than still, oldest first, until n more
+// bytes fit within the limit. Callers hold mu.
 func (p *memory) evict(n int, still time.Duration) {
 	var dropped []*conn
-	for p.spent+n > p.most && p.first != nil && (still == 0 || time.Since(p.first.at) > still) {
+	for p.used+n > p.limit && p.first != nil && (still == 0 || time.Since(p.first.at) > still) {
 		dropped = append(dropped, p.first.conn)
 		p.close(p.first)
 	}
@@ -175,10 +182,10 @@ func (p *memory) evict(n int, still time.Duration) {
 	}
 }
 
-// close empties an account for good. Callers hold mu.
+// close releases an account's memory and ignores all later charges to it. Callers hold mu.
 func (p *memory) close(a *account) {
 	p.unlink(a)
-	p.spent -= a.held
+	p.used -= a.held
 	a.held, a.closed = 0, true
 }
 
@@ -210,16 +217,16 @@ func (p *memory) unlink(a *account) {
 	a.prev, a.next = nil, nil
 }
 
-// spent closes connections that evict has chosen. It is called with locks held, so a goroutine does
-// the work.
-func (s *Server) spent(dropped []*conn) {
+// closeEvicted closes the connections that memory.evict has selected. It is called with locks held,
+// so it does the work on a new goroutine.
+func (s *Server) closeEvicted(dropped []*conn) {
 	s.totals.dropped.Add(uint64(len(dropped)))
-	s.work.Go(func() { // callers run within work
-		if s.notes.due("memory", "") {
+	s.work.Go(func() { // safe, because every caller is itself tracked by s.work
+		if s.logLimiter.allow("memory", "") {
 			s.cfg.Logger.Warn("closing connections that stand still, as clients take all memory "+
 				"that they may: raise the limit, or let them ask for less at once",
 				"limit_bytes", s.cfg.MaxMemory,
-				"client", dropped[0].who(), "session", dropped[0].session().String())
+				"client", dropped[0].logName(), "session", dropped[0].session().String())
 		}
 		for _, c := range dropped {
 			c.abort(errNoMemory)
@@ -227,25 +234,25 @@ func (s *Server) spent(dropped []*conn) {
 	})
 }
 
-// makeRoom waits until there is space for a request of n bytes, of which only the beginning has
-// arrived on c. The reader calls it, as it does the methods below.
-func (p *memory) makeRoom(c *conn, n int) error {
-	if err := p.await(c, roomTimeout, func() bool { return p.admit(c, n) }); err != nil {
+// reserve blocks until n bytes can be reserved for the partially received request on c. Only the
+// connection's reader calls it and the methods below.
+func (p *memory) reserve(c *conn, n int) error {
+	if err := p.await(c, reserveTimeout, func() bool { return p.admit(c, n) }); err != nil {
 		return err
 	}
 	c.stored = int32(n)
 	return nil
 }
 
-// relieved waits until a complete request of n bytes may be handled without slowing down other
-// clients. That is only a matter of time, as all that waits is answered. Callers unprotect c when
-// they have handled it.
-func (p *memory) relieved(c *conn, n int) error {
+// awaitCapacity applies backpressure: it blocks until a fully received request of n bytes can be
+// handled without delaying other clients. It needs no timeout, because every request in flight
+// eventually completes. The caller must call unprotect after handling the request.
+func (p *memory) awaitCapacity(c *conn, n int) error {
 	c.awaitShare()
 	if !p.pressed.Load() {
 		return nil
 	}
-	if c.out.awaitRelief(n); n <= uncounted {
+	if c.out.awaitRelief(n); n <= freeBytes {
 		return nil
 	}
 	p.protect(c, n)
@@ -256,11 +263,12 @@ func (p *memory) relieved(c *conn, n int) error {
 	return err
 }
 
-// await polls until met returns true, or c ends, for at most limit; 0: for as long as it takes.
+// await polls until met returns true, the connection closes, or limit has passed. A limit of 0
+// means no timeout.
 func (p *memory) await(c *conn, limit time.Duration, met func() bool) error {
 	c.out.letSend()
 	for begun := time.Now(); !met(); {
-		if err := c.over(); err != nil {
+		if err := c.closeReason(); err != nil {
 			return err
 		}
 		if limit > 0 && time.Since(begun) > limit {
@@ -274,7 +282,8 @@ func (p *memory) await(c *conn, limit time.Duration, met func() bool) error {
 	return nil
 }
 
-// progress notes that more of a long request has arrived on c; ended: all of it.
+// progress records that more of a large request has arrived on c. If ended is true, the request is
+// complete and its reservation is released.
 func (p *memory) progress(c *conn, ended bool) {
 	switch {
 	case c.stored == 0:

@@ -9,13 +9,13 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// metrics are those of one connection, for the word cons. output.mu guards them.
+// metrics holds one connection's statistics for the four-letter word "cons". output.mu guards it.
 type metrics struct {
 	received, sent uint64
 	lastOp         jute.Opcode
 	lastXid        int32
 	lastZxid       int64
-	lastReply      int64 // Unix milliseconds; 0: there was none
+	lastReply      int64 // time of the last reply in Unix milliseconds, or 0
 	latency        latency
 }
 
@@ -26,7 +26,7 @@ func (f *metrics) reply(s *slot, now time.Time) {
 	f.lastOp, f.lastXid = s.op, s.xid
 }
 
-// latency sums up durations.
+// latency summarizes request latencies and remembers the most recent one.
 type latency struct {
 	Measure
 	last time.Duration
@@ -37,23 +37,24 @@ func (l *latency) add(d time.Duration) {
 	l.last = d
 }
 
-// totals are the metrics of the whole server.
+// totals holds the server-wide metrics.
 type totals struct {
 	received, sent atomic.Uint64
 	outstanding    atomic.Int64
 	authFailures   atomic.Uint64
-	handshakes     atomic.Int64 // of TLS, in progress
-	// dropped: connections closed because memory was short, since the start
+	handshakes     atomic.Int64 // TLS handshakes in progress
+	// dropped counts the connections closed since startup because of the memory limit.
 	dropped atomic.Uint64
-	refused atomic.Uint64 // connections beyond a limit, since the start
+	refused atomic.Uint64 // connections rejected by a connection limit since startup
 
-	latency, reads, updates    meter        // of all requests but pings, and by kind
-	lastSize, minSize, maxSize atomic.Int64 // of replies, bytes; -1 before the first
+	latency, reads, updates    meter        // latency of all requests except pings, and by kind
+	lastSize, minSize, maxSize atomic.Int64 // reply sizes in bytes; -1 until the first reply
 }
 
-// meter sums up durations. Its methods may be called concurrently.
+// meter accumulates the count, sum, minimum and maximum of durations. It is safe for concurrent
+// use.
 type meter struct {
-	count, sum, min, max atomic.Int64 // ns; min is math.MaxInt64 before the first
+	count, sum, min, max atomic.Int64 // in nanoseconds; min starts at math.MaxInt64
 }
 
 func (m *meter) reset() {
@@ -73,7 +74,7 @@ func (m *meter) add(l *latency) {
 	raise(&m.max, int64(l.Max))
 }
 
-// Measure sums up durations.
+// Measure summarizes a series of durations by their count, sum, minimum and maximum.
 type Measure = tiers.Measure
 
 func (m *meter) measure() Measure {
@@ -88,7 +89,8 @@ func (m *meter) measure() Measure {
 	return x
 }
 
-// byKind returns how long requests take, from reading the request to sending its reply.
+// byKind returns the latency of reads and of updates, measured from reading a request to sending
+// its reply.
 func (t *totals) byKind() (reads, updates Measure) { return t.reads.measure(), t.updates.measure() }
 
 func newTotals() *totals {
@@ -97,7 +99,8 @@ func newTotals() *totals {
 	return t
 }
 
-// reset starts again, except for outstanding requests.
+// reset clears the request counters and latency statistics. The number of outstanding requests is
+// unaffected.
 func (t *totals) reset() {
 	t.received.Store(0)
 	t.sent.Store(0)
@@ -110,14 +113,14 @@ func (t *totals) reset() {
 	t.maxSize.Store(-1)
 }
 
-// tally collects what one batch adds to totals. All connections share those, so they are only
-// updated once per batch.
+// tally accumulates the metrics of one output batch. All connections share the totals, so updating
+// them once per batch reduces contention.
 type tally struct {
 	reads, updates             latency
-	lastSize, minSize, maxSize int // of replies, if there are any
+	lastSize, minSize, maxSize int // reply sizes in bytes; valid if the batch has replies
 }
 
-// reply counts a reply of that length in bytes.
+// reply records a reply with latency d and the given size in bytes.
 func (t *tally) reply(op jute.Opcode, d time.Duration, size int) {
 	if t.reads.Count+t.updates.Count == 0 || size < t.minSize {
 		t.minSize = size
@@ -130,8 +133,9 @@ func (t *tally) reply(op jute.Opcode, d time.Duration, size int) {
 	}
 }
 
-// sends counts n replies and events. b has the replies among them.
-func (t *totals) sends(n int, b *tally) {
+// recordBatch adds a batch of n replies and events to the totals. b holds the metrics of its
+// replies.
+func (t *totals) recordBatch(n int, b *tally) {
 	t.sent.Add(uint64(n))
 	replies := b.reads.Count + b.updates.Count
 	if replies == 0 {
@@ -159,17 +163,18 @@ func raise(a *atomic.Int64, v int64) {
 	}
 }
 
-// Stats are a server's metrics.
+// Stats holds a server's metrics.
 type Stats struct {
-	Connections int    // open now
-	Outstanding int    // requests without an answer yet
-	Received    uint64 // requests, since the start or the last srst
-	Sent        uint64 // replies and events, likewise
-	Refused     uint64 // connections beyond a limit, since the start
-	// Dropped: connections closed because clients used all their memory, since the start
+	Connections int    // currently open connections
+	Outstanding int    // requests that are waiting for a reply
+	Received    uint64 // requests received since startup or the last "srst" reset
+	Sent        uint64 // replies and events sent in the same period
+	Refused     uint64 // connections rejected by a connection limit since startup
+	// Dropped counts the connections closed since startup because of Config.MaxMemory.
 	Dropped uint64
 
-	// From reading a request to sending its reply, likewise, without pings.
+	// The latencies are measured from reading a request to sending its reply, since startup or the
+	// last "srst" reset. Pings are excluded.
 	MinLatency, AvgLatency, MaxLatency time.Duration
 }
 

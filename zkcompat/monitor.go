@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// mntr has one line for each metric, as exporters expect.
+// mntr implements the four-letter word "mntr". It prints one metric per line, in the format that
+// ZooKeeper exporters parse.
 func (o *console) mntr(*conn) string {
 	var b strings.Builder
 	for _, f := range o.monitor() {
@@ -18,8 +19,8 @@ func (o *console) mntr(*conn) string {
 	return b.String()
 }
 
-// monitor returns the metrics that exporters have expected since 3.4, those that 3.6 added, and
-// summaries of this member's measures.
+// monitor returns the metrics of ZooKeeper 3.4 and 3.6 that exporters expect, including latency
+// summaries.
 func (o *console) monitor() (fs Fields) {
 	i, st := o.srv.cfg.Server(), o.srv.Stats()
 	fs.add("version", i.version())
@@ -45,8 +46,8 @@ func (o *console) monitor() (fs Fields) {
 	fs.add("last_client_response_size", o.srv.totals.lastSize.Load())
 	fs.add("min_client_response_size", o.srv.totals.minSize.Load())
 	fs.add("max_client_response_size", o.srv.totals.maxSize.Load())
-	fs.add("connection_drop_probability", decimal(0)) // connections are never dropped by lot
-	if o.srv.cfg.SessionsWait && i.Watches == 0 {     // an agent has no tree that counts them
+	fs.add("connection_drop_probability", decimal(0)) // Strata never drops connections at random
+	if o.srv.cfg.SessionsWait && i.Watches == 0 {     // an agent has no tree to count watches
 		i.Watches = o.lists().countWatches()
 	}
 	fs.add("watch_count", i.Watches)
@@ -61,19 +62,20 @@ func (o *console) monitor() (fs Fields) {
 	}
 	fs.add("uptime", i.uptime())
 	fs.add("outstanding_tls_handshake", o.srv.totals.handshakes.Load())
-	fs.add("fsync_threshold_exceed_count", 0) // there is no such threshold
-	// With TLS or without, members never reach each other by this listener.
+	fs.add("fsync_threshold_exceed_count", 0) // Strata has no fsync warning threshold
+	// These counters are always zero, because members never connect to each other through this
+	// listener.
 	fs.add("non_mtls_remote_conn_count", 0)
 	fs.add("non_mtls_local_conn_count", 0)
 	if i.Mode == "leader" && !i.ReadOnly {
 		fs.add("leader_uptime", i.leaderUptime())
 		fs.add("quorum_size", i.Voters)
 		fs.add("learners", i.Followers+i.Observers)
-		fs.add("followers", i.Followers) // the name of learners up to 3.5
+		fs.add("followers", i.Followers) // the name for "learners" up to ZooKeeper 3.5
 		fs.add("synced_followers", i.SyncedFollowers)
 		fs.add("synced_observers", i.SyncedObservers)
-		fs.add("synced_non_voting_followers", 0) // that is an observer here
-		fs.add("pending_syncs", 0)               // a sync does not pass the leader's log
+		fs.add("synced_non_voting_followers", 0) // non-voters are reported as observers
+		fs.add("pending_syncs", 0)               // sync requests do not queue at the leader
 		fs.add("last_proposal_size", i.LastProposal)
 		fs.add("max_proposal_size", i.MaxProposal)
 		fs.add("min_proposal_size", i.MinProposal)
@@ -86,7 +88,8 @@ func (o *console) monitor() (fs Fields) {
 	return fs
 }
 
-// summary reports a measure as ZooKeeper does, in milliseconds.
+// summary appends ZooKeeper's avg_, min_, max_, cnt_ and sum_ metrics for m. Durations are in
+// milliseconds.
 func (fs *Fields) summary(name string, m Measure) {
 	fs.add("avg_"+name, decimal(m.Mean()))
 	fs.add("min_"+name, ms(m.Min))
@@ -95,7 +98,7 @@ func (fs *Fields) summary(name string, m Measure) {
 	fs.add("sum_"+name, ms(m.Sum))
 }
 
-// mode returns the name for the state of a member that serves clients.
+// mode returns the server state to report, such as "leader" or "read-only".
 func (i *ServerInfo) mode() string {
 	if i.ReadOnly {
 		return "read-only"
@@ -103,7 +106,7 @@ func (i *ServerInfo) mode() string {
 	return cmp.Or(i.Mode, "standalone")
 }
 
-// uptime returns milliseconds.
+// uptime returns the milliseconds since the member started.
 func (i *ServerInfo) uptime() int64 {
 	if i.Started.IsZero() {
 		return 0
@@ -119,7 +122,8 @@ func (i *ServerInfo) leaderUptime() int64 {
 	return ms(time.Since(i.LeadsSince))
 }
 
-// descriptors counts this process's open files, where the system provides that.
+// descriptors returns the number of open file descriptors and their limit. ok is false if /proc is
+// unavailable.
 func descriptors() (open int, limit int64, ok bool) {
 	files, err := os.ReadDir("/proc/self/fd")
 	if err != nil {

@@ -9,85 +9,87 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Limits on what a connection may have waiting. They bound the memory of a client that sends
-// without reading.
+// Per-connection queue limits. They bound the memory used by a client that sends requests without
+// reading the replies.
 const (
-	// requests whose reply is not sent; beyond, the reader waits. Beside others: see shares
+	// maxSlots is the maximum number of requests with unsent replies; at the limit, the reader
+	// waits. Active connections divide it among themselves; see fairShare.
 	maxSlots = 1000
-	maxCost  = 4 << 20 // bytes of those requests, likewise; a single one may be longer
-	// of events that the client does not take; beyond, the connection is closed
+	maxCost  = 4 << 20 // total bytes of those requests; a single request may exceed it
+	// maxEventBytes is the maximum size of unsent watch events. A connection that exceeds it is
+	// closed.
 	maxEventBytes = 4 << 20
 	batchBytes    = 128 << 10
 )
 
-// eventOverhead is the length of an event on the wire without its path, and about what one costs in
-// memory.
+// eventOverhead is the approximate cost in bytes of a queued watch event, excluding its path.
 const eventOverhead = 100
 
-// output orders what one connection sends.
+// output is a connection's queue of replies and watch events. It enforces ZooKeeper's ordering
+// guarantees.
 //
-// Replies go in the order of the requests. Events go at once, before replies that are not ready,
-// with these exceptions:
+// Replies are sent in request order. Events are sent immediately, ahead of replies that are not
+// ready, subject to these rules:
 //
-//   - An event does not overtake the reply that tells the client that the watch is armed, nor ready
-//     replies from an older state. Events behind it wait too.
-//   - A ready reply takes along, in front of it, the waiting events up to its zxid. So no reply
-//     shows a change whose event comes later, and the event of a client's own write comes before
-//     the reply to that write.
-//   - Those of a client that asks too much may wait for a while: see later.
-//   - A ping is answered in its turn if the replies before it are ready, else at once. Clients
-//     accept that out of order, and learn that the server is alive.
+//   - An event never overtakes the reply to the request that set its watch, because clients register
+//     a watcher only on that reply. Nor does it overtake a ready reply from an older state. Later
+//     events wait behind it.
+//   - All queued events up to a reply's zxid are sent before that reply. A client therefore never
+//     sees a change before its event, even for its own writes.
+//   - The events of a rate-limited client may be delayed; see eventDelay.
+//   - A ping reply is sent in order if the earlier replies are ready, and immediately otherwise.
+//     Clients accept ping replies out of order, and they show that the server is alive.
 type output struct {
 	mu sync.Mutex
 
-	conn *conn // constant; nil in tests: nothing is sent
+	conn *conn // immutable; nil in unit tests, where nothing is sent
 
-	// All below is guarded by mu.
+	// mu guards all the fields below.
 
-	// changed, on mu, wakes the reader when slots were sent, and when the sender is done. Nil until
-	// the reader first waits.
+	// changed wakes the reader when replies have been sent or the sender has finished. It uses mu,
+	// and is nil until the reader first waits.
 	changed *sync.Cond
 
-	slots  []*slot  // not sent yet, oldest first
-	sent   uint64   // seq of the newest sent slot
-	cost   int      // of slots
-	pings  []uint64 // unanswered pings, each with the seq of the slot before it
-	events []event
-	bytes  int   // of events
-	arming int32 // how many of slots arm a watch
-	// claimed: a goroutine sends, or is about to. The one that set it calls next until there is
-	// nothing left.
+	slots      []*slot  // requests whose replies are unsent, oldest first
+	sent       uint64   // seq of the most recently sent slot
+	cost       int      // total cost of slots, in bytes
+	pings      []uint64 // for each unanswered ping, the seq of the preceding slot
+	events     []event
+	bytes      int   // total size of events
+	watchSlots int32 // the number of slots that set a watch
+	// claimed is set while one goroutine has the exclusive right to send. That goroutine calls next
+	// until no output is ready.
 	claimed bool
-	// attended: the reader is handling a request, and will call settle before it waits for
-	// anything. So no writer is needed.
-	attended bool
-	admitted bool             // what mayRead found for judged
-	leaving  bool             // no more requests are accepted: the reader must not wait for space
-	retired  bool             // nothing is sent any more, but answers may still come
-	ahead    bool             // see start; constant from then on
-	pending  int16            // how many of slots have no answer yet
-	charged  int32            // the part of cost that srv.memory has been told of
-	caller   []tiers.Identity // the client's credentials: replaced, never changed
-	// judged: identifies the last long ACL that mayRead checked against caller; nil: none
-	judged  *tiers.ACL
-	known   tiers.Zxid // the greatest zxid that the connection has seen
-	dead    error      // why nothing is sent any more; nil: alive
-	metrics metrics
+	// readerActive is set while the reader is handling requests. The reader calls tryClaim and
+	// sends any ready output before it waits, so no writer needs to be scheduled.
+	readerActive  bool
+	cachedMayRead bool             // the cached result of mayRead for cachedACL
+	leaving       bool             // a graceful close has begun, so no requests are accepted
+	retired       bool             // the queues are discarded, but results may still arrive
+	ahead         bool             // the client has seen a newer zxid than this member; set by start
+	pending       int16            // the number of slots without a result
+	charged       int32            // the part of cost that is charged to srv.memory
+	caller        []tiers.Identity // the client's credentials; copied on write
+	// cachedACL identifies the last long ACL that mayRead checked against caller, or is nil.
+	cachedACL *tiers.ACL
+	known     tiers.Zxid // the highest zxid in any result or event on this connection
+	dead      error      // the reason why the output was closed, or nil while it is open
+	metrics   metrics
 	// replay is nil until the client adds a recursive watch. Only the reader sets it.
 	replay *childReplay
 }
 
-// event is one that is not sent yet.
+// event is a watch event in the output queue.
 type event struct {
 	tiers.Event
-	after uint64 // seq of the slot that it must not overtake; 0: none
-	firm  bool   // see arming
+	after  uint64 // seq of a slot whose reply must be sent first, or 0
+	strict bool   // see pendingWatch.strict
 }
 
-// item is one thing to send: a reply, an event or the answer to a ping.
+// item is one frame to send: a reply, a watch event or a ping reply.
 type item struct {
 	slot  *slot
-	event tiers.Event // if slot is nil; Type 0: a ping
+	event tiers.Event // used if slot is nil; Type 0 denotes a ping reply
 }
 
 func (o *output) init(c *conn, caller []tiers.Identity) {
@@ -97,8 +99,8 @@ func (o *output) init(c *conn, caller []tiers.Identity) {
 // lastSeq returns the seq of the newest slot. Callers hold mu.
 func (o *output) lastSeq() uint64 { return o.sent + uint64(len(o.slots)) }
 
-// open gives s the next place in the order. It waits until there is space. It returns false if the
-// connection has ended, or is about to.
+// open appends s to the reply queue, blocking while the queue is full. It returns false if the
+// connection is closed or closing.
 func (o *output) open(s *slot) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -106,7 +108,7 @@ func (o *output) open(s *slot) bool {
 		(len(o.slots) >= maxSlots || len(o.slots) > 0 && o.cost+s.cost > maxCost) {
 		o.wait()
 	}
-	o.attended = true
+	o.readerActive = true
 	if o.dead != nil || o.leaving {
 		return false
 	}
@@ -118,20 +120,20 @@ func (o *output) open(s *slot) bool {
 	o.cost += s.cost
 	o.charge(true)
 	if s.arm.scope != 0 {
-		o.arming++
+		o.watchSlots++
 	}
 	return true
 }
 
-// charge tells srv.memory of large changes of cost; arrived: by a request, whose reader calls it.
-// Callers hold mu.
+// charge reports significant changes of cost to srv.memory. arrived is true if the reader calls it
+// for a newly received request. Callers hold mu.
 func (o *output) charge(arrived bool) {
-	over, charged := o.cost-uncounted, int(o.charged)
-	if over <= charged && (charged == 0 || over >= charged-2*uncounted) {
+	over, charged := o.cost-freeBytes, int(o.charged)
+	if over <= charged && (charged == 0 || over >= charged-2*freeBytes) {
 		return
 	}
 	if over = max(over, 0); over > 0 {
-		over += uncounted // ahead of time: the next request need not ask
+		over += freeBytes // charge in advance, so that the next request need not lock srv.memory
 	}
 	switch {
 	case o.conn == nil:
@@ -143,21 +145,22 @@ func (o *output) charge(arrived bool) {
 	o.charged = int32(over)
 }
 
-// pressed reports whether clients together use so much memory that no connection may have more than
-// a little in progress.
-func (o *output) pressed() bool { return o.conn != nil && o.conn.srv.memory.pressed.Load() }
+// underPressure reports whether the server is applying memory backpressure, which limits each
+// connection to freeBytes in flight.
+func (o *output) underPressure() bool { return o.conn != nil && o.conn.srv.memory.pressed.Load() }
 
-// awaitRelief waits while memory is short, unless this connection stays small with n bytes more.
+// awaitRelief blocks during memory backpressure until n more bytes fit within the connection's free
+// allowance, or its queue is empty.
 func (o *output) awaitRelief(n int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for o.dead == nil && !o.leaving && len(o.slots) > 0 && o.cost+n > uncounted && o.pressed() {
+	for o.dead == nil && !o.leaving && len(o.slots) > 0 && o.cost+n > freeBytes && o.underPressure() {
 		o.wait()
 	}
 }
 
-// retire drops what is not sent. Requests that still wait for an answer keep their memory until
-// fill. Callers hold mu.
+// retire discards the unsent output. Requests in flight stay charged to the memory limit until fill
+// is called for them. Callers hold mu.
 func (o *output) retire() {
 	for _, s := range o.slots {
 		if s.filled {
@@ -168,8 +171,8 @@ func (o *output) retire() {
 	o.charge(false)
 }
 
-// fill marks s as ready to be sent. It calls set first, which stores the answer. alive is false if
-// the answer will not be sent.
+// fill calls set, if not nil, to store the result in s, and marks the reply as ready to send. alive
+// is false if the connection is closed, so that the reply will be discarded.
 func (o *output) fill(s *slot, set func()) (alive bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -187,12 +190,13 @@ func (o *output) fill(s *slot, set func()) (alive bool) {
 	}
 	o.known = max(o.known, s.position())
 	if len(o.slots) > 0 && o.slots[0] == s {
-		o.call()
+		o.scheduleWriter()
 	}
 	return o.dead == nil
 }
 
-// fillPart counts one answered part of s, as of zxid at. The last part fills s.
+// fillPart records that one operation of a multi-part request has completed at the given zxid.
+// After the last operation, it marks the reply as ready.
 func (o *output) fillPart(s *slot, at tiers.Zxid) (alive bool) {
 	o.mu.Lock()
 	s.waiting--
@@ -205,20 +209,20 @@ func (o *output) fillPart(s *slot, at tiers.Zxid) (alive bool) {
 	return alive
 }
 
-// ping queues the answer to a ping. It waits until there is space.
+// ping queues a ping reply, blocking while too many are already queued.
 func (o *output) ping() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for o.dead == nil && !o.leaving && len(o.pings) >= maxSlots {
 		o.wait()
 	}
-	o.attended = true
+	o.readerActive = true
 	o.pings = append(o.pings, o.lastSeq())
 	o.metrics.received++
 }
 
-// notify queues an event, unless the client may not read the znode. overflow reports that the
-// client does not take its events.
+// notify queues a watch event, unless the client lacks permission to read the znode. overflow is
+// true if the unsent events exceed maxEventBytes.
 func (o *output) notify(ev tiers.Event) (overflow bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -228,48 +232,51 @@ func (o *output) notify(ev tiers.Event) (overflow bool) {
 	if o.dead != nil || !o.mayRead(ev.ACL) {
 		return false
 	}
-	ev.ACL, ev.Data = nil, nil // only the frame is kept
+	ev.ACL, ev.Data = nil, nil // clients receive neither, so do not retain them
 	o.known = max(o.known, ev.Zxid)
-	if o.putOff(&ev) {
+	if o.delayEvent(&ev) {
 		return false
 	}
 	e := event{Event: ev}
-	e.after, e.firm = o.hold(&ev)
-	// a recursive watch may reach into tiers of any kind
-	e.firm = e.firm && (o.conn == nil || !o.conn.srv.cfg.Tier.Contract(ev.Path).ReplicatedZxids)
+	e.after, e.strict = o.replyBarrier(&ev)
+	// A recursive watch can span several tiers. Strict ordering is needed only if this event's zxid
+	// is not from the replicated tree.
+	e.strict = e.strict && (o.conn == nil || !o.conn.srv.cfg.Tier.Contract(ev.Path).ReplicatedZxids)
 	o.events = append(o.events, e)
 	o.bytes += eventOverhead + len(ev.Path)
-	o.call()
+	o.scheduleWriter()
 	return o.bytes > maxEventBytes
 }
 
-// hold returns the seq of the last unsent reply that arms a watch which matches ev (0: none): ev
-// may be for that watch, so it must not overtake the reply. firm: see arming. Callers hold mu.
-func (o *output) hold(ev *tiers.Event) (after uint64, firm bool) {
-	for i, left := 0, o.arming; left > 0; i++ {
+// replyBarrier returns the seq of the last unsent reply to a request that sets a watch matching ev,
+// or 0 if there is none. ev may belong to that watch, so it must not overtake the reply. firm
+// reports whether any such watch is strict. Callers hold mu.
+func (o *output) replyBarrier(ev *tiers.Event) (after uint64, firm bool) {
+	for i, left := 0, o.watchSlots; left > 0; i++ {
 		w := &o.slots[i].arm
 		if w.scope == 0 {
 			continue
 		}
 		left--
 		if w.matches(ev) {
-			after, firm = max(after, o.slots[i].seq), firm || w.firm
+			after, firm = max(after, o.slots[i].seq), firm || w.strict
 		}
 	}
 	return after, firm
 }
 
-// start notes what the client has seen before its first request. ahead: this member has not, and is
-// alone.
+// start records the zxid that the client has seen at the handshake. ahead is true if this member
+// has not applied that zxid, and cannot catch up because it has no quorum.
 func (o *output) start(z tiers.Zxid, ahead bool) {
 	o.mu.Lock()
 	o.known, o.ahead = max(o.known, z), ahead
 	o.mu.Unlock()
 }
 
-// least returns the least zxid that a read must show; 0: this member has all that the client has
-// seen. Only the reader calls it.
-func (o *output) least() tiers.Zxid {
+// minReadZxid returns the lowest zxid that a read may return without moving the client back in
+// time. It returns 0 if this member has applied everything that the client has seen. Only the
+// reader calls it.
+func (o *output) minReadZxid() tiers.Zxid {
 	if !o.ahead {
 		return 0
 	}
@@ -278,8 +285,8 @@ func (o *output) least() tiers.Zxid {
 	return o.known
 }
 
-// identify adds a credential of the client. It returns false if there are too many. Only the reader
-// calls it.
+// identify adds a credential to the connection. It returns false if the connection already has
+// maxIdentities. Only the reader calls it.
 func (o *output) identify(id tiers.Identity) bool {
 	switch {
 	case slices.Contains(o.caller, id):
@@ -294,26 +301,27 @@ func (o *output) identify(id tiers.Identity) bool {
 // setCaller replaces the client's credentials.
 func (o *output) setCaller(ids []tiers.Identity) {
 	o.mu.Lock()
-	o.caller, o.judged = ids, nil
+	o.caller, o.cachedACL = ids, nil
 	o.mu.Unlock()
 }
 
-// spare returns how many requests, and how many bytes of them, the reader can add without waiting.
+// spare returns how many more requests, and how many bytes, the reader can queue without blocking.
 func (o *output) spare() (requests, bytes int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	requests, bytes = maxSlots-max(len(o.slots), len(o.pings)), maxCost-o.cost
 	requests = min(requests, o.share()-int(o.pending))
 	switch {
-	case o.pressed():
-		bytes = uncounted - o.cost
+	case o.underPressure():
+		bytes = freeBytes - o.cost
 	case len(o.slots) == 0:
 		bytes = math.MaxInt
 	}
 	return requests, bytes
 }
 
-// wrote counts n replies and events that go to the socket; seen is the last zxid in them.
+// wrote updates the connection's metrics for n replies and events being sent. seen is the highest
+// zxid sent.
 func (o *output) wrote(n int, seen int64) {
 	o.mu.Lock()
 	o.metrics.sent += uint64(n)

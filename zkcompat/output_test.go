@@ -26,7 +26,7 @@ func newScript(t *testing.T) *script {
 
 // ask opens a slot; with a scope it arms a watch on path.
 func (s *script) ask(name, path string, scope tiers.Scope, firm bool) {
-	x := &slot{arm: arming{path: path, scope: scope, firm: firm}}
+	x := &slot{arm: pendingWatch{path: path, scope: scope, strict: firm}}
 	if !s.open(x) {
 		s.t.Fatal("the output is dead")
 	}
@@ -47,7 +47,7 @@ func (s *script) sends(want ...string) {
 	s.t.Helper()
 	s.mu.Lock()
 	var got []string
-	for _, it := range s.due(nil) {
+	for _, it := range s.collectBatch(nil) {
 		switch {
 		case it.slot != nil:
 			got = append(got, s.names[it.slot])
@@ -201,7 +201,7 @@ func TestEventsAmongReplies(t *testing.T) {
 			s.answer("1", 1)
 			s.fill(s.asked["2"], func() { s.asked["2"].fatal, s.asked["2"].err = true, tiers.ErrSessionMoved })
 			s.sends("1")
-			if !errors.Is(s.deadWith(), tiers.ErrSessionMoved) || s.open(new(slot)) {
+			if !errors.Is(s.closeReason(), tiers.ErrSessionMoved) || s.open(new(slot)) {
 				s.t.Error("the output is alive")
 			}
 		},
@@ -231,13 +231,13 @@ func TestOutputIsEmptyInTheEnd(t *testing.T) {
 		s.answer(name, tiers.Zxid(i+9))
 		for range 3 {
 			s.mu.Lock()
-			s.due(nil)
+			s.collectBatch(nil)
 			s.mu.Unlock()
 		}
 	}
 	o := s.output
-	if len(o.slots)+len(o.events)+o.bytes+o.cost+len(o.pings)+int(o.arming) != 0 {
-		t.Errorf("%d slots, %d events of %d bytes, cost %d, %d pings, %d armings are left", len(o.slots), len(o.events), o.bytes, o.cost, len(o.pings), o.arming)
+	if len(o.slots)+len(o.events)+o.bytes+o.cost+len(o.pings)+int(o.watchSlots) != 0 {
+		t.Errorf("%d slots, %d events of %d bytes, cost %d, %d pings, %d armings are left", len(o.slots), len(o.events), o.bytes, o.cost, len(o.pings), o.watchSlots)
 	}
 }
 
@@ -279,21 +279,21 @@ func TestMayRead(t *testing.T) {
 }
 
 func TestNotesAreRareAndFew(t *testing.T) {
-	var n notes
-	if !n.due("what", "/a") || n.due("what", "/a") || !n.due("what", "/b") || !n.due("else", "/a") {
+	var n logLimiter
+	if !n.allow("what", "/a") || n.allow("what", "/a") || !n.allow("what", "/b") || !n.allow("else", "/a") {
 		t.Error("each once")
 	}
 	logged := 0
 	for i := range 5000 {
-		if n.due("what", fmt.Sprint(i)) {
+		if n.allow("what", fmt.Sprint(i)) {
 			logged++
 		}
 	}
-	if len(n.last) > maxNotes || logged > maxNotes {
+	if len(n.last) > maxLogKeys || logged > maxLogKeys {
 		t.Errorf("%d are kept, and %d were logged at once", len(n.last), logged)
 	}
-	n.emptied = n.emptied.Add(-noteWindow)
-	if !n.due("what", "/later") {
+	n.emptied = n.emptied.Add(-logInterval)
+	if !n.allow("what", "/later") {
 		t.Error("nothing is logged a minute later")
 	}
 }

@@ -9,13 +9,14 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// errMinority ends connections of clients that need a majority.
+// errMinority closes the connection of a client that does not accept read-only mode when the member
+// has no quorum.
 var errMinority = errors.New(
 	"read-only mode: the client did not ask to be served without a majority",
 )
 
-// attach takes over an existing session. In read-only mode, and for a client that accepts it, that
-// includes sessions that only a majority could move.
+// attach resumes an existing session. Moving a registered session normally needs a quorum, but in
+// read-only mode it is attached provisionally if the client accepts that mode.
 func (c *conn) attach(
 	ctx context.Context, seen tiers.Zxid,
 	id tiers.SessionID, password []byte, timeout time.Duration,
@@ -33,22 +34,22 @@ func (c *conn) attach(
 	return l, err
 }
 
-// restricted reports whether the client accepts read-only mode, and either the member is in that
-// mode or no quorum has confirmed the session since the handshake.
+// restricted reports whether the connection is in read-only mode: the client accepts that mode, and
+// either the member has no quorum or no quorum has confirmed the session since the handshake.
 //
-// Only writes need to check this: tiers know the mode, and reads have Query.Local. Txns that were
-// under way when the mode began are not affected.
+// Only writes need to check this, because reads pass Query.Local to the tier. Transactions that
+// were in flight when the mode began are not affected.
 func (c *conn) restricted() bool {
 	return c.readOnly && (c.srv.cfg.ReadOnly() || guardOf(c).isReadOnly())
 }
 
-// refuses reports whether read-only mode refuses writes to path. Tiers that a minority may write to
-// go on.
+// refuses reports whether read-only mode forbids a write to path. Tiers that accept writes without
+// a quorum stay writable.
 func (c *conn) refuses(path string) bool {
 	return c.restricted() && !c.srv.cfg.Tier.Contract(rooted(path)).MinorityWritable
 }
 
-// refusesMulti reports whether read-only mode refuses a multi of these parts. Without parts it
+// refusesMulti reports whether read-only mode forbids any operation of a multi. An empty multi
 // counts as a write to the root.
 func (c *conn) refusesMulti(parts []jute.NodeOp) bool {
 	for i := range parts {
@@ -59,11 +60,11 @@ func (c *conn) refusesMulti(parts []jute.NodeOp) bool {
 	return len(parts) == 0 && c.refuses("/")
 }
 
-// notReadOnly answers a request that read-only mode refuses.
+// notReadOnly replies with ZooKeeper's NotReadOnly error to a request that read-only mode forbids.
 func (c *conn) notReadOnly(s *slot) error { return c.reply(s, jute.CodeNotReadOnly) }
 
-// unservable returns why this member can do nothing for the client, so that it must look for
-// another one.
+// unservable returns an error if this member cannot serve the client at all, so that the client
+// must fail over to another member.
 func (c *conn) unservable() error {
 	if c.srv.majorityOnly.Load() && !c.readOnly && c.srv.cfg.ReadOnly() {
 		return errMinority

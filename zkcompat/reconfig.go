@@ -9,17 +9,17 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// errElsewhere ends the connections of a member that no longer serves clients.
-var errElsewhere = errors.New(
+// errNotServing closes the connections of a member that no longer serves clients.
+var errNotServing = errors.New(
 	"this member is no part of the cluster: clients have to look for another one",
 )
 
-// reconfig starts a change of the membership. Meanwhile pings are answered, and later requests wait
-// for it as for any other.
+// reconfig handles a reconfig request by starting the membership change in the background. Pings
+// are answered meanwhile, and later replies wait for it in the usual order.
 func (c *conn) reconfig(s *slot, d *jute.Decoder) error {
 	var q jute.ReconfigRequest
 	if q.Decode(d) != nil {
-		return c.garbled(s)
+		return c.replyMalformed(s)
 	}
 	switch {
 	case c.refuses("/"):
@@ -35,13 +35,14 @@ func (c *conn) reconfig(s *slot, d *jute.Decoder) error {
 		Whole: q.Members.Valid, Members: q.Members.S, Version: q.Version,
 	}
 	before, p := c.last, new(tiers.Pending)
-	c.last = p // what is read behind it sees it
-	p.Then(func(r tiers.Receipt, err error) { c.answered(s, r, err) })
+	c.last = p // order later reads after the reconfiguration
+	p.Then(func(r tiers.Receipt, err error) { c.complete(s, r, err) })
 	c.srv.work.Go(func() { p.Complete(c.srv.reconfigure(before, r)) })
 	return nil
 }
 
-// reconfigure waits for the request before it, then makes the change.
+// reconfigure waits for the connection's previous request to complete, and then changes the
+// membership.
 func (s *Server) reconfigure(before *tiers.Pending, r tiers.Reconfig) (tiers.Receipt, error) {
 	if before != nil {
 		select {
@@ -58,13 +59,13 @@ func (s *Server) reconfigure(before *tiers.Pending, r tiers.Reconfig) (tiers.Rec
 	return tiers.Receipt{Zxid: v.Zxid, View: v}, err
 }
 
-// gone returns why the member no longer serves clients.
+// gone returns an error if Config.Gone reports that the member no longer serves clients.
 func (s *Server) gone() error {
 	if s.cfg.Gone == nil {
 		return nil
 	}
 	if err := s.cfg.Gone(); err != nil {
-		return fmt.Errorf("%w: %w", errElsewhere, err)
+		return fmt.Errorf("%w: %w", errNotServing, err)
 	}
 	return nil
 }
@@ -72,9 +73,10 @@ func (s *Server) gone() error {
 // goneInterval is how often a server checks Config.Gone.
 const goneInterval = 100 * time.Millisecond
 
-// sendAway closes the connections of a member that no longer serves clients, once their requests
-// are answered. The clients go on at another member. Four-letter words are still answered.
-func (s *Server) sendAway() {
+// disconnectWhenGone polls Config.Gone until the server closes. While the member does not serve
+// clients, it gracefully closes their connections so that they fail over. Four-letter words are
+// still served.
+func (s *Server) disconnectWhenGone() {
 	tick := time.NewTicker(goneInterval)
 	defer tick.Stop()
 	for {

@@ -16,15 +16,15 @@ func appendEvent(b []byte, kind tiers.EventType, path string, zxid int64) []byte
 	return jute.EndFrame(e.Append(h.Append(jute.BeginFrame(b))), start)
 }
 
-// appendPing appends the answer to a ping, whose xid is always the same.
+// appendPing appends the frame of a ping reply, which has a fixed xid.
 func appendPing(b []byte, zxid int64) []byte {
 	start := len(b)
 	h := jute.ReplyHeader{Xid: jute.XidPing, Zxid: zxid}
 	return jute.EndFrame(h.Append(jute.BeginFrame(b)), start)
 }
 
-// appendReply appends the frame of a reply, behind the events that belong to it. seen is the
-// greatest zxid sent so far, this reply included.
+// appendReply appends the slot's missed watch events, if any, followed by its reply frame. seen is
+// the highest zxid sent so far, including this reply.
 func (s *slot) appendReply(b []byte, seen int64) []byte {
 	for _, e := range s.late {
 		if e.kind != 0 {
@@ -48,25 +48,25 @@ func (s *slot) appendReply(b []byte, seen int64) []byte {
 	case h.Code == jute.CodeOK:
 		b = s.appendRecord(b)
 	case s.op == jute.OpSASL:
-		// clients in the middle of SASL decode a token whatever the code is
+		// During SASL, clients decode a token even from an error reply.
 		b = jute.AppendBuffer(b, nil)
 	}
 	b = jute.EndFrame(b, start)
-	if n := s.apart(); n > 0 {
+	if n := s.uncopiedBytes(); n > 0 {
 		binary.BigEndian.PutUint32(b[start:], uint32(len(b)-start-4+n))
 	}
 	return b
 }
 
-// outcome returns the code for the reply's header. Failures of a multi are in its parts, unless it
-// failed as a whole.
+// outcome returns the error code for the reply header. A failed multi normally has code OK there,
+// and reports its errors per operation.
 func (s *slot) outcome() jute.Code {
 	if s.err == nil {
 		return s.code
 	}
 	c := codeOf(s.err)
 	if s.op == jute.OpMulti && len(s.ops) > 0 && len(s.receipt.Results) == len(s.ops) &&
-		!ofWhole(c) {
+		!failsWholeMulti(c) {
 		return jute.CodeOK
 	}
 	return c
@@ -118,7 +118,7 @@ func (s *slot) appendRecord(b []byte) []byte {
 	return b
 }
 
-// appendChildren appends a vector that is never null.
+// appendChildren appends a vector of child names. An empty list is encoded as empty, never as null.
 func appendChildren(b []byte, names []string) []byte {
 	b = jute.AppendInt(b, int32(len(names)))
 	for _, n := range names {
@@ -158,7 +158,7 @@ func (s *slot) appendMulti(b []byte) []byte {
 			b = appendStat(jute.AppendString(appendPart(b, jute.OpCreate2), r.Path), &r.Stat)
 		case jute.OpSetData:
 			b = appendStat(appendPart(b, op), &r.Stat)
-		default: // delete, check: nothing to tell
+		default: // delete and check have no result body
 			b = appendPart(b, op)
 		}
 	}
@@ -190,7 +190,8 @@ func appendFailure(b []byte, c jute.Code) []byte {
 	return jute.AppendInt(h.Append(b), int32(c))
 }
 
-// wireACL never returns nil, as replies have no null lists.
+// wireACL converts an ACL to its wire form. It never returns nil, because replies must not contain
+// null lists.
 func wireACL(list []tiers.ACL) []jute.ACL {
 	out := make([]jute.ACL, len(list))
 	for i, e := range list {
@@ -203,9 +204,10 @@ func wireACL(list []tiers.ACL) []jute.ACL {
 	return out
 }
 
-// storedACL converts the ACL in a request of caller; nil stays nil. A null scheme, or one that is
-// not offered here, becomes an empty one, which no tier accepts: so the op is refused at its place.
-// The same happens to a list that is too long.
+// storedACL converts the ACL in a request to its tier form, preserving nil. An entry with a null or
+// unsupported scheme gets an empty scheme, and an overlong list is replaced by one such entry.
+// Every tier rejects an empty scheme, so the error is reported at the operation's position in a
+// multi.
 func (c *Config) storedACL(list []jute.ACL, caller []tiers.Identity) []tiers.ACL {
 	if list == nil {
 		return nil
@@ -213,7 +215,7 @@ func (c *Config) storedACL(list []jute.ACL, caller []tiers.Identity) []tiers.ACL
 	n := len(list)
 	for i := range list {
 		if list[i].Scheme.S == "auth" {
-			n += len(caller) - 1 // it becomes one entry for each of these
+			n += len(caller) - 1 // an "auth" entry expands to one entry per credential
 		}
 	}
 	if n > tiers.MaxACL {

@@ -7,8 +7,9 @@ import (
 	"syscall"
 )
 
-// patient returns a writer that blocks until the client takes what it is sent.
-func (e *eventConn) patient() (io.WriteCloser, error) {
+// blockingWriter returns a writer for a slow client. It duplicates the socket's descriptor, so that
+// writes can block until the client reads.
+func (e *eventConn) blockingWriter() (io.WriteCloser, error) {
 	release, err := e.conn.srv.clients.secondFD()
 	if err != nil {
 		return nil, err
@@ -18,11 +19,11 @@ func (e *eventConn) patient() (io.WriteCloser, error) {
 		release()
 		return nil, fmt.Errorf("a second descriptor: %w", err)
 	}
-	// the runtime's poller takes it
+	// os.NewFile registers the descriptor with Go's network poller.
 	return &secondFD{os.NewFile(uintptr(fd), "client"), release}, nil
 }
 
-// secondFD is a second descriptor of a connection.
+// secondFD is a duplicate of a connection's file descriptor. Closing it releases its reservation.
 type secondFD struct {
 	*os.File
 	release func()

@@ -7,33 +7,36 @@ import (
 )
 
 const (
-	// What a pooled sender keeps at most.
+	// A sender whose buffer or batch exceeds these capacities drops them before it returns to the
+	// pool.
 	keptBytes, keptItems = 64 << 10, 256
-	// maxBatches is how many batches are sent on one connection before others get their turn.
+	// maxBatches is how many batches a writer sends on one connection before it serves other
+	// connections.
 	maxBatches = 4
-	// largeReply is the size from which a reply's memory is reserved before it is encoded.
+	// largeReply is the size above which a reply's memory is reserved before the reply is encoded.
 	largeReply = 256 << 10
 )
 
-// sender sends on a connection whose output its goroutine has claimed. Each use is one claim, or a
-// part of one.
+// sender encodes and writes the output of one connection. Its goroutine must hold the claim on that
+// output. Senders are pooled.
 type sender struct {
-	conn  *conn // nil in the pool
+	conn  *conn // nil while the sender is in the pool
 	batch []item
 	buf   []byte
-	large []large  // data that goes between the bytes of buf
-	list  [][]byte // reused by pieces
-	// write writes the beginning of now with one system call, without waiting. It sets n to the
-	// bytes written, which may be 0.
+	large []large  // large values to insert into buf without copying
+	list  [][]byte // the reused result slice of segments
+	// write makes one non-blocking write of now, and sets n to the number of bytes written, which
+	// may be 0.
 	write func(fd uintptr) bool
 	now   []byte
 	n     int
 	err   error
 
-	held int // the part of buf that srv.memory has been told of, in bytes
+	held int // the bytes of buf that are charged to srv.memory
 }
 
-// large is a znode's data that is sent without being copied. It belongs before buf[at].
+// large is a znode value that is sent without being copied into the buffer. It is inserted before
+// buf[at].
 type large struct {
 	at   int
 	data []byte
@@ -45,8 +48,9 @@ func newSender() any {
 	return q
 }
 
-// pieces returns the encoded bytes in order. The result is valid until the next call.
-func (q *sender) pieces() [][]byte {
+// segments returns the encoded batch as alternating slices of the buffer and large values. The
+// result is valid until the next call.
+func (q *sender) segments() [][]byte {
 	q.list = q.list[:0]
 	from := 0
 	for _, x := range q.large {
@@ -57,9 +61,10 @@ func (q *sender) pieces() [][]byte {
 	return q.list
 }
 
-// hold tells srv.memory that buf takes n bytes.
+// hold sets the buffer size that is charged to srv.memory to n bytes. Sizes up to freeBytes are not
+// charged.
 func (q *sender) hold(n int) {
-	if n <= uncounted {
+	if n <= freeBytes {
 		n = 0
 	}
 	if n > 0 || q.held > 0 {
@@ -68,30 +73,32 @@ func (q *sender) hold(n int) {
 	}
 }
 
-// send sends what is due, without waiting for the client. The caller has claimed c.out.
+// send writes the connection's ready output without blocking on the client. The caller must have
+// claimed c.out.
 func (c *conn) send() {
 	q := c.srv.writers.sender(c)
-	defer q.putAway()
+	defer q.recycle()
 	q.send()
 }
 
-// send sends what is due. A goroutine of its own writes what the socket does not take at once.
+// send writes the ready output without blocking. If the socket buffer fills up, a separate
+// goroutine writes the rest.
 func (q *sender) send() {
 	for sent := 0; sent < maxBatches; sent += max(1, len(q.buf)/batchBytes) + len(q.large) {
 		if !q.encode() {
 			return
 		}
-		rest := q.pieces()
+		rest := q.segments()
 		for len(rest) > 0 {
 			q.now, q.n, q.err = rest[0], 0, nil
-			q.try()
+			q.tryWrite()
 			if q.err != nil {
 				q.broken(q.err)
 				return
 			}
 			if q.n < len(q.now) {
 				rest[0] = q.now[q.n:]
-				q.slowly(rest)
+				q.finishInBackground(rest)
 				return
 			}
 			rest = rest[1:]
@@ -100,24 +107,25 @@ func (q *sender) send() {
 	q.conn.srv.writers.push(q.conn)
 }
 
-// slowly starts a goroutine that writes what the socket did not take. The claim passes to it.
-func (q *sender) slowly(rest [][]byte) {
+// finishInBackground starts a goroutine that writes rest with blocking writes. That goroutine takes
+// over the claim on the output.
+func (q *sender) finishInBackground(rest [][]byte) {
 	rest = slices.Clone(rest)
 	if len(q.large) == 0 && cap(q.buf) <= keptBytes {
 		rest[0] = slices.Clone(rest[0])
 	} else {
-		q.buf = nil // it goes along
+		q.buf = nil // the new goroutine takes over the buffer
 	}
 	c := q.conn
 	c.srv.work.Go(func() {
 		q := c.srv.writers.sender(c)
-		defer q.putAway()
-		q.wait(rest)
+		defer q.recycle()
+		q.writeBlocking(rest)
 	})
 }
 
-// try writes the beginning of now without waiting: all of it, a part or nothing.
-func (q *sender) try() {
+// tryWrite writes as much of now as the socket accepts without blocking, which may be nothing.
+func (q *sender) tryWrite() {
 	switch c := q.conn; {
 	case c.stream == nil:
 		q.write(uintptr(c.event.fd))
@@ -128,13 +136,13 @@ func (q *sender) try() {
 	}
 }
 
-// wait sends rest, and then what is due, as fast as the client takes it.
-func (q *sender) wait(rest [][]byte) {
+// writeBlocking writes rest, and then any further ready output, blocking until the client reads it.
+func (q *sender) writeBlocking(rest [][]byte) {
 	var w io.Writer
 	if q.conn.stream != nil {
 		w = q.conn.stream.rw
 	} else {
-		f, err := q.conn.event.patient()
+		f, err := q.conn.event.blockingWriter()
 		if err != nil {
 			q.broken(err)
 			return
@@ -142,7 +150,7 @@ func (q *sender) wait(rest [][]byte) {
 		defer f.Close()
 		w = f
 	}
-	for q.hold(own(rest)); ; q.hold(len(q.buf)) {
+	for q.hold(bufferedBytes(rest)); ; q.hold(len(q.buf)) {
 		for _, b := range rest {
 			for len(b) > 0 {
 				n, err := w.Write(b[:min(len(b), writeChunk)])
@@ -151,31 +159,32 @@ func (q *sender) wait(rest [][]byte) {
 					return
 				}
 				if b = b[n:]; q.held > 0 {
-					q.conn.srv.memory.hold(q.conn, 0) // it goes on
+					q.conn.srv.memory.hold(q.conn, 0) // record the client's progress
 				}
 			}
 		}
 		if !q.encode() {
 			return
 		}
-		rest = q.pieces()
+		rest = q.segments()
 	}
 }
 
-// own returns how many bytes of rest belong to the buffer, not to znodes.
-func own(rest [][]byte) (n int) {
-	// the last piece is of the buffer, and every second one before it
+// bufferedBytes returns how many bytes of rest belong to the sender's buffer, rather than to shared
+// znode values.
+func bufferedBytes(rest [][]byte) (n int) {
+	// The segments alternate, and the last one is always part of the buffer.
 	for i := len(rest) - 1; i >= 0; i -= 2 {
 		n += len(rest[i])
 	}
 	return n
 }
 
-// writeChunk is how much wait passes to the socket at once, in bytes.
+// writeChunk is the maximum number of bytes in one blocking write.
 const writeChunk = 256 << 10
 
-// encode takes the next batch and encodes it into buf. It returns false if there is none: then the
-// claim has ended.
+// encode takes the next batch from the output and encodes it into buf. If nothing can be sent, it
+// releases the claim and returns false.
 func (q *sender) encode() bool {
 	clear(q.batch)
 	c := q.conn
@@ -192,7 +201,7 @@ func (q *sender) encode() bool {
 	if q.buf, q.large = q.buf[:0], q.large[:0]; cap(q.buf) > largeReply {
 		q.buf = nil
 	}
-	// only the last one can be
+	// A large reply ends its batch, so only the last item can be one.
 	if s := q.batch[len(q.batch)-1].slot; s != nil && s.length > largeReply {
 		s.large = &q.large
 		if n := s.length - s.shared() + batchBytes; n > largeReply {
@@ -204,7 +213,7 @@ func (q *sender) encode() bool {
 	for i := range q.batch {
 		q.append(&q.batch[i], &t)
 	}
-	c.srv.totals.sends(len(q.batch), &t)
+	c.srv.totals.recordBatch(len(q.batch), &t)
 	c.out.wrote(len(q.batch), c.seen)
 	if a := c.lease.Load(); a != nil {
 		a.shown.Store(c.seen)
@@ -212,7 +221,7 @@ func (q *sender) encode() bool {
 	return true
 }
 
-// append encodes it, and counts it in t. It recycles the slot.
+// append encodes one item into buf, records its metrics in t, and recycles its slot if possible.
 func (q *sender) append(it *item, t *tally) {
 	c, s := q.conn, it.slot
 	switch {
@@ -221,38 +230,38 @@ func (q *sender) append(it *item, t *tally) {
 		return
 	case s == nil:
 		q.buf = appendEvent(q.buf, it.event.Type, it.event.Path, int64(it.event.Zxid))
-		c.tellEvent(&it.event)
+		c.reportEvent(&it.event)
 		return
 	}
 	if s.zxid == zxidOrdinary {
 		c.seen = max(c.seen, int64(s.position()))
 	}
 	if s.err != nil {
-		c.srv.notes.failure(s.op, s.err, c.who(), c.session())
+		c.srv.logLimiter.failure(s.op, s.err, c.logName(), c.session())
 	}
 	start := len(q.buf)
 	q.buf = s.appendReply(q.buf, c.seen)
-	t.reply(s.op, s.took, len(q.buf)-start+s.apart())
-	if s.told != nil {
-		s.tell(len(q.buf) - start + s.apart())
+	t.reply(s.op, s.took, len(q.buf)-start+s.uncopiedBytes())
+	if s.trafficRecord != nil {
+		s.reportTraffic(len(q.buf) - start + s.uncopiedBytes())
 	}
-	if s.spare {
+	if s.recyclable {
 		c.srv.recycle(s)
 	}
 }
 
-// broken ends a connection whose socket failed.
+// broken closes the connection after a write error.
 func (q *sender) broken(err error) { q.end(fmt.Errorf("%w: %w", errGone, err)) }
 
-// end ends the connection, and the claim.
+// end closes the connection's output, wakes its reader, and releases the claim.
 func (q *sender) end(why error) {
 	q.conn.out.kill(why)
 	q.conn.wake()
 	q.conn.out.release()
 }
 
-// putAway returns q to its pool.
-func (q *sender) putAway() {
+// recycle releases the sender's memory charge and returns it to the pool.
+func (q *sender) recycle() {
 	q.hold(0)
 	clear(q.batch)
 	clear(q.large[:cap(q.large)])

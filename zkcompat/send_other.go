@@ -2,7 +2,8 @@
 
 package zkcompat
 
-// once implements write. On this platform every write may block, so it writes nothing.
+// once implements sender.write. This platform has no non-blocking writes, so once writes nothing,
+// and a goroutine sends the data with blocking writes.
 func (q *sender) once(uintptr) bool { return true }
 
 // nonblockingReads reports whether readNow works on this platform.

@@ -9,7 +9,7 @@ import (
 	"syscall"
 )
 
-// once implements write. The sockets are non-blocking.
+// once implements sender.write with a single write to a non-blocking socket.
 func (q *sender) once(fd uintptr) bool {
 	for {
 		n, err := syscall.Write(int(fd), q.now)
@@ -29,7 +29,7 @@ func (q *sender) once(fd uintptr) bool {
 // nonblockingReads reports whether readNow works on this platform.
 const nonblockingReads = true
 
-// readNow reads what has arrived, without waiting. It returns errAgain if there is nothing.
+// readNow reads from fd without blocking. It returns errAgain if no input is available.
 func readNow(fd uintptr, p []byte) (int, error) {
 	for {
 		n, err := syscall.Read(int(fd), p)

@@ -15,46 +15,49 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Server listens for ZooKeeper clients: without TLS, with TLS, or both.
+// Server serves ZooKeeper clients over plaintext, TLS, or both. Create one with [Listen]. Its
+// methods are safe for concurrent use.
 type Server struct {
 	cfg    Config
-	ctx    context.Context // ends when Close begins: no new sessions from then on
+	ctx    context.Context // canceled when Close begins, after which no sessions are opened
 	stop   context.CancelFunc
-	work   sync.WaitGroup // the accept loops and the goroutines of connections
+	work   sync.WaitGroup // tracks the accept loops, background tasks and connections
 	totals *totals
-	// writers end after all of work.
+	// writers is the pool that sends output. Close stops it after waiting for work.
 	writers *writers
-	// loops read connections without goroutines. They end after all of work. Nil: all connections
-	// have goroutines.
-	loops   *loops
-	readers sync.Pool    // of *bufio.Reader
-	slots   sync.Pool    // of *slot
-	next    chan *conn   // to idle workers
-	idle    atomic.Int32 // how many workers are idle
-	notes   *notes
-	memory  memory
-	shares  shares // of the requests under way
-	clients clients
-	console console
-	leases  leases
+	// loops holds the epoll event loops, or is nil if every connection has its own goroutine. Close
+	// stops them after waiting for work.
+	loops      *loops
+	readers    sync.Pool    // pool of *bufio.Reader
+	slots      sync.Pool    // pool of *slot
+	next       chan *conn   // passes connections to idle workers
+	idle       atomic.Int32 // the number of idle workers
+	logLimiter *logLimiter
+	memory     memory
+	shares     fairShare // divides the requests in flight among connections
+	clients    clients
+	console    console
+	leases     leases
 
 	credentials certs.Monitor // see TLS.Reverify
 
 	majorityOnly atomic.Bool // see SetMajorityOnly
-	uncounted    func()      // ends that Config.Gate counts what clients have; constant
-	// signs is signsOf. Tests on fake time have others, as pipes have none. Constant
+	stopCounting func()      // unregisters countUsage from Config.Gate; immutable
+	// signs is tcpActivity. Tests replace it, because their in-memory pipes have no TCP statistics.
 	signs func(*conn) (bytes uint32, open bool)
 }
 
-// Listen serves clients until Close.
+// Listen starts a server that accepts ZooKeeper clients on the listeners in cfg, and returns
+// immediately. It returns an error if cfg is invalid. Call [Server.Close] to stop the server and
+// close its listeners.
 func Listen(cfg Config) (*Server, error) {
 	if err := cfg.setDefaults(); err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, totals: newTotals(), notes: &notes{log: cfg.Logger}}
-	s.signs = signsOf
+	s := &Server{cfg: cfg, totals: newTotals(), logLimiter: &logLimiter{log: cfg.Logger}}
+	s.signs = tcpActivity
 	s.clients.init(s)
-	s.memory.most, s.memory.drop = cfg.MaxMemory, s.spent
+	s.memory.limit, s.memory.drop = cfg.MaxMemory, s.closeEvicted
 	s.memory.stall.Store(int64(stallTime))
 	s.shares.init()
 	s.console.init(s)
@@ -89,18 +92,18 @@ func Listen(cfg Config) (*Server, error) {
 		s.work.Go(func() { s.credentials.Run(s.ctx.Done(), cfg.Logger) })
 	}
 	if cfg.Gone != nil {
-		s.work.Go(s.sendAway)
+		s.work.Go(s.disconnectWhenGone)
 	}
-	s.work.Go(s.sendOn)
+	s.work.Go(s.forceFailover)
 	s.work.Go(s.leases.run)
-	s.uncounted = func() {}
+	s.stopCounting = func() {}
 	if cfg.Gate != nil {
-		s.uncounted = cfg.Gate.Count(s.census)
+		s.stopCounting = cfg.Gate.Count(s.countUsage)
 	}
 	return s, nil
 }
 
-// Addr returns the address for clients without TLS; if there is none, that of SecureAddr.
+// Addr returns the address of the plaintext listener or, if there is none, of the TLS listener.
 func (s *Server) Addr() net.Addr {
 	if s.cfg.Listen == nil {
 		return s.SecureAddr()
@@ -108,7 +111,7 @@ func (s *Server) Addr() net.Addr {
 	return s.cfg.Listen.Addr()
 }
 
-// SecureAddr returns the address for clients with TLS; nil: there is none.
+// SecureAddr returns the address of the dedicated TLS listener, or nil if there is none.
 func (s *Server) SecureAddr() net.Addr {
 	if s.cfg.TLS == nil || s.cfg.TLS.Listen == nil {
 		return nil
@@ -123,9 +126,10 @@ func (s *Server) Stats() Stats {
 	return st
 }
 
-// Close refuses new connections, gives pending requests a moment to be answered (at most until ctx
-// ends), and closes the connections. Their sessions go on. It returns when all goroutines of the
-// server have ended.
+// Close stops accepting connections, waits briefly for the replies to requests in flight, and
+// closes all connections. If ctx is done first, the connections are closed immediately. Sessions
+// stay alive, so clients can resume them on another server. Close returns after all the server's
+// goroutines have exited.
 func (s *Server) Close(ctx context.Context) error {
 	again := s.clients.close()
 	var err error
@@ -144,7 +148,7 @@ func (s *Server) Close(ctx context.Context) error {
 	defer late()
 	s.work.Wait()
 	s.leases.ledger.update()
-	s.uncounted()
+	s.stopCounting()
 	s.writers.stop()
 	if s.loops != nil {
 		s.loops.close()
@@ -164,33 +168,34 @@ func (s *Server) closeListeners() error {
 	return errors.Join(errs...)
 }
 
-// accept runs a listener whose connections have goroutines.
-func (s *Server) accept(l net.Listener, w wrapping) {
+// accept is the accept loop for a listener whose connections each get a reader goroutine.
+func (s *Server) accept(l net.Listener, w tlsMode) {
 	for {
 		nc, err := l.Accept()
 		if err != nil {
-			if s.cannotAccept(l, err) {
+			if s.handleAcceptError(l, err) {
 				return
 			}
 			continue
 		}
 		c := newConn(s, addrOf(nc.RemoteAddr()))
 		c.stream = newStream(c, nc, w)
-		if !s.welcome(c) {
+		if !s.registerConn(c) {
 			nc.Close()
 			continue
 		}
-		s.give(c)
+		s.runOnWorker(c)
 	}
 }
 
-// cannotAccept logs the error and waits for a moment, unless the listener is closed.
-func (s *Server) cannotAccept(l net.Listener, err error) (closed bool) {
+// handleAcceptError logs a failed accept and backs off briefly. It returns true if the listener or
+// the server is closed.
+func (s *Server) handleAcceptError(l net.Listener, err error) (closed bool) {
 	if s.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 		return true
 	}
-	// Most likely there are no more file descriptors. Open connections go on.
-	if s.notes.due("accept", l.Addr().String()) {
+	// The usual cause is running out of file descriptors, which does not affect open connections.
+	if s.logLimiter.allow("accept", l.Addr().String()) {
 		s.cfg.Logger.Warn("cannot accept connections of clients", "listener", l.Addr().String(),
 			"err", err)
 	}
@@ -202,26 +207,27 @@ func (s *Server) cannotAccept(l net.Listener, err error) (closed bool) {
 	}
 }
 
-// welcome registers a new connection. It returns false if there are too many.
-func (s *Server) welcome(c *conn) bool {
+// registerConn adds a new connection to the server. It returns false if a connection limit is
+// reached or the server is closing.
+func (s *Server) registerConn(c *conn) bool {
 	err := s.clients.add(c)
 	if err == nil || errors.Is(err, errLeaving) {
 		return err == nil
 	}
 	refused := s.totals.refused.Add(1)
-	about := "" // everybody
+	about := "" // one log entry covers all clients if the total limit is reached
 	if !errors.Is(err, errFull) {
 		about = c.remote.String()
 	}
-	if s.notes.due("limit", about) {
-		s.cfg.Logger.Warn("refused a client's connection", "client", c.from(),
+	if s.logLimiter.allow("limit", about) {
+		s.cfg.Logger.Warn("refused a client's connection", "client", c.remoteAddr(),
 			"refused_so_far", refused, "err", err)
 	}
 	return false
 }
 
-// give has a worker serve c.
-func (s *Server) give(c *conn) {
+// runOnWorker passes c to an idle worker goroutine, or starts a new one.
+func (s *Server) runOnWorker(c *conn) {
 	select {
 	case s.next <- c:
 	default:
@@ -229,10 +235,11 @@ func (s *Server) give(c *conn) {
 	}
 }
 
-// maxIdleWorkers is the most goroutines that are kept for later connections.
+// maxIdleWorkers is the maximum number of idle worker goroutines that are kept for reuse.
 const maxIdleWorkers = 64
 
-// worker serves c, and later connections: a new goroutine's stack would have to grow for each.
+// worker serves c and then further connections. Reusing the goroutine avoids growing a new stack
+// for each connection.
 func (s *Server) worker(c *conn) {
 	for {
 		c.serve()
@@ -249,7 +256,7 @@ func (s *Server) worker(c *conn) {
 	}
 }
 
-// addrOf returns the IP address in a; the zero Addr if there is none.
+// addrOf returns the IP address of a, or the zero Addr if it has none.
 func addrOf(a net.Addr) netip.Addr {
 	if tcp, ok := a.(*net.TCPAddr); ok {
 		return tcp.AddrPort().Addr().Unmap().WithZone("")

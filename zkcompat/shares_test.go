@@ -10,7 +10,7 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// leastShare is how many requests of a connection may be under way beside many others.
+// minShare is how many requests of a connection may be under way beside many others.
 const leastShare = 32
 
 // Others' requests wait behind a few of a client that sends hundreds at once. While it is alone,

@@ -10,59 +10,62 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// slot is one request's place in the order of replies. The reader makes it, the goroutine that has
-// the answer fills it, and the sender sends it. The answer's fields belong to the goroutine that
-// fills the slot until it is filled, then to the sender.
+// slot is one request's entry in a connection's reply queue. The reader creates it, the goroutine
+// that obtains the result fills it, and the sender encodes it. The result fields belong to the
+// filling goroutine until the slot is filled, and to the sender afterwards.
 type slot struct {
-	seq  uint64 // 1, 2, 3 ... in a connection
+	seq  uint64 // position in the connection's request sequence, starting at 1
 	xid  int32
 	op   jute.Opcode
-	cost int // bytes of the request; once the slot is open, with weight
-	// weight is extra memory that the request takes: many small parts cost more than their bytes.
-	weight int
-	at     time.Time
-	took   time.Duration    // from at until it was sent. The sender sets it, and length
-	length int              // of the reply, roughly
-	told   *traffic.Request // what Config.Traffic is told of it; nil: nothing
-	ticket *gate.Ticket     // to be given back with the answer; nil: no limit concerns the request
-	// large: collects data that is sent without being copied; nil: everything is copied
+	cost int // the request's size in bytes, plus weight once it is queued
+	// weight is the extra memory charged for a request with many operations, whose decoded form is
+	// larger than its encoding.
+	weight        int
+	at            time.Time
+	took          time.Duration    // latency from arrival to sending; set by the sender
+	length        int              // approximate size of the reply; set by the sender
+	trafficRecord *traffic.Request // the record for Config.Traffic; nil if not sampled
+	ticket        *gate.Ticket     // released when the request completes; nil if no limit applies
+	// large collects the values that are sent without copying. If it is nil, all values are copied.
 	large *[]large
 
 	conn *conn
-	// answer fills the slot. It is made once and survives recycling.
-	answer func(tiers.Receipt, error)
-	spare  bool // nothing refers to the slot once it is sent, so it can be recycled
+	// answer is the completion callback that fills the slot. It is allocated once and reused when
+	// the slot is recycled.
+	answer     func(tiers.Receipt, error)
+	recyclable bool // no reference to the slot remains after sending, so it can be recycled
 
-	floor tiers.Zxid // the greatest zxid that the connection had seen when the request came
+	floor tiers.Zxid // the connection's highest known zxid when the request arrived
 
-	// arm is the watch that the request arms; its scope is 0 if there is none.
-	arm arming
+	// arm is the watch that the request sets. Its scope is 0 if there is none.
+	arm pendingWatch
 
-	// Fields that the reply is encoded from, besides the answer.
-	path  jute.NullString // sync
-	reads string          // getData: the znode
-	parts []part          // multiRead
-	ops   []jute.Opcode   // multi
-	late  []lateEvent     // setWatches: what the client has missed; sent before the reply
-	// silent: no reply follows late, because this is not the last part of a setWatches.
+	// Request-specific fields that are needed to encode the reply.
+	path  jute.NullString // for sync: the path to echo
+	reads string          // for getData: the path that is read
+	parts []part          // for multiRead: the result of each operation
+	ops   []jute.Opcode   // for multi: the opcode of each operation
+	late  []lateEvent     // for setWatches: missed events, sent before the reply
+	// silent suppresses the reply frame. It is set on all but the last part of a split setWatches
+	// request.
 	silent bool
-	who    []tiers.Identity // whoAmI
-	token  []byte           // sasl
+	who    []tiers.Identity // for whoAmI: the client's credentials
+	token  []byte           // for sasl: the server's token
 
-	// The answer.
+	// The result of the request.
 	filled  bool // guarded by output.mu
-	waiting int  // parts without an answer; guarded by output.mu
+	waiting int  // operations still in flight; guarded by output.mu
 	receipt tiers.Receipt
 	err     error
-	code    jute.Code // if err is nil
+	code    jute.Code // the reply's error code, if err is nil
 	zxid    zxidRule
-	fatal   bool // the connection ends here, without this reply
+	fatal   bool // close the connection instead of sending this reply
 }
 
 // newSlot is the New function of Server.slots.
 func newSlot() any {
 	s := new(slot)
-	s.answer = func(r tiers.Receipt, err error) { s.conn.answered(s, r, err) }
+	s.answer = func(r tiers.Receipt, err error) { s.conn.complete(s, r, err) }
 	return s
 }
 
@@ -72,14 +75,15 @@ func (s *Server) recycle(x *slot) {
 	s.slots.Put(x)
 }
 
-// part is the answer to one op of a multiRead.
+// part is the result of one operation of a multiRead.
 type part struct {
 	op   jute.Opcode
 	view tiers.View
 	err  error
 }
 
-// lateEvent is an event that a setWatches has to report; kind 0: none.
+// lateEvent is a watch event that a client missed while it was disconnected. A kind of 0 means that
+// it missed nothing.
 type lateEvent struct {
 	kind tiers.EventType
 	path string
@@ -89,12 +93,12 @@ type lateEvent struct {
 type zxidRule uint8
 
 const (
-	zxidOrdinary zxidRule = iota // the answer's, or the greatest sent so far if that is newer
-	zxidNone                     // 0: auth, sasl
-	zxidUnknown                  // -1: an opcode that is not served
+	zxidOrdinary zxidRule = iota // the highest zxid of this and all earlier replies
+	zxidNone                     // 0, for auth and sasl replies
+	zxidUnknown                  // -1, for unsupported opcodes
 )
 
-// position returns the zxid of the answer; 0 if it has none.
+// position returns the zxid of the request's result, or 0 if it has none.
 func (s *slot) position() tiers.Zxid { return max(s.receipt.Zxid, s.receipt.View.Zxid) }
 
 // result returns the result of the op at index i.
@@ -105,7 +109,7 @@ func (s *slot) result(i int) *tiers.Result {
 	return &tiers.Result{}
 }
 
-// size returns the reply's length in bytes, or a little less.
+// size estimates the length of the reply in bytes. It may slightly underestimate.
 func (s *slot) size() int {
 	n := 100 + viewSize(&s.receipt.View) + 100*len(s.receipt.Results)
 	for i := range s.parts {
@@ -128,23 +132,24 @@ func viewSize(v *tiers.View) int {
 	return n
 }
 
-// shared returns how many bytes of the reply need not be copied.
+// shared returns how many bytes of the reply are large values that can be sent without copying.
 func (s *slot) shared() int {
 	n := 0
-	if len(s.receipt.View.Data) > uncounted {
+	if len(s.receipt.View.Data) > freeBytes {
 		n = len(s.receipt.View.Data)
 	}
 	for i := range s.parts {
-		if m := len(s.parts[i].view.Data); m > uncounted {
+		if m := len(s.parts[i].view.Data); m > freeBytes {
 			n += m
 		}
 	}
 	return n
 }
 
-// appendData appends a znode's data, or notes in s.large where it belongs.
+// appendData appends a znode's value to b. For a large value, it appends only the length, and
+// records the value in s.large.
 func (s *slot) appendData(b, data []byte) []byte {
-	if s.large == nil || len(data) <= uncounted {
+	if s.large == nil || len(data) <= freeBytes {
 		return jute.AppendBuffer(b, data)
 	}
 	b = jute.AppendInt(b, int32(len(data)))
@@ -152,8 +157,8 @@ func (s *slot) appendData(b, data []byte) []byte {
 	return b
 }
 
-// apart returns how many bytes appendData has put into s.large.
-func (s *slot) apart() (n int) {
+// uncopiedBytes returns the total size of the values that appendData has recorded in s.large.
+func (s *slot) uncopiedBytes() (n int) {
 	if s.large != nil {
 		for _, x := range *s.large {
 			n += len(x.data)
@@ -162,15 +167,15 @@ func (s *slot) apart() (n int) {
 	return n
 }
 
-// MaxReply is the longest reply in bytes, enough for the names of a million children. Clients that
-// ask for more get the error BadArguments (-8).
+// MaxReply is the maximum size of a reply in bytes, which is enough for the names of a million
+// children. A request with a larger reply fails with BadArguments (-8).
 const MaxReply = 64 << 20
 
-// tooLong replaces the reply by an error.
+// tooLong replaces a reply that exceeds MaxReply with an error.
 func (s *slot) tooLong() {
 	s.receipt = tiers.Receipt{Zxid: s.position()}
 	s.parts, s.late = nil, nil
 	s.err = fmt.Errorf("%w: the reply would have %d bytes, and may have %d: ask for less at once",
-		errReply, s.length, MaxReply)
+		errReplyTooLarge, s.length, MaxReply)
 	s.length = s.size()
 }

@@ -14,43 +14,45 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// stream is the state of a connection that a goroutine of its own reads: with TLS, for four-letter
-// words, and on platforms without event loops (see loop_linux.go) always. Its reader owns it.
+// stream is the state of a connection that has a dedicated reader goroutine. Streams serve TLS
+// connections, four-letter words, and all connections where event loops are unavailable (see
+// loop_linux.go). Only the reader accesses the mutable fields.
 type stream struct {
 	conn *conn    // constant
-	nc   net.Conn // its TCP connection: for deadlines and its end. Constant
-	// raw: of nc; nil: it has none, so goroutines always write to it. Constant
-	raw      syscall.RawConn
-	wrapping wrapping
-	// rw is what requests and replies go through: nc, or the TLS in it. The handshake sets it.
+	nc   net.Conn // the underlying TCP connection, for deadlines and closing; immutable
+	// raw gives non-blocking access to nc, and is immutable. If it is nil, all writes are blocking
+	// and need a goroutine.
+	raw     syscall.RawConn
+	tlsMode tlsMode
+	// rw carries requests and replies. It is nc, or the TLS connection after a TLS handshake.
 	rw  io.ReadWriter
-	r   *bufio.Reader // of rw; nil while there is nothing to read
-	tls *tls.Conn     // nil: plain
+	r   *bufio.Reader // buffers rw; nil while the connection is idle
+	tls *tls.Conn     // nil for a plaintext connection
 
 	src source
-	// ready: is peek; nil: the connection keeps its buffer while it waits
+	// ready is the peek method. It is nil if the connection must keep its read buffer while idle.
 	ready  func(fd uintptr) bool
 	failed error // the result of peek
 }
 
-func newStream(c *conn, nc net.Conn, w wrapping) *stream {
-	s := &stream{conn: c, nc: nc, rw: nc, wrapping: w}
+func newStream(c *conn, nc net.Conn, w tlsMode) *stream {
+	s := &stream{conn: c, nc: nc, rw: nc, tlsMode: w}
 	if sc, ok := nc.(syscall.Conn); ok {
-		s.raw, _ = sc.SyscallConn() // without one, see raw
+		s.raw, _ = sc.SyscallConn() // on failure raw stays nil, which selects blocking I/O
 	}
 	s.src.nc = nc
 	return s
 }
 
-// errAgain says that there is nothing to read now.
+// errAgain indicates that a non-blocking read found no input.
 var errAgain = errors.New("nothing to read")
 
-// source fills a stream's buffer.
+// source is the io.Reader that fills a stream's read buffer.
 type source struct {
 	nc     net.Conn
-	early  []byte  // was read before the stream was made
+	early  []byte  // input that the event loop read before the stream was created
 	fd     uintptr // used if trying is set
-	trying bool    // Read doesn't wait, but returns errAgain
+	trying bool    // Read returns errAgain instead of blocking
 }
 
 func (s *source) Read(p []byte) (int, error) {
@@ -65,19 +67,19 @@ func (s *source) Read(p []byte) (int, error) {
 	return s.nc.Read(p)
 }
 
-// serve reads until the connection ends.
+// serve performs the handshake and handles requests until the connection closes.
 func (s *stream) serve() error {
 	c := s.conn
 	s.r = c.srv.readers.Get().(*bufio.Reader)
 	s.r.Reset(&s.src)
 	defer func() {
-		if s.tls == nil { // its readers are its own
+		if s.tls == nil { // a TLS connection's read buffers are not returned to the pool
 			s.putReader()
 		} else if c.srv.cfg.TLS.reverifies() {
 			c.srv.credentials.Remove(s.nc)
 		}
 	}()
-	reader, err := s.greet()
+	reader, err := s.handshake()
 	if !reader {
 		c.out.kill(errGone)
 		s.nc.Close()
@@ -87,11 +89,11 @@ func (s *stream) serve() error {
 		s.ready = s.peek
 	}
 	err = s.read()
-	if c.wind(err) {
+	if c.drain(err) {
 		s.hangUp()
 	}
 	s.nc.Close()
-	c.out.quiet()
+	c.out.awaitSender()
 	c.retire()
 	return err
 }
@@ -100,15 +102,15 @@ func (s *stream) serve() error {
 func (s *stream) read() error {
 	c := s.conn
 	for {
-		heard := !s.arrived()
+		heard := !s.hasBufferedRequest()
 		if heard {
-			if c.out.settle() {
+			if c.out.tryClaim() {
 				c.send()
 			}
-			if err := s.rest(); err != nil {
+			if err := s.awaitInput(); err != nil {
 				return err
 			}
-			c.heard = time.Now()
+			c.receivedAt = time.Now()
 		}
 		body, err := s.frame()
 		if err == nil {
@@ -126,22 +128,22 @@ func (s *stream) read() error {
 	}
 }
 
-// handle handles a request when there is room for it.
+// handle dispatches a request after waiting for the rate limits and for memory.
 func (s *stream) handle(body []byte) error {
 	c := s.conn
-	defer reassured(c)()
-	if _, err := c.admitted(body, true); err != nil {
+	defer startKeepalive(c)()
+	if _, err := c.passRateLimits(body, true); err != nil {
 		return err
 	}
-	if err := c.srv.memory.relieved(c, len(body)); err != nil {
+	if err := c.srv.memory.awaitCapacity(c, len(body)); err != nil {
 		return err
 	}
 	defer c.srv.memory.unprotect(c)
 	return c.dispatch(body)
 }
 
-// arrived reports whether the next request is complete in the buffer.
-func (s *stream) arrived() bool {
+// hasBufferedRequest reports whether the read buffer contains a complete request.
+func (s *stream) hasBufferedRequest() bool {
 	if s.r == nil {
 		return false
 	}
@@ -160,12 +162,12 @@ func (s *stream) frame() ([]byte, error) {
 		return nil, err
 	}
 	n := int(int32(binary.BigEndian.Uint32(head)))
-	if s.conn.srv.doubtful(n) {
+	if s.conn.srv.sizeDependsOnOp(n) {
 		if head, err = s.r.Peek(4 + jute.RequestHeaderLen); err != nil {
 			return nil, err
 		}
 	}
-	if err := s.conn.srv.bounds(head); err != nil {
+	if err := s.conn.srv.checkFrameSize(head); err != nil {
 		return nil, err
 	}
 	if _, err := s.r.Discard(4); err != nil {
@@ -184,8 +186,8 @@ func (s *stream) body(n int) ([]byte, error) {
 		return b, err
 	}
 	if n > largeFrame {
-		stop := reassured(c)
-		err := c.srv.memory.makeRoom(c, n)
+		stop := startKeepalive(c)
+		err := c.srv.memory.reserve(c, n)
 		if stop(); err != nil {
 			return nil, err
 		}
@@ -201,14 +203,15 @@ func (s *stream) body(n int) ([]byte, error) {
 	return b, nil
 }
 
-// rest waits for the next request, without a buffer where that is possible.
-func (s *stream) rest() error {
+// awaitInput blocks until input is available. Where possible, it returns the read buffer to the
+// pool while the connection is idle.
+func (s *stream) awaitInput() error {
 	if s.ready == nil || s.r != nil && s.r.Buffered() > 0 {
 		return nil
 	}
 	s.putReader()
-	if !s.conn.waits() {
-		s.conn.last = nil // with its answer
+	if !s.conn.hasPendingRequest() {
+		s.conn.last = nil // release the completed request and its result
 	}
 	if err := s.raw.Read(s.ready); err != nil {
 		return err
@@ -216,7 +219,8 @@ func (s *stream) rest() error {
 	return s.failed
 }
 
-// peek takes a buffer and reads into it if something has arrived.
+// peek attempts a non-blocking read into a pooled buffer. If there is no input, it returns the
+// buffer to the pool and reports false.
 func (s *stream) peek(fd uintptr) bool {
 	r := s.conn.srv.readers.Get().(*bufio.Reader)
 	s.src.fd, s.src.trying = fd, true
@@ -239,7 +243,8 @@ func (s *stream) putReader() {
 	}
 }
 
-// discard reads and drops input until the client hangs up or a deadline ends.
+// discard reads and discards input until the client closes the connection or the read deadline
+// passes.
 func (s *stream) discard() {
 	b := make([]byte, smallFrame)
 	for {
@@ -249,16 +254,17 @@ func (s *stream) discard() {
 	}
 }
 
-// doubtful reports whether the kind of request decides if it may have n bytes.
-func (s *Server) doubtful(n int) bool {
+// sizeDependsOnOp reports whether a request of n bytes exceeds MaxFrame but would be allowed for
+// setWatches, so that its opcode must be checked.
+func (s *Server) sizeDependsOnOp(n int) bool {
 	return n > s.cfg.MaxFrame && n <= s.cfg.MaxFrame*WatchesFactor
 }
 
-// bounds checks the length in a frame's head. If it is doubtful, head must include the request's
-// header.
-func (s *Server) bounds(head []byte) error {
+// checkFrameSize validates the length prefix at the start of head. If sizeDependsOnOp is true for
+// that length, head must include the request header.
+func (s *Server) checkFrameSize(head []byte) error {
 	n, limit := int(int32(binary.BigEndian.Uint32(head))), s.cfg.MaxFrame
-	if s.doubtful(n) {
+	if s.sizeDependsOnOp(n) {
 		var h jute.RequestHeader
 		if err := h.Decode(jute.NewDecoder(head[4:])); err != nil {
 			return fmt.Errorf("%w: %d: %w", errFrame, n, err)

@@ -11,20 +11,21 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// TLS configures encryption. Within it everything works as without, including four-letter words.
+// TLS configures encrypted client connections. They support the same features as plaintext
+// connections, including four-letter words.
 type TLS struct {
-	// Listen is a separate port where TLS begins with the first byte: ZooKeeper's secureClientPort.
-	// The Server owns it from [Listen] on. Nil: there is none.
+	// Listen is a dedicated TLS listener, like ZooKeeper's secureClientPort. The Server closes it.
+	// It may be nil if Unify is set.
 	Listen net.Listener
-	// Unify lets [Config.Listen] accept TLS too: connections whose first byte begins a TLS
-	// handshake get one, others are plain.
+	// Unify makes [Config.Listen] accept both TLS and plaintext connections, like ZooKeeper's port
+	// unification. The first byte of a connection determines its type.
 	Unify bool
-	// Config has the server's certificate. If it asks clients for certificates and verifies them,
-	// their subjects are identities in the ACL scheme x509. [LoadCertificates] returns one that
-	// follows its files.
+	// Config holds the server's certificate. If it verifies client certificates, each client's
+	// subject becomes an identity in the ACL scheme "x509". [Certificates.Config] returns a
+	// configuration that reloads changed files.
 	Config *tls.Config
-	// SuperUser is the subject, in RFC 2253 form, that passes every ACL check. Empty: no such
-	// client.
+	// SuperUser is the certificate subject, in RFC 2253 form, of a client that bypasses all ACL
+	// checks. If it is empty, no certificate does.
 	SuperUser string
 	// Reverify calls Config.VerifyConnection every second for each open connection with a client
 	// certificate, and closes the connection on error. With [Certificates.Config], this disconnects
@@ -36,7 +37,8 @@ func (t *TLS) reverifies() bool {
 	return t.verifies() && t.Reverify && t.Config.VerifyConnection != nil
 }
 
-// verifies reports whether clients can authenticate by a certificate.
+// verifies reports whether client certificates are verified, so that clients can authenticate with
+// them.
 func (t *TLS) verifies() bool {
 	if t == nil {
 		return false
@@ -60,23 +62,24 @@ func (t *TLS) check() error {
 	return nil
 }
 
-// wrapping says what the connections of a listener use.
-type wrapping int
+// tlsMode specifies whether a listener's connections use TLS.
+type tlsMode int
 
 const (
-	plain   wrapping = iota
-	secure           // TLS
-	unified          // plain, or TLS if it begins so
+	plain   tlsMode = iota
+	secure          // always TLS
+	unified         // TLS or plaintext, depending on the first byte
 )
 
-// handshakeByte is the first byte of every TLS connection: a record of type handshake. It is no
-// letter, and no valid first frame begins with it.
+// handshakeByte is the first byte of every TLS connection: the record type "handshake". Neither a
+// four-letter word nor a valid connect request starts with it.
 const handshakeByte = 0x16
 
-// wrap starts TLS if the listener and the first bytes ask for it. The caller has set a deadline.
-func (s *stream) wrap() error {
+// startTLS performs the TLS handshake if the listener's mode and the connection's first byte
+// require it. The caller must have set a deadline.
+func (s *stream) startTLS() error {
 	c := s.conn
-	switch s.wrapping {
+	switch s.tlsMode {
 	case plain:
 		return nil
 	case unified:
@@ -88,19 +91,20 @@ func (s *stream) wrap() error {
 	defer c.srv.totals.handshakes.Add(-1)
 	t := tls.Server(&buffered{Conn: s.nc, r: s.r}, c.srv.cfg.TLS.Config)
 	if err := t.Handshake(); err != nil {
-		if c.srv.ctx.Err() == nil && c.srv.notes.due("tls", c.remote.String()) {
-			c.srv.cfg.Logger.Warn("a client's TLS handshake failed", "client", c.from(), "err", err)
+		if c.srv.ctx.Err() == nil && c.srv.logLimiter.allow("tls", c.remote.String()) {
+			c.srv.cfg.Logger.Warn("a client's TLS handshake failed", "client", c.remoteAddr(), "err", err)
 		}
 		return fmt.Errorf("TLS handshake: %w", err)
 	}
 	s.tls, s.rw = t, t
 	c.encrypted.Store(true)
 	s.r = bufio.NewReaderSize(t, 8<<10)
-	return s.knowCertificate(t.ConnectionState())
+	return s.addCertificateIdentity(t.ConnectionState())
 }
 
-// knowCertificate adds the identity from the client's certificate.
-func (s *stream) knowCertificate(state tls.ConnectionState) error {
+// addCertificateIdentity adds the subject of a verified client certificate to the connection's
+// credentials.
+func (s *stream) addCertificateIdentity(state tls.ConnectionState) error {
 	if len(state.VerifiedChains) == 0 {
 		return nil
 	}
@@ -112,15 +116,15 @@ func (s *stream) knowCertificate(state tls.ConnectionState) error {
 		srv.credentials.Add(s.nc, func() error { return srv.cfg.TLS.Config.VerifyConnection(state) })
 	}
 	out := &s.conn.out
-	out.identify(tiers.Identity{Scheme: "x509", ID: name}) // there is room: the connection is new
+	out.identify(tiers.Identity{Scheme: "x509", ID: name}) // cannot fail on a new connection
 	if super := s.conn.srv.cfg.TLS.SuperUser; super != "" && name == super {
 		out.identify(tiers.Identity{Scheme: "super"})
 	}
 	return nil
 }
 
-// buffered is a connection of which a reader has already taken some bytes. All reads go through
-// that reader.
+// buffered is a net.Conn that reads through a bufio.Reader, so that bytes that were already peeked
+// are not lost.
 type buffered struct {
 	net.Conn
 	r *bufio.Reader
@@ -128,7 +132,8 @@ type buffered struct {
 
 func (b *buffered) Read(p []byte) (int, error) { return b.r.Read(p) }
 
-// closeWrite ends the outgoing side: the client has received everything.
+// closeWrite closes the sending side of the connection, so that the client reads EOF after the last
+// reply.
 func (s *stream) closeWrite() error {
 	if s.tls != nil {
 		if err := s.tls.CloseWrite(); err != nil {

@@ -13,7 +13,8 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// sample notes what Config.Traffic wants to know of the request, whose record d has.
+// sample prepares the request's traffic record if Config.Traffic selects it for sampling. d is
+// positioned at the request body.
 func (s *slot) sample(d jute.Decoder) {
 	c := s.conn
 	stands, whole, wanted := c.srv.cfg.Traffic.Sample(uint32(c.session()))
@@ -21,23 +22,24 @@ func (s *slot) sample(d jute.Decoder) {
 		return
 	}
 	f := d.Describe(s.op)
-	s.told = &traffic.Request{
-		For: stands, At: c.heard, Op: s.op.String(), Path: f.Path, Watch: f.Watch, In: 4 + s.cost,
+	s.trafficRecord = &traffic.Request{
+		For: stands, At: c.receivedAt, Op: s.op.String(), Path: f.Path, Watch: f.Watch, In: 4 + s.cost,
 		Client: c.address(), Session: int64(c.session()), Whole: whole, Ephemeral: f.Ephemeral,
 		Sequential: f.Sequential,
 	}
 	if whole {
-		s.told.Value = traffic.ValueOf(f.Data)
+		s.trafficRecord.Value = traffic.ValueOf(f.Data)
 	}
-	s.told.Identity, s.told.Tag = namesOf(c.out.caller)
+	s.trafficRecord.Identity, s.trafficRecord.Tag = namesOf(c.out.caller)
 	if s.ticket != nil {
-		s.told.Held = s.ticket.Held()
+		s.trafficRecord.Held = s.ticket.Held()
 	}
 }
 
-// tell tells Config.Traffic of the request, whose answer has that many bytes.
-func (s *slot) tell(out int) {
-	r := s.told
+// reportTraffic completes the request's traffic record and sends it to Config.Traffic. out is the
+// size of the reply in bytes.
+func (s *slot) reportTraffic(out int) {
+	r := s.trafficRecord
 	r.Took, r.Out = s.took, out
 	code := s.outcome()
 	if code != jute.CodeOK && (s.op != jute.OpExists || code != jute.CodeNoNode) {
@@ -46,8 +48,8 @@ func (s *slot) tell(out int) {
 	s.conn.srv.cfg.Traffic.Record(r)
 }
 
-// tellEvent tells Config.Traffic of an event.
-func (c *conn) tellEvent(e *tiers.Event) {
+// reportEvent reports a watch event to Config.Traffic, subject to sampling.
+func (c *conn) reportEvent(e *tiers.Event) {
 	if c.srv.cfg.Traffic == nil {
 		return
 	}
@@ -57,12 +59,12 @@ func (c *conn) tellEvent(e *tiers.Event) {
 	}
 }
 
-// tellCame tells Config.Traffic of a client that has come, with the answer to its connect request.
-func (c *conn) tellCame(q *jute.ConnectRequest, begun time.Time, out int, err error) {
+// reportConnect reports a client's connect request and its outcome to Config.Traffic.
+func (c *conn) reportConnect(q *jute.ConnectRequest, begun time.Time, out int, err error) {
 	if c.srv.cfg.Traffic == nil {
 		return
 	}
-	r := &traffic.Request{At: c.heard, Took: time.Since(c.heard), Held: c.heard.Sub(begun),
+	r := &traffic.Request{At: c.receivedAt, Took: time.Since(c.receivedAt), Held: c.receivedAt.Sub(begun),
 		Op: traffic.OpConnect, Whole: true,
 		Client: c.address(), Session: int64(c.session()), In: connectSize, Out: out}
 	r.For, _, _ = c.srv.cfg.Traffic.Sample(uint32(r.Session))
@@ -78,9 +80,9 @@ func (c *conn) tellCame(q *jute.ConnectRequest, begun time.Time, out int, err er
 // connectSize is the length of a connect request, in bytes.
 const connectSize = 49
 
-// tellLeft tells Config.Traffic of a client that has hung up without closing its session.
-func (c *conn) tellLeft() {
-	why := c.out.deadWith()
+// reportDisconnect notifies Config.Traffic if the client disconnected without closing its session.
+func (c *conn) reportDisconnect() {
+	why := c.out.closeReason()
 	if c.srv.cfg.Traffic == nil || !errors.Is(why, io.EOF) && !errors.Is(why, syscall.ECONNRESET) {
 		return
 	}
@@ -89,22 +91,25 @@ func (c *conn) tellLeft() {
 	c.srv.cfg.Traffic.RecordLeft(l)
 }
 
-// address is the client's. The port is 0 if only the stream knows it.
+// address returns the client's address. The port is 0 for connections that an event loop did not
+// accept.
 func (c *conn) address() netip.AddrPort { return netip.AddrPortFrom(c.remote, c.port) }
 
-// namesOf are who a caller is, without secrets, and what it says of itself. Both may be empty.
+// namesOf returns a caller's first authenticated identity, without secrets, and its tag. Either may
+// be empty.
 func namesOf(caller []tiers.Identity) (identity, tag string) {
 	for _, id := range caller {
 		if id.Scheme == "tag" {
 			tag = id.ID
-		} else if identity == "" { // the first one counts
+		} else if identity == "" { // keep the first identity
 			identity = nameOf(id)
 		}
 	}
 	return identity, tag
 }
 
-// nameOf is a credential without secrets; empty for addresses and tags.
+// nameOf formats an identity without its password digest. It returns "" for the ip, world and tag
+// schemes.
 func nameOf(id tiers.Identity) string {
 	switch id.Scheme {
 	case "ip", "world", "tag":

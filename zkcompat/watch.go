@@ -21,7 +21,7 @@ func (c *conn) WatchesLost(cause error) { c.abort(cause) }
 // ACL reads are never served from a cache, and their result is not needed.
 func confirmDigest(c *conn, s *slot) error {
 	cfg := &c.srv.cfg
-	if !cfg.SessionsWait || !c.waits() && cfg.WatchesOf(c) == 0 {
+	if !cfg.SessionsWait || !c.hasPendingRequest() && cfg.WatchesOf(c) == 0 {
 		return c.reply(s, jute.CodeOK)
 	}
 	q := tiers.Query{Path: "/", Want: tiers.WantACL, Caller: c.out.caller, Prefix: true}
@@ -38,12 +38,13 @@ func confirmDigest(c *conn, s *slot) error {
 	return nil
 }
 
-// arming describes the watch that a request arms: events that it sees must not overtake the reply.
-// A recursive watch may see events from any tier below its path.
-func (c *conn) arming(path string, scope tiers.Scope) arming {
-	return arming{
+// newPendingWatch describes the watch that a request sets, so that its events cannot overtake the
+// request's reply. A recursive watch is always strict, because it may receive events from any tier
+// below its path.
+func (c *conn) newPendingWatch(path string, scope tiers.Scope) pendingWatch {
+	return pendingWatch{
 		path: path, scope: scope,
-		firm: scope == tiers.ScopeRecursive || !c.srv.cfg.Tier.Contract(path).ReplicatedZxids,
+		strict: scope == tiers.ScopeRecursive || !c.srv.cfg.Tier.Contract(path).ReplicatedZxids,
 	}
 }
 
@@ -51,23 +52,24 @@ func (c *conn) arming(path string, scope tiers.Scope) arming {
 func (c *conn) addWatch(s *slot, d *jute.Decoder) error {
 	var q jute.PathInt
 	if q.Decode(d) != nil || q.Value != jute.AddPersistent && q.Value != jute.AddRecursive {
-		return c.garbled(s)
+		return c.replyMalformed(s)
 	}
 	path, scope := rooted(q.Path), tiers.ScopePersistent
 	if q.Value == jute.AddRecursive {
 		scope = tiers.ScopeRecursive
 		c.out.resetReplay(path)
 	}
-	s.arm = c.arming(path, scope)
+	s.arm = c.newPendingWatch(path, scope)
 	if !c.open(s) {
 		return errGone
 	}
-	if !c.waits() {
-		c.answered(s, tiers.Receipt{Zxid: s.floor}, c.srv.cfg.Tier.AddWatch(path, scope, c))
+	if !c.hasPendingRequest() {
+		c.complete(s, tiers.Receipt{Zxid: s.floor}, c.srv.cfg.Tier.AddWatch(path, scope, c))
 		return nil
 	}
-	// It sees nothing of what was asked before, so it is armed at its place. The AddWatch is for
-	// the trees mounted below, and for what is to be watched although it can't be read now.
+	// The watch must not fire for the connection's earlier requests, so set it in request order
+	// with an ordered read. The subsequent AddWatch covers trees mounted below the path, and paths
+	// that cannot currently be read.
 	at := tiers.Query{
 		Path:  path,
 		Want:  tiers.WantNothing,
@@ -75,7 +77,7 @@ func (c *conn) addWatch(s *slot, d *jute.Decoder) error {
 	}
 	c.follow(at, func(r tiers.Receipt, _ error) {
 		r.Zxid = max(r.Zxid, r.View.Zxid, s.floor)
-		c.answered(s, r, c.srv.cfg.Tier.AddWatch(path, scope, c))
+		c.complete(s, r, c.srv.cfg.Tier.AddWatch(path, scope, c))
 	})
 	return nil
 }
@@ -89,9 +91,9 @@ func (c *conn) findWatches(s *slot, d *jute.Decoder) error {
 		scope, known = scopeOfType(q.Value)
 	}
 	if !known {
-		return c.garbled(s)
+		return c.replyMalformed(s)
 	}
-	path := rooted(q.Path) // with an empty one, Unwatch would take everything
+	path := rooted(q.Path) // an empty path would make Unwatch remove all watches
 	find := func() error {
 		var has bool
 		if s.op == jute.OpRemoveWatches {
@@ -107,13 +109,14 @@ func (c *conn) findWatches(s *slot, d *jute.Decoder) error {
 	if !c.open(s) {
 		return errGone
 	}
-	if !c.waits() {
-		c.answered(s, tiers.Receipt{Zxid: s.floor}, find())
+	if !c.hasPendingRequest() {
+		c.complete(s, tiers.Receipt{Zxid: s.floor}, find())
 		return nil
 	}
-	// What arms the watch, or takes it away, may still be under way.
+	// An earlier request that sets or triggers the watch may still be in flight, so order the check
+	// after it.
 	c.follow(tiers.Query{Path: path, Want: tiers.WantNothing}, func(r tiers.Receipt, _ error) {
-		c.answered(s, tiers.Receipt{Zxid: max(r.Zxid, r.View.Zxid, s.floor)}, find())
+		c.complete(s, tiers.Receipt{Zxid: max(r.Zxid, r.View.Zxid, s.floor)}, find())
 	})
 	return nil
 }
@@ -134,41 +137,41 @@ func scopeOfType(t int32) (s tiers.Scope, known bool) {
 	return 0, false
 }
 
-// rearm is a one-shot watch that a client had before it reconnected.
+// rearm is a one-shot watch that a reconnecting client asks to restore.
 type rearm struct {
 	query tiers.Query
-	// found is the event for the client if the znode exists and the watch could not be armed again;
-	// lost the one if the znode is missing, 0 for none.
+	// found is the event to send if the znode exists but the watch could not be restored. lost is
+	// the event to send if the znode does not exist, or 0 for no event.
 	found, lost tiers.EventType
 }
 
-// rearmedAtOnce is how many watches of a setWatches are armed before the next ones are read.
-const rearmedAtOnce = 1000
+// rearmBatch is how many watches of a setWatches request are decoded and restored at a time.
+const rearmBatch = 1000
 
-// setWatches arms the watches of a client that has reconnected, or reports what it has missed. A
-// long list is handled in parts, each with its own place among the replies, so that it takes no
-// more memory than other requests.
+// setWatches restores the watches of a client that has reconnected, and sends the events that it
+// missed. A long list is split into batches, each with its own slot in the reply queue, so that it
+// needs no more memory than other requests.
 func (c *conn) setWatches(s *slot, d *jute.Decoder) error {
 	p, err := jute.NewWatchParts(d, s.op == jute.OpSetWatches2)
 	if err != nil {
-		return c.garbled(s)
+		return c.replyMalformed(s)
 	}
-	if p.Paths <= rearmedAtOnce {
+	if p.Paths <= rearmBatch {
 		q, _ := p.Next(p.Paths)
 		return rearmWatches(c, s, &q)
 	}
 	size := d.Len()
 	arm := func() error {
-		c.srv.memory.keep(size)
-		defer c.srv.memory.keep(-size)
+		c.srv.memory.pin(size)
+		defer c.srv.memory.pin(-size)
 		for last := false; !last; {
 			var q jute.SetWatches
-			q, last = p.Next(rearmedAtOnce)
+			q, last = p.Next(rearmBatch)
 			part := s
 			if !last {
 				part = &slot{conn: c, op: s.op, silent: true}
 			}
-			part.cost, part.weight = 0, rearmedAtOnce*readWeight
+			part.cost, part.weight = 0, rearmBatch*readWeight
 			if err := rearmWatches(c, part, &q); err != nil {
 				return err
 			}
@@ -179,13 +182,13 @@ func (c *conn) setWatches(s *slot, d *jute.Decoder) error {
 		if c.borrowed {
 			p.Own()
 		}
-		return c.event.postpone(arm) // a loop is not to wait for the replies of the first parts
+		return c.event.postpone(arm) // an event loop must not block on the earlier batches
 	}
 	return arm()
 }
 
-// rearmWatches arms some watches. If a read fails, its watch counts as missed: the client reads
-// again, and is told why that fails.
+// rearmWatches restores one batch of watches. If the read for a watch fails, the watch fires, so
+// that the client rereads the znode and receives the error itself.
 func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 	var all []rearm
 	add := func(paths []string, want tiers.Want, missing bool, found, lost tiers.EventType) {
@@ -213,20 +216,21 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 	if !c.open(s) {
 		return errGone
 	}
-	err := keepWatches(c, q)
+	err := restorePersistentWatches(c, q)
 	if err != nil && s.silent {
 		return err
 	}
 	if len(all) == 0 || err != nil {
 		s.late = nil
-		c.answered(s, tiers.Receipt{Zxid: s.floor}, err)
+		c.complete(s, tiers.Receipt{Zxid: s.floor}, err)
 		return nil
 	}
 	for i := range all {
 		c.follow(all[i].query, func(r tiers.Receipt, err error) {
 			s.late[i] = lateEvent{missedEvent(c, &all[i], &r.View, err), all[i].query.Path}
 			if !c.out.fillPart(s, max(r.Zxid, r.View.Zxid)) {
-				c.srv.cfg.Tier.Unwatch(c, "", tiers.ScopeAny) // see answered
+				// the connection closed meanwhile; see complete
+				c.srv.cfg.Tier.Unwatch(c, "", tiers.ScopeAny)
 			}
 		})
 	}
@@ -246,8 +250,9 @@ func (c *conn) rearmSince(path string, lastZxid tiers.Zxid) tiers.Zxid {
 	return lastZxid
 }
 
-// keepWatches arms persistent watches. Their clients are not told what they have missed.
-func keepWatches(c *conn, q *jute.SetWatches) error {
+// restorePersistentWatches restores the persistent and recursive watches in q. As in ZooKeeper,
+// missed events are not replayed for them.
+func restorePersistentWatches(c *conn, q *jute.SetWatches) error {
 	for _, p := range q.Persistent {
 		if err := c.srv.cfg.Tier.AddWatch(rooted(p), tiers.ScopePersistent, c); err != nil {
 			return err
@@ -261,8 +266,8 @@ func keepWatches(c *conn, q *jute.SetWatches) error {
 	return nil
 }
 
-// missedEvent returns the event that the client gets instead of its watch; 0 if the watch is armed
-// again.
+// missedEvent returns the event that the client missed for watch w while it was disconnected, or 0
+// if the watch was restored.
 func missedEvent(c *conn, w *rearm, v *tiers.View, err error) tiers.EventType {
 	switch {
 	case err == nil && v.Armed:
@@ -272,8 +277,8 @@ func missedEvent(c *conn, w *rearm, v *tiers.View, err error) tiers.EventType {
 	case errors.Is(err, tiers.ErrNoNode):
 		return w.lost
 	case errors.Is(err, tiers.ErrNoAuth):
-		// It may read the znode later, and does not know that it can't now: the watch is armed, its
-		// events are held against the ACL.
+		// The client cannot read the znode now, but may be able to later, and setWatches cannot
+		// report that. Set the watch anyway; its events are filtered by the ACL.
 		if c.srv.cfg.Tier.AddWatch(w.query.Path, w.query.Watch.Scope, c) == nil {
 			return 0
 		}

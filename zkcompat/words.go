@@ -17,13 +17,14 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// protocolVersion is the release of ZooKeeper whose behaviour the listener has. Clients choose
-// features by its first digits.
+// protocolVersion is the ZooKeeper version that the server reports and emulates. Clients use it to
+// decide which features are available.
 const protocolVersion = "3.9.3"
 
 const notServing = "This ZooKeeper instance is not currently serving requests\n"
 
-// words are ZooKeeper's four-letter words, in the exact format that tools parse.
+// words maps ZooKeeper's four-letter words to their implementations. Monitoring tools parse the
+// output, so its format must match ZooKeeper's exactly.
 var words = map[string]func(*console, *conn) string{
 	"ruok": func(*console, *conn) string { return "imok" },
 	"isro": (*console).isro,
@@ -37,7 +38,7 @@ var words = map[string]func(*console, *conn) string{
 	"wchp": serving(func(o *console, _ *conn) string { return o.lists().wchp() }),
 	"dump": serving(func(o *console, _ *conn) string { return o.lists().dump() }),
 	"dirs": serving((*console).dirs),
-	// the tree has no digest in ZooKeeper's way
+	// The output is empty, because Strata does not compute ZooKeeper's tree digest.
 	"hash": serving(func(*console, *conn) string { return "" }),
 	"envi": (*console).envi,
 	"srst": (*console).srst,
@@ -50,16 +51,17 @@ var words = map[string]func(*console, *conn) string{
 // connection.
 const telnetInterrupt = "\xff\xf4\xff\xfd"
 
-// WordNames returns the four-letter words, sorted.
+// WordNames returns the names of all supported four-letter words, sorted.
 func WordNames() []string { return slices.Sorted(maps.Keys(words)) }
 
-// defaultWords returns the words that cost little and change nothing.
+// defaultWords returns the four-letter words that are enabled by default: all except stmk and the
+// expensive wchc and wchp.
 func defaultWords() []string {
 	return slices.DeleteFunc(WordNames(),
 		func(w string) bool { return w == "stmk" || w == "wchc" || w == "wchp" })
 }
 
-// CheckWords returns an error if one of the names is no word.
+// CheckWords returns an error if any of the names is neither a supported four-letter word nor "*".
 func CheckWords(names []string) error {
 	for _, w := range names {
 		if words[w] == nil && w != "*" {
@@ -70,10 +72,10 @@ func CheckWords(names []string) error {
 	return nil
 }
 
-// console answers operators: four-letter words, and the commands of ZooKeeper's AdminServer.
+// console implements the four-letter words and the commands of ZooKeeper's AdminServer.
 type console struct {
 	srv   *Server      // constant
-	trace atomic.Int64 // see traceMask
+	trace atomic.Int64 // the trace mask; see defaultTraceMask
 }
 
 func (o *console) init(s *Server) {
@@ -81,10 +83,11 @@ func (o *console) init(s *Server) {
 	o.trace.Store(defaultTraceMask)
 }
 
-// lists returns what lists the server's sessions, connections and watches.
+// lists returns the formatter for the server's sessions, connections and watches.
 func (o *console) lists() lists { return lists{o.srv} }
 
-// word answers a four-letter word. ok is false if w is none; then it is the length of a frame.
+// word returns the response to the four-letter word w. ok is false if w is not a known word, in
+// which case its bytes are the length prefix of a frame.
 func (o *console) word(w string, inSession *conn) (answer []byte, ok bool) {
 	f := words[w]
 	switch {
@@ -118,12 +121,13 @@ func (o *console) isro(*conn) string {
 	return "rw"
 }
 
-// The trace mask only exists for tools that set and read it. It has no effect.
+// defaultTraceMask is ZooKeeper's default trace mask. Tools can read and set the mask, but it has
+// no effect.
 const defaultTraceMask = 306
 
 func (o *console) traceMask(*conn) string { return strconv.FormatInt(o.trace.Load(), 10) }
 
-// setTraceMask reads the mask that follows the word.
+// setTraceMask implements "stmk". The new mask follows the word as a 64-bit integer.
 func (o *console) setTraceMask(inSession *conn) string {
 	var b [8]byte
 	if _, err := io.ReadFull(inSession.stream.r, b[:]); err != nil {
@@ -133,8 +137,9 @@ func (o *console) setTraceMask(inSession *conn) string {
 	return o.traceMask(inSession)
 }
 
-// version returns the text that tools parse: digits, a dash, the build, and its date in the old
-// format, which all of them know.
+// version returns the version string in the format that monitoring tools parse: the ZooKeeper
+// version, a dash, the build, and the build date in ZooKeeper's older format, which all tools
+// accept.
 func (i *ServerInfo) version() string {
 	own := strings.Map(func(r rune) rune {
 		if r == '.' || r == '-' || '0' <= r && r <= '9' || 'a' <= r && r <= 'z' ||
@@ -165,7 +170,7 @@ func (o *console) srvr(*conn) string {
 	return i.heading() + o.summary(&i)
 }
 
-// summary returns what srvr and stat have in common.
+// summary returns the statistics lines that "srvr" and "stat" share.
 func (o *console) summary(i *ServerInfo) string {
 	var b strings.Builder
 	st := o.srv.Stats()
@@ -186,7 +191,7 @@ func (o *console) stat(inSession *conn) string {
 	var b strings.Builder
 	b.WriteString(i.heading() + "Clients:\n")
 	for _, c := range o.srv.clients.all() {
-		b.WriteString(line(c, inSession, false))
+		b.WriteString(connectionLine(c, inSession, false))
 	}
 	return b.String() + "\n" + o.summary(&i)
 }
@@ -194,13 +199,13 @@ func (o *console) stat(inSession *conn) string {
 func (o *console) cons(inSession *conn) string {
 	var b strings.Builder
 	for _, c := range o.srv.clients.all() {
-		b.WriteString(line(c, inSession, true))
+		b.WriteString(connectionLine(c, inSession, true))
 	}
 	return b.String() + "\n"
 }
 
-// line describes a connection, fully for cons and briefly for stat.
-func line(c, inSession *conn, full bool) string {
+// connectionLine formats one connection, in full for "cons" or briefly for "stat".
+func connectionLine(c, inSession *conn, full bool) string {
 	c.out.mu.Lock()
 	f, queued := c.out.metrics, len(c.out.slots)
 	c.out.mu.Unlock()
@@ -209,7 +214,7 @@ func line(c, inSession *conn, full bool) string {
 		interest = 0
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, " /%s[%d](queued=%d,recved=%d,sent=%d", c.from(), interest, queued, f.received,
+	fmt.Fprintf(&b, " /%s[%d](queued=%d,recved=%d,sent=%d", c.remoteAddr(), interest, queued, f.received,
 		f.sent)
 	if l := c.lease.Load(); l != nil && full {
 		fmt.Fprintf(&b, ",sid=0x%x,lop=%s,est=%d,to=%d", uint64(l.ID), lastOp(&f),
@@ -259,8 +264,9 @@ func lastOp(f *metrics) string {
 	return cmp.Or(opWords[f.lastOp], "NA")
 }
 
-// conf reports the settings, and in a cluster the members. Settings of ZooKeeper's protocol between
-// servers, which Strata does not have, are 0.
+// conf implements the four-letter word "conf", which reports the settings and the cluster's
+// members. Settings of ZooKeeper's server-to-server protocol, which Strata does not use, are
+// reported as 0.
 func (o *console) conf(*conn) string {
 	i := o.srv.cfg.Server()
 	port, securePort := portOf(o.srv.cfg.Listen), -1
@@ -277,7 +283,7 @@ func (o *console) conf(*conn) string {
 	}
 	var electionPort, quorumPort string
 	peerType := 0
-	for _, v := range view(i.Membership) {
+	for _, v := range parseServerLines(i.Membership) {
 		if v.id == strconv.FormatInt(i.ID, 10) {
 			quorumPort = v.peer[strings.LastIndexByte(v.peer, ':')+1:]
 			electionPort = v.election[strings.LastIndexByte(v.election, ':')+1:]

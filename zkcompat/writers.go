@@ -6,38 +6,40 @@ import (
 	"sync"
 )
 
-// writers is a pool of goroutines that send for connections. The goroutine that applies the log
-// fills replies and notifies events of many connections; if it made a system call for each,
-// everything else would wait. A writer never waits for a client: see conn.send.
+// writers is a pool of goroutines that send the output of connections. The Raft apply goroutine
+// completes requests and delivers events for many connections, and would stall if it made a system
+// call for each. A writer never blocks on a client; see conn.send.
 //
-// A connection is in the queue at most once, as it is claimed (see output).
+// A connection is queued at most once, because its output stays claimed while it is queued.
 type writers struct {
 	senders sync.Pool      // of *sender
-	work    sync.WaitGroup // the goroutines
+	work    sync.WaitGroup // tracks the writer goroutines
 
-	mu    sync.Mutex
-	some  sync.Cond // on mu: the queue is not empty, or over is set
-	queue []*conn   // waiting connections from head on. Guarded by mu
-	head  int       // guarded by mu
-	idle  int       // writers that wait. Guarded by mu
-	over  bool      // guarded by mu
+	mu       sync.Mutex
+	nonEmpty sync.Cond // signaled when the queue is non-empty or stopped is set; uses mu
+	queue    []*conn   // queue[head:] holds the waiting connections; guarded by mu
+	head     int       // guarded by mu
+	idle     int       // the number of idle writers; guarded by mu
+	stopped  bool      // guarded by mu
 }
 
-// maxTake is the most connections that a writer takes from the queue at once.
+// maxTake is the maximum number of connections that a writer dequeues at a time.
 const maxTake = 16
 
-// newWriters starts the goroutines. Callers stop them with stop.
+// newWriters starts the writer goroutines. The caller must call stop.
 func newWriters() *writers {
 	s := &writers{senders: sync.Pool{New: newSender}}
-	s.some.L = &s.mu
-	// More than processors, as a system call occupies one.
+	s.nonEmpty.L = &s.mu
+	// Start more writers than processors, because each writer spends much of its time in system
+	// calls.
 	for range 4 * runtime.GOMAXPROCS(0) {
 		s.work.Go(s.run)
 	}
 	return s
 }
 
-// sender returns a sender for c, whose output the caller has claimed. It is to be putAway.
+// sender returns a pooled sender for c, whose output the caller has claimed. The caller must
+// recycle it.
 func (s *writers) sender(c *conn) *sender {
 	q := s.senders.Get().(*sender)
 	q.conn = c
@@ -54,7 +56,7 @@ func (s *writers) push(c *conn) {
 	wake := s.idle > 0
 	s.mu.Unlock()
 	if wake {
-		s.some.Signal()
+		s.nonEmpty.Signal()
 	}
 }
 
@@ -72,12 +74,13 @@ func (s *writers) run() {
 	}
 }
 
-// take waits for connections and moves some of them to mine. It returns 0 after stop.
+// take blocks until connections are queued, moves some of them into mine, and returns their number.
+// It returns 0 after stop.
 func (s *writers) take(mine []*conn) int {
 	s.mu.Lock()
-	for s.head == len(s.queue) && !s.over {
+	for s.head == len(s.queue) && !s.stopped {
 		s.idle++
-		s.some.Wait()
+		s.nonEmpty.Wait()
 		s.idle--
 	}
 	left := len(s.queue) - s.head
@@ -93,19 +96,19 @@ func (s *writers) take(mine []*conn) int {
 	wake := left > n && s.idle > 0
 	s.mu.Unlock()
 	if wake {
-		s.some.Signal()
+		s.nonEmpty.Signal()
 	}
 	return n
 }
 
-// keptQueue is the largest capacity that an empty queue keeps.
+// keptQueue is the largest capacity that the queue retains when it becomes empty.
 const keptQueue = 1 << 17
 
-// stop ends the writers and waits for them. No connection may be left.
+// stop stops the writers and waits for them to exit. All connections must already be closed.
 func (s *writers) stop() {
 	s.mu.Lock()
-	s.over = true
+	s.stopped = true
 	s.mu.Unlock()
-	s.some.Broadcast()
+	s.nonEmpty.Broadcast()
 	s.work.Wait()
 }

@@ -9,7 +9,7 @@ import (
 // drained as fast as it is filled.
 func TestQueueOfTheWriters(t *testing.T) {
 	s := &writers{}
-	s.some.L = &s.mu
+	s.nonEmpty.L = &s.mu
 	r := rand.New(rand.NewPCG(5, 1))
 	var pushed, taken int64
 	var mine [maxTake]*conn

@@ -6,20 +6,21 @@ import (
 	"strings"
 )
 
-// maxResponse is the longest response of a client in bytes, as in RFC 2831.
+// maxResponse is the maximum size in bytes of a client's response, as specified in RFC 2831.
 const maxResponse = 4096
 
 var errSyntax = errors.New("not a list of directives")
 
-// directives parses name=value, name="value", ... Names are case-insensitive, and returned in lower
-// case. A name that occurs twice is an error, as no directive that is used may be repeated.
+// directives parses a list of the form name=value, name="value". Names are case-insensitive, and
+// are returned in lower case. A duplicate name is an error, because none of the supported
+// directives may be repeated.
 func directives(b []byte) (map[string]string, error) {
 	if len(b) > maxResponse {
 		return nil, fmt.Errorf("%w: %d bytes", errSyntax, len(b))
 	}
 	d := make(map[string]string)
 	for s := string(b); ; {
-		s = strings.TrimLeft(s, " \t\r\n,") // empty elements of a list mean nothing
+		s = strings.TrimLeft(s, " \t\r\n,") // skip empty list elements
 		if s == "" {
 			return d, nil
 		}
@@ -40,7 +41,8 @@ func directives(b []byte) (map[string]string, error) {
 	}
 }
 
-// value cuts a token or a quoted string from the front of s.
+// value parses a token or a quoted string at the start of s, and returns it with the remaining
+// input.
 func value(s string) (v, rest string, ok bool) {
 	if !strings.HasPrefix(s, `"`) {
 		n := strings.IndexAny(s, ", \t\r\n")
@@ -61,7 +63,7 @@ func value(s string) (v, rest string, ok bool) {
 			b.WriteByte(c)
 		}
 	}
-	return "", "", false // it does not end
+	return "", "", false // unterminated quoted string
 }
 
 // token reports whether s is a token of RFC 2616.

@@ -1,7 +1,10 @@
-// Package digestmd5 is the server side of the SASL mechanism DIGEST-MD5 (RFC 2831), as far as
-// ZooKeeper's clients use it: initial authentication with qop "auth". Clients that ask for
-// integrity, confidentiality or fast reauthentication are refused.
+// Package digestmd5 implements the server side of the SASL mechanism DIGEST-MD5 (RFC 2831). It
+// supports the subset that ZooKeeper clients use: initial authentication with qop "auth". Requests
+// for integrity protection, confidentiality or fast reauthentication are rejected.
 //
-// The mechanism is obsolete. An eavesdropper can find weak passwords, so clients should use it over
-// TLS.
+// Call [Begin], send [Exchange.Challenge] to the client, and verify its response with
+// [Exchange.Answer]. This is a low-level package; most applications configure zkcompat.SASL
+// instead.
+//
+// The mechanism is obsolete. An eavesdropper can recover weak passwords, so use it only over TLS.
 package digestmd5

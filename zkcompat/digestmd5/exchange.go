@@ -11,21 +11,21 @@ import (
 	"unicode/utf8"
 )
 
-// What ZooKeeper's clients expect.
+// The realm and service name that ZooKeeper clients expect.
 const (
-	Realm   = "zk-sasl-md5" // also the host that clients say they talk to
+	Realm   = "zk-sasl-md5" // also the host name in the client's digest-uri
 	Service = "zookeeper"
 )
 
-// ErrRefused says that an exchange has failed. It does not reveal the cause: an unknown user looks
-// like a wrong password.
+// ErrRefused indicates that authentication failed. The error does not distinguish an unknown user
+// from a wrong password.
 var ErrRefused = errors.New("refused")
 
 // Users returns a user's password; ok is false for an unknown user.
 type Users func(user string) (password string, ok bool)
 
-// Exchange is one authentication: a challenge, a response, an answer. It is not for concurrent use.
-// Only [Begin] returns a usable one.
+// Exchange is the server's state for one authentication attempt. Create it with [Begin]. It is not
+// safe for concurrent use.
 type Exchange struct {
 	nonce string
 	users Users
@@ -43,9 +43,9 @@ func (e *Exchange) Challenge() []byte {
 		`,qop="auth",charset=utf-8,algorithm=md5-sess`)
 }
 
-// Answer checks the client's response. It may be called once: the nonce counts for nothing
-// afterwards. It returns what the client is sent, by which it sees that the server knows the
-// password too, and the user. Errors wrap [ErrRefused].
+// Answer verifies the client's response to the challenge. It returns the authenticated user, and
+// the final message for the client, which proves that the server also knows the password. The nonce
+// is single-use, so a second call fails. All errors wrap [ErrRefused].
 func (e *Exchange) Answer(response []byte) (answer []byte, user string, err error) {
 	if e.over {
 		return nil, "", fmt.Errorf("%w: the exchange is over", ErrRefused)
@@ -63,7 +63,7 @@ func (e *Exchange) Answer(response []byte) (answer []byte, user string, err erro
 	return []byte("rspauth=" + proof), r.user, nil
 }
 
-// response is what a client has sent, valid in itself.
+// response is a client's parsed response, whose password proof has not been verified yet.
 type response struct {
 	user                     string // in UTF-8
 	realm, nonce, cnonce, nc string
@@ -81,7 +81,7 @@ func (e *Exchange) read(b []byte) (*response, error) {
 		uri: d["digest-uri"], authzid: d["authzid"], digest: strings.ToLower(d["response"]),
 	}
 	charset, unicode := d["charset"]
-	if !unicode && !utf8.ValidString(r.user) { // some clients send UTF-8 without saying so
+	if !unicode && !utf8.ValidString(r.user) { // some clients send UTF-8 without declaring it
 		r.user = fromLatin1(r.user)
 	}
 	service, host, _ := strings.Cut(r.uri, "/")
@@ -111,10 +111,11 @@ func (e *Exchange) read(b []byte) (*response, error) {
 	return r, nil
 }
 
-// check reports whether the client knows the password, and what proves to it that we do.
+// check reports whether the client's digest matches the password. If so, it also returns the
+// server's proof that it knows the password.
 func (r *response) check(password string) (proof string, right bool) {
-	// Names and passwords of ISO 8859-1 alone are hashed as such, says the RFC. Not every client
-	// does so.
+	// The RFC requires names and passwords to be hashed as ISO 8859-1 where possible, but some
+	// clients always use UTF-8. Try both encodings.
 	for _, encode := range []func(string) string{toLatin1, func(s string) string { return s }} {
 		secret := md5.Sum([]byte(encode(r.user) + ":" + r.realm + ":" + encode(password)))
 		want := []byte(r.value(secret, "AUTHENTICATE:"))
@@ -125,8 +126,8 @@ func (r *response) check(password string) (proof string, right bool) {
 	return proof, right
 }
 
-// value is the RFC's response-value: of the client with the method AUTHENTICATE, of the server
-// without.
+// value computes the RFC's response-value. The method is "AUTHENTICATE:" for the client's digest,
+// and ":" for the server's.
 func (r *response) value(secret [md5.Size]byte, method string) string {
 	a1 := string(secret[:]) + ":" + r.nonce + ":" + r.cnonce
 	if r.authzid != "" {
@@ -142,7 +143,7 @@ func hash(s string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// toLatin1 is s in ISO 8859-1, or s itself if there is no such.
+// toLatin1 returns s encoded in ISO 8859-1, or s unchanged if it has characters outside that set.
 func toLatin1(s string) string {
 	b := make([]byte, 0, len(s))
 	for _, r := range s {

@@ -104,5 +104,5 @@ const (
 	WatchRecursive  = jute.WatchRecursive
 )
 
-// MultiEnd is the header after the last part.
+// MultiEnd is the header that terminates the operations of a multi.
 var MultiEnd = jute.MultiEnd

@@ -2,7 +2,7 @@
 // the records of requests, replies and watch events. Encoding appends to a byte slice, and decoding
 // reads from one, without reflection or I/O.
 //
-// All integers are big-endian.
+// This is a low-level package for tools that speak the protocol. All integers are big-endian.
 //
 //	frame   int length | body                       (both directions)
 //	request body: int xid | int opcode | record

@@ -11,7 +11,7 @@ func AppendLong(b []byte, v int64) []byte { return jute.AppendLong(b, v) }
 // AppendBool appends a boolean.
 func AppendBool(b []byte, v bool) []byte { return jute.AppendBool(b, v) }
 
-// AppendBuffer appends v; nil is null.
+// AppendBuffer appends v as a length-prefixed buffer. A nil v is encoded as null.
 func AppendBuffer(b, v []byte) []byte { return jute.AppendBuffer(b, v) }
 
 // AppendString appends v, which is not null even if it is empty.
@@ -20,25 +20,25 @@ func AppendString(b []byte, v string) []byte { return jute.AppendString(b, v) }
 // AppendNullString appends v, or null if v is not valid.
 func AppendNullString(b []byte, v NullString) []byte { return jute.AppendNullString(b, v) }
 
-// AppendStrings appends a vector; nil is null.
+// AppendStrings appends a vector of strings. A nil vs is encoded as null.
 func AppendStrings(b []byte, vs []string) []byte { return jute.AppendStrings(b, vs) }
 
 // BeginFrame appends space for a frame's length. EndFrame fills it in.
 func BeginFrame(b []byte) []byte { return jute.BeginFrame(b) }
 
-// EndFrame completes the frame that began at start and ends with b.
+// EndFrame fills in the length prefix of the frame b[start:], which BeginFrame started.
 func EndFrame(b []byte, start int) []byte { return jute.EndFrame(b, start) }
 
 // OpcodeOf returns the opcode with the given name, ignoring case.
 func OpcodeOf(name string) (o Opcode, ok bool) { return jute.OpcodeOf(name) }
 
-// NewDecoder returns a Decoder for b. The buffers that it returns are parts of b.
+// NewDecoder returns a Decoder that reads from b. The byte slices that it returns alias b.
 func NewDecoder(b []byte) *Decoder { return jute.NewDecoder(b) }
 
-// AppendACLs appends a vector of entries; nil is null.
+// AppendACLs appends a vector of ACL entries. A nil vs is encoded as null.
 func AppendACLs(b []byte, vs []ACL) []byte { return jute.AppendACLs(b, vs) }
 
-// AppendMulti appends the parts of a multi.
+// AppendMulti appends the operations of a multi request.
 func AppendMulti(b []byte, ops []NodeOp) []byte { return jute.AppendMulti(b, ops) }
 
 // MultiWrites reports whether o may be in a multi.
@@ -47,8 +47,8 @@ func MultiWrites(o Opcode) bool { return jute.MultiWrites(o) }
 // MultiReads reports whether o may be in a multiRead.
 func MultiReads(o Opcode) bool { return jute.MultiReads(o) }
 
-// NewWatchParts reads the record of setWatches, or of setWatches2. It checks that the record is
-// complete.
+// NewWatchParts validates the body of a setWatches request, or of setWatches2 if two is true, and
+// returns a reader for its watches.
 func NewWatchParts(d *Decoder, two bool) (*WatchParts, error) {
 	return jute.NewWatchParts(d, two)
 }

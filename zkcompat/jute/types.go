@@ -42,7 +42,8 @@ type WatcherEvent = jute.WatcherEvent
 // NodeOp is a request about one znode, alone or in a multi. Op decides which fields are used.
 type NodeOp = jute.NodeOp
 
-// MultiHeader precedes each part of a multi, in both directions. One more, with Done, ends it.
+// MultiHeader precedes each operation in a multi request or reply. A final header with Done set
+// terminates the list.
 type MultiHeader = jute.MultiHeader
 
 // AuthRequest adds a credential to the connection.
@@ -51,8 +52,7 @@ type AuthRequest = jute.AuthRequest
 // SetWatches restores a client's watches after it reconnects.
 type SetWatches = jute.SetWatches
 
-// WatchParts reads the record of a setWatches in parts, so that it only needs memory for one of
-// them.
+// WatchParts decodes the watches of a setWatches request in batches, to limit memory use.
 type WatchParts = jute.WatchParts
 
 // PathInt is the record of addWatch (with a mode), and of checkWatches and removeWatches (with a

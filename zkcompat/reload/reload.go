@@ -1,4 +1,5 @@
-// Package reload keeps values that are made from files up to date.
+// Package reload caches a value that is loaded from files, and reloads it when the files change. It
+// is a low-level helper for certificates and credential files.
 package reload
 
 import (
@@ -7,19 +8,20 @@ import (
 	"github.com/strata-coord/strata/internal/reload"
 )
 
-// Value is made from files. Its methods may be called concurrently.
+// Value holds a value that is loaded from files. It is safe for concurrent use.
 type Value[T any] struct{ of *reload.Value[T] }
 
-// New makes the value for the first time. load reads all the files; its result must depend on
-// nothing else.
+// New calls load to obtain the initial value. The result of load must depend only on the listed
+// files.
 func New[T any](files []string, load func() (T, error), log *slog.Logger) (*Value[T], error) {
 	v, err := reload.New(files, load, log)
 	return &Value[T]{v}, err
 }
 
-// Get returns the value. At most once a second it checks whether the files have changed. If changed
-// files can't be loaded, it logs why, and keeps the old value until they change again.
+// Get returns the current value, checking the files for changes at most once per second. If changed
+// files cannot be loaded, Get logs the error and keeps the previous value until they change again.
 func (v *Value[T]) Get() T { return v.of.Get() }
 
-// Reload loads the files now, changed or not. After an error the old value stays.
+// Reload loads the files immediately, even if they are unchanged. On error, the previous value is
+// kept.
 func (v *Value[T]) Reload() error { return v.of.Reload() }

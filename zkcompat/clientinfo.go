@@ -6,14 +6,15 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Client is the program behind a session, as far as this server knows it.
+// Client describes the client that is connected to a session.
 type Client struct {
 	Address  netip.AddrPort // the port is 0 if it is not known
-	Identity string         // without secrets; empty: it has none but its address
-	Tag      string         // what it says of itself
+	Identity string         // authenticated identity without secrets, or empty
+	Tag      string         // the label that the client chose for itself, or empty
 }
 
-// Clients returns those that are connected now, by session. It costs time in proportion to them.
+// Clients returns the connected clients by session ID. Its cost is proportional to the number of
+// connections.
 func (s *Server) Clients() map[tiers.SessionID]Client {
 	all := make(map[tiers.SessionID]Client)
 	for _, c := range s.clients.all() {

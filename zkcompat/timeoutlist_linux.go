@@ -5,25 +5,25 @@ import (
 	"time"
 )
 
-// limits is a list of connections that all have the same time, from when they were added until they
-// are late. They share one timer: one for each would cost more than most handshakes.
-type limits struct {
+// timeoutList is a FIFO list of connections that all have the same timeout. They share one timer,
+// because a timer per connection would cost more than a typical handshake.
+type timeoutList struct {
 	after time.Duration
 
 	mu          sync.Mutex
-	first, last *eventConn // oldest first. Guarded by mu, like their fields for this list
+	first, last *eventConn // oldest first; mu also guards the list fields of each eventConn
 	timer       *time.Timer
 	runs        bool // the timer is running
 }
 
-func newLimits(after time.Duration) *limits {
-	l := &limits{after: after}
+func newTimeoutList(after time.Duration) *timeoutList {
+	l := &timeoutList{after: after}
 	l.timer = time.AfterFunc(after, l.expire)
 	l.timer.Stop()
 	return l
 }
 
-func (l *limits) add(e *eventConn) {
+func (l *timeoutList) add(e *eventConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e.limit, e.until = l, time.Now().Add(l.after)
@@ -40,14 +40,14 @@ func (l *limits) add(e *eventConn) {
 }
 
 // remove removes e if it is in the list.
-func (l *limits) remove(e *eventConn) {
+func (l *timeoutList) remove(e *eventConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.drop(e)
 }
 
-// drop is remove. Callers hold mu.
-func (l *limits) drop(e *eventConn) {
+// drop is like remove, for callers that hold mu.
+func (l *timeoutList) drop(e *eventConn) {
 	if e.limit != l {
 		return
 	}
@@ -64,8 +64,8 @@ func (l *limits) drop(e *eventConn) {
 	e.limit, e.prev, e.next = nil, nil, nil
 }
 
-// expire ends late connections.
-func (l *limits) expire() {
+// expire closes the connections whose timeout has passed, and resets the timer for the next one.
+func (l *timeoutList) expire() {
 	var late []*eventConn
 	l.mu.Lock()
 	now := time.Now()
@@ -83,4 +83,4 @@ func (l *limits) expire() {
 	}
 }
 
-func (l *limits) stop() { l.timer.Stop() }
+func (l *timeoutList) stop() { l.timer.Stop() }

@@ -8,16 +8,16 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// look handles requests that read one znode.
-func (c *conn) look(s *slot, d *jute.Decoder) error {
+// handleRead handles a request that reads one znode.
+func (c *conn) handleRead(s *slot, d *jute.Decoder) error {
 	q := jute.NodeOp{Op: s.op}
 	if q.Decode(d) != nil {
-		return c.garbled(s)
+		return c.replyMalformed(s)
 	}
 	query := queryOf(&q)
 	if q.Watch {
 		query.Watch = &tiers.WatchSpec{Watcher: c, Scope: scopeOf(query.Want)}
-		s.arm = c.arming(query.Path, query.Watch.Scope)
+		s.arm = c.newPendingWatch(query.Path, query.Watch.Scope)
 	}
 	respond := s.answer
 	if q.Op == jute.OpGetData {
@@ -29,12 +29,13 @@ func (c *conn) look(s *slot, d *jute.Decoder) error {
 	if !c.open(s) {
 		return errGone
 	}
-	s.spare = true
+	s.recyclable = true
 	c.follow(query, respond)
 	return nil
 }
 
-// refuseLarge is refuseLarge for the answer to a request that may be a getData.
+// refuseLarge returns err or, if a getData request has read the manifest of a large value, the
+// error for that.
 func (s *slot) refuseLarge(data []byte, err error) error {
 	if s.reads == "" || err != nil {
 		return err
@@ -42,9 +43,9 @@ func (s *slot) refuseLarge(data []byte, err error) error {
 	return refuseLarge(s.reads, data)
 }
 
-// refuseLarge returns the error for a client that has asked for a large value, and would get its
-// manifest; nil for all other data. The watch of such a request stays armed: clients ignore events
-// for which they have no watcher.
+// refuseLarge returns an error if data is the manifest of a chunked large value, which ZooKeeper
+// clients cannot reassemble. The request's watch stays set, which is harmless because clients
+// ignore events for which they have no watcher.
 func refuseLarge(path string, data []byte) error {
 	if !manifest.Is(path, data) {
 		return nil
@@ -55,7 +56,7 @@ func refuseLarge(path string, data []byte) error {
 	}
 }
 
-// queryOf returns the query for a request. For reads, the empty path means the root.
+// queryOf converts a ZooKeeper read request to a tier query. An empty path means the root.
 func queryOf(q *jute.NodeOp) tiers.Query {
 	query := tiers.Query{Path: rooted(q.Path)}
 	switch q.Op {
@@ -80,7 +81,7 @@ func rooted(path string) string {
 	return path
 }
 
-// scopeOf returns the scope of a watch that a read arms.
+// scopeOf returns the scope of the watch that a read of the given kind sets.
 func scopeOf(w tiers.Want) tiers.Scope {
 	if w == tiers.WantChildren {
 		return tiers.ScopeChildren
@@ -88,12 +89,12 @@ func scopeOf(w tiers.Want) tiers.Scope {
 	return tiers.ScopeData
 }
 
-// ephemerals lists the session's ephemerals whose paths begin with a prefix; a blank prefix or "/"
-// means all.
+// ephemerals handles getEphemerals, which lists the session's ephemeral znodes whose paths start
+// with a prefix. A blank prefix or "/" matches all of them.
 func (c *conn) ephemerals(s *slot, d *jute.Decoder) error {
 	prefix := d.NullString().S
 	if d.Err() != nil {
-		return c.garbled(s)
+		return c.replyMalformed(s)
 	}
 	if t := strings.TrimFunc(prefix, func(r rune) bool { return r <= ' ' }); t == "" || t == "/" {
 		prefix = ""
@@ -102,16 +103,16 @@ func (c *conn) ephemerals(s *slot, d *jute.Decoder) error {
 		return errGone
 	}
 	c.follow(tiers.Query{Path: prefix, Want: tiers.WantEphemerals},
-		func(r tiers.Receipt, err error) { c.answered(s, r, err) })
+		func(r tiers.Receipt, err error) { c.complete(s, r, err) })
 	return nil
 }
 
-// multiRead places its parts as reads, each with an answer of its own. It ignores their watch
-// flags.
+// multiRead handles a multiRead request by submitting each operation as a separate read with its
+// own result. Watch flags are ignored.
 func (c *conn) multiRead(s *slot, d *jute.Decoder) error {
 	qs, err := d.Multi(jute.MultiReads)
 	if err != nil {
-		return c.garbled(s)
+		return c.replyMalformed(s)
 	}
 	if len(qs) == 0 {
 		return c.reply(s, jute.CodeOK)
@@ -134,11 +135,11 @@ func (c *conn) multiRead(s *slot, d *jute.Decoder) error {
 	return nil
 }
 
-// sync answers when this member's state of the path is as new as a strong read. The reply repeats
-// the path, whatever it is.
+// sync handles a sync request. It replies once this member's view of the path is as current as a
+// linearizable read. The reply echoes the path without validating it.
 func (c *conn) sync(s *slot, d *jute.Decoder) error {
 	if s.path = d.NullString(); d.Err() != nil {
-		return c.garbled(s)
+		return c.replyMalformed(s)
 	}
 	if c.refuses(s.path.S) {
 		return c.notReadOnly(s)
@@ -147,6 +148,6 @@ func (c *conn) sync(s *slot, d *jute.Decoder) error {
 		return errGone
 	}
 	c.follow(tiers.Query{Path: rooted(s.path.S), Want: tiers.WantNothing, Fresh: true},
-		func(r tiers.Receipt, err error) { c.answered(s, r, err) })
+		func(r tiers.Receipt, err error) { c.complete(s, r, err) })
 	return nil
 }

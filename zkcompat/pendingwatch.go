@@ -4,17 +4,19 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// arming is a watch whose arming is not confirmed to the client yet.
-type arming struct {
+// pendingWatch describes a watch that a request sets, until the reply to that request has been
+// sent.
+type pendingWatch struct {
 	path  string
-	scope tiers.Scope // 0: there is none
-	// firm: the zxids of these events don't compare with those of replies, so no event can be taken
-	// for older than the watch.
-	firm bool
+	scope tiers.Scope // 0 if the request sets no watch
+	// strict is set if the zxids of the watch's events are not comparable with those of replies. No
+	// event can then be assumed to predate the watch, so a matching event always waits for the
+	// reply.
+	strict bool
 }
 
-// matches reports whether the watch sees the event.
-func (a *arming) matches(ev *tiers.Event) bool {
+// matches reports whether ev would trigger the watch.
+func (a *pendingWatch) matches(ev *tiers.Event) bool {
 	switch a.scope {
 	case tiers.ScopeData:
 		return ev.Path == a.path && ev.Type != tiers.NodeChildrenChanged

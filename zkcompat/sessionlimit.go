@@ -9,7 +9,8 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// clientOf is who has connected, as limits know him, with these credentials.
+// clientOf describes a connection with the given credentials in the form that rate limits match
+// against.
 func clientOf(c *conn, caller []tiers.Identity) gate.Client {
 	who := gate.Client{Address: c.remote, Session: int64(c.session())}
 	for _, id := range caller {
@@ -22,8 +23,9 @@ func clientOf(c *conn, caller []tiers.Identity) gate.Client {
 	return who
 }
 
-// census tells limits what clients have here.
-func (s *Server) census(of func(*gate.Client) bool) (sessions, watches int) {
+// countUsage counts the sessions and watches of the connected clients that match the filter.
+// Config.Gate uses the counts to enforce session and watch limits.
+func (s *Server) countUsage(of func(*gate.Client) bool) (sessions, watches int) {
 	for _, c := range s.clients.list() {
 		if c.session() == 0 {
 			continue
@@ -36,17 +38,21 @@ func (s *Server) census(of func(*gate.Client) bool) (sessions, watches int) {
 	return sessions, watches
 }
 
-// lookAgain is how often a client that waits looks for room: there may be thousands.
-const lookAgain = 500 * time.Millisecond
+// sessionLimitPollInterval is how often a client that is waiting for a session rechecks the session
+// limit. It is long because thousands of clients may be waiting.
+const sessionLimitPollInterval = 500 * time.Millisecond
 
-// errFullHouse ends the connection of a client that could not have a session in time.
-var errFullHouse = errors.New("a limit allows no more sessions")
+// errSessionLimit closes a connection whose handshake timed out while waiting for the session
+// limit.
+var errSessionLimit = errors.New("a limit allows no more sessions")
 
-// awaitSession waits until limits allow the client a new session. An answer that says no would make
-// clients give up, or come again at once. So they wait for theirs: until they lose patience
-// themselves, or for nearly as long as a handshake may take. Then they try the next server.
+// awaitSession delays a handshake until the limits allow the client a new session. A rejection
+// would make clients either give up or retry immediately, so the response is withheld until the
+// client times out or the handshake timeout has almost passed. The client then tries the next
+// server.
 //
-// The ticket is to be given back when the client has its session; nil: no limit concerns it.
+// The caller must release the returned ticket once the session is open. The ticket is nil if no
+// limit applies.
 func (s *Server) awaitSession(c *conn) (*gate.Ticket, error) {
 	late := c.since.Add(s.cfg.HandshakeTimeout * 9 / 10)
 	t := gate.NewPass(clientOf(c, c.Identities())).Ask(s.cfg.Gate,
@@ -54,25 +60,25 @@ func (s *Server) awaitSession(c *conn) (*gate.Ticket, error) {
 	if t == nil || t.Try(time.Now()) {
 		return t, nil
 	}
-	if s.notes.due("held", t.By()) {
+	if s.logLimiter.allow("held", t.By()) {
 		s.cfg.Logger.Info("a limit lets new clients wait for a session", "limit", t.By(),
-			"client", c.from())
+			"client", c.remoteAddr())
 	}
 	for !t.Try(time.Now()) {
-		err := c.over()
+		err := c.closeReason()
 		switch {
 		case err != nil:
 		case c.event.hungUp.Load():
 			err = errGone
 		case !time.Now().Before(late):
-			err = errFullHouse
+			err = errSessionLimit
 		}
 		if err != nil {
 			t.Done(time.Now(), 0)
 			return nil, err
 		}
 		select {
-		case <-time.After(min(lookAgain, time.Until(late))):
+		case <-time.After(min(sessionLimitPollInterval, time.Until(late))):
 		case <-s.ctx.Done():
 		}
 	}

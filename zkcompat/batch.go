@@ -6,13 +6,14 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// due appends what may be sent now, up to about batchBytes. Callers hold mu.
-func (o *output) due(batch []item) []item {
-	now, held := time.Now(), o.held()
+// collectBatch removes the replies, events and ping replies that are ready from their queues, and
+// appends them to batch in sending order, up to about batchBytes. Callers hold mu.
+func (o *output) collectBatch(batch []item) []item {
+	now, held := time.Now(), o.eventsDelayed()
 	for size := 0; size < batchBytes; {
 		n := 0
 		for !held && n < len(o.events) && size < batchBytes &&
-			o.events[n].after <= o.sent && !o.precedes(o.events[n].Zxid) {
+			o.events[n].after <= o.sent && !o.nextReplyPrecedes(o.events[n].Zxid) {
 			batch = append(batch, item{event: o.events[n].Event})
 			size += eventOverhead + len(o.events[n].Path)
 			n++
@@ -32,7 +33,7 @@ func (o *output) due(batch []item) []item {
 			break
 		}
 		if len(o.events) > 0 {
-			batch = o.overtaken(batch, s.position())
+			batch = o.appendEventsUpTo(batch, s.position())
 		}
 		o.slots[0] = nil
 		o.slots = o.slots[1:]
@@ -40,7 +41,7 @@ func (o *output) due(batch []item) []item {
 		o.cost -= s.cost
 		o.charge(false)
 		if s.arm.scope != 0 {
-			o.arming--
+			o.watchSlots--
 		}
 		o.metrics.reply(s, now)
 		if s.length = s.size(); s.length > MaxReply {
@@ -52,9 +53,9 @@ func (o *output) due(batch []item) []item {
 	return batch
 }
 
-// precedes reports whether the next reply is ready and from a state before zxid z: then it goes
-// before an event of z. Callers hold mu.
-func (o *output) precedes(z tiers.Zxid) bool {
+// nextReplyPrecedes reports whether the next reply is ready and reflects a state older than zxid z.
+// Such a reply must be sent before an event with zxid z. Callers hold mu.
+func (o *output) nextReplyPrecedes(z tiers.Zxid) bool {
 	if len(o.slots) == 0 || !o.slots[0].filled || o.slots[0].fatal {
 		return false
 	}
@@ -62,10 +63,10 @@ func (o *output) precedes(z tiers.Zxid) bool {
 	return 0 < p && p < z
 }
 
-// drop removes the first n events. Callers hold mu.
+// drop removes the first n events from the queue. Callers hold mu.
 func (o *output) drop(n int) {
 	if n > 0 {
-		o.taken()
+		o.resetCoalescing()
 	}
 	for i := range n {
 		o.bytes -= eventOverhead + len(o.events[i].Path)
@@ -76,14 +77,14 @@ func (o *output) drop(n int) {
 	}
 }
 
-// overtaken appends the events that a reply of zxid z must not overtake, as the state of z shows
-// their changes. None of them is for a watch that a later reply arms, because the state of that
-// reply is not older. Callers hold mu.
-func (o *output) overtaken(batch []item, z tiers.Zxid) []item {
-	o.taken()
+// appendEventsUpTo moves to batch the queued events that must precede a reply with zxid z, because
+// that reply already reflects their changes. None of them can belong to a watch that a later
+// request sets, because the later request reads a state at least as new as z. Callers hold mu.
+func (o *output) appendEventsUpTo(batch []item, z tiers.Zxid) []item {
+	o.resetCoalescing()
 	left := o.events[:0]
 	for _, e := range o.events {
-		if e.Zxid > z || e.firm && e.after > o.sent {
+		if e.Zxid > z || e.strict && e.after > o.sent {
 			left = append(left, e)
 			continue
 		}

@@ -7,24 +7,24 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// change handles requests that write or check one znode.
-func (c *conn) change(s *slot, d *jute.Decoder) error {
+// handleWrite handles a request that writes or checks one znode.
+func (c *conn) handleWrite(s *slot, d *jute.Decoder) error {
 	q := jute.NodeOp{Op: s.op}
 	if q.Decode(d) != nil {
-		return c.garbled(s)
+		return c.replyMalformed(s)
 	}
 	if c.refuses(q.Path) {
 		return c.notReadOnly(s)
 	}
-	s.spare = true
+	s.recyclable = true
 	return c.submit(s, c.txnOp(&q))
 }
 
-// multi submits all parts as one txn.
+// multi handles a multi request by submitting all its operations as one transaction.
 func (c *conn) multi(s *slot, d *jute.Decoder) error {
 	qs, err := d.Multi(jute.MultiWrites)
 	if err != nil {
-		return c.garbled(s)
+		return c.replyMalformed(s)
 	}
 	if c.refusesMulti(qs) {
 		return c.notReadOnly(s)
@@ -38,8 +38,8 @@ func (c *conn) multi(s *slot, d *jute.Decoder) error {
 	return c.submit(s, ops...)
 }
 
-// txnOp translates a request. Values that no tier accepts stay invalid, so that the tier refuses
-// them at their place in a multi.
+// txnOp converts a ZooKeeper operation to a tier operation. Invalid arguments stay invalid, so that
+// the tier reports the error at the operation's position in a multi.
 func (c *conn) txnOp(q *jute.NodeOp) tiers.Op {
 	op := tiers.Op{Path: q.Path, Version: q.Version}
 	switch q.Op {
@@ -59,28 +59,29 @@ func (c *conn) txnOp(q *jute.NodeOp) tiers.Op {
 	return op
 }
 
-// noMode is a mode that no tier accepts.
-const noMode tiers.CreateMode = -1
+// invalidMode is a create mode that every tier rejects.
+const invalidMode tiers.CreateMode = -1
 
-// createMode returns the mode for an opcode and its flags.
+// createMode returns the mode and TTL for a create request, or invalidMode if its opcode, flags and
+// TTL do not fit together.
 func createMode(q *jute.NodeOp) (tiers.CreateMode, time.Duration) {
 	mode := tiers.CreateMode(q.Flags)
 	switch {
 	case mode < tiers.Persistent || mode > tiers.PersistentSequentialTTL:
-		return noMode, 0
+		return invalidMode, 0
 	case q.Op == jute.OpCreateTTL:
 		if !mode.IsTTL() || q.TTL <= 0 || q.TTL > int64(tiers.MaxTTL/time.Millisecond) {
-			return noMode, 0
+			return invalidMode, 0
 		}
 		return mode, time.Duration(q.TTL) * time.Millisecond
 	case mode.IsTTL():
-		return noMode, 0
+		return invalidMode, 0
 	case q.Op == jute.OpCreateContainer:
 		if mode.IsSequential() {
 			return tiers.ContainerSequential, 0
 		}
 		return tiers.Container, 0
-	case mode == tiers.Container: // only createContainer makes those
+	case mode == tiers.Container: // only the createContainer opcode creates containers
 		return tiers.Persistent, 0
 	}
 	return mode, 0

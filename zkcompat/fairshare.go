@@ -1,0 +1,99 @@
+package zkcompat
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// fairShare divides the server's requests in flight among its active connections, so that one
+// client with a deep pipeline cannot delay all the others.
+//
+// Each recently active connection may have an equal part of maxSlots in flight, but at least
+// minShare. A single active connection gets all of maxSlots. Requests beyond the share stay in the
+// socket buffer.
+type fairShare struct {
+	each atomic.Int32 // the current limit on requests in flight per connection
+	// period numbers the current measurement period from 1, and ends is its end as a Duration since
+	// start. Like each, they are written under mu.
+	period atomic.Uint32
+	ends   atomic.Int64
+	start  time.Time // constant
+
+	mu          sync.Mutex
+	length      time.Duration // activityPeriod, or longer in tests; guarded by mu
+	now, before int           // active connections in this and the previous period; guarded by mu
+}
+
+const (
+	minShare = 32
+	// activityPeriod is the length of a measurement period. A connection counts as active for one
+	// to two periods after a request.
+	activityPeriod = time.Second
+)
+
+func (p *fairShare) init() {
+	p.start, p.length = time.Now(), activityPeriod
+	p.each.Store(maxSlots)
+}
+
+// markActive counts c as active in the current period. The reader calls it for every request except
+// pings.
+func (p *fairShare) markActive(c *conn) {
+	at := c.receivedAt.Sub(p.start)
+	if c.activePeriod == p.period.Load() && int64(at) < p.ends.Load() {
+		return // already counted in this period
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if late := at - time.Duration(p.ends.Load()); late >= 0 {
+		if p.before = p.now; late >= p.length {
+			p.before = 0
+		}
+		p.now = 0
+		p.period.Add(1)
+		p.ends.Store(int64(at + p.length))
+	}
+	p.now++
+	c.activePeriod = p.period.Load()
+	p.each.Store(int32(max(minShare, maxSlots/max(p.now, p.before))))
+}
+
+// awaitShare blocks while c has used up its share of requests in flight. Only the reader calls it.
+func (c *conn) awaitShare() {
+	if c.srv.shares.each.Load() != maxSlots && c.out.awaitShare(c.lease.Load().Timeout/maxDelayDivisor) {
+		c.receivedAt = time.Now()
+	}
+}
+
+// share returns the connection's current limit on requests in flight. Callers hold mu.
+func (o *output) share() int {
+	if o.conn == nil {
+		return maxSlots
+	}
+	return int(o.conn.srv.shares.each.Load())
+}
+
+// awaitShare blocks while the connection has used up its share, and reports whether it waited and
+// is still open. It stops waiting once the oldest request has been in flight for limit, as happens
+// without a leader. Further waiting would not help other clients, and the heartbeats queued behind
+// the requests must be read.
+func (o *output) awaitShare(limit time.Duration) (waited bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for o.dead == nil && !o.leaving && int(o.pending) >= o.share() {
+		left := limit - time.Since(o.slots[0].at)
+		if left <= 0 {
+			break
+		}
+		late := time.AfterFunc(left, func() {
+			o.mu.Lock()
+			defer o.mu.Unlock()
+			o.broadcast()
+		})
+		o.wait()
+		late.Stop()
+		waited = true
+	}
+	return waited && o.dead == nil
+}

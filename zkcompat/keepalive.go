@@ -1,0 +1,123 @@
+package zkcompat
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/internal/lifesigns"
+	"github.com/strata-coord/strata/internal/requestid"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// While the server delays a client's requests, it cannot see the client's heartbeats, which are
+// queued behind them in the socket. Requests that it reads later may predate a crash of the client.
+// During the delay, and afterwards until there is new evidence, the session is therefore renewed
+// only if the kernel reports that the client's host has sent or acknowledged TCP data.
+
+// attachment is the session state of one connection.
+type attachment struct {
+	tiers.Lease
+	xids requestid.Sequence // owned by the reader
+	// waited is set when the reader blocks for a reason other than client input, and cleared by the
+	// next evidence that the client is alive.
+	waited atomic.Bool
+	heard  atomic.Uint32 // the last result of tcpActivity
+	shown  atomic.Int64  // the highest zxid sent to the client
+	// guard is nil if the session was opened on this connection and has not tried to create an
+	// ephemeral znode in the replicated tree.
+	guard atomic.Pointer[leaseGuard]
+}
+
+// touch renews the session when a request is read. arrived is true for the first request of a
+// batch; normally only that one renews the session.
+func (l *attachment) touch(c *conn, arrived bool) {
+	if l.waited.Load() {
+		if !l.clientAlive(c) {
+			return
+		}
+		l.waited.Store(false)
+	} else if !arrived {
+		return
+	}
+	c.srv.cfg.Sessions.Touch(l.ID)
+}
+
+// clientAlive reports whether the connection is open and the client's host has shown TCP activity
+// since the last call. It returns true if the operating system does not report activity.
+func (l *attachment) clientAlive(c *conn) bool {
+	n, open := c.srv.signs(c)
+	return open && (n == 0 || l.heard.Swap(n) != n)
+}
+
+// tcpActivity returns [lifesigns.Count] for the client's socket. The caller must be the reader, or
+// otherwise prevent the reader from closing the socket.
+func tcpActivity(c *conn) (bytes uint32, open bool) {
+	if c.stream == nil {
+		return lifesigns.Count(uintptr(c.event.fd))
+	}
+	open = true
+	if c.stream.raw != nil {
+		// Control fails only if the connection is closed, in which case the reader exits anyway.
+		_ = c.stream.raw.Control(func(fd uintptr) { bytes, open = lifesigns.Count(fd) })
+	}
+	return bytes, open
+}
+
+const (
+	// livenessChecks is how many times per session timeout the server checks that a delayed client
+	// is alive. A session can therefore outlive its client by an extra tenth of its timeout.
+	livenessChecks = 10
+	// checksPerPing is the number of liveness checks per unsolicited ping reply.
+	checksPerPing = 3
+)
+
+// startKeepalive keeps a delayed client connected and its session alive until stop is called. It
+// periodically sends unsolicited ping replies, which clients accept at any time. Clients abandon a
+// server that is silent for two thirds of the session timeout, and one third may already have
+// passed when the delay begins. The reader calls it before blocking on anything other than client
+// input.
+func startKeepalive(c *conn) (stop func()) {
+	l := c.lease.Load()
+	if l == nil {
+		return func() {}
+	}
+	var mu sync.Mutex
+	var t *time.Timer // nil once stopped; guarded by mu
+	n := 0            // the number of liveness checks; guarded by mu
+	mu.Lock()
+	defer mu.Unlock()
+	t = time.AfterFunc(l.Timeout/livenessChecks, func() {
+		mu.Lock()
+		defer mu.Unlock()
+		if t == nil || c.event.hungUp.Load() {
+			return
+		}
+		if l.clientAlive(c) {
+			c.srv.cfg.Sessions.Touch(l.ID)
+		}
+		// Ping a client with a lease at every check. It must acknowledge some data before its
+		// leaseGuard holds the output, or it may have no way left to renew the lease.
+		if n++; n%checksPerPing == 0 || !l.guard.Load().deadline().IsZero() {
+			c.out.queueKeepalive()
+		}
+		t.Reset(l.Timeout / livenessChecks)
+	})
+	return func() {
+		mu.Lock()
+		defer mu.Unlock()
+		t.Stop()
+		t = nil
+	}
+}
+
+// queueKeepalive queues an unsolicited ping reply, unless one is already queued. It hands the
+// output to the writers, so the reader must be blocked.
+func (o *output) queueKeepalive() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.dead == nil && len(o.pings) == 0 {
+		o.pings = append(o.pings, o.sent)
+		o.yieldToWriters()
+	}
+}
