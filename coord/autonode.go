@@ -115,8 +115,8 @@ func (a *autoNode) shutdown(ctx context.Context, s *shutdownSteps, orderly bool)
 		s.runFor("the vote handover", timeout, await)
 	}
 	a.instance.Stop()
-	s.run("the tasks of the instance", func() error { a.instance.Wait(); return nil })
-	s.run("the address of the instance", a.instance.CloseListener)
+	s.run("the instance's background tasks", func() error { a.instance.Wait(); return nil })
+	s.run("the instance's listener", a.instance.CloseListener)
 	var err error
 	if m, ok := a.instance.StopAutopilot().(fleetMember); ok {
 		err = m.shutdown(ctx, s, orderly)

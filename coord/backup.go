@@ -35,7 +35,8 @@ func (n *Node) Backup(ctx context.Context, w io.Writer, stale bool) (BackupInfo,
 	}
 	if !stale {
 		if err := tiers.Sync(ctx, m.strong, "/"); err != nil {
-			return BackupInfo{}, fmt.Errorf("coord: before a backup, learn what is newest: %w", err)
+			return BackupInfo{}, fmt.Errorf("coord: catch up with the leader before the backup: "+
+				"%w", err)
 		}
 	} else if err := checkLogReplayed(m.strong); err != nil {
 		return BackupInfo{}, fmt.Errorf("coord: take a stale backup: %w", err)
@@ -94,7 +95,7 @@ func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error)
 	}
 	f, err := os.CreateTemp(m.cfg.Dir, datadir.SpoolPattern)
 	if err != nil {
-		return Restored{}, fmt.Errorf("coord: make room for the backup: %w", err)
+		return Restored{}, fmt.Errorf("coord: create a temporary file for the restore: %w", err)
 	}
 	defer func() { err = errors.Join(err, f.Close(), os.Remove(f.Name())) }()
 	done, err := m.strong.RestoreStream(ctx, r, f)

@@ -72,7 +72,7 @@ func (n *Node) ChangeRoutes(ctx context.Context, c RouteChange) (RoutePlan, erro
 	}
 	var t routing.ChangeResult
 	if err := json.Unmarshal(a.Data, &t); err != nil {
-		return fail(fmt.Errorf("the leader's answer is not understood: %w", err))
+		return fail(fmt.Errorf("decode the leader's response: %w", err))
 	}
 	m.catchUp(ctx)
 	effects := convertAll(t.Effects, func(e routing.Effect) RouteEffect { return RouteEffect(e) })
@@ -85,7 +85,8 @@ func (m *member) catchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, peerrpc.NoLeaderTimeout)
 	defer cancel()
 	if err := tiers.Sync(ctx, m.strong, "/"); err != nil {
-		m.log.Debug("this member does not show yet what the leader has done", "err", err)
+		m.log.Debug("this member has not yet applied the change that the leader committed",
+			"err", err)
 	}
 }
 

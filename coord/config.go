@@ -231,7 +231,7 @@ func (c *Config) complete() error {
 		c.Network = peernet.System()
 	}
 	if len(c.Tag) > traffic.MaxTag {
-		return fmt.Errorf("coord: Config.Tag has %d bytes, and may have %d", len(c.Tag),
+		return fmt.Errorf("coord: Config.Tag is %d bytes long; the limit is %d", len(c.Tag),
 			traffic.MaxTag)
 	}
 	join, err := ParseAddresses(c.Join)
@@ -244,12 +244,13 @@ func (c *Config) complete() error {
 		err = c.checkMember()
 	case Agent:
 		if len(c.Join) == 0 {
-			err = errors.New("coord: Config.Join is empty: give an agent the address of a member")
+			err = errors.New("coord: Config.Join is empty: an agent needs the address of at " +
+				"least one member")
 		}
 	case Auto:
 		err = c.completeAuto()
 	default:
-		err = fmt.Errorf("coord: Config.Role %q: a node is a %s, a %s, an %s or %s", c.Role, Voter,
+		err = fmt.Errorf("coord: Config.Role %q is invalid: want %s, %s, %s or %s", c.Role, Voter,
 			Replica, Agent, Auto)
 	}
 	if err == nil {
@@ -278,8 +279,9 @@ func (c *Config) completeAuto() error {
 	if len(c.Join) == 1 && c.BootstrapExpect == 0 {
 		host, _, _ := net.SplitHostPort(c.Join[0])
 		if net.ParseIP(host) == nil && host != "localhost" {
-			return fmt.Errorf("coord: Config.Join: %s may be the name of many instances: say in "+
-				"BootstrapExpect how many there are at least at first; 1 if it is one host's",
+			return fmt.Errorf("coord: Config.Join: %s may resolve to many instances: set "+
+				"BootstrapExpect to the minimum initial number of instances, or to 1 for a "+
+				"single host",
 				c.Join[0])
 		}
 	}
@@ -296,15 +298,16 @@ func (c *Config) checkMember() error {
 		return fmt.Errorf("coord: Config.Name %q: a member's name can't contain spaces, slashes, "+
 			"commas or equals signs", c.Name)
 	case c.Dir == "":
-		return errors.New("coord: Config.Dir is empty: say where this member keeps its data")
+		return errors.New("coord: Config.Dir is empty: specify the member's data directory")
 	case c.Bind == "":
-		return errors.New("coord: Config.Bind is empty: say where the other members reach this one, " +
+		return errors.New("coord: Config.Bind is empty: specify the address to listen on for " +
+			"other members, " +
 			`like "127.0.0.1:7400"`)
 	case c.ClientAddress != "" && !membership.ValidClientAddress(c.ClientAddress):
 		return fmt.Errorf("coord: Config.ClientAddress %q: want HOST:PORT, of at most %d bytes",
 			c.ClientAddress, membership.MaxClientAddress)
 	case c.BootstrapExpect < 0:
-		return fmt.Errorf("coord: Config.BootstrapExpect is %d: a cluster has at least one voter",
+		return fmt.Errorf("coord: Config.BootstrapExpect is %d: it must not be negative",
 			c.BootstrapExpect)
 	case c.Heartbeat < 0 || c.Heartbeat > 0 && c.Heartbeat < minHeartbeat:
 		return fmt.Errorf("coord: Config.Heartbeat is %v: want at least %v, or 0 for the default",
@@ -317,7 +320,8 @@ func (c *Config) checkMember() error {
 		return fmt.Errorf("coord: Config.MaxHeartbeat is %v: want at least Heartbeat, %v, or 0 "+
 			"for the default", c.MaxHeartbeat, c.Heartbeat)
 	case c.invalidCheckPrefix() != "":
-		return fmt.Errorf("coord: Config.CheckValues[%q]: want a function, for a path like /config",
+		return fmt.Errorf("coord: Config.CheckValues[%q]: want a non-nil function and a valid "+
+			"path such as /config",
 			c.invalidCheckPrefix())
 	case c.ContainerCheckInterval < 0:
 		return fmt.Errorf("coord: Config.ContainerCheckInterval %v can't be negative",
@@ -364,8 +368,8 @@ func (c *Config) completeRoutes() error {
 	c.Routes = publicRoutes(routes)
 	for _, r := range c.Routes {
 		if !routing.IsBuiltIn(r.Tier) && c.Tiers[r.Tier] == nil {
-			return fmt.Errorf("coord: route %s: no tier is called %q: there are %s, %s, %s and "+
-				"those of Config.Tiers", r.Prefix, r.Tier, TierStrong, TierReadonly, TierEventual)
+			return fmt.Errorf("coord: route %s: unknown tier %q: want %s, %s, %s or a name in "+
+				"Config.Tiers", r.Prefix, r.Tier, TierStrong, TierReadonly, TierEventual)
 		}
 	}
 	return nil

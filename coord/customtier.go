@@ -19,7 +19,7 @@ const maxCustomTiers = sessions.MaxTrees - 1
 // checkTiers validates Config.Tiers.
 func checkTiers(own map[string]tiers.Tier) error {
 	if len(own) > maxCustomTiers {
-		return fmt.Errorf("coord: Config.Tiers has %d tiers: at most %d are possible", len(own),
+		return fmt.Errorf("coord: Config.Tiers has %d tiers; the limit is %d", len(own),
 			maxCustomTiers)
 	}
 	for _, name := range slices.Sorted(maps.Keys(own)) {
@@ -27,9 +27,9 @@ func checkTiers(own map[string]tiers.Tier) error {
 		switch {
 		case err != nil:
 		case routing.IsBuiltIn(name):
-			err = fmt.Errorf("%s is a tier of every member: choose another name", name)
+			err = fmt.Errorf("%s is the name of a built-in tier: choose another name", name)
 		case own[name] == nil:
-			err = errors.New("it is nil")
+			err = errors.New("the tier is nil")
 		}
 		if err != nil {
 			return fmt.Errorf("coord: Config.Tiers[%q]: %w", name, err)

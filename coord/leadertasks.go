@@ -48,9 +48,10 @@ func (m *member) collectChunks(ctx context.Context) {
 	m.whileLeading(ctx, collectInterval, func(ctx context.Context) {
 		switch n, err := c.Collect(ctx); {
 		case err != nil && ctx.Err() == nil:
-			m.log.Warn("pieces of old values are not deleted; trying again", "err", err)
+			m.log.Warn("failed to delete unreferenced chunks of large values; will retry",
+				"err", err)
 		case n > 0:
-			m.log.Debug("deleted pieces of old values", "znodes", n)
+			m.log.Debug("deleted unreferenced chunks of large values", "znodes", n)
 		}
 	}, c.Forget)
 }
@@ -83,7 +84,7 @@ func (m *member) driveRollouts(ctx context.Context) {
 	defer s.Forget()
 	m.whileLeading(ctx, rolloutInterval, func(ctx context.Context) {
 		if err := s.Step(ctx); err != nil && ctx.Err() == nil {
-			m.log.Warn("a staged release does not go on; trying again", "err", err)
+			m.log.Warn("failed to advance a rollout; will retry", "err", err)
 		}
 	}, s.Forget)
 }

@@ -45,14 +45,14 @@ func (n *Node) Leave(ctx context.Context, force bool) error {
 	if err := m.changeMember(ctx, m.cfg.Name, leaveCluster, force); err != nil {
 		return err
 	}
-	m.log.Info("this member has left the cluster for good")
+	m.log.Info("this member has permanently left the cluster")
 	err = m.dir.Update(func(d *datadir.Meta) bool {
 		d.Left = time.Now().UTC().Truncate(time.Second)
 		return true
 	})
 	if err != nil {
-		return fmt.Errorf("coord: %s has left the cluster, but its directory does not say so: "+
-			"stop it and remove the directory: %w", m.cfg.Name, err)
+		return fmt.Errorf("coord: member %s has left the cluster, but recording that in its data "+
+			"directory failed: stop it and remove the directory: %w", m.cfg.Name, err)
 	}
 	return nil
 }

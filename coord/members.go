@@ -84,7 +84,7 @@ func (n *Node) ChangeMember(
 		}
 		return m.changeMember(ctx, name, change, force)
 	}
-	return fmt.Errorf("coord: %s member %s: %w: %q is nothing that can be done with a member",
+	return fmt.Errorf("coord: %s member %s: %w: unknown membership change %q",
 		change, name, tiers.ErrBadArguments, change)
 }
 

@@ -48,7 +48,7 @@ func (n *Node) OutcomeOf(ctx context.Context, session tiers.SessionID, request t
 }
 
 func (n *Node) outcome(ctx context.Context, id tiers.WriteID, settle bool) (tiers.Outcome, error) {
-	m, err := n.asMember("find out what became of a write")
+	m, err := n.asMember("look up the outcome of a write")
 	if err != nil {
 		return tiers.Outcome{}, err
 	}

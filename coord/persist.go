@@ -68,7 +68,7 @@ func (m *member) trackCluster(ctx context.Context) {
 				err = m.eventual.SetMeta(meta)
 			}
 			if err != nil {
-				m.log.Warn("could not tell the others which cluster this member is of", "err", err)
+				m.log.Warn("failed to publish this member's cluster ID through gossip", "err", err)
 			}
 		}
 	}
@@ -89,7 +89,8 @@ func (m *member) persistIdentity() (again <-chan time.Time) {
 	if err == nil {
 		m.agreement.SetPersisted(now.Revision)
 	} else {
-		m.log.Warn("could not note which cluster this member belongs to; trying again", "err", err)
+		m.log.Warn("failed to save the cluster identity in the data directory; will retry",
+			"err", err)
 		return time.After(persistRetryInterval)
 	}
 	return nil

@@ -95,10 +95,10 @@ func (m *member) readyErr() error {
 	case len(m.strong.Servers()) == 0:
 		if reason := m.bootstrapper.BlockedBy(); reason != "" && (m.cfg.BootstrapExpect > 1 ||
 			len(m.cfg.Join) == 0) {
-			return m.notJoinedError("waiting to be taken into a cluster; " + reason)
+			return m.notJoinedError("waiting to join a cluster; " + reason)
 		}
-		return m.notJoinedError("waiting to be taken into a cluster; " +
-			"a new one is formed by members that all have the same bootstrap-expect")
+		return m.notJoinedError("waiting to join a cluster; to bootstrap a new one, give all " +
+			"members the same bootstrap-expect")
 	default:
 		if leader, _ := m.strong.Leader(); leader == "" {
 			return m.notJoinedError("waiting for a leader: a majority of the voters must reach " +
@@ -111,8 +111,8 @@ func (m *member) readyErr() error {
 		return disk // the disk is stalled, so writes through this member get no response
 	}
 	if entry, since := strong.ApplyingAt(m.strong); since > maxApplyStall {
-		return fmt.Errorf("the state machine does not get beyond entry %d of the log, for %v: "+
-			"what clients write here is not answered", entry, since.Round(time.Second))
+		return fmt.Errorf("the state machine has been stuck on log entry %d for %v: writes "+
+			"through this member get no response", entry, since.Round(time.Second))
 	}
 	if _, known := m.strong.Freshness(); !known {
 		return errors.New("catching up with the cluster")

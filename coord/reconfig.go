@@ -51,7 +51,7 @@ func (n *Node) Reconfig(ctx context.Context, r tiers.Reconfig) (tiers.View, erro
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	if err := m.strong.WaitZxid(ctx, a.Zxid); err != nil {
-		m.log.Debug("this member does not show the new configuration yet", "err", err)
+		m.log.Debug("this member has not yet applied the new cluster configuration", "err", err)
 	}
 	return tiers.View{Data: a.Data, Stat: a.Stat, Zxid: a.Zxid}, nil
 }

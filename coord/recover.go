@@ -38,7 +38,8 @@ func RestoreDir(_ context.Context, r io.Reader, cfg Config) (_ Restored, err err
 	}
 	d, err := datadir.Open(cfg.Dir, cfg.Name)
 	if errors.Is(err, ErrForeignDir) || errors.Is(err, ErrOtherName) || err == nil && !d.IsNew() {
-		err = fmt.Errorf("coord: %s: %w: choose an empty one, so that nothing is lost", cfg.Dir,
+		err = fmt.Errorf("coord: %s: %w: restore into an empty directory, so that no data is "+
+			"overwritten", cfg.Dir,
 			errors.Join(ErrNotEmpty, err))
 	}
 	if d != nil {

@@ -41,8 +41,8 @@ func NewSession(
 ) (*Session, error) {
 	table, ok := sessions.(tiers.SafeSessions)
 	if !ok {
-		return nil, fmt.Errorf("open a session: %w: %T can't tell how long a session is safe: "+
-			"give it the method SafeUntil of tiers.SafeSessions", tiers.ErrBadArguments, sessions)
+		return nil, fmt.Errorf("open a session: %w: %T does not report lease deadlines: "+
+			"implement the SafeUntil method of tiers.SafeSessions", tiers.ErrBadArguments, sessions)
 	}
 	return session.Open(ctx, t, table, timeout)
 }

@@ -71,7 +71,7 @@ func (n *Node) Abort() error {
 func (n *Node) shutdown(ctx context.Context, orderly bool) error {
 	s := &n.stopping.steps
 	if n.own != nil {
-		s.run("the sessions of this program", func() error {
+		s.run("the application's sessions", func() error {
 			ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 			defer cancel()
 			n.own.Close(ctx, orderly)
@@ -126,9 +126,9 @@ func (s *shutdownSteps) String() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.open) == 0 { // the shutdown is between two steps
-		return "it waits for " + cmp.Or(s.last, "its first step")
+		return "waiting for " + cmp.Or(s.last, "the first shutdown step")
 	}
-	return "it waits for " + strings.Join(s.open, ", ")
+	return "waiting for " + strings.Join(s.open, ", ")
 }
 
 // run starts f as the step named what, and waits at most stepTimeout for it. The later steps must
@@ -168,26 +168,27 @@ func (m *member) shutdown(ctx context.Context, s *shutdownSteps, orderly bool) e
 	step := s.run
 	quiet := func(f func()) func() error { return func() error { f(); return nil } }
 	if m.agents != nil { // the agents fail over to other members
-		step("the agents", m.agents.Close)
+		step("agent connections", m.agents.Close)
 		m.stopCountingWatches()
 	}
 	if orderly {
-		step("a new leader", quiet(func() {
+		step("the leadership transfer", quiet(func() {
 			ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 			defer cancel()
 			if err := m.strong.Handover(ctx); err != nil {
-				m.log.Warn("the others will have to elect a leader", "err", err)
+				m.log.Warn("leadership transfer failed during shutdown; the remaining voters "+
+					"will hold an election", "err", err)
 			}
 		}))
 	}
 	if m.stop != nil {
 		m.stop()
 	}
-	step("the disk, to note the state of the member", quiet(m.work.Wait))
+	step("the disk, to save the member's state", quiet(m.work.Wait))
 	if orderly {
 		// Save the feature level, because the member may be restarted with a different release.
-		step("the disk, to note the level", quiet(m.upgrader.RecordLevel))
-		step("members who opened sessions that are here", quiet(func() {
+		step("the disk, to save the feature level", quiet(m.upgrader.RecordLevel))
+		step("the session location reports to other members", quiet(func() {
 			ctx, cancel := context.WithTimeout(ctx, sessionReportTimeout)
 			defer cancel()
 			m.peers.Farewell(ctx, m.sessions)
@@ -197,20 +198,21 @@ func (m *member) shutdown(ctx context.Context, s *shutdownSteps, orderly bool) e
 		step("the session table", quiet(m.sessions.Stop))
 	}
 	if m.peers != nil {
-		step("sessions that move", m.peers.Close)
+		step("session handovers", m.peers.Close)
 	}
 	// Peers send no requests to a member that does not answer their handshake, so the greeter must
 	// outlive the session handovers.
 	if m.greeter != nil {
-		step("calls of other members", m.greeter.Close)
+		step("requests from other members", m.greeter.Close)
 	}
 	if m.eventual != nil {
 		if orderly {
-			step("the farewell", quiet(func() {
+			step("the gossip leave announcement", quiet(func() {
 				ctx, cancel := context.WithTimeout(ctx, time.Second)
 				defer cancel()
 				if err := m.eventual.Leave(ctx); err != nil {
-					m.log.Warn("could not tell the others that this member leaves", "err", err)
+					m.log.Warn("failed to notify other members of this member's shutdown",
+						"err", err)
 				}
 			}))
 		}
@@ -220,7 +222,7 @@ func (m *member) shutdown(ctx context.Context, s *shutdownSteps, orderly bool) e
 		step("the strong tier", m.strong.Close)
 	}
 	if m.port != nil {
-		step("the members' port", m.port.Close)
+		step("the peer port", m.port.Close)
 	}
 	err := s.wait()
 	if m.dir != nil { // unlock the directory last, because a stalled step may still write to it

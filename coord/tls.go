@@ -49,7 +49,7 @@ func (t *TLS) open(member bool, log *slog.Logger) (*certs.Source, error) {
 	case t.Cert == "" && t.Key == "" && t.CA == "" && !t.Optional:
 		return nil, nil
 	case t.Cert == "" || t.Key == "" || t.CA == "":
-		return nil, errors.New("coord: Config.TLS: Cert, Key and CA belong together: set all three")
+		return nil, errors.New("coord: Config.TLS: Cert, Key and CA must be set together")
 	}
 	source, err := certs.Follow(certs.Files{Cert: t.Cert, Key: t.Key, CA: t.CA}, member, log)
 	if err != nil {

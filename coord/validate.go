@@ -159,7 +159,7 @@ func (c *validatingTier) withLargeValue(op *tiers.Op) (*tiers.Op, error) {
 	defer cancel()
 	value, err := large.Read(ctx, c.Tier, op.Path, op.Data, nil)
 	if err != nil {
-		return nil, valueError(fmt.Errorf("it can't be checked: %w", err))
+		return nil, valueError(fmt.Errorf("read the large value for validation: %w", err))
 	}
 	w := *op
 	w.Data = value
@@ -187,7 +187,8 @@ func (c *validatingTier) applyRule(rule *strong.Rule, op *tiers.Op) error {
 	c.mu.Unlock()
 	r.once.Do(func() { r.Checker, r.err = compile(rule.Prefix, rule.Text) })
 	if r.err != nil {
-		return &tiers.ValueError{Rule: rule.Prefix, Reason: "this member does not understand the rule: " +
+		return &tiers.ValueError{Rule: rule.Prefix, Reason: "this member cannot compile the " +
+			"validation rule: " +
 			r.err.Error()}
 	}
 	return r.Check(op.Path, op.Data)
@@ -207,20 +208,21 @@ func (c *validatingTier) checkRule(prefix string, text []byte) error {
 	contract := c.Contract(prefix)
 	switch {
 	case c.strong.Level() == 0:
-		return &tiers.ContractError{Tier: "cluster at level 0", Path: prefix, What: "a rule for values",
-			Hint: "members of release 0.1.0 would not check them: upgrade all members, then run " +
-				"\"strata upgrade\""}
+		return &tiers.ContractError{Tier: "cluster at level 0", Path: prefix, What: "a " +
+			"validation rule",
+			Hint: "members of release 0.1.0 do not enforce validation rules: upgrade all " +
+				"members, then run \"strata upgrade\""}
 	case !contract.ReplicatedZxids:
-		return &tiers.ContractError{Tier: contract.Tier, Path: prefix, What: "a rule for values",
+		return &tiers.ContractError{Tier: contract.Tier, Path: prefix, What: "a validation rule",
 			Hint: "route the path to the readonly or the strong tier"}
 	}
 	if r, err := rules.Decode(text); err == nil && r.Format == "dotenv" && c.strong.Level() < 2 {
 		return &tiers.ContractError{Tier: "cluster at level 1", Path: prefix,
-			What: "a rule with the format dotenv",
+			What: "a validation rule with the format dotenv",
 			Hint: `members of release 0.2.0 cannot check it: run "strata upgrade"`}
 	}
 	if _, err := compile(prefix, text); err != nil {
-		return valueError(fmt.Errorf("no rule: %w", err))
+		return valueError(fmt.Errorf("invalid validation rule: %w", err))
 	}
 	return nil
 }

@@ -54,10 +54,10 @@ func (c *Config) checkEnforced() error {
 	for _, scheme := range c.EnforceAuth {
 		switch {
 		case scheme != "digest" && scheme != "sasl" && scheme != "x509":
-			return fmt.Errorf("zkcompat: clients can't be made to authenticate by %q: there are "+
-				"digest, sasl and x509", scheme)
+			return fmt.Errorf("zkcompat: cannot enforce unknown authentication scheme %q: want "+
+				"digest, sasl or x509", scheme)
 		case !c.supportsScheme(scheme):
-			return fmt.Errorf("zkcompat: clients have to authenticate by %s, which is not offered",
+			return fmt.Errorf("zkcompat: authentication scheme %s is enforced but not configured",
 				scheme)
 		}
 	}
@@ -106,8 +106,8 @@ func (l *login) auth(s *slot, d *jute.Decoder) error {
 			func(id tiers.Identity) bool { return id.Scheme == "x509" })
 	}
 	if !ok {
-		return l.refuse(s, jute.CodeAuthFailed, q.Scheme, "no such scheme here, or nothing "+
-			"in it: digest, ip and tag are served, and x509 for clients with a certificate")
+		return l.refuse(s, jute.CodeAuthFailed, q.Scheme, "unsupported scheme or invalid "+
+			"credential: use digest, ip or tag, or x509 with a client certificate")
 	}
 	s.zxid = zxidNone
 	if q.Scheme == "digest" {
@@ -133,7 +133,7 @@ func (l *login) sasl(s *slot, d *jute.Decoder) error {
 		failed = jute.CodeRequireAuth
 	}
 	if cfg == nil {
-		return l.refuse(s, failed, "sasl", "SASL is not configured here")
+		return l.refuse(s, failed, "sasl", "SASL is not configured on this server")
 	}
 	if l.exchange == nil {
 		l.exchange = digestmd5.Begin(cfg.Users)
@@ -159,14 +159,14 @@ func (l *login) sasl(s *slot, d *jute.Decoder) error {
 // malformedAuthError returns the error that closes a connection after an undecodable authentication
 // request. As in ZooKeeper, that request gets no reply.
 func malformedAuthError(err error) error {
-	return fmt.Errorf("%w: a garbled credential: %w", errGracefulClose, err)
+	return fmt.Errorf("%w: malformed authentication request: %w", errGracefulClose, err)
 }
 
 // refuseUnauthenticated rejects a request from a client that has not authenticated as
 // Config.EnforceAuth requires, and closes the connection.
 func (l *login) refuseUnauthenticated(s *slot) error {
-	return l.refuse(s, jute.CodeRequireAuth, "", "the client has to authenticate before its "+
-		"first request, by one of these schemes: "+strings.Join(s.conn.srv.cfg.EnforceAuth, ", "))
+	return l.refuse(s, jute.CodeRequireAuth, "", "the client must authenticate before its first "+
+		"request, with one of these schemes: "+strings.Join(s.conn.srv.cfg.EnforceAuth, ", "))
 }
 
 // refuse logs an authentication failure, replies with code, and closes the connection.
@@ -191,8 +191,9 @@ func (l *login) refuse(s *slot, code jute.Code, scheme, why string) error {
 func CheckSuperDigest(s string) error {
 	sum, ok := strings.CutPrefix(s, "super:")
 	if b, err := base64.StdEncoding.DecodeString(sum); !ok || err != nil || len(b) != sha1.Size {
-		return fmt.Errorf("%q: want super:BASE64, where BASE64 is of the SHA-1 of "+
-			"\"super:PASSWORD\"; printf super:PASSWORD | openssl sha1 -binary | base64 makes it", s)
+		return fmt.Errorf("%q: want super:BASE64, the base64-encoded SHA-1 of "+
+			"\"super:PASSWORD\"; generate it with: printf super:PASSWORD | openssl sha1 -binary "+
+			"| base64", s)
 	}
 	return nil
 }

@@ -94,7 +94,7 @@ func (c *Certificates) Expiry() (cert, ca time.Time) {
 func (f *CertificateFiles) load() (*loadedTLS, error) {
 	pair, err := tls.LoadX509KeyPair(f.Cert, f.Key)
 	if err != nil {
-		return nil, fmt.Errorf("the certificate %s with the key %s: %w", f.Cert, f.Key, err)
+		return nil, fmt.Errorf("load certificate %s and key %s: %w", f.Cert, f.Key, err)
 	}
 	config := &loadedTLS{
 		Config: &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12},
@@ -105,15 +105,15 @@ func (f *CertificateFiles) load() (*loadedTLS, error) {
 	}
 	pem, err := os.ReadFile(f.CA)
 	if err != nil {
-		return nil, fmt.Errorf("the CA of clients: %w", err)
+		return nil, fmt.Errorf("read the client CA file: %w", err)
 	}
 	config.ClientCAs = x509.NewCertPool()
 	if !config.ClientCAs.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("the CA of clients: %s: %w", f.CA, errNoPEM)
+		return nil, fmt.Errorf("client CA file %s: %w", f.CA, errNoPEM)
 	}
 	revoked, err := certs.ParseRevocations(pem)
 	if err != nil {
-		return nil, fmt.Errorf("the CA of clients: %s: %w", f.CA, err)
+		return nil, fmt.Errorf("client CA file %s: %w", f.CA, err)
 	}
 	_, config.caExpiry = certs.Expiry(nil, pem)
 	config.VerifyConnection = revoked.Verify
@@ -127,4 +127,4 @@ func (f *CertificateFiles) load() (*loadedTLS, error) {
 	return config, nil
 }
 
-var errNoPEM = errors.New("it has no certificate in PEM form")
+var errNoPEM = errors.New("no PEM certificate found")

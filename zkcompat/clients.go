@@ -66,7 +66,7 @@ func (a *clients) close() (again bool) {
 }
 
 // errFull indicates that the server has reached Config.MaxConnections.
-var errFull = errors.New("no more connections")
+var errFull = errors.New("connection limit reached")
 
 // list returns the open connections.
 func (a *clients) list() []*conn {
@@ -91,8 +91,8 @@ func (a *clients) add(c *conn) error {
 	case a.closed:
 		return errLeaving
 	case a.srv.cfg.MaxConnections > 0 && len(a.conns) >= a.srv.cfg.MaxConnections:
-		return fmt.Errorf("%w: %d are open: let clients use fewer, add members, or raise the "+
-			"limit of all connections and that of open files", errFull, len(a.conns))
+		return fmt.Errorf("%w: %d connections are open: reduce client connections, add members, "+
+			"or raise the connection and open-file limits", errFull, len(a.conns))
 	}
 	o := a.from[c.remote]
 	switch {
@@ -100,7 +100,8 @@ func (a *clients) add(c *conn) error {
 		o = &origin{caller: []tiers.Identity{{Scheme: "ip", ID: c.remote.String()}}}
 		a.from[c.remote] = o
 	case a.srv.cfg.MaxPerAddress > 0 && o.n >= a.srv.cfg.MaxPerAddress:
-		return fmt.Errorf("%d connections from %v are open: raise the limit for one address", o.n,
+		return fmt.Errorf("per-address limit reached: %d connections from %v are open: close "+
+			"some, or raise the limit", o.n,
 			c.remote)
 	}
 	o.n++

@@ -10,7 +10,7 @@ import (
 )
 
 // errNoCommand indicates that an AdminServer command is unknown or does not apply to Strata.
-var errNoCommand = errors.New("not offered here")
+var errNoCommand = errors.New("not supported")
 
 // commands maps the canonical names of ZooKeeper's AdminServer commands to their implementations.
 var commands = map[string]func(o *console, arg func(string) string) (Fields, error){
@@ -44,7 +44,7 @@ var commands = map[string]func(o *console, arg func(string) string) (Fields, err
 	"server_stats":   fields((*console).serverStats),
 	"set_trace_mask": (*console).traceMaskCommand,
 	"snapshot": refused(
-		"a backup is streamed to who asks for it: leave streaming=false out, or use strata backup",
+		"backups can only be streamed to the caller: omit streaming=false, or use strata backup",
 	),
 	"stat_reset": fields(func(o *console) Fields { o.srst(nil); return nil }),
 	"stats": fields(

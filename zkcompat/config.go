@@ -191,9 +191,9 @@ const WatchesFactor = 16
 func (c *Config) setDefaults() error {
 	switch {
 	case c.Listen == nil && (c.TLS == nil || c.TLS.Listen == nil):
-		return errors.New("zkcompat: a listener is missing")
+		return errors.New("zkcompat: no listener: set Config.Listen or TLS.Listen")
 	case c.Tier == nil || c.Sessions == nil:
-		return errors.New("zkcompat: a tier and a session table are needed")
+		return errors.New("zkcompat: Config.Tier and Config.Sessions are required")
 	}
 	if c.Traffic != nil {
 		c.Tier = counted.Below(c.Tier)
@@ -205,11 +205,11 @@ func (c *Config) setDefaults() error {
 		return err
 	}
 	if c.SASL != nil && c.SASL.Users == nil {
-		return errors.New("zkcompat: SASL without users: set its Users")
+		return errors.New("zkcompat: SASL.Users is required")
 	}
 	if c.SuperDigest != "" {
 		if err := CheckSuperDigest(c.SuperDigest); err != nil {
-			return fmt.Errorf("zkcompat: the super digest: %w", err)
+			return fmt.Errorf("zkcompat: invalid super digest: %w", err)
 		}
 	}
 	if c.Server == nil {

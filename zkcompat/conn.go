@@ -115,7 +115,8 @@ func (c *conn) logClose(err error) {
 	if err == nil {
 		err = c.out.closeReason()
 	}
-	c.srv.cfg.Logger.Debug("connection ends", "client", c.logName(), "session", c.session().String(),
+	c.srv.cfg.Logger.Debug("ZooKeeper connection closed",
+		"client", c.logName(), "session", c.session().String(),
 		"why", err)
 }
 
@@ -148,7 +149,7 @@ func (c *conn) retire() {
 
 // errGracefulClose stops the reader after the connection's last request. Replies to earlier
 // requests are still sent.
-var errGracefulClose = errors.New("the last request was read")
+var errGracefulClose = errors.New("closing the connection after its last request")
 
 // weigh charges extra memory to a request with many operations, because their decoded form is
 // larger than their encoding.
@@ -195,8 +196,9 @@ func (c *conn) abort(why error) {
 // unsent. It implements [tiers.Watcher].
 func (c *conn) Notify(ev tiers.Event) {
 	if c.out.notify(ev) {
-		c.srv.cfg.Logger.Warn("closing a connection whose client does not take its events: it "+
-			"will re-read what it watches", "client", c.logName(), "backlog_bytes", maxEventBytes)
+		c.srv.cfg.Logger.Warn("disconnecting a ZooKeeper client that is not reading its watch "+
+			"events; it will reread the watched znodes after reconnecting",
+			"client", c.logName(), "backlog_bytes", maxEventBytes)
 		c.abort(errEventOverflow)
 	}
 }

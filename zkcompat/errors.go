@@ -13,13 +13,14 @@ import (
 
 // Reasons for closing a connection. They are logged, but never sent to the client.
 var (
-	errGone          = errors.New("the client is gone")
-	errFrame         = errors.New("a frame of an impossible length")
-	errEventOverflow = errors.New("the client does not take its events")
-	errTooSlow       = errors.New("too many clients, this one included, do not take their replies")
-	errLeaving       = errors.New("the server lets its clients go")
-	errSent          = errors.New("everything is sent")
-	errLingered      = errors.New("the last replies were not taken in time")
+	errGone          = errors.New("the client has disconnected")
+	errFrame         = errors.New("invalid frame length")
+	errEventOverflow = errors.New("the client is not reading its watch events")
+	errTooSlow       = errors.New("too many clients, including this one, are slow to read their " +
+		"replies")
+	errLeaving  = errors.New("the server is disconnecting its clients")
+	errSent     = errors.New("all replies have been sent")
+	errLingered = errors.New("timed out waiting for the client to read the last replies")
 )
 
 // errReplyTooLarge replaces a reply that exceeds MaxReply. The client receives BadArguments.
@@ -136,7 +137,7 @@ func (n *logLimiter) failure(op jute.Opcode, err error, from string, session tie
 	case err == nil:
 	case errors.Is(err, tiers.ErrNoSpace):
 		if n.allow("no space", "") {
-			n.log.Warn("refused for want of room on the disks",
+			n.log.Warn("rejected a write because disk space is low",
 				"request", op.String(), "err", err, "client", from, "session", session.String())
 		}
 	case errors.As(err, &value): // the client receives only BadArguments, without the reason
@@ -145,26 +146,26 @@ func (n *logLimiter) failure(op jute.Opcode, err error, from string, session tie
 			path = e.Path
 		}
 		if n.allow("bad value", path) {
-			n.log.Warn("refused a bad value", "path", path, "err", value,
+			n.log.Warn("rejected a write with an invalid value", "path", path, "err", value,
 				"client", from, "session", session.String())
 		}
 	case errors.As(err, &contract):
 		// Key the rate limit by parent path, because a client recipe may repeat the request on many
 		// sibling znodes.
 		if n.allow(contract.What, tiers.ParentPath(contract.Path)) {
-			n.log.Warn("refused what the tier of this path does not offer",
+			n.log.Warn("rejected an operation that the path's tier does not support",
 				"request", op.String(), "path", contract.Path, "tier", contract.Tier,
 				"asked", contract.What, "change", contract.Hint,
 				"client", from, "session", session.String())
 		}
 	case errors.Is(err, errReplyTooLarge):
 		if n.allow("reply", "") {
-			n.log.Warn("refused a request for its reply",
+			n.log.Warn("rejected a request whose reply exceeds the size limit",
 				"request", op.String(), "err", err, "client", from, "session", session.String())
 		}
 	case codeOf(err) == jute.CodeSystemError && !isSessionMoved(err):
 		if n.allow(err.Error(), "") {
-			n.log.Error("a request failed in a way that has no code",
+			n.log.Error("request failed with an error that has no ZooKeeper error code",
 				"request", op.String(), "err", err, "client", from, "session", session.String())
 		}
 	}
@@ -173,8 +174,8 @@ func (n *logLimiter) failure(op jute.Opcode, err error, from string, session tie
 // unsupportedOp logs a request with an unsupported opcode.
 func (n *logLimiter) unsupportedOp(op jute.Opcode, from string, session tiers.SessionID) {
 	if n.allow(op.String(), "") {
-		n.log.Warn("closing the connection after a request that is not served, as ZooKeeper does: "+
-			"use a client feature that is in docs/zk-compat.md",
+		n.log.Warn("closing the connection after an unsupported request type, as ZooKeeper does: "+
+			"see docs/zk-compat.md for the supported features",
 			"request", op.String(), "opcode", int32(op),
 			"client", from, "session", session.String())
 	}

@@ -50,7 +50,7 @@ const (
 )
 
 var (
-	errLate = errors.New("the client took too long")
+	errLate = errors.New("timed out waiting for the client")
 	// errPostponed indicates that the rest of a request may block, and must run on a worker.
 	errPostponed = errors.New("postponed")
 )
@@ -468,13 +468,13 @@ func (e *eventConn) becomeStream(b []byte) error {
 	c := e.conn
 	dup, err := syscall.Dup(e.fd)
 	if err != nil {
-		return fmt.Errorf("a second descriptor: %w", err)
+		return fmt.Errorf("duplicate the socket descriptor: %w", err)
 	}
 	f := os.NewFile(uintptr(dup), "client")
 	defer f.Close()
 	nc, err := net.FileConn(f)
 	if err != nil {
-		return fmt.Errorf("a connection of its own: %w", err)
+		return fmt.Errorf("create a connection from the socket descriptor: %w", err)
 	}
 	w := plain
 	if c.srv.cfg.TLS != nil && c.srv.cfg.TLS.Unify {
@@ -494,4 +494,4 @@ func (e *eventConn) becomeStream(b []byte) error {
 	return errReplaced
 }
 
-var errReplaced = errors.New("it goes on as a stream")
+var errReplaced = errors.New("the connection was passed to a dedicated reader goroutine")

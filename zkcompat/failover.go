@@ -42,7 +42,7 @@ func (s *Server) forceFailover() {
 		}
 		if len(due) > 0 {
 			s.cfg.Logger.Info(
-				"without a majority: clients are sent on, once, to look for a member that has it",
+				"no quorum: disconnecting ZooKeeper clients once, so that they try other members",
 				"clients", len(due),
 			)
 		}

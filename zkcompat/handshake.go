@@ -132,7 +132,8 @@ func (c *conn) establishSession(q *jute.ConnectRequest, wait bool) (*tiers.Lease
 	}
 	applied, err := c.srv.awaitZxid(ctx, tiers.Zxid(q.LastZxidSeen), c.readOnly)
 	if err != nil {
-		return nil, fmt.Errorf("the client has seen more than this member: %w", err)
+		return nil, fmt.Errorf("the client has seen a newer zxid than this member has applied: %w",
+			err)
 	}
 	c.seen = int64(applied)
 	c.out.start(applied, applied > c.srv.cfg.Applied())
@@ -202,7 +203,7 @@ func (s *Server) awaitZxid(ctx context.Context, z tiers.Zxid, readOnly bool) (ti
 	defer cancel()
 	v, err := s.cfg.Tier.Read(ctx, tiers.Query{Path: "/", Want: tiers.WantNothing, AtLeast: z})
 	if err == nil && v.Zxid < z {
-		err = fmt.Errorf("%w: at %v, not %v", tiers.ErrStale, v.Zxid, z)
+		err = fmt.Errorf("%w: applied zxid %v, want at least %v", tiers.ErrStale, v.Zxid, z)
 	}
 	return v.Zxid, err
 }

@@ -39,7 +39,8 @@ type ledgerRecord struct {
 func openLedger(s *Server) *ledger {
 	records, err := lease.Load[[]ledgerRecord](s.cfg.OwnershipFile)
 	if err != nil {
-		s.cfg.Logger.Warn("clients of the previous run need a quorum to resume their sessions",
+		s.cfg.Logger.Warn("failed to load session ownership; clients from before the restart "+
+			"need a quorum to resume their sessions",
 			"err", err)
 	}
 	l := &ledger{srv: s, entries: make(map[tiers.SessionID]ledgerEntry, len(records))}
@@ -129,7 +130,8 @@ func (l *ledger) update() {
 		l.dirty = true
 		l.mu.Unlock()
 		if l.srv.logLimiter.allow("ledger", "") {
-			cfg.Logger.Warn("after a restart, clients will need a quorum to resume their sessions",
+			cfg.Logger.Warn("failed to save session ownership; after a restart, clients will "+
+				"need a quorum to resume their sessions",
 				"err", err)
 		}
 	}

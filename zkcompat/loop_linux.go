@@ -72,7 +72,7 @@ func (s *Server) startLoops(l net.Listener) (*loops, error) {
 	}
 	var err error
 	if ls.rawListener, err = tcp.SyscallConn(); err != nil {
-		return nil, fmt.Errorf("the listener: %w", err)
+		return nil, fmt.Errorf("set up the listener for epoll: %w", err)
 	}
 	for range min(runtime.GOMAXPROCS(0), maxLoops) {
 		x, err := ls.newLoop()
@@ -93,7 +93,7 @@ func (s *Server) startLoops(l net.Listener) (*loops, error) {
 	})
 	if err := errors.Join(outer, err); err != nil {
 		ls.close()
-		return nil, fmt.Errorf("the listener: %w", err)
+		return nil, fmt.Errorf("set up the listener for epoll: %w", err)
 	}
 	for i, x := range ls.all {
 		x.work.Go(func() { x.run(i == 0) })

@@ -53,7 +53,7 @@ const (
 )
 
 // errNoMemory closes a connection because the clients have exhausted Config.MaxMemory.
-var errNoMemory = errors.New("clients take too much memory together")
+var errNoMemory = errors.New("client memory limit reached")
 
 // hold charges n bytes to c's account, or releases them if n is negative. Every call counts as
 // progress by the client, even if n is 0.
@@ -223,8 +223,8 @@ func (s *Server) closeEvicted(dropped []*conn) {
 	s.totals.dropped.Add(uint64(len(dropped)))
 	s.work.Go(func() { // safe, because every caller is itself tracked by s.work
 		if s.logLimiter.allow("memory", "") {
-			s.cfg.Logger.Warn("closing connections that stand still, as clients take all memory "+
-				"that they may: raise the limit, or let them ask for less at once",
+			s.cfg.Logger.Warn("client memory limit reached; closing stalled ZooKeeper "+
+				"connections: raise the limit, or reduce the size or concurrency of requests",
 				"limit_bytes", s.cfg.MaxMemory,
 				"client", dropped[0].logName(), "session", dropped[0].session().String())
 		}

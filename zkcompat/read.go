@@ -51,7 +51,7 @@ func refuseLarge(path string, data []byte) error {
 		return nil
 	}
 	return &tiers.ContractError{
-		Tier: "zookeeper", Path: path, What: "a value that is kept in pieces",
+		Tier: "zookeeper", Path: path, What: "reading a large value that is stored in chunks",
 		Hint: `read it with "strata get", "strata config sync" or package coord/data`,
 	}
 }

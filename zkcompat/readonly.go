@@ -12,7 +12,7 @@ import (
 // errMinority closes the connection of a client that does not accept read-only mode when the member
 // has no quorum.
 var errMinority = errors.New(
-	"read-only mode: the client did not ask to be served without a majority",
+	"this member has no quorum, and the client does not accept read-only mode",
 )
 
 // attach resumes an existing session. Moving a registered session normally needs a quorum, but in

@@ -11,7 +11,7 @@ import (
 
 // errNotServing closes the connections of a member that no longer serves clients.
 var errNotServing = errors.New(
-	"this member is no part of the cluster: clients have to look for another one",
+	"this member is no longer part of the cluster: connect to another member",
 )
 
 // reconfig handles a reconfig request by starting the membership change in the background. Pings
@@ -53,7 +53,7 @@ func (s *Server) reconfigure(before *tiers.Pending, r tiers.Reconfig) (tiers.Rec
 	}
 	v, err := s.cfg.Reconfig(s.ctx, r)
 	if err != nil {
-		s.cfg.Logger.Warn("a reconfiguration was not done", "joining", r.Joining,
+		s.cfg.Logger.Warn("cluster reconfiguration failed", "joining", r.Joining,
 			"leaving", r.Leaving, "members", r.Members, "session", r.Session.String(), "err", err)
 	}
 	return tiers.Receipt{Zxid: v.Zxid, View: v}, err

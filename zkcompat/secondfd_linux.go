@@ -17,7 +17,7 @@ func (e *eventConn) blockingWriter() (io.WriteCloser, error) {
 	fd, err := syscall.Dup(e.fd)
 	if err != nil {
 		release()
-		return nil, fmt.Errorf("a second descriptor: %w", err)
+		return nil, fmt.Errorf("duplicate the socket descriptor: %w", err)
 	}
 	// os.NewFile registers the descriptor with Go's network poller.
 	return &secondFD{os.NewFile(uintptr(fd), "client"), release}, nil

@@ -78,7 +78,8 @@ func Listen(cfg Config) (*Server, error) {
 	if cfg.Listen != nil {
 		var err error
 		if s.loops, err = s.startLoops(cfg.Listen); err != nil {
-			cfg.Logger.Warn("connections of clients will cost more memory than they could",
+			cfg.Logger.Warn("failed to start the event loops; ZooKeeper connections will use "+
+				"more memory",
 				"err", err)
 		}
 		if s.loops == nil {
@@ -196,7 +197,8 @@ func (s *Server) handleAcceptError(l net.Listener, err error) (closed bool) {
 	}
 	// The usual cause is running out of file descriptors, which does not affect open connections.
 	if s.logLimiter.allow("accept", l.Addr().String()) {
-		s.cfg.Logger.Warn("cannot accept connections of clients", "listener", l.Addr().String(),
+		s.cfg.Logger.Warn("cannot accept ZooKeeper client connections",
+			"listener", l.Addr().String(),
 			"err", err)
 	}
 	select {
@@ -220,7 +222,7 @@ func (s *Server) registerConn(c *conn) bool {
 		about = c.remote.String()
 	}
 	if s.logLimiter.allow("limit", about) {
-		s.cfg.Logger.Warn("refused a client's connection", "client", c.remoteAddr(),
+		s.cfg.Logger.Warn("rejected a ZooKeeper client connection", "client", c.remoteAddr(),
 			"refused_so_far", refused, "err", err)
 	}
 	return false

@@ -44,7 +44,7 @@ const sessionLimitPollInterval = 500 * time.Millisecond
 
 // errSessionLimit closes a connection whose handshake timed out while waiting for the session
 // limit.
-var errSessionLimit = errors.New("a limit allows no more sessions")
+var errSessionLimit = errors.New("session limit reached")
 
 // awaitSession delays a handshake until the limits allow the client a new session. A rejection
 // would make clients either give up or retry immediately, so the response is withheld until the
@@ -61,7 +61,7 @@ func (s *Server) awaitSession(c *conn) (*gate.Ticket, error) {
 		return t, nil
 	}
 	if s.logLimiter.allow("held", t.By()) {
-		s.cfg.Logger.Info("a limit lets new clients wait for a session", "limit", t.By(),
+		s.cfg.Logger.Info("session limit reached; delaying new ZooKeeper clients", "limit", t.By(),
 			"client", c.remoteAddr())
 	}
 	for !t.Try(time.Now()) {

@@ -175,7 +175,8 @@ const MaxReply = 64 << 20
 func (s *slot) tooLong() {
 	s.receipt = tiers.Receipt{Zxid: s.position()}
 	s.parts, s.late = nil, nil
-	s.err = fmt.Errorf("%w: the reply would have %d bytes, and may have %d: ask for less at once",
+	s.err = fmt.Errorf("%w: it would be %d bytes, and the limit is %d: request less data at a "+
+		"time",
 		errReplyTooLarge, s.length, MaxReply)
 	s.length = s.size()
 }

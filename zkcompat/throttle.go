@@ -117,7 +117,8 @@ func (c *conn) awaitTicket(t *gate.Ticket) error {
 		return errGone
 	}
 	if c.srv.logLimiter.allow("held", t.By()) {
-		c.srv.cfg.Logger.Info("a limit holds requests back", "limit", t.By(), "client", c.remoteAddr(),
+		c.srv.cfg.Logger.Info("throttling a ZooKeeper client that exceeds a rate limit",
+			"limit", t.By(), "client", c.remoteAddr(),
 			"session", c.session().String(), "waited", t.Held().Round(time.Millisecond))
 	}
 	c.receivedAt = time.Now()

@@ -52,12 +52,12 @@ func (t *TLS) check() error {
 	case t == nil:
 		return nil
 	case t.Config == nil:
-		return errors.New("zkcompat: TLS without a certificate: set its Config")
+		return errors.New("zkcompat: TLS.Config is required: it holds the server's certificate")
 	case t.Listen == nil && !t.Unify:
-		return errors.New("zkcompat: TLS that no listener has: set its Listen, or Unify")
+		return errors.New("zkcompat: TLS has no listener: set TLS.Listen or TLS.Unify")
 	case t.SuperUser != "" && !t.verifies():
-		return errors.New("zkcompat: an x509 super user needs certificates of clients that are " +
-			"verified: set Config.ClientAuth")
+		return errors.New("zkcompat: an x509 super user requires verified client certificates: " +
+			"set TLS.Config.ClientAuth")
 	}
 	return nil
 }
@@ -110,7 +110,7 @@ func (s *stream) addCertificateIdentity(state tls.ConnectionState) error {
 	}
 	name, err := certs.Subject(state.PeerCertificates[0].RawSubject)
 	if err != nil {
-		return fmt.Errorf("the subject of the client's certificate: %w", err)
+		return fmt.Errorf("parse the subject of the client's certificate: %w", err)
 	}
 	if srv := s.conn.srv; srv.cfg.TLS.reverifies() {
 		srv.credentials.Add(s.nc, func() error { return srv.cfg.TLS.Config.VerifyConnection(state) })

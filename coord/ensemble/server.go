@@ -80,7 +80,7 @@ func Parse(text string) (s Server, err error) {
 func ParseID(text string) (int64, error) {
 	id, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
 	if err != nil || id < 0 {
-		return 0, fmt.Errorf("%q is not the number of a member", text)
+		return 0, fmt.Errorf("invalid server ID %q: want a non-negative integer", text)
 	}
 	return id, nil
 }
@@ -117,7 +117,7 @@ func parseClient(text string) (string, error) {
 		}
 	}
 	if !IsPort(port) {
-		return "", fmt.Errorf("%q is no port", port)
+		return "", fmt.Errorf("invalid port %q", port)
 	}
 	return net.JoinHostPort(host, port), nil
 }
@@ -183,7 +183,7 @@ func ParseList(text string) (ss []Server, err error) {
 			return nil, err
 		}
 		if slices.ContainsFunc(ss, func(o Server) bool { return o.ID == s.ID }) {
-			return nil, fmt.Errorf("server.%d is named twice", s.ID)
+			return nil, fmt.Errorf("server.%d is listed twice", s.ID)
 		}
 		ss = append(ss, s)
 	}

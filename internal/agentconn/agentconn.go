@@ -118,8 +118,8 @@ func (c *Conn) Await(ctx context.Context) error {
 	if err == nil || errors.Is(ctx.Err(), context.Canceled) {
 		return err
 	}
-	c.log.Warn("no member can be reached: until one can, reads are answered from what was kept "+
-		"on disk", "dir", c.dir, "err", err)
+	c.log.Warn("no member is reachable; serving reads from the disk cache until one is",
+		"dir", c.dir, "err", err)
 	return nil
 }
 

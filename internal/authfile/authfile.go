@@ -44,10 +44,10 @@ func ReadUsers(path string) (map[string]string, error) {
 	if err != nil {
 		var at yaml.Error // its text may quote the file
 		if errors.As(err, &at) && at.GetToken() != nil {
-			return nil, fmt.Errorf("%s:%d: it is not YAML: want lines of USER: PASSWORD", path,
+			return nil, fmt.Errorf("%s:%d: invalid YAML: want lines of USER: PASSWORD", path,
 				at.GetToken().Position.Line)
 		}
-		return nil, fmt.Errorf("%s: it is not YAML: want lines of USER: PASSWORD", path)
+		return nil, fmt.Errorf("%s: invalid YAML: want lines of USER: PASSWORD", path)
 	}
 	users := make(map[string]string)
 	for _, doc := range file.Docs {
@@ -66,10 +66,10 @@ func ReadUsers(path string) (map[string]string, error) {
 			case password[0] == "":
 				return nil, fmt.Errorf("%s has no password", at)
 			case twice:
-				return nil, fmt.Errorf("%s is there twice", at)
+				return nil, fmt.Errorf("%s is listed twice", at)
 			case user == "" || strings.ContainsAny(user, "/@"):
-				return nil, fmt.Errorf("%s: a name can't be empty, nor have a slash or an at "+
-					"sign in it", at)
+				return nil, fmt.Errorf("%s: a name must not be empty or contain a slash or an at "+
+					"sign", at)
 			}
 			users[user] = password[0]
 		}
@@ -92,7 +92,8 @@ func CheckPrivate(path string) error {
 	// Group read access is allowed, because container secrets are often mounted that way. Windows
 	// has no permission bits.
 	if mode := info.Mode().Perm(); mode&0o027 != 0 && runtime.GOOS != "windows" {
-		return fmt.Errorf("%s is open to other users (mode %04o): chmod 600 %s", path, mode, path)
+		return fmt.Errorf("%s is accessible to other users (mode %04o): run chmod 600 %s",
+			path, mode, path)
 	}
 	return nil
 }
@@ -101,7 +102,8 @@ func CheckPrivate(path string) error {
 func CheckToken(token string) error {
 	if len(token) < minTokenLength || strings.ContainsFunc(token,
 		func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return fmt.Errorf("want a token of %d printable characters at least: \"strata key\" makes one",
+		return fmt.Errorf("want a token of at least %d printable characters: generate one with "+
+			"\"strata key\"",
 			minTokenLength)
 	}
 	return nil

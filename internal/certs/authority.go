@@ -124,7 +124,8 @@ func (a *Authority) Certify(
 	}
 	cert, err := x509.ParseCertificate(der)
 	if err == nil && !h.Member && IsMember(cert) { // by a wildcard, say
-		return nil, fmt.Errorf("a certificate for %q would be a member's: %s is for members alone",
+		return nil, fmt.Errorf("cannot issue an agent certificate for %q: the DNS name %s is "+
+			"reserved for members",
 			h.Hosts, MemberName)
 	}
 	return cert, err

@@ -13,7 +13,7 @@ import (
 )
 
 // ErrRefused: the other side of a stream shows no certificate, or none that is good for it.
-var ErrRefused = errors.New("no valid certificate of the cluster's CA")
+var ErrRefused = errors.New("no valid certificate from the cluster's CA")
 
 // Server returns the configuration for one accepted stream.
 func (s *Source) Server() *tls.Config {
@@ -45,10 +45,11 @@ func (s *Source) Client() (c *tls.Config, token string) {
 func (s *Source) Serves() error {
 	switch c := s.get().Own.Leaf; {
 	case c == nil:
-		return fmt.Errorf("%w: a token proves nobody to other agents: want a certificate", ErrFile)
+		return fmt.Errorf("%w: a relay cannot authenticate to other agents with a token: use a "+
+			"certificate", ErrFile)
 	case len(HolderOf(c).Hosts) == 0 || !slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth):
-		return fmt.Errorf("%w: that of %q names no host where other agents may find it: make one "+
-			"with \"strata ca --agent NAME=HOST,...\"", ErrFile, c.Subject)
+		return fmt.Errorf("%w: the certificate of %q has no host name that other agents can "+
+			"verify: issue one with \"strata ca --agent NAME=HOST,...\"", ErrFile, c.Subject)
 	}
 	return nil
 }
@@ -80,7 +81,8 @@ func (s *Source) Expired() error {
 }
 
 func expired(c *x509.Certificate) error {
-	return fmt.Errorf("%w: that of %q is valid from %s to %s: renew it with \"strata ca --renew\"",
+	return fmt.Errorf("%w: the certificate of %q is valid only from %s to %s: renew it with "+
+		"\"strata ca --renew\"",
 		ErrRefused, c.Subject, c.NotBefore.Format(time.DateTime), c.NotAfter.Format(time.DateTime))
 }
 
@@ -100,13 +102,14 @@ func Explain(err error) error {
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return expired(invalid.Cert)
 	case errors.As(err, &unknown) && unknown.Cert != nil:
-		return fmt.Errorf("%w: another CA has signed that of %q", ErrRefused, unknown.Cert.Subject)
+		return fmt.Errorf("%w: the certificate of %q was signed by another CA",
+			ErrRefused, unknown.Cert.Subject)
 	case errors.As(err, &name) && name.Host == MemberName:
 		return NoMember(name.Certificate)
 	case errors.As(err, &name):
-		return fmt.Errorf("%w: that of %q is not for %s: \"strata ca --agent NAME=HOST,...\" "+
-			"makes one for an agent that serves "+
-			"others", ErrRefused, name.Certificate.Subject, name.Host)
+		return fmt.Errorf("%w: the certificate of %q is not valid for %s: issue a relay "+
+			"certificate with \"strata ca --agent NAME=HOST,...\"",
+			ErrRefused, name.Certificate.Subject, name.Host)
 	case errors.As(err, &verify):
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	case errors.As(err, &remote) && remote.Op == "remote error":
@@ -118,6 +121,7 @@ func Explain(err error) error {
 
 // NoMember is the error for an agent's certificate in the place of a member's.
 func NoMember(c *x509.Certificate) error {
-	return fmt.Errorf("%w: that of %q is no member's: it lacks the DNS name %s", ErrRefused,
+	return fmt.Errorf("%w: the certificate of %q is not a member certificate: it lacks the DNS "+
+		"name %s", ErrRefused,
 		c.Subject, MemberName)
 }

@@ -59,7 +59,8 @@ func (f Files) Read(member bool) (*Pair, error) {
 	}
 	p := &Pair{CA: x509.NewCertPool()}
 	if !p.CA.AppendCertsFromPEM(ca) {
-		return wrong("%s has no certificate in PEM form: want those of the cluster's CA", f.CA)
+		return wrong("%s contains no PEM certificate: want the certificates of the cluster's CA",
+			f.CA)
 	}
 	if p.Revoked, err = ParseRevocations(ca); err != nil {
 		return wrong("%s: %w", f.CA, err)
@@ -78,8 +79,7 @@ func (f Files) Read(member bool) (*Pair, error) {
 		return nil, err
 	}
 	if p.Own, err = tls.X509KeyPair(cert, key); err != nil {
-		return wrong("%s and %s are no certificate with its key: give two files that were made "+
-			"together: %w", f.Cert, f.Key, err)
+		return wrong("%s and %s are not a matching certificate and key: %w", f.Cert, f.Key, err)
 	}
 	p.certExpiry, p.caExpiry = Expiry(p.Own.Certificate, ca)
 	return p, p.check(f, member)
@@ -93,7 +93,8 @@ func readPrivate(path string) ([]byte, error) {
 		return nil, fmt.Errorf("%w: %w: %s", ErrFile, err, howToMake)
 	}
 	if mode := info.Mode().Perm(); mode&0o027 != 0 && runtime.GOOS != "windows" {
-		return nil, fmt.Errorf("%w: %s is open to other users (mode %04o): chmod 600 %s", ErrFile,
+		return nil, fmt.Errorf("%w: %s is accessible to other users (mode %04o): run chmod 600 %s",
+			ErrFile,
 			path, mode, path)
 	}
 	b, err := os.ReadFile(path)
@@ -133,19 +134,20 @@ func (p *Pair) check(f Files, member bool) error {
 	var unknown x509.UnknownAuthorityError
 	switch {
 	case now.Before(leaf.NotBefore):
-		return fmt.Errorf("%w: %s is valid from %s: is this machine's clock right?", ErrFile, f.Cert,
+		return fmt.Errorf("%w: %s is not valid until %s: check this machine's clock",
+			ErrFile, f.Cert,
 			leaf.NotBefore.Format(time.DateTime))
 	case now.After(leaf.NotAfter):
-		return fmt.Errorf("%w: %s was valid until %s: renew it with \"strata ca --renew\"", ErrFile,
+		return fmt.Errorf("%w: %s expired on %s: renew it with \"strata ca --renew\"", ErrFile,
 			f.Cert, leaf.NotAfter.Format(time.DateTime))
 	case errors.As(err, &unknown):
-		return fmt.Errorf("%w: %s is not signed by the CA in %s: give all members and agents "+
-			"certificates of one CA", ErrFile, f.Cert, f.CA)
+		return fmt.Errorf("%w: %s is not signed by the CA in %s: all members and agents must use "+
+			"the same CA", ErrFile, f.Cert, f.CA)
 	case err != nil:
-		return fmt.Errorf("%w: %s with the CA in %s: %w", ErrFile, f.Cert, f.CA, err)
+		return fmt.Errorf("%w: verify %s against the CA in %s: %w", ErrFile, f.Cert, f.CA, err)
 	case member && !IsMember(leaf):
-		return fmt.Errorf("%w: %s is an agent's, as it lacks the DNS name %s: give this member "+
-			"one of its own, with \"strata ca --member\"", ErrFile, f.Cert, MemberName)
+		return fmt.Errorf("%w: %s is an agent certificate, because it lacks the DNS name %s: "+
+			"issue a member certificate with \"strata ca --member\"", ErrFile, f.Cert, MemberName)
 	}
 	return nil
 }
@@ -194,7 +196,7 @@ func (s *Source) now() *Pair {
 		}
 		s.mu.Unlock()
 		if !quiet {
-			s.log.Warn("the certificate for members' streams ends soon: renew it with \"strata ca "+
+			s.log.Warn("the peer TLS certificate expires soon: renew it with \"strata ca "+
 				"--renew\"", "until", until)
 		}
 	}

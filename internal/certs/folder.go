@@ -53,7 +53,7 @@ func caLifetime(lifetime time.Duration) time.Duration { return max(minCALifetime
 const Year = 365 * 24 * time.Hour
 
 // ErrExists: a certificate of that name is there, for another holder than was asked for.
-var ErrExists = errors.New("there already")
+var ErrExists = errors.New("already present")
 
 // NewFolder makes a CA that outlives certificates of that lifetime.
 func NewFolder(dir string, lifetime time.Duration, clusterKey []byte) (*Folder, error) {
@@ -79,12 +79,13 @@ func OpenFolder(dir string) (*Folder, error) {
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %s and %s are no CA with its key: %w", ErrFile,
+		return nil, fmt.Errorf("%w: %s and %s are not a matching CA certificate and key: %w",
+			ErrFile,
 			f.CertFile(caFolder), keyFile, err)
 	}
 	signer, ok := pair.PrivateKey.(crypto.Signer)
 	if !ok || !pair.Leaf.IsCA {
-		return nil, fmt.Errorf("%w: %s is not that of a CA", ErrFile, f.CertFile(caFolder))
+		return nil, fmt.Errorf("%w: %s is not a CA certificate", ErrFile, f.CertFile(caFolder))
 	}
 	f.CA = &Authority{pair.Leaf, signer}
 	f.ClusterKey, err = os.ReadFile(filepath.Join(dir, caFolder, ClusterKeyName))
@@ -104,8 +105,8 @@ func CheckName(name string) error {
 	}
 	if name == "" || strings.EqualFold(name, caFolder) || name[0] == '.' ||
 		strings.ContainsFunc(name, func(r rune) bool { return !plain(r) }) {
-		return fmt.Errorf("%q is no name: want letters, digits and -_.@, not a dot at first, and "+
-			"not %q", name, caFolder)
+		return fmt.Errorf("invalid certificate name %q: use letters, digits and -_.@, with no "+
+			"leading dot, and not the reserved name %q", name, caFolder)
 	}
 	return nil
 }
@@ -128,7 +129,7 @@ func (f *Folder) Add(h Holder, lifetime time.Duration) (c *x509.Certificate, mad
 		slices.Sort(was.Hosts)
 		hosts := slices.Sorted(slices.Values(h.Hosts))
 		if was.Member != h.Member || !slices.Equal(was.Hosts, hosts) {
-			return nil, false, fmt.Errorf("%s is %w, for %v: remove it to make another one",
+			return nil, false, fmt.Errorf("%s is %w, for %v: remove it to issue a new certificate",
 				filepath.Join(f.Dir, h.Name), ErrExists, was)
 		}
 		return c, false, nil
@@ -211,7 +212,7 @@ func (f *Folder) read(name string) (*x509.Certificate, error) {
 	}
 	block, _ := pem.Decode(b)
 	if block == nil {
-		return nil, fmt.Errorf("%w: %s has no certificate in PEM form", ErrFile, f.CertFile(name))
+		return nil, fmt.Errorf("%w: %s contains no PEM certificate", ErrFile, f.CertFile(name))
 	}
 	c, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {

@@ -30,7 +30,7 @@ var keywords = map[string]string{
 	"0.9.2342.19200300.100.1.1":  "UID",
 }
 
-var errName = errors.New("it is not the DER form of a name")
+var errName = errors.New("the subject is not a valid DER-encoded name")
 
 // Subject returns a name, as a certificate has it in RawSubject, in the form of RFC 2253: exactly as
 // Java's X500Principal.getName() does, because ACLs of the scheme x509 compare it as a string.

@@ -30,7 +30,7 @@ func (r Room) Less(n uint64) Room {
 }
 
 func (r Room) String() string {
-	return fmt.Sprintf("%d MiB free and keeps %d MiB back", r.Free>>20, r.Reserve>>20)
+	return fmt.Sprintf("%d MiB free, with a reserve of %d MiB", r.Free>>20, r.Reserve>>20)
 }
 
 const (

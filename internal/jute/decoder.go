@@ -8,10 +8,10 @@ import (
 
 // What is wrong with a record.
 var (
-	ErrShort  = errors.New("record ends too early")
+	ErrShort  = errors.New("record is truncated")
 	ErrLength = errors.New("length is out of range")
-	ErrNull   = errors.New("null where a value must be")
-	ErrOp     = errors.New("op cannot be part of this multi")
+	ErrNull   = errors.New("required value is null")
+	ErrOp     = errors.New("operation is not allowed in this multi")
 )
 
 // Decoder reads primitives from the start of a byte slice. It keeps the first error, and returns

@@ -21,7 +21,8 @@ const (
 )
 
 // ErrList says that a list can't be read.
-var ErrList = errors.New("its list of pieces can't be read: was it written by a newer release?")
+var ErrList = errors.New("the large value's chunk manifest cannot be decoded: it may have been " +
+	"written by a newer release")
 
 // EncodeList returns the data for the znode of a list.
 func EncodeList(pieces []Piece) []byte {

@@ -27,13 +27,13 @@ func (r *Refusal) Error() string { return r.Text }
 
 var (
 	// errAgent: an agent came to a Port that can't find out who it is.
-	errAgent = errors.New("an agent is refused")
+	errAgent = errors.New("agent connection rejected")
 	// ErrNoTLS: the member that was dialled has no certificates.
-	ErrNoTLS = errors.New("the member has no certificates: give it some; until all members have " +
-		"theirs, TLS must be optional")
+	ErrNoTLS = errors.New("the member has no TLS certificates: configure them, and keep TLS " +
+		"optional until all members have theirs")
 	// ErrNoHandshake: the member that was dialled says nothing about TLS.
-	ErrNoHandshake = errors.New("the member ends the TLS handshake: it is stopping, or its release " +
-		"is one without TLS")
+	ErrNoHandshake = errors.New("the member closed the connection during the TLS handshake: it " +
+		"is shutting down, or runs a release without TLS")
 )
 
 // A Port without certificates answers a TLS handshake with this alert.
@@ -44,10 +44,10 @@ var noCertificates = []byte{0x15, 3, 3, 0, 2, 2, byte(unrecognizedName)}
 const (
 	lacksCertificates = "this member has no certificates, which it needs for TLS with agents: " +
 		`make them with "strata ca", and restart the members with them`
-	wantsCertificate = "this member takes agents by TLS alone: connect with a certificate of the " +
-		"cluster's CA, or with a token"
-	wantsProof   = "this member wants to know who you are: show a certificate, or a token"
-	unknownToken = "this member knows nobody with this token"
+	wantsCertificate = "this member accepts agents only over TLS: connect with a certificate " +
+		"from the cluster's CA, or with a token"
+	wantsProof   = "this member requires authentication: present a certificate or a token"
+	unknownToken = "this member does not recognize the agent's token"
 )
 
 // DialAgent opens a stream of [Agents], for a program that is not a member. own has what the agent
@@ -86,10 +86,10 @@ func AgentOf(c net.Conn) (subject string, anybody bool, err error) {
 	}
 	cert := PeerCertificate(c)
 	if cert == nil {
-		return "", false, fmt.Errorf("%w: it shows none", ErrCertificate)
+		return "", false, fmt.Errorf("%w: the peer presented no certificate", ErrCertificate)
 	}
 	if subject, err = certs.Subject(cert.RawSubject); err == nil && subject == "" {
-		err = errors.New("it is empty")
+		err = errors.New("the subject is empty")
 	}
 	if err != nil {
 		return "", false, fmt.Errorf("the subject of the certificate from %v: %w", c.RemoteAddr(), err)
@@ -148,7 +148,7 @@ func readToken(r io.Reader) (string, error) {
 	}
 	n := binary.BigEndian.Uint16(size[:])
 	if n > certs.MaxToken {
-		return "", fmt.Errorf("%w: a token of %d bytes", ErrFrame, n)
+		return "", fmt.Errorf("%w: token is too long (%d bytes)", ErrFrame, n)
 	}
 	token := make([]byte, n)
 	_, err := io.ReadFull(r, token)
@@ -166,7 +166,7 @@ func accepted(r io.Reader) error {
 		return nil
 	}
 	if n > maxRefusal {
-		return fmt.Errorf("%w: an answer of %d bytes", ErrFrame, n)
+		return fmt.Errorf("%w: response is too long (%d bytes)", ErrFrame, n)
 	}
 	text := make([]byte, n)
 	if _, err := io.ReadFull(r, text); err != nil {

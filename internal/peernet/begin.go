@@ -154,7 +154,7 @@ func (p *Port) hello(c net.Conn) (_ net.Conn, _ Protocol, err error) {
 		proto, err = p.admit(stream, first)
 	}
 	if err == nil && proto != Agents && Relayed(c) {
-		err = errors.New("relays pass on the streams of agents alone")
+		err = errors.New("a relay forwards only agent connections")
 	}
 	if err == nil && proto == identified {
 		stream, proto, err = p.acceptIdentity(stream)
@@ -162,7 +162,7 @@ func (p *Port) hello(c net.Conn) (_ net.Conn, _ Protocol, err error) {
 		err = p.acceptLegacy(proto)
 	}
 	if err == nil && len(p.opts.Only) > 0 && !slices.Contains(p.opts.Only, proto) {
-		err = fmt.Errorf("protocol %v is not taken here", proto)
+		err = fmt.Errorf("protocol %v is not accepted on this port", proto)
 	}
 	if err == nil && proto == Agents {
 		_, err = stream.Write(answer(""))
@@ -185,7 +185,7 @@ func (p *Port) admit(stream net.Conn, proto Protocol) (_ Protocol, err error) {
 	offer := noTLS // what this side says of TLS, to one who does not use it
 	switch {
 	case cert == nil && insideTLS(stream):
-		return 0, fmt.Errorf("%w: it shows none", ErrCertificate)
+		return 0, fmt.Errorf("%w: the peer presented no certificate", ErrCertificate)
 	case cert != nil && !certs.IsMember(cert):
 		return 0, certs.NoMember(cert)
 	case cert != nil || p.opts.Certificates == nil:
@@ -200,12 +200,13 @@ func (p *Port) admit(stream net.Conn, proto Protocol) (_ Protocol, err error) {
 			return 0, err
 		}
 	case proto == keyedStream:
-		return 0, fmt.Errorf("%w: it has one, this member has none", ErrKey)
+		return 0, fmt.Errorf("%w: the peer has a certificate, but this member has none", ErrKey)
 	case keyed:
-		return 0, fmt.Errorf("%w: it shows none", ErrKey)
+		return 0, fmt.Errorf("%w: the peer presented no certificate", ErrKey)
 	}
 	if offer == wantsTLS {
-		return 0, fmt.Errorf("%w: the member shows none: give it one", ErrCertificate)
+		return 0, fmt.Errorf("%w: the member presented no certificate: configure one for it",
+			ErrCertificate)
 	}
 	switch {
 	case proto.betweenMembers(), proto == Agents:
@@ -214,14 +215,14 @@ func (p *Port) admit(stream net.Conn, proto Protocol) (_ Protocol, err error) {
 		return 0, fmt.Errorf("unknown protocol %v", proto)
 	}
 	if offer == takesTLS && p.due(errPlain, "") {
-		p.log.Warn("a member has no certificates yet: give it some, and make TLS required when all "+
-			"have theirs", "address", stream.RemoteAddr())
+		p.log.Warn("a member has no TLS certificate yet: configure one for it, and require TLS "+
+			"once all members have certificates", "address", stream.RemoteAddr())
 	}
 	return proto, nil
 }
 
 // errPlain is the kind of warning for plain streams that are taken, as TLS is optional.
-var errPlain = errors.New("a plain stream")
+var errPlain = errors.New("unencrypted connection")
 
 // warnEvery bounds the warnings of one kind for one host.
 const warnEvery = time.Minute

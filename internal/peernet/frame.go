@@ -51,7 +51,7 @@ func failure(call uint64, e *RemoteError) frame {
 
 func (f frame) remoteError() error {
 	if len(f.body) == 0 {
-		return fmt.Errorf("%w: an empty error", ErrFrame)
+		return fmt.Errorf("%w: empty error message", ErrFrame)
 	}
 	return &RemoteError{Code: f.body[0], Text: string(f.body[1:])}
 }

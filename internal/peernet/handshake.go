@@ -41,7 +41,7 @@ const (
 )
 
 // ErrKey: the other side of a stream does not have the same key.
-var ErrKey = errors.New("no common key: give all members the same key file")
+var ErrKey = errors.New("no common cluster key: give all members the same key file")
 
 // errTakesTLS is prove's answer to a dialer that looks for it.
 var errTakesTLS = errors.New("the other side takes TLS")
@@ -69,11 +69,12 @@ func prove(rw io.ReadWriter, proto Protocol, keys Keys, certified bool) error {
 	}
 	var challenge [challengeSize]byte
 	if _, err := io.ReadFull(rw, challenge[:]); err != nil {
-		return fmt.Errorf("the other side ends the handshake: has it the same key file? %w", err)
+		return fmt.Errorf("the peer closed the connection during the handshake: check that it "+
+			"uses the same key file: %w", err)
 	}
 	nonce, shown := challenge[1:1+nonceSize], challenge[1+nonceSize:]
 	if challenge[0] != handshakeVersion {
-		return fmt.Errorf("%w: a handshake of version %d", ErrKey, challenge[0])
+		return fmt.Errorf("%w: unsupported handshake version %d", ErrKey, challenge[0])
 	}
 	for _, key := range keys {
 		if hmac.Equal(shown, proof(key, "listener", hello, nonce)) {
@@ -82,8 +83,8 @@ func prove(rw io.ReadWriter, proto Protocol, keys Keys, certified bool) error {
 			case certified && (wants || bytes.HasSuffix(nonce, []byte(takesTLS))):
 				return errTakesTLS
 			case wants:
-				return fmt.Errorf("%w: this member has none, and the other one takes nothing else: make "+
-					"one with \"strata ca\"", ErrCertificate)
+				return fmt.Errorf("%w: the peer requires TLS, but this member has no "+
+					"certificate: issue one with \"strata ca\"", ErrCertificate)
 			}
 			_, err := rw.Write(proof(key, "dialer", hello, nonce))
 			return err
@@ -101,7 +102,7 @@ func verify(rw io.ReadWriter, keys Keys, offer string) (Protocol, error) {
 		return 0, err
 	}
 	if hello[1] != handshakeVersion {
-		return 0, fmt.Errorf("%w: a handshake of version %d", ErrKey, hello[1])
+		return 0, fmt.Errorf("%w: unsupported handshake version %d", ErrKey, hello[1])
 	}
 	challenge := make([]byte, 1+nonceSize, challengeSize)
 	challenge[0] = handshakeVersion

@@ -46,7 +46,8 @@ func ReadKeys(path string) (Keys, error) {
 	// The group may read it: a container's secret is often given that way. Windows has no such
 	// bits.
 	if mode := info.Mode().Perm(); mode&0o027 != 0 && runtime.GOOS != "windows" {
-		return nil, fmt.Errorf("%w: %s is open to other users (mode %04o): chmod 600 %s", ErrKeyFile, path, mode, path)
+		return nil, fmt.Errorf("%w: %s is accessible to other users (mode %04o): run chmod 600 %s",
+			ErrKeyFile, path, mode, path)
 	}
 	b, err := io.ReadAll(io.LimitReader(f, maxKeyFile+1))
 	if err != nil {
@@ -63,7 +64,8 @@ func ReadKeys(path string) (Keys, error) {
 // with # mean nothing.
 func ParseKeys(b []byte) (keys Keys, err error) {
 	if len(b) > maxKeyFile {
-		return nil, fmt.Errorf("it has more than %d bytes: want a few lines with a key each", maxKeyFile)
+		return nil, fmt.Errorf("the file is larger than %d bytes: want one key per line",
+			maxKeyFile)
 	}
 	line := 0
 	for text := range strings.Lines(string(b)) {
@@ -73,17 +75,19 @@ func ParseKeys(b []byte) (keys Keys, err error) {
 		}
 		key, err := base64.StdEncoding.DecodeString(text)
 		if err != nil {
-			return nil, fmt.Errorf("line %d is not base64: want a key as %q prints it", line, "strata key")
+			return nil, fmt.Errorf("line %d is not valid base64: generate a key with %q",
+				line, "strata key")
 		}
 		switch len(key) {
 		case 16, 24, 32:
 			keys = append(keys, key)
 		default:
-			return nil, fmt.Errorf("line %d is a key of %d bytes: want 16, 24 or 32: %s", line, len(key), howToMakeIt)
+			return nil, fmt.Errorf("line %d has a key of %d bytes: want 16, 24 or 32 bytes: %s",
+				line, len(key), howToMakeIt)
 		}
 	}
 	if len(keys) == 0 {
-		return nil, errors.New("it has no key: " + howToMakeIt)
+		return nil, errors.New("the file contains no key: " + howToMakeIt)
 	}
 	return keys, nil
 }

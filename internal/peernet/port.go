@@ -69,7 +69,8 @@ func Open(n Network, addr string, o Options) (*Port, error) {
 	tcp, udp, err := listen(n, addr)
 	if err != nil {
 		if errors.Is(err, syscall.EADDRINUSE) {
-			return nil, fmt.Errorf("member address %s is taken by another process: stop it, or choose another address: %w", addr, err)
+			return nil, fmt.Errorf("member address %s is in use by another process: stop it, or "+
+				"choose another address: %w", addr, err)
 		}
 		return nil, fmt.Errorf("listen for other members on %s: %w", addr, err)
 	}
@@ -184,11 +185,11 @@ func (p *Port) greet(c net.Conn) {
 	}
 	p.mu.Unlock()
 	if err == nil && !l.offer(stream) {
-		err = fmt.Errorf("nobody accepts protocol %v", proto)
+		err = fmt.Errorf("no listener is accepting protocol %v", proto)
 	}
 	if err != nil {
 		p.warn(c.RemoteAddr().String(), err)
-		p.log.Debug("refused a stream", "from", c.RemoteAddr(), "err", err)
+		p.log.Debug("rejected a peer connection", "from", c.RemoteAddr(), "err", err)
 		if stream != nil {
 			stream.Close()
 		}

@@ -50,13 +50,12 @@ var noWayUp = []byte{0x15, 3, 3, 0, 2, 2, byte(certificateUnobtainable)}
 var (
 	// ErrNoWayUp: the relay that was dialled has no connection to the cluster.
 	ErrNoWayUp = errors.New("the relay reaches no member now")
-	errWay     = errors.New("the way to a member leads through the same relay twice, or through " +
-		"too many")
-	errNotTLS = errors.New("a plain stream to a relay with certificates")
+	errWay     = errors.New("the relay chain contains a loop or is too long")
+	errNotTLS  = errors.New("unencrypted connection to a relay that requires TLS")
 )
 
-const wantsTLSHere = "this relay takes agents by TLS alone: connect with a certificate of the " +
-	"cluster's CA, or with a token"
+const wantsTLSHere = "this relay accepts agents only over TLS: connect with a certificate from " +
+	"the cluster's CA, or with a token"
 
 // RelayOptions are those of a Relay. Up is required.
 type RelayOptions struct {
@@ -145,7 +144,8 @@ func (r *Relay) accept() {
 		}
 		r.work.Go(func() {
 			if err := r.serve(c); err != nil {
-				r.opts.Logger.Debug("an agent's stream has ended", "from", c.RemoteAddr(), "err",
+				r.opts.Logger.Debug("a relayed agent connection was closed",
+					"from", c.RemoteAddr(), "err",
 					err)
 			}
 		})
@@ -187,7 +187,7 @@ func (r *Relay) serve(c net.Conn) error {
 	case r.slots <- struct{}{}:
 		defer func() { <-r.slots }()
 	default:
-		return fmt.Errorf("%d streams are passed on: there may be no more", maxPassed)
+		return fmt.Errorf("relay stream limit reached (%d)", maxPassed)
 	}
 	up, err := r.up(way, first)
 	if err != nil {
@@ -260,7 +260,7 @@ func (r *Relay) admit(c net.Conn) error {
 		}
 		if PeerCertificate(t) == nil {
 			refuse(t, answer(wantsProof))
-			return fmt.Errorf("%w: it shows none", ErrCertificate)
+			return fmt.Errorf("%w: the peer presented no certificate", ErrCertificate)
 		}
 		stream = t.monitored(&r.monitor, r.opts.Certificates)
 	}
@@ -269,7 +269,7 @@ func (r *Relay) admit(c net.Conn) error {
 		err = c.SetDeadline(time.Time{})
 	}
 	if err == nil && !r.feeds.offer(stream) {
-		err = errors.New("nobody feeds agents here")
+		err = errors.New("this relay is not accepting feed connections")
 	}
 	if err != nil {
 		r.monitor.Remove(c)

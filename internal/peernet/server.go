@@ -108,7 +108,8 @@ func (s *Server) serve(c net.Conn) {
 		f, err := readFrame(in)
 		if err != nil {
 			if !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
-				s.log.Debug("a member's connection ended", "from", c.RemoteAddr(), "err", err)
+				s.log.Debug("a connection from another member was closed",
+					"from", c.RemoteAddr(), "err", err)
 			}
 			return
 		}

@@ -26,13 +26,14 @@ func (e *Error) Unwrap() error { return e.Err }
 func Read(data []byte) ([]byte, error) {
 	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
 	if err != nil {
-		return nil, fmt.Errorf("its byte-order mark says UTF-16, and it is not: %w: save it as "+
-			"UTF-8",
+		return nil, fmt.Errorf("the file has a UTF-16 byte-order mark but is not valid UTF-16: "+
+			"%w: save it as UTF-8",
 			err)
 	}
 	if i := bytes.IndexByte(text, 0); i >= 0 {
 		return nil, &Error{Line(text, i), errors.New(
-			"a byte 0: is it UTF-16 without a mark, or no text? Save it as UTF-8",
+			"found a NUL byte, so the file is binary or UTF-16 without a byte-order mark: save " +
+				"it as UTF-8",
 		)}
 	}
 	if bytes.IndexByte(text, '\r') >= 0 {
@@ -48,7 +49,7 @@ func Check(text []byte) error {
 		r, size := utf8.DecodeRune(text[i:])
 		if r == utf8.RuneError && size == 1 {
 			return &Error{Line(text, i),
-				fmt.Errorf("the byte %#x is not UTF-8: save it as UTF-8", text[i])}
+				fmt.Errorf("the byte %#x is not valid UTF-8: save the file as UTF-8", text[i])}
 		}
 		i += size
 	}

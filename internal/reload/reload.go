@@ -63,7 +63,8 @@ func (v *Value[T]) Get() T {
 		v.stamps = now
 		if err := v.reload(); err != nil {
 			v.log.Warn(
-				"changed files are not taken over, what they were before stays in use: mend them",
+				"failed to reload changed files; the previous contents stay in use until the "+
+					"files are fixed",
 				"err", err,
 			)
 		}
@@ -86,7 +87,7 @@ func (v *Value[T]) reload() error {
 		return fmt.Errorf("load %q: %w", v.files, err)
 	}
 	v.value = value
-	v.log.Info("changed files are taken over", "files", v.files)
+	v.log.Info("reloaded changed files", "files", v.files)
 	return nil
 }
 

@@ -31,9 +31,9 @@ func (r Route) ToCoord() coord.Route {
 
 // Promises describes the guarantees of the built-in tiers.
 var Promises = map[string]string{
-	coord.TierStrong:   "linearizable; refuses without a majority",
-	coord.TierEventual: "any member accepts writes, also in a partition; members converge",
-	coord.TierReadonly: "writes by the majority; reads from this member's memory, with their staleness",
+	coord.TierStrong:   "linearizable; unavailable without a quorum",
+	coord.TierEventual: "any member accepts writes, even during a partition; members converge",
+	coord.TierReadonly: "writes need a quorum; reads are local and report their staleness",
 }
 
 // ParseAll reads the routes and adds "/" as strong if no route names it. The result is sorted by
@@ -46,11 +46,12 @@ func ParseAll(specs []string) ([]Route, error) {
 			return nil, fmt.Errorf("--route %q: %w", spec, err)
 		}
 		if Promises[r.Tier] == "" {
-			return nil, fmt.Errorf("--route %q: no tier is called %q: there are strong, eventual "+
-				"and readonly", spec, r.Tier)
+			return nil, fmt.Errorf("--route %q: unknown tier %q: want strong, eventual or "+
+				"readonly", spec, r.Tier)
 		}
 		if slices.ContainsFunc(routes, func(o Route) bool { return o.Prefix == r.Prefix }) {
-			return nil, fmt.Errorf("--route %q: %s has a route already: keep one", spec, r.Prefix)
+			return nil, fmt.Errorf("--route %q: duplicate route for %s: specify it only once",
+				spec, r.Prefix)
 		}
 		routes = append(routes, r)
 	}
@@ -98,7 +99,7 @@ func Parse(spec string) (Route, error) {
 		}
 	}
 	if r.HistoryAge > 0 && r.History < 0 {
-		return Route{}, errors.New("history-age says nothing without a history")
+		return Route{}, errors.New("history-age requires the history option")
 	}
 	return r, nil
 }
@@ -122,7 +123,8 @@ func (r *Route) setOption(option string) error {
 			err = strconv.ErrRange
 		}
 		if err != nil {
-			return fmt.Errorf("history=%s: want how many versions to keep, 1 to %d, or none",
+			return fmt.Errorf("history=%s: want the number of versions to keep, from 1 to %d, or "+
+				"none",
 				value, coord.MostHistory)
 		}
 		r.History = n
@@ -133,9 +135,9 @@ func (r *Route) setOption(option string) error {
 		}
 		r.HistoryAge = d
 	default:
-		return fmt.Errorf("no option %q for the tier %s: there are history=NUMBER and "+
-			"history-age=DURATION, for strong and readonly, and max-staleness=DURATION, for "+
-			"readonly", key, r.Tier)
+		return fmt.Errorf("unknown option %q for the %s tier: strong and readonly support "+
+			"history=NUMBER and history-age=DURATION, and readonly also supports "+
+			"max-staleness=DURATION", key, r.Tier)
 	}
 	return nil
 }
@@ -165,7 +167,7 @@ func CheckPrefix(p string) error {
 	case strings.HasSuffix(p, "/") || strings.Contains(p, "//"):
 		return fmt.Errorf("the prefix %q has an empty component", p)
 	case p == "/zookeeper" || strings.HasPrefix(p, "/zookeeper/"):
-		return fmt.Errorf("%s is the server's own", p)
+		return fmt.Errorf("%s is reserved for the server", p)
 	}
 	return nil
 }

@@ -145,7 +145,7 @@ const (
 	smallEnough = 64 << 10
 )
 
-var errHollow = errors.New("it has many records with nothing in them")
+var errHollow = errors.New("the message contains too many empty records")
 
 func decode(dec *source, to any) error {
 	v := reflect.ValueOf(to)

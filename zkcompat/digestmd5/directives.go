@@ -9,14 +9,14 @@ import (
 // maxResponse is the maximum size in bytes of a client's response, as specified in RFC 2831.
 const maxResponse = 4096
 
-var errSyntax = errors.New("not a list of directives")
+var errSyntax = errors.New("malformed DIGEST-MD5 directives")
 
 // directives parses a list of the form name=value, name="value". Names are case-insensitive, and
 // are returned in lower case. A duplicate name is an error, because none of the supported
 // directives may be repeated.
 func directives(b []byte) (map[string]string, error) {
 	if len(b) > maxResponse {
-		return nil, fmt.Errorf("%w: %d bytes", errSyntax, len(b))
+		return nil, fmt.Errorf("%w: response is too long (%d bytes)", errSyntax, len(b))
 	}
 	d := make(map[string]string)
 	for s := string(b); ; {
@@ -30,7 +30,7 @@ func directives(b []byte) (map[string]string, error) {
 			return nil, errSyntax
 		}
 		if _, twice := d[name]; twice {
-			return nil, fmt.Errorf("%w: %s comes twice", errSyntax, name)
+			return nil, fmt.Errorf("%w: duplicate directive %s", errSyntax, name)
 		}
 		if d[name], s, ok = value(strings.TrimLeft(rest, " \t\r\n")); !ok {
 			return nil, errSyntax

@@ -48,7 +48,7 @@ func (e *Exchange) Challenge() []byte {
 // is single-use, so a second call fails. All errors wrap [ErrRefused].
 func (e *Exchange) Answer(response []byte) (answer []byte, user string, err error) {
 	if e.over {
-		return nil, "", fmt.Errorf("%w: the exchange is over", ErrRefused)
+		return nil, "", fmt.Errorf("%w: the challenge has already been answered", ErrRefused)
 	}
 	e.over = true
 	r, err := e.read(response)
@@ -58,7 +58,7 @@ func (e *Exchange) Answer(response []byte) (answer []byte, user string, err erro
 	password, known := e.users(r.user)
 	proof, right := r.check(password)
 	if !known || !right {
-		return nil, "", fmt.Errorf("%w: no such user, or another password", ErrRefused)
+		return nil, "", fmt.Errorf("%w: unknown user or wrong password", ErrRefused)
 	}
 	return []byte("rspauth=" + proof), r.user, nil
 }
@@ -88,25 +88,25 @@ func (e *Exchange) read(b []byte) (*response, error) {
 	qop, asked := d["qop"]
 	switch {
 	case unicode && !strings.EqualFold(charset, "utf-8"):
-		return nil, fmt.Errorf("charset %q", charset)
+		return nil, fmt.Errorf("unsupported charset %q", charset)
 	case r.user == "" || !utf8.ValidString(r.user):
-		return nil, errors.New("no user name")
+		return nil, errors.New("missing or invalid user name")
 	case r.realm != Realm && r.realm != "":
-		return nil, fmt.Errorf("realm %q", r.realm)
+		return nil, fmt.Errorf("unexpected realm %q", r.realm)
 	case subtle.ConstantTimeCompare([]byte(r.nonce), []byte(e.nonce)) != 1:
-		return nil, errors.New("another nonce")
+		return nil, errors.New("the nonce does not match the challenge")
 	case r.cnonce == "":
-		return nil, errors.New("no nonce of the client")
+		return nil, errors.New("missing client nonce")
 	case r.nc != "00000001":
-		return nil, fmt.Errorf("nonce count %q: each nonce counts once", r.nc)
+		return nil, fmt.Errorf("invalid nonce count %q: a nonce may be used only once", r.nc)
 	case asked && qop != "auth":
-		return nil, fmt.Errorf("qop %q", qop)
+		return nil, fmt.Errorf("unsupported qop %q", qop)
 	case !strings.EqualFold(service, Service) || !strings.EqualFold(host, Realm):
-		return nil, fmt.Errorf("digest-uri %q", r.uri)
+		return nil, fmt.Errorf("unexpected digest-uri %q", r.uri)
 	case r.authzid != "" && r.authzid != r.user:
-		return nil, fmt.Errorf("a request to be %q", r.authzid)
+		return nil, fmt.Errorf("authorization ID %q differs from the user name", r.authzid)
 	case len(r.digest) != 2*md5.Size:
-		return nil, errors.New("no response")
+		return nil, errors.New("missing or malformed response digest")
 	}
 	return r, nil
 }

@@ -48,7 +48,7 @@ func (d *Dir) RecordAlive(guests []tiers.SessionID) error {
 		d.recorded = guests
 	}
 	if err != nil {
-		return fmt.Errorf("coord: note that the member runs: %w", err)
+		return fmt.Errorf("coord: save the member's liveness record: %w", err)
 	}
 	return nil
 }
@@ -71,8 +71,8 @@ func (d *Dir) readAlive() error {
 	for line := range strings.Lines(string(b)) {
 		id, err := strconv.ParseInt(strings.TrimSuffix(line, "\n"), 0, 64)
 		if err != nil {
-			return fmt.Errorf("coord: %s: %w: %q is no session: it can be deleted, then clients "+
-				"that own nothing get new sessions", path, ErrCorruptDir, line)
+			return fmt.Errorf("coord: %s: %w: invalid session ID %q: delete the file; clients "+
+				"without ephemeral znodes may then get new sessions", path, ErrCorruptDir, line)
 		}
 		d.guests = append(d.guests, tiers.SessionID(id))
 	}

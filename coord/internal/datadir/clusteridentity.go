@@ -80,7 +80,7 @@ func DecodeIdentity(b []byte, member string) (*ClusterIdentity, error) {
 		return nil, err
 	}
 	if t.Format != clusterFormat {
-		return nil, fmt.Errorf("format %d is not known to this version", t.Format)
+		return nil, fmt.Errorf("format %d is not supported by this version", t.Format)
 	}
 	var compact bytes.Buffer
 	if err := json.Compact(&compact, t.Identity); err != nil {
@@ -95,9 +95,10 @@ func DecodeIdentity(b []byte, member string) (*ClusterIdentity, error) {
 	}
 	switch {
 	case c.Member != member:
-		return nil, fmt.Errorf("it is the file of another data directory than this %s", MetaFile)
+		return nil, fmt.Errorf("the file belongs to a different data directory than this %s",
+			MetaFile)
 	case c.Cluster != ClusterID(c.Key):
-		return nil, errors.New("cluster and key do not match")
+		return nil, errors.New("the cluster ID does not match the cluster's secret")
 	}
 	return c, nil
 }
@@ -130,8 +131,8 @@ func (d *Dir) readIdentity() error {
 			return lost
 		}
 		return fmt.Errorf(
-			"coord: %s: %w: %w: put the file back from a backup, or remove it: "+
-				"the next start makes it anew from the member's log",
+			"coord: %s: %w: %w: restore the file from a backup, or remove it so that the next "+
+				"start rebuilds it from the Raft log",
 			path,
 			ErrCorruptDir,
 			err,
@@ -169,14 +170,15 @@ func (d *Dir) CheckState() error {
 
 // LostStateError returns ErrLostState with the given evidence and the remedies.
 func (d *Dir) LostStateError(what string) error {
-	alone := "restore a backup into an empty one"
+	alone := "restore a backup into an empty directory"
 	if _, err := os.Stat(filepath.Join(d.path, StrongDir)); err == nil {
-		alone = "if it has none, run strata recover, which goes on from what is left, or " + alone
+		alone = "if there are no other members, run strata recover to continue from the " +
+			"remaining data, or " + alone
 	}
 	return fmt.Errorf(
-		"coord: %s: %w: %s, and %s says that the member belonged to a cluster: put %s back; "+
-			"or, if the cluster has other members, move the whole directory away and "+
-			"start with an empty one and --join; or %s",
+		"coord: %s: %w: %s, but %s shows that the member belonged to a cluster: restore %s; or, "+
+			"if the cluster has other members, move the whole directory away and start with an "+
+			"empty one and --join; or %s",
 		d.path,
 		ErrLostState,
 		what,

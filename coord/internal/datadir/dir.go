@@ -42,16 +42,17 @@ const (
 
 // Reasons for rejecting a directory. Package coord exports and documents them.
 var (
-	ErrForeignDir = errors.New("not a data directory of Strata")
+	ErrForeignDir = errors.New("not a Strata data directory")
 	ErrCorruptDir = errors.New("data directory is corrupt")
 	ErrDirInUse   = errors.New("data directory is in use by another process")
 	ErrOtherName  = errors.New("data directory belongs to another member")
-	ErrLostState  = errors.New("the log of this member is gone")
-	ErrLeft       = errors.New("the member of this data directory has left its cluster for good")
-	ErrOldProgram = errors.New("this program is too old for the cluster")
+	ErrLostState  = errors.New("this member's Raft log is missing")
+	ErrLeft       = errors.New("the member that owns this data directory has permanently left " +
+		"its cluster")
+	ErrOldProgram = errors.New("this binary is too old for the cluster")
 
 	ErrZooKeeperData = fmt.Errorf(
-		"%w: a ZooKeeper server has its data here, which Strata does not read", ErrForeignDir)
+		"%w: it contains ZooKeeper server data, which Strata cannot read", ErrForeignDir)
 )
 
 // Dir is an open data directory. Once the member runs, Meta and Update are safe for concurrent use.
@@ -145,7 +146,7 @@ func (d *Dir) Claim() error {
 // initialized it since Open.
 func (d *Dir) Reserve() error {
 	if err := os.MkdirAll(d.path, 0o700); err != nil {
-		return fmt.Errorf("coord: make data directory %s: %w", d.path, err)
+		return fmt.Errorf("coord: create data directory %s: %w", d.path, err)
 	}
 	if err := d.takeLock(); err != nil {
 		return err
@@ -183,7 +184,7 @@ func (d *Dir) load(name string) error {
 		d.isNew = true
 		return checkZooKeeper(d.path)
 	case err != nil:
-		return fmt.Errorf("coord: look into data directory %s: %w", d.path, err)
+		return fmt.Errorf("coord: list data directory %s: %w", d.path, err)
 	}
 	return d.inspect(entries, name)
 }
@@ -200,36 +201,36 @@ func (d *Dir) inspect(entries []fs.DirEntry, name string) error {
 		if err := checkZooKeeper(d.path); err != nil {
 			return err
 		}
-		return fmt.Errorf("coord: %s: %w: it holds other files and no %s; choose an empty "+
+		return fmt.Errorf("coord: %s: %w: it contains other files but no %s; choose an empty "+
 			"directory", d.path, ErrForeignDir, MetaFile)
 	}
 	if err != nil {
 		return fmt.Errorf("coord: read %s: %w", path, err)
 	}
 	if err := json.Unmarshal(b, &d.meta); err != nil {
-		return fmt.Errorf("coord: %s: %w: %w: put the file back from a backup, or start with an "+
-			"empty directory and let the cluster fill it", path, ErrCorruptDir, err)
+		return fmt.Errorf("coord: %s: %w: %w: restore the file from a backup, or start with an "+
+			"empty directory to resynchronize from the cluster", path, ErrCorruptDir, err)
 	}
 	identity, err := hex.DecodeString(d.meta.Identity)
 	switch {
 	case d.meta.Format > LevelFormat, d.meta.Level > strong.NewestLevel:
-		return fmt.Errorf("coord: %s: %w: it was written by a newer version (format %d, level "+
-			"%d), and this one knows format %d and level %d: start the version that the other "+
-			"members run; the directory is left as it is",
+		return fmt.Errorf("coord: %s: %w: the directory was written by a newer version (format "+
+			"%d, level %d), and this binary supports format %d and level %d: run the same "+
+			"version as the other members; the directory was not modified",
 			d.path, ErrOldProgram, d.meta.Format, d.meta.Level, LevelFormat, strong.NewestLevel)
 	case d.meta.Format < baseFormat:
-		return fmt.Errorf("coord: %s: %w: format %d: put the file back from a backup", path,
+		return fmt.Errorf("coord: %s: %w: invalid format %d: restore the file from a backup", path,
 			ErrCorruptDir, d.meta.Format)
 	case err != nil || len(identity) != 16 || d.meta.Name == "":
-		return fmt.Errorf("coord: %s: %w: name or identity is missing: put the file back from a "+
-			"backup, or start with an empty directory and let the cluster fill it",
+		return fmt.Errorf("coord: %s: %w: the name or identity is missing: restore the file from "+
+			"a backup, or start with an empty directory to resynchronize from the cluster",
 			path, ErrCorruptDir)
 	case name != "" && d.meta.Name != name:
-		return fmt.Errorf("coord: %s: %w: it was made by member %q, and this one is called %q: "+
-			"use that name, or another directory", d.path, ErrOtherName, d.meta.Name, name)
+		return fmt.Errorf("coord: %s: %w: it was created by member %q, but this member is named "+
+			"%q: use that name, or another directory", d.path, ErrOtherName, d.meta.Name, name)
 	case !d.meta.Left.IsZero():
-		return fmt.Errorf("coord: %s: %w, at %s: remove it, or start the member with an empty one "+
-			"to join again", d.path, ErrLeft, d.meta.Left.Format(time.RFC3339))
+		return fmt.Errorf("coord: %s: %w, at %s: remove the directory, or start the member with "+
+			"an empty one to rejoin", d.path, ErrLeft, d.meta.Left.Format(time.RFC3339))
 	}
 	return errors.Join(d.readIdentity(), d.readAlive())
 }
@@ -287,7 +288,7 @@ func (d *Dir) removeSpools() error {
 		err = errors.Join(err, os.Remove(name))
 	}
 	if err != nil {
-		return fmt.Errorf("coord: remove the rest of an earlier restore: %w", err)
+		return fmt.Errorf("coord: remove temporary files of an earlier restore: %w", err)
 	}
 	return nil
 }

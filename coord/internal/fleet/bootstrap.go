@@ -32,7 +32,7 @@ type paxosResponse struct {
 }
 
 // errHasCluster aborts a bootstrap because an instance knows of a cluster.
-var errHasCluster = errors.New("there is a cluster already")
+var errHasCluster = errors.New("a cluster already exists")
 
 // propose runs both phases of Paxos among the seeds, and notifies the chosen founders.
 func (e *exchange) propose(ctx context.Context, seeds map[string]seed, majority int) error {
@@ -56,7 +56,7 @@ func (e *exchange) propose(ctx context.Context, seeds map[string]seed, majority 
 		// their record of it.
 		if s.Votes &&
 			!slices.ContainsFunc(founders, func(f Founder) bool { return f.Name == name }) {
-			return fmt.Errorf("instance %s is a member: %w", name, errHasCluster)
+			return fmt.Errorf("instance %s is already a cluster member: %w", name, errHasCluster)
 		}
 	}
 	if founders == nil {
@@ -66,14 +66,14 @@ func (e *exchange) propose(ctx context.Context, seeds map[string]seed, majority 
 		&paxosRequest{Ballot: ballot, Founders: founders}); err != nil {
 		return err
 	}
-	e.instance.log.Info("the first voters are decided", "voters", founders)
+	e.instance.log.Info("selected the initial voters", "voters", founders)
 	var work sync.WaitGroup
 	for _, f := range founders {
 		work.Go(func() {
 			err := e.callJSON(ctx, peerrpc.MethodPaxos, f.Address,
 				&paxosRequest{Ballot: ballot, Founders: founders, Decided: true}, nil)
 			if err != nil {
-				e.instance.log.Info("a first voter does not know it yet",
+				e.instance.log.Info("failed to notify an initial voter of its selection",
 					"instance", f.Name, "err", err)
 			}
 		})
@@ -118,7 +118,8 @@ func (e *exchange) poll(
 	}
 	// The next ballot must exceed those that the other seeds have promised.
 	err := e.instance.dir.Update(func(s *State) bool { return s.Acceptor.Promise(later) })
-	return nil, errors.Join(append(errs, err, fmt.Errorf("%d seeds agree, and %d are needed",
+	return nil, errors.Join(append(errs, err, fmt.Errorf("only %d seed instances agree to "+
+		"bootstrap, and %d are required",
 		len(yes), majority))...)
 }
 
@@ -146,7 +147,7 @@ func (e *exchange) chooseFounders(
 func (e *exchange) handlePaxos(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {
 	var q paxosRequest
 	if err := json.Unmarshal(body, &q); err != nil {
-		return nil, fmt.Errorf("malformed vow: %w", err)
+		return nil, fmt.Errorf("malformed bootstrap promise: %w", err)
 	}
 	if q.Decided {
 		return nil, e.instance.becomeFounder(q.Founders)
@@ -178,7 +179,7 @@ func (e *exchange) handlePaxos(_ context.Context, _ net.Addr, body []byte) ([]by
 // them or already knows a cluster.
 func (i *Instance) becomeFounder(founders []Founder) error {
 	if !slices.ContainsFunc(founders, func(f Founder) bool { return f.Name == i.name }) {
-		return fmt.Errorf("%s is no founder", i.name)
+		return fmt.Errorf("instance %s is not one of the initial voters", i.name)
 	}
 	return i.assign(assignment{founders: founders}, func(s *State) error {
 		if s.Cluster != "" {

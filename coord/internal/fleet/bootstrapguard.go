@@ -105,8 +105,8 @@ func (e *exchange) checkBootstrap(set seedSet, missing int) bool {
 			e.instance.log.Warn("cluster bootstrap is blocked", "err", veto)
 		}
 	case missing > 0:
-		reason = fmt.Sprintf("waiting for %d more of the instances at %v to make the first "+
-			"cluster: more than half of them must be there", missing, e.cfg.Join)
+		reason = fmt.Sprintf("waiting for %d more of the instances at %v: bootstrapping requires "+
+			"a majority of them", missing, e.cfg.Join)
 	}
 	f.cleared, f.reason = veto == nil, reason
 	return reason == ""

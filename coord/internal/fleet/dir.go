@@ -54,7 +54,7 @@ type State struct {
 // starts with prefix. The errors are those of package datadir.
 func OpenDir(path, prefix string) (_ *Dir, err error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
-		return nil, fmt.Errorf("coord: make data directory %s: %w", path, err)
+		return nil, fmt.Errorf("coord: create data directory %s: %w", path, err)
 	}
 	d := &Dir{path: path}
 	if err := d.checkOwnership(); err != nil {
@@ -79,12 +79,14 @@ func (d *Dir) read(prefix string) error {
 		return fmt.Errorf("coord: read %s: %w", file, err)
 	}
 	if err := json.Unmarshal(b, &d.state); err != nil || d.state.Name == "" {
-		return fmt.Errorf("coord: %s: %w: %w: remove the directory: the instance starts as a new one",
-			file, datadir.ErrCorruptDir, errors.Join(err, errors.New("it names no instance")))
+		return fmt.Errorf("coord: %s: %w: %w: remove the directory to start as a new instance",
+			file, datadir.ErrCorruptDir, errors.Join(err, errors.New("the instance name is "+
+				"missing")))
 	}
 	if d.state.Format != instanceFormat {
-		return fmt.Errorf("coord: %s: %w: it has format %d, and this version knows %d: start the "+
-			"version that the other instances run", file, datadir.ErrOldProgram, d.state.Format,
+		return fmt.Errorf("coord: %s: %w: the directory has format %d, but this binary supports "+
+			"format %d: run the same version as the other instances",
+			file, datadir.ErrOldProgram, d.state.Format,
 			instanceFormat)
 	}
 	if d.state.Cluster == "" && !d.state.Votes {
@@ -120,11 +122,12 @@ func (d *Dir) readMemberCluster() error {
 func (d *Dir) checkOwnership() error {
 	entries, err := os.ReadDir(d.path)
 	if err != nil {
-		return fmt.Errorf("coord: look into data directory %s: %w", d.path, err)
+		return fmt.Errorf("coord: list data directory %s: %w", d.path, err)
 	}
 	own := func(e fs.DirEntry) bool { return e.Name() == instanceFile }
 	if !datadir.IsEmpty(entries) && !slices.ContainsFunc(entries, own) {
-		return fmt.Errorf("coord: %s: %w: it holds other files and no %s; choose an empty directory",
+		return fmt.Errorf("coord: %s: %w: it contains other files but no %s; choose an empty "+
+			"directory",
 			d.path, datadir.ErrForeignDir, instanceFile)
 	}
 	return nil

@@ -116,7 +116,7 @@ func (e *exchange) status() Status {
 func (e *exchange) handleStatus(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {
 	var x Status
 	if err := json.Unmarshal(body, &x); err != nil {
-		return nil, fmt.Errorf("malformed card: %w", err)
+		return nil, fmt.Errorf("malformed instance description: %w", err)
 	}
 	e.observe(&x)
 	me := e.status()
@@ -156,7 +156,7 @@ func (e *exchange) observe(x *Status) {
 		return changed
 	})
 	if err != nil {
-		e.instance.log.Warn("could not note where the cluster's members are", "err", err)
+		e.instance.log.Warn("failed to save the addresses of the cluster's members", "err", err)
 	}
 }
 

@@ -313,11 +313,11 @@ func (i *Instance) startVoting(ctx context.Context, t assignment) {
 		err = i.startMember(ctx, t)
 	}
 	if err == nil {
-		i.log.Info("takes over a vote", "instance", i.name)
+		i.log.Info("this instance is becoming a voter", "instance", i.name)
 		return
 	}
 	if ctx.Err() == nil {
-		i.log.Warn("could not take over a vote", "instance", i.name, "err", err)
+		i.log.Warn("this instance failed to become a voter", "instance", i.name, "err", err)
 	}
 	i.resumeWithoutVote()
 }
@@ -331,9 +331,10 @@ func (i *Instance) stopVoting(ctx context.Context, v *runningMember) {
 	i.mu.Unlock()
 	v.stopAutopilot()
 	if err := v.member.Close(ctx); err != nil {
-		i.log.Warn("the member of this instance has not ended well", "instance", i.name, "err", err)
+		i.log.Warn("this instance's member did not shut down cleanly",
+			"instance", i.name, "err", err)
 	}
-	i.log.Info("another instance has the vote that this one had", "instance", i.name)
+	i.log.Info("another instance has replaced this instance as a voter", "instance", i.name)
 	i.resumeWithoutVote()
 }
 
@@ -348,7 +349,7 @@ func (i *Instance) resumeWithoutVote() {
 		if err == nil {
 			return
 		}
-		i.log.Warn("this instance can't be reached by the others; trying again",
+		i.log.Warn("failed to open this instance's peer port; will retry",
 			"instance", i.name, "err", err)
 		if retry.Sleep(i.running, time.Second) != nil {
 			return

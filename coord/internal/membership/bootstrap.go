@@ -68,7 +68,8 @@ func (b *Bootstrapper) setInitialState(level strong.Level) {
 func (b *Bootstrapper) Run(ctx context.Context) {
 	fresh, err := b.raft.Fresh()
 	if err != nil {
-		b.log.Error("could not tell whether this member belongs to a cluster", "err", err)
+		b.log.Error("failed to determine whether this member already belongs to a cluster",
+			"err", err)
 		return
 	}
 	switch {
@@ -82,8 +83,8 @@ func (b *Bootstrapper) Run(ctx context.Context) {
 	switch {
 	case b.cfg.BootstrapExpect > 1:
 	case b.joinsOthers(ctx):
-		b.log.Info("waits to be taken into the cluster of the members to join; to form a new one "+
-			"with them, give all of them bootstrap-expect", "join", b.cfg.Join)
+		b.log.Info("waiting to join the cluster at the join addresses; to bootstrap a new "+
+			"cluster instead, set bootstrap-expect on all members", "join", b.cfg.Join)
 		attempt = b.checkBootstrap // another voter may include this one in its bootstrap
 	default:
 		attempt = b.tryStandalone
@@ -125,7 +126,7 @@ func (b *Bootstrapper) tryStandalone(ctx context.Context) error {
 	if err := b.raft.Bootstrap([]strong.Server{b.server()}); err != nil {
 		return err
 	}
-	b.log.Info("formed a cluster of one")
+	b.log.Info("bootstrapped a single-member cluster")
 	return nil
 }
 
@@ -176,15 +177,14 @@ func (b *Bootstrapper) tryBootstrap(ctx context.Context) error {
 			objection = fmt.Errorf("member %s refuses to bootstrap: %s", x.Name, x.objection)
 		}
 		if !x.Fresh || x.Cluster != "" {
-			return fmt.Errorf("member %s belongs to a cluster already: waiting to be "+
-				"taken in", x.Name)
+			return fmt.Errorf("member %s already belongs to a cluster: waiting to join it", x.Name)
 		}
 		level = min(level, x.release.Newest)
 		voters = append(voters, strong.Server{Name: x.Name, Address: addr, Voter: true})
 	}
 	b.awaited.Store(int64(b.cfg.BootstrapExpect - len(voters)))
 	if len(voters) < b.cfg.BootstrapExpect {
-		return fmt.Errorf("%d of %d voters are there", len(voters), b.cfg.BootstrapExpect)
+		return fmt.Errorf("%d of %d voters are reachable", len(voters), b.cfg.BootstrapExpect)
 	}
 	if objection != nil {
 		return objection
@@ -192,7 +192,7 @@ func (b *Bootstrapper) tryBootstrap(ctx context.Context) error {
 	slices.SortFunc(voters, func(a, b strong.Server) int { return strings.Compare(a.Name, b.Name) })
 	voters = voters[:b.cfg.BootstrapExpect]
 	if voters[0].Name != b.cfg.Name {
-		return fmt.Errorf("%s forms the cluster", voters[0].Name)
+		return fmt.Errorf("waiting for member %s to bootstrap the cluster", voters[0].Name)
 	}
 	if err := b.promise(b.cfg.Name); err != nil {
 		return err
@@ -205,14 +205,14 @@ func (b *Bootstrapper) tryBootstrap(ctx context.Context) error {
 	for _, v := range voters[1:] {
 		_, err := b.greeter.CallMember(ctx, peerrpc.MethodPromise, v.Name, v.Address, body)
 		if err != nil {
-			return fmt.Errorf("%s does not follow: %w", v.Name, err)
+			return fmt.Errorf("member %s did not agree to bootstrap: %w", v.Name, err)
 		}
 	}
 	b.setInitialState(level)
 	if err := b.raft.Bootstrap(voters); err != nil {
 		return err
 	}
-	b.log.Info("formed a cluster", "voters", len(voters), "level", level)
+	b.log.Info("bootstrapped a cluster", "voters", len(voters), "level", level)
 	return nil
 }
 
@@ -236,7 +236,7 @@ func (b *Bootstrapper) promise(to string) error {
 		case m.Promised == to:
 			return false
 		case m.Promised != "":
-			refused = fmt.Errorf("this member has promised to follow %s", m.Promised)
+			refused = fmt.Errorf("this member has already agreed to bootstrap with %s", m.Promised)
 		}
 		m.Promised = to
 		return refused == nil
@@ -272,8 +272,8 @@ func (b *Bootstrapper) bootstrapFounders(founders []Founder) {
 	b.affiliation.promise()
 	b.setInitialState(level)
 	if err := b.raft.Bootstrap(voters); err != nil {
-		b.log.Error("could not form a cluster", "err", err)
+		b.log.Error("failed to bootstrap a cluster", "err", err)
 		return
 	}
-	b.log.Info("formed a cluster", "voters", len(voters), "level", level)
+	b.log.Info("bootstrapped a cluster", "voters", len(voters), "level", level)
 }

@@ -56,7 +56,7 @@ func (t *ChangeLock) begin(ctx context.Context) error {
 	case t.held <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("%w: another change of the membership does not end: %w",
+		return fmt.Errorf("%w: timed out waiting for another membership change: %w",
 			tiers.ErrUnavailable, context.Cause(ctx))
 	}
 }

@@ -72,17 +72,17 @@ func (ms *Manager) applyChange(ctx context.Context, call *ChangeRequest) (again 
 		}):
 		return false, nil // a retry after a lost reply
 	case s.Name == "":
-		return false, fmt.Errorf("%w: no member is called %q: there are %s", tiers.ErrBadArguments,
+		return false, fmt.Errorf("%w: unknown member %q: the members are %s", tiers.ErrBadArguments,
 			call.Name, strings.Join(names, ", "))
 	case call.Change == PromoteMember:
 		s.wantVote, s.explicit = true, true
 		return false, ms.add(ctx, &s)
 	case !removes && call.Change != DemoteMember:
-		return false, fmt.Errorf("%w: %q is nothing that can be done with a member",
+		return false, fmt.Errorf("%w: unknown membership change %q",
 			tiers.ErrBadArguments, call.Change)
 	case s.Votes && len(rest.voters()) == 0:
-		return false, fmt.Errorf("%w: %s is the last voter: a cluster ends when that is stopped "+
-			"and its directory removed", tiers.ErrBadArguments, s.Name)
+		return false, fmt.Errorf("%w: %s is the last voter: to dismantle the cluster, stop it "+
+			"and delete its data directory", tiers.ErrBadArguments, s.Name)
 	case removes && !leaves && !call.Force && ms.raft.Reachable(ctx, []string{s.Name})[s.Name]:
 		return false, fmt.Errorf("%w: member %s is alive: stop it first, or force its removal",
 			tiers.ErrBadArguments, s.Name)

@@ -20,11 +20,11 @@ var ErrOtherCluster = errors.New("it belongs to another cluster")
 
 // Remedies for ErrOtherCluster.
 const (
-	remedyOwnCluster = "this member keeps its data and stays in its own: take the address away " +
-		"from --join, or, to give this member to that cluster, start it with an empty data " +
-		"directory"
-	remedyJoining = "this member joins the first cluster that it has found: name members of one " +
-		"only in --join, and start it anew"
+	remedyOwnCluster = "this member keeps its data and stays in its own cluster: remove the " +
+		"address from --join or, to move this member to that cluster, start it with an empty " +
+		"data directory"
+	remedyJoining = "this member is joining the first cluster that it found: list members of " +
+		"only one cluster in --join, and restart it"
 )
 
 // Affiliation tracks which cluster this member belongs to, and so which peers it accepts. Two
@@ -149,7 +149,8 @@ func (a *Affiliation) Persist(key []byte, number uint32, settings []byte) error 
 	now.Cluster, now.Key, now.Number = datadir.ClusterID(key), key, cmp.Or(number, was.Number)
 	now.Settings = settings
 	if was.Cluster != "" && was.Cluster != now.Cluster {
-		a.log.Warn("the log of this member is another cluster's than before",
+		a.log.Warn("this member's Raft log belongs to a different cluster than the one recorded "+
+			"in its data directory",
 			"was", was.Cluster, "is", now.Cluster)
 		now.Number = number
 	}
@@ -213,7 +214,7 @@ func (a *Affiliation) join(cluster string) string {
 		return a.own.Cluster
 	case a.joining == "" && cluster != "" && fresh && !a.promised && a.joinConflictLocked() == nil:
 		a.joining = cluster
-		a.log.Info("joins a cluster", "cluster", cluster)
+		a.log.Info("joining a cluster", "cluster", cluster)
 		a.changed.Set()
 	}
 	return a.joining
@@ -269,6 +270,7 @@ func (a *Affiliation) checkUnidentifiedPeer(x *Greeting) error {
 			slices.ContainsFunc(servers, func(s strong.Server) bool { return s.Name == x.Name }) {
 		return nil
 	}
-	return fmt.Errorf("%w, or one of both can't tell yet to which; %s", ErrOtherCluster,
+	return fmt.Errorf("%w, or one of the two members does not know its cluster ID yet; %s",
+		ErrOtherCluster,
 		remedyOwnCluster)
 }

@@ -79,9 +79,9 @@ func (g *Greeter) checkLevel(heard map[string]Greeting) error {
 		mine := g.affiliation.ClusterID()
 		if x.Cluster != "" && (mine == "" || mine == x.Cluster) &&
 			x.release.Level > g.release.Newest {
-			return fmt.Errorf("coord: %w: member %s at %s is of version %s and at level %d, and "+
-				"this one knows levels up to %d: start the version that the others run; nothing "+
-				"was changed in %s",
+			return fmt.Errorf("coord: %w: member %s at %s runs version %s at feature level %d, "+
+				"but this binary supports only levels up to %d: run the same version as the "+
+				"other members; %s was not modified",
 				datadir.ErrOldProgram, x.Name, addr, x.release.VersionString(), x.release.Level,
 				g.release.Newest,
 				g.affiliation.dir.Path())
@@ -217,7 +217,7 @@ func (g *Greeter) observeSender(x *Greeting, from net.Addr) {
 		return // a sender without a cluster ID may be a new member that is still starting
 	}
 	if g.Rejections.Record(fmt.Sprintf("%s %x", x.Name, x.Identity), err.Error(), true) {
-		g.log.Info("refuses a member of another cluster", "member", x.Name, "from", from)
+		g.log.Info("rejecting a member of another cluster", "member", x.Name, "from", from)
 	}
 }
 

@@ -57,9 +57,9 @@ func checkName(me Greeting, heard map[string]Greeting) error {
 		}
 		for _, a := range append(x.Known, knownMember{Name: x.Name, Identity: x.Identity}) {
 			if a.Name == me.Name && a.Identity != me.Identity {
-				return fmt.Errorf("coord: %w: the cluster of %s has a member called %q already: "+
-					"choose another name for this one, or, if that one has just died, "+
-					"start this one again in some seconds", ErrNameTaken, addr, me.Name)
+				return fmt.Errorf("coord: %w: the cluster at %s already has a member named %q: "+
+					"choose another name or, if that member has just crashed, retry in a few "+
+					"seconds", ErrNameTaken, addr, me.Name)
 			}
 		}
 	}

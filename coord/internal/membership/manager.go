@@ -41,7 +41,7 @@ func (ms *Manager) sendNotice(ctx context.Context, addr string, v *removalNotice
 		_, err = ms.greeter.Call(ctx, peerrpc.MethodNotice, addr, body)
 	}
 	if err != nil {
-		ms.log.Debug("a member was not told about its place in the cluster", "member", v.Name,
+		ms.log.Debug("failed to notify a member of its membership status", "member", v.Name,
 			"removed", v.Removed, "err", err)
 	}
 }

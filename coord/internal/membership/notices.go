@@ -54,11 +54,11 @@ func (n *Notices) recordJoin(addr string, err error) {
 	}
 	switch {
 	case err == nil:
-		n.log.Info("a member can be joined now", "address", addr)
+		n.log.Info("a previously unreachable join address is now reachable", "address", addr)
 	case persistent:
 		n.log.Warn("can't join a member", "address", addr, "why", why)
 	default:
-		n.log.Info("can't join a member yet; trying again", "address", addr, "why", why)
+		n.log.Info("can't join a member yet; will retry", "address", addr, "why", why)
 	}
 }
 
@@ -111,19 +111,21 @@ func (n *Notices) classify(err error) (why string, persistent bool) {
 	case errors.As(err, &dns) && dns.IsNotFound:
 		return "no such host", true
 	case errors.As(err, &dns):
-		return "its name can't be looked up", false // the details vary between attempts
+		return "DNS lookup failed", false // the details vary between attempts
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return "nobody listens there", false
+		return "connection refused", false
 	case errors.Is(err, io.EOF),
 		errors.Is(err, io.ErrUnexpectedEOF),
 		errors.Is(err, syscall.ECONNRESET),
 		errors.Is(err, syscall.EPIPE):
 		if n.hasKeys {
-			return "it hangs up: has it the same key file?", true
+			return "the peer closed the connection: check that both members use the same key file",
+				true
 		}
-		return "it hangs up: has it a key file, which this member has not?", true
+		return "the peer closed the connection: it may require a cluster key, and this member " +
+			"has no key file", true
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
-		return "no answer in time", false
+		return "timed out waiting for a response", false
 	case errors.As(err, &op):
 		return op.Err.Error(), false
 	}

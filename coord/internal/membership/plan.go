@@ -64,7 +64,8 @@ func (g *planner) draft(r *tiers.Reconfig) (*plan, error) {
 			}
 			number, err := ensemble.ParseID(id)
 			if err != nil {
-				return nil, fmt.Errorf("%w: leaving: %w", tiers.ErrBadArguments, err)
+				return nil, fmt.Errorf("%w: invalid list of leaving servers: %w",
+					tiers.ErrBadArguments, err)
 			}
 			for _, s := range g.seats {
 				if int64(s.number) == number {
@@ -79,7 +80,7 @@ func (g *planner) draft(r *tiers.Reconfig) (*plan, error) {
 	}
 	for _, spec := range specs {
 		if !r.Whole && spec.Client == "" {
-			return nil, fmt.Errorf("%w: server.%d: three ports are needed, like "+
+			return nil, fmt.Errorf("%w: server.%d: three ports are required, as in "+
 				"HOST:PORT:PORT:ROLE;HOST:PORT", tiers.ErrBadArguments, spec.ID)
 		}
 		s, err := g.resolve(spec, want)
@@ -152,7 +153,7 @@ func (g *planner) resolve(spec ensemble.Server, want map[string]Seat) (Seat, err
 		case o.Name == s.Name && o.identity == s.identity:
 			return o, nil // its address has changed
 		case o.Name == s.Name:
-			return Seat{}, fmt.Errorf("%w: server.%d: the cluster has a member called %q already",
+			return Seat{}, fmt.Errorf("%w: server.%d: the cluster already has a member named %q",
 				tiers.ErrBadArguments, spec.ID, s.Name)
 		}
 	}

@@ -21,7 +21,7 @@ type publisher struct {
 func (ms *Manager) publish(p *publisher) {
 	old, _, err := ms.raft.Configuration()
 	if err != nil {
-		ms.log.Error("could not read the configuration znode", "err", err)
+		ms.log.Error("failed to read /zookeeper/config", "err", err)
 		return
 	}
 	specs, complete := ms.roster.ensembleServers(string(old))
@@ -40,6 +40,6 @@ func (ms *Manager) publish(p *publisher) {
 		return
 	}
 	if err := ms.raft.Configure([]byte(text)); err != nil {
-		ms.log.Debug("the configuration was not published; trying again", "err", err)
+		ms.log.Debug("failed to update /zookeeper/config; will retry", "err", err)
 	}
 }

@@ -67,7 +67,8 @@ func (ms *Manager) admit(
 	case rank == strong.RankRemoved:
 		if m.Role == "" && time.Since(r.reminded[m.Name]) > removalReminderInterval {
 			r.reminded[m.Name] = time.Now()
-			ms.log.Info("a member that was removed still runs", "member", m.Name,
+			ms.log.Info("a member that was removed from the cluster is still running",
+				"member", m.Name,
 				"address", m.Address)
 			ms.work.Go(func() {
 				ms.sendNotice(r.running, m.Address, &removalNotice{
@@ -82,15 +83,15 @@ func (ms *Manager) admit(
 	}
 	if err := ms.checkEnrollment(ctx, registered, m); err != nil {
 		if ms.greeter.Rejections.Record(m.Name+" "+m.Address, err.Error(), true) {
-			ms.log.Warn("a member is not taken in",
+			ms.log.Warn("refusing to add a member to the cluster",
 				"member", m.Name, "address", m.Address, "why", err)
 		}
 		return
 	}
 	if err := ms.replaceDataDir(ctx, registered, m); err != nil {
 		if ctx.Err() == nil {
-			ms.log.Warn("a member came back with another data directory, and can't be taken in "+
-				"before its old place is free; trying again", "member", m.Name, "err", err)
+			ms.log.Warn("a member restarted with a different data directory, and cannot rejoin "+
+				"until its old entry is removed; will retry", "member", m.Name, "err", err)
 		}
 		return
 	}
@@ -100,7 +101,8 @@ func (ms *Manager) admit(
 	// Its data directory must be registered before it takes part in Raft.
 	if NumberOf(registered, m.Name, m.Identity) == 0 {
 		if err := ms.raft.Enroll(m.Name, m.Identity); err != nil {
-			ms.log.Warn("could not take a member in; trying again", "member", m.Name, "err", err)
+			ms.log.Warn("failed to add a member to the cluster; will retry",
+				"member", m.Name, "err", err)
 			return
 		}
 	}
@@ -109,14 +111,16 @@ func (ms *Manager) admit(
 	cancel()
 	switch {
 	case err == nil:
-		ms.log.Info("took a member in", "member", m.Name, "voter", voter, "address", m.Address)
+		ms.log.Info("added a member to the cluster",
+			"member", m.Name, "voter", voter, "address", m.Address)
 	case ctx.Err() == nil:
-		ms.log.Warn("could not take a member in; trying again", "member", m.Name, "err", err)
+		ms.log.Warn("failed to add a member to the cluster; will retry",
+			"member", m.Name, "err", err)
 	}
 }
 
 // errHasState rejects a member that has belonged to another cluster.
-var errHasState = errors.New("it is no member of this cluster, and has data of its own: " +
+var errHasState = errors.New("the node is not a member of this cluster and has its own data: " +
 	"start it without --join, or with an empty data directory")
 
 // checkEnrollment returns an error if m cannot be added: its binary is too old, its routes conflict
@@ -137,9 +141,9 @@ func (ms *Manager) checkEnrollment(
 	x, err := ms.greeter.Greet(ctx, m.Address, ms.greeter.introduction())
 	switch {
 	case err != nil:
-		return fmt.Errorf("it does not answer: %w", err)
+		return fmt.Errorf("the member is not responding: %w", err)
 	case x.Identity != m.Identity:
-		return fmt.Errorf("member %s answers there", x.Name)
+		return fmt.Errorf("the address belongs to member %s", x.Name)
 	case !x.Fresh || x.Cluster != "" && x.Cluster != ms.affiliation.ClusterID():
 		return errHasState
 	}
@@ -169,8 +173,9 @@ func (ms *Manager) replaceDataDir(
 	}
 	for i, r := range old {
 		if i == len(old)-1 && m.Role != "" && !seated {
-			ms.log.Warn("a member came back with another data directory: it is taken out, and in "+
-				"again as a new one", "member", m.Name, "number", r.Number, "address", m.Address)
+			ms.log.Warn("a member restarted with a different data directory; removing it and "+
+				"adding it back as a new member",
+				"member", m.Name, "number", r.Number, "address", m.Address)
 			s := Seat{Name: r.Name, number: r.Number, identity: r.Identity, Rank: r.Rank,
 				inConfig: true, Votes: m.Role == string(Voter)}
 			if err := ms.removeOrDemote(ctx, &s); err != nil {
@@ -207,6 +212,7 @@ func (ms *Manager) resumeChanges(ctx context.Context) {
 		return
 	}
 	if _, err := ms.execute(ctx, p); err != nil && ctx.Err() == nil {
-		ms.log.Warn("could not end what another leader has begun; trying again", "err", err)
+		ms.log.Warn("failed to complete a membership change that a previous leader started; will "+
+			"retry", "err", err)
 	}
 }

@@ -46,7 +46,8 @@ func (ms *Manager) Reconfigure(ctx context.Context, call *ReconfigRequest) *peer
 	defer ms.lock.leave()
 	r := &call.Reconfig
 	if !call.Going && r.Version != tiers.AnyConfig && r.Version != int64(v.Stat.Mzxid) {
-		return peerrpc.Reject(fmt.Errorf("%w: the configuration is that of %x", tiers.ErrBadVersion,
+		return peerrpc.Reject(fmt.Errorf("%w: the current configuration version is %x",
+			tiers.ErrBadVersion,
 			int64(v.Stat.Mzxid)))
 	}
 	p, err := ms.planFor(ctx, call)
@@ -57,11 +58,12 @@ func (ms *Manager) Reconfigure(ctx context.Context, call *ReconfigRequest) *peer
 		return peerrpc.Reject(err)
 	}
 	defer ms.lock.end()
-	ms.log.Info("reconfigures the cluster", "joining", r.Joining, "leaving", r.Leaving,
+	ms.log.Info("reconfiguring the cluster", "joining", r.Joining, "leaving", r.Leaving,
 		"members", r.Members, "session", r.Session.String())
 	switch again, err := ms.execute(ctx, p); {
 	case err != nil:
-		ms.log.Warn("a reconfiguration has failed; what was done until then stays", "err", err)
+		ms.log.Warn("cluster reconfiguration failed; the completed steps are not rolled back",
+			"err", err)
 		return peerrpc.Reject(err)
 	case again:
 		return &peerrpc.Reply{Again: true, Going: true}
@@ -101,7 +103,8 @@ func (ms *Manager) planFor(ctx context.Context, call *ReconfigRequest) (*plan, e
 	// Voters outside the configuration have just been found alive.
 	if there := len(ms.raft.Reachable(ctx, known)) +
 		len(voters) - len(known); 2*there <= len(voters) {
-		return nil, fmt.Errorf("%w: %d of %d answer", tiers.ErrNewConfigNoQuorum, there,
+		return nil, fmt.Errorf("%w: only %d of %d voters respond",
+			tiers.ErrNewConfigNoQuorum, there,
 			len(voters))
 	}
 	if !authorized {
@@ -140,8 +143,8 @@ func (ms *Manager) findByAddress(
 		case err != nil:
 			continue
 		case before != nil && (before.Name != x.Name || before.Identity != x.Identity):
-			return Seat{}, fmt.Errorf("%w: server.%d was member %q; at %s is another one, %q, "+
-				"with data of its own: leave its number to the cluster", tiers.ErrBadArguments,
+			return Seat{}, fmt.Errorf("%w: server.%d was member %q, but %s is now member %q, "+
+				"which has its own data: use a different server ID for it", tiers.ErrBadArguments,
 				s.ID, before.Name, p.Addr(), x.Name)
 		case x.Cluster != "" && x.Cluster != ms.affiliation.ClusterID():
 			return Seat{}, fmt.Errorf("%w: server.%d: member %q at %s belongs to another cluster: "+
@@ -154,7 +157,7 @@ func (ms *Manager) findByAddress(
 		}
 		return Seat{Name: x.Name, identity: x.Identity, Addr: p.Addr()}, nil
 	}
-	return Seat{}, fmt.Errorf("%w: server.%d: no member answers at %s: start it first",
+	return Seat{}, fmt.Errorf("%w: server.%d: no member responds at %s: start it first",
 		tiers.ErrNewConfigNoQuorum, s.ID, s.Peers[0].Addr())
 }
 
@@ -211,7 +214,7 @@ func (ms *Manager) add(ctx context.Context, s *Seat) error {
 		if !s.inConfig {
 			m := Peer{Member: Member{Name: s.Name, Address: s.Addr}, Identity: s.identity}
 			if err := ms.checkEnrollment(ctx, ms.raft.Registered(), m); err != nil {
-				return fmt.Errorf("%w: member %s at %s can't be taken in: %w",
+				return fmt.Errorf("%w: cannot add member %s at %s: %w",
 					tiers.ErrBadArguments, s.Name, s.Addr, err)
 			}
 		}
@@ -234,7 +237,8 @@ func (ms *Manager) add(ctx context.Context, s *Seat) error {
 	}
 	if _, known := ms.roster.Address(s.Name); !known {
 		if err := ms.roster.gossip.Load().Join(s.Addr); err != nil {
-			ms.log.Warn("a new member is not in gossip yet", "member", s.Name, "address", s.Addr,
+			ms.log.Warn("a newly added member has not joined gossip yet",
+				"member", s.Name, "address", s.Addr,
 				"err", err)
 		}
 	}
@@ -247,7 +251,8 @@ func (ms *Manager) add(ctx context.Context, s *Seat) error {
 	err := ms.raft.Add(ctx, strong.Server{Name: s.Name, Address: s.Addr, Voter: s.wantVote})
 	switch {
 	case err == nil:
-		ms.log.Info("took a member in", "member", s.Name, "number", s.number, "voter", s.wantVote,
+		ms.log.Info("added a member to the cluster",
+			"member", s.Name, "number", s.number, "voter", s.wantVote,
 			"address", s.Addr)
 		return nil
 	case ctx.Err() != nil:
@@ -264,9 +269,9 @@ func (ms *Manager) removeOrDemote(ctx context.Context, s *Seat) error {
 			return err
 		}
 	}
-	rank, step, message := strong.RankRemoved, ms.raft.Remove, "took a member out"
+	rank, step, message := strong.RankRemoved, ms.raft.Remove, "removed a member from the cluster"
 	if s.explicit {
-		rank, step, message = strong.RankReplica, ms.raft.Demote, "took a member's vote"
+		rank, step, message = strong.RankReplica, ms.raft.Demote, "demoted a member to non-voter"
 	}
 	if s.number == 0 && s.identity != [16]byte{} {
 		if err := ms.raft.Enroll(s.Name, s.identity); err != nil {
@@ -293,7 +298,8 @@ func (ms *Manager) removeOrDemote(ctx context.Context, s *Seat) error {
 // named voter.
 func (ms *Manager) checkQuorumWithout(ctx context.Context, name string) error {
 	if there, of := ms.raft.Without(ctx, name); 2*there <= of {
-		return fmt.Errorf("%w: without %s, %d of %d voters answer", tiers.ErrNewConfigNoQuorum,
+		return fmt.Errorf("%w: without %s, only %d of %d voters respond",
+			tiers.ErrNewConfigNoQuorum,
 			name, there, of)
 	}
 	return nil

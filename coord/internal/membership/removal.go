@@ -15,7 +15,7 @@ import (
 
 // ErrExpelled indicates that a reconfiguration has removed this member.
 var ErrExpelled = errors.New("removed from the cluster by a reconfiguration: stop this member, " +
-	"or take it in again with a reconfiguration; with an empty data directory it joins by itself")
+	"add it back with a reconfiguration, or restart it with an empty data directory to rejoin")
 
 const (
 	// removalReminderInterval is how often the leader notifies a removed member that still runs.
@@ -70,7 +70,7 @@ func (x *Removal) HandleNotice(_ context.Context, _ net.Addr, body []byte) ([]by
 	}
 	mine := x.affiliation.ClusterID()
 	if r.Name != x.self || r.Identity != x.affiliation.identity || mine != "" && r.Cluster != mine {
-		return nil, errors.New("this is about another member")
+		return nil, errors.New("the removal notice is for a different member")
 	}
 	x.set(r.Removed)
 	return nil, nil
@@ -84,7 +84,8 @@ func (x *Removal) set(removed bool) {
 	x.raft.SetRemoved(removed)
 	switch {
 	case removed && !was:
-		x.log.Error("this member serves no clients any more", "err", ErrExpelled)
+		x.log.Error("this member was removed from the cluster and no longer serves clients",
+			"err", ErrExpelled)
 	case !removed && was:
 		x.log.Info("this member is part of the cluster again")
 	}

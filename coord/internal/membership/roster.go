@@ -202,7 +202,7 @@ func (r *Roster) ensembleServers(before string) (specs []ensemble.Server, comple
 	}
 	old, err := ensemble.ParseList(before)
 	if err != nil {
-		r.log.Error("the configuration that was published is not understood", "err", err)
+		r.log.Error("failed to parse /zookeeper/config", "err", err)
 	}
 	published := make(map[int64]ensemble.Server, len(old))
 	for _, s := range old {

@@ -82,14 +82,14 @@ func (u *Upgrader) outlook(greetings map[string]Greeting) Upgrade {
 		switch {
 		case newest == u.raft.Level(), k.heard && k.Newest >= newest:
 		case !k.heard:
-			up.Waits = append(up.Waits, fmt.Sprintf("%s is away, and its version is not known: "+
-				"start it, or remove it from the cluster", k.name))
+			up.Waits = append(up.Waits, fmt.Sprintf("%s is unreachable and its version is "+
+				"unknown: start it, or remove it from the cluster", k.name))
 		case k.alive:
-			up.Waits = append(up.Waits, fmt.Sprintf("%s runs version %s: start it with a newer one",
+			up.Waits = append(up.Waits, fmt.Sprintf("%s runs version %s: upgrade it",
 				k.name, k.VersionString()))
 		default:
-			up.Waits = append(up.Waits, fmt.Sprintf("%s is away, and ran version %s: start it "+
-				"with a newer one, or remove it from the cluster", k.name, k.VersionString()))
+			up.Waits = append(up.Waits, fmt.Sprintf("%s is unreachable and last ran version %s: "+
+				"upgrade and start it, or remove it from the cluster", k.name, k.VersionString()))
 		}
 	}
 	return up
@@ -97,7 +97,7 @@ func (u *Upgrader) outlook(greetings map[string]Greeting) Upgrade {
 
 // BlockedError returns peerrpc.ErrCantFollow with the members that prevent the upgrade u.
 func BlockedError(u Upgrade) error {
-	return fmt.Errorf("%w, so the level stays %d: %s", peerrpc.ErrCantFollow, u.Level,
+	return fmt.Errorf("%w, so the feature level stays at %d: %s", peerrpc.ErrCantFollow, u.Level,
 		strings.Join(u.Waits, "; "))
 }
 
@@ -129,8 +129,8 @@ func (u *Upgrader) Raise(ctx context.Context, _ *UpgradeRequest) *peerrpc.Reply 
 		if err := u.raft.RaiseLevel(strong.Level(up.Newest)); err != nil {
 			return peerrpc.Reject(err)
 		}
-		u.log.Info("raised the cluster's level: members of earlier releases can't take part "+
-			"any more", "from", up.Level, "to", up.Newest)
+		u.log.Info("raised the cluster's feature level; members of earlier releases can no "+
+			"longer join", "from", up.Level, "to", up.Newest)
 	}
 	return &peerrpc.Reply{Zxid: u.raft.Status().Zxid}
 }
@@ -153,7 +153,7 @@ func (u *Upgrader) Run(ctx context.Context) {
 			continue
 		}
 		if err := u.Raise(ctx, nil).Err(); err != nil {
-			u.log.Debug("the cluster's level was not raised; trying again", "err", err)
+			u.log.Debug("failed to raise the cluster's feature level; will retry", "err", err)
 		}
 	}
 }
@@ -174,6 +174,7 @@ func (u *Upgrader) RecordLevel() {
 		why = err.Error()
 	}
 	if u.greeter.Rejections.Record(datadir.MetaFile, why, true) && err != nil {
-		u.log.Warn("could not note the cluster's level; trying again", "level", level, "err", err)
+		u.log.Warn("failed to save the cluster's feature level; will retry",
+			"level", level, "err", err)
 	}
 }

@@ -68,8 +68,8 @@ func (l *LeaderClient) Do(ctx context.Context, c *LeaderCall) (*Reply, error) {
 			}
 			lastReply = time.Now()
 		case time.Since(lastReply) > NoLeaderTimeout:
-			return nil, fmt.Errorf("%w: no leader answers: a majority of the voters must reach "+
-				"each other", tiers.ErrUnavailable)
+			return nil, fmt.Errorf("%w: no leader is reachable: a majority of the voters must "+
+				"reach each other", tiers.ErrUnavailable)
 		}
 		select {
 		case <-moved:
@@ -129,7 +129,7 @@ func LeaderMethod[C any](
 		defer cancel()
 		b, err := wire.Marshal(do(ctx, call))
 		if err != nil {
-			return nil, fmt.Errorf("coord: encode the leader's answer: %w", err)
+			return nil, fmt.Errorf("coord: encode the leader's response: %w", err)
 		}
 		return b, nil
 	}}

@@ -7,7 +7,7 @@ import (
 )
 
 // ErrCantFollow indicates that some members do not support the requested feature level.
-var ErrCantFollow = errors.New("members can't follow yet")
+var ErrCantFollow = errors.New("some members do not support the next feature level yet")
 
 // Reply is the response to a LeaderCall. The field order is part of the wire format.
 type Reply struct {

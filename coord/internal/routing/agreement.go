@@ -165,7 +165,7 @@ func (a *Agreement) reconcile(me offer, others []offer) error {
 	s, err := decide(&me, others)
 	if conflict := (*ConflictError)(nil); errors.As(err, &conflict) && (a.conflict == nil ||
 		a.conflict.Error() != err.Error()) {
-		a.log.Warn("no cluster can be formed", "err", err)
+		a.log.Warn("cannot bootstrap a cluster because the members' routes conflict", "err", err)
 		a.conflict = err
 	}
 	if err != nil {
@@ -183,7 +183,7 @@ func (a *Agreement) OnCommit(b []byte) {
 		err = a.adoptCommitted(&s)
 	}
 	if err != nil {
-		a.fail(fmt.Errorf("coord: member %s can't follow its cluster: %w", a.self,
+		a.fail(fmt.Errorf("coord: member %s cannot apply the cluster's settings: %w", a.self,
 			a.publicError(err)))
 	}
 }
@@ -235,14 +235,14 @@ func (a *Agreement) warn() {
 	}
 	if len(a.explicit.Routes) > 0 {
 		for _, d := range differences(a.explicit.Routes, a.current.Routes, sameReads) {
-			a.log.Warn("this member was told another route than its cluster has, which counts: "+
-				"tell it the cluster's, or none",
+			a.log.Warn("a configured route differs from the cluster's, which takes precedence: "+
+				"configure the cluster's routes, or none",
 				"prefix", d.prefix, "told", d.a, "cluster", d.b)
 		}
 	}
 	if t := a.explicit.timeouts(); t != (timeouts{}) && t != a.current.timeouts() {
-		a.log.Warn("this member was told other timeouts of sessions than its cluster has, which "+
-			"count until all members are told the same new ones",
+		a.log.Warn("the configured session timeouts differ from the cluster's, which stay in "+
+			"effect until all members are configured with the same new values",
 			"told", t, "cluster", a.current.timeouts())
 	}
 }
@@ -270,7 +270,8 @@ func (a *Agreement) fail(why error) {
 	}
 	a.invalidate(why)
 	if a.onFailure != nil {
-		a.log.Error("this member serves nobody", "err", why)
+		a.log.Error("this member cannot apply the cluster's settings and has stopped serving "+
+			"clients", "err", why)
 		a.onFailure(why)
 	}
 }

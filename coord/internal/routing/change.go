@@ -47,16 +47,19 @@ func (c *Change) apply(old []Route) ([]Route, error) {
 		i := slices.IndexFunc(routes, func(r Route) bool { return r.Prefix == p })
 		switch {
 		case p == "/":
-			return nil, fmt.Errorf("%w: / always has a route: give it another tier",
+			return nil, fmt.Errorf("%w: the route for / cannot be removed: assign it another "+
+				"tier instead",
 				tiers.ErrBadArguments)
 		case i < 0:
-			return nil, fmt.Errorf("%w: %s has no route of its own", tiers.ErrBadArguments, p)
+			return nil, fmt.Errorf("%w: there is no route with the prefix %s",
+				tiers.ErrBadArguments, p)
 		}
 		routes = slices.Delete(routes, i, i+1)
 	}
 	for _, r := range c.Set {
 		if isAtOrBelow(r.Prefix, "/zookeeper") {
-			return nil, fmt.Errorf("%w: %s is the server's own", tiers.ErrBadArguments, r.Prefix)
+			return nil, fmt.Errorf("%w: %s is reserved for the server",
+				tiers.ErrBadArguments, r.Prefix)
 		}
 		r.keepHistory(Lookup(old, r.Prefix))
 		routes = append(slices.DeleteFunc(routes,
@@ -84,13 +87,14 @@ func (r *Table) checkEffects(effects []Effect, hide bool) error {
 			for _, id := range e.Sessions {
 				ids = append(ids, id.String())
 			}
-			return fmt.Errorf("%w: %s has %d ephemerals of the sessions %s, which may be locks: "+
-				"stop their clients first, as others could get the same locks in the other tree",
+			return fmt.Errorf("%w: %s has %d ephemeral znodes, owned by sessions %s, which may "+
+				"be locks: stop those clients first, or other clients could acquire the same "+
+				"locks in the new tier",
 				tiers.ErrBadArguments, e.Prefix, e.Ephemerals, strings.Join(ids, ", "))
 		case e.Hidden > 0 && !hide:
-			return fmt.Errorf("%w: %s has %d znodes, %d of them ephemeral, that stay in the %s "+
-				"tier and would be out of sight: copy what is needed and delete them, or have "+
-				"them hidden",
+			return fmt.Errorf("%w: %s has %d znodes (%d ephemeral) that would stay in the %s "+
+				"tier and become inaccessible: copy and delete them first, or allow the change "+
+				"to hide them",
 				tiers.ErrBadArguments, e.Prefix, e.Hidden, e.Ephemerals, e.From)
 		}
 	}

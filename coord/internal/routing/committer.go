@@ -60,7 +60,7 @@ func (c *Committer) Lock(ctx context.Context) (unlock func(), err error) {
 	case c.changing <- struct{}{}:
 		return func() { <-c.changing }, nil
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: the settings of the cluster are being decided",
+		return nil, fmt.Errorf("%w: a change of the cluster's settings is being committed",
 			tiers.ErrUnavailable)
 	}
 }
@@ -92,7 +92,7 @@ func (c *Committer) Run(ctx context.Context) {
 		err := c.reconcile(ctx)
 		if err != nil && ctx.Err() == nil && err.Error() != failed {
 			failed = err.Error()
-			c.log.Warn("the cluster's settings are not decided; trying again", "err", err)
+			c.log.Warn("failed to commit the cluster's settings; will retry", "err", err)
 		}
 	}
 }

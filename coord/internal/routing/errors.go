@@ -20,14 +20,13 @@ func (e *MismatchError) Error() string {
 		what = append(what, fmt.Sprintf("%s is %s for this member and %s in its cluster",
 			d.prefix, d.a.Tier, d.b.Tier))
 	}
-	by := "as its data directory says"
+	by := "according to its data directory"
 	if e.By != "" {
 		by = "as member " + e.By + " says"
 	}
-	return fmt.Sprintf("other routes than the cluster's: %s, %s: clients would find other znodes "+
-		"there. Start it with the cluster's "+
-		"routes, or with none, and it takes the cluster's; \"strata routes\" shows and changes "+
-		"them", strings.Join(what, ", "), by)
+	return fmt.Sprintf("the configured routes differ from the cluster's: %s, %s: clients would "+
+		"see different znodes. Start the member with the cluster's routes, or with none to adopt "+
+		"them; \"strata routes\" shows and changes them", strings.Join(what, ", "), by)
 }
 
 // ConflictError reports that two members cannot form a cluster, because their configured routes
@@ -43,6 +42,6 @@ func (e *ConflictError) Error() string {
 		what = append(what, fmt.Sprintf("%s is %s for member %s and %s for member %s", d.prefix,
 			d.a.Tier, e.Members[0], d.b.Tier, e.Members[1]))
 	}
-	return fmt.Sprintf("the members don't have the same routes: %s: start one of them with the "+
+	return fmt.Sprintf("the members have conflicting routes: %s: restart one of them with the "+
 		"routes of the other", strings.Join(what, ", "))
 }

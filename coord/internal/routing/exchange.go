@@ -26,7 +26,7 @@ func (a *Agreement) offer() offer {
 func (a *Agreement) exchange(ctx context.Context, addrs []string) (offers []offer) {
 	body, err := json.Marshal(a.offer())
 	if err != nil {
-		a.log.Error("could not tell others of the settings of this member", "err", err)
+		a.log.Error("failed to send this member's settings to other members", "err", err)
 		return nil
 	}
 	var mu sync.Mutex
@@ -41,12 +41,12 @@ func (a *Agreement) exchange(ctx context.Context, addrs []string) (offers []offe
 			legacy := ""
 			if remote := (*peernet.RemoteError)(nil); errors.As(err, &remote) &&
 				remote.Code == peernet.CodeUnknownMethod {
-				legacy = "it runs release 0.1.0, which can't say its routes: " +
-					"see that they are the same"
+				legacy = "the member runs release 0.1.0, which cannot report its routes: verify " +
+					"that they match this member's"
 			}
 			if (err == nil || legacy != "") && a.notices.Record(addr+" (routes)", legacy, false) &&
 				legacy != "" {
-				a.log.Info("a member's routes are not known", "address", addr, "why", legacy)
+				a.log.Info("cannot verify a member's routes", "address", addr, "why", legacy)
 			}
 			if err == nil && (x.Cluster == "" || a.cluster.AnnouncedID() == "" ||
 				x.Cluster == a.cluster.AnnouncedID()) {

@@ -77,10 +77,10 @@ func (r *Rerouter) reroute(ctx context.Context, c *Change) (*ChangeResult, error
 	was := r.agreement.Current()
 	switch {
 	case was.Revision == 0:
-		return nil, fmt.Errorf("%w: the cluster has not decided its routes yet: raise its level "+
-			"first, with \"strata upgrade\"", tiers.ErrBadArguments)
+		return nil, fmt.Errorf("%w: routes cannot be changed at this feature level: run \"strata "+
+			"upgrade\" first", tiers.ErrBadArguments)
 	case len(was.Closed) > 0:
-		return nil, fmt.Errorf("%w: an earlier change is being taken back: ask again in a "+
+		return nil, fmt.Errorf("%w: an earlier route change is being rolled back: retry in a "+
 			"moment", tiers.ErrReconfigInProgress)
 	}
 	now := was.clone()
@@ -126,8 +126,8 @@ func (r *Rerouter) reroute(ctx context.Context, c *Change) (*ChangeResult, error
 		}
 	}
 	if r.raft.Status().Term != term {
-		return nil, errors.New("the leader has changed meanwhile: look at the routes, and ask " +
-			"again")
+		return nil, errors.New("the leader changed during the route change: check the routes, " +
+			"and retry if necessary")
 	}
 	now.Revision++
 	if err := r.committer.Commit(&now); err != nil {

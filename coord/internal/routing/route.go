@@ -42,7 +42,7 @@ const (
 )
 
 // ErrNoTier indicates that a route names a tier that the application has not provided.
-var ErrNoTier = errors.New("this program lacks a tier of the cluster's routes")
+var ErrNoTier = errors.New("a tier that the cluster's routes require is not configured")
 
 // Route has the fields of coord.Route, which documents them. The field names are part of the wire
 // format of Change and surveyRequest.
@@ -104,14 +104,14 @@ func Complete(routes []Route) ([]Route, error) {
 			return nil, fmt.Errorf("coord: route %q: %w", r.Prefix, err)
 		}
 		if i > 0 && routes[i-1].Prefix == r.Prefix {
-			return nil, fmt.Errorf("coord: route %s is given twice: keep one", r.Prefix)
+			return nil, fmt.Errorf("coord: duplicate route %s: specify it only once", r.Prefix)
 		}
 		if err := CheckTierName(r.Tier); err != nil {
 			return nil, fmt.Errorf("coord: route %s: %w", r.Prefix, err)
 		}
 		if r.MaxStaleness < 0 || r.MaxStaleness > 0 && r.Tier != TierReadonly {
-			return nil, fmt.Errorf("coord: route %s: MaxStaleness %v: only a %s route has one, "+
-				"and it is positive",
+			return nil, fmt.Errorf("coord: route %s: invalid MaxStaleness %v: it applies only to "+
+				"%s routes and must be positive",
 				r.Prefix, r.MaxStaleness, TierReadonly)
 		}
 		if err := r.checkHistory(); err != nil {
@@ -125,7 +125,7 @@ func Complete(routes []Route) ([]Route, error) {
 func CheckBounds(routes []Route) error {
 	for _, r := range routes {
 		if r.History > MaxHistory {
-			return fmt.Errorf("coord: route %s: a history of %d versions: want at most %d",
+			return fmt.Errorf("coord: route %s: a history of %d versions exceeds the limit of %d",
 				r.Prefix, r.History, MaxHistory)
 		}
 	}
@@ -150,8 +150,8 @@ func CheckTierName(name string) error {
 			!strings.ContainsRune("-_.", r)
 	}
 	if name == "" || len(name) > maxTierName || strings.ContainsFunc(name, other) {
-		return fmt.Errorf("no tier can be called %q: want up to %d letters, digits, dashes, dots "+
-			"and underscores", name, maxTierName)
+		return fmt.Errorf("invalid tier name %q: want up to %d letters, digits, dashes, dots and "+
+			"underscores", name, maxTierName)
 	}
 	return nil
 }
@@ -163,8 +163,8 @@ func IsBuiltIn(tier string) bool {
 
 // noTier returns ErrNoTier for r, with the remedy.
 func noTier(r Route) error {
-	return fmt.Errorf("%w: %s leads to the tier %q: give it to this member by Config.Tiers, as "+
-		"the others have it, or give the prefix another tier, with \"strata routes\"",
+	return fmt.Errorf("%w: %s is routed to the tier %q: add that tier to Config.Tiers as on the "+
+		"other members, or route the prefix to another tier with \"strata routes\"",
 		ErrNoTier, r.Prefix, r.Tier)
 }
 

@@ -31,7 +31,7 @@ func (s *Settings) setTimeouts(t timeouts) {
 }
 
 func (t timeouts) String() string {
-	return fmt.Sprintf("a tick of %v, sessions of %v to %v", t.tick, t.min, t.max)
+	return fmt.Sprintf("tick %v, session timeouts from %v to %v", t.tick, t.min, t.max)
 }
 
 // hasOwnRoute reports whether tiers.OwnPath has an implicit readonly route. That requires committed
@@ -132,8 +132,7 @@ func decodeSettings(b []byte) (s Settings, err error) {
 		err = s.validate()
 	}
 	if err != nil {
-		return Settings{}, fmt.Errorf("coord: the cluster's settings are not understood: "+
-			"%w", err)
+		return Settings{}, fmt.Errorf("coord: invalid cluster settings: %w", err)
 	}
 	return s, nil
 }
@@ -141,7 +140,7 @@ func decodeSettings(b []byte) (s Settings, err error) {
 // validate checks settings that were received or read from disk, and sorts their routes.
 func (s *Settings) validate() error {
 	if s.Tick <= 0 || s.MinSessionTimeout <= 0 || s.MaxSessionTimeout < s.MinSessionTimeout {
-		return errors.New("the timeouts of sessions make no sense")
+		return errors.New("the session timeouts are invalid")
 	}
 	routes, err := Complete(s.Routes)
 	switch {

@@ -57,7 +57,7 @@ func (r *Rerouter) survey(ctx context.Context, call *surveyRequest) ([]Effect, e
 		work.Go(func() {
 			var x []Effect
 			addr, known := r.resolve(s.Name)
-			err := errors.New("it is away")
+			err := errors.New("the member is unreachable")
 			if known {
 				var b []byte
 				b, err = r.peers.CallMember(ctx, peerrpc.MethodSurvey, s.Name, addr, body)
@@ -69,9 +69,10 @@ func (r *Rerouter) survey(ctx context.Context, call *surveyRequest) ([]Effect, e
 			defer mu.Unlock()
 			switch remote := (*peernet.RemoteError)(nil); {
 			case errors.As(err, &remote):
-				errs = append(errs, fmt.Errorf("member %s can't: %w", s.Name, err))
+				errs = append(errs, fmt.Errorf("member %s cannot apply the route change: %w",
+					s.Name, err))
 			case err != nil:
-				errs = append(errs, fmt.Errorf("member %s does not answer: %w: start it, or "+
+				errs = append(errs, fmt.Errorf("member %s is not responding: %w: start it, or "+
 					"remove it from the cluster", s.Name, err))
 			}
 			others = append(others, x)
@@ -80,7 +81,8 @@ func (r *Rerouter) survey(ctx context.Context, call *surveyRequest) ([]Effect, e
 	effects, err := r.surveyLocal(ctx, call)
 	work.Wait()
 	if err := errors.Join(append(errs, err)...); err != nil {
-		return nil, fmt.Errorf("%w: every member must take part: %w", tiers.ErrUnavailable, err)
+		return nil, fmt.Errorf("%w: a route change requires all members: %w",
+			tiers.ErrUnavailable, err)
 	}
 	for _, other := range others {
 		// Take the maximum, because a member may not have received every eventual znode.
@@ -155,7 +157,7 @@ func (r *regionCounter) read(of Route, q tiers.Query) (tiers.View, error) {
 	q.Caller = []tiers.Identity{{Scheme: "super"}}
 	v, err := r.table.treeOf(of).Read(q)
 	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
-		r.err = fmt.Errorf("the tier %s can't tell what is there: %w", of.Tier, err)
+		r.err = fmt.Errorf("count the znodes in tier %s: %w", of.Tier, err)
 	}
 	return v, err
 }

@@ -223,7 +223,8 @@ func (r *Table) buildRoutes(s *Settings) (root tiers.Tier, routes []tiers.Route,
 }
 
 // errRouteChanging is the error for a path that is closed while it moves to another tree.
-var errRouteChanging = fmt.Errorf("%w: the route of this path is being changed: try again",
+var errRouteChanging = fmt.Errorf("%w: the route for this path is being changed: retry in a "+
+	"moment",
 	tiers.ErrUnavailable)
 
 func (r *Table) tierOf(x Route) (tiers.Tier, error) {

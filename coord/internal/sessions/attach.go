@@ -154,7 +154,8 @@ func (m *Manager) fetch(ctx context.Context, c *attachRequest) (tiers.Lease, err
 				return m.takeProvisionally(ctx, c) // its ephemeral znodes do not need a quorum
 			}
 			if err != nil {
-				return tiers.Lease{}, fmt.Errorf("%w: the session is another member's: %w",
+				return tiers.Lease{}, fmt.Errorf("%w: the session cannot be moved from its "+
+					"current member: %w",
 					tiers.ErrUnavailable, err)
 			}
 		}
@@ -238,7 +239,7 @@ func (m *Manager) takeProvisionally(ctx context.Context, c *attachRequest) (tier
 // fails once the member enters read-only mode.
 func (m *Manager) catchUp(ctx context.Context) error {
 	if m.cfg.Replicated.ReadOnly() {
-		return fmt.Errorf("%w: there is no majority", tiers.ErrUnavailable)
+		return fmt.Errorf("%w: this member has no quorum", tiers.ErrUnavailable)
 	}
 	_, err := m.cfg.Replicated.Read(ctx,
 		tiers.Query{Path: "/", Want: tiers.WantNothing, Fresh: true, Local: true})
@@ -301,7 +302,7 @@ func (m *Manager) install(ctx context.Context, c *attachRequest, how arrival) (t
 		case state == Ended:
 			err = tiers.ErrSessionExpired
 		case state == Live && !hosted:
-			err = fmt.Errorf("%w: the session moved on to another member meanwhile",
+			err = fmt.Errorf("%w: the session moved to another member while it was being resumed",
 				tiers.ErrUnavailable)
 		}
 	}
@@ -348,7 +349,7 @@ func (m *Manager) adopt(ctx context.Context, s *session, timeout time.Duration) 
 				if err == nil {
 					return
 				}
-				m.log.Warn("a tier has not taken over a session that came to this member",
+				m.log.Warn("a tier failed to take over a session that moved to this member",
 					"tier", t.Name, "session", s.id, "err", err)
 				m.mu.Lock()
 				s.needsReopen |= t.bit
@@ -360,7 +361,7 @@ func (m *Manager) adopt(ctx context.Context, s *session, timeout time.Duration) 
 
 // errRegistered indicates that another member holds the session and has registered it, or is
 // registering it, in the replicated tree. The session can then move only through the log.
-var errRegistered = errors.New("the session is being opened in the replicated tree")
+var errRegistered = errors.New("the session is being registered in the replicated tree")
 
 // takeUnregistered asks all members about a session that the replicated tree does not contain. It
 // returns nil if the session may continue here: either its host handed it over, or no member knows
@@ -414,7 +415,7 @@ func (m *Manager) takeUnregistered(ctx context.Context, c *attachRequest, fresh 
 	}
 	_, answered := answers[holder]
 	if absent, known := m.cfg.Peers.Absence(holder); known && absent == 0 && !answered {
-		return fmt.Errorf("%w: member %s, which may hold the session, does not answer",
+		return fmt.Errorf("%w: member %s, which may hold the session, is not responding",
 			tiers.ErrUnavailable, holder)
 	}
 	return nil

@@ -129,7 +129,7 @@ func (m *Manager) endIn(txn tiers.Txn, in trees) {
 		t.Tier.Submit(context.Background(), txn).Then(
 			func(_ tiers.Receipt, err error) {
 				if err != nil && !errors.Is(err, tiers.ErrSessionExpired) {
-					m.log.Warn("could not end a session in a tier",
+					m.log.Warn("failed to close a session in a tier",
 						"tier", t.Name, "session", txn.Session, "err", err)
 				}
 			})

@@ -120,7 +120,8 @@ func (m *Manager) expire(now time.Time) {
 		// safely. In read-only mode, suspend the session instead: it releases its ephemeral znodes
 		// on this side of the partition, and regains them if its client returns.
 		if readOnly {
-			m.log.Info("a session is silent, without a majority to end it", "session", id)
+			m.log.Info("suspending a timed-out session: there is no quorum to expire it",
+				"session", id)
 			m.suspend(s)
 			continue
 		}
@@ -129,7 +130,8 @@ func (m *Manager) expire(now time.Time) {
 			continue
 		}
 		if s.touched.Before(m.isolatedUntil) && (s.needsRegistration || !s.opened.has(replicated)) {
-			m.log.Info("a session is silent here, and may be at another member", "session", id)
+			m.log.Info("suspending a timed-out session: its client may have moved to another "+
+				"member", "session", id)
 			m.suspend(s)
 			continue
 		}
@@ -170,7 +172,8 @@ func (m *Manager) compensateForPause(now time.Time) {
 		return
 	}
 	m.log.Warn(
-		"this process was stopped for a while; the clients of local sessions get that much more time",
+		"this process was paused; extending the timeouts of local sessions by the length of the "+
+			"pause",
 		"stopped", stopped)
 	for _, s := range m.sessions {
 		if s.touched = s.touched.Add(stopped); s.touched.After(now) {

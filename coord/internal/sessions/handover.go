@@ -117,7 +117,8 @@ func (m *Manager) installLate(id tiers.SessionID, timeout time.Duration, asOf ti
 	s.needsRegistration, s.uncertainSince = true, time.Now()
 	m.enqueue(func() {
 		if err := m.adopt(context.Background(), s, timeout); err != nil {
-			m.log.Warn("the records of a session that was handed over cannot be taken over",
+			m.log.Warn("failed to take over the ephemeral znodes of a session that moved to this "+
+				"member",
 				"session", id, "err", err)
 		} else if m.ownsUnreplicated(context.Background(), id) {
 			s.order.Lock()

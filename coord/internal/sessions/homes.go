@@ -99,14 +99,14 @@ func (n *Network) reportToHomes(guests []tiers.SessionID) <-chan struct{} {
 func (n *Network) sendReport(x Member, ids []tiers.SessionID, done func()) {
 	body, err := wire.Marshal(&hostedReport{Keeper: n.self, Sessions: ids})
 	if err != nil {
-		n.log.Error("could not encode which sessions are kept here", "err", err)
+		n.log.Error("failed to encode the report of hosted sessions", "err", err)
 		done()
 		return
 	}
 	n.client(x).Go(methodReportHosted, body, func(_ []byte, err error) {
 		defer done()
 		if err != nil && !errors.Is(err, peernet.ErrClientClosed) {
-			n.log.Debug("a member was not told where its sessions are",
+			n.log.Debug("failed to report hosted sessions to the member that opened them",
 				"member", x.Name, "err", err)
 		}
 	})
@@ -117,7 +117,7 @@ func handleHostedReport(m *Manager) peernet.Handler {
 	return func(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {
 		var k hostedReport
 		if err := wire.Unmarshal(body, &k); err != nil {
-			return nil, fmt.Errorf("malformed list of kept sessions: %w", err)
+			return nil, fmt.Errorf("malformed report of hosted sessions: %w", err)
 		}
 		m.recordHost(k.Keeper, k.Sessions)
 		return nil, nil

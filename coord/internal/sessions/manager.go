@@ -337,7 +337,7 @@ func (m *Manager) newID() (tiers.SessionID, error) {
 	id, ok := tiers.NewSessionID(member, incarnation, m.counter)
 	if !ok {
 		return 0, fmt.Errorf(
-			"%w: the session ids of this start are used up: start the member again",
+			"%w: this member has run out of session IDs: restart it",
 			tiers.ErrUnavailable,
 		)
 	}

@@ -85,7 +85,7 @@ func (n *Network) Serve(m *Manager) {
 			var q takeRequest
 			var at takeExtension
 			if err := wire.Unmarshal(body, &q, &at); err != nil {
-				return nil, fmt.Errorf("malformed question about a session: %w", err)
+				return nil, fmt.Errorf("malformed session handover request: %w", err)
 			}
 			a, err := m.Give(q.Session, q.Asker, at.AsOf)
 			if err != nil {
@@ -130,7 +130,7 @@ func (n *Network) Take(
 	answers := make(map[string]Answer)
 	body, err := wire.Marshal(&takeRequest{Session: id, Asker: n.self}, &takeExtension{AsOf: asOf})
 	if err != nil {
-		n.log.Error("could not encode a question about a session", "err", err)
+		n.log.Error("failed to encode a session handover request", "err", err)
 		return answers
 	}
 	var mu sync.Mutex // guards answers, left and over
@@ -164,7 +164,7 @@ func (n *Network) Take(
 		case errors.Is(err, syscall.ECONNREFUSED):
 			answers[x.Name] = Answer{Gone: true}
 		default:
-			n.log.Debug("a member does not answer about a session",
+			n.log.Debug("session handover request to a member failed",
 				"member", x.Name, "session", id, "err", err)
 		}
 		left--

@@ -45,7 +45,7 @@ func (m *Manager) attachProvisionally(ctx context.Context, c *attachRequest) (ti
 		return tiers.Lease{}, tiers.ErrSessionExpired
 	case state == Unknown, !m.cfg.Replicated.ReadOnly():
 		return tiers.Lease{}, fmt.Errorf(
-			"%w: the session can't be attached here without a majority",
+			"%w: resuming the session on this member requires a quorum",
 			tiers.ErrUnavailable,
 		)
 	}
@@ -157,7 +157,7 @@ func (m *Manager) submitRegistration(s *session) {
 				m.end(s)
 			default:
 				m.log.Debug(
-					"the replicated tree does not know yet that a session is here; trying again",
+					"failed to register a session in the replicated tree; will retry",
 					"session", s.id, "err", err)
 			}
 		},

@@ -63,6 +63,6 @@ func (x strays) reject(c *attachRequest, seen tiers.Zxid, now time.Time) error {
 	if now.Sub(s.since) > c.timeout {
 		return tiers.ErrSessionExpired
 	}
-	return fmt.Errorf("%w: this member has no majority, and has never heard of the session: look "+
-		"for the others", tiers.ErrUnavailable)
+	return fmt.Errorf("%w: this member has no quorum and does not know the session: try another "+
+		"member", tiers.ErrUnavailable)
 }

@@ -21,13 +21,14 @@ const mostMetric = 100
 // ParseCondition reads a condition as people write it: errors<0.01, or requests_per_second >= 5.
 func ParseCondition(text string) (c Condition, err error) {
 	fail := func(what string) (Condition, error) {
-		return c, fmt.Errorf("condition %q: %s: want a metric and its limit, like errors<0.01",
+		return c, fmt.Errorf("invalid condition %q: %s: want a metric and a threshold, such as "+
+			"errors<0.01",
 			text,
 			what)
 	}
 	at := strings.IndexAny(text, "<>")
 	if at < 0 {
-		return fail("there is no < or >")
+		return fail("the operator < or > is missing")
 	}
 	c.Metric, c.Above = strings.TrimSpace(text[:at]), text[at] == '>'
 	limit, equal := strings.CutPrefix(text[at+1:], "=")
@@ -37,7 +38,7 @@ func ParseCondition(text string) (c Condition, err error) {
 	}
 	c.Limit, err = strconv.ParseFloat(strings.TrimSpace(limit), 64)
 	if err != nil || math.IsNaN(c.Limit) || math.IsInf(c.Limit, 0) {
-		return fail("its limit is no number")
+		return fail("the threshold is not a number")
 	}
 	return c, nil
 }
@@ -49,7 +50,7 @@ func CheckMetric(name string) error {
 			(r < 'A' || r > 'Z')
 	}
 	if name == "" || len(name) > mostMetric || strings.ContainsFunc(name, other) {
-		return fmt.Errorf("metric %q: a name has letters, digits and ._:-", name)
+		return fmt.Errorf("invalid metric name %q: use only letters, digits and ._:-", name)
 	}
 	return nil
 }
