@@ -10,8 +10,50 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// A program mounts a tier of its own: here a tree in memory, which this member shows to its clients
-// beside the others.
+// This example starts a single-member cluster, and writes and reads a value. The default routes
+// assign each path to a consistency tier.
+func Example() {
+	ctx := context.Background()
+	dir, err := os.MkdirTemp("", "strata")
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer os.RemoveAll(dir)
+
+	node, err := coord.Open(ctx, coord.Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer node.Close()
+	if err := node.Ready(ctx); err != nil {
+		fmt.Println(err)
+		return
+	}
+
+	if _, err := node.Put(ctx, "/app/greeting", []byte("hello")); err != nil {
+		fmt.Println(err)
+		return
+	}
+	value, _, err := node.Get(ctx, "/app/greeting")
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	fmt.Printf("%s\n", value)
+	for _, path := range []string{"/app/greeting", "/config/limits", "/services/web"} {
+		fmt.Println(path, node.Tier().Contract(path).Tier)
+	}
+	// Output:
+	// hello
+	// /app/greeting strong
+	// /config/limits readonly
+	// /services/web eventual
+}
+
+// This example routes /cache to a custom in-memory tier. Clients see it in the same tree as the
+// built-in tiers.
 func ExampleConfig_tiers() {
 	ctx := context.Background()
 	dir, err := os.MkdirTemp("", "strata")

@@ -18,8 +18,9 @@ import (
 
 var ErrNoUsers = errors.New("no users")
 
-// Follow loads a credentials file and follows its changes. An empty file is an error at
-// startup. Later it yields none, so that removing the last user revokes that user.
+// Follow loads a credentials file, and reloads it when it changes. A file without users is an error
+// at startup. On a reload it yields the value none, so that removing the last user revokes that
+// user.
 func Follow[T any](
 	path string, read func(string) (T, error), none T, log *slog.Logger,
 ) (*reload.Value[T], error) {
@@ -34,7 +35,8 @@ func Follow[T any](
 	}, log)
 }
 
-// ReadUsers reads a YAML file of lines USER: PASSWORD. Errors show no password.
+// ReadUsers reads a YAML file with lines of the form "USER: PASSWORD". Its errors never contain a
+// password.
 func ReadUsers(path string) (map[string]string, error) {
 	src, err := os.ReadFile(path)
 	if err != nil {
@@ -42,7 +44,7 @@ func ReadUsers(path string) (map[string]string, error) {
 	}
 	file, err := parser.ParseBytes(src, 0)
 	if err != nil {
-		var at yaml.Error // its text may quote the file
+		var at yaml.Error // use only its position, because its text may quote a password
 		if errors.As(err, &at) && at.GetToken() != nil {
 			return nil, fmt.Errorf("%s:%d: invalid YAML: want lines of USER: PASSWORD", path,
 				at.GetToken().Position.Line)

@@ -1,4 +1,4 @@
-// Package certs makes and reads the certificates of members and agents.
+// Package certs issues, loads and verifies the TLS certificates of members and agents.
 package certs
 
 import (
@@ -15,11 +15,11 @@ import (
 	"time"
 )
 
-// MemberName is a DNS name for which the certificate of every member is issued, beside its own
-// names. Whoever has a certificate of the cluster's CA without it is an agent.
+// MemberName is a DNS name that every member certificate contains in addition to the member's own
+// names. A certificate from the cluster's CA without it identifies an agent.
 const MemberName = "member.strata.internal"
 
-// IsMember tells whether a certificate, verified before, is a member's.
+// IsMember reports whether c is a member certificate. The caller must already have verified c.
 func IsMember(c *x509.Certificate) bool { return c.VerifyHostname(MemberName) == nil }
 
 // Authority is a cluster's CA.
@@ -28,14 +28,14 @@ type Authority struct {
 	Key  crypto.Signer
 }
 
-// Holder is whom a certificate is for.
+// Holder describes the member or agent to which a certificate is issued.
 type Holder struct {
-	Name   string   // its common name
-	Member bool     // else it is an agent
-	Hosts  []string // IP addresses and DNS names, for clients that check them
+	Name   string   // the certificate's common name
+	Member bool     // true for a member, false for an agent
+	Hosts  []string // IP addresses and DNS names, for host name verification
 }
 
-// HolderOf is whom a certificate was issued for.
+// HolderOf returns the holder to which c was issued.
 func HolderOf(c *x509.Certificate) Holder {
 	h := Holder{Name: c.Subject.CommonName, Member: IsMember(c)}
 	for _, ip := range c.IPAddresses {
@@ -49,10 +49,10 @@ func HolderOf(c *x509.Certificate) Holder {
 	return h
 }
 
-// backdated is how long before now certificates begin, as clocks differ.
+// backdated is how far in the past a new certificate's validity starts, to tolerate clock skew.
 const backdated = time.Hour
 
-// NewAuthority makes a CA of that common name.
+// NewAuthority creates a self-signed CA with the given common name.
 func NewAuthority(name string, lifetime time.Duration) (*Authority, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -62,7 +62,8 @@ func NewAuthority(name string, lifetime time.Duration) (*Authority, error) {
 	return a.Renew(lifetime)
 }
 
-// Renew returns the same CA with a later end: what it has signed before stays good.
+// Renew returns a CA with the same key and subject but a new expiry. Certificates that a has signed
+// stay valid.
 func (a *Authority) Renew(lifetime time.Duration) (*Authority, error) {
 	now := time.Now()
 	template := &x509.Certificate{
@@ -78,7 +79,7 @@ func (a *Authority) Renew(lifetime time.Duration) (*Authority, error) {
 	return &Authority{cert, a.Key}, err
 }
 
-// Issue makes a key and its certificate.
+// Issue generates a private key and a certificate for h.
 func (a *Authority) Issue(h Holder, lifetime time.Duration) (*tls.Certificate, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -91,7 +92,7 @@ func (a *Authority) Issue(h Holder, lifetime time.Duration) (*tls.Certificate, e
 	return &tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key, Leaf: cert}, nil
 }
 
-// Certify makes a certificate for a key that is there.
+// Certify issues a certificate to h for an existing public key.
 func (a *Authority) Certify(
 	h Holder, key crypto.PublicKey, lifetime time.Duration,
 ) (*x509.Certificate, error) {
@@ -123,7 +124,7 @@ func (a *Authority) Certify(
 		return nil, fmt.Errorf("sign the certificate of %q: %w", h.Name, err)
 	}
 	cert, err := x509.ParseCertificate(der)
-	if err == nil && !h.Member && IsMember(cert) { // by a wildcard, say
+	if err == nil && !h.Member && IsMember(cert) { // for example, through a wildcard host name
 		return nil, fmt.Errorf("cannot issue an agent certificate for %q: the DNS name %s is "+
 			"reserved for members",
 			h.Hosts, MemberName)

@@ -12,26 +12,27 @@ import (
 	"time"
 )
 
-// ErrRefused: the other side of a stream shows no certificate, or none that is good for it.
+// ErrRefused indicates that the peer presented no certificate, or one that is not valid for the
+// connection.
 var ErrRefused = errors.New("no valid certificate from the cluster's CA")
 
-// Server returns the configuration for one accepted stream.
+// Server returns the TLS configuration for one accepted connection, with the current certificates.
 func (s *Source) Server() *tls.Config {
-	p := s.now()
+	p := s.current()
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{p.Own},
-		// An agent may show a token instead, inside.
+		// Client certificates are optional, because an agent may send a token after the handshake.
 		ClientCAs: p.CA, ClientAuth: tls.VerifyClientCertIfGiven, VerifyConnection: s.Verify,
-		// A ticket would outlive a change of the CA. And a dialer that only writes would close the
-		// connection with the ticket unread, which breaks what was written.
+		// Session tickets would stay valid after a CA change. Also, a dialer that only writes would
+		// close the connection with the ticket unread, causing a reset that can discard its data.
 		SessionTicketsDisabled: true,
 	}
 }
 
-// Client returns the configuration for one stream to a member, and the token to show inside; empty:
-// none.
+// Client returns the TLS configuration for one connection to a member, and the token to send after
+// the handshake, if any.
 func (s *Source) Client() (c *tls.Config, token string) {
-	p := s.now()
+	p := s.current()
 	c = &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: p.CA, ServerName: MemberName,
 		VerifyConnection: s.Verify}
 	if p.Own.Leaf != nil {
@@ -40,8 +41,8 @@ func (s *Source) Client() (c *tls.Config, token string) {
 	return c, p.Token
 }
 
-// Serves tells why agents can't be served with the certificate, which is to be good for the host
-// that they connect to; nil: they can.
+// Serves returns an error if the credentials are unsuitable for a relay, which needs a server
+// certificate with a host name that other agents can verify.
 func (s *Source) Serves() error {
 	switch c := s.get().Own.Leaf; {
 	case c == nil:
@@ -54,8 +55,8 @@ func (s *Source) Serves() error {
 	return nil
 }
 
-// Identity names whom the agent shows itself as: by the subject of its certificate, which a new one
-// keeps, or by a hash of its token. Empty: it shows nothing, as s is nil.
+// Identity returns a stable identifier for the agent's credentials: the certificate's subject,
+// which renewal preserves, or a hash of the token. It returns "" if s is nil.
 func (s *Source) Identity() string {
 	if s == nil {
 		return ""
@@ -72,7 +73,7 @@ func (s *Source) Identity() string {
 	return "x509 " + subject
 }
 
-// Expired tells that the other side will refuse the certificate, as it has ended; nil: it has not.
+// Expired returns an error if the local certificate has expired, so that peers would reject it.
 func (s *Source) Expired() error {
 	if c := s.get().Own.Leaf; c != nil && time.Now().After(c.NotAfter) {
 		return expired(c)
@@ -86,8 +87,9 @@ func expired(c *x509.Certificate) error {
 		ErrRefused, c.Subject, c.NotBefore.Format(time.DateTime), c.NotAfter.Format(time.DateTime))
 }
 
-// Explain says what is wrong with certificates, as ErrRefused and in words that stay the same while
-// it is. Other errors of a TLS handshake or stream stay as they are.
+// Explain converts a certificate error from a TLS handshake to an ErrRefused with a descriptive
+// message. The message does not change while the problem persists, so callers can deduplicate logs.
+// Other errors are returned unchanged.
 func Explain(err error) error {
 	var (
 		invalid x509.CertificateInvalidError
@@ -119,7 +121,8 @@ func Explain(err error) error {
 	return err
 }
 
-// NoMember is the error for an agent's certificate in the place of a member's.
+// NoMember returns the error for a peer that presents an agent certificate where a member
+// certificate is required.
 func NoMember(c *x509.Certificate) error {
 	return fmt.Errorf("%w: the certificate of %q is not a member certificate: it lacks the DNS "+
 		"name %s", ErrRefused,

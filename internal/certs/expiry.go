@@ -25,7 +25,7 @@ func Expiry(chain [][]byte, bundle []byte) (cert, ca time.Time) {
 	for block, rest := pem.Decode(bundle); block != nil; block, rest = pem.Decode(rest) {
 		c, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			continue // such as a revoked key
+			continue // skip other PEM blocks, such as revoked keys
 		}
 		ca = earlier(ca, c.NotAfter)
 		issued := func(x *x509.Certificate) bool { return x.CheckSignatureFrom(c) == nil }

@@ -16,30 +16,30 @@ import (
 	"github.com/strata-coord/strata/internal/reload"
 )
 
-// ErrFile: a file does not have what it should, or somebody else may read it.
+// ErrFile indicates that a credential file is unreadable, invalid, or accessible to other users.
 var ErrFile = errors.New("certificate file")
 
-// Files names the files of a member or an agent, in PEM form but for the token.
+// Files names the credential files of a member or an agent. All except Token are in PEM format.
 type Files struct {
-	Cert string // its certificate, then those that lead to the CA
+	Cert string // the certificate, followed by any intermediate certificates
 	Key  string // the private key of Cert
-	CA   string // the certificates of the cluster's CA; several while it is changed
-	// Token has the token of an agent, in place of Cert and Key.
+	CA   string // the cluster's CA certificate, or several during a rotation
+	// Token is a file with an agent's token, which replaces Cert and Key.
 	Token string
 }
 
-// names are the files that there are.
+// names returns the file names that are set.
 func (f Files) names() []string {
 	return slices.DeleteFunc([]string{f.Cert, f.Key, f.CA, f.Token},
 		func(name string) bool { return name == "" })
 }
 
-// Pair is a certificate with its key, and the CA whose certificates are believed. It is not changed
-// once made.
+// Pair is an immutable set of loaded credentials: a certificate with its key, or a token, and the
+// trusted CAs.
 type Pair struct {
-	Own     tls.Certificate // none: there is a token
+	Own     tls.Certificate // empty if Token is set
 	CA      *x509.CertPool
-	Revoked Revocations // from the CA file
+	Revoked Revocations // the revoked keys listed in the CA file
 	Token   string
 
 	certExpiry, caExpiry time.Time // see Expiry
@@ -47,8 +47,8 @@ type Pair struct {
 
 const howToMake = `"strata ca" makes them`
 
-// Read reads the files, and finds out whether members would believe them. Errors: ErrFile, with the
-// file and what to do.
+// Read loads the files, and verifies that members would accept the credentials. Its errors wrap
+// ErrFile, and name the file and a remedy.
 func (f Files) Read(member bool) (*Pair, error) {
 	wrong := func(format string, args ...any) (*Pair, error) {
 		return nil, fmt.Errorf("%w: "+format, append([]any{ErrFile}, args...)...)
@@ -85,8 +85,8 @@ func (f Files) Read(member bool) (*Pair, error) {
 	return p, p.check(f, member)
 }
 
-// readPrivate reads a key file, which the group may read: a container's secret is often given that
-// way.
+// readPrivate reads a file that must not be accessible to other users. Group read access is
+// allowed, because container secrets are often mounted that way.
 func readPrivate(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -104,7 +104,7 @@ func readPrivate(path string) ([]byte, error) {
 	return b, nil
 }
 
-// MaxToken bounds a token, in bytes.
+// MaxToken is the maximum length of an agent token in bytes.
 const MaxToken = 1 << 10
 
 func readToken(path string) (string, error) {
@@ -120,7 +120,7 @@ func readToken(path string) (string, error) {
 	return token, nil
 }
 
-// check finds what the other side of a stream would refuse.
+// check verifies the local certificate as a peer would, so that problems are reported at startup.
 func (p *Pair) check(f Files, member bool) error {
 	leaf, between := p.Own.Leaf, x509.NewCertPool()
 	for _, der := range p.Own.Certificate[1:] {
@@ -152,16 +152,18 @@ func (p *Pair) check(f Files, member bool) error {
 	return nil
 }
 
-// Source gives the Pair of the moment. Its methods may be called concurrently.
+// Source provides the current credentials, reloading them if it was created by Follow. It is safe
+// for concurrent use.
 type Source struct {
 	get func() *Pair
 	log *slog.Logger
 
 	mu     sync.Mutex
-	warned time.Time // guarded by mu; when the certificate's end was last told
+	warned time.Time // when the last expiry warning was logged; guarded by mu
 }
 
-// Follow reads the files, and again when they have changed, at most once a second.
+// Follow loads the files and returns a Source that reloads them when they change. It checks for
+// changes at most once per second.
 func Follow(f Files, member bool, log *slog.Logger) (*Source, error) {
 	v, err := reload.New(f.names(), func() (*Pair, error) { return f.Read(member) }, log)
 	if err != nil {
@@ -170,20 +172,20 @@ func Follow(f Files, member bool, log *slog.Logger) (*Source, error) {
 	return &Source{get: v.Get, log: log}, nil
 }
 
-// Fixed is a Source that stays the same.
+// Fixed returns a Source that always provides p.
 func Fixed(p *Pair) *Source {
 	return &Source{get: func() *Pair { return p }, log: slog.New(slog.DiscardHandler)}
 }
 
 const (
-	// renewIn is how long before its end a certificate is to be renewed.
+	// renewIn is how long before a certificate expires that warnings begin.
 	renewIn = 30 * 24 * time.Hour
-	// remindEvery is how often that is said.
+	// remindEvery is the interval between expiry warnings.
 	remindEvery = 24 * time.Hour
 )
 
-// now returns the Pair, and tells if it ends soon.
-func (s *Source) now() *Pair {
+// current returns the current credentials, and logs a warning if the certificate expires soon.
+func (s *Source) current() *Pair {
 	p, now := s.get(), time.Now()
 	if p.Own.Leaf == nil {
 		return p

@@ -17,17 +17,19 @@ import (
 	"unicode"
 )
 
-// Folder keeps a CA, and a folder with all that one machine needs for each certificate:
+// Folder is a directory that holds a CA, and one subdirectory per certificate with all the files
+// that its machine needs:
 //
 //	ca/cert.pem    ca/key.pem                  ca/strata.key  ca/revoked.pem
-//	NAME/cert.pem  NAME/key.pem  NAME/ca.pem   NAME/strata.key, of members
+//	NAME/cert.pem  NAME/key.pem  NAME/ca.pem   NAME/strata.key (members only)
 //
 // All writes are atomic and synced. The private keys of holders are never read again, so they may
 // be deleted once they have been copied to their hosts.
 type Folder struct {
 	Dir string
 	CA  *Authority
-	// ClusterKey is the file of the key that members share; empty: they get none.
+	// ClusterKey is the contents of the cluster key file to give to members. If it is empty, no key
+	// file is written.
 	ClusterKey []byte
 
 	revoked Revocations
@@ -35,11 +37,12 @@ type Folder struct {
 }
 
 const (
-	// CertName, KeyName and CAName are the files of a holder, ClusterKeyName is a member's besides.
+	// CertName, KeyName and CAName are the files in each holder's directory. A member's directory
+	// also contains ClusterKeyName.
 	CertName, KeyName, CAName = "cert.pem", "key.pem", "ca.pem"
 	ClusterKeyName            = "strata.key"
 
-	// caFolder is no holder's name.
+	// caFolder is the CA's subdirectory, so no holder may have this name.
 	caFolder = "ca"
 	// minCALifetime is the shortest validity of a CA certificate.
 	minCALifetime = 20 * Year
@@ -49,13 +52,14 @@ const (
 // is needed because they are issued after the CA.
 func caLifetime(lifetime time.Duration) time.Duration { return max(minCALifetime, lifetime+Year) }
 
-// Year is one without a leap day.
+// Year is 365 days.
 const Year = 365 * 24 * time.Hour
 
-// ErrExists: a certificate of that name is there, for another holder than was asked for.
+// ErrExists indicates that a certificate with the requested name already exists, but does not match
+// the request.
 var ErrExists = errors.New("already present")
 
-// NewFolder makes a CA that outlives certificates of that lifetime.
+// NewFolder creates a CA in dir that outlives certificates with the given lifetime.
 func NewFolder(dir string, lifetime time.Duration, clusterKey []byte) (*Folder, error) {
 	ca, err := NewAuthority("Strata CA", caLifetime(lifetime))
 	if err != nil {
@@ -65,7 +69,8 @@ func NewFolder(dir string, lifetime time.Duration, clusterKey []byte) (*Folder, 
 	return f, f.write(caFolder, ca.Cert, ca.Key)
 }
 
-// OpenFolder reads a CA. Errors: fs.ErrNotExist if there is none; ErrFile; the system's.
+// OpenFolder loads the CA in dir. It returns fs.ErrNotExist if there is none, and ErrFile if its
+// files are invalid.
 func OpenFolder(dir string) (*Folder, error) {
 	f := &Folder{Dir: dir}
 	cert, err := os.ReadFile(f.CertFile(caFolder))
@@ -95,10 +100,10 @@ func OpenFolder(dir string) (*Folder, error) {
 	return f, f.loadRevocations()
 }
 
-// CertFile is where the certificate of that name is.
+// CertFile returns the path of the named holder's certificate.
 func (f *Folder) CertFile(name string) string { return filepath.Join(f.Dir, name, CertName) }
 
-// CheckName tells why a holder can't have a name; nil: it can.
+// CheckName returns an error if name is not a valid name for a certificate holder.
 func CheckName(name string) error {
 	plain := func(r rune) bool {
 		return unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("-_.@", r)
@@ -153,8 +158,8 @@ func (f *Folder) Add(h Holder, lifetime time.Duration) (c *x509.Certificate, mad
 	return pair.Leaf, true, f.write(h.Name, pair.Leaf, pair.PrivateKey)
 }
 
-// Renew gives all certificates a new end, with their old keys, and the CA if it ends before. It
-// returns them. Revoked certificates are skipped.
+// Renew reissues all certificates that are not revoked, with their existing keys and the given
+// lifetime, and returns them. It first extends the CA if that would expire earlier.
 func (f *Folder) Renew(lifetime time.Duration) (renewed []*x509.Certificate, err error) {
 	if time.Now().Add(lifetime).After(f.CA.Cert.NotAfter) {
 		if err := f.extendCA(lifetime); err != nil {
@@ -172,7 +177,7 @@ func (f *Folder) Renew(lifetime time.Duration) (renewed []*x509.Certificate, err
 		}
 		old, err := f.read(name)
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // something else
+			continue // not a holder's directory
 		}
 		if err != nil {
 			return renewed, err
@@ -204,7 +209,7 @@ func (f *Folder) extendCA(lifetime time.Duration) error {
 	return f.replaceCert(caFolder, ca.Cert)
 }
 
-// read returns the certificate of that name.
+// read loads the named holder's certificate.
 func (f *Folder) read(name string) (*x509.Certificate, error) {
 	b, err := os.ReadFile(f.CertFile(name))
 	if err != nil {
@@ -221,7 +226,7 @@ func (f *Folder) read(name string) (*x509.Certificate, error) {
 	return c, nil
 }
 
-// write makes the folder of that name.
+// write atomically creates the named subdirectory with its certificate, key and related files.
 func (f *Folder) write(name string, c *x509.Certificate, key crypto.PrivateKey) error {
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
@@ -230,11 +235,11 @@ func (f *Folder) write(name string, c *x509.Certificate, key crypto.PrivateKey) 
 	if err := f.disk.makeDir(f.Dir); err != nil {
 		return err
 	}
-	scratch, err := os.MkdirTemp(f.Dir, ".new-") // which nobody else may enter
+	scratch, err := os.MkdirTemp(f.Dir, ".new-") // created with mode 0700
 	if err != nil {
 		return err
 	}
-	defer func() { _ = os.RemoveAll(scratch) }() // after an error: else it has another name
+	defer func() { _ = os.RemoveAll(scratch) }() // does nothing after a successful rename
 	files := map[string][]byte{
 		CertName: encode("CERTIFICATE", c.Raw), KeyName: encode("PRIVATE KEY", der),
 	}
@@ -256,7 +261,8 @@ func (f *Folder) write(name string, c *x509.Certificate, key crypto.PrivateKey) 
 	if err := f.disk.SyncDir(scratch); err != nil {
 		return err
 	}
-	return f.disk.Rename(scratch, filepath.Join(f.Dir, name)) // fails if something is there
+	// fails if the directory already has files
+	return f.disk.Rename(scratch, filepath.Join(f.Dir, name))
 }
 
 // replaceCert atomically replaces the named certificate.

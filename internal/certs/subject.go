@@ -8,16 +8,19 @@ import (
 	"unicode/utf8"
 )
 
-// attribute is one of a name's. Its value stays raw, as its encoding decides how it is shown.
+// attribute is one attribute of a distinguished name. Its value is kept raw, because the ASN.1 type
+// determines how it is formatted.
 type attribute struct {
 	Type  asn1.ObjectIdentifier
 	Value asn1.RawValue
 }
 
-// attributesSET has this name because encoding/asn1 recognizes sets by it.
+// attributesSET is a relative distinguished name. The "SET" suffix makes encoding/asn1 decode it as
+// a SET.
 type attributesSET []attribute
 
-// keywords are the attribute types that RFC 2253 has names for. Others are shown as numbers.
+// keywords maps the OIDs that RFC 2253 names to those names. Other attribute types are formatted as
+// dotted OIDs.
 var keywords = map[string]string{
 	"2.5.4.3":                    "CN",
 	"2.5.4.6":                    "C",
@@ -32,15 +35,15 @@ var keywords = map[string]string{
 
 var errName = errors.New("the subject is not a valid DER-encoded name")
 
-// Subject returns a name, as a certificate has it in RawSubject, in the form of RFC 2253: exactly as
-// Java's X500Principal.getName() does, because ACLs of the scheme x509 compare it as a string.
+// Subject formats a certificate's RawSubject according to RFC 2253. The result must match Java's
+// X500Principal.getName exactly, because x509 ACLs compare subjects as strings.
 func Subject(der []byte) (string, error) {
 	var rdns []attributesSET
 	if rest, err := asn1.Unmarshal(der, &rdns); err != nil || len(rest) > 0 {
 		return "", errName
 	}
 	var b strings.Builder
-	for i := len(rdns) - 1; i >= 0; i-- { // the last one first
+	for i := len(rdns) - 1; i >= 0; i-- { // RFC 2253 lists the components in reverse order
 		for j, a := range rdns[i] {
 			switch {
 			case j > 0:
@@ -83,8 +86,8 @@ func (a *attribute) appendTo(b *strings.Builder) {
 	}
 }
 
-// textual reports whether a value is shown as text. Invalid UTF-8 is not, whatever the value's
-// type, so that different names stay different.
+// textual reports whether an attribute value is formatted as text rather than hex. Invalid UTF-8 is
+// always formatted as hex, so that distinct names cannot produce the same string.
 func textual(v *asn1.RawValue) bool {
 	if v.Class != asn1.ClassUniversal || v.IsCompound {
 		return false

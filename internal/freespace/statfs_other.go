@@ -4,5 +4,5 @@ package freespace
 
 import "errors"
 
-// Of does not know, here.
+// Of returns errors.ErrUnsupported on this platform.
 func Of(string) (free, total uint64, err error) { return 0, 0, errors.ErrUnsupported }

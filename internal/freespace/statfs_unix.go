@@ -4,7 +4,8 @@ package freespace
 
 import "syscall"
 
-// Of is the room on the file system of dir for this process, and its size, in bytes.
+// Of returns the free bytes available to this process, and the total size, of the file system that
+// contains dir.
 func Of(dir string) (free, total uint64, err error) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {

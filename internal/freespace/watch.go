@@ -1,6 +1,5 @@
-// Package freespace watches how much room a disk has, and keeps a part of it back. A full disk
-// would end all writes in ways that nobody chooses; with a part kept back, what makes room again,
-// and the next start, still find some.
+// Package freespace monitors a disk's free space against a reserve. On a full disk, writes fail
+// unpredictably. Keeping a reserve leaves space for deletes, compaction and the next startup.
 package freespace
 
 import (
@@ -8,22 +7,22 @@ import (
 	"sync"
 )
 
-// Room is what a disk has.
+// Room is a measurement of a disk's free space.
 type Room struct {
-	Free    uint64 // bytes
-	Reserve uint64 // bytes that are kept back; 0: Free is not known
+	Free    uint64 // free bytes
+	Reserve uint64 // bytes to keep free; 0 if Free has not been measured
 }
 
-// Short tells that there is no more than what is kept back.
+// Short reports whether the free space is below the reserve.
 func (r Room) Short() bool { return r.Free < r.Reserve }
 
-// Starved tells that even of what is kept back most is gone.
+// Starved reports whether less than a quarter of the reserve is free.
 func (r Room) Starved() bool { return r.Free < r.Reserve/4 }
 
-// Fits tells whether n more bytes would leave some of what is kept back.
+// Fits reports whether writing n more bytes would leave at least a quarter of the reserve free.
 func (r Room) Fits(n uint64) bool { return r.Reserve == 0 || r.Free >= n+r.Reserve/4 }
 
-// Less is the room when n more bytes are written.
+// Less returns the free space that would remain after writing n more bytes.
 func (r Room) Less(n uint64) Room {
 	r.Free -= min(n, r.Free)
 	return r
@@ -34,32 +33,34 @@ func (r Room) String() string {
 }
 
 const (
-	// most and least are kept back where nobody has chosen: a twentieth of a disk, but not less
-	// than what the log takes at a time, and as much again.
-	most  = 64 << 20
-	least = 40 << 20
+	// maxReserve and minReserve bound the default reserve, which is a twentieth of the disk. The
+	// minimum is twice the space that the Raft log allocates at a time.
+	maxReserve = 64 << 20
+	minReserve = 40 << 20
 )
 
-// reserveOf is what is kept back of a disk of that size.
-func reserveOf(total uint64) uint64 { return min(most, max(least, total/20), total/4) }
+// reserveOf returns the default reserve for a disk of the given size. It never exceeds a quarter of
+// the disk.
+func reserveOf(total uint64) uint64 { return min(maxReserve, max(minReserve, total/20), total/4) }
 
-// Watch is the room of one disk, as it was measured last. Its methods may be called concurrently.
+// Watch holds the latest measurement of one disk's free space. It is safe for concurrent use.
 type Watch struct {
-	// Space measures. With an error, the room is what it was.
+	// Space measures the disk. If it fails, the previous measurement is kept.
 	Space func() (free, total uint64, err error)
-	// Reserve is what is kept back, in bytes; 0: by the size of the disk.
+	// Reserve is the number of bytes to keep free. If it is 0, it is derived from the size of the
+	// disk.
 	Reserve uint64
-	// Holds, if set, is about how many bytes would be written once more to give back the room of
-	// what is deleted. An eighth of that is kept back too, so that it can be written when so much
-	// is left.
+	// Holds, if not nil, returns the approximate size of the data that must be rewritten to reclaim
+	// the space of deleted data. An eighth of that size is added to the reserve, so that the
+	// rewrite fits once the data has shrunk that far.
 	Holds func() uint64
 
 	mu  sync.Mutex
 	now Room // guarded by mu
 }
 
-// Measure asks for the room. A disk that was short must have a quarter more than what is kept back
-// to be short no more.
+// Measure updates the measurement. For hysteresis, a disk that is short of space stays so until its
+// free space exceeds the reserve by a quarter.
 func (w *Watch) Measure() error {
 	free, total, err := w.Space()
 	if err != nil {
@@ -81,7 +82,7 @@ func (w *Watch) Measure() error {
 	return nil
 }
 
-// Now is the room at the last measurement; before the first, it is not known.
+// Now returns the latest measurement, or the zero Room before the first.
 func (w *Watch) Now() Room {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -12,7 +12,7 @@ func AppendBool(b []byte, v bool) []byte {
 	return append(b, 0)
 }
 
-// AppendBuffer appends v; nil is null.
+// AppendBuffer appends v as a length-prefixed buffer. A nil v is encoded as null.
 func AppendBuffer(b, v []byte) []byte {
 	if v == nil {
 		return AppendInt(b, -1)
@@ -31,7 +31,7 @@ func AppendNullString(b []byte, v NullString) []byte {
 	return AppendString(b, v.S)
 }
 
-// AppendStrings appends a vector; nil is null.
+// AppendStrings appends a vector of strings. A nil vs is encoded as null.
 func AppendStrings(b []byte, vs []string) []byte {
 	if vs == nil {
 		return AppendInt(b, -1)
@@ -46,7 +46,7 @@ func AppendStrings(b []byte, vs []string) []byte {
 // BeginFrame appends space for a frame's length. EndFrame fills it in.
 func BeginFrame(b []byte) []byte { return append(b, 0, 0, 0, 0) }
 
-// EndFrame completes the frame that began at start and ends with b.
+// EndFrame fills in the length prefix of the frame b[start:], which BeginFrame started.
 func EndFrame(b []byte, start int) []byte {
 	binary.BigEndian.PutUint32(b[start:], uint32(len(b)-start-4))
 	return b

@@ -41,7 +41,7 @@ const (
 	OpWhoAmI               Opcode = 107
 	OpCreateSession        Opcode = -10
 	OpCloseSession         Opcode = -11
-	OpError                Opcode = -1 // the type of a failed part in a multi's result
+	OpError                Opcode = -1 // marks a failed operation in a multi's reply
 )
 
 var opcodeNames = map[Opcode]string{
@@ -80,7 +80,7 @@ var opcodeNames = map[Opcode]string{
 	OpError:                "error",
 }
 
-// Writes reports whether requests of that type go through the commit order.
+// Writes reports whether requests with this opcode are ordered as writes.
 func (o Opcode) Writes() bool {
 	switch o {
 	case OpCreate, OpCreate2, OpCreateContainer, OpCreateTTL, OpDelete, OpDeleteContainer,
@@ -97,7 +97,7 @@ func (o Opcode) String() string {
 	return "opcode " + strconv.Itoa(int(o))
 }
 
-// OpcodeOf returns the opcode that String names so, in any case of its letters.
+// OpcodeOf returns the opcode with the given name, ignoring case.
 func OpcodeOf(name string) (o Opcode, ok bool) {
 	for o, s := range opcodeNames {
 		if strings.EqualFold(s, name) {
@@ -113,7 +113,7 @@ type Code int32
 const (
 	CodeOK                      Code = 0
 	CodeSystemError             Code = -1
-	CodeRuntimeInconsistency    Code = -2 // of the parts of a multi that were not tried
+	CodeRuntimeInconsistency    Code = -2 // for the operations of a multi that were not attempted
 	CodeConnectionLoss          Code = -4
 	CodeMarshallingError        Code = -5
 	CodeUnimplemented           Code = -6
@@ -132,12 +132,13 @@ const (
 	CodeNotReadOnly             Code = -119
 	CodeNoWatcher               Code = -121
 	CodeReconfigDisabled        Code = -123
-	// CodeRequireAuth: SessionClosedRequireSaslAuth: no identity of an enforced scheme
+	// CodeRequireAuth is ZooKeeper's SessionClosedRequireSaslAuth. It indicates that the client has
+	// not authenticated with a required scheme.
 	CodeRequireAuth   Code = -124
 	CodeQuotaExceeded Code = -125
 )
 
-// codeNames are those of ZooKeeper's exceptions, without the last word.
+// codeNames maps codes to the names of ZooKeeper's exceptions, without the "Exception" suffix.
 var codeNames = map[Code]string{
 	CodeOK:                      "OK",
 	CodeSystemError:             "SystemError",
@@ -171,7 +172,7 @@ func (c Code) String() string {
 	return "code " + strconv.Itoa(int(c))
 }
 
-// The xids that mean something by themselves.
+// Reserved xids, which mark watch events and ping replies.
 const (
 	XidEvent = -1
 	XidPing  = -2

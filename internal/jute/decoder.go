@@ -6,7 +6,7 @@ import (
 	"fmt"
 )
 
-// What is wrong with a record.
+// Errors for malformed records.
 var (
 	ErrShort  = errors.New("record is truncated")
 	ErrLength = errors.New("length is out of range")
@@ -22,7 +22,7 @@ type Decoder struct {
 	err error
 }
 
-// NewDecoder returns a Decoder for b. The buffers that it returns are parts of b.
+// NewDecoder returns a Decoder that reads from b. The byte slices that it returns alias b.
 func NewDecoder(b []byte) *Decoder { return &Decoder{b: b} }
 
 // Err returns the first error.
@@ -80,7 +80,8 @@ func (d *Decoder) length(size int) int {
 	return n
 }
 
-// Buffer returns a part of the input; nil for null, but not for an empty buffer.
+// Buffer reads a length-prefixed buffer, which aliases the input. It returns nil for null, and a
+// non-nil empty slice for an empty buffer.
 func (d *Decoder) Buffer() []byte {
 	n := d.length(1)
 	if n < 0 {
@@ -101,7 +102,7 @@ func (d *Decoder) String() string {
 // NullString is a string or null.
 type NullString struct {
 	S     string
-	Valid bool // it is not null
+	Valid bool // false if the string is null
 }
 
 // NullString reads a string that may be null.
@@ -126,7 +127,7 @@ func (d *Decoder) count(size int) int {
 	return n
 }
 
-// Strings reads a vector of strings that are not null themselves; nil for null.
+// Strings reads a vector of non-null strings. It returns nil for a null vector.
 func (d *Decoder) Strings() []string {
 	n := d.count(4)
 	if n < 0 {

@@ -1,15 +1,16 @@
 package jute
 
-// Facts are what a request says of itself, whatever its type.
+// Facts holds the properties of a request that traffic analysis and rate limits use.
 type Facts struct {
-	Path  string // of a multi, that of its first part; empty: it has none
-	Watch bool   // it arms a watch
-	Data  []byte // that it writes; a part of the decoded bytes
-	// Of a create: what kind of znode it makes.
+	Path  string // the request's path, if any; for a multi, that of its first operation
+	Watch bool   // the request sets a watch
+	Data  []byte // the value that the request writes; aliases the input
+	// Ephemeral and Sequential describe the znode that a create request creates.
 	Ephemeral, Sequential bool
 }
 
-// Describe reads the facts of a request of type o. The record may be cut off behind them.
+// Describe decodes the Facts of a request with opcode o. The input may be truncated after the
+// fields that it needs.
 func (d *Decoder) Describe(o Opcode) (f Facts) {
 	switch o {
 	case OpPing, OpCloseSession, OpCreateSession, OpAuth, OpSASL, OpWhoAmI, OpReconfig:
@@ -30,7 +31,7 @@ func (d *Decoder) Describe(o Opcode) (f Facts) {
 		f.Path, f.Data = d.NullString().S, d.Buffer()
 		for range max(0, d.count(aclLen)) {
 			d.Int()
-			d.Buffer() // the scheme, and then the id
+			d.Buffer() // skip the ACL entry's scheme and ID
 			d.Buffer()
 		}
 		mode := d.Int()

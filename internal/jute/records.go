@@ -9,10 +9,10 @@ const PasswordLen = 16
 type ConnectRequest struct {
 	ProtocolVersion int32
 	LastZxidSeen    int64
-	Timeout         int32 // ms
-	SessionID       int64 // 0: a new session
+	Timeout         int32 // requested session timeout in milliseconds
+	SessionID       int64 // 0 to open a new session
 	Password        []byte
-	HasReadOnly     bool // the last byte is present; old clients leave it out
+	HasReadOnly     bool // the ReadOnly byte is present; old clients omit it
 	ReadOnly        bool
 }
 
@@ -37,14 +37,14 @@ func (r *ConnectRequest) Append(b []byte) []byte {
 	return b
 }
 
-// ConnectResponse answers a ConnectRequest. The zero value, whatever HasReadOnly is, says that the
-// session has ended.
+// ConnectResponse is the reply to a ConnectRequest. The zero value, regardless of HasReadOnly,
+// reports an expired session.
 type ConnectResponse struct {
 	ProtocolVersion int32
-	Timeout         int32 // ms
+	Timeout         int32 // negotiated session timeout in milliseconds
 	SessionID       int64
 	Password        [PasswordLen]byte
-	HasReadOnly     bool // as in the request: clients count on the exact length
+	HasReadOnly     bool // must match the request, because clients expect an exact length
 	ReadOnly        bool
 }
 
@@ -70,7 +70,7 @@ func (r *ConnectResponse) Decode(d *Decoder) error {
 	return d.err
 }
 
-// RequestHeader begins every other request.
+// RequestHeader begins every request except a ConnectRequest.
 type RequestHeader struct {
 	Xid int32
 	Op  Opcode
@@ -140,7 +140,7 @@ type ACL struct {
 // aclLen is the minimal length of an ACL entry: its permissions and two lengths.
 const aclLen = 12
 
-// ACLs reads a vector of entries; nil for null.
+// ACLs reads a vector of ACL entries. It returns nil for a null vector.
 func (d *Decoder) ACLs() []ACL {
 	n := d.count(aclLen)
 	if n < 0 {
@@ -149,7 +149,7 @@ func (d *Decoder) ACLs() []ACL {
 	vs := make([]ACL, n)
 	for i := range vs {
 		vs[i] = ACL{Perms: d.Int(), Scheme: d.NullString()}
-		if id := d.NullString(); id.Valid || vs[i].Scheme.S == "auth" { // there, nobody looks at it
+		if id := d.NullString(); id.Valid || vs[i].Scheme.S == "auth" { // "auth" ignores the ID
 			vs[i].ID = id.S
 		} else {
 			d.fail(ErrNull)
@@ -161,7 +161,7 @@ func (d *Decoder) ACLs() []ACL {
 	return vs
 }
 
-// AppendACLs appends a vector of entries; nil is null.
+// AppendACLs appends a vector of ACL entries. A nil vs is encoded as null.
 func AppendACLs(b []byte, vs []ACL) []byte {
 	if vs == nil {
 		return AppendInt(b, -1)
@@ -178,7 +178,7 @@ func AppendACLs(b []byte, vs []ACL) []byte {
 // SyncConnected is the state in every event that a server sends.
 const SyncConnected = 3
 
-// WatcherEvent reports one change.
+// WatcherEvent is the notification that a client receives when a watch fires.
 type WatcherEvent struct {
 	Type  int32
 	State int32

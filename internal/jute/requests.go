@@ -9,18 +9,19 @@ import (
 type NodeOp struct {
 	Op      Opcode
 	Path    string
-	Data    []byte // create*, setData; a part of the decoded bytes; nil is null
-	ACL     []ACL  // create*, setACL; nil is null
-	Flags   int32  // create*
-	TTL     int64  // createTTL; ms
-	Version int32  // delete, setData, setACL, check
-	Watch   bool   // exists, getData, getChildren*
+	Data    []byte // for creates and setData; aliases the input; nil means null
+	ACL     []ACL  // for creates and setACL; nil means null
+	Flags   int32  // for creates: the create mode
+	TTL     int64  // for createTTL, in milliseconds
+	Version int32  // for delete, setData, setACL and check: the expected version
+	Watch   bool   // for exists, getData and getChildren: whether to set a watch
 }
 
 // Decode reads the record of o.Op. If it returns nil, the record was complete.
 func (o *NodeOp) Decode(d *Decoder) error {
 	switch o.Op {
-	case OpSetData, OpSetACL, OpCheck: // ZooKeeper looks at these paths before it trips over a null
+	// ZooKeeper treats a null path here as invalid, not malformed
+	case OpSetData, OpSetACL, OpCheck:
 		o.Path = d.NullString().S
 	default:
 		o.Path = d.String()
@@ -67,7 +68,8 @@ func (o *NodeOp) Append(b []byte) []byte {
 	return b
 }
 
-// MultiHeader precedes each part of a multi, in both directions. One more, with Done, ends it.
+// MultiHeader precedes each operation in a multi request or reply. A final header with Done set
+// terminates the list.
 type MultiHeader struct {
 	Op   Opcode
 	Done bool
@@ -83,10 +85,10 @@ func (h *MultiHeader) Decode(d *Decoder) error {
 	return d.err
 }
 
-// MultiEnd is the header after the last part.
+// MultiEnd is the header that terminates the operations of a multi.
 var MultiEnd = MultiHeader{Op: OpError, Done: true, Code: -1}
 
-// Multi reads the parts of a multi, which may only have the allowed ops.
+// Multi reads the operations of a multi request. It fails with ErrOp if allowed rejects an opcode.
 func (d *Decoder) Multi(allowed func(Opcode) bool) ([]NodeOp, error) {
 	var ops []NodeOp
 	for {
@@ -102,7 +104,7 @@ func (d *Decoder) Multi(allowed func(Opcode) bool) ([]NodeOp, error) {
 		}
 		op := NodeOp{Op: h.Op}
 		if len(d.b) >= 4 && int32(binary.BigEndian.Uint32(d.b)) == -1 {
-			d.fail(ErrNull) // a path: here it spoils the whole request
+			d.fail(ErrNull) // within a multi, a null path makes the whole request malformed
 		}
 		if err := op.Decode(d); err != nil {
 			return nil, err
@@ -111,7 +113,7 @@ func (d *Decoder) Multi(allowed func(Opcode) bool) ([]NodeOp, error) {
 	}
 }
 
-// AppendMulti appends the parts of a multi.
+// AppendMulti appends the operations of a multi request.
 func AppendMulti(b []byte, ops []NodeOp) []byte {
 	for i := range ops {
 		h := MultiHeader{Op: ops[i].Op, Code: -1}
@@ -135,7 +137,7 @@ func MultiReads(o Opcode) bool { return o == OpGetData || o == OpGetChildren }
 // AuthRequest adds a credential to the connection.
 type AuthRequest struct {
 	Type   int32  // ignored
-	Scheme string // empty for null
+	Scheme string // empty if the client sent null
 	Auth   []byte
 }
 
@@ -148,7 +150,8 @@ func (r *AuthRequest) Append(b []byte) []byte {
 	return AppendBuffer(AppendString(AppendInt(b, r.Type), r.Scheme), r.Auth)
 }
 
-// SetWatches arms a reconnected client's watches again. No list may be null.
+// SetWatches restores a client's watches after it reconnects. None of its lists may be null on the
+// wire.
 type SetWatches struct {
 	Since                 int64 // the last zxid that the client saw
 	Data, Exist, Children []string
@@ -171,20 +174,19 @@ func (r *SetWatches) Decode(d *Decoder, two bool) error {
 	return d.err
 }
 
-// WatchParts reads the record of a setWatches in parts, so that it only needs memory for one of
-// them.
+// WatchParts decodes the watches of a setWatches request in batches, to limit memory use.
 type WatchParts struct {
-	Paths int // in the whole record
+	Paths int // total number of paths in the request
 
-	d     Decoder // not a pointer: other requests' decoders stay off the heap
+	d     Decoder // stored by value, so that the caller's decoder does not escape
 	since int64
 	lists int // how many lists the record has
-	list  int // the present list
-	left  int // paths left in it
+	list  int // index of the list being read
+	left  int // paths remaining in that list
 }
 
-// NewWatchParts reads the record of setWatches, or of setWatches2. It checks that the record is
-// complete.
+// NewWatchParts validates the body of a setWatches request, or of setWatches2 if two is true, and
+// returns a reader for its watches.
 func NewWatchParts(d *Decoder, two bool) (*WatchParts, error) {
 	p := &WatchParts{lists: 3, list: -1}
 	if two {
@@ -211,10 +213,11 @@ func NewWatchParts(d *Decoder, two bool) (*WatchParts, error) {
 	return p, nil
 }
 
-// Own copies the input, for callers that will overwrite it.
+// Own copies the remaining input, so that the caller may reuse its buffer.
 func (p *WatchParts) Own() { p.d.b = bytes.Clone(p.d.b) }
 
-// Next returns a part with at most that many paths, and whether it is the last one.
+// Next returns the next batch, with at most the given number of paths, and whether it is the last
+// batch.
 func (p *WatchParts) Next(most int) (part SetWatches, last bool) {
 	part.Since = p.since
 	lists := [...]*[]string{
@@ -280,11 +283,11 @@ func (r *PathInt) Decode(d *Decoder) error {
 
 func (r *PathInt) Append(b []byte) []byte { return AppendInt(AppendString(b, r.Path), r.Value) }
 
-// ReconfigRequest asks for a change of the membership. Members lists all servers; if it is null,
-// Joining and Leaving change the present ones.
+// ReconfigRequest requests a membership change. Members lists all servers of the new configuration.
+// If it is null, Joining and Leaving modify the current configuration instead.
 type ReconfigRequest struct {
 	Joining, Leaving, Members NullString
-	Version                   int64 // of the configuration to be changed; -1: any
+	Version                   int64 // expected configuration version, or -1 for any
 }
 
 func (r *ReconfigRequest) Decode(d *Decoder) error {

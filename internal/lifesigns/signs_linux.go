@@ -1,4 +1,5 @@
-// Package lifesigns tells whether the machine at the other end of a TCP connection still lives.
+// Package lifesigns reads TCP statistics to detect whether the remote host of a connection is still
+// active.
 package lifesigns
 
 import "golang.org/x/sys/unix"
@@ -6,8 +7,9 @@ import "golang.org/x/sys/unix"
 // established is TCP_ESTABLISHED: neither side has closed the connection.
 const established = 1
 
-// Count returns how many bytes the other machine has sent or acknowledged, modulo 1<<32, and
-// whether the connection is still open. 0 bytes: the system can't tell.
+// Count returns the number of bytes that the remote host has sent or acknowledged, modulo 1<<32,
+// and whether the connection is still established. The count is 0 if the statistics are
+// unavailable.
 func Count(fd uintptr) (bytes uint32, open bool) {
 	i, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
 	if err != nil {

@@ -1,7 +1,8 @@
 //go:build !linux
 
-// Package lifesigns tells whether the machine at the other end of a TCP connection still lives.
+// Package lifesigns reads TCP statistics to detect whether the remote host of a connection is still
+// active.
 package lifesigns
 
-// Count can't tell on this platform.
+// Count always returns 0 and true, because this platform's TCP statistics are not supported.
 func Count(uintptr) (bytes uint32, open bool) { return 0, true }

@@ -5,26 +5,27 @@ import (
 	"errors"
 )
 
-// Piece is a part of a value.
+// Piece describes one chunk of a large value.
 type Piece struct {
-	Name ID // a keyed hash of its content
+	Name ID // a keyed hash of the chunk's contents
 	Size int
 }
 
 const (
-	// ListPrefix begins the name of the znode with a list; the list's ID follows.
+	// ListPrefix, followed by the list's ID, is the name of the znode that holds a chunk list.
 	ListPrefix = "list-"
-	// MostPiece is the length of the longest piece, in bytes.
+	// MostPiece is the maximum size of a chunk in bytes.
 	MostPiece = 128 << 10
-	// listVersion begins a list. After it, each piece has its name and its length.
+	// listVersion is the first byte of an encoded chunk list. It is followed by each chunk's name
+	// and size.
 	listVersion = 1
 )
 
-// ErrList says that a list can't be read.
+// ErrList indicates that a chunk list is malformed or has an unsupported version.
 var ErrList = errors.New("the large value's chunk manifest cannot be decoded: it may have been " +
 	"written by a newer release")
 
-// EncodeList returns the data for the znode of a list.
+// EncodeList encodes a chunk list for storage in a znode.
 func EncodeList(pieces []Piece) []byte {
 	b := append(make([]byte, 0, 1+19*len(pieces)), listVersion)
 	for _, p := range pieces {
@@ -33,10 +34,10 @@ func EncodeList(pieces []Piece) []byte {
 	return b
 }
 
-// LaterList tells that a newer release has written a list.
+// LaterList reports whether b is a chunk list in the format of a newer release.
 func LaterList(b []byte) bool { return len(b) > 0 && b[0] > listVersion }
 
-// ReadList reads a list. Error: ErrList.
+// ReadList decodes a chunk list. It returns ErrList if b is invalid.
 func ReadList(b []byte) (pieces []Piece, err error) {
 	if len(b) == 0 || b[0] != listVersion {
 		return nil, ErrList

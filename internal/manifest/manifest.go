@@ -1,5 +1,5 @@
-// Package manifest has the form of what stands in a znode in the place of a large value, and of the
-// list of its pieces, which are kept elsewhere: see package coord/data/large.
+// Package manifest defines the encoding of large values. The value's znode holds a small manifest,
+// which refers to a list of chunks stored in other znodes. See package coord/data/large.
 package manifest
 
 import (
@@ -9,21 +9,23 @@ import (
 	"encoding/binary"
 )
 
-// ID names what belongs to a large value. It is random, so who is not told can't find it.
+// ID identifies a chunk, chunk list or chunk store. IDs are unguessable, so only clients that can
+// read the manifest can locate the chunks.
 type ID [16]byte
 
-// Manifest says where a large value is, and has the key to it.
+// Manifest holds the location and encryption key of a large value.
 type Manifest struct {
-	Key   [32]byte // with which the pieces are named and encrypted
-	Size  int64    // of the value, in bytes
-	Store ID       // that has the pieces of this znode's values
-	List  ID       // the list of this value's pieces
-	ACL   int32    // the version of the znode's access control list when the key was made
+	Key   [32]byte // the key used to name and encrypt the chunks
+	Size  int64    // the size of the value in bytes
+	Store ID       // the store that holds the chunks of all versions of this znode
+	List  ID       // the chunk list of this version
+	ACL   int32    // the znode's ACL version when Key was generated
 }
 
-// The form is: magic, key, the other fields in their order, tag. Later versions may add fields
-// before the tag. The tag is a hash by the key of all before it and of the znode's path. So data
-// that only looks like a manifest is none, and neither is a copy of one in another znode.
+// An encoded manifest consists of the magic string, the key, the other fields in order, and a tag.
+// Later versions may add fields before the tag. The tag is an HMAC, under the key, of the preceding
+// bytes and the znode's path. Neither data that merely resembles a manifest nor a manifest copied
+// to another znode is therefore recognized as one.
 const (
 	magic    = "\x00strata\x00large\x00"
 	keyAt    = len(magic)
@@ -33,7 +35,7 @@ const (
 	Size = fieldsAt + 8 + 16 + 16 + 4 + tagSize
 )
 
-// Encode returns the data for the znode at path.
+// Encode returns the encoded manifest for the znode at path.
 func (m *Manifest) Encode(path string) []byte {
 	b := append(make([]byte, 0, Size), magic...)
 	b = append(b, m.Key[:]...)
@@ -50,7 +52,7 @@ func tag(path string, b []byte) []byte {
 	return h.Sum(nil)[:tagSize]
 }
 
-// Is tells whether data, which the znode at path has, is a manifest.
+// Is reports whether data is a valid manifest for the znode at path.
 func Is(path string, data []byte) bool {
 	if len(data) < Size || !bytes.HasPrefix(data, []byte(magic)) {
 		return false
@@ -59,7 +61,7 @@ func Is(path string, data []byte) bool {
 	return hmac.Equal(data[end:], tag(path, data[:end]))
 }
 
-// Read reads what the znode at path has. ok is false if that is no manifest.
+// Read decodes the data of the znode at path. ok is false if it is not a valid manifest.
 func Read(path string, data []byte) (m Manifest, ok bool) {
 	if !Is(path, data) {
 		return m, false

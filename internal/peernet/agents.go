@@ -13,30 +13,34 @@ import (
 	"github.com/strata-coord/strata/internal/certs"
 )
 
-// Streams of [Agents] are for programs that are not members. They are plain where members have
-// neither keys nor certificates, else inside TLS. Numbers are bytes:
+// maxRefusal is the maximum length in bytes of the reason in a rejection of an agent.
 //
-//	dialer    'A'; or, without a certificate, 'T', length 2, token
-//	listener  length 2, text: why it is refused; nothing: it is accepted
+// Agents connect with the [Agents] protocol. The stream is plaintext if the members have neither a
+// cluster key nor certificates, and uses TLS otherwise. It starts as follows, with sizes in bytes:
+//
+//	dialer    'A'; or, without a certificate, 'T', length (2), token
+//	listener  length (2), reason for the rejection; an empty reason accepts the agent
 const maxRefusal = 1 << 10
 
-// Refusal is what a member answers to an agent that it does not accept.
+// Refusal is the error that a member or relay sends to an agent whose connection it rejects.
 type Refusal struct{ Text string }
 
 func (r *Refusal) Error() string { return r.Text }
 
 var (
-	// errAgent: an agent came to a Port that can't find out who it is.
+	// errAgent indicates that a Port could not authenticate an agent.
 	errAgent = errors.New("agent connection rejected")
-	// ErrNoTLS: the member that was dialled has no certificates.
+	// ErrNoTLS indicates that the dialed member has no TLS certificates.
 	ErrNoTLS = errors.New("the member has no TLS certificates: configure them, and keep TLS " +
 		"optional until all members have theirs")
-	// ErrNoHandshake: the member that was dialled says nothing about TLS.
+	// ErrNoHandshake indicates that the dialed member closed the connection instead of responding
+	// to the TLS handshake.
 	ErrNoHandshake = errors.New("the member closed the connection during the TLS handshake: it " +
 		"is shutting down, or runs a release without TLS")
 )
 
-// A Port without certificates answers a TLS handshake with this alert.
+// unrecognizedName is the TLS alert with which a Port that has no certificates responds to a TLS
+// handshake.
 const unrecognizedName tls.AlertError = 112
 
 var noCertificates = []byte{0x15, 3, 3, 0, 2, 2, byte(unrecognizedName)}
@@ -50,14 +54,15 @@ const (
 	unknownToken = "this member does not recognize the agent's token"
 )
 
-// DialAgent opens a stream of [Agents], for a program that is not a member. own has what the agent
-// shows, and the cluster's CA; nil is for members without keys and certificates. Who is dialled
-// must be a member, at whatever address. Errors: *Refusal; ErrCertificate; the network's.
+// DialAgent opens an [Agents] stream to the member at addr. own holds the agent's credentials and
+// the cluster's CA; it is nil if the members have neither a cluster key nor certificates. With TLS,
+// the peer must present a member certificate, but its host name is not checked. DialAgent returns a
+// *Refusal, ErrCertificate or a network error.
 func DialAgent(ctx context.Context, n Network, addr string, own *certs.Source) (net.Conn, error) {
 	return NewDialer(n, Options{Certificates: own}).Dial(ctx, Agents, addr)
 }
 
-// agentHello is what an agent says first, inside TLS.
+// agentHello returns the first bytes that an agent sends inside TLS: the protocol, or its token.
 func agentHello(own *certs.Source) []byte {
 	_, token := own.Client()
 	if token == "" {
@@ -67,18 +72,18 @@ func agentHello(own *certs.Source) []byte {
 	return append(hello, token...)
 }
 
-// tokened is the accepted stream of an agent that has shown a token.
-type tokened struct {
+// tokenConn is an accepted stream from an agent that authenticated with a token.
+type tokenConn struct {
 	secured
 
 	name string
 }
 
-// AgentOf tells who has opened an accepted stream of [Agents]: the subject, as ACLs of the scheme
-// x509 have it, that is in its certificate, or would be in one of the name that its token stands
-// for. anybody: the stream is plain, so nobody can tell.
+// AgentOf returns the identity of the agent on an accepted [Agents] stream, as a subject for the
+// ACL scheme x509. That is the subject of its certificate, or "CN=NAME" for a token. anybody is
+// true if the stream is plaintext, so that the agent is unauthenticated.
 func AgentOf(c net.Conn) (subject string, anybody bool, err error) {
-	if t, ok := c.(tokened); ok {
+	if t, ok := c.(tokenConn); ok {
 		return "CN=" + t.name, false, nil
 	}
 	if !insideTLS(c) {
@@ -97,10 +102,11 @@ func AgentOf(c net.Conn) (subject string, anybody bool, err error) {
 	return subject, false, nil
 }
 
-// admitAgent decides about an agent's stream by its first byte, and by what was shown.
+// admitAgent authenticates an agent's stream, whose first byte has been read. If authentication
+// fails, it sends the reason to the agent and returns an error.
 func (p *Port) admitAgent(stream net.Conn, first Protocol) (net.Conn, error) {
 	inside, certified := insideTLS(stream), p.opts.Certificates != nil
-	// Without a key, and as long as TLS is optional, members believe everybody.
+	// A cluster that has no cluster key and does not require TLS trusts every peer.
 	anybody := len(p.opts.Keys) == 0 && (!certified || p.opts.Mixed) && first != agentToken
 	var why string
 	switch {
@@ -126,19 +132,19 @@ func (p *Port) admitAgent(stream net.Conn, first Protocol) (net.Conn, error) {
 	default:
 		return stream, nil
 	}
-	refuse(stream, answer(why))
+	refuse(stream, encodeResponse(why))
 	return nil, fmt.Errorf("%w: %s", errAgent, why)
 }
 
 // monitorToken closes s once token no longer authenticates the agent name.
-func (p *Port) monitorToken(s secured, token, name string) tokened {
+func (p *Port) monitorToken(s secured, token, name string) tokenConn {
 	p.monitor.Add(s.NetConn(), func() error {
 		if current, ok := p.opts.AgentByToken(token); !ok || current != name {
 			return fmt.Errorf("the token of agent %q is revoked", name)
 		}
 		return nil
 	})
-	return tokened{s, name}
+	return tokenConn{s, name}
 }
 
 func readToken(r io.Reader) (string, error) {
@@ -155,8 +161,9 @@ func readToken(r io.Reader) (string, error) {
 	return string(token), err
 }
 
-// accepted reads the listener's answer. Errors: *Refusal; the stream's.
-func accepted(r io.Reader) error {
+// readAcceptance reads the listener's response to an agent. It returns a *Refusal if the agent was
+// rejected.
+func readAcceptance(r io.Reader) error {
 	var size [2]byte
 	if _, err := io.ReadFull(r, size[:]); err != nil {
 		return certs.Explain(err)
@@ -172,30 +179,32 @@ func accepted(r io.Reader) error {
 	if _, err := io.ReadFull(r, text); err != nil {
 		return err
 	}
-	if string(text) == ErrNoWayUp.Error() { // which passes: it is no refusal
+	// temporary, unlike a Refusal; matched by text across releases
+	if string(text) == ErrNoWayUp.Error() {
 		return ErrNoWayUp
 	}
 	return &Refusal{string(text)}
 }
 
-// answer is the listener's; an empty text accepts.
-func answer(text string) []byte {
+// encodeResponse encodes the listener's response to an agent. An empty text accepts the agent.
+func encodeResponse(text string) []byte {
 	return append(binary.BigEndian.AppendUint16(nil, uint16(len(text))), text...)
 }
 
-// refuse ends a stream with an answer, and waits until the dialer has seen it: closed with
-// something unread, the connection would lose it.
+// refuse sends a rejection and waits for the dialer to close the stream. Closing a connection with
+// unread input would reset it, and the dialer could miss the rejection.
 func refuse(c net.Conn, answer []byte) {
 	if _, err := c.Write(answer); err != nil {
 		return
 	}
 	if half, ok := c.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
-		_, _ = io.CopyN(io.Discard, c, 64<<10) // or until the deadline
+		_, _ = io.CopyN(io.Discard, c, 64<<10) // also ends at the connection's deadline
 	}
 }
 
-// secure begins TLS as the dialer, with whoever has a certificate for host; empty: with a member.
-// Errors: ErrNoTLS; ErrNoWayUp; ErrNoHandshake; ErrCertificate; the stream's.
+// secure performs the client side of a TLS handshake. The peer's certificate must be valid for host
+// or, if host is empty, be a member certificate. secure returns ErrNoTLS, ErrNoWayUp,
+// ErrNoHandshake, ErrCertificate or an I/O error.
 func secure(c net.Conn, own *certs.Source, host string) (net.Conn, error) {
 	if err := own.Expired(); err != nil {
 		return nil, err

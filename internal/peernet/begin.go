@@ -14,7 +14,7 @@ import (
 	"github.com/strata-coord/strata/internal/certs"
 )
 
-// helloTimeout bounds how long a new stream may take to name its protocol, and to prove who it is.
+// helloTimeout limits the time for a new stream to announce its protocol and authenticate.
 const helloTimeout = 5 * time.Second
 
 // Dial opens a stream to whichever process listens at addr, for discovery and for agents. Use
@@ -30,7 +30,7 @@ func (p *Port) Dial(ctx context.Context, proto Protocol, addr string) (net.Conn,
 	return c, nil
 }
 
-// dial finds out whether the other side takes TLS, if it need not.
+// dial opens a stream to addr. If TLS is optional, it negotiates whether to use it.
 func (p *Port) dial(ctx context.Context, proto Protocol, addr string) (net.Conn, error) {
 	switch {
 	case p.opts.Certificates == nil:
@@ -38,14 +38,15 @@ func (p *Port) dial(ctx context.Context, proto Protocol, addr string) (net.Conn,
 	case !p.opts.Mixed:
 		return p.open(ctx, proto, addr, true)
 	case len(p.opts.Keys) > 0:
-		// The handshake by key tells, and nobody in between can change what it says.
+		// The key handshake reports whether the peer supports TLS. That is authenticated, so an
+		// attacker cannot force a downgrade.
 		c, err := p.open(ctx, proto, addr, false)
 		if errors.Is(err, errTakesTLS) {
 			return p.open(ctx, proto, addr, true)
 		}
 		return c, err
 	}
-	// Without a key, members believe everybody anyway.
+	// Without a cluster key, plaintext peers are trusted anyway, so a fallback loses no security.
 	c, err := p.open(ctx, proto, addr, true)
 	if errors.Is(err, ErrNoTLS) || errors.Is(err, ErrNoHandshake) {
 		return p.open(ctx, proto, addr, false)
@@ -53,14 +54,14 @@ func (p *Port) dial(ctx context.Context, proto Protocol, addr string) (net.Conn,
 	return c, err
 }
 
-// open dials once, inside TLS or not.
+// open makes a single connection attempt, with TLS if inside is true.
 func (p *Port) open(ctx context.Context, proto Protocol, addr string, inside bool) (net.Conn, error) {
 	c, err := p.network.Dial(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
 	stream := c
-	err = within(ctx, c, func() (err error) {
+	err = withHandshakeTimeout(ctx, c, func() (err error) {
 		if inside {
 			if stream, err = secure(c, p.opts.Certificates, ""); err != nil {
 				return err
@@ -77,8 +78,9 @@ func (p *Port) open(ctx context.Context, proto Protocol, addr string, inside boo
 	return stream, nil
 }
 
-// within begins a new stream, which must not take longer than helloTimeout or ctx.
-func within(ctx context.Context, c net.Conn, begin func() error) error {
+// withHandshakeTimeout runs the handshake function begin on c, and interrupts it after helloTimeout
+// or when ctx is done.
+func withHandshakeTimeout(ctx context.Context, c net.Conn, begin func() error) error {
 	if err := c.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return err
 	}
@@ -93,8 +95,8 @@ func within(ctx context.Context, c net.Conn, begin func() error) error {
 	return c.SetDeadline(time.Time{})
 }
 
-// announce names the protocol of a new stream, with a handshake if there are keys. Agents need none
-// inside TLS.
+// announce sends the protocol of a new stream, as part of the key handshake if there is a cluster
+// key. Agents that use TLS skip the key handshake.
 func (p *Port) announce(stream net.Conn, proto Protocol) (err error) {
 	switch {
 	case proto == Agents && insideTLS(stream):
@@ -105,21 +107,22 @@ func (p *Port) announce(stream net.Conn, proto Protocol) (err error) {
 		_, err = stream.Write([]byte{byte(proto)})
 	}
 	if err == nil && proto == Agents {
-		err = accepted(stream)
+		err = readAcceptance(stream)
 	}
 	return err
 }
 
-// hello finds the protocol of an accepted stream, and whether it is for whoever has dialled.
-// The caller must close a non-nil stream even if there is an error.
+// hello performs the listener's side of all handshakes on an accepted connection, and returns the
+// authenticated stream and its protocol. The caller must close a non-nil stream even if there is an
+// error.
 func (p *Port) hello(c net.Conn) (_ net.Conn, _ Protocol, err error) {
 	if err := c.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return nil, 0, err
 	}
 	first, err := firstByte(c)
-	if err == nil && first == passedOn {
+	if err == nil && first == forwarded {
 		c = relayed{c}
-		if _, err = readWay(c); err == nil {
+		if _, err = readHops(c); err == nil {
 			first, err = firstByte(c)
 		}
 	}
@@ -132,7 +135,7 @@ func (p *Port) hello(c net.Conn) (_ net.Conn, _ Protocol, err error) {
 			refuse(c, noCertificates)
 			return nil, 0, fmt.Errorf("%w: %s", errAgent, lacksCertificates)
 		}
-		t := tls.Server(&begun{c, []byte{byte(first)}}, p.opts.Certificates.Server())
+		t := tls.Server(&peekedConn{c, []byte{byte(first)}}, p.opts.Certificates.Server())
 		if err := t.Handshake(); err != nil {
 			return nil, 0, certs.Explain(err)
 		}
@@ -165,7 +168,7 @@ func (p *Port) hello(c net.Conn) (_ net.Conn, _ Protocol, err error) {
 		err = fmt.Errorf("protocol %v is not accepted on this port", proto)
 	}
 	if err == nil && proto == Agents {
-		_, err = stream.Write(answer(""))
+		_, err = stream.Write(encodeResponse(""))
 	}
 	if err != nil {
 		return stream, 0, err
@@ -179,10 +182,11 @@ func firstByte(r io.Reader) (Protocol, error) {
 	return Protocol(b[0]), err
 }
 
-// admit decides about a member's stream by its first byte, and by the certificate that was shown.
+// admit authenticates a stream from another member by its certificate and the cluster key, and
+// returns its protocol. proto is the stream's first byte.
 func (p *Port) admit(stream net.Conn, proto Protocol) (_ Protocol, err error) {
 	keyed, cert := len(p.opts.Keys) > 0, PeerCertificate(stream)
-	offer := noTLS // what this side says of TLS, to one who does not use it
+	offer := noTLS // the TLS policy to announce to a plaintext dialer
 	switch {
 	case cert == nil && insideTLS(stream):
 		return 0, fmt.Errorf("%w: the peer presented no certificate", ErrCertificate)
@@ -221,13 +225,15 @@ func (p *Port) admit(stream net.Conn, proto Protocol) (_ Protocol, err error) {
 	return proto, nil
 }
 
-// errPlain is the kind of warning for plain streams that are taken, as TLS is optional.
+// errPlain is the rate-limiting key for warnings about plaintext streams that are accepted because
+// TLS is optional.
 var errPlain = errors.New("unencrypted connection")
 
-// warnEvery bounds the warnings of one kind for one host.
+// warnEvery is the minimum interval between warnings of the same kind for the same host.
 const warnEvery = time.Minute
 
-// warnings are told to whoever runs the member. All else may be noise from a port scan.
+// warnings lists the handshake errors that are logged as warnings. Other errors may be noise from
+// port scans.
 var warnings = []error{ErrKey, ErrCertificate, errAgent}
 
 // warn logs a failed authentication.
@@ -243,7 +249,7 @@ func (p *Port) warn(with string, err error) {
 	}
 }
 
-// maxWarnings limits the warnings for all hosts within warnEvery.
+// maxWarnings limits the total number of warnings within warnEvery, across all hosts.
 const maxWarnings = 256
 
 // warningKey identifies warnings that are rate-limited together.

@@ -8,18 +8,20 @@ import (
 	"github.com/strata-coord/strata/internal/certs"
 )
 
-// ErrCertificate: the other side of a stream shows no certificate, or none that is good for it.
+// ErrCertificate indicates that the peer presented no certificate, or one that is not valid for the
+// stream.
 var ErrCertificate = certs.ErrRefused
 
-// begun is a connection whose first byte was read already.
-type begun struct {
+// peekedConn is a connection that replays its first byte, which was already read to detect the
+// protocol.
+type peekedConn struct {
 	net.Conn
-	first []byte // what is left of it
+	first []byte // the bytes that remain to be replayed
 }
 
-func (b *begun) NetConn() net.Conn { return b.Conn }
+func (b *peekedConn) NetConn() net.Conn { return b.Conn }
 
-func (b *begun) Read(p []byte) (int, error) {
+func (b *peekedConn) Read(p []byte) (int, error) {
 	if len(b.first) == 0 {
 		return b.Conn.Read(p)
 	}
@@ -28,7 +30,7 @@ func (b *begun) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// secured is a stream inside TLS.
+// secured is a stream that uses TLS.
 type secured struct {
 	*tls.Conn
 	monitor *certs.Monitor // nil if the peer's credentials are not rechecked
@@ -42,8 +44,9 @@ func (s secured) monitored(m *certs.Monitor, own *certs.Source) secured {
 	return secured{s.Conn, m}
 }
 
-// Close ends the connection at once: a tls.Conn would wait until the other side takes its goodbye.
-// What is said on streams tells its length, so an early end is noticed without one.
+// Close closes the underlying connection immediately. tls.Conn.Close could block on sending
+// close_notify, which is unnecessary because all messages are length-prefixed, so truncation is
+// detected anyway.
 func (s secured) Close() error {
 	if s.monitor != nil {
 		s.monitor.Remove(s.NetConn())
@@ -51,7 +54,8 @@ func (s secured) Close() error {
 	return s.NetConn().Close()
 }
 
-// PeerCertificate is what the other side of a stream has shown, verified; nil for a plain stream.
+// PeerCertificate returns the peer's verified certificate, or nil if it presented none or the
+// stream is plaintext.
 func PeerCertificate(c net.Conn) *x509.Certificate {
 	s, ok := c.(interface{ ConnectionState() tls.ConnectionState })
 	if !ok {
@@ -63,7 +67,7 @@ func PeerCertificate(c net.Conn) *x509.Certificate {
 	return nil
 }
 
-// insideTLS tells whether a stream is, whoever is at its other end.
+// insideTLS reports whether c uses TLS, whether or not the peer presented a certificate.
 func insideTLS(c net.Conn) bool {
 	_, inside := c.(interface{ ConnectionState() tls.ConnectionState })
 	return inside

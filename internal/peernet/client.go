@@ -11,19 +11,19 @@ import (
 	"time"
 )
 
-// DialTimeout bounds a dial between members. The first packet of a connection that is lost in a cut
-// network is repeated after 1 s, 3 s, 7 s: what began in the cut would learn of its end late, so a
-// new dial is better than a long one.
+// DialTimeout limits a connection attempt between members. TCP retransmits a lost SYN after 1, 3
+// and 7 seconds, so a long attempt would be slow to notice that a partition has healed. A short
+// timeout followed by a new attempt recovers faster.
 const DialTimeout = 1500 * time.Millisecond
 
-// ErrClientClosed: the client was closed.
+// ErrClientClosed is returned for calls on a closed Client.
 var ErrClientClosed = errors.New("peer client is closed")
 
-// Client makes calls over one warm connection, many at a time, and dials again when it breaks.
-// Methods may be called concurrently.
+// Client multiplexes RPCs over one persistent connection, and reconnects on the next call if it
+// breaks. It is safe for concurrent use.
 type Client struct {
-	// Lost, if set, is called when a connection has ended. It is set before the first call, and
-	// must not block.
+	// Lost, if not nil, is called when a connection is lost. It must be set before the first call,
+	// and must not block.
 	Lost func()
 
 	dial func(context.Context) (net.Conn, error)
@@ -32,10 +32,10 @@ type Client struct {
 	work sync.WaitGroup
 
 	mu      sync.Mutex
-	next    uint64    // guarded by mu; the next call's id
+	next    uint64    // ID of the most recent call; guarded by mu
 	stream  *stream   // guarded by mu; nil while there is no connection
 	dialing bool      // guarded by mu
-	queued  []request // guarded by mu; calls that wait for the dial, in order
+	queued  []request // calls waiting for the connection, in order; guarded by mu
 	closed  bool      // guarded by mu
 }
 
@@ -46,14 +46,14 @@ type request struct {
 	done   func([]byte, error)
 }
 
-// stream is one connection and the calls that wait on it.
+// stream is one connection of a Client, with its calls in flight.
 type stream struct {
 	c   net.Conn
 	out *writer
 
 	mu    sync.Mutex
-	calls map[uint64]func([]byte, error) // guarded by mu; nil when the connection has ended
-	err   error                          // guarded by mu; why it ended
+	calls map[uint64]func([]byte, error) // callbacks by call ID; nil once closed; guarded by mu
+	err   error                          // the reason why the connection closed; guarded by mu
 }
 
 // NewClient returns a client that connects at its first call.
@@ -63,10 +63,12 @@ func NewClient(dial func(context.Context) (net.Conn, error)) *Client {
 	return c
 }
 
-// Go makes a call and returns at once. Calls are sent in the order of Go. done is called exactly
-// once, without locks held, from another goroutine or, when the client is closed, from this one.
-// Errors: *RemoteError; else the connection broke, or could not be made, and whether the call was
-// handled is not known.
+// Go starts a call without waiting for the response. Calls are sent in the order in which Go is
+// called. done is called exactly once, with no locks held. It normally runs on another goroutine,
+// but runs on the caller's if the client or the connection is already closed.
+//
+// A *RemoteError comes from the peer's handler. Any other error is a connection failure, after
+// which it is unknown whether the call was handled.
 func (c *Client) Go(method byte, body []byte, done func([]byte, error)) {
 	c.mu.Lock()
 	if c.closed {
@@ -77,8 +79,8 @@ func (c *Client) Go(method byte, body []byte, done func([]byte, error)) {
 	c.next++
 	r := request{call: c.next, method: method, body: body, done: done}
 	if s := c.stream; s != nil {
-		// Under mu, so that calls are sent in order. A full writer makes callers wait here: that is
-		// the back-pressure.
+		// Send while holding mu, so that calls stay in order. If the writer's queue is full,
+		// callers block here, which provides backpressure.
 		ok := s.start(r)
 		c.mu.Unlock()
 		if !ok {
@@ -94,45 +96,46 @@ func (c *Client) Go(method byte, body []byte, done func([]byte, error)) {
 	c.mu.Unlock()
 }
 
-// maxTold is how much may be unsent, in bytes, when Tell adds to it.
-const maxTold = 64 << 10
+// maxOneWayBacklog is the number of unsent bytes above which Tell and Post drop their messages.
+const maxOneWayBacklog = 64 << 10
 
-// Tell sends a message that is not answered, in order with the calls, and never waits. It is for
-// what a later message makes up for: it is lost if the connection breaks or can't be made, and if
-// the other side takes nothing. While there is no connection, only the last message of a method is
-// kept.
+// Tell sends a one-way message, in order with the calls, without blocking. Delivery is best effort,
+// so use it only for messages that a later one supersedes. The message is dropped if the connection
+// fails or the peer is not reading. While disconnected, the client keeps only the latest message
+// for each method.
 func (c *Client) Tell(method byte, body []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if s := c.stream; s != nil {
-		if s.out.unsent() < maxTold {
-			s.out.send(frame{call: told, method: method, body: body}) // if it fails, so be it
+		if s.out.unsent() < maxOneWayBacklog {
+			// best effort: a failure is ignored
+			s.out.send(frame{call: oneWayCall, method: method, body: body})
 		}
 		return
 	}
 	if c.closed {
 		return
 	}
-	c.queued = slices.DeleteFunc(c.queued, func(r request) bool { return r.call == told && r.method == method })
-	c.queued = append(c.queued, request{call: told, method: method, body: body, done: func([]byte, error) {}})
+	c.queued = slices.DeleteFunc(c.queued, func(r request) bool { return r.call == oneWayCall && r.method == method })
+	c.queued = append(c.queued, request{call: oneWayCall, method: method, body: body, done: func([]byte, error) {}})
 	if !c.dialing {
 		c.dialing = true
 		c.work.Go(c.connect)
 	}
 }
 
-// Post sends a message that is not answered, in order with the calls, and never waits. It returns
-// false, and sends nothing, where Tell would lose the message. Otherwise the message is lost only
-// with the connection: see Lost.
+// Post sends a one-way message, in order with the calls, without blocking. If the client is
+// disconnected or the peer is not reading, Post sends nothing and returns false. Otherwise the
+// message can be lost only if the connection is lost, which Client.Lost reports.
 func (c *Client) Post(method byte, body []byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.stream
-	return s != nil && s.out.unsent() < maxTold &&
-		s.out.send(frame{call: told, method: method, body: body})
+	return s != nil && s.out.unsent() < maxOneWayBacklog &&
+		s.out.send(frame{call: oneWayCall, method: method, body: body})
 }
 
-// Call makes a call and waits for its answer, or until ctx ends.
+// Call makes a call and blocks until the response arrives or ctx is done.
 func (c *Client) Call(ctx context.Context, method byte, body []byte) ([]byte, error) {
 	type answer struct {
 		body []byte
@@ -148,7 +151,7 @@ func (c *Client) Call(ctx context.Context, method byte, body []byte) ([]byte, er
 	}
 }
 
-// connect dials and sends what has queued up, or fails it.
+// connect dials the peer and sends the queued calls. If the dial fails, it fails those calls.
 func (c *Client) connect() {
 	ctx, cancel := context.WithTimeout(c.ctx, DialTimeout)
 	conn, err := c.dial(ctx)
@@ -181,18 +184,20 @@ func (c *Client) connect() {
 	}
 }
 
-// start registers and sends a call; false: the stream has ended and the call is not registered.
+// start registers and sends a call. It returns false, without registering the call, if the stream
+// is closed.
 func (s *stream) start(r request) bool {
 	s.mu.Lock()
 	if s.calls == nil {
 		s.mu.Unlock()
 		return false
 	}
-	if r.call != told {
+	if r.call != oneWayCall {
 		s.calls[r.call] = r.done
 	}
 	s.mu.Unlock()
-	s.out.send(frame{call: r.call, method: r.method, body: r.body}) // if it fails, the end of the stream answers
+	// on failure, Client.lost completes the call
+	s.out.send(frame{call: r.call, method: r.method, body: r.body})
 	return true
 }
 
@@ -224,7 +229,7 @@ func (c *Client) receive(s *stream) {
 	}
 }
 
-// lost ends a stream: its calls are answered, and the next one dials.
+// lost closes a broken stream and fails its calls in flight. The next call reconnects.
 func (c *Client) lost(s *stream, err error) {
 	s.c.Close()
 	c.mu.Lock()
@@ -245,8 +250,8 @@ func (c *Client) lost(s *stream, err error) {
 	}
 }
 
-// Close breaks the connection; calls that wait are answered with an error. It waits for the
-// client's goroutines.
+// Close closes the connection, fails all pending calls, and waits for the client's goroutines to
+// exit.
 func (c *Client) Close() error {
 	c.stop()
 	c.mu.Lock()

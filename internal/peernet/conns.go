@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// Conns is the open connections of an owner who hands them to a library that does not close them
-// all. Methods may be called concurrently.
+// Conns tracks connections that are handed to a library that does not reliably close them, so that
+// their owner can. It is safe for concurrent use.
 type Conns struct {
 	mu     sync.Mutex
 	open   map[*trackedConn]struct{} // guarded by mu
@@ -26,8 +26,8 @@ func (c *trackedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// Add passes on what a dial or an accept returned; a connection is closed with the owner's others.
-// After CloseAll it is refused with net.ErrClosed.
+// Add tracks the result of a dial or an accept, and passes any error through. After CloseAll, it
+// closes the connection and returns net.ErrClosed.
 func (s *Conns) Add(c net.Conn, err error) (net.Conn, error) {
 	if err != nil {
 		return nil, err
@@ -45,7 +45,7 @@ func (s *Conns) Add(c net.Conn, err error) (net.Conn, error) {
 	return t, nil
 }
 
-// CloseAll closes what is open, and all that comes.
+// CloseAll closes all tracked connections, and any that are added later.
 func (s *Conns) CloseAll() {
 	s.mu.Lock()
 	open := s.open

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// A frame is: length of what follows (4 bytes), call id (8 bytes), method or kind of reply (1
-// byte), body; numbers are big-endian.
+// A frame is one RPC request or reply. On the wire, it consists of the remaining length (4 bytes),
+// the call ID (8 bytes), the method or reply type (1 byte) and the body. Numbers are big-endian.
 type frame struct {
 	call   uint64
 	method byte
@@ -22,27 +22,27 @@ type frame struct {
 
 const (
 	frameHeader = 9
-	// MaxFrame bounds a frame's length.
+	// MaxFrame is the maximum length of a frame in bytes.
 	MaxFrame = 64 << 20
 
-	told = 0 // the call id of what is not answered
+	oneWayCall = 0 // the call ID of a one-way message, which gets no reply
 
 	replyOK    = 0xf0
-	replyError = 0xf1 // body: code, text
+	replyError = 0xf1 // the body is an error code followed by the message
 )
 
-// CodeUnknownMethod is the code of a call whose method the other side does not know.
+// CodeUnknownMethod is the RemoteError code for a method that the peer does not implement.
 const CodeUnknownMethod = 0xff
 
-// RemoteError is what the other side's handler returned.
+// RemoteError is an error that the peer's handler returned.
 type RemoteError struct {
 	Text string
-	Code byte // the handler's choice
+	Code byte // an error code that the handler defines
 }
 
 func (e *RemoteError) Error() string { return e.Text }
 
-// ErrFrame: the other side sends what is no frame.
+// ErrFrame indicates that the peer sent a malformed frame.
 var ErrFrame = errors.New("malformed frame")
 
 func failure(call uint64, e *RemoteError) frame {
@@ -73,7 +73,7 @@ func readFrame(r *bufio.Reader) (frame, error) {
 		if _, err := io.ReadFull(r, f.body); err != nil {
 			return frame{}, err
 		}
-	default: // grows with what is there, not with what the length claims
+	default: // allocate as data arrives, because the declared length is untrusted
 		var b bytes.Buffer
 		if _, err := io.CopyN(&b, r, int64(n)); err != nil {
 			return frame{}, err
@@ -83,30 +83,30 @@ func readFrame(r *bufio.Reader) (frame, error) {
 	return f, nil
 }
 
-// writer sends frames in order, many with one write. Who sends a frame writes it itself if nobody
-// else is writing and the socket takes it at once, which saves waking another goroutine; the rest
-// is done by a goroutine of its own.
+// writer sends frames in order, and batches them into few writes. If no write is in progress, the
+// sending goroutine tries a non-blocking write itself, which avoids a goroutine wake-up. A
+// background goroutine writes whatever remains.
 type writer struct {
 	c    net.Conn
-	try  func([]byte) (int, error) // writes what goes at once; nil: nobody but the goroutine writes
+	try  func([]byte) (int, error) // non-blocking write; if nil, only the goroutine writes
 	done chan struct{}
 
 	mu      sync.Mutex
-	cond    sync.Cond // of mu: something for the goroutine to write, or closed
-	room    sync.Cond // of mu: the queue has shrunk, or closed
+	cond    sync.Cond // signaled when the goroutine has data to write, or on close
+	room    sync.Cond // signaled when the queue shrinks, or on close
 	queue   []byte    // guarded by mu
-	spare   []byte    // guarded by mu; empty, for the next queue
-	writing bool      // guarded by mu; somebody writes: nobody else may
-	idling  bool      // guarded by mu; all in queue may wait for company, until late
+	spare   []byte    // an empty buffer for the next queue; guarded by mu
+	writing bool      // a write is in progress; guarded by mu
+	idling  bool      // queue holds only deferred frames, until late fires; guarded by mu
 	late    *time.Timer
 	closed  bool // guarded by mu
 }
 
-// idleFor is how long a frame that may wait for company does.
-const idleFor = time.Millisecond
+// maxDeferral is how long a deferred frame waits to be batched with another frame.
+const maxDeferral = time.Millisecond
 
-// maxUnsent bounds a connection's unsent bytes: then senders wait. maxKept bounds what is kept of a
-// queue's memory.
+// maxUnsent is the number of queued bytes above which senders block. maxKept is the largest buffer
+// that is retained for reuse.
 const (
 	maxUnsent = 32 << 20
 	maxKept   = 1 << 20
@@ -121,8 +121,9 @@ func newWriter(c net.Conn) *writer {
 	return w
 }
 
-// sendIdly is send for what nobody waits for: it goes with the next frame, or after idleFor.
-func (w *writer) sendIdly(f frame) {
+// sendDeferred queues a frame that is not latency-sensitive. It is written with the next regular
+// frame, or after maxDeferral.
+func (w *writer) sendDeferred(f frame) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.closed {
@@ -130,12 +131,12 @@ func (w *writer) sendIdly(f frame) {
 	}
 	if len(w.queue) == 0 {
 		w.idling = true
-		w.late.Reset(idleFor)
+		w.late.Reset(maxDeferral)
 	}
 	w.add(f)
 }
 
-// flush sends what has waited for company in vain.
+// flush writes the deferred frames if no regular frame has flushed them in time.
 func (w *writer) flush() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -169,8 +170,8 @@ func (w *writer) add(f frame) {
 	w.queue = append(append(w.queue, f.method), f.body...)
 }
 
-// push has the queue written: by the caller if nothing waited before it and nobody is writing.
-// Callers hold mu.
+// push starts writing the queue. The caller writes directly if first is true and no write is in
+// progress; otherwise the background goroutine is woken. Callers hold mu.
 func (w *writer) push(first bool) {
 	if first && !w.writing && w.try != nil {
 		w.writeNow()
@@ -180,15 +181,15 @@ func (w *writer) push(first bool) {
 	}
 }
 
-// unsent is how many bytes are queued.
+// unsent returns the number of queued bytes.
 func (w *writer) unsent() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.queue)
 }
 
-// writeNow writes what is queued as far as the socket takes it. Callers hold mu, which is free
-// meanwhile.
+// writeNow writes as much of the queue as the socket accepts without blocking. Callers hold mu,
+// which is released during the write.
 func (w *writer) writeNow() {
 	out := w.take()
 	n, err := w.try(out)
@@ -202,10 +203,10 @@ func (w *writer) writeNow() {
 	default:
 		w.keep(out)
 	}
-	// mu stays held
+	// Return with mu held.
 }
 
-// take makes the caller the one who writes, and gives mu free.
+// take removes and returns the queued bytes, marks a write as in progress, and unlocks mu.
 func (w *writer) take() []byte {
 	out := w.queue
 	w.queue, w.spare, w.writing, w.idling = w.spare, nil, true, false
@@ -214,7 +215,7 @@ func (w *writer) take() []byte {
 	return out
 }
 
-// keep has written memory used again. Callers hold mu.
+// keep retains a written buffer for reuse, unless it is too large. Callers hold mu.
 func (w *writer) keep(out []byte) {
 	if cap(out) <= maxKept {
 		w.spare = out[:0]
@@ -244,7 +245,7 @@ func (w *writer) run() {
 	}
 }
 
-// end gives the connection up: its reader notices. Callers hold mu.
+// end closes the connection after a write error, so that its reader fails too. Callers hold mu.
 func (w *writer) end() {
 	w.closed = true
 	w.late.Stop()

@@ -11,24 +11,24 @@ import (
 	"io"
 )
 
-// With Keys, a stream begins with a handshake by which both sides show that they have a key of the
-// cluster, without telling it; after it the stream is as without: neither encrypted nor
-// authenticated any further. Numbers are bytes:
+// If the cluster has a key, each stream starts with a challenge-response handshake, in which both
+// sides prove that they know the key without revealing it. The handshake neither encrypts nor
+// authenticates the rest of the stream. Its messages are as follows, with sizes in bytes:
 //
-//	dialer    'K', version 1, protocol 1, nonce 32
-//	listener  version 1, nonce 32, proof 32
-//	dialer    proof 32
+//	dialer    'K', version (1), protocol (1), nonce (32)
+//	listener  version (1), nonce (32), proof (32)
+//	dialer    proof (32)
 //
-// A proof is HMAC-SHA-256, under a key derived from the cluster's for this alone, of the side that
-// makes it and all that went before: fresh nonces of both sides, so that nothing recorded helps,
-// and the side's name, so that no side's proof is good for the other. The listener's is under its
-// first key; the dialer may have that one at any place, and answers under the same.
+// A proof is an HMAC-SHA-256 under a key that is derived from the cluster key for this purpose. It
+// covers both nonces, which prevents replay, and the name of the proving side, which prevents
+// reflection. The listener uses its first key. The dialer accepts any of its own keys, and responds
+// with the one that matched.
 //
-// A listener that has certificates ends its nonce with takesTLS or wantsTLS. A dialer that has some
-// then dials anew and begins with TLS. Nobody in between can hide it, as the proof is of the nonce
-// too.
+// A listener that has certificates ends its nonce with takesTLS or wantsTLS. A dialer that also has
+// certificates then reconnects with TLS. The proof covers the nonce, so an attacker cannot remove
+// the marker to force a downgrade.
 const (
-	keyedStream      Protocol = 'K' // in the place of the protocol
+	keyedStream      Protocol = 'K' // sent instead of the protocol byte
 	handshakeVersion byte     = 1
 	nonceSize                 = 32
 	proofSize                 = sha256.Size
@@ -36,21 +36,22 @@ const (
 	challengeSize             = 1 + nonceSize + proofSize
 
 	noTLS    = ""
-	takesTLS = "strata takes TLS" // 16 bytes: as many are left of the nonce
-	wantsTLS = "strata wants TLS" // and takes nothing else
+	takesTLS = "strata takes TLS" // TLS is optional; 16 bytes of the nonce stay random
+	wantsTLS = "strata wants TLS" // TLS is required
 )
 
-// ErrKey: the other side of a stream does not have the same key.
+// ErrKey indicates that the two sides of a stream have no cluster key in common.
 var ErrKey = errors.New("no common cluster key: give all members the same key file")
 
-// errTakesTLS is prove's answer to a dialer that looks for it.
+// errTakesTLS is returned by prove if both sides support TLS, so that the dialer reconnects with
+// it.
 var errTakesTLS = errors.New("the other side takes TLS")
 
-// proof is what one side of a stream shows.
+// proof computes the HMAC with which the named side of the handshake proves that it knows key.
 func proof(key []byte, side string, hello, nonce []byte) []byte {
 	derived, err := hkdf.Key(sha256.New, key, nil, "strata members' streams", sha256.Size)
 	if err != nil {
-		return nil // cannot be: the size is small
+		return nil // unreachable: the requested key size is within HKDF's limit
 	}
 	m := hmac.New(sha256.New, derived)
 	m.Write([]byte(side))
@@ -59,8 +60,9 @@ func proof(key []byte, side string, hello, nonce []byte) []byte {
 	return m.Sum(nil)
 }
 
-// prove is the dialer's side, of a stream on which nothing was sent. Errors: ErrKey; errTakesTLS if
-// the dialer has certificates, too; ErrCertificate if it would need some; the stream's.
+// prove performs the dialer's side of the key handshake on a new stream. It returns ErrKey if no
+// key matches, errTakesTLS if both sides have certificates, ErrCertificate if the listener requires
+// a certificate that the dialer lacks, or an I/O error.
 func prove(rw io.ReadWriter, proto Protocol, keys Keys, certified bool) error {
 	hello := []byte{byte(keyedStream), handshakeVersion, byte(proto), helloSize - 1: 0}
 	rand.Read(hello[3:]) // never fails
@@ -93,9 +95,9 @@ func prove(rw io.ReadWriter, proto Protocol, keys Keys, certified bool) error {
 	return ErrKey
 }
 
-// verify is the listener's side, of a stream whose first byte, keyedStream, was read. It reads
-// nothing beyond the handshake. offer says what the listener does about TLS. Errors: ErrKey; the
-// stream's.
+// verify performs the listener's side of the key handshake, after the first byte has been read, and
+// returns the requested protocol. It reads nothing beyond the handshake. offer is the listener's
+// TLS marker. verify returns ErrKey or an I/O error.
 func verify(rw io.ReadWriter, keys Keys, offer string) (Protocol, error) {
 	hello := [helloSize]byte{byte(keyedStream)}
 	if _, err := io.ReadFull(rw, hello[1:]); err != nil {

@@ -238,7 +238,7 @@ func TestDialOfASilentMember(t *testing.T) {
 		a, b := net.Pipe()
 		go io.Copy(io.Discard, b)
 		defer a.Close()
-		if err := within(t.Context(), a, func() error { return p.announce(a, Raft) }); !errors.Is(err, os.ErrDeadlineExceeded) {
+		if err := withHandshakeTimeout(t.Context(), a, func() error { return p.announce(a, Raft) }); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("%v", err)
 		}
 	})

@@ -126,7 +126,7 @@ func (p *Port) dialVerified(ctx context.Context, to target) (net.Conn, error) {
 		return nil, err
 	}
 	var peer Peer
-	err = within(ctx, c, func() (err error) {
+	err = withHandshakeTimeout(ctx, c, func() (err error) {
 		peer, err = p.requestIdentity(c, to)
 		return err
 	})

@@ -11,12 +11,12 @@ import (
 	"strings"
 )
 
-// Keys are the secrets of a cluster, of 16, 24 or 32 bytes each. The first is the one to send with,
-// all are good for what is received, so that a cluster can change from one to another while some of
-// its members do not know that yet. Empty: no secret. Not changed once read.
+// Keys is an immutable list of cluster keys, each of 16, 24 or 32 bytes. The first is used for
+// sending, and all are accepted when receiving, which allows a rolling key rotation. An empty list
+// disables key authentication.
 type Keys [][]byte
 
-// ErrKeyFile: a file is not what Keys are kept in, or somebody else may read it.
+// ErrKeyFile indicates that a key file is unreadable, malformed, or accessible to other users.
 var ErrKeyFile = errors.New("key file")
 
 const (
@@ -25,14 +25,14 @@ const (
 	howToMakeIt = `make one with "(umask 077; strata key > FILE)"`
 )
 
-// NewKey makes a key, as a line of a key file.
+// NewKey generates a random cluster key, encoded as a line of a key file.
 func NewKey() string {
 	b := make([]byte, newKeySize)
 	rand.Read(b) // never fails
 	return base64.StdEncoding.EncodeToString(b)
 }
 
-// ReadKeys reads a key file. Error: ErrKeyFile; none shows a key.
+// ReadKeys reads a key file. Its errors wrap ErrKeyFile, and never contain a key.
 func ReadKeys(path string) (Keys, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -43,8 +43,8 @@ func ReadKeys(path string) (Keys, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrKeyFile, err)
 	}
-	// The group may read it: a container's secret is often given that way. Windows has no such
-	// bits.
+	// Group read access is allowed, because container secrets are often mounted that way. Windows
+	// has no permission bits.
 	if mode := info.Mode().Perm(); mode&0o027 != 0 && runtime.GOOS != "windows" {
 		return nil, fmt.Errorf("%w: %s is accessible to other users (mode %04o): run chmod 600 %s",
 			ErrKeyFile, path, mode, path)
@@ -60,8 +60,8 @@ func ReadKeys(path string) (Keys, error) {
 	return keys, nil
 }
 
-// ParseKeys reads what a key file has: one key a line, in base64; empty lines and those that begin
-// with # mean nothing.
+// ParseKeys parses the contents of a key file: one base64 key per line. Empty lines and lines that
+// start with # are ignored.
 func ParseKeys(b []byte) (keys Keys, err error) {
 	if len(b) > maxKeyFile {
 		return nil, fmt.Errorf("the file is larger than %d bytes: want one key per line",

@@ -1,10 +1,10 @@
-// Package peernet is the one seam between members and the network.
+// Package peernet carries all network traffic between members, agents and relays.
 //
-// A [Network] is the operating system's or a simulated one (internal/simnet), so that whole
-// clusters run on fake time. A [Port] is one address for everything that members say to each other:
-// the first byte of a stream names its protocol, or begins a handshake where there are [Keys], or
-// TLS where there are [Certificates].
-// [Serve] and [Client] are calls over such streams.
+// A [Network] is either the operating system's or a simulated one (internal/simnet), which lets
+// tests run whole clusters on fake time. A [Port] multiplexes all peer protocols on one address.
+// The first byte of a stream selects its protocol, or starts a cluster key handshake (see [Keys])
+// or TLS. [Serve] and [Client] implement RPCs over those streams, and a [Relay] forwards the
+// streams of agents.
 package peernet
 
 import (
@@ -22,7 +22,7 @@ type Network interface {
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// Protocol is the first byte of a stream.
+// Protocol identifies the protocol of a stream. It is sent as the stream's first byte.
 type Protocol byte
 
 const (
@@ -32,13 +32,13 @@ const (
 	Records  Protocol = 'E'
 	Sessions Protocol = 'H'
 	Hello    Protocol = 'J'
-	Agents   Protocol = 'A' // of programs that are not members: see DialAgent
-	Feeds    Protocol = 'F' // of agents that are fed by a Relay: see DialRelay
+	Agents   Protocol = 'A' // an agent's connection to a member; see DialAgent
+	Feeds    Protocol = 'F' // an agent's change feeds from a Relay; see DialRelay
 
 	identified   Protocol = 'I'  // the identity handshake follows: see DialMember
-	agentToken   Protocol = 'T'  // [Agents] by token
-	passedOn     Protocol = 'V'  // a Relay passes on what follows
-	tlsHandshake Protocol = 0x16 // a TLS record, inside of which the stream begins anew
+	agentToken   Protocol = 'T'  // the [Agents] protocol with token authentication
+	forwarded    Protocol = 'V'  // the preamble of a stream that a Relay forwards
+	tlsHandshake Protocol = 0x16 // a TLS handshake; the protocol byte follows inside TLS
 )
 
 func (p Protocol) String() string { return fmt.Sprintf("%q", byte(p)) }
@@ -51,14 +51,14 @@ func (p Protocol) betweenMembers() bool {
 	return slices.Contains([]Protocol{Raft, Gossip, Strong, Records, Sessions, Hello}, p)
 }
 
-// System is the operating system's network.
+// System returns the operating system's network.
 func System() Network { return system{} }
 
 type system struct{}
 
 var (
-	listenConfig = net.ListenConfig{KeepAliveConfig: keepAlive, Control: giveUpSoon}
-	dialer       = net.Dialer{KeepAliveConfig: keepAlive, Control: giveUpSoon}
+	listenConfig = net.ListenConfig{KeepAliveConfig: keepAlive, Control: controlUserTimeout}
+	dialer       = net.Dialer{KeepAliveConfig: keepAlive, Control: controlUserTimeout}
 	keepAlive    = net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3}
 )
 
@@ -74,9 +74,9 @@ func (system) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return dialer.DialContext(ctx, "tcp", addr)
 }
 
-// Reachable tells whether other machines can reach an address of this one, as far as it tells: a
-// name is looked up; one that can't be found can't be reached either. In a simulated network there
-// is nobody else.
+// Reachable reports whether other machines could connect to a listener on addr, that is, whether
+// addr is a wildcard or resolves to a non-loopback address. It returns false if the name cannot be
+// resolved or the network is simulated.
 func Reachable(n Network, addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	if n != System() || err != nil {

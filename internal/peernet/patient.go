@@ -7,20 +7,21 @@ import (
 )
 
 const (
-	// bulk is from how many bytes on a write, or what is not answered, is watched for progress.
+	// bulk is the size in bytes from which a write, or a request that awaits its response, gets a
+	// progress-based deadline.
 	bulk = 256 << 10
-	// leastWork is how many bytes a second whoever answers is thought to take in, at least: to
-	// store them, or to build a state of them.
-	leastWork = 1 << 20
-	// unwatched is how many bytes may wait for an answer before the system is told to be patient
-	// too.
-	unwatched = 2 << 20
+	// minPeerThroughput is the lowest assumed rate, in bytes per second, at which the peer stores
+	// or applies the data that it receives.
+	minPeerThroughput = 1 << 20
+	// extendTimeoutAfter is the number of bytes awaiting a response above which the TCP user
+	// timeout is extended too.
+	extendTimeoutAfter = 2 << 20
 )
 
-// Patient returns a connection for requests of any size. Its owner sets deadlines as for small
-// ones; here they judge progress: a write fails when nothing was taken for patience, and an answer
-// may be late by the time that the request takes to be dealt with. Without it a slow way, or a slow
-// disk behind it, would never get what takes longer than a deadline.
+// Patient wraps c so that deadlines that suit small requests also work for large ones. A large
+// write fails only if it makes no progress for the duration patience, and the read deadline is
+// extended in proportion to the size of the request. Otherwise, a transfer that takes longer than
+// the fixed deadline, on a slow link or to a slow disk, could never succeed.
 func Patient(c net.Conn, patience time.Duration) net.Conn {
 	return &patientConn{Conn: c, patience: patience}
 }
@@ -28,11 +29,11 @@ func Patient(c net.Conn, patience time.Duration) net.Conn {
 type patientConn struct {
 	net.Conn
 	patience time.Duration
-	timed    atomic.Bool  // the owner has set a deadline for writes
-	awaited  atomic.Bool  // and for reads
-	sent     atomic.Int64 // bytes since the last answer
-	before   atomic.Int64 // bytes between the last answer and the one before: some may be under way
-	slack    atomic.Bool  // the system was told to be patient
+	timed    atomic.Bool  // the caller has set a write deadline
+	awaited  atomic.Bool  // the caller has set a read deadline
+	sent     atomic.Int64 // bytes written since the last response
+	before   atomic.Int64 // bytes written before the last response, possibly still in flight
+	slack    atomic.Bool  // the TCP user timeout is currently extended
 }
 
 func (c *patientConn) SetDeadline(t time.Time) error {
@@ -61,8 +62,8 @@ func (c *patientConn) Write(b []byte) (n int, err error) {
 		}
 		k, err := c.Conn.Write(part)
 		n += k
-		if c.sent.Add(int64(k)) > unwatched && !c.slack.Swap(true) {
-			waitUnacknowledged(c.Conn, c.patience)
+		if c.sent.Add(int64(k)) > extendTimeoutAfter && !c.slack.Swap(true) {
+			adjustUserTimeout(c.Conn, c.patience)
 		}
 		if err != nil || k == len(b) {
 			return n, err
@@ -73,7 +74,7 @@ func (c *patientConn) Write(b []byte) (n int, err error) {
 
 func (c *patientConn) Read(b []byte) (int, error) {
 	if open := c.sent.Load() + c.before.Load(); open >= bulk && c.awaited.Load() {
-		late := c.patience + time.Duration(open)*time.Second/leastWork
+		late := c.patience + time.Duration(open)*time.Second/minPeerThroughput
 		if err := c.Conn.SetReadDeadline(time.Now().Add(late)); err != nil {
 			return 0, err
 		}
@@ -83,7 +84,7 @@ func (c *patientConn) Read(b []byte) (int, error) {
 		c.before.Store(c.sent.Swap(0))
 		if c.slack.Load() && c.before.Load() < bulk {
 			c.slack.Store(false)
-			waitUnacknowledged(c.Conn, unacknowledged)
+			adjustUserTimeout(c.Conn, tcpUserTimeout)
 		}
 	}
 	return n, err

@@ -12,24 +12,24 @@ import (
 	"github.com/strata-coord/strata/internal/certs"
 )
 
-// backlog bounds the streams of one protocol that wait to be accepted.
+// backlog is the maximum number of streams per protocol that wait to be accepted.
 const backlog = 128
 
-// Options of a Port.
+// Options configures a Port.
 type Options struct {
-	// Certificates put every stream inside TLS, both ways; nil: all are plain. Packets are not
-	// their matter.
+	// Certificates enables TLS for inbound and outbound streams. If nil, streams are plaintext. UDP
+	// packets are not affected.
 	Certificates *certs.Source
-	// Mixed also takes plain streams, and opens them to members without certificates, while a
-	// cluster gets its first ones.
+	// Mixed makes TLS optional: the Port also accepts plaintext streams, and opens them to members
+	// without certificates. It is used while a cluster migrates to TLS.
 	Mixed bool
-	// Keys make every stream begin with a handshake, both ways: who has none of them gets no
-	// stream. Packets are not their matter. Empty: none.
+	// Keys, if not empty, requires the cluster key handshake on inbound and outbound streams
+	// between members. UDP packets are not affected.
 	Keys Keys
-	// AgentByToken, if set, tells the name of the agent that has a token. Tokens are taken inside
-	// TLS, and checked again every second while the stream is open.
+	// AgentByToken, if not nil, returns the name of the agent that a token authenticates. Tokens
+	// are accepted only over TLS, and are checked again every second while the stream is open.
 	AgentByToken func(token string) (name string, ok bool)
-	// Only are the protocols that are taken; empty: all.
+	// Only restricts the Port to the listed protocols. If it is empty, all are accepted.
 	Only []Protocol
 	// Verifier checks the peers of streams between members. If nil, the Port does not support the
 	// identity handshake, and peers are not verified.
@@ -37,7 +37,8 @@ type Options struct {
 	Logger   *slog.Logger
 }
 
-// Port is one address, for streams and packets; or none, and only opens streams.
+// Port accepts TCP streams and UDP packets on one address, and dials other members. A Port from
+// NewDialer only dials.
 type Port struct {
 	network Network
 	opts    Options
@@ -52,16 +53,17 @@ type Port struct {
 	rejected errorCache[target] // dials that recently failed verification
 
 	mu        sync.Mutex
-	listeners map[Protocol]*listener   // guarded by mu
-	hellos    map[net.Conn]struct{}    // guarded by mu; accepted, protocol not yet known
-	closed    bool                     // guarded by mu
-	warned    map[warningKey]time.Time // guarded by mu; when a kind of warning was last told
+	listeners map[Protocol]*listener // guarded by mu
+	// accepted connections that are still handshaking; guarded by mu
+	hellos map[net.Conn]struct{}
+	closed bool                     // guarded by mu
+	warned map[warningKey]time.Time // when each kind of warning was last logged; guarded by mu
 
 	work sync.WaitGroup
 }
 
-// Open listens on addr, for streams and packets alike; port 0 takes a free one. Errors name the
-// address; see ErrAddrInUse of the system.
+// Open listens on addr for both TCP and UDP. Port 0 selects a free port. If the address is in use,
+// the error wraps syscall.EADDRINUSE.
 func Open(n Network, addr string, o Options) (*Port, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -84,7 +86,8 @@ func Open(n Network, addr string, o Options) (*Port, error) {
 	return p, nil
 }
 
-// NewDialer returns a Port that only opens streams: it has no address, and nothing to close.
+// NewDialer returns a Port that only opens outbound streams. It does not listen, and must not be
+// closed.
 func NewDialer(n Network, o Options) *Port {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -95,7 +98,8 @@ func NewDialer(n Network, o Options) *Port {
 // Certificates returns Options.Certificates.
 func (p *Port) Certificates() *certs.Source { return p.opts.Certificates }
 
-// listen finds one port that is free for both; a chosen one is tried once.
+// listen binds TCP and UDP to the same port. For port 0, it retries until it finds a port that is
+// free for both.
 func listen(n Network, addr string) (net.Listener, net.PacketConn, error) {
 	_, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -117,14 +121,14 @@ func listen(n Network, addr string) (net.Listener, net.PacketConn, error) {
 	}
 }
 
-// Addr is the address that was really taken.
+// Addr returns the bound address, including the port that the system selected.
 func (p *Port) Addr() net.Addr { return p.tcp.Addr() }
 
-// Packets is the packet side. The Port owns it: Close closes it.
+// Packets returns the Port's UDP socket, which Close closes.
 func (p *Port) Packets() net.PacketConn { return p.udp }
 
-// Listener gives the streams of one protocol, also those that came before the call. It is closed
-// with the Port, or by itself.
+// Listener returns the listener for the streams of one protocol, including those that arrived
+// before the call. Closing the Port closes the listener too.
 func (p *Port) Listener(proto Protocol) net.Listener {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -132,7 +136,7 @@ func (p *Port) Listener(proto Protocol) net.Listener {
 	return l
 }
 
-// listener is the live listener of a protocol. Callers hold mu.
+// listener returns the open listener for a protocol, creating it if necessary. Callers hold mu.
 func (p *Port) listener(proto Protocol) *listener {
 	l := p.listeners[proto]
 	if l == nil || (l.isClosed() && !p.closed) {
@@ -167,12 +171,13 @@ func (p *Port) accept() {
 		}
 		p.hellos[c] = struct{}{}
 		p.mu.Unlock()
-		p.work.Go(func() { p.greet(c) })
+		p.work.Go(func() { p.dispatch(c) })
 	}
 }
 
-// greet finds the protocol of a stream and hands it over.
-func (p *Port) greet(c net.Conn) {
+// dispatch performs the handshakes on an accepted connection, and passes the stream to its
+// protocol's listener.
+func (p *Port) dispatch(c net.Conn) {
 	stream, proto, err := p.hello(c)
 	p.mu.Lock()
 	delete(p.hellos, c)
@@ -197,8 +202,8 @@ func (p *Port) greet(c net.Conn) {
 	}
 }
 
-// Close stops listening and closes what nobody has accepted; accepted streams belong to who
-// accepted them.
+// Close stops listening, and closes the streams that have not been accepted yet. Streams that
+// Accept has returned must be closed by their owners.
 func (p *Port) Close() error {
 	p.mu.Lock()
 	if p.closed {
@@ -225,7 +230,7 @@ type listener struct {
 	done    chan struct{}
 	once    sync.Once
 
-	mu sync.Mutex // orders offers before the drain at Close
+	mu sync.Mutex // ensures that no stream is queued after Close has drained the queue
 }
 
 func (l *listener) offer(c net.Conn) bool {

@@ -16,73 +16,76 @@ import (
 	"github.com/strata-coord/strata/internal/certs"
 )
 
-// A Relay stands between agents and members. What agents say to members it passes on unopened, with
-// a preamble. So members find out themselves who an agent is, and a relay learns no secrets.
-// Numbers are bytes:
+// A Relay forwards agents' streams to members without decrypting them, adding only a preamble.
+// Members therefore authenticate each agent themselves, and the relay learns no secrets. With sizes
+// in bytes, the preamble is:
 //
-//	relay   'V', number of relays on the way 1, the id of each 8, then all that the agent says
+//	relay   'V', number of relays so far (1), ID of each relay (8), then the agent's stream
 //
-// Streams of [Feeds] end at the relay. They are plain where it has no certificates, else the rest
-// is inside TLS:
+// [Feeds] streams terminate at the relay. If the relay has certificates, everything after the first
+// byte uses TLS:
 //
 //	dialer  'F'
-//	relay   length 2, text: why it is refused; nothing: it is accepted
+//	relay   length (2), reason for the rejection; an empty reason accepts the agent
 const (
-	// maxWay bounds the relays between an agent and its member.
-	maxWay = 8
-	idSize = 8
-	// upTimeout bounds how long an agent waits for the relay's way up. It hears that there is none
-	// before it loses patience itself.
-	upTimeout = time.Second
-	// farewell is how long one side of a stream may go on when the other has ended.
-	farewell = 5 * time.Second
-	// maxPassed bounds the streams that a relay passes on.
-	maxPassed = 10_000
-	// idleBuffer is what a stream takes that is idle, one way; busyBuffer, one that is not.
+	// maxHops is the maximum number of relays between an agent and its member.
+	maxHops = 8
+	idSize  = 8
+	// upstreamTimeout limits the relay's attempt to connect upstream. It is short enough that the
+	// agent receives ErrNoWayUp before its own dial times out.
+	upstreamTimeout = time.Second
+	// halfCloseTimeout is how long one direction of a forwarded stream may continue after the other
+	// has closed.
+	halfCloseTimeout = 5 * time.Second
+	// maxForwarded is the maximum number of streams that a relay forwards at the same time.
+	maxForwarded = 10_000
+	// idleBuffer and busyBuffer are the copy buffer sizes, per direction, of an idle and an active
+	// stream.
 	idleBuffer, busyBuffer = 1 << 10, 64 << 10
 )
 
-// A Relay answers a TLS handshake with this alert if it can't pass it on.
+// certificateUnobtainable is the TLS alert with which a Relay responds to a handshake that it
+// cannot forward.
 const certificateUnobtainable tls.AlertError = 111
 
 var noWayUp = []byte{0x15, 3, 3, 0, 2, 2, byte(certificateUnobtainable)}
 
 var (
-	// ErrNoWayUp: the relay that was dialled has no connection to the cluster.
-	ErrNoWayUp = errors.New("the relay reaches no member now")
-	errWay     = errors.New("the relay chain contains a loop or is too long")
-	errNotTLS  = errors.New("unencrypted connection to a relay that requires TLS")
+	// ErrNoWayUp indicates that the dialed relay has no connection to the cluster. Agents recognize
+	// it by its text, which therefore must not change.
+	ErrNoWayUp   = errors.New("the relay reaches no member now")
+	errRelayLoop = errors.New("the relay chain contains a loop or is too long")
+	errNotTLS    = errors.New("unencrypted connection to a relay that requires TLS")
 )
 
 const wantsTLSHere = "this relay accepts agents only over TLS: connect with a certificate from " +
 	"the cluster's CA, or with a token"
 
-// RelayOptions are those of a Relay. Up is required.
+// RelayOptions configures a Relay. Up is required.
 type RelayOptions struct {
-	// Certificates are the relay's own; nil: all streams are plain.
+	// Certificates holds the relay's own TLS credentials. If nil, the relay does not require TLS.
 	Certificates *certs.Source
-	// Up connects to where the relay itself is served: a member, or another relay.
+	// Up opens a connection to the relay's upstream, which is a member or another relay.
 	Up     func(context.Context) (net.Conn, error)
 	Logger *slog.Logger
 }
 
-// Relay is an address where agents are served by one of them. Its methods may be called
-// concurrently.
+// Relay is the listener through which one agent serves other agents. It is safe for concurrent use.
 type Relay struct {
 	opts  RelayOptions
 	l     net.Listener
 	feeds *listener
 	id    [idSize]byte
-	slots chan struct{} // one for each stream that is passed on
-	busy  sync.Pool     // of *[]byte
+	slots chan struct{} // semaphore with one entry per forwarded stream
+	busy  sync.Pool     // pool of *[]byte buffers for active streams
 	ctx   context.Context
 	stop  context.CancelFunc
 	work  sync.WaitGroup
 
-	monitor certs.Monitor // of feed streams; members monitor forwarded streams
+	monitor certs.Monitor // checks feed streams; members check the forwarded streams
 }
 
-// OpenRelay listens on addr; port 0 takes a free one.
+// OpenRelay starts a relay that listens on addr. Port 0 selects a free port.
 func OpenRelay(n Network, addr string, o RelayOptions) (*Relay, error) {
 	l, err := n.Listen(addr)
 	if err != nil {
@@ -92,7 +95,7 @@ func OpenRelay(n Network, addr string, o RelayOptions) (*Relay, error) {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	r := &Relay{
-		opts: o, l: l, slots: make(chan struct{}, maxPassed),
+		opts: o, l: l, slots: make(chan struct{}, maxForwarded),
 		feeds: &listener{addr: l.Addr(), streams: make(chan net.Conn, backlog),
 			done: make(chan struct{})},
 	}
@@ -111,16 +114,16 @@ func OpenRelay(n Network, addr string, o RelayOptions) (*Relay, error) {
 	return r, nil
 }
 
-// Addr is the address that was really taken.
+// Addr returns the bound address, including the port that the system selected.
 func (r *Relay) Addr() net.Addr { return r.l.Addr() }
 
-// Passed is the number of streams that are passed on: one for each agent.
+// Passed returns the number of streams being forwarded, which is one per connected agent.
 func (r *Relay) Passed() int { return len(r.slots) }
 
-// Feeds gives the streams that end here.
+// Feeds returns the listener for [Feeds] streams, which the relay serves itself.
 func (r *Relay) Feeds() net.Listener { return r.feeds }
 
-// Close ends all streams that are passed on, and stops listening.
+// Close stops listening and closes all forwarded streams.
 func (r *Relay) Close() error {
 	r.stop()
 	err := errors.Join(r.l.Close(), r.feeds.Close())
@@ -136,7 +139,7 @@ func (r *Relay) accept() {
 				return
 			}
 			r.opts.Logger.Warn("could not accept an agent's connection", "err", err)
-			select { // out of files, most likely
+			select { // back off: the process has probably run out of file descriptors
 			case <-time.After(10 * time.Millisecond):
 			case <-r.ctx.Done():
 			}
@@ -152,7 +155,8 @@ func (r *Relay) accept() {
 	}
 }
 
-// serve passes a stream on until it ends, or hands it over to Feeds.
+// serve forwards an accepted stream upstream until it closes, or passes a feed stream to the Feeds
+// listener.
 func (r *Relay) serve(c net.Conn) error {
 	stop := context.AfterFunc(r.ctx, func() { c.Close() })
 	defer stop()
@@ -171,8 +175,8 @@ func (r *Relay) serve(c net.Conn) error {
 		return err
 	}
 	var way []byte
-	if first == passedOn {
-		if way, err = readWay(c); err == nil {
+	if first == forwarded {
+		if way, err = readHops(c); err == nil {
 			first, err = firstByte(c)
 		}
 	}
@@ -180,21 +184,21 @@ func (r *Relay) serve(c net.Conn) error {
 	case err != nil:
 		return err
 	case first != tlsHandshake && r.opts.Certificates != nil:
-		refuse(c, answer(wantsTLSHere))
+		refuse(c, encodeResponse(wantsTLSHere))
 		return errNotTLS
 	}
 	select {
 	case r.slots <- struct{}{}:
 		defer func() { <-r.slots }()
 	default:
-		return fmt.Errorf("relay stream limit reached (%d)", maxPassed)
+		return fmt.Errorf("relay stream limit reached (%d)", maxForwarded)
 	}
-	up, err := r.up(way, first)
+	up, err := r.dialUpstream(way, first)
 	if err != nil {
 		if first == tlsHandshake {
 			refuse(c, noWayUp)
 		} else {
-			refuse(c, answer(ErrNoWayUp.Error()))
+			refuse(c, encodeResponse(ErrNoWayUp.Error()))
 		}
 		return err
 	}
@@ -208,23 +212,24 @@ func (r *Relay) serve(c net.Conn) error {
 	return nil
 }
 
-// up opens the way up for a stream that has come that way, and began with first.
-func (r *Relay) up(way []byte, first Protocol) (net.Conn, error) {
+// dialUpstream connects upstream, and sends the preamble followed by the stream's first byte. way
+// lists the relays that the stream has already passed, for loop detection.
+func (r *Relay) dialUpstream(way []byte, first Protocol) (net.Conn, error) {
 	for id := range slices.Chunk(way, idSize) {
 		if string(id) == string(r.id[:]) {
-			return nil, errWay
+			return nil, errRelayLoop
 		}
 	}
-	if way = append(way, r.id[:]...); len(way) > maxWay*idSize {
-		return nil, errWay
+	if way = append(way, r.id[:]...); len(way) > maxHops*idSize {
+		return nil, errRelayLoop
 	}
-	ctx, cancel := context.WithTimeout(r.ctx, upTimeout)
+	ctx, cancel := context.WithTimeout(r.ctx, upstreamTimeout)
 	defer cancel()
 	up, err := r.opts.Up(ctx)
 	if err != nil {
 		return nil, err
 	}
-	head := append([]byte{byte(passedOn), byte(len(way) / idSize)}, way...)
+	head := append([]byte{byte(forwarded), byte(len(way) / idSize)}, way...)
 	err = up.SetDeadline(time.Now().Add(helloTimeout))
 	if err == nil {
 		_, err = up.Write(append(head, byte(first)))
@@ -235,22 +240,23 @@ func (r *Relay) up(way []byte, first Protocol) (net.Conn, error) {
 	return up, nil
 }
 
-// readWay reads the rest of a preamble: the ids of the relays on the way.
-func readWay(r io.Reader) ([]byte, error) {
+// readHops reads the rest of a relay preamble, and returns the concatenated IDs of the relays that
+// the stream has passed.
+func readHops(r io.Reader) ([]byte, error) {
 	var n [1]byte
 	if _, err := io.ReadFull(r, n[:]); err != nil {
 		return nil, err
 	}
-	if n[0] > maxWay {
-		return nil, errWay
+	if n[0] > maxHops {
+		return nil, errRelayLoop
 	}
 	way := make([]byte, int(n[0])*idSize)
 	_, err := io.ReadFull(r, way)
 	return way, err
 }
 
-// admit hands a stream of Feeds over, if the agent shows who it is. Error: it is still the
-// caller's.
+// admit authenticates a feed stream and passes it to the Feeds listener. On error, the caller must
+// close c.
 func (r *Relay) admit(c net.Conn) error {
 	stream := c
 	if r.opts.Certificates != nil {
@@ -259,12 +265,12 @@ func (r *Relay) admit(c net.Conn) error {
 			return certs.Explain(err)
 		}
 		if PeerCertificate(t) == nil {
-			refuse(t, answer(wantsProof))
+			refuse(t, encodeResponse(wantsProof))
 			return fmt.Errorf("%w: the peer presented no certificate", ErrCertificate)
 		}
 		stream = t.monitored(&r.monitor, r.opts.Certificates)
 	}
-	_, err := stream.Write(answer(""))
+	_, err := stream.Write(encodeResponse(""))
 	if err == nil {
 		err = c.SetDeadline(time.Time{})
 	}
@@ -277,13 +283,13 @@ func (r *Relay) admit(c net.Conn) error {
 	return err
 }
 
-// join carries bytes both ways until both sides have ended.
+// join copies data in both directions until both sides have closed.
 func (r *Relay) join(a, b net.Conn) {
 	carry := func(to, from net.Conn) {
 		err := r.carry(to, from)
 		half, ok := to.(interface{ CloseWrite() error })
 		if err == nil && ok && half.CloseWrite() == nil &&
-			to.SetReadDeadline(time.Now().Add(farewell)) == nil {
+			to.SetReadDeadline(time.Now().Add(halfCloseTimeout)) == nil {
 			return
 		}
 		a.Close()
@@ -295,10 +301,11 @@ func (r *Relay) join(a, b net.Conn) {
 	carry(b, a)
 }
 
-// carry copies until the end of from. While nothing comes, it has a small buffer.
+// carry copies one direction of a stream until EOF. It uses a small buffer while the stream is
+// idle, and a pooled large one while it is busy.
 func (r *Relay) carry(to io.Writer, from io.Reader) error {
 	idle := make([]byte, idleBuffer)
-	var busy *[]byte // nil: idle is in use
+	var busy *[]byte // nil while the idle buffer is in use
 	defer func() {
 		if busy != nil {
 			r.busy.Put(busy)
@@ -329,14 +336,14 @@ func (r *Relay) carry(to io.Writer, from io.Reader) error {
 	}
 }
 
-// DialRelay opens a stream of [Feeds] to a relay. own has the agent's certificate; nil is for
-// relays without TLS. The relay's certificate has to be good for the host in addr. Errors:
-// *Refusal; ErrCertificate; the network's.
+// DialRelay opens a [Feeds] stream to a relay. own holds the agent's certificate, and is nil if the
+// relay does not use TLS. The relay's certificate must be valid for the host in addr. DialRelay
+// returns a *Refusal, ErrCertificate or a network error.
 func DialRelay(ctx context.Context, n Network, addr string, own *certs.Source) (net.Conn, error) {
 	return NewDialer(n, Options{Certificates: own}).DialRelay(ctx, addr)
 }
 
-// DialRelay is the function of that name, with what the Port shows.
+// DialRelay is like the package-level [DialRelay], but uses the Port's network and credentials.
 func (p *Port) DialRelay(ctx context.Context, addr string) (net.Conn, error) {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -347,7 +354,7 @@ func (p *Port) DialRelay(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, err
 	}
 	stream := c
-	err = within(ctx, c, func() error {
+	err = withHandshakeTimeout(ctx, c, func() error {
 		_, err := c.Write([]byte{byte(Feeds)})
 		if err == nil && p.opts.Certificates != nil {
 			stream, err = secure(c, p.opts.Certificates, host)
@@ -355,7 +362,7 @@ func (p *Port) DialRelay(ctx context.Context, addr string) (net.Conn, error) {
 		if err != nil {
 			return err
 		}
-		return accepted(stream)
+		return readAcceptance(stream)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("dial relay %s: %w", addr, errors.Join(err, c.Close()))
@@ -363,10 +370,10 @@ func (p *Port) DialRelay(ctx context.Context, addr string) (net.Conn, error) {
 	return stream, nil
 }
 
-// relayed is an accepted stream that a relay has passed on.
+// relayed marks an accepted stream that a relay has forwarded.
 type relayed struct{ net.Conn }
 
-// CloseWrite is that of the connection, if it can.
+// CloseWrite closes the sending side, if the underlying connection supports that.
 func (c relayed) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
@@ -374,8 +381,8 @@ func (c relayed) CloseWrite() error {
 	return errors.ErrUnsupported
 }
 
-// Relayed tells whether an accepted stream has come by way of a relay: its remote address is that
-// of the relay.
+// Relayed reports whether an accepted stream was forwarded by a relay, in which case its remote
+// address is the relay's.
 func Relayed(c net.Conn) bool {
 	for {
 		if _, ok := c.(relayed); ok {

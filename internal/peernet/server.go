@@ -10,23 +10,23 @@ import (
 	"sync"
 )
 
-// concurrency bounds the unordered calls of one connection that are handled at once; then its
-// reader waits.
+// concurrency is the maximum number of unordered calls that are handled concurrently per
+// connection. At the limit, the server stops reading from the connection.
 const concurrency = 64
 
-// Handler answers a call. An error travels as a RemoteError.
+// Handler handles one RPC. The caller receives any error as a RemoteError.
 type Handler func(ctx context.Context, from net.Addr, body []byte) ([]byte, error)
 
-// Method is how calls are handled: Ordered ones of a connection one after the other, as they
-// arrive, in the goroutine that reads it, so they must not block; others concurrently. Nobody waits
-// for the empty answers of Idle ones, which are Ordered: they may go with a later frame.
+// Method configures the handler of an RPC method. By default, calls run concurrently. Ordered calls
+// run one at a time on the connection's reader goroutine, so they must not block. Idle, which
+// requires Ordered, lets empty replies be delayed and batched with a later frame.
 type Method struct {
 	Handle  Handler
 	Ordered bool
 	Idle    bool
 }
 
-// Server answers calls until Close.
+// Server serves RPCs until it is closed.
 type Server struct {
 	l       net.Listener
 	methods map[byte]Method
@@ -39,7 +39,7 @@ type Server struct {
 	conns map[net.Conn]struct{} // guarded by mu; nil after Close
 }
 
-// Serve answers the calls of l's connections.
+// Serve starts serving the given methods on the connections that l accepts.
 func Serve(l net.Listener, methods map[byte]Method, log *slog.Logger) *Server {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -72,7 +72,8 @@ func (s *Server) track(c net.Conn) bool {
 	return true
 }
 
-// Close closes the listener and the connections, and waits for the handlers, whose contexts end.
+// Close closes the listener and all connections, cancels the handlers' contexts, and waits for the
+// handlers to return.
 func (s *Server) Close() error {
 	s.stop()
 	err := s.l.Close()
@@ -115,7 +116,7 @@ func (s *Server) serve(c net.Conn) {
 		}
 		m, ok := s.methods[f.method]
 		send := out.send
-		if f.call == told {
+		if f.call == oneWayCall {
 			send = func(frame) bool { return true }
 		}
 		switch {
@@ -123,8 +124,8 @@ func (s *Server) serve(c net.Conn) {
 			send(failure(f.call, &RemoteError{Text: "unknown method", Code: CodeUnknownMethod}))
 		case m.Ordered:
 			switch a := s.answer(ctx, c, m, f); {
-			case m.Idle && f.call != told && a.method == replyOK && len(a.body) == 0:
-				out.sendIdly(a)
+			case m.Idle && f.call != oneWayCall && a.method == replyOK && len(a.body) == 0:
+				out.sendDeferred(a)
 			default:
 				send(a)
 			}

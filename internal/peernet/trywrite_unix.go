@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// tryWriter returns what writes to c as much as goes at once, without waiting; nil if c is no
-// socket.
+// tryWriter returns a function that writes as much to c as is possible without blocking. It returns
+// nil if c is not a raw socket.
 func tryWriter(c net.Conn) func([]byte) (int, error) {
 	if v, ok := c.(*verifiedConn); ok {
 		c = v.Conn

@@ -1,4 +1,4 @@
-// Package plaintext reads files and values as people save them.
+// Package plaintext normalizes the encoding and line endings of text files that people edit.
 package plaintext
 
 import (
@@ -11,18 +11,18 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// Error says what is wrong with a text, and where.
+// Error is an encoding error at a particular line.
 type Error struct {
-	Line int // from 1
+	Line int // line number, starting at 1
 	Err  error
 }
 
 func (e *Error) Error() string { return fmt.Sprintf("line %d: %v", e.Line, e.Err) }
 func (e *Error) Unwrap() error { return e.Err }
 
-// Read returns a text without a byte-order mark and with plain ends of lines. A mark says whether
-// it is in UTF-16, as editors on Windows save it: then it is UTF-8 afterwards. Another encoding
-// stays: see [Check]. Errors: an *Error for a byte 0; that of the encoding.
+// Read removes any byte-order mark and converts line endings to "\n". If the mark indicates UTF-16,
+// as Windows editors may write, the text is converted to UTF-8. Other encodings are left unchanged;
+// see [Check]. Read returns an *Error for a NUL byte, and an error for invalid UTF-16.
 func Read(data []byte) ([]byte, error) {
 	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
 	if err != nil {
@@ -56,12 +56,13 @@ func Check(text []byte) error {
 	return nil
 }
 
-// Line is the number of the line that a byte is in; i may be anywhere.
+// Line returns the number of the line that contains byte offset i. Offsets out of range are
+// clamped.
 func Line(text []byte, i int) int {
 	return 1 + bytes.Count(text[:min(max(i, 0), len(text))], []byte("\n"))
 }
 
-// Blank tells that a text has nothing but comments, which begin with #.
+// Blank reports whether text contains only blank lines and comments that start with #.
 func Blank(text []byte) bool {
 	for line := range bytes.Lines(text) {
 		if line = bytes.TrimSpace(line); len(line) > 0 && line[0] != '#' {

@@ -1,5 +1,5 @@
-// Package ramdisk keeps the files of tests in memory: there an fsync takes no time, whatever else
-// the machine's disk does. On fake time everybody waits for it.
+// Package ramdisk places tests' temporary files in memory, where fsync is instant regardless of
+// disk load. Under fake time, a slow fsync would stall the whole simulation.
 package ramdisk
 
 import (
@@ -8,13 +8,13 @@ import (
 )
 
 const (
-	folder = "/dev/shm" // a file system in memory, on most systems
-	enough = 4 << 30    // bytes: several times what the tests of a package need at once
-	noExec = 0x8        // among the flags of a file system: nothing there can be started
+	folder = "/dev/shm" // a tmpfs on most Linux systems
+	enough = 4 << 30    // required free bytes: several times a package's peak use
+	noExec = 0x8        // ST_NOEXEC: programs on the file system cannot be executed
 )
 
-// Use has temporary directories made in memory from now on, if there is room and nobody has chosen
-// another place. It is for a TestMain.
+// Use points TMPDIR at a memory file system, unless TMPDIR is already set or there is not enough
+// space. Call it from TestMain.
 func Use() {
 	var s syscall.Statfs_t
 	if os.Getenv("TMPDIR") != "" || syscall.Statfs(folder, &s) != nil ||
@@ -26,6 +26,6 @@ func Use() {
 		return
 	}
 	if os.Remove(probe) == nil {
-		_ = os.Setenv("TMPDIR", folder) // it fails for bad names alone
+		_ = os.Setenv("TMPDIR", folder) // Setenv fails only for invalid names
 	}
 }

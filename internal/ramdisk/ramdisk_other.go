@@ -2,5 +2,5 @@
 
 package ramdisk
 
-// Use does nothing here.
+// Use does nothing on this platform.
 func Use() {}

@@ -1,4 +1,4 @@
-// Package reload keeps values that are made from files up to date.
+// Package reload caches a value that is loaded from files, and reloads it when the files change.
 package reload
 
 import (
@@ -10,26 +10,26 @@ import (
 	"time"
 )
 
-// every is how often the files are checked, at most.
-const every = time.Second
+// checkInterval is the minimum interval between checks for changed files.
+const checkInterval = time.Second
 
-// Value is made from files. Its methods may be called concurrently.
+// Value holds a value that is loaded from files. It is safe for concurrent use.
 type Value[T any] struct {
 	files []string
 	load  func() (T, error)
 	log   *slog.Logger
 
 	mu sync.Mutex
-	// All below is guarded by mu.
-	value  T
-	stamps []stamp   // of the files before the last attempt to load them
-	looked time.Time // when the stamps were last compared
+	// mu guards the fields below.
+	value     T
+	stamps    []stamp   // the files' stamps before the last attempt to load them
+	checkedAt time.Time // when the stamps were last compared
 }
 
 // stamp identifies a version of a file without reading it. Replacing a file by a rename changes the
 // stamp.
 type stamp struct {
-	info os.FileInfo // nil: not there
+	info os.FileInfo // nil if the file does not exist
 }
 
 func (s stamp) equal(o stamp) bool {
@@ -40,26 +40,26 @@ func (s stamp) equal(o stamp) bool {
 		s.info.ModTime().Equal(o.info.ModTime())
 }
 
-// New makes the value for the first time. load reads all the files; its result must depend on
-// nothing else.
+// New calls load to obtain the initial value. The result of load must depend only on the listed
+// files.
 func New[T any](files []string, load func() (T, error), log *slog.Logger) (*Value[T], error) {
-	v := &Value[T]{files: files, load: load, log: log, looked: time.Now()}
-	v.stamps = v.look()
+	v := &Value[T]{files: files, load: load, log: log, checkedAt: time.Now()}
+	v.stamps = v.statFiles()
 	var err error
 	v.value, err = load()
 	return v, err
 }
 
-// Get returns the value. At most once a second it checks whether the files have changed. If changed
-// files can't be loaded, it logs why, and keeps the old value until they change again.
+// Get returns the current value, checking the files for changes at most once per second. If changed
+// files cannot be loaded, Get logs the error and keeps the previous value until they change again.
 func (v *Value[T]) Get() T {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if time.Since(v.looked) < every {
+	if time.Since(v.checkedAt) < checkInterval {
 		return v.value
 	}
-	v.looked = time.Now()
-	if now := v.look(); !slices.EqualFunc(now, v.stamps, stamp.equal) {
+	v.checkedAt = time.Now()
+	if now := v.statFiles(); !slices.EqualFunc(now, v.stamps, stamp.equal) {
 		v.stamps = now
 		if err := v.reload(); err != nil {
 			v.log.Warn(
@@ -72,11 +72,12 @@ func (v *Value[T]) Get() T {
 	return v.value
 }
 
-// Reload loads the files now, changed or not. After an error the old value stays.
+// Reload loads the files immediately, even if they are unchanged. On error, the previous value is
+// kept.
 func (v *Value[T]) Reload() error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.looked, v.stamps = time.Now(), v.look()
+	v.checkedAt, v.stamps = time.Now(), v.statFiles()
 	return v.reload()
 }
 
@@ -91,10 +92,10 @@ func (v *Value[T]) reload() error {
 	return nil
 }
 
-func (v *Value[T]) look() []stamp {
+func (v *Value[T]) statFiles() []stamp {
 	stamps := make([]stamp, len(v.files))
 	for i, f := range v.files {
-		// load tells what is wrong with a file that can't be looked at
+		// Ignore Stat errors, because load reports any problem with the file.
 		if info, err := os.Stat(f); err == nil {
 			stamps[i].info = info
 		}

@@ -18,9 +18,9 @@ import (
 type Route struct {
 	Prefix       string
 	Tier         string
-	MaxStaleness time.Duration // readonly only; 0: no bound
+	MaxStaleness time.Duration // only for the readonly tier; 0 means no limit
 	History      int           // versions to keep; 0: unspecified; negative: none
-	HistoryAge   time.Duration // 0: no limit
+	HistoryAge   time.Duration // how long to keep versions; 0 means no limit
 }
 
 // ToCoord converts r to a coord.Route.
@@ -142,7 +142,7 @@ func (r *Route) setOption(option string) error {
 	return nil
 }
 
-// parseAge reads a duration that may be in days.
+// parseAge parses a Go duration, or a whole number of days such as "90d".
 func parseAge(text string) (time.Duration, error) {
 	const day, most = 24 * time.Hour, 100 * 365
 	d, err := time.ParseDuration(text)
@@ -176,8 +176,8 @@ func CheckPrefix(p string) error {
 func FromAdmin(from []admin.Route) (routes []Route) {
 	for _, r := range from {
 		x := Route{Prefix: r.Prefix, Tier: r.Tier, History: r.History}
-		x.MaxStaleness, _ = time.ParseDuration(r.MaxStaleness) // empty: none
-		x.HistoryAge, _ = time.ParseDuration(r.HistoryAge)     // likewise
+		x.MaxStaleness, _ = time.ParseDuration(r.MaxStaleness) // an empty string yields 0
+		x.HistoryAge, _ = time.ParseDuration(r.HistoryAge)     // an empty string yields 0
 		routes = append(routes, x)
 	}
 	return routes

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tries is how often the clocks are read: both are never read at once, and a pause between would
-// look like sleep.
+// tries is how many times the two clocks are compared. They cannot be read atomically, and a
+// scheduling pause between the reads would look like sleep, so the smallest difference is used.
 const tries = 3
 
 func ahead(all, awake int32) time.Duration {

@@ -17,9 +17,9 @@ var bootID = sync.OnceValue(func() string {
 	return strings.TrimSpace(string(id))
 })
 
-// Boot names the present start of the machine, and tells how long ago that was, with sleep. So two
-// processes can compare their times, however the machine's clock is set. An empty id: it is not
-// known here.
+// Boot returns an ID for the machine's current boot, and the time since that boot, including sleep.
+// Processes on one machine can compare these times regardless of changes to the wall clock. The ID
+// is empty if it is unavailable.
 func Boot() (id string, since time.Duration) {
 	var t unix.Timespec
 	if unix.ClockGettime(unix.CLOCK_BOOTTIME, &t) != nil || bootID() == "" {

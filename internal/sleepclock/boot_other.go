@@ -4,5 +4,5 @@ package sleepclock
 
 import "time"
 
-// Boot is not known here.
+// Boot returns an empty ID, because boot IDs are not supported on this platform.
 func Boot() (id string, since time.Duration) { return "", 0 }

@@ -6,5 +6,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// slept is how far the clock that counts sleep is ahead of the one that doesn't.
+// slept returns the total suspended time: the difference between a clock that includes suspend and
+// one that does not.
 func slept() time.Duration { return ahead(unix.CLOCK_MONOTONIC, unix.CLOCK_UPTIME_RAW) }

@@ -4,5 +4,5 @@ package sleepclock
 
 import "time"
 
-// slept is not known here: what Go's clock counts has to do.
+// slept returns 0, because suspended time cannot be measured on this platform.
 func slept() time.Duration { return 0 }

@@ -1,16 +1,17 @@
-// Package wire encodes the small records that members tell each other, so that members of other
-// releases understand them.
+// Package wire encodes the messages that members exchange, in a format that stays compatible
+// between releases.
 //
-// A message is one or more msgpack values. A record is a struct with the field
+// A message is a sequence of one or more msgpack values. A record is a struct with the field
 //
 //	_msgpack struct{} `msgpack:",as_array"`
 //
-// and travels as the array of its exported fields, but for those with the tag "-". One that is
-// longer than this program knows is read without its end; what a shorter one lacks is zero. So a
-// record grows at its end, and a message by another value behind the last one.
+// and is encoded as an array of its exported fields, except those tagged "-". When decoding, extra
+// trailing fields are ignored and missing ones are set to zero. To extend a record, append a field.
+// To extend a message, append a value.
 //
-// Release 0.1.0 refuses records of another length, and ignores further values. What it knows must
-// not grow, then, before the cluster's level is above 0; new information goes into a further value.
+// Release 0.1.0 rejects records with an unexpected number of fields, but ignores extra values.
+// While the cluster is at feature level 0, the records that 0.1.0 knows must therefore not grow.
+// Send new information in an extra value instead.
 package wire
 
 import (
@@ -39,8 +40,8 @@ func Marshal(values ...any) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// Append appends a message to b. Its numbers are as short as they can be; those of Marshal have the
-// sizes of their types. On an error, what is behind b is of no use.
+// Append appends an encoded message to b. Unlike Marshal, it encodes integers in their most compact
+// form. After an error, the appended bytes are invalid.
 func Append(b []byte, values ...any) ([]byte, error) {
 	a := appenders.Get().(*appender)
 	defer appenders.Put(a)
@@ -56,7 +57,7 @@ func Append(b []byte, values ...any) ([]byte, error) {
 	return b, err
 }
 
-// appender is an encoder with what it has written.
+// appender is a pooled msgpack encoder that appends to a byte slice.
 type appender struct {
 	enc *msgpack.Encoder
 	b   []byte
@@ -79,12 +80,12 @@ func (a *appender) WriteByte(c byte) error {
 	return nil
 }
 
-// Unmarshal reads the values of a message into what the pointers point to. The first one must be
-// there. Of the others those that are missing become zero; and what follows them is ignored.
+// Unmarshal decodes the values of a message into the given pointers. The first value is required.
+// Later values are set to zero if they are missing, and extra values are ignored.
 func Unmarshal(b []byte, first any, more ...any) error { return unmarshal(b, nil, first, more) }
 
-// UnmarshalKept is Unmarshal of a message that nobody changes any more: bytes that are most of it
-// are not copied.
+// UnmarshalKept is like Unmarshal, but a byte slice that makes up most of the message aliases b
+// instead of being copied. The caller must not modify b afterwards.
 func UnmarshalKept(b []byte, first any, more ...any) error { return unmarshal(b, b, first, more) }
 
 func unmarshal(b, kept []byte, first any, more []any) error {
@@ -106,15 +107,15 @@ func unmarshal(b, kept []byte, first any, more []any) error {
 	return nil
 }
 
-// source is a message that is read.
+// source is the state of a message being decoded.
 type source struct {
 	*msgpack.Decoder
 
-	left *bytes.Reader // what the Decoder has not read
-	kept []byte        // all of it, of which the records may have parts; nil: they have copies
+	left *bytes.Reader // the input that the Decoder has not read yet
+	kept []byte        // the whole message if decoded slices may alias it, otherwise nil
 }
 
-// bytes reads into a slice of bytes, when kept is known.
+// bytes decodes a byte slice that may alias s.kept.
 func (s *source) bytes(to reflect.Value) error {
 	n, err := s.DecodeBytesLen()
 	switch {
@@ -128,7 +129,7 @@ func (s *source) bytes(to reflect.Value) error {
 	}
 	at := len(s.kept) - s.left.Len()
 	b := s.kept[at : at+n : at+n]
-	if n < len(s.kept)/4*3 { // else the rest would be kept for little
+	if n < len(s.kept)/4*3 { // copy a smaller slice, so that it does not pin the whole message
 		b = append(make([]byte, 0, n), b...)
 	}
 	to.SetBytes(b)
@@ -137,15 +138,16 @@ func (s *source) bytes(to reflect.Value) error {
 }
 
 const (
-	// mostGrowth is how many times longer than their encoding records may be in memory. A field
-	// takes one byte at least, and at most 24 when it is empty; less than that are records that
-	// lack most of their fields, which nobody sends in large numbers.
-	mostGrowth = 32
-	// smallEnough is what records may take in any case, in bytes.
-	smallEnough = 64 << 10
+	// maxExpansion limits the ratio of a decoded slice's memory to its encoded size. An empty field
+	// takes at least one byte on the wire and at most 24 in memory. Only many records that omit
+	// most of their fields exceed the limit, and no real peer sends those.
+	maxExpansion = 32
+	// expansionAllowance is the memory in bytes that a decoded slice may use regardless of
+	// maxExpansion.
+	expansionAllowance = 64 << 10
 )
 
-var errHollow = errors.New("the message contains too many empty records")
+var errExcessiveExpansion = errors.New("the message contains too many empty records")
 
 func decode(dec *source, to any) error {
 	v := reflect.ValueOf(to)
@@ -162,12 +164,12 @@ func decode(dec *source, to any) error {
 	return nil
 }
 
-// shape is how a type is read.
+// shape is the cached decoding plan for a type.
 type shape struct {
-	fields []field // of a record
+	fields []field // the encoded fields, if the type is a record
 	record bool
-	bytes  bool   // a slice of bytes
-	elem   *shape // of another slice; else nil
+	bytes  bool   // the type is a byte slice
+	elem   *shape // the element shape of any other slice type, or nil
 }
 
 type field struct {
@@ -175,7 +177,7 @@ type field struct {
 	shape *shape
 }
 
-// shapes are those of the types that were read so far; they follow from the types.
+// shapes caches the shape of each type that has been decoded.
 var shapes sync.Map // reflect.Type to *shape
 
 func shapeOf(t reflect.Type) *shape {
@@ -195,7 +197,7 @@ func shapeOf(t reflect.Type) *shape {
 			}
 		}
 	case reflect.Slice:
-		if s.bytes = t.Elem().Kind() == reflect.Uint8; !s.bytes { // msgpack would believe in the length
+		if s.bytes = t.Elem().Kind() == reflect.Uint8; !s.bytes { // msgpack would trust the length
 			s.elem = shapeOf(t.Elem())
 		}
 	}
@@ -219,9 +221,9 @@ func (s *shape) decode(dec *source, v reflect.Value) error {
 		return s.decodeFields(dec, v, n)
 	}
 	before, size := dec.left.Len(), int(v.Type().Elem().Size())
-	for i := range n { // it grows with what is there, not with what the length claims
-		if i*size > smallEnough+mostGrowth*(before-dec.left.Len()) {
-			return errHollow
+	for i := range n { // grow as elements arrive, because the declared length is untrusted
+		if i*size > expansionAllowance+maxExpansion*(before-dec.left.Len()) {
+			return errExcessiveExpansion
 		}
 		if i == v.Cap() {
 			v.Grow(min(n-i, max(i, 16)))
@@ -246,7 +248,7 @@ func (s *shape) decodeFields(dec *source, v reflect.Value, n int) error {
 	return nil
 }
 
-// skip passes over n values, without a call for each level of what is nested.
+// skip discards n values. It is iterative, so deep nesting cannot overflow the stack.
 func skip(dec *source, n int) error {
 	for ; n > 0; n-- {
 		c, err := dec.PeekCode()

@@ -7,18 +7,19 @@ import (
 	"strings"
 )
 
-// Condition is what a metric of the programs must keep while some hosts have a release.
+// Condition is a threshold that an application metric must satisfy on the canaries during a
+// rollout.
 type Condition struct {
 	Metric string
-	Above  bool // the metric must be above Limit, and else below
-	Equal  bool // or equal to it
+	Above  bool // the metric must be above Limit if true, and below it if false
+	Equal  bool // a value equal to Limit also satisfies the condition
 	Limit  float64
 }
 
-// mostMetric is the length of the longest name of a metric.
-const mostMetric = 100
+// maxMetricName is the maximum length of a metric name.
+const maxMetricName = 100
 
-// ParseCondition reads a condition as people write it: errors<0.01, or requests_per_second >= 5.
+// ParseCondition parses a condition such as "errors<0.01" or "requests_per_second >= 5".
 func ParseCondition(text string) (c Condition, err error) {
 	fail := func(what string) (Condition, error) {
 		return c, fmt.Errorf("invalid condition %q: %s: want a metric and a threshold, such as "+
@@ -43,24 +44,24 @@ func ParseCondition(text string) (c Condition, err error) {
 	return c, nil
 }
 
-// CheckMetric returns an error unless name can be that of a metric.
+// CheckMetric returns an error if name is not a valid metric name.
 func CheckMetric(name string) error {
 	other := func(r rune) bool {
 		return !strings.ContainsRune("._:-", r) && (r < '0' || r > '9') && (r < 'a' || r > 'z') &&
 			(r < 'A' || r > 'Z')
 	}
-	if name == "" || len(name) > mostMetric || strings.ContainsFunc(name, other) {
+	if name == "" || len(name) > maxMetricName || strings.ContainsFunc(name, other) {
 		return fmt.Errorf("invalid metric name %q: use only letters, digits and ._:-", name)
 	}
 	return nil
 }
 
-// Holds tells whether a value of the metric keeps the condition.
+// Holds reports whether a value of the metric satisfies the condition.
 func (c Condition) Holds(value float64) bool {
 	return c.Equal && value == c.Limit || c.Above && value > c.Limit || !c.Above && value < c.Limit
 }
 
-// String is the condition as ParseCondition reads it.
+// String formats the condition in the syntax that ParseCondition accepts.
 func (c Condition) String() string {
 	sign := "<"
 	if c.Above {

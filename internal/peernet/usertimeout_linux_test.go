@@ -38,7 +38,7 @@ func TestPatientWithTheSystem(t *testing.T) {
 	}
 	defer raw.Close()
 	c := Patient(raw, 10*time.Second)
-	for i, want := range []time.Duration{10 * time.Second, unacknowledged} {
+	for i, want := range []time.Duration{10 * time.Second, tcpUserTimeout} {
 		size := 1
 		if i == 0 {
 			size = much
