@@ -48,10 +48,10 @@ func TestWhyAJoinFails(t *testing.T) {
 		key             bool // the cluster's
 		otherKey        bool
 	}{
-		{what: "nobody", addr: "10.0.0.9", why: "nobody listens there"},
-		{what: "missing key", addr: "10.0.0.1", why: "which this member has not?"},
-		{what: "wrong key", addr: "10.0.0.1", why: "no common key", otherKey: true},
-		{what: "a key of its own", addr: "10.0.0.2", why: "has it the same key file?", key: true},
+		{what: "nobody", addr: "10.0.0.9", why: "connection refused"},
+		{what: "missing key", addr: "10.0.0.1", why: "this member has no key file"},
+		{what: "wrong key", addr: "10.0.0.1", why: "no common cluster key", otherKey: true},
+		{what: "a key of its own", addr: "10.0.0.2", why: "the same key file", key: true},
 		{what: "another cluster", addr: "10.0.0.2", why: "another cluster", own: true},
 	} {
 		t.Run(c.what, func(t *testing.T) {

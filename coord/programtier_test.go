@@ -85,9 +85,9 @@ func TestWrongTiers(t *testing.T) {
 		"choose another name": {Tiers: map[string]tiers.Tier{TierStrong: own}},
 		"letters":             {Tiers: map[string]tiers.Tier{"a=b": own}},
 		"nil":                 {Tiers: map[string]tiers.Tier{"own": nil}},
-		"no tier is called": {Tiers: map[string]tiers.Tier{"own": own},
+		"unknown tier": {Tiers: map[string]tiers.Tier{"own": own},
 			Routes: []Route{{Prefix: "/x", Tier: "mine"}}},
-		"no tier can be called": {Routes: []Route{{Prefix: "/x", Tier: "a b"}}},
+		"invalid tier name": {Routes: []Route{{Prefix: "/x", Tier: "a b"}}},
 	} {
 		cfg.Name, cfg.Dir, cfg.Bind = "one", t.TempDir(), "127.0.0.1:0"
 		if n, err := Open(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), want) {

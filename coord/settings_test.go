@@ -100,7 +100,7 @@ func testRestartWithOtherRoutes(t *testing.T, w *world) {
 	}
 	cfg := n.member().cfg
 	cfg.Routes, cfg.Tick, cfg.MinSessionTimeout, cfg.MaxSessionTimeout = lockless, 0, 0, 0
-	refused(t, cfg, "as its data directory says")
+	refused(t, cfg, "according to its data directory")
 	cfg.Routes = nil
 	if s := openNode(t, cfg).Settings(); s.Revision != 1 || s.Tick != 500*time.Millisecond {
 		t.Errorf("it runs with %+v", s)
@@ -122,7 +122,7 @@ func TestRestartWithOtherRoutesAtTheFirstLevel(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg.Routes = []Route{{Prefix: "/", Tier: TierStrong}}
-	refused(t, cfg, "as its data directory says")
+	refused(t, cfg, "according to its data directory")
 	cfg.Routes = nil
 	n = openNode(t, cfg)
 	if c := n.Tier().Contract("/locks"); c.Tier != TierEventual {

@@ -218,14 +218,14 @@ func TestCheckTLS(t *testing.T) {
 		want   string
 	}{
 		{func(*TLS) {}, ""},
-		{func(f *TLS) { f.Key = "" }, "belong together"},
+		{func(f *TLS) { f.Key = "" }, "must be set together"},
 		{func(f *TLS) { f.CA = foreign.CA }, good.Cert + " is not signed by the CA in " + foreign.CA},
-		{func(f *TLS) { f.Key = foreign.Key }, foreign.Key + " are no certificate with its key"},
-		{func(f *TLS) { f.Cert = f.Key }, "are no certificate with its key"},
-		{func(f *TLS) { f.CA = f.Key }, "has no certificate in PEM form"},
+		{func(f *TLS) { f.Key = foreign.Key }, foreign.Key + " are not a matching certificate and key"},
+		{func(f *TLS) { f.Cert = f.Key }, "are not a matching certificate and key"},
+		{func(f *TLS) { f.CA = f.Key }, "contains no PEM certificate"},
 		{func(f *TLS) { f.Cert = "nowhere" }, "nowhere"},
-		{func(f *TLS) { *f = tlsFiles(t, ca, certs.Holder{Name: "web"}, year) }, "is an agent's"},
-		{func(f *TLS) { *f = tlsFiles(t, ca, member, -time.Minute) }, "was valid until"},
+		{func(f *TLS) { *f = tlsFiles(t, ca, certs.Holder{Name: "web"}, year) }, "is an agent certificate"},
+		{func(f *TLS) { *f = tlsFiles(t, ca, member, -time.Minute) }, "expired on"},
 		{func(f *TLS) {
 			if err := os.Chmod(f.Key, 0o644); err != nil {
 				t.Fatal(err)

@@ -73,7 +73,7 @@ func TestUpgrade(t *testing.T) {
 			return one.member().roster.Members()[1].State != membership.StateAlive &&
 				two.member().roster.Members()[1].State != membership.StateAlive
 		})
-		refused("three is away, and ran version 0.1.0")
+		refused("three is unreachable and last ran version 0.1.0")
 		if c := one.Tier().Contract(tiers.OwnPath); c.Tier != TierStrong {
 			t.Errorf("%s is %s at level 0", tiers.OwnPath, c.Tier)
 		}
@@ -169,7 +169,7 @@ func TestOldProgramsStayOutside(t *testing.T) {
 		}
 		until(t, "the leader says why it is not taken in", func() bool {
 			return strings.Contains(strings.Join(first.member().greeter.Rejections.List(true), ";"),
-				"version 0.1.0, knows levels up to 0")
+				"version 0.1.0, which supports feature levels up to 0")
 		})
 		if ss := first.member().strong.Servers(); len(ss) != 1 {
 			t.Errorf("%+v", ss)

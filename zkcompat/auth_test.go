@@ -113,7 +113,7 @@ func TestSASL(t *testing.T) {
 		t.Errorf("a replay on another connection: %d", code)
 	}
 	elsewhere.closed()
-	if log := w.log.String(); strings.Contains(log, "secret") || !strings.Contains(log, "no such user, or another password") {
+	if log := w.log.String(); strings.Contains(log, "secret") || !strings.Contains(log, "unknown user or wrong password") {
 		t.Errorf("log: %s", log)
 	}
 
@@ -276,10 +276,10 @@ func TestEnforcedAuthentication(t *testing.T) {
 
 func TestAuthenticationThatIsNotComplete(t *testing.T) {
 	for want, o := range map[string]option{
-		`"ip"`: enforce("ip"), "sasl, which is not offered": enforce("digest", "sasl"), "x509, which is not offered": enforce("x509"),
-		"its Users":        func(c *zkcompat.Config) { c.SASL = &zkcompat.SASL{} },
-		"openssl":          func(c *zkcompat.Config) { c.SuperDigest = "super:admin" },
-		"the super digest": func(c *zkcompat.Config) { c.SuperDigest = "xQJmxLMiHGwaqBvst5y6rkB6HQs=" },
+		`"ip"`: enforce("ip"), "sasl is enforced but not configured": enforce("digest", "sasl"), "x509 is enforced but not configured": enforce("x509"),
+		"SASL.Users":           func(c *zkcompat.Config) { c.SASL = &zkcompat.SASL{} },
+		"openssl":              func(c *zkcompat.Config) { c.SuperDigest = "super:admin" },
+		"invalid super digest": func(c *zkcompat.Config) { c.SuperDigest = "xQJmxLMiHGwaqBvst5y6rkB6HQs=" },
 	} {
 		w := newWorld(t)
 		cfg := zkcompat.Config{Listen: unused{}, Tier: w.sessions.Tier(), Sessions: w.sessions}

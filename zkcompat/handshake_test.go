@@ -214,7 +214,7 @@ func TestLimitOfAllConnections(t *testing.T) {
 	for range 3 {
 		w.dial().closed()
 	}
-	if n := strings.Count(w.log.String(), "no more connections"); n != 1 || w.server.Stats().Refused != 3 {
+	if n := strings.Count(w.log.String(), "connection limit reached"); n != 1 || w.server.Stats().Refused != 3 {
 		t.Errorf("%d refused, log: %s", w.server.Stats().Refused, w.log)
 	}
 	a.want(a.send(jute.OpCloseSession, nil), 0)

@@ -42,7 +42,7 @@ func TestUnfinishedRequestsAreBounded(t *testing.T) {
 			good.do(create(fmt.Sprint("/", i), strings.Repeat("x", 1_000_000)), 0)
 		}
 		w.until(func() bool { return w.server.Stats().Dropped >= 30 })
-		if n := strings.Count(w.log.String(), "clients take all memory"); n != 1 {
+		if n := strings.Count(w.log.String(), "client memory limit reached"); n != 1 {
 			t.Errorf("the log says it %d times", n)
 		}
 		good.do(get("/1", false), 0)
@@ -94,7 +94,7 @@ func TestLongReplies(t *testing.T) {
 		}
 		ops = append(ops, ops...) // 80 times
 		c.want(c.send(jute.OpMultiRead, jute.AppendMulti(nil, ops)), jute.CodeBadArguments)
-		if !strings.Contains(w.log.String(), "ask for less at once") {
+		if !strings.Contains(w.log.String(), "request less data at a time") {
 			t.Errorf("log: %s", w.log)
 		}
 		c.do(get("/small", false), 0)

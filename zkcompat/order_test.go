@@ -294,7 +294,7 @@ func TestClientThatTakesNoEvents(t *testing.T) {
 	fast.do(create(name, ""), 0)
 	for range 1000 {
 		fast.do(set(name, ""), 0)
-		if strings.Contains(w.log.String(), "does not take its events") {
+		if strings.Contains(w.log.String(), "is not reading its watch events") {
 			return
 		}
 	}

@@ -320,8 +320,8 @@ func TestCertificateFilesThatFail(t *testing.T) {
 			_, key := ca.sign(1, pkix.Name{CommonName: "other"})
 			f.write(f.Key, key)
 		},
-		"no certificate in PEM form": func(f *files) { f.write(f.CA, []byte("nothing")) },
-		"the CA of clients":          func(f *files) { f.CA += "x" },
+		"no PEM certificate": func(f *files) { f.write(f.CA, []byte("nothing")) },
+		"client CA file":     func(f *files) { f.CA += "x" },
 	} {
 		f := newFiles(t, ca, ca)
 		spoil(f)

@@ -5,45 +5,45 @@ import (
 	"time"
 )
 
-// Clock is a member's wall clock, which can jump and drift. Timers are not its business: they are
-// monotonic. Its methods may be called concurrently.
+// Clock is a member's simulated wall clock, which can jump and drift. It does not affect timers,
+// which are monotonic. It is safe for concurrent use.
 type Clock struct {
 	mu     sync.Mutex
-	offset time.Duration // guarded by mu; what the clock was ahead at since
-	drift  float64       // guarded by mu; seconds gained in each
+	offset time.Duration // the clock's error at time since; guarded by mu
+	drift  float64       // seconds gained per second; guarded by mu
 	since  time.Time     // guarded by mu
 }
 
-// NewClock is a clock that is right.
+// NewClock returns a Clock with no offset or drift.
 func NewClock() *Clock { return &Clock{since: time.Now()} }
 
-// Now is what the clock shows.
+// Now returns the simulated wall time.
 func (c *Clock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return time.Now().Add(c.ahead())
 }
 
-// ahead is by how much the clock is wrong. Callers hold mu.
+// ahead returns the clock's current offset from the true time. Callers hold mu.
 func (c *Clock) ahead() time.Duration {
 	return c.offset + time.Duration(float64(time.Since(c.since))*c.drift)
 }
 
-// Jump moves the clock, back too.
+// Jump moves the clock by the given duration, which may be negative.
 func (c *Clock) Jump(by time.Duration) {
 	c.mu.Lock()
 	c.offset += by
 	c.mu.Unlock()
 }
 
-// Drift makes the clock gain that many seconds in each from now on; negative: lose.
+// Drift makes the clock gain rate seconds per second from now on. A negative rate makes it slow.
 func (c *Clock) Drift(rate float64) {
 	c.mu.Lock()
 	c.offset, c.since, c.drift = c.ahead(), time.Now(), rate
 	c.mu.Unlock()
 }
 
-// Correct makes the clock right again.
+// Correct removes the clock's offset and drift.
 func (c *Clock) Correct() {
 	c.mu.Lock()
 	c.offset, c.since, c.drift = 0, time.Now(), 0

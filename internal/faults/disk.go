@@ -9,8 +9,8 @@ import (
 	"github.com/strata-coord/strata/internal/simdisk"
 )
 
-// wrong makes that what is wrong with a member's disk until healed.
-func wrong(c Cluster, member string, f simdisk.Faults) func() error {
+// setDiskFaults applies f to a member's disk, and returns a function that clears the faults.
+func setDiskFaults(c Cluster, member string, f simdisk.Faults) func() error {
 	c.Disk(member).Set(f)
 	return func() error { c.Disk(member).Set(simdisk.Faults{}); return nil }
 }
@@ -22,10 +22,10 @@ func (s DiskStall) Kind() string { return "disk stall" }
 
 func (s DiskStall) Inject(c Cluster, r *rand.Rand) (func() error, string) {
 	one := s.Who.pick(c, r)
-	return wrong(c, one, simdisk.Faults{Stall: true}), "of " + one
+	return setDiskFaults(c, one, simdisk.Faults{Stall: true}), "of " + one
 }
 
-// DiskSlow makes each fsync of a member take that much longer.
+// DiskSlow adds latency to every fsync of a member.
 type DiskSlow struct {
 	Who Who
 	By  time.Duration
@@ -35,10 +35,10 @@ func (s DiskSlow) Kind() string { return "disk slow" }
 
 func (s DiskSlow) Inject(c Cluster, r *rand.Rand) (func() error, string) {
 	one := s.Who.pick(c, r)
-	return wrong(c, one, simdisk.Faults{Slow: s.By}), fmt.Sprintf("of %s by %v", one, s.By)
+	return setDiskFaults(c, one, simdisk.Faults{Slow: s.By}), fmt.Sprintf("of %s by %v", one, s.By)
 }
 
-// DiskFull leaves a member so much room on its disk.
+// DiskFull limits the free space on a member's disk to Room bytes.
 type DiskFull struct {
 	Who  Who
 	Room int64 // bytes
@@ -48,14 +48,15 @@ func (f DiskFull) Kind() string { return "disk full" }
 
 func (f DiskFull) Inject(c Cluster, r *rand.Rand) (func() error, string) {
 	one := f.Who.pick(c, r)
-	return wrong(c, one, simdisk.Faults{Capacity: c.Disk(one).Used() + max(f.Room, 1)}), fmt.Sprintf("of %s, but for %d bytes", one, f.Room)
+	return setDiskFaults(c, one, simdisk.Faults{Capacity: c.Disk(one).Used() + max(f.Room, 1)}), fmt.Sprintf("of %s, but for %d bytes", one, f.Room)
 }
 
-// DiskFail makes a member's next writes to its log fail with EIO: one, unless Writes says more.
+// DiskFail makes a member's next writes to the Raft log fail with EIO. Writes is their number, and
+// defaults to one.
 type DiskFail struct {
 	Who    Who
 	Writes int
-	Any    bool // not only to its log
+	Any    bool // fail writes to any store, not only the log
 }
 
 func (f DiskFail) Kind() string { return "disk fail" }
@@ -63,15 +64,15 @@ func (f DiskFail) Kind() string { return "disk fail" }
 func (f DiskFail) Inject(c Cluster, r *rand.Rand) (func() error, string) {
 	one := f.Who.pick(c, r)
 	n := max(f.Writes, 1)
-	return wrong(c, one, simdisk.Faults{FailWrites: n, FailAny: f.Any}), fmt.Sprintf("%d writes of %s", n, one)
+	return setDiskFaults(c, one, simdisk.Faults{FailWrites: n, FailAny: f.Any}), fmt.Sprintf("%d writes of %s", n, one)
 }
 
-// DiskSpoil turns a bit of what a member has written, while it runs or before it starts. In the end
-// its operator puts the file back, and starts a member anew that may have noticed.
+// DiskSpoil flips bits in a member's stored data, whether or not the member is running. Healing
+// restores the data and, for a corrupt log entry, restarts the member.
 type DiskSpoil struct {
 	Who  Who
 	Part simdisk.Part
-	Bits int // how many, at least one
+	Bits int // the number of bits to flip; at least one
 }
 
 func (DiskSpoil) Kind() string { return "disk spoil" }

@@ -1,6 +1,6 @@
-// Package faults makes a cluster's life hard, by a plan that follows from a seed: option structs
-// for every fault, schedules of them, and a nemesis that carries a schedule out and remembers what
-// it did. It knows clusters only as [Cluster].
+// Package faults injects reproducible faults into a simulated cluster. It defines a struct for each
+// kind of fault, generates schedules from a seed, and provides a [Nemesis] that runs a schedule and
+// logs its actions. It controls the cluster through the [Cluster] interface.
 package faults
 
 import (
@@ -10,58 +10,61 @@ import (
 	"github.com/strata-coord/strata/internal/simnet"
 )
 
-// Cluster is what a nemesis needs of a cluster. It calls the methods from one goroutine.
+// Cluster is the interface through which a Nemesis controls a cluster. Its methods are called from
+// one goroutine.
 type Cluster interface {
-	Members() []string   // names, in order
-	Leader() string      // as far as a majority knows; empty: none
-	Running(string) bool // the member was started and not killed since
+	Members() []string   // the member names, in a stable order
+	Leader() string      // the leader that a majority recognizes, or ""
+	Running(string) bool // whether the member is running
 	Host(member string) string
 	Net() *simnet.Net
 	Disk(member string) *simdisk.Disk
 	Clock(member string) *Clock
-	// Kill ends a member at once, as SIGKILL or a loss of power would. It may be dead already.
+	// Kill stops a member immediately, like SIGKILL or a power failure. The member may already be
+	// down.
 	Kill(member string, tail simdisk.Tail)
-	// Stop ends a member in the planned way. It does not wait for the end.
+	// Stop starts a graceful shutdown of a member, without waiting for it.
 	Stop(member string)
-	// Start starts a dead member from its disk.
+	// Start restarts a stopped member from its disk.
 	Start(member string) error
-	// Handover asks the member to give the leadership to another, if it has it. It does not wait
-	// for the outcome.
+	// Handover starts a leadership transfer if the member is the leader. It does not wait for the
+	// result.
 	Handover(member string)
-	// SetVote has whoever leads take the member's vote, or give it back. It does not wait for that;
-	// the last word counts.
+	// SetVote asks the leader to promote or demote the member, without waiting. The most recent
+	// call wins.
 	SetVote(member string, votes bool)
-	// Exchange chooses the program of the member's next start, the newer one, or the older one if
-	// the cluster's level allows that. It tells which.
+	// Exchange selects the release for the member's next start, and returns its name. That is the
+	// newer release, or the older one if back is true and the feature level allows it.
 	Exchange(member string, back bool) (release string)
-	// Retune chooses settings of its own for the member's next start, which others don't have, and
-	// tells them.
+	// Retune selects settings for the member's next start that differ from the other members', and
+	// returns a description of them.
 	Retune(member string, r *rand.Rand) (settings string)
-	// Raise has whoever leads raise the level, unless a member can't follow. It does not wait for
-	// that, and tells what came of it.
+	// Raise asks the leader to raise the feature level, unless a member does not support it. It
+	// does not wait, and returns a description of the attempt.
 	Raise() string
 }
 
-// Fault is one thing that goes wrong. The structs of this package implement it; their zero values
-// are the plainest of their kind.
+// Fault is a failure that can be injected into a cluster. The zero value of each implementation is
+// the simplest fault of its kind.
 type Fault interface {
-	// Kind names the struct.
+	// Kind returns the name of the fault type.
 	Kind() string
-	// Inject begins the fault and tells what was done. heal ends it; nil: it is over already. r
-	// chooses what the struct leaves open.
+	// Inject starts the fault, and returns a function that ends it and a description. heal is nil
+	// for an instantaneous fault. r selects any parameters that the fault leaves unspecified.
 	Inject(c Cluster, r *rand.Rand) (heal func() error, story string)
 }
 
-// Who chooses a member at the moment of the fault: the name of one, or one of these.
+// Who selects the target of a fault when it is injected. It is a member's name or one of the
+// constants below.
 type Who string
 
 const (
 	Anyone   Who = ""
-	Leader   Who = "leader" // anyone, while there is none
+	Leader   Who = "leader" // a random member if there is no leader
 	Follower Who = "follower"
 )
 
-// pick finds the member that is meant.
+// pick returns the name of the member that w selects.
 func (w Who) pick(c Cluster, r *rand.Rand) string {
 	all := c.Members()
 	switch w {
@@ -83,7 +86,7 @@ func (w Who) pick(c Cluster, r *rand.Rand) string {
 	return all[r.IntN(len(all))]
 }
 
-// others are the members but one.
+// others returns all members except the named one.
 func others(c Cluster, than string) (rest []string) {
 	for _, m := range c.Members() {
 		if m != than {
@@ -93,7 +96,7 @@ func others(c Cluster, than string) (rest []string) {
 	return rest
 }
 
-// hosts are where members are.
+// hosts returns the IP addresses of the given members.
 func hosts(c Cluster, members []string) (ips []string) {
 	for _, m := range members {
 		ips = append(ips, c.Host(m))

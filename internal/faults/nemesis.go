@@ -11,31 +11,31 @@ import (
 	"time"
 )
 
-// Nemesis carries schedules out on one cluster. Run is for one goroutine; the other methods may be
-// called beside it.
+// Nemesis runs fault schedules against one cluster. Run must be called from one goroutine at a
+// time, but the other methods may be called concurrently with it.
 type Nemesis struct {
 	c     Cluster
 	seed  uint64
 	begun time.Time
 	rand  *rand.Rand // owned by Run
-	// Note, if set before the first Run, is also told each line of the story, without the time.
+	// Note, if set before the first Run, receives each line of the event log without its timestamp.
 	Note func(format string, args ...any)
 
 	mu     sync.Mutex
-	last   time.Time      // guarded by mu; when something was said last
+	last   time.Time      // time of the latest event; guarded by mu
 	story  []string       // guarded by mu
-	counts map[string]int // guarded by mu; by kind
+	counts map[string]int // injected faults by kind; guarded by mu
 }
 
-// New returns a nemesis whose choices come from seed.
+// New returns a Nemesis whose random choices are determined by seed.
 func New(c Cluster, seed uint64) *Nemesis {
 	return &Nemesis{c: c, seed: seed, begun: time.Now(), rand: rand.New(rand.NewPCG(seed, 0x7e3e515)), counts: make(map[string]int)}
 }
 
-// Rand is where the choices come from, for the schedules. To be used between the Runs.
+// Rand returns the seeded random source, for generating schedules. Do not use it during Run.
 func (n *Nemesis) Rand() *rand.Rand { return n.rand }
 
-// Say adds a line to the story.
+// Say appends a line to the event log.
 func (n *Nemesis) Say(format string, args ...any) {
 	if n.Note != nil {
 		n.Note(format, args...)
@@ -46,26 +46,26 @@ func (n *Nemesis) Say(format string, args ...any) {
 	n.mu.Unlock()
 }
 
-// Last is when the last fault began or ended: around then it is worth asking the cluster for
-// something.
+// Last returns when a fault last started or ended. Workloads concentrate requests around that time,
+// when bugs are most likely.
 func (n *Nemesis) Last() time.Time {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.last
 }
 
-// ending is the end of a fault.
-type ending struct {
+// pendingHeal is the scheduled end of an active fault.
+type pendingHeal struct {
 	at   time.Time
 	kind string
 	heal func() error
 }
 
-// Run carries out one round: when it returns, everything is healed and every member was started.
-// Errors: a member does not start, ctx's.
+// Run executes one schedule. When it returns nil, all faults are healed and all members have been
+// restarted. It returns an error if a member fails to start or ctx is done.
 func (n *Nemesis) Run(ctx context.Context, s Schedule) error {
 	begun := time.Now()
-	var open []ending
+	var open []pendingHeal
 	defer func() {
 		n.c.Net().Heal()
 		for _, m := range n.c.Members() {
@@ -114,7 +114,7 @@ func (n *Nemesis) Run(ctx context.Context, s Schedule) error {
 			if at.After(end) {
 				at = end
 			}
-			open = append(open, ending{at, step.Fault.Kind() + ", " + what, heal})
+			open = append(open, pendingHeal{at, step.Fault.Kind() + ", " + what, heal})
 		}
 	}
 	if err := until(end); err != nil {
@@ -138,21 +138,21 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// Report is what a nemesis did.
+// Report summarizes the faults that a Nemesis has injected.
 type Report struct {
 	Seed   uint64
 	Counts map[string]int // faults by kind
-	Story  []string       // a line for each event, in order, with the time since the beginning
+	Story  []string       // the event log, in order, with the time since the start
 }
 
-// Report may be called at any time.
+// Report returns a summary of the faults so far. It may be called at any time.
 func (n *Nemesis) Report() Report {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return Report{Seed: n.seed, Counts: maps.Clone(n.counts), Story: slices.Clone(n.story)}
 }
 
-// String is for people: the seed and the story.
+// String formats the seed and the event log.
 func (r Report) String() string {
 	return fmt.Sprintf("seed %d:\n%s", r.Seed, strings.Join(r.Story, "\n"))
 }

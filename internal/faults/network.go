@@ -11,22 +11,22 @@ import (
 type Cut uint8
 
 const (
-	Symmetric Cut = iota // two sides that don't reach each other
-	OneWay               // nothing from one member reaches the others, or one of them; the way back is open
-	Bridge               // two sides that don't reach each other, and one member that reaches both
-	Isolate              // one member, by default the leader, reaches nobody
-	Deaf                 // one member hears nobody; what it says arrives
+	Symmetric Cut = iota // two groups that cannot reach each other
+	OneWay               // one member's outbound traffic is dropped
+	Bridge               // two separated groups, and one member that reaches both
+	Isolate              // one member, by default the leader, is fully isolated
+	Deaf                 // one member's inbound traffic is dropped
 )
 
 func (k Cut) String() string {
 	return [...]string{"symmetric", "one-way", "bridge", "isolate", "deaf"}[k]
 }
 
-// Partition cuts ways between members. Streams across stall until it is healed.
+// Partition blocks traffic between members. Connections across the partition stall until it heals.
 type Partition struct {
 	Shape Cut
-	Who   Who // of OneWay, Bridge, Isolate and Deaf: the member in question
-	// Link, of OneWay: only the way to one other member is cut.
+	Who   Who // the affected member, for all shapes except Symmetric
+	// Link restricts a OneWay or Deaf partition to the link with one other member.
 	Link bool
 }
 
@@ -90,10 +90,10 @@ func (p Partition) Inject(c Cluster, r *rand.Rand) (func() error, string) {
 	}, story
 }
 
-// Delay makes everything on the network slower.
+// Delay adds network latency.
 type Delay struct {
-	Low, High time.Duration // one way
-	Link      bool          // only between two members, one way
+	Low, High time.Duration // the range of the one-way latency
+	Link      bool          // affect only one direction between two members
 }
 
 func (d Delay) Kind() string { return "delay" }
@@ -111,7 +111,8 @@ func (d Delay) Inject(c Cluster, r *rand.Rand) (func() error, string) {
 	return func() error { n.SetDelay(0, 0); return nil }, fmt.Sprintf("%v to %v everywhere", d.Low, d.High)
 }
 
-// Loss loses a share of what is sent: packets for good, of streams until they are sent again.
+// Loss drops a fraction of the traffic. UDP packets are lost, and TCP data is delayed by
+// retransmission.
 type Loss struct{ Share float64 }
 
 func (l Loss) Kind() string { return "loss" }
@@ -121,7 +122,7 @@ func (l Loss) Inject(c Cluster, _ *rand.Rand) (func() error, string) {
 	return func() error { c.Net().SetLoss(0); return nil }, fmt.Sprintf("%.0f%% everywhere", 100*l.Share)
 }
 
-// Duplicate delivers a share of the packets twice.
+// Duplicate delivers a fraction of the UDP packets twice.
 type Duplicate struct{ Share float64 }
 
 func (d Duplicate) Kind() string { return "duplicate" }
@@ -131,7 +132,7 @@ func (d Duplicate) Inject(c Cluster, _ *rand.Rand) (func() error, string) {
 	return func() error { c.Net().SetDuplicate(0); return nil }, fmt.Sprintf("%.0f%% of the packets", 100*d.Share)
 }
 
-// Reset breaks a member's streams with all others.
+// Reset breaks all TCP connections between a member and the other members.
 type Reset struct{ Who Who }
 
 func (x Reset) Kind() string { return "reset" }

@@ -8,11 +8,11 @@ import (
 	"github.com/strata-coord/strata/internal/simdisk"
 )
 
-// Kill ends a member as SIGKILL or a loss of power would, and starts it again from its disk.
+// Kill stops a member like SIGKILL or a power failure. Healing restarts it from its disk.
 type Kill struct {
 	Who  Who
-	Tail simdisk.Tail // what the crash leaves of writes that were not fsynced
-	All  bool         // every member at the same moment
+	Tail simdisk.Tail // which unsynced writes survive the crash
+	All  bool         // kill all members simultaneously
 }
 
 func (k Kill) Kind() string {
@@ -42,7 +42,7 @@ func (k Kill) Inject(c Cluster, r *rand.Rand) (func() error, string) {
 	}, fmt.Sprintf("%v, %v", dead, k.Tail)
 }
 
-// Stop stops a member as an operator would, and starts it again.
+// Stop shuts a member down gracefully. Healing restarts it.
 type Stop struct{ Who Who }
 
 func (s Stop) Kind() string { return "stop" }
@@ -58,9 +58,8 @@ func (s Stop) Inject(c Cluster, r *rand.Rand) (func() error, string) {
 	}, one
 }
 
-// Retune stops a member as an operator would, and starts it again with other settings than the rest
-// has: it is more or less patient, and takes snapshots at other times. It keeps them. [Any] does
-// not draw it.
+// Retune restarts a member with timeouts and snapshot settings that differ from the other members'.
+// The member keeps them afterwards. [Any] never selects this fault.
 type Retune struct{ Who Who }
 
 func (Retune) Kind() string { return "other settings" }
@@ -77,7 +76,7 @@ func (x Retune) Inject(c Cluster, r *rand.Rand) (func() error, string) {
 	}, one + " with " + settings
 }
 
-// Handover makes the leader give its leadership to another.
+// Handover makes the leader transfer its leadership.
 type Handover struct{}
 
 func (Handover) Kind() string { return "handover" }
@@ -90,8 +89,8 @@ func (Handover) Inject(c Cluster, _ *rand.Rand) (func() error, string) {
 	return nil, "of " + one
 }
 
-// Demote takes a member's vote, and gives it back: whose majority counts changes among other
-// faults. [Any] does not draw it.
+// Demote makes a member a non-voter until healed, so that the quorum changes during other faults.
+// [Any] never selects this fault.
 type Demote struct{ Who Who }
 
 func (Demote) Kind() string { return "demote" }
@@ -102,9 +101,9 @@ func (d Demote) Inject(c Cluster, r *rand.Rand) (func() error, string) {
 	return func() error { c.SetVote(one, true); return nil }, one
 }
 
-// Pause makes a member stand still, as a long garbage collection or SIGSTOP does: nothing of what
-// it sends arrives, nothing reaches it, its writes hang, and nothing breaks. Then it all goes on at
-// once. Its timers do not stand still: that can't be done to a part of a process.
+// Pause simulates a long garbage collection or SIGSTOP: the member's network traffic and disk
+// writes stall without failing, and all resume together. Its timers keep running, because they
+// cannot be paused for part of a process.
 type Pause struct{ Who Who }
 
 func (p Pause) Kind() string { return "pause" }
@@ -113,11 +112,11 @@ func (p Pause) Inject(c Cluster, r *rand.Rand) (func() error, string) {
 	one := p.Who.pick(c, r)
 	h := c.Host(one)
 	c.Net().Freeze(h)
-	wake := wrong(c, one, simdisk.Faults{Stall: true})
+	wake := setDiskFaults(c, one, simdisk.Faults{Stall: true})
 	return func() error { c.Net().Thaw(h); return wake() }, one
 }
 
-// ClockJump moves a member's wall clock. At its end the clock is right again: a second jump.
+// ClockJump moves a member's wall clock. Healing corrects the clock, which is a second jump.
 type ClockJump struct {
 	Who Who
 	By  time.Duration // may be negative
@@ -134,7 +133,7 @@ func (j ClockJump) Inject(c Cluster, r *rand.Rand) (func() error, string) {
 // ClockDrift makes a member's wall clock gain or lose time.
 type ClockDrift struct {
 	Who  Who
-	Rate float64 // seconds gained in each; may be negative
+	Rate float64 // seconds gained per second; may be negative
 }
 
 func (d ClockDrift) Kind() string { return "clock drift" }

@@ -2,8 +2,8 @@ package faults
 
 import "math/rand/v2"
 
-// Exchange stops a member as an operator would, and starts it again with the program of another
-// release: the newer one, or now and then the older one. [Any] does not draw it.
+// Exchange restarts a member with a different release: usually the newer one, and occasionally the
+// older one. [Any] never selects this fault.
 type Exchange struct{ Who Who }
 
 func (Exchange) Kind() string { return "exchange" }
@@ -20,8 +20,8 @@ func (x Exchange) Inject(c Cluster, r *rand.Rand) (func() error, string) {
 	}, one + " for " + release
 }
 
-// Raise has an operator raise the cluster's level, who is refused while a member's program is too
-// old for that. [Any] does not draw it.
+// Raise attempts to raise the cluster's feature level, which fails while any member runs an older
+// release. [Any] never selects this fault.
 type Raise struct{}
 
 func (Raise) Kind() string { return "raise" }

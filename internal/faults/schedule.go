@@ -11,29 +11,30 @@ import (
 
 // Step is one fault of a schedule.
 type Step struct {
-	At    time.Duration // since the round began
-	For   time.Duration // until it is healed, at the end of the round at the latest
+	At    time.Duration // start time, relative to the start of the schedule
+	For   time.Duration // duration; cut short at the end of the schedule
 	Fault Fault
 }
 
-// Schedule is what goes wrong in one round. At its end everything is healed.
+// Schedule lists the faults of one test round. All faults are healed at its end.
 type Schedule struct {
 	Length time.Duration
-	Steps  []Step // by At
+	Steps  []Step // sorted by At
 }
 
-// Options are of [Generate].
+// Options configures [Generate].
 type Options struct {
-	Length time.Duration // of the round; default 30s
-	// Gap is the mean time from the beginning of one fault to that of the next. Default 4s.
+	Length time.Duration // the length of the schedule; the default is 30s
+	// Gap is the mean time between the starts of consecutive faults. The default is 4s.
 	Gap time.Duration
-	// Longest is the longest that a fault lasts. Default 10s.
+	// Longest is the maximum duration of a fault. The default is 10s.
 	Longest time.Duration
-	// Make chooses the next fault. Default: Any.
+	// Make selects the next fault. The default is Any.
 	Make func(*rand.Rand) Fault
 }
 
-// Generate makes a schedule: the same one for the same state of r and options. Faults may overlap.
+// Generate returns a random schedule, which is determined by the state of r and the options. Faults
+// may overlap.
 func Generate(r *rand.Rand, o Options) Schedule {
 	o.Length = cmp.Or(o.Length, 30*time.Second)
 	o.Gap = cmp.Or(o.Gap, 4*time.Second)
@@ -53,13 +54,14 @@ func between(r *rand.Rand, low, high time.Duration) time.Duration {
 	return low + time.Duration(r.Int64N(int64(high-low)))
 }
 
-// length prefers short ones: a fault as long as an election is the most interesting.
+// length returns a random fault duration. It favors short ones, because faults that last about as
+// long as an election find the most bugs.
 func length(r *rand.Rand, longest time.Duration) time.Duration {
 	d := time.Duration(float64(longest) * r.Float64() * r.Float64())
 	return max(d, 5*time.Millisecond)
 }
 
-// Any draws a fault of any kind.
+// Any returns a random network, process, disk or clock fault.
 func Any(r *rand.Rand) Fault {
 	who := []Who{Anyone, Leader, Follower}[r.IntN(3)]
 	tail := simdisk.Tail(r.IntN(3))

@@ -69,8 +69,8 @@ func TestRelay(t *testing.T) {
 		"two relays":    {relay: far, port: secure, agent: a.agent("web"), id: "CN=web"},
 		"a token":       {relay: near, port: secure, agent: a.token("right"), id: "CN=batch"},
 		"plain":         {relay: open, port: plain},
-		"a wrong token": {relay: near, agent: a.token("wrong"), why: "nobody with this token"},
-		"plain to TLS":  {relay: near, why: "this relay takes agents by TLS alone"},
+		"a wrong token": {relay: near, agent: a.token("wrong"), why: "does not recognize the agent's token"},
+		"plain to TLS":  {relay: near, why: "this relay accepts agents only over TLS"},
 		"TLS to plain":  {relay: open, agent: a.agent("web"), why: "no certificates"},
 		"in a circle": {relay: around, agent: a.agent("web"),
 			why: "the relay reaches no member now"},
@@ -150,11 +150,11 @@ func TestRelayFeeds(t *testing.T) {
 		t.Errorf("a relay whose certificate is for another host: %v", err)
 	}
 	if _, err := dial(right, a.token("right")); err == nil ||
-		!strings.Contains(err.Error(), "show a certificate") {
+		!strings.Contains(err.Error(), "present a certificate") {
 		t.Errorf("an agent without a certificate: %v", err)
 	}
 	for name, own := range map[string]*certs.Source{
-		"names no host": a.agent("web"), "a token proves nobody": a.token("right"),
+		"has no host name": a.agent("web"), "cannot authenticate to other agents with a token": a.token("right"),
 	} {
 		if err := own.Serves(); err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("%v", err)

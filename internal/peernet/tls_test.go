@@ -137,26 +137,26 @@ func TestAgents(t *testing.T) {
 		"plain to a key":             {port: peernet.Options{Keys: keys}, why: "no certificates"},
 		"TLS to a key":               {port: peernet.Options{Keys: keys}, agent: a.agent("web"), why: "no certificates"},
 		"TLS to plain":               {port: peernet.Options{}, agent: a.agent("web"), why: "no certificates"},
-		"plain to TLS":               {port: peernet.Options{Certificates: member}, why: "by TLS alone"},
-		"plain to a key and TLS":     {port: peernet.Options{Certificates: member, Keys: keys, Mixed: true}, why: "by TLS alone"},
+		"plain to TLS":               {port: peernet.Options{Certificates: member}, why: "only over TLS"},
+		"plain to a key and TLS":     {port: peernet.Options{Certificates: member, Keys: keys, Mixed: true}, why: "only over TLS"},
 		"plain where both are taken": {port: peernet.Options{Certificates: member, Mixed: true}},
 		"a certificate of another CA": {
 			port:  peernet.Options{Certificates: member},
 			agent: certs.Fixed(&certs.Pair{Own: other.issue("web", false), CA: a.pool()}),
 			why:   "the peer rejected this certificate",
 		},
-		"no certificate": {port: peernet.Options{Certificates: member}, agent: a.token(""), why: "show a certificate, or a token"},
+		"no certificate": {port: peernet.Options{Certificates: member}, agent: a.token(""), why: "present a certificate or a token"},
 		"an expired certificate": {
 			port: peernet.Options{Certificates: member}, agent: certs.Fixed(&certs.Pair{Own: *old, CA: a.pool()}), why: "renew it", quiet: true,
 		},
-		"another CA": {port: peernet.Options{Certificates: member}, agent: other.agent("web"), why: "another CA has signed that of"},
+		"another CA": {port: peernet.Options{Certificates: member}, agent: other.agent("web"), why: "was signed by another CA"},
 		"a token": {
 			port: peernet.Options{Certificates: member, Keys: keys, AgentByToken: tokens}, agent: a.token("right"), id: "CN=web",
 		},
-		"a wrong token":         {port: peernet.Options{Certificates: member, AgentByToken: tokens}, agent: a.token("wrong"), why: "nobody with this token"},
-		"a token for nobody":    {port: peernet.Options{Certificates: member}, agent: a.token("right"), why: "nobody with this token"},
+		"a wrong token":         {port: peernet.Options{Certificates: member, AgentByToken: tokens}, agent: a.token("wrong"), why: "does not recognize the agent's token"},
+		"a token for nobody":    {port: peernet.Options{Certificates: member}, agent: a.token("right"), why: "does not recognize the agent's token"},
 		"a token to no TLS":     {port: peernet.Options{AgentByToken: tokens}, agent: a.token("right"), why: "no certificates"},
-		"a token to a stranger": {port: peernet.Options{Certificates: member}, agent: other.token("right"), why: "another CA has signed that of"},
+		"a token to a stranger": {port: peernet.Options{Certificates: member}, agent: other.token("right"), why: "was signed by another CA"},
 		"an agent that listens": {
 			port:  peernet.Options{Certificates: a.certificates("web", false)},
 			agent: a.agent("web"), why: certs.MemberName,
@@ -194,7 +194,7 @@ func TestAgents(t *testing.T) {
 func TestMembersByTLS(t *testing.T) {
 	a := newAuthority(t)
 	keys := peernet.Keys{bytes.Repeat([]byte{1}, 32)}
-	const none, mixed, only = "no certificates", "both", "TLS alone"
+	const none, mixed, only = "no certificates", "both", "only over TLS"
 	of := func(kind string, keys peernet.Keys) peernet.Options {
 		o := peernet.Options{Keys: keys, Mixed: kind == mixed}
 		if kind != none {
@@ -257,7 +257,7 @@ func TestAgentsAreNoMembers(t *testing.T) {
 			}
 			c.Close()
 		}
-		if n := log.count("is no member's"); n != 1 {
+		if n := log.count("is not a member certificate"); n != 1 {
 			t.Errorf("told %d times: %s", n, log.text.String())
 		}
 		if _, err := p.Dial(t.Context(), peernet.Strong, q.Addr().String()); !errors.Is(err, peernet.ErrCertificate) {

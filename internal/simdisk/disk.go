@@ -1,6 +1,7 @@
-// Package simdisk is a member's disk in memory, for whole clusters in testing/synctest bubbles:
-// raft's three stores with the semantics of fsync, and the faults of real disks. It does no I/O:
-// only timers and mutexes, so a bubble's fake time moves when everyone waits.
+// Package simdisk is an in-memory disk for running whole clusters in testing/synctest bubbles. It
+// implements Raft's log, stable and snapshot stores with fsync semantics, and simulates disk
+// faults. It uses only timers and mutexes, so fake time advances whenever all goroutines are
+// blocked.
 package simdisk
 
 import (
@@ -16,58 +17,59 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Tail is what a crash leaves of the writes that were not fsynced.
+// Tail specifies which unsynced writes survive a crash.
 type Tail uint8
 
 const (
-	TailKept Tail = iota // everything, in whole, as a killed process leaves it: in memory. A loss of power behind it may still take it (see Open)
-	TailLost             // nothing
-	TailTorn             // of the write under way the first few entries, by the seed: none of them up to all; of a single value all or nothing
+	TailKept Tail = iota // all survive in the page cache, which a later power failure may lose
+	TailLost             // none survive
+	TailTorn             // a random prefix of the entries survives; single values are atomic
 )
 
 func (t Tail) String() string { return [...]string{"tail kept", "tail lost", "tail torn"}[t] }
 
-// Faults are what is wrong with a disk. The zero value is a healthy disk.
+// Faults describes the faults of a disk. The zero value is a healthy disk.
 type Faults struct {
-	// Stall makes writes and fsyncs hang until a later Set ends it. Reads go on, as from the page
-	// cache.
+	// Stall blocks writes and fsyncs until a later Set clears it. Reads still succeed, as if from
+	// the page cache.
 	Stall bool
-	// Slow is added to each fsync.
+	// Slow is extra latency for each fsync.
 	Slow time.Duration
-	// Capacity bounds what the disk holds, in bytes; beyond it writes fail with ENOSPC and store
-	// nothing. What is deleted gives room. 0: no bound.
+	// Capacity is the size of the disk in bytes, or 0 for no limit. Writes that exceed it fail with
+	// ENOSPC and store nothing. Deleting data frees space.
 	Capacity int64
-	// FailWrites is how many of the next writes fail with EIO and store nothing: of those to the
-	// log, unless FailAny.
+	// FailWrites is the number of upcoming log writes that fail with EIO and store nothing.
 	FailWrites int
-	FailAny    bool // any write counts for FailWrites: to the log, the stable store, a snapshot, and the cutting of the log
-	// Lies is for how long a write to the log that was acknowledged may still be lost in a crash: a
-	// disk that does not keep its promise. No schedule uses it, as nothing can be safe on such a
-	// disk: it shows that the kit finds the loss.
+	FailAny    bool // apply FailWrites to all stores and to log truncation too
+	// Lies simulates a disk that acknowledges fsync too early: for this long after a log write, a
+	// crash may still lose it. No system is safe on such a disk, so it is used only to verify that
+	// the test harness detects the data loss.
 	Lies time.Duration
 }
 
-// Disk is one disk. It outlives the processes that use it. Its methods may be called concurrently.
+// Disk is a simulated disk, which outlives the simulated processes that use it. It is safe for
+// concurrent use.
 type Disk struct {
-	latency time.Duration // of an fsync
+	latency time.Duration // the duration of an fsync
 
 	mu      sync.Mutex
 	rand    *rand.Rand
 	faults  Faults        // guarded by mu
 	changed chan struct{} // guarded by mu; closed and replaced when faults change, and at a crash
-	mounted *mount        // guarded by mu; who has the disk now
+	mounted *mount        // the current process's view of the disk; guarded by mu
 	fsyncs  int64         // guarded by mu
 	trusts  bool          // guarded by mu; see Trust
 }
 
-// New returns an empty disk whose fsyncs take latency, and whose torn writes come from seed.
+// New returns an empty disk with the given fsync latency. The seed determines its torn writes and
+// corruption.
 func New(seed uint64, latency time.Duration) *Disk {
 	d := &Disk{latency: latency, rand: rand.New(rand.NewPCG(seed, 0xd15c)), changed: make(chan struct{})}
 	d.mounted = newMount(d)
 	return d
 }
 
-// Set makes this what is wrong with the disk.
+// Set replaces the disk's current faults with f.
 func (d *Disk) Set(f Faults) {
 	d.mu.Lock()
 	d.faults = f
@@ -75,43 +77,43 @@ func (d *Disk) Set(f Faults) {
 	d.mu.Unlock()
 }
 
-// Faults are those of the last Set; FailWrites is what is left of them.
+// Faults returns the current faults. FailWrites is the number of failures that remain.
 func (d *Disk) Faults() Faults {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.faults
 }
 
-// Used is how much of Faults.Capacity is taken, in bytes.
+// Used returns the number of bytes stored, which counts toward Faults.Capacity.
 func (d *Disk) Used() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.mounted.size()
 }
 
-// Fsyncs counts the fsyncs so far.
+// Fsyncs returns the number of fsyncs so far.
 func (d *Disk) Fsyncs() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.fsyncs
 }
 
-// Flying counts the writes that were begun and are not acknowledged.
+// Flying returns the number of writes in flight.
 func (d *Disk) Flying() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.mounted.flying)
 }
 
-// wake lets everyone who waits look again. Callers hold mu.
+// wake makes all blocked writes recheck the disk's state. Callers hold mu.
 func (d *Disk) wake() {
 	close(d.changed)
 	d.changed = make(chan struct{})
 }
 
-// Crash takes the disk away from the process that uses it, and leaves of its unfinished writes what
-// tail says. The process keeps the stores that it has, over a copy of its own: it may still be
-// stopped in the usual way, and nothing that it does reaches the disk any more.
+// Crash simulates a crash of the process that uses the disk. tail determines which of its
+// unfinished writes survive. The process's stores keep working on a private copy, so it can still
+// be shut down normally, but its writes no longer reach the disk.
 func (d *Disk) Crash(tail Tail) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -155,23 +157,24 @@ func (d *Disk) Crash(tail Tail) {
 	d.wake()
 }
 
-// Part is what of a disk can be damaged.
+// Part selects the data that Spoil corrupts.
 type Part uint8
 
 const (
 	NewestSnapshot Part = iota
-	AnEntry             // of the log, but for the last few, which members have in memory too
+	AnEntry             // a random log entry, other than the most recent ones
 )
 
 func (p Part) String() string { return [...]string{"the newest snapshot", "an entry of the log"}[p] }
 
-// recentEntries are not damaged.
+// recentEntries is the number of log entries at the tail that are never corrupted, because members
+// also hold them in memory.
 const recentEntries = 8
 
-// damage is what has gone wrong with one snapshot or entry.
+// damage records the corruption of one snapshot or log entry.
 type damage struct {
 	good []byte
-	bits []int // that are turned
+	bits []int // the positions of the flipped bits
 }
 
 func (x *damage) data() []byte {
@@ -185,7 +188,8 @@ func (x *damage) data() []byte {
 	return b
 }
 
-// more turns another bit of data, of which x is the damage so far; nil: none.
+// more adds a random flipped bit to x, and returns the updated record and the bit's position. x is
+// nil if data is not yet corrupt.
 func (x *damage) more(data []byte, r *rand.Rand) (*damage, int) {
 	if x == nil {
 		x = &damage{good: data}
@@ -195,9 +199,8 @@ func (x *damage) more(data []byte, r *rand.Rand) (*damage, int) {
 	return x, bit
 }
 
-// Spoil turns a bit of what was written, as the disk does by itself. mend turns it back, if what
-// has it is still there; nil: there was nothing to damage. The process that has the disk is not
-// told.
+// Spoil silently flips one bit of the stored data. The returned function restores the bit if the
+// data still exists. Spoil returns nil if there is nothing to corrupt.
 func (d *Disk) Spoil(p Part) (mend func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -229,12 +232,13 @@ func (d *Disk) Spoil(p Part) (mend func()) {
 	}
 }
 
-// reread brings what has that damage up to date. Callers hold d.mu.
+// reread updates the snapshot or log entry that x belongs to after x has changed. Callers hold
+// d.mu.
 func (m *mount) reread(x *damage) {
 	data := x.data()
 	for i, s := range m.snapshots {
 		if s.damage == x {
-			m.snapshots = slices.Clone(m.snapshots) // others may read the old list
+			m.snapshots = slices.Clone(m.snapshots) // copy, because readers may hold the old slice
 			m.snapshots[i] = &snapshot{meta: s.meta, data: data, damage: x}
 		}
 	}
@@ -245,16 +249,17 @@ func (m *mount) reread(x *damage) {
 	}
 }
 
-// Trust has processes take for flushed what they find in the log: a bug that the kit must find.
+// Trust makes Open skip the sync of log entries that a crashed process left in the page cache. This
+// is a deliberate bug, which the test harness must detect.
 func (d *Disk) Trust() {
 	d.mu.Lock()
 	d.trusts = true
 	d.mu.Unlock()
 }
 
-// Open returns the stores of the process that has the disk from now on. There is one at a time:
-// before the next, Crash or the end of that process. What a killed process has left in memory only
-// is flushed, as the real stores do.
+// Open returns the Raft stores for the process that now uses the disk. The previous process must
+// have crashed or stopped. Like the real stores, Open syncs the log entries that a killed process
+// left in the page cache.
 func (d *Disk) Open() (raft.LogStore, raft.StableStore, raft.SnapshotStore) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -265,44 +270,44 @@ func (d *Disk) Open() (raft.LogStore, raft.StableStore, raft.SnapshotStore) {
 	return &logStore{m}, &stableStore{m}, &snapshotStore{m}
 }
 
-// mount is what one process sees of the disk.
+// mount is one process's view of the disk.
 type mount struct {
 	d *Disk
 
-	// All guarded by d.mu.
-	ghost     bool // the process has crashed: what it writes goes nowhere
+	// d.mu guards all the fields below.
+	ghost     bool // the process has crashed, so its writes do not reach the disk
 	first     uint64
-	entries   []entry // first, first+1, ...
+	entries   []entry // the log entries, starting at index first
 	stable    map[string][]byte
 	snapshots []*snapshot // newest first
-	flying    []*write    // under way: not acknowledged
+	flying    []*write    // writes in flight
 }
 
 type entry struct {
 	log    raft.Log
-	damage *damage   // nil: none
-	safe   time.Time // when it is really on the disk, if that lies
-	// loose: it is in memory only, as a killed process left it. Later flushes are of other files,
-	// as a log has many.
+	damage *damage   // nil if the entry is intact
+	safe   time.Time // when the entry becomes durable, if Faults.Lies is set
+	// loose is set if the entry is only in the page cache, where a killed process left it. Later
+	// fsyncs do not cover it, because they may apply to other segment files.
 	loose bool
 }
 
-// flush is for callers that hold d.mu.
+// flush marks the unsynced entries at the end of the log as durable. Callers hold d.mu.
 func (m *mount) flush() {
 	for i := len(m.entries) - 1; i >= 0 && m.entries[i].loose; i-- {
 		m.entries[i].loose = false
 	}
 }
 
-// write is one write under way.
+// write is a write in flight.
 type write struct {
-	entries []raft.Log                // of a write to the log
-	apply   func(to *mount, some int) // the first entries of it, or the value
+	entries []raft.Log                // the entries to append, for a log write
+	apply   func(to *mount, some int) // stores the first few entries, or the whole value
 }
 
 func newMount(d *Disk) *mount { return &mount{d: d, stable: make(map[string][]byte)} }
 
-// size is for callers that hold d.mu.
+// size returns the bytes used by the log and the snapshots. Callers hold d.mu.
 func (m *mount) size() (n int64) {
 	for i := range m.entries {
 		n += logSize(&m.entries[i].log)
@@ -315,8 +320,8 @@ func (m *mount) size() (n int64) {
 
 func logSize(l *raft.Log) int64 { return int64(len(l.Data)+len(l.Extensions)) + 32 }
 
-// commit does a write of that many bytes, to the log or elsewhere: it returns when the write is
-// fsynced, or has failed. Of a ghost it returns at once.
+// commit performs a write of the given size, and blocks until it has been synced or has failed. For
+// a crashed process, it returns immediately.
 func (m *mount) commit(w *write, size int64, toLog bool) error {
 	d := m.d
 	d.mu.Lock()

@@ -13,10 +13,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// errNotFound has the text that raft looks for.
+// errNotFound must have this text, which hashicorp/raft compares to detect a missing key.
 var errNotFound = errors.New("not found")
 
-// logStore is a raft.LogStore that takes no gaps.
+// logStore is a raft.LogStore that rejects gaps between indexes.
 type logStore struct{ m *mount }
 
 var (
@@ -24,10 +24,10 @@ var (
 	_ raft.MonotonicLogStore = (*logStore)(nil)
 )
 
-// IsMonotonic tells raft that gaps are refused.
+// IsMonotonic reports to Raft that the store does not allow gaps.
 func (s *logStore) IsMonotonic() bool { return true }
 
-// FirstIndex is 0 of an empty log.
+// FirstIndex returns the index of the first entry, or 0 if the log is empty.
 func (s *logStore) FirstIndex() (uint64, error) {
 	s.m.d.mu.Lock()
 	defer s.m.d.mu.Unlock()
@@ -37,14 +37,14 @@ func (s *logStore) FirstIndex() (uint64, error) {
 	return s.m.first, nil
 }
 
-// LastIndex is 0 of an empty log.
+// LastIndex returns the index of the last entry, or 0 if the log is empty.
 func (s *logStore) LastIndex() (uint64, error) {
 	s.m.d.mu.Lock()
 	defer s.m.d.mu.Unlock()
 	return s.m.last(), nil
 }
 
-// last is for callers that hold d.mu.
+// last is like LastIndex, for callers that hold d.mu.
 func (m *mount) last() uint64 {
 	if len(m.entries) == 0 {
 		return 0
@@ -52,7 +52,7 @@ func (m *mount) last() uint64 {
 	return m.first + uint64(len(m.entries)) - 1
 }
 
-// GetLog fails with raft.ErrLogNotFound.
+// GetLog reads the entry at index. It returns raft.ErrLogNotFound if there is none.
 func (s *logStore) GetLog(index uint64, to *raft.Log) error {
 	s.m.d.mu.Lock()
 	defer s.m.d.mu.Unlock()
@@ -63,10 +63,11 @@ func (s *logStore) GetLog(index uint64, to *raft.Log) error {
 	return nil
 }
 
-// StoreLog is StoreLogs of one.
+// StoreLog appends one entry.
 func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs appends entries that follow each other and the last one. Errors: a gap, ENOSPC, EIO.
+// StoreLogs appends consecutive entries. It fails if they would leave a gap, or with a simulated
+// ENOSPC or EIO.
 func (s *logStore) StoreLogs(ls []*raft.Log) error {
 	if len(ls) == 0 {
 		return nil
@@ -108,7 +109,7 @@ func (s *logStore) StoreLogs(ls []*raft.Log) error {
 	return s.m.commit(w, size, true)
 }
 
-// DeleteRange cuts the log at its beginning or at its end.
+// DeleteRange deletes a prefix or a suffix of the log.
 func (s *logStore) DeleteRange(low, high uint64) error {
 	w := &write{apply: func(to *mount, _ int) {
 		if len(to.entries) == 0 || low > to.last() || high < to.first {
@@ -131,13 +132,13 @@ type stableStore struct{ m *mount }
 
 var _ raft.StableStore = (*stableStore)(nil)
 
-// Set returns when the value is fsynced.
+// Set stores a value, and returns once it is synced.
 func (s *stableStore) Set(key, value []byte) error {
 	k, v := string(key), bytes.Clone(value)
 	return s.m.commit(&write{apply: func(to *mount, _ int) { to.stable[k] = v }}, int64(len(k)+len(v)), false)
 }
 
-// Get fails with what raft takes for a missing value.
+// Get returns the value for key, or errNotFound.
 func (s *stableStore) Get(key []byte) ([]byte, error) {
 	s.m.d.mu.Lock()
 	defer s.m.d.mu.Unlock()
@@ -148,12 +149,12 @@ func (s *stableStore) Get(key []byte) ([]byte, error) {
 	return bytes.Clone(v), nil
 }
 
-// SetUint64 is Set.
+// SetUint64 stores an integer, and returns once it is synced.
 func (s *stableStore) SetUint64(key []byte, v uint64) error {
 	return s.Set(key, binary.BigEndian.AppendUint64(nil, v))
 }
 
-// GetUint64 is Get.
+// GetUint64 returns the integer for key, or errNotFound.
 func (s *stableStore) GetUint64(key []byte) (uint64, error) {
 	b, err := s.Get(key)
 	if err != nil {
@@ -165,11 +166,11 @@ func (s *stableStore) GetUint64(key []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(b), nil
 }
 
-// snapshot is a finished one. It is not changed.
+// snapshot is a completed, immutable snapshot.
 type snapshot struct {
 	meta   raft.SnapshotMeta
 	data   []byte
-	damage *damage // nil: none
+	damage *damage // nil if the snapshot is intact
 }
 
 // snapshotStore is a raft.SnapshotStore.
@@ -177,14 +178,14 @@ type snapshotStore struct{ m *mount }
 
 var _ raft.SnapshotStore = (*snapshotStore)(nil)
 
-// Create begins a snapshot; nothing of it is there before its Close.
+// Create starts a snapshot, which becomes visible only when its sink is closed.
 func (s *snapshotStore) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
 	return &sink{m: s.m, meta: raft.SnapshotMeta{
 		Version: v, ID: fmt.Sprintf("%d-%d-%d", term, index, time.Now().UnixMilli()), Index: index, Term: term, Configuration: c, ConfigurationIndex: cIndex,
 	}}, nil
 }
 
-// List is newest first.
+// List returns the completed snapshots, newest first.
 func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	s.m.d.mu.Lock()
 	defer s.m.d.mu.Unlock()
@@ -209,7 +210,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	return nil, nil, fmt.Errorf("simdisk: no snapshot %s", id)
 }
 
-// sink is a snapshot that is being written; for one goroutine.
+// sink is a snapshot being written. It is not safe for concurrent use.
 type sink struct {
 	m    *mount
 	meta raft.SnapshotMeta
@@ -219,7 +220,7 @@ type sink struct {
 
 func (s *sink) ID() string { return s.meta.ID }
 
-// Write fails with ENOSPC when the disk is full; it waits only while the disk stalls.
+// Write buffers b. It fails with ENOSPC if the disk is full, and blocks while the disk is stalled.
 func (s *sink) Write(b []byte) (int, error) {
 	nothing := &write{apply: func(*mount, int) {}}
 	if err := s.m.commit(nothing, int64(len(s.data)+len(b)), false); err != nil {
@@ -251,7 +252,7 @@ func (s *sink) Close() error {
 	return s.m.commit(w, s.meta.Size, false)
 }
 
-// Cancel drops it.
+// Cancel discards the unfinished snapshot.
 func (s *sink) Cancel() error {
 	s.done = true
 	return nil

@@ -1,6 +1,7 @@
-// Package simnet is a network in memory, for whole clusters in testing/synctest bubbles: seeded
-// delay, loss, duplicates, partition, reset, and hosts that go down or stand still. It does no I/O:
-// only channels, timers and mutexes, so a bubble's fake time moves when everyone waits.
+// Package simnet is an in-memory network for running whole clusters in testing/synctest bubbles. It
+// simulates latency, packet loss, duplication, partitions, connection resets, and crashed or paused
+// hosts, all determined by a seed. It uses only channels, timers and mutexes, so fake time advances
+// whenever all goroutines are blocked.
 package simnet
 
 import (
@@ -22,15 +23,15 @@ type Net struct {
 	rand      *rand.Rand // guarded by mu
 	listeners map[string]*listener
 	packets   map[string]*packetConn
-	streams   map[*pipe]struct{} // guarded by mu; both directions of each
-	cut       map[[2]string]bool // guarded by mu; from, to
+	streams   map[*pipe]struct{} // both directions of every connection; guarded by mu
+	cut       map[[2]string]bool // blocked (from, to) links; guarded by mu
 	down      map[string]bool    // guarded by mu
 	frozen    map[string]bool    // guarded by mu
 	delay     span               // guarded by mu
-	links     map[[2]string]span // guarded by mu; from, to: in place of delay
-	loss      float64            // guarded by mu; of packets
-	twice     float64            // guarded by mu; of packets
-	sent      map[string]int64   // guarded by mu; bytes of streams, by host
+	links     map[[2]string]span // per-link overrides of delay; guarded by mu
+	loss      float64            // probability of losing a packet; guarded by mu
+	twice     float64            // probability of duplicating a packet; guarded by mu
+	sent      map[string]int64   // TCP bytes sent, by host; guarded by mu
 	nextPort  uint16             // guarded by mu
 	healed    chan struct{}      // guarded by mu; closed and replaced when the network changes
 
@@ -52,53 +53,52 @@ func New(seed uint64) *Net {
 	}
 }
 
-// Host is the network as seen from one IP address.
+// Host returns the network interface of the host with the given IP address.
 func (n *Net) Host(ip string) peernet.Network { return host{n, ip} }
 
-// SetDelay makes everything take between low and high, one way.
+// SetDelay sets the one-way latency of all links to a random value between low and high.
 func (n *Net) SetDelay(low, high time.Duration) {
 	n.mu.Lock()
 	n.delay = span{low, high}
 	n.mu.Unlock()
 }
 
-// SetLinkDelay is SetDelay for one way between two hosts; what it says there counts in place of
-// SetDelay, until ClearLinkDelays.
+// SetLinkDelay overrides the latency in one direction between two hosts, until ClearLinkDelays is
+// called.
 func (n *Net) SetLinkDelay(from, to string, low, high time.Duration) {
 	n.mu.Lock()
 	n.links[[2]string{from, to}] = span{low, high}
 	n.mu.Unlock()
 }
 
-// ClearLinkDelays forgets every SetLinkDelay.
+// ClearLinkDelays removes all overrides that SetLinkDelay has set.
 func (n *Net) ClearLinkDelays() {
 	n.mu.Lock()
 	clear(n.links)
 	n.mu.Unlock()
 }
 
-// SetDuplicate delivers that share of the packets twice, the second time with a delay of its own.
-// Streams repeat nothing, as with TCP.
+// SetDuplicate sets the probability that a UDP packet is delivered twice, with independent delays.
+// TCP data is never duplicated.
 func (n *Net) SetDuplicate(p float64) {
 	n.mu.Lock()
 	n.twice = p
 	n.mu.Unlock()
 }
 
-// resend is how long a sender of a stream waits before it sends again what was lost: the least that
-// Linux waits.
+// resend is the simulated TCP retransmission timeout, which is Linux's minimum.
 const resend = 200 * time.Millisecond
 
-// SetLoss drops that share of the packets. Streams lose nothing, as TCP sends again: what is lost
-// arrives later, by 200 ms each time.
+// SetLoss sets the probability of packet loss. UDP packets are dropped. TCP data is instead delayed
+// by 200 ms for each retransmission.
 func (n *Net) SetLoss(p float64) {
 	n.mu.Lock()
 	n.loss = p
 	n.mu.Unlock()
 }
 
-// Partition cuts all ways between hosts of different groups. Streams across stall, until Heal or
-// Reset.
+// Partition blocks all traffic between hosts in different groups. Connections between the groups
+// stall until Heal or Reset.
 func (n *Net) Partition(groups ...[]string) {
 	for i, a := range groups {
 		for j, b := range groups {
@@ -114,8 +114,7 @@ func (n *Net) Partition(groups ...[]string) {
 	}
 }
 
-// Bridge is a partition into two sides that both reach the bridge, and only through it could reach
-// each other.
+// Bridge partitions left from right, while the bridge host can still reach both sides.
 func (n *Net) Bridge(bridge string, left, right []string) {
 	without := func(hosts []string) (rest []string) {
 		for _, h := range hosts {
@@ -128,9 +127,9 @@ func (n *Net) Bridge(bridge string, left, right []string) {
 	n.Partition(without(left), without(right))
 }
 
-// Freeze stalls all traffic of a host, both ways: what the others see of a process that stands
-// still (a long garbage collection, SIGSTOP). Nothing breaks or is lost: it all arrives after Thaw.
-// What runs there goes on, alone.
+// Freeze stalls a host's traffic in both directions, which looks to other hosts like a long garbage
+// collection or SIGSTOP. No data is lost; it arrives after Thaw. The host's goroutines keep
+// running.
 func (n *Net) Freeze(ip string) {
 	n.mu.Lock()
 	n.frozen[ip] = true
@@ -145,14 +144,14 @@ func (n *Net) Thaw(ip string) {
 	n.mu.Unlock()
 }
 
-// Cut cuts one way.
+// Cut blocks traffic in one direction between two hosts.
 func (n *Net) Cut(from, to string) {
 	n.mu.Lock()
 	n.cut[[2]string{from, to}] = true
 	n.mu.Unlock()
 }
 
-// Mend opens one way that was cut.
+// Mend undoes Cut for one direction between two hosts.
 func (n *Net) Mend(from, to string) {
 	n.mu.Lock()
 	delete(n.cut, [2]string{from, to})
@@ -160,7 +159,7 @@ func (n *Net) Mend(from, to string) {
 	n.mu.Unlock()
 }
 
-// Heal opens every cut way. It ends neither a Freeze nor a Down.
+// Heal removes all partitions and cuts. It does not undo Freeze or Down.
 func (n *Net) Heal() {
 	n.mu.Lock()
 	clear(n.cut)
@@ -168,7 +167,7 @@ func (n *Net) Heal() {
 	n.mu.Unlock()
 }
 
-// changed wakes what stalls. Callers hold mu.
+// changed wakes the operations that are stalled on the network state. Callers hold mu.
 func (n *Net) changed() {
 	close(n.healed)
 	n.healed = make(chan struct{})
@@ -181,8 +180,8 @@ func (n *Net) Reset(a, b string) {
 	})
 }
 
-// Down takes a host off the network, as a kill would: its streams break and nobody reaches it. What
-// runs there goes on.
+// Down disconnects a host as if it had crashed: its connections are reset and it becomes
+// unreachable. Its goroutines keep running.
 func (n *Net) Down(ip string) {
 	n.mu.Lock()
 	n.down[ip] = true
@@ -190,7 +189,7 @@ func (n *Net) Down(ip string) {
 	n.breakStreams(func(p *pipe) bool { return p.from == ip || p.to == ip })
 }
 
-// Up brings a host back.
+// Up reconnects a host after Down.
 func (n *Net) Up(ip string) {
 	n.mu.Lock()
 	delete(n.down, ip)
@@ -213,20 +212,22 @@ func (n *Net) breakStreams(which func(*pipe) bool) {
 	}
 }
 
-// open tells whether the way is open now; else changed is closed when that may have changed.
+// open reports whether traffic can currently flow from one host to another. The returned channel is
+// closed when that may have changed.
 func (n *Net) open(from, to string) (ok bool, changed <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.whole(from, to) && !n.still(from, to), n.healed
+	return n.connected(from, to) && !n.stalled(from, to), n.healed
 }
 
-// whole tells whether nothing is lost on the way. Callers hold mu.
-func (n *Net) whole(from, to string) bool {
+// connected reports whether the link is neither cut nor attached to a host that is down. Callers
+// hold mu.
+func (n *Net) connected(from, to string) bool {
 	return !n.cut[[2]string{from, to}] && !n.down[from] && !n.down[to]
 }
 
-// still tells whether an end of the way is frozen. Callers hold mu.
-func (n *Net) still(from, to string) bool { return n.frozen[from] || n.frozen[to] }
+// stalled reports whether either end of the link is frozen. Callers hold mu.
+func (n *Net) stalled(from, to string) bool { return n.frozen[from] || n.frozen[to] }
 
 func (n *Net) latency(from, to string) time.Duration {
 	n.mu.Lock()
@@ -234,14 +235,14 @@ func (n *Net) latency(from, to string) time.Duration {
 	return n.draw(from, to)
 }
 
-// Sent is how many bytes a host has sent by streams.
+// Sent returns the number of TCP bytes that a host has sent.
 func (n *Net) Sent(ip string) int64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.sent[ip]
 }
 
-// send counts bytes of a stream. It returns latency with what TCP must send again.
+// send counts TCP bytes, and returns their latency including simulated retransmissions.
 func (n *Net) send(from, to string, bytes int) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -253,7 +254,7 @@ func (n *Net) send(from, to string, bytes int) time.Duration {
 	return d
 }
 
-// draw is how long the way takes this time. Callers hold mu.
+// draw returns a random latency for the link. Callers hold mu.
 func (n *Net) draw(from, to string) time.Duration {
 	s, own := n.links[[2]string{from, to}]
 	if !own {
@@ -270,7 +271,8 @@ type host struct {
 	ip string
 }
 
-// claim resolves addr to one of this host, with a port. Callers hold n.mu.
+// claim checks that addr belongs to this host, and assigns a port if it has port 0. Callers hold
+// n.mu.
 func (h host) claim(addr string) (string, error) {
 	ip, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -316,8 +318,8 @@ func (h host) ListenPacket(addr string) (net.PacketConn, error) {
 	return c, nil
 }
 
-// Dial takes one round trip; across a cut it hangs until ctx ends or the way opens, and to a host
-// without listener it is refused.
+// Dial connects to addr in one simulated round trip. Across a partition, it blocks until the
+// partition heals or ctx is done. If no listener exists, the connection is refused.
 func (h host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	ip, port, err := net.SplitHostPort(addr)
 	if err == nil {
@@ -369,7 +371,7 @@ type address string
 func (address) Network() string  { return "sim" }
 func (a address) String() string { return string(a) }
 
-// AddrPort lets who needs numbers have them.
+// AddrPort returns the address in numeric form.
 func (a address) AddrPort() netip.AddrPort {
 	ap, _ := netip.ParseAddrPort(string(a))
 	return ap
@@ -381,7 +383,7 @@ type listener struct {
 	conns chan net.Conn
 	done  chan struct{}
 	once  sync.Once
-	mu    sync.Mutex // orders offers before the drain at Close
+	mu    sync.Mutex // ensures that no connection is queued after Close has drained the queue
 }
 
 func (l *listener) offer(c net.Conn) bool {

@@ -12,7 +12,7 @@ type packet struct {
 	from address
 }
 
-// packetConn is one packet socket. A packet that finds its queue full is dropped, as UDP does.
+// packetConn is a simulated UDP socket. Packets are dropped if its receive queue is full.
 type packetConn struct {
 	n        *Net
 	ip       string
@@ -70,11 +70,11 @@ func (c *packetConn) WriteTo(b []byte, to net.Addr) (int, error) {
 	return len(b), nil
 }
 
-// deliver hands the packet over, or waits while an end of the way is frozen: until this socket is
-// closed at the latest.
+// deliver queues a packet at its destination. If either host is frozen, delivery is retried in the
+// background until the host thaws or the sending socket closes.
 func (c *packetConn) deliver(p packet, ip, to string) {
 	c.n.mu.Lock()
-	whole, still, far, changed := c.n.whole(c.ip, ip), c.n.still(c.ip, ip), c.n.packets[to], c.n.healed
+	whole, still, far, changed := c.n.connected(c.ip, ip), c.n.stalled(c.ip, ip), c.n.packets[to], c.n.healed
 	c.n.mu.Unlock()
 	switch {
 	case !whole || far == nil:

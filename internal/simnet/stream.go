@@ -10,18 +10,19 @@ import (
 	"time"
 )
 
-// window bounds the bytes on their way in one direction; a writer waits for room, as with TCP.
+// window is the maximum number of unread bytes in one direction. As with TCP, writers block when it
+// is full.
 const window = 1 << 20
 
 // pipe is one direction of a stream.
 type pipe struct {
 	n        *Net
-	from, to string // hosts
+	from, to string // the IP addresses of the two hosts
 
 	mu      sync.Mutex
-	chunks  []chunk       // guarded by mu; on their way or arrived, in order
+	chunks  []chunk       // unread data, including data in transit; guarded by mu
 	size    int           // guarded by mu
-	err     error         // guarded by mu; for both ends: reset
+	err     error         // set by a reset, and returned at both ends; guarded by mu
 	eof     bool          // guarded by mu; the writer has closed
 	closed  bool          // guarded by mu; the reader has closed
 	changed chan struct{} // guarded by mu; closed and replaced at any change
@@ -36,7 +37,7 @@ func newPipe(n *Net, from, to string) *pipe {
 	return &pipe{n: n, from: from, to: to, changed: make(chan struct{})}
 }
 
-// update changes the pipe under its lock and wakes everyone.
+// update calls f with the pipe's lock held, and then wakes all blocked readers and writers.
 func (p *pipe) update(f func()) {
 	p.mu.Lock()
 	f()
@@ -73,7 +74,7 @@ func (p *pipe) write(b []byte, d *deadline) (n int, err error) {
 			k := min(room, len(b))
 			at := time.Now().Add(p.n.send(p.from, p.to, k))
 			if last := len(p.chunks) - 1; last >= 0 && p.chunks[last].arrives.After(at) {
-				at = p.chunks[last].arrives // a stream keeps its order
+				at = p.chunks[last].arrives // data must arrive in order
 			}
 			p.chunks = append(p.chunks, chunk{append([]byte(nil), b[:k]...), at})
 			p.size += k
@@ -216,7 +217,7 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	return nil
 }
 
-// deadline is a moment that can be moved while somebody waits for it.
+// deadline is an I/O deadline that can be changed while a goroutine waits for it.
 type deadline struct {
 	mu    sync.Mutex
 	timer *time.Timer   // guarded by mu

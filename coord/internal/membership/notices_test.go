@@ -40,7 +40,7 @@ func TestNoticesAreLoggedOncePerCause(t *testing.T) {
 		n.recordJoin("e:1", io.EOF)
 	}
 	for addr, why := range map[string]string{
-		"a": "nobody listens", "b": "no such host", "c": "looked up", "d": "no route",
+		"a": "connection refused", "b": "no such host", "c": "DNS lookup failed", "d": "no route",
 		"e": "key file",
 	} {
 		if count("address="+addr+":1", why) != 1 || count("address="+addr+":1") != 1 {
@@ -54,7 +54,7 @@ func TestNoticesAreLoggedOncePerCause(t *testing.T) {
 	n.recordJoin("a:1", nil)
 	n.recordJoin("a:1", nil)
 	n.recordJoin("a:1", read(1, syscall.ECONNREFUSED))
-	if count("address=a:1") != 4 || count("address=a:1", "can be joined now") != 1 {
+	if count("address=a:1") != 4 || count("address=a:1", "is now reachable") != 1 {
 		t.Errorf("changes of a cause:\n%s", log.String())
 	}
 }

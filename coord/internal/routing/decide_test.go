@@ -52,7 +52,7 @@ func TestDecide(t *testing.T) {
 			locks: TierEventual},
 		"takes what another was told": {me: offerOf("b"),
 			others: []offer{offerOf("a", "told", "/locks=eventual")}, locks: TierEventual},
-		"takes the cluster's": {me: offerOf("b"),
+		"to adopt them": {me: offerOf("b"),
 			others: []offer{offerOf("a", "joined", "2", "/locks=readonly")}, locks: TierReadonly},
 		"only the reading differs": {me: offerOf("b", "told", "/locks=strong"),
 			others: []offer{offerOf("a", "joined", "2", "/locks=readonly")}, locks: TierReadonly},
@@ -71,7 +71,7 @@ func TestDecide(t *testing.T) {
 		"other znodes than an old cluster": {me: offerOf("b", "told", "/locks=eventual"),
 			others: []offer{offerOf("a", "joined")}, fails: "/locks is eventual for this member"},
 		"other znodes than before": {me: offerOf("b", "joined", "1", "/=strong", "told",
-			"/locks=eventual"), fails: "as its data directory says"},
+			"/locks=eventual"), fails: "according to its data directory"},
 		"members of an old cluster": {me: offerOf("b", "joined", "/x=eventual"),
 			others: []offer{offerOf("a", "joined")}, fails: "/x is eventual for this member and " +
 				"strong in its cluster, as member a says"},

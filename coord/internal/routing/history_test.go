@@ -23,7 +23,7 @@ func TestHistoryOfAChangedRoute(t *testing.T) {
 		{Route{Prefix: "/config/app", Tier: TierEventual}, "/config/app=eventual"},
 		{Route{Prefix: "/config", Tier: TierReadonly, History: -1}, "/config=readonly"},
 		{Route{Prefix: "/x", Tier: TierStrong}, "/x=strong"},
-		{Route{Prefix: "/x", Tier: TierStrong, HistoryAge: day}, "want positive numbers"},
+		{Route{Prefix: "/x", Tier: TierStrong, HistoryAge: day}, "want positive values"},
 		{Route{Prefix: "/x", Tier: TierEventual, History: 1}, "the tier eventual keeps no former"},
 		{Route{Prefix: "/x", Tier: TierStrong, History: MaxHistory + 1}, "want at most 10000"},
 	} {

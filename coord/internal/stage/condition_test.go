@@ -24,13 +24,13 @@ func TestCondition(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"errors": "no < or >", "<1": "metric", "errors=1": "no < or >", "errors<1%": "no number",
-		"errors<": "no number", "errors<NaN": "no number", "a b<1": "metric",
-		strings.Repeat("a", 101) + "<1": "metric", "errors<>1": "no number", "a,b<1": "metric",
+		"errors": "< or > is missing", "<1": "metric", "errors=1": "< or > is missing", "errors<1%": "not a number",
+		"errors<": "not a number", "errors<NaN": "not a number", "a b<1": "metric",
+		strings.Repeat("a", 101) + "<1": "metric", "errors<>1": "not a number", "a,b<1": "metric",
 	} {
 		if c, err := stage.ParseCondition(text); err == nil ||
 			!strings.Contains(err.Error(), want) ||
-			!strings.Contains(err.Error(), "like errors<0.01") {
+			!strings.Contains(err.Error(), "such as errors<0.01") {
 			t.Errorf("%q: %v, %v", text, c, err)
 		}
 	}

@@ -1,17 +1,17 @@
-// Package stage defines the protocol between hosts and the controller of staged releases.
+// Package stage defines the protocol between hosts and the controller of staged rollouts.
 //
 // # Znodes
 //
 //	/zookeeper/strata
-//	    stages            the Plan. Programs that bind values watch it
+//	    stages            the Plan, watched by applications that bind values
 //	    staged/RELEASE
-//	        PATH          the new value of that path, which is escaped. It never changes
+//	        PATH          the immutable new value for the escaped path
 //	    reports/RELEASE
-//	        HOST          the host uses a value of the release: a Report
-//	        HOST,new      it has the new values
-//	        HOST,bad      it does badly with them; why
-//	        HOST,back     it has had them, and has the stable ones again
-//	        HOST,has.NAME it has a metric on which the release depends
+//	        HOST          a Report: the host uses a value that the release changes
+//	        HOST,new      the host has applied the new values
+//	        HOST,bad      the host is unhealthy with the new values; the data is the reason
+//	        HOST,back     the host has reverted to the stable values
+//	        HOST,has.NAME the host provides a metric that the rollout depends on
 //	        HOST,live.ID  the Heartbeat of one reporter on the host
 //
 // Heartbeats are rewritten periodically. The other reports are created once, by the first reporter
@@ -32,21 +32,22 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// PlanPath has the Plan.
+// PlanPath is the znode that stores the Plan.
 const PlanPath = tiers.OwnPath + "/stages"
 
-// Parents of what a release has.
+// ValuesPath and ReportsPath are the parent znodes of each release's staged values and host
+// reports.
 const (
 	ValuesPath  = tiers.OwnPath + "/staged"
 	ReportsPath = tiers.OwnPath + "/reports"
 )
 
-// ValuePath has the new value of a path in a release.
+// ValuePath returns the znode that stores a release's new value for path.
 func ValuePath(release, path string) string {
 	return ValuesPath + "/" + release + "/" + url.PathEscape(path)
 }
 
-// Plan says which staged releases there are, and who has them.
+// Plan lists the staged releases, and the hosts that each one applies to.
 type Plan struct {
 	Releases []Release `json:"releases,omitempty"`
 }
@@ -55,9 +56,9 @@ type Plan struct {
 type Release struct {
 	Name  string   `json:"name"`
 	State State    `json:"state,omitempty"`
-	Has   Audience `json:"has"`   // who has the new values
-	Tells Audience `json:"tells"` // who reports
-	// While are conditions on the metrics of who has the release.
+	Has   Audience `json:"has"`   // the canaries, which use the new values
+	Tells Audience `json:"tells"` // the hosts that write reports
+	// While lists the conditions that the canaries' metrics must satisfy.
 	While   []Condition `json:"while,omitempty"`
 	Changes []Change    `json:"changes"`
 
@@ -71,20 +72,20 @@ type Release struct {
 	Private bool `json:"private,omitempty"`
 }
 
-// Change is a path with a new value.
+// Change identifies a znode that a release creates, updates or deletes.
 type Change struct {
 	Path    string `json:"path"`
-	Deleted bool   `json:"deleted,omitempty"` // it has none any more
+	Deleted bool   `json:"deleted,omitempty"` // the release deletes the znode
 	Created bool   `json:"created,omitempty"` // the znode does not exist yet
 }
 
-// State says what became of a release.
+// State is the state of a staged release.
 type State string
 
 const (
-	Staged State = ""     // some have it
-	Done   State = "done" // the znodes have its values
-	Back   State = "back" // nobody is to have it
+	Staged State = ""     // in progress: only the canaries use the new values
+	Done   State = "done" // promoted: the new values are in the target znodes
+	Back   State = "back" // rolled back: no host should use the new values
 )
 
 // ParsePlan decodes the data of PlanPath, which may be empty. If the plan is malformed, it returns
@@ -121,13 +122,14 @@ func (r *Release) isValid() bool {
 		})
 }
 
-// Data is the plan as PlanPath has it.
+// Data encodes the plan for storage at PlanPath.
 func (p *Plan) Data() ([]byte, error) { return json.Marshal(p) }
 
-// Find returns the release that changes path, and the number of that change; nil if there is none.
-// One that is staged counts before those that have ended, and of these the last.
+// Find returns the release in the encoded plan that changes path, and the index of that change. It
+// returns nil if there is none. A release in progress takes precedence; otherwise the last finished
+// one is returned.
 func Find(data []byte, path string) (r *Release, change int) {
-	// Most plans say nothing of most paths.
+	// Skip decoding if the plan does not mention the path, which is the common case.
 	if name, err := json.Marshal(path); err != nil || !bytes.Contains(data, name) {
 		return nil, 0
 	}
@@ -135,7 +137,7 @@ func Find(data []byte, path string) (r *Release, change int) {
 	return p.Find(path)
 }
 
-// Find is the function Find for a plan that was read.
+// Find is like the package-level [Find], for a decoded plan.
 func (p *Plan) Find(path string) (r *Release, change int) {
 	for i := range p.Releases {
 		x := &p.Releases[i]
@@ -147,7 +149,7 @@ func (p *Plan) Find(path string) (r *Release, change int) {
 	return r, change
 }
 
-// Get returns the release of that name; nil if there is none.
+// Get returns the release with the given name, or nil if there is none.
 func (p *Plan) Get(name string) *Release {
 	for i := range p.Releases {
 		if p.Releases[i].Name == name {
@@ -157,20 +159,20 @@ func (p *Plan) Get(name string) *Release {
 	return nil
 }
 
-// Host is where a program runs.
+// Host identifies the machine on which an application runs.
 type Host struct {
 	Name   string
 	Labels map[string]string
 }
 
-// Audience is a set of hosts. A host is in it if any of these says so.
+// Audience selects a set of hosts. A host is included if it matches any of the fields.
 type Audience struct {
 	Hosts  []string `json:"hosts,omitempty"`
-	Labels []string `json:"labels,omitempty"` // key=value
-	Below  float64  `json:"below,omitempty"`  // those whose Point is less
+	Labels []string `json:"labels,omitempty"` // labels in the form key=value
+	Below  float64  `json:"below,omitempty"`  // selects the hosts whose Point is below this
 }
 
-// Has tells whether a host is meant.
+// Has reports whether the audience of the named release includes h.
 func (a *Audience) Has(release string, h Host) bool {
 	if slices.Contains(a.Hosts, h.Name) || Point(release, h.Name) < a.Below {
 		return true
@@ -182,7 +184,7 @@ func (a *Audience) Has(release string, h Host) bool {
 	})
 }
 
-// With returns the hosts of both.
+// With returns the union of two audiences.
 func (a Audience) With(b Audience) Audience {
 	union := func(a, b []string) []string {
 		all := slices.Concat(a, b)
@@ -192,22 +194,23 @@ func (a Audience) With(b Audience) Audience {
 	return Audience{union(a.Hosts, b.Hosts), union(a.Labels, b.Labels), max(a.Below, b.Below)}
 }
 
-// Point is where a host stands among all, from 0 to less than 1: always at the same place in one
-// release, and elsewhere in another, so that it is not always the same host that is first.
+// Point hashes a host to a number in [0, 1), which determines when a percentage rollout reaches it.
+// The number is stable within a release but differs between releases, so that the same host is not
+// always the first canary.
 func Point(release, host string) float64 {
 	sum := sha256.Sum256([]byte(release + "\x00" + host))
 	return float64(binary.BigEndian.Uint64(sum[:])>>11) / (1 << 53)
 }
 
-// Report is what a host tells of itself.
+// Report is the description that a host publishes of itself during a rollout.
 type Report struct {
 	Labels map[string]string `json:"labels,omitempty"`
-	Addrs  []string          `json:"addrs,omitempty"` // without those that other hosts have too
+	Addrs  []string          `json:"addrs,omitempty"` // the host's unique IP addresses
 	// Heartbeats is false for applications built with 0.2.0, which send none.
 	Heartbeats bool `json:"heartbeats,omitempty"`
 }
 
-// Mark says what a report is about.
+// Mark identifies the kind of a host's report. It is the suffix of the report's znode name.
 type Mark string
 
 const (
@@ -219,22 +222,23 @@ const (
 	measures = "has."
 )
 
-// Measures says that a program on the host has a metric.
+// Measures returns the mark that indicates that an application on the host provides the metric.
 func Measures(metric string) Mark { return Mark(measures + metric) }
 
-// Metric is what Measures was given; ok is false for other marks.
+// Metric returns the metric name of a mark that Measures created. ok is false for other marks.
 func (m Mark) Metric() (name string, ok bool) { return strings.CutPrefix(string(m), measures) }
 
-// ReportPath has a host's report.
+// ReportPath returns the znode for a host's report with mark m.
 func ReportPath(release, host string, m Mark) string {
-	name := url.PathEscape(host) // it has no comma
+	name := url.PathEscape(host) // escaping removes any commas
 	if m != Uses {
 		name += "," + string(m)
 	}
 	return ReportsPath + "/" + release + "/" + name
 }
 
-// ParseReport reads the name of a report. ok is false for what is none.
+// ParseReport splits a report's znode name into its host and mark. ok is false if the name is
+// invalid.
 func ParseReport(name string) (host string, m Mark, ok bool) {
 	name, mark, _ := strings.Cut(name, ",")
 	host, err := url.PathUnescape(name)

@@ -6,9 +6,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Vouched tells whether somebody has staged the new value of a path who may write the path, and
-// nobody has changed that since: the commit that made the one has written the other again. It looks
-// at a state that has the commit least. Errors: those of reads; tiers.ErrNoNode if one is missing.
+// Vouched reports whether the staged value for path was written by a client that may write path,
+// and neither znode has changed since. The evidence is that the transaction that created the staged
+// value also rewrote the target. Vouched reads a state at zxid least or later, and returns
+// tiers.ErrNoNode if either znode is missing.
 func Vouched(
 	ctx context.Context, t tiers.Tier, release, path string, least tiers.Zxid,
 ) (bool, error) {

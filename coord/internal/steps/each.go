@@ -2,16 +2,17 @@ package steps
 
 import "sync"
 
-// readsAtOnce is the number of paths that Each has looked at together: they share the cluster's
-// read rounds, and one by one would take a round trip for each.
-const readsAtOnce = 32
+// maxConcurrentReads is the number of calls that Each runs concurrently. Concurrent reads share
+// ReadIndex rounds, whereas sequential ones would each take a round trip.
+const maxConcurrentReads = 32
 
-// Each calls f for 0 to n-1, for some at the same time. Error: that of the first one that has one.
+// Each calls f for the indexes 0 to n-1, in concurrent batches. It stops after a batch with an
+// error, and returns the error with the lowest index.
 func Each(n int, f func(i int) error) error {
-	errs := make([]error, min(n, readsAtOnce))
-	for from := 0; from < n; from += readsAtOnce {
+	errs := make([]error, min(n, maxConcurrentReads))
+	for from := 0; from < n; from += maxConcurrentReads {
 		var all sync.WaitGroup
-		for i := from; i < min(n, from+readsAtOnce); i++ {
+		for i := from; i < min(n, from+maxConcurrentReads); i++ {
 			all.Go(func() { errs[i-from] = f(i) })
 		}
 		all.Wait()

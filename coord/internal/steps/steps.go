@@ -19,7 +19,7 @@ func Retryable(err error) bool {
 		errors.Is(err, tiers.ErrUnknownOutcome)
 }
 
-// CheckPath returns an error unless path is a znode's full name other than "/".
+// CheckPath returns an error unless path is an absolute znode path other than "/".
 func CheckPath(path string) error {
 	bad := path == "/" || !strings.HasPrefix(path, "/") || strings.HasSuffix(path, "/") ||
 		strings.Contains(path, "//") || strings.Contains(path, "\x00")
@@ -29,7 +29,7 @@ func CheckPath(path string) error {
 	return &tiers.OpError{Op: "path", Path: path, Err: tiers.ErrBadArguments}
 }
 
-// Parent is the path one level up; "/" for a path at the top.
+// Parent returns the parent of path, which is "/" for a top-level znode.
 func Parent(path string) string { return tiers.ParentPath(path) }
 
 // MakeAll creates path and its missing ancestors as empty persistent znodes with an open ACL.
@@ -75,8 +75,8 @@ func IgnoreExisting(ctx context.Context, t tiers.Tier, path string, createErr er
 	return err
 }
 
-// IsOpen tells whether everybody may read and write the znode at path, or create it if it is
-// missing, in a state that has the commit least.
+// IsOpen reports whether every client may read and write the znode at path or, if it does not
+// exist, create it. It reads a state at zxid least or later.
 func IsOpen(ctx context.Context, t tiers.Tier, path string, least tiers.Zxid) (bool, error) {
 	need := tiers.PermRead | tiers.PermWrite
 	for {
@@ -88,8 +88,8 @@ func IsOpen(ctx context.Context, t tiers.Tier, path string, least tiers.Zxid) (b
 	}
 }
 
-// AnyoneMay tells whether everybody has some permissions for a znode, in a state that has the
-// commit least.
+// AnyoneMay reports whether a znode's ACL grants the needed permissions to every client. It reads a
+// state at zxid least or later.
 func AnyoneMay(
 	ctx context.Context, t tiers.Tier, path string, need tiers.Perm, least tiers.Zxid,
 ) (bool, error) {
@@ -108,10 +108,10 @@ func AnyoneMay(
 	return len(v.ACL) == 0 || has&need == need, nil
 }
 
-// Settle returns once the fate of everything that session submitted so far for path's tier is
-// sealed: it has been applied, or never will be. It asks for as long as ctx lives, in the session's
-// order, with a txn that every tier offers and that changes nothing: the deletion of a znode that
-// never was.
+// Settle blocks until every transaction that the session has submitted to path's tier is decided:
+// it has been applied, or never will be. To find out, it submits a no-op that every tier supports,
+// the deletion of a nonexistent znode, which is ordered after those transactions. It retries until
+// ctx is done.
 func Settle(ctx context.Context, t tiers.Tier, session tiers.SessionID, path string) error {
 	never := tiers.Op{Kind: tiers.OpDelete, Path: path + "/" + rand.Text(),
 		Version: tiers.AnyVersion}
