@@ -9,12 +9,12 @@ import (
 
 func TestWrappersForwardCapabilities(t *testing.T) {
 	wrappertest.Check(t, wrappertest.Wrapper{
-		Type:          "checked",
+		Type:          "validatingTier",
 		Wrap:          func(inner tiers.Tier) tiers.Tier { return &validatingTier{Tier: inner} },
 		HidesFeed:     "it wraps only a member's router, which has no feeds",
 		HidesUncopied: "it wraps only a member's router, which has no cache",
 	}, wrappertest.Wrapper{
-		Type:          "programTier",
+		Type:          "customTier",
 		Wrap:          func(inner tiers.Tier) tiers.Tier { return &customTier{Tier: inner} },
 		Routable:      true,
 		HidesFeed:     "agents would cache a tree whose zxids differ between members",

@@ -10,51 +10,52 @@ import (
 // a replacement and shrinks the cluster instead.
 const shrinkMargin = 5 * time.Second
 
-// Voter is a member with a vote, as the leader sees it.
+// Voter is the leader's view of one voting instance.
 type Voter struct {
 	Name string
-	Zone string // empty: not known
+	Zone string // empty if unknown
 	// Down is set if the voter failed the latest probe, and Gone if it has been down for long
 	// enough to be replaced.
 	Down, Gone bool
-	// Displaced: another instance is where it was, or it runs without its vote: it can't come back.
+	// Displaced is set if the voter cannot return, because another instance has its address or it
+	// is running without its member.
 	Displaced bool
-	// Leaves: it is stopping, and waits to be let go. Late: it has waited for a moment, so that
-	// others that stop at the same time are known.
+	// Leaves is set if the voter is stopping and waiting for its removal. Late is set once it has
+	// waited long enough for simultaneous shutdowns of other instances to be known.
 	Leaves, Late bool
 	// Remaining is the time until a stopping voter exits, with or without its vote.
 	Remaining time.Duration
 	Leads     bool
 }
 
-// Candidate is an instance without a vote.
+// Candidate is a non-voting instance that could become a voter.
 type Candidate struct {
 	Name string
 	Zone string
-	// Settled: it has been there for a while.
+	// Settled is set if the instance has been running long enough to be considered stable.
 	Settled bool
 	// Failed is set if an earlier attempt to make it a voter failed.
 	Failed bool
 }
 
-// View is all that a leader goes by.
+// View is the complete input for the leader's decisions about voters.
 type View struct {
-	Want       int // voters
+	Want       int // the configured number of voters
 	Voters     []Voter
 	Candidates []Candidate
-	Coming     int // candidates that were asked, and are not voters yet
+	Coming     int // the number of recruited candidates that are not voters yet
 	// Survivors is set if an instance that is not stopping may exist, even if it is not a candidate.
 	Survivors bool
 }
 
-// Step is one change of who votes. The zero value is none.
+// Step is one change to the set of voters. The zero value means no change.
 type Step struct {
-	Ask    string // this candidate to take a vote
-	Remove string // this voter
+	Ask    string // the candidate to recruit as a voter
+	Remove string // the voter to remove
 }
 
-// Next is the next step towards as many voters as are wanted, spread over the zones. A voter is
-// replaced before it is removed, where somebody can take its place.
+// Next returns the next step toward the configured number of voters, spread evenly across zones. If
+// a candidate is available, a voter's replacement is added before the voter is removed.
 func Next(v *View) Step {
 	var serving, leaving, gone []Voter
 	for _, x := range v.Voters {
@@ -82,24 +83,24 @@ func Next(v *View) Step {
 	case len(urgent) > 0 && len(gone) > 0:
 		return Step{Remove: gone[0].Name}
 	case len(urgent) > 0 && (healthy || canSpareOne(v)):
-		return Step{Remove: last(urgent).Name}
+		return Step{Remove: nextToRemove(urgent).Name}
 	case missing > 0 && found:
 		return Step{Ask: best.Name}
 	case v.Coming > 0:
 		return Step{}
 	case len(gone) > 0 && (missing <= 0 || len(leaving) > 0 && slices.ContainsFunc(serving, up)):
-		// Without anybody in its place, it is needed when it comes back; but it must not keep
-		// others from leaving.
+		// A failed voter without a replacement is normally kept, because the quorum needs it when
+		// it returns. It is removed anyway if it would block other voters from leaving.
 		return Step{Remove: gone[0].Name}
 	case len(leaving) > 0 && !healthy:
 		return Step{}
 	case len(leaving) > 0 && (missing <= 0 || len(serving) > 0 && all(leaving, late)):
-		return Step{Remove: last(leaving).Name}
+		return Step{Remove: nextToRemove(leaving).Name}
 	case missing < 0:
 		return Step{Remove: surplus(serving, zones).Name}
 	case missing == 0 && found && best.Settled && best.Zone != "" && zones[""] == 0 &&
-		zones[best.Zone]+1 < most(zones):
-		return Step{Ask: best.Name} // then there is one too many in the fullest zone
+		zones[best.Zone]+1 < maxPerZone(zones):
+		return Step{Ask: best.Name} // a later step removes a voter from the fullest zone
 	}
 	return Step{}
 }
@@ -144,8 +145,8 @@ func Successors(v *View) (names []string) {
 
 func up(x Voter) bool { return !x.Down && !x.Gone }
 
-// Stays tells whether a voter that stops keeps its vote: nobody is left who could go on. A leader
-// that has not looked yet, and has no voters in its view, does not know.
+// Stays reports whether stopping voters keep their votes because no instance remains to take over.
+// It returns false if the view has no voters, which means that the leader has not probed them yet.
 func Stays(v *View) bool {
 	return len(v.Voters) > 0 && len(v.Candidates) == 0 && v.Coming == 0 && !v.Survivors &&
 		all(v.Voters, func(x Voter) bool {
@@ -159,8 +160,8 @@ func all(vs []Voter, is func(Voter) bool) bool {
 
 func late(x Voter) bool { return x.Late }
 
-// choose finds the candidate in the zone with the fewest voters; of those, one that is settled.
-// Candidates that failed before come last.
+// choose selects a candidate from the zone with the fewest voters, preferring settled ones.
+// Candidates that have failed before come last.
 func choose(all []Candidate, zones map[string]int) (best Candidate, found bool) {
 	if len(all) == 0 {
 		return Candidate{}, false
@@ -184,8 +185,8 @@ func boolCompare(a, b bool) int {
 	return 1
 }
 
-// most is the number of voters in the fullest zone.
-func most(zones map[string]int) (n int) {
+// maxPerZone returns the number of voters in the fullest zone.
+func maxPerZone(zones map[string]int) (n int) {
 	for _, in := range zones {
 		n = max(n, in)
 	}
@@ -204,8 +205,8 @@ func surplus(serving []Voter, zones map[string]int) Voter {
 	})
 }
 
-// last returns the leader only if there is nobody else.
-func last(leaving []Voter) Voter {
+// nextToRemove selects one of the leaving voters, choosing the leader only if it is the only one.
+func nextToRemove(leaving []Voter) Voter {
 	return slices.MaxFunc(leaving, func(a, b Voter) int {
 		return cmp.Or(boolCompare(b.Leads, a.Leads), cmp.Compare(a.Name, b.Name))
 	})

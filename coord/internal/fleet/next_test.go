@@ -144,7 +144,7 @@ func TestNextComesToRest(t *testing.T) {
 			t.Errorf("seed %d: %d voters serve: %+v", seed, serving, v)
 		}
 		for _, c := range v.Candidates {
-			if zones[c.Zone]+1 < most(zones) {
+			if zones[c.Zone]+1 < maxPerZone(zones) {
 				t.Errorf("seed %d: zone %s could have more: %+v", seed, c.Zone, v)
 			}
 		}
