@@ -168,7 +168,7 @@ func (m *member) shutdown(ctx context.Context, s *shutdownSteps, orderly bool) e
 	step := s.run
 	quiet := func(f func()) func() error { return func() error { f(); return nil } }
 	if m.agents != nil { // the agents fail over to other members
-		step("agent connections", m.agents.Close)
+		step("the agent connections", m.agents.Close)
 		m.stopCountingWatches()
 	}
 	if orderly {

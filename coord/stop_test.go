@@ -31,7 +31,7 @@ func TestStopIsBounded(t *testing.T) {
 	defer cancel()
 	if err := n.Shutdown(ctx); !errors.Is(err, ErrStillStopping) ||
 		!errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(),
-		"it waits for the ") {
+		"waiting for the ") {
 		t.Errorf("while a disk hangs: %v", err)
 	}
 	if _, err := Open(t.Context(), c); !errors.Is(err, ErrDirInUse) {

@@ -50,9 +50,9 @@ func TestKeyFileMistakes(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                                "no key",
 		"# nothing\n\n":                   "no key",
-		good + "\n" + secret:              "line 2 is a key of 17 bytes",
-		"\n" + good[:len(good)-1]:         "line 2 is not base64",
-		good + " " + good:                 "line 1 is not base64",
+		good + "\n" + secret:              "line 2 has a key of 17 bytes",
+		"\n" + good[:len(good)-1]:         "line 2 is not valid base64",
+		good + " " + good:                 "line 1 is not valid base64",
 		strings.Repeat("#\n", maxKeyFile): "bytes",
 	} {
 		_, err := ParseKeys([]byte(text))

@@ -146,7 +146,7 @@ func TestRelayFeeds(t *testing.T) {
 		t.Errorf("it is %q, %v", id, err)
 	}
 	if _, err := dial(wrong, a.agent("web")); !errors.Is(err, peernet.ErrCertificate) ||
-		!strings.Contains(err.Error(), "is not for 127.0.0.1") {
+		!strings.Contains(err.Error(), "is not valid for 127.0.0.1") {
 		t.Errorf("a relay whose certificate is for another host: %v", err)
 	}
 	if _, err := dial(right, a.token("right")); err == nil ||
