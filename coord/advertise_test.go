@@ -33,8 +33,8 @@ func TestParseAddresses(t *testing.T) {
 	}
 	for bad, why := range map[string]string{
 		"10.0.0.1": "missing port", "fd00::1:7400": "too many colons",
-		"http://a:7400": "without a URL scheme", ":7400": "no host", "a b:7400": "no host",
-		"a:74oo": "no port", "a:": "no port", "a:70000": "no port",
+		"http://a:7400": "without a URL scheme", ":7400": "invalid host", "a b:7400": "invalid host",
+		"a:74oo": "invalid port", "a:": "invalid port", "a:70000": "invalid port",
 	} {
 		_, err := ParseAddresses([]string{"ok:1," + bad})
 		if said := fmt.Sprint(err); !strings.Contains(said, why) || !strings.Contains(said,

@@ -58,14 +58,14 @@ func TestStepsOfAStop(t *testing.T) {
 		n.stopping.steps.run("the disk", func() error { <-release; return wrong })
 		taken := false
 		n.stopping.steps.run("the port", func() error { taken = true; return nil })
-		if got := n.stopping.steps.String(); !taken || got != "it waits for the disk" {
+		if got := n.stopping.steps.String(); !taken || got != "waiting for the disk" {
 			t.Errorf("%q, the next one taken: %v", got, taken)
 		}
 		close(release)
 		if err := n.stopping.steps.wait(); !errors.Is(err, wrong) {
 			t.Error(err)
 		}
-		if got := n.stopping.steps.String(); got != "it waits for the port" {
+		if got := n.stopping.steps.String(); got != "waiting for the port" {
 			t.Errorf("between two steps: %q", got)
 		}
 	})

@@ -69,7 +69,7 @@ func TestUpgrade(t *testing.T) {
 		if err := three.Close(); err != nil {
 			t.Fatal(err)
 		}
-		until(t, "three is away", func() bool {
+		until(t, "three is unreachable", func() bool {
 			return one.member().roster.Members()[1].State != membership.StateAlive &&
 				two.member().roster.Members()[1].State != membership.StateAlive
 		})
@@ -142,7 +142,7 @@ func TestUpgradeWaitsForWhoIsAway(t *testing.T) {
 		ready(t, one, two)
 		until(t, "the two know each other", func() bool { return len(one.Outlook().Waits) == 1 })
 		if u, err := one.Upgrade(t.Context()); !errors.Is(err, ErrCantFollow) ||
-			!strings.Contains(u.Waits[0], "three is away, and its version is not known") {
+			!strings.Contains(u.Waits[0], "three is unreachable and its version is unknown") {
 			t.Fatalf("%+v, %v", u, err)
 		}
 		if err := one.ChangeMember(t.Context(), "three", RemoveMember, true); err != nil {

@@ -56,7 +56,9 @@ func (c *validatingTier) authorizeServiceSettings(
 }
 
 // nearestACL returns the ACL of target or its nearest existing ancestor, from this member's state.
-func (c *validatingTier) nearestACL(ctx context.Context, target string) (string, []tiers.ACL, error) {
+func (c *validatingTier) nearestACL(
+	ctx context.Context, target string,
+) (string, []tiers.ACL, error) {
 	ctx, cancel := context.WithTimeout(ctx, aclReadTimeout)
 	defer cancel()
 	for path := target; ; path = tiers.ParentPath(path) {

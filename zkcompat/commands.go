@@ -125,7 +125,8 @@ func connectionOf(c *conn) Fields {
 	f, queued := c.out.metrics, len(c.out.slots)
 	c.out.mu.Unlock()
 	fs := Fields{
-		{"remote_socket_address", c.remoteAddr()}, {"interest_ops", 1}, {"outstanding_requests", queued},
+		{"remote_socket_address", c.remoteAddr()}, {"interest_ops", 1},
+		{"outstanding_requests", queued},
 		{"packets_received", f.received}, {"packets_sent", f.sent},
 	}
 	l := c.lease.Load()

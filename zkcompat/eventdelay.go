@@ -47,7 +47,8 @@ func (o *output) delayEvent(ev *tiers.Event) (told bool) {
 	}
 	now, d := time.Now(), time.Duration(0)
 	if o.bytes < maxEventBytes/2 {
-		d = min(l.readDelay(o.conn.srv.cfg.Gate, ev, now), o.conn.lease.Load().Timeout/maxDelayDivisor)
+		d = min(l.readDelay(o.conn.srv.cfg.Gate, ev, now),
+			o.conn.lease.Load().Timeout/maxDelayDivisor)
 	}
 	waits := l.until.After(now)
 	switch {

@@ -61,7 +61,8 @@ func (p *fairShare) markActive(c *conn) {
 
 // awaitShare blocks while c has used up its share of requests in flight. Only the reader calls it.
 func (c *conn) awaitShare() {
-	if c.srv.shares.each.Load() != maxSlots && c.out.awaitShare(c.lease.Load().Timeout/maxDelayDivisor) {
+	if c.srv.shares.each.Load() != maxSlots &&
+		c.out.awaitShare(c.lease.Load().Timeout/maxDelayDivisor) {
 		c.receivedAt = time.Now()
 	}
 }

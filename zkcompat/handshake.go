@@ -79,7 +79,9 @@ func (s *stream) handshake() (reader bool, err error) {
 // both a response and an error, the caller sends the response and then closes the connection. If
 // the response is nil, the caller closes it immediately. wait may be false only if connectMayBlock
 // is false.
-func (c *conn) handleConnect(q *jute.ConnectRequest, b []byte, wait bool) (answer []byte, err error) {
+func (c *conn) handleConnect(
+	q *jute.ConnectRequest, b []byte, wait bool,
+) (answer []byte, err error) {
 	c.readOnly = q.ReadOnly
 	begun := time.Now()
 	c.receivedAt = begun

@@ -137,7 +137,8 @@ func (g *leaseGuard) poll() {
 	case lapsed:
 		if c.srv.logLimiter.allow("lease", "") {
 			c.srv.cfg.Logger.Warn("disconnecting a client that owns ephemeral znodes: no quorum "+
-				"confirmed its session in time", "client", c.logName(), "session", c.session().String())
+				"confirmed its session in time",
+				"client", c.logName(), "session", c.session().String())
 		}
 		c.abort(errLeaseUnconfirmed)
 	case !waiting || c.restricted():

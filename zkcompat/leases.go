@@ -120,7 +120,8 @@ func (l *leases) awaitConfirmation(ctx context.Context, g *leaseGuard) (time.Tim
 		if coversReadTimeout(deadline, a.Timeout) {
 			return deadline, true
 		}
-		if l.srv.cfg.Alone() || waited >= min(confirmTimeout, a.Timeout/3) || g.conn.closeReason() != nil {
+		if l.srv.cfg.Alone() || waited >= min(confirmTimeout, a.Timeout/3) ||
+			g.conn.closeReason() != nil {
 			return deadline, false
 		}
 		l.table.Touch(a.ID)

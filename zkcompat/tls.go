@@ -92,7 +92,8 @@ func (s *stream) startTLS() error {
 	t := tls.Server(&buffered{Conn: s.nc, r: s.r}, c.srv.cfg.TLS.Config)
 	if err := t.Handshake(); err != nil {
 		if c.srv.ctx.Err() == nil && c.srv.logLimiter.allow("tls", c.remote.String()) {
-			c.srv.cfg.Logger.Warn("a client's TLS handshake failed", "client", c.remoteAddr(), "err", err)
+			c.srv.cfg.Logger.Warn("a client's TLS handshake failed",
+				"client", c.remoteAddr(), "err", err)
 		}
 		return fmt.Errorf("TLS handshake: %w", err)
 	}

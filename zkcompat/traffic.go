@@ -23,7 +23,8 @@ func (s *slot) sample(d jute.Decoder) {
 	}
 	f := d.Describe(s.op)
 	s.trafficRecord = &traffic.Request{
-		For: stands, At: c.receivedAt, Op: s.op.String(), Path: f.Path, Watch: f.Watch, In: 4 + s.cost,
+		For: stands, At: c.receivedAt, Op: s.op.String(), Path: f.Path, Watch: f.Watch,
+		In:     4 + s.cost,
 		Client: c.address(), Session: int64(c.session()), Whole: whole, Ephemeral: f.Ephemeral,
 		Sequential: f.Sequential,
 	}
@@ -64,8 +65,9 @@ func (c *conn) reportConnect(q *jute.ConnectRequest, begun time.Time, out int, e
 	if c.srv.cfg.Traffic == nil {
 		return
 	}
-	r := &traffic.Request{At: c.receivedAt, Took: time.Since(c.receivedAt), Held: c.receivedAt.Sub(begun),
-		Op: traffic.OpConnect, Whole: true,
+	r := &traffic.Request{At: c.receivedAt, Took: time.Since(c.receivedAt),
+		Held: c.receivedAt.Sub(begun),
+		Op:   traffic.OpConnect, Whole: true,
 		Client: c.address(), Session: int64(c.session()), In: connectSize, Out: out}
 	r.For, _, _ = c.srv.cfg.Traffic.Sample(uint32(r.Session))
 	if q.SessionID != 0 {

@@ -214,8 +214,8 @@ func connectionLine(c, inSession *conn, full bool) string {
 		interest = 0
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, " /%s[%d](queued=%d,recved=%d,sent=%d", c.remoteAddr(), interest, queued, f.received,
-		f.sent)
+	fmt.Fprintf(&b, " /%s[%d](queued=%d,recved=%d,sent=%d", c.remoteAddr(), interest, queued,
+		f.received, f.sent)
 	if l := c.lease.Load(); l != nil && full {
 		fmt.Fprintf(&b, ",sid=0x%x,lop=%s,est=%d,to=%d", uint64(l.ID), lastOp(&f),
 			c.since.UnixMilli(), ms(l.Timeout))

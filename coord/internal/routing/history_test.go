@@ -24,7 +24,7 @@ func TestHistoryOfAChangedRoute(t *testing.T) {
 		{Route{Prefix: "/config", Tier: TierReadonly, History: -1}, "/config=readonly"},
 		{Route{Prefix: "/x", Tier: TierStrong}, "/x=strong"},
 		{Route{Prefix: "/x", Tier: TierStrong, HistoryAge: day}, "want positive values"},
-		{Route{Prefix: "/x", Tier: TierEventual, History: 1}, "the tier eventual does not keep previous"},
+		{Route{Prefix: "/x", Tier: TierEventual, History: 1}, "the eventual tier does not keep previous"},
 		{Route{Prefix: "/x", Tier: TierStrong, History: MaxHistory + 1}, "exceeds the limit of 10000"},
 	} {
 		change := Change{Set: []Route{c.set}}

@@ -47,7 +47,8 @@ func (n *Network) runReports(ctx context.Context, m *Manager) {
 			return
 		case now := <-tick.C:
 			guests := m.Guests()
-			if len(guests) == 0 || slices.Equal(guests, told) && now.Sub(last) < reportRepeatInterval {
+			if len(guests) == 0 ||
+				slices.Equal(guests, told) && now.Sub(last) < reportRepeatInterval {
 				continue
 			}
 			told, last = guests, now

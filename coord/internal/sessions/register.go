@@ -87,7 +87,8 @@ func (m *Manager) registerPending() {
 	var due []*session
 	age, known := m.cfg.Replicated.Freshness()
 	for _, s := range m.sessions {
-		if s.needsRegistration && (s.uncertainSince.IsZero() || known && age < time.Since(s.uncertainSince)) {
+		if s.needsRegistration &&
+			(s.uncertainSince.IsZero() || known && age < time.Since(s.uncertainSince)) {
 			due = append(due, s)
 		}
 	}
@@ -129,7 +130,8 @@ func (m *Manager) submitRegistration(s *session) {
 		}
 	}
 	s.submitting = true
-	timeout, sent, asOf, attachment := s.timeout, time.Now(), s.arrivalZxid(m.cfg.Replicated), s.generation
+	timeout, sent, asOf, attachment := s.timeout, time.Now(),
+		s.arrivalZxid(m.cfg.Replicated), s.generation
 	m.mu.Unlock()
 	m.cfg.Replicated.Submit(context.Background(), openTxn(s.id, timeout, asOf)).Then(
 		func(_ tiers.Receipt, err error) {

@@ -137,7 +137,8 @@ func (m *Manager) openIn(ctx context.Context, s *session, path string, creates *
 			return
 		}
 		s.loggedAt = before
-		if s.needsRegistration = s.opened != replicated || s.inherited; !s.needsRegistration && before.IsZero() {
+		s.needsRegistration = s.opened != replicated || s.inherited
+		if !s.needsRegistration && before.IsZero() {
 			s.opened = 0
 		}
 	})
