@@ -9,18 +9,21 @@ import (
 )
 
 var (
-	// ErrNoKey: other machines can reach Config.Bind, and there is no key by which members know
-	// each other.
-	ErrNoKey = errors.New("other machines can reach this address, and without a key members " +
-		"believe whoever speaks to it")
-	// ErrKeyFile: Config.KeyFile can't be read, has no keys, or is open to other users.
+	// ErrNoKey indicates that other machines can reach Config.Bind, but no cluster key is
+	// configured to authenticate members.
+	ErrNoKey = errors.New("other machines can reach this address, and without a cluster key any " +
+		"of them can act as a member")
+	// ErrKeyFile indicates that Config.KeyFile is unreadable, contains no keys, or is accessible to
+	// other users.
 	ErrKeyFile = peernet.ErrKeyFile
 )
 
-// NewKey makes a random key, as a line of Config.KeyFile.
+// NewKey generates a random cluster key, encoded as a line for Config.KeyFile.
 func NewKey() string { return peernet.NewKey() }
 
-// keys reads the keys. Errors: ErrKeyFile; ErrNoKey, of which a simulated network is free.
+// keys loads the cluster keys from KeyFile, or returns ErrKeyFile. Without a KeyFile, it returns
+// ErrNoKey if other machines can reach Bind, unless InsecureMembers is set or the network is
+// simulated.
 func (c *Config) keys() (peernet.Keys, error) {
 	if c.KeyFile != "" {
 		keys, err := peernet.ReadKeys(c.KeyFile)
@@ -33,16 +36,16 @@ func (c *Config) keys() (peernet.Keys, error) {
 		return nil, nil
 	}
 	if !c.InsecureMembers {
-		return nil, fmt.Errorf("coord: Config.Bind %s: %w: set Config.KeyFile, the same on "+
+		return nil, fmt.Errorf("coord: Config.Bind %s: %w: set Config.KeyFile to the same key on "+
 			"all members", c.Bind, ErrNoKey)
 	}
-	c.Logger.Warn("other machines can reach the members' port, and members believe whoever speaks "+
-		"to it: keep it inside a network where nobody else is", "address", c.Bind)
+	c.Logger.Warn("the peer port is unauthenticated and other machines can reach it: use it only "+
+		"on a trusted network, or configure a cluster key", "address", c.Bind)
 	return nil, nil
 }
 
-// CheckKey returns what [Open] would refuse about the settings of these names. Errors: ErrKeyFile,
-// ErrNoKey.
+// CheckKey validates Config.Bind, Config.KeyFile and Config.InsecureMembers as [Open] would,
+// without starting a node. It returns [ErrKeyFile] or [ErrNoKey].
 func CheckKey(bind, keyFile string, insecureMembers bool) error {
 	c := Config{Bind: bind, KeyFile: keyFile, InsecureMembers: insecureMembers,
 		Network: peernet.System(), Logger: slog.New(slog.DiscardHandler)}

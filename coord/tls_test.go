@@ -183,7 +183,7 @@ func TestMoveToTLS(t *testing.T) {
 				for _, m := range r.get(i + 1).Status().Members {
 					want := map[bool]string{true: "", false: "optional"}[optional]
 					if slices.Index(names, m.Name) <= i {
-						want = files.use()
+						want = files.mode()
 					}
 					if m.TLS != want {
 						t.Errorf("%s is back: %s has TLS %q, want %q", names[i], m.Name, m.TLS, want)
@@ -218,14 +218,14 @@ func TestCheckTLS(t *testing.T) {
 		want   string
 	}{
 		{func(*TLS) {}, ""},
-		{func(f *TLS) { f.Key = "" }, "belong together"},
+		{func(f *TLS) { f.Key = "" }, "must be set together"},
 		{func(f *TLS) { f.CA = foreign.CA }, good.Cert + " is not signed by the CA in " + foreign.CA},
-		{func(f *TLS) { f.Key = foreign.Key }, foreign.Key + " are no certificate with its key"},
-		{func(f *TLS) { f.Cert = f.Key }, "are no certificate with its key"},
-		{func(f *TLS) { f.CA = f.Key }, "has no certificate in PEM form"},
+		{func(f *TLS) { f.Key = foreign.Key }, foreign.Key + " are not a matching certificate and key"},
+		{func(f *TLS) { f.Cert = f.Key }, "are not a matching certificate and key"},
+		{func(f *TLS) { f.CA = f.Key }, "contains no PEM certificate"},
 		{func(f *TLS) { f.Cert = "nowhere" }, "nowhere"},
-		{func(f *TLS) { *f = tlsFiles(t, ca, certs.Holder{Name: "web"}, year) }, "is an agent's"},
-		{func(f *TLS) { *f = tlsFiles(t, ca, member, -time.Minute) }, "was valid until"},
+		{func(f *TLS) { *f = tlsFiles(t, ca, certs.Holder{Name: "web"}, year) }, "is an agent certificate"},
+		{func(f *TLS) { *f = tlsFiles(t, ca, member, -time.Minute) }, "expired on"},
 		{func(f *TLS) {
 			if err := os.Chmod(f.Key, 0o644); err != nil {
 				t.Fatal(err)

@@ -24,7 +24,7 @@ func (w *world) as(
 	n, err := Open(w.t.Context(), Config{
 		Name: name, Dir: dir, Bind: ip + ":7400", Join: join, BootstrapExpect: expect,
 		Network: w.network.Host(ip),
-		Logger:  testLogger(name + "@" + ip), pretended: r,
+		Logger:  testLogger(name + "@" + ip), releaseOverride: r,
 	})
 	if err == nil {
 		w.t.Cleanup(func() { n.Close() })
@@ -69,11 +69,11 @@ func TestUpgrade(t *testing.T) {
 		if err := three.Close(); err != nil {
 			t.Fatal(err)
 		}
-		until(t, "three is away", func() bool {
+		until(t, "three is unreachable", func() bool {
 			return one.member().roster.Members()[1].State != membership.StateAlive &&
 				two.member().roster.Members()[1].State != membership.StateAlive
 		})
-		refused("three is away, and ran version 0.1.0")
+		refused("three is unreachable and last ran version 0.1.0")
 		if c := one.Tier().Contract(tiers.OwnPath); c.Tier != TierStrong {
 			t.Errorf("%s is %s at level 0", tiers.OwnPath, c.Tier)
 		}
@@ -142,7 +142,7 @@ func TestUpgradeWaitsForWhoIsAway(t *testing.T) {
 		ready(t, one, two)
 		until(t, "the two know each other", func() bool { return len(one.Outlook().Waits) == 1 })
 		if u, err := one.Upgrade(t.Context()); !errors.Is(err, ErrCantFollow) ||
-			!strings.Contains(u.Waits[0], "three is away, and its version is not known") {
+			!strings.Contains(u.Waits[0], "three is unreachable and its version is unknown") {
 			t.Fatalf("%+v, %v", u, err)
 		}
 		if err := one.ChangeMember(t.Context(), "three", RemoveMember, true); err != nil {
@@ -169,7 +169,7 @@ func TestOldProgramsStayOutside(t *testing.T) {
 		}
 		until(t, "the leader says why it is not taken in", func() bool {
 			return strings.Contains(strings.Join(first.member().greeter.Rejections.List(true), ";"),
-				"version 0.1.0, knows levels up to 0")
+				"version 0.1.0, which supports feature levels up to 0")
 		})
 		if ss := first.member().strong.Servers(); len(ss) != 1 {
 			t.Errorf("%+v", ss)

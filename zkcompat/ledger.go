@@ -32,14 +32,15 @@ type ledgerEntry struct {
 type ledgerRecord struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Session  tiers.SessionID
-	Zxid     tiers.Zxid // the latest that was sent to the client
+	Zxid     tiers.Zxid // the highest zxid sent to the client
 	Owns     bool
 }
 
 func openLedger(s *Server) *ledger {
 	records, err := lease.Load[[]ledgerRecord](s.cfg.OwnershipFile)
 	if err != nil {
-		s.cfg.Logger.Warn("clients of the previous run need a quorum to resume their sessions",
+		s.cfg.Logger.Warn("failed to load session ownership; clients from before the restart "+
+			"need a quorum to resume their sessions",
 			"err", err)
 	}
 	l := &ledger{srv: s, entries: make(map[tiers.SessionID]ledgerEntry, len(records))}
@@ -128,8 +129,9 @@ func (l *ledger) update() {
 		l.mu.Lock()
 		l.dirty = true
 		l.mu.Unlock()
-		if l.srv.notes.due("ledger", "") {
-			cfg.Logger.Warn("after a restart, clients will need a quorum to resume their sessions",
+		if l.srv.logLimiter.allow("ledger", "") {
+			cfg.Logger.Warn("failed to save session ownership; after a restart, clients will "+
+				"need a quorum to resume their sessions",
 				"err", err)
 		}
 	}

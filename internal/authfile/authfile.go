@@ -18,8 +18,9 @@ import (
 
 var ErrNoUsers = errors.New("no users")
 
-// Follow loads a credentials file and follows its changes. An empty file is an error at
-// startup. Later it yields none, so that removing the last user revokes that user.
+// Follow loads a credentials file, and reloads it when it changes. A file without users is an error
+// at startup. On a reload it yields the value none, so that removing the last user revokes that
+// user.
 func Follow[T any](
 	path string, read func(string) (T, error), none T, log *slog.Logger,
 ) (*reload.Value[T], error) {
@@ -34,7 +35,8 @@ func Follow[T any](
 	}, log)
 }
 
-// ReadUsers reads a YAML file of lines USER: PASSWORD. Errors show no password.
+// ReadUsers reads a YAML file with lines of the form "USER: PASSWORD". Its errors never contain a
+// password.
 func ReadUsers(path string) (map[string]string, error) {
 	src, err := os.ReadFile(path)
 	if err != nil {
@@ -42,12 +44,12 @@ func ReadUsers(path string) (map[string]string, error) {
 	}
 	file, err := parser.ParseBytes(src, 0)
 	if err != nil {
-		var at yaml.Error // its text may quote the file
+		var at yaml.Error // use only its position, because its text may quote a password
 		if errors.As(err, &at) && at.GetToken() != nil {
-			return nil, fmt.Errorf("%s:%d: it is not YAML: want lines of USER: PASSWORD", path,
+			return nil, fmt.Errorf("%s:%d: invalid YAML: want lines of USER: PASSWORD", path,
 				at.GetToken().Position.Line)
 		}
-		return nil, fmt.Errorf("%s: it is not YAML: want lines of USER: PASSWORD", path)
+		return nil, fmt.Errorf("%s: invalid YAML: want lines of USER: PASSWORD", path)
 	}
 	users := make(map[string]string)
 	for _, doc := range file.Docs {
@@ -66,10 +68,10 @@ func ReadUsers(path string) (map[string]string, error) {
 			case password[0] == "":
 				return nil, fmt.Errorf("%s has no password", at)
 			case twice:
-				return nil, fmt.Errorf("%s is there twice", at)
+				return nil, fmt.Errorf("%s is listed twice", at)
 			case user == "" || strings.ContainsAny(user, "/@"):
-				return nil, fmt.Errorf("%s: a name can't be empty, nor have a slash or an at "+
-					"sign in it", at)
+				return nil, fmt.Errorf("%s: a name must not be empty or contain a slash or an at "+
+					"sign", at)
 			}
 			users[user] = password[0]
 		}
@@ -92,7 +94,8 @@ func CheckPrivate(path string) error {
 	// Group read access is allowed, because container secrets are often mounted that way. Windows
 	// has no permission bits.
 	if mode := info.Mode().Perm(); mode&0o027 != 0 && runtime.GOOS != "windows" {
-		return fmt.Errorf("%s is open to other users (mode %04o): chmod 600 %s", path, mode, path)
+		return fmt.Errorf("%s is accessible to other users (mode %04o): run chmod 600 %s",
+			path, mode, path)
 	}
 	return nil
 }
@@ -101,7 +104,8 @@ func CheckPrivate(path string) error {
 func CheckToken(token string) error {
 	if len(token) < minTokenLength || strings.ContainsFunc(token,
 		func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return fmt.Errorf("want a token of %d printable characters at least: \"strata key\" makes one",
+		return fmt.Errorf("want a token of at least %d printable characters: generate one with "+
+			"\"strata key\"",
 			minTokenLength)
 	}
 	return nil

@@ -198,7 +198,7 @@ func TestPortOfKeys(t *testing.T) {
 			c.Close()
 		}
 	}
-	if n := log.count("it shows none"); n != 1 {
+	if n := log.count("the peer presented no key"); n != 1 {
 		t.Errorf("told %d times", n)
 	}
 	if _, err := member.Dial(t.Context(), Strong, open(nil).Addr().String()); err == nil {
@@ -238,7 +238,7 @@ func TestDialOfASilentMember(t *testing.T) {
 		a, b := net.Pipe()
 		go io.Copy(io.Discard, b)
 		defer a.Close()
-		if err := within(t.Context(), a, func() error { return p.announce(a, Raft) }); !errors.Is(err, os.ErrDeadlineExceeded) {
+		if err := withHandshakeTimeout(t.Context(), a, func() error { return p.announce(a, Raft) }); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("%v", err)
 		}
 	})

@@ -11,12 +11,12 @@ import (
 	"strings"
 )
 
-// Keys are the secrets of a cluster, of 16, 24 or 32 bytes each. The first is the one to send with,
-// all are good for what is received, so that a cluster can change from one to another while some of
-// its members do not know that yet. Empty: no secret. Not changed once read.
+// Keys is an immutable list of cluster keys, each of 16, 24 or 32 bytes. The first is used for
+// sending, and all are accepted when receiving, which allows a rolling key rotation. An empty list
+// disables key authentication.
 type Keys [][]byte
 
-// ErrKeyFile: a file is not what Keys are kept in, or somebody else may read it.
+// ErrKeyFile indicates that a key file is unreadable, malformed, or accessible to other users.
 var ErrKeyFile = errors.New("key file")
 
 const (
@@ -25,14 +25,14 @@ const (
 	howToMakeIt = `make one with "(umask 077; strata key > FILE)"`
 )
 
-// NewKey makes a key, as a line of a key file.
+// NewKey generates a random cluster key, encoded as a line of a key file.
 func NewKey() string {
 	b := make([]byte, newKeySize)
 	rand.Read(b) // never fails
 	return base64.StdEncoding.EncodeToString(b)
 }
 
-// ReadKeys reads a key file. Error: ErrKeyFile; none shows a key.
+// ReadKeys reads a key file. Its errors wrap ErrKeyFile, and never contain a key.
 func ReadKeys(path string) (Keys, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -43,10 +43,11 @@ func ReadKeys(path string) (Keys, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrKeyFile, err)
 	}
-	// The group may read it: a container's secret is often given that way. Windows has no such
-	// bits.
+	// Group read access is allowed, because container secrets are often mounted that way. Windows
+	// has no permission bits.
 	if mode := info.Mode().Perm(); mode&0o027 != 0 && runtime.GOOS != "windows" {
-		return nil, fmt.Errorf("%w: %s is open to other users (mode %04o): chmod 600 %s", ErrKeyFile, path, mode, path)
+		return nil, fmt.Errorf("%w: %s is accessible to other users (mode %04o): run chmod 600 %s",
+			ErrKeyFile, path, mode, path)
 	}
 	b, err := io.ReadAll(io.LimitReader(f, maxKeyFile+1))
 	if err != nil {
@@ -59,11 +60,12 @@ func ReadKeys(path string) (Keys, error) {
 	return keys, nil
 }
 
-// ParseKeys reads what a key file has: one key a line, in base64; empty lines and those that begin
-// with # mean nothing.
+// ParseKeys parses the contents of a key file: one base64 key per line. Empty lines and lines that
+// start with # are ignored.
 func ParseKeys(b []byte) (keys Keys, err error) {
 	if len(b) > maxKeyFile {
-		return nil, fmt.Errorf("it has more than %d bytes: want a few lines with a key each", maxKeyFile)
+		return nil, fmt.Errorf("the file is larger than %d bytes: want one key per line",
+			maxKeyFile)
 	}
 	line := 0
 	for text := range strings.Lines(string(b)) {
@@ -73,17 +75,19 @@ func ParseKeys(b []byte) (keys Keys, err error) {
 		}
 		key, err := base64.StdEncoding.DecodeString(text)
 		if err != nil {
-			return nil, fmt.Errorf("line %d is not base64: want a key as %q prints it", line, "strata key")
+			return nil, fmt.Errorf("line %d is not valid base64: generate a key with %q",
+				line, "strata key")
 		}
 		switch len(key) {
 		case 16, 24, 32:
 			keys = append(keys, key)
 		default:
-			return nil, fmt.Errorf("line %d is a key of %d bytes: want 16, 24 or 32: %s", line, len(key), howToMakeIt)
+			return nil, fmt.Errorf("line %d has a key of %d bytes: want 16, 24 or 32 bytes: %s",
+				line, len(key), howToMakeIt)
 		}
 	}
 	if len(keys) == 0 {
-		return nil, errors.New("it has no key: " + howToMakeIt)
+		return nil, errors.New("the file contains no key: " + howToMakeIt)
 	}
 	return keys, nil
 }

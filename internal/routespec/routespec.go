@@ -18,9 +18,9 @@ import (
 type Route struct {
 	Prefix       string
 	Tier         string
-	MaxStaleness time.Duration // readonly only; 0: no bound
+	MaxStaleness time.Duration // only for the readonly tier; 0 means no limit
 	History      int           // versions to keep; 0: unspecified; negative: none
-	HistoryAge   time.Duration // 0: no limit
+	HistoryAge   time.Duration // how long to keep versions; 0 means no limit
 }
 
 // ToCoord converts r to a coord.Route.
@@ -31,9 +31,9 @@ func (r Route) ToCoord() coord.Route {
 
 // Promises describes the guarantees of the built-in tiers.
 var Promises = map[string]string{
-	coord.TierStrong:   "linearizable; refuses without a majority",
-	coord.TierEventual: "any member accepts writes, also in a partition; members converge",
-	coord.TierReadonly: "writes by the majority; reads from this member's memory, with their staleness",
+	coord.TierStrong:   "linearizable; unavailable without a quorum",
+	coord.TierEventual: "any member accepts writes, even during a partition; members converge",
+	coord.TierReadonly: "writes need a quorum; reads are local and report their staleness",
 }
 
 // ParseAll reads the routes and adds "/" as strong if no route names it. The result is sorted by
@@ -46,11 +46,12 @@ func ParseAll(specs []string) ([]Route, error) {
 			return nil, fmt.Errorf("--route %q: %w", spec, err)
 		}
 		if Promises[r.Tier] == "" {
-			return nil, fmt.Errorf("--route %q: no tier is called %q: there are strong, eventual "+
-				"and readonly", spec, r.Tier)
+			return nil, fmt.Errorf("--route %q: unknown tier %q: want strong, eventual or "+
+				"readonly", spec, r.Tier)
 		}
 		if slices.ContainsFunc(routes, func(o Route) bool { return o.Prefix == r.Prefix }) {
-			return nil, fmt.Errorf("--route %q: %s has a route already: keep one", spec, r.Prefix)
+			return nil, fmt.Errorf("--route %q: duplicate route for %s: specify it only once",
+				spec, r.Prefix)
 		}
 		routes = append(routes, r)
 	}
@@ -98,7 +99,7 @@ func Parse(spec string) (Route, error) {
 		}
 	}
 	if r.HistoryAge > 0 && r.History < 0 {
-		return Route{}, errors.New("history-age says nothing without a history")
+		return Route{}, errors.New("history-age requires the history option")
 	}
 	return r, nil
 }
@@ -122,7 +123,8 @@ func (r *Route) setOption(option string) error {
 			err = strconv.ErrRange
 		}
 		if err != nil {
-			return fmt.Errorf("history=%s: want how many versions to keep, 1 to %d, or none",
+			return fmt.Errorf("history=%s: want the number of versions to keep, from 1 to %d, or "+
+				"none",
 				value, coord.MostHistory)
 		}
 		r.History = n
@@ -133,14 +135,14 @@ func (r *Route) setOption(option string) error {
 		}
 		r.HistoryAge = d
 	default:
-		return fmt.Errorf("no option %q for the tier %s: there are history=NUMBER and "+
-			"history-age=DURATION, for strong and readonly, and max-staleness=DURATION, for "+
-			"readonly", key, r.Tier)
+		return fmt.Errorf("unknown option %q for the %s tier: strong and readonly support "+
+			"history=NUMBER and history-age=DURATION, and readonly also supports "+
+			"max-staleness=DURATION", key, r.Tier)
 	}
 	return nil
 }
 
-// parseAge reads a duration that may be in days.
+// parseAge parses a Go duration, or a whole number of days such as "90d".
 func parseAge(text string) (time.Duration, error) {
 	const day, most = 24 * time.Hour, 100 * 365
 	d, err := time.ParseDuration(text)
@@ -165,7 +167,7 @@ func CheckPrefix(p string) error {
 	case strings.HasSuffix(p, "/") || strings.Contains(p, "//"):
 		return fmt.Errorf("the prefix %q has an empty component", p)
 	case p == "/zookeeper" || strings.HasPrefix(p, "/zookeeper/"):
-		return fmt.Errorf("%s is the server's own", p)
+		return fmt.Errorf("%s is reserved for the server", p)
 	}
 	return nil
 }
@@ -174,8 +176,8 @@ func CheckPrefix(p string) error {
 func FromAdmin(from []admin.Route) (routes []Route) {
 	for _, r := range from {
 		x := Route{Prefix: r.Prefix, Tier: r.Tier, History: r.History}
-		x.MaxStaleness, _ = time.ParseDuration(r.MaxStaleness) // empty: none
-		x.HistoryAge, _ = time.ParseDuration(r.HistoryAge)     // likewise
+		x.MaxStaleness, _ = time.ParseDuration(r.MaxStaleness) // an empty string yields 0
+		x.HistoryAge, _ = time.ParseDuration(r.HistoryAge)     // an empty string yields 0
 		routes = append(routes, x)
 	}
 	return routes
