@@ -17,20 +17,21 @@ import (
 	"github.com/strata-coord/strata/bench/load"
 )
 
-// measured is a result with what the processes have cost in its measurement.
+// measured is a driver's result with the resource use of the processes during the measurement.
 type measured struct {
 	load.Result
-	window         time.Duration // between the marks, as seen here; 0: there were none
+	window         time.Duration // the time between the begin and end marks, or 0 without marks
 	server, client time.Duration // CPU time
-	rss            [2]int64      // of the servers, at the marks
+	rss            [2]int64      // resident bytes of the servers at the two marks
 }
 
-// runDriver runs a driver and reads its results. onKill is called when it asks for the leader's
-// end; when it returns, the driver is told. pids are the servers; none: the driver is the server.
-// onResult, if not nil, gets each result as it comes.
+// runDriver runs a driver process and returns its results. pids are the server processes; if it is
+// empty, the servers run inside the driver. onKill is called when the driver requests a leader
+// failure, and the driver is notified when it returns. onResult, if not nil, receives each result
+// as it arrives.
 func runDriver(ctx context.Context, cmd *exec.Cmd, pids []int, onKill func() error, onResult func(measured)) (_ []measured, err error) {
-	var words bytes.Buffer
-	cmd.Stderr = &words
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -43,34 +44,34 @@ func runDriver(ctx context.Context, cmd *exec.Cmd, pids []int, onKill func() err
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start the driver: %w", err)
 	}
-	stop := context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() }) // it fails if the process has ended
-	results, err := follow(out, in, cmd.Process.Pid, pids, onKill, onResult)
+	stop := context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() }) // fails only if the driver has exited
+	results, err := readResults(out, in, cmd.Process.Pid, pids, onKill, onResult)
 	if err != nil {
-		_ = cmd.Process.Kill() // likewise
+		_ = cmd.Process.Kill() // fails only if the driver has exited
 	}
 	ended := cmd.Wait()
 	if !stop() && ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
 	if err == nil && ended != nil {
-		err = errors.New(lastLine(words.String(), ended.Error()))
+		err = errors.New(lastLine(stderr.String(), ended.Error()))
 	}
 	if err == nil && len(results) == 0 {
-		err = errors.New("the driver gave no result")
+		err = errNoResult
 	}
 	return results, err
 }
 
-func lastLine(s, otherwise string) string {
+func lastLine(s, fallback string) string {
 	s = strings.TrimSpace(s)
 	if s == "" {
-		return otherwise
+		return fallback
 	}
 	return s[strings.LastIndexByte(s, '\n')+1:]
 }
 
-// follow reads a driver's lines to their end.
-func follow(out io.Reader, in io.Writer, driver int, pids []int, onKill func() error, onResult func(measured)) ([]measured, error) {
+// readResults processes the output of a driver until EOF. See runDriver for the arguments.
+func readResults(out io.Reader, in io.Writer, driver int, pids []int, onKill func() error, onResult func(measured)) ([]measured, error) {
 	if len(pids) == 0 {
 		pids = []int{driver}
 	}
@@ -84,7 +85,7 @@ func follow(out io.Reader, in io.Writer, driver int, pids []int, onKill func() e
 	for lines.Scan() {
 		var l load.Line
 		if err := json.Unmarshal(lines.Bytes(), &l); err != nil {
-			return results, fmt.Errorf("the driver's line %.80q: %w", lines.Text(), err)
+			return results, fmt.Errorf("parse driver output %.80q: %w", lines.Text(), err)
 		}
 		switch {
 		case l.Mark == load.MarkBegin:

@@ -1,5 +1,5 @@
-// Bench measures Strata side by side with ZooKeeper and etcd. bench/run builds and starts it;
-// docs/benchmarks.md tells what it does.
+// Bench compares Strata with ZooKeeper and etcd, or with another commit of Strata. The script
+// bench/run builds and starts it. docs/benchmarks.md describes the method and the workloads.
 package main
 
 import (
@@ -9,185 +9,177 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"syscall"
 	"time"
 
-	"github.com/strata-coord/strata/bench/cluster"
-	"github.com/strata-coord/strata/bench/floor"
-	"github.com/strata-coord/strata/bench/load"
-	"github.com/strata-coord/strata/bench/native"
 	"github.com/strata-coord/strata/bench/report"
-	"github.com/strata-coord/strata/bench/zk"
 )
 
-const usage = `usage: bench/run [-only TEXT] [-port PORT] [-limit TIME]   everything, under 25 minutes
-       bench/run quick [-only TEXT] [-port PORT]           an impression, under 3 minutes
-       bench/run report FILE                               makes the table and the plots of a run again
+const usage = `Usage:
+  bench/run [flags]                  compare Strata with ZooKeeper and etcd (under 10 minutes)
+  bench/run full [flags]             also run the slow workloads (about 25 minutes)
+  bench/run quick [flags]            run one round without failover (about 2 minutes)
+  bench/run compare COMMIT [flags]   compare the working tree with COMMIT (40 seconds per round)
+  bench/run report FILE              regenerate RESULTS.md from a results.jsonl file
 
-Both write RESULTS.md, results.jsonl and plots/ into bench/ (or $STRATA_BENCH_OUT).
--limit is how long it may take (23m45s): with less there are fewer rounds, with less than 11m some groups are left out.
--only runs the groups whose name contains TEXT: operations, sessions, crowd, Go API, failures, million, multitude.
+The first two commands write RESULTS.md and results.jsonl to bench/, or to $STRATA_BENCH_OUT.
+The quick and compare commands, and any run with -only, print to standard output instead.
+
+Flags:
+  -only TEXT       run only the workloads whose name contains TEXT; separate alternatives with
+                   commas. With compare, a TEXT that matches no default workload selects from
+                   the others, such as agent, tls or failover
+  -rounds N        number of rounds (default 3, or 6 with compare)
+  -duration TIME   length of each throughput measurement (default 1.2s, or 1.4s with compare)
+  -limit TIME      skip workloads that would not finish within TIME (default 9m30s for the first
+                   command, otherwise no limit)
+  -port PORT       first of the 20 loopback ports that servers use (default 27000)
 `
 
 func main() {
-	// SIGPIPE: whoever read the progress is gone. What was started must not stay, so this too only
-	// ends the run.
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
-	err := command(ctx, os.Args[1:])
+	// SIGPIPE cancels the run like the other signals, so that no server is left running when the
+	// reader of the output exits.
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM,
+		syscall.SIGHUP, syscall.SIGPIPE)
+	err := runCommand(ctx, os.Args[1:])
 	stop()
-	if err != nil {
+	switch {
+	case errors.Is(err, flag.ErrHelp):
+		fmt.Print(usage)
+	case err != nil:
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
 	}
 }
 
-func command(ctx context.Context, args []string) error {
-	name := "full"
+func runCommand(ctx context.Context, args []string) error {
+	name := modeDefault
 	if len(args) > 0 && !strings.HasPrefix(args[0], "-") {
 		name, args = args[0], args[1:]
 	}
 	switch name {
-	case "full":
-		return measure(ctx, full(), args)
-	case "quick":
-		return measure(ctx, quick(), args)
+	case modeDefault, modeFull, modeQuick:
+		return runBenchmark(ctx, name, args)
+	case modeCompare:
+		if len(args) == 0 {
+			return errors.New("usage: bench/run compare COMMIT [flags]")
+		}
+		return runComparison(ctx, args[0], args[1:])
 	case "report":
 		if len(args) != 1 {
-			return errors.New(usage)
+			return errors.New("usage: bench/run report FILE")
 		}
-		return again(args[0])
+		return regeneratePage(args[0])
 	case "drive":
 		if len(args) < 2 {
-			return errors.New("a driver needs its name and its workloads")
+			return errors.New("usage: bench drive DRIVER SPEC [SPEC]")
 		}
-		return beDriver(ctx, args[0], args[1:])
+		return serveAsDriver(ctx, args[0], args[1:])
+	case "help":
+		return flag.ErrHelp
 	}
-	return errors.New(usage)
+	return fmt.Errorf("unknown command %q; see bench/run help", name)
 }
 
-// beDriver is this program as a driver, in a process of its own.
-func beDriver(ctx context.Context, name string, args []string) error {
-	var specs []load.Spec
-	for _, a := range args {
-		s, err := load.ParseSpec(a)
-		if err != nil {
-			return err
-		}
-		specs = append(specs, s)
-	}
-	out := load.NewOut(os.Stdout)
-	switch name {
-	case "zk":
-		return zk.Run(ctx, specs[0], out, os.Stdin)
-	case "native":
-		return driveNative(ctx, specs, out)
-	case "floor":
-		for _, s := range specs {
-			if err := floor.Run(ctx, s, out); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	return fmt.Errorf("no driver %q", name)
+// options holds the command-line flags. A zero value selects the default of the plan.
+type options struct {
+	only     string
+	rounds   int
+	duration time.Duration
+	limit    time.Duration
+	port     int
 }
 
-func driveNative(ctx context.Context, specs []load.Spec, out *load.Out) (err error) {
-	m, err := native.Start(ctx, specs[0].Dir, specs[0].Members)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, m.Close()) }()
-	for _, s := range specs {
-		if err := m.Run(ctx, s, out); err != nil {
-			if ctx.Err() != nil {
-				return context.Cause(ctx)
-			}
-			if err := out.Result(load.Result{Failed: err.Error()}, nil); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// measure runs a plan and writes what came out.
-func measure(ctx context.Context, p plan, args []string) (err error) {
+func parseOptions(args []string) (options, error) {
+	var o options
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
-	flags.Usage = func() { fmt.Fprint(os.Stderr, usage) }
-	only := flags.String("only", "", "")
-	port := flags.Int("port", 27000, "")
-	flags.DurationVar(&p.limit, "limit", p.limit, "")
-	if err := flags.Parse(args); err != nil || flags.NArg() > 0 {
-		return errors.Join(err, errors.New(usage))
+	flags.SetOutput(io.Discard)
+	flags.StringVar(&o.only, "only", "", "")
+	flags.IntVar(&o.rounds, "rounds", 0, "")
+	flags.DurationVar(&o.duration, "duration", 0, "")
+	flags.DurationVar(&o.limit, "limit", 0, "")
+	flags.IntVar(&o.port, "port", 27000, "")
+	switch err := flags.Parse(args); {
+	case err != nil:
+		return o, fmt.Errorf("%w; see bench/run help", err)
+	case flags.NArg() > 0:
+		return o, fmt.Errorf("unexpected argument %q; see bench/run help", flags.Arg(0))
+	case o.rounds < 0 || o.duration < 0 || o.limit < 0:
+		return o, errors.New("-rounds, -duration and -limit must not be negative")
 	}
-	p = p.only(*only)
-	env, err := environment()
+	return o, nil
+}
+
+// runBenchmark compares Strata with ZooKeeper and etcd. An interrupted run still reports the
+// samples that it has collected.
+func runBenchmark(ctx context.Context, mode string, args []string) error {
+	o, err := parseOptions(args)
 	if err != nil {
 		return err
+	}
+	env, err := readEnvironment()
+	if err != nil {
+		return err
+	}
+	run, err := execute(ctx, mode, o, env)
+	if run == nil {
+		return err
+	}
+	if o.only != "" || mode == modeQuick {
+		return errors.Join(err, report.WritePage(os.Stdout, run))
+	}
+	return errors.Join(err, writeFile(filepath.Join(env.out, "results.jsonl"), run.Write),
+		writePage(run, env.out))
+}
+
+// runComparison compares the working tree with a commit, which bench/run has already built.
+func runComparison(ctx context.Context, commit string, args []string) error {
+	o, err := parseOptions(args)
+	if err != nil {
+		return err
+	}
+	env, err := readEnvironment()
+	if err != nil {
+		return err
+	}
+	run, err := execute(ctx, modeCompare, o, env)
+	if run == nil {
+		return err
+	}
+	for _, s := range run.Samples {
+		if s.Failed != "" && err == nil {
+			err = errors.New("the comparison is incomplete because a workload failed")
+		}
+	}
+	return errors.Join(err, report.WriteComparison(os.Stdout, run, commit))
+}
+
+// execute runs the plan of a mode in a temporary directory. The returned run is nil if the plan
+// could not start, and partial if it was interrupted.
+func execute(ctx context.Context, mode string, o options, env environment) (*report.Run, error) {
+	p, err := newPlan(mode, o)
+	if err != nil {
+		return nil, err
 	}
 	work, err := os.MkdirTemp(env.work, "run-")
 	if err != nil {
-		return err
+		return nil, err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
-	run := &report.Run{When: time.Now(), Mode: p.mode, Machine: machine(work), Commit: env.commit, Peers: env.peers}
-	r := &runner{
-		plan: p, self: env.self, etcd: env.etcd, work: work, port: *port, out: os.Stderr,
-		kinds: map[string]cluster.Kind{"strata": cluster.Strata(env.strata), "zookeeper": cluster.ZooKeeper(env.jar, heap()), "etcd": cluster.Etcd(env.etcd)},
-		keep: func(s report.Sample) error {
-			run.Samples = append(run.Samples, s)
-			return nil
-		},
+	run := &report.Run{When: time.Now(), Mode: mode, Machine: describeMachine(),
+		Commit: env.commit, Peers: env.peers}
+	r := &runner{plan: p, env: env, work: work, port: o.port, progress: os.Stderr}
+	if err = r.run(ctx); err != nil {
+		r.notes = append(r.notes, fmt.Sprintf("The run was interrupted: %v.", err))
 	}
-	failed := r.run(ctx)
-	if failed != nil {
-		r.notes = append(r.notes, "the run was broken off: "+failed.Error())
-	}
-	run.Notes, run.Took = r.notes, time.Since(r.began)
-	return errors.Join(failed, publish(run, env.out))
+	run.Samples, run.Notes, run.Took = r.samples, r.notes, time.Since(r.began)
+	return run, errors.Join(err, os.RemoveAll(work))
 }
 
-// publish writes the samples, the table and the plots.
-func publish(run *report.Run, dir string) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
-	if err := write(filepath.Join(dir, "results.jsonl"), run.Write); err != nil {
-		return err
-	}
-	return present(run, dir)
-}
-
-// present writes what can be made from the samples.
-func present(run *report.Run, dir string) error {
-	plots, err := report.Plots(run, filepath.Join(dir, "plots"))
-	if err != nil {
-		return err
-	}
-	name := filepath.Join(dir, "RESULTS.md")
-	if err := write(name, func(w io.Writer) error { return report.Table(run, plots, w) }); err != nil {
-		return err
-	}
-	fmt.Fprintln(os.Stderr, "written:", name)
-	return nil
-}
-
-func write(name string, f func(io.Writer) error) error {
-	file, err := os.Create(name)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f(file), file.Close())
-}
-
-// again makes the table and the plots of the run in the file, in its folder.
-func again(name string) error {
+// regeneratePage reads the samples in the named file and writes RESULTS.md next to it.
+func regeneratePage(name string) error {
 	f, err := os.Open(name)
 	if err != nil {
 		return err
@@ -195,65 +187,28 @@ func again(name string) error {
 	defer f.Close()
 	run, err := report.Read(f)
 	if err != nil {
+		return fmt.Errorf("read %s: %w", name, err)
+	}
+	return writePage(run, filepath.Dir(name))
+}
+
+func writePage(run *report.Run, dir string) error {
+	return writeFile(filepath.Join(dir, "RESULTS.md"), func(w io.Writer) error {
+		return report.WritePage(w, run)
+	})
+}
+
+func writeFile(name string, write func(io.Writer) error) error {
+	if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
 		return err
 	}
-	return present(run, filepath.Dir(name))
-}
-
-// surroundings are what bench/run has built and found.
-type surroundings struct{ self, strata, etcd, jar, work, out, commit, peers string }
-
-func environment() (surroundings, error) {
-	self, err := os.Executable()
+	f, err := os.Create(name)
 	if err != nil {
-		return surroundings{}, err
+		return err
 	}
-	e := surroundings{
-		self: self, strata: os.Getenv("STRATA_BENCH_STRATA"), etcd: os.Getenv("STRATA_BENCH_ETCD"), jar: os.Getenv("STRATA_BENCH_ZOOKEEPER"),
-		work: os.Getenv("STRATA_BENCH_WORK"), out: os.Getenv("STRATA_BENCH_OUT"), commit: os.Getenv("STRATA_BENCH_COMMIT"), peers: os.Getenv("STRATA_BENCH_PEERS"),
+	if err := errors.Join(write(f), f.Close()); err != nil {
+		return err
 	}
-	if e.strata == "" || e.work == "" || e.out == "" {
-		return e, errors.New("start it with bench/run")
-	}
-	return e, os.MkdirAll(e.work, 0o755)
-}
-
-// machine describes where it runs: what is known without asking anybody.
-func machine(work string) string {
-	model := "unknown processor"
-	if b, err := os.ReadFile("/proc/cpuinfo"); err == nil {
-		for line := range strings.Lines(string(b)) {
-			if name, ok := strings.CutPrefix(line, "model name"); ok {
-				model = strings.Trim(name, "\t :\n")
-				break
-			}
-		}
-	}
-	disk := "unknown file system"
-	if b, err := exec.Command("stat", "-f", "-c", "%T", work).Output(); err == nil {
-		disk = strings.TrimSpace(string(b))
-	}
-	return fmt.Sprintf("%d cores (%s), %.0f GiB, data on %s, %s", runtime.NumCPU(), model, float64(memory())/(1<<20), disk, runtime.Version())
-}
-
-// memory is the machine's, kB; 0: not known.
-func memory() int64 {
-	b, err := os.ReadFile("/proc/meminfo")
-	if err != nil {
-		return 0
-	}
-	var kb int64
-	if _, err := fmt.Sscanf(string(b), "MemTotal: %d kB", &kb); err != nil {
-		return 0
-	}
-	return kb
-}
-
-// heap is what one ZooKeeper may use, MiB: 4 GiB, or a sixth of a small machine.
-func heap() int {
-	const most = 4096
-	if m := memory(); m > 0 {
-		return int(min(most, max(512, m>>10/6)))
-	}
-	return most
+	fmt.Fprintln(os.Stderr, "wrote", name)
+	return nil
 }

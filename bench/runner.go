@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/strata-coord/strata/bench/cluster"
@@ -17,168 +16,164 @@ import (
 	"github.com/strata-coord/strata/bench/report"
 )
 
-// runner runs a plan. It is used by one goroutine.
+// stepTimeout is how much longer than its estimate a step may take.
+const stepTimeout = 90 * time.Second
+
+var (
+	errTimeout  = errors.New("workload timed out")
+	errNoResult = errors.New("driver returned no result")
+)
+
+// runner executes a plan and collects its samples. It is not safe for concurrent use.
 type runner struct {
-	plan  plan
-	self  string // this program, which is a driver too
-	etcd  string // the driver for etcd and its server
-	kinds map[string]cluster.Kind
-	work  string // the clusters' data is below it
-	port  int
-	out   io.Writer // progress
-	keep  func(report.Sample) error
+	plan     plan
+	env      environment
+	work     string // the temporary directory of this run
+	port     int
+	progress io.Writer
 
 	began   time.Time
-	planned time.Duration // of everything
-	done    time.Duration // planned time of what has been run
+	samples []report.Sample
 	notes   []string
-	rates   map[string]float64 // of this group's round, by row
+	rates   map[string]float64 // the most recent throughput of each workload
 }
 
-// run runs everything. A workload that fails is a sample with its reason. Errors: ctx's, those of
-// keep.
+// run executes the plan. A workload that fails is recorded as a failed sample and does not stop the
+// run. run returns an error if ctx is canceled or a data directory cannot be removed.
 func (r *runner) run(ctx context.Context) error {
 	r.began = time.Now()
-	rounds := 0
-	for _, g := range r.plan.groups {
-		rounds = max(rounds, g.rounds)
-		for _, system := range g.systems {
-			r.planned += time.Duration(g.rounds) * g.estimate(system, r.plan.warm)
-		}
-	}
-	r.say("about %v", r.planned.Round(time.Minute))
-	for round := 1; round <= rounds; round++ {
+	r.logf("estimated duration: %v", r.plan.estimate().Round(time.Second))
+	for round := 1; round <= r.plan.rounds; round++ {
 		for _, g := range r.plan.groups {
-			if round > g.rounds {
+			if g.once && round > 1 {
 				continue
 			}
-			var cost time.Duration
-			for _, system := range g.systems {
-				cost += g.estimate(system, r.plan.warm)
-			}
-			if time.Since(r.began)+r.scaled(cost) > r.plan.limit {
-				r.notes = append(r.notes, fmt.Sprintf("round %d of %q was left out: no time", round, g.name))
-				r.say("%s", r.notes[len(r.notes)-1])
-				r.done += cost
+			if r.plan.limit > 0 && time.Since(r.began)+g.estimateRound() > r.plan.limit {
+				note := fmt.Sprintf("Round %d of the group %q was skipped to meet the time limit.",
+					round, g.name)
+				r.notes = append(r.notes, note)
+				r.logf("%s", note)
 				continue
 			}
-			for _, system := range g.systems {
-				done := r.done
-				if err := r.group(ctx, g, system, round); err != nil {
+			for _, system := range g.order(round) {
+				r.logf("round %d of %d, %s: %s", round, r.plan.rounds, g.name, system)
+				runGroup := r.runOnCluster
+				if runsInDriver(system) {
+					runGroup = r.runInDriver
+				}
+				r.rates = make(map[string]float64)
+				if err := errors.Join(runGroup(ctx, g, system, round), ctx.Err()); err != nil {
 					return err
 				}
-				r.done = done + g.estimate(system, r.plan.warm)
 			}
 		}
 	}
 	return nil
 }
 
-// scaled is how long what is planned for d takes, from what was run so far.
-func (r *runner) scaled(d time.Duration) time.Duration {
-	const trust = 30 * time.Second // before so much was run, the plan is believed
-	if r.done < trust {
-		return d
-	}
-	return time.Duration(float64(d) * float64(time.Since(r.began)) / float64(r.done))
+// logf prints a progress line that starts with the elapsed time.
+func (r *runner) logf(format string, args ...any) {
+	s := int(time.Since(r.began).Seconds())
+	fmt.Fprintf(r.progress, "%2d:%02d  %s\n", s/60, s%60, fmt.Sprintf(format, args...))
 }
 
-func (r *runner) say(format string, args ...any) {
-	left := r.scaled(r.planned - r.done)
-	fmt.Fprintf(r.out, "%5s gone, %5s left  %s\n", clock(time.Since(r.began)), clock(left), fmt.Sprintf(format, args...))
+// deployment is a running cluster with the addresses that its clients use.
+type deployment struct {
+	*cluster.Cluster
+	system  string
+	servers []string // the agents if there are any, otherwise the members
+	pids    []int    // the processes of servers at startup
+	ca      string   // the CA certificate file, if clients use TLS
 }
 
-func clock(d time.Duration) string {
-	s := int(max(d, 0).Seconds())
-	return fmt.Sprintf("%d:%02d", s/60, s%60)
-}
-
-// group runs one round of a group with one system.
-func (r *runner) group(ctx context.Context, g group, system string, round int) (err error) {
-	r.rates = make(map[string]float64)
-	r.say("round %d, %s: %s", round, g.name, system)
-	dir := filepath.Join(r.work, "data")
-	if inDriver(system) {
-		return r.inDriver(ctx, g, system, round, dir)
+// deploy starts the cluster that a group needs.
+func (r *runner) deploy(ctx context.Context, g group, system string) (*deployment, error) {
+	var kind cluster.Kind
+	switch system {
+	case report.ZooKeeper:
+		kind = cluster.ZooKeeper(r.env.jar, zookeeperHeapMiB())
+	case report.Etcd:
+		kind = cluster.Etcd(r.env.etcd)
+	case report.Baseline:
+		kind = cluster.StrataWithAgents(r.env.baseline, g.members)
+	default:
+		kind = cluster.StrataWithAgents(r.env.strata, g.members)
 	}
-	steps := g.steps(system)
-	c, err := cluster.Start(ctx, r.kinds[system], g.members, r.port, dir)
-	if err != nil {
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		return r.failAll(steps, system, round, err)
-	}
-	defer func() { err = errors.Join(err, c.Stop()) }()
-	if err := r.warm(ctx, c, g); err != nil {
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		return r.failAll(steps, system, round, fmt.Errorf("warm-up: %w", err))
-	}
-	r.done += g.warmUp(system, r.plan.warm) + start
-	for i, s := range steps {
-		results, err := r.step(ctx, c, s)
-		r.done += s.estimate()
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		if err := r.record(s, system, round, results, err); err != nil {
-			return err
-		}
-		if s.action == drive || err == nil {
-			continue
-		}
-		if err := c.Wait(ctx); err != nil { // its members may be in any state
-			return r.failAll(steps[i+1:], system, round, fmt.Errorf("not run: %w", err))
-		}
-	}
-	return nil
-}
-
-// failAll records that none of the steps could be run.
-func (r *runner) failAll(steps []step, system string, round int, err error) error {
-	for _, s := range steps {
-		if err := r.record(s, system, round, nil, err); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// warm lets a virtual machine compile, and caches fill, with all members.
-func (r *runner) warm(ctx context.Context, c *cluster.Cluster, g group) error {
-	for _, spec := range g.warmers(c.Kind(), r.plan.warm) {
-		spec.Servers = c.Servers()
-		if err := r.try(ctx, c, spec); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// try runs a workload whose result does not matter, and a second time if it fails: members that
-// have just started may change their leader once more.
-func (r *runner) try(ctx context.Context, c *cluster.Cluster, spec load.Spec) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, time.Minute, errors.New("it has not ended after a minute"))
-	defer cancel()
-	for again := false; ; again = true {
-		cmd, err := r.driver(driverOf(c.Kind()), spec)
+	d := &deployment{system: system}
+	if g.tls {
+		certs, err := cluster.NewCertificates(ctx, r.env.strata, r.work, g.members)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		if _, err = runDriver(ctx, cmd, c.PIDs(), nil, nil); err == nil || again {
-			return err
-		}
-		if err := c.Wait(ctx); err != nil {
-			return err
-		}
+		kind, d.ca = kind.WithTLS(certs), certs.CA()
 	}
+	c, err := cluster.Start(ctx, kind, g.members+g.agents, r.port, filepath.Join(r.work, "data"))
+	if err != nil {
+		return nil, err
+	}
+	d.Cluster, d.servers, d.pids = c, c.Servers(), c.PIDs()
+	if g.agents > 0 {
+		d.servers, d.pids = d.servers[g.members:], d.pids[g.members:]
+	}
+	return d, nil
 }
 
-// driver is the command of a driver with its workloads.
-func (r *runner) driver(name string, specs ...load.Spec) (*exec.Cmd, error) {
-	var args []string
+// runOnCluster runs one round of a group on a new cluster.
+func (r *runner) runOnCluster(ctx context.Context, g group, system string, round int) (err error) {
+	steps := g.steps(system)
+	d, err := r.deploy(ctx, g, system)
+	if err != nil {
+		r.recordFailures(ctx, steps, system, round, err)
+		return nil
+	}
+	defer func() { err = errors.Join(err, d.Stop()) }()
+	warm := false
+	for i, s := range steps {
+		notReady := d.Wait(ctx) // the previous step may have restarted members
+		if notReady == nil && !warm && s.action != measureIdle {
+			warm, notReady = true, r.warmUp(ctx, d, g)
+		}
+		if notReady != nil {
+			r.recordFailures(ctx, steps[i:], system, round, notReady)
+			break
+		}
+		results, err := r.runStep(ctx, d, s)
+		if ctx.Err() != nil {
+			break
+		}
+		r.record(s, system, round, results, err)
+	}
+	return nil
+}
+
+// warmUp runs the warm-up workloads of a group. It retries each of them once, because a new cluster
+// may still change its leader.
+func (r *runner) warmUp(ctx context.Context, d *deployment, g group) error {
+	for _, spec := range g.warmup(d.system) {
+		_, err := r.runStep(ctx, d, step{spec: spec})
+		if err != nil {
+			if err = d.Wait(ctx); err == nil {
+				_, err = r.runStep(ctx, d, step{spec: spec})
+			}
+		}
+		if err != nil {
+			return fmt.Errorf("warm-up: %w", err)
+		}
+	}
+	return nil
+}
+
+// driverCommand returns the command that runs workloads against a system.
+func (r *runner) driverCommand(system string, specs ...load.Spec) (*exec.Cmd, error) {
+	program, args := r.env.self, []string{"drive", "zk"}
+	switch system {
+	case report.Etcd:
+		program, args = r.env.etcd, []string{"drive"}
+	case embedded:
+		args = []string{"drive", "native"}
+	case report.Machine:
+		args = []string{"drive", "floor"}
+	}
 	for _, s := range specs {
 		a, err := s.Arg()
 		if err != nil {
@@ -186,178 +181,142 @@ func (r *runner) driver(name string, specs ...load.Spec) (*exec.Cmd, error) {
 		}
 		args = append(args, a)
 	}
-	if name == "etcd" {
-		return exec.Command(r.etcd, append([]string{"drive"}, args...)...), nil
-	}
-	return exec.Command(r.self, append([]string{"drive", name}, args...)...), nil
+	return exec.Command(program, args...), nil
 }
 
-// patience is how much longer than planned a step may take.
-const patience = 90 * time.Second
-
-// step runs one workload.
-func (r *runner) step(ctx context.Context, c *cluster.Cluster, s step) ([]measured, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, s.estimate()+patience, fmt.Errorf("it has not ended %v after it should", patience))
+// runStep runs one workload. After a failover step, the former leader has been restarted but may
+// not serve yet.
+func (r *runner) runStep(ctx context.Context, d *deployment, s step) (_ []measured, err error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, s.estimate(d.system)+stepTimeout, errTimeout)
 	defer cancel()
 	spec := s.spec
-	spec.Servers = c.Servers()
-	if s.factor > 0 {
-		if r.rates[s.of] == 0 {
-			return nil, fmt.Errorf("the maximum is not known: %s has failed", s.of)
+	spec.Servers, spec.CA = d.servers, d.ca
+	if s.overloads != "" {
+		if spec.Rate = 2 * r.rates[s.overloads]; spec.Rate == 0 {
+			return nil, fmt.Errorf("peak throughput is unknown because %s failed", s.overloads)
 		}
-		spec.Rate = s.factor * r.rates[s.of]
 	}
-	var onKill func() error
+	var failLeader func() error
 	switch s.action {
-	case restart:
-		select {
-		case <-time.After(s.rest):
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
-		}
-		for i := range spec.Servers {
-			c.Kill(i)
-		}
-		spec.Since = time.Now().UnixNano()
-		for i := range spec.Servers {
-			if err := c.Restart(i); err != nil {
-				return nil, err
-			}
-		}
-	case kill, hang:
-		leader, err := c.Leader(ctx)
+	case measureIdle:
+		share, err := cluster.IdleCPU(ctx, d.pids, spec.Warmup, spec.Duration)
 		if err != nil {
 			return nil, err
 		}
-		spec.Servers = c.Survivors(leader)
-		onKill = func() error {
-			if s.action == hang {
-				return c.Pause(leader)
+		values := map[string]float64{"idle": share / float64(len(d.pids))}
+		return []measured{{Result: load.Result{Values: values}}}, nil
+	case restartAll:
+		for i := range spec.Servers {
+			d.Kill(i)
+		}
+		spec.Since = time.Now().UnixNano()
+		for i := range spec.Servers {
+			if err := d.Restart(i); err != nil {
+				return nil, err
 			}
-			c.Kill(leader)
+		}
+	case killLeader, freezeLeader:
+		leader, findErr := d.Leader(ctx)
+		if findErr != nil {
+			return nil, findErr
+		}
+		spec.Servers = d.Survivors(leader)
+		failLeader = func() error {
+			if s.action == freezeLeader {
+				return d.Pause(leader)
+			}
+			d.Kill(leader)
 			return nil
 		}
 		defer func() {
-			c.Kill(leader)
-			if err := c.Restart(leader); err == nil {
-				// If it does not come back, the next step says so.
-				_ = c.Wait(ctx)
-			}
+			d.Kill(leader)
+			err = errors.Join(err, d.Restart(leader))
 		}()
 	}
-	cmd, err := r.driver(s.driver, spec)
+	cmd, err := r.driverCommand(d.system, spec)
 	if err != nil {
 		return nil, err
 	}
-	results, err := runDriver(ctx, cmd, c.PIDs(), onKill, nil)
-	if s.action == restart && err == nil {
-		err = c.Wait(ctx)
-	}
-	return results, err
+	return runDriver(ctx, cmd, d.PIDs(), failLeader, nil)
 }
 
-// inDriver runs a round of a group in the driver's process.
-func (r *runner) inDriver(ctx context.Context, g group, system string, round int, dir string) (err error) {
-	steps := g.steps(system)
+// runInDriver runs one round of a group in a single driver process.
+func (r *runner) runInDriver(ctx context.Context, g group, system string, round int) error {
+	steps, dir := g.steps(system), filepath.Join(r.work, "data")
 	var specs []load.Spec
-	var limit time.Duration
 	for _, s := range steps {
-		s.spec.Dir, s.spec.Members = filepath.Join(dir, s.rows[0]), g.members
+		s.spec.Dir, s.spec.Members = filepath.Join(dir, s.name), g.members
 		specs = append(specs, s.spec)
-		limit += s.estimate()
 	}
-	cmd, err := r.driver(steps[0].driver, specs...)
+	cmd, err := r.driverCommand(system, specs...)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	timed, cancel := context.WithTimeoutCause(ctx, limit+patience, errors.New("it has not ended"))
+	timed, cancel := context.WithTimeoutCause(ctx, g.estimate(system)+stepTimeout, errTimeout)
 	defer cancel()
-	at := 0 // the step whose result is next
-	var broken error
-	_, failed := runDriver(timed, cmd, nil, nil, func(m measured) {
-		if at < len(steps) && broken == nil {
-			broken = r.record(steps[at], system, round, []measured{m}, nil)
-			r.done += steps[at].estimate()
-			at++
+	_, err = runDriver(timed, cmd, nil, nil, func(m measured) {
+		if len(steps) > 0 {
+			r.record(steps[0], system, round, []measured{m}, nil)
+			steps = steps[1:]
 		}
 	})
+	r.recordFailures(ctx, steps, system, round, err)
+	return os.RemoveAll(dir)
+}
+
+// recordFailures records steps as failed, unless the whole run was interrupted.
+func (r *runner) recordFailures(ctx context.Context, steps []step, system string, round int,
+	err error,
+) {
 	if ctx.Err() != nil {
-		return context.Cause(ctx)
+		return
 	}
-	if failed == nil && at < len(steps) {
-		failed = errors.New("the driver gave no result")
+	for _, s := range steps {
+		r.record(s, system, round, nil, err)
 	}
-	return errors.Join(broken, r.failAll(steps[at:], system, round, failed))
 }
 
-// record keeps the samples of a step.
-func (r *runner) record(s step, system string, round int, results []measured, failed error) error {
-	for _, row := range s.rows {
-		name, id, named := strings.Cut(row, "=")
-		if !named {
-			name, id = "", row
-		}
-		sample := report.Sample{Row: id, System: strings.TrimSuffix(system, "-native"), Round: round}
-		i := slices.IndexFunc(results, func(m measured) bool { return m.Name == name })
+// record stores and prints the samples of a step. A missing result is recorded as a failure with
+// err as its reason.
+func (r *runner) record(s step, system string, round int, results []measured, err error) {
+	if system == embedded {
+		system = report.Strata
+	}
+	if err == nil {
+		err = errNoResult
+	}
+	for i, name := range s.sampleNames() {
+		sample := report.Sample{Row: name, System: system, Round: round}
+		at := slices.IndexFunc(results, func(m measured) bool {
+			return len(s.parts) == 0 || m.Name == s.parts[i]
+		})
 		switch {
-		case i >= 0 && results[i].Failed != "":
-			sample.Failed = results[i].Failed
-		case i >= 0:
-			r.fill(&sample, s, results[i])
-		case failed != nil:
-			sample.Failed = failed.Error()
+		case at < 0:
+			sample.Failed = err.Error()
+		case results[at].Failed != "":
+			sample.Failed = results[at].Failed
 		default:
-			sample.Failed = "the driver gave no result"
+			r.fillSample(&sample, s, results[at])
 		}
-		r.tell(sample)
-		if err := r.keep(sample); err != nil {
-			return err
-		}
+		r.samples = append(r.samples, sample)
+		r.logf("  %-22s %s", name, sample.Summary())
 	}
-	return nil
 }
 
-func (r *runner) fill(sample *report.Sample, s step, m measured) {
-	sample.Count, sample.Seconds, sample.RSS, sample.Latency, sample.Values, sample.Errors = m.Count, m.Seconds, m.rss, m.Latency, m.Values, m.Errors
-	// The marks are seen a little later than they are meant: the rate of use is what counts. But a
-	// driver may leave pauses out of its own time, as a fan-out does between its rounds: there
-	// nothing is scaled.
+func (r *runner) fillSample(sample *report.Sample, s step, m measured) {
+	sample.Count, sample.Seconds, sample.RSS = m.Count, m.Seconds, m.rss
+	sample.Latency, sample.Values, sample.Errors = m.Latency, m.Values, m.Errors
+	// The runner receives the marks with a delay, so it scales CPU time to the driver's window.
+	// Fan-out workloads exclude the pauses between rounds from their window and are not scaled.
 	scale := 1.0
 	if m.window > 0 && s.spec.Rounds == 0 {
 		scale = m.Seconds / m.window.Seconds()
 	}
 	sample.Server, sample.Client = m.server.Seconds()*scale, m.client.Seconds()*scale
-	rate, _ := sample.Metric("rate")
-	r.rates[sample.Row] = max(r.rates[sample.Row], rate)
-	if s.spec.Kind == "overload" {
-		sample.Values["kept"] = rate / r.rates[s.of]
-	}
-}
-
-// tell shows a sample.
-func (r *runner) tell(s report.Sample) {
-	if s.Failed != "" {
-		r.say("  %-14s FAILED: %s", s.Row, s.Failed)
-		return
-	}
-	text := fmt.Sprintf("  %-14s", s.Row)
-	if rate, ok := s.Metric("rate"); ok && s.Count > 1 {
-		text += fmt.Sprintf(" %8.0f/s", rate)
-	}
-	if p99, ok := s.Metric("p99"); ok {
-		text += fmt.Sprintf("  p99 %v", time.Duration(p99*1e9).Round(10*time.Microsecond))
-	}
-	if cpu, ok := s.Metric("cpu"); ok && s.Server > 0 {
-		text += fmt.Sprintf("  %.1f CPU-s/M", cpu)
-	}
-	for _, name := range []string{"last", "gap", "write", "ns"} {
-		if v, ok := s.Values[name]; ok {
-			text += fmt.Sprintf("  %s %.3g", name, v)
+	if rate, ok := sample.Metric("rate"); ok {
+		r.rates[sample.Row] = rate
+		if s.overloads != "" {
+			sample.Values["kept"] = rate / r.rates[s.overloads]
 		}
 	}
-	if len(s.Errors) > 0 {
-		text += fmt.Sprintf("  errors %v", s.Errors)
-	}
-	r.say("%s", text)
 }

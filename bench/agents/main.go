@@ -1,8 +1,8 @@
-// Agents measures what programs cost that use a cluster without being members, and prints each
-// figure beside its aim. One member runs in a process of its own, all agents in this one.
+// Agents measures the latency of agents and their cost to a member, and prints each result with its
+// target. The member runs in a separate process, and all agents run in this one.
 //
-//	go -C bench run ./agents           # under a minute, on a machine that does nothing else
-//	go -C bench run ./agents -quick    # a few agents, to see that it works
+//	go -C bench run ./agents          # under a minute; needs an idle machine
+//	go -C bench run ./agents -quick   # smoke test
 package main
 
 import (
@@ -24,12 +24,12 @@ func main() {
 	})
 }
 
-// plan is how much is done.
+// plan sets the size and duration of a run.
 type plan struct {
 	agents  int
-	rest    time.Duration // for which they are left alone
-	calls   int           // reads and writes, one after the other
-	changes int           // of a value that all agents follow
+	rest    time.Duration // how long the agents stay idle
+	calls   int           // sequential reads and writes
+	changes int           // writes to a value that all agents watch
 }
 
 var (

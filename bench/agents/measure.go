@@ -71,7 +71,7 @@ func (m *measured) open(ctx context.Context) error {
 		}
 		took = append(took, time.Since(begun))
 	}
-	m.t.Line("agent.Open to the first answer, median", milliseconds(median(took)), 20, "ms")
+	m.t.Line("time from agent.Open to the first response, median", milliseconds(median(took)), 20, "ms")
 	return nil
 }
 
@@ -95,9 +95,9 @@ func (m *measured) idle(ctx context.Context) error {
 		return ctx.Err()
 	}
 	after, n := cluster.UsageOf([]int{m.member.PID()}), float64(m.p.agents)
-	m.t.Line("memory of the member for each idle agent with a session",
+	m.t.Line("member memory per idle agent with a session",
 		float64(after.RSS-before.RSS)/n/1000, 15, "kB")
-	m.t.Line("CPU time of the member for each idle agent with a session",
+	m.t.Line("member CPU time per idle agent with a session",
 		float64((after.CPU-busy.CPU).Microseconds())/n/time.Since(begun).Seconds(), 20, "us/s")
 	return nil
 }
@@ -122,8 +122,8 @@ func (m *measured) calls(ctx context.Context) error {
 		}
 		reads, writes = append(reads, between.Sub(begun)), append(writes, time.Since(between))
 	}
-	m.t.Line("a read, which the member answers, median", microseconds(median(reads)), 0, "us")
-	m.t.Line("a write, median", microseconds(median(writes)), 0, "us")
+	m.t.Line("uncached read latency, median", microseconds(median(reads)), 0, "us")
+	m.t.Line("write latency, median", microseconds(median(writes)), 0, "us")
 	return nil
 }
 
@@ -159,7 +159,7 @@ func (m *measured) fanOut(ctx context.Context) error {
 			return err
 		}
 	}
-	m.t.Line(fmt.Sprintf("a value of 1 kB at the last of %d agents of one member, median",
+	m.t.Line(fmt.Sprintf("time to deliver 1 kB to all %d agents, median",
 		len(m.agents)), milliseconds(median(took)), 0, "ms")
 	return nil
 }

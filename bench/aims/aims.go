@@ -1,4 +1,4 @@
-// Package aims prints what was measured beside what it should be.
+// Package aims prints measurements next to their targets.
 package aims
 
 import (
@@ -7,17 +7,18 @@ import (
 	"io"
 )
 
-// Table writes a line for each figure to W. Err is what went wrong with that.
+// Table writes one line per measurement to W, and collects write errors in Err.
 type Table struct {
 	W   io.Writer
 	Err error
 }
 
-// Line writes what was measured, in units, and at most how much of them it should be; 0: no aim.
+// Line writes a measurement and its target, which is an upper bound. If aim is 0, there is no
+// target.
 func (t *Table) Line(what string, got, aim float64, unit string) {
 	verdict := ""
 	if aim > 0 {
-		verdict = fmt.Sprintf("aim %4g", aim)
+		verdict = fmt.Sprintf("target %4g", aim)
 		if got > aim {
 			verdict += "  missed"
 		}

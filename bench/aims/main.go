@@ -10,10 +10,10 @@ import (
 	"syscall"
 )
 
-// Main is the main function of a program that prints figures. measure writes them; quick: it does
-// little, to see that it works.
+// Main implements the main function of a benchmark program. It parses the flags and calls measure,
+// which writes its results to w. If quick is set, measure should run only a short smoke test.
 func Main(name string, measure func(ctx context.Context, quick bool, w io.Writer) error) {
-	quick := flag.Bool("quick", false, "do little, to see that it works")
+	quick := flag.Bool("quick", false, "run a short smoke test")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := measure(ctx, *quick, os.Stdout)

@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// WithThree calls do with three members of this source tree, which end behind it; of the binary in
-// STRATA_BENCH_BINARY, if there is one. Their ports begin at port.
+// WithThree starts three members at port, calls do, and stops the members. It uses the binary named
+// by STRATA_BENCH_BINARY, or builds the working tree if that variable is not set.
 func WithThree(ctx context.Context, port int, do func(*Cluster) error) (err error) {
 	dir, err := os.MkdirTemp("", "strata-bench-")
 	if err != nil {
@@ -33,12 +33,12 @@ func WithThree(ctx context.Context, port int, do func(*Cluster) error) (err erro
 	return do(c)
 }
 
-// Build makes the strata of this source tree.
+// Build builds the strata command from the working tree and writes the binary to the given path.
 func Build(ctx context.Context, to string) error {
 	const module = "github.com/strata-coord/strata"
 	root, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", module).Output()
 	if err != nil {
-		return fmt.Errorf("find the source of strata: start this with go -C bench run: %w", err)
+		return fmt.Errorf("locate the Strata source (use \"go -C bench run\"): %w", err)
 	}
 	cmd := exec.CommandContext(ctx, "go", "-C", strings.TrimSpace(string(root)), "build", "-o", to,
 		"./cmd/strata")

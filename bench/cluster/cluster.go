@@ -14,37 +14,40 @@ import (
 	"time"
 )
 
-// startLimit is how long members may take until they serve.
+// startLimit is the time that members may take to become ready.
 const startLimit = 3 * time.Minute
 
-// Kind is a system that can be measured.
+// Kind describes how to run one of the measured systems.
 type Kind struct {
 	Name string
-	// command is what runs member i of c, which keeps its data in dir. It may write files into dir.
+	// command returns the command for member i of c, whose data is in dir. It may write
+	// configuration files to dir.
 	command func(c *Cluster, i int, dir string) (*exec.Cmd, error)
-	// state tells whether the member serves, and whether it leads.
+	// state reports whether member i serves clients, and whether it is the leader.
 	state func(ctx context.Context, c *Cluster, i int) (serves, leads bool)
+	// certs enables TLS if it is not empty.
+	certs Certificates
 }
 
-// Cluster is members of one kind, on loopback. It is not safe for concurrent use.
+// Cluster is a set of server processes of one Kind on loopback. It is not safe for concurrent use.
 type Cluster struct {
 	kind    Kind
-	dir     string // below it each member has a folder; it is removed by Stop
+	dir     string // holds one directory per member; Stop removes it
 	port    int
 	members []*member
 }
 
-// member is one process, which the cluster owns until it is gone.
+// member is one server process.
 type member struct {
 	cmd  *exec.Cmd
-	gone chan struct{} // closed when the process has ended
+	gone chan struct{} // closed when the process has exited
 }
 
-// portsPerMember is how many ports a member may use: port(i, 0) is the clients'.
+// portsPerMember is the number of consecutive ports that are reserved for each member.
 const portsPerMember = 4
 
-// Start starts n members whose data is below dir, with ports from port on, and waits until they
-// serve.
+// Start starts n members and waits until they are ready. They store their data below dir, and use
+// consecutive ports starting at port.
 func Start(ctx context.Context, k Kind, n, port int, dir string) (*Cluster, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -57,7 +60,7 @@ func Start(ctx context.Context, k Kind, n, port int, dir string) (*Cluster, erro
 	for p := port; p < port+n*portsPerMember; p++ {
 		l, err := net.Listen("tcp", c.host(p))
 		if err != nil {
-			return nil, fmt.Errorf("port %d is taken: choose others with -port: %w", p, err)
+			return nil, fmt.Errorf("port %d is in use; choose another range with -port: %w", p, err)
 		}
 		l.Close()
 	}
@@ -74,13 +77,17 @@ func Start(ctx context.Context, k Kind, n, port int, dir string) (*Cluster, erro
 
 func (c *Cluster) host(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
-// addr is the use'th address of member i.
-func (c *Cluster) addr(i, use int) string { return c.host(c.port + i*portsPerMember + use) }
+// addr returns the address of member i for a use such as portClients.
+func (c *Cluster) addr(i, use int) string { return c.host(c.portOf(i, use)) }
 
-// folder is where member i keeps everything.
+func (c *Cluster) portOf(i, use int) int { return c.port + i*portsPerMember + use }
+
+func memberName(i int) string { return "m" + strconv.Itoa(i+1) }
+
+// folder returns the directory of member i.
 func (c *Cluster) folder(i int) string { return filepath.Join(c.dir, strconv.Itoa(i+1)) }
 
-// run starts the process of member i, with the data that it has.
+// run starts the process of member i, keeping any existing data.
 func (c *Cluster) run(i int) error {
 	dir := c.folder(i)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -96,7 +103,7 @@ func (c *Cluster) run(i int) error {
 	}
 	defer log.Close()
 	cmd.Stdout, cmd.Stderr = log, log
-	// A Ctrl-C at the terminal is for us: we stop the servers.
+	// A separate process group keeps Ctrl-C from reaching the servers, which Stop kills.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", c.kind.Name, err)
@@ -105,12 +112,12 @@ func (c *Cluster) run(i int) error {
 	c.members[i] = m
 	go func() {
 		defer close(m.gone)
-		_ = cmd.Wait() // how it ended is in its log
+		_ = cmd.Wait() // the member's log explains the exit
 	}()
 	return nil
 }
 
-// Wait waits until all members serve, and one of them leads.
+// Wait waits until all members serve clients and exactly one is the leader.
 func (c *Cluster) Wait(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
@@ -119,7 +126,7 @@ func (c *Cluster) Wait(ctx context.Context) error {
 		for i, m := range c.members {
 			select {
 			case <-m.gone:
-				return fmt.Errorf("member %d of %s has ended: %s", i+1, c.kind.Name, c.lastWords(i))
+				return fmt.Errorf("member %d of %s exited: %s", i+1, c.kind.Name, c.lastLogLine(i))
 			default:
 			}
 			serves, leads := c.kind.state(ctx, c, i)
@@ -135,14 +142,14 @@ func (c *Cluster) Wait(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%s: %d of %d members serve: %w: %s", c.kind.Name, serving, len(c.members), context.Cause(ctx), c.lastWords(0))
+			return fmt.Errorf("%s: only %d of %d members are ready: %w: %s", c.kind.Name, serving, len(c.members), context.Cause(ctx), c.lastLogLine(0))
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }
 
-// lastWords are the end of a member's log.
-func (c *Cluster) lastWords(i int) string {
+// lastLogLine returns the last line in the log of member i.
+func (c *Cluster) lastLogLine(i int) string {
 	b, err := os.ReadFile(filepath.Join(c.folder(i), "log"))
 	if err != nil {
 		return err.Error()
@@ -151,30 +158,34 @@ func (c *Cluster) lastWords(i int) string {
 	return s[strings.LastIndexByte(s, '\n')+1:]
 }
 
-// LastWords are the ends of the members' logs, as far as they have said anything.
+// LastWords returns the last log line of each member whose log is not empty.
 func (c *Cluster) LastWords() string {
 	var all []string
 	for i := range c.members {
-		if words := c.lastWords(i); words != "" {
+		if words := c.lastLogLine(i); words != "" {
 			all = append(all, fmt.Sprintf("member %d: %s", i+1, words))
 		}
 	}
 	return strings.Join(all, "\n")
 }
 
-// Kind is what the members are.
+// Kind returns the name of the system.
 func (c *Cluster) Kind() string { return c.kind.Name }
 
-// Servers are the clients' addresses.
+// Servers returns the client addresses, which use TLS if the Kind does.
 func (c *Cluster) Servers() []string {
+	use := portClients
+	if c.kind.certs != "" {
+		use = portTLSClients
+	}
 	var all []string
 	for i := range c.members {
-		all = append(all, c.addr(i, 0))
+		all = append(all, c.addr(i, use))
 	}
 	return all
 }
 
-// Members are the addresses that members of Strata and etcd give each other; agents have them too.
+// Members returns the peer addresses. Strata agents also connect to these addresses.
 func (c *Cluster) Members() []string {
 	var all []string
 	for i := range c.members {
@@ -183,13 +194,13 @@ func (c *Cluster) Members() []string {
 	return all
 }
 
-// Survivors are those of all but one.
+// Survivors returns the client addresses of all members except the given one.
 func (c *Cluster) Survivors(without int) []string {
 	all := c.Servers()
 	return append(all[:without:without], all[without+1:]...)
 }
 
-// PIDs are the processes.
+// PIDs returns the process IDs of the members.
 func (c *Cluster) PIDs() []int {
 	var all []int
 	for _, m := range c.members {
@@ -198,27 +209,27 @@ func (c *Cluster) PIDs() []int {
 	return all
 }
 
-// Leader is the member that leads.
+// Leader returns the index of the current leader.
 func (c *Cluster) Leader(ctx context.Context) (int, error) {
 	for i := range c.members {
 		if _, leads := c.kind.state(ctx, c, i); leads {
 			return i, nil
 		}
 	}
-	return 0, fmt.Errorf("no member of %s leads", c.kind.Name)
+	return 0, fmt.Errorf("the %s cluster has no leader", c.kind.Name)
 }
 
-// Kill ends member i at once, and returns when it is gone.
+// Kill sends SIGKILL to member i and waits for it to exit.
 func (c *Cluster) Kill(i int) {
 	m := c.members[i]
-	_ = m.cmd.Process.Kill() // it fails if the process has ended
+	_ = m.cmd.Process.Kill() // fails only if the process has exited
 	<-m.gone
 }
 
-// Pause stops member i as a hang does: it keeps its connections and answers nobody, until Kill.
+// Pause sends SIGSTOP to member i, which keeps its connections open but stops responding.
 func (c *Cluster) Pause(i int) error { return c.members[i].cmd.Process.Signal(syscall.SIGSTOP) }
 
-// Restart starts member i again, with the data that it has. Wait tells when it serves.
+// Restart starts member i again with its existing data. Use Wait to wait until it is ready.
 func (c *Cluster) Restart(i int) error { return c.run(i) }
 
 // Stop kills all members and removes their data.

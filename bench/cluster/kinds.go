@@ -18,18 +18,19 @@ import (
 	"time"
 )
 
-// What a member's ports are for.
+// These are the offsets of a member's ports.
 const (
 	portClients = iota
 	portPeers
-	portElection // ZooKeeper alone
+	portElection // used only by ZooKeeper
+	portTLSClients
 )
 
-// Strata runs the binary, with default settings.
+// Strata runs members of the given binary with default settings and no admin listener.
 func Strata(binary string) Kind { return StrataWithAgents(binary, 0) }
 
-// StrataWithAgents is Strata of which the first are members, and the others are agents that serve
-// clients; 0: all are members.
+// StrataWithAgents is like Strata, but only the first members processes are members, and the others
+// are agents. If members is 0, all processes are members.
 func StrataWithAgents(binary string, members int) Kind {
 	return Kind{
 		Name: "strata",
@@ -44,11 +45,14 @@ func StrataWithAgents(binary string, members int) Kind {
 					"--zk-listen", c.addr(i, portClients), "--admin-listen=", "--log-level", "warn"), nil
 			}
 			args := []string{
-				"serve", "--name", "m" + strconv.Itoa(i+1), "--data-dir", filepath.Join(dir, "data"), "--bind", c.addr(i, portPeers),
+				"serve", "--name", memberName(i), "--data-dir", filepath.Join(dir, "data"), "--bind", c.addr(i, portPeers),
 				"--zk-listen", c.addr(i, portClients), "--admin-listen=", "--log-level", "warn",
 			}
 			if n > 1 {
 				args = append(args, "--join", strings.Join(join, ","), "--bootstrap-expect", strconv.Itoa(n))
+			}
+			if c.kind.certs != "" {
+				args = append(args, c.strataTLSFlags(i)...)
 			}
 			return exec.Command(binary, args...), nil
 		},
@@ -56,13 +60,12 @@ func StrataWithAgents(binary string, members int) Kind {
 	}
 }
 
-// ZooKeeper runs the jar of Debian's package zookeeper, with that package's defaults but for the
-// log, the number of connections of one address, the admin server and the heap, which is heap MiB:
-// Debian's is too small for a million znodes.
+// ZooKeeper runs the jar of Debian's zookeeper package with a heap limit of heap MiB. It keeps the
+// package's defaults, except for logging, the connection limit and the admin server.
 func ZooKeeper(jar string, heap int) Kind { return ZooKeeperWithObservers(jar, heap, 0) }
 
-// ZooKeeperWithObservers is ZooKeeper of which the first members vote, and the others observe; 0:
-// all vote.
+// ZooKeeperWithObservers is like ZooKeeper, but only the first voters servers vote, and the others
+// are observers. If voters is 0, all servers vote.
 func ZooKeeperWithObservers(jar string, heap, voters int) Kind {
 	return Kind{
 		Name: "zookeeper",
@@ -93,6 +96,14 @@ func ZooKeeperWithObservers(jar string, heap, voters int) Kind {
 					}
 				}
 			}
+			classpath := dir + ":" + jar
+			if c.kind.certs != "" {
+				lines, err := c.zookeeperTLSConfig(i, dir)
+				if err != nil {
+					return nil, err
+				}
+				cfg, classpath = cfg+lines, classpath+nettyClasspath(jar)
+			}
 			log := "log4j.rootLogger=WARN, F\nlog4j.appender.F=org.apache.log4j.ConsoleAppender\nlog4j.appender.F.layout=org.apache.log4j.SimpleLayout\n"
 			for name, text := range map[string]string{"data/myid": strconv.Itoa(i + 1), "zoo.cfg": cfg, "log4j.properties": log} {
 				if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
@@ -100,13 +111,13 @@ func ZooKeeperWithObservers(jar string, heap, voters int) Kind {
 				}
 			}
 			return exec.Command("java", fmt.Sprintf("-Xmx%dm", heap), "-Dzookeeper.admin.enableServer=false", "-Dlog4j.configuration=file:"+filepath.Join(dir, "log4j.properties"),
-				"-cp", dir+":"+jar, "org.apache.zookeeper.server.quorum.QuorumPeerMain", filepath.Join(dir, "zoo.cfg")), nil
+				"-cp", classpath, "org.apache.zookeeper.server.quorum.QuorumPeerMain", filepath.Join(dir, "zoo.cfg")), nil
 		},
 		state: srvr,
 	}
 }
 
-// srvr asks by the four-letter word.
+// srvr queries the state of member i with the four-letter command "srvr".
 func srvr(ctx context.Context, c *Cluster, i int) (serves, leads bool) {
 	dialer := net.Dialer{Timeout: 300 * time.Millisecond}
 	nc, err := dialer.DialContext(ctx, "tcp", c.addr(i, portClients))
@@ -114,7 +125,7 @@ func srvr(ctx context.Context, c *Cluster, i int) (serves, leads bool) {
 		return false, false
 	}
 	defer nc.Close()
-	// A deadline can't fail on an open connection.
+	// SetDeadline cannot fail on an open connection.
 	_ = nc.SetDeadline(time.Now().Add(time.Second))
 	if _, err := io.WriteString(nc, "srvr"); err != nil {
 		return false, false
@@ -137,7 +148,7 @@ func parseSrvr(s string) (serves, leads bool) {
 	return false, false
 }
 
-// Etcd runs the driver of bench/etcd, which is also the server.
+// Etcd runs etcd members with the binary built from bench/etcd.
 func Etcd(binary string) Kind {
 	return Kind{
 		Name: "etcd",
@@ -146,8 +157,13 @@ func Etcd(binary string) Kind {
 			for k := range c.members {
 				clients, peers = append(clients, c.addr(k, portClients)), append(peers, c.addr(k, portPeers))
 			}
-			return exec.Command(binary, "serve", "-member", strconv.Itoa(i), "-clients", strings.Join(clients, ","), "-peers", strings.Join(peers, ","),
-				"-dir", filepath.Join(dir, "data")), nil
+			args := []string{"serve", "-member", strconv.Itoa(i), "-dir", filepath.Join(dir, "data"),
+				"-clients", strings.Join(clients, ","), "-peers", strings.Join(peers, ",")}
+			if c.kind.certs != "" {
+				args = append(args, "-tls-listen", c.addr(i, portTLSClients),
+					"-tls-dir", c.kind.certs.file(i, ""))
+			}
+			return exec.Command(binary, args...), nil
 		},
 		state: func(ctx context.Context, c *Cluster, i int) (serves, leads bool) {
 			ctx, cancel := context.WithTimeout(ctx, time.Second)
@@ -170,7 +186,7 @@ func Etcd(binary string) Kind {
 	}
 }
 
-// parseStatusReply reads etcd's answer about itself.
+// parseStatusReply decodes a response of etcd's maintenance status API.
 func parseStatusReply(b []byte) (serves, leads bool) {
 	var s struct {
 		Header struct {

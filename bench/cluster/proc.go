@@ -11,13 +11,13 @@ import (
 // tick is the unit of CPU time in /proc: USER_HZ is 100 on every Linux that Go runs on.
 const tick = 10 * time.Millisecond
 
-// Usage is what processes have cost so far.
+// Usage is the resource use of a set of processes.
 type Usage struct {
-	CPU time.Duration // user and system
-	RSS int64         // resident memory now, bytes
+	CPU time.Duration // user and system time since the processes started
+	RSS int64         // current resident memory in bytes
 }
 
-// UsageOf adds up the processes. One that has ended counts as nothing.
+// UsageOf returns the total resource use of the processes, ignoring those that have exited.
 func UsageOf(pids []int) Usage {
 	var sum Usage
 	for _, pid := range pids {
@@ -39,13 +39,13 @@ func UsageOf(pids []int) Usage {
 	return sum
 }
 
-// parseStat is the CPU time in a /proc/PID/stat. The second field is the program's name in
-// parentheses, which may hold anything.
+// parseStat returns the CPU time in the contents of /proc/PID/stat. The second field is the program
+// name in parentheses, which may contain any character.
 func parseStat(s string) (time.Duration, error) {
 	fields := strings.Fields(s[strings.LastIndexByte(s, ')')+1:])
 	// The first of these is field 3, the state; utime and stime are 14 and 15.
 	if len(fields) < 13 {
-		return 0, fmt.Errorf("%d fields behind the name", len(fields))
+		return 0, fmt.Errorf("process stat has only %d fields after the name", len(fields))
 	}
 	user, err := strconv.ParseInt(fields[11], 10, 64)
 	if err != nil {
@@ -55,8 +55,8 @@ func parseStat(s string) (time.Duration, error) {
 	return time.Duration(user+system) * tick, err
 }
 
-// parseStatus is the resident memory in a /proc/PID/status, in bytes; 0 for a process that has none
-// any more.
+// parseStatus returns the resident bytes in the contents of /proc/PID/status, or 0 if the process
+// has exited.
 func parseStatus(s string) int64 {
 	for line := range strings.Lines(s) {
 		rest, ok := strings.CutPrefix(line, "VmRSS:")

@@ -28,17 +28,17 @@ func (m *measured) aims(ctx context.Context) error {
 		sent = append(sent, d.sentReading)
 		longer = append(longer, max(d.writing, d.reading)/d.alone)
 		bare = append(bare, other/d.alone)
-		fmt.Fprintf(os.Stderr, "%d of %d: the leader sends %.2f copies to the other members, and "+
-			"%.2f while agents fetch it. p99 of other writes: %.1f ms alone, %.1f while it is "+
-			"written, %.1f fetched, %.1f streamed. It takes %.0f s\n",
+		fmt.Fprintf(os.Stderr, "value %d of %d: the leader sent %.2f copies to followers and "+
+			"%.2f during the fetch; p99 of other writes: %.1f ms baseline, %.1f during the "+
+			"write, %.1f during the fetch, %.1f during plain streaming; delivery took %.0f s\n",
 			i+1, m.values, d.sentWriting, d.sentReading, d.alone, d.writing, d.reading, other,
 			d.everywhere.Seconds())
 	}
-	m.table.Line(fmt.Sprintf("sent by the leader while %d agents fetch %d MiB", len(m.agents),
+	m.table.Line(fmt.Sprintf("leader traffic while %d agents fetch %d MiB", len(m.agents),
 		m.size>>20), quantile(sent, 0.5), 2, "copies")
-	m.table.Line("p99 of other writes meanwhile, beside that before", quantile(longer, 0.5), 2,
+	m.table.Line("p99 of concurrent writes, relative to the baseline", quantile(longer, 0.5), 2,
 		"times")
-	m.table.Line("  the same while programs get as much without Strata", quantile(bare, 0.5), 0,
+	m.table.Line("  with the same data streamed outside Strata", quantile(bare, 0.5), 0,
 		"times")
 	return m.table.Err
 }

@@ -34,7 +34,7 @@ type compared struct {
 func compare(ctx context.Context, small bool, w io.Writer) error {
 	work := os.Getenv("STRATA_BENCH_WORK")
 	if work == "" {
-		return errors.New("start it with bench/config/run")
+		return errors.New("this program must be started by bench/config/run")
 	}
 	program := func(name string) string { return filepath.Join(work, "bin", name) }
 	p, rounds := values.Plan{Programs: 1000, Writes: 100, Versions: 100, Size: 1000}, 3
@@ -117,15 +117,15 @@ func writeTable(w io.Writer, systems []compared, all [][]values.Figures, p value
 		of   func(*values.Figures) float64 // 0: the system has none
 		unit float64                       // in nanoseconds
 	}{
-		{fmt.Sprintf("a write is at the last of %d programs, ms", p.Programs),
+		{fmt.Sprintf("time for a write to reach %d clients, median, ms", p.Programs),
 			func(f *values.Figures) float64 { return quantile(f.Last, 0.5) }, 1e6},
-		{"the same, p99", func(f *values.Figures) float64 { return quantile(f.Last, 0.99) }, 1e6},
-		{"a write is acknowledged, ms",
+		{"time for a write to reach all clients, p99, ms", func(f *values.Figures) float64 { return quantile(f.Last, 0.99) }, 1e6},
+		{"write latency, ms",
 			func(f *values.Figures) float64 { return quantile(f.Write, 0.5) }, 1e6},
-		{fmt.Sprintf("the last %d versions are read, ms", p.Versions),
+		{fmt.Sprintf("time to read the last %d versions, ms", p.Versions),
 			func(f *values.Figures) float64 { return quantile(f.Versions, 0.5) }, 1e6},
-		{"a read, µs", func(f *values.Figures) float64 { return f.Read }, 1e3},
-		{"a read of all that was acknowledged, µs",
+		{"read latency, µs", func(f *values.Figures) float64 { return f.Read }, 1e3},
+		{"linearizable read latency, µs",
 			func(f *values.Figures) float64 { return f.ReadLatest }, 1e3},
 	} {
 		line := row.name

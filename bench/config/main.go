@@ -1,12 +1,10 @@
-// Config measures how a large value is written, and comes to agents by way of relays, while others
-// write small ones. It prints each figure beside its aim. Each of three members, and one agent,
-// runs in a process of its own; relays and the other agents run in this one.
+// Config measures how a large value reaches agents through relays, and how it affects concurrent
+// small writes. Three members and one agent run in separate processes; the relays and the other
+// agents run in this one. bench/config/run compares Strata with ZooKeeper and etcd instead.
 //
-//	go -C bench run ./config           # a minute, on a machine that does nothing else
-//	go -C bench run ./config -quick    # a small one, to see that it works
-//	go -C bench run ./config -aims     # only the two figures that have an aim, from three values
-//
-// bench/config/run compares Strata with ZooKeeper and etcd: see compare.go.
+//	go -C bench run ./config          # two minutes; needs an idle machine
+//	go -C bench run ./config -quick   # smoke test
+//	go -C bench run ./config -aims    # only the results that have a target
 package main
 
 import (
@@ -20,10 +18,10 @@ import (
 )
 
 func main() {
-	small := flag.Bool("quick", false, "a small value, or one round, to see that it works")
-	beside := flag.Bool("compare", false, "compare with others: start it with bench/config/run")
-	aimed := flag.Bool("aims", false, "print only the figures that have an aim, from three values")
-	aside := flag.Bool("aside", false, "agents give way to members, as if they ran elsewhere")
+	small := flag.Bool("quick", false, "run a short smoke test")
+	beside := flag.Bool("compare", false, "compare with ZooKeeper and etcd; use bench/config/run")
+	aimed := flag.Bool("aims", false, "print only results with a target, as medians of three runs")
+	aside := flag.Bool("aside", false, "give agents a lower CPU priority than members")
 	var r role
 	r.register(flag.CommandLine)
 	flag.Parse()
@@ -74,8 +72,8 @@ type role struct {
 }
 
 func (r *role) register(f *flag.FlagSet) {
-	f.StringVar(&r.name, "role", "", "be a member of that name, or an agent")
-	f.StringVar(&r.dir, "dir", "", "its data directory")
+	f.StringVar(&r.name, "role", "", "member name, or \"agent\"")
+	f.StringVar(&r.dir, "dir", "", "data directory")
 	f.StringVar(&r.join, "join", "", "the address of a member, or of a relay")
 }
 

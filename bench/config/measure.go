@@ -207,20 +207,20 @@ func (m *measured) value(ctx context.Context, kind string, value []byte) error {
 	}
 	size := float64(len(value))
 	t := m.table
-	t.Line(fmt.Sprintf("%d MiB of %s, to %d agents behind %d relays", len(value)>>20, kind,
+	t.Line(fmt.Sprintf("time to deliver %d MiB (%s) to %d agents via %d relays", len(value)>>20, kind,
 		len(m.agents), len(m.relays)), d.everywhere.Seconds(), 0, "s")
-	t.Line("  until it is written", d.written.Seconds(), 0, "s")
-	t.Line("  sent by the leader to the other members", d.sentWriting, 0, "copies")
-	t.Line("  sent by the leader while all agents fetch it", d.sentReading, 2, "copies")
-	t.Line("  other writes, 99 of 100: alone", d.alone, 0, "ms")
-	t.Line("  other writes, 99 of 100: while it is written", d.writing, 2*d.alone, "ms")
-	t.Line("  other writes, 99 of 100: while all agents here fetch it", d.reading, 2*d.alone, "ms")
-	t.Line("  memory of the leader, at most", float64(d.leader.most>>20), 0, "MiB")
+	t.Line("  write latency", d.written.Seconds(), 0, "s")
+	t.Line("  leader traffic to followers", d.sentWriting, 0, "copies")
+	t.Line("  leader traffic while agents fetch the value", d.sentReading, 2, "copies")
+	t.Line("  p99 of other writes, baseline", d.alone, 0, "ms")
+	t.Line("  p99 of other writes, during the write", d.writing, 2*d.alone, "ms")
+	t.Line("  p99 of other writes, while agents fetch the value", d.reading, 2*d.alone, "ms")
+	t.Line("  peak leader memory", float64(d.leader.most>>20), 0, "MiB")
 	program, err := m.program.state()
 	if err != nil {
 		return err
 	}
-	t.Line("  memory of an agent with the value, at most", float64(program.most>>20), 0, "MiB")
+	t.Line("  peak memory of an agent that holds the value", float64(program.most>>20), 0, "MiB")
 
 	changed := slices.Clone(value)
 	at := len(value) / 3
@@ -232,13 +232,13 @@ func (m *measured) value(ctx context.Context, kind string, value []byte) error {
 	if err != nil {
 		return err
 	}
-	t.Line("  sent by the leader for a change of 1 %", 100*float64(last.sent-d.leader.sent)/size, 0,
+	t.Line("  leader traffic for a 1% change", 100*float64(last.sent-d.leader.sent)/size, 0,
 		"%")
 	received, err := m.restart(ctx, len(value))
 	if err != nil {
 		return err
 	}
-	t.Line("  sent to an agent with a directory that starts again", 100*float64(received)/size, 0,
+	t.Line("  traffic to a restarted agent with a disk cache", 100*float64(received)/size, 0,
 		"%")
 	return t.Err
 }
@@ -260,7 +260,7 @@ func (m *measured) leader() (s state, err error) {
 			return s, err
 		}
 	}
-	return s, errors.New("no member leads")
+	return s, errors.New("the cluster has no leader")
 }
 
 // fetch has all agents read the value, and the program follow it.

@@ -198,7 +198,7 @@ func start(ctx context.Context, program string, r role) (*process, error) {
 	p.said = bufio.NewReader(out)
 	p.addr, err = p.said.ReadString('\n')
 	if p.addr = strings.TrimSpace(p.addr); err != nil {
-		return nil, errors.Join(fmt.Errorf("%s does not start: %w", r.name, err), p.stop())
+		return nil, errors.Join(fmt.Errorf("%s failed to start: %w", r.name, err), p.stop())
 	}
 	return p, nil
 }

@@ -103,7 +103,7 @@ func (p *programs) Versions(ctx context.Context, n int) error {
 		return err
 	}
 	if len(log) < n {
-		return fmt.Errorf("there are %d", len(log))
+		return fmt.Errorf("the history has %d versions, want at least %d", len(log), n)
 	}
 	errs := make([]error, n)
 	var all sync.WaitGroup

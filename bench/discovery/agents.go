@@ -12,7 +12,7 @@ import (
 // agents measures when the last of all agents knows a registration. Each is a program with a
 // connection of its own, to one of three members.
 func (b *bench) agents(ctx context.Context, t *aims.Table) (err error) {
-	b.say("registrations, until all agents know them")
+	b.say("measuring registration propagation to agents")
 	all := b.systems()
 	r, err := b.start(ctx, &all[1])
 	if err != nil {
@@ -33,7 +33,7 @@ func (b *bench) agents(ctx context.Context, t *aims.Table) (err error) {
 			return err
 		}
 	}
-	what := fmt.Sprintf("a registration is known by the last of %d agents", b.callers)
+	what := fmt.Sprintf("time for a registration to reach %d agents", b.callers)
 	t.Line(what+", median", milliseconds(at(took, 50)), 0, "ms")
 	t.Line("  p99", milliseconds(at(took, 99)), 100, "ms")
 	return nil

@@ -31,7 +31,7 @@ func (b *bench) compare(ctx context.Context, w io.Writer) error {
 			}
 			if err != nil {
 				failed = errors.Join(failed, fmt.Errorf("%s: %w", s.name, err))
-				b.say("%s has failed: %v", s.name, err)
+				b.say("%s failed: %v", s.name, err)
 			}
 		}
 	}
@@ -133,7 +133,7 @@ func (b *bench) registrations(r *running, f figures, d time.Duration) error {
 		serversAfter, allAfter := r.usage()
 		took := answers["fill"]
 		if len(took) != 2 {
-			return fmt.Errorf("the driver answers fill with %v", took)
+			return fmt.Errorf("unexpected driver response to fill: %v", took)
 		}
 		answered, known = answered+took[0], known+took[1]
 		servers += serversAfter.CPU - serversBefore.CPU

@@ -74,22 +74,22 @@ func (b *bench) crash(ctx context.Context, t *aims.Table) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, servers.Stop()) }()
-	b.say("instances crash that a program beside them checks")
+	b.say("measuring crash detection by a sidecar health check")
 	beside, err := b.crashes(ctx, servers.Members(), false)
 	if err != nil {
 		return err
 	}
-	b.say("instances crash that callers check")
+	b.say("measuring crash detection by caller health checks")
 	confirmed, err := b.crashes(ctx, servers.Members(), true,
 		discovery.Confirm(discovery.TCP("", checked)))
 	if err != nil {
 		return err
 	}
-	what := fmt.Sprintf("a killed instance gets calls of %d agents, at most: it is checked every %v",
+	what := fmt.Sprintf("time until %d agents avoid a killed instance, maximum (%v checks)",
 		b.callers, checked)
 	aim := milliseconds(checked + 200*time.Millisecond)
 	t.Line(what, milliseconds(at(beside, 100)), aim, "ms")
-	t.Line("  callers check it themselves, as often", milliseconds(at(confirmed, 100)), aim, "ms")
+	t.Line("  with health checks by the callers", milliseconds(at(confirmed, 100)), aim, "ms")
 	return nil
 }
 
@@ -194,7 +194,7 @@ func crashOnce(
 	defer func() { _ = cmd.Process.Kill() }()
 	addr, err := bufio.NewReader(out).ReadString('\n')
 	if err != nil {
-		return 0, fmt.Errorf("the instance does not start: %w", err)
+		return 0, fmt.Errorf("start the instance: %w", err)
 	}
 	addr = strings.TrimSpace(addr)
 	if !themselves {

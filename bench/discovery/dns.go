@@ -73,7 +73,7 @@ func serve(
 	line, err := bufio.NewReader(out).ReadString('\n')
 	if s.addr = addr(strings.TrimSpace(line)); s.addr == "" {
 		s.end()
-		return nil, fmt.Errorf("%s does not start: %q, %w", program, line, err)
+		return nil, fmt.Errorf("%s failed to start: %q, %w", program, line, err)
 	}
 	return s, nil
 }
@@ -131,17 +131,17 @@ func (b *bench) dns(ctx context.Context, t *aims.Table) (err error) {
 		return err
 	}
 	cost := cluster.UsageOf([]int{server.Process.Pid}).CPU - before.CPU
-	what := fmt.Sprintf("an answer of DNS, %d a second, %d instances", askers*500, named)
+	what := fmt.Sprintf("DNS latency at %d queries/s with %d instances", askers*500, named)
 	t.Line(what+", median", milliseconds(at(answers, 50)), 0, "ms")
 	t.Line("  p99", milliseconds(at(answers, 99)), 1, "ms")
 	calm := between(answers, echoes)
-	t.Line(fmt.Sprintf("  p99 of the %d %% that came between two quick echoes",
+	t.Line(fmt.Sprintf("  p99 of the %d%% of queries between two fast echoes",
 		100*len(calm)/len(answers)), milliseconds(at(calm, 99)), 1, "ms")
-	t.Line("  a bare echo between them, median", milliseconds(at(echoes, 50)), 0, "ms")
+	t.Line("  interleaved UDP echo, median", milliseconds(at(echoes, 50)), 0, "ms")
 	t.Line("  p99", milliseconds(at(echoes, 99)), 0, "ms")
-	t.Line("  DNS takes so many times as long, p99",
+	t.Line("  DNS p99 relative to echo p99",
 		float64(at(answers, 99))/float64(at(echoes, 99)), 0, "")
-	t.Line("  CPU time of the agent for an answer, as fast as it can",
+	t.Line("  agent CPU time per query at full load",
 		float64(cost.Microseconds())/float64(b.questions), 50, "µs")
 	return nil
 }

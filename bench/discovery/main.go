@@ -1,6 +1,6 @@
-// Discovery measures Strata's service discovery: side by side with that of ZooKeeper, etcd and
-// Eureka, and what it does alone beside what it should. bench/discovery/run builds and starts it;
-// docs/benchmarks.md tells what it does.
+// Discovery compares Strata's service discovery with ZooKeeper, etcd and Eureka, and measures
+// propagation, crash detection and DNS against their targets. bench/discovery/run builds and starts
+// it.
 package main
 
 import (
@@ -46,9 +46,9 @@ func command(ctx context.Context, args []string) error {
 		}
 	}
 	flags := flag.NewFlagSet("discovery", flag.ContinueOnError)
-	small := flags.Bool("quick", false, "one round, and fewer samples")
-	only := flags.String("only", "", "the `parts` that are run, of compare, agents, crash and dns")
-	named := flags.String("system", "", "compare only systems whose name contains the `TEXT`")
+	small := flags.Bool("quick", false, "run one round with fewer samples")
+	only := flags.String("only", "", "comma-separated `parts` to run: compare, agents, crash, dns")
+	named := flags.String("system", "", "compare only systems whose name contains `TEXT`")
 	flags.IntVar(&firstPort, "port", firstPort, "the first of twelve ports that servers use")
 	if err := flags.Parse(args); err != nil {
 		return err
@@ -59,7 +59,7 @@ func command(ctx context.Context, args []string) error {
 	}
 	work := os.Getenv("STRATA_BENCH_WORK")
 	if work == "" {
-		return errors.New("start it with bench/discovery/run")
+		return errors.New("this program must be started by bench/discovery/run")
 	}
 	work, err := filepath.Abs(work) // drivers start in other directories
 	if err != nil {

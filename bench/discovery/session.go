@@ -41,7 +41,7 @@ func begin(ctx context.Context, dir string, command ...string) (*session, error)
 	s.lines = bufio.NewScanner(out)
 	if !s.lines.Scan() || s.lines.Text() != "ready" {
 		s.end()
-		return nil, fmt.Errorf("%s does not start", command[0])
+		return nil, fmt.Errorf("%s failed to start", command[0])
 	}
 	return s, nil
 }
@@ -56,18 +56,18 @@ func (s *session) ask(commands ...string) (map[string][]time.Duration, error) {
 	answers := make(map[string][]time.Duration)
 	for range commands {
 		if !s.lines.Scan() {
-			return nil, errors.Join(fmt.Errorf("the driver has ended at %q", commands),
+			return nil, errors.Join(fmt.Errorf("the driver exited during %q", commands),
 				s.lines.Err())
 		}
 		words := strings.Fields(s.lines.Text())
 		if len(words) == 0 {
-			return nil, fmt.Errorf("the driver answers %q with nothing", commands)
+			return nil, fmt.Errorf("empty driver response to %q", commands)
 		}
 		figures := []time.Duration{}
 		for _, w := range words[1:] {
 			n, err := strconv.ParseInt(w, 10, 64)
 			if err != nil {
-				return nil, fmt.Errorf("the driver answers %q: %w", s.lines.Text(), err)
+				return nil, fmt.Errorf("parse driver response %q: %w", s.lines.Text(), err)
 			}
 			figures = append(figures, time.Duration(n))
 		}
@@ -84,7 +84,7 @@ func (s *session) one(command string) (time.Duration, error) {
 	}
 	verb, _, _ := strings.Cut(command, " ")
 	if len(answers[verb]) != 1 {
-		return 0, fmt.Errorf("the driver answers %q with %v", command, answers)
+		return 0, fmt.Errorf("unexpected driver response to %q: %v", command, answers)
 	}
 	return answers[verb][0], nil
 }

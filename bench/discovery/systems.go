@@ -66,7 +66,7 @@ func (b *bench) systems() []system {
 		{name: "etcd", kind: &etcd, driver: func(c *cluster.Cluster) []string {
 			return []string{b.program("etcd"), "discover", strings.Join(c.Servers(), ",")}
 		}},
-		{name: "Eureka, quickest", kind: &quickest, driver: eureka("1"), polls: true},
+		{name: "Eureka, 1 s polling", kind: &quickest, driver: eureka("1"), polls: true},
 		{name: "Eureka, defaults", kind: &defaults, driver: eureka("30"), polls: true, slow: true},
 	}
 }

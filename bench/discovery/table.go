@@ -27,15 +27,15 @@ var metrics = []struct {
 	name string
 	more bool // more is better
 }{
-	{registered, "registrations a second, until a caller at each member knows them", true},
-	{acknowledged, "the same, until they are acknowledged", true},
-	{allCPU, "CPU time of a registration, µs", false},
-	{serversCPU, "servers' part of that, µs", false},
-	{heardAdded, "a registration is known by all callers, ms", false},
-	{heardAdded99, "the same, p99", false},
-	{heardChanged, "a change, ms", false},
-	{heardDropped, "a removal, ms", false},
-	{looked, "a lookup, ns", false},
+	{registered, "registrations/s, visible at every member", true},
+	{acknowledged, "registrations/s, acknowledged", true},
+	{allCPU, "total CPU time per registration, µs", false},
+	{serversCPU, "server CPU time per registration, µs", false},
+	{heardAdded, "registration propagation, median, ms", false},
+	{heardAdded99, "registration propagation, p99, ms", false},
+	{heardChanged, "update propagation, ms", false},
+	{heardDropped, "removal propagation, ms", false},
+	{looked, "lookup, ns", false},
 }
 
 // figures are those of a system in one round. What it has no figure for is missing.

@@ -207,7 +207,7 @@ func (c *caller) dial(ctx context.Context) error {
 			}
 		}
 	}
-	return errors.New("gRPC is not connected to all instances after a minute")
+	return errors.New("gRPC did not connect to all instances within a minute")
 }
 
 // seen is gRPC's balancer, which shows how it chooses.

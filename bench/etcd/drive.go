@@ -31,15 +31,20 @@ func drive(ctx context.Context, spec Spec, out *output, told io.Reader) error {
 	case "failover":
 		return failover(ctx, spec, out, told)
 	}
-	return fmt.Errorf("no workload %q", spec.Kind)
+	return fmt.Errorf("unknown workload %q", spec.Kind)
 }
 
-// connect opens n clients, each with a connection of its own, spread over the servers.
+// connect opens n clients with one connection each, and assigns them to the servers round-robin.
 func connect(ctx context.Context, spec Spec, n int) ([]*clientv3.Client, error) {
+	secure, err := clientTLS(spec.CA)
+	if err != nil {
+		return nil, err
+	}
 	all := make([]*clientv3.Client, n)
 	for i := range all {
 		c, err := clientv3.New(clientv3.Config{
-			Context: ctx, Endpoints: []string{spec.Servers[i%len(spec.Servers)]}, DialTimeout: 5 * time.Second, Logger: zap.NewNop(),
+			Context: ctx, Endpoints: []string{spec.Servers[i%len(spec.Servers)]},
+			DialTimeout: 5 * time.Second, Logger: zap.NewNop(), TLS: secure,
 		})
 		if err != nil {
 			return nil, err
@@ -53,7 +58,7 @@ func key(i int) string { return fmt.Sprintf("/bench/keys/%d", i) }
 
 func value(size int) string { return strings.Repeat("x", size) }
 
-// each runs f(0) to f(n-1) at the same time and returns their first error.
+// each runs f(0) to f(n-1) concurrently and returns the first error.
 func each(n int, f func(i int) error) error {
 	errs := make([]error, n)
 	var wg sync.WaitGroup
@@ -69,7 +74,8 @@ func each(n int, f func(i int) error) error {
 	return nil
 }
 
-// measured has so many callers make calls until the window is over, and writes the result.
+// measured invokes call in a loop from each of the callers until the measurement ends, then writes
+// the result.
 func measured(spec Spec, out *output, callers int, call func(caller int, rng *rand.Rand) (time.Duration, error)) error {
 	from := time.Now().Add(spec.Warmup)
 	until := from.Add(spec.Duration)
@@ -109,8 +115,8 @@ func measured(spec Spec, out *output, callers int, call func(caller int, rng *ra
 	return out.result(Result{Count: all.TotalCount(), Seconds: until.Sub(from).Seconds()}, all)
 }
 
-// closed: spec.Sessions clients with spec.Depth callers each set, get (linearizable) or get locally
-// (serializable).
+// closed runs a closed loop of spec.Sessions clients with spec.Depth callers each. The operation is
+// a put, a linearizable get or a serializable (local) get.
 func closed(ctx context.Context, spec Spec, out *output) error {
 	clients, err := connect(ctx, spec, spec.Sessions)
 	if err != nil {
@@ -132,16 +138,16 @@ func closed(ctx context.Context, spec Spec, out *output) error {
 		case "local":
 			_, err = c.Get(ctx, k, clientv3.WithSerializable())
 		default:
-			err = fmt.Errorf("no operation %q", spec.Op)
+			err = fmt.Errorf("unknown operation %q", spec.Op)
 		}
 		return time.Since(began), err
 	})
 }
 
-// batch is how many keys one transaction of fill puts: etcd's limit is 128.
+// batch is the number of keys per transaction in fill. etcd allows at most 128.
 const batch = 100
 
-// fill puts spec.Keys keys, if the last one is not there.
+// fill creates spec.Keys keys, unless the last key already exists.
 func fill(ctx context.Context, c *clientv3.Client, spec Spec) error {
 	r, err := c.Get(ctx, key(spec.Keys-1))
 	if err != nil || len(r.Kvs) > 0 {
@@ -178,8 +184,8 @@ func populate(ctx context.Context, spec Spec, out *output) error {
 	return out.result(Result{Count: int64(spec.Keys), Seconds: time.Since(began).Seconds()}, nil)
 }
 
-// locks: spec.Sessions clients, each with a session of its own, take and release spec.Locks mutexes
-// of package concurrency.
+// locks makes spec.Sessions clients, each with its own session, acquire and release spec.Locks
+// mutexes of etcd's concurrency package.
 func locks(ctx context.Context, spec Spec, out *output) error {
 	clients, err := connect(ctx, spec, spec.Sessions)
 	if err != nil {
@@ -201,7 +207,7 @@ func locks(ctx context.Context, spec Spec, out *output) error {
 		}
 		took := time.Since(began)
 		if holders[i%spec.Locks].Add(1) != 1 {
-			return 0, errors.New("two clients hold the lock")
+			return 0, errors.New("mutual exclusion violated: two clients hold the lock")
 		}
 		holders[i%spec.Locks].Add(-1)
 		return took, mutexes[i].Unlock(ctx)

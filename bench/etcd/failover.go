@@ -55,7 +55,7 @@ func failover(ctx context.Context, spec Spec, out *output, told io.Reader) error
 			break
 		}
 		if time.Since(began) > patience {
-			return fmt.Errorf("no writes %v after the leader was gone", patience)
+			return fmt.Errorf("writes did not resume within %v of the leader failure", patience)
 		}
 		call, cancel := context.WithTimeout(ctx, callLimit)
 		_, err := c.Put(call, fmt.Sprintf("%s%08d", dir, acked), "x")
@@ -72,7 +72,7 @@ func failover(ctx context.Context, spec Spec, out *output, told io.Reader) error
 		return err
 	}
 	if int(r.Count) < acked {
-		return fmt.Errorf("%d of %d acknowledged writes are lost", acked-int(r.Count), acked)
+		return fmt.Errorf("%d of %d acknowledged writes were lost", acked-int(r.Count), acked)
 	}
 	return out.result(Result{Count: int64(acked), Seconds: time.Since(began).Seconds(), Values: map[string]float64{"gap": gap.Seconds()}}, nil)
 }
@@ -81,7 +81,7 @@ func failover(ctx context.Context, spec Spec, out *output, told io.Reader) error
 // first write.
 func restarted(ctx context.Context, spec Spec, out *output) error {
 	since := time.Unix(0, spec.Since)
-	ctx, cancel := context.WithTimeoutCause(ctx, 2*time.Minute, errors.New("the servers are not back"))
+	ctx, cancel := context.WithTimeoutCause(ctx, 2*time.Minute, errors.New("timed out waiting for the servers to restart"))
 	defer cancel()
 	last := key(spec.Keys - 1)
 	var read time.Duration
@@ -95,7 +95,7 @@ func restarted(ctx context.Context, spec Spec, out *output) error {
 			r, err := clients[0].Get(call, last)
 			if err == nil && len(r.Kvs) == 0 {
 				cancel()
-				return fmt.Errorf("%s is lost", last)
+				return fmt.Errorf("key %s was lost in the restart", last)
 			}
 			if err == nil {
 				if read == 0 {

@@ -10,14 +10,14 @@ import (
 
 // Spec is the part of load.Spec that these workloads need.
 type Spec struct {
-	Kind, Op                                   string
+	Kind, Op, CA                               string
 	Servers                                    []string
 	Sessions, Depth, Keys, Size, Locks, Rounds int
 	Warmup, Duration                           time.Duration
 	Since                                      int64
 }
 
-// Result is load.Result.
+// Result mirrors load.Result.
 type Result struct {
 	Count   int64
 	Seconds float64
@@ -26,13 +26,13 @@ type Result struct {
 	Errors  map[string]int64   `json:",omitempty"`
 }
 
-// line is load.Line.
+// line mirrors load.Line.
 type line struct {
 	Mark   string  `json:",omitempty"`
 	Result *Result `json:",omitempty"`
 }
 
-// output writes lines. Its methods may be called concurrently.
+// output writes the driver's JSON lines. It is safe for concurrent use.
 type output struct {
 	mu  sync.Mutex
 	enc *json.Encoder // guarded by mu
@@ -57,10 +57,10 @@ func (o *output) result(r Result, h *hdrhistogram.Histogram) error {
 	return o.write(line{Result: &r})
 }
 
-// longest is the longest latency that is told from longer ones.
+// longest is the largest latency that a histogram can record.
 const longest = int64(100 * time.Second)
 
-// newLatency is a histogram of nanoseconds.
+// newLatency returns an empty histogram of nanoseconds.
 func newLatency() *hdrhistogram.Histogram { return hdrhistogram.New(1, longest, 2) }
 
 func add(h *hdrhistogram.Histogram, d time.Duration) {

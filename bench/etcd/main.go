@@ -1,7 +1,6 @@
-// Etcd is the peer and its driver: "serve" runs one member of etcd, unmodified and with its default
-// settings, "drive" puts a workload on members through its own client. It is a module of its own,
-// so that nothing of etcd gets into Strata's. What it reads and writes is what package load of the
-// module above says; the few fields that it needs are repeated here.
+// Etcd runs etcd for the benchmarks. "serve" runs one unmodified etcd member, and "drive" runs a
+// workload through the etcd client. It is a separate module so that Strata does not depend on etcd.
+// It uses the driver protocol of package bench/load, and duplicates the fields that it needs.
 package main
 
 import (
@@ -13,6 +12,7 @@ import (
 	"net/url"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
@@ -51,32 +51,45 @@ func command(ctx context.Context, args []string) error {
 			return compareValues(ctx, args[1], args[2])
 		}
 	}
-	return fmt.Errorf("no command %q", args[0])
+	return fmt.Errorf("unknown command %q", args[0])
 }
 
-// serve runs one member until ctx ends.
+// serve runs one member until ctx is canceled.
 func serve(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("serve", flag.ContinueOnError)
-	member := flags.Int("member", 0, "which of the members this is")
-	clients := flags.String("clients", "", "where clients connect, of each member: host:port,...")
-	peers := flags.String("peers", "", "where the other members connect, of each member: host:port,...")
+	member := flags.Int("member", 0, "index of this member in -clients and -peers")
+	clients := flags.String("clients", "", "comma-separated client addresses of all members")
+	peers := flags.String("peers", "", "comma-separated peer addresses of all members")
 	dir := flags.String("dir", "", "data directory")
+	tlsDir := flags.String("tls-dir", "", "directory with cert.pem, key.pem and ca.pem; enables TLS")
+	tlsListen := flags.String("tls-listen", "", "host:port for TLS clients, with -tls-dir")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
 	config := embed.NewConfig()
 	config.Name, config.Dir, config.LogLevel = fmt.Sprintf("m%d", *member), *dir, "error"
-	config.QuotaBackendBytes = 8 << 30 // the default is too small for a million keys with their history
+	config.QuotaBackendBytes = 8 << 30 // the default cannot hold a million keys and their history
 	client, peer := strings.Split(*clients, ","), strings.Split(*peers, ",")
 	if *member >= len(client) || *member >= len(peer) {
-		return fmt.Errorf("there is no address for member %d", *member)
+		return fmt.Errorf("-clients or -peers has no address for member %d", *member)
 	}
 	config.ListenClientUrls = []url.URL{{Scheme: "http", Host: client[*member]}}
-	config.ListenPeerUrls = []url.URL{{Scheme: "http", Host: peer[*member]}}
+	peerScheme := "http"
+	if *tlsDir != "" {
+		peerScheme = "https"
+		config.ListenClientUrls = append(config.ListenClientUrls,
+			url.URL{Scheme: "https", Host: *tlsListen})
+		cert, key := filepath.Join(*tlsDir, "cert.pem"), filepath.Join(*tlsDir, "key.pem")
+		config.ClientTLSInfo.CertFile, config.ClientTLSInfo.KeyFile = cert, key
+		config.PeerTLSInfo.CertFile, config.PeerTLSInfo.KeyFile = cert, key
+		config.PeerTLSInfo.TrustedCAFile = filepath.Join(*tlsDir, "ca.pem")
+		config.PeerTLSInfo.ClientCertAuth = true
+	}
+	config.ListenPeerUrls = []url.URL{{Scheme: peerScheme, Host: peer[*member]}}
 	config.AdvertiseClientUrls, config.AdvertisePeerUrls = config.ListenClientUrls, config.ListenPeerUrls
 	var initial []string
 	for i, p := range peer {
-		initial = append(initial, fmt.Sprintf("m%d=http://%s", i, p))
+		initial = append(initial, fmt.Sprintf("m%d=%s://%s", i, peerScheme, p))
 	}
 	config.InitialCluster = strings.Join(initial, ",")
 	server, err := embed.StartEtcd(config)

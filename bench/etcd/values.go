@@ -55,7 +55,7 @@ func (k *kept) Follow(ctx context.Context, program int, heard func([]byte)) erro
 	changes := client.Watch(ctx, keptKey, clientv3.WithRev(got.Header.Revision+1),
 		clientv3.WithCreatedNotify())
 	if r := <-changes; !r.Created {
-		return fmt.Errorf("the watch is not there: %w", r.Err())
+		return fmt.Errorf("create watch: %w", r.Err())
 	}
 	go func() { // until ctx ends
 		for r := range changes {

@@ -97,7 +97,7 @@ func await(ctx context.Context, done <-chan struct{}, missing *atomic.Int64) err
 	case <-done:
 		return nil
 	case <-limit.C:
-		return fmt.Errorf("%d watchers are missing after a minute", missing.Load())
+		return fmt.Errorf("%d watchers were not notified within a minute", missing.Load())
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}

@@ -1,9 +1,8 @@
-// Fair measures what one noisy ZooKeeper client costs 100 quiet ones, who set no limit, and prints
-// each figure beside its aim. Three members, the quiet clients and the noisy one are processes of
-// their own.
+// Fair measures how one noisy ZooKeeper client affects the latency of 100 quiet clients, without
+// configured rate limits. The members and both kinds of client run in separate processes.
 //
-//	go -C bench run ./fair           # two minutes, on a machine that does nothing else
-//	go -C bench run ./fair -quick    # one short round, to see that it works
+//	go -C bench run ./fair          # two minutes; needs an idle machine
+//	go -C bench run ./fair -quick   # smoke test
 package main
 
 import (
@@ -30,7 +29,7 @@ func main() {
 	})
 }
 
-// drive is what this program does as a process of clients: it returns false if it is none.
+// drive runs a client workload if this process was started as a driver, and reports whether it was.
 func drive() bool {
 	if len(os.Args) != 3 || os.Args[1] != "drive" {
 		return false
@@ -46,12 +45,12 @@ func drive() bool {
 	return true
 }
 
-// plan is how much is done.
+// plan sets the size and duration of a run.
 type plan struct {
-	quiet  int     // clients
-	rate   float64 // of their requests together, a second
+	quiet  int     // the number of quiet clients
+	rate   float64 // their total requests per second
 	rounds int
-	length time.Duration // of each measurement; half of it comes before
+	length time.Duration // of each measurement; the warm-up is half as long
 }
 
 var (

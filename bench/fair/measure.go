@@ -27,10 +27,10 @@ var noises = []struct {
 	what, op string
 	depth    int
 }{
-	{"one that reads in a tight loop", "get", 1},
-	{"one that writes in a tight loop", "set", 1},
-	{"one with 1,000 reads under way", "get", 1000},
-	{"one with 1,000 writes under way", "set", 1000},
+	{"one client reading in a tight loop", "get", 1},
+	{"one client writing in a tight loop", "set", 1},
+	{"one client with 1,000 reads in flight", "get", 1000},
+	{"one client with 1,000 writes in flight", "set", 1000},
 }
 
 // run measures a calm cluster before each noise.
@@ -58,10 +58,10 @@ func (p *plan) compare(ctx context.Context, c *cluster.Cluster, w io.Writer) err
 			ratios[i], noisy[i] = append(ratios[i], with/before), append(noisy[i], rate)
 		}
 	}
-	t.Line(fmt.Sprintf("%d quiet clients, p99", p.quiet), median(calm), 0, "ms")
+	t.Line(fmt.Sprintf("baseline p99 latency of %d quiet clients", p.quiet), median(calm), 0, "ms")
 	for i, n := range noises {
-		t.Line("  beside "+n.what, median(ratios[i]), aim, "times")
-		t.Line("    which gets", median(noisy[i]), 0, "a second")
+		t.Line("  relative p99 with "+n.what, median(ratios[i]), aim, "times")
+		t.Line("    throughput of that client", median(noisy[i]), 0, "ops/s")
 	}
 	return t.Err
 }
@@ -118,7 +118,7 @@ func process(ctx context.Context, spec *load.Spec) (r result, err error) {
 	for lines := json.NewDecoder(bytes.NewReader(out)); ; {
 		var l load.Line
 		if err := lines.Decode(&l); err != nil {
-			return r, fmt.Errorf("there is no result: %w", err)
+			return r, fmt.Errorf("read driver result: %w", err)
 		}
 		if l.Result == nil {
 			continue

@@ -1,6 +1,5 @@
-// Package floor measures what the machine itself takes for what no coordination service can do
-// without: a flush to the disk, a round trip between two processes, and hashicorp/raft with nothing
-// on top. Whatever is above that is Strata's own.
+// Package floor measures lower bounds for any coordination service on this machine: a disk flush, a
+// round trip between two processes, and hashicorp/raft without a state machine.
 package floor
 
 import (
@@ -19,13 +18,14 @@ import (
 	"github.com/strata-coord/strata/bench/load"
 )
 
-// Run measures one floor and writes its result:
+// Run measures one floor and writes its result. spec.Kind selects the floor:
 //
-//	flush   spec.Size bytes are appended to a file of fixed length, and flushed
-//	echo    spec.Size bytes go to another process over loopback, and come back
-//	raft    spec.Sessions callers have values of spec.Size bytes committed by spec.Members bare members in this process
-//	map     one caller looks up one of spec.Keys values of spec.Size bytes in a Go map, at random; the value "ns" is for one
-//	mirror  is the other process of an echo: its listener is file 3
+//	flush      write spec.Size bytes to a preallocated file and flush them
+//	echo       send spec.Size bytes to another process over loopback and read them back
+//	raft       commit values from spec.Sessions callers on spec.Members in-process members
+//	raft-idle  measure the CPU use of such members without writes
+//	map        look up random keys in a Go map of spec.Keys values
+//	mirror     act as the other process of echo, with the listener in file descriptor 3
 func Run(ctx context.Context, spec load.Spec, out *load.Out) error {
 	switch spec.Kind {
 	case "flush":
@@ -34,12 +34,14 @@ func Run(ctx context.Context, spec load.Spec, out *load.Out) error {
 		return echo(ctx, spec, out)
 	case "raft":
 		return commit(ctx, spec, out)
+	case "raft-idle":
+		return measureIdle(ctx, spec, out)
 	case "map":
 		return lookUp(spec, out)
 	case "mirror":
 		return mirror()
 	}
-	return fmt.Errorf("no workload %q", spec.Kind)
+	return fmt.Errorf("unknown workload %q", spec.Kind)
 }
 
 func flush(spec load.Spec, out *load.Out) (err error) {
@@ -134,7 +136,7 @@ func echo(ctx context.Context, spec load.Spec, out *load.Out) error {
 	return errors.Join(measured, conn.Close(), other.Wait())
 }
 
-// mirror sends back what its first connection sends, until that ends.
+// mirror accepts one connection and echoes its data until the connection is closed.
 func mirror() error {
 	listener, err := net.FileListener(os.NewFile(3, "listener"))
 	if err != nil {

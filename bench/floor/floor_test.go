@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestFloors(t *testing.T) {
-	for _, kind := range []string{"flush", "echo", "raft", "map"} {
+	for _, kind := range []string{"flush", "echo", "raft", "raft-idle", "map"} {
 		var b bytes.Buffer
 		spec := load.Spec{Kind: kind, Sessions: 4, Members: 3, Keys: 100, Size: 100, Duration: 100 * time.Millisecond, Dir: t.TempDir()}
 		if kind == "echo" {

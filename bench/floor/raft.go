@@ -15,17 +15,19 @@ import (
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
 
+	"github.com/strata-coord/strata/bench/cluster"
 	"github.com/strata-coord/strata/bench/load"
 )
 
-// bare is members of hashicorp/raft without a state machine. Callers' values are put together into
-// entries, three of which may be in flight.
+// bare is a hashicorp/raft cluster without a state machine. It batches the values of callers into
+// log entries, and keeps at most entriesInFlight entries in flight.
 type bare struct {
-	members []*raft.Raft
-	close   []func() error
+	members        []*raft.Raft
+	close          []func() error
+	strataTimeouts bool // use the timeouts of Strata instead of the defaults of hashicorp/raft
 
 	mu      sync.Mutex
-	waiting []chan error // of the values that are in no entry yet. Guarded by mu
+	waiting []chan error // one channel per value that is not yet in an entry; guarded by mu
 	wake    chan struct{}
 }
 
@@ -33,6 +35,27 @@ const (
 	entryValues     = 1024
 	entriesInFlight = 3
 )
+
+// These are the timeouts that Strata's strong tier passes to hashicorp/raft by default.
+const (
+	strataHeartbeatTimeout = 500 * time.Millisecond // also the election and leader lease timeout
+	strataCommitTimeout    = 250 * time.Millisecond
+)
+
+// measureIdle reports the mean CPU use per member of a cluster that receives no writes.
+func measureIdle(ctx context.Context, spec load.Spec, out *load.Out) (err error) {
+	b := &bare{strataTimeouts: true}
+	defer func() { err = errors.Join(err, b.stop()) }()
+	if _, err := b.start(ctx, spec.Dir, spec.Members); err != nil {
+		return err
+	}
+	share, err := cluster.IdleCPU(ctx, []int{os.Getpid()}, spec.Warmup, spec.Duration)
+	if err != nil {
+		return err
+	}
+	return out.Result(load.Result{Count: int64(spec.Members), Seconds: spec.Duration.Seconds(),
+		Values: map[string]float64{"idle": share / float64(spec.Members)}}, nil)
+}
 
 func commit(ctx context.Context, spec load.Spec, out *load.Out) (err error) {
 	b := &bare{wake: make(chan struct{}, 1)}
@@ -64,7 +87,7 @@ func commit(ctx context.Context, spec load.Spec, out *load.Out) (err error) {
 	})
 }
 
-// start returns the leader.
+// start starts n members and returns the leader once it is elected.
 func (b *bare) start(ctx context.Context, dir string, n int) (*raft.Raft, error) {
 	var all raft.Configuration
 	for i := range n {
@@ -89,6 +112,10 @@ func (b *bare) start(ctx context.Context, dir string, n int) (*raft.Raft, error)
 		}
 		c := raft.DefaultConfig()
 		c.LocalID, c.Logger = raft.ServerID(name), hclog.NewNullLogger()
+		if b.strataTimeouts {
+			c.HeartbeatTimeout, c.ElectionTimeout = strataHeartbeatTimeout, strataHeartbeatTimeout
+			c.LeaderLeaseTimeout, c.CommitTimeout = strataHeartbeatTimeout, strataCommitTimeout
+		}
 		member, err := raft.NewRaft(c, nothing{}, cache, raft.NewInmemStore(), raft.NewDiscardSnapshotStore(), transport)
 		if err != nil {
 			return nil, err
@@ -126,7 +153,7 @@ func (b *bare) stop() error {
 	return errors.Join(errs...)
 }
 
-// propose runs until ctx ends.
+// propose batches waiting values into entries and submits them until ctx is canceled.
 func (b *bare) propose(ctx context.Context, leader *raft.Raft, size int) {
 	slots := make(chan struct{}, entriesInFlight)
 	var flights sync.WaitGroup
@@ -160,11 +187,11 @@ func (b *bare) propose(ctx context.Context, leader *raft.Raft, size int) {
 	}
 }
 
-// nothing is a state machine without a state.
+// nothing is a state machine that ignores every entry.
 type nothing struct{}
 
 func (nothing) Apply(*raft.Log) any { return nil }
 func (nothing) Snapshot() (raft.FSMSnapshot, error) {
-	return nil, errors.New("there is nothing to keep")
+	return nil, errors.New("snapshots are not supported")
 }
 func (nothing) Restore(r io.ReadCloser) error { return r.Close() }

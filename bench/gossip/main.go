@@ -1,8 +1,8 @@
-// Gossip measures what the gossip tier costs, and prints each figure beside its aim. All members
-// are in this process. Each has a data directory of its own, and they speak over loopback.
+// Gossip measures the latency and resource use of the eventual tier, and prints each result with its
+// target. All members run in this process, with separate data directories, over loopback.
 //
-//	go -C bench run ./gossip           # about a minute, on a machine that does nothing else
-//	go -C bench run ./gossip -quick    # a few members, to see that it works
+//	go -C bench run ./gossip          # one minute; needs an idle machine
+//	go -C bench run ./gossip -quick   # smoke test
 package main
 
 import (
@@ -25,17 +25,17 @@ func main() {
 	})
 }
 
-// plan is how much is done.
+// plan sets the size and duration of a run.
 type plan struct {
-	sizes []int         // of the clusters that are formed and held
-	busy  int           // the one of them that is written to
-	hold  time.Duration // for how long each is left alone
-	// writes are made one by one, with a pause in between.
+	sizes []int         // the cluster sizes to measure
+	busy  int           // the cluster size that also receives writes
+	hold  time.Duration // how long each cluster stays idle
+	// writes is the number of sequential writes, and pause is the time between them.
 	writes int
 	pause  time.Duration
-	// services have instances each, when a member joins.
+	// The join measurement uses this many services, and instances per service.
 	services, instances int
-	batches             int // of reads
+	batches             int // the number of read batches
 }
 
 var (
@@ -45,10 +45,10 @@ var (
 		pause: time.Millisecond, services: 10, instances: 10, batches: 2}
 )
 
-// table has the figures, and measures them.
+// table runs the measurements and prints their results.
 type table struct{ aims.Table }
 
-// run measures everything below a temporary directory.
+// run performs all measurements, with the data in a temporary directory.
 func run(ctx context.Context, p plan, w io.Writer) (err error) {
 	dir, err := os.MkdirTemp("", "strata-gossip-")
 	if err != nil {
@@ -62,7 +62,7 @@ func run(ctx context.Context, p plan, w io.Writer) (err error) {
 		}
 	}
 	if err := t.join(ctx, p, dir); err != nil {
-		return fmt.Errorf("a member that joins: %w", err)
+		return fmt.Errorf("measure member join: %w", err)
 	}
 	return t.Err
 }

@@ -68,14 +68,14 @@ func (t *table) cluster(ctx context.Context, p plan, dir string, n int) (err err
 		}
 		changes += n - m.alive()
 	}
-	t.Line(fmt.Sprintf("%d members: formed in %v; then members lost", n,
+	t.Line(fmt.Sprintf("members lost from a cluster of %d (formed in %v)", n,
 		formed.Round(time.Millisecond)),
 		float64(changes), 0, "")
 	if n != p.busy {
 		return nil
 	}
 	rest := float64(after-before) / float64(p.hold)
-	t.Line(fmt.Sprintf("%d members at rest, CPU of each", n), 100*rest/float64(n), 0.2,
+	t.Line(fmt.Sprintf("idle CPU per member, %d members", n), 100*rest/float64(n), 0.2,
 		"% of a core")
 	return t.registrations(ctx, p, ms, rest)
 }
@@ -104,7 +104,7 @@ func (t *table) registrations(ctx context.Context, p plan, ms members, rest floa
 	a := &arrivals{last: make(chan time.Time, 1)}
 	for _, m := range ms {
 		has := func() bool { return m.has(ctx, registered) }
-		if err := until(ctx, "all have the service", has); err != nil {
+		if err := until(ctx, "all members have the service", has); err != nil {
 			return err
 		}
 		if err := m.AddWatch(registered, tiers.ScopeRecursive, a); err != nil {
@@ -120,10 +120,10 @@ func (t *table) registrations(ctx context.Context, p plan, ms members, rest floa
 	if err != nil {
 		return err
 	}
-	t.Line(fmt.Sprintf("a registration is known by all of %d members, p99", len(ms)),
+	t.Line(fmt.Sprintf("time for a registration to reach %d members, p99", len(ms)),
 		float64(latency.At(0.99))/1e6, 50, "ms")
-	t.Line("CPU for a registration, over all members, for each", alone, 50, "µs")
-	t.Line(fmt.Sprintf("the same for each of %d at once", atOnce), together, 50, "µs")
+	t.Line("CPU time per registration and member", alone, 50, "µs")
+	t.Line(fmt.Sprintf("CPU time per registration and member, %d concurrent", atOnce), together, 50, "µs")
 	return nil
 }
 
@@ -203,7 +203,7 @@ func (t *table) join(ctx context.Context, p plan, dir string) (err error) {
 		return func() bool { return m.Stats().Records == records }
 	}
 	for _, m := range ms {
-		if err := until(ctx, "all have all records", has(m)); err != nil {
+		if err := until(ctx, "all members have all records", has(m)); err != nil {
 			return err
 		}
 	}
@@ -220,14 +220,14 @@ func (t *table) join(ctx context.Context, p plan, dir string) (err error) {
 		}
 	}()
 	began := time.Now()
-	if err := until(ctx, "it has all records", has(joins)); err != nil {
+	if err := until(ctx, "the new member has all records", has(joins)); err != nil {
 		return err
 	}
 	took := time.Since(began)
 	if err := pause(ctx, p.hold/5); err != nil { // the others are compared with, too
 		return err
 	}
-	t.Line(fmt.Sprintf("memory for each of %d records", records),
+	t.Line(fmt.Sprintf("memory per record, %d records", records),
 		float64(heap()-before)/float64(records), 600, "bytes")
 	if err := t.resolve(ctx, p, joins); err != nil {
 		return err
@@ -240,7 +240,7 @@ func (t *table) join(ctx context.Context, p plan, dir string) (err error) {
 	if err != nil {
 		return err
 	}
-	t.Line(fmt.Sprintf("a join, in %v: copies of the records on the wire",
+	t.Line(fmt.Sprintf("join traffic relative to stored data (joined in %v)",
 		took.Round(time.Millisecond)),
 		float64(in.Load())/float64(kept), 1.5, "")
 	return nil
@@ -283,21 +283,21 @@ func (t *table) resolve(ctx context.Context, p plan, m *member) error {
 	}
 	defer w.Close()
 	if n := len(w.Instances()); n != p.instances {
-		return fmt.Errorf("there are %d instances, not %d", n, p.instances)
+		return fmt.Errorf("the watcher has %d instances, want %d", n, p.instances)
 	}
 	found := 0
-	t.Line("a resolve by a discovery.Watcher", p.each(func(int) { found += len(w.Instances()) }),
+	t.Line("service lookup with discovery.Watcher", p.each(func(int) { found += len(w.Instances()) }),
 		50, "ns")
 	queries := make([]tiers.Query, min(p.services, 16)) // a program uses a few, again and again
 	for s := range queries {
 		queries[s] = tiers.Query{Path: service(s), Want: tiers.WantChildren}
 	}
-	t.Line("a resolve by a read of the tier", p.each(func(i int) {
+	t.Line("service lookup with a tier read", p.each(func(i int) {
 		v, e := m.Read(ctx, queries[i%len(queries)])
 		found, err = found+len(v.Children), errors.Join(err, e)
 	}), 50, "ns")
 	if want := 2 * p.batches * batch * p.instances; found != want {
-		return errors.Join(err, fmt.Errorf("%d instances were found, not %d", found, want))
+		return errors.Join(err, fmt.Errorf("found %d instances, want %d", found, want))
 	}
 	return err
 }

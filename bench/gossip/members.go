@@ -60,7 +60,7 @@ func start(ctx context.Context, dir string, n int) (ms members, err error) {
 		ms = append(ms, m)
 		seed = ms[0].Addr()
 	}
-	return ms, until(ctx, "all know all", func() bool { return ms.all(n) })
+	return ms, until(ctx, "all members know each other", func() bool { return ms.all(n) })
 }
 
 func (ms members) close() error {
@@ -100,7 +100,7 @@ func until(ctx context.Context, what string, is func() bool) error {
 	defer cancel()
 	for !is() {
 		if err := pause(ctx, 10*time.Millisecond); err != nil {
-			return fmt.Errorf("it did not come about that %s: %w", what, err)
+			return fmt.Errorf("wait until %s: %w", what, err)
 		}
 	}
 	return nil

@@ -64,26 +64,6 @@ func TestLatencyOutOfRange(t *testing.T) {
 	}
 }
 
-func TestCurve(t *testing.T) {
-	l := NewLatency()
-	if c := l.Curve(); len(c) != 0 {
-		t.Errorf("the curve of nothing: %v", c)
-	}
-	for i := 1; i <= 1024; i++ {
-		l.Add(time.Duration(i) * time.Microsecond)
-	}
-	c := l.Curve()
-	last := c[len(c)-1]
-	if c[0].Share != 0 || last.Share < 0.998 || last.Share >= 1 {
-		t.Errorf("from %v to %v", c[0], last)
-	}
-	for i := 1; i < len(c); i++ {
-		if c[i].Share <= c[i-1].Share || c[i].Latency < c[i-1].Latency {
-			t.Errorf("point %d: %v after %v", i, c[i], c[i-1])
-		}
-	}
-}
-
 func TestOut(t *testing.T) {
 	var b bytes.Buffer
 	o, l := NewOut(&b), NewLatency()

@@ -6,39 +6,40 @@ import (
 	"time"
 )
 
-// Spec says what a driver shall do. Which fields count depends on Kind.
+// Spec describes a workload to a driver. Kind determines which other fields apply.
 type Spec struct {
-	Kind    string   // see the drivers
-	Op      string   `json:",omitempty"` // set, get, create, mixed (9 gets to 1 set), local (a get from local memory)
-	Servers []string `json:",omitempty"` // host:port; sessions are spread over them in turn
-	Root    string   `json:",omitempty"` // the znode below which all of it happens
+	Kind    string   // the workload; each driver documents its kinds
+	Op      string   `json:",omitempty"` // set, get, create, mixed (90% get) or local (local get)
+	Servers []string `json:",omitempty"` // host:port; sessions are assigned round-robin
+	Root    string   `json:",omitempty"` // the parent of all znodes of the workload
+	CA      string   `json:",omitempty"` // a CA certificate file; enables TLS in closed loops
 
-	Sessions int `json:",omitempty"` // or clients, callers, watchers
-	Depth    int `json:",omitempty"` // requests of a session under way at a time
-	Keys     int `json:",omitempty"` // how many values there are to read and write
-	Size     int `json:",omitempty"` // bytes of a value
-	Locks    int `json:",omitempty"` // client i wants lock i mod Locks
-	Rounds   int `json:",omitempty"` // of a fan-out
+	Sessions int `json:",omitempty"` // the number of sessions, callers or watchers
+	Depth    int `json:",omitempty"` // requests in flight per session
+	Keys     int `json:",omitempty"` // the number of keys to read and write
+	Size     int `json:",omitempty"` // the value size in bytes
+	Locks    int `json:",omitempty"` // client i contends for lock i mod Locks
+	Rounds   int `json:",omitempty"` // the number of changes in a fan-out
 
-	Warmup   time.Duration `json:",omitempty"` // before the measurement
-	Duration time.Duration `json:",omitempty"` // of the measurement
-	Rate     float64       `json:",omitempty"` // requests per second over all sessions, in an open loop
-	Since    int64         `json:",omitempty"` // recover: when the servers were started, Unix time in nanoseconds
-	Dir      string        `json:",omitempty"` // native: where the members keep their data
-	Members  int           `json:",omitempty"` // native: how many there are
+	Warmup   time.Duration `json:",omitempty"` // unmeasured time before the measurement
+	Duration time.Duration `json:",omitempty"` // the length of the measurement
+	Rate     float64       `json:",omitempty"` // total requests per second in an open loop
+	Since    int64         `json:",omitempty"` // recover: the restart time in Unix nanoseconds
+	Dir      string        `json:",omitempty"` // the data directory of in-process members
+	Members  int           `json:",omitempty"` // the number of in-process members
 }
 
-// Arg is the spec as a command-line argument.
+// Arg encodes the spec as a command-line argument.
 func (s Spec) Arg() (string, error) {
 	b, err := json.Marshal(s)
 	return string(b), err
 }
 
-// ParseSpec reads what Arg has written.
+// ParseSpec decodes the result of Arg.
 func ParseSpec(arg string) (Spec, error) {
 	var s Spec
 	if err := json.Unmarshal([]byte(arg), &s); err != nil {
-		return Spec{}, fmt.Errorf("the workload's spec: %w", err)
+		return Spec{}, fmt.Errorf("parse workload spec: %w", err)
 	}
 	return s, nil
 }

@@ -32,7 +32,7 @@ func (m *Members) Run(ctx context.Context, spec load.Spec, out *load.Out) error 
 	case "watch":
 		return m.watch(ctx, spec, out)
 	}
-	return fmt.Errorf("no workload %q", spec.Kind)
+	return fmt.Errorf("unknown workload %q", spec.Kind)
 }
 
 func (m *Members) calls(ctx context.Context, spec load.Spec, out *load.Out) error {
@@ -109,7 +109,7 @@ func (m *Members) locks(ctx context.Context, spec load.Spec, out *load.Out) erro
 		}
 		took := time.Since(began)
 		if holders[i%spec.Locks].Add(1) != 1 {
-			return 0, errors.New("two callers hold the lock")
+			return 0, errors.New("mutual exclusion violated: two callers hold the lock")
 		}
 		holders[i%spec.Locks].Add(-1)
 		return took, held.Release(ctx)

@@ -95,7 +95,7 @@ func (m *Members) watch(ctx context.Context, spec load.Spec, out *load.Out) erro
 		case <-all:
 			limit.Stop()
 		case <-limit.C:
-			return fmt.Errorf("round %d: %d watchers are missing after a minute", r, missing.Load())
+			return fmt.Errorf("round %d: %d watchers were not notified within a minute", r, missing.Load())
 		case <-ctx.Done():
 			limit.Stop()
 			return context.Cause(ctx)
@@ -106,7 +106,7 @@ func (m *Members) watch(ctx context.Context, spec load.Spec, out *load.Out) erro
 		var end time.Duration
 		for i, w := range watchers {
 			if !bytes.Equal(w.value, data) {
-				return fmt.Errorf("round %d: watcher %d has %q, not %q", r, i, w.value, data)
+				return fmt.Errorf("round %d: watcher %d has %q, want %q", r, i, w.value, data)
 			}
 			d := w.seen.Sub(began)
 			latency.Add(d)

@@ -23,10 +23,10 @@ type crowd struct {
 }
 
 var crowds = []crowd{
-	{"nobody", func(context.Context, *cluster.Cluster, *plan) (float64, error) { return 0, nil }},
-	{"clients that write 256 KiB, four at a time", clients(4, 256<<10)},
-	{"clients that write 100 bytes, 1,000 at a time", clients(1000, 100)},
-	{"Go programs that write 64 KiB, 50 at a time", programs(50, 64<<10)},
+	{"no bulk writers", func(context.Context, *cluster.Cluster, *plan) (float64, error) { return 0, nil }},
+	{"clients with four 256 KiB writes in flight", clients(4, 256<<10)},
+	{"clients with 1,000 100-byte writes in flight", clients(1000, 100)},
+	{"Go agents with 50 64 KiB writes in flight", programs(50, 64<<10)},
 }
 
 // clients has ZooKeeper clients set so many values at a time.
@@ -44,7 +44,7 @@ func clients(depth, size int) func(context.Context, *cluster.Cluster, *plan) (fl
 		for lines := json.NewDecoder(&out); ; {
 			var l load.Line
 			if err := lines.Decode(&l); err != nil {
-				return 0, fmt.Errorf("there is no result: %w", err)
+				return 0, fmt.Errorf("read driver result: %w", err)
 			}
 			switch r := l.Result; {
 			case r == nil:

@@ -1,9 +1,8 @@
-// Overload measures what others wait for while clients write more than the cluster can commit:
-// those who take and release locks, close sessions, or write a little. Three members are processes
-// of their own.
+// Overload measures the latency of locks, small writes and session closes while other clients write
+// more than the cluster can commit. The three members run in separate processes.
 //
-//	go -C bench run ./overload           # a minute, on a machine that does nothing else
-//	go -C bench run ./overload -quick    # a short round, to see that it works
+//	go -C bench run ./overload          # one minute; needs an idle machine
+//	go -C bench run ./overload -quick   # smoke test
 package main
 
 import (
@@ -17,7 +16,7 @@ import (
 	"github.com/strata-coord/strata/bench/cluster"
 )
 
-const port = 27760 // the first of those that are used: four for each member
+const port = 27760 // the first port; each member uses four
 
 func main() {
 	aims.Main("overload", func(ctx context.Context, small bool, w io.Writer) error {
@@ -28,11 +27,11 @@ func main() {
 	})
 }
 
-// plan is how much is done.
+// plan sets the size and duration of a run.
 type plan struct {
-	writers int           // ZooKeeper clients that write too much; of Go programs, a tenth
-	others  int           // clients beside them
-	length  time.Duration // of each measurement; a third of it comes before
+	writers int           // bulk ZooKeeper clients; Go workloads use a tenth as many
+	others  int           // clients whose latency is measured
+	length  time.Duration // of each measurement; the warm-up is a third as long
 }
 
 var (
@@ -40,20 +39,20 @@ var (
 	quick = plan{writers: 5, others: 2, length: 300 * time.Millisecond}
 )
 
-// run measures others beside each crowd.
+// run measures latency under each kind of bulk load.
 func run(ctx context.Context, p plan, w io.Writer) error {
 	return cluster.WithThree(ctx, port, func(c *cluster.Cluster) error {
 		t := &aims.Table{W: w}
 		for _, x := range crowds {
 			if err := p.measure(ctx, c, &x, t); err != nil {
-				return fmt.Errorf("beside %s: %w\n%s", x.what, err, c.LastWords())
+				return fmt.Errorf("measure with %s: %w\n%s", x.what, err, c.LastWords())
 			}
 		}
 		return t.Err
 	})
 }
 
-// measure prints what others wait for beside a crowd.
+// measure prints the latency of ordinary clients under one kind of bulk load.
 func (p *plan) measure(ctx context.Context, c *cluster.Cluster, x *crowd, t *aims.Table) error {
 	var rate float64
 	ended := make(chan error, 1)
@@ -66,7 +65,7 @@ func (p *plan) measure(ctx context.Context, c *cluster.Cluster, x *crowd, t *aim
 	if err = errors.Join(err, <-ended); err != nil {
 		return err
 	}
-	t.Line("beside "+x.what, rate, 0, "writes/s")
+	t.Line("load: "+x.what, rate, 0, "writes/s")
 	for i, what := range steps {
 		t.Line("  "+what+", median", ms(waits[i].At(0.5)), 0, "ms")
 		t.Line("  "+what+", p99", ms(waits[i].At(0.99)), 0, "ms")

@@ -14,7 +14,7 @@ import (
 )
 
 // steps are what the others do, again and again, each time in a new session.
-var steps = [4]string{"take a lock", "release it", "write 100 bytes", "close the session"}
+var steps = [4]string{"acquire a lock", "release the lock", "write 100 bytes", "close the session"}
 
 // watch has the others do their steps, and returns how long each took.
 func (p *plan) watch(

@@ -1,8 +1,8 @@
-// Relays measures how a change reaches many agents by way of relays, and prints each figure beside
-// its aim. One member runs in a process of its own, relays and agents in this one.
+// Relays measures how quickly a change reaches many agents through relays, and prints each result
+// with its target. The member runs in a separate process; relays and agents run in this one.
 //
-//	go -C bench run ./relays           # under a minute, on a machine that does nothing else
-//	go -C bench run ./relays -quick    # a few agents, to see that it works
+//	go -C bench run ./relays          # under a minute; needs an idle machine
+//	go -C bench run ./relays -quick   # smoke test
 package main
 
 import (
@@ -23,11 +23,11 @@ func main() {
 	})
 }
 
-// plan is how much is done.
+// plan sets the size and duration of a run.
 type plan struct {
 	relays  int
 	agents  int
-	changes int // of a value that all agents follow
+	changes int // writes to a value that all agents watch
 }
 
 var (

@@ -132,11 +132,11 @@ func (m *measured) fanOut(ctx context.Context, t *aims.Table) error {
 	if err != nil {
 		return err
 	}
-	what := fmt.Sprintf("a value of 1 kB at %d agents behind %d relays", m.p.agents, m.p.relays)
-	t.Line(what+", median of all", at(each, 50), 0, "ms")
-	t.Line("  at the last of them, median", at(last, 50), 20, "ms")
-	t.Line("  at the last of them, 99 of 100 changes", at(last, 99), 100, "ms")
-	t.Line("  sent by the member for each change, in values",
+	what := fmt.Sprintf("time to deliver 1 kB to %d agents via %d relays", m.p.agents, m.p.relays)
+	t.Line(what+", median", at(each, 50), 0, "ms")
+	t.Line("  slowest agent, median", at(last, 50), 20, "ms")
+	t.Line("  slowest agent, p99", at(last, 99), 100, "ms")
+	t.Line("  member traffic per change, relative to the value size",
 		float64(after-before)/float64(m.p.changes)/valueSize, 35, "copies")
 	return t.Err
 }

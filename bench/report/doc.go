@@ -1,2 +1,3 @@
-// Package report makes the table and the plots of a run from its samples.
+// Package report stores the samples of a benchmark run, and formats them as the results page or as
+// a comparison of two builds.
 package report

@@ -3,8 +3,6 @@ package report
 import (
 	"bytes"
 	"math"
-	"os"
-	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
@@ -53,96 +51,104 @@ func TestMetric(t *testing.T) {
 	}
 }
 
-func TestSpread(t *testing.T) {
+func TestSummarize(t *testing.T) {
 	for _, c := range []struct {
 		all  []float64
-		want Spread
-	}{{[]float64{3, 1, 2}, Spread{2, 1, 3}}, {[]float64{4, 1, 2, 3}, Spread{2.5, 1, 4}}, {[]float64{7}, Spread{7, 7, 7}}} {
-		if got, ok := spread(c.all); !ok || got != c.want {
-			t.Errorf("%v: %v", c.all, got)
+		want spread
+	}{
+		{[]float64{3, 1, 2}, spread{2, 1, 3}},
+		{[]float64{4, 1, 2, 3}, spread{2.5, 1, 4}},
+		{[]float64{7}, spread{7, 7, 7}},
+	} {
+		if got, ok := summarize(c.all); !ok || got != c.want {
+			t.Errorf("%v: got %v, want %v", c.all, got, c.want)
 		}
 	}
-	if got, ok := spread(nil); ok {
-		t.Errorf("of nothing: %v", got)
+	if got, ok := summarize(nil); ok {
+		t.Errorf("no values: got %v", got)
 	}
 }
 
-func TestTimes(t *testing.T) {
-	own, peer := map[int]float64{1: 10, 2: 30, 3: 5}, map[int]float64{1: 5, 2: 3, 4: 1}
-	if got := times(own, peer, false); !reflect.DeepEqual(got, []float64{2, 10}) {
-		t.Errorf("more is better: %v", got)
-	}
-	if got := times(own, peer, true); !reflect.DeepEqual(got, []float64{0.5, 0.1}) {
-		t.Errorf("less is better: %v", got)
-	}
-	if got := times(own, map[int]float64{1: 0}, false); len(got) > 0 {
-		t.Errorf("against nothing: %v", got)
+func TestRatiosPairRounds(t *testing.T) {
+	a, b := map[int]float64{1: 10, 2: 30, 3: 5, 5: 1}, map[int]float64{1: 5, 2: 3, 4: 1, 5: 0}
+	if got := ratios(a, b); !reflect.DeepEqual(got, []float64{2, 10}) {
+		t.Errorf("got %v", got)
 	}
 }
 
-// run has two rounds in which Strata is 6 and 4 times as fast as ZooKeeper, which is faster than
-// etcd.
+func value(row, system, metric string, v float64) Sample {
+	return Sample{Row: row, System: system, Round: 1, Values: map[string]float64{metric: v}}
+}
+
+// run returns two rounds in which Strata has 16 and 10 times the throughput of ZooKeeper.
 func run(t *testing.T) *Run {
-	return &Run{When: time.Unix(1790000000, 0), Mode: "quick", Machine: "a machine", Commit: "abc", Peers: "peers", Notes: []string{"a note"}, Samples: []Sample{
-		sample(t, "set3-16x16", "strata", 1, 6000, time.Millisecond), sample(t, "set3-16x16", "zookeeper", 1, 1000, 5*time.Millisecond),
-		sample(t, "set3-16x16", "etcd", 1, 500, 9*time.Millisecond),
-		sample(t, "set3-16x16", "strata", 2, 8000, time.Millisecond), sample(t, "set3-16x16", "zookeeper", 2, 2000, 5*time.Millisecond),
-		{Row: "kill3", System: "strata", Round: 1, Count: 9, Seconds: 1, Values: map[string]float64{"gap": 0.05}},
-		{Row: "hang3", System: "strata", Round: 1, Failed: "no leader"},
-		{Row: "hang3", System: "zookeeper", Round: 1, Count: 9, Seconds: 1, Values: map[string]float64{"gap": 10}, Errors: map[string]int64{"code -4": 3}},
-	}}
+	const ms = time.Millisecond
+	stopped := value("failover-sigstop", ZooKeeper, "gap", 10)
+	stopped.Errors = map[string]int64{"code -4": 3}
+	return &Run{When: time.Unix(1790000000, 0), Mode: "quick", Commit: "abc", Notes: []string{"a note"},
+		Samples: []Sample{
+			sample(t, "set-64x32", Strata, 1, 16000, ms), sample(t, "set-64x32", Strata, 2, 20000, ms),
+			sample(t, "set-64x32", ZooKeeper, 1, 1000, ms), sample(t, "set-64x32", ZooKeeper, 2, 2000, ms),
+			sample(t, "set-64x32", Etcd, 1, 500, ms), sample(t, "agent-set-64x32", Strata, 1, 8000, ms),
+			sample(t, "set-1x1", Strata, 1, 300, ms), sample(t, "set-1x1", ZooKeeper, 1, 200, 2*ms),
+			sample(t, "get-1x1", Strata, 1, 300, ms), sample(t, "floor-raft-2048", Machine, 1, 60000, ms),
+			value("idle-3", Strata, "idle", 0.02), value("idle-3", Etcd, "idle", 0.01),
+			value("agent-idle", Strata, "idle", 0.001),
+			{Row: "failover-sigstop", System: Strata, Round: 1, Failed: "no leader"}, stopped,
+		}}
 }
 
-func TestJudge(t *testing.T) {
-	r := run(t)
-	rate := Row{ID: "set3-16x16", Metric: "rate", Peers: both, Times: 5}
-	if v := judge(r, rate); v.mark != "met" || v.ratio != "**5** (4 to 6) × ZooKeeper" {
-		t.Errorf("%+v", v)
-	}
-	rate.Times = 5.5
-	if v := judge(r, rate); v.mark != "missed" {
-		t.Errorf("%+v", v)
-	}
-	rate.Either, rate.EitherTimes = "cpu", 4 // it is as much as the rate's: the servers' time is the same
-	if v := judge(r, rate); v.mark != "met" {
-		t.Errorf("by the other metric: %+v", v)
-	}
-	slow := Row{ID: "set3-16x16", Metric: "p99", Lower: true, Peers: both, Limit: 500e-6}
-	if v := judge(r, slow); v.mark != "missed" || !strings.HasPrefix(v.ratio, "**5") {
-		t.Errorf("%+v", v)
-	}
-	least := Row{ID: "set3-16x16", Metric: "rate", Limit: 3000}
-	if v := judge(r, least); v.mark != "met" || v.ratio != "" {
-		t.Errorf("%+v", v)
-	}
-	if v := judge(r, Row{ID: "hang3", Metric: "gap", Lower: true, Peers: both, Limit: 1}); !v.asked || v.mark != "" {
-		t.Errorf("a failure: %+v", v)
-	}
-	if v := judge(r, Row{ID: "other", Metric: "rate"}); v.asked {
-		t.Errorf("what was not measured: %+v", v)
-	}
-}
-
-func TestTable(t *testing.T) {
-	var b bytes.Buffer
-	r := run(t)
-	r.Samples = append(r.Samples, sample(t, "raft-2048", "machine", 1, 60_000, time.Second), sample(t, "nwrite-2048", "strata", 1, 20_000, time.Second))
-	if err := Table(r, []string{"plots/x.svg"}, &b); err != nil {
+func TestWritePage(t *testing.T) {
+	var b strings.Builder
+	if err := WritePage(&b, run(t)); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		"| setData, three members, 16×16 | rate | 3,500 | 750 | 250 | **5** (4 to 6) × ZooKeeper | ≥ 5× | met |",
-		"| leader hung (SIGSTOP): the same | gap | failed | 10 s |  |  | ≤ 500 ms |  |",
-		"* hang3, Strata, round 1: failed: no leader", "3 requests were answered with code -4", "> a note", "![plots/x.svg](plots/x.svg)",
-		"| kill3: gap | Strata | 50 ms (50 ms to 50 ms), 1 times |",
-		"| the same, 2,048 callers | 30,000 | Go API: 2,048 callers write | 10,000 | 3 (3 to 3) |",
+		"| set 64×32 | 9,000/s | 750/s | 250/s | 13× (10–16) | 32× | ≥ 12× ZooKeeper | met |",
+		"| set 1×1 | 150/s | 100/s |  | 1.50× |  | ≥ 2× ZooKeeper | **missed** |",
+		"| get 1×1 | 150/s |  |  |  |  | ≥ 1.5× ZooKeeper | not measured |",
+		"| set 64×32, agent | 4,000/s | 750/s | 250/s | 8× | 16× |  |  |",
+		"| Idle CPU, three members | 2% |  | 1% |  | 0.50× | ≥ 1× etcd | **missed** |",
+		"| Idle CPU, agent | 0.10% |  |  |  |  | ≤ 0.20% | met |",
+		"| Failover after SIGSTOP | failed | 10 s |",
+		"| set | 1.00 ms / 1.00 ms | 2.01 ms / 2.01 ms |  |",
+		"| Bare Raft, 2,048 callers | 30,000/s | set 64×32 | 9,000/s |",
+		"- failover-sigstop, Strata, round 1: no leader", "3 requests failed with code -4", "> a note",
 	} {
 		if !strings.Contains(b.String(), want) {
-			t.Errorf("%q is not in\n%s", want, b.String())
+			t.Errorf("the page lacks %q", want)
 		}
 	}
-	if strings.Contains(b.String(), "getData") {
-		t.Error("what was not measured is in the table")
+	if strings.Contains(b.String(), "16×16") || strings.Contains(b.String(), "Additional") {
+		t.Error("the page has rows that were not measured")
+	}
+	if t.Failed() {
+		t.Log(b.String())
+	}
+}
+
+func TestWriteComparison(t *testing.T) {
+	const ms = time.Millisecond
+	r := &Run{Samples: []Sample{
+		sample(t, "set-1x1", Baseline, 1, 1000, 2*ms), sample(t, "set-1x1", Strata, 1, 2000, ms),
+		sample(t, "set-1x1", Strata, 2, 2000, ms), sample(t, "set-1x1", Baseline, 2, 500, 2*ms),
+		value("agent-idle", Strata, "idle", 0.01),
+		{Row: "agent-idle", System: Baseline, Round: 1, Failed: "unknown command"},
+	}}
+	var b strings.Builder
+	if err := WriteComparison(&b, r, "abc"); err != nil {
+		t.Fatal(err)
+	}
+	got := strings.Join(strings.Fields(b.String()), " ")
+	for _, want := range []string{
+		"set-1x1 throughput 375/s 1,000/s 3.00 2.00–4.00",
+		"set-1x1 CPU/op 4,500 µs 1,500 µs 0.38 0.25–0.50",
+		"set-1x1 p99 2.01 ms 1.00 ms 0.50 0.50–0.50",
+		"agent-idle idle CPU failed 1%", "agent-idle, baseline, round 1: unknown command",
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("%q is not in\n%s", want, b.String())
+		}
 	}
 }
 
@@ -164,51 +170,32 @@ func TestRunIsReadAsWritten(t *testing.T) {
 	}
 }
 
-func TestFormat(t *testing.T) {
+func TestFormatMetric(t *testing.T) {
 	for _, c := range []struct {
-		unit Unit
-		v    float64
-		want string
+		metric string
+		v      float64
+		want   string
 	}{
-		{PerSecond, 1234567, "1,234,567"}, {PerSecond, 42, "42"}, {Seconds, 0.0000631, "63.1 µs"}, {Seconds, 0.25, "250 ms"}, {Seconds, 10.536, "10.5 s"},
-		{Bytes, 5 << 20, "5 MiB"}, {Bytes, -1536, "-1.50 KiB"}, {Bytes, 10, "10 B"}, {Nanos, 349.6, "350 ns"}, {Share, 0.953, "95.3 %"}, {CPU, 4.44, "4.44"},
+		{"rate", 1234567, "1,234,567/s"}, {"rate", 42, "42/s"}, {"p50", 0.0000631, "63.1 µs"},
+		{"gap", 0.25, "250 ms"}, {"gap", 10.536, "10.5 s"}, {"rss", 5 << 20, "5 MiB"},
+		{"growth", 1536, "1.50 KiB"}, {"ns", 349.6, "350 ns"}, {"kept", 0.953, "95.3%"},
+		{"cpu", 4.44, "4.44 µs"},
 	} {
-		if got := c.unit.format(c.v); got != c.want {
-			t.Errorf("%v %s: %q, want %q", c.v, c.unit, got, c.want)
-		}
-	}
-}
-
-func TestPlots(t *testing.T) {
-	r := &Run{Samples: []Sample{
-		sample(t, "set3-1x1", "strata", 1, 600, time.Millisecond), sample(t, "set3-16x16", "strata", 1, 6000, time.Millisecond),
-		sample(t, "set3-1x1", "etcd", 1, 300, 2*time.Millisecond), sample(t, "set3-16x16", "etcd", 1, 1000, 2*time.Millisecond),
-	}}
-	dir := t.TempDir()
-	names, err := Plots(r, filepath.Join(dir, "plots"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if want := []string{"plots/set3-clients.svg", "plots/set3-1x1-latency.svg"}; !reflect.DeepEqual(names, want) {
-		t.Fatalf("%v, want %v", names, want)
-	}
-	for _, name := range names {
-		b, err := os.ReadFile(filepath.Join(dir, name))
-		if err != nil || !bytes.Contains(b, []byte("<svg")) || !bytes.Contains(b, []byte("etcd")) {
-			t.Errorf("%s: %d bytes, %v", name, len(b), err)
+		if got := formatMetric(c.metric, c.v); got != c.want {
+			t.Errorf("%s %v: got %q, want %q", c.metric, c.v, got, c.want)
 		}
 	}
 }
 
 func FuzzRead(f *testing.F) {
-	f.Add([]byte("{\"Mode\":\"full\"}\n{\"Row\":\"set3-1x1\",\"System\":\"strata\",\"Count\":1,\"Seconds\":1,\"Latency\":\"x\"}\n"))
+	f.Add([]byte("{\"Mode\":\"full\"}\n{\"Row\":\"set-1x1\",\"System\":\"strata\",\"Count\":1,\"Seconds\":1,\"Latency\":\"x\"}\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r, err := Read(bytes.NewReader(b))
 		if err != nil {
 			return
 		}
 		var out bytes.Buffer
-		if err := Table(r, nil, &out); err != nil || out.Len() == 0 {
+		if err := WritePage(&out, r); err != nil || out.Len() == 0 {
 			t.Errorf("%v", err)
 		}
 	})

@@ -1,120 +1,111 @@
 package report
 
-// Row is a line of the table: one metric of one workload, and what Strata aims at.
+import "cmp"
+
+// Row is one line of a table: one metric of one workload, with an optional target.
 type Row struct {
-	ID     string // of the workload, as in Sample.Row; several rows may have the same
-	Title  string
-	Metric string
-	Unit   Unit
-	Lower  bool     // less is better
-	Peers  []string // whom it is compared with
-	Times  float64  // the aim: so many times better than the better peer; 0: none
-	Limit  float64  // the aim: not worse than this, in the metric's unit; 0: none
-	Either string   // another metric of the workload whose aim stands for this one's: see EitherTimes
-	// EitherTimes is how many times better the other metric must be for that.
-	EitherTimes float64
+	Title    string
+	Workload string
+	Metric   string // see Sample.Metric
+	// PeerWorkload supplies the results of ZooKeeper and etcd. If empty, Workload does.
+	PeerWorkload string
+	Target       Target
 }
 
-// Unit says how figures are printed.
-type Unit string
-
-// The units: per second, seconds (printed with a fitting prefix), CPU seconds per million
-// operations, bytes, a plain number, a share.
-const (
-	PerSecond Unit = "/s"
-	Seconds   Unit = "s"
-	CPU       Unit = "CPU-s/M"
-	Bytes     Unit = "B"
-	Nanos     Unit = "ns"
-	Share     Unit = "%"
-)
-
-var (
-	both = []string{"zookeeper", "etcd"}
-	zk   = []string{"zookeeper"}
-	etcd = []string{"etcd"}
-)
-
-// Rows is the table, in its order.
-func Rows() []Row {
-	rows := []Row{}
-	// Rate and CPU of a workload of many requests under way.
-	pair := func(id, title string, peers []string, rate, cpu float64) {
-		rows = append(rows,
-			Row{ID: id, Title: title, Metric: "rate", Unit: PerSecond, Peers: peers, Times: rate},
-			Row{ID: id, Title: title, Metric: "cpu", Unit: CPU, Lower: true, Peers: peers, Times: cpu})
+// workloadOf returns the workload that supplies the row's result for a system.
+func (row Row) workloadOf(system string) string {
+	if system == Strata {
+		return row.Workload
 	}
-	one := func(r Row) { rows = append(rows, r) }
-	for _, load := range []string{"16×16", "64×32"} {
-		id := map[string]string{"16×16": "set1-16x16", "64×32": "set1-64x32"}[load]
-		title := "setData, one member, " + load
-		one(Row{ID: id, Title: title, Metric: "rate", Unit: PerSecond, Peers: both, Times: 4, Either: "cpu", EitherTimes: 5})
-		one(Row{ID: id, Title: title, Metric: "cpu", Unit: CPU, Lower: true, Peers: both, Times: 3})
-	}
-	pair("set3-16x16", "setData, three members, 16×16", both, 5, 6)
-	pair("set3-64x32", "setData, three members, 64×32", both, 5, 6)
-	pair("create3-16x16", "create, three members, 16×16", both, 5, 0)
-	pair("get1-64x32", "getData from local memory, one member, 64×32", zk, 0, 5)
-	pair("get3-64x32", "getData from local memory, three members, 64×32", both, 0, 5)
-	pair("lin3-64x32", "getData, linearizable, three members, 64×32", etcd, 10, 0)
-	pair("mixed3-64x32", "90 % reads, 10 % writes, three members, 64×32", zk, 5, 0)
-	one(Row{ID: "set3-1x1", Title: "set, one at a time, p50, three members", Metric: "p50", Unit: Seconds, Lower: true, Peers: both, Limit: 400e-6})
-	one(Row{ID: "get3-1x1", Title: "get from local memory, one at a time, p50, three members", Metric: "p50", Unit: Seconds, Lower: true, Peers: both, Limit: 60e-6})
-	one(Row{ID: "lin3-1x1", Title: "get, linearizable, one at a time, p50, three members", Metric: "p50", Unit: Seconds, Lower: true, Peers: etcd})
-	one(Row{ID: "half3", Title: "set at half of its own maximum, p99", Metric: "p99", Unit: Seconds, Lower: true, Peers: zk, Times: 4})
-	one(Row{ID: "half3", Title: "set at half of its own maximum, p99.9", Metric: "p999", Unit: Seconds, Lower: true, Peers: zk, Times: 4})
-	one(Row{ID: "even3", Title: "set at 10,000 per second for all, p99", Metric: "p99", Unit: Seconds, Lower: true, Peers: zk})
-	one(Row{ID: "over3", Title: "set, twice its own maximum offered: of that maximum is done", Metric: "kept", Unit: Share, Peers: zk, Limit: 0.9})
-	one(Row{ID: "over3", Title: "the same, p99 of what is admitted", Metric: "p99", Unit: Seconds, Lower: true, Peers: zk})
-	for _, n := range []string{"64", "256"} {
-		one(Row{ID: "connect3-" + n, Title: "sessions opened and closed, " + n + " workers, three members", Metric: "rate", Unit: PerSecond, Peers: zk, Times: 5})
-		r := Row{ID: "connect3-" + n, Title: "the same, p99", Metric: "p99", Unit: Seconds, Lower: true, Peers: zk}
-		if n == "256" {
-			r.Limit = 50e-3
-		}
-		one(r)
-	}
-	one(Row{ID: "locks3-16x1", Title: "lock recipe, 16 clients on one lock, three members", Metric: "rate", Unit: PerSecond, Peers: both, Times: 3})
-	one(Row{ID: "locks3-64x16", Title: "lock recipe, 64 clients on 16 locks, three members", Metric: "rate", Unit: PerSecond, Peers: both, Times: 3})
-	one(Row{ID: "fanout3", Title: "watch fan-out, 10,000 watchers, until the last has read again", Metric: "last", Unit: Seconds, Lower: true, Peers: zk, Times: 6})
-	one(Row{ID: "fanout3", Title: "the same, server CPU-µs per event", Metric: "cpu", Unit: CPU, Lower: true, Peers: zk, Limit: 15})
-	one(Row{ID: "fanout5", Title: "the same, 97,500 watchers over five members", Metric: "last", Unit: Seconds, Lower: true, Peers: zk, Limit: 1.5})
-	one(Row{ID: "idle3", Title: "idle session, resident memory of the servers", Metric: "growth", Unit: Bytes, Lower: true, Peers: zk, Limit: 1024})
-	one(Row{ID: "znodes1", Title: "1,000,000 znodes of 100 bytes, one member: resident memory", Metric: "rss", Unit: Bytes, Lower: true, Peers: both, Limit: 400 << 20})
-	one(Row{ID: "setmillion1", Title: "the same: setData 16×16 while snapshots are taken, slowest", Metric: "max", Unit: Seconds, Lower: true, Peers: both, Limit: 50e-3})
-	one(Row{ID: "restart1", Title: "the same: killed while it writes, restart to first write", Metric: "write", Unit: Seconds, Lower: true, Peers: both, Limit: 1})
-	one(Row{ID: "rested1", Title: "the same: killed after four quiet seconds, restart to first write", Metric: "write", Unit: Seconds, Lower: true, Peers: both, Limit: 1})
-	one(Row{ID: "kill3", Title: "leader killed: longest gap between acknowledged writes", Metric: "gap", Unit: Seconds, Lower: true, Peers: both, Limit: 200e-3})
-	one(Row{ID: "hang3", Title: "leader hung (SIGSTOP): the same", Metric: "gap", Unit: Seconds, Lower: true, Peers: both, Limit: 500e-3})
-	one(Row{ID: "nwrite-2048", Title: "Go API: durable writes, three members, 2,048 callers", Metric: "rate", Unit: PerSecond, Peers: etcd, Limit: 400e3})
-	one(Row{ID: "nwrite-1", Title: "Go API: one caller, p50", Metric: "p50", Unit: Seconds, Lower: true, Peers: etcd, Limit: 450e-6})
-	one(Row{ID: "nread-256", Title: "Go API: linearizable reads, 256 callers", Metric: "rate", Unit: PerSecond, Peers: etcd, Limit: 1e6})
-	one(Row{ID: "nlocal", Title: "Go API: a read from local memory, 1,000,000 znodes", Metric: "ns", Unit: Nanos, Lower: true, Limit: 350})
-	one(Row{ID: "nlock-16x1", Title: "coord/lock, 16 clients on one lock", Metric: "rate", Unit: PerSecond, Peers: both, Times: 6})
-	one(Row{ID: "nlock-64x16", Title: "coord/lock, 64 clients on 16 locks", Metric: "rate", Unit: PerSecond, Peers: both, Times: 6})
-	one(Row{ID: "nwatch", Title: "native watch, 10,000 watchers, events", Metric: "rate", Unit: PerSecond, Peers: etcd, Times: 5})
-	return rows
+	return cmp.Or(row.PeerWorkload, row.Workload)
 }
 
-// Floor is a line of the second table: what the machine itself takes for the least that a workload
-// needs.
+// Target is the result that Strata should reach. The zero value means that there is no target.
+type Target struct {
+	Peer  string  // if set, Value is the minimum ratio to this system
+	Value float64 // without a Peer, the worst acceptable value of the metric
+}
+
+// SummaryRows returns the rows of the summary table.
+func SummaryRows() []Row {
+	zk := func(ratio float64) Target { return Target{ZooKeeper, ratio} }
+	none := Target{}
+	return []Row{
+		{"set 64×32", "set-64x32", "rate", "", zk(12)},
+		{"set 16×16", "set-16x16", "rate", "", zk(14)},
+		{"set 4×512", "set-4x512", "rate", "", none},
+		{"set 1×1", "set-1x1", "rate", "", zk(2)},
+		{"get 64×32", "get-64x32", "rate", "", zk(10)},
+		{"get 1×1", "get-1x1", "rate", "", zk(1.5)},
+		{"Lock, `coord/lock`", "lock-go", "rate", "lock-recipe", zk(6)},
+		{"Lock, ZooKeeper recipe", "lock-recipe", "rate", "", zk(3)},
+		{"Write p99 at 10,000 writes/s", "write-p99", "p99", "", zk(4)},
+		{"set 64×32, agent", "agent-set-64x32", "rate", "set-64x32", none},
+		{"get 64×32, agent", "agent-get-64x32", "rate", "get-64x32", none},
+		{"set 64×32, TLS", "tls-set-64x32", "rate", "", none},
+		{"get 64×32, TLS", "tls-get-64x32", "rate", "", none},
+		{"Idle CPU, one member", "idle-1", "idle", "", Target{Etcd, 1}},
+		{"Idle CPU, three members", "idle-3", "idle", "", Target{Etcd, 1}},
+		{"Idle CPU, agent", "agent-idle", "idle", "", Target{Value: 0.002}},
+		{"Failover after SIGKILL", "failover-sigkill", "gap", "", none},
+		{"Failover after SIGSTOP", "failover-sigstop", "gap", "", none},
+	}
+}
+
+// LatencyRows returns the rows of the single-request latency table.
+func LatencyRows() []Row {
+	return []Row{
+		{Title: "set", Workload: "set-1x1"},
+		{Title: "get (local in ZooKeeper)", Workload: "get-1x1"},
+		{Title: "Local get", Workload: "local-1x1"},
+		{Title: "set, agent", Workload: "agent-set-1x1", PeerWorkload: "set-1x1"},
+		{Title: "get, agent", Workload: "agent-get-1x1", PeerWorkload: "get-1x1"},
+		{Title: "set, TLS", Workload: "tls-set-1x1"},
+	}
+}
+
+// AdditionalRows returns the rows that only the full plan measures.
+func AdditionalRows() []Row {
+	none := Target{}
+	return []Row{
+		{"set 64×32, one member", "standalone-set-64x32", "rate", "", none},
+		{"Local get 64×32, one member", "standalone-local-64x32", "rate", "", none},
+		{"Local get 64×32", "local-64x32", "rate", "", none},
+		{"create 16×16", "create-16x16", "rate", "", none},
+		{"90% get and 10% set, 64×32", "mixed-64x32", "rate", "", none},
+		{"Lock recipe, 64 clients on 16 locks", "lock-recipe-64x16", "rate", "", none},
+		{"Sessions opened and closed", "connect", "rate", "", none},
+		{"Share of peak throughput at twice the load", "overload", "kept", "", Target{Value: 0.9}},
+		{"Memory per idle session", "watchers-idle", "growth", "", none},
+		{"Fan-out to 10,000 watchers", "watchers-fanout", "last", "", none},
+		{"Fan-out to 97,500 watchers, five members", "watchers-97500", "last", "", none},
+		{"One million znodes, memory", "million-memory", "rss", "", none},
+		{"One million znodes, slowest write", "million-set-16x16", "max", "", none},
+		{"One million znodes, restart", "million-restart", "write", "", none},
+		{"Go API writes, 2,048 callers", "go-write-2048", "rate", "set-64x32", none},
+		{"Go API write latency, one caller", "go-write-1", "p50", "set-1x1", none},
+		{"Go API reads, 2,048 callers", "go-read-2048", "rate", "get-64x32", none},
+		{"Go API watch events, 10,000 watchers", "go-watch", "rate", "", none},
+	}
+}
+
+// Floor is a lower bound that is measured without Strata.
 type Floor struct {
-	ID     string // of the sample
-	Title  string
-	Metric string
-	Unit   Unit
-	Lower  bool
-	Of     string // the workload of Strata whose floor it is; empty: none alone
-	What   string // that workload, in words
+	Title    string
+	Workload string
+	Metric   string
+	// StrataTitle and StrataWorkload identify the closest Strata measurement.
+	StrataTitle, StrataWorkload string
 }
 
-// Floors is the second table, in its order.
+// Floors returns the rows of the floors table.
 func Floors() []Floor {
 	return []Floor{
-		{ID: "flush", Title: "100 bytes are written to a file and flushed", Metric: "p50", Unit: Seconds, Lower: true},
-		{ID: "echo", Title: "100 bytes go to another process and back", Metric: "p50", Unit: Seconds, Lower: true, Of: "get3-1x1", What: "get from local memory, one at a time"},
-		{ID: "raft-1", Title: "hashicorp/raft with nothing on top, three members, one caller", Metric: "p50", Unit: Seconds, Lower: true, Of: "nwrite-1", What: "Go API: one caller writes"},
-		{ID: "raft-2048", Title: "the same, 2,048 callers", Metric: "rate", Unit: PerSecond, Of: "nwrite-2048", What: "Go API: 2,048 callers write"},
-		{ID: "map", Title: "a look into a Go map of a million values", Metric: "ns", Unit: Nanos, Lower: true, Of: "nlocal", What: "Go API: a read from local memory, a million znodes"},
+		{"Write and fdatasync", "floor-fsync", "p50", "set 1×1", "set-1x1"},
+		{"TCP round trip between processes", "floor-echo", "p50", "Local get 1×1", "local-1x1"},
+		{"Bare Raft, one caller", "floor-raft-1", "p50", "set 1×1", "set-1x1"},
+		{"Bare Raft, 2,048 callers", "floor-raft-2048", "rate", "set 64×32", "set-64x32"},
+		{"Bare Raft, idle CPU per member", "floor-raft-idle", "idle", "Three members", "idle-3"},
+		{"Go map lookup, one million keys", "floor-map", "ns", "Go API local read", "go-local"},
 	}
 }

@@ -5,44 +5,52 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math"
 	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/bench/load"
 )
 
-// Sample is what one workload on one system gave in one round.
+// These are the systems that a sample can belong to.
+const (
+	Strata    = "strata" // the working tree
+	ZooKeeper = "zookeeper"
+	Etcd      = "etcd"
+	Baseline  = "baseline" // another commit of Strata
+	Machine   = "machine"  // no server: the sample is a floor
+)
+
+// Sample is the result of one workload on one system in one round.
 type Sample struct {
-	Row    string // the workload, see Rows
+	Row    string // the name of the workload
 	System string
 	Round  int
 
-	Failed  string             `json:",omitempty"` // why there is nothing else
-	Count   int64              `json:",omitempty"` // operations in the measurement
-	Seconds float64            `json:",omitempty"` // its length
-	Server  float64            `json:",omitempty"` // CPU seconds of the servers in it
-	Client  float64            `json:",omitempty"` // and of the driver
-	RSS     [2]int64           // resident memory of the servers at its beginning and end, bytes
-	Latency string             `json:",omitempty"` // see load.Latency
-	Values  map[string]float64 `json:",omitempty"`
-	Errors  map[string]int64   `json:",omitempty"` // operations that failed, by reason
+	Failed  string             `json:",omitempty"` // the error, if the workload failed
+	Count   int64              `json:",omitempty"` // successful operations
+	Seconds float64            `json:",omitempty"` // the length of the measurement
+	Server  float64            `json:",omitempty"` // CPU seconds of all servers
+	Client  float64            `json:",omitempty"` // CPU seconds of the driver
+	RSS     [2]int64           // resident bytes of all servers before and after the measurement
+	Latency string             `json:",omitempty"` // an encoded load.Latency
+	Values  map[string]float64 `json:",omitempty"` // workload-specific metrics
+	Errors  map[string]int64   `json:",omitempty"` // failed operations by reason
 }
 
-// Run is a whole run: the first line of its file, and the samples, one a line.
+// Run holds the description and the samples of a benchmark run.
 type Run struct {
 	When    time.Time
-	Mode    string // full or quick
+	Mode    string // default, full, quick or compare
 	Machine string
 	Commit  string
-	Peers   string   // their versions
-	Notes   []string `json:",omitempty"` // of the end: what was left out, and why
+	Peers   string   // the versions of ZooKeeper and etcd
+	Notes   []string `json:",omitempty"` // explanations of skipped workloads
 	Took    time.Duration
 
 	Samples []Sample `json:"-"`
 }
 
-// Write writes a run that Read reads.
+// Write encodes the run as JSON lines: its description, then one line per sample.
 func (r *Run) Write(w io.Writer) error {
 	enc := json.NewEncoder(w)
 	if err := enc.Encode(r); err != nil {
@@ -56,11 +64,11 @@ func (r *Run) Write(w io.Writer) error {
 	return nil
 }
 
-// Read reads what Write has written.
+// Read decodes the output of Run.Write.
 func Read(r io.Reader) (*Run, error) {
 	dec, run := json.NewDecoder(r), &Run{}
 	if err := dec.Decode(run); err != nil {
-		return nil, fmt.Errorf("the run: %w", err)
+		return nil, fmt.Errorf("decode the run description: %w", err)
 	}
 	for {
 		var s Sample
@@ -69,20 +77,20 @@ func Read(r io.Reader) (*Run, error) {
 			return run, nil
 		}
 		if err != nil {
-			return nil, fmt.Errorf("sample %d: %w", len(run.Samples)+1, err)
+			return nil, fmt.Errorf("decode sample %d: %w", len(run.Samples)+1, err)
 		}
 		run.Samples = append(run.Samples, s)
 	}
 }
 
-// Metric is one figure of a sample; false if the sample has none. Besides the names in Values there
-// are:
+// Metric returns the named metric, and false if the sample does not have it. In addition to the
+// keys of Values, these names are valid:
 //
-//	rate         operations per second
-//	cpu          CPU seconds of the servers per million operations
+//	rate              operations per second
+//	cpu               microseconds of server CPU time per operation
 //	p50 p99 p999 max  latency in seconds
-//	rss          resident memory at the end, bytes
-//	growth       what it grew by, bytes per operation
+//	rss               resident bytes at the end of the measurement
+//	growth            increase in resident bytes per operation
 func (s *Sample) Metric(name string) (float64, bool) {
 	if s.Failed != "" {
 		return 0, false
@@ -100,7 +108,7 @@ func (s *Sample) Metric(name string) (float64, bool) {
 		return float64(s.RSS[1]), s.RSS[1] > 0
 	case "growth":
 		g := float64(s.RSS[1] - s.RSS[0])
-		if g <= 0 { // what was freed meanwhile hides it
+		if g <= 0 { // freed memory hides the increase
 			return 0, false
 		}
 		return per(g, float64(s.Count))
@@ -124,72 +132,57 @@ func (s *Sample) quantile(q float64) (float64, bool) {
 	return l.At(q).Seconds(), true
 }
 
-// Spread is the median of some figures, and their least and greatest.
-type Spread struct{ Median, Least, Most float64 }
+// spread is the median and the range of a set of values.
+type spread struct{ Median, Min, Max float64 }
 
-// spread sums up figures; false if there are none.
-func spread(all []float64) (Spread, bool) {
-	if len(all) == 0 {
-		return Spread{}, false
+// summarize returns the spread of values, and false if there are none.
+func summarize(values []float64) (spread, bool) {
+	n := len(values)
+	if n == 0 {
+		return spread{}, false
 	}
-	all = slices.Sorted(slices.Values(all))
-	n := len(all)
-	return Spread{(all[(n-1)/2] + all[n/2]) / 2, all[0], all[n-1]}, true
+	values = slices.Sorted(slices.Values(values))
+	return spread{(values[(n-1)/2] + values[n/2]) / 2, values[0], values[n-1]}, true
 }
 
-// of is the figures of a system, by round; several of one round are replaced by their median.
-func (r *Run) of(row, system, metric string) map[int]float64 {
-	rounds := make(map[int][]float64)
+// samplesOf returns the samples of a workload on a system, including failed ones.
+func (r *Run) samplesOf(workload, system string) (samples []Sample) {
 	for _, s := range r.Samples {
-		if s.Row != row || s.System != system {
-			continue
+		if s.Row == workload && s.System == system {
+			samples = append(samples, s)
 		}
+	}
+	return samples
+}
+
+// byRound returns the value of a metric in each round. If a round has several samples, their median
+// is its value.
+func (r *Run) byRound(workload, system, metric string) map[int]float64 {
+	rounds := make(map[int][]float64)
+	for _, s := range r.samplesOf(workload, system) {
 		if v, ok := s.Metric(metric); ok {
 			rounds[s.Round] = append(rounds[s.Round], v)
 		}
 	}
 	medians := make(map[int]float64, len(rounds))
-	for round, all := range rounds {
-		m, _ := spread(all) // there is one at least
-		medians[round] = m.Median
+	for round, values := range rounds {
+		s, _ := summarize(values) // values is not empty
+		medians[round] = s.Median
 	}
 	return medians
 }
 
-// all is the figures of a system, of all rounds.
-func (r *Run) all(row, system, metric string) []float64 {
-	var all []float64
-	for _, s := range r.Samples {
-		if s.Row == row && s.System == system {
-			if v, ok := s.Metric(metric); ok {
-				all = append(all, v)
-			}
-		}
-	}
-	return all
+// median returns the median of a metric over all rounds, and false if no round has it.
+func (r *Run) median(workload, system, metric string) (float64, bool) {
+	s, ok := summarize(slices.Collect(maps.Values(r.byRound(workload, system, metric))))
+	return s.Median, ok
 }
 
-// failure is why a system has no figures for the row; empty: it was not asked.
-func (r *Run) failure(row, system string) string {
-	for _, s := range r.Samples {
-		if s.Row == row && s.System == system && s.Failed != "" {
-			return s.Failed
-		}
-	}
-	return ""
-}
-
-// times tells, round by round, how many times better Strata's figure is than the peer's: 2 is twice
-// the rate, or half the time.
-func times(strata, peer map[int]float64, lower bool) []float64 {
-	var all []float64
-	for _, round := range slices.Sorted(maps.Keys(strata)) {
-		a, b := strata[round], peer[round]
-		if lower {
-			a, b = b, a
-		}
-		if t := a / b; b > 0 && a > 0 && !math.IsInf(t, 0) {
-			all = append(all, t)
+// ratios returns a divided by b for each round in which both are positive.
+func ratios(a, b map[int]float64) (all []float64) {
+	for _, round := range slices.Sorted(maps.Keys(a)) {
+		if a[round] > 0 && b[round] > 0 {
+			all = append(all, a[round]/b[round])
 		}
 	}
 	return all

@@ -1,13 +1,9 @@
-// Watchers measures how long a change takes until very many ZooKeeper clients have read it, which
-// are connected to agents, and beside that ZooKeeper with observers. It prints each figure beside
-// its aim. All processes run on this machine.
+// Watchers measures how long 100,000 ZooKeeper clients on agents take to read a change, and compares
+// the result with ZooKeeper observers if Debian's zookeeper package is installed. It uses fewer
+// clients if -clients is set, or if memory or the open file limit is insufficient.
 //
-//	go -C bench run ./watchers           # some minutes, on a machine that does nothing else
-//	go -C bench run ./watchers -quick    # few clients and agents, to see that it works
-//	go -C bench run ./watchers -clients 20000
-//
-// Without the memory, or the open files, for all clients there are fewer, and it says so. Without
-// Debian's package zookeeper there is nothing to compare with.
+//	go -C bench run ./watchers          # five minutes; needs an idle machine
+//	go -C bench run ./watchers -quick   # smoke test
 package main
 
 import (
@@ -23,7 +19,7 @@ import (
 )
 
 func main() {
-	// The clients are processes of this program: see zk.Multitude.
+	// zk.Multitude starts this program again to run the clients.
 	if len(os.Args) == 4 && os.Args[1] == "drive" {
 		spec, err := load.ParseSpec(os.Args[3])
 		if err == nil {
@@ -35,7 +31,7 @@ func main() {
 		}
 		return
 	}
-	clients := flag.Int("clients", full.clients, "how many ZooKeeper clients there are")
+	clients := flag.Int("clients", full.clients, "number of ZooKeeper clients")
 	aims.Main("watchers", func(ctx context.Context, small bool, w io.Writer) error {
 		p := full
 		if small {
@@ -47,12 +43,12 @@ func main() {
 	})
 }
 
-// plan is how much is done.
+// plan sets the size and duration of a run.
 type plan struct {
 	clients   int
 	agents    int
-	observers int // of ZooKeeper
-	rounds    int // changes of the value that all clients watch
+	observers int // ZooKeeper observers
+	rounds    int // writes to the value that all clients watch
 }
 
 var (

@@ -33,9 +33,9 @@ func run(ctx context.Context, p plan, w io.Writer) (err error) {
 	}
 	switch n, why := room.clients(&p); {
 	case n == 0:
-		return fmt.Errorf("there is no room for any client: %s", why)
+		return fmt.Errorf("insufficient resources for any client: %s", why)
 	case n < p.clients:
-		if _, err := fmt.Fprintf(w, "%d clients in place of %d: %s\n", n, p.clients, why); err != nil {
+		if _, err := fmt.Fprintf(w, "using %d clients instead of %d: %s\n", n, p.clients, why); err != nil {
 			return err
 		}
 		p.clients = n
@@ -55,10 +55,10 @@ func run(ctx context.Context, p plan, w io.Writer) (err error) {
 	if err != nil {
 		return fmt.Errorf("strata: %w", err)
 	}
-	t.Line(fmt.Sprintf("%d clients behind %d agents: the last has read a change", p.clients,
+	t.Line(fmt.Sprintf("time for %d clients on %d agents to read a change", p.clients,
 		p.agents), ours, 2, "s")
 	if _, err := os.Stat(jar); err != nil {
-		_, err = fmt.Fprintln(w, "nothing to compare with: install Debian's package zookeeper")
+		_, err = fmt.Fprintln(w, "comparison skipped: install Debian's zookeeper package")
 		return errors.Join(t.Err, err)
 	}
 	k = cluster.ZooKeeperWithObservers(jar, heap, voters)
@@ -66,8 +66,8 @@ func run(ctx context.Context, p plan, w io.Writer) (err error) {
 	if err != nil {
 		return fmt.Errorf("zookeeper: %w", err)
 	}
-	t.Line(fmt.Sprintf("  the same with ZooKeeper and %d observers", p.observers), theirs, 0, "s")
-	t.Line("  part of ZooKeeper's time", ours/theirs, 0.2, "")
+	t.Line(fmt.Sprintf("  ZooKeeper with %d observers", p.observers), theirs, 0, "s")
+	t.Line("  Strata's time relative to ZooKeeper's", ours/theirs, 0.2, "")
 	return t.Err
 }
 
@@ -92,7 +92,7 @@ func measure(
 	for lines := json.NewDecoder(&out); ; {
 		var l load.Line
 		if err := lines.Decode(&l); err != nil {
-			return 0, fmt.Errorf("there is no result: %w", err)
+			return 0, fmt.Errorf("read driver result: %w", err)
 		}
 		if l.Result != nil {
 			return l.Result.Values["last"], nil

@@ -24,7 +24,7 @@ type room struct {
 func roomHere() (room, error) {
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
-		return room{}, fmt.Errorf("the limit of open files: %w", err)
+		return room{}, fmt.Errorf("get the open file limit: %w", err)
 	}
 	b, err := os.ReadFile("/proc/meminfo")
 	if err != nil {
@@ -45,7 +45,7 @@ func (r room) clients(p *plan) (n int, why string) {
 	n = p.clients
 	// A tenth of the files stays for the server itself, and Strata keeps more.
 	if most := min(p.agents, p.observers) * r.files * 3 / 4; n > most {
-		n, why = most, fmt.Sprintf("a process may have %d files open", r.files)
+		n, why = most, fmt.Sprintf("each process is limited to %d files", r.files)
 	}
 	servers := int64(max(p.agents, p.observers) + voters)
 	if most := int((r.memory*9/10 - servers*perServer) / perClient); n > most {

@@ -14,19 +14,19 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// mix makes the requests of one session.
+// mix generates the requests of one session.
 type mix struct {
 	op    string
 	keys  []string
-	dir   string // creates go below it
+	dir   string // the path prefix of created znodes
 	made  int
 	value []byte
 	rng   *rand.Rand
 	next  jute.NodeOp
-	batch func() []jute.NodeOp // populate: what is to be created by one request; nothing: all is done
+	batch func() []jute.NodeOp // if set, returns the next multi request, or nil when done
 }
 
-// queue adds the next request to what c writes. False: there is none left.
+// queue adds the next request to the send buffer of c. It returns false if no request is left.
 func (m *mix) queue(c *Conn) bool {
 	if m.batch != nil {
 		ops := m.batch()
@@ -39,7 +39,7 @@ func (m *mix) queue(c *Conn) bool {
 	return true
 }
 
-// request is the next request about one znode; it is valid until the next call.
+// request returns the next single-znode request, which is valid until the next call.
 func (m *mix) request() *jute.NodeOp {
 	op := m.op
 	if op == "mixed" {
@@ -68,12 +68,12 @@ func value(size int) []byte {
 	return b
 }
 
-// window is the time of a measurement.
+// window is the time interval of a measurement.
 type window struct{ from, until time.Time }
 
 func (w window) has(t time.Time) bool { return !t.Before(w.from) && !t.After(w.until) }
 
-// tally is what one session saw; merge adds those of others.
+// tally holds the latencies, successes and errors of one or more sessions.
 type tally struct {
 	latency *load.Latency
 	count   int64
@@ -92,13 +92,13 @@ func (t *tally) merge(o *tally) {
 	}
 }
 
-// session drives one connection in a closed loop: each reply lets the next request go.
+// session drives one connection in a closed loop: it sends a new request for each reply.
 type session struct {
 	c      *Conn
 	mix    *mix
 	window window
 	seen   *tally
-	sent   []time.Time // ring of those under way, in the order of the requests
+	sent   []time.Time // a ring buffer with the send times of the requests in flight
 	first  int
 	count  int
 }
@@ -111,7 +111,7 @@ func (s *session) send(now time.Time) {
 	s.count++
 }
 
-// run ends when everything is answered after the end of the window.
+// run sends requests until the window ends, then waits for the remaining replies.
 func (s *session) run() error {
 	now := time.Now()
 	for range s.sent {
@@ -123,7 +123,7 @@ func (s *session) run() error {
 	for s.count > 0 {
 		r, err := s.c.Receive()
 		if err != nil {
-			return fmt.Errorf("%d requests under way: %w", s.count, err)
+			return fmt.Errorf("receive with %d requests in flight: %w", s.count, err)
 		}
 		if r.Xid == jute.XidEvent {
 			continue
@@ -152,12 +152,13 @@ func (s *session) run() error {
 	return nil
 }
 
-// prepare makes the keys or the folders that the ops need.
+// prepare creates the keys or the parent znode that the workload needs, unless they exist.
 func prepare(ctx context.Context, spec load.Spec) error {
-	c, err := Dial(ctx, spec.Servers[0], Dialing{})
+	conns, err := open(ctx, spec, 1, 0)
 	if err != nil {
 		return err
 	}
+	c := conns[0]
 	defer c.Cut()
 	defer context.AfterFunc(ctx, c.Cut)()
 	if spec.Op == "create" {
@@ -170,11 +171,10 @@ func prepare(ctx context.Context, spec load.Spec) error {
 	return errors.Join(c.Close(), fill(ctx, spec))
 }
 
-// batch is how many keys one request of fill creates.
+// batch is the number of keys per request in fill.
 const batch = 100
 
-// fill creates spec.Keys keys, by 8 sessions with 4 requests under way each. If the last key is
-// there, all are.
+// fill creates spec.Keys keys, using 8 sessions with 4 requests in flight each.
 func fill(ctx context.Context, spec load.Spec) error {
 	conns, err := open(ctx, spec, 8, 16<<10)
 	if err != nil {
@@ -207,7 +207,7 @@ func fill(ctx context.Context, spec load.Spec) error {
 	return err
 }
 
-// drive runs a closed loop on each connection and adds up what they saw. An error is that of the
+// drive runs a closed loop on each connection. It returns the merged tallies and the error of the
 // first session that failed.
 func drive(conns []*Conn, depth int, w window, mixOf func(i int) *mix) (*tally, error) {
 	errs, tallies := make([]error, len(conns)), make([]*tally, len(conns))
@@ -226,7 +226,8 @@ func drive(conns []*Conn, depth int, w window, mixOf func(i int) *mix) (*tally, 
 	return all, firstOf(errs)
 }
 
-// Closed is the workload "closed": spec.Sessions sessions keep spec.Depth requests under way each.
+// Closed runs the "closed" workload, in which each of spec.Sessions sessions keeps spec.Depth
+// requests in flight.
 func Closed(ctx context.Context, spec load.Spec, out *load.Out) error {
 	if err := prepare(ctx, spec); err != nil {
 		return err
@@ -255,8 +256,8 @@ func windowOf(spec load.Spec) window {
 	return window{from, from.Add(spec.Duration)}
 }
 
-// markWindow writes the marks when their time has come; it has ended when the channel gives its
-// error.
+// markWindow writes the begin and end marks at the bounds of w. The returned channel receives the
+// write error, or nil, after the end mark.
 func markWindow(w window, out *load.Out) <-chan error {
 	done := make(chan error, 1)
 	go func() {

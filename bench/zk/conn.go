@@ -2,6 +2,7 @@ package zk
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -14,14 +15,14 @@ import (
 
 const (
 	sessionTimeout = 40 * time.Second
-	maxFrame       = 64 << 20 // bytes of a reply
+	maxFrame       = 64 << 20 // the maximum reply size in bytes
 )
 
-// ErrExpired: the session that was to be resumed has ended.
-var ErrExpired = errors.New("the session has ended")
+// ErrExpired is returned by Dial if the session to resume has expired.
+var ErrExpired = errors.New("session expired")
 
-// Identity is what a client needs to resume its session elsewhere. The zero value asks for a new
-// session.
+// Identity holds the state that a client needs to resume its session on another server. The zero
+// value requests a new session.
 type Identity struct {
 	ID       int64
 	Password []byte
@@ -32,23 +33,24 @@ type Identity struct {
 type Conn struct {
 	nc net.Conn
 
-	out []byte // of the sender: frames that are not yet written
-	xid int32  // of the sender
+	out []byte // frames not yet written; owned by the sender
+	xid int32  // the last request ID; owned by the sender
 
-	in   []byte   // of the receiver: a ring would save nothing, a frame is always read whole
-	r, w int      // in[r:w] is what was read and not yet looked at
-	id   Identity // of the receiver
+	in   []byte   // the read buffer; owned by the receiver
+	r, w int      // in[r:w] has been read but not yet parsed
+	id   Identity // owned by the receiver
 }
 
-// Dialing says how to connect.
+// Dialing holds the options of Dial.
 type Dialing struct {
-	Source net.IP   // the address to connect from; nil: any
-	Buffer int      // bytes for replies at first; default 4 kB
-	Resume Identity // the session; zero: a new one
+	Source net.IP      // the local address; if nil, the system chooses one
+	Buffer int         // the initial read buffer size; the default is 4 KiB
+	Resume Identity    // the session to resume; if zero, a new session is opened
+	TLS    *tls.Config // if nil, the connection is plaintext
 }
 
-// Dial connects to a server and opens or resumes a session. Errors: ErrExpired, the network's,
-// ctx's.
+// Dial connects to a server and opens or resumes a session. It returns ErrExpired if the session
+// cannot be resumed.
 func Dial(ctx context.Context, addr string, how Dialing) (*Conn, error) {
 	dialer := net.Dialer{KeepAlive: -1}
 	if how.Source != nil {
@@ -57,6 +59,9 @@ func Dial(ctx context.Context, addr string, how Dialing) (*Conn, error) {
 	nc, err := dialer.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
+	}
+	if how.TLS != nil {
+		nc = tls.Client(nc, how.TLS)
 	}
 	stop := context.AfterFunc(ctx, func() { nc.Close() })
 	c := &Conn{nc: nc, in: make([]byte, max(how.Buffer, 256)), id: how.Resume}
@@ -97,7 +102,7 @@ func (c *Conn) greet() error {
 	return nil
 }
 
-// Queue adds a request to what Flush writes, and returns its xid.
+// Queue adds a request to the send buffer and returns its xid. Flush sends the buffer.
 func (c *Conn) Queue(op *jute.NodeOp) int32 {
 	c.xid++
 	at := len(c.out)
@@ -106,7 +111,7 @@ func (c *Conn) Queue(op *jute.NodeOp) int32 {
 	return c.xid
 }
 
-// queueBare adds a request without a record, or with that of a path alone.
+// queueBare queues a request whose body is empty or consists only of a path.
 func (c *Conn) queueBare(op jute.Opcode, path string) {
 	c.xid++
 	at := len(c.out)
@@ -118,7 +123,7 @@ func (c *Conn) queueBare(op jute.Opcode, path string) {
 	c.out = jute.EndFrame(c.out, at)
 }
 
-// queueMulti adds a multi, whose parts succeed together or not at all.
+// queueMulti queues an atomic multi request.
 func (c *Conn) queueMulti(ops []jute.NodeOp) {
 	c.xid++
 	at := len(c.out)
@@ -126,7 +131,7 @@ func (c *Conn) queueMulti(ops []jute.NodeOp) {
 	c.out = jute.EndFrame(jute.AppendMulti(h.Append(jute.BeginFrame(c.out)), ops), at)
 }
 
-// Flush writes what is queued.
+// Flush sends all queued requests.
 func (c *Conn) Flush() error {
 	if len(c.out) == 0 {
 		return nil
@@ -136,7 +141,7 @@ func (c *Conn) Flush() error {
 	return err
 }
 
-// Reply is a reply or, with Xid jute.XidEvent, an event.
+// Reply is a response, or a watch event if Xid is jute.XidEvent.
 type Reply struct {
 	Xid  int32
 	Code jute.Code
@@ -164,29 +169,29 @@ func (c *Conn) Receive() (Reply, error) {
 	}
 }
 
-// parseReply reads a frame by hand: this is done for every request, and a Decoder would be
-// allocated.
+// parseReply decodes a reply header without a jute.Decoder, which would cost an allocation per
+// request.
 func parseReply(b []byte) (Reply, error) {
 	if len(b) < 16 {
-		return Reply{}, fmt.Errorf("a reply of %d bytes", len(b))
+		return Reply{}, fmt.Errorf("reply too short (%d bytes)", len(b))
 	}
 	return Reply{Xid: int32(binary.BigEndian.Uint32(b)), Code: jute.Code(binary.BigEndian.Uint32(b[12:])), Body: b[16:]}, nil
 }
 
-// Buffered tells whether Receive has a whole frame without waiting.
+// Buffered reports whether a complete frame is buffered, so that Receive need not read.
 func (c *Conn) Buffered() bool {
 	have := c.w - c.r
 	return have >= 4 && have-4 >= int(binary.BigEndian.Uint32(c.in[c.r:]))
 }
 
-// frame is the next frame's body, valid until the next call.
+// frame returns the body of the next frame, which is valid until the next call.
 func (c *Conn) frame() ([]byte, error) {
 	if err := c.fill(4); err != nil {
 		return nil, err
 	}
 	n := binary.BigEndian.Uint32(c.in[c.r:])
 	if n > maxFrame {
-		return nil, fmt.Errorf("a frame of %d bytes", n)
+		return nil, fmt.Errorf("frame too large (%d bytes)", n)
 	}
 	if err := c.fill(4 + int(n)); err != nil {
 		return nil, err
@@ -196,7 +201,7 @@ func (c *Conn) frame() ([]byte, error) {
 	return b, nil
 }
 
-// fill reads until n bytes are there.
+// fill reads until at least n bytes are buffered.
 func (c *Conn) fill(n int) error {
 	if c.w-c.r >= n {
 		return nil
@@ -213,7 +218,7 @@ func (c *Conn) fill(n int) error {
 	return err
 }
 
-// Do sends one request and waits for its reply; events that come before it are given to event,
+// Do sends one request and waits for its reply. It passes watch events that arrive first to event,
 // which may be nil.
 func (c *Conn) Do(op *jute.NodeOp, event func(jute.WatcherEvent)) (Reply, error) {
 	xid := c.Queue(op)
@@ -238,14 +243,15 @@ func (c *Conn) await(xid int32, event func(jute.WatcherEvent)) (Reply, error) {
 				event(e)
 			}
 		case r.Xid != xid:
-			return Reply{}, fmt.Errorf("reply to request %d, awaited is %d", r.Xid, xid)
+			return Reply{}, fmt.Errorf("got a reply to request %d, want request %d", r.Xid, xid)
 		default:
 			return r, nil
 		}
 	}
 }
 
-// Sync waits until the server has everything that was acknowledged anywhere before.
+// Sync waits until the server has applied every write that the cluster acknowledged before the
+// call.
 func (c *Conn) Sync(path string) error {
 	c.queueBare(jute.OpSync, path)
 	r, err := c.await(c.xid, nil)
@@ -255,28 +261,28 @@ func (c *Conn) Sync(path string) error {
 	return err
 }
 
-// Identity is the session's. It may be called by the receiver.
+// Identity returns the session's identity. Only the receiving goroutine may call it.
 func (c *Conn) Identity() Identity { return c.id }
 
-// Within bounds all that is done on the connection from now on; zero: no bound.
+// Within sets a deadline of d from now for all reads and writes. Zero removes the deadline.
 func (c *Conn) Within(d time.Duration) {
 	var t time.Time
 	if d > 0 {
 		t = time.Now().Add(d)
 	}
-	// It fails only on a closed connection, which the next call notices.
+	// SetDeadline fails only on a closed connection, which the next read or write reports.
 	_ = c.nc.SetDeadline(t)
 }
 
-// Close ends the session and the connection.
+// Close closes the session and the connection.
 func (c *Conn) Close() error {
 	c.queueBare(jute.OpCloseSession, "")
 	_, err := c.await(c.xid, nil)
-	if errors.Is(err, io.EOF) { // a server may close before its reply is read
+	if errors.Is(err, io.EOF) { // the server may disconnect before its reply is read
 		err = nil
 	}
 	return errors.Join(err, c.nc.Close())
 }
 
-// Cut ends the connection and leaves the session to its timeout. It may be called by any goroutine.
+// Cut closes the connection and lets the session expire. Any goroutine may call it.
 func (c *Conn) Cut() { c.nc.Close() }

@@ -90,7 +90,7 @@ func startCrowd(ctx context.Context, spec load.Spec, path string) (*crowd, error
 		c.work.Go(func() {
 			if err := c.drive(ctx, spec, i); err != nil && !c.ending.Load() {
 				select {
-				case c.failed <- fmt.Errorf("a watcher: %w", err):
+				case c.failed <- fmt.Errorf("watcher failed: %w", err):
 				default:
 				}
 			}
@@ -205,7 +205,7 @@ func (c *crowd) arm() error {
 	for _, s := range c.swarms {
 		for seat := range s.peers {
 			if err := s.write(seat, c.read); err != nil {
-				return fmt.Errorf("a watcher: %w", err)
+				return fmt.Errorf("watcher failed: %w", err)
 			}
 		}
 	}
@@ -268,6 +268,6 @@ func (c *crowd) await(most time.Duration) error {
 	case err := <-c.failed:
 		return err
 	case <-limit.C:
-		return fmt.Errorf("%d watchers are missing after %v", c.missing.Load(), most)
+		return fmt.Errorf("%d watchers were not notified within %v", c.missing.Load(), most)
 	}
 }

@@ -60,7 +60,7 @@ func Failover(ctx context.Context, spec load.Spec, out *load.Out, told io.Reader
 		return err
 	}
 	if time.Now().After(limit) {
-		return fmt.Errorf("no writes %v after the leader was gone", killPatience)
+		return fmt.Errorf("writes did not resume within %v of the leader failure", killPatience)
 	}
 	if err := w.verify(ctx); err != nil {
 		return err

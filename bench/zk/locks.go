@@ -76,13 +76,13 @@ func (l *locker) run(w window) error {
 		}
 		node, err := l.take()
 		if err != nil {
-			return fmt.Errorf("take the lock: %w", err)
+			return fmt.Errorf("acquire the lock: %w", err)
 		}
 		if now := time.Now(); w.has(now) {
 			l.seen.latency.Add(now.Sub(began))
 		}
 		if l.holders.Add(1) != 1 {
-			return errors.New("two clients hold the lock")
+			return errors.New("mutual exclusion violated: two clients hold the lock")
 		}
 		l.holders.Add(-1)
 		if _, err := l.ask(jute.NodeOp{Op: jute.OpDelete, Path: node, Version: -1}); err != nil {
@@ -121,7 +121,7 @@ func (l *locker) take() (string, error) {
 		slices.Sort(names)
 		i, found := slices.BinarySearch(names, node[len(l.dir)+1:])
 		if !found {
-			return "", fmt.Errorf("%s is not among the children", node)
+			return "", fmt.Errorf("lock znode %s is missing from its parent", node)
 		}
 		if i == 0 {
 			return node, nil
@@ -147,7 +147,7 @@ func (l *locker) waitEvent() error {
 	}
 	var e jute.WatcherEvent
 	if r.Xid != jute.XidEvent {
-		return fmt.Errorf("reply to request %d, awaited is an event", r.Xid)
+		return fmt.Errorf("got a reply to request %d, want a watch event", r.Xid)
 	}
 	if err := e.Decode(jute.NewDecoder(r.Body)); err != nil {
 		return err

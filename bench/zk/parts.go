@@ -98,7 +98,7 @@ func (p *part) next() (load.Line, error) {
 	var l load.Line
 	if err := p.out.Decode(&l); err != nil {
 		// What it said is complete when it has ended.
-		return l, fmt.Errorf("a part of the crowd: %w: %s", errors.Join(err, p.cmd.Wait()), strings.TrimSpace(p.words.String()))
+		return l, fmt.Errorf("client subprocess failed: %w: %s", errors.Join(err, p.cmd.Wait()), strings.TrimSpace(p.words.String()))
 	}
 	return l, nil
 }

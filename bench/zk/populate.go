@@ -35,7 +35,7 @@ const attempt = 150 * time.Millisecond
 // first read of a key, in seconds.
 func Recover(ctx context.Context, spec load.Spec, out *load.Out) error {
 	since := time.Unix(0, spec.Since)
-	ctx, cancel := context.WithTimeoutCause(ctx, 2*time.Minute, errors.New("the servers are not back"))
+	ctx, cancel := context.WithTimeoutCause(ctx, 2*time.Minute, errors.New("timed out waiting for the servers to restart"))
 	defer cancel()
 	last := key(spec.Root, spec.Keys-1)
 	var read time.Duration
@@ -74,7 +74,7 @@ func Recover(ctx context.Context, spec load.Spec, out *load.Out) error {
 	}
 }
 
-var errGone = errors.New("a znode is lost")
+var errGone = errors.New("znode lost")
 
 func try(ctx context.Context, addr string, f func(*Conn) error) error {
 	dialing, cancel := context.WithTimeout(ctx, attempt)

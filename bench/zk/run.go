@@ -33,5 +33,5 @@ func Run(ctx context.Context, spec load.Spec, out *load.Out, told io.Reader) err
 	case "failover":
 		return Failover(ctx, spec, out, told)
 	}
-	return fmt.Errorf("no workload %q", spec.Kind)
+	return fmt.Errorf("unknown workload %q", spec.Kind)
 }

@@ -39,7 +39,7 @@ type peer struct {
 }
 
 var (
-	errHungUp = errors.New("the server has hung up")
+	errHungUp = errors.New("connection closed by the server")
 	// connecting and closing are frames that every session sends.
 	connecting = func() []byte {
 		q := jute.ConnectRequest{Timeout: int32(sessionTimeout.Milliseconds()), Password: make([]byte, jute.PasswordLen), HasReadOnly: true}
@@ -86,7 +86,7 @@ func swarms(n int) ([]*swarm, error) {
 func (s *swarm) dial(seat int, server string, number int) error {
 	to, err := netip.ParseAddrPort(server)
 	if err != nil || !to.Addr().Is4() {
-		return fmt.Errorf("the server %q: an IPv4 address is needed: %w", server, err)
+		return fmt.Errorf("server address %q must be IPv4: %w", server, err)
 	}
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {

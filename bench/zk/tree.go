@@ -13,12 +13,12 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// folders is over how many znodes the keys are spread, so that no child list is long.
+// folders is the number of parent znodes that share the keys, which keeps child lists short.
 const folders = 256
 
 var openACL = []jute.ACL{{Perms: 31, Scheme: jute.NullString{S: "world", Valid: true}, ID: "anyone"}}
 
-// key is the path of key i below root.
+// key returns the path of key i below root.
 func key(root string, i int) string {
 	return root + "/keys/" + strconv.Itoa(i%folders) + "/" + strconv.Itoa(i)
 }
@@ -31,7 +31,7 @@ func keys(root string, n int) []string {
 	return all
 }
 
-// mkdir creates path and what is above it.
+// mkdir creates path and its missing ancestors.
 func mkdir(c *Conn, path string) error {
 	for end := 1; end <= len(path); end++ {
 		if end < len(path) && path[end] != '/' {
@@ -48,8 +48,8 @@ func mkdir(c *Conn, path string) error {
 	return nil
 }
 
-// sourceOf is the loopback address that connection i comes from: one address has too few ports for
-// a crowd.
+// sourceOf returns the local address for connection i to a loopback server. A single address has
+// too few ports for the largest workloads.
 func sourceOf(server string, i int) net.IP {
 	if !strings.HasPrefix(server, "127.") {
 		return nil
@@ -57,8 +57,12 @@ func sourceOf(server string, i int) net.IP {
 	return net.IPv4(127, 0, 0, byte(2+i%64))
 }
 
-// open opens n sessions, spread over the servers, some at a time.
+// open opens n sessions concurrently, and assigns them to the servers round-robin.
 func open(ctx context.Context, spec load.Spec, n, buffer int) ([]*Conn, error) {
+	secure, err := clientTLS(spec.CA)
+	if err != nil {
+		return nil, err
+	}
 	conns, errs := make([]*Conn, n), make([]error, n)
 	var wg sync.WaitGroup
 	const atATime = 64
@@ -66,7 +70,8 @@ func open(ctx context.Context, spec load.Spec, n, buffer int) ([]*Conn, error) {
 		wg.Go(func() {
 			for i := w; i < n; i += atATime {
 				addr := spec.Servers[i%len(spec.Servers)]
-				conns[i], errs[i] = Dial(ctx, addr, Dialing{Source: sourceOf(addr, i), Buffer: buffer})
+				conns[i], errs[i] = Dial(ctx, addr,
+					Dialing{Source: sourceOf(addr, i), Buffer: buffer, TLS: secure})
 			}
 		})
 	}
@@ -95,7 +100,7 @@ func cut(conns []*Conn) {
 	}
 }
 
-// closeAll ends the sessions, a few at a time; what fails ends by its timeout.
+// closeAll closes the sessions concurrently. A session that cannot be closed expires later.
 func closeAll(conns []*Conn) {
 	var wg sync.WaitGroup
 	const atATime = 64
@@ -103,7 +108,7 @@ func closeAll(conns []*Conn) {
 		wg.Go(func() {
 			for i := w; i < len(conns); i += atATime {
 				conns[i].Within(sessionTimeout)
-				_ = conns[i].Close() // the measurement is over
+				_ = conns[i].Close() // errors after the measurement do not matter
 			}
 		})
 	}

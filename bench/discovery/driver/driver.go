@@ -104,7 +104,7 @@ func (d *driver) carryOut(ctx context.Context, words []string) ([]time.Duration,
 	case "clear0":
 		return nil, d.clear(ctx)
 	}
-	return nil, errors.New("there is no such command")
+	return nil, errors.New("unknown command")
 }
 
 func (d *driver) instance(n int) Instance { return Instance{followed, n, FirstPort + d.ports[n]} }
@@ -164,7 +164,7 @@ func (d *driver) tell(ctx context.Context, what string, n int) ([]time.Duration,
 	case last := <-a.last:
 		return []time.Duration{last.Sub(began)}, <-acted
 	case <-late.C:
-		return nil, fmt.Errorf("%d callers have not heard of it after %v", a.missing.Load(),
+		return nil, fmt.Errorf("%d callers were not notified within %v", a.missing.Load(),
 			patience)
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
@@ -234,7 +234,7 @@ func until(ctx context.Context, callers []Caller, n int) error {
 			select {
 			case <-time.After(time.Millisecond):
 			case <-ctx.Done():
-				return fmt.Errorf("a caller knows %d instances, not %d: %w", c.Len(), n,
+				return fmt.Errorf("a caller has %d instances, want %d: %w", c.Len(), n,
 					context.Cause(ctx))
 			}
 		}

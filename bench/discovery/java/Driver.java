@@ -148,7 +148,7 @@ abstract class Driver {
                 each(filled, k -> programs[k % PROGRAMS].remove(ofMany(k)));
                 return "";
             default:
-                throw new IllegalArgumentException("there is no command " + words[0]);
+                throw new IllegalArgumentException("unknown command " + words[0]);
         }
     }
 
@@ -181,7 +181,7 @@ abstract class Driver {
         long began = System.nanoTime();
         act.on(i);
         if (!a.missing.await(PATIENCE_SECONDS, TimeUnit.SECONDS)) {
-            throw new IllegalStateException(a.missing.getCount() + " callers have not heard of it");
+            throw new IllegalStateException(a.missing.getCount() + " callers were not notified");
         }
         awaited.remove(a);
         return a.last.get() - began;

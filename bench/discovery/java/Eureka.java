@@ -107,7 +107,7 @@ final class Eureka extends Driver {
 
     private static void check(EurekaHttpResponse<Void> r) {
         if (r.getStatusCode() / 100 != 2) {
-            throw new IllegalStateException("the server answers " + r.getStatusCode());
+            throw new IllegalStateException("unexpected HTTP status " + r.getStatusCode());
         }
     }
 

@@ -30,7 +30,7 @@ type System interface {
 }
 
 // ErrNone says that a system keeps no former contents.
-var ErrNone = errors.New("no versions are kept")
+var ErrNone = errors.New("the system keeps no version history")
 
 // Plan is how much is done.
 type Plan struct {
@@ -89,7 +89,7 @@ func content(n, size int) []byte {
 
 func (f *Figures) changes(ctx context.Context, s System, p Plan) error {
 	if err := s.Put(ctx, content(0, p.Size)); err != nil {
-		return fmt.Errorf("the first write: %w", err)
+		return fmt.Errorf("write the initial value: %w", err)
 	}
 	// has is the number of the latest write that a program has.
 	has := make([]atomic.Int64, p.Programs)
@@ -131,7 +131,7 @@ func (f *Figures) changes(ctx context.Context, s System, p Plan) error {
 				f.Last = append(f.Last, float64(at.Sub(begun)))
 			}
 		case <-late.C:
-			return fmt.Errorf("%d programs have not heard of a write after %v", missing.Load(),
+			return fmt.Errorf("%d clients did not receive a write within %v", missing.Load(),
 				patience)
 		case <-ctx.Done():
 			return context.Cause(ctx)

@@ -1,0 +1,77 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"runtime"
+	"strings"
+)
+
+// environment holds the paths and versions that bench/run passes in environment variables.
+type environment struct {
+	self     string // this program, which is also the driver for Strata and ZooKeeper
+	strata   string // the server built from the working tree
+	baseline string // the server built from the commit of a comparison
+	etcd     string // the etcd server, which is also its driver
+	jar      string // ZooKeeper
+	work     string // the parent of all data directories
+	out      string // the directory for RESULTS.md and results.jsonl
+	commit   string
+	peers    string // the versions of ZooKeeper and etcd
+}
+
+func readEnvironment() (environment, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return environment{}, err
+	}
+	get := func(name string) string { return os.Getenv("STRATA_BENCH_" + name) }
+	e := environment{
+		self: self, strata: get("STRATA"), baseline: get("BASELINE"), etcd: get("ETCD"),
+		jar: get("ZOOKEEPER"), work: get("WORK"), out: get("OUT"), commit: get("COMMIT"),
+		peers: get("PEERS"),
+	}
+	if e.strata == "" || e.work == "" || e.out == "" {
+		return e, errors.New("this program must be started by bench/run")
+	}
+	return e, os.MkdirAll(e.work, 0o755)
+}
+
+// describeMachine returns the processors, the memory size and the Go version.
+func describeMachine() string {
+	model := "unknown processor"
+	if b, err := os.ReadFile("/proc/cpuinfo"); err == nil {
+		for line := range strings.Lines(string(b)) {
+			if name, ok := strings.CutPrefix(line, "model name"); ok {
+				model = strings.Trim(name, "\t :\n")
+				break
+			}
+		}
+	}
+	return fmt.Sprintf("%d cores (%s), %.0f GiB of memory, %s", runtime.NumCPU(), model,
+		float64(totalMemoryMiB())/1024, runtime.Version())
+}
+
+// totalMemoryMiB returns the memory size of the machine, or 0 if it is unknown.
+func totalMemoryMiB() int {
+	b, err := os.ReadFile("/proc/meminfo")
+	if err != nil {
+		return 0
+	}
+	var kb int
+	if _, err := fmt.Sscanf(string(b), "MemTotal: %d kB", &kb); err != nil {
+		return 0
+	}
+	return kb >> 10
+}
+
+// zookeeperHeapMiB returns the heap limit of one ZooKeeper server: 4 GiB, or a sixth of the memory
+// of a smaller machine.
+func zookeeperHeapMiB() int {
+	const maxHeap = 4096
+	if total := totalMemoryMiB(); total > 0 {
+		return min(maxHeap, max(512, total/6))
+	}
+	return maxHeap
+}

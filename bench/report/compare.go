@@ -1,0 +1,52 @@
+package report
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+)
+
+// WriteComparison writes a plain-text table that compares the Strata samples of a run with its
+// Baseline samples, which were built from the named commit.
+func WriteComparison(w io.Writer, r *Run, commit string) error {
+	var b strings.Builder
+	fmt.Fprintf(&b, "Each ratio is the working tree (%s) divided by %s in the same round.\n"+
+		"Higher is better for throughput; lower is better for all other metrics.\n\n",
+		r.Commit, commit)
+	table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(table, "workload\tmetric\t%s\tworking tree\tmedian ratio\trange\n", commit)
+	var workloads []string
+	for _, s := range r.Samples {
+		if !slices.Contains(workloads, s.Row) {
+			workloads = append(workloads, s.Row)
+		}
+	}
+	for _, workload := range workloads {
+		samples := slices.Concat(r.samplesOf(workload, Strata), r.samplesOf(workload, Baseline))
+		for _, m := range metricLabels {
+			if !slices.ContainsFunc(samples, func(s Sample) bool { return s.reportable(m.metric) }) {
+				continue
+			}
+			ratio := "\t"
+			if s, ok := summarize(ratios(r.byRound(workload, Strata, m.metric),
+				r.byRound(workload, Baseline, m.metric))); ok {
+				ratio = fmt.Sprintf("%.2f\t%.2f–%.2f", s.Median, s.Min, s.Max)
+			}
+			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", workload, m.label,
+				r.cell(workload, Baseline, m.metric), r.cell(workload, Strata, m.metric), ratio)
+		}
+	}
+	if err := table.Flush(); err != nil {
+		return err
+	}
+	if lines := r.failureLines(); len(lines) > 0 {
+		fmt.Fprintf(&b, "\nFailures:\n%s\n", strings.Join(lines, "\n"))
+	}
+	for _, note := range r.Notes {
+		fmt.Fprintf(&b, "\n%s\n", note)
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}

@@ -1,0 +1,95 @@
+package report
+
+import (
+	"fmt"
+	"math"
+	"strings"
+)
+
+// lowerIsBetter reports whether smaller values of a metric are better.
+func lowerIsBetter(metric string) bool { return metric != "rate" && metric != "kept" }
+
+// formatMetric formats a value with the unit of its metric.
+func formatMetric(metric string, v float64) string {
+	switch metric {
+	case "rate":
+		return formatNumber(v) + "/s"
+	case "cpu":
+		return formatNumber(v) + " µs"
+	case "ns":
+		return formatNumber(v) + " ns"
+	case "idle", "kept":
+		return formatNumber(v*100) + "%"
+	case "rss", "growth":
+		if v >= 1<<20 {
+			return formatNumber(v/(1<<20)) + " MiB"
+		}
+		return formatNumber(v/(1<<10)) + " KiB"
+	}
+	switch { // all other metrics are durations in seconds
+	case v >= 1:
+		return formatNumber(v) + " s"
+	case v >= 1e-3:
+		return formatNumber(v*1e3) + " ms"
+	}
+	return formatNumber(v*1e6) + " µs"
+}
+
+// formatNumber prints up to two decimals, fewer for larger numbers, and separates thousands.
+func formatNumber(v float64) string {
+	switch {
+	case v >= 100 || v == math.Trunc(v):
+		s := fmt.Sprintf("%.0f", v)
+		for i := len(s) - 3; i > 0; i -= 3 {
+			s = s[:i] + "," + s[i:]
+		}
+		return s
+	case v >= 10:
+		return fmt.Sprintf("%.1f", v)
+	}
+	return fmt.Sprintf("%.2f", v)
+}
+
+// formatRatios returns the median of the ratios, followed by their range if there are several.
+func formatRatios(ratios []float64) string {
+	s, ok := summarize(ratios)
+	if !ok {
+		return ""
+	}
+	text := formatNumber(s.Median) + "×"
+	if len(ratios) > 1 {
+		text += fmt.Sprintf(" (%s–%s)", formatNumber(s.Min), formatNumber(s.Max))
+	}
+	return text
+}
+
+// metricLabels lists the metrics that progress lines and comparisons show.
+var metricLabels = []struct{ metric, label string }{
+	{"rate", "throughput"}, {"cpu", "CPU/op"}, {"p50", "p50"}, {"p99", "p99"},
+	{"idle", "idle CPU"}, {"gap", "write gap"}, {"last", "fan-out"}, {"write", "restart"},
+	{"ns", "lookup"},
+}
+
+// reportable reports whether a metric is meaningful for the sample. A failover trial counts its
+// writes, but their throughput and CPU cost are not its result.
+func (s *Sample) reportable(metric string) bool {
+	_, ok := s.Metric(metric)
+	return ok && (s.Latency != "" || metric != "rate" && metric != "cpu")
+}
+
+// Summary returns the main metrics of the sample as one line of progress output.
+func (s *Sample) Summary() string {
+	if s.Failed != "" {
+		return "FAILED: " + s.Failed
+	}
+	var parts []string
+	for _, m := range metricLabels {
+		if v, _ := s.Metric(m.metric); s.reportable(m.metric) {
+			parts = append(parts, m.label+" "+formatMetric(m.metric, v))
+		}
+	}
+	if len(s.Errors) > 0 {
+		parts = append(parts, fmt.Sprint("errors ", s.Errors))
+	}
+	return strings.Join(parts, ", ")
+}

@@ -1,0 +1,257 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/strata-coord/strata/bench/load"
+	"github.com/strata-coord/strata/bench/report"
+)
+
+const (
+	strongRoot   = "/bench"        // Strata's default routes put this path in the strong tier
+	readonlyRoot = "/config/bench" // and this path in the readonly tier, which reads locally
+
+	valueSize    = 100
+	keyCount     = 10_000
+	watcherCount = 10_000
+	million      = 1_000_000
+	offeredLoad  = 10_000 // writes per second: about half of ZooKeeper's maximum on two cores
+
+	rampUp     = 300 * time.Millisecond  // unmeasured time at the start of each workload
+	idleSettle = 1500 * time.Millisecond // time for startup work to finish
+	idleWindow = 3 * time.Second
+)
+
+// workloads builds the steps and groups of the plans.
+type workloads struct {
+	duration time.Duration // of one throughput measurement
+}
+
+// defaultGroups returns the groups whose results make up RESULTS.md.
+func (w workloads) defaultGroups() []group {
+	all := []string{report.Strata, report.ZooKeeper, report.Etcd}
+	return []group{
+		{name: "three members", members: 3, systems: all, steps: w.threeMembers,
+			jitWarmup: []load.Spec{lockWarmup()}},
+		{name: "Go API", members: 3, systems: []string{embedded}, steps: w.goLock},
+		{name: "agent", members: 3, agents: 1, systems: []string{report.Strata}, steps: w.agent},
+		{name: "TLS", members: 3, tls: true, systems: all, steps: w.tls},
+		{name: "one member", members: 1, systems: []string{report.Strata, report.Etcd},
+			steps: func(string) []step { return []step{idle("idle-1")} }},
+		{name: "failover", members: 3, once: true, systems: all, steps: failover},
+		{name: "floors", members: 3, once: true, systems: []string{report.Machine},
+			steps: w.floors},
+	}
+}
+
+// slowGroups returns the groups that only the full plan runs.
+func (w workloads) slowGroups() []group {
+	all := []string{report.Strata, report.ZooKeeper, report.Etcd}
+	zk := []string{report.Strata, report.ZooKeeper}
+	connect := load.Spec{Kind: "connect", Sessions: 64, Duration: 3 * time.Second}
+	watch := []load.Spec{
+		{Kind: "crowd", Root: strongRoot, Sessions: 1000, Rounds: 15, Size: valueSize},
+	}
+	return []group{
+		{name: "standalone", members: 1, systems: all, steps: w.standalone},
+		{name: "other operations", members: 3, systems: zk, steps: w.otherOperations,
+			jitWarmup: []load.Spec{connect, lockWarmup()}},
+		{name: "overload", members: 3, indivisible: true, systems: zk, steps: w.overload},
+		{name: "10,000 watchers", members: 3, systems: zk, steps: watchers, jitWarmup: watch},
+		{name: "Go API operations", members: 3, systems: []string{embedded, report.Etcd},
+			steps: w.goOperations},
+		{name: "one million znodes", members: 1, once: true, indivisible: true, systems: all,
+			steps: w.millionZnodes},
+		{name: "97,500 watchers", members: 5, once: true, systems: zk, steps: manyWatchers,
+			jitWarmup: watch},
+		{name: "local reads", members: 1, once: true, systems: []string{embedded, report.Machine},
+			steps: w.localReads},
+	}
+}
+
+// comparisonGroups returns the groups of the compare command: those that run by default, and those
+// that -only can select instead. Go API workloads are excluded, because this program embeds only
+// the working tree.
+func (w workloads) comparisonGroups() (standard, optional []group) {
+	builds := []string{report.Baseline, report.Strata}
+	for _, g := range w.defaultGroups() {
+		if slices.Contains(g.systems, report.Strata) {
+			g.systems, g.once = builds, false
+			optional = append(optional, g)
+		}
+	}
+	return []group{{name: "three members", members: 3, systems: builds, steps: w.core}}, optional
+}
+
+func lockWarmup() load.Spec {
+	return load.Spec{Kind: "locks", Root: strongRoot, Sessions: 64, Locks: 16,
+		Duration: 2 * time.Second}
+}
+
+func idle(name string) step {
+	return step{name: name, action: measureIdle,
+		spec: load.Spec{Warmup: idleSettle, Duration: idleWindow}}
+}
+
+// closedLoop returns a step in which each session keeps depth requests in flight. Its name is
+// prefix, op and the load, as in "tls-set-64x32".
+func (w workloads) closedLoop(prefix, op string, sessions, depth int) step {
+	root := strongRoot
+	if op == "local" {
+		root = readonlyRoot
+	}
+	return step{name: fmt.Sprintf("%s%s-%dx%d", prefix, op, sessions, depth), spec: load.Spec{
+		Kind: "closed", Op: op, Root: root, Sessions: sessions, Depth: depth, Keys: keyCount,
+		Size: valueSize, Warmup: rampUp, Duration: w.duration,
+	}}
+}
+
+func (w workloads) lockRecipe(name string, clients, locks int) step {
+	return step{name: name, spec: load.Spec{Kind: "locks", Root: strongRoot, Sessions: clients,
+		Locks: locks, Warmup: rampUp, Duration: w.duration}}
+}
+
+// core returns the workloads that have throughput targets, preceded by the idle measurement, which
+// needs a fresh cluster. Pipelined workloads come first, so that the JVM has compiled its hot paths
+// before single requests are timed.
+func (w workloads) core(system string) []step {
+	steps := []step{
+		w.closedLoop("", "set", 16, 16), w.closedLoop("", "set", 4, 512),
+		w.closedLoop("", "set", 64, 32), w.closedLoop("", "get", 64, 32),
+		w.closedLoop("", "set", 1, 1), w.closedLoop("", "get", 1, 1),
+		w.lockRecipe("lock-recipe", 16, 1),
+	}
+	if system == report.ZooKeeper {
+		return steps // a new JVM is busy compiling, so its idle CPU use would be misleading
+	}
+	return append([]step{idle("idle-3")}, steps...)
+}
+
+func (w workloads) threeMembers(system string) []step {
+	steps := append(w.core(system), w.closedLoop("", "local", 1, 1))
+	if system == report.Etcd {
+		return steps // the etcd driver has no open loop
+	}
+	paced := w.closedLoop("", "set", 16, 0)
+	paced.name, paced.spec.Kind = "write-p99", "paced"
+	paced.spec.Rate, paced.spec.Duration = offeredLoad, 2*w.duration
+	return append(steps, paced)
+}
+
+func (w workloads) agent(string) []step {
+	return []step{
+		idle("agent-idle"),
+		w.closedLoop("agent-", "set", 64, 32), w.closedLoop("agent-", "get", 64, 32),
+		w.closedLoop("agent-", "set", 1, 1), w.closedLoop("agent-", "get", 1, 1),
+	}
+}
+
+func (w workloads) tls(string) []step {
+	return []step{
+		w.closedLoop("tls-", "set", 64, 32), w.closedLoop("tls-", "get", 64, 32),
+		w.closedLoop("tls-", "set", 1, 1),
+	}
+}
+
+func (w workloads) goLock(string) []step {
+	s := w.lockRecipe("lock-go", 16, 1)
+	s.spec.Kind = "lock"
+	return []step{s}
+}
+
+// failover returns three trials for each signal. ZooKeeper gets one SIGSTOP trial, because it waits
+// for a fixed timeout of ten seconds.
+func failover(system string) []step {
+	spec := load.Spec{Kind: "failover", Root: strongRoot}
+	kill := step{name: "failover-sigkill", spec: spec, action: killLeader}
+	freeze := step{name: "failover-sigstop", spec: spec, action: freezeLeader}
+	if system == report.ZooKeeper {
+		return []step{kill, kill, kill, freeze}
+	}
+	return []step{kill, kill, kill, freeze, freeze, freeze}
+}
+
+// floors returns the workloads that measure lower bounds without Strata.
+func (w workloads) floors(string) []step {
+	floor := func(name, kind string, callers int) step {
+		return step{name: name, spec: load.Spec{Kind: kind, Sessions: callers, Size: valueSize,
+			Warmup: rampUp, Duration: w.duration}}
+	}
+	return []step{
+		{name: "floor-raft-idle",
+			spec: load.Spec{Kind: "raft-idle", Warmup: idleSettle, Duration: idleWindow}},
+		floor("floor-fsync", "flush", 1), floor("floor-echo", "echo", 1),
+		floor("floor-raft-1", "raft", 1), floor("floor-raft-2048", "raft", 2048),
+	}
+}
+
+func (w workloads) standalone(string) []step {
+	return []step{
+		w.closedLoop("standalone-", "set", 64, 32), w.closedLoop("standalone-", "local", 64, 32),
+	}
+}
+
+func (w workloads) otherOperations(string) []step {
+	return []step{
+		w.closedLoop("", "create", 16, 16), w.closedLoop("", "mixed", 64, 32),
+		w.closedLoop("", "local", 64, 32), w.lockRecipe("lock-recipe-64x16", 64, 16),
+		{name: "connect", spec: load.Spec{Kind: "connect", Sessions: 64, Warmup: rampUp,
+			Duration: w.duration}},
+	}
+}
+
+func (w workloads) overload(string) []step {
+	peak, over := w.closedLoop("overload-", "set", 64, 32), w.closedLoop("", "set", 16, 0)
+	over.name, over.overloads = "overload", peak.name
+	over.spec.Kind, over.spec.Duration = "overload", 2*w.duration
+	return []step{peak, over}
+}
+
+func watchers(string) []step {
+	return []step{{name: "watchers", parts: []string{"idle", "fanout"}, spec: load.Spec{
+		Kind: "crowd", Root: strongRoot, Sessions: watcherCount, Rounds: 5, Size: valueSize,
+		Duration: 2 * time.Second,
+	}}}
+}
+
+// manyWatchers opens as many sessions as five members can hold with 20,000 open files each.
+func manyWatchers(string) []step {
+	return []step{{name: "watchers-97500", spec: load.Spec{Kind: "multitude", Root: strongRoot,
+		Sessions: 97_500, Rounds: 2, Size: valueSize}}}
+}
+
+func (w workloads) goOperations(system string) []step {
+	watch := step{name: "go-watch", spec: load.Spec{Kind: "watch", Sessions: watcherCount,
+		Rounds: 5, Keys: keyCount, Size: valueSize}}
+	if system == report.Etcd {
+		return []step{watch} // the other results are compared with etcd's set and get workloads
+	}
+	call := func(kind string, callers int) step {
+		return step{name: fmt.Sprintf("go-%s-%d", kind, callers), spec: load.Spec{Kind: kind,
+			Sessions: callers, Keys: keyCount, Size: valueSize, Warmup: rampUp,
+			Duration: w.duration}}
+	}
+	return []step{call("write", 2048), call("write", 1), call("read", 2048), watch}
+}
+
+func (w workloads) millionZnodes(string) []step {
+	fill := load.Spec{Kind: "populate", Root: strongRoot, Keys: million, Size: valueSize}
+	restart := fill
+	restart.Kind = "recover"
+	// The writes last long enough for every system to take a snapshot.
+	write := w.closedLoop("million-", "set", 16, 16)
+	write.spec.Keys, write.spec.Duration = million, 5*w.duration
+	return []step{{name: "million-memory", spec: fill}, write,
+		{name: "million-restart", spec: restart, action: restartAll}}
+}
+
+func (w workloads) localReads(system string) []step {
+	s := step{name: "go-local", spec: load.Spec{Kind: "local", Sessions: 1, Keys: million,
+		Size: valueSize, Duration: 2 * w.duration}}
+	if system == report.Machine {
+		s.name, s.spec.Kind = "floor-map", "map"
+	}
+	return []step{s}
+}
