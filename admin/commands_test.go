@@ -94,7 +94,7 @@ func TestSnapshotAndRestore(t *testing.T) {
 		Restore: func(_ context.Context, backup io.Reader) (Restored, error) {
 			b, err := io.ReadAll(backup)
 			if restored = string(b); restored == "torn" {
-				err = errors.New("not a whole backup")
+				err = errors.New("not a valid Strata backup")
 			}
 			return Restored{Zxid: "0x1f"}, err
 		},
@@ -114,7 +114,7 @@ func TestSnapshotAndRestore(t *testing.T) {
 		{http.MethodGet, "restore", "", "", 200, `"error" : "not so"`},
 		{http.MethodPost, "restore", stream, "the tree", 200, "{\n  \"last_zxid\" : 31,\n" +
 			"  \"command\" : \"restore\",\n  \"error\" : null\n}"},
-		{http.MethodPost, "rest", stream, "torn", 503, "not a whole backup"},
+		{http.MethodPost, "rest", stream, "torn", 503, "not a valid Strata backup"},
 		{http.MethodPost, "restore", "text/plain", "from a web page", 400, stream},
 	} {
 		w := httptest.NewRecorder()

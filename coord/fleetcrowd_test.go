@@ -105,7 +105,7 @@ type alarms struct {
 func (a alarms) Enabled(context.Context, slog.Level) bool { return true }
 
 func (a alarms) Handle(ctx context.Context, r slog.Record) error {
-	if r.Message == "a copy was damaged, and is replaced" {
+	if r.Message == "cached subtree failed its checksum; reloading it" {
 		a.w.complain("a damaged copy: at %s", a.name)
 	}
 	if a.Handler.Enabled(ctx, r.Level) {

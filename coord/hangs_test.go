@@ -39,7 +39,7 @@ func TestHangs(t *testing.T) {
 		until := make(chan struct{})
 		hangStateMachine(t, n.Tier(), until)
 		<-time.After(2 * time.Second)
-		told("the state machine does not get beyond entry ", 2*time.Second)
+		told("the state machine is stuck at log entry ", 2*time.Second)
 		if err := n.ReadyErr(); err != nil {
 			t.Errorf("after two seconds: %v", err)
 		}

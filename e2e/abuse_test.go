@@ -253,7 +253,7 @@ func TestMoreClientsThanFiles(t *testing.T) {
 		}
 		return err
 	})
-	if n := strings.Count(m.stderr.String(), "no more connections"); n != 1 {
+	if n := strings.Count(m.stderr.String(), "connection limit reached"); n != 1 {
 		t.Errorf("the log says it %d times", n)
 	}
 }

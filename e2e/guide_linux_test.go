@@ -195,7 +195,7 @@ func testSecuredCluster(t *testing.T, g *guide) {
 	c.admin.shell("cmp strata-ca/one/strata.key old-ca/one/strata.key")
 	const get = "strata get /config/limits --members 10.0.0.1:7400 --member-tls-cert "
 	c.admin.await(get+"strata-ca/web/cert.pem", "100")
-	c.admin.await(get+"old-ca/web/cert.pem --member-tls-ca both.pem", "refuse this agent")
+	c.admin.await(get+"old-ca/web/cert.pem --member-tls-ca both.pem", "all members rejected this agent")
 }
 
 // kazooScript returns a command that runs Python statements with a connected local client k.
@@ -235,5 +235,5 @@ func testTokenAndRevocation(t *testing.T, g *guide) {
 	const get = "strata get /a --member-tls-cert web/cert.pem"
 	h.shell(get)
 	h.run(g.block(t, "REVOKED"))
-	h.await(get, "refuse this agent")
+	h.await(get, "all members rejected this agent")
 }

@@ -69,7 +69,7 @@ func TestMoveToTLS(t *testing.T) {
 	late.program = old
 	late.start(t)
 	until(t, "a member says why it does not take 0.1.0 in", func() error {
-		if log := c[0].stderr.String(); !strings.Contains(log, "the member shows none: give it one") {
+		if log := c[0].stderr.String(); !strings.Contains(log, "the member presented no certificate") {
 			return errors.New(tail(log, 5))
 		}
 		return nil

@@ -91,7 +91,7 @@ func TestWhatBecameOfAWrite(t *testing.T) {
 	if again, same := of(3); same != code {
 		t.Errorf("the third: first %s, then %s", out, again)
 	}
-	if out, code := outcome("1-4294967295-1"); code != 1 || !strings.Contains(out, "was never given out") {
+	if out, code := outcome("1-4294967295-1"); code != 1 || !strings.Contains(out, "was never issued") {
 		t.Errorf("an invented id: %d %s", code, out)
 	}
 	if out, code := outcome("nonsense"); code != 1 || !strings.Contains(out, "MEMBER-INCARNATION-NUMBER") {

@@ -271,13 +271,13 @@ def a_member_leaves():
     for m in rest:
         until("%s knows of two members" % m.name, lambda: sorted(x["name"] for x in m.status()["members"]) == sorted(x.name for x in rest))
     again = strata("serve", *gone.flags)
-    assert again.returncode == 1 and "has left its cluster for good" in again.stderr, again
+    assert again.returncode == 1 and "has permanently left its cluster" in again.stderr, again
 
     # Of two, one is needed while the other is away.
     rest[1].process.p.kill()
     rest[1].process.p.wait()
     refused = strata("leave", "--yes", "--admin", rest[0].admin)
-    assert refused.returncode == 1 and ("--force" in refused.stderr or "no leader answers" in refused.stderr), refused
+    assert refused.returncode == 1 and ("--force" in refused.stderr or "no leader is reachable" in refused.stderr), refused
     rest[1].start().ready()
     until("a majority again", lambda: worker.zk.retry(worker.zk.exists, "/tasks/leaves"))
     worker.goes_on()

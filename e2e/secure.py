@@ -168,7 +168,7 @@ def certificates_change_while_the_member_runs():
 
         with open(a.path("server.key"), "w") as f:
             f.write("broken\n")
-        until("a broken key is warned of", lambda: serial(at, a) == first + 3 and "not taken over" in m.tail())
+        until("a broken key is warned of", lambda: serial(at, a) == first + 3 and "failed to reload changed files" in m.tail())
         a.sign("server", "/CN=server")
         until("a mended one is taken", lambda: serial(at, a) == first + 4)
 
@@ -217,12 +217,12 @@ def sasl_users():
         f.write(USERS.replace("a good", "another") + "eve: hers\n")
     os.rename(users + ".new", users)
     m.process.p.send_signal(signal.SIGHUP)
-    until("the new users are taken over", lambda: "changed files are taken over" in m.tail())
+    until("the new users are taken over", lambda: "reloaded changed files" in m.tail())
     assert wrong("bob", "a good password")
     with Client(m.zk, **sasl("bob", "another password")) as bob, Client(m.zk, **sasl("eve", "hers")) as eve:
         assert bob.get("/auth")[0] == b"1"
         fails(NoAuthError, eve.get, "/auth")
-    assert "password" not in m.tail().replace("no such user, or another password", "")
+    assert "password" not in m.tail().replace("unknown user or wrong password", "")
 
 
 def only_who_authenticates():
@@ -246,7 +246,7 @@ def only_who_authenticates():
             assert len(got) == 40 + 20 and struct.unpack(">iiqi", got[40:]) == (16, 1, 0, -124), got
             c.close()
     assert m.word("ruok") == "imok"
-    assert "has to authenticate before its first request" in m.tail()
+    assert "must authenticate before its first request" in m.tail()
 
 
 def with_the_leader_killed():

@@ -232,7 +232,7 @@ func TestRollingUpgrade(t *testing.T) {
 		fresh.start(t)
 		leader := c.leader(t)
 		until(t, "the leader says why it does not take 0.1.0 in", func() error {
-			if log := leader.stderr.String(); !strings.Contains(log, "version 0.1.0, knows levels up to 0") {
+			if log := leader.stderr.String(); !strings.Contains(log, "0.1.0, which supports feature levels up to 0") {
 				return errors.New(tail(log, 5))
 			}
 			return nil

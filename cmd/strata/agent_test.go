@@ -91,7 +91,7 @@ func TestAgent(t *testing.T) {
 	// Callers learn that the programs of this host go.
 	stop()
 	code, out, errs := command("", "services", "api", "--members", m.addrs["members"])
-	if strings.Count(out, "the agent of its host stops") != 2 {
+	if strings.Count(out, "the agent on its host is stopping") != 2 {
 		t.Errorf("after the agent's end: exit %d, %s%s", code, out, errs)
 	}
 }
@@ -163,14 +163,14 @@ func TestAgentCredentials(t *testing.T) {
 		}
 	}
 	for _, c := range []struct{ args, words []string }{
-		{get(m), []string{"by TLS alone", "see --member-tls-cert and --member-token-file"}},
+		{get(m), []string{"only over TLS", "see --member-tls-cert and --member-token-file"}},
 		{get(plain, "--member-tls-cert", "ca/web/cert.pem"), []string{"has no certificates"}},
 		{get(m, "--member-tls-cert", "other/web/cert.pem"),
-			[]string{"another CA has signed that of", "CN=one"}},
+			[]string{"was signed by another CA", "CN=one"}},
 		{get(m, "--member-tls-cert", "other/web/cert.pem", "--member-tls-ca", ca),
 			[]string{"is not signed by the CA in"}},
 		{get(m, "--member-token-file", "ca/wrong", "--member-tls-ca", ca),
-			[]string{"nobody with this token"}},
+			[]string{"does not recognize the agent's token"}},
 		{get(m, "--member-token-file", "ca/none", "--member-tls-ca", ca), []string{file("ca/none"),
 			"--member-token-file"}},
 		{get(m, "--member-tls-ca", ca), []string{"--member-tls-cert or --member-token-file"}},

@@ -107,7 +107,7 @@ func TestBackupCommand(t *testing.T) {
 	if err := os.WriteFile(file, []byte(stdout[:len(stdout)-1]), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	strataFails(t, []string{file, "not a whole backup", "take another"}, "backup", "verify", file)
+	strataFails(t, []string{file, "not a valid Strata backup", "take another"}, "backup", "verify", file)
 	strataFails(t, []string{"nosuch"}, "backup", "verify", filepath.Join(dir, "nosuch"))
 	strataFails(t, []string{"--admin", "URL"}, "backup", filepath.Join(dir, "c"),
 		"--admin", "http://")

@@ -27,7 +27,7 @@ func TestCACommand(t *testing.T) {
 		"one=10.0.0.1,one.example.org", "--agent", "web")
 	ca("kept "+dir+"/one", "--member", "one=one.example.org,10.0.0.1", "--member", "two")
 	ca("renewed "+dir+"/web", "--renew")
-	ca("there already", "--agent", "one")
+	ca("already present", "--agent", "one")
 	for _, host := range []string{"10.0.0.1:7400", "[::1]", "", "a b"} {
 		ca("without ports", "--member", "three="+host)
 	}
@@ -44,7 +44,7 @@ func TestCACommand(t *testing.T) {
 	for _, c := range []struct{ cert, key, ca, want string }{
 		{"one/cert.pem", "one/key.pem", "one/ca.pem", ""},
 		{"one/cert.pem", "two/key.pem", "one/ca.pem", file("two/key.pem")},
-		{"web/cert.pem", "web/key.pem", "web/ca.pem", file("web/cert.pem") + " is an agent's"},
+		{"web/cert.pem", "web/key.pem", "web/ca.pem", file("web/cert.pem") + " is an agent certificate"},
 		{"one/cert.pem", "one/key.pem", "none", file("none")},
 	} {
 		code, _, stderr := checked(t, "", "--member-tls-cert", file(c.cert), "--member-tls-key",

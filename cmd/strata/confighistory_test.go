@@ -38,7 +38,7 @@ func TestConfigHistory(t *testing.T) {
 		{"get|/config/limits", 0, "max: 1", ""},
 		{"set|/config/limits|max: 3|-o|json", 0, `{"path":"/config/limits","version":3}`, ""},
 		{"log|/config/limits|-o|json", 0, `"message":"the sale is over","size":6}`, ""},
-		{"rollback|/config/limits|3", 1, "", "is the present one"},
+		{"rollback|/config/limits|3", 1, "", "is already the current version"},
 		{"rollback|/config/limits|9", 1, "", "this version is not kept"},
 		{"rollback|/config/limits|first", 1, "", "invalid version"},
 		{"log|/config/none", 3, "", "does not exist"},

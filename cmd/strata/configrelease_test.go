@@ -115,8 +115,8 @@ func TestStagedReleaseCommands(t *testing.T) {
 	}{
 		{"apply|" + file + "|--stage|0%", 1, "", "above 0%"},
 		{"apply|" + file + "|--watch-service|/services/a", 1, "", "--stage"},
-		{"apply|" + file + "|--stage|10%|--while|errors", 1, "", "like errors<0.01"},
-		{"apply|" + inFile, 1, "", "like errors<0.01"},
+		{"apply|" + file + "|--stage|10%|--while|errors", 1, "", "such as errors<0.01"},
+		{"apply|" + inFile, 1, "", "such as errors<0.01"},
 		{"apply|" + inFile + "|--while|errors<0.01|--detach", 0, "  begun by ", ""},
 		{"status", 0, "  10%, zone=b, then all hosts; each stage lasts 1m0s, while errors<0.01\n",
 			""},
@@ -124,7 +124,7 @@ func TestStagedReleaseCommands(t *testing.T) {
 		{"apply|" + file + "|--stage|10%|--dry-run", 0, "+500", ""},
 		{"apply|" + file + "|--stage|10%|--stage|zone=b|--detach", 0, "  begun by ", ""},
 		{"apply|" + file + "|--stage|10%|--name|other", 4, "",
-			"another staged release changes it: end that first: sale"},
+			"blocked by an unfinished staged release: sale"},
 		{"status", 0, "sale  gathering  more\n  10%, zone=b, then all hosts; each stage lasts " +
 			"5m0s\n  /config/limits\n", ""},
 		{"diff|sale", 0, "+500", ""},
@@ -132,7 +132,7 @@ func TestStagedReleaseCommands(t *testing.T) {
 		{"pause|sale", 0, "sale is paused\n", ""},
 		{"pause|sale", 4, "", "it is paused: paused by "},
 		{"resume|sale", 0, "sale is gathering\n", ""},
-		{"resume|none", 3, "", "there was no staged release"},
+		{"resume|none", 3, "", "no such staged release"},
 		{"log", 0, "  not released: ", ""},
 		{"status|sale|-o|json", 0, `"stages":["10%","zone=b"]`, ""},
 		{"rollback|sale|--dry-run", 0, "would be rolled back", ""},

@@ -43,7 +43,7 @@ func TestRuleCommands(t *testing.T) {
 		{"config|rule|rm|/config/limits", 3, "", "does not exist"},
 		{"set|/config/limits/a|max: 200", 0, "", ""},
 		{"config|rule|set|/config|--message|x", 1, "", "more --message flags than"},
-		{"config|rule|set|/config", 1, "", "says nothing"},
+		{"config|rule|set|/config", 1, "", "the rule is empty"},
 	} {
 		code, out, errs := command("", strings.Split(c.args, "|")...)
 		if code != c.code || !strings.Contains(out, c.out) || c.out == "" && out != "" ||

@@ -90,7 +90,7 @@ func TestStatusOfAMemberThatHangs(t *testing.T) {
 		registered.Store(true)
 		hangs = <-late
 	}
-	for text = ""; !strings.Contains(text, "the state machine does not get beyond entry"); {
+	for text = ""; !strings.Contains(text, "the state machine is stuck at log entry"); {
 		<-time.After(100 * time.Millisecond)
 		text, _ = status()
 	}

@@ -24,7 +24,7 @@ func TestLeaveCommand(t *testing.T) {
 		"two") {
 		t.Errorf("it is still a member:\n%s", stdout)
 	}
-	strataFails(t, []string{"--data-dir", dir, "left its cluster for good", "empty"}, "serve",
+	strataFails(t, []string{"--data-dir", dir, "permanently left its cluster", "empty"}, "serve",
 		"--name", "two", "--data-dir", dir, "--bind", "127.0.0.1:0", "--zk-listen", "",
 		"--admin-listen", "")
 	strataFailsAtEnd(t, "last voter", "leave", "--admin", m.addrs["admin"], "--yes")

@@ -46,7 +46,7 @@ func TestLimitCommand(t *testing.T) {
 			}
 		}
 	}
-	limit(1, "not reached yet", "--tag", "x", "--rate", "1")
+	limit(1, "not connected to the cluster yet", "--tag", "x", "--rate", "1")
 	c.Start(memory{tier})
 	defer c.Stop()
 	limit(0, "no rate limits are set", "list")
@@ -61,9 +61,9 @@ func TestLimitCommand(t *testing.T) {
 	limit(0, "client=10.0.0.7: 50 sessions", "--client", "10.0.0.7", "--sessions", "50")
 	soon(`"has_sessions": 0`, "list", "-o", "json")
 	limit(1, "sessions are counted by client", "--tag", "y", "--sessions", "50")
-	limit(1, "say whom", "--rate", "1")
+	limit(1, "has no selector", "--rate", "1")
 	limit(1, `"strata limit list"`)
-	limit(1, "say how much", "--tag", "x")
+	limit(1, "has no maximum", "--tag", "x")
 	limit(1, "want 0.001 or more", "--tag", "x", "--rate", "-1")
 	limit(1, "like 1h", "--tag", "x", "--rate", "1", "--for", "-1h")
 	limit(1, "up to 10m", "--tag", "x", "--rate", "1", "--dry-run", "--during", "1h")

@@ -39,7 +39,7 @@ func TestRelay(t *testing.T) {
 		web...)...); out != "1" {
 		t.Errorf("exit %d, %q, %s", code, out, stderr)
 	}
-	strataFails(t, []string{"this relay takes agents by TLS alone", "--member-tls-cert"},
+	strataFails(t, []string{"this relay accepts agents only over TLS", "--member-tls-cert"},
 		"get", "/config/a", "--members", relay["agents"])
 
 	for _, c := range []struct{ args, words []string }{

@@ -108,7 +108,7 @@ func TestRevocationClosesOpenConnections(t *testing.T) {
 	if _, err := io.Copy(io.Discard, stream); os.IsTimeout(err) {
 		t.Error("the admin client is still connected")
 	}
-	tokenWatch("refuses this agent")
+	tokenWatch("rejected this agent")
 	certWatch("may be revoked")
 	_, _, stderr := command("", strings.Fields("ls /"+direct+" --member-tls-cert "+web.Cert)...)
 	if strings.Count(stderr, "may be revoked") != 1 {

@@ -50,7 +50,7 @@ func TestZnodeCommands(t *testing.T) {
 		{"", "stat /a/b -o json", 0, `{"path":"/a/b","version":1,"size":10,"num_children":0,*`},
 		{"", "rm /a", 1, "use -r"},
 		{"", "rm -r /a", 0, ""},
-		{"", "rm / -r", 1, "always exists"},
+		{"", "rm / -r", 1, "cannot be deleted"},
 		{"", "get /a", 3, "strata: get /a: znode does not exist\n"},
 		{"", "stat /a", 3, "znode does not exist"},
 		{"", "ls /a", 3, "znode does not exist"},

@@ -15,8 +15,7 @@ func TestRun(t *testing.T) {
 		"two clients: {NewCheckout:true Limit:520}",
 		`line 1: limit: want int, found "many"`,
 		`after "limit: 600": {NewCheckout:false Limit:600}`,
-		"stage 1%: web-", "went back: 1 of 1 instances of /services/shop on hosts that have it " +
-			"have become ill",
+		"stage 1%: web-", "rolled back: 1 of 1 canary instances of /services/shop became unhealthy",
 		"all requests are rejected", "all 100 shops are healthy",
 	} {
 		if !strings.Contains(out.String(), want) {

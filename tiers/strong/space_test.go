@@ -66,7 +66,7 @@ func TestDisksOfAMajorityNearlyFull(t *testing.T) {
 					t.Errorf("at %s: %v; want ErrNoSpace", m.name, err)
 				}
 				for _, want := range []string{
-					full[0].name + " has 60 MiB free and keeps", "free disk space",
+					full[0].name + " has 60 MiB free, with a reserve", "free disk space",
 				} {
 					if !strings.Contains(err.Error(), want) {
 						t.Errorf("%q does not say %q", err, want)

@@ -387,7 +387,7 @@ func TestDescription(t *testing.T) {
 				n++
 				path := strings.NewReplacer("{service}", "api", "{id}", "a:1").Replace(path)
 				if code, text := f.ask(method, path, ""); code == 405 ||
-					strings.Contains(text, "nothing is at") {
+					strings.Contains(text, "no endpoint at") {
 					t.Errorf("%s %s: %d %s", method, path, code, text)
 				}
 			}

@@ -14,10 +14,10 @@ func TestPlanted(t *testing.T) {
 		flaw  flaw
 		found string // the beginning of what a check says
 	}{
-		{"a feed resumes one change too late", flawLate, "a warning: a copy was damaged"},
+		{"a feed resumes one change too late", flawLate, "a warning: cached subtree failed"},
 		{"an age starts at the answer", flawYoung, "an age understated"},
 		{"a txn is shown in halves", flawHalf, "no state at all"},
-		{"a position is taken for another member's", flawOrder, "a warning: a copy was damaged"},
+		{"a position is taken for another member's", flawOrder, "a warning: cached subtree failed"},
 		{"an event is lost", flawDeaf, "a lost event"},
 	} {
 		t.Run(x.name, func(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 
 func TestAdminFlags(t *testing.T) {
 	for want, args := range map[string][]string{
-		"belong together":   {"--admin-tls-cert", "c"},
+		"set together":      {"--admin-tls-cert", "c"},
 		"needs --admin-tls": {"--admin-tls-ca", "c", "--admin-users", "u"},
 		"needs --admin-users": {"--admin-tls-ca", "c", "--admin-tls-cert", "c", "--admin-tls-key",
 			"k"},
