@@ -30,7 +30,8 @@ var (
 )
 
 // TestFleetFaults runs clusters with agents under faults, a seed each, and checks what the agents'
-// programs see. With odd seeds members only restart, and nothing may be lost. See docs/faults.md.
+// programs see. With odd seeds members only restart, and nothing may be lost. See
+// docs/internals/fault-testing.md.
 func TestFleetFaults(t *testing.T) {
 	first, begun := *fleetSeed, time.Now()
 	if first == 0 {

@@ -28,7 +28,7 @@ def each_way(case):
 
 
 def go_and_kazoo_contend():
-    """kazoo's readers stay out: they also wait for writers that came after them, which wait for them (see docs/recipes.md)."""
+    """kazoo's readers stay out: they also wait for writers that came after them, which wait for them (see docs/locks.md)."""
     ours, theirs = both()
     turns.contention(ours, theirs, 30, ["mutex", "wlock"])
 

@@ -10,29 +10,29 @@ import (
 // the operation and the path, so test for them with [errors.Is].
 var (
 	ErrNoNode        = errors.New("znode does not exist")
-	ErrNodeExists    = errors.New("znode exists already")
+	ErrNodeExists    = errors.New("znode already exists")
 	ErrNotEmpty      = errors.New("znode has children")
 	ErrBadVersion    = errors.New("version does not match")
-	ErrNoAuth        = errors.New("caller lacks the permission")
+	ErrNoAuth        = errors.New("permission denied")
 	ErrInvalidACL    = errors.New("invalid ACL")
 	ErrEphemeral     = errors.New("ephemeral znodes cannot have children")
 	ErrBadArguments  = errors.New("bad arguments")
 	ErrQuotaExceeded = errors.New("quota exceeded")
-	ErrTooLarge      = errors.New("txn is too large")
+	ErrTooLarge      = errors.New("transaction is too large")
 	// ErrBadValue means that a validation rule for the path rejected the data. See [ValueError].
 	ErrBadValue  = errors.New("bad value")
 	ErrNoWatcher = errors.New("no such watch")
 
-	ErrSessionExpired = errors.New("session has ended")
+	ErrSessionExpired = errors.New("session expired or was closed")
 	ErrSessionMoved   = errors.New("session has moved to another member")
 	ErrBadPassword    = errors.New("session password is wrong")
 
-	ErrRolledBack = errors.New("undone: a later op of the txn failed")
-	ErrNotTried   = errors.New("not tried: an earlier op of the txn failed")
+	ErrRolledBack = errors.New("rolled back: a later operation in the transaction failed")
+	ErrNotTried   = errors.New("not attempted: an earlier operation in the transaction failed")
 
 	// ErrUnavailable means that the tier cannot serve the request at the moment, for example
 	// because there is no quorum. The request had no effect and can be retried.
-	ErrUnavailable = errors.New("not available now")
+	ErrUnavailable = errors.New("temporarily unavailable")
 	// ErrNoSpace means that a write was rejected because the disks of a majority of the voters are
 	// nearly full. Reads, and writes that free space, still work. The error also matches
 	// ErrUnavailable: the write had no effect.
@@ -42,15 +42,15 @@ var (
 	ErrUnknownOutcome = errors.New("outcome unknown")
 	// ErrStale means that the member's local state is older than the route's staleness limit, or
 	// that its age is unknown. See [StaleError].
-	ErrStale = errors.New("state is too old")
+	ErrStale = errors.New("local replica is too stale")
 	// ErrContract means that the tier that serves the path does not support the operation. See
 	// [ContractError].
-	ErrContract = errors.New("not offered by this tier")
+	ErrContract = errors.New("not supported by this tier")
 	ErrClosed   = errors.New("closed")
 	// ErrNoHistory means that the path's route is not configured to retain previous versions.
-	ErrNoHistory = errors.New("no former versions are kept here")
+	ErrNoHistory = errors.New("version history is not enabled for this path")
 	// ErrNoRevision means that the requested version never existed or is no longer retained.
-	ErrNoRevision = errors.New("this version is not kept")
+	ErrNoRevision = errors.New("version is not in the retained history")
 )
 
 // OpError wraps an error with the operation that failed and the path of its znode.

@@ -19,11 +19,10 @@ type LimitedError struct {
 
 func (e *LimitedError) Error() string {
 	if e.Limit == "" {
-		return fmt.Sprintf("%v: cluster overloaded: retry after %v",
-			ErrUnavailable, e.After.Round(time.Millisecond))
+		return fmt.Sprintf("cluster overloaded: retry after %v", e.After.Round(time.Millisecond))
 	}
-	return fmt.Sprintf("%v: rate limit for %s exceeded: retry after %v",
-		ErrUnavailable, e.Limit, e.After.Round(time.Millisecond))
+	return fmt.Sprintf("rate limit for %s exceeded: retry after %v",
+		e.Limit, e.After.Round(time.Millisecond))
 }
 func (e *LimitedError) Unwrap() error { return ErrUnavailable }
 

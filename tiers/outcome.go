@@ -102,4 +102,4 @@ type Outcome struct {
 // ErrSealed means that a transaction was rejected because an outcome lookup had already reported it
 // as never applied. The lookup seals the transaction so that this result stays true if the
 // transaction arrives late.
-var ErrSealed = errors.New("declared never to apply before it arrived")
+var ErrSealed = errors.New("write arrived after an outcome lookup reported it as never applied")

@@ -71,7 +71,7 @@ func TestLockdownGuide(t *testing.T) {
 		args, isStrata := strings.CutPrefix(line, "    strata ")
 		switch {
 		case isStrata && strings.Contains(comment, "denied"):
-			expectCommand(t, args, 1, "lacks the permission")
+			expectCommand(t, args, 1, "permission denied")
 		case isStrata:
 			expectCommand(t, args, 0, "")
 		case strings.HasPrefix(line, "    "):
@@ -85,7 +85,7 @@ func TestLockdownGuide(t *testing.T) {
 	for _, args := range []string{"get /config/db/password", "set /new 1", "set /locks/x 1",
 		"set /services/api/b 1", "rm /services/api/a",
 		"set /services/x 1", "set /zookeeper/x 1", "acl set / world:anyone:a"} {
-		expectCommand(t, args+" --member-tls-cert other/cert.pem", 1, "lacks the permission")
+		expectCommand(t, args+" --member-tls-cert other/cert.pem", 1, "permission denied")
 	}
 	// Large values need system znodes, which a client without rights on /zookeeper must get too.
 	if code, _, errs := command(strings.Repeat("x", 5<<20), "set", "/locks/large", "-"); code != 0 {

@@ -183,7 +183,7 @@ func TestAgentCredentials(t *testing.T) {
 		t.Error(err)
 	}
 	for text, want := range map[string]string{
-		"web: short": "16 printable", "a b: token-of-16-letters": "is no name",
+		"web: short": "16 printable", "a b: token-of-16-letters": "invalid certificate name",
 		"web: token-of-16-letters\ndb: token-of-16-letters": "the same token",
 	} {
 		write(t, file("bad"), text)

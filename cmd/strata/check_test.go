@@ -103,11 +103,11 @@ func TestCheckNamesEveryMistake(t *testing.T) {
 			":3: sessionRequireClientSASLAuth: \"1\": want true or false"},
 		"foo = bar\n":                         {"contains no supported keys"},
 		"just words\n":                        {"line 1: want lines of KEY: VALUE"},
-		"name: \xfcber\n":                     {"line 1: the byte 0xfc is not UTF-8"},
-		"n\x00a\x00m\x00e\x00:\x00 \x00x\x00": {"line 1: a byte 0"},
+		"name: \xfcber\n":                     {"line 1: the byte 0xfc is not valid UTF-8"},
+		"n\x00a\x00m\x00e\x00:\x00 \x00x\x00": {"line 1: found a NUL byte"},
 		"tick: 2000\ndisk-reserve: much\nenforce-quota: maybe\n" +
 			"bootstrap-expect: three\n": {`:1: tick: "2000": want a duration with a unit`,
-			":2: disk-reserve: \"much\": want a number of bytes", ":3: enforce-quota: \"maybe\": " +
+			":2: disk-reserve: \"much\": want a size in bytes", ":3: enforce-quota: \"maybe\": " +
 				"want true or false", ":4: bootstrap-expect: \"three\": want an integer"},
 		"tick: 0s\nbind: here\nrole: boss\nkey-file: /no/such\n" +
 			"tls-key: x\n": {"--role \"boss\"", "--tick 0s", "--tls-cert, --tls-key",

@@ -39,13 +39,13 @@ func TestConfigHistory(t *testing.T) {
 		{"set|/config/limits|max: 3|-o|json", 0, `{"path":"/config/limits","version":3}`, ""},
 		{"log|/config/limits|-o|json", 0, `"message":"the sale is over","size":6}`, ""},
 		{"rollback|/config/limits|3", 1, "", "is already the current version"},
-		{"rollback|/config/limits|9", 1, "", "this version is not kept"},
+		{"rollback|/config/limits|9", 1, "", "version is not in the retained history"},
 		{"rollback|/config/limits|first", 1, "", "invalid version"},
 		{"log|/config/none", 3, "", "does not exist"},
 		{"set|/app/x|1", 0, "", ""},
 		{"log|/app/x", 1, "", `"strata routes set /app=strong,history=100,history-age=90d --yes"`},
 		{"set|/services/x|1", 0, "", ""},
-		{"log|/services/x", 1, "", "a history is not offered by this tier (eventual)"},
+		{"log|/services/x", 1, "", "reading version history is not supported by this tier (eventual)"},
 	} {
 		code, out, errs := command("", append([]string{"config"}, strings.Split(c.args, "|")...)...)
 		if code != c.code || !strings.Contains(out, c.out) || c.out == "" && out != "" ||

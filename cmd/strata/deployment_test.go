@@ -74,7 +74,7 @@ func TestClientsCanGrantAccessToAgentCertificates(t *testing.T) {
 	}
 	t.Setenv("STRATA_MEMBERS", m.addrs["members"])
 	expectCommand(t, "get /a --member-tls-cert web/cert.pem", 0, "secret")
-	expectCommand(t, "get /a --member-tls-cert other/cert.pem", 1, "lacks the permission")
+	expectCommand(t, "get /a --member-tls-cert other/cert.pem", 1, "permission denied")
 }
 
 func TestCommandReportsFormingCluster(t *testing.T) {

@@ -63,7 +63,7 @@ func TestStatusOfAMemberThatHangs(t *testing.T) {
 	p := submit(tiers.Op{Kind: tiers.OpCreate, Path: "/a", ACL: tiers.OpenACL})
 	<-k.entered
 	text, code := status()
-	for _, want := range []string{"service   not ready: this member hangs\n",
+	for _, want := range []string{"service   not ready: this member is stalled\n",
 		"for a lock of tree.Tree",
 		"it may be held by goroutine ", ".(*keeper).Notify [chan receive]", "\nas of "} {
 		if code != int(cli.ExitUnhealthy) || !strings.Contains(text, want) {

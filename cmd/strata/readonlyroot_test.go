@@ -46,5 +46,5 @@ func TestCommandsWorkUnderReadOnlyRoot(t *testing.T) {
 	} {
 		expectCommand(t, args, 0, "")
 	}
-	expectCommand(t, "config set /missing/value 1", 1, "lacks the permission")
+	expectCommand(t, "config set /missing/value 1", 1, "permission denied")
 }

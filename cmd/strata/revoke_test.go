@@ -115,7 +115,7 @@ func TestRevocationClosesOpenConnections(t *testing.T) {
 		t.Errorf("stderr = %q, want revocation named once", stderr)
 	}
 	ls := "ls / --members " + relay["agents"] + " --member-tls-ca " + roots
-	expectCommand(t, ls+" --member-token-file "+file("token"), 1, "refuse")
+	expectCommand(t, ls+" --member-token-file "+file("token"), 1, "rejected")
 	expectCommand(t, ls+" --member-tls-cert "+web.Cert, 1, "")
 
 	expectCommand(t, ca+" --agent web", 1, "revoked")

@@ -49,7 +49,7 @@ type outcome struct {
 }
 
 // TestFaults runs clusters under mixed faults, a seed each, as many at a time as there are
-// processors, and checks what their clients saw. See docs/faults.md.
+// processors, and checks what their clients saw. See docs/internals/fault-testing.md.
 func TestFaults(t *testing.T) {
 	first := *faultSeed
 	if first == 0 {

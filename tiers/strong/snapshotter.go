@@ -92,8 +92,8 @@ func (s *snapshotter) checkSpace() error {
 		return nil
 	}
 	return fmt.Errorf(
-		"strong: take a snapshot: %w: need about %d MiB, have %v", tiers.ErrNoSpace,
-		state>>20, room,
+		"strong: take a snapshot: %w: need about %d MiB, but the disk has %v",
+		tiers.ErrNoSpace, state>>20, room,
 	)
 }
 

@@ -154,7 +154,7 @@ func (s *spaceMonitor) evaluate(
 	enough, unheard, need, names := 0, 0, (len(others)+1)/2+1, ""
 	short := s.own.short()
 	if short {
-		names = ", " + s.own.String()
+		names = "; " + s.own.String()
 	} else {
 		enough++
 	}
@@ -167,9 +167,9 @@ func (s *spaceMonitor) evaluate(
 			unheard++
 		case known && now.Sub(r.at) < timeout:
 			short = true
-			names += ", " + r.String()
+			names += "; " + r.String()
 		case settled:
-			names += ", " + name + " is unreachable"
+			names += "; " + name + " is unreachable"
 		}
 	}
 	roomier = s.own.short() && enough >= need

@@ -33,8 +33,8 @@ func openStores(c *Config) (*Stores, error) {
 }
 
 // corruptRemedy is the advice appended to ErrCorrupt errors.
-const corruptRemedy = "restore this member's data directory from a copy, " +
-	"or start it with an empty directory and a new name to replicate from the cluster; " +
+const corruptRemedy = "start this member with an empty data directory and --join to replicate " +
+	"from the cluster (see docs/membership.md); " +
 	"if no other member survives, run strata recover to salvage the intact data"
 
 // withRemedy appends recovery advice to errors about corrupt data or data from a newer release.

@@ -429,7 +429,7 @@ func TestByHand(t *testing.T) {
 		if n := len(f.have(1)); n != 4 {
 			f.Errorf("%d hosts are as before", n)
 		}
-		f.wants(f.until("open", ended), rollout.Back, "/config/a: caller lacks the permission")
+		f.wants(f.until("open", ended), rollout.Back, "/config/a: permission denied")
 		if err := f.begin("own", "max: 2", rollout.How{}, "1%"); !errors.Is(err,
 			rollout.ErrProtected) {
 			f.Errorf("%v", err)

@@ -325,10 +325,10 @@ func TestOutOfReach(t *testing.T) {
 			t.Errorf("%+v", s)
 		}
 		began := time.Now()
-		f.wants(503, "not available now", "GET", "/v1/services/web", "")
-		f.wants(503, "not available now", "GET", "/v1/services", "")
-		f.wants(503, "not available now", "GET", "/v1/http_sd", "")
-		f.wants(503, "not available now", "PUT", "/v1/services/web/a:1", "")
+		f.wants(503, "temporarily unavailable", "GET", "/v1/services/web", "")
+		f.wants(503, "temporarily unavailable", "GET", "/v1/services", "")
+		f.wants(503, "temporarily unavailable", "GET", "/v1/http_sd", "")
+		f.wants(503, "temporarily unavailable", "PUT", "/v1/services/web/a:1", "")
 		f.wants(503, "as soon as the cluster is reachable", "DELETE", api+"/a:1", "")
 		if took := time.Since(began); took > 30*time.Second {
 			t.Errorf("five refusals took %v", took)

@@ -199,7 +199,7 @@ func TestMistakesAreNamed(t *testing.T) {
 		{"route of the server's own", "", []string{"--route", "/zookeeper=eventual"},
 			[]string{"/zookeeper"}},
 		{"route twice", "", []string{"--route", "/a=strong", "--route", "/a=eventual"},
-			[]string{"/a", "already"}},
+			[]string{"/a", "duplicate"}},
 		{"staleness of another tier", "", []string{"--route", "/a=strong,max-staleness=1s"},
 			[]string{"max-staleness", "readonly"}},
 		{"a history of gossip", "", []string{"--route", "/a=eventual,history=5"},

@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -42,6 +43,28 @@ var sentinels = []error{
 	24: tiers.ErrNoHistory, 25: tiers.ErrNoRevision, 26: tiers.ErrBadValue,
 }
 
+// wireTexts holds the text that release 0.2.0 gave to each sentinel that has since been reworded.
+// Peers recognize a bare sentinel by its text, so these texts are part of the wire format.
+var wireTexts = map[error]string{
+	tiers.ErrNodeExists:     "znode exists already",
+	tiers.ErrNoAuth:         "caller lacks the permission",
+	tiers.ErrTooLarge:       "txn is too large",
+	tiers.ErrSessionExpired: "session has ended",
+	tiers.ErrRolledBack:     "undone: a later op of the txn failed",
+	tiers.ErrNotTried:       "not tried: an earlier op of the txn failed",
+	tiers.ErrUnavailable:    "not available now",
+	tiers.ErrStale:          "state is too old",
+	tiers.ErrContract:       "not offered by this tier",
+	tiers.ErrSealed:         "declared never to apply before it arrived",
+	tiers.ErrNoHistory:      "no former versions are kept here",
+	tiers.ErrNoRevision:     "this version is not kept",
+}
+
+// wireText returns the text that identifies a bare sentinel on the wire.
+func wireText(sentinel error) string {
+	return cmp.Or(wireTexts[sentinel], sentinel.Error())
+}
+
 // peerError is an error that matches the same sentinels as the peer's original.
 type peerError struct {
 	text string
@@ -70,6 +93,9 @@ func EncodeError(err error) Failure {
 		if e != nil && errors.Is(err, e) {
 			f.Is = append(f.Is, int32(i))
 		}
+	}
+	if len(f.Is) == 1 && f.Text == sentinels[f.Is[0]].Error() {
+		f.Text = wireText(sentinels[f.Is[0]])
 	}
 	var (
 		contract *tiers.ContractError
@@ -143,9 +169,8 @@ func (f *Failure) decodeCause() error {
 			e.is = append(e.is, sentinels[n])
 		}
 	}
-	// A bare sentinel is recognized by its text. If that differs between releases, the result still
-	// matches errors.Is, but no longer ==.
-	if len(e.is) == 1 && e.text == e.is[0].Error() {
+	// Return a bare sentinel itself, so that callers can compare it with ==.
+	if len(e.is) == 1 && e.text == wireText(e.is[0]) {
 		return e.is[0]
 	}
 	return e
