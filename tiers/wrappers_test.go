@@ -9,7 +9,7 @@ import (
 
 func TestWrappersForwardCapabilities(t *testing.T) {
 	wrappertest.Check(t, wrappertest.Wrapper{
-		Type: "as",
+		Type: "identityTier",
 		Wrap: func(inner tiers.Tier) tiers.Tier {
 			return tiers.As(inner, tiers.Identity{Scheme: "digest", ID: "owner:hash"})
 		},

@@ -39,7 +39,7 @@ const standing = (r) =>
 
 const changeOf = (c) => (c.deleted ? "deleted" : c.created ? "created" : "version " + c.after);
 
-function takeBack() {
+function confirmRollback() {
   const {name, state, paths, changes} = release;
   const list = paths || changes.map((c) => c.path);
   confirm({
@@ -67,7 +67,7 @@ function takeBack() {
   });
 }
 
-const way = () => h("p", {class: "actions"}, button("Roll back", takeBack));
+const way = () => h("p", {class: "actions"}, button("Roll back", confirmRollback));
 
 const head = (r, by) => [
   h("p", {class: "soft facts"}, standing(r), h("span", {}, when(r.time)), h("span", {}, by)),

@@ -143,7 +143,7 @@ func TestAdminOverTLS(t *testing.T) {
 		{"an unknown authority", [][]string{look, secure[:2]}, "--admin-ca"},
 		{"a token", [][]string{look, secure, {"--admin-token-file", token}}, "starting"},
 		{"a reader changes", [][]string{seal, secure, {"--admin-token-file", token}},
-			`alice has the role "read"`},
+			`alice has role "read"`},
 		{"a certificate", [][]string{seal, secure, {"--admin-cert", ca.path("bob.pem"),
 			"--admin-key", ca.path("bob.key")}}, "starting"},
 		{"a stranger's certificate", [][]string{seal, secure, {"--admin-cert", ca.path("eve.pem"),

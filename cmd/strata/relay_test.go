@@ -43,7 +43,7 @@ func TestRelay(t *testing.T) {
 		"get", "/config/a", "--members", relay["agents"])
 
 	for _, c := range []struct{ args, words []string }{
-		{[]string{"--listen", "0.0.0.0:0"}, []string{"--listen 0.0.0.0:0", "no TLS",
+		{[]string{"--listen", "0.0.0.0:0"}, []string{"--listen 0.0.0.0:0", "TLS is not configured",
 			"--member-tls-cert"}},
 		{[]string{"--listen", "there"}, []string{`--listen "there"`, "HOST:PORT"}},
 		{

@@ -35,7 +35,7 @@ func TestRestoreCommand(t *testing.T) {
 		m.addrs["admin"], "--yes")
 	strataFails(t, []string{"in use"}, "restore", file, "--data-dir", dir, "--name", "one")
 	m.stop()
-	strataFails(t, []string{"not empty", "choose"}, "restore", file, "--data-dir", dir,
+	strataFails(t, []string{"not empty", "restore into"}, "restore", file, "--data-dir", dir,
 		"--name", "one")
 
 	fresh := filepath.Join(t.TempDir(), "new")

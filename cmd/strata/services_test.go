@@ -105,7 +105,7 @@ func TestServicesCommands(t *testing.T) {
 	is(3, "service planned does not exist", "remove", "planned")
 	ill.Store(true)
 	register.says("strata: not registered a at /services/api: check http://" + addr +
-		"/healthz: answered 500")
+		"/healthz: status 500")
 	watch.says("gone a")
 	ill.Store(false)
 	register.says("registered a at /services/api")

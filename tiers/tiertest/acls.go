@@ -71,14 +71,14 @@ var acls = []test{
 				if may := perm == tiers.PermRead || (want == tiers.WantACL && perm == tiers.PermAdmin); may && err != nil {
 					e.Errorf("read with Want %d failed for an authorized caller: %v", want, err)
 				} else if !may {
-					e.wantError("a read by who may only "+name, err, tiers.ErrNoAuth)
+					e.wantError("a read with only the permission "+name, err, tiers.ErrNoAuth)
 				}
 				if _, err := e.read(tiers.Query{Path: p, Want: want, Caller: super}); err != nil {
-					e.Errorf("super may not want %d: %v", want, err)
+					e.Errorf("the super user's read with Want %d failed: %v", want, err)
 				}
 			}
 			if _, err := e.try(tiers.Txn{Caller: super, Ops: one(set(p, "super", anyVersion))}); err != nil {
-				e.Errorf("super may not write: %v", err)
+				e.Errorf("the super user's write failed: %v", err)
 			}
 		}
 	}},
@@ -114,15 +114,15 @@ var acls = []test{
 			return e.mustRead(tiers.Query{Path: p, Want: tiers.WantACL, Caller: caller}).ACL
 		}
 		if got := get(bob); !slices.Equal(got, acl) {
-			e.Errorf("kept %v, want %v", got, acl)
+			e.Errorf("stored ACL is %v, want %v", got, acl)
 		}
 		hidden := slices.Clone(acl)
 		hidden[0].Who.ID = "bob:x"
 		if got := get(eve); !slices.Equal(got, hidden) {
-			e.Errorf("a reader sees %v, want %v", got, hidden)
+			e.Errorf("ACL shown to a reader is %v, want %v", got, hidden)
 		}
 		if _, err := e.try(tiers.Txn{Caller: eve, Ops: one(set(p, "by ip", anyVersion))}); err != nil {
-			e.Errorf("by ip: %v", err)
+			e.Errorf("access under an ip ACL failed: %v", err)
 		}
 
 		auth := []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "auth"}}}
@@ -136,10 +136,10 @@ var acls = []test{
 			e.Fatal(err)
 		}
 		if r.Results[0].Stat.Aversion != 1 {
-			e.Errorf("the ACL's version: %+v", r.Results[0].Stat)
+			e.Errorf("wrong ACL version in stat %+v", r.Results[0].Stat)
 		}
 		if got, want := get(bob), []tiers.ACL{{Perms: tiers.PermAll, Who: bob[1]}}; !slices.Equal(got, want) {
-			e.Errorf("auth became %v, want %v", got, want)
+			e.Errorf("the auth scheme expanded to %v, want %v", got, want)
 		}
 		if e.contract.Conditional {
 			e.failsFor(tiers.Txn{Caller: bob, Ops: one(setACL(p, auth, version))}, tiers.ErrBadVersion)

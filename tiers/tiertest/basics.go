@@ -32,7 +32,7 @@ var basics = []test{
 		}
 		e.do(create(p, []byte("4"), tiers.Persistent))
 		if got := e.data(p); got != "4" {
-			e.Errorf("created again: %q", got)
+			e.Errorf("the recreated znode has unexpected data %q", got)
 		}
 	}},
 	{name: "NullIsNotEmpty", run: func(e *env) {
@@ -64,7 +64,7 @@ var basics = []test{
 		e.children(p, "B", "a", "ab", "c")
 		e.children(p+"/a", "below")
 		if n := e.stat(p).NumChildren; n != 4 {
-			e.Errorf("%d children by stat", n)
+			e.Errorf("the stat reports an unexpected %d children", n)
 		}
 	}},
 	{name: "OnlyWhatWasWanted", run: func(e *env) {
@@ -77,7 +77,7 @@ var basics = []test{
 				e.Errorf("want %d: %+v", want, v)
 			}
 			if v.Stat.DataLength != 4 || v.Stat.NumChildren != 1 {
-				e.Errorf("want %d: stat %+v", want, v.Stat)
+				e.Errorf("read with Want %d returned the wrong stat %+v", want, v.Stat)
 			}
 			if v.Armed {
 				e.Errorf("read with Want %d set a watch that was not requested", want)
@@ -85,7 +85,7 @@ var basics = []test{
 		}
 		if v := e.mustRead(tiers.Query{Path: p, Want: tiers.WantACL}); len(v.ACL) != 1 ||
 			v.ACL[0] != tiers.OpenACL[0] {
-			e.Errorf("the ACL is %v", v.ACL)
+			e.Errorf("read returned the wrong ACL %v", v.ACL)
 		}
 		for _, path := range []string{p, e.path("none"), "/none/at/all"} {
 			if _, err := e.read(tiers.Query{Path: path, Want: tiers.WantNothing}); err != nil {
@@ -103,12 +103,12 @@ var basics = []test{
 		v := e.mustRead(tiers.Query{Path: p, Want: tiers.WantData})
 		e.do(set(p, "5678", anyVersion))
 		if string(v.Data) != "1234" {
-			e.Errorf("an old view has changed to %q", v.Data)
+			e.Errorf("a later write changed the data of an earlier read result to %q", v.Data)
 		}
 		old := e.mustRead(tiers.Query{Path: e.base, Want: tiers.WantChildren}).Children
 		e.do(create(e.path("b"), nil, tiers.Persistent))
 		if len(old) != 1 || old[0] != "a" {
-			e.Errorf("an old list has changed to %q", old)
+			e.Errorf("a later write changed the children of an earlier read result to %q", old)
 		}
 	}},
 }

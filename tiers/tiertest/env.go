@@ -28,11 +28,12 @@ type env struct {
 
 func newEnv(t *testing.T, h Harness, n int) *env {
 	t.Helper()
-	ctx, cancel := context.WithTimeoutCause(t.Context(), h.Timeout, errors.New("the suite waits no longer"))
+	ctx, cancel := context.WithTimeoutCause(t.Context(), h.Timeout, errors.New("the conformance "+
+		"suite timed out"))
 	t.Cleanup(cancel)
 	e := &env{T: t, Cluster: h.New(t, n), h: h, ctx: ctx, base: strings.TrimSuffix(h.Base, "/") + "/conformance"}
 	if len(e.Members) != n {
-		t.Fatalf("the harness made %d members instead of %d", len(e.Members), n)
+		t.Fatalf("the harness started %d members, want %d", len(e.Members), n)
 	}
 	e.tier = e.Members[0].Tier
 	e.contract = e.tier.Contract(e.base)
@@ -130,7 +131,7 @@ func (e *env) wantError(what string, err error, want ...error) {
 		stale    *tiers.StaleError
 	)
 	if !errors.As(err, &op) && !errors.As(err, &contract) && !errors.As(err, &stale) && !errors.Is(err, tiers.ErrUnknownOutcome) {
-		e.Errorf("%s: %v names neither op nor path", what, err)
+		e.Errorf("%s: error %v does not identify the operation and path", what, err)
 	}
 	if errors.As(err, &contract) && (contract.Tier == "" || contract.What == "" || contract.Hint == "") {
 		e.Errorf("%s: the ContractError lacks a tier, an operation or a hint: %+v", what, contract)
@@ -232,7 +233,8 @@ func (e *env) eventually(member int, q tiers.Query, ok func(tiers.View, error) b
 		select {
 		case <-w.more:
 		case <-e.ctx.Done():
-			e.Fatalf("member %d still reads of %s: %q, children %v, %v", member, q.Path, v.Data, v.Children, err)
+			e.Fatalf("member %d has not converged on %s: data %q, children %v, error %v",
+				member, q.Path, v.Data, v.Children, err)
 		}
 	}
 }

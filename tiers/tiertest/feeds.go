@@ -39,7 +39,7 @@ func (e *env) feed(member int, q tiers.FeedQuery) tiers.Feed {
 	e.Helper()
 	f, err := e.feeder(member).Feed(q)
 	if err != nil {
-		e.Fatalf("feed of %s: %v", q.Path, err)
+		e.Fatalf("open the change feed of %s: %v", q.Path, err)
 	}
 	e.Cleanup(f.Close)
 	return f
@@ -88,7 +88,7 @@ func (e *env) awaitConvergence(
 		return maps.EqualFunc(c.Znodes, want, sameZnode)
 	})
 	if err != nil {
-		e.Fatalf("%v: the copy has %v, and the member %v", err, c.Znodes, want)
+		e.Fatalf("%v: the feed's cache has %v, but the member has %v", err, c.Znodes, want)
 	}
 }
 
@@ -221,7 +221,7 @@ var feeds = []test{
 		e.awaitConvergence(&c, f, 0, e.base, nil)
 		s.close()
 		if e.awaitConvergence(&c, f, 0, e.base, nil); len(c.Znodes) != 1 {
-			e.Errorf("the session has left %v", c.Znodes)
+			e.Errorf("the closed session's ephemeral znodes remain in the feed: %v", c.Znodes)
 		}
 	})},
 	{name: "FeedShowsWhatMayBeRead", run: requireFeeder(func(e *env) {
@@ -324,13 +324,13 @@ var feeds = []test{
 		// drain the batches that are already available
 		for err := error(nil); !errors.Is(err, context.Canceled); {
 			if _, err = f.Next(ctx); err != nil && !errors.Is(err, context.Canceled) {
-				e.Fatalf("with a context that has ended: %v", err)
+				e.Fatalf("unexpected feed result with a canceled context: %v", err)
 			}
 		}
 		time.AfterFunc(time.Millisecond, f.Close)
 		for err := error(nil); !errors.Is(err, tiers.ErrClosed); {
 			if _, err = f.Next(e.ctx); err != nil && !errors.Is(err, tiers.ErrClosed) {
-				e.Fatalf("Close does not end the feed: %v", err)
+				e.Fatalf("Close did not end the change feed: %v", err)
 			}
 		}
 		for _, q := range []tiers.FeedQuery{

@@ -12,7 +12,7 @@ func (e *env) retainedVersions(member int, path string) (numbers []int64, list [
 	e.Helper()
 	v, err := e.readAt(member, tiers.Query{Path: path, Want: tiers.WantHistory, Fresh: true})
 	if err != nil {
-		e.Fatalf("the history of %s at member %d: %v", path, member, err)
+		e.Fatalf("read the version history of %s at member %d: %v", path, member, err)
 	}
 	for _, r := range v.History {
 		numbers = append(numbers, r.Number)
@@ -48,7 +48,7 @@ func keepsVersions(e *env) {
 	for i := range e.Members {
 		numbers, list := e.retainedVersions(i, p)
 		if !slices.Equal(numbers, []int64{4, 3, 2, 1, 0}) {
-			e.Fatalf("member %d has the versions %v", i, numbers)
+			e.Fatalf("member %d retains the wrong versions: %v", i, numbers)
 		}
 		for j, r := range list {
 			n := 4 - j
@@ -59,7 +59,8 @@ func keepsVersions(e *env) {
 			}
 			if err != nil || string(v.Data) != want || len(v.History) != 1 ||
 				r.Note != fmt.Sprint("change ", n) || r.Deleted != (n == 2) || r.Size != len(want) {
-				e.Errorf("member %d: version %d is %q, %+v, %v", i, n, v.Data, r, err)
+				e.Errorf("member %d returned the wrong result for version %d: %q, %+v, %v",
+					i, n, v.Data, r, err)
 			}
 		}
 		_, err := e.readAt(i, tiers.Query{Path: p, Want: tiers.WantRevision, Revision: 9})

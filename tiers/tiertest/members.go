@@ -18,12 +18,14 @@ func (e *env) expectOnAllMembers(path, data string) {
 		switch {
 		case e.contract.Linearizable:
 			if v, err := e.readAt(i, q); err != nil || string(v.Data) != data {
-				e.Errorf("member %d reads %q, %v after %q was acknowledged", i, v.Data, err, data)
+				e.Errorf("member %d read %q (error %v) after the write of %q was acknowledged",
+					i, v.Data, err, data)
 			}
 		case e.contract.ReplicatedZxids:
 			q.Fresh = true
 			if v, err := e.readAt(i, q); err != nil || string(v.Data) != data {
-				e.Errorf("a fresh read at member %d: %q, %v after %q was acknowledged", i, v.Data, err, data)
+				e.Errorf("a fresh read at member %d returned %q (error %v) after the write of %q "+
+					"was acknowledged", i, v.Data, err, data)
 			}
 		}
 		q.Fresh = false
@@ -72,7 +74,8 @@ var members = []test{
 				q.AtLeast = z
 			}
 			if v, err := e.readAt(reader, q); err != nil || string(v.Data) != data || v.Zxid < z {
-				e.Fatalf("member %d reads %q of %v, %v after %q at %v", reader, v.Data, v.Zxid, err, data, z)
+				e.Fatalf("member %d read %q at zxid %v (error %v) after %q was written at zxid %v",
+					reader, v.Data, v.Zxid, err, data, z)
 			}
 		}
 	}},
@@ -92,7 +95,8 @@ var members = []test{
 		e.doAt(0, 0, remove(p, anyVersion))
 		for i := range e.Members {
 			e.eventually(i, tiers.Query{Path: p}, func(_ tiers.View, err error) bool { return errors.Is(err, tiers.ErrNoNode) })
-			e.expectEvents(recorders[i], fmt.Sprintf("a life as member %d saw it", i),
+			e.expectEvents(recorders[i], fmt.Sprintf("a create, update and delete, watched at "+
+				"member %d", i),
 				"NodeCreated a", "NodeDataChanged a", "NodeDeleted a")
 		}
 	}},
@@ -136,7 +140,7 @@ var members = []test{
 			e.wantError("a transaction on the session's previous member", err, tiers.ErrSessionMoved)
 		}
 		if v, err := e.readAt(1, tiers.Query{Path: p}); err != nil || v.Stat.EphemeralOwner != s.id {
-			e.Errorf("its ephemeral after the move: %+v, %v", v.Stat, err)
+			e.Errorf("the ephemeral znode is wrong after its session moved: %+v, %v", v.Stat, err)
 		}
 		moved.do(create(e.path("f"), []byte("2"), tiers.Ephemeral))
 		e.expectOnAllMembers(e.path("f"), "2")
@@ -186,7 +190,7 @@ var members = []test{
 		case e.contract.ReplicatedZxids && err != nil:
 			e.wantError("a local read without a majority", err, tiers.ErrStale)
 		case err != nil || string(v.Data) != "before":
-			e.Errorf("a local read without a majority: %q, %v", v.Data, err)
+			e.Errorf("a local read without a majority returned %q, error %v", v.Data, err)
 		}
 		e.Heal()
 		for i := range e.Members {
@@ -216,21 +220,26 @@ var members = []test{
 		q.Watch = &tiers.WatchSpec{Watcher: w, Scope: tiers.ScopeData}
 		v := e.mustRead(q)
 		if string(v.Data) != "before" || v.Staleness <= 0 || !v.Armed {
-			e.Errorf("a local read without a majority: %q, %v old, armed: %v", v.Data, v.Staleness, v.Armed)
+			e.Errorf("a local read without a majority returned %q, staleness %v, watch armed: %v",
+				v.Data, v.Staleness, v.Armed)
 		}
 		q.Watch = nil
 		if again := e.mustRead(q); again.Zxid < v.Zxid || string(again.Data) != "before" {
-			e.Errorf("the next one: %q of %v after %v", again.Data, again.Zxid, v.Zxid)
+			e.Errorf("the next local read returned %q at zxid %v after zxid %v",
+				again.Data, again.Zxid, v.Zxid)
 		}
 		ahead := q
 		ahead.AtLeast = v.Zxid + 1
-		for what, impossible := range map[string]tiers.Query{"a fresh read": {Path: p, Local: true, Fresh: true}, "a read of the future": ahead} {
+		for what, impossible := range map[string]tiers.Query{
+			"a fresh read":                  {Path: p, Local: true, Fresh: true},
+			"a read of an uncommitted zxid": ahead,
+		} {
 			_, err := e.Members[0].Tier.Follow(e.ctx, impossible, nil).Wait(e.ctx)
 			e.wantError(what+" without a majority", err, tiers.ErrUnavailable)
 		}
 		e.Heal()
 		e.eventually(0, q, func(v tiers.View, err error) bool { return err == nil && string(v.Data) == "after" })
-		e.expectEvents(w, "the heal", "NodeDataChanged a")
+		e.expectEvents(w, "the end of the partition", "NodeDataChanged a")
 		e.do(set(p, "again", anyVersion))
 	}},
 	{name: "AMemberDies", members: 3, run: func(e *env) {

@@ -24,7 +24,7 @@ func sequencesPerMember(e *env, p string) {
 		got := e.do(create(p+"/"+name, nil, tiers.PersistentSequential)).Results[0].Path
 		number := got[max(0, len(got)-10):]
 		if got != p+"/"+name+number || strings.Trim(number, "0123456789") != "" || number <= last {
-			e.Errorf("created %q after the number %q", got, last)
+			e.Errorf("a sequential create returned %q, which does not follow %q", got, last)
 		}
 		last = number
 	}
@@ -64,7 +64,7 @@ var modes = []test{
 		next("", tiers.PersistentSequential, "0000000005") // the name prefix may be empty
 		s := e.stat(p)
 		if n := (s.Cversion + s.NumChildren) / 2; n != 6 {
-			e.Errorf("%d creates by the stat %+v", n, s)
+			e.Errorf("%d sequential creates left the parent with the wrong stat %+v", n, s)
 		}
 		e.fails(one(create(e.path("none/s-"), nil, tiers.PersistentSequential)), tiers.ErrNoNode)
 	}},
@@ -89,7 +89,7 @@ var modes = []test{
 		}
 		for i := range n {
 			if name := fmt.Sprintf("%s/s-%010d", p, i); !seen[name] {
-				e.Errorf("nobody got %s", name)
+				e.Errorf("no sequential create returned %s", name)
 			}
 		}
 	}},
@@ -151,7 +151,7 @@ var versions = []test{
 				}
 			}
 			if s := e.do(set(p, fmt.Sprint(i), i)).Results[0].Stat; s.Version != i+1 {
-				e.Errorf("set version %d: %+v", i, s)
+				e.Errorf("a conditional write with version %d returned the wrong stat %+v", i, s)
 			}
 		}
 		e.do(set(p, "any", anyVersion))
@@ -191,7 +191,8 @@ var versions = []test{
 			return nil
 		})
 		if got := e.data(p); got != "40" || e.stat(p).Version != 40 {
-			e.Errorf("counted to %s, version %d", got, e.stat(p).Version)
+			e.Errorf("concurrent increments ended with the wrong value %s or version %d",
+				got, e.stat(p).Version)
 		}
 	}},
 }

@@ -12,7 +12,7 @@ var multis = []test{
 		p := e.path("a")
 		if !e.offered(e.contract.Multi, tiers.Txn{Ops: []tiers.Op{create(p, nil, tiers.Persistent), create(p+"/b", nil, tiers.Persistent)}}) {
 			if e.exists(p) {
-				e.Error("a part of a refused txn was applied")
+				e.Error("part of a rejected transaction was applied")
 			}
 			return
 		}
@@ -32,7 +32,7 @@ var multis = []test{
 		merged := []string{"NodeCreated a", "NodeChildrenChanged ", "NodeChildrenChanged a"}
 		got := e.names(w.take())
 		if !slices.Equal(got, all) && !(e.contract.MergedEvents && slices.Equal(got, merged)) {
-			e.Errorf("after the txn: events %q, want %q", got, all)
+			e.Errorf("events after the transaction: %q, want %q", got, all)
 		}
 		v := e.mustRead(tiers.Query{Path: p, Want: tiers.WantData})
 		if string(v.Data) != "2" || v.Stat.Version != 1 {
@@ -40,7 +40,8 @@ var multis = []test{
 		}
 		e.children(p, "c")
 		if e.contract.ReplicatedZxids && (v.Stat.Czxid != r.Zxid || v.Stat.Mzxid != r.Zxid || v.Stat.Pzxid != r.Zxid || e.stat(p+"/c").Czxid != r.Zxid) {
-			e.Errorf("several zxids in one txn at %v: %+v", r.Zxid, v.Stat)
+			e.Errorf("the operations of the transaction at zxid %v have different zxids: %+v",
+				r.Zxid, v.Stat)
 		}
 		if r.Results[0].Path != p || r.Results[5].Path != p+"/c" || r.Results[2].Stat.Version != 1 {
 			e.Errorf("results %+v", r.Results)
@@ -63,10 +64,10 @@ var multis = []test{
 		r, err := e.try(tiers.Txn{Ops: []tiers.Op{
 			set(p, "2", anyVersion), create(p+"/b", nil, tiers.Persistent), create(p+"/b/c", nil, tiers.Persistent), remove(p+"/b", anyVersion), create(p+"/d", nil, tiers.Persistent),
 		}})
-		e.wantError("a txn whose fourth op is wrong", err, tiers.ErrNotEmpty)
+		e.wantError("a transaction whose fourth operation is invalid", err, tiers.ErrNotEmpty)
 		oe := (*tiers.OpError)(nil)
 		if !errors.As(err, &oe) || oe.Path != p+"/b" || oe.Op != "delete" {
-			e.Errorf("the error does not name the op: %v", err)
+			e.Errorf("the error does not identify the failed operation: %v", err)
 		}
 		want := []error{tiers.ErrRolledBack, tiers.ErrRolledBack, tiers.ErrRolledBack, tiers.ErrNotEmpty, tiers.ErrNotTried}
 		if len(r.Results) != len(want) {
@@ -78,19 +79,20 @@ var multis = []test{
 			}
 		}
 		if after := e.stat(p); after != before {
-			e.Errorf("undone: %+v, before %+v", after, before)
+			e.Errorf("stat after the rollback is %+v, want %+v", after, before)
 		}
 		if after := e.stat(e.base); after != whole {
-			e.Errorf("undone: %+v, before %+v", after, whole)
+			e.Errorf("stat after the rollback is %+v, want %+v", after, whole)
 		}
 		if e.exists(p+"/b") || e.data(p) != "1" {
 			e.Error("a failed transaction was partially applied")
 		}
-		e.expectEvents(w, "a failed txn")
+		e.expectEvents(w, "a failed transaction")
 		if e.contract.Sequential {
 			e.fails([]tiers.Op{create(p+"/s-", nil, tiers.PersistentSequential), checkOp(p, 99)}, tiers.ErrBadVersion)
 			if r := e.do(create(p+"/s-", nil, tiers.PersistentSequential)); r.Results[0].Path != p+"/s-0000000000" {
-				e.Errorf("a failed txn used up a number: %s", r.Results[0].Path)
+				e.Errorf("a failed transaction consumed a sequence number: the next name is %s",
+					r.Results[0].Path)
 			}
 		}
 	}},
@@ -105,7 +107,7 @@ var multis = []test{
 		bad := e.tier.Submit(e.ctx, tiers.Txn{Session: s.id, Ops: one(set(p, "", anyVersion))})
 		good := e.tier.Submit(e.ctx, tiers.Txn{Session: s.id, Ops: one(create(p, nil, tiers.Persistent))})
 		_, err := bad.Wait(e.ctx)
-		e.wantError("setData of what comes later", err, tiers.ErrNoNode)
+		e.wantError("setData before the create in the same transaction", err, tiers.ErrNoNode)
 		if _, err := good.Wait(e.ctx); err != nil {
 			e.Error(err)
 		}

@@ -22,7 +22,7 @@ func (e *env) concurrently(n int, f func(i int) error) {
 	for i := range n {
 		wg.Go(func() {
 			if err := f(i); err != nil {
-				e.Errorf("the %dth of %d at once: %v", i, n, err)
+				e.Errorf("concurrent request %d of %d failed: %v", i, n, err)
 			}
 		})
 	}
@@ -52,7 +52,8 @@ var orders = []test{
 				e.Fatalf("read %d: %q, %v", i, r.View.Data, err)
 			}
 			if r.View.Zxid < z || r.Zxid < r.View.Zxid {
-				e.Fatalf("read %d: of %v after %v, receipt %v", i, r.View.Zxid, z, r.Zxid)
+				e.Fatalf("read %d returned zxid %v after zxid %v; the write's receipt has %v",
+					i, r.View.Zxid, z, r.Zxid)
 			}
 			z = r.View.Zxid
 		}
@@ -90,7 +91,7 @@ var orders = []test{
 					return err
 				}
 				if r.Zxid < z {
-					return fmt.Errorf("a later txn has the lower zxid %v", r.Zxid)
+					return fmt.Errorf("a later transaction has the lower zxid %v", r.Zxid)
 				}
 				z = r.Zxid
 			}
@@ -112,13 +113,14 @@ var orders = []test{
 				}
 				v, err := e.tier.Read(e.ctx, tiers.Query{Path: path, Want: tiers.WantData, Watch: &tiers.WatchSpec{Watcher: own, Scope: tiers.ScopeData}})
 				if err != nil || string(v.Data) != "1" {
-					return fmt.Errorf("own write read as %q: %w", v.Data, err)
+					return fmt.Errorf("reading the session's own write returned %q: %w",
+						v.Data, err)
 				}
 				if _, err := tiers.Do(e.ctx, e.tier, tiers.Txn{Ops: one(set(path, "2", anyVersion))}); err != nil {
 					return err
 				}
 				if n := len(own.take()); n != 1 {
-					return fmt.Errorf("%d events of one change", n)
+					return fmt.Errorf("one change produced %d events", n)
 				}
 				if j%2 == 0 {
 					if _, err := tiers.Do(e.ctx, e.tier, tiers.Txn{Ops: one(remove(path, anyVersion))}); err != nil {
@@ -143,7 +145,7 @@ var orders = []test{
 			p := e.path(fmt.Sprint(i))
 			_, err := e.tier.Submit(ended, tiers.Txn{Session: s.id, Ops: one(create(p, nil, tiers.Persistent))}).Wait(e.ctx)
 			if err != nil && !errors.Is(err, tiers.ErrUnknownOutcome) && !errors.Is(err, tiers.ErrUnavailable) {
-				e.Errorf("it completes with %v", err)
+				e.Errorf("the transaction completed with the unexpected result %v", err)
 			}
 			// Once a later transaction of the session has completed, the earlier one has been
 			// applied or never will be.
@@ -154,7 +156,7 @@ var orders = []test{
 			}
 			e.doAt(0, s.id, create(e.path(fmt.Sprintf("%d-last", i)), nil, tiers.Persistent))
 			if e.exists(p) != there {
-				e.Error("applied after a later txn of its session")
+				e.Error("a transaction was applied after a later one of the same session")
 			}
 		}
 	}},
@@ -169,7 +171,8 @@ var orders = []test{
 			z := e.do(set(p, value, anyVersion)).Zxid
 			v := e.mustRead(tiers.Query{Path: p, Want: tiers.WantData, AtLeast: z, Prefix: true})
 			if v.Zxid < z || string(v.Data) != value && e.soleWriter() {
-				e.Errorf("a read of a prefix of at least %v: %q of %v", z, v.Data, v.Zxid)
+				e.Errorf("a read that requires zxid %v or later returned %q at zxid %v",
+					z, v.Data, v.Zxid)
 			}
 		}
 		short, cancel := context.WithTimeout(e.ctx, 50*time.Millisecond)
@@ -189,7 +192,7 @@ var orders = []test{
 		p := e.path("a")
 		z := e.do(create(p, []byte("old"), tiers.Persistent)).Zxid
 		if v := e.mustRead(tiers.Query{Path: p, Want: tiers.WantData, AtLeast: z}); v.Zxid < z {
-			e.Errorf("a read of at least %v is of %v", z, v.Zxid)
+			e.Errorf("a read that requires zxid %v or later returned zxid %v", z, v.Zxid)
 		}
 		short, cancel := context.WithTimeout(e.ctx, 50*time.Millisecond)
 		defer cancel()

@@ -41,14 +41,14 @@ var overviews = []test{
 		}
 		for _, path := range []string{e.path("none"), p + "/", "relative"} {
 			_, err := e.read(tiers.Query{Path: path, Want: tiers.WantDescendants})
-			e.wantError("descendants of "+path, err, tiers.ErrNoNode)
+			e.wantError("counting the descendants of "+path, err, tiers.ErrNoNode)
 		}
 		if e.contract.ACLs {
 			op := create(e.path("secret"), nil, tiers.Persistent)
 			op.ACL = []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "digest", ID: "alice:h"}}}
 			e.do(op)
 			_, err := e.read(tiers.Query{Path: op.Path, Want: tiers.WantDescendants})
-			e.wantError("descendants without READ", err, tiers.ErrNoAuth)
+			e.wantError("counting descendants without READ permission", err, tiers.ErrNoAuth)
 			v, err := e.read(tiers.Query{Path: op.Path, Want: tiers.WantDescendants, Caller: []tiers.Identity{op.ACL[0].Who}})
 			if err != nil || v.Count != 0 {
 				e.Errorf("%+v, %v", v, err)
@@ -67,7 +67,8 @@ var overviews = []test{
 			}
 			if v := e.mustRead(tiers.Query{Path: prefix, Want: tiers.WantEphemerals,
 				Session: s.id}); !slices.Equal(v.Children, want) {
-				e.Errorf("ephemerals of %v that begin with %q: %q, want %q", s.id, prefix, v.Children, want)
+				e.Errorf("ephemeral znodes of session %v with prefix %q: got %q, want %q",
+					s.id, prefix, v.Children, want)
 			}
 		}
 		list(s, "")
@@ -93,7 +94,8 @@ var overviews = []test{
 		p := e.tier.Submit(e.ctx, tiers.Txn{Session: s.id, Ops: one(create(e.path("p/c"), nil, tiers.Ephemeral))})
 		r, err := e.tier.Follow(e.ctx, tiers.Query{Path: e.path("p/"), Want: tiers.WantEphemerals, Session: s.id}, p).Wait(e.ctx)
 		if want := []string{e.path("p/a"), e.path("p/c")}; err != nil || !slices.Equal(r.View.Children, want) {
-			e.Errorf("behind a create: %q, %v; want %q", r.View.Children, err, want)
+			e.Errorf("a query pipelined after a create returned %q, %v; want %q",
+				r.View.Children, err, want)
 		}
 		s.close()
 		list(s, "")

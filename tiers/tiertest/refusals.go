@@ -105,10 +105,10 @@ var refusals = []test{
 			}
 		}
 		if after := e.stat(p); after != before {
-			e.Errorf("before %+v, after %+v", before, after)
+			e.Errorf("a rejected write changed the stat from %+v to %+v", before, after)
 		}
 		if after := e.mustRead(tiers.Query{Path: p, Want: tiers.WantNothing}).Zxid; e.contract.ReplicatedZxids && e.soleWriter() && after != z {
-			e.Errorf("zxid %v became %v", z, after)
+			e.Errorf("a rejected write changed the zxid from %v to %v", z, after)
 		}
 		e.expectEvents(w, "refusals")
 	}},

@@ -35,7 +35,7 @@ func (e *env) sessionFor(member int, timeout time.Duration) *session {
 	e.last++
 	id, ok := tiers.NewSessionID(1<<14, 1, e.last)
 	if !ok {
-		e.Fatal("no more session ids")
+		e.Fatal("the suite has run out of session IDs")
 	}
 	s.id = id
 	if e.contract.Ephemeral {
@@ -97,13 +97,14 @@ var sessions = []test{
 		s.do(create(p+"/persistent", nil, tiers.Persistent))
 		other.do(create(p+"/g", nil, tiers.Ephemeral))
 		if got := e.stat(p + "/e"); got.EphemeralOwner != s.id || got != r.Results[0].Stat {
-			e.Errorf("the stat %+v, of create %+v", got, r.Results[0].Stat)
+			e.Errorf("the ephemeral znode has stat %+v, but its create returned %+v",
+				got, r.Results[0].Stat)
 		}
 		e.fails(one(create(p+"/e/child", nil, tiers.Persistent)), tiers.ErrEphemeral)
 		e.failsFor(tiers.Txn{Session: s.id, Ops: one(create(p+"/e", nil, tiers.Ephemeral))}, tiers.ErrNodeExists)
 		s.do(set(p+"/e", "2", anyVersion))
 		if got := e.stat(p + "/e"); got.EphemeralOwner != s.id {
-			e.Errorf("a change of data gives it away: %+v", got)
+			e.Errorf("setData changed the ephemeral owner: %+v", got)
 		}
 		e.children(p, "e", "f", "g", "persistent")
 
@@ -115,13 +116,14 @@ var sessions = []test{
 		names := e.names(evs)
 		slices.Sort(names) // the events may arrive in any order
 		if !slices.Equal(names, []string{"NodeDeleted a/e", "NodeDeleted a/f"}) {
-			e.Errorf("events of the end of a session: %v", names)
+			e.Errorf("closing a session produced the wrong events: %v", names)
 		}
 		if len(evs) == 2 && e.contract.ReplicatedZxids && evs[0].Zxid != evs[1].Zxid {
-			e.Errorf("one session ends in two commits, %v and %v", evs[0].Zxid, evs[1].Zxid)
+			e.Errorf("a session's ephemeral znodes were deleted at different zxids, %v and %v",
+				evs[0].Zxid, evs[1].Zxid)
 		}
 		if n := e.stat(p).NumChildren; n != 2 {
-			e.Errorf("%d children by stat", n)
+			e.Errorf("the parent's stat reports an unexpected %d children", n)
 		}
 		e.failsFor(tiers.Txn{Session: s.id, Ops: one(create(p+"/h", nil, tiers.Ephemeral))}, tiers.ErrSessionExpired)
 		e.failsFor(tiers.Txn{Session: s.id, Ops: one(create(p+"/h", nil, tiers.Persistent))}, tiers.ErrSessionExpired)
@@ -165,7 +167,7 @@ var sessions = []test{
 		s.do(create(e.path("e"), nil, tiers.Ephemeral))
 		s.open(2 * time.Minute)
 		if got := e.stat(e.path("e")).EphemeralOwner; got != s.id {
-			e.Errorf("after opening again it is of %v", got)
+			e.Errorf("after the session was reopened, the znode has the wrong owner %v", got)
 		}
 		s.do(create(e.path("f"), nil, tiers.Ephemeral))
 		s.close()
@@ -198,14 +200,14 @@ var sessions = []test{
 				gone = time.Since(begin)
 				e.expectEvents(w, "silence", "NodeDeleted silent")
 			case <-e.ctx.Done():
-				e.Fatal("a silent session does not expire")
+				e.Fatal("a session without heartbeats did not expire")
 			}
 		}
 		if gone < timeout || gone > 2*timeout+2*time.Second {
-			e.Errorf("expired after %v of %v", gone, timeout)
+			e.Errorf("the session expired after %v, but its timeout is %v", gone, timeout)
 		}
 		if !e.exists(e.path("touched")) {
-			e.Error("a session that was touched has expired")
+			e.Error("a session expired despite its heartbeats")
 		}
 		if e.Members[0].Sessions != nil {
 			e.expectSessionLoss(silent, tiers.ErrSessionExpired)
@@ -228,7 +230,7 @@ var sessions = []test{
 		for _, pw := range [][]byte{wrong[:], nil, make([]byte, 16)} {
 			_, err := table.Attach(e.ctx, s.id, pw, time.Minute, func(error) {})
 			if !errors.Is(err, tiers.ErrBadPassword) {
-				e.Errorf("a wrong password: %v", err)
+				e.Errorf("attach with a wrong password returned %v", err)
 			}
 		}
 		s.do(create(e.path("a"), nil, tiers.Persistent))
@@ -239,7 +241,7 @@ var sessions = []test{
 			e.Fatal(err)
 		}
 		if again.lease.ID != s.id || again.lease.Password != s.lease.Password || again.lease.Grip == s.lease.Grip {
-			e.Errorf("attached as %+v, before %+v", again.lease, s.lease)
+			e.Errorf("attach returned session %+v, want %+v", again.lease, s.lease)
 		}
 		e.expectSessionLoss(s, tiers.ErrSessionMoved)
 		table.Detach(s.lease)
@@ -251,7 +253,7 @@ var sessions = []test{
 		e.children(e.base, "a", "b")
 		_, err = table.Attach(e.ctx, s.id, s.lease.Password[:], time.Minute, func(error) {})
 		if !errors.Is(err, tiers.ErrSessionExpired) {
-			e.Errorf("a session that was closed: %v", err)
+			e.Errorf("attach to a closed session returned %v", err)
 		}
 		if len(s.cut)+len(again.cut) != 0 {
 			e.Error("the cut callback was called twice, or after the holder's own Close")
@@ -271,7 +273,7 @@ var sessions = []test{
 		}
 		s.lease = lease
 		if !e.exists(e.path("e")) {
-			e.Error("a session does not outlive its connection")
+			e.Error("the session ended when its connection closed")
 		}
 		w := newRecorder()
 		e.watch(e.path("e"), tiers.ScopePersistent, w)
@@ -279,14 +281,14 @@ var sessions = []test{
 		select {
 		case <-w.more:
 		case <-e.ctx.Done():
-			e.Fatal("a detached session does not expire")
+			e.Fatal("a detached session did not expire")
 		}
 		if e.exists(e.path("e")) || len(s.cut) != 0 {
-			e.Error("a detached session ends quietly, with its ephemerals")
+			e.Error("a detached session must expire without a callback and lose its ephemerals")
 		}
 		_, err = table.Attach(e.ctx, s.id, s.lease.Password[:], time.Minute, func(error) {})
 		if !errors.Is(err, tiers.ErrSessionExpired) {
-			e.Errorf("attached after its end: %v", err)
+			e.Errorf("attach to an expired session returned %v", err)
 		}
 	}},
 }

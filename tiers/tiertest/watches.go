@@ -38,36 +38,36 @@ var watches = []test{
 	{name: "DataWatches", run: func(e *env) {
 		p, w := e.path("a"), newRecorder()
 		if !e.arm(p, tiers.WantStat, w) {
-			e.Error("a stat of what is missing arms")
+			e.Error("a stat of a missing znode did not arm the watch")
 		}
 		r := e.do(create(p, nil, tiers.Persistent))
 		evs := e.expectEvents(w, "create", "NodeCreated a")
 		if len(evs) == 1 && e.contract.ReplicatedZxids && evs[0].Zxid != r.Zxid {
-			e.Errorf("the event is of %v, the txn of %v", evs[0].Zxid, r.Zxid)
+			e.Errorf("the event has zxid %v, but the transaction has %v", evs[0].Zxid, r.Zxid)
 		}
 		if len(evs) == 1 && (len(evs[0].ACL) != 1 || evs[0].ACL[0] != tiers.OpenACL[0]) {
-			e.Errorf("the event's ACL: %v", evs[0].ACL)
+			e.Errorf("the event has the wrong ACL %v", evs[0].ACL)
 		}
 		e.do(set(p, "1", anyVersion))
-		e.expectEvents(w, "a change that nobody waits for")
+		e.expectEvents(w, "a change without a watch")
 		for _, want := range []tiers.Want{tiers.WantStat, tiers.WantData} {
 			for range 2 {
 				if !e.arm(p, want, w) {
-					e.Error("a read of what is there arms")
+					e.Error("a read of an existing znode did not arm the watch")
 				}
 			}
 			e.do(set(p, "2", anyVersion))
 			e.do(set(p, "3", anyVersion))
 			e.expectEvents(w, "two changes", "NodeDataChanged a")
 			if e.tier.HasWatch(w, p, tiers.ScopeAny) {
-				e.Error("a watch that fired is gone")
+				e.Error("a one-time watch remained after it fired")
 			}
 		}
 		e.arm(p, tiers.WantData, w)
 		e.do(create(p+"/child", nil, tiers.Persistent))
 		e.do(set(p+"/child", "", anyVersion))
 		e.do(remove(p+"/child", anyVersion))
-		e.expectEvents(w, "a child's life")
+		e.expectEvents(w, "creating, updating and deleting a child")
 		e.do(remove(p, anyVersion))
 		e.expectEvents(w, "delete", "NodeDeleted a")
 		for _, want := range []tiers.Want{tiers.WantData, tiers.WantChildren} {
@@ -86,7 +86,8 @@ var watches = []test{
 		e.do(create(p+"/b", []byte("333"), tiers.Persistent))
 		e.do(remove(p+"/b", anyVersion))
 		e.do(remove(p, anyVersion))
-		evs := e.expectEvents(w, "what happens to it", "NodeCreated a", "NodeDataChanged a",
+		evs := e.expectEvents(w, "changes to the watched znode",
+			"NodeCreated a", "NodeDataChanged a",
 			"NodeChildrenChanged a", "NodeChildrenChanged a", "NodeDeleted a")
 		for i, want := range []string{"1", "22", "", "", ""} {
 			if len(evs) == 5 && string(evs[i].Data) != want {
@@ -99,16 +100,16 @@ var watches = []test{
 		e.do(create(p, nil, tiers.Persistent))
 		e.arm(p, tiers.WantChildren, w)
 		e.do(set(p, "1", anyVersion))
-		e.expectEvents(w, "own data")
+		e.expectEvents(w, "a change to the znode's own data")
 		e.do(create(p+"/b", nil, tiers.Persistent))
 		e.do(create(p+"/c", nil, tiers.Persistent))
 		e.expectEvents(w, "two children", "NodeChildrenChanged a")
 		e.arm(p, tiers.WantChildren, w)
 		e.do(set(p+"/b", "1", anyVersion))
 		e.do(create(p+"/b/d", nil, tiers.Persistent))
-		e.expectEvents(w, "what children do")
+		e.expectEvents(w, "changes to and below the children")
 		e.do(remove(p+"/c", anyVersion))
-		e.expectEvents(w, "one child less", "NodeChildrenChanged a")
+		e.expectEvents(w, "deleting a child", "NodeChildrenChanged a")
 
 		q := p + "/b/d"
 		e.arm(q, tiers.WantChildren, w)
@@ -118,7 +119,7 @@ var watches = []test{
 		e.expectEvents(w, "delete under three watches", "NodeDeleted a/b/d",
 			"NodeChildrenChanged a/b")
 		if e.tier.HasWatch(w, q, tiers.ScopeAny) {
-			e.Error("a deletion consumes both kinds")
+			e.Error("a deletion did not remove both the data watch and the child watch")
 		}
 	}},
 	{name: "WatchesThatStayAtTheirPlace", run: func(e *env) {
@@ -135,9 +136,9 @@ var watches = []test{
 				}
 			}
 			if r, _, _ := armed.Result(); !r.View.Armed || !e.tier.HasWatch(w, p, scope) {
-				e.Errorf("%v is not armed: %+v", scope, r)
+				e.Errorf("a watch of scope %v was not armed: %+v", scope, r)
 			}
-			e.expectEvents(w, "what came after it", "NodeDataChanged a")
+			e.expectEvents(w, "changes after the watch was armed", "NodeDataChanged a")
 			e.tier.Unwatch(w, "", tiers.ScopeAny)
 			e.do(remove(p, anyVersion))
 		}
@@ -167,7 +168,8 @@ var watches = []test{
 		e.do(create(p+"b", nil, tiers.Persistent))
 		e.do(set(p+"/b/c", "1", anyVersion))
 		e.do(remove(p+"/b/c", anyVersion))
-		e.expectEvents(w, "a life below", "NodeCreated a", "NodeCreated a/b", "NodeCreated a/b/c",
+		e.expectEvents(w, "creating, updating and deleting a descendant",
+			"NodeCreated a", "NodeCreated a/b", "NodeCreated a/b/c",
 			"NodeDataChanged a/b/c", "NodeDeleted a/b/c")
 	}},
 	{name: "OneEventPerChange", run: func(e *env) {
@@ -181,7 +183,7 @@ var watches = []test{
 		e.watch(p, tiers.ScopePersistent, other)
 		e.do(set(p, "1", anyVersion))
 		e.expectEvents(w, "a change under many watches", "NodeDataChanged a")
-		e.expectEvents(other, "a change under another's watches", "NodeDataChanged a")
+		e.expectEvents(other, "a change under another watcher's watches", "NodeDataChanged a")
 		e.do(create(p+"/b", nil, tiers.Persistent))
 		e.expectEvents(w, "a change below many watches", "NodeCreated a/b", "NodeChildrenChanged a")
 		e.do(remove(p+"/b", anyVersion))
@@ -208,26 +210,26 @@ var watches = []test{
 		arm()
 		for _, s := range all {
 			if e.tier.Unwatch(w, p+"/b", s) || e.tier.Unwatch(w, e.base, s) {
-				e.Error("a watch is on exactly its path")
+				e.Error("a watch was found on a path other than its own")
 			}
 			if !e.tier.Unwatch(w, p, s) || e.tier.Unwatch(w, p, s) || e.tier.HasWatch(w, p, s) {
-				e.Errorf("scope %d is not removed once", s)
+				e.Errorf("removing a watch of scope %d did not succeed exactly once", s)
 			}
 			if !e.tier.HasWatch(other, p, s) {
-				e.Errorf("scope %d of another is removed", s)
+				e.Errorf("removing scope %d removed another watcher's watch", s)
 			}
 		}
 		arm()
 		if !e.tier.Unwatch(w, p, tiers.ScopeAny) || e.tier.HasWatch(w, p, tiers.ScopeAny) || e.tier.Unwatch(w, p, tiers.ScopeAny) {
-			e.Error("any scope on a path is not removed once")
+			e.Error("removing the watches of any scope on a path did not succeed exactly once")
 		}
 		arm()
 		e.watch(e.base, tiers.ScopePersistent, w)
 		if !e.tier.Unwatch(w, "", tiers.ScopeAny) || e.tier.HasWatch(w, e.base, tiers.ScopeAny) || e.tier.Unwatch(w, "", tiers.ScopeAny) {
-			e.Error("all of a watcher's watches are not removed once")
+			e.Error("removing all watches of a watcher did not succeed exactly once")
 		}
 		e.do(remove(p, anyVersion))
-		e.expectEvents(w, "a deletion that nobody watches")
+		e.expectEvents(w, "a deletion without a watch")
 		e.expectEvents(other, "a deletion", "NodeDeleted a")
 	}},
 	{name: "Rearm", run: func(e *env) {
@@ -295,7 +297,7 @@ var watches = []test{
 		mu.Lock()
 		defer mu.Unlock()
 		if events != n && !(e.contract.MergedEvents && 0 < events && events < n) {
-			e.Errorf("%d events of %d changes", events, n)
+			e.Errorf("got %d events for %d changes", events, n)
 		}
 	}},
 	{name: "AWatchSeesEverythingAfterItsPlace", run: func(e *env) {
@@ -318,13 +320,13 @@ var watches = []test{
 		}
 		for i, a := range as {
 			if r, err := a.read.Wait(e.ctx); err != nil || !r.View.Armed {
-				e.Fatalf("read %d: armed %v, %v", i, r.View.Armed, err)
+				e.Fatalf("read %d: watch armed: %v, error: %v", i, r.View.Armed, err)
 			}
 			r, err := a.next.Wait(e.ctx)
 			if err != nil {
 				e.Fatal(err)
 			}
-			evs := e.expectEvents(a.w, "the write behind the watch", "NodeDataChanged a")
+			evs := e.expectEvents(a.w, "a write pipelined after the watch", "NodeDataChanged a")
 			later := e.contract.MergedEvents && len(evs) == 1 && evs[0].Zxid > r.Zxid
 			if len(evs) == 1 && e.contract.ReplicatedZxids && evs[0].Zxid != r.Zxid && !later {
 				e.Errorf("watch %d received %v, want %v", i, evs[0].Zxid, r.Zxid)

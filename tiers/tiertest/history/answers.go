@@ -49,7 +49,7 @@ func (h *history) checkAnswers() error {
 
 func describeSource(o *Op) string {
 	if o == nil {
-		return "the tree at the end shows"
+		return "the final tree shows"
 	}
 	return "a read shows"
 }
@@ -70,7 +70,8 @@ func (h *history) checkView(
 	f := h.at(path, z)
 	switch {
 	case stat.Mzxid > z || stat.Czxid > z:
-		return h.violation("commit order", h.doneOf(o), ops(o), "%s %s of %v in state of %v",
+		return h.violation("commit order", h.doneOf(o), ops(o), "%s %s with zxid %v, which is "+
+			"later than the read's zxid %v",
 			describeSource(o), path, stat.Mzxid, z)
 	case f == nil || f.zxid != stat.Mzxid || f.change == deleted:
 		var zxid tiers.Zxid
@@ -79,13 +80,15 @@ func (h *history) checkView(
 			zxid, by = f.zxid, f.op
 		}
 		return h.violation("stale or lost", h.doneOf(o), ops(by, o),
-			"%s %s as of %v in state of %v, but it was changed as %v", describeSource(o), path,
+			"%s %s with mzxid %v at zxid %v, but its last change had zxid %v",
+			describeSource(o), path,
 			stat.Mzxid,
 			z, zxid)
 	case f.version != stat.Version || f.czxid != stat.Czxid ||
 		known && f.known && f.data != string(data):
 		return h.violation("commit order", h.doneOf(o), ops(f.op, o),
-			"%s %s as %.24q v%d, but as of %v it is %.24q v%d", describeSource(o), path, data,
+			"%s %s with data %.24q and version %d, but zxid %v wrote data %.24q and version %d",
+			describeSource(o), path, data,
 			stat.Version,
 			f.zxid, f.data, f.version)
 	}
@@ -99,7 +102,8 @@ func (h *history) checkMissing(o *Op, path string, z tiers.Zxid) error {
 		return nil
 	}
 	return h.violation("stale or lost", h.doneOf(o), ops(f.op, o),
-		"%s no %s in state of %v, which exists as of %v", describeSource(o), path, z, f.zxid)
+		"%s %s as missing at zxid %v, but it has existed since zxid %v",
+		describeSource(o), path, z, f.zxid)
 }
 
 func (h *history) checkRefusal(o *Op, op *tiers.Op) error {

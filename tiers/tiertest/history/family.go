@@ -52,12 +52,13 @@ func (h *history) checkChildren() error {
 			switch {
 			case listed && !there && !h.mayHaveMade(path, o.done.seq):
 				return h.violation("wrong list", o.done, ops(o),
-					"the children of %s as of %v have %s, which was not there", o.query.Path,
+					"the children of %s at zxid %v include %s, which did not exist", o.query.Path,
 					o.zxid, path)
 			case !listed && there && h.mayHave(tiers.OpDelete, path, o.done.seq) == 0 &&
 				(!h.ephemeral[path] || h.livesAt(f.owner, o.zxid)):
 				return h.violation("wrong list", o.done, ops(f.op, o),
-					"the children of %s as of %v lack %s, which exists as of %v", o.query.Path,
+					"the children of %s at zxid %v omit %s, which has existed since zxid %v",
+					o.query.Path,
 					o.zxid, path, f.zxid)
 			}
 		}
@@ -95,7 +96,8 @@ func (h *history) checkEphemerals() error {
 		case o.outcome == OK && owner != 0:
 			if end := closed[owner]; end > 0 && o.zxid >= end {
 				return h.violation("outlived its session", o.done, ops(o),
-					"%s is there as of %v, and its session %v was closed as %v", path, o.zxid,
+					"ephemeral znode %s exists at zxid %v, but its session %v was closed at zxid "+
+						"%v", path, o.zxid,
 					owner, end)
 			}
 		case o.outcome == Failed:
@@ -103,7 +105,8 @@ func (h *history) checkEphemerals() error {
 			if f != nil && f.change != deleted && h.livesAt(f.owner, o.zxid) &&
 				h.mayHave(tiers.OpDelete, path, o.done.seq) == 0 {
 				return h.violation("lost ephemeral", o.done, ops(f.op, o),
-					"%s is gone as of %v, and its session %v lived then", path, o.zxid, f.owner)
+					"ephemeral znode %s is missing at zxid %v, but its session %v was still alive",
+					path, o.zxid, f.owner)
 			}
 		}
 	}
@@ -127,7 +130,7 @@ func (h *history) checkSequences() error {
 				path := o.results[i].Path
 				if len(path) != len(op.Path)+digits || !strings.HasPrefix(path, op.Path) {
 					return h.violation("sequence", o.done, ops(o),
-						"a sequential create of %s is called %s", op.Path, path)
+						"a sequential create of %s returned the invalid name %s", op.Path, path)
 				}
 				of[tiers.ParentPath(path)] = append(of[tiers.ParentPath(path)],
 					child{path[len(path)-digits:], i, o})
@@ -142,7 +145,8 @@ func (h *history) checkSequences() error {
 			if a, b := cs[i-1], cs[i]; b.number <= a.number &&
 				!h.mayBeRecreated(path, a.op.zxid, b.op.zxid) {
 				return h.violation("sequence", b.op.done, ops(a.op, b.op),
-					"below %s number %s was given as %v, and %s before as %v", path, b.number,
+					"under %s, sequence number %s was assigned at zxid %v, but %s was already "+
+						"assigned at zxid %v", path, b.number,
 					b.op.zxid, a.number, a.op.zxid)
 			}
 		}

@@ -79,10 +79,11 @@ func (h *history) checkLinearizable() error {
 		switch porcupine.CheckOperationsTimeout(model, ops, h.options.SearchTime) {
 		case porcupine.Illegal:
 			return h.violation("linearizability", h.end, about(ops),
-				"no order of the %d calls explains the answers about %s", len(ops), path)
+				"the %d operations on %s are not linearizable", len(ops), path)
 		case porcupine.Unknown:
 			return h.violation("linearizability", h.end, nil,
-				"no verdict on the %d calls about %s within %v: make the load on a znode smaller",
+				"the linearizability check of %d operations on %s timed out after %v: reduce the "+
+					"load per znode",
 				len(ops), path, h.options.SearchTime)
 		}
 	}

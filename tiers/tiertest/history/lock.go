@@ -68,7 +68,8 @@ func (h *history) checkLocks() error {
 		var highest, exclusive *grant
 		for i, g := range gs {
 			if other := tokens[g.token]; other != nil {
-				return h.violation("token reuse", g.from, nil, "%s: %s and %s have token %d", lock,
+				return h.violation("token reuse", g.from, nil, "lock %s: %s and %s have the same "+
+					"fencing token %d", lock,
 					other.client, g.client, g.token)
 			}
 			tokens[g.token] = g
@@ -80,7 +81,8 @@ func (h *history) checkLocks() error {
 			}
 			if before != nil && before.token > g.token {
 				return h.violation("token order", g.from, nil,
-					"%s: %s has token %d after %s had %d", lock, g.client, g.token, before.client,
+					"lock %s: %s received fencing token %d after %s had received %d",
+					lock, g.client, g.token, before.client,
 					before.token)
 			}
 			if highest == nil || g.token > highest.token {
@@ -96,7 +98,7 @@ func (h *history) checkLocks() error {
 				}
 				if sum += other.weight; sum > g.of {
 					return h.violation("mutual exclusion", g.from, nil,
-						"%s: %s holds it with token %d while %s does with token %d", lock, g.client,
+						"lock %s is held by both %s (token %d) and %s (token %d)", lock, g.client,
 						g.token, other.client, other.token)
 				}
 			}

@@ -54,7 +54,8 @@ func (h *history) checkZxids() error {
 	for _, o := range h.ops {
 		if o.outcome == OK && o.txn != nil && len(o.txn.Ops) > 0 {
 			if other := txns[o.zxid]; other != nil {
-				return h.violation("zxid reuse", o.done, ops(other, o), "two txns have zxid %v",
+				return h.violation("zxid reuse", o.done, ops(other, o), "two transactions have "+
+					"the same zxid %v",
 					o.zxid)
 			}
 			txns[o.zxid] = o
@@ -80,12 +81,13 @@ func (h *history) checkZxids() error {
 			continue
 		}
 		if o.zxid < newest.zxid || o.txn != nil && o.zxid == newest.zxid {
-			what := "a linearizable read shows"
+			what := "a linearizable read returned zxid"
 			if o.txn != nil {
-				what = "a txn applied as"
+				what = "a transaction was applied at zxid"
 			}
 			return h.violation("real-time order", o.done, ops(newest, o),
-				"%s %v, and %v had been answered before it was called", what, o.zxid, newest.zxid)
+				"%s %v, but an operation with zxid %v had completed before it started",
+				what, o.zxid, newest.zxid)
 		}
 	}
 	return nil
@@ -158,7 +160,8 @@ func (h *history) collectTxns() error {
 				}
 				if result.Stat.Czxid != o.zxid || result.Stat.Version != 0 {
 					return h.violation("wrong stat", o.done, ops(o),
-						"a create of %s as %v has czxid %v and version %d", path, o.zxid,
+						"the create of %s at zxid %v returned czxid %v and version %d",
+						path, o.zxid,
 						result.Stat.Czxid, result.Stat.Version)
 				}
 			case tiers.OpSetData:
@@ -166,7 +169,7 @@ func (h *history) collectTxns() error {
 				if result.Stat.Mzxid != o.zxid ||
 					op.Version != tiers.AnyVersion && result.Stat.Version != op.Version+1 {
 					return h.violation("wrong stat", o.done, ops(o),
-						"a write of %s as %v has mzxid %v and version %d", path, o.zxid,
+						"the write to %s at zxid %v returned mzxid %v and version %d", path, o.zxid,
 						result.Stat.Mzxid, result.Stat.Version)
 				}
 			case tiers.OpDelete:
@@ -290,19 +293,23 @@ func (h *history) checkChains() error {
 			case f.change == created && there && !h.ephemeral[path] &&
 				h.mayHave(tiers.OpDelete, path, never) == 0:
 				return h.violation("commit order", when, ops(last.op, f.op),
-					"%s was created as %v, and it existed since %v", path, f.zxid, last.czxid)
+					"%s was created at zxid %v, but had existed since zxid %v",
+					path, f.zxid, last.czxid)
 			case f.change == deleted && last != nil && !there &&
 				h.mayHave(tiers.OpCreate, path, never) == 0:
 				return h.violation("commit order", when, ops(last.op, f.op),
-					"%s was deleted as %v, and it was gone since %v", path, f.zxid, last.zxid)
+					"%s was deleted at zxid %v, but had already been deleted at zxid %v",
+					path, f.zxid, last.zxid)
 			case f.change == written && last != nil && !there:
 				return h.violation("commit order", when, ops(last.op, f.op),
-					"%s was written as %v, and it was gone since %v", path, f.zxid, last.zxid)
+					"%s was written at zxid %v, but had been deleted at zxid %v",
+					path, f.zxid, last.zxid)
 			case f.change == deleted && there && f.version != tiers.AnyVersion &&
 				(f.version < last.version || int(f.version-last.version) > spare) &&
 				!h.ephemeral[path] && h.mayHave(tiers.OpDelete, path, never) == 0:
 				return h.violation("commit order", when, ops(last.op, f.op),
-					"%s was deleted with version %d as %v, and it had version %d", path, f.version,
+					"a delete of %s that expected version %d succeeded at zxid %v, but the "+
+						"version was %d", path, f.version,
 					f.zxid, last.version)
 			case f.change == written && there && last.czxid == f.czxid:
 				missing := int(f.version - last.version - 1)
@@ -311,13 +318,15 @@ func (h *history) checkChains() error {
 				}
 				if missing < 0 || spare < 0 {
 					return h.violation("lost or repeated write", when, ops(last.op, f.op),
-						"%s has version %d as of %v, and %d as of %v before", path, f.version,
+						"%s has version %d at zxid %v, which does not follow version %d at zxid %v",
+						path, f.version,
 						f.zxid, last.version, last.zxid)
 				}
 			case f.change == written && there && !h.ephemeral[path] &&
 				h.mayHave(tiers.OpDelete, path, never) == 0:
 				return h.violation("commit order", when, ops(last.op, f.op),
-					"%s, created as %v, was written as %v as if created as %v", path, last.czxid,
+					"%s was created at zxid %v, but the write at zxid %v reports czxid %v",
+					path, last.czxid,
 					f.zxid, f.czxid)
 			}
 			last = f
@@ -354,7 +363,8 @@ func (h *history) checkOnce() error {
 			}
 			if other, twice := at[f.data]; twice && (other.path != path || other.f.zxid != f.zxid) {
 				return h.violation("applied twice", h.doneOf(f.op), ops(other.f.op, f.op),
-					"%.24q was written to %s as %v and to %s as %v", f.data, other.path,
+					"the unique value %.24q was written both to %s at zxid %v and to %s at zxid %v",
+					f.data, other.path,
 					other.f.zxid, path, f.zxid)
 			}
 			at[f.data] = place{path, f}

@@ -87,17 +87,19 @@ func (h *history) checkExpiry() error {
 		switch {
 		case s.closed:
 		case s.early > 0:
-			return h.violation("early expiry", s.ended[0], nil, "session %v, with a timeout of %v "+
-				"and a renewal confirmed as of %v, ended %v too early",
+			return h.violation("early expiry", s.ended[0], nil, "session %v (timeout %v, last "+
+				"confirmed renewal at %v) expired %v too early",
 				id, s.timeout, s.renewed, s.early)
 		case h.options.ExpiryBound > 0 && len(s.ended) > 0 && s.late > h.options.ExpiryBound:
 			return h.violation("late expiry", s.ended[0], nil,
-				"session %v ended %v after its timeout of %v was over, %v are allowed", id, s.late,
+				"session %v expired %v after its timeout of %v had elapsed; the tolerance is %v",
+				id, s.late,
 				s.timeout, h.options.ExpiryBound)
 		case h.options.ExpiryBound > 0 && len(s.ended) == 0 && s.timeout > 0 &&
 			h.end.at-s.touched.at-s.timeout > h.options.ExpiryBound:
 			return h.violation("late expiry", h.end, nil,
-				"session %v lives, though it was touched last at %v and its timeout is %v", id,
+				"session %v has not expired, although its last heartbeat was at %v and its "+
+					"timeout is %v", id,
 				s.touched.at, s.timeout)
 		}
 	}
@@ -126,14 +128,16 @@ func (h *history) checkSessions() error {
 				// Writes that completed before the read started are checked in the second loop.
 				if last != nil && o.zxid < last.zxid && o.called.seq < last.done.seq {
 					return h.violation("overtaken write", o.done, ops(last, o),
-						"session %v reads state of %v behind its own txn, which applied as %v", id,
+						"session %v read at zxid %v after submitting a transaction that was "+
+							"applied at zxid %v", id,
 						o.zxid, last.zxid)
 				}
 				continue
 			}
 			if last != nil && last.zxid >= o.zxid {
 				return h.violation("session order", o.done, ops(last, o),
-					"session %v: a later txn applied as %v, an earlier one as %v", id, o.zxid,
+					"session %v: a later transaction was applied at zxid %v, before an earlier "+
+						"one at zxid %v", id, o.zxid,
 					last.zxid)
 			}
 			byClient[o.client] = o
@@ -152,7 +156,7 @@ func (h *history) checkSessions() error {
 			}
 			if o.query != nil && o.outcome == OK && newest != nil && o.zxid < newest.zxid {
 				return h.violation("back in time", o.done, ops(newest, o),
-					"session %v reads state of %v after it saw %v", id, o.zxid, newest.zxid)
+					"session %v read at zxid %v after it had seen zxid %v", id, o.zxid, newest.zxid)
 			}
 		}
 	}

@@ -34,7 +34,7 @@ func (h *history) violation(check string, when stamp, about []*Op, what string, 
 	}
 	for _, s := range h.events {
 		by := s.observer.client
-		lines = append(lines, line{s.when, fmt.Sprintf("%s at %s is told: %v %s zxid=%v",
+		lines = append(lines, line{s.when, fmt.Sprintf("%s at %s receives event %v %s zxid=%v",
 			by.name, by.member, s.event.Type, s.event.Path, s.event.Zxid)})
 	}
 	for _, g := range h.grants {

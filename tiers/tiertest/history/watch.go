@@ -186,7 +186,8 @@ func (h *history) checkWatches() error {
 	for _, s := range h.events {
 		if before := told[s.observer]; len(before) > 0 &&
 			before[len(before)-1].event.Zxid > s.event.Zxid {
-			return h.violation("watch order", s.when, nil, "%s was told of %v after %v",
+			return h.violation("watch order", s.when, nil, "%s received an event for zxid %v "+
+				"after one for zxid %v",
 				s.observer.client.name, s.event.Zxid, before[len(before)-1].event.Zxid)
 		}
 		told[s.observer] = append(told[s.observer], s)
@@ -215,7 +216,8 @@ func (h *history) checkWatches() error {
 		}
 		if change == 0 && event == nil && a.until.seq == never && h.finalShowsChange(a) {
 			return h.violation("lost watch", a.from, nil,
-				"%s watches %s as of %v, which is not the same at the end, and it was never told",
+				"%s set a watch on %s at zxid %v and received no event, although the final tree "+
+					"differs",
 				a.client.name, a.path, a.zxid)
 		}
 		if change == 0 {
@@ -223,13 +225,14 @@ func (h *history) checkWatches() error {
 		}
 		if event != nil && event.event.Zxid > change && h.exposedBefore(a, change, event) {
 			return h.violation("lost watch", event.when, nil,
-				"%s watches %s as of %v, which was changed by %v, and it was told of %v first",
+				"%s set a watch on %s at zxid %v and missed the change at zxid %v: its next event "+
+					"was for zxid %v",
 				a.client.name, a.path, a.zxid, change, event.event.Zxid)
 		}
 		if event == nil && a.until.seq == never &&
 			(h.mustHaveNotified(a, change, h.newest) || h.exposedBefore(a, change, nil)) {
 			return h.violation("lost watch", a.from, nil,
-				"%s watches %s as of %v, which was changed by %v, and it was never told",
+				"%s set a watch on %s at zxid %v and received no event for the change at zxid %v",
 				a.client.name, a.path, a.zxid, change)
 		}
 		for _, o := range reads[a.client] {
@@ -237,8 +240,9 @@ func (h *history) checkWatches() error {
 				break
 			}
 			if o.done.seq > a.from.seq && h.mustHaveNotified(a, change, o.zxid) {
-				return h.violation("late watch", o.done, nil, "%s watches %s as of %v, which was "+
-					"changed by %v, and it read state of %v before it was told",
+				return h.violation("late watch", o.done, nil, "%s set a watch on %s at zxid %v, "+
+					"and the znode changed at zxid %v, but the client read at zxid %v before it "+
+					"received the event",
 					a.client.name, a.path, a.zxid, change, o.zxid)
 			}
 		}
@@ -281,7 +285,8 @@ func (h *history) checkOneShots() error {
 			rest = slices.DeleteFunc(rest, func(a *arm) bool { return a == doubtful })
 		default:
 			return h.violation("told unasked", s.when, nil,
-				"%s was told of %v of %s as of %v without a watch for it", s.observer.client.name,
+				"%s received event %v for %s at zxid %v without a matching watch",
+				s.observer.client.name,
 				s.event.Type, s.event.Path, s.event.Zxid)
 		}
 		open[spot{s.observer, s.event.Path}] = rest
