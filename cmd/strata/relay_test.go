@@ -39,11 +39,11 @@ func TestRelay(t *testing.T) {
 		web...)...); out != "1" {
 		t.Errorf("exit %d, %q, %s", code, out, stderr)
 	}
-	strataFails(t, []string{"this relay takes agents by TLS alone", "--member-tls-cert"},
+	strataFails(t, []string{"this relay accepts agents only over TLS", "--member-tls-cert"},
 		"get", "/config/a", "--members", relay["agents"])
 
 	for _, c := range []struct{ args, words []string }{
-		{[]string{"--listen", "0.0.0.0:0"}, []string{"--listen 0.0.0.0:0", "no TLS",
+		{[]string{"--listen", "0.0.0.0:0"}, []string{"--listen 0.0.0.0:0", "TLS is not configured",
 			"--member-tls-cert"}},
 		{[]string{"--listen", "there"}, []string{`--listen "there"`, "HOST:PORT"}},
 		{
