@@ -40,6 +40,7 @@ func Start(data int64) *Pacer {
 	if os.Getenv("GOGC") == "" {
 		c.percent = c.percentFor(minHeap)
 		c.originalPercent = debug.SetGCPercent(c.percent)
+		mapHeap()
 		c.watch()
 	}
 	return c
@@ -66,6 +67,7 @@ func (c *Pacer) Stop() {
 // watch arranges for collected to run after the next collection.
 func (c *Pacer) watch() {
 	sentinel := new([16]byte)
+	adviseHugePages()
 	runtime.AddCleanup(sentinel, func(c *Pacer) { c.collected() }, c)
 }
 

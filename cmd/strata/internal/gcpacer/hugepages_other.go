@@ -1,0 +1,6 @@
+//go:build !linux
+
+package gcpacer
+
+func mapHeap()         {}
+func adviseHugePages() {}
