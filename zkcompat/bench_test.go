@@ -43,29 +43,45 @@ func BenchmarkGetData(b *testing.B) {
 	}
 }
 
+const pipelineDepth = 32
+
 func benchmarkGetData(b *testing.B, l net.Listener, dial func() (net.Conn, error),
 	sink traffic.Sink,
 ) {
-	const depth = 32
+	read := get("/", false)
+	round := pipeline(b, l, dial, sink, &read)
+	b.ReportAllocs()
+	for done := 0; b.Loop(); done++ {
+		if done%pipelineDepth == 0 {
+			round()
+		}
+	}
+}
+
+// pipeline starts a server and returns a function that sends pipelineDepth copies of a request and
+// reads their responses.
+func pipeline(b testing.TB, l net.Listener, dial func() (net.Conn, error), sink traffic.Sink,
+	q *jute.NodeOp,
+) (round func()) {
 	tier := memtier.New(memtier.Options{})
-	defer tier.Close()
+	b.Cleanup(func() { tier.Close() })
 	sessions := memtier.NewSessions(tier, time.Minute, time.Minute)
-	defer sessions.Stop()
+	b.Cleanup(sessions.Stop)
 	server, err := zkcompat.Listen(zkcompat.Config{Listen: l, Tier: sessions.Tier(), Sessions: sessions, Logger: slog.New(slog.DiscardHandler),
 		Traffic: sink})
 	if err != nil {
 		b.Fatal(err)
 	}
-	defer func() {
+	b.Cleanup(func() {
 		if err := server.Close(context.Background()); err != nil {
 			b.Error(err)
 		}
-	}()
+	})
 	nc, err := dial()
 	if err != nil {
 		b.Fatal(err)
 	}
-	defer nc.Close()
+	b.Cleanup(func() { nc.Close() })
 	buf := make([]byte, 64<<10)
 	say := func(frames []byte, answers int) {
 		if _, err := nc.Write(frames); err != nil {
@@ -82,17 +98,11 @@ func benchmarkGetData(b *testing.B, l net.Listener, dial func() (net.Conn, error
 	}
 	connect := jute.ConnectRequest{Timeout: 30000, Password: make([]byte, 16)}
 	say(script(connect.Append(nil)), 1)
-	h := jute.RequestHeader{Xid: 1, Op: jute.OpGetData}
-	q := get("/", false)
+	h := jute.RequestHeader{Xid: 1, Op: q.Op}
 	one := q.Append(h.Append(nil))
 	var many []byte
-	for range depth {
+	for range pipelineDepth {
 		many = append(many, script(one)...)
 	}
-	b.ReportAllocs()
-	for done := 0; b.Loop(); done++ {
-		if done%depth == 0 {
-			say(many, depth)
-		}
-	}
+	return func() { say(many, pipelineDepth) }
 }

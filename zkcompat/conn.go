@@ -31,6 +31,7 @@ type conn struct {
 	srv          *Server
 	remote       netip.Addr // the client's IP address; immutable, like port
 	port         uint16     // 0 if only the stream has the client's port
+	activeBefore bool       // srv.shares also counted this connection in the period before activePeriod
 	activePeriod uint32     // the last period in which srv.shares counted this connection
 	since        time.Time  // when the connection was accepted; immutable
 	stream       *stream    // nil if an event loop is the reader; immutable after the handshake
@@ -143,8 +144,10 @@ func (c *conn) retire() {
 	}
 	c.out.mu.Lock()
 	c.srv.totals.outstanding.Add(-int64(len(c.out.slots)))
+	requests := c.out.lastSeq()
 	c.out.retire()
 	c.out.mu.Unlock()
+	c.srv.shares.release(c, requests)
 }
 
 // errGracefulClose stops the reader after the connection's last request. Replies to earlier

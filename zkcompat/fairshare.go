@@ -9,9 +9,8 @@ import (
 // fairShare divides the server's requests in flight among its active connections, so that one
 // client with a deep pipeline cannot delay all the others.
 //
-// Each recently active connection may have an equal part of maxSlots in flight, but at least
-// minShare. A single active connection gets all of maxSlots. Requests beyond the share stay in the
-// socket buffer.
+// Each recently active connection may have an equal part of sharedSlots in flight, at least
+// minShare and at most maxSlots. Requests beyond the share stay in the socket buffer.
 type fairShare struct {
 	each atomic.Int32 // the current limit on requests in flight per connection
 	// period numbers the current measurement period from 1, and ends is its end as a Duration since
@@ -26,7 +25,8 @@ type fairShare struct {
 }
 
 const (
-	minShare = 32
+	sharedSlots = 1024
+	minShare    = 32
 	// activityPeriod is the length of a measurement period. A connection counts as active for one
 	// to two periods after a request.
 	activityPeriod = time.Second
@@ -49,14 +49,41 @@ func (p *fairShare) markActive(c *conn) {
 	if late := at - time.Duration(p.ends.Load()); late >= 0 {
 		if p.before = p.now; late >= p.length {
 			p.before = 0
+			p.period.Add(1) // skip the periods without requests
 		}
 		p.now = 0
 		p.period.Add(1)
 		p.ends.Store(int64(at + p.length))
 	}
 	p.now++
+	c.activeBefore = c.activePeriod != 0 && c.activePeriod == p.period.Load()-1
 	c.activePeriod = p.period.Load()
-	p.each.Store(int32(max(minShare, maxSlots/max(p.now, p.before))))
+	p.divide()
+}
+
+// release returns the share of a closed connection. Connections that sent few requests stay counted
+// until their period ends, because they stand for short-lived clients that are likely to return.
+func (p *fairShare) release(c *conn, requests uint64) {
+	if requests < minShare {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch p.period.Load() - c.activePeriod {
+	case 0:
+		p.now--
+		if c.activeBefore {
+			p.before--
+		}
+	case 1:
+		p.before--
+	}
+	p.divide()
+}
+
+// divide recomputes the share. The caller holds mu.
+func (p *fairShare) divide() {
+	p.each.Store(int32(min(maxSlots, max(minShare, sharedSlots/max(1, p.now, p.before)))))
 }
 
 // awaitShare blocks while c has used up its share of requests in flight. Only the reader calls it.
