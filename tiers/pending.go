@@ -57,6 +57,9 @@ func (p *Pending) withdraw(cause error) bool {
 // Unknown returns the *[UnknownOutcomeError] to report when a caller stops waiting for p. The error
 // includes the transaction's ID.
 func (p *Pending) Unknown(cause error) error {
+	if w, ok := p.Place().Order.(interface{ Flush() }); ok {
+		w.Flush() // a write that awaits an eager check has no ID yet
+	}
 	return &UnknownOutcomeError{Cause: cause, Write: p.Write()}
 }
 

@@ -9,6 +9,7 @@ import (
 // applied or can no longer be applied. This includes transactions that already failed with an
 // unknown outcome. Drain returns an error only if ctx is canceled.
 func (t *Tier) Drain(ctx context.Context) error {
+	t.precheck.flushAll()
 	held := t.backlog.Given()
 	if err := poll(ctx, func() bool { return t.backlog.Passed(held) }); err != nil {
 		return err

@@ -65,23 +65,6 @@ func TestRefusedAtTheEdge(t *testing.T) {
 				}
 			}
 		}
-		// What another member may just have changed is not refused here.
-		for _, row := range []struct {
-			op   tiers.Op
-			want error
-		}{
-			{create("/x", "", 0), tiers.ErrNodeExists}, {create("/none/x", "", 0), tiers.ErrNoNode},
-			{set("/none", ""), tiers.ErrNoNode},
-		} {
-			n := c.logged(func() {
-				if _, err := c.try(m.tier, 0, row.op); !errors.Is(err, row.want) {
-					t.Errorf("%v %q: %v", row.op.Kind, row.op.Path, err)
-				}
-			})
-			if n != 1 {
-				t.Errorf("%v %q took %d entries", row.op.Kind, row.op.Path, n)
-			}
-		}
 		// A session that has ended is told that first.
 		id, _ := tiers.NewSessionID(9, 1, 1)
 		m.do(t, id, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Minute})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/disk"
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
@@ -23,12 +24,18 @@ type fsm struct {
 	outbox        *order.Outbox
 	queue         *order.Queue
 	placed        *placedReads
+	precheck      *prechecker
 	notifier      *notifier
 	restores      *restores
 	cleaner       *sessionCleaner
 	snapshotter   *snapshotter
 	metrics       *metrics
 	sequenceOf    func(n, last uint64, same bool) sequence
+
+	// Memory that is reused from one entry or run to the next.
+	decoder tree.EntryDecoder
+	results [tree.MaxRun]tree.Applied
+	pending [tree.MaxRun]*tiers.Pending
 
 	progress  applyProgress
 	installed atomic.Int32 // snapshots installed since the last applied entry
@@ -49,12 +56,12 @@ const decodeAhead = 8
 // ApplyBatch applies committed entries. It returns only nil results, because clients receive their
 // results through the outbox.
 func (f *fsm) ApplyBatch(ls []*raft.Log) []any {
-	next := func(l *raft.Log) decoded { return decode(l) }
+	next := func(l *raft.Log) decoded { return decode(&f.decoder, l) }
 	if len(ls) >= decodeAhead {
 		ahead := make(chan decoded, decodeAhead)
 		go func() { // exits after the last entry, which the loop below always receives
 			for _, l := range ls {
-				ahead <- decode(l)
+				ahead <- decode(new(tree.EntryDecoder), l)
 			}
 		}()
 		next = func(*raft.Log) decoded { return <-ahead }
@@ -68,6 +75,9 @@ func (f *fsm) ApplyBatch(ls []*raft.Log) []any {
 			f.StoreConfiguration(l.Index, raft.Configuration{})
 		} else {
 			f.applyDecoded(l, d)
+			if d.e != nil && len(ls) < decodeAhead {
+				f.decoder.Release(d.e)
+			}
 		}
 	}
 	return make([]any, len(ls))
@@ -79,9 +89,9 @@ type decoded struct {
 	err error
 }
 
-func decode(l *raft.Log) (d decoded) {
+func decode(decoder *tree.EntryDecoder, l *raft.Log) (d decoded) {
 	if l.Type == raft.LogCommand {
-		d.e, d.err = tree.DecodeEntry(l.Data)
+		d.e, d.err = decoder.Decode(l.Data)
 	}
 	return d
 }
@@ -157,13 +167,12 @@ func (f *fsm) publish(index uint64) {
 func (f *fsm) apply(l *raft.Log, e *tree.Entry) {
 	own := f.self.origin()
 	applyPreamble(f.tree, e)
-	f.tree.Fetch(e)
 	for i := range e.Batches {
 		b := &e.Batches[i]
 		if b.Origin == own && own.Member != 0 {
 			f.applyOwn(e.At, b)
 		} else {
-			applyBatch(f.tree, e.At, b)
+			f.tree.ApplyBatch(e.At, b)
 		}
 	}
 	applyCommands(f.tree, e)
@@ -229,16 +238,6 @@ func applyCommands(t *tree.Tree, e *tree.Entry) {
 	}
 }
 
-// applyBatch applies a batch of transactions whose results no local client is waiting for.
-func applyBatch(t *tree.Tree, at int64, b *tree.Batch) {
-	for i := range b.Txns {
-		err := t.ApplyFor(at, b.Origin, b.First+uint64(i), &b.Txns[i])
-		if errors.Is(err, tree.ErrGap) || errors.Is(err, tree.ErrOldIncarnation) {
-			return
-		}
-	}
-}
-
 // sequence classifies a transaction number relative to the last applied number of its member.
 type sequence uint8
 
@@ -263,7 +262,7 @@ func sequenceOf(n, last uint64, same bool) sequence {
 // applyOwn applies a batch of this member's own transactions, runs the reads that are ordered
 // between them, and delivers the results of both.
 func (f *fsm) applyOwn(at int64, b *tree.Batch) {
-	for i := range b.Txns {
+	for i := 0; i < len(b.Txns); {
 		n := b.First + uint64(i)
 		inc, last := f.tree.Last(b.Origin.Member)
 		if inc < b.Origin.Incarnation {
@@ -271,28 +270,39 @@ func (f *fsm) applyOwn(at int64, b *tree.Batch) {
 		}
 		switch f.sequenceOf(n, last, inc == b.Origin.Incarnation) {
 		case isRepeat:
-			continue
+			i++
 		case isGap:
 			f.outbox.Rewind()
 			return
+		default:
+			i += f.applyRun(at, b.Origin, n, b.Txns[i:])
 		}
-		f.outbox.Applying.Lock()
-		before := f.outbox.PlacedBefore(n)
-		views := f.placed.readAll(before)
-		receipt, err := f.tree.Apply(at, b.Origin, n, &b.Txns[i])
-		f.outbox.Applying.Unlock()
-
-		completeReads(before, views)
-		if errors.Is(err, tree.ErrRepeat) {
-			continue
-		}
-		pending, after := f.outbox.Answer(n)
-		if pending != nil {
-			pending.Complete(receipt, err)
-		}
-		completeReads(after, f.placed.readAll(after))
 	}
 	f.backlog.Answered()
+}
+
+// applyRun applies a run of leading transactions of txns and returns its length. Delivering the
+// results back to back lets a connection send them in one system call.
+func (f *fsm) applyRun(at int64, from tree.Origin, first uint64, txns []tiers.Txn) int {
+	f.outbox.Applying.Lock()
+	before := f.outbox.PlacedBefore(first)
+	views := f.placed.readAll(before)
+	txns = txns[:f.outbox.RunLength(first, min(len(txns), tree.MaxRun))]
+	results := f.tree.ApplyRun(at, from, first, txns, f.results[:0])
+	f.outbox.Applying.Unlock()
+	defer clear(results)
+
+	completeReads(before, views)
+	pending, after := f.outbox.Answer(first, first+uint64(len(results))-1, f.pending[:0])
+	defer clear(pending)
+	f.precheck.lastFailed.Store(results[len(results)-1].Err != nil)
+	for i, p := range pending {
+		if p != nil {
+			p.Complete(results[i].Receipt, results[i].Err)
+		}
+	}
+	completeReads(after, f.placed.readAll(after))
+	return len(results)
 }
 
 // explainStartError adds the reason why no snapshot could be loaded, if there is one, to Raft's

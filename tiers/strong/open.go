@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/disk"
@@ -117,6 +118,11 @@ func makeWrites(t *Tier) {
 		engine: t.engine, hooks: &t.hooks, tree: t.tree, backlog: t.backlog, outbox: t.outbox,
 		placed: t.placed, rounds: t.rounds, mode: t.mode,
 	}
+	t.precheck = &prechecker{
+		tree: t.tree, self: t.self, outbox: t.outbox, backlog: t.backlog, placer: t.placer,
+		submit: t.submitChecked, held: make(map[tiers.SessionID][]*heldWrite),
+		logged: make(map[tiers.SessionID]requestid.Epoch),
+	}
 	t.sender = &sender{engine: t.engine, self: t.self, outbox: t.outbox, queue: t.queue}
 	gate := &sealGate{engine: t.engine, tree: t.tree, turn: make(chan struct{}, 1)}
 	leases := &leaseGate{
@@ -182,7 +188,7 @@ func startRaft(t *Tier) (err error) {
 	t.fsm = &fsm{
 		engine: t.engine, tree: t.tree, zxid: &t.zxid, applied: &t.applied, self: t.self,
 		backlog: t.backlog, outbox: t.outbox, queue: t.queue, placed: t.placed,
-		notifier: t.notifier,
+		notifier: t.notifier, precheck: t.precheck,
 		restores: t.restores, cleaner: t.cleaner, snapshotter: t.snapshotter, metrics: t.metrics,
 		sequenceOf: t.sequenceOf, progress: applyProgress{begun: time.Now()},
 	}

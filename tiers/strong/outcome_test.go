@@ -114,6 +114,7 @@ func TestARefusedWriteStaysRefused(t *testing.T) {
 		leader := c.leader("")
 		alone := c.others(leader)[0]
 		leader.do(t, 0, create("/x", "", tiers.Persistent))
+		alone.get(t, "/x") // otherwise the write is held back for an eager check, and has no ID
 		ids := func(p *tiers.Pending) tiers.WriteID { return p.Write() }
 		c.net.Partition([]string{alone.ip}, []string{leader.ip, c.others(leader)[1].ip})
 		<-time.After(3 * time.Second) // raft has forgotten the leader

@@ -30,13 +30,24 @@ func (p *placedReads) readAll(fs []*order.Read) []answer {
 
 // readEach executes the reads in fs and appends their results to as.
 func (p *placedReads) readEach(as []answer, fs []*order.Read) []answer {
-	for _, f := range fs {
-		as = append(as, p.read(f))
+	var paths [tree.MaxPrefetch]string
+	for chunk := range slices.Chunk(fs, len(paths)) {
+		for i, f := range chunk {
+			paths[i] = f.Query.Path
+		}
+		p.tree.Prefetch(paths[:len(chunk)])
+		for _, f := range chunk {
+			as = append(as, p.read(f))
+		}
 	}
 	return as
 }
 
 func (p *placedReads) read(f *order.Read) (a answer) {
+	if f.Evaluate != nil {
+		f.Evaluate()
+		return a
+	}
 	if !f.Shown {
 		a.view, a.err = p.tree.Read(f.Query)
 		return a
@@ -65,8 +76,8 @@ const maxPlaced = 64
 // because a later transaction was applied. A read that follows an unapplied transaction is deferred
 // until that transaction is applied.
 func (p *placedReads) run(fs []*order.Read) {
-	var due []*order.Read
-	var as []answer
+	var dueBuf [maxPlaced]*order.Read
+	due, as := dueBuf[:0], make([]answer, 0, min(len(fs), maxPlaced))
 	for some := range slices.Chunk(fs, maxPlaced) {
 		p.outbox.Applying.Lock()
 		due = p.outbox.TakeDue(due[:0], some)

@@ -20,6 +20,7 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if w := q.Watch; w != nil && w.Rearm && q.Want != tiers.WantData && t.tree.Zxid() >= w.Since {
 		q.Prefix = true // the watch reports later changes, so rearming it needs no quorum
 	}
+	t.precheck.flushBefore(q.Session, nil)
 	follow := t.Follow
 	switch {
 	case q.Prefix && !q.Fresh && !t.removed.Load():
@@ -49,6 +50,7 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 // that request and every write that was acknowledged before the call, but no transaction that this
 // member submits later.
 func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
+	t.precheck.flushBefore(q.Session, after)
 	if t.backlog.Busy() {
 		return t.backlog.Follow(ctx, q, after, t.placer.follow)
 	}
@@ -64,6 +66,7 @@ func (t *Tier) ReadLocal(q tiers.Query) (tiers.View, error) { return t.tree.Read
 func (t *Tier) ReadPlaced(
 	q tiers.Query, after *tiers.Pending,
 ) (v tiers.View, ok bool, err error) {
+	t.precheck.flushBefore(q.Session, after)
 	return t.placer.readPlaced(q, after)
 }
 
@@ -72,6 +75,7 @@ func (t *Tier) ReadPlaced(
 func (t *Tier) FollowLocal(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
+	t.precheck.flushBefore(q.Session, after)
 	if t.backlog.Busy() {
 		return t.backlog.Follow(ctx, q, after, t.placer.followLocal)
 	}

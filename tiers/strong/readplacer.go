@@ -36,7 +36,9 @@ func (fo *readPlacer) follow(
 		)
 	}
 	f := &order.Read{Query: q, QueuedAt: now}
-	f.After, _ = fo.placeOf(after, q.Session)
+	if fo.outbox.Len() > 0 {
+		f.After, _ = fo.placeOf(after, q.Session)
+	}
 	fo.placeLinearizable(f, now)
 	f.Pending.EndWith(ctx)
 	return &f.Pending

@@ -145,7 +145,7 @@ func (r *readRounds) take() (ws []roundWaiter, c *readGroup) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	ws, c = r.waiting, r.next
-	r.waiting, r.next = nil, nil
+	r.waiting, r.next = make([]roundWaiter, 0, len(ws)), nil // the next round is likely as large
 	r.lastShared = c != nil && c.size > 1
 	r.inFlight++
 	return ws, c
@@ -276,7 +276,7 @@ func (r *readRounds) confirmed(c *readGroup, ws []roundWaiter, index uint64, beg
 	if !r.steady.Swap(true) {
 		r.mode.resetLeaderless()
 	}
-	var placed []*order.Read
+	placed := make([]*order.Read, 0, len(ws))
 	for _, w := range ws {
 		if w.placed != nil {
 			placed = append(placed, w.placed)

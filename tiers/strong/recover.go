@@ -211,7 +211,7 @@ func (x *recovery) lastIncarnation(identity [16]byte) (incarnation uint32) {
 func replay(t *tree.Tree, e *tree.Entry) {
 	applyPreamble(t, e)
 	for i := range e.Batches {
-		applyBatch(t, e.At, &e.Batches[i])
+		t.ApplyBatch(e.At, &e.Batches[i])
 	}
 	applyCommands(t, e)
 	if e.Stage != nil {

@@ -11,4 +11,9 @@ type Rule = tree.Rule
 // RulesOf returns the validation rules that apply to path according to the local tree. A caller
 // that validates a write against them must set Txn.Checked to at. Clusters at feature level 0 have
 // no rules.
-func RulesOf(t *Tier, path string) (rules []Rule, at tiers.Zxid) { return t.tree.Rules(path) }
+func RulesOf(t *Tier, path string) (rules []Rule, at tiers.Zxid) {
+	if at = tiers.Zxid(t.zxid.load()); !t.tree.HasRules() {
+		return nil, at
+	}
+	return t.tree.Rules(path)
+}

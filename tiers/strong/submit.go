@@ -11,11 +11,12 @@ import (
 )
 
 // Submit queues txn for replication and returns a Pending for its result. A transaction that is
-// invalid regardless of the tree's state fails immediately and is not written to the log. Besides
+// certain to fail may be rejected without a log entry, in which case it has no WriteID. Besides
 // the errors of its ops, a transaction can fail with ErrTooLarge, ErrUnavailable, ErrNoSpace,
 // ErrUnknownOutcome or ErrClosed.
 func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	if t.cleaner.isLargeClose(&txn) {
+		t.precheck.flush(txn.Session)
 		return t.cleaner.close(ctx, txn)
 	}
 	return t.submit(ctx, txn)
@@ -46,6 +47,14 @@ func (t *Tier) submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	if r, err := t.tree.Refusal(t.self.origin(), &txn); err != nil {
 		return tiers.Completed(r, err)
 	}
+	return t.precheck.admit(ctx, txn, size, now)
+}
+
+// submitChecked passes a validated transaction to the outbox, through the backlog if the log is
+// saturated.
+func (t *Tier) submitChecked(
+	ctx context.Context, txn tiers.Txn, size int, now time.Time,
+) *tiers.Pending {
 	if !t.backlog.Pass(size) {
 		return t.submitInTurn(ctx, txn, size)
 	}

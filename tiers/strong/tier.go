@@ -40,6 +40,7 @@ type Tier struct {
 	members   *members
 	self      *registration
 
+	precheck *prechecker
 	backlog  *order.Backlog
 	outbox   *order.Outbox
 	queue    *order.Queue

@@ -2,7 +2,6 @@ package tree
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/control"
@@ -22,21 +21,6 @@ func (t *Tree) Apply(at int64, from Origin, n uint64, txn *tiers.Txn) (tiers.Rec
 	t.mu.Unlock()
 	t.changes.callbacks.flush()
 	return r, err
-}
-
-// ApplyFor is like Apply but does not allocate a receipt. It is for transactions whose result no
-// local client is waiting for.
-func (t *Tree) ApplyFor(at int64, from Origin, n uint64, txn *tiers.Txn) error {
-	t.mu.Lock()
-	clear(t.results)
-	t.results = slices.Grow(t.results[:0], len(txn.Ops))[:len(txn.Ops)]
-	_, err := t.apply(at, from, n, txn, t.results)
-	if cap(t.results) > maxRetainedCap {
-		t.results = nil
-	}
-	t.mu.Unlock()
-	t.changes.callbacks.flush()
-	return err
 }
 
 func (t *Tree) apply(
@@ -88,6 +72,7 @@ func (a *txnApplier) applyOps(n uint64) (failed int, err error) {
 // events. by is the transaction that made them, or nil if the tree made them itself.
 func (t *Tree) commit(z tiers.Zxid, from Origin, by *tiers.Txn) {
 	t.zxid = z
+	t.publish()
 	t.recordFeedChanges(z)
 	if by != nil {
 		t.losses.update(&t.changes, by)

@@ -229,16 +229,51 @@ func AppendEntry(b []byte, e *Entry) []byte {
 // DecodeEntry decodes a log entry. The byte slices in the result alias b, which must not be
 // modified while the entry is in use. It returns ErrVersion, ErrChecksum or an error for malformed
 // msgpack.
-func DecodeEntry(b []byte) (*Entry, error) {
+func DecodeEntry(b []byte) (*Entry, error) { return new(EntryDecoder).Decode(b) }
+
+// EntryDecoder decodes entries into memory that it reuses, which stays in the CPU cache. The zero
+// value is ready to use.
+type EntryDecoder struct {
+	txns []tiers.Txn
+	ops  []tiers.Op
+}
+
+// Release invalidates e, the result of the last call of Decode, and lets the next call reuse its
+// memory. Values that were taken from e, such as paths and data, remain valid.
+func (d *EntryDecoder) Release(e *Entry) {
+	txns, ops := 0, 0
+	for _, b := range e.Batches {
+		for i := range b.Txns {
+			ops += len(b.Txns[i].Ops)
+		}
+		txns += len(b.Txns)
+	}
+	d.txns, d.ops = recycle(d.txns, txns), recycle(d.ops, ops)
+}
+
+// recycle returns zeroed memory for at least used elements, up to maxRetainedCap. At most that many
+// leading elements of s are dirty.
+func recycle[T any](s []T, used int) []T {
+	if used = min(used, maxRetainedCap); used > len(s) {
+		return make([]T, min(2*used, maxRetainedCap))
+	}
+	clear(s[:used])
+	return s
+}
+
+// Decode is like DecodeEntry. The caller must release each entry before it decodes the next.
+func (d *EntryDecoder) Decode(b []byte) (*Entry, error) {
 	r, err := verifyChecksum(b)
 	if err != nil {
 		return nil, fmt.Errorf("tree: decode an entry: %w", err)
 	}
+	r.txns, r.ops = d.txns, d.ops
 	e := &Entry{}
 	if r.entry(e); r.err == nil {
 		r.end()
 	}
 	if r.err != nil {
+		*d = EntryDecoder{}
 		return nil, fmt.Errorf("tree: decode an entry: %w", r.err)
 	}
 	return e, nil
@@ -381,7 +416,10 @@ func (r *reader) batch(x *Batch) {
 	x.Origin = Origin{r.uint32(), r.uint32()}
 	x.First = r.uint()
 	if n := r.array(minTxnSize); n > 0 {
-		x.Txns = make([]tiers.Txn, n)
+		if n > len(r.txns) {
+			r.txns = make([]tiers.Txn, n)
+		}
+		x.Txns, r.txns = r.txns[:n:n], r.txns[n:]
 		for i := range x.Txns {
 			r.txn(&x.Txns[i])
 		}

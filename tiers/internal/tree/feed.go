@@ -39,7 +39,8 @@ func (m moment) History() *feed.History { return &m.t.history }
 
 func (m moment) Read(to *tiers.Change) bool {
 	var z state
-	e := m.t.znodes.probableEntry(to.Path)
+	znodes := m.t.znodes
+	e := znodes.live[znodes.shard(to.Path)].probableEntry(znodes.mark(to.Path))
 	if e != nil && e.key == to.Path {
 		to.Path = e.key // share the tree's copy of the string
 		m.t.unpack(e.key, e.value, &z)

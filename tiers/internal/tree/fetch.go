@@ -1,32 +1,80 @@
 package tree
 
-import "slices"
+import (
+	"runtime"
 
-// prefetchThreshold is the number of znodes above which a tree no longer fits in the CPU caches.
-const prefetchThreshold = 1 << 16
+	"github.com/strata-coord/strata/tiers"
+)
 
-// Fetch prefetches the znodes that an entry will modify into the CPU cache. Loading many at once
-// overlaps the cache misses that Apply would otherwise take one by one in a large tree. Fetch does
-// not modify the tree, and must be called from the apply goroutine before the entry is applied.
-func (t *Tree) Fetch(e *Entry) {
-	if t.znodes.size < prefetchThreshold {
+const (
+	// prefetchThreshold is the number of znodes below which a tree stays in the CPU cache.
+	prefetchThreshold = 1 << 10
+	// MaxPrefetch is the maximum number of paths in one call of Prefetch.
+	MaxPrefetch = MaxRun
+	// minPrefetch is the number of paths from which overlapping the cache misses pays off.
+	minPrefetch = 4
+)
+
+// prefetchRun loads the znodes that a run changes into the CPU cache. The caller holds mu.
+func (c *content) prefetchRun(txns []tiers.Txn) {
+	if len(txns) < minPrefetch {
 		return
 	}
-	for i := range e.Batches {
-		for txns := range slices.Chunk(e.Batches[i].Txns, len(t.fetched)) {
-			n := 0
-			for j := range txns {
-				if len(txns[j].Ops) > 0 {
-					t.fetched[n] = t.znodes.probableEntry(txns[j].Ops[0].Path)
-					n++
-				}
-			}
-			for _, z := range t.fetched[:n] {
-				if z != nil && len(z.value) > 0 {
-					t.touched += z.value.touch() + int(z.key[len(z.key)-1])
-				}
-			}
+	var paths [MaxRun]string
+	for i := range txns {
+		paths[i] = txns[i].Ops[0].Path
+	}
+	c.prefetch(paths[:len(txns)])
+}
+
+// Prefetch loads the znodes at up to MaxPrefetch paths into the CPU cache, ahead of reading them.
+func (t *Tree) Prefetch(paths []string) {
+	if len(paths) >= minPrefetch {
+		t.mu.RLock()
+		defer t.mu.RUnlock()
+		t.prefetch(paths)
+	}
+}
+
+// prefetch performs the dependent loads of a lookup in separate passes over all paths, so that the
+// cache misses of each pass overlap.
+func (c *content) prefetch(paths []string) {
+	if len(paths) < minPrefetch || c.znodes.size < prefetchThreshold {
+		return
+	}
+	var buf [MaxPrefetch]struct {
+		shard *shard[string, packed]
+		mark  uint32
+		entry *entry[string, packed]
+	}
+	lookups, sum := buf[:len(paths)], 0
+	for i, path := range paths {
+		lookups[i].shard, lookups[i].mark = &c.znodes.live[c.znodes.shard(path)], c.znodes.mark(path)
+	}
+	for _, l := range lookups {
+		if len(l.shard.marks) > 0 {
+			home := l.shard.home(l.mark)
+			sum += int(l.shard.marks[home]) + len(l.shard.entries[home].key)
 		}
 	}
-	clear(t.fetched[:])
+	for i, l := range lookups {
+		lookups[i].entry = l.shard.probableEntry(l.mark)
+	}
+	for _, l := range lookups {
+		if e := l.entry; e != nil && len(e.value) > 0 {
+			sum += e.value.touch() + int(e.key[len(e.key)-1])
+		}
+	}
+	runtime.KeepAlive(sum)
+}
+
+// probableEntry returns the first entry with the given mark, or nil. It compares no keys, so the
+// entry may belong to another key.
+func (s *shard[K, V]) probableEntry(mark uint32) *entry[K, V] {
+	for i := s.home(mark); i < len(s.marks) && s.marks[i] != 0; i++ {
+		if s.marks[i] == mark {
+			return &s.entries[i]
+		}
+	}
+	return nil
 }

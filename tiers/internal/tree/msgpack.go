@@ -95,7 +95,8 @@ type reader struct {
 	err error
 
 	// The following fields let the transactions of a batch share allocations; see reader.txn.
-	ops    []tiers.Op       // preallocated ops for the following transactions
+	txns   []tiers.Txn      // zeroed memory for the next batches
+	ops    []tiers.Op       // zeroed memory for the next ops
 	caller []tiers.Identity // the most recently decoded caller
 	raw    []byte           // encoding of caller
 }

@@ -64,6 +64,9 @@ func (t *Tree) Rules(path string) (rules []Rule, at tiers.Zxid) {
 	return rules, t.zxid
 }
 
+// HasRules reports whether any path has a validation rule. It takes no lock.
+func (t *Tree) HasRules() bool { return t.publishedRules.Load() }
+
 // errUnchecked rejects a write that was validated against outdated rules. A retry is safe, and the
 // member has the new rule by then.
 var errUnchecked = fmt.Errorf("%w: the path's validation rule changed during the write; retry",

@@ -99,21 +99,6 @@ func (t *table[K, V]) get(k K) (v V, ok bool) {
 	return v, false
 }
 
-// probableEntry returns the first entry whose partial hash matches k, or nil. It does not compare
-// keys, so the entry may belong to a different key.
-func (t *table[K, V]) probableEntry(k K) *entry[K, V] {
-	s, mark := &t.live[t.shard(k)], t.mark(k)
-	if len(s.marks) == 0 {
-		return nil
-	}
-	for i := s.home(mark); i < len(s.marks) && s.marks[i] != 0; i++ {
-		if s.marks[i] == mark {
-			return &s.entries[i]
-		}
-	}
-	return nil
-}
-
 // put sets the value of k and returns the previous value. v must not be modified afterwards.
 func (t *table[K, V]) put(k K, v V) (old V, was bool) {
 	i, mark := t.shard(k), t.mark(k)

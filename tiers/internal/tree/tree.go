@@ -43,14 +43,15 @@ type Tree struct {
 	mu sync.RWMutex
 	content
 
-	changes changes                    // the commit in progress
-	results []tiers.Result             // buffer for ApplyFor; apply goroutine only
-	fetched [64]*entry[string, packed] // buffer for Fetch; apply goroutine only
-	touched int                        // keeps the compiler from removing Fetch's loads
+	changes changes        // the commit in progress
+	results []tiers.Result // scratch space for ApplyBatch
 
 	staging staging      // the restore in progress, if any
 	history feed.History // guarded by mu
 	losses  lossTracker  // guarded by mu
+
+	publishedLevel atomic.Uint32 // level, readable without mu
+	publishedRules atomic.Bool   // whether any validation rule exists, readable without mu
 
 	snapshotting atomic.Bool // a Snapshot exists and has not been released
 }

@@ -276,3 +276,17 @@ func (h *Hub) Below(path string) bool {
 	}
 	return false
 }
+
+// Covers reports whether path has a watch of any scope, or an ancestor with a recursive watch.
+func (h *Hub) Covers(path string) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.byPath[path] != nil {
+		return true
+	}
+	if h.roots.Len() == 0 {
+		return false
+	}
+	_, found := h.roots.Nearest(path)
+	return found
+}

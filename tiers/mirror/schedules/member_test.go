@@ -109,7 +109,7 @@ func (m *member) apply(s *state) {
 		return
 	}
 	m.number++
-	if err := m.tree.ApplyFor(s.at.UnixMilli(), origin, m.number, s.txn); err != nil {
+	if _, err := m.tree.Apply(s.at.UnixMilli(), origin, m.number, s.txn); err != nil {
 		m.w.complain("the member refuses a txn: %v", err)
 	}
 }

@@ -172,10 +172,15 @@ func (b *Backlog) Follow(
 ) *tiers.Pending {
 	b.mu.Lock()
 	l := b.queues[q.Session]
-	if after != nil {
-		if h, ok := after.Place().Order.(*heldCall); ok && h.queue != nil {
+	for p := after; p != nil; {
+		d, ok := p.Place().Order.(Deferred)
+		if !ok {
+			break
+		}
+		if h, ok := d.(*heldCall); ok && h.queue != nil {
 			l = h.queue
 		}
+		p = d.Entered()
 	}
 	if l == nil {
 		b.mu.Unlock()
@@ -427,3 +432,6 @@ func (h *heldCall) Withdraw(cause error) bool {
 	h.forward(refuse(why))
 	return true
 }
+
+// Entered implements Deferred.
+func (h *heldCall) Entered() *tiers.Pending { return h.in.Load() }

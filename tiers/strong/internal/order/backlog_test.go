@@ -66,7 +66,7 @@ func (e *entrance) sent() (paths []string) {
 		}
 		for i := range b.Txns {
 			paths = append(paths, b.Txns[i].Ops[0].Path)
-			if p, _ := e.outbox.Answer(b.First + uint64(i)); p != nil {
+			if p, _ := answerOne(e.outbox, b.First+uint64(i)); p != nil {
 				p.Complete(tiers.Receipt{}, nil)
 			}
 		}
@@ -203,7 +203,7 @@ func TestBacklogIsNeverStarved(t *testing.T) {
 		}
 		for n := range uint64(urgent) {
 			e.submit(t.Context(), 2, "/x", true)
-			e.outbox.Answer(n + 1)
+			answerOne(e.outbox, n+1)
 			e.Answered()
 			synctest.Wait()
 		}

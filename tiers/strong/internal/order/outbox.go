@@ -47,6 +47,7 @@ type Outbox struct {
 	// given and done are the total cost of the transactions that have entered and left the outbox.
 	// Backlog uses the difference as the cost in flight.
 	given, done atomic.Int64
+	length      atomic.Int32 // len(txns), readable without mu
 }
 
 // Txn is a transaction in the outbox that has not been applied yet.
@@ -115,6 +116,7 @@ func (o *Outbox) push(x Txn) {
 		}
 	}
 	o.txns = append(o.txns, x)
+	o.length.Add(1)
 }
 
 // inFlightCost returns the total cost of the pending transactions.
@@ -124,6 +126,7 @@ func (o *Outbox) inFlightCost() int64 { return o.given.Load() - o.done.Load() }
 // hold o.mu.
 func (o *Outbox) leave(x *Txn) {
 	o.done.Add(costOf(x.size))
+	o.length.Add(-1)
 	if o.last[x.Txn.Session] == x.number {
 		delete(o.last, x.Txn.Session)
 	}
@@ -136,29 +139,41 @@ func (o *Outbox) Unanswered(id tiers.SessionID) bool {
 	return o.last[id] != 0
 }
 
-// Answer removes transaction n, which has been applied, and all earlier ones. It returns the
-// Pending of n, or nil if n was no longer queued, and the reads that were waiting for n. The caller
-// must run those reads.
-func (o *Outbox) Answer(n uint64) (p *tiers.Pending, reads []*Read) {
+// Answer removes the transactions up to number last, after those from first to last were applied.
+// For each of these it appends the Pending to pending, or nil if the transaction was already
+// removed. It also claims and returns the reads that waited for them, which the caller must run.
+func (o *Outbox) Answer(
+	first, last uint64, pending []*tiers.Pending,
+) (_ []*tiers.Pending, reads []*Read) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for len(o.txns) > 0 && o.txns[0].number <= n {
-		if o.txns[0].number == n {
-			p = o.txns[0].Pending
+	for n := first; n <= last; n++ {
+		var p *tiers.Pending
+		for len(o.txns) > 0 && o.txns[0].number <= n {
+			if o.txns[0].number == n {
+				p = o.txns[0].Pending
+			}
+			o.leave(&o.txns[0])
+			o.txns[0] = Txn{}
+			o.txns = o.txns[1:]
 		}
-		o.leave(&o.txns[0])
-		o.txns[0] = Txn{}
-		o.txns = o.txns[1:]
+		pending = append(pending, p)
+		reads = o.release(reads, n)
 	}
-	if n > o.answered {
-		o.answered = n
-	}
-	if n >= o.cursor {
-		o.cursor = n + 1
-	}
-	reads = o.release(nil, n)
+	o.answered = max(o.answered, last)
+	o.cursor = max(o.cursor, last+1)
 	o.dropTaken()
-	return p, reads
+	return pending, reads
+}
+
+// Len returns the number of unanswered transactions.
+func (o *Outbox) Len() int { return int(o.length.Load()) }
+
+// Last returns the number of the session's most recent unanswered transaction, or 0.
+func (o *Outbox) Last(id tiers.SessionID) uint64 {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.last[id]
 }
 
 // Rewind makes the sender resend all pending transactions, starting with the oldest.

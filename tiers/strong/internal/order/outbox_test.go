@@ -44,18 +44,18 @@ func TestOutboxSendsAgain(t *testing.T) {
 	}
 	next(1, 5)
 	next(0, 0)
-	if p, _ := o.Answer(2); p != ps[1] {
+	if p, _ := answerOne(o, 2); p != ps[1] {
 		t.Error("the answer to txn 2 is given to another")
 	}
 	o.Rewind()
 	next(3, 3)
-	if p, _ := o.Answer(2); p != nil {
+	if p, _ := answerOne(o, 2); p != nil {
 		t.Error("txn 2 is answered twice")
 	}
 	if !o.Unanswered(1) || o.Passed(5) {
 		t.Error("nothing waits any more")
 	}
-	o.Answer(5)
+	answerOne(o, 5)
 	if o.Unanswered(1) || !o.Passed(5) || o.Given() != 5 {
 		t.Error("something waits behind the last answer")
 	}
@@ -106,7 +106,7 @@ func TestReadsKeepTheirPlace(t *testing.T) {
 	if due := o.PlacedBefore(1); len(due) != 0 {
 		t.Error("a read that came behind txn 1 is run before it")
 	}
-	if _, reads := o.Answer(1); len(reads) != 1 || reads[0] != local {
+	if _, reads := answerOne(o, 1); len(reads) != 1 || reads[0] != local {
 		t.Errorf("%d reads are run with the answer to txn 1", len(reads))
 	}
 	if due := o.PlacedBefore(2); len(due) != 1 || due[0] != linear {
@@ -177,5 +177,33 @@ func TestQueueIsBounded(t *testing.T) {
 	}
 	if e, _ := q.Next(); e != nil {
 		t.Errorf("an entry of nothing: %+v", e)
+	}
+}
+
+func answerOne(o *Outbox, n uint64) (*tiers.Pending, []*Read) {
+	pending, reads := o.Answer(n, n, nil)
+	return pending[0], reads
+}
+
+func TestRunEndsAtPlacedRead(t *testing.T) {
+	o := NewOutbox()
+	add := func(n int) {
+		for range n {
+			o.Add(tiers.Txn{}, 1, time.Now(), tree.Origin{Member: 1})
+		}
+	}
+	add(5)
+	if err := o.FollowLinear(&Read{}); err != nil {
+		t.Fatal(err)
+	}
+	add(5)
+	if n := o.RunLength(1, 10); n != 5 {
+		t.Errorf("run before a linearizable read has length %d, want 5", n)
+	}
+	if _, err := o.FollowLocal(&Read{After: 3}); err != nil {
+		t.Fatal(err)
+	}
+	if n := o.RunLength(1, 10); n != 3 {
+		t.Errorf("run before a local read has length %d, want 3", n)
 	}
 }

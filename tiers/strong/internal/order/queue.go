@@ -16,6 +16,9 @@ const (
 	// transactions are queued, or after HoldTime.
 	HoldTime = 2 * time.Millisecond
 	holdTxns = 1024
+	// busyHoldTime replaces HoldTime while the entry in flight is large. Commits are then limited by
+	// CPU time rather than by round trips, and more entries would only slow them down.
+	busyHoldTime = 10 * time.Millisecond
 	// maxQueued and maxQueuedBytes limit the transactions that the leader has accepted but not yet
 	// proposed. Beyond these limits, Add returns ErrBusy.
 	maxQueued      = 16 * MaxBatchTxns
@@ -34,6 +37,7 @@ type Queue struct {
 	bytes    int           // estimated size of queue
 	since    time.Time     // arrival time of the oldest batch
 	inFlight bool          // no entry has committed since the last proposal
+	lastTxns int           // transactions in the last proposed entry; guarded by mu
 	group    groupCommit
 	wake     notify.Signal
 }
@@ -101,7 +105,11 @@ func (q *Queue) Hold(now time.Time) time.Duration {
 	if !q.inFlight {
 		return q.group.wait(q.queued, q.since, now)
 	}
-	return max(0, HoldTime-now.Sub(q.since))
+	hold := HoldTime
+	if q.lastTxns >= gatherTxns {
+		hold = busyHoldTime
+	}
+	return max(0, hold-now.Sub(q.since))
 }
 
 // Drop empties the queue when this member loses leadership. The members resend their transactions
@@ -136,7 +144,7 @@ func (q *Queue) Next() (e *tree.Entry, size int) {
 	}
 	q.queued -= txns
 	q.bytes -= size
-	q.inFlight = true
+	q.inFlight, q.lastTxns = true, txns
 	q.group.proposed(txns, time.Now())
 	return e, size
 }

@@ -14,6 +14,8 @@ type Read struct {
 	Pending  tiers.Pending
 	After    uint64 // transaction that must be applied first; the caller sets it from PlaceOf
 	QueuedAt time.Time
+	// Evaluate, if not nil, is called instead of executing Query. It must only read the tree.
+	Evaluate func()
 
 	// Shown means that the read is served in read-only mode, without a ReadIndex round, and reports
 	// its staleness. It is guarded by Outbox.mu until the read is claimed.
@@ -75,13 +77,10 @@ func (o *Outbox) find(p *tiers.Pending) (number uint64, read, found bool) {
 	if p == nil {
 		return 0, false, false
 	}
-	at := p.Place()
-	if h, ok := at.Order.(*heldCall); ok {
-		if p = h.in.Load(); p == nil {
-			return 0, false, false
-		}
-		at = p.Place()
+	if p = resolve(p); p == nil {
+		return 0, false, false
 	}
+	at := p.Place()
 	if at.Order != o {
 		return 0, false, false
 	}
@@ -235,4 +234,43 @@ func (o *Outbox) release(to []*Read, n uint64) []*Read {
 	}
 	delete(o.readsAfter, n)
 	return to
+}
+
+// Deferred is the Order in the Place of a request that was delayed before it reached the outbox.
+type Deferred interface {
+	// Entered returns the Pending that provides the result, or nil while the request is delayed.
+	Entered() *tiers.Pending
+}
+
+// resolve returns the Pending that stands for p in the outbox, or nil if p is still delayed.
+func resolve(p *tiers.Pending) *tiers.Pending {
+	for p != nil {
+		d, ok := p.Place().Order.(Deferred)
+		if !ok {
+			break
+		}
+		p = d.Entered()
+	}
+	return p
+}
+
+// RunLength returns how many transactions from number first on, at least 1 and at most limit, can
+// be applied without a read in between. Reads that arrive later cannot be ordered before any of
+// them, because all were submitted earlier.
+func (o *Outbox) RunLength(first uint64, limit int) int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	last := first + uint64(limit) - 1
+	for _, f := range o.linear {
+		if !f.taken {
+			last = min(last, max(first, f.before))
+			break
+		}
+	}
+	for n := first; n < last && len(o.readsAfter) > 0; n++ {
+		if o.readsAfter[n] != nil {
+			last = n
+		}
+	}
+	return int(last-first) + 1
 }

@@ -1,0 +1,256 @@
+package strong
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/internal/requestid"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/tree"
+	"github.com/strata-coord/strata/tiers/strong/internal/order"
+)
+
+const (
+	// busyOutbox is the number of transactions in flight from which a failing write only shares a
+	// log entry with others, so that a prediction for every write would cost more than it saves.
+	busyOutbox = 64
+	// maxLoggedEpochs limits prechecker.logged. Forgetting a session costs it one log entry.
+	maxLoggedEpochs = 1 << 16
+)
+
+// prechecker rejects writes that are certain to fail, without a log entry (ADR 49).
+//
+// If the local tree predicts a failure, the write is held back and evaluated again as a
+// linearizable read that follows the session's pending writes. If that confirms the failure, the
+// read is the write's linearization point. Otherwise the write is submitted as usual.
+//
+// Invariant: the held writes of a session are its most recent requests. Any other request of the
+// session first submits them, in order, so the outbox needs no knowledge of held writes.
+type prechecker struct {
+	tree    *tree.Tree
+	self    *registration
+	outbox  *order.Outbox
+	backlog *order.Backlog
+	placer  *readPlacer
+	// submit passes a write to the backlog or the outbox. It is called with mu held.
+	submit func(ctx context.Context, txn tiers.Txn, size int, now time.Time) *tiers.Pending
+
+	sessions   atomic.Int32 // len(held), readable without mu
+	lastFailed atomic.Bool  // the most recently applied write of this member failed
+
+	mu   sync.Mutex
+	held map[tiers.SessionID][]*heldWrite // oldest first, never empty
+	// logged holds, for sessions that restarted their xids, the epoch of the last write in the log.
+	logged map[tiers.SessionID]requestid.Epoch
+}
+
+// heldWrite is a write whose predicted failure awaits confirmation.
+type heldWrite struct {
+	checker *prechecker
+	ctx     context.Context
+	txn     tiers.Txn
+	size    int
+	result  tiers.Pending                 // returned to the caller
+	next    atomic.Pointer[tiers.Pending] // provides the result; set once, under checker.mu
+	verdict *tiers.Pending                // the confirmed failure, if any; guarded by checker.mu
+}
+
+// Entered implements order.Deferred.
+func (w *heldWrite) Entered() *tiers.Pending { return w.next.Load() }
+
+// WriteID returns the ID of the write, which is zero unless it was submitted. tiers.Pending calls
+// it.
+func (w *heldWrite) WriteID() tiers.WriteID {
+	if next := w.next.Load(); next != nil {
+		return next.Write()
+	}
+	return tiers.WriteID{}
+}
+
+// Flush submits the write if it is still held. tiers.Pending calls it when the caller stops
+// waiting, so that ErrUnknownOutcome carries an ID whose outcome can be queried.
+func (w *heldWrite) Flush() {
+	if w.next.Load() == nil {
+		w.checker.flush(w.txn.Session)
+	}
+}
+
+// Withdraw rejects the write if it has moved to the backlog and still waits there. tiers.Pending
+// calls it.
+func (w *heldWrite) Withdraw(cause error) bool {
+	w.Flush()
+	next, ok := w.next.Load().Place().Order.(interface{ Withdraw(error) bool })
+	if !ok || !next.Withdraw(cause) {
+		return false
+	}
+	w.forward() // the caller expects the result to be set
+	return true
+}
+
+// forward passes on the result. The caller must not hold checker.mu, because callbacks may submit
+// further requests.
+func (w *heldWrite) forward() {
+	w.next.Load().Then(func(r tiers.Receipt, err error) { w.result.Complete(r, err) })
+}
+
+// admit submits txn, or holds it back if the local tree predicts that it fails.
+func (c *prechecker) admit(
+	ctx context.Context, txn tiers.Txn, size int, now time.Time,
+) *tiers.Pending {
+	if !c.predictsFailure(&txn) {
+		c.flush(txn.Session)
+		return c.submit(ctx, txn, size, now)
+	}
+	if epoch, _, _ := requestid.Split(txn.Request); epoch.Restarted() && !c.isLogged(&txn, epoch) {
+		// An outcome query by xid detects the restart only from a recorded write. Without one, it
+		// would report the outcome of an earlier connection's write.
+		c.flush(txn.Session)
+		p := c.submit(ctx, txn, size, now)
+		session := txn.Session
+		p.Then(func(r tiers.Receipt, _ error) {
+			if r.Write != (tiers.WriteID{}) {
+				c.setLogged(session, epoch)
+			}
+		})
+		return p
+	}
+	return c.hold(&heldWrite{checker: c, ctx: ctx, txn: txn, size: size}, now)
+}
+
+func (c *prechecker) predictsFailure(txn *tiers.Txn) bool {
+	if c.outbox.Len() >= busyOutbox && !c.lastFailed.Load() || c.backlog.Holds(txn.Session) {
+		return false
+	}
+	_, err := c.tree.Predict(c.self.origin(), 0, txn)
+	return err != nil
+}
+
+// hold starts the linearizable read that decides w.
+func (c *prechecker) hold(w *heldWrite, now time.Time) *tiers.Pending {
+	w.result.SetPlace(tiers.Place{Order: w})
+	c.mu.Lock()
+	c.held[w.txn.Session] = append(c.held[w.txn.Session], w)
+	c.sessions.Store(int32(len(c.held)))
+	// Earlier held writes may have been submitted since the prediction. From here on, they can only
+	// be submitted together with w.
+	after, overloaded := c.outbox.Last(w.txn.Session), c.backlog.Holds(w.txn.Session)
+	c.mu.Unlock()
+	if overloaded {
+		c.flush(w.txn.Session)
+		return &w.result
+	}
+
+	var verdict *tiers.Pending
+	read := &order.Read{After: after, QueuedAt: now, Evaluate: func() {
+		if r, err := c.tree.Predict(c.self.origin(), after, &w.txn); err != nil {
+			verdict = tiers.Completed(r, err)
+		}
+	}}
+	read.Pending.Then(func(r tiers.Receipt, err error) {
+		if err != nil { // no quorum, or the tier is closed
+			if e := (*tiers.OpError)(nil); errors.As(err, &e) {
+				err = e.Err
+			}
+			verdict = tiers.Completed(r, &tiers.OpError{
+				Op: "submit", Path: firstPath(&w.txn), Err: err,
+			})
+		}
+		c.decide(w, verdict)
+	})
+	c.placer.placeLinearizable(read, now)
+	w.result.EndWith(w.ctx)
+	return &w.result
+}
+
+// decide rejects w once all earlier held writes of its session are rejected. A nil verdict
+// submits the session's held writes instead.
+func (c *prechecker) decide(w *heldWrite, verdict *tiers.Pending) {
+	session := w.txn.Session
+	if verdict == nil {
+		w.Flush()
+		return
+	}
+	c.mu.Lock()
+	w.verdict = verdict
+	held, n := c.held[session], 0
+	for ; n < len(held) && held[n].verdict != nil; n++ {
+		held[n].next.Store(held[n].verdict)
+	}
+	c.setHeld(session, held[n:])
+	c.mu.Unlock()
+	for _, w := range held[:n] {
+		w.forward()
+	}
+}
+
+// flush submits the held writes of a session.
+func (c *prechecker) flush(session tiers.SessionID) {
+	if c.sessions.Load() == 0 {
+		return
+	}
+	c.mu.Lock()
+	held := c.held[session]
+	for _, w := range held {
+		w.next.Store(c.submit(w.ctx, w.txn, w.size, time.Now()))
+	}
+	c.setHeld(session, nil)
+	c.mu.Unlock()
+	for _, w := range held {
+		w.forward()
+	}
+}
+
+// flushBefore submits the held writes that a read must follow. after may be nil.
+func (c *prechecker) flushBefore(session tiers.SessionID, after *tiers.Pending) {
+	if c.sessions.Load() == 0 {
+		return
+	}
+	if session != 0 {
+		c.flush(session)
+	}
+	if after != nil {
+		if w, ok := after.Place().Order.(*heldWrite); ok {
+			w.Flush()
+		}
+	}
+}
+
+// flushAll submits all held writes.
+func (c *prechecker) flushAll() {
+	c.mu.Lock()
+	sessions := slices.Collect(maps.Keys(c.held))
+	c.mu.Unlock()
+	for _, session := range sessions {
+		c.flush(session)
+	}
+}
+
+// setHeld replaces the held writes of a session. The caller holds mu.
+func (c *prechecker) setHeld(session tiers.SessionID, held []*heldWrite) {
+	if len(held) == 0 {
+		delete(c.held, session)
+	} else {
+		c.held[session] = held
+	}
+	c.sessions.Store(int32(len(c.held)))
+}
+
+func (c *prechecker) isLogged(txn *tiers.Txn, epoch requestid.Epoch) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.logged[txn.Session] == epoch
+}
+
+func (c *prechecker) setLogged(session tiers.SessionID, epoch requestid.Epoch) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.logged) >= maxLoggedEpochs {
+		clear(c.logged)
+	}
+	c.logged[session] = epoch
+}
