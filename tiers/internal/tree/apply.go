@@ -72,8 +72,8 @@ func (a *txnApplier) applyOps(n uint64) (failed int, err error) {
 // events. by is the transaction that made them, or nil if the tree made them itself.
 func (t *Tree) commit(z tiers.Zxid, from Origin, by *tiers.Txn) {
 	t.zxid = z
-	t.publish()
-	t.recordFeedChanges(z)
+	t.summary.update(&t.content)
+	t.changes.recordFeedChanges(&t.history, z)
 	if by != nil {
 		t.losses.update(&t.changes, by)
 	}

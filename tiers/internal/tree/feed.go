@@ -9,19 +9,19 @@ import (
 
 // recordFeedChanges adds the paths that commit z changed to the feed history. This is the only work
 // that change feeds add to a commit.
-func (t *Tree) recordFeedChanges(z tiers.Zxid) {
-	for i := range t.changes.undo {
-		switch x := &t.changes.undo[i]; {
+func (c *changes) recordFeedChanges(history *feed.History, z tiers.Zxid) {
+	for i := range c.undo {
+		switch x := &c.undo[i]; {
 		case x.session:
 		case x.old == nil:
-			t.history.Created(uint64(z), x.path)
+			history.Created(uint64(z), x.path)
 		case x.old.list() == nil:
-			t.history.Changed(uint64(z), x.path, nil)
+			history.Changed(uint64(z), x.path, nil)
 		default:
-			t.history.Changed(uint64(z), x.path, t.acls.get(x.old.list()).List)
+			history.Changed(uint64(z), x.path, c.acls.get(x.old.list()).List)
 		}
 	}
-	t.history.Commit(uint64(z))
+	history.Commit(uint64(z))
 }
 
 // View calls f with a consistent view of the tree, for use by change feeds, whose positions are

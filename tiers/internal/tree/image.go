@@ -37,6 +37,6 @@ func (im *Image) Stats() Stats { return im.l.stats() }
 func (im *Image) Tree() *Tree {
 	t := New()
 	t.content = im.l.content
-	t.publish()
+	t.summary.update(&t.content)
 	return t
 }

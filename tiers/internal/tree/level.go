@@ -26,25 +26,14 @@ const (
 )
 
 // Level returns the cluster's feature level. It takes no lock.
-func (t *Tree) Level() Level { return Level(t.publishedLevel.Load()) }
-
-// publish updates the fields that the write path reads without taking mu, where it would wait for
-// the goroutine that applies the log. The caller holds mu exclusively.
-func (t *Tree) publish() {
-	if t.Level() != t.level {
-		t.publishedLevel.Store(uint32(t.level))
-	}
-	if has := t.ruled.by.Len() > 0; has != t.publishedRules.Load() {
-		t.publishedRules.Store(has)
-	}
-}
+func (t *Tree) Level() Level { return Level(t.summary.level.Load()) }
 
 // Raise raises the feature level. It ignores a level that is lower than the current one.
 func (t *Tree) Raise(to Level) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.level = max(t.level, to)
-	t.publish()
+	t.summary.update(&t.content)
 }
 
 // Settings returns the cluster settings, which are opaque to the tree, or nil if none have been

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
 // Read serves q from the current state and atomically registers its watch. It ignores q.Fresh and
@@ -27,14 +28,14 @@ func (t *Tree) Read(q tiers.Query) (tiers.View, error) {
 	defer t.mu.RUnlock()
 	v := tiers.View{Zxid: t.zxid}
 	if q.Want == tiers.WantNothing {
-		v.Armed = t.arm(readPath(q.Path), nil, q.Watch)
+		v.Armed = arm(t.hub, readPath(q.Path), nil, q.Watch)
 		return v, nil
 	}
 	path := readPath(q.Path)
 	z := t.znode(path)
 	if err := readable(z, path, &q); err != nil {
 		if q.Want == tiers.WantStat && errors.Is(err, tiers.ErrNoNode) {
-			v.Armed = t.arm(path, nil, q.Watch)
+			v.Armed = arm(t.hub, path, nil, q.Watch)
 		}
 		return v, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
 	}
@@ -50,7 +51,7 @@ func (t *Tree) Read(q tiers.Query) (tiers.View, error) {
 	case tiers.WantACL:
 		v.ACL = z.acl.Redacted(q.Caller)
 	}
-	v.Armed = t.arm(path, z, q.Watch)
+	v.Armed = arm(t.hub, path, z, q.Watch)
 	return v, nil
 }
 
@@ -83,7 +84,7 @@ func readable(z *state, path string, q *tiers.Query) error {
 // arm registers the watch of a read that found z, or nil if the znode does not exist, and reports
 // whether it did. A watch that is being restored after a reconnect is not registered if the client
 // has missed an event for it (zk-protocol 7.4).
-func (t *Tree) arm(path string, z *state, w *tiers.WatchSpec) bool {
+func arm(hub *watch.Hub, path string, z *state, w *tiers.WatchSpec) bool {
 	if w == nil || w.Watcher == nil {
 		return false
 	}
@@ -101,6 +102,6 @@ func (t *Tree) arm(path string, z *state, w *tiers.WatchSpec) bool {
 			}
 		}
 	}
-	t.hub.Add(path, w.Scope, w.Watcher)
+	hub.Add(path, w.Scope, w.Watcher)
 	return true
 }

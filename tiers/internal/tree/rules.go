@@ -65,7 +65,7 @@ func (t *Tree) Rules(path string) (rules []Rule, at tiers.Zxid) {
 }
 
 // HasRules reports whether any path has a validation rule. It takes no lock.
-func (t *Tree) HasRules() bool { return t.publishedRules.Load() }
+func (t *Tree) HasRules() bool { return t.summary.hasRules.Load() }
 
 // errUnchecked rejects a write that was validated against outdated rules. A retry is safe, and the
 // member has the new rule by then.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
 // MaxRun is the maximum length of a run: consecutive transactions of one origin that are applied
@@ -26,7 +27,7 @@ func (t *Tree) ApplyRun(
 	at int64, from Origin, first uint64, txns []tiers.Txn, results []Applied,
 ) []Applied {
 	t.mu.Lock()
-	txns = txns[:t.runLength(txns)]
+	txns = txns[:runLength(t.hub, txns)]
 	t.prefetchRun(txns)
 	perOp := make([]tiers.Result, len(txns[0].Ops)+len(txns)-1) // the others have one op each
 	for i := range txns {
@@ -45,7 +46,7 @@ func (t *Tree) ApplyBatch(at int64, b *Batch) {
 	for i := 0; i < len(b.Txns); {
 		var err error
 		t.mu.Lock()
-		end := i + t.runLength(b.Txns[i:])
+		end := i + runLength(t.hub, b.Txns[i:])
 		t.prefetchRun(b.Txns[i:end])
 		for ; i < end; i++ {
 			n := len(b.Txns[i].Ops)
@@ -64,15 +65,15 @@ func (t *Tree) ApplyBatch(at int64, b *Batch) {
 	}
 }
 
-// runLength returns how many leading transactions of txns form a run. The caller holds mu.
-func (t *Tree) runLength(txns []tiers.Txn) int {
+// runLength returns how many leading transactions of txns form a run.
+func runLength(hub *watch.Hub, txns []tiers.Txn) int {
 	limit := min(len(txns), MaxRun)
 	if limit == 1 || !isSimple(&txns[0]) {
 		return 1
 	}
-	anyWatch := t.hub.Any()
+	anyWatch := hub.Any()
 	for i := 1; i < limit; i++ {
-		if !isSimple(&txns[i]) || anyWatch && t.mayTriggerWatch(&txns[i].Ops[0]) {
+		if !isSimple(&txns[i]) || anyWatch && mayTriggerWatch(hub, &txns[i].Ops[0]) {
 			return i
 		}
 	}
@@ -85,14 +86,14 @@ func isSimple(txn *tiers.Txn) bool {
 }
 
 // mayTriggerWatch reports whether op could trigger a watch if it succeeds.
-func (t *Tree) mayTriggerWatch(op *tiers.Op) bool {
+func mayTriggerWatch(hub *watch.Hub, op *tiers.Op) bool {
 	switch op.Kind {
 	case tiers.OpSetData:
-		return t.hub.Covers(op.Path)
+		return hub.Covers(op.Path)
 	case tiers.OpCreate, tiers.OpDelete:
 		// The name of a sequential znode is not known yet.
-		return op.Mode.IsSequential() || !hasParent(op.Path) || t.hub.Covers(op.Path) ||
-			t.hub.Covers(tiers.ParentPath(op.Path))
+		return op.Mode.IsSequential() || !hasParent(op.Path) || hub.Covers(op.Path) ||
+			hub.Covers(tiers.ParentPath(op.Path))
 	default:
 		return false
 	}

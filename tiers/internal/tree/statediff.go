@@ -28,7 +28,7 @@ func (t *Tree) replaceContent(now *content) {
 	t.changes.callbacks.addSessionDiff(&old, now)
 	t.mu.Lock()
 	t.content = *now
-	t.publish()
+	t.summary.update(&t.content)
 	t.history.Reset(uint64(now.zxid))
 	t.losses.recordMissed(&old, &t.content)
 	d.compareArea(t.hub.Surveyed(true))

@@ -50,9 +50,7 @@ type Tree struct {
 	history feed.History // guarded by mu
 	losses  lossTracker  // guarded by mu
 
-	publishedLevel atomic.Uint32 // level, readable without mu
-	publishedRules atomic.Bool   // whether any validation rule exists, readable without mu
-
+	summary      summary
 	snapshotting atomic.Bool // a Snapshot exists and has not been released
 }
 
