@@ -78,7 +78,7 @@ var (
 			foreign: []string{"github.com/hashicorp/raft", "github.com/hashicorp/go-hclog"},
 		},
 		{
-			folder: "tiers/strong", own: []string{"tiers!", "tiers/internal", "tiers/strong", "internal/peernet", "internal/wire", "internal/freespace", "internal/sleepclock"},
+			folder: "tiers/strong", own: []string{"tiers!", "tiers/internal", "tiers/strong", "internal/peernet", "internal/wire", "internal/freespace", "internal/sleepclock", "internal/requestid"},
 			foreign: []string{
 				"github.com/hashicorp/raft", "github.com/hashicorp/go-hclog", "golang.org/x/sync",
 			},

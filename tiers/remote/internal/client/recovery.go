@@ -31,6 +31,9 @@ type write struct {
 	// sealed is set once an attempt that carried the caller's request ID has been sealed, which
 	// means that the cluster guarantees never to apply that attempt.
 	sealed bool
+	// overtaken is set once a later write of the session has a final result. Resending this write
+	// would then reorder the two.
+	overtaken bool
 }
 
 // prepare assigns w a session and a write ID, by which any member can look up its outcome, and
@@ -150,6 +153,11 @@ func (rc *recovery) settleSession(
 			return err
 		}
 		if decided {
+			rc.c.rpc.mu.Lock()
+			for _, n := range numbers[:i] {
+				rc.c.rpc.calls[n].write.overtaken = true
+			}
+			rc.c.rpc.mu.Unlock()
 			return runAll(numbers[:i], func(n uint64) error {
 				_, err := rc.settleOne(ctx, n, reads)
 				return err
@@ -200,6 +208,7 @@ func (rc *recovery) settleOne(
 		Session: int64(w.session), Request: uint64(w.request), Sent: w.after.UnixMilli(),
 		Settle: true, Password: w.password,
 	}
+	overtaken := w.overtaken
 	c.rpc.mu.Unlock()
 	var o protocol.Outcome
 	for {
@@ -222,9 +231,12 @@ func (rc *recovery) settleOne(
 		}
 	}
 	fate := tiers.Fate(o.Fate)
-	if fate == tiers.FateNever || errors.Is(o.Why.Decode(), tiers.ErrSessionMoved) {
-		// ErrSessionMoved means that the previous member submitted the write after the session had
-		// moved here, so it had no effect.
+	if errors.Is(o.Why.Decode(), tiers.ErrSessionMoved) {
+		// The previous member submitted the write after the session had moved here, so it had no
+		// effect.
+		fate = tiers.FateNever
+	}
+	if fate == tiers.FateNever && !overtaken {
 		c.rpc.mu.Lock()
 		x.sent = time.Time{}
 		w.sealed = w.txn.Request != 0
@@ -238,6 +250,10 @@ func (rc *recovery) settleOne(
 			return false, err
 		}
 		rc.failOvertakenReads(w, n, reads)
+	case tiers.FateNever: // the previous member rejected it without a log entry
+		err = &tiers.OpError{Op: "submit", Err: fmt.Errorf(
+			"%w: the write was rejected, and its error was lost with the connection; retry",
+			tiers.ErrUnavailable)}
 	case tiers.FateFailed:
 		i := min(int(o.Op), max(len(w.txn.Ops)-1, 0))
 		if err = o.Why.Decode(); len(w.txn.Ops) > 0 {

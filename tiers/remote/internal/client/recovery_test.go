@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"net"
 	"testing"
@@ -169,6 +170,43 @@ func TestWritesAreSettledConcurrently(t *testing.T) {
 		v, err := c.Read(t.Context(), tiers.Query{Path: "/", Want: tiers.WantChildren})
 		if err != nil || len(v.Children) != sessions+writes+1 { // and /zookeeper
 			t.Errorf("%d znodes, %v", len(v.Children), err)
+		}
+	})
+}
+
+// unrecordedPath is a path whose failing create is rejected without an outcome record, as by the
+// strong tier's eager check.
+const unrecordedPath = "/parent/unrecorded"
+
+func (s faultyTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	if len(txn.Ops) == 1 && txn.Ops[0].Path == unrecordedPath {
+		if _, err := s.Tier.Read(ctx, tiers.Query{Path: "/parent"}); err != nil {
+			return tiers.Completed(tiers.Receipt{}, err)
+		}
+	}
+	return s.Tier.Submit(ctx, txn)
+}
+
+func TestRejectedWriteIsNotResentAfterLaterWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newTestCluster(t, 3, memtier.Options{})
+		c := h.client()
+		submit := func(path string) *tiers.Pending {
+			return c.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{create(path, tiers.Persistent)}})
+		}
+		if _, err := submit("/connected").Wait(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		h.net.SetDelay(10*time.Millisecond, 10*time.Millisecond)
+		child, parent := submit(unrecordedPath), submit("/parent")
+		<-time.After(15 * time.Millisecond) // the responses are in flight
+		host, _, _ := net.SplitHostPort(h.addrs[c.Member()[1]-'1'])
+		h.net.Down(host)
+		if _, err := parent.Wait(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := child.Wait(t.Context()); !errors.Is(err, tiers.ErrUnavailable) {
+			t.Errorf("the earlier write returned %v, want ErrUnavailable", err)
 		}
 	})
 }

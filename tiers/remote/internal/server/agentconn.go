@@ -319,7 +319,13 @@ func (ac *agentConn) submit(f protocol.Frame, arrival time.Time) error {
 	if err := ac.admit(&f); err != nil {
 		return err
 	}
-	p := ac.tier.Submit(withTrace(context.WithoutCancel(ac.ctx), t.Trace), asked)
+	ctx := withTrace(context.WithoutCancel(ac.ctx), t.Trace)
+	if requestid.IsPlain(asked.Request) {
+		// Agents of release 0.2.0 send plain IDs. After a failover they resend every write that has
+		// no record, even if a later write of its session was applied.
+		ctx = requestid.WithRecord(ctx)
+	}
+	p := ac.tier.Submit(ctx, asked)
 	ac.trackPending(f.Number, p)
 	p.Then(func(r tiers.Receipt, err error) {
 		ac.mu.Lock()
