@@ -280,7 +280,7 @@ var (
 			},
 		},
 		{
-			folder: "coord/data", own: []string{"tiers!", "coord/internal/steps", "coord/data/large"},
+			folder: "coord/data", own: append([]string{"coord/data/large"}, recipes...),
 			foreign: []string{},
 		},
 		{

@@ -56,13 +56,22 @@ func read(ctx context.Context, t Tree, what string, q tiers.Query) (tiers.View, 
 	return v, nil
 }
 
-// Condition is a precondition for [Put]. If the path's tier cannot check the condition, Put fails;
-// in particular, the eventual tier cannot compare versions.
+// Condition is a precondition for [Put] or for an operation of a [Txn]. If the path's tier cannot
+// check the condition, the write fails; in particular, the eventual tier cannot compare versions.
 type Condition func(*condition)
 
 type condition struct {
 	version int32
 	missing bool
+}
+
+// conditionOf returns the last of the conditions, or one that always holds if there are none.
+func conditionOf(only []Condition) condition {
+	c := condition{version: tiers.AnyVersion}
+	for _, f := range only {
+		f(&c)
+	}
+	return c
 }
 
 // IfVersion makes Put a compare-and-swap that succeeds only if the znode has the given version,
@@ -90,18 +99,22 @@ func Put(
 	if err := checkPath("put", path); err != nil {
 		return tiers.Stat{}, err
 	}
-	c := condition{version: tiers.AnyVersion}
-	for _, f := range only {
-		f(&c)
-	}
-	stat, err := put(ctx, t.Tier(), path, bytes.Clone(value), c)
-	if errors.Is(err, tiers.ErrTooLarge) {
-		stat, err = putLarge(ctx, t.Tier(), path, value, c, err)
-	}
+	stat, err := putAnySize(ctx, t.Tier(), path, value, conditionOf(only))
 	if err != nil {
 		return tiers.Stat{}, opError("put", path, err)
 	}
 	return stat, nil
+}
+
+// putAnySize writes value in one transaction, or in chunks if it is too large for that.
+func putAnySize(
+	ctx context.Context, t tiers.Tier, path string, value []byte, c condition,
+) (tiers.Stat, error) {
+	stat, err := put(ctx, t, path, bytes.Clone(value), c)
+	if errors.Is(err, tiers.ErrTooLarge) {
+		return putLarge(ctx, t, path, value, c, err)
+	}
+	return stat, err
 }
 
 func put(

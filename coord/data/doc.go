@@ -1,11 +1,12 @@
 // Package data provides a simple key-value API for znodes: get, put, delete, list and watch by
-// path, without managing sessions or transactions.
+// path, without managing sessions.
 //
 //	_, err := data.Put(ctx, node, "/config/limits", []byte("100")) // also creates /config
 //	value, stat, err := data.Get(ctx, node, "/config/limits")
 //	for event, err := range data.Watch(ctx, node, "/config", data.Recursive()) { ... }
 //
-// The same operations are available as methods of coord.Node.
+// The same operations are available as methods of coord.Node. [Update] performs a
+// read-modify-write of one znode, and a [Txn] changes several znodes atomically.
 //
 // Consistency depends on the tier that the path is routed to. On a strong route, Get returns the
 // most recently written value. On readonly and eventual routes, it reads the local replica, which

@@ -1,0 +1,136 @@
+package data_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/simnet"
+	"github.com/strata-coord/strata/tiers"
+)
+
+const defaultMaxTxn = 4 << 20
+
+// onCluster runs f on fake time with three members, followed by an agent.
+func onCluster(t *testing.T, f func(t *testing.T, nodes []*coord.Node)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		defer func() { <-time.After(time.Minute) }() // memberlist's last probe ends by its timeout
+		network := simnet.New(1)
+		network.SetDelay(time.Millisecond, 3*time.Millisecond)
+		join := []string{"127.0.0.1:7400", "127.0.0.2:7400", "127.0.0.3:7400"}
+		var nodes []*coord.Node
+		for i := range 4 {
+			config := coord.Config{Role: coord.Agent, Join: join}
+			if i < len(join) {
+				config = coord.Config{Name: fmt.Sprint("m", i), Dir: t.TempDir(), Bind: join[i],
+					Join: join, BootstrapExpect: len(join)}
+			}
+			config.Network = network.Host(fmt.Sprint("127.0.0.", i+1))
+			n, err := coord.Open(t.Context(), config)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer n.Close()
+			nodes = append(nodes, n)
+		}
+		for _, n := range nodes {
+			if err := n.Ready(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		f(t, nodes)
+	})
+}
+
+// pausedHolder has not noticed that its lock is lost.
+type pausedHolder struct{ *lock.Held }
+
+func (pausedHolder) Context() context.Context { return context.Background() }
+
+func TestTxnOnMembersAndAgents(t *testing.T) {
+	onCluster(t, func(t *testing.T, nodes []*coord.Node) {
+		ctx := t.Context()
+		for i, n := range nodes {
+			held, err := lock.New(n, "/locks/txn").Acquire(ctx)
+			if err != nil {
+				t.Fatal(err)
+			}
+			ephemeral, setting := fmt.Sprintf("/app/%d/alive", i), fmt.Sprintf("/config/%d/a", i)
+			stats, err := new(data.Txn).Guard(held).CreateEphemeral(ephemeral, nil).Put(setting, nil).
+				Commit(ctx, n)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if own, err := n.Session(ctx); err != nil || stats[1].EphemeralOwner != own.ID() {
+				t.Errorf("ephemeral: %+v, %v", stats[1], err)
+			}
+			if err := held.Release(ctx); err != nil {
+				t.Fatal(err)
+			}
+			begin := func() *data.Txn { return new(data.Txn).Put(setting, []byte("lost")) }
+			for _, c := range []struct {
+				txn  *data.Txn
+				want error
+				path string
+			}{
+				{begin().Guard(held), data.ErrNotHeld, held.Path()},
+				{begin().Guard(pausedHolder{held}), data.ErrNotHeld, held.Path()},
+				{begin().Put("/services/a", nil), tiers.ErrContract, "/services/a"},
+				{begin().Put("/big", make([]byte, defaultMaxTxn+1)), tiers.ErrTooLarge, "/big"},
+				{begin().CreateEphemeral(ephemeral, nil), tiers.ErrNodeExists, ephemeral},
+			} {
+				_, err := c.txn.Commit(ctx, n)
+				wantTxnError(t, err, c.want, 1, c.path)
+			}
+			if stat, err := data.Stat(ctx, n, setting); err != nil || stat.Version != 0 {
+				t.Errorf("failed transactions changed %s: %+v, %v", setting, stat, err)
+			}
+		}
+	})
+}
+
+func TestUpdateOnMembersAndAgents(t *testing.T) {
+	onCluster(t, func(t *testing.T, nodes []*coord.Node) {
+		ctx := t.Context()
+		const path, rounds = "/config/deep/count", 5
+		var all sync.WaitGroup
+		for _, n := range nodes {
+			all.Go(func() {
+				for range rounds {
+					if _, err := data.Update(ctx, n, path, appendX); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+		all.Wait()
+		// Each node must see the previous write, although the route is readonly.
+		want := rounds * len(nodes)
+		for _, n := range nodes {
+			_, err := data.Update(ctx, n, path, func(value []byte, _ bool) ([]byte, error) {
+				if len(value) != want {
+					return nil, fmt.Errorf("read %d bytes, want %d", len(value), want)
+				}
+				if want++; n == nodes[2] {
+					want += defaultMaxTxn // the agent reads and writes a large value
+				}
+				return []byte(strings.Repeat("x", want)), nil
+			})
+			if err != nil {
+				t.Error(err)
+			}
+			if _, err := data.Update(ctx, n, "/services/a", appendX); !errors.Is(err, tiers.ErrContract) {
+				t.Errorf("eventual route: %v", err)
+			}
+		}
+	})
+}

@@ -1,0 +1,126 @@
+package data
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// ErrRecreated indicates that [Update] wrote its value to a znode that another client had deleted
+// and created again since the value was read. The write was applied and replaced that client's
+// value.
+var ErrRecreated = errors.New("the write replaced the value of a concurrently recreated znode")
+
+// Update replaces the value of the znode at path with the result of modify, without overwriting
+// concurrent updates, and returns the znode's new metadata.
+//
+// modify receives the latest committed value, even on a readonly route, and may change that slice.
+// If the znode is missing, value is nil and exists is false, and Update creates the znode as [Put]
+// does. If modify returns an error, Update writes nothing and returns an error that wraps it.
+//
+// If another client changes the znode first, Update backs off and calls modify again, until ctx is
+// done. modify should therefore have no side effects. At most one of its results is written: Update
+// returns tiers.ErrUnknownOutcome instead of retrying a write that may have been applied.
+//
+// The cluster compares only versions, and a recreated znode starts again at version 0. Update
+// checks that the znode is still the same after modify has returned, but a znode can be deleted and
+// brought back to the same version between that check and the write. Update then returns the new
+// metadata and [ErrRecreated].
+//
+// Update fails with tiers.ErrContract on eventual routes, which cannot compare versions.
+func Update(
+	ctx context.Context, t Tree, path string, modify func(value []byte, exists bool) ([]byte, error),
+) (tiers.Stat, error) {
+	const what = "update"
+	if err := checkPath(what, path); err != nil {
+		return tiers.Stat{}, err
+	}
+	if c := t.Tier().Contract(path); !c.Conditional {
+		return tiers.Stat{}, opError(what, path, &tiers.ContractError{
+			Tier: c.Tier, Path: path, What: "a read-modify-write",
+			Hint: "route the path to the strong or readonly tier",
+		})
+	}
+	backoff := conflictBackoff()
+	for {
+		value, old, exists, err := getLatest(ctx, t, path)
+		if err != nil {
+			return tiers.Stat{}, opError(what, path, err)
+		}
+		if value, err = modify(value, exists); err != nil {
+			return tiers.Stat{}, &tiers.OpError{Op: what, Path: path, Err: err}
+		}
+		var stat tiers.Stat
+		if exists {
+			stat, err = replace(ctx, t.Tier(), path, value, &old)
+		} else {
+			stat, err = putAnySize(ctx, t.Tier(), path, value,
+				condition{version: tiers.AnyVersion, missing: true})
+		}
+		if err == nil {
+			return stat, nil
+		}
+		if !isConflict(err) {
+			return stat, opError(what, path, err)
+		}
+		if cause := backoff.Wait(ctx); cause != nil {
+			return tiers.Stat{}, &tiers.OpError{Op: what, Path: path, Err: fmt.Errorf(
+				"nothing was written because other clients kept modifying the znode: %w", cause)}
+		}
+	}
+}
+
+// conflictBackoff returns the delays between attempts that conflict with other clients' writes.
+func conflictBackoff() retry.Backoff {
+	return retry.Backoff{Min: 2 * time.Millisecond, Max: 250 * time.Millisecond,
+		Jitter: retry.FullJitter}
+}
+
+// isConflict reports whether a conditional write was certainly not applied because another client
+// changed the znode.
+func isConflict(err error) bool {
+	// An unknown outcome wraps the context's cause, which can be any error.
+	return !errors.Is(err, tiers.ErrUnknownOutcome) && (errors.Is(err, tiers.ErrBadVersion) ||
+		errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrNodeExists))
+}
+
+// getLatest is like Get, but is linearizable on readonly routes too, and reports a missing znode
+// without an error.
+func getLatest(
+	ctx context.Context, t Tree, path string,
+) (value []byte, stat tiers.Stat, exists bool, err error) {
+	v, err := t.Tier().Read(ctx, tiers.Query{Path: path, Want: tiers.WantData, Fresh: true})
+	value, stat = bytes.Clone(v.Data), v.Stat
+	if _, is := large.Size(path, v.Data); is && err == nil {
+		value, stat, err = getLarge(ctx, t, path, v)
+	}
+	if errors.Is(err, tiers.ErrNoNode) && !errors.Is(err, large.ErrGone) {
+		return nil, tiers.Stat{}, false, nil
+	}
+	return value, stat, err == nil, err
+}
+
+// replace writes value unless the znode has changed since old was read.
+func replace(
+	ctx context.Context, t tiers.Tier, path string, value []byte, old *tiers.Stat,
+) (tiers.Stat, error) {
+	// Unlike the version, the zxids also change when the znode is recreated.
+	v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantStat, Fresh: true})
+	if err != nil {
+		return tiers.Stat{}, err
+	}
+	if v.Stat.Czxid != old.Czxid || v.Stat.Mzxid != old.Mzxid {
+		return tiers.Stat{}, tiers.ErrBadVersion
+	}
+	stat, err := putAnySize(ctx, t, path, value, condition{version: old.Version})
+	if err == nil && stat.Czxid != old.Czxid {
+		return stat, ErrRecreated
+	}
+	return stat, err
+}

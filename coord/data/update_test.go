@@ -1,0 +1,88 @@
+package data_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func appendX(value []byte, _ bool) ([]byte, error) { return append(value, 'x'), nil }
+
+func TestUpdateRetriesAfterInterference(t *testing.T) {
+	for name, c := range map[string]struct {
+		missing   bool
+		interfere func(tr *tree)
+		want      string
+	}{
+		"create":   {true, func(tr *tree) { tr.put("/t", "new") }, "newx"},
+		"write":    {false, func(tr *tree) { tr.put("/t", "new") }, "newx"},
+		"delete":   {false, func(tr *tree) { tr.remove("/t") }, "x"},
+		"recreate": {false, func(tr *tree) { tr.remove("/t"); tr.put("/t", "new") }, "newx"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onStrong(t, func(t *testing.T, tr *tree) {
+				if !c.missing {
+					tr.put("/t", "old")
+				}
+				calls := 0
+				_, err := data.Update(t.Context(), tr, "/t", func(v []byte, exists bool) ([]byte, error) {
+					if exists != (v != nil) {
+						t.Errorf("value %q, exists %v", v, exists)
+					}
+					if calls++; calls == 1 {
+						c.interfere(tr)
+					}
+					return appendX(v, exists)
+				})
+				if err != nil || calls != 2 {
+					t.Errorf("%v after %d calls", err, calls)
+				}
+				wantValues(t, tr, "/t", map[string]string{"/t": c.want})
+			})
+		})
+	}
+}
+
+func TestUpdateReportsRecreationBeforeWrite(t *testing.T) {
+	onStrong(t, func(t *testing.T, tr *tree) {
+		tr.put("/t", "old")
+		racing := &interceptor{tr.memory, func(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+			tr.remove("/t")
+			tr.put("/t", "new")
+			return tr.Submit(ctx, txn)
+		}}
+		stat, err := data.Update(t.Context(), memNode{racing}, "/t", appendX)
+		fails(t, err, data.ErrRecreated, "/t")
+		if stat.Version != 1 {
+			t.Errorf("stat: %+v", stat)
+		}
+	})
+}
+
+func TestUpdateStops(t *testing.T) {
+	onStrong(t, func(t *testing.T, tr *tree) {
+		// An error from the function is final, even if it looks like a conflict.
+		_, err := data.Update(t.Context(), tr, "/t", func([]byte, bool) ([]byte, error) {
+			return nil, tiers.ErrBadVersion
+		})
+		fails(t, err, tiers.ErrBadVersion, "/t")
+		wantValues(t, tr, "/t", nil)
+
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		calls := 0
+		_, err = data.Update(ctx, tr, "/t", func([]byte, bool) ([]byte, error) {
+			calls++
+			tr.put("/t", "other")
+			return nil, nil
+		})
+		fails(t, err, context.DeadlineExceeded, "/t")
+		if calls > 200 || errors.Is(err, tiers.ErrUnknownOutcome) {
+			t.Errorf("%v after %d calls", err, calls)
+		}
+	})
+}
