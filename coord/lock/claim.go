@@ -34,6 +34,7 @@ type claim struct {
 	create  *tiers.Pending // most recent create request; owned by enter, then by remove
 	names   []string       // znode names, nil until known; owned by enter, then by remove
 	created tiers.Zxid     // zxid of the transaction that created the znodes; set by enter
+	listed  tiers.Zxid     // zxid of the latest listing of the queue; set by findPredecessor
 
 	unobserve func() // unregisters the session observer; set by newClaim
 

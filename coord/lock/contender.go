@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/notify"
@@ -17,14 +18,28 @@ import (
 type contender struct {
 	*claim
 	queue *queue
-	wake  notify.Signal // set by the watch on the predecessor's znode
+	ahead predecessorWatch
+}
+
+// predecessorWatch receives the events of the znode that a contender is waiting for.
+type predecessorWatch struct {
+	wake    notify.Signal
+	deleted atomic.Bool // set before wake
+}
+
+// Notify implements tiers.Watcher.
+func (w *predecessorWatch) Notify(ev tiers.Event) {
+	if ev.Type != tiers.NodeDataChanged {
+		w.deleted.Store(true)
+	}
+	w.wake.Set()
 }
 
 func newContender(q *queue, s *session.Session) *contender {
 	prefix := q.name(newID())
 	op := ephemeral(q.path, prefix, q.identifier, tiers.EphemeralSequential)
 	return &contender{claim: newClaim(s, q.path, prefix, q.policy, op), queue: q,
-		wake: notify.NewSignal()}
+		ahead: predecessorWatch{wake: notify.NewSignal()}}
 }
 
 // findPredecessor returns the name of the contender that c must wait for, or "" if c has the lock.
@@ -39,6 +54,7 @@ func (c *contender) findPredecessor(ctx context.Context) (predecessor string, er
 	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
 		return "", err
 	}
+	c.listed = max(view.Zxid, c.created)
 	predecessor, found := c.queue.predecessor(view.Children, c.names[0])
 	if !found {
 		c.lose(Deleted, nil)
@@ -68,7 +84,7 @@ func (c *contender) checkGranted(ctx context.Context) error {
 
 // wait blocks until c has the lock.
 func (c *contender) wait(ctx context.Context) error {
-	defer c.tier.Unwatch(c.wake, "", tiers.ScopeAny)
+	defer c.tier.Unwatch(&c.ahead, "", tiers.ScopeAny)
 	var backoff retry.Backoff
 	for {
 		predecessor, err := c.findPredecessor(ctx)
@@ -76,7 +92,7 @@ func (c *contender) wait(ctx context.Context) error {
 			return nil
 		}
 		if err == nil {
-			err = c.awaitChange(ctx, c.dir+"/"+predecessor)
+			err = c.awaitDeletion(ctx, c.dir+"/"+predecessor)
 		}
 		switch {
 		case err == nil:
@@ -93,23 +109,28 @@ func (c *contender) wait(ctx context.Context) error {
 	}
 }
 
-// awaitChange blocks until the znode at path is deleted or modified.
-func (c *contender) awaitChange(ctx context.Context, path string) error {
-	_, err := c.tier.Read(ctx, tiers.Query{
-		Path: path, Want: tiers.WantStat, AtLeast: c.created, Prefix: true, Watch: &tiers.WatchSpec{Watcher: c.wake, Scope: tiers.ScopeData}})
-	if errors.Is(err, tiers.ErrNoNode) {
-		// a watch on a missing znode waits for creation
-		c.tier.Unwatch(c.wake, path, tiers.ScopeData)
-		return nil
-	} else if err != nil {
-		return err
+// awaitDeletion blocks until the znode at path is deleted. A change of its data, such as the renewal
+// of a lease, only sets the watch again, because the queue has not moved.
+func (c *contender) awaitDeletion(ctx context.Context, path string) error {
+	for !c.ahead.deleted.Swap(false) {
+		_, err := c.tier.Read(ctx, tiers.Query{
+			Path: path, Want: tiers.WantStat, AtLeast: c.created, Prefix: true,
+			Watch: &tiers.WatchSpec{Watcher: &c.ahead, Scope: tiers.ScopeData},
+		})
+		if errors.Is(err, tiers.ErrNoNode) {
+			// a watch on a missing znode waits for creation
+			c.tier.Unwatch(&c.ahead, path, tiers.ScopeData)
+			return nil
+		} else if err != nil {
+			return err
+		}
+		select {
+		case <-c.ahead.wake:
+		case <-c.ctx.Done():
+			return context.Cause(c.ctx)
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
 	}
-	select {
-	case <-c.wake:
-		return nil
-	case <-c.ctx.Done():
-		return context.Cause(c.ctx)
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return nil
 }

@@ -134,12 +134,16 @@ func (s *Semaphore) inTurn(
 		return nil, &tiers.ContractError{Tier: c.Tier, Path: s.pool, What: "a semaphore",
 			Hint: "route the path to the strong tier"}
 	}
+	// Earlier contenders created their permits before they left the queue, so the state in which
+	// the mutex was granted includes them all. Any state from then on can only overestimate the
+	// permits in use, and the reads below need not contact the leader.
+	granted := mine.claim.listed
 	if !s.curator {
-		if err := s.checkCapacity(work, session.Tier()); err != nil {
+		if err := s.checkCapacity(work, session.Tier(), granted); err != nil {
 			return nil, err
 		}
 	}
-	if err := s.awaitPermits(work, session.Tier(), weight, wait); err != nil {
+	if err := s.awaitPermits(work, session.Tier(), granted, weight, wait); err != nil {
 		return nil, err
 	}
 	permits := s.permits(session, mine, weight)
@@ -173,10 +177,11 @@ func (s *Semaphore) permits(session *session.Session, turn *Held, weight int) *c
 
 // checkCapacity compares s.capacity with the stored capacity, and stores it if the znode is
 // missing. Like kazoo, it ignores stored data that is not a number.
-func (s *Semaphore) checkCapacity(ctx context.Context, t tiers.Tier) error {
+func (s *Semaphore) checkCapacity(ctx context.Context, t tiers.Tier, granted tiers.Zxid) error {
 	var backoff retry.Backoff
-	for {
-		view, err := t.Read(ctx, tiers.Query{Path: s.path, Want: tiers.WantData})
+	for local := true; ; local = false { // a repeated read must see the znode created below
+		view, err := t.Read(ctx, tiers.Query{Path: s.path, Want: tiers.WantData, AtLeast: granted,
+			Prefix: local})
 		if err == nil {
 			if kept, err := strconv.Atoi(string(view.Data)); err == nil && kept != s.capacity {
 				return &CapacityError{Path: s.path, Here: s.capacity, Kept: kept}
@@ -206,14 +211,17 @@ func (s *Semaphore) createCapacityZnode(ctx context.Context, t tiers.Tier) error
 
 // awaitPermits blocks until weight permits are free. Only the contender at the head of the queue
 // watches the permits, so a release wakes one contender.
-func (s *Semaphore) awaitPermits(ctx context.Context, t tiers.Tier, weight int, wait bool) error {
+func (s *Semaphore) awaitPermits(
+	ctx context.Context, t tiers.Tier, granted tiers.Zxid, weight int, wait bool,
+) error {
 	wake := notify.NewSignal()
 	defer t.Unwatch(wake, "", tiers.ScopeAny)
 	loop := notify.Loop{Wake: wake, Retryable: steps.Retryable}
 	return loop.Run(ctx, func() (bool, error) {
 		view, err := t.Read(ctx, tiers.Query{
-			Path: s.pool, Want: tiers.WantChildren, Watch: &tiers.WatchSpec{Watcher: wake,
-				Scope: tiers.ScopeChildren}})
+			Path: s.pool, Want: tiers.WantChildren, AtLeast: granted, Prefix: true,
+			Watch: &tiers.WatchSpec{Watcher: wake, Scope: tiers.ScopeChildren},
+		})
 		switch {
 		case errors.Is(err, tiers.ErrNoNode):
 			return true, nil // no permits exist; claim.enter creates their parent
