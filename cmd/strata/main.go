@@ -15,6 +15,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/configcmd"
 	"github.com/strata-coord/strata/cmd/strata/internal/daemon"
 	"github.com/strata-coord/strata/cmd/strata/internal/datacmd"
+	"github.com/strata-coord/strata/cmd/strata/internal/lockcmd"
 	"github.com/strata-coord/strata/cmd/strata/internal/servicescmd"
 	"github.com/strata-coord/strata/cmd/strata/internal/trafficcmd"
 )
@@ -73,7 +74,7 @@ Start one member with "strata serve" and connect any ZooKeeper client to 127.0.0
 	addGroup(root, "Servers", daemon.NewServe(), daemon.NewAgent())
 	addGroup(root, "Data", datacmd.NewGet(), datacmd.NewSet(), datacmd.NewList(), datacmd.NewStat(),
 		datacmd.NewRemove(), datacmd.NewWatch(),
-		datacmd.NewACL(), datacmd.NewLocks())
+		datacmd.NewACL(), lockcmd.New(), datacmd.NewLocks())
 	addGroup(root, "Configuration and discovery", configcmd.New(), servicescmd.New())
 	addGroup(root, "Cluster", clustercmd.NewStatus(), clustercmd.NewMembers(),
 		clustercmd.NewRoutes(), clustercmd.NewLeave(), clustercmd.NewUpgrade(),

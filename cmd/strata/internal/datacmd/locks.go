@@ -19,7 +19,7 @@ func NewLocks() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:        "locks [TEXT]",
 		Short:      "List locks with their holders and waiters",
-		SuggestFor: []string{"lock", "mutex"},
+		SuggestFor: []string{"mutex"},
 		Long: `List the locks whose path contains TEXT, with their holders and waiters. Locks with the
 longest wait come first. At most 100 locks are shown, each with up to 100 holders and 100 waiters.
 

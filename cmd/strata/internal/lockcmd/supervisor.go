@@ -1,0 +1,120 @@
+package lockcmd
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"syscall"
+	"time"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/procgroup"
+	"github.com/strata-coord/strata/coord/lock"
+)
+
+const (
+	// revokedGrace limits the time between SIGTERM and SIGKILL if the lock is lost without warning,
+	// because another holder may already be running.
+	revokedGrace = time.Second
+	// drainInterval is the time between checks whether a terminated process group is empty.
+	drainInterval = 10 * time.Millisecond
+)
+
+// supervisor runs a command and ensures that its process group ends before the lock does.
+type supervisor struct {
+	held     *lock.Held
+	watchdog *procgroup.Watchdog
+	signals  <-chan os.Signal
+
+	// deadline is when the group must be killed unless the session is renewed. It is the lock's
+	// State.Until, which leaves a margin before the cluster can expire the session.
+	deadline time.Time
+	grace    time.Duration // time between SIGTERM and SIGKILL
+}
+
+// run runs command and returns its exit status when no process of its group can continue. The error
+// wraps lock.ErrLost if the lock did not last that long. Any other error means that the command
+// could not be started.
+func (s *supervisor) run(command *exec.Cmd) (status int, err error) {
+	if err := s.checkLock(); err != nil {
+		return 0, fmt.Errorf("the command was not started: %w", err)
+	}
+	group, err := procgroup.Start(command)
+	if err != nil {
+		return 0, err
+	}
+	if err = s.await(group); err != nil {
+		err = fmt.Errorf("the command was stopped: %w", err)
+	}
+	s.terminate(group)
+	status = group.Close()
+	s.watchdog.Close() // the group's ID can now be reused
+	return status, err
+}
+
+// checkLock updates the deadline. It returns an error if the lock is lost, or if only the grace
+// period remains. An unknown deadline does not extend the previous one.
+func (s *supervisor) checkLock() error {
+	state := s.held.State()
+	if state.Phase == lock.Lost {
+		s.grace = min(s.grace, revokedGrace)
+		return state.Lost
+	}
+	if !state.Until.IsZero() {
+		s.deadline, s.grace = state.Until, state.Until.Sub(state.Renewed)/3
+	}
+	if time.Until(s.deadline) <= s.grace {
+		return s.notRenewed()
+	}
+	return nil
+}
+
+func (s *supervisor) notRenewed() error {
+	return fmt.Errorf("%s: %w: %v", s.held.Path(), lock.ErrLost, lock.NotRenewed)
+}
+
+// await forwards signals until the command exits or checkLock fails.
+func (s *supervisor) await(group *procgroup.Group) error {
+	for {
+		s.watchdog.Arm(group, s.deadline)
+		// Waking before the grace period begins keeps the watchdog's deadline current.
+		next := min(time.Until(s.deadline)-s.grace, s.grace/3)
+		select {
+		case <-group.Exited():
+			if state := s.held.State(); state.Phase == lock.Lost {
+				return state.Lost
+			}
+			if time.Until(s.deadline) <= 0 {
+				return s.notRenewed() // the watchdog acted while this process was stopped
+			}
+			return nil
+		case sig := <-s.signals:
+			group.Forward(sig)
+		case <-s.held.Context().Done():
+		case <-time.After(next):
+		}
+		if err := s.checkLock(); err != nil {
+			return err
+		}
+	}
+}
+
+// terminate sends SIGTERM to the group and waits until it is empty, the grace period is over, or
+// the deadline has passed.
+func (s *supervisor) terminate(group *procgroup.Group) {
+	if group.Empty() {
+		return
+	}
+	group.Forward(syscall.SIGTERM)
+	over := time.After(min(s.grace, time.Until(s.deadline)))
+	tick := time.NewTicker(drainInterval)
+	defer tick.Stop()
+	for !group.Empty() {
+		select {
+		case sig := <-s.signals:
+			group.Forward(sig)
+		case <-tick.C:
+		case <-over:
+			return
+		}
+	}
+}
