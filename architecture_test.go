@@ -443,7 +443,7 @@ func TestArchitectureIsHeld(t *testing.T) {
 		importing("", "coord/x.go", "strata/tiers/strong", "strata/tiers/eventual", "strata/coord/internal/sessions"),
 		importing("", "coord/lock/x.go", "strata/session", "strata/tiers", "strata/coord/internal/steps"),
 		importing("of this module", "coord/lock/x.go", "strata/coord"),
-		importing("of this module", "coord/data/x.go", "strata/session"),
+		importing("of this module", "coord/data/x.go", "strata/coord/lock"),
 		importing("use internal/wire", "coord/x.go", "github.com/vmihailenco/msgpack/v5"),
 		importing("of this module", "coord/x.go", "strata/zkcompat"),
 		importing("of this module", "coord/x.go", "strata/tiers/internal/tree"),

@@ -117,10 +117,10 @@ func (e *TxnError) Unwrap() error { return e.Err }
 // the znode after Put and CreateEphemeral, and the zero Stat for the other operations. An empty
 // transaction succeeds without contacting the cluster. Commit does not modify t.
 //
-// If an operation fails, the error is a [*TxnError]. In addition to the errors listed in the package
-// documentation, it can wrap [ErrNotHeld]; tiers.ErrContract, if a path is on an eventual route or
-// the paths are in separate tiers; and tiers.ErrTooLarge, if the operations together exceed the
-// transaction size limit (4 MiB, or coord.Config.MaxTxn).
+// If an operation fails, the error is a [*TxnError]. In addition to the errors listed in the
+// package documentation, it can wrap [ErrNotHeld]; tiers.ErrContract, if a path is on an eventual
+// route or the paths are in separate tiers; and tiers.ErrTooLarge, if the operations together
+// exceed the transaction size limit (4 MiB, or coord.Config.MaxTxn).
 //
 // Errors that do not belong to one operation, such as tiers.ErrUnavailable, are not a TxnError.
 // After tiers.ErrUnknownOutcome, the whole transaction is applied once or not at all.
@@ -157,7 +157,7 @@ func (s *step) validate(tier tiers.Tier) error {
 	case !c.Multi || !c.Conditional:
 		return opError(what, s.path, &tiers.ContractError{
 			Tier: c.Tier, Path: s.path, What: "a transaction",
-			Hint: "route the path to the strong or readonly tier, or write it outside the transaction",
+			Hint: "route the path to the strong or readonly tier, or write it separately",
 		})
 	case s.kind == stepGuard && s.lock.Context().Err() != nil:
 		return opError(what, s.path,
@@ -177,8 +177,8 @@ func (t *Txn) sessionID(ctx context.Context, tree Tree) (tiers.SessionID, error)
 			Session(context.Context) (*session.Session, error)
 		})
 		if !ok {
-			return 0, t.stepError(i, fmt.Errorf("%w: %T has no Session method: pass a node or an agent",
-				tiers.ErrBadArguments, tree))
+			return 0, t.stepError(i, fmt.Errorf(
+				"%w: %T has no Session method: pass a node or an agent", tiers.ErrBadArguments, tree))
 		}
 		own, err := owner.Session(ctx)
 		if err != nil {

@@ -65,8 +65,8 @@ func TestTxnOnMembersAndAgents(t *testing.T) {
 				t.Fatal(err)
 			}
 			ephemeral, setting := fmt.Sprintf("/app/%d/alive", i), fmt.Sprintf("/config/%d/a", i)
-			stats, err := new(data.Txn).Guard(held).CreateEphemeral(ephemeral, nil).Put(setting, nil).
-				Commit(ctx, n)
+			stats, err := new(data.Txn).Guard(held).CreateEphemeral(ephemeral, nil).
+				Put(setting, nil).Commit(ctx, n)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -128,7 +128,8 @@ func TestUpdateOnMembersAndAgents(t *testing.T) {
 			if err != nil {
 				t.Error(err)
 			}
-			if _, err := data.Update(ctx, n, "/services/a", appendX); !errors.Is(err, tiers.ErrContract) {
+			_, err = data.Update(ctx, n, "/services/a", appendX)
+			if !errors.Is(err, tiers.ErrContract) {
 				t.Errorf("eventual route: %v", err)
 			}
 		}

@@ -43,7 +43,7 @@ func ExampleUpdate() {
 	node := memNode{tree}
 
 	for _, name := range []string{"ann", "bob"} {
-		_, err := data.Update(ctx, node, "/config/users", func(old []byte, exists bool) ([]byte, error) {
+		_, err := data.Update(ctx, node, "/users", func(old []byte, exists bool) ([]byte, error) {
 			if exists {
 				old = append(old, ',')
 			}
@@ -53,7 +53,7 @@ func ExampleUpdate() {
 			fmt.Println(err)
 		}
 	}
-	value, _, err := data.Get(ctx, node, "/config/users")
+	value, _, err := data.Get(ctx, node, "/users")
 	fmt.Printf("%s %v\n", value, err)
 	// Output:
 	// ann,bob <nil>

@@ -134,7 +134,8 @@ func TestTxnRejectsSeparateTiers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = new(data.Txn).Put("/t", nil).Put("/other/a", nil).Commit(t.Context(), memNode{router})
+		txn := new(data.Txn).Put("/t", nil).Put("/other/a", nil)
+		_, err = txn.Commit(t.Context(), memNode{router})
 		wantTxnError(t, err, tiers.ErrContract, 1, "/other/a")
 	})
 }
@@ -143,12 +144,14 @@ func TestUnknownOutcomeIsNotRetried(t *testing.T) {
 	onStrong(t, func(t *testing.T, tr *tree) {
 		tr.put("/t", "")
 		submits := 0
-		lossy := memNode{&interceptor{tr.memory, func(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+		submit := func(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 			submits++
 			tr.Submit(ctx, txn)
 			// The cause of a context can be any error.
-			return tiers.Completed(tiers.Receipt{}, &tiers.UnknownOutcomeError{Cause: tiers.ErrNoNode})
-		}}}
+			err := &tiers.UnknownOutcomeError{Cause: tiers.ErrNoNode}
+			return tiers.Completed(tiers.Receipt{}, err)
+		}
+		lossy := memNode{&interceptor{tr.memory, submit}}
 		_, err := new(data.Txn).Put("/t", []byte("a")).Commit(t.Context(), lossy)
 		if !errors.Is(err, tiers.ErrUnknownOutcome) || strings.Contains(err.Error(), "operation") {
 			t.Errorf("Commit: %v", err)

@@ -142,7 +142,9 @@ func (p *plan) addStep(s *step) error {
 
 // addCreate appends the operations that create the missing ancestors of path, and then path itself.
 func (p *plan) addCreate(path string, value []byte, mode tiers.CreateMode) error {
-	ops := []tiers.Op{{Kind: tiers.OpCreate, Path: path, Data: value, Mode: mode, ACL: tiers.OpenACL}}
+	ops := []tiers.Op{
+		{Kind: tiers.OpCreate, Path: path, Data: value, Mode: mode, ACL: tiers.OpenACL},
+	}
 	// The tier rejects a deeper znode, so there is no need to look up more ancestors.
 	for dir := path; dir != "/" && len(ops) <= tiers.MaxDepth; {
 		dir = steps.Parent(dir)

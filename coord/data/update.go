@@ -35,7 +35,8 @@ var ErrRecreated = errors.New("the write replaced the value of a concurrently re
 //
 // Update fails with tiers.ErrContract on eventual routes, which cannot compare versions.
 func Update(
-	ctx context.Context, t Tree, path string, modify func(value []byte, exists bool) ([]byte, error),
+	ctx context.Context, t Tree, path string,
+	modify func(value []byte, exists bool) ([]byte, error),
 ) (tiers.Stat, error) {
 	const what = "update"
 	if err := checkPath(what, path); err != nil {

@@ -29,7 +29,7 @@ func TestUpdateRetriesAfterInterference(t *testing.T) {
 					tr.put("/t", "old")
 				}
 				calls := 0
-				_, err := data.Update(t.Context(), tr, "/t", func(v []byte, exists bool) ([]byte, error) {
+				modify := func(v []byte, exists bool) ([]byte, error) {
 					if exists != (v != nil) {
 						t.Errorf("value %q, exists %v", v, exists)
 					}
@@ -37,7 +37,8 @@ func TestUpdateRetriesAfterInterference(t *testing.T) {
 						c.interfere(tr)
 					}
 					return appendX(v, exists)
-				})
+				}
+				_, err := data.Update(t.Context(), tr, "/t", modify)
 				if err != nil || calls != 2 {
 					t.Errorf("%v after %d calls", err, calls)
 				}

@@ -109,8 +109,8 @@ func (c *contender) wait(ctx context.Context) error {
 	}
 }
 
-// awaitDeletion blocks until the znode at path is deleted. A change of its data, such as the renewal
-// of a lease, only sets the watch again, because the queue has not moved.
+// awaitDeletion blocks until the znode at path is deleted. A change of its data, such as the
+// renewal of a lease, only sets the watch again, because the queue has not moved.
 func (c *contender) awaitDeletion(ctx context.Context, path string) error {
 	for !c.ahead.deleted.Swap(false) {
 		_, err := c.tier.Read(ctx, tiers.Query{

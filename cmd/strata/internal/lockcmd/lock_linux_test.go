@@ -201,8 +201,9 @@ func TestExitCodes(t *testing.T) {
 
 func TestLogin(t *testing.T) {
 	f := newFixture(t)
+	acl := []tiers.ACL{{Perms: tiers.PermAll, Who: config.Digest("ann", "pw")}}
 	_, err := tiers.Do(f.ctx, f.node.Tier(), tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpCreate,
-		Path: "/private", ACL: []tiers.ACL{{Perms: tiers.PermAll, Who: config.Digest("ann", "pw")}}}}})
+		Path: "/private", ACL: acl}}})
 	f.must(err)
 	login := filepath.Join(t.TempDir(), "login")
 	f.must(os.WriteFile(login, []byte("ann:pw\n"), 0o600))

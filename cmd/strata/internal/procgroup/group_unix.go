@@ -55,8 +55,8 @@ func Start(cmd *exec.Cmd) (*Group, error) {
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	killWithParent(cmd.SysProcAttr)
-	// In a pipeline, another process such as a pager may need the terminal. The command then gets it
-	// only when it tries to use it.
+	// In a pipeline, another process such as a pager may need the terminal. The command then gets
+	// it only when it tries to use it.
 	own := ownGroup()
 	if terminal(unix.Stdin).foreground() == own && terminal(unix.Stdout).foreground() == own {
 		cmd.SysProcAttr.Foreground, cmd.SysProcAttr.Ctty = true, unix.Stdin
@@ -105,7 +105,8 @@ func (g *Group) wait() int {
 		case status.StopSignal() == unix.SIGTSTP:
 			g.signal(unix.SIGCONT) // the shell cannot resume a group that it does not know
 		default:
-			needsTerminal = status.StopSignal() == unix.SIGTTIN || status.StopSignal() == unix.SIGTTOU
+			sig := status.StopSignal()
+			needsTerminal = sig == unix.SIGTTIN || sig == unix.SIGTTOU
 		}
 	}
 }
