@@ -61,7 +61,7 @@ func (t *Tree) loadHistory(q *tiers.Query) (s *historyView, v tiers.View, err er
 		if !s.now.deleted {
 			s.data, s.acl = z.data, z.acl.List
 		}
-		v.Armed = t.arm(path, z, q.Watch)
+		v.Armed = arm(t.hub, path, z, q.Watch)
 	}
 	return s, v, nil
 }

@@ -53,7 +53,7 @@ func TestRestoreBesideReads(t *testing.T) {
 			d.mu.RUnlock()
 			runtime.Gosched()
 		}
-		d.arm("/a", d.znode("/a"), &tiers.WatchSpec{Watcher: &w, Scope: scope})
+		arm(d.hub, "/a", d.znode("/a"), &tiers.WatchSpec{Watcher: &w, Scope: scope})
 		d.mu.RUnlock()
 		if err := <-restored; err != nil {
 			t.Fatal(err)
