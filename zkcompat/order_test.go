@@ -240,7 +240,7 @@ func TestContractRefusals(t *testing.T) {
 	}
 	c.do(get("/x", false), jute.CodeNoNode)
 	log := w.log.String()
-	for _, want := range []string{"conditional setData", "sequential create", "create that expires", "in one tier", "tier=loose", "change="} {
+	for _, want := range []string{"conditional setData", "sequential create", "container or TTL create", "to the same tier", "tier=loose", "change="} {
 		if !strings.Contains(log, want) {
 			t.Errorf("the log has no %q: %s", want, log)
 		}

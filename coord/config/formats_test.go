@@ -70,10 +70,10 @@ func TestTextAsPeopleSaveIt(t *testing.T) {
 			}
 		}
 		for name, way := range map[string]func(string) string{
-			"line 2: the byte 0xfc is not UTF-8": func(s string) string {
+			"line 2: the byte 0xfc is not valid UTF-8": func(s string) string {
 				return strings.ReplaceAll(s, "ü", "\xfc")
 			},
-			"line 1: a byte 0": func(s string) string { return encode(unicode.LittleEndian)(s)[2:] },
+			"line 1: found a NUL byte": func(s string) string { return encode(unicode.LittleEndian)(s)[2:] },
 		} {
 			err := format.Decode([]byte(way(text)), new(shop))
 			if err == nil || !strings.Contains(err.Error(), name) {

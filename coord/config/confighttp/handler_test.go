@@ -93,7 +93,7 @@ func TestHandler(t *testing.T) {
 		{400, "want a version number, or -1", "PUT", "value" + at + "&seen=x", ""},
 		{200, `{"staged":[],"releases":[{"name":"sale","message":"more","time":`, "GET", "releases?most=1", ""},
 		{200, `"diff":"--- version 5\n+++ version 6\n@@ -1 +1 @@\n-a\n+z\n"}],"since":[]}`, "GET", "releases/sale", ""},
-		{200, `{"name":"sale-undone","message":"takes back sale","undid":"sale"`, "PUT", "releases/sale/rollback", ""},
+		{200, `{"name":"sale-undone","message":"rollback of sale","undid":"sale"`, "PUT", "releases/sale/rollback", ""},
 		{409, "was not applied because values have changed", "PUT", "releases/sale/rollback", ""},
 		{200, `"undone":"sale-undone"`, "GET", "releases", ""},
 		{200, `"since":[{"path":"/config/x","version":7,`, "GET", "releases/sale", ""},

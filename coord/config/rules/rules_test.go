@@ -62,7 +62,7 @@ func TestFormats(t *testing.T) {
 		{"", "the document is empty"},
 		{"null", "the document is empty"},
 		{"# max: 5", "the document is empty"},
-		{"max: 5\nhost: caf\xe9", "line 2: the byte 0xe9 is not UTF-8: save it as UTF-8"},
+		{"max: 5\nhost: caf\xe9", "line 2: the byte 0xe9 is not valid UTF-8: save the file as UTF-8"},
 		{strings.Repeat("#", rules.MaxValue+1), "the value has 1048577 bytes, and rules can*"},
 		{"max: " + strings.Repeat("[", 300) + strings.Repeat("]", 300), "*more than 200 levels*"},
 	} {
@@ -124,7 +124,7 @@ func TestChecks(t *testing.T) {
 		// What does not ask for the document may be any text.
 		{"size(text) < 20 && path == '/config/limits'", "server { listen 80; }", `"size*`},
 		{"text.contains('listen')", "server { listen 80;: }", ""},
-		{"text != ''", "\x00", "line 1: a byte 0*"},
+		{"text != ''", "\x00", "line 1: found a NUL byte*"},
 	} {
 		wants(t, compile(t, rules.Rule{Checks: []rules.Check{{CEL: x.cel}}}), x.value, x.want)
 	}

@@ -371,7 +371,7 @@ func TestTargets(t *testing.T) {
 				t.Errorf("%q: %s, want %s", query, text, want)
 			}
 		}
-		f.wants(400, "can't be the name of a service", "GET", "/v1/http_sd?service=a//b", "")
+		f.wants(400, "invalid service name", "GET", "/v1/http_sd?service=a//b", "")
 	})
 }
 
