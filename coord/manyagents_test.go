@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// How many there are in TestChangesReachManyAgents. docs/performance.md has what came of many more.
+// These flags set the size of TestChangesReachManyAgents.
 var (
 	manyRelays = flag.Int("many.relays", 5, "relays of the simulated cluster")
 	manyAgents = flag.Int("many.agents", 50, "agents of the simulated cluster")
