@@ -10,6 +10,8 @@ import (
 
 const module = "github.com/strata-coord/strata"
 
+const kerberosLibrary = "github.com/oiweiwei/gokrb5.fork/v9"
+
 // TestArchitecture enforces which packages may import which, and the rules for library code.
 func TestArchitecture(t *testing.T) {
 	files, err := sources(os.DirFS("."))
@@ -128,6 +130,10 @@ var (
 			foreign: []string{},
 		},
 		{folder: "internal/jute", own: []string{}, foreign: []string{}},
+		{
+			folder: "zkcompat/kerberos", own: []string{"zkcompat!", "internal/reload"},
+			foreign: []string{kerberosLibrary},
+		},
 		{
 			folder: "zkcompat", own: []string{"tiers!", "zkcompat", "traffic!", "traffic/tally",
 				"internal/reload", "internal/certs", "internal/manifest", "internal/lifesigns",
@@ -379,6 +385,22 @@ func TestArchitectureOfRecipes(t *testing.T) {
 	}
 	if !slices.Contains(linked, module+"/session") {
 		t.Errorf("linked: %v", linked)
+	}
+}
+
+// TestOnlyKerberosUsersLinkKerberos checks that no library package depends on the Kerberos library,
+// directly or indirectly, except the one that applications import to enable Kerberos.
+func TestOnlyKerberosUsersLinkKerberos(t *testing.T) {
+	var linking []string
+	for line := range strings.Lines(runGo(t, ".", "list", "-f",
+		`{{.ImportPath}} {{join .Deps " "}}`, "./...")) {
+		name, deps, _ := strings.Cut(strings.TrimPrefix(line, module+"/"), " ")
+		if !in(name, programs...) && strings.Contains(deps, kerberosLibrary) {
+			linking = append(linking, name)
+		}
+	}
+	if want := []string{"zkcompat/kerberos"}; !slices.Equal(linking, want) {
+		t.Errorf("packages that link the Kerberos library: %v, want %v", linking, want)
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/strata-coord/strata/zkcompat"
+
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoverydns"
@@ -54,8 +56,11 @@ type ZKConfig struct {
 	PortUnification bool
 	// SASLUsersFile is a YAML file of "USER: PASSWORD" lines for SASL DIGEST-MD5.
 	SASLUsersFile string
+	// Kerberos, if not nil, enables SASL GSSAPI. It is called with the server's logger to load the
+	// service's keys. Set it to the Load method of a Config from package zkcompat/kerberos.
+	Kerberos func(*slog.Logger) (zkcompat.GSSAPI, error)
 	// These identities bypass all ACLs: a digest of the form "super:BASE64", a certificate subject
-	// in RFC 2253 form, and a user of SASLUsersFile.
+	// in RFC 2253 form, and a DIGEST-MD5 user or Kerberos identity.
 	SuperDigest, X509SuperUser, SASLSuperUser string
 	// EnforceAuthSchemes rejects clients that authenticate with none of the listed schemes:
 	// "digest", "sasl" or "x509".
@@ -143,6 +148,8 @@ func (c Config) withDefaults() Config {
 	}
 	return c
 }
+
+func (c *Config) usesSASL() bool { return c.ZK.SASLUsersFile != "" || c.ZK.Kerberos != nil }
 
 func (c *Config) usesZKTLS() bool { return c.ZKTLSListen != "" || c.ZK.PortUnification }
 

@@ -113,15 +113,15 @@ func (c *Config) validateZKAuth() error {
 	for _, scheme := range c.ZK.EnforceAuthSchemes {
 		wrong.AddIf(scheme != "digest" && scheme != "sasl" && scheme != "x509",
 			"Config.ZK.EnforceAuthSchemes %q: want digest, sasl or x509", scheme)
-		wrong.AddIf(scheme == "sasl" && c.ZK.SASLUsersFile == "",
+		wrong.AddIf(scheme == "sasl" && !c.usesSASL(),
 			"Config.ZK.EnforceAuthSchemes sasl needs "+
-				"Config.ZK.SASLUsersFile")
+				"Config.ZK.SASLUsersFile or Config.ZK.Kerberos")
 		wrong.AddIf(scheme == "x509" && c.ZK.ClientAuth == "none",
 			"Config.ZK.EnforceAuthSchemes x509 "+
 				"needs Config.ZK.CAFile")
 	}
-	wrong.AddIf(c.ZK.SASLSuperUser != "" && c.ZK.SASLUsersFile == "",
-		"Config.ZK.SASLSuperUser needs Config.ZK.SASLUsersFile")
+	wrong.AddIf(c.ZK.SASLSuperUser != "" && !c.usesSASL(),
+		"Config.ZK.SASLSuperUser needs Config.ZK.SASLUsersFile or Config.ZK.Kerberos")
 	if c.ZK.SuperDigest != "" {
 		err := zkcompat.CheckSuperDigest(c.ZK.SuperDigest)
 		wrong.AddIf(err != nil, "Config.ZK.SuperDigest: %w", err)

@@ -16,11 +16,12 @@ var clientAuths = map[string]zkcompat.ClientAuth{
 	"none": zkcompat.NoCertificate,
 }
 
-// zkAuth holds the certificates and SASL users of the ZooKeeper listeners.
+// zkAuth holds the certificates and SASL credentials of the ZooKeeper listeners.
 type zkAuth struct {
-	cfg   *ZKConfig
-	certs *zkcompat.Certificates           // nil without TLS
-	users *reload.Value[map[string]string] // nil without SASL
+	cfg      *ZKConfig
+	certs    *zkcompat.Certificates           // nil without TLS
+	users    *reload.Value[map[string]string] // nil without DIGEST-MD5
+	kerberos zkcompat.GSSAPI                  // nil without Kerberos
 }
 
 func loadZKAuth(c *Config, log *slog.Logger) (a *zkAuth, err error) {
@@ -41,6 +42,11 @@ func loadZKAuth(c *Config, log *slog.Logger) (a *zkAuth, err error) {
 			return nil, fmt.Errorf("Config.ZK.SASLUsersFile: %w", err)
 		}
 	}
+	if c.ZK.Kerberos != nil {
+		if a.kerberos, err = c.ZK.Kerberos(log); err != nil {
+			return nil, err
+		}
+	}
 	return a, nil
 }
 
@@ -53,18 +59,23 @@ func (a *zkAuth) reload() error {
 	if a.users != nil {
 		errs = append(errs, a.users.Reload())
 	}
+	if a.kerberos != nil {
+		errs = append(errs, a.kerberos.Reload())
+	}
 	return errors.Join(errs...)
 }
 
 // apply sets the authentication fields of c. tlsListener may be nil.
 func (a *zkAuth) apply(c *zkcompat.Config, tlsListener net.Listener) {
 	c.SuperDigest, c.EnforceAuth = a.cfg.SuperDigest, a.cfg.EnforceAuthSchemes
+	if a.users != nil || a.kerberos != nil {
+		c.SASL = &zkcompat.SASL{SuperUser: a.cfg.SASLSuperUser, GSSAPI: a.kerberos}
+	}
 	if a.users != nil {
-		c.SASL = &zkcompat.SASL{SuperUser: a.cfg.SASLSuperUser,
-			Users: func(user string) (password string, ok bool) {
-				password, ok = a.users.Get()[user]
-				return password, ok
-			}}
+		c.SASL.Users = func(user string) (password string, ok bool) {
+			password, ok = a.users.Get()[user]
+			return password, ok
+		}
 	}
 	if a.certs != nil {
 		c.TLS = &zkcompat.TLS{Listen: tlsListener, Unify: a.cfg.PortUnification,

@@ -9,20 +9,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/zkcompat/digestmd5"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
-
-// SASL configures DIGEST-MD5 authentication. An authenticated client has its user name as an
-// identity in the ACL scheme "sasl".
-type SASL struct {
-	// Users returns a user's password, or false if the user is unknown. It is called once per
-	// authentication, and must be safe for concurrent use.
-	Users func(user string) (password string, ok bool)
-	// SuperUser names a user that bypasses all ACL checks. If it is empty, no user does. As in
-	// ZooKeeper, a user named "super" also matches every ACL entry of the sasl scheme.
-	SuperUser string
-}
 
 const (
 	// maxIdentities is the maximum number of credentials per connection.
@@ -75,7 +63,7 @@ func (c *Config) satisfiesEnforceAuth(caller []tiers.Identity) bool {
 // login handles a connection's authentication requests. The resulting identities are stored in
 // output.caller.
 type login struct {
-	exchange *digestmd5.Exchange // the SASL exchange; nil until the client's first token
+	exchange SASLExchange // nil until the client's first SASL token
 }
 
 // auth handles an addauth request, which adds a credential for the connection's later requests.
@@ -116,8 +104,7 @@ func (l *login) auth(s *slot, d *jute.Decoder) error {
 	return c.reply(s, jute.CodeOK)
 }
 
-// sasl handles a DIGEST-MD5 token. The connection's first token, whatever its content, requests a
-// challenge. The second token is the client's response to that challenge.
+// sasl handles a SASL token. The connection's first token selects the mechanism.
 func (l *login) sasl(s *slot, d *jute.Decoder) error {
 	c := s.conn
 	token := d.Buffer()
@@ -136,23 +123,25 @@ func (l *login) sasl(s *slot, d *jute.Decoder) error {
 		return l.refuse(s, failed, "sasl", "SASL is not configured on this server")
 	}
 	if l.exchange == nil {
-		l.exchange = digestmd5.Begin(cfg.Users)
-		s.token = l.exchange.Challenge()
-	} else {
-		answer, user, err := l.exchange.Answer(token)
-		if err != nil {
-			return l.refuse(s, failed, "sasl", err.Error())
+		if l.exchange = cfg.begin(token); l.exchange == nil {
+			return l.refuse(s, failed, "sasl", "the client did not send a Kerberos ticket, and "+
+				"DIGEST-MD5 is not configured on this server")
 		}
+	}
+	reply, user, err := l.exchange.Step(token)
+	if err != nil {
+		return l.refuse(s, failed, "sasl", err.Error())
+	}
+	if user != "" {
 		ok := c.out.identify(tiers.Identity{Scheme: "sasl", ID: user})
-		if cfg.SuperUser != "" && user == cfg.SuperUser {
+		if user == cfg.SuperUser {
 			ok = c.out.identify(tiers.Identity{Scheme: "super"}) && ok
 		}
 		if !ok {
 			return l.refuse(s, failed, "sasl", "the connection has too many credentials")
 		}
-		s.token = answer
 	}
-	s.zxid = zxidNone
+	s.token, s.zxid = reply, zxidNone
 	return c.reply(s, jute.CodeOK)
 }
 

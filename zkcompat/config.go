@@ -204,8 +204,8 @@ func (c *Config) setDefaults() error {
 	if err := c.checkEnforced(); err != nil {
 		return err
 	}
-	if c.SASL != nil && c.SASL.Users == nil {
-		return errors.New("zkcompat: SASL.Users is required")
+	if c.SASL != nil && c.SASL.Users == nil && c.SASL.GSSAPI == nil {
+		return errors.New("zkcompat: SASL.Users or SASL.GSSAPI is required")
 	}
 	if c.SuperDigest != "" {
 		if err := CheckSuperDigest(c.SuperDigest); err != nil {

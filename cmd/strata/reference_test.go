@@ -151,6 +151,8 @@ var environment = [][2]string{
 	{"STRATA_MEMBER_TOKEN_FILE", "Default for an agent's `--member-token-file`."},
 	{"STRATA_HOST", "The host's name in rollouts and templates. The default is the host name."},
 	{"STRATA_LABELS", "The host's labels in rollouts and templates, as `KEY=VALUE,...`."},
+	{"KRB5_CONFIG", "The `krb5.conf` whose default realm applies with `--jaas-config`. The " +
+		"default is `/etc/krb5.conf`."},
 	{"OTEL_TRACES_SAMPLER", "The OpenTelemetry sampler for `--trace-to`. By default, only " +
 		"requests that belong to a client's sampled trace are exported."},
 	{"GOGC", "Go's garbage collection target. If unset, a member adapts it to its heap size."},

@@ -19,6 +19,7 @@ import (
 // Common holds the settings that "strata serve" and "strata agent" share.
 type Common struct {
 	listeners server.Config // holds the raw flag values; see ServerConfig
+	kerberos  kerberosSettings
 	logLevel  slog.Level
 	logFormat string
 	TraceTo   string // empty disables tracing
@@ -114,6 +115,7 @@ func (s *Common) registerZKAuth(f *pflag.FlagSet) {
 	f.StringVar(&s.listeners.ZK.SASLUsersFile, "sasl-users", "",
 		"YAML `FILE` of USER: PASSWORD entries for SASL DIGEST-MD5 authentication; reloaded on "+
 			"change")
+	s.kerberos.register(f)
 	f.StringVar(&s.listeners.ZK.SASLSuperUser, "sasl-super-user", "",
 		"SASL `USER` that bypasses all ACLs (zookeeper.superUser)")
 	f.StringSliceVar(&s.listeners.ZK.EnforceAuthSchemes, "enforce-auth-schemes", nil,
@@ -159,6 +161,9 @@ func (s *Common) registerDNS(f *pflag.FlagSet) {
 // ServerConfig returns the configuration of the listeners.
 func (s *Common) ServerConfig() server.Config {
 	c := s.listeners
+	if s.kerberos.config.Keytab != "" {
+		c.ZK.Kerberos = s.kerberos.config.Load
+	}
 	// For these flags, 0 means disabled. server.Config expresses that as -1, and uses 0 for the
 	// default.
 	c.DNS.TTL, c.DNS.Rate = cmp.Or(c.DNS.TTL, -1), cmp.Or(c.DNS.Rate, -1)
@@ -180,6 +185,7 @@ func (s *Common) complete() error {
 	errs.AddIf(c.ZK.MaxFrame == 0, "--max-frame 0: want at least 1024 bytes")
 	errs.AddIf(c.ZK.ClientMemory == 0, "--client-memory 0: want 16 times --max-frame or more")
 	errs.AddIf(c.DNS.Domain == "", "--dns-domain is empty: want a domain like services.strata")
+	errs.Add(s.kerberos.complete(c.ZK.SASLUsersFile != ""))
 	errs.Add(WithFlagNames(s.ServerConfig().Validate()))
 	errs.AddIf(c.AdminListen == "" && c.Admin.UsersFile != "",
 		"--admin-users requires --admin-listen")

@@ -28,11 +28,7 @@ func readFile(path string, flags *pflag.FlagSet) (notes []string, err error) {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	if IsZooCfg(src) {
-		ignored, err := readZooCfg(path, src, flags)
-		if len(ignored) > 0 {
-			notes = append(notes, "ignoring unsupported zoo.cfg keys: "+strings.Join(ignored, " "))
-		}
-		return notes, err
+		return readZooCfg(path, src, flags)
 	}
 	if plaintext.Blank(src) {
 		notes = append(notes, "the configuration file contains no settings")

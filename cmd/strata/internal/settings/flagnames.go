@@ -26,6 +26,7 @@ var flagOfField = map[string]string{
 	"Config.ZK.SuperDigest":        "--super-digest",
 	"Config.ZK.X509SuperUser":      "--x509-super-user",
 	"Config.ZK.SASLUsersFile":      "--sasl-users",
+	"Config.ZK.Kerberos":           "--kerberos-keytab",
 	"Config.ZK.SASLSuperUser":      "--sasl-super-user",
 	"Config.ZK.EnforceAuthSchemes": "--enforce-auth-schemes",
 	"Config.ZK.FourLetterWords":    "--four-letter-words",

@@ -95,9 +95,9 @@ type zooFile struct {
 	servers []ensemble.Server
 }
 
-// readZooCfg sets the flags that are not on the command line from a zoo.cfg. It returns the keys
-// that Strata ignores. Errors name the file and the key.
-func readZooCfg(path string, src []byte, flags *pflag.FlagSet) (ignored []string, err error) {
+// readZooCfg sets the flags that are not on the command line from a zoo.cfg. It returns
+// warnings, such as the keys that Strata ignores. Errors name the file and the key.
+func readZooCfg(path string, src []byte, flags *pflag.FlagSet) (notes []string, err error) {
 	if src, err = latin1(src); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
@@ -123,7 +123,7 @@ func readZooCfg(path string, src []byte, flags *pflag.FlagSet) (ignored []string
 		errs.Add(z.annotateError(key, err))
 	}
 	for _, f := range []func() error{z.setData, z.setClients, z.setSecure, z.setEnforced,
-		z.setAdmin, z.setMembers} {
+		z.setKerberos, z.setAdmin, z.setMembers} {
 		errs.Add(f())
 	}
 	if len(errs) == 0 && len(z.used) == 0 {
@@ -139,12 +139,19 @@ func readZooCfg(path string, src []byte, flags *pflag.FlagSet) (ignored []string
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
 	}
+	var ignored []string
 	for _, key := range z.p.Keys() {
 		if !z.used[key] {
 			ignored = append(ignored, key)
 		}
 	}
-	return ignored, nil
+	if len(ignored) > 0 {
+		notes = append(notes, "ignoring unsupported zoo.cfg keys: "+strings.Join(ignored, " "))
+	}
+	if note := z.missingSASLNote(); note != "" {
+		notes = append(notes, note)
+	}
+	return notes, nil
 }
 
 // get returns the value of a key and marks the key as used.
