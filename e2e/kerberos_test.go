@@ -101,6 +101,7 @@ func TestKerberos(t *testing.T) {
 		k.export(t, keytab, javaService, aes256)
 		k.export(t, keytab, kazooService, aes256SHA2)
 	}
+	k.run(t, "/usr/sbin/kadmin.local", "setstr", kazooService, "session_enctypes", aes256SHA2)
 	k.export(t, "clients.keytab", "hbase/host1", aes256)
 	k.export(t, "clients.keytab", "alice", aes256)
 	kinit := func() error {
@@ -135,8 +136,7 @@ func TestKerberos(t *testing.T) {
 	m := start("one", nil, "--config", k.file("zoo.cfg"), "--sasl-users", k.file("users.yaml"),
 		"--jaas-config", jaas("Server", "zk.keytab", "*"))
 	agentWith := func(m *member, keytab string, args ...string) *member {
-		return startAgent(t, cluster{m}, append(args, "--kerberos-keytab", k.file(keytab),
-			"--enforce-auth-schemes", "sasl")...)
+		return startAgent(t, cluster{m}, append(args, "--kerberos-keytab", k.file(keytab))...)
 	}
 	short := []string{"--kerberos-remove-host", "--kerberos-remove-realm"}
 	agent, stale := agentWith(m, "zk.keytab", short...), agentWith(m, "stale.keytab")

@@ -39,7 +39,7 @@ func check(t testing.TB, err error) {
 // serviceKey returns a keytab entry whose key depends only on the arguments.
 func serviceKey(name string, version uint32, etype int32) keytab.Entry {
 	size := 16
-	if etype == aes256 || etype == etypeID.AES256_CTS_HMAC_SHA384_192 {
+	if etype == aes256 {
 		size = 32
 	}
 	key := sha256.Sum256(fmt.Append(nil, name, version, etype))

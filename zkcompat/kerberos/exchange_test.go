@@ -36,6 +36,7 @@ func expect(t *testing.T, a zkcompat.GSSAPI, l *login, want string) {
 	}
 }
 
+// The e2e tests cover AES-256 with SHA-384, for which the library cannot simulate a KDC.
 func TestEncryptionTypes(t *testing.T) {
 	for _, etype := range []int32{etypeID.AES128_CTS_HMAC_SHA1_96, aes256,
 		etypeID.AES128_CTS_HMAC_SHA256_128} {

@@ -7,12 +7,16 @@ import json
 import sys
 
 from kazoo.client import KazooClient
-from kazoo.exceptions import KazooException, NoAuthError
+from kazoo.exceptions import NoAuthError
 from kazoo.security import CREATOR_ALL_ACL
 
 
 def probe(zk: KazooClient) -> str:
-    zk.start(timeout=30)
+    # After a failed login, start() would wait for its whole timeout.
+    connected = zk.start_async()
+    while not connected.wait(0.01):
+        if zk._connection.connection_stopped.is_set():
+            return "rejected"
     path = zk.create("/kazoo", acl=CREATOR_ALL_ACL, sequence=True)
     owner = zk.get_acls(path)[0][0].id
     result = f"{owner.scheme}:{owner.id}"
@@ -27,9 +31,5 @@ def probe(zk: KazooClient) -> str:
 
 for address in sys.argv[2:]:
     client = KazooClient(address, sasl_options=json.loads(sys.argv[1]))
-    try:
-        print(probe(client))
-    except KazooException as error:
-        print(repr(error), file=sys.stderr)
-        print("rejected")
+    print(probe(client))
     client.stop()
