@@ -63,7 +63,7 @@ func TestStatusOfAMemberThatHangs(t *testing.T) {
 	p := submit(tiers.Op{Kind: tiers.OpCreate, Path: "/a", ACL: tiers.OpenACL})
 	<-k.entered
 	text, code := status()
-	for _, want := range []string{"service   not ready: this member hangs\n",
+	for _, want := range []string{"service   not ready: this member is stalled\n",
 		"for a lock of tree.Tree",
 		"it may be held by goroutine ", ".(*keeper).Notify [chan receive]", "\nas of "} {
 		if code != int(cli.ExitUnhealthy) || !strings.Contains(text, want) {
@@ -90,7 +90,7 @@ func TestStatusOfAMemberThatHangs(t *testing.T) {
 		registered.Store(true)
 		hangs = <-late
 	}
-	for text = ""; !strings.Contains(text, "the state machine does not get beyond entry"); {
+	for text = ""; !strings.Contains(text, "the state machine is stuck at log entry"); {
 		<-time.After(100 * time.Millisecond)
 		text, _ = status()
 	}
