@@ -15,7 +15,7 @@ def probe(zk: KazooClient) -> str:
     # After a failed login, start() would wait for its whole timeout.
     connected = zk.start_async()
     while not connected.wait(0.01):
-        if zk._connection.connection_stopped.is_set():
+        if not zk._connection._connection_routine.is_alive():
             return "rejected"
     path = zk.create("/kazoo", acl=CREATOR_ALL_ACL, sequence=True)
     owner = zk.get_acls(path)[0][0].id
