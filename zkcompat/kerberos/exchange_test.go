@@ -138,13 +138,14 @@ func TestKeyRotation(t *testing.T) {
 func TestLoadErrors(t *testing.T) {
 	key := serviceKey(service, 1, aes256)
 	good, truncated := newKeytab(t, key), newKeytab(t, key)
+	twoRealms := newKeytab(t, key, serviceKey("a@B", 1, aes256))
 	check(t, os.Truncate(truncated, 70))
 	for want, c := range map[string]Config{
 		"no such file":                    {Keytab: good + ".missing"},
 		`check the file with "klist -k"`:  {Keytab: truncated},
 		"has no AES keys":                 {Keytab: newKeytab(t, serviceKey(service, 1, 23))},
 		`one of ["zookeeper/one@EXAMPLE.`: {Keytab: good, Principal: "zookeeper/_HOST"},
-		"set the default realm":           {Keytab: newKeytab(t, key, serviceKey("a@B", 1, aes256))},
+		"set the default realm":           {Keytab: twoRealms},
 		"want 1s to 1h":                   {Keytab: good, MaxSkew: -time.Second},
 		"invalid auth_to_local rule":      {Keytab: good, AuthToLocal: "default"},
 	} {
