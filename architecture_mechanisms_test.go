@@ -16,7 +16,7 @@ func allowsMechanism(importer, dir string) bool {
 		return false
 	}
 	switch dir {
-	case "internal/atomicfile", "internal/notify", "internal/retry":
+	case "internal/align", "internal/atomicfile", "internal/notify", "internal/retry":
 		return true
 	case "internal/httpjson":
 		return in(importer, "admin", "cmd", "server", "coord/config/confighttp",

@@ -177,6 +177,7 @@ var (
 		{folder: "internal/atomicfile", own: []string{}, foreign: []string{}},
 		{folder: "internal/httpjson", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/notify", own: []string{"tiers!"}, foreign: []string{}},
+		{folder: "internal/align", own: []string{}, foreign: []string{}},
 		{folder: "internal/retry", own: []string{}, foreign: []string{}},
 		{
 			folder:  "internal/agentconn",

@@ -9,6 +9,7 @@ import (
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/internal/servicedir"
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -25,7 +26,7 @@ const (
 func (m *member) whileLeading(
 	ctx context.Context, every time.Duration, step func(context.Context), forget func(),
 ) {
-	tick := time.NewTicker(every)
+	tick := align.NewTicker(every)
 	defer tick.Stop()
 	for {
 		select {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/internal/align"
 )
 
 // persistRetryInterval is the delay before a failed write of the cluster identity is retried.
@@ -28,7 +29,7 @@ func (m *member) number() (uint32, bool) {
 // recordLiveness saves the state that lets sessions survive a restart of this member. It does so
 // periodically, and a final time when ctx is canceled.
 func (m *member) recordLiveness(ctx context.Context) {
-	tick := time.NewTicker(datadir.AliveInterval)
+	tick := align.NewTicker(datadir.AliveInterval)
 	defer tick.Stop()
 	for stopping := false; ; {
 		if err := m.dir.RecordAlive(m.sessions.Guests()); err != nil {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/retry"
 )
 
@@ -19,7 +20,7 @@ const (
 // in the background because status requests cannot wait for an unresponsive voter.
 func (v *memberBackend) pollVoters() {
 	s := v.srv
-	for retry.Sleep(s.running, voterPollInterval) == nil {
+	for retry.Sleep(s.running, align.Until(voterPollInterval)) == nil {
 		if s.admin.listener != nil || s.admin.mounted.Load() || s.cfg.Registerer != nil {
 			v.polledQuorum.Store(v.probeQuorum(s.running))
 		}

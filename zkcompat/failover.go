@@ -3,6 +3,7 @@ package zkcompat
 import (
 	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -13,7 +14,7 @@ import (
 //
 // Clients that requested read-only service stay connected, because they accept stale data.
 func (s *Server) forceFailover() {
-	tick := time.NewTicker(max(s.cfg.SendOnAfter/8, time.Millisecond))
+	tick := align.NewTicker(max(s.cfg.SendOnAfter/12, time.Millisecond))
 	defer tick.Stop()
 	// began is when the current outage was detected, or zero if there is none.
 	var began time.Time

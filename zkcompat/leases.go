@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/internal/sleepclock"
 	"github.com/strata-coord/strata/tiers"
@@ -53,7 +54,7 @@ func (l *leases) init(s *Server) {
 
 // run maintains the ledger and the refusals until the server closes.
 func (l *leases) run() {
-	tick := time.NewTicker(ownershipInterval)
+	tick := align.NewTicker(ownershipInterval)
 	defer tick.Stop()
 	for {
 		select {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -71,13 +72,13 @@ func (s *Server) gone() error {
 }
 
 // goneInterval is how often a server checks Config.Gone.
-const goneInterval = 100 * time.Millisecond
+const goneInterval = 200 * time.Millisecond
 
 // disconnectWhenGone polls Config.Gone until the server closes. While the member does not serve
 // clients, it gracefully closes their connections so that they fail over. Four-letter words are
 // still served.
 func (s *Server) disconnectWhenGone() {
-	tick := time.NewTicker(goneInterval)
+	tick := align.NewTicker(goneInterval)
 	defer tick.Stop()
 	for {
 		select {

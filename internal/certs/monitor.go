@@ -6,6 +6,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/strata-coord/strata/internal/align"
 )
 
 // recheckInterval is how often a Monitor checks each connection.
@@ -38,7 +40,7 @@ func (m *Monitor) Remove(c net.Conn) {
 
 // Run periodically closes the connections whose check fails, until done is closed.
 func (m *Monitor) Run(done <-chan struct{}, log *slog.Logger) {
-	tick := time.NewTicker(recheckInterval)
+	tick := align.NewTicker(recheckInterval)
 	defer tick.Stop()
 	for {
 		select {

@@ -32,6 +32,7 @@ type Net struct {
 	loss      float64            // probability of losing a packet; guarded by mu
 	twice     float64            // probability of duplicating a packet; guarded by mu
 	sent      map[string]int64   // TCP bytes sent, by host; guarded by mu
+	writes    map[string]int64   // TCP writes, by host; guarded by mu
 	nextPort  uint16             // guarded by mu
 	healed    chan struct{}      // guarded by mu; closed and replaced when the network changes
 
@@ -50,6 +51,7 @@ func New(seed uint64) *Net {
 		cut: make(map[[2]string]bool), down: make(map[string]bool), frozen: make(map[string]bool), links: make(map[[2]string]span),
 		sent: make(map[string]int64), nextPort: 40000, healed: make(chan struct{}),
 		names: make(map[string][]string), failing: make(map[string]int),
+		writes: make(map[string]int64),
 	}
 }
 
@@ -242,11 +244,19 @@ func (n *Net) Sent(ip string) int64 {
 	return n.sent[ip]
 }
 
+// Writes returns the number of writes that a host has made to TCP connections.
+func (n *Net) Writes(ip string) int64 {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.writes[ip]
+}
+
 // send counts TCP bytes, and returns their latency including simulated retransmissions.
 func (n *Net) send(from, to string, bytes int) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.sent[from] += int64(bytes)
+	n.writes[from]++
 	d := n.draw(from, to)
 	for n.loss > 0 && d < 8*resend && n.rand.Float64() < n.loss {
 		d += resend

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
@@ -52,7 +53,7 @@ const (
 
 // watchHosts periodically updates the staleness estimate and runs checkAbsentHosts.
 func (t *Tier) watchHosts(ctx context.Context) {
-	tick := time.NewTicker(hostsInterval)
+	tick := align.NewTicker(hostsInterval)
 	defer tick.Stop()
 	for {
 		select {

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/atomicfile"
 	"github.com/strata-coord/strata/internal/freespace"
 	"github.com/strata-coord/strata/internal/notify"
@@ -287,7 +288,7 @@ func (j *journal) append(rs []*crdt.Record, own bool) {
 
 func (j *journal) run() {
 	defer close(j.done)
-	tick := time.NewTicker(flushEvery)
+	tick := align.NewTicker(flushEvery)
 	defer tick.Stop()
 	var soon <-chan time.Time
 	for stopping := false; !stopping; {

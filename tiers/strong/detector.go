@@ -16,14 +16,17 @@ import (
 // MaxHeartbeat. Time during which this process was paused does not count, because it could not
 // receive replies. If no leader is known, the detector reports a failure after a third of the
 // timeout.
+//
+// While the cluster is idle and the leader responds promptly, the detector rests: it ticks only
+// once per Heartbeat, and Raft's heartbeats cover the time between two probes (see rest).
 type detector struct {
 	interval   time.Duration // time between two ticks
 	minTimeout time.Duration // lower limit of the adaptive timeout
 	maxTimeout time.Duration
 	mu         sync.Mutex
 	watched    epoch // the monitored leader; mu guards this and all following fields
-	// lastAck is the send time of the last probe that the leader confirmed, or the time at which
-	// monitoring of this leader began.
+	// lastAck is the latest of the send time of the last probe that the leader confirmed, Raft's
+	// last contact during a rest, and the time at which monitoring of this leader began.
 	lastAck   time.Time
 	resumedAt time.Time // when this process last resumed after a pause
 	// leaderlessSince is when this member lost its last leader, however many terms have passed
@@ -34,6 +37,8 @@ type detector struct {
 	lastTick        time.Time        // time of the last tick
 	rtts            [2]time.Duration // longest round trip in the current and previous window
 	windowStart     time.Time        // start of the window of rtts[0]
+	prompt          bool             // the leader confirmed the last probe within one interval
+	restUntil       time.Time        // when the current rest ends; zero if the detector is not resting
 }
 
 const rttWindow = 15 * time.Second
@@ -50,12 +55,16 @@ func newDetector(heartbeat, high time.Duration, now time.Time) *detector {
 }
 
 // tick advances the detector's clock and sets the leader to monitor. It must be called at least
-// once per d.interval. If it returns true, the caller must probe the leader and pass the result to
-// recordProbe.
+// once per d.interval, except during a rest. If it returns true, the caller must probe the leader
+// and pass the result to recordProbe.
 func (d *detector) tick(e epoch, now time.Time) (ask bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if deaf := now.Sub(d.lastTick) - d.interval; deaf > d.interval {
+	due := d.lastTick.Add(d.interval)
+	if d.restUntil.After(due) {
+		due = d.restUntil
+	}
+	if deaf := now.Sub(due); deaf > d.interval {
 		d.lastAck, d.resumedAt = d.lastAck.Add(deaf), now
 	}
 	d.lastTick = now
@@ -66,7 +75,7 @@ func (d *detector) tick(e epoch, now time.Time) (ask bool) {
 		case d.watched.leader != "" || d.leaderlessSince.IsZero():
 			d.leaderlessSince = now
 		}
-		d.watched, d.lastAck, d.reason = e, now, ""
+		d.watched, d.lastAck, d.reason, d.prompt = e, now, "", false
 	}
 	if now.Sub(d.windowStart) > rttWindow {
 		d.rtts, d.windowStart = [2]time.Duration{0, d.rtts[0]}, now
@@ -88,7 +97,9 @@ func (d *detector) recordProbe(e, current epoch, sent, now time.Time, leads, dea
 	if e != d.watched || e != current { // the leader can change between ticks
 		return // ignore the round trip too: the old leader may have been stalled
 	}
-	// Record the round trip only if this process was not paused during it.
+	d.prompt = err == nil && leads && now.Sub(sent) <= d.interval
+	// Record the round trip only if this process was not paused during it. A rest could hide a
+	// pause, so a long round trip is not recorded then. It prevents the next rest instead.
 	if err == nil && sent.After(d.resumedAt) && now.Sub(d.lastTick) <= 2*d.interval {
 		d.rtts[0] = max(d.rtts[0], now.Sub(sent))
 	}
@@ -103,6 +114,29 @@ func (d *detector) recordProbe(e, current epoch, sent, now time.Time, leads, dea
 			d.lastAck = sent
 		}
 	}
+}
+
+// rest ends the current rest, if any, and reports whether the next tick can wait for pause, which
+// must not exceed 4 intervals. A pause of 0 requests no rest. rest must be called after a tick and
+// its probe. contact is when Raft last heard from the leader.
+//
+// A rest starts only if the leader was heard within the last interval. It therefore ends at least
+// one interval before the timeout, and cannot delay the detection of a failure.
+func (d *detector) rest(contact, now time.Time, pause time.Duration) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	healthy := d.prompt && d.inFlight <= 1 // only the probe of this tick may be unanswered
+	// Raft's heartbeats do not show that the leader can hear this member, so they only stand in for
+	// the probes that a rest has skipped.
+	if healthy && !d.restUntil.IsZero() && contact.After(d.lastAck) {
+		d.lastAck = contact
+	}
+	d.restUntil = time.Time{}
+	if pause == 0 || !healthy || now.Sub(d.lastAck) > d.interval {
+		return false
+	}
+	d.restUntil = now.Add(pause)
+	return true
 }
 
 // leaderFailed reports whether the leader is considered failed, with a reason for the log.

@@ -3,12 +3,14 @@ package strong
 import (
 	"context"
 	"time"
+
+	"github.com/strata-coord/strata/internal/align"
 )
 
 // watchDisk logs when the disk becomes unhealthy and when it recovers. It shuts Raft down if the
 // member's data turns out to be corrupt or unreadable.
 func (e *engine) watchDisk(ctx context.Context) {
-	tick := time.NewTicker(e.disk.Deadline() / 2)
+	tick := align.NewTicker(e.disk.Deadline() / 2)
 	defer tick.Stop()
 	var since time.Time
 	for {

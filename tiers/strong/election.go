@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/strong/internal/transport"
@@ -73,14 +74,28 @@ func (el *elections) run(ctx context.Context) {
 	outcome := make(chan bool, 1)
 	broken := notify.NewSignal() // set when the long poll to the leader returns
 	var held epoch               // the leader that has this member's long poll
+	var rested <-chan time.Time  // fires when the detector's rest ends; nil if it is not resting
+	var moved <-chan struct{}    // ends a rest early
+	var lastIndex uint64
 	for {
+		due := tick.C // a ticker without a receiver does not wake the process
+		if rested != nil {
+			due = rested
+		} else {
+			moved = nil
+		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-moved:
+		case <-due:
 			held = el.startLongPoll(held, broken)
 		case <-broken:
 			held = epoch{} // poll again at the next tick, to avoid a busy loop
+		}
+		select {
+		case <-tick.C: // discard a tick from the time of a rest
+		default:
 		}
 		select {
 		case elected := <-outcome:
@@ -92,7 +107,10 @@ func (el *elections) run(ctx context.Context) {
 			next = time.Now().Add(wait)
 		default:
 		}
+		moved = el.lead.changed()
 		el.checkLeader()
+		index := el.raft.LastIndex()
+		rested, lastIndex = el.rest(held, index == lastIndex), index
 		el.adjustRaftTimeouts()
 		now := time.Now()
 		if el.raft.State() != raft.Follower || now.Before(next) || busy.Load() ||
@@ -125,6 +143,22 @@ func (el *elections) run(ctx context.Context) {
 			}
 		})
 	}
+}
+
+// rest lets the detector rest until the next multiple of Heartbeat, when other loops wake up too.
+// It returns a channel that fires then, or nil if the detector must keep ticking.
+//
+// A follower rests only if the leader holds its long poll, which reports a crash, and if its log is
+// idle. Under load, frequent probes are needed to adapt the timeout and to report disk space.
+func (el *elections) rest(held epoch, idle bool) <-chan time.Time {
+	var pause time.Duration
+	if el.raft.State() == raft.Leader || idle && held == el.epoch() {
+		pause = align.Until(el.cfg.Heartbeat)
+	}
+	if !el.detector.rest(el.raft.LastContact(), time.Now(), pause) {
+		return nil
+	}
+	return time.After(pause)
 }
 
 // electionTime estimates the duration of an election. A member that has triggered an election waits

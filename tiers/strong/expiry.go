@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
@@ -46,7 +47,7 @@ func newExpiry(e *engine, t *tree.Tree, times *sessionTimes) *expiry {
 
 // run periodically expires timed-out sessions until ctx is canceled.
 func (x *expiry) run(ctx context.Context) {
-	tick := time.NewTicker(x.cfg.TouchInterval)
+	tick := align.NewTicker(x.cfg.TouchInterval)
 	defer tick.Stop()
 	for {
 		select {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
@@ -85,7 +86,7 @@ func (h *heartbeats) urgent(id tiers.SessionID) bool {
 
 // run sends batches of heartbeats until ctx is canceled.
 func (h *heartbeats) run(ctx context.Context) {
-	tick := time.NewTicker(h.cfg.TouchInterval)
+	tick := align.NewTicker(h.cfg.TouchInterval)
 	defer tick.Stop()
 	idle := h.idle // set to nil until resume fires, to limit the rate of checks
 	var resume <-chan time.Time

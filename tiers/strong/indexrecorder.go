@@ -4,8 +4,8 @@ import (
 	"context"
 	"encoding/binary"
 	"sync/atomic"
-	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/tiers/strong/internal/disk"
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
@@ -22,7 +22,7 @@ type indexRecorder struct {
 // run periodically saves the applied index until ctx is canceled. It has its own goroutine so that
 // a stalled disk blocks nothing else.
 func (r *indexRecorder) run(ctx context.Context) {
-	tick := time.NewTicker(r.cfg.Patience / 8)
+	tick := align.NewTicker(r.cfg.Patience / 10)
 	defer tick.Stop()
 	for {
 		select {

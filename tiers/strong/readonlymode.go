@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
@@ -122,7 +123,7 @@ func (s *silenceTimer) tick(now time.Time, heard bool) time.Duration {
 // returns when ctx is canceled.
 func (m *readOnlyMode) run(ctx context.Context) {
 	s := silenceTimer{every: m.cfg.ReadOnlyAfter / 8, last: time.Now()}
-	tick := time.NewTicker(s.every)
+	tick := align.NewTicker(s.every)
 	defer tick.Stop()
 	for {
 		select {

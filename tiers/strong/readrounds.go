@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
@@ -372,7 +373,7 @@ func (r *readRounds) runInline(ctx context.Context, c *readGroup) {
 // It also accounts for system suspend. That check happens here rather than on every read, because
 // reading the clock costs as much as a read.
 func (r *readRounds) stayFresh(ctx context.Context) {
-	tick := time.NewTicker(r.cfg.FreshInterval)
+	tick := align.NewTicker(r.cfg.FreshInterval)
 	defer tick.Stop()
 	slept := r.cfg.sleepClock.Slept()
 	for {

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
 )
@@ -32,7 +33,7 @@ type sender struct {
 // transaction whenever some may have been lost: after a change of leader or term, a broken
 // connection, or resendTimeout.
 func (s *sender) run(ctx context.Context) {
-	tick := time.NewTicker(resendTimeout / 4)
+	tick := align.NewTicker(resendTimeout / 4)
 	defer tick.Stop()
 	// Each epoch gets new slots, so that a stalled leader cannot block forwarding to its successor.
 	var slots chan struct{}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/disk"
@@ -159,7 +160,7 @@ func (s *snapshotter) snapshotWhenFree(ctx context.Context) (*tree.Snapshot, err
 // run takes snapshots as they become due, until ctx is canceled.
 func (s *snapshotter) run(ctx context.Context) {
 	most := s.raft.ReloadableConfig().TrailingLogs
-	tick := time.NewTicker(s.cfg.Heartbeat)
+	tick := align.NewTicker(s.cfg.Heartbeat)
 	defer tick.Stop()
 	var (
 		next     time.Time // earliest retry after a failed snapshot

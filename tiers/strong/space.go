@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/freespace"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/wire"
@@ -192,7 +193,7 @@ func (s *spaceMonitor) evaluate(
 // run measures this member's free disk space every heartbeat. On the leader, it also decides
 // whether to reject writes or to transfer leadership.
 func (s *spaceMonitor) run(ctx context.Context) {
-	tick := time.NewTicker(s.cfg.Heartbeat)
+	tick := align.NewTicker(s.cfg.Heartbeat)
 	defer tick.Stop()
 	var next time.Time  // earliest time for the next leadership transfer
 	var hurry time.Time // when a transfer became advisable; zero if it is not

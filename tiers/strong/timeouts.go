@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
@@ -20,7 +21,7 @@ type timeouts struct {
 
 // run periodically fails overdue requests until ctx is canceled.
 func (to *timeouts) run(ctx context.Context) {
-	tick := time.NewTicker(to.cfg.Patience / 8)
+	tick := align.NewTicker(to.cfg.Patience / 10)
 	defer tick.Stop()
 	for {
 		select {

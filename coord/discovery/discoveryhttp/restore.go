@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -27,7 +28,7 @@ var errMoved = errors.New("another process has registered the instance")
 func (g *registrar) startStore() {
 	g.load()
 	g.work.Go(func() {
-		tick := time.NewTicker(reconcileInterval)
+		tick := align.NewTicker(reconcileInterval)
 		defer tick.Stop()
 		for {
 			select {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/notify"
 )
 
@@ -60,7 +61,7 @@ func (ap *autopilot) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-ap.wake:
-		case <-time.After(pause):
+		case <-time.After(align.Until(pause)):
 		}
 		pause = checkInterval
 		if ap.instance.handover.halted() != nil {

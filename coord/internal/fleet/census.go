@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/retry"
 )
 
@@ -16,6 +17,9 @@ const (
 	seedsPerRound = 8
 	// maxProbes limits the concurrent calls of forEachAddress.
 	maxProbes = 128
+	// confirmationLifetime is the longest time for which announce skips a seed that knows the
+	// cluster. It must be well below the time for which an empty seed waits before a bootstrap.
+	confirmationLifetime = 1250 * time.Millisecond
 )
 
 // forEachAddress calls f concurrently for each address and waits for the calls to return. It starts
@@ -40,7 +44,9 @@ func forEachAddress(ctx context.Context, addrs []string, f func(addr string)) {
 // announce advertises the cluster to the seeds until ctx is done, so that seeds with empty
 // directories do not bootstrap another one. It also reconnects members whose addresses changed.
 func (ap *autopilot) announce(ctx context.Context) {
-	for next := 0; retry.Sleep(ctx, checkInterval) == nil; {
+	var confirmed sync.Map // addresses of the seeds that have confirmed the cluster since cleared
+	var cleared time.Time
+	for next := 0; retry.Sleep(ctx, align.Until(checkInterval)) == nil; {
 		if ap.member.ClusterID() == "" {
 			continue
 		}
@@ -53,18 +59,28 @@ func (ap *autopilot) announce(ctx context.Context) {
 			}
 			next++
 		}
-		forEachAddress(ctx, round, func(addr string) { ap.announceTo(ctx, addr) })
+		leader, _ := ap.member.Raft().Leader()
+		if leader == "" || time.Since(cleared) > confirmationLifetime {
+			confirmed.Clear()
+			cleared = time.Now()
+		}
+		forEachAddress(ctx, round, func(addr string) {
+			if _, skip := confirmed.Load(addr); !skip && ap.announceTo(ctx, addr) {
+				confirmed.Store(addr, nil)
+			}
+		})
 	}
 }
 
-func (ap *autopilot) announceTo(ctx context.Context, addr string) {
+// announceTo reports whether the seed at addr has confirmed that it belongs to this cluster.
+func (ap *autopilot) announceTo(ctx context.Context, addr string) bool {
 	x, err := ap.instance.peers.exchangeWith(ctx, addr)
 	if err != nil || x.Cluster != ap.member.ClusterID() {
-		return
+		return false
 	}
 	known := ap.member.Roster().LiveAddresses()
 	if slices.Contains(known, addr) {
-		return
+		return true
 	}
 	var others []string
 	if x.Votes {
@@ -78,6 +94,7 @@ func (ap *autopilot) announceTo(ctx context.Context, addr string) {
 			ap.log.Debug("failed to join a member", "address", a, "err", err)
 		}
 	}
+	return !x.Votes // a voter that gossip did not list needs another look
 }
 
 // census tracks the leader's probes of all known instances. A census follows each election and each

@@ -15,6 +15,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/retry"
 )
@@ -246,7 +247,7 @@ const memberCheckInterval = 200 * time.Millisecond
 
 // run starts and stops the member as votes are assigned and removed, until ctx is canceled.
 func (i *Instance) run(ctx context.Context) {
-	tick := time.NewTicker(memberCheckInterval)
+	tick := align.NewTicker(memberCheckInterval)
 	defer tick.Stop()
 	for {
 		v := i.current()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/wire"
@@ -24,7 +25,7 @@ func (g *Greeter) AnnounceCluster(ctx context.Context, removal *Removal) {
 	var work sync.WaitGroup
 	defer work.Wait()
 	running := make(map[voter]context.CancelFunc)
-	for retry.Sleep(ctx, announceInterval) == nil {
+	for retry.Sleep(ctx, align.Until(announceInterval)) == nil {
 		wanted := make(map[voter]bool)
 		if leader, _ := g.roster.raft.Leader(); leader == "" && removal.Err() == nil {
 			for _, x := range g.roster.Members() {

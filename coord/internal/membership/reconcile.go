@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -21,7 +22,7 @@ type reconciler struct {
 // gossip finds, completes changes that a previous leader left unfinished, and publishes the
 // configuration. It never removes a member merely for being down.
 func (ms *Manager) Run(ctx context.Context) {
-	tick := time.NewTicker(pollInterval)
+	tick := align.NewTicker(pollInterval)
 	defer tick.Stop()
 	defer ms.work.Wait()
 	r := reconciler{running: ctx, reminded: make(map[string]time.Time)}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -141,7 +142,7 @@ func (u *Upgrader) Run(ctx context.Context) {
 	if !u.auto {
 		return
 	}
-	tick := time.NewTicker(UpgradeInterval)
+	tick := align.NewTicker(UpgradeInterval)
 	defer tick.Stop()
 	for {
 		select {

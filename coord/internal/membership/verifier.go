@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers/eventual"
 	"github.com/strata-coord/strata/tiers/strong"
@@ -123,7 +123,7 @@ func checkDataDir(registered []strong.Registered, peer peernet.Identity) error {
 // ReverifyPeers rechecks open connections whenever the cluster ID or the member registry changes,
 // until ctx is canceled.
 func (g *Greeter) ReverifyPeers(ctx context.Context) {
-	tick := time.NewTicker(pollInterval)
+	tick := align.NewTicker(pollInterval)
 	defer tick.Stop()
 	var cluster string
 	var registered []strong.Registered

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -69,7 +70,7 @@ func (c *Committer) Lock(ctx context.Context) (unlock func(), err error) {
 // leader commits the settings that the members use. Later, it commits new session timeouts when all
 // members are configured with the same ones.
 func (c *Committer) Run(ctx context.Context) {
-	tick := time.NewTicker(pollInterval)
+	tick := align.NewTicker(pollInterval)
 	defer tick.Stop()
 	var checked time.Time
 	failed := ""

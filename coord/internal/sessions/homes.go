@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
@@ -37,7 +38,7 @@ type hostedReport struct {
 // runReports periodically reports the sessions that this member hosts to the members that opened
 // them, until ctx is canceled.
 func (n *Network) runReports(ctx context.Context, m *Manager) {
-	tick := time.NewTicker(reportInterval)
+	tick := align.NewTicker(reportInterval)
 	defer tick.Stop()
 	var told []tiers.SessionID
 	var last time.Time

@@ -54,6 +54,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -242,7 +243,7 @@ func New(c Config) *Manager {
 
 // run executes queued tasks and periodic expiry checks until ctx is canceled.
 func (m *Manager) run(ctx context.Context) {
-	tick := time.NewTicker(m.cfg.Tick)
+	tick := align.NewTicker(m.cfg.Tick)
 	defer tick.Stop()
 	for {
 		changed := m.cfg.Replicated.ReadOnlyChanged()

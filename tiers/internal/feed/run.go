@@ -5,13 +5,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // run publishes changes as they are committed, and periodically confirms the position to idle
 // readers. It exits once no stream is left.
 func (f *Feeder) run() {
-	tick := time.NewTicker(tickInterval)
+	tick := align.NewTicker(tickInterval)
 	defer tick.Stop()
 	for {
 		var pause time.Duration

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
 
@@ -23,7 +24,7 @@ const topologyInterval = 2 * time.Second
 
 // broadcastTopology sends every topology that differs from the last one, until Close.
 func (s *Server) broadcastTopology(last protocol.Topology) {
-	tick := time.NewTicker(topologyInterval)
+	tick := align.NewTicker(topologyInterval)
 	defer tick.Stop()
 	for {
 		select {

@@ -1,0 +1,61 @@
+// Package align schedules periodic work at multiples of its period on the wall clock.
+//
+// An idle process spends most of its CPU time on waking up, not on the work that it then does.
+// Loops that use this package wake up together whenever their periods have a common multiple. Use
+// it for loops that run while the process is idle, with a period that is a multiple of 200 or
+// 250 ms. Do not use it for retries, or for requests that many clients send to one server.
+package align
+
+import (
+	"sync"
+	"time"
+)
+
+// Until returns the time until the next multiple of period. The result is positive and at most
+// period, which must be positive.
+func Until(period time.Duration) time.Duration {
+	now := time.Now()
+	return now.Truncate(period).Add(period).Sub(now)
+}
+
+// A Ticker is like a [time.Ticker] whose ticks fall on multiples of its period. The first tick can
+// therefore arrive after less than a period. Later changes of the wall clock have no effect.
+type Ticker struct {
+	C <-chan time.Time // delivers the ticks; a slow receiver misses some
+
+	mu    sync.Mutex
+	timer *time.Timer // nil after Stop; guarded by mu
+}
+
+// NewTicker returns a running Ticker. The period must be positive. The caller must call Stop.
+func NewTicker(period time.Duration) *Ticker {
+	c := make(chan time.Time, 1)
+	t := &Ticker{C: c}
+	first := time.Now().Add(Until(period))
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.timer = time.AfterFunc(time.Until(first), func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		if t.timer == nil {
+			return
+		}
+		now := time.Now()
+		t.timer.Reset(period - now.Sub(first)%period)
+		select {
+		case c <- now:
+		default:
+		}
+	})
+	return t
+}
+
+// Stop turns the ticker off. A tick that is already in C stays there.
+func (t *Ticker) Stop() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.timer != nil {
+		t.timer.Stop()
+		t.timer = nil
+	}
+}

@@ -1,0 +1,153 @@
+package strong
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// idleCluster returns three members that have had nothing to do for two seconds.
+func idleCluster(t *testing.T) *cluster {
+	c := newCluster(t, 3)
+	c.net.SetDelay(100*time.Microsecond, time.Millisecond)
+	c.form()
+	<-time.After(2 * time.Second)
+	return c
+}
+
+// Every message wakes up two processes, so messages determine the CPU cost of an idle cluster.
+func TestIdleMessageBudget(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		// Per second, a follower answers 13 heartbeats, 3 empty appends and up to 5 term checks. It
+		// sends up to 5 ReadIndex requests and about 7 probes.
+		const seconds, budget = 20, 36
+		c := idleCluster(t)
+		leader := c.leader("")
+		before := make(map[*member]int64)
+		for _, m := range c.members {
+			before[m] = c.net.Writes(m.ip)
+		}
+		<-time.After(seconds * time.Second)
+		for _, m := range c.members {
+			limit := int64(budget)
+			if m == leader {
+				limit *= 2
+			}
+			got := (c.net.Writes(m.ip) - before[m]) / seconds
+			t.Logf("%s sends %d messages per second", m.name, got)
+			if got == 0 || got > limit {
+				t.Errorf("%s sends %d messages per second, want 1 to %d", m.name, got, limit)
+			}
+		}
+	})
+}
+
+// Failover from an idle state is as fast as under load, at whichever point of a rest it happens.
+func TestIdleFailover(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		name   string
+		fault  func(c *cluster, leader *member)
+		within time.Duration
+	}{
+		{"killed", (*cluster).stop, 120 * time.Millisecond},
+		{"hung", func(c *cluster, m *member) { c.net.Freeze(m.ip) }, 400 * time.Millisecond},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			for step := range time.Duration(9) {
+				phase := step * 23 * time.Millisecond
+				synctest.Test(t, func(t *testing.T) {
+					c := idleCluster(t)
+					<-time.After(phase)
+					leader, begin := c.leader(""), time.Now()
+					test.fault(c, leader)
+					c.leader(leader.name)
+					took := time.Since(begin)
+					t.Logf("phase %v: new leader after %v", phase, took)
+					if took > test.within {
+						t.Errorf("phase %v: failover took %v, want at most %v",
+							phase, took, test.within)
+					}
+					c.net.Thaw(leader.ip)
+				})
+			}
+		})
+	}
+}
+
+// An idle leader survives a pause that is shorter than the timeout less one Raft heartbeat.
+func TestIdleLeaderSurvivesShortPauses(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := idleCluster(t)
+		leader, before := c.leader(""), c.elections()
+		for range 20 {
+			c.net.Freeze(leader.ip)
+			<-time.After(190 * time.Millisecond)
+			c.net.Thaw(leader.ip)
+			<-time.After(823 * time.Millisecond)
+			if slices.ContainsFunc(c.others(leader), func(m *member) bool {
+				return m.tier.raft.CurrentTerm() != before
+			}) {
+				t.Fatal("a pause of 190ms caused an election")
+			}
+		}
+	})
+}
+
+func TestDetectorRest(t *testing.T) {
+	t.Parallel()
+	const ms, pause = time.Millisecond, 200 * time.Millisecond
+	e := epoch{"m1", 3}
+	var d *detector
+	var now time.Time
+	// begin starts a rest, during which the probe of its tick is unanswered.
+	begin := func() {
+		now = time.Now()
+		d = newDetector(200*ms, 2*time.Second, now)
+		d.tick(e, now)
+		if d.rest(now, now, pause) {
+			t.Fatal("rests before the leader has confirmed a probe")
+		}
+		d.recordProbe(e, e, now, now.Add(ms), true, false, nil)
+		now = now.Add(d.interval)
+		d.tick(e, now)
+		if !d.rest(now, now, pause) {
+			t.Fatal("does not rest although the leader is healthy")
+		}
+	}
+	// wake ends the rest after the given time. Raft has just heard from the leader.
+	wake := func(after time.Duration) (rests bool) {
+		now = now.Add(after)
+		d.tick(e, now)
+		return d.rest(now, now, pause)
+	}
+
+	begin()
+	d.recordProbe(e, e, now, now.Add(ms), true, false, nil)
+	if !wake(pause) {
+		t.Error("Raft's heartbeats do not prolong the rest")
+	}
+
+	begin()
+	d.recordProbe(e, e, now, now.Add(120*ms), true, false, nil)
+	if wake(pause) {
+		t.Error("rests after a slow response")
+	}
+
+	begin()
+	if wake(pause) || wake(60*ms) {
+		t.Error("rests although a probe is unanswered")
+	}
+	if gone, _ := d.leaderFailed(now); !gone {
+		t.Error("a rest or Raft's heartbeats hid a leader that does not answer probes")
+	}
+
+	begin()
+	wake(time.Minute)
+	if gone, why := d.leaderFailed(now); gone {
+		t.Errorf("a pause of this process during a rest counts as a failure: %s", why)
+	}
+}
