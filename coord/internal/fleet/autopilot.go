@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
-	"github.com/strata-coord/strata/internal/align"
 	"github.com/strata-coord/strata/internal/notify"
 )
 
@@ -61,7 +60,7 @@ func (ap *autopilot) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-ap.wake:
-		case <-time.After(align.Until(pause)):
+		case <-time.After(pause):
 		}
 		pause = checkInterval
 		if ap.instance.handover.halted() != nil {
