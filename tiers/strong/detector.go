@@ -38,7 +38,7 @@ type detector struct {
 	rtts            [2]time.Duration // longest round trip in the current and previous window
 	windowStart     time.Time        // start of the window of rtts[0]
 	prompt          bool             // the leader confirmed the last probe within one interval
-	restUntil       time.Time        // when the current rest ends; zero if the detector is not resting
+	restUntil       time.Time        // end of the current rest; zero if there is none
 }
 
 const rttWindow = 15 * time.Second
