@@ -18,7 +18,7 @@ const (
 	lossWindow = 30 * time.Second
 	// retainFor is how long lost instances are retained beside registered ones.
 	retainFor = 10 * time.Minute
-	// maxLosses limits the losses that a watcher tracks.
+	// maxLosses limits how many recently vanished instances a watcher remembers.
 	maxLosses = 1 << 15
 )
 

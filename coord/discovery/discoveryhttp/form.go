@@ -46,7 +46,8 @@ type Instance struct {
 	Version  string            `json:"version,omitempty"`
 	Load     float64           `json:"load,omitempty"`
 	TTL      string            `json:"ttl,omitempty"` // the renewal deadline, like "30s"
-	// Retained reports whether only mass-loss protection keeps the instance in the service.
+	// Retained reports that the instance is no longer registered, but is still listed because too
+	// many instances disappeared at once (mass-loss protection).
 	Retained bool `json:"retained,omitempty"`
 }
 
