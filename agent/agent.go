@@ -51,6 +51,7 @@ import (
 	"github.com/strata-coord/strata/internal/agentconn"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/simhook"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote"
@@ -68,7 +69,9 @@ type Config struct {
 	// TLS authenticates the agent and encrypts its connections. Leave it empty only for members
 	// that have no cluster key or certificates and are not reachable from other machines.
 	TLS TLS
-	// SessionTimeout is the timeout of the session returned by [Agent.Session]. The default is 10s.
+	// SessionTimeout is the timeout of the session returned by [Agent.Session], which locks and
+	// service registrations use. The default is 10s. The cluster clamps it to its bounds, 4s to 40s
+	// by default; [session.Session.Timeout] returns the result.
 	SessionTimeout time.Duration
 	// Patience is how long requests wait while no member is reachable. After that, they fail
 	// immediately with tiers.ErrUnavailable until the agent reconnects. The default is 10s.
@@ -195,8 +198,9 @@ func Open(ctx context.Context, cfg Config) (*Agent, error) {
 	a := &Agent{cfg: cfg, certs: own, conn: conn}
 	a.meter = tally.New(tally.Config{Tag: cfg.Tag, Sink: cfg.Traffic, Sums: true,
 		Tracer: cfg.Tracer, Kind: traffic.Asks})
-	a.front = a.meter.Over(a.conn.Tier)
-	a.own = session.NewKeeper("agent", a.front, a.Sessions(), cfg.Logger)
+	a.front = a.meter.Over(simhook.Tier(cfg.Network, a.conn.Tier))
+	a.own = session.NewKeeper("agent", a.front, simhook.Sessions(cfg.Network, a.Sessions()),
+		cfg.Logger)
 	if cfg.Listen != "" {
 		if err := a.serve(); err != nil {
 			return nil, errors.Join(err, a.disconnect())

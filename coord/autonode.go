@@ -1,12 +1,15 @@
 package coord
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net"
 
 	"github.com/strata-coord/strata/coord/internal/fleet"
 	"github.com/strata-coord/strata/internal/agentconn"
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote"
 )
 
@@ -36,7 +39,11 @@ func openAutoNode(ctx context.Context, cfg *Config) (*autoNode, error) {
 	if err := cfg.complete(); err != nil {
 		return a, err
 	}
-	var err error
+	err := checkSessionTimeout(cfg.SessionTimeout, cfg.MinSessionTimeout, cfg.MaxSessionTimeout)
+	if err != nil {
+		return a, err
+	}
+	template.SessionTimeout = 0 // the application's sessions use the agent connection
 	if a.dir, err = fleet.OpenDir(cfg.Dir, cfg.Name); err != nil {
 		return a, err
 	}
@@ -76,18 +83,38 @@ func (a *autoNode) member() *member {
 
 func (a *autoNode) addr() net.Addr { return a.host.boundAddr() }
 
+func (a *autoNode) ready(ctx context.Context) error {
+	err := a.agentNode.ready(ctx)
+	if err == nil {
+		return nil
+	}
+	if why := a.waitingFor(); why != nil {
+		return fmt.Errorf("coord: %s is not ready: %w: %w", a.cfg.Name, why, context.Cause(ctx))
+	}
+	return err
+}
+
 func (a *autoNode) readyErr() error {
 	err := a.agentNode.readyErr()
 	if err == nil {
 		return nil
 	}
-	if m := a.member(); m != nil && m.readyErr() != nil {
-		return m.readyErr()
+	return cmp.Or(a.waitingFor(), err)
+}
+
+// waitingFor returns the reason why no member serves the instance, if it knows a better one than
+// the errors of its connection attempts.
+func (a *autoNode) waitingFor() error {
+	if m := a.member(); m != nil {
+		if err := m.readyErr(); err != nil {
+			return fmt.Errorf("%w: %w", tiers.ErrUnavailable, err)
+		}
+		return nil
 	}
 	if reason := a.instance.WaitingFor(); reason != "" {
-		return errors.New(reason)
+		return fmt.Errorf("%w: %s", tiers.ErrUnavailable, reason)
 	}
-	return err
+	return nil
 }
 
 // status returns the member's status while the instance is a voter, and the agent's otherwise.

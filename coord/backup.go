@@ -22,13 +22,20 @@ var ErrBackup = strong.ErrBackup
 // Backup writes a point-in-time copy of the replicated tree to w, while the cluster continues to
 // serve requests. The backup contains every write that any member acknowledged before the call,
 // which requires a quorum. If stale is true, Backup instead writes this member's local state
-// without contacting other members.
+// without contacting other members. An instance with Role Auto that has no vote streams the backup
+// from a voter.
 //
 // Data on eventual routes is not included, because its owners register it again. A backup contains
 // the cluster's secret and the password digests in ACLs, so protect it like the data directory.
 //
 // Backup returns [tiers.ErrUnavailable] if there is no quorum, or the error of ctx or w.
 func (n *Node) Backup(ctx context.Context, w io.Writer, stale bool) (BackupInfo, error) {
+	if n.forwards() {
+		r, err := n.forward(ctx, forwardRequest{Op: forwardBackup, Stale: stale},
+			func(ctx context.Context, v *voterConn) error { return v.download(ctx, w) })
+		r.Backup.Time = r.Backup.Time.UTC()
+		return r.Backup, err
+	}
 	m, err := n.asMember("back up the tree")
 	if err != nil {
 		return BackupInfo{}, err
@@ -89,6 +96,11 @@ var (
 // Restore returns [ErrBackup], [ErrRestoring], or [ErrNotRestored] with the cause. It returns
 // [tiers.ErrUnknownOutcome] if the leader failed or ctx was canceled during the final step.
 func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error) {
+	if n.forwards() {
+		result, err := n.forward(ctx, forwardRequest{Op: forwardRestore},
+			func(ctx context.Context, v *voterConn) error { return v.upload(ctx, r) })
+		return result.Restored, err
+	}
 	m, err := n.asMember("restore a backup")
 	if err != nil {
 		return Restored{}, err

@@ -49,6 +49,10 @@ type RoutePlan struct {
 // [tiers.ErrUnknownOutcome] means that the leader failed during the change. Check the current
 // routes, and retry if necessary.
 func (n *Node) ChangeRoutes(ctx context.Context, c RouteChange) (RoutePlan, error) {
+	if n.forwards() {
+		r, err := n.forward(ctx, forwardRequest{Op: forwardRoutes, Routes: c}, nil)
+		return r.Plan, err
+	}
 	fail := func(err error) (RoutePlan, error) {
 		return RoutePlan{}, fmt.Errorf("coord: change the routes: %w", err)
 	}

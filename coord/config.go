@@ -115,6 +115,12 @@ type Config struct {
 	// MinSessionTimeout and MaxSessionTimeout bound the session timeout that a client may request.
 	// The defaults are 2 and 20 times Tick.
 	MinSessionTimeout, MaxSessionTimeout time.Duration
+	// SessionTimeout is the timeout of the session returned by Node.Session, which locks and
+	// service registrations use. It may differ between nodes. The default is five times Tick,
+	// clamped to the bounds. An explicit value outside the cluster's bounds is an error that
+	// matches tiers.ErrBadArguments: Open returns it if the node already knows the bounds, and
+	// Node.Session otherwise. With Role Auto, Open checks it against the bounds in this Config.
+	SessionTimeout time.Duration
 
 	// Heartbeat determines how quickly an unresponsive leader is detected. The leader is replaced
 	// after 1.5 times Heartbeat or after four network round trips, whichever is longer, subject to
@@ -334,6 +340,10 @@ func (c *Config) completeTimeouts() error {
 	if c.Tick < 0 || c.MinSessionTimeout < 0 || c.MaxSessionTimeout < 0 {
 		return errors.New("coord: Config.Tick, MinSessionTimeout and MaxSessionTimeout can't be " +
 			"negative")
+	}
+	if c.SessionTimeout < 0 {
+		return fmt.Errorf("coord: Config.SessionTimeout: %w: %v is negative", tiers.ErrBadArguments,
+			c.SessionTimeout)
 	}
 	if c.Tick == 0 {
 		c.Tick = 2 * time.Second

@@ -4,7 +4,8 @@ import "github.com/strata-coord/strata/coord/internal/datadir"
 
 // Reasons why a data directory is rejected.
 var (
-	// ErrForeignDir indicates that the directory contains files that are not Strata's.
+	// ErrForeignDir indicates that the directory contains files that are not Strata's, or that
+	// it belongs to an instance with Role Auto and was opened as a member's, or the reverse.
 	ErrForeignDir = datadir.ErrForeignDir
 	// ErrZooKeeperData indicates that a member would start empty where a ZooKeeper server has data.
 	// It matches ErrForeignDir.
@@ -24,7 +25,7 @@ var (
 	ErrOldProgram = datadir.ErrOldProgram
 )
 
-// StoredName returns the name of the member that owns the data directory dir. It returns "" if dir
-// is not a data directory or is unreadable; [Open] reports the cause. It neither locks nor
-// modifies dir.
+// StoredName returns the name of the member, or the instance with Role Auto, that owns the data
+// directory dir. It returns "" if dir is not a data directory or is unreadable; [Open] reports the
+// cause. It neither locks nor modifies dir.
 func StoredName(dir string) string { return datadir.StoredName(dir) }

@@ -34,13 +34,13 @@ const leaveCluster = MemberChange(membership.LeaveCluster)
 // [tiers.ErrUnknownOutcome] means that the leader failed during the change; it is safe to retry.
 // Leave also returns an error if the member has left but its directory could not be marked.
 func (n *Node) Leave(ctx context.Context, force bool) error {
-	m, err := n.asMember("leave the cluster")
-	if err != nil {
-		return err
-	}
 	if _, auto := n.backend.(*autoNode); auto { // the autopilot would promote it again
 		return fmt.Errorf("coord: leave the cluster: %w: an instance with Role Auto hands over its "+
 			"vote when it shuts down, so stop it instead", tiers.ErrBadArguments)
+	}
+	m, err := n.asMember("leave the cluster")
+	if err != nil {
+		return err
 	}
 	if err := m.changeMember(ctx, m.cfg.Name, leaveCluster, force); err != nil {
 		return err

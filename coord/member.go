@@ -105,6 +105,9 @@ func openMember(ctx context.Context, cfg *Config) (*member, error) {
 	if err != nil {
 		return m, err
 	}
+	if err := m.checkSessionTimeout(explicit); err != nil {
+		return m, err
+	}
 	if err := m.dir.Claim(); err != nil {
 		return m, err
 	}
@@ -176,6 +179,12 @@ func (m *member) preflight(
 	return greetings, offers, m.agreement.Start(offers)
 }
 
+// simulatedDisk is implemented by the Config.Network of package coordtest, which also replaces the
+// Raft files in dir.
+type simulatedDisk interface {
+	RaftStores(dir string) (*strong.Stores, error)
+}
+
 // openTiers opens the tiers and the session table. greetings and offers come from preflight.
 func (m *member) openTiers(
 	keys peernet.Keys, greetings map[string]membership.Greeting, offers routing.Offers,
@@ -187,6 +196,9 @@ func (m *member) openTiers(
 		return err
 	}
 	log := m.strongConfig()
+	if disk, ok := m.cfg.Network.(simulatedDisk); ok {
+		log.Stores = func() (*strong.Stores, error) { return disk.RaftStores(log.Dir) }
+	}
 	if m.cfg.strongParts != nil {
 		m.cfg.strongParts(&log)
 	}
@@ -324,6 +336,7 @@ func (m *member) start() {
 	}
 	if m.cfg.fleet != nil {
 		maps.Copy(methods, m.cfg.fleet.Methods)
+		maps.Copy(methods, newForwardServer(m).methods())
 	}
 	m.greeter.Serve(methods)
 	m.agents = serveAgents(m)

@@ -39,8 +39,14 @@ type MemberProgress struct {
 }
 
 // MemberList queries all members for their replication progress. A member that does not respond
-// within a few heartbeats is listed with Known set to false.
+// within a few heartbeats is listed with Known set to false. The list is empty on an agent, and on
+// an instance with Role Auto that neither votes nor reaches a voter.
 func (n *Node) MemberList(ctx context.Context) (list []MemberProgress) {
+	if n.forwards() {
+		if r, err := n.forward(ctx, forwardRequest{Op: forwardMemberList}, nil); err == nil {
+			return r.Members
+		}
+	}
 	return fromMember(n, func(m *member) []MemberProgress { return m.progress(ctx) })
 }
 
@@ -78,6 +84,12 @@ func (n *Node) ChangeMember(
 ) error {
 	switch change {
 	case RemoveMember, PromoteMember, DemoteMember:
+		if n.forwards() {
+			_, err := n.forward(ctx, forwardRequest{
+				Op: forwardChangeMember, Member: name, Change: change, Force: force,
+			}, nil)
+			return err
+		}
 		m, err := n.asMember("change a member")
 		if err != nil {
 			return err

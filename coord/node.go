@@ -8,6 +8,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/strata-coord/strata/internal/simhook"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
@@ -19,7 +20,9 @@ import (
 //
 // Every node provides the whole tree and sessions, so the lock, discovery and configuration
 // packages accept any Node. On an agent, methods that require a member return [ErrNotMember], or
-// the zero value if they have no error result.
+// the zero value if they have no error result. An instance with Role Auto that has no vote forwards
+// cluster operations, such as [Node.Backup] and [Node.ChangeRoutes], to a voter. Methods that
+// describe the local member, such as [Node.Metrics], behave as on an agent.
 type Node struct {
 	name    string
 	log     *slog.Logger
@@ -29,6 +32,8 @@ type Node struct {
 	tier     tiers.Tier // serves all routes; wrapped by meter if requests are counted
 	sessions tiers.SafeSessions
 	own      *session.Keeper // holds the application's own sessions
+
+	sessionTimeout time.Duration // Config.SessionTimeout
 
 	running  context.Context // canceled during shutdown
 	stop     context.CancelFunc
@@ -92,10 +97,12 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	n.meter = tally.New(tally.Config{Tag: cfg.Tag, Sink: cfg.Traffic, Sums: true,
 		Tracer: cfg.Tracer, Kind: spanKindOf(cfg.Role)})
 	n.tier, n.sessions = n.backend.access()
+	n.tier, n.sessionTimeout = simhook.Tier(cfg.Network, n.tier), cfg.SessionTimeout
 	if cfg.countsRequests() {
 		n.tier = n.meter.Over(n.tier)
 	}
-	n.own = session.NewKeeper("node "+n.name, n.tier, n.sessions, n.log)
+	n.own = session.NewKeeper("node "+n.name, n.tier, simhook.Sessions(cfg.Network, n.sessions),
+		n.log)
 	return n, nil
 }
 

@@ -48,6 +48,11 @@ func (n *Node) OutcomeOf(ctx context.Context, session tiers.SessionID, request t
 }
 
 func (n *Node) outcome(ctx context.Context, id tiers.WriteID, settle bool) (tiers.Outcome, error) {
+	if n.forwards() {
+		r, err := n.forward(ctx, forwardRequest{Op: forwardOutcome, Write: id, Settle: settle}, nil)
+		r.Outcome.Err = r.OutcomeErr.decode()
+		return r.Outcome, err
+	}
 	m, err := n.asMember("look up the outcome of a write")
 	if err != nil {
 		return tiers.Outcome{}, err

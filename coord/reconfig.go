@@ -26,6 +26,13 @@ func (n *Node) Reconfig(ctx context.Context, r tiers.Reconfig) (tiers.View, erro
 	fail := func(err error) (tiers.View, error) {
 		return tiers.View{}, &tiers.OpError{Op: "reconfig", Path: configNodePath, Err: err}
 	}
+	if n.forwards() {
+		result, err := n.forward(ctx, forwardRequest{Op: forwardReconfig, Reconfig: r}, nil)
+		if err != nil {
+			return fail(err)
+		}
+		return result.Config, nil
+	}
 	m := n.member()
 	if m == nil {
 		return fail(ErrNotMember)

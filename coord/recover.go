@@ -6,11 +6,14 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/coord/internal/fleet"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/mirror/disk"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -96,12 +99,25 @@ type Remains struct {
 // entry. All other members, including survivors, must join with empty directories. The lost members
 // must never run again.
 //
+// dir may also be the Config.Dir of a voter with Role Auto.
+//
 // If Recover returns [ErrDirInUse], [ErrForeignDir], [ErrCorruptDir], [ErrNoState] or
 // [ErrLostState], the directory is unchanged.
 func Recover(dir string, dry bool, log *slog.Logger) (_ Remains, zxid tiers.Zxid, err error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
+	switch parent, name := filepath.Split(filepath.Clean(dir)); {
+	case datadir.IsInstance(dir):
+		return recoverInstance(dir, false, dry, log)
+	case name == fleet.MemberDir && datadir.IsInstance(parent):
+		return recoverInstance(filepath.Clean(parent), true, dry, log)
+	}
+	return recoverMember(dir, dry, log)
+}
+
+// recoverMember implements Recover for a member's data directory.
+func recoverMember(dir string, dry bool, log *slog.Logger) (_ Remains, zxid tiers.Zxid, err error) {
 	d, err := datadir.Open(dir, "")
 	if err != nil {
 		return Remains{}, 0, err
@@ -154,4 +170,33 @@ func Recover(dir string, dry bool, log *slog.Logger) (_ Remains, zxid tiers.Zxid
 		x.Members = append(x.Members, m)
 	}
 	return x, zxid, nil
+}
+
+// recoverInstance implements Recover for the directory of an instance with Role Auto. The data of a
+// vote that has been handed over is outdated, so it is recovered only if allowOutdated is true.
+func recoverInstance(
+	dir string, allowOutdated, dry bool, log *slog.Logger,
+) (_ Remains, _ tiers.Zxid, err error) {
+	d, err := fleet.OpenDir(dir, "")
+	if err != nil {
+		return Remains{}, 0, err
+	}
+	defer func() { err = errors.Join(err, d.Close()) }()
+	state := d.State()
+	if !state.Votes && !allowOutdated {
+		return Remains{}, 0, fmt.Errorf("coord: %s: %w: instance %s was not a voter when it "+
+			"stopped: recover the directory of a voter", dir, ErrNoState, state.Name)
+	}
+	found, zxid, err := recoverMember(filepath.Join(dir, fleet.MemberDir), dry, log)
+	if err != nil || dry || !state.Votes {
+		return found, zxid, err
+	}
+	// The recovered cluster has a new ID, so the instance must drop its pin and its cache.
+	if err := os.RemoveAll(filepath.Join(dir, disk.Folder)); err != nil {
+		return found, zxid, fmt.Errorf("coord: delete the cache of the previous cluster: %w", err)
+	}
+	return found, zxid, d.Update(func(s *fleet.State) bool {
+		s.Cluster, s.Founders = "", nil
+		return true
+	})
 }

@@ -2,9 +2,11 @@ package coord
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -20,11 +22,47 @@ type Standing = session.Standing
 var ErrNotRenewed = session.ErrNotRenewed
 
 // Session returns the node's shared session, which locks and service registrations use by default.
-// The session is opened on first use, and replaced by a new one if it has been lost.
+// The session is opened on first use, and replaced by a new one if it has been lost. Session
+// returns [tiers.ErrBadArguments] if the cluster does not allow Config.SessionTimeout.
 func (n *Node) Session(ctx context.Context) (*Session, error) {
-	c := n.backend.settings()
-	timeout := min(max(5*c.Tick, c.MinSessionTimeout), c.MaxSessionTimeout)
-	return n.own.Shared(ctx, timeout)
+	want := n.sessionTimeout
+	if want == 0 {
+		c := n.backend.settings()
+		return n.own.Shared(ctx, min(max(5*c.Tick, c.MinSessionTimeout), c.MaxSessionTimeout))
+	}
+	s, err := n.own.Shared(ctx, want)
+	if err != nil || (s.Timeout()-want).Abs() < time.Millisecond { // protocols may round it
+		return s, err
+	}
+	// The cluster has clamped the timeout, so the granted one is the violated bound.
+	return nil, errors.Join(checkSessionTimeout(want, s.Timeout(), s.Timeout()), s.Close(ctx))
+}
+
+// checkSessionTimeout validates Config.SessionTimeout against the cluster's bounds.
+func checkSessionTimeout(timeout, minimum, maximum time.Duration) error {
+	switch {
+	case timeout == 0:
+	case timeout < minimum:
+		return fmt.Errorf("coord: Config.SessionTimeout: %w: %v is below the cluster's minimum of "+
+			"%v: raise it, or lower MinSessionTimeout on all members", tiers.ErrBadArguments,
+			timeout, minimum)
+	case timeout > maximum:
+		return fmt.Errorf("coord: Config.SessionTimeout: %w: %v is above the cluster's maximum of "+
+			"%v: lower it, or raise MaxSessionTimeout on all members", tiers.ErrBadArguments,
+			timeout, maximum)
+	}
+	return nil
+}
+
+// checkSessionTimeout validates Config.SessionTimeout, unless the member is going to adopt the
+// bounds of a cluster that it has not reached yet.
+func (m *member) checkSessionTimeout(explicit routing.Settings) error {
+	s := m.agreement.Current()
+	joins := len(m.cfg.Join) > 0 && m.cfg.BootstrapExpect <= 1
+	if s.Revision == 0 && explicit.Tick == 0 && joins {
+		return nil
+	}
+	return checkSessionTimeout(m.cfg.SessionTimeout, s.MinSessionTimeout, s.MaxSessionTimeout)
 }
 
 // NewSession opens an additional session with the given timeout. The session ends when it or the

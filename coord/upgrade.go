@@ -39,6 +39,10 @@ func (m *member) outlook() Upgrade { return Upgrade(m.upgrader.Outlook()) }
 // [tiers.ErrReconfigInProgress], or [tiers.ErrUnavailable] if there is no leader.
 // [tiers.ErrUnknownOutcome] means that the leader failed during the change; it is safe to retry.
 func (n *Node) Upgrade(ctx context.Context) (Upgrade, error) {
+	if n.forwards() {
+		r, err := n.forward(ctx, forwardRequest{Op: forwardUpgrade}, nil)
+		return r.Upgrade, err
+	}
 	m, err := n.asMember("upgrade the cluster")
 	if err != nil {
 		return Upgrade{}, err

@@ -111,6 +111,9 @@ func (s *Session) keepAlive() {
 // ID returns the session's ID.
 func (s *Session) ID() tiers.SessionID { return s.lease.ID }
 
+// Timeout returns the session's timeout: the requested one, clamped to the cluster's bounds.
+func (s *Session) Timeout() time.Duration { return s.lease.Timeout }
+
 // Tier returns the tree that the session was opened for.
 func (s *Session) Tier() tiers.Tier { return s.tier }
 

@@ -11,84 +11,34 @@ import (
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/config"
+	"github.com/strata-coord/strata/coord/coordtest"
+	"github.com/strata-coord/strata/internal/clustertest"
 	"github.com/strata-coord/strata/internal/simnet"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // cluster is three members and an agent on fake time.
 type cluster struct {
+	*coordtest.Cluster
 	t     *testing.T
-	net   *simnet.Net
-	addrs []string
-	dirs  []string
-	nodes []*coord.Node
+	net   *simnet.Net // for byte counts and the faults that coordtest does not offer
 	agent *agent.Agent
 }
+
+const members = 3
 
 // onCluster runs f on fake time.
 func onCluster(t *testing.T, routes []coord.Route, f func(t *testing.T, c *cluster)) {
 	t.Helper()
 	t.Parallel()
-	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
 	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{t: t, net: simnet.New(1), dirs: dirs, nodes: make([]*coord.Node, len(dirs))}
-		for i := range dirs {
-			c.addrs = append(c.addrs, c.host(i)+":7400")
-		}
-		defer c.close()
-		for i := range dirs {
-			c.start(i, routes)
-		}
-		for _, n := range c.nodes {
-			if err := n.Ready(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-		}
-		a, err := agent.Open(t.Context(), agent.Config{Members: c.addrs,
-			Network: c.net.Host("10.0.1.1")})
-		if err != nil {
-			t.Fatal(err)
-		}
-		c.agent = a
-		f(t, c)
+		c := coordtest.NewCluster(t, members, coordtest.Seed(1),
+			coordtest.Configure(func(_ int, cfg *coord.Config) { cfg.Routes = routes }))
+		f(t, &cluster{
+			Cluster: c, t: t, net: c.Network(0).(*clustertest.Machine).Net,
+			agent: c.Agent(c.AddAgent()),
+		})
 	})
-}
-
-func (c *cluster) close() {
-	for _, n := range c.nodes {
-		if n == nil {
-			continue
-		}
-		if err := n.Close(); err != nil {
-			c.t.Error(err)
-		}
-	}
-	if c.agent != nil {
-		if err := c.agent.Close(); err != nil {
-			c.t.Error(err)
-		}
-	}
-	<-time.After(time.Minute) // memberlist does not wait for its last probe
-}
-
-func (c *cluster) host(i int) string { return fmt.Sprintf("10.0.0.%d", i+1) }
-
-func (c *cluster) start(i int, routes []coord.Route) {
-	c.net.Up(c.host(i))
-	n, err := coord.Open(c.t.Context(), coord.Config{Name: fmt.Sprint("m", i+1), Dir: c.dirs[i],
-		Bind: c.addrs[i], Join: c.addrs, BootstrapExpect: len(c.addrs), Routes: routes,
-		Network: c.net.Host(c.host(i))})
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.nodes[i] = n
-}
-
-func (c *cluster) kill(i int) {
-	c.net.Down(c.host(i))
-	if err := c.nodes[i].Abort(); err != nil {
-		c.t.Error(err)
-	}
 }
 
 // place is a value at a member or an agent.
@@ -124,8 +74,8 @@ func TestMajorityIsLost(t *testing.T) {
 		})
 		keep := config.WithMaxAge[features](20*time.Second, nil)
 		values := []place{
-			c.bindAt("member", c.nodes[2]), c.bindAt("agent", c.agent),
-			c.bindAt("member with a safe value", c.nodes[2], safe),
+			c.bindAt("member", c.Node(2)), c.bindAt("agent", c.agent),
+			c.bindAt("member with a safe value", c.Node(2), safe),
 			c.bindAt("agent that keeps its value", c.agent, keep),
 		}
 		if err := values[0].value.Set(t.Context(), features{Checkout: "a", Limit: 1}); err != nil {
@@ -140,8 +90,8 @@ func TestMajorityIsLost(t *testing.T) {
 			}
 		}
 		lost := time.Now()
-		c.kill(0)
-		c.kill(1)
+		c.Crash(0)
+		c.Crash(1)
 		for _, b := range values {
 			<-b.value.Changed()
 			b.wants(t, "a", tiers.ErrStale)
@@ -168,8 +118,8 @@ func TestMajorityIsLost(t *testing.T) {
 				t.Errorf("%s: Ready: %v", b.name, err)
 			}
 		}
-		c.start(0, nil)
-		c.start(1, nil)
+		c.Restart(0)
+		c.Restart(1)
 		<-time.After(time.Minute)
 		for _, b := range values {
 			b.wants(t, "a", nil)
@@ -189,10 +139,10 @@ func TestMemberIsRemovedAndRouteRefuses(t *testing.T) {
 	routes := []coord.Route{{Prefix: "/config", Tier: coord.TierReadonly},
 		{Prefix: "/config/quick", Tier: coord.TierReadonly, MaxStaleness: time.Second}}
 	onCluster(t, routes, func(t *testing.T, c *cluster) {
-		removed, stays := c.bindAt("removed", c.nodes[2]), c.bindAt("stays", c.nodes[1])
+		removed, stays := c.bindAt("removed", c.Node(2)), c.bindAt("stays", c.Node(1))
 		defer removed.value.Close()
 		defer stays.value.Close()
-		quick, err := config.Bind[int](t.Context(), c.nodes[2], "/config/quick/n", config.JSON)
+		quick, err := config.Bind[int](t.Context(), c.Node(2), "/config/quick/n", config.JSON)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -200,7 +150,7 @@ func TestMemberIsRemovedAndRouteRefuses(t *testing.T) {
 		if err := quick.Set(t.Context(), 1); err != nil {
 			t.Fatal(err)
 		}
-		if err := c.nodes[0].ChangeMember(t.Context(), "m3", coord.RemoveMember, true); err != nil {
+		if err := c.Node(0).ChangeMember(t.Context(), "m3", coord.RemoveMember, true); err != nil {
 			t.Fatal(err)
 		}
 		if err := stays.value.Set(t.Context(), features{Checkout: "new"}); err != nil {
@@ -219,17 +169,17 @@ func TestMemberIsRemovedAndRouteRefuses(t *testing.T) {
 // A program starts while its member has no majority: it gets its default, and the value later.
 func TestStartWithoutMajority(t *testing.T) {
 	onCluster(t, nil, func(t *testing.T, c *cluster) {
-		first := c.bindAt("before", c.nodes[0])
+		first := c.bindAt("before", c.Node(0))
 		if err := first.value.Set(t.Context(), features{Checkout: "a"}); err != nil {
 			t.Fatal(err)
 		}
 		first.value.Close()
-		for i := range c.nodes {
-			c.kill(i)
+		for i := range members {
+			c.Crash(i)
 		}
-		c.start(2, nil)
+		c.Restart(2)
 		begun := time.Now()
-		v, err := config.Bind(soon(t, 3*time.Second), c.nodes[2], path, config.JSON,
+		v, err := config.Bind(soon(t, 3*time.Second), c.Node(2), path, config.JSON,
 			config.WithDefault(features{Checkout: "default"}))
 		if err != nil {
 			t.Fatal(err)
@@ -239,8 +189,8 @@ func TestStartWithoutMajority(t *testing.T) {
 			t.Errorf("Bind took %v", took)
 		}
 		want(t, v, "default", tiers.ErrStale)
-		c.start(0, nil)
-		c.start(1, nil)
+		c.Restart(0)
+		c.Restart(1)
 		for v.Load().Checkout != "a" {
 			<-v.Changed()
 		}
@@ -254,7 +204,7 @@ func TestUpdatesLoseNothing(t *testing.T) {
 		var mu sync.Mutex
 		written, unknown := make(map[string]bool), make(map[string]bool)
 		var work sync.WaitGroup
-		for i, n := range []config.Node{c.nodes[0], c.nodes[2], c.agent, c.agent} {
+		for i, n := range []config.Node{c.Node(0), c.Node(2), c.agent, c.agent} {
 			v, err := config.Bind(t.Context(), n, "/config/keys", config.YAML,
 				config.WithDefault(map[string]bool{}))
 			if err != nil {
@@ -283,9 +233,9 @@ func TestUpdatesLoseNothing(t *testing.T) {
 			})
 		}
 		<-time.After(time.Second)
-		c.kill(1)
+		c.Crash(1)
 		<-time.After(time.Second)
-		c.start(1, nil)
+		c.Restart(1)
 		work.Wait()
 		v, err := config.Bind[map[string]bool](t.Context(), c.agent, "/config/keys", config.YAML)
 		if err != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
@@ -32,7 +31,7 @@ func TestLargeValue(t *testing.T) {
 	onCluster(t, nil, func(t *testing.T, c *cluster) {
 		next := make([]byte, 5<<20)
 		_, _ = rand.NewChaCha8([32]byte{}).Read(next)
-		if _, err := data.Put(t.Context(), c.nodes[0], path, []byte("small")); err != nil {
+		if _, err := data.Put(t.Context(), c.Node(0), path, []byte("small")); err != nil {
 			t.Fatal(err)
 		}
 		bind := func(n config.Node) *config.Value[[]byte] {
@@ -42,7 +41,7 @@ func TestLargeValue(t *testing.T) {
 			}
 			return v
 		}
-		member, behind := bind(c.nodes[1]), bind(c.agent)
+		member, behind := bind(c.Node(1)), bind(c.agent)
 		defer member.Close()
 		defer behind.Close()
 		// while calls f in the middle of a write.
@@ -67,21 +66,21 @@ func TestLargeValue(t *testing.T) {
 			}
 		}
 
-		ctx := data.WithProgress(t.Context(), while(func() { c.kill(0) }))
+		ctx := data.WithProgress(t.Context(), while(func() { c.Crash(0) }))
 		if err := behind.Set(ctx, next); err != nil {
 			t.Fatal(err)
 		}
 		shown()
 
 		// A majority is lost, and comes back.
-		if _, err := data.Put(t.Context(), c.nodes[1], path, []byte("small")); err != nil {
+		if _, err := data.Put(t.Context(), c.Node(1), path, []byte("small")); err != nil {
 			t.Fatal(err)
 		}
 		<-time.After(3 * time.Second)
 		next[1]++
 		ctx = data.WithProgress(t.Context(), while(func() {
-			c.kill(2)
-			time.AfterFunc(10*time.Second, func() { c.start(0, nil) })
+			c.Crash(2)
+			time.AfterFunc(10*time.Second, func() { c.Restart(0) })
 		}))
 		if err := behind.Set(ctx, next); err != nil {
 			t.Fatal(err)
@@ -110,8 +109,10 @@ func TestLargeValue(t *testing.T) {
 		}
 
 		// An agent that starts again has it from its disk, also without members.
-		again := agent.Config{Members: c.addrs, Network: c.net.Host("10.0.1.2"),
-			Dir: filepath.Join(filepath.Dir(c.dirs[0]), "agent")}
+		again := agent.Config{Network: c.net.Host("10.0.1.2"), Dir: t.TempDir()}
+		for i := range members {
+			again.Members = append(again.Members, c.Host(i)+":7400")
+		}
 		starts := func() {
 			t.Helper()
 			a, err := agent.Open(t.Context(), again)
@@ -129,8 +130,8 @@ func TestLargeValue(t *testing.T) {
 			}
 		}
 		sent := func() (n int64) {
-			for i := range c.nodes {
-				n += c.net.Sent(c.host(i))
+			for i := range members {
+				n += c.net.Sent(c.Host(i))
 			}
 			return n
 		}
@@ -144,7 +145,7 @@ func TestLargeValue(t *testing.T) {
 		starts()
 
 		// What is lost for longer than a while is refused, and the old value stays.
-		c.kill(0)
+		c.Crash(0)
 		err = behind.Set(t.Context(), next[1:])
 		if !errors.Is(err, tiers.ErrUnavailable) {
 			t.Errorf("without a majority: %v", err)
@@ -158,14 +159,14 @@ func TestLargeValueReachesManyAgents(t *testing.T) {
 	onCluster(t, nil, func(t *testing.T, c *cluster) {
 		value := make([]byte, 3<<20)
 		_, _ = rand.NewChaCha8([32]byte{}).Read(value)
-		if _, err := large.Put(t.Context(), c.nodes[0].Tier(), large.Write{
+		if _, err := large.Put(t.Context(), c.Node(0).Tier(), large.Write{
 			Path: path, Value: value, Version: tiers.AnyVersion,
 		}); err != nil {
 			t.Fatal(err)
 		}
 		// Put returns at a quorum. The slower follower's catch-up must not count as relay traffic.
 		<-time.After(time.Second)
-		leader := slices.Index(c.addrs, c.nodes[0].Status().LeaderAddress)
+		leader := c.Leader()
 		open := func(cfg agent.Config) *agent.Agent {
 			t.Helper()
 			a, err := agent.Open(t.Context(), cfg)
@@ -178,7 +179,7 @@ func TestLargeValueReachesManyAgents(t *testing.T) {
 		var agents []*agent.Agent
 		for i := range 2 {
 			host := c.net.Host(fmt.Sprint("10.0.2.", i+1))
-			relay := open(agent.Config{Members: c.addrs[leader : leader+1], Network: host,
+			relay := open(agent.Config{Members: []string{c.Node(leader).Addr().String()}, Network: host,
 				Listen: fmt.Sprintf("10.0.2.%d:7400", i+1)})
 			for range 3 {
 				agents = append(agents, open(agent.Config{Members: []string{relay.Addr().String()},
@@ -186,8 +187,8 @@ func TestLargeValueReachesManyAgents(t *testing.T) {
 			}
 		}
 		copies := func() (all []float64) {
-			for i := range c.nodes {
-				all = append(all, float64(c.net.Sent(c.host(i)))/float64(len(value)))
+			for i := range members {
+				all = append(all, float64(c.net.Sent(c.Host(i)))/float64(len(value)))
 			}
 			return all
 		}

@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/clustertest"
 	"github.com/strata-coord/strata/internal/simnet"
 	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
@@ -20,31 +22,10 @@ func inCluster(t *testing.T, f func(t *testing.T, nodes []*coord.Node, network *
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		// memberlist does not wait for its last probe, which ends by its timeout
-		defer func() { <-time.After(time.Minute) }()
-		network := simnet.New(2)
-		var nodes []*coord.Node
-		join := []string{ip(0) + ":7400", ip(1) + ":7400", ip(2) + ":7400"}
-		for i, bind := range join {
-			n, err := coord.Open(t.Context(), coord.Config{
-				Name: fmt.Sprintf("m%d", i), Dir: t.TempDir(), Bind: bind, Join: join,
-				BootstrapExpect: 3, Network: network.Host(ip(i)),
-			})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer func() {
-				if err := n.Close(); err != nil {
-					t.Error(err)
-				}
-			}()
-			nodes = append(nodes, n)
-		}
-		for _, n := range nodes {
-			if err := n.Ready(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-		}
+		c := coordtest.NewCluster(t, 3, coordtest.Seed(2))
+		nodes := []*coord.Node{c.Node(0), c.Node(1), c.Node(2)}
+		// The simulator offers further faults, such as one-way partitions.
+		network := c.Network(0).(*clustertest.Machine).Net
 		f(t, nodes, network)
 	})
 }

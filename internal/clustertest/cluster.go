@@ -1,5 +1,6 @@
-// Package clustertest is the in-memory cluster fixture for tests: one tree, its session table, and
-// nodes that open sessions on demand. It has no replication and no network.
+// Package clustertest holds the in-memory fixtures for tests. A [Cluster] is one tree, its session
+// table, and nodes that open sessions on demand, without replication or a network. A [Machine] is a
+// simulated host for a real member or agent; package coord/coordtest builds whole clusters on it.
 package clustertest
 
 import (

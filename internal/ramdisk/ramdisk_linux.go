@@ -16,16 +16,21 @@ const (
 // Use points TMPDIR at a memory file system, unless TMPDIR is already set or there is not enough
 // space. Call it from TestMain.
 func Use() {
+	if dir := Dir(); dir != "" {
+		_ = os.Setenv("TMPDIR", dir) // Setenv fails only for invalid names
+	}
+}
+
+// Dir returns the directory that Use would select, or "" to keep the default.
+func Dir() string {
 	var s syscall.Statfs_t
 	if os.Getenv("TMPDIR") != "" || syscall.Statfs(folder, &s) != nil ||
 		s.Bavail < enough/uint64(s.Bsize) || s.Flags&noExec != 0 {
-		return
+		return ""
 	}
 	probe, err := os.MkdirTemp(folder, "strata")
-	if err != nil {
-		return
+	if err != nil || os.Remove(probe) != nil {
+		return ""
 	}
-	if os.Remove(probe) == nil {
-		_ = os.Setenv("TMPDIR", folder) // Setenv fails only for invalid names
-	}
+	return folder
 }

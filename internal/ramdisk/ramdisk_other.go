@@ -4,3 +4,6 @@ package ramdisk
 
 // Use does nothing on this platform.
 func Use() {}
+
+// Dir returns "" on this platform.
+func Dir() string { return "" }

@@ -35,6 +35,8 @@ const (
 const (
 	StrongDir = "strong" // the strong tier's log and snapshots
 	MetaFile  = "strata.json"
+	// InstanceFile replaces MetaFile in the directory of an instance with Role Auto.
+	InstanceFile = "instance.json"
 	// SpoolPattern matches the temporary files that hold a backup while it is verified.
 	SpoolPattern = "restore-*.spool"
 	lockFile     = "strata.lock"
@@ -114,11 +116,17 @@ func Open(path, name string) (*Dir, error) {
 	return d, nil
 }
 
-// StoredName returns the member name in the directory at path, or "" if it cannot be read. It
-// neither locks nor modifies the directory.
+// StoredName returns the name of the member or instance that owns the directory at path, or "" if
+// it cannot be read. It neither locks nor modifies the directory.
 func StoredName(path string) string {
-	var meta Meta
-	b, err := os.ReadFile(filepath.Join(path, MetaFile))
+	file := MetaFile
+	if IsInstance(path) {
+		file = InstanceFile
+	}
+	var meta struct {
+		Name string `json:"name"`
+	}
+	b, err := os.ReadFile(filepath.Join(path, file))
 	if err != nil || json.Unmarshal(b, &meta) != nil {
 		return ""
 	}
@@ -198,6 +206,10 @@ func (d *Dir) inspect(entries []fs.DirEntry, name string) error {
 	path := filepath.Join(d.path, MetaFile)
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
+		if IsInstance(d.path) {
+			return RoleError(d.path, "an instance with Role Auto",
+				"open it with Role Auto, or give this member another directory")
+		}
 		if err := checkZooKeeper(d.path); err != nil {
 			return err
 		}

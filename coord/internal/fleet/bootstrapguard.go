@@ -47,6 +47,10 @@ func (e *exchange) waitingFor() string {
 	}
 	e.bootstrap.mu.Lock()
 	defer e.bootstrap.mu.Unlock()
+	if e.bootstrap.reason == "" {
+		return fmt.Sprintf("looking for a cluster at %v, and bootstrapping one if none exists",
+			e.cfg.Join)
+	}
 	return e.bootstrap.reason
 }
 

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	instanceFile   = "instance.json"
+	instanceFile   = datadir.InstanceFile
 	instanceFormat = 1
 	// MemberDir is the subdirectory that holds the data directory of an instance's member.
 	MemberDir = "member"
@@ -125,12 +125,16 @@ func (d *Dir) checkOwnership() error {
 		return fmt.Errorf("coord: list data directory %s: %w", d.path, err)
 	}
 	own := func(e fs.DirEntry) bool { return e.Name() == instanceFile }
-	if !datadir.IsEmpty(entries) && !slices.ContainsFunc(entries, own) {
-		return fmt.Errorf("coord: %s: %w: it contains other files but no %s; choose an empty "+
-			"directory",
-			d.path, datadir.ErrForeignDir, instanceFile)
+	member := func(e fs.DirEntry) bool { return e.Name() == datadir.MetaFile }
+	switch {
+	case datadir.IsEmpty(entries), slices.ContainsFunc(entries, own):
+		return nil
+	case slices.ContainsFunc(entries, member):
+		return datadir.RoleError(d.path, "a member with a fixed role",
+			"open it with Role Voter or Replica, or give this instance another directory")
 	}
-	return nil
+	return fmt.Errorf("coord: %s: %w: it contains other files but no %s; choose an empty directory",
+		d.path, datadir.ErrForeignDir, instanceFile)
 }
 
 // create initializes an empty directory.

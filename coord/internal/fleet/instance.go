@@ -145,7 +145,7 @@ func (i *Instance) MemberAddresses() []string { return i.peers.members() }
 func (i *Instance) Status() Status { return i.peers.status() }
 
 // WaitingFor describes what prevents the bootstrap of the first cluster. It returns "" if a cluster
-// exists or the reason is unknown.
+// exists.
 func (i *Instance) WaitingFor() string { return i.peers.waitingFor() }
 
 func (i *Instance) listen() error {

@@ -41,6 +41,7 @@ type Removal struct {
 	log         *slog.Logger
 	raft        *strong.Tier
 	affiliation *Affiliation
+	fleet       bool // removal is the routine way for an instance to lose its vote
 
 	mu          sync.Mutex // guards the fields below
 	removed     bool
@@ -49,7 +50,10 @@ type Removal struct {
 
 // NewRemoval returns the Removal of a member that is not known to be removed.
 func NewRemoval(c *Config) *Removal {
-	return &Removal{self: c.Name, log: c.Logger, raft: c.Raft, affiliation: c.Greeter.affiliation}
+	return &Removal{
+		self: c.Name, log: c.Logger, raft: c.Raft, affiliation: c.Greeter.affiliation,
+		fleet: c.Fleet,
+	}
 }
 
 // Err returns ErrExpelled while the member is removed, and otherwise nil.
@@ -83,6 +87,8 @@ func (x *Removal) set(removed bool) {
 	x.mu.Unlock()
 	x.raft.SetRemoved(removed)
 	switch {
+	case removed && !was && x.fleet:
+		x.log.Info("this instance is no longer a voter")
 	case removed && !was:
 		x.log.Error("this member was removed from the cluster and no longer serves clients",
 			"err", ErrExpelled)

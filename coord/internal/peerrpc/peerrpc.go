@@ -26,6 +26,11 @@ const (
 	MethodStatus  byte = 11 // instance status; instance status
 	MethodPaxos   byte = 12 // Paxos request; Paxos response
 	MethodRecruit byte = 13 // recruit request; empty
+
+	// The voters of a fleet serve these methods for the instances without a vote.
+	MethodForward      byte = 20 // cluster operation; its result
+	MethodForwardRead  byte = 21 // empty; the operation's next output, or empty at the end
+	MethodForwardWrite byte = 22 // the operation's next input, or empty at the end; empty
 )
 
 // Timeout limits Call and CallMember, including the dial.

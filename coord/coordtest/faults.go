@@ -1,0 +1,108 @@
+package coordtest
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Isolate partitions node i from all other nodes until [Cluster.Heal]. The node keeps running, and
+// its connections stall without being reset.
+func (c *Cluster) Isolate(i int) {
+	c.t.Helper()
+	c.node("Isolate", i)
+	c.logf("isolate node %d", i)
+	c.separate([][]int{{i}})
+}
+
+// Partition blocks all traffic between nodes in different groups until [Cluster.Heal]. The nodes
+// that are in no group, including agents that are added later, form one more group. Partitions
+// accumulate.
+func (c *Cluster) Partition(groups ...[]int) {
+	c.t.Helper()
+	named := slices.Concat(groups...)
+	if len(named) == 0 {
+		c.t.Fatalf("coordtest: Partition: the groups contain no node")
+	}
+	for k, i := range named {
+		c.node("Partition", i)
+		if slices.Contains(named[:k], i) {
+			c.t.Fatalf("coordtest: Partition: node %d is listed twice", i)
+		}
+	}
+	c.logf("partition %v from the other nodes", groups)
+	c.separate(groups)
+}
+
+func (c *Cluster) separate(groups [][]int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	named := slices.Concat(groups...)
+	var rest []int
+	for i := range c.nodes {
+		if !slices.Contains(named, i) {
+			rest = append(rest, i)
+		}
+	}
+	sides := [][]string{c.hosts(rest)}
+	for _, group := range groups {
+		sides = append(sides, c.hosts(group))
+	}
+	c.net.Partition(sides...)
+	c.separated = append(c.separated, named...)
+}
+
+// Heal removes all partitions. It neither restarts crashed nodes nor resets the latency, and does
+// not wait for the nodes to reconnect; see [Cluster.WaitReady].
+func (c *Cluster) Heal() {
+	c.t.Helper()
+	c.logf("heal the network")
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.separated = nil
+	c.net.Heal()
+}
+
+// SetLatency delays each message between nodes by a random time from low to high. The default is
+// 0.1 to 0.5 ms.
+func (c *Cluster) SetLatency(low, high time.Duration) {
+	c.t.Helper()
+	if low < 0 || high < low {
+		c.t.Fatalf("coordtest: SetLatency: %v to %v: want 0 <= low <= high", low, high)
+	}
+	c.logf("set the latency to between %v and %v", low, high)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.minLatency, c.maxLatency = low, high
+	c.net.SetDelay(low, high)
+}
+
+// ExpireSessions ends the sessions that the application holds on node i, without waiting for their
+// timeout. Their contexts, and those of their locks, are canceled with a cause that matches
+// [tiers.ErrSessionExpired]. Their ephemeral znodes are then deleted. If the node cannot reach a
+// quorum, ExpireSessions returns within five seconds, and the znodes may remain until the sessions
+// time out. The node opens a new session when it next needs one.
+func (c *Cluster) ExpireSessions(i int) {
+	c.t.Helper()
+	c.client("ExpireSessions", i)
+	c.logf("expire the sessions of node %d", i)
+	ctx, cancel := context.WithTimeout(context.Background(), syncTimeout)
+	defer cancel()
+	c.node("ExpireSessions", i).machine.ExpireSessions(ctx)
+}
+
+// LoseResponse drops the response to the next successful write at or below path that the
+// application makes through node i. The write is applied, but fails with an error that matches
+// [tiers.ErrUnknownOutcome]. Each call affects one write, unless the node crashes first. Recipes
+// that recover from a lost response by themselves, such as locks, do not return the error.
+func (c *Cluster) LoseResponse(i int, path string) {
+	c.t.Helper()
+	c.client("LoseResponse", i)
+	if !tiers.ValidPath(path) {
+		c.t.Fatalf("coordtest: LoseResponse: invalid path %q: want a path such as /orders", path)
+	}
+	c.logf("lose the response to the next write to %s through node %d", path, i)
+	c.node("LoseResponse", i).machine.LoseResponse(path)
+}

@@ -1,0 +1,118 @@
+package coord
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// An instance with Role Auto and no vote forwards cluster operations to a voter, so that the
+// application need not know which instances vote. This file defines the messages. Their structs are
+// encoded by field name, so the names are part of the wire format.
+//
+// Each operation has its own connection. One peerrpc.MethodForward call runs the operation, while
+// concurrent MethodForwardRead or MethodForwardWrite calls transfer a backup in chunks.
+
+// forwardOp names a forwarded operation.
+type forwardOp string
+
+const (
+	forwardProbe        forwardOp = "probe" // selects a voter, and checks that it still responds
+	forwardBackup       forwardOp = "backup"
+	forwardRestore      forwardOp = "restore"
+	forwardRoutes       forwardOp = "routes"
+	forwardUpgrade      forwardOp = "upgrade"
+	forwardChangeMember forwardOp = "change-member"
+	forwardMemberList   forwardOp = "member-list"
+	forwardReconfig     forwardOp = "reconfig"
+	forwardOutcome      forwardOp = "outcome"
+)
+
+// changesCluster reports whether the operation has an unknown outcome if its response is lost.
+func (op forwardOp) changesCluster() bool {
+	return !slices.Contains(
+		[]forwardOp{forwardProbe, forwardBackup, forwardMemberList, forwardOutcome}, op)
+}
+
+// forwardChunk is the size in bytes of the chunks of a forwarded backup.
+const forwardChunk = 256 << 10
+
+// forwardRequest is an operation and its arguments.
+type forwardRequest struct {
+	Cluster string // the caller's cluster ID
+	Op      forwardOp
+
+	Stale    bool
+	Routes   RouteChange
+	Member   string
+	Change   MemberChange
+	Force    bool
+	Reconfig tiers.Reconfig
+	Write    tiers.WriteID
+	Settle   bool
+}
+
+// forwardResult holds the result of an operation in the corresponding field.
+type forwardResult struct {
+	Err *forwardError
+
+	Quorum     bool // for forwardProbe: the voter is connected to a quorum
+	Backup     BackupInfo
+	Restored   Restored
+	Plan       RoutePlan
+	Upgrade    Upgrade
+	Members    []MemberProgress
+	Config     tiers.View
+	Outcome    tiers.Outcome // without its Err field
+	OutcomeErr *forwardError
+}
+
+// forwardedErrors lists the errors that keep their identity when they are forwarded. The indexes
+// are part of the wire format, so append new errors at the end.
+var forwardedErrors = []error{
+	context.Canceled, context.DeadlineExceeded, ErrBackup, ErrRestoring, ErrNotRestored,
+	ErrCantFollow, ErrOtherCluster, tiers.ErrUnknownOutcome, tiers.ErrUnavailable,
+	tiers.ErrStandalone, tiers.ErrReconfigInProgress, tiers.ErrNewConfigNoQuorum,
+	tiers.ErrBadArguments, tiers.ErrBadVersion, tiers.ErrNoAuth, tiers.ErrNoNode,
+	tiers.ErrNodeExists, tiers.ErrNotEmpty, tiers.ErrInvalidACL, tiers.ErrEphemeral,
+	tiers.ErrQuotaExceeded, tiers.ErrTooLarge, tiers.ErrBadValue, tiers.ErrSessionExpired,
+	tiers.ErrSessionMoved, tiers.ErrNoSpace, tiers.ErrContract, tiers.ErrClosed, tiers.ErrSealed,
+}
+
+// forwardError is an error that a voter has returned.
+type forwardError struct {
+	Message string
+	Kinds   []byte // the indexes of the forwardedErrors that it matches
+}
+
+// encodeForwardError returns nil if err is nil.
+func encodeForwardError(err error) *forwardError {
+	if err == nil {
+		return nil
+	}
+	e := &forwardError{Message: err.Error()}
+	for i, kind := range forwardedErrors {
+		if errors.Is(err, kind) {
+			e.Kinds = append(e.Kinds, byte(i))
+		}
+	}
+	return e
+}
+
+// decode returns e as an error, or nil if e is nil.
+func (e *forwardError) decode() error {
+	if e == nil {
+		return nil
+	}
+	return e
+}
+
+func (e *forwardError) Error() string { return e.Message }
+
+func (e *forwardError) Is(target error) bool {
+	i := slices.Index(forwardedErrors, target)
+	return i >= 0 && bytes.IndexByte(e.Kinds, byte(i)) >= 0
+}

@@ -1,0 +1,78 @@
+package clustertest
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+var errResponseLost = errors.New("the test has dropped the response")
+
+// LoseResponse makes the application's next successful write at or below path report an unknown
+// outcome. Each call affects one write.
+func (m *Machine) LoseResponse(path string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.lose = append(m.lose, path)
+}
+
+// KeepResponses cancels the calls of LoseResponse that have not affected a write yet.
+func (m *Machine) KeepResponses() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.lose = nil
+}
+
+// losesResponse reports whether a call of LoseResponse matches txn. If consume is true, that call
+// matches no further transaction.
+func (m *Machine) losesResponse(txn tiers.Txn, consume bool) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	i := slices.IndexFunc(m.lose, func(path string) bool {
+		return slices.ContainsFunc(txn.Ops, func(op tiers.Op) bool {
+			return op.Kind != tiers.OpCheck && tiers.AtOrBelow(op.Path, path)
+		})
+	})
+	if i >= 0 && consume {
+		m.lose = slices.Delete(m.lose, i, i+1)
+	}
+	return i >= 0
+}
+
+// InterceptTier implements simhook.Interceptor.
+func (m *Machine) InterceptTier(t tiers.Tier) tiers.Tier { return &lossyTier{t, m} }
+
+// lossyTier implements Machine.LoseResponse.
+type lossyTier struct {
+	tiers.Tier
+	machine *Machine
+}
+
+func (t *lossyTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	in := t.Tier.Submit(ctx, txn)
+	if !t.machine.losesResponse(txn, false) {
+		return in
+	}
+	out := tiers.Relay(in)
+	in.Then(func(r tiers.Receipt, err error) {
+		if err == nil && t.machine.losesResponse(txn, true) {
+			r, err = tiers.Receipt{}, &tiers.UnknownOutcomeError{
+				Cause: errResponseLost, Write: r.Write,
+			}
+		}
+		out.Complete(r, err)
+	})
+	return out
+}
+
+func (t *lossyTier) Follow(
+	ctx context.Context, q tiers.Query, after *tiers.Pending,
+) *tiers.Pending {
+	return t.Tier.Follow(ctx, q, after.Below())
+}
+
+func (t *lossyTier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(t.Tier, q) }
+
+func (t *lossyTier) Uncopied() tiers.Tier { return &lossyTier{tiers.Uncopied(t.Tier), t.machine} }

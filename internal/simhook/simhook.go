@@ -1,0 +1,27 @@
+// Package simhook lets a simulated machine inject faults into a node or an agent. The simulator is
+// passed as Config.Network and detected by its methods, so applications never link it.
+package simhook
+
+import "github.com/strata-coord/strata/tiers"
+
+// Interceptor is implemented by a network that also intercepts the application's requests.
+type Interceptor interface {
+	InterceptTier(tiers.Tier) tiers.Tier
+	InterceptSessions(tiers.SafeSessions) tiers.SafeSessions
+}
+
+// Tier returns t, wrapped by network if that is an Interceptor.
+func Tier(network any, t tiers.Tier) tiers.Tier {
+	if i, ok := network.(Interceptor); ok {
+		return i.InterceptTier(t)
+	}
+	return t
+}
+
+// Sessions returns table, wrapped by network if that is an Interceptor.
+func Sessions(network any, table tiers.SafeSessions) tiers.SafeSessions {
+	if i, ok := network.(Interceptor); ok {
+		return i.InterceptSessions(table)
+	}
+	return table
+}
