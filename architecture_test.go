@@ -78,7 +78,7 @@ var (
 			foreign: []string{"github.com/hashicorp/raft", "github.com/hashicorp/go-hclog"},
 		},
 		{
-			folder: "tiers/strong", own: []string{"tiers!", "tiers/internal", "tiers/strong", "internal/peernet", "internal/wire", "internal/freespace", "internal/sleepclock"},
+			folder: "tiers/strong", own: []string{"tiers!", "tiers/internal", "tiers/strong", "internal/peernet", "internal/wire", "internal/freespace", "internal/sleepclock", "internal/requestid"},
 			foreign: []string{
 				"github.com/hashicorp/raft", "github.com/hashicorp/go-hclog", "golang.org/x/sync",
 			},
@@ -283,7 +283,7 @@ var (
 			},
 		},
 		{
-			folder: "coord/data", own: []string{"tiers!", "coord/internal/steps", "coord/data/large"},
+			folder: "coord/data", own: append([]string{"coord/data/large"}, recipes...),
 			foreign: []string{},
 		},
 		{
@@ -451,7 +451,7 @@ func TestArchitectureIsHeld(t *testing.T) {
 		importing("", "coord/x.go", "strata/tiers/strong", "strata/tiers/eventual", "strata/coord/internal/sessions"),
 		importing("", "coord/lock/x.go", "strata/session", "strata/tiers", "strata/coord/internal/steps"),
 		importing("of this module", "coord/lock/x.go", "strata/coord"),
-		importing("of this module", "coord/data/x.go", "strata/session"),
+		importing("of this module", "coord/data/x.go", "strata/coord/lock"),
 		importing("use internal/wire", "coord/x.go", "github.com/vmihailenco/msgpack/v5"),
 		importing("of this module", "coord/x.go", "strata/zkcompat"),
 		importing("of this module", "coord/x.go", "strata/tiers/internal/tree"),

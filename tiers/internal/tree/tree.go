@@ -43,15 +43,14 @@ type Tree struct {
 	mu sync.RWMutex
 	content
 
-	changes changes                    // the commit in progress
-	results []tiers.Result             // buffer for ApplyFor; apply goroutine only
-	fetched [64]*entry[string, packed] // buffer for Fetch; apply goroutine only
-	touched int                        // keeps the compiler from removing Fetch's loads
+	changes changes        // the commit in progress
+	results []tiers.Result // scratch space for ApplyBatch
 
 	staging staging      // the restore in progress, if any
 	history feed.History // guarded by mu
 	losses  lossTracker  // guarded by mu
 
+	summary      summary
 	snapshotting atomic.Bool // a Snapshot exists and has not been released
 }
 
