@@ -390,6 +390,15 @@ func TestArchitectureOfRecipes(t *testing.T) {
 	}
 }
 
+func TestApplicationsDoNotLinkTheSimulator(t *testing.T) {
+	linked := strings.Fields(runGo(t, ".", "list", "-deps", "./agent", "./coord", "./cmd/strata"))
+	for _, dir := range []string{"internal/clustertest", "internal/simdisk", "internal/simnet"} {
+		if slices.Contains(linked, module+"/"+dir) {
+			t.Errorf("applications link %s", dir)
+		}
+	}
+}
+
 // TestArchitectureIsHeld shows the checker what it must refuse, and what it must not.
 func TestArchitectureIsHeld(t *testing.T) {
 	file := func(name, pkg string, imports ...string) (string, string) {

@@ -2,10 +2,13 @@ package strong
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log" //nolint:depguard // hclog's interface names it
 	"log/slog"
+	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -75,10 +78,18 @@ func slogLevel(l hclog.Level) slog.Level {
 // Repeated messages are logged at debug level.
 func (h *hcLog) Log(level hclog.Level, msg string, args ...any) {
 	at := slogLevel(level) - 4
-	if at >= slog.LevelInfo && h.dedup.isRepeat(msg, args) {
+	if at >= slog.LevelInfo && (slices.ContainsFunc(args, isLocalClose) ||
+		h.dedup.isRepeat(msg, args)) {
 		at = slog.LevelDebug
 	}
 	h.l.Log(context.Background(), at, h.prefix()+msg, args...)
+}
+
+// isLocalClose reports whether arg is the error of a connection that this member has closed, as it
+// does during every shutdown.
+func isLocalClose(arg any) bool {
+	err, ok := arg.(error)
+	return ok && errors.Is(err, net.ErrClosed)
 }
 
 func (h *hcLog) prefix() string {
