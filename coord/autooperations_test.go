@@ -58,12 +58,14 @@ func TestAutoNonVoterForwardsOperations(t *testing.T) {
 		if err != nil || len(plan.Effects) != 1 || len(plan.Routes) < 2 {
 			t.Errorf("ChangeRoutes = %+v, %v", plan, err)
 		}
-		failed := voter.member().tier.Submit(ctx, tiers.Txn{
-			Ops: []tiers.Op{{Kind: tiers.OpDelete, Path: "/none", Version: tiers.AnyVersion}},
+		written, err := tiers.Do(ctx, voter.member().tier, tiers.Txn{
+			Ops: []tiers.Op{{Kind: tiers.OpCreate, Path: "/written", ACL: tiers.OpenACL}},
 		})
-		<-failed.Done()
-		if o, err := n.Outcome(ctx, failed.Write()); err != nil ||
-			!errors.Is(o.Err, tiers.ErrNoNode) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		if o, err := n.Outcome(ctx, written.Write); err != nil || o.Err != nil ||
+			o.Zxid != written.Zxid || o.Path != "/written" {
 			t.Errorf("Outcome = %+v, %v", o, err)
 		}
 

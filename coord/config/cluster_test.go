@@ -150,7 +150,8 @@ func TestMemberIsRemovedAndRouteRefuses(t *testing.T) {
 		if err := quick.Set(t.Context(), 1); err != nil {
 			t.Fatal(err)
 		}
-		if err := c.Node(0).ChangeMember(t.Context(), "m3", coord.RemoveMember, true); err != nil {
+		err = c.Node(0).ChangeMember(t.Context(), c.Node(2).Name(), coord.RemoveMember, true)
+		if err != nil {
 			t.Fatal(err)
 		}
 		if err := stays.value.Set(t.Context(), features{Checkout: "new"}); err != nil {

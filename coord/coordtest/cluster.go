@@ -113,6 +113,9 @@ func (c *Cluster) addMembers(count int, configure []func(int, *coord.Config)) []
 	for i := range configs {
 		if cfg := &configs[i]; cfg.Role == coord.Voter && cfg.BootstrapExpect == 0 {
 			cfg.BootstrapExpect = voters
+			if voters == 1 {
+				cfg.Join = nil // otherwise the only voter would wait to be added to a cluster
+			}
 		}
 	}
 	return configs
