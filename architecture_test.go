@@ -10,6 +10,8 @@ import (
 
 const module = "github.com/strata-coord/strata"
 
+const kerberosLibrary = "github.com/oiweiwei/gokrb5.fork/v9"
+
 // TestArchitecture enforces which packages may import which, and the rules for library code.
 func TestArchitecture(t *testing.T) {
 	files, err := sources(os.DirFS("."))
@@ -129,6 +131,10 @@ var (
 		},
 		{folder: "internal/jute", own: []string{}, foreign: []string{}},
 		{
+			folder: "zkcompat/kerberos", own: []string{"zkcompat!", "internal/reload"},
+			foreign: []string{kerberosLibrary},
+		},
+		{
 			folder: "zkcompat", own: []string{"tiers!", "zkcompat", "traffic!", "traffic/tally",
 				"internal/reload", "internal/certs", "internal/manifest", "internal/lifesigns",
 				"internal/requestid",
@@ -178,6 +184,7 @@ var (
 		{folder: "internal/atomicfile", own: []string{}, foreign: []string{}},
 		{folder: "internal/httpjson", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/notify", own: []string{"tiers!"}, foreign: []string{}},
+		{folder: "internal/align", own: []string{}, foreign: []string{}},
 		{folder: "internal/retry", own: []string{}, foreign: []string{}},
 		{
 			folder:  "internal/agentconn",
@@ -396,6 +403,22 @@ func TestApplicationsDoNotLinkTheSimulator(t *testing.T) {
 		if slices.Contains(linked, module+"/"+dir) {
 			t.Errorf("applications link %s", dir)
 		}
+	}
+}
+
+// TestOnlyKerberosUsersLinkKerberos checks that no library package depends on the Kerberos library,
+// directly or indirectly, except the one that applications import to enable Kerberos.
+func TestOnlyKerberosUsersLinkKerberos(t *testing.T) {
+	var linking []string
+	for line := range strings.Lines(runGo(t, ".", "list", "-f",
+		`{{.ImportPath}} {{join .Deps " "}}`, "./...")) {
+		name, deps, _ := strings.Cut(strings.TrimPrefix(line, module+"/"), " ")
+		if !in(name, programs...) && strings.Contains(deps, kerberosLibrary) {
+			linking = append(linking, name)
+		}
+	}
+	if want := []string{"zkcompat/kerberos"}; !slices.Equal(linking, want) {
+		t.Errorf("packages that link the Kerberos library: %v, want %v", linking, want)
 	}
 }
 

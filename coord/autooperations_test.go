@@ -195,7 +195,7 @@ func TestAutoDirectoryIsRecognized(t *testing.T) {
 		for name, c := range map[string]struct{ got, want error }{
 			"as a member":    {second(Open(t.Context(), cfg)), ErrForeignDir},
 			"as an instance": {second(Open(t.Context(), auto)), ErrForeignDir},
-			"restore":        {second(RestoreDir(t.Context(), new(bytes.Buffer), cfg)), ErrNotEmpty},
+			"restore":        {second(RestoreDir(t.Context(), nil, cfg)), ErrNotEmpty},
 			"non-voter":      {recoverErr, ErrNoState},
 		} {
 			if !errors.Is(c.got, c.want) || strings.Contains(c.got.Error(), "not a Strata") ||

@@ -55,7 +55,8 @@ func TestConfiguredSessionTimeout(t *testing.T) {
 					}
 					n.Close()
 				}
-				if !errors.Is(err, tiers.ErrBadArguments) || !strings.Contains(err.Error(), x.want) {
+				if !errors.Is(err, tiers.ErrBadArguments) ||
+					!strings.Contains(err.Error(), x.want) {
 					t.Errorf("%+v: got %v", x, err)
 				}
 			}

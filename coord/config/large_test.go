@@ -179,8 +179,8 @@ func TestLargeValueReachesManyAgents(t *testing.T) {
 		var agents []*agent.Agent
 		for i := range 2 {
 			host := c.net.Host(fmt.Sprint("10.0.2.", i+1))
-			relay := open(agent.Config{Members: []string{c.Node(leader).Addr().String()}, Network: host,
-				Listen: fmt.Sprintf("10.0.2.%d:7400", i+1)})
+			relay := open(agent.Config{Members: []string{c.Node(leader).Addr().String()},
+				Network: host, Listen: fmt.Sprintf("10.0.2.%d:7400", i+1)})
 			for range 3 {
 				agents = append(agents, open(agent.Config{Members: []string{relay.Addr().String()},
 					Network: host}))

@@ -133,7 +133,8 @@ func TestFaultsOfMembersAndAgents(t *testing.T) {
 		}{1: c.Node(1), a: c.Agent(a)} {
 			takeOver := func() time.Duration {
 				begin := time.Now()
-				if err := must(lock.New(c.Node(0), "/locks/x").Acquire(ctx)).Release(ctx); err != nil {
+				held := must(lock.New(c.Node(0), "/locks/x").Acquire(ctx))
+				if err := held.Release(ctx); err != nil {
 					t.Fatal(err)
 				}
 				return time.Since(begin)
