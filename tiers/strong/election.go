@@ -78,9 +78,10 @@ func (el *elections) run(ctx context.Context) {
 	var moved <-chan struct{}    // ends a rest early
 	var lastIndex uint64
 	for {
-		due := tick.C // a ticker without a receiver does not wake the process
+		due := tick.C
 		if rested != nil {
 			due = rested
+			tick.Stop()
 		} else {
 			moved = nil
 		}
@@ -93,9 +94,8 @@ func (el *elections) run(ctx context.Context) {
 		case <-broken:
 			held = epoch{} // poll again at the next tick, to avoid a busy loop
 		}
-		select {
-		case <-tick.C: // discard a tick from the time of a rest
-		default:
+		if rested != nil {
+			tick.Reset(el.detector.interval)
 		}
 		select {
 		case elected := <-outcome:
