@@ -88,7 +88,8 @@ func (x *scalingSchedule) runRound() {
 		<-time.After(10 * time.Second)
 	default:
 		stop := running[:1+x.rand.IntN(len(running)-1)]
-		if len(stop) > 1 && len(x.voters()) >= 3 && x.rand.IntN(2) == 0 {
+		if len(stop) > 1 && len(x.voters()) >= 3 && x.rand.IntN(2) == 0 &&
+			!x.wouldKeepVote(stop, len(running)-len(stop)) {
 			x.t.Logf("crash %d; voters %v", stop[0], x.voters())
 			x.kill(stop[0])
 			stop = stop[1:]
@@ -96,6 +97,14 @@ func (x *scalingSchedule) runRound() {
 		x.t.Logf("stop %v of %v, %v apart; voters %v", stop, running, gap, x.voters())
 		x.stopStaggered(stop, gap)
 	}
+}
+
+// wouldKeepVote reports whether stop[0] would remain a voter if it crashed while the rest of stop
+// shut down. A failed voter is kept if no survivor can replace it and no other voter is leaving.
+func (x *scalingSchedule) wouldKeepVote(stop []int, survivors int) bool {
+	voters := x.voters()
+	votes := func(i int) bool { return slices.Contains(voters, i) }
+	return votes(stop[0]) && survivors < len(voters) && !slices.ContainsFunc(stop[1:], votes)
 }
 
 // pickStopped selects stopped instances to start, and wipes some of their directories.
