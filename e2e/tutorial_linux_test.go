@@ -17,7 +17,8 @@ import (
 
 // These tests run each tutorial as one Bash script, on free loopback ports. A code block that
 // starts with "// NAME.go" is saved as that file; every other block is executed. A command with
-// the comment "# prints TEXT" must print TEXT, and one with "# fails" must exit with an error.
+// the comment `# output includes "TEXT"` must print TEXT, and one with `# fails` must exit with
+// an error.
 
 // tutorialPrelude defines the assertions. prints retries, because the script runs faster than a
 // reader types and some changes propagate asynchronously.
@@ -91,7 +92,7 @@ func tutorialScript(t *testing.T, page string) string {
 	}
 
 	goFile := regexp.MustCompile(`^// (\w+\.go)\n`)
-	assertion := regexp.MustCompile(`^(.*?) +# (?:prints (.+)|fails\b.*)\n`)
+	assertion := regexp.MustCompile(`^(.*?) +# (?:output includes "(.+)"|fails\b.*)\n`)
 	quote := func(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 	var script strings.Builder
 	script.WriteString(tutorialPrelude)
