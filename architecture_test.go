@@ -205,7 +205,17 @@ var (
 			foreign: []string{"google.golang.org/grpc", "google.golang.org/genproto/googleapis/rpc"},
 		},
 		{folder: "coord/lock/fence", own: []string{}, foreign: []string{}},
-		{folder: "coord/lock", own: recipes, foreign: []string{}},
+		{folder: "coord/lock", own: append([]string{"coord/internal/sharding"}, recipes...), foreign: []string{}},
+		{folder: "coord/internal/sharding", own: recipes, foreign: []string{}},
+		{
+			folder: "coord/shard/shardgrpc", own: []string{"coord/shard!", "coord/lock/fence"},
+			foreign: []string{"google.golang.org/grpc"},
+		},
+		{
+			folder:  "coord/shard",
+			own:     append([]string{"coord/internal/sharding", "coord/lock!", "coord/lock/fence!"}, recipes...),
+			foreign: []string{},
+		},
 		{
 			folder: "coord/discovery/discoverygrpc", own: []string{"tiers!", "coord/discovery!"},
 			foreign: []string{"google.golang.org/grpc"},
@@ -361,7 +371,7 @@ var (
 // TestArchitectureOfRecipes: a program that uses a recipe, and is no member, links no engine.
 func TestArchitectureOfRecipes(t *testing.T) {
 	list := exec.Command("go", "list", "-deps", "./agent", "./session", "./coord/lock", "./coord/discovery", "./coord/config",
-		"./coord/data")
+		"./coord/data", "./coord/shard")
 	out, err := list.Output()
 	if err != nil {
 		t.Fatalf("%v: %v", list, err)

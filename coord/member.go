@@ -249,7 +249,9 @@ func (m *member) openTiers(
 	register.table.Store(m.sessions)
 	m.table.SetSessions(m.sessions)
 	m.peers.Serve(m.sessions)
-	m.tier = newValidatingTier(m.sessions.Tier(), m.strong, m.cfg.CheckValues)
+	validating := newValidatingTier(m.sessions.Tier(), m.strong, m.cfg.CheckValues)
+	validating.feed = (&agentFeeder{m}).Feed
+	m.tier = validating
 	return m.agreement.Activate(m.table.Apply, m.table.RejectAll)
 }
 

@@ -9,9 +9,12 @@ import (
 
 func TestWrappersForwardCapabilities(t *testing.T) {
 	wrappertest.Check(t, wrappertest.Wrapper{
-		Type:          "validatingTier",
-		Wrap:          func(inner tiers.Tier) tiers.Tier { return &validatingTier{Tier: inner} },
-		HidesFeed:     "it wraps only a member's router, which has no feeds",
+		Type: "validatingTier",
+		Wrap: func(inner tiers.Tier) tiers.Tier {
+			return &validatingTier{Tier: inner, feed: func(q tiers.FeedQuery) (tiers.Feed, error) {
+				return tiers.FeedOf(inner, q)
+			}}
+		},
 		HidesUncopied: "it wraps only a member's router, which has no cache",
 	}, wrappertest.Wrapper{
 		Type:          "customTier",

@@ -118,7 +118,5 @@ func (c *claim) awaitCreate(ctx context.Context) error {
 // joinContexts returns a child of ctx that is also canceled, with the same cause, when other is
 // done.
 func joinContexts(ctx, other context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
-	return ctx, func() { stop(); cancel(context.Canceled) }
+	return steps.JoinContexts(ctx, other)
 }

@@ -4,24 +4,24 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
-	"sync"
+	"time"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
-	"github.com/strata-coord/strata/internal/notify"
-	"github.com/strata-coord/strata/internal/retry"
-	"github.com/strata-coord/strata/session"
+	"github.com/strata-coord/strata/coord/internal/sharding"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // MaxShards and MaxWeight limit the number of shards and a member's weight in [Shards].
 const (
-	MaxShards = 10_000
-	MaxWeight = 1_000_000
+	MaxShards = sharding.MaxShards
+	MaxWeight = sharding.MaxWeight
 )
 
 // ErrNoOwner is returned by [Shards.Owner] for a shard that currently has no owner.
 var ErrNoOwner = errors.New("shard has no owner")
+
+// ErrShardMismatch is returned by [Shards.Join] if running members use another shard count, or if
+// package shard uses the path.
+var ErrShardMismatch = sharding.ErrMismatch
 
 // Shards distributes a fixed number of shards among the processes (members) that have joined, in
 // proportion to their weights. It moves as few shards as possible when members join or leave. A
@@ -34,13 +34,17 @@ var ErrNoOwner = errors.New("shard has no owner")
 //	leader     an Election of the member that computes the assignment
 //	shards/N   the lock of shard N
 //	kept       assignments reserved by KeepShards
+//	count      the number of shards, with one ephemeral child per member
+//
+// Package shard adds secondaries, prepared moves and request routing.
 type Shards struct {
 	queue queue
 	count int
 }
 
 // NewShards returns a set of count shards, numbered from 0, at path. All members must use the same
-// count, which is at most [MaxShards]. NewShards does not contact the cluster.
+// count, which is at most [MaxShards]; it can change only while no member is running. NewShards
+// does not contact the cluster.
 func NewShards(node Node, path string, count int, opts ...Option) *Shards {
 	return &Shards{count: count, queue: queue{node: node, path: path, options: newOptions(opts),
 		recipe: "shards"}}
@@ -55,9 +59,12 @@ func NewShards(node Node, path string, count int, opts ...Option) *Shards {
 // session has ended. If own returns early, the shard is released and acquired again after a pause
 // of up to one second. token is the shard's fencing token; see [Held.Token].
 //
+// With [Healthy], the check runs once for the whole member. After the given number of consecutive
+// failures, the member gives up all its shards. It gets none until the check has passed as often.
+//
 // If the session is lost, Join rejoins with a new one. After ctx is done, Join returns nil once all
 // calls to own have returned and all shards have been released or lost. It returns an error only
-// for permanent failures.
+// for permanent failures, such as [ErrShardMismatch].
 func (s *Shards) Join(
 	ctx context.Context, weight int, own func(ctx context.Context, shard int, token int64),
 ) error {
@@ -70,19 +77,59 @@ func (s *Shards) Join(
 		return fmt.Errorf("join %s: %w: KeepShards needs an Identifier", s.queue.path,
 			tiers.ErrBadArguments)
 	}
-	var running sync.WaitGroup
-	defer running.Wait()
-	inner, stop := context.WithCancel(ctx)
-	defer stop()
-	running.Go(func() { s.lead(inner) })
-	err := s.queue.retryWithSession(ctx, func(session *session.Session) error {
-		return s.member(ctx, session,
-			weight, own)
-	})
-	if ctx.Err() != nil {
-		return nil
+	q := &s.queue
+	err := sharding.NewMember(sharding.Config{
+		Path: q.path,
+		Layout: &sharding.Lists{
+			Path: q.path, Count: s.count, Name: string(q.identifier), Keep: q.keep,
+		},
+		Weight: weight,
+		Health: sharding.Health{
+			Check: q.policy.check, Interval: q.policy.every, Threshold: q.policy.failures,
+		},
+		Session: q.session,
+		Campaign: func(ctx context.Context, path string) (sharding.Lock, error) {
+			return NewElection(q.node, path).Campaign(ctx, q.identifier)
+		},
+		Own: func(ctx context.Context, _ string, shard int) error {
+			return s.ownShard(ctx, shard, own)
+		},
+		Lost: s.lostError,
+	}).Run(ctx)
+	if err != nil {
+		return fmt.Errorf("join %s: %w", q.path, err)
 	}
-	return fmt.Errorf("join %s: %w", s.queue.path, err)
+	return nil
+}
+
+// ownShard acquires a shard's lock, calls own once and releases the lock.
+func (s *Shards) ownShard(
+	ctx context.Context, shard int, own func(context.Context, int, int64),
+) error {
+	q := s.queue
+	q.path = sharding.LockPath(q.path, shard)
+	q.name, q.predecessor = q.options.mutexName, mutexPredecessor
+	q.policy.check = nil // the member runs it once for all shards
+	held, err := q.take(ctx)
+	if err != nil {
+		return err
+	}
+	// Release blocks at most until the session ends, which also frees the lock.
+	defer func() { _ = held.Release(context.WithoutCancel(ctx)) }()
+	both, stop := joinContexts(held.Context(), ctx)
+	defer stop()
+	if both.Err() == nil && ctx.Err() == nil {
+		own(both, shard, held.Token())
+	}
+	return nil
+}
+
+// lostError returns the cause with which a failure of the member cancels its shards.
+func (s *Shards) lostError(cause error) error {
+	if unhealthy := (*sharding.UnhealthyError)(nil); errors.As(cause, &unhealthy) {
+		return &LostError{Path: s.queue.path, Reason: Unhealthy, Cause: unhealthy.Err}
+	}
+	return fmt.Errorf("%s: %w: %w", s.queue.path, ErrLost, cause)
 }
 
 // Owner returns the current owner of a shard, using a linearizable read. The Data field holds the
@@ -91,7 +138,8 @@ func (s *Shards) Owner(ctx context.Context, shard int) (Leader, error) {
 	session, err := s.queue.session(ctx)
 	var owner Leader
 	if err == nil {
-		owner, err = firstContender(ctx, session.Tier(), s.lockPath(shard), nil)
+		owner, err = firstContender(ctx, session.Tier(), sharding.LockPath(s.queue.path, shard),
+			nil)
 	}
 	if err == nil && owner.None() {
 		err = ErrNoOwner
@@ -102,123 +150,17 @@ func (s *Shards) Owner(ctx context.Context, shard int) (Leader, error) {
 	return owner, nil
 }
 
-func (s *Shards) membersPath() string { return s.queue.path + "/members" }
-
-func (s *Shards) lockPath(shard int) string {
-	return s.queue.path + "/shards/" +
-		strconv.Itoa(shard)
-}
-
-// member registers a member in the given session and runs it until the session ends or ctx is done.
-func (s *Shards) member(ctx context.Context, session *session.Session, weight int,
-	own func(context.Context, int, int64)) error {
-	if k := session.Tier().Contract(s.queue.path); !k.Multi || !k.Conditional {
-		return &tiers.ContractError{Tier: k.Tier, Path: s.queue.path, What: "shards",
-			Hint: "route the path to the strong tier"}
-	}
-	id := newID()
-	data := target{Weight: weight, Name: string(s.queue.identifier)}.encode()
-	c := newClaim(session, s.membersPath(), id, s.queue.policy, ephemeral(s.membersPath(), id, data,
-		tiers.Ephemeral))
-	err := c.enter(ctx)
-	if err == nil {
-		err = s.work(ctx, c, own)
-	}
-	lost := ctx.Err() == nil && c.ctx.Err() != nil
-	c.leave(context.WithoutCancel(ctx)) // blocks at most until the session ends
-	if lost {
-		// Report the lost membership as an expired session, so that the caller rejoins.
-		return fmt.Errorf("%w: %w", tiers.ErrSessionExpired, err)
-	}
-	return err
-}
-
-// work runs the shards assigned to the member until its claim ends or ctx is done.
-func (s *Shards) work(ctx context.Context, c *claim, own func(context.Context, int, int64)) error {
-	here, stop := joinContexts(ctx, c.ctx)
-	w := &worker{shards: s, own: own, ctx: here, at: make(map[int]context.CancelFunc)}
-	err := w.follow(here, c)
-	stop()
-	// Deregister before waiting for the callbacks, so that reassignment can start. The new owners
-	// wait for this member's shard locks.
-	c.leave(context.WithoutCancel(ctx))
-	w.running.Wait()
-	return err
-}
-
-// worker runs the shards of one member. Only the goroutine that runs follow accesses its map.
-type worker struct {
-	shards  *Shards
-	own     func(context.Context, int, int64)
-	ctx     context.Context
-	at      map[int]context.CancelFunc // cancels each shard that is owned or being acquired
-	running sync.WaitGroup
-}
-
-// follow watches the member's znode and applies each new assignment, until ctx is done.
-func (w *worker) follow(ctx context.Context, c *claim) error {
-	wake := notify.NewSignal()
-	defer c.tier.Unwatch(wake, "", tiers.ScopeAny)
-	loop := notify.Loop{Wake: wake, Retryable: steps.Retryable}
-	return loop.Run(ctx, func() (bool, error) {
-		view, err := c.tier.Read(ctx, tiers.Query{
-			Path: c.path(), Want: tiers.WantData, Watch: &tiers.WatchSpec{Watcher: wake,
-				Scope: tiers.ScopeData}})
-		if errors.Is(err, tiers.ErrNoNode) {
-			c.lose(Deleted, nil)
-		}
-		if err != nil || ctx.Err() != nil {
-			return false, err
-		}
-		to, err := decodeTarget(view.Data)
-		if err == nil {
-			w.applyAssignment(to.Shards)
-		}
-		return false, err
-	})
-}
-
-// applyAssignment starts a goroutine for each newly assigned shard and cancels the shards that are
-// no longer assigned.
-func (w *worker) applyAssignment(shards []int) {
-	wanted := make(map[int]bool, len(shards))
-	for _, shard := range shards {
-		wanted[shard] = true
-		if w.at[shard] == nil {
-			ctx, cancel := context.WithCancel(w.ctx)
-			w.at[shard] = cancel
-			w.running.Go(func() { w.ownShard(ctx, shard) })
-		}
-	}
-	for shard, cancel := range w.at {
-		if !wanted[shard] {
-			cancel()
-			delete(w.at, shard)
-		}
-	}
-}
-
-// ownShard repeatedly acquires a shard's lock and runs the callback, until ctx is done.
-func (w *worker) ownShard(ctx context.Context, shard int) {
-	q := w.shards.queue
-	q.path, q.name, q.predecessor = w.shards.lockPath(shard), q.options.mutexName, mutexPredecessor
-	m := &Mutex{q}
-	var backoff retry.Backoff
-	for ctx.Err() == nil {
-		if held, err := m.Acquire(ctx); err == nil {
-			w.work(ctx, shard, held)
-		}
-		_ = backoff.Wait(ctx) // pause after a failed acquisition or an early return of own
-	}
-}
-
-// work calls own once and then releases the shard's lock.
-func (w *worker) work(ctx context.Context, shard int, held *Held) {
-	// Release blocks at most until the session ends, which also frees the lock.
-	defer func() { _ = held.Release(context.WithoutCancel(ctx)) }()
-	both, stop := joinContexts(held.Context(), ctx)
-	defer stop()
-	if both.Err() == nil {
-		w.own(both, shard, held.Token())
-	}
+// KeepShards reserves the shards of a [Shards] member for a grace period after it leaves or loses
+// its session. If the member rejoins in time, it gets the same shards back and no other shard
+// moves, so a rolling restart causes no rebalancing. The shards have no owner in the meantime, and
+// are reassigned when the grace period ends.
+//
+// Each member needs a unique [Identifier], by which it is recognized, and all members must use the
+// same grace period. To leave permanently, a member should first rejoin with weight 0, which
+// reassigns its shards immediately.
+//
+// The member that assigns the shards measures the grace period from the moment it notices the
+// absence. If another member takes over that role, the period restarts.
+func KeepShards(grace time.Duration) Option {
+	return func(o *options) { o.keep = max(grace, 0) }
 }

@@ -1,4 +1,4 @@
-package lock
+package sharding
 
 import (
 	"cmp"
@@ -12,31 +12,16 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// KeepShards reserves the shards of a [Shards] member for a grace period after it leaves or loses
-// its session. If the member rejoins in time, it gets the same shards back and no other shard
-// moves, so a rolling restart causes no rebalancing. The shards have no owner in the meantime, and
-// are reassigned when the grace period ends.
-//
-// Each member needs a unique [Identifier], by which it is recognized, and all members must use the
-// same grace period. To leave permanently, a member should first rejoin with weight 0, which
-// reassigns its shards immediately.
-//
-// The member that assigns the shards measures the grace period from the moment it notices the
-// absence. If another member takes over that role, the period restarts.
-func KeepShards(grace time.Duration) Option {
-	return func(o *options) { o.keep = max(grace, 0) }
-}
-
 // keptPath returns the path of a persistent znode that stores the assignments of named members as a
 // JSON list of targets. Only the elected assigner writes it, in the same transaction as the
 // members' znodes.
-func (s *Shards) keptPath() string { return s.queue.path + "/kept" }
+func (l *Lists) keptPath() string { return l.Path + "/kept" }
 
 // readKept returns the data of the znode at keptPath, and creates the znode if it is missing.
 func (a *assigner) readKept(ctx context.Context) ([]byte, error) {
-	view, err := a.claim.tier.Read(ctx, tiers.Query{Path: a.keptPath(), Want: tiers.WantData})
+	view, err := a.term.tier().Read(ctx, tiers.Query{Path: a.keptPath(), Want: tiers.WantData})
 	if errors.Is(err, tiers.ErrNoNode) {
-		return nil, steps.MakeAll(ctx, a.claim.tier, a.keptPath())
+		return nil, steps.MakeAll(ctx, a.term.tier(), a.keptPath())
 	}
 	return view.Data, err
 }
@@ -105,7 +90,7 @@ func (a *assigner) applyGracePeriod(
 			since = now
 		}
 		gone[t.Name] = since
-		ends := since.Add(a.queue.keep)
+		ends := since.Add(a.Keep)
 		if !now.Before(ends) {
 			continue // the grace period is over, so the reservation is dropped
 		}

@@ -1,11 +1,9 @@
-package lock
+package sharding
 
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -14,74 +12,21 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// target is the JSON data of a member's znode in [Shards]. It holds the weight and name that the
-// member declared, and the shards assigned to it.
-type target struct {
-	Weight int    `json:"weight"`
-	Name   string `json:"name,omitempty"`
-	Shards []int  `json:"shards,omitempty"`
-}
-
-func (t target) encode() []byte {
-	data, _ := json.Marshal(t) // a target always marshals
-	return data
-}
-
-var errInvalidTarget = errors.New("znode data is not a valid shard assignment")
-
-func decodeTarget(data []byte) (target, error) {
-	var t target
-	if err := json.Unmarshal(data, &t); err != nil {
-		return target{}, fmt.Errorf("%w: %w", errInvalidTarget, err)
-	}
-	if err := t.check(); err != nil {
-		return target{}, err
-	}
-	return t, nil
-}
-
-func (t target) check() error {
-	if t.Weight < 0 || t.Weight > MaxWeight || len(t.Shards) > MaxShards ||
-		slices.ContainsFunc(t.Shards, func(shard int) bool {
-			return shard < 0 ||
-				shard >= MaxShards
-		}) {
-		return fmt.Errorf("%w: weight or shard number out of range", errInvalidTarget)
-	}
-	return nil
-}
-
-// lead campaigns to become the assigner, and assigns shards whenever it wins, until ctx is done.
-func (s *Shards) lead(ctx context.Context) {
-	e := NewElection(s.queue.node, s.queue.path+"/leader")
-	var backoff retry.Backoff
-	for ctx.Err() == nil {
-		if leading, err := e.Campaign(ctx, s.queue.identifier); err == nil {
-			s.assignAll(ctx, leading.Held)
-			// Resign blocks at most until the session ends, which also ends the leadership.
-			_ = leading.Resign(context.WithoutCancel(ctx))
-		}
-		_ = backoff.Wait(ctx)
-	}
-}
-
-// assigner holds the state of the member that was elected to assign shards. Only the goroutine that
-// runs assignAll uses it.
+// assigner is the coordinator of the [Lists] layout. Only the goroutine that runs coordinate uses
+// it.
 type assigner struct {
-	*Shards
-	claim        *claim // the claim on the leadership
+	*Lists
+	term         term
 	wake         notify.Signal
 	missingSince map[string]time.Time // when each absent member was first missed, by name
 }
 
-// assignAll recomputes the shard assignment after every membership change, until ctx is done or the
-// leadership is lost. Only the elected assigner watches the member list.
-func (s *Shards) assignAll(ctx context.Context, leading *Held) {
-	ctx, stop := joinContexts(ctx, leading.Context())
-	defer stop()
-	a := &assigner{Shards: s, claim: leading.claim, wake: notify.NewSignal(),
+// coordinate recomputes the assignment after every membership change. It retries all errors itself,
+// because a new assigner would restart the grace periods.
+func (l *Lists) coordinate(ctx context.Context, t term) error {
+	a := &assigner{Lists: l, term: t, wake: notify.NewSignal(),
 		missingSince: make(map[string]time.Time)}
-	defer a.claim.tier.Unwatch(a.wake, "", tiers.ScopeAny)
+	defer t.tier().Unwatch(a.wake, "", tiers.ScopeAny)
 	var backoff retry.Backoff
 	for ctx.Err() == nil {
 		next, err := a.assignOnce(ctx)
@@ -93,6 +38,7 @@ func (s *Shards) assignAll(ctx context.Context, leading *Held) {
 		backoff.Reset()
 		a.awaitChange(ctx, next)
 	}
+	return context.Cause(ctx)
 }
 
 // awaitChange waits for a membership change, or until next if it is not zero. The caller checks
@@ -120,12 +66,13 @@ type shardMember struct {
 // is still the assigner and no member's znode has changed since it was read, so a shard is never
 // assigned twice. next is when the earliest grace period ends, or zero if none is running.
 func (a *assigner) assignOnce(ctx context.Context) (next time.Time, err error) {
-	seats, err := a.members(ctx)
+	seats, err := a.readMembers(ctx, a.term.tier(),
+		&tiers.WatchSpec{Watcher: a.wake, Scope: tiers.ScopeChildren})
 	if err != nil {
 		return next, err
 	}
 	var was []byte
-	if a.queue.keep > 0 {
+	if a.Keep > 0 {
 		if was, err = a.readKept(ctx); err != nil {
 			return next, err
 		}
@@ -135,9 +82,9 @@ func (a *assigner) assignOnce(ctx context.Context) (next time.Time, err error) {
 	for i, m := range seats {
 		shares[i] = m.share
 	}
-	ops := []tiers.Op{{Kind: tiers.OpCheck, Path: a.claim.path(), Version: tiers.AnyVersion}}
+	var ops []tiers.Op
 	changed := false
-	for i, shards := range assign(a.count, shares) {
+	for i, shards := range assign(a.Count, shares) {
 		m := &seats[i]
 		same := slices.Equal(shards, m.Shards)
 		m.Shards = shards
@@ -152,7 +99,7 @@ func (a *assigner) assignOnce(ctx context.Context) (next time.Time, err error) {
 			changed = true
 		}
 	}
-	if a.queue.keep > 0 {
+	if a.Keep > 0 {
 		if now := encodeKept(seats); !bytes.Equal(now, was) {
 			ops = append(ops, tiers.Op{Kind: tiers.OpSetData, Path: a.keptPath(), Data: now,
 				Version: tiers.AnyVersion})
@@ -162,22 +109,22 @@ func (a *assigner) assignOnce(ctx context.Context) (next time.Time, err error) {
 	if !changed {
 		return next, nil
 	}
-	_, err = tiers.Do(ctx, a.claim.tier, tiers.Txn{Session: a.claim.session.ID(), Ops: ops})
+	_, err = a.term.commit(ctx, ops...)
 	return next, err
 }
 
-// members reads the current members and sets a watch on the member list.
-func (a *assigner) members(ctx context.Context) ([]shardMember, error) {
-	t := a.claim.tier
-	view, err := t.Read(ctx, tiers.Query{
-		Path: a.membersPath(), Want: tiers.WantChildren, Watch: &tiers.WatchSpec{Watcher: a.wake,
-			Scope: tiers.ScopeChildren}})
+// readMembers reads the current members. watch, if not nil, is set on the member list.
+func (l *Lists) readMembers(
+	ctx context.Context, t tiers.Tier, watch *tiers.WatchSpec,
+) ([]shardMember, error) {
+	view, err := t.Read(ctx,
+		tiers.Query{Path: l.membersPath(), Want: tiers.WantChildren, Watch: watch})
 	if err != nil {
 		return nil, err
 	}
 	var seats []shardMember
 	for _, name := range view.Children {
-		view, err := t.Read(ctx, tiers.Query{Path: a.membersPath() + "/" + name,
+		view, err := t.Read(ctx, tiers.Query{Path: l.membersPath() + "/" + name,
 			Want: tiers.WantData})
 		if errors.Is(err, tiers.ErrNoNode) {
 			continue
@@ -186,7 +133,7 @@ func (a *assigner) members(ctx context.Context) ([]shardMember, error) {
 		}
 		to, err := decodeTarget(view.Data)
 		if err != nil {
-			continue // ignore znodes that Shards did not create
+			continue // ignore znodes that lock.Shards did not create
 		}
 		seats = append(seats, shardMember{
 			target: to, id: name, here: true, version: view.Stat.Version, created: view.Stat.Czxid,

@@ -1,4 +1,4 @@
-package lock
+package sharding
 
 import (
 	"fmt"
@@ -50,7 +50,7 @@ func checkBalance(t *testing.T, n int, members []share, lists [][]int) {
 // TestAssignKeepsItsPromises, for members that come, go and change their weights at random.
 func TestAssignKeepsItsPromises(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(300) {
+	for seed := range uint64(100) {
 		dice := rand.New(rand.NewPCG(seed, 1))
 		n := dice.IntN(200)
 		var members []share

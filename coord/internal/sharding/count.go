@@ -1,0 +1,98 @@
+package sharding
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/session"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func (l *Lists) countPath() string { return l.Path + "/count" }
+
+func (l *Lists) mismatch(theirs string) error {
+	return fmt.Errorf("%w: this member has %d shards, but the running members have %.20s: "+
+		"stop all members before changing the count", ErrMismatch, l.Count, theirs)
+}
+
+// verify checks the stored shard count, and pins it with an ephemeral child until release is
+// called. A count without children is replaced, because applications can change the count of a
+// lock.Shards by restarting all members.
+func (l *Lists) verify(ctx context.Context, s *session.Session) (release func(), err error) {
+	t := s.Tier()
+	view, err := t.Read(ctx, tiers.Query{Path: TablePath(l.Path), Want: tiers.WantData})
+	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
+		return nil, err
+	}
+	if _, err := DecodeSpec(view.Data); err == nil {
+		return nil, fmt.Errorf("%w: the path is used by package shard", ErrMismatch)
+	}
+	pin := &ephemeral{session: s, path: l.countPath() + "/" + rand.Text()}
+	for pinned := false; ; {
+		// Only a read after the pin was created is conclusive.
+		view, err := t.Read(ctx, tiers.Query{Path: l.countPath(), Want: tiers.WantData})
+		matches := err == nil && string(view.Data) == strconv.Itoa(l.Count)
+		switch {
+		case matches && pinned:
+			return pin.remove, nil
+		case matches:
+			err = pin.create(ctx, nil)
+			pinned = err == nil
+		case err == nil && view.Stat.NumChildren > 0:
+			err = l.mismatch(string(view.Data))
+		case err == nil || errors.Is(err, tiers.ErrNoNode):
+			err = l.storeCount(ctx, t, err == nil)
+		}
+		raced := errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrNotEmpty)
+		if err != nil && !raced {
+			pin.remove()
+			return nil, err
+		}
+	}
+}
+
+// storeCount creates the count znode. If replace is set, it first deletes the previous one, which
+// fails if a member has pinned it.
+func (l *Lists) storeCount(ctx context.Context, t tiers.Tier, replace bool) error {
+	if err := l.checkUnpinnedMembers(ctx, t); err != nil {
+		return err
+	}
+	if replace {
+		ops := []tiers.Op{deleteOp(l.countPath())}
+		if _, err := tiers.Do(ctx, t, tiers.Txn{Ops: ops}); err != nil {
+			return err
+		}
+	}
+	return steps.Ensure(ctx, t, l.countPath(), []byte(strconv.Itoa(l.Count)), tiers.OpenACL)
+}
+
+// checkUnpinnedMembers infers the count of running 0.2.0 members, which do not store it, from their
+// assignments.
+func (l *Lists) checkUnpinnedMembers(ctx context.Context, t tiers.Tier) error {
+	members, err := l.readMembers(ctx, t, nil)
+	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
+		return err
+	}
+	theirs := 0
+	for _, m := range members {
+		if len(m.Shards) > 0 {
+			theirs = max(theirs, slices.Max(m.Shards)+1)
+		}
+	}
+	if theirs == 0 || theirs == l.Count {
+		return nil
+	}
+	if theirs < l.Count {
+		// The owner of the last shard may be absent, but the shard's lock outlives it.
+		_, err := t.Read(ctx, tiers.Query{Path: LockPath(l.Path, l.Count-1)})
+		if !errors.Is(err, tiers.ErrNoNode) {
+			return err
+		}
+	}
+	return l.mismatch(strconv.Itoa(theirs))
+}

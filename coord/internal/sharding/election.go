@@ -1,0 +1,52 @@
+package sharding
+
+import (
+	"context"
+
+	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/session"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Lock is a held mutex. *lock.Held implements it.
+type Lock interface {
+	Context() context.Context
+	Path() string
+	Release(context.Context) error
+}
+
+// term is one member's tenure as the coordinator.
+type term struct {
+	session *session.Session
+	znode   string // exists only during the tenure
+}
+
+func (t term) tier() tiers.Tier { return t.session.Tier() }
+
+// commit applies ops atomically, unless the term has ended.
+func (t term) commit(ctx context.Context, ops ...tiers.Op) (tiers.Receipt, error) {
+	fenced := append([]tiers.Op{{Kind: tiers.OpCheck, Path: t.znode, Version: tiers.AnyVersion}},
+		ops...)
+	return tiers.Do(ctx, t.tier(), tiers.Txn{Session: t.session.ID(), Ops: fenced})
+}
+
+// lead campaigns to become the coordinator, and coordinates whenever it wins, until ctx is done.
+// After an error it resigns, so that a member with a better connection can take over.
+func (m *Member) lead(ctx context.Context, s *session.Session) {
+	var backoff retry.Backoff
+	for ctx.Err() == nil {
+		held, err := m.cfg.Campaign(ctx, m.cfg.Layout.electionPath())
+		if err == nil {
+			leading, stop := steps.JoinContexts(ctx, held.Context())
+			err = m.cfg.Layout.coordinate(leading, term{s, held.Path()})
+			stop()
+			// Release blocks at most until the session ends, which also ends the term.
+			_ = held.Release(context.WithoutCancel(ctx))
+		}
+		if ctx.Err() == nil {
+			m.cfg.Logger.Warn("shard coordinator failed and campaigns again", "error", err)
+		}
+		_ = backoff.Wait(ctx)
+	}
+}

@@ -1,0 +1,68 @@
+package sharding
+
+import (
+	"context"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Update takes a subtree from one consistent state to the next.
+type Update struct {
+	Reset   bool           // discard the previous state first
+	Changes []tiers.Change // a later change of a path supersedes an earlier one
+	Partial bool           // ACLs hide some znodes
+	Fresh   time.Time      // the state includes all writes acknowledged before this time
+}
+
+// Follow calls apply with the state of the subtree at path, then with each change, and about twice
+// a second in between. It needs no quorum, and resumes where it left off after a reconnect. It
+// returns when apply reports done or an error, ctx is done, or a permanent error occurs.
+func Follow(
+	ctx context.Context, t tiers.Tier, path string, apply func(Update) (done bool, err error),
+) error {
+	query := tiers.FeedQuery{Path: path}
+	var backoff retry.Backoff
+	for {
+		feed, err := tiers.FeedOf(t, query)
+		if err == nil {
+			for u, at := next(ctx, feed); at != nil; u, at = next(ctx, feed) {
+				u.Reset = u.Reset || query.From == nil
+				query.From = at
+				if done, err := apply(u); done || err != nil {
+					feed.Close()
+					return err
+				}
+				backoff.Reset()
+			}
+			feed.Close()
+		} else if !steps.Retryable(err) {
+			return err
+		}
+		if err := backoff.Wait(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// next collects batches up to a consistent position. The position is nil if the feed has ended,
+// which a new feed can repair whatever the cause.
+func next(ctx context.Context, feed tiers.Feed) (Update, tiers.Position) {
+	var u Update
+	for {
+		b, err := feed.Next(ctx)
+		if err != nil {
+			return Update{}, nil
+		}
+		if b.RenewAll {
+			u = Update{Reset: true}
+		}
+		u.Changes = append(u.Changes, b.Changes...)
+		if b.Complete {
+			u.Partial, u.Fresh = !b.Whole, b.Fresh
+			return u, b.At
+		}
+	}
+}

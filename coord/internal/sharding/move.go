@@ -1,0 +1,150 @@
+package sharding
+
+import (
+	"slices"
+	"time"
+)
+
+// move transfers a role. In the first step, the target prepares as a secondary while the source
+// keeps its role. A move of the primary has a second step, in which the source releases the lock
+// and the target acquires it. A failover consists of that second step only.
+type move struct {
+	from, to  *instance // from is nil in a failover
+	role      Role
+	reason    string
+	preparing bool // in the first step
+	added     bool // the target was no secondary before the move
+	throttled bool // it counts against maxMoves of both instances
+	deadline  time.Time
+}
+
+// account adds (1) or removes (-1) the move's effect on its instances.
+func (m *move) account(sign int) {
+	if m.throttled {
+		m.from.moves += sign
+		m.to.moves += sign
+	}
+	switch {
+	case m.preparing && m.role == Primary:
+		m.from.primaryChange -= sign
+		m.to.primaryChange += sign
+	case m.preparing:
+		m.from.secondaryChange -= sign
+	}
+}
+
+// prepare starts the first step of a move.
+func (p *planner) prepare(n int, m *move) {
+	m.preparing = true
+	if m.added = !slices.Contains(p.shards[n].secondaries, m.to); m.added {
+		p.addSecondary(n, m.to)
+	}
+	p.beginMove(n, m, m.to.prepare)
+}
+
+func (p *planner) beginMove(n int, m *move, timeout time.Duration) {
+	m.deadline = p.now.Add(timeout)
+	m.account(1)
+	p.shards[n].move = m
+	p.moving.add(n)
+	p.setAlarm(m.deadline)
+	p.touch(n, m.to)
+}
+
+func (p *planner) endMove(n int) {
+	m := p.shards[n].move
+	m.account(-1)
+	p.shards[n].move = nil
+	p.moving.remove(n)
+	p.touch(n, m.to)
+}
+
+// advance takes a shard's move as far as the instances' progress allows.
+func (p *planner) advance(n int) {
+	for m := p.shards[n].move; m != nil; m = p.shards[n].move {
+		late := p.now.After(m.deadline)
+		switch {
+		case m.preparing && m.to.eligible() && p.observed.Warm(n, m.to.id):
+			p.endMove(n)
+			p.commit(n, m)
+		case m.preparing && (late || !m.to.eligible()):
+			p.endMove(n)
+			if late {
+				p.avoid(m.to)
+			}
+			if m.added {
+				p.dropSecondary(n, m.to)
+			}
+		case !m.preparing && p.observed.holder(n) == m.to.id:
+			p.endMove(n)
+		case !m.preparing && late:
+			p.endMove(n)
+			p.replaceStalled(n)
+		default:
+			return
+		}
+	}
+}
+
+// commit revokes the source's role once the target is warm.
+func (p *planner) commit(n int, m *move) {
+	if m.role == Secondary {
+		p.dropSecondary(n, m.from)
+		return
+	}
+	p.promote(n, m.to, m.reason)
+	// The source waits once for its requests and once for its callback.
+	p.beginMove(n, &move{from: m.from, to: m.to, role: Primary, throttled: m.throttled},
+		2*m.from.handover+m.to.prepare)
+}
+
+// replaceStalled prepares another primary for a shard whose primary has not started in time. The
+// stalled one keeps trying meanwhile, so a shard that is slow to load everywhere still starts.
+func (p *planner) replaceStalled(n int) {
+	s := &p.shards[n]
+	if p.observed.holder(n) != "" {
+		return // the previous holder is at fault
+	}
+	p.avoid(s.primary)
+	usable := func(in *instance) bool { return in.eligible() && !p.avoided(in) }
+	to := p.neediest(n, s.secondaries, usable)
+	if to == nil {
+		to = p.neediest(n, p.order, usable)
+	}
+	if to != nil {
+		p.prepare(n, &move{from: s.primary, to: to, role: Primary, reason: reasonStalled})
+	}
+}
+
+// avoid stops moves to an instance that has missed a deadline, for as long as that deadline was.
+func (p *planner) avoid(in *instance) {
+	in.avoidUntil = p.now.Add(in.prepare)
+	p.setAlarm(in.avoidUntil)
+}
+
+func (p *planner) avoided(in *instance) bool {
+	return !in.avoidUntil.IsZero() && !p.now.After(in.avoidUntil)
+}
+
+func (p *planner) setAlarm(at time.Time) {
+	if p.alarm.IsZero() || at.Before(p.alarm) {
+		p.alarm = at
+	}
+}
+
+// checkDeadlines schedules a review of the overdue moves, and sets the next alarm.
+func (p *planner) checkDeadlines() {
+	p.alarm, p.unbalanced = time.Time{}, true
+	for _, n := range p.moving.list {
+		if deadline := p.shards[n].move.deadline; p.now.After(deadline) {
+			p.dirty.add(n)
+		} else {
+			p.setAlarm(deadline)
+		}
+	}
+	for _, in := range p.order {
+		if p.avoided(in) {
+			p.setAlarm(in.avoidUntil)
+		}
+	}
+}

@@ -1,0 +1,97 @@
+package sharding
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Table is the routing table: the parsed subtree at [TablePath]. It shows which instances actually
+// serve each shard, as opposed to their assignments.
+type Table struct {
+	// Exists reports whether the subtree's root exists, and SpecData is its data.
+	Exists   bool
+	SpecData []byte
+
+	root   string
+	dirs   map[int]bool
+	shards map[int][]claim // sorted by zxid
+}
+
+// claim is a contender for a shard's lock, or the marker of a warm secondary.
+type claim struct {
+	Endpoint
+	znode  string
+	zxid   tiers.Zxid
+	marker bool
+}
+
+// NewTable returns an empty table for the group at path.
+func NewTable(path string) *Table {
+	return &Table{root: TablePath(path), dirs: make(map[int]bool), shards: make(map[int][]claim)}
+}
+
+// Apply records a change, and returns the shard whose route it may affect.
+func (t *Table) Apply(c *tiers.Change) (shard int, affected bool) {
+	if c.Path == t.root {
+		t.Exists, t.SpecData = !c.Deleted, c.Data
+		return 0, false
+	}
+	number, name, _ := strings.Cut(strings.TrimPrefix(c.Path, t.root+"/"), "/")
+	shard, ok := parseShard(number)
+	if !ok {
+		return 0, false
+	}
+	if name == "" {
+		t.dirs[shard] = !c.Deleted
+		return 0, false
+	}
+	claims := slices.DeleteFunc(t.shards[shard], func(x claim) bool { return x.znode == name })
+	x := claim{znode: name, zxid: c.Stat.Czxid, marker: strings.HasPrefix(name, markerPrefix)}
+	if !c.Deleted && (x.marker || strings.Contains(name, "__lock__")) {
+		// A foreign contender has no endpoint, but still holds the lock.
+		if json.Unmarshal(c.Data, &x.Endpoint) != nil {
+			x.Endpoint = Endpoint{}
+		}
+		claims = append(claims, x)
+		slices.SortFunc(claims, func(a, b claim) int { return cmp.Compare(a.zxid, b.zxid) })
+	}
+	t.shards[shard] = claims
+	return shard, true
+}
+
+// Primary returns the holder of a shard's lock and its fencing token, which is 0 if no instance
+// holds it.
+func (t *Table) Primary(shard int) (holder Endpoint, token int64) {
+	claims := t.shards[shard]
+	i := slices.IndexFunc(claims, func(x claim) bool { return !x.marker })
+	if i < 0 || claims[i].ID == "" {
+		return Endpoint{}, 0
+	}
+	return claims[i].Endpoint, int64(claims[i].zxid)
+}
+
+// Secondaries returns the warm secondaries of a shard.
+func (t *Table) Secondaries(shard int) []Endpoint {
+	var all []Endpoint
+	primary := t.holder(shard)
+	for _, x := range t.shards[shard] {
+		if x.marker && x.ID != "" && x.ID != primary { // a promoted secondary keeps its marker
+			all = append(all, x.Endpoint)
+		}
+	}
+	return all
+}
+
+func (t *Table) holder(shard int) string {
+	holder, _ := t.Primary(shard)
+	return holder.ID
+}
+
+// Warm reports whether an instance has finished preparing a shard.
+func (t *Table) Warm(shard int, id string) bool {
+	return slices.ContainsFunc(t.shards[shard], func(x claim) bool { return x.ID == id })
+}

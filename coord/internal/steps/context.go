@@ -1,0 +1,11 @@
+package steps
+
+import "context"
+
+// JoinContexts returns a child of ctx that is also canceled, with the same cause, when other is
+// done.
+func JoinContexts(ctx, other context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
+	return ctx, func() { stop(); cancel(context.Canceled) }
+}

@@ -1,0 +1,97 @@
+package lock_test
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/coord/lock"
+)
+
+func joinRefused(t *testing.T, m *member, count int) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	err := lock.NewShards(m, path, count).Join(ctx, 1, func(_ context.Context, shard int, _ int64) {
+		t.Errorf("a member with %d shards got shard %d", count, shard)
+	})
+	if !errors.Is(err, lock.ErrShardMismatch) {
+		t.Errorf("Join with %d shards = %v", count, err)
+	}
+}
+
+func TestShardCountChangesOnlyWithoutMembers(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *cluster) {
+		a, b, l := c.member(nil), c.member(nil), newLedger()
+		defer a.Leave()
+		defer b.Leave()
+		for _, count := range []int{8, 4, 12} {
+			leave := l.join(t, a, "a", count, 1, forever)
+			<-time.After(time.Second)
+			joinRefused(t, b, count/2)
+			joinRefused(t, b, count*2)
+			if got := l.owned()["a"]; len(got) != count {
+				t.Errorf("with %d shards, the member owns %v", count, got)
+			}
+			leave()
+		}
+	})
+}
+
+// TestShardCountOfPreviousRelease uses the znode of a 0.2.0 member, which stores no count.
+func TestShardCountOfPreviousRelease(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *cluster) {
+		m, l := c.member(nil), newLedger()
+		defer m.Leave()
+		if _, err := data.Put(t.Context(), m, path+"/members/old",
+			[]byte(`{"weight":1,"shards":[0,1,2,3]}`)); err != nil {
+			t.Fatal(err)
+		}
+		joinRefused(t, m, 2)
+		joinRefused(t, m, 8)
+		defer l.join(t, m, "new", 4, 1, forever)()
+		<-time.After(time.Second)
+		old, _, err := data.Get(t.Context(), m, path+"/members/old")
+		if err != nil || string(old) != `{"weight":1,"shards":[0,1]}` || len(l.owned()["new"]) != 2 {
+			t.Errorf("old member: %s, %v; owned: %v", old, err, l.owned())
+		}
+	})
+}
+
+func TestUnhealthyMemberHasNoShardsUntilItRecovers(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *cluster) {
+		a, b, l := c.member(nil), c.member(nil), newLedger()
+		defer a.Leave()
+		defer b.Leave()
+		var hangs atomic.Bool
+		var checks atomic.Int32
+		healthy := lock.Healthy(func(ctx context.Context) error {
+			if checks.Add(1); hangs.Load() {
+				<-ctx.Done()
+			}
+			return ctx.Err()
+		}, time.Second, 2)
+		keep := lock.KeepShards(time.Hour)
+		defer l.join(t, a, "ill", 8, 1, forever, keep, healthy)()
+		defer l.join(t, b, "well", 8, 1, forever, keep)()
+		<-time.After(10 * time.Second)
+		if n := checks.Load(); n > 10 {
+			t.Errorf("%d checks in 10 intervals", n)
+		}
+		hangs.Store(true)
+		<-time.After(10 * time.Second)
+		grants := l.granted()
+		<-time.After(time.Minute)
+		if now := l.owned(); len(now["well"]) != 8 || l.granted() != grants {
+			t.Errorf("while unhealthy: %v, after %d more grants", now, l.granted()-grants)
+		}
+		hangs.Store(false)
+		<-time.After(10 * time.Second)
+		if now := l.owned(); len(now["ill"]) != 4 {
+			t.Errorf("after recovery: %v", now)
+		}
+	})
+}

@@ -1,0 +1,122 @@
+package shard
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+	"unicode/utf8"
+
+	"github.com/strata-coord/strata/coord/internal/sharding"
+	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/tiers"
+)
+
+var (
+	// ErrMoved is the cause of a callback's or request's context after a planned move, including
+	// one that [Instance.Close] started. The lease is still valid, so a primary can flush its state
+	// within Config.HandoverTimeout.
+	ErrMoved = errors.New("the shard has moved")
+	// ErrLost is wrapped by the cause of a callback's or request's context after a failure, such as
+	// an expired session or a failed health check. Another primary may start at any moment.
+	ErrLost = lock.ErrLost
+	// ErrMismatch indicates that the group has another [Spec] or key hash, or that lock.Shards uses
+	// its path.
+	ErrMismatch = sharding.ErrMismatch
+	// ErrNotPrimary indicates that a request was not executed, because it did not reach the shard's
+	// primary. It is safe to retry.
+	ErrNotPrimary = errors.New("request did not reach the shard's primary")
+)
+
+// Spec is the shape of a group. The first instance stores it permanently, with the name of the key
+// hash.
+type Spec struct {
+	Shards      int `json:"shards"`      // from 1 to 10,000
+	Secondaries int `json:"secondaries"` // per shard, from 0 to 8
+}
+
+// Config configures an instance. Only Spec.Shards is required.
+type Config struct {
+	Spec Spec
+
+	// Name identifies the instance to operators, and defaults to Addr. Addr is the HOST:PORT at
+	// which callers reach it. The replicas of a shard are in different zones; an instance without a
+	// Zone is a zone of its own. Each string has at most 255 bytes.
+	Name, Addr, Zone string
+	// Weight is the instance's relative share of the shards, up to 1,000,000. The default is 1.
+	Weight int
+
+	// Replica runs in its own goroutine for as long as the instance is the primary or a secondary
+	// of a shard, across promotions and demotions. It loads the shard, calls ready, and keeps the
+	// data current until ctx is done. If it returns early, the shard's Primary is stopped and
+	// Replica is called again within a second. If nil, replicas are ready immediately.
+	Replica func(ctx context.Context, shard int, ready func())
+	// Primary runs in its own goroutine while the instance is the primary of a shard, after Replica
+	// is ready. It catches up with the previous primary, calls ready to start receiving requests,
+	// and returns when ctx is done. ctx is canceled before another primary can start, with
+	// [ErrMoved] or [ErrLost] as the cause. token is greater than that of every earlier primary of
+	// the shard. If Primary returns early, it is called again with a new token within a second. If
+	// nil, requests are admitted immediately.
+	Primary func(ctx context.Context, shard int, token int64, ready func())
+
+	// Healthy, if not nil, is called every HealthInterval (default 1 s), which is also its timeout.
+	// After three consecutive failures the instance gives up all shards, until three consecutive
+	// calls have succeeded.
+	Healthy        func(context.Context) error
+	HealthInterval time.Duration
+
+	// MaxMoves limits the planned moves in which the instance takes part at once, as the source or
+	// the target. The default is 16. Failovers and the replacement of lost secondaries are not
+	// limited.
+	MaxMoves int
+	// PrepareTimeout is how long the instance may take to prepare a shard before the move is
+	// abandoned. The default is one minute, and the maximum 24 hours.
+	PrepareTimeout time.Duration
+	// HandoverTimeout is how long a planned move waits for the old primary's requests, and then for
+	// its Primary function to return. The default is five seconds, and the maximum 24 hours.
+	HandoverTimeout time.Duration
+
+	// Logger receives warnings about errors that are retried. If nil, they are discarded.
+	Logger *slog.Logger
+}
+
+const (
+	maxLabel        = 255
+	healthThreshold = 3
+)
+
+// layout applies the defaults to c, validates it and returns the group's storage layout.
+func (c *Config) layout(path string) (*sharding.Records, error) {
+	c.Name, c.Weight = cmp.Or(c.Name, c.Addr), cmp.Or(c.Weight, 1)
+	c.HealthInterval, c.MaxMoves = cmp.Or(c.HealthInterval, time.Second), cmp.Or(c.MaxMoves, 16)
+	c.PrepareTimeout = cmp.Or(c.PrepareTimeout, time.Minute)
+	c.HandoverTimeout = cmp.Or(c.HandoverTimeout, 5*time.Second)
+	r := &sharding.Records{
+		Path: path,
+		Spec: sharding.Spec{
+			Shards: c.Spec.Shards, Secondaries: c.Spec.Secondaries, Hash: sharding.HashName,
+		},
+		Self: sharding.Record{
+			Endpoint: sharding.Endpoint{Name: c.Name, Addr: c.Addr, Zone: c.Zone}, Weight: c.Weight,
+			MaxMoves: c.MaxMoves, Prepare: c.PrepareTimeout, Handover: c.HandoverTimeout,
+		},
+	}
+	if !r.Spec.Valid() {
+		return nil, fmt.Errorf("%w: Spec is %+v: want 1 to %d shards and 0 to %d secondaries",
+			tiers.ErrBadArguments, c.Spec, sharding.MaxShards, sharding.MaxSecondaries)
+	}
+	if !r.Self.Valid() || c.HealthInterval < 0 {
+		return nil, fmt.Errorf("%w: Weight, MaxMoves and durations must not be negative, Weight "+
+			"must be at most %d, and timeouts at most %v", tiers.ErrBadArguments,
+			sharding.MaxWeight, sharding.MaxTimeout)
+	}
+	for _, label := range []string{c.Name, c.Addr, c.Zone} {
+		if len(label) > maxLabel || !utf8.ValidString(label) {
+			return nil, fmt.Errorf("%w: Name, Addr and Zone must be UTF-8 of at most %d bytes",
+				tiers.ErrBadArguments, maxLabel)
+		}
+	}
+	return r, nil
+}

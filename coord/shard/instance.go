@@ -1,0 +1,108 @@
+package shard
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+
+	"github.com/strata-coord/strata/coord/internal/sharding"
+	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/coord/lock"
+)
+
+// Instance is a server's membership in a group. Its methods are safe for concurrent use.
+type Instance struct {
+	node     lock.Node
+	path     string
+	cfg      Config
+	endpoint sharding.Endpoint
+	member   *sharding.Member
+
+	leave context.CancelCauseFunc
+	done  chan struct{}
+	err   error // set before done is closed
+
+	mu      sync.Mutex
+	serving map[int]*tenure // the primaries that admit requests; guarded by mu
+}
+
+// Join adds an instance to the group at path, and creates the group if necessary. node is a
+// *coord.Node or an *agent.Agent. Join returns once the instance is registered; shards arrive
+// afterwards. It fails with [ErrMismatch] if the group has another Spec.
+//
+// ctx limits only the call. The instance stays in the group until [Instance.Close], and rejoins if
+// its session is lost.
+func Join(ctx context.Context, node lock.Node, path string, cfg Config) (*Instance, error) {
+	layout, err := cfg.layout(path)
+	if err = cmp.Or(steps.CheckPath(path), err); err != nil {
+		return nil, fmt.Errorf("join %s: %w", path, err)
+	}
+	i := &Instance{node: node, path: path, cfg: cfg, endpoint: layout.Self.Endpoint,
+		done: make(chan struct{}), serving: make(map[int]*tenure)}
+	i.member = sharding.NewMember(sharding.Config{
+		Path: path, Layout: layout, Endpoint: i.endpoint, Weight: cfg.Weight,
+		Health: sharding.Health{
+			Check: cfg.Healthy, Interval: cfg.HealthInterval, Threshold: healthThreshold,
+		},
+		Logger:  cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("group", path),
+		Session: node.Session,
+		Campaign: func(ctx context.Context, path string) (sharding.Lock, error) {
+			return lock.NewElection(node, path).Campaign(ctx, []byte(cfg.Name))
+		},
+		Replica: cfg.Replica, Own: i.own, Moved: ErrMoved, Lost: lostError,
+	})
+	var running context.Context
+	running, i.leave = context.WithCancelCause(context.WithoutCancel(ctx))
+	go func() {
+		defer close(i.done)
+		i.err = i.member.Run(running)
+	}()
+	if err := i.member.AwaitRegistered(ctx); err != nil {
+		_ = i.Close() // its error is either nil or err
+		return nil, fmt.Errorf("join %s: %w", path, err)
+	}
+	return i, nil
+}
+
+func lostError(cause error) error { return fmt.Errorf("%w: %w", ErrLost, cause) }
+
+// SetWeight changes the instance's share of the shards, from 0 to 1,000,000. It returns once the
+// cluster has the new weight; the moves follow. If ctx is done first, the change continues.
+func (i *Instance) SetWeight(ctx context.Context, weight int) error {
+	if err := i.member.SetWeight(ctx, weight); err != nil {
+		return fmt.Errorf("set the weight in %s: %w", i.path, err)
+	}
+	return nil
+}
+
+// Drain sets the weight to 0 and waits until all of the instance's shards have moved. The instance
+// serves each shard until its successor is ready, so the last instance of a group waits until ctx
+// is done. The drain then continues; call SetWeight to end it.
+func (i *Instance) Drain(ctx context.Context) error {
+	err := i.member.SetWeight(ctx, 0)
+	if err == nil {
+		err = i.member.AwaitIdle(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("drain %s: %w", i.path, err)
+	}
+	return nil
+}
+
+// Close leaves the group, and returns when all callbacks have returned. Remaining shards are handed
+// over without waiting for a successor to prepare, so call Drain first. Without a quorum, Close can
+// take up to a session timeout. It returns the error that had ended the membership, if any.
+func (i *Instance) Close() error {
+	i.leave(ErrMoved)
+	<-i.done
+	if i.err != nil {
+		return fmt.Errorf("membership in %s: %w", i.path, i.err)
+	}
+	return nil
+}
+
+// Done is closed when the instance has left the group, either through Close or because of a
+// permanent error, such as a closed node. Close then returns that error.
+func (i *Instance) Done() <-chan struct{} { return i.done }

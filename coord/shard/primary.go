@@ -1,0 +1,145 @@
+package shard
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/sharding"
+	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/coord/lock"
+)
+
+var errPrimaryReturned = errors.New("the Primary function returned")
+
+// tenure is one period in which the instance holds a shard's lock.
+type tenure struct {
+	held *lock.Held
+	ctx  context.Context
+	idle chan struct{} // closed when the tenure is closed and has no requests
+
+	// Instance.mu guards these fields.
+	requests int
+	closed   bool
+}
+
+// own acquires a shard's lock and acts as its primary until assigned is done or the lock is lost.
+func (i *Instance) own(assigned context.Context, id string, shard int) error {
+	held, err := lock.New(i.node, sharding.LockPath(i.path, shard),
+		lock.Identifier(string(i.endpoint.Encode(id)))).Acquire(assigned)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(held.Context())
+	t := &tenure{held: held, ctx: ctx, idle: make(chan struct{})}
+	returned := make(chan struct{})
+	if i.cfg.Primary == nil {
+		i.open(shard, t)
+		close(returned)
+	} else {
+		go func() {
+			defer close(returned)
+			i.cfg.Primary(ctx, shard, held.Token(), func() { i.open(shard, t) })
+			cancel(lostError(errPrimaryReturned))
+		}()
+	}
+	select {
+	case <-assigned.Done():
+	case <-ctx.Done():
+	}
+	i.close(shard, t)
+	if errors.Is(context.Cause(assigned), ErrMoved) {
+		awaitAll(ctx, i.cfg.HandoverTimeout, t.idle)
+	}
+	cancel(context.Cause(assigned))
+	awaitAll(held.Context(), i.cfg.HandoverTimeout, t.idle, returned)
+	// Release blocks at most until the session ends, which also frees the lock.
+	_ = held.Release(context.WithoutCancel(ctx))
+	<-returned
+	return nil
+}
+
+// awaitAll waits until all channels are closed, ctx is done or the timeout has passed.
+func awaitAll(ctx context.Context, timeout time.Duration, channels ...<-chan struct{}) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for _, c := range channels {
+		select {
+		case <-c:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// open starts to admit requests, unless the tenure is already closed.
+func (i *Instance) open(shard int, t *tenure) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if !t.closed {
+		i.serving[shard] = t
+	}
+}
+
+// close stops admitting requests.
+func (i *Instance) close(shard int, t *tenure) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	delete(i.serving, shard)
+	if t.closed = true; t.requests == 0 {
+		close(t.idle)
+	}
+}
+
+func (i *Instance) finishRequest(t *tenure) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if t.requests--; t.closed && t.requests == 0 {
+		close(t.idle)
+	}
+}
+
+// Grant describes the authority under which a request runs.
+type Grant struct {
+	Shard int
+	Token int64 // send it with each write to a fenced resource
+}
+
+type grantKey struct{}
+
+// FromContext returns the grant of a request that an [Instance] has admitted. ok is false for any
+// other context.
+func FromContext(ctx context.Context) (grant Grant, ok bool) {
+	grant, ok = ctx.Value(grantKey{}).(Grant)
+	return grant, ok
+}
+
+// Admit starts a request for key. It fails with [ErrNotPrimary] unless the instance is the ready
+// primary of the key's shard, and token is its fencing token or 0. [Instance.Middleware] and
+// package shardgrpc call it; use it directly for other protocols.
+//
+// The returned context has the [Grant], and is canceled together with that of Config.Primary. The
+// caller must call done when the request has finished, because a planned move waits for that.
+func (i *Instance) Admit(
+	ctx context.Context, key string, token int64,
+) (admitted context.Context, done func(), err error) {
+	shard := sharding.ShardOf(key, i.cfg.Spec.Shards)
+	i.mu.Lock()
+	t := i.serving[shard]
+	if t != nil {
+		t.requests++
+	}
+	i.mu.Unlock()
+	if t != nil {
+		// State checks the lease itself, in case the process was paused past its deadline.
+		if t.held.State().Lost == nil && t.ctx.Err() == nil &&
+			(token == 0 || token == t.held.Token()) {
+			ctx = context.WithValue(ctx, grantKey{}, Grant{shard, t.held.Token()})
+			ctx, stop := steps.JoinContexts(ctx, t.ctx)
+			return ctx, sync.OnceFunc(func() { stop(); i.finishRequest(t) }), nil
+		}
+		i.finishRequest(t)
+	}
+	return nil, nil, fmt.Errorf("shard %d of %s: %w", shard, i.path, ErrNotPrimary)
+}

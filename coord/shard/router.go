@@ -1,0 +1,209 @@
+package shard
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/sharding"
+	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// defaultRetryTime limits the retries of a request whose context has no deadline.
+const defaultRetryTime = 30 * time.Second
+
+// Endpoint describes an instance, with the values from its [Config].
+type Endpoint struct {
+	Name string `json:"name"`
+	Addr string `json:"addr,omitempty"`
+	Zone string `json:"zone,omitempty"`
+}
+
+func endpointOf(e sharding.Endpoint) Endpoint { return Endpoint{e.Name, e.Addr, e.Zone} }
+
+// Route lists the instances that serve a shard.
+type Route struct {
+	Shard   int      `json:"shard"`
+	Primary Endpoint `json:"primary,omitzero"`
+	// Token is the primary's fencing token, or 0 if the shard has no primary.
+	Token int64 `json:"token,omitempty,string"`
+	// Secondaries lists the secondaries that are ready. The caller must not modify it.
+	Secondaries []Endpoint `json:"secondaries,omitempty"`
+}
+
+func routeOf(t *sharding.Table, shard int) *Route {
+	primary, token := t.Primary(shard)
+	r := &Route{Shard: shard, Primary: endpointOf(primary), Token: token}
+	for _, e := range t.Secondaries(shard) {
+		r.Secondaries = append(r.Secondaries, endpointOf(e))
+	}
+	return r
+}
+
+// Router keeps a group's routing table in memory. Its methods are safe for concurrent use.
+type Router struct {
+	path    string
+	routes  atomic.Pointer[routes]
+	fresh   atomic.Pointer[time.Time]
+	changed atomic.Pointer[chan struct{}] // closed and replaced after each change
+
+	table *sharding.Table // used only by apply
+	stop  context.CancelFunc
+	done  chan struct{}
+}
+
+// routes holds one immutable Route per shard, so that a change replaces only the affected ones.
+type routes struct {
+	spec    Spec
+	byShard []atomic.Pointer[Route]
+}
+
+// Follow returns a router for the group at path. node is a *coord.Node or an *agent.Agent. Follow
+// blocks until the group exists and its table is loaded, which needs no quorum.
+//
+// ctx limits only the call. The caller must call [Router.Close].
+func Follow(ctx context.Context, node tiers.Provider, path string) (*Router, error) {
+	if err := steps.CheckPath(path); err != nil {
+		return nil, fmt.Errorf("follow shards: %w", err)
+	}
+	r := &Router{path: path, done: make(chan struct{})}
+	loaded := make(chan struct{})
+	r.changed.Store(&loaded)
+	running, stop := context.WithCancel(context.WithoutCancel(ctx))
+	r.stop = stop
+	var err error
+	go func() {
+		defer close(r.done)
+		err = sharding.Follow(running, node.Tier(), sharding.TablePath(path), r.apply)
+	}()
+	select {
+	case <-loaded:
+		return r, nil
+	case <-r.done:
+		r.Close()
+		return nil, fmt.Errorf("follow shards at %s: %w", path, err)
+	case <-ctx.Done():
+		r.Close()
+		return nil, fmt.Errorf("follow shards at %s: no instance has created the group, or no "+
+			"member with its table is reachable: %w", path, context.Cause(ctx))
+	}
+}
+
+// apply updates the routes from the change feed.
+func (r *Router) apply(u sharding.Update) (done bool, err error) {
+	current := r.routes.Load()
+	if u.Reset {
+		r.table = sharding.NewTable(r.path)
+	}
+	var affected []int
+	for i := range u.Changes {
+		if shard, ok := r.table.Apply(&u.Changes[i]); ok {
+			affected = append(affected, shard)
+		}
+	}
+	r.fresh.Store(&u.Fresh)
+	switch {
+	case current == nil && !r.table.Exists && u.Partial:
+		return true, tiers.ErrNoAuth
+	case current == nil && !r.table.Exists, !u.Reset && len(u.Changes) == 0:
+		return false, nil
+	}
+	stored, err := sharding.DecodeSpec(r.table.SpecData)
+	spec := Spec{stored.Shards, stored.Secondaries}
+	switch {
+	case err != nil && current == nil:
+		return true, err
+	case err != nil: // the group was deleted or replaced, so nothing can be routed
+		r.routes.Store(newRoutes(current.spec, sharding.NewTable(r.path)))
+	case u.Reset || current == nil || current.spec != spec:
+		r.routes.Store(newRoutes(spec, r.table))
+	default:
+		for _, shard := range affected {
+			if shard < spec.Shards {
+				current.byShard[shard].Store(routeOf(r.table, shard))
+			}
+		}
+	}
+	next := make(chan struct{})
+	close(*r.changed.Swap(&next))
+	return false, nil
+}
+
+func newRoutes(spec Spec, t *sharding.Table) *routes {
+	all := &routes{spec, make([]atomic.Pointer[Route], spec.Shards)}
+	for shard := range all.byShard {
+		all.byShard[shard].Store(routeOf(t, shard))
+	}
+	return all
+}
+
+// Lookup returns the route of the shard that contains key. It neither blocks nor allocates.
+func (r *Router) Lookup(key string) Route {
+	all := r.routes.Load()
+	return *all.byShard[sharding.ShardOf(key, len(all.byShard))].Load()
+}
+
+// Shard returns the route of a shard. A number that is out of range has no primary.
+func (r *Router) Shard(shard int) Route {
+	if all := r.routes.Load(); shard >= 0 && shard < len(all.byShard) {
+		return *all.byShard[shard].Load()
+	}
+	return Route{Shard: shard}
+}
+
+// Spec returns the group's specification.
+func (r *Router) Spec() Spec { return r.routes.Load().spec }
+
+// Age returns how far the table may be behind the cluster. It is normally around a second, and
+// grows while there is no quorum or no connection.
+func (r *Router) Age() time.Duration { return time.Since(*r.fresh.Load()) }
+
+// Do passes the route of key to call, and retries with the latest route while the shard has no
+// primary or call returns [ErrNotPrimary]. call must return that error only if the request had no
+// effect. Do gives up when ctx is done, or after 30 seconds if ctx has no deadline.
+func (r *Router) Do(ctx context.Context, key string, call func(Route) error) error {
+	backoff := retry.Backoff{Min: 2 * time.Millisecond, Max: 250 * time.Millisecond}
+	for {
+		route, err := r.Lookup(key), ErrNotPrimary
+		if route.Token != 0 {
+			if err = call(route); !errors.Is(err, ErrNotPrimary) {
+				return err
+			}
+		}
+		if _, limited := ctx.Deadline(); !limited {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, defaultRetryTime)
+			defer cancel() // runs once, because ctx now has a deadline
+		}
+		if r.awaitChange(ctx, &route, backoff.Next()); ctx.Err() != nil {
+			return fmt.Errorf("route to shard %d of %s: %w: %w", route.Shard, r.path, err,
+				context.Cause(ctx))
+		}
+	}
+}
+
+// awaitChange waits until a shard has another primary, ctx is done or the timeout has passed.
+func (r *Router) awaitChange(ctx context.Context, old *Route, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for ctx.Err() == nil {
+		changed := *r.changed.Load()
+		if r.Shard(old.Shard).Token != old.Token {
+			return
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// Close stops updating the table. Lookups continue to use its last state.
+func (r *Router) Close() {
+	r.stop()
+	<-r.done
+}

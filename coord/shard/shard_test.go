@@ -1,0 +1,300 @@
+package shard_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/coord/shard"
+	"github.com/strata-coord/strata/internal/clustertest"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
+)
+
+const path = "/locks/users"
+
+// ledger checks that primaries never overlap and that their tokens increase.
+type ledger struct {
+	t      *testing.T
+	mu     sync.Mutex
+	latest map[int]tenure
+}
+
+type tenure struct {
+	ctx   context.Context
+	name  string
+	token int64
+}
+
+func (l *ledger) primary(name string) func(context.Context, int, int64, func()) {
+	return func(ctx context.Context, n int, token int64, ready func()) {
+		l.mu.Lock()
+		if old, ok := l.latest[n]; ctx.Err() == nil {
+			if ok && (old.ctx.Err() == nil || old.token >= token) {
+				l.t.Errorf("shard %d: %s started with token %d, conflicting with %s and token %d",
+					n, name, token, old.name, old.token)
+			}
+			l.latest[n] = tenure{ctx, name, token}
+		}
+		l.mu.Unlock()
+		ready()
+		<-ctx.Done()
+	}
+}
+
+func (l *ledger) tenure(n int) tenure {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.latest[n]
+}
+
+// group is a group on an in-memory tree and fake time.
+type group struct {
+	*ledger
+	cluster  *clustertest.Cluster
+	spec     shard.Spec
+	nodes    map[string]*clustertest.Node
+	cleanups []func()
+}
+
+func withGroup(t *testing.T, spec shard.Spec, test func(*testing.T, *group)) {
+	clustertest.Run(t, memtier.Options{}, func(t *testing.T, c *clustertest.Cluster) {
+		g := &group{ledger: &ledger{t: t, latest: make(map[int]tenure)}, cluster: c, spec: spec,
+			nodes: make(map[string]*clustertest.Node)}
+		defer func() {
+			for _, cleanup := range g.cleanups {
+				cleanup()
+			}
+		}()
+		test(t, g)
+	})
+}
+
+func (g *group) node(name string) *clustertest.Node {
+	node := g.cluster.NewNode()
+	node.Backend = withFeed{node.Backend, g.cluster.Tier}
+	g.nodes[name] = node
+	return node
+}
+
+type withFeed struct {
+	tiers.Tier
+	tiers.Feeder
+}
+
+func (g *group) join(name string, cfg shard.Config) *shard.Instance {
+	g.t.Helper()
+	node := g.node(name)
+	cfg.Spec, cfg.Addr = g.spec, name
+	if cfg.Primary == nil {
+		cfg.Primary = g.primary(name)
+	}
+	instance, err := shard.Join(g.t.Context(), node, path, cfg)
+	if err != nil {
+		g.t.Fatal(err)
+	}
+	g.cleanups = append(g.cleanups, func() { instance.Close(); node.Leave() })
+	return instance
+}
+
+func (g *group) router() *shard.Router {
+	g.t.Helper()
+	router, err := shard.Follow(g.t.Context(), g.node("router"), path)
+	if err != nil {
+		g.t.Fatal(err)
+	}
+	g.cleanups = append(g.cleanups, router.Close)
+	return router
+}
+
+func (g *group) status() *shard.Status {
+	g.t.Helper()
+	status, err := shard.Inspect(g.t.Context(), g.node("operator"), path)
+	if err != nil {
+		g.t.Fatal(err)
+	}
+	return status
+}
+
+// expect waits a little and compares the number of primaries by instance.
+func (g *group) expect(router *shard.Router, want string) {
+	g.t.Helper()
+	clustertest.Advance(5 * time.Second)
+	expectPrimaries(g.t, router, want)
+}
+
+func expectPrimaries(t *testing.T, router *shard.Router, want string) {
+	t.Helper()
+	counts := make(map[string]int)
+	for n := range router.Spec().Shards {
+		counts[router.Shard(n).Primary.Name]++
+	}
+	if got := fmt.Sprint(counts); got != "map["+want+"]" {
+		t.Fatalf("primaries = %s, want %s", got, want)
+	}
+}
+
+func loadsIn(d time.Duration) func(context.Context, int, func()) {
+	return func(ctx context.Context, _ int, ready func()) {
+		select {
+		case <-time.After(d):
+			ready()
+			<-ctx.Done()
+		case <-ctx.Done():
+		}
+	}
+}
+
+func TestFailoverPromotesWarmSecondary(t *testing.T) {
+	withGroup(t, shard.Spec{Shards: 12, Secondaries: 1}, func(t *testing.T, g *group) {
+		for _, name := range []string{"a1", "a2", "b1", "b2"} {
+			g.join(name, shard.Config{Zone: name[:1], Replica: loadsIn(3 * time.Second)})
+		}
+		router := g.router()
+		g.expect(router, "a1:3 a2:3 b1:3 b2:3")
+		before, tenures := g.status().Routes, make(map[int]tenure)
+		for n, route := range before {
+			tenures[n] = g.tenure(n)
+			if len(route.Secondaries) != 1 || route.Secondaries[0].Zone == route.Primary.Zone ||
+				route.Token != tenures[n].token {
+				t.Fatalf("route = %+v", route)
+			}
+		}
+		g.nodes["a1"].Leave() // the coordinator loses its session
+		clustertest.Advance(time.Second)
+		for n, old := range before {
+			if old.Primary.Name != "a1" {
+				continue
+			}
+			if cause := context.Cause(tenures[n].ctx); !errors.Is(cause, shard.ErrLost) {
+				t.Errorf("shard %d: cause = %v", n, cause)
+			}
+			if now := router.Shard(n); now.Primary != old.Secondaries[0] {
+				t.Errorf("route changed from %+v to %+v", old, now)
+			}
+		}
+		clustertest.Advance(time.Minute)
+		g.expect(router, "a1:3 a2:3 b1:3 b2:3")
+		if allocs := testing.AllocsPerRun(100, func() { router.Lookup("key") }); allocs > 0 {
+			t.Errorf("Lookup allocates %v times", allocs)
+		}
+	})
+}
+
+func TestPlannedMovesArePreparedAndThrottled(t *testing.T) {
+	withGroup(t, shard.Spec{Shards: 8}, func(t *testing.T, g *group) {
+		a, router := g.join("a", shard.Config{}), g.router()
+		g.expect(router, "a:8")
+		b := g.join("b", shard.Config{Replica: loadsIn(8 * time.Second), MaxMoves: 2})
+		g.expect(router, "a:8")
+		moves := g.status().Moves
+		if len(moves) != 2 || moves[0] != (shard.Move{Shard: moves[0].Shard, Role: "primary",
+			From: "a", To: "b", Step: "preparing", Reason: "rebalance"}) {
+			t.Fatalf("moves = %+v", moves)
+		}
+		old := g.tenure(moves[0].Shard)
+		g.expect(router, "a:6 b:2")
+		if cause := context.Cause(old.ctx); cause != shard.ErrMoved {
+			t.Errorf("cause = %v", cause)
+		}
+		if err := a.Drain(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		g.expect(router, "b:8")
+		if s := g.status(); len(s.Moves) > 0 || s.Instances[0].State != "drained" {
+			t.Errorf("status = %+v", s)
+		}
+		if err := a.SetWeight(t.Context(), 3); err != nil {
+			t.Fatal(err)
+		}
+		g.expect(router, "a:6 b:2")
+		b.Close()
+		g.expect(router, "a:8")
+		if err := b.Drain(t.Context()); !errors.Is(err, tiers.ErrClosed) {
+			t.Errorf("Drain after Close = %v", err)
+		}
+	})
+}
+
+func TestHandoverDeadlines(t *testing.T) {
+	withGroup(t, shard.Spec{Shards: 1}, func(t *testing.T, g *group) {
+		stuck := make(chan struct{})
+		defer close(stuck)
+		a := g.join("a", shard.Config{HandoverTimeout: 8 * time.Second,
+			Primary: func(ctx context.Context, n int, token int64, ready func()) {
+				g.primary("a")(ctx, n, token, ready)
+				<-stuck
+			}})
+		router := g.router()
+		g.expect(router, "a:1")
+		g.join("b", shard.Config{})
+		token := router.Lookup("key").Token
+		if _, _, err := a.Admit(t.Context(), "key", token+1); !errors.Is(err, shard.ErrNotPrimary) {
+			t.Errorf("Admit with another token = %v", err)
+		}
+		request, done, err := a.Admit(t.Context(), "key", token)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer done()
+		a.SetWeight(t.Context(), 0)
+		g.expect(router, "a:1")
+		if _, _, err := a.Admit(t.Context(), "key", token); err == nil || request.Err() != nil {
+			t.Errorf("during the handover: new request: %v; old request: %v", err, request.Err())
+		}
+		g.expect(router, "a:1")
+		if cause := context.Cause(request); cause != shard.ErrMoved {
+			t.Errorf("after the first deadline, cause = %v", cause)
+		}
+		clustertest.Advance(2 * time.Second)
+		g.expect(router, "b:1")
+	})
+}
+
+func TestUnhealthyInstanceGivesUpItsShards(t *testing.T) {
+	withGroup(t, shard.Spec{Shards: 4, Secondaries: 1}, func(t *testing.T, g *group) {
+		var failing atomic.Bool
+		g.join("a", shard.Config{Healthy: func(context.Context) error {
+			if failing.Load() {
+				return errors.New("disk failure")
+			}
+			return nil
+		}})
+		g.join("b", shard.Config{})
+		router := g.router()
+		g.expect(router, "a:2 b:2")
+		failing.Store(true)
+		g.expect(router, "b:4")
+		if in := g.status().Instances[0]; in.State != "unhealthy" || in.Secondaries != 0 {
+			t.Errorf("instance = %+v", in)
+		}
+		failing.Store(false)
+		g.expect(router, "a:2 b:2")
+	})
+}
+
+func TestJoinRefusals(t *testing.T) {
+	withGroup(t, shard.Spec{Shards: 4, Secondaries: 1}, func(t *testing.T, g *group) {
+		g.join("a", shard.Config{}).Close()
+		node := g.node("b")
+		defer node.Leave()
+		for spec, want := range map[shard.Spec]error{
+			{Shards: 8, Secondaries: 1}: shard.ErrMismatch, {Shards: 4}: shard.ErrMismatch,
+			{}: tiers.ErrBadArguments, {Shards: 4, Secondaries: 9}: tiers.ErrBadArguments,
+		} {
+			_, err := shard.Join(t.Context(), node, path, shard.Config{Spec: spec})
+			if !errors.Is(err, want) {
+				t.Errorf("Join with %+v = %v, want %v", spec, err, want)
+			}
+		}
+		err := lock.NewShards(node, path, 4).Join(t.Context(), 1, nil)
+		if !errors.Is(err, lock.ErrShardMismatch) {
+			t.Errorf("lock.Shards at the group's path: %v", err)
+		}
+	})
+}

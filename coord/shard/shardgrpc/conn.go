@@ -1,0 +1,148 @@
+package shardgrpc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"github.com/strata-coord/strata/coord/lock/fence/fencegrpc"
+	"github.com/strata-coord/strata/coord/shard"
+)
+
+// unusedTime is how long a disconnected connection is kept after its last use.
+const unusedTime = time.Minute
+
+// Conn is a grpc.ClientConnInterface that sends each call to the primary of its key, with the
+// primary's fencing token. Pass it to a generated client's constructor.
+//
+// Under the limits of [shard.Router.Do], it retries unary calls that the server interceptor
+// rejected or that were never sent, and no others. A stream is retried only until it is open; if
+// the server rejects it, receiving fails with Unavailable.
+type Conn struct {
+	router  *shard.Router
+	key     KeyFunc
+	options []grpc.DialOption
+
+	mu    sync.Mutex
+	conns map[string]*connection // by address; nil after Close; guarded by mu
+}
+
+type connection struct {
+	*grpc.ClientConn
+	used time.Time
+}
+
+// NewConn returns a Conn that connects to instances on demand, with the given options. Calls for
+// which key returns sharded == false fail with InvalidArgument. The caller must call Close.
+func NewConn(router *shard.Router, key KeyFunc, options ...grpc.DialOption) *Conn {
+	return &Conn{router: router, key: key, options: options, conns: make(map[string]*connection)}
+}
+
+// Invoke implements grpc.ClientConnInterface.
+func (c *Conn) Invoke(
+	ctx context.Context, method string, req, reply any, options ...grpc.CallOption,
+) error {
+	return c.route(ctx, method, req, func(
+		ctx context.Context, conn *grpc.ClientConn, token string,
+	) (executed bool, err error) {
+		var trailer metadata.MD
+		var server peer.Peer // stays empty unless the call was given to a connection
+		err = conn.Invoke(ctx, method, req, reply,
+			append(slices.Clip(options), grpc.Trailer(&trailer), grpc.Peer(&server))...)
+		return server.Addr != nil && !slices.Contains(trailer[RejectedTrailer], token), err
+	})
+}
+
+// NewStream implements grpc.ClientConnInterface.
+func (c *Conn) NewStream(
+	ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption,
+) (stream grpc.ClientStream, err error) {
+	err = c.route(ctx, method, nil, func(
+		ctx context.Context, conn *grpc.ClientConn, _ string,
+	) (executed bool, err error) {
+		stream, err = conn.NewStream(ctx, desc, method, options...)
+		return err == nil, err
+	})
+	return stream, err
+}
+
+// route repeats attempt while it fails with Unavailable and was certainly not executed.
+func (c *Conn) route(
+	ctx context.Context, method string, req any,
+	attempt func(ctx context.Context, conn *grpc.ClientConn, token string) (executed bool, _ error),
+) error {
+	key, sharded := c.key(ctx, method, req)
+	if !sharded {
+		return status.Errorf(codes.InvalidArgument, "call %s has no shard key", method)
+	}
+	err := c.router.Do(ctx, key, func(route shard.Route) error {
+		conn, err := c.connect(route.Primary.Addr)
+		if err != nil {
+			return err
+		}
+		token := strconv.FormatInt(route.Token, 10)
+		md, _ := metadata.FromOutgoingContext(ctx)
+		md = md.Copy()
+		md.Set(fencegrpc.Key, token)
+		executed, err := attempt(metadata.NewOutgoingContext(ctx, md), conn, token)
+		if executed || status.Code(err) != codes.Unavailable {
+			return err
+		}
+		conn.ResetConnectBackoff() // the instance may have restarted at the same address
+		return fmt.Errorf("%w: %w", shard.ErrNotPrimary, err)
+	})
+	if errors.Is(err, shard.ErrNotPrimary) {
+		return status.Error(codes.Unavailable, err.Error())
+	}
+	return err
+}
+
+// connect returns the connection to addr. When it adds one, it closes those to departed instances.
+func (c *Conn) connect(addr string) (*grpc.ClientConn, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.conns == nil {
+		return nil, status.Error(codes.Canceled, "the shard connection is closed")
+	}
+	if conn := c.conns[addr]; conn != nil {
+		conn.used = time.Now()
+		return conn.ClientConn, nil
+	}
+	for addr, conn := range c.conns {
+		if state := conn.GetState(); time.Since(conn.used) > unusedTime &&
+			(state == connectivity.Idle || state == connectivity.TransientFailure) {
+			_ = conn.Close() // fails only if already closed
+			delete(c.conns, addr)
+		}
+	}
+	// The explicit scheme keeps a stored address from selecting another resolver.
+	conn, err := grpc.NewClient("passthrough:///"+addr, c.options...)
+	if err != nil {
+		return nil, fmt.Errorf("connect to instance %s: %w", addr, err)
+	}
+	c.conns[addr] = &connection{conn, time.Now()}
+	return conn, nil
+}
+
+// Close closes all connections. It does not close the router.
+func (c *Conn) Close() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var errs []error
+	for _, conn := range c.conns {
+		errs = append(errs, conn.Close())
+	}
+	c.conns = nil
+	return errors.Join(errs...)
+}

@@ -1,0 +1,106 @@
+package shardgrpc_test
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	health "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/test/bufconn"
+
+	"github.com/strata-coord/strata/coord/shard"
+	"github.com/strata-coord/strata/coord/shard/shardgrpc"
+	"github.com/strata-coord/strata/internal/clustertest"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
+)
+
+type service struct {
+	health.UnimplementedHealthServer
+	calls atomic.Int32
+}
+
+func (s *service) Check(
+	ctx context.Context, r *health.HealthCheckRequest,
+) (*health.HealthCheckResponse, error) {
+	s.calls.Add(1)
+	if _, ok := shard.FromContext(ctx); !ok || r.Service == "fail" {
+		return nil, status.Error(codes.Unavailable, "failed after executing")
+	}
+	return &health.HealthCheckResponse{}, nil
+}
+
+func (s *service) Watch(_ *health.HealthCheckRequest, stream health.Health_WatchServer) error {
+	if _, ok := shard.FromContext(stream.Context()); !ok {
+		return status.Error(codes.Internal, "no grant")
+	}
+	return stream.Send(&health.HealthCheckResponse{})
+}
+
+func TestCallsAreRetriedUntilExecutedOnce(t *testing.T) {
+	clustertest.Run(t, memtier.Options{}, func(t *testing.T, c *clustertest.Cluster) {
+		ctx, node := t.Context(), c.NewNode()
+		defer node.Leave()
+		node.Backend = struct {
+			tiers.Tier
+			tiers.Feeder
+		}{node.Backend, c.Tier}
+		// The first dial fails, and the primary then rejects calls for ten seconds.
+		instance, err := shard.Join(ctx, node, "/users", shard.Config{
+			Spec: shard.Spec{Shards: 1}, Addr: "a:1",
+			Primary: func(ctx context.Context, _ int, _ int64, ready func()) {
+				defer time.AfterFunc(10*time.Second, ready).Stop()
+				<-ctx.Done()
+			},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer instance.Close()
+		key := func(context.Context, string, any) (string, bool) { return "key", true }
+		listener, handler := bufconn.Listen(1<<16), &service{}
+		server := grpc.NewServer(
+			grpc.UnaryInterceptor(shardgrpc.UnaryServerInterceptor(instance, key)),
+			grpc.StreamInterceptor(shardgrpc.StreamServerInterceptor(instance, key)))
+		health.RegisterHealthServer(server, handler)
+		go server.Serve(listener)
+		defer server.Stop()
+
+		router, err := shard.Follow(ctx, node, "/users")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer router.Close()
+		var dials atomic.Int32
+		conn := shardgrpc.NewConn(router, key,
+			grpc.WithTransportCredentials(insecure.NewCredentials()),
+			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+				if dials.Add(1) == 1 {
+					return nil, net.ErrClosed
+				}
+				return listener.DialContext(ctx)
+			}))
+		defer conn.Close()
+		client := health.NewHealthClient(conn)
+		if _, err := client.Check(ctx, &health.HealthCheckRequest{}); err != nil {
+			t.Fatal(err)
+		}
+		_, err = client.Check(ctx, &health.HealthCheckRequest{Service: "fail"})
+		if status.Code(err) != codes.Unavailable || handler.calls.Load() != 2 {
+			t.Errorf("two calls were executed %d times, with error %v", handler.calls.Load(), err)
+		}
+		stream, err := client.Watch(ctx, &health.HealthCheckRequest{})
+		if err == nil {
+			_, err = stream.Recv()
+		}
+		if err != nil {
+			t.Errorf("stream: %v", err)
+		}
+	})
+}
