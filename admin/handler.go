@@ -82,12 +82,14 @@ type Config struct {
 	Tree http.Handler
 	// Locks serves GET /v1/locks.
 	Locks http.Handler
+	// Shards serves GET /v1/shards.
+	Shards http.Handler
 	// Requests serves traffic analysis at GET /v1/traffic and its subpaths.
 	Requests http.Handler
 	// Limits serves /v1/limits and its subpaths. Methods other than GET require the role Changes.
 	Limits http.Handler
 	// Public is optional middleware, typically a rate limiter, for the endpoints that applications
-	// use: Services, Configuration, Tree and Locks. See [Paths].
+	// use: Services, Configuration, Tree, Locks and Shards. See [Paths].
 	Public func(http.Handler) http.Handler
 	// Metrics are additional collectors to expose at /metrics.
 	Metrics []prometheus.Collector
@@ -226,6 +228,7 @@ func (h handler) index(w http.ResponseWriter, _ *http.Request) {
 /v1/limits     client rate limits
 /v1/tree?path=PATH  a znode and its children
 /v1/locks      lock holders and waiters
+/v1/shards     shard owners and pending moves
 /v1/disk       free disk space and fsync latency
 /v1/access     your user name and role
 /v1/backup     download a backup of the replicated tree

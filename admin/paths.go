@@ -99,6 +99,8 @@ func (h handler) paths(metrics http.Handler) []path {
 		public("DELETE /v1/tree", always(Changes), tree),
 		public("GET /v1/locks", always(Reads), h.optional(h.cfg.Locks,
 			"the lock API is not enabled")),
+		public("GET /v1/shards", always(Reads), h.optional(h.cfg.Shards,
+			"the shard API is not enabled")),
 		public("/v1/config/", byMethod(BacksUp, Changes),
 			h.optional(h.cfg.Configuration, "the configuration API is not enabled on this server")),
 		public("/v1/services", byMethod(Reads, Registers), services),

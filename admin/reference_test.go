@@ -103,6 +103,8 @@ var endpoints = [][2]string{
 		"deletes its descendants. Requires the header 'Strata-Confirm: delete'."},
 	{"GET /v1/locks", "Lists up to 100 locks with their holders and waiters, longest wait first. " +
 		"'like' filters the paths by a substring."},
+	{"GET /v1/shards", "Lists the shard groups. With 'path', returns that group's instances, " +
+		"owners and pending moves."},
 
 	{"ZooKeeper AdminServer"},
 	{"GET /commands", "Lists the AdminServer commands."},

@@ -32,13 +32,14 @@ type adminAPI struct {
 	configuration httpapi.Config
 	znodes        httpapi.Tree
 	locks         httpapi.Locks
+	shards        httpapi.Shards
 	requests      *httpapi.Traffic
 	limits        httpapi.Limits
 }
 
 func (a *adminAPI) init(s *Server) {
 	a.requests = httpapi.NewTraffic(s.cfg.LogSlower, s.log)
-	a.locks.Clients = &s.clients
+	a.locks.Clients, a.shards.Locks = &s.clients, &a.locks
 	// Requests that wait for a rate limit may use an eighth of the connections.
 	a.limits.Init(a.requests, adminConnections()/8, s.log)
 }
@@ -114,7 +115,7 @@ func (s *Server) adminConfig() admin.Config {
 		Access: s.adminAuth.access(), Logger: s.log, Log: s.recentLog,
 		Connections: adminConnections(), Public: api.limits.Throttle,
 		Services: &api.services, Configuration: &api.configuration, Tree: &api.znodes,
-		Locks: &api.locks, Requests: api.requests, Limits: &api.limits,
+		Locks: &api.locks, Shards: &api.shards, Requests: api.requests, Limits: &api.limits,
 		Metrics: []prometheus.Collector{
 			s.dns.metrics, &api.limits, trafficprom.New(api.requests.Recorder, api.requests.Advice),
 		},

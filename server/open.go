@@ -183,6 +183,7 @@ func (s *Server) attach(a attachment) error {
 	s.attached.Store(true)
 	s.api.configuration.Start(a.tree)
 	s.api.znodes.Start(a.tree)
+	s.api.shards.Start(tally.Below(a.tree.Tier()))
 	s.api.limits.Start(a.own)
 	var storage discoveryhttp.Storage
 	if a.dir != "" {

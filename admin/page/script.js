@@ -9,9 +9,10 @@ import * as traffic from "./traffic.js";
 import * as services from "./services.js";
 import * as config from "./config.js";
 import * as locks from "./locks.js";
+import * as shards from "./shards.js";
 import * as znodes from "./znodes.js";
 
-const tabs = {overview, traffic, services, config, locks, znodes};
+const tabs = {overview, traffic, services, config, locks, shards, znodes};
 const every = 2000; // ms
 
 const tabOf = (place) =>

@@ -73,7 +73,7 @@ Start one member with "strata serve" and connect any ZooKeeper client to 127.0.0
 	addGroup(root, "Servers", daemon.NewServe(), daemon.NewAgent())
 	addGroup(root, "Data", datacmd.NewGet(), datacmd.NewSet(), datacmd.NewList(), datacmd.NewStat(),
 		datacmd.NewRemove(), datacmd.NewWatch(),
-		datacmd.NewACL(), datacmd.NewLocks())
+		datacmd.NewACL(), datacmd.NewLocks(), datacmd.NewShards())
 	addGroup(root, "Configuration and discovery", configcmd.New(), servicescmd.New())
 	addGroup(root, "Cluster", clustercmd.NewStatus(), clustercmd.NewMembers(),
 		clustercmd.NewRoutes(), clustercmd.NewLeave(), clustercmd.NewUpgrade(),

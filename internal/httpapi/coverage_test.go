@@ -31,7 +31,8 @@ const (
 // doors are the paths of the admin listener.
 var doors = map[string]string{
 	"GET /v1/tree": limited, "GET /v1/tree/find": limited, "GET /v1/tree/value": limited,
-	"DELETE /v1/tree": limited, "GET /v1/locks": limited, "/v1/config/": limited,
+	"DELETE /v1/tree": limited, "GET /v1/locks": limited, "GET /v1/shards": limited,
+	"/v1/config/":  limited,
 	"/v1/services": limited, "/v1/services/": limited, "/v1/http_sd": limited,
 	"/v1/openapi.yaml": limited,
 

@@ -53,6 +53,10 @@ func buildRelease(t *testing.T, source, binary, out string) release {
 	for _, file := range files {
 		replace[filepath.Join(source, driverPackage, filepath.Base(file))] = absolute(t, file)
 	}
+	if !hasShards(source) {
+		replace[filepath.Join(source, driverPackage, "shards.go")] =
+			absolute(t, "drivers/noshards.go.txt")
+	}
 	text, _ := json.Marshal(map[string]any{"Replace": replace})
 	overlay := filepath.Join(t.TempDir(), "overlay.json")
 	if err := os.WriteFile(overlay, text, 0o600); err != nil {
@@ -66,6 +70,12 @@ func buildRelease(t *testing.T, source, binary, out string) release {
 	}
 	mustRun(t, source, argv...)
 	return release{strata: absolute(t, binary), goDriver: filepath.Join(out, "goclient")}
+}
+
+// hasShards reports whether a checkout has package shard, which 0.2.0 lacks.
+func hasShards(source string) bool {
+	_, err := os.Stat(filepath.Join(source, "coord", "shard"))
+	return err == nil
 }
 
 func buildCurator(t *testing.T, dir string) []string {

@@ -23,6 +23,6 @@
 // A descheduled ZooKeeper client has an outdated connection state. For these clients, holds
 // therefore also requires the server to respond to a read that needs no quorum.
 //
-// The Go driver additionally implements config.Bind, setup and operator requests. It has only one
-// session, because its heartbeats do not queue behind requests.
+// The Go driver additionally implements config.Bind, shard, setup and operator requests. It has
+// only one session, because its heartbeats do not queue behind requests.
 package blackbox

@@ -102,6 +102,10 @@ func (r *round) startWorkloads(
 	}
 	for _, n := range without(lockClients, r.idle...) {
 		spawn(func(rng *rand.Rand) { r.runSharedLock(ctx, rng, n) })
+		if n.targets == nil && hasShards(*sourceFlag) {
+			r.usedShards = true
+			spawn(func(rng *rand.Rand) { r.runShards(ctx, rng, n) })
+		}
 	}
 	for _, n := range lockClients {
 		spawn(func(rng *rand.Rand) { r.runLongLock(ctx, rng, n) })

@@ -28,6 +28,7 @@ type run struct {
 	began      time.Time
 	lastValue  atomic.Int64
 	rounds     []*round
+	usedShards bool
 	events     journal[string] // the executed schedule
 	violations bytes.Buffer    // including those that are not printed
 }
@@ -166,6 +167,7 @@ func (r *run) checkHistory() (all check.History) {
 	if err := all.CheckProgress(); err != nil {
 		r.t.Error(err)
 	}
+	r.checkShardProgress(all)
 	return all
 }
 

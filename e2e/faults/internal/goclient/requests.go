@@ -48,6 +48,8 @@ func (d *driver) execute(ctx context.Context, op string, args []string) ([]strin
 		return d.loadBound(ctx, args[0])
 	case "acquire":
 		return d.acquire(ctx, args[0], args[1])
+	case "shards":
+		return d.executeShards(ctx, args[0], args[1], args[2:])
 	case "holds":
 		return nil, d.confirmLock(args[0])
 	case "release":

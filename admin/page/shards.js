@@ -1,0 +1,99 @@
+// The Shards tab: the groups, and the instances, pending moves and owners of the selected one.
+import {ask, query} from "./ask.js";
+import {link, page, seldom} from "./page.js";
+import {finder, h, more, nothing, panel, soft, state} from "./parts.js";
+
+export const title = "Shards";
+
+const maxRows = 100;
+const kinds = {active: "good", draining: "warn", drained: "warn", unhealthy: "bad"};
+
+let groups; // the paths from /v1/shards
+let loaded; // the path and status of the group that was read last
+let filter = "";
+
+const selected = (place) => (place.rest ? "/" + place.rest : groups?.[0]);
+
+const readGroups = seldom(5000, async () => {
+  groups = (await ask("/v1/shards")).groups;
+});
+
+const readStatus = seldom(3000, async (path) => {
+  loaded = {path, status: await ask(query("/v1/shards", {path}))};
+});
+
+export async function load(place) {
+  await readGroups();
+  if (selected(place)) await readStatus(selected(place));
+}
+
+const row = (name, ...details) =>
+  h("li", {class: "row"}, h("span", {class: "wide"}, name), ...details);
+
+const list = (heading, items, show, hint) => [
+  h("h3", {}, heading),
+  items.length ? h("ul", {class: "rows"}, items.slice(0, maxRows).map(show)) : nothing("None."),
+  more(items.length - maxRows, hint),
+];
+
+const instance = (i) =>
+  row(
+    i.name,
+    soft(
+      [i.zone, `weight ${i.weight}`, `${i.primaries} primary`, `${i.secondaries} secondary`]
+        .filter(Boolean)
+        .join(" · "),
+    ),
+    state(kinds[i.state], i.state),
+  );
+
+const move = (m) =>
+  row(
+    `Shard ${m.shard}: ${m.role} ${m.from ? `from ${m.from} ` : ""}to ${m.to}`,
+    soft(`${m.step} · ${m.reason}`),
+  );
+
+const secondaries = (r) => (r.secondaries || []).map((s) => s.name);
+
+const route = (r) =>
+  row(
+    `Shard ${r.shard}`,
+    r.token ? h("span", {title: "token " + r.token}, r.primary?.name) : state("bad", "no primary"),
+    r.secondaries && soft("secondaries: " + secondaries(r).join(", ")),
+  );
+
+const matches = (r) =>
+  !filter ||
+  String(r.shard) === filter ||
+  [r.primary?.name || "", ...secondaries(r)].some((name) => name.includes(filter));
+
+function group({path, status}) {
+  return panel(
+    "shard-group",
+    path,
+    list("Instances", status.instances, instance),
+    list("Pending moves", status.moves, move),
+    list("Owners", status.routes.filter(matches), route, "search for them"),
+  );
+}
+
+export function view(place) {
+  return [
+    panel(
+      "shards",
+      "Shard groups",
+      h(
+        "ul",
+        {class: "rows"},
+        groups?.map((path) => row(h("a", {href: link("shards", path)}, path))),
+      ),
+      groups?.length === 0 && nothing("No shard group has running instances."),
+      loaded &&
+        finder("shard-search", "Find a shard by number or owner", filter, (text) => {
+          filter = text;
+          page.draw();
+        }),
+    ),
+    loaded && loaded.path === selected(place) && group(loaded),
+  ];
+}

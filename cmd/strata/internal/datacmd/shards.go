@@ -1,0 +1,102 @@
+package datacmd
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord/shard"
+	"github.com/strata-coord/strata/internal/httpapi"
+)
+
+// NewShards returns the command "strata shards".
+func NewShards() *cobra.Command {
+	client, output := &cli.AdminClient{}, ""
+	cmd := &cobra.Command{
+		Use:   "shards [PATH]",
+		Short: "Show shard owners and pending moves",
+		Long: `Show the primary and secondaries of each shard in the group at PATH, the group's instances,
+and the pending moves with their reasons.
+
+Without PATH, list the groups that have running instances. An agent lists those below /locks.`,
+		Example: "  strata shards\n  strata shards /locks/users -o json",
+		Args:    cli.Args(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := cli.CheckOutput(output); err != nil {
+				return err
+			}
+			body, err := client.Do(cmd.Context(), http.MethodGet, "/v1/shards",
+				url.Values{"path": args}, nil, nil)
+			if err != nil {
+				return err
+			}
+			var response struct {
+				*httpapi.ShardGroups
+				*shard.Status
+			}
+			if err := cli.DecodeResponse(body, "/v1/shards", &response); err != nil {
+				return err
+			}
+			switch {
+			case output == "json":
+				return cli.PrintJSON(cmd.OutOrStdout(), response)
+			case response.Status != nil:
+				return printShards(cmd.OutOrStdout(), response.Status)
+			case response.ShardGroups == nil || len(response.Groups) == 0:
+				fmt.Fprintln(cmd.ErrOrStderr(), "strata: no shard groups found")
+				return nil
+			}
+			var text strings.Builder
+			for _, path := range response.Groups {
+				text.WriteString(cli.Quote(path) + "\n")
+			}
+			return cli.PrintText(cmd.OutOrStdout(), text.String())
+		},
+	}
+	client.Register(cmd.Flags())
+	cli.OutputFlag(cmd.Flags(), &output)
+	return cmd
+}
+
+// printShards prints the longest table first, so that the others stay on the screen.
+func printShards(w io.Writer, s *shard.Status) error {
+	routes := [][]string{{"SHARD", "PRIMARY", "TOKEN", "SECONDARIES"}}
+	for _, r := range s.Routes {
+		var names []string
+		for _, e := range r.Secondaries {
+			names = append(names, e.Name)
+		}
+		primary, token := "(none)", ""
+		if r.Token != 0 {
+			primary, token = cmp.Or(r.Primary.Name, "(unnamed)"), strconv.FormatInt(r.Token, 10)
+		}
+		routes = append(routes,
+			[]string{strconv.Itoa(r.Shard), primary, token, strings.Join(names, ",")})
+	}
+	instances := [][]string{
+		{"INSTANCE", "ADDRESS", "ZONE", "STATE", "WEIGHT", "PRIMARIES", "SECONDARIES"},
+	}
+	for _, in := range s.Instances {
+		instances = append(instances, []string{in.Name, in.Addr, in.Zone, in.State,
+			strconv.Itoa(in.Weight), strconv.Itoa(in.Primaries), strconv.Itoa(in.Secondaries)})
+	}
+	moves := [][]string{{"MOVING", "ROLE", "FROM", "TO", "STEP", "REASON"}}
+	for _, m := range s.Moves {
+		moves = append(moves,
+			[]string{strconv.Itoa(m.Shard), m.Role, m.From, m.To, m.Step, m.Reason})
+	}
+	err := cli.PrintTable(w, routes)
+	for _, table := range [][][]string{instances, moves} {
+		if err == nil && len(table) > 1 {
+			err = cmp.Or(cli.PrintText(w, "\n"), cli.PrintTable(w, table))
+		}
+	}
+	return err
+}

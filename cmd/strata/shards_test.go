@@ -1,0 +1,47 @@
+package main
+
+import (
+	"context"
+	"regexp"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/coord/shard"
+	"github.com/strata-coord/strata/internal/polltest"
+)
+
+func TestShardsCommand(t *testing.T) {
+	m := startMember(t, "one", t.TempDir())
+	a, err := agent.Open(t.Context(), agent.Config{Members: []string{m.addrs["members"]}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer a.Close()
+	t.Setenv("STRATA_ADMIN", m.addrs["admin"])
+	prints := func(pattern string, args ...string) {
+		t.Helper()
+		want := regexp.MustCompile(pattern)
+		polltest.Until(t, "output "+pattern, 50*time.Millisecond, time.Minute, func() bool {
+			code, stdout, _ := strata(append([]string{"shards"}, args...)...)
+			return code == 0 && want.MatchString(stdout)
+		})
+	}
+	cfg := shard.Config{Spec: shard.Spec{Shards: 2}, Name: "old"}
+	old, err := shard.Join(t.Context(), a, "/locks/users", cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer old.Close()
+	prints(`0 +old +\d+\n1 +old`, "/locks/users")
+	cfg.Name, cfg.Replica = "slow", func(ctx context.Context, _ int, _ func()) { <-ctx.Done() }
+	slow, err := shard.Join(t.Context(), a, "/locks/users", cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer slow.Close()
+	prints(`primary +old +slow +preparing +rebalance`, "/locks/users")
+	prints(`"reason": "rebalance"`, "/locks/users", "-o", "json")
+	prints(`^/locks/users\n$`)
+	strataFails(t, []string{"does not exist"}, "shards", "/locks/other")
+}

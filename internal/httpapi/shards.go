@@ -1,0 +1,88 @@
+package httpapi
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/coord/shard"
+	"github.com/strata-coord/strata/internal/httpjson"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// coordinatorSuffix ends the path of the lock that a running shard group's coordinator holds.
+const coordinatorSuffix = "/shard-coordinator"
+
+// Shards serves /v1/shards. Set Locks before use.
+type Shards struct {
+	Locks *Locks                   // finds the groups
+	tree  atomic.Pointer[bareTree] // nil before Start
+}
+
+// bareTree is a tiers.Provider whose requests do not count as traffic.
+type bareTree struct{ tier tiers.Tier }
+
+func (b *bareTree) Tier() tiers.Tier { return b.tier }
+
+// Start makes the handler read from t.
+func (s *Shards) Start(t tiers.Tier) { s.tree.Store(&bareTree{t}) }
+
+// ShardGroups is the response of /v1/shards without a path.
+type ShardGroups struct {
+	Groups []string `json:"groups"` // the paths of groups with running instances
+}
+
+// ServeHTTP lists the groups, or returns the shard.Status of the group in the parameter path.
+func (s *Shards) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var response any
+	var err error
+	if path := r.URL.Query().Get("path"); path != "" {
+		response, err = s.inspect(r.Context(), path)
+	} else {
+		response, err = s.list(r.Context())
+	}
+	if err != nil {
+		httpjson.Error(w, err, httpjson.Mapping{Err: shard.ErrMismatch, Status: http.StatusNotFound})
+		return
+	}
+	httpjson.Write(w, response)
+}
+
+func (s *Shards) list(ctx context.Context) (*ShardGroups, error) {
+	all, err := s.Locks.cachedSurvey(ctx, "")
+	if err != nil {
+		return nil, httpjson.WithStatus(http.StatusServiceUnavailable, err)
+	}
+	groups := []string{}
+	for i := range all.Locks {
+		if path, ok := strings.CutSuffix(all.Locks[i].Path, coordinatorSuffix); ok {
+			groups = append(groups, path)
+		}
+	}
+	slices.Sort(groups)
+	return &ShardGroups{groups}, nil
+}
+
+func (s *Shards) inspect(ctx context.Context, path string) (*shard.Status, error) {
+	tree := s.tree.Load()
+	if tree == nil {
+		return nil, httpjson.WithStatus(http.StatusServiceUnavailable, errNoCluster)
+	}
+	if !tiers.ValidPath(path) {
+		return nil, &tiers.OpError{Op: "inspect shards at", Path: path, Err: tiers.ErrBadArguments}
+	}
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	defer cancel()
+	// As for locks, an unreadable ancestor hides the group.
+	_, hidden, err := filterReadableLocks(ctx, tree.tier, []lock.Standing{{Path: path}})
+	if err != nil {
+		return nil, err
+	}
+	if hidden > 0 {
+		return nil, &tiers.OpError{Op: "inspect shards at", Path: path, Err: tiers.ErrNoAuth}
+	}
+	return shard.Inspect(ctx, tree, path)
+}
