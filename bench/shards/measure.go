@@ -132,6 +132,8 @@ func (b *bench) assign(ctx context.Context) (err error) {
 		after.at.Sub(before.at).Seconds(), 5, "s")
 	b.table.Line("  CPU time of the member", (after.member - before.member).Seconds(), 0, "s")
 	b.table.Line("  CPU time of all instances", (after.agents - before.agents).Seconds(), 0, "s")
+	b.table.Line("  shards moved to instances that joined late",
+		float64(b.starts.Load()-int64(b.shards)), 0, "")
 	b.router, err = shard.Follow(ctx, b.agents[b.instances], path)
 	return err
 }

@@ -18,7 +18,7 @@ func TestQuick(t *testing.T) {
 	if err := run(t.Context(), quick, &out); err != nil {
 		t.Fatal(err)
 	}
-	if n := strings.Count(out.String(), "\n"); n != 10 {
+	if n := strings.Count(out.String(), "\n"); n != 11 {
 		t.Errorf("%d lines:\n%s", n, out.String())
 	}
 }

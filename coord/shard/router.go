@@ -35,9 +35,9 @@ type Route struct {
 	Secondaries []Endpoint `json:"secondaries,omitempty"`
 }
 
-func routeOf(t *sharding.Table, shard int) *Route {
+func routeOf(t *sharding.Table, shard int) Route {
 	primary, token := t.Primary(shard)
-	r := &Route{Shard: shard, Primary: endpointOf(primary), Token: token}
+	r := Route{Shard: shard, Primary: endpointOf(primary), Token: token}
 	for _, e := range t.Secondaries(shard) {
 		r.Secondaries = append(r.Secondaries, endpointOf(e))
 	}
@@ -124,7 +124,8 @@ func (r *Router) apply(u sharding.Update) (done bool, err error) {
 	default:
 		for _, shard := range affected {
 			if shard < spec.Shards {
-				current.byShard[shard].Store(routeOf(r.table, shard))
+				route := routeOf(r.table, shard)
+				current.byShard[shard].Store(&route)
 			}
 		}
 	}
@@ -135,8 +136,10 @@ func (r *Router) apply(u sharding.Update) (done bool, err error) {
 
 func newRoutes(spec Spec, t *sharding.Table) *routes {
 	all := &routes{spec, make([]atomic.Pointer[Route], spec.Shards)}
+	initial := make([]Route, spec.Shards) // contiguous, which saves cache misses in Lookup
 	for shard := range all.byShard {
-		all.byShard[shard].Store(routeOf(t, shard))
+		initial[shard] = routeOf(t, shard)
+		all.byShard[shard].Store(&initial[shard])
 	}
 	return all
 }

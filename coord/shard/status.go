@@ -78,7 +78,7 @@ func inspect(ctx context.Context, t tiers.Tier, path string) (*Status, error) {
 	status := &Status{Spec: Spec{spec.Shards, spec.Secondaries}, Instances: []InstanceStatus{},
 		Moves: []Move{}}
 	for shard := range spec.Shards {
-		status.Routes = append(status.Routes, *routeOf(state.Table, shard))
+		status.Routes = append(status.Routes, routeOf(state.Table, shard))
 	}
 	for _, id := range slices.Sorted(maps.Keys(state.Instances)) {
 		status.addInstance(state, id)
