@@ -10,6 +10,8 @@ import (
 
 const module = "github.com/strata-coord/strata"
 
+const kerberosLibrary = "github.com/oiweiwei/gokrb5.fork/v9"
+
 // TestArchitecture enforces which packages may import which, and the rules for library code.
 func TestArchitecture(t *testing.T) {
 	files, err := sources(os.DirFS("."))
@@ -78,7 +80,7 @@ var (
 			foreign: []string{"github.com/hashicorp/raft", "github.com/hashicorp/go-hclog"},
 		},
 		{
-			folder: "tiers/strong", own: []string{"tiers!", "tiers/internal", "tiers/strong", "internal/peernet", "internal/wire", "internal/freespace", "internal/sleepclock"},
+			folder: "tiers/strong", own: []string{"tiers!", "tiers/internal", "tiers/strong", "internal/peernet", "internal/wire", "internal/freespace", "internal/sleepclock", "internal/requestid"},
 			foreign: []string{
 				"github.com/hashicorp/raft", "github.com/hashicorp/go-hclog", "golang.org/x/sync",
 			},
@@ -129,6 +131,10 @@ var (
 		},
 		{folder: "internal/jute", own: []string{}, foreign: []string{}},
 		{
+			folder: "zkcompat/kerberos", own: []string{"zkcompat!", "internal/reload"},
+			foreign: []string{kerberosLibrary},
+		},
+		{
 			folder: "zkcompat", own: []string{"tiers!", "zkcompat", "traffic!", "traffic/tally",
 				"internal/reload", "internal/certs", "internal/manifest", "internal/lifesigns",
 				"internal/requestid",
@@ -177,6 +183,7 @@ var (
 		{folder: "internal/atomicfile", own: []string{}, foreign: []string{}},
 		{folder: "internal/httpjson", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/notify", own: []string{"tiers!"}, foreign: []string{}},
+		{folder: "internal/align", own: []string{}, foreign: []string{}},
 		{folder: "internal/retry", own: []string{}, foreign: []string{}},
 		{
 			folder:  "internal/agentconn",
@@ -290,7 +297,7 @@ var (
 			},
 		},
 		{
-			folder: "coord/data", own: []string{"tiers!", "coord/internal/steps", "coord/data/large"},
+			folder: "coord/data", own: append([]string{"coord/data/large"}, recipes...),
 			foreign: []string{},
 		},
 		{
@@ -392,6 +399,22 @@ func TestArchitectureOfRecipes(t *testing.T) {
 	}
 }
 
+// TestOnlyKerberosUsersLinkKerberos checks that no library package depends on the Kerberos library,
+// directly or indirectly, except the one that applications import to enable Kerberos.
+func TestOnlyKerberosUsersLinkKerberos(t *testing.T) {
+	var linking []string
+	for line := range strings.Lines(runGo(t, ".", "list", "-f",
+		`{{.ImportPath}} {{join .Deps " "}}`, "./...")) {
+		name, deps, _ := strings.Cut(strings.TrimPrefix(line, module+"/"), " ")
+		if !in(name, programs...) && strings.Contains(deps, kerberosLibrary) {
+			linking = append(linking, name)
+		}
+	}
+	if want := []string{"zkcompat/kerberos"}; !slices.Equal(linking, want) {
+		t.Errorf("packages that link the Kerberos library: %v, want %v", linking, want)
+	}
+}
+
 // TestArchitectureIsHeld shows the checker what it must refuse, and what it must not.
 func TestArchitectureIsHeld(t *testing.T) {
 	file := func(name, pkg string, imports ...string) (string, string) {
@@ -453,7 +476,7 @@ func TestArchitectureIsHeld(t *testing.T) {
 		importing("", "coord/x.go", "strata/tiers/strong", "strata/tiers/eventual", "strata/coord/internal/sessions"),
 		importing("", "coord/lock/x.go", "strata/session", "strata/tiers", "strata/coord/internal/steps"),
 		importing("of this module", "coord/lock/x.go", "strata/coord"),
-		importing("of this module", "coord/data/x.go", "strata/session"),
+		importing("of this module", "coord/data/x.go", "strata/coord/lock"),
 		importing("use internal/wire", "coord/x.go", "github.com/vmihailenco/msgpack/v5"),
 		importing("of this module", "coord/x.go", "strata/zkcompat"),
 		importing("of this module", "coord/x.go", "strata/tiers/internal/tree"),

@@ -43,5 +43,5 @@ func TestShardsCommand(t *testing.T) {
 	prints(`primary +old +slow +preparing +rebalance`, "/locks/users")
 	prints(`"reason": "rebalance"`, "/locks/users", "-o", "json")
 	prints(`^/locks/users\n$`)
-	strataFails(t, []string{"does not exist"}, "shards", "/locks/other")
+	strataFails(t, []string{"not a shard group"}, "shards", "/locks/other")
 }

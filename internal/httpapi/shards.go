@@ -2,6 +2,8 @@ package httpapi
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -45,7 +47,11 @@ func (s *Shards) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		response, err = s.list(r.Context())
 	}
 	if err != nil {
-		httpjson.Error(w, err, httpjson.Mapping{Err: shard.ErrMismatch, Status: http.StatusNotFound})
+		// Clients take status 404 to mean that the server lacks this endpoint.
+		if errors.Is(err, tiers.ErrNoNode) || errors.Is(err, shard.ErrMismatch) {
+			err = httpjson.WithStatus(http.StatusBadRequest, fmt.Errorf("not a shard group: %w", err))
+		}
+		httpjson.Error(w, err)
 		return
 	}
 	httpjson.Write(w, response)
