@@ -89,7 +89,7 @@ const (
 
 // layout applies the defaults to c, validates it and returns the group's storage layout.
 func (c *Config) layout(path string) (*sharding.Records, error) {
-	c.Name, c.Weight = cmp.Or(c.Name, c.Addr), cmp.Or(c.Weight, 1)
+	c.Name, c.Weight = cmp.Or(c.Name, c.Addr, "unnamed"), cmp.Or(c.Weight, 1)
 	c.HealthInterval, c.MaxMoves = cmp.Or(c.HealthInterval, time.Second), cmp.Or(c.MaxMoves, 16)
 	c.PrepareTimeout = cmp.Or(c.PrepareTimeout, time.Minute)
 	c.HandoverTimeout = cmp.Or(c.HandoverTimeout, 5*time.Second)

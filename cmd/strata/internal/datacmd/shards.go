@@ -75,7 +75,7 @@ func printShards(w io.Writer, s *shard.Status) error {
 		}
 		primary, token := "(none)", ""
 		if r.Token != 0 {
-			primary, token = cmp.Or(r.Primary.Name, "(unnamed)"), strconv.FormatInt(r.Token, 10)
+			primary, token = r.Primary.Name, strconv.FormatInt(r.Token, 10)
 		}
 		routes = append(routes,
 			[]string{strconv.Itoa(r.Shard), primary, token, strings.Join(names, ",")})
