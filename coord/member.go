@@ -249,9 +249,8 @@ func (m *member) openTiers(
 	register.table.Store(m.sessions)
 	m.table.SetSessions(m.sessions)
 	m.peers.Serve(m.sessions)
-	validating := newValidatingTier(m.sessions.Tier(), m.strong, m.cfg.CheckValues)
-	validating.feed = (&agentFeeder{m}).Feed
-	m.tier = validating
+	m.tier = &feedingTier{newValidatingTier(m.sessions.Tier(), m.strong, m.cfg.CheckValues),
+		(&agentFeeder{m}).Feed}
 	return m.agreement.Activate(m.table.Apply, m.table.RejectAll)
 }
 

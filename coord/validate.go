@@ -21,8 +21,7 @@ import (
 type validatingTier struct {
 	tiers.Tier
 	strong *strong.Tier
-	feed   func(tiers.FeedQuery) (tiers.Feed, error) // the router has no feeds of its own
-	custom []customCheck                             // from Config.CheckValues, sorted by prefix; immutable
+	custom []customCheck // from Config.CheckValues, sorted by prefix; immutable
 
 	mu sync.Mutex
 	// compiled caches the compiled validation rules by prefix. It is guarded by mu.
@@ -56,9 +55,6 @@ func newValidatingTier(
 	slices.SortFunc(c.custom, func(a, b customCheck) int { return cmp.Compare(a.prefix, b.prefix) })
 	return c
 }
-
-// Feed implements [tiers.Feeder], so that applications have change feeds on members as on agents.
-func (c *validatingTier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return c.feed(q) }
 
 // invalidCheckPrefix returns a key of CheckValues that is not a valid path or has a nil function.
 // It returns "" if all entries are valid.

@@ -9,9 +9,14 @@ import (
 
 func TestWrappersForwardCapabilities(t *testing.T) {
 	wrappertest.Check(t, wrappertest.Wrapper{
-		Type: "validatingTier",
+		Type:          "validatingTier",
+		Wrap:          func(inner tiers.Tier) tiers.Tier { return &validatingTier{Tier: inner} },
+		HidesFeed:     "it wraps only a member's router, which has no feeds",
+		HidesUncopied: "it wraps only a member's router, which has no cache",
+	}, wrappertest.Wrapper{
+		Type: "feedingTier",
 		Wrap: func(inner tiers.Tier) tiers.Tier {
-			return &validatingTier{Tier: inner, feed: func(q tiers.FeedQuery) (tiers.Feed, error) {
+			return &feedingTier{inner, func(q tiers.FeedQuery) (tiers.Feed, error) {
 				return tiers.FeedOf(inner, q)
 			}}
 		},
