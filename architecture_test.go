@@ -176,7 +176,8 @@ var (
 		{folder: "admin", own: []string{"admin"}, foreign: []string{"github.com/prometheus"}},
 		{
 			folder: "agent", own: []string{"session", "tiers!", "tiers/mirror", "tiers/remote",
-				"internal/agentconn", "internal/peernet", "internal/certs", "traffic!", "traffic/tally"},
+				"internal/agentconn", "internal/peernet", "internal/certs", "internal/simhook",
+				"traffic!", "traffic/tally"},
 			foreign: []string{},
 		},
 		{folder: "session", own: []string{"tiers!", "internal/lease", "internal/sleepclock"}, foreign: []string{}},
@@ -191,10 +192,12 @@ var (
 			foreign: []string{},
 		},
 		{
-			folder:  "internal/clustertest",
-			own:     []string{"session", "tiers!", "tiers/tiertest/memtier"},
+			folder: "internal/clustertest",
+			own: []string{"session", "tiers!", "tiers/tiertest/memtier", "tiers/strong!",
+				"internal/peernet", "internal/simdisk", "internal/simhook", "internal/simnet"},
 			foreign: []string{},
 		},
+		{folder: "internal/simhook", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/polltest", own: []string{}, foreign: []string{}},
 		{folder: "internal/wrappertest", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "internal/requestid", own: []string{"tiers!"}, foreign: []string{}},
@@ -335,6 +338,11 @@ var (
 				"coord/internal/peerrpc", "internal/peernet"},
 			foreign: []string{"github.com/gofrs/flock"},
 		},
+		{
+			folder: "coord/coordtest", foreign: []string{},
+			own: []string{"agent", "coord!", "tiers!", "internal/clustertest", "internal/ramdisk",
+				"internal/simnet"},
+		},
 		{folder: "coord/ensemble", own: []string{}, foreign: []string{}},
 		{folder: "coord/internal/steps", own: []string{"tiers!"}, foreign: []string{}},
 		{folder: "coord/internal/stage", own: []string{"tiers!"}, foreign: []string{}},
@@ -396,6 +404,15 @@ func TestArchitectureOfRecipes(t *testing.T) {
 	}
 	if !slices.Contains(linked, module+"/session") {
 		t.Errorf("linked: %v", linked)
+	}
+}
+
+func TestApplicationsDoNotLinkTheSimulator(t *testing.T) {
+	linked := strings.Fields(runGo(t, ".", "list", "-deps", "./agent", "./coord", "./cmd/strata"))
+	for _, dir := range []string{"internal/clustertest", "internal/simdisk", "internal/simnet"} {
+		if slices.Contains(linked, module+"/"+dir) {
+			t.Errorf("applications link %s", dir)
+		}
 	}
 }
 
