@@ -261,7 +261,8 @@ func (m *member) openTiers(
 	register.table.Store(m.sessions)
 	m.table.SetSessions(m.sessions)
 	m.peers.Serve(m.sessions)
-	m.tier = newValidatingTier(m.sessions.Tier(), m.strong, m.cfg.CheckValues)
+	m.tier = &feedingTier{newValidatingTier(m.sessions.Tier(), m.strong, m.cfg.CheckValues),
+		(&agentFeeder{m}).Feed}
 	return m.agreement.Activate(m.table.Apply, m.table.RejectAll)
 }
 
