@@ -23,7 +23,7 @@ const (
 // connection.
 func (h handler) backup(w http.ResponseWriter, r *http.Request) {
 	if h.cfg.Backup == nil {
-		h.notImplemented(w, "the backup endpoint is disabled on this member")
+		h.notImplemented(w, "this member does not allow backups through the admin API")
 		return
 	}
 	out := &backupStream{w: w, control: http.NewResponseController(w)}
@@ -105,7 +105,7 @@ type Restore func(ctx context.Context, backup io.Reader) (Restored, error)
 func (h handler) restore(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case h.cfg.Restore == nil:
-		h.notImplemented(w, "the restore endpoint is disabled on this member")
+		h.notImplemented(w, "this member does not allow restores through the admin API")
 		return
 	case r.Header.Get(confirmHeader) != "restore":
 		httpjson.Text(w, http.StatusBadRequest,

@@ -92,7 +92,7 @@ func (h handler) serveCommand(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case name == "snapshot" && h.cfg.Backup == nil, name == "restore" && h.cfg.Restore == nil:
 		h.failCommand(w, name, http.StatusServiceUnavailable,
-			errors.New("this command is disabled on this server"))
+			errors.New("this AdminServer command is disabled on this server"))
 		return
 	case !known:
 		name, err = asked, fmt.Errorf("Unknown command: %s", asked)

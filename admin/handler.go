@@ -138,7 +138,7 @@ func (c *Config) complete() {
 	if c.Quorum == nil {
 		c.Quorum = func() error {
 			if s := c.Status(); s.ReadOnly || s.Leader == "" && s.Role != RoleAgent {
-				return errors.New("not connected to a leader with a quorum")
+				return errors.New("this member is not connected to a leader with a quorum")
 			}
 			return nil
 		}

@@ -84,7 +84,7 @@ func newCollector(d *monitor) *collector {
 	counter(&c.memberOnly, "writes_refused_total",
 		"Total writes rejected with a retry delay because the cluster was overloaded.",
 		func(s *sample) float64 { return float64(s.Writes.Refused) })
-	gauge(&c.memberOnly, "raft_term", "Current Raft term of this member.",
+	gauge(&c.memberOnly, "raft_term", "Current Raft election term of this member.",
 		func(s *sample) float64 { return float64(s.Term) })
 	gauge(&c.memberOnly, "raft_commit_index",
 		"Index of the last Raft log entry that this member knows to be committed.",
@@ -100,7 +100,8 @@ func newCollector(d *monitor) *collector {
 		func(s *sample) float64 { return float64(s.Znodes) })
 	gauge(&c.memberOnly, "ephemerals", "Number of ephemeral znodes in the replicated tree.",
 		func(s *sample) float64 { return float64(s.Ephemerals) })
-	gauge(&c.memberOnly, "data_bytes", "Size of the data in the replicated tree.",
+	gauge(&c.memberOnly, "data_bytes", "Total size of the znode values in the replicated tree, "+
+		"in bytes.",
 		func(s *sample) float64 { return float64(s.DataBytes) })
 	gauge(&c.memberOnly, "version_bytes",
 		"Approximate memory used by the version history of znodes.",
@@ -111,7 +112,7 @@ func newCollector(d *monitor) *collector {
 		"Number of ephemeral znodes on eventual routes at this member.",
 		func(s *sample) float64 { return float64(s.EventualEphemerals) })
 	gauge(&c.memberOnly, "eventual_data_bytes",
-		"Size of the data on eventual routes at this member.",
+		"Total size of the znode values on eventual routes at this member, in bytes.",
 		func(s *sample) float64 { return float64(s.EventualDataBytes) })
 	gauge(&c.memberOnly, "eventual_kept", "Number of ephemeral znodes on eventual routes that are "+
 		"retained because their member is unreachable and no quorum can confirm that their "+

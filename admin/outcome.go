@@ -78,7 +78,7 @@ func outcomeQuery(r *http.Request) (q OutcomeQuery, err error) {
 	q = OutcomeQuery{Write: v.Get("write"), Settle: r.Method == http.MethodPost}
 	if s := v.Get("within"); s != "" {
 		if q.Within, err = time.ParseDuration(s); err != nil || q.Within <= 0 {
-			return q, errors.New("within: want a positive duration, like 10m")
+			return q, errors.New("invalid within parameter: want a positive duration, like 10m")
 		}
 	}
 	session, xid := v.Get("session"), v.Get("xid")

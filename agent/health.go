@@ -15,7 +15,7 @@ func (a *Agent) ReadErr(ctx context.Context) error {
 	if err == nil || a.conn.Tier.ServesOffline(ctx) {
 		return nil
 	}
-	return fmt.Errorf("no cached data to serve: %w", err)
+	return fmt.Errorf("the agent has no cached data to serve: %w", err)
 }
 
 // CertificateExpiry returns when the agent's certificate and the cluster's CA expire. A result is

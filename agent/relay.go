@@ -56,7 +56,7 @@ func (cfg *Config) checkListen(own *certs.Source) error {
 	return nil
 }
 
-var errNoMember = fmt.Errorf("%w: no member can be reached", tiers.ErrUnavailable)
+var errNoMember = fmt.Errorf("%w: the relay cannot reach any member", tiers.ErrUnavailable)
 
 // serve starts the relay. It serves change feeds to other agents from the cache, which uses the
 // disk until a member is reachable, and forwards their other streams to members.

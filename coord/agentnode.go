@@ -165,7 +165,7 @@ func (a *agentNode) disconnect(s *shutdownSteps) {
 	if a.conn == nil {
 		return
 	}
-	s.run("the connection to the cluster", func() error {
+	s.run("the connection to the cluster to close", func() error {
 		a.cancel()
 		a.work.Wait()
 		return a.conn.Close()

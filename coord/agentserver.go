@@ -69,7 +69,7 @@ func (f *agentFeeder) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	}
 	if !ok {
 		return nil, &tiers.OpError{Op: "feed", Path: q.Path, Err: fmt.Errorf(
-			"%w: the path does not support change feeds", tiers.ErrUnavailable)}
+			"%w: the tier of this path does not support change feeds", tiers.ErrUnavailable)}
 	}
 	return feeder.Feed(q)
 }

@@ -112,11 +112,11 @@ func (a *autoNode) shutdown(ctx context.Context, s *shutdownSteps, orderly bool)
 	}
 	if orderly {
 		timeout, await := a.instance.BeginHandover(ctx)
-		s.runFor("the vote handover", timeout, await)
+		s.runFor("the handover of this instance's vote", timeout, await)
 	}
 	a.instance.Stop()
-	s.run("the instance's background tasks", func() error { a.instance.Wait(); return nil })
-	s.run("the instance's listener", a.instance.CloseListener)
+	s.run("the instance's background tasks to stop", func() error { a.instance.Wait(); return nil })
+	s.run("the instance's listener to close", a.instance.CloseListener)
 	var err error
 	if m, ok := a.instance.StopAutopilot().(fleetMember); ok {
 		err = m.shutdown(ctx, s, orderly)

@@ -85,7 +85,7 @@ func (m *member) catchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, peerrpc.NoLeaderTimeout)
 	defer cancel()
 	if err := tiers.Sync(ctx, m.strong, "/"); err != nil {
-		m.log.Debug("this member has not yet applied the change that the leader committed",
+		m.log.Debug("this member has not yet applied the route change that the leader committed",
 			"err", err)
 	}
 }

@@ -29,7 +29,7 @@ func checkTiers(own map[string]tiers.Tier) error {
 		case routing.IsBuiltIn(name):
 			err = fmt.Errorf("%s is the name of a built-in tier: choose another name", name)
 		case own[name] == nil:
-			err = errors.New("the tier is nil")
+			err = errors.New("the custom tier is nil")
 		}
 		if err != nil {
 			return fmt.Errorf("coord: Config.Tiers[%q]: %w", name, err)

@@ -104,7 +104,7 @@ func (m *member) readyErr() error {
 			return m.notJoinedError("waiting for a leader: a majority of the voters must reach " +
 				"each other")
 		}
-		return errors.New("waiting to be registered by the leader")
+		return errors.New("waiting for the leader to register this member")
 	}
 	var disk *strong.DiskError
 	if errors.As(m.strong.DiskErr(), &disk) && disk.Hangs > 0 {

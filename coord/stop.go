@@ -27,7 +27,7 @@ const (
 // ErrStillStopping indicates that a component did not stop before the deadline. The shutdown
 // continues in the background, and the data directory stays locked until it finishes or the process
 // exits.
-var ErrStillStopping = errors.New("the member has not stopped yet")
+var ErrStillStopping = errors.New("the member is still shutting down")
 
 // Close calls Shutdown with a deadline of 15 seconds. With Role Auto, use Shutdown if copying the
 // data to another instance can take more than about ten seconds.
@@ -71,7 +71,7 @@ func (n *Node) Abort() error {
 func (n *Node) shutdown(ctx context.Context, orderly bool) error {
 	s := &n.stopping.steps
 	if n.own != nil {
-		s.run("the application's sessions", func() error {
+		s.run("the application's sessions to close", func() error {
 			ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 			defer cancel()
 			n.own.Close(ctx, orderly)
@@ -126,7 +126,7 @@ func (s *shutdownSteps) String() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.open) == 0 { // the shutdown is between two steps
-		return "waiting for " + cmp.Or(s.last, "the first shutdown step")
+		return "waiting for " + cmp.Or(s.last, "the shutdown to begin")
 	}
 	return "waiting for " + strings.Join(s.open, ", ")
 }
@@ -168,11 +168,11 @@ func (m *member) shutdown(ctx context.Context, s *shutdownSteps, orderly bool) e
 	step := s.run
 	quiet := func(f func()) func() error { return func() error { f(); return nil } }
 	if m.agents != nil { // the agents fail over to other members
-		step("the agent connections", m.agents.Close)
+		step("the agent connections to close", m.agents.Close)
 		m.stopCountingWatches()
 	}
 	if orderly {
-		step("the leadership transfer", quiet(func() {
+		step("the leadership transfer to finish", quiet(func() {
 			ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
 			defer cancel()
 			if err := m.strong.Handover(ctx); err != nil {
@@ -188,14 +188,14 @@ func (m *member) shutdown(ctx context.Context, s *shutdownSteps, orderly bool) e
 	if orderly {
 		// Save the feature level, because the member may be restarted with a different release.
 		step("the disk, to save the feature level", quiet(m.upgrader.RecordLevel))
-		step("the session location reports to other members", quiet(func() {
+		step("the other members to learn which sessions were hosted here", quiet(func() {
 			ctx, cancel := context.WithTimeout(ctx, sessionReportTimeout)
 			defer cancel()
 			m.peers.Farewell(ctx, m.sessions)
 		}))
 	}
 	if m.sessions != nil {
-		step("the session table", quiet(m.sessions.Stop))
+		step("the session table to close", quiet(m.sessions.Stop))
 	}
 	if m.peers != nil {
 		step("session handovers", m.peers.Close)
@@ -203,11 +203,11 @@ func (m *member) shutdown(ctx context.Context, s *shutdownSteps, orderly bool) e
 	// Peers send no requests to a member that does not answer their handshake, so the greeter must
 	// outlive the session handovers.
 	if m.greeter != nil {
-		step("requests from other members", m.greeter.Close)
+		step("requests from other members to finish", m.greeter.Close)
 	}
 	if m.eventual != nil {
 		if orderly {
-			step("the gossip leave announcement", quiet(func() {
+			step("the gossip announcement of this member's shutdown", quiet(func() {
 				ctx, cancel := context.WithTimeout(ctx, time.Second)
 				defer cancel()
 				if err := m.eventual.Leave(ctx); err != nil {
@@ -216,13 +216,13 @@ func (m *member) shutdown(ctx context.Context, s *shutdownSteps, orderly bool) e
 				}
 			}))
 		}
-		step("the eventual tier", m.eventual.Close)
+		step("the eventual tier to stop", m.eventual.Close)
 	}
 	if m.strong != nil {
-		step("the strong tier", m.strong.Close)
+		step("the strong tier to stop", m.strong.Close)
 	}
 	if m.port != nil {
-		step("the peer port", m.port.Close)
+		step("the peer port to close", m.port.Close)
 	}
 	err := s.wait()
 	if m.dir != nil { // unlock the directory last, because a stalled step may still write to it

@@ -79,7 +79,8 @@ func (a *adminFrontend) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (s *Server) startAdmin(self *admin.Status, asAgent bool, members []string) error {
 	if s.admin.handler.Load() != nil {
 		if (self != nil) != (s.member != nil) || asAgent != (s.agent != nil) {
-			return fmt.Errorf("open node: %w: the role differs from that of the first attempt",
+			return fmt.Errorf("open node: %w: an earlier attempt to open this server used a "+
+				"different role",
 				tiers.ErrBadArguments)
 		}
 		return nil

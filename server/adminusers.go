@@ -92,7 +92,7 @@ func adminUser(e *ast.MappingValueNode) (admin.User, error) {
 		key := f.Key.GetToken().Value
 		values, list, err := yamlnode.Scalars(f.Value)
 		if err != nil || list || values[0] == "" {
-			return u, fmt.Errorf("%s: want one value", key)
+			return u, fmt.Errorf("setting %s: want one value", key)
 		}
 		switch key {
 		case "role":

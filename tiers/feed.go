@@ -22,7 +22,7 @@ func FeedOf(t Tier, q FeedQuery) (Feed, error) {
 	}
 	return nil, &ContractError{
 		Tier: t.Contract(q.Path).Tier, Path: q.Path, What: "a change feed",
-		Hint: "use reads and watches instead",
+		Hint: "use reads and watches instead of a change feed",
 	}
 }
 

@@ -57,17 +57,17 @@ func validName(rest string) bool {
 func CheckPrefix(p string) error {
 	switch {
 	case p == "":
-		return errors.New("the prefix is empty")
+		return errors.New("the route prefix is empty")
 	case p[0] != '/':
-		return errors.New("the prefix does not begin with a slash")
+		return errors.New("the route prefix does not begin with a slash")
 	case p == "/":
 		return nil // NewRouter rejects "/" itself, as a duplicate of the root route
 	case p[len(p)-1] == '/':
-		return errors.New("the prefix ends with a slash")
+		return errors.New("the route prefix ends with a slash")
 	}
 	for name := range strings.SplitSeq(p[1:], "/") {
 		if !validName(name) || strings.IndexByte(name, 0) >= 0 {
-			return fmt.Errorf("the prefix has an invalid component %q", name)
+			return fmt.Errorf("the route prefix has an invalid component %q", name)
 		}
 	}
 	return nil

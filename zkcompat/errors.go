@@ -14,17 +14,17 @@ import (
 // Reasons for closing a connection. They are logged, but never sent to the client.
 var (
 	errGone          = errors.New("the client has disconnected")
-	errFrame         = errors.New("invalid frame length")
+	errFrame         = errors.New("the client's request has an invalid frame length")
 	errEventOverflow = errors.New("the client is not reading its watch events")
 	errTooSlow       = errors.New("too many clients, including this one, are slow to read their " +
 		"replies")
 	errLeaving  = errors.New("the server is disconnecting its clients")
-	errSent     = errors.New("all replies have been sent")
+	errSent     = errors.New("the connection is closing because all replies have been sent")
 	errLingered = errors.New("timed out waiting for the client to read the last replies")
 )
 
 // errReplyTooLarge replaces a reply that exceeds MaxReply. The client receives BadArguments.
-var errReplyTooLarge = errors.New("the reply is too long")
+var errReplyTooLarge = errors.New("the reply to the ZooKeeper client exceeds the size limit")
 
 // codes maps errors to ZooKeeper error codes. The first match wins, so ErrUnknownOutcome comes
 // first: it may wrap any other error.

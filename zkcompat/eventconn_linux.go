@@ -494,4 +494,4 @@ func (e *eventConn) becomeStream(b []byte) error {
 	return errReplaced
 }
 
-var errReplaced = errors.New("the connection was passed to a dedicated reader goroutine")
+var errReplaced = errors.New("the event loop handed the client connection to its own goroutine")

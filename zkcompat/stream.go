@@ -45,7 +45,7 @@ func newStream(c *conn, nc net.Conn, w tlsMode) *stream {
 }
 
 // errAgain indicates that a non-blocking read found no input.
-var errAgain = errors.New("no input is available")
+var errAgain = errors.New("the client connection has no data to read yet")
 
 // source is the io.Reader that fills a stream's read buffer.
 type source struct {

@@ -65,7 +65,7 @@ func defaultWords() []string {
 func CheckWords(names []string) error {
 	for _, w := range names {
 		if words[w] == nil && w != "*" {
-			return fmt.Errorf("%q is no four-letter word: there are %s, and * for all", w,
+			return fmt.Errorf("%q is not a ZooKeeper four-letter command: want %s, or * for all", w,
 				strings.Join(WordNames(), ", "))
 		}
 	}

@@ -11,6 +11,9 @@ export const title = "Overview";
 
 let members = [];
 
+// Gossip reports a clean shutdown as "left", although the member still belongs to the cluster.
+const stateText = (m) => (m.state === "left" ? "stopped" : m.state || "not seen by gossip");
+
 const others = seldom(5000, async () => {
   // Who may not see one of them sees the rest.
   await Promise.allSettled([services.load(), locks.load()]);
@@ -47,7 +50,7 @@ const member = (m) =>
       "span",
       {class: "wide state " + ((!unavailable(m) && kinds[m.state]) || "bad")},
       h("strong", {}, m.name),
-      soft(` ${m.leader ? "leader" : m.role || "joining"}, ${m.state || "not seen by gossip"}`),
+      soft(` ${m.leader ? "leader" : m.role || "joining"}, ${stateText(m)}`),
     ),
     unavailable(m) ? state("bad", unavailable(m)) : lag(m),
     soft(m.address),
@@ -66,7 +69,7 @@ function needs() {
   for (const f of s.files || []) if (f.problem) add("warn", `${f.file} may be stale: ${f.problem}`);
   for (const m of members)
     if (m.state !== "alive" && !unavailable(m))
-      add("bad", `${m.name} is ${m.state || "not seen by gossip"}`);
+      add("bad", `${m.name} is ${stateText(m)}`);
   for (const c of services.counts()) {
     if (c.instances && !c.ready)
       add("bad", `service ${c.service} has no ready instances`, link("services", c.service));

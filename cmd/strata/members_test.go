@@ -40,8 +40,8 @@ func TestMembersAndStatus(t *testing.T) {
 		at...)...); code != 0 || stdout != "two: promoted to voter\n" {
 		t.Fatal(code, stdout, stderr)
 	}
-	if _, stdout, _ = strata("members", "--admin", m.addrs["admin"]); !strings.Contains(stdout,
-		"two   voter ") {
+	if _, stdout, _ = strata("members", "list", "--admin", m.addrs["admin"]); !strings.Contains(
+		stdout, "two   voter ") {
 		t.Error(stdout)
 	}
 	if code, stdout, stderr = strata("members", "demote", "two", "--admin",

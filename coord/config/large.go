@@ -48,7 +48,7 @@ func (v *Value[T]) document(ctx context.Context, data []byte) ([]byte, error) {
 	select {
 	case <-d.done:
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: still downloading the new value (%d bytes): %w",
+		return nil, fmt.Errorf("%w: still downloading the new configuration value (%d bytes): %w",
 			tiers.ErrUnavailable, size, context.Cause(ctx))
 	}
 	v.cancelDownload()

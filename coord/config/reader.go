@@ -94,7 +94,8 @@ func (r *Reader) Read(ctx context.Context, f func(now tiers.Tier) error) error {
 			return err
 		}
 		if r.last.number++; r.last.number > maxRounds {
-			return fmt.Errorf("%w: cannot get a consistent read because the values keep changing",
+			return fmt.Errorf("%w: cannot read the configuration values consistently because "+
+				"they keep changing",
 				tiers.ErrUnavailable)
 		}
 		if err := backoff.Wait(ctx); err != nil {
@@ -156,7 +157,7 @@ func (r *Reader) filterReleases(p stage.Plan) (relevant []stage.Release) {
 // ErrServiceDown, passed to [Reader.Tell], reports that the values were accepted but the service
 // that uses them is not running. Staged releases that the service has run with are rolled back.
 // Other releases get no evidence of health.
-var ErrServiceDown = errors.New("the service is not running")
+var ErrServiceDown = errors.New("the service that uses the configuration is not running")
 
 // Tell reports the result of applying the last Read; wrong is nil on success. While Tell returns
 // true, the caller must Read, apply and Tell again. Each failure withholds one more staged release

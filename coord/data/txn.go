@@ -145,7 +145,8 @@ func (t *Txn) Commit(ctx context.Context, tree Tree) ([]tiers.Stat, error) {
 func (s *step) validate(tier tiers.Tier) error {
 	what := string(s.kind)
 	if s.kind == stepGuard && s.lock == nil {
-		return opError(what, "", fmt.Errorf("%w: the lock is nil", tiers.ErrBadArguments))
+		return opError(what, "", fmt.Errorf("%w: the lock that guards the "+
+			"transaction is nil", tiers.ErrBadArguments))
 	}
 	if err := checkPath(what, s.path); err != nil {
 		return err

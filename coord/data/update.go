@@ -15,7 +15,8 @@ import (
 // ErrRecreated indicates that [Update] wrote its value to a znode that another client had deleted
 // and created again since the value was read. The write was applied and replaced that client's
 // value.
-var ErrRecreated = errors.New("the write replaced the value of a concurrently recreated znode")
+var ErrRecreated = errors.New("another client recreated the znode during the update, and the " +
+	"write replaced its value")
 
 // Update replaces the value of the znode at path with the result of modify, without overwriting
 // concurrent updates, and returns the znode's new metadata.

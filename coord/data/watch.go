@@ -88,7 +88,7 @@ func Watch(ctx context.Context, t Tree, path string, opts ...Option) iter.Seq2[E
 }
 
 // errStopped indicates that the consumer broke out of its loop, so yield must not be called again.
-var errStopped = errors.New("iteration stopped by the caller")
+var errStopped = errors.New("the caller stopped iterating over the watch events")
 
 // watch holds the state of one call to Watch. Unless noted otherwise, only the consumer's goroutine
 // accesses its fields.

@@ -22,7 +22,8 @@ const (
 	byAddressCheck = "address check"
 )
 
-var errWildcard = errors.New("want a host that callers can reach, not a wildcard")
+var errWildcard = errors.New("invalid instance address: want a host that callers can reach, not " +
+	"a wildcard")
 
 // CheckAddr returns an error that wraps tiers.ErrBadArguments unless callers can connect to addr.
 // A usable address is HOST:PORT, where HOST is a host name or a unicast IP address and PORT is a
@@ -41,7 +42,7 @@ func checkAddr(addr string) error {
 		return errors.New("want HOST:PORT")
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-		return errors.New("want a port from 1 to 65535")
+		return errors.New("invalid instance address: want a port from 1 to 65535")
 	}
 	ip, err := netip.ParseAddr(host)
 	ip = ip.WithZone("").Unmap()
@@ -49,11 +50,12 @@ func checkAddr(addr string) error {
 	case host == "" || ip.IsUnspecified():
 		return errWildcard
 	case ip.IsMulticast() || ip == netip.AddrFrom4([4]byte{255, 255, 255, 255}):
-		return errors.New("want a host, not a multicast or broadcast address")
+		return errors.New("invalid instance address: want a host, not a multicast or " +
+			"broadcast address")
 	case ip.Is6() && ip.IsLinkLocalUnicast() && !strings.Contains(host, "%"):
-		return errors.New("want a zone for a link-local address")
+		return errors.New("a link-local IPv6 address needs a zone, such as eth0")
 	case err != nil && !isHostName(host):
-		return errors.New("want a host name or an IP address")
+		return errors.New("invalid instance address: want a host name or an IP address")
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ import (
 
 // ErrTooMany indicates that a [Directory] has reached its limit of watched services, and none of
 // them is idle.
-var ErrTooMany = errors.New("limit of watched services reached")
+var ErrTooMany = errors.New("this process has reached its limit of watched services")
 
 const (
 	// unusedFor is how long a service is watched after its last use. It exceeds retainFor, so that
@@ -106,7 +106,7 @@ func (d *Directory) Use(
 			err = &tiers.OpError{Op: "follow", Path: path, Err: tiers.ErrNoAuth}
 		}
 	case <-ctx.Done():
-		err = fmt.Errorf("follow %s: %w: no response from the cluster: %w", path,
+		err = fmt.Errorf("watch service %s: %w: no response from the cluster: %w", path,
 			tiers.ErrUnavailable, context.Cause(ctx))
 	}
 	if err != nil {

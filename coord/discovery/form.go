@@ -88,7 +88,8 @@ func encode(i *Instance, service string, born time.Time) ([]byte, error) {
 	case FormServerSet, FormCurator, FormSpring:
 		host, port, err := split(i.Addr)
 		if err != nil {
-			return nil, fmt.Errorf("form %v requires an address like 10.0.0.5:8080, got %q: %w",
+			return nil, fmt.Errorf("the instance data format %v requires an address like "+
+				"10.0.0.5:8080, got %q: %w",
 				i.Form, i.Addr, tiers.ErrBadArguments)
 		}
 		if i.Form == FormServerSet {
@@ -97,7 +98,8 @@ func encode(i *Instance, service string, born time.Time) ([]byte, error) {
 			value = curatorOf(i, host, port, service, born)
 		}
 	default:
-		return nil, fmt.Errorf("form %v requires Instance.Data: %w", i.Form, tiers.ErrBadArguments)
+		return nil, fmt.Errorf("the instance data format %v requires "+
+			"Instance.Data: %w", i.Form, tiers.ErrBadArguments)
 	}
 	return json.Marshal(value)
 }
@@ -209,7 +211,7 @@ func split(addr string) (host string, port int, err error) {
 	}
 	n, err := strconv.ParseUint(text, 10, 16)
 	if err == nil && (n == 0 || host == "") {
-		err = errors.New("missing host or port")
+		err = errors.New("the instance's data has no host or no port")
 	}
 	return host, int(n), err
 }

@@ -82,7 +82,8 @@ func (m *marking) write(
 	ctx context.Context, t tiers.Tier, path string, i *Instance, v *tiers.View,
 ) error {
 	if i.Form == FormOther {
-		return fmt.Errorf("mark instance %s: its data is in an unknown form that cannot hold a "+
+		return fmt.Errorf("drain or undrain instance %s: its data is in an unknown format that "+
+			"cannot hold a "+
 			"state, so it supports only drains recorded at feature level 2: %w", path,
 			tiers.ErrBadArguments)
 	}

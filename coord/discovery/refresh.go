@@ -129,7 +129,7 @@ func readInstance(ctx context.Context, t tiers.Tier, dir, name string) (*Instanc
 	case errors.Is(err, tiers.ErrNoAuth): // it exists, but its state is unknown
 		return &Instance{
 			ID: name, Addr: name, Form: FormOther, Weight: 1,
-			State: Critical, Why: "no permission to read its state",
+			State: Critical, Why: "the caller has no permission to read this instance's znode",
 		}, nil
 	case err != nil:
 		return nil, err

@@ -154,7 +154,7 @@ func (b *setBuilder) needsConfirmation(now time.Time) bool {
 	return b.guard.unconfirmed && (len(b.retained) > 0 || len(b.protected(now)) > 0)
 }
 
-var errNoneReached = errors.New("no instance passes this caller's check")
+var errNoneReached = errors.New("no instance passes the health check that this caller runs")
 
 // applyPolicy applies mass-loss protection and the service's fail-closed policy. partitioned is the
 // reason why the watcher may be missing changes, or nil. It reports whether the set has changed.
@@ -210,7 +210,7 @@ func (b *setBuilder) retain(losses []*loss) (changed bool) {
 			b.retained[l.id] = i
 			continue
 		}
-		i := unreachable(l.instance, l.seen, "its registration was lost")
+		i := unreachable(l.instance, l.seen, "the instance disappeared without deregistering")
 		i.lost, i.kept = true, true
 		b.retained[l.id], changed = i, true
 		b.show(l.id)

@@ -71,7 +71,8 @@ func GetSettings(ctx context.Context, node Reader, dir string) (Settings, error)
 }
 
 // overriddenDrain replaces the reason of a drain that was lifted only in the instance's data.
-const overriddenDrain = "NOT IN EFFECT: lifted without a quorum; lift it again, or drain again"
+const overriddenDrain = "NOT IN EFFECT: this drain was lifted without a quorum; lift it again, " +
+	"or drain again"
 
 // listDrains returns the drains, and resolves hashed IDs against the registered ones.
 func (s *settings) listDrains(registered []string) []Drain {

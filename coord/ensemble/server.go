@@ -100,7 +100,7 @@ func (s *Server) addPeer(text string) error {
 		case "observer":
 			s.Observer = true
 		default:
-			return fmt.Errorf("%q is neither participant nor observer", parts[2])
+			return fmt.Errorf("the server role %q is neither participant nor observer", parts[2])
 		}
 	}
 	s.Peers = append(s.Peers, Peer{Host: host, Quorum: parts[0], Election: parts[1]})

@@ -19,6 +19,7 @@ import (
 	"maps"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/strata-coord/strata/coord/data"
@@ -143,10 +144,40 @@ func Remove(ctx context.Context, t Tree, l Limit) error {
 	case err == nil, errors.Is(err, tiers.ErrNoNode) && attempts > 1:
 		return nil // an earlier attempt may have deleted it
 	case errors.Is(err, tiers.ErrNoNode):
-		return fmt.Errorf("there is no limit for %s: %w", l.Name(), tiers.ErrNoNode)
+		return newNoLimitError(ctx, t, &l)
 	}
 	return fmt.Errorf("limit for %s: %w", l.Name(), err)
 }
+
+// noLimitError reports that no limit has the given selectors. It matches tiers.ErrNoNode.
+type noLimitError struct {
+	name    string
+	similar string // a limit that has the same selectors and more, or ""
+}
+
+func newNoLimitError(ctx context.Context, t Tree, l *Limit) error {
+	e := &noLimitError{name: l.Name()}
+	all, _ := List(ctx, t) // the hint is optional
+	for i := range all {
+		selectors := strings.Fields(all[i].Name())
+		missing := func(s string) bool { return !slices.Contains(selectors, s) }
+		if !slices.ContainsFunc(strings.Fields(e.name), missing) {
+			e.similar = all[i].Name()
+			break
+		}
+	}
+	return e
+}
+
+func (e *noLimitError) Error() string {
+	if e.similar == "" {
+		return "there is no limit for " + e.name
+	}
+	return fmt.Sprintf("there is no limit for %s alone: to remove the limit for %s, specify all "+
+		"of its selectors", e.name, e.similar)
+}
+
+func (e *noLimitError) Unwrap() error { return tiers.ErrNoNode }
 
 // List returns the unexpired limits, sorted by name. It returns the errors of data.Children.
 func List(ctx context.Context, t Tree) (all []Limit, err error) {

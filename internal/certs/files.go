@@ -45,7 +45,7 @@ type Pair struct {
 	certExpiry, caExpiry time.Time // see Expiry
 }
 
-const howToMake = `"strata ca" makes them`
+const howToMake = `create the certificate files with "strata ca"`
 
 // Read loads the files, and verifies that members would accept the credentials. Its errors wrap
 // ErrFile, and name the file and a remedy.

@@ -122,7 +122,8 @@ func (d *decoder) decodeList(n *Node, v reflect.Value) error {
 	if v.Kind() == reflect.Slice {
 		v.Set(reflect.MakeSlice(v.Type(), len(n.Items), len(n.Items)))
 	} else if len(n.Items) > v.Len() {
-		return fmt.Errorf("want at most %d elements, found %d", v.Len(), len(n.Items))
+		return fmt.Errorf("the list is too long for its Go array: want at most %d elements, "+
+			"found %d", v.Len(), len(n.Items))
 	}
 	return d.eachItem(n, func(i int, item *Node) error { return d.decode(item, v.Index(i)) })
 }
@@ -182,7 +183,7 @@ func (d *decoder) decodeStruct(n *Node, v reflect.Value) error {
 			return nil
 		}
 		if other, ok := seen[f]; ok {
-			return fmt.Errorf("%w: %q sets the same field", errDuplicate, other)
+			return fmt.Errorf("%w: the key %q sets the same struct field", errDuplicate, other)
 		}
 		seen[f] = n.Keys[i]
 		target := allocateField(v, f)

@@ -16,7 +16,7 @@ var (
 	errDepth     = fmt.Errorf("more than %d levels of nesting", maxDepth)
 	errBareTag   = errors.New("a YAML tag has no value: quote strings that start with !")
 	errDuplicate = errors.New("duplicate key")
-	errExpansion = errors.New("aliases or references expand to too much data")
+	errExpansion = errors.New("YAML aliases or dotenv references expand to too much data")
 )
 
 // Error describes an invalid document. Key and Err may quote its content; see [Redact].

@@ -41,7 +41,8 @@ func parseYAML(d *Document) error {
 			return err
 		case root.Kind == Null:
 		case d.Root.Kind != Null:
-			return &Error{Line: root.Line, Err: errors.New("a second YAML document: keep one")}
+			return &Error{Line: root.Line, Err: errors.New("found a second YAML document: " +
+				"keep one")}
 		default:
 			d.Root, d.head, d.foot = root, doc.HeadComment, doc.FootComment
 		}
@@ -118,7 +119,7 @@ func (b *yamlBuilder) buildMap(n *Node, y *yaml.Node, depth int) error {
 		item.Line, item.yamlKey = pair[0].Line, pair[0]
 		switch {
 		case key.Kind != yaml.ScalarNode:
-			return &Error{Line: item.Line, Err: errors.New("a key must be a scalar")}
+			return &Error{Line: item.Line, Err: errors.New("a YAML mapping key must be a scalar")}
 		case isMergeKey(key) && item.Kind == List:
 			bases = append(bases, item.Items...)
 		case isMergeKey(key):
@@ -130,7 +131,8 @@ func (b *yamlBuilder) buildMap(n *Node, y *yaml.Node, depth int) error {
 	// Explicit keys override merged keys, and earlier bases override later ones.
 	for _, base := range bases {
 		if base.Kind != Map {
-			return &Error{Line: base.Line, Err: errors.New("<< requires a mapping or a list of mappings")}
+			return &Error{Line: base.Line, Err: errors.New("the YAML merge key << requires a " +
+				"mapping or a list of mappings")}
 		}
 		if b.nodesLeft -= len(base.Keys); b.nodesLeft < 0 {
 			return &Error{Line: base.Line, Err: errExpansion}

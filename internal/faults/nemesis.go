@@ -120,7 +120,7 @@ func (n *Nemesis) Run(ctx context.Context, s Schedule) error {
 	if err := until(end); err != nil {
 		return err
 	}
-	n.Say("all is healed")
+	n.Say("all injected faults have been healed")
 	return nil
 }
 

@@ -73,9 +73,9 @@ func (p Partition) Inject(c Cluster, r *rand.Rand) (func() error, string) {
 				ways = append(ways, [2]string{m, one})
 			}
 		}
-		story = fmt.Sprintf("%s does not reach %s", one, strings.Join(rest, " "))
+		story = fmt.Sprintf("packets from %s do not reach %s", one, strings.Join(rest, " "))
 		if p.Shape == Deaf {
-			story = fmt.Sprintf("%s does not hear %s", one, strings.Join(rest, " "))
+			story = fmt.Sprintf("%s receives no packets from %s", one, strings.Join(rest, " "))
 		}
 	}
 	for i, w := range ways {

@@ -217,7 +217,8 @@ func (c *Limits) try(r *http.Request) (a TrialRecord, err error) {
 	case c.Requests.streams <- struct{}{}:
 		defer func() { <-c.Requests.streams }()
 	default:
-		return a, fmt.Errorf("%w: request stream limit reached (%d): retry later",
+		return a, fmt.Errorf("%w: too many clients are streaming requests from this server "+
+			"(limit %d): retry later",
 			tiers.ErrUnavailable, maxStreams)
 	}
 	f := c.Requests.Recorder.Follow(func(*traffic.Request) bool { return true })

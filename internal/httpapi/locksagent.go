@@ -31,7 +31,7 @@ func AgentContenders(tree tiers.Tier) ContenderFinder {
 			err = p.findHidden(ctx, below)
 		}
 		if errors.Is(err, context.DeadlineExceeded) {
-			err = errors.New("timed out waiting for a member")
+			err = errors.New("the agent timed out waiting for a member to respond")
 		}
 		if err != nil {
 			return nil, fmt.Errorf("list the locks under %s: %w: query a member instead",
@@ -93,7 +93,8 @@ func (p *treeSnapshot) load(ctx context.Context, path string) (whole bool, err e
 			p.znodes[c.Path] = c
 		}
 		if len(p.znodes) > maxLockZnodes {
-			return false, fmt.Errorf("there are more than %d znodes", maxLockZnodes)
+			return false, fmt.Errorf("the subtree has more than %d znodes, too many to search "+
+				"for locks", maxLockZnodes)
 		}
 		if b.Complete {
 			return b.Whole, nil

@@ -8,10 +8,10 @@ import (
 
 // Errors for malformed records.
 var (
-	ErrShort  = errors.New("record is truncated")
-	ErrLength = errors.New("length is out of range")
-	ErrNull   = errors.New("required value is null")
-	ErrOp     = errors.New("operation is not allowed in this multi")
+	ErrShort  = errors.New("the ZooKeeper protocol record is truncated")
+	ErrLength = errors.New("a length in the ZooKeeper protocol record is out of range")
+	ErrNull   = errors.New("a required field of the ZooKeeper protocol record is null")
+	ErrOp     = errors.New("the multi request contains an operation that a multi does not allow")
 )
 
 // Decoder reads primitives from the start of a byte slice. It keeps the first error, and returns

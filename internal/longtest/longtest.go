@@ -8,7 +8,7 @@ import "testing"
 func Require(t testing.TB) {
 	t.Helper()
 	if !enabled {
-		t.Skip("long campaign: run with -tags long")
+		t.Skip("skipping a long-running test: run it with -tags long")
 	}
 }
 

@@ -94,7 +94,7 @@ func AgentOf(c net.Conn) (subject string, anybody bool, err error) {
 		return "", false, fmt.Errorf("%w: the peer presented no certificate", ErrCertificate)
 	}
 	if subject, err = certs.Subject(cert.RawSubject); err == nil && subject == "" {
-		err = errors.New("the subject is empty")
+		err = errors.New("the certificate's subject is empty")
 	}
 	if err != nil {
 		return "", false, fmt.Errorf("the subject of the certificate from %v: %w", c.RemoteAddr(), err)
@@ -154,7 +154,7 @@ func readToken(r io.Reader) (string, error) {
 	}
 	n := binary.BigEndian.Uint16(size[:])
 	if n > certs.MaxToken {
-		return "", fmt.Errorf("%w: token is too long (%d bytes)", ErrFrame, n)
+		return "", fmt.Errorf("%w: the agent's token is too long (%d bytes)", ErrFrame, n)
 	}
 	token := make([]byte, n)
 	_, err := io.ReadFull(r, token)
@@ -173,7 +173,7 @@ func readAcceptance(r io.Reader) error {
 		return nil
 	}
 	if n > maxRefusal {
-		return fmt.Errorf("%w: response is too long (%d bytes)", ErrFrame, n)
+		return fmt.Errorf("%w: the member's handshake response is too long (%d bytes)", ErrFrame, n)
 	}
 	text := make([]byte, n)
 	if _, err := io.ReadFull(r, text); err != nil {

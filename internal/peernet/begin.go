@@ -204,9 +204,9 @@ func (p *Port) admit(stream net.Conn, proto Protocol) (_ Protocol, err error) {
 			return 0, err
 		}
 	case proto == keyedStream:
-		return 0, fmt.Errorf("%w: the peer has a key, but this member has none", ErrKey)
+		return 0, fmt.Errorf("%w: the peer has a cluster key, but this member has none", ErrKey)
 	case keyed:
-		return 0, fmt.Errorf("%w: the peer presented no key", ErrKey)
+		return 0, fmt.Errorf("%w: the peer presented no cluster key", ErrKey)
 	}
 	if offer == wantsTLS {
 		return 0, fmt.Errorf("%w: the member presented no certificate: configure one for it",

@@ -51,7 +51,7 @@ func failure(call uint64, e *RemoteError) frame {
 
 func (f frame) remoteError() error {
 	if len(f.body) == 0 {
-		return fmt.Errorf("%w: empty error message", ErrFrame)
+		return fmt.Errorf("%w: the peer sent an error response with no message", ErrFrame)
 	}
 	return &RemoteError{Code: f.body[0], Text: string(f.body[1:])}
 }

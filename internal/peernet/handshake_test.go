@@ -198,7 +198,7 @@ func TestPortOfKeys(t *testing.T) {
 			c.Close()
 		}
 	}
-	if n := log.count("the peer presented no key"); n != 1 {
+	if n := log.count("the peer presented no cluster key"); n != 1 {
 		t.Errorf("told %d times", n)
 	}
 	if _, err := member.Dial(t.Context(), Strong, open(nil).Addr().String()); err == nil {

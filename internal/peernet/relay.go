@@ -191,7 +191,8 @@ func (r *Relay) serve(c net.Conn) error {
 	case r.slots <- struct{}{}:
 		defer func() { <-r.slots }()
 	default:
-		return fmt.Errorf("relay stream limit reached (%d)", maxForwarded)
+		return fmt.Errorf("the relay has reached its limit of %d forwarded agent "+
+			"connections", maxForwarded)
 	}
 	up, err := r.dialUpstream(way, first)
 	if err != nil {
@@ -275,7 +276,7 @@ func (r *Relay) admit(c net.Conn) error {
 		err = c.SetDeadline(time.Time{})
 	}
 	if err == nil && !r.feeds.offer(stream) {
-		err = errors.New("this relay is not accepting feed connections")
+		err = errors.New("this relay is not accepting change feed connections from agents")
 	}
 	if err != nil {
 		r.monitor.Remove(c)

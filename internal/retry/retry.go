@@ -4,6 +4,7 @@ package retry
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -77,6 +78,9 @@ func Do(ctx context.Context, retryable func(error) bool, op func() error) error 
 			return err
 		}
 		if cause := backoff.Wait(ctx); cause != nil {
+			if errors.Is(err, cause) {
+				return err
+			}
 			return fmt.Errorf("%w: %w", err, cause)
 		}
 	}

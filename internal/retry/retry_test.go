@@ -84,3 +84,12 @@ func TestDo(t *testing.T) {
 		}
 	})
 }
+
+func TestDoReportsTheCauseOnce(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	err := retry.Do(ctx, func(error) bool { return true }, ctx.Err)
+	if !errors.Is(err, context.Canceled) || err.Error() != context.Canceled.Error() {
+		t.Errorf("Do = %v, want %v", err, context.Canceled)
+	}
+}

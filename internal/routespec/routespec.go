@@ -83,7 +83,7 @@ func MajorityOnly(routes []Route) bool {
 func Parse(spec string) (Route, error) {
 	prefix, rest, ok := strings.Cut(spec, "=")
 	if !ok {
-		return Route{}, fmt.Errorf("want PREFIX=TIER, like /services=eventual")
+		return Route{}, fmt.Errorf("invalid route: want PREFIX=TIER, like /services=eventual")
 	}
 	if err := CheckPrefix(prefix); err != nil {
 		return Route{}, err

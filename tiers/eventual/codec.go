@@ -14,7 +14,7 @@ import (
 // format. Records are encoded as msgpack arrays, both on the network and on disk.
 const version = 1
 
-var errVersion = errors.New("unsupported eventual record format version")
+var errVersion = errors.New("a record of the eventual tier has an unsupported format version")
 
 type wireOrigin struct {
 	_msgpack    struct{} `msgpack:",as_array"`
@@ -151,7 +151,7 @@ func fromWire(w *wireRecord, x *wireExtra) (*crdt.Record, error) {
 		w.Seq == 0, w.Seq > maxNumber, w.Clock > maxNumber, w.Epoch > w.Clock, w.Attached > w.Epoch,
 		x.Created > w.Clock, x.Changed > w.Clock, x.Ended != 0 && (!w.Deleted || w.Session != 0),
 		x.TTL < -1, x.TTL > tiers.MaxTTL.Milliseconds(), len(x.ACL) > tiers.MaxACL, x.Aversion < 0:
-		return nil, fmt.Errorf("malformed record of %q", w.Path)
+		return nil, fmt.Errorf("the eventual tier's record of znode %q is malformed", w.Path)
 	}
 	r := &crdt.Record{Path: w.Path, Epoch: w.Epoch, Clock: w.Clock, Origin: w.Origin.origin(),
 		Seq: w.Seq, Deleted: w.Deleted, Data: w.Data, Version: w.Version, Ctime: w.Ctime,
@@ -227,7 +227,8 @@ func decode(b []byte) (*message, error) {
 	}
 	if len(more.Extras) != len(m.Records) {
 		return nil,
-			fmt.Errorf("malformed message: %d records but %d record extensions", len(m.Records),
+			fmt.Errorf("malformed replication message: it has %d records but %d record "+
+				"extensions", len(m.Records),
 				len(more.Extras))
 	}
 	for i := range m.Records {

@@ -49,21 +49,22 @@ func hasGarbagePrefix(b []byte) bool {
 // readFrame decodes the first journal frame in b, and returns its length in bytes as n.
 func readFrame(b []byte) (p *message, n int, err error) {
 	if len(b) < frameHead {
-		return nil, 0, errors.New("truncated journal frame")
+		return nil, 0, errors.New("an entry in the eventual tier's journal is truncated")
 	}
 	size := binary.BigEndian.Uint32(b[4:])
 	switch {
 	case !bytes.HasPrefix(b, magic):
-		return nil, 0, errors.New("invalid journal frame header")
+		return nil, 0, errors.New("an entry in the eventual tier's journal has an invalid header")
 	case size > maxFrame:
-		return nil, 0, fmt.Errorf("journal frame too large (%d bytes)", size)
+		return nil, 0, fmt.Errorf("an entry in the eventual tier's journal is too large "+
+			"(%d bytes)", size)
 	case len(b) < frameHead+int(size):
-		return nil, 0, errors.New("truncated journal frame")
+		return nil, 0, errors.New("an entry in the eventual tier's journal is truncated")
 	}
 	n = frameHead + int(size)
 	body := b[frameHead:n]
 	if crc32.Checksum(body, castagnoli) != binary.BigEndian.Uint32(b[8:]) {
-		return nil, 0, errors.New("journal frame checksum mismatch")
+		return nil, 0, errors.New("an entry in the eventual tier's journal has a checksum mismatch")
 	}
 	if p, err = decode(body); err != nil {
 		return nil, 0, err

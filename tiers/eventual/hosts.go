@@ -190,7 +190,7 @@ func (t *Tier) applyRegisterState(
 	life := t.cfg.Register.Life(id)
 	if hide := life == LifeEnded; hide != v.hidden[host][session] {
 		t.setHidden(host, session, hide)
-		t.log.Debug("ephemeral znode visibility changed",
+		t.log.Debug("hid or revealed a session's ephemeral znodes because its liveness changed",
 			"member", host.Name, "session", id, "shown", !hide, "away", away)
 	}
 	switch turn := time.Duration(rank) * rankDelay; {
@@ -302,7 +302,7 @@ func (t *Tier) checkAbsentSession(
 	}
 	if hide := away > 0 && (hidden || away > timeout && h.majority); hide != hidden {
 		t.setHidden(host, session, hide)
-		t.log.Debug("ephemeral znode visibility changed",
+		t.log.Debug("hid or revealed a session's ephemeral znodes because its liveness changed",
 			"member", host.Name, "session", tiers.SessionID(session), "shown", !hide, "away", away)
 		hidden = hide
 	}

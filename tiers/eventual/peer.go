@@ -71,7 +71,7 @@ func (p *peer) dial() {
 	var dialed atomic.Bool
 	c := peernet.NewClient(func(ctx context.Context) (net.Conn, error) {
 		if dialed.Swap(true) {
-			return nil, errors.New("peer connection lost")
+			return nil, errors.New("the replication connection to another member was lost")
 		}
 		return p.s.t.gossip.transport.dialMember(ctx, peernet.Records, p.name, p.addr)
 	})
@@ -237,7 +237,8 @@ func (p *peer) pull(there map[recordID]bool) (*message, error) {
 		case !x.more:
 			return x, nil
 		case len(x.records) == 0:
-			return nil, errors.New("truncated sync response contains no records")
+			return nil, errors.New("a member's anti-entropy response is marked as partial but " +
+				"contains no records")
 		}
 		if limit == 0 {
 			continue

@@ -30,7 +30,8 @@ func (t *Tier) rejoinLoop(ctx context.Context) {
 		for _, addr := range t.gossip.joinCandidates() {
 			joins.Go(func() {
 				if err := t.gossip.join(ctx, addr); err != nil {
-					t.log.Debug("failed to join a member", "address", addr, "err", err)
+					t.log.Debug("failed to join the gossip group through a "+
+						"known member", "address", addr, "err", err)
 					return
 				}
 				t.gossip.recordJoin(addr)

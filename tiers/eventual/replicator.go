@@ -355,7 +355,8 @@ func (s *replicator) announceLeave(ctx context.Context) {
 	s.mu.Unlock()
 	body, err := s.encode(&message{known: crdt.Vector{s.t.origin: 0}})
 	if err != nil {
-		s.t.log.Error("failed to encode the leave announcement", "err", err)
+		s.t.log.Error("failed to encode the message that announces this member's "+
+			"shutdown", "err", err)
 		return
 	}
 	var calls sync.WaitGroup

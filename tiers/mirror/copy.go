@@ -132,9 +132,10 @@ func (c *Copy) Fresh() (age time.Duration, known bool) {
 
 var (
 	// errChecksum means that the cache's checksum differs from its source's.
-	errChecksum = errors.New("cache checksum does not match its source")
+	errChecksum = errors.New("the checksum of the agent's cached subtree does not match the " +
+		"member's")
 	// errTooLarge means that the subtree does not fit in the cache size limit.
-	errTooLarge = errors.New("subtree exceeds the cache size limit")
+	errTooLarge = errors.New("the subtree exceeds the size limit of the agent's cache")
 )
 
 // run keeps the cache up to date, reopening its feed after errors, until the Copy is dropped.
@@ -168,7 +169,8 @@ func (c *Copy) run() {
 			c.updateMu.Unlock()
 			c.mismatches++
 		case errors.Is(err, errMoved):
-			c.m.log.Warn("cluster ID changed; reloading a cached subtree",
+			c.m.log.Warn("the agent is connected to a different cluster; reloading a "+
+				"cached subtree",
 				"path",
 				c.path)
 		case c.isReady() && c.m.spansRoutes != nil && c.m.spansRoutes(c.path) &&
@@ -177,7 +179,8 @@ func (c *Copy) run() {
 			c.m.refuse(c)
 			return
 		default:
-			c.m.log.Debug("change feed ended; reconnecting", "path", c.path, "err", err)
+			c.m.log.Debug("the change feed that updates the agent's cache ended; "+
+				"reconnecting", "path", c.path, "err", err)
 		}
 		if time.Since(begun) > stableFeed {
 			backoff.Reset()

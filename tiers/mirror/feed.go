@@ -38,7 +38,7 @@ func (m *Mirror) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 		}
 	}
 	return nil, &tiers.OpError{Op: "feed", Path: q.Path, Err: fmt.Errorf(
-		"%w: the cache is full", tiers.ErrUnavailable)}
+		"%w: the agent's cache is full", tiers.ErrUnavailable)}
 }
 
 // isRedacted reports whether who is the placeholder that [tiers.WantACL] returns for a digest
@@ -101,7 +101,8 @@ func (r *reader) Next(ctx context.Context) (*tiers.Batch, error) {
 	return b, err
 }
 
-var errDropped = fmt.Errorf("%w: the subtree was evicted from the cache", tiers.ErrUnavailable)
+var errDropped = fmt.Errorf("%w: the subtree was evicted from the "+
+	"agent's cache", tiers.ErrUnavailable)
 
 func (r *reader) failure(err error) error {
 	return &tiers.OpError{Op: "feed", Path: r.q.Path, Err: err}

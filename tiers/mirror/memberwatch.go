@@ -224,7 +224,8 @@ func (t *Tier) moveWatch(r watch.Resumption) {
 	// watcher reread.
 	if !watch.OneShot(r.Scope) {
 		if err := t.up.AddWatch(r.Path, r.Scope, r.Watcher); err != nil {
-			t.mirror.log.Error("cannot move a watch out of the cache", "path", r.Path, "err", err)
+			t.mirror.log.Error("failed to set a watch on the member after its path left the "+
+				"agent's cache; it may miss events", "path", r.Path, "err", err)
 		}
 	}
 	r.Watcher.Notify(tiers.Event{

@@ -11,7 +11,8 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
 
-var errReplaying = errors.New("member is still replaying the log from before it joined")
+var errReplaying = errors.New("this member cannot start an election while it replays the log " +
+	"from before it joined")
 
 // campaignGuard keeps a member from campaigning until its log reaches the join index: an index that
 // was committed when the member was admitted.
@@ -34,7 +35,8 @@ func newCampaignGuard(e *engine, stable raft.StableStore) (*campaignGuard, error
 	g := &campaignGuard{StableStore: stable, engine: e}
 	b, err := stable.Get(storage.JoinIndexKey)
 	if err != nil && err.Error() != "not found" { // Raft's stores share no sentinel
-		return nil, fmt.Errorf("strong: read the join index in %s: %w", e.cfg.Dir, err)
+		return nil, fmt.Errorf("strong: read the log index at which this member joined, "+
+			"in %s: %w", e.cfg.Dir, err)
 	}
 	if len(b) == 8 {
 		g.joinIndex.Store(binary.BigEndian.Uint64(b))
@@ -46,7 +48,7 @@ func newCampaignGuard(e *engine, stable raft.StableStore) (*campaignGuard, error
 // entry.
 func (g *campaignGuard) setJoinIndex(index uint64) error {
 	if err := g.Set(storage.JoinIndexKey, binary.BigEndian.AppendUint64(nil, index)); err != nil {
-		return fmt.Errorf("store the join index: %w", err)
+		return fmt.Errorf("store the log index at which this member joined: %w", err)
 	}
 	g.joinIndex.Store(index)
 	return nil

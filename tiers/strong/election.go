@@ -120,7 +120,7 @@ func (el *elections) run(ctx context.Context) {
 		gone, why := el.detector.leaderFailed(now)
 		others, self := el.voters()
 		if self && len(others) == 0 {
-			gone, why = true, "this is the only voter"
+			gone, why = true, "this member is the only voter"
 		}
 		if !gone {
 			failed = 0
@@ -134,7 +134,8 @@ func (el *elections) run(ctx context.Context) {
 			defer busy.Store(false)
 			elected, err := el.runPreVote(ctx, others, why)
 			if err != nil {
-				el.log.Debug("pre-vote did not start an election",
+				el.log.Debug("did not start an election because the other voters did not "+
+					"support one",
 					"leader", el.epoch().leader, "why", why, "err", err)
 			}
 			select {
@@ -307,11 +308,11 @@ func (el *elections) runPreVote(
 			case a.err != nil:
 				last = fmt.Errorf("%s: %w", a.from, a.err)
 			case a.Term > mine.Term:
-				return false, fmt.Errorf("%s is already in term %d", a.from, a.Term)
+				return false, fmt.Errorf("voter %s is already in Raft term %d", a.from, a.Term)
 			case a.Campaigns && e.leader == "":
-				return true, fmt.Errorf("%s is already a candidate", a.from)
+				return true, fmt.Errorf("voter %s is already a candidate in an election", a.from)
 			case !a.Gone && !a.Campaigns:
-				last = fmt.Errorf("%s can still reach the leader", a.from)
+				last = fmt.Errorf("voter %s can still reach the leader", a.from)
 			default:
 				// A candidate counts as agreeing. Its own campaign may be stuck, because Raft
 				// rejects its pre-votes on members whose Raft timer has not fired yet, such as this
@@ -393,10 +394,10 @@ func (el *elections) handlePreVote(ctx context.Context, _ []byte) ([]byte, error
 // handleCampaign starts a campaign because another member's pre-vote chose this member.
 func (el *elections) handleCampaign(ctx context.Context, body []byte) ([]byte, error) {
 	if len(body) < 8 {
-		return nil, errors.New("malformed campaign request")
+		return nil, errors.New("received a malformed request to start a leader election")
 	}
 	if _, self := el.voters(); !self {
-		return nil, errors.New("cannot campaign: this member is not a voter")
+		return nil, errors.New("cannot start a leader election: this member is not a voter")
 	}
 	if err := el.disk.Unfit(); err != nil {
 		return nil, err

@@ -259,6 +259,15 @@ func (e *engine) unavailable() error {
 	}
 }
 
+// unavailableAfter is like unavailable, but adds the error of the last attempt unless that only
+// repeats that there is no leader.
+func (e *engine) unavailableAfter(last error) error {
+	if last.Error() == errNoLeader.Error() { // the error may come from another member
+		return e.unavailable()
+	}
+	return fmt.Errorf("%w (%w)", e.unavailable(), last)
+}
+
 // replicatesTo reports whether this member is the leader of term and id is in its configuration.
 func (e *engine) replicatesTo(id raft.ServerID, term uint64) bool {
 	<-e.started

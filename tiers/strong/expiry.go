@@ -97,7 +97,7 @@ func (x *expiry) expireBatch(ctx context.Context) (more bool) {
 		x.times.resolveExpiry(xs, x.raft.CurrentTerm())
 	}
 	if err != nil {
-		x.log.Debug("session expiry was not committed", "err", err)
+		x.log.Debug("failed to commit the expiry of timed-out sessions", "err", err)
 	}
 	return more && err == nil
 }
@@ -232,7 +232,7 @@ func (x *expiry) addReply(h *lastSeenTally, from *reply, term uint64) bool {
 // handleLastSeen responds to the leader's queryVoters request.
 func (x *expiry) handleLastSeen(body []byte) ([]byte, error) {
 	if len(body)%8 != 0 {
-		return nil, errors.New("malformed list of sessions")
+		return nil, errors.New("received a malformed list of sessions from another member")
 	}
 	r := lastSeenReply{Term: x.raft.CurrentTerm()}
 	now := time.Now()

@@ -167,7 +167,8 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 				p.Complete(
 					tiers.Receipt{},
 					p.Unknown(
-						errors.New("the result was lost when this member installed a snapshot"),
+						errors.New("the write's result is unknown because this member caught up "+
+							"from a snapshot"),
 					),
 				)
 			}

@@ -132,7 +132,7 @@ func (h *heartbeats) send(ctx context.Context) {
 	own := h.acknowledge(lines, now)
 	body, err := wire.Marshal(lines)
 	if err != nil {
-		h.log.Error("could not encode a batch of heartbeats", "err", err)
+		h.log.Error("failed to encode session heartbeats for the leader", "err", err)
 		return
 	}
 	refused, err := h.renew(ctx, body, own)
@@ -268,13 +268,13 @@ func (h *heartbeats) renew(
 			return nil, errLeaderChanged
 		case <-timeout.C:
 			return nil, fmt.Errorf(
-				"timed out waiting for the leader and a quorum in the same term: %w",
+				"timed out waiting for the leader and a quorum to confirm session heartbeats: %w",
 				errors.Join(errNoLeader, last),
 			)
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
 	}
-	return nil, fmt.Errorf("not acknowledged by a leader and quorum: %w",
+	return nil, fmt.Errorf("the leader and a quorum did not acknowledge the session heartbeats: %w",
 		errors.Join(errNoLeader, last))
 }

@@ -108,11 +108,12 @@ func (g *leaseGate) awaitLeases(ctx context.Context, term uint64) error {
 	}
 	wait, skipped := g.longestLease()
 	if skipped > 0 {
-		e.log.Warn("restore does not wait for the leases of sessions with a long timeout",
+		e.log.Warn("the restore will not wait for lock holders whose session timeout is too long",
 			"sessions", skipped, "limit", maxLeaseWait)
 	}
 	if wait > 0 {
-		e.log.Warn("restore is waiting for the leases of sessions that own ephemeral znodes",
+		e.log.Warn("the restore is waiting until sessions that own ephemeral znodes know they "+
+			"have expired",
 			"max_wait", wait)
 	}
 	tick := time.NewTicker(e.cfg.TouchInterval)

@@ -112,7 +112,7 @@ func (e *engine) statusOf(ctx context.Context, name string) (*PeerStatus, error)
 	}
 	s := new(PeerStatus)
 	if err := wire.Unmarshal(b, s, &s.CertificateExpired); err != nil {
-		return nil, fmt.Errorf("malformed status of %s: %w", name, err)
+		return nil, fmt.Errorf("member %s sent a malformed status response: %w", name, err)
 	}
 	return s, nil
 }

@@ -57,7 +57,7 @@ func (x *notification) append(b []byte) []byte {
 	return append(append(b, x.leader...), x.address...)
 }
 
-var errNotification = errors.New("malformed commit notification")
+var errNotification = errors.New("received a malformed commit notification from the leader")
 
 func decodeNotification(b []byte) (x *notification, err error) {
 	if len(b) < notificationNumbers {

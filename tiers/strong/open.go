@@ -135,7 +135,7 @@ func makeWrites(t *Tier) {
 	t.timeouts = &timeouts{
 		engine: t.engine, tree: t.tree, outbox: t.outbox, placed: t.placed, rounds: t.rounds,
 	}
-	t.restores = &restores{engine: t.engine, tree: t.tree, leases: leases}
+	t.restores = &restores{engine: t.engine, tree: t.tree, leases: leases, opened: time.Now()}
 	t.seals = &seals{
 		engine: t.engine, tree: t.tree, self: t.self, outbox: t.outbox, gate: gate,
 		sync: func(ctx context.Context) error { return tiers.Sync(ctx, t, "/") },

@@ -61,7 +61,8 @@ func (p *proposer) run(ctx context.Context) {
 			}
 			release, err := p.passGates(ctx, e)
 			if err != nil {
-				p.log.Debug("entry not proposed; its members will resend it", "err", err)
+				p.log.Debug("the leader could not propose a batch of writes; the members that "+
+					"sent them will retry", "err", err)
 				<-slots
 				p.queue.Landed()
 				p.failed()
@@ -91,7 +92,8 @@ func (p *proposer) run(ctx context.Context) {
 				case errors.Is(err, raft.ErrLeadershipTransferInProgress):
 					p.failed() // Raft rejects all entries until the transfer ends
 				case err != nil && !errors.Is(err, raft.ErrRaftShutdown):
-					p.log.Debug("log entry was not committed; members will resend its writes",
+					p.log.Debug("a batch of writes was not committed; the members that sent them "+
+						"will retry",
 						"err", err)
 					p.failed()
 				}

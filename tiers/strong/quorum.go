@@ -67,7 +67,7 @@ func (e *engine) callQuorum(
 					return nil
 				}
 			default:
-				last = fmt.Errorf("%s is in a different term", r.from)
+				last = fmt.Errorf("voter %s is in a different term than this member", r.from)
 			}
 		case <-timeout.C:
 			return fmt.Errorf(
@@ -82,7 +82,8 @@ func (e *engine) callQuorum(
 		}
 	}
 	return fmt.Errorf(
-		"%d of %d voters confirmed, quorum is %d: %w", have, len(voters)+boolInt(self), need, last,
+		"%d of %d voters confirmed the request, but a quorum "+
+			"is %d: %w", have, len(voters)+boolInt(self), need, last,
 	)
 }
 

@@ -33,13 +33,14 @@ func (q *quotaLogger) exceeded(x tree.Excess) {
 		q.excesses = make(map[tree.Excess]time.Time)
 	}
 	q.excesses[key] = now
-	kind, change := "soft", "delete unneeded znodes or raise the limit"
+	kind, change := "soft", "delete unneeded znodes or raise the quota"
 	if x.Hard {
 		kind = "hard"
 		change = "start the members with --enforce-quota to reject such writes, or raise the limit"
 	}
 	q.log.Warn(
-		"a quota is exceeded", "path", x.Path, "of", x.What, "used", x.Used, "limit", x.Limit,
+		"a quota is exceeded by the znodes of "+
+			"a subtree", "path", x.Path, "of", x.What, "used", x.Used, "limit", x.Limit,
 		"kind", kind, "change", change,
 	)
 }

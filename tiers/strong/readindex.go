@@ -58,7 +58,7 @@ func (x *readIndex) runRound(ctx context.Context, moved <-chan struct{}) (uint64
 		return 0, err
 	}
 	if len(b) < 8 { // later releases may append fields
-		return 0, errors.New("malformed read index")
+		return 0, errors.New("received a malformed ReadIndex response from another member")
 	}
 	return binary.BigEndian.Uint64(b), nil
 }

@@ -177,7 +177,7 @@ func (m *readOnlyMode) checkLocal(q *tiers.Query) error {
 	case q.Fresh:
 		return &tiers.OpError{Op: "read", Path: q.Path, Err: m.unavailable()}
 	case q.AtLeast > m.tree.Zxid():
-		err := fmt.Errorf("%w: this member is at zxid %v, need %v",
+		err := fmt.Errorf("%w: this member has applied zxid %v, but the request needs zxid %v",
 			m.unavailable(), m.tree.Zxid(), q.AtLeast)
 		return &tiers.OpError{Op: "read", Path: q.Path, Err: err}
 	}

@@ -3,7 +3,6 @@ package strong
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"runtime"
 	"slices"
@@ -259,7 +258,7 @@ func (r *readRounds) run(ctx context.Context) {
 		}
 		r.unconfirmed(c, begun, err)
 		for _, w := range r.putBack(ws, time.Now()) {
-			r.fail(w, fmt.Errorf("%w (%w)", r.unavailable(), err))
+			r.fail(w, r.unavailableAfter(err))
 		}
 		select {
 		case <-ctx.Done():
@@ -350,7 +349,7 @@ func (r *readRounds) catchUp(ctx context.Context) error {
 			deadline = c.begun.Add(r.cfg.Patience)
 		}
 		if !time.Now().Before(deadline) {
-			return fmt.Errorf("%w (%w)", r.unavailable(), c.err)
+			return r.unavailableAfter(c.err)
 		}
 	}
 }

@@ -60,7 +60,8 @@ func (r *registration) registered(n uint32) (first bool) {
 func (r *registration) run(ctx context.Context) {
 	body, err := wire.Marshal(&memberIdentity{Name: r.cfg.Name, Identity: r.cfg.Identity})
 	if err != nil {
-		r.log.Error("could not encode the registration", "err", err)
+		r.log.Error("failed to encode this member's request to register with "+
+			"the cluster", "err", err)
 		return
 	}
 	for {
@@ -86,7 +87,7 @@ func (r *registration) run(ctx context.Context) {
 			cancel()
 		}
 		if err != nil {
-			r.log.Debug("member registration failed; retrying", "err", err)
+			r.log.Debug("failed to register this member with the cluster; retrying", "err", err)
 		}
 		select {
 		case <-ctx.Done():

@@ -51,7 +51,7 @@ func (t *Tier) SetRank(number uint32, r Rank) error {
 // if the lines are unchanged. Configure must be called on the leader.
 func (t *Tier) Configure(servers []byte) error {
 	if err := t.commit(&tree.Entry{Config: servers}); err != nil {
-		return fmt.Errorf("strong: publish the configuration: %w", err)
+		return fmt.Errorf("strong: publish the membership in /zookeeper/config: %w", err)
 	}
 	return nil
 }

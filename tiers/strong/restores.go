@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -36,6 +38,7 @@ type restores struct {
 	*engine
 	tree   *tree.Tree
 	leases *leaseGate
+	opened time.Time // log entries from before this time are being replayed
 
 	mu     sync.Mutex
 	active *restoreSteps // this member's restore in progress, or nil; guarded by mu
@@ -176,7 +179,7 @@ func (rs *restores) handle(ctx context.Context, body []byte) ([]byte, error) {
 	case err != nil:
 		return nil, err
 	case e.Stage == nil:
-		return nil, errors.New("malformed restore step")
+		return nil, errors.New("received a malformed part of a backup to restore")
 	case rs.raft.State() != raft.Leader:
 		return nil, errNoLeader
 	}
@@ -259,10 +262,11 @@ func (rs *restores) apply(at int64, s *tree.Stage) {
 	d := stepResult{step: s.Step, err: err, zxid: rs.tree.Zxid()}
 	if err == nil && s.Last {
 		d.ended = live
-		rs.log.Warn(
-			"backup restored; all replicated sessions have been closed",
-			"zxid", d.zxid, "sessions", live,
-		)
+		level, text := slog.LevelWarn, "backup restored; sessions that owned znodes have expired"
+		if at < rs.opened.UnixMilli() {
+			level, text = slog.LevelInfo, "replayed an earlier restore from the Raft log"
+		}
+		rs.log.Log(context.Background(), level, text, "zxid", d.zxid, "sessions", live)
 	}
 	rs.notifyStep(&s.ID, d)
 }

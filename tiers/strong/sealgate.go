@@ -47,7 +47,7 @@ func (g *sealGate) check(x *tree.Entry) (release func(), err error) {
 		// Commit an empty entry as a barrier. Once it is applied, so are all earlier seals.
 		if err := g.engine.commit(&tree.Entry{}); err != nil {
 			<-g.turn
-			return nil, fmt.Errorf("wait for pending seals: %w", err)
+			return nil, fmt.Errorf("wait until earlier outcome lookups are committed: %w", err)
 		}
 		g.syncedTerm = term
 	}

@@ -27,7 +27,8 @@ type seals struct {
 	sync   func(context.Context) error // waits until all acknowledged writes are applied locally
 }
 
-var errNotSealed = errors.New("cannot seal the write: too many writes are already sealed")
+var errNotSealed = errors.New("cannot give a final outcome for the write: too many unapplied " +
+	"writes have been looked up")
 
 // settle implements Outcome and OutcomeOf. lookup returns the recorded outcome and, if that is
 // FateOpen, the seals that would make it final.
@@ -71,7 +72,8 @@ func (sl *seals) checkIssued(ctx context.Context, id tiers.WriteID) error {
 	if id.Member != sl.self.number.Load() {
 		name, known := memberName(sl.tree, id.Member)
 		if !known {
-			return fmt.Errorf("%w: no member has number %d", tiers.ErrBadArguments, id.Member)
+			return fmt.Errorf("%w: the write ID refers to member number %d, which does "+
+				"not exist", tiers.ErrBadArguments, id.Member)
 		}
 		callCtx, cancel := context.WithTimeout(ctx, 5*sl.cfg.Heartbeat)
 		defer cancel()
@@ -82,7 +84,7 @@ func (sl *seals) checkIssued(ctx context.Context, id tiers.WriteID) error {
 		incarnation, last = binary.BigEndian.Uint32(b), binary.BigEndian.Uint64(b[4:])
 	}
 	if id.Incarnation > incarnation || id.Incarnation == incarnation && id.Number > last {
-		return fmt.Errorf("%w: write %v was never issued", tiers.ErrBadArguments, id)
+		return fmt.Errorf("%w: the write ID %v was never issued", tiers.ErrBadArguments, id)
 	}
 	return nil
 }
@@ -127,7 +129,7 @@ func (sl *seals) commitSeal(ctx context.Context, s tree.Sealing) error {
 		case <-moved:
 		case <-time.After(sl.cfg.Heartbeat):
 		case <-ctx.Done():
-			return fmt.Errorf("%w (%w)", sl.unavailable(), err)
+			return sl.unavailableAfter(err)
 		}
 	}
 }

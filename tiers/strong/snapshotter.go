@@ -135,7 +135,7 @@ func (s *snapshotter) dropObsolete(all []*raft.SnapshotMeta) error {
 	// Keep the last entry, because Raft requires the log not to be empty.
 	if upTo := min(newest.Index, last-1); first > 0 && first <= upTo {
 		if err := s.raftLog.DeleteRange(first, upTo); err != nil {
-			return fmt.Errorf("compact the log: %w", err)
+			return fmt.Errorf("compact the Raft log: %w", err)
 		}
 	}
 	return nil

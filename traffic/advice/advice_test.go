@@ -272,3 +272,21 @@ func TestGoodManners(t *testing.T) {
 		t.Errorf("found %+v", found)
 	}
 }
+
+func TestLockRecipeIsNotPolling(t *testing.T) {
+	w := newWorld()
+	for range 50 {
+		w.ask("10.0.0.1", "exists", "/locks/a")
+		w.ask("10.0.0.1", "create", "/locks/a/x__lock__", ephemeral, sequential)
+		w.ask("10.0.0.1", "getChildren", "/locks/a")
+	}
+	if found := w.Findings(10); len(found) > 0 {
+		t.Errorf("found %+v", found)
+	}
+	for range 50 { // a waiter that spins is still reported
+		w.ask("10.0.0.1", "getChildren", "/locks/a")
+	}
+	if found := w.Findings(10); len(found) != 1 || found[0].Habit != Polling {
+		t.Errorf("found %+v, want polling", found)
+	}
+}

@@ -162,6 +162,8 @@ func (a *Adviser) Add(r *traffic.Request) {
 	case "create", "create2":
 		if r.Ephemeral && r.Sequential {
 			getOrCreate(a.locks, parent(r.Path)).join(client, r.At)
+			// Lock recipes list the queue without a watch after they join it. That is not polling.
+			a.reads.Remove(sessionPath{clientPath{client, parent(r.Path)}, r.Session})
 		}
 	case "setData":
 		getOrCreate(a.writes, r.Path).add(client, r)

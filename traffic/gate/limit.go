@@ -76,7 +76,8 @@ func (l *Limit) Name() string {
 func (l *Limit) Complete() error {
 	for _, f := range l.fields() {
 		if len(*f.value) > maxSelectorLength {
-			return fmt.Errorf("%s is too long: got %d bytes, want at most %d",
+			return fmt.Errorf("the rate limit's %s selector is too long: got %d bytes, want "+
+				"at most %d",
 				f.name, len(*f.value),
 				maxSelectorLength)
 		}

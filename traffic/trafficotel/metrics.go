@@ -54,12 +54,14 @@ func Metrics(p metric.MeterProvider, from Source) (stop func() error, err error)
 				metric.WithDescription(text))
 		}
 	}
-	counter(&x.requests, "requests", "{request}", "Requests made by this process, by kind.")
-	counter(&x.errors, "errors", "{request}", "Requests that failed, by kind.")
+	counter(&x.requests, "requests", "{request}", "Total Strata requests made by this process, "+
+		"by kind.")
+	counter(&x.errors, "errors", "{request}", "Total Strata requests of this process that "+
+		"failed, by kind.")
 	counter(&x.retries, "retries", "{retry}",
 		"Requests retried because the connection to a member or the leader was lost.")
 	counter(&x.reconnects, "reconnects", "{connection}",
-		"Reconnections to a member.")
+		"Total times that this process reconnected to a cluster member.")
 	seconds(&x.duration, "duration", "Request latency since startup, by kind and quantile.")
 	seconds(&x.staleness, "staleness", "Upper bound on the age of locally cached data.")
 	gauge(&x.sessions, "sessions", "{session}", "Open sessions of this process.")

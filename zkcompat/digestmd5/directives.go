@@ -9,7 +9,7 @@ import (
 // maxResponse is the maximum size in bytes of a client's response, as specified in RFC 2831.
 const maxResponse = 4096
 
-var errSyntax = errors.New("malformed DIGEST-MD5 directives")
+var errSyntax = errors.New("the client's SASL DIGEST-MD5 response is malformed")
 
 // directives parses a list of the form name=value, name="value". Names are case-insensitive, and
 // are returned in lower case. A duplicate name is an error, because none of the supported

@@ -48,7 +48,8 @@ func (e *Exchange) Challenge() []byte {
 // is single-use, so a second call fails. All errors wrap [ErrRefused].
 func (e *Exchange) Answer(response []byte) (answer []byte, user string, err error) {
 	if e.over {
-		return nil, "", fmt.Errorf("%w: the challenge has already been answered", ErrRefused)
+		return nil, "", fmt.Errorf("%w: the client has already answered the DIGEST-MD5 "+
+			"challenge", ErrRefused)
 	}
 	e.over = true
 	r, err := e.read(response)
@@ -90,13 +91,13 @@ func (e *Exchange) read(b []byte) (*response, error) {
 	case unicode && !strings.EqualFold(charset, "utf-8"):
 		return nil, fmt.Errorf("unsupported charset %q", charset)
 	case r.user == "" || !utf8.ValidString(r.user):
-		return nil, errors.New("missing or invalid user name")
+		return nil, errors.New("the DIGEST-MD5 response has a missing or invalid user name")
 	case r.realm != Realm && r.realm != "":
 		return nil, fmt.Errorf("unexpected realm %q", r.realm)
 	case subtle.ConstantTimeCompare([]byte(r.nonce), []byte(e.nonce)) != 1:
-		return nil, errors.New("the nonce does not match the challenge")
+		return nil, errors.New("the nonce in the DIGEST-MD5 response does not match the challenge")
 	case r.cnonce == "":
-		return nil, errors.New("missing client nonce")
+		return nil, errors.New("the DIGEST-MD5 response has no client nonce")
 	case r.nc != "00000001":
 		return nil, fmt.Errorf("invalid nonce count %q: a nonce may be used only once", r.nc)
 	case asked && qop != "auth":
@@ -106,7 +107,7 @@ func (e *Exchange) read(b []byte) (*response, error) {
 	case r.authzid != "" && r.authzid != r.user:
 		return nil, fmt.Errorf("authorization ID %q differs from the user name", r.authzid)
 	case len(r.digest) != 2*md5.Size:
-		return nil, errors.New("missing or malformed response digest")
+		return nil, errors.New("the DIGEST-MD5 response has a missing or malformed digest")
 	}
 	return r, nil
 }

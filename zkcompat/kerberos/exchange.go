@@ -41,13 +41,13 @@ func (e *exchange) Step(token []byte) (reply []byte, user string, err error) {
 	err = guard(func() (err error) {
 		switch {
 		case current == finished:
-			err = errors.New("the exchange has already finished")
+			err = errors.New("the Kerberos authentication exchange has already finished")
 		case len(token) > maxToken:
-			err = fmt.Errorf("the token is larger than %d bytes", maxToken)
+			err = fmt.Errorf("the client's Kerberos token is larger than %d bytes", maxToken)
 		case current == awaitingRequest:
 			reply, err = e.accept(token)
 		case current == awaitingAck && len(token) > 0:
-			err = errors.New("the client did not accept the server's AP-REP")
+			err = errors.New("the client did not accept the server's Kerberos reply (AP-REP)")
 		case current == awaitingAck:
 			reply, err = e.offerLayers()
 		default:

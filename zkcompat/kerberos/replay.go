@@ -16,7 +16,8 @@ const (
 )
 
 var (
-	errReplay     = errors.New("the authenticator has already been used")
+	errReplay = errors.New("possible replay: the client's Kerberos authenticator has already " +
+		"been used")
 	errReplayFull = errors.New("the replay cache is full: reduce the rate of logins or the " +
 		"maximum clock skew")
 )
@@ -70,7 +71,8 @@ func (c *replayCache) add(client string, authenticator []byte, now, expires time
 		return errReplay
 	}
 	if e.expires <= c.forgotten {
-		return errors.New("cannot rule out a replay, because this host's clock was set back")
+		return errors.New("cannot rule out a Kerberos replay attack, because this host's clock " +
+			"was set back")
 	}
 	if len(c.queue) >= c.limit || c.perClient[e.client] >= c.clientLimit {
 		return errReplayFull

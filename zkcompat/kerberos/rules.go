@@ -65,7 +65,8 @@ func compileRule(m []string) (r rule, err error) {
 	}
 	for _, parameter := range formatParameter.FindAllString(format, -1) {
 		if n, err := strconv.Atoi(parameter[1:]); err != nil || n > r.components {
-			return r, fmt.Errorf("invalid parameter %s: want $0 to $%d", parameter, r.components)
+			return r, fmt.Errorf("invalid parameter %s in the auth_to_local rule: want "+
+				"$0 to $%d", parameter, r.components)
 		}
 	}
 	if filter != "" {
@@ -112,12 +113,14 @@ func translateReplacement(java string, groups int) (string, error) {
 		switch java[i] {
 		case '\\':
 			if i++; i == len(java) {
-				return "", errors.New("the replacement ends with a backslash")
+				return "", errors.New("the replacement in the auth_to_local rule ends with a " +
+					"backslash")
 			}
 			b.WriteString(strings.ReplaceAll(java[i:i+1], "$", "$$"))
 		case '$':
 			if i++; !isDigit(i) || int(java[i]-'0') > groups {
-				return "", fmt.Errorf("invalid group in the replacement: want $0 to $%d", groups)
+				return "", fmt.Errorf("invalid group in the auth_to_local rule's replacement: "+
+					"want $0 to $%d", groups)
 			}
 			// Java consumes further digits only while they form the number of a group.
 			n := int(java[i] - '0')

@@ -37,10 +37,11 @@ func (a *acceptor) verify(q *messages.APReq) (client, error) {
 		return client{}, weakKeyError(ticket.Key.KeyType)
 	}
 	if q.DecryptAuthenticator(ticket.Key) != nil {
-		return client{}, errors.New("the ticket's session key does not decrypt the authenticator")
+		return client{}, errors.New("the Kerberos ticket's session key does not decrypt the " +
+			"authenticator")
 	}
 	if auth.CRealm != ticket.CRealm || !auth.CName.Equal(ticket.CName) {
-		return client{}, errors.New("the authenticator and the ticket name different clients")
+		return client{}, errors.New("the Kerberos authenticator and ticket name different clients")
 	}
 	name, err := newPrincipal(ticket.CName.NameString, ticket.CRealm)
 	if err != nil {
@@ -50,14 +51,14 @@ func (a *acceptor) verify(q *messages.APReq) (client, error) {
 	now, sent := time.Now(), auth.CTime.Add(time.Duration(auth.Cusec)*time.Microsecond)
 	switch {
 	case ticket.Flags.At(flags.Invalid) != 0 || ticket.StartTime.Sub(now) > a.maxSkew:
-		err = errors.New("the ticket is not valid yet")
+		err = errors.New("the Kerberos ticket is not valid yet")
 	case now.Sub(ticket.EndTime) > a.maxSkew:
-		err = fmt.Errorf("the ticket expired at %s", ticket.EndTime.Format(time.RFC3339))
+		err = fmt.Errorf("the Kerberos ticket expired at %s", ticket.EndTime.Format(time.RFC3339))
 	case now.Sub(sent).Abs() > a.maxSkew:
 		err = fmt.Errorf("the clock skew of %v exceeds %v: synchronize the clocks",
 			now.Sub(sent).Abs().Round(time.Second), a.maxSkew)
 	case auth.Cksum.CksumType != chksumtype.GSSAPI || len(auth.Cksum.Checksum) < checksumMinLength:
-		err = errors.New("the authenticator has no GSSAPI checksum")
+		err = errors.New("the Kerberos authenticator has no GSSAPI checksum")
 	case auth.SubKey.KeyType != 0 && !isAES(auth.SubKey.KeyType):
 		err = weakKeyError(auth.SubKey.KeyType)
 	case c.identity == "":

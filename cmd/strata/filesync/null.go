@@ -8,7 +8,8 @@ import (
 
 const nullGuard = "output" // the template function's name, which appears in errors
 
-var errNull = errors.New(`the value is null or missing: use "default" or "with" if it is optional`)
+var errNull = errors.New(`the template uses a null or missing value: use "default" or "with" if ` +
+	`it is optional`)
 
 // rejectNullOutput makes t fail where text/template would print "<no value>".
 func rejectNullOutput(t *template.Template) {

@@ -104,7 +104,8 @@ func hasItem(item, list any) (bool, error) {
 func omitItems(list any, omit ...any) ([]any, error) {
 	items := reflect.ValueOf(list)
 	if items.Kind() != reflect.Slice && items.Kind() != reflect.Array {
-		return nil, fmt.Errorf("want a list, got %T", stripSpelling(list))
+		return nil, fmt.Errorf("the template function needs a list, "+
+			"but got %T", stripSpelling(list))
 	}
 	rest := []any{}
 	for i := range items.Len() {

@@ -98,7 +98,7 @@ func (s *Syncer) planFile(ctx context.Context, f *managedFile, desired content) 
 	case err != nil:
 		return nil, err
 	case !info.Mode().IsRegular():
-		return nil, errors.New("not a regular file")
+		return nil, errors.New("the sync target is not a regular file")
 	default:
 		c.from = new(attributesOf(info))
 		f.attrs = c.from
@@ -117,7 +117,8 @@ func (s *Syncer) planFile(ctx context.Context, f *managedFile, desired content) 
 	case desired.protected && s.cfg.Mode == 0 && c.to.mode&0o004 != 0 && !f.warned:
 		// Tightening the mode could lock out a service that runs as another user.
 		f.warned = true
-		s.cfg.Logger.Warn("file for a protected value is world-readable: chmod it or set --mode",
+		s.cfg.Logger.Warn("the file is world-readable, but its znode is protected by an ACL: "+
+			"chmod the file or set --mode",
 			"file", f.File)
 	}
 	if same && *c.from == c.to {

@@ -58,7 +58,7 @@ func runCommand(ctx context.Context, command string, output io.Writer, env ...st
 	killGroupOnCancel(c)
 	err := c.Run()
 	if ctx.Err() != nil {
-		err = fmt.Errorf("timed out after %v", commandTimeout)
+		err = fmt.Errorf("the command timed out after %v", commandTimeout)
 	}
 	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		return fmt.Errorf("%s: %w", command, err)
@@ -89,7 +89,7 @@ func readPIDFile(file string) (pidState, error) {
 	}
 	pid, err := strconv.ParseInt(string(text), 10, 32)
 	if err != nil || pid <= 0 {
-		return pidState{}, fmt.Errorf("invalid PID in %s", file)
+		return pidState{}, fmt.Errorf("invalid PID in the file %s given by --pid-file", file)
 	}
 	return pidState{int(pid), info.ModTime().UnixNano()}, nil
 }
@@ -114,7 +114,8 @@ func (s *Syncer) sendSignal() error {
 		}
 	}
 	s.unsignaled, s.servicePID = &state, 0
-	s.cfg.Logger.Warn("files installed, but there is no process to signal",
+	s.cfg.Logger.Warn("the synced files were installed, but no process is running to receive the "+
+		"reload signal",
 		"pid_file", s.cfg.PIDFile)
 	return nil
 }

@@ -42,7 +42,7 @@ func (s *Syncer) renderFiles(r *renderer) (desired []content, err error) {
 		c.protected = r.protected
 		s.protected = s.protected || r.protected
 		if err == nil && c.size() == 0 && !s.cfg.AllowEmpty {
-			err = errors.New("the content is empty: use --allow-empty to accept it")
+			err = errors.New("the synced file would be empty: use --allow-empty to accept that")
 		}
 		if err != nil {
 			return nil, updateError(f.File, err)

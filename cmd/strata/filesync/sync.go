@@ -168,7 +168,8 @@ func (s *Syncer) Sync(ctx context.Context) (changed []string, err error) {
 			return changed, err
 		}
 		if err != nil {
-			s.cfg.Logger.Warn("staged values failed; retrying with the previous values", "err", err)
+			s.cfg.Logger.Warn("file sync failed with the values of a staged release; retrying "+
+				"with the previous values", "err", err)
 		}
 	}
 }
@@ -186,7 +187,8 @@ func (s *Syncer) reconcile(ctx context.Context) (changed []string, err error) {
 	// Even if the update failed, restore deleted files and retry pending reloads for the service.
 	if err != nil {
 		if err := s.restoreDeleted(ctx); err != nil {
-			s.cfg.Logger.Warn("failed to restore deleted files", "err", err)
+			s.cfg.Logger.Warn("file sync failed to recreate files that were "+
+				"deleted locally", "err", err)
 		}
 	}
 	if !s.reloaded {

@@ -94,7 +94,8 @@ func (r *renderer) functions(text string, local bool) template.FuncMap {
 		},
 		"env": func(key string) (string, error) {
 			if !local { // write access to a znode must not reveal the credentials of hosts
-				return "", errors.New("env is only available in local templates: use a label")
+				return "", errors.New("the env function is only available in local templates: " +
+					"use a host label instead")
 			}
 			return os.Getenv(key), nil
 		},

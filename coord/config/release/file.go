@@ -49,7 +49,7 @@ func Parse(text []byte, open func(file string) ([]byte, error)) (r Release, err 
 	}
 	switch {
 	case errors.Is(err, document.ErrEmpty):
-		return r, errors.New("the release is empty")
+		return r, errors.New("the release file is empty")
 	case errors.Is(err, document.ErrUnknownField):
 		return r, fmt.Errorf("%w: a release has name, message, values, files, delete, base, "+
 			"format, stage, for, while and watch-service", err)
@@ -84,7 +84,8 @@ func Parse(text []byte, open func(file string) ([]byte, error)) (r Release, err 
 	for path, number := range d.Base {
 		i, ok := positions[path]
 		if !ok {
-			return r, fmt.Errorf("base: %s is not among the changes", path)
+			return r, fmt.Errorf("the release file lists %s under \"base\", but does not change "+
+				"that path", path)
 		}
 		r.Changes[i].Base = &number
 	}

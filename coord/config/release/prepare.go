@@ -148,7 +148,8 @@ func readCurrent(ctx context.Context, t tiers.Tier, path string) (s Step, err er
 		s.Exists, s.Was, s.version = true, v.Data, v.Stat.Version
 		return s, nil
 	}
-	return s, fmt.Errorf("read %s: %w: the value changes continuously", path, tiers.ErrBadVersion)
+	return s, fmt.Errorf("read %s for the release: %w: other clients keep changing "+
+		"the value", path, tiers.ErrBadVersion)
 }
 
 // checkDeletionVisible returns tiers.ErrNoAuth if the deleted path has versions after latest that

@@ -47,7 +47,7 @@ type Changed struct {
 func timeOf(s *tiers.Stat) time.Time { return time.UnixMilli(s.Ctime).UTC() }
 
 // errMalformed marks a znode below recordsPath that Apply did not write.
-var errMalformed = errors.New("malformed release record")
+var errMalformed = errors.New("the stored record of the release is malformed")
 
 // decode parses and validates the record stored under name.
 func decode(name string, text []byte, stat *tiers.Stat) (r Record, err error) {
@@ -59,7 +59,8 @@ func decode(name string, text []byte, stat *tiers.Stat) (r Record, err error) {
 		described.Changes = append(described.Changes, Change{Path: c.Path})
 	}
 	if r.Name != name || described.check() != nil {
-		return Record{}, fmt.Errorf("%w: invalid name or paths", errMalformed)
+		return Record{}, fmt.Errorf("%w: the release has an invalid name or "+
+			"invalid paths", errMalformed)
 	}
 	r.Time, r.zxid = timeOf(stat), stat.Czxid
 	return r, nil

@@ -85,7 +85,7 @@ var (
 	// ErrNameTaken indicates that a release with the same name already exists.
 	ErrNameTaken = errors.New("a release with this name already exists: choose another name")
 	// ErrNothing indicates that every path already has the value that the release would set.
-	ErrNothing = errors.New("no changes: all values already match")
+	ErrNothing = errors.New("the release changes nothing: all values already match")
 )
 
 // Difference describes a path whose current version is not the one that a release expects.

@@ -43,7 +43,7 @@ func TestParse(t *testing.T) {
 		{"format: json\nvalues: {/a: {pin: 000415}}", "000415 is not a JSON number*"},
 		{"format: xml", "want yaml or json"},
 		{"values: [", "line *"},
-		{"", "the release is empty"},
+		{"", "the release file is empty"},
 	} {
 		r, err := release.Parse([]byte(x.text), open)
 		got := r.Name + " " + r.Message

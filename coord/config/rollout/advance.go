@@ -165,7 +165,8 @@ func (s *Steerer) judge(ctx context.Context, t *stepState) error {
 		}
 		if added != nil {
 			r.setState(Running,
-				"added canaries for untested values: "+formatHosts(added, 0, 1, r.Fleet))
+				"added canary hosts for values that no canary has "+
+					"tested: "+formatHosts(added, 0, 1, r.Fleet))
 		}
 		return s.commit(ctx, t)
 	}

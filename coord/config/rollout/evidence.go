@@ -129,7 +129,7 @@ func (w *watch) examine(set *discovery.Set, id string) instanceFailures {
 	case i == nil && !x.purpose:
 		x.times++
 		x.now = true
-		x.why = "no longer registered"
+		x.why = "the instance is no longer registered"
 	case i == nil || i.State.TakesCalls():
 	case i.State == discovery.Draining:
 		x.purpose = true

@@ -18,7 +18,7 @@ func (s *Steerer) findConflict(ctx context.Context, t *stepState) (string, error
 	r := &t.record
 	same := func(a Change, b stage.Change) bool { return a.Path == b.Path && a.Deleted == b.Deleted }
 	if t.entry.State != stage.Staged || !slices.EqualFunc(r.Changes, t.entry.Changes, same) {
-		return "the plan does not match the record: " + stageAgain, nil
+		return "the rollout plan does not match the release's stored record: " + stageAgain, nil
 	}
 	paths := []string{stage.ValuesPath + "/" + r.Name}
 	for _, c := range r.Changes {

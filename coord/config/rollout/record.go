@@ -138,7 +138,7 @@ func decode(name string, text []byte, stat *tiers.Stat) (r Record, err error) {
 	}
 	switch {
 	case r.Name != name:
-		err = errors.New("the name does not match the znode")
+		err = errors.New("the name in the release record differs from the name of its znode")
 	case !r.State.progresses() && !r.State.Ended() && r.State != Paused:
 		err = errors.New("unknown state")
 	case r.Stage < -1 || r.Stage >= len(r.Stages), r.State == Running && r.Stage < 0,

@@ -25,9 +25,9 @@ func (s *Steerer) describe(ctx context.Context, t *stepState, err error) string 
 		}
 		return "values have changed since the release began: " + strings.Join(paths, ", ")
 	case errors.Is(err, tiers.ErrBadValue) && errors.As(err, &op):
-		return "a rule rejects the staged value of " + op.Path + stage.Redacted
+		return "a validation rule rejects the staged value of " + op.Path + stage.Redacted
 	case errors.Is(err, tiers.ErrBadValue):
-		return "a rule rejects a staged value" + stage.Redacted
+		return "a validation rule rejects a staged value" + stage.Redacted
 	}
 	return err.Error()
 }

@@ -37,7 +37,8 @@ func (s *Steerer) repair(ctx context.Context, p plan) error {
 		}
 		// If the release began after p was read, the compare-and-set of the plan fails.
 		entry := stage.Release{Name: r.Name, Private: true}
-		r.back(&entry, "rolled back: the plan entry was missing or malformed: "+stageAgain)
+		r.back(&entry, "rolled back because the release's entry in the rollout plan was missing "+
+			"or malformed: "+stageAgain)
 		p.Releases = append(p.Releases, entry)
 		return commit(ctx, tier, r, &p)
 	}

@@ -125,7 +125,8 @@ func (s *Steerer) steer(ctx context.Context, name string) (err error) {
 	}
 	t.record, err = read(ctx, s.root.Tier(), name, false)
 	if errors.Is(err, ErrNoRollout) || errors.Is(err, errMalformed) {
-		return errors.Join(fmt.Errorf("discarding the plan entry: %w", err),
+		return errors.Join(fmt.Errorf("removing an unreadable release from the rollout "+
+			"plan: %w", err),
 			s.remove(ctx, name, &t.plan))
 	} else if err != nil {
 		return err
@@ -142,7 +143,7 @@ func (s *Steerer) steer(ctx context.Context, name string) (err error) {
 		t.lastOK = t.now
 		t.updatePhase()
 	} else if t.now-t.lastOK >= retryFor && t.phase.state.progresses() {
-		reason := "paused: the controller cannot proceed: " + s.describe(ctx, t, err)
+		reason := "paused because the leader cannot advance the rollout: " + s.describe(ctx, t, err)
 		// If this fails too, the next step retries it.
 		_, _ = change(ctx, s.root, name, func(r *Record, _ *stage.Release) error {
 			if !r.State.progresses() {

@@ -68,9 +68,11 @@ func (b *bake) judge(e *evidence, want time.Duration) (v verdict, reason string)
 	if age-want < max(want, lostAfter(e.interval)+freshFor(e.interval)) {
 		return wait, reason
 	}
-	reason = cmp.Or(reason, fmt.Sprintf("the canaries were healthy for only %v of %v",
+	reason = cmp.Or(reason, fmt.Sprintf("the canary hosts were healthy for only %v of the "+
+		"required %v",
 		b.total.Round(time.Second), want))
-	return pauseStage, fmt.Sprintf("insufficient evidence after %v: %s", age.Round(time.Second),
+	return pauseStage, fmt.Sprintf("the canaries have not been shown to be healthy "+
+		"after %v: %s", age.Round(time.Second),
 		reason)
 }
 
@@ -130,7 +132,8 @@ func (e *evidence) valueGap() string {
 		switch {
 		case healthy[i]:
 		case consumer[i] != "":
-			return fmt.Sprintf("%s does not report that it is healthy with %s", consumer[i], c.Path)
+			return fmt.Sprintf("host %s does not report that it is healthy with the staged "+
+				"value of %s", consumer[i], c.Path)
 		case e.required[i] && !legacy:
 			return fmt.Sprintf("no canary uses %s: include a host that uses it, or release it "+
 				"without stages", c.Path)

@@ -48,7 +48,7 @@ func compileCheck(x Check) (*condition, error) {
 		return nil, fmt.Errorf("column %d: %s", first.Location.Column()+1, first.Message)
 	}
 	if t := ast.OutputType(); !t.IsExactType(cel.BoolType) && !t.IsExactType(cel.DynType) {
-		return nil, fmt.Errorf("expression has type %s, want bool", t)
+		return nil, fmt.Errorf("the CEL check has type %s, want bool", t)
 	}
 	c := &condition{Check: x, words: wordsOf(x.CEL)}
 	for _, ref := range ast.NativeRep().ReferenceMap() {
@@ -87,7 +87,7 @@ func checkAll(all []*condition, path string, d input) *tiers.ValueError {
 		}
 		reason := c.Message
 		if reason == "" {
-			reason = fmt.Sprintf("%q is not true", c.CEL)
+			reason = fmt.Sprintf("the value fails the check %q", c.CEL)
 		}
 		if err != nil {
 			reason += ": " + err.Error()

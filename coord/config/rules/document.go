@@ -48,7 +48,7 @@ func read(data []byte, f Format, parse bool) (input, *tiers.ValueError) {
 	case d.Ambiguity != nil:
 		err = d.Ambiguity
 	case d.Root.Depth() > maxDepth:
-		err = fmt.Errorf("more than %d levels of nesting", maxDepth)
+		err = fmt.Errorf("the value has more than %d levels of nesting", maxDepth)
 	default:
 		return input{text, d, d.Value()}, nil
 	}

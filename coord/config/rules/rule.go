@@ -44,7 +44,8 @@ func (r *Rule) encode() ([]byte, error) {
 		return nil, fmt.Errorf("the schema is not valid JSON: %w", err)
 	}
 	if len(b) > MaxRule {
-		return nil, fmt.Errorf("rule is too large: %d bytes, the limit is %d", len(b), MaxRule)
+		return nil, fmt.Errorf("the validation rule is too large: %d bytes, the "+
+			"limit is %d", len(b), MaxRule)
 	}
 	return b, nil
 }
@@ -52,7 +53,8 @@ func (r *Rule) encode() ([]byte, error) {
 // Decode parses a rule in the form in which it is stored at tiers.RulePath.
 func Decode(data []byte) (r Rule, err error) {
 	if len(data) > MaxRule {
-		return r, fmt.Errorf("rule is too large: %d bytes, the limit is %d", len(data), MaxRule)
+		return r, fmt.Errorf("the validation rule is too large: %d bytes, the "+
+			"limit is %d", len(data), MaxRule)
 	}
 	if err := json.Unmarshal(data, &r); err != nil {
 		return r, fmt.Errorf("invalid rule: %w: set rules with \"strata config rule set\"", err)
@@ -70,7 +72,8 @@ type Checker struct {
 	document bool
 }
 
-var errNothing = errors.New("the rule is empty: specify a schema, a check or a format")
+var errNothing = errors.New("the rule is empty: specify a schema, a check or a format for " +
+	"validation")
 
 // Compile compiles a rule for the values at and below prefix. It returns an error if the rule is
 // invalid.
@@ -80,7 +83,8 @@ func Compile(prefix string, r Rule) (*Checker, error) {
 	case !r.Format.known():
 		return nil, fmt.Errorf("format %q: want json, yaml, toml, dotenv or text", r.Format)
 	case len(r.Checks) > MaxChecks:
-		return nil, fmt.Errorf("%d checks: the maximum per rule is %d", len(r.Checks), MaxChecks)
+		return nil, fmt.Errorf("the validation rule has %d checks: the maximum per "+
+			"rule is %d", len(r.Checks), MaxChecks)
 	case r.Format == "" && len(r.Schema) == 0 && len(r.Checks) == 0:
 		return nil, errNothing
 	}

@@ -255,7 +255,7 @@ func findings(e *jsonschema.ValidationError) (all []finding) {
 		}
 		return all
 	case *kind.FalseSchema:
-		text = "the schema allows no value here"
+		text = "the schema allows no value at this key"
 	case *kind.AnyOf, *kind.OneOf:
 		if len(e.Causes) == 0 {
 			break

@@ -117,7 +117,7 @@ func enforce(ctx context.Context, t tiers.Tier, path string, version int32) erro
 		{Kind: tiers.OpDelete, Path: child, Version: tiers.AnyVersion},
 	}})
 	if errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNoNode) {
-		return fmt.Errorf("the rule was modified concurrently: %w", err)
+		return fmt.Errorf("another client modified the validation rule at the same time: %w", err)
 	}
 	return err
 }
@@ -163,7 +163,8 @@ func checkExisting(
 		case n > MaxValue:
 			err = TooLarge(prefix, int64(n))
 		case event.Value == nil:
-			err = &tiers.ValueError{Reason: "a chunked value cannot be checked"}
+			err = &tiers.ValueError{Reason: "the value is stored in chunks, so the validation " +
+				"rule cannot check it"}
 		default:
 			err = c.Check(event.Path, event.Value)
 		}
@@ -197,7 +198,7 @@ func List(ctx context.Context, t Tree) (all []Stored, err error) {
 	for event, err := range data.Watch(ctx, t, tiers.RulesPath) {
 		switch {
 		case err != nil:
-			return nil, fmt.Errorf("read the rules: %w", err)
+			return nil, fmt.Errorf("read the validation rules: %w", err)
 		case event.Kind == data.Complete:
 			slices.SortFunc(all, func(a, b Stored) int {
 				return strings.Compare(a.Prefix, b.Prefix)
@@ -251,7 +252,7 @@ func (k *Known) Check(path string, value []byte) error {
 		}
 		if s.Malformed {
 			return &tiers.ValueError{Rule: s.Prefix,
-				Reason: "the stored rule is malformed: replace or remove it"}
+				Reason: "the stored validation rule is malformed: replace or remove it"}
 		}
 		c := k.ready[s.Prefix]
 		if c == nil {

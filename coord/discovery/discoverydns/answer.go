@@ -13,8 +13,8 @@ import (
 )
 
 var (
-	errBusy      = errors.New("too many queries are waiting for services to load")
-	errAmbiguous = errors.New("name matches several names that differ only in case")
+	errBusy      = errors.New("too many DNS queries are waiting for services to load")
+	errAmbiguous = errors.New("the DNS name matches several names that differ only in case")
 )
 
 // reply builds the response to a query.
@@ -206,7 +206,8 @@ func (s *Server) fillInstances(ctx context.Context, m *reply, v *view, key rrset
 		return nil
 	}
 	if set.countFitting(maxRRSetSize) < len(set.records) {
-		explain(m, dns.ExtendedErrorCodeOther, "subset: service exceeds 64 KiB")
+		explain(m, dns.ExtendedErrorCodeOther, "the response has a subset of the instances, "+
+			"because all of them would exceed 64 KiB")
 	}
 	m.set = set
 	return nil

@@ -43,7 +43,7 @@ func checkHealth(ctx context.Context, addr, service string, opts []grpc.DialOpti
 		return err
 	}
 	if s := answer.GetStatus(); s != grpc_health_v1.HealthCheckResponse_SERVING {
-		return fmt.Errorf("server reports status %v", s)
+		return fmt.Errorf("the gRPC health service reports status %v", s)
 	}
 	return nil
 }

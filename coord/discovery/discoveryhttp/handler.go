@@ -221,7 +221,7 @@ func (h *Handler) instance(w http.ResponseWriter, r *http.Request) {
 	i := watcher.Set().Get(at.id)
 	if i == nil {
 		httpjson.Text(w, http.StatusNotFound,
-			fmt.Sprintf("%s has no instance %s", at.service, at.id))
+			fmt.Sprintf("service %s has no instance %s", at.service, at.id))
 		return
 	}
 	sendJSON(w, instanceOf(i))

@@ -78,5 +78,6 @@ func (h *Handler) setPolicy(w http.ResponseWriter, r *http.Request) {
 		fail(w, err)
 		return
 	}
-	httpjson.Text(w, http.StatusOK, fmt.Sprintf("the policy of %s is %s", at.service, policy))
+	httpjson.Text(w, http.StatusOK, fmt.Sprintf("service %s now has the policy %s for stale "+
+		"instances", at.service, policy))
 }

@@ -48,7 +48,7 @@ const (
 	warnInterval = time.Minute
 )
 
-var errStoreClosed = errors.New("registration directory is not open")
+var errStoreClosed = errors.New("the directory that stores HTTP service registrations is not open")
 
 // store keeps one file per registration, and the IDs of the sessions that may own their znodes. It
 // writes only while it holds the directory's lock. Its methods may be called concurrently, but not
@@ -129,7 +129,7 @@ func (s *store) acquire() ([]fs.DirEntry, error) {
 	case err != nil:
 		return nil, err
 	case !locked:
-		return nil, errors.New("directory is in use by another process")
+		return nil, errors.New("the HTTP registration directory is in use by another process")
 	}
 	probe, err := os.CreateTemp(s.Dir, ".probe"+recordSuffix+"-*")
 	if err != nil {
@@ -162,7 +162,8 @@ func (s *store) loadRecord(path string) (*record, error) {
 	}
 	r, err := decodeRecord(data, s.now())
 	if err == nil && s.path(r.key()) != path {
-		err = errors.New("file name does not match the instance")
+		err = errors.New("the name of the saved registration file does not match the " +
+			"instance in it")
 	}
 	return r, err
 }

@@ -110,7 +110,7 @@ func (b *Bootstrapper) recordAttempt(err error) {
 	}
 	reason := err.Error()
 	if last := b.blocked.Swap(&reason); last == nil || *last != reason {
-		b.log.Info("not bootstrapping a cluster", "reason", reason)
+		b.log.Info("this member is not bootstrapping a new cluster", "reason", reason)
 	}
 }
 
@@ -184,7 +184,8 @@ func (b *Bootstrapper) tryBootstrap(ctx context.Context) error {
 	}
 	b.awaited.Store(int64(b.cfg.BootstrapExpect - len(voters)))
 	if len(voters) < b.cfg.BootstrapExpect {
-		return fmt.Errorf("%d of %d voters are reachable", len(voters), b.cfg.BootstrapExpect)
+		return fmt.Errorf("cannot bootstrap the cluster yet: %d of %d voters are "+
+			"reachable", len(voters), b.cfg.BootstrapExpect)
 	}
 	if objection != nil {
 		return objection
@@ -232,7 +233,7 @@ func (b *Bootstrapper) promise(to string) error {
 		case err != nil:
 			refused = err
 		case !fresh:
-			refused = errors.New("this member belongs to a cluster")
+			refused = errors.New("this member already belongs to a cluster")
 		case m.Promised == to:
 			return false
 		case m.Promised != "":

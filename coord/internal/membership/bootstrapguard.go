@@ -16,7 +16,7 @@ import (
 const bootstrapDelay = 1400 * time.Millisecond
 
 // errStillChecking is a member's objection to a bootstrap right after its start.
-var errStillChecking = errors.New("checking for an existing cluster")
+var errStillChecking = errors.New("this member is still checking whether a cluster already exists")
 
 // checkBootstrap returns an error unless an existing cluster is ruled out. It publishes the result
 // in this member's greeting, so the evidence of one voter blocks all of them.
@@ -51,10 +51,9 @@ func (b *Bootstrapper) checkKnownCluster() error {
 		}
 	}
 	if cluster := dir.Meta().Joining; cluster != "" {
-		return fmt.Errorf("cluster %s already exists and its leader must add this member: "+
-			"check --join. If most voters have lost their data, run \"strata recover\" on a member "+
-			"that still has it; if none does, stop the remaining members and empty %s",
-			cluster, dir.Path())
+		return fmt.Errorf("cluster %s already exists, so this member waits for its leader to add "+
+			"it; if the wait continues, check --join and see docs/membership.md (the data "+
+			"directory is %q)", cluster, dir.Path())
 	}
 	return nil
 }

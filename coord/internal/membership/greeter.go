@@ -129,7 +129,7 @@ func (g *Greeter) Greet(ctx context.Context, addr string, me Greeting) (Greeting
 	}
 	var x Greeting
 	if err := wire.Unmarshal(b, &x, &x.release, &x.objection); err != nil {
-		return Greeting{}, fmt.Errorf("malformed greeting from %s: %w", addr, err)
+		return Greeting{}, fmt.Errorf("malformed membership handshake from %s: %w", addr, err)
 	}
 	return x, nil
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // ErrNameTaken indicates that another member of the cluster has this member's name.
-var ErrNameTaken = errors.New("member name is taken")
+var ErrNameTaken = errors.New("the member name is already in use")
 
 // Greeting is the self-description that members exchange before they communicate otherwise. The
 // order of the exported fields is part of the wire format.

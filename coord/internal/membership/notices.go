@@ -56,9 +56,10 @@ func (n *Notices) recordJoin(addr string, err error) {
 	case err == nil:
 		n.log.Info("a previously unreachable join address is now reachable", "address", addr)
 	case persistent:
-		n.log.Warn("can't join a member", "address", addr, "why", why)
+		n.log.Warn("failed to connect to a member at a join address", "address", addr, "why", why)
 	default:
-		n.log.Info("can't join a member yet; will retry", "address", addr, "why", why)
+		n.log.Info("failed to connect to a member at a join address; "+
+			"will retry", "address", addr, "why", why)
 	}
 }
 

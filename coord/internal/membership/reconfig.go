@@ -103,7 +103,7 @@ func (ms *Manager) planFor(ctx context.Context, call *ReconfigRequest) (*plan, e
 	// Voters outside the configuration have just been found alive.
 	if there := len(ms.raft.Reachable(ctx, known)) +
 		len(voters) - len(known); 2*there <= len(voters) {
-		return nil, fmt.Errorf("%w: only %d of %d voters respond",
+		return nil, fmt.Errorf("%w: cannot reconfigure the cluster: only %d of %d voters respond",
 			tiers.ErrNewConfigNoQuorum, there,
 			len(voters))
 	}
@@ -298,7 +298,8 @@ func (ms *Manager) removeOrDemote(ctx context.Context, s *Seat) error {
 // named voter.
 func (ms *Manager) checkQuorumWithout(ctx context.Context, name string) error {
 	if there, of := ms.raft.Without(ctx, name); 2*there <= of {
-		return fmt.Errorf("%w: without %s, only %d of %d voters respond",
+		return fmt.Errorf("%w: the change would lose the quorum: without %s, only %d of %d "+
+			"voters respond",
 			tiers.ErrNewConfigNoQuorum,
 			name, there, of)
 	}

@@ -66,11 +66,13 @@ func (x *Removal) Err() error {
 func (x *Removal) HandleNotice(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {
 	var r removalNotice
 	if err := wire.Unmarshal(body, &r); err != nil {
-		return nil, fmt.Errorf("malformed removal notice: %w", err)
+		return nil, fmt.Errorf("cannot decode the notice that this member was removed from the "+
+			"cluster: %w", err)
 	}
 	mine := x.affiliation.ClusterID()
 	if r.Name != x.self || r.Identity != x.affiliation.identity || mine != "" && r.Cluster != mine {
-		return nil, errors.New("the removal notice is for a different member")
+		return nil, errors.New("received a notice of removal from the cluster that names a " +
+			"different member")
 	}
 	x.set(r.Removed)
 	return nil, nil

@@ -13,8 +13,9 @@ import (
 )
 
 var (
-	errWrongDataDir = errors.New("member name is registered with a different data directory")
-	errUninvited    = errors.New("uninitialized member is not part of this cluster: " +
+	errWrongDataDir = errors.New("the cluster knows a member of this name with a different data " +
+		"directory")
+	errUninvited = errors.New("uninitialized member is not part of this cluster: " +
 		"to add it, start it with --join")
 )
 

@@ -85,7 +85,8 @@ func (r *request) authorizeRelease(op *tiers.Op, name string) error {
 		kind, written := r.written[c.Path]
 		if !written || c.Deleted != (kind == tiers.OpDelete) ||
 			tiers.AtOrBelow(c.Path, tiers.OwnPath) {
-			return fmt.Errorf("the record lists a change of %.100q, which is not a value that "+
+			return fmt.Errorf("the release record lists a change of %.100q, which is not a "+
+				"value that "+
 				"the transaction changes", c.Path)
 		}
 	}
@@ -117,7 +118,7 @@ func (r *request) authorizeRollout(op *tiers.Op, name string) error {
 		return errOperatorOnly
 	case op.Kind == tiers.OpCreate && r.exists(releasesPath+"/"+name):
 		// The new record would intercept the rollback of the applied release.
-		return errors.New("the name belongs to an applied release")
+		return errors.New("a release with this name has already been applied")
 	}
 	return r.requireRolloutUpdate(parseRecord(name, op.Data))
 }

@@ -93,10 +93,11 @@ func (r *request) authorizeReport(op *tiers.Op, release, name string) error {
 	case op.Kind == tiers.OpDelete, tiers.IsAnyone(r.caller), r.repeated("report", op.Path):
 		return errOperatorOnly
 	case len(op.Data) > maxReportBytes:
-		return fmt.Errorf("the health report exceeds %d bytes", maxReportBytes)
+		return fmt.Errorf("the rollout health report exceeds %d bytes", maxReportBytes)
 	case op.Kind == tiers.OpSetData:
 		if !exists || !from.is(ownerOf(&previous)) {
-			return errors.New("the health report belongs to another sender")
+			return errors.New("cannot overwrite a rollout health report that another " +
+				"client created")
 		}
 	case !slices.Equal(op.ACL, from.reportACL()):
 		return errors.New("a health report must be created with the open ACL")
@@ -127,7 +128,8 @@ func (r *request) requireReporter(from sender, release string) error {
 		return errMalformed
 	}
 	if !slices.ContainsFunc(rec.Changes, r.mayRead) {
-		return fmt.Errorf("read permission on a value of staged release %s is required", release)
+		return fmt.Errorf("reporting health for staged release %s requires read permission on "+
+			"one of its values", release)
 	}
 	return nil
 }
@@ -145,7 +147,8 @@ func (r *request) requireHost(from sender, release, name string) error {
 	path := reportsPath + "/" + release + "/" + host
 	switch claim, claimed := r.state.Lookup(path); {
 	case claimed && !from.sharesHost(ownerOf(&claim)) && !isUnowned(&claim):
-		return fmt.Errorf("another sender reports as host %s: set a distinct STRATA_HOST", host)
+		return fmt.Errorf("another client already reports rollout health as host %s: set a "+
+			"distinct STRATA_HOST", host)
 	case !claimed && !r.isNew(path) && r.state.Ordered():
 		// The claim may have been lost in a failover, so the sender should retry both reports.
 		return fmt.Errorf("%w: host %s has not registered for staged release %s yet",

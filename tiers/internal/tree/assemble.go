@@ -105,7 +105,7 @@ func (l *loader) loadPart(p *part) error {
 // yet.
 func (l *loader) add(z *decodedZnode) error {
 	if z.state == nil {
-		return fmt.Errorf("znode %q is invalid", z.path)
+		return fmt.Errorf("the snapshot's record of znode %q is invalid", z.path)
 	}
 	if !l.znodes.load(z.hash, z.mark, z.path, z.state) {
 		return fmt.Errorf("duplicate znode %q", z.path)
@@ -142,7 +142,7 @@ func (l *loader) add(z *decodedZnode) error {
 func (l *loader) finish() error {
 	for _, path := range []string{"/", "/zookeeper", ConfigPath, "/zookeeper/quota"} {
 		if !l.exists(path) {
-			return fmt.Errorf("%w: znode %s is missing", ErrCorrupt, path)
+			return fmt.Errorf("%w: znode %s is missing from the snapshot", ErrCorrupt, path)
 		}
 	}
 	for _, path := range l.owned {

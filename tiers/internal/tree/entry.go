@@ -306,11 +306,11 @@ func (r *reader) entry(e *Entry) {
 	switch {
 	case r.err != nil:
 	case fields > historyField:
-		r.err = fmt.Errorf("%w: entry has %d fields, but this release supports %d",
+		r.err = fmt.Errorf("%w: the log entry has %d fields, but this release supports %d",
 			ErrVersion, fields, historyField)
 		return
 	case fields < minFields:
-		r.fail("too few fields")
+		r.fail("an encoded record has too few fields")
 	}
 	e.At = r.int()
 	if n := r.array(minBatchSize); n > 0 {
@@ -383,7 +383,7 @@ func (r *reader) entry(e *Entry) {
 	}
 	if fields >= levelField {
 		if r.err == nil && r.absent() { // this release writes a number or omits the field
-			r.err = fmt.Errorf("%w: entry has an empty feature level", ErrVersion)
+			r.err = fmt.Errorf("%w: the log entry has an empty feature level", ErrVersion)
 			return
 		}
 		e.Level = Level(r.uint32())

@@ -99,7 +99,7 @@ func (r *reader) history() *History {
 			rule := &h.Rules[i]
 			rule.Prefix, rule.Versions, rule.Age = r.string(), int(r.int32()), r.milliseconds()
 			if rule.Versions < 0 || rule.Age < 0 || !tiers.ValidPath(rule.Prefix) {
-				r.fail("invalid history rule")
+				r.fail("a route's encoded version history setting is invalid")
 			}
 		}
 	}

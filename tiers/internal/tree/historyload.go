@@ -56,7 +56,7 @@ func (l *historyLoader) record(s *historyStore, kind uint64, r *reader) (ok bool
 // need no further checks.
 func (l *historyLoader) finish(c *content, isACL func([]byte) bool) error {
 	if c.level > FirstLevel && !l.ended {
-		return fmt.Errorf("%w: the end record of the version histories is missing", ErrCorrupt)
+		return fmt.Errorf("%w: the snapshot's version histories have no end record", ErrCorrupt)
 	}
 	var err error
 	c.pasts.all.each(func(path string, p *pathHistory) bool {

@@ -14,7 +14,7 @@ import (
 // valid and all releases apply an entry identically.
 func (t *Tree) OverLimit(txn *tiers.Txn) (tiers.Receipt, error) {
 	if n := len(txn.Note); n > tiers.MaxNote {
-		err := fmt.Errorf("%w: the note has %d bytes; the limit is %d",
+		err := fmt.Errorf("%w: the write's history note has %d bytes; the limit is %d",
 			tiers.ErrBadArguments, n, tiers.MaxNote)
 		r := tiers.Receipt{Zxid: t.Zxid(), Results: tiers.FailedResults(len(txn.Ops), 0, err)}
 		return r, &tiers.OpError{Op: "txn", Err: err}

@@ -40,7 +40,8 @@ func (a *txnApplier) creatable(op *tiers.Op) (c creation, err error) {
 	}
 	if op.Mode.IsSequential() {
 		if c.parent.creates == math.MaxInt32 {
-			return c, fmt.Errorf("%w: the parent's sequence numbers are exhausted",
+			return c, fmt.Errorf("%w: the parent znode has no sequence numbers left for "+
+				"sequential children",
 				tiers.ErrNodeExists)
 		}
 		c.path = numbered(op.Path, c.parent.creates)

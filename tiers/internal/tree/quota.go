@@ -140,7 +140,7 @@ func (a *txnApplier) checkLimit(of, what string, used, hard, soft int64) error {
 	switch {
 	case hard >= 0 && used > hard:
 		if a.enforce {
-			return fmt.Errorf("%w: %s of %s would be %d, but the limit is %d",
+			return fmt.Errorf("%w: the write would raise the %s of %s to %d, but the limit is %d",
 				tiers.ErrQuotaExceeded, what, of, used, hard)
 		}
 		a.callbacks.excess = append(a.callbacks.excess, Excess{of, what, used, hard, true})

@@ -71,7 +71,7 @@ func (l *loader) load(r io.Reader) error {
 		return err
 	}
 	if !l.done {
-		return fmt.Errorf("%w: the end record is missing", ErrCorrupt)
+		return fmt.Errorf("%w: the snapshot's end record is missing", ErrCorrupt)
 	}
 	return l.finish()
 }
@@ -98,7 +98,7 @@ func atEnd(r *bufio.Reader) error {
 	case errors.Is(err, io.EOF):
 		return nil
 	case err == nil:
-		err = errors.New("unexpected data after the end record")
+		err = errors.New("unexpected data after the snapshot's end record")
 	}
 	return fmt.Errorf("%w: %w", ErrCorrupt, err)
 }
@@ -107,16 +107,16 @@ func atEnd(r *bufio.Reader) error {
 func readChunk(r io.Reader, buf *bytes.Buffer) ([]byte, error) {
 	var head [8]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return nil, fmt.Errorf("%w: unexpected end of data: %w", ErrCorrupt, err)
+		return nil, fmt.Errorf("%w: unexpected end of the snapshot data: %w", ErrCorrupt, err)
 	}
 	size := binary.BigEndian.Uint32(head[:])
 	if size > maxChunkBytes {
-		return nil, fmt.Errorf("%w: chunk size %d exceeds the limit", ErrCorrupt, size)
+		return nil, fmt.Errorf("%w: snapshot chunk size %d exceeds the limit", ErrCorrupt, size)
 	}
 	// Grow the buffer as data arrives, so that a corrupt length cannot cause a large allocation.
 	buf.Reset()
 	if n, err := io.CopyN(buf, r, int64(size)); err != nil {
-		return nil, fmt.Errorf("%w: a chunk ends after %d of %d bytes: %w",
+		return nil, fmt.Errorf("%w: a snapshot chunk ends after %d of %d bytes: %w",
 			ErrCorrupt, n, size, err)
 	}
 	if crc32.Checksum(buf.Bytes(), castagnoli) != binary.BigEndian.Uint32(head[4:]) {
@@ -134,7 +134,8 @@ func (l *loader) chunk(payload []byte) (err error) {
 	}
 	for range n {
 		if l.done {
-			return fmt.Errorf("%w: unexpected records after the end record", ErrCorrupt)
+			return fmt.Errorf("%w: the snapshot has unexpected records after the "+
+				"end record", ErrCorrupt)
 		}
 		l.done, err = l.record(r)
 		if r.err != nil {
@@ -160,9 +161,9 @@ func (l *loader) record(r *reader) (done bool, err error) {
 	case r.err != nil:
 		return false, nil
 	case kind >= recordKinds || recordFields[kind] != fields:
-		return false, fmt.Errorf("invalid record of kind %d with %d fields", kind, fields)
+		return false, fmt.Errorf("invalid snapshot record of kind %d with %d fields", kind, fields)
 	case l.headed == (kind == recordHead):
-		return false, errors.New("missing or duplicate head record")
+		return false, errors.New("the snapshot's header record is missing or duplicated")
 	}
 	ok := true
 	switch kind {
@@ -243,12 +244,13 @@ func (l *loader) record(r *reader) (done bool, err error) {
 			ended: r.uint(), znodes: r.uint(),
 		}
 		if said != l.tally && r.err == nil {
-			return false, fmt.Errorf("record counts are %+v, expected %+v", l.tally, said)
+			return false, fmt.Errorf("the snapshot's record counts are %+v, "+
+				"expected %+v", l.tally, said)
 		}
 		return true, nil
 	}
 	if !ok && r.err == nil {
-		err = fmt.Errorf("invalid or duplicate record of kind %d", kind)
+		err = fmt.Errorf("invalid or duplicate snapshot record of kind %d", kind)
 	}
 	return false, err
 }

@@ -355,7 +355,7 @@ func (c *chunker) flush(least int) {
 	head := room[:8+len(array)]
 	size := len(array) + len(c.buf)
 	if size > maxChunkBytes && c.err == nil {
-		c.err = fmt.Errorf("chunk size %d exceeds the limit", size)
+		c.err = fmt.Errorf("snapshot chunk size %d exceeds the limit", size)
 	}
 	binary.BigEndian.PutUint32(head, uint32(size))
 	sum := crc32.Update(crc32.Checksum(array, castagnoli), castagnoli, c.buf)

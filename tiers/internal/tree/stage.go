@@ -28,9 +28,9 @@ type Stage struct {
 var (
 	// ErrNotStaged indicates that a step does not continue the restore in progress, and was not
 	// applied.
-	ErrNotStaged = errors.New("restore step is out of sequence")
+	ErrNotStaged = errors.New("a part of the backup being restored arrived out of order")
 	// errZxidTooLarge indicates that a restored state's zxid exceeds maxZxid.
-	errZxidTooLarge = errors.New("the restored zxid is too large")
+	errZxidTooLarge = errors.New("the zxid in the backup being restored is too large")
 )
 
 // maxZxid is the highest zxid that a restored state may have. The limit keeps a crafted backup from
@@ -116,7 +116,7 @@ func (l *loader) step(s *Stage) error {
 		return err
 	}
 	if !l.done {
-		return fmt.Errorf("%w: unexpected end of data", ErrCorrupt)
+		return fmt.Errorf("%w: the backup being restored ends unexpectedly", ErrCorrupt)
 	}
 	if err := l.finish(); err != nil {
 		return err
@@ -220,7 +220,7 @@ func (r *reader) stage() *Stage {
 	}
 	flags := r.uint()
 	if flags > 3 && r.err == nil {
-		r.fail("unknown flags in a restore step")
+		r.fail("a log entry that restores a backup has unknown flags")
 	}
 	s.Last, s.Drop = flags&1 != 0, flags&2 != 0
 	return s

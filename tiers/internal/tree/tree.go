@@ -25,13 +25,14 @@ import (
 var (
 	// ErrRepeat indicates that a transaction was skipped because its number has already been
 	// applied.
-	ErrRepeat = errors.New("transaction number was already applied")
+	ErrRepeat = errors.New("duplicate transaction: one with this sequence number was " +
+		"already applied")
 	// ErrGap indicates that a transaction was skipped because earlier numbers from its origin are
 	// missing. The member must resend from the first missing number.
-	ErrGap = errors.New("earlier transaction numbers are missing")
+	ErrGap = errors.New("out-of-order transaction: earlier ones from the same member are missing")
 	// ErrOldIncarnation indicates that a transaction was skipped because its member has restarted
 	// since sending it.
-	ErrOldIncarnation = errors.New("transaction was sent before its member restarted")
+	ErrOldIncarnation = errors.New("stale transaction: it was sent before its member restarted")
 )
 
 // Tree is one member's replica of the replicated state.

@@ -129,7 +129,7 @@ func (r *reader) milliseconds() time.Duration {
 	ms := r.int()
 	d := time.Duration(ms) * time.Millisecond
 	if d.Milliseconds() != ms {
-		r.fail("duration out of range")
+		r.fail("an encoded duration is out of range")
 		return 0
 	}
 	return d

@@ -122,7 +122,8 @@ func Open(cfg Config) (*Disk, error) {
 	switch {
 	case d.origin.Cluster == "":
 	case d.origin.Who != who:
-		d.log.Warn("ignoring the disk cache because it belongs to another identity", "dir", dir,
+		d.log.Warn("ignoring the agent's disk cache because it was written with other "+
+			"credentials", "dir", dir,
 			"is", who, "was", d.origin.Who)
 	default:
 		d.trusted = slices.ContainsFunc(cfg.Members, func(addr string) bool {
@@ -334,7 +335,8 @@ func (d *Disk) load(name, path string) (*Copy, error) {
 		return nil, err
 	}
 	if h.Note.Path != path {
-		return nil, fmt.Errorf("%w: it contains the wrong subtree %s", errCorrupt, h.Note.Path)
+		return nil, fmt.Errorf("%w: the cache file holds a different "+
+			"subtree, %s", errCorrupt, h.Note.Path)
 	}
 	c := &Copy{
 		Cluster: o.Cluster, Who: o.Who, Replicated: h.Replicated, Whole: h.Whole,

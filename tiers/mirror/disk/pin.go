@@ -48,7 +48,7 @@ func (d *Disk) SavePin(cluster string, members []string) error {
 	}
 	o := &origin{Cluster: cluster, Members: members}
 	if _, err := d.write(pinFile, o, func(w *writer) { w.block(d.cfg.Members) }); err != nil {
-		return fmt.Errorf("save the cluster pin in %s: %w", d.dir, err)
+		return fmt.Errorf("save the ID of the agent's cluster in %s: %w", d.dir, err)
 	}
 	return nil
 }

@@ -90,7 +90,8 @@ func (d *Disk) Save(c *Copy) (int64, error) {
 	o := d.origin
 	d.mu.Unlock()
 	if o.Cluster != c.Cluster || o.Who != c.Who {
-		return 0, fmt.Errorf("save %s: the cluster has changed", c.Path)
+		return 0, fmt.Errorf("save %s to the disk cache: the agent's cluster or credentials "+
+			"have changed", c.Path)
 	}
 	n, err := d.write(name, &o, func(w *writer) {
 		w.block(&header{
@@ -135,7 +136,7 @@ func (d *Disk) Index(points []Point) (int64, error) {
 	d.mu.Unlock()
 	n, err := d.write(indexFile, &o, func(w *writer) { w.block(notes) })
 	if err != nil {
-		return n, fmt.Errorf("save the index: %w", err)
+		return n, fmt.Errorf("save the index of the disk cache: %w", err)
 	}
 	return n, nil
 }

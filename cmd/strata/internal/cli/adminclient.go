@@ -207,7 +207,7 @@ func (c *AdminClient) Do(
 		return nil, fmt.Errorf("the member at %s: %s: see --admin-token-file and --admin-cert",
 			host, message)
 	}
-	return nil, fmt.Errorf("the member at %s: %s", host, cmp.Or(message, a.Status))
+	return nil, fmt.Errorf("the member at %s responded: %s", host, cmp.Or(message, a.Status))
 }
 
 // Get decodes the JSON response of a GET request.

@@ -40,7 +40,6 @@ var subcommandHints = map[string]string{
 	"config delete": "strata rm PATH",
 	"config ls":     "strata ls PATH",
 	"config watch":  "strata watch PATH",
-	"members ls":    "strata members",
 	"members add":   "strata serve --join HOST:PORT",
 	"routes ls":     "strata routes",
 	"services ls":   "strata services",
@@ -70,7 +69,9 @@ func SuggestSubcommand(cmd *cobra.Command, word string) string {
 
 // UnknownSubcommand returns the error for a word that is not a subcommand of cmd.
 func UnknownSubcommand(cmd *cobra.Command, word string) error {
-	if hint := SuggestSubcommand(cmd, word); hint != "" {
+	if hint := SuggestSubcommand(cmd, word); hint == cmd.CommandPath() {
+		return fmt.Errorf("unknown command %q: did you mean %q? Omit the word %q", word, hint, word)
+	} else if hint != "" {
 		return fmt.Errorf("unknown command %q for %q: did you mean %q?", word, cmd.CommandPath(),
 			hint)
 	}
@@ -205,7 +206,7 @@ func ExpectedValue(kind string, err error) error {
 	case "float64":
 		return errors.New("want a number")
 	case "duration":
-		return errors.New("want a duration with a unit, such as 2s or 500ms")
+		return errors.New("want a duration with a unit of ms, s, m or h, such as 2s or 24h")
 	case "stringToInt":
 		return errors.New("want NAME=NUMBER")
 	}

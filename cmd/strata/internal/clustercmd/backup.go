@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 
@@ -39,7 +40,7 @@ contains the cluster's secret and the password digests in ACLs, so keep it priva
   strata backup monday.strata --admin http://10.0.0.2:8080
   strata backup - | ssh vault 'cat > monday.strata'
   strata backup verify monday.strata`,
-		Args: cli.Args(1, 1),
+		Args: cobra.MatchAll(cli.Args(1, 1), rejectCommandWord),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := cli.CheckOutput(output); err != nil {
 				return err
@@ -93,6 +94,20 @@ contains the cluster's secret and the password digests in ACLs, so keep it priva
 	return cmd
 }
 
+// commandWords are words that a user is more likely to mean as a subcommand than as a file name.
+var commandWords = []string{"list", "ls", "create", "save", "show", "status", "info", "check",
+	"restore", "delete", "remove", "rm", "help"}
+
+// rejectCommandWord keeps a guessed subcommand from writing the cluster's secret to a stray file.
+func rejectCommandWord(cmd *cobra.Command, args []string) error {
+	if !slices.Contains(commandWords, args[0]) {
+		return nil
+	}
+	return fmt.Errorf("unknown command %q for %q: use \"strata backup FILE\", \"strata backup "+
+		"verify FILE\" or \"strata restore FILE\"; to write a backup with this name, use ./%s",
+		args[0], cmd.CommandPath(), args[0])
+}
+
 func newBackupVerify() *cobra.Command {
 	output := ""
 	cmd := &cobra.Command{
@@ -141,7 +156,8 @@ func openInput(path string, stdin io.Reader) (io.ReadCloser, error) {
 
 func backupError(path string, err error) error {
 	if errors.Is(err, coord.ErrBackup) {
-		return fmt.Errorf("%s: %w: take another backup", path, err)
+		return fmt.Errorf("%s: %w: check that \"strata backup\" wrote this file; if so, take "+
+			"another backup", path, err)
 	}
 	return fmt.Errorf("read the backup %s: %w", path, err)
 }

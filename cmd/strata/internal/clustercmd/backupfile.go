@@ -55,7 +55,7 @@ func (b *BackupFile) Inspect() error {
 	defer f.Close()
 	previous, err := coord.ReadBackup(f)
 	if err != nil {
-		return b.refuse("it is not a valid Strata backup")
+		return b.refuse("the existing file is not a valid Strata backup")
 	}
 	b.existing, b.previous = stat, &previous
 	return nil
@@ -96,10 +96,11 @@ func (b *BackupFile) commit(temp string, info *coord.BackupInfo) error {
 			return os.Remove(temp)
 		}
 	case b.previous.Cluster != info.Cluster:
-		return b.refuse(fmt.Sprintf("it is a backup of cluster %q, not %q",
+		return b.refuse(fmt.Sprintf("the existing file is a backup of cluster %q, not %q",
 			b.previous.Cluster, info.Cluster))
 	case b.previous.Zxid > info.Zxid:
-		return b.refuse(fmt.Sprintf("it holds newer data (zxid %v) than this backup (zxid %v)",
+		return b.refuse(fmt.Sprintf("the existing file holds newer data (zxid %v) than this "+
+			"backup (zxid %v)",
 			b.previous.Zxid, info.Zxid))
 	}
 	switch stat, err := os.Stat(b.Path); {
@@ -108,7 +109,7 @@ func (b *BackupFile) commit(temp string, info *coord.BackupInfo) error {
 		return err
 	case !os.SameFile(stat, b.existing) || stat.Size() != b.existing.Size() ||
 		!stat.ModTime().Equal(b.existing.ModTime()):
-		return b.refuse("another process wrote it during the backup")
+		return b.refuse("another process wrote the file during the backup")
 	}
 	return os.Rename(temp, b.Path)
 }

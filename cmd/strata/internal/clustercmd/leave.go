@@ -49,7 +49,7 @@ down, strong routes are unavailable until they return.`,
 	v.admin.RegisterFor(f, "`URL` of the admin API of the member to remove")
 	f.BoolVar(&v.force, "force", false,
 		"leave even if a quorum of the remaining voters does not respond in time")
-	f.BoolVar(&v.yes, "yes", false, "confirm the removal")
+	f.BoolVar(&v.yes, "yes", false, "confirm that the member should leave the cluster permanently")
 	return cmd
 }
 

@@ -25,6 +25,10 @@ func NewMembers() *cobra.Command {
 		Long: `List the members of the cluster with their role, gossip state, version, and
 replication lag in log entries (BEHIND).
 
+STATE is alive, suspect (not responding to recent probes), dead (declared unreachable), stopped
+(shut down cleanly; "left" in JSON) or unknown. A dead or stopped member still belongs to the
+cluster, and can be restarted.
+
 To add a member, start it with --join. To replace a member that has lost its disk, restart it with
 --join and an empty data directory. The subcommands remove members and change which ones vote.`,
 		Example: `  strata members
@@ -47,6 +51,12 @@ To add a member, start it with --join. To replace a member that has lost its dis
 	}
 	c.Register(cmd.PersistentFlags())
 	cli.OutputFlag(cmd.Flags(), &output)
+	list := &cobra.Command{
+		Use: "list", Short: "List the members", Args: cli.Args(0, 0), RunE: cmd.RunE,
+		Long: `List the members of the cluster. This is the same as "strata members".`,
+	}
+	cli.OutputFlag(list.Flags(), &output)
+	cmd.AddCommand(list)
 	for _, x := range []struct{ change, done, short, long string }{
 		{"remove", "removed", "Remove a member permanently", "Remove a member from the cluster " +
 			"permanently. It no longer counts toward the quorum, and cannot rejoin with the same " +
@@ -98,8 +108,11 @@ func printMembers(w io.Writer, list []admin.MemberStatus) error {
 		if m.Leader {
 			role += " (leader)"
 		}
-		if state == "" {
+		switch state {
+		case "":
 			state = "unknown"
+		case "left": // gossip's term for a clean shutdown, unrelated to "strata leave"
+			state = "stopped"
 		}
 		if m.Behind != nil {
 			behind = fmt.Sprint(*m.Behind)

@@ -88,7 +88,7 @@ files in a running cluster needs no recovery: restart it with an empty data dire
 		"data directory `DIR` of the surviving member, which must be stopped")
 	f.BoolVar(&dry, "dry-run", false,
 		"describe the member's data and what recovery would discard, without changing anything")
-	f.BoolVar(&yes, "yes", false, "confirm the recovery")
+	f.BoolVar(&yes, "yes", false, "confirm the recovery, which can discard writes")
 	cli.OutputFlag(f, &output)
 	return cmd
 }

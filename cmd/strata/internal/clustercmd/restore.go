@@ -40,7 +40,7 @@ create a new cluster from it. If FILE is "-", read stdin.
 
 A restore into a running cluster requires --yes, and can be sent to any member. It is atomic across
 all members. Writes made since the backup are lost, locks are released, and sessions that own znodes
-in the strong tier expire. Clients stay connected and continue with new sessions. Watches fire for
+expire. Clients stay connected and continue with new sessions. Watches fire for
 every znode that differs.
 
 If locks are held, the restore first waits for their leases to expire, for up to the longest session
@@ -97,8 +97,8 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file st
 		if err != nil {
 			return err
 		}
-		return fmt.Errorf("this replaces the tree of the entire cluster at %s and expires its "+
-			"sessions: pass --yes to confirm", u)
+		return fmt.Errorf("this replaces the tree of the entire cluster at %s and expires the "+
+			"sessions that own znodes: pass --yes to confirm", u)
 	}
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()

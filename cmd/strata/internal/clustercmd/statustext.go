@@ -20,7 +20,7 @@ func healthLines(s *admin.Status) string {
 	}
 	if q := s.Quorum; q != nil {
 		fmt.Fprintf(&b, "quorum    %d of %d voters available, %s\n", q.Available, q.Voters,
-			toleranceText(q))
+			toleranceText(q, s.Leader != "" && !s.ReadOnly))
 	}
 	if d := s.Storage; d != nil {
 		free := "free space unknown"
@@ -39,10 +39,14 @@ func healthLines(s *admin.Status) string {
 	return b.String()
 }
 
-func toleranceText(q *admin.Quorum) string {
+// toleranceText describes how many voters may fail. The voters are probed periodically, so enough
+// of them can be available while the member is not in contact with a leader.
+func toleranceText(q *admin.Quorum, hasLeader bool) string {
 	switch {
 	case q.Available < q.Required():
 		return fmt.Sprintf("%d required", q.Required())
+	case !hasLeader:
+		return "but this member is still waiting for a leader with a majority"
 	case q.FailureTolerance == 1:
 		return "tolerates 1 more failure"
 	}

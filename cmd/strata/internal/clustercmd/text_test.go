@@ -1,6 +1,7 @@
 package clustercmd
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/strata-coord/strata/admin"
@@ -46,5 +47,29 @@ func TestProspect(t *testing.T) {
 	}
 	if got := previewLeave("a", list[:1]); got != "a (voter, the leader); no members would remain" {
 		t.Errorf("%q", got)
+	}
+}
+
+func TestStatusWithoutLeaderIsConsistent(t *testing.T) {
+	s := &admin.Status{
+		Upgrade: &admin.Upgrade{Newest: 2},
+		Quorum:  &admin.Quorum{Voters: 3, Available: 3, FailureTolerance: 1},
+	}
+	if got := levelLine(s) + healthLines(s); strings.Contains(got, "strata upgrade") ||
+		strings.Contains(got, "tolerates") {
+		t.Errorf("status of a forming cluster: %s", got)
+	}
+	s.Ready, s.Leader = true, "one"
+	if got := levelLine(s) + healthLines(s); !strings.Contains(got, "strata upgrade") ||
+		!strings.Contains(got, "tolerates 1 more failure") {
+		t.Errorf("status of a ready cluster: %s", got)
+	}
+}
+
+func TestCleanShutdownIsShownAsStopped(t *testing.T) {
+	var b strings.Builder
+	err := printMembers(&b, []admin.MemberStatus{{Name: "two", State: "left"}})
+	if err != nil || !strings.Contains(b.String(), "stopped") {
+		t.Errorf("printMembers = %q, %v", b.String(), err)
 	}
 }

@@ -64,7 +64,8 @@ one. Such members block the upgrade even while they are down.`,
 	}
 	c.Register(cmd.Flags())
 	cli.OutputFlag(cmd.Flags(), &output)
-	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the irreversible upgrade")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm raising the feature level, which cannot "+
+		"be undone")
 	return cmd
 }
 
@@ -86,6 +87,9 @@ func describeLevel(u *admin.Upgrade) string {
 func levelLine(s *admin.Status) string {
 	if s.Upgrade == nil {
 		return ""
+	}
+	if !s.Ready && s.Upgrade.Level == 0 { // a new member has not learned the level yet
+		return "level     unknown until this member is ready\n"
 	}
 	return fmt.Sprintf("level     %s\n", describeLevel(s.Upgrade))
 }

@@ -99,7 +99,8 @@ func formatDraft(r *release.Release) ([]byte, error) {
 func draftAsJSON(r *release.Release, draft []byte) ([]byte, error) {
 	text, err := yaml.YAMLToJSON(draft)
 	if err != nil || verifyDraft(r, text) != nil {
-		return nil, fmt.Errorf("draft %s: JSON cannot represent the values: omit -o json", r.Name)
+		return nil, fmt.Errorf("draft release %s: JSON cannot represent the values: "+
+			"omit -o json", r.Name)
 	}
 	return text, nil
 }
@@ -116,7 +117,8 @@ func verifyDraft(r *release.Release, text []byte) error {
 	}
 	for _, c := range r.Changes {
 		if !bytes.Equal(values[c.Path], c.Value) {
-			return fmt.Errorf("draft %s: YAML would alter the value: %s", c.Path, draftHint)
+			return fmt.Errorf("draft release of %s: YAML would alter the "+
+				"value: %s", c.Path, draftHint)
 		}
 	}
 	return nil

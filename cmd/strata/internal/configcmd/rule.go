@@ -47,7 +47,7 @@ func newRuleSet() *cobra.Command {
 	c, f := &configCommand{}, &ruleFlags{}
 	cmd := c.Register(&cobra.Command{
 		Use:        "set PATH",
-		Short:      "Set or replace the rule of a path",
+		Short:      "Set or replace the validation rule of a path",
 		SuggestFor: []string{"add", "create"},
 		Long: `Set the validation rule of a path, replacing any existing rule. Existing values are
 validated first. If any violate the rule, the command lists them, changes nothing and exits with 4.
@@ -194,7 +194,7 @@ func newRuleGet() *cobra.Command {
 	c := &configCommand{}
 	return c.Register(&cobra.Command{
 		Use:     "get PATH",
-		Short:   "Print the rule of a path",
+		Short:   "Print the validation rule of a path",
 		Long:    "Print the rule that was set for a path, as JSON.",
 		Example: "  strata config rule get /config/limits",
 		Args:    cli.Args(1, 1),
@@ -221,7 +221,7 @@ func newRuleList() *cobra.Command {
 	return c.Register(&cobra.Command{
 		Use:     "ls",
 		Aliases: []string{"list"},
-		Short:   "List all rules",
+		Short:   "List all validation rules",
 		Long: "List the paths that have a validation rule, with a one-line summary of each " +
 			"rule.",
 		Args: cli.Args(0, 0),
@@ -247,7 +247,7 @@ func newRuleList() *cobra.Command {
 
 func ruleLine(s *rules.Stored) string {
 	if s.Malformed {
-		return s.Prefix + "  malformed: replace or remove it\n"
+		return s.Prefix + "  this validation rule is malformed: replace or remove it\n"
 	}
 	var has []string
 	if s.Format != "" {
@@ -273,7 +273,7 @@ func newRuleRemove() *cobra.Command {
 	c := &configCommand{}
 	return c.Register(&cobra.Command{
 		Use:        "rm PATH",
-		Short:      "Remove the rule of a path",
+		Short:      "Remove the validation rule of a path",
 		SuggestFor: []string{"delete", "del", "unset"},
 		Long:       "Remove the validation rule of a path. Rules set on other paths still apply.",
 		Example:    "  strata config rule rm /config/limits",

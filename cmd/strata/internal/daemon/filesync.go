@@ -207,7 +207,7 @@ func (x *fileSetSyncer) report(changed []string, err error) {
 	now := time.Now()
 	if err == nil {
 		if x.problem != "" {
-			x.log.Info("file sync recovered", "files", x.set.Names())
+			x.log.Info("file sync is working again after a failure", "files", x.set.Names())
 		}
 		if len(changed) > 0 {
 			x.changed = now
@@ -236,7 +236,8 @@ func (x *fileSetSyncer) Write(b []byte) (int, error) {
 	for line := range bytes.Lines(b) {
 		if line = bytes.TrimSpace(line); len(line) > 0 {
 			x.output = string(line[:min(len(line), 300)])
-			x.log.Info("file sync command output", "files", x.set.Names(), "line", x.output)
+			x.log.Info("output of a file sync check or "+
+				"reload command", "files", x.set.Names(), "line", x.output)
 		}
 	}
 	return len(b), nil

@@ -49,7 +49,8 @@ func parseACLEntry(text string) (e tiers.ACL, err error) {
 	case "world", "ip", "x509", "sasl": // members validate the ID
 	case "auth":
 		if e.Who.ID != "" {
-			return e, errors.New("auth stands for the caller and takes no ID: want auth::cdrwa")
+			return e, errors.New("the ACL scheme auth stands for the caller and takes no ID: " +
+				"want auth::cdrwa")
 		}
 	case "digest":
 		// Members would accept a plain password or a redacted hash, and lock the user out.
@@ -58,7 +59,7 @@ func parseACLEntry(text string) (e tiers.ACL, err error) {
 			return e, errors.New(`invalid digest: want USER:HASH; see "strata acl set --help"`)
 		}
 	default:
-		return e, errors.New("unknown scheme: want world, auth, digest, x509, sasl or ip")
+		return e, errors.New("unknown ACL scheme: want world, auth, digest, x509, sasl or ip")
 	}
 	return e, nil
 }

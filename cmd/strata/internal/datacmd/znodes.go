@@ -226,7 +226,8 @@ reject its credentials, for example after a revocation, it warns on stderr and k
 			return nil
 		}),
 	})
-	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false, "watch all descendants")
+	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false, "also watch all descendants of "+
+		"the znode")
 	return cmd
 }
 

@@ -90,7 +90,8 @@ COMMAND was not found, and 1 on any other failure.`,
 	f.BoolVar(&o.noWait, "no-wait", false, "exit with 75 if the lock is held")
 	f.DurationVar(&o.sessionTimeout, "session-timeout", 10*time.Second,
 		"`DURATION` for which the lock outlives a crashed holder, within the cluster's limits")
-	f.BoolVar(&o.watchdog, "watchdog", false, "run as the watchdog process")
+	f.BoolVar(&o.watchdog, "watchdog", false, "internal: run as the process that kills the "+
+		"command if \"strata lock\" dies")
 	f.Lookup("watchdog").Hidden = true
 	return cmd
 }

@@ -96,7 +96,8 @@ func watch(orders io.Reader, kill func(group int)) error {
 		var left time.Duration
 		// Signals to the groups 0 and 1 would reach unrelated processes.
 		if _, err := fmt.Sscan(lines.Text(), &group, &left); err != nil || group <= 1 {
-			return fmt.Errorf("watchdog: invalid input %q", lines.Text())
+			return fmt.Errorf("lock watchdog: cannot parse the line %q from the "+
+				"parent process", lines.Text())
 		}
 		timer := time.AfterFunc(left, func() { kill(group) })
 		more = lines.Scan()

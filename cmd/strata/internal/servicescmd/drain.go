@@ -67,7 +67,8 @@ Exit codes: 0, 3 if the instance is unknown, 1 for any other failure.`,
 		},
 	}
 	cmd.Flags().StringVar(&opts.Why, "why", "", "`REASON` for the drain, visible to all clients")
-	cmd.Flags().BoolVar(&undo, "undo", false, "lift the drain")
+	cmd.Flags().BoolVar(&undo, "undo", false, "lift the drain, so that the instance receives "+
+		"calls again")
 	cmd.Flags().BoolVar(&opts.Force, "force", false, "drain the ID even if it is not registered")
 	return cmd
 }

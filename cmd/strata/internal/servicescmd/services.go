@@ -85,7 +85,8 @@ success, 3 if the service has no instances, and 1 on any other failure.`,
 	c.cluster.Register(cmd.PersistentFlags())
 	cli.LoginFlag(cmd.PersistentFlags(), &c.login)
 	cli.OutputFlag(cmd.Flags(), &c.output)
-	cmd.Flags().BoolVarP(&c.watch, "watch", "w", false, "keep running and print each change")
+	cmd.Flags().BoolVarP(&c.watch, "watch", "w", false, "keep running and print each change to "+
+		"the service's instances")
 	cmd.AddCommand(newServicesRegister(c), newServicesDrain(c), newServicesDrains(c),
 		newServicesPolicy(c), newServicesRemove(c))
 	return cmd

@@ -105,7 +105,7 @@ func setFromFile(e *ast.MappingValueNode, flags *pflag.FlagSet) error {
 		return repeatable.Replace(values)
 	}
 	if list {
-		return fmt.Errorf("%s: want one value, found a list", key)
+		return fmt.Errorf("setting %s: want one value, found a list", key)
 	}
 	if err := setFlag(flag, values[0]); err != nil {
 		return fmt.Errorf("%s: %w", key, err)

@@ -50,7 +50,7 @@ func NewLimit() *cobra.Command {
 		Long: `Set a rate limit that throttles clients on all members and agents, effective
 immediately. Use "strata top" to find the busiest clients.
 
-A rate limit consists of selectors and bounds. Requests that match all of the given selectors
+A rate limit consists of selectors and maximums. Requests that match all of the given selectors
 (--client, --session, --identity, --tag, --path and --op) share the limit, which each member
 enforces separately. Requests over the limit are delayed, not rejected, and sessions stay alive.
 Clients beyond --sessions wait to connect. A new limit replaces one with the same selectors.`,
@@ -144,7 +144,7 @@ func (c *limitCommand) set(cmd *cobra.Command, _ []string) error {
 	}
 	return cli.PrintText(cmd.OutOrStdout(), fmt.Sprintf("%s: %s per member, %s\n",
 		cli.Quote(l.Name()),
-		boundsText(&l), until))
+		maximumsText(&l), until))
 }
 
 func (c *limitCommand) request(
@@ -216,14 +216,14 @@ func printLimits(w io.Writer, all []httpapi.LimitRecord) error {
 		if l.Held > 0 {
 			each = (time.Duration(l.HeldMS/l.Held) * time.Millisecond).String()
 		}
-		rows = append(rows, []string{l.Name(), boundsText(&l.Limit) + usageText(l), until,
+		rows = append(rows, []string{l.Name(), maximumsText(&l.Limit) + usageText(l), until,
 			strconv.FormatInt(l.Held, 10), each, l.Latest})
 	}
 	return cli.PrintTable(w, rows)
 }
 
-// boundsText formats what a rate limit allows, such as "100 requests/s, 50 sessions".
-func boundsText(l *gate.Limit) string {
+// maximumsText formats what a rate limit allows, such as "100 requests/s, 50 sessions".
+func maximumsText(l *gate.Limit) string {
 	var all []string
 	if l.Rate > 0 {
 		all = append(all, strconv.FormatFloat(l.Rate, 'f', -1, 64)+" requests/s")

@@ -65,7 +65,7 @@ func printTrial(w io.Writer, a *httpapi.TrialRecord) error {
 		}
 	}
 	text := fmt.Sprintf("dry run: over %.0f s, a limit of %s would have throttled %d of %d "+
-		"matching clients\n", a.Seconds, boundsText(&a.Limit), held, len(all))
+		"matching clients\n", a.Seconds, maximumsText(&a.Limit), held, len(all))
 	if a.Dropped > 0 {
 		text += fmt.Sprintf(
 			"%d requests were not sampled because they arrived too quickly\n", a.Dropped)

@@ -1,6 +1,7 @@
 package trafficcmd
 
 import (
+	"net/netip"
 	"regexp"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/httpapi"
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/advice"
 	"github.com/strata-coord/strata/traffic/gate"
 )
@@ -26,11 +28,13 @@ func (c *topCommand) suggestLimits(all []httpapi.LimitRecord) func(*advice.Findi
 				continue
 			}
 			suggested[l.Name()] = true
-			set := slices.IndexFunc(all,
-				func(x httpapi.LimitRecord) bool { return x.Name() == l.Name() })
+			set := slices.IndexFunc(all, func(x httpapi.LimitRecord) bool {
+				return x.Name() == l.Name() ||
+					selects(&x.Limit, &f.Who[i], f.Path) && atLeastAsStrict(&x.Limit, &l)
+			})
 			if set >= 0 {
-				b.WriteString("  Active rate limit: " + cli.Quote(l.Name()) + ", " +
-					boundsText(&all[set].Limit) + ".\n")
+				b.WriteString("  Active rate limit: " + cli.Quote(all[set].Name()) + ", " +
+					maximumsText(&all[set].Limit) + ".\n")
 			} else {
 				b.WriteString("  $ " + c.limitText(&l) + "\n")
 				if !explained {
@@ -42,6 +46,23 @@ func (c *topCommand) suggestLimits(all []httpapi.LimitRecord) func(*advice.Findi
 		}
 		return b.String()
 	}
+}
+
+// selects reports whether l is known to match all of who's requests for path.
+func selects(l *gate.Limit, who *advice.Who, path string) bool {
+	client := l.Client == "" || l.Client == who.Client
+	if network, err := netip.ParsePrefix(l.Client); err == nil {
+		addr, err := netip.ParseAddr(who.Client)
+		client = err == nil && network.Contains(addr)
+	}
+	return client && l.Session == "" && l.Identity == "" && l.Op == "" &&
+		(l.Tag == "" || l.Tag == who.Tag) &&
+		(l.Path == "" || path != "" && tiers.AtOrBelow(path, l.Path))
+}
+
+// atLeastAsStrict reports whether l allows no more than the suggested limit would.
+func atLeastAsStrict(l, suggested *gate.Limit) bool {
+	return l.Rate > 0 && l.Rate <= suggested.Rate || l.Bytes > 0 && l.Bytes <= suggested.Bytes
 }
 
 // limitFor returns a limit that mitigates a finding. ok is false if none would help.

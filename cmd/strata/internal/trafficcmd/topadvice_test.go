@@ -56,3 +56,23 @@ func TestCure(t *testing.T) {
 		}
 	}
 }
+
+func TestBroaderLimitReplacesTheSuggestion(t *testing.T) {
+	c := &topCommand{}
+	c.admin.Flags = NewTop().Flags()
+	f := advice.Finding{Habit: advice.Polling, Path: "/app/x",
+		Who: []advice.Who{{Client: "10.0.0.7"}}}
+	for l, active := range map[gate.Limit]bool{
+		{Client: "10.0.0.7", Path: "/app", Rate: 10}: true,
+		{Client: "10.0.0.0/24", Rate: 5}:             true,
+		{Client: "10.0.0.7", Rate: 1000}:             false,
+		{Client: "10.0.1.0/24", Rate: 5}:             false,
+		{Path: "/other", Rate: 5}:                    false,
+		{Path: "/app", Op: "write", Rate: 5}:         false,
+	} {
+		got := c.suggestLimits([]httpapi.LimitRecord{{Limit: l}})(&f)
+		if strings.Contains(got, "$ strata") == active {
+			t.Errorf("with the limit %s: %q", l.Name(), got)
+		}
+	}
+}

@@ -166,7 +166,7 @@ func (c *Client) run() {
 			if err = c.serve(l, w); c.ctx.Err() != nil {
 				return
 			}
-			c.log.Info("disconnected from member", "member", w.Member, "err", err)
+			c.log.Info("the agent disconnected from a member", "member", w.Member, "err", err)
 		}
 		c.rpc.mu.Lock()
 		c.rpc.lastErr = err

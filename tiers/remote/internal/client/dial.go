@@ -126,7 +126,8 @@ func (cn *connector) dialAny() (*protocol.Link, *protocol.Welcome, error) {
 // example because its cluster is still forming.
 var ErrNotServing = errors.New("the member is not serving agents")
 
-var errUnused = errors.New("connection no longer needed")
+var errUnused = errors.New("closed a spare connection because the agent connected to " +
+	"another member")
 
 // dial connects to addr using open and performs the handshake. Every connection of a client is made
 // here, and fails unless the peer belongs to the pinned cluster.

@@ -121,7 +121,7 @@ func (p *clusterPin) persist(ctx context.Context, log *slog.Logger) {
 		}
 		err := p.store.SavePin(p.get())
 		if err != nil && retry == nil {
-			log.Warn("failed to save the cluster pin; retrying", "err", err)
+			log.Warn("failed to save the ID of the agent's cluster to disk; retrying", "err", err)
 		}
 		if retry = nil; err != nil {
 			retry = time.After(pinRetryInterval)

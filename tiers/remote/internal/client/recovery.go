@@ -72,7 +72,8 @@ type recovery struct {
 func (rc *recovery) progress() { rc.stall.Reset(stallTimeout) }
 
 // errStalled aborts a recovery, so that the client tries another member.
-var errStalled = fmt.Errorf("no progress for %v", stallTimeout)
+var errStalled = fmt.Errorf("recovery after a member failover made no "+
+	"progress for %v", stallTimeout)
 
 // run reattaches sessions, restores watches, and then determines the outcome of unanswered writes.
 // It first drains the inbox, so that sessions granted by the previous member are included.
@@ -312,7 +313,8 @@ func (rc *recovery) failOvertakenReads(w *write, n uint64, reads map[sessionRead
 
 // errSettleInterrupted means that the connection was lost while write outcomes were being looked
 // up. The next recovery starts over.
-var errSettleInterrupted = errors.New("the connection is lost")
+var errSettleInterrupted = errors.New("the connection to the member was lost while looking up " +
+	"write outcomes")
 
 // rebuildResults reconstructs the results of an applied transaction whose response was lost. It
 // returns tiers.ErrUnknownOutcome if a sequential create is not the first create, because the

@@ -210,7 +210,7 @@ const (
 func (f *Flight) affectsHealth() bool { return f.what != OfSnapshot && f.what != OfRoom }
 
 // errSkipped is the result of a write that was abandoned before it started.
-var errSkipped = errors.New("write timed out before it started")
+var errSkipped = errors.New("the disk write timed out while waiting for earlier writes")
 
 // StartEmpty is the advice for a member whose data is corrupt but can be replicated from the other
 // members.

@@ -75,7 +75,7 @@ func NewLog(c LogConfig) (*Log, error) {
 	l := &Log{c: c, writing: make(chan struct{}, 1), inner: c.Store}
 	last, err := c.Store.LastIndex()
 	if err != nil {
-		return nil, fmt.Errorf("strong: read the log: %w", err)
+		return nil, fmt.Errorf("strong: read the Raft log: %w", err)
 	}
 	l.claimed.Store(last)
 	return l, nil
@@ -273,7 +273,7 @@ func (l *Log) reopenIfFailed() error {
 	}
 	next, err := l.c.Reopen()
 	if err != nil {
-		return fmt.Errorf("reopen the log: %w", err)
+		return fmt.Errorf("reopen the Raft log: %w", err)
 	}
 	l.mu.Lock()
 	l.inner = next
@@ -291,7 +291,7 @@ func (l *Log) alignEnd(s raft.LogStore, first uint64) error {
 	}
 	if last >= first && l.hasStrayEntries {
 		if err := s.DeleteRange(first, last); err != nil {
-			return fmt.Errorf("truncate the entries of a failed write: %w", err)
+			return fmt.Errorf("remove the entries of a failed write from the Raft log: %w", err)
 		}
 		if last, err = s.LastIndex(); err != nil {
 			return err

@@ -62,7 +62,7 @@ func (x *segmentIndex) offset(entry uint64) (uint32, error) {
 		n, err := x.file.ReadAt(x.part[:], int64(x.info.IndexStart+4*(entry-x.info.BaseIndex)))
 		if n < 4 {
 			x.size = 0
-			return 0, fmt.Errorf("read the index of a segment: %w", err)
+			return 0, fmt.Errorf("read the index of a Raft log segment: %w", err)
 		}
 		x.first, x.size = entry, n
 	}
@@ -141,14 +141,16 @@ func (f *frameReader) GetLog(entry uint64) (*types.PooledBuffer, error) {
 	switch {
 	case size > segment.MaxEntrySize:
 		free()
-		return nil, fmt.Errorf("%w: invalid entry size %d at offset %d", types.ErrCorrupt, size, at)
+		return nil, fmt.Errorf("%w: invalid log entry size %d at "+
+			"offset %d", types.ErrCorrupt, size, at)
 	case frameHeader+int(size) <= n:
 		return &types.PooledBuffer{Bs: room[frameHeader : frameHeader+size], CloseFn: free}, nil
 	}
 	free()
 	b := make([]byte, size)
 	if n, err := f.ReadAt(b, int64(at)+frameHeader); n < len(b) {
-		return nil, fmt.Errorf("%w: truncated entry at offset %d: %w", types.ErrCorrupt, at, err)
+		return nil, fmt.Errorf("%w: truncated log entry at "+
+			"offset %d: %w", types.ErrCorrupt, at, err)
 	}
 	return &types.PooledBuffer{Bs: b}, nil
 }

@@ -137,7 +137,7 @@ func scanLog(dir string, state types.PersistentState, all bool) (x logScan, err 
 		x.last = max(x.last, info.MaxIndex)
 		path := filepath.Join(dir, segment.FileName(info))
 		if tail && !last {
-			return x, fmt.Errorf("%w: %s has no end index for segment %s",
+			return x, fmt.Errorf("%w: %s does not record the last entry of Raft log segment %s",
 				ErrCorrupt, filepath.Join(dir, metaFile), path)
 		}
 		if !all && !last {
@@ -165,7 +165,7 @@ func scanLog(dir string, state types.PersistentState, all bool) (x logScan, err 
 			return x, fmt.Errorf("%w: %s has a checksum mismatch after entry %d: "+
 				"%d bytes were synced, but only %d are valid", ErrCorrupt, path, end, known, s.end)
 		case !tail && end < info.MaxIndex:
-			return x, fmt.Errorf("%w: %s ends at entry %d, expected %d",
+			return x, fmt.Errorf("%w: Raft log segment %s ends at entry %d, expected %d",
 				ErrCorrupt, path, end, info.MaxIndex)
 		case !tail:
 			continue
@@ -206,7 +206,7 @@ func (x *logScan) repair(w *walFile) error {
 			"segment", t.path, "after", t.end)
 	}
 	if err := t.rewriteTail(w.flush); err != nil {
-		return fmt.Errorf("make the end of the log durable: %w", err)
+		return fmt.Errorf("fsync the end of the Raft log: %w", err)
 	}
 	w.marks.flushed(t.info.ID, uint64(t.end))
 	if t.index == 0 {

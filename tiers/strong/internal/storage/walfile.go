@@ -76,7 +76,7 @@ func (w *walFile) reopen() (raft.LogStore, error) {
 		return nil, err
 	}
 	if err := old.Close(); err != nil {
-		w.log.Warn("failed to close the previous log after reopening it", "err", err)
+		w.log.Warn("failed to close the old Raft log handle after reopening the log", "err", err)
 	}
 	return log, nil
 }

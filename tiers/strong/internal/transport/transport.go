@@ -27,7 +27,7 @@ const (
 
 var (
 	// ErrClosed indicates that the transport has been closed.
-	ErrClosed = errors.New("the transport is closed")
+	ErrClosed = errors.New("the Raft transport is closed")
 	// ErrNotAdmitted is the response of a member without state whose identity the leader has not
 	// verified yet.
 	ErrNotAdmitted = errors.New(
