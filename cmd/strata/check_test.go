@@ -137,7 +137,7 @@ func TestWordsThatAreNoCommands(t *testing.T) {
 		"strata backup FILE": {"backup"}, `unexpected argument "b"`: {"backup", "a", "b"},
 		"--join has no value":     {"serve", "--join", "--bootstrap-expect", "3"},
 		"--config":                {"serve", "zoo.cfg"},
-		"demote, promote, remove": {"members", "delete", "x"},
+		"demote, list, promote, remove": {"members", "delete", "x"},
 	} {
 		strataFails(t, []string{want}, args...)
 	}

@@ -41,7 +41,7 @@ func parseYAML(d *Document) error {
 			return err
 		case root.Kind == Null:
 		case d.Root.Kind != Null:
-			return &Error{Line: root.Line, Err: errors.New("found a second YAML document: " +
+			return &Error{Line: root.Line, Err: errors.New("a second YAML document: " +
 				"keep one")}
 		default:
 			d.Root, d.head, d.foot = root, doc.HeadComment, doc.FootComment

@@ -35,7 +35,7 @@ func TestParse(t *testing.T) {
 		{"name: a\nfiles: {/n: nginx.conf}\ndelete: [/o]\nbase: {/n: 3, /o: 0}", `a  /n="listen 80;"@3 -/o@0`},
 		{"files: {/n: other}", "/n: no such file"},
 		{"values:\n  /n:", "line 2: /n: missing value*"},
-		{"base: {/n: 1}", "base: /n is not among*"},
+		{"base: {/n: 1}", `the release file lists /n under "base"*`},
 		{"values: {/a: 1}\n---\nvalues: {/b: 2}", "line 3: a second YAML document*"},
 		{`{"name": "a", "values": {"\/a": "\ud83c\udf89"}}`, `a  /a="🎉"`},
 		{`{"values": {"/a": 1, "/a": 2}}`, "duplicate key"},

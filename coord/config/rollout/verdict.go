@@ -132,7 +132,7 @@ func (e *evidence) valueGap() string {
 		switch {
 		case healthy[i]:
 		case consumer[i] != "":
-			return fmt.Sprintf("host %s does not report that it is healthy with the staged "+
+			return fmt.Sprintf("%s does not report that it is healthy with the staged "+
 				"value of %s", consumer[i], c.Path)
 		case e.required[i] && !legacy:
 			return fmt.Sprintf("no canary uses %s: include a host that uses it, or release it "+

@@ -116,13 +116,16 @@ func TestChecks(t *testing.T) {
 	t.Parallel()
 	for _, x := range []struct{ cel, value, want string }{
 		{"value.min <= value.max", "min: 1\nmax: 1.5", ""},
-		{"value.min <= value.max", "min: 2\nmax: 1.5", `"value.min <= value.max" is not true`},
-		{"value.min <= value.max", "min: 2", `"value.min <= value.max" is not true: no such key: max`},
+		{"value.min <= value.max", "min: 2\nmax: 1.5",
+			`the value fails the check "value.min <= value.max"`},
+		{"value.min <= value.max", "min: 2",
+			`the value fails the check "value.min <= value.max": no such key: max`},
 		{"value.all(k, value[k] > 0)", "a: 1\nb: 2", ""},
 		{"value.on == '2026-01-02'", "on: 2026-01-02", ""},
 		{"value[?'a'].orValue(1) == 1", "b: 2", ""},
 		// What does not ask for the document may be any text.
-		{"size(text) < 20 && path == '/config/limits'", "server { listen 80; }", `"size*`},
+		{"size(text) < 20 && path == '/config/limits'", "server { listen 80; }",
+			`the value fails the check "size*`},
 		{"text.contains('listen')", "server { listen 80;: }", ""},
 		{"text != ''", "\x00", "line 1: found a NUL byte*"},
 	} {

@@ -68,7 +68,7 @@ func TestStatusWithoutLeaderIsConsistent(t *testing.T) {
 
 func TestCleanShutdownIsShownAsStopped(t *testing.T) {
 	var b strings.Builder
-	err := printMembers(&b, []admin.MemberStatus{{Name: "two", State: "left"}})
+	err := printMembers(&b, []admin.MemberStatus{{Member: admin.Member{State: "left"}}})
 	if err != nil || !strings.Contains(b.String(), "stopped") {
 		t.Errorf("printMembers = %q, %v", b.String(), err)
 	}
